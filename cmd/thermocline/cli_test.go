@@ -25,8 +25,8 @@ func fakeCluster(t *testing.T) string {
 	return strings.Join(c.ListenAddrs(), ",")
 }
 
-// cli runs one command line and returns what it printed.
-func cli(t *testing.T, stdin string, args ...string) (string, error) {
+// execute runs one command line and returns what it printed.
+func execute(t *testing.T, stdin string, args ...string) (string, error) {
 	t.Helper()
 	cmd := root()
 	var out bytes.Buffer
@@ -40,7 +40,7 @@ func cli(t *testing.T, stdin string, args ...string) (string, error) {
 
 func mustCLI(t *testing.T, stdin string, args ...string) string {
 	t.Helper()
-	out, err := cli(t, stdin, args...)
+	out, err := execute(t, stdin, args...)
 	if err != nil {
 		t.Fatalf("thermocline %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
@@ -52,7 +52,7 @@ func TestTopicsFromCreationToDeletion(t *testing.T) {
 	if out := mustCLI(t, "", "topic", "create", "a", "-p", "2", "-c", "retention.ms=5", "-b", b); !strings.Contains(out, "created a") {
 		t.Fatalf("create printed %q", out)
 	}
-	if _, err := cli(t, "", "topic", "create", "a", "-b", b); err == nil || !strings.Contains(err.Error(), "topic a") {
+	if _, err := execute(t, "", "topic", "create", "a", "-b", b); err == nil || !strings.Contains(err.Error(), "topic a") {
 		t.Fatalf("creating it again: want an error that names the topic, got %v", err)
 	}
 	mustCLI(t, "", "topic", "create", "a", "--if-not-exists", "-b", b)
@@ -65,7 +65,7 @@ func TestTopicsFromCreationToDeletion(t *testing.T) {
 		t.Fatalf("list printed %q", out)
 	}
 	mustCLI(t, "", "topic", "delete", "a", "-b", b)
-	if _, err := cli(t, "", "topic", "describe", "a", "-b", b); err == nil {
+	if _, err := execute(t, "", "topic", "describe", "a", "-b", b); err == nil {
 		t.Fatal("describing a deleted topic succeeded")
 	}
 }
@@ -178,7 +178,7 @@ func TestMistakesAreExplained(t *testing.T) {
 		{"", []string{"topic", "create", "x", "-c", "oops"}, "key=value"},
 		{"", []string{"topic", "alter", "seeded"}, "nothing to change"},
 	} {
-		if _, err := cli(t, tc.stdin, append(tc.args, "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := execute(t, tc.stdin, append(tc.args, "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%v: want an error with %q, got %v", tc.args, tc.want, err)
 		}
 	}
@@ -194,7 +194,7 @@ func TestUnknownCommandsAreSaid(t *testing.T) {
 		{[]string{"group", "lags"}, "did you mean lag?"},
 		{[]string{"config", "print"}, "thermocline config --help"},
 	} {
-		if _, err := cli(t, "", tc.args...); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := execute(t, "", tc.args...); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%v: want an error with %q, got %v", tc.args, tc.want, err)
 		}
 	}

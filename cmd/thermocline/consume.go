@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/cli"
 	"thermocline/cmd/times"
 )
 
@@ -38,7 +39,7 @@ type consumeOptions struct {
 }
 
 func consumeCommand() *cobra.Command {
-	c := &cluster{}
+	c := &cli.Cluster{}
 	var o consumeOptions
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC…",
@@ -63,12 +64,12 @@ of a group ends when it has read that far every partition it is assigned.`,
   thermocline consume flights trains --group audit
   thermocline consume flights --group audit --until-end --isolation read-committed
   thermocline consume flights --group audit --group-protocol consumer --from latest`,
-		Args: namesOf("topic", "flights"),
+		Args: cli.NamesOf("topic", "flights"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return o.run(cmd, c, args)
 		},
 	}
-	c.addFlag(cmd)
+	c.AddFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.from, "from", "start", "start (earliest), end (latest), offset:N, -N (the last N of each partition), or a time: 2001-01-10, RFC 3339, milliseconds, or 2h (ago)")
 	f.Int32SliceVar(&o.partitions, "partition", nil, "only these partitions")
@@ -111,7 +112,7 @@ func (o *consumeOptions) check(cmd *cobra.Command, topics []string) error {
 	return nil
 }
 
-func (o *consumeOptions) run(cmd *cobra.Command, c *cluster, topics []string) (err error) {
+func (o *consumeOptions) run(cmd *cobra.Command, c *cli.Cluster, topics []string) (err error) {
 	if err := o.check(cmd, topics); err != nil {
 		return err
 	}
@@ -126,7 +127,7 @@ func (o *consumeOptions) run(cmd *cobra.Command, c *cluster, topics []string) (e
 			}
 		}()
 	}
-	adm, err := c.admin(cmd.Context())
+	adm, err := c.Admin(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -145,7 +146,7 @@ func (o *consumeOptions) run(cmd *cobra.Command, c *cluster, topics []string) (e
 		return nil
 	}
 	opts := append(o.clientOptions(), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topics[0]: plan.starts()}))
-	cl, err := c.client(cmd.Context(), opts...)
+	cl, err := c.Client(cmd.Context(), opts...)
 	if err != nil {
 		return err
 	}
@@ -213,11 +214,11 @@ func (p *consumePlan) starts() map[int32]kgo.Offset {
 func (o *consumeOptions) plan(ctx context.Context, adm *kadm.Client, topic string) (*consumePlan, error) {
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, topic) })
 	if err != nil {
-		return nil, fmt.Errorf("topic %s: %w", shown(topic), refused(err, ""))
+		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
 	ends, err := o.ends(ctx, adm, topic)
 	if err != nil {
-		return nil, fmt.Errorf("topic %s: %w", shown(topic), refused(err, ""))
+		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
 	from, err := o.resolveFrom(ctx, adm, topic, starts, ends)
 	if err != nil {
@@ -247,7 +248,7 @@ func (o *consumeOptions) plan(ctx context.Context, adm *kadm.Client, topic strin
 	}
 	if beyond > 0 {
 		p.note = fmt.Sprintf("%s lies beyond the end of %d of %d %s of %s: nothing is there yet",
-			o.from, beyond, len(p.spans), plural(len(p.spans), "partition", "partitions"), shown(topic))
+			o.from, beyond, len(p.spans), cli.Plural(len(p.spans), "partition", "partitions"), cli.Shown(topic))
 	}
 	return p, nil
 }
@@ -372,7 +373,7 @@ func (o *consumeOptions) loop(ctx context.Context, cl *kgo.Client, plan *consume
 		}
 		for _, e := range fetches.Errors() {
 			if !errors.Is(e.Err, context.DeadlineExceeded) && !waits.passing(e, time.Now()) { // the first is the poll's own time
-				return look(fmt.Errorf("reading %s/%d: %w", e.Topic, e.Partition, refused(e.Err, "")))
+				return look(fmt.Errorf("reading %s/%d: %w", e.Topic, e.Partition, cli.Refused(e.Err, "")))
 			}
 		}
 		if err := look(nil); err != nil {

@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 const (
@@ -56,7 +58,7 @@ func (o *consumeOptions) checkGroup() error {
 // being written it holds them back, so that what is committed is owned.
 type groupReader struct {
 	o       *consumeOptions
-	cluster *cluster
+	cluster *cli.Cluster
 	adm     *kadm.Client
 	cl      *kgo.Client
 	sink    *recordSink
@@ -80,7 +82,7 @@ type groupReader struct {
 	idleLooks  int // at the group's offsets, without an assignment
 }
 
-func (o *consumeOptions) runGroup(cmd *cobra.Command, c *cluster, adm *kadm.Client, topics []string, sink *recordSink) (err error) {
+func (o *consumeOptions) runGroup(cmd *cobra.Command, c *cli.Cluster, adm *kadm.Client, topics []string, sink *recordSink) (err error) {
 	g := &groupReader{o: o, cluster: c, adm: adm, sink: sink, position: map[partitionOf]int64{}, written: map[partitionOf]kgo.EpochOffset{}, polled: map[partitionOf]kgo.EpochOffset{}}
 	g.waits.out = cmd.ErrOrStderr()
 	g.notice = notices(cmd.ErrOrStderr(), o.quiet)
@@ -96,7 +98,7 @@ func (o *consumeOptions) runGroup(cmd *cobra.Command, c *cluster, adm *kadm.Clie
 	}
 	// The client joins at once, and adm has shown that a broker answers: asking
 	// again would only be one more moment in which a member is left behind.
-	if g.cl, err = c.open(opts...); err != nil {
+	if g.cl, err = c.Open(opts...); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, g.leave(cmd.Context())) }()
@@ -122,7 +124,7 @@ func (g *groupReader) bounds(ctx context.Context, topics []string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s %s: %w", plural(len(topics), "topic", "topics"), shown(strings.Join(topics, ", ")), refused(err, ""))
+	return fmt.Errorf("%s %s: %w", cli.Plural(len(topics), "topic", "topics"), cli.Shown(strings.Join(topics, ", ")), cli.Refused(err, ""))
 }
 
 func byPartition(l kadm.ListedOffsets) map[partitionOf]int64 {
@@ -167,7 +169,7 @@ func (g *groupReader) onAssigned(_ context.Context, _ *kgo.Client, added map[str
 		}
 	}
 	if len(added) > 0 {
-		g.notice("group %s: assigned %s", shown(g.o.group), partitionText(added))
+		g.notice("group %s: assigned %s", cli.Shown(g.o.group), partitionText(added))
 	}
 }
 
@@ -210,7 +212,7 @@ func (g *groupReader) onRevoked(_ context.Context, _ *kgo.Client, taken map[stri
 	ctx, cancel := context.WithTimeout(context.Background(), goodbye)
 	defer cancel()
 	if err := g.commit(ctx); err != nil {
-		g.notice("group %s: %v", shown(g.o.group), err)
+		g.notice("group %s: %v", cli.Shown(g.o.group), err)
 	}
 	g.drop("handed over", taken)
 }
@@ -231,7 +233,7 @@ func (g *groupReader) drop(how string, partitions map[string][]int32) {
 		}
 	}
 	if len(partitions) > 0 && !g.leaving {
-		g.notice("group %s: %s %s", shown(g.o.group), how, partitionText(partitions))
+		g.notice("group %s: %s %s", cli.Shown(g.o.group), how, partitionText(partitions))
 	}
 }
 
@@ -280,7 +282,7 @@ func (g *groupReader) step(ctx context.Context) error {
 	if now := time.Now(); !now.Before(g.commitDue) {
 		g.commitDue = now.Add(g.o.commitEvery)
 		if err := g.commit(ctx); err != nil && ctx.Err() == nil {
-			g.notice("group %s: %v; it is tried again", shown(g.o.group), err)
+			g.notice("group %s: %v; it is tried again", cli.Shown(g.o.group), err)
 		}
 	}
 	g.waits.pause(ctx, fetches)
@@ -311,18 +313,18 @@ func (g *groupReader) judge(e kgo.FetchError) error {
 	case errors.Is(e.Err, context.Canceled) || errors.Is(e.Err, context.DeadlineExceeded):
 		return nil // the poll's own time
 	case errors.As(e.Err, &loss):
-		g.notice("group %s: %v", shown(g.o.group), e.Err)
+		g.notice("group %s: %v", cli.Shown(g.o.group), e.Err)
 		return nil
 	case errors.As(e.Err, &session):
 		if fatalToMember(session.Err) {
-			return fmt.Errorf("group %s: joining it: %w%s", shown(g.o.group), refused(session.Err, ""), joinHint(session.Err))
+			return fmt.Errorf("group %s: joining it: %w%s", cli.Shown(g.o.group), cli.Refused(session.Err, ""), joinHint(session.Err))
 		}
-		g.notice("group %s: %v; joining again", shown(g.o.group), session.Err)
+		g.notice("group %s: %v; joining again", cli.Shown(g.o.group), session.Err)
 		return nil
 	case g.waits.passing(e, time.Now()):
 		return nil
 	}
-	return fmt.Errorf("reading %s/%d: %w", e.Topic, e.Partition, refused(e.Err, ""))
+	return fmt.Errorf("reading %s/%d: %w", e.Topic, e.Partition, cli.Refused(e.Err, ""))
 }
 
 // fatalToMember tells whether joining again is of no use.
@@ -391,7 +393,7 @@ func firstOf(err error) error {
 	if many, ok := err.(interface{ Unwrap() []error }); ok && len(many.Unwrap()) > 0 {
 		return firstOf(many.Unwrap()[0])
 	}
-	return refused(err, "")
+	return cli.Refused(err, "")
 }
 
 // finished tells whether everything assigned has been read up to the end as it
@@ -419,7 +421,7 @@ func (g *groupReader) finished(ctx context.Context) (bool, error) {
 		if kerr.IsRetriable(err) || ctx.Err() != nil {
 			return false, nil
 		}
-		return false, fmt.Errorf("group %s: asking for its offsets: %w", shown(g.o.group), refused(err, ""))
+		return false, fmt.Errorf("group %s: asking for its offsets: %w", cli.Shown(g.o.group), cli.Refused(err, ""))
 	}
 	g.idleLooks++
 	for id, end := range g.ends {

@@ -150,7 +150,7 @@ func TestGroupMembersShareAndHandOver(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{{"reset-offsets", "g", "--all-topics", "--to-earliest"}, {"delete", "g"}} {
-		if _, err := cli(t, "", append(append([]string{"group"}, args...), "-b", b)...); err == nil || !strings.Contains(err.Error(), "stop them") {
+		if _, err := execute(t, "", append(append([]string{"group"}, args...), "-b", b)...); err == nil || !strings.Contains(err.Error(), "stop them") {
 			t.Fatalf("%v with members: %v", args, err)
 		}
 	}
@@ -191,7 +191,7 @@ func TestGroupReadingMistakesAreExplained(t *testing.T) {
 		{[]string{""}, "a topic's name is empty"},
 		{[]string{"seeded", "--isolation", "serializable"}, "read-committed"},
 	} {
-		if _, err := cli(t, "", append(append([]string{"consume"}, tc.args...), "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := execute(t, "", append(append([]string{"consume"}, tc.args...), "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%v: want an error with %q, got %v", tc.args, tc.want, err)
 		}
 	}

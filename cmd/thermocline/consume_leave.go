@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 const (
@@ -35,11 +37,11 @@ func (g *groupReader) leave(ctx context.Context) error {
 	err := g.commit(ctx)
 	g.cl.AllowRebalance()
 	if left := g.leaveGroup(ctx); left != nil && !errors.Is(left, context.Canceled) {
-		g.notice("group %s: leaving it: %v", shown(g.o.group), left)
+		g.notice("group %s: leaving it: %v", cli.Shown(g.o.group), left)
 	}
 	closeWithin(ctx, g.cl)
 	if err != nil {
-		return fmt.Errorf("group %s: %w: the last records written are read again", shown(g.o.group), err)
+		return fmt.Errorf("group %s: %w: the last records written are read again", cli.Shown(g.o.group), err)
 	}
 	return nil
 }
@@ -89,7 +91,7 @@ func (g *groupReader) leaveGroup(ctx context.Context) error {
 // the coordinator answers a connection's requests one after the other, and the
 // join would be before it.
 func (g *groupReader) takeOut(ctx context.Context, id string) error {
-	cl, err := g.cluster.open()
+	cl, err := g.cluster.Open()
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/cli"
 )
 
 // topicLook is the time between two looks at whether the topics that are read
@@ -36,7 +38,7 @@ func newTopicWatch(ctx context.Context, adm *kadm.Client, topics []string) (*top
 	for _, t := range topics {
 		d, ok := found[t]
 		if !ok || d.Err == kerr.UnknownTopicOrPartition {
-			errs = append(errs, fmt.Errorf("topic %s: %w", shown(t), orUnknown(d.Err)))
+			errs = append(errs, fmt.Errorf("topic %s: %w", cli.Shown(t), cli.OrUnknown(d.Err)))
 		}
 		w.ids[t] = d.ID
 	}
@@ -78,11 +80,11 @@ func (w *topicWatch) judge(found kadm.TopicDetails) error {
 		d, ok := found[t]
 		switch missing := !ok || d.Err == kerr.UnknownTopicOrPartition || d.Err == kerr.UnknownTopicID; {
 		case missing && slices.Contains(w.gone, t):
-			return fmt.Errorf("topic %s was deleted while it was being read", shown(t))
+			return fmt.Errorf("topic %s was deleted while it was being read", cli.Shown(t))
 		case missing:
 			gone = append(gone, t)
 		case d.Err == nil && d.ID != w.ids[t] && w.ids[t] != kadm.TopicID{}:
-			return fmt.Errorf("topic %s was deleted and created again: start again to read the new one", shown(t))
+			return fmt.Errorf("topic %s was deleted and created again: start again to read the new one", cli.Shown(t))
 		}
 	}
 	w.gone = gone

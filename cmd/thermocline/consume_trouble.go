@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/cli"
 )
 
 // A partition that cannot be read is told of after troubleAfter, since a change
@@ -52,7 +54,7 @@ func (t *troubles) passing(e kgo.FetchError, now time.Time) bool {
 	}
 	p.due = now.Add(troubleAgain)
 	fmt.Fprintf(t.out, "%s/%d cannot be read for %v now: %v%s; trying again\n",
-		shown(e.Topic), e.Partition, now.Sub(p.began).Round(time.Second), refused(e.Err, ""), whatToDo(e.Err))
+		cli.Shown(e.Topic), e.Partition, now.Sub(p.began).Round(time.Second), cli.Refused(e.Err, ""), whatToDo(e.Err))
 	return true
 }
 

@@ -238,7 +238,7 @@ func inspectStack(t *testing.T, data string, port int) {
 	t.Setenv("MINIO_ACCESS_KEY", "thermocline")
 	t.Setenv("MINIO_SECRET_KEY", strings.TrimSpace(string(secret)))
 	store := fmt.Sprintf("minio://127.0.0.1:%d/thermocline/cluster", port+4)
-	_, err = cli(t, "", "inspect", "manifest", "--store", "file://"+filepath.Join(data, "s3"))
+	_, err = execute(t, "", "inspect", "manifest", "--store", "file://"+filepath.Join(data, "s3"))
 	if err == nil || !strings.Contains(err.Error(), "--store minio://") || !strings.Contains(err.Error(), ".seg") {
 		t.Fatalf("the S3 server's own directory: expected what to write instead, found %v", err)
 	}
@@ -293,7 +293,7 @@ func TestDevChecksItsFlagsFirst(t *testing.T) {
 		{[]string{"--http", "here"}, "--http"},
 		{[]string{"--set", "wal.max.byte=1GiB"}, "wal.max.bytes"},
 	} {
-		if _, err := cli(t, "", append([]string{"dev", "--data-dir", dir}, tc.args...)...); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := execute(t, "", append([]string{"dev", "--data-dir", dir}, tc.args...)...); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%v: want an error with %q, got %v", tc.args, tc.want, err)
 		}
 	}

@@ -13,12 +13,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/cli"
 )
 
 // groupOptions are what every group command knows.
 type groupOptions struct {
-	cluster
-	output output
+	cli.Cluster
+	output cli.Output
 }
 
 func groupCommand() *cobra.Command {
@@ -44,10 +46,10 @@ would go on from where it is and commit over what was set.`,
   thermocline group reset-offsets audit --topic flights --to-earliest --dry-run
   thermocline group reset-offsets audit --all-topics --by-duration 36h
   thermocline group delete audit billing`,
-		PersistentPreRunE: func(*cobra.Command, []string) error { return o.output.check() },
+		PersistentPreRunE: func(*cobra.Command, []string) error { return o.output.Check() },
 	}
-	o.cluster.addFlag(cmd)
-	o.output.addFlag(cmd)
+	o.Cluster.AddFlag(cmd)
+	o.output.AddFlag(cmd)
 	cmd.AddCommand(groupList(o), groupDescribe(o), groupLag(o), groupReset(o), groupDelete(o), groupDeleteOffsets(o))
 	return cmd
 }
@@ -86,7 +88,7 @@ Kafka Connect, and empty for offsets that were set without any member.`,
 			}
 			return knownWords("--type", types, groupTypes)
 		},
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
 			listed, failed := listGroups(cmd.Context(), adm, cmd.ErrOrStderr(), coordinatorWithin)
 			out := []listedGroup{}
 			for _, g := range listed.Sorted() {
@@ -98,7 +100,7 @@ Kafka Connect, and empty for offsets that were set without any member.`,
 					out = append(out, l)
 				}
 			}
-			err := o.output.print(cmd, out, func(w io.Writer) error { return printList(w, out) })
+			err := o.output.Print(cmd, out, func(w io.Writer) error { return printList(w, out) })
 			return errors.Join(failed, err)
 		}),
 	}
@@ -108,9 +110,9 @@ Kafka Connect, and empty for offsets that were set without any member.`,
 }
 
 func printList(out io.Writer, groups []listedGroup) error {
-	w := table(out, "GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR")
+	w := cli.Table(out, "GROUP", "TYPE", "STATE", "PROTOCOL", "COORDINATOR")
 	for _, g := range groups {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", shown(g.Group), g.Type, orDash(g.State), orDash(g.Protocol), g.Coordinator)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%d\n", cli.Shown(g.Group), g.Type, cli.OrDash(g.State), cli.OrDash(g.Protocol), g.Coordinator)
 	}
 	return w.Flush()
 }
@@ -143,15 +145,15 @@ func groupDelete(o *groupOptions) *cobra.Command {
 		Long: `Delete groups and their committed offsets. A group with members is not deleted:
 stop them first. Topics and their records are not touched.`,
 		Example: "  thermocline group delete audit billing",
-		Args:    namesOf("group", "audit"),
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		Args:    cli.NamesOf("group", "audit"),
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			until := time.Now().Add(coordinatorWithin)
 			return each("group", args, func(name string) error {
 				if err := patiently(cmd.Context(), until, func() error { return deleteGroup(cmd.Context(), adm, name) }); err != nil {
 					return err
 				}
-				return o.output.print(cmd, map[string]string{"deleted": name}, func(w io.Writer) error {
-					_, err := fmt.Fprintf(w, "deleted %s\n", shown(name))
+				return o.output.Print(cmd, map[string]string{"deleted": name}, func(w io.Writer) error {
+					_, err := fmt.Fprintf(w, "deleted %s\n", cli.Shown(name))
 					return err
 				})
 			})
@@ -163,11 +165,11 @@ func deleteGroup(ctx context.Context, adm *kadm.Client, name string) error {
 	a, err := adm.DeleteGroup(ctx, name)
 	switch {
 	case errors.Is(a.Err, kerr.GroupIDNotFound) || errors.Is(err, kerr.GroupIDNotFound):
-		return refused(kerr.GroupIDNotFound, "") // the brokers' own words name it again
+		return cli.Refused(kerr.GroupIDNotFound, "") // the brokers' own words name it again
 	case a.Err != nil:
-		return refused(a.Err, a.ErrMessage)
+		return cli.Refused(a.Err, a.ErrMessage)
 	case err != nil:
-		return refused(err, "")
+		return cli.Refused(err, "")
 	}
 	return nil
 }
@@ -182,9 +184,9 @@ begin there as if they had never read them. Members may run as long as none of
 them reads these topics.`,
 		Example: `  thermocline group delete-offsets audit --topic flights
   thermocline group delete-offsets audit --topic flights:0,1 --topic trains`,
-		Args:    nameOf("group", "audit"),
+		Args:    cli.NameOf("group", "audit"),
 		PreRunE: func(*cobra.Command, []string) error { return s.check() },
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			g, err := loadGroup(cmd.Context(), adm, args[0], time.Now().Add(coordinatorWithin))
 			if err != nil {
 				return err
@@ -192,10 +194,10 @@ them reads these topics.`,
 			chosen := s.ofCommitted(g)
 			if missing := s.without(chosen); len(missing) > 0 {
 				return fmt.Errorf("group %s has no committed offset of %s: nothing was deleted (see thermocline group describe %s)",
-					shown(g.Group), strings.Join(missing, ", "), shown(g.Group))
+					cli.Shown(g.Group), strings.Join(missing, ", "), cli.Shown(g.Group))
 			}
 			if len(chosen) == 0 {
-				return fmt.Errorf("group %s has no committed offsets: there is nothing to delete", shown(g.Group))
+				return fmt.Errorf("group %s has no committed offsets: there is nothing to delete", cli.Shown(g.Group))
 			}
 			var answers kadm.DeleteOffsetsResponses
 			err = patiently(cmd.Context(), time.Now().Add(coordinatorWithin), func() (err error) {
@@ -203,7 +205,7 @@ them reads these topics.`,
 				return err
 			})
 			if err != nil {
-				return fmt.Errorf("group %s: %w", shown(g.Group), refused(err, ""))
+				return fmt.Errorf("group %s: %w", cli.Shown(g.Group), cli.Refused(err, ""))
 			}
 			return o.reportDeleted(cmd, g.Group, chosen, answers)
 		}),
@@ -224,14 +226,14 @@ func (o *groupOptions) reportDeleted(cmd *cobra.Command, group string, chosen ka
 		topic, number, _ := strings.Cut(name, "/")
 		p, _ := strconv.ParseInt(number, 10, 32) // written just above
 		if err, _ := answers.Lookup(topic, int32(p)); err != nil {
-			return refused(err, "")
+			return cli.Refused(err, "")
 		}
 		deleted = append(deleted, name)
 		return nil
 	})
-	printed := o.output.print(cmd, map[string]any{"group": group, "deleted": deleted}, func(w io.Writer) error {
+	printed := o.output.Print(cmd, map[string]any{"group": group, "deleted": deleted}, func(w io.Writer) error {
 		for _, d := range deleted {
-			fmt.Fprintf(w, "%s: forgot %s\n", shown(group), d)
+			fmt.Fprintf(w, "%s: forgot %s\n", cli.Shown(group), d)
 		}
 		return nil
 	})

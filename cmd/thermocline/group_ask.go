@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 const (
@@ -76,9 +78,9 @@ func askGroupOnce(ctx context.Context, adm *kadm.Client, name string) (*groupSta
 	case ok && d.Err == nil:
 		return fromConsumerGroup(d), nil
 	case ok && !errors.Is(d.Err, kerr.GroupIDNotFound) && !errors.Is(d.Err, kerr.UnsupportedVersion):
-		return nil, refused(d.Err, "")
+		return nil, cli.Refused(d.Err, "")
 	case unasked != nil && (mayPass(unasked) || isAuth(unasked)):
-		return nil, refused(unasked, "")
+		return nil, cli.Refused(unasked, "")
 	}
 	g, err := askClassicGroup(ctx, adm, name)
 	if unasked == nil || !errors.Is(err, kerr.GroupIDNotFound) {
@@ -86,7 +88,7 @@ func askGroupOnce(ctx context.Context, adm *kadm.Client, name string) (*groupSta
 	}
 	serves, problem := servesConsumerGroups(ctx, adm)
 	if problem != nil || serves {
-		return nil, errors.Join(refused(unasked, ""), problem)
+		return nil, errors.Join(cli.Refused(unasked, ""), problem)
 	}
 	return nil, err
 }
@@ -117,7 +119,7 @@ func servesConsumerGroups(ctx context.Context, adm *kadm.Client) (bool, error) {
 func askClassicGroup(ctx context.Context, adm *kadm.Client, name string) (*groupState, error) {
 	described, err := adm.DescribeGroups(ctx, name)
 	if err != nil {
-		return nil, refused(err, "")
+		return nil, cli.Refused(err, "")
 	}
 	d, ok := described[name]
 	switch {
@@ -126,9 +128,9 @@ func askClassicGroup(ctx context.Context, adm *kadm.Client, name string) (*group
 	case errors.Is(d.Err, kerr.GroupIDNotFound) && d.ErrMessage != "" && !strings.Contains(d.ErrMessage, "not found"):
 		return nil, errors.New(strings.TrimSuffix(d.ErrMessage, ".")) // it is there, of a third type
 	case errors.Is(d.Err, kerr.GroupIDNotFound) || d.Err == nil && d.State == "Dead":
-		return nil, refused(kerr.GroupIDNotFound, "")
+		return nil, cli.Refused(kerr.GroupIDNotFound, "")
 	case d.Err != nil:
-		return nil, refused(d.Err, d.ErrMessage)
+		return nil, cli.Refused(d.Err, d.ErrMessage)
 	}
 	return fromClassicGroup(d), nil
 }
@@ -149,7 +151,7 @@ func listGroups(ctx context.Context, adm *kadm.Client, w io.Writer, within time.
 	var living []error
 	for _, s := range shards.Errs {
 		if broker := fmt.Sprintf("broker %d (%s)", s.Broker.NodeID, brokerAddr(s.Broker)); answered(s.Err) {
-			living = append(living, fmt.Errorf("%s did not list its groups, which are missing here: %w", broker, refused(s.Err, "")))
+			living = append(living, fmt.Errorf("%s did not list its groups, which are missing here: %w", broker, cli.Refused(s.Err, "")))
 		} else {
 			fmt.Fprintf(w, "thermocline: %s does not answer: groups that no other broker has taken over yet are missing (%v)\n", broker, s.Err)
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 // controlled is a cluster whose answers a test can change.
@@ -24,7 +26,7 @@ func controlled(t *testing.T) (*kfake.Cluster, *kadm.Client, string) {
 	}
 	t.Cleanup(c.Close)
 	b := strings.Join(c.ListenAddrs(), ",")
-	adm, err := (&cluster{bootstrap: b}).admin(t.Context())
+	adm, err := (&cli.Cluster{Bootstrap: b}).Admin(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +62,7 @@ func TestGroupThatCannotBeAskedIsNotCalledMissing(t *testing.T) {
 		t.Fatalf("the coordinator failed: expected that error, found %+v, %v", g, err)
 	}
 	describeFails(c, 1, kerr.UnknownServerError.Code)
-	if out, err := cli(t, "", "group", "reset-offsets", "g", "--topic", "seeded", "--to-earliest", "--dry-run", "-b", b); err == nil {
+	if out, err := execute(t, "", "group", "reset-offsets", "g", "--topic", "seeded", "--to-earliest", "--dry-run", "-b", b); err == nil {
 		t.Fatalf("a reset of a group that is not known printed\n%s", out)
 	}
 	describeFails(c, 2, kerr.NotCoordinator.Code)

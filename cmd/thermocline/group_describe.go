@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/cmd/cli"
 )
 
 func groupDescribe(o *groupOptions) *cobra.Command {
@@ -22,10 +24,10 @@ func groupDescribe(o *groupOptions) *cobra.Command {
 and how far every partition has been read. COMMITTED is where a consumer would go
 on, END where the next record will be written, LAG what lies between them.`,
 		Example: "  thermocline group describe audit\n  thermocline group describe audit --output json",
-		Args:    namesOf("group", "audit"),
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		Args:    cli.NamesOf("group", "audit"),
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			groups, failed := loadGroups(cmd.Context(), adm, args)
-			err := o.output.print(cmd, groups, func(w io.Writer) error {
+			err := o.output.Print(cmd, groups, func(w io.Writer) error {
 				for i, g := range groups {
 					if i > 0 {
 						fmt.Fprintln(w)
@@ -58,29 +60,29 @@ func loadGroups(ctx context.Context, adm *kadm.Client, names []string) ([]*group
 }
 
 func (g *groupState) describe(out io.Writer) error {
-	field(out, "group", shown(g.Group))
-	field(out, "type", g.Type)
-	field(out, "state", g.State)
-	field(out, "protocol", orDash(g.Protocol))
-	field(out, "assignor", orDash(g.Assignor))
+	cli.Field(out, "group", cli.Shown(g.Group))
+	cli.Field(out, "type", g.Type)
+	cli.Field(out, "state", g.State)
+	cli.Field(out, "protocol", cli.OrDash(g.Protocol))
+	cli.Field(out, "assignor", cli.OrDash(g.Assignor))
 	if g.Epoch >= 0 {
-		field(out, "epoch", g.Epoch)
+		cli.Field(out, "epoch", g.Epoch)
 	}
-	field(out, "coordinator", fmt.Sprintf("broker %d (%s)", g.Coordinator, g.CoordinatorAddr))
-	field(out, "members", len(g.Members))
+	cli.Field(out, "coordinator", fmt.Sprintf("broker %d (%s)", g.Coordinator, g.CoordinatorAddr))
+	cli.Field(out, "members", len(g.Members))
 	if len(g.Members) > 0 {
 		fmt.Fprintln(out)
-		w := table(out, "MEMBER", "CLIENT", "HOST", "TOPICS", "ASSIGNED")
+		w := cli.Table(out, "MEMBER", "CLIENT", "HOST", "TOPICS", "ASSIGNED")
 		for _, m := range g.Members {
-			id := shown(m.ID)
+			id := cli.Shown(m.ID)
 			if m.Instance != "" {
-				id = shown(m.Instance) + " (" + shown(m.ID) + ")"
+				id = cli.Shown(m.Instance) + " (" + cli.Shown(m.ID) + ")"
 			}
 			assigned := partitionText(m.Assigned)
 			if m.Target != nil {
 				assigned += " → " + partitionText(m.Target)
 			}
-			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", id, shown(m.Client), strings.TrimPrefix(m.Host, "/"), orDash(strings.Join(m.Topics, ",")), assigned)
+			fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", id, cli.Shown(m.Client), strings.TrimPrefix(m.Host, "/"), cli.OrDash(strings.Join(m.Topics, ",")), assigned)
 		}
 		if err := w.Flush(); err != nil {
 			return err
@@ -100,14 +102,14 @@ func partitionText(set map[string][]int32) string {
 	for _, t := range slices.Sorted(maps.Keys(set)) {
 		parts = append(parts, fmt.Sprintf("%s%v", t, set[t]))
 	}
-	return orDash(strings.Join(parts, " "))
+	return cli.OrDash(strings.Join(parts, " "))
 }
 
 func (g *groupState) offsetTable(out io.Writer) error {
-	w := table(out, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "NOTE")
+	w := cli.Table(out, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "NOTE")
 	for _, o := range g.Offsets {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", o.Topic, o.Partition,
-			numberOrDash(o.Committed), numberOrDash(o.End), numberOrDash(o.Lag), orDash(o.Member), o.Problem)
+			numberOrDash(o.Committed), numberOrDash(o.End), numberOrDash(o.Lag), cli.OrDash(o.Member), o.Problem)
 	}
 	fmt.Fprintf(w, "total\t%d\t\t\t%d\t\t%s\n", len(g.Offsets), g.Lag, g.uncommittedText())
 	return w.Flush()
@@ -147,7 +149,7 @@ reader's own setting; such partitions are counted beside it.
 			}
 			return nil
 		},
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			if watch == 0 {
 				return o.lagOnce(cmd, adm, args)
 			}
@@ -164,8 +166,8 @@ func (o *groupOptions) lagAgain(cmd *cobra.Command, adm *kadm.Client, args []str
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
-		if o.output.form == "table" {
-			if isTerminal(cmd.OutOrStdout()) {
+		if o.output.Form == "table" {
+			if cli.IsTerminal(cmd.OutOrStdout()) {
 				fmt.Fprint(cmd.OutOrStdout(), "\033[H\033[2J")
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), time.Now().Format(time.RFC3339))
@@ -186,12 +188,12 @@ func (o *groupOptions) lagOnce(cmd *cobra.Command, adm *kadm.Client, names []str
 		return o.lagOfAll(cmd, adm)
 	}
 	groups, failed := loadGroups(cmd.Context(), adm, names)
-	err := o.output.print(cmd, groups, func(w io.Writer) error {
+	err := o.output.Print(cmd, groups, func(w io.Writer) error {
 		for i, g := range groups {
 			if i > 0 {
 				fmt.Fprintln(w)
 			}
-			fmt.Fprintf(w, "%s: %s, %d %s, %s\n", shown(g.Group), g.State, len(g.Members), plural(len(g.Members), "member", "members"), g.lagText())
+			fmt.Fprintf(w, "%s: %s, %d %s, %s\n", cli.Shown(g.Group), g.State, len(g.Members), cli.Plural(len(g.Members), "member", "members"), g.lagText())
 			if err := g.offsetTable(w); err != nil {
 				return err
 			}
@@ -214,10 +216,10 @@ func (o *groupOptions) lagOfAll(cmd *cobra.Command, adm *kadm.Client) error {
 	for _, g := range groups {
 		sums = append(sums, lagSummary{g.Group, g.State, len(g.Members), len(g.Offsets), g.Lag, g.Uncommitted, g.UncommittedRecords})
 	}
-	err := o.output.print(cmd, sums, func(out io.Writer) error {
-		w := table(out, "GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "NOTE")
+	err := o.output.Print(cmd, sums, func(out io.Writer) error {
+		w := cli.Table(out, "GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "NOTE")
 		for i, s := range sums {
-			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\n", shown(s.Group), s.State, s.Members, s.Partitions, s.Lag, groups[i].uncommittedText())
+			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\n", cli.Shown(s.Group), s.State, s.Members, s.Partitions, s.Lag, groups[i].uncommittedText())
 		}
 		return w.Flush()
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"thermocline/cmd/cli"
 	"thermocline/cmd/times"
 )
 
@@ -87,7 +88,7 @@ begins where you say.`,
   thermocline group reset-offsets audit --all-topics --to-timestamp 2026-11-29T08:00:00Z
   thermocline group reset-offsets audit --all-topics --by-duration P1DT12H
   thermocline group reset-offsets audit --all-topics --shift-by -100 --output json`,
-		Args: nameOf("group", "audit"),
+		Args: cli.NameOf("group", "audit"),
 	}
 	f := cmd.Flags()
 	s.addFlags(cmd)
@@ -104,7 +105,7 @@ begins where you say.`,
 		}
 		return s.check()
 	}
-	cmd.RunE = o.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+	cmd.RunE = o.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 		rows, err := planReset(cmd.Context(), adm, args[0], &s, &r, dryRun)
 		if err != nil {
 			return err
@@ -114,7 +115,7 @@ begins where you say.`,
 				return err
 			}
 		}
-		return o.output.print(cmd, resetReport{args[0], dryRun, rows}, func(w io.Writer) error { return printReset(w, args[0], dryRun, rows) })
+		return o.output.Print(cmd, resetReport{args[0], dryRun, rows}, func(w io.Writer) error { return printReset(w, args[0], dryRun, rows) })
 	})
 	return cmd
 }
@@ -189,7 +190,7 @@ func planReset(ctx context.Context, adm *kadm.Client, group string, s *groupScop
 		}
 	}
 	if len(chosen) == 0 {
-		return nil, fmt.Errorf("group %s has no committed offsets: name topics with --topic", shown(group))
+		return nil, fmt.Errorf("group %s has no committed offsets: name topics with --topic", cli.Shown(group))
 	}
 	rows, err := measureRows(ctx, adm, g, chosen, r)
 	if err != nil {
@@ -209,7 +210,7 @@ func membersRefusal(g *groupState) error {
 		who = append(who, fmt.Sprintf("%s on %s", cmp.Or(m.Instance, m.Client, m.ID), strings.TrimPrefix(m.Host, "/")))
 	}
 	return fmt.Errorf("group %s has %d %s (%s), which would commit over what is set: stop them, or wait until their session has expired, then run this again (--dry-run shows what it would do)",
-		shown(g.Group), len(g.Members), plural(len(g.Members), "member", "members"), strings.Join(who, ", "))
+		cli.Shown(g.Group), len(g.Members), cli.Plural(len(g.Members), "member", "members"), strings.Join(who, ", "))
 }
 
 // measureRows asks where each chosen partition begins and ends, and where the
@@ -293,19 +294,19 @@ func commitReset(ctx context.Context, adm *kadm.Client, group string, rows []res
 	}
 	answers, err := adm.CommitOffsets(ctx, group, offsets)
 	if err != nil {
-		return fmt.Errorf("group %s: %w", shown(group), refused(err, ""))
+		return fmt.Errorf("group %s: %w", cli.Shown(group), cli.Refused(err, ""))
 	}
 	var errs []error
 	for _, r := range rows {
 		if a, ok := answers.Lookup(r.Topic, r.Partition); !ok || a.Err != nil {
-			errs = append(errs, fmt.Errorf("group %s, %s/%d was not set: %w", shown(group), r.Topic, r.Partition, orUnknown(a.Err)))
+			errs = append(errs, fmt.Errorf("group %s, %s/%d was not set: %w", cli.Shown(group), r.Topic, r.Partition, cli.OrUnknown(a.Err)))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 func printReset(out io.Writer, group string, dryRun bool, rows []resetRow) error {
-	w := table(out, "TOPIC", "PARTITION", "BEFORE", "AFTER", "CHANGE", "LAG", "NOTE")
+	w := cli.Table(out, "TOPIC", "PARTITION", "BEFORE", "AFTER", "CHANGE", "LAG", "NOTE")
 	for _, r := range rows {
 		change := "-"
 		if r.Before != nil {
@@ -316,7 +317,7 @@ func printReset(out io.Writer, group string, dryRun bool, rows []resetRow) error
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	verdict := fmt.Sprintf("group %s: %d %s set", shown(group), len(rows), plural(len(rows), "offset", "offsets"))
+	verdict := fmt.Sprintf("group %s: %d %s set", cli.Shown(group), len(rows), cli.Plural(len(rows), "offset", "offsets"))
 	if dryRun {
 		verdict = "nothing was changed: run it without --dry-run to set these"
 	}

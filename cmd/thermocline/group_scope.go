@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/cmd/cli"
 )
 
 // groupScope is which partitions of a group a command is about.
@@ -101,11 +103,11 @@ func (s *groupScope) without(set kadm.TopicsSet) []string {
 	var missing []string
 	for _, t := range s.parsed {
 		if len(t.partitions) == 0 && len(set[t.topic]) == 0 {
-			missing = append(missing, shown(t.topic))
+			missing = append(missing, cli.Shown(t.topic))
 		}
 		for _, p := range t.partitions {
 			if !set.Lookup(t.topic, p) {
-				missing = append(missing, fmt.Sprintf("%s/%d", shown(t.topic), p))
+				missing = append(missing, fmt.Sprintf("%s/%d", cli.Shown(t.topic), p))
 			}
 		}
 	}
@@ -119,7 +121,7 @@ func (s *groupScope) ofTopics(topics kadm.TopicDetails) (kadm.TopicsSet, error) 
 	for _, t := range s.parsed {
 		d, ok := topics[t.topic]
 		if !ok || d.Err != nil {
-			errs = append(errs, fmt.Errorf("topic %s: %w", shown(t.topic), orUnknown(d.Err)))
+			errs = append(errs, fmt.Errorf("topic %s: %w", cli.Shown(t.topic), cli.OrUnknown(d.Err)))
 			continue
 		}
 		for _, p := range t.partitions {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/cmd/cli"
 )
 
 // groupState is one group as its coordinator tells it, in one form for groups
@@ -74,7 +76,7 @@ type groupOffset struct {
 func loadGroup(ctx context.Context, adm *kadm.Client, name string, until time.Time) (*groupState, error) {
 	g, err := askGroup(ctx, adm, name, until)
 	if err != nil {
-		return nil, fmt.Errorf("group %s: %w", shown(name), err)
+		return nil, fmt.Errorf("group %s: %w", cli.Shown(name), err)
 	}
 	var committed kadm.OffsetResponses
 	err = patiently(ctx, until, func() (err error) {
@@ -82,7 +84,7 @@ func loadGroup(ctx context.Context, adm *kadm.Client, name string, until time.Ti
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("group %s: asking for its offsets: %w", shown(name), refused(err, ""))
+		return nil, fmt.Errorf("group %s: asking for its offsets: %w", cli.Shown(name), cli.Refused(err, ""))
 	}
 	g.addOffsets(committed)
 	var topics []string
@@ -96,7 +98,7 @@ func loadGroup(ctx context.Context, adm *kadm.Client, name string, until time.Ti
 	}
 	starts, ends, err := logBounds(ctx, adm, topics)
 	if err != nil {
-		return nil, fmt.Errorf("group %s: asking where its partitions end: %w", shown(name), err)
+		return nil, fmt.Errorf("group %s: asking where its partitions end: %w", cli.Shown(name), err)
 	}
 	g.measure(starts, ends)
 	return g, nil
@@ -187,7 +189,7 @@ func (g *groupState) addOffsets(committed kadm.OffsetResponses) {
 	}
 	committed.Each(func(r kadm.OffsetResponse) {
 		if r.Err != nil {
-			row(r.Topic, r.Partition).Problem = refused(r.Err, "").Error()
+			row(r.Topic, r.Partition).Problem = cli.Refused(r.Err, "").Error()
 		} else if r.At >= 0 {
 			o := row(r.Topic, r.Partition)
 			o.Committed, o.Metadata = &r.At, r.Metadata
@@ -263,7 +265,7 @@ func (g *groupState) lagText() string {
 			measured++
 		}
 	}
-	return fmt.Sprintf("lag %d in %d %s; %s", g.Lag, measured, plural(measured, "partition", "partitions"), g.uncommittedText())
+	return fmt.Sprintf("lag %d in %d %s; %s", g.Lag, measured, cli.Plural(measured, "partition", "partitions"), g.uncommittedText())
 }
 
 // uncommittedText is empty when every partition has a committed offset.
@@ -271,8 +273,8 @@ func (g *groupState) uncommittedText() string {
 	if g.Uncommitted == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d %s no committed offset (%d %s)", g.Uncommitted, plural(g.Uncommitted, "partition has", "partitions have"),
-		g.UncommittedRecords, plural(int(min(g.UncommittedRecords, 2)), "record", "records"))
+	return fmt.Sprintf("%d %s no committed offset (%d %s)", g.Uncommitted, cli.Plural(g.Uncommitted, "partition has", "partitions have"),
+		g.UncommittedRecords, cli.Plural(int(min(g.UncommittedRecords, 2)), "record", "records"))
 }
 
 // bounds finds a partition's first and next offset, or says why not.
@@ -281,12 +283,12 @@ func bounds(topic string, partition int32, starts, ends kadm.ListedOffsets) (sta
 	e, also := ends.Lookup(topic, partition)
 	if !ok || !also {
 		if missing, ok := ends.Lookup(topic, -1); ok && missing.Err != nil {
-			return 0, 0, refused(missing.Err, "").Error()
+			return 0, 0, cli.Refused(missing.Err, "").Error()
 		}
 		return 0, 0, "no broker told the log's end"
 	}
 	if err := cmp.Or(s.Err, e.Err); err != nil {
-		return 0, 0, refused(err, "").Error()
+		return 0, 0, cli.Refused(err, "").Error()
 	}
 	return s.Offset, e.Offset, ""
 }

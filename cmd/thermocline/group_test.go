@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/cli"
 )
 
 // groupJSON runs a group command with --output json.
@@ -32,7 +34,7 @@ func TestGroupOffsetsFromSettingToDeletion(t *testing.T) {
 	if rows := reset("--topic", "seeded", "--to-offset", "40", "--dry-run"); len(rows) != 3 || rows[0].Before != nil || rows[0].After != 40 {
 		t.Fatalf("dry run: %+v", rows)
 	}
-	if _, err := cli(t, "", "group", "describe", "g", "-b", b); !errors.Is(err, kerr.GroupIDNotFound) {
+	if _, err := execute(t, "", "group", "describe", "g", "-b", b); !errors.Is(err, kerr.GroupIDNotFound) {
 		t.Fatalf("after a dry run: expected no group, got %v", err)
 	}
 	for _, step := range []struct {
@@ -84,13 +86,13 @@ func TestGroupOffsetsFromSettingToDeletion(t *testing.T) {
 			t.Errorf("%s: expected %q in\n%s", tc.line, tc.want, out)
 		}
 	}
-	if _, err := cli(t, "", "group", "delete-offsets", "g", "--topic", "seeded:1,77", "-b", b); err == nil || !strings.Contains(err.Error(), "no committed offset of seeded/77: nothing was deleted") {
+	if _, err := execute(t, "", "group", "delete-offsets", "g", "--topic", "seeded:1,77", "-b", b); err == nil || !strings.Contains(err.Error(), "no committed offset of seeded/77: nothing was deleted") {
 		t.Fatalf("delete-offsets of a partition that is not there: expected an error that names it, found %v", err)
 	}
 	if groupJSON(t, &described, "describe", "g", "-b", b); len(described[0].Offsets) != 2 {
 		t.Fatalf("after delete-offsets that was refused: %+v", described[0])
 	}
-	if out, err := cli(t, "", "group", "delete", "g", "nosuch", "-b", b); !strings.Contains(out, "deleted g") || err == nil || !strings.Contains(err.Error(), "group nosuch: no such group") {
+	if out, err := execute(t, "", "group", "delete", "g", "nosuch", "-b", b); !strings.Contains(out, "deleted g") || err == nil || !strings.Contains(err.Error(), "group nosuch: no such group") {
 		t.Fatalf("delete: %q and %v", out, err)
 	}
 	if out := mustCLI(t, "", "group", "list", "-b", b); strings.Count(out, "\n") != 1 {
@@ -127,7 +129,7 @@ func TestGroupMistakesAreExplained(t *testing.T) {
 		{[]string{"lag", "g", "--watch", "-5s"}, "100ms"},
 		{[]string{"lag", "g", "--watch", "0s"}, "100ms"},
 	} {
-		if _, err := cli(t, "", append(append([]string{"group"}, tc.args...), "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := execute(t, "", append(append([]string{"group"}, tc.args...), "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%v: want an error with %q, got %v", tc.args, tc.want, err)
 		}
 	}
@@ -154,7 +156,7 @@ func TestRefusalsSayOneThingOnce(t *testing.T) {
 		{kerr.InvalidPartitions, "", "Number of partitions is below 1 (INVALID_PARTITIONS)"},
 		{errors.New("broken pipe"), "", "broken pipe"},
 	} {
-		got := refused(tc.err, tc.message)
+		got := cli.Refused(tc.err, tc.message)
 		if got.Error() != tc.want || !errors.Is(got, tc.err) {
 			t.Errorf("expected %q, found %q", tc.want, got)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/wal"
 )
 
@@ -60,7 +61,7 @@ func (f findings) err() error {
 	if len(f) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d damaged %s found", len(f), plural(len(f), "place", "places"))
+	return fmt.Errorf("%d damaged %s found", len(f), cli.Plural(len(f), "place", "places"))
 }
 
 // print lists the damage below a table.
@@ -78,7 +79,7 @@ func (f findings) print(out io.Writer) {
 func report(cmd *cobra.Command, v any, damage findings, table func(io.Writer) error) error {
 	out := cmd.OutOrStdout()
 	if asJSON, _ := cmd.Flags().GetBool("json"); asJSON {
-		if err := printJSON(out, v); err != nil {
+		if err := cli.PrintJSON(out, v); err != nil {
 			return err
 		}
 		return damage.err()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal"
@@ -368,7 +369,7 @@ func (m *manifestReport) selfDescribed(ctx context.Context, s object.Store, clus
 }
 
 func (m *manifestReport) table(out io.Writer) error {
-	field(out, "source", m.Source)
+	cli.Field(out, "source", m.Source)
 	for _, sm := range m.Shards {
 		fmt.Fprintf(out, "\nshard %d: %d segments, %d bytes, %d records, tiered up to index %d", sm.Shard, len(sm.Segments), sm.Bytes, sm.Records, sm.TieredIndex)
 		if sm.AsOf > 0 {
@@ -399,7 +400,7 @@ func (m *manifestReport) table(out io.Writer) error {
 		fmt.Fprintln(out, "nothing is in the store")
 	}
 	if m.Verified != nil {
-		fmt.Fprintf(out, "\nverified %d %s, %d bytes\n", m.Verified.Objects, plural(m.Verified.Objects, "object", "objects"), m.Verified.Bytes)
+		fmt.Fprintf(out, "\nverified %d %s, %d bytes\n", m.Verified.Objects, cli.Plural(m.Verified.Objects, "object", "objects"), m.Verified.Bytes)
 	}
 	return nil
 }

@@ -14,10 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 func inspectPartition() *cobra.Command {
-	c := &cluster{}
+	c := &cli.Cluster{}
 	cmd := &cobra.Command{
 		Use:   "partition TOPIC/N",
 		Short: "Show where a partition's records are: in the brokers, in the store",
@@ -26,13 +28,13 @@ log end, its leader and replicas, and the bytes that brokers and the object stor
 hold of it. Everything is asked for through the Kafka protocol; what another
 cluster than Thermocline cannot tell is shown as "-".`,
 		Example: "  thermocline inspect partition flights/0 -b 127.0.0.1:9092",
-		Args:    nameOf("partition", "flights/0"),
+		Args:    cli.NameOf("partition", "flights/0"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			topic, n, err := splitPartition(args[0])
 			if err != nil {
 				return err
 			}
-			cl, err := c.client(cmd.Context())
+			cl, err := c.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -44,7 +46,7 @@ cluster than Thermocline cannot tell is shown as "-".`,
 			return report(cmd, r, nil, r.table)
 		},
 	}
-	c.addFlag(cmd)
+	c.AddFlag(cmd)
 	return cmd
 }
 
@@ -95,7 +97,7 @@ func (r *partitionReport) ask(ctx context.Context, cl *kgo.Client) error {
 	}
 	t, ok := topics[r.Topic]
 	if !ok || t.Err != nil {
-		return fmt.Errorf("topic %s: %w", r.Topic, orUnknown(t.Err))
+		return fmt.Errorf("topic %s: %w", r.Topic, cli.OrUnknown(t.Err))
 	}
 	p, ok := t.Partitions[r.Partition]
 	if !ok {
@@ -230,9 +232,9 @@ func (r *partitionReport) bytes(ctx context.Context, adm *kadm.Client) {
 
 func (r *partitionReport) table(out io.Writer) error {
 	fmt.Fprintf(out, "%s/%d  id %s\n", r.Topic, r.Partition, r.TopicID)
-	field(out, "leader", fmt.Sprintf("%d (epoch %d)", r.Leader, r.LeaderEpoch))
-	field(out, "replicas", joinInts(r.Replicas))
-	field(out, "in sync", joinInts(r.ISR))
+	cli.Field(out, "leader", fmt.Sprintf("%d (epoch %d)", r.Leader, r.LeaderEpoch))
+	cli.Field(out, "replicas", cli.JoinInts(r.Replicas))
+	cli.Field(out, "in sync", cli.JoinInts(r.ISR))
 	for _, n := range []struct {
 		name  string
 		value *int64
@@ -241,18 +243,18 @@ func (r *partitionReport) table(out io.Writer) error {
 		{"hot bytes", r.Hot}, {"cold bytes", r.Cold},
 	} {
 		if n.value == nil {
-			field(out, n.name, "-")
+			cli.Field(out, n.name, "-")
 		} else {
-			field(out, n.name, *n.value)
+			cli.Field(out, n.name, *n.value)
 		}
 	}
 	for _, id := range r.Replicas {
 		if size, ok := r.HotAt[strconv.Itoa(int(id))]; ok && id != r.Leader {
-			field(out, fmt.Sprintf("on broker %d", id), size)
+			cli.Field(out, fmt.Sprintf("on broker %d", id), size)
 		}
 	}
 	for _, n := range r.Notes {
-		field(out, "note", n)
+		cli.Field(out, "note", n)
 	}
 	return nil
 }

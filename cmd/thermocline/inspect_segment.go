@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -21,7 +22,7 @@ func inspectSegment() *cobra.Command {
 and verify every checksum in it, those of the record batches included.`,
 		Example: `  thermocline inspect segment ./copy.seg
   thermocline inspect segment segments/0/0000…-0000…-….seg --store minio://127.0.0.1:9000/bucket/prefix`,
-		Args: nameOf("file", "SEGMENT-FILE"),
+		Args: cli.NameOf("file", "SEGMENT-FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var r segmentReport
 			r.Damage = findings{}
@@ -67,41 +68,41 @@ func (r *segmentReport) read(cmd *cobra.Command, b *bucket, arg string) error {
 }
 
 func (r *segmentReport) table(out io.Writer) error {
-	field(out, "object", r.Object)
+	cli.Field(out, "object", r.Object)
 	if r.Description == nil {
 		return nil
 	}
-	field(out, "kind", strings.TrimSuffix(r.Kind, "s"))
-	field(out, "bytes", r.Size)
-	field(out, "crc32c", r.CRC32C)
+	cli.Field(out, "kind", strings.TrimSuffix(r.Kind, "s"))
+	cli.Field(out, "bytes", r.Size)
+	cli.Field(out, "crc32c", r.CRC32C)
 	switch {
 	case r.Segment != nil:
 		return segmentTable(out, r.Segment)
 	case r.Run != nil:
 		return runTable(out, r.Run)
 	case r.Fence != nil:
-		field(out, "cluster", r.Fence.Cluster)
-		field(out, "shard", r.Fence.Shard)
-		field(out, "blocks", r.Fence.Blocks)
-		field(out, "fences", r.Fence.Fences)
-		field(out, "runs", r.Fence.Runs)
+		cli.Field(out, "cluster", r.Fence.Cluster)
+		cli.Field(out, "shard", r.Fence.Shard)
+		cli.Field(out, "blocks", r.Fence.Blocks)
+		cli.Field(out, "fences", r.Fence.Fences)
+		cli.Field(out, "runs", r.Fence.Runs)
 	}
 	return nil
 }
 
 func segmentTable(out io.Writer, s *format.SegmentDescription) error {
-	field(out, "cluster", s.Cluster)
-	field(out, "shard", s.Shard)
-	field(out, "term", s.Term)
-	field(out, "indexes", fmt.Sprintf("%d-%d", s.FirstIndex, s.LastIndex))
-	field(out, "data bytes", s.DataBytes)
-	field(out, "footer bytes", s.FooterBytes)
-	field(out, "batches", s.Batches)
-	field(out, "records", s.Records)
-	field(out, "extents", s.Extents)
-	field(out, "newest", timeText(s.MaxTimestamp))
+	cli.Field(out, "cluster", s.Cluster)
+	cli.Field(out, "shard", s.Shard)
+	cli.Field(out, "term", s.Term)
+	cli.Field(out, "indexes", fmt.Sprintf("%d-%d", s.FirstIndex, s.LastIndex))
+	cli.Field(out, "data bytes", s.DataBytes)
+	cli.Field(out, "footer bytes", s.FooterBytes)
+	cli.Field(out, "batches", s.Batches)
+	cli.Field(out, "records", s.Records)
+	cli.Field(out, "extents", s.Extents)
+	cli.Field(out, "newest", timeText(s.MaxTimestamp))
 	fmt.Fprintln(out)
-	t := table(out, "PARTITION", "REF", "OFFSETS", "BATCHES", "RECORDS", "POSITION", "BYTES", "NEWEST", "EPOCHS", "PRODUCERS", "ABORTED", "OPEN")
+	t := cli.Table(out, "PARTITION", "REF", "OFFSETS", "BATCHES", "RECORDS", "POSITION", "BYTES", "NEWEST", "EPOCHS", "PRODUCERS", "ABORTED", "OPEN")
 	for _, p := range s.Partitions {
 		fmt.Fprintf(t, "%s/%d\t%d\t%d-%d\t%d\t%d\t%d\t%d\t%s\t%s\t%d\t%d\t%d\n", p.Topic, p.Partition, p.Ref, p.FirstOffset, p.LastOffset,
 			p.Batches, p.Records, p.Position, p.Bytes, timeText(p.MaxTimestamp), epochsText(p.Epochs), len(p.Producers), p.Aborted, p.Open)
@@ -118,17 +119,17 @@ func epochsText(list []format.EpochStart) string {
 }
 
 func runTable(out io.Writer, r *format.RunDescription) error {
-	field(out, "cluster", r.Cluster)
-	field(out, "shard", r.Shard)
-	field(out, "run", r.ID)
-	field(out, "level", r.Level)
-	field(out, "pages", r.Pages)
-	field(out, "entries", r.Entries)
+	cli.Field(out, "cluster", r.Cluster)
+	cli.Field(out, "shard", r.Shard)
+	cli.Field(out, "run", r.ID)
+	cli.Field(out, "level", r.Level)
+	cli.Field(out, "pages", r.Pages)
+	cli.Field(out, "entries", r.Entries)
 	fmt.Fprintln(out)
 	if len(r.Runs) == 0 {
 		return segmentRows(out, r.Segments, false, false)
 	}
-	t := table(out, "RUN", "LEVEL", "SEGMENTS", "PAGES", "BYTES", "CRC32C", "KEY")
+	t := cli.Table(out, "RUN", "LEVEL", "SEGMENTS", "PAGES", "BYTES", "CRC32C", "KEY")
 	for _, b := range r.Runs { // an inner run stands above others
 		fmt.Fprintf(t, "%d\t%d\t%d-%d\t%d\t%d\t%08x\t%s\n", b.ID, b.Level, b.First, b.Last, b.Pages, b.Size, b.CRC32C, b.Key)
 	}
@@ -139,7 +140,7 @@ func runTable(out io.Writer, r *format.RunDescription) error {
 //
 // noID and noCRC: the rows do not know their numbers or checksums.
 func segmentRows(out io.Writer, rows []format.SegmentRow, noID, noCRC bool) error {
-	t := table(out, "SEGMENT", "INDEXES", "BYTES", "BATCHES", "RECORDS", "NEWEST", "CRC32C", "KEY")
+	t := cli.Table(out, "SEGMENT", "INDEXES", "BYTES", "BATCHES", "RECORDS", "NEWEST", "CRC32C", "KEY")
 	for _, s := range rows {
 		id, crc := fmt.Sprint(s.ID), fmt.Sprintf("%08x", s.CRC32C)
 		if noID {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
 	"thermocline/wal"
@@ -27,7 +28,7 @@ func inspectSnapshot() *cobra.Command {
 		Long: `Read a snapshot of a shard's state, verify it to its end, and restore the state
 as a broker would: topics, partitions with their offsets, and the manifest.`,
 		Example: "  thermocline inspect snapshot ./data/broker1/wal/*.snap",
-		Args:    nameOf("file", "SNAPSHOT-FILE"),
+		Args:    cli.NameOf("file", "SNAPSHOT-FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			path := args[0]
 			if b.url != "" {
@@ -158,25 +159,25 @@ func wordsOf(set *partition.Set) *stateWords {
 }
 
 func (s *snapshotReport) table(out io.Writer) error {
-	field(out, "snapshot", s.File)
-	field(out, "shard", s.Shard)
-	field(out, "index", s.Index)
-	field(out, "term", s.Term)
-	field(out, "HW index", s.HW)
-	field(out, "voters", joinUints(s.Voters))
+	cli.Field(out, "snapshot", s.File)
+	cli.Field(out, "shard", s.Shard)
+	cli.Field(out, "index", s.Index)
+	cli.Field(out, "term", s.Term)
+	cli.Field(out, "HW index", s.HW)
+	cli.Field(out, "voters", joinUints(s.Voters))
 	if len(s.Learners) > 0 {
-		field(out, "learners", joinUints(s.Learners))
+		cli.Field(out, "learners", joinUints(s.Learners))
 	}
-	field(out, "state bytes", s.StateBytes)
+	cli.Field(out, "state bytes", s.StateBytes)
 	if s.State == nil {
 		return nil
 	}
-	field(out, "tiered index", s.State.TieredIndex)
-	field(out, "segments", s.State.Segments)
-	field(out, "runs", s.State.Runs)
-	field(out, "topics", s.State.Topics)
+	cli.Field(out, "tiered index", s.State.TieredIndex)
+	cli.Field(out, "segments", s.State.Segments)
+	cli.Field(out, "runs", s.State.Runs)
+	cli.Field(out, "topics", s.State.Topics)
 	fmt.Fprintln(out)
-	t := table(out, "PARTITION", "REF", "LOG START", "TIERED END", "LOG END", "EPOCH", "HOT BYTES", "COLD BYTES", "PRODUCERS")
+	t := cli.Table(out, "PARTITION", "REF", "LOG START", "TIERED END", "LOG END", "EPOCH", "HOT BYTES", "COLD BYTES", "PRODUCERS")
 	for _, p := range s.State.Partitions {
 		fmt.Fprintf(t, "%s/%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", p.Topic, p.Partition, p.Ref, p.LogStart, p.TieredEnd, p.LogEnd, p.Epoch, p.Hot, p.Cold, p.Producers)
 	}

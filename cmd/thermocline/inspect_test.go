@@ -39,7 +39,7 @@ func damage(t *testing.T, path string, offset int64) {
 func wantDamage(t *testing.T, where string, args ...string) {
 	t.Helper()
 	for _, form := range [][]string{nil, {"--json"}} {
-		out, err := cli(t, "", append(append([]string{"inspect"}, args...), form...)...)
+		out, err := execute(t, "", append(append([]string{"inspect"}, args...), form...)...)
 		if err == nil || !strings.Contains(err.Error(), "damaged") {
 			t.Fatalf("inspect %v: expected an error that tells of damage, found %v\n%s", args, err, out)
 		}
@@ -102,7 +102,7 @@ func TestInspectWAL(t *testing.T) {
 	if len(w.Shards) != 1 || w.Shards[0].Entries != 4 || w.Shards[0].LastIndex != 5 || len(w.Snapshots) != 1 || len(w.Damage) != 0 {
 		t.Fatalf("inspect wal: %+v", w)
 	}
-	if _, err := cli(t, "", "inspect", "wal", t.TempDir()); err == nil || !strings.Contains(err.Error(), "no write-ahead log") {
+	if _, err := execute(t, "", "inspect", "wal", t.TempDir()); err == nil || !strings.Contains(err.Error(), "no write-ahead log") {
 		t.Fatalf("a directory without a log: %v", err)
 	}
 	name := filepath.Join(dir, "wal", w.Files[0].File)
@@ -181,7 +181,7 @@ func TestInspectSegmentVerifiesEveryByte(t *testing.T) {
 	}
 	for at := range raw {
 		damage(t, path, int64(at))
-		if out, err := cli(t, "", "inspect", "segment", path); err == nil {
+		if out, err := execute(t, "", "inspect", "segment", path); err == nil {
 			t.Fatalf("a flipped bit at %d of %d went unnoticed:\n%s", at, len(raw), out)
 		}
 		damage(t, path, int64(at))
@@ -205,7 +205,7 @@ func TestInspectManifestOfABucket(t *testing.T) {
 		return key
 	}
 	url := "file://" + dir
-	if _, err := cli(t, "", "inspect", "manifest", "--store", url); err == nil || !strings.Contains(err.Error(), "holds no object of a cluster") {
+	if _, err := execute(t, "", "inspect", "manifest", "--store", url); err == nil || !strings.Contains(err.Error(), "holds no object of a cluster") {
 		t.Fatalf("an empty bucket: %v", err)
 	}
 	key := put(2, 5, 0)
@@ -220,7 +220,7 @@ func TestInspectManifestOfABucket(t *testing.T) {
 	if out := mustCLI(t, "", "inspect", "manifest", "--store", url); !regexp.MustCompile(`(?m)^-  +2-5 .*  -  +segments/`).MatchString(out) || strings.Contains(out, "verified") {
 		t.Fatalf("inspect manifest without --verify printed\n%s", out)
 	}
-	if _, err := cli(t, "", "inspect", "manifest", dir, "--verify"); err == nil || !strings.Contains(err.Error(), "--store") {
+	if _, err := execute(t, "", "inspect", "manifest", dir, "--verify"); err == nil || !strings.Contains(err.Error(), "--store") {
 		t.Fatalf("--verify without a bucket: %v", err)
 	}
 	if out := mustCLI(t, "", "inspect", "segment", key, "--store", url); !strings.Contains(out, "c/"+key) {
@@ -267,7 +267,7 @@ func TestInspectPartitionOfAnotherCluster(t *testing.T) {
 		t.Fatalf("inspect partition printed\n%s", out)
 	}
 	for _, arg := range []string{"seeded/9", "nothing/0", "seeded", "seeded/x"} {
-		if _, err := cli(t, "", "inspect", "partition", arg, "-b", b); err == nil {
+		if _, err := execute(t, "", "inspect", "partition", arg, "-b", b); err == nil {
 			t.Fatalf("inspect partition %s succeeded", arg)
 		}
 	}

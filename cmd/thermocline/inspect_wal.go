@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/wal"
 	"thermocline/wal/shard"
 	"thermocline/wal/vfs"
@@ -33,7 +34,7 @@ snapshot file beside it, and verify all checksums.
 A torn tail, which holds nothing that was acknowledged, is shown and is no
 damage. Beside a running broker the end of the newest file may look torn.`,
 		Example: "  thermocline inspect wal ./data/broker1\n  thermocline inspect wal ./data/broker1 --records --json",
-		Args:    nameOf("directory", "./data/broker1"),
+		Args:    cli.NameOf("directory", "./data/broker1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir, err := logDirectory(args[0])
 			if err != nil {
@@ -205,7 +206,7 @@ func (w *walReport) entry(r wal.ScanRecord) {
 }
 
 func (w *walReport) table(out io.Writer) error {
-	t := table(out, "FILE", "USE", "START", "BYTES", "GROUPS", "ENTRIES", "PAYLOAD", "SYNCED END NAMED")
+	t := cli.Table(out, "FILE", "USE", "START", "BYTES", "GROUPS", "ENTRIES", "PAYLOAD", "SYNCED END NAMED")
 	for _, f := range w.Files {
 		fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", f.File, f.Use, f.Start, f.Bytes, f.Groups, f.Entries, f.Payloads, f.Synced)
 	}
@@ -213,7 +214,7 @@ func (w *walReport) table(out io.Writer) error {
 		return err
 	}
 	fmt.Fprintln(out)
-	t = table(out, "SHARD", "ENTRIES", "INDEXES", "PAYLOAD", "TERM", "VOTE", "COMMIT", "SNAPSHOT", "TRIMMED")
+	t = cli.Table(out, "SHARD", "ENTRIES", "INDEXES", "PAYLOAD", "TERM", "VOTE", "COMMIT", "SNAPSHOT", "TRIMMED")
 	for _, s := range w.Shards {
 		var h wal.HardState
 		var p wal.SnapshotPointer
@@ -230,7 +231,7 @@ func (w *walReport) table(out io.Writer) error {
 	}
 	if len(w.Snapshots) > 0 {
 		fmt.Fprintln(out)
-		t = table(out, "SNAPSHOT FILE", "SHARD", "INDEX", "TERM", "STATE BYTES")
+		t = cli.Table(out, "SNAPSHOT FILE", "SHARD", "INDEX", "TERM", "STATE BYTES")
 		for _, s := range w.Snapshots {
 			fmt.Fprintf(t, "%s\t%d\t%d\t%d\t%d\n", s.File, s.Shard, s.Index, s.Term, s.StateBytes)
 		}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
 )
 
 func main() {
@@ -35,7 +37,7 @@ func main() {
 	if !errors.Is(err, errSaid) {
 		fmt.Fprintf(os.Stderr, "thermocline: %v\n", err)
 	}
-	if errors.As(err, new(interrupted)) {
+	if errors.As(err, new(cli.Interrupted)) {
 		os.Exit(<-code)
 	}
 	os.Exit(1)
@@ -44,10 +46,6 @@ func main() {
 // sameStop is how long further signals count as the first: timeout(1), and whoever
 // signals a process and then its group, send the same one twice.
 const sameStop = time.Second
-
-// interrupted is the end of a command that a signal kept from doing all that it
-// was told to. Commands that run until they are stopped end without an error.
-type interrupted struct{ error }
 
 func root() *cobra.Command {
 	cmd := &cobra.Command{
@@ -72,7 +70,26 @@ for as long as retention says.
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	cmd.AddCommand(topicCommand(), produceCommand(), consumeCommand(), configCommand(), brokerCommand(), etcdCommand(), s3Command(), devCommand(), inspectCommand(), scrubCommand(), statusCommand(), restoreCommand(), storeCommand(), replayCommand(), benchCommand(), bareNodeCommand(), groupCommand(), txnCommand())
+	cmd.AddCommand(
+		bareNodeCommand(),
+		benchCommand(),
+		brokerCommand(),
+		configCommand(),
+		consumeCommand(),
+		devCommand(),
+		etcdCommand(),
+		groupCommand(),
+		inspectCommand(),
+		produceCommand(),
+		replayCommand(),
+		restoreCommand(),
+		s3Command(),
+		scrubCommand(),
+		statusCommand(),
+		storeCommand(),
+		topicCommand(),
+		txnCommand(),
+	)
 	cmd.SetFlagErrorFunc(plainFlagError)
 	refuseUnknown(cmd)
 	return cmd

@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 // produceRetries bounds how often a batch is tried: a few minutes with the
@@ -43,7 +45,7 @@ type produceOptions struct {
 }
 
 func produceCommand() *cobra.Command {
-	c := &cluster{}
+	c := &cli.Cluster{}
 	var o produceOptions
 	cmd := &cobra.Command{
 		Use:   "produce TOPIC [FILE…]",
@@ -62,13 +64,13 @@ It may take 15 minutes (transaction.max.timeout.ms).`,
   thermocline produce flights --input json --key-field origin --timestamp-field date flights.json
   thermocline produce logs --key-separator : --compression zstd --acks all app.log
   thermocline produce prices --transactional-id nightly-import prices.csv`,
-		Args: namesOf("topic", "flights"),
+		Args: cli.NamesOf("topic", "flights"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.input.hasNull = cmd.Flags().Changed("null-value")
 			return o.run(cmd, c, args[0], args[1:])
 		},
 	}
-	c.addFlag(cmd)
+	c.AddFlag(cmd)
 	f := cmd.Flags()
 	f.StringVar(&o.input.kind, "input", "lines", "lines (a record each), json (objects, or one array of them) or file (each file is a record)")
 	f.StringVar(&o.input.keySeparator, "key-separator", "", "with lines: what separates the key from the value")
@@ -87,7 +89,7 @@ It may take 15 minutes (transaction.max.timeout.ms).`,
 	return cmd
 }
 
-func (o *produceOptions) run(cmd *cobra.Command, c *cluster, topic string, files []string) error {
+func (o *produceOptions) run(cmd *cobra.Command, c *cli.Cluster, topic string, files []string) error {
 	if err := o.input.check(); err != nil {
 		return err
 	}
@@ -103,7 +105,7 @@ func (o *produceOptions) run(cmd *cobra.Command, c *cluster, topic string, files
 	if err != nil {
 		return err
 	}
-	cl, err := c.client(cmd.Context(), append(opts, kgo.ProducerBatchMaxBytes(int32(limit)))...)
+	cl, err := c.Client(cmd.Context(), append(opts, kgo.ProducerBatchMaxBytes(int32(limit)))...)
 	if err != nil {
 		return err
 	}
@@ -136,7 +138,7 @@ func endTransaction(ctx context.Context, cl *kgo.Client, failed error) error {
 	defer cancel()
 	if failed == nil {
 		if err := cl.EndTransaction(ctx, kgo.TryCommit); err != nil {
-			return fmt.Errorf("the transaction was not committed: %w", refused(err, ""))
+			return fmt.Errorf("the transaction was not committed: %w", cli.Refused(err, ""))
 		}
 		return nil
 	}
@@ -152,8 +154,8 @@ const defaultMaxMessage = 1_048_588
 // ready makes sure that the topic exists, as far as the brokers create topics on
 // first use, and returns its max.message.bytes. From then on nothing creates it:
 // a topic that is deleted meanwhile stays deleted.
-func (o *produceOptions) ready(cmd *cobra.Command, c *cluster, topic string) (limit int, err error) {
-	cl, err := c.client(cmd.Context())
+func (o *produceOptions) ready(cmd *cobra.Command, c *cli.Cluster, topic string) (limit int, err error) {
+	cl, err := c.Client(cmd.Context())
 	if err != nil {
 		return 0, err
 	}
@@ -166,10 +168,10 @@ func (o *produceOptions) ready(cmd *cobra.Command, c *cluster, topic string) (li
 	if d := found[topic]; !found.Has(topic) || errors.Is(d.Err, kerr.UnknownTopicOrPartition) {
 		n, err := createOnFirstUse(cmd.Context(), cl, topic)
 		if err != nil {
-			return 0, fmt.Errorf("topic %s: %w (create it with: thermocline topic create %s)", shown(topic), refused(err, ""), shown(topic))
+			return 0, fmt.Errorf("topic %s: %w (create it with: thermocline topic create %s)", cli.Shown(topic), cli.Refused(err, ""), cli.Shown(topic))
 		}
 		if !o.quiet {
-			fmt.Fprintf(cmd.ErrOrStderr(), "created topic %s (%d %s): there was none of that name\n", shown(topic), n, plural(n, "partition", "partitions"))
+			fmt.Fprintf(cmd.ErrOrStderr(), "created topic %s (%d %s): there was none of that name\n", cli.Shown(topic), n, cli.Plural(n, "partition", "partitions"))
 		}
 	}
 	configs, err := adm.DescribeTopicConfigs(cmd.Context(), topic)

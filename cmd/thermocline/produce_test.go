@@ -25,7 +25,7 @@ func TestTooLargeARecordIsNamed(t *testing.T) {
 	b := fakeCluster(t)
 	mustCLI(t, "", "topic", "create", "f", "-p", "1", "-b", b)
 	large := strings.Repeat("x", 3_000_000)
-	_, err := cli(t, "one\n"+large+"\nthree\n", "produce", "f", "-b", b)
+	_, err := execute(t, "one\n"+large+"\nthree\n", "produce", "f", "-b", b)
 	if err == nil {
 		t.Fatal("a record above the limit was published")
 	}
@@ -68,7 +68,7 @@ func TestMissingTopicIsCreatedAndSaid(t *testing.T) {
 	if err := cmd.ExecuteContext(t.Context()); err != nil || !strings.Contains(said.String(), "created topic ordrs (2 partitions)") {
 		t.Errorf("found %v and %q", err, said.String())
 	}
-	if _, err := cli(t, "hello", "produce", "ordrs", "-b", fakeCluster(t)); !errors.Is(err, kerr.UnknownTopicOrPartition) || !strings.Contains(err.Error(), "topic create ordrs") {
+	if _, err := execute(t, "hello", "produce", "ordrs", "-b", fakeCluster(t)); !errors.Is(err, kerr.UnknownTopicOrPartition) || !strings.Contains(err.Error(), "topic create ordrs") {
 		t.Errorf("where brokers create nothing: %v", err)
 	}
 }
@@ -171,7 +171,7 @@ func TestJSONKeepsEverything(t *testing.T) {
 
 func TestMistypedConfigIsNotDeleted(t *testing.T) {
 	b := fakeCluster(t)
-	if _, err := cli(t, "", "topic", "alter", "seeded", "--delete-config", "nosuch", "-b", b); err == nil || !strings.Contains(err.Error(), "nosuch") {
+	if _, err := execute(t, "", "topic", "alter", "seeded", "--delete-config", "nosuch", "-b", b); err == nil || !strings.Contains(err.Error(), "nosuch") {
 		t.Errorf("expected an error that names it, found %v", err)
 	}
 	mustCLI(t, "", "topic", "alter", "seeded", "--delete-config", "retention.ms", "-b", b)

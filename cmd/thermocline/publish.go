@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/cli"
 )
 
 // flushWithin is how long an interrupted command waits for what it has sent.
@@ -117,12 +119,12 @@ func (p *publisher) finish(topic string, limit int, read error) (err error) {
 		return p.orInterrupted(err)
 	case p.stop.Err() != nil:
 		if p.sent == 0 {
-			return interrupted{errors.New("interrupted before anything was published")}
+			return cli.Interrupted{Cause: errors.New("interrupted before anything was published")}
 		}
 		if flushed != nil {
-			return interrupted{fmt.Errorf("interrupted: %d of the %d records up to %s were acknowledged, the others may be published or not", p.acked, p.sent, p.last)}
+			return cli.Interrupted{Cause: fmt.Errorf("interrupted: %d of the %d records up to %s were acknowledged, the others may be published or not", p.acked, p.sent, p.last)}
 		}
-		return interrupted{fmt.Errorf("interrupted after %s: everything up to there is published, nothing behind it", p.last)}
+		return cli.Interrupted{Cause: fmt.Errorf("interrupted after %s: everything up to there is published, nothing behind it", p.last)}
 	case flushed != nil:
 		return flushed
 	}
@@ -131,7 +133,7 @@ func (p *publisher) finish(topic string, limit int, read error) (err error) {
 
 func (p *publisher) orInterrupted(err error) error {
 	if p.stop.Err() != nil {
-		return interrupted{err}
+		return cli.Interrupted{Cause: err}
 	}
 	return err
 }
@@ -146,10 +148,10 @@ func others(n int) string {
 // explained says why a record was refused, and what to do about the reasons that
 // people meet first.
 func explained(f failedEvent, topic string, limit int) error {
-	err := refused(f.err, "")
+	err := cli.Refused(f.err, "")
 	switch {
 	case errors.Is(f.err, kerr.MessageTooLarge):
-		return fmt.Errorf("%w: it has %d bytes, and %s takes batches of %d at most (max.message.bytes)", err, f.size, shown(topic), limit)
+		return fmt.Errorf("%w: it has %d bytes, and %s takes batches of %d at most (max.message.bytes)", err, f.size, cli.Shown(topic), limit)
 	case errors.Is(f.err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("%w (create it with: thermocline topic create TOPIC)", err)
 	case errors.Is(f.err, kerr.InvalidRecord):
@@ -163,7 +165,7 @@ func (p *publisher) progress(w io.Writer, quiet bool) (stop func()) {
 	if quiet {
 		return func() {}
 	}
-	return reportProgress(w, func(final bool) string {
+	return cli.ReportProgress(w, func(final bool) string {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		secs := max(time.Since(p.start).Seconds(), 1e-9)

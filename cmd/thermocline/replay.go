@@ -20,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/cli"
 	"thermocline/cmd/parquetfile"
 	"thermocline/cmd/times"
 	"thermocline/ingest/replay"
@@ -69,7 +70,7 @@ missing or damaged are left out and named, and the exit code is 1.
 		Example: `  thermocline replay flights --store minio://minio.example:9000/thermocline --from 2001-02-01 --to 2001-03-01
   thermocline replay flights --store 's3://events?region=eu-west-1' --from 36h --format parquet --output flights.parquet
   duckdb -c "select decode(key), count(*) from 'flights.parquet' group by 1"`,
-		Args: nameOf("topic", "flights"),
+		Args: cli.NameOf("topic", "flights"),
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
 	}
 	f := cmd.Flags()
@@ -150,12 +151,12 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 	run := replay.New(store, topic, o)
 	stop := func() {}
 	if !r.quiet {
-		stop = reportProgress(cmd.ErrOrStderr(), replayProgress(run, time.Now()))
+		stop = cli.ReportProgress(cmd.ErrOrStderr(), replayProgress(run, time.Now()))
 	}
 	err = run.Run(ctx, out.Sink)
 	stop()
 	if ctx.Err() != nil {
-		return interrupted{errors.New("interrupted: not all was read")}
+		return cli.Interrupted{Cause: errors.New("interrupted: not all was read")}
 	}
 	if err == nil {
 		err = out.Close()
@@ -170,7 +171,7 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 func (r *replaying) choose(t *replay.Topic) error {
 	for _, n := range r.partitions {
 		if !slices.ContainsFunc(t.Partitions, func(p replay.Partition) bool { return p.Number == n }) {
-			return fmt.Errorf("topic %s has no partition %d in the bucket: it has %d", shown(t.Name), n, len(t.Partitions))
+			return fmt.Errorf("topic %s has no partition %d in the bucket: it has %d", cli.Shown(t.Name), n, len(t.Partitions))
 		}
 	}
 	if len(r.partitions) > 0 {
@@ -197,7 +198,7 @@ func (r *replaying) open(cmd *cobra.Command, topic string) (out replayOutput, fi
 			return nil, nil, fmt.Errorf("--output: %w", err)
 		}
 		to, finish = f, f.finish
-	} else if r.format == "parquet" && isTerminal(to) {
+	} else if r.format == "parquet" && cli.IsTerminal(to) {
 		return nil, nil, errors.New("a Parquet file is nothing for a terminal: name a file with --output")
 	}
 	signal.Ignore(syscall.SIGPIPE) // a reader that has enough ends the command in good order
@@ -231,13 +232,13 @@ func tellLost(out io.Writer, t *replay.Topic, lost []replay.Lost) error {
 	offsets := int64(0)
 	for i, l := range lost {
 		if offsets += l.To - l.From; i < lostShown {
-			fmt.Fprintf(out, "LOST  %s/%d offsets %d to %d: %v\n", shown(t.Name), l.Partition, l.From, l.To-1, l.Err)
+			fmt.Fprintf(out, "LOST  %s/%d offsets %d to %d: %v\n", cli.Shown(t.Name), l.Partition, l.From, l.To-1, l.Err)
 		}
 	}
 	if len(lost) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d offsets in %d %s are lost; all else was read", offsets, len(lost), plural(len(lost), "place", "places"))
+	return fmt.Errorf("%d offsets in %d %s are lost; all else was read", offsets, len(lost), cli.Plural(len(lost), "place", "places"))
 }
 
 // replayOutput is where a replay's records go, from several partitions at once.

@@ -35,9 +35,9 @@ func TestReplayReadsWhatConsumeReads(t *testing.T) {
 	t.Setenv("MINIO_ACCESS_KEY", "thermocline")
 	t.Setenv("MINIO_SECRET_KEY", strings.TrimSpace(string(secret)))
 	bucket := fmt.Sprintf("minio://127.0.0.1:%d/thermocline/cluster", port+4)
-	out, err := cli(t, "", "replay", "numbers", "--store", bucket, "-q", "-f", "ndjson")
+	out, err := execute(t, "", "replay", "numbers", "--store", bucket, "-q", "-f", "ndjson")
 	for end := time.Now().Add(devWithin); err != nil && time.Now().Before(end); { // the first snapshots come beside the roll
-		out, err = cli(t, "", "replay", "numbers", "--store", bucket, "-q", "-f", "ndjson")
+		out, err = execute(t, "", "replay", "numbers", "--store", bucket, "-q", "-f", "ndjson")
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestReplayReadsWhatConsumeReads(t *testing.T) {
 	}
 
 	// And a topic that was deleted comes back with it.
-	if _, err := cli(t, "", "restore", "--from", bucket, "--topic", "numbers", "-b", b); err == nil || !strings.Contains(err.Error(), "has records") {
+	if _, err := execute(t, "", "restore", "--from", bucket, "--topic", "numbers", "-b", b); err == nil || !strings.Contains(err.Error(), "has records") {
 		t.Errorf("records would be there twice: %v", err)
 	}
 	mustCLI(t, "", "topic", "delete", "numbers", "-b", b)

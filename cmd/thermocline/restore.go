@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/cli"
 	"thermocline/cmd/config"
 	"thermocline/cmd/times"
 	"thermocline/ingest/group"
@@ -34,9 +35,9 @@ type restoring struct {
 	file, from, to string
 	dryRun, each   bool
 	quiet          time.Duration
-	output         output
+	output         cli.Output
 	topics         []string // into a cluster that runs
-	cluster        cluster
+	cluster        cli.Cluster
 }
 
 func restoreCommand() *cobra.Command {
@@ -66,18 +67,18 @@ A deleted topic can return as long as restore.window.ms says.`,
   thermocline restore --config broker.yaml --topic flights -b b1:9092`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := r.output.check(); err != nil {
+			if err := r.output.Check(); err != nil {
 				return err
 			}
 			return r.run(cmd)
 		},
 	}
-	r.output.addFlag(cmd)
+	r.output.AddFlag(cmd)
 	cmd.Flags().StringVar(&r.file, "config", "", "a broker's configuration file: its store.url is used")
 	cmd.Flags().StringVar(&r.from, "from", "", "the bucket instead, as store.url names it")
 	cmd.Flags().StringVar(&r.to, "to", "", "the cluster as it was at this time, within restore.window.ms (2026-03-01T12:00:00Z)")
 	cmd.Flags().StringSliceVar(&r.topics, "topic", nil, "bring only these topics back, into the cluster that runs at --bootstrap-server")
-	r.cluster.addFlag(cmd)
+	r.cluster.AddFlag(cmd)
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: say what would return, and what is missing")
 	cmd.Flags().BoolVar(&r.each, "partitions", false, "name each partition, not only the topics")
 	cmd.Flags().DurationVar(&r.quiet, "quiet", restore.Quiet, "for how long nobody may have written into the bucket")
@@ -113,7 +114,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	report.Seconds = time.Since(began).Seconds()
-	if err := r.output.print(cmd, report, func(out io.Writer) error { return report.table(out, r.each) }); err != nil {
+	if err := r.output.Print(cmd, report, func(out io.Writer) error { return report.table(out, r.each) }); err != nil {
 		return err
 	}
 	if r.dryRun {
@@ -190,15 +191,15 @@ func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (
 }
 
 func (r *returning) table(out io.Writer, each bool) error {
-	field(out, "cluster", r.Cluster)
-	field(out, "topics, groups", "as of "+clock(time.UnixMilli(r.AsOfUnixMilli)))
+	cli.Field(out, "cluster", r.Cluster)
+	cli.Field(out, "topics, groups", "as of "+clock(time.UnixMilli(r.AsOfUnixMilli)))
 	if r.UploadedUnixMilli > 0 {
-		field(out, "records", "uploaded until "+clock(time.UnixMilli(r.UploadedUnixMilli))+"; what was written later is lost")
+		cli.Field(out, "records", "uploaded until "+clock(time.UnixMilli(r.UploadedUnixMilli))+"; what was written later is lost")
 	} else {
-		field(out, "records", "none were uploaded yet")
+		cli.Field(out, "records", "none were uploaded yet")
 	}
 	each = each || len(r.Partitions) <= fewPartitions
-	w := table(out, "TOPIC", "PARTITION", "RECORDS", "NEXT OFFSET", "NEWEST RECORD", "KNOWN TO BE MISSING")
+	w := cli.Table(out, "TOPIC", "PARTITION", "RECORDS", "NEXT OFFSET", "NEWEST RECORD", "KNOWN TO BE MISSING")
 	for rest := r.Partitions; len(rest) > 0; {
 		n := 1
 		for !each && n < len(rest) && rest[n].Topic == rest[0].Topic {

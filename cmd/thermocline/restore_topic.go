@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/cli"
 	"thermocline/ingest/replay"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
@@ -30,7 +31,7 @@ const (
 // restoreTopic brings one topic back into a cluster that runs: it reads it as replay does,
 // and publishes it anew, with partitions, timestamps, keys and headers. at is the time to
 // go back to; zero: the newest that the bucket knows of.
-func restoreTopic(cmd *cobra.Command, c *cluster, store object.Store, name string, at time.Time, dryRun bool) error {
+func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name string, at time.Time, dryRun bool) error {
 	ctx, said := cmd.Context(), cmd.ErrOrStderr()
 	var topic *replay.Topic
 	var err error
@@ -44,15 +45,15 @@ func restoreTopic(cmd *cobra.Command, c *cluster, store object.Store, name strin
 		return err
 	}
 	if !at.IsZero() {
-		fmt.Fprintf(said, "topic %s as it was at %s\n", shown(name), clock(at))
+		fmt.Fprintf(said, "topic %s as it was at %s\n", cli.Shown(name), clock(at))
 	}
 	if dryRun {
 		for _, p := range topic.Partitions {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s/%d  offsets %d to %d would return\n", shown(name), p.Number, p.LogStart, p.TieredEnd-1)
+			fmt.Fprintf(cmd.OutOrStdout(), "%s/%d  offsets %d to %d would return\n", cli.Shown(name), p.Number, p.LogStart, p.TieredEnd-1)
 		}
 		return nil
 	}
-	cl, err := c.client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(returnBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	if err != nil {
 		return err
@@ -62,12 +63,12 @@ func restoreTopic(cmd *cobra.Command, c *cluster, store object.Store, name strin
 		return err
 	}
 	run := replay.New(store, topic, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
-	stop := reportProgress(said, replayProgress(run, time.Now()))
+	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
 	back := &returned{client: cl, moves: map[int32]*offsetMove{}}
 	err = run.Run(ctx, back.sink)
 	stop()
 	if err = errors.Join(err, cl.Flush(ctx), back.failure()); err != nil {
-		return fmt.Errorf("topic %s is back in part alone: delete it before you try again: %w", shown(name), err)
+		return fmt.Errorf("topic %s is back in part alone: delete it before you try again: %w", cli.Shown(name), err)
 	}
 	back.print(cmd.OutOrStdout(), name)
 	return tellLost(said, topic, run.Lost())
@@ -83,18 +84,18 @@ func emptyTopic(ctx context.Context, adm *kadm.Client, t *replay.Topic) error {
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
 	_, err := adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {
-		return refused(err, "")
+		return cli.Refused(err, "")
 	}
 	ends, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, t.Name) })
 	if err != nil {
 		return err
 	}
 	if len(ends[t.Name]) < int(partitions) {
-		return fmt.Errorf("topic %s exists with %d partitions, and had %d: delete it first", shown(t.Name), len(ends[t.Name]), partitions)
+		return fmt.Errorf("topic %s exists with %d partitions, and had %d: delete it first", cli.Shown(t.Name), len(ends[t.Name]), partitions)
 	}
 	for _, p := range ends[t.Name] {
 		if p.Offset > 0 {
-			return fmt.Errorf("topic %s exists and has records: delete it first, or read what it had with thermocline replay", shown(t.Name))
+			return fmt.Errorf("topic %s exists and has records: delete it first, or read what it had with thermocline replay", cli.Shown(t.Name))
 		}
 	}
 	return nil
@@ -141,7 +142,7 @@ func (b *returned) note(r *kgo.Record, old int64, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if err != nil {
-		b.err = cmp.Or(b.err, refused(err, ""))
+		b.err = cmp.Or(b.err, cli.Refused(err, ""))
 		return
 	}
 	m := b.moves[r.Partition]
@@ -171,7 +172,7 @@ func (b *returned) print(out io.Writer, topic string) {
 		case m.oldFirst == m.newFirst:
 			how = "as they were"
 		}
-		fmt.Fprintf(out, "%s/%d  %d records, offsets %d to %d are now %d to %d: %s\n", shown(topic), n, m.records, m.oldFirst, m.oldLast, m.newFirst, m.newLast, how)
+		fmt.Fprintf(out, "%s/%d  %d records, offsets %d to %d are now %d to %d: %s\n", cli.Shown(topic), n, m.records, m.oldFirst, m.oldLast, m.newFirst, m.newLast, how)
 	}
-	fmt.Fprintf(out, "Groups that had read %s: set them where they were with thermocline group reset-offsets.\n", shown(topic))
+	fmt.Fprintf(out, "Groups that had read %s: set them where they were with thermocline group reset-offsets.\n", cli.Shown(topic))
 }

@@ -12,7 +12,7 @@ func TestS3OnATakenPortIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	out, err := cli(t, "", "s3", "--dir", t.TempDir(), "--listen", l.Addr().String())
+	out, err := execute(t, "", "s3", "--dir", t.TempDir(), "--listen", l.Addr().String())
 	if err == nil || out != "" || strings.Count(err.Error(), "in use") != 1 {
 		t.Fatalf("expected a refusal, found %v and %q", err, out)
 	}

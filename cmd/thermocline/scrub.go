@@ -14,13 +14,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/broker"
+	"thermocline/cmd/cli"
 	"thermocline/metadata"
 	"thermocline/tiering"
 )
 
 // scrubCommand has brokers compare the store with what should be in it.
 func scrubCommand() *cobra.Command {
-	var o output
+	var o cli.Output
 	var hosts []string
 	var dryRun, verify, reclaim bool
 	cmd := &cobra.Command{
@@ -43,7 +44,7 @@ Records that are deleted share objects with others, and leave them within a day.
   thermocline scrub --verify --http b1:9644,b2:9644,b3:9644`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
+			if err := o.Check(); err != nil {
 				return err
 			}
 			s := scrubResult{DryRun: dryRun, led: map[metadata.ShardID]bool{}, elsewhere: map[metadata.ShardID]metadata.BrokerID{}}
@@ -55,13 +56,13 @@ Records that are deleted share objects with others, and leave them within a day.
 			if len(s.silent) == len(hosts) {
 				return s.err()
 			}
-			if err := o.print(cmd, &s, s.table); err != nil {
+			if err := o.Print(cmd, &s, s.table); err != nil {
 				return err
 			}
 			return s.err()
 		},
 	}
-	o.addFlag(cmd)
+	o.AddFlag(cmd)
 	cmd.Flags().StringSliceVar(&hosts, "http", []string{"127.0.0.1:9644"}, "http.listener of the brokers")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: say what would be")
 	cmd.Flags().BoolVar(&verify, "verify", false, "read every object whole and compare its checksum")
@@ -132,13 +133,13 @@ func (s *scrubResult) table(out io.Writer) error {
 		}
 	}
 	t := s.total()
-	field(out, "looked at", fmt.Sprintf("%d objects, %d bytes, of %d %s", t.Objects, t.Bytes, len(s.Shards), plural(len(s.Shards), "shard", "shards")))
-	field(out, "orphans", fmt.Sprintf("%d found, %d bytes; %d deleted, %d go later", t.Orphans, t.OrphanBytes, t.Removed, t.Young))
-	field(out, "replaced", fmt.Sprintf("%d wait to be deleted (tiering.delete.delay.ms)", t.Waiting))
+	cli.Field(out, "looked at", fmt.Sprintf("%d objects, %d bytes, of %d %s", t.Objects, t.Bytes, len(s.Shards), cli.Plural(len(s.Shards), "shard", "shards")))
+	cli.Field(out, "orphans", fmt.Sprintf("%d found, %d bytes; %d deleted, %d go later", t.Orphans, t.OrphanBytes, t.Removed, t.Young))
+	cli.Field(out, "replaced", fmt.Sprintf("%d wait to be deleted (tiering.delete.delay.ms)", t.Waiting))
 	if t.Verified > 0 {
-		field(out, "verified", fmt.Sprintf("%d objects, %d bytes", t.Verified, t.VerifiedBytes))
+		cli.Field(out, "verified", fmt.Sprintf("%d objects, %d bytes", t.Verified, t.VerifiedBytes))
 	}
-	field(out, "damaged", t.Damaged)
+	cli.Field(out, "damaged", t.Damaged)
 	return nil
 }
 
@@ -168,7 +169,7 @@ func (s *scrubResult) err() error {
 		}
 	}
 	if n := s.total().Damaged; n > 0 {
-		errs = append(errs, fmt.Errorf("%d damaged %s found", n, plural(int(n), "object", "objects")))
+		errs = append(errs, fmt.Errorf("%d damaged %s found", n, cli.Plural(int(n), "object", "objects")))
 	}
 	return errors.Join(errs...)
 }

@@ -16,7 +16,7 @@ func TestScrubTellsWhatIsFoundWhileABrokerIsAway(t *testing.T) {
 	}))
 	defer here.Close()
 	hosts := away.Listener.Addr().String() + "," + here.Listener.Addr().String()
-	out, err := cli(t, "", "scrub", "--http", hosts)
+	out, err := execute(t, "", "scrub", "--http", hosts)
 	if !strings.Contains(out, "lost.seg") {
 		t.Errorf("expected the damaged object that the other broker names, found %q", out)
 	}
@@ -32,7 +32,7 @@ func TestScrubNamesNoBrokerForAShardWithoutALeader(t *testing.T) {
 		fmt.Fprintln(w, `{"shard":7,"leader":-1}`)
 	}))
 	defer here.Close()
-	_, err := cli(t, "", "scrub", "--http", here.Listener.Addr().String())
+	_, err := execute(t, "", "scrub", "--http", here.Listener.Addr().String())
 	if err == nil || !strings.Contains(err.Error(), "shard 7 was not looked at: nobody leads it") {
 		t.Errorf("expected an error that nobody leads shard 7, found %v", err)
 	}

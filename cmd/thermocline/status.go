@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/broker"
+	"thermocline/cmd/cli"
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 
 // statusCommand shows how a cluster is, as its brokers know it.
 func statusCommand() *cobra.Command {
-	var o output
+	var o cli.Output
 	var hosts []string
 	cmd := &cobra.Command{
 		Use:   "status",
@@ -40,7 +41,7 @@ broker is away, a shard has no leader, or a broker that was named does not answe
   thermocline status --http b1:9644,b2:9644,b3:9644`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.check(); err != nil {
+			if err := o.Check(); err != nil {
 				return err
 			}
 			s := clusterStatus{Brokers: []broker.Status{}}
@@ -52,13 +53,13 @@ broker is away, a shard has no leader, or a broker that was named does not answe
 			if len(s.Brokers) == 0 {
 				return errors.Join(s.silent...)
 			}
-			if err := o.print(cmd, &s, s.table); err != nil {
+			if err := o.Print(cmd, &s, s.table); err != nil {
 				return err
 			}
 			return s.err()
 		},
 	}
-	o.addFlag(cmd)
+	o.AddFlag(cmd)
 	cmd.Flags().StringSliceVar(&hosts, "http", []string{"127.0.0.1:9644"}, "http.listener of the brokers")
 	return cmd
 }
@@ -100,15 +101,15 @@ func (s *clusterStatus) ask(ctx context.Context, host string) error {
 
 func (s *clusterStatus) table(out io.Writer) error {
 	first := s.Brokers[0]
-	field(out, "cluster", first.Cluster)
+	cli.Field(out, "cluster", first.Cluster)
 	unled := "none"
 	if len(first.Unled) > 0 {
 		unled = strings.Trim(fmt.Sprint(first.Unled), "[]")
 	}
-	field(out, "unled shards", unled)
-	field(out, "restorable", restorableText(&first.Restorable, time.Now()))
+	cli.Field(out, "unled shards", unled)
+	cli.Field(out, "restorable", restorableText(&first.Restorable, time.Now()))
 	fmt.Fprintln(out)
-	t := table(out, "BROKER", "ADDRESS", "STATE", "LEADS")
+	t := cli.Table(out, "BROKER", "ADDRESS", "STATE", "LEADS")
 	for _, b := range first.Brokers {
 		state := "alive"
 		if !b.Alive {
@@ -119,13 +120,13 @@ func (s *clusterStatus) table(out io.Writer) error {
 				state = asked.Ready
 			}
 		}
-		fmt.Fprintf(t, "%d\t%s\t%s\t%d %s\n", b.Broker, b.Kafka, state, len(b.Leads), plural(len(b.Leads), "shard", "shards"))
+		fmt.Fprintf(t, "%d\t%s\t%s\t%d %s\n", b.Broker, b.Kafka, state, len(b.Leads), cli.Plural(len(b.Leads), "shard", "shards"))
 	}
 	if err := t.Flush(); err != nil {
 		return err
 	}
 	fmt.Fprintln(out, "\nNot in the store yet:")
-	t = table(out, "SHARD", "BROKER", "RECORDS", "SINCE", "STATE SINCE")
+	t = cli.Table(out, "SHARD", "BROKER", "RECORDS", "SINCE", "STATE SINCE")
 	for _, b := range s.Brokers {
 		for _, one := range b.Shards {
 			if r := one.Restorable; r != nil {
@@ -173,7 +174,7 @@ func (s *clusterStatus) err() error {
 		}
 	}
 	if n := len(first.Unled); n > 0 {
-		errs = append(errs, fmt.Errorf("%d %s without a leader", n, plural(n, "shard is", "shards are")))
+		errs = append(errs, fmt.Errorf("%d %s without a leader", n, cli.Plural(n, "shard is", "shards are")))
 	}
 	return errors.Join(errs...)
 }

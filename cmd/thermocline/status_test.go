@@ -22,7 +22,7 @@ func TestStatusTellsWhatIsMissing(t *testing.T) {
 	}
 	for _, answer := range []any{one, []broker.Status{one}} {
 		here := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(answer) }))
-		out, err := cli(t, "", "status", "--http", here.Listener.Addr().String())
+		out, err := execute(t, "", "status", "--http", here.Listener.Addr().String())
 		here.Close()
 		for _, want := range []string{"cut 31, written 1m3", "b2:9092", "away", "4711 bytes", "12s"} {
 			if !strings.Contains(out, want) {
@@ -39,7 +39,7 @@ func TestStatusTellsWhatIsMissing(t *testing.T) {
 	if got := restorableText(&one.Restorable, time.Now()); !strings.Contains(got, "stop this one") {
 		t.Errorf("found %s", got)
 	}
-	if _, err := cli(t, "", "status", "--http", "127.0.0.1:1"); err == nil || !strings.Contains(err.Error(), "no broker answers at 127.0.0.1:1") {
+	if _, err := execute(t, "", "status", "--http", "127.0.0.1:1"); err == nil || !strings.Contains(err.Error(), "no broker answers at 127.0.0.1:1") {
 		t.Errorf("nobody there: %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 	"thermocline/tiering/object/trial"
@@ -25,7 +26,7 @@ func storeCommand() *cobra.Command {
 }
 
 func storeCheck() *cobra.Command {
-	var o output
+	var o cli.Output
 	var within, each time.Duration
 	cmd := &cobra.Command{
 		Use:   "check URL",
@@ -44,9 +45,9 @@ The exit code is 0 if Thermocline can use the store.`,
 		Example: `  thermocline store check 's3://events/prod?region=eu-west-1'
   thermocline store check minio://minio.example:9000/thermocline
   thermocline store check 's3://events?endpoint=https://s3.example:8333' -o json`,
-		Args: nameOf("store URL", "minio://host:port/bucket"),
+		Args: cli.NameOf("store URL", "minio://host:port/bucket"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.check(); err != nil {
+			if err := o.Check(); err != nil {
 				return err
 			}
 			if within <= 0 || each <= 0 {
@@ -56,13 +57,13 @@ The exit code is 0 if Thermocline can use the store.`,
 			if err != nil {
 				return err
 			}
-			if err := o.print(cmd, r, func(out io.Writer) error { return storeTable(out, r) }); err != nil {
+			if err := o.Print(cmd, r, func(out io.Writer) error { return storeTable(out, r) }); err != nil {
 				return err
 			}
 			return storeVerdict(cmd.Context(), r, within)
 		},
 	}
-	o.addFlag(cmd)
+	o.AddFlag(cmd)
 	cmd.Flags().DurationVar(&within, "within", 2*time.Minute, "stop after this time, whatever is left to try")
 	cmd.Flags().DurationVar(&each, "each", 4*time.Second, "how long one measurement takes at most")
 	return cmd
@@ -96,20 +97,20 @@ func tryStore(ctx context.Context, url string, within time.Duration, o trial.Opt
 }
 
 func storeTable(out io.Writer, r *trial.Report) error {
-	field(out, "store", r.Store)
+	cli.Field(out, "store", r.Store)
 	fmt.Fprintln(out)
 	for _, n := range r.Results {
-		field(out, string(n.State), n.Need)
+		cli.Field(out, string(n.State), n.Need)
 		for _, w := range n.Wrong {
-			field(out, "", "  "+w)
+			cli.Field(out, "", "  "+w)
 		}
 		if n.Means != "" {
-			field(out, "", "  "+n.Means)
+			cli.Field(out, "", "  "+n.Means)
 		}
 	}
 	if len(r.Latency) > 0 {
 		fmt.Fprintln(out)
-		t := table(out, "MILLISECONDS", "REQUESTS", "FAILED", "P50", "P90", "P99", "LONGEST")
+		t := cli.Table(out, "MILLISECONDS", "REQUESTS", "FAILED", "P50", "P90", "P99", "LONGEST")
 		for _, l := range r.Latency {
 			fmt.Fprintf(t, "%s\t%d\t%d\t%.1f\t%.1f\t%.1f\t%.1f\n", l.What, l.Requests, l.Failed, l.P50, l.P90, l.P99, l.Max)
 		}
@@ -119,8 +120,8 @@ func storeTable(out io.Writer, r *trial.Report) error {
 	}
 	if r.Up > 0 {
 		fmt.Fprintln(out)
-		field(out, "up", fmt.Sprintf("%.0f MB/s: what this machine can upload, so the most that a broker here takes in for long", r.Up))
-		field(out, "down", fmt.Sprintf("%.0f MB/s: the most at which old records are read through a broker here", r.Down))
+		cli.Field(out, "up", fmt.Sprintf("%.0f MB/s: what this machine can upload, so the most that a broker here takes in for long", r.Up))
+		cli.Field(out, "down", fmt.Sprintf("%.0f MB/s: the most at which old records are read through a broker here", r.Down))
 	}
 	fmt.Fprintln(out)
 	return nil
@@ -143,9 +144,9 @@ func storeVerdict(ctx context.Context, r *trial.Report, within time.Duration) er
 	}
 	switch {
 	case missing > 0:
-		return errors.Join(fmt.Errorf("Thermocline cannot use this store as it is: %d of %d needs %s missing", missing, len(r.Results), plural(missing, "is", "are")), left)
+		return errors.Join(fmt.Errorf("Thermocline cannot use this store as it is: %d of %d needs %s missing", missing, len(r.Results), cli.Plural(missing, "is", "are")), left)
 	case ctx.Err() != nil:
-		return errors.Join(interrupted{errors.New("the check was interrupted")}, left)
+		return errors.Join(cli.Interrupted{Cause: errors.New("the check was interrupted")}, left)
 	case untried > 0:
 		return errors.Join(fmt.Errorf("the time was over (--within %v) with %d of %d needs to try", within, untried, len(r.Results)), left)
 	}

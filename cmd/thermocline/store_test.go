@@ -24,15 +24,15 @@ func TestStoreCheck(t *testing.T) {
 }
 
 func TestStoreCheckOfNoStore(t *testing.T) {
-	out, err := cli(t, "", "store", "check", "minio://k:s@127.0.0.1:1/bucket")
+	out, err := execute(t, "", "store", "check", "minio://k:s@127.0.0.1:1/bucket")
 	if err == nil || !strings.Contains(err.Error(), "cannot use this store") || !strings.Contains(out, "cannot be reached") || strings.Contains(out, "k:s") {
 		t.Errorf("%v\n%s", err, out)
 	}
-	_, err = cli(t, "", "store", "check", "file://"+t.TempDir()+"/missing")
+	_, err = execute(t, "", "store", "check", "file://"+t.TempDir()+"/missing")
 	if err == nil || !strings.Contains(err.Error(), "make it first") {
 		t.Errorf("%v", err)
 	}
-	_, err = cli(t, "", "store", "check", "file://"+t.TempDir(), "--within", "1ns")
+	_, err = execute(t, "", "store", "check", "file://"+t.TempDir(), "--within", "1ns")
 	if err == nil || !strings.Contains(err.Error(), "the time was over") {
 		t.Errorf("%v", err)
 	}

@@ -4,20 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
-
 	"thermocline/wal/vfs"
 )
-
-func TestNamesAreShownAsATerminalMay(t *testing.T) {
-	for name, want := range map[string]string{
-		"audit": "audit", "": `""`, "a\x1b[31mb": `"a\x1b[31mb"`, "a\nb": `"a\nb"`, "zürich": "zürich", "\xff": `"\xff"`, `a"b`: `"a\"b"`,
-		strings.Repeat("x", 10_000): strings.Repeat("x", nameShown) + "… (10000 bytes)",
-	} {
-		if got := shown(name); got != want {
-			t.Errorf("%q: expected %s, found %s", name, want, got)
-		}
-	}
-}
 
 func TestTextsOfMistakes(t *testing.T) {
 	b := fakeCluster(t)
@@ -40,7 +28,7 @@ func TestTextsOfMistakes(t *testing.T) {
 		} else {
 			args = append(args, "--data-dir", t.TempDir())
 		}
-		_, err := cli(t, "", args...)
+		_, err := execute(t, "", args...)
 		if err == nil || !strings.Contains(err.Error(), tc.want) || strings.Contains(err.Error(), tc.not) {
 			t.Errorf("%.80s: expected an error with %q and without %.20q, found %.600v", tc.line, tc.want, tc.not, err)
 		}

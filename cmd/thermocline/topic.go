@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/cli"
 )
 
 // rollConfig is the topic config whose change asks the shards' leaders to
@@ -21,20 +23,20 @@ import (
 const rollConfig = "thermocline.roll"
 
 func topicCommand() *cobra.Command {
-	c := &cluster{}
-	var o output
+	c := &cli.Cluster{}
+	var o cli.Output
 	cmd := &cobra.Command{
 		Use:               "topic",
 		Short:             "Create, list, describe, alter, roll and delete topics",
-		PersistentPreRunE: func(*cobra.Command, []string) error { return o.check() },
+		PersistentPreRunE: func(*cobra.Command, []string) error { return o.Check() },
 	}
-	c.addFlag(cmd)
-	o.addFlag(cmd)
+	c.AddFlag(cmd)
+	o.AddFlag(cmd)
 	cmd.AddCommand(topicCreate(c), topicList(c, &o), topicDescribe(c, &o), topicAlter(c), topicDelete(c), topicRoll(c))
 	return cmd
 }
 
-func topicCreate(c *cluster) *cobra.Command {
+func topicCreate(c *cli.Cluster) *cobra.Command {
 	var partitions int32
 	var factor int16
 	var configs []string
@@ -44,12 +46,12 @@ func topicCreate(c *cluster) *cobra.Command {
 		Use:     "create TOPIC…",
 		Short:   "Create topics",
 		Example: "  thermocline topic create flights --partitions 12 --config retention.ms=-1",
-		Args:    namesOf("topic", "flights"),
+		Args:    cli.NamesOf("topic", "flights"),
 		PreRunE: func(*cobra.Command, []string) (err error) {
 			set, err = parseConfigs("--config", configs)
 			return err
 		},
-		RunE: c.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			answers, err := adm.CreateTopics(cmd.Context(), partitions, factor, set, args...)
 			if err != nil {
 				return err
@@ -61,7 +63,7 @@ func topicCreate(c *cluster) *cobra.Command {
 					return nil
 				}
 				if a.Err != nil {
-					return refused(a.Err, a.ErrMessage)
+					return cli.Refused(a.Err, a.ErrMessage)
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "created %s\n", name)
 				return warnOfIdleConfigs(cmd, adm, name, set)
@@ -75,12 +77,12 @@ func topicCreate(c *cluster) *cobra.Command {
 	return cmd
 }
 
-func topicList(c *cluster, o *output) *cobra.Command {
+func topicList(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List topics with their partitions",
 		Args:  cobra.NoArgs,
-		RunE: c.run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
+		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
 			topics, err := adm.ListTopics(cmd.Context())
 			if err != nil {
 				return err
@@ -89,8 +91,8 @@ func topicList(c *cluster, o *output) *cobra.Command {
 			for _, t := range topics.Sorted() {
 				list = append(list, listedTopic{t.Topic, len(t.Partitions), t.Partitions.NumReplicas(), t.ID.String()})
 			}
-			return o.print(cmd, list, func(out io.Writer) error {
-				w := table(out, "TOPIC", "PARTITIONS", "REPLICAS", "ID")
+			return o.Print(cmd, list, func(out io.Writer) error {
+				w := cli.Table(out, "TOPIC", "PARTITIONS", "REPLICAS", "ID")
 				for _, t := range list {
 					fmt.Fprintf(w, "%s\t%d\t%d\t%s\n", t.Topic, t.Partitions, t.Replicas, t.ID)
 				}
@@ -108,12 +110,12 @@ type listedTopic struct {
 	ID         string `json:"id"`
 }
 
-func topicDescribe(c *cluster, o *output) *cobra.Command {
+func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	return &cobra.Command{
 		Use:   "describe TOPIC…",
 		Short: "Show partitions, leaders, offsets and set configs",
-		Args:  namesOf("topic", "flights"),
-		RunE: c.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		Args:  cli.NamesOf("topic", "flights"),
+		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			topics, err := adm.ListTopics(cmd.Context(), args...)
 			if err != nil {
 				return err
@@ -125,12 +127,12 @@ func topicDescribe(c *cluster, o *output) *cobra.Command {
 			failed := each("topic", args, func(name string) error {
 				t, ok := topics[name]
 				if !ok || t.Err != nil {
-					return orUnknown(t.Err)
+					return cli.OrUnknown(t.Err)
 				}
 				found = append(found, describeTopic(t, starts, ends, configs))
 				return nil
 			})
-			err = o.print(cmd, found, func(out io.Writer) error {
+			err = o.Print(cmd, found, func(out io.Writer) error {
 				for _, t := range found {
 					if err := t.print(out); err != nil {
 						return err
@@ -182,14 +184,14 @@ func (d *describedTopic) print(out io.Writer) error {
 	for _, k := range slices.Sorted(maps.Keys(d.Configs)) {
 		fmt.Fprintf(out, "  %s=%s\n", k, d.Configs[k])
 	}
-	w := table(out, "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
+	w := cli.Table(out, "PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "START", "END")
 	for _, p := range d.Partitions {
-		fmt.Fprintf(w, "%d\t%d\t%d\t%s\t%s\t%s\t%s\n", p.Partition, p.Leader, p.Epoch, joinInts(p.Replicas), joinInts(p.ISR), orAsked(p.Start), orAsked(p.End))
+		fmt.Fprintf(w, "%d\t%d\t%d\t%s\t%s\t%s\t%s\n", p.Partition, p.Leader, p.Epoch, cli.JoinInts(p.Replicas), cli.JoinInts(p.ISR), orAsked(p.Start), orAsked(p.End))
 	}
 	return w.Flush()
 }
 
-func topicAlter(c *cluster) *cobra.Command {
+func topicAlter(c *cli.Cluster) *cobra.Command {
 	var partitions int
 	var configs, deletes []string
 	var set map[string]*string
@@ -197,7 +199,7 @@ func topicAlter(c *cluster) *cobra.Command {
 		Use:     "alter TOPIC",
 		Short:   "Change configs or add partitions",
 		Example: "  thermocline topic alter flights --config retention.ms=86400000 --partitions 24",
-		Args:    nameOf("topic", "flights"),
+		Args:    cli.NameOf("topic", "flights"),
 		PreRunE: func(*cobra.Command, []string) (err error) {
 			if len(configs) == 0 && len(deletes) == 0 && partitions == 0 {
 				return errors.New("nothing to change: give --config, --delete-config or --partitions")
@@ -205,7 +207,7 @@ func topicAlter(c *cluster) *cobra.Command {
 			set, err = parseConfigs("--config", configs)
 			return err
 		},
-		RunE: c.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			if err := knownConfigs(cmd.Context(), adm, args[0], deletes); err != nil {
 				return err
 			}
@@ -218,7 +220,7 @@ func topicAlter(c *cluster) *cobra.Command {
 					return err
 				}
 				if a := answers[args[0]]; a.Err != nil {
-					return fmt.Errorf("topic %s: %w", shown(args[0]), refused(a.Err, a.ErrMessage))
+					return fmt.Errorf("topic %s: %w", cli.Shown(args[0]), cli.Refused(a.Err, a.ErrMessage))
 				}
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "altered %s\n", args[0])
@@ -239,12 +241,12 @@ func knownConfigs(ctx context.Context, adm *kadm.Client, topic string, names []s
 	}
 	described, err := adm.DescribeTopicConfigs(ctx, topic)
 	if err != nil {
-		return fmt.Errorf("asking for the configs of %s: %w", shown(topic), err)
+		return fmt.Errorf("asking for the configs of %s: %w", cli.Shown(topic), err)
 	}
 	known := map[string]bool{}
 	for _, r := range described {
 		if r.Err != nil {
-			return fmt.Errorf("topic %s: %w", shown(topic), refused(r.Err, r.ErrMessage))
+			return fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(r.Err, r.ErrMessage))
 		}
 		for _, c := range r.Configs {
 			known[c.Key] = true
@@ -252,7 +254,7 @@ func knownConfigs(ctx context.Context, adm *kadm.Client, topic string, names []s
 	}
 	for _, n := range names {
 		if !known[n] {
-			return fmt.Errorf("--delete-config: topics have no config %q (their configs: thermocline topic describe %s, and Kafka's manual)", n, shown(topic))
+			return fmt.Errorf("--delete-config: topics have no config %q (their configs: thermocline topic describe %s, and Kafka's manual)", n, cli.Shown(topic))
 		}
 	}
 	return nil
@@ -275,25 +277,25 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, topic string, set map[s
 	}
 	for _, a := range answers {
 		if a.Err != nil {
-			return fmt.Errorf("topic %s: %w", shown(topic), refused(a.Err, a.ErrMessage))
+			return fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(a.Err, a.ErrMessage))
 		}
 	}
 	return nil
 }
 
-func topicDelete(c *cluster) *cobra.Command {
+func topicDelete(c *cli.Cluster) *cobra.Command {
 	return &cobra.Command{
 		Use:   "delete TOPIC…",
 		Short: "Delete topics and their data",
-		Args:  namesOf("topic", "flights"),
-		RunE: c.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		Args:  cli.NamesOf("topic", "flights"),
+		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			answers, err := adm.DeleteTopics(cmd.Context(), args...)
 			if err != nil {
 				return err
 			}
 			return each("topic", args, func(name string) error {
 				if a := answers[name]; a.Err != nil {
-					return refused(a.Err, a.ErrMessage)
+					return cli.Refused(a.Err, a.ErrMessage)
 				}
 				fmt.Fprintf(cmd.OutOrStdout(), "deleted %s\n", name)
 				return nil
@@ -302,7 +304,7 @@ func topicDelete(c *cluster) *cobra.Command {
 	}
 }
 
-func topicRoll(c *cluster) *cobra.Command {
+func topicRoll(c *cli.Cluster) *cobra.Command {
 	var wait bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
@@ -311,8 +313,8 @@ func topicRoll(c *cluster) *cobra.Command {
 		Long: `Seal what the brokers hold of a topic, upload it to the object store and trim
 it from the brokers now, instead of after tiering.segment.bytes or
 tiering.segment.ms. Other topics in the same shards go along.`,
-		Args: nameOf("topic", "flights"),
-		RunE: c.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		Args: cli.NameOf("topic", "flights"),
+		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
 			ends, err := askForRoll(ctx, adm, args[0])
@@ -341,7 +343,7 @@ tiering.segment.ms. Other topics in the same shards go along.`,
 func askForRoll(ctx context.Context, adm *kadm.Client, topic string) (kadm.ListedOffsets, error) {
 	ends, err := listOffsetsUntil(ctx, func(ctx context.Context) (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, topic) })
 	if err != nil {
-		return nil, fmt.Errorf("topic %s: %w", shown(topic), refused(err, ""))
+		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
 	until, _ := ctx.Deadline()
 	now := strconv.FormatInt(time.Now().UnixMilli(), 10)
@@ -410,7 +412,7 @@ func each(kind string, names []string, do func(string) error) error {
 	var errs []error
 	for _, n := range names {
 		if err := do(n); err != nil {
-			errs = append(errs, fmt.Errorf("%s %s: %w", kind, shown(n), err))
+			errs = append(errs, fmt.Errorf("%s %s: %w", kind, cli.Shown(n), err))
 		}
 	}
 	return errors.Join(errs...)

@@ -12,12 +12,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 // txnOptions are what every txn command knows.
 type txnOptions struct {
-	cluster
-	output output
+	cli.Cluster
+	output cli.Output
 }
 
 func txnCommand() *cobra.Command {
@@ -41,10 +43,10 @@ them.`,
   thermocline txn abort payments-0             end it, and fence its producer
   thermocline txn find-hanging                 what nobody else will end
   thermocline txn abort --topic flights:3 --producer 4711`,
-		PersistentPreRunE: func(*cobra.Command, []string) error { return o.output.check() },
+		PersistentPreRunE: func(*cobra.Command, []string) error { return o.output.Check() },
 	}
-	o.cluster.addFlag(cmd)
-	o.output.addFlag(cmd)
+	o.Cluster.AddFlag(cmd)
+	o.output.AddFlag(cmd)
 	cmd.AddCommand(txnList(o), txnDescribe(o), txnFindHanging(o), txnAbort(o))
 	return cmd
 }
@@ -73,7 +75,7 @@ partitions are being told; CompleteCommit and CompleteAbort say how the last one
 		Example: "  thermocline txn list\n  thermocline txn list --state ongoing --output json",
 		Args:    cobra.NoArgs,
 		PreRunE: func(*cobra.Command, []string) error { return knownWords("--state", states, txnStates) },
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
 			listed, failed := listTxns(cmd.Context(), adm, nil)
 			out := []listedTxn{}
 			for _, t := range listed.Sorted() {
@@ -81,10 +83,10 @@ partitions are being told; CompleteCommit and CompleteAbort say how the last one
 					out = append(out, listedTxn{t.TxnID, t.ProducerID, t.State, t.Coordinator})
 				}
 			}
-			err := o.output.print(cmd, out, func(w io.Writer) error {
-				tw := table(w, "TRANSACTIONAL ID", "PRODUCER", "STATE", "COORDINATOR")
+			err := o.output.Print(cmd, out, func(w io.Writer) error {
+				tw := cli.Table(w, "TRANSACTIONAL ID", "PRODUCER", "STATE", "COORDINATOR")
 				for _, t := range out {
-					fmt.Fprintf(tw, "%s\t%d\t%s\t%d\n", shown(t.ID), t.Producer, t.State, t.Coordinator)
+					fmt.Fprintf(tw, "%s\t%d\t%s\t%d\n", cli.Shown(t.ID), t.Producer, t.State, t.Coordinator)
 				}
 				return tw.Flush()
 			})
@@ -103,7 +105,7 @@ func listTxns(ctx context.Context, adm *kadm.Client, producers []int64) (all kad
 		return err
 	})
 	if err != nil {
-		return all, fmt.Errorf("not every broker has listed its transactions: %w", refused(err, ""))
+		return all, fmt.Errorf("not every broker has listed its transactions: %w", cli.Refused(err, ""))
 	}
 	return all, nil
 }
@@ -125,8 +127,8 @@ func txnDescribe(o *txnOptions) *cobra.Command {
 and of an open transaction when it began, when it will be aborted if nobody ends it, and
 the partitions that take part.`,
 		Example: "  thermocline txn describe payments-0",
-		Args:    namesOf("transactional id", "payments-0"),
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		Args:    cli.NamesOf("transactional id", "payments-0"),
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			out := []describedTxn{}
 			failed := each("transactional id", args, func(id string) error {
 				d, err := describeTxn(cmd.Context(), adm, id)
@@ -135,7 +137,7 @@ the partitions that take part.`,
 				}
 				return err
 			})
-			err := o.output.print(cmd, out, func(w io.Writer) error {
+			err := o.output.Print(cmd, out, func(w io.Writer) error {
 				for i := range out {
 					if i > 0 {
 						fmt.Fprintln(w)
@@ -159,7 +161,7 @@ func describeTxn(ctx context.Context, adm *kadm.Client, id string) (describedTxn
 		return err
 	})
 	if err != nil {
-		return describedTxn{}, refused(err, "")
+		return describedTxn{}, cli.Refused(err, "")
 	}
 	out := describedTxn{
 		listedTxn: listedTxn{id, d.ProducerID, d.State, d.Coordinator},
@@ -176,18 +178,18 @@ func describeTxn(ctx context.Context, adm *kadm.Client, id string) (describedTxn
 }
 
 func (d *describedTxn) describe(w io.Writer) {
-	field(w, "id", shown(d.ID))
-	field(w, "state", d.State)
-	field(w, "producer", fmt.Sprintf("%d, epoch %d", d.Producer, d.Epoch))
-	field(w, "coordinator", fmt.Sprintf("broker %d", d.Coordinator))
+	cli.Field(w, "id", cli.Shown(d.ID))
+	cli.Field(w, "state", d.State)
+	cli.Field(w, "producer", fmt.Sprintf("%d, epoch %d", d.Producer, d.Epoch))
+	cli.Field(w, "coordinator", fmt.Sprintf("broker %d", d.Coordinator))
 	timeout := time.Duration(d.TimeoutMS) * time.Millisecond
 	if d.Started == nil {
-		field(w, "timeout", timeout)
+		cli.Field(w, "timeout", timeout)
 		return
 	}
-	field(w, "started", fmt.Sprintf("%s, %v ago", d.Started.Format(time.RFC3339), time.Since(*d.Started).Round(time.Second)))
-	field(w, "timeout", fmt.Sprintf("%v: aborted at %s unless it ends before", timeout, d.Started.Add(timeout).Format(time.RFC3339)))
-	field(w, "partitions", partitionText(d.Partitions))
+	cli.Field(w, "started", fmt.Sprintf("%s, %v ago", d.Started.Format(time.RFC3339), time.Since(*d.Started).Round(time.Second)))
+	cli.Field(w, "timeout", fmt.Sprintf("%v: aborted at %s unless it ends before", timeout, d.Started.Add(timeout).Format(time.RFC3339)))
+	cli.Field(w, "partitions", partitionText(d.Partitions))
 }
 
 // abortByID ends what is open under a transactional id, as a new producer of that name

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/cmd/cli"
 )
 
 // hangingAfter is how long a transaction may have been silent before it is looked into:
@@ -49,7 +51,7 @@ there for ever. Those that are merely slow are not listed; see thermocline txn l
 			}
 			return where.check()
 		},
-		RunE: o.run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
+		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
 			scope, err := where.find(cmd.Context(), adm)
 			if err != nil {
 				return err
@@ -58,12 +60,12 @@ there for ever. Those that are merely slow are not listed; see thermocline txn l
 			if err != nil {
 				return err
 			}
-			return o.output.print(cmd, hanging, func(w io.Writer) error {
+			return o.output.Print(cmd, hanging, func(w io.Writer) error {
 				if len(hanging) == 0 {
 					_, err := fmt.Fprintln(w, "no transaction hangs")
 					return err
 				}
-				tw := table(w, "TOPIC", "PARTITION", "PRODUCER", "EPOCH", "FIRST OFFSET", "LAST WRITE", "TRANSACTIONAL ID")
+				tw := cli.Table(w, "TOPIC", "PARTITION", "PRODUCER", "EPOCH", "FIRST OFFSET", "LAST WRITE", "TRANSACTIONAL ID")
 				for _, t := range hanging {
 					fmt.Fprintf(tw, "%s\t%d\t%d\t%d\t%d\t%s\t%s\n", t.Topic, t.Partition, t.Producer, t.Epoch, t.First, t.LastWrite.Format(time.RFC3339), shownOrDash(t.ID))
 				}
@@ -84,7 +86,7 @@ func shownOrDash(id string) string {
 	if id == "" {
 		return "-"
 	}
-	return shown(id)
+	return cli.Shown(id)
 }
 
 // find looks up what --topic names; nothing is everything.
@@ -106,7 +108,7 @@ func openTxns(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]op
 		described, err = adm.DescribeProducers(ctx, scope)
 		described.EachPartition(func(p kadm.DescribedProducersPartition) {
 			if p.Err != nil {
-				err = cmp.Or(err, fmt.Errorf("%s/%d: %w", p.Topic, p.Partition, refused(p.Err, p.ErrMessage)))
+				err = cmp.Or(err, fmt.Errorf("%s/%d: %w", p.Topic, p.Partition, cli.Refused(p.Err, p.ErrMessage)))
 			}
 		})
 		return err
@@ -174,7 +176,7 @@ func unknownToCoordinators(ctx context.Context, adm *kadm.Client, open []openTxn
 	for _, l := range listed {
 		d, err := describeTxn(ctx, adm, l.TxnID)
 		if err != nil {
-			return nil, fmt.Errorf("transactional id %s: %w", shown(l.TxnID), err)
+			return nil, fmt.Errorf("transactional id %s: %w", cli.Shown(l.TxnID), err)
 		}
 		known[l.ProducerID] = d
 	}
@@ -210,7 +212,7 @@ those in others may be committed.`,
 			return errors.New("name transactional ids, as in thermocline txn abort payments-0, or give both --topic flights:3 and --producer 4711")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			cl, err := o.client(cmd.Context())
+			cl, err := o.Client(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -221,10 +223,10 @@ those in others may be committed.`,
 			}
 			return each("transactional id", args, func(id string) error {
 				if err := abortByID(cmd.Context(), adm, cl, id); err != nil {
-					return refused(err, "")
+					return cli.Refused(err, "")
 				}
-				return o.output.print(cmd, map[string]string{"aborted": id}, func(w io.Writer) error {
-					_, err := fmt.Fprintf(w, "aborted %s\n", shown(id))
+				return o.output.Print(cmd, map[string]string{"aborted": id}, func(w io.Writer) error {
+					_, err := fmt.Fprintf(w, "aborted %s\n", cli.Shown(id))
 					return err
 				})
 			})
@@ -261,14 +263,14 @@ func (o *txnOptions) abortInPartition(cmd *cobra.Command, adm *kadm.Client, plac
 		ProducerID: producer, ProducerEpoch: t.Epoch, CoordinatorEpoch: max(t.coordinatorEpoch, 0), Topics: scope,
 	})
 	if err != nil {
-		return refused(err, "")
+		return cli.Refused(err, "")
 	}
 	for _, a := range answers.SortedPartitions() {
 		if a.Err != nil {
-			return fmt.Errorf("%s: %w", place, refused(a.Err, ""))
+			return fmt.Errorf("%s: %w", place, cli.Refused(a.Err, ""))
 		}
 	}
-	return o.output.print(cmd, t, func(w io.Writer) error {
+	return o.output.Print(cmd, t, func(w io.Writer) error {
 		_, err := fmt.Fprintf(w, "aborted the transaction of producer %d in %s, open since offset %d\n", producer, place, t.First)
 		return err
 	})

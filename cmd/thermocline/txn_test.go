@@ -61,7 +61,7 @@ func TestTransactionsFromListToAbort(t *testing.T) {
 	if err := cl.EndTransaction(context.Background(), kgo.TryCommit); err == nil {
 		t.Fatal("the producer whose transaction was aborted has committed it")
 	}
-	if _, err := cli(t, "", "txn", "abort", "payments-0", "-b", b); err == nil || !strings.Contains(err.Error(), "no open transaction") {
+	if _, err := execute(t, "", "txn", "abort", "payments-0", "-b", b); err == nil || !strings.Contains(err.Error(), "no open transaction") {
 		t.Fatalf("a second abort: %v", err)
 	}
 }
@@ -72,7 +72,7 @@ func TestATransactionIsAbortedInItsPartition(t *testing.T) {
 	var listed []listedTxn
 	txnJSON(t, &listed, "list", "-b", b)
 	producer := strconv.FormatInt(listed[0].Producer, 10)
-	if _, err := cli(t, "", "txn", "abort", "--topic", "seeded:0", "--producer", producer, "-b", b); err == nil || !strings.Contains(err.Error(), "has no open transaction in seeded:0") {
+	if _, err := execute(t, "", "txn", "abort", "--topic", "seeded:0", "--producer", producer, "-b", b); err == nil || !strings.Contains(err.Error(), "has no open transaction in seeded:0") {
 		t.Fatalf("in another partition: %v", err)
 	}
 	if out := mustCLI(t, "", "txn", "abort", "--topic", "seeded:1", "--producer", producer, "-b", b); !strings.Contains(out, "open since offset 0") {
@@ -93,7 +93,7 @@ func TestTxnMistakesAreExplained(t *testing.T) {
 		{"find-hanging --older soon", "--older"},
 		{"find-hanging --topic nosuch:0", "topic nosuch: does not exist"},
 	} {
-		if _, err := cli(t, "", append(append([]string{"txn"}, strings.Fields(tc.line)...), "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := execute(t, "", append(append([]string{"txn"}, strings.Fields(tc.line)...), "-b", b)...); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: want an error with %q, got %v", tc.line, tc.want, err)
 		}
 	}
@@ -109,14 +109,14 @@ func TestPublishedAsOne(t *testing.T) {
 	if got := strings.Count(committed(), "\n"); got != 50 {
 		t.Fatalf("after a commit: %d records", got)
 	}
-	_, err := cli(t, "{}\n{}\n{", "produce", "seeded", "-q", "--input", "json", "--partition", "0", "--transactional-id", "import", "-b", b)
+	_, err := execute(t, "{}\n{}\n{", "produce", "seeded", "-q", "--input", "json", "--partition", "0", "--transactional-id", "import", "-b", b)
 	if err == nil || !strings.Contains(err.Error(), "the transaction was aborted") {
 		t.Fatalf("input that ends too early: %v", err)
 	}
 	if got := strings.Count(committed(), "\n"); got != 50 {
 		t.Fatalf("after an abort: %d records", got)
 	}
-	if _, err := cli(t, "", "produce", "seeded", "--transactional-id", "import", "--acks", "1", "-b", b); err == nil || !strings.Contains(err.Error(), "needs --acks all") {
+	if _, err := execute(t, "", "produce", "seeded", "--transactional-id", "import", "--acks", "1", "-b", b); err == nil || !strings.Contains(err.Error(), "needs --acks all") {
 		t.Fatalf("with one ack: %v", err)
 	}
 }

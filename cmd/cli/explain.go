@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"cmp"
@@ -41,9 +41,9 @@ var plainly = map[*kerr.Error]string{
 	kerr.UnsupportedVersion:      "the brokers are too old for this request, or do not serve it",
 }
 
-// refused turns a broker's error into a sentence. The broker's own message
+// Refused turns a broker's error into a sentence. The broker's own message
 // knows more than the code's description, so that one of them is enough.
-func refused(err error, message string) error {
+func Refused(err error, message string) error {
 	var k *kerr.Error
 	if !errors.As(err, &k) {
 		if message == "" {
@@ -58,10 +58,10 @@ func refused(err error, message string) error {
 	return refusal{text, err}
 }
 
-// orUnknown is the refusal of a topic that an answer has an error for, or lacks.
-func orUnknown(err error) error {
+// OrUnknown is the refusal of a topic that an answer has an error for, or lacks.
+func OrUnknown(err error) error {
 	if err == nil {
 		err = kerr.UnknownTopicOrPartition
 	}
-	return refused(err, "")
+	return Refused(err, "")
 }

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"fmt"
@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// namesOf wants one argument or more, each the name of a thing of a kind.
-func namesOf(kind, example string) cobra.PositionalArgs {
+// NamesOf wants one argument or more, each the name of a thing of a kind.
+func NamesOf(kind, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return fmt.Errorf("name a %s, as in %s %s", kind, cmd.CommandPath(), example)
@@ -19,13 +19,13 @@ func namesOf(kind, example string) cobra.PositionalArgs {
 	}
 }
 
-// nameOf wants one argument, the name of a thing of a kind.
-func nameOf(kind, example string) cobra.PositionalArgs {
+// NameOf wants one argument, the name of a thing of a kind.
+func NameOf(kind, example string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > 1 {
 			return fmt.Errorf("%s takes one %s, not %d", cmd.CommandPath(), kind, len(args))
 		}
-		return namesOf(kind, example)(cmd, args)
+		return NamesOf(kind, example)(cmd, args)
 	}
 }
 
@@ -33,15 +33,15 @@ func nameOf(kind, example string) cobra.PositionalArgs {
 // have at most 249 characters, and groups have no limit of their own.
 const nameShown = 300
 
-// shown is a name as a terminal may show it: one that has anything but plain
+// Shown is a name as a terminal may show it: one that has anything but plain
 // printable characters is quoted, and one that is very long shortened.
-func shown(name string) string {
+func Shown(name string) string {
 	if len(name) > nameShown {
 		cut := nameShown
 		for cut > 0 && !utf8.RuneStart(name[cut]) {
 			cut--
 		}
-		return shown(name[:cut]) + "… (" + strconv.Itoa(len(name)) + " bytes)"
+		return Shown(name[:cut]) + "… (" + strconv.Itoa(len(name)) + " bytes)"
 	}
 	plain := name != "" && utf8.ValidString(name)
 	for _, r := range name {

@@ -1,4 +1,4 @@
-package main
+package cli
 
 import (
 	"context"
@@ -16,21 +16,22 @@ import (
 // it says which addresses it tried.
 const dialTimeout = 10 * time.Second
 
-// cluster is how the tools find a cluster: any Kafka-protocol one.
-type cluster struct{ bootstrap string }
+// Cluster is how the tools find a cluster: any Kafka-protocol one.
+type Cluster struct{ Bootstrap string }
 
-func (c *cluster) addFlag(cmd *cobra.Command) {
+// AddFlag gives cmd, and the commands below it, --bootstrap-server.
+func (c *Cluster) AddFlag(cmd *cobra.Command) {
 	def := "127.0.0.1:9092"
 	if v := os.Getenv("THERMOCLINE_BOOTSTRAP_SERVER"); v != "" {
 		def = v
 	}
-	cmd.PersistentFlags().StringVarP(&c.bootstrap, "bootstrap-server", "b", def,
+	cmd.PersistentFlags().StringVarP(&c.Bootstrap, "bootstrap-server", "b", def,
 		"brokers to connect to first, host:port,… (or $THERMOCLINE_BOOTSTRAP_SERVER)")
 }
 
 // seeds are the brokers to connect to first.
-func (c *cluster) seeds() []string {
-	seeds := strings.Split(c.bootstrap, ",")
+func (c *Cluster) seeds() []string {
+	seeds := strings.Split(c.Bootstrap, ",")
 	for i, s := range seeds {
 		if s = strings.TrimSpace(s); !strings.Contains(s, ":") {
 			s += ":9092"
@@ -40,8 +41,8 @@ func (c *cluster) seeds() []string {
 	return seeds
 }
 
-// open makes a client without asking whether a broker answers.
-func (c *cluster) open(opts ...kgo.Opt) (*kgo.Client, error) {
+// Open makes a client without asking whether a broker answers.
+func (c *Cluster) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 	opts = append([]kgo.Opt{
 		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("thermocline-cli"), kgo.RetryTimeout(30 * time.Second),
 		// A broker that stops is no reason to give up, nor to wait for the 5 s that
@@ -51,9 +52,9 @@ func (c *cluster) open(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(opts...)
 }
 
-// client connects and proves that a broker answers.
-func (c *cluster) client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
-	cl, err := c.open(opts...)
+// Client connects and proves that a broker answers.
+func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
+	cl, err := c.Open(opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -67,10 +68,10 @@ func (c *cluster) client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	return cl, nil
 }
 
-// run makes a command of what needs an administrative connection.
-func (c *cluster) run(do func(*cobra.Command, *kadm.Client, []string) error) func(*cobra.Command, []string) error {
+// Run makes a command of what needs an administrative connection.
+func (c *Cluster) Run(do func(*cobra.Command, *kadm.Client, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		adm, err := c.admin(cmd.Context())
+		adm, err := c.Admin(cmd.Context())
 		if err != nil {
 			return err
 		}
@@ -79,8 +80,9 @@ func (c *cluster) run(do func(*cobra.Command, *kadm.Client, []string) error) fun
 	}
 }
 
-func (c *cluster) admin(ctx context.Context) (*kadm.Client, error) {
-	cl, err := c.client(ctx)
+// Admin is Client, for administrative requests.
+func (c *Cluster) Admin(ctx context.Context) (*kadm.Client, error) {
+	cl, err := c.Client(ctx)
 	if err != nil {
 		return nil, err
 	}
