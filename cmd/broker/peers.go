@@ -5,12 +5,12 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 
 	"thermocline/metadata"
 	"thermocline/wal/transport"
+	"thermocline/wal/vfs"
 )
 
 const (
@@ -52,7 +52,7 @@ func (b *Broker) send(m *transport.Message) { b.peers.Send(m) }
 func (b *Broker) secrets(ctx context.Context) ([][]byte, error) {
 	lines := []string{secretInEtcd}
 	if path := b.cfg.SecretFile; path != "" {
-		raw, err := os.ReadFile(path)
+		raw, err := vfs.ReadSecret(path)
 		if err != nil {
 			return nil, fmt.Errorf("cluster.secret.file: %w", err)
 		}
