@@ -85,7 +85,7 @@ func (g *gatherer) run(ctx context.Context) {
 			continue
 		}
 		errs = 0
-		g.up.failing.Store(0)
+		g.up.failing.Store(nil)
 		if more {
 			did = true
 			continue

@@ -140,7 +140,7 @@ func (b *runBuilder) run(ctx context.Context) {
 			continue
 		}
 		errs = 0
-		b.up.failing.Store(0)
+		b.up.failing.Store(nil)
 		if due {
 			continue
 		}

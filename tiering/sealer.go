@@ -278,7 +278,7 @@ func (s *Sealer) seal(ctx context.Context, maxBytes int64) (progress bool, err e
 	}
 	if err = s.tier(ctx, r); err == nil {
 		s.sealErrors, s.nextSeal = 0, time.Time{}
-		s.up.failing.Store(0)
+		s.up.failing.Store(nil)
 		return true, nil
 	}
 	if ctx.Err() == nil {

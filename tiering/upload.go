@@ -33,8 +33,8 @@ type uploader struct {
 	look  func(now time.Time) // keeps the pace informed during a long upload; may be nil
 	spent *names
 	count *counters
-	// failing tells since when nothing has succeeded, in Unix nanoseconds; 0: all is well.
-	failing atomic.Int64
+	// failing tells since when nothing has succeeded, by the monotonic clock; nil: all is well.
+	failing atomic.Pointer[time.Time]
 	// least is what an upload must move within AttemptTimeout, or it is begun
 	// anew: halved when one was, so that a slow link is slow and never a stop.
 	least int64
@@ -262,7 +262,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // sixteen, so that a long outage does not fill the log.
 func (u *uploader) failed(what string, err error, attempt int) {
 	u.count.failures.Add(1)
-	u.failing.CompareAndSwap(0, u.o.Now().UnixNano())
+	u.failing.CompareAndSwap(nil, new(u.o.Now()))
 	if attempt < 3 || attempt%16 == 0 {
 		u.o.Logger.Warn("tiering: "+what+" failed, trying again", "shard", u.o.Shard, "attempt", attempt+1, "error", err)
 	}
@@ -271,10 +271,10 @@ func (u *uploader) failed(what string, err error, attempt int) {
 // failingFor is how long nothing has succeeded; 0: all is well.
 func (u *uploader) failingFor(now time.Time) time.Duration {
 	since := u.failing.Load()
-	if since == 0 {
+	if since == nil {
 		return 0
 	}
-	return max(0, now.Sub(time.Unix(0, since)))
+	return max(0, now.Sub(*since))
 }
 
 // giveUp remembers a name that will never be committed.

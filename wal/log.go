@@ -218,6 +218,7 @@ func (l *Log) writeBatch() error {
 		l.g.encode(l.shards[a.Shard], a)
 	}
 	l.stats.appends.Add(int64(len(l.batch)))
+	l.stats.taken.Add(l.planned.size)
 	err := l.write(0)
 	answer(l.batch, err)
 	return err

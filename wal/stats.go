@@ -18,6 +18,7 @@ var SyncBuckets = [...]time.Duration{
 // Stats counts what the log did since it was opened.
 type Stats struct {
 	Groups, Appends, Bytes int64 // group commits, appends in them, bytes with padding
+	Taken                  int64 // bytes of records appended: the most that Usage.Used has grown by
 	Files, Recycled        int64 // files begun, and those of them that were recycled or written ahead
 	Filled                 int64 // files written ahead
 	Rewritten              int64 // live bytes rewritten by recycling
@@ -31,6 +32,7 @@ type Stats struct {
 // stats is the same in atomics.
 type stats struct {
 	groups, appends, bytes atomic.Int64
+	taken                  atomic.Int64
 	files, recycled        atomic.Int64
 	filled                 atomic.Int64
 	rewritten              atomic.Int64
@@ -54,7 +56,7 @@ func (s *stats) observeSync(d time.Duration) {
 func (l *Log) Stats() Stats {
 	s := &l.stats
 	out := Stats{
-		Groups: s.groups.Load(), Appends: s.appends.Load(), Bytes: s.bytes.Load(),
+		Groups: s.groups.Load(), Appends: s.appends.Load(), Bytes: s.bytes.Load(), Taken: s.taken.Load(),
 		Files: s.files.Load(), Recycled: s.recycled.Load(), Filled: s.filled.Load(), Rewritten: s.rewritten.Load(),
 		Syncs: s.syncs.Load(), SyncTime: time.Duration(s.syncNanos.Load()),
 	}

@@ -170,6 +170,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.work.Go(func() { b.replacer.Run(b.ctx) })
 	b.work.Go(func() { b.forgetPeers(b.ctx) })
 	b.work.Go(b.trimBuffers)
+	b.work.Go(func() { b.writer.headroom.Run(b.ctx, &b.writer, b.sealing.Blocked, b.log) })
 	if err := b.startOffice(); err != nil {
 		return err
 	}

@@ -139,6 +139,11 @@ var walMetrics = []metric{
 	{name: "thermocline.wal.queue.size", unit: "By", kind: gauge, about: "Bytes of appends that wait for the log", read: ofWAL(func(w *wal.Stats) int64 { return w.QueueBytes })},
 	{name: "thermocline.wal.used", unit: "By", kind: gauge, about: "Bytes that the log still needs; intake is throttled from 75 % of the limit", read: ofUsage(func(u *wal.Usage) int64 { return u.Used })},
 	{name: "thermocline.wal.limit", unit: "By", kind: gauge, about: "What the used bytes may come to: wal.max.bytes without its reserves", read: ofUsage(func(u *wal.Usage) int64 { return u.Max })},
+	{name: "thermocline.wal.time.to.full", unit: "s", kind: gauge, about: "How long the log would last at the last minute's intake if the store stayed away from now on; a year at most", read: func(s *figures, emit emitter) {
+		if s.usage.Max > 0 { // a reader has no log
+			emit(s.b.writer.headroom.Forecast().TimeToFull.Seconds())
+		}
+	}},
 	{name: "thermocline.wal.disk", unit: "By", kind: gauge, about: "Bytes of all log files on the disk", read: ofUsage(func(u *wal.Usage) int64 { return u.Disk })},
 	{name: "thermocline.wal.failed", kind: gauge, about: "1 once the log is out of service after a failed write or fdatasync", read: one(func(s *figures) float64 { return truth(s.failed) })},
 }

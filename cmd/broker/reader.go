@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/ingest"
+	"thermocline/ingest/headroom"
 	"thermocline/ingest/reader"
 	"thermocline/metadata"
 	"thermocline/wal"
@@ -54,10 +55,13 @@ func (b *Broker) startReader(ctx context.Context) error {
 }
 
 // diskLog is a broker's log; that of a reader, which has none, never fails.
-type diskLog struct{ *wal.Writer }
+type diskLog struct {
+	*wal.Writer
+	headroom headroom.Watch
+}
 
 // Failed is closed when the log is out of service.
-func (l diskLog) Failed() <-chan struct{} {
+func (l *diskLog) Failed() <-chan struct{} {
 	if l.Writer == nil {
 		return nil
 	}
@@ -65,7 +69,7 @@ func (l diskLog) Failed() <-chan struct{} {
 }
 
 // Err is why it is.
-func (l diskLog) Err() error {
+func (l *diskLog) Err() error {
 	if l.Writer == nil {
 		return nil
 	}
@@ -73,7 +77,7 @@ func (l diskLog) Err() error {
 }
 
 // Usage is what the log takes.
-func (l diskLog) Usage() wal.Usage {
+func (l *diskLog) Usage() wal.Usage {
 	if l.Writer == nil {
 		return wal.Usage{}
 	}

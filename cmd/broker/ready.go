@@ -96,14 +96,9 @@ func (b *Broker) Remarks() []string {
 			out = append(out, b.joining(row).Error())
 		}
 	}
-	longest := time.Duration(0)
-	for _, o := range b.replicas.All() {
-		if s, ok := b.sealing.Sealer(o.ID); ok {
-			longest = max(longest, s.Stats().Blocked)
-		}
-	}
-	if longest > sayWithout {
-		out = append(out, fmt.Sprintf("broker %d: nothing has got into the object store for %v: records are kept in the log, until it is full", b.id, longest.Round(time.Second)))
+	if longest := b.sealing.Blocked(); longest > sayWithout {
+		out = append(out, fmt.Sprintf("broker %d: nothing has got into the object store for %v: records are kept in the log, until it is full (time to full: %v)",
+			b.id, longest.Round(time.Second), b.writer.headroom.Forecast().TimeToFull.Round(time.Second)))
 	}
 	if h := b.view.Health(); !h.Healthy && time.Since(h.LastContact) > sayWithout {
 		out = append(out, fmt.Sprintf("broker %d: the metadata store has not answered for %v: no topic can be made or changed", b.id, time.Since(h.LastContact).Round(time.Second)))

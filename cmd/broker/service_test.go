@@ -131,7 +131,7 @@ func TestRegistrationIsWatchedAfterAFailedLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Broker{ctx: t.Context(), writer: diskLog{wal.NewWriter(log)}, registration: registration, replicas: replica.New(replica.Options{}), failed: make(chan error, 1)}
+	b := &Broker{ctx: t.Context(), writer: diskLog{Writer: wal.NewWriter(log)}, registration: registration, replicas: replica.New(replica.Options{}), failed: make(chan error, 1)}
 	defer b.writer.Close() // it has failed
 	go b.watchParts()
 	mem.SetCapacity(0)

@@ -55,6 +55,10 @@ type LogStatus struct {
 	Max    int64 `json:"max"`
 	Disk   int64 `json:"disk"`
 	Budget int64 `json:"budget"`
+	// TimeToFull is how many seconds the log would last if the object store stayed away
+	// from now on (a year at most), at Intake, the bytes a second of the last minute.
+	TimeToFull int64 `json:"time_to_full_seconds"`
+	Intake     int64 `json:"intake_bytes_per_second"`
 	// Error is why the log is out of service; empty while it is well.
 	Error string `json:"error,omitempty"`
 }
@@ -118,6 +122,8 @@ func (b *Broker) Status() Status {
 	if err := b.Ready(); err != nil {
 		s.Ready = err.Error()
 	}
+	forecast := b.writer.headroom.Forecast()
+	s.Log.TimeToFull, s.Log.Intake = int64(forecast.TimeToFull.Seconds()), int64(forecast.Rate)
 	if err := b.writer.Err(); err != nil {
 		s.Log.Error = err.Error()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -55,6 +56,7 @@ type Sealing struct {
 	mu      sync.Mutex
 	sealers map[metadata.ShardID]*tiering.Sealer
 	rolls   map[metadata.ShardID]*owedRoll
+	unready map[metadata.ShardID]time.Time // since when a sealer waits to start
 }
 
 // New empties the directory for temporary files: what an earlier run left there
@@ -68,6 +70,7 @@ func New(o Options) (*Sealing, error) {
 	return &Sealing{
 		o: o, memory: tiering.NewMemory(tiering.DefaultMemory),
 		sealers: map[metadata.ShardID]*tiering.Sealer{}, rolls: map[metadata.ShardID]*owedRoll{},
+		unready: map[metadata.ShardID]time.Time{},
 	}, nil
 }
 
@@ -80,6 +83,33 @@ func (s *Sealing) Sealer(id metadata.ShardID) (*tiering.Sealer, bool) {
 	defer s.mu.Unlock()
 	sealer, ok := s.sealers[id]
 	return sealer, ok
+}
+
+// Blocked is for how long a shard that is led here has got nothing into the store though
+// it tried; 0 while all is well.
+func (s *Sealing) Blocked() (longest time.Duration) {
+	s.mu.Lock()
+	sealers := slices.Collect(maps.Values(s.sealers))
+	for _, since := range s.unready {
+		longest = max(longest, time.Since(since))
+	}
+	s.mu.Unlock()
+	for _, sealer := range sealers {
+		longest = max(longest, sealer.Stats().Blocked)
+	}
+	return longest
+}
+
+// awaitStore waits for Options.Ready, and counts as blocked meanwhile.
+func (s *Sealing) awaitStore(ctx context.Context, id metadata.ShardID) bool {
+	s.mu.Lock()
+	s.unready[id] = time.Now()
+	s.mu.Unlock()
+	ready := s.o.Ready(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.unready, id)
+	return ready
 }
 
 func (s *Sealing) set(id metadata.ShardID, sealer *tiering.Sealer) {
@@ -95,7 +125,7 @@ func (s *Sealing) set(id metadata.ShardID, sealer *tiering.Sealer) {
 // Seal runs a sealer for one term, and has it do the rolls that are owed. None runs
 // before the store is ready.
 func (s *Sealing) Seal(ctx context.Context, r *replica.Replica, term uint64) {
-	if !s.o.Ready(ctx) {
+	if !s.awaitStore(ctx, r.ID) {
 		return
 	}
 	sealer, err := tiering.Start(tiering.Options{
