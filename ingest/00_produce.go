@@ -437,7 +437,7 @@ func (op *produceOp) fill(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTop
 		return
 	}
 	if op.place == nil {
-		op.place = newPlacement(op.srv.cluster)
+		op.place = newPlacement(op.srv.on(op.r.Listener()))
 	}
 	leader, epoch, ok := op.srv.leaderHint(op.place, res.shard)
 	if !ok {
@@ -449,7 +449,7 @@ func (op *produceOp) fill(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTop
 			return
 		}
 	}
-	if b, ok := op.srv.broker(leader); ok {
+	if b, ok := op.srv.broker(leader, op.r.Listener()); ok {
 		resp.Brokers = append(resp.Brokers, kmsg.ProduceResponseBroker{NodeID: leader, Host: b.KafkaHost, Port: b.KafkaPort, Rack: rackOf(b)})
 	}
 }

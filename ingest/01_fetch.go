@@ -85,7 +85,7 @@ func newFetchHandler(p *partitions, cfg *Config, w *wire.Server, stats *recordCo
 
 func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
 	now := time.Now()
-	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent}, r: r}
+	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), listener: r.Listener(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent}, r: r}
 	op.deadline = now.Add(min(max(time.Duration(req.MaxWaitMillis)*time.Millisecond, 0), maxFetchWait))
 	op.ask = fetchAsk{
 		version: req.Version, flexible: req.IsFlexible(), committed: req.IsolationLevel == 1, rack: req.Rack,
@@ -195,7 +195,7 @@ func (op *fetchOp) endpoint(a *fetchAnswer, f *fetched) {
 			return
 		}
 	}
-	if b, ok := op.srv.broker(f.leader); ok {
+	if b, ok := op.srv.broker(f.leader, op.listener); ok {
 		a.brokers = append(a.brokers, b)
 	}
 }

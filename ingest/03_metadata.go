@@ -125,29 +125,31 @@ func (s *topicHandler) answerMetadata(r *wire.Request, req *kmsg.MetadataRequest
 		r.Abort(err)
 		return
 	}
-	r.Finish(s.metadataAnswer(req, all, failed, s.standIns(r.Software())))
+	r.Finish(s.metadataAnswer(r, req, all, failed))
 }
 
 // metadataPartition is about what a partition takes while an answer is made.
 const metadataPartition = 150
 
 // metadataAnswer builds the answer from the cached view.
-func (s *topicHandler) metadataAnswer(req *kmsg.MetadataRequest, all bool, failed map[string]error, standIns []kmsg.MetadataResponseBroker) kmsg.Response {
+func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest, all bool, failed map[string]error) kmsg.Response {
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.ControllerID = s.controller()
+	view := s.on(r.Listener())
+	brokers := view.Brokers()
+	resp.ControllerID = s.controller(r.Listener())
 	if id := s.cluster.ClusterID(); id != "" {
 		resp.ClusterID = &id
 	}
-	for _, b := range s.cluster.Brokers() {
+	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{
 			NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: rackOf(b),
 		})
 	}
-	resp.Brokers = append(resp.Brokers, standIns...)
+	resp.Brokers = append(resp.Brokers, s.standIns(r.Software(), brokers)...)
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = clusterOperations
 	}
-	m := metadataTopics{view: s.cluster, place: newPlacement(s.cluster), readers: readerRacks(s.cluster.Brokers()), operations: req.IncludeTopicAuthorizedOperations, failed: failed}
+	m := metadataTopics{view: s.cluster, place: newPlacement(view), readers: readerRacks(brokers), operations: req.IncludeTopicAuthorizedOperations, failed: failed}
 	if all {
 		for _, t := range s.sortedTopics() {
 			resp.Topics = append(resp.Topics, m.found(t))

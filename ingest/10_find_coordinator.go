@@ -32,7 +32,7 @@ func (s *groupHandler) handleFindCoordinator(r *wire.Request, req *kmsg.FindCoor
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	kind := req.CoordinatorType // 0 in version 0, which has no types
 	if r.Version < 4 {
-		c := s.findCoordinator(req.CoordinatorKey, kind, r.Version)
+		c := s.findCoordinator(r, req.CoordinatorKey, kind)
 		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
 		r.Finish(resp)
 		return
@@ -42,7 +42,7 @@ func (s *groupHandler) handleFindCoordinator(r *wire.Request, req *kmsg.FindCoor
 		return
 	}
 	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, s.findCoordinator(key, kind, r.Version))
+		resp.Coordinators = append(resp.Coordinators, s.findCoordinator(r, key, kind))
 	}
 	r.Finish(resp)
 }
@@ -62,14 +62,14 @@ func isShareKey(key string) bool {
 	return strings.TrimSpace(group) != "" && idErr == nil && len(id) == 16 && partitionErr == nil
 }
 
-func (s *groupHandler) findCoordinator(key string, kind int8, version int16) kmsg.FindCoordinatorResponseCoordinator {
+func (s *groupHandler) findCoordinator(r *wire.Request, key string, kind int8) kmsg.FindCoordinatorResponseCoordinator {
 	c := kmsg.NewFindCoordinatorResponseCoordinator()
 	c.Key, c.NodeID, c.Port = key, -1, -1
 	fail := func(k *kerr.Error, text string) kmsg.FindCoordinatorResponseCoordinator {
 		c.ErrorCode, c.ErrorMessage = k.Code, &text
 		return c
 	}
-	if kind < coordinatorGroup || kind > coordinatorShare || kind == coordinatorShare && version < 6 {
+	if kind < coordinatorGroup || kind > coordinatorShare || kind == coordinatorShare && r.Version < 6 {
 		return fail(kerr.InvalidRequest, "no such coordinator type")
 	}
 	if kind == coordinatorShare && !isShareKey(key) {
@@ -84,13 +84,11 @@ func (s *groupHandler) findCoordinator(key string, kind int8, version int16) kms
 	if !ok || s.unsure(id, leader, term) {
 		return fail(kerr.CoordinatorNotAvailable, "the coordinator's shard has no leader at the moment")
 	}
-	for _, b := range s.cluster.Brokers() {
-		if b.ID == leader {
-			c.NodeID, c.Host, c.Port = int32(b.ID), b.KafkaHost, b.KafkaPort
-			return c
-		}
+	if b, ok := s.broker(int32(leader), r.Listener()); ok {
+		c.NodeID, c.Host, c.Port = int32(b.ID), b.KafkaHost, b.KafkaPort
+		return c
 	}
-	return fail(kerr.CoordinatorNotAvailable, "the coordinator's broker is not registered at the moment")
+	return fail(kerr.CoordinatorNotAvailable, "the coordinator's broker is not registered with this listener at the moment")
 }
 
 // unsure tells that the leader of a term is not to be named: the replica here

@@ -35,8 +35,8 @@ func (s *topicHandler) handleDescribeCluster(r *wire.Request, req *kmsg.Describe
 		return
 	}
 	resp.EndpointType = endpointBrokers
-	resp.ClusterID, resp.ControllerID = s.cluster.ClusterID(), s.controller()
-	for _, b := range s.cluster.Brokers() {
+	resp.ClusterID, resp.ControllerID = s.cluster.ClusterID(), s.controller(r.Listener())
+	for _, b := range s.on(r.Listener()).Brokers() {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
 			NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: rackOf(b),
 		})

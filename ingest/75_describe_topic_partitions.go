@@ -35,7 +35,7 @@ func (s *topicHandler) handleDescribeTopicPartitions(r *wire.Request, req *kmsg.
 		return
 	}
 	room := int(max(1, min(int64(req.ResponsePartitionLimit), s.settings().Int("max.request.partition.size.limit"))))
-	d := partitionDescriber{srv: s, place: newPlacement(s.cluster), resp: resp, room: room}
+	d := partitionDescriber{srv: s, place: newPlacement(s.on(r.Listener())), resp: resp, room: room}
 	for _, name := range names {
 		from := 0
 		if c := req.Cursor; c != nil && c.Topic == name {

@@ -111,7 +111,7 @@ func TestCloseCutsWhatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
+	go func() { served <- s.Serve(l, wire.Listener{}) }()
 	row, err := cluster.CreateTopic(testContext(t), NewTopic{Name: "hangs", Partitions: 1, ReplicationFactor: 1})
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/wire"
 	"thermocline/ingest/wire/wiretest"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
@@ -687,7 +688,7 @@ func startServer(t testing.TB, cluster *fakeCluster, change func(*Config)) *test
 	}
 	cluster.brokers[0].KafkaPort = int32(l.Addr().(*net.TCPAddr).Port)
 	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
+	go func() { served <- s.Serve(l, wire.Listener{}) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

@@ -31,6 +31,7 @@ type recordSource struct {
 type fetchPlan struct {
 	srv         *fetchHandler
 	ctx         context.Context
+	listener    string
 	ask         fetchAsk
 	session     *fetchSession // nil without one; its turn is held
 	incremental bool
@@ -78,7 +79,7 @@ func (plan *fetchPlan) look(last bool) {
 	*l = fetchLook{results: l.results[:0], firstData: -1, unwatched: l.unwatched}
 	remaining, reserved := plan.ask.maxBytes, false
 	if plan.live, plan.racks = nil, nil; plan.ask.rack != "" { // once, not for each partition
-		plan.live = plan.srv.cluster.Brokers()
+		plan.live = plan.srv.on(plan.listener).Brokers()
 		plan.racks = readerRacks(plan.live)
 	}
 	var scratch fetched
@@ -343,7 +344,7 @@ func (plan *fetchPlan) elsewhere(f *fetched) int32 {
 		return -1
 	}
 	for _, r := range row.Replicas {
-		if b, live := plan.srv.broker(int32(r.Broker)); live && b.ID != plan.srv.cluster.Self() && f.where.replica.Follows(r.ID) {
+		if b, live := plan.srv.broker(int32(r.Broker), plan.listener); live && b.ID != plan.srv.cluster.Self() && f.where.replica.Follows(r.ID) {
 			return int32(b.ID)
 		}
 	}
@@ -522,7 +523,7 @@ func cutBatches(pieces [][]byte, maxBytes int, minOne bool) ([][]byte, int) {
 // leaderOf fills in who leads, for KIP-951.
 func (plan *fetchPlan) leaderOf(f *fetched, shard metadata.ShardID) {
 	if plan.places == nil {
-		plan.places = newPlacement(plan.srv.cluster)
+		plan.places = newPlacement(plan.srv.on(plan.listener))
 	}
 	if leader, epoch, ok := plan.srv.leaderHint(plan.places, shard); ok && plan.ask.version >= 12 {
 		f.leader, f.leaderEpoch = leader, epoch

@@ -150,9 +150,15 @@ func (s *partitions) leadsShard(id metadata.ShardID) bool {
 	return ok && r.Leadership().Ready
 }
 
-// broker finds a live broker.
-func (s *partitions) broker(id int32) (metadata.Broker, bool) {
-	return brokerOf(s.cluster.Brokers(), metadata.BrokerID(id))
+// on is the cluster for the clients of a listener: whatever names a broker to them asks it.
+func (s *partitions) on(listener string) listenerView { return listenerView{s.cluster, listener} }
+
+// broker finds a live broker that has a listener.
+func (s *partitions) broker(id int32, listener string) (metadata.Broker, bool) {
+	if b, ok := brokerOf(s.cluster.Brokers(), metadata.BrokerID(id)); ok {
+		return b.On(listener)
+	}
+	return metadata.Broker{}, false
 }
 
 func brokerOf(all []metadata.Broker, id metadata.BrokerID) (metadata.Broker, bool) {
@@ -165,12 +171,10 @@ func brokerOf(all []metadata.Broker, id metadata.BrokerID) (metadata.Broker, boo
 }
 
 // controller names a live broker: every one of them takes admin requests.
-func (s *partitions) controller() int32 {
+func (s *partitions) controller(listener string) int32 {
 	c := s.cluster.Controller()
-	for _, b := range s.cluster.Brokers() {
-		if b.ID == c {
-			return int32(c)
-		}
+	if _, ok := s.broker(int32(c), listener); ok {
+		return int32(c)
 	}
 	return int32(s.cluster.Self())
 }

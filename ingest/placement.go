@@ -65,3 +65,22 @@ func (p *placement) of(id metadata.ShardID) *placed {
 	}
 	return at
 }
+
+// listenerView is the cluster as the clients of one listener see it: brokers have their
+// addresses on it, and those without it count as away. So nobody is sent to a port that
+// speaks another protocol, or to a network that is not theirs.
+type listenerView struct {
+	View
+	listener string
+}
+
+func (v listenerView) Brokers() []metadata.Broker {
+	all := v.View.Brokers()
+	with := make([]metadata.Broker, 0, len(all))
+	for i := range all {
+		if b, ok := all[i].On(v.listener); ok {
+			with = append(with, b)
+		}
+	}
+	return with
+}

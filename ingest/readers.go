@@ -112,11 +112,10 @@ func (s *sentAway) forget(now time.Time) bool {
 // would go on calling them: franz-go does, for half an hour. Who stands in serves the
 // consumer or sends it on. Others must not be told: librdkafka knows brokers by their
 // addresses, and would take one for the other.
-func (s *topicHandler) standIns(software string) (all []kmsg.MetadataResponseBroker) {
+func (s *topicHandler) standIns(software string, brokers []metadata.Broker) (all []kmsg.MetadataResponseBroker) {
 	if software != "kgo" {
 		return nil
 	}
-	brokers := s.cluster.Brokers()
 	for _, gone := range s.cluster.Departed() {
 		for _, near := range []bool{true, false} {
 			at := slices.IndexFunc(brokers, func(b metadata.Broker) bool { return near == (b.Reader && b.Rack == gone.Rack) })

@@ -16,6 +16,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/wire"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -150,7 +151,7 @@ func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 	if rig.s, err = NewServer(cfg, cluster, cluster, cold, cluster.coordinators, cluster.transactions); err != nil {
 		t.Fatal(err)
 	}
-	go rig.s.Serve(rig.pipes)
+	go rig.s.Serve(rig.pipes, wire.Listener{})
 	return rig
 }
 

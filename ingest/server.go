@@ -87,7 +87,7 @@ func (s *Server) apis() []wire.API {
 }
 
 // Serve accepts connections from l until Close, or until l fails. It closes l.
-func (s *Server) Serve(l net.Listener) error { return s.wire.Serve(l) }
+func (s *Server) Serve(l net.Listener, as wire.Listener) error { return s.wire.Serve(l, as) }
 
 // Close stops accepting and reading, lets answers under way leave until ctx
 // ends, then cuts the connections. When it returns, all goroutines have ended.

@@ -194,10 +194,13 @@ func TestEveryAdvertisedVersion(t *testing.T) {
 			keys = append(keys, kmsg.ApiVersionsResponseApiKey{ApiKey: a.Key, MinVersion: a.Min, MaxVersion: a.Max})
 		}
 	}
-	if most := len((&Server{}).apis()) + 1; len(keys) != most { // ApiVersions is package wire's
+	if most := len((&Server{}).apis()) + 3; len(keys) != most { // ApiVersions and those of SASL are package wire's
 		t.Errorf("expected %d keys, found %d", most, len(keys))
 	}
 	for _, k := range keys {
+		if key := kmsg.Key(k.ApiKey); key == kmsg.SASLHandshake || key == kmsg.SASLAuthenticate {
+			continue // this listener wants no login: package login walks their versions
+		}
 		for v := k.MinVersion; v <= k.MaxVersion; v++ {
 			if k.ApiKey == 0 && v < 3 {
 				continue // refused: TestHostileFrames of ingest/wire

@@ -38,11 +38,12 @@ type (
 		KafkaPort int32  `json:"kafka_port"`
 		PeerAddr  string `json:"peer_addr"`
 		// Of the same version of the row: older binaries do without.
-		PeerVersion  int    `json:"peer_version,omitempty"`
-		StateVersion int    `json:"state_version,omitempty"`
-		KnowsReaders bool   `json:"knows_readers,omitempty"`
-		Epoch        int64  `json:"epoch"`
-		Version      string `json:"version,omitempty"`
+		Listeners    []Endpoint `json:"listeners,omitempty"`
+		PeerVersion  int        `json:"peer_version,omitempty"`
+		StateVersion int        `json:"state_version,omitempty"`
+		KnowsReaders bool       `json:"knows_readers,omitempty"`
+		Epoch        int64      `json:"epoch"`
+		Version      string     `json:"version,omitempty"`
 	}
 	liveRow struct {
 		V       int    `json:"v"`
@@ -145,7 +146,7 @@ func decodeCluster(r Row) (ClusterInfo, error) {
 
 func encodeBroker(b *Broker) []byte {
 	return encodeJSON(brokerRow{
-		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort,
+		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort, Listeners: b.Listeners,
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
 	})
 }
@@ -161,7 +162,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		return nil, err
 	}
 	return &Broker{
-		ID: BrokerID(id), Replica: ReplicaID(row.Replica), Rack: row.Rack, KafkaHost: row.KafkaHost,
+		ID: BrokerID(id), Replica: ReplicaID(row.Replica), Rack: row.Rack, Listeners: row.Listeners, KafkaHost: row.KafkaHost,
 		KafkaPort: row.KafkaPort, PeerAddr: row.PeerAddr, PeerVersion: row.PeerVersion, StateVersion: row.StateVersion,
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
 	}, nil

@@ -46,9 +46,11 @@ type Broker struct {
 	ID      BrokerID
 	Replica ReplicaID
 	Rack    string
-	// KafkaHost and KafkaPort are what clients are told (advertised.listeners).
+	// KafkaHost and KafkaPort are what the clients of its first listener are told.
 	KafkaHost string
 	KafkaPort int32
+	// Listeners are all of them; none in the rows of older binaries.
+	Listeners []Endpoint
 	// PeerAddr is host:port of the broker's replication listener.
 	PeerAddr string
 	// PeerVersion is the newest handshake that the listener knows; 0 is 1.

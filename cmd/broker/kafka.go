@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"thermocline/ingest"
+	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 )
@@ -35,7 +36,7 @@ func (b *Broker) serveKafka() error {
 	}
 	b.work.Go(func() { b.server.Yield(b.ctx) })
 	b.work.Go(func() {
-		if err := b.server.Serve(b.kafka); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {
+		if err := b.server.Serve(b.kafka, wire.Listener{}); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {
 			b.fail(fmt.Errorf("kafka listener: %w", err))
 		}
 	})

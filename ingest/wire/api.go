@@ -5,8 +5,8 @@ import "github.com/twmb/franz-go/pkg/kmsg"
 // maxKey is the largest API key that may be registered.
 const maxKey = 92
 
-// API is one API key: which versions are served, and by whom. ApiVersions is this
-// package's own.
+// API is one API key: which versions are served, and by whom. ApiVersions and those of
+// SASL are this package's own.
 type API struct {
 	Key  int16
 	Name string
@@ -32,6 +32,11 @@ func Handle[T kmsg.Request](a API, empty func() T, handle func(r *Request, req T
 	a.New = func() kmsg.Request { return empty() }
 	a.Handle = func(r *Request) { handle(r, r.Message.(T)) }
 	return a
+}
+
+// greeting tells the API keys that come before a login, or make it.
+func greeting(key int16) bool {
+	return key == apiVersionsKey || key == saslHandshakeKey || key == saslAuthenticateKey
 }
 
 // table finds an API by its key.

@@ -7,29 +7,25 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+
+	"thermocline/wal/tlsconn"
 )
-
-// Principal is who a connection speaks for.
-type Principal struct {
-	// Name is "User:ANONYMOUS" until there is authentication.
-	Name string
-}
-
-var anonymous = Principal{Name: "User:ANONYMOUS"}
 
 // conn is what the two directions of a client connection share. A reader owns the
 // queue's sending end and closes it; a writer closes the socket. Between them are the
 // requests whose answers leave in order.
 type conn struct {
-	srv       *Server
-	nc        net.Conn
-	remote    string
-	principal Principal // from the handshake on
-	session   any       // of the handlers
-	software  atomic.Pointer[string]
-	ctx       context.Context
-	cancel    context.CancelFunc
-	failure   sync.Once
+	srv      *Server
+	listener *Listener
+	nc       net.Conn // the socket
+	stream   net.Conn // what is read and written: the socket, or TLS over it
+	remote   string
+	login    login
+	session  any // of the handlers
+	software atomic.Pointer[string]
+	ctx      context.Context
+	cancel   context.CancelFunc
+	failure  sync.Once
 
 	queue chan *Request
 	async chan struct{} // slots of Request.Go
@@ -41,10 +37,14 @@ type conn struct {
 	writing    atomic.Int64 // unix nanoseconds since when nothing has left; 0: nothing is to leave
 }
 
-func newConn(s *Server, nc net.Conn) *conn {
+func newConn(s *Server, nc net.Conn, on *Listener) *conn {
+	stream := nc
+	if on.TLS != nil {
+		stream = tlsconn.Server(nc, on.TLS)
+	}
 	ctx, cancel := context.WithCancel(s.cut)
 	return &conn{
-		srv: s, nc: nc, remote: nc.RemoteAddr().String(), principal: anonymous, session: s.o.NewSession(), ctx: ctx, cancel: cancel,
+		srv: s, listener: on, nc: nc, stream: stream, remote: nc.RemoteAddr().String(), session: s.o.NewSession(), ctx: ctx, cancel: cancel,
 		queue: make(chan *Request, maxPipelined), async: make(chan struct{}, maxAsync),
 	}
 }
@@ -61,17 +61,23 @@ func (c *conn) fail(err error) {
 	})
 }
 
+// drop closes the connection at once, whatever has yet to leave.
+func (c *conn) drop(why error) {
+	c.fail(why)
+	c.nc.Close()
+}
+
 // quiet tells whether an end is ordinary: the client went away, was idle, or
 // the server closes.
 func quiet(err error) bool {
 	var ne net.Error
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) ||
-		errors.Is(err, errIdle) || errors.Is(err, ErrServerClosed) || errors.As(err, &ne) && !ne.Timeout()
+		errors.Is(err, errIdle) || errors.Is(err, errLoginFailed) || errors.Is(err, ErrServerClosed) || errors.As(err, &ne) && !ne.Timeout()
 }
 
 var errIdle = errors.New("wire: connection was idle")
 
-// reset closes a connection on which nothing but ApiVersions was answered, because
+// reset closes a connection on which nothing but a greeting was answered, because
 // the server stops. Clients take an orderly end before the first answer for a mistake in
 // their settings (TLS, SASL), and some give up what they wanted to send; after a
 // reset they ask the other brokers.

@@ -7,6 +7,9 @@
 // The life of a frame:
 //
 //	accept    a connection is taken, or closed when there are too many (server.go)
+//	login     TLS, then SASL, as the listener has it. Until both are passed the connection
+//	          is a stranger: it is answered ApiVersions and SASL alone, has little time,
+//	          and takes nothing that others could wait for (login.go, strangers.go)
 //	reader    size → key and version → memory for the body → body → memory for what
 //	          decoding makes of it → header → shape → kmsg decode (reader.go)
 //	handler   its place in the connection's FIFO is taken; it runs on the reader, or

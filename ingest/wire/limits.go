@@ -23,6 +23,16 @@ const (
 	// maxClientID bounds what a client may name itself; it appears in logs.
 	maxClientID = 1 << 10
 
+	// maxStrangers bounds the connections that have yet to pass TLS or SASL; they get half of
+	// max.connections at most. Each has loginWait, and may send maxStrangerFrames frames (a
+	// login takes 5) of maxStrangerFrame bytes (tokens with many claims have 16 KiB).
+	maxStrangers      = 2048
+	loginWait         = 30 * time.Second
+	maxStrangerFrames = 8
+	maxStrangerFrame  = 32 << 10
+	// alertWait is how long a client that TLS has refused is given to read why.
+	alertWait = time.Second
+
 	// maxPipelined is how many requests of one connection may be unanswered.
 	// Clients send 5 (Java) to about 100; further ones wait in the socket.
 	maxPipelined = 128

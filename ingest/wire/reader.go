@@ -18,11 +18,15 @@ type reader struct {
 	in *bufio.Reader
 }
 
-func newReader(c *conn) *reader { return &reader{c, bufio.NewReaderSize(c.nc, connBuffer)} }
+func newReader(c *conn) *reader { return &reader{c, bufio.NewReaderSize(c.stream, connBuffer)} }
 
 // loop reads and dispatches requests until the connection ends.
 func (c *reader) loop() {
 	defer close(c.queue)
+	if err := c.greet(); err != nil {
+		c.fail(err)
+		return
+	}
 	for {
 		r, err := c.next()
 		if err != nil {
@@ -43,8 +47,17 @@ func (c *reader) loop() {
 
 // next reads one request, within every bound.
 func (c *reader) next() (*Request, error) {
+	switch {
+	case c.login.refused != nil:
+		return nil, c.login.refused
+	case c.login.bare:
+		return c.nextBare()
+	}
 	size, key, version, err := c.readPrefix()
 	if err != nil {
+		return nil, err
+	}
+	if err := c.admit(size, key); err != nil {
 		return nil, err
 	}
 	if err := c.pause(); err != nil {
@@ -54,7 +67,7 @@ func (c *reader) next() (*Request, error) {
 	if a == nil {
 		return nil, fmt.Errorf("request: API key %d is not known", key)
 	}
-	r := &Request{conn: c.conn, api: a, Version: version, Principal: c.principal, Size: size, done: make(chan struct{})}
+	r := &Request{conn: c.conn, api: a, Version: version, Principal: c.login.principal, Size: size, done: make(chan struct{})}
 	if a.Key != apiVersionsKey && (version < a.Served || version > a.Max) {
 		return nil, fmt.Errorf("request: %s version %d, expected %d to %d", a.Name, version, a.Served, a.Max)
 	}
@@ -102,6 +115,9 @@ func (c *reader) readPrefix() (size int, key, version int16, err error) {
 	}
 	size = int(int32(binary.BigEndian.Uint32(b[:])))
 	if most := c.srv.o.MaxRequestBytes; size < minFrame || size > most {
+		if b[0] == 0x16 && b[1] == 3 { // a TLS record of the handshake
+			return 0, 0, 0, fmt.Errorf("request size: the client speaks TLS, and listener %s does not: see its security.protocol", c.listener.Name)
+		}
 		return 0, 0, 0, fmt.Errorf("request size: expected %d to %d, found %d", minFrame, most, size)
 	}
 	if _, err := io.ReadFull(c.in, b[4:]); err != nil {
@@ -153,6 +169,12 @@ type frame struct {
 	refs          atomic.Int32
 }
 
+func (s *Server) newFrame(size int) *frame {
+	f := &frame{srv: s, buf: s.Buffers.Get(size)}
+	f.refs.Store(1)
+	return f
+}
+
 func (f *frame) hold() { f.refs.Add(1) }
 
 func (f *frame) release() {
@@ -168,6 +190,9 @@ func (f *frame) release() {
 // version as the frame does. Nothing is charged for a request that does not
 // come: its first bytes wait in the connection's own buffer.
 func (c *reader) readBody(size int, key, version int16, records bool) (*frame, error) {
+	if c.login.stranger() {
+		return c.readUncharged(size, byte(key>>8), byte(key), byte(version>>8), byte(version))
+	}
 	memory := &c.srv.requests
 	if first := min(size-4, connBuffer); c.in.Buffered() < first {
 		if err := c.deadline(frameWait); err != nil {
@@ -181,8 +206,8 @@ func (c *reader) readBody(size int, key, version int16, records bool) (*frame, e
 	if err != nil {
 		return nil, err
 	}
-	f := &frame{srv: c.srv, buf: c.srv.Buffers.Get(size), body: body}
-	f.refs.Store(1)
+	f := c.srv.newFrame(size)
+	f.body = body
 	b := *f.buf
 	binary.BigEndian.PutUint16(b, uint16(key))
 	binary.BigEndian.PutUint16(b[2:], uint16(version))

@@ -73,7 +73,7 @@ func TestStalledFramesAreClosed(t *testing.T) {
 				defer client.Close()
 				s := New(testOptions())
 				s.Register(testAPIs())
-				c := newConn(s, server)
+				c := newConn(s, server, &Listener{})
 				go newReader(c).loop()
 				begun := time.Now()
 				if _, err := client.Write(tc.sent); err != nil {
@@ -129,7 +129,8 @@ func FuzzRequestFrame(f *testing.F) {
 		if len(data) > 1<<16 {
 			return
 		}
-		c := newReader(newConn(s, &bytesConn{Reader: bytes.NewReader(data)}))
+		c := newReader(newConn(s, &bytesConn{Reader: bytes.NewReader(data)}, &Listener{}))
+		c.welcome(Anonymous)
 		defer c.cancel()
 		for {
 			r, err := c.next()

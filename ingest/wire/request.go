@@ -227,7 +227,7 @@ func (r *Request) Abort(err error) {
 }
 
 // Cut closes the connection at once: others need what the request's answer holds.
-func (r *Request) Cut() { r.conn.cutUnread() }
+func (r *Request) Cut() { r.conn.drop(errSlowReader) }
 
 // AppendHeader appends room for the answer's size, and its header.
 func (r *Request) AppendHeader(dst []byte, flexible bool) []byte {

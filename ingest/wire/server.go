@@ -39,13 +39,14 @@ type Server struct {
 	// Buffers lends memory for frames and answers.
 	Buffers Buffers
 
-	o        Options
-	table    table
-	requests requestMemory
-	unread   unread
-	stats    counters
-	log      limitedLog
-	conns    connections
+	o         Options
+	table     table
+	requests  requestMemory
+	unread    unread
+	stats     counters
+	log       limitedLog
+	conns     connections
+	strangers strangers
 
 	closing, cut       context.Context // see Closing and Cut
 	cancelClosing, end context.CancelFunc
@@ -55,13 +56,13 @@ type Server struct {
 // ErrServerClosed is what Serve returns after Close.
 var ErrServerClosed = errors.New("wire: server closed")
 
-// New returns a server that knows ApiVersions alone.
+// New returns a server that knows ApiVersions and SASL alone.
 func New(o Options) *Server {
 	s := &Server{
 		o: o, requests: newRequestMemory(o.RequestMemory), log: limitedLog{to: o.Logger},
 		conns: connections{hosts: map[*conn]string{}, perHost: map[string]int{}},
 	}
-	s.Register([]API{s.apiVersionsAPI()})
+	s.Register([]API{s.apiVersionsAPI(), saslHandshakeAPI(), saslAuthenticateAPI()})
 	s.unread.most = maxUnread
 	s.closing, s.cancelClosing = context.WithCancel(context.Background())
 	s.cut, s.end = context.WithCancel(context.Background())
@@ -88,7 +89,7 @@ func (s *Server) Closing() context.Context { return s.closing }
 func (s *Server) Cut() context.Context { return s.cut }
 
 // Serve accepts connections from l until Close, or until l fails. It closes l.
-func (s *Server) Serve(l net.Listener) error {
+func (s *Server) Serve(l net.Listener, as Listener) error {
 	defer l.Close()
 	if !s.conns.listen(l, func() { s.wg.Add(1) }) {
 		return ErrServerClosed
@@ -97,7 +98,7 @@ func (s *Server) Serve(l net.Listener) error {
 	for {
 		nc, err := l.Accept()
 		if err == nil {
-			s.accept(nc)
+			s.accept(nc, &as)
 			continue
 		}
 		if s.conns.isClosed() {
@@ -117,10 +118,13 @@ func (s *Server) Serve(l net.Listener) error {
 }
 
 // accept starts a connection, or closes it when there are too many.
-func (s *Server) accept(nc net.Conn) {
+func (s *Server) accept(nc net.Conn, on *Listener) {
 	most, mostPerHost := s.o.MostConnections()
 	added, closed := s.conns.add(hostOf(nc.RemoteAddr().String()), most, mostPerHost, func() *conn {
-		c := newConn(s, nc)
+		c := newConn(s, nc, on)
+		if on.TLS != nil || on.SASL != nil {
+			s.strangers.enter(c, min(most/2+1, maxStrangers))
+		}
 		s.wg.Go(newReader(c).loop)
 		s.wg.Go((&writer{conn: c}).loop)
 		return c
@@ -141,6 +145,7 @@ func (s *Server) accept(nc net.Conn) {
 // forget is the last act of a connection's writer.
 func (s *Server) forget(c *conn) {
 	c.cancel()
+	s.strangers.leave(c)
 	s.conns.remove(c)
 	s.stats.connections.Add(-1)
 }

@@ -20,6 +20,7 @@ type keyCounters struct {
 // counters are those of one server.
 type counters struct {
 	connections, accepted, rejected, closedOnError atomic.Int64
+	handshakesFailed, sessionsExpired              atomic.Int64
 	keys                                           [maxKey + 1]keyCounters
 }
 
@@ -54,6 +55,9 @@ type KeyStats struct {
 type Stats struct {
 	// Connections are open now; the others only rise.
 	Connections, Accepted, Rejected, ClosedOnError int64
+	// HandshakesFailed counts connections that did not pass TLS, SessionsExpired those that
+	// were used after their login had ended.
+	HandshakesFailed, SessionsExpired int64
 	// Waiting requests are on goroutines of their own (Request.Go).
 	Waiting int64
 	Keys    []KeyStats
@@ -70,6 +74,7 @@ func (s *Server) Answered(key int16) (requests int64, waited time.Duration) {
 func (s *Server) Stats() Stats {
 	c := &s.stats
 	out := Stats{Connections: c.connections.Load(), Accepted: c.accepted.Load(), Rejected: c.rejected.Load(), ClosedOnError: c.closedOnError.Load()}
+	out.HandshakesFailed, out.SessionsExpired = c.handshakesFailed.Load(), c.sessionsExpired.Load()
 	for _, conn := range s.conns.list() {
 		out.Waiting += int64(len(conn.async))
 	}

@@ -88,14 +88,8 @@ func (s *Server) cutUnread() {
 			return
 		}
 		over -= v.bytes
-		v.c.cutUnread()
+		v.c.drop(errSlowReader)
 	}
-}
-
-// cutUnread closes a connection that does not read.
-func (c *conn) cutUnread() {
-	c.fail(errSlowReader)
-	c.nc.Close()
 }
 
 // count adds bytes that the connection's answers take, or no longer.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"thermocline/wal/tlsconn"
 )
 
 // writer sends a connection's answers.
@@ -37,7 +39,7 @@ func (c *writer) loop() {
 			}
 		}
 		for i, r := range ready {
-			answered = answered || r.api.Key != apiVersionsKey // a client's greeting, not yet its first request
+			answered = answered || !greeting(r.api.Key)
 			r.dispose()
 			ready[i] = nil
 			c.unanswered.Add(-1)
@@ -47,6 +49,9 @@ func (c *writer) loop() {
 	if !answered && c.srv.conns.isClosed() {
 		reset(c.nc)
 		return
+	}
+	if secure, ok := c.stream.(*tlsconn.Conn); ok {
+		_ = secure.CloseWrite() // a courtesy: OpenSSL reports an end without it as an error
 	}
 	c.nc.Close()
 }
@@ -118,9 +123,12 @@ func (c *writer) write(ready []*Request) error {
 		case len(bufs) == 1 || stored == 0 && size > writeStep:
 			err = c.writeSteps(bufs)
 		default:
-			_, err = bufs.WriteTo(c.nc)
+			_, err = tlsconn.Write(c.stream, &bufs)
 		}
 		c.writing.Store(0)
+		if err == nil && c.listener.TLS != nil {
+			err = c.nc.SetWriteDeadline(time.Time{}) // TLS answers key updates by itself, at any time
+		}
 		if err != nil {
 			return fmt.Errorf("answers of %d bytes: %w", size, err)
 		}
@@ -135,7 +143,7 @@ func (c *writer) write(ready []*Request) error {
 func (c *writer) writeSteps(bufs net.Buffers) error {
 	for _, b := range bufs {
 		for len(b) > 0 {
-			n, err := c.nc.Write(b[:min(len(b), writeStep)])
+			n, err := c.stream.Write(b[:min(len(b), writeStep)])
 			if err != nil {
 				return err
 			}

@@ -86,7 +86,8 @@ var own = []struct {
 }{
 	{"wal/vfs", nil},
 	{"wal/batch", nil},
-	{"wal/transport", nil},
+	{"wal/tlsconn", nil},
+	{"wal/transport", []string{"wal/tlsconn"}},
 	{"wal", []string{"wal"}},
 	{"metadata/settings", []string{"wal/batch"}},
 	{"metadata/embedded", []string{"metadata", "wal/vfs"}},
@@ -96,7 +97,7 @@ var own = []struct {
 	{"tiering", []string{"wal/batch", "metadata", "tiering"}},
 	{"index", []string{"wal/batch", "metadata", "tiering/object", "tiering/format"}},
 	{"ingest/partition", []string{"wal", "wal/batch", "wal/shard", "metadata", "tiering/format"}},
-	{"ingest/wire", nil},
+	{"ingest/wire", []string{"wal/tlsconn"}},
 	{"ingest/journal", nil},
 	{"ingest/group", []string{"ingest/journal", "metadata/settings"}},
 	{"ingest/txn", []string{"ingest/journal", "metadata"}},

@@ -9,6 +9,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"thermocline/wal/tlsconn"
 )
 
 const (
@@ -33,7 +35,7 @@ type Line struct {
 }
 
 // NewLine makes a line to a replica's broker. Of the options it uses ClusterID,
-// Replica, Members, Secrets and Dial.
+// Replica, Members, Secrets, TLS and Dial.
 func NewLine(o Options, to uint64) *Line {
 	o.dialTCP()
 	return &Line{o: o, to: to}
@@ -109,7 +111,7 @@ func writeAsk(conn net.Conn, b []byte) error {
 	var head [askHeadLen]byte
 	binary.LittleEndian.PutUint32(head[:], uint32(len(b)))
 	binary.LittleEndian.PutUint32(head[4:], crc32.Checksum(b, castagnoli))
-	_, err := (&net.Buffers{head[:], b}).WriteTo(conn)
+	_, err := tlsconn.Write(conn, &net.Buffers{head[:], b})
 	return err
 }
 

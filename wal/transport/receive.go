@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"thermocline/wal/tlsconn"
 )
 
 // readBuffer is what a bulk connection reads at a time: many small frames at
@@ -48,6 +50,9 @@ func (t *Transport) accept() {
 			continue
 		}
 		delay = backoffMin
+		if t.o.TLS.Server != nil {
+			conn = tlsconn.Server(conn, t.o.TLS.Server) // its handshake comes with the first read
+		}
 		c := &inbound{conn: conn, done: make(chan struct{})}
 		if !t.admit(c) {
 			conn.Close()
@@ -259,7 +264,7 @@ func (t *Transport) refuse(c *inbound, h hello, p *proof, st status, err error) 
 	}
 	// Unread bytes at close make the kernel send a reset, which may overtake
 	// the answer. So: no more from us, then read what there is, within bounds.
-	if tcp, ok := c.conn.(*net.TCPConn); ok && tcp.CloseWrite() == nil {
+	if closeWrite(c.conn) {
 		_ = c.conn.SetReadDeadline(time.Now().Add(time.Second))
 		_, _ = io.CopyN(io.Discard, c.conn, 4<<10)
 	}

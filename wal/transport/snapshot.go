@@ -192,7 +192,7 @@ func (t *Transport) sendResult(conn net.Conn, outcome error, cr *chunkReader) er
 	}
 	if outcome != nil {
 		// Let the reason arrive before the reset that unread bytes cause.
-		if tcp, ok := conn.(*net.TCPConn); ok && tcp.CloseWrite() == nil {
+		if closeWrite(conn) {
 			_ = conn.SetReadDeadline(time.Now().Add(time.Second))
 			_, _ = io.CopyN(io.Discard, conn, 16<<20)
 		}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"thermocline/wal/tlsconn"
 )
 
 // ErrClosed: the transport is closed, or closing.
@@ -59,6 +62,7 @@ type Options struct {
 	// Secrets prove the brokers of a cluster to each other. A peer that knows any
 	// of them is welcome; the first is tried first on others.
 	Secrets [][]byte
+	TLS     TLS
 	Handler Handler
 	// Answer answers what a peer asks over a Line, on that line's goroutine; nil:
 	// nobody may ask.
@@ -85,6 +89,10 @@ type Options struct {
 	// is far smaller on most machines.
 	SocketBuffer int
 }
+
+// TLS, where it is set, is spoken below everything else, and decides who is a broker: Server
+// on connections that come, Client on those that are dialled.
+type TLS struct{ Server, Client *tls.Config }
 
 func (o *Options) check() error {
 	switch {
@@ -316,6 +324,9 @@ func (o *Options) dialAs(ctx context.Context, addr string, h hello, secret []byt
 	if err != nil {
 		return nil, err
 	}
+	if o.TLS.Client != nil {
+		conn = tlsconn.Client(conn, o.TLS.Client)
+	}
 	// The handshake must end when the transport does.
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
@@ -333,10 +344,16 @@ func (o *Options) dialAs(ctx context.Context, addr string, h hello, secret []byt
 	return conn, nil
 }
 
+// closeWrite tells the peer that no more comes, if the connection can.
+func closeWrite(conn net.Conn) bool {
+	half, ok := conn.(interface{ CloseWrite() error })
+	return ok && half.CloseWrite() == nil
+}
+
 // tuneSocket sets what the lane needs. Failures are harmless: the connection
 // works with the system's own settings.
 func tuneSocket(conn net.Conn, lane laneKind, buffer int) {
-	tcp, ok := conn.(*net.TCPConn)
+	tcp, ok := tlsconn.Socket(conn).(*net.TCPConn)
 	if !ok {
 		return
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net"
 	"time"
+
+	"thermocline/wal/tlsconn"
 )
 
 const (
@@ -156,7 +158,7 @@ func (w *frameWriter) flush() error {
 	if err == nil {
 		bufs := net.Buffers(w.vec)
 		var n int64
-		n, err = bufs.WriteTo(w.conn)
+		n, err = tlsconn.Write(w.conn, &bufs)
 		w.written += n
 	}
 	w.reset()
