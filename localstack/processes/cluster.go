@@ -40,6 +40,8 @@ type Options struct {
 	StoreURL string
 	// Env is added to every process's environment.
 	Env []string
+	// Machine tells where a process runs, by its name: broker1, s3, etcd. Nil: here.
+	Machine func(name string) Machine
 }
 
 // Credentials of the local S3 process.
@@ -123,13 +125,13 @@ func (c *Cluster) choosePorts() error {
 }
 
 func (c *Cluster) startStore(ctx context.Context) error {
-	p, err := start("s3", c.options.Binary, c.options.Dir, c.options.Env,
-		"s3", "--dir", c.options.StoreDir, "--listen", local(c.s3), "--access-key", accessKey, "--secret-key", secretKey, "--bucket", bucket)
+	p, err := start(c.machine("s3"), "s3", c.options.Binary, c.options.Dir, c.options.Env,
+		"s3", "--dir", c.options.StoreDir, "--listen", c.addr("s3", c.s3), "--access-key", accessKey, "--secret-key", secretKey, "--bucket", bucket)
 	if err != nil {
 		return err
 	}
 	c.Store = p
-	return waitTCP(ctx, p, local(c.s3))
+	return waitTCP(ctx, p, c.addr("s3", c.s3))
 }
 
 // RestartStore starts the store process again after Kill.
@@ -137,20 +139,20 @@ func (c *Cluster) RestartStore(ctx context.Context) error { return c.startStore(
 
 func (c *Cluster) startEtcd(ctx context.Context) error {
 	port := c.etcd[len(c.etcd)-2]
-	p, err := start("etcd", c.options.Binary, c.options.Dir, c.options.Env,
-		"etcd", "--dir", filepath.Join(c.options.Dir, "etcd"), "--client", "http://"+local(port), "--peer", "http://"+local(c.etcd[len(c.etcd)-1]))
+	p, err := start(c.machine("etcd"), "etcd", c.options.Binary, c.options.Dir, c.options.Env,
+		"etcd", "--dir", filepath.Join(c.options.Dir, "etcd"), "--client", "http://"+c.addr("etcd", port), "--peer", "http://"+c.addr("etcd", c.etcd[len(c.etcd)-1]))
 	if err != nil {
 		return err
 	}
 	c.Etcd = p
-	return waitTCP(ctx, p, local(port))
+	return waitTCP(ctx, p, c.addr("etcd", port))
 }
 
 // RestartEtcd starts the etcd process again after Kill.
 func (c *Cluster) RestartEtcd(ctx context.Context) error { return c.startEtcd(ctx) }
 
 func (c *Cluster) newBroker(i int) (*Process, error) {
-	return c.Mistaken(fmt.Sprintf("broker%d", i+1), i, nil)
+	return c.Mistaken(BrokerName(i), i, nil)
 }
 
 // Mistaken starts a process with the settings of broker i, but for those in change:
@@ -163,15 +165,15 @@ func (c *Cluster) Mistaken(name string, i int, change map[string]string) (*Proce
 		args = append(args, "--"+k+"="+v)
 	}
 	env := append([]string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}, c.options.Env...)
-	return start(name, c.options.Binary, c.options.Dir, env, args...)
+	return start(c.machine(name), name, c.options.Binary, c.options.Dir, env, args...)
 }
 
 func (c *Cluster) settings(i int) map[string]string {
 	s := map[string]string{
 		"node.id":         strconv.Itoa(i + 1),
-		"listeners":       "PLAINTEXT://" + local(c.kafka[i]),
-		"peer.listener":   local(c.peers[i]),
-		"http.listener":   local(c.http[i]),
+		"listeners":       "PLAINTEXT://" + c.brokerAddr(i, c.kafka[i]),
+		"peer.listener":   c.brokerAddr(i, c.peers[i]),
+		"http.listener":   c.brokerAddr(i, c.http[i]),
 		"data.dir":        c.DataDir(i),
 		"cluster.brokers": strconv.Itoa(c.options.Brokers),
 		"store.url":       c.storeURL(),
@@ -179,15 +181,15 @@ func (c *Cluster) settings(i int) map[string]string {
 		"wal.max.bytes":   "512MiB",
 	}
 	if c.options.OwnEtcd {
-		s["etcd.endpoints"] = "http://" + local(c.etcd[len(c.etcd)-2])
+		s["etcd.endpoints"] = "http://" + c.addr("etcd", c.etcd[len(c.etcd)-2])
 	} else {
 		var members []string
 		for m := range c.options.Brokers {
-			members = append(members, fmt.Sprintf("%d=http://%s", m+1, local(c.etcd[2*m+1])))
+			members = append(members, fmt.Sprintf("%d=http://%s", m+1, c.brokerAddr(m, c.etcd[2*m+1])))
 		}
 		s["etcd.initial.cluster"] = strings.Join(members, ",")
-		s["etcd.listen.client"] = "http://" + local(c.etcd[2*i])
-		s["etcd.listen.peer"] = "http://" + local(c.etcd[2*i+1])
+		s["etcd.listen.client"] = "http://" + c.brokerAddr(i, c.etcd[2*i])
+		s["etcd.listen.peer"] = "http://" + c.brokerAddr(i, c.etcd[2*i+1])
 	}
 	maps.Copy(s, c.options.Settings)
 	if i < len(c.options.Of) {
@@ -200,31 +202,31 @@ func (c *Cluster) storeURL() string {
 	if c.options.StoreURL != "" {
 		return c.options.StoreURL
 	}
-	return fmt.Sprintf("s3://%s/cluster?region=us-east-1&endpoint=http://%s", bucket, local(c.s3))
+	return fmt.Sprintf("s3://%s/cluster?region=us-east-1&endpoint=http://%s", bucket, c.addr("s3", c.s3))
 }
 
 // StoreEndpoint is the local S3 process's address.
-func (c *Cluster) StoreEndpoint() string { return local(c.s3) }
+func (c *Cluster) StoreEndpoint() string { return c.addr("s3", c.s3) }
 
 // DataDir is broker i's data directory.
 func (c *Cluster) DataDir(i int) string {
-	return filepath.Join(c.options.Dir, fmt.Sprintf("broker%d", i+1), "data")
+	return filepath.Join(c.options.Dir, BrokerName(i), "data")
 }
 
 // Bootstrap lists the Kafka addresses of all brokers.
 func (c *Cluster) Bootstrap() []string {
 	out := make([]string, len(c.kafka))
 	for i, p := range c.kafka {
-		out[i] = local(p)
+		out[i] = c.brokerAddr(i, p)
 	}
 	return out
 }
 
 // HTTP is broker i's HTTP address.
-func (c *Cluster) HTTP(i int) string { return "http://" + local(c.http[i]) }
+func (c *Cluster) HTTP(i int) string { return "http://" + c.brokerAddr(i, c.http[i]) }
 
 // Peer is where a broker listens for the others, from 0 on.
-func (c *Cluster) Peer(i int) string { return local(c.peers[i]) }
+func (c *Cluster) Peer(i int) string { return c.brokerAddr(i, c.peers[i]) }
 
 // RestartBroker starts broker i again on its data directory after Kill.
 func (c *Cluster) RestartBroker(i int) error {
@@ -247,7 +249,7 @@ func (c *Cluster) WaitReady(ctx context.Context) error {
 }
 
 func (c *Cluster) waitBroker(ctx context.Context, i int) error {
-	cl, err := kgo.NewClient(kgo.SeedBrokers(local(c.kafka[i])), kgo.RequestRetries(0))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.brokerAddr(i, c.kafka[i])), kgo.RequestRetries(0))
 	if err != nil {
 		return err
 	}

@@ -30,7 +30,7 @@ type Process struct {
 
 // start runs binary with args; output goes to a log file in dir that later
 // starts of the same name append to.
-func start(name, binary, dir string, env []string, args ...string) (*Process, error) {
+func start(on Machine, name, binary, dir string, env []string, args ...string) (*Process, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func start(name, binary, dir string, env []string, args ...string) (*Process, er
 	p.cmd.Env = append(os.Environ(), env...)
 	// A child must not outlive the test that made it.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	if err := p.cmd.Start(); err != nil {
+	if err := on.Start(p.cmd); err != nil {
 		return nil, fmt.Errorf("processes: starting %s: %w", name, err)
 	}
 	go func() {
@@ -128,7 +128,7 @@ func waitTCP(ctx context.Context, p *Process, addr string) error {
 
 // Run starts any process of the binary and waits until addr accepts connections.
 func Run(ctx context.Context, name, binary, dir, addr string, args ...string) (*Process, error) {
-	p, err := start(name, binary, dir, nil, args...)
+	p, err := start(here{}, name, binary, dir, nil, args...)
 	if err != nil {
 		return nil, err
 	}

@@ -11,7 +11,7 @@ import (
 // shell runs a script as a process and returns once it has said ready.
 func shell(t *testing.T, script string) *Process {
 	t.Helper()
-	p, err := start("script", "sh", t.TempDir(), nil, "-c", script)
+	p, err := start(here{}, "script", "sh", t.TempDir(), nil, "-c", script)
 	if err != nil {
 		t.Fatal(err)
 	}
