@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/mirrored"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -60,7 +61,13 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 	}
 	// A partition that was created just now may not be in its shard's state yet.
 	// The others do not wait for it.
-	groups, late := op.gate(nil)
+	var groups []produceGroup
+	var late bool
+	if mirrored.Marked(req) {
+		groups = op.gateCopies()
+	} else {
+		groups, late = op.gate(nil)
+	}
 	if req.Acks != 0 {
 		op.mu.Lock()
 		op.timer = time.AfterFunc(min(op.timeout(), maxProduceWait), op.timedOut)
@@ -90,7 +97,7 @@ type produceResult struct {
 	done       bool
 	late       bool // its shard does not know the partition yet
 	err        error
-	shard      metadata.ShardID // 0 while not located
+	row        *metadata.Topic // nil while not located
 	base       int64
 	logStart   int64
 	appendTime int64
@@ -146,7 +153,7 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 		t := &op.req.Topics[ti]
 		row, err := op.srv.topic(t.Topic, t.TopicID, op.req.Version >= 13)
 		if err == nil {
-			err = notInternal(row)
+			err = takesProducers(row)
 		}
 		for pi := range t.Partitions {
 			if i++; wait != nil && !op.results[i].late {
@@ -157,7 +164,7 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 			if err == nil {
 				cmd, where, res.err = op.gateOne(row, &t.Partitions[pi], now, wait, &res)
 			}
-			res.shard = where.shard
+			res.row = where.row
 			res.late = res.err == errLate
 			late = late || res.late
 			if res.done = res.err != nil && !res.late; res.done {
@@ -180,6 +187,57 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 		}
 	}
 	return groups, late
+}
+
+// takesProducers refuses the topics that others write to.
+func takesProducers(row *metadata.Topic) error {
+	if row.Mirrored() {
+		return refuse(kerr.PolicyViolation, fmt.Sprintf("topic %q is a mirror: it takes producers after `thermocline mirror --cut-over`", row.Name))
+	}
+	return notInternal(row)
+}
+
+// gateCopies is gate for a request that brings batches of another cluster.
+func (op *produceOp) gateCopies() (groups []produceGroup) {
+	gate := mirrored.Gate{Unpack: op.unpack}
+	i := 0
+	for _, t := range op.req.Topics {
+		for _, p := range t.Partitions {
+			var list []batch.Batch
+			where, err := op.mirror(&t, p.Partition)
+			if err == nil {
+				list, err = gate.Split(p.Records)
+			}
+			op.results[i] = produceResult{done: err != nil, err: err, row: where.row, base: -1, logStart: -1, appendTime: -1}
+			op.results[i].place.producer = batch.NoProducer // offsets keep the order
+			for n, b := range list {
+				result := -1
+				if n == len(list)-1 { // it is appended only if all before it are there
+					result = i
+				}
+				groups = addTo(groups, &partition.Copy{Key: where.key, Batch: b}, len(b), where.replica, result)
+				op.srv.stats.taken(b)
+			}
+			i++
+		}
+	}
+	return groups
+}
+
+// mirror finds a partition that takes copies and is led here.
+func (op *produceOp) mirror(t *kmsg.ProduceRequestTopic, p int32) (target, error) {
+	row, err := op.srv.topic(t.Topic, t.TopicID, op.req.Version >= 13)
+	if err != nil {
+		return target{}, err
+	}
+	if !row.Mirrored() {
+		return target{}, refuse(kerr.PolicyViolation, fmt.Sprintf("topic %q is no mirror, or has been cut over", row.Name))
+	}
+	where, err := op.srv.locate(row, p)
+	if err == nil {
+		err = where.leads()
+	}
+	return where, err
 }
 
 // errLate says that a partition's shard does not know it yet.
@@ -237,11 +295,15 @@ func (op *produceOp) checkBatch(row *metadata.Topic, b batch.Batch, now int64, r
 	if e.LogAppendTime {
 		res.appendTime = now
 	}
-	st := op.srv.stats
-	st.batchesIn.Add(1)
-	st.recordsIn.Add(int64(info.Records))
-	st.recordBytesIn.Add(int64(len(b)))
+	op.srv.stats.taken(b)
 	return b, info, nil
+}
+
+// taken counts a batch that has passed its gate.
+func (c *recordCounters) taken(b batch.Batch) {
+	c.batchesIn.Add(1)
+	c.recordsIn.Add(int64(b.Count()))
+	c.recordBytesIn.Add(int64(len(b)))
 }
 
 // onlyBatch returns the one batch that a partition of a request must hold.
@@ -433,13 +495,13 @@ func (op *produceOp) fill(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTop
 			p.ErrorRecords = append(p.ErrorRecords, er)
 		}
 	}
-	if p.ErrorCode != kerr.NotLeaderForPartition.Code || res.shard == 0 {
+	if p.ErrorCode != kerr.NotLeaderForPartition.Code {
 		return
 	}
 	if op.place == nil {
 		op.place = newPlacement(op.srv.on(op.r.Listener()))
 	}
-	leader, epoch, ok := op.srv.leaderHint(op.place, res.shard)
+	leader, epoch, ok := op.srv.leaderHint(op.place, res.row, p.Partition)
 	if !ok {
 		return
 	}

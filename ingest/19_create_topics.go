@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/mirrored"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
@@ -127,6 +128,9 @@ func (s *topicHandler) newTopic(t *kmsg.CreateTopicsRequestTopic) (NewTopic, err
 	}
 	if err := settings.CheckTopic(nt.Config, s.configLimits()); err != nil {
 		return nt, err
+	}
+	if metadata.FirstEpochBase(nt.Config) > 0 && s.cluster.StateVersion() < mirrored.StateVersion {
+		return nt, refuse(kerr.InvalidConfig, "not every broker knows mirrored topics yet: finish the upgrade first")
 	}
 	if len(t.ReplicaAssignment) > 0 {
 		if nt.Partitions != -1 || nt.ReplicationFactor != -1 {

@@ -37,7 +37,7 @@ func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecord
 				p.Default()
 				p.Partition, p.LowWatermark = from.Partitions[j].Partition, -1
 				t, _, err := s.leaderView(ctx, from.Topic, p.Partition, -1, &wait)
-				if err == nil && !s.effective(t.row).Deletes {
+				if err == nil && !s.effective(t.row).Deletes && !t.row.Mirrored() {
 					err = kerr.PolicyViolation // as Kafka: what is compacted alone keeps its records
 				}
 				if err != nil {

@@ -87,6 +87,8 @@ func (s *transactionHandler) addPartitions(r *wire.Request, t *kmsg.AddPartition
 				answer.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			case metadata.ReservedTopic(row.Name): // clients write to it by their groups alone
 				answer.ErrorCode = kerr.TopicAuthorizationFailed.Code
+			case row.Mirrored(): // its marker would take an offset
+				answer.ErrorCode = kerr.PolicyViolation.Code
 			default:
 				join.Partitions = append(join.Partitions, takesPart(row, p))
 				continue

@@ -101,7 +101,7 @@ func (d *partitionDescriber) topic(name string, from int) bool {
 	dt.TopicID = row.ID
 	to := min(len(row.Shards), max(from, 0)+d.room)
 	for p := from; p < to; p++ {
-		dt.Partitions = append(dt.Partitions, d.partition(int32(p), row.Shards[p]))
+		dt.Partitions = append(dt.Partitions, d.partition(row, int32(p)))
 	}
 	d.resp.Topics = append(d.resp.Topics, dt)
 	d.room -= len(dt.Partitions)
@@ -120,10 +120,10 @@ func unknownTopic(name string) *kerr.Error {
 	return kerr.UnknownTopicOrPartition
 }
 
-func (d *partitionDescriber) partition(p int32, shard metadata.ShardID) kmsg.DescribeTopicPartitionsResponseTopicPartition {
-	at := d.place.of(shard)
+func (d *partitionDescriber) partition(row *metadata.Topic, p int32) kmsg.DescribeTopicPartitionsResponseTopicPartition {
+	at := d.place.of(row.Shards[p])
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.leader, at.epoch
+	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.leader, at.epoch(row, p)
 	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.replicas, at.live, at.offline
 	dp.EligibleLeaderReplicas, dp.LastKnownELR = []int32{}, []int32{}
 	if at.leader < 0 {

@@ -145,6 +145,14 @@ func (t *alterTarget) altered(config map[string]string, ops []alterOp) (map[stri
 	return out, nil
 }
 
+// keepEpochBase carries over what a topic cannot lose: tools that replace a whole config
+// do not know of it.
+func keepEpochBase(now, next map[string]string) {
+	if base, ok := now[settings.EpochBase]; ok && next[settings.EpochBase] == "" {
+		next[settings.EpochBase] = base
+	}
+}
+
 // alter changes a resource's config, again if others do so at the same time.
 func (s *configHandler) alter(ctx context.Context, t *alterTarget, validateOnly bool, change func(map[string]string) (map[string]string, error)) error {
 	for range alterAttempts {
@@ -154,6 +162,7 @@ func (s *configHandler) alter(ctx context.Context, t *alterTarget, validateOnly 
 		}
 		config, err := change(now)
 		if err == nil {
+			keepEpochBase(now, config)
 			err = checkValues(config)
 		}
 		if err == nil {
@@ -241,7 +250,7 @@ func (s *configHandler) topicTarget(name string) (*alterTarget, error) {
 	return &alterTarget{
 		table:     settings.OfTopics,
 		inherited: s.settings().TopicDefault,
-		check:     func(_, changed map[string]string) error { return settings.CheckTopic(changed, s.configLimits()) },
+		check:     func(_, changed map[string]string) error { return settings.CheckTopicChange(changed, s.configLimits()) },
 		read: func(ctx context.Context) (map[string]string, int64, error) {
 			row, err := s.changes.FindTopic(ctx, name)
 			if errors.Is(err, metadata.ErrNotFound) {

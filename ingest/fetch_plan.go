@@ -160,7 +160,7 @@ func (plan *fetchPlan) examine(f *fetched, maxBytes int, minOne bool) (waits boo
 		f.err = fetchCode(err)
 		f.hw, f.lso, f.logStart = -1, -1, -1
 		if f.err == kerr.NotLeaderForPartition.Code || f.err == kerr.FencedLeaderEpoch.Code {
-			plan.leaderOf(f, f.where.shard)
+			plan.leaderOf(f)
 		}
 	}
 	if waits {
@@ -521,11 +521,11 @@ func cutBatches(pieces [][]byte, maxBytes int, minOne bool) ([][]byte, int) {
 }
 
 // leaderOf fills in who leads, for KIP-951.
-func (plan *fetchPlan) leaderOf(f *fetched, shard metadata.ShardID) {
+func (plan *fetchPlan) leaderOf(f *fetched) {
 	if plan.places == nil {
 		plan.places = newPlacement(plan.srv.on(plan.listener))
 	}
-	if leader, epoch, ok := plan.srv.leaderHint(plan.places, shard); ok && plan.ask.version >= 12 {
+	if leader, epoch, ok := plan.srv.leaderHint(plan.places, f.where.row, f.where.key.Partition); ok && plan.ask.version >= 12 {
 		f.leader, f.leaderEpoch = leader, epoch
 	}
 }

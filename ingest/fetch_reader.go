@@ -42,6 +42,7 @@ func (plan *fetchPlan) askLeaders() {
 		row, err := plan.srv.topic(p.topic, p.topicID, plan.ask.version >= firstFetchIDs)
 		if err == nil && p.partition >= 0 && int(p.partition) < len(row.Shards) {
 			place := reader.Place{Shard: row.Shards[p.partition], Key: partition.Key{Topic: row.ID, Partition: p.partition}, From: -1}
+			place.EpochBase = row.EpochBase(p.partition)
 			if plan.ask.committed {
 				place.From = max(p.offset, 0)
 			}

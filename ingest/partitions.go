@@ -135,14 +135,18 @@ func (p *patience) pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// leaderHint is who leads a shard, for KIP-951; ok is false while that is
+// leaderHint is who leads a partition, for KIP-951; ok is false while that is
 // unknown, or said to be this broker although it does not: it has just refused.
-func (s *partitions) leaderHint(place *placement, id metadata.ShardID) (leader, epoch int32, ok bool) {
+func (s *partitions) leaderHint(place *placement, row *metadata.Topic, p int32) (leader, epoch int32, ok bool) {
+	if row == nil { // the partition was not found
+		return -1, -1, false
+	}
+	id := row.Shards[p]
 	at := place.of(id)
 	if at.leader < 0 || metadata.BrokerID(at.leader) == s.cluster.Self() && !s.leadsShard(id) {
 		return -1, -1, false
 	}
-	return at.leader, at.epoch, true
+	return at.leader, at.epoch(row, p), true
 }
 
 func (s *partitions) leadsShard(id metadata.ShardID) bool {

@@ -8,11 +8,19 @@ import (
 
 // placed is how a shard looks to clients: who leads it, and where it is.
 type placed struct {
-	leader   int32 // -1 while unknown
-	epoch    int32
+	leader   int32   // -1 while unknown
+	term     int32   // -1 while unknown
 	replicas []int32 // the preferred leader first
 	live     []int32
 	offline  []int32
+}
+
+// epoch is the leader epoch that clients see of a partition in the shard; -1 while unknown.
+func (at *placed) epoch(row *metadata.Topic, partition int32) int32 {
+	if at.term < 0 {
+		return -1
+	}
+	return row.EpochBase(partition) + at.term
 }
 
 // placement answers for shards within one request, each looked up once. It is
@@ -31,13 +39,12 @@ func newPlacement(v View) *placement {
 	return p
 }
 
-// of returns a shard's placement. The leader epoch that clients see is the
-// Raft term; partitions that have moved will add a base of their own.
+// of returns a shard's placement.
 func (p *placement) of(id metadata.ShardID) *placed {
 	if at, ok := p.shards[id]; ok {
 		return at
 	}
-	at := &placed{leader: -1, epoch: -1}
+	at := &placed{leader: -1, term: -1}
 	p.shards[id] = at
 	shard, ok := p.view.Shard(id)
 	if !ok {
@@ -58,7 +65,7 @@ func (p *placement) of(id metadata.ShardID) *placed {
 	}
 	leader, term, ok := p.view.Leader(id)
 	if ok {
-		at.epoch = int32(term)
+		at.term = int32(term)
 		if p.live[leader] {
 			at.leader = int32(leader)
 		}

@@ -103,11 +103,14 @@ func (op *produceOp) refuse(joining []joiningBatch, err error) {
 }
 
 // failure is why the i-th command has failed, or nil. A batch whose transaction could not
-// be opened fails for that reason.
+// be opened fails for that reason, and so does a copy behind one that has failed.
 func (g *produceGroup) failure(outcomes []shard.Outcome, i int) error {
 	err := outcomes[i].Err
-	if err != nil && i > 0 && g.results[i-1] < 0 {
-		return cmp.Or(outcomes[i-1].Err, err)
+	if err == nil || g.results[i] < 0 {
+		return err
+	}
+	for ; i > 0 && g.results[i-1] < 0; i-- {
+		err = cmp.Or(outcomes[i-1].Err, err)
 	}
 	return err
 }

@@ -17,6 +17,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/ingest/replay"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
 )
@@ -81,6 +82,7 @@ func emptyTopic(ctx context.Context, adm *kadm.Client, t *replay.Topic) error {
 	for k, v := range t.Config {
 		configs[k] = &v
 	}
+	delete(configs, settings.MirrorOf) // its records come from a producer now
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
 	_, err := adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
 	if !errors.Is(err, kerr.TopicAlreadyExists) {

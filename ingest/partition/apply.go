@@ -46,6 +46,8 @@ func (s *Set) applyEntry(e *shard.Applied) error {
 			o, err = s.applyProduce(e, it, pr.result)
 		case itemMarker:
 			o, err = s.applyMarker(e, it)
+		case itemCopy:
+			o, err = s.applyCopy(e, it)
 		default:
 			o, err = s.applyCommand(e, it)
 		}
@@ -285,7 +287,7 @@ func (s *Set) applyTier(r *format.SegmentRow) (any, error) {
 	for i := len(a.parts.hot) - 1; i >= 0; i-- { // from the end: dropRows moves the last one here
 		p := a.parts.hot[i]
 		if n := p.state.tail.findIndexAfter(r.LastIndex); n > 0 {
-			s.tierRows(p, n)
+			a.tierRows(p, n, &s.changes)
 		}
 	}
 	a.tails.settle()
@@ -293,14 +295,14 @@ func (s *Set) applyTier(r *format.SegmentRow) (any, error) {
 }
 
 // tierRows moves p's tiered end behind its first n rows, and drops them.
-func (s *Set) tierRows(p *part, n int) {
+func (a *applied) tierRows(p *part, n int, c *changes) {
 	before := p.state.tail.bytes
 	end := p.state.tail.at(n-1).Last + 1
-	s.applied.dropRows(p, n)
+	a.dropRows(p, n)
 	p.state.cold.bytes += before - p.state.tail.bytes
 	p.state.raiseTieredEnd(end)
 	// Only acknowledged entries are sealed: a follower's HW may follow.
 	if p.raiseHW(end) {
-		s.changes.touch(p)
+		c.touch(p)
 	}
 }

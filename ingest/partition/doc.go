@@ -40,6 +40,7 @@
 //	13 begin          producer id z, epoch z, number of the transaction v
 //	  transaction
 //	14 marker         one control batch (see Marker), verbatim and stamped as in kind 1
+//	15 copy           one batch of another cluster's log, with its offset and epoch there
 //
 // Within bodies: v is an unsigned varint, z a zigzag varint, s a length (v) and
 // that many bytes. A config is a count (v) and that many pairs of s, by key
@@ -155,4 +156,12 @@
 //
 // Whoever has a transaction open is not forgotten, however long it is silent. So there is
 // a bound for them: MaxOpenTransactions, MaxOpenInShard. Only Prepare asks for it.
+//
+// # Copies
+//
+// A mirrored partition begins with batches of another cluster (Copy). Their leader epochs
+// lie below the epoch base that the topic's config names, the partition's own above, and
+// epochs never fall: so no copy follows a batch that was written here, and a topic without
+// such a base takes none. Of their producers nothing is remembered but open transactions,
+// which begin with their first batch and end with the other cluster's marker.
 package partition

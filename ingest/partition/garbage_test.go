@@ -230,6 +230,8 @@ func TestItemsGolden(t *testing.T) {
 	d.must(&Collected{UpTo: d.index, Spared: []uint64{d.s.Garbage()[0].Index}})
 	d.must(begin(key(1, 0), 9, 2, 300))
 	d.must(end(key(1, 0), 9, 3, 300, true))
+	d.mirror(key(9, 0))
+	d.must(&Copy{key(9, 0), stamped(plain(1, 1), 0, 3)})
 	for _, e := range d.log {
 		for pos := 0; pos < len(e.payload); {
 			it, next, err := nextItem(e.payload, pos)

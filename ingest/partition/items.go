@@ -28,6 +28,7 @@ const (
 	itemCleaned
 	itemBegin
 	itemMarker
+	itemCopy
 	itemKinds // one more than the last
 )
 
@@ -52,7 +53,9 @@ type item struct {
 }
 
 // written tells whether the item is a batch, which the tail will name.
-func (it *item) written() bool { return it.kind == itemProduce || it.kind == itemMarker }
+func (it *item) written() bool { return it.kind.written() }
+
+func (k itemKind) written() bool { return k == itemProduce || k == itemMarker || k == itemCopy }
 
 // recent tells that only binaries know the item that know images of version 4.
 func (it *item) recent() bool { return it.kind >= itemCollected || it.version > 1 }

@@ -14,6 +14,9 @@ func (s *Set) Size(cmd any) int {
 	if c, ok := cmd.(*Produce); ok {
 		return itemHeaderLen + len(c.Batch)
 	}
+	if c, ok := cmd.(*Copy); ok {
+		return itemHeaderLen + len(c.Batch)
+	}
 	if c, ok := cmd.(*CoordinatorWrite); ok {
 		return coordinatorSize(c)
 	}
@@ -38,6 +41,8 @@ func (s *Set) Prepare(cmd any, term, ticket uint64, nowUnixMilli int64, payload 
 		return payload, shard.Prepared{Err: err}
 	}
 	switch c := cmd.(type) {
+	case *Copy:
+		return s.proposed.copyBatch(&s.applied, c, ticket, payload)
 	case *BeginTransaction:
 		return s.proposed.beginTransaction(&s.applied, c, ticket, payload)
 	case *EndTransaction:

@@ -63,7 +63,7 @@ type proposal struct {
 func (p *proposal) idempotent() bool { return p.producer.id >= 0 }
 
 // written tells whether its item is a batch, which takes offsets.
-func (p *proposal) written() bool { return p.kind == itemProduce || p.kind == itemMarker }
+func (p *proposal) written() bool { return p.kind.written() }
 
 // runningProducer is a producer's state after everything that is in flight.
 type runningProducer struct {
@@ -238,7 +238,7 @@ func (p *proposal) is(it item) bool {
 		return false
 	}
 	switch p.kind {
-	case itemProduce, itemMarker:
+	case itemProduce, itemMarker, itemCopy:
 		return len(it.body) >= batch.HeaderLen && batch.Batch(it.body).BaseOffset() == p.base
 	case itemBegin:
 		d := &decoder{buf: it.body}

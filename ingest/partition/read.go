@@ -121,7 +121,7 @@ func (s *Set) Producers(k Key) []ProducerState {
 	for i := range out {
 		out[i] = p.shown(p.state.producers.at(i), &s.applied.clock)
 	}
-	return out
+	return slices.DeleteFunc(out, func(pr ProducerState) bool { return pr.Epoch < 0 }) // see blank
 }
 
 // Status is a Set as a whole.

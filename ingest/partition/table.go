@@ -70,6 +70,9 @@ func (t *table) setConfig(c *SetConfig) error {
 		return fmt.Errorf("config of topic %x: %w", c.Topic, ErrUnknownPartition)
 	}
 	if c.Revision >= tp.cur.revision {
+		if base := metadata.FirstEpochBase(c.Config); base > metadata.FirstEpochBase(tp.cur.config) {
+			t.raiseEpochBase(tp, base)
+		}
 		next := *tp.cur
 		next.config, next.revision = c.Config, c.Revision
 		tp.cur = &next

@@ -10,12 +10,12 @@ import (
 // Version is the newest of the state machine's versions that this binary knows.
 // Version 2 has the commands that delete and compact: Collected, MoveLogStarts,
 // MarkCleaned, and CommitRun with Garbage or a run that tells its Bytes. Version 3 has
-// transactions: BeginTransaction and EndTransaction.
+// transactions: BeginTransaction and EndTransaction. Version 4 has Copy.
 //
 // A replica stops at an item that it does not know, and an older binary knows no
 // newer ones. So brokers register with this number, and a leader proposes what is
 // new only once every replica's broker knows it (Options.Known).
-const Version = 3
+const Version = 4
 
 // recent tells that the run, or what is said with it, has what version 1 had not.
 func (c *CommitRun) recent() bool {
@@ -31,6 +31,8 @@ func recentRow(r *format.RunRow) bool { return r.Bytes != 0 || r.Scattered != 0 
 // commandVersion is the version that has a command.
 func commandVersion(cmd any) int {
 	switch c := cmd.(type) {
+	case *Copy:
+		return 4
 	case *BeginTransaction, *EndTransaction:
 		return 3
 	case *Collected, *MoveLogStarts, *MarkCleaned:

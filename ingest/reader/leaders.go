@@ -43,6 +43,8 @@ type Place struct {
 	// From is where a consumer is who reads committed records: the View's Aborted knows
 	// those from there on. -1: none is wanted.
 	From int64
+	// EpochBase is by how much the partition's leader epoch is above the shard's term.
+	EpochBase int32
 }
 
 // Options say how to reach the leaders.
@@ -215,7 +217,7 @@ func (l *Leaders) learn(a *ask, round int) {
 		if v != nil {
 			shard := a.places[i].Shard
 			hint, _ := c.Leader(shard)
-			now := metadata.LeaderHint{Shard: shard, Broker: a.from.broker, Term: uint64(v.Epoch)}
+			now := metadata.LeaderHint{Shard: shard, Broker: a.from.broker, Term: uint64(max(v.Epoch-a.places[i].EpochBase, 0))}
 			if was := l.others[shard]; was.by == a.from.to { // a partition that is not there has no epoch
 				now.Term = max(now.Term, was.now.Term)
 			}

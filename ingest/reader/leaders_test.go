@@ -374,7 +374,7 @@ func TestAbortedTransactions(t *testing.T) {
 	v.SetAborted(list)
 	leader.put(key, v)
 	leader.transactional.Store(true)
-	views := w.lookAt(Place{1, key, 20}, Place{1, key, -1})
+	views := w.lookAt(Place{1, key, 20, 0}, Place{1, key, -1, 0})
 	if got := views[0].Aborted(20, 50); !slices.Equal(got, list[:2]) {
 		t.Errorf("expected %v, found %v", list[:2], got)
 	}
@@ -389,12 +389,12 @@ func TestAbortedTransactions(t *testing.T) {
 
 	leader.transactional.Store(false)
 	leader.old.Store(true)
-	if v := w.lookAt(Place{1, key, 20})[0]; v.HW != 80 || len(v.Aborted(0, 50)) > 0 {
+	if v := w.lookAt(Place{1, key, 20, 0})[0]; v.HW != 80 || len(v.Aborted(0, 50)) > 0 {
 		t.Errorf("an older leader says %+v", v)
 	}
 	leader.old.Store(false) // it has been replaced
 	leader.transactional.Store(true)
-	if got := w.lookAt(Place{1, key, 20})[0].Aborted(20, 50); len(got) != 2 {
+	if got := w.lookAt(Place{1, key, 20, 0})[0].Aborted(20, 50); len(got) != 2 {
 		t.Errorf("a leader that is new again says %v", got)
 	}
 }

@@ -199,7 +199,7 @@ func (r *reconciler) topicCommands(ctx context.Context, t *metadata.Topic) ([]an
 		if _, ok := r.State.View(k); ok {
 			r.here(k) // also after a unit whose outcome was not learned
 		} else {
-			out = append(out, &partition.CreatePartition{Key: k, Name: t.Name, Config: t.Config})
+			out = append(out, &partition.CreatePartition{Key: k, Name: t.Name, EpochBase: t.EpochBase(k.Partition), Config: t.Config})
 		}
 	}
 	if len(out) > 0 {

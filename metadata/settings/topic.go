@@ -47,6 +47,9 @@ type Topic struct {
 func (v *Values) Topic(config map[string]string) Topic {
 	c := topicConfig{own: config, brokers: v}
 	policy := Members(c.text("cleanup.policy"))
+	if config[MirrorOf] != "" {
+		policy = nil // what goes is for the source to say
+	}
 	t := Topic{
 		MaxMessageBytes:    int(c.whole("max.message.bytes")),
 		LogAppendTime:      c.text("message.timestamp.type") == "LogAppendTime",

@@ -11,6 +11,14 @@ const (
 	whyThrottle = "replication is per shard and paced by the log itself"
 )
 
+// Configs of topics that `thermocline mirror` makes.
+const (
+	// MirrorOf names the topic of another cluster that a topic follows, until it is cut over.
+	MirrorOf = "thermocline.mirror"
+	// EpochBase is where a topic's own leader epochs begin.
+	EpochBase = "thermocline.epoch.base"
+)
+
 // OfTopics are the configs of topics. Those of Kafka have its names, types and
 // defaults.
 var OfTopics = atRunTime(
@@ -49,6 +57,8 @@ var OfTopics = atRunTime(
 	integer("segment.index.bytes", "10485760", 4, "Size of index files.").inherits("log.index.size.max.bytes").stored(whyIndex),
 	long("segment.jitter.ms", "0", 0, "Jitter of segment.ms.").inherits("log.roll.jitter.ms").stored(whySegments),
 	long("segment.ms", "604800000", 1, "Age at which a segment file is rolled.").inherits("log.roll.ms").stored(whySegments),
+	integer(EpochBase, "0", 0, "Leader epochs below this are those of the cluster that the topic was mirrored from. It is given when the topic is made, and stays. Not one of Kafka's.").upTo(1<<30),
+	text(MirrorOf, "", "The topic of another cluster that thermocline mirror copies into this one. Until it is deleted, which is the cut-over, producers are refused, and retention and compaction rest. Not one of Kafka's."),
 	long("thermocline.roll", "0", 0, "A change of this number makes the brokers seal, upload and trim the topic at once (thermocline topic roll). Not one of Kafka's."),
 	truth("unclean.leader.election.enable", "false", "Whether a replica that misses acked records may become leader.").inherits("unclean.leader.election.enable").only("leaders are elected by Raft, never uncleanly"),
 )
@@ -73,4 +83,14 @@ func CheckTopic(config map[string]string, l Limits) error {
 		return fmt.Errorf("%w: min.insync.replicas is %s: with ack.policy quorum a record is on %d replicas before its ack; write at most that", ErrInvalid, v, l.MinInsyncMax)
 	}
 	return nil
+}
+
+// CheckTopicChange is CheckTopic for the changed values of a topic that exists.
+func CheckTopicChange(changed map[string]string, l Limits) error {
+	for _, name := range []string{EpochBase, MirrorOf} {
+		if changed[name] != "" {
+			return fmt.Errorf("%w: %s is given when a topic is made, by thermocline mirror", ErrInvalid, name)
+		}
+	}
+	return CheckTopic(changed, l)
 }
