@@ -102,6 +102,19 @@ type produceResult struct {
 	logStart   int64
 	appendTime int64
 	place      sequenced
+	minInsync  int // 0 unless acks=all
+}
+
+// lacksReplicas returns k if a record would be acknowledged with fewer copies than its
+// topic asks for.
+func (res *produceResult) lacksReplicas(r Replica, k *kerr.Error) error {
+	if res.minInsync <= 1 {
+		return nil
+	}
+	if n := r.Copies(); n < res.minInsync {
+		return refuse(k, fmt.Sprintf("%d replicas are in sync, min.insync.replicas is %d", n, res.minInsync))
+	}
+	return nil
 }
 
 // produceGroup is what goes to one shard as one proposal.
@@ -268,6 +281,12 @@ func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPar
 	if err := clientOf(op.r).refusals.check(res.place, where.replica.State(), where.key); err != nil {
 		return partition.Produce{}, where, err
 	}
+	if shard.Acks(op.req.Acks) == shard.AcksAll {
+		res.minInsync = op.srv.effective(row).MinInsync
+	}
+	if err := res.lacksReplicas(where.replica, kerr.NotEnoughReplicas); err != nil {
+		return partition.Produce{}, where, err
+	}
 	res.logStart = v.LogStart
 	b, info, err := op.checkBatch(row, b, now, res)
 	return partition.Produce{Key: where.key, Batch: b, Info: info}, where, err
@@ -397,6 +416,7 @@ func (op *produceOp) outcome(g *produceGroup, outcomes []shard.Outcome) {
 		res.done, res.err = true, g.failure(outcomes, i)
 		if pr, ok := outcomes[i].Result.(partition.ProduceResult); ok && res.err == nil {
 			res.base, res.logStart = pr.BaseOffset, pr.LogStart
+			res.err = res.lacksReplicas(g.replica, kerr.NotEnoughReplicasAfterAppend)
 		}
 	}
 	op.waiting--

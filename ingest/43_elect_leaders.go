@@ -109,7 +109,7 @@ func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 		return refuse(kerr.PreferredLeaderNotAvailable, "the partition is not placed yet")
 	case at.leader == at.replicas[0]:
 		return refuse(kerr.ElectionNotNeeded, "the preferred replica leads already")
-	case !slices.Contains(at.live, at.replicas[0]):
+	case !slices.Contains(at.inSync, at.replicas[0]):
 		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is not there", at.replicas[0]))
 	}
 	return e.move(ctx, id, metadata.BrokerID(at.replicas[0]))

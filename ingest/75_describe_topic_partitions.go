@@ -124,7 +124,7 @@ func (d *partitionDescriber) partition(row *metadata.Topic, p int32) kmsg.Descri
 	at := d.place.of(row.Shards[p])
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.leader, at.epoch(row, p)
-	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.replicas, at.live, at.offline
+	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.replicas, at.inSync, at.offline
 	dp.EligibleLeaderReplicas, dp.LastKnownELR = []int32{}, []int32{}
 	if at.leader < 0 {
 		dp.ErrorCode = kerr.LeaderNotAvailable.Code

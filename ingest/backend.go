@@ -44,6 +44,8 @@ type View interface {
 	Shard(id metadata.ShardID) (metadata.Shard, bool)
 	// Leader is the shard's leader as far as this broker knows, and its term.
 	Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool)
+	// InSync lists the brokers of a shard's in-sync set; nil if its leader tells of none.
+	InSync(id metadata.ShardID) []metadata.BrokerID
 	// StateVersion is the newest partition.Version that the brokers of all shards know.
 	StateVersion() int
 	// CoordinatorSlots is the shard of each coordinator slot; empty until they
@@ -113,6 +115,8 @@ type Replica interface {
 	// Failed is why the replica is out of service (shard.ErrStopped), or nil.
 	Failed() error
 	Leadership() shard.Leadership
+	// Copies is on how many replicas, at least, a record is that is acknowledged now.
+	Copies() int
 	// ReadIndex calls done once this replica is confirmed to lead and has
 	// applied everything that was acknowledged before the call.
 	ReadIndex(done func(error))

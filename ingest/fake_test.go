@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -159,6 +160,8 @@ func (c *fakeCluster) Shard(id metadata.ShardID) (metadata.Shard, bool) {
 	}
 	return c.shards[id-1], true
 }
+
+func (c *fakeCluster) InSync(metadata.ShardID) []metadata.BrokerID { return nil }
 
 func (c *fakeCluster) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) {
 	c.mu.Lock()
@@ -344,6 +347,8 @@ type fakeReplica struct {
 	term     uint64
 	// looked, if set, is called before each look at the state.
 	looked func()
+	// outOfSync is how many of three replicas are.
+	outOfSync atomic.Int32
 }
 
 func newFakeReplica(id uint32) *fakeReplica {
@@ -371,6 +376,8 @@ func (r *fakeReplica) State() *partition.Set {
 	}
 	return r.set
 }
+
+func (r *fakeReplica) Copies() int { return 3 - int(r.outOfSync.Load()) }
 
 func (r *fakeReplica) Follows(id metadata.ReplicaID) bool {
 	r.mu.Lock()

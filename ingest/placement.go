@@ -11,7 +11,7 @@ type placed struct {
 	leader   int32   // -1 while unknown
 	term     int32   // -1 while unknown
 	replicas []int32 // the preferred leader first
-	live     []int32
+	inSync   []int32
 	offline  []int32
 }
 
@@ -56,11 +56,13 @@ func (p *placement) of(id metadata.ShardID) *placed {
 	if i := slices.Index(at.replicas, int32(shard.Home)); i > 0 {
 		at.replicas[0], at.replicas[i] = at.replicas[i], at.replicas[0]
 	}
+	set := p.view.InSync(id)
 	for _, b := range at.replicas {
-		if p.live[metadata.BrokerID(b)] {
-			at.live = append(at.live, b)
-		} else {
+		switch {
+		case !p.live[metadata.BrokerID(b)]:
 			at.offline = append(at.offline, b)
+		case set == nil || slices.Contains(set, metadata.BrokerID(b)):
+			at.inSync = append(at.inSync, b)
 		}
 	}
 	leader, term, ok := p.view.Leader(id)

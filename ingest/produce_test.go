@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
@@ -203,4 +204,34 @@ func TestOneProposalPerShard(t *testing.T) {
 			t.Errorf("partition %d: %+v", i, p)
 		}
 	}
+}
+
+// min.insync.replicas is a matter of acks=all, and of each topic: before the append, and
+// again when it is acknowledged.
+func TestMinInsyncReplicas(t *testing.T) {
+	s := startServer(t, newFakeCluster(1), func(c *Config) { c.ShardReplicas = 3 })
+	create(t, s, "two", 1, map[string]*string{"min.insync.replicas": stringp("2")})
+	create(t, s, "three", 1, map[string]*string{"min.insync.replicas": stringp("3")})
+	w, r := dial(t, s.addr), s.cluster.replicas[1]
+	expect := func(topic string, acks int16, want error, offset int64) {
+		t.Helper()
+		p := produced(w, produceRequest(9, topicOf(t, s, topic), 0, acks, testBatch(batch.None, "v")))
+		if got := kerr.ErrorForCode(p.ErrorCode); got != want || p.BaseOffset != offset {
+			t.Errorf("%s, acks %d: expected %v at %d, found %v at %d", topic, acks, want, offset, got, p.BaseOffset)
+		}
+	}
+	expect("three", -1, nil, 0)
+	r.outOfSync.Store(1)
+	expect("three", -1, kerr.NotEnoughReplicas, -1)
+	expect("three", 1, nil, 1)
+	expect("two", -1, nil, 0)
+
+	r.outOfSync.Store(0)
+	r.mu.Lock()
+	r.lost = func() []shard.Outcome {
+		r.outOfSync.Store(1)
+		return []shard.Outcome{{Result: partition.ProduceResult{BaseOffset: 2}}}
+	}
+	r.mu.Unlock()
+	expect("three", -1, kerr.NotEnoughReplicasAfterAppend, -1)
 }

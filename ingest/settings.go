@@ -104,6 +104,7 @@ func (s *brokerSettings) effective(row *metadata.Topic) settings.Topic {
 		return e.value
 	}
 	e = effectiveEntry{revision: row.Revision, brokers: now, value: now.Topic(row.Config)}
+	e.value.MinInsync = min(e.value.MinInsync, s.mostCopies()) // as Kafka does (KIP-966)
 	c.mu.Lock()
 	if c.m == nil || len(c.m) >= maxEffective {
 		c.m = map[metadata.TopicID]effectiveEntry{}
@@ -113,8 +114,15 @@ func (s *brokerSettings) effective(row *metadata.Topic) settings.Topic {
 	return e.value
 }
 
-// configLimits are what the cluster can keep: a majority is what the ack
-// policy quorum guarantees.
+// configLimits are what the cluster can keep.
 func (s *brokerSettings) configLimits() settings.Limits {
-	return settings.Limits{MaxMessageBytes: int64(s.cfg.MaxRequestBytes), MinInsyncMax: int64(s.cfg.ShardReplicas/2 + 1)}
+	return settings.Limits{MaxMessageBytes: int64(s.cfg.MaxRequestBytes), MinInsyncMax: int64(s.mostCopies())}
+}
+
+// mostCopies is how many replicas an acknowledgement waits for while all is well.
+func (s *brokerSettings) mostCopies() int {
+	if s.settings().String("ack.policy") == "quorum" {
+		return int(s.cfg.ShardReplicas)/2 + 1
+	}
+	return int(s.cfg.ShardReplicas)
 }

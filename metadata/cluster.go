@@ -115,6 +115,16 @@ func (c *Cluster) StateVersion(id ShardID) int {
 	return least
 }
 
+// AcksInSync tells whether the brokers of all replicas of a shard, those that are to come
+// included, keep an in-sync set when they lead it.
+func (c *Cluster) AcksInSync(id ShardID) bool {
+	row := c.Shard(id)
+	return row != nil && !slices.ContainsFunc(slices.Concat(row.Replicas, row.Target()), func(r Replica) bool {
+		b := c.Broker(r.Broker)
+		return b != nil && !b.AcksInSync
+	})
+}
+
 // Leader returns what the shard's leader last said of itself.
 func (c *Cluster) Leader(id ShardID) (LeaderHint, bool) {
 	h, ok := c.hints[id]

@@ -74,7 +74,7 @@ func WriteHint(ctx context.Context, s Store, h LeaderHint) error {
 		if err != nil {
 			return 0, err
 		}
-		if old == h {
+		if old.Equal(h) {
 			return 0, nil
 		}
 		// Two leaders cannot have one term; the same leader may correct itself.

@@ -44,6 +44,7 @@ type (
 		KnowsReaders bool       `json:"knows_readers,omitempty"`
 		Epoch        int64      `json:"epoch"`
 		Version      string     `json:"version,omitempty"`
+		AcksInSync   bool       `json:"acks_insync,omitempty"`
 	}
 	liveRow struct {
 		V       int    `json:"v"`
@@ -74,6 +75,8 @@ type (
 		V      int    `json:"v"`
 		Broker int32  `json:"broker"`
 		Term   uint64 `json:"term"`
+		// Of the same version of the row: older binaries do without.
+		InSync []BrokerID `json:"insync,omitempty"`
 	}
 	snapshotRow struct {
 		V      int    `json:"v"`
@@ -148,6 +151,7 @@ func encodeBroker(b *Broker) []byte {
 	return encodeJSON(brokerRow{
 		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort, Listeners: b.Listeners,
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
+		AcksInSync: b.AcksInSync,
 	})
 }
 
@@ -165,6 +169,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		ID: BrokerID(id), Replica: ReplicaID(row.Replica), Rack: row.Rack, Listeners: row.Listeners, KafkaHost: row.KafkaHost,
 		KafkaPort: row.KafkaPort, PeerAddr: row.PeerAddr, PeerVersion: row.PeerVersion, StateVersion: row.StateVersion,
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
+		AcksInSync: row.AcksInSync,
 	}, nil
 }
 
@@ -251,7 +256,7 @@ func (m replicaRow) replica() Replica {
 }
 
 func encodeHint(h LeaderHint) []byte {
-	return encodeJSON(hintRow{V: jsonVersion, Broker: int32(h.Broker), Term: h.Term})
+	return encodeJSON(hintRow{V: jsonVersion, Broker: int32(h.Broker), Term: h.Term, InSync: h.InSync})
 }
 
 func decodeHint(r Row) (LeaderHint, error) {
@@ -263,7 +268,7 @@ func decodeHint(r Row) (LeaderHint, error) {
 	if err := decodeJSON(r, &row); err != nil {
 		return LeaderHint{}, err
 	}
-	return LeaderHint{Shard: ShardID(id), Broker: BrokerID(row.Broker), Term: row.Term}, nil
+	return LeaderHint{Shard: ShardID(id), Broker: BrokerID(row.Broker), Term: row.Term, InSync: row.InSync}, nil
 }
 
 func encodeSnapshot(p SnapshotPointer) []byte {

@@ -59,6 +59,8 @@ type Broker struct {
 	StateVersion int
 	// KnowsReaders: it lists readers for clients, so that others may send them there.
 	KnowsReaders bool
+	// AcksInSync: the shards that it leads keep in-sync sets (ack.policy insync).
+	AcksInSync bool
 	// Reader: it has no log and no shards, and serves what is in the object store.
 	Reader bool
 	// Epoch rises with each registration of this broker.
@@ -151,6 +153,14 @@ type LeaderHint struct {
 	Shard  ShardID
 	Broker BrokerID
 	Term   uint64
+	// InSync are the brokers of the in-sync set, in order; nil if the leader keeps none.
+	// It is for display: what proves anything is in the object store.
+	InSync []BrokerID
+}
+
+// Equal tells whether two hints say the same.
+func (h LeaderHint) Equal(o LeaderHint) bool {
+	return h.Shard == o.Shard && h.Broker == o.Broker && h.Term == o.Term && slices.Equal(h.InSync, o.InSync)
 }
 
 // SnapshotPointer names the newest snapshot of a shard in the object store.

@@ -259,7 +259,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 		Broker: metadata.Broker{
 			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: host, KafkaPort: port, PeerAddr: peerAddr,
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
-			KnowsReaders: true, Reader: b.leaders != nil,
+			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), Reader: b.leaders != nil,
 		},
 		Logger: b.log,
 	})
@@ -340,7 +340,7 @@ func (b *Broker) Close() error {
 		errs = append(errs, b.deregister(ctx))
 	}
 	if b.replicas != nil {
-		errs = append(errs, b.replicas.Close(ctx))
+		b.replicas.Close(ctx)
 	}
 	if b.server != nil {
 		errs = append(errs, b.server.Close(ctx))

@@ -167,6 +167,19 @@ func (c *cluster) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) 
 	return hint.Broker, hint.Term, hinted
 }
 
+// InSync is the set that is kept here, else the one that the leader has told of.
+func (c *cluster) InSync(id metadata.ShardID) []metadata.BrokerID {
+	now := c.view.Cluster()
+	if own, ok := c.replicas.Get(id); ok && own.Leadership().Ready {
+		return own.InSyncBrokers(now.Shard(id))
+	}
+	hint, _ := now.Leader(id)
+	if leader, _, _ := c.Leader(id); leader != hint.Broker && hint.InSync != nil {
+		return append(slices.Clip(hint.InSync), leader) // who has yet to tell is in its own set
+	}
+	return hint.InSync
+}
+
 func (c *cluster) CreateTopic(ctx context.Context, t ingest.NewTopic) (*metadata.Topic, error) {
 	row, err := c.topics.Create(ctx, controller.Spec{
 		Name: t.Name, Partitions: t.Partitions, ReplicationFactor: int(t.ReplicationFactor), Config: t.Config,

@@ -181,6 +181,21 @@ var shardMetrics = []metric{
 	{name: "thermocline.shard.cache.misses", unit: "{read}", attrs: byShard, about: "Payloads read from the log's files", read: ofStatus(func(s *shard.Status) uint64 { return s.CacheMiss })},
 	{name: "thermocline.partitions.underreplicated", unit: "{partition}", kind: gauge, about: "Partitions led here of which a replica is away or has yet to catch up", read: one(underReplicated)},
 	{name: "thermocline.shard.replica.lag", unit: "{entry}", kind: gauge, attrs: []string{"shard", "peer"}, about: "Entries that a replica on another broker lacks, as the leader knows", read: replicaLag},
+	{name: "thermocline.shard.insync.replicas", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Members of the in-sync set of a shard that is led here", read: ofInSync(func(s shard.InSync) float64 { return float64(len(s.Members)) })},
+	{name: "thermocline.shard.insync.stalled", kind: gauge, attrs: []string{"shard"}, about: "1 while acks=all waits because a replica has fallen out of sync and the store does not take the record of it", read: ofInSync(func(s shard.InSync) float64 { return truth(s.Stalled) })},
+	{name: "thermocline.insync.shrinks", unit: "{replica}", about: "Replicas that were taken out of in-sync sets", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Shrinks })},
+	{name: "thermocline.insync.expands", unit: "{replica}", about: "Replicas that have joined in-sync sets", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Expands })},
+}
+
+// ofInSync reads a figure of each in-sync set that is kept here.
+func ofInSync(get func(shard.InSync) float64) func(*figures, emitter) {
+	return func(s *figures, emit emitter) {
+		for i := range s.shards {
+			if st := &s.shards[i].status; st.InSync.Members != nil {
+				emit(get(st.InSync), strconv.Itoa(int(st.Shard)))
+			}
+		}
+	}
 }
 
 // underReplicated counts by shards: a partition has the replicas of its shard.
@@ -188,6 +203,9 @@ func underReplicated(s *figures) (n float64) {
 	for i := range s.shards {
 		f := &s.shards[i]
 		behind := func(p shard.PeerStatus) bool {
+			if set := f.status.InSync; set.Members != nil {
+				return set.Stalled || !slices.Contains(set.Members, p.Replica)
+			}
 			return p.Replica != f.status.Replica && (p.Learner || p.State != "StateReplicate" || !p.Active && p.Match < f.status.Commit)
 		}
 		if f.status.Ready && slices.ContainsFunc(f.status.Peers, behind) {

@@ -90,6 +90,11 @@ func (b *Broker) Remarks() []string {
 			out = append(out, fmt.Sprintf("broker %d: %d of %d brokers with shards answer: the others send no consumers here", b.id, n, live))
 		}
 	}
+	for _, o := range b.replicas.Led() {
+		if o.InSync().Stalled {
+			out = append(out, fmt.Sprintf("broker %d: shard %d: acks=all waits, since a replica has fallen out of sync and that cannot be recorded in the object store: bring either back", b.id, o.ID))
+		}
+	}
 	rows := b.view.Cluster().Replicas(b.replica)
 	for _, row := range rows {
 		if b.gains(row, rows) {

@@ -10,6 +10,7 @@ import (
 	"thermocline/index"
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
+	"thermocline/ingest/insync"
 	"thermocline/ingest/reconcile"
 	"thermocline/ingest/replacement"
 	"thermocline/ingest/replica"
@@ -69,15 +70,16 @@ func (b *Broker) makeReplicas(clusterID string) error {
 		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, DeleteDelay: b.cfg.DeleteDelay,
 		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, Logger: b.log,
 	})
+	policy, keepRecords := b.ackPolicy()
 	b.replicas = replica.New(replica.Options{
-		Broker: b.id, Replica: b.replica, View: b.view,
+		Broker: b.id, Replica: b.replica, View: b.view, InSync: policy,
 		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Send: b.send,
 		First: func(ctx context.Context, id metadata.ShardID) (shard.First, error) {
 			newest, _ := b.view.SnapshotPointer(id)
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},
 		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes) / max(1, b.expectedShards()),
-		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: b.duties(), Damaged: b.abandon, Logger: b.log,
+		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(), keepRecords), Damaged: b.abandon, Logger: b.log,
 	})
 	b.replacer = replacement.New(replacement.Options{
 		Replicas: b.replicas, View: b.view, Store: b.store, Replaced: func() { b.shardStats.Replacements.Add(1) }, Logger: b.log,
@@ -91,6 +93,16 @@ func (b *Broker) makeReplicas(clusterID string) error {
 		},
 	})
 	return nil
+}
+
+// ackPolicy is what acknowledgements wait for beyond a majority, and what a leader owes to
+// the records of in-sync sets.
+func (b *Broker) ackPolicy() (*replica.InSyncPolicy, replica.Duty) {
+	keeper := &insync.Keeper{Store: b.uploads, Ready: b.marker.Wait, View: b.view, Rebuilt: b.fail}
+	if !b.cfg.AcksInSync() {
+		return nil, keeper.Void
+	}
+	return &replica.InSyncPolicy{MaxLag: b.settings.Values().Millis("replica.lag.time.max.ms"), Record: keeper.Record}, keeper.Scrub
 }
 
 // snapshots are those of the shards that are led here.

@@ -72,6 +72,8 @@ type ReplicaStatus struct {
 	// and how it is sent entries (StateReplicate: all is well).
 	Match uint64 `json:"match,omitempty"`
 	State string `json:"state,omitempty"`
+	// InSync, on a leader: the store's record names it as one that has all that is acknowledged.
+	InSync bool `json:"in_sync,omitempty"`
 }
 
 // ShardStatus is the state of the replica that this broker has of a shard.
@@ -167,6 +169,7 @@ func shardStatus(c *metadata.Cluster, st shard.Status) ShardStatus {
 		if at := slices.IndexFunc(st.Peers, func(p shard.PeerStatus) bool { return uint64(p.Replica) == id }); at >= 0 {
 			r.Match, r.State = st.Peers[at].Match, st.Peers[at].State
 		}
+		r.InSync = st.InSync.Recorded && slices.Contains(st.InSync.Members, shard.ReplicaID(id))
 		return r
 	}
 	s := ShardStatus{

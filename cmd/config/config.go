@@ -72,3 +72,6 @@ const Reader = "reader"
 
 // Bytes is a size.
 type Bytes = settings.Bytes
+
+// AcksInSync tells whether ack.policy is insync.
+func (c *Config) AcksInSync() bool { return c.AckPolicy == "insync" }

@@ -57,13 +57,6 @@ func (c *Config) Validate() []error {
 	}
 	c.validateCluster(&p)
 	c.validateSizes(&p)
-	switch c.AckPolicy {
-	case "quorum":
-	case "insync":
-		p.add("ack.policy: insync is not built yet: write quorum")
-	default:
-		p.add("ack.policy is %q: write quorum", c.AckPolicy)
-	}
 	c.validateBounds(&p)
 	return p
 }

@@ -232,7 +232,7 @@ func (l *Leaders) Leader(shard metadata.ShardID) (metadata.LeaderHint, bool) {
 	hint, ok := l.o.View.Cluster().Leader(shard)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if other, known := l.others[shard]; known && other.hint == hint && other.now.Term > hint.Term {
+	if other, known := l.others[shard]; known && other.hint.Equal(hint) && other.now.Term > hint.Term {
 		return other.now, true
 	}
 	return hint, ok
@@ -245,7 +245,7 @@ func (l *Leaders) lineTo(c *metadata.Cluster, shard metadata.ShardID, round int)
 	if round%2 == 1 && len(c.Brokers) > 0 {
 		return l.lines[c.Brokers[round/2%len(c.Brokers)].Replica]
 	}
-	if other := l.others[shard]; other.by != 0 && other.hint == hint && l.lines[other.by] != nil {
+	if other := l.others[shard]; other.by != 0 && other.hint.Equal(hint) && l.lines[other.by] != nil {
 		return l.lines[other.by]
 	}
 	if b := c.Broker(hint.Broker); b != nil {

@@ -160,7 +160,8 @@ func (w *world) start(at metadata.Replica, l net.Listener) {
 		cancel()
 		<-ended
 		<-ended
-		if err := errors.Join(replicas.Close(context.Background()), p.Close(), writer.Close()); err != nil {
+		replicas.Close(context.Background())
+		if err := errors.Join(p.Close(), writer.Close()); err != nil {
 			w.t.Error(err)
 		}
 	}

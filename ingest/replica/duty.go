@@ -23,13 +23,8 @@ type leader interface {
 
 // carry calls duty in each term that l leads, until ctx ends.
 func carry(ctx context.Context, l leader, duty func(ctx context.Context, term uint64)) {
-	changed := make(chan struct{}, 1)
-	defer l.Subscribe(func(shard.Leadership) {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	})()
+	changed, stop := changes(l)
+	defer stop()
 	for ctx.Err() == nil {
 		if now := l.Leadership(); now.Ready {
 			led, end := during(ctx, l, now.Term)
@@ -43,6 +38,17 @@ func carry(ctx context.Context, l leader, duty func(ctx context.Context, term ui
 		case <-changed:
 		}
 	}
+}
+
+// changes has an element after each change of leadership, replicas or in-sync set.
+func changes(l leader) (changed <-chan struct{}, stop func()) {
+	c := make(chan struct{}, 1)
+	return c, l.Subscribe(func(shard.Leadership) {
+		select {
+		case c <- struct{}{}:
+		default:
+		}
+	})
 }
 
 // during is a context that ends when leadership in a term does.

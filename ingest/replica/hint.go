@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"thermocline/metadata"
@@ -11,19 +12,27 @@ import (
 // hintAgain is the pause after a hint that could not be written.
 const hintAgain = time.Second
 
-// Hint is the duty to tell the metadata store who leads, for brokers without a
-// replica of the shard and for the balancer. It goes on until the store's own row says
+// Hint is the duty to tell the metadata store who leads and who is in sync, for the other
+// brokers and for the balancer. It goes on until the store's own row says
 // so, and sees to it that it stays: the store may be away for as long as a term lasts,
 // or lose the row when it is restored from a backup.
 func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Duty {
 	return func(ctx context.Context, r *Replica, term uint64) {
 		rows := view.Subscribe()
 		defer rows.Close()
+		changed, stop := changes(r)
+		defer stop()
 		mine := metadata.LeaderHint{Shard: r.ID, Broker: self, Term: term}
 		for {
 			var again <-chan time.Time
 			rows.Take()
-			if hint, _ := view.Cluster().Leader(r.ID); hint != mine {
+			if now := r.InSyncBrokers(view.Cluster().Shard(r.ID)); now != nil {
+				if mine.InSync != nil && !slices.Equal(now, mine.InSync) {
+					r.Log.Info("the in-sync set has changed", "brokers", now, "before", mine.InSync)
+				}
+				mine.InSync = now
+			}
+			if hint, _ := view.Cluster().Leader(r.ID); !hint.Equal(mine) {
 				err := metadata.WriteHint(ctx, store, mine)
 				if err != nil && !errors.Is(err, metadata.ErrFenced) && ctx.Err() == nil {
 					r.Log.Debug("writing a leader hint, will try again", "error", err)
@@ -34,6 +43,7 @@ func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Dut
 			case <-ctx.Done():
 				return
 			case <-rows.C:
+			case <-changed:
 			case <-again:
 			}
 		}

@@ -103,10 +103,12 @@ func (r *Replica) countLeaders(led chan<- struct{}) {
 	})
 }
 
-// close stops a replica: what works for it first, then the runner, which hands
-// leadership over.
-func (r *Replica) close(ctx context.Context) error {
+// close stops a replica: what works for it first, then the runner, once it neither leads
+// nor is waited for.
+func (r *Replica) close(ctx context.Context, o *Options) {
 	r.cancel()
 	r.work.Wait()
-	return r.Runner.Close(ctx)
+	r.HandOver(ctx)
+	r.leave(ctx, o.View, o.Broker)
+	r.Stop()
 }

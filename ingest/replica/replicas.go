@@ -41,6 +41,8 @@ type Options struct {
 	First func(ctx context.Context, id metadata.ShardID) (shard.First, error)
 	// CacheBytes bounds the tail cache of each shard.
 	CacheBytes int
+	// InSync is nil under ack.policy quorum.
+	InSync *InSyncPolicy
 
 	// Work runs beside each replica, Duties while its shard is led here.
 	Work   []Work
@@ -169,7 +171,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 	runner, err := shard.NewRunner(shard.Config{
 		Core: shard.Options{
 			Shard: wal.ShardID(row.ID), ID: shard.ReplicaID(s.o.Replica), Home: homeOf(row),
-			CacheBytes:   s.o.CacheBytes,
+			CacheBytes: s.o.CacheBytes, InSync: s.o.InSync.options(s.o.View, row.ID),
 			StateMachine: set, CheckPayload: partition.CheckPayload,
 			Buffers: s.o.Buffers, Recovered: recovered, Logger: log,
 			Stats: s.o.Stats, Planned: func(id shard.ReplicaID) bool { return s.planned(row.ID, id) },
@@ -177,6 +179,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 		Log: s.o.Log, FS: s.o.FS, Dir: s.o.Dir,
 		Voters: voters, First: first,
 		Send:   s.o.Send,
+		Record: func(ctx context.Context, r shard.InSyncRecord) error { return s.o.InSync.Record(ctx, row.ID, r) },
 		Usage:  s.logUsage,
 		Budget: s.o.Log.Usage().Max,
 	})
@@ -239,15 +242,12 @@ func (s *Replicas) Fail(err error) {
 
 // Close stops all replicas at once: what works for them, then their runners, which
 // hand leadership over.
-func (s *Replicas) Close(ctx context.Context) error {
+func (s *Replicas) Close(ctx context.Context) {
 	var wg sync.WaitGroup
-	list := s.All()
-	errs := make([]error, len(list))
-	for i, r := range list {
-		wg.Go(func() { errs[i] = r.close(ctx) })
+	for _, r := range s.All() {
+		wg.Go(func() { r.close(ctx, &s.o) })
 	}
 	wg.Wait()
-	return errors.Join(errs...)
 }
 
 // The replicas take what the transport delivers (transport.Handler). A message

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/broker"
+	"thermocline/ingest/insync"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
 	"thermocline/localstack/faults/storeproxy"
@@ -219,6 +220,9 @@ func orphans(t *testing.T, ctx context.Context, c *processes.Cluster, store obje
 		total++
 		if strings.HasPrefix(i.Key, cuts) {
 			return true // the office's, which has nothing to do with shards
+		}
+		if strings.HasPrefix(i.Key, insync.Prefix(options.Cluster)) {
+			return true // each deletes those before it
 		}
 		key := strings.TrimPrefix(i.Key, options.Cluster+"/")
 		if !garbage[key] && refs[key] == listed[i.Key] && (listed[i.Key] || !strings.HasPrefix(i.Key, snapshots)) {

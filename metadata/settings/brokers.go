@@ -109,7 +109,7 @@ var ofBrokersAlone = []Setting{
 	long("log.cleaner.backoff.ms", "15000", 0, "How often the brokers look for partitions that are to be compacted.").dynamic(),
 	long("log.cleaner.dedupe.buffer.size", "134217728", 1<<20, "Most memory for the keys of a round of compaction, 24 bytes each.").here("33554432").dynamic(),
 	rate("log.cleaner.io.max.bytes.per.second", "1.7976931348623157E308", "Most that compaction reads of what is new.").here("33554432").dynamic(),
-	long("replica.lag.time.max.ms", "30000", 1, "How long a replica may lag and stay in the in-sync set."),
+	long("replica.lag.time.max.ms", "30000", 1, "How long a replica may lag and stay in the in-sync set. One that does not answer is taken out after a second.").here("3000"),
 	text("replica.selector.class", "", "A consumer with a client.rack always reads from the replica in its rack.").null().derived(),
 	integer("producer.id.expiration.ms", "86400000", 1, "How long an idle producer's state is kept.").dynamic(),
 

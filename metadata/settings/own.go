@@ -13,7 +13,7 @@ var Own = Table{
 	integer("cluster.brokers", "3", 0, "How many brokers must be there before shards are placed the first time: 1, 3 or more."),
 	integer("shards.per.broker", "2", 1, "Shards created for each broker. More shards use more cores, fewer make larger writes.").upTo(64),
 	integer("shard.replicas", "3", 0, "Replicas of each shard: 1, 3 or 5, at most cluster.brokers."),
-	text("ack.policy", "quorum", "When acks=all is answered. quorum: fsynced on a majority of replicas."),
+	text("ack.policy", "insync", "When acks=all is answered. insync: fsynced on every in-sync replica, so that one survivor of three has all; when a replica is lost while the object store is away, it waits for either. quorum: fsynced on a majority of replicas.").oneOf("insync", "quorum"),
 	list("etcd.endpoints", "", "An etcd cluster of your own, comma-separated (http://e1:2379,…). Empty: etcd is embedded in the brokers of etcd.initial.cluster."),
 	text("etcd.initial.cluster", "", "Embedded etcd: node.id=peer URL of each of the first brokers, comma-separated (1=http://b1:2380,2=http://b2:2380,3=http://b3:2380)."),
 	text("etcd.listen.client", "http://0.0.0.0:2379", "Embedded etcd: where its clients connect."),

@@ -14,6 +14,7 @@ import (
 // milliseconds. It can be compared with ==.
 type Topic struct {
 	MaxMessageBytes int
+	MinInsync       int
 	LogAppendTime   bool
 	// TimestampBeforeMax and TimestampAfterMax are -1 for no bound.
 	TimestampBeforeMax, TimestampAfterMax int64
@@ -52,6 +53,7 @@ func (v *Values) Topic(config map[string]string) Topic {
 	}
 	t := Topic{
 		MaxMessageBytes:    int(c.whole("max.message.bytes")),
+		MinInsync:          int(c.whole("min.insync.replicas")),
 		LogAppendTime:      c.text("message.timestamp.type") == "LogAppendTime",
 		TimestampBeforeMax: unbounded(c.whole("message.timestamp.before.max.ms")),
 		TimestampAfterMax:  unbounded(c.whole("message.timestamp.after.max.ms")),

@@ -46,7 +46,7 @@ var OfTopics = atRunTime(
 	text("message.timestamp.type", "CreateTime", "Whether records keep the producer's timestamp or get the broker's.").oneOf("CreateTime", "LogAppendTime").inherits("log.message.timestamp.type"),
 	share("min.cleanable.dirty.ratio", "0.5", "Share of uncompacted data from which compaction begins.").inherits("log.cleaner.min.cleanable.ratio"),
 	long("min.compaction.lag.ms", "0", 0, "Shortest time that a record stays uncompacted.").inherits("log.cleaner.min.compaction.lag.ms"),
-	integer("min.insync.replicas", "1", 1, "Replicas that must have a record before acks=all is answered. The ack policy's majority always holds.").inherits("min.insync.replicas"),
+	integer("min.insync.replicas", "1", 1, "With fewer in-sync replicas acks=all is refused. A majority of the replicas (2 of 3) is needed whatever it says.").inherits("min.insync.replicas"),
 	truth("preallocate", "false", "Whether files are preallocated.").inherits("log.preallocate").stored("log files are recycled, never preallocated per topic"),
 	truth("remote.log.copy.disable", "false", "Whether copying to the object store is off.").only("sealed data always goes to the object store"),
 	truth("remote.log.delete.on.disable", "false", "Whether disabling tiering deletes what is in the object store.").stored("tiering cannot be disabled"),
@@ -67,7 +67,7 @@ var OfTopics = atRunTime(
 type Limits struct {
 	// MaxMessageBytes bounds max.message.bytes, 0: not at all.
 	MaxMessageBytes int64
-	// MinInsyncMax bounds min.insync.replicas: what the ack policy guarantees.
+	// MinInsyncMax bounds min.insync.replicas: what the ack policy can wait for.
 	MinInsyncMax int64
 }
 
@@ -80,7 +80,7 @@ func CheckTopic(config map[string]string, l Limits) error {
 		return fmt.Errorf("%w: max.message.bytes is %s: write at most %d, the largest request the brokers accept", ErrInvalid, v, l.MaxMessageBytes)
 	}
 	if v, ok := config["min.insync.replicas"]; ok && l.MinInsyncMax > 0 && number(v) > l.MinInsyncMax {
-		return fmt.Errorf("%w: min.insync.replicas is %s: with ack.policy quorum a record is on %d replicas before its ack; write at most that", ErrInvalid, v, l.MinInsyncMax)
+		return fmt.Errorf("%w: min.insync.replicas is %s: by shard.replicas and ack.policy an ack waits for no more than %d replicas; write at most that", ErrInvalid, v, l.MinInsyncMax)
 	}
 	return nil
 }

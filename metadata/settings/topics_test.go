@@ -51,7 +51,7 @@ func TestTopicConfigs(t *testing.T) {
 
 func TestTopic(t *testing.T) {
 	plain := Topic{
-		MaxMessageBytes: 1048588, TimestampBeforeMax: -1, TimestampAfterMax: 3600000, Codec: batch.CodecProducer,
+		MinInsync: 1, MaxMessageBytes: 1048588, TimestampBeforeMax: -1, TimestampAfterMax: 3600000, Codec: batch.CodecProducer,
 		Deletes: true, RetentionMs: 604800000, RetentionBytes: -1,
 		MinDirtyRatio: 0.5, MaxCompactionLagMs: math.MaxInt64, DeleteRetentionMs: 86400000, FileDeleteDelayMs: 60000,
 	}
@@ -66,7 +66,7 @@ func TestTopic(t *testing.T) {
 		"file.delete.delay.ms": "soon",
 	})
 	want := Topic{
-		MaxMessageBytes: 77, LogAppendTime: true, TimestampBeforeMax: 5, TimestampAfterMax: -1, Codec: batch.Gzip, Level: 3,
+		MinInsync: 1, MaxMessageBytes: 77, LogAppendTime: true, TimestampBeforeMax: 5, TimestampAfterMax: -1, Codec: batch.Gzip, Level: 3,
 		Deletes: true, RetentionMs: 3600000, RetentionBytes: 9,
 		Compacted: true, MinDirtyRatio: 0.1, MinCompactionLagMs: 8, MaxCompactionLagMs: 6, DeleteRetentionMs: 7, FileDeleteDelayMs: 60000,
 	}

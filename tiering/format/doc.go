@@ -17,6 +17,7 @@
 //	<cluster>/snapshots/<shard>/<term>-<index>-<random>.snp
 //	<cluster>/lists/<shard>/<term>-<run id>-<random>.lst
 //	<cluster>/cuts/<number>.cut
+//	<cluster>/insync/<shard>/<term>-<number>.json (package insync)
 //
 // shard is decimal, the rest are 16 lower-case hexadecimal digits each. term is
 // the uploader's Raft term. A name is never used twice: a repeated upload draws

@@ -14,6 +14,8 @@ import (
 const (
 	// entriesPerMessage bounds a MsgApp: 8 payloads of at most 1 MiB each.
 	entriesPerMessage = 8
+	// inflightMessages bounds unanswered MsgApps per follower.
+	inflightMessages = 32
 	// descriptorWire is a descriptor entry's protobuf size, rounded up: what
 	// Raft's own byte limits see of an entry.
 	descriptorWire = 80
@@ -28,7 +30,8 @@ const (
 // goroutine calls all methods; only View may be called from anywhere.
 //
 // Core itself only sequences. What each step must keep is written at the type that
-// it belongs to: standing, proposals, appends, committed, reads, snapshots, membership.
+// it belongs to: standing, proposals, appends, committed, reads, snapshots, membership,
+// inSync.
 //
 // The way of an entry, on the leader:
 //
@@ -46,7 +49,8 @@ const (
 //     checks all again. What it says is the outcome, not what it said to Propose.
 //  6. settle: acks=all is answered when the acknowledgement bound has passed the
 //     entry. Committed alone is not enough: until a new leader has applied an entry of
-//     its own term, it does not know what earlier leaders have told their clients.
+//     its own term, it does not know what earlier leaders have told their clients;
+//     and with an in-sync set every member must have it.
 //  7. Later its data is in the object store. Then, in this order: a snapshot that knows
 //     so is written, its pointer is durable, the log is trimmed.
 //
@@ -70,6 +74,7 @@ type Core struct {
 	reads     reads
 	snapshots snapshots
 	members   membership
+	inSync    inSync
 	transfer  transfer
 	room      logRoom
 	out       Outbox
@@ -85,6 +90,8 @@ type Outbox struct {
 	Loads []PayloadLoad
 	// Snapshot is an image to write (WriteSnapshot, then SnapshotWritten).
 	Snapshot *SnapshotTask
+	// Record is an in-sync set to be put in force: Recorded answers.
+	Record *InSyncRecord
 	// Remove names snapshot files that nothing refers to any more.
 	Remove []string
 	// Leadership is set when it changed.
@@ -112,6 +119,7 @@ func NewCore(o Options) (*Core, error) {
 	c.proposals = newProposals(&c.o, &c.at, &c.room)
 	c.appends = appends{o: &c.o, at: &c.at, table: c.table, generation: 1}
 	c.members.conf = &raftpb.ConfState{}
+	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
 	err := c.recover()
 	if err == nil {
@@ -164,7 +172,7 @@ func (c *Core) beginRaft() (err error) {
 		Storage: c.st, Applied: c.at.applied, AsyncStorageWrites: true,
 		MaxSizePerMsg: msgSize, MaxCommittedSizePerReady: applyingEntriesMax * descriptorWire,
 		MaxUncommittedEntriesSize: c.o.RaftUncommittedBytes,
-		MaxInflightMsgs:           c.o.InflightMessages, MaxInflightBytes: uint64(c.o.InflightMessages) * msgSize,
+		MaxInflightMsgs:           inflightMessages, MaxInflightBytes: inflightMessages * msgSize,
 		CheckQuorum: true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe,
 		DisableProposalForwarding: true, StepDownOnRemoval: true,
 		Logger: raftLogger{c.o.Logger},
@@ -194,6 +202,7 @@ func (c *Core) Tick() {
 		c.transfer = transfer{}
 	}
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
+	c.inSync.tick(c.rn, c.clock.late)
 	c.appends.flush()
 	if c.o.CacheTicks > 0 && tick > c.o.CacheTicks {
 		c.table.evict(tick - c.o.CacheTicks)
@@ -250,7 +259,7 @@ func (c *Core) advance() {
 		if c.applyCommitted() {
 			continue
 		}
-		promotion := c.members.promotion(c.rn, &c.at)
+		promotion := c.members.promotion(c.rn, &c.at, &c.inSync)
 		if promotion == nil || c.transfer.asked || c.proposals.refusal() != nil {
 			break
 		}
@@ -472,8 +481,12 @@ func (c *Core) restartRaft() {
 // settle draws the consequences of everything that happened.
 func (c *Core) settle() {
 	sm := c.o.StateMachine
+	c.inSync.follow()
 	c.told.tellLead(&c.at, c.o.Publish)
-	c.at.hw = max(c.at.hw, c.at.ackBound())
+	c.at.hw = c.at.ackBound(c.inSync.gate(c.rn))
+	if r := c.inSync.due(c.rn); r != nil {
+		c.out.Record = r
+	}
 	c.told.tellHW(&c.at, sm)
 	c.proposals.acknowledge(c.at.hw)
 	if c.proposals.drained() {

@@ -16,6 +16,8 @@ var (
 	ErrLogFull = errors.New("shard: log budget is used up")
 	// ErrTooLarge: the command exceeds the log's whole budget. Nothing was written.
 	ErrTooLarge = errors.New("shard: larger than the log")
+	// ErrInSync: a replica is to be removed that the in-sync set may still name.
+	ErrInSync = errors.New("shard: the replica has not left the in-sync set")
 	// ErrStopped: the replica is closed or out of service.
 	ErrStopped = errors.New("shard: replica is out of service")
 	// ErrBusy: a bounded queue is full.

@@ -40,6 +40,7 @@ func (c *Core) Step(in *transport.Inbound) {
 		return
 	}
 	known := c.at.hear(in.Raft, in.HW)
+	c.inSync.pace.hear(in.Raft, &c.at)
 	// An error means that raft does not know the sender: no harm, no effect.
 	_ = c.rn.Step(in.Raft)
 	c.advance()
@@ -105,7 +106,8 @@ func (n *inbound) check(in *transport.Inbound) error {
 // that was away while others were replaced: a leader that it has never heard of
 // brings it the configuration that names that leader.
 //
-// Nor is a term taken that lies out of all reach.
+// Nor is a term taken that lies out of all reach, or one of a later incarnation than this
+// replica's log.
 func (n *inbound) checkSender(m *raftpb.Message) error {
 	from := m.GetFrom()
 	if m.GetTo() != uint64(n.o.ID) || from == 0 || from == uint64(n.o.ID) {
@@ -116,6 +118,9 @@ func (n *inbound) checkSender(m *raftpb.Message) error {
 	}
 	if term := m.GetTerm(); term > n.at.term && term-n.at.term > termLeapMax {
 		return fmt.Errorf("%v: expected a term up to %d above %d, found %d", m.GetType(), uint64(termLeapMax), n.at.term, term)
+	}
+	if n.at.end > 0 && LaterIncarnation(m.GetTerm(), n.at.term) {
+		return fmt.Errorf("%v of term %d: the shard was rebuilt since term %d, without this replica", m.GetType(), m.GetTerm(), n.at.term)
 	}
 	return nil
 }

@@ -38,6 +38,8 @@ const (
 	StepCatchingUp ChangeStep = "catching up"
 	// StepLeaving: both the old and the new configuration still hold.
 	StepLeaving ChangeStep = "leaving the old configuration"
+	// StepDismissing: a voter that is to go is being taken out of the in-sync set.
+	StepDismissing ChangeStep = "leaving the in-sync set"
 	// StepHandingOver: the leader itself is to go, and hands over first.
 	StepHandingOver ChangeStep = "handing over"
 	// StepDone: the configuration is the one asked for.
@@ -58,9 +60,12 @@ type ChangeProgress struct {
 // Rule: who is new is added as a learner, becomes a voter when its durable log has
 // reached the leader's commit index, and takes the place of whoever is to go in one
 // joint change. So no configuration has fewer voters than the one before, and a quorum
-// never depends on a replica that has nothing.
+// never depends on a replica that has nothing. One that goes while it is in the in-sync set
+// is removed by a change of its own, once the new voter has its place there.
 type membership struct {
 	conf *raftpb.ConfState // as of the applied index
+	// removing are those whose removal was proposed here and is not decided yet.
+	removing []ReplicaID
 	change
 }
 
@@ -76,6 +81,34 @@ type change struct {
 	since, until       uint64 // ticks for which it has been, and is, a candidate
 	pausedUntil        uint64 // intake waits for the candidate up to this tick
 	pauseNext          uint64 // no pause before this tick
+	// dismissed is the voter that is to leave the in-sync set, up to the tick until.
+	dismissed ReplicaID
+}
+
+func (m *change) dismisses(id ReplicaID, tick uint64) bool {
+	return id == m.dismissed && tick <= m.until
+}
+
+func (m *membership) removes(id ReplicaID) bool { return slices.Contains(m.removing, id) }
+
+// voters are those of the applied configuration, sorted; of a joint one, those that stay.
+func (m *membership) voters() []ReplicaID {
+	ids := make([]ReplicaID, len(m.conf.GetVoters()))
+	for i, id := range m.conf.GetVoters() {
+		ids[i] = ReplicaID(id)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// unseated are those who are no voters after a change.
+func unseated(changes []*raftpb.ConfChangeSingle) (ids []ReplicaID) {
+	for _, c := range changes {
+		if t := c.GetType(); t == raftpb.ConfChangeRemoveNode || t == raftpb.ConfChangeAddLearnerNode {
+			ids = append(ids, ReplicaID(c.GetNodeId()))
+		}
+	}
+	return ids
 }
 
 // move is one step of a change of replicas.
@@ -135,12 +168,12 @@ func (m *membership) await(learner, leaving ReplicaID, tick uint64) {
 	if m.candidate != learner {
 		m.since = tick
 	}
-	m.candidate, m.leaving, m.until = learner, leaving, tick+candidateTicks
+	m.candidate, m.leaving, m.dismissed, m.until = learner, leaving, 0, tick+candidateTicks
 }
 
 // promotion is the change that makes the candidate a voter, if it is known to hold,
 // durably, all that is committed at this moment; else nil.
-func (m *membership) promotion(rn *raft.RawNode, at *standing) []*raftpb.ConfChangeSingle {
+func (m *membership) promotion(rn *raft.RawNode, at *standing, set *inSync) []*raftpb.ConfChangeSingle {
 	if m.candidate == 0 || at.tick > m.until || m.proposed == at.term {
 		return nil
 	}
@@ -149,7 +182,7 @@ func (m *membership) promotion(rn *raft.RawNode, at *standing) []*raftpb.ConfCha
 		return nil
 	}
 	list := propose(raftpb.ConfChangeAddNode, uint64(m.candidate)).propose
-	if m.leaving != 0 {
+	if m.leaving != 0 && !set.waitsFor(m.leaving) {
 		list = append(list, propose(raftpb.ConfChangeRemoveNode, uint64(m.leaving)).propose...)
 	}
 	return list
@@ -205,6 +238,10 @@ func (c *Core) Approach(target []ReplicaID) ChangeProgress {
 		p.Step = mv.step
 		switch mv.step {
 		case StepProposed:
+			if id := c.inSync.retains(mv.propose); id != 0 {
+				p.Step, m.candidate, m.dismissed, m.until = StepDismissing, 0, id, c.at.tick+candidateTicks
+				break
+			}
 			c.changeReplicas(mv.propose)
 		case StepCatchingUp:
 			m.await(mv.learner, mv.leaving, c.at.tick)
@@ -229,20 +266,39 @@ func (c *Core) changeReplicas(list []*raftpb.ConfChangeSingle) {
 	m, term := &c.members, c.at.term
 	m.candidate, m.pausedUntil, m.proposed = 0, 0, term
 	c.o.Logger.Info("changing replicas", "shard", c.o.Shard, "change", list)
-	c.offer(c.proposals.change(list, func(error) {
+	c.offer(c.proposals.change(list, m.bar(list, func(error) {
 		if m.proposed == term {
 			m.proposed = 0
 		}
-	}))
+	})))
 }
 
-// ProposeConfChange proposes a change of replicas; done learns its fate.
+// bar keeps those whom a change unseats out of the in-sync set, until the function that it
+// returns learns the change's fate and passes it on to done.
+func (m *membership) bar(changes []*raftpb.ConfChangeSingle, done func(error)) func(error) {
+	ids := unseated(changes)
+	m.removing = append(m.removing, ids...)
+	return func(err error) {
+		for _, id := range ids {
+			i := slices.Index(m.removing, id)
+			m.removing = slices.Delete(m.removing, i, i+1)
+		}
+		done(err)
+	}
+}
+
+// ProposeConfChange proposes a change of replicas; done learns its fate. A member of the
+// in-sync set is not removed (ErrInSync): Approach takes it out first.
 func (c *Core) ProposeConfChange(changes []*raftpb.ConfChangeSingle, done func(error)) {
 	if err := c.proposals.refusal(); err != nil {
 		done(err)
 		return
 	}
-	c.offer(c.proposals.change(changes, done))
+	if c.inSync.retains(changes) != 0 {
+		done(ErrInSync)
+		return
+	}
+	c.offer(c.proposals.change(changes, c.members.bar(changes, done)))
 	c.advance()
 }
 

@@ -48,8 +48,9 @@ type Options struct {
 	// when it frees factor times its size (8) and at least that many bytes (1 MiB).
 	SnapshotFreesFactor int
 	SnapshotMinBytes    int64
-	// InflightMessages bounds unanswered MsgApps per follower (32).
-	InflightMessages int
+	// InSync, if not nil, makes acknowledgements wait for an in-sync set, beyond Raft's
+	// majority.
+	InSync *InSyncOptions
 	// RaftUncommittedBytes bounds the uncommitted descriptors inside Raft
 	// (no limit by default); tests make it small, so that proposals are dropped.
 	RaftUncommittedBytes uint64
@@ -85,7 +86,11 @@ func (o *Options) defaults() {
 	def(&o.SendPinBytes, 32<<20)
 	def(&o.PayloadBytes, PayloadMaxBytes)
 	def(&o.SnapshotFreesFactor, 8)
-	def(&o.InflightMessages, 32)
+	if o.InSync != nil {
+		o.InSync = new(*o.InSync)
+		def(&o.InSync.SilentTicks, 20)
+		def(&o.InSync.LagTicks, 60)
+	}
 	if o.SnapshotMinBytes == 0 {
 		o.SnapshotMinBytes = 1 << 20
 	}

@@ -9,9 +9,10 @@ import (
 
 // transfer is a hand-over of leadership that was asked for.
 //
-// Rule: the next leader takes over when all that is under way is committed, and is
+// Rule: the next leader takes over when all that is under way is acknowledged, and is
 // told so first; else clients that were told of the newest records would see the high
-// watermark go back.
+// watermark go back. Where the in-sync set is stalled, committed is enough: the next one
+// may be able to record it.
 type transfer struct {
 	// asked: intake stops until another replica leads, or an election timeout has
 	// passed.
@@ -41,7 +42,7 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 // goes the same lane.
 func (c *Core) handOver() {
 	m := c.transfer.message
-	if m == nil || c.at.commit < c.at.end {
+	if m == nil || c.at.commit < c.at.end || c.at.hw < c.at.end && !c.inSync.Stalled {
 		return
 	}
 	c.send(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term, Commit: new(c.at.commit)})

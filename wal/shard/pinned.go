@@ -26,7 +26,7 @@ func Pinned(file string, index, term uint64) *PinnedSnapshot {
 const pinEvery = 100 * time.Millisecond
 
 // PinSnapshot asks for a snapshot of all that is applied now, waits until it
-// is written, and keeps its file.
+// is written and all of it acknowledged, and keeps its file.
 func (r *Runner) PinSnapshot(ctx context.Context) (*PinnedSnapshot, error) {
 	tick := time.NewTicker(pinEvery)
 	defer tick.Stop()
@@ -41,6 +41,9 @@ func (r *Runner) PinSnapshot(ctx context.Context) (*PinnedSnapshot, error) {
 			if c.at.failed != nil || files.current == "" || newest.GetIndex() < wanted {
 				c.RequestSnapshot()
 				return nil
+			}
+			if newest.GetIndex() > c.at.hw {
+				return nil // a survivor may lack what is not acknowledged
 			}
 			file := files.current
 			files.pin(file)

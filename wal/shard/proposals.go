@@ -317,7 +317,9 @@ func (p *proposals) decided(index, term uint64, refused bool) {
 			p.resolve(e, ErrDropped)
 		case e.term == term:
 			p.resolve(e, nil)
-			p.applied = append(p.applied, e)
+			if slices.ContainsFunc(e.items, func(it item) bool { return len(it.refs) > 0 }) {
+				p.applied = append(p.applied, e)
+			}
 		default:
 			p.resolve(e, ErrUnknownFate)
 		}

@@ -21,6 +21,7 @@ type reads struct {
 	round    []func(error)
 	underWay bool
 	answered []readAt
+	held     int // reads in answered
 }
 
 // readAt are confirmed reads that wait until their index is applied.
@@ -31,7 +32,7 @@ type readAt struct {
 
 // add takes a read, unless too many wait.
 func (r *reads) add(done func(error)) bool {
-	if len(r.waiting) >= readWaitersMax {
+	if len(r.waiting)+r.held >= readWaitersMax {
 		return false
 	}
 	r.waiting = append(r.waiting, done)
@@ -63,6 +64,7 @@ func (r *reads) confirmed(name []byte, index uint64) {
 		return
 	}
 	r.answered = append(r.answered, readAt{index, r.round})
+	r.held += len(r.round)
 	r.round, r.underWay = nil, false
 }
 
@@ -70,7 +72,7 @@ func (r *reads) confirmed(name []byte, index uint64) {
 func (r *reads) answer(index uint64) {
 	for len(r.answered) > 0 && r.answered[0].index <= index {
 		at := r.answered[0]
-		r.answered = r.answered[1:]
+		r.answered, r.held = r.answered[1:], r.held-len(at.fns)
 		for _, fn := range at.fns {
 			fn(nil)
 		}
@@ -83,7 +85,7 @@ func (r *reads) fail(err error) {
 	for _, at := range r.answered {
 		all = append(all, at.fns...)
 	}
-	r.round, r.waiting, r.answered, r.underWay = nil, nil, nil, false
+	*r = reads{seq: r.seq}
 	for _, fn := range all {
 		fn(err)
 	}

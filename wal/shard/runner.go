@@ -42,6 +42,8 @@ const (
 	defaultBudget = 1 << 30
 	// pressureAt is the share from which every trimmable byte is worth a snapshot.
 	pressureAt = 500
+	// unacknowledgedMax bounds the applied entries whose clients wait for the in-sync set.
+	unacknowledgedMax = 1 << 14
 	// handoverMax bounds the hand-over of leadership when a runner closes.
 	handoverMax = 2 * time.Second
 )
@@ -63,6 +65,9 @@ type Config struct {
 	// Send hands a message to the transport; it must not block, and owns the
 	// message's payloads.
 	Send func(m *transport.Message)
+	// Record puts an in-sync set in force, within a bounded time (Core.Recorded). It is
+	// needed with Core.InSync.
+	Record func(ctx context.Context, r InSyncRecord) error
 	// Usage is how full this broker's log is, in 1/1000 of its budget; nil
 	// means empty.
 	Usage func() uint16
@@ -88,6 +93,7 @@ type Runner struct {
 	queues      *queues
 	subscribers subscribers
 	outlet      outlet
+	recorder    recorder
 
 	stop    chan struct{}
 	stopped sync.Once
@@ -135,8 +141,10 @@ func NewRunner(c Config) (*Runner, error) {
 		if failed != nil {
 			r.fail.Store(&failed)
 		}
+		r.recorder.count(&r.core.members)
 		r.lead.Store(&l)
 	}
+	r.c.Core.InSync = r.recorder.start(c.Core.InSync)
 	r.lead.Store(&Leadership{})
 	if err := r.first(); err != nil {
 		return nil, err
@@ -249,6 +257,7 @@ func (r *Runner) ticked() {
 	r.core.SetLoad(load)
 	worst := int(r.core.room.worst())
 	r.full.Store(worst >= fullAt)
+	r.recorder.crowded.Store(len(r.core.proposals.applied)+len(r.core.proposals.repeats) >= unacknowledgedMax)
 	if worst >= throttleFrom && worst < fullAt {
 		r.stats.Throttled.Add(1)
 	}
@@ -341,12 +350,16 @@ func (r *Runner) drain() {
 			r.post(func() { r.core.SnapshotWritten(s, err) })
 		})
 	}
+	if out.Record != nil {
+		r.record(out.Record)
+	}
 	for _, name := range out.Remove {
 		if err := r.c.FS.Remove(r.c.Dir + "/" + name); err != nil {
 			r.log.Warn("snapshot file not removed", "shard", r.c.Core.Shard, "file", name, "reason", err)
 		}
 	}
 	if out.Leadership != nil {
+		r.recorder.count(&r.core.members)
 		r.subscribers.tell(*out.Leadership)
 	}
 }
@@ -395,19 +408,27 @@ func releaseMessage(m *transport.Message) {
 // Close hands leadership over if it can, then stops. It returns once the
 // goroutine has ended and every waiter has been answered.
 func (r *Runner) Close(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, handoverMax)
-	defer cancel()
-	if r.Leadership().Ready {
-		r.handOver(ctx)
-	}
-	r.stopped.Do(func() { close(r.stop) })
-	<-r.done
-	r.workers.Wait()
+	r.HandOver(ctx)
+	r.Stop()
 	return nil
 }
 
-// handOver transfers leadership to the most advanced voter and waits.
-func (r *Runner) handOver(ctx context.Context) {
+// Stop is Close without a hand-over.
+func (r *Runner) Stop() {
+	r.stopped.Do(func() { close(r.stop) })
+	<-r.done
+	r.recorder.cancel()
+	r.workers.Wait()
+}
+
+// HandOver transfers leadership, if this replica has it, to the most advanced voter, and
+// waits for two seconds at most.
+func (r *Runner) HandOver(ctx context.Context) {
+	if !r.Leadership().Ready {
+		return
+	}
+	ctx, end := context.WithTimeout(ctx, handoverMax)
+	defer end()
 	lost := make(chan struct{})
 	var once sync.Once
 	cancel := r.Subscribe(func(l Leadership) {
@@ -435,7 +456,7 @@ func (r *Runner) Propose(p *Proposal) error {
 	if err := r.refuses(p.Class); err != nil {
 		return err
 	}
-	if !r.queues.propose(p) {
+	if crowded := p.Acks == AcksAll && r.recorder.crowded.Load(); crowded || !r.queues.propose(p) {
 		r.stats.QueueFull.Add(1)
 		return ErrBusy
 	}

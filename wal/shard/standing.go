@@ -28,12 +28,12 @@ type standing struct {
 
 // ackBound is the one function that decides what is acknowledged: produce
 // acks, the high watermark, sealing and everything else that must never be
-// taken back wait for it. With ack.policy quorum it is Raft's commit index,
-// once this leader has applied the first entry of its own term; a replica that
-// does not lead knows only what it has been told.
-func (s *standing) ackBound() uint64 {
+// taken back wait for it. It is Raft's commit index, but no more than gate, which the
+// in-sync set has, once this leader has applied the first entry of its own term; a
+// replica that does not lead knows only what it has been told.
+func (s *standing) ackBound(gate uint64) uint64 {
 	if s.ready() {
-		return max(s.hw, s.commit)
+		return max(s.hw, min(s.commit, gate))
 	}
 	return s.hw
 }

@@ -24,7 +24,7 @@ func TestAcknowledgementBound(t *testing.T) {
 		{"an earlier leader knew more", standing{role: leader, firstOwn: 9, commit: 9, applied: 9, hw: 12}, 12, true},
 		{"out of service", standing{role: leader, firstOwn: 9, commit: 9, applied: 9, hw: 5, failed: ErrStopped}, 5, false},
 	} {
-		if got := x.at.ackBound(); got != x.bound || x.at.latestKnown() != x.latest {
+		if got := x.at.ackBound(x.at.commit); got != x.bound || x.at.latestKnown() != x.latest {
 			t.Errorf("%s: expected %d, latest known %v; found %d, %v", x.what, x.bound, x.latest, got, x.at.latestKnown())
 		}
 	}

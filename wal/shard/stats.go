@@ -15,4 +15,6 @@ type Stats struct {
 	Replacements atomic.Uint64
 	// Promotions are learners that this replica, leading, proposed as voters.
 	Promotions atomic.Uint64
+	// Shrinks and Expands are replicas that left and joined in-sync sets that are kept here.
+	Shrinks, Expands atomic.Uint64
 }

@@ -25,6 +25,7 @@ type Status struct {
 	WorstUsage           uint16
 	Voters, Learners     []uint64
 	Peers                []PeerStatus // on a leader
+	InSync               InSync
 	Draining             bool
 	CacheHits, CacheMiss uint64
 	Failed               string
@@ -52,7 +53,7 @@ func (c *Core) Status() Status {
 		SnapshotFile: c.snapshots.files.current, LogBytes: c.st.bytes, CacheBytes: cache, InflightBytes: c.appends.bytes,
 		UncommittedBytes: c.proposals.bytes, WorstUsage: c.room.worst(),
 		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners(),
-		Draining: c.proposals.draining, CacheHits: hits, CacheMiss: misses,
+		InSync: c.inSync.InSync, Draining: c.proposals.draining, CacheHits: hits, CacheMiss: misses,
 	}
 	if c.at.failed != nil {
 		s.Failed = c.at.failed.Error()
