@@ -125,7 +125,7 @@ func sameContent(t *testing.T, a, b *metadata.View) {
 		hintB, okB := b.Cluster().Leader(id)
 		ptrA, _ := a.SnapshotPointer(id)
 		ptrB, _ := b.SnapshotPointer(id)
-		if hintA != hintB || okA != okB || ptrA != ptrB {
+		if !hintA.Equal(hintB) || okA != okB || ptrA != ptrB {
 			t.Fatalf("shard %d: %+v, %+v and %+v, %+v", id, hintA, ptrA, hintB, ptrB)
 		}
 	}

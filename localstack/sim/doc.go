@@ -21,6 +21,10 @@
 // doubled, or hold readers up in the end, and readers of committed records, who apply the
 // lists of aborted transactions as clients do, see just these (committed.go).
 //
+// With Options.InSync leaders keep in-sync sets, and at every moment each replica that the
+// record in force names must hold all that is acknowledged (insync.go); with
+// Options.Survivor shards are rebuilt from one disk in the end (survivor.go).
+//
 // # Fault atlas
 //
 // Faults never destroy more than the design promises to survive: a crash loses

@@ -47,6 +47,18 @@ var hunts = []hunt{
 	{"KeepStaged", func(o *Options) { o.tune = breaking; o.KeepStaged = true }, "nothing-left-over", 1},
 	{"KeepReplicaID", func(o *Options) { o.tune = losing; o.KeepReplicaID = true }, "committed-agrees", 1},
 
+	{"shard.NewLeaderChooses", func(o *Options) { o.InSync, o.Shard.NewLeaderChooses = true, true }, "recorded-has-acked", 1},
+	{"shard.ShrinkBeforeRecord", func(o *Options) { o.InSync, o.Shard.ShrinkBeforeRecord = true, true }, "recorded-has-acked", 1},
+	{"shard.RecordWhoIsBehind", func(o *Options) { o.InSync, o.Shard.RecordWhoIsBehind = true, true }, "recorded-has-acked", 1},
+	{"shard.GrowAfterRecord", func(o *Options) { o.InSync, o.Shard.GrowAfterRecord = true, true }, "recorded-has-acked", 1},
+	{"shard.ForgetUnclear", func(o *Options) { o.InSync, o.Shard.ForgetUnclear = true, true }, "recorded-has-acked", 8},
+	{"shard.RemoveWhileRecorded", func(o *Options) { o.InSync, o.Shard.RemoveWhileRecorded = true, true }, "recorded-has-acked", 4},
+	{"hasty.WithoutProof", func(o *Options) { o.InSync, o.Survivor, o.Hasty.WithoutProof = true, true, true }, "survivor-has-acked", 5},
+	{"hasty.WithoutClaim", func(o *Options) { o.InSync, o.Survivor, o.Hasty.WithoutClaim = true, true, true }, "survivor-has-acked", 1},
+	{"hasty.IgnoreClaim", func(o *Options) { o.InSync, o.Survivor, o.Hasty.IgnoreClaim = true, true, true }, "recorded-has-acked", 1},
+	{"hasty.CommittedOnly", func(o *Options) { o.InSync, o.Survivor, o.Hasty.CommittedOnly = true, true, true }, "survivor-has-acked", 1},
+	{"hasty.SameIncarnation", func(o *Options) { o.InSync, o.Survivor, o.Hasty.SameIncarnation = true, true, true }, "epochs-rise", 9},
+
 	{"partition.SkipSequenceCheck", func(o *Options) { o.Partition.SkipSequenceCheck = true }, "idempotent-order", 1},
 	{"partition.SkipOffsetCheck", func(o *Options) {
 		o.tune = holding
@@ -154,6 +166,35 @@ func TestHarderSeeds(t *testing.T) {
 	t.Logf("%d seeds: %d disks lost, %d replicas replaced, %d appends refused, %d crashes", harderSeeds, total.DisksLost, total.Replaced, total.Full, total.Crashes)
 	if total.DisksLost == 0 || total.Replaced == 0 || total.Full == 0 {
 		t.Error("nothing happened: the simulator does not test it")
+	}
+}
+
+// TestInSyncSeeds sees that sets change, also beside lost disks and transactions, and that
+// survivors come in both kinds.
+func TestInSyncSeeds(t *testing.T) {
+	seen := map[string]int{}
+	for seed := uint64(1); seed <= 24; seed++ {
+		o := Options{Seed: seed, InSync: true, Survivor: seed%2 == 0, Transactions: seed%4 == 1}
+		if seed%3 == 0 {
+			o.tune = losing
+		}
+		res, err := Run(o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c := res.InSync
+		for what, n := range map[string]int{
+			"shrinks": c.Shrinks, "expands": c.Expands, "unclear writes": c.Unclear, "voters drained": c.Drained,
+			"replicas replaced": res.Counts.Replaced, "shards rebuilt": c.Rebuilt, "survivors unproven": c.Unproven,
+		} {
+			seen[what] += n
+		}
+	}
+	t.Log(seen)
+	for what, n := range seen {
+		if n == 0 {
+			t.Errorf("no %s: the simulator does not test it", what)
+		}
 	}
 }
 

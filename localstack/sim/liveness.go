@@ -95,7 +95,7 @@ func (w *world) converged() bool {
 	if w.transactions != nil && !w.transactions.settled() {
 		return false
 	}
-	if w.plan.loseEvery > 0 && !w.whole() {
+	if w.plan.loseEvery > 0 && !w.whole() || !w.inSync.whole() {
 		return false
 	}
 	for s := range shards {

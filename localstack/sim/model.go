@@ -167,6 +167,7 @@ func (m *machine) SetHW(hw uint64, ready bool) {
 	m.hw, m.ready = hw, ready
 	m.Planted.SetHW(hw, ready)
 	w.checkHW(m)
+	w.inSync.check(m.r.shard, hw)
 }
 
 // Image implements shard.StateMachine.

@@ -112,6 +112,9 @@ func (w *world) forge(r *replica, real *transport.Inbound) {
 		if m.GetType() == raftpb.MsgApp {
 			return // without its entries it would say something else
 		}
+		if w.inSync != nil {
+			return // how much of what is committed is acknowledged, only the leader knows
+		}
 		in.HW = 1 << 62
 	}
 	w.counts.Forged++

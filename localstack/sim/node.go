@@ -115,6 +115,9 @@ func (w *world) start() {
 		w.model[s] = newModel(w, s)
 	}
 	w.place()
+	if w.o.InSync {
+		w.inSync = newInSync(w)
+	}
 	for i := range nodes {
 		n := &node{
 			w: w, index: i, mem: vfs.NewMem(w.o.Seed*nodes + uint64(i)),
@@ -183,7 +186,7 @@ func (n *node) startReplica(s int, rec *wal.RecoveredShard) {
 		Shard: wal.ShardID(s), ID: n.id(), StateMachine: r.sm, Buffers: n.bufs, Recovered: rec,
 		CacheBytes: p.cacheBytes, PayloadBytes: p.payloadBytes, RaftUncommittedBytes: p.raftBytes,
 		SnapshotMinBytes: p.snapshotMin, SnapshotFreesFactor: 1, UncommittedEntries: 64,
-		CheckPayload: checkPayload, LogBytes: n.log.Usage().Max,
+		CheckPayload: checkPayload, LogBytes: n.log.Usage().Max, InSync: n.w.inSync.options(r),
 		Planned: func(id shard.ReplicaID) bool { return n.w.planned(s, id) },
 		ReadPayload: func(index, term uint64) ([]byte, error) {
 			return n.log.ReadPayload(wal.ShardID(s), index, term, n.bufs.Get)
@@ -355,6 +358,9 @@ func (w *world) drain(r *replica) {
 	}
 	if s := out.Snapshot; s != nil {
 		w.writeSnapshot(r, s)
+	}
+	if out.Record != nil {
+		w.inSync.write(r, out.Record)
 	}
 	for _, name := range out.Remove {
 		if err := n.fs.Remove(logDir + "/" + name); err != nil && !errors.Is(err, errPower) {

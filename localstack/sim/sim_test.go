@@ -70,12 +70,13 @@ func runSeeds(t *testing.T, first uint64, n int, step uint64) {
 	var total Counts
 	events := 0
 	for i := range uint64(n) {
-		res, err := Run(Options{Seed: first + i*step})
+		seed := first + i*step
+		res, err := Run(Options{Seed: seed, InSync: seed%5 < 2, Survivor: seed%5 == 0})
 		if err != nil {
 			t.Fatal(err)
 		}
 		if *hashFlag {
-			t.Logf("seed %d hash %016x", first+i*step, res.Hash)
+			t.Logf("seed %d hash %016x", seed, res.Hash)
 		}
 		total.Add(res.Counts)
 		events += res.Events

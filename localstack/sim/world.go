@@ -57,6 +57,10 @@ type Options struct {
 	Transactions bool
 	Txn          txn.Bugs
 	LoseAborted  bool
+	// InSync makes leaders keep in-sync sets (insync.go). With Survivor too, the run ends
+	// in a recovery from one node (survivor.go), of which Hasty are the mistakes.
+	InSync, Survivor bool
+	Hasty            Hasty
 	// tune changes the plan that the seed drew: hunts ask for more of the
 	// faults that their bug needs.
 	tune func(*plan)
@@ -84,6 +88,7 @@ type Result struct {
 	Counts Counts
 	// Transactions is what happened to them, if there were any.
 	Transactions TransactionCounts
+	InSync       InSyncCounts
 }
 
 // Counts tells how much of each thing happened, so that a simulator which
@@ -187,6 +192,7 @@ type world struct {
 	store        *store
 	life         *life         // nil without plan.life
 	transactions *transactions // nil without Options.Transactions
+	inSync       *inSync       // nil without Options.InSync
 	calm         bool          // no faults any more: the liveness phase
 	quiet        bool          // clients make nothing new
 	idle         [shards]bool  // hardly anything is asked of the shard
@@ -239,12 +245,19 @@ func Run(o Options) (res Result, err error) {
 			err = &Failure{Seed: o.Seed, Checker: v.checker, What: v.what, Trace: w.traceTail()}
 		}
 		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts}
+		if w.inSync != nil {
+			res.InSync = w.inSync.counts
+		}
 		if w.transactions != nil {
 			res.Transactions = w.transactions.counts
 		}
 	}()
 	w.start()
 	w.runUntil(func() bool { return w.now >= safetySpan })
+	if o.Survivor {
+		(&survivor{w, w.nodes[w.rng.IntN(nodes)]}).run()
+		return res, nil
+	}
 	w.liveness()
 	return res, nil
 }

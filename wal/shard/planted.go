@@ -43,6 +43,18 @@ type Bugs struct {
 	// RemoveBeforePromotion takes the replica that is to go out of the
 	// configuration before another has its place.
 	RemoveBeforePromotion bool
+	// NewLeaderChooses waits only for those that keep up, before any record of its term.
+	NewLeaderChooses bool
+	// ShrinkBeforeRecord does without a replica as soon as the record is on its way.
+	ShrinkBeforeRecord bool
+	// RecordWhoIsBehind names a replica in a record before it has all that is acknowledged.
+	RecordWhoIsBehind bool
+	// GrowAfterRecord waits for a replica only once the record that names it is confirmed.
+	GrowAfterRecord bool
+	// ForgetUnclear takes a write that has failed for one that has not happened.
+	ForgetUnclear bool
+	// RemoveWhileRecorded takes a voter out of the configuration that a record names.
+	RemoveWhileRecorded bool
 }
 
 // Planted is a Core for the simulator: with mistakes, or with entries that reach Raft
@@ -146,6 +158,7 @@ func (p *Planted) TakeOutbox() Outbox {
 	if p.at.steps() {
 		p.answerEarly()
 		if p.at.leads() {
+			p.keepSetWrongly()
 			p.leadWrongly()
 		}
 		p.led = p.at.leads()
@@ -175,6 +188,26 @@ func (p *Planted) answerEarly() {
 			}
 			ia.responses = own
 		}
+	}
+}
+
+func (p *Planted) keepSetWrongly() {
+	switch s, m := &p.inSync, &p.members; {
+	case !s.kept():
+	case p.bugs.NewLeaderChooses && !s.Recorded:
+		s.promised = s.wanted
+	case p.bugs.ShrinkBeforeRecord && s.Recorded && s.writing:
+		s.promised = s.last.Members
+	case p.bugs.RecordWhoIsBehind && !s.writing && len(s.wanted) > len(s.promised):
+		p.out.Record = s.write()
+	case p.bugs.GrowAfterRecord && s.writing:
+		s.promised, s.wanted = s.Members, s.Members
+	case p.bugs.ForgetUnclear && !s.writing:
+		s.promised = s.Members
+	case p.bugs.RemoveWhileRecorded && m.dismissed != 0 && m.proposed == 0 && p.proposals.refusal() == nil:
+		p.changeReplicas(propose(raftpb.ConfChangeRemoveNode, uint64(m.dismissed)).propose)
+		m.dismissed = 0
+		p.advance()
 	}
 }
 

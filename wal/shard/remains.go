@@ -1,0 +1,114 @@
+package shard
+
+import (
+	"fmt"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"thermocline/wal"
+	"thermocline/wal/vfs"
+)
+
+// emptyPerAppend bounds the empty entries of one append.
+const emptyPerAppend = 1024
+
+// Remains are what a log holds of a replica that does not run, and whose majority is lost.
+//
+// Rule: the shard is rebuilt from the whole log, not from what is known there to be
+// committed. A follower learns of a commit after the client has been answered.
+type Remains struct {
+	Shard wal.ShardID
+	wal.RecoveredShard
+	// FS and Dir hold the snapshot files.
+	FS  vfs.FS
+	Dir string
+	// ReadPayload reads an entry's payload from the log; Append makes an append durable.
+	ReadPayload func(index, term uint64) ([]byte, error)
+	Append      func(*wal.Append) error
+}
+
+// End is the last entry of the log.
+func (r *Remains) End() (index, term uint64) {
+	if n := len(r.Entries); n > 0 {
+		return r.Entries[n-1].Index, r.Entries[n-1].Term
+	}
+	return r.Snapshot.Index, r.Snapshot.Term
+}
+
+// Replay brings an empty state machine to the end of the log. It checks every payload, also
+// those below the snapshot, which the store lacks; and changes nothing.
+func (r *Remains) Replay(sm StateMachine) error {
+	if r.Snapshot.Index == 0 {
+		return fmt.Errorf("the replica has not received the shard's state yet: %w", ErrSnapshot)
+	}
+	_, state, err := OpenSnapshot(r.FS, r.Dir, r.Snapshot.File)
+	if err != nil {
+		return err
+	}
+	defer state.Close()
+	if err := sm.Restore(state); err != nil {
+		return fmt.Errorf("snapshot %s: %w", r.Snapshot.File, err)
+	}
+	for _, e := range r.Entries {
+		if err := r.replay(e, sm); err != nil {
+			return fmt.Errorf("entry %d of term %d: %w", e.Index, e.Term, err)
+		}
+	}
+	return nil
+}
+
+func (r *Remains) replay(e wal.EntryMeta, sm StateMachine) (err error) {
+	var d Descriptor
+	var payload []byte
+	if raftpb.EntryType(e.Type) == raftpb.EntryNormal && len(e.Descriptor) > 0 {
+		d, err = ParseDescriptor(e.Descriptor)
+	}
+	if d.PayloadLen > 0 {
+		if payload, err = r.ReadPayload(e.Index, e.Term); err == nil {
+			err = d.CheckPayload(payload)
+		}
+	}
+	switch {
+	case err != nil || e.Index <= r.Snapshot.Index:
+		return err
+	case d.Term != e.Term: // as Core.apply
+		sm.SkipEntry(e.Index, e.Term)
+		return nil
+	}
+	return sm.Apply(Applied{Index: e.Index, Term: e.Term, Kind: d.Kind, TimeUnixMilli: d.TimeUnixMilli, Payload: payload}, func(int, any, error) {})
+}
+
+// Rebuild makes self the only voter of the shard, from term on, with the state that Replay
+// has made. Empty entries take the log beyond its end, and beyond the index above. After an
+// error or a crash the replica must not run before it was rebuilt again.
+func (r *Remains) Rebuild(sm StateMachine, self ReplicaID, term, above uint64) error {
+	index, _ := r.End()
+	for last := max(index, above) + 1; index < last; {
+		a := &wal.Append{Shard: r.Shard}
+		for range min(last-index, emptyPerAppend) {
+			index++
+			a.Entries = append(a.Entries, wal.Entry{Index: index, Term: term})
+			sm.SkipEntry(index, term)
+		}
+		a.Hard = &wal.HardState{Term: term, Commit: index}
+		if err := r.Append(a); err != nil {
+			return err
+		}
+	}
+	pointer := r.Snapshot
+	pointer.Index, pointer.Term, pointer.File = index, term, SnapshotName(r.Shard, index, 0)
+	meta := SnapshotMeta{Shard: r.Shard, Index: index, Term: term, HW: index, ConfState: &raftpb.ConfState{Voters: []uint64{uint64(self)}}}
+	if err := WriteSnapshot(r.FS, r.Dir, pointer.File, meta, sm.Image().Encode); err != nil {
+		return err
+	}
+	return r.Append(&wal.Append{Shard: r.Shard, Snapshot: &pointer})
+}
+
+// Replace is Rebuild with a state from elsewhere, which takes the place of the whole log.
+func (r *Remains) Replace(f First, self ReplicaID) error {
+	a, _, err := InitialSnapshot(r.FS, r.Dir, r.Shard, []uint64{uint64(self)}, f)
+	if err != nil {
+		return err
+	}
+	return r.Append(a)
+}
