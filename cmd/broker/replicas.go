@@ -6,6 +6,7 @@ import (
 	"math"
 	"path/filepath"
 
+	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
 	"thermocline/index"
 	"thermocline/ingest"
@@ -18,6 +19,7 @@ import (
 	"thermocline/ingest/sealing"
 	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/wal"
 	"thermocline/wal/shard"
 	"thermocline/wal/vfs"
@@ -70,7 +72,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, DeleteDelay: b.cfg.DeleteDelay,
 		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, Logger: b.log,
 	})
-	policy, keepRecords := b.ackPolicy()
+	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.marker.Wait, View: b.view, Rebuilt: b.fail})
 	b.replicas = replica.New(replica.Options{
 		Broker: b.id, Replica: b.replica, View: b.view, InSync: policy,
 		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Send: b.send,
@@ -97,12 +99,11 @@ func (b *Broker) makeReplicas(clusterID string) error {
 
 // ackPolicy is what acknowledgements wait for beyond a majority, and what a leader owes to
 // the records of in-sync sets.
-func (b *Broker) ackPolicy() (*replica.InSyncPolicy, replica.Duty) {
-	keeper := &insync.Keeper{Store: b.uploads, Ready: b.marker.Wait, View: b.view, Rebuilt: b.fail}
-	if !b.cfg.AcksInSync() {
+func ackPolicy(c *config.Config, values *settings.Values, keeper *insync.Keeper) (*replica.InSyncPolicy, replica.Duty) {
+	if !c.AcksInSync() {
 		return nil, keeper.Void
 	}
-	return &replica.InSyncPolicy{MaxLag: b.settings.Values().Millis("replica.lag.time.max.ms"), Record: keeper.Record}, keeper.Scrub
+	return &replica.InSyncPolicy{MaxLag: values.Millis("replica.lag.time.max.ms"), Record: keeper.Record}, keeper.Scrub
 }
 
 // snapshots are those of the shards that are led here.

@@ -20,7 +20,7 @@ const (
 	// voidAgain is the pause between tries where nobody waits.
 	voidAgain = 2 * time.Second
 	// checkEvery is the pause between looks at whether the store still has the record.
-	checkEvery = 10 * time.Minute
+	checkEvery = time.Minute
 )
 
 // Keeper writes the records of the shards that a broker leads.
