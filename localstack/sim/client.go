@@ -67,7 +67,7 @@ func (w *world) pump(r *replica) {
 func expected(err error) bool {
 	for _, e := range []error{
 		shard.ErrNotLeader, shard.ErrNotReady, shard.ErrDropped, shard.ErrUnknownFate,
-		shard.ErrLogFull, shard.ErrStopped, shard.ErrBusy, shard.ErrInSync,
+		shard.ErrLogFull, shard.ErrStopped, shard.ErrBusy,
 	} {
 		if errors.Is(err, e) {
 			return true
@@ -480,7 +480,7 @@ func (w *world) adminSomething() {
 	done := func(any, error) {}
 	switch w.rng.IntN(8) {
 	case 6, 7:
-		if w.plan.loseEvery == 0 { // a voter fewer and a disk fewer is more than is promised
+		if w.plan.loseEvery == 0 && w.inSync == nil { // a voter fewer, and a disk or a second voter, is more than is promised
 			w.changeReplicas(s)
 		}
 	case 0:
