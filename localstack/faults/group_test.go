@@ -214,30 +214,13 @@ func settle(t *testing.T, ctx context.Context, c *processes.Cluster, topic strin
 	log := map[int32]int64{}
 	ends.Each(func(o kadm.ListedOffset) { log[o.Partition] = o.Offset })
 	for name, r := range groups {
-		must(t, faults.Until(ctx, "the lag of group "+name+" is zero", func() error { return lag(ctx, admin, name, topic, log) }))
+		must(t, faults.Until(ctx, "the lag of group "+name+" is zero", func() error { return faults.Lag(ctx, admin, name, topic, log) }))
 		h := r.History()
 		t.Logf("group %s: %d records read of %d, %d intervals, %d commits", name, r.Total(), total(log), len(h.Intervals), len(h.Commits))
 		if err := members.Check(h, log); err != nil {
 			t.Errorf("group %s: %v", name, err)
 		}
 	}
-}
-
-// lag tells what a group has left to commit.
-func lag(ctx context.Context, admin *kadm.Client, group, topic string, ends map[int32]int64) error {
-	committed, err := admin.FetchOffsets(ctx, group)
-	if err = errors.Join(err, committed.Error()); err != nil {
-		return err
-	}
-	left := int64(0)
-	for p, end := range ends {
-		o, _ := committed.Lookup(topic, p)
-		left += end - max(o.At, 0)
-	}
-	if left != 0 {
-		return fmt.Errorf("%d records of %d are left", left, total(ends))
-	}
-	return nil
 }
 
 func total(ends map[int32]int64) int64 {

@@ -3,6 +3,7 @@ package faults
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -184,4 +185,18 @@ func Restart(ctx context.Context, c *processes.Cluster, i int) error {
 		return err
 	}
 	return Ready(ctx, c, i)
+}
+
+// Lag is nil when a group has committed the ends of a topic's partitions.
+func Lag(ctx context.Context, admin *kadm.Client, group, topic string, ends map[int32]int64) error {
+	committed, err := admin.FetchOffsets(ctx, group)
+	if err = errors.Join(err, committed.Error()); err != nil {
+		return err
+	}
+	for p, end := range ends {
+		if o, _ := committed.Lookup(topic, p); max(o.At, 0) != end {
+			return fmt.Errorf("partition %d ends at %d, the group is at %d", p, end, o.At)
+		}
+	}
+	return nil
 }

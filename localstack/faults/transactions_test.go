@@ -170,7 +170,7 @@ func checkJob(t *testing.T, ctx context.Context, adm *kadm.Client, job *transfor
 	ends := map[int32]int64{}
 	listed.Each(func(o kadm.ListedOffset) { ends[o.Partition] = o.Offset })
 	w.start()
-	must(t, faults.Until(ctx, "the job is done", func() error { return lag(ctx, adm, job.Group, job.From, ends) }))
+	must(t, faults.Until(ctx, "the job is done", func() error { return faults.Lag(ctx, adm, job.Group, job.From, ends) }))
 	w.leave()
 	must(t, faults.Until(ctx, "no transaction is open", closed))
 	if err := job.Verify(ctx, adm); err != nil {

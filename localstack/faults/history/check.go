@@ -20,6 +20,8 @@ var (
 	ErrRefused   = errors.New("a refused record is in the log")
 	ErrOrder     = errors.New("a producer's records are out of order")
 	ErrRealTime  = errors.New("a record called after another's acknowledgement precedes it")
+	ErrPolled    = errors.New("a consumer was shown something else than the log")
+	ErrEndBack   = errors.New("the high watermark went back")
 )
 
 // Check compares a history with whole logs, by partition, and returns all kinds

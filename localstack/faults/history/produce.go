@@ -43,6 +43,7 @@ const maxBuffered = 3000
 type Running struct {
 	cancel  context.CancelFunc
 	done    sync.WaitGroup
+	closed  sync.Once
 	clients []*kgo.Client
 }
 
@@ -127,6 +128,7 @@ func Fate(err error) Outcome {
 // ends. What is not answered by then stays of unknown fate.
 func (run *Running) Stop(ctx context.Context) error {
 	run.cancel()
+	defer context.AfterFunc(ctx, run.close)() // frees a producer whose buffer is full
 	run.done.Wait()
 	var errs []error
 	for _, cl := range run.clients {
@@ -148,7 +150,9 @@ func (run *Running) Wait(ctx context.Context) error {
 }
 
 func (run *Running) close() {
-	for _, cl := range run.clients {
-		cl.Close()
-	}
+	run.closed.Do(func() {
+		for _, cl := range run.clients {
+			cl.Close()
+		}
+	})
 }

@@ -47,12 +47,12 @@ func Read(ctx context.Context, bootstrap []string, topic string, partitions []in
 		}
 		var bad error
 		fetches.EachRecord(func(r *kgo.Record) {
-			id, err := Parse(r.Value)
+			e, err := entry(r)
 			if err != nil && bad == nil {
-				bad = fmt.Errorf("%s/%d at %d: %w", topic, r.Partition, r.Offset, err)
+				bad = err
 			}
 			if r.Offset < ends[r.Partition] {
-				out[r.Partition] = append(out[r.Partition], Entry{Offset: r.Offset, ID: id})
+				out[r.Partition] = append(out[r.Partition], e)
 			}
 			if r.Offset == ends[r.Partition]-1 {
 				left--
@@ -63,6 +63,14 @@ func Read(ctx context.Context, bootstrap []string, topic string, partitions []in
 		}
 	}
 	return out, nil
+}
+
+func entry(r *kgo.Record) (Entry, error) {
+	id, err := Parse(r.Value)
+	if err != nil {
+		err = fmt.Errorf("%s/%d at %d: %w", r.Topic, r.Partition, r.Offset, err)
+	}
+	return Entry{Offset: r.Offset, ID: id, UnixMilli: r.Timestamp.UnixMilli(), Epoch: r.LeaderEpoch}, err
 }
 
 // endOffsets asks the leaders until each names an end at or behind every

@@ -48,6 +48,9 @@ type Op struct {
 type Entry struct {
 	Offset int64
 	ID
+	// UnixMilli and Epoch are its timestamp and the epoch of the leader that took it.
+	UnixMilli int64
+	Epoch     int32
 }
 
 // maxOps bounds a history: 48 bytes each.
@@ -59,6 +62,7 @@ type Recorder struct {
 
 	mu      sync.Mutex
 	ops     []Op
+	ends    []End
 	acked   map[int32]int64 // by partition
 	total   int64
 	pending int64

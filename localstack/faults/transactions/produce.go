@@ -25,7 +25,8 @@ type Load struct {
 	Producers  int32
 	Timeout    time.Duration // transaction.timeout.ms
 	ValueBytes int
-	Alone      bool // no producer is replaced while it lives
+	Pause      time.Duration // before each transaction
+	Alone      bool          // no producer is replaced while it lives
 	Seed       uint64
 	Options    []kgo.Opt // added to each client's
 }
@@ -121,6 +122,7 @@ func (p *producer) old() bool { return p.number%2 == 1 }
 // live runs one life's transactions until it fails, is replaced, or the load ends.
 func (p *producer) live(cl *kgo.Client, life int32, replaced <-chan struct{}) {
 	for seq := int32(0); p.running.Err() == nil; seq++ {
+		p.sleep(p.Pause)
 		t := p.draw(ID{p.number, life, seq})
 		switch draw := p.rng.IntN(100); {
 		case draw < 4 && !p.Alone: // replaced in the middle, and goes on

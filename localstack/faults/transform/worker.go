@@ -19,6 +19,8 @@ type Job struct {
 	Group, From, To string
 	// Timeout is the transactions', and the session's of members.
 	Timeout time.Duration
+	// Steady workers never stall on purpose.
+	Steady bool
 
 	committed atomic.Int64
 	mu        sync.Mutex
@@ -132,7 +134,7 @@ func (w *Worker) transact(ctx context.Context, s *kgo.GroupTransactSession, fetc
 	if err := s.Client().Flush(ctx); err != nil {
 		return err
 	}
-	if rand.IntN(100) == 0 { // a worker may stall for longer than its transaction may take
+	if !w.job.Steady && rand.IntN(100) == 0 { // a worker may stall for longer than its transaction may take
 		select {
 		case <-time.After(w.job.Timeout * 3 / 2):
 		case <-ctx.Done():

@@ -1,0 +1,225 @@
+package chaos
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/history"
+	"thermocline/localstack/faults/members"
+	"thermocline/localstack/faults/transactions"
+	"thermocline/localstack/faults/transform"
+)
+
+// The topics: idempotent producers write events, which consumers, groups and the job read;
+// the job writes results; transactional producers write ledger.
+const (
+	events, results, ledger = "events", "results", "ledger"
+
+	partitions  = 6
+	transactors = 2
+	txnTimeout  = 6 * time.Second
+)
+
+// impatient clients give up a broker that says nothing after seconds, so that the pauses
+// which a run shows are the cluster's.
+var impatient = []kgo.Opt{
+	kgo.MetadataMinAge(250 * time.Millisecond), kgo.DialTimeout(time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.FetchMaxWait(500 * time.Millisecond),
+}
+
+// Clients are all that use a World, with what they have seen: some 300 records a second.
+type Clients struct {
+	w      *World
+	ctx    context.Context // of those that only watch
+	cancel context.CancelFunc
+	work   sync.WaitGroup
+
+	records   *history.Recorder
+	producers *history.Running
+	polls     map[string]*history.Polls // by the consumer's rack
+	groups    []*group
+
+	txns        *transactions.Recorder
+	transactors *transactions.Running
+	committed   *transactions.Reader
+	job         *transform.Job
+	worker      *transform.Worker
+}
+
+// group is a consumer group whose members come and go.
+type group struct {
+	members.Options
+	seen    *members.Recorder
+	live    []*members.Member
+	started int
+}
+
+func (g *group) join() error {
+	g.started++
+	g.Name = fmt.Sprint(g.Group, "-", g.started)
+	m, err := members.Start(g.seen, g.Options)
+	if err == nil {
+		g.live = append(g.live, m)
+	}
+	return err
+}
+
+// StartClients makes the topics, and returns once every client has got on. Close them
+// also after an error.
+func (w *World) StartClients(ctx context.Context, seed uint64) (*Clients, error) {
+	c := &Clients{w: w, records: history.NewRecorder(), txns: transactions.NewRecorder(), polls: map[string]*history.Polls{"": {}, rack(1): {}}}
+	c.ctx, c.cancel = context.WithCancel(ctx)
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for _, topic := range []string{events, results, ledger} {
+		// As in Kafka, a broker whose clock is behind would refuse records as from the future.
+		if err := faults.CreateTopic(ctx, w.Cluster, topic, partitions, map[string]string{"message.timestamp.after.max.ms": "9223372036854775807"}); err != nil {
+			return c, err
+		}
+	}
+	if err := c.startReaders(); err != nil {
+		return c, err
+	}
+	c.transactors = transactions.Start(c.txns, transactions.Load{
+		Bootstrap: w.Bootstrap(), Topic: ledger, Partitions: partitions, Producers: transactors, Timeout: txnTimeout / 2, Pause: 300 * time.Millisecond, ValueBytes: 200, Seed: seed,
+	})
+	c.job = &transform.Job{Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true}
+	c.worker = c.job.Start(0)
+	var err error
+	c.producers, err = history.Start(c.records, history.Load{
+		Bootstrap: w.Bootstrap(), Topic: events, Partitions: partitions, Producers: 2, Rate: 100, ValueBytes: 200, Skip: history.NoSkip,
+		Options: []kgo.Opt{kgo.ProducerLinger(150 * time.Millisecond)},
+	})
+	if err != nil {
+		return c, err
+	}
+	return c, c.AwaitProgress(ctx)
+}
+
+func (c *Clients) startReaders() (err error) {
+	seeds := c.w.Bootstrap()
+	for _, addr := range seeds {
+		c.work.Go(func() { _ = c.records.WatchEnds(c.ctx, addr, events, partitions) }) // Verify misses the answers
+	}
+	for rack, polls := range c.polls {
+		cl, err := kgo.NewClient(slices.Concat(impatient, []kgo.Opt{
+			kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(events), kgo.Rack(rack), kgo.RecheckPreferredReplicaInterval(3 * time.Second),
+		})...)
+		if err != nil {
+			return err
+		}
+		c.work.Go(func() {
+			defer cl.Close()
+			polls.Follow(c.ctx, cl)
+		})
+	}
+	for _, protocol := range []string{"classic", "consumer"} {
+		g := &group{seen: members.NewRecorder(), Options: members.Options{
+			Bootstrap: seeds, Group: protocol, Topic: events, NextGeneration: protocol == "consumer", Extra: append(slices.Clone(impatient), kgo.HeartbeatInterval(time.Second)),
+		}}
+		c.groups = append(c.groups, g)
+		for range 2 {
+			if err := g.join(); err != nil {
+				return err
+			}
+		}
+	}
+	c.committed, err = transactions.Follow(transactions.ReadOptions{Bootstrap: seeds, Topic: ledger, Name: "while it was written", Committed: true})
+	return err
+}
+
+// replaceOne now and then has a member of a group leave and another join, or the job's
+// worker end in the middle of its work, so that the next fault meets a rebalance.
+func (c *Clients) replaceOne(seed uint64) error {
+	switch i := int(seed % 8); {
+	case i < len(c.groups):
+		g := c.groups[i]
+		g.live[0].Leave()
+		g.live = g.live[1:]
+		return g.join()
+	case i == len(c.groups):
+		c.worker.Abandon()
+		c.worker = c.job.Start(0)
+	}
+	return nil
+}
+
+// counts are what must rise while a cluster serves.
+func (c *Clients) counts() map[string]int64 {
+	n := map[string]int64{"transactions": c.txns.Ended(transactions.Committed), "the job": c.job.Committed()}
+	for _, g := range c.groups {
+		n["group "+g.Group] = g.seen.Total()
+	}
+	for p := range int32(partitions) {
+		n[fmt.Sprint("producers in partition ", p)] = c.records.AckedIn(p)
+		for rack, polls := range c.polls {
+			logs, _ := polls.Logs() // Verify tells
+			n[fmt.Sprintf("the consumer of rack %q in partition %d", rack, p)] = int64(len(logs[p]))
+		}
+	}
+	return n
+}
+
+// AwaitProgress waits until every client has got on.
+func (c *Clients) AwaitProgress(ctx context.Context) error {
+	before := c.counts()
+	return await(ctx, "all clients get on", func() error {
+		var stuck []string
+		for who, n := range c.counts() {
+			if n == before[who] {
+				stuck = append(stuck, who)
+			}
+		}
+		if len(stuck) == 0 {
+			return nil
+		}
+		slices.Sort(stuck)
+		return fmt.Errorf("stuck are %q; errors so far: %v", stuck, c.errors())
+	})
+}
+
+// errors counts what clients were told, by client and text.
+func (c *Clients) errors() map[string]map[string]int {
+	all := map[string]map[string]int{"producers": c.records.Errors(), "transactions": c.txns.Errors(), "job": c.job.Errors()}
+	for _, g := range c.groups {
+		for i, m := range g.live {
+			all[fmt.Sprint(g.Group, i)] = m.Errors()
+		}
+	}
+	return all
+}
+
+// longestWait is that of the records which were acknowledged since then.
+func (c *Clients) longestWait(since time.Duration) (longest time.Duration) {
+	for _, op := range c.records.Ops() {
+		if op.Outcome == history.Acked && op.Return > since {
+			longest = max(longest, op.Return-op.Call)
+		}
+	}
+	return longest
+}
+
+// Close ends all clients wherever they are, and writes history.json.
+func (c *Clients) Close() error {
+	c.cancel()
+	c.work.Wait()
+	if c.producers != nil {
+		_ = c.producers.Stop(c.ctx) // nobody waits for answers any more
+	}
+	if c.transactors != nil {
+		_ = c.transactors.Stop(c.ctx)
+		c.worker.Abandon()
+		c.committed.Close()
+	}
+	for _, g := range c.groups {
+		for _, m := range g.live {
+			m.Crash()
+		}
+	}
+	return c.save()
+}

@@ -1,0 +1,22 @@
+// Package chaos hurts a cluster of real processes, each on a host of its own (package
+// hosts), while real clients use it, and checks all that they saw.
+//
+//	make chaos         a seeded schedule of every fault in faults.go
+//	make availability  etcd away, then the store away, for ten minutes each
+//	make upgrade       rolling upgrade from an older revision, then a rolling restart
+//	make alerts        Prometheus watches a cluster in which the alerts' faults are made
+//
+// Safety, checked at the end (verify.go): nothing acknowledged is lost, doubled or out of
+// order; consumers of leaders and of followers were shown just what comes back from the
+// store; no high watermark went back; groups skipped nothing and had one owner for each
+// partition; transactions are whole; a job transformed each record once.
+//
+// Liveness, checked at each step (schedule.go): every client gets on WHILE a fault lasts
+// that the cluster is to bear; after any fault the cluster becomes whole by itself; no
+// process ends or panics.
+//
+// The seed decides the schedule, not how the processes interleave: it makes a failure
+// likely again, not certain. So a run leaves in its folder timeline.log, the processes'
+// logs, history.json with every call, the bucket and, if it has failed, the brokers'
+// write-ahead logs and goroutines.
+package chaos

@@ -1,0 +1,313 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"thermocline/localstack/hosts"
+	"thermocline/localstack/processes"
+)
+
+// Fault is one way to hurt a cluster.
+type Fault struct {
+	Name string
+	// Borne: if it is the only one, all clients must get on while it lasts.
+	Borne bool
+	// Ambient: it may come on top of another one, since it takes no process or data away.
+	Ambient bool
+	inject  func(*injury) error
+}
+
+// Faults are all that a schedule draws from.
+var Faults = []Fault{
+	{Name: "kill", Borne: true, inject: kill(1)},
+	{Name: "kill-two", inject: kill(2)},
+	{Name: "kill-all", inject: kill(maxBrokers)},
+	{Name: "stop", Borne: true, inject: (*injury).stop},
+	{Name: "pause", Borne: true, inject: pause(1)},
+	{Name: "pause-all", inject: pause(maxBrokers)},
+	{Name: "unplug", Borne: true, Ambient: true, inject: (*injury).unplug},
+	{Name: "isolate", Borne: true, Ambient: true, inject: (*injury).isolate},
+	{Name: "cut-link", Borne: true, Ambient: true, inject: (*injury).cutLink},
+	{Name: "mute", Borne: true, Ambient: true, inject: (*injury).mute},
+	{Name: "deaf", Borne: true, Ambient: true, inject: (*injury).deaf},
+	{Name: "lost-answers", Ambient: true, inject: (*injury).loseAnswers},
+	{Name: "slow-network", Borne: true, Ambient: true, inject: (*injury).slowNetwork},
+	{Name: "slow-disk", Borne: true, inject: disk("takes 200 ms for a sync", hosts.DiskFault{Of: hosts.Syncs, Delay: 200 * time.Millisecond})},
+	{Name: "stalled-disk", Borne: true, inject: disk("answers no sync", hosts.DiskFault{Of: hosts.Syncs, Delay: time.Hour})},
+	{Name: "failed-sync", Borne: true, inject: disk("fails syncs", hosts.DiskFault{Of: hosts.Syncs, Err: unix.EIO})},
+	{Name: "failed-disk", Borne: true, inject: disk("fails reads and writes", hosts.DiskFault{Of: hosts.Reads | hosts.Writes, Err: unix.EIO})},
+	{Name: "full-disk", Borne: true, inject: (*injury).fillDisk},
+	{Name: "emptied", Borne: true, inject: (*injury).empty},
+	{Name: "bit-rot", Borne: true, inject: (*injury).rot},
+	{Name: "clock-ahead", Borne: true, inject: clock(time.Hour)},
+	{Name: "clock-behind", Borne: true, inject: clock(-time.Hour)},
+	{Name: "store-killed", Borne: true, inject: (*injury).killStore},
+	{Name: "store-away", Borne: true, Ambient: true, inject: (*injury).cutStore},
+	{Name: "etcd-away", Borne: true, Ambient: true, inject: (*injury).cutEtcd},
+}
+
+// injury is one fault while it lasts.
+type injury struct {
+	*World
+	ctx  context.Context
+	name string
+	rng  *rand.Rand
+	// order has the cluster's brokers as they are drawn; victim is the first.
+	order  []int
+	victim int
+	cures  []func() error
+}
+
+// Inject begins the fault of that name; the seed decides whom it hits, and how hard. heal
+// takes the cause away and repairs nothing. Call it also after an error.
+func (w *World) Inject(ctx context.Context, name string, seed uint64) (heal func() error, err error) {
+	in := &injury{World: w, ctx: ctx, name: name, rng: rand.New(rand.NewPCG(seed, 0)), order: slices.Clone(w.members)}
+	in.rng.Shuffle(len(in.order), func(a, b int) { in.order[a], in.order[b] = in.order[b], in.order[a] })
+	in.victim = in.order[0]
+	f, err := Named(name)
+	if err == nil {
+		err = f[0].inject(in)
+	}
+	return in.heal, err
+}
+
+// Named finds faults by their names; without any, it returns all.
+func Named(names ...string) ([]Fault, error) {
+	if len(names) == 0 {
+		return Faults, nil
+	}
+	var known []string
+	for _, f := range Faults {
+		known = append(known, f.Name)
+	}
+	var found []Fault
+	for _, name := range names {
+		at := slices.Index(known, name)
+		if at < 0 {
+			return nil, fmt.Errorf("chaos: there is no fault %q: choose from %v", name, known)
+		}
+		found = append(found, Faults[at])
+	}
+	return found, nil
+}
+
+func (in *injury) heal() (err error) {
+	for _, cure := range slices.Backward(in.cures) {
+		err = errors.Join(err, cure())
+	}
+	in.cures = nil
+	return err
+}
+
+func (in *injury) cure(f func() error) { in.cures = append(in.cures, f) }
+
+func (in *injury) say(format string, args ...any) { in.Say(in.name+": "+format, args...) }
+
+// Processes.
+
+func (in *injury) end(broker int, how string, end func(*processes.Process) error) error {
+	if in.ended(broker) {
+		return fmt.Errorf("broker %d has ended by itself", broker+1)
+	}
+	in.say("broker %d gets %s", broker+1, how)
+	in.cure(func() error { return in.RestartBroker(broker) })
+	return end(in.Brokers[broker])
+}
+
+func kill(n int) func(*injury) error {
+	return func(in *injury) (err error) {
+		for _, b := range in.order[:min(n, len(in.order))] {
+			err = errors.Join(err, in.end(b, "SIGKILL", (*processes.Process).Kill))
+		}
+		return err
+	}
+}
+
+func (in *injury) stop() error { return in.end(in.victim, "SIGTERM", (*processes.Process).Stop) }
+
+func pause(n int) func(*injury) error {
+	return func(in *injury) (err error) {
+		for _, b := range in.order[:min(n, len(in.order))] {
+			in.say("broker %d gets SIGSTOP", b+1)
+			in.cure(in.Brokers[b].Continue)
+			err = errors.Join(err, in.Brokers[b].Pause())
+		}
+		return err
+	}
+}
+
+func (in *injury) killStore() error {
+	in.say("the store gets SIGKILL")
+	in.cure(func() error { return in.RestartStore(in.ctx) })
+	return in.Store.Kill()
+}
+
+// The network.
+
+func (in *injury) apply(rules ...hosts.Rule) error {
+	for _, r := range rules {
+		undo := in.Net.Apply(r)
+		in.cure(func() error { undo(); return nil })
+	}
+	return nil
+}
+
+func (in *injury) bothWays(r hosts.Rule) error {
+	back := r
+	back.From, back.To = r.To, r.From
+	return in.apply(r, back)
+}
+
+func (in *injury) unplug() error {
+	in.say("broker %d has no network", in.victim+1)
+	all := append(in.hostsOf(in.order...), in.Net.Self, in.Net.Host("s3"), in.Net.Host("etcd"))
+	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: all, Loss: 1})
+}
+
+func (in *injury) isolate() error {
+	in.say("broker %d is cut off from the other brokers, not from clients", in.victim+1)
+	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Loss: 1})
+}
+
+func (in *injury) cutLink() error {
+	in.say("brokers %d and %d are cut off from each other", in.victim+1, in.order[1]+1)
+	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order[1]), Loss: 1})
+}
+
+// listening tells the ports of servers from those of outgoing connections. Without its
+// packets of one direction TCP soon carries nothing in the other; a link that stays
+// one-way is a firewall's work, which lets only one side connect.
+func listening(port int) bool { return port < 32768 }
+
+func (in *injury) mute() error {
+	in.say("broker %d reaches no other broker, all reach it", in.victim+1)
+	return in.apply(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Port: listening, Loss: 1})
+}
+
+func (in *injury) deaf() error {
+	in.say("no other broker reaches broker %d, it reaches all", in.victim+1)
+	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: in.hostsOf(in.victim), Port: listening, Loss: 1})
+}
+
+func (in *injury) loseAnswers() error {
+	in.say("no packet of broker %d reaches a client", in.victim+1)
+	return in.apply(hosts.Rule{From: in.hostsOf(in.victim), To: []*hosts.Host{in.Net.Self}, Loss: 1})
+}
+
+func (in *injury) slowNetwork() error {
+	delay := time.Duration(20+in.rng.IntN(80)) * time.Millisecond
+	in.say("packets between broker %d and the others take %v, and 2 %% are lost", in.victim+1, delay)
+	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Delay: delay, Jitter: delay / 4, Loss: 0.02})
+}
+
+func (in *injury) cutStore() error {
+	in.say("no packet reaches the store")
+	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: []*hosts.Host{in.Net.Host("s3")}, Loss: 1})
+}
+
+func (in *injury) cutEtcd() error {
+	in.say("no packet reaches etcd")
+	ports := in.EtcdPorts()
+	return in.apply(hosts.Rule{
+		From: in.hostsOf(in.order...), To: append(in.hostsOf(in.order...), in.Net.Host("etcd")),
+		Port: func(port int) bool { return slices.Contains(ports, port) }, Loss: 1,
+	})
+}
+
+// Disks.
+
+func disk(does string, f hosts.DiskFault) func(*injury) error {
+	return func(in *injury) error {
+		in.say("the disk of broker %d %s", in.victim+1, does)
+		d := &in.host(in.victim).Disk
+		before := d.Hits()
+		d.Set(f)
+		in.cure(func() error { d.Set(hosts.DiskFault{}); return nil })
+		return await(in.ctx, "the broker meets the fault", func() error { return more(d.Hits(), before) })
+	}
+}
+
+// fillDisk also refuses to overwrite, as file systems do that copy on write: else a log
+// that recycles its files might not notice.
+func (in *injury) fillDisk() error {
+	in.cure(in.volume(in.victim).Free)
+	return errors.Join(in.volume(in.victim).Fill(), disk("is full", hosts.DiskFault{Of: hosts.Writes, Err: unix.ENOSPC})(in))
+}
+
+func (in *injury) empty() error {
+	if err := kill(1)(in); err != nil {
+		return err
+	}
+	in.say("its data directory is lost")
+	return os.RemoveAll(in.DataDir(in.victim))
+}
+
+// rot flips bits in the log of a broker that is down, which reads all of it when it starts.
+func (in *injury) rot() error {
+	if err := kill(1)(in); err != nil {
+		return err
+	}
+	files, err := filepath.Glob(filepath.Join(in.DataDir(in.victim), "wal", "wal-*"))
+	if len(files) == 0 {
+		return errors.Join(errors.New("the log has no files"), err)
+	}
+	for _, file := range files {
+		err = errors.Join(err, in.flip(file))
+	}
+	return err
+}
+
+// flip changes a bit of a byte that is not 0: most of a quiet log is padding.
+func (in *injury) flip(file string) error {
+	data, err := os.ReadFile(file)
+	if err != nil || len(data) == 0 {
+		return err
+	}
+	for range 1000 {
+		if at := in.rng.IntN(len(data)); data[at] != 0 {
+			data[at] ^= 1 << in.rng.IntN(8)
+			in.say("a bit is flipped in byte %d of %s", at, filepath.Base(file))
+			break
+		}
+	}
+	return os.WriteFile(file, data, 0o644)
+}
+
+// Clocks.
+
+func clock(unit time.Duration) func(*injury) error {
+	return func(in *injury) error {
+		by, pid := unit*time.Duration(2+in.rng.IntN(47)), in.Brokers[in.victim].PID()
+		in.say("the clock of broker %d jumps by %v, and back afterwards", in.victim+1, by)
+		in.cure(func() error { return hosts.ShiftClock(pid, 0) })
+		if err := hosts.ShiftClock(pid, by); err != nil {
+			return err
+		}
+		resp, err := (&http.Client{Timeout: patience}).Head(in.HTTP(in.victim) + "/healthz")
+		if err != nil {
+			return err
+		}
+		if told, err := http.ParseTime(resp.Header.Get("Date")); err != nil || time.Until(told).Round(time.Hour) != by {
+			return errors.Join(fmt.Errorf("the broker's clock says %v", told), err)
+		}
+		return resp.Body.Close()
+	}
+}
+
+// more is nil if a count has risen.
+func more[N int64 | float64](now, before N) error {
+	if now <= before {
+		return fmt.Errorf("expected more than %v, found %v", before, now)
+	}
+	return nil
+}
