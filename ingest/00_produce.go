@@ -3,6 +3,7 @@ package ingest
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -47,6 +48,7 @@ type produceHandler struct {
 }
 
 func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest) {
+	r.Trace(s.cfg.Tracer)
 	op := &produceOp{srv: s, r: r, req: req, waiting: 1}
 	n := 0
 	for i := range req.Topics {
@@ -68,6 +70,7 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 	} else {
 		groups, late = op.gate(nil)
 	}
+	r.Span.Step("validate")
 	if req.Acks != 0 {
 		op.mu.Lock()
 		op.timer = time.AfterFunc(min(op.timeout(), maxProduceWait), op.timedOut)
@@ -167,6 +170,9 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 		row, err := op.srv.topic(t.Topic, t.TopicID, op.req.Version >= 13)
 		if err == nil {
 			err = takesProducers(row)
+			if len(op.req.Topics) == 1 {
+				op.r.Span.Set(slog.String("messaging.destination.name", row.Name))
+			}
 		}
 		for pi := range t.Partitions {
 			if i++; wait != nil && !op.results[i].late {
@@ -383,7 +389,19 @@ func (op *produceOp) propose(groups []produceGroup) {
 			Copied: op.r.Release,
 			Done:   func(out []shard.Outcome) { op.outcome(g, out) },
 		}
+		if op.r.Span != nil {
+			g.trace()
+		}
 		clientOf(op.r).lanes.propose(g)
+	}
+}
+
+// trace adds the time until the shard has answered to the request's span.
+func (g *produceGroup) trace() {
+	id, done := g.replica.State().Manifest().Shard, g.proposal.Done
+	g.proposal.Done = func(out []shard.Outcome) {
+		g.op.r.Span.Branch("shard", slog.Int("thermocline.shard", int(id)), slog.Int("thermocline.bytes", g.bytes))
+		done(out)
 	}
 }
 
@@ -446,6 +464,7 @@ func (op *produceOp) timedOut() {
 
 // finish answers. Results do not change any more.
 func (op *produceOp) finish() {
+	op.r.Span.Step("replicate")
 	if op.timer != nil {
 		op.timer.Stop()
 	}
@@ -502,6 +521,7 @@ func (op *produceOp) fill(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTop
 		return
 	}
 	op.r.Failed = true
+	op.r.Span.Fail(res.err)
 	p.ErrorCode, p.ErrorMessage = code(res.err), message(res.err)
 	p.BaseOffset, p.LogAppendTime = -1, -1
 	if withoutLogStart(p.ErrorCode) {

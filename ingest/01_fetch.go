@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"log/slog"
 	"math/rand/v2"
 	"time"
 
@@ -84,6 +85,7 @@ func newFetchHandler(p *partitions, cfg *Config, w *wire.Server, stats *recordCo
 }
 
 func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
+	r.Trace(s.cfg.Tracer)
 	now := time.Now()
 	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), listener: r.Listener(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent}, r: r}
 	op.deadline = now.Add(min(max(time.Duration(req.MaxWaitMillis)*time.Millisecond, 0), maxFetchWait))
@@ -102,14 +104,37 @@ func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
 func (op *fetchOp) run(err error) {
 	if err != nil {
 		op.r.Failed = true
+		op.r.Span.Fail(err)
 		op.reply(&fetchAnswer{err: code(err)})
 		return
 	}
 	op.askLeaders()
+	op.r.Span.Step("plan")
 	op.await()
+	op.r.Span.Step("wait") // for records to come, from producers or from the store
 	op.refresh()
 	op.records.load(&op.fetchPlan)
+	op.traceLoad()
 	op.reply(op.answer())
+}
+
+// traceLoad tells the span what was found.
+func (op *fetchOp) traceLoad() {
+	span := op.r.Span
+	if span == nil {
+		return
+	}
+	span.Step("load")
+	hot, cold := 0, 0
+	for _, f := range op.seen.results {
+		if f.where.cold != nil {
+			cold += f.bytes
+		} else {
+			hot += f.bytes
+		}
+		span.Fail(kerr.ErrorForCode(f.err))
+	}
+	span.Set(slog.Int("thermocline.partitions", len(op.parts)), slog.Int("thermocline.bytes.hot", hot), slog.Int("thermocline.bytes.cold", cold))
 }
 
 // begin finds or makes the session, and the list of partitions.

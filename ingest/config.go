@@ -8,6 +8,7 @@ import (
 	"thermocline/index"
 	"thermocline/ingest/wire"
 	"thermocline/metadata/settings"
+	"thermocline/wal/trace"
 )
 
 // Config is what a server is told. Fields that say a setting's name have its
@@ -52,6 +53,8 @@ type Config struct {
 	// LogLevel is the level of Logger, to be read and set by clients; nil: Info,
 	// without effect on Logger.
 	LogLevel *slog.LevelVar
+	// Tracer traces Produce and Fetch; nil: nothing does.
+	Tracer *trace.Tracer
 	// Now is the clock (time.Now if nil).
 	Now func() time.Time
 }

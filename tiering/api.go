@@ -8,6 +8,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/trace"
 )
 
 // What a Committer's errors wrap.
@@ -122,6 +123,8 @@ type Options struct {
 	Committed func(row format.SegmentRow, tail []byte)
 	// Random draws the last part of a name; nil: crypto/rand.
 	Random func() uint64
+	// Tracer, if set, traces each segment.
+	Tracer *trace.Tracer
 	Logger *slog.Logger
 	Now    func() time.Time
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -290,7 +291,14 @@ func (s *Sealer) seal(ctx context.Context, maxBytes int64) (progress bool, err e
 }
 
 // tier builds, uploads, verifies and commits one segment.
-func (s *Sealer) tier(ctx context.Context, r *format.SealRange) error {
+func (s *Sealer) tier(ctx context.Context, r *format.SealRange) (err error) {
+	span := s.o.Tracer.Work("Tier")
+	span.Set(slog.Int("thermocline.shard", int(s.o.Shard)), slog.Int64("thermocline.bytes", r.Bytes))
+	s.up.span = span
+	defer func() {
+		span.Fail(err)
+		span.End()
+	}()
 	sp, err := newSpool(s.o.Memory, s.o.TempDir, r.Bytes+r.Bytes/64+chunkLen)
 	if err != nil {
 		return err
@@ -301,6 +309,7 @@ func (s *Sealer) tier(ctx context.Context, r *format.SealRange) error {
 	if err != nil {
 		return err
 	}
+	span.Step("build")
 	name := format.Name{Kind: format.KindSegment, Shard: s.o.Shard, Term: s.o.Term, Number: r.First}
 	if row.Key, err = s.up.upload(ctx, name, sp, row.CRC32C, 0); err != nil {
 		return err
@@ -308,6 +317,8 @@ func (s *Sealer) tier(ctx context.Context, r *format.SealRange) error {
 	if row.ID, err = s.commit(ctx, row); err != nil {
 		return err
 	}
+	span.Step("commit")
+	span.Set(slog.String("thermocline.segment", row.Key))
 	s.tiered.Add(r.Bytes)
 	s.count.segments.Add(1)
 	s.count.bytes.Add(r.Bytes)

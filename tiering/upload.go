@@ -15,6 +15,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/trace"
 )
 
 func randomUint64() uint64 {
@@ -31,6 +32,7 @@ type uploader struct {
 	store object.Store // whose small requests end within AttemptTimeout
 	pace  *pace
 	look  func(now time.Time) // keeps the pace informed during a long upload; may be nil
+	span  *trace.Span         // of the work at hand; may be nil
 	spent *names
 	count *counters
 	// failing tells since when nothing has succeeded, by the monotonic clock; nil: all is well.
@@ -75,9 +77,12 @@ func (u *uploader) upload(ctx context.Context, name format.Name, body object.Bod
 func (u *uploader) attempt(ctx context.Context, key string, body object.Body, crc uint32) error {
 	u.count.attempts.Add(1)
 	full := format.ObjectKey(u.o.Cluster, key)
-	if err := u.put(ctx, full, body, crc); err != nil {
+	err := u.put(ctx, full, body, crc)
+	u.span.Step("upload")
+	if err != nil {
 		return err
 	}
+	defer u.span.Step("verify")
 	for n := 0; ; n++ {
 		err := verify(ctx, u.store, full, body, crc)
 		if err == nil || !errors.Is(err, object.ErrUnavailable) || n == verifyAttempts {
@@ -244,6 +249,7 @@ func (u *uploader) wait(ctx context.Context, attempt int) bool {
 		d = min(d, u.o.BackoffMin<<attempt)
 	}
 	d = d/2 + time.Duration(mathrand.Int64N(int64(d/2)+1))
+	defer u.span.Step("back off")
 	return sleep(ctx, d)
 }
 
@@ -262,6 +268,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // sixteen, so that a long outage does not fill the log.
 func (u *uploader) failed(what string, err error, attempt int) {
 	u.count.failures.Add(1)
+	u.span.Fail(err)
 	u.failing.CompareAndSwap(nil, new(u.o.Now()))
 	if attempt < 3 || attempt%16 == 0 {
 		u.o.Logger.Warn("tiering: "+what+" failed, trying again", "shard", u.o.Shard, "attempt", attempt+1, "error", err)

@@ -14,6 +14,7 @@ import (
 
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
+	"thermocline/cmd/tracing"
 	"thermocline/index"
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
@@ -30,6 +31,7 @@ import (
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
+	"thermocline/wal/trace"
 	"thermocline/wal/transport"
 	"thermocline/wal/vfs"
 )
@@ -78,12 +80,12 @@ type Broker struct {
 	// databaseSize is Options.DatabaseSize.
 	databaseSize func() (used, bound int64)
 
-	writer     diskLog
-	buffers    *shard.Buffers
-	shardStats *shard.Stats
-	replicas   *replica.Replicas
-	peers      *transport.Transport
+	writer   diskLog
+	buffers  *shard.Buffers
+	replicas *replica.Replicas
+	peers    *transport.Transport
 	storage
+	instruments
 	sealing *sealing.Sealing
 	reader  *index.Reader // of what is in the store
 	// leaders are set with role: reader, where there is neither dir, writer nor peers.
@@ -104,6 +106,13 @@ type Broker struct {
 	failed chan error
 }
 
+// instruments are where the parts tell what they do.
+type instruments struct {
+	shardStats *shard.Stats
+	tracer     *trace.Tracer // nil without tracing.endpoint
+	stopTracer func()
+}
+
 // storage is the object store, as uploads and cold reads use it.
 type storage struct {
 	uploads *archive.Guarded
@@ -115,12 +124,16 @@ type storage struct {
 // it is registered, and it accepts clients. On an error everything that was
 // started is stopped again.
 func Start(ctx context.Context, o Options) (*Broker, error) {
+	tracer, stopTracer, err := tracing.Start(settings.NewValues(nil, nil, o.Config.Values()), Version, o.Logger)
+	if err != nil {
+		return nil, err
+	}
 	b := &Broker{
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
 		store: o.Metadata, databaseSize: o.DatabaseSize, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
-		shardStats: &shard.Stats{},
-		buffers:    shard.NewBuffers(idleBufferBytes, false),
-		failed:     make(chan error, 1),
+		instruments: instruments{&shard.Stats{}, tracer, stopTracer},
+		buffers:     shard.NewBuffers(idleBufferBytes, false),
+		failed:      make(chan error, 1),
 	}
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	start := func() error { return b.start(ctx, o) }
@@ -349,6 +362,7 @@ func (b *Broker) Close() error {
 	}
 	b.cancel()
 	b.work.Wait()
+	b.stopTracer()
 	if b.transactions.peers != nil {
 		b.transactions.peers.Close()
 	}

@@ -64,7 +64,7 @@ func (b *Broker) ingestConfig() ingest.Config {
 	c.ReplicationFactor = int16(b.cfg.ReplicationFactor) // 0: as many as the shards have by then
 	c.ColdPace = b.reader.Pace()
 	c.StoreName = b.uploads.String()
-	c.Logger = b.log
+	c.Logger, c.Tracer = b.log, b.tracer
 	if h, ok := b.log.Handler().(Leveled); ok {
 		c.LogLevel = h.LevelVar()
 	}

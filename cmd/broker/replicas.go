@@ -61,7 +61,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	var err error
 	b.sealing, err = sealing.New(sealing.Options{
 		Cluster: clusterID, Replica: b.replica, View: b.view, Store: b.uploads, Ready: b.marker.Wait,
-		TempDir: uploadDir, SegmentBytes: int64(b.cfg.SegmentBytes), SegmentAge: b.cfg.SegmentMaxAge,
+		TempDir: uploadDir, SegmentBytes: int64(b.cfg.SegmentBytes), SegmentAge: b.cfg.SegmentMaxAge, Tracer: b.tracer,
 		Log: b.writer.Writer, Reader: b.reader, Rolled: func(id metadata.ShardID) { b.archiver.Ask(id, math.MaxUint64) }, Fail: b.fail, Logger: b.log,
 	})
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"thermocline/tiering/object"
 	"thermocline/wal"
 	"thermocline/wal/shard"
+	"thermocline/wal/trace"
 )
 
 // Options are what the sealers of one broker share.
@@ -44,6 +45,7 @@ type Options struct {
 	Rolled func(metadata.ShardID)
 	// Fail ends the broker: these options are wrong, and will be for every shard.
 	Fail   func(error)
+	Tracer *trace.Tracer
 	Logger *slog.Logger
 }
 
@@ -132,7 +134,7 @@ func (s *Sealing) Seal(ctx context.Context, r *replica.Replica, term uint64) {
 		Cluster: s.o.Cluster, Shard: uint32(r.ID), Term: term,
 		Source: source{r, s}, Committer: committer{r, term}, Store: s.o.Store,
 		SegmentBytes: s.o.SegmentBytes, SegmentAge: s.o.SegmentAge,
-		Memory: s.memory, TempDir: s.o.TempDir, Committed: s.learned(r.Log), Logger: r.Log,
+		Memory: s.memory, TempDir: s.o.TempDir, Committed: s.learned(r.Log), Tracer: s.o.Tracer, Logger: r.Log,
 	})
 	if err != nil {
 		s.o.Fail(err)

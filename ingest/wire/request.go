@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/wal/trace"
 )
 
 // Request is one request from its frame to its answer. The fields are the handler's
@@ -26,6 +29,8 @@ type Request struct {
 	// Throttle mutes the connection for so long once the answer leaves, and is told
 	// in it.
 	Throttle time.Duration
+	// Span is nil unless Trace has chosen this request.
+	Span *trace.Span
 
 	conn        *conn
 	api         *API
@@ -105,6 +110,14 @@ func (r *Request) decode(body []byte) (err error) {
 		}
 	}()
 	return r.Message.ReadFrom(body)
+}
+
+// Trace may begin the request's Span, which ends when the answer has left.
+func (r *Request) Trace(t *trace.Tracer) {
+	if r.Span = t.Request(r.api.Name, r.received); r.Span != nil {
+		r.Span.Set(slog.String("messaging.system", "kafka"), slog.String("messaging.client.id", r.ClientID), slog.String("client.address", r.ClientHost()),
+			slog.Int("thermocline.request.version", int(r.Version)), slog.Int("thermocline.request.correlation_id", int(r.correlation)), slog.Int("thermocline.request.bytes", r.Size))
+	}
 }
 
 // Context ends with the connection, and when the server closes.
@@ -265,6 +278,9 @@ func (r *Request) setHead(head *[]byte) {
 
 // dispose gives back everything that the answer holds.
 func (r *Request) dispose() {
+	r.Span.Step("respond")
+	r.Span.Fail(r.aborted)
+	r.Span.End()
 	size := r.restSize
 	if r.head != nil {
 		size += len(*r.head)

@@ -32,6 +32,8 @@ var Own = Table{
 	long("cold.cache.bytes", "256MiB", 0, "Memory for blocks read from the store. Only cold reads use it."),
 	long("cold.read.ahead.max.bytes", "32MiB", 0, "Largest read-ahead of one sequential cold reader."),
 	integer("cold.connections", "32", 1, "Connections to the store for cold reads. Uploads have their own.").upTo(1024),
+	text("tracing.endpoint", "", "An OpenTelemetry collector that gets traces of produce, fetch and tiering, by OTLP over gRPC: http://host:4317, or https:// for TLS. Empty: nothing is traced."),
+	share("tracing.sample.ratio", "0.001", "The share of Produce and Fetch requests that are traced. Every segment is."),
 	integer("gc.percent", "0", -1, "Go's GOGC. 0: leave it as the environment says."),
 	long("memory.limit.bytes", "0", 0, "Memory that the process tries to stay within (GOMEMLIMIT). 0: tail.cache.bytes + cold.cache.bytes + queued.max.request.bytes + 100 MiB, or more where more must be kept."),
 	text("log.level", "info", "debug, info, warn or error.").oneOf("debug", "info", "warn", "error"),
