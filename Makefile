@@ -9,6 +9,7 @@ SOAK    ?= 15m
 PKG     ?= ./...
 
 .DEFAULT_GOAL := help
+.PHONY: chaos availability upgrade alerts
 .PHONY: help build run test check conform differential compaction kafka-tools exactly-once loads soak transactions race sim fuzz demo bench history cover fmt vet clean
 
 help: ## list the targets
@@ -39,6 +40,12 @@ loads: ## a thousand members in one group, a thousand groups on one cluster: min
 
 soak: ## records, topics and objects come and go while brokers die and the store fails: make soak [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestObjectsComeAndGo ./localstack/faults
+
+CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
+
+chaos: ## a seeded schedule of all faults against real clients, histories checked: make chaos [FOR=5m] [SEED=n] [FAULTS=kill,mute,…]
+	$(GO) test -count=1 -tags chaos ./localstack/hosts
+	$(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
 
 transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults
@@ -82,7 +89,7 @@ fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
 vet: ## vet the code
-	$(GO) vet -tags "kcat outside conform differential kafkatools loads soak" ./...
+	$(GO) vet -tags "chaos kcat outside conform differential kafkatools loads soak" ./...
 
 clean: ## remove what builds and local runs leave
-	rm -rf bin bench-results
+	rm -rf bin bench-results chaos-results

@@ -3,6 +3,7 @@ package chaos
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -98,7 +99,7 @@ func (w *World) StartClients(ctx context.Context, seed uint64) (*Clients, error)
 	if err != nil {
 		return c, err
 	}
-	return c, c.AwaitProgress(ctx)
+	return c, c.AwaitProgress(ctx, Everybody)
 }
 
 func (c *Clients) startReaders() (err error) {
@@ -107,20 +108,14 @@ func (c *Clients) startReaders() (err error) {
 		c.work.Go(func() { _ = c.records.WatchEnds(c.ctx, addr, events, partitions) }) // Verify misses the answers
 	}
 	for rack, polls := range c.polls {
-		cl, err := kgo.NewClient(slices.Concat(impatient, []kgo.Opt{
-			kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(events), kgo.Rack(rack), kgo.RecheckPreferredReplicaInterval(3 * time.Second),
-		})...)
-		if err != nil {
+		if err := c.follow(c.ctx, polls, kgo.Rack(rack), kgo.RecheckPreferredReplicaInterval(3*time.Second)); err != nil {
 			return err
 		}
-		c.work.Go(func() {
-			defer cl.Close()
-			polls.Follow(c.ctx, cl)
-		})
 	}
 	for _, protocol := range []string{"classic", "consumer"} {
 		g := &group{seen: members.NewRecorder(), Options: members.Options{
-			Bootstrap: seeds, Group: protocol, Topic: events, NextGeneration: protocol == "consumer", Extra: append(slices.Clone(impatient), kgo.HeartbeatInterval(time.Second)),
+			Bootstrap: seeds, Group: protocol, Topic: events, NextGeneration: protocol == "consumer",
+			Extra: append(slices.Clone(impatient), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(45*time.Second)),
 		}}
 		c.groups = append(c.groups, g)
 		for range 2 {
@@ -149,38 +144,76 @@ func (c *Clients) replaceOne(seed uint64) error {
 	return nil
 }
 
-// counts are what must rise while a cluster serves.
-func (c *Clients) counts() map[string]int64 {
-	n := map[string]int64{"transactions": c.txns.Ended(transactions.Committed), "the job": c.job.Committed()}
-	for _, g := range c.groups {
-		n["group "+g.Group] = g.seen.Total()
+// Who names clients.
+type Who int
+
+const (
+	// Nobody are none.
+	Nobody Who = iota
+	// Hot are those who need nothing of the store: all who only write, and a consumer that
+	// begins at the end. The others may have fallen behind what the brokers hold.
+	Hot
+	// Everybody are all.
+	Everybody
+)
+
+// counts are what must rise while a cluster serves these clients and consumers.
+func (c *Clients) counts(who Who, consumers map[string]*history.Polls) map[string]int64 {
+	n := map[string]int64{"transactions": c.txns.Ended(transactions.Committed)}
+	if who == Everybody {
+		n["the job"] = c.job.Committed()
+		for _, g := range c.groups {
+			n["group "+g.Group] = g.seen.Total()
+		}
 	}
 	for p := range int32(partitions) {
-		n[fmt.Sprint("producers in partition ", p)] = c.records.AckedIn(p)
-		for rack, polls := range c.polls {
+		n[fmt.Sprint("producers/", p)] = c.records.AckedIn(p)
+		for rack, polls := range consumers {
 			logs, _ := polls.Logs() // Verify tells
-			n[fmt.Sprintf("the consumer of rack %q in partition %d", rack, p)] = int64(len(logs[p]))
+			n[fmt.Sprintf("consumer(rack=%s)/%d", rack, p)] = int64(len(logs[p]))
 		}
 	}
 	return n
 }
 
-// AwaitProgress waits until every client has got on.
-func (c *Clients) AwaitProgress(ctx context.Context) error {
-	before := c.counts()
-	return await(ctx, "all clients get on", func() error {
-		var stuck []string
-		for who, n := range c.counts() {
-			if n == before[who] {
-				stuck = append(stuck, who)
-			}
+// AwaitProgress waits until each of these clients has got on. Who takes long is named in the timeline.
+func (c *Clients) AwaitProgress(ctx context.Context, who Who) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	consumers := c.polls
+	if who == Hot {
+		consumers = map[string]*history.Polls{"": {}}
+		if err := c.follow(ctx, consumers[""], kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())); err != nil {
+			return err
 		}
+	}
+	began, before := time.Now(), c.counts(who, consumers)
+	var last []string
+	err := await(ctx, "the clients get on", func() error {
+		stuck := c.counts(who, consumers)
+		maps.DeleteFunc(stuck, func(name string, n int64) bool { return n > before[name] })
 		if len(stuck) == 0 {
 			return nil
 		}
-		slices.Sort(stuck)
-		return fmt.Errorf("stuck are %q; errors so far: %v", stuck, c.errors())
+		last = slices.Sorted(maps.Keys(stuck))
+		return fmt.Errorf("stuck are %q; errors so far: %v", last, c.errors())
 	})
+	if took := time.Since(began); took > patience/10 {
+		c.w.Say("  waited %.1f s for %q", took.Seconds(), last)
+	}
+	return err
+}
+
+// follow runs a consumer of events until ctx ends.
+func (c *Clients) follow(ctx context.Context, polls *history.Polls, opts ...kgo.Opt) error {
+	cl, err := kgo.NewClient(slices.Concat(impatient, opts, []kgo.Opt{kgo.SeedBrokers(c.w.Bootstrap()...), kgo.ConsumeTopics(events)})...)
+	if err == nil {
+		c.work.Go(func() {
+			defer cl.Close()
+			polls.Follow(ctx, cl)
+		})
+	}
+	return err
 }
 
 // errors counts what clients were told, by client and text.

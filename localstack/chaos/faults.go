@@ -20,8 +20,8 @@ import (
 // Fault is one way to hurt a cluster.
 type Fault struct {
 	Name string
-	// Borne: if it is the only one, all clients must get on while it lasts.
-	Borne bool
+	// Spared are the clients that must get on while it lasts, if it is the only one.
+	Spared Who
 	// Ambient: it may come on top of another one, since it takes no process or data away.
 	Ambient bool
 	inject  func(*injury) error
@@ -29,31 +29,31 @@ type Fault struct {
 
 // Faults are all that a schedule draws from.
 var Faults = []Fault{
-	{Name: "kill", Borne: true, inject: kill(1)},
+	{Name: "kill", Spared: Everybody, inject: kill(1)},
 	{Name: "kill-two", inject: kill(2)},
 	{Name: "kill-all", inject: kill(maxBrokers)},
-	{Name: "stop", Borne: true, inject: (*injury).stop},
-	{Name: "pause", Borne: true, inject: pause(1)},
+	{Name: "stop", Spared: Everybody, inject: (*injury).stop},
+	{Name: "pause", Spared: Everybody, inject: pause(1)},
 	{Name: "pause-all", inject: pause(maxBrokers)},
-	{Name: "unplug", Borne: true, Ambient: true, inject: (*injury).unplug},
-	{Name: "isolate", Borne: true, Ambient: true, inject: (*injury).isolate},
-	{Name: "cut-link", Borne: true, Ambient: true, inject: (*injury).cutLink},
-	{Name: "mute", Borne: true, Ambient: true, inject: (*injury).mute},
-	{Name: "deaf", Borne: true, Ambient: true, inject: (*injury).deaf},
+	{Name: "unplug", Spared: Everybody, Ambient: true, inject: (*injury).unplug},
+	{Name: "isolate", Spared: Everybody, Ambient: true, inject: (*injury).isolate},
+	{Name: "cut-link", Spared: Everybody, Ambient: true, inject: (*injury).cutLink},
+	{Name: "mute", Spared: Everybody, Ambient: true, inject: (*injury).mute},
+	{Name: "deaf", Spared: Everybody, Ambient: true, inject: (*injury).deaf},
 	{Name: "lost-answers", Ambient: true, inject: (*injury).loseAnswers},
-	{Name: "slow-network", Borne: true, Ambient: true, inject: (*injury).slowNetwork},
-	{Name: "slow-disk", Borne: true, inject: disk("takes 200 ms for a sync", hosts.DiskFault{Of: hosts.Syncs, Delay: 200 * time.Millisecond})},
-	{Name: "stalled-disk", Borne: true, inject: disk("answers no sync", hosts.DiskFault{Of: hosts.Syncs, Delay: time.Hour})},
-	{Name: "failed-sync", Borne: true, inject: disk("fails syncs", hosts.DiskFault{Of: hosts.Syncs, Err: unix.EIO})},
-	{Name: "failed-disk", Borne: true, inject: disk("fails reads and writes", hosts.DiskFault{Of: hosts.Reads | hosts.Writes, Err: unix.EIO})},
-	{Name: "full-disk", Borne: true, inject: (*injury).fillDisk},
-	{Name: "emptied", Borne: true, inject: (*injury).empty},
-	{Name: "bit-rot", Borne: true, inject: (*injury).rot},
-	{Name: "clock-ahead", Borne: true, inject: clock(time.Hour)},
-	{Name: "clock-behind", Borne: true, inject: clock(-time.Hour)},
-	{Name: "store-killed", Borne: true, inject: (*injury).killStore},
-	{Name: "store-away", Borne: true, Ambient: true, inject: (*injury).cutStore},
-	{Name: "etcd-away", Borne: true, Ambient: true, inject: (*injury).cutEtcd},
+	{Name: "slow-network", Spared: Everybody, Ambient: true, inject: (*injury).slowNetwork},
+	{Name: "slow-disk", Spared: Everybody, inject: disk("takes 200 ms for a sync", hosts.DiskFault{Of: hosts.Syncs, Delay: 200 * time.Millisecond})},
+	{Name: "stalled-disk", Spared: Everybody, inject: disk("answers no sync", hosts.DiskFault{Of: hosts.Syncs, Delay: time.Hour})},
+	{Name: "failed-sync", Spared: Everybody, inject: disk("fails syncs", hosts.DiskFault{Of: hosts.Syncs, Err: unix.EIO})},
+	{Name: "failed-disk", Spared: Everybody, inject: disk("fails reads and writes", hosts.DiskFault{Of: hosts.Reads | hosts.Writes, Err: unix.EIO})},
+	{Name: "full-disk", Spared: Everybody, inject: (*injury).fillDisk},
+	{Name: "emptied", Spared: Everybody, inject: (*injury).empty},
+	{Name: "bit-rot", Spared: Everybody, inject: (*injury).rot},
+	{Name: "clock-ahead", Spared: Everybody, inject: clock(time.Hour)},
+	{Name: "clock-behind", Spared: Everybody, inject: clock(-time.Hour)},
+	{Name: "store-killed", Spared: Hot, inject: (*injury).killStore},
+	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
+	{Name: "etcd-away", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcd},
 }
 
 // injury is one fault while it lasts.

@@ -50,7 +50,7 @@ func (w *World) Take(ctx context.Context, s Step, c *Clients) error {
 	}
 	healed := time.Now()
 	w.Say("  the cause is gone")
-	if err := errors.Join(w.AwaitWhole(ctx), c.AwaitProgress(ctx)); err != nil {
+	if err := errors.Join(w.AwaitWhole(ctx), c.AwaitProgress(ctx, Everybody)); err != nil {
 		return fmt.Errorf("after %s: %w", s.Faults[0].Name, err)
 	}
 	w.Say("  all is well after %.1f s; the longest wait for an acknowledgement was %.1f s", time.Since(healed).Seconds(), c.longestWait(began).Seconds())
@@ -66,8 +66,8 @@ func (w *World) endure(ctx context.Context, s Step, c *Clients) (err error) {
 		}
 	}
 	pass(ctx, s.Hold)
-	if f := s.Faults[0]; len(s.Faults) == 1 && f.Borne {
-		if err := c.AwaitProgress(ctx); err != nil {
+	if f := s.Faults[0]; len(s.Faults) == 1 && f.Spared != Nobody {
+		if err := c.AwaitProgress(ctx, f.Spared); err != nil {
 			w.Preserve()
 			return fmt.Errorf("during %s: %w", f.Name, err)
 		}

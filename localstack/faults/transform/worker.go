@@ -92,6 +92,7 @@ func (w *Worker) session(ctx context.Context) error {
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(), kgo.SessionTimeout(j.Timeout), kgo.HeartbeatInterval(j.Timeout/10),
 		kgo.DefaultProduceTopic(j.To), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
+		kgo.RebalanceTimeout(2*j.Timeout), // also how long a JoinGroup waits for a broker that hangs
 		kgo.DialTimeout(2*time.Second), kgo.ProduceRequestTimeout(3*time.Second), kgo.RequestTimeoutOverhead(2*time.Second),
 	)
 	if err != nil {
