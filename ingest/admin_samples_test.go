@@ -12,6 +12,10 @@ import (
 // sampleAdmin continues sampleRequest with requests of tools and consoles.
 func sampleAdmin(key int16, row *metadata.Topic) kmsg.Request {
 	switch key {
+	case 51:
+		return &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			{Name: "u", Mechanism: 1, Iterations: 4096, Salt: []byte("s"), SaltedPassword: []byte("p")},
+		}}
 	case 29:
 		req := kmsg.NewPtrDescribeACLsRequest()
 		req.ResourceType, req.ResourcePatternType, req.Operation, req.PermissionType = 1, 1, 1, 1

@@ -175,6 +175,9 @@ func (d *configDescriber) entry(s *settings.Setting, chain []configSynonym) conf
 	e := kmsg.NewDescribeConfigsResponseResourceConfig()
 	e.Name, e.ConfigType, e.ReadOnly = s.Name, configType(s.Type), s.Update != settings.Dynamic
 	e.Source = kmsg.ConfigSourceDefaultConfig
+	if e.IsSensitive = s.Type == settings.Password; e.IsSensitive {
+		chain = nil
+	}
 	if len(chain) > 0 {
 		e.Value, e.Source = chain[0].Value, chain[0].Source
 	} else if !s.Null {
@@ -257,6 +260,8 @@ func configType(t settings.Type) kmsg.ConfigType {
 		return kmsg.ConfigTypeBoolean
 	case settings.String:
 		return kmsg.ConfigTypeString
+	case settings.Password:
+		return kmsg.ConfigTypePassword
 	case settings.Int:
 		return kmsg.ConfigTypeInt
 	case settings.Long:

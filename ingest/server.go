@@ -4,9 +4,11 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 
 	"thermocline/ingest/absent"
+	"thermocline/ingest/login"
 	"thermocline/ingest/wire"
 )
 
@@ -26,6 +28,7 @@ type Server struct {
 	configs *configHandler
 
 	transactions *transactionHandler
+	users        login.Rows
 
 	openClient func() *client
 }
@@ -48,7 +51,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 		cfg.Now = time.Now
 	}
 	p := &partitions{cluster: cluster, replicas: replicas, cold: cold}
-	s := &Server{partitions: p, settings: newBrokerSettings(p, &cfg), openClient: openClient}
+	s := &Server{partitions: p, users: cluster, settings: newBrokerSettings(p, &cfg), openClient: openClient}
 	s.wire = wire.New(wire.Options{
 		MaxRequestBytes: cfg.MaxRequestBytes, RequestMemory: cfg.QueuedMaxBytes, MaxIdle: cfg.MaxIdle,
 		MostConnections: s.settings.connectionLimits, NewSession: func() any { return s.openClient() },
@@ -68,7 +71,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 
 // apis lists the API keys, one file each; package absent has those of what is not built.
 func (s *Server) apis() []wire.API {
-	return append(absent.APIs(),
+	return append(slices.Concat(absent.APIs(), login.APIs(s.users)),
 		produceAPI(s.produce), fetchAPI(s.fetch),
 		listOffsetsAPI(s.logs), offsetForLeaderEpochAPI(s.logs), deleteRecordsAPI(s.logs),
 		describeProducersAPI(s.logs), describeLogDirsAPI(s.logs), alterReplicaLogDirsAPI(s.logs),

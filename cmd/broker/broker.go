@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"strconv"
 	"sync"
 	"time"
 
+	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
 	"thermocline/cmd/tracing"
@@ -60,7 +60,9 @@ type Options struct {
 	// Uploads and Cold are the object store, opened twice, so that reading old
 	// data never waits behind uploads. They stay the caller's too.
 	Uploads, Cold object.Store
-	Logger        *slog.Logger
+	// Certs are those that Config names, nil if none; the caller's as well.
+	Certs  *certs.Keeper
+	Logger *slog.Logger
 
 	// disk replaces data.dir in tests.
 	disk vfs.FS
@@ -98,7 +100,7 @@ type Broker struct {
 	registration *metadata.Registration
 	office       *controller.Controller
 	server       *ingest.Server
-	kafka        net.Listener
+	doors
 
 	ctx    context.Context // ends when Close begins
 	cancel context.CancelFunc
@@ -131,6 +133,7 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
 		store: o.Metadata, databaseSize: o.DatabaseSize, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
+		doors:       doors{certs: o.Certs},
 		instruments: instruments{&shard.Stats{}, tracer, stopTracer},
 		buffers:     shard.NewBuffers(idleBufferBytes, false),
 		failed:      make(chan error, 1),
@@ -172,7 +175,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := b.listenKafka(); err != nil {
+	if err := b.listen(&b.cfg, b.log); err != nil {
 		return err
 	}
 	if err := b.register(ctx, peerAddr); err != nil {
@@ -194,7 +197,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	})
 	b.work.Go(b.watchParts)
 	b.work.Go(func() { (&changeLog{b: b}).run(b.ctx) })
-	return b.serveKafka()
+	return b.serveKafka(ctx)
 }
 
 // joinCluster reads or founds the cluster, and binds the data directory to it.
@@ -250,27 +253,12 @@ func hostname() string {
 	return h
 }
 
-func (b *Broker) listenKafka() error {
-	host, port, err := b.cfg.Listener()
-	if err != nil {
-		return err
-	}
-	b.kafka, err = net.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(port)))
-	if err != nil {
-		return fmt.Errorf("listeners: %w", err)
-	}
-	return nil
-}
-
 func (b *Broker) register(ctx context.Context, peerAddr string) error {
-	host, port := b.cfg.Advertised(hostname())
-	if port == 0 {
-		port = int32(b.kafka.Addr().(*net.TCPAddr).Port)
-	}
+	at := b.endpoints()
 	var err error
 	b.registration, err = metadata.Register(ctx, b.store, metadata.RegisterOptions{
 		Broker: metadata.Broker{
-			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: host, KafkaPort: port, PeerAddr: peerAddr,
+			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: at[0].Host, KafkaPort: at[0].Port, Listeners: at, PeerAddr: peerAddr,
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
 			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), Reader: b.leaders != nil,
 		},
@@ -340,9 +328,6 @@ func (b *Broker) fail(err error) {
 // Failed delivers what ended the broker from inside.
 func (b *Broker) Failed() <-chan error { return b.failed }
 
-// KafkaAddr is where clients connect.
-func (b *Broker) KafkaAddr() string { return b.kafka.Addr().String() }
-
 // Close stops the broker in the reverse order of its start: clients first,
 // then leadership is handed over, then the log is closed.
 func (b *Broker) Close() error {
@@ -357,9 +342,8 @@ func (b *Broker) Close() error {
 	}
 	if b.server != nil {
 		errs = append(errs, b.server.Close(ctx))
-	} else if b.kafka != nil {
-		errs = append(errs, b.kafka.Close())
 	}
+	b.closePorts()
 	b.cancel()
 	b.work.Wait()
 	b.stopTracer()

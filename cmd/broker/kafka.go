@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -10,13 +11,12 @@ import (
 	"syscall"
 
 	"thermocline/ingest"
-	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 )
 
 // serveKafka opens the doors to clients.
-func (b *Broker) serveKafka() error {
+func (b *Broker) serveKafka(ctx context.Context) error {
 	topics, err := controller.NewTopics(controller.TopicsConfig{
 		Store: b.store, View: b.view, ShardReplicas: b.cfg.ShardReplicas, DefaultPartitions: b.cfg.NumPartitions,
 		NewID: func() (metadata.TopicID, error) { return metadata.NewTopicID(rand.Reader) },
@@ -30,16 +30,21 @@ func (b *Broker) serveKafka() error {
 	} else {
 		c.asks = b.peers.Asks
 	}
+	if err := b.openLogins(ctx, &b.cfg, c, b.log); err != nil {
+		return err
+	}
 	b.server, err = ingest.NewServer(b.ingestConfig(), c, served{b.replicas}, b.reader, b.groups, b.transactions)
 	if err != nil {
 		return err
 	}
 	b.work.Go(func() { b.server.Yield(b.ctx) })
-	b.work.Go(func() {
-		if err := b.server.Serve(b.kafka, wire.Listener{}); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {
-			b.fail(fmt.Errorf("kafka listener: %w", err))
-		}
-	})
+	for _, p := range b.ports {
+		b.work.Go(func() {
+			if err := b.server.Serve(p.socket, b.protection(p, &b.cfg)); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {
+				b.fail(fmt.Errorf("listener %s: %w", p.Name, err))
+			}
+		})
+	}
 	return nil
 }
 

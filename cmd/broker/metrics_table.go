@@ -21,7 +21,7 @@ import (
 
 // metrics is every metric that a broker exports. metrics.md is made from it;
 // TestMetricsAreDocumentedAndExported keeps the two and /metrics together.
-var metrics = slicesOf(clientMetrics, apiMetrics, walMetrics, shardMetrics, replicationMetrics, stateMetrics, coordinatorMetrics, transactionMetrics, retentionMetrics, compactionMetrics, tieringMetrics, coldMetrics, storeMetrics, peerMetrics, metadataMetrics)
+var metrics = slicesOf(clientMetrics, loginMetrics, apiMetrics, walMetrics, shardMetrics, replicationMetrics, stateMetrics, coordinatorMetrics, transactionMetrics, retentionMetrics, compactionMetrics, tieringMetrics, coldMetrics, storeMetrics, peerMetrics, metadataMetrics)
 
 func slicesOf(lists ...[]metric) []metric {
 	var out []metric

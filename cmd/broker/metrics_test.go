@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
 	"thermocline/localstack/ports"
 	"thermocline/metadata"
@@ -35,8 +37,14 @@ func startBrokers(t *testing.T, n int, settings ...string) []*Broker {
 	store, objects := metadatamemory.New(), memory.New(memory.Options{})
 	var brokers []*Broker
 	for i := range n {
+		c := brokerConfig(t, i+1, n, settings...)
+		keeper, err := certs.Open(&c, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(keeper.Close)
 		b, err := Start(t.Context(), Options{
-			Config: brokerConfig(t, i+1, n, settings...), Metadata: store, Uploads: object.NewCounted(objects), Cold: object.NewCounted(objects), Logger: slog.New(slog.DiscardHandler),
+			Config: c, Certs: keeper, Metadata: store, Uploads: object.NewCounted(objects), Cold: object.NewCounted(objects), Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -78,6 +86,16 @@ func brokerConfig(t *testing.T, node, n int, settings ...string) config.Config {
 		t.Fatal(err)
 	}
 	return c
+}
+
+// brokerCertificate is a file with one, and its key.
+func brokerCertificate(t *testing.T) string {
+	t.Helper()
+	d, err := certs.Init(t.TempDir(), certs.DefaultValidity, "b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return filepath.Join(d.BrokerDir("b"), config.BrokerFile)
 }
 
 // freePort is an address that stays free.
@@ -141,7 +159,7 @@ func sum(page, name, labels string) float64 {
 }
 
 func TestMetricsAreDocumentedAndExported(t *testing.T) {
-	brokers := startBrokers(t, 3)
+	brokers := startBrokers(t, 3, "listeners", "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", "listener.name.ssl.ssl.keystore.location", brokerCertificate(t))
 	admin, err := StartAdmin("127.0.0.1:0", func() error { return nil }, func() any { return nil })
 	if err != nil {
 		t.Fatal(err)

@@ -30,10 +30,10 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	if err != nil {
 		return "", fmt.Errorf("peer.listener: %w", err)
 	}
-	b.makeCoordinators(transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets})
+	b.makeCoordinators(transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()})
 	answers := b.answers()
 	b.peers, err = transport.New(transport.Options{
-		ClusterID: clusterID, Replica: uint64(b.replica), Listener: l, Members: b.member, Secrets: secrets,
+		ClusterID: clusterID, Replica: uint64(b.replica), Listener: l, Members: b.member, Secrets: secrets, TLS: b.peerTLS(),
 		Handler: b.replicas, Answer: func(_ uint64, question []byte) []byte { return answers.To(question) }, Talk: b.transactions.Hear,
 		Buffers: b.buffers, Logger: b.log,
 	})

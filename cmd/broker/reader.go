@@ -35,10 +35,10 @@ func (b *Broker) startReader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lines := transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets}
+	lines := transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()}
 	b.leaders = reader.NewLeaders(reader.Options{View: b.view, Lines: lines, Logger: b.log})
 	b.makeCoordinators(lines)
-	if err := b.listenKafka(); err != nil {
+	if err := b.listen(&b.cfg, b.log); err != nil {
 		return err
 	}
 	if err := b.register(ctx, ""); err != nil {
@@ -51,7 +51,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 	})
 	b.work.Go(b.watchParts)
 	b.work.Go(func() { (&changeLog{b: b}).run(b.ctx) })
-	return b.serveKafka()
+	return b.serveKafka(ctx)
 }
 
 // diskLog is a broker's log; that of a reader, which has none, never fails.

@@ -82,6 +82,9 @@ func (b *Broker) Remarks() []string {
 	if why := b.marker.Doubt(); why != nil {
 		out = append(out, fmt.Sprintf("broker %d: it is not known whether %s is this cluster's store, and nothing is put into it: %v", b.id, b.uploads, why))
 	}
+	for _, remark := range b.certs.Remarks() {
+		out = append(out, fmt.Sprintf("broker %d: %s", b.id, remark))
+	}
 	if err := b.uploads.Err(); err != nil {
 		out = append(out, fmt.Sprintf("broker %d: %v", b.id, err))
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/ingest/login"
 	"thermocline/wal"
 )
 
@@ -85,6 +86,9 @@ func (s *Service) Tiering() TieringStatus { return s.current().Tiering() }
 
 // KafkaAddr is where clients connect.
 func (s *Service) KafkaAddr() string { return s.current().KafkaAddr() }
+
+// Logins checks passwords and tokens.
+func (s *Service) Logins() *login.Logins { return s.current().Logins() }
 
 // Failed delivers what ended the broker from inside.
 func (s *Service) Failed() <-chan error { return s.failed }

@@ -2,13 +2,20 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"os"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -17,9 +24,12 @@ import (
 const dialTimeout = 10 * time.Second
 
 // Cluster is how the tools find a cluster: any Kafka-protocol one.
-type Cluster struct{ Bootstrap string }
+type Cluster struct {
+	Bootstrap string
+	Security  Security
+}
 
-// AddFlag gives cmd, and the commands below it, --bootstrap-server.
+// AddFlag gives cmd, and the commands below it, --bootstrap-server and the flags of Security.
 func (c *Cluster) AddFlag(cmd *cobra.Command) {
 	def := "127.0.0.1:9092"
 	if v := os.Getenv("THERMOCLINE_BOOTSTRAP_SERVER"); v != "" {
@@ -27,6 +37,7 @@ func (c *Cluster) AddFlag(cmd *cobra.Command) {
 	}
 	cmd.PersistentFlags().StringVarP(&c.Bootstrap, "bootstrap-server", "b", def,
 		"brokers to connect to first, host:port,… (or $THERMOCLINE_BOOTSTRAP_SERVER)")
+	c.Security.AddFlags(cmd.PersistentFlags(), "")
 }
 
 // seeds are the brokers to connect to first.
@@ -43,12 +54,16 @@ func (c *Cluster) seeds() []string {
 
 // Open makes a client without asking whether a broker answers.
 func (c *Cluster) Open(opts ...kgo.Opt) (*kgo.Client, error) {
-	opts = append([]kgo.Opt{
+	secure, err := c.Security.KafkaOptions()
+	if err != nil {
+		return nil, err
+	}
+	opts = slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("thermocline-cli"), kgo.RetryTimeout(30 * time.Second),
 		// A broker that stops is no reason to give up, nor to wait for the 5 s that
 		// the library leaves between two looks at who leads.
 		kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(250 * time.Millisecond),
-	}, opts...)
+	}, secure, opts)
 	return kgo.NewClient(opts...)
 }
 
@@ -62,10 +77,30 @@ func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	defer cancel()
 	if err := cl.Ping(ping); err != nil {
 		cl.Close()
-		return nil, fmt.Errorf("no broker answers at %s within %v (is the cluster running? name it with -b host:port): %w",
-			strings.Join(c.seeds(), ", "), dialTimeout, err)
+		return nil, c.unreachable(err)
 	}
 	return cl, nil
+}
+
+// unreachable says what to do about a first connection that has failed.
+func (c *Cluster) unreachable(err error) error {
+	at, flag := strings.Join(c.seeds(), ", "), "--"+c.Security.prefix
+	var op *net.OpError
+	switch {
+	case errors.Is(err, kerr.SaslAuthenticationFailed):
+		return fmt.Errorf("%s refuses the login: %w", at, Refused(err, strings.TrimPrefix(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ")))
+	case errors.Is(err, kerr.UnsupportedSaslMechanism):
+		return Refused(err, fmt.Sprintf("%s does not take this kind of login: compare %ssasl-mechanism with its sasl.enabled.mechanisms", at, flag))
+	case errors.Is(err, kerr.IllegalSaslState):
+		return Refused(err, fmt.Sprintf("%s wants no login: leave the user out, or name a SASL listener", at))
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return fmt.Errorf("the certificate of %s is not trusted (name its authority with %stls-ca, and the broker as its certificate does): %w", at, flag, err)
+	case errors.As(err, &op) && op.Op == "remote error":
+		return fmt.Errorf("%s refuses this client's certificate, or wants one (%stls-cert): %w", at, flag, err)
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.As(err, new(*kgo.ErrFirstReadEOF)):
+		return fmt.Errorf("%s closes the connection: TLS (%stls-ca) and login (%[2]suser), or %[2]scommand-config, must be as its listener has them: %w", at, flag, err)
+	}
+	return fmt.Errorf("no broker answers at %s within %v (is the cluster running? name it with -b host:port): %w", at, dialTimeout, err)
 }
 
 // Run makes a command of what needs an administrative connection.

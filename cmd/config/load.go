@@ -70,12 +70,31 @@ func asWritten(t reflect.Type, key, value string) string {
 	return format(f)
 }
 
+// lookup finds a setting, also under the name of a listener. There it has no default: what is
+// written counts, against whatever holds for the other listeners.
 func lookup(key string) (Setting, bool) {
+	if listener, setting, ok := settings.SplitListener(key); ok {
+		row, ok := settings.OfBrokers.Lookup(setting)
+		return Setting{Key: settings.ForListener(listener, setting), Doc: "For listener " + listener + ".", row: row, field: -1}, ok && row.PerListener
+	}
 	i := slices.IndexFunc(Settings(), func(s Setting) bool { return s.Key == key })
 	if i < 0 {
 		return Setting{}, false
 	}
 	return Settings()[i], true
+}
+
+// Secret tells a setting whose value is never shown.
+func (s *Setting) Secret() bool { return s.row.Type == settings.Password }
+
+// settings lists every setting, and those that are set for single listeners.
+func (c *Config) settings() []Setting {
+	all := slices.Clone(Settings())
+	for _, key := range c.ofListeners() {
+		s, _ := lookup(key)
+		all = append(all, s)
+	}
+	return all
 }
 
 // EnvName is the environment variable that overrides a setting.
@@ -103,7 +122,7 @@ func Defaults() Config {
 // reported together; of a file that cannot be read, only that.
 func Load(path string, getenv func(string) (string, bool), overrides map[string]string) (Config, error) {
 	c := Defaults()
-	r := reading{c: &c, unread: map[string]bool{}}
+	r := reading{c: &c, unread: map[string]bool{}, given: map[string]bool{}}
 	if path != "" {
 		flat, err := readFile(path)
 		if err != nil {
@@ -121,6 +140,8 @@ func Load(path string, getenv func(string) (string, bool), overrides map[string]
 	for _, k := range slices.Sorted(maps.Keys(overrides)) {
 		r.set("--"+k, k, overrides[k])
 	}
+	r.certsDir()
+	r.listenerEnv(getenv, overrides)
 	for _, err := range c.Validate() {
 		if !r.follows(err) {
 			r.problems = append(r.problems, err)
@@ -135,10 +156,13 @@ type reading struct {
 	problems []error
 	// unread names the settings whose value could not be taken.
 	unread map[string]bool
+	// given names those that have one from anywhere.
+	given map[string]bool
 }
 
 // set gives a setting the value that stands in a place.
 func (r *reading) set(place, key, value string) {
+	r.given[key] = value != ""
 	if err := r.c.Set(key, value); err != nil {
 		r.problems = append(r.problems, fmt.Errorf("%s: %w", place, err))
 		r.unread[key], r.unread[nearest(key)] = true, true
@@ -210,6 +234,9 @@ func (c *Config) Set(key, value string) error {
 		}
 		return nil
 	}
+	if strings.HasSuffix(key, "sasl.jaas.config") {
+		return fmt.Errorf("%s is not a setting: users are made by first.admin.password.file and thermocline user add, for PLAIN too", key)
+	}
 	if near := nearest(key); near != "" {
 		return fmt.Errorf("%s is not a setting; did you mean %s?", key, near)
 	}
@@ -253,9 +280,11 @@ func (c *Config) Get(key string) string {
 // numbers in their unit, and with what follows from them.
 func (c *Config) Values() map[string]string {
 	file := map[string]string{"broker.id": c.Get("node.id"), "log.dirs": c.DataDir}
-	for _, s := range Settings() {
+	for _, s := range c.settings() {
 		v := s.row.Plain(c.Get(s.Key))
 		switch {
+		case s.Secret():
+			continue
 		case s.Key == "store.url":
 			v = redactURL(v) // clients see these values
 		case s.Key == "default.replication.factor" && c.ReplicationFactor == 0:

@@ -10,10 +10,13 @@ import (
 // means, and its default where it was changed. User information in URLs is left out.
 func (c *Config) Show(w io.Writer) error {
 	defaults := Defaults()
-	for _, s := range Settings() {
+	for _, s := range c.settings() {
 		value := c.Get(s.Key)
 		if s.Key == "store.url" {
 			value = redactURL(value)
+		}
+		if s.Secret() && value != "" {
+			value = "[hidden]"
 		}
 		for _, line := range wrap(s.Doc, 96) {
 			if _, err := fmt.Fprintf(w, "# %s\n", line); err != nil {

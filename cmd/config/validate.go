@@ -29,16 +29,7 @@ func (c *Config) Validate() []error {
 	if c.NodeID < 0 {
 		p.add("node.id is missing: give each broker a number of its own, such as 1")
 	}
-	if _, _, err := c.Listener(); err != nil {
-		p.add("listeners: %v", err)
-	}
-	if c.AdvertisedListeners != "" {
-		if host, _, err := parseListener(c.AdvertisedListeners); err != nil {
-			p.add("advertised.listeners: %v", err)
-		} else if nobody(host) {
-			p.add("advertised.listeners is %s: nobody can connect to %s; write the host name or address that clients reach this broker by", c.AdvertisedListeners, host)
-		}
-	}
+	c.validateListeners(&p)
 	for _, a := range []struct{ key, value string }{{"peer.listener", c.PeerListener}, {"http.listener", c.HTTPListener}, {"peer.advertised", c.PeerAdvertised}} {
 		if a.value == "" && a.key != "peer.listener" {
 			continue
@@ -156,37 +147,6 @@ func bounded[T int | Bytes | time.Duration](p *problems, s *Setting, v, unit T, 
 	}
 }
 
-// Listener is the Kafka listener's host and port.
-func (c *Config) Listener() (string, int32, error) { return parseListener(c.Listeners) }
-
-// parseListener reads NAME://host:port. Only PLAINTEXT exists so far.
-func parseListener(s string) (string, int32, error) {
-	if strings.Contains(s, ",") {
-		return "", 0, fmt.Errorf("one listener only so far, not %q", s)
-	}
-	name, addr, ok := strings.Cut(s, "://")
-	if !ok {
-		return "", 0, fmt.Errorf("write PLAINTEXT://host:port, not %q", s)
-	}
-	host, portText, err := net.SplitHostPort(addr)
-	if err != nil {
-		return "", 0, fmt.Errorf("write PLAINTEXT://host:port, not %q", s)
-	}
-	port, err := strconv.ParseUint(portText, 10, 16)
-	if err != nil {
-		err = fmt.Errorf("the port of %q is not a number from 0 to 65535", s)
-	}
-	switch plaintext := name == "PLAINTEXT"; {
-	case !plaintext && err != nil:
-		return "", 0, fmt.Errorf("only PLAINTEXT is built so far, not %s; and %w", name, err)
-	case !plaintext:
-		return "", 0, fmt.Errorf("only PLAINTEXT is built so far, not %s", name)
-	case err != nil:
-		return "", 0, err
-	}
-	return host, int32(port), nil
-}
-
 // Member is one member of the embedded etcd.
 type Member struct {
 	Node    int32
@@ -216,16 +176,6 @@ func (c *Config) InitialCluster() ([]Member, error) {
 		return nil, errors.New("name at least one member")
 	}
 	return members, nil
-}
-
-// Advertised is the host and port that clients are told.
-func (c *Config) Advertised(hostname string) (string, int32) {
-	if c.AdvertisedListeners != "" {
-		host, port, _ := parseListener(c.AdvertisedListeners)
-		return host, port
-	}
-	host, port, _ := c.Listener()
-	return orHostname(host, hostname), port
 }
 
 // PeerAddr is the host:port that other brokers are told.

@@ -15,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"thermocline/cmd/broker"
+	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
 	"thermocline/cmd/memory"
@@ -55,8 +56,13 @@ A broker stops cleanly on SIGTERM and SIGINT: it hands its leadership over first
 		if err != nil && c.LogFormat != "json" {
 			return err // a list, for who is at the terminal
 		}
+		var keeper *certs.Keeper
 		if err == nil {
-			err = runBroker(cmd.Context(), c, log)
+			keeper, err = certs.Open(&c, log)
+			defer keeper.Close()
+		}
+		if err == nil {
+			err = runBroker(cmd.Context(), c, keeper, log)
 		}
 		if err != nil && !errors.Is(err, context.Canceled) {
 			log.Error("the broker ends", "error", err)
@@ -70,7 +76,7 @@ A broker stops cleanly on SIGTERM and SIGINT: it hands its leadership over first
 // errSaid ends the process with an error that is in the log already.
 var errSaid = errors.New("see the log")
 
-func runBroker(ctx context.Context, c config.Config, log *slog.Logger) (err error) {
+func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *slog.Logger) (err error) {
 	memory.Limit(ctx, c)
 	var running atomic.Pointer[broker.Service]
 	next := &successor{ctx: ctx, log: log, running: &running}
@@ -103,13 +109,13 @@ func runBroker(ctx context.Context, c config.Config, log *slog.Logger) (err erro
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // when everything is closed, but for what openParts gives up
-	p, err := openParts(ctx, cancel, c, dir, next, log)
+	p, err := openParts(ctx, cancel, c, keeper, dir, next, log)
 	defer closing(&err, p.close)
 	if err != nil {
 		return err
 	}
 	store, objects := p.metadata, p.objects
-	o := broker.Options{Config: c, Metadata: store, Uploads: objects.Uploads, Cold: objects.Cold, Logger: log}
+	o := broker.Options{Config: c, Metadata: store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: log}
 	if p.member != nil {
 		o.DatabaseSize = p.member.Space
 	}
@@ -150,6 +156,7 @@ func identify(c *config.Config) (datadir.Directory, error) {
 
 // parts are what a broker works with beside its data directory.
 type parts struct {
+	certs    *certs.Keeper
 	metadata metadata.Store
 	// member is this broker's member of the embedded etcd, nil without.
 	member  *embedded.Server
@@ -161,8 +168,8 @@ type parts struct {
 // is opened, which may have to elect. What is wrong with one ends the start at
 // once, by giveUp, whatever the other still waits for. Close the parts also after
 // an error.
-func openParts(ctx context.Context, giveUp func(), c config.Config, dir datadir.Directory, next *successor, log *slog.Logger) (*parts, error) {
-	var p parts
+func openParts(ctx context.Context, giveUp func(), c config.Config, keeper *certs.Keeper, dir datadir.Directory, next *successor, log *slog.Logger) (*parts, error) {
+	p := parts{certs: keeper}
 	checked := make(chan error, 1)
 	go func() {
 		var err error
@@ -215,19 +222,19 @@ func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.D
 	endpoints := c.EtcdEndpoints
 	if len(endpoints) == 0 && c.Role == config.Reader {
 		var err error
-		if endpoints, err = endpointsOf(ctx, c, log); err != nil {
+		if endpoints, err = p.endpointsOf(ctx, c, log); err != nil {
 			return err
 		}
 	}
 	if len(endpoints) > 0 {
-		s, err := etcdstore.Open(etcdstore.Config{Endpoints: endpoints})
+		s, err := etcdstore.Open(etcdstore.Config{Endpoints: endpoints, TLS: p.certs.ToEtcd()})
 		if err != nil {
 			return fmt.Errorf("etcd.endpoints: %w", err)
 		}
 		p.metadata, p.closers = s, append(p.closers, s.Close)
 		return nil
 	}
-	server, err := startMember(ctx, c, dir, next, log)
+	server, err := p.startMember(ctx, c, dir, next, log)
 	if err != nil {
 		return err
 	}
@@ -238,7 +245,7 @@ func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.D
 
 // endpointsOf asks the brokers that etcd is embedded in where its clients connect: a
 // reader has no member of its own. It asks until one answers.
-func endpointsOf(ctx context.Context, c config.Config, log *slog.Logger) ([]string, error) {
+func (p *parts) endpointsOf(ctx context.Context, c config.Config, log *slog.Logger) ([]string, error) {
 	members, err := c.InitialCluster()
 	if err != nil {
 		return nil, err
@@ -250,7 +257,7 @@ func endpointsOf(ctx context.Context, c config.Config, log *slog.Logger) ([]stri
 	pause := time.NewTicker(waitingFirst)
 	defer pause.Stop()
 	for next := time.Now(); ; {
-		endpoints, err := embedded.Endpoints(ctx, peers)
+		endpoints, err := embedded.Endpoints(ctx, peers, p.memberTLS())
 		if err == nil || ctx.Err() != nil {
 			return endpoints, errors.Join(err, ctx.Err())
 		}
@@ -265,7 +272,14 @@ func endpointsOf(ctx context.Context, c config.Config, log *slog.Logger) ([]stri
 	}
 }
 
-func startMember(ctx context.Context, c config.Config, dir datadir.Directory, next *successor, log *slog.Logger) (*embedded.Server, error) {
+// memberTLS is how the embedded etcd is spoken to.
+func (p *parts) memberTLS() embedded.TLS {
+	t := embedded.TLS{Server: p.certs.ForBrokers(), Client: p.certs.ToBrokers()}
+	t.Pair, t.Authorities, t.Names = p.certs.EtcdFiles()
+	return t
+}
+
+func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Directory, next *successor, log *slog.Logger) (*embedded.Server, error) {
 	members, err := c.InitialCluster()
 	if err != nil {
 		return nil, err
@@ -284,7 +298,7 @@ func startMember(ctx context.Context, c config.Config, dir datadir.Directory, ne
 	}
 	server, err := embedded.Start(ctx, embedded.Config{
 		Name: mine, DataDir: filepath.Join(c.DataDir, "etcd"), ClientAddr: hostOf(c.EtcdClientURL),
-		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, Logger: calmed(ctx, log), GaveUp: next.takeOver,
+		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: next.takeOver,
 		Known: dir.Cluster != "", Vacant: func(ctx context.Context, client *clientv3.Client) error {
 			store := etcdstore.New(client, etcdstore.Config{})
 			defer store.Close()

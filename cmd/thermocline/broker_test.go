@@ -51,7 +51,7 @@ func TestWrongStoreEndsTheStart(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	p, err := openParts(ctx, cancel, c, datadir.Directory{}, nil, slog.New(slog.DiscardHandler))
+	p, err := openParts(ctx, cancel, c, nil, datadir.Directory{}, nil, slog.New(slog.DiscardHandler))
 	if cerr := p.close(); cerr != nil {
 		t.Errorf("close: %v", cerr)
 	}

@@ -12,7 +12,9 @@ import (
 // settingFlags adds one flag for each broker setting and returns what was set.
 func settingFlags(flags *pflag.FlagSet) func() map[string]string {
 	for _, s := range config.Settings() {
-		flags.String(s.Key, s.Default, s.Doc)
+		if !s.Secret() { // everybody on a machine sees the arguments of its processes
+			flags.String(s.Key, s.Default, s.Doc)
+		}
 	}
 	return func() map[string]string {
 		set := map[string]string{}

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/broker"
+	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
 	"thermocline/localstack/s3"
 	"thermocline/metadata/embedded"
@@ -218,6 +219,7 @@ type devStack struct {
 	s3      *s3.Server
 	secret  string
 	objects []*broker.Stores
+	certs   []*certs.Keeper
 	brokers []*broker.Service
 	admin   *broker.Admin
 	failed  chan error
@@ -265,7 +267,12 @@ func (s *devStack) startBroker(ctx context.Context, i int) error {
 		return err
 	}
 	s.objects = append(s.objects, objects)
-	b, err := broker.Serve(ctx, broker.Options{Config: c, Metadata: s.store, Uploads: objects.Uploads, Cold: objects.Cold, Logger: s.log})
+	keeper, err := certs.Open(&c, s.log)
+	if err != nil {
+		return err
+	}
+	s.certs = append(s.certs, keeper)
+	b, err := broker.Serve(ctx, broker.Options{Config: c, Metadata: s.store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: s.log})
 	if err != nil {
 		return err
 	}
@@ -402,6 +409,9 @@ func (s *devStack) close() error {
 	}
 	for range s.brokers {
 		errs = append(errs, <-results)
+	}
+	for _, k := range s.certs {
+		k.Close()
 	}
 	for _, o := range s.objects {
 		errs = append(errs, o.Close())

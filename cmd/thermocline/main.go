@@ -15,7 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/user"
 )
 
 func main() {
@@ -64,6 +66,8 @@ for as long as retention says.
   thermocline replay flights            read them from the object store, without a broker
   thermocline group lag                 how far consumer groups are behind
   thermocline txn list                  transactions, and how to end one
+  thermocline certs init                TLS and a first administrator, without internet
+  thermocline user add alice            who may log in
   thermocline status                    how a cluster's brokers and shards are
   thermocline restore                   when all brokers are lost: from the bucket
   thermocline inspect …                 look into every file and object written`,
@@ -74,6 +78,7 @@ for as long as retention says.
 		bareNodeCommand(),
 		benchCommand(),
 		brokerCommand(),
+		certs.Command(),
 		configCommand(),
 		consumeCommand(),
 		devCommand(),
@@ -89,6 +94,7 @@ for as long as retention says.
 		storeCommand(),
 		topicCommand(),
 		txnCommand(),
+		user.Command(),
 	)
 	cmd.SetFlagErrorFunc(plainFlagError)
 	refuseUnknown(cmd)

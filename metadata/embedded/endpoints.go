@@ -18,10 +18,10 @@ const endpointsWithin = 2 * time.Second
 
 // Endpoints asks the members at these peer URLs, one after the other, where clients of
 // their etcd connect: for processes without a member of their own.
-func Endpoints(ctx context.Context, peers []string) ([]string, error) {
+func Endpoints(ctx context.Context, peers []string, t TLS) ([]string, error) {
 	var errs []error
 	for _, peer := range peers {
-		endpoints, err := endpoints(ctx, peer)
+		endpoints, err := endpoints(ctx, t.httpClient(), t.url(peer))
 		if err == nil {
 			return endpoints, nil
 		}
@@ -30,14 +30,14 @@ func Endpoints(ctx context.Context, peers []string) ([]string, error) {
 	return nil, errors.Join(errs...)
 }
 
-func endpoints(ctx context.Context, peer string) ([]string, error) {
+func endpoints(ctx context.Context, client *http.Client, peer string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, endpointsWithin)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(peer, "/")+"/members", nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
-	"go.uber.org/zap"
 )
 
 const (
@@ -42,12 +41,12 @@ func (c *Config) others(found []peer) (*clientv3.Client, error) {
 		return nil, errors.New("none of them serves clients yet")
 	}
 	slices.Sort(endpoints)
-	return clientv3.New(clientv3.Config{Endpoints: slices.Compact(endpoints), DialTimeout: askPeer, Logger: zap.NewNop()})
+	return c.TLS.dial(slices.Compact(endpoints)...)
 }
 
 // mine tells the entry of this member, or of the one whose place it takes.
 func (c *Config) mine(name string, urls []string) bool {
-	return name == c.Name || slices.Contains(urls, "http://"+c.InitialCluster[c.Name])
+	return name == c.Name || slices.Contains(urls, c.address()[0])
 }
 
 // removed tells whether a majority has taken the member of this directory out.
@@ -79,7 +78,7 @@ func (s *Server) removed(ctx context.Context, found []peer) bool {
 }
 
 // address is where the others are to find this member, as etcd has it.
-func (c *Config) address() []string { return []string{"http://" + c.InitialCluster[c.Name]} }
+func (c *Config) address() []string { return []string{c.TLS.url(c.InitialCluster[c.Name])} }
 
 // moved tells the others where this member is now, if they look for it elsewhere:
 // they would not reach it, and it would hear of no leader.
@@ -104,16 +103,27 @@ func (s *Server) moved(ctx context.Context, found []peer) error {
 }
 
 // readdress is moved for a member that serves: one that was alone until now, and may
-// have had an address that only it understands.
+// have had an address that only it understands, or one whose scheme changes.
 func (s *Server) readdress(ctx context.Context, e *embed.Etcd) error {
 	self := e.Server.Cluster().Member(e.Server.MemberID())
-	if self == nil || slices.Equal(self.PeerURLs, s.c.address()) {
+	if self == nil || slices.Equal(self.PeerURLs, s.c.address()) && s.memory.Scheme != schemeChanging {
 		return nil
 	}
 	within, cancel := context.WithTimeout(ctx, askMajority)
 	defer cancel()
-	_, err := e.Server.UpdateMember(within, membership.Member{ID: self.ID, RaftAttributes: membership.RaftAttributes{PeerURLs: s.c.address()}})
-	return err
+	for {
+		err := change(within, func(ctx context.Context) error { // the others may be at the same
+			_, err := e.Server.UpdateMember(ctx, membership.Member{ID: self.ID, RaftAttributes: membership.RaftAttributes{PeerURLs: s.c.address()}})
+			return err
+		})
+		if err == nil {
+			s.memory.Scheme = s.c.TLS.scheme()
+			return s.memory.note(s.memory.Step)
+		}
+		if pause(within) != nil {
+			return err
+		}
+	}
 }
 
 // join lets the members that remember take this one in, as a learner: one that
@@ -148,10 +158,10 @@ func (s *Server) join(ctx context.Context, found []peer, alone bool) (members st
 	in := false
 	for _, m := range now.Members {
 		if !s.c.mine(m.Name, m.PeerURLs) {
-			if m.Name == "" && !alone && !yields(found, m.PeerURLs) {
+			if m.Name == "" && !alone && !s.c.yields(found, m.PeerURLs) {
 				return "", fmt.Errorf("%s joins first", strings.Join(m.PeerURLs, ", "))
 			}
-			if at := s.c.InitialCluster[m.Name]; at != "" && !alone && !slices.Contains(m.PeerURLs, "http://"+at) {
+			if at := s.c.InitialCluster[m.Name]; at != "" && !alone && !slices.Contains(m.PeerURLs, s.c.TLS.url(at)) {
 				return "", fmt.Errorf("%s has yet to say that it is at %s now, not at %s", m.Name, at, strings.Join(m.PeerURLs, ", "))
 			}
 			rest = append(rest, entry(m)...)
@@ -175,7 +185,7 @@ func (s *Server) join(ctx context.Context, found []peer, alone bool) (members st
 	}
 	if !in {
 		err := change(ctx, func(ctx context.Context) error {
-			taken, err := client.MemberAddAsLearner(ctx, []string{"http://" + s.c.InitialCluster[s.c.Name]})
+			taken, err := client.MemberAddAsLearner(ctx, s.c.address())
 			if err == nil {
 				s.added = taken.Member.ID
 			}
@@ -188,15 +198,15 @@ func (s *Server) join(ctx context.Context, found []peer, alone bool) (members st
 	if err := s.memory.note(joining); err != nil {
 		return "", err
 	}
-	rest = append(rest, s.c.Name+"=http://"+s.c.InitialCluster[s.c.Name])
+	rest = append(rest, s.c.Name+"="+s.c.address()[0])
 	slices.Sort(rest)
 	return strings.Join(rest, ","), nil
 }
 
 // yields tells that a member that was taken in has not begun yet, and waits: those
 // that join before this one were looked at first.
-func yields(found []peer, urls []string) bool {
-	return slices.ContainsFunc(found, func(p peer) bool { return p.present != nil && slices.Contains(urls, "http://"+p.addr) })
+func (c *Config) yields(found []peer, urls []string) bool {
+	return slices.ContainsFunc(found, func(p peer) bool { return p.present != nil && slices.Contains(urls, c.TLS.url(p.addr)) })
 }
 
 // change bounds one change of the members.

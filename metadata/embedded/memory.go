@@ -48,6 +48,8 @@ type memory struct {
 	// Member and Cluster are etcd's ids in hexadecimal, once they are known.
 	Member  string `json:"member,omitempty"`
 	Cluster string `json:"cluster,omitempty"`
+	// Scheme is that of the members' URLs in the database; empty is http.
+	Scheme string `json:"scheme,omitempty"`
 
 	dir string
 	// log: there is a log that names members, so that etcd can go on from it.

@@ -2,10 +2,12 @@ package embedded
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -53,7 +55,16 @@ type peer struct {
 	err error
 }
 
-func (p *peer) String() string { return p.name + "=" + p.addr }
+// String names the peer, and what is wrong where it takes connections and cannot be spoken
+// to: its certificates, most likely.
+func (p *peer) String() string {
+	var failed *url.Error
+	var op *net.OpError
+	if errors.As(p.err, &failed) && !failed.Timeout() && (!errors.As(failed, &op) || op.Op != "dial") {
+		return fmt.Sprintf("%s=%s (%v: all brokers need certificates of one authority, or none)", p.name, p.addr, failed.Err)
+	}
+	return p.name + "=" + p.addr
+}
 
 // answers tells that somebody uses the address.
 func (p *peer) answers() bool { return p.present != nil || len(p.members) > 0 }
@@ -69,23 +80,24 @@ func (c *Config) look(ctx context.Context) []peer {
 	slices.SortFunc(peers, func(a, b peer) int { return strings.Compare(a.name, b.name) })
 	var wg sync.WaitGroup
 	for i := range peers {
-		wg.Go(func() { peers[i].ask(ctx) })
+		wg.Go(func() { peers[i].ask(ctx, &c.TLS) })
 	}
 	wg.Wait()
 	return peers
 }
 
 // ask finds out who is at the peer's address.
-func (p *peer) ask(ctx context.Context) {
-	client := &http.Client{Timeout: askPeer, Transport: &http.Transport{DisableKeepAlives: true}}
+func (p *peer) ask(ctx context.Context, t *TLS) {
+	client := t.httpClient()
+	client.Timeout = askPeer
 	var found presence
-	_, err := get(ctx, client, "http://"+p.addr+presentPath, &found)
+	_, err := get(ctx, client, t.url(p.addr)+presentPath, &found)
 	if err == nil {
 		p.present = &found
 		return
 	}
 	if p.err = err; errors.Is(err, errStatus) {
-		p.cluster, p.err = get(ctx, client, "http://"+p.addr+"/members", &p.members)
+		p.cluster, p.err = get(ctx, client, t.url(p.addr)+"/members", &p.members)
 	}
 }
 
@@ -115,11 +127,14 @@ func (c *Config) present(blank bool) (io.Closer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("etcd: the address for the other members: %w", err)
 	}
+	if c.TLS.Server != nil {
+		l = tls.NewListener(l, c.TLS.Server)
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+presentPath, func(w http.ResponseWriter, _ *http.Request) {
 		_ = json.NewEncoder(w).Encode(presence{Name: c.Name, Blank: blank, Members: c.members()}) // or the peer asks again
 	})
-	srv := &http.Server{Handler: mux, ReadTimeout: askPeer, WriteTimeout: askPeer}
+	srv := &http.Server{Handler: mux, ReadTimeout: askPeer, WriteTimeout: askPeer, ErrorLog: slog.NewLogLogger(c.Logger.Handler(), slog.LevelDebug)}
 	go func() { _ = srv.Serve(l) }() // until it is closed
 	return srv, nil
 }
@@ -128,7 +143,7 @@ func (c *Config) present(blank bool) (io.Closer, error) {
 func (c *Config) members() string {
 	list := make([]string, 0, len(c.InitialCluster))
 	for name, addr := range c.InitialCluster {
-		list = append(list, name+"=http://"+addr)
+		list = append(list, name+"="+c.TLS.url(addr))
 	}
 	slices.Sort(list)
 	return strings.Join(list, ",")

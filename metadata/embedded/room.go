@@ -9,7 +9,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
-	"go.uber.org/zap"
 )
 
 const (
@@ -72,7 +71,7 @@ func (s *Server) makeRoom(ctx context.Context, e *embed.Etcd, full bool) error {
 		if m.ID == e.Server.MemberID() || len(other.endpoints()) == 0 {
 			continue
 		}
-		if err := rewrite(ctx, other.endpoints()[0]); err != nil {
+		if err := s.rewrite(ctx, other.endpoints()[0]); err != nil {
 			s.c.Logger.Warn("etcd: a member's database stays as large as it is for now", "member", m.Name, "error", err)
 		}
 	}
@@ -93,8 +92,8 @@ func (s *Server) makeRoom(ctx context.Context, e *embed.Etcd, full bool) error {
 }
 
 // rewrite makes another member rewrite its database.
-func rewrite(ctx context.Context, endpoint string) error {
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: askPeer, Logger: zap.NewNop()})
+func (s *Server) rewrite(ctx context.Context, endpoint string) error {
+	client, err := s.c.TLS.dial(endpoint)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -64,6 +63,8 @@ type Config struct {
 	// InitialCluster maps each member's name to its host:port for members,
 	// this one included; empty: a lone member. It counts at the first start.
 	InitialCluster map[string]string
+	// TLS is the same on all members.
+	TLS TLS `json:"-"`
 	// Known: what lies beside DataDir belongs to a cluster already. A member
 	// without data then never founds a new one.
 	Known bool
@@ -251,39 +252,35 @@ func (c *Config) embed() (*embed.Config, error) {
 	ec.QuotaBackendBytes = c.QuotaBytes
 	ec.AutoCompactionMode, ec.AutoCompactionRetention = "periodic", c.History.String()
 	ec.ZapLoggerBuilder = embed.NewZapLoggerBuilder(newZap(c.Logger, c.GaveUp))
+	ec.PeerTLSInfo, ec.ClientTLSInfo = c.TLS.info(), c.TLS.info()
 	ec.EnableGRPCGateway, ec.EnablePprof = false, false
 	// Members begin as learners and get their vote once they have caught up, and
 	// only one whose data are gone is taken out: no majority is lost by either.
 	// etcd's own check would hold each change up for five seconds.
 	ec.StrictReconfigCheck, ec.MaxLearners = false, learnersMax
 	var err error
-	if ec.ListenPeerUrls, err = urls(c.PeerAddr); err != nil {
+	if ec.ListenPeerUrls, err = c.urls(c.PeerAddr); err != nil {
 		return nil, err
 	}
-	if ec.AdvertisePeerUrls, err = urls(c.InitialCluster[c.Name]); err != nil {
+	if ec.AdvertisePeerUrls, err = c.urls(c.InitialCluster[c.Name]); err != nil {
 		return nil, err
 	}
 	ec.ListenClientUrls, ec.AdvertiseClientUrls = nil, nil
 	if c.ClientAddr != "" {
-		if ec.ListenClientUrls, err = urls(c.ClientAddr); err != nil {
+		if ec.ListenClientUrls, err = c.urls(c.ClientAddr); err != nil {
 			return nil, err
 		}
 		ec.AdvertiseClientUrls = ec.ListenClientUrls
 	}
-	members := make([]string, 0, len(c.InitialCluster))
-	for name, addr := range c.InitialCluster {
-		members = append(members, name+"=http://"+addr)
-	}
-	slices.Sort(members)
-	ec.InitialCluster = strings.Join(members, ",")
+	ec.InitialCluster = c.members()
 	return ec, nil
 }
 
-func urls(addr string) ([]url.URL, error) {
+func (c *Config) urls(addr string) ([]url.URL, error) {
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, fmt.Errorf("etcd: expected host:port, found %q: %w", addr, err)
 	}
-	return []url.URL{{Scheme: "http", Host: addr}}, nil
+	return []url.URL{{Scheme: c.TLS.scheme(), Host: addr}}, nil
 }
 
 // lockDir takes the data directory for this process. etcd has a lock of its

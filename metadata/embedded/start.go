@@ -63,7 +63,7 @@ func (s *Server) alone(ctx context.Context) error {
 	}
 	for try := 0; ; try++ {
 		self := peer{name: s.c.Name, addr: s.c.InitialCluster[s.c.Name]}
-		if self.ask(ctx); !self.answers() {
+		if self.ask(ctx, &s.c.TLS); !self.answers() {
 			return nil
 		}
 		if try == formerStops {
@@ -194,7 +194,7 @@ func (s *Server) waitToJoin(peers []peer, err error) {
 // an id that no other one has, also none with the same members.
 func (s *Server) found(ec *embed.Config) error {
 	ec.InitialClusterToken = s.c.Token + "-" + rand.Text()
-	ec.InitialCluster = s.c.Name + "=http://" + s.c.InitialCluster[s.c.Name]
+	ec.InitialCluster = s.c.Name + "=" + s.c.address()[0]
 	if err := s.memory.note(founding); err != nil {
 		return fmt.Errorf("etcd: %w", err)
 	}
@@ -203,6 +203,9 @@ func (s *Server) found(ec *embed.Config) error {
 
 // run begins etcd, and returns when it has ended. A nil error: ctx has.
 func (s *Server) run(ctx context.Context, ec *embed.Config) error {
+	if err := s.changeScheme(); err != nil {
+		return err
+	}
 	e, err := s.begin(ctx, ec)
 	if err != nil {
 		return fmt.Errorf("etcd: start member %s in %s: %w", s.c.Name, s.c.DataDir, err)

@@ -16,7 +16,7 @@ var OfBrokers = ofBrokers()
 
 // ofBrokers joins the brokers' own settings with those that topics inherit.
 func ofBrokers() Table {
-	out := slices.Clone(ofBrokersAlone)
+	out := slices.Concat(ofBrokersAlone, ofLogins)
 	for _, t := range OfTopics {
 		if t.Inherits == "" {
 			continue
@@ -51,6 +51,9 @@ var coarser = map[string][]struct {
 func CheckDynamic(config map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(config)) {
 		s, ok := OfBrokers.Lookup(name)
+		if _, setting, prefixed := SplitListener(name); prefixed {
+			s, ok = OfBrokers.Lookup(setting)
+		}
 		if !ok {
 			continue
 		}
@@ -76,8 +79,8 @@ var ofBrokersAlone = []Setting{
 	integer("node.id", "-1", -1, "This broker's number, unique in the cluster: 0 or more. Required."),
 	text("broker.rack", "", "The broker's rack or zone; consumers with the same client.rack read from it.").null(),
 	list("process.roles", "broker,controller", "What the process does: every broker may become controller.").derived(),
-	list("listeners", "PLAINTEXT://:9092", "Where Kafka clients connect.").here("PLAINTEXT://0.0.0.0:9092"),
-	list("advertised.listeners", "", "What clients are told to connect to. Empty: the listener, with this machine's host name in place of 0.0.0.0.").null(),
+	list("listeners", "PLAINTEXT://:9092", "Where Kafka clients connect: NAME://host:port, comma-separated. A name is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL, or one of listener.security.protocol.map.").here("PLAINTEXT://0.0.0.0:9092"),
+	list("advertised.listeners", "", "What the clients of each listener are told to connect to. For one that is left out: its own address, with this machine's host name in place of 0.0.0.0.").null(),
 	list("log.dirs", "", "The broker's data directory.").derived(),
 	text("authorizer.class.name", "", "There is no authorizer: everybody may do everything.").null().derived(),
 

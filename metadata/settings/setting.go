@@ -20,6 +20,8 @@ const (
 	Long
 	Double
 	List
+	// Password is a String that is never shown.
+	Password
 )
 
 // Handling says what the brokers do with a setting.
@@ -66,6 +68,8 @@ type Setting struct {
 	Inherits string
 	// Least and Most name the settings of the brokers that bound a group's.
 	Least, Most string
+	// PerListener: it may be set for one listener, too (ForListener).
+	PerListener bool
 	Update      Update
 	Handling    Handling
 	// Why gives the reason for Stored and Refused.
@@ -94,6 +98,9 @@ func (s *Setting) Documentation() string {
 		return s.Doc + " Stored without effect: " + s.Why + "."
 	case Refused:
 		return s.Doc + " Only " + strings.Join(s.Accepted(), " or ") + " is accepted: " + s.Why + "."
+	}
+	if s.PerListener {
+		return s.Doc + " For one listener: " + listenerPrefix + "NAME." + s.Name + "."
 	}
 	return s.Doc
 }

@@ -75,6 +75,10 @@ func text(name, def, doc string) Setting {
 	return Setting{Name: name, Type: String, Default: def, Doc: doc}
 }
 
+func password(name, doc string) Setting {
+	return Setting{Name: name, Type: Password, Null: true, Doc: doc}
+}
+
 func list(name, def, doc string) Setting {
 	return Setting{Name: name, Type: List, Default: def, Doc: doc}
 }
@@ -83,6 +87,7 @@ func (s Setting) upTo(most float64) Setting          { s.Max = most; return s }
 func (s Setting) oneOf(values ...string) Setting     { s.Values = values; return s }
 func (s Setting) null() Setting                      { s.Null = true; return s }
 func (s Setting) dynamic() Setting                   { s.Update = Dynamic; return s }
+func (s Setting) perListener() Setting               { s.PerListener = true; return s }
 func (s Setting) derived() Setting                   { s.Update = Derived; return s }
 func (s Setting) here(def string) Setting            { s.Here = def; return s }
 func (s Setting) inherits(of string) Setting         { s.Inherits = of; return s }

@@ -1,0 +1,37 @@
+package config
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// The files of certs.dir.
+const (
+	BrokerFile        = "broker.pem"
+	AuthorityFile     = "ca.pem"
+	AdminPasswordFile = "admin.password"
+)
+
+// certsDir sets what certs.dir stands for, where nothing else was given.
+func (r *reading) certsDir() {
+	dir := r.c.Get("certs.dir")
+	if dir == "" {
+		return
+	}
+	implied := map[string]string{
+		"listeners":               "SASL_SSL://0.0.0.0:9092",
+		"ssl.keystore.location":   filepath.Join(dir, BrokerFile),
+		"ssl.truststore.location": filepath.Join(dir, AuthorityFile),
+	}
+	password := filepath.Join(dir, AdminPasswordFile)
+	if _, err := os.Stat(password); !errors.Is(err, fs.ErrNotExist) {
+		implied["first.admin.password.file"] = password
+	}
+	for key, value := range implied {
+		if !r.given[key] {
+			r.set("certs.dir", key, value)
+		}
+	}
+}

@@ -1,0 +1,119 @@
+package login
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+)
+
+const (
+	// keysPause is the least time between two readings of the keys, whatever tokens come.
+	keysPause = time.Second
+	keysWait  = 5 * time.Second
+	keysBytes = 1 << 20
+)
+
+// keySet has an issuer's public keys (RFC 7517). They are read again by the login that finds
+// them old, or that names a key which they lack. If that fails, those of before stay.
+type keySet struct {
+	from *url.URL
+	keep time.Duration
+	log  *slog.Logger
+	keys atomic.Pointer[[]jose.JSONWebKey]
+
+	reading     sync.Mutex
+	read, tried time.Time
+}
+
+func newKeySet(ctx context.Context, where string, keep time.Duration, log *slog.Logger) (*keySet, error) {
+	from, err := url.Parse(where)
+	if err != nil || from.User != nil || !slices.Contains([]string{"https", "http", "file"}, from.Scheme) {
+		return nil, errors.New("write https://host/path or file:///path")
+	}
+	s := &keySet{from: from, keep: keep, log: log}
+	s.keys.Store(new([]jose.JSONWebKey))
+	if from.Scheme != "file" {
+		return s, nil
+	}
+	s.keep = keysPause
+	return s, s.load(ctx)
+}
+
+// named returns the keys with an id, or all for a token that names none. Who names a key
+// that is there does not wait for another's reading.
+func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
+	find := func() []jose.JSONWebKey {
+		return slices.DeleteFunc(slices.Clone(*s.keys.Load()), func(k jose.JSONWebKey) bool { return id != "" && k.KeyID != id })
+	}
+	found := find()
+	if len(found) == 0 {
+		s.reading.Lock()
+	} else if !s.reading.TryLock() {
+		return found
+	}
+	defer s.reading.Unlock()
+	if time.Since(s.tried) >= keysPause && (len(found) == 0 || time.Since(s.read) >= s.keep) {
+		if err := s.load(ctx); err != nil {
+			s.log.Warn("the keys for tokens cannot be read: those of before stay", "from", s.from.String(), "error", err)
+		}
+		s.tried = time.Now()
+	}
+	return find()
+}
+
+func (s *keySet) load(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keysWait) // others wait for it too
+	defer cancel()
+	body, err := s.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer body.Close()
+	var set struct{ Keys []json.RawMessage }
+	if err := json.NewDecoder(io.LimitReader(body, keysBytes)).Decode(&set); err != nil || set.Keys == nil {
+		return errors.Join(errors.New(`expected a JSON Web Key Set, {"keys": […]}`), err)
+	}
+	var keys []jose.JSONWebKey
+	for _, raw := range set.Keys {
+		var k jose.JSONWebKey // of unknown kinds: passed over, as the RFC has it
+		if k.UnmarshalJSON(raw) == nil && k.Use != "enc" {
+			keys = append(keys, k.Public())
+		}
+	}
+	s.keys.Store(&keys)
+	s.read = time.Now()
+	return nil
+}
+
+func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
+	if s.from.Scheme == "file" {
+		return os.Open(cmp.Or(s.from.Path, s.from.Opaque))
+	}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.from.String(), nil)
+	if err != nil {
+		return nil, err
+	}
+	req.Close = true
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	if resp.StatusCode != http.StatusOK {
+		resp.Body.Close()
+		return nil, fmt.Errorf("expected 200, found %s", resp.Status)
+	}
+	return resp.Body, nil
+}

@@ -1,0 +1,88 @@
+package login
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"thermocline/metadata/settings"
+)
+
+// Tokens checks JSON Web Tokens against their issuer's keys (KIP-768).
+type Tokens struct {
+	keys     *keySet
+	expected jwt.Expected
+	claim    string
+	skew     time.Duration
+}
+
+// signatures are those by a private key. With "none" or a shared key, who knows the public
+// keys could sign.
+var signatures = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+// NewTokens reads the settings sasl.oauthbearer.*; nil if they name no keys. A file of keys
+// must be readable. A server of keys may be away: it is asked when a token comes.
+func NewTokens(ctx context.Context, v *settings.Values, log *slog.Logger) (*Tokens, error) {
+	where := v.String("sasl.oauthbearer.jwks.endpoint.url")
+	if where == "" {
+		return nil, nil
+	}
+	keys, err := newKeySet(ctx, where, v.Millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"), log)
+	if err != nil {
+		return nil, fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url: %w", err)
+	}
+	return &Tokens{
+		keys: keys, claim: v.String("sasl.oauthbearer.sub.claim.name"), skew: time.Duration(v.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,
+		expected: jwt.Expected{Issuer: v.String("sasl.oauthbearer.expected.issuer"), AnyAudience: v.List("sasl.oauthbearer.expected.audience")},
+	}, nil
+}
+
+// verify returns whose a token is, and until when. Its errors have nothing of the token.
+func (t *Tokens) verify(ctx context.Context, raw string) (user string, expires time.Time, err error) {
+	if t == nil {
+		return "", time.Time{}, errNoTokens
+	}
+	var claims jwt.Claims
+	var all map[string]any
+	token, err := jwt.ParseSigned(raw, signatures)
+	signed := err == nil && slices.ContainsFunc(t.keys.named(ctx, token.Headers[0].KeyID), func(k jose.JSONWebKey) bool {
+		return (k.Algorithm == "" || k.Algorithm == token.Headers[0].Algorithm) && token.Claims(k, &claims, &all) == nil
+	})
+	user, _ = all[t.claim].(string)
+	fault := t.fault(&claims)
+	switch {
+	case !signed:
+		fault = "is no JWT that one of the issuer's keys has signed"
+	case strings.TrimSpace(user) == "" || len(user) > maxNameBytes:
+		fault = "has no user's name in its claim " + t.claim
+	case fault == "":
+		return user, claims.Expiry.Time(), nil
+	}
+	return "", time.Time{}, errors.New("invalid_token: the token " + fault)
+}
+
+// fault says what is wrong with a token's claims; empty if nothing is.
+func (t *Tokens) fault(c *jwt.Claims) string {
+	switch err := c.ValidateWithLeeway(t.expected, t.skew); {
+	case c.Expiry == nil:
+		return "has no expiry"
+	case !time.Now().Before(c.Expiry.Time()): // without leeway: its session would be over
+		return "has expired"
+	case errors.Is(err, jwt.ErrInvalidIssuer):
+		return "is of another issuer than sasl.oauthbearer.expected.issuer"
+	case errors.Is(err, jwt.ErrInvalidAudience), len(t.expected.AnyAudience) == 0 && len(c.Audience) > 0: // RFC 7519, 4.1.3
+		return "is for another audience than sasl.oauthbearer.expected.audience"
+	case err != nil:
+		return "is not valid yet"
+	}
+	return ""
+}
