@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/mirrored"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
@@ -56,7 +57,7 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 	}
 	op.results = make([]produceResult, n)
 	op.unpack = unpackedBase + unpackedFactor*r.Size
-	if err := checkProduce(req); err != nil {
+	if err := checkProduce(r, req); err != nil {
 		op.refuseAll(err)
 		op.finish()
 		return
@@ -87,11 +88,16 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 }
 
 // checkProduce refuses a whole request.
-func checkProduce(req *kmsg.ProduceRequest) error {
+func checkProduce(r *wire.Request, req *kmsg.ProduceRequest) error {
+	if id := req.TransactionID; id != nil && !r.May(acl.Write, acl.TransactionalID(*id)) {
+		return kerr.TransactionalIDAuthorizationFailed
+	}
+	if mirrored.Marked(req) && !r.May(acl.Alter, acl.Cluster) { // such batches pass no gate for producers
+		return kerr.ClusterAuthorizationFailed
+	}
 	if req.Acks < -1 || req.Acks > 1 {
 		return refuse(kerr.InvalidRequiredAcks, fmt.Sprintf("acks is %d: write -1, 0 or 1", req.Acks))
 	}
-	// Who may write with a transactional id is to be asked here.
 	return nil
 }
 
@@ -167,7 +173,7 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 	i := -1
 	for ti := range op.req.Topics {
 		t := &op.req.Topics[ti]
-		row, err := op.srv.topic(t.Topic, t.TopicID, op.req.Version >= 13)
+		row, err := op.srv.topicFor(op.r, acl.Write, t.Topic, t.TopicID, op.req.Version >= 13)
 		if err == nil {
 			err = takesProducers(row)
 			if len(op.req.Topics) == 1 {
@@ -245,7 +251,7 @@ func (op *produceOp) gateCopies() (groups []produceGroup) {
 
 // mirror finds a partition that takes copies and is led here.
 func (op *produceOp) mirror(t *kmsg.ProduceRequestTopic, p int32) (target, error) {
-	row, err := op.srv.topic(t.Topic, t.TopicID, op.req.Version >= 13)
+	row, err := op.srv.topicFor(op.r, acl.Write, t.Topic, t.TopicID, op.req.Version >= 13)
 	if err != nil {
 		return target{}, err
 	}

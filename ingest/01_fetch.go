@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/semaphore"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -39,6 +40,7 @@ type fetchAsk struct {
 	flexible           bool
 	committed          bool // read_committed
 	rack               string
+	impostor           bool // says that it is a broker, and may not
 	minBytes, maxBytes int
 }
 
@@ -47,7 +49,6 @@ type fetchAsk struct {
 // (fetch_load.go) and is encoded by hand (fetch_encode.go).
 type fetchOp struct {
 	fetchPlan
-	r        *wire.Request
 	deadline time.Time
 	grace    time.Time   // until which an answer waits for what is under way
 	parked   int64       // of fetchHandler.polls
@@ -87,12 +88,13 @@ func newFetchHandler(p *partitions, cfg *Config, w *wire.Server, stats *recordCo
 func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
 	r.Trace(s.cfg.Tracer)
 	now := time.Now()
-	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), listener: r.Listener(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent}, r: r}
+	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), listener: r.Listener(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent, r: r}}
 	op.deadline = now.Add(min(max(time.Duration(req.MaxWaitMillis)*time.Millisecond, 0), maxFetchWait))
 	op.ask = fetchAsk{
 		version: req.Version, flexible: req.IsFlexible(), committed: req.IsolationLevel == 1, rack: req.Rack,
 		minBytes: int(req.MinBytes), maxBytes: min(max(int(req.MaxBytes), 0), s.cfg.FetchMaxBytes),
 	}
+	op.ask.impostor = (req.ReplicaID >= 0 || req.ReplicaState.ID >= 0) && !r.May(acl.ClusterAction, acl.Cluster)
 	r.Go(func() {
 		err := op.begin(req)
 		req = nil
@@ -145,8 +147,9 @@ func (op *fetchOp) begin(req *kmsg.FetchRequest) error {
 		req.SessionID, req.SessionEpoch = 0, -1
 	}
 	now := s.cfg.Now()
+	key := sessionKey{op.r.Principal, req.SessionID}
 	if req.SessionEpoch > 0 {
-		session, err := s.sessions.use(op.ctx, req.SessionID, now)
+		session, err := s.sessions.use(op.ctx, key, now)
 		if err != nil {
 			return err
 		}
@@ -160,13 +163,13 @@ func (op *fetchOp) begin(req *kmsg.FetchRequest) error {
 		return nil
 	}
 	if req.SessionID != 0 {
-		s.sessions.close(req.SessionID)
+		s.sessions.close(key)
 	}
 	if req.SessionEpoch < -1 {
 		return kerr.InvalidFetchSessionEpoch
 	}
 	if req.SessionEpoch == 0 {
-		if op.session = s.sessions.open(op.parts, req.Version >= firstFetchIDs, now); op.session != nil {
+		if op.session = s.sessions.open(key.owner, op.parts, req.Version >= firstFetchIDs, now); op.session != nil {
 			op.parts = op.session.order
 		}
 	}

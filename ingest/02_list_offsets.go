@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -69,14 +70,15 @@ func (s *logHandler) handleListOffsets(r *wire.Request, req *kmsg.ListOffsetsReq
 		limit = min(time.Duration(req.TimeoutMillis)*time.Millisecond, limit)
 	}
 	r.GoFor(limit, func(ctx context.Context) {
-		op := listOp{srv: s, req: req, wait: patience{most: creationWait}, confirmed: s.confirmAll(ctx, req)}
+		op := listOp{srv: s, req: req, wait: patience{most: creationWait}, confirmed: s.confirmAll(ctx, r, req)}
 		resp := kmsg.NewPtrListOffsetsResponse()
 		for i := range req.Topics {
 			from := &req.Topics[i]
 			to := kmsg.NewListOffsetsResponseTopic()
 			to.Topic, to.Partitions = from.Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(from.Partitions))
+			no := denied(r, acl.Describe, acl.Topic(from.Topic))
 			for j := range from.Partitions {
-				op.list(ctx, from.Topic, &from.Partitions[j], &to.Partitions[j])
+				op.list(ctx, from.Topic, no, &from.Partitions[j], &to.Partitions[j])
 			}
 			resp.Topics = append(resp.Topics, to)
 		}
@@ -101,13 +103,13 @@ type listOp struct {
 
 // confirmAll confirms leadership, once for each shard of which the request
 // asks for a latest offset, all at the same time.
-func (s *logHandler) confirmAll(ctx context.Context, req *kmsg.ListOffsetsRequest) map[metadata.ShardID]error {
+func (s *logHandler) confirmAll(ctx context.Context, r *wire.Request, req *kmsg.ListOffsetsRequest) map[metadata.ShardID]error {
 	asked, out := map[metadata.ShardID]bool{}, map[metadata.ShardID]error{}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for i := range req.Topics {
 		row, err := s.topic(req.Topics[i].Topic, metadata.TopicID{}, false)
-		if err != nil {
+		if err != nil || hidden(r, row.Name) {
 			continue
 		}
 		for _, p := range req.Topics[i].Partitions {
@@ -143,7 +145,7 @@ func confirm(ctx context.Context, r Replica) error {
 }
 
 // list answers for one partition, now or in stored.
-func (op *listOp) list(ctx context.Context, topic string, p *kmsg.ListOffsetsRequestTopicPartition, to *kmsg.ListOffsetsResponseTopicPartition) {
+func (op *listOp) list(ctx context.Context, topic string, denied error, p *kmsg.ListOffsetsRequestTopicPartition, to *kmsg.ListOffsetsResponseTopicPartition) {
 	*to = kmsg.NewListOffsetsResponseTopicPartition()
 	to.Partition = p.Partition
 	answer := func(found listed, err error) {
@@ -151,6 +153,10 @@ func (op *listOp) list(ctx context.Context, topic string, p *kmsg.ListOffsetsReq
 			found = notListed
 		}
 		to.ErrorCode, to.Offset, to.Timestamp, to.LeaderEpoch = code(err), found.offset, found.timestamp, found.epoch
+	}
+	if denied != nil {
+		answer(notListed, denied)
+		return
 	}
 	if p.Timestamp < earliestPendingOffset || specialSince(p.Timestamp) > op.req.Version {
 		answer(notListed, kerr.UnsupportedVersion)

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
+	"thermocline/ingest/audit"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -41,11 +43,18 @@ func (s *topicHandler) handleMetadata(r *wire.Request, req *kmsg.MetadataRequest
 	r.GoFor(autoCreateWait, func(ctx context.Context) {
 		failed := map[string]error{}
 		for _, name := range missing {
+			if !mayOnTopic(r, acl.Create, name) {
+				failed[name] = kerr.TopicAuthorizationFailed
+				continue
+			}
 			_, err := s.changes.CreateTopic(ctx, NewTopic{
 				Name: name, Partitions: int(s.cfg.NumPartitions), ReplicationFactor: s.defaultReplicas(),
 			})
 			if err != nil && !errors.Is(err, metadata.ErrExists) {
 				failed[name] = err
+			}
+			if err == nil {
+				r.Audit(audit.Event{Resource: acl.Topic(name).String(), Detail: "created on first use", Outcome: audit.Done})
 			}
 		}
 		s.answerMetadata(r, req, all, failed)
@@ -83,7 +92,7 @@ func (s *topicHandler) toCreate(r *wire.Request, req *kmsg.MetadataRequest) []st
 	}
 	var missing []string
 	for _, t := range req.Topics {
-		if t.Topic == nil || metadata.CheckTopicName(*t.Topic) != nil {
+		if t.Topic == nil || metadata.CheckTopicName(*t.Topic) != nil || hidden(r, *t.Topic) {
 			continue
 		}
 		if _, ok := s.cluster.TopicByName(*t.Topic); !ok && !slices.Contains(missing, *t.Topic) && len(missing) < maxAutoCreate {
@@ -147,11 +156,11 @@ func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest
 	}
 	resp.Brokers = append(resp.Brokers, s.standIns(r.Software(), brokers)...)
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = clusterOperations
+		resp.AuthorizedOperations = r.Operations(acl.Cluster)
 	}
-	m := metadataTopics{view: s.cluster, place: newPlacement(view), readers: readerRacks(brokers), operations: req.IncludeTopicAuthorizedOperations, failed: failed}
+	m := metadataTopics{r: r, view: s.cluster, place: newPlacement(view), readers: readerRacks(brokers), operations: req.IncludeTopicAuthorizedOperations, failed: failed}
 	if all {
-		for _, t := range s.sortedTopics() {
+		for _, t := range s.topicsFor(r) {
 			resp.Topics = append(resp.Topics, m.found(t))
 		}
 		return resp
@@ -171,6 +180,7 @@ func rackOf(b metadata.Broker) *string {
 
 // metadataTopics builds the topics of one answer.
 type metadataTopics struct {
+	r          *wire.Request
 	view       View
 	place      *placement
 	readers    []readerRack
@@ -179,21 +189,27 @@ type metadataTopics struct {
 }
 
 func (m *metadataTopics) asked(t *kmsg.MetadataRequestTopic) kmsg.MetadataResponseTopic {
+	mt := kmsg.NewMetadataResponseTopic()
 	if t.Topic == nil || t.TopicID != [16]byte{} {
+		mt.TopicID, mt.ErrorCode = t.TopicID, kerr.UnknownTopicID.Code
 		if found, ok := m.view.TopicByID(t.TopicID); ok && t.TopicID != [16]byte{} {
-			return m.found(found)
+			if m.r.May(acl.Describe, acl.Topic(found.Name)) {
+				return m.found(found)
+			}
+			mt.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		}
-		mt := kmsg.NewMetadataResponseTopic()
-		mt.TopicID, mt.Topic, mt.ErrorCode = t.TopicID, nil, kerr.UnknownTopicID.Code
+		return mt
+	}
+	mt.Topic, mt.ErrorCode = t.Topic, kerr.UnknownTopicOrPartition.Code
+	if !m.r.May(acl.Describe, acl.Topic(*t.Topic)) || errors.Is(m.failed[*t.Topic], kerr.TopicAuthorizationFailed) {
+		mt.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		return mt
 	}
 	if found, ok := m.view.TopicByName(*t.Topic); ok {
 		return m.found(found)
 	}
-	mt := kmsg.NewMetadataResponseTopic()
-	mt.Topic, mt.ErrorCode = t.Topic, kerr.UnknownTopicOrPartition.Code
 	if m.operations {
-		mt.AuthorizedOperations = topicOperations
+		mt.AuthorizedOperations = m.r.Operations(acl.Topic(*t.Topic))
 	}
 	switch err, tried := m.failed[*t.Topic]; {
 	case metadata.ReservedTopic(*t.Topic):
@@ -224,7 +240,7 @@ func (m *metadataTopics) found(t *metadata.Topic) kmsg.MetadataResponseTopic {
 		}
 	}
 	if m.operations {
-		mt.AuthorizedOperations = topicOperations
+		mt.AuthorizedOperations = m.r.Operations(acl.Topic(t.Name))
 	}
 	return mt
 }

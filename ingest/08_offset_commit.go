@@ -6,8 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
-	"thermocline/metadata"
 )
 
 // OffsetCommit v2-10.
@@ -22,12 +22,19 @@ func offsetCommitAPI(s *groupHandler) wire.API {
 func (s *groupHandler) handleOffsetCommit(r *wire.Request, req *kmsg.OffsetCommitRequest) {
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	resp.Topics = make([]kmsg.OffsetCommitResponseTopic, len(req.Topics))
+	if k := r.Denied(acl.Read, acl.Group(req.Group)); k != nil { // before anything is said of topics
+		for i := range req.Topics {
+			resp.Topics[i] = commitErrors(&req.Topics[i], k)
+		}
+		r.Finish(resp)
+		return
+	}
 	known := *req
 	known.Topics = nil
 	var places []int // of known.Topics in req.Topics
 	for i := range req.Topics {
 		t := req.Topics[i]
-		partitions, refusal := s.nameCommitted(&t, r.Version)
+		partitions, refusal := s.nameCommitted(r, &t)
 		resp.Topics[i] = commitErrors(&t, refusal)
 		t.Partitions = slices.DeleteFunc(slices.Clone(t.Partitions), func(p kmsg.OffsetCommitRequestTopicPartition) bool {
 			return !exists(p.Partition, partitions)
@@ -84,15 +91,10 @@ func missingBeside(t *kmsg.OffsetCommitRequestTopic, answered []kmsg.OffsetCommi
 // nameCommitted fills in both the name and the id of a topic, so that the offset
 // goes when the topic does. It tells how many partitions there are, or what is
 // wrong with the topic.
-func (s *groupHandler) nameCommitted(t *kmsg.OffsetCommitRequestTopic, version int16) (int, *kerr.Error) {
-	row, ok := s.cluster.TopicByName(t.Topic)
-	unknown := kerr.UnknownTopicOrPartition
-	if version >= 10 {
-		row, ok = s.cluster.TopicByID(metadata.TopicID(t.TopicID))
-		unknown = kerr.UnknownTopicID
-	}
-	if !ok {
-		return 0, unknown
+func (s *groupHandler) nameCommitted(r *wire.Request, t *kmsg.OffsetCommitRequestTopic) (int, *kerr.Error) {
+	row, err := s.topicFor(r, acl.Read, t.Topic, t.TopicID, r.Version >= 10)
+	if err != nil {
+		return 0, kerrOf(err)
 	}
 	t.Topic, t.TopicID = row.Name, row.ID
 	return len(row.Shards), nil

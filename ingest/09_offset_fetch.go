@@ -1,11 +1,13 @@
 package ingest
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -73,10 +75,10 @@ func oldFetchGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
 	return g
 }
 
-// fetchOffsets asks one group's coordinator. Topics whose id is not known are
-// answered beside what the coordinator says.
+// fetchOffsets asks one group's coordinator. Topics whose id is not known, or that
+// the client may not see, are answered beside what the coordinator says.
 func (s *groupHandler) fetchOffsets(r *wire.Request, g *kmsg.OffsetFetchRequestGroup, stable bool, answer func(kmsg.OffsetFetchResponseGroup)) {
-	asked, unknown := s.nameFetched(g, r.Version)
+	asked, unknown := s.nameFetched(r, g)
 	one := kmsg.NewPtrOffsetFetchRequest()
 	one.Group, one.RequireStable = g.Group, stable
 	one.Groups = []kmsg.OffsetFetchRequestGroup{asked}
@@ -86,12 +88,13 @@ func (s *groupHandler) fetchOffsets(r *wire.Request, g *kmsg.OffsetFetchRequestG
 		if k != nil {
 			out.ErrorCode = k.Code
 			if r.Version < 2 { // no field for the group's error: each partition says it
-				out.Topics = fetchErrors(asked.Topics, k)
+				out.Topics = fetchErrors(g.Topics, k)
 			}
 			answer(out)
 			return
 		}
 		out = from.(*kmsg.OffsetFetchResponse).Groups[0]
+		out.Topics = slices.DeleteFunc(out.Topics, func(t kmsg.OffsetFetchResponseGroupTopic) bool { return hidden(r, t.Topic) })
 		if r.Version >= 10 {
 			out.Topics = s.identifyFetched(out.Topics)
 		}
@@ -103,19 +106,20 @@ func (s *groupHandler) fetchOffsets(r *wire.Request, g *kmsg.OffsetFetchRequestG
 }
 
 // nameFetched fills in the names of topics that are named by id.
-func (s *groupHandler) nameFetched(g *kmsg.OffsetFetchRequestGroup, version int16) (asked kmsg.OffsetFetchRequestGroup, unknown []kmsg.OffsetFetchResponseGroupTopic) {
+func (s *groupHandler) nameFetched(r *wire.Request, g *kmsg.OffsetFetchRequestGroup) (asked kmsg.OffsetFetchRequestGroup, unknown []kmsg.OffsetFetchResponseGroupTopic) {
 	asked = *g
-	if version < 10 || g.Topics == nil {
+	if g.Topics == nil {
 		return asked, nil
 	}
 	asked.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	for _, t := range g.Topics {
-		name, ok := s.topicName(t.TopicID)
-		if !ok {
-			unknown = append(unknown, fetchErrors([]kmsg.OffsetFetchRequestGroupTopic{t}, kerr.UnknownTopicID)...)
+		row, err := s.topicFor(r, acl.Describe, t.Topic, t.TopicID, r.Version >= 10)
+		if err == nil {
+			t.Topic = row.Name
+		} else if !errors.Is(err, kerr.UnknownTopicOrPartition) { // offsets may outlive their topic
+			unknown = append(unknown, fetchErrors([]kmsg.OffsetFetchRequestGroupTopic{t}, kerrOf(err))...)
 			continue
 		}
-		t.Topic = name
 		asked.Topics = append(asked.Topics, t)
 	}
 	return asked, unknown

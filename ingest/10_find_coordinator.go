@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -72,6 +73,9 @@ func (s *groupHandler) findCoordinator(r *wire.Request, key string, kind int8) k
 	if kind < coordinatorGroup || kind > coordinatorShare || kind == coordinatorShare && r.Version < 6 {
 		return fail(kerr.InvalidRequest, "no such coordinator type")
 	}
+	if k := r.Denied(coordinatorRight(kind, key)); k != nil {
+		return fail(k, k.Description)
+	}
 	if kind == coordinatorShare && !isShareKey(key) {
 		return fail(kerr.InvalidRequest, "a share coordinator's key is group:topic id:partition")
 	}
@@ -89,6 +93,17 @@ func (s *groupHandler) findCoordinator(r *wire.Request, key string, kind int8) k
 		return c
 	}
 	return fail(kerr.CoordinatorNotAvailable, "the coordinator's broker is not registered with this listener at the moment")
+}
+
+// coordinatorRight is what it takes to be told a key's coordinator.
+func coordinatorRight(kind int8, key string) (acl.Operation, acl.Resource) {
+	switch kind {
+	case coordinatorGroup:
+		return acl.Describe, acl.Group(key)
+	case coordinatorTxn:
+		return acl.Describe, acl.TransactionalID(key)
+	}
+	return acl.ClusterAction, acl.Cluster
 }
 
 // unsure tells that the leader of a term is not to be named: the replica here

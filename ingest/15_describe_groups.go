@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -12,10 +13,6 @@ import (
 func describeGroupsAPI(s *groupHandler) wire.API {
 	return wire.Handle(wire.API{Key: 15, Name: "DescribeGroups", Max: 6}, kmsg.NewPtrDescribeGroupsRequest, s.handleDescribeGroups)
 }
-
-// groupOperations are Kafka's operations on a group: read, delete, describe,
-// and its configs.
-const groupOperations int32 = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
 // sizeOfMembers is about what a group takes in the answer.
 func sizeOfMembers(g *kmsg.DescribeGroupsResponseGroup) int {
@@ -41,7 +38,7 @@ func (s *groupHandler) handleDescribeGroups(r *wire.Request, req *kmsg.DescribeG
 		answer: func(from kmsg.Response) kmsg.DescribeGroupsResponseGroup {
 			g := from.(*kmsg.DescribeGroupsResponse).Groups[0]
 			if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-				g.AuthorizedOperations = groupOperations
+				g.AuthorizedOperations = r.Operations(acl.Group(g.Group))
 			}
 			return g
 		},

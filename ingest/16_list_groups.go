@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -28,8 +29,13 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 	stop := abortWithConnection(r)
 	left := newCountdown(len(slots), func() {
 		stop()
-		slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
-		finishGroup(r, resp)
+		r.FinishLater(func() kmsg.Response { // the connection's writer sorts out, no coordinator
+			if !r.Could(acl.Describe, acl.Cluster) {
+				resp.Groups = slices.DeleteFunc(resp.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return !r.Could(acl.Describe, acl.Group(g.Group)) })
+			}
+			slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int { return cmp.Compare(a.Group, b.Group) })
+			return resp
+		})
 	})
 	for _, slot := range slots {
 		one := *req

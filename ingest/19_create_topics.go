@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/mirrored"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -40,7 +41,7 @@ func (s *topicHandler) handleCreateTopics(r *wire.Request, req *kmsg.CreateTopic
 			} else if told {
 				continue
 			}
-			resp.Topics = append(resp.Topics, s.createTopic(ctx, t, req.ValidateOnly, len(req.Topics)))
+			resp.Topics = append(resp.Topics, s.createTopic(ctx, r, t, req.ValidateOnly, len(req.Topics)))
 		}
 		r.Finish(resp)
 	})
@@ -77,11 +78,14 @@ func createFailed(name string, err error) kmsg.CreateTopicsResponseTopic {
 	return ct
 }
 
-func (s *topicHandler) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequestTopic, validateOnly bool, topics int) kmsg.CreateTopicsResponseTopic {
+func (s *topicHandler) createTopic(ctx context.Context, r *wire.Request, t *kmsg.CreateTopicsRequestTopic, validateOnly bool, topics int) kmsg.CreateTopicsResponseTopic {
 	if topics > maxCreateTopics {
 		return createFailed(t.Topic, refuse(kerr.InvalidRequest, fmt.Sprintf("the request names %d topics, at most %d are allowed", topics, maxCreateTopics)))
 	}
-	nt, err := s.newTopic(t)
+	if !mayOnTopic(r, acl.Create, t.Topic) {
+		return createFailed(t.Topic, kerr.TopicAuthorizationFailed)
+	}
+	nt, err := s.newTopic(r, t)
 	if err != nil {
 		return createFailed(t.Topic, err)
 	}
@@ -99,6 +103,10 @@ func (s *topicHandler) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequ
 			}
 		}
 	}
+	if !r.Could(acl.DescribeConfigs, acl.Topic(t.Topic)) {
+		ct.ConfigErrorCode, ct.NumPartitions, ct.ReplicationFactor = kerr.TopicAuthorizationFailed.Code, -1, -1
+		return ct
+	}
 	d := configDescriber{srv: s.brokerSettings, values: s.settings()}
 	for _, c := range d.topic(nt.Config, nil) {
 		ct.Configs = append(ct.Configs, kmsg.CreateTopicsResponseTopicConfig{
@@ -109,7 +117,7 @@ func (s *topicHandler) createTopic(ctx context.Context, t *kmsg.CreateTopicsRequ
 }
 
 // newTopic checks everything that can be checked without the store.
-func (s *topicHandler) newTopic(t *kmsg.CreateTopicsRequestTopic) (NewTopic, error) {
+func (s *topicHandler) newTopic(r *wire.Request, t *kmsg.CreateTopicsRequestTopic) (NewTopic, error) {
 	nt := NewTopic{Name: t.Topic, Partitions: int(t.NumPartitions), ReplicationFactor: t.ReplicationFactor, Config: map[string]string{}}
 	if err := metadata.CheckTopicName(t.Topic); err != nil {
 		return nt, err
@@ -117,7 +125,9 @@ func (s *topicHandler) newTopic(t *kmsg.CreateTopicsRequestTopic) (NewTopic, err
 	if _, ok := s.cluster.TopicByName(t.Topic); ok {
 		return nt, refuse(kerr.TopicAlreadyExists, fmt.Sprintf("topic %q already exists", t.Topic))
 	}
-	if other, ok := s.cluster.Collision(t.Topic); ok {
+	if other, ok := s.cluster.Collision(t.Topic); ok && hidden(r, other.Name) {
+		return nt, refuse(kerr.InvalidTopicException, fmt.Sprintf("the name %q cannot be had", t.Topic))
+	} else if ok {
 		return nt, refuse(kerr.InvalidTopicException, fmt.Sprintf("topic %q collides with topic %q: they differ only in '.' and '_'", t.Topic, other.Name))
 	}
 	for _, c := range t.Configs {

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -30,11 +31,12 @@ func (s *topicHandler) handleDeleteTopics(r *wire.Request, req *kmsg.DeleteTopic
 	}
 	r.GoFor(adminWait(req.TimeoutMillis), func(ctx context.Context) {
 		resp := kmsg.NewPtrDeleteTopicsResponse()
-		twice := duplicates(topics, s.nameOrID)
+		nameOrID := func(t *kmsg.DeleteTopicsRequestTopic) string { return s.nameOrID(r, t) }
+		twice := duplicates(topics, nameOrID)
 		names := make([]string, len(topics)) // before any of them goes
 		ids := map[string][16]byte{}         // that the request gives
 		for i := range topics {
-			names[i] = s.nameOrID(&topics[i])
+			names[i] = nameOrID(&topics[i])
 			if topics[i].Topic == nil {
 				ids[names[i]] = topics[i].TopicID
 			}
@@ -60,7 +62,7 @@ func (s *topicHandler) handleDeleteTopics(r *wire.Request, req *kmsg.DeleteTopic
 			}
 			slots <- struct{}{}
 			work.Go(func() {
-				err := s.deleteTopic(ctx, &topics[i], dt)
+				err := s.deleteTopic(ctx, r, &topics[i], dt)
 				dt.ErrorCode, dt.ErrorMessage = code(err), message(err)
 				<-slots
 			})
@@ -74,8 +76,13 @@ func (s *topicHandler) handleDeleteTopics(r *wire.Request, req *kmsg.DeleteTopic
 // of the metadata store, which sync many changes together.
 const deletesAtOnce = 32
 
-func (s *topicHandler) deleteTopic(ctx context.Context, t *kmsg.DeleteTopicsRequestTopic, dt *kmsg.DeleteTopicsResponseTopic) error {
-	row, err := s.topicToDelete(ctx, t)
+func (s *topicHandler) deleteTopic(ctx context.Context, r *wire.Request, t *kmsg.DeleteTopicsRequestTopic, dt *kmsg.DeleteTopicsResponseTopic) error {
+	row, err := s.topicToDelete(ctx, r, t)
+	if err == nil && !mayOnTopic(r, acl.Delete, row.Name) {
+		if err = kerr.TopicAuthorizationFailed; !hidden(r, row.Name) {
+			dt.Topic = &row.Name
+		}
+	}
 	if err == nil {
 		err = notInternal(row)
 	}
@@ -90,18 +97,18 @@ func (s *topicHandler) deleteTopic(ctx context.Context, t *kmsg.DeleteTopicsRequ
 }
 
 // nameOrID is what a topic is called; its name, whatever the request calls it,
-// where that is known.
-func (s *topicHandler) nameOrID(t *kmsg.DeleteTopicsRequestTopic) string {
+// where that is known and the client may delete it.
+func (s *topicHandler) nameOrID(r *wire.Request, t *kmsg.DeleteTopicsRequestTopic) string {
 	if t.Topic != nil {
 		return "name " + *t.Topic
 	}
-	if row, ok := s.cluster.TopicByID(t.TopicID); ok {
+	if row, ok := s.cluster.TopicByID(t.TopicID); ok && couldDelete(r, row.Name) {
 		return "name " + row.Name
 	}
 	return "id " + metadata.TopicID(t.TopicID).String()
 }
 
-func (s *topicHandler) topicToDelete(ctx context.Context, t *kmsg.DeleteTopicsRequestTopic) (*metadata.Topic, error) {
+func (s *topicHandler) topicToDelete(ctx context.Context, r *wire.Request, t *kmsg.DeleteTopicsRequestTopic) (*metadata.Topic, error) {
 	if !s.cfg.DeleteTopics {
 		return nil, refuse(kerr.TopicDeletionDisabled, "delete.topic.enable is false")
 	}
@@ -112,10 +119,17 @@ func (s *topicHandler) topicToDelete(ctx context.Context, t *kmsg.DeleteTopicsRe
 		return nil, refuse(kerr.InvalidRequest, "a topic is named by name or by id: neither is there")
 	}
 	if t.Topic != nil {
+		if !r.Could(acl.Delete, acl.Cluster) && !r.May(acl.Describe, acl.Topic(*t.Topic)) {
+			return nil, kerr.TopicAuthorizationFailed
+		}
 		return s.changes.FindTopic(ctx, *t.Topic)
 	}
 	if row, ok := s.cluster.TopicByID(t.TopicID); ok {
 		return row, nil
 	}
 	return nil, kerr.UnknownTopicID
+}
+
+func couldDelete(r *wire.Request, topic string) bool {
+	return r.Could(acl.Delete, acl.Cluster) || r.Could(acl.Delete, acl.Topic(topic))
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/wal/shard"
@@ -32,10 +33,15 @@ func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecord
 			to.Topic = from.Topic
 			to.Partitions = make([]kmsg.DeleteRecordsResponseTopicPartition, len(from.Partitions))
 			resp.Topics = append(resp.Topics, to)
+			no := denied(r, acl.Delete, acl.Topic(from.Topic))
 			for j := range from.Partitions {
 				p := &to.Partitions[j]
 				p.Default()
 				p.Partition, p.LowWatermark = from.Partitions[j].Partition, -1
+				if no != nil {
+					p.ErrorCode = code(no)
+					continue
+				}
 				t, _, err := s.leaderView(ctx, from.Topic, p.Partition, -1, &wait)
 				if err == nil && !s.effective(t.row).Deletes && !t.row.Mirrored() {
 					err = kerr.PolicyViolation // as Kafka: what is compacted alone keeps its records

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -23,7 +24,10 @@ func initProducerIDAPI(s *transactionHandler) wire.API {
 var initProducerIDErrors = knownSince{fenced: 4, abortable: 5}
 
 func (s *transactionHandler) handleInitProducerID(r *wire.Request, req *kmsg.InitProducerIDRequest) {
-	// Who may write with a transactional id, or without one, is to be asked here.
+	if k := deniedProducerID(r, req.TransactionalID); k != nil {
+		r.Finish(txn.ErrorResponse(req, k))
+		return
+	}
 	if req.TransactionalID == nil {
 		s.initIdempotent(r)
 		return
@@ -51,4 +55,15 @@ func (s *transactionHandler) initIdempotent(r *wire.Request) {
 		}
 		r.Finish(resp)
 	})
+}
+
+// deniedProducerID: one without a transactional id is for all who may write to some topic (KIP-679).
+func deniedProducerID(r *wire.Request, transactionalID *string) *kerr.Error {
+	if transactionalID != nil {
+		return r.Denied(acl.Write, acl.TransactionalID(*transactionalID))
+	}
+	if r.Authorizer().AllowsSome(r.Who(), acl.Write, kmsg.ACLResourceTypeTopic) {
+		return nil
+	}
+	return r.Denied(acl.IdempotentWrite, acl.Cluster)
 }

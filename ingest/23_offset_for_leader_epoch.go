@@ -3,8 +3,10 @@ package ingest
 import (
 	"context"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 )
@@ -28,8 +30,9 @@ func (s *logHandler) handleOffsetForLeaderEpoch(r *wire.Request, req *kmsg.Offse
 			from := &req.Topics[i]
 			to := kmsg.NewOffsetForLeaderEpochResponseTopic()
 			to.Topic, to.Partitions = from.Topic, make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(from.Partitions))
+			may := r.Could(acl.ClusterAction, acl.Cluster) || r.May(acl.Describe, acl.Topic(from.Topic))
 			for j := range from.Partitions {
-				s.leaderEpochEnd(ctx, from.Topic, &from.Partitions[j], &to.Partitions[j], &wait, &stored)
+				s.leaderEpochEnd(ctx, from.Topic, may, &from.Partitions[j], &to.Partitions[j], &wait, &stored)
 			}
 			resp.Topics = append(resp.Topics, to)
 		}
@@ -39,7 +42,7 @@ func (s *logHandler) handleOffsetForLeaderEpoch(r *wire.Request, req *kmsg.Offse
 }
 
 // leaderEpochEnd answers for one partition, now or in stored.
-func (s *logHandler) leaderEpochEnd(ctx context.Context, topic string, p *kmsg.OffsetForLeaderEpochRequestTopicPartition,
+func (s *logHandler) leaderEpochEnd(ctx context.Context, topic string, may bool, p *kmsg.OffsetForLeaderEpochRequestTopicPartition,
 	to *kmsg.OffsetForLeaderEpochResponseTopicPartition, wait *patience, stored *storedLookups,
 ) {
 	*to = kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
@@ -49,6 +52,10 @@ func (s *logHandler) leaderEpochEnd(ctx context.Context, topic string, p *kmsg.O
 			found, end = -1, -1
 		}
 		to.ErrorCode, to.LeaderEpoch, to.EndOffset = code(err), found, end
+	}
+	if !may {
+		answer(-1, -1, kerr.TopicAuthorizationFailed)
+		return
 	}
 	t, v, err := s.leaderView(ctx, topic, p.Partition, p.CurrentLeaderEpoch, wait)
 	if err != nil {

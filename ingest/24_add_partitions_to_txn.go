@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -31,6 +32,11 @@ func (s *transactionHandler) handleAddPartitionsToTxn(r *wire.Request, req *kmsg
 		return
 	}
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
+	if r.Version >= 4 && !r.May(acl.ClusterAction, acl.Cluster) {
+		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+		r.Finish(resp)
+		return
+	}
 	resp.Transactions = make([]kmsg.AddPartitionsToTxnResponseTransaction, len(all))
 	finish := finishOnce(r)
 	left := newCountdown(len(all), func() {
@@ -69,12 +75,14 @@ func onlyTopics(topics []kmsg.AddPartitionsToTxnResponseTransactionTopic) []kmsg
 
 // addPartitions asks a transaction's coordinator, fills in the answer, and calls done.
 func (s *transactionHandler) addPartitions(r *wire.Request, t *kmsg.AddPartitionsToTxnRequestTransaction, to []kmsg.AddPartitionsToTxnResponseTransactionTopic, done func()) {
-	// Who may write with the transactional id, and to the topics, is to be asked here.
+	ofBroker := r.Version >= 4 // who has asked for his client
+	own := ofBroker || r.May(acl.Write, acl.TransactionalID(t.TransactionalID))
 	join := txn.Join{TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, Add: !t.VerifyOnly}
 	var codes []*int16 // of the partitions, in order
-	missing := false
+	missing := !own
 	for i := range t.Topics {
 		from := &t.Topics[i]
+		writable := ofBroker || own && r.May(acl.Write, acl.Topic(from.Topic))
 		row, known := s.cluster.TopicByName(from.Topic)
 		to[i].Topic = from.Topic
 		to[i].Partitions = make([]kmsg.AddPartitionsToTxnResponseTransactionTopicPartition, len(from.Partitions))
@@ -83,6 +91,10 @@ func (s *transactionHandler) addPartitions(r *wire.Request, t *kmsg.AddPartition
 			answer.Partition = p
 			codes = append(codes, &answer.ErrorCode)
 			switch {
+			case !own:
+				answer.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
+			case !writable:
+				answer.ErrorCode = kerr.TopicAuthorizationFailed.Code
 			case !known || !exists(p, len(row.Shards)):
 				answer.ErrorCode = kerr.UnknownTopicOrPartition.Code
 			case metadata.ReservedTopic(row.Name): // clients write to it by their groups alone

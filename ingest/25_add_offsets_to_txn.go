@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -21,12 +22,15 @@ func addOffsetsToTxnAPI(s *transactionHandler) wire.API {
 var addOffsetsErrors = knownSince{fenced: 2, abortable: 4}
 
 func (s *transactionHandler) handleAddOffsetsToTxn(r *wire.Request, req *kmsg.AddOffsetsToTxnRequest) {
-	// Who may write with the transactional id, and read in the group, is to be asked here.
 	finish := finishOnce(r)
 	answer := func(j txn.Joined) {
 		resp := kmsg.NewPtrAddOffsetsToTxnResponse()
 		resp.ErrorCode = addOffsetsErrors.code(cmp.Or(j.Err, j.Group), r.Version)
 		finish(resp)
+	}
+	if k := deniedOffsets(r, req.TransactionalID, req.Group); k != nil {
+		answer(txn.Joined{Err: k})
+		return
 	}
 	if req.Group == "" {
 		answer(txn.Joined{Err: kerr.InvalidGroupID})
@@ -34,4 +38,9 @@ func (s *transactionHandler) handleAddOffsetsToTxn(r *wire.Request, req *kmsg.Ad
 	}
 	join := txn.Join{TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Add: true, Group: req.Group}
 	s.call(r, req.TransactionalID, txn.Call{Join: &join, Joined: answer})
+}
+
+// deniedOffsets is why a client may not commit a group's offsets in a transaction.
+func deniedOffsets(r *wire.Request, transactionalID, group string) *kerr.Error {
+	return cmp.Or(r.Denied(acl.Write, acl.TransactionalID(transactionalID)), r.Denied(acl.Read, acl.Group(group)))
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -21,7 +22,10 @@ func endTxnAPI(s *transactionHandler) wire.API {
 var endTxnErrors = knownSince{fenced: 2, abortable: 4}
 
 func (s *transactionHandler) handleEndTxn(r *wire.Request, req *kmsg.EndTxnRequest) {
-	// Who may write with the transactional id is to be asked here.
+	if k := r.Denied(acl.Write, acl.TransactionalID(req.TransactionalID)); k != nil {
+		r.Finish(txn.ErrorResponse(req, k))
+		return
+	}
 	if r.Version >= 5 && req.ProducerEpoch >= txn.ExhaustedEpoch {
 		r.GoFor(metadataWait, func(ctx context.Context) { s.endTxn(r, req, s.newProducerID(ctx)) })
 		return

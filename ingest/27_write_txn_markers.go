@@ -4,8 +4,10 @@ import (
 	"context"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/wal/shard"
@@ -21,7 +23,7 @@ func writeTxnMarkersAPI(s *transactionHandler) wire.API {
 }
 
 func (s *transactionHandler) handleWriteTxnMarkers(r *wire.Request, req *kmsg.WriteTxnMarkersRequest) {
-	// Who may act on the cluster is to be asked here.
+	may := r.Could(acl.ClusterAction, acl.Cluster) || r.May(acl.Alter, acl.Cluster)
 	r.GoFor(metadataWait, func(ctx context.Context) {
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()
 		slots := make(chan struct{}, maxDeletions)
@@ -37,6 +39,10 @@ func (s *transactionHandler) handleWriteTxnMarkers(r *wire.Request, req *kmsg.Wr
 				for n, p := range t.Partitions {
 					to := &rm.Topics[j].Partitions[n]
 					to.Partition = p
+					if !may {
+						to.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+						continue
+					}
 					slots <- struct{}{}
 					wg.Go(func() {
 						to.ErrorCode = code(s.writeMarker(ctx, m, t.Topic, p))

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -29,15 +30,14 @@ var (
 )
 
 func (s *transactionHandler) handleTxnOffsetCommit(r *wire.Request, req *kmsg.TxnOffsetCommitRequest) {
-	// Who may write with the transactional id, read in the group, and read the topics, is
-	// to be asked here.
-	c := s.newTxnCommit(req)
+	no := deniedOffsets(r, req.TransactionalID, req.Group)
+	c := s.newTxnCommit(r, req, no)
 	if req.Group == "" { // it takes part in no transaction: nobody would tell it of the end
 		c.refuse(kerr.InvalidGroupID.Code)
 		r.Finish(c.resp)
 		return
 	}
-	if len(c.known) == 0 && len(req.Topics) > 0 {
+	if no != nil || len(c.known) == 0 && len(req.Topics) > 0 {
 		r.Finish(c.resp)
 		return
 	}
@@ -83,23 +83,23 @@ type txnCommit struct {
 	codes []*int16 // in resp, of the partitions of known, in order
 }
 
-// newTxnCommit refuses what does not exist.
-func (s *transactionHandler) newTxnCommit(req *kmsg.TxnOffsetCommitRequest) *txnCommit {
+// newTxnCommit refuses what does not exist or may not be read, or all if there is a reason.
+func (s *transactionHandler) newTxnCommit(r *wire.Request, req *kmsg.TxnOffsetCommitRequest, whole *kerr.Error) *txnCommit {
 	c := &txnCommit{req: req, resp: kmsg.NewPtrTxnOffsetCommitResponse()}
 	c.resp.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(req.Topics))
 	for i := range req.Topics {
 		from, to := req.Topics[i], &c.resp.Topics[i]
 		to.Topic = from.Topic
 		to.Partitions = make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(from.Partitions))
-		partitions := 0
-		if row, ok := s.cluster.TopicByName(from.Topic); ok {
+		partitions, no := 0, cmp.Or(whole, r.Denied(acl.Read, acl.Topic(from.Topic)))
+		if row, ok := s.cluster.TopicByName(from.Topic); ok && no == nil {
 			from.TopicID, partitions = row.ID, len(row.Shards) // so that the offset goes when the topic does
 		}
 		from.Partitions = nil
 		for j, p := range req.Topics[i].Partitions {
 			to.Partitions[j].Partition = p.Partition
 			if !exists(p.Partition, partitions) {
-				to.Partitions[j].ErrorCode = kerr.UnknownTopicOrPartition.Code
+				to.Partitions[j].ErrorCode = cmp.Or(no, kerr.UnknownTopicOrPartition).Code
 				continue
 			}
 			from.Partitions = append(from.Partitions, p)

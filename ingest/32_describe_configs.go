@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -49,6 +50,9 @@ func (s *configHandler) handleDescribeConfigs(r *wire.Request, req *kmsg.Describ
 		dr.ResourceType, dr.ResourceName = res.ResourceType, res.ResourceName
 		err := refuse(kerr.InvalidRequest, fmt.Sprintf("the request names more than %d resources", maxDescribed))
 		if i < maxDescribed {
+			err = denied(r, acl.DescribeConfigs, configOwner(res.ResourceType, res.ResourceName))
+		}
+		if err == nil {
 			dr.Configs, err = d.resource(res)
 		}
 		dr.ErrorCode, dr.ErrorMessage = code(err), message(err)

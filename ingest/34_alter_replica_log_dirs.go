@@ -1,9 +1,12 @@
 package ingest
 
 import (
+	"cmp"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -15,6 +18,7 @@ func alterReplicaLogDirsAPI(s *logHandler) wire.API {
 
 func (s *logHandler) handleAlterReplicaLogDirs(r *wire.Request, req *kmsg.AlterReplicaLogDirsRequest) {
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
+	no := denied(r, acl.Alter, acl.Cluster)
 	at := map[string]int{}
 	for i := range req.Dirs {
 		for _, t := range req.Dirs[i].Topics {
@@ -28,7 +32,7 @@ func (s *logHandler) handleAlterReplicaLogDirs(r *wire.Request, req *kmsg.AlterR
 			}
 			for _, p := range t.Partitions {
 				rp := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-				rp.Partition, rp.ErrorCode = p, code(s.moveDir(req.Dirs[i].Dir, t.Topic, p))
+				rp.Partition, rp.ErrorCode = p, code(cmp.Or(no, s.moveDir(req.Dirs[i].Dir, t.Topic, p)))
 				resp.Topics[k].Partitions = append(resp.Topics[k].Partitions, rp)
 			}
 		}

@@ -3,6 +3,7 @@ package ingest
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -19,6 +20,11 @@ func describeLogDirsAPI(s *logHandler) wire.API {
 }
 
 func (s *logHandler) handleDescribeLogDirs(r *wire.Request, req *kmsg.DescribeLogDirsRequest) {
+	resp := kmsg.NewPtrDescribeLogDirsResponse()
+	if resp.ErrorCode = code(denied(r, acl.Describe, acl.Cluster)); resp.ErrorCode != 0 {
+		r.Finish(resp)
+		return
+	}
 	local, store := kmsg.NewDescribeLogDirsResponseDir(), kmsg.NewDescribeLogDirsResponseDir()
 	local.Dir, store.Dir = s.cfg.DataDir, s.cfg.StoreName
 	local.TotalBytes, local.UsableBytes, store.TotalBytes, store.UsableBytes = -1, -1, -1, -1
@@ -40,7 +46,6 @@ func (s *logHandler) handleDescribeLogDirs(r *wire.Request, req *kmsg.DescribeLo
 			s.sizes(row, req.Topics[i].Partitions, &local, &store)
 		}
 	}
-	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	resp.Dirs = append(resp.Dirs, local)
 	if s.cfg.StoreName != "" {
 		resp.Dirs = append(resp.Dirs, store)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -28,6 +29,8 @@ func (s *topicHandler) handleCreatePartitions(r *wire.Request, req *kmsg.CreateP
 				twice[t.Topic] = false // one answer for all that name it
 			case told:
 				continue
+			case !r.May(acl.Alter, acl.Topic(t.Topic)):
+				err = kerr.TopicAuthorizationFailed
 			default:
 				err = s.addPartitions(ctx, t, req.ValidateOnly)
 			}

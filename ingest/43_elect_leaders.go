@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -35,18 +36,22 @@ func (s *topicHandler) handleElectLeaders(r *wire.Request, req *kmsg.ElectLeader
 	r.GoFor(adminWait(req.TimeoutMillis), func(ctx context.Context) {
 		resp := kmsg.NewPtrElectLeadersResponse()
 		topics := req.Topics
-		if topics == nil {
+		no := denied(r, acl.Alter, acl.Cluster)
+		if topics == nil && no == nil {
 			topics = s.allPartitions()
 		}
 		e := election{srv: s, kind: req.ElectionType, moved: map[metadata.ShardID]error{}}
-		if e.kind != electPreferred && e.kind != electUnclean {
+		if resp.ErrorCode = code(no); no == nil && e.kind != electPreferred && e.kind != electUnclean {
 			resp.ErrorCode = kerr.InvalidRequest.Code
 		}
 		for i := range topics {
 			rt := kmsg.NewElectLeadersResponseTopic()
 			rt.Topic = topics[i].Topic
 			for _, p := range topics[i].Partitions {
-				err := e.elect(ctx, rt.Topic, p)
+				err := no
+				if err == nil {
+					err = e.elect(ctx, rt.Topic, p)
+				}
 				if req.Topics == nil && code(err) == kerr.ElectionNotNeeded.Code {
 					continue
 				}

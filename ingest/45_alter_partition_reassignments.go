@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -24,13 +25,18 @@ func alterPartitionReassignmentsAPI(s *topicHandler) wire.API {
 func (s *topicHandler) handleAlterPartitionReassignments(r *wire.Request, req *kmsg.AlterPartitionAssignmentsRequest) {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
+	no := denied(r, acl.Alter, acl.Cluster)
+	resp.ErrorCode, resp.ErrorMessage = code(no), message(no)
 	place := newPlacement(s.cluster)
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		rt.Topic = t.Topic
 		for _, p := range t.Partitions {
-			err := s.reassign(place, t.Topic, p.Partition, p.Replicas)
+			err := no
+			if err == nil {
+				err = s.reassign(place, t.Topic, p.Partition, p.Replicas)
+			}
 			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			rp.Partition, rp.ErrorCode, rp.ErrorMessage = p.Partition, code(err), message(err)
 			rt.Partitions = append(rt.Partitions, rp)

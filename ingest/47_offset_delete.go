@@ -1,12 +1,15 @@
 package ingest
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
+	"thermocline/metadata"
 )
 
 // OffsetDelete v0. Offsets of topics that the group reads at the moment stay
@@ -20,8 +23,9 @@ func (s *groupHandler) handleOffsetDelete(r *wire.Request, req *kmsg.OffsetDelet
 	known.Topics = nil
 	var unknown []kmsg.OffsetDeleteResponseTopic
 	for _, t := range req.Topics {
-		there, missing := s.deletable(t)
-		if len(there.Partitions) > 0 || len(missing.Partitions) == 0 && s.topicExists(t.Topic) {
+		row, err := s.topicFor(r, acl.Read, t.Topic, metadata.TopicID{}, false)
+		there, missing := deletable(t, row, err)
+		if len(there.Partitions) > 0 || len(missing.Partitions) == 0 && err == nil {
 			known.Topics = append(known.Topics, there)
 		}
 		if len(missing.Partitions) > 0 {
@@ -45,10 +49,10 @@ func (s *groupHandler) handleOffsetDelete(r *wire.Request, req *kmsg.OffsetDelet
 }
 
 // deletable parts a topic's partitions into those that exist, and the answers
-// for those that do not.
-func (s *groupHandler) deletable(t kmsg.OffsetDeleteRequestTopic) (there kmsg.OffsetDeleteRequestTopic, missing kmsg.OffsetDeleteResponseTopic) {
+// for those that do not; err is why the topic has no row.
+func deletable(t kmsg.OffsetDeleteRequestTopic, row *metadata.Topic, err error) (there kmsg.OffsetDeleteRequestTopic, missing kmsg.OffsetDeleteResponseTopic) {
 	partitions := 0
-	if row, ok := s.cluster.TopicByName(t.Topic); ok {
+	if err == nil {
 		partitions = len(row.Shards)
 	}
 	there.Topic, missing.Topic = t.Topic, t.Topic
@@ -58,7 +62,7 @@ func (s *groupHandler) deletable(t kmsg.OffsetDeleteRequestTopic) (there kmsg.Of
 			continue
 		}
 		missing.Partitions = append(missing.Partitions, kmsg.OffsetDeleteResponseTopicPartition{
-			Partition: p.Partition, ErrorCode: kerr.UnknownTopicOrPartition.Code,
+			Partition: p.Partition, ErrorCode: cmp.Or(code(err), kerr.UnknownTopicOrPartition.Code),
 		})
 	}
 	return there, missing

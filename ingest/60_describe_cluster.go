@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -42,7 +43,7 @@ func (s *topicHandler) handleDescribeCluster(r *wire.Request, req *kmsg.Describe
 		})
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = clusterOperations
+		resp.ClusterAuthorizedOperations = r.Operations(acl.Cluster)
 	}
 	r.Finish(resp)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 )
@@ -29,6 +30,7 @@ func (s *logHandler) handleDescribeProducers(r *wire.Request, req *kmsg.Describe
 	for i := range req.Topics {
 		rt := kmsg.NewDescribeProducersResponseTopic()
 		rt.Topic = req.Topics[i].Topic
+		no := denied(r, acl.Read, acl.Topic(rt.Topic))
 		for _, p := range req.Topics[i].Partitions {
 			if seen[listed{rt.Topic, p}] || len(seen) == maxDescribedPartitions {
 				continue
@@ -36,8 +38,10 @@ func (s *logHandler) handleDescribeProducers(r *wire.Request, req *kmsg.Describe
 			seen[listed{rt.Topic, p}] = true
 			rp := kmsg.NewDescribeProducersResponseTopicPartition()
 			rp.Partition = p
-			var err error
-			rp.ActiveProducers, err = s.producers(rt.Topic, p, left)
+			err := no
+			if err == nil || unknownTopic(rt.Topic) == kerr.InvalidTopicException {
+				rp.ActiveProducers, err = s.producers(rt.Topic, p, left)
+			}
 			left -= len(rp.ActiveProducers)
 			rp.ErrorCode, rp.ErrorMessage = code(err), message(err)
 			rt.Partitions = append(rt.Partitions, rp)

@@ -1,9 +1,12 @@
 package ingest
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -15,7 +18,6 @@ func describeTransactionsAPI(s *transactionHandler) wire.API {
 }
 
 func (s *transactionHandler) handleDescribeTransactions(r *wire.Request, req *kmsg.DescribeTransactionsRequest) {
-	// Who may describe a transactional id, and its topics, is to be asked here.
 	if !takeTurn(r) {
 		return
 	}
@@ -32,15 +34,21 @@ func (s *transactionHandler) handleDescribeTransactions(r *wire.Request, req *km
 	for i, id := range ids {
 		one := kmsg.NewPtrDescribeTransactionsRequest()
 		one.TransactionalIDs = ids[i : i+1]
-		s.call(r, id, txn.Call{Request: one, Reply: func(from kmsg.Response) {
+		c := txn.Call{Request: one, Reply: func(from kmsg.Response) {
 			to := &resp.TransactionStates[i]
 			*to = from.(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
+			to.Topics = slices.DeleteFunc(to.Topics, func(t kmsg.DescribeTransactionsResponseTransactionStateTopic) bool { return hidden(r, t.Topic) })
 			if !size.add(sizeOfTransaction(to)) {
 				*to = kmsg.NewDescribeTransactionsResponseTransactionState()
 				to.TransactionalID, to.ErrorCode = id, kerr.InvalidRequest.Code // to be asked for alone
 			}
 			left.one()
-		}})
+		}}
+		if k := r.Denied(acl.Describe, acl.TransactionalID(id)); k != nil {
+			c.Fail(k)
+			continue
+		}
+		s.call(r, id, c)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -47,8 +48,9 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	left := newCountdown(len(slots), func() {
 		stop()
 		r.FinishLater(func() kmsg.Response { // the connection's writer sorts out, no coordinator
-			// Who may describe which transactional id is to be asked here.
-			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool { return !matches(t.TransactionalID) })
+			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
+				return !r.Could(acl.Describe, acl.TransactionalID(t.TransactionalID)) || !matches(t.TransactionalID)
+			})
 			slices.SortFunc(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
 				return cmp.Compare(a.TransactionalID, b.TransactionalID)
 			})

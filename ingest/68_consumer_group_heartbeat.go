@@ -1,8 +1,13 @@
 package ingest
 
 import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
+	"thermocline/ingest/group"
 	"thermocline/ingest/wire"
 )
 
@@ -14,5 +19,10 @@ func consumerGroupHeartbeatAPI(s *groupHandler) wire.API {
 }
 
 func (s *groupHandler) handleConsumerGroupHeartbeat(r *wire.Request, req *kmsg.ConsumerGroupHeartbeatRequest) {
+	forbidden := func(topic string) bool { return !r.May(acl.Describe, acl.Topic(topic)) }
+	if r.Could(acl.Read, acl.Group(req.Group)) && slices.ContainsFunc(req.SubscribedTopicNames, forbidden) { // else the group is refused
+		r.Finish(group.ErrorResponse(req, kerr.TopicAuthorizationFailed))
+		return
+	}
 	s.callOneGroup(r, req.Group, req)
 }

@@ -1,9 +1,12 @@
 package ingest
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -44,8 +47,14 @@ func (s *groupHandler) handleConsumerGroupDescribe(r *wire.Request, req *kmsg.Co
 		},
 		answer: func(from kmsg.Response) kmsg.ConsumerGroupDescribeResponseGroup {
 			g := from.(*kmsg.ConsumerGroupDescribeResponse).Groups[0]
+			if hasHiddenTopic(r, &g) {
+				no := kmsg.NewConsumerGroupDescribeResponseGroup()
+				no.Group, no.ErrorCode = g.Group, kerr.TopicAuthorizationFailed.Code
+				no.ErrorMessage = new("the group reads topics that the client may not describe")
+				return no
+			}
 			if req.IncludeAuthorizedOperations && g.ErrorCode == 0 {
-				g.AuthorizedOperations = groupOperations
+				g.AuthorizedOperations = r.Operations(acl.Group(g.Group))
 			}
 			return g
 		},
@@ -57,4 +66,12 @@ func (s *groupHandler) handleConsumerGroupDescribe(r *wire.Request, req *kmsg.Co
 		size: sizeOfConsumers,
 	}
 	each.finish(s, r, req.Groups, resp, &resp.Groups)
+}
+
+// hasHiddenTopic tells whether a group's assignments name a topic that the client may not see.
+func hasHiddenTopic(r *wire.Request, g *kmsg.ConsumerGroupDescribeResponseGroup) bool {
+	isHidden := func(t kmsg.AssignmentTopicPartition) bool { return hidden(r, t.Topic) }
+	return slices.ContainsFunc(g.Members, func(m kmsg.ConsumerGroupDescribeResponseGroupMember) bool {
+		return slices.ContainsFunc(m.Assignment.TopicPartitions, isHidden) || slices.ContainsFunc(m.TargetAssignment.TopicPartitions, isHidden)
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -28,6 +29,10 @@ var listedTypes = []kmsg.ConfigResourceType{
 
 func (s *configHandler) handleListConfigResources(r *wire.Request, req *kmsg.ListConfigResourcesRequest) {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
+	if resp.ErrorCode = code(denied(r, acl.DescribeConfigs, acl.Cluster)); resp.ErrorCode != 0 {
+		r.Finish(resp)
+		return
+	}
 	var asked []kmsg.ConfigResourceType
 	for _, t := range req.ResourceTypes {
 		asked = append(asked, kmsg.ConfigResourceType(t))

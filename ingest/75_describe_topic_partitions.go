@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -23,7 +24,7 @@ func describeTopicPartitionsAPI(s *topicHandler) wire.API {
 
 func (s *topicHandler) handleDescribeTopicPartitions(r *wire.Request, req *kmsg.DescribeTopicPartitionsRequest) {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
-	names, err := s.namesFrom(req)
+	names, err := s.namesFrom(r, req)
 	if err != nil {
 		for _, t := range req.Topics {
 			dt := kmsg.NewDescribeTopicPartitionsResponseTopic()
@@ -35,7 +36,17 @@ func (s *topicHandler) handleDescribeTopicPartitions(r *wire.Request, req *kmsg.
 		return
 	}
 	room := int(max(1, min(int64(req.ResponsePartitionLimit), s.settings().Int("max.request.partition.size.limit"))))
-	d := partitionDescriber{srv: s, place: newPlacement(s.on(r.Listener())), resp: resp, room: room}
+	d := partitionDescriber{srv: s, r: r, place: newPlacement(s.on(r.Listener())), resp: resp, room: room}
+	var forbidden []kmsg.DescribeTopicPartitionsResponseTopic // they take no room
+	names = slices.DeleteFunc(names, func(name string) bool {
+		k := r.Denied(acl.Describe, acl.Topic(name))
+		if k != nil {
+			dt := kmsg.NewDescribeTopicPartitionsResponseTopic()
+			dt.Topic, dt.ErrorCode = &name, k.Code
+			forbidden = append(forbidden, dt)
+		}
+		return k != nil
+	})
 	for _, name := range names {
 		from := 0
 		if c := req.Cursor; c != nil && c.Topic == name {
@@ -45,12 +56,13 @@ func (s *topicHandler) handleDescribeTopicPartitions(r *wire.Request, req *kmsg.
 			break
 		}
 	}
+	resp.Topics = append(resp.Topics, forbidden...)
 	r.Finish(resp)
 }
 
 // namesFrom lists the topics to describe, in order: those asked for, or all,
 // from the cursor's on.
-func (s *topicHandler) namesFrom(req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
+func (s *topicHandler) namesFrom(r *wire.Request, req *kmsg.DescribeTopicPartitionsRequest) ([]string, error) {
 	var names []string
 	for i := range req.Topics {
 		names = append(names, req.Topics[i].Topic)
@@ -59,7 +71,7 @@ func (s *topicHandler) namesFrom(req *kmsg.DescribeTopicPartitionsRequest) ([]st
 	names = slices.Compact(names)
 	all := len(names) == 0
 	if all {
-		for _, t := range s.sortedTopics() {
+		for _, t := range s.topicsFor(r) {
 			names = append(names, t.Name)
 		}
 	}
@@ -77,6 +89,7 @@ func (s *topicHandler) namesFrom(req *kmsg.DescribeTopicPartitionsRequest) ([]st
 // partitionDescriber fills one answer within its room.
 type partitionDescriber struct {
 	srv   *topicHandler
+	r     *wire.Request
 	place *placement
 	resp  *kmsg.DescribeTopicPartitionsResponse
 	room  int
@@ -91,7 +104,7 @@ func (d *partitionDescriber) topic(name string, from int) bool {
 		return false
 	}
 	dt := kmsg.NewDescribeTopicPartitionsResponseTopic()
-	dt.Topic, dt.AuthorizedOperations = &name, topicOperations
+	dt.Topic, dt.AuthorizedOperations = &name, d.r.Operations(acl.Topic(name))
 	dt.IsInternal = metadata.ReservedTopic(name)
 	if !ok {
 		dt.ErrorCode = unknownTopic(name).Code

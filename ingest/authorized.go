@@ -1,8 +1,81 @@
 package ingest
 
-// Everybody may do everything until there is authorization: the bit sets of
-// Kafka's operations that apply to a topic and to the cluster.
-const (
-	topicOperations   int32 = 1<<3 | 1<<4 | 1<<5 | 1<<6 | 1<<7 | 1<<8 | 1<<10 | 1<<11
-	clusterOperations int32 = 1<<5 | 1<<7 | 1<<8 | 1<<9 | 1<<10 | 1<<11 | 1<<12
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/acl"
+	"thermocline/ingest/group"
+	"thermocline/ingest/wire"
+	"thermocline/metadata"
 )
+
+// Handlers ask the authorizer through their request (wire.Request.May), before they look
+// anything up. TestEveryKeyAsks has the table of who needs what.
+
+// denied is why a request's sender may not do something; nil if he may.
+func denied(r *wire.Request, op acl.Operation, on acl.Resource) error {
+	if k := r.Denied(op, on); k != nil {
+		return k
+	}
+	return nil
+}
+
+// hidden tells whether a topic does not exist for a request's sender.
+func hidden(r *wire.Request, topic string) bool { return !r.Could(acl.Describe, acl.Topic(topic)) }
+
+// mayOnTopic asks for a right that can be had on the topic, or for all topics on the cluster.
+func mayOnTopic(r *wire.Request, op acl.Operation, topic string) bool {
+	return r.Could(op, acl.Cluster) || r.May(op, acl.Topic(topic))
+}
+
+// topicFor is topic for somebody who wants to do op to it. Of a name he is not told whether it
+// exists unless he may; an id cannot be guessed.
+func (s *partitions) topicFor(r *wire.Request, op acl.Operation, name string, id metadata.TopicID, byID bool) (*metadata.Topic, error) {
+	row, err := s.topic(name, id, byID)
+	if err == nil {
+		name = row.Name
+	}
+	if (err == nil || !byID) && !r.May(op, acl.Topic(name)) {
+		return nil, kerr.TopicAuthorizationFailed
+	}
+	return row, err
+}
+
+// topicsFor lists the topics that exist for a request's sender, by name.
+func (s *partitions) topicsFor(r *wire.Request) []*metadata.Topic {
+	return slices.DeleteFunc(s.sortedTopics(), func(t *metadata.Topic) bool { return hidden(r, t.Name) })
+}
+
+// configOwner is the resource on which the right to a config is had.
+func configOwner(kind kmsg.ConfigResourceType, name string) acl.Resource {
+	switch kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return acl.Topic(name)
+	case kmsg.ConfigResourceTypeGroupConfig:
+		return acl.Group(name)
+	}
+	return acl.Cluster
+}
+
+// groupOperation is the right on a group that a request to its coordinator takes.
+func groupOperation(req kmsg.Request) acl.Operation {
+	switch req.(type) {
+	case *kmsg.OffsetFetchRequest, *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest:
+		return acl.Describe
+	case *kmsg.DeleteGroupsRequest, *kmsg.OffsetDeleteRequest:
+		return acl.Delete
+	}
+	return acl.Read
+}
+
+// sightOf is which topics a member's regular expression may find. It outlives the request.
+func sightOf(r *wire.Request) group.Sight {
+	a, who := r.Authorizer(), r.Who()
+	if a == nil {
+		return group.Sight{}
+	}
+	return group.Sight{Of: who.Principal, Version: a.Version(), Sees: func(topic string) bool { return a.Allows(who, acl.Describe, acl.Topic(topic)) }}
+}

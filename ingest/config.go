@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"thermocline/index"
+	"thermocline/ingest/access"
 	"thermocline/ingest/wire"
 	"thermocline/metadata/settings"
 	"thermocline/wal/trace"
@@ -47,6 +48,8 @@ type Config struct {
 	StoreName string
 	// Volume, if set, tells the size of DataDir's volume and what is free.
 	Volume func() (total, free int64)
+	// Access has the authorizer, the quotas and the audit log. It is needed.
+	Access *access.Control
 	// Leaders is set on a broker without shards (role: reader).
 	Leaders Leaders
 	Logger  *slog.Logger

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
@@ -52,7 +53,7 @@ func (s *configHandler) alterConfigs(r *wire.Request, a *alteration, finish func
 			res := &a.resources[i]
 			err := refuse(kerr.InvalidRequest, "the request names the resource twice")
 			if !twice[id(res)] {
-				err = s.alterResource(ctx, a, res)
+				err = s.alterResource(ctx, r, a, res)
 			}
 			answer := kmsg.NewIncrementalAlterConfigsResponseResource()
 			answer.ResourceType, answer.ResourceName = res.ResourceType, res.ResourceName
@@ -63,11 +64,14 @@ func (s *configHandler) alterConfigs(r *wire.Request, a *alteration, finish func
 	})
 }
 
-func (s *configHandler) alterResource(ctx context.Context, a *alteration, res *alterResource) error {
+func (s *configHandler) alterResource(ctx context.Context, r *wire.Request, a *alteration, res *alterResource) error {
 	for name := range duplicates(res.Configs, func(c *alterOp) string { return c.Name }) {
 		return refuse(kerr.InvalidRequest, fmt.Sprintf("the request names %s twice", name))
 	}
 	if err := checkOps(res.Configs); err != nil {
+		return err
+	}
+	if err := denied(r, acl.AlterConfigs, configOwner(res.ResourceType, res.ResourceName)); err != nil {
 		return err
 	}
 	if res.ResourceType == kmsg.ConfigResourceTypeBrokerLogger {

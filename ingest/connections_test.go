@@ -102,7 +102,7 @@ func TestIdleTimeSparesLongPolls(t *testing.T) {
 // TestCloseCutsWhatHangs: a request that is never answered does not hold up Close.
 func TestCloseCutsWhatHangs(t *testing.T) {
 	cluster := newFakeCluster(1)
-	s, err := NewServer(testConfig(), cluster, cluster, newFakeCold(), cluster.coordinators, nil)
+	s, err := NewServer(withAccess(t, testConfig()), cluster, cluster, newFakeCold(), cluster.coordinators, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

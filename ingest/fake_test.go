@@ -683,7 +683,7 @@ func startServer(t testing.TB, cluster *fakeCluster, change func(*Config)) *test
 		change(&cfg)
 	}
 	cold := newFakeCold()
-	s, err := NewServer(cfg, cluster, cluster, cold, cluster.coordinators, cluster.transactions)
+	s, err := NewServer(withAccess(t, cfg), cluster, cluster, cold, cluster.coordinators, cluster.transactions)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/index"
+	"thermocline/ingest/acl"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
 )
@@ -30,6 +32,7 @@ type recordSource struct {
 // goes on beside it, wakes the fetch when it is done, and is taken over by the next look.
 type fetchPlan struct {
 	srv         *fetchHandler
+	r           *wire.Request
 	ctx         context.Context
 	listener    string
 	ask         fetchAsk
@@ -60,14 +63,15 @@ func (plan *fetchPlan) signal() {
 // fetchLook is what one look at a fetch's partitions has found.
 type fetchLook struct {
 	results   []*fetched
-	planned   int       // bytes of results, those that cold reads have brought included
-	urgent    bool      // an error, or something else that the client must know at once
-	left      bool      // there are records that this answer has no room for: waiting brings none of them
-	under     int       // cold reads and questions under way
-	short     bool      // a cold read found no room
-	soon      time.Time // when what may still go away is an error; zero if there is none
-	unwatched int       // partitions that cannot be subscribed to
-	firstData int       // position of the first partition with data, -1
+	topic     foundTopic // the last one
+	planned   int        // bytes of results, those that cold reads have brought included
+	urgent    bool       // an error, or something else that the client must know at once
+	left      bool       // there are records that this answer has no room for: waiting brings none of them
+	under     int        // cold reads and questions under way
+	short     bool       // a cold read found no room
+	soon      time.Time  // when what may still go away is an error; zero if there is none
+	unwatched int        // partitions that cannot be subscribed to
+	firstData int        // position of the first partition with data, -1
 }
 
 // look goes over the partitions once, from a start that moves, and decides for
@@ -182,7 +186,7 @@ func fetchCode(err error) int16 {
 // answer is made from.
 func (plan *fetchPlan) locate(f *fetched, v *partition.View) error {
 	p := f.part
-	row, err := plan.srv.topic(p.topic, p.topicID, plan.ask.version >= firstFetchIDs)
+	row, err := plan.topic(p)
 	if err != nil {
 		return err
 	}
@@ -204,6 +208,27 @@ func (plan *fetchPlan) locate(f *fetched, v *partition.View) error {
 	}
 	*v = now
 	return nil
+}
+
+// topic finds a partition's topic, if the client may read it. Each look asks anew, once for
+// partitions that follow each other: a right that is taken away ends sessions and long polls too.
+func (plan *fetchPlan) topic(p *fetchPart) (*metadata.Topic, error) {
+	if plan.ask.impostor {
+		return nil, kerr.TopicAuthorizationFailed
+	}
+	last := &plan.seen.topic
+	if last.of == nil || last.of.topic != p.topic || last.of.topicID != p.topicID {
+		last.of = p
+		last.row, last.err = plan.srv.topicFor(plan.r, acl.Read, p.topic, p.topicID, plan.ask.version >= firstFetchIDs)
+	}
+	return last.row, last.err
+}
+
+// foundTopic is what was found for a partition.
+type foundTopic struct {
+	of  *fetchPart
+	row *metadata.Topic
+	err error
 }
 
 // mayServe: the leader serves everyone, also while it is new and may not tell

@@ -39,7 +39,7 @@ func (plan *fetchPlan) askLeaders() {
 	var parts []*fetchPart
 	var places []reader.Place
 	for _, p := range plan.parts {
-		row, err := plan.srv.topic(p.topic, p.topicID, plan.ask.version >= firstFetchIDs)
+		row, err := plan.topic(p)
 		if err == nil && p.partition >= 0 && int(p.partition) < len(row.Shards) {
 			place := reader.Place{Shard: row.Shards[p.partition], Key: partition.Key{Topic: row.ID, Partition: p.partition}, From: -1}
 			place.EpochBase = row.EpochBase(p.partition)

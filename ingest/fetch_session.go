@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
 
@@ -52,9 +53,16 @@ type partKey struct {
 
 func (p *fetchPart) key() partKey { return partKey{p.topic, p.topicID, p.partition} }
 
+// sessionKey names a session. For other principals it does not exist: its number can be
+// guessed, and its answers name topics.
+type sessionKey struct {
+	owner wire.Principal
+	id    int32
+}
+
 // fetchSession is one session. turn is held by the request that uses it.
 type fetchSession struct {
-	id   int32
+	sessionKey
 	turn chan struct{} // capacity 1
 	byID bool
 
@@ -87,12 +95,12 @@ const sessionIdle = 2 * time.Minute
 type sessionCache struct {
 	slots int
 	mu    sync.Mutex
-	m     map[int32]*fetchSession
+	m     map[sessionKey]*fetchSession
 	parts int
 }
 
 func newSessionCache(slots int) *sessionCache {
-	return &sessionCache{slots: slots, m: map[int32]*fetchSession{}}
+	return &sessionCache{slots: slots, m: map[sessionKey]*fetchSession{}}
 }
 
 func (c *sessionCache) len() int {
@@ -102,7 +110,7 @@ func (c *sessionCache) len() int {
 }
 
 // open makes a session for parts, or returns nil when there is no room.
-func (c *sessionCache) open(parts []*fetchPart, byID bool, now time.Time) *fetchSession {
+func (c *sessionCache) open(owner wire.Principal, parts []*fetchPart, byID bool, now time.Time) *fetchSession {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(parts) == 0 || len(parts) > maxFetchSessionPartitions {
@@ -114,15 +122,15 @@ func (c *sessionCache) open(parts []*fetchPart, byID bool, now time.Time) *fetch
 		}
 	}
 	s := &fetchSession{turn: make(chan struct{}, 1), byID: byID, epoch: 1, parts: make(map[partKey]*fetchPart, len(parts)), made: now, used: now, size: len(parts)}
-	for s.id == 0 || c.m[s.id] != nil {
-		s.id = rand.Int32()
+	for s.id == 0 || c.m[s.sessionKey] != nil {
+		s.sessionKey = sessionKey{owner, rand.Int32()}
 	}
 	for _, p := range parts {
 		s.put(p)
 	}
 	s.size = len(s.order)
 	s.turn <- struct{}{} // held by the request that made it
-	c.m[s.id] = s
+	c.m[s.sessionKey] = s
 	c.parts += s.size
 	return s
 }
@@ -152,7 +160,7 @@ func (c *sessionCache) evict(now time.Time, size int) bool {
 }
 
 func (c *sessionCache) drop(s *fetchSession) {
-	delete(c.m, s.id)
+	delete(c.m, s.sessionKey)
 	c.parts -= s.size
 	s.closed = true
 	select {
@@ -183,18 +191,18 @@ func (c *sessionCache) closeAll() {
 }
 
 // close removes a session, if there is one of that id.
-func (c *sessionCache) close(id int32) {
+func (c *sessionCache) close(key sessionKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if s := c.m[id]; s != nil {
+	if s := c.m[key]; s != nil {
 		c.drop(s)
 	}
 }
 
 // use finds a session and takes its turn.
-func (c *sessionCache) use(ctx context.Context, id int32, now time.Time) (*fetchSession, error) {
+func (c *sessionCache) use(ctx context.Context, key sessionKey, now time.Time) (*fetchSession, error) {
 	c.mu.Lock()
-	s := c.m[id]
+	s := c.m[key]
 	if s != nil {
 		s.used = now
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -198,17 +199,17 @@ func TestFetchSessionCacheIsBounded(t *testing.T) {
 	c := newSessionCache(2)
 	now := time.Unix(1000, 0)
 	parts := func() []*fetchPart { return []*fetchPart{{topic: "t"}} }
-	first := c.open(parts(), false, now)
-	if first == nil || c.open(parts(), false, now.Add(time.Second)) == nil {
+	first := c.open(wire.Anonymous, parts(), false, now)
+	if first == nil || c.open(wire.Anonymous, parts(), false, now.Add(time.Second)) == nil {
 		t.Fatal("no room in an empty cache")
 	}
-	if c.open(parts(), false, now.Add(2*time.Second)) != nil {
+	if c.open(wire.Anonymous, parts(), false, now.Add(2*time.Second)) != nil {
 		t.Error("a third session in two slots, although both are in use")
 	}
-	if c.open(parts(), false, now.Add(sessionIdle)) == nil {
+	if c.open(wire.Anonymous, parts(), false, now.Add(sessionIdle)) == nil {
 		t.Error("the idle session was not evicted")
 	}
-	if _, err := c.use(testContext(t), first.id, now); err != kerr.FetchSessionIDNotFound {
+	if _, err := c.use(testContext(t), first.sessionKey, now); err != kerr.FetchSessionIDNotFound {
 		t.Errorf("evicted session: %v", err)
 	}
 	if c.len() != 2 || c.parts != 2 {
@@ -225,26 +226,26 @@ func TestFetchSessionCacheIsBounded(t *testing.T) {
 	}
 	big := newSessionCache(2)
 	for _, n := range []int{3, 5} {
-		s := big.open(many(n), false, now)
+		s := big.open(wire.Anonymous, many(n), false, now)
 		big.done(s)
-		if _, err := big.use(testContext(t), s.id, later); err != nil {
+		if _, err := big.use(testContext(t), s.sessionKey, later); err != nil {
 			t.Fatal(err)
 		}
 		big.done(s)
 	}
-	if big.open(many(3), false, later) != nil {
+	if big.open(wire.Anonymous, many(3), false, later) != nil {
 		t.Error("a session of the same size has evicted one in use")
 	}
-	if big.open(many(4), false, later) == nil || big.len() != 2 || big.parts != 9 {
+	if big.open(wire.Anonymous, many(4), false, later) == nil || big.len() != 2 || big.parts != 9 {
 		t.Errorf("a larger session: %d sessions with %d partitions", big.len(), big.parts)
 	}
-	if big.open(many(9), false, later) == nil || big.parts != 13 {
+	if big.open(wire.Anonymous, many(9), false, later) == nil || big.parts != 13 {
 		t.Errorf("a larger session in place of one that had its time: %d partitions", big.parts)
 	}
-	if big.open(many(99), false, later) != nil {
+	if big.open(wire.Anonymous, many(99), false, later) != nil {
 		t.Error("sessions made just now were evicted")
 	}
-	if c.open(make([]*fetchPart, maxFetchSessionPartitions+1), false, now) != nil {
+	if c.open(wire.Anonymous, make([]*fetchPart, maxFetchSessionPartitions+1), false, now) != nil {
 		t.Error("a session beyond the limit of partitions")
 	}
 }
@@ -502,7 +503,7 @@ func TestQuietSession(t *testing.T) {
 		return req
 	}
 	quiet := func() bool {
-		session, err := s.fetch.sessions.use(testContext(t), id, time.Now())
+		session, err := s.fetch.sessions.use(testContext(t), sessionKey{wire.Anonymous, id}, time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -547,8 +548,8 @@ func TestQuietSession(t *testing.T) {
 			t.Errorf("after moving on: %+v", resp.Topics)
 		}
 	}
-	s.fetch.sessions.close(id)
-	if _, err := s.fetch.sessions.use(testContext(t), id, time.Now()); err != kerr.FetchSessionIDNotFound {
+	s.fetch.sessions.close(sessionKey{wire.Anonymous, id})
+	if _, err := s.fetch.sessions.use(testContext(t), sessionKey{wire.Anonymous, id}, time.Now()); err != kerr.FetchSessionIDNotFound {
 		t.Errorf("closed session: %v", err)
 	}
 }

@@ -139,7 +139,7 @@ func (op *fetchOp) watch() *partition.Waiter {
 func (op *fetchOp) subscribe(w *partition.Waiter) bool {
 	op.seen.unwatched = 0
 	for _, p := range op.parts {
-		row, err := op.srv.topic(p.topic, p.topicID, op.ask.version >= firstFetchIDs)
+		row, err := op.topic(p)
 		if err != nil {
 			op.seen.unwatched++
 			continue

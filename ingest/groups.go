@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/group"
 	"thermocline/ingest/wire"
-	"thermocline/metadata"
 )
 
 // Coordinators runs the coordinators of the slots that this broker leads.
@@ -35,12 +35,16 @@ type groupHandler struct {
 	coordinators Coordinators
 }
 
-// callGroup hands req to the group's coordinator; answer gets its response, or
-// the reason why there is none, on any goroutine and exactly once. The
+// callGroup hands req to the group's coordinator, if the client may ask it; answer gets its
+// response, or the reason why there is none, on any goroutine and exactly once. The
 // request's frame is held meanwhile, so that what is not worked on yet stays
 // within the byte budget.
 func (s *groupHandler) callGroup(r *wire.Request, groupID string, req kmsg.Request, answer func(kmsg.Response, *kerr.Error)) {
 	req.SetVersion(r.Version)
+	if k := r.Denied(groupOperation(req), acl.Group(groupID)); k != nil {
+		answer(nil, k)
+		return
+	}
 	c := groupCall(r, req, func(resp kmsg.Response) { answer(resp, nil) })
 	if k := s.coordinators.Submit(groupID, c); k != nil {
 		r.Release()
@@ -54,7 +58,7 @@ func groupCall(r *wire.Request, req kmsg.Request, reply func(kmsg.Response)) gro
 	r.Hold()
 	release := sync.OnceFunc(r.Release)
 	return group.Call{
-		Taken:   release,
+		Taken: release, Sight: sightOf(r),
 		Request: req, ClientID: r.ClientID, ClientHost: "/" + r.ClientHost(), Done: r.Context().Done(),
 		Reply: func(resp kmsg.Response) {
 			release()
@@ -172,21 +176,6 @@ func uniqueGroups(groups []string) []string {
 		seen[g] = true
 		return false
 	})
-}
-
-// topicName resolves a topic that a group request names by id.
-func (s *groupHandler) topicName(id [16]byte) (string, bool) {
-	row, ok := s.cluster.TopicByID(metadata.TopicID(id))
-	if !ok {
-		return "", false
-	}
-	return row.Name, true
-}
-
-// topicExists tells whether there is a topic of that name.
-func (s *groupHandler) topicExists(name string) bool {
-	_, ok := s.cluster.TopicByName(name)
-	return ok
 }
 
 // tooMany is why a connection is closed that asks for more than a limit.

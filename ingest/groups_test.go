@@ -311,6 +311,7 @@ func TestGroupLife(t *testing.T) {
 	}
 	for v := int16(0); v <= 6; v++ {
 		d := kmsg.NewPtrDescribeGroupsRequest()
+		const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 		d.Version, d.Groups, d.IncludeAuthorizedOperations = v, []string{"life", "nobody", "life"}, true
 		resp := ask[*kmsg.DescribeGroupsResponse](w, d)
 		if len(resp.Groups) != 2 || resp.Groups[0].State != "Stable" || len(resp.Groups[0].Members) != 1 {

@@ -148,7 +148,7 @@ func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 	}
 	cfg := testConfig()
 	cfg.ColdPace = rig.reader.Pace()
-	if rig.s, err = NewServer(cfg, cluster, cluster, cold, cluster.coordinators, cluster.transactions); err != nil {
+	if rig.s, err = NewServer(withAccess(t, cfg), cluster, cluster, cold, cluster.coordinators, cluster.transactions); err != nil {
 		t.Fatal(err)
 	}
 	go rig.s.Serve(rig.pipes, wire.Listener{})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"thermocline/ingest/absent"
+	"thermocline/ingest/access"
 	"thermocline/ingest/login"
 	"thermocline/ingest/wire"
 )
@@ -26,6 +27,7 @@ type Server struct {
 	topics  *topicHandler
 	groups  *groupHandler
 	configs *configHandler
+	access  *access.Control
 
 	transactions *transactionHandler
 	users        login.Rows
@@ -51,8 +53,9 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 		cfg.Now = time.Now
 	}
 	p := &partitions{cluster: cluster, replicas: replicas, cold: cold}
-	s := &Server{partitions: p, users: cluster, settings: newBrokerSettings(p, &cfg), openClient: openClient}
+	s := &Server{partitions: p, users: cluster, access: cfg.Access, settings: newBrokerSettings(p, &cfg), openClient: openClient}
 	s.wire = wire.New(wire.Options{
+		Guard:           cfg.Access.Guard,
 		MaxRequestBytes: cfg.MaxRequestBytes, RequestMemory: cfg.QueuedMaxBytes, MaxIdle: cfg.MaxIdle,
 		MostConnections: s.settings.connectionLimits, NewSession: func() any { return s.openClient() },
 		Features: func() []wire.Feature { return features(cluster) },
@@ -71,7 +74,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 
 // apis lists the API keys, one file each; package absent has those of what is not built.
 func (s *Server) apis() []wire.API {
-	return append(slices.Concat(absent.APIs(), login.APIs(s.users)),
+	return append(slices.Concat(absent.APIs(), login.APIs(s.users), s.access.APIs()),
 		produceAPI(s.produce), fetchAPI(s.fetch),
 		listOffsetsAPI(s.logs), offsetForLeaderEpochAPI(s.logs), deleteRecordsAPI(s.logs),
 		describeProducersAPI(s.logs), describeLogDirsAPI(s.logs), alterReplicaLogDirsAPI(s.logs),
@@ -91,6 +94,9 @@ func (s *Server) apis() []wire.API {
 
 // Serve accepts connections from l until Close, or until l fails. It closes l.
 func (s *Server) Serve(l net.Listener, as wire.Listener) error { return s.wire.Serve(l, as) }
+
+// Guard is what requests are subject to.
+func (s *Server) Guard() wire.Guard { return s.access.Guard }
 
 // Close stops accepting and reading, lets answers under way leave until ctx
 // ends, then cuts the connections. When it returns, all goroutines have ended.

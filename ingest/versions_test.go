@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -226,11 +227,11 @@ func firstError(resp kmsg.Response) int16 {
 // TestFilePerKey: each registered key has its file, each such file a registration.
 func TestFilePerKey(t *testing.T) {
 	files, err := filepath.Glob("[0-9][0-9]_*.go")
-	absent, failed := filepath.Glob("absent/[0-9][0-9]_*.go")
+	below, failed := filepath.Glob("*/[0-9][0-9]_*.go")
 	if err = errors.Join(err, failed); err != nil {
 		t.Fatal(err)
 	}
-	files = append(files, absent...)
+	files = append(files, slices.DeleteFunc(below, func(f string) bool { return filepath.Dir(f) == "wire" })...)
 	pattern := regexp.MustCompile(`^(\d\d)_[a-z_]+\.go$`)
 	have := map[int16]bool{}
 	for _, f := range files {

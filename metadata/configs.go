@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"unicode/utf8"
 )
 
@@ -23,6 +24,9 @@ const (
 	GroupConfig ConfigKind = "group"
 	// ClientMetricsConfig: Name is a subscription's (KIP-714).
 	ClientMetricsConfig ConfigKind = "client-metrics"
+	// ACLConfig is one ACL, QuotaConfig the quotas of one entity; ingest/access draws them.
+	ACLConfig   ConfigKind = "acl"
+	QuotaConfig ConfigKind = "quota"
 )
 
 // DynamicConfig is what was set at run time on a broker, on all brokers or on a
@@ -112,6 +116,13 @@ func GetConfig(ctx context.Context, s Store, kind ConfigKind, name string) (Dyna
 	return *c, nil
 }
 
+// configRows are the dynamic configs of a View.
+type configRows struct {
+	configs       map[string]*DynamicConfig // by the row's key
+	configVersion atomic.Int64              // counts their changes
+	followers     configFollowers
+}
+
 // Config returns what was set at run time; one that was never set is empty,
 // with revision 0.
 func (v *View) Config(kind ConfigKind, name string) DynamicConfig {
@@ -124,16 +135,17 @@ func (v *View) Config(kind ConfigKind, name string) DynamicConfig {
 }
 
 // Configs lists the dynamic configs of a kind that are not empty, in order of
-// their keys.
+// their names.
 func (v *View) Configs(kind ConfigKind) []DynamicConfig {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	var out []DynamicConfig
-	for _, key := range slices.Sorted(maps.Keys(v.configs)) {
-		if strings.HasPrefix(key, prefixConfigs+string(kind)+"/") {
-			out = append(out, *v.configs[key])
+	for _, c := range v.configs {
+		if c.Kind == kind {
+			out = append(out, *c)
 		}
 	}
+	slices.SortFunc(out, func(a, b DynamicConfig) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }
 
@@ -141,15 +153,19 @@ func (v *View) Configs(kind ConfigKind) []DynamicConfig {
 // so that what is derived from them can be kept until it has risen.
 func (v *View) ConfigVersion() int64 { return v.configVersion.Load() }
 
-func (v *View) applyConfig(c *Change) error {
+func (v *configRows) applyConfig(c *Change) error {
 	defer v.configVersion.Add(1)
 	if c.Deleted {
+		if old := v.configs[c.Row.Key]; old != nil {
+			v.followers.tell(old, false)
+		}
 		delete(v.configs, c.Row.Key)
 		return nil
 	}
 	d, err := decodeConfig(c.Row)
 	if err == nil {
 		v.configs[c.Row.Key] = d
+		v.followers.tell(d, true)
 	}
 	return err
 }

@@ -62,13 +62,11 @@ type View struct {
 	deleted  map[string]*Topic
 	gone     goneTopics
 	pointers map[ShardID]SnapshotPointer
-	configs  map[string]*DynamicConfig // by the row's key
-	// configVersion counts changes of configs.
-	configVersion atomic.Int64
-	refused       map[string]error
-	subs          map[*Subscription]struct{}
-	advanced      chan struct{} // closed and replaced at each change
-	health        health
+	configRows
+	refused  map[string]error
+	subs     map[*Subscription]struct{}
+	advanced chan struct{} // closed and replaced at each change
+	health   health
 	// relist has an element when the store may have been put back to an earlier
 	// state, which a watch does not tell.
 	relist chan struct{}
@@ -98,8 +96,8 @@ func OpenView(ctx context.Context, s Store, o ViewOptions) (*View, error) {
 		store: s, o: o, rows: newSmallRows(),
 		topics: map[string]*Topic{}, byKey: map[string]*Topic{}, byID: map[TopicID]*Topic{},
 		load: map[ShardID]int{}, deleted: map[string]*Topic{}, pointers: map[ShardID]SnapshotPointer{},
-		configs: map[string]*DynamicConfig{},
-		refused: map[string]error{}, subs: map[*Subscription]struct{}{}, advanced: make(chan struct{}),
+		configRows: configRows{configs: map[string]*DynamicConfig{}},
+		refused:    map[string]error{}, subs: map[*Subscription]struct{}{}, advanced: make(chan struct{}),
 		relist: make(chan struct{}, 1),
 	}
 	listing, err := v.list(ctx)

@@ -33,7 +33,11 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	if err := b.openLogins(ctx, &b.cfg, c, b.log); err != nil {
 		return err
 	}
-	b.server, err = ingest.NewServer(b.ingestConfig(), c, served{b.replicas}, b.reader, b.groups, b.transactions)
+	cfg := b.ingestConfig()
+	if cfg.Access, err = openAccess(b); err != nil {
+		return err
+	}
+	b.server, err = ingest.NewServer(cfg, c, served{b.replicas}, b.reader, b.groups, b.transactions)
 	if err != nil {
 		return err
 	}

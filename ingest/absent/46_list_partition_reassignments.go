@@ -3,6 +3,7 @@ package absent
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -14,5 +15,8 @@ func listPartitionReassignmentsAPI() wire.API {
 
 func handleListPartitionReassignments(r *wire.Request, _ *kmsg.ListPartitionReassignmentsRequest) {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
+	if k := r.Denied(acl.Describe, acl.Cluster); k != nil {
+		resp.ErrorCode, resp.ErrorMessage = k.Code, &k.Description
+	}
 	r.Finish(resp)
 }

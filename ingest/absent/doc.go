@@ -1,5 +1,5 @@
 // Package absent answers the API keys of what is not built, as Kafka does where it is
-// switched off: authorization, quotas, clients' metrics. One file per API
+// switched off: clients' metrics. One file per API
 // key, as in package ingest, where a key's file goes once there is something behind it.
 package absent
 
@@ -12,8 +12,7 @@ import (
 // APIs lists them.
 func APIs() []wire.API {
 	return []wire.API{
-		listPartitionReassignmentsAPI(), describeACLsAPI(), createACLsAPI(), deleteACLsAPI(),
-		describeClientQuotasAPI(), alterClientQuotasAPI(),
+		listPartitionReassignmentsAPI(),
 		getTelemetrySubscriptionsAPI(), pushTelemetryAPI(),
 	}
 }

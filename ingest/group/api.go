@@ -23,6 +23,8 @@ type Call struct {
 	Transaction uint64
 	// ClientID and ClientHost ("/10.0.0.1", as Kafka shows it) describe the caller.
 	ClientID, ClientHost string
+	// Sight is the caller's, where there is an authorizer (Options.Authorizes).
+	Sight Sight
 	// Reply is called exactly once, from within some later call of the
 	// Coordinator, and must not block or call back. The response's version is
 	// set to the request's.
@@ -33,6 +35,13 @@ type Call struct {
 	Taken func()
 	// Done is closed when nobody waits for the answer any more; nil: somebody does.
 	Done <-chan struct{}
+}
+
+// Sight is which topics a principal may know of.
+type Sight struct {
+	Of      string // the principal
+	Version uint64 // rises whenever Sees may answer otherwise
+	Sees    func(topic string) bool
 }
 
 // EndTransaction is a Call's request to end a transaction in one group: the offsets
@@ -84,6 +93,8 @@ type Options struct {
 	// NewID returns an unused id for a member that brings none. Random in
 	// brokers, counted in tests.
 	NewID func() string
+	// Authorizes: a regular expression finds only what is in a member's Sight.
+	Authorizes bool
 
 	MinSessionTimeout     int64 // group.min.session.timeout.ms
 	MaxSessionTimeout     int64 // group.max.session.timeout.ms
@@ -126,6 +137,7 @@ const membersMax = 10_000
 // defaults.
 func OptionsOf(v *settings.Values) Options {
 	return Options{
+		Authorizes:            v.Authorizes(),
 		MinSessionTimeout:     v.Int("group.min.session.timeout.ms"),
 		MaxSessionTimeout:     v.Int("group.max.session.timeout.ms"),
 		InitialRebalanceDelay: v.Int("group.initial.rebalance.delay.ms"),

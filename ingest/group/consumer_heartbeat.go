@@ -166,6 +166,9 @@ func (c *consumers) memberBeats(now int64, call *Call, r *kmsg.ConsumerGroupHear
 	}
 	m.clientID, m.clientHost, m.classic, m.unnamed = call.ClientID, call.ClientHost, nil, nil
 	changed := ch.resubscribe(m, r.SubscribedTopicNames, r.SubscribedTopicRegex)
+	if c.matcher.see(m.sub.regex, c.topics.Topics, call.Sight, changed) {
+		c.matchLater(now, ch.g.name)
+	}
 	if profileBefore.classic != nil {
 		c.timers.cancelClassic(ch.g.name, m.id)
 	}

@@ -16,6 +16,9 @@ import (
 // so that no expression holds up the other groups of the slot; the rest follows
 // by a timer, and until then names are as they were. Of one that has not seen all
 // names once nobody knows what it matches: it takes nothing from anybody.
+//
+// With an authorizer it matches only what one of its members may see, as in Kafka. That is not
+// stored: after a load it waits for the first of them to be heard.
 type expression struct {
 	text          string
 	compiled      *regexp.Regexp // nil: it takes too much, and matches nothing
@@ -24,6 +27,7 @@ type expression struct {
 	seen          *catalog       // nil: none yet
 	under         *matching      // under way
 	subscriptions int
+	sight         Sight
 }
 
 // catalog is the names of all topics, sorted. It never changes.
@@ -159,7 +163,7 @@ func (m *matcher) compare(from, to *catalog) {
 // this call; done: all the way.
 func (m *matcher) match(e *expression, all *catalog) (done bool) {
 	if e.compiled == nil {
-		e.seen = all
+		e.seen, e.under = all, nil
 		return true
 	}
 	for e.under != nil || e.seen != all {
@@ -174,7 +178,7 @@ func (m *matcher) match(e *expression, all *catalog) (done bool) {
 			n := u.left[0]
 			u.left = u.left[1:]
 			m.spent += e.steps * (len(n) + 1)
-			if e.compiled.MatchString(n) {
+			if e.compiled.MatchString(n) && (e.sight.Sees == nil || e.sight.Sees(n)) {
 				u.found = append(u.found, n)
 			}
 		}
@@ -208,7 +212,11 @@ func (c *consumers) match(now int64, g *groupState, cg *consumerGroup, all bool)
 	}
 	names, done, worked := c.matcher.catalog(c.topics.Topics), true, false
 	for _, text := range slices.Sorted(maps.Keys(cg.expressions)) {
-		if e := cg.expressions[text]; done && e.seen != names && (all || e.seen == nil) {
+		e := cg.expressions[text]
+		if c.o.Authorizes && e.sight.Sees == nil {
+			continue
+		}
+		if done && (e.seen != names || e.under != nil) && (all || e.seen == nil) {
 			done, worked = c.matcher.match(e, names), true
 		}
 	}
@@ -233,4 +241,18 @@ func (c *consumers) matchLater(at int64, name string) {
 			c.topicsMoved(now, g)
 		}
 	})
+}
+
+// see lets a member's expression look with his eyes, if it has none, if ACLs have changed, or
+// if he has just subscribed and is somebody else. True: all names are to be matched again.
+func (m *matcher) see(e *expression, t Topics, sight Sight, subscribed bool) bool {
+	if e == nil || sight.Sees == nil {
+		return false
+	}
+	again := e.sight.Sees == nil || sight.Version > e.sight.Version && e.under == nil || subscribed && sight.Of != e.sight.Of
+	if again {
+		all := m.catalog(t)
+		e.sight, e.under = sight, &matching{of: all, left: all.names}
+	}
+	return again
 }

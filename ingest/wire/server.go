@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// Options are what a Server is told. All but Features are needed.
+// Options are what a Server is told. All but Guard and Features are needed.
 type Options struct {
+	Guard
 	// MaxRequestBytes is socket.request.max.bytes.
 	MaxRequestBytes int
 	// RequestMemory is queued.max.request.bytes, for all connections together; at

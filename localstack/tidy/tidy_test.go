@@ -98,8 +98,11 @@ var own = []struct {
 	{"tiering", []string{"wal/batch", "wal/trace", "metadata", "tiering"}},
 	{"index", []string{"wal/batch", "metadata", "tiering/object", "tiering/format"}},
 	{"ingest/partition", []string{"wal", "wal/batch", "wal/shard", "metadata", "tiering/format"}},
-	{"ingest/wire", []string{"wal/trace", "wal/tlsconn"}},
+	{"ingest/wire", []string{"ingest/acl", "ingest/audit", "ingest/quota", "wal/tlsconn", "wal/trace"}},
 	{"ingest/journal", nil},
+	{"ingest/acl", nil},
+	{"ingest/quota", nil},
+	{"ingest/audit", []string{"ingest/acl", "metadata/settings"}},
 	{"ingest/group", []string{"ingest/journal", "metadata/settings"}},
 	{"ingest/txn", []string{"ingest/journal", "metadata"}},
 	{"ingest/coordinator", []string{"ingest/group", "ingest/journal", "ingest/partition", "ingest/txn", "metadata", "wal/shard"}},
@@ -196,6 +199,7 @@ func under(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, d
 // out of the packages that the simulator replays.
 func TestPureCore(t *testing.T) {
 	pure := map[string][]string{
+		"ingest/acl":          nil,
 		"ingest/group":        nil,
 		"ingest/group/assign": nil,
 		"ingest/journal":      nil,

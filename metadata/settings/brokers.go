@@ -82,7 +82,13 @@ var ofBrokersAlone = []Setting{
 	list("listeners", "PLAINTEXT://:9092", "Where Kafka clients connect: NAME://host:port, comma-separated. A name is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL, or one of listener.security.protocol.map.").here("PLAINTEXT://0.0.0.0:9092"),
 	list("advertised.listeners", "", "What the clients of each listener are told to connect to. For one that is left out: its own address, with this machine's host name in place of 0.0.0.0.").null(),
 	list("log.dirs", "", "The broker's data directory.").derived(),
-	text("authorizer.class.name", "", "There is no authorizer: everybody may do everything.").null().derived(),
+
+	text("authorizer.class.name", "", "standard: ACLs say who may do what, as with Kafka's StandardAuthorizer. The same on all brokers. Empty, and without super.users: everybody may do everything.").
+		oneOf("standard", "org.apache.kafka.metadata.authorizer.StandardAuthorizer").null(),
+	text("super.users", "", "Who may do everything, whatever ACLs say, with semicolons between: User:admin;User:CN=ops,O=example. Naming anybody switches the authorizer on.").null(),
+	truth("allow.everyone.if.no.acl.found", "false", "Whether a resource that no ACL is about is open to all, not only to super.users."),
+	integer("quota.window.num", "11", 1, "For how many windows a client can save up what its quota allows.").upTo(3600),
+	integer("quota.window.size.seconds", "1", 1, "The length of one.").upTo(3600),
 
 	truth("auto.create.topics.enable", "true", "Create a topic when a client asks for its metadata and allows it."),
 	truth("delete.topic.enable", "true", "Whether topics may be deleted."),

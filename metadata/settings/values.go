@@ -156,3 +156,20 @@ func (v *Values) TopicDefault(s *Setting) string {
 	}
 	return s.Default
 }
+
+// SuperUsers are the principals of super.users.
+func (v *Values) SuperUsers() []string {
+	var out []string
+	for name := range strings.SplitSeq(v.String("super.users"), ";") {
+		if name = strings.TrimSpace(name); name != "" {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// Authorizes tells whether there is an authorizer. Who names super users expects that the
+// others are less, also if he has forgotten to say so.
+func (v *Values) Authorizes() bool {
+	return v.String("authorizer.class.name") != "" || len(v.SuperUsers()) > 0
+}
