@@ -47,6 +47,18 @@ chaos: ## a seeded schedule of all faults against real clients, histories checke
 	$(GO) test -count=1 -tags chaos ./localstack/hosts
 	$(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
 
+availability: ## etcd away, then the store away until the log is full: make availability [FOR=10m] [SEED=n]
+	$(CHAOS) -run TestAvailable -args -for=$(or $(FOR),10m) $(if $(SEED),-seed=$(SEED))
+
+upgrade: ## rolling upgrade and rolling restart without an error for clients (needs git and kcat): make upgrade FROM=revision [SEED=n]
+	@git cat-file -e '$(FROM)^{commit}' || { echo "name the older revision: make upgrade FROM=v0.1.0"; exit 1; }
+	rm -rf bin/older && mkdir -p bin/older && git archive '$(FROM)' | tar -x -C bin/older
+	$(MAKE) -C bin/older build
+	$(CHAOS) -run TestRollingUpgrade -args -older='$(CURDIR)/bin/older/bin/thermocline' $(if $(SEED),-seed=$(SEED))
+
+alerts: ## the alerts by promtool, then alerts and dashboards against a cluster with faults (needs prometheus)
+	$(CHAOS) -run TestAlert
+
 transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults
 

@@ -52,9 +52,10 @@ var _ ingest.Cluster = (*cluster)(nil)
 func (c *cluster) ClusterID() string       { return c.view.Cluster().Info.ID }
 func (c *cluster) Self() metadata.BrokerID { return c.self }
 
-// StateVersion is that of the shard whose brokers know least. Without shards it is 1.
-func (c *cluster) StateVersion() int {
-	now := c.view.Cluster()
+func (c *cluster) StateVersion() int { return featureLevel(c.view.Cluster()) }
+
+// featureLevel is the state version of the shard whose brokers know least. Without shards it is 1.
+func featureLevel(now *metadata.Cluster) int {
 	least := 0
 	for _, s := range now.Shards {
 		if v := now.StateVersion(s.ID); least == 0 || v < least {

@@ -9,6 +9,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/compaction"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/retention"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -49,6 +50,11 @@ func ofIngest(get func(*ingest.Stats) int64) func(*figures, emitter) {
 
 var clientMetrics = []metric{
 	{name: "thermocline.broker.ready", kind: gauge, about: "1 while every shard that should be here runs and has a leader", read: one(func(s *figures) float64 { return truth(s.ready) })},
+	{name: "thermocline.clock", unit: "s", kind: gauge, about: "This broker's wall clock, since 1970", read: one(func(s *figures) float64 { return float64(s.now.UnixMilli()) / 1000 })},
+	{name: "thermocline.feature.level", kind: gauge, attrs: []string{"of"}, about: "Newest version of shards' commands that this broker knows (binary), and that all know and may use (cluster)", read: func(s *figures, emit emitter) {
+		emit(partition.Version, "binary")
+		emit(float64(featureLevel(s.b.view.Cluster())), "cluster")
+	}},
 	{name: "thermocline.memory", unit: "By", kind: gauge, attrs: []string{"use"}, about: "Memory for data: payloads in the log's queues, the tail cache and on their way (payloads), kept for the next ones (idle), data read from the store (cold), objects being built (tiering)", read: func(s *figures, emit emitter) {
 		lent, idle := s.b.buffers.Bytes()
 		emit(float64(lent), "payloads")

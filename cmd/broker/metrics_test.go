@@ -178,6 +178,7 @@ func TestMetricsAreDocumentedAndExported(t *testing.T) {
 		page = scrape(t, admin)
 		return missingMetrics(page)
 	})
+	checkMonitoring(t, page)
 	if n := sum(page, "thermocline_produce_records_total", ""); n != records {
 		t.Errorf("thermocline.produce.records: expected %d over all brokers, found %v", records, n)
 	}

@@ -73,7 +73,13 @@ type injury struct {
 func (w *World) Inject(ctx context.Context, name string, seed uint64) (heal func() error, err error) {
 	in := &injury{World: w, ctx: ctx, name: name, rng: rand.New(rand.NewPCG(seed, 0)), order: slices.Clone(w.members)}
 	in.rng.Shuffle(len(in.order), func(a, b int) { in.order[a], in.order[b] = in.order[b], in.order[a] })
+	if w.injuries == 0 { // leaders are not home yet after the fault before: one without any is hardly missed
+		first := max(0, slices.IndexFunc(in.order, w.leads))
+		in.order[0], in.order[first] = in.order[first], in.order[0]
+	}
 	in.victim = in.order[0]
+	w.injuries++
+	in.cure(func() error { w.injuries--; return nil })
 	f, err := Named(name)
 	if err == nil {
 		err = f[0].inject(in)

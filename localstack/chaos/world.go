@@ -45,6 +45,7 @@ type World struct {
 	timeline    io.Writer
 	// members are the brokers that belong to the cluster now, by their index in Brokers.
 	members   []int
+	injuries  int // that last
 	preserved bool
 	closers   []func() error
 }
@@ -184,12 +185,22 @@ func (w *World) whole(broker int) error {
 			return fmt.Errorf("the replicas of shard %d are changing: %+v", shard.Shard, *shard.Replacing)
 		}
 	}
-	for name, want := range map[string]float64{"thermocline_partitions_underreplicated": 0, "thermocline_metadata_healthy": 1} {
-		if got, err := w.Metric(broker, name); err != nil || got != want {
-			return errors.Join(fmt.Errorf("%s is %v", name, got), err)
-		}
+	return errors.Join(w.expect(broker, 0, "thermocline_partitions_underreplicated"), w.expect(broker, 1, "thermocline_metadata_healthy"))
+}
+
+// expect is nil if a broker's Metric has that value.
+func (w *World) expect(broker int, want float64, name string, labels ...string) error {
+	got, err := w.Metric(broker, name, labels...)
+	if err == nil && got != want {
+		err = fmt.Errorf("%s%v: expected %v, found %v", name, labels, want, got)
 	}
-	return nil
+	return err
+}
+
+// leads tells whether a broker says that it leads a shard.
+func (w *World) leads(broker int) bool {
+	n, _ := w.Metric(broker, "thermocline_shard_leader")
+	return n > 0
 }
 
 func (w *World) ended(broker int) bool {

@@ -1,0 +1,254 @@
+# promtool test rules alerts_test.yml
+#
+# In each case all is well for an hour, and once rates can be told no alert is pending. Then
+# the fault begins: the alert is silent at first, and fires once the fault has lasted.
+rule_files: [alerts.yml]
+tests:
+  - name: ThermoclineBrokerDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="thermocline"}', values: 1+0x60 0+0x200}
+      - {series: 'thermocline_broker_ready{job="thermocline"}', values: 1+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineBrokerDown}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 69m, expr: 'count(ALERTS{alertname="ThermoclineBrokerDown",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineBrokerNotReady
+    interval: 1m
+    input_series:
+      - {series: 'up{job="thermocline"}', values: 1+0x60 1+0x200}
+      - {series: 'thermocline_broker_ready{job="thermocline"}', values: 1+0x60 0+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineBrokerNotReady}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineBrokerNotReady",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineShardWithoutLeader
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_shard_leader{job="thermocline",shard="1"}', values: 1+0x60 0+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineShardWithoutLeader}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineShardWithoutLeader",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineAllBrokersDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="thermocline"}', values: 1+0x60 0+0x200}
+      - {series: 'thermocline_broker_ready{job="thermocline"}', values: 1+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineAllBrokersDown}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineAllBrokersDown",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineUnderReplicated
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_partitions_underreplicated{job="thermocline"}', values: 0+0x60 4+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineUnderReplicated}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineUnderReplicated",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineAcksStalled
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_shard_insync_stalled{job="thermocline"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineAcksStalled}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 67m, expr: 'count(ALERTS{alertname="ThermoclineAcksStalled",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLeadersFlapping
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_shard_leader_changes_total{job="thermocline"}', values: 0+0x60 2+2x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLeadersFlapping}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 82m, expr: 'count(ALERTS{alertname="ThermoclineLeadersFlapping",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineClockOff
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_clock_seconds{job="thermocline"}', values: 0+60x60 3650+50x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineClockOff}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineClockOff",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineUpgradeUnfinished
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_feature_level{job="thermocline",of="binary"}', values: 3+0x60 4+0x200}
+      - {series: 'thermocline_feature_level{job="thermocline",of="cluster"}', values: 3+0x60 3+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineUpgradeUnfinished}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 187m, expr: 'count(ALERTS{alertname="ThermoclineUpgradeUnfinished",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLogFailed
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_failed{job="thermocline"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLogFailed}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineLogFailed",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_fsync_duration_seconds_sum{job="thermocline"}', values: 0+1x60 80+20x200}
+      - {series: 'thermocline_wal_fsync_duration_seconds_count{job="thermocline"}', values: 0+100x60 6100+100x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineDiskSlow}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineDiskSlow",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLogTooSmall
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_time_to_full_seconds{job="thermocline"}', values: 900+0x60 200+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLogTooSmall}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 127m, expr: 'count(ALERTS{alertname="ThermoclineLogTooSmall",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLogFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_time_to_full_seconds{job="thermocline"}', values: 900+0x60 900+0x200}
+      - {series: 'thermocline_tiering_blocked_seconds{job="thermocline"}', values: 0+0x60 40+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLogFillingUp}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineLogFillingUp",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLogFull
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_used_bytes{job="thermocline"}', values: 70+0x60 95+0x200}
+      - {series: 'thermocline_wal_limit_bytes{job="thermocline"}', values: 100+0x60 100+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLogFull}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineLogFull",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineUploadsStalled
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_tail_size_bytes{job="thermocline"}', values: 5+0x60 5+0x200}
+      - {series: 'thermocline_shard_leader{job="thermocline"}', values: 1+0x60 1+0x200}
+      - {series: 'thermocline_tiering_segments_total{job="thermocline"}', values: 0+2x60 120+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineUploadsStalled}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 69m, expr: 'count(ALERTS{alertname="ThermoclineUploadsStalled",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineStoreErrors
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_store_failures_total{job="thermocline"}', values: 0+1x60 110+50x200}
+      - {series: 'thermocline_store_operations_total{job="thermocline"}', values: 0+100x60 6100+100x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineStoreErrors}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineStoreErrors",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineStoreDamaged
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_scrub_damaged{job="thermocline"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineStoreDamaged}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineStoreDamaged",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineRestorePointOld
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_restore_state_age_seconds{job="thermocline"}', values: 600+0x60 1000+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineRestorePointOld}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineRestorePointOld",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineBucketTakenOver
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_restore_taken{job="thermocline"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineBucketTakenOver}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineBucketTakenOver",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineMetadataAway
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_metadata_healthy{job="thermocline"}', values: 1+0x60 0+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineMetadataAway}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 69m, expr: 'count(ALERTS{alertname="ThermoclineMetadataAway",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineMetadataFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_metadata_database_size_bytes{job="thermocline"}', values: 70+0x60 90+0x200}
+      - {series: 'thermocline_metadata_database_max_bytes{job="thermocline"}', values: 100+0x60 100+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineMetadataFillingUp}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 97m, expr: 'count(ALERTS{alertname="ThermoclineMetadataFillingUp",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineProduceErrors
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_requests_failed_total{job="thermocline",api="Produce"}', values: 0+1x60 110+50x200}
+      - {series: 'thermocline_requests_total{job="thermocline",api="Produce"}', values: 0+100x60 6100+100x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineProduceErrors}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineProduceErrors",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineProduceSlow
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_requests_duration_seconds_bucket{job="thermocline",api="Produce",le="0.1"}', values: 0+100x60 6050+50x200}
+      - {series: 'thermocline_requests_duration_seconds_bucket{job="thermocline",api="Produce",le="1"}', values: 0+100x60 6100+100x200}
+      - {series: 'thermocline_requests_duration_seconds_bucket{job="thermocline",api="Produce",le="+Inf"}', values: 0+100x60 6100+100x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineProduceSlow}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineProduceSlow",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineTransactionsStuck
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_transaction_ends_waiting{job="thermocline"}', values: 2+0x60 2+0x200}
+      - {series: 'thermocline_transaction_ends_repeated_total{job="thermocline"}', values: 0+0x60 9+9x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineTransactionsStuck}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineTransactionsStuck",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineGroupsFillingUp
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_coordinator_size_bytes{job="thermocline"}', values: 100000000+0x60 180000000+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineGroupsFillingUp}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 82m, expr: 'count(ALERTS{alertname="ThermoclineGroupsFillingUp",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineConnectionsRefused
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_connections_rejected_total{job="thermocline"}', values: 0+0x60 5+5x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineConnectionsRefused}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineConnectionsRefused",alertstate="firing"})', exp_samples: [{value: 1}]}

@@ -1,0 +1,140 @@
+//go:build chaos
+
+package chaos
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/history"
+	"thermocline/localstack/processes"
+	"thermocline/wal/batch"
+)
+
+// inject begins a fault that lasts until heal is called, or the test ends.
+func inject(t *testing.T, w *World, name string, seed uint64) (heal func()) {
+	t.Helper()
+	undo, err := w.Inject(context.WithoutCancel(t.Context()), name, seed)
+	heal = func() {
+		if t.Failed() {
+			w.Preserve()
+		}
+		must(t, undo())
+	}
+	t.Cleanup(heal)
+	must(t, err)
+	return heal
+}
+
+// served demands again and again, for so long, that these clients get on.
+func served(t *testing.T, c *Clients, who Who, long time.Duration) {
+	t.Helper()
+	began := c.records.Now()
+	for c.records.Now() < began+long {
+		pass(t.Context(), 3*time.Second)
+		must(t, c.AwaitProgress(t.Context(), who))
+	}
+	c.w.Say("  served for %v; the longest wait for an acknowledgement was %.1f s", long, c.longestWait(began).Seconds())
+}
+
+// TestAvailableWithoutEtcd: records, groups and transactions flow, and shards change their
+// leaders, for as long as etcd is away.
+func TestAvailableWithoutEtcd(t *testing.T) {
+	ctx := t.Context()
+	w, c := start(t, *seed, processes.Options{OwnEtcd: *seed%2 == 0})
+	back := inject(t, w, "etcd-away", 0)
+	served(t, c, Everybody, *long/2)
+	must(t, await(ctx, "brokers miss etcd", func() error { return w.expect(0, 0, "thermocline_metadata_healthy") }))
+	for i, fault := range []string{"pause", "isolate", "kill"} {
+		heal := inject(t, w, fault, *seed+uint64(i))
+		served(t, c, Everybody, *long/12)
+		heal() // the one that was killed waits for etcd
+		served(t, c, Everybody, *long/12)
+	}
+	back()
+	must(t, w.AwaitWhole(ctx))
+	must(t, w.CLI(ctx, "topic", "create", "afterwards"))
+	must(t, c.Verify(ctx))
+}
+
+// TestAvailableWithoutStore: producers and hot consumers go on, and operators are told for
+// how long; a full log refuses with a retriable error; all recovers by itself.
+func TestAvailableWithoutStore(t *testing.T) {
+	ctx := t.Context()
+	const clientsRate = 150 << 10 // bytes a second, generously
+	w, c := start(t, *seed, processes.Options{Settings: map[string]string{"wal.max.bytes": fmt.Sprint(64<<20 + clientsRate*int(long.Seconds()))}})
+	must(t, faults.CreateTopic(ctx, w.Cluster, "probe", 1, nil))
+	back := inject(t, w, "store-away", 0)
+	served(t, c, Hot, *long/2)
+	before, err := faults.Status(w.Cluster, 0)
+	must(t, err)
+	since := time.Now()
+	served(t, c, Hot, *long/2)
+	now, err := faults.Status(w.Cluster, 0)
+	must(t, err)
+	rate := float64(now.Log.Used-before.Log.Used) / time.Since(since).Seconds()
+	told, measured := float64(now.Log.TimeToFull), float64(now.Log.Max-now.Log.Used)/rate
+	w.Say("time to full: %.0f s by /status, %.0f s by the log's growth", told, measured)
+	if told < measured/2 || told > measured*2 {
+		t.Error("the time to full is wrong")
+	}
+	must(t, await(ctx, "the log tells the time to full", func() error { return logged(w, "time_to_full=") }))
+
+	sent, run := flood(t, w)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(w.Bootstrap()...))
+	must(t, err)
+	defer cl.Close()
+	must(t, await(ctx, "the log says that it is full", func() error { return logged(w, "the log is full") }))
+	must(t, await(ctx, "producers are refused", func() error {
+		_, err := faults.Produce(ctx, cl, "probe", 0, batch.NewBuilder(batch.BuilderOptions{}).Add(time.Now().UnixMilli(), nil, make([]byte, 100<<10)).Build())
+		if !kerr.IsRetriable(err) {
+			return fmt.Errorf("expected a retriable error, found %v", err)
+		}
+		w.Say("back-pressure: %v", err)
+		return nil
+	}))
+	if records, _, err := faults.Fetch(ctx, cl, "flood", 0, 0, 1<<20, time.Second); err != nil || len(records) == 0 {
+		t.Errorf("a fetch from the full log: %d bytes, %v", len(records), err)
+	}
+
+	back()
+	w.Say("the store is back")
+	must(t, c.AwaitProgress(ctx, Everybody))
+	must(t, run.Stop(ctx))
+	logs, err := w.readCold(ctx, "flood", sent.Ops())
+	must(t, err)
+	must(t, errors.Join(history.Check(sent.Ops(), logs), c.Verify(ctx)))
+}
+
+// flood produces 4 MB a second.
+func flood(t *testing.T, w *World) (*history.Recorder, *history.Running) {
+	t.Helper()
+	must(t, faults.CreateTopic(t.Context(), w.Cluster, "flood", partitions, nil))
+	sent := history.NewRecorder()
+	run, err := history.Start(sent, history.Load{
+		Bootstrap: w.Bootstrap(), Topic: "flood", Partitions: partitions, Producers: 1, Rate: 100, ValueBytes: 40_000, Skip: history.NoSkip,
+		Options: []kgo.Opt{kgo.MaxBufferedRecords(50)},
+	})
+	must(t, err)
+	t.Cleanup(func() { _ = run.Stop(t.Context()) }) // after a failure nobody waits for the answers
+	return sent, run
+}
+
+// logged is nil once a broker's log has the text.
+func logged(w *World, text string) error {
+	for _, b := range w.Brokers {
+		if log, err := os.ReadFile(b.LogFile); err != nil || strings.Contains(string(log), text) {
+			return err
+		}
+	}
+	return fmt.Errorf("no broker has said %q", text)
+}
