@@ -65,6 +65,10 @@ transactions: ## transactional producers and a consume-transform-produce job whi
 kafka-tools: ## Apache Kafka's command-line tools, Streams and Connect against three brokers (needs Java 17 and Maven)
 	$(GO) test -timeout 30m -count=1 -v -tags kafkatools ./localstack/kafkatools
 
+.PHONY: mirror
+mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address (needs Java 17 and Maven)
+	$(GO) test -timeout 20m -count=1 -v -tags kafkatools -run TestMovingInFromKafka ./localstack/faults
+
 exactly-once: ## Streams and Connect with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags kafkatools -run 'TestStreamsCountsOnce|TestConnectCopiesOnce' ./localstack/kafkatools
 

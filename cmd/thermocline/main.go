@@ -17,6 +17,7 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/mirror"
 	"thermocline/cmd/user"
 )
 
@@ -69,6 +70,7 @@ for as long as retention says.
   thermocline certs init                TLS and a first administrator, without internet
   thermocline user add alice            who may log in
   thermocline status                    how a cluster's brokers and shards are
+  thermocline mirror --from kafka:9092  move in from Kafka
   thermocline restore                   when all brokers are lost: from the bucket
   thermocline inspect …                 look into every file and object written`,
 		SilenceUsage:  true,
@@ -85,6 +87,7 @@ for as long as retention says.
 		etcdCommand(),
 		groupCommand(),
 		inspectCommand(),
+		mirror.Command(),
 		produceCommand(),
 		replayCommand(),
 		restoreCommand(),

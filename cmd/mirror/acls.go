@@ -1,0 +1,116 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// rule is one ACL.
+type rule struct {
+	resource              kmsg.ACLResourceType
+	pattern               kmsg.ACLResourcePatternType
+	name, principal, host string
+	operation             kmsg.ACLOperation
+	permission            kmsg.ACLPermissionType
+}
+
+// String says what the rule allows or denies.
+func (r rule) String() string {
+	return fmt.Sprintf("%v %v for %q from %s on %v %v %q", r.permission, r.operation, r.principal, r.host, r.pattern, r.resource, r.name)
+}
+
+// rules lists all ACLs of a cluster.
+func (c *cluster) rules(ctx context.Context) (map[rule]bool, error) {
+	req := kmsg.NewPtrDescribeACLsRequest()
+	req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
+	req.Operation, req.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+	resp, err := req.RequestWith(ctx, c.raw)
+	if err != nil {
+		return nil, err
+	}
+	all := map[rule]bool{}
+	for _, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			all[rule{r.ResourceType, r.ResourcePatternType, r.ResourceName, a.Principal, a.Host, a.Operation, a.PermissionType}] = true
+		}
+	}
+	return all, refusedWith(resp.ErrorCode, resp.ErrorMessage)
+}
+
+// rules returns the source's ACLs, but for those about topics that are not being mirrored,
+// and all of the target.
+func (m *mirror) rules(ctx context.Context, s *survey) (from, to map[rule]bool, err error) {
+	if !m.ACLs {
+		return nil, nil, nil
+	}
+	if from, err = m.source.rules(ctx); errors.Is(err, kerr.SecurityDisabled) {
+		return nil, nil, nil
+	} else if err != nil {
+		return nil, nil, fmt.Errorf("in the source (--acls=false leaves them out): %w", err)
+	}
+	maps.DeleteFunc(from, func(r rule, _ bool) bool { return !m.concerns(r, s) })
+	if to, err = m.target.rules(ctx); errors.Is(err, kerr.SecurityDisabled) {
+		if err = nil; len(from) > 0 {
+			err = stuck("the source has some, and the target lets everybody do everything: set super.users there, or say --acls=false")
+		}
+	}
+	return from, to, err
+}
+
+// concerns tells whether a rule is to be copied. What denies always is: a rule for a prefix
+// would allow more without it.
+func (m *mirror) concerns(r rule, s *survey) bool {
+	switch {
+	case r.resource != kmsg.ACLResourceTypeTopic || r.permission == kmsg.ACLPermissionTypeDeny || r.name == "*":
+		return true
+	case r.pattern == kmsg.ACLResourcePatternTypeLiteral:
+		_, moved := slices.BinarySearch(s.moved, r.name)
+		return m.named(r.name) && !moved
+	}
+	return m.named(r.name) || slices.ContainsFunc(s.mirrors, func(t *topic) bool { return strings.HasPrefix(t.name, r.name) })
+}
+
+// without lists the rules of a that b lacks, those that deny first.
+func without(a, b map[rule]bool) []rule {
+	list := slices.DeleteFunc(slices.Collect(maps.Keys(a)), func(r rule) bool { return b[r] })
+	slices.SortFunc(list, func(x, y rule) int { return int(x.permission - y.permission) })
+	return list
+}
+
+// followACLs creates the source's ACLs in the target. It deletes none, since nothing tells
+// a copy from one that was made there; it names those that the source does not have.
+func (m *mirror) followACLs(ctx context.Context, s *survey) error {
+	from, to, err := m.rules(ctx, s)
+	if err != nil {
+		return err
+	}
+	for _, r := range without(to, from) {
+		if m.concerns(r, s) {
+			m.say.once("only the target has the ACL %v", r)
+		}
+	}
+	for some := range slices.Chunk(without(from, to), namesAtOnce) {
+		req := kmsg.NewPtrCreateACLsRequest()
+		for _, r := range some {
+			req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
+				ResourceType: r.resource, ResourcePatternType: r.pattern, ResourceName: r.name,
+				Principal: r.principal, Host: r.host, Operation: r.operation, PermissionType: r.permission,
+			})
+		}
+		resp, err := req.RequestWith(ctx, m.target.raw)
+		if err != nil {
+			return err
+		}
+		for i, r := range resp.Results[:min(len(some), len(resp.Results))] {
+			s.add(refusedWith(r.ErrorCode, r.ErrorMessage), "creating the ACL %v", some[i])
+		}
+	}
+	return nil
+}

@@ -1,0 +1,159 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/mirrored"
+	"thermocline/wal/batch"
+)
+
+// fetchBytes is what one fetch asks for; a single larger batch comes all the same.
+const fetchBytes = 4 << 20
+
+// cluster is the source or the target.
+type cluster struct {
+	*kadm.Client
+	raw *kgo.Client
+}
+
+func newCluster(cl *kgo.Client) *cluster { return &cluster{kadm.NewClient(cl), cl} }
+
+// log is a partition as one cluster has it.
+type log struct {
+	topic      string
+	id         kadm.TopicID
+	partition  int32
+	leader     int32
+	start, end int64
+}
+
+// is tells whether an answer is about l: newer versions name topics by id alone.
+func (l *log) is(topic string, id kadm.TopicID) bool {
+	return topic == l.topic || topic == "" && id == l.id
+}
+
+// read is one partition's share of a fetch.
+type read struct {
+	*log
+	offset int64
+	// lastEpoch, unless it is -1, is the epoch of the batch that is to end at offset.
+	lastEpoch int32
+
+	batches []batch.Batch // that end at offset or later
+	hw      int64
+	err     error
+}
+
+var (
+	errUnanswered = errors.New("the answer leaves the partition out")
+	errDiverged   = stuck("the source no longer has the records that were copied last, as after an unclean election: " + startAnew)
+)
+
+// fetch reads partitions of one leader, and waits only for records that are known to be
+// there: lanes share connections.
+func (c *cluster) fetch(ctx context.Context, reads ...*read) {
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxBytes = fetchBytes
+	byNumber := map[int32][]*read{}
+	listed := map[string]int{}
+	for _, r := range reads {
+		if _, ok := listed[r.topic]; !ok {
+			listed[r.topic] = len(req.Topics)
+			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: r.topic, TopicID: r.id})
+		}
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.FetchOffset, p.LastFetchedEpoch, p.PartitionMaxBytes = r.partition, r.offset, r.lastEpoch, fetchBytes
+		t := &req.Topics[listed[r.topic]]
+		t.Partitions = append(t.Partitions, p)
+		if r.offset < r.end { // they may have to come from an object store
+			req.MinBytes, req.MaxWaitMillis = 1, 500
+		}
+		r.batches, r.err = nil, errUnanswered
+		byNumber[r.partition] = append(byNumber[r.partition], r)
+	}
+	resp, err := req.RequestWith(ctx, c.raw.Broker(int(reads[0].leader)))
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil {
+		for _, r := range reads {
+			r.err = err
+		}
+		return
+	}
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			for _, r := range byNumber[t.Partitions[i].Partition] {
+				if r.is(t.Topic, t.TopicID) {
+					r.err = r.take(&t.Partitions[i])
+				}
+			}
+		}
+	}
+}
+
+// take splits an answer into batches. Brokers cut the last one off where the bytes run out.
+func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
+	switch err := kerr.ErrorForCode(p.ErrorCode); {
+	case errors.Is(err, kerr.OffsetOutOfRange):
+		return fmt.Errorf("offset %d has just left the log", r.offset) // the next survey tells more
+	case err != nil:
+		return err
+	case p.DivergingEpoch.EndOffset >= 0:
+		return errDiverged
+	}
+	r.hw = p.HighWatermark
+	for rest := p.RecordBatches; ; {
+		b, after, err := batch.Next(rest)
+		switch {
+		case errors.Is(err, batch.ErrTruncated):
+			return nil
+		case errors.Is(err, batch.ErrMagic):
+			return stuck("it has records in a format from before Kafka 0.11, which cannot be copied unchanged: delete those, or leave the topic out (--exclude)")
+		case err != nil:
+			return err
+		case b.LastOffset() >= r.offset:
+			r.batches = append(r.batches, b)
+		}
+		rest = after
+	}
+}
+
+// write is one partition's share of a request that brings copies.
+type write struct {
+	*log
+	records []byte
+	err     error
+}
+
+// append brings copies to partitions of one leader in the target, which answers them in
+// the order in which they were named.
+func (c *cluster) append(ctx context.Context, writes []*write) {
+	req := kmsg.NewPtrProduceRequest()
+	req.Acks = -1
+	mirrored.Mark(req)
+	for _, w := range writes {
+		req.Topics = append(req.Topics, kmsg.ProduceRequestTopic{
+			Topic: w.topic, TopicID: w.id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: w.partition, Records: w.records}},
+		})
+	}
+	resp, err := req.RequestWith(ctx, c.raw.Broker(int(writes[0].leader)))
+	for i, w := range writes {
+		switch {
+		case err != nil:
+			w.err = err
+		case i >= len(resp.Topics) || len(resp.Topics[i].Partitions) != 1:
+			w.err = errUnanswered
+		default:
+			p := &resp.Topics[i].Partitions[0]
+			w.err = refusedWith(p.ErrorCode, p.ErrorMessage)
+		}
+	}
+}

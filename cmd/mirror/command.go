@@ -1,0 +1,141 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
+)
+
+const help = `Copies topics with their settings, committed offsets and ACLs from Kafka. Batches
+stay as they are, at the same offsets, with their timestamps, leader epochs and
+transactions: a consumer changes its bootstrap address and reads on.
+
+  1. thermocline mirror --from kafka:9092
+     Copies, and keeps up, while everybody works on. Stop it and start it again at
+     any time, on any machine; with compacted topics within delete.retention.ms.
+  2. thermocline mirror --from kafka:9092 --verify
+     Reads both clusters and compares. The exit code is 0 if they are equal.
+  3. Stop the producers and consumers, then
+     thermocline mirror --from kafka:9092 --cut-over
+     Copies the rest, waits until nobody uses the topics, and opens them here.
+  4. Start them with the new address.
+
+Until its cut-over a topic can be read here, refuses producers, and keeps what the
+source keeps. A group can move earlier: stop it, run --once, start it here. With
+--topics, one application moves after the other. Nothing is changed in the source.
+
+The source's user needs Read and DescribeConfigs on the topics, Describe on the groups
+and on the cluster; the one here should be a super user. Users, passwords, quotas and
+transactional ids are not copied, and neither topics nor ACLs are ever deleted here.`
+
+// options are the command's flags.
+type options struct {
+	choice
+	from, to                     cli.Cluster
+	once, verify, cutOver, force bool
+	quiet                        time.Duration
+	megabytes                    float64
+}
+
+// Command returns `thermocline mirror`.
+func Command() *cobra.Command {
+	all := pattern{".*", regexp.MustCompile("")}
+	o := &options{choice: choice{Topics: all, Groups: all}}
+	cmd := &cobra.Command{
+		Use:   "mirror --from HOST:PORT",
+		Short: "Move in from Kafka: the same records at the same offsets, groups and ACLs",
+		Long:  help,
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			err := o.run(cmd.Context(), cmd.OutOrStdout())
+			if err != nil && cmd.Context().Err() != nil {
+				return cli.Interrupted{Cause: errors.New("stopped before the end: run the same command again")}
+			}
+			return err
+		},
+	}
+	o.to.AddFlag(cmd)
+	f := cmd.Flags()
+	f.StringVar(&o.from.Bootstrap, "from", "", "brokers of the source, host:port,…")
+	o.from.Security.AddFlags(f, "from-")
+	f.Var(&o.Topics, "topics", "topics whose whole name matches; internal ones never do")
+	f.Var(&o.Exclude, "exclude", "but not these topics")
+	f.Var(&o.Groups, "groups", "groups whose offsets are copied")
+	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
+	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
+	f.BoolVar(&o.once, "once", false, "copy what is there now, and end")
+	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets and ACLs; change nothing")
+	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be taken back")
+	f.DurationVar(&o.quiet, "quiet-for", 5*time.Second, "with --cut-over: how long nobody must have used the topics in the source")
+	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone")
+	cmd.MarkFlagsMutuallyExclusive("once", "verify", "cut-over")
+	return cmd
+}
+
+func (o *options) run(ctx context.Context, out io.Writer) error {
+	switch {
+	case o.force && !o.cutOver:
+		return errors.New("--force goes with --cut-over")
+	case o.from.Bootstrap == "" && !o.force:
+		return errors.New("name the cluster to copy from, as in: thermocline mirror --from kafka:9092")
+	case !(o.megabytes >= 0):
+		return errors.New("--max-rate: write megabytes a second, or 0 for no limit")
+	}
+	target, err := o.to.Client(ctx)
+	if err != nil {
+		return fmt.Errorf("the target: %w", err)
+	}
+	defer target.Close()
+	m := &mirror{
+		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6},
+		say: voice{out: out, said: map[string]bool{}}, last: map[place]lastBatch{},
+	}
+	if o.force {
+		return m.abandonSource(ctx)
+	}
+	source, err := o.from.Client(ctx)
+	if err != nil {
+		return fmt.Errorf("the source (--from): %w", err)
+	}
+	defer source.Close()
+	m.source = newCluster(source)
+	switch {
+	case o.verify:
+		return m.verify(ctx)
+	case o.cutOver:
+		return m.cutOver(ctx, o.quiet)
+	case o.once:
+		return m.catchUp(ctx)
+	}
+	return m.follow(ctx)
+}
+
+// pattern is a flag's regular expression for whole names. The zero value matches none.
+type pattern struct {
+	text  string
+	whole *regexp.Regexp
+}
+
+func (p *pattern) matches(name string) bool { return p.whole != nil && p.whole.MatchString(name) }
+
+// Set implements pflag.Value.
+func (p *pattern) Set(text string) (err error) {
+	if _, err = regexp.Compile(text); err == nil {
+		p.text = text
+		p.whole, err = regexp.Compile("^(?:" + text + ")$")
+	}
+	return err
+}
+
+// String implements pflag.Value.
+func (p *pattern) String() string { return p.text }
+
+// Type implements pflag.Value.
+func (p *pattern) Type() string { return "regex" }

@@ -1,0 +1,197 @@
+package mirror
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/ingest/mirrored"
+	"thermocline/wal/batch"
+)
+
+const (
+	// stepsAtOnce bounds the fetches that are in memory, each twice.
+	stepsAtOnce = 16
+	// lanePartitions bounds the partitions of one request.
+	lanePartitions = 500
+	// idle is the pause of a lane that has found nothing new.
+	idle = 100 * time.Millisecond
+)
+
+// lastBatch is what is known of the batch with which a copy ends.
+type lastBatch struct {
+	end   int64 // the rest holds while the copy ends here
+	epoch int32
+	// copied: it is the source's, with the epoch that it has there.
+	copied bool
+}
+
+// place names a partition of the target.
+type place struct {
+	topic     kadm.TopicID
+	partition int32
+}
+
+func (p *pair) place() place { return place{p.to.id, p.to.partition} }
+
+// copyRecords copies until a time; unless follow is set, only up to the surveyed ends.
+// Partitions with the same two leaders share a lane: one fetch, then one append.
+func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, follow bool) {
+	routes := map[[2]int32][]*pair{}
+	for _, p := range s.pairs {
+		p.last = m.last[p.place()]
+		route := [2]int32{p.from.leader, p.to.leader}
+		routes[route] = append(routes[route], p)
+	}
+	turns := make(chan struct{}, stepsAtOnce)
+	var lanes sync.WaitGroup
+	for _, all := range routes {
+		for pairs := range slices.Chunk(all, lanePartitions) {
+			l := &lane{mirror: m, troubles: &s.troubles, pairs: pairs, turns: turns}
+			lanes.Go(func() { l.run(ctx, until, follow) })
+		}
+	}
+	lanes.Wait()
+	clear(m.last)
+	for _, p := range s.pairs {
+		m.last[p.place()] = p.last
+	}
+}
+
+// lane owns its pairs for one round. One that has trouble rests until the next survey.
+type lane struct {
+	*mirror
+	troubles *troubles
+	pairs    []*pair
+	turns    chan struct{}
+}
+
+// run makes one step at least: that is when the source is asked whether its log is still
+// the one that was copied.
+func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
+	for {
+		l.turns <- struct{}{}
+		bytes := l.step(ctx)
+		<-l.turns
+		if !follow {
+			l.pairs = slices.DeleteFunc(l.pairs, func(p *pair) bool { return p.to.end >= p.from.end })
+		}
+		wait := l.meter.copied(bytes)
+		if bytes == 0 && len(l.pairs) > 0 {
+			wait = idle
+		}
+		if !pause(ctx, wait) || len(l.pairs) == 0 || time.Now().After(until) {
+			return
+		}
+	}
+}
+
+// step copies what one fetch brings, and returns its bytes.
+func (l *lane) step(ctx context.Context) (bytes int) {
+	pairs := slices.DeleteFunc(l.pairs, func(p *pair) bool { return l.troubles.add(l.findLast(ctx, p), "%v in the target", p) })
+	if l.pairs = nil; len(pairs) == 0 {
+		return 0
+	}
+	reads := make([]*read, len(pairs))
+	for i, p := range pairs {
+		reads[i] = p.nextRead()
+	}
+	l.source.fetch(ctx, reads...)
+	var writes []*write
+	var written []*pair
+	room := mirrored.MaxBatches
+	for i, p := range pairs {
+		records, err := p.last.follow(reads[i], &room)
+		switch {
+		case l.troubles.add(err, "%v in the source", p):
+		case len(records) == 0:
+			l.pairs = append(l.pairs, p)
+		default:
+			writes, written = append(writes, &write{log: &p.to, records: records}), append(written, p)
+		}
+	}
+	if len(writes) > 0 {
+		l.target.append(ctx, writes)
+	}
+	for i, p := range written { // behind the others: the first of a fetch may take all of it
+		if !l.troubles.add(writes[i].err, "%v in the target", p) {
+			p.to.end, p.grew, l.pairs = p.last.end, true, append(l.pairs, p)
+			bytes += len(writes[i].records)
+		}
+	}
+	return bytes
+}
+
+// findLast reads the batch with which the copy ends, unless this process has written it.
+func (l *lane) findLast(ctx context.Context, p *pair) error {
+	if p.last.end == p.to.end {
+		return nil
+	}
+	if p.to.start == p.to.end {
+		p.last = lastBatch{end: p.to.end}
+		return nil
+	}
+	c := cursor{cluster: l.target, read: read{log: &p.to, offset: p.to.end - 1}, end: p.to.end}
+	b, err := c.peek(ctx)
+	if err == nil {
+		p.last = lastBatch{end: p.to.end, epoch: b.LeaderEpoch(), copied: !b.IsGap()}
+	}
+	return err
+}
+
+func (p *pair) nextRead() *read {
+	r := &read{log: &p.from, offset: max(p.to.end, p.from.start), lastEpoch: -1}
+	if p.last.copied && p.to.end > p.from.start {
+		r.lastEpoch = p.last.epoch
+	}
+	return r
+}
+
+// follow returns what continues the copy with the batches of r, as far as there is room
+// for batches, and moves on to the last of them.
+func (last *lastBatch) follow(r *read, room *int) (records []byte, err error) {
+	if r.err != nil {
+		return nil, r.err
+	}
+	add := func(b batch.Batch, copied bool) {
+		records = append(records, b...)
+		*last = lastBatch{b.LastOffset() + 1, b.LeaderEpoch(), copied}
+		*room--
+	}
+	// A gap has the epoch before it: a consumer who stands in it has that one or a later
+	// one, and would be told of a truncation if his ended below his offset (KIP-320).
+	fill := func(to int64) {
+		for last.end < to && *room > 0 {
+			add(batch.Gap(last.end, to, last.epoch), false)
+		}
+	}
+	if r.hw == r.offset { // an empty log may start above 0
+		fill(r.offset)
+	}
+	for _, b := range r.batches {
+		if b.BaseOffset() < last.end {
+			return nil, errDiverged
+		}
+		if fill(b.BaseOffset()); *room == 0 {
+			break
+		}
+		stamped := b.LeaderEpoch() >= last.epoch
+		if !stamped { // some brokers write -1
+			b.Stamp(b.BaseOffset(), last.epoch)
+		}
+		add(b, stamped)
+	}
+	return records, nil
+}
+
+// pause waits for d; false if ctx has ended.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,114 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
+)
+
+// cutOver mirrors until nobody has used the topics in the source for the time given, and
+// opens them to producers.
+func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
+	var ends map[place]int64
+	var since time.Time
+	r, err := m.run(ctx, false, func(r *round) bool {
+		reason := r.inUse(ends)
+		if reason != "" {
+			m.say.once("waiting: %s", reason)
+		}
+		still := r.whole && reason == "" && len(ends) == len(r.pairs)
+		if !still {
+			since = time.Now()
+		}
+		ends = map[place]int64{}
+		for _, p := range r.pairs {
+			ends[p.place()] = p.from.end
+		}
+		// A round that has only just copied a transaction has not seen that it is open.
+		return r.done() || still && time.Since(since) >= quiet && !slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew })
+	})
+	if err != nil {
+		return err
+	}
+	return m.release(ctx, names(r.mirrors))
+}
+
+// inUse tells who still uses the source, where partitions had these ends a round before;
+// "" if nobody does.
+func (r *round) inUse(ends map[place]int64) string {
+	for _, p := range r.pairs {
+		if end, known := ends[p.place()]; known && end != p.from.end {
+			return fmt.Sprintf("producers still write to %s in the source: stop them", p.from.topic)
+		}
+		if p.open && !p.grew {
+			return fmt.Sprintf("a transaction is open in %v: it ends with its producer's transaction.timeout.ms at the latest", p)
+		}
+	}
+	for _, g := range r.groups {
+		if g.inSource {
+			return fmt.Sprintf("group %q has members in the source: stop them, or leave it out (--groups)", g.name)
+		}
+	}
+	return ""
+}
+
+// release makes ordinary topics of mirrors.
+func (m *mirror) release(ctx context.Context, topics []string) error {
+	for _, name := range topics {
+		if err := m.alter(ctx, name, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: settings.MirrorOf}); err != nil {
+			return fmt.Errorf("cutting over %s (the same command does the rest): %w", name, err)
+		}
+	}
+	if len(topics) > 0 {
+		m.awaitRelease(ctx, topics[len(topics)-1])
+	}
+	m.say.line("%s cut over: start producers and consumers with the new bootstrap address", count(len(topics), "topic"))
+	return nil
+}
+
+// awaitRelease gives every broker some seconds to hear of the last cut-over: a producer
+// that one of them refuses does not try again.
+func (m *mirror) awaitRelease(ctx context.Context, topic string) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	mirrors := func(b *kgo.Broker) bool {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{settings.MirrorOf}}}
+		resp, err := req.RequestWith(ctx, b)
+		return err == nil && len(resp.Resources) == 1 && len(resp.Resources[0].Configs) == 1 &&
+			resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceDynamicTopicConfig
+	}
+	for slices.ContainsFunc(m.target.raw.DiscoveredBrokers(), mirrors) && pause(ctx, idle) {
+	}
+}
+
+// abandonSource cuts the chosen mirrors over as they are.
+func (m *mirror) abandonSource(ctx context.Context) error {
+	all, err := m.target.ListTopics(ctx)
+	if err != nil {
+		return err
+	}
+	var mirrors []string
+	for some := range slices.Chunk(slices.DeleteFunc(all.Names(), func(name string) bool { return !m.named(name) }), namesAtOnce) {
+		configs, err := m.target.DescribeTopicConfigs(ctx, some...)
+		if err != nil {
+			return err
+		}
+		for _, name := range some {
+			if c, err := configOf(configs, name); err != nil {
+				return fmt.Errorf("settings of %s: %w", name, err)
+			} else if c.value(settings.MirrorOf) != "" {
+				mirrors = append(mirrors, name)
+			}
+		}
+	}
+	m.say.line("transactions that were open in the source stay open: thermocline txn --help tells how to find and abort hanging ones")
+	return m.release(ctx, mirrors)
+}

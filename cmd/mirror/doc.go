@@ -1,0 +1,14 @@
+// Package mirror is `thermocline mirror`: it moves topics, committed offsets and ACLs of
+// a cluster that speaks the Kafka protocol, the source, into Thermocline, the target.
+//
+// It works in rounds. Each looks at both clusters (survey), and then makes up for the
+// differences that it has found. So the mirror keeps nothing: where a partition ends in
+// the target is where its copy goes on, after any failure and in any process. The target
+// takes a batch only at the end of its log, so that even two mirrors double nothing. The
+// source is only read.
+//
+// Batches are copied byte for byte, markers and aborted transactions too, up to the
+// source's high watermark; package ingest/mirrored has the door. Offsets that have no
+// batch in the source, below its log start or after compaction, are covered by empty ones,
+// so that the target's log has no holes: there, a hole means that an object is lost.
+package mirror

@@ -1,0 +1,125 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// group is a group of the source that has committed offsets in mirrored partitions.
+type group struct {
+	name string
+	// inSource and inTarget tell where it has members.
+	inSource, inTarget bool
+	positions          []position
+}
+
+// position is where a group is in one partition.
+type position struct {
+	pair *pair
+	from kadm.Offset
+	to   kadm.Offset // At is -1 if the target has none
+}
+
+// commit names a group's offset in a partition of the target.
+type commit struct {
+	group string
+	place
+}
+
+func hasMembers(g kadm.ListedGroup) bool {
+	return g.State != "" && g.State != "Empty" && g.State != "Dead"
+}
+
+// groups lists the chosen groups, with their offsets in both clusters.
+func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
+	from, err := m.source.ListGroups(ctx)
+	s.add(err, "the source's groups")
+	to, err := m.target.ListGroups(ctx)
+	if s.add(err, "the target's groups") {
+		return nil
+	}
+	pairs := map[string][]*pair{}
+	for _, p := range s.pairs {
+		pairs[p.from.topic] = append(pairs[p.from.topic], p)
+	}
+	chosen := slices.DeleteFunc(from.Groups(), func(name string) bool {
+		return !m.Groups.matches(name) || from[name].ProtocolType == "share"
+	})
+	for some := range slices.Chunk(chosen, namesAtOnce) {
+		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, some...)
+		for _, name := range some {
+			if s.add(cmp.Or(fetchError(theirs[name]), fetchError(ours[name])), "offsets of group %q", name) {
+				continue
+			}
+			if at := positions(pairs, theirs[name].Fetched, ours[name].Fetched); len(at) > 0 {
+				list = append(list, group{name, hasMembers(from[name]), hasMembers(to[name]), at})
+			}
+		}
+	}
+	return list
+}
+
+func fetchError(r kadm.FetchOffsetsResponse) error {
+	if errors.Is(r.Err, kerr.GroupIDNotFound) {
+		return nil
+	}
+	return cmp.Or(r.Err, r.Fetched.Error())
+}
+
+func positions(pairs map[string][]*pair, from, to kadm.OffsetResponses) (list []position) {
+	for topic, offsets := range from {
+		for _, p := range pairs[topic] {
+			theirs, committed := offsets[p.from.partition]
+			ours, known := to.Lookup(topic, p.from.partition)
+			if !known {
+				ours.At = -1
+			}
+			if committed && theirs.At >= 0 {
+				list = append(list, position{p, theirs.Offset, ours.Offset})
+			}
+		}
+	}
+	return list
+}
+
+// wanted is the offset for the target: none beyond the copy's end, where a consumer would
+// be told to begin anew.
+func (p *position) wanted() kadm.Offset {
+	o := p.from
+	if o.TopicID = p.pair.to.id; o.At > p.pair.to.end {
+		o.At, o.LeaderEpoch = p.pair.to.end, -1
+	}
+	return o
+}
+
+// followGroups commits the source's offsets in the target. An offset there goes back only
+// if it is known to be a copy: any other is of a group that has moved already, and read on.
+func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
+	copies := map[commit]int64{}
+	for _, g := range groups {
+		var due kadm.Offsets
+		for _, p := range g.positions {
+			k, want := commit{g.name, p.pair.place()}, p.wanted()
+			if was, ok := m.commits[k]; p.to.At > want.At && (!ok || was != p.to.At) {
+				m.say.once("group %q is further on in the target, and stays there", g.name)
+				continue
+			}
+			if copies[k] = want.At; p.to.At != want.At {
+				due.Add(want)
+			}
+		}
+		switch {
+		case len(due) == 0:
+		case g.inTarget:
+			m.say.once("group %q has members in the target: its offsets are left to them", g.name)
+		default:
+			s.add(m.target.CommitAllOffsets(ctx, g.name, due), "committing for group %q in the target", g.name)
+		}
+	}
+	m.commits = copies
+}

@@ -1,0 +1,171 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+const (
+	// A round copies for shortestRound, or for surveyShare times as long as all else in
+	// it takes, up to longestRound: large clusters are not asked about everything all the time.
+	shortestRound = 2 * time.Second
+	longestRound  = 30 * time.Second
+	surveyShare   = 10
+	// breath is the pause between rounds that end early.
+	breath = 300 * time.Millisecond
+	// patience is how long a run that is to end tries while nothing is copied.
+	patience = 2 * time.Minute
+)
+
+// choice is what is to be mirrored.
+type choice struct {
+	Topics, Exclude, Groups pattern
+	ACLs                    bool
+}
+
+func (c *choice) named(topic string) bool {
+	return c.Topics.matches(topic) && !c.Exclude.matches(topic)
+}
+
+func (c *choice) chosen(t kadm.TopicDetail) bool { return !t.IsInternal && c.named(t.Topic) }
+
+// mirror is one run of the command. It belongs to one goroutine, but for the clusters and
+// the meter, which lanes use.
+type mirror struct {
+	choice
+	source, target *cluster
+	say            voice
+	meter          meter
+	trend          trend
+	// Of the round before: what copies ended with, the offsets in the target that were the
+	// source's, and how long all but the copying took.
+	last     map[place]lastBatch
+	commits  map[commit]int64
+	overhead time.Duration
+}
+
+// round is a survey, and what was done about it.
+type round struct {
+	survey
+	groups []group
+	// grown: partitions were made in the target, which the next round will copy.
+	grown bool
+	// whole: the target has all that the survey found in the source.
+	whole bool
+}
+
+// done tells that every chosen topic has been cut over.
+func (r *round) done() bool { return r.whole && len(r.mirrors) == 0 }
+
+func (s *survey) lag() (sum int64) {
+	for _, p := range s.pairs {
+		sum += p.lag()
+	}
+	return sum
+}
+
+// round brings the target nearer to the source. With follow it copies what comes meanwhile too.
+func (m *mirror) round(ctx context.Context, follow bool) *round {
+	r, began := &round{}, time.Now()
+	s := &r.survey
+	m.say.nextRound()
+	if s.add(m.look(ctx, s), "mirror") {
+		return r
+	}
+	if len(s.mirrors) > 0 { // before the records that they guard
+		s.add(m.followACLs(ctx, s), "ACLs")
+	}
+	r.grown = m.followTopics(ctx, s)
+	if len(s.pairs) > 0 {
+		if len(m.trend) == 0 {
+			m.trend.add(sample{time.Now(), 0, s.lag()})
+		}
+		copying := time.Now()
+		m.copyRecords(ctx, s, copying.Add(min(max(shortestRound, surveyShare*m.overhead), longestRound)), follow)
+		copied := time.Since(copying)
+		m.followStarts(ctx, s)
+		r.groups = m.groups(ctx, s)
+		m.followGroups(ctx, s, r.groups)
+		m.overhead = time.Since(began) - copied
+		m.trend.add(sample{time.Now(), m.meter.total(), s.lag()})
+	}
+	r.whole = !r.grown && len(s.first()) == 0 && !slices.ContainsFunc(s.pairs, func(p *pair) bool { return p.to.end < p.from.end })
+	return r
+}
+
+func (m *mirror) status(r *round) string {
+	line := fmt.Sprintf("%s, %s: %v", count(len(r.mirrors), "topic"), count(len(r.groups), "group"), m.trend)
+	if len(r.first()) > 0 {
+		line += ", but for what has trouble"
+	}
+	return line
+}
+
+// run makes rounds until one is enough. With follow it bears all trouble for as long as
+// any topic can be copied; else it ends with trouble that lasts.
+func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool) (*round, error) {
+	well, troubled := time.Now(), false
+	for {
+		before := m.meter.total()
+		r := m.round(ctx, follow)
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		if enough(r) {
+			return r, nil
+		}
+		trouble, moving := r.first(), m.meter.total() > before
+		switch {
+		case len(trouble) > 0 && lasts(trouble[0]) && (!follow || len(r.mirrors) == 0 && !r.grown):
+			return nil, errors.Join(trouble...)
+		case len(trouble) == 0 || moving:
+			well = time.Now()
+		case !follow && time.Since(well) > patience:
+			return nil, errors.Join(trouble...)
+		}
+		for _, err := range trouble {
+			if troubled || lasts(err) { // a new leader is not worth a word
+				m.say.once("%v", err)
+			}
+		}
+		if troubled = len(trouble) > 0; len(r.pairs) > 0 {
+			m.say.status(m.status(r))
+		}
+		if !moving {
+			pause(ctx, breath)
+		}
+	}
+}
+
+const allMoved = "every chosen topic has been cut over: there is nothing left to mirror"
+
+// follow mirrors until the cut-over, or until ctx ends.
+func (m *mirror) follow(ctx context.Context) error {
+	_, err := m.run(ctx, true, (*round).done)
+	switch {
+	case err == nil:
+		m.say.line(allMoved)
+	case ctx.Err() != nil:
+		m.say.line("stopped: the same command goes on from here")
+		return nil
+	}
+	return err
+}
+
+// catchUp mirrors what the source has now.
+func (m *mirror) catchUp(ctx context.Context) error {
+	r, err := m.run(ctx, false, func(r *round) bool { return r.whole })
+	switch {
+	case err != nil:
+	case r.done():
+		m.say.line(allMoved)
+	default:
+		m.say.line("%s", m.status(r))
+	}
+	return err
+}

@@ -1,0 +1,93 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/wal/batch"
+)
+
+func batchAt(offset int64, epoch int32, values ...string) batch.Batch {
+	b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: offset, LeaderEpoch: epoch})
+	for _, v := range values {
+		b.Add(1000, []byte("key"), []byte(v))
+	}
+	return b.Build()
+}
+
+func TestGapsAreCovered(t *testing.T) {
+	three := read{offset: 10, hw: 99, batches: []batch.Batch{batchAt(12, 4, "a", "b"), batchAt(14, -1, "c"), batchAt(20, 6, "d")}}
+	for name, c := range map[string]struct {
+		read read
+		room int
+		want string // first-last@epoch/records
+	}{
+		"compacted":        {three, 9, "10-11@3/0 12-13@4/2 14-14@4/1 15-19@4/0 20-20@6/1 "},
+		"request is full":  {three, 2, "10-11@3/0 12-13@4/2 "},
+		"nothing came":     {read{offset: 50, hw: 99}, 9, ""},
+		"empty, far ahead": {read{offset: 3e9, hw: 3e9}, 9, "10-2147483656@3/0 2147483657-2999999999@3/0 "},
+	} {
+		last, found := lastBatch{end: 10, epoch: 3}, ""
+		records, err := last.follow(&c.read, &c.room)
+		for err == nil && len(records) > 0 {
+			var b batch.Batch
+			if b, records, err = batch.Next(records); err == nil {
+				found += fmt.Sprintf("%d-%d@%d/%d ", b.BaseOffset(), b.LastOffset(), b.LeaderEpoch(), b.Count())
+				_, err = batch.CheckCopy(b)
+			}
+		}
+		if err != nil || found != c.want {
+			t.Errorf("%s: expected %q, found %q, %v", name, c.want, found, err)
+		}
+	}
+	inside, room := lastBatch{end: 13}, 9
+	if _, err := inside.follow(&three, &room); !errors.Is(err, errDiverged) {
+		t.Errorf("a batch across the copy's end: %v", err)
+	}
+}
+
+func TestDifferencesAreFound(t *testing.T) {
+	whole := batchAt(5, 1, "a", "b")
+	cleaned, err := batch.Retain(whole, 5000, func(r batch.Record) bool { return r.OffsetDelta == 1 })
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		theirs, ours     batch.Batch
+		same, ifCompacts bool
+	}{
+		"copy":          {whole, batchAt(5, 1, "a", "b"), true, true},
+		"cleaned since": {cleaned, whole, false, true},
+		"record lost":   {whole, cleaned, false, false},
+		"value":         {whole, batchAt(5, 1, "a", "c"), false, false},
+		"offset":        {whole, batchAt(6, 1, "a", "b"), false, false},
+		"epoch":         {whole, batchAt(5, 2, "a", "b"), false, false},
+	} {
+		if sameBatch(c.theirs, c.ours, false) != c.same || sameBatch(c.theirs, c.ours, true) != c.ifCompacts {
+			t.Errorf("%s: expected %v, and %v in a compacted topic", name, c.same, c.ifCompacts)
+		}
+	}
+}
+
+func TestCutOverWaitsForEverybody(t *testing.T) {
+	for says, r := range map[string]*round{
+		"producers":   {survey: survey{pairs: []*pair{{from: log{end: 8}}}}},
+		"transaction": {survey: survey{pairs: []*pair{{from: log{end: 7}, open: true}}}},
+		"members":     {groups: []group{{inSource: true}}},
+	} {
+		if reason := r.inUse(map[place]int64{{}: 7}); !strings.Contains(reason, says) {
+			t.Errorf("expected to wait for %s, found %q", says, reason)
+		}
+	}
+}
+
+func TestTimeLeftFollowsTheLag(t *testing.T) {
+	for lag, want := range map[int64]string{0: "2.0 MB/s, caught up", 750: "750 records behind, 31s left", 1200: "not catching up yet"} {
+		if found := (trend{{time.Unix(0, 0), 0, 1000}, {time.Unix(10, 0), 20e6, lag}}).String(); !strings.HasSuffix(found, want) {
+			t.Errorf("expected …%s, found %s", want, found)
+		}
+	}
+}

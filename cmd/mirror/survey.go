@@ -1,0 +1,176 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/metadata/settings"
+)
+
+// survey is one look at both clusters.
+type survey struct {
+	troubles
+	// missing are chosen topics that the target lacks, mirrors those that it has as mirrors.
+	missing, mirrors []*topic
+	// moved are the names of those that have been cut over.
+	moved []string
+	pairs []*pair // of the mirrors, by topic and number
+}
+
+// topic is a topic of the source, and what the target has of it.
+type topic struct {
+	name string
+	// origin names it among all topics of all clusters: the value of settings.MirrorOf.
+	origin               string
+	from, to             kadm.TopicDetail
+	fromConfig, toConfig config
+}
+
+// pair is a partition in both clusters. to.end rises while it is copied.
+type pair struct {
+	from, to  log
+	compacted bool
+	// open: a transaction was open at the end of the copy when it was surveyed.
+	open bool
+	// grew: something has been copied since.
+	grew bool
+	last lastBatch
+}
+
+// String names the partition.
+func (p *pair) String() string { return fmt.Sprintf("%s/%d", p.from.topic, p.from.partition) }
+
+// lag is how many offsets are still to be copied.
+func (p *pair) lag() int64 { return max(p.from.end-max(p.to.end, p.from.start), 0) }
+
+// look surveys both clusters, and changes nothing. Its error concerns all topics.
+func (m *mirror) look(ctx context.Context, s *survey) error {
+	fresh := kadm.WithAuthorizedOps(ctx) // passes by the client's cache, which may leave topics out
+	from, err := m.source.Metadata(fresh)
+	if err != nil {
+		return fmt.Errorf("the source's topics: %w", err)
+	}
+	to, err := m.target.Metadata(fresh)
+	if err != nil {
+		return fmt.Errorf("the target's topics: %w", err)
+	}
+	if from.Cluster == to.Cluster {
+		return stuck("source and target are the same cluster: name the target with --bootstrap-server")
+	}
+	var present []*topic
+	for _, d := range from.Topics.Sorted() {
+		if !m.chosen(d) || s.add(d.Err, "topic %s in the source", d.Topic) {
+			continue
+		}
+		t := &topic{name: d.Topic, origin: from.Cluster + "/" + d.ID.String(), from: d, to: to.Topics[d.Topic]}
+		if t.to.Topic == "" {
+			s.missing = append(s.missing, t)
+		} else {
+			present = append(present, t)
+		}
+	}
+	for some := range slices.Chunk(present, namesAtOnce) {
+		if err := m.sort(ctx, s, some); err != nil {
+			return err
+		}
+	}
+	for some := range slices.Chunk(s.mirrors, namesAtOnce) {
+		m.measure(ctx, s, some)
+	}
+	if len(present)+len(s.missing) == 0 {
+		return stuck("the source shows no topic that is chosen: see --topics, and whether its user may describe them")
+	}
+	return nil
+}
+
+// namesAtOnce bounds the topics, groups or ACLs of one request.
+const namesAtOnce = 200
+
+func names(topics []*topic) []string {
+	list := make([]string, len(topics))
+	for i, t := range topics {
+		list[i] = t.name
+	}
+	return list
+}
+
+// sort finds out what the target's topics of the same names are.
+func (m *mirror) sort(ctx context.Context, s *survey, topics []*topic) error {
+	from, err := m.source.DescribeTopicConfigs(ctx, names(topics)...)
+	if err != nil {
+		return fmt.Errorf("settings in the source: %w", err)
+	}
+	to, err := m.target.DescribeTopicConfigs(ctx, names(topics)...)
+	if err != nil {
+		return fmt.Errorf("settings in the target: %w", err)
+	}
+	for _, t := range topics {
+		var fromErr, toErr error
+		t.fromConfig, fromErr = configOf(from, t.name)
+		t.toConfig, toErr = configOf(to, t.name)
+		switch origin := t.toConfig.value(settings.MirrorOf); {
+		case s.add(cmp.Or(fromErr, toErr), "settings of %s", t.name):
+		case origin == t.origin:
+			s.mirrors = append(s.mirrors, t)
+		case origin != "":
+			s.add(stuck("the target mirrors another one of that name, since deleted or of another cluster: "+startAnew), "topic %s", t.name)
+		case t.toConfig.own(settings.EpochBase):
+			s.moved = append(s.moved, t.name)
+		default:
+			s.add(stuck("the target has a topic of that name that is no mirror: delete it there, or leave it out (--exclude)"), "topic %s", t.name)
+		}
+	}
+	return nil
+}
+
+// measure finds where the partitions of mirrors begin and end. The target comes first: so
+// it is never found ahead of the source because another mirror is at work.
+func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
+	listings := [...]func(context.Context, ...string) (kadm.ListedOffsets, error){
+		m.target.ListStartOffsets, m.target.ListEndOffsets, m.target.ListCommittedOffsets, m.source.ListStartOffsets, m.source.ListEndOffsets,
+	}
+	var lists [len(listings)]kadm.ListedOffsets
+	var failed [len(listings)]error
+	for i, list := range listings {
+		lists[i], failed[i] = list(ctx, names(topics)...) // with an error, some brokers may have answered
+	}
+	for _, t := range topics {
+		for n := range int32(min(len(t.from.Partitions), len(t.to.Partitions))) {
+			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts()}
+			var stable int64
+			var err error
+			for i, into := range []*int64{&p.to.start, &p.to.end, &stable, &p.from.start, &p.from.end} {
+				listed, ok := lists[i].Lookup(t.name, n)
+				if !ok {
+					listed.Err = cmp.Or(failed[i], errUnanswered)
+				}
+				*into, err = listed.Offset, cmp.Or(err, listed.Err)
+			}
+			if p.open = stable < p.to.end; !s.add(cmp.Or(err, p.check()), "%v", p) {
+				s.pairs = append(s.pairs, p)
+			}
+		}
+	}
+}
+
+func logOf(t *kadm.TopicDetail, n int32) log {
+	return log{topic: t.Topic, id: t.ID, partition: n, leader: t.Partitions[n].Leader}
+}
+
+// check tells why a copy cannot go on from where it ends.
+func (p *pair) check() error {
+	switch {
+	case p.from.leader < 0 || p.to.leader < 0:
+		return errors.New("it has no leader")
+	case p.to.end > p.from.end:
+		return errDiverged
+	case p.open && p.to.end < p.from.start:
+		return stuck("the source has deleted records that were not copied yet, and with them how a transaction ended: " + startAnew)
+	}
+	return nil
+}

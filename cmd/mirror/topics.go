@@ -1,0 +1,132 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
+)
+
+// epochRoom is how often a partition of the source may change its leader while it is
+// mirrored: the target's own epochs begin that far above.
+const epochRoom = 100_000
+
+// config is what is in force for a topic, by name.
+type config map[string]kadm.Config
+
+func configOf(all kadm.ResourceConfigs, topic string) (config, error) {
+	r, err := all.On(topic, nil)
+	c := config{}
+	for _, one := range r.Configs {
+		c[one.Key] = one
+	}
+	return c, cmp.Or(err, refused(r.Err, r.ErrMessage))
+}
+
+func (c config) value(name string) string {
+	one := c[name]
+	return one.MaybeValue()
+}
+
+// own tells whether the topic itself sets a value.
+func (c config) own(name string) bool { return c[name].Source == kmsg.ConfigSourceDynamicTopicConfig }
+
+func (c config) compacts() bool { return strings.Contains(c.value("cleanup.policy"), "compact") }
+
+// settingsToCopy returns what is to be set in the target, and the topic's own settings
+// that have no place there. What a topic inherits from the source's brokers counts as well:
+// records that are kept for ever there must not go after a week here.
+func (t *topic) settingsToCopy() (changes []kadm.AlterConfig, leftOut []string) {
+	for _, name := range slices.Sorted(maps.Keys(t.fromConfig)) {
+		value, own := t.fromConfig[name].Value, t.fromConfig.own(name)
+		row, known := settings.OfTopics.Lookup(name)
+		switch {
+		case value == nil || strings.HasPrefix(name, "thermocline."):
+		case !known || aboutReplicas(name) || settings.CheckTopic(map[string]string{name: *value}, settings.Limits{}) != nil:
+			if own {
+				leftOut = append(leftOut, name+"="+*value)
+			}
+		case own && !t.toConfig.own(name), *value != t.toConfig.value(name) && (own || row.Handling == settings.Honoured):
+			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
+		}
+	}
+	return changes, leftOut
+}
+
+// aboutReplicas tells the settings that mean something only with the source's brokers.
+func aboutReplicas(name string) bool { return strings.HasSuffix(name, ".replicas") }
+
+// followTopics gives the target the source's topics, partitions and settings, and tells
+// whether there are partitions now that the survey has not.
+func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
+	for _, t := range s.missing {
+		if !s.add(m.create(ctx, t), "creating %s in the target", t.name) {
+			m.say.once("mirroring %s", t.name)
+			grown = true
+		}
+	}
+	for _, t := range s.mirrors {
+		if n := len(t.from.Partitions); n > len(t.to.Partitions) {
+			r, err := m.target.UpdatePartitions(ctx, n, t.name)
+			if err = cmp.Or(err, r.Error()); errors.Is(err, kerr.InvalidPartitions) {
+				err = errors.New(r[t.name].ErrMessage) // it passes if the survey was behind
+			}
+			grown = !s.add(err, "adding partitions to %s", t.name) || grown
+		}
+		changes, leftOut := t.settingsToCopy()
+		if len(leftOut) > 0 {
+			m.say.once("%s: not copied, since it does not apply here: %s", t.name, strings.Join(leftOut, ", "))
+		}
+		if len(changes) > 0 {
+			s.add(m.alter(ctx, t.name, changes...), "settings of %s in the target", t.name)
+		}
+	}
+	return grown
+}
+
+// create makes a mirror. Its settings follow in the next round, when the target has told
+// what is in force there; none of them acts on a mirror.
+func (m *mirror) create(ctx context.Context, t *topic) error {
+	var epoch int32
+	for _, p := range t.from.Partitions {
+		epoch = max(epoch, p.LeaderEpoch)
+	}
+	base := strconv.Itoa(int(epoch) + epochRoom)
+	r, err := m.target.CreateTopic(ctx, int32(len(t.from.Partitions)), -1, map[string]*string{settings.MirrorOf: &t.origin, settings.EpochBase: &base}, t.name)
+	if errors.Is(err, kerr.TopicAlreadyExists) {
+		return nil // the next survey tells whose it is
+	}
+	return refused(err, r.ErrMessage)
+}
+
+func (m *mirror) alter(ctx context.Context, topic string, changes ...kadm.AlterConfig) error {
+	all, err := m.target.AlterTopicConfigs(ctx, changes, topic)
+	if err != nil {
+		return err
+	}
+	r, err := all.On(topic, nil)
+	return cmp.Or(err, refused(r.Err, r.ErrMessage))
+}
+
+// followStarts deletes in the target what the source has deleted.
+func (m *mirror) followStarts(ctx context.Context, s *survey) {
+	var starts kadm.Offsets
+	for _, p := range s.pairs {
+		if start := min(p.from.start, p.to.end); start > p.to.start {
+			starts.AddOffset(p.to.topic, p.to.partition, start, -1)
+		}
+	}
+	if len(starts) > 0 {
+		r, err := m.target.DeleteRecords(ctx, starts)
+		s.add(cmp.Or(err, r.Error()), "moving log starts in the target")
+	}
+}

@@ -1,0 +1,183 @@
+package mirror
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/cmd/cli"
+	"thermocline/wal/batch"
+)
+
+// cursor reads a log's batches in order, up to end.
+type cursor struct {
+	cluster *cluster
+	read    read
+	end     int64
+}
+
+// peek returns the next batch; nil at the end. An answer may be empty while a broker
+// fetches from its object store.
+func (c *cursor) peek(ctx context.Context) (batch.Batch, error) {
+	r := &c.read
+	for began := time.Now(); len(r.batches) == 0 && r.offset < c.end; {
+		r.lastEpoch = -1
+		if c.cluster.fetch(ctx, r); r.err != nil {
+			return nil, r.err
+		}
+		if len(r.batches) == 0 && (!pause(ctx, idle) || time.Since(began) > longestRound) {
+			return nil, fmt.Errorf("nothing comes from offset %d on", r.offset)
+		}
+	}
+	if len(r.batches) == 0 || r.batches[0].BaseOffset() >= c.end {
+		return nil, nil
+	}
+	return r.batches[0], nil
+}
+
+// next returns the next batch that has records, and passes it; nil at the end.
+func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
+	for {
+		b, err := c.peek(ctx)
+		if b == nil {
+			return nil, err
+		}
+		if c.read.offset, c.read.batches = b.LastOffset()+1, c.read.batches[1:]; b.Count() > 0 {
+			return b, nil
+		}
+	}
+}
+
+// compare reads a partition from both clusters, as far as it has been copied. Of a
+// compacted one the target may have more: what the source has cleaned away since.
+func (m *mirror) compare(ctx context.Context, p *pair) error {
+	if p.to.start > p.from.start {
+		return stuck(fmt.Sprintf("starts at offset %d in the source, at %d in the target", p.from.start, p.to.start))
+	}
+	source := cursor{m.source, read{log: &p.from, offset: p.from.start}, p.to.end}
+	target := cursor{m.target, read{log: &p.to, offset: p.from.start}, p.to.end}
+	for {
+		theirs, err := source.next(ctx)
+		if err != nil {
+			return fmt.Errorf("reading the source: %w", err)
+		}
+		ours, err := target.next(ctx)
+		for ; ours != nil && (theirs == nil || ours.LastOffset() < theirs.BaseOffset()); ours, err = target.next(ctx) {
+			if !p.compacted {
+				return stuck(fmt.Sprintf("only the target has records at offset %d", ours.BaseOffset()))
+			}
+		}
+		switch {
+		case err != nil:
+			return fmt.Errorf("reading the target: %w", err)
+		case theirs == nil:
+			return nil
+		case ours == nil || !sameBatch(theirs, ours, p.compacted):
+			return stuck(fmt.Sprintf("the batch at offset %d differs: %s", theirs.BaseOffset(), startAnew))
+		}
+		if wait := m.meter.copied(len(theirs)); wait > 0 {
+			pause(ctx, wait)
+		}
+	}
+}
+
+// sameBatch tells whether ours is a copy of theirs, or of what that was before compaction.
+func sameBatch(theirs, ours batch.Batch, compacted bool) bool {
+	if theirs.LeaderEpoch() < 0 { // see follow
+		theirs.Stamp(theirs.BaseOffset(), ours.LeaderEpoch())
+	}
+	if same := bytes.Equal(theirs, ours); same || !compacted {
+		return same
+	}
+	digest := func(b batch.Batch, r batch.Record) [sha256.Size]byte {
+		return sha256.Sum256(fmt.Appendf(nil, "%d %d %d %d %x %t %x %x",
+			b.BaseOffset()+int64(r.OffsetDelta), b.LeaderEpoch(), b.ProducerID(), r.Timestamp, r.Key, r.Value == nil, r.Value, r.Headers))
+	}
+	have, all := map[[sha256.Size]byte]bool{}, true
+	err := errors.Join(
+		batch.Iterate(ours, func(r batch.Record) bool { have[digest(ours, r)] = true; return true }),
+		batch.Iterate(theirs, func(r batch.Record) bool { all = have[digest(theirs, r)]; return all }),
+	)
+	return all && err == nil
+}
+
+// verify compares all that is mirrored, and changes nothing.
+func (m *mirror) verify(ctx context.Context) error {
+	s := &survey{}
+	if err := m.look(ctx, s); err != nil {
+		return err
+	}
+	if len(s.moved) > 0 {
+		m.say.line("not compared, since they have gone their own way after the cut-over: %s", count(len(s.moved), "topic"))
+	}
+	groups := m.groups(ctx, s)
+	pending := m.pending(ctx, s, groups)
+	stop := cli.ReportProgress(m.say.out, func(bool) string { return fmt.Sprintf("%.1f MB compared", float64(m.meter.total())/1e6) })
+	var readers errgroup.Group
+	readers.SetLimit(stepsAtOnce)
+	for _, p := range s.pairs {
+		readers.Go(func() error {
+			s.add(m.compare(ctx, p), "%v", p)
+			return ctx.Err()
+		})
+	}
+	err := readers.Wait()
+	stop()
+	switch {
+	case err != nil:
+		return err
+	case len(s.first()) > 0:
+		return errors.Join(s.first()...)
+	case len(pending) > 0:
+		return fmt.Errorf("the records that were copied are equal, but the target is behind:\n%w", errors.Join(pending...))
+	case len(s.mirrors) == 0:
+		return errors.New("nothing was compared: --verify is for before the cut-over")
+	}
+	m.say.line("equal: %s, %s, %s", count(len(s.mirrors), "topic"), count(len(s.pairs), "partition"), count(len(groups), "group"))
+	return nil
+}
+
+// pending lists some of what a round would copy.
+func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error {
+	var list troubles
+	lacks := func(format string, args ...any) { list.add(errors.New("not copied yet"), format, args...) }
+	for _, t := range s.missing {
+		lacks("topic %s", t.name)
+	}
+	for _, t := range s.mirrors {
+		if more := len(t.from.Partitions) - len(t.to.Partitions); more > 0 {
+			lacks("%s of %s", count(more, "partition"), t.name)
+		} else if more < 0 {
+			s.add(stuck("it has more partitions in the target, so keys would go to other ones: "+startAnew), "topic %s", t.name)
+		}
+		changes, _ := t.settingsToCopy()
+		for _, c := range changes {
+			lacks("%s=%s of %s", c.Name, *c.Value, t.name)
+		}
+	}
+	from, to, err := m.rules(ctx, s)
+	s.add(err, "ACLs")
+	for _, r := range without(from, to) {
+		lacks("the ACL %v", r)
+	}
+	for _, p := range s.pairs {
+		if p.to.end < p.from.end {
+			lacks("offsets %d to %d of %v", p.to.end, p.from.end-1, p)
+		}
+	}
+	for _, g := range groups {
+		for _, p := range g.positions {
+			if p.to.At < p.wanted().At {
+				lacks("offset %d of group %q in %v", p.from.At, g.name, p.pair)
+			} else if p.to.At > p.from.At {
+				m.say.once("group %q is further on in the target", g.name)
+			}
+		}
+	}
+	return list.first()
+}

@@ -1,0 +1,205 @@
+package faults_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
+	"thermocline/localstack/processes"
+)
+
+// migration is a source with all that makes a log hard to copy, and its target.
+type migration struct {
+	t              *testing.T
+	ctx            context.Context
+	from, to       []string
+	source, target *kadm.Client
+}
+
+func newMigration(t *testing.T, ctx context.Context, from, to []string) *migration {
+	m := &migration{t: t, ctx: ctx, from: from, to: to}
+	m.source, m.target = kadm.NewClient(m.client(from)), kadm.NewClient(m.client(to))
+	return m
+}
+
+func (m *migration) client(at []string, opts ...kgo.Opt) *kgo.Client {
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(at...), kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1))...)
+	must(m.t, err)
+	m.t.Cleanup(cl.Close)
+	return cl
+}
+
+func (m *migration) mirror(ctx context.Context, args ...string) (string, error) {
+	return faults.CLI(ctx, binary, append([]string{"mirror", "--from", strings.Join(m.from, ","), "-b", strings.Join(m.to, ",")}, args...)...)
+}
+
+func (m *migration) mustMirror(args ...string) {
+	m.t.Helper()
+	out, err := m.mirror(m.ctx, args...)
+	must(m.t, err)
+	m.t.Logf("mirror %v:\n%s", args, out)
+}
+
+// fails waits until the command fails, and says each of these.
+func (m *migration) fails(flag string, says ...string) {
+	m.t.Helper()
+	must(m.t, faults.Until(m.ctx, "mirror "+flag+" fails", func() error {
+		out, err := m.mirror(m.ctx, flag)
+		if err == nil || slices.ContainsFunc(says, func(s string) bool { return !strings.Contains(out, s) }) {
+			return fmt.Errorf("expected %q, found: %s", says, out)
+		}
+		return nil
+	}))
+}
+
+func (m *migration) create(topic string, partitions int32, config ...string) {
+	values := map[string]*string{}
+	for _, c := range config {
+		name, value, _ := strings.Cut(c, "=")
+		values[name] = &value
+	}
+	_, err := m.source.CreateTopic(m.ctx, partitions, -1, values, topic)
+	must(m.t, err)
+}
+
+func (m *migration) send(cl *kgo.Client, topic string, n int) error {
+	records := make([]*kgo.Record, n)
+	for i := range records {
+		records[i] = &kgo.Record{Topic: topic, Key: fmt.Append(nil, i), Value: fmt.Append(nil, time.Now()), Headers: []kgo.RecordHeader{{Key: "h"}}}
+	}
+	return cl.ProduceSync(m.ctx, records...).FirstErr()
+}
+
+// fill leaves a transaction open, and returns its producer.
+func (m *migration) fill() *kgo.Client {
+	m.create("orders", 1, "retention.ms=-1", "min.insync.replicas=1")
+	m.create("trimmed", 1, "message.timestamp.type=LogAppendTime")
+	m.create("emptied", 1)
+	for _, codec := range []kgo.CompressionCodec{kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression()} {
+		cl := m.client(m.from, kgo.ProducerBatchCompression(codec))
+		must(m.t, errors.Join(m.send(cl, "orders", 50), m.send(cl, "trimmed", 50), m.send(cl, "emptied", 50)))
+	}
+	var starts kadm.Offsets
+	starts.AddOffset("trimmed", 0, 77, -1) // inside a batch
+	starts.AddOffset("emptied", 0, 200, -1)
+	deleted, err := m.source.DeleteRecords(m.ctx, starts)
+	must(m.t, errors.Join(err, deleted.Error()))
+	long := m.client(m.from, kgo.TransactionalID("long"), kgo.TransactionTimeout(10*time.Minute))
+	short := m.client(m.from, kgo.TransactionalID("short"))
+	must(m.t, long.BeginTransaction())
+	for i := range 4 {
+		must(m.t, errors.Join(m.send(long, "orders", 3), short.BeginTransaction(), m.send(short, "orders", 5), short.EndTransaction(m.ctx, i%2 == 0)))
+	}
+	return long
+}
+
+// committed is what a consumer of committed records gets of a topic with one partition.
+func (m *migration) committed(at []string, topic string, end int64) (log []string) {
+	cl := m.client(at, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+	defer cl.Close()
+	for next := int64(0); next < end; {
+		fetches := cl.PollFetches(m.ctx)
+		must(m.t, fetches.Err())
+		for r := range fetches.RecordsAll() {
+			if next = r.Offset + 1; next <= end {
+				log = append(log, fmt.Sprint(r.Offset, r.LeaderEpoch, r.ProducerID, r.Timestamp, r.Attrs, r.Key, r.Value, r.Headers))
+			}
+		}
+	}
+	return log
+}
+
+// same compares by a consumer's eyes, not by the mirror's own.
+func (m *migration) same(topics ...string) {
+	m.t.Helper()
+	ends, err := m.source.ListEndOffsets(m.ctx, topics...)
+	must(m.t, errors.Join(err, ends.Error()))
+	for _, topic := range topics {
+		end := ends[topic][0].Offset
+		if theirs, ours := m.committed(m.from, topic, end), m.committed(m.to, topic, end); len(theirs) == 0 || !slices.Equal(theirs, ours) {
+			m.t.Fatalf("%s: %d records in the source, %d or other ones in the target", topic, len(theirs), len(ours))
+		}
+	}
+}
+
+func (m *migration) roll(topics ...string) {
+	for _, topic := range topics {
+		_, err := faults.CLI(m.ctx, binary, "topic", "roll", topic, "--wait", "-b", strings.Join(m.to, ","))
+		must(m.t, err)
+	}
+}
+
+func (m *migration) commit(in *kadm.Client, group string, at int64) {
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, at, -1)
+	must(m.t, in.CommitAllOffsets(m.ctx, group, offsets))
+}
+
+// writesOn checks that producers go on where the source has ended.
+func (m *migration) writesOn() {
+	r, err := m.client(m.to).ProduceSync(m.ctx, &kgo.Record{Topic: "emptied"}).First()
+	if err != nil || r.Offset != 200 {
+		m.t.Fatalf("the first record after the cut-over: expected offset 200, found %d, %v", r.Offset, err)
+	}
+	for _, id := range []string{"long", "short"} {
+		cl := m.client(m.to, kgo.TransactionalID(id))
+		must(m.t, errors.Join(cl.BeginTransaction(), m.send(cl, "orders", 1), cl.EndTransaction(m.ctx, kgo.TryCommit)))
+	}
+}
+
+// TestMovingIn has another Thermocline as the source, which gives out the same producer
+// ids as the target. TestMovingInFromKafka has Apache Kafka, load and failures.
+func TestMovingIn(t *testing.T) {
+	single := func(o *processes.Options) { o.Brokers = 1 }
+	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1"}
+	from, _ := cluster(t, alone, single)
+	to, ctx := cluster(t, alone, single)
+	m := newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
+	open := m.fill()
+	m.commit(m.source, "stays", 10)
+	m.commit(m.source, "moved", 10)
+	m.mustMirror("--once")
+	if err := m.send(m.client(m.to), "orders", 1); !errors.Is(err, kerr.PolicyViolation) {
+		t.Fatalf("a producer before the cut-over: %v", err)
+	}
+	stable, err := m.target.ListCommittedOffsets(ctx, "orders")
+	if at := stable["orders"][0].Offset; err != nil || at != 200 {
+		t.Fatalf("expected the open transaction to hold consumers at 200, found %d, %v", at, err)
+	}
+	m.roll("orders")
+
+	must(t, open.EndTransaction(ctx, kgo.TryAbort))
+	m.commit(m.source, "stays", 20)
+	m.commit(m.target, "moved", 30)
+	_, err = m.source.UpdatePartitions(ctx, 2, "trimmed")
+	must(t, err)
+	m.fails("--verify", "of orders/0", `group "stays"`, "1 partition of trimmed")
+	m.mustMirror("--once")
+	m.mustMirror("--verify")
+	m.same("orders", "trimmed")
+
+	_, err = m.target.CreateTopic(ctx, 1, -1, nil, "taken")
+	must(t, err)
+	m.create("taken", 1)
+	m.fails("--cut-over", "taken", "no mirror")
+	m.mustMirror("--cut-over", "--quiet-for=0", "--exclude=taken")
+	for group, expected := range map[string]int64{"stays": 20, "moved": 30} {
+		if found, err := m.target.FetchOffsets(ctx, group); err != nil || found["orders"][0].At != expected {
+			t.Errorf("group %s: expected offset %d, found %v, %v", group, expected, found, err)
+		}
+	}
+	m.writesOn()
+	_, err = m.target.AlterTopicConfigsState(ctx, nil, "orders") // epochs must not fall with its config
+	must(t, err)
+	m.roll("orders", "trimmed")
+	m.same("orders", "trimmed")
+}
