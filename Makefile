@@ -13,10 +13,20 @@ PKG     ?= ./...
 .PHONY: help build run test check conform differential compaction kafka-tools exactly-once loads soak transactions race sim fuzz demo bench history cover fmt vet clean
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/thermocline
 	$(GO) build -trimpath -ldflags "-s -w" -o bin/thermocline ./cmd/thermocline
+
+.PHONY: packages check-packages
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+packages: ## .deb, .rpm, image, Helm chart and bill of materials in dist/: make packages [ARCH=amd64,arm64] [MAINTAINER='Name <address>']
+	rm -rf dist
+	$(GO) run -C deploy/packager . -time $(SOURCE_DATE_EPOCH) $(if $(ARCH),-arch $(ARCH)) $(if $(MAINTAINER),-maintainer "$(MAINTAINER)")
+
+check-packages: packages ## lint, install, run and rebuild them, without Docker (as root; it names the tools that it needs)
+	$(GO) vet -C deploy/packager .
+	$(GO) test -timeout 30m -count=1 -v -tags packages ./localstack/packages
 
 run: build ## start the local stack: etcd, an S3 store and three brokers in one process
 	./bin/thermocline dev --data-dir $(DATA)
@@ -105,7 +115,7 @@ fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
 vet: ## vet the code
-	$(GO) vet -tags "chaos kcat outside conform differential kafkatools loads soak" ./...
+	$(GO) vet -tags "packages chaos kcat outside conform differential kafkatools loads soak" ./...
 
 clean: ## remove what builds and local runs leave
-	rm -rf bin bench-results chaos-results
+	rm -rf bin dist bench-results chaos-results

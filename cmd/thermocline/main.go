@@ -15,8 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/manual"
 	"thermocline/cmd/mirror"
 	"thermocline/cmd/user"
 )
@@ -73,6 +75,7 @@ for as long as retention says.
   thermocline mirror --from kafka:9092  move in from Kafka
   thermocline restore                   when all brokers are lost: from the bucket
   thermocline inspect …                 look into every file and object written`,
+		Version:       broker.Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
@@ -87,6 +90,7 @@ for as long as retention says.
 		etcdCommand(),
 		groupCommand(),
 		inspectCommand(),
+		manual.Command(),
 		mirror.Command(),
 		produceCommand(),
 		replayCommand(),
