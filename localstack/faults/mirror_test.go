@@ -12,9 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
+	"thermocline/ingest/mirrored"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
+	"thermocline/wal/batch"
 )
 
 // migration is a source with all that makes a log hard to copy, and its target.
@@ -202,4 +206,50 @@ func TestMovingIn(t *testing.T) {
 	must(t, err)
 	m.roll("orders", "trimmed")
 	m.same("orders", "trimmed")
+}
+
+// TestMirrorsDoor knocks with what no mirror sends, and as who is no administrator.
+func TestMirrorsDoor(t *testing.T) {
+	c, ctx := cluster(t, map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"},
+		func(o *processes.Options) { o.Brokers = 1 })
+	m := newMigration(t, ctx, c.Bootstrap(), c.Bootstrap())
+	m.create("mirror", 1, "thermocline.mirror=elsewhere", "thermocline.epoch.base=100")
+	m.create("plain", 1)
+	byName := kversion.Stable()
+	byName.SetMaxKeyVersion(kmsg.Produce.Int16(), 11)
+	cl := m.client(m.to, kgo.MaxVersions(byName))
+	knock := func(what, topic string, expected error, records ...batch.Batch) {
+		t.Helper()
+		must(t, faults.Until(ctx, what, func() error {
+			req := kmsg.NewPtrProduceRequest()
+			req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: slices.Concat(records...)}}}}
+			mirrored.Mark(req)
+			resp, err := req.RequestWith(ctx, cl.SeedBrokers()[0])
+			must(t, err)
+			if err = kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode); errors.Is(err, expected) {
+				return nil
+			} else if !kerr.IsRetriable(err) {
+				t.Fatalf("%s: expected %v, found %v", what, expected, err)
+			}
+			return err
+		}))
+	}
+	most := make([]batch.Batch, mirrored.MaxBatches+1)
+	for i := range most {
+		most[i] = batch.Gap(int64(i), int64(i)+1, 3)
+	}
+	next, damaged := most[mirrored.MaxBatches], batch.Gap(0, 1, 0)
+	damaged[30] ^= 1
+	knock("an ordinary topic", "plain", kerr.PolicyViolation, most[0])
+	knock("no batch", "mirror", kerr.CorruptMessage)
+	knock("a damaged one", "mirror", kerr.CorruptMessage, most[0], damaged)
+	knock("a negative offset", "mirror", kerr.InvalidRequest, batch.Gap(-5, 1, 0))
+	knock("an epoch of the target", "mirror", kerr.InvalidRequest, batch.Gap(0, 1, 100), most[1], most[2])
+	knock("too many", "mirror", kerr.MessageTooLarge, most...)
+	knock("as many as may be", "mirror", nil, most[:mirrored.MaxBatches]...)
+	knock("one of them again", "mirror", kerr.NotLeaderForPartition, most[7])
+	_, err := m.target.CreateACLs(ctx, kadm.NewACLs().Clusters().ResourcePatternType(kadm.ACLPatternLiteral).
+		Allow("User:ANONYMOUS").AllowHosts("*").Operations(kadm.OpDescribe, kadm.OpIdempotentWrite, kadm.OpCreate))
+	must(t, err)
+	knock("no administrator", "mirror", kerr.ClusterAuthorizationFailed, next)
 }

@@ -87,7 +87,7 @@ func TestChartSchemas(t *testing.T) {
 		set := "--set=store.url=" + storeURL + "," + values
 		run(t, "helm", "lint", "--strict", chart, set)
 		must(t, os.WriteFile(rendered, []byte(run(t, "helm", "template", chart, set)), 0o644))
-		if out := run(t, "kubernetes-validate", "--strict", "-k", version, rendered); strings.Count(out, "Validated") < 4 {
+		if out := run(t, "kubernetes-validate", "--strict", "-k", version, rendered); strings.Count(out, "passed") < 4 {
 			t.Errorf("not all was validated: %s", out)
 		}
 	}
@@ -157,7 +157,7 @@ func TestChartsPods(t *testing.T) {
 	all := containers(t, c.Image, append(pods, "store")...)
 	outside := all["store"]
 	outside.start(storeCommand...)
-	_, err := outside.try(thermocline, "certs", "init", "/tmp/certs", "--hosts", domain+"+*."+domain)
+	_, err := outside.try(thermocline, "certs", "init", "--dir=/tmp/certs", "--hosts", domain+"+*."+domain)
 	must(t, err)
 	secret, _ := filepath.Glob(outside.root + "/tmp/certs/brokers/" + domain + "/*")
 	for i, name := range pods {

@@ -10,6 +10,7 @@
   "wal.max.bytes" (printf "%dGiB" (div .Values.volume.gibibytes 2)) }}
 {{- if .Values.certsSecret }}
 {{- $_ := set $settings "certs.dir" "/etc/thermocline-certs" }}
+{{- $_ = set $settings "super.users" "User:admin" }}
 {{- end -}}
 apiVersion: v1
 kind: ConfigMap
