@@ -22,10 +22,10 @@ build: ## build bin/thermocline
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 packages: ## .deb, .rpm, image, Helm chart and bill of materials in dist/: make packages [ARCH=amd64,arm64] [MAINTAINER='Name <address>']
 	rm -rf dist
-	$(GO) run -C deploy/packager . -time $(SOURCE_DATE_EPOCH) $(if $(ARCH),-arch $(ARCH)) $(if $(MAINTAINER),-maintainer "$(MAINTAINER)")
+	$(GO) run -C cmd/packager . -time $(SOURCE_DATE_EPOCH) $(if $(ARCH),-arch $(ARCH)) $(if $(MAINTAINER),-maintainer "$(MAINTAINER)")
 
 check-packages: packages ## lint, install, run and rebuild them, without Docker (as root; it names the tools that it needs)
-	$(GO) vet -C deploy/packager .
+	$(GO) vet -C cmd/packager .
 	$(GO) test -timeout 30m -count=1 -v -tags packages ./localstack/packages
 
 run: build ## start the local stack: etcd, an S3 store and three brokers in one process

@@ -1,4 +1,4 @@
-module thermocline/deploy/packager
+module thermocline/cmd/packager
 
 go 1.26.8
 
