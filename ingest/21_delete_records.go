@@ -68,7 +68,7 @@ func deleteRecords(ctx context.Context, t *target, offset int64) (int64, error) 
 	if offset < -1 {
 		return -1, kerr.OffsetOutOfRange
 	}
-	result, err := shard.DoOne(ctx, t.replica, shard.ClassClient, commandBytes, &partition.DeleteRecords{Key: t.key, Offset: offset})
+	result, err := shard.DoOne(ctx, t.replica, shard.ClassControl, commandBytes, &partition.DeleteRecords{Key: t.key, Offset: offset})
 	if low, ok := result.(int64); ok && err == nil {
 		return low, nil
 	}

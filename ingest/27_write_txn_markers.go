@@ -63,7 +63,7 @@ func (s *transactionHandler) writeMarker(ctx context.Context, m *kmsg.WriteTxnMa
 	if err != nil {
 		return err
 	}
-	_, err = shard.DoOne(ctx, t.replica, shard.ClassClient, commandBytes, &partition.EndTransaction{
+	_, err = shard.DoOne(ctx, t.replica, shard.ClassControl, commandBytes, &partition.EndTransaction{
 		Key: t.key, ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch,
 	})
 	return err

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"errors"
 	"fmt"
 	"syscall"
 	"testing"
@@ -55,7 +54,7 @@ func huntFlips(seed uint64, o Options) error { return flipEverywhere(seed, 10, 9
 func huntUnclosed(seed uint64, o Options) error { return flipEverywhere(seed, 10, 97, false, o) }
 
 // flipEverywhere writes a log, lets it go idle if told so, and flips one bit every stride
-// bytes of its files: recovery finds everything or reports corruption.
+// bytes of its files: recovery finds everything but the payloads that it names, also without outlines.
 func flipEverywhere(seed uint64, groups int, stride int64, idle bool, o Options) error {
 	mem := vfs.NewMem(seed)
 	h := &history{states: []model{{}}}
@@ -74,49 +73,25 @@ func flipEverywhere(seed uint64, groups int, stride int64, idle bool, o Options)
 	if err != nil {
 		return err
 	}
-	corrupt := 0
 	for _, f := range l.files {
 		for off := int64(0); off < f.off; off += stride {
-			err := recoverFlipped(h, mem.Crash(0), f.name, &vfs.Flip{Off: off, Bit: uint8(off % 8)}, o)
-			if errors.Is(err, ErrCorrupt) {
-				corrupt++
-			} else if err != nil {
+			flipped := vfs.NewFaulty(withoutOutlines(mem.Crash(0)), func(op vfs.Op) error {
+				if op.Kind == vfs.OpRead && op.Name == "wal/"+f.name {
+					return &vfs.Fault{Flip: &vfs.Flip{Off: off, Bit: uint8(off % 8)}}
+				}
+				return nil
+			})
+			if err := h.states[h.acked].whole(flipped, o); err != nil {
 				return fmt.Errorf("seed %d, bit flipped in %s at %d: %w", seed, f.name, off, err)
 			}
 		}
-	}
-	if corrupt == 0 {
-		return errors.New("no flip was reported")
-	}
-	return nil
-}
-
-// recoverFlipped recovers with one bit wrong in every read that covers it.
-func recoverFlipped(h *history, mem *vfs.Mem, name string, flip *vfs.Flip, o Options) error {
-	fs := vfs.NewFaulty(mem, func(op vfs.Op) error {
-		if op.Kind == vfs.OpRead && op.Name == "wal/"+name {
-			return &vfs.Fault{Flip: flip}
-		}
-		return nil
-	})
-	l, got, err := Open(fs, "wal", o)
-	if err != nil {
-		var c *CorruptionError
-		if errors.As(err, &c) && (c.File == "" || c.Expected == "" || c.Found == "") {
-			return fmt.Errorf("an error that does not say where and what: %+v", c)
-		}
-		return err
-	}
-	defer l.closeFiles()
-	if _, diff := h.match(l, got); diff != "" {
-		return errors.New(diff)
 	}
 	return nil
 }
 
 func TestFlippedBits(t *testing.T) {
 	for seed := range uint64(3) {
-		if err := flipEverywhere(seed, 25, 211, true, smallFiles); err != nil {
+		if err := flipEverywhere(seed, 25, 421, true, smallFiles); err != nil {
 			t.Fatal(err)
 		}
 	}

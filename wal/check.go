@@ -17,6 +17,9 @@ func (l *Log) check(s *shardState, a *Append) (plan, error) {
 		l.dropStaged(s)
 	}
 	if p.data > 0 {
+		if err := l.volume.admit(l.planned.size + p.size); err != nil {
+			return plan{}, fmt.Errorf("shard %d: %w", s.id, err)
+		}
 		limit := l.o.dataLimit()
 		if a.Staged {
 			// A snapshot stream replaces more than it brings: a full log needs it.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -149,10 +150,11 @@ func failEverywhere(seed uint64, groups int, fault error, o Options) error {
 		h := &history{states: []model{{}}}
 		changes := 0
 		faulty := vfs.NewFaulty(mem, vfs.FailNth(n, fault, func(op vfs.Op) bool {
-			if op.Kind.Changes() {
-				changes++
+			if !op.Kind.Changes() || strings.Contains(op.Name, outlinePrefix) {
+				return false // the log does without an outline: TestCrashLives has those fail
 			}
-			return op.Kind.Changes()
+			changes++
+			return true
 		}))
 		l, _, err := Open(faulty, "wal", o)
 		if err != nil {
@@ -238,7 +240,7 @@ func missEverywhere(seed uint64, o Options) error {
 				if len(l.files) == 1 || f.off == blockSize || f.use < l.told.oldest {
 					continue
 				}
-				cut := mem.Crash(life)
+				cut := withoutOutlines(mem.Crash(life))
 				if err := cut.Remove("wal/" + f.name); err != nil {
 					return err
 				}

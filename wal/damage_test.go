@@ -63,7 +63,7 @@ func wantCorrupt(t *testing.T, fs vfs.FS, file string, off int64) {
 func TestZeroedHeaders(t *testing.T) {
 	for i := range 3 {
 		mem, l := written(t)
-		c := mem.Crash(1)
+		c := withoutOutlines(mem.Crash(1))
 		patch(t, c, l.files[i].name, 0, make([]byte, blockSize))
 		wantCorrupt(t, c, l.files[i].name, 0)
 	}
@@ -77,7 +77,7 @@ func TestZeroedBlocks(t *testing.T) {
 			end -= blockSize // the closing record itself is named by nothing
 		}
 		for off := int64(blockSize); off < end; off += 2 * blockSize { // each group takes two blocks
-			c := mem.Crash(1)
+			c := withoutOutlines(mem.Crash(1))
 			patch(t, c, f.name, off, make([]byte, blockSize))
 			wantCorrupt(t, c, f.name, off)
 		}
@@ -86,13 +86,13 @@ func TestZeroedBlocks(t *testing.T) {
 
 func TestMissingFile(t *testing.T) {
 	mem, l := written(t)
-	c := mem.Crash(1)
+	c := withoutOutlines(mem.Crash(1))
 	if err := c.Remove("wal/" + l.files[1].name); err != nil {
 		t.Fatal(err)
 	}
 	wantCorrupt(t, c, l.files[0].name, l.files[0].off)
 	for _, f := range []*logFile{l.files[0], l.files[2]} {
-		c := mem.Crash(1)
+		c := withoutOutlines(mem.Crash(1))
 		if err := c.Remove("wal/" + f.name); err != nil {
 			t.Fatal(err)
 		}
@@ -155,7 +155,7 @@ func TestHolesAreReported(t *testing.T) {
 			mem := vfs.NewMem(1)
 			l, _ := open(t, mem, smallFiles)
 			build(l)
-			c := mem.Crash(1)
+			c := withoutOutlines(mem.Crash(1))
 			if err := c.Remove("wal/" + l.files[0].name); err != nil {
 				t.Fatal(err)
 			}
@@ -178,7 +178,7 @@ func TestTornTail(t *testing.T) {
 	e := entry(n+1, 1, strings.Repeat("t", 7000))
 	commit(t, l, &Append{Shard: 1, Entries: []Entry{e}})
 	for cut := at; cut < at+groupHeaderLen+entrySize(&e); cut += 256 {
-		c := mem.Crash(1)
+		c := withoutOutlines(mem.Crash(1))
 		patch(t, c, last.name, cut, bytes.Repeat([]byte{0xa5}, int(at+2*blockSize-cut)))
 		var logged bytes.Buffer
 		o := smallFiles
@@ -243,28 +243,6 @@ func entrySize(e *Entry) int64 {
 	return recordHeaderLen + int64(len(e.Descriptor)+len(e.Payload))
 }
 
-// TestDamageFoundByReads: damage after recovery is found by the read, and by
-// recycling, which takes the log out of service.
-func TestDamageFoundByReads(t *testing.T) {
-	mem, l := written(t)
-	at := l.shards[1].log.slots[2]
-	patch(t, mem, at.file.name, int64(at.off)+100, []byte{0xff})
-	_, err := l.ReadPayload(1, 3, 1, grab)
-	var c *CorruptionError
-	if !errors.As(err, &c) || !strings.HasSuffix(c.File, at.file.name) {
-		t.Fatalf("read of a damaged payload: %v", err)
-	}
-	if _, err := l.ReadPayload(1, 2, 1, grab); err != nil {
-		t.Fatalf("read of its neighbour: %v", err)
-	}
-	if err := l.emptyWhole(); !errors.Is(err, ErrFailed) || !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("recycling: %v", err)
-	}
-	if !errors.Is(l.Err(), ErrCorrupt) {
-		t.Fatalf("the log is in service: %v", l.Err())
-	}
-}
-
 func TestNewerVersionsAreRefused(t *testing.T) {
 	mem, l := written(t)
 	f := l.files[1]
@@ -285,7 +263,7 @@ func TestNewerVersionsAreRefused(t *testing.T) {
 			le.PutUint32(b[44:], checksum(b[:44]))
 		}},
 	} {
-		c := mem.Crash(1)
+		c := withoutOutlines(mem.Crash(1))
 		b := make([]byte, fileHeaderLen)
 		what.encode(b)
 		patch(t, c, f.name, what.off, b)

@@ -11,13 +11,13 @@
 //  2. What Open returns is what a prefix of the submitted appends comes to: all
 //     acked ones and perhaps some that were not answered; nothing else. It is
 //     durable when Open returns.
-//  3. Damage to bytes that a later record says were synced is reported as a
-//     *CorruptionError with file, offset, and what was expected and found. It is
-//     never taken for a torn tail. A torn tail is cut and logged. A file that the
-//     log needs and that is not there is damage too.
+//  3. Damage to bytes that a later record or the outline says were synced is never
+//     taken for a torn tail, which is cut and logged. It costs the payloads that it
+//     hits (Damaged, Mend). If it leaves open what the log held, it is a
+//     *CorruptionError with file, offset, and what was expected and found.
 //  4. After a failed write or fdatasync the log is out of service for good: that
 //     append, all that share its group, and all later ones get the error.
-//  5. The files take at most Options.MaxBytes and one file (and one more for each
+//  5. The log files take at most Options.MaxBytes and one file (and one more for each
 //     crash in the middle of recycling, until the next recycling).
 //  6. A read returns the bytes that were appended, or an error.
 //
@@ -28,6 +28,8 @@
 //	LOCK                       flock: one process at a time
 //	wal-<use, 16 hex>.log      a file of the log
 //	free-<use, 16 hex>.log     a file to be recycled; its contents mean nothing
+//	outline-<use, 16 hex>.idx  the headers of that file of the log, once more
+//	ballast                    zeroes that give way when the volume is full (volume)
 //	<name>.snap                a snapshot file; <name>.snap.tmp while it is written
 //
 // Positions are byte positions in the log as a whole. Each use of a file is given
@@ -76,7 +78,7 @@
 //
 //	 0  4  checksum, see below
 //	 4  1  kind: 1 entry, 2 hard state, 3 snapshot pointer, 4 shard removed, 5 files
-//	 5  1  flags: 1 copy, 2 staged, 4 install, 8 first of a run
+//	 5  1  flags: 1 copy, 2 staged, 4 install, 8 first of a run, 16 payload lost
 //	 6  1  entry type (Raft's)
 //	 7  1  zero
 //	 8  4  shard
@@ -108,6 +110,10 @@
 // reading the older ones, add golden files beside those in testdata (which never
 // change), and say here what differs. A version that is not known is refused by name
 // (ErrVersion).
+//
+// Outline: the file header, then for each group its header, and header and descriptor
+// of each of its records, byte for byte as in the log file and without gaps. Their own
+// checksums cover them. It takes a twentieth of its file at one small entry a group.
 //
 // Snapshot file: a header of 16 bytes, then chunks.
 //
@@ -143,10 +149,12 @@
 // the end of the one before it as synced. Where it stops,
 //
 //   - if a later file with groups or, in the last one, a later group header of this
-//     use of the file exists, the damage lies below a synced end: corruption;
+//     use of the file exists, the damage lies below a synced end; so it does if the
+//     outline has the group. See Repair;
 //   - else it is the group that was being written, or the end: cut.
 //
-// A last group that was acked is protected only once something names its end: the
+// A last group that was acked is protected by the outline, unless the power has failed
+// since, and for good once something names its end: the
 // next group, or the closing record that an idle log writes within 100 ms (Writer:
 // after 50 ms).
 //
@@ -155,6 +163,22 @@
 // it anew, as the first group of a new file that gets its name with the group in it,
 // before it hands anything out. That group names the end of the one before; the old
 // file is read no further, and what stands there from now on names the new file.
+//
+// # Repair
+//
+// A replica that has lost a payload can ask another; one that does not know which entries
+// it had, or how it has voted, cannot go on (Alagappan et al., Protocol-Aware Recovery for
+// Consensus-Based Storage, FAST 2018). So the two are treated apart:
+//
+//	a header, descriptor,  is taken from the outline; one wrong bit is also found by the
+//	vote or pointer        checksum alone. The start writes that file anew (renew)
+//	a payload              leaves its entry in the log, named by Damaged, until Mend has
+//	                       written a copy of it, or it is trimmed or replaced
+//	an unreadable block    is both; so is a file that is cut short, or gone, if a later
+//	                       one names its end
+//
+// Nothing is repaired in place, for the sake of the block's other bytes: a mended entry's
+// damaged record stays until its file is recycled, and counts for nothing.
 //
 // # Recycling
 //

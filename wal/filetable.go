@@ -147,8 +147,7 @@ func (t *fileTable) publish(f *logFile, from string, group [][]byte) error {
 		group = [][]byte{zeroes[:]}
 	}
 	h := fileHeader{version: formatVersion, use: f.use, start: f.start, length: f.length}
-	head := make([]byte, blockSize)
-	h.encode(head)
+	head := h.block()
 	_, err := f.file.WriteAtv(append([][]byte{head}, group...), 0)
 	if err == nil {
 		err = t.sync(f)
@@ -162,6 +161,8 @@ func (t *fileTable) publish(f *logFile, from string, group [][]byte) error {
 	if err != nil {
 		return fmt.Errorf("%s from %s: %w", f.name, from, err)
 	}
+	f.outline.open(t.fs.Create(path.Join(t.dir, outlineName(f.use))))
+	f.outline.add(head[:fileHeaderLen])
 	return nil
 }
 
@@ -211,6 +212,9 @@ func (t *fileTable) lateRoom() int64 {
 
 // freeName takes the name of a file of the log from f, durably.
 func (t *fileTable) freeName(f *logFile) error {
+	if err := removeIfThere(t.fs, path.Join(t.dir, outlineName(f.use))); err != nil {
+		return fmt.Errorf("outline of %s: %w", f.name, err)
+	}
 	if err := t.fs.Rename(path.Join(t.dir, f.name), path.Join(t.dir, freeName(f.use))); err != nil {
 		return fmt.Errorf("rename of %s: %w", f.name, err)
 	}

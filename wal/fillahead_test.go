@@ -142,8 +142,8 @@ func TestFullVolume(t *testing.T) {
 			}
 			err = l.Commit([]*Append{{Shard: 1, Entries: []Entry{entry(n+1, 1, "x")}}})
 		}
-		// All but the header's block and the group that failed.
-		if want := uint64(blocks - 1); n-1 != want {
+		// All but the header's block, the outline's and the group that failed.
+		if want := uint64(blocks - 2); n-1 != want {
 			t.Errorf("%d groups of a block each fitted, expected %d", n-1, want)
 		}
 		if !errors.Is(l.Err(), syscall.ENOSPC) {

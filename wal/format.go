@@ -71,6 +71,9 @@ const (
 	// flagRunStart marks the first entry of a snapshot stream: staged entries
 	// before it are void.
 	flagRunStart = 1 << 3
+	// flagDamaged marks an entry that was written anew without its payload, which was
+	// lost: the bytes in its place mean nothing, and do not make its group a torn one.
+	flagDamaged = 1 << 4
 )
 
 // groupClosing marks a group that an idle log wrote to name the synced end.
@@ -99,6 +102,13 @@ func (h *fileHeader) encode(b []byte) {
 	le.PutUint64(b[32:], uint64(h.length))
 	le.PutUint64(b[40:], uint64(h.synced))
 	le.PutUint32(b[60:], checksum(b[:60]))
+}
+
+// block is the file's first block.
+func (h *fileHeader) block() []byte {
+	b := make([]byte, blockSize)
+	h.encode(b)
+	return b
 }
 
 // decodeFileHeader returns what was expected and found when b is no header.
@@ -195,8 +205,14 @@ type record struct {
 	payloadCRC  uint32
 }
 
-func (r *record) size() int64 {
-	return recordHeaderLen + int64(len(r.desc)) + int64(r.payloadLen)
+// headSize is what header and descriptor take.
+func (r *record) headSize() int64 { return recordHeaderLen + int64(len(r.desc)) }
+
+func (r *record) size() int64 { return r.headSize() + int64(r.payloadLen) }
+
+// carries tells whether payload is what was written with the record.
+func (r *record) carries(payload []byte) bool {
+	return r.payloadLen == 0 || r.flags&flagDamaged != 0 || checksum(payload) == r.payloadCRC
 }
 
 // encode writes the header into b, which has room for it and the descriptor;
@@ -239,25 +255,38 @@ func decodeRecord(b []byte, use uint64, pos Position) (r record, payload []byte,
 		return r, nil, fmt.Sprintf("record checksum %08x", want), fmt.Sprintf("%08x", got)
 	}
 	r, payload = splitRecord(b)
-	if payloadLen > 0 {
-		if got := crc32.Checksum(payload, castagnoli); got != r.payloadCRC {
-			return r, nil, fmt.Sprintf("payload checksum %08x", r.payloadCRC), fmt.Sprintf("%08x", got)
-		}
+	if !r.carries(payload) {
+		return r, nil, fmt.Sprintf("payload checksum %08x", r.payloadCRC), fmt.Sprintf("%08x", checksum(payload))
 	}
 	return r, payload, "", ""
 }
 
 // splitRecord takes apart a record that was checked.
 func splitRecord(b []byte) (r record, payload []byte) {
+	r = decodeHead(b)
+	return r, b[r.headSize():r.size()]
+}
+
+// soundHead tells whether b begins with header and descriptor of a record of that place.
+func soundHead(b []byte, use uint64, pos Position) bool {
+	if len(b) < recordHeaderLen {
+		return false
+	}
+	var place [16]byte
+	n := int64(le.Uint32(b[12:]))
+	return n <= maxDescriptor && recordHeaderLen+n <= int64(len(b)) && recordChecksum(b[:recordHeaderLen+n], use, pos, &place) == le.Uint32(b)
+}
+
+// decodeHead reads a sound header; the descriptor aliases b.
+func decodeHead(b []byte) record {
 	head := recordHeaderLen + le.Uint32(b[12:])
-	r = record{
+	return record{
 		kind: kind(b[4]), flags: b[5], entryType: b[6],
 		shard: ShardID(le.Uint32(b[8:])),
 		index: le.Uint64(b[16:]), term: le.Uint64(b[24:]),
 		desc:       b[recordHeaderLen:head:head],
 		payloadLen: le.Uint32(b[32:]), payloadCRC: le.Uint32(b[36:]),
 	}
-	return r, b[head : head+r.payloadLen]
 }
 
 // hardRecord and pointerRecord fit the two small kinds into a record; body is
@@ -306,11 +335,15 @@ func freeName(use uint64) string { return fmt.Sprintf("%s%016x%s", freePrefix, u
 
 // parseName reads the use number from a file name.
 func parseName(name, prefix string) (use uint64, ok bool) {
+	return parseNumbered(name, prefix, logSuffix)
+}
+
+func parseNumbered(name, prefix, suffix string) (use uint64, ok bool) {
 	digits, ok := strings.CutPrefix(name, prefix)
 	if !ok {
 		return 0, false
 	}
-	digits, ok = strings.CutSuffix(digits, logSuffix)
+	digits, ok = strings.CutSuffix(digits, suffix)
 	if !ok || len(digits) != 16 {
 		return 0, false
 	}

@@ -190,7 +190,7 @@ func TestScanShowsDamage(t *testing.T) {
 	}
 	patch(t, mem, l.files[0].name, blockSize+500, []byte("damage"))
 	patch(t, mem, l.files[1].name, 3, []byte("damage"))
-	got := describe(t, mem)
+	got := describe(t, withoutOutlines(mem))
 	if n := strings.Count(got, "damage"); n != 2 || strings.Contains(got, "torn true") {
 		t.Errorf("two damaged places show as\n%s", got)
 	}

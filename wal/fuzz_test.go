@@ -102,6 +102,13 @@ func recoverDamaged(t *testing.T, im *image, data []byte) {
 		return
 	}
 	h := im.h
+	for _, d := range l.Damaged() {
+		for _, m := range h.states {
+			if sh := m[d.Shard]; sh != nil && d.Index >= sh.first() && d.Index <= sh.last() && l.Mend(d, sh.entries[d.Index-sh.first()].Payload) == nil {
+				break
+			}
+		}
+	}
 	for h.acked = 0; h.acked+1 < len(im.ends) && im.ends[h.acked+1] <= first; h.acked++ {
 	}
 	if _, diff := h.match(l, got); diff != "" {

@@ -21,6 +21,13 @@ type logFile struct {
 	// gone is set before the file's contents are touched again: a reader that
 	// finds it set after its read has read nothing that counts.
 	gone atomic.Bool
+
+	outline outlineWriter
+}
+
+func (f *logFile) close() error {
+	f.outline.close()
+	return f.file.Close()
 }
 
 // room is what groups may still take: the last block is writeFiles's.
@@ -50,6 +57,7 @@ type group struct {
 	scratch []byte   // headers, descriptors and small payloads
 	from    int      // where the piece being collected starts in scratch
 	pieces  [][]byte // the vectored write
+	heads   []byte   // what the outline gets of it
 	records []placed
 	size    int64 // bytes so far, header included
 	lazy    bool  // the waiting hard states are in it
@@ -65,6 +73,7 @@ func (g *group) begin(f *logFile, use uint64, start Position, meta int64) {
 	}
 	g.file, g.off, g.use, g.start = f, f.off, use, start
 	g.scratch = g.scratch[:groupHeaderLen]
+	g.heads = append(g.heads[:0], g.scratch...)
 	g.from = 0
 	g.pieces = g.pieces[:0]
 	g.records = g.records[:0]
@@ -82,6 +91,7 @@ func (g *group) add(s *shardState, r record, payload []byte) {
 	g.scratch = g.scratch[:at+head]
 	off := g.off + g.size
 	r.encode(g.scratch[at:], g.use, g.start+Position(off), &g.place)
+	g.heads = append(g.heads, g.scratch[at:]...)
 	// The descriptor now lies in scratch, which lives as long as the group; what
 	// the caller passed may be a buffer of its own.
 	r.desc = g.scratch[at+recordHeaderLen : at+head]
@@ -165,6 +175,7 @@ func (g *group) finish(flags uint8, synced Position) {
 		length: uint32(g.size), records: uint32(len(g.records)), synced: synced,
 	}
 	h.encode(g.scratch[:groupHeaderLen])
+	copy(g.heads, g.scratch[:groupHeaderLen])
 	g.flush()
 	end := g.off + g.size
 	if pad := roundUp(end) - end; pad > 0 {

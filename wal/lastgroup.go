@@ -17,7 +17,7 @@ type tail struct {
 // so that there is always one place where it counts: the group names the end of the
 // one before it, and recovery reads the old file no further.
 func (t *tail) move(l *Log) error {
-	h, group, d, err := t.in.group(t.off)
+	h, group, d, err := t.in.salvaged(t.off, false)
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (t *tail) move(l *Log) error {
 	l.enter(to)
 	l.begin(meta)
 	first := len(l.g.records)
-	err = eachRecord(group, t.off, func(r *record, payload []byte, _ int64) error {
+	err = t.in.records(group, t.off, func(r *record, payload []byte, _ int64) error {
 		if r.kind != kindFiles {
 			l.g.add(nil, *r, payload)
 		}
@@ -61,7 +61,9 @@ func (t *tail) move(l *Log) error {
 	if err := l.publish(to, source, l.g.pieces); err != nil {
 		return err
 	}
+	to.outline.add(l.g.heads)
 	for i, p := range l.g.records[first:] {
+		l.damages.noteRecord(&p.rec, to, p.off)
 		if s := l.shards[p.rec.shard]; s != nil {
 			s.relocate(&p.rec, t.file, from[i], to, p.off)
 		}

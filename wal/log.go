@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"path"
 	"slices"
@@ -14,8 +13,8 @@ import (
 
 // Log is a broker's write-ahead log. It is synchronous and deterministic: it
 // starts no goroutine and reads no clock of its own. One owner calls Commit,
-// Idle, Maintain and Close (Writer is that owner in a broker); ReadPayload,
-// Usage, OldestLive, End, Stats and Err may run beside them.
+// Idle, Maintain, Mend and Close (Writer is that owner in a broker); ReadPayload,
+// Damaged, Usage, OldestLive, End, Stats and Err may run beside them.
 //
 // The owner alone changes state; mu is held for writing while it does, and for
 // reading by everyone else. The owner reads without it.
@@ -28,6 +27,8 @@ type Log struct {
 	fileTable
 	writing
 	emptying emptying
+	damages  damages
+	volume   volume
 	changer  *changer // nil without a Writer: then changes of file are made on the spot
 
 	end      Position // synced end of the last group
@@ -259,6 +260,7 @@ func (l *Log) write(flags uint8) error {
 	if err := l.sync(f); err != nil {
 		return l.fail("fdatasync of "+f.name, err)
 	}
+	f.outline.add(l.g.heads) // before anybody is answered: a killed process has outlined all that it acked
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end = l.g.start + Position(l.g.off+l.g.size)
@@ -275,6 +277,7 @@ func (l *Log) write(flags uint8) error {
 	}
 	for i := range l.g.records {
 		p := &l.g.records[i]
+		l.damages.noteRecord(&p.rec, f, p.off)
 		if p.rec.kind == kindFiles {
 			l.told = fileSet{oldest: p.rec.index, next: p.rec.term}
 		} else if p.rec.kind == kindRemove {
@@ -293,9 +296,12 @@ func (l *Log) write(flags uint8) error {
 // for the zeroes has none of the log's to spare, which is no failure.
 func (l *Log) put(f *logFile, total int64) (int64, error) {
 	group := len(l.g.pieces)
-	want := total + l.g.grow(f, total)
+	want := total
+	if !l.volume.full.Load() {
+		want += l.g.grow(f, total)
+	}
 	n, err := f.file.WriteAtv(l.g.pieces, l.g.off)
-	if errors.Is(err, syscall.ENOSPC) && int64(n) < total && l.giveSpace() {
+	for errors.Is(err, syscall.ENOSPC) && int64(n) < total && (l.giveSpace() || l.volume.exhausted()) {
 		// The file system refused to take the bytes; nothing that it took is lost.
 		want = total
 		n, err = f.file.WriteAtv(l.g.pieces[:group], l.g.off)
@@ -344,7 +350,9 @@ func (l *Log) RemoveShard(id ShardID) error {
 // ReadPayload returns the payload of an entry, in the first bytes of a buffer
 // that get lends (get must return at least n bytes). Trimmed entries stay
 // readable until their file is recycled; then it is ErrTrimmed. The bytes are
-// checked against the entry's CRC32C. It may be called from any goroutine.
+// checked against the entry's CRC32C: what is wrong or unreadable is a
+// *CorruptionError, and from then on among the Damaged; the buffer has what was read.
+// It may be called from any goroutine.
 func (l *Log) ReadPayload(id ShardID, index, term uint64, get func(n int) []byte) ([]byte, error) {
 	var buf []byte
 	var last *logFile
@@ -369,16 +377,22 @@ func (l *Log) ReadPayload(id ShardID, index, term uint64, get func(n int) []byte
 		if at.file.gone.Load() {
 			continue
 		}
-		if err != nil && (!errors.Is(err, io.EOF) || n < len(buf)) {
+		var found string
+		switch {
+		case n == len(buf) && checksum(buf) == at.payCRC:
+			return buf, nil
+		case n == len(buf):
+			found = fmt.Sprintf("%08x", checksum(buf))
+		case unreadable(err):
+			found = err.Error()
+		default:
 			return nil, fmt.Errorf("wal: read of shard %d, index %d in %s at %d: %w", id, index, at.file.name, off, err)
 		}
-		if got := crc32.Checksum(buf, castagnoli); got != at.payCRC {
-			return nil, &CorruptionError{
-				File: path.Join(l.dir, at.file.name), Offset: off,
-				Expected: fmt.Sprintf("payload checksum %08x", at.payCRC), Found: fmt.Sprintf("%08x", got),
-			}
+		l.damages.note(id, index, term, at.file, int64(at.off))
+		return nil, &CorruptionError{
+			File: path.Join(l.dir, at.file.name), Offset: off,
+			Expected: fmt.Sprintf("for shard %d, index %d payload checksum %08x", id, index, at.payCRC), Found: found,
 		}
-		return buf, nil
 	}
 }
 
@@ -422,10 +436,10 @@ func (l *Log) Close() error {
 func (l *Log) closeFiles() error {
 	var errs []error
 	for _, f := range l.files {
-		errs = append(errs, f.file.Close())
+		errs = append(errs, f.close())
 	}
 	if l.next != nil {
-		errs = append(errs, l.next.file.Close())
+		errs = append(errs, l.next.close())
 	}
 	if l.lock != nil {
 		errs = append(errs, l.lock.Close())

@@ -1,6 +1,8 @@
 package wal
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -11,9 +13,10 @@ import (
 
 // Open takes the lock on dir, reads everything that the log holds there and
 // returns it, by shard. What it returns is durable: the last group was written anew. A
-// torn tail, which holds nothing that was acked, is cut and logged; damage to
-// what was synced is a *CorruptionError and changes nothing. Snapshot files that
-// no pointer names are removed.
+// torn tail, which holds nothing that was acked, is cut and logged; entries whose
+// payloads are damaged are returned like others, and listed by Damaged; damage that
+// leaves open what the log held is a *CorruptionError and changes nothing. Snapshot
+// files that no pointer names are removed.
 func Open(fs vfs.FS, dir string, o Options) (*Log, map[ShardID]*RecoveredShard, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -27,19 +30,75 @@ func Open(fs vfs.FS, dir string, o Options) (*Log, map[ShardID]*RecoveredShard, 
 	if err != nil {
 		return nil, nil, fmt.Errorf("wal: %w", err)
 	}
-	l := &Log{o: o, lock: lock}
+	r, err := readLog(fs, dir, o)
+	if err != nil {
+		return nil, nil, withClose(err, lock)
+	}
+	r.lock = lock
+	if err := r.settle(); err != nil {
+		return nil, nil, withClose(err, closerFunc(r.closeFiles))
+	}
+	return r.Log, r.recovered, nil
+}
+
+// Report is what a start would find in a log.
+type Report struct {
+	Shards map[ShardID]*RecoveredShard
+	// Damaged are the entries that need another replica's copy.
+	Damaged []Damage
+	// Headers counts damaged headers, which a start puts right by itself.
+	Headers int
+}
+
+// Verify reads the log in dir as Open does, with its errors, but takes no lock and changes
+// nothing. Beside a running broker files may seem to be missing.
+func Verify(fs vfs.FS, dir string) (Report, error) {
+	o, err := Options{}.withDefaults()
+	if err != nil {
+		return Report{}, err
+	}
+	r, err := readLog(fs, dir, o)
+	if err != nil {
+		return Report{}, err
+	}
+	report := Report{Shards: r.recovered, Damaged: r.Damaged()}
+	for _, s := range r.scanners {
+		report.Headers += len(s.righted)
+	}
+	return report, r.closeFiles()
+}
+
+// readLog reads the files that are there. If they are not a whole log, outlines stand in
+// for those that are gone: not at once, since a crash can leave that of a retired file.
+func readLog(fs vfs.FS, dir string, o Options) (*recovery, error) {
+	r, err := readFiles(fs, dir, o, nil)
+	if !errors.Is(err, ErrCorrupt) {
+		return r, err
+	}
+	if gone, _ := orphans(fs, dir); len(gone) > 0 {
+		if r, err := readFiles(fs, dir, o, gone); err == nil {
+			return r, nil
+		}
+	}
+	return nil, err
+}
+
+func readFiles(fs vfs.FS, dir string, o Options, gone []uint64) (*recovery, error) {
+	l := &Log{o: o, damages: damages{known: map[Damage]bool{}, found: make(chan struct{}, 1)}}
 	l.fileTable = fileTable{fs: fs, dir: dir, o: &l.o, mu: &l.mu, stats: &l.stats, nextUse: 1}
 	l.shards = map[ShardID]*shardState{}
-	l.emptying.log = l
-	r := &recovery{Log: l}
-	recovered, err := r.read()
+	l.emptying.log, l.volume.log = l, l
+	r := &recovery{Log: l, unoutlined: map[*logFile]bool{}}
+	err := r.read(gone)
 	if err == nil {
-		err = r.removeStaleSnapshots()
+		return r, nil
 	}
-	if err != nil {
-		return nil, nil, withClose(err, closerFunc(l.closeFiles))
+	for _, s := range r.scanners {
+		if s.readErr != nil && errors.Is(err, ErrCorrupt) {
+			err = s.readErr // which may pass: no reason to give the log up
+		}
 	}
-	return l, recovered, nil
+	return nil, withClose(err, closerFunc(l.closeFiles))
 }
 
 type closerFunc func() error
@@ -73,60 +132,80 @@ func listFiles(fs vfs.FS, dir string) (live []uint64, free []freeFile, err error
 //     anew first.
 type recovery struct {
 	*Log
-	last tail
+	last       tail
+	scanners   []*scanner // beside files
+	unused     []freeFile
+	unoutlined map[*logFile]bool // whose outline lacks something
+	recovered  map[ShardID]*RecoveredShard
 }
 
-// read reads the files in order.
-func (l *recovery) read() (map[ShardID]*RecoveredShard, error) {
+// read reads the files in order, and among them those that are gone.
+func (l *recovery) read(gone []uint64) error {
 	live, free, err := listFiles(l.fs, l.dir)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	scanners := make([]*scanner, 0, len(live))
+	l.unused, live = free, append(live, gone...)
+	slices.Sort(live)
 	for _, use := range live {
 		s, err := l.openFile(use)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		scanners = append(scanners, s)
 		l.nextUse = max(l.nextUse, use+1)
 		l.nextStart = s.head.start + Position(s.head.length)
 	}
-	if err := l.checkOrder(scanners); err != nil {
-		return nil, err
+	if err := l.checkOrder(l.scanners); err != nil {
+		return err
 	}
-	for i, s := range scanners {
-		if err := l.recoverFile(s, l.files[i], nextNamed(scanners[i+1:])); err != nil {
-			return nil, err
+	for i, s := range l.scanners {
+		f, next := l.files[i], nextNamed(l.scanners[i+1:])
+		heads := s.load()
+		s.outline = parseOutline(heads, s.use, s.start)
+		l.unoutlined[f] = !bytes.HasPrefix(heads, s.head.block()[:fileHeaderLen])
+		err := l.recoverFile(s, f, next)
+		if err == nil && next == nil {
+			err = l.checkEnd(s, f)
 		}
+		if err != nil {
+			return err
+		}
+		s.outline = nil
 	}
 	if err := l.checkFiles(live); err != nil {
-		return nil, err
+		return err
 	}
-	recovered, err := l.handOver()
-	if err != nil {
-		return nil, err
+	l.recovered, err = l.handOver()
+	return err
+}
+
+// checkEnd sees that the groups of a file whose end no later one names do not just seem
+// to end: an outline may lack the last ones.
+func (l *recovery) checkEnd(s *scanner, f *logFile) error {
+	if s.readErr != nil && s.unreadable >= f.off {
+		return s.readErr
 	}
-	if err := l.takeFree(free); err != nil {
-		return nil, err
+	if s.unanchored {
+		return l.damaged(s.name, &damage{expected: "a file header or a group", found: "neither"})
 	}
-	return recovered, l.settle()
+	return nil
 }
 
 // openFile opens a live file and reads its header, which was durable before the
 // file got its name.
 func (l *recovery) openFile(use uint64) (*scanner, error) {
 	name := liveName(use)
-	file, err := l.fs.Open(path.Join(l.dir, name))
+	file, err := openOrEmpty(l.fs, path.Join(l.dir, name))
 	if err != nil {
 		return nil, fmt.Errorf("wal: open: %w", err)
 	}
 	f := &logFile{name: name, file: file, use: use}
 	l.files = append(l.files, f)
-	s, d, err := openScanner(file, name)
+	s, d, err := openScanner(l.fs, l.dir, file, name)
 	if err != nil {
 		return nil, err
 	}
+	l.scanners = append(l.scanners, s)
 	if d != nil {
 		return nil, l.damaged(name, d)
 	}
@@ -189,9 +268,12 @@ func (l *recovery) recoverFile(s *scanner, f *logFile, next *scanner) error {
 			l.last = tail{} // it was synced before the next file was written
 			return nil
 		}
-		h, group, d, err := s.group(off)
+		h, group, d, err := s.salvaged(off, next != nil)
 		if err != nil {
 			return err
+		}
+		if len(s.lost) > 0 && l.o.Bugs.CutAnywhere {
+			return nil
 		}
 		if d == nil && h.synced != l.end {
 			d = &damage{off: off, expected: fmt.Sprintf("synced end %d", l.end), found: fmt.Sprint(h.synced)}
@@ -200,8 +282,11 @@ func (l *recovery) recoverFile(s *scanner, f *logFile, next *scanner) error {
 		if d != nil {
 			return l.stopAt(s, off, d, next)
 		}
-		if err := eachRecord(group, off, func(r *record, _ []byte, at int64) error { return l.recoverRecord(r, f, at) }); err != nil {
+		if err := s.records(group, off, func(r *record, _ []byte, at int64) error { return l.recoverRecord(r, f, at) }); err != nil {
 			return err
+		}
+		if !s.outline.has(off, h) {
+			l.unoutlined[f] = true
 		}
 		l.last = tail{in: s, file: f, off: off}
 		l.end = s.start + Position(off) + Position(h.length)
@@ -229,6 +314,7 @@ func (l *recovery) recoverRecord(r *record, f *logFile, off int64) error {
 		s = newShardState(r.shard, true)
 		l.addShard(s)
 	}
+	l.damages.noteRecord(r, f, off)
 	if err := s.apply(r, f, off); err != nil {
 		return &CorruptionError{
 			File: path.Join(l.dir, f.name), Offset: off,
@@ -249,6 +335,10 @@ func (l *recovery) stopAt(s *scanner, off int64, d *damage, next *scanner) error
 	}
 	if next != nil {
 		d.expected = fmt.Sprintf("%s below the synced end %d that %s names", d.expected, next.synced, next.name)
+		return l.damaged(s.name, d)
+	}
+	if d.outlined {
+		d.expected += " in a group that the outline names as synced"
 		return l.damaged(s.name, d)
 	}
 	at, h, ok, err := s.findHeader(off, l.nextOffset(1))
@@ -283,10 +373,31 @@ func (l *recovery) takeFree(free []freeFile) error {
 	return l.dropFree()
 }
 
-// settle makes durable what recovery read: after kill -9 or a failed sync the last
+// settle makes the directory that of the log that was read.
+func (l *recovery) settle() error {
+	if l.o.Headroom > 0 { // a start needs room too
+		if err := removeIfThere(l.fs, path.Join(l.dir, ballastName)); err != nil {
+			return fmt.Errorf("wal: %w", err)
+		}
+	}
+	if err := l.takeFree(l.unused); err != nil {
+		return err
+	}
+	for i, s := range l.scanners {
+		if err := l.renew(s, l.files[i]); err != nil {
+			return err
+		}
+	}
+	if err := l.makeDurable(); err != nil {
+		return err
+	}
+	return l.removeStale()
+}
+
+// makeDurable makes durable what recovery read: after kill -9 or a failed sync the last
 // group and the last rename may be in the page cache only, and whoever gets the
 // recovered entries will count them as stored.
-func (l *recovery) settle() error {
+func (l *recovery) makeDurable() error {
 	if l.o.Bugs.SkipRecoverySync {
 		return nil
 	}
@@ -349,10 +460,13 @@ func (s *shardState) complete() *damage {
 	return nil
 }
 
-// removeStaleSnapshots removes snapshot files that no shard's pointer names:
-// unfinished ones, and those that a newer one has replaced.
-func (l *recovery) removeStaleSnapshots() error {
+// removeStale removes unfinished files, snapshots that no shard's pointer names, and the
+// outlines of retired files.
+func (l *recovery) removeStale() error {
 	named := map[string]bool{}
+	for _, f := range l.files {
+		named[outlineName(f.use)] = true
+	}
 	for _, s := range l.order {
 		if s.ptr.File != "" {
 			named[s.ptr.File] = true
@@ -363,11 +477,12 @@ func (l *recovery) removeStaleSnapshots() error {
 		return fmt.Errorf("wal: list: %w", err)
 	}
 	for _, n := range names {
-		if !strings.HasSuffix(n, SnapshotSuffix) && !strings.HasSuffix(n, SnapshotSuffix+tempSuffix) || named[n] {
+		ext := path.Ext(strings.TrimSuffix(n, tempSuffix))
+		if ext != SnapshotSuffix && ext != outlineSuffix && !strings.HasSuffix(n, logSuffix+tempSuffix) || named[n] {
 			continue
 		}
 		if err := l.fs.Remove(path.Join(l.dir, n)); err != nil {
-			return fmt.Errorf("wal: remove stale snapshot: %w", err)
+			return fmt.Errorf("wal: remove a stale file: %w", err)
 		}
 	}
 	return nil

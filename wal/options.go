@@ -51,6 +51,10 @@ type Options struct {
 	// of need, in bytes: an fdatasync of a file that was written before takes
 	// about half of one that grows. 0: never.
 	FillPerSecond int64
+	// Headroom is how many bytes of the volume the Writer leaves free, and keeps in a
+	// file beside that, so that a full volume refuses payloads (Usage.VolumeFull, then
+	// ErrFull) and does not take the log out of service. 0: it is not looked at.
+	Headroom int64
 	// Logger gets what an operator should know (a cut tail); nil discards.
 	Logger *slog.Logger
 	// Clock reads a monotonic clock for the latencies in Stats. Nil, as in the

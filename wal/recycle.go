@@ -1,10 +1,10 @@
 package wal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"path"
+	"syscall"
 )
 
 // emptying is the work on the oldest file: which of its records were live when
@@ -17,6 +17,9 @@ type emptying struct {
 	todo []liveRecord
 	done bool   // nothing lives in it, and the log has said that it can do without
 	buf  []byte // descriptors and payloads on their way from the old file to the new
+	// outline is that of outlined, the last file in which a header was damaged.
+	outline  *outline
+	outlined *logFile
 }
 
 // liveRecord names one record to rewrite: an entry by index, or the shard's hard
@@ -259,28 +262,55 @@ func (e *emptying) copyShard(s *shardState, f *logFile) {
 }
 
 // copyEntry copies one entry from its file, checked: damage is found here at the
-// latest, and not handed on with a fresh checksum.
+// latest, and handed on as what it is.
 func (e *emptying) copyEntry(r *liveRecord, at *slot) error {
-	l := e.log
 	from := len(e.buf)
-	b := e.buf[from : from+int(at.size())]
-	e.buf = e.buf[:from+len(b)]
-	if n, err := at.file.file.ReadAt(b, int64(at.off)); err != nil && (!errors.Is(err, io.EOF) || n < len(b)) {
-		return fmt.Errorf("read of %s at %d: %w", at.file.name, at.off, err)
+	e.buf = e.buf[:from+int(at.size())]
+	rec, payload, err := e.read(at, e.buf[from:])
+	if err != nil {
+		return err
 	}
-	use, start := l.checkBase(at.file)
-	rec, payload, expected, found := decodeRecord(b, use, start+Position(at.off))
-	if found == "" && (rec.shard != r.shard.id || rec.index != r.index || rec.term != at.term) {
-		expected = fmt.Sprintf("shard %d, index %d, term %d", r.shard.id, r.index, at.term)
-		found = fmt.Sprintf("shard %d, index %d, term %d", rec.shard, rec.index, rec.term)
-	}
-	if found != "" {
-		return &CorruptionError{File: path.Join(l.dir, at.file.name), Offset: int64(at.off), Expected: expected, Found: found}
+	if rec.shard != r.shard.id || rec.index != r.index || rec.term != at.term {
+		return e.log.damaged(at.file.name, &damage{
+			off:      int64(at.off),
+			expected: fmt.Sprintf("shard %d, index %d, term %d", r.shard.id, r.index, at.term),
+			found:    fmt.Sprintf("shard %d, index %d, term %d", rec.shard, rec.index, rec.term),
+		})
 	}
 	rec.flags = flagCopy
 	if r.staged {
 		rec.flags |= flagStaged
 	}
-	l.g.add(r.shard, rec, payload)
+	if !rec.carries(payload) {
+		rec.flags |= flagDamaged
+	}
+	e.log.g.add(r.shard, rec, payload)
 	return nil
+}
+
+// read reads an entry's record into b, which has its size. The header is checked, and
+// put right if need be; the payload is whatever the file gives.
+func (e *emptying) read(at *slot, b []byte) (record, []byte, error) {
+	l, f, off := e.log, at.file, int64(at.off)
+	n, err := f.file.ReadAt(b, off)
+	if n < len(b) && errors.Is(err, syscall.EIO) {
+		n, err = f.file.ReadAt(b, off) // the original is about to go: not for an error that passes
+	}
+	if n < len(b) && !unreadable(err) {
+		return record{}, nil, fmt.Errorf("read of %s at %d: %w", f.name, off, err)
+	}
+	clear(b[n:])
+	use, start := l.checkBase(f)
+	if pos := start + Position(off); !soundHead(b, use, pos) {
+		if e.outlined != f {
+			e.outline, e.outlined = parseOutline(readOutline(l.fs, l.dir, f.use), use, start), f
+		}
+		copy(b, e.outline.head(off))
+		if !soundHead(b, use, pos) && !correctHead(b, use, pos) {
+			return record{}, nil, cmp.Or(err, l.damaged(f.name, &damage{off: off, expected: "a record header, here or in the outline", found: "none"}))
+		}
+		l.damages.righted.Add(1)
+	}
+	r := decodeHead(b)
+	return r, b[r.headSize():], nil
 }

@@ -297,7 +297,7 @@ func TestRestartsUseUpNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	names, err := mem.List("wal")
+	names, err := withoutOutlines(mem).List("wal")
 	if err != nil || len(names) > 10 {
 		t.Fatalf("%d files after 100 starts (%v)", len(names), err)
 	}

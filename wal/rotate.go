@@ -16,13 +16,16 @@ type Usage struct {
 	// Disk is what all log files take on the disk now, and Budget what they may
 	// (Options.MaxBytes; exceeded by one file at most, and for a moment).
 	Disk, Budget int64
+	// VolumeFull says that intake of client data is to stop whatever Used is: see
+	// Options.Headroom.
+	VolumeFull bool
 }
 
 // Usage may be called from any goroutine.
 func (l *Log) Usage() Usage {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	u := Usage{Used: l.liveBytes(), Max: l.o.MaxBytes - l.o.reserve(), Budget: l.o.MaxBytes, Disk: l.filling}
+	u := Usage{Used: l.liveBytes(), Max: l.o.MaxBytes - l.o.reserve(), Budget: l.o.MaxBytes, Disk: l.filling, VolumeFull: l.volume.full.Load()}
 	for _, f := range l.files {
 		u.Disk += f.size
 	}
@@ -205,7 +208,7 @@ func (l *Log) retired(i int) error {
 	l.files = append(l.files[:i], l.files[i+1:]...)
 	l.free = append(l.free, freeFile{name: freeName(f.use), use: f.use, size: f.size})
 	l.mu.Unlock()
-	if err := f.file.Close(); err != nil {
+	if err := f.close(); err != nil {
 		return l.fail("close of "+f.name, err)
 	}
 	if err := l.dropFree(); err != nil {

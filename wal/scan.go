@@ -55,6 +55,10 @@ type ScanRecord struct {
 	// Torn: nothing later names a synced end above it, so recovery cuts it, or
 	// has cut it: then another file was begun behind it.
 	Torn bool
+	// Repairable: it does not keep the log from being opened. It is a header that a start
+	// puts right, or, with an Index, the payload of that entry; Verify tells whether the
+	// log still needs that one.
+	Repairable bool
 }
 
 // Scan shows every file, group and record of the log in dir, in order, with all
@@ -123,7 +127,7 @@ func withScanner(fs vfs.FS, dir, name string, use func(s *scanner, d *damage) er
 	if err != nil {
 		return fmt.Errorf("wal: open: %w", err)
 	}
-	s, d, err := openScanner(file, name)
+	s, d, err := openScanner(fs, dir, file, name)
 	if err == nil && d == nil {
 		d, err = s.begin()
 	}
@@ -147,7 +151,27 @@ func (s *scanner) scanFile(name string, b bounds, d *damage, each func(ScanRecor
 	}); err != nil {
 		return err
 	}
+	for _, r := range s.showSalvaged(0, nil) {
+		if err := each(r); err != nil {
+			return err
+		}
+	}
 	return s.scan(b, each)
+}
+
+// showSalvaged describes what was wrong at off: with a header, or with the record r.
+func (s *scanner) showSalvaged(off int64, r *record) (found []ScanRecord) {
+	is := ScanRecord{Kind: ScanDamage, File: s.name, Use: s.use, Offset: off, Position: s.start + Position(off), Repairable: true}
+	if s.righted[off] {
+		is.Problem = (&damage{off: off, expected: "a header", found: "a damaged one, which the next start puts right"}).String()
+		found = append(found, is)
+	}
+	if r != nil && r.flags&flagDamaged != 0 {
+		is.Shard, is.Index, is.Term = r.shard, r.index, r.term
+		is.Problem = (&damage{off: off, expected: fmt.Sprintf("for shard %d, index %d payload checksum %08x", r.shard, r.index, r.payloadCRC), found: "another"}).String()
+		found = append(found, is)
+	}
+	return found
 }
 
 // String puts what was expected and found into words.
@@ -162,7 +186,7 @@ func (s *scanner) scan(b bounds, each func(ScanRecord) error) error {
 			return s.showCut(off, each) // recovery reads no further either
 		}
 		pending := []ScanRecord{{}}
-		h, group, d, err := s.group(off)
+		h, group, d, err := s.salvaged(off, !b.last)
 		if err != nil {
 			return err
 		}
@@ -181,8 +205,9 @@ func (s *scanner) scan(b bounds, each func(ScanRecord) error) error {
 		if h.flags&groupClosing != 0 {
 			pending[0].Kind = ScanClosing
 		}
-		if err := eachRecord(group, off, func(r *record, _ []byte, at int64) error {
-			pending = append(pending, s.show(r, at))
+		pending = append(pending, s.showSalvaged(off, nil)...)
+		if err := s.records(group, off, func(r *record, _ []byte, at int64) error {
+			pending = append(append(pending, s.show(r, at)), s.showSalvaged(at, r)...)
 			return nil
 		}); err != nil {
 			return err
@@ -224,7 +249,7 @@ func (s *scanner) showDamage(off int64, d *damage, last bool, each func(ScanReco
 	if !found && !d.header {
 		return 0, false, nil
 	}
-	torn = last && !found
+	torn = last && !found && !d.outlined
 	return next, torn, each(ScanRecord{
 		Kind: ScanDamage, File: s.name, Use: s.use, Offset: d.off, Position: s.start + Position(d.off),
 		Problem: d.String(), Torn: torn,

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"syscall"
 
 	"thermocline/wal/vfs"
 )
@@ -18,6 +19,8 @@ type damage struct {
 	expected, found string
 	// header: the group's header is good, its records are not.
 	header bool
+	// outlined: the outline has the group, so it was synced.
+	outlined bool
 }
 
 // scanner reads the groups of one file in order. It is what recovery, Scan and
@@ -36,27 +39,33 @@ type scanner struct {
 
 	buf []byte
 	at  int64 // file offset of buf
+
+	salvage
 }
 
-// openScanner reads the file's header. found is empty when it is good.
-func openScanner(file vfs.File, name string) (*scanner, *damage, error) {
+// openScanner reads the header of a file of the log in dir; there is no damage when it
+// is good, or was put right.
+func openScanner(fs vfs.FS, dir string, file vfs.File, name string) (*scanner, *damage, error) {
 	size, err := file.Size()
 	if err != nil {
 		return nil, nil, err
 	}
 	s := &scanner{name: name, file: file, size: size}
-	b, err := s.window(0, fileHeaderLen)
+	use, _ := parseName(name, livePrefix)
+	s.salvage = salvage{load: func() []byte { return readOutline(fs, dir, use) }, righted: map[int64]bool{}, lost: map[int64]bool{}}
+	b, err := s.padded(0, fileHeaderLen)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(b) < fileHeaderLen {
-		return s, &damage{expected: "a file header", found: fmt.Sprintf("%d bytes", len(b))}, nil
-	}
 	h, expected, found := decodeFileHeader(b)
-	if found != "" {
+	ok := found == ""
+	if !ok && expected != versionExpected {
+		h, ok = s.rightFileHeader(b)
+	}
+	if !ok {
 		return s, &damage{expected: expected, found: found}, nil
 	}
-	if use, _ := parseName(name, livePrefix); use != h.use {
+	if use != h.use {
 		return s, &damage{expected: fmt.Sprintf("use number %d", use), found: fmt.Sprint(h.use)}, nil
 	}
 	s.head, s.use, s.start = h, h.use, h.start
@@ -69,7 +78,7 @@ func (s *scanner) begin() (*damage, error) {
 		s.synced, s.named = s.head.synced, true
 		return nil, nil
 	}
-	first, d, err := s.header(blockSize)
+	first, _, d, err := s.rightHeader(blockSize)
 	if err != nil || d == nil {
 		s.synced, s.named = first.synced, err == nil
 		return nil, err
@@ -100,6 +109,11 @@ func (s *scanner) window(off int64, n int) ([]byte, error) {
 	}
 	s.buf, s.at = s.buf[:want], off
 	got, err := s.file.ReadAt(s.buf, off)
+	if got < want && errors.Is(err, syscall.EIO) {
+		if err = s.readBlocks(); err == nil {
+			got = want
+		}
+	}
 	if got < want {
 		s.buf = s.buf[:0]
 		if err == nil || errors.Is(err, io.EOF) {

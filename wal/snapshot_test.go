@@ -210,7 +210,7 @@ func TestStaleSnapshotsGo(t *testing.T) {
 	}
 	var left []string
 	for _, n := range names {
-		if !strings.HasSuffix(n, logSuffix) {
+		if !strings.HasSuffix(n, logSuffix) && !strings.HasSuffix(n, outlineSuffix) {
 			left = append(left, n)
 		}
 	}

@@ -94,7 +94,7 @@ func TestThrownAwayStaysAway(t *testing.T) {
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}
-		fs.SetJudge(vfs.FailNth(1, vfs.ErrInjected, vfs.OfKind("", vfs.OpRename)))
+		fs.SetJudge(vfs.FailNth(1, vfs.ErrInjected, vfs.OfKind(freePrefix+"*", vfs.OpRename)))
 		if _, _, err := Open(fs, "wal", roomyFiles); !errors.Is(err, vfs.ErrInjected) {
 			t.Fatal(err)
 		}

@@ -22,6 +22,7 @@ type Stats struct {
 	Files, Recycled        int64 // files begun, and those of them that were recycled or written ahead
 	Filled                 int64 // files written ahead
 	Rewritten              int64 // live bytes rewritten by recycling
+	Righted, Mended        int64 // damaged headers put right; payloads written anew
 	Syncs                  int64
 	SyncTime               time.Duration
 	SyncCounts             [len(SyncBuckets) + 1]int64
@@ -58,6 +59,7 @@ func (l *Log) Stats() Stats {
 	out := Stats{
 		Groups: s.groups.Load(), Appends: s.appends.Load(), Bytes: s.bytes.Load(), Taken: s.taken.Load(),
 		Files: s.files.Load(), Recycled: s.recycled.Load(), Filled: s.filled.Load(), Rewritten: s.rewritten.Load(),
+		Righted: l.damages.righted.Load(), Mended: l.damages.mended.Load(),
 		Syncs: s.syncs.Load(), SyncTime: time.Duration(s.syncNanos.Load()),
 	}
 	for i := range s.syncCounts {

@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -41,6 +42,7 @@ type Writer struct {
 	stopErr  error
 
 	wake   chan struct{} // has room for one: there is something to do
+	mends  chan func()   // has room for one
 	done   chan struct{}
 	failed chan struct{}
 	err    error // of the final Close
@@ -59,6 +61,7 @@ func NewWriter(l *Log) *Writer {
 	w := &Writer{
 		log:    l,
 		wake:   make(chan struct{}, 1),
+		mends:  make(chan func(), 1),
 		done:   make(chan struct{}),
 		failed: make(chan struct{}),
 	}
@@ -115,6 +118,37 @@ func (w *Writer) ReadPayload(s ShardID, index, term uint64, get func(n int) []by
 	return w.log.ReadPayload(s, index, term, get)
 }
 
+// Damaged lists the entries whose payloads are lost: see Log.Damaged.
+func (w *Writer) Damaged() []Damage { return w.log.Damaged() }
+
+// DamageFound has an element when Damaged may have grown. One goroutine may wait for it.
+func (w *Writer) DamageFound() <-chan struct{} { return w.log.damages.found }
+
+// Mend writes a damaged entry anew between two groups, and waits for it: see Log.Mend.
+func (w *Writer) Mend(d Damage, payload []byte) error {
+	done := make(chan error, 1)
+	for mends := w.mends; ; mends = nil {
+		select {
+		case mends <- func() { done <- w.log.Mend(d, payload) }:
+			w.signal()
+		case err := <-done:
+			return err
+		case <-w.failed:
+			return w.Err()
+		case <-w.done:
+			return ErrClosed
+		}
+	}
+}
+
+// EntryAfter names a shard's first entry above index that is not trimmed; next is 0 if
+// there is none.
+func (w *Writer) EntryAfter(s ShardID, index uint64) (next, term uint64) {
+	w.log.mu.RLock()
+	defer w.log.mu.RUnlock()
+	return w.log.liveAfter(s, index)
+}
+
 // Usage returns how full the log is.
 //
 // What is queued or being written counts as used: intake that goes by it must
@@ -166,6 +200,13 @@ func (w *Writer) run() {
 	idle := time.NewTimer(closeAfter)
 	defer idle.Stop()
 	for {
+		w.log.volume.step()
+		select {
+		case mend := <-w.mends:
+			mend()
+			idle.Reset(closeAfter)
+		default:
+		}
 		_, _ = w.ahead.step(), w.change.step() // as below
 		group, stopping := w.take()
 		if len(group) == 0 {
@@ -234,6 +275,9 @@ func (w *Writer) rest(idle *time.Timer) bool {
 			w.giveUp()
 			return false
 		}
+		if w.log.o.Headroom > 0 {
+			idle.Reset(lookAtVolume)
+		}
 	}
 	return true
 }
@@ -257,6 +301,9 @@ func (w *Writer) stop(err error) {
 // giveUp takes the writer out of service after a failure: everything queued gets
 // the error. Payloads stay readable until Close.
 func (w *Writer) giveUp() {
+	if errors.Is(w.log.Err(), syscall.ENOSPC) {
+		w.log.volume.exhausted() // room for the next start
+	}
 	close(w.failed)
 	w.stop(w.log.Err())
 	w.ahead.close()

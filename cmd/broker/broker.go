@@ -20,6 +20,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
+	"thermocline/ingest/repair"
 	"thermocline/ingest/replacement"
 	"thermocline/ingest/replica"
 	"thermocline/ingest/restore"
@@ -183,6 +184,8 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	}
 	b.coordinators.run(b.ctx, b.view, &b.work)
 	b.work.Go(func() { b.replicas.Run(b.ctx) })
+	b.work.Go(func() { b.writer.repairer.Run(b.ctx) })
+	b.work.Go(func() { b.writer.repairer.Scrub(b.ctx, repair.ScrubPause) })
 	b.work.Go(func() { b.replacer.Run(b.ctx) })
 	b.work.Go(func() { b.forgetPeers(b.ctx) })
 	b.work.Go(b.trimBuffers)

@@ -323,7 +323,7 @@ func takeProducerIDs(ctx context.Context, replicas *replica.Replicas) (int64, er
 	err := fmt.Errorf("no shard is led by this broker yet: %w", shard.ErrNotLeader)
 	for _, r := range replicas.Led() {
 		var result any
-		result, err = r.Do(ctx, shard.ClassClient, &partition.AllocateProducerIDs{Count: producerIDBlock})
+		result, err = r.Do(ctx, shard.ClassControl, &partition.AllocateProducerIDs{Count: producerIDBlock})
 		if err == nil {
 			return result.(int64), nil
 		}

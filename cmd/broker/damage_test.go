@@ -20,10 +20,9 @@ func restart(t *testing.T, b *Broker) (*Broker, error) {
 	return Start(t.Context(), Options{Config: b.cfg, Metadata: b.store, Uploads: b.uploads, Cold: b.cold, Logger: slog.New(slog.DiscardHandler)})
 }
 
-// TestDamagedSnapshotAndLostLog: a broker that finds a snapshot damaged ends,
-// and takes part as another replica when it is started again; so does one whose
-// log is gone while its identity is not.
-func TestDamagedSnapshotAndLostLog(t *testing.T) {
+// TestUselessAndLostLog: a broker whose log is beyond repair takes part as another
+// replica; so does one whose log is gone while its identity is not.
+func TestUselessAndLostLog(t *testing.T) {
 	brokers := startBrokers(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -45,34 +44,15 @@ func TestDamagedSnapshotAndLostLog(t *testing.T) {
 	if err := errors.Join(os.Rename(wal, volume), os.Symlink(volume, wal)); err != nil {
 		t.Fatal(err)
 	}
-	snaps, err := filepath.Glob(filepath.Join(wal, "shard-*.snap"))
-	if err != nil || len(snaps) == 0 {
-		t.Fatalf("snapshots %v, %v", snaps, err)
-	}
-	raw, err := os.ReadFile(snaps[0])
-	if err == nil {
-		raw[len(raw)/2] ^= 1
-		err = os.WriteFile(snaps[0], raw, 0o600)
+	files, err := filepath.Glob(filepath.Join(wal, "*-*")) // outlines too
+	for _, f := range files {
+		err = errors.Join(err, os.Truncate(f, 10))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if brokers[2], err = restart(t, brokers[2]); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err := <-brokers[2].Failed():
-		if !strings.Contains(err.Error(), "another replica") {
-			t.Fatalf("ended with %v", err)
-		}
-	case <-ctx.Done():
-		t.Fatal("a broker with a damaged snapshot goes on")
-	}
 	again := func() {
 		t.Helper()
-		if err := brokers[2].Close(); err != nil {
-			t.Fatal(err)
-		}
 		if brokers[2], err = restart(t, brokers[2]); err != nil {
 			t.Fatal(err)
 		}

@@ -139,6 +139,22 @@ var walMetrics = []metric{
 	{name: "thermocline.wal.appends", unit: "{append}", about: "Appends of shards in group commits", read: ofWAL(func(w *wal.Stats) int64 { return w.Appends })},
 	{name: "thermocline.wal.written", unit: "By", about: "Bytes written, with padding", read: ofWAL(func(w *wal.Stats) int64 { return w.Bytes })},
 	{name: "thermocline.wal.rewritten", unit: "By", about: "Live bytes written again so that their file could be recycled", read: ofWAL(func(w *wal.Stats) int64 { return w.Rewritten })},
+	{name: "thermocline.wal.damaged", unit: "{entry}", kind: gauge, about: "Entries and snapshots that the disk has lost, and that are not repaired yet", read: func(s *figures, emit emitter) {
+		emit(float64(s.b.writer.damaged()))
+	}},
+	{name: "thermocline.wal.repaired.entries", unit: "{entry}", about: "Damaged entries that were written anew", read: ofWAL(func(w *wal.Stats) int64 { return w.Mended })},
+	{name: "thermocline.wal.repaired.headers", unit: "{header}", about: "Damaged headers of the log that were put right", read: ofWAL(func(w *wal.Stats) int64 { return w.Righted })},
+	{name: "thermocline.wal.repaired.snapshots", unit: "{snapshot}", about: "Snapshots that have taken the place of something damaged", read: func(s *figures, emit emitter) {
+		if r := s.b.writer.repairer; r != nil { // a reader has no log
+			emit(float64(r.Snapshots()))
+		}
+	}},
+	{name: "thermocline.wal.volume.full", unit: "{volume}", kind: gauge, about: "1 while the log's volume is full, and this broker takes no records", read: ofUsage(func(u *wal.Usage) int64 {
+		if u.VolumeFull {
+			return 1
+		}
+		return 0
+	})},
 	{name: "thermocline.wal.files.begun", unit: "{file}", about: "Log files begun", read: ofWAL(func(w *wal.Stats) int64 { return w.Files })},
 	{name: "thermocline.wal.files.recycled", unit: "{file}", about: "Log files begun that were recycled ones", read: ofWAL(func(w *wal.Stats) int64 { return w.Recycled })},
 	{name: "thermocline.wal.queue.appends", unit: "{append}", kind: gauge, about: "Appends that wait for the log", read: ofWAL(func(w *wal.Stats) int64 { return w.QueueLen })},

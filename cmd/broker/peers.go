@@ -30,11 +30,19 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	if err != nil {
 		return "", fmt.Errorf("peer.listener: %w", err)
 	}
-	b.makeCoordinators(transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()})
-	answers := b.answers()
+	others := transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()}
+	b.makeCoordinators(others)
+	b.writer.repairer = newRepairer(b, others)
+	readers := b.answers()
+	answer := func(_ uint64, question []byte) []byte {
+		if answer, ok := b.writer.repairer.Answer(b.ctx, question); ok {
+			return answer
+		}
+		return readers.To(question)
+	}
 	b.peers, err = transport.New(transport.Options{
 		ClusterID: clusterID, Replica: uint64(b.replica), Listener: l, Members: b.member, Secrets: secrets, TLS: b.peerTLS(),
-		Handler: b.replicas, Answer: func(_ uint64, question []byte) []byte { return answers.To(question) }, Talk: b.transactions.Hear,
+		Handler: b.replicas, Answer: answer, Talk: b.transactions.Hear,
 		Buffers: b.buffers, Logger: b.log,
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/headroom"
 	"thermocline/ingest/reader"
+	"thermocline/ingest/repair"
 	"thermocline/metadata"
 	"thermocline/wal"
 	"thermocline/wal/transport"
@@ -58,6 +59,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 type diskLog struct {
 	*wal.Writer
 	headroom headroom.Watch
+	repairer *repair.Repairer
 }
 
 // Failed is closed when the log is out of service.

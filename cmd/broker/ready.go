@@ -46,7 +46,8 @@ func (b *Broker) Ready() error {
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader", b.id, row.ID))
 		}
 	}
-	return errors.Join(reasons...)
+	damage, _ := diskTroubles(b)
+	return errors.Join(append(damage, reasons...)...)
 }
 
 // gains tells that a shard is to get one more replica here, while this broker takes
@@ -78,7 +79,7 @@ const sayWithout = 5 * time.Second
 // Remarks are what is wrong while the broker serves all the same: an object store
 // or a metadata store that is away costs nobody a record, and will if it lasts.
 func (b *Broker) Remarks() []string {
-	var out []string
+	_, out := diskTroubles(b)
 	if why := b.marker.Doubt(); why != nil {
 		out = append(out, fmt.Sprintf("broker %d: it is not known whether %s is this cluster's store, and nothing is put into it: %v", b.id, b.uploads, why))
 	}

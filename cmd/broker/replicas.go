@@ -2,7 +2,6 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"path/filepath"
 
@@ -81,7 +80,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},
 		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes) / max(1, b.expectedShards()),
-		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(), keepRecords), Damaged: b.abandon, Logger: b.log,
+		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(), keepRecords), Logger: b.log,
 	})
 	b.replacer = replacement.New(replacement.Options{
 		Replicas: b.replicas, View: b.view, Store: b.store, Replaced: func() { b.shardStats.Replacements.Add(1) }, Logger: b.log,
@@ -114,16 +113,6 @@ func (b *Broker) snapshots() (led []archive.Shard) {
 		}
 	}
 	return led
-}
-
-// abandon ends the broker when a shard cannot start from what the disk holds, if the
-// others do without it. Otherwise the broker goes on with its other shards.
-func (b *Broker) abandon(damage error) error {
-	if err := b.dir.GiveUp(b.ctx, damage); err != nil {
-		return err
-	}
-	b.fail(fmt.Errorf("the data directory is damaged; started again, it takes part as another replica: %w", damage))
-	return nil
 }
 
 // expectedShards is how many replicas this broker will hold when the cluster

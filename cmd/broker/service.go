@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/cmd/datadir"
 	"thermocline/ingest/login"
 	"thermocline/wal"
 )
@@ -157,7 +157,7 @@ func (s *Service) say(why error) {
 }
 
 // wait returns once the cause of a failure may be gone: a full volume has room
-// for another file of the log, else, or at the latest, after the pause. It
+// for a start, else, or at the latest, after the pause. It
 // returns false when the Service ends first.
 func (s *Service) wait(b *Broker, cause error, pause time.Duration) bool {
 	if !errors.Is(cause, syscall.ENOSPC) {
@@ -165,15 +165,15 @@ func (s *Service) wait(b *Broker, cause error, pause time.Duration) bool {
 		b.log.Info("waiting before the log is opened anew", "pause", pause)
 		return sleep(s.ctx, pause)
 	}
-	need := cmp.Or(b.cfg.WALFileBytes, wal.DefaultFileBytes)
+	need := config.Bytes(datadir.Headroom / 4)
 	s.say(fmt.Errorf("broker %d: %w: the broker is opened anew once %v are free", b.id, cause, need))
 	b.log.Info("waiting for room on the volume before the log is opened anew", "dir", b.cfg.DataDir, "needed", need.String())
 	for end := time.Now().Add(reopenMax); time.Now().Before(end); {
-		if _, free, err := b.dir.FS().Space("."); err == nil && config.Bytes(free) >= need {
-			return s.ctx.Err() == nil
-		}
 		if !sleep(s.ctx, lookForRoom) {
 			return false
+		}
+		if _, free, err := b.dir.FS().Space(datadir.LogDir); err == nil && config.Bytes(free) >= need {
+			break
 		}
 	}
 	return true
@@ -212,5 +212,5 @@ func (s *Service) reopen(b *Broker) error {
 // OfTheDisk tells errors that a later try may not meet.
 func OfTheDisk(err error) bool {
 	return errors.Is(err, wal.ErrFailed) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
-		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS)
+		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS) || errors.Is(err, datadir.ErrKept)
 }

@@ -59,6 +59,9 @@ type LogStatus struct {
 	// from now on (a year at most), at Intake, the bytes a second of the last minute.
 	TimeToFull int64 `json:"time_to_full_seconds"`
 	Intake     int64 `json:"intake_bytes_per_second"`
+	// Damaged counts the entries and snapshots that wait for their repair.
+	Damaged    int  `json:"damaged,omitempty"`
+	VolumeFull bool `json:"volume_full,omitempty"`
 	// Error is why the log is out of service; empty while it is well.
 	Error string `json:"error,omitempty"`
 }
@@ -117,7 +120,7 @@ func (b *Broker) Status() Status {
 	c, usage := b.view.Cluster(), b.writer.Usage()
 	s := Status{
 		Broker: int32(b.id), Replica: b.replica.String(), Cluster: c.Info.ID, Kafka: b.KafkaAddr(), Ready: "yes", Remarks: b.Remarks(),
-		Log:         LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget},
+		Log:         LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.writer.damaged()},
 		Brokers:     brokersOf(c),
 		MetadataAge: time.Since(b.view.Health().LastContact).Round(time.Millisecond).String(),
 	}

@@ -15,6 +15,11 @@ import (
 // LogDir is the log's directory below the data directory.
 const LogDir = "wal"
 
+// Headroom is what the log leaves free on its volume, and keeps in a file beside that
+// (wal.Options.Headroom): room for some thousand commits of offsets, for snapshots, and for
+// the embedded etcd.
+const Headroom = 16 << 20
+
 // Options are where the directory is, and how its log is opened.
 type Options struct {
 	Path string
@@ -28,7 +33,7 @@ type Options struct {
 }
 
 // Dir is an open data directory. Its methods are for the broker's start, one after the
-// other: Open, Join, Judge; GiveUp is for later.
+// other: Open, Join, Judge.
 type Dir struct {
 	o         Options
 	id        *identity
@@ -101,7 +106,7 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return err
 	}
-	log, recovered, err := wal.Open(d.o.FS, LogDir, wal.Options{FileBytes: d.o.FileBytes, MaxBytes: budget, FillPerSecond: wal.DefaultFillPerSecond, Logger: d.o.Logger})
+	log, recovered, err := wal.Open(d.o.FS, LogDir, wal.Options{FileBytes: d.o.FileBytes, MaxBytes: budget, FillPerSecond: wal.DefaultFillPerSecond, Headroom: Headroom, Logger: d.o.Logger})
 	if err != nil {
 		return fmt.Errorf("opening the log in %s: %w", filepath.Join(d.o.Path, LogDir), err)
 	}

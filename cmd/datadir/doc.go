@@ -1,6 +1,7 @@
 // Package datadir is a broker's data directory: whose it is, and what its log is
 // worth.
 //
+// Most damage costs payloads or a snapshot only, and is repaired (package repair).
 // A replica that has lost its log must not take part under its old id: it may have
 // voted, and acknowledged records, that it knows nothing of any more. So such a
 // directory becomes another replica's, which the shards' leaders fill, and what is

@@ -66,23 +66,28 @@ func Identify(dir string, node int32) (Directory, error) {
 // directory. A directory of another broker is refused: two brokers must not
 // take turns at being one replica.
 func loadIdentity(dir string, node metadata.BrokerID) (metadata.ReplicaID, *identity, error) {
+	replica, id, err := readIdentity(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return newIdentity(filepath.Join(dir, identityFile), node)
+	}
+	if err == nil && id.NodeID != int32(node) {
+		return 0, nil, fmt.Errorf("%s belongs to node.id %d, not %d: use that number, or another data.dir", dir, id.NodeID, node)
+	}
+	return replica, id, err
+}
+
+func readIdentity(dir string) (metadata.ReplicaID, *identity, error) {
 	path := filepath.Join(dir, identityFile)
 	raw, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return newIdentity(path, node)
-	}
 	if err != nil {
 		return 0, nil, err
 	}
 	var id identity
 	if err := json.Unmarshal(raw, &id); err != nil {
-		return 0, nil, fmt.Errorf("%s is damaged: %w", path, err)
+		return 0, nil, fmt.Errorf("%s is damaged: %w: remove that file, and the next start finds out whose the directory is", path, err)
 	}
 	if id.Version != identityVersion {
 		return 0, nil, fmt.Errorf("%s has version %d, this binary knows %d", path, id.Version, identityVersion)
-	}
-	if id.NodeID != int32(node) {
-		return 0, nil, fmt.Errorf("%s belongs to node.id %d, not %d: use that number, or another data.dir", dir, id.NodeID, node)
 	}
 	replica, err := parseReplica(path, id.Replica)
 	return replica, &id, err
@@ -91,7 +96,7 @@ func loadIdentity(dir string, node metadata.BrokerID) (metadata.ReplicaID, *iden
 func parseReplica(path, text string) (metadata.ReplicaID, error) {
 	replica, err := strconv.ParseUint(text, 16, 64)
 	if err != nil || replica == 0 {
-		return 0, fmt.Errorf("%s is damaged: replica id %q", path, text)
+		return 0, fmt.Errorf("%s is damaged: replica id %q: remove that file, and the next start finds out whose the directory is", path, text)
 	}
 	return metadata.ReplicaID(replica), nil
 }

@@ -22,20 +22,27 @@ import (
 const damagedDir = "wal.damaged"
 
 // damagedMark is a file in the log's directory that says why it is of no use any
-// more: what a running broker finds is acted on at its next start.
+// more: the next start puts the log aside.
 const damagedMark = "damaged.txt"
+
+// ErrKept says that a log is of no use and may not be given up yet: once the other brokers
+// are there, it may.
+var ErrKept = errors.New("it is left as it is")
 
 // Judge decides what the directory is worth, once the metadata is known (package
 // comment). From then on Replica and Log are those that take part.
 func (d *Dir) Judge(ctx context.Context, view *metadata.View, store metadata.Store) error {
 	d.view, d.store = view, store
 	damage := d.damage
+	if err := d.mendOwner(); err != nil {
+		return err
+	}
 	owner, err := logOwner(d.o.Path)
 	if err != nil {
 		return err
 	}
 	if damage == nil {
-		if damage, err = d.marked(); err != nil {
+		if damage, err = marked(d.o.Path); err != nil {
 			return err
 		}
 	}
@@ -56,6 +63,28 @@ func (d *Dir) Judge(ctx context.Context, view *metadata.View, store metadata.Sto
 		return d.renew()
 	}
 	return d.id.own(d.o.Path) // a first start, or a directory from before logs named their replica
+}
+
+// mendOwner writes ownerFile anew if it is damaged: if it names, but for a few characters,
+// this directory's replica, which the cluster knows. Ids are random: two are never so alike.
+func (d *Dir) mendOwner() error {
+	const wrongMax = 4
+	want := d.id.Replica + "\n"
+	found, err := os.ReadFile(filepath.Join(d.o.Path, LogDir, ownerFile))
+	if err != nil || len(found) != len(want) || len(d.view.Cluster().Replicas(d.replica)) == 0 {
+		return nil // for logOwner to judge
+	}
+	wrong := 0
+	for i := range found {
+		if found[i] != want[i] {
+			wrong++
+		}
+	}
+	if wrong == 0 || wrong > wrongMax {
+		return nil
+	}
+	d.o.Logger.Warn("a damaged file is written anew", "file", filepath.Join(d.o.Path, LogDir, ownerFile))
+	return d.id.own(d.o.Path)
 }
 
 // formerLog decides about a log that belongs to another replica than the
@@ -86,7 +115,7 @@ func (d *Dir) formerLog(ctx context.Context, owner metadata.ReplicaID, damage er
 func (d *Dir) putAside(ctx context.Context, damage error, replicas ...metadata.ReplicaID) error {
 	where, aside := filepath.Join(d.o.Path, LogDir), filepath.Join(d.o.Path, damagedDir)
 	if err := d.mayGiveUp(ctx, othersStart, replicas...); err != nil {
-		return fmt.Errorf("the log in %s is of no use (%w), and it is left as it is: %w", where, damage, err)
+		return fmt.Errorf("the log in %s is of no use (%w), and %w: %w", where, damage, ErrKept, err)
 	}
 	d.o.Logger.Error("the log is of no use: it is put aside, and this data directory takes part as another replica",
 		"dir", aside, "replica", d.replica.String(), "error", damage)
@@ -270,8 +299,8 @@ func (d *Dir) renew() error {
 }
 
 // marked is the damage that an earlier run has found, nil without any.
-func (d *Dir) marked() (damage, err error) {
-	why, err := os.ReadFile(filepath.Join(d.o.Path, LogDir, damagedMark))
+func marked(dir string) (damage, err error) {
+	why, err := os.ReadFile(filepath.Join(dir, LogDir, damagedMark))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -279,16 +308,6 @@ func (d *Dir) marked() (damage, err error) {
 		return nil, err
 	}
 	return errors.New(strings.TrimSpace(string(why))), nil
-}
-
-// GiveUp marks the log as of no use, if the others do without it: at its next start
-// the directory takes part as another replica. An error says why this replica is
-// needed all the same.
-func (d *Dir) GiveUp(ctx context.Context, damage error) error {
-	if err := d.mayGiveUp(ctx, 0, d.replica); err != nil {
-		return err
-	}
-	return vfs.Replace(vfs.OS(d.o.Path), LogDir+"/"+damagedMark, []byte(damage.Error()+"\n"))
 }
 
 // damaged tells the error of a log that cannot be what it was.

@@ -18,7 +18,8 @@ import (
 const anewAfter = 10 * time.Second
 
 // successor puts a new process in the place of one whose embedded etcd has given up,
-// as on a full disk: such an etcd can be neither closed nor opened a second time.
+// as on a full disk: such an etcd can be neither closed nor opened a second time. So it
+// does for a start that the disk does not allow yet.
 // The process keeps its number, so that who looks after it sees no end of it.
 type successor struct {
 	ctx     context.Context // ends when the broker is to stop
@@ -43,13 +44,26 @@ func (s *successor) await() {
 	}
 }
 
+// etcdGaveUp does not return.
+func (s *successor) etcdGaveUp(cause error) {
+	s.takeOver(fmt.Errorf("the embedded etcd cannot go on (%w)", cause))
+}
+
+// outlast keeps a process whose start has failed for its disk's sake: ended, it would be
+// started again and again, and /readyz would tell nobody why.
+func (s *successor) outlast(err *error) {
+	if s.running.Load() == nil && s.ctx.Err() == nil && broker.OfTheDisk(*err) {
+		s.takeOver(*err)
+	}
+}
+
 // takeOver does not return. What no later try would change ends the process.
 func (s *successor) takeOver(cause error) {
 	s.once.Do(func() {
 		again := broker.OfTheDisk(cause)
-		why := fmt.Errorf("the embedded etcd cannot go on (%w): this broker starts anew in %v, and again until it can", cause, anewAfter)
+		why := fmt.Errorf("%w: this broker starts anew in %v, and again until it can", cause, anewAfter)
 		if !again {
-			why = fmt.Errorf("the embedded etcd cannot go on: %w", cause)
+			why = cause
 		}
 		s.why.Store(&why)
 		s.log.Error("this broker closes", "error", why)

@@ -99,6 +99,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 		return fmt.Errorf("http.listener: %w", err)
 	}
 	defer closing(&err, func() error { return admin.Close(context.Background()) })
+	defer next.outlast(&err)
 	if err := checkStore(ctx, c.StoreURL); err != nil {
 		return err
 	}
@@ -298,7 +299,7 @@ func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Di
 	}
 	server, err := embedded.Start(ctx, embedded.Config{
 		Name: mine, DataDir: filepath.Join(c.DataDir, "etcd"), ClientAddr: hostOf(c.EtcdClientURL),
-		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: next.takeOver,
+		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: next.etcdGaveUp,
 		Known: dir.Cluster != "", Vacant: func(ctx context.Context, client *clientv3.Client) error {
 			store := etcdstore.New(client, etcdstore.Config{})
 			defer store.Close()

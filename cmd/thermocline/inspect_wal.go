@@ -85,9 +85,12 @@ type walReport struct {
 	Shards    []*walShard      `json:"shards"`
 	Snapshots []snapshotReport `json:"snapshots"`
 	TornTail  string           `json:"torn_tail,omitempty"`
-	Damage    findings         `json:"damage"`
+	// Harmless counts damaged records that were written anew, or are not needed any more.
+	Harmless int      `json:"damaged_and_replaced,omitempty"`
+	Damage   findings `json:"damage"`
 
 	shards map[wal.ShardID]*walShard
+	lost   []wal.ScanRecord // entries without their payloads
 }
 
 // walFile is one file of a log.
@@ -121,10 +124,11 @@ func newWALReport(dir string) *walReport {
 
 // read scans the log and verifies the snapshot files beside it.
 func (w *walReport) read(each func(wal.ScanRecord) error) error {
-	root := vfs.OS(w.Dir)
+	root := vfs.ReadOnly(w.Dir)
 	if err := wal.Scan(root, ".", each); err != nil {
 		return err
 	}
+	w.judgeLost(root)
 	for _, s := range w.shards {
 		w.Shards = append(w.Shards, s)
 	}
@@ -150,6 +154,21 @@ func (w *walReport) read(each func(wal.ScanRecord) error) error {
 	return nil
 }
 
+// judgeLost tells the lost payloads that the log needs from those that it does not.
+func (w *walReport) judgeLost(root vfs.FS) {
+	if len(w.lost) == 0 {
+		return
+	}
+	log, err := wal.Verify(root, ".")
+	for _, r := range w.lost {
+		if err != nil || slices.Contains(log.Damaged, wal.Damage{Shard: r.Shard, Index: r.Index, Term: r.Term, File: r.File, Offset: r.Offset}) {
+			w.Damage.add(filepath.Join(w.Dir, r.File), r.Offset, r.Problem)
+		} else {
+			w.Harmless++
+		}
+	}
+}
+
 // take adds what one record says.
 func (w *walReport) take(r wal.ScanRecord) error {
 	if r.Kind == wal.ScanFile || len(w.Files) == 0 || w.Files[len(w.Files)-1].File != r.File {
@@ -173,6 +192,8 @@ func (w *walReport) take(r wal.ScanRecord) error {
 	case wal.ScanDamage:
 		if r.Torn {
 			w.TornTail = fmt.Sprintf("%s %s", r.File, r.Problem)
+		} else if r.Repairable && r.Index > 0 {
+			w.lost = append(w.lost, r)
 		} else {
 			w.Damage.add(filepath.Join(w.Dir, r.File), r.Offset, r.Problem)
 		}
@@ -238,6 +259,9 @@ func (w *walReport) table(out io.Writer) error {
 		if err := t.Flush(); err != nil {
 			return err
 		}
+	}
+	if w.Harmless > 0 {
+		fmt.Fprintf(out, "\n%d damaged records were written anew, or are not needed any more\n", w.Harmless)
 	}
 	if w.TornTail != "" {
 		fmt.Fprintf(out, "\ntorn tail (nothing in it was acknowledged): %s\n", w.TornTail)

@@ -145,7 +145,7 @@ func LoadShard(ctx context.Context, store object.Store, c *format.Cut, id uint32
 		return nil, fmt.Errorf("cut %d has no snapshot of shard %d", c.Number, id)
 	}
 	key := format.ObjectKey(c.Cluster, s.Object.Key())
-	meta, r, err := shard.ReadSnapshot(&objectFile{ctx: ctx, store: store, key: key}, key)
+	meta, r, err := OpenSnapshot(ctx, store, c.Cluster, s.Object.Key())
 	if err != nil {
 		return nil, err
 	}
@@ -160,6 +160,13 @@ func LoadShard(ctx context.Context, store object.Store, c *format.Cut, id uint32
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}
 	return set, nil
+}
+
+// OpenSnapshot opens a shard's snapshot in the store, by its name there. Each byte is
+// verified before it is handed out.
+func OpenSnapshot(ctx context.Context, store object.Store, cluster, name string) (shard.SnapshotMeta, io.Reader, error) {
+	key := format.ObjectKey(cluster, name)
+	return shard.ReadSnapshot(&objectFile{ctx: ctx, store: store, key: key}, key)
 }
 
 // objectFile reads an object front to back, with large requests whatever is asked for.

@@ -306,7 +306,7 @@ func (v *service[C]) command(w journal.Write) *partition.CoordinatorWrite {
 // propose offers the shard as many writes as go into one proposal.
 func (v *service[C]) propose() (taken bool, err error) {
 	set := v.replica.State()
-	p := &shard.Proposal{Acks: shard.AcksAll, Class: shard.ClassClient}
+	p := &shard.Proposal{Acks: shard.AcksAll, Class: shard.ClassControl}
 	for _, c := range v.pending {
 		size := set.Size(c)
 		if len(p.Commands) > 0 && p.Bytes+size > proposalBytes {

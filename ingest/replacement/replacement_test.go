@@ -139,7 +139,7 @@ func (w *world) start(at metadata.Replica, l net.Listener) {
 		First: func(_ context.Context, id metadata.ShardID) (shard.First, error) {
 			return shard.EmptyFirst(partition.NewSet(partition.Options{Shard: uint32(id)})), nil
 		},
-		Damaged: func(err error) error { return err }, Logger: slog.New(slog.DiscardHandler),
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	p, err := transport.New(transport.Options{
 		ClusterID: "c", Replica: uint64(at.ID), Listener: l, Secrets: [][]byte{[]byte("secret")}, Handler: replicas, Buffers: bufs,

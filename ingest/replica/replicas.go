@@ -2,10 +2,8 @@ package replica
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"sync"
@@ -47,10 +45,7 @@ type Options struct {
 	// Work runs beside each replica, Duties while its shard is led here.
 	Work   []Work
 	Duties []Duty
-	// Damaged is told why a replica cannot start from what the disk holds. Its error
-	// says why the broker goes on without it.
-	Damaged func(error) error
-	Logger  *slog.Logger
+	Logger *slog.Logger
 }
 
 // Replicas are this broker's. One is added when the metadata names the broker's data
@@ -110,11 +105,7 @@ func (s *Replicas) Run(ctx context.Context) {
 			if _, ok := s.Get(row.ID); ok {
 				continue
 			}
-			err := s.start(ctx, row)
-			if Damaged(err) {
-				err = errors.Join(err, s.o.Damaged(err))
-			}
-			if err != nil {
+			if err := s.start(ctx, row); err != nil {
 				s.o.Logger.Error("a shard's replica cannot start", "shard", row.ID, "error", err)
 				again = time.After(startAgain)
 			}
@@ -131,11 +122,6 @@ func (s *Replicas) Run(ctx context.Context) {
 // startAgain is the pause after a replica that could not start: the store may have been
 // away, from which the first state of a restored shard comes.
 const startAgain = 5 * time.Second
-
-// Damaged tells the error of a replica whose log or snapshot is damaged or gone.
-func Damaged(err error) bool {
-	return errors.Is(err, wal.ErrCorrupt) || errors.Is(err, shard.ErrSnapshot) || errors.Is(err, fs.ErrNotExist)
-}
 
 // homesFirst puts the shards that are at home on a broker before the others:
 // those replicas are to lead, and the others wait for them.
@@ -180,7 +166,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 		Voters: voters, First: first,
 		Send:   s.o.Send,
 		Record: func(ctx context.Context, r shard.InSyncRecord) error { return s.o.InSync.Record(ctx, row.ID, r) },
-		Usage:  s.logUsage,
+		Load:   func() shard.Load { return s.load(row.ID) },
 		Budget: s.o.Log.Usage().Max,
 	})
 	if err != nil {
@@ -224,13 +210,13 @@ func (s *Replicas) planned(id metadata.ShardID, replica shard.ReplicaID) bool {
 		slices.ContainsFunc(row.Target(), func(r metadata.Replica) bool { return r.ID == metadata.ReplicaID(replica) })
 }
 
-// logUsage is the log's fill in 1/1000.
-func (s *Replicas) logUsage() uint16 {
+// load is how the broker's log stands, for one shard.
+func (s *Replicas) load(id metadata.ShardID) shard.Load {
 	u := s.o.Log.Usage()
-	if u.Max <= 0 {
-		return 0
+	return shard.Load{
+		LogUsed: uint16(min(1000*u.Used/max(u.Max, 1), 1000)), VolumeFull: u.VolumeFull,
+		Damaged: wal.LastDamaged(s.o.Log.Damaged(), wal.ShardID(id)),
 	}
-	return uint16(min(1000*u.Used/u.Max, 1000))
 }
 
 // Fail takes every replica out of service.

@@ -40,7 +40,7 @@ func TestEmptiedWithEmbeddedEtcd(t *testing.T) {
 	})
 }
 
-// TestDamagedLog: a broker whose log is damaged below what it had synced puts
+// TestDamagedLog: a broker whose log has lost headers, and their outline too, puts
 // it aside and takes part as another replica.
 func TestDamagedLog(t *testing.T) {
 	t.Parallel()
@@ -49,12 +49,13 @@ func TestDamagedLog(t *testing.T) {
 		must(t, err)
 		f := lastWithGroups(t, logs)
 		defer f.Close()
+		must(t, os.Remove(filepath.Join(filepath.Dir(f.Name()), strings.NewReplacer("wal-", "outline-", ".log", ".idx").Replace(filepath.Base(f.Name())))))
 		for block := int64(1); block < 8; block++ {
 			var b [1]byte
 			if _, err := f.ReadAt(b[:], block*4096+40); err != nil {
 				t.Fatal(err)
 			}
-			b[0] ^= 0x10
+			b[0] ^= 0x33
 			if _, err := f.WriteAt(b[:], block*4096+40); err != nil {
 				t.Fatal(err)
 			}

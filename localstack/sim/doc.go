@@ -30,7 +30,7 @@
 // Faults never destroy more than the design promises to survive: a crash loses
 // what one node had not synced (any mixture of its unsynced blocks), never what
 // it had; any number of nodes may crash at once, none loses its disk; payloads
-// may be damaged in transit, never at rest; clocks run at 0.8 to 1.25 of the
+// may be damaged in transit, and at rest with Options.Rot (rot.go); clocks run at 0.8 to 1.25 of the
 // true speed and are off by up to two seconds.
 //
 // # Determinism

@@ -101,7 +101,7 @@ func (w *world) converged() bool {
 	for s := range shards {
 		for _, n := range w.nodes {
 			r := n.reps[s]
-			if !n.up || r.receiving || len(n.queue) > 0 || r.core.Applied() != w.model[s].last || r.core.Status().HW != w.model[s].last || len(r.pending) > 0 {
+			if !n.up || !w.rot.whole(n) || r.receiving || len(n.queue) > 0 || r.core.Applied() != w.model[s].last || r.core.Status().HW != w.model[s].last || len(r.pending) > 0 {
 				return false
 			}
 		}

@@ -116,7 +116,9 @@ func (w *world) checkScan() {
 			case wal.ScanDamage:
 				// A tail that an earlier start cut is no damage: the next file
 				// names a synced end below it.
-				cut = &r
+				if !w.o.Rot.On || !r.Repairable {
+					cut = &r
+				}
 			case wal.ScanFile, wal.ScanGroup:
 				if cut != nil && r.Synced > cut.Position {
 					w.violate("log-scans", "node %d: %s at %d: %s", n.index, cut.File, cut.Offset, cut.Problem)

@@ -239,9 +239,10 @@ func (n *node) tick(gen int) {
 		if !n.up || n.gen != gen {
 			return
 		}
+		n.w.rot.repair(n)
 		u := n.log.Usage()
 		for _, r := range n.reps {
-			r.core.SetLoad(shard.Load{LogUsed: uint16(u.Used * 1000 / u.Max), LateTicks: n.w.plan.late})
+			r.core.SetLoad(shard.Load{LogUsed: uint16(u.Used * 1000 / u.Max), LateTicks: n.w.plan.late, Damaged: n.w.rot.damaged(r)})
 			r.core.Tick()
 			n.w.drain(r)
 		}
@@ -286,6 +287,7 @@ func b2u(b bool) uint64 {
 // restart starts the node from its disk.
 func (n *node) restart() {
 	n.w.log("restart", uint64(n.index))
+	n.w.rot.harm(n)
 	rec := n.open()
 	n.up = true
 	n.full = rec[ballast] != nil

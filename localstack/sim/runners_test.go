@@ -82,9 +82,9 @@ func (n *liveNode) start(first bool) {
 		Log: w, FS: n.mem, Dir: logDir, Voters: []shard.ReplicaID{1, 2, 3},
 		First: shard.EmptyFirst(partition.NewSet(partition.Options{Shard: liveShard})),
 		Send:  n.send, Budget: 4 << 20,
-		Usage: func() uint16 {
+		Load: func() shard.Load {
 			u := w.Usage()
-			return uint16(u.Used * 1000 / u.Max)
+			return shard.Load{LogUsed: uint16(u.Used * 1000 / u.Max)}
 		},
 	}
 	r, err := shard.NewRunner(cfg)

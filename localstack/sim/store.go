@@ -8,6 +8,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
+	"thermocline/wal"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
@@ -51,6 +52,9 @@ func (w *world) read(r *replica, k partition.Key, v *partition.View, offset int6
 		return nil, "no row in the tail"
 	}
 	p, err := r.core.View(refs[0].Index, refs[0].Term)
+	if w.o.Rot.On && errors.Is(err, wal.ErrCorrupt) {
+		return nil, readAgain
+	}
 	if err != nil {
 		return nil, err.Error()
 	}
@@ -142,7 +146,7 @@ func (w *world) seal(r *replica) {
 		for _, ref := range p.Batches {
 			v, err := r.core.View(ref.Index, ref.Term)
 			if err != nil {
-				if r.node.log.Err() == nil {
+				if r.node.log.Err() == nil && w.rot.whole(r.node) {
 					w.violate("no-hole", "node %d shard %d: sealing index %d: %v", r.node.index, r.shard, ref.Index, err)
 				}
 				return

@@ -61,6 +61,7 @@ type Options struct {
 	// in a recovery from one node (survivor.go), of which Hasty are the mistakes.
 	InSync, Survivor bool
 	Hasty            Hasty
+	Rot              Rot
 	// tune changes the plan that the seed drew: hunts ask for more of the
 	// faults that their bug needs.
 	tune func(*plan)
@@ -89,6 +90,7 @@ type Result struct {
 	// Transactions is what happened to them, if there were any.
 	Transactions TransactionCounts
 	InSync       InSyncCounts
+	Rot          RotCounts
 }
 
 // Counts tells how much of each thing happened, so that a simulator which
@@ -197,6 +199,7 @@ type world struct {
 	quiet        bool          // clients make nothing new
 	idle         [shards]bool  // hardly anything is asked of the shard
 	counts       Counts
+	rot          rot
 
 	clients []*producer
 	keys    [shards][]partition.Key
@@ -233,6 +236,7 @@ func Run(o Options) (res Result, err error) {
 	running.Lock()
 	defer running.Unlock()
 	w := &world{o: o, rng: rand.New(rand.NewPCG(o.Seed, 0x7468_6572_6d6f))}
+	w.rot.w = w
 	reader := crand.Reader
 	crand.Reader = seededReader{rand.New(rand.NewPCG(o.Seed, 0x636c_696e_65))}
 	defer func() {
@@ -244,7 +248,7 @@ func Run(o Options) (res Result, err error) {
 			}
 			err = &Failure{Seed: o.Seed, Checker: v.checker, What: v.what, Trace: w.traceTail()}
 		}
-		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts}
+		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts, Rot: w.rot.counts}
 		if w.inSync != nil {
 			res.InSync = w.inSync.counts
 		}

@@ -110,6 +110,7 @@ var own = []struct {
 	{"ingest/reconcile", []string{"ingest/partition", "metadata"}},
 	{"ingest/retention", []string{"ingest/partition", "metadata", "index", "tiering/format", "wal/batch"}},
 	{"ingest/replica", []string{"ingest/partition", "metadata", "wal"}},
+	{"ingest/repair", []string{"ingest/replica", "metadata", "wal"}},
 	{"ingest/replacement", []string{"ingest/replica", "metadata", "wal/shard"}},
 	{"ingest/sealing", []string{"ingest/partition", "ingest/replica", "metadata", "index", "tiering", "wal"}},
 	{"ingest/reader", []string{"ingest/partition", "metadata", "tiering/format", "wal/transport"}},

@@ -101,6 +101,9 @@ const (
 	// ClassSystem is what frees a full log (tiering commits) or changes the
 	// shard itself: never gated.
 	ClassSystem
+	// ClassControl is what clients need written in order to read, or to make room: groups,
+	// offsets, deletions. It counts as client data, but passes while a volume is full.
+	ClassControl
 )
 
 // Proposal is a unit of commands offered to a shard's leader: in a produce

@@ -1,9 +1,12 @@
 package shard
 
 import (
+	"errors"
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"thermocline/wal"
 )
 
 // loadsMax bounds the payloads that are read back for apply at a time.
@@ -21,6 +24,8 @@ type committed struct {
 	// term; loads those of them that the driver has not been asked for yet.
 	loading map[uint64]uint64
 	loads   []PayloadLoad
+	// stuck: one of them was damaged. None is asked for before the next tick.
+	stuck bool
 }
 
 // next is the first entry above applied; or, when a message's entries are all
@@ -44,13 +49,16 @@ func (q *committed) load(table *payloadTable) {
 	if q.loading == nil {
 		q.loading = map[uint64]uint64{}
 	}
-	skip := q.pos
+	skip, ahead := q.pos, 0
 	for _, m := range q.queue {
 		for _, e := range m.GetEntries()[skip:] {
-			if len(q.loading) >= loadsMax {
+			if len(q.loading) >= loadsMax || q.stuck {
 				return
 			}
 			index, term := e.GetIndex(), e.GetTerm()
+			if ahead++; ahead > applyingEntriesMax {
+				return // what is read stays in memory while apply waits
+			}
 			if !hasPayload(e) || q.loading[index] == term || table.has(index, term) {
 				continue
 			}
@@ -77,7 +85,7 @@ func (q *committed) loaded(l PayloadLoad) bool {
 // received snapshot is on its way to the log: from the moment that its pointer is
 // durable the entries before it are gone, and none of them is needed.
 func (c *Core) applyCommitted() (stepped bool) {
-	for c.at.failed == nil && !c.snapshots.installing() {
+	for c.at.failed == nil && !c.at.stateless && !c.snapshots.installing() {
 		e, responses, ok := c.committed.next(c.at.applied)
 		if !ok || e != nil && !c.apply(e) {
 			break
@@ -159,6 +167,10 @@ func (c *Core) PayloadLoaded(l PayloadLoad, buf []byte, err error) {
 		if err == nil {
 			c.o.Buffers.Put(buf)
 		}
+		return
+	}
+	if errors.Is(err, wal.ErrCorrupt) {
+		c.committed.stuck = true
 		return
 	}
 	if err == nil {

@@ -145,7 +145,9 @@ func (c *Core) recover() (err error) {
 	}
 	if ptr.Index > 0 {
 		hw, err := c.restore(ptr.File, ptr.Index, ptr.Term)
-		if err != nil {
+		if c.at.stateless = Damaged(err); c.at.stateless {
+			c.o.Logger.Error("the snapshot is damaged: this replica keeps its log and its vote, and waits for another one's state", "shard", c.o.Shard, "index", ptr.Index, "reason", err)
+		} else if err != nil {
 			return err
 		}
 		c.at.hw = max(c.at.hw, hw)
@@ -204,6 +206,7 @@ func (c *Core) Tick() {
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
 	c.inSync.tick(c.rn, c.clock.late)
 	c.appends.flush()
+	c.committed.stuck = false
 	if c.o.CacheTicks > 0 && tick > c.o.CacheTicks {
 		c.table.evict(tick - c.o.CacheTicks)
 	}
@@ -399,6 +402,10 @@ func (c *Core) AppendDone(id uint64, err error) {
 	if errors.Is(err, wal.ErrFull) {
 		// So will be all that is under way: to the others it is as if their messages
 		// had been lost.
+		if !c.at.suspended {
+			c.o.Logger.Warn("the log has no room for entries, which are refused for now", "shard", c.o.Shard, "replica", c.o.ID, "last", c.st.last())
+			c.o.Stats.LogRefused.Add(1)
+		}
 		c.at.suspended = true
 		if len(ia.entries) > 0 {
 			c.table.truncate(ia.entries[0].GetIndex())
@@ -424,7 +431,7 @@ func (c *Core) AppendDone(id uint64, err error) {
 			ia.received.Done(nil)
 		}
 		c.advance()
-	case len(c.appends.inflight) == 0:
+	default:
 		c.restartRaft()
 	}
 }
@@ -457,11 +464,12 @@ func (c *Core) makeStable(ia *inflightAppend) error {
 
 // restartRaft lets Raft begin again from what is durable, as a restart of the
 // broker would: the entries that were refused, and promises that rested on
-// them, were never made to anybody.
+// them, were never made to anybody. While appends are under way it is put off until
+// the last is answered.
 func (c *Core) restartRaft() {
-	c.o.Logger.Warn("the log has no room for entries, which are refused for now", "shard", c.o.Shard, "replica", c.o.ID, "last", c.st.last())
-	c.o.Stats.LogRefused.Add(1)
-	c.at.suspended = false
+	if c.at.suspended = len(c.appends.inflight) > 0; c.at.suspended {
+		return
+	}
 	c.snapshots.pointer = c.st.snap.GetIndex()
 	c.snapshots.timing.again(c.at.tick)
 	c.committed = committed{}

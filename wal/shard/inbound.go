@@ -35,7 +35,7 @@ type inbound struct {
 
 // Step takes a message from a peer. The core owns the payloads.
 func (c *Core) Step(in *transport.Inbound) {
-	if c.at.failed != nil || c.appends.refuses(in) || !c.inbound.accept(in) {
+	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || !c.inbound.accept(in) {
 		c.o.Buffers.putAll(in.Payloads)
 		return
 	}

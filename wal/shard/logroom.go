@@ -17,6 +17,8 @@ import (
 const (
 	roomTrailerLen     = 3
 	roomTrailerVersion = 1
+	// volumeFullBit is set in the share while the volume is full.
+	volumeFullBit = 1 << 15
 	// roomHeardTicksFactor: a report counts for this many heartbeat intervals
 	// (1 s with heartbeats of 100 ms).
 	roomHeardTicksFactor = 10
@@ -28,14 +30,16 @@ const (
 // Rule: what a peer has told counts as long as it is heard. One that died with a full
 // log, or was replaced, does not stop the producers.
 type logRoom struct {
-	o     *Options
-	at    *standing
-	own   uint16
-	peers map[uint64]peerRoom
+	o       *Options
+	at      *standing
+	own     uint16
+	ownFull bool // the volume
+	peers   map[uint64]peerRoom
 }
 
 type peerRoom struct {
 	used uint16
+	full bool   // the volume
 	tick uint64 // when it was told
 }
 
@@ -43,20 +47,49 @@ func (r *logRoom) told(from uint64, used uint16) {
 	if r.peers == nil {
 		r.peers = map[uint64]peerRoom{}
 	}
-	r.peers[from] = peerRoom{used, r.at.tick}
+	r.peers[from] = peerRoom{used &^ volumeFullBit, used&volumeFullBit != 0, r.at.tick}
 }
 
 // worst is the fullest log among this replica's and those heard of within a second:
-// what the leader's intake goes by.
+// what the leader's intake goes by. A peer whose volume is full does not count: it waits
+// for an operator, not for tiering.
 func (r *logRoom) worst() uint16 {
-	heard := uint64(r.o.HeartbeatTicks * roomHeardTicksFactor)
 	worst := r.own
 	for _, p := range r.peers {
-		if p.tick+heard >= max(r.at.tick, heard) {
+		if r.heard(p) && !p.full {
 			worst = max(worst, p.used)
 		}
 	}
 	return worst
+}
+
+// crowded: this volume is full, or those with room are no majority of who is heard.
+func (r *logRoom) crowded() bool {
+	roomy, full := 1, 0
+	for _, p := range r.peers {
+		switch {
+		case !r.heard(p):
+		case p.full:
+			full++
+		default:
+			roomy++
+		}
+	}
+	return r.ownFull || full >= roomy
+}
+
+func (r *logRoom) heard(p peerRoom) bool {
+	within := uint64(r.o.HeartbeatTicks * roomHeardTicksFactor)
+	return p.tick+within >= max(r.at.tick, within)
+}
+
+// volumeFull tells a peer that is not to lead: it would take no records. While this
+// volume is full, that is every peer which has not said otherwise.
+func (r *logRoom) volumeFull(id ReplicaID) bool {
+	if p, ok := r.peers[uint64(id)]; ok && r.heard(p) {
+		return p.full
+	}
+	return r.ownFull
 }
 
 // fits tells whether a command of n bytes has a place in the replicas' logs, beside
@@ -82,7 +115,11 @@ func (r *logRoom) fits(n, underWay int) error {
 // tell returns a heartbeat answer with the trailer.
 func (r *logRoom) tell(m *raftpb.Message) *raftpb.Message {
 	m = proto.CloneOf(m)
-	b := binary.LittleEndian.AppendUint16(bytes.Clone(m.GetContext()), r.own)
+	used := r.own
+	if r.ownFull {
+		used |= volumeFullBit
+	}
+	b := binary.LittleEndian.AppendUint16(bytes.Clone(m.GetContext()), used)
 	m.Context = append(b, roomTrailerVersion)
 	return m
 }

@@ -28,9 +28,9 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 		return false
 	}
 	if to == 0 {
-		to = successor(c.rn, func(id ReplicaID) bool { return id != c.o.ID })
+		to = successor(c.rn, func(id ReplicaID) bool { return id != c.o.ID && !c.room.volumeFull(id) })
 	}
-	if to != 0 {
+	if to != 0 && !c.room.volumeFull(to) {
 		c.rn.TransferLeader(uint64(to))
 		c.transfer.asked = c.rn.BasicStatus().LeadTransferee != 0
 		c.advance()
@@ -53,7 +53,7 @@ func (c *Core) handOver() {
 // send hands a message to the transport, with the payloads that its entries
 // name and our high watermark beside it.
 func (c *Core) send(m *raftpb.Message) {
-	if c.at.failed != nil {
+	if c.at.failed != nil || c.at.withholds(m, true) {
 		return
 	}
 	out := &transport.Message{

@@ -26,8 +26,18 @@ func Pinned(file string, index, term uint64) *PinnedSnapshot {
 const pinEvery = 100 * time.Millisecond
 
 // PinSnapshot asks for a snapshot of all that is applied now, waits until it
-// is written and all of it acknowledged, and keeps its file.
+// is written and all of it acknowledged, and keeps its file, which it has found sound.
 func (r *Runner) PinSnapshot(ctx context.Context) (*PinnedSnapshot, error) {
+	return pinSnapshot(ctx, r, true)
+}
+
+// Lend is PinSnapshot for another replica (Borrow), to which committed is enough: there may
+// be no leader to acknowledge anything.
+func (r *Runner) Lend(ctx context.Context) (*PinnedSnapshot, error) {
+	return pinSnapshot(ctx, r, false)
+}
+
+func pinSnapshot(ctx context.Context, r *Runner, acknowledged bool) (*PinnedSnapshot, error) {
 	tick := time.NewTicker(pinEvery)
 	defer tick.Stop()
 	wanted := uint64(0)
@@ -38,11 +48,11 @@ func (r *Runner) PinSnapshot(ctx context.Context) (*PinnedSnapshot, error) {
 				wanted = c.at.applied
 			}
 			files, newest := &c.snapshots.files, c.st.snap
-			if c.at.failed != nil || files.current == "" || newest.GetIndex() < wanted {
+			if c.at.failed != nil || c.at.stateless || c.snapshots.damaged || files.current == "" || newest.GetIndex() < wanted {
 				c.RequestSnapshot()
 				return nil
 			}
-			if newest.GetIndex() > c.at.hw {
+			if acknowledged && newest.GetIndex() > c.at.hw {
 				return nil // a survivor may lack what is not acknowledged
 			}
 			file := files.current
@@ -51,8 +61,15 @@ func (r *Runner) PinSnapshot(ctx context.Context) (*PinnedSnapshot, error) {
 				File: file, Index: newest.GetIndex(), Term: newest.GetTerm(), release: func() { files.unpin(file) },
 			}
 		})
-		if p != nil || err != nil {
-			return p, err
+		if err != nil {
+			return nil, err
+		}
+		if p != nil {
+			if _, _, err = VerifySnapshot(r.c.FS, r.c.Dir, p.File); !Damaged(err) {
+				return p, nil
+			}
+			r.SnapshotDamaged(ctx, p.File, err)
+			p.Release()
 		}
 		select {
 		case <-tick.C:

@@ -68,10 +68,9 @@ type Config struct {
 	// Record puts an in-sync set in force, within a bounded time (Core.Recorded). It is
 	// needed with Core.InSync.
 	Record func(ctx context.Context, r InSyncRecord) error
-	// Usage is how full this broker's log is, in 1/1000 of its budget; nil
-	// means empty.
-	Usage func() uint16
-	// Budget is what 1000 of Usage stands for, in bytes (1 GiB when 0). It
+	// Load tells of this broker's log, once in a tick; nil means empty and sound.
+	Load func() Load
+	// Budget is what 1000 of Load.LogUsed stands for, in bytes (1 GiB when 0). It
 	// bounds what is on its way to the log.
 	Budget int64
 	Tick   time.Duration
@@ -86,9 +85,11 @@ type Runner struct {
 	stats *Stats
 	log   *slog.Logger
 
-	lead atomic.Pointer[Leadership]
-	full atomic.Bool // intake of client data is refused
-	fail atomic.Pointer[error]
+	lead      atomic.Pointer[Leadership]
+	full      atomic.Bool // intake of client data is refused
+	fail      atomic.Pointer[error]
+	crowded   atomic.Bool // by full volumes
+	stateless atomic.Bool
 
 	queues      *queues
 	subscribers subscribers
@@ -158,6 +159,7 @@ func NewRunner(c Config) (*Runner, error) {
 	if err := r.clean(); err != nil {
 		return nil, err
 	}
+	r.stateless.Store(r.core.at.stateless)
 	go r.run()
 	return r, nil
 }
@@ -250,13 +252,15 @@ func untilTick(now time.Time, tick time.Duration, id ReplicaID) time.Duration {
 }
 
 func (r *Runner) ticked() {
-	load := Load{LateTicks: r.late.tick(time.Now(), r.c.Tick)}
-	if r.c.Usage != nil {
-		load.LogUsed = r.c.Usage()
+	var load Load
+	if r.c.Load != nil {
+		load = r.c.Load()
 	}
+	load.LateTicks = r.late.tick(time.Now(), r.c.Tick)
 	r.core.SetLoad(load)
 	worst := int(r.core.room.worst())
 	r.full.Store(worst >= fullAt)
+	r.crowded.Store(r.core.room.crowded())
 	r.recorder.crowded.Store(len(r.core.proposals.applied)+len(r.core.proposals.repeats) >= unacknowledgedMax)
 	if worst >= throttleFrom && worst < fullAt {
 		r.stats.Throttled.Add(1)
@@ -326,6 +330,7 @@ func (r *Runner) propose() bool {
 // drain carries out what the core asks for.
 func (r *Runner) drain() {
 	out := r.core.TakeOutbox()
+	r.stateless.Store(r.core.at.stateless)
 	for _, s := range out.Appends {
 		id := s.ID
 		s.Append.Done = func(err error) { r.post(func() { r.core.AppendDone(id, err) }) }
@@ -472,7 +477,7 @@ func (r *Runner) refuses(class Class) error {
 		return ErrNotLeader
 	case !l.Ready:
 		return ErrNotReady
-	case class == ClassClient && r.full.Load():
+	case class != ClassSystem && r.full.Load(), class == ClassClient && r.crowded.Load():
 		r.stats.LogFull.Add(1)
 		return ErrLogFull
 	}

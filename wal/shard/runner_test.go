@@ -254,7 +254,7 @@ func TestRunnerRefusesWhenFull(t *testing.T) {
 	c := newRunnerCluster(t)
 	defer c.stop()
 	l := c.ready()
-	l.post(func() { l.c.Usage = func() uint16 { return fullAt }; l.ticked() })
+	l.post(func() { l.c.Load = func() Load { return Load{LogUsed: fullAt} }; l.ticked() })
 	refused := &Proposal{Commands: []any{put(1)}, Done: func([]Outcome) {}}
 	err := l.Propose(refused)
 	for ; err == nil; err = l.Propose(refused) {

@@ -63,11 +63,17 @@ type snapshots struct {
 	// pointer is the newest snapshot index submitted to the log: an older one never
 	// follows it.
 	pointer  uint64
+	damaged  bool              // its file is: one of the same index may follow
 	writing  *SnapshotTask     // own
 	received *ReceivedSnapshot // to be installed
 	timing   snapshotTiming
 	files    snapshotFiles
 	retries  streamRetries
+}
+
+// follows tells whether the log may point to a snapshot of that index next.
+func (s *snapshots) follows(index uint64) bool {
+	return index > s.pointer || s.damaged && index == s.pointer
 }
 
 // installing: the pointer of a received snapshot is on its way to the log.
@@ -80,7 +86,7 @@ func (s *snapshots) adopt(snap *raftpb.SnapshotMetadata) (*wal.SnapshotPointer, 
 	if rs == nil || rs.Meta.Index != index || rs.Meta.Term != snap.GetTerm() {
 		return nil, fmt.Errorf("raft accepted snapshot %d without its stream: %w", index, ErrSnapshot)
 	}
-	s.pointer, rs.submitted = index, true
+	s.pointer, s.damaged, rs.submitted = index, false, true
 	return &wal.SnapshotPointer{
 		Index: index, Term: rs.Meta.Term, File: rs.File, Trimmed: rs.Trimmed, TrimmedTerm: rs.TrimmedTerm,
 	}, nil
@@ -125,16 +131,27 @@ func (c *Core) RequestSnapshot() {
 type Load struct {
 	// LogUsed is how full the broker's log is, in 1/1000 of its budget.
 	LogUsed uint16
+	// VolumeFull is wal.Usage's.
+	VolumeFull bool
+	// Damaged is the shard's last entry whose payload the log has lost, or 0.
+	Damaged uint64
 	// LateTicks is how late the driver's own loop has been.
 	LateTicks int
 }
 
 // SetLoad tells of the broker's load: peers hear how full the log is, from half of its
 // budget on whatever can be freed is, and Raft's clock slows down with a late driver.
+// A leader that cannot store entries, or read its own, gives way.
 func (c *Core) SetLoad(l Load) {
-	c.room.own = l.LogUsed
+	c.room.own, c.room.ownFull, c.at.damaged = l.LogUsed, l.VolumeFull, l.Damaged
+	if l.VolumeFull && !c.transfer.asked {
+		c.TransferLeader(0)
+	}
+	if c.at.leads() && !c.at.ready() && c.at.damaged > c.at.applied {
+		c.restartRaft()
+	}
 	c.clock.late = max(0, min(l.LateTicks, c.o.ElectionTicks))
-	if c.snapshots.timing.press(l.LogUsed >= pressureAt) {
+	if c.snapshots.timing.press(l.LogUsed >= pressureAt || l.VolumeFull) {
 		c.advance()
 	}
 }
@@ -143,10 +160,13 @@ func (c *Core) SetLoad(l Load) {
 // what it frees, or on request.
 func (c *Core) decideSnapshot() {
 	s, at := &c.snapshots, &c.at
-	if at.failed != nil || s.writing != nil || s.received != nil || at.applied <= s.pointer {
+	if !at.steps() || s.writing != nil || s.received != nil || at.stateless || !s.follows(at.applied) {
 		return
 	}
 	trim := min(c.o.StateMachine.TrimmableIndex(), at.applied)
+	if len(c.committed.queue) > 0 { // apply waits in the middle of what Raft has handed out, and may read again
+		trim = min(trim, c.rn.BasicStatus().Applied)
+	}
 	if !s.timing.due(at.tick, c.st.trimmed, trim, &c.o, c.st.bytesThrough) {
 		return
 	}
@@ -191,7 +211,7 @@ func (c *Core) SnapshotWritten(t *SnapshotTask, err error) {
 		s.timing.again(c.at.tick + snapshotRetryTicks)
 		s.files.doom(t.File)
 		return
-	case t.Meta.Index <= s.pointer: // a received one was faster
+	case !s.follows(t.Meta.Index): // a received one was faster
 		s.files.doom(t.File)
 		return
 	}
@@ -199,7 +219,7 @@ func (c *Core) SnapshotWritten(t *SnapshotTask, err error) {
 		c.Fail(fmt.Errorf("shard: term of trimmed index %d: %w", t.Trimmed, err))
 		return
 	}
-	s.pointer = t.Meta.Index
+	s.pointer, s.damaged = t.Meta.Index, false
 	c.appends.submit(&inflightAppend{own: t}, &wal.SnapshotPointer{
 		Index: t.Meta.Index, Term: t.Meta.Term, File: t.File, Trimmed: t.Trimmed, TrimmedTerm: t.TrimmedTerm,
 	})
@@ -303,6 +323,6 @@ func (c *Core) restore(file string, index, term uint64) (hw uint64, err error) {
 	}
 	c.st.setSnapshot(meta.raft())
 	c.members.conf = meta.raft().GetConfState()
-	c.at.applied = index
+	c.at.applied, c.at.stateless = index, false
 	return meta.HW, nil
 }

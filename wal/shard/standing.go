@@ -21,9 +21,10 @@ type standing struct {
 	hw       uint64
 	// failed is why the replica is out of service for good, or nil.
 	failed error
-	// suspended: the log had no room for an append. Raft hears of nothing until every
+	// suspended: the log had no room for an append, or the state is a loan. Raft hears of nothing until every
 	// append under way has been answered; then it begins again from what is durable.
 	suspended bool
+	impairment
 }
 
 // ackBound is the one function that decides what is acknowledged: produce

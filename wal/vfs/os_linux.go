@@ -18,9 +18,16 @@ const maxPieces = 1024
 
 // OS returns the file system below root, which need not exist yet. Names given
 // to it are relative to root.
-func OS(root string) FS { return osFS{root: root} }
+func OS(root string) FS { return osFS{root: root, access: os.O_RDWR} }
 
-type osFS struct{ root string }
+// ReadOnly is OS for who only looks: Open opens for reading alone, which a read-only
+// volume allows.
+func ReadOnly(root string) FS { return osFS{root: root, access: os.O_RDONLY} }
+
+type osFS struct {
+	root   string
+	access int
+}
 
 func (o osFS) path(name string) string {
 	return filepath.Join(o.root, filepath.FromSlash(name))
@@ -31,7 +38,7 @@ func (o osFS) Create(name string) (File, error) {
 }
 
 func (o osFS) Open(name string) (File, error) {
-	return openOS(o.path(name), os.O_RDWR)
+	return openOS(o.path(name), o.access)
 }
 
 func (o osFS) Remove(name string) error { return os.Remove(o.path(name)) }
