@@ -18,6 +18,7 @@ import (
 	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/doctor"
 	"thermocline/cmd/manual"
 	"thermocline/cmd/mirror"
 	"thermocline/cmd/user"
@@ -73,6 +74,7 @@ for as long as retention says.
   thermocline user add alice            who may log in
   thermocline status                    how a cluster's brokers and shards are
   thermocline mirror --from kafka:9092  move in from Kafka
+  thermocline doctor --config b.yaml    what is wrong, and what to do
   thermocline restore                   when all brokers are lost: from the bucket
   thermocline inspect …                 look into every file and object written`,
 		Version:       broker.Version,
@@ -87,6 +89,7 @@ for as long as retention says.
 		configCommand(),
 		consumeCommand(),
 		devCommand(),
+		doctor.Command(settingFlags),
 		etcdCommand(),
 		groupCommand(),
 		inspectCommand(),

@@ -1,0 +1,137 @@
+package checkup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"thermocline/cmd/broker"
+	"thermocline/cmd/certs"
+	"thermocline/cmd/config"
+)
+
+const (
+	// endsSoon leaves time to renew a certificate, holidays included.
+	endsSoon = 30 * 24 * time.Hour
+	// statusMax bounds the answer of a broker.
+	statusMax = 16 << 20
+)
+
+// Certificates reads those that the settings name, as a broker does, and tells when each ends.
+func Certificates(c *config.Config) (found []Finding) {
+	const renew = "put new files in their place (`thermocline certs renew`, if it made them): brokers take them without a restart"
+	keeper, err := certs.Open(c, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return []Finding{Found("certificate", Problem, "%v", err)}
+	}
+	defer keeper.Close()
+	for _, e := range keeper.Expiries() {
+		f := Found("certificate", OK, "%s: %s is valid until %s", e.Use, e.Subject, e.At.UTC().Format(time.DateOnly))
+		if left := time.Until(e.At); left <= 0 {
+			f.Level, f.Remedy = Problem, renew
+		} else if left < endsSoon {
+			f.Level, f.Remedy = Warning, renew
+		}
+		found = append(found, f)
+	}
+	return found
+}
+
+// Brokers asks the HTTP port at base how its brokers and their cluster are; do sends a
+// request with the caller's credentials. An error says that nobody has answered.
+func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Response, error)) ([]Finding, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/status", nil)
+	if err != nil {
+		return nil, err
+	}
+	asked, at := time.Now(), req.URL.Host
+	resp, err := do(req)
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+		return []Finding{Found("broker", Warning, "%s does not tell how it is: %s", at, resp.Status).Do("log in as a user who may describe the cluster: --command-config, or --user and --password-file")}, nil
+	}
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, statusMax))
+	all := make([]broker.Status, 1) // thermocline dev has several
+	if err != nil || json.Unmarshal(raw, &all[0]) != nil && json.Unmarshal(raw, &all) != nil || len(all) == 0 || all[0].Ready == "" {
+		return []Finding{Found("broker", Problem, "what answers at %s (%s) tells of no broker", at, resp.Status).Do("name a broker's http.listener; with certificates, add --tls-ca")}, nil
+	}
+	var found []Finding
+	for i := range all {
+		found = append(found, ofBroker(&all[i])...)
+	}
+	if theirs, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
+		found = append(found, skew(at, theirs, asked)...)
+	}
+	return append(found, ofCluster(&all[0])...), nil
+}
+
+// ofBroker passes on what a broker says of itself, remedies included.
+func ofBroker(s *broker.Status) (found []Finding) {
+	who := fmt.Sprintf("broker %d", s.Broker)
+	if s.Ready == "yes" {
+		found = append(found, Found(who, OK, "ready, with %d shards", len(s.Shards)))
+	} else {
+		for why := range strings.SplitSeq(s.Ready, "\n") {
+			found = append(found, Found(who, Problem, "%s", strings.TrimPrefix(why, who+": ")))
+		}
+	}
+	for _, remark := range s.Remarks {
+		found = append(found, Found(who, Warning, "%s", strings.TrimPrefix(remark, who+": ")))
+	}
+	if l := s.Log; l.Max > 0 && 4*l.Used >= 3*l.Max {
+		found = append(found, Found(who, Warning, "its log is %d %% full: producers are slowed down", 100*l.Used/l.Max).Do("see that the store takes uploads, or raise wal.max.bytes"))
+	}
+	return found
+}
+
+func ofCluster(s *broker.Status) (found []Finding) {
+	for _, b := range s.Brokers {
+		if !b.Alive {
+			found = append(found, Found("cluster", Warning, "broker %d (%s) is away", b.Broker, b.Kafka).Do("start it; if it does not come, run `thermocline doctor` on its machine"))
+		}
+	}
+	if len(s.Unled) > 0 {
+		found = append(found, Found("cluster", Problem, "shards %v have no leader", s.Unled).Do("start a majority of their brokers; if these are lost: `thermocline shard recover --help`"))
+	}
+	if len(found) == 0 && len(s.Brokers) > 0 {
+		found = append(found, Found("cluster", OK, "every broker of %d is alive, and every shard has a leader", len(s.Brokers)))
+	}
+	return found
+}
+
+// Etcd tries to connect to each of an etcd's endpoints.
+func Etcd(ctx context.Context, endpoints []string) Finding {
+	var errs []error
+	for _, addr := range endpoints {
+		if u, err := url.Parse(addr); err == nil && u.Host != "" {
+			addr = u.Host
+		}
+		conn, err := (&net.Dialer{Timeout: answerWithin}).DialContext(ctx, "tcp", addr)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		conn.Close()
+	}
+	level := Warning
+	switch len(errs) {
+	case 0:
+		return Found("etcd", OK, "every endpoint of %d takes connections", len(endpoints))
+	case len(endpoints):
+		level = Problem
+	}
+	return Found("etcd", level, "%v", errors.Join(errs...)).Do("start etcd, or correct etcd.endpoints: brokers that run go on without it, but none can start")
+}

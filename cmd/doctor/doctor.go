@@ -1,0 +1,239 @@
+// Package doctor is the command thermocline doctor: it chooses among the checks of package
+// checkup by what it is given.
+package doctor
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"thermocline/cmd/certs"
+	"thermocline/cmd/checkup"
+	"thermocline/cmd/cli"
+	"thermocline/cmd/config"
+	"thermocline/cmd/datadir"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
+)
+
+// visit is one run of the command.
+type visit struct {
+	file     string
+	ports    []string
+	security cli.Security
+	output   cli.Output
+	found    []checkup.Finding
+}
+
+// Command is thermocline doctor. settingFlags adds the flags of thermocline broker, and
+// returns what reads them.
+func Command(settingFlags func(*pflag.FlagSet) func() map[string]string) *cobra.Command {
+	var v visit
+	cmd := &cobra.Command{
+		Use:   "doctor [DATA-DIR]",
+		Short: "Find what is wrong with a broker or its machine, and say what to do",
+		Long: `Find what is wrong, and say what to do. Given a broker's settings (the file, flags
+and environment of 'thermocline broker'), it looks at them, the certificates, every
+checksum in the data directory, the disk, the clock, the object store, etcd, and
+at the broker if it runs, else at its ports. Given a directory or --http, it looks
+at these alone.
+
+It is safe beside a running broker: it writes one small file and a few objects of
+its own, and deletes them. The exit status is 1 if there is a problem; warnings
+leave it at 0.`,
+		Example: `  thermocline doctor --config broker.yaml
+  thermocline doctor /var/lib/thermocline
+  thermocline doctor --http broker1:9644,broker2:9644 -o json`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	overrides := settingFlags(cmd.Flags())
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
+	cmd.Flags().StringVar(&v.file, "config", "", "the broker's configuration file (YAML)")
+	cmd.Flags().StringSliceVar(&v.ports, "http", nil, "HTTP ports of running brokers, as host:port")
+	v.security.AddFlags(cmd.Flags(), "")
+	v.output.AddFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := v.output.Check(); err != nil {
+			return err
+		}
+		settings := overrides()
+		if len(args) > 0 {
+			settings["data.dir"] = args[0]
+		}
+		stop := cli.ReportProgress(cmd.ErrOrStderr(), func(final bool) string {
+			if final {
+				return ""
+			}
+			return "looking…"
+		})
+		v.look(cmd.Context(), settings)
+		stop()
+		if err := cmd.Context().Err(); err != nil {
+			return cli.Interrupted{Cause: errors.New("not everything was looked at")}
+		}
+		return v.tell(cmd)
+	}
+	return cmd
+}
+
+// note keeps findings; what several brokers say of their cluster, once.
+func (v *visit) note(found ...checkup.Finding) {
+	for _, f := range found {
+		if !slices.Contains(v.found, f) {
+			v.found = append(v.found, f)
+		}
+	}
+}
+
+func (v *visit) look(ctx context.Context, settings map[string]string) {
+	dir, hasDir := settings["data.dir"]
+	switch {
+	case v.file != "" || os.Getenv(config.EnvName("store.url")) != "" || len(settings) > 1 || len(settings) == 1 && !hasDir:
+		v.configured(ctx, settings)
+	case hasDir:
+		v.directory(ctx, dir, checkup.AnyNode)
+	case len(v.ports) == 0:
+		v.ports = []string{reachable(config.Defaults().HTTPListener)}
+	}
+	for _, addr := range v.ports {
+		if err := v.ask(ctx, addr, nil); err != nil {
+			v.note(checkup.Found("broker", checkup.Problem, "%v", err).Do("if it should run there, `thermocline doctor --config FILE` on its machine says why it does not"))
+		}
+	}
+	v.note(checkup.Clock())
+}
+
+// configured looks at all that a broker with these settings needs.
+func (v *visit) configured(ctx context.Context, settings map[string]string) {
+	c, err := config.Load(v.file, os.LookupEnv, settings)
+	if err != nil {
+		v.note(checkup.Found("settings", checkup.Problem, "%v", err).Do("correct that, and the rest is looked at; `thermocline config show` explains each setting"))
+		return
+	}
+	v.note(checkup.Found("settings", checkup.OK, "valid, for broker %d", c.NodeID))
+	if c.ShardReplicas < 3 && c.Role != config.Reader {
+		v.note(checkup.Found("settings", checkup.Warning, "shard.replicas is %d: the loss of one broker stops its shards", c.ShardReplicas).Do("run three brokers with shard.replicas: 3"))
+	}
+	v.note(checkup.Certificates(&c)...)
+	cluster := ""
+	if c.Role != config.Reader {
+		cluster = v.directory(ctx, c.DataDir, c.NodeID)
+	}
+	v.store(ctx, &c, cluster)
+	if len(c.EtcdEndpoints) > 0 {
+		v.note(checkup.Etcd(ctx, c.EtcdEndpoints))
+	}
+	keeper, _ := certs.Open(&c, slog.New(slog.DiscardHandler)) // what is wrong with them was said
+	defer keeper.Close()
+	switch err := v.ask(ctx, reachable(c.HTTPListener), keeper.ToBrokers()); {
+	case errors.Is(err, syscall.ECONNREFUSED):
+		v.note(checkup.Found("broker", checkup.Warning, "it does not run: nobody listens at %s", c.HTTPListener).Do("start it with `thermocline broker`; if it has ended, its log says why"))
+		v.note(checkup.Ports(listens(&c)...)...)
+	case err != nil:
+		v.note(checkup.Found("broker", checkup.Problem, "%v", err).Do("see whether the process is stopped or hangs, and that http.listener is its port"))
+	}
+}
+
+func (v *visit) directory(ctx context.Context, dir string, node int32) (cluster string) {
+	found, cluster := checkup.Directory(dir, node)
+	v.note(found...)
+	v.note(checkup.Disk(ctx, filepath.Join(dir, datadir.LogDir))...)
+	return cluster
+}
+
+func (v *visit) store(ctx context.Context, c *config.Config, cluster string) {
+	s, err := storeurl.Open(ctx, c.StoreURL, object.Options{})
+	if err != nil {
+		v.note(checkup.Found("store", checkup.Problem, "store.url: %v", err))
+		return
+	}
+	defer object.Close(s)
+	found := checkup.Store(ctx, s)
+	if v.note(found...); cluster != "" && checkup.Worst(found) < checkup.Problem {
+		v.note(checkup.StoreOf(ctx, s, cluster))
+	}
+}
+
+// ask asks a broker, with its own certificate unless the flags say otherwise.
+func (v *visit) ask(ctx context.Context, addr string, own *tls.Config) error {
+	secure, err := v.security.TLS()
+	if err != nil {
+		return err
+	}
+	if secure == nil {
+		secure = own
+	}
+	switch {
+	case strings.Contains(addr, "://"):
+	case secure != nil:
+		addr = "https://" + addr
+	default:
+		addr = "http://" + addr
+	}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
+	found, err := checkup.Brokers(ctx, strings.TrimSuffix(addr, "/"), func(r *http.Request) (*http.Response, error) {
+		if err := v.security.Authorize(r); err != nil {
+			return nil, err
+		}
+		return client.Do(r)
+	})
+	v.note(found...)
+	return err
+}
+
+// reachable is where this machine reaches a listener of its own.
+func reachable(listener string) string {
+	if host, port, err := net.SplitHostPort(listener); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		return net.JoinHostPort("localhost", port)
+	}
+	return listener
+}
+
+// listens are the addresses that a broker with valid settings binds.
+func listens(c *config.Config) []string {
+	addrs := []string{c.HTTPListener}
+	kafka, _ := c.KafkaListeners("localhost")
+	for _, l := range kafka {
+		addrs = append(addrs, l.Bind.String())
+	}
+	if c.Role == config.Reader {
+		return addrs
+	}
+	for _, embedded := range []string{c.EtcdClientURL, c.EtcdPeerURL} {
+		if u, err := url.Parse(embedded); err == nil && len(c.EtcdEndpoints) == 0 {
+			addrs = append(addrs, u.Host)
+		}
+	}
+	return append(addrs, c.PeerListener)
+}
+
+func (v *visit) tell(cmd *cobra.Command) error {
+	problems := 0
+	for _, f := range v.found {
+		if f.Level == checkup.Problem {
+			problems++
+		}
+	}
+	err := v.output.Print(cmd, v.found, func(w io.Writer) error {
+		checkup.Print(w, v.found)
+		return nil
+	})
+	if err == nil && problems > 0 {
+		err = fmt.Errorf("%d %s found", problems, cli.Plural(problems, "problem", "problems"))
+	}
+	return err
+}
