@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"maps"
@@ -48,9 +49,10 @@ func (c *consumers) upgraded(g *groupState) (*consumerGroup, *refusal) {
 	}
 	out := newConsumerGroup(&c.bugs.ConsumerBugs)
 	out.epoch, out.targetEpoch = cg.generation, cg.generation
-	says := make([]kmsg.ConsumerMemberMetadata, len(cg.order))
-	for i, m := range cg.order {
-		n, err := c.topics.upgradedMember(out, m, cg.protocol, &says[i])
+	says, taken := make(map[string]*kmsg.ConsumerMemberMetadata), make(claims)
+	for _, m := range cg.order {
+		says[m.id] = new(kmsg.ConsumerMemberMetadata)
+		n, err := c.topics.upgradedMember(out, m, cg.protocol, says[m.id], taken)
 		if err != nil {
 			return cannot(err.Error())
 		}
@@ -62,17 +64,37 @@ func (c *consumers) upgraded(g *groupState) (*consumerGroup, *refusal) {
 		}
 		if c.bugs.LendUpgraded {
 			out.disown(n)
-			n.assigned, n.unnamed, says[i].OwnedPartitions = nil, nil, nil
+			n.assigned, n.unnamed, says[m.id].OwnedPartitions = nil, nil, nil
 		}
 		out.add(n)
 	}
-	for i, m := range cg.order {
-		n := out.members[m.id]
-		for _, o := range says[i].OwnedPartitions {
-			out.hold(c.topics, n, o.Topic, o.Partitions)
+	// Who was away may still name what is another's by now: the later generation counts.
+	ids := out.ids()
+	slices.SortStableFunc(ids, func(a, b string) int { return cmp.Compare(says[b].Generation, says[a].Generation) })
+	for _, id := range ids {
+		for _, o := range says[id].OwnedPartitions {
+			out.hold(c.topics, out.members[id], o.Topic, taken.claim(o.Topic, o.Partitions))
 		}
 	}
 	return out, nil
+}
+
+// claims are the partitions that have got an owner in an upgrade. They go by their
+// topic's name, since the view may lack the topic.
+type claims map[string]map[int32]bool
+
+// claim takes those of the partitions that are nobody's yet, and returns them.
+func (c claims) claim(topic string, indexes []int32) (free []int32) {
+	if c[topic] == nil {
+		c[topic] = make(map[int32]bool)
+	}
+	for _, i := range indexes {
+		if !c[topic][i] {
+			c[topic][i] = true
+			free = append(free, i)
+		}
+	}
+	return free
 }
 
 var (
@@ -81,7 +103,7 @@ var (
 )
 
 // upgradedMember is a member of the consumer group that a classic group becomes.
-func (v view) upgradedMember(cg *consumerGroup, m *member, protocolName string, s *kmsg.ConsumerMemberMetadata) (*consumerMember, error) {
+func (v view) upgradedMember(cg *consumerGroup, m *member, protocolName string, s *kmsg.ConsumerMemberMetadata, taken claims) (*consumerMember, error) {
 	metadata := m.metadata(protocolName)
 	if len(metadata) == 0 && len(m.protocols) > 0 {
 		// Before the first generation there is no protocol; all of a member's
@@ -110,7 +132,7 @@ func (v view) upgradedMember(cg *consumerGroup, m *member, protocolName string, 
 			return nil, errUserData
 		}
 		for _, t := range a.Topics {
-			cg.hold(v, n, t.Topic, t.Partitions)
+			cg.hold(v, n, t.Topic, taken.claim(t.Topic, t.Partitions))
 		}
 	}
 	n.sub = cg.subscribe(sortedNames(s.Topics), "")

@@ -303,6 +303,18 @@ func TestRandomMigration(t *testing.T) {
 	}
 }
 
+// TestRareMigrations has worlds of which there is one in ten thousand.
+func TestRareMigrations(t *testing.T) {
+	for what, seed := range map[string]uint64{
+		"a topic is back in view, and an expression has not seen it yet": 1797553055357895765,
+		"two name a partition of a topic that the view lacks":            1797555300626525528,
+	} {
+		if _, _, _, err := runMigration(seed, 500, Bugs{}); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
 // TestPlantedMigrationBugs: the random test finds each of these.
 func TestPlantedMigrationBugs(t *testing.T) {
 	for name, bugs := range map[string]ConsumerBugs{

@@ -103,10 +103,16 @@ func (e *expression) has(topic string) bool {
 	return ok || e.seen == nil
 }
 
-// isOpen: nobody knows yet what a subscription matches.
-func (s *interest) isOpen() bool { return s.regex != nil && s.regex.seen == nil }
+// hasSeen tells whether the expression has been matched with a topic.
+func (e *expression) hasSeen(topic string) bool {
+	if e.seen == nil {
+		return false
+	}
+	_, ok := slices.BinarySearch(e.seen.names, topic)
+	return ok
+}
 
-// isOpen is the same of any of the group's.
+// isOpen: of one of the group's expressions nobody knows yet what it matches.
 func (g *consumerGroup) isOpen() bool {
 	for _, e := range g.expressions {
 		if e.seen == nil {

@@ -34,12 +34,16 @@ func (v view) resolve(s *interest) {
 
 // subscribedTo tells of a topic whether s wants it. Of one that is missing
 // nobody knows the name: what has it keeps it, while the target says so. So it is
-// with an expression of which nobody knows what it matches.
+// with a topic that the expression has not been matched with yet.
 func (v view) subscribedTo(s *interest) func(assign.TopicID) bool {
 	v.resolve(s)
 	return func(id assign.TopicID) bool {
 		_, ok := slices.BinarySearchFunc(s.topics, id, assign.TopicID.Compare)
-		return ok || s.isOpen() || v.missing(id)
+		if ok || v.missing(id) {
+			return true
+		}
+		t, ok := v.TopicByID(id)
+		return ok && s.regex != nil && !s.regex.hasSeen(t.Name)
 	}
 }
 
