@@ -26,17 +26,17 @@ func ConsumeTail(ctx context.Context, seeds []string, topic string, n int64, pid
 }
 
 // Consume reads a whole topic once with one client and stops at n records.
-func Consume(ctx context.Context, seeds []string, topic string, n int64, pids []int) (Consumed, error) {
-	return consume(ctx, seeds, topic, kgo.NewOffset().AtStart(), n, pids)
+func Consume(ctx context.Context, seeds []string, topic string, n int64, pids []int, more ...kgo.Opt) (Consumed, error) {
+	return consume(ctx, seeds, topic, kgo.NewOffset().AtStart(), n, pids, more...)
 }
 
-func consume(ctx context.Context, seeds []string, topic string, from kgo.Offset, n int64, pids []int) (Consumed, error) {
+func consume(ctx context.Context, seeds []string, topic string, from kgo.Offset, n int64, pids []int, more ...kgo.Opt) (Consumed, error) {
 	before, err := CPUSeconds(pids...)
 	if err != nil {
 		return Consumed{}, err
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(from),
-		kgo.FetchMaxBytes(64<<20), kgo.FetchMaxPartitionBytes(8<<20))
+	cl, err := kgo.NewClient(append(more, kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(from),
+		kgo.FetchMaxBytes(64<<20), kgo.FetchMaxPartitionBytes(8<<20))...)
 	if err != nil {
 		return Consumed{}, err
 	}

@@ -61,30 +61,65 @@ func (r *runner) replays(ctx context.Context) error {
 	return joinClose(r.replaysOn(ctx, t), t)
 }
 
-func (r *runner) replaysOn(ctx context.Context, t *target) error {
+// throughReaders ends the name of a row that is measured through reader brokers.
+const throughReaders = ", through readers"
+
+// row names a row by who serves the replays.
+func (t *target) row(name string) string {
+	if t.rack != "" {
+		return name + throughReaders
+	}
+	return name
+}
+
+// topic is the replay's topic.
+func (one replay) topic() string { return fmt.Sprint("history-", one.partitions) }
+
+// replaysOn fills the store, and has it replayed by the writing brokers, then by as many readers.
+func (r *runner) replaysOn(ctx context.Context, t *target) (err error) {
+	records := map[replay]int64{}
 	for _, one := range replayed {
 		last := one.partitions == replayMost && r.wantedAny(rowReplayFour, rowReplayAck)
 		if !r.wanted(one.row) && !last {
 			continue
 		}
-		topic := fmt.Sprint("history-", one.partitions)
-		if err := CreateTopic(ctx, t.seeds, topic, one.partitions); err != nil {
+		if err := CreateTopic(ctx, t.seeds, one.topic(), one.partitions); err != nil {
 			return err
 		}
-		p, err := Produce(ctx, t.seeds, Load{Topic: topic, RecordBytes: 1024, Keys: 100_000, Duration: r.o.Duration, BatchBytes: 1 << 20}, t.pids)
+		p, err := Produce(ctx, t.seeds, Load{Topic: one.topic(), RecordBytes: 1024, Keys: 100_000, Duration: r.o.Duration, BatchBytes: 1 << 20}, t.pids)
 		if err != nil {
 			return err
 		}
-		if err := Roll(ctx, t.seeds, topic); err != nil {
+		if err := Roll(ctx, t.seeds, one.topic()); err != nil {
 			return err
 		}
+		records[one] = p.Records
+	}
+	if err := r.replayAll(ctx, t, records); err != nil {
+		return err
+	}
+	t.rack = "analysts"
+	for i := range t.seeds {
+		reader, failed := t.ours.StartReader(ctx, 11+i, t.rack)
+		if failed != nil {
+			return failed
+		}
+		defer func() { err = errors.Join(err, reader.Stop()) }()
+		t.pids = append(t.pids, reader.PID())
+	}
+	return r.replayAll(ctx, t, records)
+}
+
+// replayAll measures the rows that are asked for.
+func (r *runner) replayAll(ctx context.Context, t *target, records map[replay]int64) error {
+	for _, one := range replayed {
 		if r.wanted(one.row) {
-			if err := r.replayOnce(ctx, t, one, topic, p.Records); err != nil {
+			if err := r.replayOnce(ctx, t, one, records[one]); err != nil {
 				return err
 			}
 		}
 	}
-	topic := fmt.Sprint("history-", replayMost)
+	topic := replayed[len(replayed)-1].topic()
 	if r.wanted(rowReplayFour) {
 		if err := r.replayShared(ctx, t, topic); err != nil {
 			return err
@@ -106,28 +141,28 @@ func (r *runner) rawRate(ctx context.Context, row string, brokers int) error {
 	return err
 }
 
-func (r *runner) replayOnce(ctx context.Context, t *target, one replay, topic string, records int64) error {
-	if err := r.rawRate(ctx, one.row, one.brokers); err != nil {
+func (r *runner) replayOnce(ctx context.Context, t *target, one replay, records int64) error {
+	if err := r.rawRate(ctx, t.row(one.row), one.brokers); err != nil {
 		return err
 	}
-	c, err := Consume(ctx, t.seeds, topic, records, t.pids)
+	c, err := Consume(ctx, t.seeds, one.topic(), records, t.pids, kgo.Rack(t.rack))
 	if err != nil {
 		return err
 	}
-	r.put(t.column, one.row, "MB/s", c.MBps(), true)
+	r.put(t.column, t.row(one.row), "MB/s", c.MBps(), true)
 	r.say("the brokers took %.3g s of processors for a GB of it", c.CPU/(float64(c.Bytes)/1e9))
 	return nil
 }
 
 // replayShared has four clients read a quarter of the partitions each.
 func (r *runner) replayShared(ctx context.Context, t *target, topic string) error {
-	if err := r.rawRate(ctx, rowReplayFour, 3); err != nil {
+	if err := r.rawRate(ctx, t.row(rowReplayFour), 3); err != nil {
 		return err
 	}
 	start := time.Now()
-	bytes, err := sideBySide(replayers, func(i int) (int64, error) { return replayPart(ctx, t.seeds, topic, i, replayers) })
+	bytes, err := sideBySide(replayers, func(i int) (int64, error) { return replayPart(ctx, t, topic, i, replayers) })
 	if err == nil {
-		r.put(t.column, rowReplayFour, "MB/s", float64(bytes)/1e6/time.Since(start).Seconds(), true)
+		r.put(t.column, t.row(rowReplayFour), "MB/s", float64(bytes)/1e6/time.Since(start).Seconds(), true)
 	}
 	return err
 }
@@ -213,7 +248,7 @@ func (r *runner) replayBeside(ctx context.Context, t *target, topic string) erro
 		ended := make(chan error, 1)
 		go func() {
 			var err error
-			read, err = sideBySide(n, func(i int) (int64, error) { return replayAgain(running, t.seeds, topic, i, n) })
+			read, err = sideBySide(n, func(i int) (int64, error) { return replayAgain(running, t, topic, i, n) })
 			ended <- err
 		}()
 		p, err := Produce(ctx, t.seeds, load, t.pids)
@@ -221,13 +256,13 @@ func (r *runner) replayBeside(ctx context.Context, t *target, topic string) erro
 		if err = errors.Join(err, <-ended); err != nil {
 			return err
 		}
-		r.put(t.column, fmt.Sprintf("ack p50 beside %d cold replays", n), "ms", ms(p.Delays.At(0.5)), false)
-		r.put(t.column, fmt.Sprintf("ack p99 beside %d cold replays", n), "ms", ms(p.Delays.At(0.99)), false)
+		r.put(t.column, t.row(fmt.Sprintf("ack p50 beside %d cold replays", n)), "ms", ms(p.Delays.At(0.5)), false)
+		r.put(t.column, t.row(fmt.Sprintf("ack p99 beside %d cold replays", n)), "ms", ms(p.Delays.At(0.99)), false)
 		r.say("%d replays read %.4g MB/s together, beside %d MB/s that are produced", n, float64(read)/1e6/p.Took.Seconds(), replayAckMBps)
 		if n == 0 {
 			alone = p.Delays.At(0.99)
 		} else if n == replayers {
-			r.put(t.column, rowReplayAck, "x", float64(p.Delays.At(0.99))/float64(alone), false)
+			r.put(t.column, t.row(rowReplayAck), "x", float64(p.Delays.At(0.99))/float64(alone), false)
 		}
 	}
 	return nil
@@ -235,10 +270,10 @@ func (r *runner) replayBeside(ctx context.Context, t *target, topic string) erro
 
 // replayAgain reads every of-th partition from the start, again and again,
 // until ctx ends, and returns the bytes read.
-func replayAgain(ctx context.Context, seeds []string, topic string, which, of int) (int64, error) {
+func replayAgain(ctx context.Context, t *target, topic string, which, of int) (int64, error) {
 	var total int64
 	for ctx.Err() == nil {
-		n, err := replayPart(ctx, seeds, topic, which, of)
+		n, err := replayPart(ctx, t, topic, which, of)
 		if total += n; err != nil {
 			return total, err
 		}
@@ -246,12 +281,12 @@ func replayAgain(ctx context.Context, seeds []string, topic string, which, of in
 	return total, nil
 }
 
-func replayPart(ctx context.Context, seeds []string, topic string, which, of int) (bytes int64, err error) {
+func replayPart(ctx context.Context, t *target, topic string, which, of int) (bytes int64, err error) {
 	from := map[int32]kgo.Offset{}
 	for p := which; p < replayMost; p += of {
 		from[int32(p)] = kgo.NewOffset().AtStart()
 	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}),
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.seeds...), kgo.Rack(t.rack), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}),
 		kgo.FetchMaxBytes(16<<20), kgo.FetchMaxPartitionBytes(4<<20))
 	if err != nil {
 		return 0, err
@@ -269,7 +304,9 @@ func replayPart(ctx context.Context, seeds []string, topic string, which, of int
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for _, rec := range p.Records {
 				bytes += int64(len(rec.Value))
-				done[p.Partition] = done[p.Partition] || rec.Offset+1 >= p.HighWatermark
+				if rec.Offset+1 >= p.HighWatermark {
+					done[p.Partition] = true
+				}
 			}
 		})
 	}

@@ -47,6 +47,10 @@ type target struct {
 	seeds  []string
 	pids   []int
 	close  func() error
+	// ours are the processes; nil for a peer.
+	ours *processes.Cluster
+	// rack is that of replaying consumers: readers, or none.
+	rack string
 }
 
 // joinClose closes a cluster and joins the errors.
@@ -177,7 +181,7 @@ func (r *runner) cluster(ctx context.Context, name string, own map[string]string
 	if err != nil {
 		return nil, err
 	}
-	t := &target{column: Ours, seeds: c.Bootstrap()}
+	t := &target{column: Ours, seeds: c.Bootstrap(), ours: c}
 	t.close = func() error {
 		// What a cluster leaves would only take the next one's disk and memory.
 		return errors.Join(c.Close(), os.RemoveAll(dir), os.RemoveAll(filepath.Join(r.o.BucketDir, name)))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -43,7 +44,7 @@ func (r *runner) print() {
 
 // judgement is the last four columns of a row.
 func (row *Row) judgement() string {
-	g, ok := goals[row.Name]
+	g, ok := goals[strings.TrimSuffix(row.Name, throughReaders)]
 	if !ok {
 		return "\t-\t-\t-\t-"
 	}
