@@ -15,12 +15,12 @@ import (
 // Clients of transactions v1 name the partitions that they are going to write to. When
 // one of them does not exist, none is added. v2 knows PRODUCER_FENCED. From v4 on the
 // request is one of Kafka's brokers, with many transactions, of which some are only
-// looked at (VerifyOnly); v5 knows TRANSACTION_ABORTABLE.
+// looked at (VerifyOnly), and these are told TRANSACTION_ABORTABLE.
 func addPartitionsToTxnAPI(s *transactionHandler) wire.API {
 	return wire.Handle(wire.API{Key: 24, Name: "AddPartitionsToTxn", Max: 5}, kmsg.NewPtrAddPartitionsToTxnRequest, s.handleAddPartitionsToTxn)
 }
 
-var addPartitionsErrors = knownSince{fenced: 2, abortable: 5}
+var addPartitionsErrors = knownSince{fenced: 2, abortable: 4}
 
 func (s *transactionHandler) handleAddPartitionsToTxn(r *wire.Request, req *kmsg.AddPartitionsToTxnRequest) {
 	all := req.Transactions

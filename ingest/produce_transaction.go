@@ -97,7 +97,7 @@ func (op *produceOp) refuse(joining []joiningBatch, err error) {
 		res := &op.results[joining[i].result]
 		clientOf(op.r).refusals.note(res.place, err)
 		if !op.answered {
-			res.done, res.err = true, err
+			res.done, res.err, res.logStart = true, err, -1 // it was not compared with the log
 		}
 	}
 }

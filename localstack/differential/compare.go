@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -52,7 +53,7 @@ func Compare(req kmsg.Request, kafka, thermocline map[string]string) []Differenc
 	maps.Copy(paths, thermocline)
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
 		k, t := valueAt(kafka, path), valueAt(thermocline, path)
-		if k == t || covered(req, group, path, k, t) || within(kafka, thermocline, path) {
+		if k == t || covered(req, group, path, k, t) || within(kafka, thermocline, path) || beyond(kafka, thermocline, path) || beyond(thermocline, kafka, path) {
 			continue
 		}
 		out = append(out, Difference{path, k, t})
@@ -97,3 +98,11 @@ func signature(key int16, d Difference) string {
 }
 
 var elements = regexp.MustCompile(`\[[^\]]*\]`)
+
+// beyond tells whether path is an aborted transaction that the shorter of two fetches
+// does not name: it ends sooner.
+func beyond(shorter, longer map[string]string, path string) bool {
+	partition, _, aborted := strings.Cut(path, ".AbortedTransactions[")
+	batches := partition + ".RecordBatches"
+	return aborted && valueAt(shorter, path) == absent && strings.HasPrefix(longer[batches], shorter[batches]+", ")
+}

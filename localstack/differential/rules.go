@@ -32,6 +32,26 @@ func asksForStable(req kmsg.Request) bool {
 	return slices.Equal(req.(*kmsg.ListGroupsRequest).StatesFilter, []string{"Stable"})
 }
 
+// What ListOffsets asks for in place of a time (KIP-734, KIP-405, KIP-1005).
+const highestTime, earliestLocal = -3, -4
+
+func byTime(timestamp int64) bool  { return timestamp >= 0 || timestamp == highestTime }
+func ofTiers(timestamp int64) bool { return timestamp <= earliestLocal }
+
+// asksForOffset tells whether a request looks up an offset of a kind.
+func asksForOffset(kind func(timestamp int64) bool) func(kmsg.Request) bool {
+	return func(req kmsg.Request) bool {
+		for _, t := range req.(*kmsg.ListOffsetsRequest).Topics {
+			for _, p := range t.Partitions {
+				if kind(p.Timestamp) {
+					return true
+				}
+			}
+		}
+		return false
+	}
+}
+
 // rules are the differences that may be, each with its reason.
 var rules = []Rule{
 	{Path: whole(`Groups\[.*\]\.ErrorCode`), Keys: []int16{9}, Kafka: whole("-1"), Thermocline: whole("25"), Why: "Kafka fails inside on an epoch without a member id"},
@@ -59,16 +79,18 @@ var rules = []Rule{
 	{Path: whole(`TransactionStates\[.*\]\.Topics\[__.*\].*`), Keys: []int16{65}, Why: "Kafka's internal topics: what they hold lives in shard state"},
 	{Path: whole(`Topics\[__.*\]`), Thermocline: whole(regexp.QuoteMeta(absent)), Why: "Kafka's internal topics: what they hold lives in shard state"},
 	{Path: whole(`Topics\[.*\]\.TopicID`), Keys: []int16{19}, Kafka: whole("an id"), Thermocline: whole("none"), Why: "a request that only validates draws no id"},
+	{Path: whole(`Topics\[ledger-.*\.Offset`), Keys: []int16{2}, Request: asksForOffset(byTime), Why: "Kafka finds the markers of transactions by their time; here only records are found"},
+	{Path: whole(`.*\.Offset`), Keys: []int16{2}, Request: asksForOffset(ofTiers), Why: "every topic is tiered"},
 	{Path: whole(`.*ErrorMessage`), Why: "texts are our own"},
 	{Path: whole(`.*\.Documentation`), Why: "texts are our own"},
 	{Path: whole(`ClusterID|Brokers\[1\]\.(Host|Port|Rack)|ControllerID`), Why: "where the brokers are, and what the cluster is called"},
-	{Path: whole(`.*LeaderEpoch`), Why: "a leader epoch is a Raft term here: it begins at another number"},
+	{Path: whole(`.*(Leader|Coordinator)Epoch`), Why: "a leader's or coordinator's epoch is a Raft term here: it begins at another number"},
 	{Path: whole(`.*\.(LogAppendTime|Timestamp|StartTimestamp|LastTimestamp|MaxTimestamp)`), Why: "times of the two runs"},
 	{Path: whole(`.*Producer(ID|Epoch)`), Keys: []int16{22}, Why: "producer ids come in blocks of each broker's own"},
 	{Path: whole(`ApiKeys.*`), Keys: []int16{18}, Kafka: whole(`is there|[0-9]+`), Thermocline: whole(regexp.QuoteMeta(absent)), Why: "keys of what is not built, or of brokers among themselves"},
 	{Path: whole(`(Supported|Finalized)Features.*`), Keys: []int16{18}, Why: "features of Kafka's own metadata and formats"},
 	{Path: topicConfig(`remote\.storage\.enable`, `.*`), Why: "every topic is tiered"},
-	{Path: topicConfig(`message\.downconversion\.enable|message\.format\.version|message\.timestamp\.difference\.max\.ms|thermocline\.roll`, `.*`), Kafka: whole(regexp.QuoteMeta(absent)), Why: "configs of older Kafkas, and one of our own"},
+	{Path: topicConfig(`message\.downconversion\.enable|message\.format\.version|message\.timestamp\.difference\.max\.ms|thermocline\..*`, `.*`), Kafka: whole(regexp.QuoteMeta(absent)), Why: "configs of older Kafkas, and our own"},
 	{Path: topicConfig(`.*`, `\.(Source|IsDefault|ConfigSynonyms.*)`), Why: "the two brokers' files say different things"},
 	{Path: topicConfig(`.*`, ``), Keys: []int16{19}, Why: "configs are listed by both"},
 }

@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -126,9 +127,13 @@ func (g client) addPartitions() kmsg.Request {
 func (g client) addOffsets() kmsg.Request {
 	req := kmsg.NewPtrAddOffsetsToTxnRequest()
 	name, p := g.transactional(25)
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = name, p.id, p.epoch, g.group()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = name, p.id, p.epoch, g.transactionalGroup()
 	return req
 }
+
+// transactionalGroup has a name: Kafka begins a transaction for a group without one, we do
+// not, and from there on the two coordinators would differ.
+func (g client) transactionalGroup() string { return cmp.Or(g.group(), g.world.Prefix+"nobody") }
 
 func (g client) endTxn() kmsg.Request {
 	req := kmsg.NewPtrEndTxnRequest()
@@ -140,7 +145,7 @@ func (g client) endTxn() kmsg.Request {
 func (g client) txnOffsetCommit() kmsg.Request {
 	req := kmsg.NewPtrTxnOffsetCommitRequest()
 	name, p := g.transactional(28)
-	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = name, p.id, p.epoch, g.group()
+	req.TransactionalID, req.ProducerID, req.ProducerEpoch, req.Group = name, p.id, p.epoch, g.transactionalGroup()
 	req.Generation = -1
 	if g.version >= 3 && g.one(2) {
 		s := g.anyMember(req.Group)
@@ -167,11 +172,15 @@ func (g client) produceInTxn() kmsg.Request {
 	rt.Topic, rt.TopicID = t.Name, g.side.ID(t.Name)
 	rp := kmsg.NewProduceRequestTopicPartition()
 	rp.Partition = g.rng.Int32N(t.Partitions)
-	next := g.world.Sent[stream{name, Partition{t.Name, rp.Partition}}]
+	to := stream{name, Partition{t.Name, rp.Partition}}
+	next := g.world.Sent[to]
 	if g.one(16) {
 		next += pick[int32](g.generator, 1, 5)
 	}
-	b := batch.NewBuilder(batch.BuilderOptions{Transactional: !g.one(24), Producer: &batch.Producer{ID: max(p.id, 0), Epoch: max(p.epoch, 0), Sequence: next}})
+	// Kafka insists on the sequence number of a transactional batch that it has refused, also
+	// when a plain batch has used it since. From there on the two logs would differ.
+	plain := g.one(24) && !g.side.refused[to]
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: !plain, Producer: &batch.Producer{ID: max(p.id, 0), Epoch: max(p.epoch, 0), Sequence: next}})
 	for i := range 1 + g.rng.IntN(3) {
 		b.Add(recordTime+int64(i), nil, []byte("value"))
 	}
@@ -238,11 +247,15 @@ func busy(answer map[string]string) bool {
 
 const concurrentTransactions = "51"
 
-// Introduce gives most transactional ids what they need to begin.
+// Introduce gives most transactional ids what they need to begin. The first producer id
+// goes to none of them: it is 0 in Kafka, which requests and answers use for nobody's.
 func (s *Side) Introduce(ctx context.Context, ids []string) error {
-	for _, name := range ids[1:] {
+	for i, name := range ids {
 		req := kmsg.NewPtrInitProducerIDRequest()
-		req.Version, req.TransactionalID, req.TransactionTimeoutMillis = 2, &name, 900_000
+		req.Version, req.TransactionTimeoutMillis = 2, 900_000
+		if i > 0 {
+			req.TransactionalID = &name
+		}
 		resp, err := s.Ask(ctx, req)
 		if err != nil {
 			return err
@@ -251,7 +264,9 @@ func (s *Side) Introduce(ctx context.Context, ids []string) error {
 		if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 			return fmt.Errorf("%s: a producer id for %s: %w", s.Name, name, err)
 		}
-		s.issued[name], s.producerNames[got.ProducerID] = issued{got.ProducerID, got.ProducerEpoch}, name
+		if i > 0 {
+			s.issued[name], s.producerNames[got.ProducerID] = issued{got.ProducerID, got.ProducerEpoch}, name
+		}
 	}
 	return nil
 }

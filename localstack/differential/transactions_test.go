@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/wal/batch"
 )
 
 // askUntilFree asks as clients do: again while another transaction is under way.
@@ -48,12 +50,18 @@ func (r *run) noteTransaction(s *Side, req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.ProduceResponse:
 		asked := req.(*kmsg.ProduceRequest)
-		if s != r.kafka || asked.TransactionID == nil || len(resp.Topics) != 1 || resp.Topics[0].Partitions[0].ErrorCode != 0 {
+		if asked.TransactionID == nil || len(resp.Topics) != 1 {
 			return
 		}
 		to := asked.Topics[0].Partitions[0]
+		if b := batch.Batch(to.Records); s.issued[*asked.TransactionID] != (issued{b.ProducerID(), b.ProducerEpoch()}) {
+			return // it was sent in another producer's name
+		}
 		sent := stream{*asked.TransactionID, Partition{asked.Topics[0].Topic, to.Partition}}
-		r.sent[sent] = following(to.Records)
+		s.refused[sent] = resp.Topics[0].Partitions[0].ErrorCode != 0
+		if s == r.kafka && !s.refused[sent] {
+			r.sent[sent] = following(to.Records)
+		}
 	}
 }
 
