@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -204,7 +205,8 @@ func (plan *fetchPlan) locate(f *fetched, v *partition.View) error {
 	}
 	now, ok := f.where.replica.State().View(f.where.key)
 	if !ok {
-		return kerr.UnknownTopicOrPartition
+		// Only a leader knows that it is not there: another replica may be behind.
+		return cmp.Or(f.where.leads(), error(kerr.UnknownTopicOrPartition))
 	}
 	*v = now
 	return nil

@@ -123,6 +123,23 @@ func TestSessionOfAFollowerWithoutLeader(t *testing.T) {
 	p.tells("the follower hears from no leader", func(r *kmsg.FetchResponse) bool { return failure(r) == kerr.NotLeaderForPartition.Code })
 }
 
+// TestFollowerThatIsBehindSendsOn: one that has not applied a partition yet does not deny it.
+func TestFollowerThatIsBehindSendsOn(t *testing.T) {
+	cluster := newFakeCluster(1)
+	s := startServer(t, cluster, nil)
+	row, err := cluster.CreateTopic(t.Context(), NewTopic{Name: "t", Partitions: 1, ReplicationFactor: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	behind := cluster.replicas[1]
+	behind.mu.Lock()
+	behind.lead, behind.set = shard.Leadership{Leader: 101, Term: fakeTerm + 1}, partition.NewSet(partition.Options{})
+	behind.mu.Unlock()
+	if code := failure(newPoller(dial(t, s.addr), row, 0).poll(10)); code != kerr.NotLeaderForPartition.Code {
+		t.Fatalf("expected NOT_LEADER_OR_FOLLOWER, found %v", kerr.ErrorForCode(code))
+	}
+}
+
 // TestSessionsOfAFailedReplica: a replica goes out of service while many wait.
 func TestSessionsOfAFailedReplica(t *testing.T) {
 	const sessions = 100
