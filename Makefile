@@ -46,7 +46,7 @@ conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,k
 
 loads: ## a thousand members in one group, a thousand groups on one cluster: minutes, with figures
 	$(GO) test -timeout 40m -count=1 -v -tags loads ./localstack/loads
-	$(GO) test -timeout 10m -count=1 -v -tags loads -run TestColdConsumersStayWithinMemory ./localstack/faults
+	$(GO) test -timeout 10m -count=1 -v -tags loads -run 'TestColdConsumersStayWithinMemory|TestManyPartitionsAreRestored' ./localstack/faults
 
 soak: ## records, topics and objects come and go while brokers die and the store fails: make soak [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestObjectsComeAndGo ./localstack/faults

@@ -194,8 +194,8 @@ func BenchmarkHistory(b *testing.B) {
 				h := newHistory(b, partitions, tiering.Options{})
 				for n := range segments {
 					h.segment(n, 10)
-					if n%1000 == 999 {
-						h.collect()
+					if n%1000 == 999 { // in a cluster, merging has eight hours for as many
+						h.settle()
 					}
 				}
 				objects, _, directory := h.settle()
