@@ -59,6 +59,9 @@ type ReadRequest struct {
 	UpTo int64
 	// Committed asks for Data.Aborted.
 	Committed bool
+	// HideGaps leaves out batches that only cover offsets (batch.Gap), but for one that
+	// reaches UpTo: without that, a reader would never get there.
+	HideGaps bool
 }
 
 // Data is an answer: verbatim batches, in pieces of cached blocks. Release it

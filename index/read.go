@@ -236,6 +236,10 @@ func (r *Reader) neighbours(ctx context.Context, p *Partition, group []piece) []
 
 // take adds what the request wants of a piece.
 func (t *taker) take(p pin) {
+	if t.req.HideGaps {
+		t.takeBetweenGaps(p)
+		return
+	}
 	b, e := p.bytes(), &p.s.pieces[p.n]
 	if e.FirstOffset >= t.req.Offset && p.end() <= t.req.UpTo && len(b) <= t.left {
 		t.add(p, b, p.end(), true)
@@ -250,10 +254,48 @@ func (t *taker) take(p pin) {
 	t.add(p, b[from:to], next, to == len(b))
 }
 
+// takeBetweenGaps is take for each stretch of the piece that has no gap to hide.
+func (t *taker) takeBetweenGaps(p pin) {
+	for rest := p.bytes(); len(rest) > 0 && !t.full; {
+		stretch, gap := untilGap(rest, t.req.UpTo)
+		from, to, next := t.cut(stretch)
+		if from < to {
+			t.append(stretch[from:to], next)
+		}
+		if t.full = to < len(stretch); !t.full && gap != nil {
+			t.data.NextOffset = max(t.data.NextOffset, gap.LastOffset()+1)
+		}
+		rest = rest[len(stretch)+len(gap):]
+	}
+	t.hold(p, !t.full)
+}
+
+// untilGap returns verified bytes up to their first gap that ends below upTo, and that gap.
+func untilGap(b []byte, upTo int64) (stretch []byte, gap batch.Batch) {
+	for rest := b; ; {
+		one, after, err := batch.Next(rest)
+		if err != nil {
+			return b, nil
+		}
+		if one.IsGap() && one.LastOffset()+1 < upTo {
+			return b[:len(b)-len(rest)], one
+		}
+		rest = after
+	}
+}
+
 func (t *taker) add(p pin, b []byte, next int64, whole bool) {
+	t.hold(p, whole)
+	t.append(b, next)
+}
+
+func (t *taker) hold(p pin, whole bool) {
 	t.pins = append(t.pins, p)
 	t.r.data.read(p, whole)
 	t.transactional = t.transactional || p.s.ends[p.n].transactional
+}
+
+func (t *taker) append(b []byte, next int64) {
 	t.data.Pieces = append(t.data.Pieces, b)
 	t.data.Bytes += len(b)
 	t.left -= len(b)

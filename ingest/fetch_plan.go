@@ -434,7 +434,7 @@ func (plan *fetchPlan) source(f *fetched, v *partition.View, maxBytes int, minOn
 	if offset < v.TieredEnd {
 		return plan.fromStore(f, v, maxBytes, minOne)
 	}
-	w.refs = v.Tail(offset, maxBytes, minOne, w.upTo, nil)
+	w.refs = v.Served(offset, maxBytes, minOne, w.upTo)
 	end := offset
 	for i := range w.refs {
 		f.bytes += int(w.refs[i].Len)
@@ -468,6 +468,7 @@ func (plan *fetchPlan) fromStore(f *fetched, v *partition.View, maxBytes int, mi
 		c = reads.join(plan, v, &f.where.target, key, index.ReadRequest{
 			Partition: indexPartition(v), Offset: f.part.offset, Committed: plan.ask.committed,
 			MaxBytes: maxBytes, MinOne: true, UpTo: min(f.where.upTo, v.TieredEnd),
+			HideGaps: metadata.FirstEpochBase(f.where.row.Config) > 0,
 		})
 		if c == nil {
 			plan.seen.short = true

@@ -1,7 +1,9 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -136,10 +138,11 @@ func (l *lane) findLast(ctx context.Context, p *pair) error {
 	}
 	c := cursor{cluster: l.target, read: read{log: &p.to, offset: p.to.end - 1}, end: p.to.end}
 	b, err := c.peek(ctx)
-	if err == nil {
-		p.last = lastBatch{end: p.to.end, epoch: b.LeaderEpoch(), copied: !b.IsGap()}
+	if b == nil {
+		return cmp.Or(err, errors.New("another mirror has gone on"))
 	}
-	return err
+	p.last = lastBatch{end: p.to.end, epoch: b.LeaderEpoch(), copied: !b.IsGap()}
+	return nil
 }
 
 func (p *pair) nextRead() *read {

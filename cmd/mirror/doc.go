@@ -11,4 +11,5 @@
 // source's high watermark; package ingest/mirrored has the door. Offsets that have no
 // batch in the source, below its log start or after compaction, are covered by empty ones,
 // so that the target's log has no holes: there, a hole means that an object is lost.
+// Consumers are not sent these.
 package mirror

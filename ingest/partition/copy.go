@@ -2,6 +2,7 @@ package partition
 
 import (
 	"fmt"
+	"slices"
 
 	"thermocline/metadata"
 	"thermocline/wal/batch"
@@ -114,6 +115,23 @@ func (a *applied) beginCopied(p *part, b batch.Batch) error {
 func (a *applied) blank(p *part, id int64) {
 	pr := a.expiry.knows(a.parts.gen, p, id, a.clock.now)
 	*pr = producer{id: id, lastTime: pr.lastTime, epoch: -1, free: true}
+}
+
+// Served is Tail for consumers: without the batches that cover gaps, but for one that
+// reaches upTo. The source had none there, and kafka-go begins the partition anew after two
+// empty batches in a row, or an answer with nothing else.
+func (v *View) Served(offset int64, maxBytes int, minOne bool, upTo int64) []TailRef {
+	hidden := func(r TailRef) bool { return r.Len == batch.HeaderLen && r.MaxTimestamp < 0 && r.Last+1 < upTo }
+	for {
+		rows := v.Tail(offset, maxBytes, minOne, upTo, nil)
+		if len(rows) == 0 {
+			return nil
+		}
+		offset = rows[len(rows)-1].Last + 1
+		if rows = slices.DeleteFunc(rows, hidden); len(rows) > 0 {
+			return rows
+		}
+	}
 }
 
 // raiseEpochBase gives a topic's partitions the base that its config names. They lack it

@@ -209,6 +209,7 @@ func TestMovingIn(t *testing.T) {
 }
 
 // TestMirrorsDoor knocks with what no mirror sends, and as who is no administrator.
+// What covers gaps comes in by it, and does not go out to consumers.
 func TestMirrorsDoor(t *testing.T) {
 	c, ctx := cluster(t, map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"},
 		func(o *processes.Options) { o.Brokers = 1 })
@@ -248,6 +249,26 @@ func TestMirrorsDoor(t *testing.T) {
 	knock("too many", "mirror", kerr.MessageTooLarge, most...)
 	knock("as many as may be", "mirror", nil, most[:mirrored.MaxBatches]...)
 	knock("one of them again", "mirror", kerr.NotLeaderForPartition, most[7])
+
+	m.create("gaps", 1, "thermocline.mirror=elsewhere", "thermocline.epoch.base=100")
+	record := func(offset int64, epoch int32) batch.Batch {
+		return batch.NewBuilder(batch.BuilderOptions{BaseOffset: offset, LeaderEpoch: epoch}).Add(1, nil, []byte("v")).Build()
+	}
+	a, b, end := record(10, 2), record(30, 2), batch.Gap(31, 40, 2)
+	knock("a compacted log", "gaps", nil, batch.Gap(0, 10, 0), a, batch.Gap(11, 20, 2), batch.Gap(20, 30, 2), b, end)
+	for _, place := range []string{"tail", "store"} {
+		for _, f := range []struct {
+			offset   int64
+			bytes    int32
+			expected []byte
+		}{{0, 1, a}, {10, 999, slices.Concat(a, b, end)}, {11, 1, b}, {25, 100, b}, {31, 1, end}} {
+			if found, _, err := faults.Fetch(ctx, cl, "gaps", 0, f.offset, f.bytes, 20*time.Second); err != nil || !slices.Equal(found, f.expected) {
+				t.Errorf("%d bytes from offset %d of the %s: expected %x, found %x, %v", f.bytes, f.offset, place, f.expected, found, err)
+			}
+		}
+		m.roll("gaps")
+	}
+
 	_, err := m.target.CreateACLs(ctx, kadm.NewACLs().Clusters().ResourcePatternType(kadm.ACLPatternLiteral).
 		Allow("User:ANONYMOUS").AllowHosts("*").Operations(kadm.OpDescribe, kadm.OpIdempotentWrite, kadm.OpCreate))
 	must(t, err)

@@ -30,7 +30,7 @@ func CheckCopy(b Batch) (uncompressed int, err error) {
 }
 
 // Gap returns a batch without records that covers the offsets [from, to), or the first
-// 2³¹-1 of them. It looks like one that a log cleaner has emptied, so consumers pass over it.
+// 2³¹-1 of them. It looks like one that a log cleaner has emptied.
 func Gap(from, to int64, leaderEpoch int32) Batch {
 	b := NewBuilder(BuilderOptions{BaseOffset: from, LeaderEpoch: leaderEpoch}).Add(-1, nil, nil).Build()
 	b.putI32(offLastOffsetDelta, int32(min(to-from, math.MaxInt32)-1))
