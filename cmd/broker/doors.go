@@ -11,6 +11,7 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
+	"thermocline/ingest/audit"
 	"thermocline/ingest/login"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -99,13 +100,13 @@ func (d *doors) protection(p port, c *config.Config) wire.Listener {
 
 // openLogins comes before any client is served, so that the first administrator is there
 // from the first moment on.
-func (d *doors) openLogins(ctx context.Context, c *config.Config, rows *cluster, log *slog.Logger) error {
+func (d *doors) openLogins(ctx context.Context, c *config.Config, rows *cluster, trail *audit.Log, log *slog.Logger) error {
 	v := c.Security("")
 	tokens, err := login.NewTokens(ctx, v, log)
 	if err != nil {
 		return err
 	}
-	o := login.Options{Rows: rows, Tokens: tokens, Delay: v.Millis("connection.failed.authentication.delay.ms"), Logger: log}
+	o := login.Options{Rows: rows, Tokens: tokens, Delay: v.Millis("connection.failed.authentication.delay.ms"), Logger: log, Audit: trail}
 	err = metadata.Retry(ctx, log, func(ctx context.Context) (err error) {
 		if o.Secret, err = metadata.EnsureSecret(ctx, rows.store, []byte(rand.Text())); err != nil {
 			return err

@@ -30,11 +30,11 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	} else {
 		c.asks = b.peers.Asks
 	}
-	if err := b.openLogins(ctx, &b.cfg, c, b.log); err != nil {
-		return err
-	}
 	cfg := b.ingestConfig()
 	if cfg.Access, err = openAccess(b); err != nil {
+		return err
+	}
+	if err := b.openLogins(ctx, &b.cfg, c, cfg.Access.Audit, b.log); err != nil {
 		return err
 	}
 	b.server, err = ingest.NewServer(cfg, c, served{b.replicas}, b.reader, b.groups, b.transactions)

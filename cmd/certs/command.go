@@ -56,7 +56,8 @@ func (o *options) initCommand() *cobra.Command {
 		Short: "Make an authority, a certificate for each broker, and a first administrator",
 		Long: `Make an authority, a directory for each broker, and the password of a first
 administrator. A broker that is given its directory (certs.dir) speaks TLS on all ports, and
-wants a login of clients unless its listeners say otherwise.
+wants a login of clients unless its listeners say otherwise. All but the administrator may
+do only what ACLs allow them.
 
 Name each broker as clients and the other brokers do; several names of one go with +.`,
 		Example: `  thermocline certs init --hosts b1.example,b2.example,b3.example+10.0.0.3

@@ -35,3 +35,12 @@ func (r *reading) certsDir() {
 		}
 	}
 }
+
+// firstAdmin makes the first administrator the super user where none is named: with
+// certs.dir, which so switches the authorizer on, and where that is on anyway.
+func (r *reading) firstAdmin() {
+	c := r.c
+	if !r.given["super.users"] && (c.Get("certs.dir") != "" || c.Get("first.admin.password.file") != "" && c.Get("authorizer.class.name") != "") {
+		r.set("first.admin.name", "super.users", "User:"+c.Get("first.admin.name"))
+	}
+}

@@ -141,6 +141,7 @@ func Load(path string, getenv func(string) (string, bool), overrides map[string]
 		r.set("--"+k, k, overrides[k])
 	}
 	r.certsDir()
+	r.firstAdmin()
 	r.listenerEnv(getenv, overrides)
 	for _, err := range c.Validate() {
 		if !r.follows(err) {

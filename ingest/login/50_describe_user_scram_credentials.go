@@ -1,9 +1,12 @@
 package login
 
 import (
+	"fmt"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -18,8 +21,20 @@ func describeUserScramCredentialsAPI(u users) wire.API {
 const describedBytes = 256
 
 func (u users) handleDescribe(r *wire.Request, req *kmsg.DescribeUserSCRAMCredentialsRequest) {
+	if len(req.Users) > maxUsers {
+		r.Abort(fmt.Errorf("expected at most %d users, found %d", maxUsers, len(req.Users)))
+		return
+	}
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.ErrorMessage = new(string)
+	if no := r.Denied(acl.Describe, acl.Cluster); no != nil {
+		resp.ErrorCode, resp.ErrorMessage = no.Code, nil
+		for range req.Users { // without their names, as Kafka answers
+			resp.Results = append(resp.Results, kmsg.DescribeUserSCRAMCredentialsResponseResult{ErrorCode: no.Code})
+		}
+		r.Finish(resp)
+		return
+	}
 	var names []string
 	times := map[string]int{}
 	for _, user := range req.Users {

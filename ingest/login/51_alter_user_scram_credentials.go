@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/xdg-go/scram"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -47,8 +48,15 @@ func (u users) handleAlter(r *wire.Request, req *kmsg.AlterUserSCRAMCredentialsR
 		r.Abort(fmt.Errorf("expected at most %d credentials, found %d", maxUsers, n))
 		return
 	}
+	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
+	if no := r.Denied(acl.Alter, acl.Cluster); no != nil {
+		for _, a := range alterations(req) {
+			resp.Results = append(resp.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: a.user, ErrorCode: no.Code, ErrorMessage: &no.Description})
+		}
+		r.Finish(resp)
+		return
+	}
 	r.GoFor(alterWait, func(ctx context.Context) {
-		resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 		room := maxUsers - len(u.DynamicConfigs(userRows))
 		for _, a := range alterations(req) {
 			res := kmsg.AlterUserSCRAMCredentialsResponseResult{User: a.user}

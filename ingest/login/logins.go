@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"thermocline/ingest/audit"
 	"thermocline/ingest/wire"
 )
 
@@ -40,6 +41,8 @@ type Options struct {
 	// Delay is connection.failed.authentication.delay.ms.
 	Delay  time.Duration
 	Logger *slog.Logger
+	// Audit, if set, is told of failures.
+	Audit *audit.Log
 }
 
 // Logins checks credentials, for Kafka's listeners and for HTTP. Its errors are fit to be
@@ -118,6 +121,7 @@ func (l *Logins) conclude(ctx context.Context, mechanism, host, user string, fai
 	if l.lines.Allow() {
 		l.o.Logger.Warn("login failed", "mechanism", mechanism, "user", user, "remote", host, "error", failure, "failures", failures)
 	}
+	l.o.Audit.Record(audit.Event{Principal: wire.User(user).Name, Host: host, Action: "Login", Detail: mechanism + ": " + failure.Error(), Outcome: audit.Denied})
 	pause(ctx, l.o.Delay)
 	return failure
 }

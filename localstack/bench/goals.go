@@ -31,6 +31,10 @@ const (
 	rowTxnCommit    = "txn: commit over 12 partitions, p99"
 	rowTxnCommit50  = "txn: commit over 12 partitions, p50"
 	rowTxnWhole     = "txn: a record for each of 12 partitions and the commit, p99"
+	rowTLS          = "TLS: produce 1 KiB"
+	rowTLSCPU       = "TLS: produce 1 KiB, broker CPU"
+	rowTLSRate      = "TLS: produce 1 KiB, times without"
+	rowLogin        = "TLS: connect, log in by SCRAM, first answer, p50"
 	rowStart        = "start to first ack"
 	rowIdle         = "memory of three idle brokers"
 )
@@ -80,6 +84,8 @@ var goals = map[string]goal{
 	rowLookupSize:                 {itself, 2048, 256},
 	rowTxnRate:                    {itself, 0.8, 0.95},
 	rowTxnCommit:                  {itself, 20, 5},
+	rowTLS:                        {kafkaDefault, 1, 1.5},
+	rowTLSRate:                    {itself, 0.6, 0.8},
 	rowStart:                      {itself, 5, 2},
 	rowIdle:                       {itself, 500, 200},
 }

@@ -29,6 +29,7 @@ type Load struct {
 	BatchBytes      int32
 	Linger          time.Duration
 	Commit          time.Duration // how long a transaction lasts, 0: there are none
+	Client          []kgo.Opt     // beside the others, or in their place
 }
 
 // partitionRun is how many records go to a partition before the next one's turn.
@@ -170,7 +171,7 @@ func produceOne(ctx context.Context, seeds []string, l Load, rate int, seed uint
 	if l.BatchBytes > 0 {
 		opts = append(opts, kgo.ProducerBatchMaxBytes(l.BatchBytes))
 	}
-	cl, err := kgo.NewClient(opts...)
+	cl, err := kgo.NewClient(append(opts, l.Client...)...)
 	if err != nil {
 		return Produced{}, err
 	}

@@ -3,6 +3,8 @@ package bench
 import (
 	"context"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // mainRows are what the main cluster, and a peer, are measured by.
@@ -62,11 +64,11 @@ func (r *runner) produce1K(ctx context.Context, t *target) error {
 
 // steady is full speed with 1 KiB records, measured once the load has gone on
 // for so long that segments are sealed, uploaded and trimmed.
-func (r *runner) steady(ctx context.Context, t *target, topic string) (Produced, error) {
+func (r *runner) steady(ctx context.Context, t *target, topic string, client ...kgo.Opt) (Produced, error) {
 	if err := CreateTopic(ctx, t.seeds, topic, partitions); err != nil {
 		return Produced{}, err
 	}
-	load := Load{Topic: topic, RecordBytes: 1024, Duration: r.o.Duration / 2, BatchBytes: 1 << 20}
+	load := Load{Topic: topic, RecordBytes: 1024, Duration: r.o.Duration / 2, BatchBytes: 1 << 20, Client: client}
 	if _, err := Produce(ctx, t.seeds, load, t.pids); err != nil {
 		return Produced{}, err
 	}

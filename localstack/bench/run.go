@@ -13,6 +13,7 @@ import (
 	"time"
 
 	apache "thermocline/localstack/kafka"
+	"thermocline/localstack/ports"
 	"thermocline/localstack/processes"
 )
 
@@ -51,6 +52,8 @@ type target struct {
 	ours *processes.Cluster
 	// rack is that of replaying consumers: readers, or none.
 	rack string
+	// further are its listeners beside that of seeds.
+	further ports.Listeners
 }
 
 // joinClose closes a cluster and joins the errors.
@@ -132,7 +135,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{r.tieringOff, r.replays, r.many, r.state, r.lookups} {
+	for _, own := range []func(context.Context) error{r.tieringOff, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
 		if ctx.Err() != nil {
 			break
 		}
@@ -167,8 +170,9 @@ func (r *runner) ours(ctx context.Context) (*target, error) {
 }
 
 // cluster starts three brokers with settings of their own beside those of the
-// run, and a store process unless a setting names a store.
-func (r *runner) cluster(ctx context.Context, name string, own map[string]string) (*target, error) {
+// run, and a store process unless a setting names a store. They have further listeners
+// of these names.
+func (r *runner) cluster(ctx context.Context, name string, own map[string]string, listeners ...string) (*target, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	settings := map[string]string{"wal.max.bytes": "2GiB", "log.level": "warn"}
@@ -176,12 +180,12 @@ func (r *runner) cluster(ctx context.Context, name string, own map[string]string
 	maps.Copy(settings, r.o.Settings)
 	dir := filepath.Join(r.o.Dir, name)
 	c, err := processes.Start(ctx, processes.Options{
-		Binary: r.o.Binary, Dir: dir, StoreDir: filepath.Join(r.o.BucketDir, name), Settings: settings,
+		Binary: r.o.Binary, Dir: dir, StoreDir: filepath.Join(r.o.BucketDir, name), Settings: settings, Listeners: listeners,
 	})
 	if err != nil {
 		return nil, err
 	}
-	t := &target{column: Ours, seeds: c.Bootstrap(), ours: c}
+	t := &target{column: Ours, seeds: c.Bootstrap(), ours: c, further: c.Listeners}
 	t.close = func() error {
 		// What a cluster leaves would only take the next one's disk and memory.
 		return errors.Join(c.Close(), os.RemoveAll(dir), os.RemoveAll(filepath.Join(r.o.BucketDir, name)))
@@ -214,15 +218,27 @@ func (r *runner) kafka(ctx context.Context, fsync bool) (*target, error) {
 	if fsync {
 		column, dir, settings = KafkaFsync, "kafka-fsync", map[string]string{"log.flush.interval.messages": "1"}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
 	start := time.Now()
-	k, err := apache.Start(ctx, apache.Options{Libs: libs, Dir: filepath.Join(r.o.Dir, dir), Nodes: 3, Heap: "1g", Settings: settings})
+	t, err := r.kafkaCluster(ctx, column, apache.Options{Libs: libs, Dir: dir, Settings: settings})
 	if err != nil {
 		return nil, err
 	}
-	t := &target{column: column, seeds: k.Bootstrap(), pids: k.PIDs(), close: k.Close}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
 	return t, r.started(ctx, t, start)
+}
+
+// kafkaCluster starts three brokers of Apache Kafka, in a directory below the run's.
+func (r *runner) kafkaCluster(ctx context.Context, column string, o apache.Options) (*target, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
+	defer cancel()
+	o.Dir, o.Nodes, o.Heap = filepath.Join(r.o.Dir, o.Dir), 3, "1g"
+	k, err := apache.Start(ctx, o)
+	if err != nil {
+		return nil, err
+	}
+	stop := func() error { return errors.Join(k.Close(), os.RemoveAll(o.Dir)) }
+	return &target{column: column, seeds: k.Bootstrap(), further: k.Listeners, pids: k.PIDs(), close: stop}, nil
 }
 
 // started measures from the start of the first process to the first ack, and

@@ -69,6 +69,8 @@ type Options struct {
 	Libs, Dir string
 	// Nodes is how many brokers there are.
 	Nodes int
+	// Listeners names further ones beside PLAINTEXT.
+	Listeners []string
 	// Heap is Java's, of each broker, as in 512m.
 	Heap string
 	// Settings are beyond what a cluster on loopback needs, or instead.
@@ -77,6 +79,7 @@ type Options struct {
 
 // Cluster is a running cluster.
 type Cluster struct {
+	ports.Listeners
 	o     Options
 	ports []int // client ports, then controller ports
 	nodes []*exec.Cmd
@@ -87,6 +90,9 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	c := &Cluster{o: o, nodes: make([]*exec.Cmd, o.Nodes)}
 	first, err := ports.Take(2 * o.Nodes)
 	if err != nil {
+		return nil, err
+	}
+	if c.Listeners, err = ports.TakeListeners(o.Listeners, o.Nodes); err != nil {
 		return nil, err
 	}
 	for i := range 2 * o.Nodes {
@@ -121,8 +127,9 @@ func (c *Cluster) settings(i int) map[string]string {
 		"node.id":                                  fmt.Sprint(i + 1),
 		"controller.quorum.voters":                 strings.Join(voters, ","),
 		"controller.listener.names":                "CONTROLLER",
-		"listeners":                                fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", c.ports[i], c.ports[c.o.Nodes+i]),
-		"advertised.listeners":                     fmt.Sprintf("PLAINTEXT://127.0.0.1:%d", c.ports[i]),
+		"listeners":                                fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", c.ports[i], c.ports[c.o.Nodes+i]) + c.Further(i),
+		"advertised.listeners":                     fmt.Sprintf("PLAINTEXT://127.0.0.1:%d", c.ports[i]) + c.Further(i),
+		"listener.security.protocol.map":           "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
 		"log.dirs":                                 filepath.Join(c.home(i), "logs"),
 		"default.replication.factor":               replicas,
 		"min.insync.replicas":                      fmt.Sprint(c.o.Nodes/2 + 1),

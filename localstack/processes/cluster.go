@@ -31,6 +31,8 @@ type Options struct {
 	Brokers int
 	// OwnEtcd runs etcd as a process of its own instead of inside the brokers.
 	OwnEtcd bool
+	// Listeners names further ones beside PLAINTEXT.
+	Listeners []string
 	// Settings are broker settings for all brokers, by name.
 	Settings map[string]string
 	// Of are settings of single brokers, by name, from the first broker on: what
@@ -53,6 +55,7 @@ const (
 
 // Cluster is a running cluster.
 type Cluster struct {
+	ports.Listeners
 	options Options
 	Brokers []*Process
 	Store   *Process
@@ -121,7 +124,8 @@ func (c *Cluster) choosePorts() error {
 	b := c.options.Brokers
 	c.kafka, c.http, c.peers = all[:b], all[b:2*b], all[2*b:3*b]
 	c.etcd, c.s3 = all[3*b:5*b+2], all[5*b+2]
-	return nil
+	c.Listeners, err = ports.TakeListeners(c.options.Listeners, b)
+	return err
 }
 
 func (c *Cluster) startStore(ctx context.Context) error {
@@ -171,7 +175,7 @@ func (c *Cluster) Mistaken(name string, i int, change map[string]string) (*Proce
 func (c *Cluster) settings(i int) map[string]string {
 	s := map[string]string{
 		"node.id":         strconv.Itoa(i + 1),
-		"listeners":       "PLAINTEXT://" + c.brokerAddr(i, c.kafka[i]),
+		"listeners":       "PLAINTEXT://" + c.brokerAddr(i, c.kafka[i]) + c.Further(i),
 		"peer.listener":   c.brokerAddr(i, c.peers[i]),
 		"http.listener":   c.brokerAddr(i, c.http[i]),
 		"data.dir":        c.DataDir(i),
@@ -227,6 +231,11 @@ func (c *Cluster) HTTP(i int) string { return "http://" + c.brokerAddr(i, c.http
 
 // Peer is where a broker listens for the others, from 0 on.
 func (c *Cluster) Peer(i int) string { return c.brokerAddr(i, c.peers[i]) }
+
+// EtcdAddrs are where a broker's embedded etcd listens: for clients, and for its peers.
+func (c *Cluster) EtcdAddrs(i int) []string {
+	return []string{c.brokerAddr(i, c.etcd[2*i]), c.brokerAddr(i, c.etcd[2*i+1])}
+}
 
 // RestartBroker starts broker i again on its data directory after Kill.
 func (c *Cluster) RestartBroker(i int) error {

@@ -1,0 +1,148 @@
+package bench
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"thermocline/cmd/certs"
+	"thermocline/cmd/config"
+	apache "thermocline/localstack/kafka"
+)
+
+// secured is the listener that the encrypted loads come by. Topics and the user are made
+// through the plain one beside it.
+const secured = "SASL_SSL"
+
+// secureRows are those about TLS and SCRAM.
+type secureRows struct{ *runner }
+
+// measure finds out what TLS and SCRAM cost: clients speak both, and brokers mutual TLS with each
+// other, ours and Kafka's with the same certificate.
+func (r secureRows) measure(ctx context.Context) error {
+	if !r.wantedAny(rowTLS, rowTLSCPU, rowTLSRate, rowLogin) {
+		return nil
+	}
+	d, err := certs.Init(filepath.Join(r.o.Dir, "certs"), certs.DefaultValidity, "localhost")
+	if err != nil {
+		return err
+	}
+	authority := filepath.Join(d.Path, config.AuthorityFile)
+	settings := map[string]string{
+		"ssl.keystore.type": "PEM", "ssl.keystore.location": filepath.Join(d.BrokerDir("localhost"), config.BrokerFile),
+		"ssl.truststore.type": "PEM", "ssl.truststore.location": authority, "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+	}
+	if err := r.plainRate(ctx); err != nil {
+		return err
+	}
+	t, err := r.cluster(ctx, "tls", settings, secured)
+	if err != nil {
+		return err
+	}
+	if err := joinClose(r.encrypted(ctx, t, authority), t); err != nil || r.o.Peer != "kafka" {
+		return err
+	}
+	settings["inter.broker.listener.name"], settings["ssl.client.auth"] = "SSL", "required"
+	settings["listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config"] = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+	libs, err := apache.Jars(ctx, r.o.KafkaLibs)
+	if err != nil {
+		return err
+	}
+	if t, err = r.kafkaCluster(ctx, KafkaPlain, apache.Options{Libs: libs, Dir: "kafka-tls", Settings: settings, Listeners: []string{secured, "SSL"}}); err != nil {
+		return err
+	}
+	return joinClose(r.encrypted(ctx, t, authority), t)
+}
+
+// plainRate measures what the encrypted rate is compared with, unless this run has.
+func (r secureRows) plainRate(ctx context.Context) error {
+	if r.rows[rowProduce] != nil {
+		return nil
+	}
+	t, err := r.settledCluster(ctx, "plain", nil)
+	if err != nil {
+		return err
+	}
+	p, err := r.steady(ctx, t, "kib")
+	if err == nil {
+		r.put(Ours, rowProduce, "MB/s", p.MBps(), true)
+	}
+	return joinClose(err, t)
+}
+
+func (r secureRows) encrypted(ctx context.Context, t *target, authority string) error {
+	if err := r.settled(ctx, t.seeds); err != nil {
+		return err
+	}
+	client, err := newUser(ctx, t, authority)
+	if err != nil {
+		return err
+	}
+	p, err := r.steady(ctx, t, "kib", client...)
+	if err != nil {
+		return err
+	}
+	r.put(t.column, rowTLS, "MB/s", p.MBps(), true)
+	r.put(t.column, rowTLSCPU, "s/GB", p.CPUPerGB(), false)
+	if plain := r.rows[rowProduce].Values[t.column]; plain > 0 {
+		r.put(t.column, rowTLSRate, "x", p.MBps()/plain, true)
+	}
+	var delays Delays
+	for began := time.Now(); time.Since(began) < r.o.Duration/4; {
+		start := time.Now()
+		if err := logIn(ctx, client...); err != nil {
+			return err
+		}
+		delays = append(delays, time.Since(start))
+	}
+	r.put(t.column, rowLogin, "ms", ms(delays.At(0.5)), false)
+	return nil
+}
+
+// newUser makes one, and returns the options of its clients once all brokers know it.
+func newUser(ctx context.Context, t *target, authority string) ([]kgo.Opt, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	trust, err := certs.Source{Authorities: authority}.ClientConfig()
+	if err != nil {
+		return nil, err
+	}
+	adm, err := kadm.NewOptClient(kgo.SeedBrokers(t.seeds...))
+	if err != nil {
+		return nil, err
+	}
+	defer adm.Close()
+	user := scram.Auth{User: "bench", Pass: rand.Text()}
+	made, err := adm.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: user.User, Password: user.Pass, Mechanism: kadm.ScramSha512, Iterations: 4096}})
+	if err = errors.Join(err, made.Error()); err != nil {
+		return nil, fmt.Errorf("making a user: %w", err)
+	}
+	client := []kgo.Opt{kgo.DialTLSConfig(trust), kgo.SASL(user.AsSha512Mechanism())}
+	for _, seed := range t.further.BootstrapOf(secured) {
+		for err = kerr.SaslAuthenticationFailed; errors.Is(err, kerr.SaslAuthenticationFailed); { // brokers pace the tries
+			err = logIn(ctx, append(client, kgo.SeedBrokers(seed))...)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("logging in at %s: %w", seed, err)
+		}
+	}
+	return append(client, kgo.SeedBrokers(t.further.BootstrapOf(secured)...)), nil
+}
+
+// logIn connects, and waits for a first answer.
+func logIn(ctx context.Context, client ...kgo.Opt) error {
+	cl, err := kgo.NewClient(client...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	return cl.Ping(ctx)
+}
