@@ -36,8 +36,13 @@ var quiet = []string{
 // faulty scenarios stop brokers: one client after the other.
 var faulty = []string{"leader-moved", "broker-killed", "coordinator-killed", "txn-coordinator-killed"}
 
+// logins are made of attempts with all kinds of credentials, against brokers of their own.
+var logins = []string{
+	"login-plain", "login-scram-sha-256", "login-scram-sha-512", "login-oauthbearer", "login-mutual-tls", "login-missing", "login-again",
+}
+
 // Scenarios lists all scenarios in the order of the table.
-func Scenarios() []string { return slices.Concat(quiet, faulty) }
+func Scenarios() []string { return slices.Concat(quiet, faulty, logins) }
 
 // client is one client library: how to install its driver.
 type client struct {

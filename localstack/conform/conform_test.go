@@ -56,6 +56,7 @@ func TestConform(t *testing.T) {
 	s.faults = &Faults{Target: s.target}
 	s.runQuiet(t, ctx, chosen, commands)
 	s.runFaulty(t, ctx, chosen, commands)
+	s.runLogins(t, ctx, chosen, commands)
 	var tests *KgoOutcome
 	if kgoTests {
 		tests = s.runKgoTests(t, ctx, cache)
@@ -171,6 +172,11 @@ func wanted(list []string) []string {
 }
 
 func (s *suite) runQuiet(t *testing.T, ctx context.Context, chosen []client, commands map[string]command) {
+	eachClient(t, chosen, func(name string) { s.run(t, ctx, name, commands[name], wanted(quiet)) })
+}
+
+// eachClient does something for each, for PARALLEL at a time.
+func eachClient(t *testing.T, chosen []client, do func(name string)) {
 	parallel := 2
 	if p := os.Getenv("PARALLEL"); p != "" {
 		n, err := strconv.Atoi(p)
@@ -183,7 +189,7 @@ func (s *suite) runQuiet(t *testing.T, ctx context.Context, chosen []client, com
 		places <- struct{}{}
 		all.Go(func() {
 			defer func() { <-places }()
-			s.run(t, ctx, c.name, commands[c.name], wanted(quiet))
+			do(c.name)
 		})
 	}
 	all.Wait()
@@ -205,16 +211,27 @@ func (s *suite) run(t *testing.T, ctx context.Context, name string, c command, s
 	if len(scenarios) == 0 {
 		return
 	}
+	version, results := s.drive(t, ctx, name, c, s.target.Bootstrap(), scenarios)
+	s.note(name, version, results)
+}
+
+func (s *suite) drive(t *testing.T, ctx context.Context, name string, c command, bootstrap, scenarios []string) (version string, results []Result) {
 	log, err := os.OpenFile(filepath.Join(s.logs, name+".stderr"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		t.Error(err)
-		return
+		return "", nil
 	}
 	defer log.Close()
 	start := time.Now()
-	d := Driver{Command: c.args, Env: c.env, Log: log, Bootstrap: s.target.Bootstrap(), Prefix: fmt.Sprintf("%s-%s", name, s.prefix),
+	d := Driver{Command: c.args, Env: c.env, Log: log, Bootstrap: bootstrap, Prefix: fmt.Sprintf("%s-%s", name, s.prefix),
 		Limit: scenarioLimit, Asked: s.faults.Asked}
-	version, results := d.Run(ctx, scenarios)
+	version, results = d.Run(ctx, scenarios)
+	t.Logf("%s: %d scenarios in %v", name, len(results), time.Since(start).Round(100*time.Millisecond))
+	return version, results
+}
+
+// note adds results to a client's column.
+func (s *suite) note(name, version string, results []Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	col := s.columns[name]
@@ -226,7 +243,6 @@ func (s *suite) run(t *testing.T, ctx context.Context, name string, c command, s
 		col.Version = version
 	}
 	col.Results = append(col.Results, results...)
-	t.Logf("%s: %d scenarios in %v", name, len(results), time.Since(start).Round(100*time.Millisecond))
 }
 
 func (s *suite) runKgoTests(t *testing.T, ctx context.Context, cache string) *KgoOutcome {

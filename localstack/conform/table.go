@@ -95,7 +95,7 @@ func (r Record) find(client, scenario string) (Result, bool) {
 func Markdown(ours, oracle Record) string {
 	var b, notes strings.Builder
 	b.WriteString("# Clients by scenarios\n\nWritten by `make conform`; scenarios.md says what each scenario does. A cell is what the client gave\n" +
-		"against Thermocline; where Apache Kafka " + java4Version + " gave something else, that follows in brackets.\n" +
+		"against Thermocline; where Apache Kafka " + java4Version + " gave something else, that follows in brackets\n(the login scenarios are not run against it). " +
 		"n.a.: the client has no means for it. Numbers refer to the notes below.\n\n| scenario |")
 	for _, c := range ours.Columns {
 		fmt.Fprintf(&b, " %s |", c.Client)
@@ -141,7 +141,7 @@ func notCompared(ours, oracle Record) string {
 	for _, c := range ours.Columns {
 		var names []string
 		for _, r := range c.Results {
-			if _, ok := oracle.find(c.Client, r.Scenario); !ok {
+			if _, ok := oracle.find(c.Client, r.Scenario); !ok && !slices.Contains(logins, r.Scenario) {
 				names = append(names, r.Scenario)
 			}
 		}

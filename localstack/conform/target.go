@@ -44,7 +44,10 @@ func (e External) Start(context.Context, int32) error { return errExternal }
 func (e External) Close() error { return nil }
 
 // Thermocline is three brokers as processes.
-type Thermocline struct{ c *processes.Cluster }
+type Thermocline struct {
+	c      *processes.Cluster
+	binary string
+}
 
 // StartThermocline starts a cluster of the binary below dir.
 func StartThermocline(ctx context.Context, binary, dir string) (*Thermocline, error) {
@@ -55,7 +58,7 @@ func StartThermocline(ctx context.Context, binary, dir string) (*Thermocline, er
 	if err := faults.ReadyAll(ctx, c); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
-	return &Thermocline{c}, nil
+	return &Thermocline{c, binary}, nil
 }
 
 // Bootstrap lists the brokers' addresses.

@@ -56,7 +56,7 @@ public final class Driver {
     private static boolean run(ExecutorService pool, Scenarios s, String name) {
         long start = System.nanoTime();
         String result = "pass", detail = "";
-        Scenario scenario = s.all.get(name);
+        Scenario scenario = name.endsWith(".login") ? () -> Login.attempt(name) : s.all.get(name);
         Future<Void> f = pool.submit((Callable<Void>) () -> {
             if (scenario == null) throw new IllegalArgumentException("unknown scenario " + name);
             scenario.run();

@@ -4,6 +4,7 @@
 
 const readline = require('readline')
 const { SCENARIOS } = require('./scenarios')
+const { logIn } = require('./login')
 const { NotApplicable, Client } = require('./client')
 
 // scenarioMillis bounds one scenario; the runner has a longer limit.
@@ -33,7 +34,7 @@ async function run(client, name, prefix) {
     timer = setTimeout(() => reject(new Error(`not done within ${scenarioMillis / 1000} s`)), scenarioMillis)
   })
   try {
-    await Promise.race([SCENARIOS[name](d), late])
+    await Promise.race([name.endsWith('.login') ? logIn(name) : SCENARIOS[name](d), late])
     detail = d.notes.join('; ')
   } catch (e) {
     result = e instanceof NotApplicable ? 'na' : 'fail'

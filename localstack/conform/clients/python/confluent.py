@@ -1,6 +1,9 @@
 """The conformance driver of confluent-kafka-python, and through it of a
 current librdkafka."""
 
+import contextlib
+import time
+
 import confluent_kafka as ck
 from confluent_kafka import admin as ca
 
@@ -20,6 +23,27 @@ class Client:
                        "topic.metadata.refresh.interval.ms": 5000}
         self.admin = ca.AdminClient(self.common)
         self.version = f"confluent-kafka {ck.__version__}, librdkafka {ck.libversion()[0]}"
+
+    @contextlib.contextmanager
+    def logged_in(self, login, seconds):
+        names = {"bootstrap.servers": "bootstrap", "security.protocol": "protocol", "ssl.ca.location": "ca",
+                 "ssl.certificate.location": "pair", "ssl.key.location": "pair",
+                 "sasl.mechanism": "mechanism", "sasl.username": "user", "sasl.password": "secret"}
+        config = {name: login[key] for name, key in names.items() if login[key]}
+        if login["mechanism"] == "OAUTHBEARER":
+            config["oauth_cb"] = lambda _: (login["secret"], time.time() + 3600)
+        outcomes = []
+        refusals = (ck.KafkaError._AUTHENTICATION, ck.KafkaError._SSL)
+        producer = ck.Producer({**config, "message.timeout.ms": seconds * 1000,
+                                "error_cb": lambda e: e.code() in refusals and outcomes.append(e)})
+
+        def send():
+            producer.produce(login["topic"], b"x", on_delivery=lambda e, _: outcomes.append(e))
+            while not outcomes:
+                producer.poll(0.1)
+            if error := outcomes.pop():
+                raise ck.KafkaException(error)
+        yield send
 
     def create_topic(self, topic, partitions, config=None):
         plain(self.admin.create_topics([ca.NewTopic(topic, num_partitions=partitions, config=config or {})]))

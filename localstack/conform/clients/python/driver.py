@@ -5,7 +5,8 @@ client's class gives. scenarios.md describes both.
 A client class has: version, create_topic, delete_topic, topics, partitions,
 add_partitions, topic_config, set_topic_config, groups, group, committed,
 set_committed, delete_group, offset, delete_records, producer(codec,
-idempotent, max_bytes), reader(topic, partitions), member(group, topic).
+idempotent, max_bytes), reader(topic, partitions), member(group, topic),
+logged_in(login, seconds).
 A producer has send(records) (waits for acks, raises) and close(); a consumer
 poll(seconds), seek, pause, resume, commit and close. What a client has no
 means for raises NotApplicable.
@@ -122,13 +123,25 @@ class Driver:
         finally:
             c.close()
 
+    def log_in(self, file):
+        """One attempt to write with some credentials; scenarios.md has its file."""
+        with open(file) as lines:
+            login = dict(line.strip().split("=", 1) for line in lines)
+        with self.client.logged_in(login, int(login["seconds"])) as send:
+            for _ in range(int(login["records"])):
+                send()
+                time.sleep(0.1)
+
     def run(self, name):
         from scenarios import SCENARIOS
         self.notes, start = [], time.monotonic()
         self.deadline = start + SCENARIO_SECONDS
         result, detail = "pass", ""
         try:
-            SCENARIOS[name](self)
+            if name.endswith(".login"):
+                self.log_in(name)
+            else:
+                SCENARIOS[name](self)
             detail = "; ".join(self.notes)
         except NotApplicable as e:
             result, detail = "na", str(e)

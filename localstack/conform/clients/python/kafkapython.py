@@ -1,8 +1,11 @@
 """The conformance driver of kafka-python."""
 
+import contextlib
+
 import kafka
 import kafka.admin as ka
 import kafka.errors
+from kafka.net.sasl.oauth import AbstractTokenProvider
 from kafka.structs import OffsetAndMetadata, TopicPartition
 
 import driver
@@ -25,6 +28,21 @@ class Client:
         self.common = {"bootstrap_servers": bootstrap.split(","), "retry_backoff_ms": 50}
         self.admin = ka.KafkaAdminClient(**self.common)
         self.version = f"kafka-python {kafka.__version__}"
+
+    @contextlib.contextmanager
+    def logged_in(self, login, seconds):
+        class Token(AbstractTokenProvider):
+            def token(self):
+                return login["secret"]
+        names = {"bootstrap_servers": "bootstrap", "security_protocol": "protocol", "ssl_cafile": "ca",
+                 "ssl_certfile": "pair", "ssl_keyfile": "pair",
+                 "sasl_mechanism": "mechanism", "sasl_plain_username": "user", "sasl_plain_password": "secret"}
+        producer = kafka.KafkaProducer(**{name: login[key] for name, key in names.items() if login[key]}, sasl_oauth_token_provider=Token(),
+                                       bootstrap_timeout_ms=seconds * 1000, max_block_ms=seconds * 1000)
+        try:
+            yield lambda: producer.send(login["topic"], b"x").get(seconds)
+        finally:
+            producer.close(timeout=1)
 
     def create_topic(self, topic, partitions, config=None):
         self.admin.create_topics([ka.NewTopic(topic, num_partitions=partitions, topic_configs=config or {})], timeout_ms=10000)

@@ -88,6 +88,8 @@ type Client interface {
 	Admin
 	// Version of the library.
 	Version() string
+	// LogIn writes records over a connection of its own.
+	LogIn(ctx context.Context, l Login) error
 	Producer(o ProducerOptions) (Producer, error)
 	// Reader reads partitions from an offset (or Earliest, Latest).
 	Reader(ctx context.Context, topic string, partitions []int32, from int64) (Consumer, error)

@@ -97,7 +97,11 @@ func run(e *env, name string) result {
 	start := time.Now()
 	r := result{Scenario: name, Result: "pass"}
 	err := fmt.Errorf("unknown scenario %q", name)
-	if f := scenarios[name]; f != nil {
+	f := scenarios[name]
+	if strings.HasSuffix(name, ".login") {
+		f = func(ctx context.Context, e *env) error { return logIn(ctx, e.Client, name) }
+	}
+	if f != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), scenarioTimeout)
 		err = f(ctx, e)
 		cancel()
