@@ -10,7 +10,7 @@ import (
 // was asked of it, and where its brokers are, so that who restores it can ask whether
 // it still lives. What ends with the brokers, and secrets, stay out.
 var archived = []string{
-	keyCluster, keyStore, keyCoordinators, prefixBrokers, prefixTopics, prefixDeleted, prefixShards, prefixConfigs,
+	keyCluster, keyStore, keyCoordinators, prefixBrokers, prefixTopics, prefixDeleted, prefixShards, prefixMoves, prefixConfigs,
 }
 
 // Archived is what goes into the bucket, as it was at one revision.

@@ -35,7 +35,8 @@ type Cluster struct {
 	// Coordinators are the shards of the coordinator slots, by slot; empty
 	// while the cluster is forming.
 	Coordinators []ShardID
-	hints        map[ShardID]LeaderHint
+	Balancing
+	hints map[ShardID]LeaderHint
 }
 
 // NewCluster builds a Cluster from its parts: for tests, and for tools that

@@ -45,6 +45,10 @@ func decodeCoordinators(r Row) ([]ShardID, error) {
 // the same time make the same one.
 var offsetsTopicID = TopicID([]byte("consumer offsets"))
 
+// HasSlots tells OffsetsTopic: each coordinator slot is where the partition with its number
+// is, and moves with it.
+func (t *Topic) HasSlots() bool { return t.ID == offsetsTopicID }
+
 // EnsureOffsetsTopic makes the row of OffsetsTopic, a partition for each slot, if
 // it is not there.
 func EnsureOffsetsTopic(ctx context.Context, s Store, slots []ShardID, now time.Time) error {
@@ -75,9 +79,8 @@ func PlaceCoordinators(shards []*Shard, slots int) []ShardID {
 	return placed
 }
 
-// CreateCoordinators writes where the slots are, once for all time: what is in
-// a slot would not move with it. ErrFenced: no longer controller, or the row
-// exists.
+// CreateCoordinators writes where the slots are at first. ErrFenced: no longer
+// controller, or the row exists.
 func CreateCoordinators(ctx context.Context, s Store, fence Guard, shards []ShardID) (int64, error) {
 	if n := len(shards); n == 0 || n > CoordinatorSlotsMax {
 		return 0, fmt.Errorf("create coordinators: expected 1 to %d slots, found %d: %w", CoordinatorSlotsMax, n, ErrTooLarge)

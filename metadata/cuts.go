@@ -17,6 +17,8 @@ type Cuts struct {
 	Written, Oldest time.Time
 	Bytes           int64
 	Shards          map[ShardID]CutShard
+	// Revision is that of the rows in the newest cut.
+	Revision int64
 	// TakenBy is the owner of the cluster that has been restored out of the bucket, and
 	// goes on in this one's place; else empty. See ClusterInfo.
 	TakenBy string
@@ -34,13 +36,14 @@ type CutShard struct {
 
 type (
 	cutsRow struct {
-		V       int           `json:"v"`
-		Newest  uint64        `json:"newest"`
-		Written int64         `json:"written_unix_milli"`
-		Oldest  int64         `json:"oldest_unix_milli"`
-		Bytes   int64         `json:"bytes"`
-		Shards  []cutShardRow `json:"shards"`
-		TakenBy string        `json:"taken_by,omitempty"`
+		V        int           `json:"v"`
+		Newest   uint64        `json:"newest"`
+		Written  int64         `json:"written_unix_milli"`
+		Oldest   int64         `json:"oldest_unix_milli"`
+		Bytes    int64         `json:"bytes"`
+		Shards   []cutShardRow `json:"shards"`
+		TakenBy  string        `json:"taken_by,omitempty"`
+		Revision int64         `json:"revision,omitempty"`
 	}
 	cutShardRow struct {
 		Shard  ShardID `json:"shard"`
@@ -51,7 +54,7 @@ type (
 )
 
 func encodeCuts(c *Cuts) []byte {
-	row := cutsRow{V: jsonVersion, Newest: c.Newest, Written: c.Written.UnixMilli(), Oldest: c.Oldest.UnixMilli(), Bytes: c.Bytes, TakenBy: c.TakenBy}
+	row := cutsRow{V: jsonVersion, Newest: c.Newest, Written: c.Written.UnixMilli(), Oldest: c.Oldest.UnixMilli(), Bytes: c.Bytes, TakenBy: c.TakenBy, Revision: c.Revision}
 	for _, id := range slices.Sorted(maps.Keys(c.Shards)) {
 		s := c.Shards[id]
 		row.Shards = append(row.Shards, cutShardRow{Shard: id, Newest: s.Newest, Kept: s.Kept, Lost: s.Lost})
@@ -66,7 +69,7 @@ func decodeCuts(r Row) (*Cuts, error) {
 	}
 	c := &Cuts{
 		Newest: row.Newest, Written: time.UnixMilli(row.Written), Oldest: time.UnixMilli(row.Oldest), Bytes: row.Bytes,
-		Shards: make(map[ShardID]CutShard, len(row.Shards)), TakenBy: row.TakenBy,
+		Shards: make(map[ShardID]CutShard, len(row.Shards)), TakenBy: row.TakenBy, Revision: row.Revision,
 	}
 	for _, s := range row.Shards {
 		c.Shards[s.Shard] = CutShard{Newest: s.Newest, Kept: s.Kept, Lost: s.Lost}

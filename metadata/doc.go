@@ -20,7 +20,7 @@
 //	live/NNNNNNNNNN      "that registration is alive"       JSON, bound to the broker's lease
 //	readers/NNNNNNNNNN   the registration of a broker that  JSON, as brokers/, but bound to
 //	                     has no shards (role: reader)       the broker's lease
-//	coordinators         the shard of each coordinator slot JSON, never rewritten
+//	coordinators         the shard of each coordinator slot JSON, follows __consumer_offsets
 //	store                the id in the marker (cluster.json) JSON, never rewritten: written once
 //	                     of the cluster's object store      the marker is in the store
 //	secret               by which brokers prove themselves  JSON, never rewritten
@@ -35,6 +35,9 @@
 //	                     shards have not all let go of it
 //	shards/NNNNNNNNNN    one shard's replicas and home      JSON
 //	hints/NNNNNNNNNN     who leads the shard, by its word   JSON
+//	loads/NNNNNNNNNN     how busy the shard is, by its word JSON, member "value": Load
+//	moves/NNNNNNNNNN     partitions on their way into it    JSON, member "value": Move
+//	balanced             what partitions were spread for    JSON, member "value": Balanced
 //	snapshots/NNNNNNNNNN the shard's newest snapshot        JSON
 //	configs/KIND/NAME    what was set at run time on a      JSON: kind, name, config (an
 //	                     broker (NAME: its id, or default), object of strings)
@@ -65,7 +68,7 @@
 // # The topic row
 //
 //	offset size
-//	0      1     version, 1
+//	0      1     version, 1; 2 if partitions have moved, or are to
 //	1      16    topic id
 //	17     8     created, Unix milliseconds, big endian
 //	25     2     replication factor as asked, big endian
@@ -74,6 +77,10 @@
 //	             with one shard: uvarint shard id, uvarint run length
 //	       ...   uvarint number of config entries, then for each, in key order:
 //	             uvarint length, key, uvarint length, value
+//	       ...   version 2 only, all uvarints: the shards that partitions are to move to,
+//	             then the epoch bases of those that have moved, both as a count, and for
+//	             each: partitions skipped since the one before, value; then the number of
+//	             shards that partitions have left, and each
 //
 // Nothing may follow. There is no checksum: etcd has its own.
 //

@@ -25,6 +25,9 @@ const (
 	prefixHints     = "hints/"
 	prefixSnapshots = "snapshots/"
 	prefixConfigs   = "configs/"
+	prefixMoves     = "moves/"
+	prefixLoads     = "loads/"
+	keyBalanced     = "balanced"
 )
 
 func brokerKey(b BrokerID) string     { return fmt.Sprintf("%s%010d", prefixBrokers, b) }

@@ -12,7 +12,12 @@ import (
 func (t *Topic) Mirrored() bool { return t.Config[settings.MirrorOf] != "" }
 
 // EpochBase is what a partition adds to its shard's Raft term to form its leader epoch.
-func (t *Topic) EpochBase(partition int32) int32 { return FirstEpochBase(t.Config) }
+func (t *Topic) EpochBase(partition int32) int32 {
+	if base, moved := t.Bases[partition]; moved {
+		return base
+	}
+	return FirstEpochBase(t.Config)
+}
 
 // FirstEpochBase is the epoch base with which the partitions of a topic with this config
 // are made. Epochs below it are those of the cluster that the topic was mirrored from.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // ShardsPerTxnMax bounds CreateShards: each shard takes a guard, and one is the fence.
@@ -42,6 +43,9 @@ func GetShard(ctx context.Context, s Store, id ShardID) (*Shard, error) {
 func PlanReplacement(ctx context.Context, s Store, fence Guard, shard *Shard, p Replacement) error {
 	planned := *shard
 	planned.Replacing = &p
+	if was := shard.Replacing; was != nil {
+		planned.leave(was.New)
+	}
 	return writeShard(ctx, s, &planned, fence)
 }
 
@@ -50,7 +54,43 @@ func PlanReplacement(ctx context.Context, s Store, fence Guard, shard *Shard, p 
 func FinishReplacement(ctx context.Context, s Store, shard *Shard, replicas []Replica) error {
 	done := *shard
 	done.Replicas, done.Replacing = replicas, nil
+	if p := shard.Replacing; p != nil && !p.Adds() {
+		done.leave(p.Old)
+		if _, on := done.On(done.Home); !on {
+			done.Home = p.New.Broker
+		}
+	}
 	return writeShard(ctx, s, &done)
+}
+
+// leave notes a replica in Left, unless its broker keeps a place in the shard: then it stays,
+// or has gone with its data directory.
+func (s *Shard) leave(r Replica) {
+	its := func(o Replica) bool { return o.Broker == r.Broker }
+	if !slices.ContainsFunc(slices.Concat(s.Replicas, s.Target()), its) {
+		s.Left = append(slices.DeleteFunc(slices.Clone(s.Left), its), r)
+	}
+}
+
+// Dismissed tells whether a replica is to delete its log of the shard. While a change is
+// planned none is: Raft may still count on it.
+func (s *Shard) Dismissed(id ReplicaID) bool {
+	return s.Replacing == nil && !s.Has(id) && slices.ContainsFunc(s.Left, func(r Replica) bool { return r.ID == id })
+}
+
+// ConfirmLeft says that a replica has deleted its log of a shard. ErrFenced: the row has changed.
+func ConfirmLeft(ctx context.Context, s Store, shard *Shard, id ReplicaID) error {
+	next := *shard
+	next.Left = slices.DeleteFunc(slices.Clone(shard.Left), func(r Replica) bool { return r.ID == id })
+	return writeShard(ctx, s, &next)
+}
+
+// SetHome has another of a shard's brokers lead it. ErrFenced: no longer controller, or the
+// row has changed.
+func SetHome(ctx context.Context, s Store, fence Guard, shard *Shard, home BrokerID) error {
+	next := *shard
+	next.Home = home
+	return writeShard(ctx, s, &next, fence)
 }
 
 // writeShard replaces the row that shard was read from.

@@ -109,11 +109,12 @@ func RestoredRows(rows []Row, info ClusterInfo, found, deleted []*Topic) []Row {
 	values[keyCluster] = encodeCluster(info)
 	for _, t := range found {
 		values[topicKey(t.Name)] = encodeTopic(t)
+		if t.HasSlots() {
+			values[keyCoordinators] = encodeCoordinators(t.Shards)
+		}
 	}
 	for _, t := range deleted {
-		left := *t
-		left.Config, left.Shards = nil, distinct(t.Shards)
-		values[deletedKey(t.ID)] = encodeTopic(&left)
+		values[deletedKey(t.ID)] = encodeTopic(t.deletion())
 	}
 	out := make([]Row, 0, len(values))
 	for _, key := range slices.Sorted(maps.Keys(values)) {

@@ -66,6 +66,10 @@ type (
 		Incarnation uint32       `json:"incarnation"`
 		// Since version 2; without old since version 3.
 		Replacing *replacingRow `json:"replacing,omitempty"`
+		// Of any version: they are set once all brokers know them.
+		Left   []replicaRow `json:"left,omitempty"`
+		Added  bool         `json:"added,omitempty"`
+		Pinned bool         `json:"pinned,omitempty"`
 	}
 	replacingRow struct {
 		Old replicaRow `json:"old"`
@@ -213,6 +217,10 @@ func encodeShard(s *Shard) []byte {
 	for _, r := range s.Replicas {
 		row.Replicas = append(row.Replicas, replicaRow{ID: uint64(r.ID), Broker: int32(r.Broker)})
 	}
+	row.Added, row.Pinned = s.Added, s.Pinned
+	for _, r := range s.Left {
+		row.Left = append(row.Left, replicaRow{ID: uint64(r.ID), Broker: int32(r.Broker)})
+	}
 	if p := s.Replacing; p != nil {
 		row.V = shardReplacesVersion
 		if p.Adds() {
@@ -241,6 +249,10 @@ func decodeShard(r Row) (*Shard, error) {
 	s := &Shard{ID: ShardID(id), Home: BrokerID(row.Home), Incarnation: row.Incarnation, Revision: r.Modified}
 	for _, m := range row.Replicas {
 		s.Replicas = append(s.Replicas, m.replica())
+	}
+	s.Added, s.Pinned = row.Added, row.Pinned
+	for _, m := range row.Left {
+		s.Left = append(s.Left, m.replica())
 	}
 	if p := row.Replacing; p != nil {
 		s.Replacing = &Replacement{Old: p.Old.replica(), New: p.New.replica()}

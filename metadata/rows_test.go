@@ -111,7 +111,7 @@ func TestRowsAreChecked(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			newer := bytes.Clone(s.row.Value)
 			if newer[0] == topicVersion {
-				newer[0]++
+				newer[0] = topicMovesVersion + 1
 			} else {
 				newer = bytes.Replace(newer, []byte(`"v":1`), []byte(`"v":9`), 1)
 				newer = bytes.Replace(newer, []byte(`"v":2`), []byte(`"v":9`), 1)

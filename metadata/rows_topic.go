@@ -3,14 +3,17 @@ package metadata
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
 )
 
 const (
-	topicVersion   = 1
-	topicFixedSize = 27
+	// A row is of topicMovesVersion only while it tells of moves.
+	topicVersion      = 1
+	topicMovesVersion = 2
+	topicFixedSize    = 27
 
 	// PartitionsMax bounds one topic: its row must stay below RowBytesMax also
 	// when every partition starts a new run (at most 6 bytes each).
@@ -47,7 +50,48 @@ func encodeTopic(t *Topic) []byte {
 		b = appendString(b, k)
 		b = appendString(b, t.Config[k])
 	}
+	if len(t.Wanted)+len(t.Bases)+len(t.Lenders) == 0 {
+		return b
+	}
+	b[0] = topicMovesVersion
+	b = binary.AppendUvarint(appendByPartition(appendByPartition(b, t.Wanted), t.Bases), uint64(len(t.Lenders)))
+	for _, id := range t.Lenders {
+		b = binary.AppendUvarint(b, uint64(id))
+	}
 	return b
+}
+
+func appendByPartition[V ShardID | int32](b []byte, values map[int32]V) []byte {
+	b = binary.AppendUvarint(b, uint64(len(values)))
+	next := int32(0)
+	for _, p := range slices.Sorted(maps.Keys(values)) {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(p-next)), uint64(values[p]))
+		next = p + 1
+	}
+	return b
+}
+
+func decodeByPartition[V ShardID | int32](d *rowDecoder, what string, partitions int) map[int32]V {
+	values := map[int32]V{}
+	for n, p := d.uvarint(what, uint64(partitions)), uint64(0); n > 0 && d.err == nil; n, p = n-1, p+1 {
+		if p += d.uvarint(what, PartitionsMax); p >= uint64(partitions) {
+			d.fail("%s: expected a partition below %d, found %d", what, partitions, p)
+		}
+		values[int32(p)] = V(d.uvarint(what, math.MaxInt32))
+	}
+	return values
+}
+
+// moves reads what a row of version 2 has more.
+func (d *rowDecoder) moves(t *Topic) {
+	t.Wanted = decodeByPartition[ShardID](d, "wanted shards", len(t.Shards))
+	t.Bases = decodeByPartition[int32](d, "epoch bases", len(t.Shards))
+	for n := d.uvarint("lenders", RowBytesMax); n > 0 && d.err == nil; n-- {
+		t.LentBy(ShardID(d.uvarint("lender", math.MaxUint32)))
+	}
+	if len(t.Wanted)+len(t.Bases)+len(t.Lenders) == 0 {
+		d.fail("version %d without moves", topicMovesVersion)
+	}
 }
 
 func appendString(b []byte, s string) []byte {
@@ -57,8 +101,8 @@ func appendString(b []byte, s string) []byte {
 // decodeTopic decodes a topic row or a deleted row.
 func decodeTopic(r Row) (*Topic, error) {
 	b := r.Value
-	if len(b) > 0 && b[0] > topicVersion {
-		return nil, newerVersion(r.Key, int(b[0]), topicVersion)
+	if len(b) > 0 && b[0] > topicMovesVersion {
+		return nil, newerVersion(r.Key, int(b[0]), topicMovesVersion)
 	}
 	if len(b) < topicFixedSize || b[0] == 0 {
 		return nil, fmt.Errorf("row %s: expected version %d and at least %d bytes, found %d bytes: %w",
@@ -72,6 +116,9 @@ func decodeTopic(r Row) (*Topic, error) {
 	t.Name = d.string("name")
 	t.Shards = d.shards()
 	t.Config = d.config()
+	if b[0] == topicMovesVersion {
+		d.moves(t)
+	}
 	if d.err == nil && len(d.b) > 0 {
 		d.fail("%d bytes follow the config", len(d.b))
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 )
 
@@ -72,12 +71,7 @@ func UpdateTopic(ctx context.Context, s Store, name string, change func(*Topic) 
 		if err != nil {
 			return nil, err
 		}
-		t := *old
-		t.Config = maps.Clone(old.Config)
-		if t.Config == nil {
-			t.Config = map[string]string{}
-		}
-		t.Shards = slices.Clone(old.Shards)
+		t := *old.Clone()
 		if err := change(&t); err != nil {
 			return nil, err
 		}
@@ -86,10 +80,11 @@ func UpdateTopic(ctx context.Context, s Store, name string, change func(*Topic) 
 		}
 		t.Name, t.ID, t.Created = old.Name, old.ID, old.Created
 		key := topicKey(name)
-		t.Revision, err = s.Commit(ctx, Txn{
-			Guards: []Guard{{Key: key, Revision: old.Revision}},
-			Writes: []Write{{Key: key, Value: encodeTopic(&t)}},
-		})
+		writes := []Write{{Key: key, Value: encodeTopic(&t)}}
+		if t.HasSlots() && !slices.Equal(t.Shards, old.Shards) {
+			writes = append(writes, Write{Key: keyCoordinators, Value: encodeCoordinators(t.Shards)})
+		}
+		t.Revision, err = s.Commit(ctx, Txn{Guards: []Guard{{Key: key, Revision: old.Revision}}, Writes: writes})
 		if err == nil {
 			return &t, nil
 		}
@@ -111,12 +106,9 @@ func DeleteTopic(ctx context.Context, s Store, name string, id TopicID) (*Topic,
 		if id != (TopicID{}) && t.ID != id {
 			return nil, 0, fmt.Errorf("topic %s: expected id %s, found %s: %w", name, id, t.ID, ErrNotFound)
 		}
-		left := *t
-		left.Config = nil
-		left.Shards = distinct(t.Shards)
 		rev, err := s.Commit(ctx, Txn{
 			Guards: []Guard{{Key: topicKey(name), Revision: t.Revision}},
-			Writes: []Write{{Key: topicKey(name), Delete: true}, {Key: deletedKey(t.ID), Value: encodeTopic(&left)}},
+			Writes: []Write{{Key: topicKey(name), Delete: true}, {Key: deletedKey(t.ID), Value: encodeTopic(t.deletion())}},
 		})
 		if err == nil {
 			return t, rev, nil

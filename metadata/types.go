@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"encoding/hex"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -89,6 +90,14 @@ type Shard struct {
 	// Replicas are still those of before. Raft's configuration says how far it
 	// has come.
 	Replacing *Replacement
+	// Left are replicas that were moved away, and have yet to delete their log of the shard.
+	// None of them is given a place in it again before it has.
+	Left []Replica
+	// Added: the shard is not one of those that the cluster began with.
+	Added bool
+	// Pinned: the shard was made for a reassignment that named its brokers. Balancing
+	// leaves it and its partitions where they are.
+	Pinned bool
 	// Revision orders versions of the row (the store's revision).
 	Revision int64
 }
@@ -117,6 +126,17 @@ func (s *Shard) Target() []Replica {
 		}
 	}
 	return target
+}
+
+// Brokers lists those of the replicas as clients are told: the home first.
+func (s *Shard) Brokers() []BrokerID {
+	list := make([]BrokerID, len(s.Replicas))
+	for i, r := range s.Replicas {
+		if list[i] = r.Broker; r.Broker == s.Home {
+			list[0], list[i] = list[i], list[0]
+		}
+	}
+	return list
 }
 
 // BrokerOf returns the broker that has a replica, also one that is joining.
@@ -184,4 +204,61 @@ type Topic struct {
 	// ReplicationFactor as asked at creation (the cluster's own when the
 	// client left it to the broker). What clients are shown is the shard's.
 	ReplicationFactor int16
+	// Wanted are the shards that partitions are to move to, by partition.
+	Wanted map[int32]ShardID
+	// Bases are the epoch bases of partitions that have moved: what their leader epochs
+	// are above their shard's term.
+	Bases map[int32]int32
+	// Lenders are the shards that partitions have left, ascending. Their objects hold
+	// older records of the topic.
+	Lenders []ShardID
+}
+
+// ShardOf is the shard that owns a partition; 0 if the topic has no such one.
+func (t *Topic) ShardOf(partition int32) ShardID {
+	if partition < 0 || int(partition) >= len(t.Shards) {
+		return 0
+	}
+	return t.Shards[partition]
+}
+
+// Clone returns a copy that may be changed. None of its maps is nil.
+func (t *Topic) Clone() *Topic {
+	c := *t
+	c.Shards, c.Lenders = slices.Clone(t.Shards), slices.Clone(t.Lenders)
+	c.Config, c.Wanted, c.Bases = maps.Collect(maps.All(t.Config)), maps.Collect(maps.All(t.Wanted)), maps.Collect(maps.All(t.Bases))
+	return &c
+}
+
+// Want asks for a partition to be in a shard. Where it is, that cancels a move.
+func (t *Topic) Want(partition int32, in ShardID) {
+	if t.Wanted[partition] = in; t.Shards[partition] == in {
+		delete(t.Wanted, partition)
+	}
+}
+
+// Moved notes that a partition is in another shard now, with that epoch base.
+func (t *Topic) Moved(partition int32, to ShardID, base int32) {
+	t.LentBy(t.Shards[partition])
+	t.Shards[partition], t.Bases[partition] = to, base
+	if t.Wanted[partition] == to {
+		delete(t.Wanted, partition)
+	}
+}
+
+// LentBy adds a shard to Lenders.
+func (t *Topic) LentBy(shard ShardID) {
+	if i, known := slices.BinarySearch(t.Lenders, shard); !known {
+		t.Lenders = slices.Insert(t.Lenders, i, shard)
+	}
+}
+
+// holders are the shards that have anything of the topic, or may be getting it.
+func (t *Topic) holders() []ShardID {
+	return distinct(slices.AppendSeq(slices.Concat(t.Shards, t.Lenders), maps.Values(t.Wanted)))
+}
+
+// deletion is the topic as its row below deleted/ has it.
+func (t *Topic) deletion() *Topic {
+	return &Topic{Name: t.Name, ID: t.ID, Created: t.Created, ReplicationFactor: t.ReplicationFactor, Shards: t.holders()}
 }

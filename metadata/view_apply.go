@@ -22,6 +22,7 @@ type smallRows struct {
 	hints      map[ShardID]LeaderHint
 	// coordinators are the shards of the slots.
 	coordinators []ShardID
+	balancing    Balancing
 	// doubt holds brokers whose lease has lapsed while the store was not, or
 	// not long enough, healthy: they still count as alive.
 	doubt map[BrokerID]struct{}
@@ -110,6 +111,7 @@ func (v *View) heldKeys() []string {
 	if v.rows.coordinators != nil {
 		keys = append(keys, keyCoordinators)
 	}
+	keys = append(keys, v.rows.balancing.keys()...)
 	if v.cuts.Load() != nil {
 		keys = append(keys, keyCuts)
 	}
@@ -144,6 +146,8 @@ func (v *View) applyChange(b *batch, c *Change) {
 		err = v.applyConfig(c)
 	case keyCuts:
 		err = v.applyCuts(c)
+	case prefixMoves, prefixLoads, keyBalanced:
+		b.cluster, err = true, v.rows.balancing.apply(kind, c)
 	default:
 		err = v.applySmall(b, kind, c)
 	}
@@ -307,7 +311,7 @@ func (s *smallRows) put(kind string, r Row) (known bool, err error) {
 func (s *smallRows) remove(kind, key string) bool {
 	switch kind {
 	case keyCluster, keyCoordinators:
-		// These never change: an absent row is a damaged store, not news.
+		// These are never deleted: an absent row is a damaged store, not news.
 		return false
 	case keyController:
 		s.controller, s.fence, s.office = NoBroker, 0, 0
@@ -370,7 +374,7 @@ func (v *View) publishCluster() {
 	c := NewCluster(v.rows.info, brokers, slices.SortedFunc(maps.Values(v.rows.shards),
 		func(a, b *Shard) int { return cmp.Compare(a.ID, b.ID) }), nil)
 	c.Readers = slices.SortedFunc(maps.Values(v.rows.readers), func(a, b *Broker) int { return cmp.Compare(a.ID, b.ID) })
-	c.Departed = v.rows.departed
+	c.Departed, c.Balancing = v.rows.departed, v.rows.balancing
 	c.hints = maps.Clone(v.rows.hints)
 	c.Revision, c.Restores, c.Coordinators = v.revision, v.restores, v.rows.coordinators
 	c.Controller, c.Fence.Revision, c.Office = v.rows.controller, v.rows.fence, v.rows.office

@@ -419,7 +419,7 @@ func TestNewerRows(t *testing.T) {
 	}
 	v := openView(ctx, t, s, nil)
 	rev := commit(ctx, t, s,
-		metadata.Write{Key: "topics/t", Value: []byte{2}},
+		metadata.Write{Key: "topics/t", Value: []byte{3}},
 		metadata.Write{Key: "hints/0000000001", Value: []byte(`{"v":3}`)},
 		metadata.Write{Key: "things/of/the/future", Value: []byte("?")})
 	if err := v.Wait(ctx, rev); err != nil {

@@ -1,8 +1,9 @@
-// Package controller is what one broker at a time does for all: it lays the
-// shards out when a cluster begins, plans the replacement of replicas whose data
-// directory is gone and the addition of ones that shard.replicas asks for, and brings leaders back to the homes of their shards. The
-// decisions are pure functions (InitialShards, Place, Replacements, Additions, Balance); every write carries the office's fence, so that a controller that
-// was deposed without noticing can do no harm.
+// Package controller is what one broker at a time does for all: it lays the shards out when a
+// cluster begins, adds some when it grows, has replicas replaced that are lost, or whose broker
+// is to leave, and spreads leaders and partitions over the brokers. The decisions are pure
+// functions (InitialShards, Place, Replacements, Additions, Plan, Spread, Balance); every write
+// of a shard's row carries the office's fence, so that a controller that was deposed without
+// noticing can do no harm.
 //
 // Topics is for every broker: topics are guarded transactions, not duties of
 // the office.
@@ -54,6 +55,8 @@ type Config struct {
 	// Transfer asks a shard's leader to hand over; nil leaves leaders where
 	// they are (each broker may run a Balancer for its own shards instead).
 	Transfer func(ctx context.Context, m Move) error
+	// Wishes tells those in force; nil: there are none, and shards stay on their brokers.
+	Wishes func() Wishes
 	// Tick bounds the pause between looks; 0 is one second.
 	Tick time.Duration
 	// Now is the clock; nil is time.Now.
@@ -77,6 +80,9 @@ func (c *Config) normalize() error {
 	if n := c.InitialBrokers * c.ShardsPerBroker; n < 1 || n > metadata.ShardsPerTxnMax {
 		return fmt.Errorf("controller: expected 1 to %d initial shards, found %d", metadata.ShardsPerTxnMax, n)
 	}
+	if c.Wishes == nil {
+		c.Wishes = func() Wishes { return Wishes{} }
+	}
 	if c.Tick == 0 {
 		c.Tick = defaultTick
 	}
@@ -91,8 +97,9 @@ func (c *Config) normalize() error {
 
 // Controller is a candidate for the office, and its holder while elected.
 type Controller struct {
-	c       Config
-	leading atomic.Bool
+	c        Config
+	leading  atomic.Bool
+	presence presence
 
 	// Only Run's goroutine uses these.
 	fence    metadata.Guard // Revision 0: not in office
@@ -138,9 +145,11 @@ func (c *Controller) Run(ctx context.Context) {
 // step looks at the view once: office first, then duties.
 func (c *Controller) step(ctx context.Context) error {
 	if !c.c.View.Health().Healthy {
+		c.presence.forget()
 		return nil // nothing can be written, and what the view says may be old
 	}
-	cl := c.c.View.Cluster()
+	cl, wishes := c.c.View.Cluster(), c.c.Wishes()
+	goal, _ := c.goal(cl, &wishes) // also without the office: who is away has been so before it came
 	if err := c.office(ctx, cl); err != nil || c.fence.Revision == 0 {
 		return err
 	}
@@ -155,7 +164,7 @@ func (c *Controller) step(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.Join(c.replace(ctx, cl), c.balance(ctx, cl))
+	return errors.Join(c.replace(ctx, cl), c.lost(c.reshape(ctx, cl, &wishes, goal)), c.balance(ctx, cl))
 }
 
 // office keeps the office in line with the view, and stands for it when it is

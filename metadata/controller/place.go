@@ -130,13 +130,16 @@ func Place(c *metadata.Cluster, loads map[metadata.ShardID]int, q Placement) ([]
 		var bestCost [3]int
 		for k := range c.Shards {
 			s := c.Shards[(start+k)%len(c.Shards)]
-			if q.Leaders != nil && s.Home != q.Leaders[i] {
+			if s.Pinned || q.Leaders != nil && s.Home != q.Leaders[i] {
 				continue
 			}
 			cost := [3]int{onBroker[s.Home], onShard[s.ID], loads[s.ID] + onShard[s.ID]}
 			if best == nil || slices.Compare(cost[:], bestCost[:]) < 0 {
 				best, bestCost = s, cost
 			}
+		}
+		if best == nil && q.Leaders == nil {
+			return nil, ErrNoShards
 		}
 		if best == nil {
 			return nil, fmt.Errorf("partition %d: no shard is at home on broker %d: %w", len(q.Existing)+i, q.Leaders[i], ErrAssignment)

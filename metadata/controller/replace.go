@@ -78,8 +78,7 @@ func Additions(c *metadata.Cluster, replicas int) []PlannedReplacement {
 
 // candidates are the brokers that could take one more replica of a shard, and
 // how many it has in each rack: none while one of its own is away, which adding
-// another would only make harder to bear. One that is older than all of those that have
-// the shard might not know what is in it.
+// another would only make harder to bear.
 func candidates(c *metadata.Cluster, s *metadata.Shard) (free []*metadata.Broker, racks map[string]int) {
 	racks = map[string]int{}
 	for _, r := range s.Replicas {
@@ -89,13 +88,20 @@ func candidates(c *metadata.Cluster, s *metadata.Shard) (free []*metadata.Broker
 		}
 		racks[b.Rack]++
 	}
-	known := c.StateVersion(s.ID)
 	for _, b := range c.Brokers {
-		if _, on := s.On(b.ID); b.Alive && !on && max(b.StateVersion, 1) >= known {
+		if mayJoin(c, s, b) {
 			free = append(free, b)
 		}
 	}
 	return free, racks
+}
+
+// mayJoin tells whether a broker can take a replica of a shard. One that is older than all of
+// those that have the shard might not know what is in it; one that has left it may be deleting
+// its log at any moment.
+func mayJoin(c *metadata.Cluster, s *metadata.Shard, b *metadata.Broker) bool {
+	_, on := s.On(b.ID)
+	return b.Alive && !on && max(b.StateVersion, 1) >= c.StateVersion(s.ID) && !slices.Contains(s.Left, replicaOn(b))
 }
 
 // saySize tells, once for each difference, where the shards have not as many

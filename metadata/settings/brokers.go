@@ -11,12 +11,12 @@ import (
 // ErrNotDynamic: the setting cannot be changed at run time.
 var ErrNotDynamic = errors.New("setting cannot be changed at run time")
 
-// OfBrokers are the settings of brokers that Kafka has too.
+// OfBrokers are the settings of brokers that Kafka has too, and those of balancing.
 var OfBrokers = ofBrokers()
 
 // ofBrokers joins the brokers' own settings with those that topics inherit.
 func ofBrokers() Table {
-	out := slices.Concat(ofBrokersAlone, ofLogins)
+	out := slices.Concat(ofBrokersAlone, ofLogins, ofBalancing)
 	for _, t := range OfTopics {
 		if t.Inherits == "" {
 			continue

@@ -60,7 +60,7 @@ func (s *Setting) Plain(written string) string {
 			return strconv.FormatInt(int64(n), 10)
 		}
 	}
-	if strings.HasSuffix(s.Name, ".ms") {
+	if strings.HasSuffix(s.Name, ".ms") || s.Name == ReplaceAfter {
 		if d, err := time.ParseDuration(written); err == nil && d >= 0 {
 			return strconv.FormatInt(d.Milliseconds(), 10)
 		}

@@ -1,0 +1,186 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"thermocline/metadata"
+)
+
+// Relocation is a partition that is to be in another shard.
+type Relocation struct {
+	Topic     *metadata.Topic
+	Partition int32
+	To        metadata.ShardID
+}
+
+// Spread lists the moves of partitions that make each topic even over the brokers that lead
+// shards, and then the numbers of all partitions, as Place would have. Moves that are wanted
+// already count as done. Pinned shards neither give nor take.
+func Spread(shards []*metadata.Shard, topics []*metadata.Topic, movable func(*metadata.Topic) bool) (moves []Relocation) {
+	s := spreader{at: map[metadata.BrokerID][]metadata.ShardID{}, total: map[metadata.ShardID]int{}}
+	for _, row := range unpinned(shards) {
+		s.at[row.Home] = append(s.at[row.Home], row.ID)
+	}
+	if s.brokers = slices.Sorted(maps.Keys(s.at)); len(s.brokers) == 0 || movable == nil {
+		return nil
+	}
+	placed := make([][]metadata.ShardID, len(topics))
+	for i, t := range topics {
+		placed[i] = make([]metadata.ShardID, len(t.Shards))
+		for p := range t.Shards {
+			placed[i][p] = destination(t, int32(p))
+			s.total[placed[i][p]]++
+		}
+	}
+	for _, totals := range []bool{false, true} {
+		for i, t := range topics {
+			if movable(t) {
+				s.even(placed[i], totals)
+			}
+		}
+	}
+	for i, t := range topics {
+		for p, to := range placed[i] {
+			if to != destination(t, int32(p)) {
+				moves = append(moves, Relocation{t, int32(p), to})
+			}
+		}
+	}
+	return moves
+}
+
+// destination is the shard that a partition will be in.
+func destination(t *metadata.Topic, p int32) metadata.ShardID {
+	return cmp.Or(t.Wanted[p], t.Shards[p])
+}
+
+// spreader knows where shards are at home, and how many partitions each will have.
+type spreader struct {
+	brokers []metadata.BrokerID
+	at      map[metadata.BrokerID][]metadata.ShardID
+	total   map[metadata.ShardID]int
+}
+
+// even changes the shards of one topic's partitions until no broker has two more than
+// another; with totals also where that leaves the topic as even, and helps the sums.
+func (s *spreader) even(placed []metadata.ShardID, totals bool) {
+	in := map[metadata.ShardID][]int{}
+	for p, id := range placed {
+		in[id] = append(in[id], p)
+	}
+	share := func(shards ...metadata.ShardID) (own, all int) {
+		for _, id := range shards {
+			own, all = own+len(in[id]), all+s.total[id]
+		}
+		return own, all
+	}
+	byShard := func(a, b metadata.ShardID) int { return cmp.Or(len(in[a])-len(in[b]), s.total[a]-s.total[b]) }
+	gaps := func(a, b metadata.BrokerID) (own, all int) {
+		ownA, allA := share(s.at[a]...)
+		ownB, allB := share(s.at[b]...)
+		return ownA - ownB, allA - allB
+	}
+	byBroker := func(a, b metadata.BrokerID) int { return cmp.Or(gaps(a, b)) }
+	for {
+		most, least := slices.MaxFunc(s.brokers, byBroker), slices.MinFunc(s.brokers, byBroker)
+		if own, all := gaps(most, least); own == 0 || own == 1 && (!totals || all < 2) {
+			return
+		}
+		from, to := slices.MaxFunc(s.at[most], byShard), slices.MinFunc(s.at[least], byShard)
+		p := in[from][0]
+		placed[p], in[from], in[to] = to, in[from][1:], append(in[to], p)
+		s.total[from]--
+		s.total[to]++
+	}
+}
+
+// Relocate writes into a topic's row where partitions are to be; the leaders of their shards
+// carry it out. Shard 0 cancels a move. ErrNotFound: the topic has been deleted.
+func (t *Topics) Relocate(ctx context.Context, topic *metadata.Topic, to map[int32]metadata.ShardID) error {
+	return patiently(ctx, func(bool) error {
+		changed, err := want(ctx, t.c.Store, topic, to)
+		if err == nil {
+			t.see(ctx, changed.Revision)
+		}
+		return err
+	})
+}
+
+func want(ctx context.Context, s metadata.Store, topic *metadata.Topic, to map[int32]metadata.ShardID) (*metadata.Topic, error) {
+	return metadata.UpdateTopic(ctx, s, topic.Name, func(now *metadata.Topic) error {
+		if now.ID != topic.ID || len(now.Shards) < len(topic.Shards) {
+			return fmt.Errorf("topic %s: %w", topic.Name, metadata.ErrNotFound)
+		}
+		for p, id := range to {
+			now.Want(p, cmp.Or(id, now.Shards[p]))
+		}
+		return nil
+	})
+}
+
+// pinnedPerBroker bounds the pinned shards that are at home on one broker: shards are never
+// removed, and each has its heartbeats, cache and objects.
+const pinnedPerBroker = 8
+
+// ShardOn finds a shard for a partition of a topic that is to be on these brokers, and led by
+// the first. If there is none it makes one. ErrAssignment says why that cannot be.
+func (t *Topics) ShardOn(ctx context.Context, topic *metadata.Topic, brokers []metadata.BrokerID, w Wishes) (metadata.ShardID, error) {
+	c := t.c.View.Cluster()
+	if why := unassignable(c, topic, brokers, w); why != "" {
+		return 0, fmt.Errorf("%w: %s", ErrAssignment, why)
+	}
+	var led [][]metadata.BrokerID
+	pinned := 0
+	for _, s := range c.Shards {
+		if s.Home != brokers[0] {
+			continue
+		}
+		if s.Replacing == nil && slices.Equal(s.Brokers(), brokers) {
+			return s.ID, nil
+		}
+		if led = append(led, s.Brokers()); s.Pinned {
+			pinned++
+		}
+	}
+	if pinned >= pinnedPerBroker {
+		return 0, fmt.Errorf("%w: each list of replicas takes a shard, and broker %d leads as many as it may: name one of %v", ErrAssignment, brokers[0], led)
+	}
+	made := metadata.Shard{ID: c.Shards[len(c.Shards)-1].ID + 1, Home: brokers[0], Added: true, Pinned: true}
+	for _, id := range brokers {
+		made.Replicas = append(made.Replicas, replicaOn(c.Broker(id)))
+	}
+	revision, err := metadata.CreateShards(ctx, t.c.Store, c.Fence, []metadata.Shard{made})
+	if err != nil {
+		return 0, err
+	}
+	return made.ID, t.c.View.Wait(ctx, revision)
+}
+
+// unassignable says why a topic's partitions cannot move to these brokers, if they cannot.
+func unassignable(c *metadata.Cluster, topic *metadata.Topic, brokers []metadata.BrokerID, w Wishes) string {
+	for i, id := range brokers {
+		switch {
+		case slices.Contains(brokers[:i], id):
+			return fmt.Sprintf("broker %d is named twice", id)
+		case !c.Alive(id):
+			return fmt.Sprintf("broker %d is not there", id)
+		case slices.Contains(w.Drained, id):
+			return fmt.Sprintf("broker %d is drained", id)
+		}
+	}
+	switch {
+	case len(brokers) == 0 || len(brokers) != c.FewestReplicas():
+		return fmt.Sprintf("expected %d replicas, as all partitions have (shard.replicas), found %d", c.FewestReplicas(), len(brokers))
+	case !c.KnowMoves():
+		return "partitions move once all brokers are upgraded"
+	case w.Movable == nil:
+		return "partitions move through the object store, and these brokers do not share one"
+	case !w.Movable(topic):
+		return "partitions of a compacted topic stay in their shard; `thermocline broker drain` moves whole shards"
+	}
+	return ""
+}
