@@ -16,11 +16,21 @@ import (
 // on until it comes to one at whose end nothing is open that began below to. What lies in
 // [from, to) must be readable; a lost segment that may have had a marker is an error.
 func (r *Reader) Aborted(ctx context.Context, p Partition, from, to int64) ([]format.AbortedTransaction, error) {
-	c, err := r.seek(ctx, &p, from, noMinTime, 0)
+	w := markers{r: r, from: from, to: to, settled: -1}
+	err := p.eachStretch(ctx, &r.o, from, func(s Partition) (bool, error) {
+		err := w.walk(ctx, &s)
+		return w.open || s.TieredEnd < to, err
+	})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("index: aborted transactions: %w", err)
 	}
-	w := markers{r: r, p: &p, from: from, to: to, settled: -1}
+	return Join(w.found, nil), nil // of a marker that has moved the old segment tells too
+}
+
+// walk goes through one stretch of the partition.
+func (w *markers) walk(ctx context.Context, p *Partition) error {
+	w.p, w.last = p, piece{}
+	c, err := w.r.seek(ctx, p, w.from, noMinTime, 0)
 	for more := true; more && err == nil; {
 		var x piece
 		if x, more, err = c.next(ctx); err != nil {
@@ -29,20 +39,17 @@ func (r *Reader) Aborted(ctx context.Context, p Partition, from, to int64) ([]fo
 		if more = more && x.FirstOffset < p.TieredEnd; !more {
 			x = piece{Extent: format.Extent{FirstOffset: p.TieredEnd, Segment: afterAll}}
 		}
-		if x.FirstOffset >= to && x.FirstOffset > w.settled && !w.open {
+		if x.FirstOffset >= w.to && x.FirstOffset > w.settled && !w.open {
 			break
 		}
-		if w.open && x.FirstOffset >= to && x.Segment != w.last.Segment {
+		if w.open && x.FirstOffset >= w.to && x.Segment != w.last.Segment {
 			err = w.between(ctx, c, &x)
 		}
 		if err == nil && more {
 			err = w.enter(ctx, x)
 		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("index: aborted transactions: %w", err)
-	}
-	return Join(w.found, nil), nil // of a marker that has moved the old segment tells too
+	return err
 }
 
 // Join returns the aborted transactions of both lists, by marker, each once: clients take
@@ -115,7 +122,9 @@ func (w *markers) between(ctx context.Context, c *cursor, x *piece) error {
 	}
 	// Most segments have nothing of a partition: only a gap tells that this one had.
 	end := x.FirstOffset
-	if err := w.r.each(ctx, &w.last, 0, func(b batch.Batch) (bool, error) { end = b.LastOffset() + 1; return true, nil }); err != nil {
+	if w.last.key == "" { // the stretch begins
+		end = w.p.LogStart
+	} else if err := w.r.each(ctx, &w.last, 0, func(b batch.Batch) (bool, error) { end = b.LastOffset() + 1; return true, nil }); err != nil {
 		return err
 	}
 	if end < x.FirstOffset {

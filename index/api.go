@@ -1,6 +1,7 @@
 package index
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -46,6 +47,10 @@ type Partition struct {
 	// Cleaned is the first offset that compaction has not come to: a gap between offsets
 	// below it is no loss.
 	Cleaned int64
+	// Loans are where older offsets lie, if the partition has moved. Lenders has the manifests of
+	// their shards; for those that it lacks Options.Lender is asked.
+	Loans   []format.Loan
+	Lenders map[uint32]*format.Manifest
 }
 
 // ReadRequest asks for whole batches from the one that holds Offset on.
@@ -96,6 +101,8 @@ type Found struct {
 type Options struct {
 	// Cluster is the prefix of the cluster's objects.
 	Cluster string
+	// Lender returns a manifest of a shard that partitions have left, all of whose objects are there.
+	Lender func(ctx context.Context, shard uint32) (*format.Manifest, error)
 	// DataBytes bounds the data cache with everything under way
 	// (cold.cache.bytes), BlockBytes the index blocks, DirectoryBytes the
 	// level-0 directories.

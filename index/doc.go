@@ -11,6 +11,9 @@
 // for each level of inner runs (package tiering has the figures). By time it is
 // the same path along the entries' own maximum timestamps.
 //
+// A partition that has moved has its older records in the objects of former shards
+// (Partition.Loans). Each of these stretches is found in the same way, by that shard's manifest.
+//
 // # Transactions
 //
 // Who reads committed records gets with them the aborted transactions that they may

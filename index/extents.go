@@ -26,6 +26,14 @@ type Extent struct {
 // an offset on, until it returns false. One that is Lost stands for each place of
 // which the directory cannot tell whether the partition has something there.
 func (r *Reader) EachExtent(ctx context.Context, p Partition, from int64, fn func(*Extent) bool) error {
+	return p.eachStretch(ctx, &r.o, from, func(s Partition) (bool, error) {
+		more := true
+		err := r.eachExtent(ctx, s, from, func(x *Extent) bool { more = fn(x); return more })
+		return more, err
+	})
+}
+
+func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn func(*Extent) bool) error {
 	c, err := r.seek(ctx, &p, from, noMinTime, 0)
 	if err != nil {
 		return err

@@ -13,7 +13,15 @@ import (
 
 // OffsetForTime finds the first record, by offset, that has a timestamp of ts
 // or later, at from or above. Markers are never found.
-func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64) (Found, bool, error) {
+func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64) (f Found, ok bool, err error) {
+	err = p.eachStretch(ctx, &r.o, from, func(s Partition) (_ bool, err error) {
+		f, ok, err = r.offsetForTime(ctx, s, from, ts)
+		return !ok, err
+	})
+	return f, ok, err
+}
+
+func (r *Reader) offsetForTime(ctx context.Context, p Partition, from, ts int64) (Found, bool, error) {
 	from = max(from, p.LogStart)
 	if from >= p.TieredEnd {
 		return Found{}, false, nil
@@ -64,6 +72,18 @@ func findFrom(b batch.Batch, from, ts int64) (offset, timestamp int64, ok bool, 
 // MaxTimestamp finds the first record with the largest timestamp at from or
 // above, of those that are not lost.
 func (r *Reader) MaxTimestamp(ctx context.Context, p Partition, from int64) (Found, bool, error) {
+	best := Found{Offset: -1, Timestamp: -1}
+	err := p.eachStretch(ctx, &r.o, from, func(s Partition) (bool, error) {
+		f, ok, err := r.maxTimestamp(ctx, s, from)
+		if ok && f.Timestamp > best.Timestamp {
+			best = f
+		}
+		return true, err
+	})
+	return best, err == nil && best.Timestamp >= 0, err
+}
+
+func (r *Reader) maxTimestamp(ctx context.Context, p Partition, from int64) (Found, bool, error) {
 	from = max(from, p.LogStart)
 	best := Found{Offset: -1, Timestamp: -1}
 	if from >= p.TieredEnd {
@@ -196,6 +216,16 @@ func (r *Reader) maxIn(ctx context.Context, x *piece, from int64) (Found, error)
 // (TieredEnd when none does in the store). ok is false when all epochs of
 // records at LogStart or above are larger.
 func (r *Reader) EpochEnd(ctx context.Context, p Partition, epoch int32) (found int32, end int64, ok bool, err error) {
+	for i := len(p.Loans); i >= p.stretchAt(p.LogStart) && !ok && err == nil; i-- {
+		var s Partition
+		if s, err = p.stretch(ctx, &r.o, i); err == nil {
+			found, end, ok, err = r.epochEnd(ctx, s, epoch)
+		}
+	}
+	return found, end, ok, err
+}
+
+func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32) (found int32, end int64, ok bool, err error) {
 	end = p.TieredEnd
 	if p.LogStart >= p.TieredEnd {
 		return -1, end, false, nil

@@ -16,6 +16,11 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 	if req.Offset < p.LogStart || req.Offset >= p.TieredEnd {
 		return nil, fmt.Errorf("index: partition %d: expected an offset in [%d, %d), found %d: %w", p.Ref, p.LogStart, p.TieredEnd, req.Offset, ErrOffset)
 	}
+	whole := *p
+	var err error
+	if *p, err = whole.stretch(ctx, &r.o, whole.stretchAt(req.Offset)); err != nil {
+		return nil, err
+	}
 	if req.UpTo <= 0 || req.UpTo > p.TieredEnd {
 		req.UpTo = p.TieredEnd
 	}
@@ -31,7 +36,7 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 		return nil, err
 	}
 	if req.Committed && t.transactional {
-		if t.data.Aborted, err = r.Aborted(ctx, *p, req.Offset, t.data.NextOffset); err != nil {
+		if t.data.Aborted, err = r.Aborted(ctx, whole, req.Offset, t.data.NextOffset); err != nil {
 			t.release()
 			return nil, err
 		}

@@ -157,6 +157,11 @@ type View struct {
 	// CleanedTo is up to where compaction has come: offsets below have gaps.
 	CleanedTo int64
 
+	// Loans are the stretches of the log that lie in the objects of former shards.
+	Loans []format.Loan
+	// Frozen: it is about to move, and takes no changes.
+	Frozen bool
+
 	// Shared with the state, which only appends to them and replaces them.
 	tail   tail
 	epochs []epochStart

@@ -40,16 +40,18 @@ func (s *Set) applyEntry(e *shard.Applied) error {
 			return err
 		}
 		pr, mine := s.proposed.pop(e.Term, it)
-		var o outcome
-		switch it.kind {
-		case itemProduce:
-			o, err = s.applyProduce(e, it, pr.result)
-		case itemMarker:
-			o, err = s.applyMarker(e, it)
-		case itemCopy:
-			o, err = s.applyCopy(e, it)
-		default:
-			o, err = s.applyCommand(e, it)
+		o := outcome{err: ErrMoving}
+		if !a.frozen(&it) {
+			switch it.kind {
+			case itemProduce:
+				o, err = s.applyProduce(e, it, pr.result)
+			case itemMarker:
+				o, err = s.applyMarker(e, it)
+			case itemCopy:
+				o, err = s.applyCopy(e, it)
+			default:
+				o, err = s.applyCommand(e, it)
+			}
 		}
 		if mine && o.err != nil && pr.written() && pr.part.runPending > 0 {
 			pr.part.runBad = true
@@ -200,6 +202,9 @@ func (s *Set) applyCommand(e *shard.Applied, it item) (o outcome, err error) {
 		if o.err = s.let(a.store.checkRun(c)); o.err == nil {
 			o.err = a.store.commitRun(c, e.Index, a.clock.now)
 		}
+	case moveCommand:
+		a.noteMove()
+		o.result, o.err = c.apply(s)
 	case *Collected:
 		a.store.garbage.collect(c.UpTo, c.Spared)
 	case *MoveLogStarts:
@@ -226,12 +231,15 @@ func result[T any](v T, err error) (any, error) {
 // applyDelete ends a partition. What it has in the store is dead from here on: its
 // number is never used again, also if a topic of the same name is made anew.
 func (s *Set) applyDelete(p *part) {
-	a := &s.applied
+	s.applied.remove(p)
+	s.changes.touch(p)
+}
+
+func (a *applied) remove(p *part) {
 	a.tails.release(&p.state.tail, p.state.tail.rows)
 	a.tails.settle()
 	a.expiry.drop(p)
 	a.parts.drop(p)
-	s.changes.touch(p)
 }
 
 // applyDeleteRecords moves the log start. The leader proposed an offset that
@@ -253,6 +261,9 @@ func (s *Set) moveLogStart(p *part, offset int64) {
 	}
 	st := p.own(s.applied.parts.gen)
 	st.logStart = offset
+	for len(st.loans) > 0 && st.loans[0].End <= offset {
+		st.loans = st.loans[1:]
+	}
 	s.applied.dropRows(p, st.tail.findOffset(offset))
 	st.raiseTieredEnd(offset)
 	p.forgetAbandoned(s.applied.parts.gen)

@@ -36,7 +36,7 @@ func (s *Set) Partitions(after format.PartitionRef, limit int, dst []Bounds) []B
 		s.mu.RLock()
 		list := s.applied.parts.after(after)
 		for _, p := range list[:min(boundsStride, len(list))] {
-			if after = p.state.ref; !p.gone && limit > 0 {
+			if after = p.state.ref; !p.gone && p.state.standing <= leaving && limit > 0 {
 				dst = append(dst, p.bounds())
 				limit--
 			}

@@ -58,6 +58,10 @@ type Bugs struct {
 	MarkerTwice bool
 	// ForgetOpenProducers: who is silent for long is forgotten, also in a transaction.
 	ForgetOpenProducers bool
+	// WriteWhileFrozen: a slot that a move has frozen goes on taking writes.
+	WriteWhileFrozen bool
+	// AdoptWithoutSequences: a partition that arrives does not know its producers' batches.
+	AdoptWithoutSequences bool
 }
 
 // Planted is a Set with bugs. It lies at the seams of shard.StateMachine, before and
@@ -150,6 +154,28 @@ func (p *Planted) pretendOpen(bug bool, q *part, id int64) (restore func()) {
 	}
 }
 
+// pretendSettled lets a frozen slot take a write.
+func (p *Planted) pretendSettled(cmd any) (restore func()) {
+	c, ok := cmd.(*CoordinatorWrite)
+	if !ok || !p.bugs.WriteWhileFrozen || p.applied.slots.byNumber[c.Slot].standing != leaving {
+		return func() {}
+	}
+	p.applied.slots.stand(c.Slot, settled)
+	return func() { p.applied.slots.stand(c.Slot, leaving) }
+}
+
+func (p *Planted) disturbArrivals() {
+	if !p.bugs.AdoptWithoutSequences {
+		return
+	}
+	for _, q := range p.applied.parts.standing(arriving) {
+		for i := range q.state.producers.count {
+			pr, _ := q.ownProducer(p.applied.parts.gen, q.state.producers.at(i).id)
+			pr.count, pr.free = 0, true
+		}
+	}
+}
+
 // disturbTransactions does what the bugs of transactions do after an entry.
 func (p *Planted) disturbTransactions(tiered bool) {
 	gen := p.applied.parts.gen
@@ -199,6 +225,7 @@ func (p *Planted) Apply(e shard.Applied, emit func(item int, result any, err err
 		} else if it.kind == itemMarker {
 			defer p.pretendOpen(p.bugs.MarkerTwice, p.applied.parts.byRef[it.ref], batch.Batch(it.body).ProducerID())()
 		} else if cmd, err := decodeCommand(it); err == nil {
+			defer p.pretendSettled(cmd)()
 			switch c := cmd.(type) {
 			case *BeginTransaction:
 				defer p.pretendOpen(p.bugs.BeginAfterEnd, p.applied.parts.byRef[it.ref], c.ProducerID)()
@@ -212,6 +239,7 @@ func (p *Planted) Apply(e shard.Applied, emit func(item int, result any, err err
 	err := p.Set.Apply(e, emit)
 	p.locked(func() {
 		p.disturbTransactions(kinds[itemTier])
+		p.disturbArrivals()
 		if p.bugs.KeepTieredEnd && kinds[itemTier] {
 			for q, end := range ends {
 				q.own(p.applied.parts.gen).tieredEnd = max(end, q.state.logStart)

@@ -57,8 +57,10 @@ type CoordinatorWrite struct {
 // SlotView is a slot as of one index. It never changes.
 type SlotView struct {
 	// Number counts the writes that were applied to the slot.
-	Number  uint64
-	records recordMap
+	Number uint64
+	// Moving: it is not to be served here, since it is on its way, or Gone with its records.
+	Moving, Gone bool
+	records      recordMap
 }
 
 // Len is the number of records.
@@ -86,8 +88,9 @@ type slots struct {
 
 // slotState is the replicated state of one slot.
 type slotState struct {
-	number  uint64
-	records recordMap
+	number   uint64
+	records  recordMap
+	standing standing
 }
 
 func checkCoordinatorWrite(c *CoordinatorWrite) error {
@@ -180,6 +183,9 @@ func (c *CoordinatorWrite) follows(number uint64) error {
 // try returns the slot as it will be; the slot itself stays.
 func (l *slots) try(c *CoordinatorWrite) (slotState, error) {
 	st := l.byNumber[c.Slot]
+	if err := l.writable(c.Slot); err != nil {
+		return st, err
+	}
 	before := st.records.bytes
 	l.gen++
 	for _, r := range c.Records {
@@ -230,11 +236,14 @@ func (l *slots) freeze() []frozenSlot {
 	return list
 }
 
-func encodeSlots(w *imageWriter, slots []frozenSlot) {
+func encodeSlots(w *imageWriter, version byte, slots []frozenSlot) {
 	w.uvarint(uint64(len(slots)))
 	for _, sl := range slots {
 		w.uvarint(uint64(sl.slot))
 		w.uvarint(sl.number)
+		if version > 5 {
+			w.uvarint(uint64(sl.standing))
+		}
 		w.uvarint(uint64(sl.records.count))
 		for key, value := range sl.records.all {
 			w.b = appendString(w.b, key)
@@ -247,12 +256,15 @@ func encodeSlots(w *imageWriter, slots []frozenSlot) {
 }
 
 // decode reads what encodeSlots wrote.
-func (l *slots) decode(d *decoder) {
+func (l *slots) decode(d *decoder, version byte) {
 	last := -1
 	for n := d.upTo(MaxCoordinatorSlots, "slots"); n > 0 && d.err == nil; n-- {
 		slot := int(d.upTo(MaxCoordinatorSlots-1, "slot"))
 		st := slotState{number: d.uvarint()}
-		if slot <= last || st.number == 0 {
+		if version > 5 {
+			st.standing = d.standing()
+		}
+		if slot <= last || st.number == 0 && version < 6 {
 			d.fail("slot %d of number %d after slot %d", slot, st.number, last)
 			return
 		}

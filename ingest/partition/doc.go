@@ -41,6 +41,13 @@
 //	  transaction
 //	14 marker         one control batch (see Marker), verbatim and stamped as in kind 1
 //	15 copy           one batch of another cluster's log, with its offset and epoch there
+//	16 freeze         target v, epoch step z, count v, count x: topic id 16 B, partition z;
+//	                  count v, count x slot v
+//	17 adopt          source v, number of the move v, then to the end an image of the source
+//	                  that has nothing but what moves
+//	18 decide         target v, number v, give u8
+//	19 conclude       source v, number v, given u8
+//	20 forget topic   topic id 16 B
 //
 // Within bodies: v is an unsigned varint, z a zigzag varint, s a length (v) and
 // that many bytes. A config is a count (v) and that many pairs of s, by key
@@ -62,7 +69,7 @@
 // # The image of a Set
 //
 //	0  4 B  "TCPI"
-//	4  u8   version, 1 to 5
+//	4  u8   version, 1 to 6
 //	5  3 B  reserved, 0
 //	8  ...  shard v, index v, term v, next partition v, next segment v, next run v,
 //	        producer ids used z
@@ -72,6 +79,9 @@
 //	                    number v, topic v (its place in the list above), partition z,
 //	                    epoch base z, log start z, tiered end z, log end z, cold bytes z,
 //	                    epochs count v: epoch z, first offset z
+//	                    from version 6 on: standing v (0 settled, 1 leaving, 2 arriving,
+//	                      3 departed), shard that it has departed to v, loans count v:
+//	                      shard v, number there v, end z, tiered index v
 //	                    producers count v, by id: id z, last time z, epoch z,
 //	                      batches u8 (0 to 5; from version 5 on + 8 if any sequence may
 //	                      come next, + 16 if it has had a transaction: its newest number v,
@@ -91,6 +101,7 @@
 //	        entries     count v, of entries with rows in a tail: index v as the
 //	                    difference from the one before, time z
 //	        slots       from version 2 on: count v, by number: number v, writes v,
+//	                    from version 6 on: standing v,
 //	                    records count v, by key: key s, value s
 //	        clock       from version 3 on: now z, time of the newest entry z
 //	        garbage     from version 4 on: count v, of commits, the oldest first: index v
@@ -98,9 +109,13 @@
 //	        trimmed     from version 4 on: count v, of partitions of which one of these is
 //	                    not 0, by number: number v as the difference from the one before,
 //	                    cold bytes count from offset z, cleaned up to offset z, clean bytes z
+//	        moves       from version 6 on: number of the last freeze v; shard v and number v of
+//	                    the move that leaves, and of the one that arrives; epoch step z; the
+//	                    last moves given, then those adopted: count v, by shard: shard v, number v
 //	   u32  CRC32C of everything before
 //
-// An image is written in the lowest version that holds the state: version 5 once a
+// An image is written in the lowest version that holds the state: version 6 once the shard
+// has taken part in a move, else version 5 once a
 // transaction has begun or ended in the shard, else version 4 if there is garbage, a trimmed partition or a run that tells its bytes, else version 3. A state that began before version
 // 3 has no clock (see clock) until an item comes that only newer binaries know (a run
 // of version 2, or kind 10 and above): until then it is written as version 2 once a
@@ -117,6 +132,14 @@
 // coordinators of one slot cannot both be believed. Slots have no data in the
 // object store: an entry with nothing but coordinator writes can be trimmed as
 // soon as a snapshot covers it.
+//
+// # Moves
+//
+// Partitions and slots go to another shard by four commands, which package ingest/move proposes.
+// In the source Freeze ends their changes, and Decide gives them away or keeps them; in the target
+// Adopt takes a copy that nobody sees, and Conclude shows or drops it. Producers and open
+// transactions go along; records do not. Of a partition that was given away its number and its
+// bounds stay, so that the directory keeps its objects, and it is never made anew here.
 //
 // # What deletion gives up, and when
 //

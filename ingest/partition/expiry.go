@@ -113,7 +113,7 @@ func (x *expiry) sweep(parts *table) {
 		if x.at >= len(x.marks) {
 			x.at = 0
 		}
-		if parts.byRef[x.marks[x.at].ref] != nil {
+		if p := parts.byRef[x.marks[x.at].ref]; p != nil && p.state.standing != departed {
 			x.at++
 			continue
 		}

@@ -232,6 +232,11 @@ func TestItemsGolden(t *testing.T) {
 	d.must(end(key(1, 0), 9, 3, 300, true))
 	d.mirror(key(9, 0))
 	d.must(&Copy{key(9, 0), stamped(plain(1, 1), 0, 3)})
+	d.must(&Freeze{To: 8, EpochStep: -5, Keys: []Key{key(9, 0)}, Slots: []uint32{3}})
+	d.must(&Decide{Transfer{8, 1}, true})
+	d.must(&Adopt{Transfer{8, 2}, imageOf(t, NewSet(Options{Shard: 8}))})
+	d.must(&Conclude{Transfer{8, 2}, true})
+	d.must(&ForgetTopic{key(9, 0).Topic})
 	for _, e := range d.log {
 		for pos := 0; pos < len(e.payload); {
 			it, next, err := nextItem(e.payload, pos)

@@ -18,7 +18,7 @@ const (
 	imageMagic = "TCPI"
 	// imageVersion is the newest that is read. An image is written in the lowest
 	// version that holds it.
-	imageVersion = 5
+	imageVersion = 6
 )
 
 // image is a frozen Set. It holds the states themselves: the Set copies a
@@ -32,6 +32,7 @@ type image struct {
 	states      []frozen // by number
 	entries     []entryMark
 	slots       []frozenSlot
+	moves       moves
 	size        int
 	// transactional: as applied has it.
 	transactional bool
@@ -53,7 +54,7 @@ func (a *applied) freeze() *image {
 	return &image{
 		index: a.index, term: a.term, clock: a.clock, ids: a.ids, nextRef: a.parts.nextRef, store: a.store,
 		states: a.parts.freeze(), entries: a.tails.freeze(), slots: a.slots.freeze(), size: a.sizeEstimate(),
-		transactional: a.transactional,
+		transactional: a.transactional, moves: a.moves,
 	}
 }
 
@@ -110,7 +111,7 @@ func (im *image) Encode(out io.Writer) error {
 	encodeStates(w, version, im.states, encodeTopics(w, im.states))
 	encodeEntries(w, im.entries)
 	if version > 1 {
-		encodeSlots(w, im.slots)
+		encodeSlots(w, version, im.slots)
 	}
 	if version > 2 {
 		w.varint(im.clock.now)
@@ -120,6 +121,9 @@ func (im *image) Encode(out io.Writer) error {
 	if version > 3 {
 		encodeGarbage(w, im.store.garbage.list)
 		encodeCold(w, im.states)
+	}
+	if version > 5 {
+		im.moves.encode(w)
 	}
 	w.b = binary.LittleEndian.AppendUint32(w.b, w.crc)
 	w.flush()
@@ -136,6 +140,8 @@ func (im *image) Encode(out io.Writer) error {
 // nothing new. A state from before version 3 has no clock until a recent item comes.
 func (im *image) version() byte {
 	switch {
+	case im.moves.used:
+		return 6
 	case im.transactional:
 		return 5
 	case im.store.recent(), slices.ContainsFunc(im.states, func(f frozen) bool { return f.state.cold.trimmed() }):
@@ -194,6 +200,9 @@ func encodeStates(w *imageWriter, version byte, states []frozen, topics map[meta
 		for _, e := range st.epochs {
 			w.varint(int64(e.epoch))
 			w.varint(e.first)
+		}
+		if version > 5 {
+			st.encodeMoves(w)
 		}
 		w.flush()
 		encodeProducers(w, &st.producers)

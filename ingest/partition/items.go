@@ -29,6 +29,11 @@ const (
 	itemBegin
 	itemMarker
 	itemCopy
+	itemFreeze
+	itemAdopt
+	itemDecide
+	itemConclude
+	itemForget
 	itemKinds // one more than the last
 )
 
@@ -152,6 +157,9 @@ func appendCommand(b []byte, cmd any) ([]byte, itemKind, error) {
 		b = binary.AppendVarint(b, int64(c.Key.Partition))
 		b = binary.AppendVarint(b, int64(c.EpochBase))
 		return appendConfig(appendString(b, c.Name), c.Config), itemCreate, nil
+	case moveCommand:
+		b, kind := c.append(b)
+		return b, kind, nil
 	case *DeletePartition:
 		return b, itemDelete, nil
 	case *SetConfig:
@@ -204,6 +212,8 @@ func decodeCommand(it item) (cmd any, err error) {
 		c.Name = d.string(maxName, "topic name")
 		c.Config = d.config()
 		cmd = c
+	case itemFreeze, itemAdopt, itemDecide, itemConclude, itemForget:
+		cmd = d.moveCommand(it.kind)
 	case itemDelete:
 		cmd = &DeletePartition{}
 	case itemConfig:
@@ -300,6 +310,8 @@ func checkCommand(cmd any) error {
 		}
 	case *CoordinatorWrite:
 		return checkCoordinatorWrite(c)
+	case moveCommand:
+		return checkMove(c)
 	case *BeginTransaction:
 		if c.ProducerID < 0 || c.Epoch < 0 || c.Number == 0 {
 			return bad("producer, epoch, number", []int64{c.ProducerID, int64(c.Epoch), int64(c.Number)})

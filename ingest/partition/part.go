@@ -36,6 +36,9 @@ type part struct {
 	runEnd     int64
 	runPending int
 	runBad     bool
+	// runFrozen: a Freeze is in flight. What came behind it would be refused by apply, after a
+	// producer with acks=1 has had its answer.
+	runFrozen bool
 }
 
 // state is the replicated part of a partition. It may be changed only through
@@ -60,6 +63,11 @@ type state struct {
 	producers producers
 	// transactions is nil while none is open, or has its marker in the tail.
 	transactions *transactions
+	// loans are its stretches in former shards, from the log start on; replaced, never changed.
+	loans    []format.Loan
+	standing standing
+	// heir is the shard that it has departed to; epochBase is then the one that it has there.
+	heir uint32
 }
 
 // epochStart says that leader epoch epoch begins at offset first.

@@ -91,6 +91,8 @@ func (s *Set) prepareCommand(cmd *any) (p *part, ref format.PartitionRef, prep s
 		prep.Err = s.let(a.store.checkSegment(&c.Row, a.index))
 	case *CommitRun:
 		prep.Err = s.let(a.store.checkRun(c))
+	case *Freeze:
+		prep.Err = s.proposed.freeze(&a.parts, c.Keys)
 	case *MoveLogStarts:
 		prep.Err = a.parts.prepareMoves(c.Starts)
 	case *CoordinatorWrite:

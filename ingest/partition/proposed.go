@@ -27,6 +27,8 @@ type proposed struct {
 	dropped map[producerKey]droppedBatch
 	// slots holds the coordinator slots that have writes in flight.
 	slots map[uint32]runningSlot
+	// freezing are the partitions of a Freeze in flight.
+	freezing []*part
 }
 
 // maxDropped bounds proposed.dropped; more than that are in flight at once only
@@ -220,6 +222,8 @@ func (r *proposed) pop(term uint64, it item) (pr proposal, mine bool) {
 		r.popSlot(pr.slot)
 	case itemBegin:
 		r.opening--
+	case itemFreeze:
+		r.endFreeze()
 	}
 	if pr.written() {
 		if pr.part.runPending--; pr.part.runPending == 0 {
@@ -295,6 +299,27 @@ func (r *proposed) reset() {
 	}
 	r.queue.clear()
 	r.opening = 0
+	r.endFreeze()
 	clear(r.producers)
 	clear(r.slots)
+}
+
+// freeze has partitions take nothing more while a Freeze is in flight.
+func (r *proposed) freeze(t *table, keys []Key) error {
+	if len(r.freezing) > 0 {
+		return fmt.Errorf("freeze: another one is in flight: %w", ErrMoving)
+	}
+	for _, k := range keys {
+		if p := t.byKey[k]; p != nil {
+			p.runFrozen, r.freezing = true, append(r.freezing, p)
+		}
+	}
+	return nil
+}
+
+func (r *proposed) endFreeze() {
+	for _, p := range r.freezing {
+		p.runFrozen = false
+	}
+	r.freezing = nil
 }

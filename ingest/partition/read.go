@@ -13,7 +13,7 @@ func (s *Set) View(k Key) (View, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	p := s.applied.parts.byKey[k]
-	if p == nil {
+	if p == nil || p.state.standing == arriving {
 		return View{}, false
 	}
 	st := p.state
@@ -24,6 +24,7 @@ func (s *Set) View(k Key) (View, bool) {
 		Epoch: st.leaderEpoch(s.applied.term), LatestKnown: s.bound.ready,
 		Manifest: s.applied.store.manifest, MaxTimestampTail: st.maxTime,
 		HotBytes: st.tail.bytes, ColdBytes: st.cold.bytes, CleanedTo: st.cold.cleanedTo,
+		Loans: st.loans, Frozen: st.standing == leaving,
 		tail: st.tail, epochs: st.epochs,
 	}
 	if st.transactions != nil {
@@ -70,7 +71,7 @@ func (s *Set) Slot(slot uint32) SlotView {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	st := s.applied.slots.byNumber[slot]
-	return SlotView{st.number, st.records}
+	return SlotView{Number: st.number, Moving: st.standing != settled, Gone: st.standing == departed, records: st.records}
 }
 
 // ProducerState is what a partition remembers of a producer.
@@ -138,7 +139,7 @@ func (s *Set) Status() Status {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	a := &s.applied
-	return Status{a.index, a.term, s.bound.index, s.bound.ready, len(a.parts.byRef), len(a.parts.hot), len(a.parts.topics), int(s.watch.n.Load())}
+	return Status{a.index, a.term, s.bound.index, s.bound.ready, len(a.parts.byKey), len(a.parts.hot), len(a.parts.topics), int(s.watch.n.Load())}
 }
 
 // Stats count what a Set has done and holds.

@@ -40,20 +40,20 @@ func (s *Set) take(next applied) {
 	s.bound.rebuild(next.parts.hot)
 }
 
-// decode fills the state of a new shard.
-func (a *applied) decode(d *decoder) error {
+// decodeHead reads an image up to its manifest.
+func (a *applied) decodeHead(d *decoder) (version byte, err error) {
 	head := d.bytes(8)
 	switch {
 	case d.err != nil:
-		return d.err
+		return 0, d.err
 	case string(head[:4]) != imageMagic:
-		return fmt.Errorf("magic: expected %q, found %q: %w", imageMagic, head[:4], ErrCorrupt)
+		return 0, fmt.Errorf("magic: expected %q, found %q: %w", imageMagic, head[:4], ErrCorrupt)
 	case head[4] > imageVersion:
-		return fmt.Errorf("image version: expected at most %d, found %d: %w", imageVersion, head[4], ErrNewerVersion)
+		return 0, fmt.Errorf("image version: expected at most %d, found %d: %w", imageVersion, head[4], ErrNewerVersion)
 	case head[4] == 0 || head[5]|head[6]|head[7] != 0:
-		return fmt.Errorf("image version: expected 1 to %d, found % x: %w", imageVersion, head[4:8], ErrCorrupt)
+		return 0, fmt.Errorf("image version: expected 1 to %d, found % x: %w", imageVersion, head[4:8], ErrCorrupt)
 	}
-	version := head[4] // head is valid until the next read
+	version = head[4] // head is valid until the next read
 	if n := d.u32("shard"); d.err == nil && n != a.ids.shard {
 		d.fail("shard: expected %d, found %d", a.ids.shard, n)
 	}
@@ -65,11 +65,20 @@ func (a *applied) decode(d *decoder) error {
 		d.fail("next producer id %d", a.ids.next)
 	}
 	a.store.decodeManifest(d, a.ids.shard, a.index)
-	a.transactional = version > 4
+	return version, d.err
+}
+
+// decode fills the state of a new shard.
+func (a *applied) decode(d *decoder) error {
+	version, err := a.decodeHead(d)
+	if err != nil {
+		return err
+	}
+	a.transactional, a.moves.used = version > 4, version > 5
 	a.decodeStates(d, a.parts.decodeTopics(d))
 	a.tails.decode(d, a.index, a.parts.hot)
 	if version > 1 {
-		a.slots.decode(d)
+		a.slots.decode(d, version)
 	}
 	if a.clock = (clock{wall: true}); version > 2 {
 		a.clock = clock{now: d.varint(), entry: d.varint()}
@@ -77,6 +86,9 @@ func (a *applied) decode(d *decoder) error {
 	if version > 3 {
 		a.store.garbage.decode(d, a.index)
 		a.parts.decodeCold(d)
+	}
+	if version > 5 {
+		a.moves.decode(d)
 	}
 	if d.err != nil {
 		return d.err
@@ -122,7 +134,9 @@ func (a *applied) decodeStates(d *decoder, topics []*topic) {
 		}
 		p := &part{topic: topics[number], state: st}
 		st.key = Key{Topic: p.topic.cur.id, Partition: d.int32("partition")}
-		st.decode(d)
+		if st.decode(d); a.moves.used {
+			st.decodeMoves(d)
+		}
 		if a.parts.byKey[st.key] != nil {
 			d.fail("partition %d comes twice", st.ref)
 		}

@@ -64,6 +64,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	if at.Index <= a.index || at.Term <= a.term {
 		return nil, fmt.Errorf("shard %d: a new life above index %d and term %d, found %d and %d: %w", a.ids.shard, a.index, a.term, at.Index, at.Term, ErrInvalidCommand)
 	}
+	a.revival = revival{late: a.parts.nextRef, abandoned: map[format.PartitionRef][]endedTransaction{}}
 	if err := a.createLater(later); err != nil {
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 			return nil, err
 		}
 	}
-	for _, p := range a.parts.list {
+	for _, p := range a.parts.where(func(p *part) bool { return p.state.standing != departed }) {
 		a.abandon(p, open[p.state.ref])
 	}
 	lost := a.cut()
@@ -109,7 +110,8 @@ func (a *applied) createLater(later []Uploaded) error {
 			continue
 		}
 		a.parts.nextRef = x.Ref
-		p, err := a.parts.create(&CreatePartition{Key: x.Key, Name: x.Topic})
+		a.giveWay(x.Key)
+		p, err := a.parts.begin(&CreatePartition{Key: x.Key, Name: x.Topic})
 		if err != nil {
 			return err
 		}
@@ -201,6 +203,7 @@ func (a *applied) produced(p *part, b ProducedBatch) {
 // the others, the store knows.
 func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 	if t := p.state.transactions; t != nil {
+		a.revival.abandoned[p.state.ref] = t.abandoned
 		a.expiry.open -= len(t.open)
 		for _, o := range t.open {
 			if pr := p.producer(o.producer); a.expiry.release(producerKey{p.state.ref, o.producer}) {

@@ -67,6 +67,8 @@ type applied struct {
 	store       directory
 	slots       slots
 	expiry      expiry
+	moves       moves
+	revival     revival // not in an image
 	// transactional: a transaction has begun or ended here at some time.
 	transactional bool
 }
@@ -90,7 +92,7 @@ func newApplied(shard uint32) applied {
 		ids: producerIDs{shard: shard},
 		parts: table{
 			nextRef: 1, topics: make(map[metadata.TopicID]*topic),
-			byKey: make(map[Key]*part), byRef: make(map[format.PartitionRef]*part),
+			byKey: make(map[Key]*part), lent: make(map[Key][]*part), byRef: make(map[format.PartitionRef]*part),
 		},
 		store:  directory{manifest: &format.Manifest{Shard: shard, TieredIndex: BootstrapIndex}, nextSegment: 1, nextRun: 1},
 		slots:  slots{byNumber: make(map[uint32]slotState)},

@@ -22,20 +22,29 @@ type table struct {
 	topics  map[metadata.TopicID]*topic
 	byKey   map[Key]*part
 	byRef   map[format.PartitionRef]*part
-	list    []*part // by number, with those that are gone, which are half at most
-	hot     []*part // those with rows in their tail, in no order
+	// lent has those that have departed, by number, in the place of byKey.
+	lent map[Key][]*part
+	list []*part // by number, with those that are gone, which are half at most
+	hot  []*part // those with rows in their tail, in no order
 }
 
+// knows tells whether a partition is here in any way, or has been.
+func (t *table) knows(k Key) bool { return t.byKey[k] != nil || t.lent[k] != nil }
+
+// find returns a partition for which a change is to be proposed.
 func (t *table) find(k Key) (*part, error) {
-	if p := t.byKey[k]; p != nil {
+	if p := t.byKey[k]; p != nil && p.state.standing == settled && !p.runFrozen {
 		return p, nil
+	}
+	if t.knows(k) {
+		return nil, fmt.Errorf("partition %x/%d: %w", k.Topic, k.Partition, ErrMoving)
 	}
 	return nil, fmt.Errorf("partition %x/%d: %w", k.Topic, k.Partition, ErrUnknownPartition)
 }
 
-// absent says why a partition cannot be made.
+// absent says why a partition cannot be made. One that has moved away exists.
 func (t *table) absent(c *CreatePartition) error {
-	if t.byKey[c.Key] != nil {
+	if t.knows(c.Key) {
 		return fmt.Errorf("create partition %d of %q: %w", c.Key.Partition, c.Name, ErrPartitionExists)
 	}
 	return nil
@@ -44,6 +53,14 @@ func (t *table) absent(c *CreatePartition) error {
 func (t *table) create(c *CreatePartition) (*part, error) {
 	if err := t.absent(c); err != nil {
 		return nil, err
+	}
+	return t.begin(c)
+}
+
+// begin adds an empty partition, also one that has been here before.
+func (t *table) begin(c *CreatePartition) (*part, error) {
+	if t.byKey[c.Key] != nil {
+		return nil, t.absent(c)
 	}
 	if t.nextRef == 0 {
 		return nil, fmt.Errorf("create partition %d of %q: all numbers of this shard are used: %w", c.Key.Partition, c.Name, ErrInvalidCommand)
@@ -84,7 +101,11 @@ func (t *table) setConfig(c *SetConfig) error {
 func (t *table) add(p *part) {
 	p.hotAt = -1
 	t.list = append(t.list, p)
-	t.byKey[p.state.key] = p
+	if k := p.state.key; p.state.standing == departed {
+		t.lent[k] = append(t.lent[k], p)
+	} else {
+		t.byKey[k] = p
+	}
 	t.byRef[p.state.ref] = p
 	p.topic.parts++
 	t.setHot(p)
@@ -93,7 +114,11 @@ func (t *table) add(p *part) {
 // drop unlinks p. Its rows must have been released from their entries before.
 func (t *table) drop(p *part) {
 	t.unlinkHot(p)
-	delete(t.byKey, p.state.key)
+	if k := p.state.key; p.state.standing != departed {
+		delete(t.byKey, k)
+	} else if t.lent[k] = slices.DeleteFunc(t.lent[k], func(q *part) bool { return q == p }); len(t.lent[k]) == 0 {
+		delete(t.lent, k)
+	}
 	delete(t.byRef, p.state.ref)
 	p.gone = true
 	if len(t.byRef) < len(t.list)/2 {

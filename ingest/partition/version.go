@@ -10,7 +10,8 @@ import (
 // Version is the newest of the state machine's versions that this binary knows.
 // Version 2 has the commands that delete and compact: Collected, MoveLogStarts,
 // MarkCleaned, and CommitRun with Garbage or a run that tells its Bytes. Version 3 has
-// transactions: BeginTransaction and EndTransaction. Version 4 has Copy.
+// transactions: BeginTransaction and EndTransaction. Version 4 has Copy, and the commands
+// of moves.
 //
 // A replica stops at an item that it does not know, and an older binary knows no
 // newer ones. So brokers register with this number, and a leader proposes what is
@@ -31,7 +32,7 @@ func recentRow(r *format.RunRow) bool { return r.Bytes != 0 || r.Scattered != 0 
 // commandVersion is the version that has a command.
 func commandVersion(cmd any) int {
 	switch c := cmd.(type) {
-	case *Copy:
+	case *Copy, moveCommand:
 		return 4
 	case *BeginTransaction, *EndTransaction:
 		return 3

@@ -24,6 +24,9 @@ type Round struct {
 	// if need be empty, since it has the producer's last sequence number. nil: nobody
 	// learns of producers from the log.
 	LastOf func(producer int64) (offset int64, ok bool)
+	// Partial: the log has older records that do not come through the filter. Tombstones and
+	// markers stay, since they may speak of those.
+	Partial bool
 	// Bugs are for tests.
 	Bugs Bugs
 }
@@ -94,7 +97,7 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 		return nil, err
 	}
 	horizon, waits := b.DeleteHorizon()
-	due := waits && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
+	due := waits && !f.r.Partial && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
 	v, err := f.judge(b, due)
 	switch {
 	case err != nil:

@@ -100,3 +100,15 @@ type Manifest struct {
 	// TieredIndex is the last Raft index that is in the store.
 	TieredIndex uint64
 }
+
+// Loan is a stretch of a partition's log that lies in the objects of a shard that the partition
+// has left. It begins where the loan before it ends.
+type Loan struct {
+	Shard uint32
+	// Ref is the number that the partition had there.
+	Ref PartitionRef
+	// End is the first offset behind the stretch.
+	End int64
+	// TieredIndex is that of the shard's first manifest that has all of it.
+	TieredIndex uint64
+}

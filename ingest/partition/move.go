@@ -1,0 +1,368 @@
+package partition
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+)
+
+// ErrMoving: the partition or slot is on its way to or from another shard, or has gone there.
+var ErrMoving = errors.New("partition: is moving to another shard")
+
+const (
+	// MaxParcel bounds the state that one move carries, in bytes.
+	MaxParcel = 32 << 20
+	// MaxLoans bounds the former shards in whose objects a partition's records lie.
+	MaxLoans = 1024
+)
+
+// The commands of a move; the package comment tells how they go together.
+type (
+	// Freeze ends all changes of up to MaxMoves partitions, and of coordinator slots, until a
+	// Decide. One move leaves a shard at a time. Result: uint64, the move's number.
+	Freeze struct {
+		To uint32
+		// EpochStep is added to the partitions' epoch bases in the target.
+		EpochStep int32
+		Keys      []Key
+		Slots     []uint32
+	}
+	// Adopt takes in a copy of what another shard has frozen. Nobody sees it before a Conclude.
+	// One move arrives at a time, and none twice. Result: nil.
+	Adopt struct {
+		Transfer
+		Parcel []byte // of Moves.Parcel
+	}
+	// Decide ends a freeze for good: the shard gives all of it away, or goes on with it. Of a
+	// move that is decided it changes nothing. Result: bool, whether the move was given.
+	Decide struct {
+		Transfer
+		Give bool
+	}
+	// Conclude carries out in the target what the source has decided. Result: nil.
+	Conclude struct {
+		Transfer
+		Given bool
+	}
+	// ForgetTopic drops all that the shard has of a deleted topic, also what is moving or
+	// lent. Result: nil.
+	ForgetTopic struct{ Topic metadata.TopicID }
+)
+
+// Transfer names a move: by the shard at its other end, and the number that its source gave it,
+// from 1 on. The zero Transfer is none.
+type Transfer struct {
+	Shard  uint32
+	Number uint64
+}
+
+// standing is what a partition or a slot is to its shard.
+type standing uint8
+
+const (
+	settled  standing = iota
+	leaving           // frozen: it is read, and not changed
+	arriving          // adopted: it is neither
+	departed          // given away: of a partition, what it has in the store is still kept
+)
+
+// moves is what a shard remembers of moves. Its maps are replaced, never changed: images share them.
+type moves struct {
+	last      uint64 // number of the newest freeze
+	out, in   Transfer
+	epochStep int32 // of out
+	// By the other shard, the number of the last move that was given to it, and adopted from it.
+	gave, took map[uint32]uint64
+	// used: the shard has taken part in one.
+	used bool
+}
+
+func noted(m map[uint32]uint64, t Transfer) map[uint32]uint64 {
+	next := maps.Collect(maps.All(m))
+	next[t.Shard] = t.Number
+	return next
+}
+
+// moveCommand is one of the commands above.
+type moveCommand interface {
+	append(b []byte) ([]byte, itemKind)
+	apply(s *Set) (any, error)
+}
+
+func (c *Freeze) apply(s *Set) (any, error) {
+	a := &s.applied
+	if a.moves.out != (Transfer{}) {
+		return nil, fmt.Errorf("freeze: move %d is not decided: %w", a.moves.out.Number, ErrMoving)
+	}
+	for _, k := range c.Keys {
+		if p := a.parts.byKey[k]; p == nil || p.state.standing != settled || len(p.state.loans) >= MaxLoans {
+			return nil, fmt.Errorf("freeze partition %x/%d: it is not here, or has moved too often: %w", k.Topic, k.Partition, ErrMoving)
+		}
+	}
+	for _, slot := range c.Slots {
+		if err := a.slots.writable(slot); err != nil {
+			return nil, err
+		}
+	}
+	for _, k := range c.Keys {
+		a.parts.byKey[k].own(a.parts.gen).standing = leaving
+	}
+	for _, slot := range c.Slots {
+		a.slots.stand(slot, leaving)
+	}
+	a.moves.last++
+	a.moves.out, a.moves.epochStep = Transfer{c.To, a.moves.last}, c.EpochStep
+	return a.moves.last, nil
+}
+
+func (c *Decide) apply(s *Set) (any, error) {
+	a := &s.applied
+	if c.Transfer != a.moves.out {
+		return a.moves.gave[c.Shard] == c.Number, nil
+	}
+	frozen := a.parts.standing(leaving)
+	give := c.Give && !slices.ContainsFunc(frozen, func(p *part) bool { return p.state.tail.rows > 0 })
+	for _, p := range frozen {
+		if s.changes.touch(p); give {
+			a.lend(p, c.Shard, stepped(p.state.epochBase, int64(a.moves.epochStep)))
+		} else {
+			p.own(a.parts.gen).standing = settled
+		}
+	}
+	if a.slots.resolve(leaving, !give); give {
+		a.moves.gave = noted(a.moves.gave, c.Transfer)
+	}
+	a.moves.out, a.moves.epochStep = Transfer{}, 0
+	return give, nil
+}
+
+// stepped is an epoch base in another shard. It is never 0, which rows do not tell from none.
+func stepped(base int32, step int64) int32 {
+	return int32(min(max(int64(base)+step, 1), math.MaxInt32))
+}
+
+// lend makes of a partition without a tail what stays of it when it has gone to heir, with
+// that epoch base. What stayed of it earlier and lends nothing any more goes.
+func (a *applied) lend(p *part, heir uint32, base int32) {
+	a.expiry.drop(p)
+	st := p.own(a.parts.gen)
+	st.standing, st.heir, st.epochBase = departed, heir, base
+	st.producers, st.transactions, st.epochs, p.producerAt = producers{}, nil, nil, nil
+	delete(a.parts.byKey, st.key)
+	for _, old := range slices.Clone(a.parts.lent[st.key]) {
+		if old.state.logStart == old.state.logEnd {
+			a.parts.drop(old)
+		}
+	}
+	a.parts.lent[st.key] = append(a.parts.lent[st.key], p)
+}
+
+func (c *Adopt) apply(s *Set) (any, error) {
+	a, parcel := &s.applied, newApplied(c.Shard)
+	if a.moves.in != (Transfer{}) || c.Number <= a.moves.took[c.Shard] {
+		return nil, fmt.Errorf("adopt move %d of shard %d: it has come before, or another one is here: %w", c.Number, c.Shard, ErrMoving)
+	}
+	if err := cmp.Or(parcel.decode(&decoder{buf: c.Parcel}), a.roomFor(&parcel)); err != nil {
+		return nil, fmt.Errorf("adopt move %d of shard %d: %w", c.Number, c.Shard, err)
+	}
+	for _, p := range parcel.parts.list {
+		a.graft(p)
+	}
+	for slot, st := range parcel.slots.byNumber {
+		st.standing = arriving
+		a.slots.set(slot, st)
+	}
+	a.moves.in, a.moves.took = c.Transfer, noted(a.moves.took, c.Transfer)
+	return nil, nil
+}
+
+// roomFor says why the shard cannot take a parcel in.
+func (a *applied) roomFor(parcel *applied) error {
+	if parcel.tails.rows > 0 || len(parcel.parts.lent) > 0 || a.parts.nextRef == 0 || uint64(a.parts.nextRef)+uint64(len(parcel.parts.list)) >= math.MaxUint32 {
+		return ErrInvalidCommand
+	}
+	if slices.ContainsFunc(parcel.parts.list, func(p *part) bool { return a.parts.byKey[p.state.key] != nil }) {
+		return ErrPartitionExists
+	}
+	for slot := range parcel.slots.byNumber {
+		if own, ok := a.slots.byNumber[slot]; ok && own.standing != departed {
+			return ErrPartitionExists
+		}
+	}
+	if a.slots.bytes+parcel.slots.bytes > MaxCoordinatorBytes {
+		return ErrCoordinatorFull
+	}
+	return nil
+}
+
+// graft takes a partition out of a parcel, under a new number. Its producers count as heard of
+// now: the clocks of two shards do not compare.
+func (a *applied) graft(p *part) {
+	st, theirs := p.state, p.topic.cur
+	st.ref, st.standing, p.hw = a.parts.nextRef, arriving, st.logEnd
+	a.parts.nextRef++
+	if p.topic = a.parts.topics[theirs.id]; p.topic == nil {
+		p.topic = a.parts.addTopic(theirs)
+	} else if p.topic.cur.revision < theirs.revision {
+		p.topic.cur = theirs
+	}
+	for i := range st.producers.count {
+		st.producers.at(i).lastTime = a.clock.now
+		a.expiry.add(p, st.producers.at(i))
+	}
+	if t := st.transactions; t != nil {
+		a.expiry.open += len(t.open)
+	}
+	a.parts.add(p)
+}
+
+func (c *Conclude) apply(s *Set) (any, error) {
+	a := &s.applied
+	if c.Transfer != a.moves.in {
+		return nil, nil
+	}
+	for _, p := range a.parts.standing(arriving) {
+		if s.changes.touch(p); c.Given {
+			p.own(a.parts.gen).standing = settled
+		} else {
+			a.remove(p)
+		}
+	}
+	a.slots.resolve(arriving, c.Given)
+	a.moves.in = Transfer{}
+	return nil, nil
+}
+
+func (c *ForgetTopic) apply(s *Set) (any, error) {
+	if tp := s.applied.parts.topics[c.Topic]; tp != nil {
+		for _, p := range s.applied.parts.where(func(p *part) bool { return p.topic == tp }) {
+			s.applyDelete(p)
+		}
+	}
+	return nil, nil
+}
+
+// where lists the partitions of which something is true, by number.
+func (t *table) where(is func(*part) bool) (list []*part) {
+	for _, p := range t.list {
+		if !p.gone && is(p) {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func (t *table) standing(is standing) []*part {
+	return t.where(func(p *part) bool { return p.state.standing == is })
+}
+
+// frozen tells whether an item would change a partition that is leaving.
+func (a *applied) frozen(it *item) bool {
+	if a.moves.out.Number == 0 {
+		return false
+	}
+	p := a.parts.byRef[it.ref]
+	return p != nil && p.state.standing == leaving
+}
+
+// writable says why a slot takes no writes.
+func (l *slots) writable(slot uint32) error {
+	if l.byNumber[slot].standing != settled {
+		return fmt.Errorf("coordinator slot %d: %w", slot, ErrMoving)
+	}
+	return nil
+}
+
+// stand changes a slot's standing. Nothing else stays of one that has departed.
+func (l *slots) stand(slot uint32, now standing) {
+	st := l.byNumber[slot]
+	if st.standing = now; now == departed {
+		st = slotState{standing: departed}
+	}
+	l.set(slot, st)
+}
+
+// resolve ends the move of the slots that are leaving, or arriving.
+func (l *slots) resolve(moving standing, stay bool) {
+	for slot, st := range l.byNumber {
+		switch {
+		case st.standing != moving:
+		case stay:
+			l.stand(slot, settled)
+		default:
+			l.stand(slot, departed)
+		}
+	}
+}
+
+// Moves is what a Set tells of moves. Any goroutine may use it.
+type Moves struct{ s *Set }
+
+// MovesOf returns them.
+func MovesOf(s *Set) Moves { return Moves{s} }
+
+// Pending returns the move that is frozen here, and the one that is adopted and not concluded.
+func (m Moves) Pending() (out, in Transfer) {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	return m.s.applied.moves.out, m.s.applied.moves.in
+}
+
+// Any tells whether the shard has ever taken part in a move.
+func (m Moves) Any() bool {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	return m.s.applied.moves.used
+}
+
+// Moving tells whether a partition is leaving or arriving, or has gone.
+func (m Moves) Moving(k Key) bool {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	if p := m.s.applied.parts.byKey[k]; p != nil {
+		return p.state.standing != settled
+	}
+	return m.s.applied.parts.lent[k] != nil
+}
+
+// Lent is what stays of a partition that was given away.
+type Lent struct {
+	Key   Key
+	Topic string
+	Ref   format.PartitionRef
+	// The offsets [LogStart, End) are kept for it.
+	LogStart, End int64
+	// Heir is the shard that it went to, with EpochBase: this one, if it is back. It is 0 for
+	// all but its last stay, and while it is arriving again.
+	Heir      uint32
+	EpochBase int32
+}
+
+// Lent lists them by number.
+func (m Moves) Lent() (list []Lent) {
+	m.s.mu.RLock()
+	t := &m.s.applied.parts
+	for k, stays := range t.lent {
+		for i, p := range stays {
+			st := p.state
+			l := Lent{Key: k, Topic: p.topic.cur.name, Ref: st.ref, LogStart: st.logStart, End: st.logEnd}
+			switch back := t.byKey[k]; {
+			case i < len(stays)-1:
+			case back == nil:
+				l.Heir, l.EpochBase = st.heir, st.epochBase
+			case back.state.standing != arriving:
+				l.Heir, l.EpochBase = m.s.opt.Shard, back.state.epochBase
+			}
+			list = append(list, l)
+		}
+	}
+	m.s.mu.RUnlock()
+	slices.SortFunc(list, func(a, b Lent) int { return cmp.Compare(a.Ref, b.Ref) })
+	return list
+}
