@@ -69,6 +69,11 @@ upgrade: ## rolling upgrade and rolling restart without an error for clients (ne
 alerts: ## the alerts by promtool, then alerts and dashboards against a cluster with faults (needs prometheus)
 	$(CHAOS) -run TestAlert
 
+.PHONY: elastic
+elastic: ## from three brokers to six and back under load; partitions move while brokers die; 1,000 simulated worlds of moves
+	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestMovesWhileBrokersDie' ./localstack/faults
+	$(GO) test -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
+
 transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults
 

@@ -62,8 +62,8 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 		op.finish()
 		return
 	}
-	// A partition that was created just now may not be in its shard's state yet.
-	// The others do not wait for it.
+	// A partition that was created just now may not be in its shard's state yet, and one
+	// that moves takes nothing for a moment. The others do not wait for them.
 	var groups []produceGroup
 	var late bool
 	if mirrored.Marked(req) {
@@ -80,7 +80,7 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 	op.propose(groups)
 	op.join()
 	if late {
-		groups, _ = op.gate(&patience{most: creationWait})
+		groups, _ = op.gate(&patience{most: creationWait, writes: true})
 		op.propose(groups)
 		op.join()
 	}
@@ -278,7 +278,7 @@ func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPar
 		return partition.Produce{}, where, err
 	}
 	v, ok := where.replica.State().View(where.key)
-	if !ok && wait == nil {
+	if ok = ok && !v.Frozen; !ok && wait == nil {
 		return partition.Produce{}, where, errLate
 	}
 	if !ok {
@@ -541,7 +541,7 @@ func (op *produceOp) fill(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTop
 			p.ErrorRecords = append(p.ErrorRecords, er)
 		}
 	}
-	if p.ErrorCode != kerr.NotLeaderForPartition.Code {
+	if p.ErrorCode != kerr.NotLeaderForPartition.Code || errors.Is(res.err, partition.ErrMoving) { // nobody knows yet where to
 		return
 	}
 	if op.place == nil {

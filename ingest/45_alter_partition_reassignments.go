@@ -1,6 +1,8 @@
 package ingest
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"slices"
 
@@ -9,15 +11,15 @@ import (
 
 	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
+	"thermocline/metadata"
 )
 
 // AlterPartitionReassignments v0-1.
 //
-// A partition's replicas are those of its shard, which the cluster places.
-// What a request asks for is accepted when it is so already, in any order;
-// anything else is INVALID_REPLICA_ASSIGNMENT. Null replicas cancel a
-// reassignment: there never is one. v1 adds whether the number of replicas may
-// change.
+// A partition's replicas are those of its shard: it moves to one that is on the brokers asked for,
+// and led by the first of them, which is made if need be. With a partition of __consumer_offsets
+// moves its coordinator slot. Null replicas cancel a move that is not decided yet. v1 adds whether
+// the number of replicas may change: here it never does.
 func alterPartitionReassignmentsAPI(s *topicHandler) wire.API {
 	return wire.Handle(wire.API{Key: 45, Name: "AlterPartitionReassignments", Max: 1}, kmsg.NewPtrAlterPartitionAssignmentsRequest, s.handleAlterPartitionReassignments)
 }
@@ -27,37 +29,61 @@ func (s *topicHandler) handleAlterPartitionReassignments(r *wire.Request, req *k
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	no := denied(r, acl.Alter, acl.Cluster)
 	resp.ErrorCode, resp.ErrorMessage = code(no), message(no)
-	place := newPlacement(s.cluster)
-	for i := range req.Topics {
-		t := &req.Topics[i]
-		rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
-		rt.Topic = t.Topic
-		for _, p := range t.Partitions {
-			err := no
-			if err == nil {
-				err = s.reassign(place, t.Topic, p.Partition, p.Replicas)
+	r.GoFor(adminWait(req.TimeoutMillis), func(ctx context.Context) {
+		for i := range req.Topics {
+			rt := kmsg.NewAlterPartitionAssignmentsResponseTopic()
+			rt.Topic = req.Topics[i].Topic
+			errs := slices.Repeat([]error{no}, len(req.Topics[i].Partitions))
+			if no == nil {
+				errs = s.reassign(ctx, &req.Topics[i])
 			}
-			rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			rp.Partition, rp.ErrorCode, rp.ErrorMessage = p.Partition, code(err), message(err)
-			rt.Partitions = append(rt.Partitions, rp)
+			for j, err := range errs {
+				rp := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
+				rp.Partition, rp.ErrorCode, rp.ErrorMessage = req.Topics[i].Partitions[j].Partition, code(err), message(err)
+				rt.Partitions = append(rt.Partitions, rp)
+			}
+			resp.Topics = append(resp.Topics, rt)
 		}
-		resp.Topics = append(resp.Topics, rt)
-	}
-	r.Finish(resp)
+		r.Finish(resp)
+	})
 }
 
-func (s *topicHandler) reassign(place *placement, topic string, p int32, replicas []int32) error {
-	id, err := s.shardOf(topic, p)
+// reassign asks for the moves of one topic's partitions with one write, and tells the fate of each.
+func (s *topicHandler) reassign(ctx context.Context, t *kmsg.AlterPartitionAssignmentsRequestTopic) []error {
+	row, err := s.changes.FindTopic(ctx, t.Topic)
+	errs := slices.Repeat([]error{err}, len(t.Partitions))
 	if err != nil {
-		return err
+		return errs
 	}
-	if replicas == nil {
-		return refuse(kerr.NoReassignmentInProgress, "no reassignment is in progress")
+	place, moves := newPlacement(s.cluster), map[int32]metadata.ShardID{}
+	for i, p := range t.Partitions {
+		var to metadata.ShardID
+		if to, errs[i] = s.destination(ctx, place, row, p.Partition, p.Replicas); errs[i] == nil && to != row.Wanted[p.Partition] {
+			moves[p.Partition] = to
+		}
 	}
-	now := slices.Sorted(slices.Values(place.of(id).replicas))
-	if !slices.Equal(slices.Sorted(slices.Values(replicas)), now) {
-		return refuse(kerr.InvalidReplicaAssignment,
-			fmt.Sprintf("expected the replicas of the partition's shard, %v, found %v: replicas are placed per shard, by the cluster", now, replicas))
+	if len(moves) > 0 {
+		err = s.changes.Relocate(ctx, row, moves)
 	}
-	return nil
+	for i := range errs {
+		errs[i] = cmp.Or(errs[i], err)
+	}
+	return errs
+}
+
+// destination is the shard that a partition is to move to; 0 if it is to stay.
+func (s *topicHandler) destination(ctx context.Context, place *placement, row *metadata.Topic, p int32, replicas []int32) (metadata.ShardID, error) {
+	switch {
+	case row.ShardOf(p) == 0:
+		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("topic %s has no partition %d", row.Name, p))
+	case replicas == nil && row.Wanted[p] == 0:
+		return 0, refuse(kerr.NoReassignmentInProgress, "no reassignment is in progress")
+	case replicas == nil || slices.Equal(replicas, place.of(row.Shards[p]).replicas):
+		return 0, nil
+	}
+	brokers := make([]metadata.BrokerID, len(replicas))
+	for i, id := range replicas {
+		brokers[i] = metadata.BrokerID(id)
+	}
+	return s.changes.ShardOn(ctx, row, brokers)
 }

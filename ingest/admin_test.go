@@ -120,8 +120,8 @@ func TestReassignments(t *testing.T) {
 		replicas []int32
 		want     int16
 	}{
-		{"t", 0, []int32{1, 2, 3}, 0}, {"t", 0, []int32{3, 1, 2}, 0}, {"t", 0, nil, kerr.NoReassignmentInProgress.Code},
-		{"t", 0, []int32{1, 2}, invalid}, {"t", 0, []int32{1, 2, 2}, invalid}, {"t", 0, []int32{1, 2, 4}, invalid}, {"t", 0, []int32{}, invalid},
+		{"t", 0, []int32{1, 2, 3}, 0}, {"t", 0, nil, kerr.NoReassignmentInProgress.Code},
+		{"t", 0, []int32{1, 2, 4}, invalid}, {"t", 0, []int32{}, invalid},
 		{"t", 1, []int32{1, 2, 3}, kerr.UnknownTopicOrPartition.Code}, {"nope", 0, nil, kerr.UnknownTopicOrPartition.Code},
 	} {
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()

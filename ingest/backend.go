@@ -7,6 +7,7 @@ import (
 	"thermocline/index"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 	"thermocline/wal/shard"
 )
 
@@ -84,6 +85,13 @@ type TopicChanges interface {
 	// TransferLeader asks the shard's leader, if that is this broker, to hand
 	// over to another replica. It does not wait.
 	TransferLeader(id metadata.ShardID, to metadata.BrokerID)
+	// ShardOn finds or makes a shard on these brokers, led by the first, for a partition of
+	// the topic. controller.ErrAssignment says why there is none.
+	ShardOn(ctx context.Context, t *metadata.Topic, brokers []metadata.BrokerID) (metadata.ShardID, error)
+	// Relocate has partitions moved to shards; to shard 0 cancels a move. It does not wait.
+	Relocate(ctx context.Context, t *metadata.Topic, to map[int32]metadata.ShardID) error
+	// Report tells what is where, and what moves; false on a reader.
+	Report() (controller.Report, bool)
 }
 
 // ConfigChanges change what is set at run time.

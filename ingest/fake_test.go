@@ -22,6 +22,7 @@ import (
 	"thermocline/ingest/wire"
 	"thermocline/ingest/wire/wiretest"
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 	"thermocline/tiering/format"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
@@ -319,6 +320,17 @@ func (c *fakeCluster) TransferLeader(id metadata.ShardID, to metadata.BrokerID) 
 	defer c.mu.Unlock()
 	c.leaders[id] = to
 }
+
+// Nothing moves here: package cmd/broker has the tests in which something does.
+func (c *fakeCluster) ShardOn(context.Context, *metadata.Topic, []metadata.BrokerID) (metadata.ShardID, error) {
+	return 0, controller.ErrAssignment
+}
+
+func (c *fakeCluster) Relocate(context.Context, *metadata.Topic, map[int32]metadata.ShardID) error {
+	return controller.ErrAssignment
+}
+
+func (c *fakeCluster) Report() (controller.Report, bool) { return controller.Report{}, false }
 
 func (c *fakeCluster) AllocateProducerID(context.Context) (int64, error) {
 	c.mu.Lock()

@@ -164,7 +164,7 @@ func (plan *fetchPlan) examine(f *fetched, maxBytes int, minOne bool) (waits boo
 	if err != nil {
 		f.err = fetchCode(err)
 		f.hw, f.lso, f.logStart = -1, -1, -1
-		if f.err == kerr.NotLeaderForPartition.Code || f.err == kerr.FencedLeaderEpoch.Code {
+		if f.err == kerr.NotLeaderForPartition.Code && !errors.Is(err, partition.ErrMoving) || f.err == kerr.FencedLeaderEpoch.Code {
 			plan.leaderOf(f)
 		}
 	}
@@ -191,8 +191,8 @@ func (plan *fetchPlan) locate(f *fetched, v *partition.View) error {
 	if err != nil {
 		return err
 	}
-	if plan.session != nil && p.watching != row.ID {
-		plan.session.watched = false // the topic was made anew
+	if plan.session != nil && (p.watching != row.ID || p.watchedIn != row.ShardOf(p.partition)) {
+		plan.session.watched = false // the topic was made anew, or the partition has moved
 	}
 	if plan.srv.cfg.Leaders != nil {
 		return plan.locateStored(f, row, v)
@@ -206,7 +206,7 @@ func (plan *fetchPlan) locate(f *fetched, v *partition.View) error {
 	now, ok := f.where.replica.State().View(f.where.key)
 	if !ok {
 		// Only a leader knows that it is not there: another replica may be behind.
-		return cmp.Or(f.where.leads(), error(kerr.UnknownTopicOrPartition))
+		return cmp.Or(f.where.leads(), f.where.missing())
 	}
 	*v = now
 	return nil

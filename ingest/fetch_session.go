@@ -38,7 +38,8 @@ type fetchPart struct {
 	lastEpoch   int32 // of the last record fetched, -1: do not check
 	// watching is the topic that its Waiter was subscribed for: a name may be
 	// given to another one.
-	watching metadata.TopicID
+	watching  metadata.TopicID
+	watchedIn metadata.ShardID
 
 	told                      bool
 	toldHW, toldLSO, toldFrom int64

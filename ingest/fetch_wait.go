@@ -150,7 +150,7 @@ func (op *fetchOp) subscribe(w *partition.Waiter) bool {
 		} else if !t.replica.State().Subscribe(w, t.key) {
 			return false
 		}
-		p.watching = row.ID
+		p.watching, p.watchedIn = row.ID, t.shard
 	}
 	return true
 }

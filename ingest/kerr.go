@@ -8,6 +8,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
@@ -34,6 +35,7 @@ var kerrTable = []struct {
 	{batch.ErrTruncated, kerr.CorruptMessage},
 
 	{partition.ErrNotNextOffset, kerr.NotLeaderForPartition},
+	{partition.ErrMoving, kerr.NotLeaderForPartition},
 	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
 	{partition.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
 	{partition.ErrFencedProducer, kerr.InvalidProducerEpoch},
@@ -68,6 +70,7 @@ var kerrTable = []struct {
 	{metadata.ErrTooLarge, kerr.InvalidPartitions},
 	{metadata.ErrFenced, kerr.RequestTimedOut},
 	{metadata.ErrUnavailable, kerr.RequestTimedOut},
+	{controller.ErrAssignment, kerr.InvalidReplicaAssignment},
 	{ErrNoShards, kerr.BrokerNotAvailable},
 
 	{object.ErrUnavailable, kerr.KafkaStorageError},

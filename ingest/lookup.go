@@ -23,7 +23,7 @@ func looked(t *target, look func(v *partition.View) (listed, error)) (listed, er
 	for attempt := 1; ; attempt++ {
 		v, ok := t.replica.State().View(t.key)
 		if !ok {
-			return notListed, partition.ErrUnknownPartition
+			return notListed, t.missing()
 		}
 		found, err := look(&v)
 		if err == nil {
@@ -115,7 +115,7 @@ func (s *partitions) epochEnd(ctx context.Context, t *target, v *partition.View,
 	}
 	now, ok := t.replica.State().View(t.key)
 	if !ok {
-		return -1, -1, partition.ErrUnknownPartition
+		return -1, -1, t.missing()
 	}
 	*v = now
 	if found, end, ok := v.EpochEnd(epoch); ok {

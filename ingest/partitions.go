@@ -92,28 +92,46 @@ func (t *target) leads() error {
 	return kerr.NotLeaderForPartition
 }
 
-// viewOf returns the partition's view. A partition that has its row but is not
-// in its shard's state yet was created just now: it is waited for until the
-// patience is used up.
+// viewOf returns the view of a partition that is led here. One that has its row but is not in its
+// shard's state was created just now, or is moving, and who writes can do nothing with one that is
+// frozen: these are waited for until the patience is used up. t follows a move.
 func (s *partitions) viewOf(ctx context.Context, t *target, p *patience) (partition.View, error) {
 	for {
 		v, ok := t.replica.State().View(t.key)
-		if ok {
+		if ok && !(v.Frozen && p.writes) {
 			return v, nil
 		}
 		if !p.pause(ctx, creationPoll) {
-			return v, kerr.UnknownTopicOrPartition
+			return v, t.missing()
 		}
-		if _, ok := s.cluster.TopicByID(t.row.ID); !ok {
+		row, ok := s.cluster.TopicByID(t.row.ID)
+		if !ok {
 			return v, kerr.UnknownTopicOrPartition // deleted meanwhile
 		}
+		var err error
+		if *t, err = s.locate(row, t.key.Partition); err == nil {
+			err = t.leads()
+		}
+		if err != nil {
+			return v, err
+		}
 	}
+}
+
+// missing says why the replica does not serve the partition.
+func (t *target) missing() error {
+	if partition.MovesOf(t.replica.State()).Moving(t.key) {
+		return partition.ErrMoving
+	}
+	return kerr.UnknownTopicOrPartition
 }
 
 // patience is how long one request may wait in all for what should come soon.
 type patience struct {
 	most time.Duration
 	end  time.Time
+	// writes: it waits for a partition that is frozen, too.
+	writes bool
 }
 
 // pause waits for d and returns true, or returns false when patience or ctx has ended.

@@ -50,11 +50,8 @@ func (p *placement) of(id metadata.ShardID) *placed {
 	if !ok {
 		return at
 	}
-	for _, r := range shard.Replicas {
-		at.replicas = append(at.replicas, int32(r.Broker))
-	}
-	if i := slices.Index(at.replicas, int32(shard.Home)); i > 0 {
-		at.replicas[0], at.replicas[i] = at.replicas[i], at.replicas[0]
+	for _, b := range shard.Brokers() {
+		at.replicas = append(at.replicas, int32(b))
 	}
 	set := p.view.InSync(id)
 	for _, b := range at.replicas {

@@ -80,7 +80,7 @@ func (s *Server) apis() []wire.API {
 		describeProducersAPI(s.logs), describeLogDirsAPI(s.logs), alterReplicaLogDirsAPI(s.logs),
 		metadataAPI(s.topics), describeClusterAPI(s.topics), describeTopicPartitionsAPI(s.topics),
 		createTopicsAPI(s.topics), deleteTopicsAPI(s.topics), createPartitionsAPI(s.topics),
-		electLeadersAPI(s.topics), alterPartitionReassignmentsAPI(s.topics),
+		electLeadersAPI(s.topics), alterPartitionReassignmentsAPI(s.topics), listPartitionReassignmentsAPI(s.topics),
 		findCoordinatorAPI(s.groups), joinGroupAPI(s.groups), syncGroupAPI(s.groups), heartbeatAPI(s.groups),
 		leaveGroupAPI(s.groups), offsetCommitAPI(s.groups), offsetFetchAPI(s.groups), offsetDeleteAPI(s.groups),
 		describeGroupsAPI(s.groups), listGroupsAPI(s.groups), deleteGroupsAPI(s.groups),

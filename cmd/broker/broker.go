@@ -121,6 +121,7 @@ type storage struct {
 	uploads *archive.Guarded
 	cold    object.Store
 	marker  *marker.Marker
+	newest  *archive.Newest
 }
 
 // Start starts a broker and returns once it takes part: its log is recovered,
@@ -276,7 +277,7 @@ const Version = "0.1.0"
 func (b *Broker) startOffice() error {
 	var err error
 	b.office, err = controller.New(controller.Config{
-		Store: b.store, View: b.view, Registration: b.registration,
+		Store: b.store, View: b.view, Registration: b.registration, Wishes: b.wishes,
 		InitialBrokers: b.cfg.ClusterBrokers, ShardsPerBroker: b.cfg.ShardsPerBroker, ShardReplicas: b.cfg.ShardReplicas,
 		Logger: b.log,
 	})

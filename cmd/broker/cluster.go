@@ -17,6 +17,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/wal/shard"
+	"thermocline/wal/transport"
 )
 
 // producerIDBlock is how many producer ids one committed entry takes.
@@ -31,6 +32,9 @@ type cluster struct {
 	topics   *controller.Topics
 	replicas *replica.Replicas
 	store    metadata.Store
+	office   *controller.Controller // nil on a reader
+	wishes   func() controller.Wishes
+	lines    transport.Options
 	readers
 	// leaders and own, its registration, are set on a reader.
 	leaders *reader.Leaders
@@ -314,6 +318,9 @@ func (c *cluster) AllocateProducerID(ctx context.Context) (int64, error) {
 func (c *cluster) takeBlock(ctx context.Context) (int64, error) {
 	if c.leaders != nil {
 		return c.leaders.ProducerIDs(ctx)
+	}
+	if len(c.replicas.Led()) == 0 {
+		return c.borrowProducerIDs(ctx)
 	}
 	return takeProducerIDs(ctx, c.replicas)
 }

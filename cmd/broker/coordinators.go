@@ -18,6 +18,8 @@ import (
 type coordinators struct {
 	groups       *coordinator.Groups
 	transactions transactions
+	// lines are how other brokers are asked.
+	lines transport.Options
 }
 
 // transactions are coordinated here, and spoken of with other brokers: together that is
@@ -31,6 +33,7 @@ type transactions struct {
 // makeCoordinators makes them without slots. Other brokers are asked over lines.
 func (b *Broker) makeCoordinators(lines transport.Options) {
 	c := &b.coordinators
+	c.lines = lines
 	c.groups = coordinator.GroupsOf(b.view, b.settings, b.log)
 	t := &c.transactions
 	t.peers = accord.NewPeers(lines)

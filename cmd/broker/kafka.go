@@ -25,6 +25,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 		return err
 	}
 	c := &cluster{self: b.id, view: b.view, readers: readers{view: b.view}, topics: topics, replicas: b.replicas, store: b.store, leaders: b.leaders}
+	c.office, c.wishes, c.lines = b.office, b.wishes, b.coordinators.lines
 	if b.leaders != nil {
 		c.own = b.registration.Broker
 	} else {

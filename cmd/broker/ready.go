@@ -22,7 +22,7 @@ func (b *Broker) Ready() error {
 	}
 	reasons := b.outside()
 	rows := b.view.Cluster().Replicas(b.replica)
-	if len(rows) == 0 && len(reasons) == 0 {
+	if len(b.view.Cluster().Shards) == 0 { // later, one that is new or drained does all that is asked of it without any
 		return fmt.Errorf("broker %d: no shard is placed here yet; %d of %d brokers are registered", b.id, len(b.view.Cluster().Brokers), b.cfg.ClusterBrokers)
 	}
 	for _, row := range rows {
@@ -50,11 +50,13 @@ func (b *Broker) Ready() error {
 	return errors.Join(append(damage, reasons...)...)
 }
 
-// gains tells that a shard is to get one more replica here, while this broker takes
-// part in others: they are served as before, and clients need it for them.
+// gains tells that a shard's replica is moving here, or that it is to get one more while this broker
+// takes part in others: they are served as before, and clients need it for them.
 func (b *Broker) gains(row *metadata.Shard, rows []*metadata.Shard) bool {
-	return row.Replacing != nil && row.Replacing.Adds() && !row.Has(b.replica) &&
-		slices.ContainsFunc(rows, func(other *metadata.Shard) bool { return other.Has(b.replica) })
+	if _, on := row.On(b.id); on || row.Replacing == nil {
+		return false
+	}
+	return !row.Replacing.Adds() || slices.ContainsFunc(rows, func(other *metadata.Shard) bool { return other.Has(b.replica) })
 }
 
 // lostMajority tells of a shard that cannot have a leader any more: most of its
@@ -127,6 +129,9 @@ func (b *Broker) joining(row *metadata.Shard) error {
 		if s := o.State().Status(); s.Index > 0 {
 			at = fmt.Sprintf("catching up, at index %d", s.Index)
 		}
+	}
+	if !p.Adds() && p.Old.Broker != b.id {
+		return fmt.Errorf("broker %d: shard %d: its replica on broker %d is moving here: %s", b.id, row.ID, p.Old.Broker, at)
 	}
 	if p.Adds() {
 		return fmt.Errorf("broker %d: shard %d: replica %s is joining as one more: %s", b.id, row.ID, b.replica, at)

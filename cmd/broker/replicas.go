@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/insync"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/reconcile"
 	"thermocline/ingest/replacement"
 	"thermocline/ingest/replica"
@@ -29,6 +30,8 @@ func (b *Broker) duties() []replica.Duty {
 	return []replica.Duty{
 		b.reconcile,
 		replica.Hint(b.view, b.store, b.id),
+		replica.TellLoad(b.view, b.store),
+		b.moves,
 		b.sealing.Seal,
 		b.sealing.Warm,
 		b.upkeep.Retain,
@@ -40,16 +43,17 @@ func (b *Broker) duties() []replica.Duty {
 
 // reconcile brings a shard's partitions in line with the topic rows.
 func (b *Broker) reconcile(ctx context.Context, r *replica.Replica, _ uint64) {
-	reconcile.Run(ctx, reconcile.Options{Shard: r.ID, State: r.State(), Propose: r.DoAll, View: b.view, Store: b.store, Logger: r.Log})
+	reconcile.Run(ctx, reconcile.Options{Shard: r.ID, State: r.State(), Moved: partition.MovesOf(r.State()).Any, Propose: r.DoAll, View: b.view, Store: b.store, Logger: r.Log})
 }
 
 // makeReplicas makes what holds this broker's replicas, and what works for them.
 func (b *Broker) makeReplicas(clusterID string) error {
+	b.newest = &archive.Newest{Store: b.cold, View: b.view}
 	// Cold reads have a client, workers and memory of their own, so that they cannot
 	// slow a producer.
 	b.reader = index.NewReader(b.cold, index.Options{
 		Cluster: clusterID, DataBytes: int64(b.cfg.ColdCacheBytes), ReadAheadMax: int64(b.cfg.ColdReadAhead),
-		Connections: b.cfg.ColdConns, Logger: b.log,
+		Connections: b.cfg.ColdConns, Lender: b.newest.Manifest, Logger: b.log,
 	})
 	var disk vfs.FS // a reader has none
 	var recovered map[wal.ShardID]*wal.RecoveredShard
@@ -73,10 +77,13 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	})
 	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.marker.Wait, View: b.view, Rebuilt: b.fail})
 	b.replicas = replica.New(replica.Options{
-		Broker: b.id, Replica: b.replica, View: b.view, InSync: policy,
+		Broker: b.id, Replica: b.replica, View: b.view, Store: b.store, InSync: policy,
 		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Send: b.send,
 		First: func(ctx context.Context, id metadata.ShardID) (shard.First, error) {
 			newest, _ := b.view.SnapshotPointer(id)
+			if row := b.view.Cluster().Shard(id); row != nil && row.Added {
+				return restore.FirstOfAdded(ctx, b.uploads, clusterID, id, newest)
+			}
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},
 		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes) / max(1, b.expectedShards()),

@@ -18,6 +18,7 @@ import (
 	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/clustercmd"
 	"thermocline/cmd/doctor"
 	"thermocline/cmd/manual"
 	"thermocline/cmd/mirror"
@@ -73,6 +74,7 @@ for as long as retention says.
   thermocline certs init                TLS and a first administrator, without internet
   thermocline user add alice            who may log in
   thermocline status                    how a cluster's brokers and shards are
+  thermocline cluster status            what is where, and what moves
   thermocline mirror --from kafka:9092  move in from Kafka
   thermocline doctor --config b.yaml    what is wrong, and what to do
   thermocline restore                   when all brokers are lost: from the bucket
@@ -86,6 +88,7 @@ for as long as retention says.
 		benchCommand(),
 		brokerCommand(),
 		certs.Command(),
+		clustercmd.Command(),
 		configCommand(),
 		consumeCommand(),
 		devCommand(),

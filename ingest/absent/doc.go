@@ -12,7 +12,6 @@ import (
 // APIs lists them.
 func APIs() []wire.API {
 	return []wire.API{
-		listPartitionReassignmentsAPI(),
 		getTelemetrySubscriptionsAPI(), pushTelemetryAPI(),
 	}
 }

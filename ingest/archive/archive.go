@@ -189,6 +189,16 @@ func (a *Archiver) turn(ctx context.Context, wanted func(Shard) bool) {
 	}
 }
 
+// Now stores a snapshot of all that a shard has applied, out of turn, and returns once the
+// metadata point to it, or to a newer one. Any goroutine may call it.
+func (a *Archiver) Now(ctx context.Context, s Shard) error {
+	_, _, err := a.archive(ctx, s)
+	if p, _ := a.o.View.SnapshotPointer(s.ID); errors.Is(err, metadata.ErrFenced) && p.Index >= s.Applied {
+		return nil
+	}
+	return err
+}
+
 // archive stores one shard's snapshot: object, verified; pointer. The Cutter removes it
 // when no cut names it any more.
 func (a *Archiver) archive(ctx context.Context, s Shard) (size int64, index uint64, err error) {

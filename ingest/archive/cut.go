@@ -144,15 +144,29 @@ func LoadShard(ctx context.Context, store object.Store, c *format.Cut, id uint32
 	if !ok {
 		return nil, fmt.Errorf("cut %d has no snapshot of shard %d", c.Number, id)
 	}
-	key := format.ObjectKey(c.Cluster, s.Object.Key())
-	meta, r, err := OpenSnapshot(ctx, store, c.Cluster, s.Object.Key())
+	return load(ctx, store, c.Cluster, s.Object)
+}
+
+// openImage reads the image in a snapshot. Each piece is verified before it is returned.
+func openImage(ctx context.Context, store object.Store, cluster string, name format.Name) (io.Reader, error) {
+	key := format.ObjectKey(cluster, name.Key())
+	meta, r, err := OpenSnapshot(ctx, store, cluster, name.Key())
 	if err != nil {
 		return nil, err
 	}
-	if uint32(meta.Shard) != id || meta.Index != s.Object.Number {
+	if uint32(meta.Shard) != name.Shard || meta.Index != name.Number {
 		return nil, fmt.Errorf("%s: found a snapshot of shard %d at %d: %w", key, meta.Shard, meta.Index, format.ErrCorrupt)
 	}
-	set := partition.NewSet(partition.Options{Shard: id})
+	return r, nil
+}
+
+func load(ctx context.Context, store object.Store, cluster string, name format.Name) (*partition.Set, error) {
+	r, err := openImage(ctx, store, cluster, name)
+	if err != nil {
+		return nil, err
+	}
+	key := format.ObjectKey(cluster, name.Key())
+	set := partition.NewSet(partition.Options{Shard: name.Shard})
 	if err := set.Restore(r); err != nil {
 		return nil, fmt.Errorf("%s: %w", key, err)
 	}

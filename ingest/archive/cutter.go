@@ -68,9 +68,10 @@ type Cutter struct {
 	written, removed, failures atomic.Int64
 
 	// Only Run's goroutine uses the rest.
-	soon   bool // a topic was made or deleted
-	said   time.Time
-	failed bool
+	soon    bool // a topic was made or deleted
+	awaited bool // by a move of partitions
+	said    time.Time
+	failed  bool
 	term
 }
 
@@ -92,7 +93,8 @@ type term struct {
 // known is a cut in the store.
 type known struct {
 	CutInfo
-	owner string
+	owner    string
+	revision int64 // of its rows
 	// snapshots is nil for a cut that cannot be read: it may refer to anything.
 	snapshots map[metadata.ShardID]format.CutSnapshot
 }
@@ -121,6 +123,7 @@ func (c *Cutter) Run(ctx context.Context) {
 		case <-changes.C:
 			d := changes.Take()
 			c.soon = c.soon || d.All || d.Deleted || len(d.Topics) > 0
+			c.awaited = c.awaited || d.Cluster && len(c.o.View.Cluster().Moves) > 0
 		case <-tick.C:
 			c.turn(ctx)
 		}
@@ -136,7 +139,7 @@ func (c *Cutter) turn(ctx context.Context) {
 	if c.now().Sub(c.stepped) < c.pause() {
 		return
 	}
-	c.stepped, c.soon = c.now(), false
+	c.stepped, c.soon, c.awaited = c.now(), false, false
 	within, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
 	err := c.step(within)
@@ -160,6 +163,9 @@ func (c *Cutter) pause() time.Duration {
 	wanted := min(c.o.Age/2, max(c.o.Delay, cutLook), Alive)
 	if c.soon {
 		wanted = min(wanted, cutSoon)
+	}
+	if c.awaited {
+		wanted = min(wanted, cutLook)
 	}
 	if n := len(c.known); n > 0 {
 		return paced(wanted, c.known[n-1].Size)
@@ -252,6 +258,7 @@ func (c *Cutter) ours(number uint64) bool {
 func (c *Cutter) know(info CutInfo, head *format.Cut) {
 	k := known{CutInfo: info, owner: c.o.View.Cluster().Info.Owner}
 	if head != nil {
+		k.revision = head.Revision
 		k.owner, k.snapshots = head.Owner, make(map[metadata.ShardID]format.CutSnapshot, len(head.Snapshots))
 		for _, s := range head.Snapshots {
 			k.snapshots[metadata.ShardID(s.Object.Shard)] = s
@@ -379,7 +386,7 @@ func (c *Cutter) tell(ctx context.Context) error {
 	newest := c.known[len(c.known)-1]
 	now := &metadata.Cuts{
 		Newest: newest.Number, Written: time.UnixMilli(newest.StoredUnixMilli), Oldest: time.UnixMilli(c.known[0].StoredUnixMilli), Bytes: newest.Size,
-		Shards: make(map[metadata.ShardID]metadata.CutShard, len(newest.snapshots)), TakenBy: c.takenBy(),
+		Shards: make(map[metadata.ShardID]metadata.CutShard, len(newest.snapshots)), TakenBy: c.takenBy(), Revision: newest.revision,
 	}
 	for id, s := range newest.snapshots {
 		now.Shards[id] = metadata.CutShard{Newest: s.Object.Number, Kept: c.kept(id), Lost: c.lost[id] == s.Object}

@@ -36,14 +36,14 @@ func (p *plan) batch(b batch.Batch) (batch.Batch, error) {
 // nil if it is not due, or gone.
 func (w *worker) plan(ctx context.Context, b *partition.Bounds, memory int64) (*plan, error) {
 	v, ok := w.o.Shard.View(b.Key)
-	from, end := max(b.CleanedTo, v.LogStart), cleanable(v.TieredEnd, v.LSO)
+	from, end := max(b.CleanedTo, v.OwnFrom()), cleanable(v.TieredEnd, v.LSO)
 	t, known := w.o.Topic(b.Key.Topic)
 	if !ok || v.Ref != b.Ref || from >= end || !known {
 		return nil, nil
 	}
 	d := dirty{
 		w: w, view: &v, from: from, end: end, ripe: math.MaxInt64, policy: policy(&t), log: compact.Log{Clean: b.CleanBytes},
-		part: index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd},
+		part: index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.OwnFrom(), TieredEnd: v.TieredEnd},
 	}
 	due, err := d.look(ctx)
 	if err == nil && due {
@@ -195,7 +195,7 @@ func (d *dirty) extent(ctx context.Context, x *index.Extent) error {
 
 func (d *dirty) filter(t *settings.Topic) *compact.Filter {
 	return compact.NewFilter(compact.Round{
-		Newest: d.newest, DeleteRetention: t.DeleteRetentionMs, Aborted: d.aborted,
+		Newest: d.newest, DeleteRetention: t.DeleteRetentionMs, Aborted: d.aborted, Partial: len(d.view.Loans) > 0,
 		Now: func() int64 { return d.w.o.Now().UnixMilli() },
 	})
 }

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,19 +38,34 @@ func New[C Call](o Options[C]) *Runtime[C] {
 	return &Runtime[C]{o: o, replicas: map[metadata.ShardID]Replica{}}
 }
 
-// Place tells the shard of each slot. Only the first placement that is not
-// empty counts: slots do not move.
+// Place tells the shard of each slot. A slot that has moved is stopped, and started anew if its
+// new shard has a replica here. The number of slots never changes.
 func (r *Runtime[C]) Place(placed []metadata.ShardID) {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.placed) > 0 || len(placed) == 0 {
+	if len(r.slots) == 0 {
+		r.slots = make([]*slot[C], len(placed))
+	}
+	if len(placed) != len(r.slots) || slices.Equal(placed, r.placed) {
+		r.mu.Unlock()
 		return
 	}
 	r.placed = placed
-	r.slots = make([]*slot[C], len(placed))
+	moved := r.take(func(s *slot[C]) bool { return s.shard != placed[s.number] })
 	for id, replica := range r.replicas {
 		r.start(id, replica)
 	}
+	r.mu.Unlock()
+	stopAll(moved)
+}
+
+// take takes slots out of the runtime, which is locked.
+func (r *Runtime[C]) take(goes func(*slot[C]) bool) (taken []*slot[C]) {
+	for i, s := range r.slots {
+		if s != nil && goes(s) {
+			taken, r.slots[i] = append(taken, s), nil
+		}
+	}
+	return taken
 }
 
 // Add starts the slots of a shard, now or once they are placed.
@@ -65,7 +81,7 @@ func (r *Runtime[C]) Add(id metadata.ShardID, replica Replica) {
 
 func (r *Runtime[C]) start(id metadata.ShardID, replica Replica) {
 	for i, at := range r.placed {
-		if at == id {
+		if at == id && r.slots[i] == nil {
 			r.slots[i] = newSlot(r, uint32(i), id, replica)
 			go r.slots[i].run()
 		}
@@ -77,14 +93,12 @@ func (r *Runtime[C]) start(id metadata.ShardID, replica Replica) {
 func (r *Runtime[C]) Remove(id metadata.ShardID) {
 	r.mu.Lock()
 	delete(r.replicas, id)
-	var stopped []*slot[C]
-	for i, s := range r.slots {
-		if s != nil && s.shard == id {
-			stopped = append(stopped, s)
-			r.slots[i] = nil
-		}
-	}
+	gone := r.take(func(s *slot[C]) bool { return s.shard == id })
 	r.mu.Unlock()
+	stopAll(gone)
+}
+
+func stopAll[C Call](stopped []*slot[C]) {
 	for _, s := range stopped {
 		close(s.stop)
 	}

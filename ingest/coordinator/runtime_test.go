@@ -377,7 +377,7 @@ func (g *rig) write(c *partition.CoordinatorWrite) {
 	}
 }
 
-// TestPlacement: slots begin when they are placed, and stay where they are.
+// TestPlacement: slots begin when they are placed, and follow when they move.
 func TestPlacement(t *testing.T) {
 	bubble(t, func(t *testing.T, g *rig) {
 		r := NewGroups(g.known(), Options[group.Call]{})
@@ -386,8 +386,8 @@ func TestPlacement(t *testing.T) {
 		g.want("not placed", r.Submit("g", call), kerr.CoordinatorNotAvailable)
 		r.Place(nil)
 		r.Add(testShard, g.gate)
+		r.Place([]metadata.ShardID{9, testShard})
 		r.Place([]metadata.ShardID{testShard, 9})
-		r.Place([]metadata.ShardID{9, 9})
 		synctest.Wait()
 		g.want("slots", fmt.Sprint(r.Slots()), "[0]")
 		g.want("elsewhere", r.SubmitSlot(1, call), kerr.NotCoordinator)

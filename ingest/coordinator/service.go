@@ -49,6 +49,9 @@ func (v *service[C]) goOn() error {
 	if !v.leads(v.term) {
 		return errLost
 	}
+	if v.moving() {
+		return errMoving
+	}
 	return nil
 }
 
@@ -211,7 +214,7 @@ func (v *service[C]) confirmed(c confirmation) {
 	calls := v.inRound
 	v.inRound, v.asking = nil, false
 	switch {
-	case c.err == nil:
+	case c.err == nil && !v.moving(): // else another shard may have newer records
 		v.sure = append(v.sure, calls...)
 	case errors.Is(c.err, shard.ErrBusy):
 		answer(calls, kerr.CoordinatorLoadInProgress)

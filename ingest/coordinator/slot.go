@@ -40,6 +40,7 @@ func (s state) refusal() *kerr.Error {
 var (
 	errStopped = errors.New("coordinator: stopped")
 	errLost    = errors.New("coordinator: the shard is not led here any more")
+	errMoving  = errors.New("coordinator: the slot is moving between shards")
 	errWrite   = errors.New("coordinator: a write failed")
 	errFull    = errors.New("coordinator: the shard has no room for a write")
 )
@@ -146,7 +147,7 @@ func (s *slot[C]) run() {
 			return
 		}
 		wrote, err := s.lead(term)
-		if wrote {
+		if wrote || errors.Is(err, errMoving) {
 			pause = pauseMin
 		}
 		if errors.Is(err, errStopped) || !s.rest(err, pause) {
@@ -197,9 +198,15 @@ func (s *slot[C]) leads(term uint64) bool {
 	return l.Ready && l.Term == term
 }
 
+// moving tells that the slot is frozen, has gone, or has not quite arrived.
+func (s *slot[C]) moving() bool { return s.replica.State().Slot(s.records()).Moving }
+
 // lead loads and serves until it cannot go on. wrote tells that a write
 // succeeded, or that none was needed.
 func (s *slot[C]) lead(term uint64) (wrote bool, err error) {
+	if s.moving() {
+		return false, errMoving
+	}
 	s.enter(loading)
 	v, err := s.load(term)
 	if err == nil {
@@ -212,7 +219,7 @@ func (s *slot[C]) lead(term uint64) (wrote bool, err error) {
 	case errors.Is(err, errFull):
 		s.fullUntil = s.r.o.Now().Add(fullFor)
 		fallthrough
-	case errors.Is(err, errWrite) && s.leads(term):
+	case errors.Is(err, errWrite) && s.leads(term) && !s.moving():
 		s.r.count.writeFailures.Add(1)
 		s.log.Warn("a coordinator's write failed; it will be loaded anew", "error", err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -113,9 +114,11 @@ func TransactionsOf(view *metadata.View, brokers *settings.InForce, tell func(co
 	}, Options[txn.Call]{Logger: log})
 }
 
-// Follow waits until the cluster has placed its slots, or ctx ends.
+// Follow tells the coordinators where slots are, until ctx ends.
 func (t *Transactions) Follow(ctx context.Context, view *metadata.View) {
-	if view.WaitFor(ctx, func() bool { return len(view.CoordinatorSlots()) > 0 }) == nil {
-		t.Place(view.CoordinatorSlots())
+	var placed []metadata.ShardID
+	for view.WaitFor(ctx, func() bool { return !slices.Equal(view.CoordinatorSlots(), placed) }) == nil {
+		placed = view.CoordinatorSlots()
+		t.Place(placed)
 	}
 }

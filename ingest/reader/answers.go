@@ -85,7 +85,7 @@ func (a *Answers) shard(asked byte, q *shardQuestion) *shardAnswer {
 			}
 			answer.bounds[i] = bounds{
 				exists: true, gaps: v.CleanedTo > 0 || strings.Contains(v.Config["cleanup.policy"], "compact"),
-				ref: v.Ref, logStart: v.LogStart, tieredEnd: v.TieredEnd, hw: v.HW, lso: v.LSO, epoch: v.Epoch,
+				ref: v.Ref, logStart: v.LogStart, tieredEnd: v.TieredEnd, hw: v.HW, lso: v.LSO, epoch: v.Epoch, loans: v.Loans,
 			}
 			if p.from >= 0 {
 				answer.bounds[i].aborted = v.Aborted(p.from, min(v.LSO, v.TieredEnd))

@@ -39,9 +39,10 @@
 //	       length, and the manifest as package tiering/format writes it
 //	     then for each partition:
 //	   1   bit 0: it exists, else nothing more; bit 1: compaction may have left gaps;
-//	       bit 2: aborted transactions follow
+//	       bit 2: aborted transactions follow; bit 3: loans do
 //	       number inside the shard, log start, tiered end, high watermark, last stable
 //	       offset, leader epoch
+//	       with bit 3: number of loans, then shard, number there, end and tiered index of each
 //	       with bit 2: number of transactions, then producer id, first offset and marker's
 //	         offset of each: those that the leader's state knows of, not the store
 //

@@ -142,13 +142,9 @@ func (n *line) question(conn *transport.Line, asks []*ask) error {
 	at := map[metadata.ShardID]int{}
 	for _, a := range asks {
 		if a.ids {
-			b, err := conn.Ask(ctx, []byte{firstVersion, askIDs})
-			if err != nil {
+			var err error
+			if a.first, err = AskProducerIDs(ctx, conn); err != nil {
 				return err
-			}
-			if len(b) > 1 {
-				first, _ := binary.Uvarint(b[1:])
-				a.first = int64(first)
 			}
 		}
 		for _, p := range a.places {
@@ -229,10 +225,21 @@ func (n *line) views(q *shardQuestion, a *shardAnswer) ([]*partition.View, error
 			continue
 		}
 		v.Manifest, v.Ref, v.LogStart, v.TieredEnd, v.HW, v.LSO, v.LogEnd, v.Epoch = m, p.ref, p.logStart, p.tieredEnd, p.hw, p.lso, p.hw, p.epoch
+		v.Loans = p.loans
 		v.SetAborted(p.aborted)
 		if p.gaps {
 			v.CleanedTo = p.tieredEnd
 		}
 	}
 	return views, nil
+}
+
+// AskProducerIDs asks a broker for a block of ids, and returns the first; 0 if it has none now.
+func AskProducerIDs(ctx context.Context, conn *transport.Line) (int64, error) {
+	b, err := conn.Ask(ctx, []byte{firstVersion, askIDs})
+	if err != nil || len(b) < 2 {
+		return 0, err
+	}
+	first, _ := binary.Uvarint(b[1:])
+	return int64(first), nil
 }

@@ -27,6 +27,8 @@ const (
 	flagGaps   = 2
 	// flagAborted, from version 2 on: aborted transactions follow.
 	flagAborted = 4
+	// flagLoans: loans follow. Partitions move once all readers know of it.
+	flagLoans = 8
 )
 
 var (
@@ -66,6 +68,7 @@ type bounds struct {
 	ref                          format.PartitionRef
 	logStart, tieredEnd, hw, lso int64
 	epoch                        int32
+	loans                        []format.Loan
 	aborted                      []format.AbortedTransaction // their LastStableOffset is not told
 }
 
@@ -124,6 +127,9 @@ func appendShardAnswer(dst []byte, a *shardAnswer) []byte {
 		if p.gaps {
 			flags |= flagGaps
 		}
+		if len(p.loans) > 0 {
+			flags |= flagLoans
+		}
 		if len(p.aborted) > 0 { // asked for: the question was of version 2
 			flags |= flagAborted
 		}
@@ -131,7 +137,7 @@ func appendShardAnswer(dst []byte, a *shardAnswer) []byte {
 		for _, offset := range [...]int64{p.logStart, p.tieredEnd, p.hw, p.lso} {
 			dst = binary.AppendUvarint(dst, uint64(offset))
 		}
-		dst = binary.AppendUvarint(dst, uint64(p.epoch))
+		dst = appendLoans(binary.AppendUvarint(dst, uint64(p.epoch)), p.loans)
 		if len(p.aborted) > 0 {
 			dst = binary.AppendUvarint(dst, uint64(len(p.aborted)))
 		}
@@ -139,6 +145,18 @@ func appendShardAnswer(dst []byte, a *shardAnswer) []byte {
 			for _, v := range [...]int64{a.ProducerID, a.FirstOffset, a.LastOffset} {
 				dst = binary.AppendUvarint(dst, uint64(v))
 			}
+		}
+	}
+	return dst
+}
+
+func appendLoans(dst []byte, loans []format.Loan) []byte {
+	if len(loans) > 0 {
+		dst = binary.AppendUvarint(dst, uint64(len(loans)))
+	}
+	for _, l := range loans {
+		for _, v := range [...]uint64{uint64(l.Shard), uint64(l.Ref), uint64(l.End), l.TieredIndex} {
+			dst = binary.AppendUvarint(dst, v)
 		}
 	}
 	return dst
@@ -181,6 +199,14 @@ func (d *decoder) bounds(p *bounds) {
 		*offset = int64(d.number(math.MaxInt64))
 	}
 	p.epoch = int32(d.number(math.MaxInt32))
+	if flags&flagLoans != 0 {
+		p.loans = make([]format.Loan, d.count(4))
+	}
+	for i := range p.loans {
+		l := &p.loans[i]
+		l.Shard, l.Ref = uint32(d.number(math.MaxUint32)), format.PartitionRef(d.number(math.MaxUint32))
+		l.End, l.TieredIndex = int64(d.number(math.MaxInt64)), d.number(math.MaxUint64)
+	}
 	if flags&flagAborted == 0 {
 		return
 	}

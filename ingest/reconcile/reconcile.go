@@ -35,6 +35,8 @@ type State interface {
 type Options struct {
 	Shard metadata.ShardID
 	State State
+	// Moved tells whether partitions have ever moved into or out of the shard; nil: none has.
+	Moved func() bool
 	// Propose proposes commands as one unit, and waits for their outcome.
 	Propose func(ctx context.Context, commands []any) error
 	View    *metadata.View
@@ -251,6 +253,9 @@ func (r *reconciler) deletions() (gone []*metadata.Topic, commands []any) {
 
 // remove lists the commands that end what is here of a topic.
 func (r *reconciler) remove(id metadata.TopicID) (commands []any) {
+	if r.Moved != nil && r.Moved() { // there may be more of it than State shows
+		return []any{&partition.ForgetTopic{Topic: id}}
+	}
 	for i := range r.known[id].end {
 		k := partition.Key{Topic: id, Partition: i}
 		if _, ok := r.State.View(k); ok {

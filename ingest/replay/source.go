@@ -206,6 +206,7 @@ func find(ctx context.Context, store object.Store, cut *format.Cut, name string,
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+	f.collect()
 	t, err := f.only()
 	if err != nil {
 		return nil, err
@@ -291,8 +292,10 @@ type finder struct {
 	id    metadata.TopicID
 	since bool
 
-	mu    sync.Mutex
-	found map[metadata.TopicID]*Topic
+	mu     sync.Mutex
+	shards []*partition.Set // that have anything of the name
+	lost   []partition.Lost
+	found  map[metadata.TopicID]*Topic
 }
 
 // look adds what one shard has.
@@ -314,8 +317,25 @@ func (f *finder) look(ctx context.Context, shard uint32) error {
 	if err != nil {
 		return fmt.Errorf("shard %d: %w", shard, err)
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	if slices.ContainsFunc(set.Topics(), func(t partition.Topic) bool { return t.Name == f.name }) {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.shards, f.lost = append(f.shards, set), append(f.lost, lost...)
+	}
+	return nil
+}
+
+// collect finds each partition in one of the shards, also if it was moving.
+func (f *finder) collect() {
+	partition.Reunite(f.shards)
+	lenders := map[uint32]*format.Manifest{}
+	for _, set := range f.shards {
+		lenders[set.Manifest().Shard] = set.Manifest()
+		f.add(set, lenders)
+	}
+}
+
+func (f *finder) add(set *partition.Set, lenders map[uint32]*format.Manifest) {
 	for _, k := range set.Keys() {
 		v, ok := set.View(k)
 		if !ok || v.Topic != f.name || f.id != (metadata.TopicID{}) && k.Topic != f.id {
@@ -329,17 +349,16 @@ func (f *finder) look(ctx context.Context, shard uint32) error {
 		t.Partitions = append(t.Partitions, Partition{
 			Number: k.Partition,
 			Partition: index.Partition{
-				Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.CleanedTo,
+				Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.CleanedTo, Loans: v.Loans, Lenders: lenders,
 			},
 			Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
 		})
-		for _, l := range lost {
+		for _, l := range f.lost {
 			if l.Key == k {
 				t.Lost = append(t.Lost, l)
 			}
 		}
 	}
-	return nil
 }
 
 // only returns the topic of the name. There can be two for some minutes, when one was

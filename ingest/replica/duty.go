@@ -6,7 +6,7 @@ import (
 	"thermocline/wal/shard"
 )
 
-// Work runs beside a replica until ctx ends: when the broker stops.
+// Work runs beside a replica until ctx ends: when the broker stops, or the replica moves away.
 type Work func(ctx context.Context, r *Replica)
 
 // Duty is what a leader does for its shard. It is called once in each term in which

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +24,7 @@ type Options struct {
 	// Replica is the id that the broker's data directory has in every shard.
 	Replica metadata.ReplicaID
 	View    *metadata.View
+	Store   metadata.Store
 
 	// Log is the broker's log, in Dir of FS; Recovered is what it held at the start.
 	Log       *wal.Writer
@@ -49,7 +51,7 @@ type Options struct {
 }
 
 // Replicas are this broker's. One is added when the metadata names the broker's data
-// directory as a member of a shard, and stays until the broker stops.
+// directory as a member of a shard, and stays until the shard dismisses it, or the broker stops.
 type Replicas struct {
 	o    Options
 	mu   sync.RWMutex
@@ -59,6 +61,7 @@ type Replicas struct {
 
 // New makes an empty set of replicas; Run fills it.
 func New(o Options) *Replicas {
+	o.Recovered = maps.Clone(o.Recovered) // drop changes it
 	return &Replicas{o: o, byID: map[metadata.ShardID]*Replica{}, led: make(chan struct{}, 1)}
 }
 
@@ -101,6 +104,9 @@ func (s *Replicas) Run(ctx context.Context) {
 	for {
 		var again <-chan time.Time
 		changes.Take()
+		if !s.dropDismissed(ctx) {
+			again = time.After(startAgain)
+		}
 		for _, row := range homesFirst(s.o.View.Cluster().Replicas(s.o.Replica), s.o.Broker) {
 			if _, ok := s.Get(row.ID); ok {
 				continue

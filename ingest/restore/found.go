@@ -145,11 +145,11 @@ func claim(ctx context.Context, store object.Store, meta metadata.Store, c *form
 // same. newest is the shard's newest snapshot in the bucket, if it has any. There is no
 // State when that is of a later entry: then a majority has begun, and fills this replica.
 func First(ctx context.Context, store object.Store, info metadata.ClusterInfo, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
+	if newest.Index%(1<<lifeBits) != 0 { // also where a row from a backup names replicas that have moved since
+		return shard.First{}, nil
+	}
 	if info.Restored.Cut == 0 {
 		return shard.EmptyFirst(partition.NewSet(partition.Options{Shard: uint32(id)})), nil
-	}
-	if newest.Index%(1<<lifeBits) != 0 {
-		return shard.First{}, nil
 	}
 	name, err := format.ParseName(newest.Object)
 	if err == nil {

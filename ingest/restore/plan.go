@@ -69,7 +69,7 @@ type Plan struct {
 	newest *format.Cut
 	older  []archive.CutInfo
 	next   uint64
-	// found are the topics that the cut's rows lack, or have with fewer partitions;
+	// found are the topics that the cut's rows lack, or have with other partitions or places;
 	// deleted are those that the shards still have, and the cluster had not.
 	found, deleted []*metadata.Topic
 }
@@ -120,9 +120,11 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+	partition.Reunite(p.states())
 	if err := p.arrange(); err != nil {
 		return nil, err
 	}
+	p.followMoves()
 	if err := p.endTransactions(ctx, &o); err != nil {
 		return nil, err
 	}
@@ -164,7 +166,8 @@ func (p *Plan) ids() ([]uint32, error) {
 	for _, id := range rows {
 		ids = append(ids, uint32(id))
 	}
-	for _, s := range p.Cut.Snapshots {
+	// Shards that were added since return empty: made anew, they would meet their former life.
+	for _, s := range slices.Concat(p.Cut.Snapshots, p.newest.Snapshots) {
 		ids = append(ids, s.Object.Shard)
 	}
 	if len(ids) == 0 {

@@ -9,6 +9,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -40,6 +41,10 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 			returns[partition.Key{Topic: t.ID, Partition: int32(n)}] = true
 		}
 	}
+	lenders := map[uint32]*format.Manifest{}
+	for _, s := range p.Shards {
+		lenders[s.ID] = s.State.Manifest()
+	}
 	var list []Returning
 	for _, s := range p.Shards {
 		lost := map[partition.Key]partition.Lost{}
@@ -56,7 +61,8 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 			if b.LogStart == b.LogEnd {
 				continue
 			}
-			at := index.Partition{Manifest: s.State.Manifest(), Ref: b.Ref, LogStart: b.LogStart, TieredEnd: b.TieredEnd, Cleaned: b.CleanedTo}
+			v, _ := s.State.View(b.Key)
+			at := index.Partition{Manifest: s.State.Manifest(), Ref: b.Ref, LogStart: b.LogStart, TieredEnd: b.TieredEnd, Cleaned: b.CleanedTo, Loans: v.Loans, Lenders: lenders}
 			g.Go(func() error {
 				return r.EachExtent(gctx, at, b.TieredEnd-1, func(x *index.Extent) bool {
 					of[i].NewestUnixMilli = max(of[i].NewestUnixMilli, x.MaxTimestamp)

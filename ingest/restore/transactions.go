@@ -189,7 +189,7 @@ func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
 	h := w.h
 	for _, e := range h.ends {
 		if e.stored && !h.returns(name{e.ProducerID, e.Number}) {
-			e.shard.State.Abort(e.ref, e.ProducerID, e.FirstOffset, e.LastOffset)
+			p.abort(&e)
 		}
 	}
 	if len(h.from) > 0 {
@@ -300,19 +300,25 @@ func (w *rewinding) each(ctx context.Context, c archive.CutInfo, slots map[*Shar
 	if err != nil {
 		return err
 	}
-	for s, list := range slots {
-		if _, ok := cut.Snapshot(s.ID); !ok {
+	byShard, err := slotsThen(cut, slots)
+	if err != nil {
+		return err
+	}
+	for id, list := range byShard {
+		if _, ok := cut.Snapshot(id); !ok {
 			continue
 		}
-		then, err := archive.LoadShard(ctx, w.o.Store, cut, s.ID)
+		then, err := archive.LoadShard(ctx, w.o.Store, cut, id)
 		if damaged(err) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		for _, slot := range list {
-			fn(slotAt{s, slot}, then)
+		for _, at := range list {
+			if !then.Slot(at.slot).Gone {
+				fn(at, then)
+			}
 		}
 	}
 	return nil

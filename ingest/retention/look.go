@@ -57,7 +57,7 @@ func (l *look) run(ctx context.Context) error {
 // extents passes over what is to go of the store; kept is false if that is all.
 func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	v := l.view
-	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd}
+	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans}
 	cold := v.ColdBytes
 	if l.measure {
 		cold = 0

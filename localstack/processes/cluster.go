@@ -186,6 +186,8 @@ func (c *Cluster) settings(i int) map[string]string {
 	}
 	if c.options.OwnEtcd {
 		s["etcd.endpoints"] = "http://" + c.addr("etcd", c.etcd[len(c.etcd)-2])
+	} else if i >= c.options.Brokers {
+		s["etcd.endpoints"] = c.embeddedEndpoints()
 	} else {
 		var members []string
 		for m := range c.options.Brokers {

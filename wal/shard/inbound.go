@@ -35,7 +35,7 @@ type inbound struct {
 
 // Step takes a message from a peer. The core owns the payloads.
 func (c *Core) Step(in *transport.Inbound) {
-	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || !c.inbound.accept(in) {
+	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || c.inbound.abstains(in) || !c.inbound.accept(in) {
 		c.o.Buffers.putAll(in.Payloads)
 		return
 	}
@@ -48,6 +48,14 @@ func (c *Core) Step(in *transport.Inbound) {
 		c.settle()
 	}
 	c.inbound.done()
+}
+
+// abstains tells a request for the vote of a replica that has nothing yet. It may have had a
+// place in the shard before, under the same id, and have deleted its log since: a candidate that
+// has not heard of that would count the vote of one who has forgotten what it acknowledged.
+func (n *inbound) abstains(in *transport.Inbound) bool {
+	kind := in.Raft.GetType()
+	return (kind == raftpb.MsgVote || kind == raftpb.MsgPreVote) && n.at.end == 0
 }
 
 // accept checks a message and keeps its payloads, until done.

@@ -125,3 +125,16 @@ func TestNextLeaderKnowsWhatWasTold(t *testing.T) {
 		t.Errorf("leadership was not handed over: %+v", f.core.Leadership())
 	}
 }
+
+// A replica that has deleted its log, and waits to be added again, helps nobody to lead.
+func TestAnEmptyReplicaHasNoVote(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	empty := c.add(4)
+	c.start(empty)
+	empty.core.Step(&transport.Inbound{Shard: uint32(testShard), From: 1, To: 4, Raft: &raftpb.Message{
+		Type: raftpb.MsgVote.Enum(), From: new(uint64(1)), To: new(uint64(4)), Term: new(uint64(9)), Index: new(uint64(1)), LogTerm: new(uint64(1)),
+	}})
+	if vote := empty.core.rn.BasicStatus().HardState.GetVote(); vote != 0 {
+		t.Errorf("it has voted for %d", vote)
+	}
+}

@@ -23,7 +23,7 @@ func Pinned(file string, index, term uint64) *PinnedSnapshot {
 }
 
 // pinEvery is the pause between looks at whether a snapshot is written.
-const pinEvery = 100 * time.Millisecond
+const pinEvery = 10 * time.Millisecond
 
 // PinSnapshot asks for a snapshot of all that is applied now, waits until it
 // is written and all of it acknowledged, and keeps its file, which it has found sound.

@@ -1,0 +1,189 @@
+// Package clustercmd has the commands that show and change where a cluster's work is: `thermocline
+// cluster` and `thermocline broker drain`. They speak the Kafka protocol, so that its logins, ACLs
+// and audit log hold for them: they read controller.Report, and set the settings of balancing.
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
+	"thermocline/metadata/controller"
+	"thermocline/metadata/settings"
+)
+
+// pollEvery is the pause between two looks at how far something has come.
+const pollEvery = 500 * time.Millisecond
+
+// Command is `thermocline cluster`.
+func Command() *cobra.Command {
+	var c cli.Cluster
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show what is where, and balance it over the brokers",
+		Long: `Partitions and coordinator slots live in shards, and shards on brokers. A broker
+that joins gets its share of all three by itself, some seconds later. What is in
+the object store is never copied. To take a broker out: thermocline broker drain.`,
+	}
+	c.AddFlag(cmd)
+	cmd.AddCommand(
+		showCommand(&c, "status", "Show brokers, shards, and what is moving", printStatus),
+		showCommand(&c, "plan", "Show what balancing would move, and move nothing", printPlan),
+		balanceCommand(&c),
+	)
+	return cmd
+}
+
+func showCommand(c *cli.Cluster, name, short string, table func(io.Writer, *controller.Report) error) *cobra.Command {
+	var o cli.Output
+	cmd := &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs, PreRunE: func(*cobra.Command, []string) error { return o.Check() }}
+	cmd.RunE = connected(c, func(s *session, _ []string) error {
+		return o.Print(cmd, s.report, func(w io.Writer) error { return table(w, s.report) })
+	})
+	o.AddFlag(cmd)
+	return cmd
+}
+
+func balanceCommand(c *cli.Cluster) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "balance",
+		Short: "Spread shards, leaders, partitions and coordinator slots evenly, now",
+		Long: `Carry out what 'thermocline cluster plan' shows, also with cluster.balance.enable
+false, and wait until it is done. Writers of a partition wait while it moves, as a
+rule for less than a second. Partitions of compacted topics stay in their shards.`,
+		Args: cobra.NoArgs,
+	}
+	wait := waitFlag(cmd)
+	cmd.RunE = connected(c, func(s *session, _ []string) error {
+		if err := printPlan(cmd.OutOrStdout(), s.report); err != nil {
+			return err
+		}
+		request := time.Now().UTC().Format(time.RFC3339Nano)
+		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
+			return err
+		}
+		before := s.report.Answered
+		return s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
+			if r.Answered == before {
+				return cmp.Or(r.Waits, "shards are being placed"), nil
+			}
+			return left(r), nil
+		})
+	})
+	return cmd
+}
+
+// left says what is still moving; nothing if all is at rest.
+func left(r *controller.Report) string {
+	partitions, slots := 0, 0
+	for _, f := range r.Moving {
+		partitions, slots = partitions+f.Partitions, slots+f.Slots
+	}
+	if partitions+slots > 0 {
+		return fmt.Sprintf("to move: partitions %d, coordinator slots %d", partitions, slots)
+	}
+	if slices.ContainsFunc(r.Shards, func(s controller.ShardReport) bool { return s.Leader != s.Brokers[0] }) {
+		return "leaders are being handed over"
+	}
+	return ""
+}
+
+func waitFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("wait", true, "wait until it is done; the cluster goes on with it either way")
+}
+
+// session is a command that is connected, with the last that it has heard.
+type session struct {
+	cmd    *cobra.Command
+	client *kgo.Client
+	report *controller.Report
+}
+
+func connected(c *cli.Cluster, run func(*session, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		client, err := c.Client(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		report, err := Ask(cmd.Context(), client)
+		if err != nil {
+			return err
+		}
+		return run(&session{cmd, client, report}, args)
+	}
+}
+
+// Ask asks the controller what is where.
+func Ask(ctx context.Context, client *kgo.Client) (report *controller.Report, err error) {
+	req := kmsg.NewPtrListPartitionReassignmentsRequest()
+	req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{}
+	req.UnknownTags.Set(controller.ReportTag, nil)
+	resp, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+		return nil, cli.Refused(err, "")
+	}
+	err = errors.New("the cluster does not tell of its shards: it is not Thermocline, or an older version")
+	resp.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == controller.ReportTag {
+			report = new(controller.Report)
+			err = json.Unmarshal(value, report)
+		}
+	})
+	return report, err
+}
+
+// alter changes a setting of all brokers.
+func (s *session) alter(op kadm.IncrementalOp, name, value string) error {
+	answers, err := kadm.NewClient(s.client).AlterBrokerConfigs(s.cmd.Context(), []kadm.AlterConfig{{Op: op, Name: name, Value: &value}})
+	for _, a := range answers {
+		if a.Err != nil {
+			return fmt.Errorf("setting %s: %w", name, cli.Refused(a.Err, a.ErrMessage))
+		}
+	}
+	return err
+}
+
+// await shows what is left to do each time that it changes, until that is nothing.
+func (s *session) await(done string, left func(*controller.Report) (string, error)) error {
+	ctx, said := s.cmd.Context(), ""
+	tick := time.NewTicker(pollEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return cli.Interrupted{Cause: errors.New("the cluster goes on with it: see thermocline cluster status")}
+		case <-tick.C:
+		}
+		report, err := Ask(ctx, s.client)
+		now := fmt.Sprintf("no answer: %v", err) // the controller may be changing
+		if err == nil {
+			if now, err = left(report); err != nil {
+				return err
+			}
+		}
+		if now == "" {
+			_, err := fmt.Fprintln(s.cmd.OutOrStdout(), done)
+			return err
+		}
+		if now != said && ctx.Err() == nil {
+			fmt.Fprintln(s.cmd.ErrOrStderr(), now)
+			said = now
+		}
+	}
+}

@@ -1,0 +1,97 @@
+package clustercmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+
+	"thermocline/cmd/cli"
+	"thermocline/metadata"
+	"thermocline/metadata/controller"
+)
+
+func printStatus(out io.Writer, r *controller.Report) error {
+	t := cli.Table(out, "BROKER", "RACK", "STATE", "REPLICAS", "LEADS", "PARTITIONS", "SLOTS", "MB/S")
+	for _, b := range r.Brokers {
+		fmt.Fprintf(t, "%d\t%s\t%s\t%d\t%d\t%s\n", b.ID, cli.OrDash(b.Rack), state(b), b.Replicas, b.Leads, share(b.Share))
+	}
+	fmt.Fprintln(t, "\nSHARD\tBROKERS\tLEADER\tPARTITIONS\tSLOTS\tMB/S\tNOTE")
+	for _, s := range r.Shards {
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\n", s.ID, brokers(s.Brokers...), brokers(s.Leader), share(s.Share), note(s))
+	}
+	printFlows(t, r.Moving, "waiting")
+	if len(r.Steps)+len(r.Planned) > 0 {
+		fmt.Fprintln(t, "\nThe cluster is not balanced: see thermocline cluster plan.")
+	}
+	return t.Flush()
+}
+
+func printPlan(out io.Writer, r *controller.Report) error {
+	if len(r.Steps)+len(r.Planned)+len(r.Moving) == 0 {
+		_, err := fmt.Fprintln(out, "Nothing is to move.")
+		return err
+	}
+	header := "Shards stay where they are."
+	if len(r.Steps) > 0 {
+		header = "STEP\tSHARD\tFROM BROKER\tTO BROKER\tWHY"
+	}
+	t := cli.Table(out, header)
+	for _, s := range r.Steps {
+		fmt.Fprintf(t, "%s\t%d\t%s\t%s\t%s\n", s.Action, s.Shard, brokers(s.From), brokers(s.To), s.Why)
+	}
+	printFlows(t, r.Moving, "waiting")
+	printFlows(t, r.Planned, "planned")
+	if r.Waits != "" {
+		fmt.Fprintf(t, "\nThe cluster does not balance itself now: %s.\n", r.Waits)
+	}
+	return t.Flush()
+}
+
+func printFlows(t io.Writer, flows []controller.Flow, before metadata.MovePhase) {
+	if len(flows) > 0 {
+		fmt.Fprintln(t, "\nFROM SHARD\tTO SHARD\tPARTITIONS\tSLOTS\tMOVE")
+	}
+	for _, f := range flows {
+		fmt.Fprintf(t, "%d\t%d\t%d\t%d\t%s\n", f.From, f.To, f.Partitions, f.Slots, cmp.Or(f.Phase, before))
+	}
+}
+
+func state(b controller.BrokerReport) string {
+	is := "away"
+	if b.Alive {
+		is = "alive"
+	}
+	switch {
+	case b.Drained && b.Replicas > 0:
+		return is + ", draining"
+	case b.Drained:
+		return is + ", drained"
+	}
+	return is
+}
+
+func note(s controller.ShardReport) string {
+	switch {
+	case s.Leaving != metadata.NoBroker:
+		return fmt.Sprintf("a replica moves from broker %d to %d", s.Leaving, s.Joining)
+	case s.Joining != metadata.NoBroker:
+		return fmt.Sprintf("broker %d joins", s.Joining)
+	case s.Pinned:
+		return "made for a reassignment"
+	}
+	return "-"
+}
+
+func share(s controller.Share) string {
+	return fmt.Sprintf("%d\t%d\t%.1f", s.Partitions, s.Slots, float64(s.BytesPerSecond)/1e6)
+}
+
+func brokers(ids ...metadata.BrokerID) string {
+	var numbers []int32
+	for _, id := range ids {
+		if id != metadata.NoBroker {
+			numbers = append(numbers, int32(id))
+		}
+	}
+	return cli.OrDash(cli.JoinInts(numbers))
+}

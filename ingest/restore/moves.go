@@ -1,0 +1,121 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/wal/shard"
+)
+
+// states are those of all shards.
+func (p *Plan) states() (sets []*partition.Set) {
+	for _, s := range p.Shards {
+		sets = append(sets, s.State)
+	}
+	return sets
+}
+
+// followMoves has the topics' rows say where partitions are, and which shards lend them records:
+// a cut may have been written in the middle of a move, or before one that segments tell of.
+func (p *Plan) followMoves() {
+	living, changed := map[metadata.TopicID]*metadata.Topic{}, map[metadata.TopicID]*metadata.Topic{}
+	for _, t := range p.Topics {
+		*t = *t.Clone()
+		living[t.ID] = t
+	}
+	for _, t := range p.found {
+		changed[t.ID] = t
+	}
+	for _, s := range p.Shards {
+		moves, id := partition.MovesOf(s.State), metadata.ShardID(s.ID)
+		if !moves.Any() {
+			continue
+		}
+		for _, k := range s.State.Keys() {
+			v, _ := s.State.View(k)
+			if t, base := living[k.Topic], v.Epoch-int32(s.at.Term); t != nil && (t.Shards[k.Partition] != id || t.EpochBase(k.Partition) != base) {
+				t.Moved(k.Partition, id, base)
+				changed[t.ID] = t
+			}
+		}
+		for _, l := range moves.Lent() {
+			if t := living[l.Key.Topic]; t != nil {
+				t.LentBy(id)
+				changed[t.ID] = t
+			} else {
+				p.deletion(l).LentBy(id)
+			}
+		}
+	}
+	p.found = byName(changed)
+}
+
+// deletion is the deleted topic that a shard still lends records to.
+func (p *Plan) deletion(l partition.Lent) *metadata.Topic {
+	if i := slices.IndexFunc(p.deleted, func(t *metadata.Topic) bool { return t.ID == l.Key.Topic }); i >= 0 {
+		return p.deleted[i]
+	}
+	t := &metadata.Topic{Name: l.Topic, ID: l.Key.Topic, ReplicationFactor: -1}
+	p.deleted = append(p.deleted, t)
+	return t
+}
+
+// abort has a transaction count as aborted in a partition, wherever that has moved since.
+func (p *Plan) abort(e *end) {
+	key := e.shard.State.Bounds([]format.PartitionRef{e.ref}, nil)[0].Key
+	for _, s := range p.Shards {
+		if v, ok := s.State.View(key); ok {
+			s.State.Abort(v.Ref, e.ProducerID, e.FirstOffset, e.LastOffset)
+		}
+	}
+}
+
+// slotsThen sorts slots by the shards that had them when a cut was written.
+func slotsThen(cut *format.Cut, slots map[*Shard][]uint32) (map[uint32][]slotAt, error) {
+	topics, err := metadata.CutTopics(cutRows(cut))
+	var placed []metadata.ShardID
+	if i := slices.IndexFunc(topics, (*metadata.Topic).HasSlots); i >= 0 {
+		placed = topics[i].Shards
+	}
+	then := map[uint32][]slotAt{}
+	for s, list := range slots {
+		for _, slot := range list {
+			id := s.ID
+			if int(slot) < len(placed) {
+				id = uint32(placed[slot])
+			}
+			then[id] = append(then[id], slotAt{s, slot})
+		}
+	}
+	return then, err
+}
+
+// unused says why a shard that was added to a cluster may not begin empty: the bucket knows one
+// with its number. The metadata have gone back then, to before that was made.
+func unused(ctx context.Context, store object.Store, cluster string, id metadata.ShardID) error {
+	var used error
+	err := store.List(ctx, fmt.Sprintf("%s%d/", format.Prefix(cluster, format.KindSnapshot), id), "", func(i object.Info) bool {
+		used = fmt.Errorf("shard %d is new to the metadata, but the store has %s. If etcd was restored from a backup that is older than the shard, "+
+			"take a newer one, or `thermocline restore`", id, i.Key)
+		return false
+	})
+	return cmp.Or(used, err)
+}
+
+// FirstOfAdded is First for a shard that was added to a running cluster.
+func FirstOfAdded(ctx context.Context, store object.Store, cluster string, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
+	if newest.Index != 0 {
+		return shard.First{}, nil
+	}
+	if err := unused(ctx, store, cluster, id); err != nil {
+		return shard.First{}, errors.New(err.Error()) // nothing of this is damage to the broker's own directory
+	}
+	return shard.EmptyFirst(partition.NewSet(partition.Options{Shard: uint32(id)})), nil
+}

@@ -1,0 +1,208 @@
+//go:build soak
+
+package faults_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/clustercmd"
+	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/history"
+	"thermocline/localstack/faults/members"
+	"thermocline/localstack/faults/transactions"
+	"thermocline/localstack/processes"
+	"thermocline/metadata"
+	"thermocline/metadata/controller"
+)
+
+// TestFromThreeToSixBrokers: three brokers join under load, and get their shares by themselves. Then
+// one is drained, and one dies and is replaced. Clients with their default settings see no error,
+// and every record, transaction and committed offset is as it was acknowledged.
+func TestFromThreeToSixBrokers(t *testing.T) {
+	c, ctx := cluster(t, map[string]string{"tiering.segment.ms": "3s", "broker.replace.after": "15s", "group.initial.rebalance.delay.ms": "0"})
+	b := startBusy(t, ctx, c)
+	for range 3 {
+		must(t, c.AddBroker())
+	}
+	must(t, c.WaitReady(ctx))
+	operate(t, ctx, c, "cluster", "plan")
+	b.await("shards are added", func(r *controller.Report) bool { return len(r.Shards) == 12 })
+	began := b.written.Now()
+	b.await("all brokers have the same", func(r *controller.Report) bool {
+		return len(r.Moving) == 0 && !slices.ContainsFunc(r.Brokers, func(x controller.BrokerReport) bool {
+			return x.Replicas != 6 || x.Leads != 2 || x.Partitions != 4 || x.Slots != 8
+		})
+	})
+	ops, now := b.written.Ops(), b.written.Now()
+	t.Logf("balanced in %v; produce p99 before %v, meanwhile %v", now-began, p99(ops, began/2, began), p99(ops, began, now))
+	operate(t, ctx, c, "cluster", "status")
+	operate(t, ctx, c, "broker", "drain", "5")
+	if errs := b.member.Errors(); len(errs) > 0 {
+		t.Errorf("the consumer saw errors: %v", errs)
+	}
+	must(t, c.Brokers[4].Stop())
+	must(t, c.Brokers[5].Kill())
+	b.await("the dead broker is replaced", func(r *controller.Report) bool { return r.Brokers[5].Replicas == 0 })
+	operate(t, ctx, c, "cluster", "balance")
+	b.check(c)
+}
+
+// TestMovesWhileBrokersDie: partitions and coordinator slots are reassigned at random, and a broker is
+// killed in the middle of each round.
+func TestMovesWhileBrokersDie(t *testing.T) {
+	c, ctx := cluster(t, map[string]string{"tiering.segment.ms": "1s", "group.initial.rebalance.delay.ms": "0"})
+	b, seed := startBusy(t, ctx, c), rand.Uint64()
+	t.Logf("seed %d", seed)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	for _, phase := range []metadata.MovePhase{metadata.MoveOffered, metadata.MoveAdopted, metadata.MoveGiven} {
+		report, err := clustercmd.Ask(ctx, b.client)
+		must(t, err)
+		var to []int32
+		for _, id := range report.Shards[rng.IntN(len(report.Shards))].Brokers {
+			to = append(to, int32(id))
+		}
+		var moves kadm.AlterPartitionAssignmentsReq
+		for topic, n := range map[string]int32{"plain": partitions, "random": partitions, metadata.OffsetsTopic: metadata.CoordinatorSlots} {
+			for range n {
+				moves.Assign(topic, rng.Int32N(n), to)
+			}
+		}
+		must(t, faults.Until(ctx, "the moves are asked for", func() error {
+			answers, err := kadm.NewClient(b.client).AlterPartitionAssignments(ctx, moves)
+			return errors.Join(err, answers.Error())
+		}))
+		victim := rng.IntN(len(c.Brokers))
+		for seen := false; !seen; { // without a pause: a phase lasts milliseconds
+			report, err = clustercmd.Ask(ctx, b.client)
+			must(t, err)
+			seen = len(report.Moving) == 0 || slices.ContainsFunc(report.Moving, func(f controller.Flow) bool { return f.Phase == phase })
+		}
+		t.Logf("broker %d is killed at %+v", victim+1, report.Moving)
+		must(t, c.Brokers[victim].Kill())
+		must(t, faults.Restart(ctx, c, victim))
+		b.await("all have moved", func(r *controller.Report) bool { return len(r.Moving) == 0 })
+	}
+	b.check(c)
+}
+
+// busy is a cluster's clients: a producer and a group's member, and transactions with their reader.
+type busy struct {
+	t       *testing.T
+	ctx     context.Context
+	client  *kgo.Client
+	written *history.Recorder
+	stop    func()
+	read    *members.Recorder
+	member  *members.Member
+	made    *transactions.Recorder
+	random  *transactions.Running
+	live    *transactions.Reader
+}
+
+func startBusy(t *testing.T, ctx context.Context, c *processes.Cluster) *busy {
+	b := &busy{t: t, ctx: ctx, written: history.NewRecorder(), read: members.NewRecorder(), made: transactions.NewRecorder()}
+	must(t, errors.Join(faults.CreateTopic(ctx, c, "plain", partitions, nil), faults.CreateTopic(ctx, c, "random", partitions, nil)))
+	var err error
+	b.client, err = kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	must(t, err)
+	t.Cleanup(b.client.Close)
+	producing, cancel := context.WithCancel(ctx)
+	var producer sync.WaitGroup
+	producer.Go(func() { b.produce(producing) })
+	b.stop = func() { cancel(); producer.Wait() }
+	t.Cleanup(b.stop)
+	b.member, err = members.Start(b.read, members.Options{Bootstrap: c.Bootstrap(), Group: "readers", Topic: "plain", Name: "one"})
+	must(t, err)
+	t.Cleanup(b.member.Leave)
+	b.live, err = transactions.Follow(transactions.ReadOptions{Bootstrap: c.Bootstrap(), Topic: "random", Name: "live", Committed: true})
+	must(t, err)
+	t.Cleanup(b.live.Close)
+	b.random = transactions.Start(b.made, transactions.Load{
+		Bootstrap: c.Bootstrap(), Topic: "random", Partitions: partitions, Producers: producers, Timeout: txnTimeout, ValueBytes: 100, Pause: 20 * time.Millisecond, Seed: rand.Uint64(),
+	})
+	t.Cleanup(func() { _ = b.random.Stop(ended()) })
+	must(t, progress(ctx, b.written, partitions, 20))
+	return b
+}
+
+// produce writes to each partition ten times a second, with the client's default settings.
+func (b *busy) produce(ctx context.Context) {
+	tick := time.NewTicker(100 * time.Millisecond)
+	defer tick.Stop()
+	for seq := int32(0); ctx.Err() == nil; seq++ {
+		id, p := history.ID{Seq: seq}, seq%partitions
+		if p == 0 {
+			<-tick.C
+		}
+		op, _ := b.written.Call(id, p)
+		b.client.Produce(b.ctx, &kgo.Record{Topic: "plain", Partition: p, Value: history.Value(id, 200)}, func(r *kgo.Record, err error) {
+			b.written.Return(op, history.Fate(err), r.Offset, err)
+		})
+	}
+}
+
+func (b *busy) await(what string, done func(*controller.Report) bool) {
+	b.t.Helper()
+	must(b.t, faults.Until(b.ctx, what, func() error {
+		r, err := clustercmd.Ask(b.ctx, b.client)
+		if err == nil && !done(r) {
+			err = fmt.Errorf("%+v", *r)
+		}
+		return err
+	}))
+}
+
+// check stops the clients, and compares what they have seen with what the cluster has.
+func (b *busy) check(c *processes.Cluster) {
+	t, ctx, adm := b.t, b.ctx, kadm.NewClient(b.client)
+	must(t, progress(ctx, b.written, partitions, 5))
+	b.stop()
+	must(t, errors.Join(b.client.Flush(ctx), b.random.Stop(ctx)))
+	ops := b.written.Ops()
+	t.Logf("%d records, longest pause %v; %d transactions committed, %v", len(ops), history.Longest(ops), b.made.Ended(transactions.Committed), b.made.Errors())
+	if errs := b.written.Errors(); len(errs) > 0 {
+		t.Errorf("the producer saw errors: %v", errs)
+	}
+	logs, err := history.Read(ctx, c.Bootstrap()[:3], "plain", all(partitions), ops)
+	must(t, err)
+	must(t, history.Check(ops, logs))
+	ends := map[int32]int64{}
+	for p, log := range logs {
+		ends[p] = int64(len(log))
+	}
+	must(t, faults.Until(ctx, "the group has read all", func() error { return faults.Lag(ctx, adm, "readers", "plain", ends) }))
+	must(t, members.Check(b.read.History(), ends))
+	checkRandom(t, ctx, c, adm, b.made, []*transactions.Reader{b.live})
+}
+
+// operate runs a command as an operator would.
+func operate(t *testing.T, ctx context.Context, c *processes.Cluster, args ...string) {
+	t.Helper()
+	began := time.Now()
+	said, err := faults.CLI(ctx, binary, append(args, "-b", c.Bootstrap()[0])...)
+	t.Logf("thermocline %s (%v)\n%s", strings.Join(args, " "), time.Since(began).Round(time.Millisecond), said)
+	must(t, err)
+}
+
+// p99 is that of the time to an acknowledgement, of the calls between two times.
+func p99(ops []history.Op, from, to time.Duration) time.Duration {
+	took := []time.Duration{0}
+	for _, o := range ops {
+		if o.Outcome == history.Acked && o.Call >= from && o.Call < to {
+			took = append(took, o.Return-o.Call)
+		}
+	}
+	slices.Sort(took)
+	return took[len(took)*99/100]
+}
