@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -82,7 +83,9 @@ func (r *Replica) HandTo(row *metadata.Shard, to metadata.BrokerID) {
 	if !r.Leadership().Ready || row == nil {
 		return
 	}
-	if m, ok := row.On(to); ok {
+	// Intake stops while a hand-over is tried: not for one that is known to be behind.
+	inSync := r.InSync().Members
+	if m, ok := row.On(to); ok && (inSync == nil || slices.Contains(inSync, shard.ReplicaID(m.ID))) {
 		r.TransferLeader(shard.ReplicaID(m.ID))
 	}
 }

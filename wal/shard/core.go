@@ -66,18 +66,19 @@ type Core struct {
 	st    *storage
 	table *payloadTable
 
-	clock     raftClock
-	inbound   inbound
-	proposals proposals
-	appends   appends
-	committed committed
-	reads     reads
-	snapshots snapshots
-	members   membership
-	inSync    inSync
-	transfer  transfer
-	room      logRoom
-	out       Outbox
+	clock      raftClock
+	inbound    inbound
+	proposals  proposals
+	appends    appends
+	committed  committed
+	reads      reads
+	snapshots  snapshots
+	members    membership
+	inSync     inSync
+	transfer   transfer
+	straggling straggling
+	room       logRoom
+	out        Outbox
 }
 
 // Outbox is what the driver must do next. Appends go to the log in order, each
@@ -211,6 +212,10 @@ func (c *Core) Tick() {
 		c.table.evict(tick - c.o.CacheTicks)
 	}
 	c.advance()
+	if c.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late); c.straggling.behind && !c.transfer.asked {
+		c.o.Logger.Warn("this broker's disk does not keep up with those of its followers: the shard is handed over", "shard", c.o.Shard)
+		c.TransferLeader(0)
+	}
 }
 
 // Propose takes proposals in order, packs their commands into payloads, and
