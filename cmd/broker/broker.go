@@ -285,7 +285,7 @@ func (b *Broker) startOffice() error {
 		return err
 	}
 	b.work.Go(func() { b.office.Run(b.ctx) })
-	b.work.Go(func() { bringLeadersHome(b.ctx, b.id, b.view, b.replicas) })
+	b.work.Go(func() { bringLeadersHome(b.ctx, b.id, b.view, b.replicas, b.sealing.CatchingUp) })
 	return nil
 }
 

@@ -34,6 +34,7 @@ func (b *Broker) duties() []replica.Duty {
 		b.moves,
 		b.sealing.Seal,
 		b.sealing.Warm,
+		b.sealing.Detour,
 		b.upkeep.Retain,
 		b.upkeep.Compact,
 		b.upkeep.Collect,

@@ -52,8 +52,9 @@ type Watch struct {
 	forecast Forecast
 
 	// Of Run alone.
-	samples []sample
-	warned  time.Time // zero while all is well
+	samples  []sample
+	warned   time.Time // zero while all is well
+	usedThen int64
 }
 
 type sample struct {
@@ -104,16 +105,16 @@ func (w *Watch) observe(s sample, u wal.Usage) {
 func (w *Watch) warn(log *slog.Logger, now time.Time, u wal.Usage, blocked time.Duration) {
 	f := w.Forecast()
 	if blocked <= patience && f.TimeToFull > 0 {
-		if !w.warned.IsZero() {
-			log.Info("the log has room, and no upload of this broker fails any more", "used", u.Used, "max", u.Max)
+		if u.Used < w.usedThen { // else its shards may just have other leaders
+			log.Info("the log has room again: the object store takes what it holds", "used", u.Used, "max", u.Max)
+			w.warned, w.usedThen = time.Time{}, 0
 		}
-		w.warned = time.Time{}
 		return
 	}
 	if now.Sub(w.warned) < warnEvery {
 		return
 	}
-	w.warned = now
+	w.warned, w.usedThen = now, u.Used
 	if f.TimeToFull == 0 {
 		log.Error("the log is full: producers get a retriable error until the object store takes what it holds", "used", u.Used, "max", u.Max)
 		return

@@ -52,6 +52,7 @@ func TestAnOutageIsToldNowAndThen(t *testing.T) {
 	h := history{now: sample{at: time.Now()}}
 	h.pass(100, 1e6, 4e8, patience)
 	h.pass(90, 1e6, 4e8, time.Minute)
+	h.pass(10, 1e6, 5e8, 0) // its shards have moved
 	h.pass(30, 0, 1e9, time.Minute)
 	h.pass(100, 1e6, 0, 0)
 	for text, want := range map[string]int{"time_to_full=10m0s": 3, "the log is full": 1, "the log has room": 1, "\n": 5} {

@@ -91,15 +91,24 @@ func (s *Sealing) Sealer(id metadata.ShardID) (*tiering.Sealer, bool) {
 // it tried; 0 while all is well.
 func (s *Sealing) Blocked() (longest time.Duration) {
 	s.mu.Lock()
-	sealers := slices.Collect(maps.Values(s.sealers))
-	for _, since := range s.unready {
-		longest = max(longest, time.Since(since))
-	}
+	led := slices.AppendSeq(slices.Collect(maps.Keys(s.sealers)), maps.Keys(s.unready))
 	s.mu.Unlock()
-	for _, sealer := range sealers {
-		longest = max(longest, sealer.Stats().Blocked)
+	for _, id := range led {
+		longest = max(longest, s.blocked(id))
 	}
 	return longest
+}
+
+func (s *Sealing) blocked(id metadata.ShardID) time.Duration {
+	if sealer, ok := s.Sealer(id); ok {
+		return sealer.Stats().Blocked
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if since, ok := s.unready[id]; ok {
+		return time.Since(since)
+	}
+	return 0
 }
 
 // awaitStore waits for Options.Ready, and counts as blocked meanwhile.
@@ -223,7 +232,7 @@ func (s *Sealing) handAway(r *replica.Replica, why error) {
 		return
 	}
 	to := others[rand.IntN(len(others))]
-	r.Log.Warn("this broker cannot read what the shard has in its log, and hands the shard over", "to", to.Broker, "error", why)
+	r.Log.Warn("this broker cannot bring what the shard has in its log into the store, and hands the shard over", "to", to.Broker, "error", why)
 	r.TransferLeader(shard.ReplicaID(to.ID))
 }
 

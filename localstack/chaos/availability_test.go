@@ -115,6 +115,21 @@ func TestAvailableWithoutStore(t *testing.T) {
 	must(t, errors.Join(history.Check(sent.Ops(), logs), c.Verify(ctx)))
 }
 
+// TestAvailableWhereOneBrokerLacksTheStore: what its shards take in gets into the store all
+// the same, again and again, and does not fill the logs of all.
+func TestAvailableWhereOneBrokerLacksTheStore(t *testing.T) {
+	w, c := start(t, *seed, processes.Options{})
+	back := inject(t, w, "store-away-for-one", *seed)
+	for range 2 {
+		served(t, c, Hot, 30*time.Second) // its shards are home
+		_, err := faults.CLI(t.Context(), binary, "topic", "roll", events, "--wait", "--timeout", "4m", "--bootstrap-server", w.Bootstrap()[0])
+		must(t, err)
+		w.Say("  all is in the store")
+	}
+	back()
+	must(t, c.Verify(t.Context()))
+}
+
 // flood produces 4 MB a second.
 func flood(t *testing.T, w *World) (*history.Recorder, *history.Running) {
 	t.Helper()

@@ -53,6 +53,7 @@ var Faults = []Fault{
 	{Name: "clock-behind", Spared: Everybody, inject: clock(-time.Hour)},
 	{Name: "store-killed", Spared: Hot, inject: (*injury).killStore},
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
+	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
 	{Name: "etcd-away", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcd},
 }
 
@@ -219,6 +220,11 @@ func (in *injury) slowNetwork() error {
 func (in *injury) cutStore() error {
 	in.say("no packet reaches the store")
 	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: []*hosts.Host{in.Net.Host("s3")}, Loss: 1})
+}
+
+func (in *injury) cutStoreForOne() error {
+	in.say("no packet of broker %d reaches the store", in.victim+1)
+	return in.apply(hosts.Rule{From: in.hostsOf(in.victim), To: []*hosts.Host{in.Net.Host("s3")}, Loss: 1})
 }
 
 func (in *injury) cutEtcd() error {
