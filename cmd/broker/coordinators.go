@@ -28,6 +28,7 @@ type transactions struct {
 	*coordinator.Transactions
 	*accord.Accord
 	peers *accord.Peers
+	relay *accord.Relay
 }
 
 // makeCoordinators makes them without slots. Other brokers are asked over lines.
@@ -37,6 +38,14 @@ func (b *Broker) makeCoordinators(lines transport.Options) {
 	c.groups = coordinator.GroupsOf(b.view, b.settings, b.log)
 	t := &c.transactions
 	t.peers = accord.NewPeers(lines)
+	t.relay = &accord.Relay{Direct: t.peers.Ask, Others: func() (others []metadata.ReplicaID) {
+		for _, other := range b.view.Cluster().Brokers {
+			if other.Alive && other.ID != b.id {
+				others = append(others, other.Replica)
+			}
+		}
+		return others
+	}}
 	t.Accord = accord.New(accord.Options{
 		View: b.view, Store: b.store, Self: b.replica,
 		Replica: func(id metadata.ShardID) (accord.Replica, bool) {
@@ -44,8 +53,9 @@ func (b *Broker) makeCoordinators(lines transport.Options) {
 			return r, ok
 		},
 		Transactions: func(id string, call txn.Call) *kerr.Error { return t.Submit(id, call) },
-		Groups:       c.groups.Submit, Ask: t.peers.Ask, Logger: b.log,
+		Groups:       c.groups.Submit, Ask: t.relay.Ask, Logger: b.log,
 	})
+	t.relay.Local = t.Hear
 	t.Transactions = coordinator.TransactionsOf(b.view, b.settings, t.Tell, b.log)
 }
 

@@ -42,7 +42,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	}
 	b.peers, err = transport.New(transport.Options{
 		ClusterID: clusterID, Replica: uint64(b.replica), Listener: l, Members: b.member, Secrets: secrets, TLS: b.peerTLS(),
-		Handler: b.replicas, Answer: answer, Talk: b.transactions.Hear,
+		Handler: b.replicas, Answer: answer, Talk: b.transactions.relay.Hear,
 		Buffers: b.buffers, Logger: b.log,
 	})
 	if err != nil {

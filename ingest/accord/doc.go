@@ -56,6 +56,10 @@
 //	         partition
 //	       number of groups here, then each
 //
+//	kind 3, to be passed on (Relay):
+//	   8 the replica that it is for, little-endian
+//	     a question of another kind
+//
 // An answer begins with its version (1). Of a question that is not understood it has
 // nothing more. Errors are Kafka's numbers, 0 for none.
 //
@@ -63,4 +67,6 @@
 //
 //	kind 2: a byte for each partition and group, in the question's order; nothing if the
 //	        shard is not led here: 0 not done, 1 done, 2 there is no such partition
+//
+//	kind 3: that replica's answer; nothing if it gave none
 package accord

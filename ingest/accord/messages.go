@@ -15,8 +15,9 @@ import (
 const (
 	version = 1
 	// Kinds of questions.
-	askJoin = 1
-	askEnds = 2
+	askJoin  = 1
+	askEnds  = 2
+	askRelay = 3
 )
 
 // verdict is what became of an end in one partition or group.

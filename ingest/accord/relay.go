@@ -1,0 +1,93 @@
+package accord
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"thermocline/metadata"
+)
+
+const (
+	// relayFor is how long a way round is used before the direct one is tried again.
+	relayFor = 30 * time.Second
+	// relayHeadLen is that of a question of kind 3, before the one that it carries.
+	relayHeadLen = 10
+)
+
+var errNotRelayed = errors.New("accord: a third broker has got no answer either")
+
+// Relay takes questions round a cut link, by way of a third broker. Two brokers that do not
+// reach each other may both go on leading, each with the third for its majority; without a
+// way round, transactions that span the two would stand still, and their readers with them.
+//
+// It has a goroutine for each question that it passes on, as many as a transport.Talk lets
+// be unanswered, for answerWait at most.
+type Relay struct {
+	// Direct asks a replica's broker itself; Local answers what this broker is asked.
+	Direct func(ctx context.Context, to metadata.ReplicaID, question []byte) ([]byte, error)
+	Local  func(from uint64, question []byte, answer func([]byte))
+	// Others lists the replicas of the other brokers that are alive.
+	Others func() []metadata.ReplicaID
+
+	ways sync.Map // metadata.ReplicaID -> way
+}
+
+// way is the one round a link that has failed.
+type way struct {
+	via   metadata.ReplicaID
+	until time.Time
+}
+
+// Ask asks once (Options.Ask). After a failure, the next question takes the other way.
+func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte) ([]byte, error) {
+	if w, ok := r.ways.Load(to); ok {
+		return r.askVia(ctx, w.(way), to, question)
+	}
+	answer, err := r.Direct(ctx, to, question)
+	if err != nil && !errors.Is(err, context.Canceled) {
+		if thirds := slices.DeleteFunc(r.Others(), func(id metadata.ReplicaID) bool { return id == to }); len(thirds) > 0 {
+			r.ways.Store(to, way{thirds[rand.IntN(len(thirds))], time.Now().Add(relayFor)})
+		}
+	}
+	return answer, err
+}
+
+func (r *Relay) askVia(ctx context.Context, w way, to metadata.ReplicaID, question []byte) ([]byte, error) {
+	head := binary.LittleEndian.AppendUint64([]byte{version, askRelay}, uint64(to))
+	answer, err := r.Direct(ctx, w.via, append(head, question...))
+	if err == nil && len(answer) < 2 {
+		err = errNotRelayed
+	}
+	if err != nil || time.Now().After(w.until) {
+		r.ways.CompareAndDelete(to, w)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return answer[1:], nil
+}
+
+// Hear takes what another broker asks (transport.Options.Talk). It does not block. A
+// question is passed on once at most.
+func (r *Relay) Hear(from uint64, question []byte, answer func([]byte)) {
+	if !relayed(question) || relayed(question[relayHeadLen:]) {
+		r.Local(from, question, answer)
+		return
+	}
+	to := metadata.ReplicaID(binary.LittleEndian.Uint64(question[2:]))
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), answerWait)
+		defer cancel()
+		theirs, _ := r.Direct(ctx, to, question[relayHeadLen:]) // none tells of the failure
+		answer(append([]byte{version}, theirs...))
+	}()
+}
+
+func relayed(question []byte) bool {
+	return len(question) >= relayHeadLen && question[0] == version && question[1] == askRelay
+}

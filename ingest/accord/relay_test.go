@@ -1,0 +1,52 @@
+package accord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/metadata"
+)
+
+func TestQuestionsGoRoundACutLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type link [2]metadata.ReplicaID
+		cut, relays := map[link]bool{}, map[metadata.ReplicaID]*Relay{}
+		for _, self := range []metadata.ReplicaID{1, 2, 3} {
+			relays[self] = &Relay{
+				Others: func() []metadata.ReplicaID { return []metadata.ReplicaID{self%3 + 1, (self+1)%3 + 1} },
+				Local:  func(from uint64, q []byte, answer func([]byte)) { answer(fmt.Appendf(nil, "%s %d>%d", q, from, self)) },
+				Direct: func(_ context.Context, to metadata.ReplicaID, q []byte) ([]byte, error) {
+					if cut[link{self, to}] {
+						return nil, errors.New("cut")
+					}
+					answer := make(chan []byte, 1)
+					relays[to].Hear(uint64(self), q, func(b []byte) { answer <- b })
+					return <-answer, nil
+				},
+			}
+		}
+		const direct, round, failure = "q 1>2", "q 3>2", ""
+		expect := func(when string, answers ...string) {
+			t.Helper()
+			for i, want := range answers {
+				if got, err := relays[1].Ask(t.Context(), 2, []byte("q")); string(got) != want || (err != nil) != (want == failure) {
+					t.Fatalf("%s, question %d: expected %q, found %q, %v", when, i, want, got, err)
+				}
+			}
+		}
+		expect("all links are whole", direct)
+		cut[link{1, 2}] = true
+		expect("one is cut", failure, round, round)
+		clear(cut)
+		<-time.After(relayFor + time.Second)
+		expect("it is mended", round, direct)
+		cut[link{1, 2}], cut[link{3, 2}] = true, true
+		expect("the broker is gone", failure, failure)
+		cut[link{1, 2}] = false
+		expect("it is back", direct)
+	})
+}
