@@ -66,8 +66,10 @@ upgrade: ## rolling upgrade and rolling restart without an error for clients (ne
 	$(MAKE) -C bin/older build
 	$(CHAOS) -run TestRollingUpgrade -args -older='$(CURDIR)/bin/older/bin/thermocline' $(if $(SEED),-seed=$(SEED))
 
-alerts: ## the alerts by promtool, then alerts and dashboards against a cluster with faults (needs prometheus)
-	$(CHAOS) -run TestAlert
+alerts: ## the alerts by promtool, then alerts and dashboards against a cluster with faults (needs prometheus); QUICK=1: promtool alone
+	@command -v promtool >/dev/null || { echo "make alerts needs promtool: install it (Debian: apt-get install prometheus)"; exit 1; }
+	cd deploy/prometheus && promtool check config prometheus.yml && promtool test rules alerts_test.yml
+	$(if $(QUICK),,$(CHAOS) -run TestAlertsFire)
 
 .PHONY: elastic
 elastic: ## from three brokers to six and back under load; partitions move while brokers die; 1,000 simulated worlds of moves

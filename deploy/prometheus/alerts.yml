@@ -132,6 +132,28 @@ groups:
             Look at dmesg and run thermocline doctor there. The broker comes back by itself once the disk
             works, also with an empty one.
 
+      - alert: ThermoclineVolumeFull
+        expr: thermocline_wal_volume_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The volume of broker {{ $labels.broker }} is full, and it takes no records."
+          cause: >-
+            Other files have taken the room, or wal.max.bytes is more than the volume has.
+          remedy: >-
+            Make room, but delete nothing in data.dir. The broker goes on by itself.
+
+      - alert: ThermoclineLogDamaged
+        expr: thermocline_wal_damaged > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The log of broker {{ $labels.broker }} has damage that is not repaired."
+          cause: >-
+            Its disk has lost data, and no broker with an intact copy has answered.
+          remedy: >-
+            Bring the other brokers back; the log names shard, index and offsets. Then replace the disk.
+
       - alert: ThermoclineDiskSlow
         expr: >-
           rate(thermocline_wal_fsync_duration_seconds_sum[5m])

@@ -98,6 +98,24 @@ tests:
       - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
       - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineLogFailed",alertstate="firing"})', exp_samples: [{value: 1}]}
 
+  - name: ThermoclineVolumeFull
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_volume_full{job="thermocline"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineVolumeFull}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineVolumeFull",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLogDamaged
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_wal_damaged{job="thermocline"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLogDamaged}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineLogDamaged",alertstate="firing"})', exp_samples: [{value: 1}]}
+
   - name: ThermoclineDiskSlow
     interval: 1m
     input_series:

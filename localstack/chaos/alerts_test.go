@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -25,16 +24,6 @@ const (
 	prometheusAddr = "127.0.0.1:9090" // in the test's own namespace
 	getPrometheus  = "Debian: apt-get install prometheus"
 )
-
-func TestAlertRules(t *testing.T) {
-	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"test", "rules", "alerts_test.yml"}} {
-		cmd := exec.Command("promtool", args...)
-		cmd.Dir = deployDir + "/prometheus"
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Errorf("promtool (%s) %v: %v\n%s", getPrometheus, args, err, out)
-		}
-	}
-}
 
 // TestAlertsFire: of a sound cluster no alert fires and every panel has data; each fault
 // raises its alerts, and they end with it.
@@ -54,6 +43,8 @@ func TestAlertsFire(t *testing.T) {
 		{faults: "clock-ahead", alerts: "ClockOff"},
 		{faults: "slow-disk", alerts: "DiskSlow ProduceSlow"},
 		{faults: "failed-sync", alerts: "LogFailed"},
+		{faults: "full-disk", alerts: "VolumeFull"},
+		{faults: "store-away kill", alerts: "AcksStalled"},
 		{faults: "etcd-away", alerts: "MetadataAway"},
 		{faults: "store-away", alerts: "UploadsStalled LogFillingUp"},
 		{faults: "store-killed", alerts: "StoreErrors LogTooSmall LogFull ProduceErrors", flood: true},

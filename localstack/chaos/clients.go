@@ -33,6 +33,10 @@ var impatient = []kgo.Opt{
 	kgo.MetadataMinAge(250 * time.Millisecond), kgo.DialTimeout(time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.FetchMaxWait(500 * time.Millisecond),
 }
 
+// gathering consumers take what a quarter of a second brings at once: they commit after
+// each poll, and would else be most of the load.
+var gathering = []kgo.Opt{kgo.FetchMinBytes(64 << 10), kgo.FetchMaxWait(250 * time.Millisecond)}
+
 // Clients are all that use a World, with what they have seen: some 300 records a second.
 type Clients struct {
 	w      *World
@@ -89,7 +93,7 @@ func (w *World) StartClients(ctx context.Context, seed uint64) (*Clients, error)
 	c.transactors = transactions.Start(c.txns, transactions.Load{
 		Bootstrap: w.Bootstrap(), Topic: ledger, Partitions: partitions, Producers: transactors, Timeout: txnTimeout / 2, Pause: 300 * time.Millisecond, ValueBytes: 200, Seed: seed,
 	})
-	c.job = &transform.Job{Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true}
+	c.job = &transform.Job{Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true, Options: gathering}
 	c.worker = c.job.Start(0)
 	var err error
 	c.producers, err = history.Start(c.records, history.Load{
@@ -115,7 +119,7 @@ func (c *Clients) startReaders() (err error) {
 	for _, protocol := range []string{"classic", "consumer"} {
 		g := &group{seen: members.NewRecorder(), Options: members.Options{
 			Bootstrap: seeds, Group: protocol, Topic: events, NextGeneration: protocol == "consumer",
-			Extra: append(slices.Clone(impatient), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(45*time.Second)),
+			Extra: append(slices.Concat(impatient, gathering), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(45*time.Second)),
 		}}
 		c.groups = append(c.groups, g)
 		for range 2 {

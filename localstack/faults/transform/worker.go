@@ -21,6 +21,8 @@ type Job struct {
 	Timeout time.Duration
 	// Steady workers never stall on purpose.
 	Steady bool
+	// Options are added to each client's.
+	Options []kgo.Opt
 
 	committed atomic.Int64
 	mu        sync.Mutex
@@ -86,15 +88,15 @@ func (w *Worker) Abandon() {
 // session works until something fails that only a new client gets over, or ctx ends.
 func (w *Worker) session(ctx context.Context) error {
 	j := w.job
-	s, err := kgo.NewGroupTransactSession(
+	s, err := kgo.NewGroupTransactSession(append([]kgo.Opt{
 		kgo.SeedBrokers(j.Bootstrap...), kgo.TransactionalID(fmt.Sprintf("%s-%d", j.Group, w.id)), kgo.TransactionTimeout(j.Timeout),
 		kgo.ConsumerGroup(j.Group), kgo.ConsumeTopics(j.From), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(), kgo.SessionTimeout(j.Timeout), kgo.HeartbeatInterval(j.Timeout/10),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.RequireStableFetchOffsets(), kgo.SessionTimeout(j.Timeout), kgo.HeartbeatInterval(j.Timeout / 10),
 		kgo.DefaultProduceTopic(j.To), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.MetadataMinAge(100*time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
-		kgo.RebalanceTimeout(2*j.Timeout), // also how long a JoinGroup waits for a broker that hangs
-		kgo.DialTimeout(2*time.Second), kgo.ProduceRequestTimeout(3*time.Second), kgo.RequestTimeoutOverhead(2*time.Second),
-	)
+		kgo.MetadataMinAge(100 * time.Millisecond), kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
+		kgo.RebalanceTimeout(2 * j.Timeout), // also how long a JoinGroup waits for a broker that hangs
+		kgo.DialTimeout(2 * time.Second), kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
+	}, j.Options...)...)
 	if err != nil {
 		return err
 	}
