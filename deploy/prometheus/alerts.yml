@@ -355,3 +355,27 @@ groups:
             A limit on connections is reached, mostly by an application that leaks them.
           remedy: >-
             Find it with ss -tn there. Else raise max.connections and ulimit -n.
+
+  - name: thermocline-security
+    rules:
+      - alert: ThermoclineCertificateExpiring
+        expr: thermocline_tls_certificate_expiry_seconds < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of broker {{ $labels.broker }} ({{ $labels.use }}) expires in {{ $value | humanizeDuration }}."
+          cause: >-
+            It, or its authority's, was not renewed. From then on no new connection is made.
+          remedy: >-
+            Put new files in the place of the old ones; see thermocline certs --help.
+
+      - alert: ThermoclineLoginsFailing
+        expr: sum by (job) (rate(thermocline_logins_total{result="failed"}[5m])) > 0.2
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Logins to {{ $labels.job }} keep failing."
+          cause: >-
+            An application has an old password or token, or somebody is guessing.
+          remedy: >-
+            The brokers' logs name user and address.

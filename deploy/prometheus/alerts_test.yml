@@ -270,3 +270,21 @@ tests:
     promql_expr_test:
       - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
       - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineConnectionsRefused",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_tls_certificate_expiry_seconds{job="thermocline"}', values: 2000000+0x60 1000000+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineCertificateExpiring}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineCertificateExpiring",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineLoginsFailing
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_logins_total{job="thermocline",result="failed"}', values: 0+1x60 120+60x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineLoginsFailing}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 82m, expr: 'count(ALERTS{alertname="ThermoclineLoginsFailing",alertstate="firing"})', exp_samples: [{value: 1}]}

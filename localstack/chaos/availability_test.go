@@ -130,6 +130,19 @@ func TestAvailableWhereOneBrokerLacksTheStore(t *testing.T) {
 	must(t, c.Verify(t.Context()))
 }
 
+// TestAvailableBesideABrokerThatHalfWorks: it keeps its lease, so that nobody takes it for
+// gone, and for longer than leaders need to come home.
+func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
+	w, c := start(t, *seed, processes.Options{OwnEtcd: true})
+	for i, fault := range []string{"cut-link", "mute", "deaf", "isolate", "stalled-disk"} {
+		heal := inject(t, w, fault, *seed+uint64(i))
+		served(t, c, Everybody, 25*time.Second)
+		heal()
+		must(t, w.AwaitWhole(t.Context()))
+	}
+	must(t, c.Verify(t.Context()))
+}
+
 // flood produces 4 MB a second.
 func flood(t *testing.T, w *World) (*history.Recorder, *history.Running) {
 	t.Helper()

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -46,12 +47,15 @@ var Faults = []Fault{
 	{Name: "stalled-disk", Spared: Everybody, inject: disk("answers no sync", hosts.DiskFault{Of: hosts.Syncs, Delay: time.Hour})},
 	{Name: "failed-sync", Spared: Everybody, inject: disk("fails syncs", hosts.DiskFault{Of: hosts.Syncs, Err: unix.EIO})},
 	{Name: "failed-disk", Spared: Everybody, inject: disk("fails reads and writes", hosts.DiskFault{Of: hosts.Reads | hosts.Writes, Err: unix.EIO})},
+	{Name: "read-only", Spared: Everybody, inject: disk("is read-only", hosts.DiskFault{Of: hosts.Writes | hosts.Syncs, Err: unix.EROFS})},
 	{Name: "full-disk", Spared: Everybody, inject: (*injury).fillDisk},
 	{Name: "emptied", Spared: Everybody, inject: (*injury).empty},
-	{Name: "bit-rot", Spared: Everybody, inject: (*injury).rot},
+	{Name: "bit-rot", Spared: Everybody, inject: rot(1)},
+	{Name: "bit-rot-all", inject: rot(maxBrokers)},
 	{Name: "clock-ahead", Spared: Everybody, inject: clock(time.Hour)},
 	{Name: "clock-behind", Spared: Everybody, inject: clock(-time.Hour)},
 	{Name: "store-killed", Spared: Hot, inject: (*injury).killStore},
+	{Name: "store-paused", Spared: Hot, inject: (*injury).pauseStore},
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
 	{Name: "etcd-away", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcd},
@@ -159,6 +163,12 @@ func (in *injury) killStore() error {
 	return in.Store.Kill()
 }
 
+func (in *injury) pauseStore() error {
+	in.say("the store gets SIGSTOP")
+	in.cure(in.Store.Continue)
+	return in.Store.Pause()
+}
+
 // The network.
 
 func (in *injury) apply(rules ...hosts.Rule) error {
@@ -264,35 +274,37 @@ func (in *injury) empty() error {
 	return os.RemoveAll(in.DataDir(in.victim))
 }
 
-// rot flips bits in the log of a broker that is down, which reads all of it when it starts.
-func (in *injury) rot() error {
-	if err := kill(1)(in); err != nil {
+// rot flips a bit in each log file of n brokers that are down: they read all when they start.
+func rot(n int) func(*injury) error {
+	return func(in *injury) error {
+		err := kill(n)(in)
+		for _, b := range in.order[:min(n, len(in.order))] {
+			files, _ := filepath.Glob(filepath.Join(in.DataDir(b), "wal", "wal-*")) // the pattern is right
+			if len(files) == 0 {
+				return fmt.Errorf("the log of broker %d has no files", b+1)
+			}
+			var places []string
+			for _, file := range files {
+				at, failed := in.flip(file)
+				places, err = append(places, fmt.Sprint(strings.TrimLeft(filepath.Base(file)[len("wal-"):], "0"), "@", at)), errors.Join(err, failed)
+			}
+			in.say("bits are flipped in the log of broker %d: %v", b+1, places)
+		}
 		return err
 	}
-	files, err := filepath.Glob(filepath.Join(in.DataDir(in.victim), "wal", "wal-*"))
-	if len(files) == 0 {
-		return errors.Join(errors.New("the log has no files"), err)
-	}
-	for _, file := range files {
-		err = errors.Join(err, in.flip(file))
-	}
-	return err
 }
 
-// flip changes a bit of a byte that is not 0: most of a quiet log is padding.
-func (in *injury) flip(file string) error {
+// flip changes a bit of a byte that is not 0: most of a quiet log is padding. It tells
+// where, or -1 of a file that holds nothing yet.
+func (in *injury) flip(file string) (at int, err error) {
 	data, err := os.ReadFile(file)
-	if err != nil || len(data) == 0 {
-		return err
-	}
-	for range 1000 {
-		if at := in.rng.IntN(len(data)); data[at] != 0 {
+	for try := 0; try < 1000 && len(data) > 0; try++ {
+		if at = in.rng.IntN(len(data)); data[at] != 0 {
 			data[at] ^= 1 << in.rng.IntN(8)
-			in.say("a bit is flipped in byte %d of %s", at, filepath.Base(file))
-			break
+			return at, os.WriteFile(file, data, 0o644)
 		}
 	}
-	return os.WriteFile(file, data, 0o644)
+	return -1, err
 }
 
 // Clocks.
