@@ -161,21 +161,26 @@ func FoundRestored(ctx context.Context, s Store, rows []Row, snapshots []Snapsho
 	if err != nil {
 		return ClusterInfo{}, err
 	}
+	err = commitAll(ctx, s, writes, Guard{Key: keyCluster})
+	if err != nil && !errors.Is(err, ErrFenced) { // fenced: another broker was faster
+		return ClusterInfo{}, fmt.Errorf("founding the restored cluster: %w", err)
+	}
+	return FindCluster(ctx, s)
+}
+
+// commitAll commits writes in order, in as many transactions as they take.
+func commitAll(ctx context.Context, s Store, writes []Write, guards ...Guard) error {
 	for len(writes) > 0 {
-		t, bytes := Txn{Guards: []Guard{{Key: keyCluster}}}, 0
+		t, bytes := Txn{Guards: guards}, 0
 		for len(writes) > 0 && len(t.Writes) < TxnOpsMax && (bytes == 0 || bytes+len(writes[0].Value) <= TxnBytesMax) {
 			bytes += len(writes[0].Value)
 			t.Writes, writes = append(t.Writes, writes[0]), writes[1:]
 		}
-		_, err := s.Commit(ctx, t)
-		if errors.Is(err, ErrFenced) {
-			break // another broker was faster
-		}
-		if err != nil {
-			return ClusterInfo{}, fmt.Errorf("founding the restored cluster: %w", err)
+		if _, err := s.Commit(ctx, t); err != nil {
+			return err
 		}
 	}
-	return FindCluster(ctx, s)
+	return nil
 }
 
 // foundingWrites are what brings the store to the rows, in order: what an earlier

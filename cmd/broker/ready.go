@@ -72,7 +72,7 @@ func lostMajority(c *metadata.Cluster, row *metadata.Shard) error {
 		return nil
 	}
 	return fmt.Errorf("shard %d has lost the data directories that brokers %s had, a majority: it has no leader and serves nothing until one is put back. "+
-		"If there is none, `thermocline restore` brings the cluster back from the object store: stop all brokers first", row.ID, strings.Join(gone, ", "))
+		"If there is none, `thermocline shard recover` rebuilds it on a broker that still has it; without any, `thermocline restore` brings the cluster back from the object store", row.ID, strings.Join(gone, ", "))
 }
 
 // sayWithout is how long something may be away before it is worth a remark.

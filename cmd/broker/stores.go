@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/ingest/survivor"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
@@ -100,6 +101,11 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 	}
 	if err := b.marker.Start(ctx); err != nil {
 		return err
+	}
+	if b.dir != nil && b.marker.Doubt() == nil {
+		if err := survivor.CheckStart(ctx, b.uploads, b.view.Cluster(), b.dir.Recovered()); err != nil {
+			return err
+		}
 	}
 	b.work.Go(func() {
 		if err := b.marker.Run(b.ctx); err != nil {

@@ -54,10 +54,14 @@ func Open(o Options) (*Dir, error) {
 	if _, err := Identify(o.Path, int32(o.Node)); err != nil {
 		return nil, err
 	}
+	return open(o)
+}
+
+func open(o Options) (*Dir, error) {
 	if o.FS == nil {
 		o.FS = vfs.OS(o.Path)
 	}
-	d := &Dir{o: o, up: answers}
+	d := &Dir{o: o, up: Answers}
 	if err := d.openLog(); damaged(err) {
 		d.damage = err
 	} else if err != nil {

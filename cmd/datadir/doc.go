@@ -9,6 +9,7 @@
 // has its majority without it. Else the broker refuses to start, and says what to do.
 //
 //	identity.json     version, replica, node.id, cluster, whether there is a log
+//	recovering.txt    shards are being rebuilt from it: no broker starts
 //	wal/              the log (package wal) and the shards' snapshots
 //	wal/replica       whose log it is
 //	wal/damaged.txt   why it is of no use any more: acted on at the next start

@@ -49,6 +49,9 @@ type Directory struct {
 // A directory of another broker is refused. Call it before anything that other
 // brokers take notice of.
 func Identify(dir string, node int32) (Directory, error) {
+	if Recovering(dir) {
+		return Directory{}, fmt.Errorf("%s: %s", dir, recoveringText)
+	}
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return Directory{}, fmt.Errorf("data.dir: %w", err)
 	}

@@ -28,7 +28,7 @@ func Vacant(ctx context.Context, store metadata.Store, id metadata.BrokerID, rep
 		return err
 	}
 	// This process does not listen yet: whoever answers there is another one.
-	if answers(ctx, b.PeerAddr) {
+	if Answers(ctx, b.PeerAddr) {
 		return fmt.Errorf("%w: broker %d runs at %s: give this one another node.id, or stop that one first", ErrNumberInUse, id, b.PeerAddr)
 	}
 	if b.Replica != replica {
@@ -37,7 +37,8 @@ func Vacant(ctx context.Context, store metadata.Store, id metadata.BrokerID, rep
 	return nil
 }
 
-func answers(ctx context.Context, addr string) bool {
+// Answers tells whether somebody accepts connections at a broker's address.
+func Answers(ctx context.Context, addr string) bool {
 	d := net.Dialer{Timeout: knock}
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {

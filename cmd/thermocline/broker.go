@@ -181,7 +181,7 @@ func openParts(ctx context.Context, giveUp func(), c config.Config, keeper *cert
 		}
 		checked <- err
 	}()
-	err := p.openMetadata(ctx, c, dir, next, log)
+	err := p.openMetadata(ctx, c, dir, next.etcdGaveUp, log)
 	if err != nil {
 		giveUp()
 	}
@@ -221,7 +221,7 @@ func closing(err *error, close func() error) {
 
 // openMetadata connects to the operator's etcd, or runs this broker's member
 // of the embedded one.
-func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.Directory, next *successor, log *slog.Logger) error {
+func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) error {
 	endpoints := c.EtcdEndpoints
 	if len(endpoints) == 0 && c.Role == config.Reader {
 		var err error
@@ -237,7 +237,7 @@ func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.D
 		p.metadata, p.closers = s, append(p.closers, s.Close)
 		return nil
 	}
-	server, err := p.startMember(ctx, c, dir, next, log)
+	server, err := p.startMember(ctx, c, dir, gaveUp, log)
 	if err != nil {
 		return err
 	}
@@ -282,7 +282,7 @@ func (p *parts) memberTLS() embedded.TLS {
 	return t
 }
 
-func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Directory, next *successor, log *slog.Logger) (*embedded.Server, error) {
+func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) (*embedded.Server, error) {
 	members, err := c.InitialCluster()
 	if err != nil {
 		return nil, err
@@ -301,7 +301,7 @@ func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Di
 	}
 	server, err := embedded.Start(ctx, embedded.Config{
 		Name: mine, DataDir: filepath.Join(c.DataDir, "etcd"), ClientAddr: hostOf(c.EtcdClientURL),
-		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: next.etcdGaveUp,
+		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: gaveUp,
 		Known: dir.Cluster != "", Vacant: func(ctx context.Context, client *clientv3.Client) error {
 			store := etcdstore.New(client, etcdstore.Config{})
 			defer store.Close()

@@ -103,6 +103,7 @@ for as long as retention says.
 		restoreCommand(),
 		s3Command(),
 		scrubCommand(),
+		shardCommand(),
 		statusCommand(),
 		storeCommand(),
 		topicCommand(),

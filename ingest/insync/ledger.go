@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -27,6 +28,20 @@ var (
 
 // Prefix is the listing prefix of all records of a cluster.
 func Prefix(cluster string) string { return cluster + "/insync/" }
+
+// LastTerms is the term of the record in force of each shard that has one.
+func LastTerms(ctx context.Context, store object.Store, cluster string) (map[metadata.ShardID]uint64, error) {
+	terms := map[metadata.ShardID]uint64{}
+	err := store.List(ctx, Prefix(cluster), "", func(i object.Info) bool {
+		folder, file, _ := strings.Cut(strings.TrimPrefix(i.Key, Prefix(cluster)), "/")
+		id, err := strconv.ParseUint(folder, 10, 32)
+		if n, ok := parseName(file); ok && err == nil {
+			terms[metadata.ShardID(id)] = n.Term
+		}
+		return true
+	})
+	return terms, err
+}
 
 // Ledger is the records of one shard. It has no state of its own.
 type Ledger struct {
@@ -70,17 +85,8 @@ func (l Ledger) Withdraw(ctx context.Context, term uint64) error {
 	return l.delete(ctx, Name{Term: term})
 }
 
-// Last names the record in force; it is zero where there is none.
-func (l Ledger) Last(ctx context.Context) (Name, error) {
-	names, err := l.list(ctx)
-	if len(names) == 0 {
-		return Name{}, err
-	}
-	return names[len(names)-1], err
-}
-
 // InForceBefore reads the last record of a term before term; it is zero where there is
-// none. ErrDamaged: there is one, and what it says is not known.
+// none. ErrDamaged: there is one, of which only the name is known.
 func (l Ledger) InForceBefore(ctx context.Context, term uint64) (Record, error) {
 	names, err := l.list(ctx)
 	names = slices.DeleteFunc(names, func(n Name) bool { return n.Term >= term })
@@ -136,7 +142,7 @@ func (l Ledger) read(ctx context.Context, n Name) (Record, error) {
 	}
 	r, err := decode(n, b[:size])
 	if err != nil {
-		return Record{}, fmt.Errorf("%s: %w", l.Key(n), err)
+		return Record{Name: n}, fmt.Errorf("%s: %w", l.Key(n), err)
 	}
 	return r, nil
 }

@@ -32,6 +32,9 @@ func (n Name) Compare(o Name) int {
 	return cmp.Or(cmp.Compare(n.Term, o.Term), cmp.Compare(n.Number, o.Number))
 }
 
+// IsClaim tells the name of a survivor's claim.
+func (n Name) IsClaim() bool { return n.Term > 0 && n.Number == 0 }
+
 // String is the last part of the object's key.
 func (n Name) String() string { return fmt.Sprintf(nameFormat, n.Term, n.Number) }
 

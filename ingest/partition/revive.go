@@ -78,19 +78,24 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 		a.abandon(p, open[p.state.ref])
 	}
 	lost := a.cut()
-	if _, err := a.ids.take(at.ProducerIDs); err != nil {
-		return nil, err
-	}
 	a.index, a.term = at.Index, at.Term
 	m := *a.store.manifest
 	m.TieredIndex = at.Index // of what lies between, nothing is left
 	a.store.manifest = &m
+	return lost, Outlive(s, at.ProducerIDs)
+}
+
+// Outlive readies a state that is not in use for a life after the loss of later entries
+// and of its metadata store. producerIDs are left out: they may have been given out.
+func Outlive(s *Set, producerIDs int64) error {
+	a := &s.applied
 	for _, t := range a.parts.topics {
 		next := *t.cur
 		next.revision = 0 // those of another metadata store compare with nothing
 		t.cur = &next
 	}
-	return lost, nil
+	_, err := a.ids.take(producerIDs)
+	return err
 }
 
 // createLater makes the partitions that later segments have and the state has not:

@@ -196,7 +196,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 // beginning is with what a replica begins that is one of the shard's from its first day.
 // Without voters it waits for the shard's leader, which adds it, or fills it.
 func (s *Replicas) beginning(ctx context.Context, row *metadata.Shard, recovered bool) (first shard.First, voters []shard.ReplicaID, err error) {
-	if recovered || !row.Has(s.o.Replica) {
+	if recovered || row.Incarnation > 0 || !row.Has(s.o.Replica) {
 		return first, nil, nil
 	}
 	if first, err = s.o.First(ctx, row.ID); err != nil || first.State == nil {

@@ -13,6 +13,7 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
+	"thermocline/ingest/insync"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
@@ -23,10 +24,10 @@ import (
 )
 
 const (
-	// above is how far the terms, and so the leader epochs, and the producer ids of the
+	// Above is how far the terms, and so the leader epochs, and the producer ids of the
 	// new life begin above those of the former: brokers that were cut off may have
 	// given out some that nobody knows of.
-	above = 1_000_000
+	Above = 1_000_000
 	// lifeBits of a Raft index count the entries of one life; above them lives are counted.
 	lifeBits = 32
 	// loads is how many shards are read at the same time.
@@ -82,10 +83,11 @@ type Shard struct {
 	Later int
 	// Lost is what the snapshot knows of and the store has not.
 	Lost []partition.Lost
+	// Stored is the last index that the store has without a gap, Known the last that it
+	// knows of.
+	Stored, Known uint64
 
 	at partition.Beginning
-	// stored is the last index that the store has without a gap.
-	stored uint64
 	// before are the topics that the snapshot has.
 	before map[metadata.TopicID]bool
 }
@@ -108,12 +110,17 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	o.Say("cluster %s as of %s: reading %d shards", p.Cluster, time.UnixMilli(p.Cut.UnixMilli).UTC().Format(time.RFC3339), len(ids))
+	// A shard that was rebuilt lately is in terms that no snapshot knows of.
+	recorded, err := insync.LastTerms(ctx, o.Store, p.Cluster)
+	if err != nil {
+		return nil, err
+	}
 	p.Shards = make([]*Shard, len(ids))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(loads)
 	for i, id := range ids {
 		g.Go(func() (err error) {
-			p.Shards[i], err = p.load(gctx, &o, id)
+			p.Shards[i], err = p.load(gctx, &o, id, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(id)]) + Above })
 			return err
 		})
 	}
@@ -238,8 +245,9 @@ func (p *Plan) snapshot(ctx context.Context, o *Options, id uint32) (*partition.
 	}
 }
 
-// load makes the state with which a shard begins.
-func (p *Plan) load(ctx context.Context, o *Options, id uint32) (*Shard, error) {
+// load makes the state with which a shard begins, in the term that begin makes of the
+// highest that its snapshots know.
+func (p *Plan) load(ctx context.Context, o *Options, id uint32, begin func(known uint64) uint64) (*Shard, error) {
 	set, err := p.snapshot(ctx, o, id)
 	if err != nil {
 		return nil, err
@@ -267,11 +275,11 @@ func (p *Plan) load(ctx context.Context, o *Options, id uint32) (*Shard, error) 
 	if newest, ok := p.newest.Snapshot(id); ok { // of a later life, where an older cut is chosen
 		last, term = max(last, newest.Object.Number), max(term, newest.Object.Term, newest.Term)
 	}
-	s.Later, s.stored = len(later), set.Manifest().TieredIndex
+	s.Later, s.Known, s.Stored = len(later), last, set.Manifest().TieredIndex
 	if len(later) > 0 {
-		s.stored = later[len(later)-1].Row.LastIndex
+		s.Stored = later[len(later)-1].Row.LastIndex
 	}
-	s.at = partition.Beginning{Index: (last>>lifeBits + 1) << lifeBits, Term: term + above, ProducerIDs: above}
+	s.at = partition.Beginning{Index: (last>>lifeBits + 1) << lifeBits, Term: begin(term), ProducerIDs: Above}
 	if s.Lost, err = set.Revive(later, s.at); err != nil {
 		return nil, fmt.Errorf("shard %d: %w", id, err)
 	}

@@ -268,7 +268,7 @@ func founded(t *testing.T, store object.Store, kept *metadata.Topic) {
 	}
 	for i, id := range kept.Shards {
 		first, err := First(t.Context(), store, info, id, rows.Snapshots[i])
-		if err != nil || first.Index <= 1<<lifeBits-1 || first.Term < above {
+		if err != nil || first.Index <= 1<<lifeBits-1 || first.Term < Above {
 			t.Fatalf("shard %d begins with %+v (%v)", id, first, err)
 		}
 		v, ok := first.State.(*partition.Set).View(partition.Key{Topic: kept.ID, Partition: int32(i)})

@@ -445,7 +445,7 @@ func (s *segment) ends(ctx context.Context, store object.Store, of *Shard) (list
 	}
 	for _, w := range u.Partitions {
 		for _, t := range w.Shared {
-			list = append(list, end{t, of, w.Ref, s.info.LastIndex <= of.stored})
+			list = append(list, end{t, of, w.Ref, s.info.LastIndex <= of.Stored})
 		}
 	}
 	return list, nil

@@ -135,7 +135,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{r.tieringOff, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
+	for _, own := range []func(context.Context) error{r.tieringOff, r.policies, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
 		if ctx.Err() != nil {
 			break
 		}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -162,14 +163,27 @@ func (c *Cluster) newBroker(i int) (*Process, error) {
 // Mistaken starts a process with the settings of broker i, but for those in change:
 // what an operator may do by mistake. Stop it before the cluster is closed.
 func (c *Cluster) Mistaken(name string, i int, change map[string]string) (*Process, error) {
+	args, env := c.commandLine(i, change, "broker")
+	return start(c.machine(name), name, c.options.Binary, c.options.Dir, env, args...)
+}
+
+// AsBroker runs another command with the settings of broker i, and returns all that it prints.
+func (c *Cluster) AsBroker(ctx context.Context, i int, command ...string) (string, error) {
+	args, env := c.commandLine(i, nil, command...)
+	cmd := exec.CommandContext(ctx, c.options.Binary, args...)
+	cmd.Env = append(cmd.Environ(), env...)
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (c *Cluster) commandLine(i int, change map[string]string, command ...string) (args, env []string) {
 	settings := c.settings(i)
 	maps.Copy(settings, change)
-	args := []string{"broker"}
+	args = append(args, command...)
 	for k, v := range settings {
 		args = append(args, "--"+k+"="+v)
 	}
-	env := append([]string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}, c.options.Env...)
-	return start(c.machine(name), name, c.options.Binary, c.options.Dir, env, args...)
+	return args, append([]string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}, c.options.Env...)
 }
 
 func (c *Cluster) settings(i int) map[string]string {

@@ -369,7 +369,7 @@ func (s *Server) waitForLeader(ctx context.Context) {
 		}
 	}
 	if len(away) > 0 {
-		s.wait("a majority of the members elects a leader; missing: %s", strings.Join(away, ", "))
+		s.wait("a majority of the members elects a leader (if the others are lost for good: `thermocline shard recover`); missing: %s", strings.Join(away, ", "))
 		return
 	}
 	s.wait("the members elect a leader: all of them can be reached")

@@ -129,6 +129,9 @@ type testCluster struct {
 	options  func(*Options)
 	bufs     *Buffers
 	messages []*transport.Message
+	// records are the in-sync sets that the store has taken, which it does unless storeErr.
+	records  []InSyncRecord
+	storeErr error
 }
 
 func newTestCluster(t *testing.T, n int, options func(*Options)) *testCluster {
@@ -200,6 +203,13 @@ func (c *testCluster) flush(r *testReplica) bool {
 	}
 	if s := out.Snapshot; s != nil {
 		r.core.SnapshotWritten(s, WriteSnapshot(r.fs, "d", s.File, s.Meta, s.Image.Encode))
+		did = true
+	}
+	if out.Record != nil {
+		if c.storeErr == nil {
+			c.records = append(c.records, *out.Record)
+		}
+		r.core.Recorded(out.Record, c.storeErr)
 		did = true
 	}
 	for _, name := range out.Remove {

@@ -125,10 +125,13 @@ const (
 // FirstTerm is the term with which an incarnation begins.
 func FirstTerm(incarnation uint32) uint64 { return uint64(incarnation) * incarnationTerms }
 
+// IncarnationOf is the inverse of FirstTerm.
+func IncarnationOf(term uint64) uint32 { return uint32(term / incarnationTerms) }
+
 // NextIncarnation is the first one that is later than term, and than all terms that a
 // majority may have gone through since.
 func NextIncarnation(term uint64) uint32 {
-	return uint32((term+incarnationLeap+incarnationLeap/2)/incarnationTerms) + 1
+	return IncarnationOf(term+incarnationLeap+incarnationLeap/2) + 1
 }
 
 // LaterIncarnation tells whether term is of a later incarnation than the term own.

@@ -185,10 +185,13 @@ func (r *Runner) first() error {
 	return nil
 }
 
-func (r *Runner) submitAndWait(a *wal.Append) error {
+func (r *Runner) submitAndWait(a *wal.Append) error { return SubmitAndWait(r.c.Log, a) }
+
+// SubmitAndWait returns once an append, whose Done it sets, is durable or has failed.
+func SubmitAndWait(log Log, a *wal.Append) error {
 	done := make(chan error, 1)
 	a.Done = func(err error) { done <- err }
-	r.c.Log.Submit(a)
+	log.Submit(a)
 	return <-done
 }
 

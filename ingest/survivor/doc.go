@@ -1,0 +1,27 @@
+// Package survivor rebuilds shards that have lost their majority for good, from the one
+// replica that a stopped broker has of each (`thermocline shard recover`).
+//
+// Look changes nothing. It finds the shards, replays their logs, and reads the records of
+// their in-sync sets (package insync). Carry then takes three steps, each for all shards:
+//
+//  1. It claims the shard, which fences its former leaders, and reads the record in force
+//     again. Only now is the proof final.
+//  2. It makes the replica the only voter of a new incarnation (shard.Remains).
+//  3. It writes that into the metadata, from which the controller adds replicas again.
+//
+// The broker must not run between the first step and the last; whatever cuts them off,
+// Look and Carry may be repeated.
+//
+// # Without a proof
+//
+// A replica that had left the in-sync set may be behind the object store. Then the shard
+// goes on from what the store has, as in a restore: else its segments would be taken for
+// orphans, and deleted.
+//
+// # Those that come back
+//
+// A replica of the former incarnation is heard by nobody, and hears nobody, of the new one
+// (shard.LaterIncarnation). Its broker drops it on seeing the shard's row, and is filled
+// anew. Brokers that come back with a majority of the former embedded etcd see no such
+// row: they find the claim in the store, and end (CheckStart, insync.Keeper).
+package survivor

@@ -1,0 +1,236 @@
+package survivor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"thermocline/ingest/insync"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
+	"thermocline/wal"
+	"thermocline/wal/shard"
+	"thermocline/wal/vfs"
+)
+
+// Options are the survivor, and what is left of its cluster.
+type Options struct {
+	Self metadata.Replica
+	// Log is the broker's log, in Dir of FS; Recovered is what it holds.
+	Log       shard.Log
+	FS        vfs.FS
+	Dir       string
+	Recovered map[wal.ShardID]*wal.RecoveredShard
+
+	Store    object.Store
+	Metadata metadata.Store
+	View     *metadata.View
+	// Reformed: Metadata is what this broker's member of the embedded etcd had, which may
+	// be behind the bucket and the shards.
+	Reformed bool
+	// Answers tells whether another broker runs.
+	Answers func(*metadata.Broker) bool
+	// Say is told what is being done, in words.
+	Say func(format string, args ...any)
+}
+
+// Plan is what a recovery will do.
+type Plan struct {
+	// Shards have lost their majority, and have a replica here.
+	Shards []*Shard
+	// Elsewhere have lost it too, and have none.
+	Elsewhere []*metadata.Shard
+
+	o Options
+}
+
+// Shard is one shard as it will be.
+type Shard struct {
+	Row   *metadata.Shard
+	State *partition.Set
+	// Doubt is why State may lack something that was acknowledged; empty if it is proven
+	// to have all.
+	Doubt string
+	// FromStore: State is what the object store has, which is more than the log here.
+	FromStore bool
+
+	remains     shard.Remains
+	ledger      insync.Ledger
+	incarnation uint32
+	// above is the highest index that the store knows of.
+	above uint64
+}
+
+func (s *Shard) term() uint64 { return shard.FirstTerm(s.incarnation) }
+
+// Proven tells whether no shard lacks anything that was acknowledged.
+func (p *Plan) Proven() bool {
+	return !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.Doubt != "" })
+}
+
+// Look finds out what can be rebuilt, and changes nothing. insync.ErrRebuilt: another
+// survivor was first.
+func Look(ctx context.Context, o Options) (*Plan, error) {
+	p, c := &Plan{o: o}, o.View.Cluster()
+	running := map[metadata.ReplicaID]bool{o.Self.ID: true}
+	for _, b := range c.Brokers {
+		if b.ID != o.Self.Broker {
+			running[b.Replica] = o.Answers(b)
+		}
+	}
+	for _, row := range c.Shards {
+		left := slices.DeleteFunc(slices.Clone(row.Replicas), func(r metadata.Replica) bool { return !running[r.ID] })
+		lost := len(left) <= len(row.Replicas)/2
+		if _, here := row.BrokerOf(o.Self.ID); !here {
+			if lost {
+				p.Elsewhere = append(p.Elsewhere, row)
+			}
+			continue
+		}
+		s := p.newShard(row)
+		begun, err := s.chooseIncarnation(ctx, o.Self.ID)
+		if err == nil && (lost || begun) {
+			p.Shards = append(p.Shards, s)
+			err = s.look(ctx, &o)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("shard %d: %w", row.ID, err)
+		}
+	}
+	return p, nil
+}
+
+func (p *Plan) newShard(row *metadata.Shard) *Shard {
+	o, id := &p.o, wal.ShardID(row.ID)
+	s := &Shard{Row: row, ledger: insync.Ledger{Store: o.Store, Cluster: o.View.Cluster().Info.ID, Shard: row.ID}}
+	s.remains = shard.Remains{
+		Shard: id, FS: o.FS, Dir: o.Dir,
+		ReadPayload: func(index, term uint64) ([]byte, error) {
+			return o.Log.ReadPayload(id, index, term, func(n int) []byte { return make([]byte, n) })
+		},
+		Append: func(a *wal.Append) error { return shard.SubmitAndWait(o.Log, a) },
+	}
+	if log := o.Recovered[id]; log != nil {
+		s.remains.RecoveredShard = *log
+	}
+	return s
+}
+
+// chooseIncarnation takes the next one, or that of a claim on which nothing was built yet:
+// what that claim has fenced is still what tells of the survivor. begun: a recovery was cut
+// off here, and has to be ended whoever has come back since.
+func (s *Shard) chooseIncarnation(ctx context.Context, self metadata.ReplicaID) (begun bool, err error) {
+	last, err := s.ledger.InForceBefore(ctx, math.MaxUint64)
+	if err != nil && !errors.Is(err, insync.ErrDamaged) {
+		return false, err
+	}
+	_, own := s.remains.End()
+	own = max(own, s.remains.Hard.Term)
+	begun = last.IsClaim() && last.Proves(self) && last.Term > shard.FirstTerm(s.Row.Incarnation)
+	switch {
+	case begun && own < last.Term:
+		s.incarnation = shard.IncarnationOf(last.Term)
+	case own > 0 && shard.LaterIncarnation(last.Term, own):
+		return false, fmt.Errorf("%w, on another broker or by a restore: start this one as always, beside those", insync.ErrRebuilt)
+	default:
+		s.incarnation = shard.NextIncarnation(max(own, last.Term, shard.FirstTerm(s.Row.Incarnation)))
+	}
+	return begun, nil
+}
+
+// look makes the state with which the shard goes on.
+func (s *Shard) look(ctx context.Context, o *Options) error {
+	o.Say("shard %d: reading %d entries of its log", s.Row.ID, len(s.remains.Entries))
+	record, err := s.prove(ctx, o)
+	if err != nil {
+		return err
+	}
+	s.State = partition.NewSet(partition.Options{Shard: uint32(s.Row.ID)})
+	unreadable := s.remains.Replay(s.State)
+	if unreadable != nil {
+		s.Doubt = fmt.Sprintf("its log cannot be read here (%v)", unreadable)
+	}
+	if s.Doubt == "" {
+		return nil
+	}
+	stored, err := restore.LookAtShard(ctx, restore.Options{Store: o.Store, Say: func(string, ...any) {}}, s.ledger.Cluster, uint32(s.Row.ID), s.term())
+	if err != nil {
+		return err
+	}
+	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
+	s.above = max(stored.Known, pointer.Index)
+	if s.FromStore = unreadable != nil || s.behind(stored, record.Term); s.FromStore {
+		s.State = stored.State
+	}
+	return nil
+}
+
+// prove reads the record in force, and sets Doubt unless that proves the survivor complete.
+func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
+	r, err := s.ledger.InForceBefore(ctx, s.term())
+	_, term := s.remains.End()
+	switch {
+	case errors.Is(err, insync.ErrDamaged):
+		s.Doubt = err.Error()
+	case err != nil:
+		return r, err
+	case r.Term == 0:
+		s.Doubt = "the store has no record of its in-sync set"
+	case !r.Binding || !o.View.Cluster().AcksInSync(s.Row.ID):
+		s.Doubt = "not all of its brokers ran with ack.policy insync"
+	case !r.Proves(o.Self.ID):
+		s.Doubt = fmt.Sprintf("this broker was not in its in-sync set, as recorded at %s", r.Written.UTC().Format(time.RFC3339))
+	case term < r.Term: // a member has the first entry of the record's term
+		s.Doubt = "this data directory is older than the record that names it: is it a copy?"
+	}
+	return r, nil
+}
+
+// behind tells whether the shard goes on better from the store than from the log here.
+// latest is the last term that is known to have had a leader.
+func (s *Shard) behind(stored *restore.Shard, latest uint64) bool {
+	end, term := s.remains.End()
+	if latest > term { // what was not committed here may have been replaced
+		end = max(s.remains.Hard.Commit, s.remains.Snapshot.Index)
+	}
+	if stored.Stored > end {
+		return true
+	}
+	hasMore := slices.ContainsFunc(s.Partitions(), func(b partition.Bounds) bool {
+		v, ok := stored.State.View(b.Key)
+		return !ok || b.LogEnd > v.LogEnd
+	})
+	return stored.Known > end && !hasMore // the store has later offsets of groups
+}
+
+// Partitions are those of the shard, with their ends.
+func (s *Shard) Partitions() []partition.Bounds {
+	return s.State.Partitions(0, s.State.Status().Partitions, nil)
+}
+
+// CheckStart returns insync.ErrRebuilt if the store knows of a later incarnation of a shard
+// than both a broker's log and its metadata do. A store that does not answer knows of none.
+func CheckStart(ctx context.Context, store object.Store, c *metadata.Cluster, logs map[wal.ShardID]*wal.RecoveredShard) error {
+	if len(logs) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkWithin)
+	defer cancel()
+	terms, _ := insync.LastTerms(ctx, store, c.Info.ID) // a leader looks again, with its first record
+	for _, row := range c.Shards {
+		log := logs[wal.ShardID(row.ID)]
+		if log != nil && log.Snapshot.Index > 0 && shard.LaterIncarnation(terms[row.ID], max(log.Hard.Term, shard.FirstTerm(row.Incarnation))) {
+			return fmt.Errorf("shard %d: %w, and this broker's etcd knows nothing of it. Stop all brokers that were given up for lost, "+
+				"start the one on which `thermocline shard recover` was run, then the others; after `thermocline restore`, start them with empty data directories", row.ID, insync.ErrRebuilt)
+		}
+	}
+	return nil
+}
+
+// checkWithin bounds what CheckStart adds to a broker's start.
+const checkWithin = 5 * time.Second

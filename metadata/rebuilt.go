@@ -1,0 +1,41 @@
+package metadata
+
+import (
+	"context"
+	"fmt"
+)
+
+// RebuildShard makes a survivor the only replica of a shard, in a new incarnation. Its
+// home stays, for when that broker has a replica again.
+func RebuildShard(ctx context.Context, s Store, id ShardID, survivor Replica, incarnation uint32) error {
+	row, err := GetShard(ctx, s, id)
+	if err != nil {
+		return err
+	}
+	row.Replicas, row.Replacing, row.Incarnation = []Replica{survivor}, nil, incarnation
+	return writeShard(ctx, s, row)
+}
+
+// SignAllOff ends the registrations and the office in a store that no broker uses. etcd
+// renews every lease when it starts: lost brokers would pass for alive, and be given work.
+func SignAllOff(ctx context.Context, s Store) error {
+	alive, err := s.List(ctx, prefixLive)
+	if err != nil {
+		return fmt.Errorf("registrations: %w", err)
+	}
+	writes := []Write{{Key: keyController, Delete: true}}
+	for _, r := range alive.Rows {
+		writes = append(writes, Write{Key: r.Key, Delete: true})
+	}
+	return commitAll(ctx, s, writes)
+}
+
+// TakeRows brings a store that no broker uses to RestoredRows and their snapshots. Its
+// brokers and shards stay.
+func TakeRows(ctx context.Context, s Store, rows []Row, snapshots []SnapshotPointer) error {
+	writes, err := foundingWrites(ctx, s, rows, snapshots)
+	if err != nil {
+		return err
+	}
+	return commitAll(ctx, s, writes)
+}
