@@ -40,10 +40,11 @@ type Registration struct {
 	store Store
 	o     RegisterOptions
 
-	mu     sync.Mutex
-	broker Broker
-	lease  *Lease
-	err    error
+	mu       sync.Mutex
+	broker   Broker
+	lease    *Lease
+	revision int64 // of the rows
+	err      error
 
 	stop context.CancelFunc
 	done chan struct{}
@@ -132,6 +133,15 @@ func (r *Registration) Close(ctx context.Context) error {
 	<-r.done
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if b := &r.broker; !b.Reader {
+		// Else it looks like a lapse, which a view that has just been opened doubts for a
+		// while: in a rolling restart that is the view of the broker that takes over.
+		row := encodeJSON(liveRow{V: jsonVersion, Replica: uint64(b.Replica), Epoch: b.Epoch, Leaving: true})
+		_, _ = r.store.Commit(ctx, Txn{
+			Guards: []Guard{{Key: liveKey(b.ID), Revision: r.revision}},
+			Writes: []Write{{Key: liveKey(b.ID), Value: row, Lease: r.lease.ID}},
+		})
+	}
 	return r.lease.Release(ctx)
 }
 
@@ -247,13 +257,13 @@ func (r *Registration) write(ctx context.Context, b Broker, guards []Guard, rows
 	if err != nil {
 		return fmt.Errorf("register broker %d: %w", b.ID, err)
 	}
-	_, err = r.store.Commit(ctx, Txn{Guards: guards, Writes: rows(lease.ID)})
+	revision, err := r.store.Commit(ctx, Txn{Guards: guards, Writes: rows(lease.ID)})
 	if err != nil {
 		// The lease ends by itself if this fails too: nobody renews it then.
 		return errors.Join(fmt.Errorf("register broker %d: %w", b.ID, err), lease.Release(ctx))
 	}
 	r.mu.Lock()
-	r.broker, r.lease = b, lease
+	r.broker, r.lease, r.revision = b, lease, revision
 	r.mu.Unlock()
 	return nil
 }

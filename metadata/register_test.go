@@ -199,3 +199,20 @@ func TestHintsAndPointersGoForward(t *testing.T) {
 		}
 	}
 }
+
+// A broker that signs off is gone at once, also for a view that would doubt a lapse.
+func TestSignOffIsNoLapse(t *testing.T) {
+	ctx := bounded(t)
+	s := memory.New()
+	v, err := metadata.OpenView(ctx, s, metadata.ViewOptions{LapseGrace: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	r := register(ctx, t, s, metadata.Broker{ID: 1, Replica: 7})
+	waitFor(ctx, t, v, "registration", func() bool { return v.Cluster().Alive(1) })
+	if err := r.Close(ctx); err != nil {
+		t.Fatal(err)
+	}
+	waitFor(ctx, t, v, "its end", func() bool { return !v.Cluster().Alive(1) })
+}

@@ -50,6 +50,8 @@ type (
 		V       int    `json:"v"`
 		Replica uint64 `json:"replica,string"`
 		Epoch   int64  `json:"epoch"`
+		// Of the same version of the row: older binaries do without.
+		Leaving bool `json:"leaving,omitempty"`
 	}
 	controllerRow struct {
 		V      int   `json:"v"`
@@ -182,6 +184,8 @@ type live struct {
 	broker  BrokerID
 	replica ReplicaID
 	epoch   int64
+	// leaving: the broker is about to give its lease back, which is then no lapse.
+	leaving bool
 }
 
 func encodeLive(replica ReplicaID, epoch int64) []byte {
@@ -197,7 +201,7 @@ func decodeLive(r Row) (live, error) {
 	if err := decodeJSON(r, &row); err != nil {
 		return live{}, err
 	}
-	return live{broker: BrokerID(id), replica: ReplicaID(row.Replica), epoch: row.Epoch}, nil
+	return live{broker: BrokerID(id), replica: ReplicaID(row.Replica), epoch: row.Epoch, leaving: row.Leaving}, nil
 }
 
 func encodeController(b BrokerID) []byte {

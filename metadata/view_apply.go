@@ -325,10 +325,10 @@ func (s *smallRows) remove(kind, key string) bool {
 	case prefixBrokers:
 		delete(s.brokers, BrokerID(id))
 	case prefixLive:
-		if _, held := s.live[BrokerID(id)]; held {
-			delete(s.live, BrokerID(id))
+		if l, held := s.live[BrokerID(id)]; held && !l.leaving {
 			s.doubt[BrokerID(id)] = struct{}{} // finish decides
 		}
+		delete(s.live, BrokerID(id))
 	case prefixReaders:
 		delete(s.readers, BrokerID(id))
 	case prefixShards:
