@@ -5,14 +5,13 @@ import (
 	"fmt"
 )
 
-// RebuildShard makes a survivor the only replica of a shard, in a new incarnation. Its
-// home stays, for when that broker has a replica again.
+// RebuildShard makes a survivor the only replica of a shard, in a new incarnation.
 func RebuildShard(ctx context.Context, s Store, id ShardID, survivor Replica, incarnation uint32) error {
 	row, err := GetShard(ctx, s, id)
 	if err != nil {
 		return err
 	}
-	row.Replicas, row.Replacing, row.Incarnation = []Replica{survivor}, nil, incarnation
+	row.Replicas, row.Home, row.Replacing, row.Incarnation = []Replica{survivor}, survivor.Broker, nil, incarnation
 	return writeShard(ctx, s, row)
 }
 

@@ -46,6 +46,9 @@ func Directory(dir string, node int32) (found []Finding, cluster string) {
 	if d.Aside != "" {
 		found = append(found, Found("directory", Warning, "%s holds a log that was put aside", d.Aside).Do("delete it once the broker is ready, and check the disk"))
 	}
+	if datadir.Recovering(dir) {
+		found = append(found, Found("directory", Problem, "a recovery has begun in %s and not ended", dir).Do("run `thermocline shard recover` again, then start the broker"))
+	}
 	if d.Unfit != nil {
 		return append(found, Found("log", Problem, "%v", d.Unfit).Do(asNew)), d.Cluster
 	}
