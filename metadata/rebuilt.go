@@ -3,15 +3,21 @@ package metadata
 import (
 	"context"
 	"fmt"
+	"slices"
 )
 
-// RebuildShard makes a survivor the only replica of a shard, in a new incarnation.
+// RebuildShard makes a survivor the only replica of a shard, in a new incarnation. The
+// others have left: should they come back, they delete their logs before they get a place.
 func RebuildShard(ctx context.Context, s Store, id ShardID, survivor Replica, incarnation uint32) error {
 	row, err := GetShard(ctx, s, id)
 	if err != nil {
 		return err
 	}
+	former := slices.Concat(row.Replicas, row.Target())
 	row.Replicas, row.Home, row.Replacing, row.Incarnation = []Replica{survivor}, survivor.Broker, nil, incarnation
+	for _, r := range former {
+		row.leave(r)
+	}
 	return writeShard(ctx, s, row)
 }
 

@@ -16,7 +16,8 @@
 //
 // A replica that had left the in-sync set may be behind the object store. Then the shard
 // goes on from what the store has, as in a restore: else its segments would be taken for
-// orphans, and deleted.
+// orphans, and deleted. Each shard is looked at by itself: transactions, offsets of groups
+// and moves of partitions are not brought in line across shards, as a restore does.
 //
 // # Those that come back
 //

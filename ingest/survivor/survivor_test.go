@@ -118,7 +118,7 @@ func (r *ruin) wantRebuilt() {
 		r.must(err)
 		set := partition.NewSet(partition.Options{Shard: 1})
 		r.must(errors.Join(set.Restore(state), state.Close(), CheckStart(r.t.Context(), o.Store, o.View.Cluster(), o.Recovered)))
-		if !slices.Equal(row.Replicas, []metadata.Replica{self}) || !slices.Equal(meta.ConfState.GetVoters(), []uint64{1}) || log.Hard.Term != shard.FirstTerm(row.Incarnation) {
+		if !row.Dismissed(2) || !row.Dismissed(3) || !slices.Equal(row.Replicas, []metadata.Replica{self}) || !slices.Equal(meta.ConfState.GetVoters(), []uint64{1}) || log.Hard.Term != shard.FirstTerm(row.Incarnation) {
 			r.t.Fatalf("row %+v, voters %v, term %d", row, meta.ConfState, log.Hard.Term)
 		}
 		topic := o.View.Topic("new")

@@ -164,7 +164,6 @@ func TestSurvivorThatWasBehind(t *testing.T) {
 	must(t, faults.Restart(ctx, c, 2))
 	produce(1)
 	for i := range 2 {
-		must(t, os.RemoveAll(c.DataDir(i)+"/wal"))
 		must(t, c.RestartBroker(i))
 	}
 	recorded(t, ctx, c, topic, 0, 1, 2)
