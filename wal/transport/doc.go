@@ -16,7 +16,7 @@
 //   - snapshot: one MsgSnap and its stream.
 //
 // A Line (lane ask) and a Talk (lane talk) are the exceptions: the side that dials
-// asks, the other answers.
+// asks, the other answers. A tunnel carries whatever its two ends say, without frames.
 //
 // Messages of one (from, to, shard) keep their order within a lane, also over
 // reconnects; between lanes there is no order, and any message may be lost.
@@ -28,7 +28,7 @@
 //	offset  size  field
 //	     0     4  magic "TCPH"
 //	     4     2  protocol version, 2; any other but 1 is refused by name
-//	     6     1  lane: 0 bulk, 1 urgent, 2 snapshot, 3 ask, 4 talk
+//	     6     1  lane: 0 bulk, 1 urgent, 2 snapshot, 3 ask, 4 talk, 5 tunnel
 //	     7     1  length n of the cluster id, at most 64
 //	     8     8  from: the dialling replica's id
 //	    16     8  to: the replica that is meant

@@ -17,6 +17,7 @@ const (
 	laneSnapshot
 	laneAsk
 	laneTalk
+	laneTunnel
 	laneKinds // how many there are
 )
 
@@ -33,6 +34,8 @@ func (k laneKind) String() string {
 		return "ask"
 	case laneTalk:
 		return "talk"
+	case laneTunnel:
+		return "tunnel"
 	}
 	return "unknown"
 }

@@ -128,6 +128,8 @@ func (t *Transport) serve(c *inbound) {
 		err = t.answerAll(c.conn, p, h.from)
 	case laneTalk:
 		err = t.talk(c.conn, p, h.from)
+	case laneTunnel:
+		t.o.Tunnel(c.conn)
 	default:
 		err = t.receive(c.conn, p, h)
 	}
@@ -205,6 +207,9 @@ func (t *Transport) welcome(c *inbound, h hello) (*peer, status, error) {
 func (t *Transport) place(c *inbound, h hello) bool {
 	if h.lane == laneAsk && t.o.Answer == nil || h.lane == laneTalk && t.o.Talk == nil {
 		return false
+	}
+	if h.lane == laneTunnel { // any number side by side, and never on a peer's mere word
+		return t.o.Tunnel != nil && h.version != unprovenVersion
 	}
 	if h.lane == laneSnapshot {
 		select {

@@ -69,7 +69,10 @@ type Options struct {
 	Answer func(from uint64, question []byte) []byte
 	// Talk takes what a peer asks over a Talk, without blocking, and answers exactly
 	// once, from any goroutine; nil: nobody may ask.
-	Talk    func(from uint64, question []byte, answer func([]byte))
+	Talk func(from uint64, question []byte, answer func([]byte))
+	// Tunnel serves what a peer has opened with DialTunnel, on that connection's
+	// goroutine. It must return once the connection fails; nil: nobody may open one.
+	Tunnel  func(net.Conn)
 	Buffers Buffers
 	Logger  *slog.Logger
 	// Dial opens connections to peers; nil: TCP. Tests put faults here.
@@ -291,6 +294,13 @@ func (t *Transport) Close() error {
 		return fmt.Errorf("transport: close listener: %w", err)
 	}
 	return nil
+}
+
+// DialTunnel opens a stream of bytes to Options.Tunnel of a replica's broker; both sides
+// have proved themselves. It uses the same options as NewLine. The caller closes it.
+func DialTunnel(ctx context.Context, o Options, to uint64) (net.Conn, error) {
+	o.dialTCP()
+	return o.dial(ctx, to, laneTunnel)
 }
 
 // dial opens a connection of one lane to a replica, handshake included.
