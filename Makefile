@@ -28,8 +28,8 @@ check-packages: packages ## lint, install, run and rebuild them, without Docker 
 	$(GO) vet -C cmd/packager .
 	$(GO) test -timeout 30m -count=1 -v -tags packages ./localstack/packages
 
-run: build ## start the local stack: etcd, an S3 store and three brokers in one process
-	./bin/thermocline dev --data-dir $(DATA)
+run: build ## start the local stack: etcd, an S3 store and three brokers in one process; DEMO=1: with real data
+	./bin/thermocline dev --data-dir $(DATA) $(if $(DEMO),--demo)
 
 test: ## all Go tests: units, formats, crash tests, simulator, brokers as real processes
 	$(GO) test -timeout 20m $(PKG)
@@ -96,6 +96,15 @@ differential: ## the same random requests to Apache Kafka and to us, answers com
 compaction: ## the same random logs through Apache Kafka's log cleaner and ours, what is left compared (needs Java 17 and Maven): make compaction [SEED=n]
 	DIFFERENTIAL_SEED="$(SEED)" $(GO) test -timeout 30m -count=1 -v -tags differential -run TestCompaction ./localstack/differential
 
+.PHONY: browser pictures
+browser: ## the console in a real browser, with a check of accessibility (needs chromium); QUICK=1: one look of each page, few topics
+	$(GO) test -timeout 20m -count=1 -v -tags browser $(if $(QUICK),-short) ./localstack/browser
+
+pictures: ## each page of the console light, dark and on a phone in bin/pictures, and the README's anew
+	mkdir -p bin/pictures
+	$(GO) test -timeout 20m -count=1 -tags browser ./localstack/browser -skip /many -args -pictures='$(CURDIR)/bin/pictures'
+	for p in cmd/console/pictures/*; do cp bin/pictures/$${p##*/} $$p; done
+
 race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m ./wal/... ./ingest/... ./index/... ./tiering ./tiering/format/... ./cmd/config/...
 
@@ -122,7 +131,7 @@ fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
 vet: ## vet the code
-	$(GO) vet -tags "packages chaos kcat outside conform differential kafkatools loads soak" ./...
+	$(GO) vet -tags "browser packages chaos kcat outside conform differential kafkatools loads soak" ./...
 
 clean: ## remove what builds and local runs leave
 	rm -rf bin dist bench-results chaos-results

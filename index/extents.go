@@ -82,6 +82,9 @@ func (r *Reader) Stored(ctx context.Context, x *Extent) (int64, error) {
 	return info.ModifiedUnixMilli, nil
 }
 
+// Gets is how many requests to the store a sequential reader needs for the extent.
+func (x *Extent) Gets() int64 { return (x.Bytes + getMax - 1) / getMax }
+
 // Within tells whether the extent lies in the object that has this key below the
 // cluster's prefix.
 func (x *Extent) Within(key string) bool { return x.piece.key == key }

@@ -98,6 +98,9 @@ func (s *Server) Serve(l net.Listener, as wire.Listener) error { return s.wire.S
 // Guard is what requests are subject to.
 func (s *Server) Guard() wire.Guard { return s.access.Guard }
 
+// ServeAs takes over a connection whose principal has been proved elsewhere.
+func (s *Server) ServeAs(nc net.Conn, who wire.Principal) { s.wire.ServeAs(nc, who) }
+
 // Close stops accepting and reading, lets answers under way leave until ctx
 // ends, then cuts the connections. When it returns, all goroutines have ended.
 func (s *Server) Close(ctx context.Context) error {

@@ -1,21 +1,31 @@
-// Package admin is the HTTP port of a process: metrics for Prometheus, health, the state
-// of its brokers as JSON, and profiles.
+// Package admin is the HTTP port of a process: the console and its API, metrics for
+// Prometheus, health, the state of its brokers as JSON, and profiles. Package gate says who
+// gets what: only the console's files and the codes of the health checks are for everybody.
 package admin
 
 import (
+	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	otelprom "go.opentelemetry.io/otel/exporters/prometheus"
 	sdkmetric "go.opentelemetry.io/otel/sdk/metric"
+
+	"thermocline/cmd/admin/gate"
+	"thermocline/cmd/console/api"
+	"thermocline/cmd/console/survey"
+	"thermocline/cmd/console/web"
 )
 
 // Server serves the port.
@@ -25,6 +35,8 @@ type Server struct {
 	meters   *sdkmetric.MeterProvider
 	ended    chan struct{}
 	mux      *http.ServeMux
+	gate     *gate.Gate
+	scheme   string
 }
 
 // Options are what the port shows.
@@ -37,87 +49,132 @@ type Options struct {
 	Remarks func() []string
 	// Status is served as JSON on /status.
 	Status func() any
-	// Scrub serves /scrub.
-	Scrub http.Handler
+	// Station is that of a broker in service, or the error says why there is none.
+	Station func() (*survey.Station, error)
+	// Rules say who gets in; nil while no broker has started.
+	Rules func() *gate.Rules
+	// TLS, if set, is all that the port speaks.
+	TLS *tls.Config
 }
 
 // Start listens on addr.
 func Start(addr string, o Options) (*Server, error) {
-	l, err := net.Listen("tcp", addr)
-	if err != nil {
-		return nil, err
-	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	exporter, err := otelprom.New(otelprom.WithRegisterer(registry), otelprom.WithoutScopeInfo(), otelprom.WithProducer(o.Metrics))
 	if err != nil {
-		l.Close()
 		return nil, err
 	}
-	a := &Server{listener: l, meters: sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter)), ended: make(chan struct{}), mux: newMux(registry, o)}
-	a.server = &http.Server{Handler: a.mux, ReadHeaderTimeout: httpHeader, IdleTimeout: httpIdle, ConnState: newConnections(httpConns).changed}
+	a := &Server{ended: make(chan struct{}), mux: http.NewServeMux(), gate: gate.New(o.Rules), scheme: "http"}
+	if err := a.route(registry, o); err != nil {
+		return nil, err
+	}
+	if a.listener, err = net.Listen("tcp", addr); err != nil {
+		return nil, err
+	}
+	if o.TLS != nil {
+		a.listener, a.scheme = tls.NewListener(a.listener, o.TLS), "https"
+	}
+	a.meters = sdkmetric.NewMeterProvider(sdkmetric.WithReader(exporter))
+	requests, cancel := context.WithCancel(context.Background())
+	a.server = &http.Server{
+		Handler: http.HandlerFunc(a.serve), BaseContext: func(net.Listener) context.Context { return requests }, ConnState: newConnections(httpConns).changed,
+		ReadTimeout: httpRead, WriteTimeout: httpWrite, IdleTimeout: httpIdle, MaxHeaderBytes: httpHeaderBytes,
+		ErrorLog: log.New(ownErrors{}, "", log.LstdFlags),
+	}
+	a.server.RegisterOnShutdown(cancel) // exports and scrubs would go on for hours
 	go func() {
 		defer close(a.ended)
-		_ = a.server.Serve(l) // returns when the listener is closed
+		_ = a.server.Serve(a.listener) // returns when the listener is closed
 	}()
 	return a, nil
 }
 
-// paths is what "/" shows.
-const paths = `/healthz          200 while the process answers
-/readyz           200 once the broker takes part in full; else 503 and each reason
-/status           brokers, shards and the log, as JSON
-/tiering          what the shards led here have in the object store, as JSON
-/scrub            orphans and damage in the store, as JSON; a POST deletes orphans
-/metrics          for Prometheus
-/debug/pprof/     profiles
-`
+// ownErrors passes on what the server logs, but for the line that any stranger can cause.
+type ownErrors struct{}
 
-func newMux(registry *prometheus.Registry, o Options) *http.ServeMux {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte(paths)) })
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("ok\n")) })
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if err := o.Ready(); err != nil {
+func (ownErrors) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("TLS handshake error")) {
+		return len(line), nil
+	}
+	return log.Writer().Write(line)
+}
+
+// serve tells browsers to keep, run and frame nothing; the console's page allows itself more.
+func (a *Server) serve(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Cache-Control", "no-store")
+	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "same-origin")
+	h.Set("X-Content-Type-Options", "nosniff")
+	a.mux.ServeHTTP(w, r)
+}
+
+func (a *Server) route(registry *prometheus.Registry, o Options) error {
+	a.mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	a.mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+		_, stranger := a.gate.Admit(r, gate.Scrape)
+		switch err := o.Ready(); {
+		case err != nil && stranger != nil:
+			http.Error(w, "not ready\n"+stranger.Error(), http.StatusServiceUnavailable)
+		case err != nil:
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		w.Write([]byte("ready\n"))
-		for _, remark := range o.Remarks() {
-			fmt.Fprintln(w, remark)
+		case stranger != nil:
+			fmt.Fprintln(w, "ready")
+		default:
+			fmt.Fprintln(w, strings.Join(append([]string{"ready"}, o.Remarks()...), "\n"))
 		}
 	})
-	mux.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) {
+	a.Page("/status", o.Status)
+	a.guard("GET /metrics", gate.Scrape, promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP)
+	a.guard("/debug/pprof/", gate.Administer, pprof.Index)
+	a.guard("/debug/pprof/profile", gate.Administer, pprof.Profile)
+	a.guard("/debug/pprof/trace", gate.Administer, pprof.Trace)
+	a.guard("/debug/pprof/symbol", gate.Administer, pprof.Symbol)
+	a.mux.Handle(api.Prefix+"/", api.New(a.gate, o.Station))
+	return web.Register(a.mux)
+}
+
+// guard serves a pattern to those who have what it needs.
+func (a *Server) guard(pattern string, need gate.Need, serve http.HandlerFunc) {
+	a.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		_, err := a.gate.Admit(r, need)
+		if err == nil {
+			serve(w, r)
+			return
+		}
+		refused, _ := errors.AsType[*gate.Refusal](err)
+		if refused.Status == http.StatusUnauthorized {
+			w.Header().Set("WWW-Authenticate", `Basic realm="Thermocline", charset="UTF-8"`)
+		}
+		http.Error(w, refused.Why, refused.Status)
+	})
+}
+
+// Page serves what value returns, as JSON, to those who may describe the cluster.
+func (a *Server) Page(path string, value func() any) {
+	a.guard("GET "+path, gate.Watch, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		enc := json.NewEncoder(w)
 		enc.SetIndent("", "  ")
-		_ = enc.Encode(o.Status()) // the client went away
+		_ = enc.Encode(value()) // the client went away
 	})
-	mux.Handle("/scrub", o.Scrub)
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	return mux
 }
 
-// Page serves what value returns, as JSON.
-func (a *Server) Page(path string, value func() any) {
-	a.mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(value()) // the client went away
-	})
-}
+// URL is the console's.
+func (a *Server) URL() string { return a.scheme + "://" + a.Addr() }
 
 // Addr is where it listens.
 func (a *Server) Addr() string { return a.listener.Addr().String() }
 
 // Close stops serving.
 func (a *Server) Close(ctx context.Context) error {
-	err := a.server.Shutdown(ctx)
+	within, cancel := context.WithTimeout(ctx, httpStop)
+	defer cancel()
+	err := a.server.Shutdown(within)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = a.server.Close() // a profile may still be running
+		err = a.server.Close() // somebody does not read, or a browser has connected ahead
 	}
 	<-a.ended
 	return errors.Join(err, a.meters.Shutdown(ctx))

@@ -12,10 +12,15 @@ const (
 	// been silent longest makes room, so that whoever leaves them open keeps nobody
 	// from asking how a broker is.
 	httpConns = 64
-	// httpIdle and httpHeader bound how long a connection may be silent between
-	// requests, and take for a request's header.
-	httpIdle   = 30 * time.Second
-	httpHeader = 10 * time.Second
+	// httpIdle bounds how long a connection may be silent between requests, httpRead how
+	// long a request may take to come, and httpWrite an answer that sets no bound of its own.
+	httpIdle  = 30 * time.Second
+	httpRead  = 10 * time.Second
+	httpWrite = time.Minute
+	// httpHeaderBytes holds a token, and the cursor of a thousand partitions.
+	httpHeaderBytes = 64 << 10
+	// httpStop is how long answers under way may hold up a stop.
+	httpStop = time.Second
 )
 
 // connections keeps the open connections of a server within a bound.

@@ -13,6 +13,7 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
+	"thermocline/cmd/console/survey"
 	"thermocline/cmd/datadir"
 	"thermocline/cmd/tracing"
 	"thermocline/index"
@@ -114,6 +115,7 @@ type instruments struct {
 	shardStats *shard.Stats
 	tracer     *trace.Tracer // nil without tracing.endpoint
 	stopTracer func()
+	station    *survey.Station
 }
 
 // storage is the object store, as uploads and cold reads use it.
@@ -136,7 +138,7 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
 		store: o.Metadata, databaseSize: o.DatabaseSize, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
 		doors:       doors{certs: o.Certs},
-		instruments: instruments{&shard.Stats{}, tracer, stopTracer},
+		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer},
 		buffers:     shard.NewBuffers(idleBufferBytes, false),
 		failed:      make(chan error, 1),
 	}

@@ -33,7 +33,7 @@ func get(t *testing.T, a *Admin, path string) (int, string) {
 // number that a reader of JSON would round; "/" tells of each path.
 func TestStatusNamesBrokers(t *testing.T) {
 	brokers := startBrokers(t, 3)
-	admin, err := StartAdmin("127.0.0.1:0", brokers[0].Ready, func() any { return brokers[0].Status() })
+	admin, err := StartAdmin("127.0.0.1:0", nil, brokers[0].Ready, func() any { return brokers[0].Status() })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,8 +46,7 @@ func TestStatusNamesBrokers(t *testing.T) {
 	if code != http.StatusOK {
 		t.Fatalf("/: %d", code)
 	}
-	for line := range strings.Lines(index) {
-		path, _, _ := strings.Cut(line, " ")
+	for _, path := range regexp.MustCompile(`(?m)^/\S+`).FindAllString(index, -1) {
 		if code, _ := get(t, admin, path); code != http.StatusOK {
 			t.Errorf("%s is named on /, and answers %d", path, code)
 		}

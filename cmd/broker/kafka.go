@@ -43,6 +43,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 		return err
 	}
 	b.work.Go(func() { b.server.Yield(b.ctx) })
+	b.work.Go(b.station.Run)
 	for _, p := range b.ports {
 		b.work.Go(func() {
 			if err := b.server.Serve(p.socket, b.protection(p, &b.cfg)); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {

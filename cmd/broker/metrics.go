@@ -10,7 +10,6 @@ import (
 	"go.opentelemetry.io/otel/sdk/instrumentation"
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
-	"thermocline/cmd/admin"
 	"thermocline/index"
 	"thermocline/ingest"
 	"thermocline/ingest/accord"
@@ -161,23 +160,6 @@ type exported struct {
 type Running interface{ current() *Broker }
 
 func (b *Broker) current() *Broker { return b }
-
-// Admin is the process's HTTP port with the figures of its brokers.
-type Admin struct {
-	*admin.Server
-	exported *exported
-}
-
-// StartAdmin listens on addr. ready decides /readyz; status is served as JSON
-// on /status.
-func StartAdmin(addr string, ready func() error, status func() any) (*Admin, error) {
-	e := &exported{started: time.Now()}
-	s, err := admin.Start(addr, admin.Options{Metrics: e, Ready: ready, Remarks: e.remarks, Status: status, Scrub: scrubPage(e.running)})
-	if err != nil {
-		return nil, err
-	}
-	return &Admin{s, e}, nil
-}
 
 // Export adds a broker's figures to what the process exports. The broker must
 // have started; after Close its last figures stay.

@@ -32,6 +32,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	}
 	others := transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()}
 	b.makeCoordinators(others)
+	b.station = newStation(b, others)
 	b.writer.repairer = newRepairer(b, others)
 	readers := b.answers()
 	answer := func(_ uint64, question []byte) []byte {
@@ -43,7 +44,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	b.peers, err = transport.New(transport.Options{
 		ClusterID: clusterID, Replica: uint64(b.replica), Listener: l, Members: b.member, Secrets: secrets, TLS: b.peerTLS(),
 		Handler: b.replicas, Answer: answer, Talk: b.transactions.relay.Hear,
-		Buffers: b.buffers, Logger: b.log,
+		Tunnel: b.station.Serve, Buffers: b.buffers, Logger: b.log,
 	})
 	if err != nil {
 		l.Close()

@@ -39,6 +39,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 	lines := transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()}
 	b.leaders = reader.NewLeaders(reader.Options{View: b.view, Lines: lines, Logger: b.log})
 	b.makeCoordinators(lines)
+	b.station = newStation(b, lines)
 	if err := b.listen(&b.cfg, b.log); err != nil {
 		return err
 	}

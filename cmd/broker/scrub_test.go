@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/console/api"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -22,7 +23,7 @@ import (
 func TestScrub(t *testing.T) {
 	brokers := startBrokers(t, 1, "tiering.delete.delay.ms", "1ms")
 	b := brokers[0]
-	admin, err := StartAdmin("127.0.0.1:0", func() error { return nil }, func() any { return nil })
+	admin, err := StartAdmin("127.0.0.1:0", nil, func() error { return nil }, func() any { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +56,9 @@ func TestScrub(t *testing.T) {
 	if err := b.uploads.Put(t.Context(), orphan, bytes.NewReader([]byte("x")), object.PutOptions{CRC32C: format.Checksum([]byte("x"))}); err != nil {
 		t.Fatal(err)
 	}
-	scrub := func(form string) (orphans, removed, damaged int64, text string) {
+	scrub := func(wish string) (orphans, removed, damaged int64, text string) {
 		t.Helper()
-		resp, err := http.Post("http://"+admin.Addr()+"/scrub?"+form, "", nil)
+		resp, err := http.Post(admin.URL()+"/api/v1/scrub", "application/json", strings.NewReader(wish))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,23 +67,25 @@ func TestScrub(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for lines := json.NewDecoder(bytes.NewReader(body)); ; {
-			var one Scrubbed
-			if err := lines.Decode(&one); err == io.EOF {
-				return orphans, removed, damaged, string(body)
-			} else if err != nil || one.Error != "" || one.Report == nil {
-				t.Fatalf("%v: %s", err, body)
+		var result api.ScrubResult
+		if err := json.Unmarshal(body, &result); err != nil || len(result.Shards) == 0 {
+			t.Fatalf("%v: %s", err, body)
+		}
+		for _, one := range result.Shards {
+			if one.Error != "" {
+				t.Fatal(one.Error)
 			}
 			orphans += one.Report.Orphans
 			removed += one.Report.Removed
 			damaged += one.Report.Damaged
 		}
+		return orphans, removed, damaged, string(body)
 	}
-	if orphans, removed, damaged, text := scrub("dry-run=true"); orphans != 1 || removed != 0 || damaged != 0 {
+	if orphans, removed, damaged, text := scrub(`{"dry_run": true}`); orphans != 1 || removed != 0 || damaged != 0 {
 		t.Errorf("dry run: %s", text)
 	}
 	until(t, func() error { // it goes once tiering.delete.delay.ms has passed since it was seen first
-		if orphans, removed, damaged, text := scrub("verify=true"); orphans != 1 || removed != 1 || damaged != 0 {
+		if orphans, removed, damaged, text := scrub(`{"verify": true}`); orphans != 1 || removed != 1 || damaged != 0 {
 			return fmt.Errorf("scrub: %s", text)
 		}
 		return nil

@@ -83,7 +83,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	var running atomic.Pointer[broker.Service]
 	next := &successor{ctx: ctx, log: log, running: &running}
 	defer next.await()
-	admin, err := broker.StartAdmin(c.HTTPListener, func() error {
+	admin, err := broker.StartAdmin(c.HTTPListener, keeper.ForHTTP(), func() error {
 		if why := next.ready(); why != nil {
 			return why
 		}
@@ -137,7 +137,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 		return err
 	}
 	admin.Page("/tiering", func() any { return b.Tiering() })
-	log.Info("broker started", "kafka", b.KafkaAddr(), "http", admin.Addr(), "store", objects.Uploads.String())
+	log.Info("broker started", "kafka", b.KafkaAddr(), "console", admin.URL(), "store", objects.Uploads.String())
 	select {
 	case <-ctx.Done():
 		log.Info("stopping")

@@ -2,8 +2,6 @@ package main
 
 import (
 	"bufio"
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -11,9 +9,10 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/cli"
 )
 
 // recordSink writes records to the output and counts them.
@@ -70,7 +69,7 @@ func recordWriter(format string) (func(*bufio.Writer, *kgo.Record) error, error)
 	case "key-value":
 		format = `%k\t%v\n`
 	case "json":
-		return writeJSON, nil
+		return cli.WriteRecord, nil
 	}
 	if !strings.Contains(format, "%") {
 		return nil, fmt.Errorf("--format is value, key-value, json or a pattern with %%v and the like, not %q", format)
@@ -124,53 +123,4 @@ func writeHeaders(w *bufio.Writer, r *kgo.Record) {
 		}
 		fmt.Fprintf(w, "%s=%s", h.Key, h.Value)
 	}
-}
-
-// jsonRecord is one line of --format json. Bytes that are not UTF-8 are given in
-// base64 under the name with _base64, in place of the other; null is a record or
-// header without a value. Headers are a list, since a key may come twice.
-type jsonRecord struct {
-	Topic     string          `json:"topic"`
-	Partition int32           `json:"partition"`
-	Offset    int64           `json:"offset"`
-	Timestamp string          `json:"timestamp"`
-	Key       json.RawMessage `json:"key,omitempty"`
-	KeyBase   []byte          `json:"key_base64,omitempty"`
-	Value     json.RawMessage `json:"value,omitempty"`
-	ValueBase []byte          `json:"value_base64,omitempty"`
-	Headers   []jsonHeader    `json:"headers,omitempty"`
-}
-
-type jsonHeader struct {
-	Key       string          `json:"key"`
-	Value     json.RawMessage `json:"value,omitempty"`
-	ValueBase []byte          `json:"value_base64,omitempty"`
-}
-
-func writeJSON(w *bufio.Writer, r *kgo.Record) error {
-	j := jsonRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z")}
-	j.Key, j.KeyBase = jsonText(r.Key)
-	j.Value, j.ValueBase = jsonText(r.Value)
-	for _, h := range r.Headers {
-		text, raw := jsonText(h.Value)
-		j.Headers = append(j.Headers, jsonHeader{h.Key, text, raw})
-	}
-	enc := json.NewEncoder(io.Writer(w))
-	enc.SetEscapeHTML(false)
-	return enc.Encode(j)
-}
-
-// jsonText gives text as a JSON string, or the bytes when they are not UTF-8.
-func jsonText(b []byte) (text json.RawMessage, raw []byte) {
-	if b == nil {
-		return json.RawMessage("null"), nil
-	}
-	if !utf8.Valid(b) {
-		return nil, b
-	}
-	var buf bytes.Buffer
-	enc := json.NewEncoder(&buf)
-	enc.SetEscapeHTML(false)
-	_ = enc.Encode(string(b)) // a string in memory
-	return bytes.TrimSpace(buf.Bytes()), nil
 }

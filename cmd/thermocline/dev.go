@@ -16,10 +16,12 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
+	"thermocline/localstack/demo"
 	"thermocline/localstack/s3"
 	"thermocline/metadata/embedded"
 	etcdstore "thermocline/metadata/etcd"
@@ -31,6 +33,7 @@ type devOptions struct {
 	dir       string
 	brokers   int
 	fresh     bool
+	demo      bool
 	kafkaPort int
 	httpAddr  string
 	s3Addr    string
@@ -55,8 +58,9 @@ next start on the same directory finds everything as it was, also after a crash.
 	f.StringVar(&o.dir, "data-dir", "./data", "where everything is kept")
 	f.IntVar(&o.brokers, "brokers", 3, "number of brokers: 1, or 3 and more")
 	f.BoolVar(&o.fresh, "fresh", false, "remove what an earlier run left in the data directory first")
+	f.BoolVar(&o.demo, "demo", false, "load real flights and earthquakes, and keep a producer and two groups busy")
 	f.IntVar(&o.kafkaPort, "port", 9092, "Kafka port of the first broker; the others follow")
-	f.StringVar(&o.httpAddr, "http", "127.0.0.1:9644", "metrics, health and profiles of all brokers")
+	f.StringVar(&o.httpAddr, "http", "127.0.0.1:9644", "the console, and metrics, health and profiles of all brokers")
 	f.StringVar(&o.s3Addr, "s3", "127.0.0.1:9645", "the S3 store")
 	f.BoolVarP(&o.verbose, "verbose", "v", false, "show the brokers' logs")
 	f.StringArrayVar(&o.settings, "set", nil, "broker setting key=value; may be repeated")
@@ -94,6 +98,13 @@ func (o *devOptions) run(ctx context.Context, out, errOut io.Writer) (err error)
 	start := time.Now()
 	if err := stack.start(ctx); err != nil {
 		return err
+	}
+	if o.demo {
+		stop, err := stack.playDemo(ctx)
+		if err != nil {
+			return fmt.Errorf("--demo: %w", err)
+		}
+		defer stop()
 	}
 	stack.welcome(out, time.Since(start))
 	select {
@@ -241,10 +252,6 @@ func (s *devStack) start(ctx context.Context) error {
 	if s.s3, err = s3.Start(ctx, s3.Config{Dir: filepath.Join(s.o.dir, "s3"), Addr: s.o.s3Addr, AccessKey: "thermocline", SecretKey: s.secret}); err != nil {
 		return taken("--s3", "the S3 store", err)
 	}
-	s.admin, err = broker.StartAdmin(s.o.httpAddr, s.ready, s.status)
-	if err != nil {
-		return taken("--http", "the HTTP listener", err)
-	}
 	for i := range s.o.brokers {
 		if err := s.startBroker(ctx, i); err != nil {
 			return err
@@ -272,6 +279,11 @@ func (s *devStack) startBroker(ctx context.Context, i int) error {
 		return err
 	}
 	s.certs = append(s.certs, keeper)
+	if s.admin == nil { // with the first broker's certificates
+		if s.admin, err = broker.StartAdmin(s.o.httpAddr, keeper.ForHTTP(), s.ready, s.status); err != nil {
+			return taken("--http", "the HTTP listener", err)
+		}
+	}
 	b, err := broker.Serve(ctx, broker.Options{Config: c, Metadata: s.store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: s.log})
 	if err != nil {
 		return err
@@ -286,6 +298,23 @@ func (s *devStack) startBroker(ctx context.Context, i int) error {
 		}
 	}()
 	return s.admin.Export(b)
+}
+
+// playDemo loads the demo's topics, and keeps its clients busy until stop.
+func (s *devStack) playDemo(ctx context.Context) (stop func(), _ error) {
+	cluster := kgo.SeedBrokers(s.brokers[0].KafkaAddr())
+	if err := demo.Load(ctx, cluster); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() { ended <- demo.Play(ctx, cluster) }()
+	return func() {
+		cancel()
+		if err := <-ended; err != nil {
+			s.log.Warn("the demo's clients", "error", err)
+		}
+	}, nil
 }
 
 // bucketURL is where the brokers' objects are, without scheme and credentials.
@@ -382,9 +411,10 @@ func (s *devStack) welcome(out io.Writer, took time.Duration) {
 	}
 	fmt.Fprintf(out, `Thermocline is ready (%[1]v).
 
+  console   %[5]s
   Kafka     %[2]s
   store     minio://%[3]s (access key thermocline, secret in %[4]s)
-  metrics   http://%[5]s/metrics, /readyz, /status, /debug/pprof
+  metrics   %[5]s/metrics, /readyz, /status, /debug/pprof
   data      %[6]s
 
 Try:
@@ -396,7 +426,7 @@ Try:
   thermocline inspect manifest --store minio://%[3]s
 
 Ctrl-C stops it; the data stays.
-`, took.Round(time.Millisecond), strings.Join(addrs, ","), s.bucketURL(), filepath.Join(s.o.dir, "s3-secret"), s.admin.Addr(), s.o.dir)
+`, took.Round(time.Millisecond), strings.Join(addrs, ","), s.bucketURL(), filepath.Join(s.o.dir, "s3-secret"), s.admin.URL(), s.o.dir)
 }
 
 // close stops everything in the reverse order of the start. Brokers go

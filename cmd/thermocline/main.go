@@ -19,6 +19,7 @@ import (
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
 	"thermocline/cmd/clustercmd"
+	"thermocline/cmd/console"
 	"thermocline/cmd/doctor"
 	"thermocline/cmd/manual"
 	"thermocline/cmd/mirror"
@@ -102,9 +103,9 @@ for as long as retention says.
 		replayCommand(),
 		restoreCommand(),
 		s3Command(),
-		scrubCommand(),
+		console.ScrubCommand(),
 		shardCommand(),
-		statusCommand(),
+		console.StatusCommand(),
 		storeCommand(),
 		topicCommand(),
 		txnCommand(),

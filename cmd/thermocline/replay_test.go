@@ -14,6 +14,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/cli"
 	"thermocline/cmd/parquetfile"
 )
 
@@ -85,7 +86,7 @@ func asJSON(t *testing.T, topic string, rows []parquetfile.Row) string {
 		for _, h := range row.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Key, Value: bytesOf(h.Value)})
 		}
-		if err := writeJSON(w, &r); err != nil {
+		if err := cli.WriteRecord(w, &r); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -13,6 +13,27 @@ type CutOffset struct {
 	From, To     int64
 }
 
+// Position is an offset that a group has committed.
+type Position struct {
+	Group, Topic string
+	Partition    int32
+	Offset       int64
+}
+
+// ReadPosition reads a record of a coordinator slot; false: it is no committed offset.
+func ReadPosition(key string, value []byte) (Position, bool) {
+	k, err := parseKey(key)
+	if err != nil || k.kind != kindOffset {
+		return Position{}, false
+	}
+	topic, partition, err := k.offset()
+	if err != nil {
+		return Position{}, false
+	}
+	o, err := parseOffset(value)
+	return Position{k.group, topic, partition, o.offset}, err == nil
+}
+
 // CutBack looks at a record of a coordinator slot. If it is an offset that was committed
 // beyond the partition's end, as end tells it, or will be when its transaction ends, it
 // returns the value with that end, and what was changed; else nil. A record that cannot be read is its group's trouble, which

@@ -41,12 +41,21 @@ type Wish struct {
 	Reclaim bool
 }
 
-// Damaged is how many objects of a shard the last look has found missing or damaged.
-func (u *Upkeep) Damaged(id metadata.ShardID) int64 {
-	n, _ := u.damaged.Load(id)
-	damaged, _ := n.(int64)
-	return damaged
+// Look is a scrub that has come to its end.
+type Look struct {
+	At    time.Time
+	Found tiering.ScrubReport
 }
+
+// LastLook is the last one that this broker has had at a shard; zero if none.
+func (u *Upkeep) LastLook(id metadata.ShardID) Look {
+	stored, _ := u.looks.Load(id)
+	last, _ := stored.(Look)
+	return last
+}
+
+// Damaged is how many objects of a shard the last look has found missing or damaged.
+func (u *Upkeep) Damaged(id metadata.ShardID) int64 { return u.LastLook(id).Found.Damaged }
 
 // formerKept is for how long at least a restored cluster deletes nothing that it does not
 // know: it may be of the cluster that was before, should that live after all, or be
@@ -114,7 +123,7 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 		return found, err
 	}
 	u.Stats.Scrub.Passes.Add(1)
-	u.damaged.Store(r.ID, found.Damaged)
+	u.looks.Store(r.ID, Look{time.Now(), found})
 	for _, d := range found.Damage {
 		r.Log.Error("an object in the store is damaged or missing", "object", d.Object, "problem", d.Problem, "records", d.Records)
 	}

@@ -57,7 +57,7 @@ type Upkeep struct {
 	calendar  calendar
 	round     chan struct{} // holds who compacts
 	scrubbing sync.Mutex    // held by who scrubs
-	damaged   sync.Map      // objects, found by the last scrub: metadata.ShardID to int64
+	looks     sync.Map      // the last scrub: metadata.ShardID to Look
 	sightings sync.Map      // of who scrubs: metadata.ShardID to *tiering.Sightings
 }
 

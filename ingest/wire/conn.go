@@ -71,7 +71,7 @@ func (c *conn) drop(why error) {
 // the server closes.
 func quiet(err error) bool {
 	var ne net.Error
-	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) ||
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) ||
 		errors.Is(err, errIdle) || errors.Is(err, errLoginFailed) || errors.Is(err, ErrServerClosed) || errors.As(err, &ne) && !ne.Timeout()
 }
 

@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"crypto/tls"
+	"net"
 	"time"
 )
 
@@ -21,6 +22,12 @@ type Listener struct {
 	// MaxSession is connections.max.reauth.ms: how long a login counts. 0: as long as its
 	// credentials do.
 	MaxSession time.Duration
+}
+
+// ServeAs takes over a connection whose principal has been proved elsewhere, and returns at
+// once. It is told the addresses of the brokers' first listeners.
+func (s *Server) ServeAs(nc net.Conn, who Principal) {
+	s.accept(nc, &Listener{Identify: func(*tls.ConnectionState) (Principal, error) { return who, nil }})
 }
 
 // SASL is the server's side of some mechanisms (RFC 4422).

@@ -1,3 +1,3 @@
-// Package demo holds the demonstration on real input: demo.sh and the events
-// it publishes (data/ATTRIBUTION.md says where they come from).
+// Package demo holds the demonstration on real input: demo.sh, what `thermocline dev --demo`
+// does, and the events that they publish (data/ATTRIBUTION.md says where they come from).
 package demo

@@ -69,6 +69,22 @@ type Flow struct {
 	Phase metadata.MovePhase `json:"phase,omitempty"`
 }
 
+// Moving lists the partitions that are to be in another shard.
+func Moving(c *metadata.Cluster, topics []*metadata.Topic) []Flow {
+	var wanted []Relocation
+	for _, t := range topics {
+		for p, to := range t.Wanted {
+			wanted = append(wanted, Relocation{t, p, to})
+		}
+	}
+	return flows(wanted, c.Moves)
+}
+
+// Drained tells whether a broker is to have no replicas.
+func (c *Controller) Drained(id metadata.BrokerID) bool {
+	return slices.Contains(c.c.Wishes().Drained, id)
+}
+
 // Report describes the cluster as this broker sees it, with or without the office. Its work
 // follows the number of partitions.
 func (c *Controller) Report() Report {
@@ -76,14 +92,8 @@ func (c *Controller) Report() Report {
 	g, waits := c.goal(cl, &w)
 	g.Even = true
 	steps, shards := Plan(cl, g)
-	var wanted []Relocation
-	for _, t := range topics {
-		for p, to := range t.Wanted {
-			wanted = append(wanted, Relocation{t, p, to})
-		}
-	}
 	r := Report{
-		Shards: shardReports(cl, topics), Moving: flows(wanted, cl.Moves), Steps: steps, Planned: flows(Spread(shards, topics, w.Movable), nil),
+		Shards: shardReports(cl, topics), Moving: Moving(cl, topics), Steps: steps, Planned: flows(Spread(shards, topics, w.Movable), nil),
 		Waits: waits, Answered: cl.Balanced.Request,
 	}
 	for _, b := range cl.Brokers {

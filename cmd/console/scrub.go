@@ -1,29 +1,24 @@
-package main
+package console
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"thermocline/cmd/broker"
 	"thermocline/cmd/cli"
-	"thermocline/metadata"
+	"thermocline/cmd/console/api"
 	"thermocline/tiering"
 )
 
-// scrubCommand has brokers compare the store with what should be in it.
-func scrubCommand() *cobra.Command {
+// ScrubCommand has brokers compare the store with what should be in it.
+func ScrubCommand() *cobra.Command {
 	var o cli.Output
-	var hosts []string
-	var dryRun, verify, reclaim bool
+	var broker client
+	var wish api.ScrubWish
 	cmd := &cobra.Command{
 		Use:   "scrub",
 		Short: "Compare the object store with what should be in it, and delete orphans",
@@ -35,26 +30,21 @@ tiering.delete.delay.ms apart: somebody may still be reading them. For a week af
 that is longer) they stay: the cluster that was before may own them. Objects that are
 missing or damaged are named with their records, and make the exit code 1.
 
-Each broker answers for the shards that it leads: name the http.listener of each.
+Any one broker has all shards looked at, for an administrator.
 The brokers do the same by themselves, every tiering.scrub.interval.ms.
 
 Records that are deleted share objects with others, and leave them within a day. With
 --reclaim that is done first, which reads and writes what is still needed of them.`,
 		Example: `  thermocline scrub --dry-run
-  thermocline scrub --verify --http b1:9644,b2:9644,b3:9644`,
+  thermocline scrub --verify --http b1:9644 --user admin`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.Check(); err != nil {
 				return err
 			}
-			s := scrubResult{DryRun: dryRun, led: map[metadata.ShardID]bool{}, elsewhere: map[metadata.ShardID]metadata.BrokerID{}}
-			for _, host := range hosts {
-				if err := s.ask(cmd.Context(), host, url.Values{"dry-run": {fmt.Sprint(dryRun)}, "verify": {fmt.Sprint(verify)}, "reclaim": {fmt.Sprint(reclaim)}}); err != nil {
-					s.silent = append(s.silent, err)
-				}
-			}
-			if len(s.silent) == len(hosts) {
-				return s.err()
+			var s scrubResult
+			if err := broker.call(cmd.Context(), http.MethodPost, "/scrub", wish, &s); err != nil {
+				return err
 			}
 			if err := o.Print(cmd, &s, s.table); err != nil {
 				return err
@@ -63,47 +53,15 @@ Records that are deleted share objects with others, and leave them within a day.
 		},
 	}
 	o.AddFlag(cmd)
-	cmd.Flags().StringSliceVar(&hosts, "http", []string{"127.0.0.1:9644"}, "http.listener of the brokers")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: say what would be")
-	cmd.Flags().BoolVar(&verify, "verify", false, "read every object whole and compare its checksum")
-	cmd.Flags().BoolVar(&reclaim, "reclaim", false, "free the space of deleted records now")
+	broker.addFlags(cmd)
+	cmd.Flags().BoolVar(&wish.DryRun, "dry-run", false, "delete nothing: say what would be")
+	cmd.Flags().BoolVar(&wish.Verify, "verify", false, "read every object whole and compare its checksum")
+	cmd.Flags().BoolVar(&wish.Reclaim, "reclaim", false, "free the space of deleted records now")
 	return cmd
 }
 
 // scrubResult is what all brokers have said.
-type scrubResult struct {
-	DryRun bool              `json:"dry_run"`
-	Shards []broker.Scrubbed `json:"shards"`
-
-	led       map[metadata.ShardID]bool
-	elsewhere map[metadata.ShardID]metadata.BrokerID
-	silent    []error // of brokers that did not answer to the end: what the others say still counts
-}
-
-// ask has one broker look at its shards.
-func (s *scrubResult) ask(ctx context.Context, host string, form url.Values) error {
-	resp, err := askBroker(ctx, http.MethodPost, host, "/scrub?"+form.Encode())
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	for lines := json.NewDecoder(resp.Body); ; {
-		var one broker.Scrubbed
-		err := lines.Decode(&one)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("%s: the answer broke off: %w", host, err)
-		}
-		if one.Report == nil {
-			s.elsewhere[one.Shard] = one.Leader
-			continue
-		}
-		s.led[one.Shard] = true
-		s.Shards = append(s.Shards, one)
-	}
-}
+type scrubResult api.ScrubResult
 
 // total sums the shards up.
 func (s *scrubResult) total() (t tiering.ScrubReport) {
@@ -153,19 +111,10 @@ func recordsText(list []tiering.DamagedRecords) string {
 
 // err is what the command ends with.
 func (s *scrubResult) err() error {
-	errs := slices.Clone(s.silent)
+	var errs []error
 	for _, one := range s.Shards {
 		if one.Error != "" {
 			errs = append(errs, fmt.Errorf("shard %d was not looked at to the end: %s", one.Shard, one.Error))
-		}
-	}
-	for id, leader := range s.elsewhere {
-		switch {
-		case s.led[id]:
-		case leader == metadata.NoBroker:
-			errs = append(errs, fmt.Errorf("shard %d was not looked at: nobody leads it now; try again once it is led", id))
-		default:
-			errs = append(errs, fmt.Errorf("shard %d was not looked at: broker %d leads it; name its http.listener with --http too", id, leader))
 		}
 	}
 	if n := s.total().Damaged; n > 0 {

@@ -1,0 +1,61 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"io"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// jsonRecord is one line of --format json. Bytes that are not UTF-8 are given in
+// base64 under the name with _base64, in place of the other; null is a record or
+// header without a value. Headers are a list, since a key may come twice.
+type jsonRecord struct {
+	Topic     string          `json:"topic"`
+	Partition int32           `json:"partition"`
+	Offset    int64           `json:"offset"`
+	Timestamp string          `json:"timestamp"`
+	Key       json.RawMessage `json:"key,omitempty"`
+	KeyBase   []byte          `json:"key_base64,omitempty"`
+	Value     json.RawMessage `json:"value,omitempty"`
+	ValueBase []byte          `json:"value_base64,omitempty"`
+	Headers   []jsonHeader    `json:"headers,omitempty"`
+}
+
+type jsonHeader struct {
+	Key       string          `json:"key"`
+	Value     json.RawMessage `json:"value,omitempty"`
+	ValueBase []byte          `json:"value_base64,omitempty"`
+}
+
+// WriteRecord writes a record as one line of JSON.
+func WriteRecord(w *bufio.Writer, r *kgo.Record) error {
+	j := jsonRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Timestamp.UTC().Format("2006-01-02T15:04:05.000Z")}
+	j.Key, j.KeyBase = jsonText(r.Key)
+	j.Value, j.ValueBase = jsonText(r.Value)
+	for _, h := range r.Headers {
+		text, raw := jsonText(h.Value)
+		j.Headers = append(j.Headers, jsonHeader{h.Key, text, raw})
+	}
+	enc := json.NewEncoder(io.Writer(w))
+	enc.SetEscapeHTML(false)
+	return enc.Encode(j)
+}
+
+// jsonText gives text as a JSON string, or the bytes when they are not UTF-8.
+func jsonText(b []byte) (text json.RawMessage, raw []byte) {
+	if b == nil {
+		return json.RawMessage("null"), nil
+	}
+	if !utf8.Valid(b) {
+		return nil, b
+	}
+	var buf bytes.Buffer
+	enc := json.NewEncoder(&buf)
+	enc.SetEscapeHTML(false)
+	_ = enc.Encode(string(b)) // a string in memory
+	return bytes.TrimSpace(buf.Bytes()), nil
+}

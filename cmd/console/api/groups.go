@@ -1,0 +1,276 @@
+package api
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/admin/gate"
+	"thermocline/cmd/console/lag"
+	"thermocline/cmd/console/survey"
+)
+
+// topicsCharted bounds the topics of a group whose lag is told: those with the largest.
+const topicsCharted = 6
+
+// Groups are a page of those that the caller may describe, the largest lag first.
+type Groups struct {
+	Total  int                `json:"total"`
+	Groups survey.List[Group] `json:"groups"`
+	// Partial: a coordinator has not answered, and its groups are missing.
+	Partial bool `json:"partial"`
+}
+
+// Group is a consumer group.
+type Group struct {
+	Name string `json:"name"`
+	// State is Kafka's: Stable, Empty and so on.
+	State string `json:"state"`
+	// Type is its protocol: classic or consumer.
+	Type string `json:"type"`
+	// Records is its lag in all topics together.
+	Records int64 `json:"records"`
+	// Lags are of the topics in which it is behind most.
+	Lags survey.List[*Lag] `json:"lags"`
+}
+
+// behind takes lags with the largest first.
+func (g *Group) behind(lags []*Lag, most int) {
+	for _, l := range lags {
+		g.Records += l.Records
+	}
+	g.Lags = lags[:min(len(lags), most)]
+}
+
+func listGroups(c *call, in search) (Groups, error) {
+	listed, err := c.admin().ListGroups(c.ctx)
+	if some, ok := errors.AsType[*kadm.ShardErrors](err); err != nil && (!ok || some.AllFailed) {
+		return Groups{}, err
+	}
+	var all []Group
+	lags := c.lags(byGroup)
+	for name, l := range listed {
+		if in.finds(name) {
+			g := Group{Name: name, State: l.State, Type: l.GroupType}
+			g.behind(lags[name], readersListed)
+			all = append(all, g)
+		}
+	}
+	slices.SortFunc(all, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Name, b.Name)) })
+	out := Groups{Total: len(all), Groups: page(all, in.paging), Partial: err != nil}
+	var shown []*Lag
+	for _, g := range out.Groups {
+		shown = append(shown, g.Lags...)
+	}
+	c.age(shown)
+	return out, nil
+}
+
+// GroupDetail is a group as it is now, and was.
+type GroupDetail struct {
+	Group
+	// Members are the first 500 of TotalMembers.
+	Members      survey.List[Member] `json:"members"`
+	TotalMembers int                 `json:"total_members"`
+	// Offsets are a page of TotalOffsets.
+	Offsets      survey.List[Offset] `json:"offsets"`
+	TotalOffsets int                 `json:"total_offsets"`
+	// History has a series for each of Lags: a point every 10 seconds, and beyond half an
+	// hour the highest of every 5 minutes.
+	History survey.List[survey.List[lag.Point]] `json:"history"`
+}
+
+// Member is a consumer in a group.
+type Member struct {
+	ID       string `json:"id"`
+	ClientID string `json:"client_id"`
+	Host     string `json:"host"`
+	// Partitions counts those that it is assigned.
+	Partitions int `json:"partitions"`
+}
+
+// Offset is one that a group has committed.
+type Offset struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Committed int64  `json:"committed"`
+	// Bounds and Lag are absent while no leader answers.
+	Bounds *survey.Bounds `json:"bounds,omitempty"`
+	Lag    *Lag           `json:"lag,omitempty"`
+}
+
+type ofGroup struct {
+	Group string `path:"group" json:"-"`
+}
+
+type groupPage struct {
+	ofGroup
+	paging
+}
+
+func getGroup(c *call, in groupPage) (out GroupDetail, err error) {
+	var members []Member
+	if out.Group, members, err = c.describe(in.Group); err != nil {
+		return out, err
+	}
+	offsets, err := c.committed(in.Group)
+	if err != nil {
+		return out, err
+	}
+	out.Members, out.TotalMembers = page(members, paging{Limit: maxPageSize}), len(members)
+	out.Offsets, out.TotalOffsets = page(offsets, in.paging), len(offsets)
+	out.behind(sumByTopic(offsets), topicsCharted)
+	shown := slices.Clone(out.Lags)
+	for _, o := range out.Offsets {
+		if o.Lag != nil {
+			shown = append(shown, o.Lag)
+		}
+	}
+	c.age(shown)
+	var keys []lag.Key
+	for _, l := range out.Lags {
+		keys = append(keys, lag.Key{Group: l.Group, Topic: l.Topic})
+	}
+	for _, series := range c.station.History(c.ctx, keys) {
+		out.History = append(out.History, series)
+	}
+	return out, nil
+}
+
+var errNoGroup = gate.Refuse(http.StatusNotFound, "there is no such group")
+
+// describe asks in both protocols, since each knows only its own groups.
+func (c *call) describe(name string) (_ Group, members []Member, _ error) {
+	consumers, err := c.admin().DescribeConsumerGroups(c.ctx, name)
+	g := consumers[name]
+	if err = cmp.Or(err, g.Err); !errors.Is(err, kerr.GroupIDNotFound) {
+		for _, m := range g.Members {
+			one := Member{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost}
+			m.Assignment.Each(func(string, int32) { one.Partitions++ })
+			members = append(members, one)
+		}
+		return Group{Name: name, State: g.State, Type: "consumer"}, members, err
+	}
+	classics, err := c.admin().DescribeGroups(c.ctx, name)
+	classic := classics[name]
+	if err = cmp.Or(err, classic.Err); errors.Is(err, kerr.GroupIDNotFound) {
+		err = errNoGroup
+	}
+	for _, m := range classic.Members {
+		one := Member{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost}
+		if assigned, ok := m.Assigned.AsConsumer(); ok {
+			for _, t := range assigned.Topics {
+				one.Partitions += len(t.Partitions)
+			}
+		}
+		members = append(members, one)
+	}
+	return Group{Name: name, State: classic.State, Type: "classic"}, members, err
+}
+
+func (c *call) committed(group string) (offsets []Offset, _ error) {
+	fetched, err := c.admin().FetchOffsets(c.ctx, group)
+	var places []survey.Place
+	for _, o := range fetched.Sorted() {
+		if o.Err == nil && o.At >= 0 {
+			offsets = append(offsets, Offset{Topic: o.Topic, Partition: o.Partition, Committed: o.At})
+			places = append(places, survey.Place{Topic: o.Topic, Partition: o.Partition, Offset: o.At})
+		}
+	}
+	for i, b := range c.station.Bounds(c.ctx, places) {
+		o := &offsets[i]
+		o.Bounds, o.Lag = &b, &Lag{Group: group, Topic: o.Topic, Records: b.Behind(o.Committed), next: places[i]}
+	}
+	return offsets, err
+}
+
+// sumByTopic returns the largest first.
+func sumByTopic(offsets []Offset) []*Lag {
+	sums, most := map[string]*Lag{}, map[string]int64{}
+	for _, o := range offsets {
+		if o.Lag == nil {
+			continue
+		}
+		sum := cmp.Or(sums[o.Topic], &Lag{Group: o.Lag.Group, Topic: o.Topic})
+		if sum.Records += o.Lag.Records; o.Lag.Records > most[o.Topic] {
+			most[o.Topic], sum.next = o.Lag.Records, o.Lag.next
+		}
+		sums[o.Topic] = sum
+	}
+	return slices.SortedFunc(maps.Values(sums), func(a, b *Lag) int { return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Topic, b.Topic)) })
+}
+
+func deleteGroup(c *call, in ofGroup) (Nothing, error) {
+	_, err := c.admin().DeleteGroup(c.ctx, in.Group)
+	return Nothing{}, err
+}
+
+type resetWish struct {
+	ofGroup
+	Topic string `query:"topic" json:"-" required:"true"`
+	// To is start, end, offset:N, or a time: 2001-02-15, RFC 3339, milliseconds, or 2h (ago).
+	To string `query:"to" json:"-" required:"true"`
+}
+
+// Reset is a change of a group's offsets in one topic.
+type Reset struct {
+	// Members must have left before it can be made.
+	Members int `json:"members"`
+	// Again counts the records that will be read once more, Skipped those that never will.
+	Again   int64 `json:"again"`
+	Skipped int64 `json:"skipped"`
+	// Lag is what there will be to read.
+	Lag int64 `json:"lag"`
+	// Changes are those of the first 500 partitions.
+	Changes survey.List[OffsetChange] `json:"changes"`
+
+	offsets kadm.Offsets
+}
+
+// OffsetChange is that of one partition.
+type OffsetChange struct {
+	Partition int32 `json:"partition"`
+	// Before is absent if the group has committed nothing.
+	Before *int64 `json:"before,omitempty"`
+	After  int64  `json:"after"`
+}
+
+func previewReset(c *call, in resetWish) (out Reset, _ error) {
+	if in.Topic == "" || in.To == "" {
+		return out, invalid("name a topic, and where to")
+	}
+	_, members, err := c.describe(in.Group)
+	if err != nil && err != errNoGroup { // a reset makes a group that is not there
+		return out, err
+	}
+	before, err := c.admin().FetchOffsets(c.ctx, in.Group)
+	if err != nil {
+		return out, err
+	}
+	ahead, err := c.between(in.Topic, in.To, "end")
+	for _, p := range ahead {
+		change := OffsetChange{Partition: p.Partition, After: p.Offset}
+		if was, ok := before.Lookup(p.Topic, p.Partition); ok && was.At >= 0 {
+			change.Before = &was.At
+			out.Again, out.Skipped = out.Again+max(0, min(was.At, p.End)-p.Offset), out.Skipped+max(0, p.Offset-was.At)
+		}
+		out.Lag += p.End - p.Offset
+		out.Changes = append(out.Changes, change)
+		out.offsets.AddOffset(p.Topic, p.Partition, p.Offset, -1)
+	}
+	out.Members, out.Changes = len(members), page(out.Changes, paging{Limit: maxPageSize})
+	return out, err
+}
+
+func reset(c *call, in resetWish) (Reset, error) {
+	out, err := previewReset(c, in)
+	if err != nil {
+		return out, err
+	}
+	return out, c.admin().CommitAllOffsets(c.ctx, in.Group, out.offsets)
+}

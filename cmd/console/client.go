@@ -1,0 +1,109 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
+	"thermocline/cmd/console/api"
+)
+
+const (
+	maxAnswer = 256 << 20
+	// connectWithin bounds the wait for a connection, and answerWithin that for a GET.
+	connectWithin = 5 * time.Second
+	answerWithin  = 15 * time.Second
+)
+
+// client is how a command reaches the API.
+type client struct {
+	hosts    []string
+	security cli.Security
+}
+
+func (c *client) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringSliceVar(&c.hosts, "http", []string{"127.0.0.1:9644"}, "http.listener of any broker; of several, the first that answers is asked")
+	c.security.AddFlags(cmd.Flags(), "")
+}
+
+// call sends in, unless it is nil, and reads the answer into out.
+func (c *client) call(ctx context.Context, method, path string, in, out any) error {
+	secure, err := c.security.TLS()
+	if err != nil {
+		return err
+	}
+	var body []byte
+	if in != nil {
+		if body, err = json.Marshal(in); err != nil {
+			return err
+		}
+	}
+	web := &http.Client{Transport: &http.Transport{
+		DialContext: (&net.Dialer{Timeout: connectWithin}).DialContext, TLSClientConfig: secure, TLSHandshakeTimeout: connectWithin, DisableKeepAlives: true,
+	}}
+	if method == http.MethodGet {
+		web.Timeout = answerWithin
+	}
+	if len(c.hosts) == 0 {
+		return errors.New("--http names no broker")
+	}
+	var failures []error
+	for _, host := range c.hosts {
+		req, err := http.NewRequestWithContext(ctx, method, baseURL(host, secure != nil)+api.Prefix+path, bytes.NewReader(body))
+		if err != nil {
+			return fmt.Errorf("--http: %w", err)
+		}
+		if err := c.security.Authorize(req); err != nil {
+			return err
+		}
+		if err = exchange(web, req, out); err == nil {
+			return nil
+		}
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}
+
+func baseURL(host string, secure bool) string {
+	switch host = strings.TrimSuffix(host, "/"); {
+	case strings.Contains(host, "://"):
+		return host
+	case secure:
+		return "https://" + host
+	}
+	return "http://" + host
+}
+
+func exchange(web *http.Client, req *http.Request, out any) error {
+	host := req.URL.Host
+	resp, err := web.Do(req)
+	if err != nil {
+		return fmt.Errorf("no broker answers at %s: name the http.listener of one with --http: %w", host, errors.Unwrap(err))
+	}
+	defer resp.Body.Close()
+	var refused api.Failure
+	if resp.StatusCode != http.StatusOK {
+		out = &refused
+	}
+	switch err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(out); {
+	case err != nil && resp.StatusCode == http.StatusBadRequest && resp.TLS == nil:
+		return fmt.Errorf("%s seems to speak TLS: name its authority with --tls-ca, or use --command-config", host)
+	case err != nil:
+		return fmt.Errorf("%s answers %s, and not as a broker of this version: %w", host, resp.Status, err)
+	case resp.StatusCode == http.StatusUnauthorized && req.Header.Get("Authorization") == "":
+		return fmt.Errorf("%s asks for a login: use --user, --token-file, --tls-cert or --command-config", host)
+	case resp.StatusCode != http.StatusOK:
+		return fmt.Errorf("%s: %s", host, refused.Error)
+	}
+	return nil
+}

@@ -1,0 +1,46 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+)
+
+func TestCommandsSayWhatIsWrong(t *testing.T) {
+	const scrubbed = `{"shards": [{"shard": 1, "report": {"damaged": 1, "damage": [{"object": "lost.seg"}]}}, {"shard": 7, "error": "nobody leads it"}]}`
+	const cluster = `{"at_ms": 91000, "health": {"level": "critical", "what": "Nobody leads shard 7."}, "restore": {"cut": 31, "written_ms": 1000},
+		"brokers": [{"id": 2, "address": "b2:9092", "state": "away"}], "shards": [{"id": 3, "term": 1, "pending_bytes": 4711, "pending_age_seconds": 12}]}`
+	for _, tc := range []struct {
+		command       func() *cobra.Command
+		status        int
+		answer        string
+		prints, fails []string
+	}{
+		{ScrubCommand, 200, scrubbed, []string{"lost.seg"}, []string{"1 damaged object found", "shard 7 was not looked at to the end: nobody leads it"}},
+		{ScrubCommand, 403, `{"error": "for administrators"}`, nil, []string{"for administrators"}},
+		{StatusCommand, 200, cluster, []string{"cut 31, written 90 s ago", "b2:9092", "away", "4711 bytes, 12 s"}, []string{"Nobody leads shard 7"}},
+		{StatusCommand, 401, `{}`, nil, []string{"--user"}},
+		{StatusCommand, 400, "Client sent an HTTP request to an HTTPS server.", nil, []string{"--tls-ca"}},
+		{StatusCommand, 404, "not found", nil, []string{"not as a broker of this version", "no broker answers at 127.0.0.1:1"}},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, tc.answer, tc.status) }))
+		var out strings.Builder
+		cmd := tc.command()
+		cmd.SilenceUsage, cmd.SilenceErrors = true, true
+		cmd.SetOut(&out)
+		cmd.SetArgs([]string{"--http", "127.0.0.1:1," + server.Listener.Addr().String()})
+		err := cmd.ExecuteContext(t.Context())
+		server.Close()
+		for text, parts := range map[string][]string{out.String(): tc.prints, fmt.Sprint(err): tc.fails} {
+			for _, part := range parts {
+				if !strings.Contains(text, part) {
+					t.Errorf("%s, answered %d: expected %q in\n%s", cmd.Use, tc.status, part, text)
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
+	"thermocline/cmd/console/survey"
+	"thermocline/ingest/headroom"
+	"thermocline/metadata"
+)
+
+// StatusCommand shows the console's first screen in a terminal.
+func StatusCommand() *cobra.Command {
+	var o cli.Output
+	var broker client
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show whether all is well, and what to do if it is not",
+		Long: `Show how a cluster is: what is wrong and what to do about it, its traffic, its
+brokers and shards, and what would be missing if all brokers were lost now.
+
+Any one broker tells of all. The exit code is 1 if somebody should act.
+The same, and more, is in a browser at the same address.`,
+		Example: `  thermocline status
+  thermocline status --http b1:9644,b2:9644 --command-config certs/admin.properties`,
+		Args:    cobra.NoArgs,
+		PreRunE: func(*cobra.Command, []string) error { return o.Check() },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			var c survey.Cluster
+			if err := broker.call(cmd.Context(), http.MethodGet, "/cluster", nil, &c); err != nil {
+				return err
+			}
+			if err := o.Print(cmd, &c, func(out io.Writer) error { return printStatus(out, &c) }); err != nil || !c.Health.Grave() {
+				return err
+			}
+			return errors.New(c.Health.What)
+		},
+	}
+	o.AddFlag(cmd)
+	broker.addFlags(cmd)
+	return cmd
+}
+
+func printStatus(out io.Writer, c *survey.Cluster) error {
+	if len(c.Findings) == 0 {
+		fmt.Fprintln(out, c.Health.What)
+	}
+	for _, f := range c.Findings {
+		if fmt.Fprintf(out, "%-9s %s\n", strings.ToUpper(f.Level), f.What); f.Do != "" {
+			fmt.Fprintf(out, "%-9s %s\n", "", f.Do)
+		}
+	}
+	fmt.Fprintln(out)
+	cli.Field(out, "cluster", c.ID)
+	cli.Field(out, "traffic", fmt.Sprintf("%s/s in, %s/s out, ack p99 %s", megabytes(c.Flow.In), megabytes(c.Flow.Out), p99(c.Flow)))
+	cli.Field(out, "store", c.Store.URL)
+	if c.TimeToFull != nil && *c.TimeToFull < headroom.Never.Seconds() {
+		cli.Field(out, "without it", "the first log is full in "+survey.Span(*c.TimeToFull))
+	}
+	cli.Field(out, "restorable", restorable(&c.Restore, c.At))
+	return errors.Join(printBrokers(out, c), printShards(out, c))
+}
+
+func printBrokers(out io.Writer, c *survey.Cluster) error {
+	fmt.Fprintln(out)
+	t := cli.Table(out, "BROKER", "ADDRESS", "STATE", "IN", "OUT", "ACK P99", "LOG")
+	for _, b := range c.Brokers {
+		figures := "-\t-\t-\t-"
+		if b.Log != nil {
+			figures = fmt.Sprintf("%s/s\t%s/s\t%s\t%d %% full", megabytes(b.Flow.In), megabytes(b.Flow.Out), p99(b.Flow), 100*b.Log.Used/max(b.Log.Max, 1))
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\n", b.ID, b.Address, b.State, figures)
+	}
+	return t.Flush()
+}
+
+func printShards(out io.Writer, c *survey.Cluster) error {
+	fmt.Fprintln(out)
+	t := cli.Table(out, "SHARD", "LEADER", "KEEPING UP", "PARTITIONS", "NOT IN THE STORE", "STATE SINCE")
+	for _, s := range c.Shards {
+		leader, figures, following := "none", "-\t-\t-\t-", 0
+		if s.Leader != metadata.NoBroker {
+			leader = fmt.Sprint(s.Leader)
+		}
+		for _, r := range s.Replicas {
+			if r.Follows {
+				following++
+			}
+		}
+		if s.Term > 0 {
+			figures = fmt.Sprintf("%d of %d\t%d\t%d bytes, %s\t%s", following, len(s.Replicas), s.Partitions, s.PendingBytes, survey.Span(s.PendingAge), survey.Span(s.StateAge))
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\n", s.ID, leader, figures)
+	}
+	return t.Flush()
+}
+
+func megabytes(n float64) string { return fmt.Sprintf("%.2f MB", n/1e6) }
+
+func p99(f survey.Flow) string {
+	if f.AckP99 == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f ms", 1000*f.AckP99)
+}
+
+func restorable(r *survey.Restore, now int64) string {
+	switch {
+	case r.TakenBy != "":
+		return "another cluster was restored out of the store and goes on there: stop this one"
+	case r.Cut == 0:
+		return "records alone: the store has no cut of this cluster yet"
+	}
+	ago := func(ms int64) string {
+		return survey.Span((time.Duration(max(0, now-ms)) * time.Millisecond).Seconds())
+	}
+	return fmt.Sprintf("cut %d, written %s ago; the oldest that is kept, %s ago", r.Cut, ago(r.Written), ago(r.Oldest))
+}

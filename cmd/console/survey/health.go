@@ -1,0 +1,216 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"thermocline/metadata"
+)
+
+// The levels of findings.
+const (
+	// Critical: clients are refused, or will be within minutes, or records are lost.
+	Critical = "critical"
+	// Warning: clients are served, and somebody should act.
+	Warning = "warning"
+	// Notice passes by itself.
+	Notice = "notice"
+	OK     = "ok"
+)
+
+const (
+	// blockedFor is how long uploads may fail before it is worth a word.
+	blockedFor = 5 * time.Second
+	// fullSoon is too little time to wait for the store.
+	fullSoon = 10 * time.Minute
+	// throttledFrom is the share of the log from which producers are slowed down.
+	throttledFrom = 0.75
+	// slowAcks is more than any disk and network that are well need.
+	slowAcks = time.Second
+	// staleState is longer than even the largest shard waits to be stored.
+	staleState = 15 * time.Minute
+)
+
+// Finding is one thing about a cluster's health, in sentences for people.
+type Finding struct {
+	// Level is ok, notice (it passes by itself), warning (somebody should act) or critical
+	// (clients are refused, or soon will be, or records are lost).
+	Level string `json:"level"`
+	// About is brokers or store.
+	About string `json:"about,omitempty"`
+	What  string `json:"what"`
+	Do    string `json:"do,omitempty"`
+}
+
+// Grave tells whether somebody should act.
+func (f Finding) Grave() bool { return f.Level == Critical || f.Level == Warning }
+
+// judge sets Findings and Health. Within a level, causes come before what follows from them.
+func (c *Cluster) judge() {
+	c.judgeLeaders()
+	c.judgePresence()
+	c.judgeStore()
+	for i := range c.Brokers {
+		c.judgeBroker(&c.Brokers[i])
+	}
+	c.judgeMoves()
+	order := []string{Critical, Warning, Notice}
+	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return slices.Index(order, a.Level) - slices.Index(order, b.Level) })
+	c.Health = Finding{Level: OK, What: "All is well: every replica keeps up, and nothing holds up the object store."}
+	if len(c.Findings) > 0 {
+		c.Health = c.Findings[0]
+	}
+}
+
+func (c *Cluster) find(level, about, what, do string) {
+	c.Findings = append(c.Findings, Finding{level, about, strings.ToUpper(what[:1]) + strings.TrimSuffix(what[1:], ".") + ".", do})
+}
+
+// missing tells whether a broker is of no use to its shards.
+func (c *Cluster) missing(id metadata.BrokerID) bool {
+	return c.state(id) == Away || c.state(id) == Silent
+}
+
+func (c *Cluster) judgeLeaders() {
+	var unled []metadata.ShardID
+	var needed []metadata.BrokerID
+	for _, s := range c.Shards {
+		if s.Leader != metadata.NoBroker {
+			continue
+		}
+		unled = append(unled, s.ID)
+		for _, r := range s.Replicas {
+			if c.missing(r.Broker) {
+				needed = append(needed, r.Broker)
+			}
+		}
+	}
+	if len(unled) == 0 {
+		return
+	}
+	do := "An election takes seconds. If this stays, see why brokers are not ready, and whether they reach each other."
+	if len(needed) > 0 {
+		do = fmt.Sprintf("Bring back %s: a shard needs most of its replicas.", named("broker", needed))
+	}
+	c.find(Critical, "brokers", fmt.Sprintf("nobody leads %s: partitions there can be neither written nor read", named("shard", unled)), do)
+}
+
+func (c *Cluster) judgePresence() {
+	for _, b := range c.Brokers {
+		level, cost := Notice, "it has no replicas"
+		if n := len(c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == b.ID })); n > 0 {
+			level, cost = Warning, fmt.Sprintf("%d of %d shards lack a copy", n, len(c.Shards))
+		}
+		switch b.State {
+		case Away:
+			c.find(level, "brokers", fmt.Sprintf("broker %d is away: %s", b.ID, cost), fmt.Sprintf("Start it again (%s), and stop no other until it is back.", b.Address))
+		case Silent:
+			c.find(level, "brokers", fmt.Sprintf("broker %d does not answer", b.ID), fmt.Sprintf("See whether it runs, and whether its peer port can be reached (%s).", b.Reasons[0]))
+		case Older:
+			c.find(Notice, "brokers", fmt.Sprintf("broker %d runs an older version: its figures are missing here", b.ID), "Go on with the upgrade.")
+		}
+	}
+}
+
+func (c *Cluster) shardsWith(is func(*Shard, Replica) bool) (ids []metadata.ShardID) {
+	for _, s := range c.Shards {
+		if slices.ContainsFunc(s.Replicas, func(r Replica) bool { return is(&s, r) }) {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
+func (c *Cluster) judgeStore() {
+	if c.Restore.TakenBy != "" {
+		c.find(Critical, "store", "another cluster was restored out of this one's store: nothing is uploaded any more", "Move the clients there, and stop this one.")
+	}
+	if stalled := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Stalled }); len(stalled) > 0 {
+		c.find(Critical, "store", fmt.Sprintf("nothing is acknowledged in %s: a replica is missing, and the object store cannot be told", named("shard", stalled)), "Bring back either of them.")
+	}
+	var damaged int64
+	for _, s := range c.Shards {
+		if s.Scrub != nil {
+			damaged += s.Scrub.Report.Damaged
+		}
+	}
+	if damaged > 0 {
+		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged), "Put them back from the store's backup, then scrub again: `thermocline scrub --dry-run` names them.")
+	}
+	if len(c.Store.FailsFor) == 0 {
+		if c.Restore.LostState > staleState.Seconds() {
+			c.find(Warning, "store", fmt.Sprintf("a restore would set topics and offsets back by %s", Span(c.Restore.LostState)), "The brokers' logs say why their state does not get into the store.")
+		}
+		return
+	}
+	level, room := Warning, "new records wait in the logs"
+	if left := *c.TimeToFull; left < (30 * 24 * time.Hour).Seconds() {
+		if room += ", which are full in " + Span(left); left < fullSoon.Seconds() {
+			level = Critical
+		}
+	}
+	c.find(level, "store", fmt.Sprintf("the object store fails for %s: %s", named("broker", c.Store.FailsFor), room),
+		fmt.Sprintf("Bring back %s; uploads go on by themselves. `thermocline store check` says what is wrong with it.", c.Store.URL))
+}
+
+func (c *Cluster) judgeBroker(b *Broker) {
+	if b.Log == nil {
+		return
+	}
+	if b.State == NotReady {
+		c.find(Warning, "brokers", fmt.Sprintf("broker %d is not ready: %s", b.ID, b.Reasons[0]), "Stop no other broker until it is.")
+	}
+	for _, remark := range b.Remarks {
+		c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
+	}
+	if full := float64(b.Log.Used) / float64(max(b.Log.Max, 1)); full >= throttledFrom {
+		c.find(Warning, "store", fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*full), "Records come faster than the store takes them: see to the store, or raise `wal.max.bytes`.")
+	}
+	behind := c.shardsWith(func(s *Shard, r Replica) bool {
+		return r.Broker == b.ID && !r.Follows && s.Term > 0 && (s.Move == nil || s.Move.To != b.ID)
+	})
+	if len(behind) > 0 {
+		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this stays, run `thermocline doctor` on its machine.")
+	}
+	if b.Flow.AckP99 > slowAcks.Seconds() {
+		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "If this stays, measure the brokers' disks with `thermocline doctor`.")
+	}
+}
+
+func (c *Cluster) judgeMoves() {
+	if moving := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Move != nil }); len(moving) > 0 {
+		c.find(Notice, "brokers", fmt.Sprintf("replicas of %s are moving", named("shard", moving)), "Clients are served meanwhile.")
+	}
+	if len(c.Transfers) > 0 {
+		c.find(Notice, "brokers", "partitions are moving between shards", "Clients are served meanwhile.")
+	}
+}
+
+// named lists things by their numbers: "shard 1", "shards 1, 2 and 5", "12 shards".
+func named[T ~int32 | ~uint32](kind string, ids []T) string {
+	words := strings.Fields(strings.Trim(fmt.Sprintf("%d", slices.Compact(slices.Sorted(slices.Values(ids)))), "[]"))
+	switch n := len(words); {
+	case n == 1:
+		return kind + " " + words[0]
+	case n <= 5:
+		return fmt.Sprintf("%ss %s and %s", kind, strings.Join(words[:n-1], ", "), words[n-1])
+	default:
+		return fmt.Sprintf("%d %ss", n, kind)
+	}
+}
+
+// Span says a number of seconds roughly, in the unit that people would use.
+func Span(seconds float64) string {
+	switch d := time.Duration(seconds * float64(time.Second)); {
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%.0f s", seconds)
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%.0f min", d.Minutes())
+	case d < 48*time.Hour:
+		return fmt.Sprintf("%.0f h", d.Hours())
+	default:
+		return fmt.Sprintf("%.0f days", d.Hours()/24)
+	}
+}

@@ -1,0 +1,137 @@
+package survey
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"thermocline/index"
+	"thermocline/ingest/replica"
+	"thermocline/ingest/upkeep"
+	"thermocline/metadata"
+	"thermocline/wal/transport"
+)
+
+// Options are what a station has of its broker.
+type Options struct {
+	Self     metadata.BrokerID
+	View     *metadata.View
+	Replicas *replica.Replicas
+	Cold     *index.Reader
+	Upkeep   *upkeep.Upkeep
+	// Lines are how other brokers are dialled.
+	Lines transport.Options
+	// Listener, Report and Counters describe the broker, and ServeKafka takes over a
+	// connection, without blocking. None is called before Run.
+	Listener   func() Listener
+	Report     func() Report
+	Counters   func() Counters
+	ServeKafka func(conn net.Conn, principal string)
+	// Dir keeps the history of lags over a restart; empty: nothing does.
+	Dir    string
+	Logger *slog.Logger
+}
+
+// Station is one broker's part in the survey. Any goroutine may use it.
+type Station struct {
+	o       Options
+	ctx     context.Context // the broker's
+	running chan struct{}   // closed by Run
+
+	pulse   pulse
+	lags    lagKeeper
+	growth  growth
+	stamps  stamps
+	cluster recent[*Cluster]
+	sizes   recent[map[string]Size]
+	behind  recent[[]Lag]
+}
+
+// New makes a station that works until ctx ends.
+func New(ctx context.Context, o Options) *Station {
+	return &Station{o: o, ctx: ctx, running: make(chan struct{})}
+}
+
+// Run measures until the station's context ends.
+func (s *Station) Run() {
+	s.lags.load(s.o.Dir, s.o.Logger)
+	s.pulse.take(time.Now(), s.o.Counters())
+	close(s.running)
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(s.keepLags)
+	for s.pause(beat) {
+		s.pulse.take(time.Now(), s.o.Counters())
+	}
+}
+
+// pause waits; false when the station ends first.
+func (s *Station) pause(d time.Duration) bool {
+	select {
+	case <-s.ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}
+
+// Self is the broker's number.
+func (s *Station) Self() metadata.BrokerID { return s.o.Self }
+
+// Listener is a port for Kafka clients.
+type Listener struct {
+	Address string `json:"address"`
+	TLS     bool   `json:"tls"`
+	SASL    bool   `json:"sasl"`
+}
+
+// Listener is the broker's first.
+func (s *Station) Listener() Listener { return s.o.Listener() }
+
+// View is the broker's copy of the metadata.
+func (s *Station) View() *metadata.View { return s.o.View }
+
+// led lists the replicas that lead their shards.
+func (s *Station) led() (led []*replica.Replica) {
+	for _, r := range s.o.Replicas.All() {
+		if r.Leadership().Ready {
+			led = append(led, r)
+		}
+	}
+	return led
+}
+
+// recentFor is how long an answer about the whole cluster is used again.
+const recentFor = time.Second
+
+// recent is such an answer: a hundred people who look cost the brokers as much as one.
+// It is shared, and must not be changed.
+type recent[T any] struct {
+	mu    sync.Mutex
+	at    time.Time
+	value T
+}
+
+func (r *recent[T]) get(anew func() T) T {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.at) > recentFor {
+		r.value = anew()
+		r.at = time.Now()
+	}
+	return r.value
+}
+
+// List is a slice that is never null in JSON.
+type List[T any] []T
+
+// MarshalJSON implements json.Marshaler.
+func (l List[T]) MarshalJSON() ([]byte, error) {
+	if l == nil {
+		return []byte("[]"), nil
+	}
+	return json.Marshal([]T(l))
+}

@@ -1,0 +1,107 @@
+package survey
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/tiering"
+)
+
+// world is three brokers, of which the first leads the one shard.
+type world struct {
+	brokers []*metadata.Broker
+	row     metadata.Shard
+	told    map[metadata.BrokerID]*vitals
+	silent  map[metadata.BrokerID]error
+	led     *Shard
+}
+
+func health(change func(*world)) Finding {
+	w := &world{row: metadata.Shard{ID: 7}, told: map[metadata.BrokerID]*vitals{}, silent: map[metadata.BrokerID]error{}}
+	led := []Shard{{ID: 7, Leader: 1, Term: 2}}
+	for id := metadata.BrokerID(1); id <= 3; id++ {
+		w.brokers = append(w.brokers, &metadata.Broker{ID: id, StateVersion: partition.Version})
+		w.row.Replicas = append(w.row.Replicas, metadata.Replica{Broker: id})
+		w.told[id] = &vitals{Report: Report{Log: Log{Max: 100, TimeToFull: 3 * 3600}}}
+		led[0].Replicas = append(led[0].Replicas, Replica{Broker: id, Follows: true})
+	}
+	w.told[1].Led, w.led = led, &led[0]
+	change(w)
+	told := map[metadata.BrokerID]vitals{}
+	for id, v := range w.told {
+		if w.silent[id] == nil {
+			told[id] = *v
+		}
+	}
+	rows := metadata.NewCluster(metadata.ClusterInfo{}, w.brokers, []*metadata.Shard{&w.row}, []metadata.LeaderHint{{Shard: 7, Broker: 1}})
+	c := assemble(rows, &metadata.Cuts{}, told, w.silent)
+	c.judge()
+	return c.Health
+}
+
+func TestTheWorstThingIsNamed(t *testing.T) {
+	refused := errors.New("refused")
+	damaged := []Scrubbed{{Shard: 7, At: 1, Report: tiering.ScrubReport{Damaged: 2}}}
+	for _, tc := range []struct {
+		level, says string
+		change      func(*world)
+	}{
+		{OK, "All is well", func(*world) {}},
+		{OK, "All is well", func(w *world) { w.told[2].Led = []Shard{{ID: 7, Leader: 2, Term: 1, Stalled: true}} }}, // deposed
+		{OK, "All is well", func(w *world) { w.told[1].Scrubs, w.told[2].Scrubs = damaged, []Scrubbed{{Shard: 7, At: 2}} }},
+		{Notice, "older version", func(w *world) { w.silent[1], w.brokers[0].StateVersion = refused, 1 }},
+		{Notice, "shard 7 are moving", func(w *world) { w.row.Replacing = &metadata.Replacement{} }},
+		{Warning, "Broker 3 is away", func(w *world) { delete(w.told, 3); w.told[1].Remarks = []string{"what follows from it"} }},
+		{Warning, "can be reached (refused)", func(w *world) { w.silent[2] = refused }},
+		{Warning, "Broker 2 is not ready: disk", func(w *world) { w.told[2].Reasons = []string{"disk"} }},
+		{Warning, "Broker 2 is behind in shard 7", func(w *world) { w.led.Replicas[1].Follows = false }},
+		{Warning, "80 % full", func(w *world) { w.told[3].Log.Used = 80 }},
+		{Warning, "full in 3 h", func(w *world) { w.led.Blocked = 60 }},
+		{Critical, "full in 5 min", func(w *world) { w.led.Blocked, w.told[2].Log.TimeToFull = 60, 300; delete(w.told, 3) }},
+		{Critical, "Bring back brokers 1 and 2", func(w *world) { delete(w.told, 1); w.silent[2] = refused }},
+		{Critical, "Nothing is acknowledged", func(w *world) { w.led.Stalled = true; delete(w.told, 3) }},
+		{Critical, "damaged (2)", func(w *world) { w.told[3].Scrubs = damaged }},
+	} {
+		if f := health(tc.change); f.Level != tc.level || !strings.Contains(f.What+" "+f.Do, tc.says) {
+			t.Errorf("expected %s, %q, found %+v", tc.level, tc.says, f)
+		}
+	}
+}
+
+func TestPulseForgetsThePast(t *testing.T) {
+	var p pulse
+	var c Counters
+	for i := range 2 * beatsKept {
+		c.BytesIn += 2000
+		c.Acks[10] += 980 // below 1 ms
+		c.Acks[13] += 20  // 4 to 8 ms
+		if i < 2*beatsKept-beatsNow {
+			c.Acks[20] += 1000
+		}
+		p.take(time.Time{}.Add(time.Duration(i)*beat), c)
+	}
+	if got := p.traffic(); len(got.Beats) != beatsKept || got.Now.In != 1000 || got.Now.AckP99 < 0.004 || got.Now.AckP99 > 0.008 || got.Beats[beatsNow].AckP99 < 0.5 {
+		t.Errorf("found %+v now, and %d beats", got.Now, len(got.Beats))
+	}
+}
+
+func TestRatesAreOfGrowthAlone(t *testing.T) {
+	var g growth
+	for _, step := range []struct {
+		at, ends   int64
+		partitions int
+		rate       float64 // -1: none
+	}{{0, 100, 1, -1}, {2, 120, 1, 10}, {8, 180, 1, 10}, {14, 180, 1, 0}, {15, 9000, 2, -1}, {600, 9100, 2, -1}} {
+		c, got := census{1: {"t": {Told: step.partitions, ends: step.ends}}}, -1.0
+		if g.rate(c, time.Unix(step.at, 0)); c[1]["t"].Rate != nil {
+			got = *c[1]["t"].Rate
+		}
+		if got != step.rate {
+			t.Errorf("%+v: found %v", step, got)
+		}
+	}
+}

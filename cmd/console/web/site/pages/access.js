@@ -1,0 +1,118 @@
+// Who may do what, and how fast.
+import { Action, Dialog, useCommands } from '../actions.js';
+import { speed } from '../format.js';
+import { Badge, Card, Empty, Field, Find, Finding, html, Loaded, Pager, Table, Title, useForm } from '../parts.js';
+import { api, path, useAPI, useShared, withQuery } from '../state.js';
+
+const SELDOM = { every: 10_000 };
+
+function Password({ user, close }) {
+  const [{ name, password }, bind] = useForm({ name: user ?? '' });
+  const first = useShared().session.principal === 'User:ANONYMOUS';
+  return html`<${Dialog} title=${user ? `New password for ${user}` : 'New user'} verb="Save" done="${name} can log in." close=${close}
+      command=${useCommands().kafka('user', 'add', name || 'NAME', user && '--replace')} run=${() => api('PUT', path`users/${name}`, { body: { password } })}>
+    ${first && html`<${Finding} of=${{ level: 'notice', what: 'With the first user, this console and /metrics ask for a login.', do: 'Kafka clients are asked on SASL listeners only.' }} />`}
+    ${!user && html`<${Field} label="Name" required ...${bind('name')} />`}
+    <${Field} label="Password" type="password" autocomplete="new-password" required ...${bind('password')} />
+  <//>`;
+}
+
+const DeleteUser = ({ user, close }) => html`<${Dialog} title="Delete ${user}" verb="Delete" danger done="${user} is deleted." close=${close}
+    command=${useCommands().kafka('user', 'delete', user)} run=${() => api('DELETE', path`users/${user}`)}>
+  <p>The user cannot log in any more. ACLs with this name stay.</p>
+<//>`;
+
+const Users = ({ params, disabled }) => html`<${Card} title="Users" aside=${html`<${Action} label="New user" dialog=${Password} disabled=${disabled} />`}>
+  <${Loaded} from=${useAPI(withQuery('users', { find: params.find, skip: params.users }), SELDOM)}>${({ users, total }) => html`
+    <${Table} label="Users" rows=${users} id=${(u) => u.name} empty="No users." columns=${[
+      ['Name', (u) => html`<span class="name">${u.name}</span>`],
+      ['Mechanisms', (u) => html`<small>${u.mechanisms.join(', ')}</small>`, 'wide'],
+      ['', (u) => html`
+        <${Action} label="Password" kind="quiet" dialog=${Password} user=${u.name} disabled=${disabled} />
+        <${Action} label="Delete" kind="quiet" dialog=${DeleteUser} user=${u.name} disabled=${disabled} />`, 'number'],
+    ]} />
+    <${Pager} total=${total} params=${params} name="users" />`}
+  <//>
+<//>`;
+
+const words = (name) => name.toLowerCase().replaceAll('_', ' ');
+const choices = (...names) => Object.fromEntries(names.map((name) => [name, words(name)]));
+
+const OPERATIONS = choices('READ', 'WRITE', 'DESCRIBE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'IDEMPOTENT_WRITE', 'CLUSTER_ACTION', 'ALL');
+
+const resource = (a) => (a.resource === 'CLUSTER' ? 'the cluster' : html`${words(a.resource)}${a.pattern === 'PREFIXED' && 's that begin with'} <code>${a.name}</code>`);
+
+function useACLCommand(verb, a) {
+  const flag = (name) => `--${words(name).replaceAll(' ', '-')}`;
+  return useCommands().apache('kafka-acls.sh', verb, `${flag(a.permission)}-principal`, a.principal, a.host !== '*' && [`${flag(a.permission)}-host`, a.host],
+    '--operation', a.operation.replaceAll('_', ''), flag(a.resource), a.resource !== 'CLUSTER' && (a.name || 'NAME'), a.pattern === 'PREFIXED' && ['--resource-pattern-type', 'prefixed']);
+}
+
+function NewACL({ close }) {
+  const [form, bind] = useForm({ principal: 'User:', host: '*', permission: 'ALLOW', operation: 'READ', resource: 'TOPIC', pattern: 'LITERAL', name: '' });
+  const body = form.resource === 'CLUSTER' ? { ...form, pattern: 'LITERAL', name: 'kafka-cluster' } : form;
+  return html`<${Dialog} title="New ACL" verb="Add" done="The ACL is added." close=${close} command=${useACLCommand('--add', body)} run=${() => api('POST', 'acls', { body })}>
+    <div class="fields">
+      <${Field} label="Principal" required pattern=".+:.+" title="Like User:alice" ...${bind('principal')} />
+      <${Field} label="Permission" options=${choices('ALLOW', 'DENY')} ...${bind('permission')} />
+      <${Field} label="Operation" options=${OPERATIONS} ...${bind('operation')} />
+    </div>
+    <div class="fields">
+      <${Field} label="On" options=${choices('TOPIC', 'GROUP', 'TRANSACTIONAL_ID', 'CLUSTER')} ...${bind('resource')} />
+      ${form.resource !== 'CLUSTER' && html`
+        <${Field} label="Whose name" options=${{ LITERAL: 'is', PREFIXED: 'begins with' }} ...${bind('pattern')} />
+        <${Field} label="Name" required placeholder="* for all" ...${bind('name')} />`}
+    </div>
+    <${Field} label="From the address" required hint="* for any." ...${bind('host')} />
+  <//>`;
+}
+
+const DeleteACL = ({ acl, close }) => html`<${Dialog} title="Delete this ACL" verb="Delete" danger done="The ACL is deleted." close=${close}
+    command=${useACLCommand('--remove', acl)} run=${() => api('POST', 'acls/delete', { body: acl })}>
+  <p>${acl.principal}: ${words(acl.permission)} ${words(acl.operation)} on ${resource(acl)}.</p>
+<//>`;
+
+function ACLs({ params, disabled }) {
+  const list = useAPI(withQuery('acls', { find: params.find, skip: params.skip }), SELDOM);
+  if (list.data?.enforced === false) {
+    return html`<${Card} title="ACLs"><${Empty}>Whoever gets in may do anything. Set <code>super.users</code> in the brokers’ files to switch ACLs on.<//><//>`;
+  }
+  return html`<${Card} title="ACLs" aside=${html`<${Action} label="New ACL" dialog=${NewACL} disabled=${disabled} />`}>
+    <${Loaded} from=${list}>${({ acls, total }) => html`
+      <${Table} label="ACLs" rows=${acls} id=${JSON.stringify} empty="No ACLs." columns=${[
+        ['Principal', (a) => html`<span class="name">${a.principal}</span>`],
+        ['Operation', (a) => html`<${Badge} level=${a.permission === 'DENY' ? 'critical' : 'ok'}>${words(a.permission)}<//> ${words(a.operation)}`],
+        ['On', resource],
+        ['From', (a) => (a.host === '*' ? 'anywhere' : a.host), 'wide'],
+        ['', (a) => html`<${Action} label="Delete" kind="quiet" dialog=${DeleteACL} acl=${a} disabled=${disabled} />`, 'number'],
+      ]} />
+      <${Pager} total=${total} params=${params} />`}
+    <//>
+  <//>`;
+}
+
+export const useLimitCommand = ({ client_id, bytes_per_second: rate }) =>
+  useCommands().apache('kafka-configs.sh', '--alter', '--client', client_id, rate ? ['--add-config', `consumer_byte_rate=${rate}`] : ['--delete-config', 'consumer_byte_rate']);
+
+function Lift({ client, close }) {
+  const body = { client_id: client, bytes_per_second: 0 };
+  return html`<${Dialog} title="Lift the limit of ${client}" verb="Lift" done="The limit is lifted." close=${close}
+    command=${useLimitCommand(body)} run=${() => api('POST', 'limits', { body })} />`;
+}
+
+const Limits = () => html`<${Card} title="Speed limits"><${Loaded} from=${useAPI('limits', SELDOM)}>${({ limits }) => html`
+  <${Table} label="Speed limits" rows=${limits} id=${(l) => l.client_id} empty="No client id has a limit of its own. The replay desk can set one." columns=${[
+    ['Client id', (l) => html`<span class="name">${l.client_id}</span>`],
+    ['Reads from each broker', (l) => speed(l.bytes_per_second)],
+    ['', (l) => html`<${Action} label="Lift" kind="quiet" dialog=${Lift} client=${l.client_id} />`, 'number'],
+  ]} />`}
+<//><//>`;
+
+export function Access({ params }) {
+  const disabled = !useShared().session.administers;
+  return html`
+    <${Title} name="Access" about="The same users and rules hold here and for Kafka clients."><${Find} what="a user or resource" params=${params} /><//>
+    <${Users} params=${params} disabled=${disabled} />
+    <${ACLs} params=${params} disabled=${disabled} />
+    <${Limits} />`;
+}

@@ -1,0 +1,115 @@
+// Consumer groups, and the reset of their offsets.
+import { Action, Dialog, useCommands } from '../actions.js';
+import { Chart } from '../chart.js';
+import { compact, count, plural, span } from '../format.js';
+import {
+  Badge, Bar, behind, Card, Choice, Empty, Figures, Find, Finding, groupLink, html, Loaded, NameField, Pager, PositionFields, Problem, Table, Title, topicLink, useForm,
+} from '../parts.js';
+import { api, go, link, path, setParams, useAPI, withQuery } from '../state.js';
+
+const state = (g) => html`<${Badge} level=${{ Stable: 'ok', Empty: '' }[g.state] ?? 'notice'}>${g.state}<//>`;
+
+export function Groups({ params }) {
+  const list = useAPI(withQuery('groups', { find: params.find, skip: params.skip }));
+  const empty = params.find ? 'No group has that in its name.' : html`No groups yet. <code>thermocline consume hello --group readers</code> makes one.`;
+  return html`
+    <${Title} name="Groups" />
+    <${Card} aside=${html`<${Find} what="a group" params=${params} /><small>${list.data && plural(list.data.total, 'group')}</small>`}>
+      <${Loaded} from=${list}>${({ groups, total, partial }) => html`
+        ${partial && html`<${Finding} of=${{ level: 'warning', what: 'A broker has not answered: its groups are missing here.' }} />`}
+        <${Table} label="Groups" rows=${groups} id=${(g) => g.name} empty=${empty} columns=${[
+          ['Group', (g) => groupLink(g.name)],
+          ['State', state],
+          ['Protocol', (g) => g.type, 'wide'],
+          ['Reads', (g) => g.lags.map((l) => html`<div>${topicLink(l.topic)} <small>${behind(l)}</small></div>`), 'wide'],
+          ['Lag', (g) => count(g.lags.length ? g.records : null), 'number'],
+        ]} />
+        <${Pager} total=${total} params=${params} />`}
+      <//>
+    <//>`;
+}
+
+const COLOURS = ['cold', 'hot', 'violet', 'ok', 'critical', 'faint'];
+
+function History({ group, minutes }) {
+  const newest = Math.max(...group.history.map((points) => points.at(-1)?.at ?? 0));
+  if (!(newest > 0)) return html`<${Empty}>The brokers note the lag every ten seconds, from the first committed offset on.<//>`;
+  const lines = group.lags
+    .map((l, i) => ({ name: l.topic, points: group.history[i].filter((p) => p.at > newest - 60 * minutes).map((p) => [p.at, p.records]) }))
+    .sort((a, b) => a.name.localeCompare(b.name))
+    .map((line, i) => ({ ...line, kind: COLOURS[i] }));
+  return html`<${Chart} label="Lag in records over time" lines=${lines} format=${compact} least=${10} />`;
+}
+
+const progress = ({ bounds, lag }) => bounds && html`<${Bar} parts=${[['cold', bounds.high_watermark - bounds.log_start - lag.records]]} of=${bounds.high_watermark - bounds.log_start} />`;
+
+export function Group({ name, params }) {
+  const group = useAPI(withQuery(path`groups/${name}`, { skip: params.skip }));
+  const { minutes = '1440' } = params;
+  const oldest = (g) => g.lags.map((l) => l.seconds).sort((a, b) => b - a)[0];
+  return html`
+    <${Title} under="Groups" name=${name}>
+      <${Action} label="Delete" kind="risky" dialog=${Delete} group=${name} disabled=${!group.data} />
+      <${Action} label="Reset offsets" kind="primary" dialog=${Reset} group=${name} topic=${group.data?.lags[0]?.topic} disabled=${!group.data} />
+    <//>
+    <${Loaded} from=${group}>${(g) => html`
+      <${Card}><${Figures} of=${[['State', g.state], ['Protocol', g.type], ['Members', count(g.total_members)], ['Lag in records', count(g.records)], ['Lag in time', span(oldest(g))]]} /><//>
+      <${Card} title="Lag" aside=${html`<${Choice} label="Of the last" options=${{ 30: '30 min', 360: '6 h', 1440: '24 h' }} value=${minutes} set=${(m) => setParams({ minutes: m })} />`}>
+        <${History} group=${g} minutes=${minutes} />
+      <//>
+      <${Card} title="Offsets">
+        <${Table} label="Offsets" rows=${g.offsets} empty="It has committed none." columns=${[
+          ['Partition', (o) => html`${topicLink(o.topic)} / ${o.partition}`],
+          ['Read', progress, 'wide third'],
+          ['Committed', (o) => html`<a href=${link(path`messages/${o.topic}`, { partition: o.partition, from: `offset:${o.committed}` })}>${count(o.committed)}</a>`, 'number'],
+          ['End', (o) => count(o.bounds?.high_watermark), 'number wide'],
+          ['Lag', (o) => count(o.lag?.records), 'number'],
+          ['In time', (o) => span(o.lag?.seconds), 'number wide'],
+        ]} />
+        <${Pager} total=${g.total_offsets} params=${params} />
+      <//>
+      <${Card} title="Members"><${Table} label="Members" rows=${g.members} empty="No consumer is in the group now." columns=${[
+        ['Client', (m) => html`<span class="name">${m.client_id}</span>`],
+        ['Host', (m) => m.host.replace(/^\//, '')],
+        ['Member', (m) => html`<code>${m.id}</code>`, 'wide'],
+        ['Partitions', (m) => count(m.partitions), 'number'],
+      ]} /><//>`}
+    <//>`;
+}
+
+/** A reset: its preview, its command, and whether and how it can be made. */
+export function useReset(group, topic, to) {
+  const url = group && topic && to && withQuery(path`groups/${group}/reset`, { topic, to });
+  const { data, error, fresh } = useAPI(url, { every: 5000 });
+  const target = { start: '--to-earliest', end: '--to-latest' }[to] ?? (to.startsWith('offset:') ? ['--to-offset', to.slice(7)] : ['--to-timestamp', to]);
+  return {
+    ready: Boolean(fresh && !data.members),
+    run: () => api('POST', url),
+    command: useCommands().kafka('group', 'reset-offsets', group || 'GROUP', '--topic', topic || 'TOPIC', target),
+    preview: error ? html`<${Problem} error=${error} />` : data && html`
+      ${data.members > 0 && html`<${Finding} of=${{ level: 'warning', what: `The group has ${plural(data.members, 'member')}.`, do: 'Stop its consumers first.' }} />`}
+      <${Figures} of=${[['Read again', count(data.again)], ['Never read', count(data.skipped)], ['Lag afterwards', count(data.lag)]]} />
+      <${Table} label="Preview" rows=${data.changes} columns=${[
+        ['Partition', (c) => c.partition],
+        ['Before', (c) => count(c.before), 'number'],
+        ['After', (c) => count(c.after), 'number'],
+      ]} />`,
+  };
+}
+
+function Reset({ group, topic: first = '', close }) {
+  const [{ topic, to }, bind] = useForm({ topic: first, to: 'start' });
+  const { preview, ...reset } = useReset(group, topic, to);
+  return html`<${Dialog} title="Reset the offsets of ${group}" verb="Reset" done="The offsets are reset." close=${close} ...${reset}>
+    <div class="fields">
+      <${NameField} kind="topics" label="Topic" ...${bind('topic')} />
+      <${PositionFields} label="To" named=${{ start: 'The start', end: 'The end' }} ...${bind('to')} />
+    </div>
+    ${preview}
+  <//>`;
+}
+
+const Delete = ({ group, close }) => html`<${Dialog} title="Delete ${group}" verb="Delete" danger done="The group is deleted." close=${close}
+    command=${useCommands().kafka('group', 'delete', group)} run=${() => api('DELETE', path`groups/${group}`).then(() => go('groups'))}>
+  <p>Its committed offsets are forgotten. Consumers that come back begin where their <code>auto.offset.reset</code> says.</p>
+<//>`;

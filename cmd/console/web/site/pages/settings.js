@@ -1,0 +1,55 @@
+// Settings of the brokers, and of a topic.
+import { Action, Dialog, useCommands } from '../actions.js';
+import { bytes, NONE, span } from '../format.js';
+import { Badge, Card, Field, Find, html, Loaded, Table, Title, useForm } from '../parts.js';
+import { api, useAPI } from '../state.js';
+
+const SOURCES = {
+  DYNAMIC_TOPIC_CONFIG: 'this topic',
+  DYNAMIC_BROKER_CONFIG: 'this broker',
+  DYNAMIC_DEFAULT_BROKER_CONFIG: 'all brokers',
+  STATIC_BROKER_CONFIG: 'file or flag',
+};
+
+/** What a long number means. */
+function meaning(name, value) {
+  if (!(value >= 1000)) return null;
+  if (value >= 2 ** 62) return 'no limit';
+  return name.endsWith('.ms') ? span(value / 1000) : name.endsWith('.bytes') ? bytes(+value) : null;
+}
+
+function Change({ config, of, command, reset, close }) {
+  const [form, bind] = useForm({ value: config.value ?? '' });
+  const value = reset ? null : form.value;
+  return html`<${Dialog} title=${config.name} verb=${reset ? 'Return to the default' : 'Save'} done="${config.name} is changed." close=${close}
+      command=${command(config.name, value)} run=${() => api('PATCH', of, { body: { configs: { [config.name]: value } } })}>
+    <p class="soft">${config.about}</p>
+    ${!reset && html`<${Field} label="Value" hint=${meaning(config.name, value)} ...${bind('value')} />`}
+  <//>`;
+}
+
+/** The settings at the path `of`, those that are set first. `own` is the source that a change gets. */
+export function Configs({ of, own, command, params }) {
+  const rank = (c) => (c.source === own ? 0 : SOURCES[c.source] ? 1 : 2);
+  const chosen = (all) => all.filter((c) => c.name.includes(params.find ?? '')).sort((a, b) => rank(a) - rank(b));
+  const change = (config, label, reset) => html`<${Action} kind="quiet" dialog=${Change} ...${{ label, config, of, command, reset }} />`;
+  return html`<${Card} aside=${html`<${Find} what="a setting" params=${params} />`}>
+    <${Loaded} from=${useAPI(of, { every: 15_000 })}>${({ configs }) => html`
+      <${Table} label="Settings" rows=${chosen(configs)} id=${(c) => c.name} empty="No setting has that in its name." columns=${[
+        ['Setting', (c) => html`<span class="name">${c.name}</span><small class="about wide">${c.about}</small>`],
+        ['Value', (c) => html`<code>${c.value || NONE}</code> <small>${meaning(c.name, c.value)}</small>`],
+        ['Set for', (c) => (SOURCES[c.source] ? html`<${Badge} level=${c.source === own ? 'notice' : ''}>${SOURCES[c.source]}<//>` : html`<small>default</small>`), 'wide'],
+        ['', (c) => !c.read_only && html`${c.source === own && change(c, 'Reset', true)}${change(c, 'Change')}`, 'number'],
+      ]} />`}
+    <//>
+  <//>`;
+}
+
+export function Settings({ params }) {
+  const { apache } = useCommands();
+  const command = (key, value) => apache('kafka-configs.sh', '--alter', '--entity-type', 'brokers', '--entity-default',
+    value == null ? ['--delete-config', key] : ['--add-config', `${key}=${value.includes(',') ? `[${value}]` : value}`]);
+  return html`
+    <${Title} name="Settings" about="What is in force on this broker. A change here holds for all brokers at once; what cannot be changed here needs a restart." />
+    <${Configs} of="configs" own="DYNAMIC_DEFAULT_BROKER_CONFIG" command=${command} params=${params} />`;
+}
