@@ -301,7 +301,8 @@ func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPar
 	}
 	res.logStart = v.LogStart
 	b, info, err := op.checkBatch(row, b, now, res)
-	return partition.Produce{Key: where.key, Batch: b, Info: info}, where, err
+	newEpoch := err == nil && b.IsTransactional() && op.req.Version >= implicitPartitions
+	return partition.Produce{Key: where.key, Batch: b, Info: info, NewEpoch: newEpoch}, where, err
 }
 
 // checkBatch takes a batch through the gate, within what the request may decompress to.

@@ -47,6 +47,9 @@ type (
 		Key   Key
 		Batch batch.Batch // read only; stamped in the payload's copy
 		Info  batch.Info
+		// NewEpoch: its transaction has an epoch of its own (KIP-890), so a producer of whom
+		// nothing is known has written nothing in it, and must begin at sequence 0.
+		NewEpoch bool
 	}
 	// CreatePartition adds a partition. Result: nil.
 	CreatePartition struct {

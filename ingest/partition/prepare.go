@@ -129,7 +129,7 @@ func (s *Set) prepareProduce(c *Produce, term, ticket uint64, payload []byte) ([
 	if b := c.Batch; b.ProducerID() >= 0 && !b.IsControl() {
 		pr.producer.id, pr.epoch = b.ProducerID(), b.ProducerEpoch()
 		pr.first, pr.last = b.BaseSequence(), b.LastSequence()
-		if prep, base, done := s.proposed.checkBatch(p, &pr, &run, b.IsTransactional()); done {
+		if prep, base, done := s.proposed.checkBatch(p, &pr, &run, c); done {
 			if prep.Final {
 				prep.Result = p.state.produced(base, s.applied.term)
 			}

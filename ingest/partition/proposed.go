@@ -109,9 +109,10 @@ func (r *proposed) running(p *part, k producerKey, applied *producer) runningPro
 // checkBatch checks an idempotent batch against applied and proposed state.
 // done means that nothing is to be appended: for a duplicate of an applied batch,
 // base is where that lies, and prep is empty.
-func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, transactional bool) (prep shard.Prepared, base int64, done bool) {
+func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Produce) (prep shard.Prepared, base int64, done bool) {
 	applied := p.producer(pr.producer.id)
 	*run = r.running(p, pr.producer, applied)
+	run.free = run.free && !c.NewEpoch
 	if run.free {
 		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < droppedMilli {
 			return shard.Prepared{Err: fmt.Errorf("sequence after a dropped batch: expected %d, found %d: %w", d.first, pr.first, ErrOutOfOrderSequence)}, 0, true
@@ -119,7 +120,7 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, trans
 	}
 	err := run.checkSequence(pr.epoch, pr.first)
 	if err == nil {
-		err = run.checkTransaction(pr.epoch, transactional)
+		err = run.checkTransaction(pr.epoch, c.Batch.IsTransactional())
 		return shard.Prepared{Err: err}, 0, err != nil
 	}
 	// Out of order, unless it repeats a batch: one in flight, then one applied.

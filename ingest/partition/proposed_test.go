@@ -13,14 +13,14 @@ func TestProposed(t *testing.T) {
 		b := from(9, 0, seq, 1)
 		b.Stamp(int64(seq), 5)
 		pr := proposal{ticket: uint64(seq) + 1, kind: itemProduce, part: p, base: int64(seq), producer: producerKey{3, 9}, first: seq, last: seq}
-		r.checkBatch(p, &pr, &run, false)
+		r.checkBatch(p, &pr, &run, &Produce{Batch: from(9, 0, 0, 1)})
 		r.pushBatch(&pr, &run, int64(seq)+1)
 		return pr, b
 	}
 	r.begin(5, 1000)
 	_, first := push(0)
 	again, _ := push(1)
-	prep, _, done := r.checkBatch(p, &again, &run, false)
+	prep, _, done := r.checkBatch(p, &again, &run, &Produce{Batch: from(9, 0, 0, 1)})
 	want(t, "a repeated batch is told", done, true)
 	want(t, "of which", prep.SameAs, 2)
 	r.pushCommand(&proposal{kind: itemCoordinator, slot: 4, base: 7, producer: producerKey{id: -1}})
@@ -42,11 +42,11 @@ func TestProposed(t *testing.T) {
 
 	third := again
 	third.first, third.last = 2, 2
-	prep, _, _ = r.checkBatch(p, &third, &run, false)
+	prep, _, _ = r.checkBatch(p, &third, &run, &Produce{Batch: from(9, 0, 0, 1)})
 	wantErr(t, prep.Err, ErrOutOfOrderSequence) // the dropped one comes first
-	_, _, done = r.checkBatch(p, &again, &run, false)
+	_, _, done = r.checkBatch(p, &again, &run, &Produce{Batch: from(9, 0, 0, 1)})
 	want(t, "the dropped batch is refused", done, false)
 	r.begin(5, 1000+droppedMilli)
-	_, _, done = r.checkBatch(p, &third, &run, false)
+	_, _, done = r.checkBatch(p, &third, &run, &Produce{Batch: from(9, 0, 0, 1)})
 	want(t, "a later one is refused for ever", done, false)
 }

@@ -52,6 +52,10 @@ func TestTransactions(t *testing.T) {
 			{begin(k, 9, 5, 1), nil, nil}, {wrote(9, 5, 0, 1), nil, nil}, {end(k, 9, 6, 1, true), at(1), nil}, {wrote(9, 5, 1, 1), nil, ErrFencedProducer},
 			{begin(k, 9, 5, 2), nil, ErrFencedProducer}, {begin(k, 9, 6, 2), nil, nil}, {wrote(9, 6, 1, 1), nil, ErrOutOfOrderSequence}, {wrote(9, 6, 0, 1), nil, nil},
 		},
+		"the second batch of an epoch of its own comes first": {
+			{begin(k, 9, 5, 1), nil, nil}, {&Produce{Key: k, Batch: within(9, 5, 1, 1), NewEpoch: true}, nil, ErrOutOfOrderSequence},
+			{&Produce{Key: k, Batch: within(9, 5, 0, 1), NewEpoch: true}, nil, nil}, {&Produce{Key: k, Batch: within(9, 5, 1, 1), NewEpoch: true}, nil, nil},
+		},
 		"ended before it began": {
 			{end(k, 9, 1, 4, true), at(0), nil}, {begin(k, 9, 1, 4), nil, ErrTransactionOver}, {begin(k, 9, 1, 3), nil, ErrTransactionOver}, {end(k, 9, 1, 4, true), at(-1), nil},
 			{begin(k, 9, 1, 5), nil, nil}, {wrote(9, 1, 17, 1), nil, nil}, // who knows what it wrote before
