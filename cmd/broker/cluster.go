@@ -87,7 +87,15 @@ func (c *cluster) Brokers() []metadata.Broker {
 }
 
 // writers lists those of the live brokers that have shards.
-func (c *cluster) writers(now *metadata.Cluster) []metadata.Broker {
+func (c *cluster) writers(now *metadata.Cluster) (live []metadata.Broker) {
+	if !c.view.Health().Healthy {
+		for _, b := range now.Brokers {
+			if b.ID == c.self || c.seemsAlive(now, b) {
+				live = append(live, *b)
+			}
+		}
+		return live
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.liveOf != now {
@@ -102,6 +110,28 @@ func (c *cluster) writers(now *metadata.Cluster) []metadata.Broker {
 		c.liveOf = now
 	}
 	return c.live
+}
+
+// seemsAlive stands in for a broker's lease while the metadata store is away, by what the
+// replicas here know. Clients keep to a coordinator that hangs for as long as it is listed,
+// and do not find a leader that is not.
+func (c *cluster) seemsAlive(now *metadata.Cluster, b *metadata.Broker) bool {
+	leads, missed := false, false
+	for _, row := range now.Shards {
+		if leader, _, ok := c.Leader(row.ID); ok && leader == b.ID {
+			leads = true
+		}
+		own, ok := c.replicas.Get(row.ID)
+		if !ok || !row.Has(b.Replica) {
+			continue
+		}
+		id, inSync := shard.ReplicaID(b.Replica), own.InSync().Members
+		if own.Leadership().Leader == id {
+			return true
+		}
+		missed = missed || inSync != nil && !slices.Contains(inSync, id)
+	}
+	return b.Alive && (leads || !missed)
 }
 
 // Controller names a live broker; every broker takes admin requests, so any
