@@ -27,10 +27,14 @@ const (
 	txnTimeout  = 6 * time.Second
 )
 
+// curious clients soon learn that a broker is no longer listed: nothing else makes franz-go
+// leave a coordinator that takes connections and says nothing.
+var curious = kgo.MetadataMaxAge(3 * time.Second)
+
 // impatient clients give up a broker that says nothing after seconds, so that the pauses
 // which a run shows are the cluster's.
 var impatient = []kgo.Opt{
-	kgo.MetadataMinAge(250 * time.Millisecond), kgo.DialTimeout(time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.FetchMaxWait(500 * time.Millisecond),
+	curious, kgo.MetadataMinAge(250 * time.Millisecond), kgo.DialTimeout(time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.FetchMaxWait(500 * time.Millisecond),
 }
 
 // gathering consumers take what a quarter of a second brings at once: they commit after
@@ -92,8 +96,9 @@ func (w *World) StartClients(ctx context.Context, seed uint64) (*Clients, error)
 	}
 	c.transactors = transactions.Start(c.txns, transactions.Load{
 		Bootstrap: w.Bootstrap(), Topic: ledger, Partitions: partitions, Producers: transactors, Timeout: txnTimeout / 2, Pause: 300 * time.Millisecond, ValueBytes: 200, Seed: seed,
+		Options: []kgo.Opt{curious},
 	})
-	c.job = &transform.Job{Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true, Options: gathering}
+	c.job = &transform.Job{Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true, Options: slices.Concat(impatient, gathering)}
 	c.worker = c.job.Start(0)
 	var err error
 	c.producers, err = history.Start(c.records, history.Load{

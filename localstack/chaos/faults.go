@@ -59,6 +59,9 @@ var Faults = []Fault{
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
 	{Name: "etcd-away", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcd},
+	{Name: "grow", Spared: Everybody, inject: (*injury).grow},
+	{Name: "drain", Spared: Everybody, inject: (*injury).drain},
+	{Name: "move", Spared: Everybody, inject: (*injury).move},
 }
 
 // injury is one fault while it lasts.

@@ -22,7 +22,7 @@ import (
 const (
 	// founders are the brokers that a cluster begins with, maxBrokers all that it may get.
 	founders   = 3
-	maxBrokers = 6
+	maxBrokers = 5
 	// patience bounds each wait: a pause that long is an outage, on however busy a machine.
 	patience = 90 * time.Second
 	// lookEvery is the pause between looks at the brokers' pages, which cost them time.
@@ -181,7 +181,7 @@ func (w *World) whole(broker int) error {
 		return errors.New(s.Ready)
 	}
 	for _, shard := range s.Shards {
-		if shard.Replacing != nil {
+		if shard.Replacing != nil && len(w.members) == founders { // among more, replicas move for balance
 			return fmt.Errorf("the replicas of shard %d are changing: %+v", shard.Shard, *shard.Replacing)
 		}
 	}
