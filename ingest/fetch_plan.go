@@ -235,11 +235,11 @@ type foundTopic struct {
 
 // mayServe: the leader serves everyone, also while it is new and may not tell
 // the log's end yet; a follower serves clients that know of followers, while
-// it hears from a leader: else its clients would wait for records in vain. For
+// it keeps up with a leader: else its clients would wait for records in vain. For
 // the same reason one that is out of service serves nobody.
 func (plan *fetchPlan) mayServe(t *target) bool {
 	l := t.replica.Leadership()
-	if l.Ready || plan.ask.version >= followerFetch && l.Leader != 0 {
+	if l.Ready || plan.ask.version >= followerFetch && l.Leader != 0 && !l.Behind {
 		return true
 	}
 	if t.replica.Failed() != nil {

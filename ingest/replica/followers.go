@@ -50,6 +50,6 @@ func (r *Replica) lookAtFollowers(f *followers) {
 	}
 	f.keeping = map[metadata.ReplicaID]bool{}
 	for _, p := range st.Peers {
-		f.keeping[metadata.ReplicaID(p.Replica)] = p.Active && !p.Learner && p.State == "StateReplicate" && p.Match+followsLag >= st.Commit
+		f.keeping[metadata.ReplicaID(p.Replica)] = p.Active && !p.Learner && p.State == "StateReplicate" && p.Match+followsLag >= st.Commit && r.mayBeInSync(p.Replica)
 	}
 }

@@ -84,10 +84,15 @@ func (r *Replica) HandTo(row *metadata.Shard, to metadata.BrokerID) {
 		return
 	}
 	// Intake stops while a hand-over is tried: not for one that is known to be behind.
-	inSync := r.InSync().Members
-	if m, ok := row.On(to); ok && (inSync == nil || slices.Contains(inSync, shard.ReplicaID(m.ID))) {
+	if m, ok := row.On(to); ok && r.mayBeInSync(shard.ReplicaID(m.ID)) {
 		r.TransferLeader(shard.ReplicaID(m.ID))
 	}
+}
+
+// mayBeInSync is false if this replica keeps an in-sync set, and the other one is not in it.
+func (r *Replica) mayBeInSync(other shard.ReplicaID) bool {
+	members := r.InSync().Members
+	return members == nil || slices.Contains(members, other)
 }
 
 // countLeaders counts changes of leader until the runner ends, and tells of each

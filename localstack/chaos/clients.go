@@ -34,12 +34,12 @@ var curious = kgo.MetadataMaxAge(3 * time.Second)
 // impatient clients give up a broker that says nothing after seconds, so that the pauses
 // which a run shows are the cluster's.
 var impatient = []kgo.Opt{
-	curious, kgo.MetadataMinAge(250 * time.Millisecond), kgo.DialTimeout(time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.FetchMaxWait(500 * time.Millisecond),
+	kgo.MetadataMinAge(250 * time.Millisecond), kgo.DialTimeout(time.Second), kgo.RequestTimeoutOverhead(2 * time.Second), kgo.FetchMaxWait(500 * time.Millisecond),
 }
 
 // gathering consumers take what a quarter of a second brings at once: they commit after
 // each poll, and would else be most of the load.
-var gathering = []kgo.Opt{kgo.FetchMinBytes(64 << 10), kgo.FetchMaxWait(250 * time.Millisecond)}
+var gathering = []kgo.Opt{curious, kgo.FetchMinBytes(64 << 10), kgo.FetchMaxWait(250 * time.Millisecond)}
 
 // Clients are all that use a World, with what they have seen: some 300 records a second.
 type Clients struct {

@@ -138,6 +138,9 @@ type Leadership struct {
 	Term   uint64
 	// Ready: this replica leads and has applied the first entry of its own term.
 	Ready bool
+	// Behind: this replica follows, and has for seconds lacked something that its leader has
+	// acknowledged. Subscribers are not told of a change of this alone.
+	Behind bool
 }
 
 // PayloadView is a payload held for reading; Release it when the last byte has

@@ -66,19 +66,18 @@ type Core struct {
 	st    *storage
 	table *payloadTable
 
-	clock      raftClock
-	inbound    inbound
-	proposals  proposals
-	appends    appends
-	committed  committed
-	reads      reads
-	snapshots  snapshots
-	members    membership
-	inSync     inSync
-	transfer   transfer
-	straggling straggling
-	room       logRoom
-	out        Outbox
+	clock     raftClock
+	inbound   inbound
+	proposals proposals
+	appends   appends
+	committed committed
+	reads     reads
+	snapshots snapshots
+	members   membership
+	inSync    inSync
+	transfer  transfer
+	room      logRoom
+	out       Outbox
 }
 
 // Outbox is what the driver must do next. Appends go to the log in order, each
@@ -206,13 +205,14 @@ func (c *Core) Tick() {
 	}
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
 	c.inSync.tick(c.rn, c.clock.late)
+	c.at.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late)
 	c.appends.flush()
 	c.committed.stuck = false
 	if c.o.CacheTicks > 0 && tick > c.o.CacheTicks {
 		c.table.evict(tick - c.o.CacheTicks)
 	}
 	c.advance()
-	if c.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late); c.straggling.behind && !c.transfer.asked {
+	if c.at.leads() && c.at.straggling.behind && !c.transfer.asked {
 		c.o.Logger.Warn("this broker's disk does not keep up with those of its followers: the shard is handed over", "shard", c.o.Shard)
 		c.TransferLeader(0)
 	}

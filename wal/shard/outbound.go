@@ -43,7 +43,7 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 // goes the same lane.
 func (c *Core) handOver() {
 	m := c.transfer.message
-	if m == nil || c.at.commit < c.at.end || c.at.hw < c.at.end && !c.inSync.Stalled && !c.straggling.behind {
+	if m == nil || c.at.commit < c.at.end || c.at.hw < c.at.end && !c.inSync.Stalled && !c.at.straggling.behind {
 		return
 	}
 	c.send(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term, Commit: new(c.at.commit)})
@@ -96,32 +96,4 @@ func (c *Core) Unreachable(to ReplicaID) {
 		c.rn.ReportUnreachable(uint64(to))
 		c.advance()
 	}
-}
-
-// straggleTimeouts is how many election time-outs a leader's log may be behind (3 s).
-const straggleTimeouts = 5
-
-// straggling notices a leader whose own disk hangs. Heartbeats need no disk, so nobody
-// would depose it; its followers commit without it; and it applies and acknowledges
-// nothing, for as long as the disk likes.
-//
-// Rule: a leader whose log has lacked a committed entry for straggleTimeouts hands over.
-// What is committed without it, a majority of others have: one of them can do better.
-// Where all disks are slow nothing is committed, and nobody straggles.
-type straggling struct {
-	// goal was committed when the log had reached the goal before, ticks ago.
-	goal  uint64
-	ticks int
-	// behind: it is time to hand over.
-	behind bool
-}
-
-// tick takes the index up to which the log is durable.
-func (s *straggling) tick(at *standing, durable uint64, patience int) {
-	if !at.leads() || durable >= s.goal {
-		*s = straggling{goal: at.commit}
-		return
-	}
-	s.ticks++
-	s.behind = s.ticks > patience
 }

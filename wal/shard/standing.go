@@ -23,7 +23,8 @@ type standing struct {
 	failed error
 	// suspended: the log had no room for an append, or the state is a loan. Raft hears of nothing until every
 	// append under way has been answered; then it begins again from what is durable.
-	suspended bool
+	suspended  bool
+	straggling straggling
 	impairment
 }
 
@@ -53,7 +54,7 @@ func (s *standing) latestKnown() bool { return s.ready() && s.hw >= s.firstOwn }
 func (s *standing) steps() bool { return s.failed == nil && !s.suspended }
 
 func (s *standing) leadership() Leadership {
-	return Leadership{Leader: ReplicaID(s.lead), Term: s.term, Ready: s.ready()}
+	return Leadership{Leader: ReplicaID(s.lead), Term: s.term, Ready: s.ready(), Behind: s.straggling.behind && !s.leads()}
 }
 
 // refusal is why this replica takes no request now, or nil.
@@ -80,8 +81,40 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 	}
 	if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat {
 		s.hw = max(s.hw, min(hw, m.GetCommit()))
+		s.straggling.leaderHW = hw
 	}
 	return true
+}
+
+// straggleTimeouts is for how many election time-outs a replica may stay behind (3 s).
+const straggleTimeouts = 5
+
+// straggling notices a replica that the others have left behind, though heartbeats come and
+// go: they need no disk, and a link in one direction only. Raft sees nothing wrong with it,
+// and its clients would wait for as long as that lasts. Only speed rests on this.
+//
+// A leader is behind when its log lacks a committed entry, and hands over: a majority of
+// others have that entry, and can do better. Where all disks are slow nothing is committed,
+// and nobody straggles. A follower is behind when it has not applied what its leader has
+// acknowledged, and says so (Leadership.Behind).
+type straggling struct {
+	leaderHW uint64 // as told last
+	// goal is where the others were when the goal before was reached, ticks ago.
+	goal   uint64
+	ticks  int
+	behind bool
+}
+
+// tick takes the index up to which the log is durable.
+func (s *straggling) tick(at *standing, durable uint64, patience int) {
+	own, others := at.applied, s.leaderHW
+	if at.leads() {
+		own, others = durable, at.commit
+	}
+	if s.ticks++; own >= min(s.goal, others) {
+		s.goal, s.ticks = others, 0
+	}
+	s.behind = s.ticks > patience
 }
 
 // told is what others were told last: the state machine of the high watermark, the
