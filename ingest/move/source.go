@@ -40,14 +40,15 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 	if len(targets) == 0 || err != nil {
 		return err != nil, err
 	}
-	c := m.View.Cluster()
+	// A target that is sealing for a move of its own would keep frozen partitions waiting.
+	c, busy := m.View.Cluster(), map[metadata.ShardID]bool{}
 	for _, row := range c.Moves {
-		if row.Phase != metadata.MoveKept && (row.From == m.ID || row.To == m.ID) {
-			return true, nil
+		if busy[row.To] = true; row.Phase != metadata.MoveKept {
+			busy[row.From] = true
 		}
 	}
-	targets = slices.DeleteFunc(targets, func(id metadata.ShardID) bool { return c.Moves[id].Phase != "" || c.Shard(id) == nil })
-	if len(targets) == 0 || !c.KnowMoves() || m.Now().Before(m.restUntil) {
+	targets = slices.DeleteFunc(targets, func(id metadata.ShardID) bool { return busy[id] || c.Shard(id) == nil })
+	if len(targets) == 0 || busy[m.ID] || !c.KnowMoves() || m.Now().Before(m.restUntil) {
 		return true, nil
 	}
 	next, _ := slices.BinarySearch(targets, m.last+1)
