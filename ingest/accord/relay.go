@@ -43,8 +43,12 @@ type way struct {
 	until time.Time
 }
 
-// Ask asks once (Options.Ask). After a failure, the next question takes the other way.
+// Ask asks once, for answerWait at most (Options.Ask). After a failure, the next question
+// takes the other way.
 func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte) ([]byte, error) {
+	// A connection over a cut link is given up only after half a minute.
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
 	if w, ok := r.ways.Load(to); ok {
 		return r.askVia(ctx, w.(way), to, question)
 	}

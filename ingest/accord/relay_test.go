@@ -2,7 +2,6 @@ package accord
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -19,9 +18,10 @@ func TestQuestionsGoRoundACutLink(t *testing.T) {
 			relays[self] = &Relay{
 				Others: func() []metadata.ReplicaID { return []metadata.ReplicaID{self%3 + 1, (self+1)%3 + 1} },
 				Local:  func(from uint64, q []byte, answer func([]byte)) { answer(fmt.Appendf(nil, "%s %d>%d", q, from, self)) },
-				Direct: func(_ context.Context, to metadata.ReplicaID, q []byte) ([]byte, error) {
+				Direct: func(ctx context.Context, to metadata.ReplicaID, q []byte) ([]byte, error) {
 					if cut[link{self, to}] {
-						return nil, errors.New("cut")
+						<-ctx.Done() // a cut link says nothing
+						return nil, ctx.Err()
 					}
 					answer := make(chan []byte, 1)
 					relays[to].Hear(uint64(self), q, func(b []byte) { answer <- b })

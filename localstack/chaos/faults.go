@@ -86,13 +86,15 @@ func (w *World) Inject(ctx context.Context, name string, seed uint64) (heal func
 		in.order[0], in.order[first] = in.order[first], in.order[0]
 	}
 	in.victim = in.order[0]
-	w.injuries++
-	in.cure(func() error { w.injuries--; return nil })
 	f, err := Named(name)
-	if err == nil {
-		err = f[0].inject(in)
+	if err != nil {
+		return in.heal, err
 	}
-	return in.heal, err
+	if !f[0].Ambient {
+		w.injuries++
+		in.cure(func() error { w.injuries--; return nil })
+	}
+	return in.heal, f[0].inject(in)
 }
 
 // Named finds faults by their names; without any, it returns all.

@@ -45,7 +45,7 @@ type World struct {
 	timeline    io.Writer
 	// members are the brokers that belong to the cluster now, by their index in Brokers.
 	members   []int
-	injuries  int // that last
+	injuries  int // that last and are not ambient: a broker may not answer
 	preserved bool
 	closers   []func() error
 }
