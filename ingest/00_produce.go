@@ -13,6 +13,7 @@ import (
 	"thermocline/ingest/acl"
 	"thermocline/ingest/mirrored"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
@@ -49,6 +50,7 @@ type produceHandler struct {
 }
 
 func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest) {
+	r.Charge(quota.Produce, float64(r.Size))
 	r.Trace(s.cfg.Tracer)
 	op := &produceOp{srv: s, r: r, req: req, waiting: 1}
 	n := 0
@@ -72,6 +74,7 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 		groups, late = op.gate(nil)
 	}
 	r.Span.Step("validate")
+	r.Waiting()
 	if req.Acks != 0 {
 		op.mu.Lock()
 		op.timer = time.AfterFunc(min(op.timeout(), maxProduceWait), op.timedOut)
@@ -89,7 +92,7 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 
 // checkProduce refuses a whole request.
 func checkProduce(r *wire.Request, req *kmsg.ProduceRequest) error {
-	if id := req.TransactionID; id != nil && !r.May(acl.Write, acl.TransactionalID(*id)) {
+	if id := req.TransactionID; id != nil && hasTransactional(req) && !r.May(acl.Write, acl.TransactionalID(*id)) {
 		return kerr.TransactionalIDAuthorizationFailed
 	}
 	if mirrored.Marked(req) && !r.May(acl.Alter, acl.Cluster) { // such batches pass no gate for producers
@@ -99,6 +102,17 @@ func checkProduce(r *wire.Request, req *kmsg.ProduceRequest) error {
 		return refuse(kerr.InvalidRequiredAcks, fmt.Sprintf("acks is %d: write -1, 0 or 1", req.Acks))
 	}
 	return nil
+}
+
+func hasTransactional(req *kmsg.ProduceRequest) bool {
+	for i := range req.Topics {
+		for j := range req.Topics[i].Partitions {
+			if b, _, err := batch.Next(req.Topics[i].Partitions[j].Records); err == nil && b.IsTransactional() {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // produceResult is one partition's fate.

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"encoding/binary"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 )
 
@@ -42,6 +44,7 @@ type fetchAsk struct {
 	rack               string
 	impostor           bool // says that it is a broker, and may not
 	minBytes, maxBytes int
+	minOne             bool // a first batch is sent whatever its size; not to who is deep in debt
 }
 
 // fetchOp is one fetch under way, on a goroutine of its own: it looks at its partitions
@@ -95,6 +98,7 @@ func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
 		minBytes: int(req.MinBytes), maxBytes: min(max(int(req.MaxBytes), 0), s.cfg.FetchMaxBytes),
 	}
 	op.ask.impostor = (req.ReplicaID >= 0 || req.ReplicaState.ID >= 0) && !r.May(acl.ClusterAction, acl.Cluster)
+	op.ask.maxBytes, op.ask.minOne = r.Allowance(quota.Fetch, op.ask.maxBytes)
 	r.Go(func() {
 		err := op.begin(req)
 		req = nil
@@ -231,13 +235,17 @@ func (op *fetchOp) endpoint(a *fetchAnswer, f *fetched) {
 // reply encodes and sends; what the answer holds is released once it has left.
 func (op *fetchOp) reply(a *fetchAnswer) {
 	s := op.srv
-	a.throttle = int32(op.r.Throttle.Milliseconds())
+	since := op.r.Working()
 	head := s.wire.Buffers.Get(4 << 10)
 	e := fetchEncoder{version: op.ask.version, flexible: op.ask.flexible}
 	e.dst = op.r.AppendHeader((*head)[:0], e.flexible)
+	throttleAt := len(e.dst) // the first field
 	e.encode(a)
 	first, rest, size := e.buffers()
 	*head = first
+	op.r.Worked(since)
+	op.r.Charge(quota.Fetch, float64(len(first)+size))
+	binary.BigEndian.PutUint32(first[throttleAt:], uint32(op.r.Throttle.Milliseconds()))
 	s.stats.recordBytesOut.Add(int64(e.stored))
 	if op.session != nil {
 		s.sessions.done(op.session)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
 )
 
@@ -18,6 +19,9 @@ func joinGroupAPI(s *groupHandler) wire.API {
 }
 
 func (s *groupHandler) handleJoinGroup(r *wire.Request, req *kmsg.JoinGroupRequest) {
+	if !r.Could(acl.Read, acl.Group(req.Group)) {
+		req.MemberID = "" // Kafka's refusal names none
+	}
 	for i := range req.Protocols { // bytes of the frame, which the coordinator keeps
 		req.Protocols[i].Metadata = slices.Clone(req.Protocols[i].Metadata)
 	}

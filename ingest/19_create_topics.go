@@ -11,6 +11,7 @@ import (
 
 	"thermocline/ingest/acl"
 	"thermocline/ingest/mirrored"
+	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
@@ -19,7 +20,8 @@ import (
 // CreateTopics v2-7.
 //
 // v4 lets partitions and replication factor be -1 for the defaults, v5 returns
-// counts and configs, v7 the topic id. The replication factor is the shard's:
+// counts and configs, v6 knows THROTTLING_QUOTA_EXCEEDED,
+// v7 the topic id. The replication factor is the shard's:
 // as many as the shards have is accepted, and the answer tells the real one. A manual
 // assignment is taken as a number of partitions: which shard a partition lives
 // in is the controller's to say, so an assignment is accepted only if each
@@ -43,6 +45,7 @@ func (s *topicHandler) handleCreateTopics(r *wire.Request, req *kmsg.CreateTopic
 			}
 			resp.Topics = append(resp.Topics, s.createTopic(ctx, r, t, req.ValidateOnly, len(req.Topics)))
 		}
+		r.Charge(quota.Mutations, 0)
 		r.Finish(resp)
 	})
 }
@@ -92,6 +95,9 @@ func (s *topicHandler) createTopic(ctx context.Context, r *wire.Request, t *kmsg
 	ct := kmsg.NewCreateTopicsResponseTopic()
 	ct.Topic, ct.NumPartitions, ct.ReplicationFactor = t.Topic, int32(nt.Partitions), nt.ReplicationFactor
 	if !validateOnly {
+		if err := r.Mutate(nt.Partitions, 6); err != nil {
+			return createFailed(t.Topic, err)
+		}
 		row, err := s.changes.CreateTopic(ctx, nt)
 		if err != nil {
 			return createFailed(t.Topic, err)

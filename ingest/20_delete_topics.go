@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -19,7 +20,7 @@ var errNotHosted = refuse(kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrParti
 
 // DeleteTopics v1-6.
 //
-// v5 adds error messages, v6 deletes by name or by id.
+// v5 adds error messages and THROTTLING_QUOTA_EXCEEDED, v6 deletes by name or by id.
 func deleteTopicsAPI(s *topicHandler) wire.API {
 	return wire.Handle(wire.API{Key: 20, Name: "DeleteTopics", Min: 1, Max: 6}, kmsg.NewPtrDeleteTopicsRequest, s.handleDeleteTopics)
 }
@@ -68,6 +69,7 @@ func (s *topicHandler) handleDeleteTopics(r *wire.Request, req *kmsg.DeleteTopic
 			})
 		}
 		work.Wait()
+		r.Charge(quota.Mutations, 0)
 		r.Finish(resp)
 	})
 }
@@ -88,6 +90,9 @@ func (s *topicHandler) deleteTopic(ctx context.Context, r *wire.Request, t *kmsg
 	}
 	if err == nil {
 		dt.Topic, dt.TopicID = &row.Name, row.ID
+		err = r.Mutate(len(row.Shards), 5)
+	}
+	if err == nil {
 		err = s.changes.DeleteTopic(ctx, row.ID)
 	}
 	if errors.Is(err, metadata.ErrNotFound) {
@@ -119,8 +124,8 @@ func (s *topicHandler) topicToDelete(ctx context.Context, r *wire.Request, t *km
 		return nil, refuse(kerr.InvalidRequest, "a topic is named by name or by id: neither is there")
 	}
 	if t.Topic != nil {
-		if !r.Could(acl.Delete, acl.Cluster) && !r.May(acl.Describe, acl.Topic(*t.Topic)) {
-			return nil, kerr.TopicAuthorizationFailed
+		if !couldDelete(r, *t.Topic) { // he costs the metadata store nothing
+			return s.topicFor(r, acl.Describe, *t.Topic, metadata.TopicID{}, false)
 		}
 		return s.changes.FindTopic(ctx, *t.Topic)
 	}

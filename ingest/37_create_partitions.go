@@ -8,12 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 )
 
 // CreatePartitions v0-3.
 //
-// Count is the new total. An assignment is checked as in CreateTopics.
+// Count is the new total. An assignment is checked as in CreateTopics. v3 knows
+// THROTTLING_QUOTA_EXCEEDED.
 func createPartitionsAPI(s *topicHandler) wire.API {
 	return wire.Handle(wire.API{Key: 37, Name: "CreatePartitions", Max: 3}, kmsg.NewPtrCreatePartitionsRequest, s.handleCreatePartitions)
 }
@@ -32,17 +34,18 @@ func (s *topicHandler) handleCreatePartitions(r *wire.Request, req *kmsg.CreateP
 			case !r.May(acl.Alter, acl.Topic(t.Topic)):
 				err = kerr.TopicAuthorizationFailed
 			default:
-				err = s.addPartitions(ctx, t, req.ValidateOnly)
+				err = s.addPartitions(ctx, r, t, req.ValidateOnly)
 			}
 			cp := kmsg.NewCreatePartitionsResponseTopic()
 			cp.Topic, cp.ErrorCode, cp.ErrorMessage = t.Topic, code(err), message(err)
 			resp.Topics = append(resp.Topics, cp)
 		}
+		r.Charge(quota.Mutations, 0)
 		r.Finish(resp)
 	})
 }
 
-func (s *topicHandler) addPartitions(ctx context.Context, t *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
+func (s *topicHandler) addPartitions(ctx context.Context, r *wire.Request, t *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
 	row, err := s.changes.FindTopic(ctx, t.Topic)
 	if err != nil {
 		return err
@@ -70,6 +73,9 @@ func (s *topicHandler) addPartitions(ctx context.Context, t *kmsg.CreatePartitio
 	}
 	if validateOnly {
 		return nil
+	}
+	if err := r.Mutate(int(t.Count)-have, 3); err != nil {
+		return err
 	}
 	_, err = s.changes.AddPartitions(ctx, row.ID, int(t.Count))
 	return err

@@ -68,7 +68,10 @@ func TestManyPipelinedProduces(t *testing.T) {
 
 func TestConnectionLimits(t *testing.T) {
 	for name, limit := range map[string]func(*Config){
-		"per address":               func(c *Config) { c.File = map[string]string{"max.connections.per.ip": "2"} },
+		"per address": func(c *Config) { c.File = map[string]string{"max.connections.per.ip": "2"} },
+		"of this address": func(c *Config) {
+			c.File = map[string]string{"max.connections.per.ip": "0", "max.connections.per.ip.overrides": "[::1]:5, 127.0.0.1:2"}
+		},
 		"what the process can bear": func(c *Config) { c.Sockets = 2 },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 
 // fetchAnswer is a fetch response before its encoding.
 type fetchAnswer struct {
-	throttle  int32
 	err       int16
 	sessionID int32
 	topics    []fetchAnswerTopic
@@ -110,7 +109,7 @@ func (e *fetchEncoder) string(s string) {
 
 // encode appends the body of the answer.
 func (e *fetchEncoder) encode(a *fetchAnswer) {
-	e.i32(a.throttle)
+	e.i32(0) // the throttle time, which follows from the size of all this
 	if e.version >= 7 {
 		e.i16(a.err)
 		e.i32(a.sessionID)

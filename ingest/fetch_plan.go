@@ -80,6 +80,7 @@ type fetchLook struct {
 // look has started are taken over. In the last look, what is still under way
 // counts as nothing, and takes no room from others.
 func (plan *fetchPlan) look(last bool) {
+	defer plan.r.Worked(plan.r.Working())
 	l := &plan.seen
 	*l = fetchLook{results: l.results[:0], firstData: -1, unwatched: l.unwatched}
 	remaining, reserved := plan.ask.maxBytes, false
@@ -93,7 +94,7 @@ func (plan *fetchPlan) look(last bool) {
 		p := plan.parts[at]
 		scratch = newFetched(p)
 		f := &scratch
-		waits := plan.examine(f, min(remaining, max(int(p.maxBytes), 0)), l.planned == 0 && !reserved)
+		waits := plan.examine(f, min(remaining, max(int(p.maxBytes), 0)), plan.ask.minOne && l.planned == 0 && !reserved)
 		if waits && !last {
 			reserved = true
 			remaining = max(remaining-int(p.maxBytes), 0)

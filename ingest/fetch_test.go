@@ -21,7 +21,7 @@ import (
 
 // randomAnswer makes an answer in which every field varies.
 func randomAnswer(rng *rand.Rand) *fetchAnswer {
-	a := &fetchAnswer{throttle: rng.Int32(), err: int16(rng.IntN(100)), sessionID: rng.Int32()}
+	a := &fetchAnswer{err: int16(rng.IntN(100)), sessionID: rng.Int32()}
 	for range rng.IntN(4) {
 		t := fetchAnswerTopic{name: fmt.Sprint("topic-", rng.IntN(1000))}
 		t.id[3] = byte(rng.IntN(256))
@@ -59,7 +59,7 @@ func randomAnswer(rng *rand.Rand) *fetchAnswer {
 // asKmsg is the same answer as kmsg has it.
 func asKmsg(a *fetchAnswer, version int16) *kmsg.FetchResponse {
 	resp := kmsg.NewPtrFetchResponse()
-	resp.Version, resp.ThrottleMillis, resp.ErrorCode, resp.SessionID = version, a.throttle, a.err, a.sessionID
+	resp.Version, resp.ErrorCode, resp.SessionID = version, a.err, a.sessionID
 	for _, t := range a.topics {
 		kt := kmsg.NewFetchResponseTopic()
 		kt.Topic, kt.TopicID = t.name, t.id

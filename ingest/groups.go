@@ -90,6 +90,7 @@ func abortWithConnection(r *wire.Request) (stop func() bool) {
 // unanswered or on their way out; false: it has ended. Coordinators answer one
 // after the other, and others want to know something, too.
 func takeTurn(r *wire.Request) bool {
+	r.Waiting()
 	asking := clientOf(r).asking
 	select {
 	case asking <- struct{}{}:

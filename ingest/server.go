@@ -57,7 +57,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	s.wire = wire.New(wire.Options{
 		Guard:           cfg.Access.Guard,
 		MaxRequestBytes: cfg.MaxRequestBytes, RequestMemory: cfg.QueuedMaxBytes, MaxIdle: cfg.MaxIdle,
-		MostConnections: s.settings.connectionLimits, NewSession: func() any { return s.openClient() },
+		Limits: s.settings.connectionLimits, NewSession: func() any { return s.openClient() },
 		Features: func() []wire.Feature { return features(cluster) },
 		Logger:   cfg.Logger, Now: cfg.Now,
 	})

@@ -1,11 +1,13 @@
 package ingest
 
 import (
+	"cmp"
 	"log/slog"
 	"strconv"
 	"strings"
 	"sync"
 
+	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
 )
@@ -36,21 +38,14 @@ func (s *brokerSettings) settings() *settings.Values { return s.inForce.Values()
 // selfName is this broker's id, as it names config resources.
 func (s *brokerSettings) selfName() string { return strconv.Itoa(int(s.cluster.Self())) }
 
-// connectionLimits are what accept allows: all, and from one address (0: no limit).
-func (s *brokerSettings) connectionLimits() (all, perIP int) {
+// connectionLimits are what is allowed to a connection from a host to a listener.
+func (s *brokerSettings) connectionLimits(listener, host string) wire.Limits {
 	v := s.settings()
-	all, perIP = int(v.Int("max.connections")), int(v.Int("max.connections.per.ip"))
-	if perIP == noConnectionLimit {
-		perIP = 0
+	return wire.Limits{
+		All: min(int(v.Int("max.connections")), cmp.Or(s.cfg.Sockets, wire.NoLimit)), OnListener: int(v.IntOn(listener, "max.connections")), FromHost: v.ConnectionsFrom(host),
+		Rate: int(v.Int("max.connection.creation.rate")), RateOnListener: int(v.IntOn(listener, "max.connection.creation.rate")),
 	}
-	if s.cfg.Sockets > 0 {
-		all = min(all, s.cfg.Sockets)
-	}
-	return all, perIP
 }
-
-// noConnectionLimit is what Kafka writes for "no limit".
-const noConnectionLimit = 1<<31 - 1
 
 // Kafka's names of log levels, and ours.
 var logLevels = []struct {

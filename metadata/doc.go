@@ -41,7 +41,8 @@
 //	snapshots/NNNNNNNNNN the shard's newest snapshot        JSON
 //	configs/KIND/NAME    what was set at run time on a      JSON: kind, name, config (an
 //	                     broker (NAME: its id, or default), object of strings)
-//	                     or on a group (its id, URL-escaped)
+//	                     or on a group (its id, URL-escaped);
+//	                     also ACLs and quotas (ingest/access)
 //
 // KEY is the topic's name with every '.' replaced by '_'. Two names that
 // differ only in that collide in Kafka's metric names and are refused there

@@ -66,6 +66,8 @@ var clientMetrics = []metric{
 	{name: "thermocline.connections.accepted", unit: "{connection}", about: "Client connections accepted", read: ofIngest(func(i *ingest.Stats) int64 { return i.Accepted })},
 	{name: "thermocline.connections.rejected", unit: "{connection}", about: "Client connections turned away by a limit", read: ofIngest(func(i *ingest.Stats) int64 { return i.Rejected })},
 	{name: "thermocline.connections.failed", unit: "{connection}", about: "Client connections closed for what came over them", read: ofIngest(func(i *ingest.Stats) int64 { return i.ClosedOnError })},
+	{name: "thermocline.authorizer.denied", unit: "{denial}", about: "Operations that ACLs did not allow; the audit log says whose", read: ofIngest(func(i *ingest.Stats) int64 { return i.Denied })},
+	{name: "thermocline.quota.throttled", unit: "{request}", about: "Requests whose senders were beyond a quota, and had to wait", read: ofIngest(func(i *ingest.Stats) int64 { return i.Throttled })},
 	{name: "thermocline.produce.records", unit: "{record}", about: "Records that passed the gate", read: ofIngest(func(i *ingest.Stats) int64 { return i.RecordsIn })},
 	{name: "thermocline.produce.batches", unit: "{batch}", about: "Record batches that passed the gate", read: ofIngest(func(i *ingest.Stats) int64 { return i.BatchesIn })},
 	{name: "thermocline.produce.bytes", unit: "By", about: "Bytes of record batches that passed the gate", read: ofIngest(func(i *ingest.Stats) int64 { return i.RecordBytesIn })},

@@ -13,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/ingest/acl"
 	"thermocline/ingest/archive"
+	"thermocline/ingest/quota"
 	"thermocline/ingest/restore"
 	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
@@ -136,13 +138,18 @@ func TestRestoredFromTheBucket(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	objects := memory.New(memory.Options{})
-	brokers, stop := together(t, metadatamemory.New(), objects)
+	brokers, stop := together(t, metadatamemory.New(), objects, "super.users", "User:ANONYMOUS")
 	adm := kadm.NewClient(client(t, brokers[0].KafkaAddr()))
 	create := func(adm *kadm.Client, topic string, partitions int32) {
 		t.Helper()
 		if _, err := adm.CreateTopic(ctx, partitions, -1, map[string]*string{"max.message.bytes": kadm.StringPtr("12345")}, topic); err != nil {
 			t.Fatal(err)
 		}
+	}
+	_, noACL := adm.CreateACLs(ctx, kadm.NewACLs().Allow("User:bob").Topics("kept").Operations(acl.Read).ResourcePatternType(acl.Literal))
+	_, noQuota := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "user"}}, Ops: []kadm.AlterClientQuotaOp{{Key: quota.Fetch.String(), Value: 1e9}}}})
+	if err := errors.Join(noACL, noQuota); err != nil {
+		t.Fatal(err)
 	}
 	create(adm, "kept", 3)
 	create(adm, "deleted", 3)
@@ -187,7 +194,10 @@ func TestRestoredFromTheBucket(t *testing.T) {
 		t.Errorf("a second restore of the same plan: %v", err)
 	}
 
-	brokers, _ = together(t, metadatamemory.New(), objects, "tiering.delete.delay.ms", "1ms")
+	brokers, _ = together(t, metadatamemory.New(), objects, "tiering.delete.delay.ms", "1ms", "super.users", "User:ANONYMOUS")
+	if g := brokers[2].server.Guard(); !g.Authorizer.Allows(acl.Who{Principal: "User:bob"}, acl.Read, acl.Topic("kept")) || !g.Quotas.Measures(quota.Fetch) {
+		t.Error("the ACL or the quota is lost")
+	}
 	unknownStays(ctx, t, brokers)
 	info := brokers[0].view.Cluster().Info
 	if info.ID != id || info.Owner == epoch || info.Restored.Cut != last+1 {

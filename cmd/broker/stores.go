@@ -32,11 +32,11 @@ const (
 // OpenStores opens store.url and tries what a broker relies on. What the store
 // does wrong is an error that names it; a store that is away is a warning.
 func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores, error) {
-	uploads, err := storeurl.Open(ctx, c.StoreURL, object.Options{MaxConns: uploadConns})
+	uploads, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: uploadConns})
 	if err != nil {
 		return nil, fmt.Errorf("store.url: %w", err)
 	}
-	cold, err := storeurl.Open(ctx, c.StoreURL, object.Options{MaxConns: c.ColdConns})
+	cold, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: c.ColdConns})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("store.url: %w", err), object.Close(uploads))
 	}

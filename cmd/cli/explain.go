@@ -30,15 +30,17 @@ func (r refusal) Unwrap() error { return r.code }
 // plainly says in a few words what codes mean to who types commands; the
 // protocol's own descriptions are written for clients.
 var plainly = map[*kerr.Error]string{
-	kerr.UnknownTopicOrPartition: "does not exist",
-	kerr.UnknownTopicID:          "does not exist",
-	kerr.TopicAlreadyExists:      "exists already",
-	kerr.GroupIDNotFound:         "no such group",
-	kerr.NonEmptyGroup:           "has members: stop them first",
-	kerr.UnknownMemberID:         "has members: stop them first",
-	kerr.GroupSubscribedToTopic:  "members of the group read this topic: stop them first",
-	kerr.CoordinatorNotAvailable: "no broker coordinates the group yet: try again in a moment",
-	kerr.UnsupportedVersion:      "the brokers are too old for this request, or do not serve it",
+	kerr.UnknownTopicOrPartition:  "does not exist",
+	kerr.UnknownTopicID:           "does not exist",
+	kerr.TopicAlreadyExists:       "exists already",
+	kerr.GroupIDNotFound:          "no such group",
+	kerr.NonEmptyGroup:            "has members: stop them first",
+	kerr.UnknownMemberID:          "has members: stop them first",
+	kerr.GroupSubscribedToTopic:   "members of the group read this topic: stop them first",
+	kerr.CoordinatorNotAvailable:  "no broker coordinates the group yet: try again in a moment",
+	kerr.TopicAuthorizationFailed: "this user may not do that to the topic: see thermocline acl --help",
+	kerr.GroupAuthorizationFailed: "this user may not do that to the group: see thermocline acl --help",
+	kerr.UnsupportedVersion:       "the brokers are too old for this request, or do not serve it",
 }
 
 // Refused turns a broker's error into a sentence. The broker's own message

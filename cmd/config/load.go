@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"thermocline/metadata/settings"
+	"thermocline/wal/vfs"
 )
 
 // Setting is one that can be written in a broker's file.
@@ -86,6 +87,17 @@ func lookup(key string) (Setting, bool) {
 
 // Secret tells a setting whose value is never shown.
 func (s *Setting) Secret() bool { return s.row.Type == settings.Password }
+
+// holdsSecret tells whether a value is a secret itself, and not the path of one.
+func (s *Setting) holdsSecret(value string) bool {
+	if !s.Secret() {
+		return redactURL(value) != value
+	}
+	if strings.HasSuffix(s.Key, "password") {
+		return value != ""
+	}
+	return strings.Contains(value, "PRIVATE KEY")
+}
 
 // settings lists every setting, and those that are set for single listeners.
 func (c *Config) settings() []Setting {
@@ -193,6 +205,13 @@ func readFile(path string) (map[string]string, error) {
 	}
 	flat := make(map[string]string)
 	flatten("", m, flat)
+	for key, value := range flat {
+		if s, ok := lookup(key); ok && s.holdsSecret(value) {
+			if _, err := vfs.ReadSecret(path); err != nil {
+				return nil, fmt.Errorf("%s: %w", key, err)
+			}
+		}
+	}
 	return flat, nil
 }
 
@@ -282,12 +301,10 @@ func (c *Config) Get(key string) string {
 func (c *Config) Values() map[string]string {
 	file := map[string]string{"broker.id": c.Get("node.id"), "log.dirs": c.DataDir}
 	for _, s := range c.settings() {
-		v := s.row.Plain(c.Get(s.Key))
+		v := redactURL(s.row.Plain(c.Get(s.Key))) // clients see these values
 		switch {
 		case s.Secret():
 			continue
-		case s.Key == "store.url":
-			v = redactURL(v) // clients see these values
 		case s.Key == "default.replication.factor" && c.ReplicationFactor == 0:
 			v = strconv.Itoa(c.ShardReplicas)
 		}

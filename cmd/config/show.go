@@ -11,10 +11,7 @@ import (
 func (c *Config) Show(w io.Writer) error {
 	defaults := Defaults()
 	for _, s := range c.settings() {
-		value := c.Get(s.Key)
-		if s.Key == "store.url" {
-			value = redactURL(value)
-		}
+		value := redactURL(c.Get(s.Key))
 		if s.Secret() && value != "" {
 			value = "[hidden]"
 		}
@@ -37,7 +34,7 @@ func (c *Config) Show(w io.Writer) error {
 
 func redactURL(u string) string {
 	scheme, rest, ok := strings.Cut(u, "://")
-	if i := strings.IndexByte(rest, '@'); ok && i >= 0 {
+	if i := strings.LastIndexByte(rest, '@'); ok && i >= 0 { // a password may have one, too
 		return scheme + "://…@" + rest[i+1:]
 	}
 	return u

@@ -81,7 +81,7 @@ func (c *Config) validateCluster(p *problems) {
 	}
 	if c.StoreURL == "" {
 		p.add("store.url is missing: write s3://bucket/prefix?region=…, minio://host:port/bucket/prefix or file:///directory")
-	} else if _, err := storeurl.Parse(c.StoreURL); err != nil { // whose text holds nothing secret
+	} else if _, err := storeurl.Parse(c.Store()); err != nil { // whose text holds nothing secret
 		p.add("store.url: %s", strings.TrimPrefix(err.Error(), "store URL: "))
 	}
 }

@@ -156,7 +156,7 @@ func (v *visit) directory(ctx context.Context, dir string, node int32) (cluster 
 }
 
 func (v *visit) store(ctx context.Context, c *config.Config, cluster string) {
-	s, err := storeurl.Open(ctx, c.StoreURL, object.Options{})
+	s, err := storeurl.Open(ctx, c.Store(), object.Options{})
 	if err != nil {
 		v.note(checkup.Found("store", checkup.Problem, "store.url: %v", err))
 		return

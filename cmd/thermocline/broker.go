@@ -102,7 +102,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	}
 	defer closing(&err, func() error { return admin.Close(context.Background()) })
 	defer next.outlast(&err)
-	if err := checkStore(ctx, c.StoreURL); err != nil {
+	if err := checkStore(ctx, c.Store()); err != nil {
 		return err
 	}
 	// Whose directory it is comes before anything that others take notice of.

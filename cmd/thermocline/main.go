@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/accesscmd"
 	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
@@ -85,6 +86,8 @@ for as long as retention says.
 		SilenceErrors: true,
 	}
 	cmd.AddCommand(
+		accesscmd.ACL(),
+		accesscmd.Quota(),
 		bareNodeCommand(),
 		benchCommand(),
 		brokerCommand(),

@@ -139,7 +139,7 @@ func (r *restoring) open(ctx context.Context) (object.Store, error) {
 		if c.StoreURL == "" {
 			return nil, errors.Join(errors.New("name the bucket: --config with a broker's file, or --from with the URL of its store"), err)
 		}
-		url = c.StoreURL
+		url = c.Store()
 	}
 	store, err := storeurl.Open(ctx, url, object.Options{})
 	if err != nil {

@@ -45,17 +45,16 @@ func checkQuotas(entry kmsg.AlterClientQuotasRequestEntry) (e quota.Entity, err 
 			return e, err
 		}
 	}
-	named := map[quota.Kind]bool{}
+	named := map[string]bool{}
 	for _, op := range entry.Ops {
-		k, err := e.Kind(op.Key)
-		if err == nil && named[k] {
-			err = fmt.Errorf("%v is named twice", k)
+		if named[op.Key] {
+			return e, fmt.Errorf("%.64q is named twice", op.Key)
 		}
-		if named[k] = true; err == nil && !op.Remove {
-			err = k.Check(op.Value)
-		}
-		if err != nil {
-			return e, err
+		named[op.Key] = true
+		if k, unknown := e.Kind(op.Key); !op.Remove {
+			if err := cmp.Or(unknown, k.Check(op.Value)); err != nil {
+				return e, err
+			}
 		}
 	}
 	return e, e.Check()

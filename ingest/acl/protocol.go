@@ -34,3 +34,13 @@ func FilterOf(f kmsg.DeleteACLsRequestFilter) Filter {
 	}
 	return Filter{Resource{f.ResourceType, text(f.ResourceName)}, f.ResourcePatternType, text(f.Principal), text(f.Host), f.Operation, f.PermissionType}
 }
+
+// Described are the rules of an answer.
+func Described(resp *kmsg.DescribeACLsResponse) (rules []Rule) {
+	for _, r := range resp.Resources {
+		for _, a := range r.ACLs {
+			rules = append(rules, Rule{Resource{r.ResourceType, r.ResourceName}, r.ResourcePatternType, a.Principal, a.Host, a.Operation, a.PermissionType})
+		}
+	}
+	return rules
+}

@@ -35,7 +35,7 @@ type Event struct {
 
 // certain tells that an event is never left out: something has changed, or may have.
 func (e *Event) certain() bool {
-	return !e.Routine && (e.Outcome == Done || e.Outcome == Unknown || e.Outcome == "REQUEST_TIMED_OUT")
+	return !e.Routine && (e.Outcome == Done || e.Outcome == "REQUEST_TIMED_OUT")
 }
 
 const (
@@ -57,8 +57,8 @@ type Log struct {
 	now  func() time.Time
 	full int64
 
-	thinning thinning
-	writing  sync.Mutex
+	refusals, routine thinning // apart, so that busy applications hide no attack
+	writing           sync.Mutex
 }
 
 // New returns the log in the file at path; without a path, lines go to log.
@@ -78,7 +78,11 @@ func (l *Log) Record(events ...Event) {
 	now, durable := l.now(), false
 	for _, e := range events {
 		e.shorten()
-		if omitted, ok := l.thinning.admit(now, e); ok {
+		thin := &l.refusals
+		if e.Routine {
+			thin = &l.routine
+		}
+		if omitted, ok := thin.admit(now, e); ok {
 			durable = durable || e.certain()
 			to := json.NewEncoder(&lines)
 			to.SetEscapeHTML(false)
@@ -103,16 +107,19 @@ type line struct {
 }
 
 func (e *Event) shorten() {
-	cut := func(s string, most int) string {
-		if len(s) > most {
-			return s[:most] + "…"
-		}
-		return s
-	}
-	e.Principal, e.Client, e.Resource = cut(e.Principal, nameBytes), cut(e.Client, nameBytes), cut(e.Resource, nameBytes)
+	e.Principal, e.Client, e.Resource = short(e.Principal), short(e.Client), short(e.Resource)
 	if e.Detail = cut(e.Detail, detailBytes); !e.certain() {
-		e.Detail = cut(e.Detail, nameBytes)
+		e.Detail = short(e.Detail)
 	}
+}
+
+func short(s string) string { return cut(s, nameBytes) }
+
+func cut(s string, most int) string {
+	if len(s) > most {
+		return s[:most] + "…"
+	}
+	return s
 }
 
 func (l *Log) write(lines []byte, durable bool) error {

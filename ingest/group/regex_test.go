@@ -2,10 +2,14 @@ package group
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/group/assign"
 )
 
 func manyTopics(n int, format string) *worldTopics {
@@ -85,4 +89,41 @@ func TestExpressionsAfterAChangeOfLeader(t *testing.T) {
 	s.pass(100)
 	s.beat("n", 2, "4 -")
 	s.beat("m", 2, "2 a:0,1,2,3,4,5")
+}
+
+// TestExpressionsFindWhatMayBeSeen: also after a change of leader, and when rights change.
+func TestExpressionsFindWhatMayBeSeen(t *testing.T) {
+	r := newRig(t)
+	r.o.Authorizes, r.o.Consumer.AssignmentInterval = true, 0
+	r.start()
+	epoch := int32(0)
+	beat := func(version uint64, sees string, with ...func(*heartbeat)) {
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Version, req.Group, req.MemberID, req.MemberEpoch = 1, "g", "m", epoch
+		for _, f := range with {
+			f(req)
+		}
+		sight := Sight{Of: "User:u", Version: version, Sees: func(topic string) bool { return strings.Contains(sees, topic) }}
+		r.c.Handle(r.now, Call{Request: req, Sight: sight, Reply: func(resp kmsg.Response) { epoch = resp.(*kmsg.ConsumerGroupHeartbeatResponse).MemberEpoch }})
+		r.gather()
+		r.pass(regexRescan)
+	}
+	expect := func(groupEpoch int32, topics ...string) {
+		t.Helper()
+		g := r.c.group("g").consumer
+		same := slices.EqualFunc(g.target["m"], topics, func(p assign.Partitions, name string) bool { return p.Topic == idOf(name) })
+		if !same || g.epoch != groupEpoch {
+			t.Fatalf("expected %v in epoch %d, found %v in %d", topics, groupEpoch, g.target["m"], g.epoch)
+		}
+	}
+	beat(7, "a", joins(), regex(".*"))
+	expect(2, "a")
+	r.reload()
+	r.pass(regexRescan)
+	beat(1, "a")
+	beat(1, "a")
+	expect(2, "a")
+	beat(2, "bc")
+	beat(2, "bc")
+	expect(3, "b", "c")
 }

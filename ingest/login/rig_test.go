@@ -86,8 +86,12 @@ func newRig(t testing.TB) *rig {
 	r.Logins = New(Options{Rows: r.rows, Secret: []byte("secret"), Tokens: newTokens(t, r.issuer.Settings()), Logger: log})
 	r.server = wire.New(wire.Options{
 		MaxRequestBytes: 100 << 20, RequestMemory: wire.LeastRequestMemory, MaxIdle: time.Hour, NewSession: func() any { return nil }, Logger: log,
-		MostConnections: func() (int, int) { return mostConnections, 0 },
-		Now:             func() time.Time { return time.Now().Add(time.Duration(r.later.Load())) },
+		Limits: func(_, _ string) wire.Limits {
+			most := wire.Unlimited
+			most.OnListener = mostConnections
+			return most
+		},
+		Now: func() time.Time { return time.Now().Add(time.Duration(r.later.Load())) },
 	})
 	r.server.Register(append(APIs(r.rows), wire.Handle(wire.API{Key: 3, Name: "Metadata", Max: 13}, kmsg.NewPtrMetadataRequest, func(req *wire.Request, _ *kmsg.MetadataRequest) {
 		r.served.Add(1)

@@ -100,13 +100,17 @@ func (e Entity) Check() error {
 	return nil
 }
 
-// Kind finds a kind of quota that the entity can have.
-func (e Entity) Kind(name string) (Kind, error) {
-	own := kindNames[:Connections]
+// Kinds names the quotas that the entity can have. The slice is shared.
+func (e Entity) Kinds() []string {
 	if e[ip].Set {
-		own = kindNames[Connections:]
+		return kindNames[Connections:]
 	}
-	if !slices.Contains(own, name) {
+	return kindNames[:Connections]
+}
+
+// Kind finds one of them.
+func (e Entity) Kind(name string) (Kind, error) {
+	if own := e.Kinds(); !slices.Contains(own, name) {
 		return 0, fmt.Errorf("quota is %.64q: write %s", name, strings.Join(own, " or "))
 	}
 	return Kind(slices.Index(kindNames[:], name)), nil

@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"thermocline/wal/tlsconn"
 )
@@ -20,6 +21,7 @@ type conn struct {
 	nc       net.Conn // the socket
 	stream   net.Conn // what is read and written: the socket, or TLS over it
 	remote   string
+	opened   time.Time
 	login    login
 	session  any // of the handlers
 	software atomic.Pointer[string]
@@ -31,7 +33,7 @@ type conn struct {
 	async chan struct{} // slots of Request.Go
 	// unanswered counts requests from their place in the queue to their answer.
 	unanswered atomic.Int32
-	muted      atomic.Int64 // unix nanoseconds until which nothing is read
+	muted      atomic.Int64 // for how many nanoseconds from opened on nothing is read
 	finished   finishedBytes
 	unread     atomic.Int64 // its part of Server.unread
 	writing    atomic.Int64 // unix nanoseconds since when nothing has left; 0: nothing is to leave
@@ -45,7 +47,7 @@ func newConn(s *Server, nc net.Conn, on *Listener) *conn {
 	ctx, cancel := context.WithCancel(s.cut)
 	return &conn{
 		srv: s, listener: on, nc: nc, stream: stream, remote: nc.RemoteAddr().String(), session: s.o.NewSession(), ctx: ctx, cancel: cancel,
-		queue: make(chan *Request, maxPipelined), async: make(chan struct{}, maxAsync),
+		opened: time.Now(), queue: make(chan *Request, maxPipelined), async: make(chan struct{}, maxAsync),
 	}
 }
 

@@ -12,6 +12,7 @@
 //	          and takes nothing that others could wait for (login.go, strangers.go)
 //	reader    size → key and version → memory for the body → body → memory for what
 //	          decoding makes of it → header → shape → kmsg decode (reader.go)
+//	quotas    a connection whose client is beyond one is not read for a time (throttle.go)
 //	handler   its place in the connection's FIFO is taken; it runs on the reader, or
 //	          waits on a goroutine of its own (Request.Go)
 //	answer    exactly once, by one of the Finish methods or Abort (request.go)

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
 	"thermocline/ingest/audit"
@@ -28,6 +29,7 @@ func (r *Request) May(op acl.Operation, on acl.Resource) bool {
 	if r.Could(op, on) {
 		return true
 	}
+	r.conn.srv.stats.denied.Add(1)
 	r.Audit(audit.Event{Resource: on.String(), Detail: op.String(), Outcome: audit.Denied})
 	return false
 }
@@ -58,4 +60,25 @@ func (r *Request) Audit(events ...audit.Event) {
 		e.Principal, e.Host, e.Client, e.Action = r.Principal.Name, r.ClientHost(), r.ClientID, r.api.Name
 	}
 	r.conn.srv.o.Audit.Record(events...)
+}
+
+// auditChanges records what the request has changed, once. Without an answer that is unknown.
+func (r *Request) auditChanges(resp kmsg.Response) {
+	if req := r.unaudited.Swap(nil); req != nil {
+		r.Audit(audit.Changes(*req, resp)...)
+	}
+}
+
+// auditLate is auditChanges on the writer, for what Finish has not answered: also when the
+// client has gone, who must not get rid of his trace that way.
+func (r *Request) auditLate() {
+	if r.unaudited.Load() == nil {
+		return
+	}
+	var resp kmsg.Response
+	if r.later != nil {
+		resp, r.later = r.later(), nil
+		r.encode(resp)
+	}
+	r.auditChanges(resp)
 }

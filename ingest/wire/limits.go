@@ -88,6 +88,9 @@ const (
 	connBuffer = 8 << 10
 	// logLinesPerSecond bounds the lines that clients can cause.
 	logLinesPerSecond = 20
+	// connectPatience is how far an address may be behind with its connection_creation_rate:
+	// its connections wait for so long, and beyond that are closed (KIP-612).
+	connectPatience = time.Second
 	// acceptPause is the pause after a failed accept (no file descriptors left).
 	acceptPause = 50 * time.Millisecond
 )

@@ -40,7 +40,7 @@ func (c *reader) loop() {
 			r.frame.release()
 			return
 		}
-		r.api.Handle(r)
+		c.handle(r)
 		r.frame.release()
 	}
 }
@@ -77,7 +77,7 @@ func (c *reader) next() (*Request, error) {
 	if r.frame, err = c.readBody(size, key, version, a.Records); err != nil {
 		return nil, err
 	}
-	r.received = c.srv.o.Now()
+	r.received, r.handling = c.srv.o.Now(), r.Working()
 	if err := r.parse(); err != nil {
 		r.frame.release()
 		return nil, fmt.Errorf("request: %s version %d: %w", a.Name, version, err)
@@ -88,7 +88,7 @@ func (c *reader) next() (*Request, error) {
 // pause waits while the connection is muted or has too many answers to send.
 func (c *reader) pause() error {
 	if until := c.muted.Load(); until != 0 {
-		if d := time.Until(time.Unix(0, until)); d > 0 {
+		if d := time.Duration(until) - time.Since(c.opened); d > 0 {
 			t := time.NewTimer(d)
 			defer t.Stop()
 			select {

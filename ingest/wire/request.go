@@ -36,6 +36,8 @@ type Request struct {
 	api         *API
 	correlation int32
 	received    time.Time
+	handling    time.Time                    // since when the reader works for it; see Working
+	unaudited   atomic.Pointer[kmsg.Request] // a request for changes, until they are in the audit log
 	frame       *frame
 	waits       atomic.Bool // on a goroutine of Go, which holds the frame
 	announced   announced
@@ -142,6 +144,7 @@ func (r *Request) ClientHost() string { return hostOf(r.conn.remote) }
 // The frame, and the charge for what was decoded from it, is held until fn returns,
 // or until it calls Forget.
 func (r *Request) Go(fn func()) {
+	r.Waiting()
 	c := r.conn
 	select {
 	case c.async <- struct{}{}:
@@ -195,6 +198,7 @@ func (r *Request) Gone(fn func()) { r.gone = fn }
 
 // Finish answers with resp, encoded here.
 func (r *Request) Finish(resp kmsg.Response) {
+	r.auditChanges(resp)
 	if r.answered.CompareAndSwap(false, true) {
 		r.encode(resp)
 		close(r.done)

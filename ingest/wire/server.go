@@ -8,9 +8,11 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"thermocline/ingest/quota"
 )
 
-// Options are what a Server is told. All but Guard and Features are needed.
+// Options are what a Server is told. All but Guard, Limits and Features are needed.
 type Options struct {
 	Guard
 	// MaxRequestBytes is socket.request.max.bytes.
@@ -20,9 +22,8 @@ type Options struct {
 	RequestMemory int64
 	// MaxIdle is connections.max.idle.ms.
 	MaxIdle time.Duration
-	// MostConnections is what is allowed at the moment, in all and from one address
-	// (0: no limit).
-	MostConnections func() (all, perHost int)
+	// Limits is what is allowed at the moment, for a connection from a host to a listener.
+	Limits func(listener, host string) Limits
 	// NewSession makes what handlers keep for a connection (Request.Session).
 	NewSession func() any
 	// Features are told by ApiVersions, as they are when it is asked.
@@ -48,6 +49,7 @@ type Server struct {
 	log       limitedLog
 	conns     connections
 	strangers strangers
+	pace      pace
 
 	closing, cut       context.Context // see Closing and Cut
 	cancelClosing, end context.CancelFunc
@@ -61,7 +63,7 @@ var ErrServerClosed = errors.New("wire: server closed")
 func New(o Options) *Server {
 	s := &Server{
 		o: o, requests: newRequestMemory(o.RequestMemory), log: limitedLog{to: o.Logger},
-		conns: connections{hosts: map[*conn]string{}, perHost: map[string]int{}},
+		conns: connections{hosts: map[*conn]string{}, perHost: map[string]int{}, perListener: map[string]int{}},
 	}
 	s.Register([]API{s.apiVersionsAPI(), saslHandshakeAPI(), saslAuthenticateAPI()})
 	s.unread.most = maxUnread
@@ -99,7 +101,7 @@ func (s *Server) Serve(l net.Listener, as Listener) error {
 	for {
 		nc, err := l.Accept()
 		if err == nil {
-			s.accept(nc, &as)
+			s.rest(s.accept(nc, &as))
 			continue
 		}
 		if s.conns.isClosed() {
@@ -109,38 +111,61 @@ func (s *Server) Serve(l net.Listener, as Listener) error {
 			return fmt.Errorf("wire: listener %v: %w", l.Addr(), err)
 		}
 		s.log.line("accept failed", "listener", l.Addr().String(), "error", err)
-		t := time.NewTimer(acceptPause) // out of file descriptors, most likely
+		s.rest(acceptPause) // out of file descriptors, most likely
+	}
+}
+
+// rest keeps a listener from accepting: new connections wait in the kernel's queue.
+func (s *Server) rest(d time.Duration) {
+	if d > 0 {
 		select {
-		case <-t.C:
-		case <-s.cut.Done():
-			t.Stop()
+		case <-time.After(d):
+		case <-s.closing.Done():
 		}
 	}
 }
 
-// accept starts a connection, or closes it when there are too many.
-func (s *Server) accept(nc net.Conn, on *Listener) {
-	most, mostPerHost := s.o.MostConnections()
-	added, closed := s.conns.add(hostOf(nc.RemoteAddr().String()), most, mostPerHost, func() *conn {
+// accept starts a connection, or closes it when there are too many. It returns how long the next
+// one has to wait. An address that is beyond its own rate takes nothing of the others'.
+func (s *Server) accept(nc net.Conn, on *Listener) (pause time.Duration) {
+	host, most := hostOf(nc.RemoteAddr().String()), Unlimited
+	if s.o.Limits != nil {
+		most = s.o.Limits(on.Name, host)
+	}
+	wait, ok := s.o.Quotas.Try(quota.Connections, quota.Client{Host: host}, 1, connectPatience)
+	if !ok {
+		s.reject(nc, errTooFast)
+		return 0
+	}
+	err := s.conns.add(on.Name, host, most, func() *conn {
 		c := newConn(s, nc, on)
+		if wait > 0 {
+			c.mute(wait)
+		}
 		if on.TLS != nil || on.SASL != nil {
-			s.strangers.enter(c, min(most/2+1, maxStrangers))
+			s.strangers.enter(c, min(most.All/2+1, maxStrangers), most.OnListener/2+1)
 		}
 		s.wg.Go(newReader(c).loop)
 		s.wg.Go((&writer{conn: c}).loop)
 		return c
 	})
-	switch {
-	case added:
+	switch err {
+	case nil:
 		s.stats.accepted.Add(1)
 		s.stats.connections.Add(1)
-	case closed:
+		return s.pace.next(time.Now(), on.Name, most)
+	case ErrServerClosed:
 		reset(nc)
 	default:
-		s.stats.rejected.Add(1)
-		s.log.line("connection refused", "remote", nc.RemoteAddr().String(), "error", "too many connections")
-		nc.Close()
+		s.reject(nc, err)
 	}
+	return 0
+}
+
+func (s *Server) reject(nc net.Conn, why error) {
+	s.stats.rejected.Add(1)
+	s.log.line("connection refused", "remote", nc.RemoteAddr().String(), "error", why)
+	nc.Close()
 }
 
 // forget is the last act of a connection's writer.

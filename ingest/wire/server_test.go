@@ -30,8 +30,8 @@ type testServer struct {
 func testOptions() Options {
 	return Options{
 		MaxRequestBytes: 16 << 20, RequestMemory: 256 << 20, MaxIdle: 10 * time.Minute,
-		MostConnections: func() (all, perHost int) { return 10_000, 0 }, NewSession: func() any { return nil },
-		Logger: slog.New(slog.DiscardHandler), Now: time.Now,
+		NewSession: func() any { return nil },
+		Logger:     slog.New(slog.DiscardHandler), Now: time.Now,
 	}
 }
 

@@ -21,6 +21,7 @@ type keyCounters struct {
 type counters struct {
 	connections, accepted, rejected, closedOnError atomic.Int64
 	handshakesFailed, sessionsExpired              atomic.Int64
+	denied, throttled                              atomic.Int64
 	keys                                           [maxKey + 1]keyCounters
 }
 
@@ -28,6 +29,9 @@ type counters struct {
 func (c *counters) count(r *Request, now time.Time) {
 	k := &c.keys[r.api.Key]
 	k.requests.Add(1)
+	if r.Throttle > 0 {
+		c.throttled.Add(1)
+	}
 	k.bytesIn.Add(int64(r.Size) + 4)
 	if r.head != nil {
 		k.bytesOut.Add(int64(len(*r.head) + r.restSize))
@@ -58,6 +62,9 @@ type Stats struct {
 	// HandshakesFailed counts connections that did not pass TLS, SessionsExpired those that
 	// were used after their login had ended.
 	HandshakesFailed, SessionsExpired int64
+	// Denied counts refusals of the authorizer; Throttled the requests whose senders had to
+	// wait for a quota.
+	Denied, Throttled int64
 	// Waiting requests are on goroutines of their own (Request.Go).
 	Waiting int64
 	Keys    []KeyStats
@@ -75,6 +82,7 @@ func (s *Server) Stats() Stats {
 	c := &s.stats
 	out := Stats{Connections: c.connections.Load(), Accepted: c.accepted.Load(), Rejected: c.rejected.Load(), ClosedOnError: c.closedOnError.Load()}
 	out.HandshakesFailed, out.SessionsExpired = c.handshakesFailed.Load(), c.sessionsExpired.Load()
+	out.Denied, out.Throttled = c.denied.Load(), c.throttled.Load()
 	for _, conn := range s.conns.list() {
 		out.Waiting += int64(len(conn.async))
 	}

@@ -13,9 +13,12 @@ import (
 // opens connections keeps nobody else out.
 type strangers struct {
 	mu     sync.Mutex
-	byHost map[string][]stranger // the oldest first
+	byHost map[origin][]stranger // the oldest first
 	n      int
+	on     map[string]int // by listener
 }
+
+type origin struct{ listener, host string }
 
 type stranger struct {
 	conn  *conn
@@ -28,26 +31,30 @@ var (
 	errCrowdedOut = errors.New("too many connections have yet to log in")
 )
 
-// enter adds a connection to at most so many.
-func (s *strangers) enter(c *conn, most int) {
+// enter adds a connection to at most so many, in all and on its listener.
+func (s *strangers) enter(c *conn, most, mostOnListener int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.n >= most {
-		out := s.firstToGo()
+	if full := s.on[c.listener.Name] >= mostOnListener; full || s.n >= most {
+		out := s.firstToGo(func(o origin) bool { return !full || o.listener == c.listener.Name })
 		s.remove(out)
 		out.drop(errCrowdedOut)
 	}
 	if s.byHost == nil {
-		s.byHost = map[string][]stranger{}
+		s.byHost, s.on = map[origin][]stranger{}, map[string]int{}
 	}
-	host := hostOf(c.remote)
+	host := origin{c.listener.Name, hostOf(c.remote)}
 	s.byHost[host] = append(s.byHost[host], stranger{c, time.Now(), time.AfterFunc(loginWait, func() { c.drop(errLoginLate) })})
 	s.n++
+	s.on[host.listener]++
 }
 
-func (s *strangers) firstToGo() *conn {
+func (s *strangers) firstToGo(among func(origin) bool) *conn {
 	var crowd []stranger
-	for _, of := range s.byHost {
+	for o, of := range s.byHost {
+		if !among(o) {
+			continue
+		}
 		if len(of) > len(crowd) || len(of) == len(crowd) && of[0].since.Before(crowd[0].since) {
 			crowd = of
 		}
@@ -63,7 +70,7 @@ func (s *strangers) leave(c *conn) {
 }
 
 func (s *strangers) remove(c *conn) {
-	host := hostOf(c.remote)
+	host := origin{c.listener.Name, hostOf(c.remote)}
 	of := s.byHost[host]
 	i := slices.IndexFunc(of, func(o stranger) bool { return o.conn == c })
 	if i < 0 {
@@ -71,6 +78,7 @@ func (s *strangers) remove(c *conn) {
 	}
 	of[i].timer.Stop()
 	s.n--
+	s.on[host.listener]--
 	if s.byHost[host] = slices.Delete(of, i, i+1); len(of) == 1 {
 		delete(s.byHost, host)
 	}

@@ -31,6 +31,9 @@ func (c *writer) loop() {
 		}
 		c.awaitAnswer(next)
 		ready, next = c.gather(append(ready[:0], next))
+		for _, r := range ready {
+			r.auditLate()
+		}
 		if !broken {
 			if err := c.write(ready); err != nil {
 				c.fail(err)
@@ -100,7 +103,9 @@ func (c *writer) write(ready []*Request) error {
 			break
 		}
 		if r.later != nil {
+			since := r.Working()
 			r.encode(r.later())
+			r.Worked(since)
 		}
 		if r.silent {
 			continue
@@ -110,7 +115,7 @@ func (c *writer) write(ready []*Request) error {
 		size += len(*r.head) + r.restSize
 		stored += r.restSize
 		if r.Throttle > 0 { // before the answer leaves, so that it holds for the next request
-			c.muted.Store(time.Now().Add(r.Throttle).UnixNano())
+			c.mute(r.Throttle)
 		}
 	}
 	c.bufs = bufs // keeps what has grown; WriteTo consumes the copy

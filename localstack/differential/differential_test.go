@@ -42,8 +42,8 @@ func number(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-func startKafka(t *testing.T) *Side {
-	if addr := os.Getenv("DIFFERENTIAL_KAFKA"); addr != "" {
+func startKafka(t *testing.T, g Guard) *Side {
+	if addr := os.Getenv("DIFFERENTIAL_KAFKA"); addr != "" && g.Port == 0 {
 		return NewSide("Kafka", addr)
 	}
 	cache, err := os.UserCacheDir()
@@ -53,7 +53,7 @@ func startKafka(t *testing.T) *Side {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	k, err := StartKafka(ctx, filepath.Join(cache, "thermocline"), dir)
+	k, err := StartKafka(ctx, filepath.Join(cache, "thermocline"), dir, g)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,12 +63,12 @@ func startKafka(t *testing.T) *Side {
 		}
 	})
 	s := NewSide("Kafka", k.Bootstrap()[0])
-	s.logs = dir
+	s.logs, s.guard = dir, g
 	return s
 }
 
-func startThermocline(t *testing.T) *Side {
-	if addr := os.Getenv("DIFFERENTIAL_THERMOCLINE"); addr != "" {
+func startThermocline(t *testing.T, g Guard) *Side {
+	if addr := os.Getenv("DIFFERENTIAL_THERMOCLINE"); addr != "" && g.Port == 0 {
 		return NewSide("Thermocline", addr)
 	}
 	binary, err := faults.Build(t.TempDir())
@@ -78,7 +78,7 @@ func startThermocline(t *testing.T) *Side {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
-	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir, Brokers: 1, Settings: sameSettings})
+	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir, Brokers: 1, Settings: g.settings(), Listener: g.listener()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +88,7 @@ func startThermocline(t *testing.T) *Side {
 		}
 	})
 	s := NewSide("Thermocline", c.Bootstrap()[0])
-	s.logs = dir
+	s.logs, s.guard = dir, g
 	return s
 }
 
@@ -102,7 +102,13 @@ const (
 func TestDifferential(t *testing.T) {
 	seed, steps := number(t, "SEED", uint64(time.Now().UnixNano()%1_000_000)), number(t, "STEPS", 2000)
 	t.Logf("DIFFERENTIAL_SEED=%d DIFFERENTIAL_STEPS=%d", seed, steps)
-	r := newRun(t, fmt.Sprintf("d%d-", seed))
+	r := newRun(t, fmt.Sprintf("d%d-", seed), startKafka(t, Guard{}), startThermocline(t, Guard{}))
+	r.play(steps, func(n uint64) { r.step(NewStep(seed, n, &r.world), n) })
+}
+
+// play makes both sides ready, has so many steps taken, and reports.
+func (r *run) play(steps uint64, step func(n uint64)) {
+	t := r.t
 	defer r.kafka.Close()
 	defer r.thermocline.Close()
 	defer r.report()
@@ -128,12 +134,12 @@ func TestDifferential(t *testing.T) {
 		if n%200 == 0 {
 			t.Logf("step %d of %d, %d kinds of differences", n, steps, len(r.found))
 		}
-		r.step(seed, n)
+		step(n)
 	}
 }
 
-func newRun(t *testing.T, prefix string) *run {
-	r := &run{t: t, kafka: startKafka(t), thermocline: startThermocline(t), trace: os.Getenv("DIFFERENTIAL_TRACE"), found: map[string]string{}}
+func newRun(t *testing.T, prefix string, kafka, thermocline *Side) *run {
+	r := &run{t: t, kafka: kafka, thermocline: thermocline, trace: os.Getenv("DIFFERENTIAL_TRACE"), found: map[string]string{}}
 	r.world = World{Prefix: prefix, Trimmed: map[Partition]bool{}, Groups: map[string]bool{}, Subscriptions: map[GroupMember][]string{}, Instances: map[Instance]string{}, Sent: map[stream]int32{}}
 	r.sent = map[stream]int32{}
 	r.subscribed, r.instances, r.groups = map[GroupMember][]string{}, map[Instance]string{}, map[string]bool{}
@@ -233,8 +239,7 @@ func (r *run) serves(ctx context.Context, s *Side) bool {
 	return err == nil && ok
 }
 
-func (r *run) step(seed, n uint64) {
-	step := NewStep(seed, n, &r.world)
+func (r *run) step(step Step, n uint64) {
 	e := r.ask(step, n)
 	for deadline := time.Now().Add(readPatience); len(e.found) > 0 && step.Reads && time.Now().Before(deadline); {
 		<-time.After(readPause)
@@ -295,7 +300,7 @@ func (r *run) ask(step Step, n uint64) exchange {
 	defer r.settle()
 	one := func(s *Side) (kmsg.Request, map[string]string) {
 		req := step.Request(s)
-		resp, err := r.askUntilFree(r.t.Context(), s, req)
+		resp, err := r.askUntilFree(r.t.Context(), s.As(step.User), req)
 		if errors.Is(err, errClosed) {
 			return req, map[string]string{"": "closed"}
 		}

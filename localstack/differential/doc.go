@@ -16,5 +16,8 @@
 // Transactional ids are called by one name as well (transactions.go). Sequences
 // with an odd seed are mostly of transactions.
 //
+// A second pair of brokers has authorizers: there the same requests come from users at
+// several addresses, under random ACLs that change (access.go).
+//
 // `make differential` runs it; it needs Java 17 and Maven.
 package differential

@@ -142,6 +142,9 @@ func (s *Side) called(v string) string {
 
 // key names an element of a list.
 func (s *Side) key(v reflect.Value, i int) string {
+	if key, ok := s.accessKey(v.Interface()); ok {
+		return key
+	}
 	for _, name := range keyFields {
 		f := v.FieldByName(name)
 		if !f.IsValid() {

@@ -58,12 +58,16 @@ type maker struct {
 // Step is one request of the sequence.
 type Step struct {
 	Changes, Configures, Ends, Reads bool
+	// User sends it; empty: who need not log in, and may do everything.
+	User string
 	// Request makes the request for one side; it is the same but for topic ids.
 	Request func(s *Side) kmsg.Request
 }
 
 // NewStep draws the n-th step of a sequence.
-func NewStep(seed, n uint64, w *World) Step {
+func NewStep(seed, n uint64, w *World) Step { return drawStep(makers, seed, n, w) }
+
+func drawStep(makers []maker, seed, n uint64, w *World) Step {
 	weight := func(m *maker) int {
 		if m.txn && seed%2 == 1 {
 			return 6 * m.weight

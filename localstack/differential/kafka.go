@@ -20,7 +20,7 @@ var sameSettings = map[string]string{
 }
 
 // StartKafka fetches Apache Kafka into cache, once, and starts one broker below dir.
-func StartKafka(ctx context.Context, cache, dir string) (*kafka.Cluster, error) {
+func StartKafka(ctx context.Context, cache, dir string, g Guard) (*kafka.Cluster, error) {
 	libs, err := kafka.Jars(ctx, cache)
 	if err != nil {
 		return nil, err
@@ -30,6 +30,10 @@ func StartKafka(ctx context.Context, cache, dir string) (*kafka.Cluster, error) 
 		"log.initial.task.delay.ms": "86400000", "log.cleaner.backoff.ms": "86400000",
 		"group.consumer.assignor.offload.enable": "false", // a heartbeat's answer has the target that it made, as ours
 	}
-	maps.Copy(settings, sameSettings)
-	return kafka.Start(ctx, kafka.Options{Libs: libs, Dir: dir, Nodes: 1, Heap: "512m", Settings: settings})
+	maps.Copy(settings, g.settings())
+	if g.Port != 0 {
+		settings["listener.name.sasl_plaintext.plain.sasl.jaas.config"] = kafkaUsers()
+		settings["listener.security.protocol.map"] = "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"
+	}
+	return kafka.Start(ctx, kafka.Options{Libs: libs, Dir: dir, Nodes: 1, Heap: "512m", Settings: settings, Listener: g.listener()})
 }

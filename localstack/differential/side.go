@@ -33,6 +33,9 @@ var errSilent = errors.New("no answer")
 type Side struct {
 	Name, Addr string
 
+	guard         Guard
+	user          string           // who logs in
+	users         map[string]*Side // connections of those who do
 	nc            net.Conn
 	correlation   int32
 	ids           map[string][16]byte // of topics, by name
@@ -86,12 +89,16 @@ func (s *Side) topicOf(id [16]byte) string {
 // Ask sends a request and reads its answer; errClosed when there is none.
 func (s *Side) Ask(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 	if s.nc == nil {
-		var d net.Dialer
+		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(users[s.user])}}
 		nc, err := d.DialContext(ctx, "tcp", s.Addr)
 		if err != nil {
 			return nil, err
 		}
 		s.nc = nc
+		if err := s.logIn(); err != nil {
+			s.Close()
+			return nil, err
+		}
 	}
 	resp, err := s.exchange(req)
 	if err != nil {

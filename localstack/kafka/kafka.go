@@ -75,6 +75,8 @@ type Options struct {
 	Heap string
 	// Settings are beyond what a cluster on loopback needs, or instead.
 	Settings map[string]string
+	// Listener, as in SSL://127.0.0.1:9093, is one more that the first broker has.
+	Listener string
 }
 
 // Cluster is a running cluster.
@@ -137,6 +139,10 @@ func (c *Cluster) settings(i int) map[string]string {
 		"transaction.state.log.replication.factor": replicas,
 		"transaction.state.log.min.isr":            "1",
 		"group.initial.rebalance.delay.ms":         "0",
+	}
+	if i == 0 && c.o.Listener != "" {
+		s["listeners"] += "," + c.o.Listener
+		s["advertised.listeners"] += "," + c.o.Listener
 	}
 	maps.Copy(s, c.o.Settings)
 	return s

@@ -37,7 +37,7 @@ func TestKafkaTools(t *testing.T) {
 	libs, err := kafka.Jars(t.Context(), filepath.Join(cache, "thermocline"))
 	must(t, err)
 	dir := t.TempDir()
-	c, ctx := clustertest.Start(t, 25*time.Minute, processes.Options{Binary: binary})
+	c, ctx := clustertest.Start(t, 25*time.Minute, processes.Options{Binary: binary, Settings: map[string]string{"super.users": "User:ANONYMOUS"}})
 	fill := strings.NewReplacer("{b}", strings.Join(c.Bootstrap(), ","), "{dir}", dir)
 	var table strings.Builder
 	failed := 0

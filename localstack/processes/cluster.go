@@ -36,6 +36,8 @@ type Options struct {
 	Listeners []string
 	// Settings are broker settings for all brokers, by name.
 	Settings map[string]string
+	// Listener, as in SSL://127.0.0.1:9093, is one more that the first broker has.
+	Listener string
 	// Of are settings of single brokers, by name, from the first broker on: what
 	// they have beyond Settings or instead.
 	Of []map[string]string
@@ -210,6 +212,9 @@ func (c *Cluster) settings(i int) map[string]string {
 		s["etcd.initial.cluster"] = strings.Join(members, ",")
 		s["etcd.listen.client"] = "http://" + c.brokerAddr(i, c.etcd[2*i])
 		s["etcd.listen.peer"] = "http://" + c.brokerAddr(i, c.etcd[2*i+1])
+	}
+	if i == 0 && c.options.Listener != "" {
+		s["listeners"] += "," + c.options.Listener
 	}
 	maps.Copy(s, c.options.Settings)
 	if i < len(c.options.Of) {

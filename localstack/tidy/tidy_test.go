@@ -93,7 +93,7 @@ var own = []struct {
 	{"metadata/settings", []string{"wal/batch"}},
 	{"metadata/embedded", []string{"metadata", "wal/vfs"}},
 	{"metadata", []string{"metadata"}},
-	{"tiering/object", []string{"tiering/object"}},
+	{"tiering/object", []string{"tiering/object", "wal/vfs"}},
 	{"tiering/format", []string{"wal/batch", "metadata"}},
 	{"tiering", []string{"wal/batch", "wal/trace", "metadata", "tiering"}},
 	{"index", []string{"wal/batch", "metadata", "tiering/object", "tiering/format"}},

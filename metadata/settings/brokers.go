@@ -85,7 +85,7 @@ var ofBrokersAlone = []Setting{
 
 	text("authorizer.class.name", "", "standard: ACLs say who may do what, as with Kafka's StandardAuthorizer. The same on all brokers. Empty, and without super.users: everybody may do everything.").
 		oneOf("standard", "org.apache.kafka.metadata.authorizer.StandardAuthorizer").null(),
-	text("super.users", "", "Who may do everything, whatever ACLs say, with semicolons between: User:admin;User:CN=ops,O=example. Naming anybody switches the authorizer on.").null(),
+	text("super.users", "", "Who may do everything, whatever ACLs say, with semicolons between: User:admin;User:CN=ops,O=example. Naming anybody switches the authorizer on.").shaped(checkPrincipals).null(),
 	truth("allow.everyone.if.no.acl.found", "false", "Whether a resource that no ACL is about is open to all, not only to super.users."),
 	integer("quota.window.num", "11", 1, "For how many windows a client can save up what its quota allows.").upTo(3600),
 	integer("quota.window.size.seconds", "1", 1, "The length of one.").upTo(3600),
@@ -102,8 +102,10 @@ var ofBrokersAlone = []Setting{
 	integer("fetch.max.bytes", "57671680", 1024, "Most bytes that one fetch is answered with."),
 	integer("max.incremental.fetch.session.cache.slots", "1000", 0, "Fetch sessions remembered."),
 	integer("max.request.partition.size.limit", "2000", 1, "Most partitions in one answer to DescribeTopicPartitions."),
-	integer("max.connections", "2147483647", 0, "Client connections accepted.").here("10000").dynamic(),
+	integer("max.connections", "2147483647", 0, "Client connections accepted.").here("10000").dynamic().perListener(),
 	integer("max.connections.per.ip", "2147483647", 0, "Client connections accepted from one address.").dynamic(),
+	text("max.connections.per.ip.overrides", "", "Addresses with a limit of their own: 10.0.0.7:200,10.0.0.8:0.").shaped(checkOverrides).dynamic(),
+	integer("max.connection.creation.rate", "2147483647", 1, "Client connections accepted in a second; more wait. For one address: the quota connection_creation_rate.").dynamic().perListener(),
 	long("connections.max.idle.ms", "600000", 1000, "Idle connections are closed after this time."),
 	integer("num.io.threads", "8", 1, "Threads that work on requests.").stored(whyThreads).dynamic(),
 	integer("num.network.threads", "3", 1, "Threads that read from and write to sockets.").stored(whyThreads).dynamic(),

@@ -75,6 +75,8 @@ type Setting struct {
 	// Why gives the reason for Stored and Refused.
 	Why string
 	Doc string
+	// shape, if set, judges a String.
+	shape func(string) error
 }
 
 // ErrInvalid is what every refusal of a value wraps.
@@ -130,6 +132,9 @@ func (s *Setting) parse(v string) error {
 			return fmt.Errorf("write a number from %g to %g", s.Min, s.Max)
 		}
 	case String:
+		if s.shape != nil {
+			return s.shape(v)
+		}
 		if s.Values != nil && !slices.Contains(s.Values, v) {
 			return fmt.Errorf("write one of %s", strings.Join(s.Values, ", "))
 		}

@@ -94,3 +94,5 @@ func (s Setting) inherits(of string) Setting         { s.Inherits = of; return s
 func (s Setting) between(least, most string) Setting { s.Least, s.Most = least, most; return s }
 func (s Setting) stored(why string) Setting          { s.Handling, s.Why = Stored, why; return s }
 func (s Setting) only(why string) Setting            { s.Handling, s.Why = Refused, why; return s }
+
+func (s Setting) shaped(check func(string) error) Setting { s.shape = check; return s }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -172,4 +173,14 @@ func (v *Values) SuperUsers() []string {
 // others are less, also if he has forgotten to say so.
 func (v *Values) Authorizes() bool {
 	return v.String("authorizer.class.name") != "" || len(v.SuperUsers()) > 0
+}
+
+// checkPrincipals finds what would name nobody, and lock administrators out.
+func checkPrincipals(text string) error {
+	for name := range strings.SplitSeq(strings.ReplaceAll(text, " ", ""), ";") {
+		if name != "" && !strings.HasPrefix(name, "User:") || strings.Contains(name, ",User:") {
+			return errors.New("write principals with semicolons between, as in User:admin;User:ops")
+		}
+	}
+	return nil
 }

@@ -16,9 +16,11 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/remote"
@@ -39,6 +41,9 @@ type Config struct {
 	NoChecksum bool
 	// AccessKey and SecretKey must be set.
 	AccessKey, SecretKey string
+	// KeysFile, if set, has the keys instead (remote.ReadKeys).
+	KeysFile   string
+	Encryption remote.Encryption
 }
 
 const defaultRegion = "us-east-1" // named, so that the library does not ask the server
@@ -51,8 +56,15 @@ func Open(c Config, o object.Options) (*remote.Store, error) {
 	if c.Region == "" {
 		c.Region = defaultRegion
 	}
+	keys := credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")
+	if c.KeysFile != "" {
+		if _, err := remote.ReadKeys(c.KeysFile); err != nil {
+			return nil, err
+		}
+		keys = credentials.New(&keysFile{path: c.KeysFile})
+	}
 	api, err := minio.New(c.Host, &minio.Options{
-		Creds:      credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""),
+		Creds:      keys,
 		Secure:     c.Secure,
 		Transport:  transport,
 		Region:     c.Region,
@@ -66,7 +78,33 @@ func Open(c Config, o object.Options) (*remote.Store, error) {
 		name += "/" + strings.Trim(c.Prefix, "/")
 	}
 	cl := &client{api: minio.Core{Client: api}, bucket: c.Bucket, region: c.Region, checksum: !c.NoChecksum, name: name}
+	switch c.Encryption.Algorithm {
+	case remote.SSES3:
+		cl.sse = encrypt.NewSSE()
+	case remote.SSEKMS:
+		if cl.sse, err = encrypt.NewSSEKMS(c.Encryption.KeyID, nil); err != nil {
+			return nil, fmt.Errorf("minio: %w", err)
+		}
+	}
 	return remote.New(remote.Config{Client: cl, Prefix: c.Prefix, Verify: c.NoChecksum, Transport: transport, Options: o}), nil
+}
+
+// keysFile is a credentials.Provider.
+type keysFile struct {
+	credentials.Expiry
+	path string
+}
+
+func (f *keysFile) Retrieve() (credentials.Value, error) {
+	k, err := remote.ReadKeys(f.path)
+	if err == nil {
+		f.SetExpiration(time.Now().Add(remote.KeysLast), 0)
+	}
+	return credentials.Value{AccessKeyID: k.Access, SecretAccessKey: k.Secret, SessionToken: k.Token, SignerType: credentials.SignatureV4}, err
+}
+
+func (f *keysFile) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
+	return f.Retrieve()
 }
 
 // client implements remote.Client.
@@ -76,6 +114,7 @@ type client struct {
 	region   string
 	checksum bool
 	name     string
+	sse      encrypt.ServerSide
 }
 
 func (c *client) String() string { return c.name }
@@ -109,7 +148,7 @@ func parseCRC(h string) (uint32, bool) {
 // put returns the options of an upload; headers that begin with x-amz-checksum-
 // go out as they are.
 func (c *client) put(headers map[string]string, ifAbsent bool) minio.PutObjectOptions {
-	o := minio.PutObjectOptions{DisableContentSha256: true}
+	o := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: c.sse}
 	if c.checksum {
 		o.UserMetadata = headers
 	}
@@ -234,6 +273,7 @@ func (c *client) CompleteUpload(ctx context.Context, key, id string, parts []rem
 		}
 	}
 	o := c.put(map[string]string{checksumHeader: crcHeader(crc), "X-Amz-Checksum-Type": "FULL_OBJECT"}, ifAbsent)
+	o.ServerSideEncryption = nil // said when the upload began: AWS refuses it here
 	_, err := c.api.CompleteMultipartUpload(ctx, c.bucket, key, id, done, o)
 	return failed(err)
 }

@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
@@ -48,6 +49,9 @@ type Config struct {
 	// AccessKey and SecretKey; empty: the SDK's usual places (environment,
 	// shared config, the machine's role).
 	AccessKey, SecretKey string
+	// KeysFile, if set, has the keys instead (remote.ReadKeys).
+	KeysFile   string
+	Encryption remote.Encryption
 }
 
 const defaultRegion = "us-east-1"
@@ -61,6 +65,12 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	}
 	if c.AccessKey != "" {
 		load = append(load, config.WithCredentialsProvider(credentials.NewStaticCredentialsProvider(c.AccessKey, c.SecretKey, "")))
+	}
+	if c.KeysFile != "" {
+		if _, err := remote.ReadKeys(c.KeysFile); err != nil {
+			return nil, err
+		}
+		load = append(load, config.WithCredentialsProvider(keysFile(c.KeysFile)))
 	}
 	cfg, err := config.LoadDefaultConfig(ctx, load...)
 	if err != nil {
@@ -81,7 +91,19 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 		}
 	})
 	cl := &client{api: api, bucket: c.Bucket, region: cfg.Region, checksum: !c.NoChecksum, name: name(c)}
+	if cl.sse = types.ServerSideEncryption(c.Encryption.Algorithm); c.Encryption.KeyID != "" {
+		cl.sseKey = &c.Encryption.KeyID
+	}
 	return remote.New(remote.Config{Client: cl, Prefix: c.Prefix, Verify: c.NoChecksum, Transport: transport, Options: o}), nil
+}
+
+// keysFile is the path of a file with keys.
+type keysFile string
+
+// Retrieve implements aws.CredentialsProvider.
+func (f keysFile) Retrieve(context.Context) (aws.Credentials, error) {
+	k, err := remote.ReadKeys(string(f))
+	return aws.Credentials{AccessKeyID: k.Access, SecretAccessKey: k.Secret, SessionToken: k.Token, CanExpire: true, Expires: time.Now().Add(remote.KeysLast)}, err
 }
 
 func name(c Config) string {
@@ -102,6 +124,8 @@ type client struct {
 	region   string
 	checksum bool
 	name     string
+	sse      types.ServerSideEncryption
+	sseKey   *string
 }
 
 func (c *client) String() string { return c.name }
@@ -172,6 +196,7 @@ func anyETag(ifAbsent bool) *string {
 // Put implements remote.Client.
 func (c *client) Put(ctx context.Context, key string, body remote.Part, ifAbsent bool) error {
 	in := &s3.PutObjectInput{Bucket: &c.bucket, Key: &key, Body: body, ContentLength: &body.Size, IfNoneMatch: anyETag(ifAbsent)}
+	in.ServerSideEncryption, in.SSEKMSKeyId = c.sse, c.sseKey
 	if c.checksum {
 		in.ChecksumCRC32C = crcHeader(body.CRC32C)
 	}
@@ -249,7 +274,7 @@ func (c *client) DeleteBatch(ctx context.Context, keys []string) (map[string]err
 // CreateUpload implements remote.Client. The checksum's algorithm and type are
 // named at once: some stores refuse parts' checksums otherwise.
 func (c *client) CreateUpload(ctx context.Context, key string) (string, error) {
-	in := &s3.CreateMultipartUploadInput{Bucket: &c.bucket, Key: &key}
+	in := &s3.CreateMultipartUploadInput{Bucket: &c.bucket, Key: &key, ServerSideEncryption: c.sse, SSEKMSKeyId: c.sseKey}
 	if c.checksum {
 		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
 		in.ChecksumType = types.ChecksumTypeFullObject

@@ -13,11 +13,14 @@
 //	path_style=true|false  s3: the bucket in the path; true if there is an endpoint
 //	secure=true|false      minio: TLS; false unless the port is 443
 //	checksum=crc32c|none   s3, minio: what uploads carry; none for stores that refuse it
+//	sse=AES256|aws:kms     s3, minio: the store is asked to encrypt each object
+//	sse_key=ID             s3, minio: with this key of its key service
+//	credentials=FILE       s3, minio: a file with the keys (remote.ReadKeys)
 //	discard=true keep=N    memory: keep only the last N bytes of each object (benches)
 //	latency=30ms bandwidth=80MB connections=8
 //	                       all: behave like a store so far away, per connection (benches)
 //
-// Credentials come from the environment: AWS_ACCESS_KEY_ID and
+// Without a file, credentials come from the environment: AWS_ACCESS_KEY_ID and
 // AWS_SECRET_ACCESS_KEY (or what else the AWS library knows) for s3;
 // MINIO_ACCESS_KEY and MINIO_SECRET_KEY, else MINIO_ROOT_USER and
 // MINIO_ROOT_PASSWORD, else the AWS ones, for minio. A minio URL may hold them
@@ -44,6 +47,7 @@ import (
 	"thermocline/tiering/object/file"
 	"thermocline/tiering/object/memory"
 	"thermocline/tiering/object/minio"
+	"thermocline/tiering/object/remote"
 	"thermocline/tiering/object/s3"
 )
 
@@ -122,10 +126,8 @@ func (t *Target) Below(prefix string) *Target {
 }
 
 func minioCredentials(c *minio.Config, getenv func(string) string) error {
-	for _, names := range [][2]string{
-		{"MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"}, {"MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"}, {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"},
-	} {
-		if c.AccessKey != "" {
+	for _, names := range remote.KeyNames {
+		if c.AccessKey != "" || c.KeysFile != "" {
 			return nil
 		}
 		c.AccessKey, c.SecretKey = getenv(names[0]), getenv(names[1])
@@ -143,8 +145,8 @@ const examples = "write s3://bucket/prefix?region=…, minio://host:port/bucket/
 
 // settings that each scheme takes, beside those that all do.
 var settings = map[string][]string{
-	"s3":     {"region", "endpoint", "path_style", "checksum"},
-	"minio":  {"region", "secure", "checksum"},
+	"s3":     {"region", "endpoint", "path_style", "checksum", "sse", "sse_key", "credentials"},
+	"minio":  {"region", "secure", "checksum", "sse", "sse_key", "credentials"},
 	"file":   {},
 	"memory": {"discard", "keep"},
 }
@@ -235,6 +237,7 @@ func parseS3(u *url.URL, q *query) (*s3.Config, error) {
 		return nil, err
 	}
 	c := &s3.Config{Bucket: u.Host, Prefix: prefix, Region: q.text("region"), Endpoint: q.text("endpoint"), NoChecksum: q.noChecksum()}
+	c.KeysFile, c.Encryption = q.text("credentials"), q.encryption()
 	if c.Endpoint != "" {
 		e, err := url.Parse(c.Endpoint)
 		if err != nil || e.Scheme != "http" && e.Scheme != "https" || e.Host == "" || e.User != nil || e.RawQuery != "" || strings.Trim(e.Path, "/") != "" {
@@ -262,6 +265,7 @@ func parseMinIO(u *url.URL, q *query) (*minio.Config, error) {
 		return nil, err
 	}
 	c := &minio.Config{Host: u.Host, Bucket: bucket, Prefix: prefix, Region: q.text("region"), NoChecksum: q.noChecksum()}
+	c.KeysFile, c.Encryption = q.text("credentials"), q.encryption()
 	c.Secure = q.flag("secure", u.Port() == "443")
 	if u.User != nil {
 		c.AccessKey = u.User.Username()
@@ -327,6 +331,14 @@ func (q *query) noChecksum() bool {
 		q.wrong("checksum", v, "crc32c or checksum=none")
 	}
 	return false
+}
+
+func (q *query) encryption() remote.Encryption {
+	e := remote.Encryption{Algorithm: q.text("sse"), KeyID: q.text("sse_key")}
+	if e.Algorithm != remote.SSEKMS && (e.KeyID != "" || e.Algorithm != "" && e.Algorithm != remote.SSES3) {
+		q.wrong("sse", e.Algorithm, "AES256 or, also with a key, sse=aws:kms")
+	}
+	return e
 }
 
 func (q *query) duration(name string) time.Duration {

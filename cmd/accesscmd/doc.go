@@ -1,0 +1,2 @@
+// Package accesscmd has the commands for ACLs and quotas. They work on any Kafka cluster.
+package accesscmd

@@ -1,0 +1,26 @@
+package config
+
+import (
+	"net/url"
+	"strings"
+)
+
+// inStoreURL are the settings that are said in a store's URL, with their names there.
+var inStoreURL = map[string]string{"store.credentials.file": "credentials", "store.sse": "sse", "store.sse.kms.key.id": "sse_key"}
+
+// Store is the URL by which the store is opened: store.url with the other settings of the store.
+func (c *Config) Store() string {
+	more := url.Values{}
+	for key, name := range inStoreURL {
+		if v := c.Get(key); v != "" {
+			more.Set(name, v)
+		}
+	}
+	switch {
+	case len(more) == 0:
+		return c.StoreURL
+	case strings.Contains(c.StoreURL, "?"):
+		return c.StoreURL + "&" + more.Encode()
+	}
+	return c.StoreURL + "?" + more.Encode()
+}

@@ -1,0 +1,76 @@
+package audit
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func linesOf(t *testing.T, path string) (out []line) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for one := range bytes.Lines(text) {
+		var l line
+		if err := json.Unmarshal(one, &l); err != nil || len(one) > 4<<10 {
+			t.Fatalf("%d bytes, %v", len(one), err)
+		}
+		out = append(out, l)
+	}
+	return out
+}
+
+// TestAFloodHidesNothing: not the flooder's changes, nor the refusals of others.
+func TestAFloodHidesNothing(t *testing.T) {
+	l, now := New(filepath.Join(t.TempDir(), "log"), nil), time.Now()
+	l.now = func() time.Time { return now }
+	forged := strings.Repeat("\"}\n{\"principal\":\"User:bob", 1000)
+	for i := range 1000 {
+		l.Record(Event{Principal: "User:eve", Client: forged, Resource: fmt.Sprint(i / 2), Outcome: Denied})
+	}
+	change, other, later := Event{Principal: "User:eve", Outcome: Done}, Event{Principal: "User:bob", Outcome: Denied}, Event{Principal: "User:eve", Outcome: Denied}
+	l.Record(change, change, other)
+	now = now.Add(time.Minute)
+	l.Record(later)
+	var events []Event
+	omitted := 0
+	for _, line := range linesOf(t, l.path) {
+		events, omitted = append(events, line.Event), omitted+line.Omitted
+	}
+	if omitted != 1000-linesOfOne || !slices.Equal(events[linesOfOne:], []Event{change, change, other, later}) {
+		t.Errorf("%d omitted, then %v", omitted, events[linesOfOne:])
+	}
+}
+
+func TestFilesAreBounded(t *testing.T) {
+	l := New(filepath.Join(t.TempDir(), "log"), nil)
+	l.full = 1
+	for i := range 20 {
+		l.Record(Event{Resource: fmt.Sprint(i)})
+	}
+	files, _ := filepath.Glob(l.path + "*")
+	if info, err := os.Stat(l.path); err != nil || info.Mode() != 0o600 || len(files) != filesKept+1 {
+		t.Fatalf("%v, %v, %v", files, info, err)
+	}
+	for age, name := range files {
+		if got := linesOf(t, name)[0].Resource; got != fmt.Sprint(19-age) {
+			t.Errorf("%s has event %s", name, got)
+		}
+	}
+}
+
+func TestWhatCannotBeWrittenIsNotLost(t *testing.T) {
+	var log bytes.Buffer
+	l := New(filepath.Join(t.TempDir(), "missing", "log"), slog.New(slog.NewTextHandler(&log, nil)))
+	if l.Record(Event{Principal: "User:eve", Outcome: Done}); l.Check() == nil || !strings.Contains(log.String(), "User:eve") {
+		t.Errorf("the broker's log: %s", &log)
+	}
+}

@@ -1,0 +1,103 @@
+package wire
+
+import (
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/ingest/audit"
+	"thermocline/ingest/quota"
+)
+
+// A request is served although its sender is beyond a quota. Its answer tells how long he has to
+// wait, and for so long nothing more is read of the connection (KIP-219).
+
+// requestWork is charged for each request beside what is measured: two system calls, and
+// handing it from goroutine to goroutine.
+const requestWork = 20 * time.Microsecond
+
+func metered(r *Request) quota.Client {
+	return quota.Client{User: strings.TrimPrefix(r.Principal.Name, "User:"), ID: r.ClientID, Host: r.ClientHost()}
+}
+
+// Charge counts an amount against a quota of the sender's, and throttles the request by what he
+// owes. It is for whoever is going to answer, before he does.
+func (r *Request) Charge(k quota.Kind, amount float64) {
+	quotas := r.conn.srv.o.Quotas
+	if !quotas.Measures(k) {
+		return
+	}
+	if wait := quotas.Charge(k, metered(r), amount); wait > 0 {
+		r.Throttle = max(r.Throttle, wait)
+		r.conn.mute(wait) // at once: further requests do not wait for this one's answer
+	}
+}
+
+// Allowance is quota.Meter.Allowance for the sender.
+func (r *Request) Allowance(k quota.Kind, wanted int) (allowed int, ok bool) {
+	if quotas := r.conn.srv.o.Quotas; quotas.Measures(k) {
+		return quotas.Allowance(k, metered(r), wanted)
+	}
+	return wanted, true
+}
+
+// Mutate counts partitions that are about to be created or deleted, from any goroutine; a Charge
+// of nothing tells the time. From a version on, clients know to be refused while they are in
+// debt (KIP-599).
+func (r *Request) Mutate(partitions int, refusedFrom int16) error {
+	patience := quota.WaitMax
+	if r.Version >= refusedFrom {
+		patience = 0
+	}
+	if _, ok := r.conn.srv.o.Quotas.Try(quota.Mutations, metered(r), float64(partitions), patience); !ok {
+		return kerr.ThrottlingQuotaExceeded
+	}
+	return nil
+}
+
+// Working begins a stretch of work for the request that waits for nothing, and Worked ends it:
+// it counts against request_percentage. Decoding, the handler's time on the reader and the
+// writer's are counted without that. No clock is read while nobody has such a quota.
+func (r *Request) Working() (since time.Time) {
+	if r.conn.srv.o.Quotas.Measures(quota.RequestTime) && !greeting(r.api.Key) {
+		return time.Now()
+	}
+	return since
+}
+
+// Worked: see Working. The sender's next request is throttled by it.
+func (r *Request) Worked(since time.Time) {
+	if !since.IsZero() {
+		r.conn.srv.o.Quotas.Charge(quota.RequestTime, metered(r), percent(time.Since(since)))
+	}
+}
+
+// Waiting ends what is counted of the handler's time: from here on it may wait for others. It
+// is called on the reader.
+func (r *Request) Waiting() {
+	r.Worked(r.handling)
+	r.handling = time.Time{}
+}
+
+func percent(d time.Duration) float64 { return 100 * d.Seconds() }
+
+// handle runs the request's handler.
+func (c *reader) handle(r *Request) {
+	if !r.handling.IsZero() {
+		r.Charge(quota.RequestTime, percent(requestWork))
+	}
+	if audit.Concerns(r.Message) {
+		r.unaudited.Store(new(r.Message))
+	}
+	r.api.Handle(r)
+	r.Waiting()
+}
+
+// mute has nothing read for so long, at least.
+func (c *conn) mute(d time.Duration) {
+	until := int64(time.Since(c.opened) + d)
+	for was := c.muted.Load(); was < until && !c.muted.CompareAndSwap(was, until); {
+		was = c.muted.Load()
+	}
+}
