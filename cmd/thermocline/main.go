@@ -22,6 +22,7 @@ import (
 	"thermocline/cmd/clustercmd"
 	"thermocline/cmd/console"
 	"thermocline/cmd/doctor"
+	"thermocline/cmd/firstrun"
 	"thermocline/cmd/manual"
 	"thermocline/cmd/mirror"
 	"thermocline/cmd/user"
@@ -66,6 +67,7 @@ acknowledged, and roll to S3-compatible storage, from where they can be read
 for as long as retention says.
 
   thermocline dev                       try it: everything in one process
+  thermocline init                      set up a cluster of your machines
   thermocline broker --config b.yaml    run one broker of a cluster
   thermocline topic create flights      work with topics, on any Kafka cluster
   thermocline produce flights < file    publish lines
@@ -98,6 +100,7 @@ for as long as retention says.
 		devCommand(),
 		doctor.Command(settingFlags),
 		etcdCommand(),
+		firstrun.Command(),
 		groupCommand(),
 		inspectCommand(),
 		manual.Command(),

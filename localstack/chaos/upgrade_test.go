@@ -36,7 +36,16 @@ func TestRollingUpgrade(t *testing.T) {
 	must(t, os.Symlink(*older, installed))
 	w, c := start(t, *seed, processes.Options{Binary: installed, OwnEtcd: *seed%2 == 0})
 	finish := startDefaultClients(t, w)
-	served(t, c, Everybody, 10*time.Second) // segments and snapshots in the older formats
+	served(t, c, Everybody, 10*time.Second)            // segments and snapshots in the older formats
+	for _, version := range []string{binary, *older} { // one broker may try the new one, and go back
+		w.Say("broker 1 is restarted with %s", version)
+		must(t, errors.Join(w.Brokers[0].Stop(), os.Remove(installed), os.Symlink(version, installed)))
+		within, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		must(t, faults.Restart(within, w.Cluster, 0))
+		must(t, leadsAgain(ctx, w, 0))
+		served(t, c, Everybody, 5*time.Second)
+	}
 	must(t, errors.Join(os.Remove(installed), os.Symlink(binary, installed)))
 	var mixed []float64
 	for n := range 2 * founders {
@@ -47,10 +56,7 @@ func TestRollingUpgrade(t *testing.T) {
 		defer cancel()
 		must(t, faults.Restart(within, w.Cluster, b))
 		if n < founders-1 { // versions work side by side, each as leader and as follower
-			must(t, await(ctx, "it leads again", func() error {
-				led, err := w.Metric(b, "thermocline_shard_leader")
-				return errors.Join(err, more(led, 0))
-			}))
+			must(t, leadsAgain(ctx, w, b))
 			served(t, c, Everybody, 5*time.Second)
 			level, err := w.Metric(b, "thermocline_feature_level", `of="cluster"`)
 			must(t, err)
@@ -66,6 +72,13 @@ func TestRollingUpgrade(t *testing.T) {
 	served(t, c, Everybody, 5*time.Second)
 	finish()
 	must(t, c.Verify(ctx))
+}
+
+func leadsAgain(ctx context.Context, w *World, broker int) error {
+	return await(ctx, "it leads again", func() error {
+		led, err := w.Metric(broker, "thermocline_shard_leader")
+		return errors.Join(err, more(led, 0))
+	})
 }
 
 // startDefaultClients runs franz-go and librdkafka as they come: each error that reaches

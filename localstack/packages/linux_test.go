@@ -30,7 +30,7 @@ const (
 // startUnit does what the unit says, but for its sandbox.
 func (m *machine) startUnit() (stop func()) {
 	return m.start("/bin/bash", "-ec", `of() { sed -n "s/^$1=-\?//p" `+unit+`; }
-		set -a; source $(of EnvironmentFile); cd $(of WorkingDirectory); umask $(of UMask)
+		cd $(of WorkingDirectory); umask $(of UMask)
 		exec setpriv --reuid $(of User) --regid $(of Group) --clear-groups --no-new-privs --pdeathsig keep $(of ExecStart)`)
 }
 
@@ -48,7 +48,7 @@ func TestThreeMachines(t *testing.T) {
 	stop := map[string]func(){}
 	for _, name := range []string{"b1", "b2", "b3"} {
 		run(t, "cp", "-r", b1.root+"/cluster/brokers/"+name, all[name].root+"/mine")
-		all[name].shell("install -m 640 -g thermocline /mine/* /etc/thermocline/")
+		all[name].shell("install -m 640 -g thermocline /mine/* /etc/thermocline/; thermocline doctor --config /etc/thermocline/broker.yaml")
 		stop[name] = all[name].startUnit()
 	}
 	admin := []string{"-b=b1,b2", "--command-config=/cluster/admin.properties"}

@@ -1,0 +1,120 @@
+package firstrun
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"thermocline/cmd/checkup"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
+)
+
+// check tries what can be tried from this machine, and judges the plan.
+func (p *plan) check(ctx context.Context) []checkup.Finding {
+	found, here := p.checkNames(ctx)
+	if here {
+		found = append(found, p.checkMachine(ctx)...)
+	} else {
+		found = append(found, checkup.Found("machine", checkup.Warning, "this is none of the brokers' machines: their disks, clocks and ports were not tried").Do(askDoctor))
+	}
+	return slices.Concat(found, p.checkStore(ctx), p.risks())
+}
+
+const askDoctor = "run thermocline doctor as shown below"
+
+// checkNames looks the hosts up, and tells whether this machine is one of them.
+func (p *plan) checkNames(ctx context.Context) (found []checkup.Finding, here bool) {
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
+	defer cancel()
+	named := map[string]string{}
+	for _, host := range p.hosts {
+		addrs, err := net.DefaultResolver.LookupHost(ctx, host)
+		if err != nil {
+			found = append(found, checkup.Found("names", checkup.Warning, "%s is not known here", host).Do("see that clients and all brokers can look it up"))
+			continue
+		}
+		if other := named[addrs[0]]; other != "" {
+			found = append(found, checkup.Found("names", checkup.Problem, "%s and %s are both %s", other, host, addrs[0]).Do("give each broker a machine of its own"))
+		}
+		named[addrs[0]] = host
+		here = here || slices.ContainsFunc(addrs, isOwn)
+	}
+	return found, here
+}
+
+func isOwn(ip string) bool {
+	l, err := net.Listen("tcp", net.JoinHostPort(ip, "0"))
+	return err == nil && l.Close() == nil
+}
+
+func (p *plan) checkMachine(ctx context.Context) []checkup.Finding {
+	found := append(checkup.Ports("0.0.0.0:9092", "0.0.0.0:9095", "0.0.0.0:2379", "0.0.0.0:2380", "0.0.0.0:9644"), checkup.Clock())
+	dir := p.dataDir
+	for errors.Is(unix.Access(dir, unix.W_OK), unix.ENOENT) {
+		dir = filepath.Dir(dir)
+	}
+	if errors.Is(unix.Access(dir, unix.W_OK), unix.EACCES) {
+		return append(found, checkup.Found("disk", checkup.Warning, "you may not write to %s: it was not tried", dir).Do(askDoctor))
+	}
+	return append(found, checkup.Disk(ctx, p.dataDir)...)
+}
+
+// checkStore opens the store as the brokers will, with the keys in a file.
+func (p *plan) checkStore(ctx context.Context) []checkup.Finding {
+	problem := func(err error) []checkup.Finding {
+		return []checkup.Finding{checkup.Found("store", checkup.Problem, "%v", err)}
+	}
+	if !p.storeIsRemote() {
+		return nil // its directories would be this user's, not the broker's
+	}
+	dir, err := os.MkdirTemp("", "thermocline-init-")
+	if err != nil {
+		return problem(err)
+	}
+	defer os.RemoveAll(dir)
+	c, err := p.config(dir)
+	if err = errors.Join(err, p.writeKeys(dir)); err != nil {
+		return problem(err)
+	}
+	s, err := storeurl.Open(ctx, c.Store(), object.Options{})
+	if err != nil {
+		return problem(err)
+	}
+	defer object.Close(s)
+	found := checkup.Store(ctx, s)
+	if checkup.Worst(found) == checkup.Problem {
+		return found
+	}
+	if _, err := s.Head(ctx, format.MarkerKey); err == nil {
+		found = append(found, checkup.Found("store", checkup.Problem, "%s belongs to a cluster already", s).
+			Do("name another bucket or prefix; to bring that cluster back, say --force and see thermocline restore"))
+	}
+	return found
+}
+
+// risks are what works, and is unsafe or needs a step more.
+func (p *plan) risks() (found []checkup.Finding) {
+	warn := func(holds bool, subject, what, remedy string) {
+		if holds {
+			found = append(found, checkup.Found(subject, checkup.Warning, "%s", what).Do(remedy))
+		}
+	}
+	t, err := storeurl.Parse(p.store)
+	exposed := err == nil && (t.MinIO != nil && !t.MinIO.Secure || t.S3 != nil && strings.HasPrefix(t.S3.Endpoint, "http:"))
+	warn(exposed, "store", "records travel to it unencrypted", "if it speaks TLS, add secure=true to a minio URL, or name an https endpoint")
+	warn(!p.storeIsRemote(), "store", "it is lost with this machine, and was not tried", "use an S3 store; else keep the directory below "+defaultDataDir+", where the service may write")
+	warn(len(p.hosts) == 1, "replicas", "with one broker, the loss of its disk loses what is not in the store yet", "name three machines")
+	warn(p.plaintext, "security", "whoever reaches the ports may read, write and delete everything", "leave out --plaintext, or keep all ports on a trusted network")
+	warn(!strings.HasPrefix(p.dataDir+"/", defaultDataDir+"/"), "disk", "the packages' service may not write to "+p.dataDir,
+		"give it to the user thermocline, and add ReadWritePaths="+p.dataDir+" with: systemctl edit thermocline")
+	return found
+}

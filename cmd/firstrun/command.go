@@ -1,0 +1,107 @@
+package firstrun
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/certs"
+	"thermocline/cmd/checkup"
+	"thermocline/cmd/cli"
+	"thermocline/tiering/object/remote"
+)
+
+// Command returns `thermocline init`.
+func Command() *cobra.Command {
+	var p plan
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "init [DIRECTORY]",
+		Short: "Set up a new cluster: write each broker's files, and say what is unsafe",
+		Long: `Write what the brokers of a new cluster need into a directory (default: cluster):
+for each its settings, the store's keys and a certificate, and a first user.
+What the flags do not say is asked. The store's keys are taken from
+MINIO_ACCESS_KEY and MINIO_SECRET_KEY, or AWS_ACCESS_KEY_ID and
+AWS_SECRET_ACCESS_KEY.
+
+Before, it tries the store and the machines' names, and on one of the brokers'
+machines its disk (how long an fdatasync takes), clock and ports. If something
+would not work, nothing is written. It starts nothing, and replaces nothing.`,
+		Example: `  thermocline init
+  thermocline init --hosts b1.example,b2.example,b3.example \
+      --store minio://minio.example:9000/thermocline`,
+		Args: cobra.MaximumNArgs(1),
+	}
+	f := cmd.Flags()
+	f.StringSliceVar(&p.hosts, "hosts", nil, "the brokers' machines, as clients and they themselves reach them")
+	f.StringVar(&p.store, "store", "", "the object store: "+storeForms)
+	f.StringVar(&p.dataDir, "data-dir", defaultDataDir, "where each broker keeps its log")
+	f.BoolVar(&p.plaintext, "plaintext", false, "no TLS, no users: for a network on which everybody is trusted")
+	f.BoolVar(&force, "force", false, "write the files although the checks find problems")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		ctx, out := cmd.Context(), cmd.OutOrStdout()
+		p.dir, p.keys = cmp.Or(append(args, "cluster")...), keysOfEnvironment()
+		if err := p.ask(newDialogue(ctx, cmd.InOrStdin(), out)); err != nil {
+			return err
+		}
+		if err := p.validate(); err != nil {
+			return err
+		}
+		fmt.Fprintln(out, "Checking…")
+		found := p.check(ctx)
+		if ctx.Err() != nil {
+			return errStopped
+		}
+		if checkup.Print(out, found); checkup.Worst(found) == checkup.Problem && !force {
+			return errors.New("nothing was written: put the problems right, or say --force if they are none on the brokers' machines")
+		}
+		if err := p.write(); err != nil {
+			return err
+		}
+		p.tellNextSteps(out)
+		return nil
+	}
+	return cmd
+}
+
+var errStopped = cli.Interrupted{Cause: errors.New("nothing was written")}
+
+// keysOfEnvironment leaves out those of a session, which would run out under the brokers.
+func keysOfEnvironment() remote.Keys {
+	for _, names := range remote.KeyNames {
+		session := names[0] == "AWS_ACCESS_KEY_ID" && os.Getenv("AWS_SESSION_TOKEN") != ""
+		if k := (remote.Keys{Access: os.Getenv(names[0]), Secret: os.Getenv(names[1])}); k.Access != "" && !session {
+			return k
+		}
+	}
+	return remote.Keys{}
+}
+
+func (p *plan) tellNextSteps(out io.Writer) {
+	fmt.Fprintf(out, `
+Written: %s. Copy each to its machine, and there, as root:
+
+  install -m 640 -g thermocline HOST/* %s/
+  thermocline doctor --config %[2]s/broker.yaml
+  systemctl enable --now thermocline
+
+Open 9092 to clients; 9095, 2379 and 2380 between the brokers. When all have started:
+
+  thermocline topic create greetings -b %s`, p.brokerDir("HOST"), settingsDir, net.JoinHostPort(p.hosts[0], "9092"))
+	if p.plaintext {
+		fmt.Fprint(out, "\n\nThe console is at http://127.0.0.1:9644 on each broker's machine.\n")
+		return
+	}
+	fmt.Fprintf(out, ` --command-config %s
+
+The console is at https://%s; that file has the password of its user admin.
+Keep %s safe: it has the key that signs certificates. They last two years
+(thermocline certs renew --dir %[3]s).
+`, filepath.Join(p.dir, certs.AdminFile), net.JoinHostPort(p.hosts[0], "9644"), p.dir)
+}

@@ -1,0 +1,165 @@
+// Package firstrun is `thermocline init`: from a few answers it writes all that the
+// brokers of a new cluster need, tries what can be tried from here, and says what is unsafe.
+package firstrun
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"thermocline/cmd/certs"
+	"thermocline/cmd/config"
+	"thermocline/tiering/object/remote"
+	"thermocline/tiering/object/storeurl"
+)
+
+// Where the packages have things.
+const (
+	settingsDir    = "/etc/thermocline"
+	defaultDataDir = "/var/lib/thermocline"
+)
+
+const keysFile = "store.keys"
+
+// plan is a cluster to be.
+type plan struct {
+	dir            string
+	hosts          []string
+	store, dataDir string
+	keys           remote.Keys // of the store; may be empty
+	plaintext      bool
+}
+
+func (p *plan) storeIsRemote() bool {
+	return strings.HasPrefix(p.store, "s3:") || strings.HasPrefix(p.store, "minio:")
+}
+
+func (p *plan) hasKeys() bool { return p.keys.Access != "" && p.storeIsRemote() }
+
+var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+
+func checkHosts(hosts []string) error {
+	if n := len(hosts); n == 0 || n == 2 {
+		return fmt.Errorf("%d machines have no majority when one fails: name three or more, or one for a trial", n)
+	}
+	for i, h := range hosts {
+		switch ip := net.ParseIP(h); {
+		case ip == nil && !hostName.MatchString(h) || ip.IsUnspecified():
+			return fmt.Errorf("%q is no host name or address: write it without scheme and port", h)
+		case slices.Contains(hosts[:i], h):
+			return fmt.Errorf("%s is named twice: each broker needs a machine of its own", h)
+		case len(hosts) > 1 && (h == "localhost" || ip.IsLoopback()):
+			return fmt.Errorf("no other machine reaches %s: for three brokers on one there is thermocline dev", h)
+		}
+	}
+	return nil
+}
+
+// validate refuses what could not work, and to replace anything.
+func (p *plan) validate() error {
+	if err := checkHosts(p.hosts); err != nil {
+		return fmt.Errorf("--hosts: %w", err)
+	}
+	entries, _ := os.ReadDir(p.dir) // what keeps it from being read will keep it from being written
+	store, err := storeurl.Parse(p.store)
+	switch {
+	case len(entries) > 0:
+		return fmt.Errorf("%s is not empty, and may have a cluster's keys: name another directory", p.dir)
+	case !filepath.IsAbs(p.dataDir):
+		return errors.New("--data-dir: write a path that begins with /")
+	case err != nil:
+		return fmt.Errorf("--store: %w", err)
+	case store.MinIO != nil && store.MinIO.AccessKey != "":
+		return errors.New("--store: leave the keys out of the URL, which is no secret: set MINIO_ACCESS_KEY and MINIO_SECRET_KEY")
+	case len(p.hosts) > 1 && !p.storeIsRemote():
+		return errors.New("--store: a directory serves one machine only: name an S3 store")
+	}
+	_, err = p.config(settingsDir)
+	return err
+}
+
+func noEnvironment(string) (string, bool) { return "", false }
+
+// config is what the first broker would make of its settings, with its files in dir.
+func (p *plan) config(dir string) (config.Config, error) {
+	values := map[string]string{}
+	for _, s := range p.settings(0, dir) {
+		values[s.name] = s.value
+	}
+	return config.Load("", noEnvironment, values)
+}
+
+type setting struct{ name, value string }
+
+// settings are those of the i-th broker, with its files in dir.
+func (p *plan) settings(i int, dir string) []setting {
+	replicas := min(len(p.hosts), 3)
+	var members []string
+	for n, h := range p.hosts[:replicas] {
+		members = append(members, fmt.Sprintf("%d=http://%s", n+1, net.JoinHostPort(h, "2380")))
+	}
+	protocol, secured := "SASL_SSL", []setting{{"certs.dir", dir}, {"super.users", "User:admin"}, {"http.listener", "0.0.0.0:9644"}}
+	if p.plaintext {
+		protocol, secured = "PLAINTEXT", nil
+	}
+	if p.hasKeys() {
+		secured = append(secured, setting{"store.credentials.file", filepath.Join(dir, keysFile)})
+	}
+	return append([]setting{
+		{"node.id", strconv.Itoa(i + 1)},
+		{"listeners", protocol + "://0.0.0.0:9092"},
+		{"advertised.listeners", protocol + "://" + net.JoinHostPort(p.hosts[i], "9092")},
+		{"peer.advertised", net.JoinHostPort(p.hosts[i], "9095")},
+		{"data.dir", p.dataDir},
+		{"store.url", p.store},
+		{"cluster.brokers", strconv.Itoa(len(p.hosts))},
+		{"shard.replicas", strconv.Itoa(replicas)},
+		{"etcd.initial.cluster", strings.Join(members, ",")},
+	}, secured...)
+}
+
+// file is the i-th broker's broker.yaml.
+func (p *plan) file(i int) ([]byte, error) {
+	file := yaml.Node{Kind: yaml.MappingNode, HeadComment: "The broker on " + p.hosts[i] + ". `thermocline config show` explains every setting."}
+	for _, s := range p.settings(i, settingsDir) {
+		file.Content = append(file.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: s.name}, &yaml.Node{Kind: yaml.ScalarNode, Value: s.value})
+	}
+	return yaml.Marshal(&file)
+}
+
+// brokerDir has what goes into settingsDir of a host.
+func (p *plan) brokerDir(host string) string { return (&certs.Directory{Path: p.dir}).BrokerDir(host) }
+
+func (p *plan) write() error {
+	if err := os.MkdirAll(p.dir, 0o700); err != nil {
+		return err
+	}
+	if !p.plaintext {
+		if _, err := certs.Init(p.dir, certs.DefaultValidity, p.hosts...); err != nil {
+			return err
+		}
+	}
+	for i, host := range p.hosts {
+		dir := p.brokerDir(host)
+		text, err := p.file(i)
+		if err := errors.Join(err, os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "broker.yaml"), text, 0o644), p.writeKeys(dir)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *plan) writeKeys(dir string) error {
+	if !p.hasKeys() {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(dir, keysFile), fmt.Appendf(nil, "AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n", p.keys.Access, p.keys.Secret), 0o600)
+}
