@@ -100,7 +100,10 @@ func (c *Cluster) unreachable(err error) error {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.As(err, new(*kgo.ErrFirstReadEOF)):
 		return fmt.Errorf("%s closes the connection: TLS (%stls-ca) and login (%[2]suser), or %[2]scommand-config, must be as its listener has them: %w", at, flag, err)
 	}
-	return fmt.Errorf("no broker answers at %s within %v (is the cluster running? name it with -b host:port): %w", at, dialTimeout, err)
+	if flag = strings.TrimRight(flag, "-"); flag == "" { // a second cluster is named by the prefix of its flags
+		flag = "-b"
+	}
+	return fmt.Errorf("no broker answers at %s within %v (is the cluster running? name it with %s host:port): %w", at, dialTimeout, flag, err)
 }
 
 // Run makes a command of what needs an administrative connection.

@@ -102,7 +102,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	}
 	source, err := o.from.Client(ctx)
 	if err != nil {
-		return fmt.Errorf("the source (--from): %w", err)
+		return fmt.Errorf("the source: %w", err)
 	}
 	defer source.Close()
 	m.source = newCluster(source)

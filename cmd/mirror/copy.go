@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/ingest/mirrored"
 	"thermocline/wal/batch"
@@ -52,7 +53,7 @@ func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, fo
 	var lanes sync.WaitGroup
 	for _, all := range routes {
 		for pairs := range slices.Chunk(all, lanePartitions) {
-			l := &lane{mirror: m, troubles: &s.troubles, pairs: pairs, turns: turns}
+			l := &lane{mirror: m, troubles: &s.troubles, pairs: pairs, turns: turns, most: mirrored.MaxBatches}
 			lanes.Go(func() { l.run(ctx, until, follow) })
 		}
 	}
@@ -69,6 +70,9 @@ type lane struct {
 	troubles *troubles
 	pairs    []*pair
 	turns    chan struct{}
+	// most batches go into a request: fewer once the target has found that they
+	// decompress to too much.
+	most int
 }
 
 // run makes one step at least: that is when the source is asked whether its log is still
@@ -76,6 +80,7 @@ type lane struct {
 func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 	for {
 		l.turns <- struct{}{}
+		most := l.most
 		bytes := l.step(ctx)
 		<-l.turns
 		if !follow {
@@ -85,7 +90,7 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 		if bytes == 0 && len(l.pairs) > 0 {
 			wait = idle
 		}
-		if !pause(ctx, wait) || len(l.pairs) == 0 || time.Now().After(until) {
+		if !pause(ctx, wait) || len(l.pairs) == 0 || time.Now().After(until) && l.most == most {
 			return
 		}
 	}
@@ -104,7 +109,7 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	l.source.fetch(ctx, reads...)
 	var writes []*write
 	var written []*pair
-	room := mirrored.MaxBatches
+	room := l.most
 	for i, p := range pairs {
 		records, err := p.last.follow(reads[i], &room)
 		switch {
@@ -118,8 +123,11 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	if len(writes) > 0 {
 		l.target.append(ctx, writes)
 	}
+	sent := l.most - room
 	for i, p := range written { // behind the others: the first of a fetch may take all of it
-		if !l.troubles.add(writes[i].err, "%v in the target", p) {
+		if errors.Is(writes[i].err, kerr.MessageTooLarge) && sent > 1 {
+			l.most, l.pairs = sent/2, append(l.pairs, p)
+		} else if !l.troubles.add(writes[i].err, "%v in the target", p) {
 			p.to.end, p.grew, l.pairs = p.last.end, true, append(l.pairs, p)
 			bytes += len(writes[i].records)
 		}

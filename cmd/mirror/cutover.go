@@ -55,6 +55,9 @@ func (r *round) inUse(ends map[place]int64) string {
 		if g.inSource {
 			return fmt.Sprintf("group %q has members in the source: stop them, or leave it out (--groups)", g.name)
 		}
+		if g.inTarget && slices.ContainsFunc(g.positions, func(p position) bool { return p.to.At < p.wanted().At }) {
+			return fmt.Sprintf("group %q lacks offsets in the target, and has members there: stop them for a moment", g.name)
+		}
 	}
 	return ""
 }

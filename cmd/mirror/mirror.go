@@ -74,7 +74,7 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 	r, began := &round{}, time.Now()
 	s := &r.survey
 	m.say.nextRound()
-	if s.add(m.look(ctx, s), "mirror") {
+	if s.add(m.look(ctx, s), "nothing can be copied") {
 		return r
 	}
 	if len(s.mirrors) > 0 { // before the records that they guard

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"thermocline/wal/batch"
 )
 
@@ -74,9 +76,10 @@ func TestDifferencesAreFound(t *testing.T) {
 
 func TestCutOverWaitsForEverybody(t *testing.T) {
 	for says, r := range map[string]*round{
-		"producers":   {survey: survey{pairs: []*pair{{from: log{end: 8}}}}},
-		"transaction": {survey: survey{pairs: []*pair{{from: log{end: 7}, open: true}}}},
-		"members":     {groups: []group{{inSource: true}}},
+		"producers":     {survey: survey{pairs: []*pair{{from: log{end: 8}}}}},
+		"transaction":   {survey: survey{pairs: []*pair{{from: log{end: 7}, open: true}}}},
+		"members":       {groups: []group{{inSource: true}}},
+		"lacks offsets": {groups: []group{{inTarget: true, positions: []position{{pair: &pair{}, to: kadm.Offset{At: -1}}}}}},
 	} {
 		if reason := r.inUse(map[place]int64{{}: 7}); !strings.Contains(reason, says) {
 			t.Errorf("expected to wait for %s, found %q", says, reason)

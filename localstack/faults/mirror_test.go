@@ -169,6 +169,12 @@ func TestMovingIn(t *testing.T) {
 	to, ctx := cluster(t, alone, single)
 	m := newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
 	open := m.fill()
+	m.create("zeros", 1) // one fetch of it decompresses to more than a request may
+	packer, zeros := m.client(m.from, kgo.ProducerBatchCompression(kgo.ZstdCompression())), make([]byte, 990_000)
+	for range 300 {
+		packer.Produce(ctx, &kgo.Record{Topic: "zeros", Value: zeros}, nil)
+	}
+	must(t, packer.Flush(ctx))
 	m.commit(m.source, "stays", 10)
 	m.commit(m.source, "moved", 10)
 	m.mustMirror("--once")
