@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand"
+	"os"
+	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -493,4 +496,33 @@ func BenchmarkSeal(b *testing.B) {
 		sealer.Stop()
 		b.StartTimer()
 	}
+}
+
+// TestDamagedSpoolIsBuiltAgain: a sealed segment that rots in its file is not sent for ever.
+func TestDamagedSpoolIsBuiltAgain(t *testing.T) {
+	s, inner := tieringtest.New(1), memory.New(memory.Options{})
+	store := faulty.New(inner, 1)
+	o := options(s, store)
+	o.Memory, o.TempDir = tiering.NewMemory(0), t.TempDir()
+	var damaged atomic.Bool
+	store.SetHook(func(faulty.Op) error {
+		open, _ := filepath.Glob("/proc/self/fd/*") // the file has no name any more
+		for _, fd := range open {
+			if name, _ := os.Readlink(fd); strings.HasPrefix(name, o.TempDir) && !damaged.Swap(true) {
+				f, err := os.OpenFile(fd, os.O_WRONLY, 0)
+				if err == nil {
+					_, err = f.WriteAt([]byte("rot"), 500)
+				}
+				if err := errors.Join(err, f.Close()); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+		return nil
+	})
+	fill(s, rand.New(rand.NewSource(1)), 20, 3, 3000)
+	o.SegmentAge, o.Tick = time.Millisecond, time.Millisecond
+	start(t, o)
+	eventually(t, "all is in the store", func() bool { return damaged.Load() && s.Manifest().TieredIndex == s.Index() })
+	checkStore(t, s, inner)
 }

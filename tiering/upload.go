@@ -46,6 +46,10 @@ func newUploader(o *Options, p *pace, spent *names, count *counters) uploader {
 	return uploader{o: o, store: bounded{o.Store, o.AttemptTimeout}, pace: p, spent: spent, count: count, least: movesMost}
 }
 
+// recheckEvery is after how many attempts a body is held against its checksum, even though
+// the store seems to be away: some refuse wrong bytes in no other way.
+const recheckEvery = 8
+
 // upload puts an object under a name of its own and verifies it, with backoff,
 // as often as attempts says (0: until ctx ends). It returns the key below the
 // cluster's prefix.
@@ -63,6 +67,11 @@ func (u *uploader) upload(ctx context.Context, name format.Name, body object.Bod
 			return "", fmt.Errorf("tiering: upload of %s: %w", key, context.Cause(ctx))
 		}
 		u.failed("upload", err, attempt)
+		if !errors.Is(err, object.ErrUnavailable) || attempt%recheckEvery == recheckEvery-1 {
+			if found, unreadable := object.Checksum(body); found != crc || unreadable != nil {
+				return "", fmt.Errorf("tiering: %s was damaged on this broker before its upload, and is to be built again: %w", key, errors.Join(err, unreadable))
+			}
+		}
 		if attempt+1 == attempts {
 			return "", fmt.Errorf("tiering: upload of %s: %w", key, err)
 		}
