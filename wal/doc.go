@@ -154,9 +154,8 @@
 //   - else it is the group that was being written, or the end: cut.
 //
 // A last group that was acked is protected by the outline, unless the power has failed
-// since, and for good once something names its end: the
-// next group, or the closing record that an idle log writes within 100 ms (Writer:
-// after 50 ms).
+// since, and for good once something names its end: the next group, or the closing
+// record that an idle log writes within 100 ms (Writer: after 50 ms).
 //
 // Nor is it known whether the last group that recovery finds is on the disk: after a
 // failed fdatasync it may be in the page cache only, marked clean. So a start writes

@@ -37,7 +37,7 @@ func diskTroubles(b *Broker) (blocking []error, remarks []string) {
 	}
 	if b.writer.Usage().VolumeFull {
 		remarks = append(remarks, fmt.Sprintf("broker %d: the volume of %s is full: this broker takes no records and serves what it has; free %v there, and it goes on by itself",
-			b.id, b.cfg.DataDir, config.Bytes(3*datadir.Headroom)))
+			b.id, b.cfg.DataDir, config.Bytes(3*b.dir.Headroom())))
 	}
 	return blocking, remarks
 }

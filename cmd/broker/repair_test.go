@@ -168,6 +168,9 @@ func TestDamagedSnapshots(t *testing.T) {
 		until(t, func() error {
 			for _, r := range w.brokers[0].replicas.All() {
 				if p, _ := w.brokers[0].view.SnapshotPointer(r.ID); len(victims) == 3 && p.Index < r.State().Status().Index {
+					for _, b := range w.brokers {
+						b.archiver.Ask(r.ID, r.State().Status().Index)
+					}
 					return fmt.Errorf("the store has shard %d at %d", r.ID, p.Index)
 				}
 			}
@@ -257,7 +260,7 @@ type crowdedDisk struct {
 
 func (d *crowdedDisk) Space(dir string) (total, free uint64, err error) {
 	if total, free, err = d.FS.Space(dir); d.full.Load() {
-		free = datadir.Headroom - 1
+		free = uint64(datadir.Headroom(total)) - 1
 	}
 	return total, free, err
 }

@@ -165,7 +165,7 @@ func (s *Service) wait(b *Broker, cause error, pause time.Duration) bool {
 		b.log.Info("waiting before the log is opened anew", "pause", pause)
 		return sleep(s.ctx, pause)
 	}
-	need := config.Bytes(datadir.Headroom / 4)
+	need := config.Bytes(b.dir.Headroom() / 4)
 	s.say(fmt.Errorf("broker %d: %w: the broker is opened anew once %v are free", b.id, cause, need))
 	b.log.Info("waiting for room on the volume before the log is opened anew", "dir", b.cfg.DataDir, "needed", need.String())
 	for end := time.Now().Add(reopenMax); time.Now().Before(end); {

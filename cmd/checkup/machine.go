@@ -58,7 +58,7 @@ func disk(ctx context.Context, volume vfs.FS, dir string) []Finding {
 	}
 	room := Found("disk", OK, "%s: %s of %s are free", dir, size(free), size(total))
 	switch {
-	case free < 3*datadir.Headroom:
+	case free < 3*uint64(datadir.Headroom(total)):
 		room.Level, room.Remedy = Problem, diskRemedy(syscall.ENOSPC)
 	case free < littleRoom:
 		room.Level, room.Remedy = Warning, "make room, or set wal.max.bytes to what the volume can hold"

@@ -15,10 +15,13 @@ import (
 // LogDir is the log's directory below the data directory.
 const LogDir = "wal"
 
-// Headroom is what the log leaves free on its volume, and keeps in a file beside that
+// Headroom is what the log leaves free on a volume of that size, and keeps in a file beside that
 // (wal.Options.Headroom): room for some thousand commits of offsets, for snapshots, and for
 // the embedded etcd.
-const Headroom = 16 << 20
+func Headroom(volume uint64) int64 { return int64(min(16<<20, volume/16)) &^ (64<<10 - 1) }
+
+// Headroom is that of the log's volume.
+func (d *Dir) Headroom() int64 { return d.headroom }
 
 // Options are where the directory is, and how its log is opened.
 type Options struct {
@@ -39,6 +42,7 @@ type Dir struct {
 	id        *identity
 	replica   metadata.ReplicaID
 	log       *wal.Writer
+	headroom  int64
 	recovered map[wal.ShardID]*wal.RecoveredShard
 	damage    error // what recovery says of the log
 
@@ -110,7 +114,9 @@ func (d *Dir) openLog() error {
 	if err != nil {
 		return err
 	}
-	log, recovered, err := wal.Open(d.o.FS, LogDir, wal.Options{FileBytes: d.o.FileBytes, MaxBytes: budget, FillPerSecond: wal.DefaultFillPerSecond, Headroom: Headroom, Logger: d.o.Logger})
+	volume, _, _ := d.o.FS.Space(LogDir) // one that does not tell its size is not watched
+	d.headroom = Headroom(volume)
+	log, recovered, err := wal.Open(d.o.FS, LogDir, wal.Options{FileBytes: d.o.FileBytes, MaxBytes: budget, FillPerSecond: wal.DefaultFillPerSecond, Headroom: d.headroom, Logger: d.o.Logger})
 	if err != nil {
 		return fmt.Errorf("opening the log in %s: %w", filepath.Join(d.o.Path, LogDir), err)
 	}

@@ -90,7 +90,7 @@ func (r *Repairer) payload(q question) []byte {
 // too late for a piece begins again.
 func (r *Repairer) snapshot(ctx context.Context, q question) []byte {
 	at, ok := r.o.Replicas.Get(metadata.ShardID(q.shard))
-	if !ok || at.State().Status().Index < max(q.index, 1) {
+	if !ok || at.Stateless() || at.State().Status().Index < q.index {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
@@ -126,6 +126,7 @@ func (r *Repairer) piece(q question) []byte {
 type peer struct {
 	broker metadata.BrokerID
 	line   *transport.Line
+	asked  time.Time
 	away   error
 }
 
@@ -140,7 +141,11 @@ func (p *peer) ask(ctx context.Context, q question) ([]byte, error) {
 	if p.away == nil {
 		ctx, cancel := context.WithTimeout(ctx, answerWithin)
 		defer cancel()
+		if time.Since(p.asked) > transport.AskEvery {
+			p.line.Close() // as the other side may have, while a third was waited for
+		}
 		answer, p.away = p.line.Ask(ctx, q.encode())
+		p.asked = time.Now()
 	}
 	switch {
 	case p.away != nil:

@@ -124,7 +124,7 @@ func (w *world) stuck() string {
 			open, _ := n.reps[s].core.Intake()
 			fmt.Fprintf(&b, "\n  node %d: %s term %d ready %v applied %d commit %d hw %d log %d..%d snapshot %d accepting %v draining %v queue %d %s %+v",
 				n.index, st.Role, st.Term, st.Ready, st.Applied, st.Commit, st.HW, st.FirstIndex, st.LastIndex, st.SnapshotIndex,
-				open, st.Draining, len(n.reps[s].pending), st.Failed, st.Peers)
+				open, st.Draining, len(n.reps[s].pending), fmt.Sprint(st.Failed, " leader ", st.Leader, " voters ", st.Voters, " damaged ", w.rot.damaged(n.reps[s])), st.Peers)
 		}
 	}
 	for i, c := range w.clients {

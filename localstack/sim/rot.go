@@ -21,8 +21,8 @@ type Rot struct {
 type RotCounts struct{ Headers, Payloads, Snapshots, Mended, Loans int }
 
 // rot harms disks, and repairs them as package repair does. All three logs may be damaged
-// at once, but one intact copy of what may be committed stays: entry i has a keeper, node
-// i%3. Only node 0 loses entries that nobody else has, and one node a shard's snapshots.
+// at once, but one intact copy of what may be committed stays. Of shard s, node s may lose
+// snapshots, and entries that nobody else has; of each entry one of the others is the keeper.
 type rot struct {
 	w      *world
 	counts RotCounts
@@ -66,8 +66,14 @@ func (r *rot) spares(n *node, at wal.ScanRecord) bool {
 		inLog, trimmed := other.reps[at.Shard].durable.holds(at.Index, at.Term)
 		return other != n && (inLog || trimmed)
 	}
-	return holds(r.w.nodes[at.Index%nodes]) || n.index == 0 && !holds(r.w.nodes[1]) && !holds(r.w.nodes[2])
+	s := uint64(at.Shard)
+	keeper, third := r.w.nodes[(s+1+at.Index%2)%nodes], r.w.nodes[(s+2-at.Index%2)%nodes]
+	return holds(keeper) || r.threeVoters() && n.index == int(s) && !holds(third)
 }
+
+// threeVoters tells runs in which no voter is taken out. It takes two others to outvote a
+// replica whose last entry is damaged and was never sent.
+func (r *rot) threeVoters() bool { return r.w.inSync != nil }
 
 func (r *rot) flip(n *node, name string, off, span int64) {
 	b, at := []byte{0}, off+r.w.rng.Int64N(span)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-var rotSeeds = flag.Uint64("sim.rot", 40, "number of seeds in which bits rot")
+var rotSeeds = flag.Uint64("sim.rot", 60, "number of seeds in which bits rot")
 
 // rotting has nodes restart often, and no disk lost: it may hold the one intact copy.
 func rotting(seed uint64, rot Rot) Options {

@@ -52,7 +52,8 @@ func (w *world) read(r *replica, k partition.Key, v *partition.View, offset int6
 		return nil, "no row in the tail"
 	}
 	p, err := r.core.View(refs[0].Index, refs[0].Term)
-	if w.o.Rot.On && errors.Is(err, wal.ErrCorrupt) {
+	// A borrowed state may have yet to learn that what is trimmed here is in the store.
+	if w.o.Rot.On && (errors.Is(err, wal.ErrCorrupt) || errors.Is(err, wal.ErrTrimmed) && r.core.Status().SnapshotIndex == 0) {
 		return nil, readAgain
 	}
 	if err != nil {

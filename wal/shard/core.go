@@ -146,6 +146,7 @@ func (c *Core) recover() (err error) {
 	if ptr.Index > 0 {
 		hw, err := c.restore(ptr.File, ptr.Index, ptr.Term)
 		if c.at.stateless = Damaged(err); c.at.stateless {
+			c.at.lost, c.snapshots.damaged = ptr, true
 			c.o.Logger.Error("the snapshot is damaged: this replica keeps its log and its vote, and waits for another one's state", "shard", c.o.Shard, "index", ptr.Index, "reason", err)
 		} else if err != nil {
 			return err
@@ -475,7 +476,7 @@ func (c *Core) restartRaft() {
 	if c.at.suspended = len(c.appends.inflight) > 0; c.at.suspended {
 		return
 	}
-	c.snapshots.pointer = c.st.snap.GetIndex()
+	c.snapshots.pointer = max(c.st.snap.GetIndex(), c.at.lost.Index)
 	c.snapshots.timing.again(c.at.tick)
 	c.committed = committed{}
 	// What is applied was committed, whether or not the log was told.

@@ -34,6 +34,9 @@ type impairment struct {
 	// stateless: the snapshot was of no use at the start, and none has come since. The
 	// state machine is empty, and so is the configuration.
 	stateless bool
+	// lost is that snapshot's pointer. A loan may be older, but the log never points to an
+	// older one: that might not know all that is trimmed to be in the store.
+	lost wal.SnapshotPointer
 	// damaged is the last entry that lacks its payload, or 0.
 	damaged uint64
 }
@@ -62,6 +65,8 @@ func (l Loan) fits(c *Core) error {
 		return ErrStopped
 	case c.at.suspended || c.snapshots.received != nil:
 		return ErrBusy
+	case LaterIncarnation(c.at.lost.Term, l.Meta.Term): // no entry tells of the rebuilding
+		return fmt.Errorf("it is from before the shard was rebuilt: %w", ErrLoan)
 	case err != nil || term != l.Meta.Term || l.Meta.Shard != c.o.Shard || l.Meta.Index <= c.at.applied:
 		return fmt.Errorf("expected an index from %d to %d, found %d of term %d: %w",
 			max(c.st.trimmed, c.at.applied+1), c.st.last(), l.Meta.Index, l.Meta.Term, ErrLoan)
