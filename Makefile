@@ -9,7 +9,7 @@ SOAK    ?= 15m
 PKG     ?= ./...
 
 .DEFAULT_GOAL := help
-.PHONY: chaos availability upgrade alerts
+.PHONY: chaos disks availability upgrade alerts
 .PHONY: help build run test check conform differential compaction kafka-tools exactly-once loads soak transactions race sim fuzz demo bench history cover fmt vet clean
 
 help: ## list the targets
@@ -75,6 +75,9 @@ alerts: ## the alerts by promtool, then alerts and dashboards against a cluster 
 elastic: ## from three brokers to six and back under load; partitions move while brokers die; 1,000 simulated worlds of moves
 	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestMovesWhileBrokersDie' ./localstack/faults
 	$(GO) test -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
+
+disks: ## brokers on volumes that are full, read-only or fail, and what thermocline doctor says of them
+	$(CHAOS) -run TestDisks
 
 transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults

@@ -92,6 +92,9 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 		}
 		return errors.New("starting")
 	}, func() any {
+		if why := next.ready(); why != nil {
+			return broker.Status{Broker: c.NodeID, Ready: why.Error()}
+		}
 		if b := running.Load(); b != nil {
 			return b.Status()
 		}

@@ -171,7 +171,10 @@ func (v Volume) Fill() (err error) {
 	return err
 }
 
-// Free undoes Fill.
+// Protect mounts it read-only. No file on it may be open for writing.
+func (v Volume) Protect() error { return v.mount(unix.MS_REMOUNT|unix.MS_RDONLY, volumeSize) }
+
+// Free undoes Fill and Protect.
 func (v Volume) Free() error { return v.mount(unix.MS_REMOUNT, volumeSize) }
 
 // Unmount ends the volume, with all that is on it.

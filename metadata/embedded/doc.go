@@ -21,6 +21,7 @@
 //	joining      yes              goes on; gets its vote when it has caught up
 //	voting       yes              goes on, unless a majority has taken it out: then its
 //	                              data are removed, and it joins anew
+//	voting       damaged          waits until the others are a majority, then as below
 //	voting       no               has lost its memory: joins anew, never founds
 //
 // A member without data answers the others on its peer address, and looks at them:

@@ -30,6 +30,9 @@ func (s *Server) live(ctx context.Context) error {
 	if err := s.alone(ctx); err != nil {
 		return err
 	}
+	if err := s.dropDamaged(ctx); err != nil {
+		return err
+	}
 	for {
 		ec, err := s.decide(ctx)
 		if err != nil {
