@@ -2,6 +2,8 @@ package index_test
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math"
 	"math/rand"
 	"testing"
 	"time"
@@ -84,5 +86,47 @@ func TestReadOverCompactedGaps(t *testing.T) {
 	part.Cleaned = 0
 	if _, err := r.Read(background(t), index.ReadRequest{Partition: part, Offset: 0, MaxBytes: 1 << 20, MinOne: true}); err == nil {
 		t.Fatal("a gap in a partition that was never compacted went unnoticed")
+	}
+}
+
+// Offsets, and the gaps that compaction leaves between them, need more than 32 bits.
+func TestGapsBeyond32Bits(t *testing.T) {
+	shard, store := tieringtest.New(1), memory.New(memory.Options{})
+	s, err := tiering.Start(tiering.Options{Cluster: cluster, Shard: 1, Term: 1, Source: shard, Committer: shard, Store: store,
+		SegmentBytes: 1 << 40, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Stop()
+	const span, keepEvery = math.MaxInt32, 4
+	for range 10 {
+		for range keepEvery {
+			shard.Append([]format.PartitionRef{0}, func(_ format.PartitionRef, next int64) batch.Batch {
+				b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: next}).Add(1+next/span, nil, []byte("v")).Build()
+				binary.BigEndian.PutUint32(b[23:], span-1) // its last offset
+				binary.BigEndian.PutUint32(b[17:], format.Checksum(b[21:]))
+				return b
+			})
+		}
+		if err := s.Roll(background(t)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p := shard.Partition(0)
+	if err := s.Clean(background(t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: p.Next, Filter: func(b batch.Batch) (batch.Batch, error) {
+		if b.BaseOffset()/span%keepEvery != keepEvery-1 {
+			return nil, nil
+		}
+		return b, nil
+	}}}); err != nil {
+		t.Fatal(err)
+	}
+	r, part := newReader(t, store, index.Options{}), index.Partition{Manifest: shard.Manifest(), TieredEnd: p.TieredEnd(), Cleaned: p.Next}
+	for i := range p.Batches {
+		d, err := r.Read(background(t), index.ReadRequest{Partition: part, Offset: int64(i) * span, MaxBytes: 1, MinOne: true})
+		if want := p.Batches[i|(keepEvery-1)]; err != nil || !bytes.HasPrefix(bytes.Join(d.Pieces, nil), want) {
+			t.Fatalf("offset %d: expected the batch at %d: %v", int64(i)*span, want.BaseOffset(), err)
+		}
+		d.Release()
 	}
 }

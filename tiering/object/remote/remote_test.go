@@ -464,3 +464,22 @@ func TestATransportIsBoundedAndEachStoreHasItsOwn(t *testing.T) {
 		t.Errorf("got %+v", a)
 	}
 }
+
+// An upload that the store has forgotten is an error, soon, and the next one works.
+func TestForgottenUpload(t *testing.T) {
+	f, body := newFake(), objecttest.Random(1, object.PartBytesMin+1)
+	f.hook = func(_ context.Context, c call) error {
+		if c.Kind == "complete" {
+			return answer(404, "NoSuchUpload")
+		}
+		return nil
+	}
+	s := store(f, quick())
+	if err := put(s, "x", body, false); err == nil || len(f.objects) > 0 {
+		t.Fatalf("expected an error and no object, got %v and %d", err, len(f.objects))
+	}
+	f.hook = nil
+	if err := put(s, "y", body, false); err != nil {
+		t.Error(err)
+	}
+}
