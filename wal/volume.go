@@ -76,7 +76,11 @@ func (v *volume) look() bool {
 // shrink gives back the files in which next to nothing lives.
 func (v *volume) shrink() {
 	l := v.log
-	for l.active != nil && len(l.files) > 1 && l.files[0].live <= spareLive && v.free > 2*spareLive {
+	for l.active != nil && l.files[0].live <= spareLive && v.free > 2*spareLive {
+		// The only file goes too, if it is what fills the volume.
+		if len(l.files) == 1 && (l.active.off <= l.o.Headroom+2*spareLive || l.rotate(groupOverhead) != nil) {
+			break
+		}
 		if l.emptyWhole() != nil {
 			return // the log is out of service, and says why
 		}

@@ -13,10 +13,10 @@ import (
 // once, payloads are refused, votes and small entries pass, all stays readable, and with
 // room it goes on.
 func TestVolumeRunsFull(t *testing.T) {
-	for _, atOnce := range []bool{false, true} {
+	for fileBytes, atOnce := range map[int64]bool{2 << 20: false, 3 << 20: true, 16 << 20: false} {
 		mem, now := vfs.NewMem(1), time.Duration(0)
 		mem.SetCapacity(12 << 20)
-		l, _ := open(t, mem, Options{FileBytes: 2 << 20, MaxBytes: 64 << 20, Headroom: 1 << 20, Clock: func() time.Duration { return now }})
+		l, _ := open(t, mem, Options{FileBytes: fileBytes, MaxBytes: 256 << 20, Headroom: 1 << 20, Clock: func() time.Duration { return now }})
 		next, large := uint64(1), strings.Repeat("v", 300<<10)
 		put := func(payload string) error {
 			l.volume.step()

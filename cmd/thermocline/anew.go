@@ -37,6 +37,17 @@ func (s *successor) ready() error {
 	return nil
 }
 
+// status describes the broker, or says why there is none.
+func (s *successor) status(node int32) broker.Status {
+	if why := s.ready(); why != nil {
+		return broker.Status{Broker: node, Ready: why.Error()}
+	}
+	if b := s.running.Load(); b != nil {
+		return b.Status()
+	}
+	return broker.Status{Broker: node, Ready: "starting"}
+}
+
 // await keeps a process that is about to be replaced from ending by itself.
 func (s *successor) await() {
 	if s.ready() != nil {

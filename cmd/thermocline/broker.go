@@ -91,15 +91,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 			return b.Ready()
 		}
 		return errors.New("starting")
-	}, func() any {
-		if why := next.ready(); why != nil {
-			return broker.Status{Broker: c.NodeID, Ready: why.Error()}
-		}
-		if b := running.Load(); b != nil {
-			return b.Status()
-		}
-		return broker.Status{Broker: c.NodeID, Ready: "starting"}
-	})
+	}, func() any { return next.status(c.NodeID) })
 	if err != nil {
 		return fmt.Errorf("http.listener: %w", err)
 	}

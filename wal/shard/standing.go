@@ -21,8 +21,9 @@ type standing struct {
 	hw       uint64
 	// failed is why the replica is out of service for good, or nil.
 	failed error
-	// suspended: the log had no room for an append, or the state is a loan. Raft hears of nothing until every
-	// append under way has been answered; then it begins again from what is durable.
+	// suspended: the log had no room for an append, or the state is a loan. Raft hears of
+	// nothing until every append under way has been answered; then it begins again from
+	// what is durable.
 	suspended  bool
 	straggling straggling
 	impairment
