@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -113,6 +114,7 @@ func TestMovedPartition(t *testing.T) {
 	whole(brokers[1])
 	throughReader(ctx, t, brokers[0], "t", len(all))
 	uploaded(t, brokers)
+	askSnapshots(brokers)
 	archived(t, brokers) // offsets return as a snapshot has them
 	stop()
 	if n := replayed(t, objects, "t"); n != len(all) {
@@ -128,9 +130,18 @@ func TestMovedPartition(t *testing.T) {
 	adm = kadm.NewClient(client(t, brokers[0].KafkaAddr()))
 	until(t, lent(brokers[0], "t", 5))
 	must(adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "retention.ms", Value: new("1")}}, "t"))
-	until(t, lent(brokers[0], "t", 0))
+	until(t, func() error { askSnapshots(brokers); return lent(brokers[0], "t", 0)() })
 	must(adm.DeleteTopic(ctx, "t"))
 	until(t, lent(brokers[0], "t", -1))
+}
+
+// askSnapshots spares the wait for the archivers' next turn.
+func askSnapshots(brokers []*Broker) {
+	for _, b := range brokers {
+		for _, r := range b.replicas.Led() {
+			b.archiver.Ask(r.ID, math.MaxUint64)
+		}
+	}
 }
 
 // throughReader reads a topic until a broker without shards has served all of it.
