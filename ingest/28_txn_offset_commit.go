@@ -10,6 +10,7 @@ import (
 	"thermocline/ingest/acl"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
+	"thermocline/metadata"
 )
 
 // TxnOffsetCommit v0-5.
@@ -41,6 +42,13 @@ func (s *transactionHandler) handleTxnOffsetCommit(r *wire.Request, req *kmsg.Tx
 		r.Finish(c.resp)
 		return
 	}
+	// Before the Join: a broker that is cut off gets no answer to it, and would have its
+	// clients ask here again and again.
+	if !s.leadsSlotOf(req.Group) {
+		c.refuse(kerr.NotCoordinator.Code)
+		r.Finish(c.resp)
+		return
+	}
 	r.GoFor(joinWait, func(ctx context.Context) {
 		joined := s.coordinators.Join(ctx, txn.Join{
 			TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
@@ -63,6 +71,15 @@ func (s *transactionHandler) handleTxnOffsetCommit(r *wire.Request, req *kmsg.Tx
 			finish(c.resp)
 		}
 	})
+}
+
+func (s *transactionHandler) leadsSlotOf(group string) bool {
+	slots := s.cluster.CoordinatorSlots()
+	if len(slots) == 0 {
+		return false
+	}
+	replica, ok := s.replicas.Replica(slots[metadata.CoordinatorSlot(group, len(slots))])
+	return ok && replica.Leadership().Ready
 }
 
 // forGroupClient is what the client of a group's coordinator is told when the

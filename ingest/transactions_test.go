@@ -14,6 +14,7 @@ import (
 	"thermocline/ingest/wire/wiretest"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
+	"thermocline/wal/shard"
 )
 
 // producerOf is a transactional producer as tests play one.
@@ -217,6 +218,23 @@ func TestOlderClientsAreToldWhatTheyKnow(t *testing.T) {
 	}
 	// Producers know one word for it, in all versions.
 	expectCodes(t, "Produce", slices.Concat(old.produce(9, row, 0), old.produce(13, row, 0)), kerr.InvalidProducerEpoch, kerr.InvalidProducerEpoch)
+}
+
+// TestFormerCoordinatorSendsOffsetsOn: also where it is cut off, and reaches no coordinator
+// of transactions.
+func TestFormerCoordinatorSendsOffsetsOn(t *testing.T) {
+	s, row, w := startTransactions(t)
+	p := newProducer(w, "a")
+	s.cluster.transactions.mu.Lock()
+	s.cluster.transactions.answer = kerr.CoordinatorNotAvailable
+	s.cluster.transactions.mu.Unlock()
+	replica, _ := s.partitions.replicas.Replica(1)
+	former := replica.(*fakeReplica)
+	former.mu.Lock()
+	former.lead = shard.Leadership{}
+	former.mu.Unlock()
+	resp := ask[*kmsg.TxnOffsetCommitResponse](w, p.txnCommitRequest(5, "g", row.Name, 0))
+	expectCodes(t, "deposed", []int16{resp.Topics[0].Partitions[0].ErrorCode}, kerr.NotCoordinator)
 }
 
 // TestTxnOffsetCommit: the transaction's coordinator is asked first, then the group's gets

@@ -46,7 +46,7 @@ type way struct {
 // Ask asks once, for answerWait at most (Options.Ask). After a failure, the next question
 // takes the other way.
 func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte) ([]byte, error) {
-	// A connection over a cut link is given up only after half a minute.
+	// A third broker that hangs keeps its connections, and must not keep the question.
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
 	if w, ok := r.ways.Load(to); ok {
