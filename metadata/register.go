@@ -18,6 +18,8 @@ const (
 	// registerRetry is the pause between attempts while the store is away or
 	// the node id is still taken.
 	registerRetry = 200 * time.Millisecond
+	// signOffWithin leaves most of a stop's time for giving the lease back.
+	signOffWithin = 500 * time.Millisecond
 )
 
 // RegisterOptions says what to register and for how long.
@@ -133,16 +135,21 @@ func (r *Registration) Close(ctx context.Context) error {
 	<-r.done
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b := &r.broker; !b.Reader {
-		// Else it looks like a lapse, which a view that has just been opened doubts for a
-		// while: in a rolling restart that is the view of the broker that takes over.
-		row := encodeJSON(liveRow{V: jsonVersion, Replica: uint64(b.Replica), Epoch: b.Epoch, Leaving: true})
-		_, _ = r.store.Commit(ctx, Txn{
-			Guards: []Guard{{Key: liveKey(b.ID), Revision: r.revision}},
-			Writes: []Write{{Key: liveKey(b.ID), Value: row, Lease: r.lease.ID}},
-		})
+	if !r.broker.Reader {
+		r.signOff(ctx)
 	}
 	return r.lease.Release(ctx)
+}
+
+// signOff tells that the lease's end will be no lapse, which a view doubts during its first
+// seconds: in a rolling restart that is the view of the broker that takes over. If it fails,
+// others only learn later. Callers hold mu.
+func (r *Registration) signOff(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, signOffWithin)
+	defer cancel()
+	key := liveKey(r.broker.ID)
+	row := encodeJSON(liveRow{V: jsonVersion, Replica: uint64(r.broker.Replica), Epoch: r.broker.Epoch, Leaving: true})
+	_, _ = r.store.Commit(ctx, Txn{Guards: []Guard{{Key: key, Revision: r.revision}}, Writes: []Write{{Key: key, Value: row, Lease: r.lease.ID}}})
 }
 
 // run registers again whenever the lease is lost.
