@@ -53,6 +53,9 @@ func (k *Keeper) openListener(c *config.Config, l config.Listener) (Listener, er
 	base := &tls.Config{ClientAuth: clientAuth[v.String("ssl.client.auth")]}
 	if l.Protocol.SASL() {
 		base.ClientAuth = clientAuth[ownSetting("ssl.client.auth")] // KIP-684
+		if ownSetting("ssl.client.auth") == "" && v.String("ssl.client.auth") != "none" {
+			k.log.Warn("as in Kafka, ssl.client.auth does not count for a listener with SASL: say what is meant under its name", "setting", settings.ForListener(l.Name, "ssl.client.auth"))
+		}
 	}
 	if base.ClientAuth != tls.NoClientCert && source.Authorities == "" {
 		return Listener{}, errors.New("ssl.client.auth asks for certificates, and ssl.truststore.location is empty: name the authorities that sign them")

@@ -40,7 +40,7 @@ func (s *Side) targets(out map[string]string, g *kmsg.ConsumerGroupDescribeRespo
 }
 
 // keyFields name an element of a list, the first that is there.
-var keyFields = []string{"Topic", "TopicID", "Name", "Partition", "ApiKey", "ResourceName", "Key", "NodeID", "User", "TransactionalID", "Dir", "Group", "MemberID", "ProducerID"}
+var keyFields = []string{"Topic", "TopicID", "Name", "Partition", "ApiKey", "ResourceName", "Key", "NodeID", "User", "Mechanism", "TransactionalID", "Dir", "Group", "MemberID", "ProducerID"}
 
 func (s *Side) flatten(out map[string]string, path string, v reflect.Value) {
 	switch v.Kind() {

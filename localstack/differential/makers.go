@@ -36,6 +36,7 @@ var makers = []maker{
 	{key: 46, weight: 1, reads: true, make: func(g *generator) kmsg.Request { return kmsg.NewPtrListPartitionReassignmentsRequest() }},
 	{key: 43, max: 2, weight: 2, make: (*generator).electLeaders},
 	{key: 48, max: 1, weight: 1, reads: true, make: (*generator).describeQuotas},
+	{key: 51, weight: 2, make: alterUsers},
 	{key: 50, weight: 1, reads: true, make: func(g *generator) kmsg.Request {
 		req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 		for range g.rng.IntN(3) {
@@ -226,6 +227,23 @@ func (g *generator) describeQuotas() kmsg.Request {
 			c.Match = ptr("x")
 		}
 		req.Components = append(req.Components, c)
+	}
+	return req
+}
+
+// alterUsers gives and takes credentials, good and bad ones. A request is about one user:
+// Kafka loses a credential that comes together with the deletion of its mechanism's last one.
+func alterUsers(g *generator) kmsg.Request {
+	req, name := kmsg.NewPtrAlterUserSCRAMCredentialsRequest(), pick(g, "u", "u", "v", "v", "")
+	for range pick(g, 1, 1, 2) {
+		mechanism := pick[int8](g, 1, 1, 2, 2, 0)
+		if g.rng.IntN(3) == 0 {
+			req.Deletions = append(req.Deletions, kmsg.AlterUserSCRAMCredentialsRequestDeletion{Name: name, Mechanism: mechanism})
+			continue
+		}
+		req.Upsertions = append(req.Upsertions, kmsg.AlterUserSCRAMCredentialsRequestUpsertion{
+			Name: name, Mechanism: mechanism, Iterations: pick[int32](g, 4096, 4096, 8192, 16384, 4095, 16385), Salt: []byte("salt"), SaltedPassword: []byte("salted"),
+		})
 	}
 	return req
 }
