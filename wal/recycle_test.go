@@ -376,3 +376,23 @@ func TestTrimmedSlotsAreForgotten(t *testing.T) {
 		t.Errorf("the log kept up to %d slots of a shard without a live entry", most)
 	}
 }
+
+// TestLargeAppendsFindRoom: a log that is mostly dead takes appends of any size, also when
+// its files have reached the budget. A follower that catches up is sent such.
+func TestLargeAppendsFindRoom(t *testing.T) {
+	o := Options{FileBytes: 64 << 10, MaxBytes: 1 << 20}
+	for seed := range uint64(20) {
+		rng, mem := rand.New(rand.NewPCG(seed, 0)), vfs.NewMem(1)
+		l, _ := open(t, mem, o)
+		idle := entry(1, 1, strings.Repeat("k", 1+rng.IntN(40_000)))
+		commit(t, l, &Append{Shard: 2, Entries: []Entry{idle}})
+		for index := uint64(1); index <= 60; index++ {
+			commit(t, l, &Append{Shard: 1, Entries: []Entry{entry(index, 1, strings.Repeat("w", 1+rng.IntN(2*int(o.FileBytes))))}})
+			commit(t, l, &Append{Shard: 1, Snapshot: &SnapshotPointer{Index: index, Term: 1, File: "s.snap", Trimmed: index, TrimmedTerm: 1}})
+			if n, most := diskBytes(t, mem), o.MaxBytes+fileFor(2*o.FileBytes); n > most {
+				t.Fatalf("seed %d: expected at most %d bytes on the disk, found %d", seed, most, n)
+			}
+		}
+		wantPayload(t, l, 2, idle)
+	}
+}

@@ -70,6 +70,7 @@ func (l *Log) makeRoom(need int64, data bool) error {
 	}
 	// What lives in an emptied file goes into the active one, which may fill up,
 	// and so on round the log. After one round nothing more is to be gained.
+	rotated := false
 	for tries := len(l.files) + 2; tries > 0; {
 		switch {
 		case l.active != nil && l.tight():
@@ -80,10 +81,16 @@ func (l *Log) makeRoom(need int64, data bool) error {
 		case l.active != nil && l.active.room() >= need:
 			l.vain = 0
 			return l.dropEmpty()
+		case rotated:
+			// Recycling has written into the file that was opened for the group, and would do
+			// so with each further one. This time the group comes first.
+			l.vain = 0
+			return l.rotate(need)
 		default:
 			if err := l.rotate(need); err != nil {
 				return err
 			}
+			rotated = true
 		}
 	}
 	if l.active.room() >= need {
