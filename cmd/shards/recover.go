@@ -107,7 +107,7 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
-	store, err := storeurl.Open(ctx, c.StoreURL, object.Options{})
+	store, err := storeurl.Open(ctx, c.Store(), object.Options{})
 	if err != nil {
 		return fmt.Errorf("store.url: %w", err)
 	}

@@ -54,7 +54,7 @@ func asksForOffset(kind func(timestamp int64) bool) func(kmsg.Request) bool {
 
 // rules are the differences that may be, each with its reason.
 var rules = []Rule{
-	{Path: whole(`.*ErrorCode`), Keys: []int16{14, 32, 33, 44}, Kafka: whole("23|42"), Thermocline: whole("30|31"), Why: "who may not is not told what else is wrong with his request"},
+	{Path: whole(`.*ErrorCode`), Keys: []int16{0, 14, 32, 33, 44}, Kafka: whole("2|23|42"), Thermocline: whole("29|30|31"), Why: "who may not is not told what else is wrong with his request"},
 	{Path: whole(`.*ErrorCode`), Keys: []int16{44}, Kafka: whole("29|30|31"), Thermocline: whole("42"), Why: "an operation that the protocol does not have is found before anything else"},
 	{Path: whole(`Groups\[.*\]\.ErrorCode`), Keys: []int16{9}, Kafka: whole("-1"), Thermocline: whole("25"), Why: "Kafka fails inside on an epoch without a member id"},
 	{Path: whole(`.*#[0-9]+\](\.Partitions\[[^\]]*\])?`), Keys: []int16{9}, Kafka: whole("is there"), Thermocline: whole(regexp.QuoteMeta(absent)), Why: "an offset that is asked for twice is told once"},
