@@ -81,7 +81,7 @@ func httpRules(b *Broker) *gate.Rules {
 // newStation makes a broker's part in what consoles show. Other brokers are asked over lines.
 func newStation(b *Broker, lines transport.Options) *survey.Station {
 	o := survey.Options{
-		Self: b.id, View: b.view, Replicas: b.replicas, Cold: b.reader, Upkeep: b.upkeep, Lines: lines, Logger: b.log,
+		Self: b.id, View: b.view, Replicas: b.replicas, Cold: b.reader, Store: b.uploads, Upkeep: b.upkeep, Lines: lines, Logger: b.log,
 		Report: func() survey.Report { return report(b) }, Counters: func() survey.Counters { return counters(b) },
 		Listener: func() survey.Listener {
 			first := b.ports[0]

@@ -95,6 +95,11 @@ func (s scene) firstScreen() {
 	s.find("main", "1 topic ")
 	must(s.T, s.page.Reload())
 	s.find("main", "1 topic .*earthquakes")
+
+	s.eval(`() => { document.querySelector('h1').style.color = '#ddd' }`)
+	if !strings.Contains(s.barriers(), "color-contrast") {
+		s.Error("the check of accessibility misses a heading that nobody can read")
+	}
 }
 
 func (s scene) messages() {
@@ -194,6 +199,7 @@ func (s scene) groupReset() {
 	s.click("button", "Choose a group")
 	s.fill("Group", "analysts")
 	s.fill("Its consumers’ client.id", "notebook")
+	s.paste(s.command() + " --dry-run")
 	s.confirm("is rewound")
 	lag(2000)
 	s.find("main", "flights / 0")
@@ -229,7 +235,11 @@ func (s scene) users() {
 	s.click("button", "New ACL")
 	s.fill("Principal", "User:ann")
 	s.fill("Name", "flights")
+	allow := s.command()
 	s.confirm("ACL is added")
+	s.click(`[aria-label="ACLs"] button`, "Delete")
+	s.paste(s.command() + " && " + allow)
+	must(s.T, s.page.Keyboard.Type(input.Escape))
 	s.click("button", "Log out")
 	s.visit("")
 	s.logIn("ann", "password of ann")
@@ -249,8 +259,8 @@ func (s scene) examine(name string) {
 	for _, l := range looks {
 		if s.wear(l); *pictures != "" {
 			s.picture(filepath.Join(*pictures, name+"-"+l.name+".webp"))
-		} else {
-			s.accessible(name + ", " + l.name)
+		} else if found := s.barriers(); found != "" {
+			s.Errorf("%s, %s:\n%s", name, l.name, found)
 		}
 	}
 }
@@ -320,15 +330,11 @@ func (s scene) thingsDie() {
 	must(s.T, s.cluster.RestartBroker(2))
 	s.find(".topline", "All is well.*3 of 3")
 
-	must(s.T, s.kafka.ProduceSync(s.Context(), &kgo.Record{Topic: "departures"}).FirstErr())
-	must(s.T, s.cluster.Store.Kill())
-	s.visit("topics/departures?view=settings")
-	s.click("button", "Upload now")
-	s.confirm("has begun")
+	must(s.T, s.cluster.Store.Pause()) // no request fails, and nobody produces
 	s.visit("")
 	s.find("body", "The object store fails.*No, the store fails")
 	s.examine("outage")
-	must(s.T, s.cluster.RestartStore(s.Context()))
+	must(s.T, s.cluster.Store.Continue())
 
 	must(s.T, s.cluster.Brokers[0].Kill())
 	s.find(".topline", `This broker does not answer.*Brokers\s+–`)

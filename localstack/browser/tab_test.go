@@ -126,8 +126,8 @@ func (b tab) confirm(done string) {
 	b.find("body:not(:has(dialog)) .toast", done)
 }
 
-// accessible holds the page to WCAG 2.1 AA, axe's best practices, and the screen's width.
-func (b tab) accessible(name string) {
+// barriers holds the page to WCAG 2.1 AA, axe's best practices, and the screen's width.
+func (b tab) barriers() string {
 	b.Helper()
 	if b.eval(`() => typeof axe`) == "undefined" {
 		file, err := os.Open("testdata/axe.min.js.gz")
@@ -140,14 +140,11 @@ func (b tab) accessible(name string) {
 		_, err = proto.RuntimeEvaluate{Expression: string(source)}.Call(b.page)
 		must(b.T, err)
 	}
-	found := b.eval(`async () => {
+	return b.eval(`async () => {
 		const { violations } = await axe.run({ resultTypes: ['violations'], preload: false });
 		const wide = document.documentElement.scrollWidth > innerWidth ? ['it is wider than the screen'] : [];
 		return wide.concat(violations.map((v) => v.id + ': ' + v.nodes[0].html + ' ' + v.nodes[0].failureSummary)).join('\n');
 	}`)
-	if found != "" {
-		b.Errorf("%s:\n%s", name, found)
-	}
 }
 
 func (b tab) picture(path string) {

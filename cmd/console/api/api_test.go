@@ -259,7 +259,7 @@ func (r *rig) rights(t *testing.T) {
 			lines, _ := os.ReadFile(filepath.Join(r.dir, node, "audit.log"))
 			log = append(log, lines...)
 		}
-		return expect(regexp.MustCompile(`User:ann.*127.0.0.1.*thermocline-console.*denied`).Match(log) && regexp.MustCompile(`User:admin.*POST /scrub`).Match(log), "the audit log:\n%s", log)
+		return expect(regexp.MustCompile(`User:admin.*127.0.0.1.*thermocline-console.*DeleteTopics.*notes`).Match(log) && regexp.MustCompile(`User:admin.*POST /scrub`).Match(log), "the audit log:\n%s", log)
 	})
 }
 

@@ -104,14 +104,14 @@ func (c *call) listOffsets(places []survey.Place, timestamp int64) (map[int32]in
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = append(req.Topics, topic)
 	resp, err := req.RequestWith(c.ctx, c.kafka())
-	if err != nil {
-		return nil, err
-	}
 	found := map[int32]int64{}
-	for _, t := range resp.Topics {
+	for _, t := range cmp.Or(resp, &kmsg.ListOffsetsResponse{}).Topics {
 		for _, p := range t.Partitions {
 			found[p.Partition], err = p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 		}
+	}
+	if errors.Is(err, kerr.UnknownTopicOrPartition) { // it is so new that another broker has yet to hear of it
+		err = kerr.LeaderNotAvailable
 	}
 	return found, err
 }

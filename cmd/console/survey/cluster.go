@@ -10,6 +10,8 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 )
 
 // Cluster is how everything is.
@@ -173,13 +175,28 @@ type vitals struct {
 	Scrubs  []Scrubbed `json:"scrubs"`
 }
 
-var askVitals = newQuestion("vitals", quick, func(s *Station, _ context.Context, _ struct{}) vitals {
-	return vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs()}
+var askVitals = newQuestion("vitals", slow, func(s *Station, _ context.Context, _ struct{}) vitals {
+	away := s.storeAway.get(probeEvery, s.probeStore)
+	v := vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs()}
+	v.Traffic.StoreFailing = v.Traffic.StoreFailing || away
+	return v
 })
+
+// probeEvery is the least time between two probes of the store.
+const probeEvery = 5 * time.Second
+
+// probeStore tells whether the store is away. Counters do not, of one that hangs or has
+// nothing to do.
+func (s *Station) probeStore() bool {
+	ctx, cancel := context.WithTimeout(s.ctx, lookUpFor)
+	defer cancel()
+	_, err := s.o.Store.Head(ctx, format.MarkerKey)
+	return err != nil && !object.Expected(err)
+}
 
 // Cluster asks all brokers how they are. The answer is shared, and a second old at most.
 func (s *Station) Cluster() *Cluster {
-	return s.cluster.get(func() *Cluster {
+	return s.cluster.get(recentFor, func() *Cluster {
 		told, silent := askVitals.askAll(s.ctx, s, struct{}{})
 		c := assemble(s.o.View.Cluster(), s.o.View.Cuts(), told, silent)
 		for _, f := range controller.Moving(s.o.View.Cluster(), s.o.View.Topics()) {

@@ -58,7 +58,7 @@ func (c *Cluster) judge() {
 	c.judgeMoves()
 	order := []string{Critical, Warning, Notice}
 	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return slices.Index(order, a.Level) - slices.Index(order, b.Level) })
-	c.Health = Finding{Level: OK, What: "All is well: every replica keeps up, and nothing holds up the object store."}
+	c.Health = Finding{Level: OK, What: "All is well: every replica keeps up, and the object store answers."}
 	if len(c.Findings) > 0 {
 		c.Health = c.Findings[0]
 	}

@@ -21,8 +21,9 @@ import (
 const (
 	// slotRecords bounds the records of a coordinator slot that one measurement reads.
 	slotRecords = 20_000
-	// lagShare: measuring takes one part in so many of one processor's time at most.
-	lagShare = 200
+	// pausePerOffset is some hundred times what measuring one takes: beyond 25,000 of them,
+	// measurements get rarer.
+	pausePerOffset = 200 * time.Microsecond
 	// lagFile is in the data directory, and written every saveEvery and at a stop.
 	lagFile   = "lag-history"
 	saveEvery = 5 * time.Minute
@@ -99,10 +100,9 @@ func (k *lagKeeper) note(now time.Time, bySlot map[uint32][]Lag) {
 func (s *Station) keepLags() {
 	defer s.lags.save(s.o.Dir, s.o.Logger)
 	for saved, pause := time.Now(), beat; s.pause(pause); {
-		began := time.Now()
-		lags, waited := s.measureLags()
-		s.lags.note(began, lags)
-		pause = min(max(lag.Step/2, lagShare*(time.Since(began)-waited)), saveEvery)
+		lags, offsets := s.measureLags()
+		s.lags.note(time.Now(), lags)
+		pause = max(lag.Step/2, time.Duration(offsets)*pausePerOffset)
 		if time.Since(saved) > saveEvery {
 			s.lags.save(s.o.Dir, s.o.Logger)
 			saved = time.Now()
@@ -129,10 +129,10 @@ func (s *Station) eachPosition(fn func(slot uint32, p group.Position)) {
 	}
 }
 
-// boundsRead finds the bounds of the partitions that groups read: other brokers are asked,
-// and waited for, only about those of which there is no copy here.
-func (s *Station) boundsRead() (bounds map[Place]*Bounds, waited time.Duration) {
-	bounds = map[Place]*Bounds{}
+// boundsRead finds the bounds of the partitions that groups read: other brokers are asked
+// only about those of which there is no copy here.
+func (s *Station) boundsRead() map[Place]*Bounds {
+	bounds := map[Place]*Bounds{}
 	var elsewhere []Place
 	s.eachPosition(func(_ uint32, p group.Position) {
 		at := Place{Topic: p.Topic, Partition: p.Partition}
@@ -145,18 +145,18 @@ func (s *Station) boundsRead() (bounds map[Place]*Bounds, waited time.Duration) 
 			bounds[at], elsewhere = nil, append(elsewhere, at)
 		}
 	})
-	began := time.Now()
 	for i, b := range s.Bounds(s.ctx, elsewhere) {
 		bounds[elsewhere[i]] = &b
 	}
-	return bounds, time.Since(began)
+	return bounds
 }
 
 // measureLags leaves out a lag of which a part is unknown: it would look like progress.
-func (s *Station) measureLags() (bySlot map[uint32][]Lag, waited time.Duration) {
-	bounds, waited := s.boundsRead()
+func (s *Station) measureLags() (bySlot map[uint32][]Lag, offsets int) {
+	bounds := s.boundsRead()
 	bySlot, index := map[uint32][]Lag{}, map[lag.Key]int{}
 	s.eachPosition(func(slot uint32, p group.Position) {
+		offsets++
 		key := lag.Key{Group: p.Group, Topic: p.Topic}
 		if _, ok := index[key]; !ok {
 			if len(bySlot[slot]) == lag.MaxSeries {
@@ -177,7 +177,7 @@ func (s *Station) measureLags() (bySlot map[uint32][]Lag, waited time.Duration) 
 	for slot, lags := range bySlot {
 		bySlot[slot] = slices.DeleteFunc(lags, func(l Lag) bool { return l.partial })
 	}
-	return bySlot, waited
+	return bySlot, offsets
 }
 
 var askLags = newQuestion("lags", quick, func(s *Station, _ context.Context, _ struct{}) map[uint32][]Lag {
@@ -198,7 +198,7 @@ var askLags = newQuestion("lags", quick, func(s *Station, _ context.Context, _ s
 // Lags are those of all groups as they were last measured, the largest first. The answer
 // is shared.
 func (s *Station) Lags() []Lag {
-	return s.behind.get(func() (all []Lag) {
+	return s.behind.get(recentFor, func() (all []Lag) {
 		told, _ := askLags.askAll(s.ctx, s, struct{}{})
 		for _, lags := range union(told) {
 			all = append(all, lags...)

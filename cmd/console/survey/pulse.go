@@ -55,7 +55,7 @@ type traffic struct {
 	Now   Flow        `json:"now"`
 	Beats []Flow      `json:"beats"` // the newest first
 	Store []Operation `json:"store"`
-	// StoreFailing: most of the requests of the last seconds have failed.
+	// StoreFailing: most of the requests of the last seconds have failed, or a probe has.
 	StoreFailing bool `json:"store_failing"`
 }
 

@@ -57,7 +57,7 @@ var askSizes = newQuestion("sizes", quick, func(s *Station, _ context.Context, _
 
 // Sizes tells what each topic holds. The answer is shared, and a second old at most.
 func (s *Station) Sizes() map[string]Size {
-	return s.sizes.get(func() map[string]Size {
+	return s.sizes.get(recentFor, func() map[string]Size {
 		told, _ := askSizes.askAll(s.ctx, s, struct{}{})
 		all := map[string]Size{}
 		for _, topics := range union(told) {

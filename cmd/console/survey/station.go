@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/replica"
 	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 	"thermocline/wal/transport"
 )
 
@@ -21,7 +22,9 @@ type Options struct {
 	View     *metadata.View
 	Replicas *replica.Replicas
 	Cold     *index.Reader
-	Upkeep   *upkeep.Upkeep
+	// Store is asked for a sign of life while somebody looks.
+	Store  object.Store
+	Upkeep *upkeep.Upkeep
 	// Lines are how other brokers are dialled.
 	Lines transport.Options
 	// Listener, Report and Counters describe the broker, and ServeKafka takes over a
@@ -41,13 +44,14 @@ type Station struct {
 	ctx     context.Context // the broker's
 	running chan struct{}   // closed by Run
 
-	pulse   pulse
-	lags    lagKeeper
-	growth  growth
-	stamps  stamps
-	cluster recent[*Cluster]
-	sizes   recent[map[string]Size]
-	behind  recent[[]Lag]
+	pulse     pulse
+	lags      lagKeeper
+	growth    growth
+	stamps    stamps
+	storeAway recent[bool]
+	cluster   recent[*Cluster]
+	sizes     recent[map[string]Size]
+	behind    recent[[]Lag]
 }
 
 // New makes a station that works until ctx ends.
@@ -115,10 +119,10 @@ type recent[T any] struct {
 	value T
 }
 
-func (r *recent[T]) get(anew func() T) T {
+func (r *recent[T]) get(keep time.Duration, anew func() T) T {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.at) > recentFor {
+	if time.Since(r.at) > keep {
 		r.value = anew()
 		r.at = time.Now()
 	}

@@ -22,8 +22,8 @@ const (
 	// quick bounds the wait for what a broker has in memory, and slow for what it looks
 	// up in the store; it gives that up after lookUpFor, and answers with what it has.
 	quick     = 3 * time.Second
-	slow      = 8 * time.Second
-	lookUpFor = 4 * time.Second
+	slow      = 5 * time.Second
+	lookUpFor = 2 * time.Second
 
 	kafkaTunnel = "kafka"
 )

@@ -43,15 +43,15 @@ const OPERATIONS = choices('READ', 'WRITE', 'DESCRIBE', 'CREATE', 'DELETE', 'ALT
 const resource = (a) => (a.resource === 'CLUSTER' ? 'the cluster' : html`${words(a.resource)}${a.pattern === 'PREFIXED' && 's that begin with'} <code>${a.name}</code>`);
 
 function useACLCommand(verb, a) {
-  const flag = (name) => `--${words(name).replaceAll(' ', '-')}`;
-  return useCommands().apache('kafka-acls.sh', verb, `${flag(a.permission)}-principal`, a.principal, a.host !== '*' && [`${flag(a.permission)}-host`, a.host],
-    '--operation', a.operation.replaceAll('_', ''), flag(a.resource), a.resource !== 'CLUSTER' && (a.name || 'NAME'), a.pattern === 'PREFIXED' && ['--resource-pattern-type', 'prefixed']);
+  const dashed = (name) => words(name).replaceAll(' ', '-');
+  const name = a.resource !== 'CLUSTER' && (a.name || 'NAME') + (a.pattern === 'PREFIXED' ? '*' : '');
+  return useCommands().kafka('acl', verb, a.principal, dashed(a.operation), `--${dashed(a.resource)}`, name, (a.host !== '*' || verb === 'delete') && ['--host', a.host]);
 }
 
 function NewACL({ close }) {
   const [form, bind] = useForm({ principal: 'User:', host: '*', permission: 'ALLOW', operation: 'READ', resource: 'TOPIC', pattern: 'LITERAL', name: '' });
   const body = form.resource === 'CLUSTER' ? { ...form, pattern: 'LITERAL', name: 'kafka-cluster' } : form;
-  return html`<${Dialog} title="New ACL" verb="Add" done="The ACL is added." close=${close} command=${useACLCommand('--add', body)} run=${() => api('POST', 'acls', { body })}>
+  return html`<${Dialog} title="New ACL" verb="Add" done="The ACL is added." close=${close} command=${useACLCommand(words(body.permission), body)} run=${() => api('POST', 'acls', { body })}>
     <div class="fields">
       <${Field} label="Principal" required pattern=".+:.+" title="Like User:alice" ...${bind('principal')} />
       <${Field} label="Permission" options=${choices('ALLOW', 'DENY')} ...${bind('permission')} />
@@ -68,7 +68,7 @@ function NewACL({ close }) {
 }
 
 const DeleteACL = ({ acl, close }) => html`<${Dialog} title="Delete this ACL" verb="Delete" danger done="The ACL is deleted." close=${close}
-    command=${useACLCommand('--remove', acl)} run=${() => api('POST', 'acls/delete', { body: acl })}>
+    command=${useACLCommand('delete', acl)} run=${() => api('POST', 'acls/delete', { body: acl })}>
   <p>${acl.principal}: ${words(acl.permission)} ${words(acl.operation)} on ${resource(acl)}.</p>
 <//>`;
 
@@ -92,7 +92,7 @@ function ACLs({ params, disabled }) {
 }
 
 export const useLimitCommand = ({ client_id, bytes_per_second: rate }) =>
-  useCommands().apache('kafka-configs.sh', '--alter', '--client', client_id, rate ? ['--add-config', `consumer_byte_rate=${rate}`] : ['--delete-config', 'consumer_byte_rate']);
+  useCommands().kafka('quota', rate ? 'set' : 'delete', `client-id=${client_id}`, `consumer_byte_rate${rate ? `=${rate}` : ''}`);
 
 function Lift({ client, close }) {
   const body = { client_id: client, bytes_per_second: 0 };

@@ -17,7 +17,7 @@ export function Groups({ params }) {
     <${Card} aside=${html`<${Find} what="a group" params=${params} /><small>${list.data && plural(list.data.total, 'group')}</small>`}>
       <${Loaded} from=${list}>${({ groups, total, partial }) => html`
         ${partial && html`<${Finding} of=${{ level: 'warning', what: 'A broker has not answered: its groups are missing here.' }} />`}
-        <${Table} label="Groups" rows=${groups} id=${(g) => g.name} empty=${empty} columns=${[
+        <${Table} label="Groups" rows=${groups} id=${(g) => g.name} empty=${!partial && empty} columns=${[
           ['Group', (g) => groupLink(g.name)],
           ['State', state],
           ['Protocol', (g) => g.type, 'wide'],
@@ -53,7 +53,7 @@ export function Group({ name, params }) {
       <${Action} label="Reset offsets" kind="primary" dialog=${Reset} group=${name} topic=${group.data?.lags[0]?.topic} disabled=${!group.data} />
     <//>
     <${Loaded} from=${group}>${(g) => html`
-      <${Card}><${Figures} of=${[['State', g.state], ['Protocol', g.type], ['Members', count(g.total_members)], ['Lag in records', count(g.records)], ['Lag in time', span(oldest(g))]]} /><//>
+      <${Card}><${Figures} of=${[['State', g.state], ['Protocol', g.type], ['Members', count(g.total_members)], ['Lag in records', count(g.lags.length ? g.records : null)], ['Lag in time', span(oldest(g))]]} /><//>
       <${Card} title="Lag" aside=${html`<${Choice} label="Of the last" options=${{ 30: '30 min', 360: '6 h', 1440: '24 h' }} value=${minutes} set=${(m) => setParams({ minutes: m })} />`}>
         <${History} group=${g} minutes=${minutes} />
       <//>

@@ -1,6 +1,6 @@
 // The first screen: is it safe, is it keeping up, where is my data?
 import { Acks, Traffic } from '../chart.js';
-import { bytes, plural, span, sum } from '../format.js';
+import { bytes, plural, span } from '../format.js';
 import { Bar, Card, Finding, groupLink, html, Key, Loaded, Title, topicLink } from '../parts.js';
 import { link, useAPI, useShared } from '../state.js';
 import { rehearsal } from './store.js';
@@ -37,12 +37,12 @@ function KeepingUp({ cluster }) {
     <p class="answer">${answer}</p>
     <p class="soft">${worst
       ? html`Furthest behind is ${groupLink(worst.group)} in ${topicLink(worst.topic)}, by ${plural(worst.records, 'record')}${worst.seconds ? ` or ${span(worst.seconds)}` : ''}.`
-      : data && (sum(data.groups, (g) => g.lags.length) ? 'No group is behind.' : 'No group has committed an offset.')}</p>
+      : data && 'No group is known to be behind.'}</p>
   <//>`;
 }
 
-const Where = ({ topics }) => html`<${Card} title="Where is my data?">${topics && html`
-  <p class="answer">${bytes(topics.sum.cold_bytes + topics.sum.hot_bytes)} in ${plural(topics.total, 'topic')}</p>
+const Where = ({ topics, cluster }) => html`<${Card} title="Where is my data?">${topics && html`
+  <p class="answer">${cluster.restore.untold_shards > 0 && 'At least '}${bytes(topics.sum.cold_bytes + topics.sum.hot_bytes)} in ${plural(topics.total, 'topic')}</p>
   <${Bar} parts=${[['cold', topics.sum.cold_bytes], ['hot', topics.sum.hot_bytes]]} />
   <div class="row legend">
     <${Key} kind="cold">Store <b>${bytes(topics.sum.cold_bytes)}</b><//>
@@ -58,7 +58,7 @@ export function Overview() {
       ${cluster.findings.length > 1 && html`<${Card} title="What needs attention">
         ${cluster.findings.map((f) => html`<${Finding} of=${f}><a href=${link(f.about)}>Details</a><//>`)}
       <//>`}
-      <div class="columns questions"><${Safe} cluster=${cluster} /><${KeepingUp} cluster=${cluster} /><${Where} topics=${topics.data} /></div>
+      <div class="columns questions"><${Safe} cluster=${cluster} /><${KeepingUp} cluster=${cluster} /><${Where} cluster=${cluster} topics=${topics.data} /></div>
       <div class="columns">
         <${Card} title="Traffic"><${Traffic} cluster=${cluster} /><//>
         <${Card} title="Time to acknowledge"><${Acks} cluster=${cluster} /><//>

@@ -16,9 +16,9 @@ export function TopicTable({ topics, to = 'topics', sort, find }) {
   return html`<${Table} label="Topics" rows=${topics} id=${(t) => t.name} sort=${sort} empty=${empty} columns=${[
     ['Topic', name, '', 'name'],
     ['Partitions', (t) => count(t.partitions), 'number wide', 'partitions'],
-    ['Records', (t) => count(t.records), 'number wide'],
+    ['Records', (t) => count(t.told_partitions ? t.records : null), 'number wide'],
     ['Per second', (t) => compact(t.records_per_second), 'number wide', 'rate'],
-    ['Size', (t) => html`<${Layers} size=${t} of=${largest} />`, '', 'size'],
+    ['Size', (t) => (t.told_partitions ? html`<${Layers} size=${t} of=${largest} />` : NONE), '', 'size'],
     ['Groups', (t) => (t.groups ? readers(t) : html`<small>${NONE}</small>`), 'wide', 'lag'],
   ]} />`;
 }
@@ -67,7 +67,7 @@ export function Topic({ name, params }) {
     <//>
     <${Loaded} from=${topic}>${(t) => html`
       <${Card}><${Figures} of=${[
-        ['Partitions', count(t.partitions)],
+        ['Partitions', count(t.partitions), t.told_partitions < t.partitions && `figures of ${t.told_partitions} only`],
         ['Records', count(t.records)],
         ['Per second', compact(t.records_per_second)],
         ['Cold', bytes(t.cold_bytes)],
@@ -109,7 +109,7 @@ function Delete({ topic, close }) {
   const [{ name }, bind] = useForm({});
   return html`<${Dialog} title="Delete ${topic.name}" verb="Delete" danger ready=${name === topic.name} done="${topic.name} is deleted." close=${close}
       command=${useCommands().kafka('topic', 'delete', topic.name)} run=${() => api('DELETE', path`topics/${topic.name}`).then(() => go('topics'))}>
-    <p>This deletes ${plural(topic.records, 'record')}, and the offsets of ${plural(topic.groups, 'group')}.</p>
+    <p>This deletes all its records${topic.told_partitions === topic.partitions && ` (${count(topic.records)})`}, and every group’s offsets in it.</p>
     <${Field} label="Type its name to confirm" ...${bind('name')} />
   <//>`;
 }
