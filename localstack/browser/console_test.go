@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/go-rod/rod/lib/input"
+	"github.com/go-rod/rod/lib/proto"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -105,7 +106,7 @@ func (s scene) firstScreen() {
 func (s scene) messages() {
 	s.visit("topics/flights")
 	s.find(".axis", "2001-01-01.*2001-03-31")
-	s.click(".waterline", "") // in the middle of the quarter
+	must(s.T, s.find(".waterline", "").Click(proto.InputMouseButtonLeft, 1)) // in the middle of the quarter
 	s.find(".heading + .message", `^2001-02-1\d \S+\s+0 ·`)
 
 	s.fill("Time (UTC)", "2001-03-01T00:00")

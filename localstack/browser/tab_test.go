@@ -102,9 +102,11 @@ func (b tab) find(selector, text string) *rod.Element {
 	return found
 }
 
+// click uses no mouse: on a live page, things move between aiming and pressing.
 func (b tab) click(selector, text string) {
 	b.Helper()
-	must(b.T, b.find(selector, text).Click(proto.InputMouseButtonLeft, 1))
+	_, err := b.find(selector+":not(:disabled)", text).Eval(`() => this.click()`)
+	must(b.T, err)
 }
 
 // fill sets the field that has a label.
@@ -122,7 +124,7 @@ func (b tab) command() string {
 // confirm submits the open dialog, and waits for the word that it is done.
 func (b tab) confirm(done string) {
 	b.Helper()
-	b.click("dialog .end :last-child:enabled", "")
+	b.click("dialog .end :last-child", "")
 	b.find("body:not(:has(dialog)) .toast", done)
 }
 

@@ -101,7 +101,7 @@ func (c *Caller) May(op acl.Operation, on acl.Resource) bool {
 func (c *Caller) Lacks(need Need) error {
 	switch {
 	case c.ReadOnly && (need == Change || need == Administer):
-		return Refuse(http.StatusForbidden, "this cluster has no users, so that it is read-only from other machines: do this on the broker's machine, or add a user with `thermocline user add`")
+		return Refuse(http.StatusForbidden, "this cluster has no users, so it is read-only beyond loopback: ask at 127.0.0.1 on the broker's machine, or add a user with `thermocline user add`")
 	case (need == Watch || need == Scrape) && !c.May(acl.Describe, acl.Cluster):
 		return Refuse(http.StatusForbidden, "%s needs an ACL that allows Describe on the cluster", c.Principal)
 	case need == Administer && !c.May(acl.Alter, acl.Cluster):

@@ -152,7 +152,7 @@ func (c *Cluster) judgeStore() {
 		}
 	}
 	c.find(level, "store", fmt.Sprintf("the object store fails for %s: %s", named("broker", c.Store.FailsFor), room),
-		fmt.Sprintf("Bring back %s; uploads go on by themselves. `thermocline store check` says what is wrong with it.", c.Store.URL))
+		"Bring it back: `thermocline store check` says what is wrong.")
 }
 
 func (c *Cluster) judgeBroker(b *Broker) {

@@ -36,7 +36,7 @@ export function Configs({ of, own, command, params }) {
   return html`<${Card} aside=${html`<${Find} what="a setting" params=${params} />`}>
     <${Loaded} from=${useAPI(of, { every: 15_000 })}>${({ configs }) => html`
       <${Table} label="Settings" rows=${chosen(configs)} id=${(c) => c.name} empty="No setting has that in its name." columns=${[
-        ['Setting', (c) => html`<span class="name">${c.name}</span><small class="about wide">${c.about}</small>`],
+        ['Setting', (c) => html`<span class="name">${c.name.split(/(?<=\.)/).map((part) => [part, html`<wbr />`])}</span><small class="about wide">${c.about}</small>`],
         ['Value', (c) => html`<code>${c.value || NONE}</code> <small>${meaning(c.name, c.value)}</small>`],
         ['Set for', (c) => (SOURCES[c.source] ? html`<${Badge} level=${c.source === own ? 'notice' : ''}>${SOURCES[c.source]}<//>` : html`<small>default</small>`), 'wide'],
         ['', (c) => !c.read_only && html`${c.source === own && change(c, 'Reset', true)}${change(c, 'Change')}`, 'number'],
