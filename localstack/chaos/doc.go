@@ -18,5 +18,5 @@
 // The seed decides the schedule, not how the processes interleave: it makes a failure
 // likely again, not certain. So a run leaves in its folder timeline.log, the processes'
 // logs, history.json with every call, the bucket and, if it has failed, the brokers'
-// write-ahead logs and goroutines.
+// write-ahead logs, status and metrics.
 package chaos

@@ -236,7 +236,7 @@ func (w *World) Preserve() {
 	for _, b := range w.members {
 		base := string(w.volume(b))
 		err := os.CopyFS(base+".wal", os.DirFS(filepath.Join(w.DataDir(b), "wal")))
-		for suffix, page := range map[string]string{".status": "/status", ".goroutines": "/debug/pprof/goroutine?debug=1"} {
+		for suffix, page := range map[string]string{".status": "/status", ".metrics": "/metrics"} {
 			_, body, unanswered := faults.Get(w.HTTP(b) + page)
 			err = errors.Join(err, unanswered, os.WriteFile(base+suffix, []byte(body), 0o644))
 		}
