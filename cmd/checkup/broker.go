@@ -63,6 +63,9 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
 		return []Finding{Found("broker", Warning, "%s does not tell how it is: %s", at, resp.Status).Do("log in as a user who may describe the cluster: --command-config, or --user and --password-file")}, nil
 	}
+	if resp.StatusCode == http.StatusServiceUnavailable {
+		return []Finding{Found("broker", Problem, "the process at %s runs, but its broker has not started", at).Do("its log says what it waits for, and so does its /readyz when asked over loopback")}, nil
+	}
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, statusMax))
 	all := make([]broker.Status, 1) // thermocline dev has several
 	if err != nil || json.Unmarshal(raw, &all[0]) != nil && json.Unmarshal(raw, &all) != nil || len(all) == 0 || all[0].Ready == "" {

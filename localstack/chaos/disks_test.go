@@ -102,14 +102,18 @@ func (p *patient) read(opts ...kgo.Opt) {
 // doctor asks, with a running broker's own flags, until it says all of that.
 func (p *patient) doctor(broker int, says ...string) {
 	p.t.Helper()
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", p.Brokers[broker].PID()))
-	must(p.t, err)
-	environment, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.Brokers[broker].PID()))
-	must(p.t, err)
-	words := func(b []byte) []string { return strings.Split(strings.TrimRight(string(b), "\x00"), "\x00") }
+	words := func(of string) []string {
+		raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.Brokers[broker].PID(), of))
+		must(p.t, err)
+		return strings.Split(strings.TrimRight(string(raw), "\x00"), "\x00")
+	}
 	var said string
 	must(p.t, faults.Until(p.ctx, "the doctor explains it", func() error {
-		said, _ = processes.Command(p.t.Context(), "env", slices.Concat(words(environment), []string{binary, "doctor"}, words(line)[2:])...)
+		line := words("cmdline")
+		if len(line) < 2 {
+			return errors.New("the process is in the middle of an exec")
+		}
+		said, _ = processes.Command(p.t.Context(), "env", slices.Concat(words("environ"), []string{binary, "doctor"}, line[2:])...)
 		for _, text := range says {
 			if !strings.Contains(said, text) {
 				return fmt.Errorf("expected %q in\n%s", text, said)
@@ -118,6 +122,20 @@ func (p *patient) doctor(broker int, says ...string) {
 		return nil
 	}))
 	p.t.Log("\n" + said)
+}
+
+// logged waits until the last line of a broker's log says why it cannot start: before that it
+// knows no users, and tells other machines nothing.
+func (p *patient) logged(broker int, why unix.Errno) {
+	p.t.Helper()
+	must(p.t, faults.Until(p.ctx, "the log says why", func() error {
+		raw, err := os.ReadFile(p.Brokers[broker].LogFile)
+		lines := strings.Split(strings.TrimSpace(string(raw)), "\n")
+		if last := lines[len(lines)-1]; !strings.Contains(last, why.Error()+": this broker starts anew") {
+			return errors.Join(err, errors.New(last))
+		}
+		return nil
+	}))
 }
 
 func (p *patient) oneFull() {
@@ -153,7 +171,8 @@ func (p *patient) allFull() {
 
 func (p *patient) readOnly() {
 	must(p.t, errors.Join(p.Brokers[1].Stop(), p.volume(1).Protect(), p.RestartBroker(1)))
-	p.doctor(1, "mount it read-write", "all checksums hold", "this broker starts anew")
+	p.doctor(1, "mount it read-write", "all checksums hold", "has not started")
+	p.logged(1, unix.EROFS)
 	must(p.t, errors.Join(p.write(), p.volume(1).Free()))
 }
 
@@ -171,7 +190,8 @@ func (p *patient) unreadable() {
 	disk.Set(hosts.DiskFault{Of: hosts.Reads, Err: unix.EIO})
 	defer disk.Set(hosts.DiskFault{})
 	must(p.t, errors.Join(p.RestartBroker(2), p.write()))
-	p.doctor(2, unix.EIO.Error(), "this broker starts anew")
+	p.doctor(2, "has not started")
+	p.logged(2, unix.EIO)
 }
 
 func (p *patient) files(broker int, pattern string) []string {
