@@ -218,7 +218,7 @@ func closing(err *error, close func() error) {
 // of the embedded one.
 func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) error {
 	endpoints := c.EtcdEndpoints
-	if len(endpoints) == 0 && c.Role == config.Reader {
+	if len(endpoints) == 0 && !runsMember(&c) {
 		var err error
 		if endpoints, err = p.endpointsOf(ctx, c, log); err != nil {
 			return err
@@ -241,8 +241,16 @@ func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.D
 	return nil
 }
 
-// endpointsOf asks the brokers that etcd is embedded in where its clients connect: a
-// reader has no member of its own. It asks until one answers.
+// runsMember tells whether a broker has a member of the embedded etcd. Readers have none, nor
+// have brokers that were added later. One that had one does not drop it for a mistyped list.
+func runsMember(c *config.Config) bool {
+	members, _ := c.InitialCluster() // which is valid
+	_, missing := os.Stat(filepath.Join(c.DataDir, "etcd"))
+	return c.Role != config.Reader && (missing == nil || slices.ContainsFunc(members, func(m config.Member) bool { return m.Node == c.NodeID }))
+}
+
+// endpointsOf asks the brokers that etcd is embedded in where its clients connect, until
+// one answers.
 func (p *parts) endpointsOf(ctx context.Context, c config.Config, log *slog.Logger) ([]string, error) {
 	members, err := c.InitialCluster()
 	if err != nil {
@@ -260,7 +268,7 @@ func (p *parts) endpointsOf(ctx context.Context, c config.Config, log *slog.Logg
 			return endpoints, errors.Join(err, ctx.Err())
 		}
 		if now := time.Now(); !now.Before(next) {
-			log.Info("waiting for the embedded etcd of the brokers with shards", "error", err)
+			log.Info("waiting for the embedded etcd of the brokers in etcd.initial.cluster, which this one is not among", "error", err)
 			next = now.Add(waitingEvery)
 		}
 		select {
