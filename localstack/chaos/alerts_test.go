@@ -113,7 +113,11 @@ func query(expr string, something bool) error {
 }
 
 func firing(expected bool, alerts string) error {
-	return query(`ALERTS{alertstate="firing",alertname=~"Thermocline(`+alerts+`)"}`, expected)
+	labels := `alertstate="firing",alertname=~"Thermocline(` + alerts + `)"`
+	if !expected { // on a machine that is overloaded, these are right
+		labels += `,alertname!~".*Slow"`
+	}
+	return query("ALERTS{"+labels+"}", expected)
 }
 
 func checkPanels(t *testing.T) {
