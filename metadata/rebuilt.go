@@ -35,12 +35,28 @@ func SignAllOff(ctx context.Context, s Store) error {
 	return commitAll(ctx, s, writes)
 }
 
-// TakeRows brings a store that no broker uses to RestoredRows and their snapshots. Its
-// brokers and shards stay.
-func TakeRows(ctx context.Context, s Store, rows []Row, snapshots []SnapshotPointer) error {
-	writes, err := foundingWrites(ctx, s, rows, snapshots)
+// TakeCut brings a store that no broker uses to the rows and snapshots of a later cut, and
+// returns once its view has them. Brokers and shards are taken too: those of the cut may
+// still run. Cuts.Newest says from then on that the store is not behind that cut.
+func TakeCut(ctx context.Context, s Store, view *View, number uint64, rows []Row, snapshots []SnapshotPointer) error {
+	taken := RestoredRows(rows, view.Cluster().Info, nil, nil)
+	for _, r := range rows {
+		if kind := kindOf(r.Key); kind == prefixBrokers || kind == prefixShards {
+			taken = append(taken, r)
+		}
+	}
+	writes, err := foundingWrites(ctx, s, taken, snapshots)
 	if err != nil {
 		return err
 	}
-	return commitAll(ctx, s, writes)
+	cuts := *view.Cuts()
+	cuts.Newest = number
+	if err := commitAll(ctx, s, append(writes, Write{Key: keyCuts, Value: encodeCuts(&cuts)})); err != nil {
+		return err
+	}
+	last, err := s.Get(ctx, keyCuts)
+	if err != nil {
+		return err
+	}
+	return view.Wait(ctx, last.Modified)
 }

@@ -64,8 +64,10 @@ func newReport(p *survivor.Plan) *report {
 	})
 	for _, row := range p.Elsewhere {
 		one := elsewhere{Shard: row.ID}
-		for _, m := range row.Replicas {
-			one.Brokers = append(one.Brokers, int32(m.Broker))
+		for _, m := range slices.Concat(row.Replicas, row.Target()) {
+			if !slices.Contains(one.Brokers, int32(m.Broker)) {
+				one.Brokers = append(one.Brokers, int32(m.Broker))
+			}
 		}
 		r.Elsewhere = append(r.Elsewhere, one)
 	}
@@ -74,7 +76,7 @@ func newReport(p *survivor.Plan) *report {
 
 func (r *report) table(out io.Writer) error {
 	for _, e := range r.Elsewhere {
-		fmt.Fprintf(out, "Shard %d has no majority, and no replica here: run this also on the one that is left of brokers %s.\n", e.Shard, cli.JoinInts(e.Brokers))
+		fmt.Fprintf(out, "Shard %d has no majority, and no complete replica here: once this broker runs again, do the same on one that is left of brokers %s.\n", e.Shard, cli.JoinInts(e.Brokers))
 	}
 	if len(r.Shards) == 0 {
 		_, err := fmt.Fprintln(out, "No shard of this broker has lost its majority.")

@@ -321,6 +321,24 @@ func (m Moves) Any() bool {
 	return m.s.applied.moves.used
 }
 
+// AdoptedMore tells whether a move has arrived here of which another state of the same shard
+// knows nothing.
+func (m Moves) AdoptedMore(than Moves) bool {
+	theirs := than.took()
+	for source, number := range m.took() {
+		if number > theirs[source] {
+			return true
+		}
+	}
+	return false
+}
+
+func (m Moves) took() map[uint32]uint64 {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	return m.s.applied.moves.took
+}
+
 // Moving tells whether a partition is leaving or arriving, or has gone.
 func (m Moves) Moving(k Key) bool {
 	m.s.mu.RLock()

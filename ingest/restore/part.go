@@ -31,14 +31,15 @@ func LookAtShard(ctx context.Context, o Options, cluster string, id uint32, term
 	return p.load(ctx, &o, id, func(uint64) uint64 { return term })
 }
 
-// CatchUp gives a metadata store that is at a revision the rows of the newest cut, if that
-// is of a later one. It returns the later of the two.
-func CatchUp(ctx context.Context, o Options, meta metadata.Store, info metadata.ClusterInfo, revision int64) (int64, error) {
+// CatchUp gives a metadata store and its view the rows of the newest cut, if that is of a
+// later revision. It returns the later of the two.
+func CatchUp(ctx context.Context, o Options, meta metadata.Store, view *metadata.View) (int64, error) {
+	info, revision := view.Cluster().Info, view.Revision()
 	p, err := newestPlan(ctx, &o, info.ID)
-	// The cut that a cluster was founded from has the revision of another store.
-	if err != nil || p.Cut.Revision <= revision || p.Cut.Number <= info.Restored.Cut {
+	// A cut that the store was founded from, or has taken, has the revision of another store.
+	if err != nil || p.Cut.Revision <= revision || p.Cut.Number <= max(info.Restored.Cut, view.Cuts().Newest) {
 		return revision, err
 	}
-	o.Say("the bucket has later metadata than this broker: topics and settings are taken from cut %d", p.Cut.Number)
-	return p.Cut.Revision, metadata.TakeRows(ctx, meta, metadata.RestoredRows(cutRows(p.Cut), info, nil, nil), pointers(p.Cut))
+	o.Say("the bucket has later metadata than this broker: topics, settings and the places of shards are those of cut %d", p.Cut.Number)
+	return p.Cut.Revision, metadata.TakeCut(ctx, meta, view, p.Cut.Number, cutRows(p.Cut), pointers(p.Cut))
 }

@@ -1,8 +1,9 @@
 // Package survivor rebuilds shards that have lost their majority for good, from the one
 // replica that a stopped broker has of each (`thermocline shard recover`).
 //
-// Look changes nothing. It finds the shards, replays their logs, and reads the records of
-// their in-sync sets (package insync). Carry then takes three steps, each for all shards:
+// Look changes nothing that lasts. It finds the shards, by the bucket's newest cut if a
+// re-formed etcd is behind that, replays their logs, and reads the records of their in-sync
+// sets (package insync). Carry then takes three steps, each for all shards:
 //
 //  1. It claims the shard, which fences its former leaders, and reads the record in force
 //     again. Only now is the proof final.

@@ -30,8 +30,8 @@ type Options struct {
 	Store    object.Store
 	Metadata metadata.Store
 	View     *metadata.View
-	// Reformed: Metadata is what this broker's member of the embedded etcd had, which may
-	// be behind the bucket and the shards.
+	// Reformed: Metadata is a copy of what this broker's member of the embedded etcd had,
+	// which may be behind the bucket and the shards.
 	Reformed bool
 	// Answers tells whether another broker runs.
 	Answers func(*metadata.Broker) bool
@@ -43,10 +43,13 @@ type Options struct {
 type Plan struct {
 	// Shards have lost their majority, and have a replica here.
 	Shards []*Shard
-	// Elsewhere have lost it too, and have none.
+	// Elsewhere have lost it too, and have none, or a better one on a broker that runs.
 	Elsewhere []*metadata.Shard
 
-	o Options
+	o       Options
+	running map[metadata.ReplicaID]bool
+	// known is the revision of the former store up to which a re-formed one has all.
+	known int64
 }
 
 // Shard is one shard as it will be.
@@ -73,36 +76,65 @@ func (p *Plan) Proven() bool {
 	return !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.Doubt != "" })
 }
 
-// Look finds out what can be rebuilt, and changes nothing. insync.ErrRebuilt: another
-// survivor was first.
-func Look(ctx context.Context, o Options) (*Plan, error) {
-	p, c := &Plan{o: o}, o.View.Cluster()
-	running := map[metadata.ReplicaID]bool{o.Self.ID: true}
+// Look finds out what can be rebuilt, and changes nothing but a re-formed copy of the
+// metadata. insync.ErrRebuilt: another survivor was first.
+func Look(ctx context.Context, o Options) (p *Plan, err error) {
+	p = &Plan{o: o, running: map[metadata.ReplicaID]bool{o.Self.ID: true}}
+	if o.Reformed { // by old rows a shard may seem lost that lives on other brokers
+		if p.known, err = restore.CatchUp(ctx, restore.Options{Store: o.Store, Say: o.Say}, o.Metadata, o.View); err != nil {
+			return nil, err
+		}
+	}
+	c := o.View.Cluster()
 	for _, b := range c.Brokers {
 		if b.ID != o.Self.Broker {
-			running[b.Replica] = o.Answers(b)
+			p.running[b.Replica] = o.Answers(b)
 		}
 	}
 	for _, row := range c.Shards {
-		left := slices.DeleteFunc(slices.Clone(row.Replicas), func(r metadata.Replica) bool { return !running[r.ID] })
-		lost := len(left) <= len(row.Replicas)/2
-		if _, here := row.BrokerOf(o.Self.ID); !here {
-			if lost {
-				p.Elsewhere = append(p.Elsewhere, row)
-			}
-			continue
-		}
-		s := p.newShard(row)
-		begun, err := s.chooseIncarnation(ctx, o.Self.ID)
-		if err == nil && (lost || begun) {
-			p.Shards = append(p.Shards, s)
-			err = s.look(ctx, &o)
-		}
-		if err != nil {
+		if err := p.consider(ctx, row); err != nil {
 			return nil, fmt.Errorf("shard %d: %w", row.ID, err)
 		}
 	}
 	return p, nil
+}
+
+// consider adds a shard to the plan, if it has to be rebuilt.
+func (p *Plan) consider(ctx context.Context, row *metadata.Shard) error {
+	self, lost := p.o.Self.ID, p.lost(row)
+	if _, here := row.BrokerOf(self); !here {
+		if lost {
+			p.Elsewhere = append(p.Elsewhere, row)
+		}
+		return nil
+	}
+	s := p.newShard(row)
+	begun, err := s.chooseIncarnation(ctx, self)
+	if err != nil || !lost && !begun {
+		return err
+	}
+	record, err := s.prove(ctx, &p.o)
+	if err != nil {
+		return err
+	}
+	complete := func(r metadata.Replica) bool { return p.running[r.ID] && record.Proves(r.ID) }
+	if !begun && !record.Proves(self) && slices.ContainsFunc(slices.Concat(row.Replicas, row.Target()), complete) {
+		p.Elsewhere = append(p.Elsewhere, row) // rebuilt here, it would have that replica deleted
+		return nil
+	}
+	p.Shards = append(p.Shards, s)
+	return s.look(ctx, &p.o, record.Term)
+}
+
+// lost tells whether a shard may be without a majority. Its row does not say how far a change
+// of replicas has come: both the old and the new one may have a vote.
+func (p *Plan) lost(row *metadata.Shard) bool {
+	minority := func(voters []metadata.Replica) bool {
+		left := slices.DeleteFunc(slices.Clone(voters), func(r metadata.Replica) bool { return !p.running[r.ID] })
+		return len(left) <= len(voters)/2
+	}
+	joining := slices.DeleteFunc(row.Target(), func(r metadata.Replica) bool { return row.Has(r.ID) })
+	return minority(row.Replicas) || minority(row.Target()) || minority(slices.Concat(row.Replicas, joining))
 }
 
 func (p *Plan) newShard(row *metadata.Shard) *Shard {
@@ -143,13 +175,9 @@ func (s *Shard) chooseIncarnation(ctx context.Context, self metadata.ReplicaID) 
 	return begun, nil
 }
 
-// look makes the state with which the shard goes on.
-func (s *Shard) look(ctx context.Context, o *Options) error {
+// look makes the state with which the shard goes on; latest is as for behind.
+func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 	o.Say("shard %d: reading %d entries of its log", s.Row.ID, len(s.remains.Entries))
-	record, err := s.prove(ctx, o)
-	if err != nil {
-		return err
-	}
 	s.State = partition.NewSet(partition.Options{Shard: uint32(s.Row.ID)})
 	unreadable := s.remains.Replay(s.State)
 	if unreadable != nil {
@@ -164,7 +192,7 @@ func (s *Shard) look(ctx context.Context, o *Options) error {
 	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
 	s.above = max(stored.Known, pointer.Index)
-	if s.FromStore = unreadable != nil || s.behind(stored, record.Term); s.FromStore {
+	if s.FromStore = unreadable != nil || s.behind(stored, latest); s.FromStore {
 		s.State = stored.State
 	}
 	return nil
@@ -194,16 +222,21 @@ func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
 // behind tells whether the shard goes on better from the store than from the log here.
 // latest is the last term that is known to have had a leader.
 func (s *Shard) behind(stored *restore.Shard, latest uint64) bool {
-	end, term := s.remains.End()
+	last, term := s.remains.End()
+	end := last
 	if latest > term { // what was not committed here may have been replaced
 		end = max(s.remains.Hard.Commit, s.remains.Snapshot.Index)
 	}
-	if stored.Stored > end {
+	// A partition that has moved in since would begin anew, without all that it ever had.
+	if stored.Stored > end || partition.MovesOf(stored.State).AdoptedMore(partition.MovesOf(s.State)) {
 		return true
 	}
 	hasMore := slices.ContainsFunc(s.Partitions(), func(b partition.Bounds) bool {
 		v, ok := stored.State.View(b.Key)
-		return !ok || b.LogEnd > v.LogEnd
+		if !ok {
+			return stored.Known < last // else it was deleted since, or has moved away
+		}
+		return b.LogEnd > v.LogEnd
 	})
 	return stored.Known > end && !hasMore // the store has later offsets of groups
 }

@@ -7,20 +7,15 @@ import (
 	"time"
 
 	"thermocline/ingest/partition"
-	"thermocline/ingest/restore"
 	"thermocline/metadata"
 )
 
 // mendMetadata gives a re-formed etcd what the lost majority had committed without this
-// member: first what the bucket's newest cut has of it, then what the shards have. A topic
+// member and after the bucket's newest cut, as far as the shards have it. A topic
 // that has taken a record is in a shard.
 func (p *Plan) mendMetadata(ctx context.Context) error {
 	o := &p.o
 	c := o.View.Cluster()
-	known, err := restore.CatchUp(ctx, restore.Options{Store: o.Store, Say: o.Say}, o.Metadata, c.Info, o.View.Revision())
-	if err != nil {
-		return err
-	}
 	if err := metadata.SignAllOff(ctx, o.Metadata); err != nil {
 		return err
 	}
@@ -28,7 +23,7 @@ func (p *Plan) mendMetadata(ctx context.Context) error {
 		return nil // a row names the shard of each partition, and only some are known here
 	}
 	for _, t := range p.topics() {
-		if t.Revision != 0 && t.Revision <= known || o.View.WasDeleted(t.ID) {
+		if t.Revision != 0 && t.Revision <= p.known || o.View.WasDeleted(t.ID) {
 			continue
 		}
 		if err := p.mendTopic(ctx, t); err != nil {

@@ -84,6 +84,7 @@ func (r *ruin) with(do func(Options)) {
 	do(Options{
 		Self: self, Log: direct{log}, FS: fs, Dir: "wal", Recovered: recovered,
 		Store: r.ledger.Store, Metadata: r.meta, View: view, Reformed: true, Say: func(string, ...any) {},
+		Answers: func(*metadata.Broker) bool { return true },
 	})
 	r.disk, r.fault = r.disk.Crash(1), nil
 }
