@@ -119,7 +119,7 @@ func NewCore(o Options) (*Core, error) {
 	c.proposals = newProposals(&c.o, &c.at, &c.room)
 	c.appends = appends{o: &c.o, at: &c.at, table: c.table, generation: 1}
 	c.members.conf = &raftpb.ConfState{}
-	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, pace: pace{o: o.InSync}}
+	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
 	err := c.recover()
 	if err == nil {

@@ -71,6 +71,7 @@ type inSync struct {
 	o       *Options
 	at      *standing
 	members *membership
+	room    *logRoom
 	pace    pace
 	inSyncTerm
 }
@@ -174,9 +175,9 @@ func (s *inSync) tick(rn *raft.RawNode, late int) {
 func (s *inSync) choose(fit []ReplicaID, least int) []ReplicaID {
 	var staying, going []ReplicaID
 	for _, id := range fit {
-		switch absent := s.o.InSync.Absent; {
+		switch {
 		case s.members.removes(id):
-		case id != s.o.ID && (s.members.dismisses(id, s.at.tick) || absent != nil && absent(id)):
+		case id != s.o.ID && s.aboutToGo(id):
 			going = append(going, id)
 		default:
 			staying = append(staying, id)
@@ -189,6 +190,13 @@ func (s *inSync) choose(fit []ReplicaID, least int) []ReplicaID {
 		staying = union(staying, s.wanted)
 	}
 	return staying
+}
+
+// aboutToGo tells a follower that keeps up, and will not for long: it is dismissed, its
+// broker has signed off, or its volume is full.
+func (s *inSync) aboutToGo(id ReplicaID) bool {
+	absent := s.o.InSync.Absent
+	return s.members.dismisses(id, s.at.tick) || absent != nil && absent(id) || s.room.peers[uint64(id)].full
 }
 
 // due returns the record that is to be written now, or nil.

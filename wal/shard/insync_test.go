@@ -94,6 +94,28 @@ func TestAbsentReplicaLeavesTheSet(t *testing.T) {
 	c.wantRecord(1, 3)
 }
 
+// A replica on a full volume catches up whenever tiering has freed a little, and soon refuses
+// entries again: as a member it would hold acks=all for LagTicks each time.
+func TestFullReplicaStaysOutOfTheSet(t *testing.T) {
+	c, l := inSyncCluster(t, InSyncOptions{})
+	full := c.replicas[3]
+	full.core.SetLoad(Load{VolumeFull: true})
+	for key := range 3 {
+		c.tick(10)
+		full.slow = true
+		all := c.put(l, AcksAll, put(key))
+		c.tick(1)
+		all.wantErr(t, nil)
+		full.slow = false
+	}
+	c.replicas[2].core.SetLoad(Load{VolumeFull: true}) // a majority needs one of them
+	c.tick(10)
+	c.wantRecord(1, 2, 3)
+	full.core.SetLoad(Load{})
+	c.tick(10)
+	c.wantRecord(1, 3)
+}
+
 // A replica that is moved away while it is well is never missed: each record names three.
 func TestMovedReplicaLeavesTheRecordFirst(t *testing.T) {
 	c, l := inSyncCluster(t, InSyncOptions{})
