@@ -25,7 +25,11 @@ func on(brokers ...metadata.BrokerID) (list []metadata.Replica) {
 
 // runs makes a broker known to a metadata store. All such brokers answer.
 func (r *ruin) runs(meta metadata.Store, id metadata.BrokerID) {
-	registration, err := metadata.Register(r.t.Context(), meta, metadata.RegisterOptions{Broker: metadata.Broker{ID: id, Replica: metadata.ReplicaID(id), AcksInSync: true}})
+	r.register(meta, metadata.Broker{ID: id, Replica: metadata.ReplicaID(id), AcksInSync: true})
+}
+
+func (r *ruin) register(meta metadata.Store, b metadata.Broker) {
+	registration, err := metadata.Register(r.t.Context(), meta, metadata.RegisterOptions{Broker: b})
 	r.must(err)
 	r.must(registration.Close(r.t.Context()))
 }

@@ -135,6 +135,10 @@ func TestWhatProvesNothing(t *testing.T) {
 		"ack.policy":         func(r *ruin) { r.record(lastTerm, false, 1, 2, 3) },
 		"not in its in-sync": func(r *ruin) { r.record(lastTerm, true, 2, 3) },
 		"is it a copy":       func(r *ruin) { r.record(lastTerm+1, true, 1, 2, 3) },
+		"not all of its brokers": func(r *ruin) { // one has led without voiding the record
+			r.record(lastTerm, true, 1, 2, 3)
+			r.register(r.meta, metadata.Broker{ID: self.Broker, Replica: self.ID})
+		},
 		"damaged": func(r *ruin) {
 			r.record(lastTerm, true, 1, 2, 3)
 			r.must(r.ledger.Store.Put(context.Background(), r.ledger.Key(insync.Name{Term: lastTerm, Number: 2}), bytes.NewReader(nil), object.PutOptions{}))
@@ -159,6 +163,19 @@ func TestWhatProvesNothing(t *testing.T) {
 			r.wantRebuilt()
 		})
 	}
+}
+
+func TestUnreadableLogProvesNothing(t *testing.T) {
+	r := newRuin(t)
+	r.record(lastTerm, true, 1, 2, 3)
+	r.with(func(o Options) {
+		r.fault = func(vfs.Op) error { return vfs.ErrInjected }
+		p, err := Look(t.Context(), o)
+		r.must(err)
+		if p.Proven() {
+			t.Error("it is proven complete")
+		}
+	})
 }
 
 // A leader that does without the survivor in the last moment wins, and is not fenced.

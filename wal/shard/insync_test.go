@@ -1,9 +1,11 @@
 package shard
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -79,6 +81,66 @@ func TestInSyncSetWithoutTheStore(t *testing.T) {
 				t.Errorf("stalled before: %v; now: %+v", stalled, now)
 			}
 		})
+	}
+}
+
+// Neither a repeat nor a read tells of an entry that is applied and that a member lacks; nor
+// does a late answer to the record of an earlier term let it pass.
+func TestAppliedIsNotAcknowledged(t *testing.T) {
+	c, l := inSyncCluster(t, InSyncOptions{})
+	c.replicas[3].cut = true
+	first := c.put(l, AcksAll, put(1))
+	c.settle()
+	repeat, read := c.put(l, AcksAll, put(1)), false
+	l.core.ReadIndex(func(err error) { read = err == nil })
+	c.storeErr = errors.New("away")
+	c.tick(30)
+	l.core.Recorded(&InSyncRecord{Term: l.core.Leadership().Term - 1, Number: 1, Members: []ReplicaID{1, 2}}, nil)
+	first.wantOpen(t)
+	repeat.wantOpen(t)
+	early := read
+	c.storeErr = nil
+	c.tick(10)
+	repeat.wantErr(t, nil)
+	if early || !read {
+		t.Errorf("the read was answered before the record: %v; after it: %v", early, read)
+	}
+}
+
+// The store gets no snapshot that a proven survivor might be behind.
+func TestUnacknowledgedSnapshotIsOnlyLent(t *testing.T) {
+	c := newRunnerCluster(t, func(c *Config) {
+		c.Core.InSync, c.Record = &InSyncOptions{}, func(context.Context, InSyncRecord) error { return errors.New("away") }
+		if c.Core.ID == 3 {
+			c.Send = releaseMessage
+		}
+	})
+	defer c.stop()
+	l := c.ready()
+	lent, err := l.Lend(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	lent.Release()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if pinned, err := l.PinSnapshot(ctx); err == nil {
+		t.Errorf("a snapshot of index %d is pinned", pinned.Index)
+	}
+}
+
+// A loan stands in for entries of the replica's own log, not for others at the same index.
+func TestLoanMatchesTheLog(t *testing.T) {
+	c, l := inSyncCluster(t, InSyncOptions{})
+	l.cut = true
+	c.put(l, AcksAll, put(1))
+	c.settle()
+	own := l.core.Leadership().Term
+	for term, want := range map[uint64]error{own: nil, own + 1: ErrLoan} {
+		loan := Loan{Meta: SnapshotMeta{Shard: testShard, Index: l.core.Applied() + 1, Term: term}}
+		if err := loan.fits(l.core); !errors.Is(err, want) {
+			t.Errorf("a loan of term %d for an entry of term %d: %v", term, own, err)
+		}
 	}
 }
 

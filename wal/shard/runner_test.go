@@ -102,10 +102,12 @@ type runnerCluster struct {
 	logs []*asyncLog
 	sms  []*toyMachine
 	fss  []*vfs.Mem
+	// changes are made to the configuration of each runner.
+	changes []func(*Config)
 }
 
-func newRunnerCluster(t *testing.T) *runnerCluster {
-	c := &runnerCluster{runnerNet: &runnerNet{
+func newRunnerCluster(t *testing.T, changes ...func(*Config)) *runnerCluster {
+	c := &runnerCluster{changes: changes, runnerNet: &runnerNet{
 		t: t, bufs: NewBuffers(1<<20, true), runners: map[uint64]*Runner{}, links: map[uint64]chan *transport.Message{},
 	}}
 	for i := uint64(1); i <= 3; i++ {
@@ -129,12 +131,16 @@ func newRunnerCluster(t *testing.T) *runnerCluster {
 func (c *runnerCluster) start(i uint64, rec *wal.RecoveredShard) *Runner {
 	c.t.Helper()
 	c.sms[i-1] = newToy()
-	r, err := NewRunner(Config{
+	config := Config{
 		Core: Options{Shard: testShard, ID: ReplicaID(i), StateMachine: c.sms[i-1], Buffers: c.bufs, Recovered: rec},
 		Log:  c.logs[i-1], FS: c.fss[i-1], Dir: "d", Voters: []ReplicaID{1, 2, 3},
 		First: EmptyFirst(newToy()),
 		Send:  c.send, Tick: 5 * time.Millisecond,
-	})
+	}
+	for _, change := range c.changes {
+		change(&config)
+	}
+	r, err := NewRunner(config)
 	if err != nil {
 		c.t.Fatal(err)
 	}
