@@ -1,5 +1,4 @@
-# Everything here needs Go and make only, but for `check`, `conform` and the
-# PEER column of `bench`, which say what they need.
+# Most targets need Go and make only; the others say what they need.
 export CGO_ENABLED = 0
 GO      ?= go
 SEEDS   ?= 1000
@@ -7,32 +6,66 @@ TIME    ?= 1m
 DATA    ?= ./data
 SOAK    ?= 15m
 PKG     ?= ./...
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+
+CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 
 .DEFAULT_GOAL := help
-.PHONY: chaos disks availability upgrade alerts
-.PHONY: help build run test check conform differential compaction kafka-tools exactly-once loads soak transactions race sim fuzz demo bench history cover fmt vet clean
+.PHONY: help build run demo packages pictures fmt clean \
+  vet test race cover sim fuzz check browser alerts check-packages \
+  conform kafka-tools exactly-once mirror differential compaction \
+  chaos availability disks upgrade elastic soak transactions \
+  bench loads history
+
+##@ Build and run
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^##@/{printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## /{printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/thermocline
 	$(GO) build -trimpath -ldflags "-s -w" -o bin/thermocline ./cmd/thermocline
 
-.PHONY: packages check-packages
-SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+run: build ## start the local stack: etcd, an S3 store and three brokers in one process; DEMO=1: with real data
+	./bin/thermocline dev --data-dir $(DATA) $(if $(DEMO),--demo)
+
+demo: build ## publish a real event file, kill a broker, replay it byte for byte (needs kcat)
+	@command -v kcat >/dev/null || { echo "make demo needs kcat: install it (Debian: apt-get install kcat)"; exit 1; }
+	./localstack/demo/demo.sh ./bin/thermocline
+
 packages: ## .deb, .rpm, image, Helm chart and bill of materials in dist/: make packages [ARCH=amd64,arm64] [MAINTAINER='Name <address>']
 	rm -rf dist
 	$(GO) run -C cmd/packager . -time $(SOURCE_DATE_EPOCH) $(if $(ARCH),-arch $(ARCH)) $(if $(MAINTAINER),-maintainer "$(MAINTAINER)")
 
-check-packages: packages ## lint, install, run and rebuild them, without Docker (as root; it names the tools that it needs)
-	$(GO) vet -C cmd/packager .
-	$(GO) test -timeout 30m -count=1 -v -tags packages ./localstack/packages
+pictures: ## each page of the console light, dark and on a phone in bin/pictures, and the README's anew
+	mkdir -p bin/pictures
+	$(GO) test -timeout 20m -count=1 -tags browser ./localstack/browser -skip /many -args -pictures='$(CURDIR)/bin/pictures'
+	for p in cmd/console/pictures/*; do cp bin/pictures/$${p##*/} $$p; done
 
-run: build ## start the local stack: etcd, an S3 store and three brokers in one process; DEMO=1: with real data
-	./bin/thermocline dev --data-dir $(DATA) $(if $(DEMO),--demo)
+fmt: ## format the code
+	gofmt -w $$(git ls-files '*.go')
+
+clean: ## remove what builds and local runs leave
+	rm -rf bin dist bench-results chaos-results
+
+##@ Test
+
+vet: ## vet the code
+	$(GO) vet -tags "browser packages chaos kcat outside conform differential kafkatools loads soak" ./...
 
 test: ## all Go tests: units, formats, crash tests, simulator, brokers as real processes
 	$(GO) test -timeout 20m $(PKG)
+
+race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
+	CGO_ENABLED=1 $(GO) test -race -timeout 20m ./wal/... ./ingest/... ./index/... ./tiering ./tiering/format/... ./cmd/config/...
+
+cover: ## statement coverage by package
+	$(GO) test -timeout 20m -cover $(PKG)
+
+sim: ## the simulator alone: make sim SEEDS=100000
+	$(GO) test -timeout 24h -count=1 ./localstack/sim -run TestSeeds -args -sim.seeds=$(SEEDS)
+
+fuzz: ## every fuzz target for TIME each (default 1m)
+	./.ci/fuzz $(TIME)
 
 check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the demo
 	@for tool in strace kcat; do command -v $$tool >/dev/null || { \
@@ -40,57 +73,32 @@ check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the
 	$(GO) test -timeout 20m -count=1 -tags kcat -run Kcat ./ingest
 	$(GO) test -timeout 20m -count=1 -tags outside ./localstack/outside/...
 
-conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,kcat,…] [BOOTSTRAP=host:port] [AGAINST=kafka]
-	CLIENTS="$(CLIENTS)" SCENARIOS="$(SCENARIOS)" BOOTSTRAP="$(BOOTSTRAP)" AGAINST="$(AGAINST)" PARALLEL="$(PARALLEL)" \
-	  $(GO) test -timeout 55m -count=1 -v -tags conform -run TestConform ./localstack/conform
-
-loads: ## a thousand members in one group, a thousand groups on one cluster: minutes, with figures
-	$(GO) test -timeout 40m -count=1 -v -tags loads ./localstack/loads
-	$(GO) test -timeout 10m -count=1 -v -tags loads -run 'TestColdConsumersStayWithinMemory|TestManyPartitionsAreRestored' ./localstack/faults
-
-soak: ## records, topics and objects come and go while brokers die and the store fails: make soak [SOAK=15m]
-	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestObjectsComeAndGo ./localstack/faults
-
-CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
-
-chaos: ## a seeded schedule of all faults against real clients, histories checked: make chaos [FOR=5m] [SEED=n] [FAULTS=kill,mute,…]
-	$(GO) test -count=1 -tags chaos ./localstack/hosts
-	$(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
-
-availability: ## etcd away, then the store away until the log is full: make availability [FOR=10m] [SEED=n]
-	$(CHAOS) -run TestAvailable -args -for=$(or $(FOR),10m) $(if $(SEED),-seed=$(SEED))
-
-upgrade: ## rolling upgrade and rolling restart without an error for clients (needs git and kcat): make upgrade FROM=revision [SEED=n]
-	@git cat-file -e '$(FROM)^{commit}' || { echo "name the older revision: make upgrade FROM=v0.1.0"; exit 1; }
-	rm -rf bin/older && mkdir -p bin/older && git archive '$(FROM)' | tar -x -C bin/older
-	$(MAKE) -C bin/older build
-	$(CHAOS) -run TestRollingUpgrade -args -older='$(CURDIR)/bin/older/bin/thermocline' $(if $(SEED),-seed=$(SEED))
+browser: ## the console in a real browser, with a check of accessibility (needs chromium); QUICK=1: one look of each page, few topics
+	$(GO) test -timeout 20m -count=1 -v -tags browser $(if $(QUICK),-short) ./localstack/browser
 
 alerts: ## the alerts by promtool, then alerts and dashboards against a cluster with faults (needs prometheus); QUICK=1: promtool alone
 	@command -v promtool >/dev/null || { echo "make alerts needs promtool: install it (Debian: apt-get install prometheus)"; exit 1; }
 	cd deploy/prometheus && promtool check config prometheus.yml && promtool test rules alerts_test.yml
 	$(if $(QUICK),,$(CHAOS) -run TestAlertsFire)
 
-.PHONY: elastic
-elastic: ## from three brokers to six and back under load; partitions move while brokers die; 1,000 simulated worlds of moves
-	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestMovesWhileBrokersDie' ./localstack/faults
-	$(GO) test -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
+check-packages: packages ## lint, install, run and rebuild them, without Docker (as root; it names the tools that it needs)
+	$(GO) vet -C cmd/packager .
+	$(GO) test -timeout 30m -count=1 -v -tags packages ./localstack/packages
 
-disks: ## brokers on volumes that are full, read-only or fail, and what thermocline doctor says of them
-	$(CHAOS) -run TestDisks
+##@ Kafka and its clients
 
-transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
-	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults
+conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,kcat,…] [BOOTSTRAP=host:port] [AGAINST=kafka]
+	CLIENTS="$(CLIENTS)" SCENARIOS="$(SCENARIOS)" BOOTSTRAP="$(BOOTSTRAP)" AGAINST="$(AGAINST)" PARALLEL="$(PARALLEL)" \
+	  $(GO) test -timeout 55m -count=1 -v -tags conform -run TestConform ./localstack/conform
 
 kafka-tools: ## Apache Kafka's command-line tools, Streams and Connect against three brokers (needs Java 17 and Maven)
 	$(GO) test -timeout 30m -count=1 -v -tags kafkatools ./localstack/kafkatools
 
-.PHONY: mirror
-mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address (needs Java 17 and Maven)
-	$(GO) test -timeout 20m -count=1 -v -tags kafkatools -run TestMovingInFromKafka ./localstack/faults
-
 exactly-once: ## Streams and Connect with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags kafkatools -run 'TestStreamsCountsOnce|TestConnectCopiesOnce' ./localstack/kafkatools
+
+mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address (needs Java 17 and Maven)
+	$(GO) test -timeout 20m -count=1 -v -tags kafkatools -run TestMovingInFromKafka ./localstack/faults
 
 differential: ## the same random requests to Apache Kafka and to us, answers compared (needs Java 17 and Maven): make differential [SEED=n] [STEPS=n]
 	DIFFERENTIAL_SEED="$(SEED)" DIFFERENTIAL_STEPS="$(STEPS)" \
@@ -99,42 +107,42 @@ differential: ## the same random requests to Apache Kafka and to us, answers com
 compaction: ## the same random logs through Apache Kafka's log cleaner and ours, what is left compared (needs Java 17 and Maven): make compaction [SEED=n]
 	DIFFERENTIAL_SEED="$(SEED)" $(GO) test -timeout 30m -count=1 -v -tags differential -run TestCompaction ./localstack/differential
 
-.PHONY: browser pictures
-browser: ## the console in a real browser, with a check of accessibility (needs chromium); QUICK=1: one look of each page, few topics
-	$(GO) test -timeout 20m -count=1 -v -tags browser $(if $(QUICK),-short) ./localstack/browser
+##@ Faults, for minutes or hours
 
-pictures: ## each page of the console light, dark and on a phone in bin/pictures, and the README's anew
-	mkdir -p bin/pictures
-	$(GO) test -timeout 20m -count=1 -tags browser ./localstack/browser -skip /many -args -pictures='$(CURDIR)/bin/pictures'
-	for p in cmd/console/pictures/*; do cp bin/pictures/$${p##*/} $$p; done
+chaos: ## a seeded schedule of all faults against real clients, histories checked: make chaos [FOR=5m] [SEED=n] [FAULTS=kill,mute,…]
+	$(GO) test -count=1 -tags chaos ./localstack/hosts
+	$(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
 
-race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m ./wal/... ./ingest/... ./index/... ./tiering ./tiering/format/... ./cmd/config/...
+availability: ## etcd away, then the store away until the log is full: make availability [FOR=10m] [SEED=n]
+	$(CHAOS) -run TestAvailable -args -for=$(or $(FOR),10m) $(if $(SEED),-seed=$(SEED))
 
-sim: ## the simulator alone: make sim SEEDS=100000
-	$(GO) test -timeout 24h -count=1 ./localstack/sim -run TestSeeds -args -sim.seeds=$(SEEDS)
+disks: ## brokers on volumes that are full, read-only or fail, and what thermocline doctor says of them
+	$(CHAOS) -run TestDisks
 
-fuzz: ## every fuzz target for TIME each (default 1m)
-	./.ci/fuzz $(TIME)
+upgrade: ## rolling upgrade and rolling restart without an error for clients (needs git and kcat): make upgrade FROM=revision [SEED=n]
+	@git cat-file -e '$(FROM)^{commit}' || { echo "name the older revision: make upgrade FROM=v0.1.0"; exit 1; }
+	rm -rf bin/older && mkdir -p bin/older && git archive '$(FROM)' | tar -x -C bin/older
+	$(MAKE) -C bin/older build
+	$(CHAOS) -run TestRollingUpgrade -args -older='$(CURDIR)/bin/older/bin/thermocline' $(if $(SEED),-seed=$(SEED))
 
-demo: build ## publish a real event file, kill a broker, replay it byte for byte (needs kcat)
-	@command -v kcat >/dev/null || { echo "make demo needs kcat: install it (Debian: apt-get install kcat)"; exit 1; }
-	./localstack/demo/demo.sh ./bin/thermocline
+elastic: ## from three brokers to six and back under load; partitions move while brokers die; 1,000 simulated worlds of moves
+	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestMovesWhileBrokersDie' ./localstack/faults
+	$(GO) test -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
+
+soak: ## records, topics and objects come and go while brokers die and the store fails: make soak [SOAK=15m]
+	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestObjectsComeAndGo ./localstack/faults
+
+transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
+	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults
+
+##@ Measure
 
 bench: build ## print the table of figures; QUICK=1: in minutes; PEER=kafka adds Apache Kafka's column (needs Java 17 and Maven)
 	./bin/thermocline bench $(if $(QUICK),--quick) $(if $(PEER),--peer $(PEER)) $(BENCHFLAGS)
 
+loads: ## a thousand members in one group, a thousand groups on one cluster: minutes, with figures
+	$(GO) test -timeout 40m -count=1 -v -tags loads ./localstack/loads
+	$(GO) test -timeout 10m -count=1 -v -tags loads -run 'TestColdConsumersStayWithinMemory|TestManyPartitionsAreRestored' ./localstack/faults
+
 history: ## what a GB of records costs in the store, and what a shard becomes after up to a million segments (BENCH=Merge or History/segments=1000$$): up to half an hour
 	$(GO) test -run xxx -bench '$(or $(BENCH),Merge|History)' -benchtime 1x -timeout 2h ./localstack/bench
-
-cover: ## statement coverage by package
-	$(GO) test -timeout 20m -cover $(PKG)
-
-fmt: ## format the code
-	gofmt -w $$(git ls-files '*.go')
-
-vet: ## vet the code
-	$(GO) vet -tags "browser packages chaos kcat outside conform differential kafkatools loads soak" ./...
-
-clean: ## remove what builds and local runs leave
-	rm -rf bin dist bench-results chaos-results
