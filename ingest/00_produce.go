@@ -16,6 +16,7 @@ import (
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
@@ -307,27 +308,27 @@ func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPar
 	if err := clientOf(op.r).refusals.check(res.place, where.replica.State(), where.key); err != nil {
 		return partition.Produce{}, where, err
 	}
+	e := op.srv.effective(row)
 	if shard.Acks(op.req.Acks) == shard.AcksAll {
-		res.minInsync = op.srv.effective(row).MinInsync
+		res.minInsync = e.MinInsync
 	}
 	if err := res.lacksReplicas(where.replica, kerr.NotEnoughReplicas); err != nil {
 		return partition.Produce{}, where, err
 	}
 	res.logStart = v.LogStart
-	b, info, err := op.checkBatch(row, b, now, res)
+	b, info, err := op.checkBatch(&e, b, now, res)
 	newEpoch := err == nil && b.IsTransactional() && op.req.Version >= implicitPartitions
 	return partition.Produce{Key: where.key, Batch: b, Info: info, NewEpoch: newEpoch}, where, err
 }
 
 // checkBatch takes a batch through the gate, within what the request may decompress to.
-func (op *produceOp) checkBatch(row *metadata.Topic, b batch.Batch, now int64, res *produceResult) (batch.Batch, batch.Info, error) {
+func (op *produceOp) checkBatch(e *settings.Topic, b batch.Batch, now int64, res *produceResult) (batch.Batch, batch.Info, error) {
 	if err := op.r.Context().Err(); err != nil {
 		return nil, batch.Info{}, err // the server closes: the batch is to be sent again
 	}
 	if op.unpack <= 0 {
 		return nil, batch.Info{}, refuse(kerr.MessageTooLarge, "the request's batches are too large in all when decompressed")
 	}
-	e := op.srv.effective(row)
 	o := batch.GateOptions{
 		MaxBytes: e.MaxMessageBytes, MaxUncompressed: min(op.srv.cfg.MaxUncompressed, op.unpack), LogAppendTime: e.LogAppendTime, NowUnixMilli: now,
 		TimestampBeforeMax: e.TimestampBeforeMax, TimestampAfterMax: e.TimestampAfterMax,
