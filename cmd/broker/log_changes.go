@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/wal/sleep"
 )
 
 // gatherFor is how long changes are gathered before they are told: shards change
@@ -34,8 +35,7 @@ func (n *changeLog) run(ctx context.Context) {
 		case <-changes.C:
 		case <-n.b.replicas.LeadersChanged():
 		}
-		sleep(ctx, gatherFor)
-		if ctx.Err() != nil {
+		if !sleep.For(ctx, gatherFor) {
 			return
 		}
 		changes.Take()

@@ -12,6 +12,7 @@ import (
 	"thermocline/cmd/datadir"
 	"thermocline/ingest/login"
 	"thermocline/wal"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -163,13 +164,13 @@ func (s *Service) wait(b *Broker, cause error, pause time.Duration) bool {
 	if !errors.Is(cause, syscall.ENOSPC) {
 		s.say(fmt.Errorf("broker %d: %w: the broker is opened anew in %v", b.id, cause, pause))
 		b.log.Info("waiting before the log is opened anew", "pause", pause)
-		return sleep(s.ctx, pause)
+		return sleep.For(s.ctx, pause)
 	}
 	need := config.Bytes(b.dir.Headroom() / 4)
 	s.say(fmt.Errorf("broker %d: %w: the broker is opened anew once %v are free", b.id, cause, need))
 	b.log.Info("waiting for room on the volume before the log is opened anew", "dir", b.cfg.DataDir, "needed", need.String())
 	for end := time.Now().Add(reopenMax); time.Now().Before(end); {
-		if !sleep(s.ctx, lookForRoom) {
+		if !sleep.For(s.ctx, lookForRoom) {
 			return false
 		}
 		if _, free, err := b.dir.FS().Space(datadir.LogDir); err == nil && config.Bytes(free) >= need {
@@ -177,18 +178,6 @@ func (s *Service) wait(b *Broker, cause error, pause time.Duration) bool {
 		}
 	}
 	return true
-}
-
-// sleep waits for d; it returns false when ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return ctx.Err() == nil
-	}
 }
 
 // reopen starts the broker from what the disk holds now. It returns why it could

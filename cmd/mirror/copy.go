@@ -13,6 +13,7 @@ import (
 
 	"thermocline/ingest/mirrored"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -90,7 +91,7 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 		if bytes == 0 && len(l.pairs) > 0 {
 			wait = idle
 		}
-		if !pause(ctx, wait) || len(l.pairs) == 0 || time.Now().After(until) && l.most == most {
+		if !sleep.For(ctx, wait) || len(l.pairs) == 0 || time.Now().After(until) && l.most == most {
 			return
 		}
 	}
@@ -196,13 +197,4 @@ func (last *lastBatch) follow(r *read, room *int) (records []byte, err error) {
 		add(b, stamped)
 	}
 	return records, nil
-}
-
-// pause waits for d; false if ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/metadata/settings"
+	"thermocline/wal/sleep"
 )
 
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
@@ -88,7 +89,7 @@ func (m *mirror) awaitRelease(ctx context.Context, topic string) {
 		return err == nil && len(resp.Resources) == 1 && len(resp.Resources[0].Configs) == 1 &&
 			resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceDynamicTopicConfig
 	}
-	for slices.ContainsFunc(m.target.raw.DiscoveredBrokers(), mirrors) && pause(ctx, idle) {
+	for slices.ContainsFunc(m.target.raw.DiscoveredBrokers(), mirrors) && sleep.For(ctx, idle) {
 	}
 }
 

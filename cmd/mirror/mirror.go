@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -137,7 +139,7 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 			m.say.status(m.status(r))
 		}
 		if !moving {
-			pause(ctx, breath)
+			sleep.For(ctx, breath)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 // cursor reads a log's batches in order, up to end.
@@ -30,7 +31,7 @@ func (c *cursor) peek(ctx context.Context) (batch.Batch, error) {
 		if c.cluster.fetch(ctx, r); r.err != nil {
 			return nil, r.err
 		}
-		if len(r.batches) == 0 && (!pause(ctx, idle) || time.Since(began) > longestRound) {
+		if len(r.batches) == 0 && (!sleep.For(ctx, idle) || time.Since(began) > longestRound) {
 			return nil, fmt.Errorf("nothing comes from offset %d on", r.offset)
 		}
 	}
@@ -81,7 +82,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 			return stuck(fmt.Sprintf("the batch at offset %d differs: %s", theirs.BaseOffset(), startAnew))
 		}
 		if wait := m.meter.copied(len(theirs)); wait > 0 {
-			pause(ctx, wait)
+			sleep.For(ctx, wait)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/ingest/txn"
+	"thermocline/ingest/varint"
 	"thermocline/metadata"
 )
 
@@ -59,17 +60,17 @@ func appendJoin(dst []byte, j *txn.Join) []byte {
 
 // decodeJoin decodes what follows version and kind.
 func decodeJoin(b []byte) (txn.Join, error) {
-	d := decoder{b: b}
-	j := txn.Join{TransactionalID: d.string(), ProducerID: int64(d.number(math.MaxInt64)), Epoch: int16(d.number(math.MaxUint16)), Add: d.flag(), Group: d.string()}
-	if n := d.count(len(metadata.TopicID{}) + 2); n > 0 {
+	d := varint.Decode(b)
+	j := txn.Join{TransactionalID: d.Text(), ProducerID: int64(d.Number(math.MaxInt64)), Epoch: int16(d.Number(math.MaxUint16)), Add: d.Flag(), Group: d.Text()}
+	if n := d.Count(len(metadata.TopicID{}) + 2); n > 0 {
 		j.Partitions = make([]txn.Partition, n)
 	}
 	for i := range j.Partitions {
 		p := &j.Partitions[i]
-		copy(p.Topic[:], d.take(len(p.Topic)))
-		p.Name, p.Partition = d.string(), int32(d.number(math.MaxInt32))
+		copy(p.Topic[:], d.Take(len(p.Topic)))
+		p.Name, p.Partition = d.Text(), int32(d.Number(math.MaxInt32))
 	}
-	return j, d.end()
+	return j, d.End(errMessage)
 }
 
 func appendError(dst []byte, err *kerr.Error) []byte {
@@ -90,16 +91,16 @@ func appendJoined(dst []byte, j *txn.Joined) []byte {
 
 // decodeJoined decodes the answer to a Join of so many partitions.
 func decodeJoined(b []byte, partitions int) (txn.Joined, error) {
-	d := decoder{b: b}
-	d.version()
-	j := txn.Joined{Err: d.error(), Number: d.number(math.MaxUint64), Group: d.error()}
-	if n := d.count(1); n > 0 {
+	d := varint.Decode(b)
+	d.Require(d.Byte() == version)
+	j := txn.Joined{Err: decodeError(&d), Number: d.Number(math.MaxUint64), Group: decodeError(&d)}
+	if n := d.Count(1); n > 0 {
 		j.Partitions = make([]*kerr.Error, n)
 	}
 	for i := range j.Partitions {
-		j.Partitions[i] = d.error()
+		j.Partitions[i] = decodeError(&d)
 	}
-	if err := d.end(); err != nil {
+	if err := d.End(errMessage); err != nil {
 		return txn.Joined{}, err
 	}
 	if n := len(j.Partitions); n != partitions && (n > 0 || j.Err == nil) {
@@ -163,26 +164,26 @@ const endLeast = 9
 
 // decodeEnds decodes what follows version and kind.
 func decodeEnds(b []byte) (metadata.ShardID, []ending, error) {
-	d := decoder{b: b}
-	shard := metadata.ShardID(d.number(math.MaxUint32))
-	ends := make([]ending, d.count(endLeast))
+	d := varint.Decode(b)
+	shard := metadata.ShardID(d.Number(math.MaxUint32))
+	ends := make([]ending, d.Count(endLeast))
 	for i := range ends {
 		e := &ends[i]
-		e.producer, e.epoch = int64(d.number(math.MaxInt64)), int16(d.number(math.MaxUint16))
-		e.number, e.commit = d.number(math.MaxUint64), d.flag()
-		e.coordinatorEpoch = int32(d.number(math.MaxUint32))
-		e.partitions, e.groups = uint32(d.number(math.MaxUint32)), uint32(d.number(math.MaxUint32))
-		e.here = make([]place, d.count(len(metadata.TopicID{})+1))
+		e.producer, e.epoch = int64(d.Number(math.MaxInt64)), int16(d.Number(math.MaxUint16))
+		e.number, e.commit = d.Number(math.MaxUint64), d.Flag()
+		e.coordinatorEpoch = int32(d.Number(math.MaxUint32))
+		e.partitions, e.groups = uint32(d.Number(math.MaxUint32)), uint32(d.Number(math.MaxUint32))
+		e.here = make([]place, d.Count(len(metadata.TopicID{})+1))
 		for j := range e.here {
-			copy(e.here[j].topic[:], d.take(len(metadata.TopicID{})))
-			e.here[j].partition = int32(d.number(math.MaxInt32))
+			copy(e.here[j].topic[:], d.Take(len(metadata.TopicID{})))
+			e.here[j].partition = int32(d.Number(math.MaxInt32))
 		}
-		e.groupsHere = make([]string, d.count(1))
+		e.groupsHere = make([]string, d.Count(1))
 		for j := range e.groupsHere {
-			e.groupsHere[j] = d.string()
+			e.groupsHere[j] = d.Text()
 		}
 	}
-	return shard, ends, d.end()
+	return shard, ends, d.End(errMessage)
 }
 
 func appendVerdicts(dst []byte, all []verdict) []byte {
@@ -196,74 +197,26 @@ func appendVerdicts(dst []byte, all []verdict) []byte {
 // decodeVerdicts decodes the answer to ends of so many parts; none: the shard is not led
 // there.
 func decodeVerdicts(b []byte, parts int) ([]verdict, error) {
-	d := decoder{b: b}
-	d.version()
-	if len(d.b) == 0 && !d.bad {
+	d := varint.Decode(b)
+	d.Require(d.Byte() == version)
+	if d.Done() {
 		return nil, nil
 	}
 	all := make([]verdict, parts)
-	for i, v := range d.take(parts) {
+	for i, v := range d.Take(parts) {
 		all[i] = verdict(v)
-		d.bad = d.bad || all[i] >= verdicts
+		d.Require(all[i] < verdicts)
 	}
-	return all, d.end()
+	return all, d.End(errMessage)
 }
 
-// decoder takes values off b. After what is malformed everything is zero.
-type decoder struct {
-	b   []byte
-	bad bool
-}
-
-func (d *decoder) take(n int) []byte {
-	if d.bad = d.bad || n < 0 || n > len(d.b); d.bad {
-		return nil
-	}
-	p := d.b[:n]
-	d.b = d.b[n:]
-	return p
-}
-
-func (d *decoder) version() {
-	if p := d.take(1); p == nil || p[0] != version {
-		d.bad = true
-	}
-}
-
-func (d *decoder) flag() bool {
-	p := d.take(1)
-	d.bad = d.bad || p[0] > 1
-	return !d.bad && p[0] == 1
-}
-
-func (d *decoder) number(most uint64) uint64 {
-	n, size := binary.Uvarint(d.b)
-	if d.bad = d.bad || size <= 0 || n > most; d.bad {
-		return 0
-	}
-	d.b = d.b[size:]
-	return n
-}
-
-// count is a number of elements that take at least so many bytes each.
-func (d *decoder) count(least int) int { return int(d.number(uint64(len(d.b) / least))) }
-
-func (d *decoder) string() string { return string(d.take(d.count(1))) }
-
-func (d *decoder) error() *kerr.Error {
-	code := int16(d.number(math.MaxUint16))
-	if code == 0 || d.bad {
+func decodeError(d *varint.Decoder) *kerr.Error {
+	code := int16(d.Number(math.MaxUint16))
+	if code == 0 {
 		return nil
 	}
 	if err := kerr.TypedErrorForCode(code); err != nil {
 		return err
 	}
 	return kerr.UnknownServerError
-}
-
-func (d *decoder) end() error {
-	if d.bad || len(d.b) > 0 {
-		return fmt.Errorf("%d bytes left: %w", len(d.b), errMessage)
-	}
-	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"thermocline/tiering/compact"
 	"thermocline/tiering/format"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 // plan is one partition's part in a round.
@@ -204,5 +205,5 @@ func (d *dirty) filter(t *settings.Topic) *compact.Filter {
 func (w *worker) paced(ctx context.Context, bytes int64) bool {
 	w.read += bytes
 	ahead := time.Duration(float64(w.read)/w.limits.BytesPerSecond*float64(time.Second)) - time.Since(w.began)
-	return ahead < time.Millisecond && ctx.Err() == nil || pause(ctx, ahead)
+	return ahead < time.Millisecond && ctx.Err() == nil || sleep.For(ctx, ahead)
 }

@@ -13,15 +13,16 @@ import (
 	"thermocline/tiering"
 	"thermocline/tiering/compact"
 	"thermocline/tiering/format"
+	"thermocline/wal/sleep"
 )
 
 // Run compacts the partitions of one shard until ctx ends: with the leadership.
 func Run(ctx context.Context, o Options) {
 	w := &worker{o: o, later: map[format.PartitionRef]int64{}}
 	retry := retryMin
-	for pause(ctx, o.Limits().Every) {
+	for sleep.For(ctx, o.Limits().Every) {
 		err := w.pass(ctx)
-		for ; err != nil && pause(ctx, retry); err = w.pass(ctx) {
+		for ; err != nil && sleep.For(ctx, retry); err = w.pass(ctx) {
 			if retry == 2*retryMin { // it has failed twice, so it is no change of leadership
 				o.Logger.Warn("compacted topics cannot be compacted; this is tried again", "error", err)
 			}
@@ -31,18 +32,6 @@ func Run(ctx context.Context, o Options) {
 			o.Logger.Info("compacted topics are compacted again")
 		}
 		retry = retryMin
-	}
-}
-
-// pause returns false when ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(max(d, time.Millisecond))
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return ctx.Err() == nil
 	}
 }
 

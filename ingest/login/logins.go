@@ -12,6 +12,7 @@ import (
 
 	"thermocline/ingest/audit"
 	"thermocline/ingest/wire"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -122,6 +123,6 @@ func (l *Logins) conclude(ctx context.Context, mechanism, host, user string, fai
 		l.o.Logger.Warn("login failed", "mechanism", mechanism, "user", user, "remote", host, "error", failure, "failures", failures)
 	}
 	l.o.Audit.Record(audit.Event{Principal: wire.User(user).Name, Host: host, Action: "Login", Detail: mechanism + ": " + failure.Error(), Outcome: audit.Denied})
-	pause(ctx, l.o.Delay)
+	sleep.For(ctx, l.o.Delay)
 	return failure
 }

@@ -11,6 +11,7 @@ import (
 
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/wal/sleep"
 )
 
 // The kinds of rows; doc.go draws them.
@@ -62,19 +63,9 @@ func (u users) update(ctx context.Context, kind metadata.ConfigKind, name string
 		if err := u.AlterConfig(ctx, row); !errors.Is(err, metadata.ErrFenced) {
 			return err
 		}
-		if !pause(ctx, viewLag) {
+		if !sleep.For(ctx, viewLag) {
 			return ctx.Err()
 		}
-	}
-}
-
-// pause waits for d; false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

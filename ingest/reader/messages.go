@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/varint"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 )
@@ -90,23 +91,23 @@ func appendQuestion(dst []byte, version byte, shards []shardQuestion) []byte {
 
 // decodeQuestion decodes what follows version and kind.
 func decodeQuestion(version byte, b []byte) ([]shardQuestion, error) {
-	d := decoder{b: b}
-	shards := make([]shardQuestion, d.count(2+digestLen))
+	d := varint.Decode(b)
+	shards := make([]shardQuestion, d.Count(2+digestLen))
 	for i := range shards {
 		q := &shards[i]
-		q.shard = metadata.ShardID(d.number(math.MaxUint32))
-		copy(q.known[:], d.take(digestLen))
-		q.parts = make([]partQuestion, d.count(1+len(metadata.TopicID{})))
+		q.shard = metadata.ShardID(d.Number(math.MaxUint32))
+		copy(q.known[:], d.Take(digestLen))
+		q.parts = make([]partQuestion, d.Count(1+len(metadata.TopicID{})))
 		for j := range q.parts {
 			p := &q.parts[j]
-			copy(p.key.Topic[:], d.take(len(metadata.TopicID{})))
-			p.key.Partition, p.from = int32(d.number(math.MaxInt32)), -1
+			copy(p.key.Topic[:], d.Take(len(metadata.TopicID{})))
+			p.key.Partition, p.from = int32(d.Number(math.MaxInt32)), -1
 			if version > firstVersion {
-				p.from = int64(d.number(math.MaxInt64)) - 1
+				p.from = int64(d.Number(math.MaxInt64)) - 1
 			}
 		}
 	}
-	return shards, d.end()
+	return shards, d.End(errMessage)
 }
 
 func appendShardAnswer(dst []byte, a *shardAnswer) []byte {
@@ -164,8 +165,8 @@ func appendLoans(dst []byte, loans []format.Loan) []byte {
 
 // decodeAnswer decodes the answer to a question of that version about these shards.
 func decodeAnswer(version byte, b []byte, asked []shardQuestion) ([]shardAnswer, error) {
-	d := decoder{b: b}
-	if v := d.byte(); v != version {
+	d := varint.Decode(b)
+	if v := d.Byte(); v != version {
 		if v > 0 && v < version && len(b) == 1 {
 			return nil, errOlder
 		}
@@ -174,86 +175,45 @@ func decodeAnswer(version byte, b []byte, asked []shardQuestion) ([]shardAnswer,
 	answers := make([]shardAnswer, len(asked))
 	for i := range answers {
 		a := &answers[i]
-		if a.manifest = d.byte(); a.manifest == notLed {
+		if a.manifest = d.Byte(); a.manifest == notLed {
 			continue
 		}
 		if a.manifest == follows {
-			copy(a.digest[:], d.take(digestLen))
-			a.encoded = d.take(int(d.number(math.MaxInt32)))
+			copy(a.digest[:], d.Take(digestLen))
+			a.encoded = d.Take(int(d.Number(math.MaxInt32)))
 		}
 		a.bounds = make([]bounds, len(asked[i].parts))
 		for j := range a.bounds {
-			d.bounds(&a.bounds[j])
+			decodeBounds(&d, &a.bounds[j])
 		}
 	}
-	return answers, d.end()
+	return answers, d.End(errMessage)
 }
 
-func (d *decoder) bounds(p *bounds) {
-	flags := d.byte()
+func decodeBounds(d *varint.Decoder, p *bounds) {
+	flags := d.Byte()
 	if p.exists, p.gaps = flags&flagExists != 0, flags&flagGaps != 0; !p.exists {
 		return
 	}
-	p.ref = format.PartitionRef(d.number(math.MaxUint32))
+	p.ref = format.PartitionRef(d.Number(math.MaxUint32))
 	for _, offset := range [...]*int64{&p.logStart, &p.tieredEnd, &p.hw, &p.lso} {
-		*offset = int64(d.number(math.MaxInt64))
+		*offset = int64(d.Number(math.MaxInt64))
 	}
-	p.epoch = int32(d.number(math.MaxInt32))
+	p.epoch = int32(d.Number(math.MaxInt32))
 	if flags&flagLoans != 0 {
-		p.loans = make([]format.Loan, d.count(4))
+		p.loans = make([]format.Loan, d.Count(4))
 	}
 	for i := range p.loans {
 		l := &p.loans[i]
-		l.Shard, l.Ref = uint32(d.number(math.MaxUint32)), format.PartitionRef(d.number(math.MaxUint32))
-		l.End, l.TieredIndex = int64(d.number(math.MaxInt64)), d.number(math.MaxUint64)
+		l.Shard, l.Ref = uint32(d.Number(math.MaxUint32)), format.PartitionRef(d.Number(math.MaxUint32))
+		l.End, l.TieredIndex = int64(d.Number(math.MaxInt64)), d.Number(math.MaxUint64)
 	}
 	if flags&flagAborted == 0 {
 		return
 	}
-	p.aborted = make([]format.AbortedTransaction, d.count(3))
+	p.aborted = make([]format.AbortedTransaction, d.Count(3))
 	for i := range p.aborted {
 		a := &p.aborted[i]
-		a.ProducerID, a.FirstOffset, a.LastOffset = int64(d.number(math.MaxInt64)), int64(d.number(math.MaxInt64)), int64(d.number(math.MaxInt64))
+		a.ProducerID, a.FirstOffset, a.LastOffset = int64(d.Number(math.MaxInt64)), int64(d.Number(math.MaxInt64)), int64(d.Number(math.MaxInt64))
 	}
-}
-
-// decoder takes values off b. After what is malformed everything is zero.
-type decoder struct {
-	b   []byte
-	bad bool
-}
-
-func (d *decoder) take(n int) []byte {
-	if d.bad = d.bad || n < 0 || n > len(d.b); d.bad {
-		return nil
-	}
-	p := d.b[:n]
-	d.b = d.b[n:]
-	return p
-}
-
-func (d *decoder) byte() byte {
-	if p := d.take(1); p != nil {
-		return p[0]
-	}
-	return 0
-}
-
-func (d *decoder) number(most uint64) uint64 {
-	n, size := binary.Uvarint(d.b)
-	if d.bad = d.bad || size <= 0 || n > most; d.bad {
-		return 0
-	}
-	d.b = d.b[size:]
-	return n
-}
-
-// count is a number of elements that take at least so many bytes each.
-func (d *decoder) count(least int) int { return int(d.number(uint64(len(d.b) / least))) }
-
-func (d *decoder) end() error {
-	if d.bad || len(d.b) > 0 {
-		return fmt.Errorf("%d bytes left: %w", len(d.b), errMessage)
-	}
-	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/replica"
 	"thermocline/metadata"
 	"thermocline/tiering"
+	"thermocline/wal/sleep"
 )
 
 // rollKey is the topic config whose change asks for a roll: seal, tier and
@@ -146,22 +147,12 @@ func (r *owedRoll) carryOut(ctx context.Context, pending func() (uint64, bool), 
 					return
 				}
 				log.Warn("a roll was asked for and failed; it is tried again", "error", err)
-				pause(ctx, rollAgain)
+				sleep.For(ctx, rollAgain)
 				r.wake()
 				continue
 			}
 		}
 		done()
-	}
-}
-
-// pause waits for d, or for the end of ctx.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
 	}
 }
 

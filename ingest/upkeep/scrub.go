@@ -12,6 +12,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -78,7 +79,7 @@ func (u *Upkeep) ScrubNowAndThen(ctx context.Context, r *replica.Replica, _ uint
 	// Leadership comes and goes: the first look is not far off, nor at once.
 	next := every/48 + rand.N(every/48+1)
 	for {
-		if pause(ctx, next); ctx.Err() != nil {
+		if !sleep.For(ctx, next) {
 			return
 		}
 		found, err := u.Scrub(ctx, r, Wish{})
@@ -139,7 +140,7 @@ func (u *Upkeep) covered(ctx context.Context, id metadata.ShardID, index uint64)
 			return nil
 		}
 		u.o.AskSnapshot(id, index)
-		if pause(ctx, coveredLook); ctx.Err() != nil {
+		if !sleep.For(ctx, coveredLook) {
 			return errors.Join(errors.New("no snapshot of the shard came into the store"), context.Cause(ctx))
 		}
 	}
@@ -179,14 +180,4 @@ func (u *Upkeep) records(ctx context.Context, r *replica.Replica, row *format.Se
 		}
 	}
 	return out
-}
-
-// pause waits for d, or for the end of ctx.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }

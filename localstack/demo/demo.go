@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
+
+	"thermocline/wal/sleep"
 )
 
 var (
@@ -127,7 +129,7 @@ func Play(ctx context.Context, cluster ...kgo.Opt) error {
 
 func depart(ctx context.Context, cl *kgo.Client) error {
 	records, err := flights()
-	for tick, next := 0.0, 0; err == nil && wait(ctx, 200*time.Millisecond); tick++ {
+	for tick, next := 0.0, 0; err == nil && sleep.For(ctx, 200*time.Millisecond); tick++ {
 		for range int(40 + 15*math.Sin(tick/40) + 5*math.Sin(tick/11)) {
 			r := records[next%len(records)]
 			cl.TryProduce(ctx, &kgo.Record{Topic: live, Key: r.Key, Value: r.Value, Headers: r.Headers}, nil)
@@ -138,19 +140,10 @@ func depart(ctx context.Context, cl *kgo.Client) error {
 }
 
 func consume(ctx context.Context, cl *kgo.Client, rest time.Duration) error {
-	for working := true; working; working = wait(ctx, rest) {
-		for until := time.Now().Add(5 * time.Second); time.Now().Before(until) && wait(ctx, 100*time.Millisecond); {
+	for working := true; working; working = sleep.For(ctx, rest) {
+		for until := time.Now().Add(5 * time.Second); time.Now().Before(until) && sleep.For(ctx, 100*time.Millisecond); {
 			cl.PollFetches(ctx)
 		}
 	}
 	return nil
-}
-
-// wait returns false when ctx has ended.
-func wait(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

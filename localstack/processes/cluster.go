@@ -230,9 +230,6 @@ func (c *Cluster) storeURL() string {
 	return fmt.Sprintf("s3://%s/cluster?region=us-east-1&endpoint=http://%s", bucket, c.addr("s3", c.s3))
 }
 
-// StoreEndpoint is the local S3 process's address.
-func (c *Cluster) StoreEndpoint() string { return c.addr("s3", c.s3) }
-
 // DataDir is broker i's data directory.
 func (c *Cluster) DataDir(i int) string {
 	return filepath.Join(c.options.Dir, BrokerName(i), "data")

@@ -194,14 +194,13 @@ type producer struct {
 
 // outgoing is a batch on its way.
 type outgoing struct {
-	id       uint64
-	batch    batch.Batch
-	attempt  uint64
-	acks     shard.Acks
-	unknown  bool // an attempt ended without a definite answer
-	acked    bool
-	waiting  bool
-	failedAt int64
+	id      uint64
+	batch   batch.Batch
+	attempt uint64
+	acks    shard.Acks
+	unknown bool // an attempt ended without a definite answer
+	acked   bool
+	waiting bool
 }
 
 func idBytes(id uint64) []byte { return binary.LittleEndian.AppendUint64(nil, id) }

@@ -86,6 +86,7 @@ var own = []struct {
 }{
 	{"wal/vfs", nil},
 	{"wal/batch", nil},
+	{"wal/sleep", nil},
 	{"wal/trace", nil},
 	{"wal/tlsconn", nil},
 	{"wal/transport", []string{"wal/tlsconn"}},
@@ -100,13 +101,14 @@ var own = []struct {
 	{"ingest/partition", []string{"wal", "wal/batch", "wal/shard", "metadata", "tiering/format"}},
 	{"ingest/wire", []string{"ingest/acl", "ingest/audit", "ingest/quota", "wal/tlsconn", "wal/trace"}},
 	{"ingest/journal", nil},
+	{"ingest/varint", nil},
 	{"ingest/acl", nil},
 	{"ingest/quota", nil},
 	{"ingest/audit", []string{"ingest/acl", "metadata/settings"}},
 	{"ingest/group", []string{"ingest/journal", "metadata/settings"}},
 	{"ingest/txn", []string{"ingest/journal", "metadata"}},
 	{"ingest/coordinator", []string{"ingest/group", "ingest/journal", "ingest/partition", "ingest/txn", "metadata", "wal/shard"}},
-	{"ingest/accord", []string{"ingest/group", "ingest/partition", "ingest/txn", "metadata", "wal/shard", "wal/transport"}},
+	{"ingest/accord", []string{"ingest/group", "ingest/partition", "ingest/txn", "ingest/varint", "metadata", "wal/shard", "wal/transport"}},
 	{"ingest/move", []string{"ingest/journal", "ingest/partition", "metadata"}},
 	{"ingest/reconcile", []string{"ingest/partition", "metadata"}},
 	{"ingest/retention", []string{"ingest/partition", "metadata", "index", "tiering/format", "wal/batch"}},
@@ -114,7 +116,7 @@ var own = []struct {
 	{"ingest/repair", []string{"ingest/replica", "metadata", "wal"}},
 	{"ingest/replacement", []string{"ingest/replica", "metadata", "wal/shard"}},
 	{"ingest/sealing", []string{"ingest/partition", "ingest/replica", "metadata", "index", "tiering", "wal"}},
-	{"ingest/reader", []string{"ingest/partition", "metadata", "tiering/format", "wal/transport"}},
+	{"ingest/reader", []string{"ingest/partition", "ingest/varint", "metadata", "tiering/format", "wal/transport"}},
 	{"ingest/archive", []string{"ingest/partition", "metadata", "tiering", "wal"}},
 	{"ingest", []string{"ingest", "wal", "index", "tiering", "metadata"}},
 	{"localstack", []string{""}},
@@ -358,14 +360,11 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 	return true
 }
 
-// Sizes that keep a reader's head above water. The exceptions are one-switch
-// dispatchers, codecs and tables, named here.
+// Sizes that keep a reader's head above water.
 const (
 	maxFunctionLines = 70
 	maxFileLines     = 1000
 )
-
-var longFunctions = map[string]bool{}
 
 func TestSizes(t *testing.T) {
 	for _, s := range tree(t) {
@@ -381,7 +380,7 @@ func TestSizes(t *testing.T) {
 				continue
 			}
 			lines := s.fset.Position(f.End()).Line - s.fset.Position(f.Pos()).Line + 1
-			if lines > maxFunctionLines && !longFunctions[s.path+":"+f.Name.Name] {
+			if lines > maxFunctionLines {
 				t.Errorf("%s: %s has %d lines; split it (limit %d)", s.fset.Position(f.Pos()), f.Name.Name, lines, maxFunctionLines)
 			}
 		}

@@ -19,6 +19,7 @@ import (
 	"thermocline/cmd/times"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -164,8 +165,8 @@ func (l *logReader) fetch(ctx context.Context, p *survey.Place, maxBytes int32) 
 		if time.Since(began) > l.patience {
 			return nil, fmt.Errorf("partition %d: %w", p.Partition, cmp.Or(err, errNoRecords))
 		}
-		if err := sleep(ctx, retryPause); err != nil {
-			return nil, err
+		if !sleep.For(ctx, retryPause) {
+			return nil, ctx.Err()
 		}
 	}
 }
@@ -209,13 +210,4 @@ func (l *logReader) leader(ctx context.Context, partition int32, anew bool) (int
 		return leader, nil
 	}
 	return 0, kerr.LeaderNotAvailable
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
 }

@@ -15,6 +15,7 @@ import (
 	"thermocline/cmd/parquetfile"
 	"thermocline/ingest/replay"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -127,8 +128,8 @@ func (c *call) copy(f recordFile, log *logReader, p *survey.Place, rate float64,
 			return err
 		}
 		allowed()
-		if err := sleep(c.ctx, time.Duration(float64(fetched)/rate*float64(time.Second))-time.Since(began)); err != nil {
-			return err
+		if !sleep.For(c.ctx, time.Duration(float64(fetched)/rate*float64(time.Second))-time.Since(began)) {
+			return c.ctx.Err()
 		}
 	}
 	return end()

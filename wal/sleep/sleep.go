@@ -1,0 +1,16 @@
+// Package sleep is time.Sleep for goroutines that can be stopped.
+package sleep
+
+import (
+	"context"
+	"time"
+)
+
+// For waits for d, or until ctx ends. It returns false if ctx has ended.
+func For(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
