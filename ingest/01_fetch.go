@@ -157,11 +157,13 @@ func (op *fetchOp) begin(req *kmsg.FetchRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := session.continueWith(req, op.parts); err != nil {
+		if err = session.continueWith(req, op.parts); err == nil {
+			err = s.sessions.resize(session, op.parts)
+		}
+		if err != nil {
 			s.sessions.done(session)
 			return err
 		}
-		s.sessions.resize(session)
 		op.session, op.incremental = session, true
 		op.parts, op.start = session.order, session.start
 		return nil

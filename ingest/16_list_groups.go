@@ -24,6 +24,11 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 		return
 	}
 	resp := kmsg.NewPtrListGroupsResponse()
+	if max(len(req.StatesFilter), len(req.TypesFilter)) > maxFilterNames {
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		r.Finish(resp)
+		return
+	}
 	var mu sync.Mutex // the slots answer from goroutines of their own
 	slots := s.coordinators.Slots()
 	stop := abortWithConnection(r)

@@ -2,7 +2,6 @@ package ingest
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"sync"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/group"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -31,9 +31,9 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 		return
 	}
 	resp := kmsg.NewPtrListTransactionsResponse()
-	matches, ok := wholePattern(req.TransactionalIDPattern)
-	if !ok {
-		resp.ErrorCode = kerr.InvalidRegularExpression.Code
+	matches, k := transactionFilter(req)
+	if k != nil {
+		resp.ErrorCode = k.Code
 		r.Finish(resp)
 		return
 	}
@@ -83,17 +83,21 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	}
 }
 
-// wholePattern is a filter by an expression that must match the whole of an id, as in
-// Kafka; none, or an empty one, lets all pass.
-func wholePattern(p *string) (matches func(string) bool, ok bool) {
-	if p == nil || *p == "" {
-		return func(string) bool { return true }, true
+// transactionFilter checks a request's filters, and returns that by an expression, which must
+// match the whole of an id, as in Kafka; none, or an empty one, lets all pass.
+func transactionFilter(req *kmsg.ListTransactionsRequest) (matches func(id string) bool, _ *kerr.Error) {
+	p := req.TransactionalIDPattern
+	switch {
+	case len(req.StateFilters) > maxFilterNames || len(req.ProducerIDFilters) > maxFilterProducers:
+		return nil, kerr.InvalidRequest
+	case p == nil || *p == "":
+		return func(string) bool { return true }, nil
+	case len(*p) > maxPattern:
+		return nil, kerr.InvalidRegularExpression
 	}
-	if len(*p) > maxPattern {
-		return nil, false
+	whole, _, err := group.CompileRegex(*p)
+	if err != nil {
+		return nil, kerr.InvalidRegularExpression
 	}
-	if _, err := regexp.Compile(*p); err != nil {
-		return nil, false
-	}
-	return regexp.MustCompile(`^(?:` + *p + `)$`).MatchString, true
+	return whole.MatchString, nil
 }

@@ -3,6 +3,7 @@ package ingest
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,6 +54,10 @@ type partKey struct {
 }
 
 func (p *fetchPart) key() partKey { return partKey{p.topic, p.topicID, p.partition} }
+
+// overlong tells a name that no topic can have. Sessions, which are bounded by their number of
+// partitions, keep none.
+func (p *fetchPart) overlong() bool { return len(p.topic) > metadata.TopicNameMax }
 
 // sessionKey names a session. For other principals it does not exist: its number can be
 // guessed, and its answers name topics.
@@ -114,7 +119,7 @@ func (c *sessionCache) len() int {
 func (c *sessionCache) open(owner wire.Principal, parts []*fetchPart, byID bool, now time.Time) *fetchSession {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(parts) == 0 || len(parts) > maxFetchSessionPartitions {
+	if len(parts) == 0 || len(parts) > maxFetchSessionPartitions || slices.ContainsFunc(parts, (*fetchPart).overlong) {
 		return nil
 	}
 	for len(c.m) >= c.slots || c.parts+len(parts) > maxSessionPartitions {
@@ -122,7 +127,7 @@ func (c *sessionCache) open(owner wire.Principal, parts []*fetchPart, byID bool,
 			return nil
 		}
 	}
-	s := &fetchSession{turn: make(chan struct{}, 1), byID: byID, epoch: 1, parts: make(map[partKey]*fetchPart, len(parts)), made: now, used: now, size: len(parts)}
+	s := &fetchSession{turn: make(chan struct{}, 1), byID: byID, epoch: 1, parts: map[partKey]*fetchPart{}, made: now, used: now, size: len(parts)}
 	for s.id == 0 || c.m[s.sessionKey] != nil {
 		s.sessionKey = sessionKey{owner, rand.Int32()}
 	}
@@ -234,14 +239,21 @@ func (c *sessionCache) use(ctx context.Context, key sessionKey, now time.Time) (
 	return s, nil
 }
 
-// resize accounts for a session's partitions after a change.
-func (c *sessionCache) resize(s *fetchSession) {
+// resize accounts for a session's partitions after some were put. One that has outgrown a bound
+// ends: its client begins anew with a full fetch, as after an eviction.
+func (c *sessionCache) resize(s *fetchSession, put []*fetchPart) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !s.closed {
-		c.parts += len(s.order) - s.size
-		s.size = len(s.order)
+	if s.closed {
+		return nil
 	}
+	c.parts += len(s.order) - s.size
+	s.size = len(s.order)
+	if s.size > maxFetchSessionPartitions || c.parts > maxSessionPartitions || slices.ContainsFunc(put, (*fetchPart).overlong) {
+		c.drop(s)
+		return kerr.FetchSessionIDNotFound
+	}
+	return nil
 }
 
 // put adds a partition or changes what is asked of it.
@@ -249,6 +261,7 @@ func (s *fetchSession) put(p *fetchPart) {
 	s.quiet = false
 	old := s.parts[p.key()]
 	if old == nil {
+		p = new(*p) // or it would keep all of its request's alive
 		s.watched = false
 		s.parts[p.key()] = p
 		s.order = append(s.order, p)
@@ -292,14 +305,13 @@ func (s *fetchSession) forget(keys []partKey) {
 		return
 	}
 	s.watched, s.quiet = false, false
-	kept := s.order[:0]
-	for _, p := range s.order {
-		if !gone[p] {
-			kept = append(kept, p)
+	s.order = slices.DeleteFunc(s.order, func(p *fetchPart) bool { return gone[p] })
+	if len(s.order) < cap(s.order)/4 { // neither a slice nor a map gives memory back
+		s.order, s.parts = slices.Clone(s.order), make(map[partKey]*fetchPart, len(s.order))
+		for _, p := range s.order {
+			s.parts[p.key()] = p
 		}
 	}
-	clear(s.order[len(kept):])
-	s.order = kept
 }
 
 // continueWith checks the epoch of an incremental request and applies its changes.
@@ -323,9 +335,6 @@ func (s *fetchSession) continueWith(req *kmsg.FetchRequest, parts []*fetchPart) 
 	s.forget(gone)
 	for _, p := range parts {
 		s.put(p)
-	}
-	if len(s.order) > maxFetchSessionPartitions {
-		return kerr.InvalidRequest
 	}
 	return nil
 }

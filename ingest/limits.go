@@ -145,6 +145,11 @@ const (
 	joinWait = 3 * time.Second
 	// maxPattern bounds an expression that transactional ids are listed by.
 	maxPattern = 4 << 10
+	// maxFilterNames bounds the states or types that groups and transactions are listed by, of
+	// which there are ten, and maxFilterProducers the producer ids: anybody may ask, and each
+	// coordinator works through them.
+	maxFilterNames     = 64
+	maxFilterProducers = 10_000
 	// maxEffective bounds the cache of parsed topic configs.
 	maxEffective = 20_000
 	// maxProduceWait caps a produce request's timeout_ms.

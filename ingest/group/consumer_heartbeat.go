@@ -96,7 +96,7 @@ func checkRegex(regex *string) *refusal {
 	if len(*regex) > regexMax {
 		return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex has %d bytes, at most %d are taken", len(*regex), regexMax)
 	}
-	if _, _, err := compileRegex(*regex); err != nil {
+	if _, _, err := CompileRegex(*regex); err != nil {
 		return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %v.", *regex, err)
 	}
 	return nil

@@ -261,7 +261,7 @@ func (g *consumerGroup) loadProfile(id string, value []byte) error {
 	if err := d.Done(); err != nil {
 		return err
 	}
-	if _, _, err := compileRegex(regex); err != nil && !errors.Is(err, errCostly) {
+	if _, _, err := CompileRegex(regex); err != nil && !errors.Is(err, errCostly) {
 		return err
 	}
 	if !strictly(names, strings.Compare) {

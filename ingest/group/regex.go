@@ -56,9 +56,9 @@ const (
 
 var errCostly = errors.New("it takes too much work to match")
 
-// compileRegex compiles an expression, or tells what is wrong with it. steps is
-// about the length of its program.
-func compileRegex(text string) (re *regexp.Regexp, steps int, err error) {
+// CompileRegex compiles a client's expression for whole names, or tells what is wrong with it.
+// steps is about the length of its program.
+func CompileRegex(text string) (re *regexp.Regexp, steps int, err error) {
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		return nil, 0, err // tells of the expression as it was given
@@ -87,7 +87,7 @@ func programSize(re *syntax.Regexp) int {
 func (g *consumerGroup) express(text string) *expression {
 	e := g.expressions[text]
 	if e == nil {
-		compiled, steps, err := compileRegex(text)
+		compiled, steps, err := CompileRegex(text)
 		if err != nil && !errors.Is(err, errCostly) {
 			panic("group: an expression that was not checked: " + err.Error())
 		}

@@ -1,0 +1,84 @@
+package ingest
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/wire"
+)
+
+// Lists take no right, and every coordinator works through their filters.
+func TestHostileFiltersAreRefused(t *testing.T) {
+	eve := startGuarded(t).as("eve")
+	// The first is an expression by itself, and none between anchors.
+	for _, pattern := range []string{`\Q`, `a)|(b`, strings.Repeat(`.{1000}`, 500)} {
+		req := &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: &pattern}
+		if k := refusalIn(ask[kmsg.Response](eve, req)); k != kerr.InvalidRegularExpression {
+			t.Errorf("pattern %.20q: %v", pattern, k)
+		}
+	}
+	names := make([]string, maxFilterNames+1)
+	for i, req := range []kmsg.Request{
+		&kmsg.ListGroupsRequest{Version: 5, StatesFilter: names},
+		&kmsg.ListGroupsRequest{Version: 5, TypesFilter: names},
+		&kmsg.ListTransactionsRequest{StateFilters: names},
+		&kmsg.ListTransactionsRequest{ProducerIDFilters: make([]int64, maxFilterProducers+1)},
+	} {
+		if k := refusalIn(ask[kmsg.Response](eve, req)); k != kerr.InvalidRequest {
+			t.Errorf("filter %d: %v", i, k)
+		}
+	}
+}
+
+// Nor does a fetch session take a right.
+func TestSessionsDoNotOutgrowTheirBounds(t *testing.T) {
+	s := startGuarded(t)
+	eve, cache := s.as("eve"), s.fetch.sessions
+	fetch := func(id, epoch int32, topic string, partitions int) *kmsg.FetchResponse {
+		req := kmsg.NewPtrFetchRequest()
+		req.Version, req.SessionID, req.SessionEpoch = sessionFetch, id, epoch
+		req.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: make([]kmsg.FetchRequestTopicPartition, partitions)}}
+		for i := range partitions {
+			req.Topics[0].Partitions[i].Partition = int32(i)
+		}
+		return ask[*kmsg.FetchResponse](eve, req)
+	}
+	endsBy := func(what, topic string, partitions int) {
+		id := fetch(0, 0, "first", 1).SessionID
+		if code := fetch(id, 1, topic, partitions).ErrorCode; id == 0 || code != kerr.FetchSessionIDNotFound.Code || cache.len() != 0 {
+			t.Errorf("%s in session %d: error %d, %d sessions are left", what, id, code, cache.len())
+		}
+	}
+	long := strings.Repeat("x", 30_000)
+	if fetch(0, 0, long, 1).SessionID != 0 {
+		t.Error("a session keeps a name that no topic can have")
+	}
+	endsBy("a long name", long, 1)
+	endsBy("too many for one", "more", maxFetchSessionPartitions)
+	cache.mu.Lock()
+	cache.parts += maxSessionPartitions - 5
+	cache.mu.Unlock()
+	endsBy("too many for all", "more", 5)
+}
+
+func TestSessionsKeepOnlyWhatIsCounted(t *testing.T) {
+	var parts []*fetchPart
+	var keys []partKey
+	for i := range int32(1000) {
+		parts = append(parts, &fetchPart{partition: i})
+		keys = append(keys, parts[i].key())
+	}
+	s := newSessionCache(1).open(wire.Anonymous, parts, false, time.Now())
+	s.forget(keys[1:])
+	if slices.Contains(parts, s.order[0]) {
+		t.Error("one partition keeps the list of its request alive")
+	}
+	if cap(s.order) > 4 || len(s.parts) != 1 || s.parts[keys[0]] != s.order[0] {
+		t.Errorf("%d partitions have room for %d", len(s.parts), cap(s.order))
+	}
+}
