@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"crypto/tls"
 	"net"
 	"net/http"
 	"sync"
@@ -8,8 +9,8 @@ import (
 )
 
 const (
-	// httpConns bounds the connections of the HTTP port. Beyond it the one that has
-	// been silent longest makes room, so that whoever leaves them open keeps nobody
+	// httpConns bounds the connections of the HTTP port. Beyond it the address with the most
+	// makes room, so that whoever leaves them open, or stalls in requests, keeps nobody
 	// from asking how a broker is.
 	httpConns = 64
 	// httpIdle bounds how long a connection may be silent between requests, httpRead how
@@ -27,46 +28,64 @@ const (
 type connections struct {
 	max int
 
-	mu     sync.Mutex
-	silent map[net.Conn]time.Time // since when no request is being answered
-	open   int
+	mu   sync.Mutex
+	open map[net.Conn]connection
+}
+
+type connection struct {
+	host  string
+	busy  bool      // with a request
+	since time.Time // it has been busy, or silent
+}
+
+// goesBefore orders those of equally crowded addresses: the longest silent, and last the
+// request that has lasted longest.
+func (c connection) goesBefore(other connection) bool {
+	switch {
+	case c.busy != other.busy:
+		return other.busy
+	case c.busy:
+		return c.since.After(other.since)
+	}
+	return c.since.Before(other.since)
 }
 
 func newConnections(most int) *connections {
-	return &connections{max: most, silent: map[net.Conn]time.Time{}}
+	return &connections{max: most, open: map[net.Conn]connection{}}
 }
 
 // changed is the server's ConnState.
 func (c *connections) changed(conn net.Conn, s http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch s {
-	case http.StateNew:
-		c.open++
-		c.makeRoom(conn)
-		c.silent[conn] = time.Now()
-	case http.StateIdle:
-		c.silent[conn] = time.Now()
-	case http.StateActive:
-		delete(c.silent, conn)
-	case http.StateClosed, http.StateHijacked:
-		delete(c.silent, conn)
-		c.open--
+	switch was, open := c.open[conn]; {
+	case s == http.StateNew:
+		host, _, _ := net.SplitHostPort(conn.RemoteAddr().String()) // always that of TCP
+		if c.open[conn] = (connection{host, false, time.Now()}); len(c.open) > c.max {
+			c.makeRoom()
+		}
+	case s == http.StateClosed, s == http.StateHijacked:
+		delete(c.open, conn)
+	case open:
+		c.open[conn] = connection{was.host, s == http.StateActive, time.Now()}
 	}
 }
 
-// makeRoom closes the longest silent connection when there are too many, or the
-// new one where all others are being answered.
-func (c *connections) makeRoom(next net.Conn) {
-	if c.open <= c.max {
-		return
+// makeRoom closes a connection of the address that has the most, which may be the new one.
+func (c *connections) makeRoom() {
+	crowd := map[string]int{}
+	for _, o := range c.open {
+		crowd[o.host]++
 	}
-	victim, since := next, time.Now()
-	for conn, at := range c.silent {
-		if at.Before(since) {
-			victim, since = conn, at
+	var victim net.Conn
+	for conn, o := range c.open {
+		if v := c.open[victim]; victim == nil || crowd[o.host] > crowd[v.host] || crowd[o.host] == crowd[v.host] && o.goesBefore(v) {
+			victim = conn
 		}
 	}
-	delete(c.silent, victim)
-	_ = victim.Close() // the server counts it out when it notices
+	delete(c.open, victim)
+	if secure, ok := victim.(*tls.Conn); ok {
+		victim = secure.NetConn() // TLS would take leave, and wait for who does not read
+	}
+	_ = victim.Close() // its server notices
 }

@@ -44,7 +44,12 @@ func TestHTTPConnectionsAreBounded(t *testing.T) {
 		// The server knows in a moment that this one is silent, and who was closed.
 		for settled := false; !settled; {
 			conns.mu.Lock()
-			open, silent, want := conns.open, len(conns.silent), min(i+1, most)
+			open, silent, want := len(conns.open), 0, min(i+1, most)
+			for _, o := range conns.open {
+				if !o.busy {
+					silent++
+				}
+			}
 			conns.mu.Unlock()
 			settled = open == want && silent == want
 			select {
@@ -59,4 +64,29 @@ func TestHTTPConnectionsAreBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// Who stalls in as many requests as there are connections keeps nobody from a health check.
+func TestStalledRequestsMakeRoom(t *testing.T) {
+	const most = 4
+	begun := make(chan struct{}, most+1)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { begun <- struct{}{} }))
+	server.Config.ConnState = newConnections(most).changed
+	server.Start()
+	defer server.Close()
+	stranger := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 9)}}
+	for range most {
+		c, err := stranger.Dial("tcp", server.Listener.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\n")
+		<-begun
+	}
+	resp, err := server.Client().Get(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
 }
