@@ -1,6 +1,7 @@
 package faults_test
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -72,6 +73,7 @@ func TestAClusterTakesUpTLS(t *testing.T) {
 			}))
 		}
 	}
+	crowd(ctx, t, ports, home, filepath.Join(own["certs.dir"], "broker.pem"), c.Brokers[0].PID())
 	run("", "certs renew --days 3", "broker.pem")
 	for _, addr := range append(ports, door) {
 		must(t, faults.Until(ctx, addr+" has the new certificate", func() error {
@@ -88,6 +90,32 @@ func TestAClusterTakesUpTLS(t *testing.T) {
 	reader, err := c.StartReader(ctx, 11, "far")
 	must(t, err)
 	must(t, reader.Stop())
+}
+
+// crowd leaves silent connections at each port, of which the process must not keep all: its log
+// needs files too. A broker still gets in.
+func crowd(ctx context.Context, t *testing.T, ports []string, home, pair string, pid int) {
+	const strangers = 800
+	files := func() int {
+		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+		must(t, err)
+		return len(open)
+	}
+	for _, addr := range ports {
+		before := files()
+		for range strangers {
+			conn, err := net.Dial("tcp", addr)
+			must(t, err)
+			defer conn.Close()
+		}
+		must(t, faults.Until(ctx, addr+" takes a broker after them", func() error {
+			_, err := knock(addr, home, pair)
+			return err
+		}))
+		if kept := files() - before; kept > strangers*3/4 {
+			t.Errorf("%s keeps %d of %d strangers", addr, kept, strangers)
+		}
+	}
 }
 
 // knock makes a handshake of TLS 1.3 with a port, and tells until when its certificate lasts.

@@ -103,10 +103,11 @@ type Server struct {
 	// closing is what went wrong while the member was closed; before done.
 	closing error
 
-	mu      sync.Mutex // guards what follows
-	etcd    *embed.Etcd
-	client  *clientv3.Client
-	waiting string
+	mu       sync.Mutex // guards what follows
+	etcd     *embed.Etcd
+	endpoint string
+	client   *clientv3.Client
+	waiting  string
 }
 
 // Start starts a member. It returns before the member takes part: how a member
@@ -388,10 +389,7 @@ func (s *Server) Client() *clientv3.Client {
 func (s *Server) Endpoint() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.etcd == nil || len(s.etcd.Clients) == 0 {
-		return ""
-	}
-	return s.etcd.Clients[0].Addr().String()
+	return s.endpoint
 }
 
 // Close stops the member: it hands leadership over, ends what clients have

@@ -209,13 +209,18 @@ func (s *Server) run(ctx context.Context, ec *embed.Config) error {
 	if err := s.changeScheme(); err != nil {
 		return err
 	}
+	ports, err := openFront(&s.c.TLS, ec)
+	if err != nil {
+		return fmt.Errorf("etcd: the ports of member %s: %w", s.c.Name, err)
+	}
+	defer ports.close()
 	e, err := s.begin(ctx, ec)
 	if err != nil {
 		return fmt.Errorf("etcd: start member %s in %s: %w", s.c.Name, s.c.DataDir, err)
 	}
 	s.added, s.memory.log = 0, true
 	s.mu.Lock()
-	s.etcd, s.client = e, v3client.New(e.Server)
+	s.etcd, s.endpoint, s.client = e, ports.serve(e), v3client.New(e.Server)
 	s.mu.Unlock()
 	err = s.memory.is(e.Server.MemberID(), e.Server.Cluster().ID())
 	if err == nil {

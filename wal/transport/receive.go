@@ -58,7 +58,7 @@ func (t *Transport) accept() {
 			conn.Close()
 			return
 		}
-		t.door.enter(c)
+		t.door.Enter(conn, maxStrangers)
 		t.start(func() { t.serve(c) })
 	}
 }
@@ -91,7 +91,7 @@ func (t *Transport) serve(c *inbound) {
 	defer func() {
 		c.conn.Close()
 		close(c.done)
-		t.door.leave(c)
+		t.door.Leave(c.conn)
 		t.mu.Lock()
 		delete(t.inbound, c)
 		for k, cur := range t.current {
@@ -173,7 +173,7 @@ func (t *Transport) meet(c *inbound) (hello, *proof, error) {
 		}
 	}
 	if err == nil {
-		t.door.leave(c)
+		t.door.Leave(c.conn)
 		err = c.conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	}
 	if st != statusWelcome {

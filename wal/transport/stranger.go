@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"slices"
 	"sync"
 	"time"
 )
@@ -16,32 +15,6 @@ const (
 	refusalLines = 32
 	refusalPause = 10 * time.Second
 )
-
-// doorway holds the connections that have yet to prove themselves. When it is
-// full the oldest gives way: a peer needs a millisecond to come through, so
-// that strangers who stay cannot keep it out.
-type doorway struct {
-	mu      sync.Mutex
-	waiting []*inbound // in order of arrival
-}
-
-func (d *doorway) enter(c *inbound) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if len(d.waiting) >= maxStrangers {
-		d.waiting[0].conn.Close()
-		d.waiting = slices.Delete(d.waiting, 0, 1)
-	}
-	d.waiting = append(d.waiting, c)
-}
-
-func (d *doorway) leave(c *inbound) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if i := slices.Index(d.waiting, c); i >= 0 {
-		d.waiting = slices.Delete(d.waiting, i, i+1)
-	}
-}
 
 // refusals says which refusals are worth a line in the log: all of them, as long
 // as there are few.

@@ -178,11 +178,7 @@ func TestStrangersCutNobodyOff(t *testing.T) {
 	a, b := w.add(1, nil), w.add(2, nil)
 	a.Send(heartbeat(1, 1, 2, 1))
 	next(t, b.rec.in)
-	waiting := func() int {
-		b.door.mu.Lock()
-		defer b.door.mu.Unlock()
-		return len(b.door.waiting)
-	}
+	waiting := b.door.Len
 	eventually(t, "nobody waits", func() bool { return waiting() == 0 })
 	for range maxStrangers + 1 {
 		call(t, b)

@@ -13,6 +13,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"thermocline/wal/doorway"
 	"thermocline/wal/tlsconn"
 )
 
@@ -152,7 +153,7 @@ type Transport struct {
 	inSlots chan struct{}
 	pace    pacer
 
-	door     doorway
+	door     doorway.Doorway
 	refusals refusals
 
 	mu     sync.Mutex
