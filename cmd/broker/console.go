@@ -67,7 +67,7 @@ func (e *exported) speaker() (b *Broker) {
 func httpRules(b *Broker) *gate.Rules {
 	r := &gate.Rules{
 		Locked: b.certs.ForHTTP() != nil || b.logins.AnyUser() || b.logins.TakesTokens(),
-		Logins: b.logins, Certified: b.certs.Principal, Authorizer: b.server.Guard().Authorizer, Audit: b.server.Guard().Audit,
+		Logins: b.logins, Certified: certified(b), Authorizer: b.server.Guard().Authorizer, Audit: b.server.Guard().Audit,
 	}
 	bound, _, _ := net.SplitHostPort(b.cfg.HTTPListener) // checked when it was loaded
 	r.Names = slices.Concat([]string{bound, hostname()}, b.settings.Values().List("http.names"))
@@ -76,6 +76,24 @@ func httpRules(b *Broker) *gate.Rules {
 		r.Names = append(r.Names, p.Advertised.Host)
 	}
 	return r
+}
+
+// certified names the owners of client certificates. Where Kafka clients must log in, and a
+// certificate is no login, it is none at the HTTP port either, unless each right takes an ACL:
+// the authority may sign for a whole company.
+func certified(b *Broker) func(*tls.ConnectionState) (string, bool) {
+	v := b.settings.Values()
+	bySASL := func(p port) bool { return p.Protocol.SASL() }
+	byCertificate := func(p port) bool {
+		return p.Protocol.TLS() && !bySASL(p) && b.cfg.Security(p.Name).String("ssl.client.auth") != "none"
+	}
+	counts := v.Authorizes() && !v.Bool("allow.everyone.if.no.acl.found") || !slices.ContainsFunc(b.ports, bySASL) || slices.ContainsFunc(b.ports, byCertificate)
+	return func(s *tls.ConnectionState) (string, bool) {
+		if !counts && !b.certs.IsBroker(s) {
+			return "", false
+		}
+		return b.certs.Principal(s)
+	}
 }
 
 // newStation makes a broker's part in what consoles show. Other brokers are asked over lines.

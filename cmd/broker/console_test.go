@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -52,5 +53,42 @@ func TestStatusOverTLS(t *testing.T) {
 			}
 			return nil
 		})
+	}
+}
+
+// Who has a certificate and no password does not get by HTTP what SASL keeps from him.
+func TestACertificateIsNoWayAroundSASL(t *testing.T) {
+	dir, err := certs.Init(filepath.Join(t.TempDir(), "certs"), 365*24*time.Hour, "127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	eve, err := dir.AddClient("eve")
+	if err != nil {
+		t.Fatal(err)
+	}
+	authority := filepath.Join(dir.Path, config.AuthorityFile)
+	asEve, err := certs.Source{Key: eve, Chain: eve, Authorities: authority}.ClientConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: asEve, DisableKeepAlives: true}}
+	for protocol, want := range map[string]int{"SASL_SSL": http.StatusUnauthorized, "SSL": http.StatusOK} {
+		b := startBrokers(t, 3, "listeners", protocol+"://127.0.0.1:0", "ssl.client.auth", "required", "ssl.truststore.location", authority,
+			"ssl.keystore.location", filepath.Join(dir.BrokerDir("127.0.0.1"), config.BrokerFile))[0]
+		admin, err := StartAdmin("127.0.0.1:0", b.certs.ForHTTP(), b.Ready, func() any { return nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer admin.Close(context.Background())
+		if err := admin.Export(b); err != nil {
+			t.Fatal(err)
+		}
+		resp, err := client.Get(admin.URL() + "/api/v1/session")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if resp.Body.Close(); resp.StatusCode != want {
+			t.Errorf("beside %s: expected %d, found %s", protocol, want, resp.Status)
+		}
 	}
 }

@@ -11,10 +11,8 @@ import (
 
 	"thermocline/cmd/admin/gate"
 	"thermocline/cmd/console/survey"
+	"thermocline/ingest/login"
 )
-
-// scramIterations is twice the least that Kafka takes.
-const scramIterations = 8192
 
 // Users are a page of those who have a password.
 type Users struct {
@@ -52,13 +50,18 @@ type password struct {
 	Password string `json:"password"`
 }
 
-// putUser sends a request for each mechanism, since one may name a user only once.
+// putUser sends a request for each mechanism, since one may name a user only once. Salt and
+// iterations, which any stranger is told, are like those of users who do not exist.
 func putUser(c *call, in password) (Nothing, error) {
 	if in.Password == "" {
 		return Nothing{}, invalid("the password is empty")
 	}
 	for _, m := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
-		if err := c.alterUser(in.User, nil, []kadm.UpsertSCRAM{{User: in.User, Mechanism: m, Iterations: scramIterations, Password: in.Password}}); err != nil {
+		salt, salted, err := login.SaltPassword(m.String(), in.Password, login.MinIterations)
+		if err == nil {
+			err = c.alterUser(in.User, nil, []kadm.UpsertSCRAM{{User: in.User, Mechanism: m, Iterations: login.MinIterations, Salt: salt, SaltedPassword: salted}})
+		}
+		if err != nil {
 			return Nothing{}, err
 		}
 	}

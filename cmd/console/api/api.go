@@ -31,7 +31,7 @@ var description []byte
 // operations are the whole API. openapi.json is made of this table and its types' comments.
 var operations = []operation{
 	op("GET /session", gate.Look, glance, getSession, "Who the caller is, and what he may do"),
-	op("POST /session", anybody, login, logIn, "Log in, and get a session's cookie"),
+	op("POST /session", anybody, entry, logIn, "Log in, and get a session's cookie"),
 	op("DELETE /session", gate.Look, glance, logOut, "Log out"),
 	op("GET /cluster", gate.Watch, glance, getCluster, "Health, traffic, brokers, shards, the store, and what a restore would lose"),
 	op("POST /scrub", gate.Administer, job, scrub, "Compare the store with what should be in it"),
@@ -77,7 +77,7 @@ type weight struct {
 
 var (
 	glance   = weight{"looks at the cluster", 16, 20 * time.Second}
-	login    = weight{"logins", 32, 20 * time.Second}
+	entry    = weight{"logins", 32, 20 * time.Second}
 	query    = weight{"requests", 12, 20 * time.Second}
 	read     = weight{"reads", 3, 30 * time.Second}
 	download = weight{"exports", 2, 7 * 24 * time.Hour}
@@ -98,7 +98,8 @@ type operation struct {
 	need             gate.Need
 	weight           weight
 	in, out          reflect.Type
-	serve            func(*call) (any, error)
+	// receive reads the request, and returns the work that it asks for.
+	receive func(*call) (work func() (any, error), err error)
 }
 
 // Nothing is what is asked or answered when there is no more to say.
@@ -110,12 +111,9 @@ type file struct{}
 // op makes an operation. The fields of In come from where their tags say: path, query, or
 // the body's json.
 func op[In, Out any](pattern string, need gate.Need, w weight, serve func(*call, In) (Out, error), summary string) operation {
-	return operation{pattern, summary, need, w, reflect.TypeFor[In](), reflect.TypeFor[Out](), func(c *call) (any, error) {
+	return operation{pattern, summary, need, w, reflect.TypeFor[In](), reflect.TypeFor[Out](), func(c *call) (func() (any, error), error) {
 		var in In
-		if err := bind(c, &in); err != nil {
-			return nil, err
-		}
-		return serve(c, in)
+		return func() (any, error) { return serve(c, in) }, bind(c, &in)
 	}}
 }
 
@@ -166,6 +164,10 @@ func (s *server) serve(o *operation, w http.ResponseWriter, r *http.Request) (_ 
 			return nil, err
 		}
 	}
+	work, err := o.receive(c) // first: who stalls in his body holds no place
+	if err != nil {
+		return nil, err
+	}
 	select {
 	case s.places[o.weight] <- struct{}{}:
 		defer func() { <-s.places[o.weight] }()
@@ -177,7 +179,7 @@ func (s *server) serve(o *operation, w http.ResponseWriter, r *http.Request) (_ 
 	// The clock of writing starts with the answer, however long the work takes.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Time{})
 	defer c.hangUp()
-	return o.serve(c)
+	return work()
 }
 
 // Failure is the answer with any status but 200.

@@ -1,9 +1,11 @@
 package api_test
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -51,6 +53,14 @@ func TestAPI(t *testing.T) {
 }
 
 func (r *rig) strangers(t *testing.T) {
+	for i := range 40 { // more logins than there are places, whose bodies never come
+		conn, err := net.Dial("tcp", strings.TrimPrefix(r.url, "http://"))
+		must(t, err)
+		defer conn.Close()
+		fmt.Fprint(conn, "POST /api/v1/session HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+		line, err := bufio.NewReader(conn).ReadString('\n')
+		must(t, expect(strings.Contains(line, "100 Continue"), "login %d: %q, %v", i, line, err))
+	}
 	for pattern := range r.untried {
 		r.answers(t, http.StatusUnauthorized, "", regexp.MustCompile(`{\w+}`).ReplaceAllString(pattern, "flights"), "")
 	}
