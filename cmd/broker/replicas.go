@@ -87,7 +87,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 			}
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},
-		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes) / max(1, b.expectedShards()),
+		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes),
 		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(), keepRecords), Logger: b.log,
 	})
 	b.replacer = replacement.New(replacement.Options{
@@ -121,13 +121,6 @@ func (b *Broker) snapshots() (led []archive.Shard) {
 		}
 	}
 	return led
-}
-
-// expectedShards is how many replicas this broker will hold when the cluster
-// is complete: the tail cache is shared out by it.
-func (b *Broker) expectedShards() int {
-	total := b.cfg.ShardsPerBroker * b.cfg.ClusterBrokers
-	return total * b.cfg.ShardReplicas / max(1, b.cfg.ClusterBrokers)
 }
 
 // served are the replicas as the protocol's handlers see them (ingest.Replicas).

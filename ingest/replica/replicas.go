@@ -39,7 +39,7 @@ type Options struct {
 	// First returns the state with which a shard's replicas begin, and the entry that
 	// their logs follow. It may ask the store, for as long as ctx allows.
 	First func(ctx context.Context, id metadata.ShardID) (shard.First, error)
-	// CacheBytes bounds the tail cache of each shard.
+	// CacheBytes bounds the tail caches of all replicas together.
 	CacheBytes int
 	// InSync is nil under ack.policy quorum.
 	InSync *InSyncPolicy
@@ -163,7 +163,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 	runner, err := shard.NewRunner(shard.Config{
 		Core: shard.Options{
 			Shard: wal.ShardID(row.ID), ID: shard.ReplicaID(s.o.Replica), Home: homeOf(row),
-			CacheBytes: s.o.CacheBytes, InSync: s.o.InSync.options(s.o.View, row.ID),
+			CacheBytes: s.cacheShare(), InSync: s.o.InSync.options(s.o.View, row.ID),
 			StateMachine: set, CheckPayload: partition.CheckPayload,
 			Buffers: s.o.Buffers, Recovered: recovered, Logger: log,
 			Stats: s.o.Stats, Planned: func(id shard.ReplicaID) bool { return s.planned(row.ID, id) },
@@ -221,8 +221,15 @@ func (s *Replicas) load(id metadata.ShardID) shard.Load {
 	u := s.o.Log.Usage()
 	return shard.Load{
 		LogUsed: uint16(min(1000*u.Used/max(u.Max, 1), 1000)), VolumeFull: u.VolumeFull,
-		Damaged: wal.LastDamaged(s.o.Log.Damaged(), wal.ShardID(id)),
+		Damaged: wal.LastDamaged(s.o.Log.Damaged(), wal.ShardID(id)), CacheBytes: s.cacheShare(),
 	}
+}
+
+// cacheShare is the tail cache of one replica, of as many as there are now.
+func (s *Replicas) cacheShare() int {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.o.CacheBytes / max(1, len(s.byID))
 }
 
 // Fail takes every replica out of service.

@@ -114,6 +114,7 @@ func (c *Core) apply(e *raftpb.Entry) bool {
 		change, by, ok := parseChange(e)
 		if refused = !ok || by.term != term; !refused {
 			c.members.conf = c.rn.ApplyConfChange(change)
+			c.snapshots.noteJoining(change, index)
 			c.told.again = true
 		}
 		c.o.StateMachine.SkipEntry(index, term)

@@ -238,3 +238,45 @@ func configure(cs *raftpb.ConfState, changes []*raftpb.ConfChangeSingle) {
 		}
 	}
 }
+
+// A replica is moved away, deletes its log, and is added again. A snapshot of its former time would
+// give it back its vote without what it has acknowledged since: one that has slept through all
+// of this would be elected, and lead a shard that lacks those records.
+func TestReturnedReplicaElectsNoSleeper(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	l := c.leader()
+	sleeper, back := c.replicas[l.id%3+1], c.replicas[(l.id+1)%3+1]
+	c.start(c.add(4))
+	l.core.Approach([]ReplicaID{l.id, sleeper.id, 4})
+	c.tick(10) // the leader makes a snapshot for the learner
+	sleeper.cut = true
+	acked := c.put(l, AcksAll, put(1))
+	c.approach(l.id, sleeper.id, 4)
+	acked.wantErr(t, nil)
+
+	back.log = newMemLog()
+	c.start(back)
+	l.core.Approach([]ReplicaID{l.id, back.id, 4})
+	for step := 0; back.core.Applied() == 0; step++ { // until it has a snapshot, and no further
+		if step == 1000 {
+			t.Fatal("no snapshot has come")
+		}
+		messages := c.messages
+		if c.messages = nil; step%10 == 0 {
+			l.core.Tick()
+		}
+		for _, m := range messages {
+			c.deliver(m)
+		}
+		for _, id := range c.order {
+			c.flush(c.replicas[id])
+		}
+	}
+	l.cut, c.replicas[4].cut, sleeper.cut = true, true, false
+	c.tick(100)
+	for _, r := range []*testReplica{sleeper, back} {
+		if r.core.Leadership().Ready {
+			t.Errorf("replica %d leads without a record that was acknowledged", r.id)
+		}
+	}
+}

@@ -28,3 +28,17 @@ func TestSendsGiveTheirBytesBack(t *testing.T) {
 		}
 	}
 }
+
+// A broker that gets more replicas leaves less of its tail cache to each.
+func TestCacheFollowsItsShare(t *testing.T) {
+	c := newTestCluster(t, 1, nil)
+	l := c.leader()
+	for _, share := range []int{0, 1} {
+		l.core.SetLoad(Load{CacheBytes: share})
+		c.put(l, AcksAll, put(share))
+		c.tick(2)
+		if n := l.core.table.resident; (n == 0) != (share == 1) {
+			t.Errorf("with a share of %d, %d bytes are cached", share, n)
+		}
+	}
+}

@@ -69,6 +69,19 @@ type snapshots struct {
 	timing   snapshotTiming
 	files    snapshotFiles
 	retries  streamRetries
+	// joined is the index at which a learner was last added; no older snapshot is sent. The
+	// learner may have been a voter then, and have deleted its log since: it would vote again,
+	// without what it has acknowledged in between.
+	joined uint64
+}
+
+// noteJoining is told of each change of replicas that is applied.
+func (s *snapshots) noteJoining(change *raftpb.ConfChangeV2, index uint64) {
+	for _, c := range change.GetChanges() {
+		if c.GetType() == raftpb.ConfChangeAddLearnerNode {
+			s.joined = index
+		}
+	}
 }
 
 // follows tells whether the log may point to a snapshot of that index next.
@@ -108,7 +121,7 @@ func (s *snapshots) refused(ia *inflightAppend, err error) {
 // and the raw entries above what it knows to be tiered; nil if there is none for it
 // now.
 func (s *snapshots) stream(to uint64, meta *raftpb.SnapshotMetadata, st *storage, tick uint64) *streamSource {
-	if s.files.current == "" || meta.GetIndex() != st.snap.GetIndex() || !names(meta.GetConfState(), to) {
+	if s.files.current == "" || meta.GetIndex() != st.snap.GetIndex() || meta.GetIndex() < s.joined || !names(meta.GetConfState(), to) {
 		// A replica has no use for a snapshot of before it was added.
 		s.timing.requested = s.timing.requested || s.writing == nil
 		return nil
@@ -137,6 +150,8 @@ type Load struct {
 	Damaged uint64
 	// LateTicks is how late the driver's own loop has been.
 	LateTicks int
+	// CacheBytes takes the place of Options.CacheBytes, unless it is 0: replicas come and go.
+	CacheBytes int
 }
 
 // SetLoad tells of the broker's load: peers hear how full the log is, from half of its
@@ -149,6 +164,9 @@ func (c *Core) SetLoad(l Load) {
 	}
 	if c.at.leads() && !c.at.ready() && c.at.damaged > c.at.applied {
 		c.restartRaft()
+	}
+	if l.CacheBytes > 0 {
+		c.table.budget = l.CacheBytes // only this goroutine reads it
 	}
 	c.clock.late = max(0, min(l.LateTicks, c.o.ElectionTicks))
 	if c.snapshots.timing.press(l.LogUsed >= pressureAt || l.VolumeFull) {
