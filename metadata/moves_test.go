@@ -31,3 +31,12 @@ func TestRowOfMovedTopic(t *testing.T) {
 		t.Errorf("a deletion is to reach owners, lenders and targets, and names %v", got)
 	}
 }
+
+// The replica of a plan that was given up may have become a voter: it keeps its log until the next one is done.
+func TestNobodyIsDismissedDuringAChange(t *testing.T) {
+	s := Shard{Replicas: []Replica{{ID: 1}}, Left: []Replica{{ID: 2}}, Replacing: &Replacement{Old: Replica{ID: 1}, New: Replica{ID: 3}}}
+	during := s.Dismissed(2)
+	if s.Replacing = nil; during || !s.Dismissed(2) {
+		t.Errorf("dismissed during the change: %v; after it: %v", during, s.Dismissed(2))
+	}
+}

@@ -69,7 +69,8 @@ func (m *Mover) forgetDeleted(ctx context.Context) error {
 
 // Release lets go of the records that the shard lends, as far as they lie below their partitions'
 // log starts. It goes by the borrowers' snapshots in the bucket, so that no cut has a partition
-// that needs more than its lender has. It may be called beside Run.
+// that needs more than its lender has. It sees to it that the rest can be found. It may be called
+// beside Run.
 func (m *Mover) Release(ctx context.Context) (errs error) {
 	byOwner := map[metadata.ShardID][]partition.Lent{}
 	for _, l := range m.moves.Lent() {
@@ -80,7 +81,23 @@ func (m *Mover) Release(ctx context.Context) (errs error) {
 	for _, id := range slices.Sorted(maps.Keys(byOwner)) {
 		errs = errors.Join(errs, m.release(ctx, id, byOwner[id]))
 	}
+	if len(byOwner) > 0 {
+		errs = errors.Join(errs, m.keepFindable(ctx))
+	}
 	return errs
+}
+
+// keepFindable stores a snapshot if the shard's newest cannot be read: borrowers find their
+// records by it, and a shard that has nothing new would never store another.
+func (m *Mover) keepFindable(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, stepMax)
+	defer cancel()
+	_, err := m.Stored(ctx, m.ID)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	m.Logger.Warn("the shard's newest snapshot in the store cannot be read, and is stored anew", "error", err)
+	return m.Shard.Archive(ctx)
 }
 
 func (m *Mover) release(ctx context.Context, borrower metadata.ShardID, lent []partition.Lent) error {

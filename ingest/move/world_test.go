@@ -80,6 +80,7 @@ type world struct {
 	// wentBack: the metadata were restored from the backup at some time.
 	wentBack bool
 	cut      cut
+	deleted  metadata.TopicID // as Movers are told
 	clients
 	given, kept, restores int
 }
@@ -228,6 +229,9 @@ func (w *world) lead(m *member) *leader {
 		ID: metadata.ShardID(m.id), Shard: l, View: l, Store: rows{w.meta, w}, Now: func() time.Time { return w.now }, Logger: quiet,
 		Movable: func(*metadata.Topic) bool { return true },
 		Stored: func(_ context.Context, id metadata.ShardID) (s *partition.Set, err error) {
+			if w.shards[id].stored == nil {
+				return nil, format.ErrCorrupt
+			}
 			err = w.risky(func() error { s = stateOf(uint32(id), w.shards[id].stored); return nil })
 			return s, err
 		},
@@ -320,10 +324,10 @@ func (l *leader) Archive(context.Context) error {
 	})
 }
 
-func (l *leader) Cluster() *metadata.Cluster       { return l.w.past[l.at].cluster }
-func (l *leader) Topics() []*metadata.Topic        { return l.w.past[l.at].topics }
-func (l *leader) Cuts() *metadata.Cuts             { return &metadata.Cuts{Revision: l.w.cut.Revision} }
-func (l *leader) WasDeleted(metadata.TopicID) bool { return false }
+func (l *leader) Cluster() *metadata.Cluster          { return l.w.past[l.at].cluster }
+func (l *leader) Topics() []*metadata.Topic           { return l.w.past[l.at].topics }
+func (l *leader) Cuts() *metadata.Cuts                { return &metadata.Cuts{Revision: l.w.cut.Revision} }
+func (l *leader) WasDeleted(id metadata.TopicID) bool { return id == l.w.deleted }
 
 func (l *leader) TopicByID(id metadata.TopicID) *metadata.Topic {
 	return l.Topics()[slices.IndexFunc(l.Topics(), func(t *metadata.Topic) bool { return t.ID == id })]

@@ -28,9 +28,9 @@ import (
 
 // TestFromThreeToSixBrokers: three brokers join under load, and get their shares by themselves. Then
 // one is drained, and one dies and is replaced. Clients with their default settings see no error,
-// and every record, transaction and committed offset is as it was acknowledged.
+// and every record, transaction and committed offset is as it was acknowledged. The store is S3.
 func TestFromThreeToSixBrokers(t *testing.T) {
-	c, ctx := cluster(t, map[string]string{"tiering.segment.ms": "3s", "broker.replace.after": "15s", "group.initial.rebalance.delay.ms": "0"})
+	c, ctx := cluster(t, map[string]string{"store.url": "", "tiering.segment.ms": "3s", "broker.replace.after": "15s", "group.initial.rebalance.delay.ms": "0"})
 	b := startBusy(t, ctx, c)
 	for range 3 {
 		must(t, c.AddBroker())
@@ -51,7 +51,10 @@ func TestFromThreeToSixBrokers(t *testing.T) {
 	if errs := b.member.Errors(); len(errs) > 0 {
 		t.Errorf("the consumer saw errors: %v", errs)
 	}
-	must(t, c.Brokers[4].Stop())
+	operate(t, ctx, c, "broker", "drain", "5", "--cancel")
+	operate(t, ctx, c, "cluster", "balance")
+	must(t, c.Brokers[4].Kill()) // its log has two lives of some shards
+	must(t, faults.Restart(ctx, c, 4))
 	must(t, c.Brokers[5].Kill())
 	b.await("the dead broker is replaced", func(r *controller.Report) bool { return r.Brokers[5].Replicas == 0 })
 	operate(t, ctx, c, "cluster", "balance")

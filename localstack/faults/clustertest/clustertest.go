@@ -26,6 +26,9 @@ func Start(t *testing.T, patience time.Duration, o processes.Options) (*processe
 	for k, v := range o.Settings {
 		settings[k] = v
 	}
+	if settings["store.url"] == "" { // asks for the local S3 process
+		delete(settings, "store.url")
+	}
 	o.Settings = settings
 	c, err := processes.Start(ctx, o)
 	if err != nil {
