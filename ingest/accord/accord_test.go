@@ -241,6 +241,19 @@ func TestEndsOfDeletedTopics(t *testing.T) {
 	})
 }
 
+// TestEndOfAMovedPartitionThatTheMetadataLack: the shard that it has left refuses for good.
+func TestEndOfAMovedPartitionThatTheMetadataLack(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		for i, refusal := range []error{partition.ErrMoving, nil, partition.ErrMoving} {
+			s := w.shards[i]
+			s.mu.Lock()
+			s.has[partition.Key{Topic: idOf("lost")}], s.refuse = true, refusal
+			s.mu.Unlock()
+		}
+		w.nodes[0].tell(txn.End{TransactionalID: "t", ProducerID: 5, Number: 1, Partitions: everywhere("lost")}).await(t)
+	})
+}
+
 // TestEndsThroughFaults: brokers hang, answers are lost, leaders move, and still everybody
 // is told, and has one marker.
 func TestEndsThroughFaults(t *testing.T) {

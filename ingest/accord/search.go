@@ -67,8 +67,8 @@ func (s *errands) everywhere(lost []*errand) []verdict {
 			continue
 		}
 		for i, v := range here {
-			if v != absent {
-				found[i] = v // one shard at most has it
+			if v != absent && found[i] != done {
+				found[i] = v // one shard at most has it; those that it has left refuse
 			}
 		}
 	}
