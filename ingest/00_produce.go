@@ -297,7 +297,7 @@ func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPar
 		return partition.Produce{}, where, errLate
 	}
 	if !ok {
-		if v, err = op.srv.viewOf(op.r.Context(), &where, wait); err != nil {
+		if v, err = op.await(&where, wait); err != nil {
 			return partition.Produce{}, where, err
 		}
 	}
@@ -557,7 +557,7 @@ func (op *produceOp) fill(resp *kmsg.ProduceResponse, p *kmsg.ProduceResponseTop
 			p.ErrorRecords = append(p.ErrorRecords, er)
 		}
 	}
-	if p.ErrorCode != kerr.NotLeaderForPartition.Code || errors.Is(res.err, partition.ErrMoving) { // nobody knows yet where to
+	if p.ErrorCode != kerr.NotLeaderForPartition.Code || errors.Is(res.err, errStuck) {
 		return
 	}
 	if op.place == nil {

@@ -114,6 +114,8 @@ const (
 	// creationWait is how long a request waits for a partition that has its
 	// row but is not in its shard's state yet.
 	creationWait = time.Second
+	// stuckAfter is how long a connection goes on waiting for a move that has outlasted that.
+	stuckAfter = 2 * time.Second
 	// fetchCreationWait is the same for a fetch, whose other partitions should
 	// not wait long.
 	fetchCreationWait = 200 * time.Millisecond

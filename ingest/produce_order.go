@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -110,4 +111,38 @@ func (r *refusals) check(s sequenced, state *partition.Set, k partition.Key) err
 func (s *sequenced) written(state *partition.Set, k partition.Key) bool {
 	p, ok := state.Producer(k, s.producer)
 	return ok && (p.Epoch > s.epoch || p.Epoch == s.epoch && p.LastSequence >= 0 && !before(p.LastSequence, s.sequence))
+}
+
+// A batch for a partition that moves is held until its producer can be told where to. One that is
+// refused before that is told the present leader: so it is sent again soon, where franz-go would
+// else wait up to five seconds for its next metadata. But all later requests of a connection wait
+// behind a batch that is held, so none is held for a move that stands still.
+
+// errStuck comes at once, and so without a leader: some clients would send again without a pause.
+var errStuck = fmt.Errorf("%w, and that takes long", partition.ErrMoving)
+
+// overdueMoves has the last move of each shard that a connection has waited for in vain. Only the
+// connection's reader uses it.
+type overdueMoves map[metadata.ShardID]overdueMove
+
+type overdueMove struct {
+	count uint64 // partition.Moves.Count
+	since time.Time
+}
+
+// await waits for a partition that is new or moving.
+func (op *produceOp) await(where *target, wait *patience) (partition.View, error) {
+	c, id, moves := clientOf(op.r), where.shard, partition.MovesOf(where.replica.State())
+	last, count := c.overdue[id], moves.Count()
+	if last.count == count && time.Since(last.since) >= stuckAfter && moves.Moving(where.key) {
+		return partition.View{}, errStuck
+	}
+	v, err := op.srv.viewOf(op.r.Context(), where, wait)
+	if last.count != count && errors.Is(err, partition.ErrMoving) {
+		if c.overdue == nil {
+			c.overdue = overdueMoves{}
+		}
+		c.overdue[id] = overdueMove{count, time.Now()}
+	}
+	return v, err
 }

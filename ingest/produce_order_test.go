@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"math"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -135,6 +136,37 @@ func TestNewPartitionHoldsNobodyBack(t *testing.T) {
 		if c := topic.Partitions[0].ErrorCode; c != 0 && !(topic.Topic == "late" && c == kerr.UnknownTopicOrPartition.Code) {
 			t.Errorf("%s: error %d", topic.Topic, c)
 		}
+	}
+}
+
+// TestStuckMoveLetsAConnectionGoOn: a move stands still, as without etcd or the store. Were each
+// request to wait for it, the producer's other partitions would get one request a second.
+func TestStuckMoveLetsAConnectionGoOn(t *testing.T) {
+	s, row, end := twoShards(t, nil)
+	source := s.cluster.replicas[1]
+	var looks atomic.Int64
+	source.looked = func() { looks.Add(1) }
+	if err := source.command(&partition.Freeze{To: 2, Keys: []partition.Key{{Topic: row.ID}}}).Err; err != nil {
+		t.Fatal(err)
+	}
+	w := dial(t, s.addr)
+	write := func() kmsg.ProduceResponseTopicPartition {
+		req := with(produceRequest(10, row, 0, -1, testBatch(batch.None, "v")), produceRequest(10, row, 1, -1, testBatch(batch.None, "v")))
+		req.TimeoutMillis = 60_000
+		return produced(w, req)
+	}
+	if p := write(); p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID < 0 {
+		t.Errorf("expected to be sent to the present leader again, found %+v", p)
+	}
+	write()
+	write()
+	looks.Store(0)
+	if p := write(); p.ErrorCode != kerr.NotLeaderForPartition.Code || p.CurrentLeader.LeaderID >= 0 || looks.Load() > 3 {
+		t.Errorf("expected a refusal at once, found %+v after %d looks", p, looks.Load())
+	}
+	source.command(&partition.Decide{Transfer: partition.Transfer{Shard: 2, Number: 1}})
+	if c := write().ErrorCode; c != 0 || end(0) != 1 || end(1) != 5 {
+		t.Errorf("after the freeze: error %d, logs end at %d and %d", c, end(0), end(1))
 	}
 }
 

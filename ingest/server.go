@@ -113,6 +113,7 @@ func (s *Server) Close(ctx context.Context) error {
 type client struct {
 	lanes    lanes
 	refusals refusals
+	overdue  overdueMoves
 	asking   chan struct{} // slots of requests that read groups
 	sent     sentAway
 }

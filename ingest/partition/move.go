@@ -314,6 +314,17 @@ func (m Moves) Pending() (out, in Transfer) {
 	return m.s.applied.moves.out, m.s.applied.moves.in
 }
 
+// Count rises with each move that is frozen or adopted here.
+func (m Moves) Count() uint64 {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	n := m.s.applied.moves.last
+	for _, number := range m.s.applied.moves.took {
+		n += number
+	}
+	return n
+}
+
 // Any tells whether the shard has ever taken part in a move.
 func (m Moves) Any() bool {
 	m.s.mu.RLock()
