@@ -21,7 +21,7 @@ import (
 // damage flips a bit of what a file below dir holds, and tells how often it was found.
 func damage(t *testing.T, dir string, what []byte) (n int) {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(dir, "*"))
+	names, err := filepath.Glob(filepath.Join(dir, "wal-*.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
