@@ -64,6 +64,61 @@ func Join(a, b []format.AbortedTransaction) []format.AbortedTransaction {
 	})
 }
 
+// AddAborted adds to d.Aborted, and shortens the answer where a consumer would misread it.
+//
+// Consumers are told only where an aborted transaction begins, and drop its producer's records
+// until they see a marker that aborts. Some have none: a restore has given them up, or
+// compaction has taken the marker out of a segment that stays and still tells of it. So the
+// answer ends before that producer's next committed batch; it keeps one batch at least.
+func (d *Data) AddAborted(more []format.AbortedTransaction) {
+	if len(more) == 0 {
+		return
+	}
+	d.Aborted = Join(d.Aborted, more)
+	ahead, unmarked := d.Aborted, map[int64]bool{}
+	bytes, next := 0, int64(0)
+	for i, piece := range d.Pieces {
+		for b, rest, err := batch.Next(piece); err == nil; b, rest, err = batch.Next(rest) {
+			for ; len(ahead) > 0 && ahead[0].LastOffset < b.BaseOffset(); ahead = ahead[1:] {
+				if bytes == 0 {
+					d.Aborted = ahead[1:] // it is over where the answer begins
+				} else {
+					unmarked[ahead[0].ProducerID] = true
+				}
+			}
+			if unmarked[b.ProducerID()] && committed(b, ahead) {
+				if d.Pieces = d.Pieces[:i]; len(b)+len(rest) < len(piece) {
+					d.Pieces = append(d.Pieces, piece[:len(piece)-len(rest)-len(b)])
+				}
+				d.Bytes, d.NextOffset = bytes, next
+				d.Aborted = slices.DeleteFunc(d.Aborted, func(a format.AbortedTransaction) bool { return a.FirstOffset >= next })
+				return
+			}
+			if len(ahead) > 0 && aborts(b, ahead[0]) {
+				ahead = ahead[1:]
+			}
+			bytes, next = bytes+len(b), b.LastOffset()+1
+		}
+	}
+}
+
+// committed tells whether b has records of a transaction that is none of the aborted ones,
+// which end with b or later.
+func committed(b batch.Batch, aborted []format.AbortedTransaction) bool {
+	return b.IsTransactional() && !b.IsControl() && !slices.ContainsFunc(aborted, func(a format.AbortedTransaction) bool {
+		return a.ProducerID == b.ProducerID() && a.FirstOffset <= b.BaseOffset()
+	})
+}
+
+// aborts tells whether b is the marker that aborts a.
+func aborts(b batch.Batch, a format.AbortedTransaction) bool {
+	if b.BaseOffset() != a.LastOffset || b.ProducerID() != a.ProducerID {
+		return false
+	}
+	commit, ends := b.EndsTransaction()
+	return ends && !commit
+}
+
 // markers is a way through a partition's segments in search of the ends of transactions.
 type markers struct {
 	r        *Reader

@@ -1,6 +1,7 @@
 package index_test
 
 import (
+	"errors"
 	"math/rand"
 	"slices"
 	"testing"
@@ -186,4 +187,70 @@ func superseded(t *testing.T, p *tieringtest.Partition, m *compact.Map, at int64
 		}
 	}
 	return yes
+}
+
+// ofProducer is a batch of producer 7's transaction.
+func ofProducer(key string, size int) batch.Batch {
+	return batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 7, Epoch: 1}}).Add(1, []byte(key), make([]byte, size)).Build()
+}
+
+// TestMarkerIsCompactedOutOfASegmentThatStays: the segment still tells of the aborted
+// transaction, which must not cost its producer's later records.
+func TestMarkerIsCompactedOutOfASegmentThatStays(t *testing.T) {
+	b, s := transacted(t, nil, 0, 1, 1<<20, 1)
+	for i, x := range []batch.Batch{
+		ofProducer("a", 1), tieringtest.Marker(7, 1, true), ofProducer("b", 1), tieringtest.Marker(7, 1, false),
+		ofProducer("c", 1), tieringtest.Marker(7, 1, true), ofProducer("d", 50_000), tieringtest.Marker(7, 1, true),
+	} {
+		if i == 6 {
+			b.shard.Epoch++ // another extent
+		}
+		b.shard.Append([]format.PartitionRef{0}, func(format.PartitionRef, int64) batch.Batch { return x })
+	}
+	withoutAborted := func(x batch.Batch) (batch.Batch, error) {
+		if at := x.BaseOffset(); at == 2 || at == 3 {
+			return nil, nil
+		}
+		return x, nil
+	}
+	if err := errors.Join(s.Roll(background(t)), s.Clean(background(t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: 6, Filter: withoutAborted}})); err != nil {
+		t.Fatal(err)
+	}
+	r, p := b.reader(t, index.Options{}), b.partition(0)
+	p.Cleaned = 6
+	for from := int64(6); from >= 0; from-- { // answers go on into what is cached
+		want := slices.DeleteFunc([]int64{0, 4, 6}, func(at int64) bool { return at < from })
+		if got := offsets(t, from, seen(t, r, p, from, 8, 1<<20)); !slices.Equal(got, want) {
+			t.Errorf("from %d: expected the records %v, found %v", from, want, got)
+		}
+	}
+}
+
+// TestTransactionThatARestoreGaveUp: its marker commits. The producer's next transaction is
+// seen whole, wherever answers end.
+func TestTransactionThatARestoreGaveUp(t *testing.T) {
+	log := [][]byte{ofProducer("a", 1), tieringtest.Marker(7, 1, true), ofProducer("b", 1), ofProducer("c", 1), tieringtest.Marker(7, 1, true)}
+	for i, b := range log {
+		batch.Batch(b).Stamp(int64(i), 0)
+	}
+	end := int64(len(log))
+	for most := int64(1); most <= end; most++ {
+		var got []int64
+		for at := int64(0); at < end; {
+			next := min(at+most, end)
+			piece := slices.Concat(log[at:next]...)
+			d := index.Data{Pieces: [][]byte{piece}, Bytes: len(piece), NextOffset: next}
+			if at <= 1 {
+				d.AddAborted([]format.AbortedTransaction{{ProducerID: 7, LastOffset: 1}})
+			}
+			visible, err := tieringtest.Visible(d.Pieces, d.Aborted)
+			if err != nil || d.NextOffset <= at || d.Bytes != len(slices.Concat(d.Pieces...)) {
+				t.Fatalf("from %d: %+v, %v", at, d, err)
+			}
+			got, at = append(got, offsets(t, at, visible)...), d.NextOffset
+		}
+		if !slices.Equal(got, []int64{2, 3}) {
+			t.Errorf("%d batches in an answer: expected the records 2 and 3, found %v", most, got)
+		}
+	}
 }

@@ -78,7 +78,7 @@ type Data struct {
 	// request's offset.
 	NextOffset int64
 	// Aborted are the aborted transactions that the batches may belong to, by marker:
-	// those whose markers are in the store. The tail's are the caller's to add.
+	// those whose markers are in the store. The tail's are the caller's to add: AddAborted.
 	Aborted []format.AbortedTransaction
 	release func()
 }

@@ -36,10 +36,12 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 		return nil, err
 	}
 	if req.Committed && t.transactional {
-		if t.data.Aborted, err = r.Aborted(ctx, whole, req.Offset, t.data.NextOffset); err != nil {
+		aborted, err := r.Aborted(ctx, whole, req.Offset, t.data.NextOffset)
+		if err != nil {
 			t.release()
 			return nil, err
 		}
+		t.data.AddAborted(aborted)
 	}
 	t.data.release = t.release
 	r.count.reads.Add(1)

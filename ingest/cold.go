@@ -108,8 +108,8 @@ func (c *coldReads) join(plan *fetchPlan, v *partition.View, t *target, key cold
 	c.srv.wire.Go(func() {
 		data, err := c.srv.cold.Read(ctx, req)
 		cancel()
-		if err == nil && len(tail) > 0 {
-			data.Aborted = index.Join(data.Aborted, tail)
+		if err == nil {
+			data.AddAborted(tail)
 		}
 		if err != nil {
 			c.srv.coldFailed(&at, req.Offset, err)
