@@ -97,7 +97,8 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 		return nil, err
 	}
 	horizon, waits := b.DeleteHorizon()
-	due := waits && !f.r.Partial && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
+	// A mirrored batch brings its horizon along, before what it deletes is gone here.
+	due := waits && !f.r.Partial && b.LastOffset() < f.r.Newest.End() && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
 	v, err := f.judge(b, due)
 	switch {
 	case err != nil:

@@ -1,0 +1,30 @@
+package compact
+
+import (
+	"fmt"
+	"testing"
+
+	"thermocline/wal/batch"
+)
+
+// Tombstones of another cluster may be overdue when they are first seen. Those that do not
+// fit into the Map have deleted nothing yet.
+func TestOverdueTombstonesWaitForTheMap(t *testing.T) {
+	const keys = 2 * firstHomes
+	bl := batch.NewBuilder(batch.BuilderOptions{})
+	for i := range keys {
+		bl.Add(1, fmt.Append(nil, i), nil)
+	}
+	b, err := batch.Retain(bl.Build(), 5, func(batch.Record) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	m := NewMap(0, 0, nil)
+	if fits, err := m.Add(b); fits || err != nil {
+		t.Fatalf("expected the Map to fill up: %v", err)
+	}
+	out, err := NewFilter(Round{Newest: m, Now: func() int64 { return 9 }}).Batch(b)
+	if err != nil || int64(out.Count()) < keys-m.End() {
+		t.Errorf("the Map knows %d of %d tombstones, and %d are left: %v", m.End(), keys, out.Count(), err)
+	}
+}
