@@ -63,6 +63,9 @@ func (s *transactionHandler) writeMarker(ctx context.Context, m *kmsg.WriteTxnMa
 	if err != nil {
 		return err
 	}
+	if t.row.Mirrored() { // the source ends its transactions, and needs the offset
+		return kerr.PolicyViolation
+	}
 	_, err = shard.DoOne(ctx, t.replica, shard.ClassControl, commandBytes, &partition.EndTransaction{
 		Key: t.key, ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch,
 	})

@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object/memory"
@@ -257,5 +259,20 @@ func TestCommittedRecords(t *testing.T) {
 		if sealer.Stats().GatheredBytes == 0 {
 			t.Errorf("nothing was merged: %+v", replica.set.Manifest().Runs)
 		}
+	}
+}
+
+// A mirror's open transactions look as if they hung, since no coordinator here knows them.
+func TestMirrorTakesNoMarkerOfAnAdministrator(t *testing.T) {
+	s := startServer(t, newFakeCluster(1), nil)
+	create(t, s, "mirror", 1, map[string]*string{settings.MirrorOf: kmsg.StringPtr("elsewhere")})
+	key, r := keyOf(topicOf(t, s, "mirror")), s.cluster.replicas[1]
+	newLedger(t, r, key, nil).do(&partition.BeginTransaction{Key: key, ProducerID: 7, Number: 1})
+	req := &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{
+		{ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "mirror", Partitions: []int32{0}}}},
+	}}
+	code := ask[*kmsg.WriteTxnMarkersResponse](dial(t, s.addr), req).Markers[0].Topics[0].Partitions[0].ErrorCode
+	if v, _ := r.set.View(key); code != kerr.PolicyViolation.Code || v.LogEnd != 0 {
+		t.Errorf("error %d, and the log ends at %d", code, v.LogEnd)
 	}
 }

@@ -19,6 +19,9 @@ type Copy struct {
 	Batch batch.Batch // read only
 }
 
+// errCopyAbandoned ends a copy that would show only the rest of a transaction.
+var errCopyAbandoned = fmt.Errorf("a restore has aborted a transaction that the source may commit; delete the topic in the target, and it is copied anew: %w", ErrInvalidCommand)
+
 // checkCopy checks a copied batch against a log that ends at next.
 func (p *part) checkCopy(b batch.Batch, next int64) error {
 	if b.BaseOffset() != next {
@@ -53,6 +56,9 @@ func (r *proposed) copyBatch(a *applied, c *Copy, ticket uint64, payload []byte)
 	p, err := a.parts.writable(c.Key)
 	if err != nil {
 		return payload, shard.Prepared{Err: err}
+	}
+	if t := p.state.transactions; t != nil && len(t.abandoned) > 0 {
+		return payload, shard.Prepared{Err: errCopyAbandoned}
 	}
 	if b.IsGap() { // whoever finds the log empty cannot know the epoch before
 		b = batch.Gap(b.BaseOffset(), b.LastOffset()+1, max(b.LeaderEpoch(), p.state.lastEpoch()))

@@ -76,6 +76,23 @@ func TestRestoredMirrorGetsItsEpochBase(t *testing.T) {
 	want(t, "epoch of another topic", d.view(key(2, 0)).Epoch, 5)
 }
 
+// The source commits a transaction of which a restore has given up the first half.
+func TestRestoredMirrorShowsNoHalfTransaction(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.mirror(k)
+	d.must(&Copy{k, stamped(foreign(1, nil), 0, 3)})
+	d.tier()
+	s := restored(t, d.s.opt, imageOf(t, d.s))
+	_, err := s.Revive(nil, Beginning{Index: 1 << 32, Term: 1_000_005})
+	wantErr(t, err, nil)
+	life := newDriver(t, Options{})
+	life.s = restored(t, d.s.opt, imageOf(t, s))
+	life.sm, life.index, life.term = life.s, 1<<32, 1_000_006
+	life.sm.SetHW(life.index, true)
+	_, err = life.do(&Copy{k, stamped(foreign(1, nil), 1, 3)})
+	wantErr(t, err, ErrInvalidCommand)
+}
+
 // TestCopiedTransactions: interleaved transactions of another cluster are open and aborted
 // here as there, on a replica that is restored at every step too, and leave nothing that
 // troubles a producer of this cluster with the same id.
