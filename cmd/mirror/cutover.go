@@ -17,21 +17,18 @@ import (
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
 // opens them to producers.
 func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
-	var ends map[place]int64
+	var before usage
 	var since time.Time
 	r, err := m.run(ctx, false, func(r *round) bool {
-		reason := r.inUse(ends)
+		reason := r.inUse(before)
 		if reason != "" {
 			m.say.once("waiting: %s", reason)
 		}
-		still := r.whole && reason == "" && len(ends) == len(r.pairs)
+		still := r.whole && reason == "" && len(before.ends) == len(r.pairs)
 		if !still {
 			since = time.Now()
 		}
-		ends = map[place]int64{}
-		for _, p := range r.pairs {
-			ends[p.place()] = p.from.end
-		}
+		before = r.usage()
 		// A round that has only just copied a transaction has not seen that it is open.
 		return r.done() || still && time.Since(since) >= quiet && !slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew })
 	})
@@ -41,11 +38,29 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 	return m.release(ctx, names(r.mirrors))
 }
 
-// inUse tells who still uses the source, where partitions had these ends a round before;
-// "" if nobody does.
-func (r *round) inUse(ends map[place]int64) string {
+// usage is how far producers and groups have come in the source.
+type usage struct {
+	ends    map[place]int64
+	offsets map[commit]int64
+}
+
+func (r *round) usage() usage {
+	u := usage{map[place]int64{}, map[commit]int64{}}
 	for _, p := range r.pairs {
-		if end, known := ends[p.place()]; known && end != p.from.end {
+		u.ends[p.place()] = p.from.end
+	}
+	for _, g := range r.groups {
+		for _, p := range g.positions {
+			u.offsets[commit{g.name, p.pair.place()}] = p.from.At
+		}
+	}
+	return u
+}
+
+// inUse tells who has used the source since the round before; "" if nobody has.
+func (r *round) inUse(before usage) string {
+	for _, p := range r.pairs {
+		if end, known := before.ends[p.place()]; known && end != p.from.end {
 			return fmt.Sprintf("producers still write to %s in the source: stop them", p.from.topic)
 		}
 		if p.open && !p.grew {
@@ -55,6 +70,11 @@ func (r *round) inUse(ends map[place]int64) string {
 	for _, g := range r.groups {
 		if g.inSource {
 			return fmt.Sprintf("group %q has members in the source: stop them, or leave it out (--groups)", g.name)
+		}
+		for _, p := range g.positions { // consumers that assign partitions themselves are no members
+			if at, known := before.offsets[commit{g.name, p.pair.place()}]; known && at != p.from.At {
+				return fmt.Sprintf("group %q still commits in the source: stop its consumers, or leave it out (--groups)", g.name)
+			}
 		}
 		if g.inTarget && slices.ContainsFunc(g.positions, func(p position) bool { return p.to.At < p.wanted().At }) {
 			return fmt.Sprintf("group %q lacks offsets in the target, and has members there: stop them for a moment", g.name)

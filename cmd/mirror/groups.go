@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -100,16 +101,19 @@ func (p *position) wanted() kadm.Offset {
 // followGroups commits the source's offsets in the target. An offset there goes back only
 // if it is known to be a copy: any other is of a group that has moved already, and read on.
 func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
-	copies := map[commit]int64{}
+	copies := map[commit][]int64{}
+	if len(s.first()) > 0 { // what this round has not seen is a copy still
+		maps.Copy(copies, m.commits)
+	}
 	for _, g := range groups {
 		var due kadm.Offsets
 		for _, p := range g.positions {
 			k, want := commit{g.name, p.pair.place()}, p.wanted()
-			if was, ok := m.commits[k]; p.to.At > want.At && (!ok || was != p.to.At) {
+			if p.to.At > want.At && !slices.Contains(m.commits[k], p.to.At) {
 				m.say.once("group %q is further on in the target, and stays there", g.name)
 				continue
 			}
-			if copies[k] = want.At; p.to.At != want.At {
+			if copies[k] = []int64{p.to.At, want.At}; p.to.At != want.At { // the commit may fail
 				due.Add(want)
 			}
 		}

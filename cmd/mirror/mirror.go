@@ -47,7 +47,7 @@ type mirror struct {
 	// Of the round before: what copies ended with, the offsets in the target that were the
 	// source's, and how long all but the copying took.
 	last     map[place]lastBatch
-	commits  map[commit]int64
+	commits  map[commit][]int64
 	overhead time.Duration
 }
 

@@ -1,13 +1,16 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/wal/batch"
 )
@@ -75,13 +78,15 @@ func TestDifferencesAreFound(t *testing.T) {
 }
 
 func TestCutOverWaitsForEverybody(t *testing.T) {
+	before := &round{survey: survey{pairs: []*pair{{from: log{end: 7}}}}, groups: []group{{positions: []position{{pair: &pair{}}}}}}
 	for says, r := range map[string]*round{
 		"producers":     {survey: survey{pairs: []*pair{{from: log{end: 8}}}}},
 		"transaction":   {survey: survey{pairs: []*pair{{from: log{end: 7}, open: true}}}},
 		"members":       {groups: []group{{inSource: true}}},
+		"still commits": {groups: []group{{positions: []position{{pair: &pair{}, from: kadm.Offset{At: 3}}}}}},
 		"lacks offsets": {groups: []group{{inTarget: true, positions: []position{{pair: &pair{}, to: kadm.Offset{At: -1}}}}}},
 	} {
-		if reason := r.inUse(map[place]int64{{}: 7}); !strings.Contains(reason, says) {
+		if reason := r.inUse(before.usage()); !strings.Contains(reason, says) {
 			t.Errorf("expected to wait for %s, found %q", says, reason)
 		}
 	}
@@ -91,6 +96,31 @@ func TestTimeLeftFollowsTheLag(t *testing.T) {
 	for lag, want := range map[int64]string{0: "2.0 MB/s, caught up", 750: "750 records behind, 31s left", 1200: "not catching up yet"} {
 		if found := (trend{{time.Unix(0, 0), 0, 1000}, {time.Unix(10, 0), 20e6, lag}}).String(); !strings.HasSuffix(found, want) {
 			t.Errorf("expected …%s, found %s", want, found)
+		}
+	}
+}
+
+// A group that is set back in the source would miss records if it stayed where it was.
+func TestRewindOutlastsTrouble(t *testing.T) {
+	away, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer away.Close()
+	over, cancel := context.WithCancel(t.Context())
+	cancel()
+	m := &mirror{target: newCluster(away), say: voice{out: io.Discard, said: map[string]bool{}}}
+	at := func(offset int64) []group {
+		return []group{{name: "g", positions: []position{{&pair{to: log{end: 99}}, kadm.Offset{Topic: "t", At: offset}, kadm.Offset{At: 50}}}}}
+	}
+	m.followGroups(over, &survey{}, at(50))
+	blind := &survey{}
+	blind.add(errUnanswered, "the source's groups")
+	m.followGroups(over, blind, nil)
+	for try := range 3 {
+		s := &survey{}
+		if m.followGroups(over, s, at(10)); len(s.first()) == 0 {
+			t.Fatalf("after %d commits that failed, none is tried", try)
 		}
 	}
 }
