@@ -65,6 +65,36 @@ func TestRandomRules(t *testing.T) {
 	}
 }
 
+// What a filter selects is deleted.
+func TestAFilterSelectsItsRuleAlone(t *testing.T) {
+	a, rules := New(Options{}), []Rule{
+		{Topic("a"), Literal, "User:x", Wildcard, Read, Allow},
+		{Group("a"), Literal, "User:x", Wildcard, Read, Allow},
+		{Topic("ab"), Literal, "User:x", Wildcard, Read, Allow},
+		{Topic("a"), Prefixed, "User:x", Wildcard, Read, Allow},
+		{Topic("a"), Literal, Everybody, Wildcard, Read, Allow},
+		{Topic("a"), Literal, "User:x", "::1", Read, Allow},
+		{Topic("a"), Literal, "User:x", Wildcard, All, Allow},
+		{Topic("a"), Literal, "User:x", Wildcard, Read, Deny},
+	}
+	for _, r := range rules {
+		a.Add(r)
+	}
+	for _, r := range rules {
+		if found := a.Rules(Filter(r)); !slices.Equal(found, []Rule{r}) {
+			t.Errorf("%v selects %v", r, found)
+		}
+	}
+}
+
+func TestAnIPv4HostWrittenAsIPv6(t *testing.T) {
+	a := New(Options{})
+	a.Add(Rule{Topic("a"), Literal, Everybody, "::ffff:10.0.0.1", Read, Allow})
+	if !a.Allows(Who{"User:x", "10.0.0.1"}, Read, Topic("a")) {
+		t.Error("the rule does not hold for its host")
+	}
+}
+
 func manyRules(n int) *Authorizer {
 	a := New(Options{})
 	for i := range n {

@@ -114,6 +114,8 @@ func TestReviveEndsTransactions(t *testing.T) {
 	aborted := func(k Key) string { v := life.view(k); return fmt.Sprint(v.Aborted(0, 100)) }
 	want(t, "last stable offset", life.view(a).LSO, int64(4))
 	want(t, "aborted", aborted(a), "[{1 0 3 0} {2 3 3 3}]")
+	last := life.view(a)
+	want(t, "aborted for who begins at their last batch", len(last.Aborted(3, 4)), 2)
 	want(t, "aborted, since others lack it", aborted(b), "[{3 0 1 0}]")
 	life.must(&Produce{Key: a, Batch: plain(1, 1)})
 	life.tier()

@@ -84,3 +84,31 @@ func TestAccountsAreBounded(t *testing.T) {
 		t.Errorf("expected the debtor alone to be remembered: %d accounts, he waits %v", len(r.accounts), wait)
 	}
 }
+
+func TestDebtorsAreRefused(t *testing.T) {
+	r := newRig(t)
+	r.limit("user=<default>", 100)
+	if allowed, ok := r.Allowance(Produce, client, 5000); allowed != 100 || !ok {
+		t.Errorf("expected a window's worth, found %d, %v", allowed, ok)
+	}
+	r.Charge(Produce, client, 1300)
+	if allowed, ok := r.Allowance(Produce, client, 5000); allowed != 0 || ok {
+		t.Errorf("deep in debt: %d, %v", allowed, ok)
+	}
+	if wait, ok := r.Try(Produce, client, 100, time.Second); wait != 12*time.Second || ok {
+		t.Errorf("expected a refusal that adds nothing to 12 s of debt, found %v, %v", wait, ok)
+	}
+}
+
+func TestTheBrokersTroubleIsNotTheClients(t *testing.T) {
+	r := newRig(t)
+	r.Set(Entity{user: PartOf(nil)}, Rates{Produce: 100, RequestTime: 100})
+	if wait := r.Charge(RequestTime, client, 1e9); wait != time.Second {
+		t.Errorf("after a long request: waits %v", wait)
+	}
+	r.Charge(Produce, client, 1)
+	r.at = r.at.Add(-time.Hour)
+	if wait := r.Charge(Produce, client, 1); wait != 0 {
+		t.Errorf("after the clock went back: waits %v", wait)
+	}
+}

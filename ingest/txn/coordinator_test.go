@@ -298,3 +298,28 @@ func TestParticipantsFitIntoTheirRecord(t *testing.T) {
 		t.Errorf("a record of %d bytes, expected %d at most", n, partition.MaxCoordinatorValue)
 	}
 }
+
+// The next leader may abort what this one has decided to commit, and could not write.
+func TestADecisionThatIsLostIsNotTold(t *testing.T) {
+	r := newRig(t)
+	p := r.init("t", nobody)
+	r.add("t", p, 1)
+	r.hold = true
+	r.held(r.ask(Call{Request: endRequest(5, "t", p, true)}))
+	r.c.Unload(kerr.NotCoordinator)
+	if ends := r.c.Ends(); len(ends) > 0 {
+		t.Fatalf("participants are told %+v", ends)
+	}
+}
+
+// A zombie does not get in again while his successor waits for the abort.
+func TestWhoIsFencedStaysOut(t *testing.T) {
+	r := newRig(t)
+	zombie := r.init("t", nobody)
+	r.add("t", zombie, 1)
+	r.held(r.ask(Call{Request: initRequest("t", nobody)}))
+	_, err := r.end(5, "t", zombie, false)
+	r.is("he aborts", err, kerr.ProducerFenced)
+	_, err = r.answered(r.ask(Call{Request: initRequest("t", zombie)})).init()
+	r.is("he begins anew", err, kerr.ProducerFenced)
+}
