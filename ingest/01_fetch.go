@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"encoding/binary"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"time"
@@ -89,6 +90,10 @@ func newFetchHandler(p *partitions, cfg *Config, w *wire.Server, stats *recordCo
 }
 
 func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
+	if len(req.Rack) > maxRack {
+		r.Abort(fmt.Errorf("client.rack: expected at most %d bytes, found %d", maxRack, len(req.Rack)))
+		return
+	}
 	r.Trace(s.cfg.Tracer)
 	now := time.Now()
 	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), listener: r.Listener(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent, r: r}}

@@ -82,3 +82,11 @@ func TestSessionsKeepOnlyWhatIsCounted(t *testing.T) {
 		t.Errorf("%d partitions have room for %d", len(s.parts), cap(s.order))
 	}
 }
+
+func TestAWaitingFetchKeepsNoLongRack(t *testing.T) {
+	s := startGuarded(t)
+	req := fetchRequest(12, s.row, 0)
+	req.Rack = strings.Repeat("x", maxRack+1)
+	s.admin.Send(req)
+	eventually(t, "the connection is closed", func() bool { return s.Stats().ClosedOnError == 1 })
+}

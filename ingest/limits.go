@@ -108,6 +108,8 @@ const (
 	StandInFor = 30 * time.Minute
 	// slowReader is how long an answer may take to leave while others wait for its memory.
 	slowReader = 10 * time.Second
+	// maxRack bounds the name of a consumer's rack, which a waiting fetch keeps.
+	maxRack = 1 << 10
 	// maxFetchWait caps max_wait_ms: a long poll holds a goroutine.
 	maxFetchWait = 5 * time.Minute
 
