@@ -54,7 +54,7 @@ type Registration struct {
 
 // Register writes the broker's rows and keeps them alive. While the store is
 // away it tries again until ctx ends. ErrExists: another data directory is
-// registered under this node id, and alive.
+// registered under this node id, or another broker at this address, and alive.
 func Register(ctx context.Context, s Store, o RegisterOptions) (*Registration, error) {
 	if o.TTL == 0 {
 		o.TTL = DefaultLeaseTTL
@@ -214,6 +214,11 @@ func (r *Registration) retry(ctx context.Context) error {
 // once takes a lease and writes both rows in one transaction.
 func (r *Registration) once(ctx context.Context) error {
 	b := r.o.Broker
+	if first := r.Broker().Replica == 0; first {
+		if err := checkAddresses(ctx, r.store, &b); err != nil {
+			return fmt.Errorf("register broker %d: %w", b.ID, err)
+		}
+	}
 	if b.Reader {
 		return r.onceReader(ctx)
 	}

@@ -216,3 +216,27 @@ func TestSignOffIsNoLapse(t *testing.T) {
 	}
 	waitFor(ctx, t, v, "its end", func() bool { return !v.Cluster().Alive(1) })
 }
+
+// A file that was copied, and got only a new node.id, names the addresses of another.
+func TestAddressIsTaken(t *testing.T) {
+	ctx := bounded(t)
+	s := memory.New()
+	original := metadata.Broker{ID: 1, Replica: 7, KafkaHost: "b1", KafkaPort: 1, PeerAddr: "b1:2"}
+	r := register(ctx, t, s, original)
+	register(ctx, t, s, metadata.Broker{ID: 11, Replica: 9, KafkaHost: "r1", KafkaPort: 1, Reader: true})
+	for _, b := range []metadata.Broker{
+		{KafkaHost: "b1", PeerAddr: "b4:2"}, {KafkaHost: "b4", PeerAddr: "b1:2"}, {KafkaHost: "b1", Reader: true}, {KafkaHost: "r1", Reader: true},
+	} {
+		b.ID, b.Replica, b.KafkaPort = 4, 8, 1
+		if _, err := metadata.Register(ctx, s, metadata.RegisterOptions{Broker: b, WaitPrevious: time.Nanosecond}); !errors.Is(err, metadata.ErrExists) {
+			t.Fatalf("%+v: expected ErrExists, found %v", b, err)
+		}
+	}
+	if err := r.Close(ctx); err != nil {
+		t.Fatal(err)
+	}
+	heir := original
+	heir.ID, heir.Replica = 4, 8
+	register(ctx, t, s, heir)
+	register(ctx, t, s, original)
+}

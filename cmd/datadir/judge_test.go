@@ -38,7 +38,7 @@ func newWorld(t *testing.T, shards ...[3]metadata.ReplicaID) *world {
 		rows = append(rows, row)
 	}
 	for id := metadata.BrokerID(2); id <= 3; id++ {
-		r, err := metadata.Register(ctx, store, metadata.RegisterOptions{Broker: metadata.Broker{ID: id, Replica: metadata.ReplicaID(10 + id), KafkaHost: "h", KafkaPort: 1, PeerAddr: fmt.Sprint("peer-", id)}})
+		r, err := metadata.Register(ctx, store, metadata.RegisterOptions{Broker: metadata.Broker{ID: id, Replica: metadata.ReplicaID(10 + id), KafkaHost: "h", KafkaPort: int32(id), PeerAddr: fmt.Sprint("peer-", id)}})
 		if err != nil {
 			t.Fatal(err)
 		}
