@@ -105,6 +105,7 @@ func newStation(b *Broker, lines transport.Options) *survey.Station {
 			first := b.ports[0]
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
 		},
+		Retired:    func(id metadata.BrokerID) bool { return retired(b, id) },
 		ServeKafka: func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
 	}
 	if b.dir != nil {
@@ -154,7 +155,7 @@ func report(b *Broker) survey.Report {
 }
 
 func ledShard(b *Broker, st *ShardStatus) survey.Shard {
-	s := survey.Shard{ID: metadata.ShardID(st.Shard), Leader: b.id, Term: st.Term, Partitions: st.Partitions}
+	s := survey.Shard{ID: metadata.ShardID(st.Shard), Leader: b.id, Term: st.Term}
 	recorded := slices.ContainsFunc(st.Voters, func(v ReplicaStatus) bool { return v.InSync })
 	for _, v := range st.Voters {
 		r := survey.Replica{Broker: metadata.BrokerID(v.Broker), Follows: true}

@@ -487,7 +487,7 @@ var metadataMetrics = []metric{
 		for _, b := range s.b.view.Cluster().Brokers {
 			if b.Alive {
 				alive++
-			} else {
+			} else if !retired(s.b, b.ID) {
 				gone++
 			}
 		}

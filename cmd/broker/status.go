@@ -3,11 +3,13 @@ package broker
 import (
 	"context"
 	"slices"
-	"strconv"
 	"time"
 
+	"thermocline/cmd/config"
+	"thermocline/cmd/console/survey"
 	"thermocline/ingest/replacement"
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 	"thermocline/wal/shard"
 )
 
@@ -24,7 +26,7 @@ type Status struct {
 	Remarks []string      `json:"remarks,omitempty"`
 	Log     LogStatus     `json:"log"`
 	Shards  []ShardStatus `json:"shards"`
-	// Brokers are all that have registered, alive or not.
+	// Brokers are all that have registered, alive or not, but for those that were drained and have left.
 	Brokers []BrokerStatus `json:"brokers"`
 	// Unled are the cluster's shards that nobody is known to lead.
 	Unled      []uint32   `json:"shards_without_leader"`
@@ -121,7 +123,7 @@ func (b *Broker) Status() Status {
 	s := Status{
 		Broker: int32(b.id), Replica: b.replica.String(), Cluster: c.Info.ID, Kafka: b.KafkaAddr(), Ready: "yes", Remarks: b.Remarks(),
 		Log:         LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.writer.damaged()},
-		Brokers:     brokersOf(c),
+		Brokers:     slices.DeleteFunc(brokersOf(c), func(o BrokerStatus) bool { return retired(b, metadata.BrokerID(o.Broker)) }),
 		MetadataAge: time.Since(b.view.Health().LastContact).Round(time.Millisecond).String(),
 	}
 	if err := b.Ready(); err != nil {
@@ -149,11 +151,23 @@ func (b *Broker) Status() Status {
 	return s
 }
 
+// retired tells that a broker was drained and has stopped, and that nothing misses it: neither a
+// shard nor the embedded etcd.
+func retired(b *Broker, id metadata.BrokerID) bool {
+	c := b.view.Cluster()
+	if c.Broker(id) == nil || c.Alive(id) || !slices.Contains(controller.WishesOf(b.settings.Values()).Drained, id) {
+		return false
+	}
+	members, _ := b.cfg.InitialCluster() // none where etcd is the operator's
+	return !slices.ContainsFunc(members, func(m config.Member) bool { return m.Node == int32(id) }) &&
+		!slices.ContainsFunc(c.Shards, func(s *metadata.Shard) bool { return slices.Contains(s.Brokers(), id) })
+}
+
 func brokersOf(c *metadata.Cluster) []BrokerStatus {
 	out := make([]BrokerStatus, 0, len(c.Brokers))
 	for _, b := range slices.Concat(c.Brokers, c.Readers) {
 		one := BrokerStatus{
-			Broker: int32(b.ID), Replica: b.Replica.String(), Kafka: b.KafkaHost + ":" + strconv.Itoa(int(b.KafkaPort)), Peer: b.PeerAddr,
+			Broker: int32(b.ID), Replica: b.Replica.String(), Kafka: survey.Address(b), Peer: b.PeerAddr,
 			Alive: b.Alive, Reader: b.Reader, Controller: c.Controller == b.ID, Leads: []uint32{},
 		}
 		for _, s := range c.Shards {

@@ -202,6 +202,8 @@ func (s *Station) Cluster() *Cluster {
 		for _, f := range controller.Moving(s.o.View.Cluster(), s.o.View.Topics()) {
 			c.Transfers = append(c.Transfers, Transfer{f.From, f.To, f.Partitions, f.Slots, f.Phase})
 		}
+		c.Brokers = slices.DeleteFunc(c.Brokers, func(b Broker) bool { return s.o.Retired(b.ID) })
+		c.countPartitions(s.o.View.Topics())
 		c.judge()
 		c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
 		return c
@@ -251,6 +253,22 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 		c.Shards = append(c.Shards, s)
 	}
 	return c
+}
+
+// countPartitions gives each shard the number that users know: without coordinator slots.
+func (c *Cluster) countPartitions(topics []*metadata.Topic) {
+	in := map[metadata.ShardID]int{}
+	for _, t := range topics {
+		if t.HasSlots() {
+			continue
+		}
+		for _, id := range t.Shards {
+			in[id]++
+		}
+	}
+	for i := range c.Shards {
+		c.Shards[i].Partitions = in[c.Shards[i].ID]
+	}
 }
 
 // Address is that of a broker's first Kafka listener.

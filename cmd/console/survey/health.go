@@ -100,12 +100,14 @@ func (c *Cluster) judgeLeaders() {
 func (c *Cluster) judgePresence() {
 	for _, b := range c.Brokers {
 		level, cost := Notice, "it has no replicas"
+		then := fmt.Sprintf("or, if it is gone for good and no member of the embedded etcd, say so: `thermocline broker drain %d`", b.ID)
 		if n := len(c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == b.ID })); n > 0 {
 			level, cost = Warning, fmt.Sprintf("%d of %d shards lack a copy", n, len(c.Shards))
+			then = "and stop no other until it is back"
 		}
 		switch b.State {
 		case Away:
-			c.find(level, "brokers", fmt.Sprintf("broker %d is away: %s", b.ID, cost), fmt.Sprintf("Start it again (%s), and stop no other until it is back.", b.Address))
+			c.find(level, "brokers", fmt.Sprintf("broker %d is away: %s", b.ID, cost), fmt.Sprintf("Start it again (%s), %s.", b.Address, then))
 		case Silent:
 			c.find(level, "brokers", fmt.Sprintf("broker %d does not answer", b.ID), fmt.Sprintf("See whether it runs, and whether its peer port can be reached (%s).", b.Reasons[0]))
 		case Older:

@@ -33,6 +33,8 @@ type Options struct {
 	Report     func() Report
 	Counters   func() Counters
 	ServeKafka func(conn net.Conn, principal string)
+	// Retired tells that a broker has left for good: it is not shown, and not missed.
+	Retired func(metadata.BrokerID) bool
 	// Dir keeps the history of lags over a restart; empty: nothing does.
 	Dir    string
 	Logger *slog.Logger
