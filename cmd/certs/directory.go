@@ -82,7 +82,7 @@ ssl.truststore.certificates=%s
 func OpenDirectory(path string, validity time.Duration) (*Directory, error) {
 	m, err := Source{Key: filepath.Join(path, authorityKeyFile), Chain: filepath.Join(path, config.AuthorityFile)}.load()
 	if err != nil {
-		return nil, fmt.Errorf("expected the authority that thermocline certs init has made: %w", err)
+		return nil, fmt.Errorf("expected the authority that thermocline init or certs init has made (name its directory with --dir): %w", err)
 	}
 	return &Directory{path, validity, &Authority{m.pair.Leaf, m.pair.PrivateKey}}, nil
 }

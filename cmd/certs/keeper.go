@@ -31,6 +31,7 @@ type Keeper struct {
 	all       []*followed
 	broker    *brokerIdentity // nil where the brokers' own traffic is plain
 	listeners map[string]Listener
+	misnamed  []error
 	etcd      *tls.Config
 
 	stop context.CancelFunc

@@ -191,3 +191,11 @@ func TestKeysInTheSettings(t *testing.T) {
 		}
 	}
 }
+
+func TestAnotherBrokersCertificateIsNoticed(t *testing.T) {
+	d := must(Init(t.TempDir(), day, "b1"))
+	k := open(t, "node.id", "4", "certs.dir", d.BrokerDir("b1"), "advertised.listeners", "SSL://b1:1,SASL_SSL://b4:2")
+	if found := k.Misnamed(); len(found) != 1 || !strings.Contains(found[0].Error(), "not b4") {
+		t.Errorf("expected the listener at b4 alone, found %v", found)
+	}
+}

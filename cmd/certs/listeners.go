@@ -71,5 +71,27 @@ func (k *Keeper) openListener(c *config.Config, l config.Listener) (Listener, er
 		return Listener{}, err
 	}
 	f, err := k.follow(l.Name, source, nil)
-	return Listener{f.server(base), rules.identify}, err
+	if err != nil {
+		return Listener{}, err
+	}
+	if leaf := f.now.Load().pair.Leaf; leaf != nil && l.Advertised.Host != "" {
+		if err := leaf.VerifyHostname(l.Advertised.Host); err != nil {
+			err = fmt.Errorf("clients that check names will refuse listener %s: %w", l.Name, err)
+			k.misnamed = append(k.misnamed, err)
+			k.log.Warn(err.Error() + ": " + NameRemedy)
+		}
+	}
+	return Listener{f.server(base), rules.identify}, nil
+}
+
+// NameRemedy is what to do about Misnamed.
+const NameRemedy = "correct advertised.listeners, or give this broker a certificate of its own (`thermocline certs broker HOST`)"
+
+// Misnamed tells of the listeners whose certificate, as Open found it, lacks the host that
+// clients are told. That stops no start: clients may be set to check no names.
+func (k *Keeper) Misnamed() []error {
+	if k == nil {
+		return nil
+	}
+	return k.misnamed
 }

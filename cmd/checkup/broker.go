@@ -10,7 +10,9 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"thermocline/cmd/broker"
@@ -41,6 +43,9 @@ func Certificates(c *config.Config) (found []Finding) {
 			f.Level, f.Remedy = Warning, renew
 		}
 		found = append(found, f)
+	}
+	for _, err := range keeper.Misnamed() {
+		found = append(found, Found("certificate", Warning, "%v", err).Do(certs.NameRemedy))
 	}
 	return found
 }
@@ -78,7 +83,7 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 	if theirs, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		found = append(found, skew(at, theirs, asked)...)
 	}
-	return append(found, ofCluster(&all[0])...), nil
+	return slices.Concat(found, ofCluster(&all[0]), unreachable(ctx, all[0].Brokers)), nil
 }
 
 // ofBroker passes on what a broker says of itself, remedies included.
@@ -113,6 +118,29 @@ func ofCluster(s *broker.Status) (found []Finding) {
 		found = append(found, Found("cluster", OK, "every broker of %d is alive, and every shard has a leader", len(s.Brokers)))
 	}
 	return found
+}
+
+// unreachable names the live brokers that take no connection where clients are sent. No broker
+// notices that: they use other ports among themselves.
+func unreachable(ctx context.Context, brokers []broker.BrokerStatus) []Finding {
+	found := make([][]Finding, len(brokers))
+	var dials sync.WaitGroup
+	for i, b := range brokers {
+		if !b.Alive {
+			continue
+		}
+		dials.Go(func() {
+			conn, err := new(net.Dialer).DialContext(ctx, "tcp", b.Kafka)
+			if err == nil {
+				conn.Close()
+				return
+			}
+			found[i] = []Finding{Found("clients", Warning, "broker %d runs, but a client on this machine does not reach it: %v", b.Broker, err).
+				Do("if clients elsewhere do not either, open that port, or correct its advertised.listeners")}
+		})
+	}
+	dials.Wait()
+	return slices.Concat(found...)
 }
 
 // Etcd tries to connect to each of an etcd's endpoints.
