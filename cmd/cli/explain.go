@@ -41,6 +41,10 @@ var plainly = map[*kerr.Error]string{
 	kerr.TopicAuthorizationFailed: "this user may not do that to the topic: see thermocline acl --help",
 	kerr.GroupAuthorizationFailed: "this user may not do that to the group: see thermocline acl --help",
 	kerr.UnsupportedVersion:       "the brokers are too old for this request, or do not serve it",
+
+	// The first is also the answer to an idempotent producer that may write to no topic.
+	kerr.ClusterAuthorizationFailed:         "no ACL allows this user that: see thermocline acl --help",
+	kerr.TransactionalIDAuthorizationFailed: "this user may not use the transactional id: see thermocline acl --help",
 }
 
 // Refused turns a broker's error into a sentence. The broker's own message

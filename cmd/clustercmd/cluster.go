@@ -67,7 +67,9 @@ rule for less than a second. Partitions of compacted topics stay in their shards
 	}
 	wait := waitFlag(cmd)
 	cmd.RunE = connected(c, func(s *session, _ []string) error {
-		if err := printPlan(cmd.OutOrStdout(), s.report); err != nil {
+		plan := *s.report
+		plan.Waits = "" // what holds up this request is told while it waits
+		if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 			return err
 		}
 		request := time.Now().UTC().Format(time.RFC3339Nano)

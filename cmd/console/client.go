@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,7 +58,7 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	}
 	var failures []error
 	for _, host := range c.hosts {
-		req, err := http.NewRequestWithContext(ctx, method, baseURL(host, secure != nil)+api.Prefix+path, bytes.NewReader(body))
+		req, err := http.NewRequestWithContext(ctx, method, cli.BaseURL(host, secure != nil)+api.Prefix+path, bytes.NewReader(body))
 		if err != nil {
 			return fmt.Errorf("--http: %w", err)
 		}
@@ -72,16 +71,6 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 		failures = append(failures, err)
 	}
 	return errors.Join(failures...)
-}
-
-func baseURL(host string, secure bool) string {
-	switch host = strings.TrimSuffix(host, "/"); {
-	case strings.Contains(host, "://"):
-		return host
-	case secure:
-		return "https://" + host
-	}
-	return "http://" + host
 }
 
 func exchange(web *http.Client, req *http.Request, out any) error {

@@ -15,7 +15,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -50,7 +49,7 @@ func Command(settingFlags func(*pflag.FlagSet) func() map[string]string) *cobra.
 and environment of 'thermocline broker'), it looks at them, the certificates, every
 checksum in the data directory, the disk, the clock, the object store, etcd, and
 at the broker if it runs, else at its ports. Given a directory or --http, it looks
-at these alone.
+at these alone. It tries whether a client on this machine reaches every broker.
 
 It is safe beside a running broker: it writes one small file and a few objects of
 its own, and deletes them. The exit status is 1 if there is a problem; warnings
@@ -177,15 +176,8 @@ func (v *visit) ask(ctx context.Context, addr string, own *tls.Config) error {
 	if secure == nil {
 		secure = own
 	}
-	switch {
-	case strings.Contains(addr, "://"):
-	case secure != nil:
-		addr = "https://" + addr
-	default:
-		addr = "http://" + addr
-	}
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
-	found, err := checkup.Brokers(ctx, strings.TrimSuffix(addr, "/"), func(r *http.Request) (*http.Response, error) {
+	found, err := checkup.Brokers(ctx, cli.BaseURL(addr, secure != nil), func(r *http.Request) (*http.Response, error) {
 		if err := v.security.Authorize(r); err != nil {
 			return nil, err
 		}

@@ -95,7 +95,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	defer target.Close()
 	m := &mirror{
 		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6},
-		say: voice{out: out, said: map[string]bool{}}, last: map[place]lastBatch{},
+		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
 	}
 	if o.force {
 		return m.abandonSource(ctx)

@@ -75,7 +75,7 @@ func (s *survey) lag() (sum int64) {
 func (m *mirror) round(ctx context.Context, follow bool) *round {
 	r, began := &round{}, time.Now()
 	s := &r.survey
-	m.say.nextRound()
+	m.say.nextRound(time.Now())
 	if s.add(m.look(ctx, s), "nothing can be copied") {
 		return r
 	}

@@ -3,6 +3,7 @@ package mirror
 import (
 	"fmt"
 	"io"
+	"maps"
 	"sync"
 	"time"
 
@@ -72,9 +73,10 @@ func (t trend) String() string {
 // voice tells the operator what happens. One goroutine uses it.
 type voice struct {
 	out io.Writer
-	// said is what this round has said, before what the last one has.
-	said, before map[string]bool
-	logged       time.Time // of the last status
+	// held is when each thing that once has said held last, round when this round began.
+	held   map[string]time.Time
+	round  time.Time
+	logged time.Time // of the last status
 }
 
 // line says something, in the place of the status on a terminal.
@@ -88,13 +90,20 @@ func (v *voice) line(format string, args ...any) {
 // once says what holds, but not again while it goes on to hold.
 func (v *voice) once(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	if !v.said[text] && !v.before[text] {
+	if _, said := v.held[text]; !said {
 		v.line("%s", text)
 	}
-	v.said[text] = true
+	v.held[text] = v.round
 }
 
-func (v *voice) nextRound() { v.before, v.said = v.said, map[string]bool{} }
+// newsAfter is how long something must not have held to be said again: a slow producer
+// shows in one round, and not in the next.
+const newsAfter = 10 * time.Second
+
+func (v *voice) nextRound(now time.Time) {
+	maps.DeleteFunc(v.held, func(_ string, at time.Time) bool { return v.round.Sub(at) >= newsAfter })
+	v.round = now
+}
 
 // status keeps one line of a terminal up to date; a log gets one every ten seconds.
 func (v *voice) status(text string) {

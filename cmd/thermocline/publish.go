@@ -154,6 +154,8 @@ func explained(f failedEvent, topic string, limit int) error {
 		return fmt.Errorf("%w: it has %d bytes, and %s takes batches of %d at most (max.message.bytes)", err, f.size, cli.Shown(topic), limit)
 	case errors.Is(f.err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("%w (create it with: thermocline topic create TOPIC)", err)
+	case errors.Is(f.err, kerr.PolicyViolation):
+		return fmt.Errorf("%w (a mirrored topic takes producers after thermocline mirror --cut-over)", err)
 	case errors.Is(f.err, kerr.InvalidRecord):
 		return fmt.Errorf("%w (records of a compacted topic need keys; timestamps must lie within message.timestamp.before.max.ms and .after.max.ms)", err)
 	}

@@ -91,6 +91,9 @@ func (a *addition) run(cmd *cobra.Command, adm *kadm.Client, args []string) erro
 		return fmt.Errorf("--iterations is %d: write %d to %d", a.iterations, login.MinIterations, login.MaxIterations)
 	}
 	ctx, name := cmd.Context(), args[0]
+	if bare, is := strings.CutPrefix(name, "User:"); is && !a.replace {
+		return fmt.Errorf("%s is what ACLs call the user %s: write the name alone", name, bare)
+	}
 	password, err := a.password(cmd.InOrStdin())
 	if err != nil {
 		return fmt.Errorf("--new-password-file: %w", err)
