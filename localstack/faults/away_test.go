@@ -326,14 +326,14 @@ func watchDisk(ctx context.Context, c *processes.Cluster, largest *atomic.Int64)
 }
 
 // usage is the sum of the sizes of a log's files, which its budget is for: not of
-// the snapshots beside them. Files may vanish meanwhile.
+// the snapshots, outlines and ballast beside them. Files may vanish meanwhile.
 func usage(dir string) (int64, error) {
 	var sum int64
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
 		if errors.Is(err, os.ErrNotExist) {
 			return nil
 		}
-		if err != nil || d.IsDir() || strings.Contains(d.Name(), ".snap") || d.Name() == "replica" {
+		if err != nil || d.IsDir() || filepath.Ext(d.Name()) != ".log" {
 			return err
 		}
 		info, err := d.Info()

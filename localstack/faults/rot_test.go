@@ -32,9 +32,18 @@ func TestBitsFlippedInAllLogs(t *testing.T) {
 	}
 	intact := map[[3]uint64]int{}
 	for i := range c.Brokers {
+		// A copy counts once a later group says that it was synced: the last group may be a
+		// torn tail, which any damage in it takes away whole.
+		var group [][3]uint64
 		must(t, wal.Scan(vfs.OS(c.DataDir(i)), "wal", func(r wal.ScanRecord) error {
-			if r.Kind == wal.ScanEntry {
-				intact[entry(r)]++
+			switch r.Kind {
+			case wal.ScanEntry:
+				group = append(group, entry(r))
+			case wal.ScanGroup, wal.ScanClosing:
+				for _, e := range group {
+					intact[e]++
+				}
+				group = nil
 			}
 			return nil
 		}))
