@@ -9,6 +9,9 @@
 // the log: in a minute the same event is written once, and so many of one principal and of
 // all; "omitted" in the next line tells how many were not.
 //
+// Nor may changes that somebody makes again and again: what one principal writes beyond a
+// daily share goes to FILE.excess.
+//
 // The file is opened for each write, so it may be moved away at any time. A full one becomes
 // FILE.1, that FILE.2, and so on. What cannot be written goes into the broker's own log.
 package audit

@@ -48,6 +48,11 @@ const (
 	// linesOfOne and linesOfAll bound what is written in a minute of events that are not certain.
 	linesOfOne = 60
 	linesOfAll = 600
+	// shareBytes is what one principal writes into the log in a day; sharesMax are counted.
+	shareBytes = 8 << 20
+	sharesMax  = 10_000
+	// excessSuffix ends the name of the file that takes what is beyond a share.
+	excessSuffix = ".excess"
 )
 
 // Log is an audit log, for any goroutine. Nil records nothing.
@@ -58,6 +63,7 @@ type Log struct {
 	full int64
 
 	refusals, routine thinning // apart, so that busy applications hide no attack
+	shares            shares
 	writing           sync.Mutex
 }
 
@@ -67,9 +73,9 @@ func New(path string, log *slog.Logger) *Log {
 }
 
 // Check tells whether the file can be written, and makes it.
-func (l *Log) Check() error { return l.write(nil, false) }
+func (l *Log) Check() error { return l.write(l.path, nil, false) }
 
-// Record writes events. It waits for the disk if one of them is a change.
+// Record writes events of one principal. It waits for the disk if one of them is a change.
 func (l *Log) Record(events ...Event) {
 	if l == nil {
 		return
@@ -94,7 +100,11 @@ func (l *Log) Record(events ...Event) {
 	case l.path == "":
 		l.log.Info("audit", "events", lines.String())
 	default:
-		if err := l.write(lines.Bytes(), durable); err != nil {
+		path := l.path
+		if !l.shares.take(now, short(events[0].Principal), lines.Len()) && rotates(path) {
+			path += excessSuffix
+		}
+		if err := l.write(path, lines.Bytes(), durable); err != nil {
 			l.log.Warn("the audit log cannot be written: see to audit.log.file", "error", err, "events", lines.String())
 		}
 	}
@@ -122,8 +132,8 @@ func cut(s string, most int) string {
 	return s
 }
 
-func (l *Log) write(lines []byte, durable bool) error {
-	f, err := l.open()
+func (l *Log) write(path string, lines []byte, durable bool) error {
+	f, err := l.open(path)
 	if err != nil {
 		return err
 	}
@@ -134,25 +144,31 @@ func (l *Log) write(lines []byte, durable bool) error {
 	return errors.Join(err, f.Close())
 }
 
-// open opens the file, a new one if it is full. Devices and links, as /dev/stdout, stay.
-func (l *Log) open() (*os.File, error) {
+// open opens the file, a new one if it is full.
+func (l *Log) open(path string) (*os.File, error) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
-	if info, err := os.Lstat(l.path); err == nil && info.Mode().IsRegular() && info.Size() >= l.full {
+	if info, err := os.Stat(path); err == nil && info.Size() >= l.full && rotates(path) {
 		for age := filesKept; age > 0; age-- {
-			if err := os.Rename(l.name(age-1), l.name(age)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := os.Rename(aged(path, age-1), aged(path, age)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return nil, err
 			}
 		}
 	}
-	return os.OpenFile(l.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	return os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 }
 
-func (l *Log) name(age int) string {
+// rotates tells a file that gives way to a new one. Devices and links, as /dev/stdout, stay.
+func rotates(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+func aged(path string, age int) string {
 	if age == 0 {
-		return l.path
+		return path
 	}
-	return fmt.Sprintf("%s.%d", l.path, age)
+	return fmt.Sprintf("%s.%d", path, age)
 }
 
 // thinning remembers what was written in the present minute.
@@ -181,4 +197,26 @@ func (t *thinning) admit(now time.Time, e Event) (omitted int, ok bool) {
 	}
 	omitted, t.omitted = t.omitted, 0
 	return omitted, true
+}
+
+// shares counts what each principal has written in the present day, so that nobody pushes
+// the history out of the files by changing the same thing again and again.
+type shares struct {
+	mu    sync.Mutex
+	began time.Time
+	bytes map[string]int
+}
+
+// take counts n bytes, and tells whether they are within the principal's share.
+func (s *shares) take(now time.Time, principal string, n int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.began) >= 24*time.Hour {
+		s.began, s.bytes = now, map[string]int{}
+	}
+	if _, known := s.bytes[principal]; !known && len(s.bytes) >= sharesMax {
+		principal = "" // all further ones have one share together
+	}
+	s.bytes[principal] += n
+	return s.bytes[principal] <= shareBytes
 }

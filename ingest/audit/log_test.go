@@ -74,3 +74,21 @@ func TestWhatCannotBeWrittenIsNotLost(t *testing.T) {
 		t.Errorf("the broker's log: %s", &log)
 	}
 }
+
+func TestAFloodOfChangesErasesNoHistory(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	l := New(path, slog.New(slog.DiscardHandler))
+	l.full = shareBytes + 1<<20
+	l.Record(Event{Principal: "User:eve", Action: "before", Outcome: Done})
+	flood := slices.Repeat([]Event{{Principal: "User:eve", Detail: strings.Repeat("x", detailBytes), Outcome: Done}}, 400)
+	for range 4 {
+		l.Record(flood...)
+	}
+	l.Record(Event{Principal: "User:eve", Action: "after", Outcome: Done})
+	l.Record(Event{Principal: "User:bob", Action: "beside", Outcome: Done})
+	for action, file := range map[string]string{"before": path, "beside": path, "after": path + excessSuffix} {
+		if text, err := os.ReadFile(file); !strings.Contains(string(text), action) {
+			t.Errorf("%s lacks the event %q: %v", file, action, err)
+		}
+	}
+}
