@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 	"io"
 )
@@ -27,28 +26,4 @@ func NewTopicID(random io.Reader) (TopicID, error) {
 		}
 	}
 	return TopicID{}, fmt.Errorf("metadata: draw a topic id: %d reserved ones in a row", idAttempts)
-}
-
-// NewClusterID draws a cluster id in Kafka's form: a UUID in base64.
-func NewClusterID(random io.Reader) (string, error) {
-	id, err := NewTopicID(random)
-	if err != nil {
-		return "", err
-	}
-	return base64.RawURLEncoding.EncodeToString(id[:]), nil
-}
-
-// NewReplicaID draws the id of a new data directory. It is never 0, which
-// Raft and transport take for "nobody".
-func NewReplicaID(random io.Reader) (ReplicaID, error) {
-	for range idAttempts {
-		var b [8]byte
-		if _, err := io.ReadFull(random, b[:]); err != nil {
-			return 0, fmt.Errorf("metadata: draw a replica id: %w", err)
-		}
-		if id := binary.LittleEndian.Uint64(b[:]); id != 0 {
-			return ReplicaID(id), nil
-		}
-	}
-	return 0, fmt.Errorf("metadata: draw a replica id: %d times 0", idAttempts)
 }

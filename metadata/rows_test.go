@@ -200,13 +200,4 @@ func TestIDs(t *testing.T) {
 	if _, err := NewTopicID(bytes.NewReader(nil)); err == nil {
 		t.Fatal("empty source: expected an error")
 	}
-	if c, err := NewClusterID(bytes.NewReader(plain)); err != nil || len(c) != 22 {
-		t.Fatalf("cluster id: expected 22 characters, found %q, %v", c, err)
-	}
-	if r, err := NewReplicaID(bytes.NewReader(append(make([]byte, 8), 1, 2, 0, 0, 0, 0, 0, 0))); err != nil || r != 0x201 || r.String() != "r201" {
-		t.Fatalf("replica id: expected r201, found %s, %v", r, err)
-	}
-	if _, err := NewReplicaID(bytes.NewReader(make([]byte, 1024))); err == nil {
-		t.Fatal("a source of zeros: expected an error")
-	}
 }
