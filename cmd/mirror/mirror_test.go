@@ -109,7 +109,7 @@ func TestRewindOutlastsTrouble(t *testing.T) {
 	defer away.Close()
 	over, cancel := context.WithCancel(t.Context())
 	cancel()
-	m := &mirror{target: newCluster(away), say: voice{out: io.Discard, said: map[string]bool{}}}
+	m := &mirror{target: newCluster(away), say: voice{out: io.Discard, held: map[string]time.Time{}}}
 	at := func(offset int64) []group {
 		return []group{{name: "g", positions: []position{{&pair{to: log{end: 99}}, kadm.Offset{Topic: "t", At: offset}, kadm.Offset{At: 50}}}}}
 	}
