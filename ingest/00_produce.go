@@ -51,9 +51,9 @@ type produceHandler struct {
 }
 
 func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest) {
-	r.Charge(quota.Produce, float64(r.Size))
 	r.Trace(s.cfg.Tracer)
 	op := &produceOp{srv: s, r: r, req: req, waiting: 1}
+	op.overdrawn = !r.Afford(quota.Produce, float64(r.Size))
 	n := 0
 	for i := range req.Topics {
 		n += len(req.Topics[i].Partitions)
@@ -162,6 +162,8 @@ type produceOp struct {
 	place  *placement
 	// joining are batches whose transaction is not open in their partition yet.
 	joining []joiningBatch
+	// overdrawn says that the sender is too far beyond his quota for any batch to be taken.
+	overdrawn bool
 
 	mu       sync.Mutex
 	results  []produceResult
@@ -188,7 +190,7 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 	i := -1
 	for ti := range op.req.Topics {
 		t := &op.req.Topics[ti]
-		row, err := op.srv.topicFor(op.r, acl.Write, t.Topic, t.TopicID, op.req.Version >= 13)
+		row, err := op.topic(t)
 		if err == nil {
 			err = takesProducers(row)
 			if len(op.req.Topics) == 1 {
@@ -229,6 +231,15 @@ func (op *produceOp) gate(wait *patience) (groups []produceGroup, late bool) {
 	return groups, late
 }
 
+// topic finds a topic that the sender may write to now.
+func (op *produceOp) topic(t *kmsg.ProduceRequestTopic) (*metadata.Topic, error) {
+	row, err := op.srv.topicFor(op.r, acl.Write, t.Topic, t.TopicID, op.req.Version >= 13)
+	if err == nil && op.overdrawn { // not THROTTLING_QUOTA_EXCEEDED, which producers do not expect
+		return nil, refuse(kerr.RequestTimedOut, "far beyond producer_byte_rate, nothing is written: wait for the throttle time")
+	}
+	return row, err
+}
+
 // takesProducers refuses the topics that others write to.
 func takesProducers(row *metadata.Topic) error {
 	if row.Mirrored() {
@@ -266,7 +277,7 @@ func (op *produceOp) gateCopies() (groups []produceGroup) {
 
 // mirror finds a partition that takes copies and is led here.
 func (op *produceOp) mirror(t *kmsg.ProduceRequestTopic, p int32) (target, error) {
-	row, err := op.srv.topicFor(op.r, acl.Write, t.Topic, t.TopicID, op.req.Version >= 13)
+	row, err := op.topic(t)
 	if err != nil {
 		return target{}, err
 	}

@@ -87,6 +87,24 @@ func TestQuotasAreNotEvaded(t *testing.T) {
 	})
 }
 
+func TestProducersDebtIsBounded(t *testing.T) {
+	s := startGuarded(t)
+	s.grant(right{acl.All, orders})
+	s.limit("user", "eve", quota.Produce, 10)
+	for i, c := range []struct {
+		bytes int
+		want  *kerr.Error
+	}{{1000, nil}, {20_000, nil}, {1, kerr.RequestTimedOut}} {
+		req := produceRequest(9, s.row, 0, -1, testBatch(batch.None, strings.Repeat("x", c.bytes)))
+		if resp := ask[*kmsg.ProduceResponse](s.as("eve"), req); refusalIn(resp) != c.want || resp.ThrottleMillis == 0 {
+			t.Errorf("connection %d: %v, to wait %d ms", i, refusalIn(resp), resp.ThrottleMillis)
+		}
+	}
+	if n := ask[*kmsg.FetchResponse](s.admin, fetchRequest(12, s.row, 0)).Topics[0].Partitions[0].HighWatermark; n != 2 {
+		t.Errorf("expected 2 records, found %d", n)
+	}
+}
+
 func TestListenersHaveLimitsOfTheirOwn(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), func(c *Config) { c.File = map[string]string{"listener.name.outer.max.connections": "1"} })
 	outer := s.listen("OUTER", "eve")

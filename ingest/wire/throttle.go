@@ -24,14 +24,29 @@ func metered(r *Request) quota.Client {
 // Charge counts an amount against a quota of the sender's, and throttles the request by what he
 // owes. It is for whoever is going to answer, before he does.
 func (r *Request) Charge(k quota.Kind, amount float64) {
-	quotas := r.conn.srv.o.Quotas
-	if !quotas.Measures(k) {
-		return
+	if quotas := r.conn.srv.o.Quotas; quotas.Measures(k) {
+		throttle(r, quotas.Charge(k, metered(r), amount))
 	}
-	if wait := quotas.Charge(k, metered(r), amount); wait > 0 {
+}
+
+func throttle(r *Request, wait time.Duration) {
+	if wait > 0 {
 		r.Throttle = max(r.Throttle, wait)
 		r.conn.mute(wait) // at once: further requests do not wait for this one's answer
 	}
+}
+
+// Afford is Charge, unless the sender owes more than the longest wait pays, as by connecting anew
+// in place of waiting. Then he is throttled, nothing is counted, and he is to be refused. A lower
+// bound would hit clients that do wait, and are many on one account.
+func (r *Request) Afford(k quota.Kind, amount float64) bool {
+	quotas := r.conn.srv.o.Quotas
+	if !quotas.Measures(k) {
+		return true
+	}
+	wait, ok := quotas.Try(k, metered(r), amount, quota.WaitMax-time.Millisecond)
+	throttle(r, wait)
+	return ok
 }
 
 // Allowance is quota.Meter.Allowance for the sender.
