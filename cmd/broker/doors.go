@@ -70,6 +70,9 @@ func (d *doors) listen(c *config.Config, log *slog.Logger) error {
 		log.Warn("a PLAINTEXT listener is open to the network: its traffic can be read, and without SASL anybody may connect. "+
 			"Run thermocline certs init and write SASL_SSL in listeners, or listen on 127.0.0.1", "listeners", strings.Join(exposed, ","))
 	}
+	for _, e := range config.Exposures(c) {
+		log.Warn(e.Risk + ": " + e.Remedy)
+	}
 	return nil
 }
 

@@ -127,6 +127,9 @@ func (v *visit) configured(ctx context.Context, settings map[string]string) {
 	if c.ShardReplicas < 3 && c.Role != config.Reader {
 		v.note(checkup.Found("settings", checkup.Warning, "shard.replicas is %d: the loss of one broker stops its shards", c.ShardReplicas).Do("run three brokers with shard.replicas: 3"))
 	}
+	for _, e := range config.Exposures(&c) {
+		v.note(checkup.Found("settings", checkup.Warning, "%s", e.Risk).Do(e.Remedy))
+	}
 	v.note(checkup.Certificates(&c)...)
 	cluster := ""
 	if c.Role != config.Reader {
