@@ -94,7 +94,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	}
 	defer target.Close()
 	m := &mirror{
-		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6},
+		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6}, patience: patience,
 		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
 	}
 	if o.force {

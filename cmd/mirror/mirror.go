@@ -44,6 +44,7 @@ type mirror struct {
 	say            voice
 	meter          meter
 	trend          trend
+	patience       time.Duration
 	// Of the round before: what copies ended with, the offsets in the target that were the
 	// source's, and how long all but the copying took.
 	last     map[place]lastBatch
@@ -69,6 +70,18 @@ func (s *survey) lag() (sum int64) {
 		sum += p.lag()
 	}
 	return sum
+}
+
+// noteStalled makes trouble of the copies that are behind after a round that brought nothing.
+// The offsets are not covered by a gap: a source that throttles, or waits for its object
+// store, answers just as one that has no batch there.
+func (s *survey) noteStalled() {
+	for _, p := range s.pairs {
+		if p.lag() > 0 {
+			s.add(fmt.Errorf("the source sends nothing for offsets %d to %d: if compaction has removed them, write one more record to that partition",
+				p.from.end-p.lag(), p.from.end-1), "%v", p)
+		}
+	}
 }
 
 // round brings the target nearer to the source. With follow it copies what comes meanwhile too.
@@ -121,13 +134,17 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 		if enough(r) {
 			return r, nil
 		}
-		trouble, moving := r.first(), m.meter.total() > before
+		moving := m.meter.total() > before
+		if !moving && len(r.first()) == 0 {
+			r.noteStalled()
+		}
+		trouble := r.first()
 		switch {
 		case len(trouble) > 0 && lasts(trouble[0]) && (!follow || len(r.mirrors) == 0 && !r.grown):
 			return nil, errors.Join(trouble...)
 		case len(trouble) == 0 || moving:
 			well = time.Now()
-		case !follow && time.Since(well) > patience:
+		case !follow && time.Since(well) > m.patience:
 			return nil, errors.Join(trouble...)
 		}
 		for _, err := range trouble {

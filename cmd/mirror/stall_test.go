@@ -1,0 +1,66 @@
+package mirror
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
+)
+
+// faked is a cluster with the empty partition t/0, and with own answers to one kind of request.
+func faked(t *testing.T, id string, key kmsg.Key, answer func(kmsg.Request) kmsg.Response) *cluster {
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ClusterID(id), kfake.SeedTopics(1, "t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	c.ControlKey(key.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := answer(req)
+		resp.SetVersion(req.GetVersion())
+		return resp, nil, true
+	})
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.ListenAddrs()...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cl.Close)
+	return newCluster(cl)
+}
+
+// The source's log ends at 5, and it has no batch to send.
+func TestOnceEndsWhenNothingComes(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	source := faked(t, "source", kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
+		var p kmsg.ListOffsetsResponseTopicPartition
+		if req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -1 {
+			p.Offset = 5
+		}
+		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}}
+	})
+	topics, err := source.ListTopics(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	target := faked(t, "target", kmsg.DescribeConfigs, func(kmsg.Request) kmsg.Response {
+		return &kmsg.DescribeConfigsResponse{Resources: []kmsg.DescribeConfigsResponseResource{{
+			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
+			Configs: []kmsg.DescribeConfigsResponseResourceConfig{{Name: settings.MirrorOf, Value: new("source/" + topics["t"].ID.String())}},
+		}}}
+	})
+	m := &mirror{source: source, target: target, last: map[place]lastBatch{}, say: voice{out: io.Discard, held: map[string]time.Time{}}}
+	if err := m.Topics.Set("t"); err != nil {
+		t.Fatal(err)
+	}
+	if err := m.catchUp(ctx); err == nil || !strings.Contains(err.Error(), "t/0: the source sends nothing for offsets 0 to 4") {
+		t.Errorf("it ends with %v", err)
+	}
+}
