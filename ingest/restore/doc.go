@@ -28,8 +28,8 @@
 // # Transactions
 //
 // Each shard has come into the store up to a moment of its own, and a transaction ends in
-// many. Of one that lacks a part nothing returns, nor of its producer's later ones, and the
-// offsets that groups committed in them are taken back (transactions.go).
+// many. Of one that lacks a part nothing returns, nor of its producer's later ones that have
+// several, and the offsets that groups committed in them are taken back (transactions.go).
 //
 // # Objects in the store
 //

@@ -24,12 +24,16 @@ import (
 // own into the store up to a moment of its own. Nothing may return of one that lacks a part.
 //
 // So each producer's transactions return up to the first that lacks something; that one and
-// all later ones count as aborted (partition.Set.Abort). Segments tell how many take part
+// all later shared ones count as aborted (partition.Set.Abort). Segments tell how many take part
 // (format.SharedTransaction). Offsets that a group committed in a transaction that does not
 // return cannot be taken back one by one: its coordinator slot returns as an older cut has
 // it, and with it what its producers had committed by then. To find them, every transaction
 // of a slot's producers must be known since a cut that was written before anything was
 // missing; one of which no segment tells has lost all its parts.
+//
+// Segments do not tell of a transaction within one partition and without offsets, so a later
+// one of that kind is not aborted. But no marker ends what is aborted here: a reader of
+// committed records passes over it too, if one fetch brings both.
 
 const (
 	// transactionsLook is how long before a cut the search for transactions begins that may
