@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -144,7 +145,19 @@ func LoadShard(ctx context.Context, store object.Store, c *format.Cut, id uint32
 	if !ok {
 		return nil, fmt.Errorf("cut %d has no snapshot of shard %d", c.Number, id)
 	}
-	return load(ctx, store, c.Cluster, s.Object)
+	return Load(ctx, store, c.Cluster, s.Object)
+}
+
+// Snapshots lists those of a shard that the store has, whether or not a cut names them; the
+// one with the highest index first.
+func Snapshots(ctx context.Context, store object.Store, cluster string, id uint32) (list []format.Name, err error) {
+	err = eachSnapshot(ctx, store, cluster, func(_ string, name format.Name) {
+		if name.Shard == id {
+			list = append(list, name)
+		}
+	})
+	slices.SortFunc(list, func(a, b format.Name) int { return cmp.Compare(b.Number, a.Number) })
+	return list, err
 }
 
 // openImage reads the image in a snapshot. Each piece is verified before it is returned.
@@ -160,7 +173,8 @@ func openImage(ctx context.Context, store object.Store, cluster string, name for
 	return r, nil
 }
 
-func load(ctx context.Context, store object.Store, cluster string, name format.Name) (*partition.Set, error) {
+// Load restores the state that a snapshot has; it is the caller's.
+func Load(ctx context.Context, store object.Store, cluster string, name format.Name) (*partition.Set, error) {
 	r, err := openImage(ctx, store, cluster, name)
 	if err != nil {
 		return nil, err

@@ -46,7 +46,7 @@ func (n *Newest) State(ctx context.Context, id metadata.ShardID) (*partition.Set
 	if err != nil {
 		return nil, err
 	}
-	return load(ctx, n.Store, n.View.Cluster().Info.ID, name)
+	return Load(ctx, n.Store, n.View.Cluster().Info.ID, name)
 }
 
 // Manifest returns a shard's manifest, at the price of one GET for each new snapshot.

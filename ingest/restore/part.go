@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/wal/shard"
 )
 
 // A cluster of which a broker is left (package survivor) takes from the bucket only what
@@ -21,14 +24,57 @@ func newestPlan(ctx context.Context, o *Options, cluster string) (*Plan, error) 
 	return p, err
 }
 
-// LookAtShard is Look for one shard, whose new life begins in term. Its transactions and
-// committed offsets are not held against other shards.
-func LookAtShard(ctx context.Context, o Options, cluster string, id uint32, term uint64) (*Shard, error) {
-	p, err := newestPlan(ctx, &o, cluster)
+// Part names one shard in a bucket.
+type Part struct {
+	Cluster string
+	Shard   uint32
+	// Led is a term in which the shard's present incarnation had a leader; 0 if none is known.
+	Led uint64
+}
+
+// Look is the package's Look for one shard, whose new life begins in term. Its transactions
+// and committed offsets are not held against other shards.
+func (x Part) Look(ctx context.Context, o Options, term uint64) (*Shard, error) {
+	p, err := newestPlan(ctx, &o, x.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	return p.load(ctx, &o, id, func(uint64) uint64 { return term })
+	set, err := x.newest(ctx, &o, p)
+	if err != nil {
+		return nil, err
+	}
+	return p.revive(ctx, &o, x.Shard, set, func(uint64) uint64 { return term })
+}
+
+// Snapshot is the shard's newest state in the bucket, as it was stored; an empty one if there
+// is none.
+func (x Part) Snapshot(ctx context.Context, o Options) (*partition.Set, error) {
+	p, err := newestPlan(ctx, &o, x.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	return x.newest(ctx, &o, p)
+}
+
+// newest prefers a snapshot that has come since the cut: the other shards do not go back to
+// that, and only snapshots tell of partitions that have moved. Those of other incarnations,
+// as of a restore that was given up, do not count.
+func (x Part) newest(ctx context.Context, o *Options, p *Plan) (*partition.Set, error) {
+	names, err := archive.Snapshots(ctx, o.Store, x.Cluster, x.Shard)
+	if err != nil {
+		return nil, err
+	}
+	cut, _ := p.Cut.Snapshot(x.Shard)
+	led := max(x.Led, cut.Object.Term)
+	for _, n := range names {
+		if n.Number <= cut.Object.Number || shard.LaterIncarnation(n.Term, led) || shard.LaterIncarnation(led, n.Term) {
+			continue
+		}
+		if set, err := archive.Load(ctx, o.Store, x.Cluster, n); !damaged(err) {
+			return set, err
+		}
+	}
+	return p.snapshot(ctx, o, x.Shard)
 }
 
 // CatchUp gives a metadata store and its view the rows of the newest cut, if that is of a

@@ -86,10 +86,11 @@ type Shard struct {
 	// Stored is the last index that the store has without a gap, Known the last that it
 	// knows of.
 	Stored, Known uint64
+	// Revisions are those of the rows of the snapshot's topics, which State has forgotten;
+	// 0 where the snapshot does not know it.
+	Revisions map[metadata.TopicID]int64
 
 	at partition.Beginning
-	// before are the topics that the snapshot has.
-	before map[metadata.TopicID]bool
 }
 
 // Look reads what the bucket has, and changes nothing.
@@ -119,8 +120,12 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(loads)
 	for i, id := range ids {
-		g.Go(func() (err error) {
-			p.Shards[i], err = p.load(gctx, &o, id, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(id)]) + Above })
+		g.Go(func() error {
+			set, err := p.snapshot(gctx, &o, id)
+			if err != nil {
+				return err
+			}
+			p.Shards[i], err = p.revive(gctx, &o, id, set, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(id)]) + Above })
 			return err
 		})
 	}
@@ -245,16 +250,12 @@ func (p *Plan) snapshot(ctx context.Context, o *Options, id uint32) (*partition.
 	}
 }
 
-// load makes the state with which a shard begins, in the term that begin makes of the
-// highest that its snapshots know.
-func (p *Plan) load(ctx context.Context, o *Options, id uint32, begin func(known uint64) uint64) (*Shard, error) {
-	set, err := p.snapshot(ctx, o, id)
-	if err != nil {
-		return nil, err
-	}
-	s := &Shard{ID: id, State: set, before: map[metadata.TopicID]bool{}}
+// revive makes of a snapshot the state with which a shard begins, in the term that begin
+// makes of the highest that its snapshots know.
+func (p *Plan) revive(ctx context.Context, o *Options, id uint32, set *partition.Set, begin func(known uint64) uint64) (*Shard, error) {
+	s := &Shard{ID: id, State: set, Revisions: map[metadata.TopicID]int64{}}
 	for _, t := range set.Topics() {
-		s.before[t.ID] = true
+		s.Revisions[t.ID] = t.Revision
 	}
 	now := set.Status()
 	upTo := uint64(all)
@@ -340,7 +341,7 @@ func (p *Plan) arrange() error {
 
 // had tells whether a snapshot has a topic.
 func (p *Plan) had(id metadata.TopicID) bool {
-	return slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.before[id] })
+	return slices.ContainsFunc(p.Shards, func(s *Shard) bool { _, ok := s.Revisions[id]; return ok })
 }
 
 func byName(m map[metadata.TopicID]*metadata.Topic) []*metadata.Topic {

@@ -20,6 +20,9 @@
 // orphans, and deleted. Each shard is looked at by itself: transactions, offsets of groups
 // and moves of partitions are not brought in line across shards, as a restore does.
 //
+// Damage to the log costs the proof only if the entry has records that the store lacks, or
+// follows both the replica's snapshot and the bucket's newest. Then the whole log is given up.
+//
 // # Those that come back
 //
 // A replica of the former incarnation is heard by nobody, and hears nobody, of the new one

@@ -10,7 +10,6 @@ import (
 	"thermocline/metadata"
 	rows "thermocline/metadata/memory"
 	"thermocline/tiering/format"
-	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
 
@@ -130,9 +129,7 @@ func TestLogOrStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	records := batch.NewBuilder(batch.BuilderOptions{})
-	records.Add(1, nil, nil)
-	create, produce := &partition.CreatePartition{Key: newTopic, Name: "new"}, &partition.Produce{Key: newTopic, Batch: records.Build()}
+	create, produce := &partition.CreatePartition{Key: newTopic, Name: "new"}, oneRecord()
 	adopt := &partition.Adopt{Transfer: partition.Transfer{Shard: 2, Number: 1}, Parcel: parcel}
 	give := []any{create, &partition.Freeze{To: 2, Keys: []partition.Key{newTopic}}, &partition.Decide{Transfer: partition.Transfer{Shard: 2, Number: 1}, Give: true}}
 	for name, x := range map[string]struct {

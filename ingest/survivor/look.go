@@ -67,6 +67,8 @@ type Shard struct {
 	incarnation uint32
 	// above is the highest index that the store knows of.
 	above uint64
+	// revisions are restore.Shard's, if State is from the store.
+	revisions map[metadata.TopicID]int64
 }
 
 func (s *Shard) term() uint64 { return shard.FirstTerm(s.incarnation) }
@@ -179,21 +181,32 @@ func (s *Shard) chooseIncarnation(ctx context.Context, self metadata.ReplicaID) 
 func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 	o.Say("shard %d: reading %d entries of its log", s.Row.ID, len(s.remains.Entries))
 	s.State = partition.NewSet(partition.Options{Shard: uint32(s.Row.ID)})
+	part := restore.Part{Cluster: s.ledger.Cluster, Shard: uint32(s.Row.ID), Led: max(latest, shard.FirstTerm(s.Row.Incarnation))}
+	bucket := restore.Options{Store: o.Store, Say: func(string, ...any) {}}
 	unreadable := s.remains.Replay(s.State)
+	if unreadable != nil { // the damage may lie before the bucket's snapshot
+		set, err := part.Snapshot(ctx, bucket)
+		if err != nil {
+			return err
+		}
+		if at := set.Status(); at.Index > partition.BootstrapIndex && s.remains.ReplayFrom(set, at.Index, at.Term) == nil {
+			s.State, unreadable = set, nil
+		}
+	}
 	if unreadable != nil {
 		s.Doubt = fmt.Sprintf("its log cannot be read here (%v)", unreadable)
 	}
 	if s.Doubt == "" {
 		return nil
 	}
-	stored, err := restore.LookAtShard(ctx, restore.Options{Store: o.Store, Say: func(string, ...any) {}}, s.ledger.Cluster, uint32(s.Row.ID), s.term())
+	stored, err := part.Look(ctx, bucket, s.term())
 	if err != nil {
 		return err
 	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
 	s.above = max(stored.Known, pointer.Index)
 	if s.FromStore = unreadable != nil || s.behind(stored, latest); s.FromStore {
-		s.State = stored.State
+		s.State, s.revisions = stored.State, stored.Revisions
 	}
 	return nil
 }

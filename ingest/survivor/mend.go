@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -23,7 +24,7 @@ func (p *Plan) mendMetadata(ctx context.Context) error {
 		return nil // a row names the shard of each partition, and only some are known here
 	}
 	for _, t := range p.topics() {
-		if t.Revision != 0 && t.Revision <= p.known || o.View.WasDeleted(t.ID) {
+		if onlyLent := len(t.Shards) == 0; onlyLent || p.knows(t.Revision) || p.deleted(t.ID) {
 			continue
 		}
 		if err := p.mendTopic(ctx, t); err != nil {
@@ -31,6 +32,15 @@ func (p *Plan) mendMetadata(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// knows tells whether the metadata have lived to see a revision.
+func (p *Plan) knows(revision int64) bool { return revision != 0 && revision <= p.known }
+
+// deleted tells whether the metadata have had a topic, and have it no more.
+func (p *Plan) deleted(id metadata.TopicID) bool {
+	had := slices.ContainsFunc(p.Shards, func(s *Shard) bool { return p.knows(s.revisions[id]) })
+	return had && p.o.View.TopicByID(id) == nil || p.o.View.WasDeleted(id)
 }
 
 // topics are the rows as the shards have them. Revision is 0 where they do not know it.

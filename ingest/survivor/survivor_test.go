@@ -49,15 +49,20 @@ func newRuin(t *testing.T) *ruin {
 	r.with(func(o Options) {
 		first, _, err := shard.InitialSnapshot(o.FS, o.Dir, 1, []uint64{1, 2, 3}, shard.EmptyFirst(set))
 		r.must(errors.Join(err, shard.SubmitAndWait(o.Log, first)))
-		payload, prepared := set.Prepare(&partition.CreatePartition{Key: newTopic, Name: "new", Config: map[string]string{"retention.ms": "-1"}}, lastTerm, 1, 0, nil)
-		r.must(prepared.Err)
-		d := shard.Descriptor{Kind: shard.KindItems, Term: lastTerm, PayloadLen: uint32(len(payload)), PayloadCRC: object.CRC32C(payload)}
-		r.must(shard.SubmitAndWait(o.Log, &wal.Append{
-			Shard: 1, Hard: &wal.HardState{Term: lastTerm, Commit: 1},
-			Entries: []wal.Entry{{Index: 2, Term: lastTerm, Descriptor: d.Append(nil), Payload: payload, PayloadCRC: d.PayloadCRC}},
-		}))
+		r.append(o, set, made)
 	})
 	return r
+}
+
+// append adds the entry to the log that follows a state.
+func (r *ruin) append(o Options, set *partition.Set, command any) {
+	payload, prepared := set.Prepare(command, lastTerm, 1, 0, nil)
+	r.must(prepared.Err)
+	d := shard.Descriptor{Kind: shard.KindItems, Term: lastTerm, PayloadLen: uint32(len(payload)), PayloadCRC: object.CRC32C(payload)}
+	r.must(shard.SubmitAndWait(o.Log, &wal.Append{
+		Shard: 1, Hard: &wal.HardState{Term: lastTerm, Commit: 1},
+		Entries: []wal.Entry{{Index: set.Status().Index + 1, Term: lastTerm, Descriptor: d.Append(nil), Payload: payload, PayloadCRC: d.PayloadCRC}},
+	}))
 }
 
 func (r *ruin) must(err error) {

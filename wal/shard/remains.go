@@ -35,8 +35,7 @@ func (r *Remains) End() (index, term uint64) {
 	return r.Snapshot.Index, r.Snapshot.Term
 }
 
-// Replay brings an empty state machine to the end of the log. It checks every payload, also
-// those below the snapshot, which the store lacks; and changes nothing.
+// Replay brings an empty state machine to the end of the log, and changes nothing.
 func (r *Remains) Replay(sm StateMachine) error {
 	if r.Snapshot.Index == 0 {
 		return fmt.Errorf("the replica has not received the shard's state yet: %w", ErrSnapshot)
@@ -49,17 +48,47 @@ func (r *Remains) Replay(sm StateMachine) error {
 	if err := sm.Restore(state); err != nil {
 		return fmt.Errorf("snapshot %s: %w", r.Snapshot.File, err)
 	}
-	for _, e := range r.Entries {
+	return r.ReplayFrom(sm, r.Snapshot.Index, r.Snapshot.Term)
+}
+
+// ReplayFrom is Replay for a state machine that has applied an entry which the log has too,
+// on whichever replica. Of the payloads up to there it checks those that the store lacks in
+// the end; damage to the others costs nothing.
+func (r *Remains) ReplayFrom(sm StateMachine, index, term uint64) error {
+	if own, ok := r.termOf(index); !ok || own != term {
+		return fmt.Errorf("the log has no entry %d of term %d: %w", index, term, ErrSnapshot)
+	}
+	before, after := r.Entries[:index-r.Snapshot.Trimmed], r.Entries[index-r.Snapshot.Trimmed:]
+	for _, e := range after {
 		if err := r.replay(e, sm); err != nil {
+			return fmt.Errorf("entry %d of term %d: %w", e.Index, e.Term, err)
+		}
+	}
+	tiered := sm.TrimmableIndex()
+	for _, e := range before {
+		if e.Index <= tiered {
+			continue
+		}
+		if _, _, err := r.read(e); err != nil {
 			return fmt.Errorf("entry %d of term %d: %w", e.Index, e.Term, err)
 		}
 	}
 	return nil
 }
 
-func (r *Remains) replay(e wal.EntryMeta, sm StateMachine) (err error) {
-	var d Descriptor
-	var payload []byte
+// termOf is the term of an entry of the log, or of the last that was trimmed.
+func (r *Remains) termOf(index uint64) (term uint64, ok bool) {
+	switch trimmed := r.Snapshot.Trimmed; {
+	case index == trimmed:
+		return r.Snapshot.TrimmedTerm, true
+	case index > trimmed && index-trimmed <= uint64(len(r.Entries)):
+		return r.Entries[index-trimmed-1].Term, true
+	}
+	return 0, false
+}
+
+// read returns what an entry carries, checked.
+func (r *Remains) read(e wal.EntryMeta) (d Descriptor, payload []byte, err error) {
 	if raftpb.EntryType(e.Type) == raftpb.EntryNormal && len(e.Descriptor) > 0 {
 		d, err = ParseDescriptor(e.Descriptor)
 	}
@@ -68,8 +97,13 @@ func (r *Remains) replay(e wal.EntryMeta, sm StateMachine) (err error) {
 			err = d.CheckPayload(payload)
 		}
 	}
+	return d, payload, err
+}
+
+func (r *Remains) replay(e wal.EntryMeta, sm StateMachine) error {
+	d, payload, err := r.read(e)
 	switch {
-	case err != nil || e.Index <= r.Snapshot.Index:
+	case err != nil:
 		return err
 	case d.Term != e.Term: // as Core.apply
 		sm.SkipEntry(e.Index, e.Term)
@@ -82,6 +116,10 @@ func (r *Remains) replay(e wal.EntryMeta, sm StateMachine) (err error) {
 // has made. Empty entries take the log beyond its end, and beyond the index above. After an
 // error or a crash the replica must not run before it was rebuilt again.
 func (r *Remains) Rebuild(sm StateMachine, self ReplicaID, term, above uint64) error {
+	pointer, tiered := r.Snapshot, sm.TrimmableIndex()
+	if at, ok := r.termOf(tiered); ok { // payloads up to there may be damaged
+		pointer.Trimmed, pointer.TrimmedTerm = tiered, at
+	}
 	index, _ := r.End()
 	for last := max(index, above) + 1; index < last; {
 		a := &wal.Append{Shard: r.Shard}
@@ -95,7 +133,6 @@ func (r *Remains) Rebuild(sm StateMachine, self ReplicaID, term, above uint64) e
 			return err
 		}
 	}
-	pointer := r.Snapshot
 	pointer.Index, pointer.Term, pointer.File = index, term, SnapshotName(r.Shard, index, 0)
 	meta := SnapshotMeta{Shard: r.Shard, Index: index, Term: term, HW: index, ConfState: &raftpb.ConfState{Voters: []uint64{uint64(self)}}}
 	if err := WriteSnapshot(r.FS, r.Dir, pointer.File, meta, sm.Image().Encode); err != nil {
