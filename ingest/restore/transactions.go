@@ -32,8 +32,8 @@ import (
 // missing; one of which no segment tells has lost all its parts.
 //
 // Segments do not tell of a transaction within one partition and without offsets, so a later
-// one of that kind is not aborted. But no marker ends what is aborted here: a reader of
-// committed records passes over it too, if one fetch brings both.
+// one of that kind returns. No marker ends what is aborted here, so no fetch may bring both
+// (index.Data.AddAborted).
 
 const (
 	// transactionsLook is how long before a cut the search for transactions begins that may
