@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/localstack/faults"
@@ -203,4 +204,51 @@ func TestConnectCopiesOnce(t *testing.T) {
 		t.Fatalf("%d of %d lines are read: %v", read, lines, err)
 	}
 	t.Logf("%d lines are copied once each", lines)
+}
+
+// TestJavaJobCopiesOnce has Apache Kafka's own consume-transform-produce job copy a topic
+// and abort at random. It is killed and started again every few seconds.
+// The copy must have each record once, in order, and the group stand behind them.
+func TestJavaJobCopiesOnce(t *testing.T) {
+	libs, dir, c, ctx := tables(t)
+	for _, topic := range []string{"in", "out"} {
+		must(t, faults.CreateTopic(ctx, c, topic, 1, nil))
+	}
+	job := func() *program {
+		return java(t, libs, filepath.Join(dir, "job.log"), "org.apache.kafka.tools.TransactionalMessageCopier",
+			"--broker-list", strings.Join(c.Bootstrap(), ","), "--transactional-id", "job", "--consumer-group", "job", "--input-topic", "in",
+			"--input-partition", "0", "--output-topic", "out", "--transaction-size", "50", "--enable-random-aborts")
+	}
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.DefaultProduceTopic("in"))
+	must(t, err)
+	defer cl.Close()
+	written := 0
+	input(t, ctx, c, func() {
+		var records []*kgo.Record
+		for range 2000 {
+			records = append(records, kgo.StringRecord(fmt.Sprint(written)))
+			written++
+		}
+		must(t, cl.ProduceSync(ctx, records...).FirstErr())
+		running := job()
+		<-time.After(rand.N(8 * time.Second))
+		running.end(syscall.SIGKILL)
+	}, func() {})
+	job()
+	read := 0
+	must(t, committed(ctx, c, "out", func(r *kgo.Record) (bool, error) {
+		if string(r.Value) != fmt.Sprint(read) {
+			return false, fmt.Errorf("offset %d is %q, expected %d", r.Offset, r.Value, read)
+		}
+		read++
+		return read == written, nil
+	}))
+	must(t, faults.Until(ctx, "the group stands at the input's end", func() error {
+		offsets, err := kadm.NewClient(cl).FetchOffsets(ctx, "job")
+		if at, _ := offsets.Lookup("in", 0); err == nil && at.At != int64(written) {
+			err = fmt.Errorf("expected offset %d, found %d", written, at.At)
+		}
+		return err
+	}))
+	t.Logf("%d records are copied once each", written)
 }
