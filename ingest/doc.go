@@ -6,6 +6,11 @@
 // A handler runs on its connection's reader, and must not wait there; those that may
 // (long polls, metadata writes) go on with Request.Go, bounded per connection.
 //
+// A fetch that waits keeps no request, and looks again within a second even if nothing
+// wakes it, since leadership and topic names change without an entry. Its answer is charged
+// to the budget until it has left: a quarter of what is free at most, but always one batch.
+// A consumer that does not read is cut off when others wait for its memory.
+//
 // What ingest needs of the other parts is declared in backend.go. Kafka error
 // codes appear in this package only; kerrOf maps every error of the parts
 // below. Every bound is in limits.go.

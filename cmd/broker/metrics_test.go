@@ -272,11 +272,11 @@ func TestMetricsAreNamedAndDescribed(t *testing.T) {
 	}
 	want := metricsPage()
 	if *update {
-		if err := os.WriteFile("metrics.md", want, 0o644); err != nil {
+		if err := os.WriteFile("../../docs/metrics.md", want, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got, err := os.ReadFile("metrics.md"); err != nil || !bytes.Equal(got, want) {
+	if got, err := os.ReadFile("../../docs/metrics.md"); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("metrics.md is not what the table says (%v): run go test ./cmd/broker -run TestMetricsAreNamed -update", err)
 	}
 }

@@ -44,6 +44,8 @@ func (r *release) sharedFiles(native *binary) (tree, error) {
 	}
 	for from, to := range map[string]string{
 		"README.md":                        "usr/share/doc/thermocline/README.md",
+		"ARCHITECTURE.md":                  "usr/share/doc/thermocline/ARCHITECTURE.md",
+		"docs":                             "usr/share/doc/thermocline/docs",
 		"deploy/README.md":                 "usr/share/doc/thermocline/deploy/README.md",
 		"deploy/linux/copyright":           "usr/share/doc/thermocline/copyright",
 		"deploy/linux/broker.yaml":         "usr/share/thermocline/broker.yaml",

@@ -37,7 +37,7 @@ groups:
           cause: >-
             Most of its replicas are down, cut off from each other, or have lost their data.
           remedy: >-
-            Bring a second broker back. If two are lost for good, see "When something fails" in the README.
+            Bring a second broker back. If two are lost for good, see docs/recovery.md.
 
       - alert: ThermoclineAllBrokersDown
         expr: max by (job) (up{job=~"thermocline.*"}) == 0

@@ -25,7 +25,7 @@ import (
 
 var older = flag.String("older", "", "the binary to upgrade from")
 
-// TestRollingUpgrade does as the README says: each broker is stopped and started with the
+// TestRollingUpgrade does as docs/operating.md says: each broker is stopped and started with the
 // new binary once the one before is ready; then all are restarted once more. No client with
 // default settings is told of an error, and new commands wait for the last broker.
 func TestRollingUpgrade(t *testing.T) {

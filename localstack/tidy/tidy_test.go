@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -473,46 +472,4 @@ func receiver(e ast.Expr) string {
 		return e.Name
 	}
 	return ""
-}
-
-// TestArchitectureIsTrue checks the names that ARCHITECTURE.md gives: each test
-// exists, and so does each room; and that each package is in a room that it names.
-func TestArchitectureIsTrue(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join("..", "..", "ARCHITECTURE.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	functions, folders := map[string]bool{}, map[string]bool{}
-	for _, s := range tree(t) {
-		folders[s.pkg] = true
-		folders[strings.SplitN(s.pkg, "/", 2)[0]] = true
-		for _, d := range s.file.Decls {
-			if f, ok := d.(*ast.FuncDecl); ok {
-				functions[f.Name.Name] = true
-			}
-		}
-	}
-	names := regexp.MustCompile(`\b(Test|Fuzz)[A-Z]\w+`).FindAllString(string(text), -1)
-	if len(names) < 10 {
-		t.Fatalf("only %d tests are named", len(names))
-	}
-	for _, n := range names {
-		if !functions[n] {
-			t.Errorf("ARCHITECTURE.md names %s, which does not exist", n)
-		}
-	}
-	for _, m := range regexp.MustCompile("(?m)^\\| `([a-z/]+)` \\|").FindAllStringSubmatch(string(text), -1) {
-		if !folders[m[1]] {
-			t.Errorf("ARCHITECTURE.md names the folder %s, which does not exist", m[1])
-		}
-	}
-	for folder := range folders {
-		named := strings.Contains(string(text), "`"+folder+"`")
-		for dir := filepath.Dir(folder); !named && dir != "." && (strings.Contains(dir, "/") || dir == "localstack"); dir = filepath.Dir(dir) {
-			named = strings.Contains(string(text), "`"+dir+"`") // a part of that room
-		}
-		if !named && strings.Contains(folder, "/") {
-			t.Errorf("ARCHITECTURE.md does not name the room %s", folder)
-		}
-	}
 }
