@@ -129,6 +129,14 @@ type produceResult struct {
 	minInsync  int // 0 unless acks=all
 }
 
+// requireReplicas holds a write with acks=all to min.insync.replicas, now and when it is answered.
+func (res *produceResult) requireReplicas(r Replica, acks int16, minInsync int) error {
+	if shard.Acks(acks) == shard.AcksAll {
+		res.minInsync = minInsync
+	}
+	return res.lacksReplicas(r, kerr.NotEnoughReplicas)
+}
+
 // lacksReplicas returns k if a record would be acknowledged with fewer copies than its
 // topic asks for.
 func (res *produceResult) lacksReplicas(r Replica, k *kerr.Error) error {
@@ -255,12 +263,17 @@ func (op *produceOp) gateCopies() (groups []produceGroup) {
 	for _, t := range op.req.Topics {
 		for _, p := range t.Partitions {
 			var list []batch.Batch
+			res := &op.results[i]
+			*res = produceResult{base: -1, logStart: -1, appendTime: -1}
+			res.place.producer = batch.NoProducer // offsets keep the order
 			where, err := op.mirror(&t, p.Partition)
+			if err == nil {
+				err = res.requireReplicas(where.replica, op.req.Acks, op.srv.effective(where.row).MinInsync)
+			}
 			if err == nil {
 				list, err = gate.Split(p.Records)
 			}
-			op.results[i] = produceResult{done: err != nil, err: err, row: where.row, base: -1, logStart: -1, appendTime: -1}
-			op.results[i].place.producer = batch.NoProducer // offsets keep the order
+			res.done, res.err, res.row = err != nil, err, where.row
 			for n, b := range list {
 				result := -1
 				if n == len(list)-1 { // it is appended only if all before it are there
@@ -320,10 +333,7 @@ func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPar
 		return partition.Produce{}, where, err
 	}
 	e := op.srv.effective(row)
-	if shard.Acks(op.req.Acks) == shard.AcksAll {
-		res.minInsync = e.MinInsync
-	}
-	if err := res.lacksReplicas(where.replica, kerr.NotEnoughReplicas); err != nil {
+	if err := res.requireReplicas(where.replica, op.req.Acks, e.MinInsync); err != nil {
 		return partition.Produce{}, where, err
 	}
 	res.logStart = v.LogStart

@@ -9,8 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/mirrored"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
@@ -208,6 +210,23 @@ func TestOneProposalPerShard(t *testing.T) {
 
 // min.insync.replicas is a matter of acks=all, and of each topic: before the append, and
 // again when it is acknowledged.
+func TestCopiesKeepToMinInsyncReplicas(t *testing.T) {
+	cluster := newFakeCluster(1)
+	cluster.version = mirrored.StateVersion
+	s := startServer(t, cluster, func(c *Config) { c.ShardReplicas = 3 })
+	create(t, s, "t", 1, map[string]*string{"min.insync.replicas": new("3"), settings.MirrorOf: new("elsewhere"), settings.EpochBase: new("1000")})
+	w, req := dial(t, s.addr), produceRequest(9, topicOf(t, s, "t"), 0, -1, batch.Gap(0, 1, 0))
+	mirrored.Mark(req)
+	for _, want := range []error{kerr.NotEnoughReplicas, nil} {
+		if s.cluster.replicas[1].outOfSync.Store(0); want != nil {
+			s.cluster.replicas[1].outOfSync.Store(1)
+		}
+		if got := kerr.ErrorForCode(produced(w, req).ErrorCode); got != want {
+			t.Errorf("expected %v, found %v", want, got)
+		}
+	}
+}
+
 func TestMinInsyncReplicas(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), func(c *Config) { c.ShardReplicas = 3 })
 	create(t, s, "two", 1, map[string]*string{"min.insync.replicas": stringp("2")})
