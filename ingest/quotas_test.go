@@ -3,6 +3,7 @@ package ingest
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -85,6 +86,17 @@ func TestQuotasAreNotEvaded(t *testing.T) {
 		dial(t, s.addr)
 		return s.Stats().Rejected > 0
 	})
+}
+
+func TestRequestTimeIsNotEvaded(t *testing.T) {
+	s := startGuarded(t)
+	s.limit("user", "eve", quota.RequestTime, 1e-6)
+	req, began := &kmsg.MetadataRequest{Version: 9}, time.Now()
+	told := time.Duration(ask[*kmsg.MetadataResponse](s.as("eve"), req).ThrottleMillis) * time.Millisecond
+	ask[kmsg.Response](s.as("eve"), req)
+	if took := time.Since(began); told == 0 || took < told {
+		t.Errorf("told to wait %v, and served on a new connection after %v", told, took)
+	}
 }
 
 func TestProducersDebtIsBounded(t *testing.T) {

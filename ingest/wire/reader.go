@@ -16,9 +16,13 @@ import (
 type reader struct {
 	*conn
 	in *bufio.Reader
+	// charged: a request of this connection has counted against request_percentage.
+	charged bool
 }
 
-func newReader(c *conn) *reader { return &reader{c, bufio.NewReaderSize(c.stream, connBuffer)} }
+func newReader(c *conn) *reader {
+	return &reader{conn: c, in: bufio.NewReaderSize(c.stream, connBuffer)}
+}
 
 // loop reads and dispatches requests until the connection ends.
 func (c *reader) loop() {
@@ -81,6 +85,10 @@ func (c *reader) next() (*Request, error) {
 	if err := r.parse(); err != nil {
 		r.frame.release()
 		return nil, fmt.Errorf("request: %s version %d: %w", a.Name, version, err)
+	}
+	if err := c.inheritDebt(r); err != nil {
+		r.frame.release()
+		return nil, err
 	}
 	return r, nil
 }

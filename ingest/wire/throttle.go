@@ -97,6 +97,20 @@ func (r *Request) Waiting() {
 
 func percent(d time.Duration) float64 { return 100 * d.Seconds() }
 
+// inheritDebt holds a connection's first request back for what its sender owes of
+// request_percentage, one window at most: who connects anew waits as if he had stayed.
+func (c *reader) inheritDebt(r *Request) error {
+	if c.charged || r.handling.IsZero() {
+		return nil
+	}
+	c.charged = true
+	c.mute(c.srv.o.Quotas.Charge(quota.RequestTime, metered(r), 0))
+	r.Waiting()
+	err := c.pause()
+	r.handling = r.Working()
+	return err
+}
+
 // handle runs the request's handler.
 func (c *reader) handle(r *Request) {
 	if !r.handling.IsZero() {
