@@ -225,3 +225,24 @@ func TestMistakesAreAllReportedAtOnceAndOnce(t *testing.T) {
 		t.Errorf("expected %d problems, found %d:\n%v", len(wanted), len(lines), err)
 	}
 }
+
+func TestMistypedNodeID(t *testing.T) {
+	for _, x := range []struct {
+		hostname, advertised, port string
+		refused                    bool
+	}{
+		{"b3", "", "2380", true},
+		{"any", "B3:9095", "2380", true},
+		{"b3", "", "2390", false},
+		{"b4", "", "2380", false},
+		{"b3", "localhost:9095", "2380", false},
+	} {
+		c := Config{
+			NodeID: 33, PeerListener: ":9095", PeerAdvertised: x.advertised, EtcdPeerURL: "http://0.0.0.0:" + x.port,
+			EtcdInitialCluster: "1=http://localhost:2380,3=http://b3:2380",
+		}
+		if err := c.CheckNewcomer(x.hostname); (err != nil) != x.refused || x.refused && !strings.Contains(err.Error(), "write node.id: 3,") {
+			t.Errorf("%+v: %v", x, err)
+		}
+	}
+}

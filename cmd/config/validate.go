@@ -178,6 +178,23 @@ func (c *Config) InitialCluster() ([]Member, error) {
 	return members, nil
 }
 
+// CheckNewcomer refuses a broker that etcd.initial.cluster does not list, on the host and port
+// that it gives to another number: as an added broker it would leave etcd a member short.
+// Loopback proves nothing, since all brokers of such a cluster share it.
+func (c *Config) CheckNewcomer(hostname string) error {
+	members, _ := c.InitialCluster() // which is valid
+	host, _, _ := net.SplitHostPort(c.PeerAddr(hostname))
+	port := c.EtcdPeerURL[strings.LastIndex(c.EtcdPeerURL, ":")+1:]
+	for _, m := range members {
+		if u, _ := url.Parse(m.PeerURL); strings.EqualFold(u.Hostname(), host) && u.Port() == port && onNetwork(m.PeerURL) {
+			return fmt.Errorf("node.id is %d, but etcd.initial.cluster has this host as %d=%s: write node.id: %[2]d, and empty data.dir, which holds no records yet. "+
+				"If this is a further broker on that host, write another port in etcd.listen.peer",
+				c.NodeID, m.Node, m.PeerURL)
+		}
+	}
+	return nil
+}
+
 // PeerAddr is the host:port that other brokers are told.
 func (c *Config) PeerAddr(hostname string) string {
 	if c.PeerAdvertised != "" {

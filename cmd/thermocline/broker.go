@@ -219,7 +219,10 @@ func closing(err *error, close func() error) {
 func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) error {
 	endpoints := c.EtcdEndpoints
 	if len(endpoints) == 0 && !runsMember(&c) {
-		var err error
+		err := announceNewcomer(&c, dir, log)
+		if err != nil {
+			return err
+		}
 		if endpoints, err = p.endpointsOf(ctx, c, log); err != nil {
 			return err
 		}
@@ -247,6 +250,22 @@ func runsMember(c *config.Config) bool {
 	members, _ := c.InitialCluster() // which is valid
 	_, missing := os.Stat(filepath.Join(c.DataDir, "etcd"))
 	return c.Role != config.Reader && (missing == nil || slices.ContainsFunc(members, func(m config.Member) bool { return m.Node == c.NodeID }))
+}
+
+// announceNewcomer says at a broker's first start that it is taken for an added one, which is also
+// what a mistyped node.id looks like.
+func announceNewcomer(c *config.Config, dir datadir.Directory, log *slog.Logger) error {
+	if c.Role == config.Reader || dir.Cluster != "" {
+		return nil
+	}
+	hostname, _ := os.Hostname() // without one, peer.advertised is still compared
+	if err := c.CheckNewcomer(hostname); err != nil {
+		return err
+	}
+	log.Warn("node.id is not in etcd.initial.cluster: this broker joins as a further one, and is given shards",
+		"node.id", c.NodeID, "etcd.initial.cluster", c.EtcdInitialCluster,
+		"if that is a typing error", fmt.Sprintf("run `thermocline broker drain %d`, stop it, empty its data.dir and start it with the right number", c.NodeID))
+	return nil
 }
 
 // endpointsOf asks the brokers that etcd is embedded in where its clients connect, until
