@@ -116,6 +116,17 @@ func (c *Cluster) StateVersion(id ShardID) int {
 	return least
 }
 
+// FeatureLevel is the state version of the shard whose brokers know least. Without shards it is 1.
+func (c *Cluster) FeatureLevel() int {
+	least := 0
+	for _, s := range c.Shards {
+		if v := c.StateVersion(s.ID); least == 0 || v < least {
+			least = v
+		}
+	}
+	return max(least, 1)
+}
+
 // AcksInSync tells whether the brokers of all replicas of a shard, those that are to come
 // included, keep an in-sync set when they lead it.
 func (c *Cluster) AcksInSync(id ShardID) bool {

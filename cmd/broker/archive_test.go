@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/observe"
 	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
 	"thermocline/wal/shard"
@@ -38,7 +39,7 @@ func TestBucketDescribesShards(t *testing.T) {
 		t.Fatal(err)
 	}
 	p, _ := b.view.SnapshotPointer(id)
-	if s := b.Tiering(); !slices.ContainsFunc(s.Shards, func(m ShardManifest) bool { return m.Snapshot != nil && *m.Snapshot == p }) {
+	if s := b.observed.Tiering(); !slices.ContainsFunc(s.Shards, func(m observe.ShardManifest) bool { return m.Snapshot != nil && *m.Snapshot == p }) {
 		t.Errorf("/tiering does not show the pointer %+v", p)
 	}
 	key := format.ObjectKey(b.view.Cluster().Info.ID, p.Object)

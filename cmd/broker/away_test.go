@@ -6,19 +6,20 @@ import (
 	"testing"
 
 	"thermocline/cmd/clustercmd"
+	"thermocline/ingest/cluster"
 	"thermocline/metadata"
 )
 
 // TestReplicasKnowWhoIsAlive: whatever the last word of the metadata store was.
 func TestReplicasKnowWhoIsAlive(t *testing.T) {
 	brokers := startBrokers(t, 3)
-	c := &cluster{self: 1, view: brokers[0].view, replicas: brokers[0].replicas}
+	c := cluster.Shards{View: brokers[0].view, Replicas: brokers[0].replicas}
 	expect := func(id metadata.BrokerID, alive bool) {
 		t.Helper()
 		until(t, func() error {
-			stale := *c.view.Cluster().Broker(id)
+			stale := *c.View.Cluster().Broker(id)
 			stale.Alive = !alive
-			if c.seemsAlive(c.view.Cluster(), &stale) != alive {
+			if c.SeemsAlive(c.View.Cluster(), &stale) != alive {
 				return fmt.Errorf("expected that broker %d seems alive: %v", id, alive)
 			}
 			return nil

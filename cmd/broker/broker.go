@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"strconv"
 	"sync"
 	"time"
@@ -15,10 +14,13 @@ import (
 	"thermocline/cmd/config"
 	"thermocline/cmd/console/survey"
 	"thermocline/cmd/datadir"
+	"thermocline/cmd/listeners"
+	"thermocline/cmd/observe"
 	"thermocline/cmd/tracing"
 	"thermocline/index"
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
+	"thermocline/ingest/headroom"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
 	"thermocline/ingest/repair"
@@ -32,6 +34,7 @@ import (
 	"thermocline/metadata/settings"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
+	"thermocline/wal"
 	"thermocline/wal/shard"
 	"thermocline/wal/trace"
 	"thermocline/wal/transport"
@@ -81,8 +84,7 @@ type Broker struct {
 	view    *metadata.View
 	// settings are those of the file, and what was changed at run time.
 	settings *settings.InForce
-	// databaseSize is Options.DatabaseSize.
-	databaseSize func() (used, bound int64)
+	certs    *certs.Keeper
 
 	writer   diskLog
 	buffers  *shard.Buffers
@@ -90,19 +92,15 @@ type Broker struct {
 	peers    *transport.Transport
 	storage
 	instruments
-	sealing *sealing.Sealing
-	reader  *index.Reader // of what is in the store
 	// leaders are set with role: reader, where there is neither dir, writer nor peers.
 	leaders  *reader.Leaders
 	replacer *replacement.Replacer
-	archiver *archive.Archiver
-	upkeep   *upkeep.Upkeep // of what is in the store
 	coordinators
 
 	registration *metadata.Registration
 	office       *controller.Controller
 	server       *ingest.Server
-	doors
+	listeners    *listeners.Set
 
 	ctx    context.Context // ends when Close begins
 	cancel context.CancelFunc
@@ -112,18 +110,39 @@ type Broker struct {
 
 // instruments are where the parts tell what they do.
 type instruments struct {
-	shardStats *shard.Stats
-	tracer     *trace.Tracer // nil without tracing.endpoint
-	stopTracer func()
-	station    *survey.Station
+	shardStats   *shard.Stats
+	tracer       *trace.Tracer // nil without tracing.endpoint
+	stopTracer   func()
+	station      *survey.Station
+	observed     observe.Broker
+	databaseSize func() (used, bound int64)
 }
 
-// storage is the object store, as uploads and cold reads use it.
+// storage is the object store and the parts that use it.
 type storage struct {
-	uploads *archive.Guarded
-	cold    object.Store
-	marker  *marker.Marker
-	newest  *archive.Newest
+	uploads  *archive.Guarded
+	cold     object.Store
+	marker   *marker.Marker
+	newest   *archive.Newest
+	sealing  *sealing.Sealing
+	reader   *index.Reader
+	archiver *archive.Archiver
+	upkeep   *upkeep.Upkeep
+}
+
+// diskLog is a broker's log; that of a reader, which has none, never fails.
+type diskLog struct {
+	*wal.Writer
+	headroom headroom.Watch
+	repairer *repair.Repairer
+}
+
+// Failed is closed when the log is out of service.
+func (l *diskLog) Failed() <-chan struct{} {
+	if l.Writer == nil {
+		return nil
+	}
+	return l.Writer.Failed()
 }
 
 // Start starts a broker and returns once it takes part: its log is recovered,
@@ -136,12 +155,12 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 	}
 	b := &Broker{
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
-		store: o.Metadata, databaseSize: o.DatabaseSize, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
-		doors:       doors{certs: o.Certs},
-		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer},
+		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
+		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer, databaseSize: o.DatabaseSize},
 		buffers:     shard.NewBuffers(idleBufferBytes, false),
 		failed:      make(chan error, 1),
 	}
+	b.listeners = listeners.New(&b.cfg, o.Certs, b.log)
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	start := func() error { return b.start(ctx, o) }
 	if o.Config.Role == config.Reader {
@@ -179,7 +198,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	if err := b.listen(&b.cfg, b.log); err != nil {
+	if err := b.listeners.Listen(); err != nil {
 		return err
 	}
 	if err := b.register(ctx, peerAddr); err != nil {
@@ -202,7 +221,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		}
 	})
 	b.work.Go(b.watchParts)
-	b.work.Go(func() { (&changeLog{b: b}).run(b.ctx) })
+	b.work.Go(func() { observe.LogChanges(b.ctx, b.id, b.view, b.replicas, b.log) })
 	return b.serveKafka(ctx)
 }
 
@@ -251,16 +270,8 @@ func (b *Broker) openView(ctx context.Context) error {
 // characters of URL-safe base64.
 func newClusterID() string { return rand.Text()[:22] }
 
-func hostname() string {
-	h, err := os.Hostname()
-	if err != nil {
-		return "localhost"
-	}
-	return h
-}
-
 func (b *Broker) register(ctx context.Context, peerAddr string) error {
-	at := b.endpoints()
+	at := b.listeners.Endpoints()
 	var err error
 	b.registration, err = metadata.Register(ctx, b.store, metadata.RegisterOptions{
 		Broker: metadata.Broker{
@@ -287,7 +298,7 @@ func (b *Broker) startOffice() error {
 		return err
 	}
 	b.work.Go(func() { b.office.Run(b.ctx) })
-	b.work.Go(func() { bringLeadersHome(b.ctx, b.id, b.view, b.replicas, b.sealing.CatchingUp) })
+	b.work.Go(func() { b.replicas.BringLeadersHome(b.ctx, b.sealing.CatchingUp) })
 	return nil
 }
 
@@ -349,7 +360,7 @@ func (b *Broker) Close() error {
 	if b.server != nil {
 		errs = append(errs, b.server.Close(ctx))
 	}
-	b.closePorts()
+	b.listeners.Close()
 	b.cancel()
 	b.work.Wait()
 	b.stopTracer()

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"thermocline/ingest/cluster"
 )
 
 // TestWhoAnswersIsAlive: a broker that has given its registration back, as one
@@ -22,7 +24,7 @@ func TestWhoAnswersIsAlive(t *testing.T) {
 		}
 		return nil
 	})
-	self, other := &cluster{self: b.id, view: b.view}, &cluster{self: b.id + 1, view: b.view}
+	self, other := cluster.New(cluster.Options{Self: b.id, View: b.view}), cluster.New(cluster.Options{Self: b.id + 1, View: b.view})
 	if n := len(self.Brokers()); n != 1 {
 		t.Errorf("brokers by its own answer: expected 1, found %d", n)
 	}

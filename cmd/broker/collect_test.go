@@ -15,7 +15,7 @@ func superfluous(t *testing.T, brokers []*Broker) (keys []string) {
 	t.Helper()
 	o := tiering.OrphanOptions{Cluster: brokers[0].view.Cluster().Info.ID, Terms: map[uint32]uint64{}}
 	for _, b := range brokers {
-		s := b.Tiering()
+		s := b.observed.Tiering()
 		for _, m := range s.Shards {
 			o.Manifests = append(o.Manifests, m.Manifest)
 			o.Terms[m.Shard] = math.MaxUint64 // nothing is under way
@@ -41,7 +41,7 @@ func TestReplacedObjectsGo(t *testing.T) {
 	defer cl.Close()
 	runs := func() (n int64) {
 		for _, b := range brokers {
-			for _, s := range b.Tiering().Shards {
+			for _, s := range b.observed.Tiering().Shards {
 				n += s.Stats.Runs
 			}
 		}

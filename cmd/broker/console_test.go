@@ -31,9 +31,7 @@ func TestStatusOverTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer admin.Close(context.Background())
-	if err := admin.Export(b); err != nil {
-		t.Fatal(err)
-	}
+	admin.Export(b)
 	authority := "--tls-ca=" + filepath.Join(dir.Path, config.AuthorityFile)
 	for want, args := range map[string][]string{
 		"seems to speak TLS": nil,
@@ -80,9 +78,7 @@ func TestACertificateIsNoWayAroundSASL(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer admin.Close(context.Background())
-		if err := admin.Export(b); err != nil {
-			t.Fatal(err)
-		}
+		admin.Export(b)
 		resp, err := client.Get(admin.URL() + "/api/v1/session")
 		if err != nil {
 			t.Fatal(err)

@@ -122,7 +122,7 @@ func TestReadyWhileAReplicaIsAdded(t *testing.T) {
 	if err := second.Ready(); err != nil {
 		t.Errorf("it serves what it served: %v", err)
 	}
-	if said := fmt.Sprint(second.Remarks()); !strings.Contains(said, "joining as one more") {
+	if said := fmt.Sprint(second.observed.Remarks()); !strings.Contains(said, "joining as one more") {
 		t.Errorf("expected a remark on the replica that joins, found %s", said)
 	}
 }

@@ -5,14 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"math"
 	"net/http"
 	"regexp"
-	"strings"
 	"testing"
-
-	"thermocline/metadata"
 )
 
 func get(t *testing.T, a *Admin, path string) (int, string) {
@@ -38,10 +34,8 @@ func TestStatusNamesBrokers(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer admin.Close(context.Background())
-	if err := admin.Export(brokers[0]); err != nil {
-		t.Fatal(err)
-	}
-	admin.Page("/tiering", func() any { return brokers[0].Tiering() })
+	admin.Export(brokers[0])
+	admin.Page("/tiering", func() any { return brokers[0].observed.Tiering() })
 	code, index := get(t, admin, "/")
 	if code != http.StatusOK {
 		t.Fatalf("/: %d", code)
@@ -90,51 +84,4 @@ func TestStatusNamesBrokers(t *testing.T) {
 		}
 		return nil
 	})
-}
-
-// A shard that has lost a majority of its data directories is named, with what that
-// means for what is in the object store.
-func TestLostMajorityIsNamed(t *testing.T) {
-	row := &metadata.Shard{ID: 7, Replicas: []metadata.Replica{{ID: 11, Broker: 1}, {ID: 12, Broker: 2}, {ID: 13, Broker: 3}}}
-	brokers := []*metadata.Broker{{ID: 1, Replica: 11, Alive: true}, {ID: 2, Replica: 22, Alive: true}, {ID: 3, Replica: 13}}
-	c := metadata.NewCluster(metadata.ClusterInfo{}, brokers, []*metadata.Shard{row}, nil)
-	if err := lostMajority(c, row); err != nil {
-		t.Errorf("one of three is lost, another one away: expected nothing, found %v", err)
-	}
-	brokers[2].Replica = 33
-	err := lostMajority(c, row)
-	if err == nil || !strings.Contains(err.Error(), "shard 7 has lost") || !strings.Contains(err.Error(), "brokers 2, 3 had") || !strings.Contains(err.Error(), "`thermocline restore` brings the cluster back") {
-		t.Errorf("two of three are lost: found %v", err)
-	}
-	var log lockedBuffer
-	n := changeLog{b: &Broker{id: 1, log: slog.New(slog.NewTextHandler(&log, nil))}}
-	n.tell(c, nil)
-	n.tell(c, nil)
-	if got := strings.Count(log.String(), "cannot be led any more"); got != 1 {
-		t.Errorf("expected one line on the shard, found %d:\n%s", got, log.String())
-	}
-}
-
-// The log names brokers that come and go, and what this one leads, once each.
-func TestNewsOfBrokersAndLeaders(t *testing.T) {
-	var log lockedBuffer
-	n := changeLog{b: &Broker{id: 1, log: slog.New(slog.NewTextHandler(&log, nil))}}
-	cluster := func(alive ...bool) *metadata.Cluster {
-		var list []*metadata.Broker
-		for i, a := range alive {
-			list = append(list, &metadata.Broker{ID: metadata.BrokerID(i + 1), Alive: a})
-		}
-		return metadata.NewCluster(metadata.ClusterInfo{}, list, nil, nil)
-	}
-	n.tell(cluster(true, true, true), nil)
-	n.tell(cluster(true, false, true), []string{"2", "3"})
-	n.tell(cluster(true, false, true), []string{"2", "3"})
-	n.tell(cluster(true, true, true), []string{"2"})
-	for line, times := range map[string]int{
-		`msg="another broker is gone`: 1, "other=2": 3, "other=3": 1, "other=1": 0, "shards=2,3": 1, "shards=2\n": 1,
-	} {
-		if got := strings.Count(log.String(), line); got != times {
-			t.Errorf("%q: expected %d times, found %d in\n%s", line, times, got, log.String())
-		}
-	}
 }

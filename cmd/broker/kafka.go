@@ -8,14 +8,21 @@ import (
 	"log/slog"
 	"math"
 	"net"
+	"path/filepath"
 	"syscall"
 
 	"thermocline/ingest"
+	"thermocline/ingest/access"
+	"thermocline/ingest/audit"
+	"thermocline/ingest/cluster"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 )
 
-// serveKafka opens the doors to clients.
+// KafkaAddr is where clients of the first listener connect.
+func (b *Broker) KafkaAddr() string { return b.listeners.Addr() }
+
+// serveKafka begins to serve clients.
 func (b *Broker) serveKafka(ctx context.Context) error {
 	topics, err := controller.NewTopics(controller.TopicsConfig{
 		Store: b.store, View: b.view, ShardReplicas: b.cfg.ShardReplicas, DefaultPartitions: b.cfg.NumPartitions,
@@ -24,30 +31,31 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c := &cluster{self: b.id, view: b.view, readers: readers{view: b.view}, topics: topics, replicas: b.replicas, store: b.store, leaders: b.leaders}
-	c.office, c.wishes, c.lines = b.office, b.wishes, b.coordinators.lines
+	o := cluster.Options{Self: b.id, View: b.view, Store: b.store, Topics: topics, Wishes: b.wishes, Replicas: b.replicas, Lines: b.lines}
 	if b.leaders != nil {
-		c.own = b.registration.Broker
+		o.Leaders, o.Own = b.leaders, b.registration.Broker
 	} else {
-		c.asks = b.peers.Asks
+		o.Office, o.Asks = b.office, b.peers.Asks
 	}
+	c := cluster.New(o)
 	cfg := b.ingestConfig()
-	if cfg.Access, err = openAccess(b); err != nil {
+	if cfg.Access, err = b.openAccess(); err != nil {
 		return err
 	}
-	if err := b.openLogins(ctx, &b.cfg, c, cfg.Access.Audit, b.log); err != nil {
+	if err := b.listeners.OpenLogins(ctx, b.store, c, cfg.Access.Audit); err != nil {
 		return err
 	}
 	b.server, err = ingest.NewServer(cfg, c, served{b.replicas}, b.reader, b.groups, b.transactions)
 	if err != nil {
 		return err
 	}
+	b.observeParts()
 	b.work.Go(func() { b.server.Yield(b.ctx) })
 	b.work.Go(b.station.Run)
-	for _, p := range b.ports {
+	for socket, l := range b.listeners.Each {
 		b.work.Go(func() {
-			if err := b.server.Serve(p.socket, b.protection(p, &b.cfg)); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {
-				b.fail(fmt.Errorf("listener %s: %w", p.Name, err))
+			if err := b.server.Serve(socket, l); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {
+				b.fail(fmt.Errorf("listener %s: %w", l.Name, err))
 			}
 		})
 	}
@@ -98,4 +106,19 @@ func (b *Broker) ingestConfig() ingest.Config {
 type Leveled interface {
 	slog.Handler
 	LevelVar() *slog.LevelVar
+}
+
+// openAccess puts the cluster's ACLs and quotas in force, and finds the audit log.
+func (b *Broker) openAccess() (*access.Control, error) {
+	values := b.settings.Values()
+	path := values.String("audit.log.file")
+	log := audit.New(path, b.log)
+	if path != "" {
+		if err := log.Check(); err != nil {
+			return nil, fmt.Errorf("audit.log.file: %w", err)
+		}
+	} else if b.dir != nil {
+		log = audit.New(filepath.Join(b.cfg.DataDir, "audit.log"), b.log)
+	}
+	return access.New(access.Options{Store: b.store, View: b.view, Settings: values, Audit: log, Logger: b.log}), nil
 }

@@ -92,7 +92,7 @@ func TestStoreIsCheckedOnceItAnswers(t *testing.T) {
 			if puts := store.Counts(object.OpPut).Calls; puts != 0 {
 				t.Errorf("%d PUTs into a store that is not known yet", puts)
 			}
-			if said := strings.Join(b.Remarks(), "\n"); !strings.Contains(said, "not known whether") {
+			if said := strings.Join(b.observed.Remarks(), "\n"); !strings.Contains(said, "not known whether") {
 				t.Errorf("expected a remark on the store, found %q", said)
 			}
 			store.SetAway(false)
@@ -101,7 +101,7 @@ func TestStoreIsCheckedOnceItAnswers(t *testing.T) {
 				if whose != "" {
 					t.Error("another cluster's store was accepted")
 				}
-				if said := b.Remarks(); len(said) != 0 {
+				if said := b.observed.Remarks(); len(said) != 0 {
 					t.Errorf("the store is known, and still remarked on: %q", said)
 				}
 			case err := <-b.Failed():

@@ -3,7 +3,6 @@ package broker
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -27,8 +26,6 @@ import (
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 )
-
-var update = flag.Bool("update", false, "write metrics.md anew")
 
 // startBrokers starts brokers of one cluster in this process, with directories
 // on disk and everything else in memory.
@@ -166,9 +163,7 @@ func TestMetricsAreDocumentedAndExported(t *testing.T) {
 	}
 	defer admin.Close(context.Background())
 	for _, b := range brokers {
-		if err := admin.Export(b); err != nil {
-			t.Fatal(err)
-		}
+		admin.Export(b)
 	}
 	const records = 100
 	produceAndRead(t, brokers[0].KafkaAddr(), records)
@@ -242,62 +237,23 @@ func produceAndRead(t *testing.T, addr string, records int) {
 	}
 }
 
-// missingMetrics names the first metric that is not on the page with its help.
+// missingMetrics names the first documented metric that is not on the page with its help.
+// That all are documented is a test of package observe.
 func missingMetrics(page string) error {
-	for _, m := range metrics {
-		want := fmt.Sprintf("(?m)^# HELP %s[a-z_]* %s$", strings.ReplaceAll(m.name, ".", "_"), regexp.QuoteMeta(m.about))
+	doc, err := os.ReadFile("../../docs/metrics.md")
+	if err != nil {
+		return err
+	}
+	rows := regexp.MustCompile("(?m)^\\| `(.+?)` .* \\| (.+) \\|$").FindAllStringSubmatch(string(doc), -1)
+	if all := bytes.Count(doc, []byte("\n| `")); len(rows) != all || all == 0 {
+		return fmt.Errorf("%d of %d rows of metrics.md were understood", len(rows), all)
+	}
+	for _, row := range rows {
+		name, about := row[1], row[2]
+		want := fmt.Sprintf("(?m)^# HELP %s[a-z_]* %s$", strings.ReplaceAll(name, ".", "_"), regexp.QuoteMeta(about))
 		if !regexp.MustCompile(want).MatchString(page) {
-			return fmt.Errorf("%s is not exported", m.name)
+			return fmt.Errorf("%s is not exported", name)
 		}
 	}
 	return nil
-}
-
-func TestMetricsAreNamedAndDescribed(t *testing.T) {
-	seen := map[string]bool{}
-	for _, m := range metrics {
-		if !regexp.MustCompile(`^thermocline(\.[a-z]+)+$`).MatchString(m.name) || seen[m.name] {
-			t.Errorf("%q: expected a new name in the form thermocline.part.figure", m.name)
-		}
-		seen[m.name] = true
-		if m.about == "" {
-			t.Errorf("%s has no description", m.name)
-		}
-		if (m.kind == histogram) != (m.buckets != nil) || (m.kind == histogram) == (m.read != nil) {
-			t.Errorf("%s: a histogram has buckets, everything else a reader", m.name)
-		}
-		if m.kind == counter && m.unit == "" {
-			t.Errorf("%s counts, and does not say what", m.name)
-		}
-	}
-	want := metricsPage()
-	if *update {
-		if err := os.WriteFile("../../docs/metrics.md", want, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got, err := os.ReadFile("../../docs/metrics.md"); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("metrics.md is not what the table says (%v): run go test ./cmd/broker -run TestMetricsAreNamed -update", err)
-	}
-}
-
-// metricsPage is the documentation of all metrics.
-func metricsPage() []byte {
-	var b bytes.Buffer
-	b.WriteString(`# Metrics
-
-Made from the table in metrics_table.go; do not edit.
-
-Names are OpenTelemetry's. On /metrics dots are underscores, the unit is part of
-the name (By: bytes, s: seconds), and counters end with _total:
-thermocline.wal.written is thermocline_wal_written_bytes_total there. Every
-metric has the attribute broker.
-
-| metric | kind | unit | attributes | meaning |
-|---|---|---|---|---|
-`)
-	for _, m := range metrics {
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", m.name, m.kind, m.unit, strings.Join(m.attrs, ", "), m.about)
-	}
-	return b.Bytes()
 }

@@ -2,19 +2,16 @@ package broker
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/move"
-	"thermocline/ingest/reader"
 	"thermocline/ingest/replica"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/tiering"
 	"thermocline/wal/shard"
-	"thermocline/wal/transport"
 )
 
 // wishes are what the settings in force say of where work goes.
@@ -81,38 +78,4 @@ func (m moving) Archive(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	return m.b.archiver.Now(ctx, archive.Shard{ID: m.ID, Term: m.term, Applied: m.State().Status().Index, Hold: m.PinSnapshot})
-}
-
-func (c *cluster) ShardOn(ctx context.Context, t *metadata.Topic, brokers []metadata.BrokerID) (metadata.ShardID, error) {
-	return c.topics.ShardOn(ctx, t, brokers, c.wishes())
-}
-
-func (c *cluster) Relocate(ctx context.Context, t *metadata.Topic, to map[int32]metadata.ShardID) error {
-	return c.topics.Relocate(ctx, t, to)
-}
-
-func (c *cluster) Report() (controller.Report, bool) {
-	if c.office == nil {
-		return controller.Report{}, false
-	}
-	return c.office.Report(), true
-}
-
-// borrowProducerIDs has another broker take a block of ids. Clients ask any broker for one, also
-// one that is new or drained, and leads no shard.
-func (c *cluster) borrowProducerIDs(ctx context.Context) (int64, error) {
-	for _, b := range c.view.Cluster().Brokers {
-		if !b.Alive || b.ID == c.self {
-			continue
-		}
-		within, cancel := context.WithTimeout(ctx, transport.AskEvery)
-		line := transport.NewLine(c.lines, uint64(b.Replica))
-		first, err := reader.AskProducerIDs(within, line)
-		line.Close()
-		cancel()
-		if err == nil && first > 0 {
-			return first, nil
-		}
-	}
-	return 0, fmt.Errorf("no broker that leads a shard answers: %w", shard.ErrNotLeader)
 }

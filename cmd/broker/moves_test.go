@@ -18,6 +18,7 @@ import (
 
 	"thermocline/cmd/clustercmd"
 	"thermocline/index"
+	"thermocline/ingest/cluster"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/replay"
 	"thermocline/ingest/restore"
@@ -269,7 +270,7 @@ func TestDrainedAndBack(t *testing.T) {
 		if files, _ := filepath.Glob(filepath.Join(first.cfg.DataDir, "wal", "*.snap")); len(files)+len(first.replicas.All()) > 0 {
 			return fmt.Errorf("the drained broker has %v", files)
 		}
-		_, err := (&cluster{self: first.id, view: first.view, replicas: first.replicas, lines: first.coordinators.lines}).AllocateProducerID(t.Context())
+		_, err := cluster.New(cluster.Options{Self: first.id, View: first.view, Replicas: first.replicas, Lines: first.coordinators.lines}).AllocateProducerID(t.Context())
 		return errors.Join(err, first.Ready())
 	})
 	all = append(all, write(t.Context(), t, first, "t", 3, 3, "after")...)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"thermocline/cmd/listeners"
 	"thermocline/metadata"
 	"thermocline/wal/transport"
 	"thermocline/wal/vfs"
@@ -22,7 +23,7 @@ const (
 )
 
 func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, error) {
-	secrets, err := b.secrets(ctx)
+	lines, err := b.peerOptions(ctx, clusterID)
 	if err != nil {
 		return "", err
 	}
@@ -30,10 +31,9 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	if err != nil {
 		return "", fmt.Errorf("peer.listener: %w", err)
 	}
-	others := transport.Options{ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets, TLS: b.peerTLS()}
-	b.makeCoordinators(others)
-	b.station = newStation(b, others)
-	b.writer.repairer = newRepairer(b, others)
+	b.makeCoordinators(lines)
+	b.station = b.newStation(lines)
+	b.writer.repairer = b.newRepairer(lines)
 	readers := b.answers()
 	answer := func(_ uint64, question []byte) []byte {
 		if answer, ok := b.writer.repairer.Answer(b.ctx, question); ok {
@@ -41,16 +41,24 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 		}
 		return readers.To(question)
 	}
-	b.peers, err = transport.New(transport.Options{
-		ClusterID: clusterID, Replica: uint64(b.replica), Listener: l, Members: b.member, Secrets: secrets, TLS: b.peerTLS(),
-		Handler: b.replicas, Answer: answer, Talk: b.transactions.relay.Hear,
-		Tunnel: b.station.Serve, Buffers: b.buffers, Logger: b.log,
-	})
+	o := lines
+	o.Listener, o.Buffers, o.Logger = l, b.buffers, b.log
+	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, b.transactions.relay.Hear, b.station.Serve
+	b.peers, err = transport.New(o)
 	if err != nil {
 		l.Close()
 		return "", err
 	}
-	return b.cfg.PeerAddr(hostname()), nil
+	return b.cfg.PeerAddr(listeners.Hostname()), nil
+}
+
+// peerOptions say how this broker finds other brokers, and proves itself to them.
+func (b *Broker) peerOptions(ctx context.Context, clusterID string) (transport.Options, error) {
+	secrets, err := b.secrets(ctx)
+	return transport.Options{
+		ClusterID: clusterID, Replica: uint64(b.replica), Members: b.member, Secrets: secrets,
+		TLS: transport.TLS{Server: b.certs.ForBrokers(), Client: b.certs.ToBrokers()},
+	}, err
 }
 
 // send hands a message to the transport; the shard's goroutine calls it.

@@ -137,7 +137,7 @@ func (w *ward) whole() {
 				err = errors.Join(err, damage)
 			}
 			if len(log.Damaged) > 0 {
-				err = fmt.Errorf("broker %d: %v; %v", b.id, log.Damaged, b.Remarks())
+				err = fmt.Errorf("broker %d: %v; %v", b.id, log.Damaged, b.observed.Remarks())
 			}
 			return errors.Join(err, b.Ready())
 		})
@@ -240,7 +240,7 @@ func TestDamageWithoutACopy(t *testing.T) {
 	w.harm(0, "wal-*", w.values[1], -1)
 	w.start(0, nil)
 	until(t, func() error {
-		said := fmt.Sprint(w.brokers[0].Ready(), w.brokers[0].Remarks())
+		said := fmt.Sprint(w.brokers[0].Ready(), w.brokers[0].observed.Remarks())
 		for _, want := range []string{"damaged in the log: shard", "index", "at offset", "no other replica"} {
 			if !strings.Contains(said, want) {
 				return fmt.Errorf("expected %q in %s", want, said)
@@ -279,8 +279,8 @@ func TestFullDisks(t *testing.T) {
 	for i, b := range w.brokers {
 		disks[i].full.Store(true)
 		until(t, func() error {
-			if !strings.Contains(fmt.Sprint(b.Remarks()), "is full") || i == 0 && len(b.replicas.Led()) > 0 {
-				return fmt.Errorf("broker %d leads %d shards, and remarks %v", b.id, len(b.replicas.Led()), b.Remarks())
+			if !strings.Contains(fmt.Sprint(b.observed.Remarks()), "is full") || i == 0 && len(b.replicas.Led()) > 0 {
+				return fmt.Errorf("broker %d leads %d shards, and remarks %v", b.id, len(b.replicas.Led()), b.observed.Remarks())
 			}
 			return nil
 		})

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"io"
 	"math"
 	"path/filepath"
 
@@ -13,6 +14,7 @@ import (
 	"thermocline/ingest/insync"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reconcile"
+	"thermocline/ingest/repair"
 	"thermocline/ingest/replacement"
 	"thermocline/ingest/replica"
 	"thermocline/ingest/restore"
@@ -22,6 +24,7 @@ import (
 	"thermocline/metadata/settings"
 	"thermocline/wal"
 	"thermocline/wal/shard"
+	"thermocline/wal/transport"
 	"thermocline/wal/vfs"
 )
 
@@ -130,4 +133,15 @@ type served struct{ *replica.Replicas }
 func (s served) Replica(id metadata.ShardID) (ingest.Replica, bool) {
 	r, ok := s.Get(id)
 	return r, ok
+}
+
+// newRepairer makes what gets back from other brokers, and from the store, what b's disk
+// has lost.
+func (b *Broker) newRepairer(peers transport.Options) *repair.Repairer {
+	return repair.New(repair.Options{
+		Log: b.writer.Writer, FS: b.dir.FS(), Dir: datadir.LogDir, Replicas: b.replicas, View: b.view, Peers: peers, Logger: b.log,
+		Stored: func(ctx context.Context, p metadata.SnapshotPointer) (shard.SnapshotMeta, io.Reader, error) {
+			return archive.OpenSnapshot(ctx, b.cold, peers.ClusterID, p.Object)
+		},
+	})
 }

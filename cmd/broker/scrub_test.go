@@ -28,9 +28,7 @@ func TestScrub(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer admin.Close(context.Background())
-	if err := admin.Export(b); err != nil {
-		t.Fatal(err)
-	}
+	admin.Export(b)
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"))
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +39,7 @@ func TestScrub(t *testing.T) {
 	}
 	segment := ""
 	until(t, func() error {
-		for _, m := range b.Tiering().Shards {
+		for _, m := range b.observed.Tiering().Shards {
 			for _, r := range m.Manifest.Segments {
 				segment = format.ObjectKey(b.view.Cluster().Info.ID, r.Key)
 			}

@@ -10,7 +10,7 @@ import (
 
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
-	"thermocline/ingest/login"
+	"thermocline/cmd/observe"
 	"thermocline/wal"
 	"thermocline/wal/sleep"
 )
@@ -74,7 +74,7 @@ func (s *Service) Ready() error {
 }
 
 // Status describes the broker; while it is out of service, what was last known.
-func (s *Service) Status() Status {
+func (s *Service) Status() observe.Status {
 	st := s.current().Status()
 	if err := s.Ready(); err != nil {
 		st.Ready = err.Error()
@@ -83,13 +83,10 @@ func (s *Service) Status() Status {
 }
 
 // Tiering describes the broker's tiering.
-func (s *Service) Tiering() TieringStatus { return s.current().Tiering() }
+func (s *Service) Tiering() observe.TieringStatus { return s.current().observed.Tiering() }
 
 // KafkaAddr is where clients connect.
 func (s *Service) KafkaAddr() string { return s.current().KafkaAddr() }
-
-// Logins checks passwords and tokens.
-func (s *Service) Logins() *login.Logins { return s.current().Logins() }
 
 // Failed delivers what ended the broker from inside.
 func (s *Service) Failed() <-chan error { return s.failed }

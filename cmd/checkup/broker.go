@@ -15,9 +15,9 @@ import (
 	"sync"
 	"time"
 
-	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
+	"thermocline/cmd/observe"
 )
 
 const (
@@ -72,7 +72,7 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 		return []Finding{Found("broker", Problem, "the process at %s runs, but its broker has not started", at).Do("its log says what it waits for, and so does its /readyz when asked over loopback")}, nil
 	}
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, statusMax))
-	all := make([]broker.Status, 1) // thermocline dev has several
+	all := make([]observe.Status, 1) // thermocline dev has several
 	if err != nil || json.Unmarshal(raw, &all[0]) != nil && json.Unmarshal(raw, &all) != nil || len(all) == 0 || all[0].Ready == "" {
 		return []Finding{Found("broker", Problem, "what answers at %s (%s) tells of no broker", at, resp.Status).Do("name a broker's http.listener; with certificates, add --tls-ca")}, nil
 	}
@@ -87,7 +87,7 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 }
 
 // ofBroker passes on what a broker says of itself, remedies included.
-func ofBroker(s *broker.Status) (found []Finding) {
+func ofBroker(s *observe.Status) (found []Finding) {
 	who := fmt.Sprintf("broker %d", s.Broker)
 	if s.Ready == "yes" {
 		found = append(found, Found(who, OK, "ready, with %d shards", len(s.Shards)))
@@ -105,7 +105,7 @@ func ofBroker(s *broker.Status) (found []Finding) {
 	return found
 }
 
-func ofCluster(s *broker.Status) (found []Finding) {
+func ofCluster(s *observe.Status) (found []Finding) {
 	for _, b := range s.Brokers {
 		if !b.Alive {
 			found = append(found, Found("cluster", Warning, "broker %d (%s) is away", b.Broker, b.Kafka).Do("start it; if it does not come, run `thermocline doctor` on its machine"))
@@ -122,7 +122,7 @@ func ofCluster(s *broker.Status) (found []Finding) {
 
 // unreachable names the live brokers that take no connection where clients are sent. No broker
 // notices that: they use other ports among themselves.
-func unreachable(ctx context.Context, brokers []broker.BrokerStatus) []Finding {
+func unreachable(ctx context.Context, brokers []observe.BrokerStatus) []Finding {
 	found := make([][]Finding, len(brokers))
 	var dials sync.WaitGroup
 	for i, b := range brokers {

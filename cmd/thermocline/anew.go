@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"thermocline/cmd/broker"
+	"thermocline/cmd/observe"
 )
 
 // anewAfter is the pause before a new process goes on. The broker closes meanwhile,
@@ -38,14 +39,14 @@ func (s *successor) ready() error {
 }
 
 // status describes the broker, or says why there is none.
-func (s *successor) status(node int32) broker.Status {
+func (s *successor) status(node int32) observe.Status {
 	if why := s.ready(); why != nil {
-		return broker.Status{Broker: node, Ready: why.Error()}
+		return observe.Status{Broker: node, Ready: why.Error()}
 	}
 	if b := s.running.Load(); b != nil {
 		return b.Status()
 	}
-	return broker.Status{Broker: node, Ready: "starting"}
+	return observe.Status{Broker: node, Ready: "starting"}
 }
 
 // await keeps a process that is about to be replaced from ending by itself.

@@ -128,9 +128,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 		return nil
 	})
 	running.Store(b)
-	if err := admin.Export(b); err != nil {
-		return err
-	}
+	admin.Export(b)
 	admin.Page("/tiering", func() any { return b.Tiering() })
 	log.Info("broker started", "kafka", b.KafkaAddr(), "console", admin.URL(), "store", objects.Uploads.String())
 	select {

@@ -21,6 +21,7 @@ import (
 	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
+	"thermocline/cmd/observe"
 	"thermocline/localstack/demo"
 	"thermocline/localstack/s3"
 	"thermocline/metadata/embedded"
@@ -297,7 +298,8 @@ func (s *devStack) startBroker(ctx context.Context, i int) error {
 			}
 		}
 	}()
-	return s.admin.Export(b)
+	s.admin.Export(b)
+	return nil
 }
 
 // playDemo loads the demo's topics, and keeps its clients busy until stop.
@@ -397,7 +399,7 @@ func (s *devStack) waitReady(ctx context.Context) error {
 }
 
 func (s *devStack) status() any {
-	var all []broker.Status
+	var all []observe.Status
 	for _, b := range s.brokers {
 		all = append(all, b.Status())
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"thermocline/cmd/broker"
+	"thermocline/cmd/observe"
 	"thermocline/ingest/insync"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
@@ -245,14 +245,14 @@ func orphans(t *testing.T, ctx context.Context, c *processes.Cluster, store obje
 }
 
 // tieringStatus asks all brokers for what they lead until all shards are there.
-func tieringStatus(t *testing.T, ctx context.Context, c *processes.Cluster) broker.TieringStatus {
+func tieringStatus(t *testing.T, ctx context.Context, c *processes.Cluster) observe.TieringStatus {
 	t.Helper()
-	var all broker.TieringStatus
+	var all observe.TieringStatus
 	must(t, faults.Until(ctx, "all shards show their manifests", func() error {
-		all = broker.TieringStatus{}
+		all = observe.TieringStatus{}
 		shards := map[uint32]bool{}
 		for i := range c.Brokers {
-			var s broker.TieringStatus
+			var s observe.TieringStatus
 			_, body, err := faults.Get(c.HTTP(i) + "/tiering")
 			if err == nil {
 				err = json.Unmarshal([]byte(body), &s)

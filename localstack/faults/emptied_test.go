@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"thermocline/cmd/broker"
+	"thermocline/cmd/observe"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
 	"thermocline/localstack/processes"
@@ -124,7 +124,7 @@ func replacedEverywhere(ctx context.Context, c *processes.Cluster, n int) error 
 	return faults.Until(ctx, "the leaders have counted the replacements", func() error {
 		total := 0
 		for i := range c.Brokers {
-			var s broker.Status
+			var s observe.Status
 			s, err := faults.Status(c, i)
 			if err != nil {
 				return err

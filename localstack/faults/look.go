@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"thermocline/cmd/broker"
+	"thermocline/cmd/observe"
 	"thermocline/localstack/processes"
 )
 
@@ -85,8 +85,8 @@ func ReadyAll(ctx context.Context, c *processes.Cluster) error {
 }
 
 // Status is what broker i says of itself.
-func Status(c *processes.Cluster, i int) (broker.Status, error) {
-	var s broker.Status
+func Status(c *processes.Cluster, i int) (observe.Status, error) {
+	var s observe.Status
 	_, body, err := Get(c.HTTP(i) + "/status")
 	if err == nil {
 		err = json.Unmarshal([]byte(body), &s)

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"thermocline/cmd/broker"
+	"thermocline/cmd/observe"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
 	"thermocline/metadata"
@@ -237,9 +237,9 @@ func reclaim(ctx context.Context, c *processes.Cluster) error {
 }
 
 // eachShard calls fn with what each shard has in the store.
-func eachShard(c *processes.Cluster, fn func(cluster string, m *broker.ShardManifest) error) error {
+func eachShard(c *processes.Cluster, fn func(cluster string, m *observe.ShardManifest) error) error {
 	for i := range c.Brokers {
-		var s broker.TieringStatus
+		var s observe.TieringStatus
 		_, body, err := faults.Get(c.HTTP(i) + "/tiering")
 		if err == nil {
 			err = json.Unmarshal([]byte(body), &s)
@@ -257,7 +257,7 @@ func eachShard(c *processes.Cluster, fn func(cluster string, m *broker.ShardMani
 // garbage names what waits to be deleted.
 func garbage(c *processes.Cluster) (map[format.Name]bool, error) {
 	names := map[format.Name]bool{}
-	return names, eachShard(c, func(_ string, m *broker.ShardManifest) error {
+	return names, eachShard(c, func(_ string, m *observe.ShardManifest) error {
 		for _, n := range m.Garbage {
 			names[n] = true
 		}
@@ -272,7 +272,7 @@ func empty(ctx context.Context, c *processes.Cluster, bucket string) error {
 		return err
 	}
 	defer object.Close(store)
-	return eachShard(c, func(cluster string, m *broker.ShardManifest) error {
+	return eachShard(c, func(cluster string, m *observe.ShardManifest) error {
 		if len(m.Manifest.Segments) > 0 || len(m.Garbage) > 0 {
 			return fmt.Errorf("shard %d: %d segments, %d objects wait to be deleted", m.Shard, len(m.Manifest.Segments), len(m.Garbage))
 		}

@@ -397,7 +397,6 @@ type shape struct{ methods, fields, files int }
 var (
 	largest = shape{methods: 45, fields: 26, files: 40}
 	roomy   = map[string]shape{
-		"cmd/broker.Broker":                 {fields: 33},
 		"cmd/config.Config":                 {fields: 42},
 		"cmd/thermocline":                   {files: 45},
 		"ingest":                            {files: 75},

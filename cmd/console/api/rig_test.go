@@ -91,7 +91,7 @@ func newRig(t *testing.T) *rig {
 	port, err := broker.StartAdmin("127.0.0.1:0", nil, brokers[0].Ready, func() any { return brokers[0].Status() })
 	must(t, err)
 	t.Cleanup(func() { must(t, port.Close(context.Background())) })
-	must(t, port.Export(brokers[0]))
+	port.Export(brokers[0])
 	r.url, r.kafka = port.URL(), []kgo.Opt{kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.MetadataMinAge(50 * time.Millisecond), kgo.SASL(scram.Auth{User: "admin", Pass: "admin"}.AsSha256Mechanism())}
 
 	_, file := r.send(t, "", "GET "+api.Prefix+"/openapi.json", "")

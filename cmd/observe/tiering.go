@@ -1,4 +1,4 @@
-package broker
+package observe
 
 import (
 	"thermocline/metadata"
@@ -30,17 +30,17 @@ type ShardManifest struct {
 
 // Tiering describes the store as the shards led here see it.
 func (b *Broker) Tiering() TieringStatus {
-	s := TieringStatus{Cluster: b.view.Cluster().Info.ID}
-	for _, o := range b.replicas.All() {
+	s := TieringStatus{Cluster: b.View.Cluster().Info.ID}
+	for _, o := range b.Replicas.All() {
 		if !o.Leadership().Ready {
 			continue
 		}
-		now := b.upkeep.Stored(o)
+		now := b.Store.Upkeep.Stored(o)
 		m := ShardManifest{Shard: uint32(o.ID), Term: now.Term, Manifest: now.Manifest, GivenUp: now.GivenUp, Garbage: now.Garbage}
-		if sealer, ok := b.sealing.Sealer(o.ID); ok {
+		if sealer, ok := b.Store.Sealing.Sealer(o.ID); ok {
 			m.Stats = sealer.Stats()
 		}
-		if p, ok := b.view.SnapshotPointer(o.ID); ok {
+		if p, ok := b.View.SnapshotPointer(o.ID); ok {
 			m.Snapshot = &p
 		}
 		s.Shards = append(s.Shards, m)

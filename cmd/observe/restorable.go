@@ -1,4 +1,4 @@
-package broker
+package observe
 
 import (
 	"time"
@@ -37,29 +37,10 @@ func restorable(c *metadata.Cuts) Restorable {
 
 // lacking tells what the store lacks of a shard; nil if it is not led here.
 func (b *Broker) lacking(id metadata.ShardID) *ShardRestorable {
-	sealer, ok := b.sealing.Sealer(id)
+	sealer, ok := b.Store.Sealing.Sealer(id)
 	if !ok {
 		return nil
 	}
 	s := sealer.Stats()
-	return &ShardRestorable{StateAge: b.archiver.Age(id).Seconds(), PendingBytes: s.PendingBytes, PendingAge: s.PendingAge.Seconds()}
-}
-
-// unled lists the shards that nobody is known to lead.
-func (b *Broker) unled(here []ShardStatus) []uint32 {
-	leaders := map[uint32]int32{}
-	for _, s := range here {
-		leaders[s.Shard] = s.Leader
-	}
-	none, c := []uint32{}, b.view.Cluster()
-	for _, row := range c.Shards {
-		leader, known := leaders[uint32(row.ID)]
-		if hint, ok := c.Leader(row.ID); !known && ok {
-			leader, known = int32(hint.Broker), c.Alive(hint.Broker)
-		}
-		if !known || leader == int32(metadata.NoBroker) {
-			none = append(none, uint32(row.ID))
-		}
-	}
-	return none
+	return &ShardRestorable{StateAge: b.Store.Archiver.Age(id).Seconds(), PendingBytes: s.PendingBytes, PendingAge: s.PendingAge.Seconds()}
 }

@@ -1,10 +1,9 @@
-package broker
+package replica
 
 import (
 	"context"
 	"time"
 
-	"thermocline/ingest/replica"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 )
@@ -12,9 +11,10 @@ import (
 // balanceEvery is the pause between looks at where shards are led.
 const balanceEvery = 2 * time.Second
 
-// bringLeadersHome hands over the shards that this broker leads and another
+// BringLeadersHome hands over the shards that this broker leads and another
 // one is the home of, once that one has been there for a while, but for those that are to stay.
-func bringLeadersHome(ctx context.Context, self metadata.BrokerID, view *metadata.View, replicas *replica.Replicas, stays func(metadata.ShardID) bool) {
+// It returns when ctx ends.
+func (s *Replicas) BringLeadersHome(ctx context.Context, stays func(metadata.ShardID) bool) {
 	balancer := controller.NewBalancer()
 	tick := time.NewTicker(balanceEvery)
 	defer tick.Stop()
@@ -23,9 +23,9 @@ func bringLeadersHome(ctx context.Context, self metadata.BrokerID, view *metadat
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			for _, m := range balancer.Next(view.Cluster(), now) {
-				if r, ok := replicas.Get(m.Shard); ok && m.From == self && !stays(m.Shard) {
-					r.HandTo(view.Cluster().Shard(m.Shard), m.To)
+			for _, m := range balancer.Next(s.o.View.Cluster(), now) {
+				if r, ok := s.Get(m.Shard); ok && m.From == s.o.Broker && !stays(m.Shard) {
+					r.HandTo(s.o.View.Cluster().Shard(m.Shard), m.To)
 				}
 			}
 		}

@@ -1,4 +1,4 @@
-package broker
+package observe
 
 import (
 	"slices"
@@ -9,6 +9,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/compaction"
+	"thermocline/ingest/login"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/retention"
 	"thermocline/ingest/wire"
@@ -22,15 +23,7 @@ import (
 
 // metrics is every metric that a broker exports. metrics.md is made from it;
 // TestMetricsAreDocumentedAndExported keeps the two and /metrics together.
-var metrics = slicesOf(clientMetrics, loginMetrics, apiMetrics, walMetrics, shardMetrics, replicationMetrics, stateMetrics, coordinatorMetrics, transactionMetrics, retentionMetrics, compactionMetrics, tieringMetrics, coldMetrics, storeMetrics, peerMetrics, metadataMetrics)
-
-func slicesOf(lists ...[]metric) []metric {
-	var out []metric
-	for _, l := range lists {
-		out = append(out, l...)
-	}
-	return out
-}
+var metrics = slices.Concat(clientMetrics, loginMetrics, apiMetrics, walMetrics, shardMetrics, replicationMetrics, stateMetrics, coordinatorMetrics, transactionMetrics, retentionMetrics, compactionMetrics, tieringMetrics, coldMetrics, storeMetrics, peerMetrics, metadataMetrics)
 
 // one makes the reader of a metric with a single point for each broker.
 func one(get func(s *figures) float64) func(*figures, emitter) {
@@ -53,14 +46,14 @@ var clientMetrics = []metric{
 	{name: "thermocline.clock", unit: "s", kind: gauge, about: "This broker's wall clock, since 1970", read: one(func(s *figures) float64 { return float64(s.now.UnixMilli()) / 1000 })},
 	{name: "thermocline.feature.level", kind: gauge, attrs: []string{"of"}, about: "Newest version of shards' commands that this broker knows (binary), and that all know and may use (cluster)", read: func(s *figures, emit emitter) {
 		emit(partition.Version, "binary")
-		emit(float64(featureLevel(s.b.view.Cluster())), "cluster")
+		emit(float64(s.b.View.Cluster().FeatureLevel()), "cluster")
 	}},
 	{name: "thermocline.memory", unit: "By", kind: gauge, attrs: []string{"use"}, about: "Memory for data: payloads in the log's queues, the tail cache and on their way (payloads), kept for the next ones (idle), data read from the store (cold), objects being built (tiering)", read: func(s *figures, emit emitter) {
-		lent, idle := s.b.buffers.Bytes()
+		lent, idle := s.b.Buffers.Bytes()
 		emit(float64(lent), "payloads")
 		emit(float64(idle), "idle")
 		emit(float64(s.index.DataBytes+s.index.BlockBytes+s.index.DirectoryBytes), "cold")
-		emit(float64(s.b.sealing.Memory()), "tiering")
+		emit(float64(s.b.Store.Sealing.Memory()), "tiering")
 	}},
 	{name: "thermocline.connections.active", unit: "{connection}", kind: gauge, about: "Client connections that are open", read: ofIngest(func(i *ingest.Stats) int64 { return i.Connections })},
 	{name: "thermocline.connections.accepted", unit: "{connection}", about: "Client connections accepted", read: ofIngest(func(i *ingest.Stats) int64 { return i.Accepted })},
@@ -142,12 +135,12 @@ var walMetrics = []metric{
 	{name: "thermocline.wal.written", unit: "By", about: "Bytes written, with padding", read: ofWAL(func(w *wal.Stats) int64 { return w.Bytes })},
 	{name: "thermocline.wal.rewritten", unit: "By", about: "Live bytes written again so that their file could be recycled", read: ofWAL(func(w *wal.Stats) int64 { return w.Rewritten })},
 	{name: "thermocline.wal.damaged", unit: "{entry}", kind: gauge, about: "Entries and snapshots that the disk has lost, and that are not repaired yet", read: func(s *figures, emit emitter) {
-		emit(float64(s.b.writer.damaged()))
+		emit(float64(s.b.Disk.damaged()))
 	}},
 	{name: "thermocline.wal.repaired.entries", unit: "{entry}", about: "Damaged entries that were written anew", read: ofWAL(func(w *wal.Stats) int64 { return w.Mended })},
 	{name: "thermocline.wal.repaired.headers", unit: "{header}", about: "Damaged headers of the log that were put right", read: ofWAL(func(w *wal.Stats) int64 { return w.Righted })},
 	{name: "thermocline.wal.repaired.snapshots", unit: "{snapshot}", about: "Snapshots that have taken the place of something damaged", read: func(s *figures, emit emitter) {
-		if r := s.b.writer.repairer; r != nil { // a reader has no log
+		if r := s.b.Disk.Repairer; r != nil { // a reader has no log
 			emit(float64(r.Snapshots()))
 		}
 	}},
@@ -165,7 +158,7 @@ var walMetrics = []metric{
 	{name: "thermocline.wal.limit", unit: "By", kind: gauge, about: "What the used bytes may come to: wal.max.bytes without its reserves", read: ofUsage(func(u *wal.Usage) int64 { return u.Max })},
 	{name: "thermocline.wal.time.to.full", unit: "s", kind: gauge, about: "How long the log would last at the last minute's intake if the store stayed away from now on; a year at most", read: func(s *figures, emit emitter) {
 		if s.usage.Max > 0 { // a reader has no log
-			emit(s.b.writer.headroom.Forecast().TimeToFull.Seconds())
+			emit(s.b.Disk.Headroom.Forecast().TimeToFull.Seconds())
 		}
 	}},
 	{name: "thermocline.wal.disk", unit: "By", kind: gauge, about: "Bytes of all log files on the disk", read: ofUsage(func(u *wal.Usage) int64 { return u.Disk })},
@@ -252,7 +245,7 @@ func replicaLag(s *figures, emit emitter) {
 
 // brokerOf names the broker that has a replica; "unknown" if none is registered with it.
 func (s *figures) brokerOf(replica uint64) string {
-	c := s.b.view.Cluster()
+	c := s.b.View.Cluster()
 	for _, b := range slices.Concat(c.Brokers, c.Readers) {
 		if b.Replica == metadata.ReplicaID(replica) {
 			return strconv.Itoa(int(b.ID))
@@ -310,15 +303,15 @@ func ofSealer(get func(*tiering.Stats) float64) func(*figures, emitter) {
 }
 
 func ofArchive(get func(archive.Stats) int64) func(*figures, emitter) {
-	return one(func(s *figures) float64 { return float64(get(s.b.archiver.Stats())) })
+	return one(func(s *figures) float64 { return float64(get(s.b.Store.Archiver.Stats())) })
 }
 
 func ofCutter(get func(archive.CutterStats) int64) func(*figures, emitter) {
-	return one(func(s *figures) float64 { return float64(get(s.b.archiver.Cutter.Stats())) })
+	return one(func(s *figures) float64 { return float64(get(s.b.Store.Archiver.Cutter.Stats())) })
 }
 
 func ofRetention(get func(*retention.Stats) *atomic.Int64) func(*figures, emitter) {
-	return one(func(s *figures) float64 { return float64(get(&s.b.upkeep.Stats.Retention).Load()) })
+	return one(func(s *figures) float64 { return float64(get(&s.b.Store.Upkeep.Stats.Retention).Load()) })
 }
 
 var retentionMetrics = []metric{
@@ -329,7 +322,7 @@ var retentionMetrics = []metric{
 }
 
 func ofCompaction(get func(*compaction.Stats) *atomic.Int64) func(*figures, emitter) {
-	return one(func(s *figures) float64 { return float64(get(&s.b.upkeep.Stats.Compaction).Load()) })
+	return one(func(s *figures) float64 { return float64(get(&s.b.Store.Upkeep.Stats.Compaction).Load()) })
 }
 
 var compactionMetrics = []metric{
@@ -353,42 +346,42 @@ var tieringMetrics = []metric{
 	{name: "thermocline.tiering.pending.age", unit: "s", kind: gauge, attrs: byShard, about: "How long the oldest of them has waited", read: ofSealer(func(t *tiering.Stats) float64 { return t.PendingAge.Seconds() })},
 	{name: "thermocline.tiering.blocked", unit: "s", kind: gauge, attrs: byShard, about: "How long the current seal has been failing; 0 while all is well", read: ofSealer(func(t *tiering.Stats) float64 { return t.Blocked.Seconds() })},
 	{name: "thermocline.tiering.directory.blocked", unit: "s", kind: gauge, attrs: byShard, about: "How long building the directory's runs has been failing; cold reads need more GETs meanwhile", read: ofSealer(func(t *tiering.Stats) float64 { return t.DirectoryBlocked.Seconds() })},
-	{name: "thermocline.tiering.memory", unit: "By", kind: gauge, about: "Memory reserved for objects being built", read: one(func(s *figures) float64 { return float64(s.b.sealing.Memory()) })},
+	{name: "thermocline.tiering.memory", unit: "By", kind: gauge, about: "Memory reserved for objects being built", read: one(func(s *figures) float64 { return float64(s.b.Store.Sealing.Memory()) })},
 	{name: "thermocline.manifest.segments", unit: "{segment}", kind: gauge, attrs: byShard, about: "Segment rows in the shard's state", read: ofShard(func(f *shardFigures) float64 { return float64(f.segs) })},
 	{name: "thermocline.manifest.runs", unit: "{run}", kind: gauge, attrs: byShard, about: "Directory runs in the shard's state", read: ofShard(func(f *shardFigures) float64 { return float64(f.runs) })},
 	{name: "thermocline.garbage.waiting", unit: "{object}", kind: gauge, attrs: byShard, about: "Objects in the store that nothing refers to any more, to be deleted after tiering.delete.delay.ms; a list of others counts as one", read: ofShard(func(f *shardFigures) float64 { return float64(f.counts.GarbageNames) })},
-	{name: "thermocline.garbage.deleted", unit: "{object}", about: "Such objects that were deleted", read: one(func(s *figures) float64 { return float64(s.b.upkeep.Stats.Collect.Objects.Load()) })},
-	{name: "thermocline.garbage.failures", unit: "{operation}", about: "Deletes that failed, and are tried again", read: one(func(s *figures) float64 { return float64(s.b.upkeep.Stats.Collect.Failures.Load()) })},
+	{name: "thermocline.garbage.deleted", unit: "{object}", about: "Such objects that were deleted", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Collect.Objects.Load()) })},
+	{name: "thermocline.garbage.failures", unit: "{operation}", about: "Deletes that failed, and are tried again", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Collect.Failures.Load()) })},
 	{name: "thermocline.scrub.damaged", unit: "{object}", kind: gauge, attrs: byShard, about: "Objects that were missing or damaged at the last look at the store; the log names their records", read: func(s *figures, emit emitter) {
 		for i := range s.shards {
 			if s.shards[i].sealer == nil {
 				continue
 			}
-			emit(float64(s.b.upkeep.Damaged(s.shards[i].shard)), s.shards[i].id)
+			emit(float64(s.b.Store.Upkeep.Damaged(s.shards[i].shard)), s.shards[i].id)
 		}
 	}},
-	{name: "thermocline.scrub.removed", unit: "{object}", about: "Objects that nothing refers to and no shard knew of, found by looking and deleted", read: one(func(s *figures) float64 { return float64(s.b.upkeep.Stats.Scrub.Removed.Load()) })},
-	{name: "thermocline.scrub.passes", unit: "{look}", about: "Looks at all that the store has of a shard", read: one(func(s *figures) float64 { return float64(s.b.upkeep.Stats.Scrub.Passes.Load()) })},
-	{name: "thermocline.scrub.failures", unit: "{look}", about: "Such looks that failed", read: one(func(s *figures) float64 { return float64(s.b.upkeep.Stats.Scrub.Failures.Load()) })},
+	{name: "thermocline.scrub.removed", unit: "{object}", about: "Objects that nothing refers to and no shard knew of, found by looking and deleted", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Removed.Load()) })},
+	{name: "thermocline.scrub.passes", unit: "{look}", about: "Looks at all that the store has of a shard", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Passes.Load()) })},
+	{name: "thermocline.scrub.failures", unit: "{look}", about: "Such looks that failed", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Failures.Load()) })},
 	{name: "thermocline.archive.snapshots", unit: "{snapshot}", about: "Shard snapshots stored in the bucket", read: ofArchive(func(a archive.Stats) int64 { return a.Stored })},
 	{name: "thermocline.archive.snapshots.size", unit: "By", about: "Bytes of shard snapshots stored in the bucket", read: ofArchive(func(a archive.Stats) int64 { return a.Bytes })},
 	{name: "thermocline.archive.failed", unit: "{attempt}", about: "Attempts at storing a shard's snapshot, or at aborting uploads, that failed", read: ofArchive(func(a archive.Stats) int64 { return a.Failures })},
 	{name: "thermocline.restore.cut.age", unit: "s", kind: gauge, about: "Since when the newest cut is in the store, from which the cluster could be restored; at most a minute or two while all is well, 10 where the metadata is very large. Nothing is told before there is one", read: func(s *figures, emit emitter) {
-		if c := s.b.view.Cuts(); c.Newest > 0 {
+		if c := s.b.View.Cuts(); c.Newest > 0 {
 			emit(max(0, s.now.Sub(c.Written).Seconds()))
 		}
 	}},
 	{name: "thermocline.restore.state.age", unit: "s", kind: gauge, attrs: byShard, about: "Since when the newest cut lacks something of a shard's state (committed offsets, producers, topics); 0: nothing. restore.age.ms is what it should stay below", read: func(s *figures, emit emitter) {
 		for i := range s.shards {
 			if f := &s.shards[i]; f.sealer != nil {
-				emit(s.b.archiver.Age(f.shard).Seconds(), f.id)
+				emit(s.b.Store.Archiver.Age(f.shard).Seconds(), f.id)
 			}
 		}
 	}},
 	{name: "thermocline.restore.cuts", unit: "{cut}", about: "Cuts written, by the broker that has the office", read: ofCutter(func(c archive.CutterStats) int64 { return c.Written })},
 	{name: "thermocline.restore.removed", unit: "{object}", about: "Cuts and shard snapshots removed from the store since restore.window.ms no longer keeps them", read: ofCutter(func(c archive.CutterStats) int64 { return c.Removed })},
 	{name: "thermocline.restore.failures", unit: "{attempt}", about: "Attempts at bringing the cuts up to date that failed, and are repeated", read: ofCutter(func(c archive.CutterStats) int64 { return c.Failures })},
-	{name: "thermocline.restore.taken", kind: gauge, about: "1 once a cluster that was restored out of the store goes on there: this one uploads and deletes nothing any more", read: one(func(s *figures) float64 { return truth(s.b.uploads.Err() != nil) })},
+	{name: "thermocline.restore.taken", kind: gauge, about: "1 once a cluster that was restored out of the store goes on there: this one uploads and deletes nothing any more", read: one(func(s *figures) float64 { return truth(s.b.Store.Uploads.Err() != nil) })},
 	{name: "thermocline.archive.uploads.aborted", unit: "{upload}", about: "Multipart uploads that were left half done and aborted", read: ofArchive(func(a archive.Stats) int64 { return a.AbortedUploads })},
 }
 
@@ -481,18 +474,35 @@ var metadataMetrics = []metric{
 	{name: "thermocline.metadata.rows.refused", unit: "{row}", kind: gauge, about: "Rows that this binary cannot read", read: one(func(s *figures) float64 { return float64(len(s.health.Refused)) })},
 	{name: "thermocline.metadata.database.size", unit: "By", kind: gauge, about: "Database of this broker's member of the embedded etcd", read: one(func(s *figures) float64 { return float64(s.database) })},
 	{name: "thermocline.metadata.database.max", unit: "By", kind: gauge, about: "Its bound, at which nothing but deletions is taken", read: one(func(s *figures) float64 { return float64(s.databaseMax) })},
-	{name: "thermocline.metadata.topics", unit: "{topic}", kind: gauge, about: "Topics", read: one(func(s *figures) float64 { return float64(len(s.b.view.Topics())) })},
+	{name: "thermocline.metadata.topics", unit: "{topic}", kind: gauge, about: "Topics", read: one(func(s *figures) float64 { return float64(len(s.b.View.Topics())) })},
 	{name: "thermocline.metadata.brokers", unit: "{broker}", kind: gauge, attrs: []string{"state"}, about: "Registered brokers whose lease holds (alive) or has lapsed (gone)", read: func(s *figures, emit emitter) {
 		alive, gone := 0, 0
-		for _, b := range s.b.view.Cluster().Brokers {
+		for _, b := range s.b.View.Cluster().Brokers {
 			if b.Alive {
 				alive++
-			} else if !retired(s.b, b.ID) {
+			} else if !s.b.Retired(b.ID) {
 				gone++
 			}
 		}
 		emit(float64(alive), "alive")
 		emit(float64(gone), "gone")
 	}},
-	{name: "thermocline.metadata.controller", kind: gauge, about: "1 on the broker that is controller", read: one(func(s *figures) float64 { return truth(s.b.view.Cluster().Controller == s.b.id) })},
+	{name: "thermocline.metadata.controller", kind: gauge, about: "1 on the broker that is controller", read: one(func(s *figures) float64 { return truth(s.b.View.Cluster().Controller == s.b.ID) })},
+}
+
+var loginMetrics = []metric{
+	{name: "thermocline.logins", unit: "{login}", attrs: []string{"mechanism", "result"}, about: "Logins that have passed or failed; those of HTTP count as PLAIN and OAUTHBEARER", read: func(s *figures, emit emitter) {
+		for _, mechanism := range login.Mechanisms {
+			passed, failed := s.b.Clients.Logins.Counts(mechanism)
+			emit(float64(passed), mechanism, "passed")
+			emit(float64(failed), mechanism, "failed")
+		}
+	}},
+	{name: "thermocline.sessions.expired", unit: "{connection}", about: "Client connections closed since they went on after their login had ended", read: one(func(s *figures) float64 { return float64(s.ingest.SessionsExpired) })},
+	{name: "thermocline.tls.handshakes.failed", unit: "{connection}", about: "Client connections that did not pass TLS", read: one(func(s *figures) float64 { return float64(s.ingest.HandshakesFailed) })},
+	{name: "thermocline.tls.certificate.expiry", unit: "s", kind: gauge, attrs: []string{"use"}, about: "Time until a certificate in use, or its authority's, expires; absent without certificates", read: func(s *figures, emit emitter) {
+		for _, e := range s.b.Certs.Expiries() {
+			emit(e.At.Sub(s.now).Seconds(), e.Use)
+		}
+	}},
 }

@@ -1,9 +1,8 @@
-package broker
+package observe
 
 import (
 	"context"
 	"strconv"
-	"sync"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -107,27 +106,27 @@ type storeFigures struct {
 // figures takes the snapshot. A shard that is too busy to answer is left out.
 func (b *Broker) figures(ctx context.Context) *figures {
 	s := &figures{
-		b: b, ready: b.Ready() == nil, ingest: b.server.Stats(), usage: b.writer.Usage(),
-		failed: b.writer.Err() != nil, stats: b.shardStats, index: b.reader.Stats(),
-		health: b.view.Health(), groups: b.groups.Stats(), transactions: b.transactions.Transactions.Stats(), accord: b.transactions.Accord.Stats(), now: time.Now(),
+		b: b, ready: b.Ready() == nil, ingest: b.Clients.Server.Stats(), usage: b.Disk.usage(),
+		failed: b.Disk.err() != nil, stats: b.ShardStats, index: b.Store.Reader.Stats(),
+		health: b.View.Health(), groups: b.Clients.Groups.Stats(), transactions: b.Clients.Transactions.Stats(), accord: b.Clients.Accord.Stats(), now: time.Now(),
 	}
-	if b.leaders == nil {
-		s.wal, s.peers = b.writer.Stats(), b.peers.Stats()
+	if b.Leaders == nil {
+		s.wal, s.peers = b.Disk.Log.Stats(), b.Peers.Stats()
 	}
-	if b.databaseSize != nil {
-		s.database, s.databaseMax = b.databaseSize()
+	if b.DatabaseSize != nil {
+		s.database, s.databaseMax = b.DatabaseSize()
 	}
 	for _, st := range []struct {
 		use   string
 		store object.Store
-	}{{"uploads", b.uploads}, {"cold", b.cold}} {
+	}{{"uploads", b.Store.Uploads}, {"cold", b.Store.Cold}} {
 		if c, ok := object.As[*object.Counted](st.store); ok {
 			s.stores = append(s.stores, storeFigures{st.use, c.Stats()})
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	for _, o := range b.replicas.All() {
+	for _, o := range b.Replicas.All() {
 		status, err := o.Status(ctx)
 		if err != nil {
 			continue
@@ -137,7 +136,7 @@ func (b *Broker) figures(ctx context.Context) *figures {
 			shard: o.ID, id: strconv.FormatUint(uint64(o.ID), 10), status: status, set: o.State().Status(), counts: o.State().Stats(),
 			changes: o.LeaderChanges(), segs: len(m.Segments), runs: len(m.Runs),
 		}
-		if sealer, ok := b.sealing.Sealer(o.ID); ok {
+		if sealer, ok := b.Store.Sealing.Sealer(o.ID); ok {
 			st := sealer.Stats()
 			f.sealer = &st
 		}
@@ -146,51 +145,17 @@ func (b *Broker) figures(ctx context.Context) *figures {
 	return s
 }
 
-// exported are the brokers of one process whose figures are exported. It is an
-// OpenTelemetry producer: the parts count by themselves, with atomics and in
-// buckets of their own, so the SDK gets finished sums and never stands on a
-// path of data.
-type exported struct {
-	mu      sync.Mutex
-	brokers []Running
-	started time.Time
-}
-
-// Running is what has a broker: a Service, or the Broker itself.
-type Running interface{ current() *Broker }
-
-func (b *Broker) current() *Broker { return b }
-
-// Export adds a broker's figures to what the process exports. The broker must
-// have started; after Close its last figures stay.
-func (a *Admin) Export(b Running) error {
-	a.exported.mu.Lock()
-	defer a.exported.mu.Unlock()
-	a.exported.brokers = append(a.exported.brokers, b)
-	return nil
-}
-
-// running lists the brokers as they are now.
-func (e *exported) running() (brokers []*Broker) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for _, b := range e.brokers {
-		brokers = append(brokers, b.current())
-	}
-	return brokers
-}
-
-// remarks are those of all brokers.
-func (e *exported) remarks() (all []string) {
-	for _, b := range e.running() {
-		all = append(all, b.Remarks()...)
-	}
-	return all
+// Metrics is an OpenTelemetry producer of the figures of a process's brokers. The parts count
+// by themselves, with atomics and in buckets of their own, so the SDK gets finished sums and
+// never stands on a path of data.
+type Metrics struct {
+	Brokers func() []*Broker // asked at each scrape
+	Started time.Time        // when the counters began
 }
 
 // Produce implements the SDK's Producer.
-func (e *exported) Produce(ctx context.Context) ([]metricdata.ScopeMetrics, error) {
-	brokers := e.running()
+func (e *Metrics) Produce(ctx context.Context) ([]metricdata.ScopeMetrics, error) {
+	brokers := e.Brokers()
 	all := make([]*figures, len(brokers))
 	for i, b := range brokers {
 		all[i] = b.figures(ctx)
@@ -199,7 +164,7 @@ func (e *exported) Produce(ctx context.Context) ([]metricdata.ScopeMetrics, erro
 	out := metricdata.ScopeMetrics{Scope: instrumentation.Scope{Name: "thermocline"}}
 	for i := range metrics {
 		m := &metrics[i]
-		data := m.data(all, e.started, now)
+		data := m.data(all, e.Started, now)
 		if data != nil {
 			out.Metrics = append(out.Metrics, metricdata.Metrics{Name: m.name, Description: m.about, Unit: m.unit, Data: data})
 		}
@@ -245,7 +210,7 @@ func (m *metric) data(all []*figures, started, now time.Time) metricdata.Aggrega
 }
 
 func (m *metric) set(s *figures, values []string) attribute.Set {
-	kvs := []attribute.KeyValue{attribute.Int("broker", int(s.b.id))}
+	kvs := []attribute.KeyValue{attribute.Int("broker", int(s.b.ID))}
 	for i, v := range values {
 		kvs = append(kvs, attribute.String(m.attrs[i], v))
 	}

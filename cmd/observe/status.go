@@ -1,4 +1,4 @@
-package broker
+package observe
 
 import (
 	"context"
@@ -119,46 +119,46 @@ const statusTimeout = time.Second
 
 // Status describes the broker.
 func (b *Broker) Status() Status {
-	c, usage := b.view.Cluster(), b.writer.Usage()
+	c, usage := b.View.Cluster(), b.Disk.usage()
 	s := Status{
-		Broker: int32(b.id), Replica: b.replica.String(), Cluster: c.Info.ID, Kafka: b.KafkaAddr(), Ready: "yes", Remarks: b.Remarks(),
-		Log:         LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.writer.damaged()},
-		Brokers:     slices.DeleteFunc(brokersOf(c), func(o BrokerStatus) bool { return retired(b, metadata.BrokerID(o.Broker)) }),
-		MetadataAge: time.Since(b.view.Health().LastContact).Round(time.Millisecond).String(),
+		Broker: int32(b.ID), Replica: b.Replica.String(), Cluster: c.Info.ID, Kafka: b.Clients.Addr, Ready: "yes", Remarks: b.Remarks(),
+		Log:         LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.Disk.damaged()},
+		Brokers:     slices.DeleteFunc(brokersOf(c), func(o BrokerStatus) bool { return b.Retired(metadata.BrokerID(o.Broker)) }),
+		MetadataAge: time.Since(b.View.Health().LastContact).Round(time.Millisecond).String(),
 	}
 	if err := b.Ready(); err != nil {
 		s.Ready = err.Error()
 	}
-	forecast := b.writer.headroom.Forecast()
+	forecast := b.Disk.Headroom.Forecast()
 	s.Log.TimeToFull, s.Log.Intake = int64(forecast.TimeToFull.Seconds()), int64(forecast.Rate)
-	if err := b.writer.Err(); err != nil {
+	if err := b.Disk.err(); err != nil {
 		s.Log.Error = err.Error()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), statusTimeout)
 	defer cancel()
-	for _, o := range b.replicas.All() {
+	for _, o := range b.Replicas.All() {
 		st, err := o.Status(ctx)
 		if err != nil && st.Failed == "" {
 			st.Failed = err.Error()
 		}
 		one := shardStatus(c, st)
-		one.Shard, one.Replacing, one.Restorable = uint32(o.ID), b.replacer.Status(o.ID), b.lacking(o.ID)
+		one.Shard, one.Replacing, one.Restorable = uint32(o.ID), b.Replacer.Status(o.ID), b.lacking(o.ID)
 		parts := o.State().Status()
 		one.Partitions, one.Topics = parts.Partitions, parts.Topics
 		s.Shards = append(s.Shards, one)
 	}
-	s.Unled, s.Restorable = b.unled(s.Shards), restorable(b.view.Cuts())
+	s.Unled, s.Restorable = b.unled(s.Shards), restorable(b.View.Cuts())
 	return s
 }
 
-// retired tells that a broker was drained and has stopped, and that nothing misses it: neither a
+// Retired tells that a broker was drained and has stopped, and that nothing misses it: neither a
 // shard nor the embedded etcd.
-func retired(b *Broker, id metadata.BrokerID) bool {
-	c := b.view.Cluster()
-	if c.Broker(id) == nil || c.Alive(id) || !slices.Contains(controller.WishesOf(b.settings.Values()).Drained, id) {
+func (b *Broker) Retired(id metadata.BrokerID) bool {
+	c := b.View.Cluster()
+	if c.Broker(id) == nil || c.Alive(id) || !slices.Contains(controller.WishesOf(b.Settings.Values()).Drained, id) {
 		return false
 	}
-	members, _ := b.cfg.InitialCluster() // none where etcd is the operator's
+	members, _ := b.Config.InitialCluster() // none where etcd is the operator's
 	return !slices.ContainsFunc(members, func(m config.Member) bool { return m.Node == int32(id) }) &&
 		!slices.ContainsFunc(c.Shards, func(s *metadata.Shard) bool { return slices.Contains(s.Brokers(), id) })
 }
@@ -220,4 +220,23 @@ func holder(c *metadata.Cluster, id metadata.ReplicaID) metadata.BrokerID {
 		}
 	}
 	return metadata.NoBroker
+}
+
+// unled lists the shards that nobody is known to lead.
+func (b *Broker) unled(here []ShardStatus) []uint32 {
+	leaders := map[uint32]int32{}
+	for _, s := range here {
+		leaders[s.Shard] = s.Leader
+	}
+	none, c := []uint32{}, b.View.Cluster()
+	for _, row := range c.Shards {
+		leader, known := leaders[uint32(row.ID)]
+		if hint, ok := c.Leader(row.ID); !known && ok {
+			leader, known = int32(hint.Broker), c.Alive(hint.Broker)
+		}
+		if !known || leader == int32(metadata.NoBroker) {
+			none = append(none, uint32(row.ID))
+		}
+	}
+	return none
 }

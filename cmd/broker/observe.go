@@ -1,0 +1,50 @@
+package broker
+
+import (
+	"net"
+
+	"thermocline/cmd/console/survey"
+	"thermocline/cmd/observe"
+	"thermocline/ingest/wire"
+	"thermocline/wal/transport"
+)
+
+// Ready tells whether the broker takes part in full; else the error says why not.
+func (b *Broker) Ready() error { return b.observed.Ready() }
+
+// Status describes the broker.
+func (b *Broker) Status() observe.Status { return b.observed.Status() }
+
+// observeParts shows the parts to package observe, once all are made.
+func (b *Broker) observeParts() {
+	b.observed = observe.Broker{
+		ID: b.id, Replica: b.replica, Config: &b.cfg, Settings: b.settings, Certs: b.certs,
+		View: b.view, Office: b.office, DatabaseSize: b.databaseSize,
+		Replicas: b.replicas, Replacer: b.replacer, Buffers: b.buffers, ShardStats: b.shardStats, Peers: b.peers, Leaders: b.leaders,
+		Disk: observe.Disk{Dir: b.dir, Log: b.writer.Writer, Headroom: &b.writer.headroom, Repairer: b.writer.repairer},
+		Store: observe.Store{
+			Uploads: b.uploads, Cold: b.cold, Marker: b.marker, Sealing: b.sealing, Reader: b.reader, Archiver: b.archiver, Upkeep: b.upkeep,
+		},
+		Clients: observe.Clients{
+			Addr: b.KafkaAddr(), Server: b.server, Logins: b.listeners.Logins(),
+			Groups: b.groups, Transactions: b.transactions.Transactions, Accord: b.transactions.Accord,
+		},
+	}
+}
+
+// newStation makes a broker's part in what consoles show. Other brokers are asked over lines.
+func (b *Broker) newStation(lines transport.Options) *survey.Station {
+	o := survey.Options{
+		Self: b.id, View: b.view, Replicas: b.replicas, Cold: b.reader, Store: b.uploads, Upkeep: b.upkeep, Lines: lines, Logger: b.log,
+		Report: b.observed.Report, Counters: b.observed.Counters, Retired: b.observed.Retired,
+		Listener: func() survey.Listener {
+			first := b.listeners.First()
+			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
+		},
+		ServeKafka: func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
+	}
+	if b.dir != nil {
+		o.Dir = b.cfg.DataDir
+	}
+	return survey.New(b.ctx, o)
+}

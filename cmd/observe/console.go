@@ -1,0 +1,82 @@
+package observe
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/console/survey"
+	"thermocline/ingest/wire"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
+)
+
+// Counters are the running totals from which the console draws its rates.
+func (b *Broker) Counters() survey.Counters {
+	stats := b.Clients.Server.Stats()
+	c := survey.Counters{BytesIn: stats.RecordBytesIn, BytesOut: stats.HotBytesOut + stats.ColdBytesOut}
+	if at := slices.IndexFunc(stats.Keys, func(k wire.KeyStats) bool { return k.Key == kmsg.Produce.Int16() }); at >= 0 {
+		c.Acks = stats.Keys[at].Latency
+	}
+	for _, store := range []object.Store{b.Store.Uploads, b.Store.Cold} {
+		if counted, ok := object.As[*object.Counted](store); ok {
+			for op, n := range counted.Stats() {
+				sum := &c.Store[op]
+				sum.Calls, sum.Failures, sum.Bytes, sum.Nanos = sum.Calls+n.Calls, sum.Failures+n.Failures, sum.Bytes+n.Bytes, sum.Nanos+n.Nanos
+			}
+		}
+	}
+	return c
+}
+
+// Report is this broker's part of what the console shows of the cluster.
+func (b *Broker) Report() survey.Report {
+	st := b.Status()
+	unsigned := func(lines []string) []string {
+		for i := range lines {
+			lines[i] = strings.TrimPrefix(lines[i], fmt.Sprintf("broker %d: ", b.ID))
+		}
+		return lines
+	}
+	r := survey.Report{
+		Drained: b.Office.Drained(b.ID), Remarks: unsigned(st.Remarks), Store: storeurl.Redact(b.Config.StoreURL),
+		Log: survey.Log{Used: st.Log.Used, Max: st.Log.Max, TimeToFull: float64(st.Log.TimeToFull)},
+	}
+	if st.Ready != "yes" {
+		r.Reasons = unsigned(strings.Split(st.Ready, "\n"))
+	}
+	for i := range st.Shards {
+		if st.Shards[i].Serving {
+			r.Led = append(r.Led, b.ledShard(&st.Shards[i]))
+		}
+	}
+	return r
+}
+
+func (b *Broker) ledShard(st *ShardStatus) survey.Shard {
+	s := survey.Shard{ID: metadata.ShardID(st.Shard), Leader: b.ID, Term: st.Term}
+	recorded := slices.ContainsFunc(st.Voters, func(v ReplicaStatus) bool { return v.InSync })
+	for _, v := range st.Voters {
+		r := survey.Replica{Broker: metadata.BrokerID(v.Broker), Follows: true}
+		if r.Broker != b.ID {
+			r.Follows, r.Behind = v.State == "StateReplicate" && (v.InSync || !recorded), behind(st.Commit, v.Match)
+		}
+		s.Replicas = append(s.Replicas, r)
+	}
+	if r := st.Restorable; r != nil {
+		s.PendingBytes, s.PendingAge, s.StateAge = r.PendingBytes, r.PendingAge, r.StateAge
+	}
+	if sealer, ok := b.Store.Sealing.Sealer(s.ID); ok {
+		s.Blocked = sealer.Stats().Blocked.Seconds()
+	}
+	if r, ok := b.Replicas.Get(s.ID); ok {
+		s.Stalled = r.InSync().Stalled
+	}
+	if st.Replacing != nil {
+		s.Move = &survey.Move{Step: st.Replacing.Step, Error: st.Replacing.Error}
+	}
+	return s
+}

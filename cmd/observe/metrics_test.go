@@ -1,0 +1,62 @@
+package observe
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+var update = flag.Bool("update", false, "write metrics.md anew")
+
+func TestMetricsAreNamedAndDescribed(t *testing.T) {
+	seen := map[string]bool{}
+	for _, m := range metrics {
+		if !regexp.MustCompile(`^thermocline(\.[a-z]+)+$`).MatchString(m.name) || seen[m.name] {
+			t.Errorf("%q: expected a new name in the form thermocline.part.figure", m.name)
+		}
+		seen[m.name] = true
+		if m.about == "" {
+			t.Errorf("%s has no description", m.name)
+		}
+		if (m.kind == histogram) != (m.buckets != nil) || (m.kind == histogram) == (m.read != nil) {
+			t.Errorf("%s: a histogram has buckets, everything else a reader", m.name)
+		}
+		if m.kind == counter && m.unit == "" {
+			t.Errorf("%s counts, and does not say what", m.name)
+		}
+	}
+	want := metricsPage()
+	if *update {
+		if err := os.WriteFile("../../docs/metrics.md", want, 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got, err := os.ReadFile("../../docs/metrics.md"); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("metrics.md is not what the table says (%v): run go test ./cmd/observe -run TestMetricsAreNamed -update", err)
+	}
+}
+
+// metricsPage is the documentation of all metrics.
+func metricsPage() []byte {
+	var b bytes.Buffer
+	b.WriteString(`# Metrics
+
+Made from the table in cmd/observe/metrics_table.go; do not edit.
+
+Names are OpenTelemetry's. On /metrics dots are underscores, the unit is part of
+the name (By: bytes, s: seconds), and counters end with _total:
+thermocline.wal.written is thermocline_wal_written_bytes_total there. Every
+metric has the attribute broker.
+
+| metric | kind | unit | attributes | meaning |
+|---|---|---|---|---|
+`)
+	for _, m := range metrics {
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s | %s |\n", m.name, m.kind, m.unit, strings.Join(m.attrs, ", "), m.about)
+	}
+	return b.Bytes()
+}

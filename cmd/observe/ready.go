@@ -1,0 +1,182 @@
+package observe
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"thermocline/cmd/config"
+	"thermocline/metadata"
+)
+
+// Ready tells whether every shard that should be here runs and has a leader; the
+// error names each reason why not, one a line.
+func (b *Broker) Ready() error {
+	if b.Leaders != nil {
+		return b.readerReady()
+	}
+	if err := b.Disk.err(); err != nil { // what else is wrong follows from it
+		return fmt.Errorf("broker %d: %w", b.ID, err)
+	}
+	reasons := b.outside()
+	rows := b.View.Cluster().Replicas(b.Replica)
+	if len(b.View.Cluster().Shards) == 0 { // later, one that is new or drained does all that is asked of it without any
+		return fmt.Errorf("broker %d: no shard is placed here yet; %d of %d brokers are registered", b.ID, len(b.View.Cluster().Brokers), b.Config.ClusterBrokers)
+	}
+	for _, row := range rows {
+		if b.gains(row, rows) {
+			continue
+		}
+		o, ok := b.Replicas.Get(row.ID)
+		if !ok {
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is not running", b.ID, row.ID))
+			continue
+		}
+		failed := o.Runner.Failed()
+		switch joining, lost := b.joining(row), lostMajority(b.View.Cluster(), row); {
+		case failed != nil:
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is out of service: %w", b.ID, row.ID, failed))
+		case lost != nil && o.Leadership().Leader == 0:
+			reasons = append(reasons, fmt.Errorf("broker %d: %w", b.ID, lost))
+		case joining != nil:
+			reasons = append(reasons, joining)
+		case o.Leadership().Leader == 0:
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader", b.ID, row.ID))
+		}
+	}
+	damage, _ := b.diskTroubles()
+	return errors.Join(append(damage, reasons...)...)
+}
+
+// gains tells that a shard's replica is moving here, or that it is to get one more while this broker
+// takes part in others: they are served as before, and clients need it for them.
+func (b *Broker) gains(row *metadata.Shard, rows []*metadata.Shard) bool {
+	if _, on := row.On(b.ID); on || row.Replacing == nil {
+		return false
+	}
+	return !row.Replacing.Adds() || slices.ContainsFunc(rows, func(other *metadata.Shard) bool { return other.Has(b.Replica) })
+}
+
+// lostMajority tells of a shard that cannot have a leader any more: most of its
+// replicas went with the data directories that their brokers had before.
+func lostMajority(c *metadata.Cluster, row *metadata.Shard) error {
+	var gone []string
+	for _, r := range row.Replicas {
+		if b := c.Broker(r.Broker); b != nil && b.Replica != r.ID {
+			gone = append(gone, strconv.Itoa(int(r.Broker)))
+		}
+	}
+	if left := len(row.Replicas) - len(gone); left > len(row.Replicas)/2 {
+		return nil
+	}
+	return fmt.Errorf("shard %d has lost the data directories that brokers %s had, a majority: it has no leader and serves nothing until one is put back. "+
+		"If there is none, `thermocline shard recover` rebuilds it on a broker that still has it; without any, `thermocline restore` brings the cluster back from the object store", row.ID, strings.Join(gone, ", "))
+}
+
+// sayWithout is how long something may be away before it is worth a remark.
+const sayWithout = 5 * time.Second
+
+// Remarks are what is wrong while the broker serves all the same: an object store
+// or a metadata store that is away costs nobody a record, and will if it lasts.
+func (b *Broker) Remarks() []string {
+	_, out := b.diskTroubles()
+	if why := b.Store.Marker.Doubt(); why != nil {
+		out = append(out, fmt.Sprintf("broker %d: it is not known whether %s is this cluster's store, and nothing is put into it: %v", b.ID, b.Store.Uploads, why))
+	}
+	for _, remark := range b.Certs.Remarks() {
+		out = append(out, fmt.Sprintf("broker %d: %s", b.ID, remark))
+	}
+	if err := b.Store.Uploads.Err(); err != nil {
+		out = append(out, fmt.Sprintf("broker %d: %v", b.ID, err))
+	}
+	if b.Leaders != nil {
+		if n, live := b.Leaders.Connected(); n < live {
+			out = append(out, fmt.Sprintf("broker %d: %d of %d brokers with shards answer: the others send no consumers here", b.ID, n, live))
+		}
+	}
+	for _, o := range b.Replicas.Led() {
+		if o.InSync().Stalled {
+			out = append(out, fmt.Sprintf("broker %d: shard %d: acks=all waits, since a replica has fallen out of sync and that cannot be recorded in the object store: bring either back", b.ID, o.ID))
+		}
+	}
+	rows := b.View.Cluster().Replicas(b.Replica)
+	for _, row := range rows {
+		if b.gains(row, rows) {
+			out = append(out, b.joining(row).Error())
+		}
+	}
+	if longest := b.Store.Sealing.Blocked(); longest > sayWithout {
+		out = append(out, fmt.Sprintf("broker %d: nothing has got into the object store for %v: records are kept in the log, until it is full (time to full: %v)",
+			b.ID, longest.Round(time.Second), b.Disk.Headroom.Forecast().TimeToFull.Round(time.Second)))
+	}
+	if h := b.View.Health(); !h.Healthy && time.Since(h.LastContact) > sayWithout {
+		out = append(out, fmt.Sprintf("broker %d: the metadata store has not answered for %v: no topic can be made or changed", b.ID, time.Since(h.LastContact).Round(time.Second)))
+	}
+	return out
+}
+
+// joining tells that a replica of this broker is to take the place of a lost
+// one and has not yet; nil when it takes part.
+func (b *Broker) joining(row *metadata.Shard) error {
+	p := row.Replacing
+	if p == nil || p.New.ID != b.Replica || p.Old.ID == b.Replica {
+		return nil
+	}
+	at := "waiting for the shard's leader to add it"
+	if o, ok := b.Replicas.Get(row.ID); ok {
+		if s := o.State().Status(); s.Index > 0 {
+			at = fmt.Sprintf("catching up, at index %d", s.Index)
+		}
+	}
+	if !p.Adds() && p.Old.Broker != b.ID {
+		return fmt.Errorf("broker %d: shard %d: its replica on broker %d is moving here: %s", b.ID, row.ID, p.Old.Broker, at)
+	}
+	if p.Adds() {
+		return fmt.Errorf("broker %d: shard %d: replica %s is joining as one more: %s", b.ID, row.ID, b.Replica, at)
+	}
+	return fmt.Errorf("broker %d: shard %d: replica %s is joining in the place of %s, whose data directory is gone: %s",
+		b.ID, row.ID, b.Replica, p.Old.ID, at)
+}
+
+// outside names the shards that still count on the data directory that this
+// broker had before.
+func (b *Broker) outside() (reasons []error) {
+	for _, row := range b.View.Cluster().Shards {
+		if r, ok := row.On(b.ID); ok && r.ID != b.Replica && row.Replacing == nil {
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d: replica %s is gone with this broker's former data directory; the controller has yet to plan that %s takes its place",
+				b.ID, row.ID, r.ID, b.Replica))
+		}
+	}
+	return reasons
+}
+
+// readerReady tells whether a reader can serve what is in the store.
+func (b *Broker) readerReady() error {
+	if why := b.Store.Marker.Doubt(); why != nil {
+		return fmt.Errorf("broker %d: the object store: %w", b.ID, why)
+	}
+	if n, _ := b.Leaders.Connected(); n == 0 {
+		return fmt.Errorf("broker %d: no broker with shards answers at its peer listener", b.ID)
+	}
+	return nil
+}
+
+// diskTroubles says what is wrong with b's disk: what keeps a shard from being served
+// here, and what does not.
+func (b *Broker) diskTroubles() (blocking []error, remarks []string) {
+	for _, t := range b.Disk.Repairer.Troubles() {
+		if err := fmt.Errorf("broker %d: %v", b.ID, t); t.Blocked {
+			blocking = append(blocking, err)
+		} else {
+			remarks = append(remarks, err.Error())
+		}
+	}
+	if b.Disk.usage().VolumeFull {
+		remarks = append(remarks, fmt.Sprintf("broker %d: the volume of %s is full: this broker takes no records and serves what it has; free %v there, and it goes on by itself",
+			b.ID, b.Config.DataDir, config.Bytes(3*b.Disk.Dir.Headroom())))
+	}
+	return blocking, remarks
+}

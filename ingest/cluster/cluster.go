@@ -1,0 +1,148 @@
+// Package cluster is what the protocol's handlers know of the cluster (ingest.Cluster): the
+// watched metadata, corrected by what this broker's own replicas know of their leaders, which
+// is newer and needs no etcd.
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"thermocline/ingest"
+	"thermocline/ingest/reader"
+	"thermocline/ingest/replica"
+	"thermocline/metadata"
+	"thermocline/metadata/controller"
+	"thermocline/wal/transport"
+)
+
+// Options are the parts of the broker from which the cluster is seen.
+type Options struct {
+	Self     metadata.BrokerID
+	View     *metadata.View
+	Store    metadata.Store
+	Topics   *controller.Topics
+	Wishes   func() controller.Wishes
+	Replicas *replica.Replicas
+	// Lines are how other brokers are asked.
+	Lines transport.Options
+
+	// Office and Asks, which tells whether a reader is connected here, are nil on a reader.
+	Office *controller.Controller
+	Asks   func(replica uint64) bool
+	// Leaders and Own, its registration, are set on a reader only.
+	Leaders *reader.Leaders
+	Own     func() metadata.Broker
+}
+
+// New returns the cluster as one broker sees it. It is safe for concurrent use.
+func New(o Options) ingest.Cluster {
+	return &cluster{
+		self: o.Self, view: o.View, store: o.Store, office: o.Office, own: o.Own,
+		Shards:      Shards{View: o.View, Replicas: o.Replicas, Leaders: o.Leaders},
+		topics:      topics{view: o.View, store: o.Store, rows: o.Topics, wishes: o.Wishes},
+		readers:     readers{view: o.View, asks: o.Asks},
+		producerIDs: producerIDs{self: o.Self, view: o.View, replicas: o.Replicas, leaders: o.Leaders, lines: o.Lines},
+	}
+}
+
+type cluster struct {
+	Shards
+	topics
+	readers
+	producerIDs
+
+	self   metadata.BrokerID
+	view   *metadata.View
+	store  metadata.Store
+	office *controller.Controller
+	own    func() metadata.Broker
+
+	mu     sync.Mutex
+	liveOf *metadata.Cluster // for which live was computed
+	live   []metadata.Broker
+}
+
+func (c *cluster) ClusterID() string       { return c.view.Cluster().Info.ID }
+func (c *cluster) Self() metadata.BrokerID { return c.self }
+
+func (c *cluster) StateVersion() int { return c.view.Cluster().FeatureLevel() }
+
+func (c *cluster) CoordinatorSlots() []metadata.ShardID { return c.view.CoordinatorSlots() }
+
+// Brokers lists live brokers.
+func (c *cluster) Brokers() []metadata.Broker {
+	now := c.view.Cluster()
+	live := c.writers(now)
+	if len(now.Readers) == 0 && c.Leaders == nil {
+		return live
+	}
+	live = append(slices.Clip(live), c.alive()...)
+	if c.Leaders != nil && !slices.ContainsFunc(live, func(b metadata.Broker) bool { return b.ID == c.self }) {
+		live = append(live, c.own())
+	}
+	slices.SortFunc(live, func(a, b metadata.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	return live
+}
+
+// writers lists those of the live brokers that have shards.
+func (c *cluster) writers(now *metadata.Cluster) (live []metadata.Broker) {
+	if !c.view.Health().Healthy {
+		for _, b := range now.Brokers {
+			if b.ID == c.self || c.SeemsAlive(now, b) {
+				live = append(live, *b)
+			}
+		}
+		return live
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.liveOf != now {
+		c.live = nil
+		for _, b := range now.Brokers {
+			// Who answers is alive, also while it stops. An empty list would let
+			// librdkafka forget all brokers, and never come back.
+			if b.Alive || b.ID == c.self {
+				c.live = append(c.live, *b)
+			}
+		}
+		c.liveOf = now
+	}
+	return c.live
+}
+
+// Controller names a live broker; every broker takes admin requests, so any
+// will do when nobody holds the office.
+func (c *cluster) Controller() metadata.BrokerID {
+	now := c.view.Cluster()
+	if now.Controller != metadata.NoBroker && now.Alive(now.Controller) {
+		return now.Controller
+	}
+	return c.self
+}
+
+func (c *cluster) DynamicConfig(kind metadata.ConfigKind, name string) metadata.DynamicConfig {
+	return c.view.Config(kind, name)
+}
+
+func (c *cluster) DynamicConfigs(kind metadata.ConfigKind) []metadata.DynamicConfig {
+	return c.view.Configs(kind)
+}
+
+func (c *cluster) ConfigVersion() int64 { return c.view.ConfigVersion() }
+
+func (c *cluster) AlterConfig(ctx context.Context, d metadata.DynamicConfig) error {
+	revision, err := metadata.AlterConfig(ctx, c.store, d)
+	if err != nil {
+		return err
+	}
+	return c.view.Wait(ctx, revision)
+}
+
+func (c *cluster) Report() (controller.Report, bool) {
+	if c.office == nil {
+		return controller.Report{}, false
+	}
+	return c.office.Report(), true
+}
