@@ -7,6 +7,8 @@ import (
 	"net"
 	"slices"
 	"sync"
+
+	"thermocline/localstack/faults"
 )
 
 // gate is where a member's connections can be held or cut.
@@ -71,8 +73,7 @@ func (g *gate) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	if err := g.pass(ctx); err != nil {
 		return nil, err
 	}
-	var d net.Dialer
-	nc, err := d.DialContext(ctx, network, addr)
+	nc, err := faults.Dial(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -31,6 +31,15 @@ type Options struct {
 // pollRecords bounds the records of one poll, so that commits are many.
 const pollRecords = 500
 
+// commitAgain is how long a commit that has failed waits for records to bring the next one.
+const commitAgain = 500 * time.Millisecond
+
+// position is how far a partition was read, and in which interval.
+type position struct {
+	interval int
+	next     kgo.EpochOffset
+}
+
 // Member is one consumer: it polls, writes down what it read, and commits it.
 type Member struct {
 	o      Options
@@ -58,7 +67,7 @@ func Start(r *Recorder, o Options) (*Member, error) {
 		kgo.ConsumerGroup(o.Group), kgo.ConsumeTopics(o.Topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(o.Session), kgo.HeartbeatInterval(o.Session / 10),
 		kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.released), kgo.OnPartitionsLost(m.released),
-		kgo.MetadataMinAge(100 * time.Millisecond), kgo.DialTimeout(2 * time.Second),
+		kgo.MetadataMinAge(100 * time.Millisecond),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }), kgo.WithHooks(&pulse{m: m}),
 	}
 	if o.NextGeneration {
@@ -96,22 +105,30 @@ func (m *Member) released(_ context.Context, _ *kgo.Client, taken map[string][]i
 
 func (m *Member) run(ctx context.Context) {
 	defer close(m.done)
+	uncommitted := map[int32]position{}
 	for ctx.Err() == nil {
-		fetches := m.cl.PollRecords(ctx, pollRecords)
-		for _, e := range fetches.Errors() {
-			if !errors.Is(e.Err, context.Canceled) && !errors.Is(e.Err, kgo.ErrClientClosed) {
-				m.note(fmt.Errorf("poll: %w", e.Err))
-			}
+		if fetches := m.poll(ctx); len(fetches) > 0 { // then rebalances wait, also after an error
+			m.take(fetches, uncommitted)
+			m.commit(ctx, uncommitted)
 		}
-		m.take(ctx, fetches)
 		m.cl.AllowRebalance()
 	}
 }
 
-// take writes down what was polled, then commits it. Rebalances wait meanwhile.
-func (m *Member) take(ctx context.Context, fetches kgo.Fetches) {
-	commits := map[int32]int{} // partition -> commit
-	offsets := map[int32]kgo.EpochOffset{}
+func (m *Member) poll(ctx context.Context) kgo.Fetches {
+	ctx, cancel := context.WithTimeout(ctx, commitAgain)
+	defer cancel()
+	fetches := m.cl.PollRecords(ctx, pollRecords)
+	for _, e := range fetches.Errors() {
+		if !errors.Is(e.Err, ctx.Err()) && !errors.Is(e.Err, kgo.ErrClientClosed) {
+			m.note(fmt.Errorf("poll: %w", e.Err))
+		}
+	}
+	return fetches
+}
+
+// take writes down what was polled.
+func (m *Member) take(fetches kgo.Fetches, uncommitted map[int32]position) {
 	fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 		if len(p.Records) == 0 {
 			return
@@ -125,9 +142,21 @@ func (m *Member) take(ctx context.Context, fetches kgo.Fetches) {
 		}
 		last := p.Records[len(p.Records)-1]
 		m.r.addRead(interval, p.Records[0].Offset, last.Offset)
-		commits[p.Partition] = m.r.call(interval, last.Offset+1)
-		offsets[p.Partition] = kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1}
+		uncommitted[p.Partition] = position{interval, kgo.EpochOffset{Epoch: last.LeaderEpoch, Offset: last.Offset + 1}}
 	})
+}
+
+// commit sends the positions in partitions that are still the member's, and deletes those that are settled.
+func (m *Member) commit(ctx context.Context, uncommitted map[int32]position) {
+	commits := map[int32]int{} // partition -> commit
+	offsets := map[int32]kgo.EpochOffset{}
+	m.mu.Lock()
+	for p, at := range uncommitted {
+		if interval, owned := m.owned[p]; owned && interval == at.interval {
+			commits[p], offsets[p] = m.r.call(interval, at.next.Offset), at.next
+		}
+	}
+	m.mu.Unlock()
 	if len(offsets) == 0 {
 		return
 	}
@@ -141,6 +170,9 @@ func (m *Member) take(ctx context.Context, fetches kgo.Fetches) {
 				for _, p := range t.Partitions {
 					m.r.answered(commits[p.Partition], p.ErrorCode == 0)
 					m.note(kerr.ErrorForCode(p.ErrorCode))
+					if p.ErrorCode == 0 || p.ErrorCode == kerr.UnknownMemberID.Code { // under its next id it is not the owner
+						delete(uncommitted, p.Partition)
+					}
 				}
 			}
 		})

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+
+	"thermocline/localstack/faults"
 )
 
 // Load is what producers do until they are stopped: transactions drawn at random, most
@@ -111,7 +113,7 @@ func (p *producer) client() (*kgo.Client, error) {
 		kgo.DialTimeout(2 * time.Second), kgo.ProduceRequestTimeout(3 * time.Second), kgo.RequestTimeoutOverhead(2 * time.Second),
 	}
 	if p.old() {
-		opts = append(opts, kgo.MaxVersions(kversion.V3_6_0()))
+		opts = append(opts, kgo.MaxVersions(kversion.V3_6_0()), kgo.Dialer(faults.Dial))
 	}
 	return kgo.NewClient(append(opts, p.Options...)...)
 }
