@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +19,7 @@ import (
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
 	"thermocline/localstack/processes"
+	"thermocline/metadata"
 	"thermocline/wal/batch"
 )
 
@@ -141,6 +144,30 @@ func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
 		must(t, w.AwaitWhole(t.Context()))
 	}
 	must(t, c.Verify(t.Context()))
+}
+
+// TestAvailableWhenCoordinatorsFallSilent: a schedule hits a group's coordinator by chance;
+// this does so on purpose, at different moments of a rebalance.
+func TestAvailableWhenCoordinatorsFallSilent(t *testing.T) {
+	ctx, rng := t.Context(), rand.New(rand.NewPCG(*seed, 0))
+	w, c := start(t, *seed, processes.Options{OwnEtcd: *seed%2 == 0})
+	silent, err := Named("unplug", "pause")
+	must(t, err)
+	for _, f := range silent {
+		for i, group := range []string{"classic", "consumer", "job"} {
+			leaders, err := faults.Leaders(ctx, w.Cluster, metadata.OffsetsTopic, nil)
+			must(t, err)
+			victim := leaders[int32(metadata.CoordinatorSlot(group, metadata.CoordinatorSlots))]
+			must(t, c.replaceOne(uint64(i)))
+			pass(ctx, time.Millisecond<<rng.IntN(11))
+			in := &injury{World: w, name: f.Name + " under " + group, victim: victim, order: slices.Concat(w.members[victim:], w.members[:victim])}
+			must(t, f.inject(in))
+			pass(ctx, time.Second)
+			must(t, errors.Join(c.AwaitProgress(ctx, Everybody), in.heal()))
+			must(t, w.AwaitWhole(ctx))
+		}
+	}
+	must(t, c.Verify(ctx))
 }
 
 // flood produces 4 MB a second.

@@ -81,6 +81,7 @@ func TestChaos(t *testing.T) {
 			end := time.Now().Add(min(left, round))
 			for step := range Schedule(seed, chosen) {
 				if err := w.Take(t.Context(), step, c); err != nil {
+					w.Preserve()
 					t.Error(err) // whether anything was lost is still worth knowing
 				}
 				if t.Failed() || time.Now().After(end) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -68,10 +69,12 @@ type group struct {
 	started int
 }
 
-func (g *group) join() error {
+func (g *group) join(w *World) error {
 	g.started++
-	g.Name = fmt.Sprint(g.Group, "-", g.started)
-	m, err := members.Start(g.seen, g.Options)
+	o := g.Options
+	o.Name = fmt.Sprint(g.Group, "-", g.started)
+	o.Extra = append(slices.Clip(o.Extra), w.logAs(fmt.Sprint("group ", g.Group, "/", g.started)))
+	m, err := members.Start(g.seen, o)
 	if err == nil {
 		g.live = append(g.live, m)
 	}
@@ -96,14 +99,17 @@ func (w *World) StartClients(ctx context.Context, seed uint64) (*Clients, error)
 	}
 	c.transactors = transactions.Start(c.txns, transactions.Load{
 		Bootstrap: w.Bootstrap(), Topic: ledger, Partitions: partitions, Producers: transactors, Timeout: txnTimeout / 2, Pause: 300 * time.Millisecond, ValueBytes: 200, Seed: seed,
-		Options: []kgo.Opt{curious},
+		Options: []kgo.Opt{curious, w.logAs("transactions")},
 	})
-	c.job = &transform.Job{Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true, Options: slices.Concat(impatient, gathering)}
+	c.job = &transform.Job{
+		Bootstrap: w.Bootstrap(), Group: "job", From: events, To: results, Timeout: txnTimeout, Steady: true,
+		Options: append(slices.Concat(impatient, gathering), w.logAs("the job")),
+	}
 	c.worker = c.job.Start(0)
 	var err error
 	c.producers, err = history.Start(c.records, history.Load{
 		Bootstrap: w.Bootstrap(), Topic: events, Partitions: partitions, Producers: 2, Rate: 100, ValueBytes: 200, Skip: history.NoSkip,
-		Options: []kgo.Opt{kgo.ProducerLinger(150 * time.Millisecond)},
+		Options: []kgo.Opt{kgo.ProducerLinger(150 * time.Millisecond), w.logAs("producers")},
 	})
 	if err != nil {
 		return c, err
@@ -117,18 +123,18 @@ func (c *Clients) startReaders() (err error) {
 		c.work.Go(func() { _ = c.records.WatchEnds(c.ctx, addr, events, partitions) }) // Verify misses the answers
 	}
 	for rack, polls := range c.polls {
-		if err := c.follow(c.ctx, polls, kgo.Rack(rack), kgo.RecheckPreferredReplicaInterval(3*time.Second)); err != nil {
+		if err := c.follow(c.ctx, polls, rack, kgo.RecheckPreferredReplicaInterval(3*time.Second)); err != nil {
 			return err
 		}
 	}
 	for _, protocol := range []string{"classic", "consumer"} {
 		g := &group{seen: members.NewRecorder(), Options: members.Options{
-			Bootstrap: seeds, Group: protocol, Topic: events, NextGeneration: protocol == "consumer",
-			Extra: append(slices.Concat(impatient, gathering), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(45*time.Second)),
+			Bootstrap: seeds, Group: protocol, Topic: events, NextGeneration: protocol == "consumer", Session: groupTimeout,
+			Extra: append(slices.Concat(impatient, gathering), kgo.HeartbeatInterval(time.Second), kgo.RebalanceTimeout(groupTimeout)),
 		}}
 		c.groups = append(c.groups, g)
 		for range 2 {
-			if err := g.join(); err != nil {
+			if err := g.join(c.w); err != nil {
 				return err
 			}
 		}
@@ -145,7 +151,7 @@ func (c *Clients) replaceOne(seed uint64) error {
 		g := c.groups[i]
 		g.live[0].Leave()
 		g.live = g.live[1:]
-		return g.join()
+		return g.join(c.w)
 	case i == len(c.groups):
 		c.worker.Abandon()
 		c.worker = c.job.Start(0)
@@ -179,10 +185,16 @@ func (c *Clients) counts(who Who, consumers map[string]*history.Polls) map[strin
 		n[fmt.Sprint("producers/", p)] = c.records.AckedIn(p)
 		for rack, polls := range consumers {
 			logs, _ := polls.Logs() // Verify tells
-			n[fmt.Sprintf("consumer(rack=%s)/%d", rack, p)] = int64(len(logs[p]))
+			n[fmt.Sprint(consumerOf(rack), "/", p)] = int64(len(logs[p]))
 		}
 	}
 	return n
+}
+
+// kindOf is a name of counts without the partition or member behind its slash.
+func kindOf(name string) string {
+	kind, _, _ := strings.Cut(name, "/")
+	return kind
 }
 
 // AwaitProgress waits until each of these clients has got on. Who takes long is named in the timeline.
@@ -192,7 +204,7 @@ func (c *Clients) AwaitProgress(ctx context.Context, who Who) error {
 	consumers := c.polls
 	if who == Hot {
 		consumers = map[string]*history.Polls{"": {}}
-		if err := c.follow(ctx, consumers[""], kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())); err != nil {
+		if err := c.follow(ctx, consumers[""], "", kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd())); err != nil {
 			return err
 		}
 	}
@@ -205,17 +217,22 @@ func (c *Clients) AwaitProgress(ctx context.Context, who Who) error {
 			return nil
 		}
 		last = slices.Sorted(maps.Keys(stuck))
-		return fmt.Errorf("stuck are %q; errors so far: %v", last, c.errors())
+		return fmt.Errorf("stuck are %q; their errors since the start: %v", last, c.errors(last))
 	})
 	if took := time.Since(began); took > patience/10 {
 		c.w.Say("  waited %.1f s for %q", took.Seconds(), last)
 	}
+	if err != nil {
+		c.explain(last)
+	}
 	return err
 }
 
+func consumerOf(rack string) string { return "consumer rack=" + rack }
+
 // follow runs a consumer of events until ctx ends.
-func (c *Clients) follow(ctx context.Context, polls *history.Polls, opts ...kgo.Opt) error {
-	cl, err := kgo.NewClient(slices.Concat(impatient, opts, []kgo.Opt{kgo.SeedBrokers(c.w.Bootstrap()...), kgo.ConsumeTopics(events)})...)
+func (c *Clients) follow(ctx context.Context, polls *history.Polls, rack string, opts ...kgo.Opt) error {
+	cl, err := kgo.NewClient(slices.Concat(impatient, opts, []kgo.Opt{kgo.SeedBrokers(c.w.Bootstrap()...), kgo.ConsumeTopics(events), kgo.Rack(rack), c.w.logAs(consumerOf(rack))})...)
 	if err == nil {
 		c.work.Go(func() {
 			defer cl.Close()
@@ -225,14 +242,18 @@ func (c *Clients) follow(ctx context.Context, polls *history.Polls, opts ...kgo.
 	return err
 }
 
-// errors counts what clients were told, by client and text.
-func (c *Clients) errors() map[string]map[string]int {
-	all := map[string]map[string]int{"producers": c.records.Errors(), "transactions": c.txns.Errors(), "job": c.job.Errors()}
+// errors counts what the named clients were told, by client and text. Transactional producers
+// are fenced on purpose, and go on: they have errors in any run.
+func (c *Clients) errors(names []string) map[string]map[string]int {
+	all := map[string]map[string]int{"producers": c.records.Errors(), "transactions": c.txns.Errors(), "the job": c.job.Errors()}
 	for _, g := range c.groups {
 		for i, m := range g.live {
-			all[fmt.Sprint(g.Group, i)] = m.Errors()
+			all[fmt.Sprint("group ", g.Group, "/", i)] = m.Errors()
 		}
 	}
+	maps.DeleteFunc(all, func(client string, _ map[string]int) bool {
+		return !slices.ContainsFunc(names, func(name string) bool { return kindOf(name) == kindOf(client) })
+	})
 	return all
 }
 

@@ -17,6 +17,6 @@
 //
 // The seed decides the schedule, not how the processes interleave: it makes a failure
 // likely again, not certain. So a run leaves in its folder timeline.log, the processes'
-// logs, history.json with every call, the bucket and, if it has failed, the brokers'
-// write-ahead logs, status and metrics.
+// and clients' logs, history.json with every call, the bucket and, if it has failed, the brokers'
+// write-ahead logs, status and metrics; the gist of it is printed (explain.go).
 package chaos

@@ -68,7 +68,6 @@ func (w *World) endure(ctx context.Context, s Step, c *Clients) (err error) {
 	pass(ctx, s.Hold)
 	if f := s.Faults[0]; len(s.Faults) == 1 && f.Spared != Nobody {
 		if err := c.AwaitProgress(ctx, f.Spared); err != nil {
-			w.Preserve()
 			return fmt.Errorf("during %s: %w", f.Name, err)
 		}
 	}

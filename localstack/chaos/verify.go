@@ -81,6 +81,9 @@ func (c *Clients) verifyPolls(ctx context.Context, logs map[int32][]history.Entr
 func (c *Clients) verifyGroups(ctx context.Context, adm *kadm.Client, ends map[int32]int64) (found error) {
 	for _, g := range c.groups {
 		behind := await(ctx, "it has committed all", func() error { return faults.Lag(ctx, adm, g.Group, events, ends) })
+		if behind != nil {
+			c.explain([]string{"group " + g.Group})
+		}
 		h := g.seen.History()
 		for i := range h.Commits {
 			// Answers get lost here: an earlier attempt at a refused commit may have been accepted.
@@ -95,10 +98,12 @@ func (c *Clients) verifyGroups(ctx context.Context, adm *kadm.Client, ends map[i
 
 func (c *Clients) verifyTransactions(ctx context.Context, adm *kadm.Client, eventEnds map[int32]int64) error {
 	if err := await(ctx, "the job is done", func() error { return faults.Lag(ctx, adm, c.job.Group, events, eventEnds) }); err != nil {
+		c.explain([]string{"the job"})
 		return err
 	}
 	var ends map[int32]int64
 	if err := await(ctx, "no transaction is open", func() (err error) { ends, err = transactions.Ends(ctx, adm, ledger); return err }); err != nil {
+		c.explain([]string{"transactions"})
 		return err
 	}
 	o := transactions.ReadOptions{Bootstrap: c.w.Bootstrap(), Topic: ledger, Name: "afterwards"}

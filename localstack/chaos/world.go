@@ -24,9 +24,14 @@ const (
 	founders   = 3
 	maxBrokers = 5
 	// patience bounds each wait: a pause that long is an outage, on however busy a machine.
-	patience = 90 * time.Second
+	// Half is for the cluster and for TCP, whose pauses grow to the length of the fault.
+	patience = 2 * groupTimeout
+	// groupTimeout is the members' session and rebalance time-out. For so long, as in Kafka, a
+	// group waits for a member id whose answer was lost.
+	groupTimeout = 45 * time.Second
 	// lookEvery is the pause between looks at the brokers' pages, which cost them time.
 	lookEvery = 300 * time.Millisecond
+	timeOfDay = "15:04:05.000"
 )
 
 // busySettings let all that takes hours in production happen many times in a run.
@@ -93,7 +98,7 @@ func (w *World) Close() (err error) {
 
 // Say adds a line to the timeline, with the time of day as the brokers' logs have it.
 func (w *World) Say(format string, args ...any) {
-	fmt.Fprintf(w.timeline, "%s %6.1fs  %s\n", time.Now().Format("15:04:05.000"), time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
+	fmt.Fprintf(w.timeline, "%s %6.1fs  %s\n", time.Now().Format(timeOfDay), time.Since(w.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
 func rack(broker int) string { return string(rune('a' + broker%founders)) }
@@ -226,14 +231,15 @@ func (w *World) panics() (found error) {
 	return found
 }
 
-// Preserve keeps what would go with the processes and their volumes, as far as it can be had.
-// The first call counts: it is the nearest to the failure.
+// Preserve keeps what would go with the processes and their volumes, as far as it can be had,
+// and shows the gist. The first call counts: it is the nearest to the failure.
 func (w *World) Preserve() {
 	if w.preserved {
 		return
 	}
 	w.preserved = true
 	for _, b := range w.members {
+		w.explainBroker(b)
 		base := string(w.volume(b))
 		err := os.CopyFS(base+".wal", os.DirFS(filepath.Join(w.DataDir(b), "wal")))
 		for suffix, page := range map[string]string{".status": "/status", ".metrics": "/metrics"} {
