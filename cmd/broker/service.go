@@ -19,7 +19,7 @@ const (
 	// reopenMin and reopenMax bound the pause before a failed log is opened anew:
 	// it doubles while it fails again, and begins anew after reopenMax in service.
 	reopenMin = time.Second
-	reopenMax = 5 * time.Minute
+	reopenMax = time.Minute
 	// lookForRoom is the pause between looks at a full volume.
 	lookForRoom = time.Second
 )
