@@ -10,6 +10,10 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
 CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 
+# What takes long in one goroutine: the race detector would spend minutes, and could find nothing.
+SERIAL_PACKAGES = ingest/group|ingest/txn
+SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperations|TestStateDoesNotGrowWithSegments
+
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
   vet test race cover sim fuzz check browser alerts check-packages \
@@ -56,7 +60,8 @@ test: ## all Go tests: units, formats, crash tests, simulator, brokers as real p
 	$(GO) test -timeout 20m $(PKG)
 
 race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m ./wal/... ./ingest/... ./index/... ./tiering ./tiering/format/... ./cmd/config/...
+	CGO_ENABLED=1 $(GO) test -race -timeout 20m -skip '^($(SERIAL_TESTS))$$' \
+	  $$($(GO) list ./wal/... ./ingest/... ./index/... ./tiering ./tiering/format/... ./cmd/config/... | grep -vE '/($(SERIAL_PACKAGES))$$')
 
 cover: ## statement coverage by package
 	$(GO) test -timeout 20m -cover $(PKG)
