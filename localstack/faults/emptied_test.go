@@ -1,8 +1,10 @@
 package faults_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -50,7 +52,7 @@ func TestDamagedLog(t *testing.T) {
 		f := lastWithGroups(t, logs)
 		defer f.Close()
 		must(t, os.Remove(filepath.Join(filepath.Dir(f.Name()), strings.NewReplacer("wal-", "outline-", ".log", ".idx").Replace(filepath.Base(f.Name())))))
-		for block := int64(1); block < 8; block++ {
+		for block := int64(1); block < damagedBlocks; block++ {
 			var b [1]byte
 			if _, err := f.ReadAt(b[:], block*4096+40); err != nil {
 				t.Fatal(err)
@@ -155,15 +157,19 @@ func replacedEverywhere(ctx context.Context, c *processes.Cluster, n int) error 
 
 var replacedMetric = regexp.MustCompile(`(?m)^thermocline_replicas_replaced_total(?:\{[^}]*\})? (\S+)$`)
 
-// lastWithGroups opens the youngest log file that has been written to: the one behind
-// it may have been made ready ahead.
+// damagedBlocks is how much of a file's beginning TestDamagedLog hits.
+const damagedBlocks = 8
+
+// lastWithGroups opens the youngest log file that has a group behind damagedBlocks: without
+// one the damage would be a torn tail, and the last file may have been made ready ahead.
 func lastWithGroups(t *testing.T, logs []string) *os.File {
 	t.Helper()
 	for _, name := range slices.Backward(logs) {
 		f, err := os.OpenFile(name, os.O_RDWR, 0)
 		must(t, err)
-		magic := make([]byte, 4)
-		if _, err := f.ReadAt(magic, 4096); err == nil && string(magic) == "TCWG" {
+		data, err := io.ReadAll(f)
+		must(t, err)
+		if bytes.LastIndex(data, []byte("TCWG")) >= damagedBlocks*4096 {
 			return f
 		}
 		must(t, f.Close())

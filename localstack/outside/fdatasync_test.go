@@ -117,11 +117,7 @@ func TestDelayedSyncs(t *testing.T) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.MetadataMinAge(20*time.Millisecond))
 	must(t, err)
 	defer cl.Close()
-	undisturbed, err := acks(ctx, cl, "late")
-	must(t, err)
-	if fastest(undisturbed) >= syncDelay {
-		t.Fatalf("acknowledgements take %v without a delay: this machine shows nothing", undisturbed)
-	}
+	must(t, prompt(ctx, cl, "late")) // else this machine shows nothing
 	for _, pair := range [][2]int{{0, 1}, {1, 2}} {
 		var detach []func()
 		for _, i := range pair {
@@ -135,14 +131,19 @@ func TestDelayedSyncs(t *testing.T) {
 		if fastest(late) < syncDelay {
 			t.Errorf("an acknowledgement came after %v, before the sync of a majority", fastest(late))
 		}
-		must(t, faults.Until(ctx, "acknowledgements resume", func() error {
-			again, err := acks(ctx, cl, "late")
-			if err == nil && fastest(again) >= syncDelay {
-				err = fmt.Errorf("they take %v", again)
-			}
-			return err
-		}))
+		must(t, prompt(ctx, cl, "late"))
 	}
+}
+
+// prompt waits until all partitions acknowledge, and sooner than a sync that is late.
+func prompt(ctx context.Context, cl *kgo.Client, topic string) error {
+	return faults.Until(ctx, "acknowledgements are prompt", func() error {
+		took, err := acks(ctx, cl, topic)
+		if err == nil && fastest(took) >= syncDelay {
+			err = fmt.Errorf("they take %v", took)
+		}
+		return err
+	})
 }
 
 func fastest(took []time.Duration) time.Duration {
@@ -227,8 +228,7 @@ func TestFailedSyncWithEmbeddedEtcd(t *testing.T) {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...))
 	must(t, err)
 	defer cl.Close()
-	_, err = acks(ctx, cl, "before")
-	must(t, err)
+	must(t, prompt(ctx, cl, "before"))
 }
 
 // servesNothing asks a broker for each partition, as a consumer that has known

@@ -299,15 +299,18 @@ func commit(group string, partitions int, metadata string) *kmsg.OffsetCommitReq
 }
 
 // group finds a name whose coordinator is the broker that is attacked.
-func (s *scene) group(like string) string {
-	for i := 0; ; i++ {
-		name := fmt.Sprintf("%s-%d", like, i)
+func (s *scene) group(like string) (name string) {
+	tried := 0
+	must(s.t, faults.Until(s.ctx, "the broker coordinates a group", func() error { // an attack may have caused an election
+		tried++
+		name = fmt.Sprintf("%s-%d", like, tried)
 		c := kadm.NewClient(s.client).FindGroupCoordinators(s.ctx, name)[name]
-		must(s.t, c.Err)
-		if int(c.NodeID) == s.broker+1 {
-			return name
+		if c.Err == nil && int(c.NodeID) != s.broker+1 {
+			return fmt.Errorf("%s is with broker %d", name, c.NodeID)
 		}
-	}
+		return c.Err
+	}))
+	return name
 }
 
 func (s *scene) repeatOffsets() {
