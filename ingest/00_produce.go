@@ -120,6 +120,7 @@ func hasTransactional(req *kmsg.ProduceRequest) bool {
 type produceResult struct {
 	done       bool
 	late       bool // its shard does not know the partition yet
+	bounced    bool // its shard has sent it elsewhere, after it had passed the gate
 	err        error
 	row        *metadata.Topic // nil while not located
 	base       int64
@@ -304,14 +305,14 @@ func (op *produceOp) mirror(t *kmsg.ProduceRequestTopic, p int32) (target, error
 	return where, err
 }
 
-// errLate says that a partition's shard does not know it yet.
+// errLate says that a partition's shard cannot take it yet.
 var errLate = errors.New("ingest: the partition is not in its shard's state yet")
 
 // gateOne takes one partition's batch through the gate.
 func (op *produceOp) gateOne(row *metadata.Topic, p *kmsg.ProduceRequestTopicPartition, now int64, wait *patience, res *produceResult) (partition.Produce, target, error) {
 	where, err := op.srv.locate(row, p.Partition)
 	if err == nil {
-		err = where.leads()
+		err = op.awaitLeader(&where, wait)
 	}
 	if err != nil {
 		return partition.Produce{}, where, err
@@ -475,6 +476,7 @@ func (op *produceOp) outcome(g *produceGroup, outcomes []shard.Outcome) {
 		}
 		res := &op.results[at]
 		res.done, res.err = true, g.failure(outcomes, i)
+		res.bounced = res.err != nil && code(res.err) == kerr.NotLeaderForPartition.Code
 		if pr, ok := outcomes[i].Result.(partition.ProduceResult); ok && res.err == nil {
 			res.base, res.logStart = pr.BaseOffset, pr.LogStart
 			res.err = res.lacksReplicas(g.replica, kerr.NotEnoughReplicasAfterAppend)
@@ -512,7 +514,7 @@ func (op *produceOp) finish() {
 		op.timer.Stop()
 	}
 	if op.req.Acks != 0 {
-		op.r.FinishLater(op.answer)
+		op.answerWithLeaders(0)
 		return
 	}
 	// Nobody listens: closing the connection is the only way to tell of an error.

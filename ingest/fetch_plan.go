@@ -42,6 +42,7 @@ type fetchPlan struct {
 	parts       []*fetchPart
 	start       int // the partition that comes first
 	began       time.Time
+	moved       time.Time     // when a partition was first found between two shards
 	wake        chan struct{} // a cold read or a question is done
 
 	seen      fetchLook
@@ -69,6 +70,7 @@ type fetchLook struct {
 	urgent    bool       // an error, or something else that the client must know at once
 	left      bool       // there are records that this answer has no room for: waiting brings none of them
 	under     int        // cold reads and questions under way
+	moving    bool       // a partition is between two shards
 	short     bool       // a cold read found no room
 	soon      time.Time  // when what may still go away is an error; zero if there is none
 	unwatched int        // partitions that cannot be subscribed to
@@ -165,7 +167,9 @@ func (plan *fetchPlan) examine(f *fetched, maxBytes int, minOne bool) (waits boo
 	if err != nil {
 		f.err = fetchCode(err)
 		f.hw, f.lso, f.logStart = -1, -1, -1
-		if f.err == kerr.NotLeaderForPartition.Code && !errors.Is(err, partition.ErrMoving) || f.err == kerr.FencedLeaderEpoch.Code {
+		if errors.Is(err, partition.ErrMoving) {
+			plan.seen.moving = true
+		} else if f.err == kerr.NotLeaderForPartition.Code || f.err == kerr.FencedLeaderEpoch.Code {
 			plan.leaderOf(f)
 		}
 	}

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -79,6 +80,11 @@ func (op *fetchOp) sleep(w *partition.Waiter, until time.Time) (woken bool) {
 // look again.
 func (op *fetchOp) next(now time.Time) (at time.Time, done bool) {
 	l := &op.seen
+	if l.moving { // in a moment it is served here, or the client can be told where
+		if op.moved = cmp.Or(op.moved, now); now.Sub(op.moved) < fetchCreationWait {
+			return now.Add(creationPoll), false
+		}
+	}
 	enough := l.urgent || l.left || len(op.parts) == 0 || l.planned >= op.ask.minBytes
 	if enough || !now.Before(op.deadline) && l.soon.IsZero() {
 		if l.under == 0 {

@@ -118,11 +118,14 @@ const (
 	creationWait = time.Second
 	// stuckAfter is how long a connection goes on waiting for a move that has outlasted that.
 	stuckAfter = 2 * time.Second
-	// fetchCreationWait is the same for a fetch, whose other partitions should
+	// handOverWait is how long a batch waits for the next leader of a shard that was led here, and
+	// leaderlessFor how long none of its connection does after that was in vain.
+	handOverWait, leaderlessFor = 250 * time.Millisecond, 10 * time.Second
+	// fetchCreationWait is creationWait for a fetch, whose other partitions should
 	// not wait long.
 	fetchCreationWait = 200 * time.Millisecond
 	// creationPoll is the pause between two looks at that state.
-	creationPoll = 5 * time.Millisecond
+	creationPoll = 2 * time.Millisecond
 	// metadataWait bounds a metadata write on behalf of a client that gives no timeout.
 	metadataWait = 15 * time.Second
 	// autoCreateWait bounds creation of a topic on first use.

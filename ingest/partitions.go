@@ -159,12 +159,29 @@ func (s *partitions) leaderHint(place *placement, row *metadata.Topic, p int32) 
 	if row == nil { // the partition was not found
 		return -1, -1, false
 	}
-	id := row.Shards[p]
+	row = s.newest(row)
+	id := row.ShardOf(p)
 	at := place.of(id)
 	if at.leader < 0 || metadata.BrokerID(at.leader) == s.cluster.Self() && !s.leadsShard(id) {
 		return -1, -1, false
 	}
 	return at.leader, at.epoch(row, p), true
+}
+
+// newest is a topic's row as it is now: a partition may have moved since a request came.
+func (s *partitions) newest(row *metadata.Topic) *metadata.Topic {
+	if now, ok := s.cluster.TopicByID(row.ID); ok {
+		return now
+	}
+	return row
+}
+
+// betweenLeaders tells that this broker is the last known to lead a shard and takes no requests for
+// it: it has just been elected, or has just handed over. There is nobody to send a client to.
+func (s *partitions) betweenLeaders(id metadata.ShardID) bool {
+	leader, _, known := s.cluster.Leader(id)
+	r, ok := s.replicas.Replica(id)
+	return known && leader == s.cluster.Self() && ok && !r.Leadership().Ready && r.Failed() == nil
 }
 
 func (s *partitions) leadsShard(id metadata.ShardID) bool {

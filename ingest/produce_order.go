@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -145,4 +146,47 @@ func (op *produceOp) await(where *target, wait *patience) (partition.View, error
 		c.overdue[id] = overdueMove{count, time.Now()}
 	}
 	return v, err
+}
+
+// awaitLeader is where.leads, after a hand-over of leadership has had its time. Without patience it
+// returns errLate instead. A connection that has waited in vain does not again soon.
+func (op *produceOp) awaitLeader(where *target, wait *patience) error {
+	if where.leads() == nil {
+		return nil
+	}
+	c, handOver := clientOf(op.r), patience{most: handOverWait}
+	for op.srv.betweenLeaders(where.shard) && time.Since(c.leaderless) > leaderlessFor {
+		if wait == nil {
+			return errLate
+		}
+		if !handOver.pause(op.r.Context(), creationPoll) {
+			c.leaderless = time.Now()
+		}
+	}
+	return where.leads()
+}
+
+// answerWithLeaders answers once it is known where batches are to go that were on their way when
+// their partition froze, or their shard was handed over.
+func (op *produceOp) answerWithLeaders(waited time.Duration) {
+	if !slices.ContainsFunc(op.results, func(res produceResult) bool { return res.bounced }) {
+		op.r.FinishLater(op.answer)
+		return
+	}
+	time.AfterFunc(creationPoll, func() {
+		for i := range op.results {
+			res := &op.results[i]
+			res.bounced = res.bounced && op.srv.unplaced(res, waited)
+		}
+		op.answerWithLeaders(waited + creationPoll)
+	})
+}
+
+// unplaced tells whether it is worth waiting longer to learn where a batch is to go.
+func (s *partitions) unplaced(res *produceResult, waited time.Duration) bool {
+	id := res.row.ShardOf(res.place.partition)
+	if errors.Is(res.err, partition.ErrMoving) {
+		return waited < creationWait && s.newest(res.row).ShardOf(res.place.partition) == id
+	}
+	return waited < handOverWait && s.betweenLeaders(id)
 }

@@ -139,7 +139,7 @@ func TestNewPartitionHoldsNobodyBack(t *testing.T) {
 	}
 }
 
-// TestStuckMoveLetsAConnectionGoOn: a move stands still, as without etcd or the store. Were each
+// TestStuckMoveLetsAConnectionGoOn: a move stands still, as without the store. Were each
 // request to wait for it, the producer's other partitions would get one request a second.
 func TestStuckMoveLetsAConnectionGoOn(t *testing.T) {
 	s, row, end := twoShards(t, nil)
@@ -167,6 +167,31 @@ func TestStuckMoveLetsAConnectionGoOn(t *testing.T) {
 	source.command(&partition.Decide{Transfer: partition.Transfer{Shard: 2, Number: 1}})
 	if c := write().ErrorCode; c != 0 || end(0) != 1 || end(1) != 5 {
 		t.Errorf("after the freeze: error %d, logs end at %d and %d", c, end(0), end(1))
+	}
+}
+
+// A batch has passed the gate when its partition freezes, or its shard is handed over. Without the
+// next leader in the answer its producer would back off, or wait for metadata.
+func TestBouncedBatchIsToldTheNextLeader(t *testing.T) {
+	for _, why := range []error{partition.ErrMoving, shard.ErrNotLeader} {
+		s, row, _ := twoShards(t, nil)
+		c, source := s.cluster, s.cluster.replicas[1]
+		source.change(func() { source.lead.Ready = why == partition.ErrMoving })
+		parts, res := &partitions{cluster: c, replicas: c}, &produceResult{row: row, err: why}
+		if !parts.unplaced(res, 0) || parts.unplaced(res, time.Minute) {
+			t.Errorf("%v: expected a wait, with an end", why)
+		}
+		c.mu.Lock()
+		c.brokers = append(c.brokers, metadata.Broker{ID: 77})
+		if why == partition.ErrMoving {
+			c.topics[row.ID] = row.Clone()
+			c.topics[row.ID].Moved(0, 2, 1000)
+		}
+		c.leaders[c.topics[row.ID].Shards[0]] = 77
+		c.mu.Unlock()
+		if leader, _, _ := parts.leaderHint(newPlacement(c), row, 0); leader != 77 || parts.unplaced(res, 0) {
+			t.Errorf("%v: expected broker 77 at once, found %d", why, leader)
+		}
 	}
 }
 

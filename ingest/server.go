@@ -111,11 +111,12 @@ func (s *Server) Close(ctx context.Context) error {
 
 // client is what handlers keep for one connection.
 type client struct {
-	lanes    lanes
-	refusals refusals
-	overdue  overdueMoves
-	asking   chan struct{} // slots of requests that read groups
-	sent     sentAway
+	lanes      lanes
+	refusals   refusals
+	overdue    overdueMoves
+	leaderless time.Time     // when its reader last waited for a leader in vain
+	asking     chan struct{} // slots of requests that read groups
+	sent       sentAway
 }
 
 func openClient() *client { return &client{asking: make(chan struct{}, maxAsking)} }

@@ -35,28 +35,21 @@ type Balancing struct {
 // MovePhase is how far a Move has come.
 type MovePhase string
 
-// The phases, in order. Source and target write them in turn; package ingest/move says how.
+// The phases, in order; package ingest/move says who writes them.
 const (
-	MoveAsked   MovePhase = "asked"
-	MoveReady   MovePhase = "ready"
-	MoveOffered MovePhase = "offered"
-	MoveAdopted MovePhase = "adopted"
-	MoveGiven   MovePhase = "given"
-	MovePlaced  MovePhase = "placed"
-	MoveDone    MovePhase = "done"
-	// MoveKept takes the place of MoveGiven when the source keeps the partitions.
-	MoveKept MovePhase = "kept"
+	MoveAsked  MovePhase = "asked"
+	MoveGiven  MovePhase = "given"
+	MoveStored MovePhase = "stored"
+	MoveDone   MovePhase = "done"
 )
 
-// Move is the row through which the leaders of two shards speak while partitions move from
-// one to the other. It decides nothing: that is in the source's log.
+// Move is the row that keeps two shards from other moves until the bucket knows of theirs. It
+// decides nothing: that is in the source's log.
 type Move struct {
 	From  ShardID   `json:"from"`
 	To    ShardID   `json:"to"`
 	Phase MovePhase `json:"phase"`
-	// Term is the target's, from MoveReady on.
-	Term uint64 `json:"term,omitempty"`
-	// Number is the move's among those of its source, from MoveOffered on.
+	// Number is the move's among those of its source, from MoveGiven on.
 	Number uint64 `json:"number,omitempty"`
 	// Revision is that of the row; 0 for one that is not written yet.
 	Revision int64 `json:"-"`
@@ -90,6 +83,11 @@ func writeValue(ctx context.Context, s Store, key string, value any, guards ...G
 		return fmt.Errorf("row %s: %w", key, err)
 	}
 	return nil
+}
+
+// BeginMove makes a move's row. ErrFenced: one of the two shards is the target of another.
+func BeginMove(ctx context.Context, s Store, from, to ShardID) error {
+	return writeValue(ctx, s, moveKey(to), Move{From: from, To: to, Phase: MoveAsked}, Guard{Key: moveKey(from)}, Guard{Key: moveKey(to)})
 }
 
 // WriteMove writes a move's row. ErrFenced: that is not of m.Revision any more.

@@ -212,6 +212,8 @@ type Topic struct {
 	// Lenders are the shards that partitions have left, ascending. Their objects hold
 	// older records of the topic.
 	Lenders []ShardID
+
+	ahead *ahead // nil unless a view is ahead of the row
 }
 
 // ShardOf is the shard that owns a partition; 0 if the topic has no such one.

@@ -39,7 +39,7 @@ func newSmallRows() smallRows {
 func (v *View) applyChanges(c Changes) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b := v.begin(c.Revision)
+	b := batch{revision: c.Revision}
 	for i := range c.Changes {
 		v.applyChange(&b, &c.Changes[i])
 	}
@@ -59,13 +59,13 @@ func (v *View) applyListing(l Listing) {
 		v.restores++
 		v.gone = goneTopics{}
 	}
-	b := v.begin(l.Revision)
+	b := batch{revision: l.Revision}
 	b.cluster = back
 	listed := make(map[string]struct{}, len(l.Rows))
 	for i := range l.Rows {
 		r := &l.Rows[i]
 		listed[r.Key] = struct{}{}
-		if t := v.byKey[r.Key]; t != nil && t.Revision == r.Modified && bytes.Equal(encodeTopic(t), r.Value) {
+		if t := v.byKey[r.Key]; t != nil && t.Revision == r.Modified && bytes.Equal(encodeTopic(t.Stored()), r.Value) {
 			continue
 		}
 		v.applyChange(&b, &Change{Row: *r})
@@ -127,8 +127,6 @@ type batch struct {
 	topics   []TopicID
 }
 
-func (v *View) begin(revision int64) batch { return batch{revision: revision} }
-
 // applyChange takes one row in. A row that cannot be decoded leaves what was
 // known of it, and is remembered as refused. Unknown kinds of rows belong to
 // newer versions and concern nothing that this one does.
@@ -159,24 +157,34 @@ func (v *View) applyChange(b *batch, c *Change) {
 }
 
 func (v *View) applyTopic(b *batch, c *Change) error {
-	old := v.byKey[c.Row.Key]
 	var t *Topic
 	if !c.Deleted {
 		var err error
 		if t, err = decodeTopic(c.Row); err != nil {
 			return err
 		}
+		if old := v.byKey[c.Row.Key]; old != nil && old.ahead != nil {
+			t = t.after(old.ahead.moves)
+		}
 	}
+	v.replaceTopic(b, c.Row.Key, t)
+	return nil
+}
+
+// replaceTopic puts a topic, or none, in the place of what a row's key stood for.
+func (v *View) replaceTopic(b *batch, key string, t *Topic) {
+	old := v.byKey[key]
 	v.sorted = nil
 	if old != nil {
-		delete(v.byKey, c.Row.Key)
+		delete(v.byKey, key)
 		delete(v.topics, old.Name)
 		delete(v.byID, old.ID)
 		v.count(old, -1)
 		b.topics = append(b.topics, old.ID)
 	}
 	if t != nil {
-		v.byKey[c.Row.Key] = t
+		v.byKey[key] = t
+		b.cluster = b.cluster || t.HasSlots() // it places the coordinators
 		v.topics[t.Name] = t
 		v.byID[t.ID] = t
 		v.count(t, 1)
@@ -184,7 +192,6 @@ func (v *View) applyTopic(b *batch, c *Change) error {
 			b.topics = append(b.topics, t.ID)
 		}
 	}
-	return nil
 }
 
 // count adds a topic's partitions to the loads, or takes them away.

@@ -128,6 +128,7 @@ type storage struct {
 	reader   *index.Reader
 	archiver *archive.Archiver
 	upkeep   *upkeep.Upkeep
+	movers   movers
 }
 
 // diskLog is a broker's log; that of a reader, which has none, never fails.

@@ -56,6 +56,7 @@ func (b *Broker) makeCoordinators(lines transport.Options) {
 		Groups:       c.groups.Submit, Ask: t.relay.Ask, Logger: b.log,
 	})
 	t.relay.Local = t.Hear
+	b.makeMovers(t.relay)
 	t.Transactions = coordinator.TransactionsOf(b.view, b.settings, t.Tell, b.log)
 }
 

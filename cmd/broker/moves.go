@@ -2,14 +2,16 @@ package broker
 
 import (
 	"context"
-	"sync"
+	"errors"
 	"time"
 
+	"thermocline/ingest/accord"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/move"
 	"thermocline/ingest/replica"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/metadata/settings"
 	"thermocline/tiering"
 	"thermocline/wal/shard"
 )
@@ -23,6 +25,30 @@ func (b *Broker) wishes() controller.Wishes {
 	return w
 }
 
+// movers is what the moves of a broker's shards have in common.
+type movers struct {
+	exchange move.Exchange
+	pace     move.Pace
+	stats    move.Stats
+}
+
+// makeMovers has questions about moves take the ways of those about transactions.
+func (b *Broker) makeMovers(relay *accord.Relay) {
+	b.movers.pace.Share = func() float64 { return min(b.settings.Values().Millis(settings.BalancePause).Minutes(), 1) }
+	b.movers.exchange = move.Exchange{Self: b.id, Cluster: b.view.Cluster, Send: relay.Ask, Learn: func(n *move.Notice) {
+		b.newest.Anticipate(n.Manifest)
+		b.view.Anticipate(n.Partitions)
+	}}
+	others := relay.Local
+	relay.Local = func(from uint64, question []byte, answer func([]byte)) {
+		if move.IsQuestion(question) {
+			b.movers.exchange.Hear(question, answer)
+		} else {
+			others(from, question, answer)
+		}
+	}
+}
+
 // moves is the duty to take part in moves of partitions and coordinator slots.
 func (b *Broker) moves(ctx context.Context, r *replica.Replica, term uint64) {
 	if b.ownStore() {
@@ -30,14 +56,13 @@ func (b *Broker) moves(ctx context.Context, r *replica.Replica, term uint64) {
 	}
 	m := move.New(move.Options{
 		ID: r.ID, Shard: moving{r, b, term}, View: b.view, Store: b.store, Stored: b.newest.State,
+		Peers: &b.movers.exchange, Pace: &b.movers.pace, Stats: &b.movers.stats,
 		Movable: func(t *metadata.Topic) bool { return b.wishes().Movable(t) }, Now: time.Now, Logger: r.Log,
 	})
 	changes := b.view.Subscribe()
 	defer changes.Close()
-	var loans sync.WaitGroup
-	loans.Go(func() { m.ReleaseEvery(ctx, b.settings.Values().Millis("log.retention.check.interval.ms")) })
-	m.Run(ctx, changes)
-	loans.Wait()
+	defer b.movers.exchange.Serve(m)()
+	m.Run(ctx, changes, b.settings.Values().Millis("log.retention.check.interval.ms"))
 }
 
 // moving is a shard in one term, as moves see it (move.Shard).
@@ -74,6 +99,9 @@ func (m moving) Seal(ctx context.Context) error {
 }
 
 func (m moving) Archive(ctx context.Context) error {
+	if !m.b.view.Health().Healthy {
+		return errors.New("the metadata store is away: nothing would point to a snapshot")
+	}
 	if !m.b.marker.Wait(ctx) {
 		return context.Cause(ctx)
 	}

@@ -7,7 +7,9 @@ import (
 	"log/slog"
 	"math"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +26,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	metadatamemory "thermocline/metadata/memory"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 	"thermocline/wal/batch"
@@ -77,7 +80,7 @@ func TestMovedPartition(t *testing.T) {
 		}
 	}
 	objects := memory.New(memory.Options{})
-	brokers, stop := together(t, metadatamemory.New(), objects)
+	brokers, stop := together(t, metadatamemory.New(), objects, settings.BalancePause, "60000")
 	adm, view := kadm.NewClient(client(t, brokers[0].KafkaAddr())), brokers[0].view
 	must(adm.CreateTopic(ctx, 1, -1, nil, "t"))
 	must(adm.CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": new("compact")}, "keys"))
@@ -134,6 +137,57 @@ func TestMovedPartition(t *testing.T) {
 	until(t, func() error { askSnapshots(brokers); return lent(brokers[0], "t", 0)() })
 	must(adm.DeleteTopic(ctx, "t"))
 	until(t, lent(brokers[0], "t", -1))
+}
+
+// awayInAMove is a metadata store that takes nothing while one of the brokers knows of a freeze.
+type awayInAMove struct {
+	metadata.Store
+	brokers atomic.Pointer[[]*Broker]
+}
+
+func (s *awayInAMove) Commit(ctx context.Context, txn metadata.Txn) (int64, error) {
+	if brokers := s.brokers.Load(); brokers != nil {
+		for _, b := range *brokers {
+			for _, r := range b.replicas.All() {
+				if out, _ := partition.MovesOf(r.State()).Pending(); out.Number != 0 {
+					return 0, metadata.ErrUnavailable
+				}
+			}
+		}
+	}
+	return s.Store.Commit(ctx, txn)
+}
+
+// The metadata store goes as a partition freezes: it is written to and read in its new shard.
+func TestMoveOutlivesTheMetadataStore(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	store := &awayInAMove{Store: metadatamemory.New()}
+	brokers, _ := together(t, store, memory.New(memory.Options{}))
+	adm := kadm.NewClient(client(t, brokers[0].KafkaAddr()))
+	if _, err := adm.CreateTopic(ctx, 1, -1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+	all := write(ctx, t, brokers[0], "t", 1, 5, "before")
+	store.brokers.Store(&brokers)
+	answers, err := adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"t": {0: {3, 2, 1}}})
+	for _, b := range brokers {
+		if err = errors.Join(err, answers.Error(), b.view.WaitFor(ctx, func() bool {
+			return slices.ContainsFunc(b.view.Topics(), func(t *metadata.Topic) bool { return t.Shards[0] == 4 })
+		})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	read(ctx, t, brokers[1], "t", append(all, write(ctx, t, brokers[1], "t", 1, 5, "after")...))
+	inRow := func() bool { return brokers[0].view.Topic("t").Stored().Shards[0] == 4 }
+	if inRow() {
+		t.Error("the store was not away")
+	}
+	store.brokers.Store(nil)
+	if err := brokers[0].view.WaitFor(ctx, inRow); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // askSnapshots spares the wait for the archivers' next turn.

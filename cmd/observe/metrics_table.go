@@ -23,7 +23,7 @@ import (
 
 // metrics is every metric that a broker exports. metrics.md is made from it;
 // TestMetricsAreDocumentedAndExported keeps the two and /metrics together.
-var metrics = slices.Concat(clientMetrics, loginMetrics, apiMetrics, walMetrics, shardMetrics, replicationMetrics, stateMetrics, coordinatorMetrics, transactionMetrics, retentionMetrics, compactionMetrics, tieringMetrics, coldMetrics, storeMetrics, peerMetrics, metadataMetrics)
+var metrics = slices.Concat(clientMetrics, loginMetrics, apiMetrics, walMetrics, shardMetrics, replicationMetrics, stateMetrics, coordinatorMetrics, transactionMetrics, retentionMetrics, moveMetrics, compactionMetrics, tieringMetrics, coldMetrics, storeMetrics, peerMetrics, metadataMetrics)
 
 // one makes the reader of a metric with a single point for each broker.
 func one(get func(s *figures) float64) func(*figures, emitter) {
@@ -308,6 +308,19 @@ func ofArchive(get func(archive.Stats) int64) func(*figures, emitter) {
 
 func ofCutter(get func(archive.CutterStats) int64) func(*figures, emitter) {
 	return one(func(s *figures) float64 { return float64(get(s.b.Store.Archiver.Cutter.Stats())) })
+}
+
+var moveMetrics = []metric{
+	{name: "thermocline.moves.given", unit: "{move}", about: "Moves in which shards led here have given partitions to others", read: one(func(s *figures) float64 { return float64(s.b.Store.Moves.Given.Load()) })},
+	{name: "thermocline.moves.partitions", unit: "{partition}", about: "Partitions that those moves have carried", read: one(func(s *figures) float64 { return float64(s.b.Store.Moves.Partitions.Load()) })},
+	{name: "thermocline.moves.failures", unit: "{move}", about: "Moves that did not come about, and are tried again", read: one(func(s *figures) float64 { return float64(s.b.Store.Moves.Failed.Load()) })},
+	{name: "thermocline.moves.frozen", unit: "s", about: "Time in which partitions took no writes because they were moving", read: one(func(s *figures) float64 { return float64(s.b.Store.Moves.FrozenNanos.Load()) / 1e9 })},
+	{name: "thermocline.moves.waiting", kind: gauge, unit: "{partition}", about: "Partitions of the cluster that have yet to move", read: one(func(s *figures) (n float64) {
+		for _, t := range s.b.View.Topics() {
+			n += float64(len(t.Wanted))
+		}
+		return n
+	})},
 }
 
 func ofRetention(get func(*retention.Stats) *atomic.Int64) func(*figures, emitter) {

@@ -16,6 +16,7 @@ import (
 	"thermocline/ingest/coordinator"
 	"thermocline/ingest/headroom"
 	"thermocline/ingest/login"
+	"thermocline/ingest/move"
 	"thermocline/ingest/reader"
 	"thermocline/ingest/repair"
 	"thermocline/ingest/replacement"
@@ -67,6 +68,7 @@ type Store struct {
 	Reader   *index.Reader
 	Archiver *archive.Archiver
 	Upkeep   *upkeep.Upkeep
+	Moves    *move.Stats
 }
 
 // Clients is the parts that serve Kafka clients.

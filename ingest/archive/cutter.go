@@ -123,11 +123,17 @@ func (c *Cutter) Run(ctx context.Context) {
 		case <-changes.C:
 			d := changes.Take()
 			c.soon = c.soon || d.All || d.Deleted || len(d.Topics) > 0
-			c.awaited = c.awaited || d.Cluster && len(c.o.View.Cluster().Moves) > 0
+			c.awaited = c.awaited || d.Cluster && c.holdsUpMoves()
 		case <-tick.C:
 			c.turn(ctx)
 		}
 	}
+}
+
+// holdsUpMoves tells whether a move waits for a cut to end, or would to begin.
+func (c *Cutter) holdsUpMoves() bool {
+	cl, known := c.o.View.Cluster(), c.o.View.Cuts().Revision
+	return len(cl.Moves) > 0 || slices.ContainsFunc(cl.Shards, func(s *metadata.Shard) bool { return s.Added && s.Revision > known })
 }
 
 // turn does what is due, if this broker has the office.

@@ -25,6 +25,9 @@ type Newest struct {
 
 	reading   singleflight.Group
 	manifests sync.Map // shard (uint32) to storedManifest
+
+	mu   sync.Mutex
+	told map[uint32]*format.Manifest
 }
 
 type storedManifest struct {
@@ -49,8 +52,35 @@ func (n *Newest) State(ctx context.Context, id metadata.ShardID) (*partition.Set
 	return Load(ctx, n.Store, n.View.Cluster().Info.ID, name)
 }
 
+// Anticipate takes a manifest from its shard's leader. It counts until a snapshot has come as far:
+// so long nothing that it refers to is deleted.
+func (n *Newest) Anticipate(m *format.Manifest) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.told == nil {
+		n.told = map[uint32]*format.Manifest{}
+	}
+	if old := n.told[m.Shard]; old == nil || old.TieredIndex < m.TieredIndex {
+		n.told[m.Shard] = m
+	}
+}
+
 // Manifest returns a shard's manifest, at the price of one GET for each new snapshot.
 func (n *Newest) Manifest(ctx context.Context, id uint32) (*format.Manifest, error) {
+	n.mu.Lock()
+	told := n.told[id]
+	n.mu.Unlock()
+	if p, _ := n.View.SnapshotPointer(metadata.ShardID(id)); told != nil && p.Index < told.TieredIndex {
+		return told, nil
+	}
+	m, err := n.stored(ctx, id)
+	if err == nil && told != nil && m.TieredIndex < told.TieredIndex {
+		return told, nil
+	}
+	return m, err
+}
+
+func (n *Newest) stored(ctx context.Context, id uint32) (*format.Manifest, error) {
 	name, err := n.name(metadata.ShardID(id))
 	if err != nil {
 		return nil, err

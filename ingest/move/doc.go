@@ -4,34 +4,49 @@
 //
 // # A move
 //
-// It is a two-phase commit whose coordinator is the source's log. The two leaders speak through one
-// row of the metadata (metadata.Move); the state travels in the source's snapshot in the bucket.
+// It is a two-phase commit whose coordinator is the source's log. The source's leader drives it.
 //
-//	row says   who      does
-//	(none)     source   finds partitions that are wanted elsewhere
-//	asked      target   shows that it is there, and tells its term
-//	ready      source   seals; partition.Freeze; seals the rest; stores a snapshot
-//	offered    target   reads that snapshot; partition.Adopt; stores a snapshot
-//	adopted    source   partition.Decide: gives, or keeps
-//	given      target   partition.Conclude: it serves from here on
-//	           source   has the topics' rows name the target; stores a snapshot
-//	placed     target   stores a snapshot
-//	done       source   removes the row once a cut has all of this
-//	kept       target   partition.Conclude: drops its copy; removes the row
+//	before   makes a row (metadata.Move: "asked"); stores a snapshot; seals; greets the target
+//	frozen   partition.Freeze; seals the rest
+//	         offers the parcel:       the target commits partition.Adopt
+//	         partition.Decide: gives, or keeps
+//	         tells the decision:      the target commits partition.Conclude, and serves
+//	         sends all brokers a Notice, by which they send clients there
+//	after    stores a snapshot; "given": the target stores a snapshot; "stored"
+//	         has the topics' rows name the target; partition.Depart; "done"
+//	         removes the row once a cut has all of this
 //
-// Writers wait from the freeze until the rows name the target; readers go on.
+// Writers wait for five commits and one upload, whatever the size of the shards' states, and for a
+// small share of a broker's time (Pace); readers go on. What comes after may take as long as the
+// metadata or the bucket are away: the notice is repeated meanwhile, also by the next leader.
 //
 // # Why nothing is lost
 //
-//   - Decide is the only decision. The target neither serves nor drops its copy without it, and asks
-//     again ("adopted") whatever has become of the row. So one shard at most takes writes.
-//   - Until then the source needs nobody to go on: it keeps the partitions when the store, etcd or the
+//   - Decide is the only decision. The target neither serves nor drops its copy without it, and
+//     inquires if it is not told. So one shard at most takes writes.
+//   - Until then the source needs nobody to go on: it keeps the partitions when the store or the
 //     target take too long, and under a new leader. A move's number is never used again, so that a
 //     copy is only ever given for the freeze that it was made of.
 //   - A shard remembers where each partition went, does not make it anew, and mends a row that
 //     still names it, also after etcd has gone back.
-//   - Both snapshots are in the bucket before the decision, and a partition moves again only after
-//     a cut: so every cut has each partition whole in some shard (partition.Reunite).
+//   - The source's copy stays whole until the target's is in the bucket, and a partition moves again
+//     only after a cut: so every cut has each partition whole in some shard (partition.Reunite).
+//
+// # Messages
+//
+// Numbers are unsigned varints but where a size is given.
+//
+//	question  3 'M', version (1), Kind
+//	            shard that is asked (0: the broker), shard that asks, number of the move
+//	            place of the piece in its parcel, size of the parcel, length of the piece, the piece
+//	            nothing more, or a notice: number of partitions, then for each
+//	         16   topic id
+//	              partition, source, target, epoch base in the source, and in the target
+//	            length of the source's manifest, the manifest (format.AppendManifest)
+//
+//	answer    1 version (1); nothing more if the shard is not led there, or cannot tell
+//	          1 1: yes, 0: no
+//	            the shard's term
 //
 // # Loans
 //

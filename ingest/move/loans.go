@@ -5,19 +5,28 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"time"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 )
 
+// departed lists where the partitions are that have left the shard: in it, if they are back.
+func (m *Mover) departed() (list []metadata.Relocated) {
+	for _, l := range m.moves.Lent() {
+		if l.Heir != 0 {
+			list = append(list, metadata.Relocated{Topic: l.Key.Topic, Partition: l.Key.Partition, To: metadata.ShardID(l.Heir), ToBase: l.EpochBase})
+		}
+	}
+	return list
+}
+
 // forward mends the rows that name this shard for partitions that it has given away, or that
 // have come back with another epoch base than a row from a backup tells.
-func (m *Mover) forward(ctx context.Context) error {
+func (m *Mover) forward(ctx context.Context, moved func() []metadata.Relocated) error {
 	names := map[string]bool{}
-	for _, l := range m.moves.Lent() {
-		if m.misplaced(m.View.TopicByID(l.Key.Topic), l) {
-			names[l.Topic] = true
+	for _, r := range moved() {
+		if t := m.View.TopicByID(r.Topic); m.misplaced(t, r) {
+			names[t.Name] = true
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
@@ -26,9 +35,9 @@ func (m *Mover) forward(ctx context.Context) error {
 			if err := m.Shard.Confirm(ctx); err != nil {
 				return err
 			}
-			for _, l := range m.moves.Lent() {
-				if m.misplaced(t, l) {
-					t.Moved(l.Key.Partition, metadata.ShardID(l.Heir), l.EpochBase)
+			for _, r := range moved() {
+				if m.misplaced(t, r) {
+					t.Moved(r.Partition, r.To, r.ToBase)
 				}
 			}
 			return nil
@@ -40,8 +49,8 @@ func (m *Mover) forward(ctx context.Context) error {
 	return nil
 }
 
-func (m *Mover) misplaced(t *metadata.Topic, l partition.Lent) bool {
-	return l.Heir != 0 && owner(t, l.Key) == m.ID && (l.Heir != uint32(m.ID) || l.EpochBase != t.EpochBase(l.Key.Partition))
+func (m *Mover) misplaced(t *metadata.Topic, r metadata.Relocated) bool {
+	return owner(t, partition.Key{Topic: r.Topic, Partition: r.Partition}) == m.ID && (r.To != m.ID || r.ToBase != t.Stored().EpochBase(r.Partition))
 }
 
 // owner is the shard that a row names for a partition; 0 if it is not that partition's row.
@@ -49,7 +58,7 @@ func owner(t *metadata.Topic, k partition.Key) metadata.ShardID {
 	if t == nil || t.ID != k.Topic {
 		return 0
 	}
-	return t.ShardOf(k.Partition)
+	return t.Stored().ShardOf(k.Partition)
 }
 
 // forgetDeleted drops what has arrived of a topic after the shard had let go of that.
@@ -119,20 +128,4 @@ func (m *Mover) release(ctx context.Context, borrower metadata.ShardID, lent []p
 		}
 	}
 	return nil
-}
-
-// ReleaseEvery calls Release at an interval until ctx ends.
-func (m *Mover) ReleaseEvery(ctx context.Context, interval time.Duration) {
-	tick := time.NewTicker(max(interval, lookEvery))
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		if err := m.Release(ctx); err != nil && ctx.Err() == nil {
-			m.Logger.Debug("letting go of records that were lent, will try again", "error", err)
-		}
-	}
 }

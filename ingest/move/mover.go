@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -18,8 +19,10 @@ const (
 	// frozenMax is how long partitions stay frozen at most before the source keeps them: well
 	// below the 30 s after which clients give a request up.
 	frozenMax = 10 * time.Second
-	// answerMax is how long a source waits for a target to show that it is there.
-	answerMax = 30 * time.Second
+	// answerMax is how long another shard's leader is waited for.
+	answerMax = 5 * time.Second
+	// idleAfter is how long a shard must have taken no records for its moves to need no pause.
+	idleAfter = 10 * time.Second
 	// stepMax bounds what is done while nothing is frozen.
 	stepMax = 5 * time.Minute
 	// restMin and restMax bound the pause after a move that failed; it doubles.
@@ -48,12 +51,32 @@ type View interface {
 	WasDeleted(metadata.TopicID) bool
 }
 
+// Peers are the other shards and brokers. Exchange is one.
+type Peers interface {
+	// Ask returns the Mover.Answer of a shard's leader. After an error it may have been heard or not.
+	Ask(ctx context.Context, to metadata.ShardID, q Question) (Answer, error)
+	// Announce tells all brokers that can be reached.
+	Announce(ctx context.Context, n *Notice)
+}
+
+// Stats count what the shards of a broker have done as sources, since its start.
+type Stats struct {
+	// Given moves have carried Partitions; Failed ones are tried again.
+	Given, Partitions, Failed atomic.Int64
+	// FrozenNanos is how long writers had to wait for all of them.
+	FrozenNanos atomic.Int64
+}
+
 // Options are what a Mover works with.
 type Options struct {
 	ID    metadata.ShardID
 	Shard Shard
 	View  View
 	Store metadata.Store
+	Peers Peers
+	// Pace and Stats are shared by the shards of a broker.
+	Pace  *Pace
+	Stats *Stats
 	// Stored returns a shard's state as its newest snapshot in the bucket has it.
 	Stored func(context.Context, metadata.ShardID) (*partition.Set, error)
 	// Movable tells whether the partitions of a topic can move.
@@ -66,10 +89,14 @@ type Options struct {
 type Mover struct {
 	Options
 	moves partition.Moves
-	// frozen is the move that this leader has frozen at since, and offered; while none is, since is
-	// when it last asked a target.
-	frozen partition.Transfer
-	since  time.Time
+	inbox inbox
+	// notice is that of the last move, while brokers may lack it; served is when its target last
+	// heard of it.
+	notice atomic.Pointer[Notice]
+	served time.Time
+	// batches is how many the shard had taken when it was last seen written to.
+	batches int64
+	written time.Time
 	// last is the target that was asked last: they take turns.
 	last metadata.ShardID
 	// No move begins before restUntil; rest is how long the last pause was.
@@ -79,11 +106,26 @@ type Mover struct {
 
 // New returns a Mover; Run has it work.
 func New(o Options) *Mover {
-	return &Mover{Options: o, moves: partition.MovesOf(o.Shard.State()), since: o.Now()}
+	return &Mover{Options: o, moves: partition.MovesOf(o.Shard.State())}
 }
 
-// Run works until ctx ends, with the term.
-func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription) {
+// Run works until ctx ends, with the term. It calls Release at an interval.
+func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription, release time.Duration) {
+	var beside sync.WaitGroup
+	defer beside.Wait()
+	beside.Go(func() {
+		for sleep.For(ctx, lookEvery) {
+			m.remind(ctx)
+		}
+	})
+	beside.Go(func() {
+		for sleep.For(ctx, max(release, lookEvery)) {
+			if err := m.Release(ctx); err != nil && ctx.Err() == nil {
+				m.Logger.Debug("letting go of records that were lent, will try again", "error", err)
+			}
+		}
+	})
+	rows := m.rows()
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	for unseen := true; ; {
@@ -92,8 +134,10 @@ func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription) {
 		case <-ctx.Done():
 			return
 		case <-changes.C:
-			if unseen = true; changes.Take().Cluster {
-				err = m.Step(ctx)
+			changes.Take()
+			unseen = true
+			if now := m.rows(); now != rows {
+				rows, err = now, m.Step(ctx)
 			}
 		case <-tick.C:
 			if err = m.Step(ctx); err == nil && unseen {
@@ -106,26 +150,44 @@ func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription) {
 	}
 }
 
+// rows is the newest revision of the moves that the shard has a part in.
+func (m *Mover) rows() (revision int64) {
+	for _, row := range m.View.Cluster().Moves {
+		if row.From == m.ID || row.To == m.ID {
+			revision = max(revision, row.Revision)
+		}
+	}
+	return revision
+}
+
 // Step takes the next step of the moves that the shard has a part in. Any step may fail, or be
 // taken again, also by the next leader.
 func (m *Mover) Step(ctx context.Context) error {
-	rows := m.View.Cluster().Moves
-	if err := m.thaw(ctx); err != nil {
-		return err
-	}
-	patience := stepMax
-	if m.frozen.Number != 0 {
-		patience = frozenMax - m.Now().Sub(m.since)
-	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
-	err := m.receive(ctx, rows[m.ID])
-	for _, to := range slices.Sorted(maps.Keys(rows)) {
-		if rows[to].From == m.ID {
-			err = errors.Join(err, m.send(ctx, rows[to]))
-		}
+	if n := m.Shard.State().Stats().Batches; n != m.batches {
+		m.batches, m.written = n, m.Now()
 	}
-	return err
+	var err error
+	out, _ := m.moves.Pending()
+	if out.Number != 0 {
+		err = m.settle(ctx, out)
+	}
+	return errors.Join(err, m.inquire(ctx), m.store(ctx, m.View.Cluster().Moves[m.ID]), m.finish(ctx, out))
+}
+
+// ask asks the shard at the other end of a move.
+func (m *Mover) ask(ctx context.Context, t partition.Transfer, q Question) (Answer, error) {
+	ctx, cancel := context.WithTimeout(ctx, answerMax)
+	defer cancel()
+	q.Transfer = partition.Transfer{Shard: uint32(m.ID), Number: t.Number}
+	return m.Peers.Ask(ctx, metadata.ShardID(t.Shard), q)
+}
+
+// commit commits a command whose result is a truth.
+func (m *Mover) commit(ctx context.Context, command any) (bool, error) {
+	result, err := m.Shard.Commit(ctx, command)
+	return err == nil && result == true, err
 }
 
 // tell writes the next phase of a move.

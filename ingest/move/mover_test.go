@@ -1,9 +1,12 @@
 package move_test
 
 import (
+	"bytes"
+	"errors"
 	"testing"
 	"time"
 
+	"thermocline/ingest/move"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 )
@@ -14,9 +17,7 @@ func wanted(t *testing.T) (w *world, source, target *leader) {
 	t.Cleanup(w.view.Close)
 	w.calm = true
 	w.logs[0].produce(w.shards[1], 0, 0)
-	_, err := metadata.UpdateTopic(ctx, w.meta, "t", func(t *metadata.Topic) error { t.Want(0, 2); return nil })
-	must(err)
-	w.see()
+	w.want("t", 0, 2)
 	return w, w.leaders[0], w.leaders[1]
 }
 
@@ -30,16 +31,91 @@ func TestLenderReplacesADamagedSnapshot(t *testing.T) {
 	}
 }
 
-func TestWritersDoNotWaitForADeadTarget(t *testing.T) {
-	w, source, target := wanted(t)
-	source.work()
-	target.work()
-	if source.work(); w.logs[0].produce(source.m, 0, 0) {
-		t.Fatal("the partition is not frozen")
+// lose has all questions of a kind get lost.
+func (w *world) lose(kind move.Kind) {
+	w.asked = func(q move.Question) error {
+		if q.Kind == kind {
+			return errFault
+		}
+		return nil
 	}
-	w.now = w.now.Add(10 * time.Second)
-	if source.work(); !w.logs[0].produce(source.m, 0, 0) {
-		t.Error("the partition stays frozen")
+}
+
+func TestWritersDoNotWaitForADeadTarget(t *testing.T) {
+	w, source, _ := wanted(t)
+	w.lose(move.Offer)
+	if source.work(); w.kept != 1 || !w.logs[0].produce(source.m, 0, 0) {
+		t.Errorf("%d moves are kept, or the partition stays frozen", w.kept)
+	}
+}
+
+// From the freeze on neither metadata nor snapshots are needed, not by new leaders either.
+func TestMoveIsServedWithoutMetadata(t *testing.T) {
+	w, source, target := wanted(t)
+	w.asked = func(move.Question) error { w.away = true; w.lose(move.Given); return nil }
+	source.work()
+	w.asked = nil
+	w.elect(source.m)
+	w.elect(target.m)
+	w.leaders[0].work()
+	if row := w.view.Topic("t"); row.Shards[0] != 2 || row.Stored().Shards[0] != 1 || !w.logs[0].produce(target.m, 0, 0) {
+		t.Errorf("the target does not serve, or nobody knows: %+v", row)
+	}
+	w.away = false
+	w.settle()
+}
+
+func TestTargetThatHasLostItsCopyGetsAnother(t *testing.T) {
+	w, source, target := wanted(t)
+	before := imageOf(target.set)
+	source.work()
+	must(errors.Join(target.m.set.Restore(bytes.NewReader(before)), target.m.follower.Restore(bytes.NewReader(before))))
+	target.m.index = target.set.Status().Index
+	w.settle()
+}
+
+// A restore to a point in time takes no later segments.
+func TestTargetsSnapshotAheadOfTheSources(t *testing.T) {
+	w, source, target := wanted(t)
+	w.seal(source.m)
+	sets := []*partition.Set{stateOf(1, imageOf(source.set))}
+	w.logs[0].produce(source.m, 0, 0)
+	source.work()
+	partition.Reunite(append(sets, stateOf(2, imageOf(target.set))))
+	if v, ok := sets[0].View(keyOf(0)); !ok || v.LogEnd != 1 {
+		t.Error("the copy with a hole has prevailed")
+	}
+}
+
+func TestParcelOfManyPieces(t *testing.T) {
+	w, source, target := wanted(t)
+	_, err := source.m.apply(&partition.CoordinatorWrite{Records: []partition.CoordinatorRecord{{Key: "k", Value: make([]byte, 3<<20)}}})
+	must(err)
+	w.want(metadata.OffsetsTopic, 0, 2)
+	if source.work(); target.set.Slot(0).Bytes() < 3<<20 {
+		t.Error("the slot has not arrived")
+	}
+}
+
+// A freeze of 200 ms, where they may take a hundredth of the time, is followed by a pause of 19.8 s.
+func TestMovesArePaced(t *testing.T) {
+	w, source, target := wanted(t)
+	source.Pace.Share = func() float64 { return 0.01 }
+	w.asked = func(move.Question) error { w.now = w.now.Add(100 * time.Millisecond); return nil }
+	source.work()
+	w.asked = nil
+	w.want(metadata.OffsetsTopic, 0, 2)
+	for second := range 21 {
+		if w.given != 1 {
+			t.Fatalf("%d moves after %d s", w.given, second)
+		}
+		source.work()
+		target.work()
+		w.makeCut()
+		w.now = w.now.Add(time.Second)
+	}
+	if w.given != 2 {
+		t.Error("the next move has not come")
 	}
 }
 

@@ -58,6 +58,7 @@ func TestPlantedBugs(t *testing.T) {
 		"drop unasked":            {bugs{dropUnasked: true}, "missing|stuck"},
 		"decide by belief":        {bugs{decideByBelief: true}, "missing|stuck"},
 		"presume given":           {bugs{presumeGiven: true}, "forked|sequence"},
+		"depart at once":          {bugs{departAtOnce: true}, "missing"},
 		"same epochs":             {bugs{sameEpochs: true}, "epoch goes back"},
 		"skip confirm":            {bugs{skipConfirm: true}, "leads away"},
 		"adopt unarchived":        {bugs{adoptUnarchived: true}, "missing"},

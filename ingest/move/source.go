@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// topicsMax bounds the topics of one move: their rows are written one by one while writers wait.
-	topicsMax = 32
+	// topicsMax bounds the topics of one move: their rows are written one by one.
+	topicsMax = 1024
 	// partitionBytes and producerBytes are more than each takes in a parcel.
 	partitionBytes, producerBytes = 1 << 10, 160
 	// Before a freeze the shard is sealed until that takes less than sealQuick, sealsMax times at
@@ -25,35 +25,44 @@ const (
 )
 
 // Look compares the shard with the topics' rows: it mends those that name it for partitions that
-// have left, and begins a move if any are wanted elsewhere. again: there is more to do, even if no
+// have left, and makes a move if any are wanted elsewhere. again: there is more to do, even if no
 // row changes. Its work follows the number of topics.
 func (m *Mover) Look(ctx context.Context) (again bool, err error) {
-	if m.frozen.Number != 0 {
+	if out, _ := m.moves.Pending(); out.Number != 0 {
 		return true, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
-	if err := errors.Join(m.forward(ctx), m.forgetDeleted(ctx)); err != nil {
+	if err := errors.Join(m.forward(ctx, m.departed), m.forgetDeleted(ctx)); err != nil {
 		return true, err
 	}
 	targets, err := m.targets(ctx)
 	if len(targets) == 0 || err != nil {
 		return err != nil, err
 	}
-	// A target that is sealing for a move of its own would keep frozen partitions waiting.
 	c, busy := m.View.Cluster(), map[metadata.ShardID]bool{}
 	for _, row := range c.Moves {
-		if busy[row.To] = true; row.Phase != metadata.MoveKept {
-			busy[row.From] = true
-		}
+		busy[row.From], busy[row.To] = true, true
 	}
-	targets = slices.DeleteFunc(targets, func(id metadata.ShardID) bool { return busy[id] || c.Shard(id) == nil })
-	if len(targets) == 0 || busy[m.ID] || !c.KnowMoves() || m.Now().Before(m.restUntil) {
+	targets = slices.DeleteFunc(targets, func(id metadata.ShardID) bool {
+		// A restore looks for the segments of the shards that its cut knows.
+		return busy[id] || c.Shard(id) == nil || m.View.Cuts().Revision < c.Shard(id).Revision
+	})
+	if len(targets) == 0 || busy[m.ID] || !c.KnowMoves() || m.Now().Before(m.restUntil) || !m.Pace.take(m.Now()) {
 		return true, nil
 	}
 	next, _ := slices.BinarySearch(targets, m.last+1)
-	m.last, m.since = targets[next%len(targets)], m.Now()
-	return true, m.tell(ctx, metadata.Move{From: m.ID, To: m.last}, metadata.MoveAsked)
+	m.last = targets[next%len(targets)]
+	frozen, err := m.move(ctx, m.last)
+	m.Stats.FrozenNanos.Add(int64(frozen))
+	if m.Now().Sub(m.written) > idleAfter && m.Shard.State().Stats().Batches == m.batches {
+		frozen = 0
+	}
+	m.Pace.release(m.Now(), frozen)
+	if err != nil && !errors.Is(err, metadata.ErrFenced) {
+		m.fail(m.last, err)
+	}
+	return true, err
 }
 
 // targets lists the shards in which partitions of this one are wanted, ascending. It cancels the
@@ -69,7 +78,7 @@ func (m *Mover) targets(ctx context.Context) ([]metadata.ShardID, error) {
 			continue
 		}
 		for p, to := range t.Wanted {
-			if t.Shards[p] == m.ID {
+			if t.Stored().Shards[p] == m.ID {
 				found[to] = true
 			}
 		}
@@ -77,82 +86,88 @@ func (m *Mover) targets(ctx context.Context) ([]metadata.ShardID, error) {
 	return slices.Sorted(maps.Keys(found)), nil
 }
 
-// send takes the source's next step.
-func (m *Mover) send(ctx context.Context, row metadata.Move) error {
-	named := partition.Transfer{Shard: uint32(row.To), Number: row.Number}
-	switch row.Phase {
-	case metadata.MoveAsked:
-		if m.Now().Sub(m.since) > answerMax {
-			m.fail(row.To, errors.New("that shard does not answer"))
-			return metadata.DeleteMove(ctx, m.Store, row)
-		}
-	case metadata.MoveReady:
-		// A restore looks for the segments of the shards that its cut knows.
-		if target := m.View.Cluster().Shard(row.To); m.frozen.Number != 0 || target != nil && m.View.Cuts().Revision < target.Revision {
-			return nil
-		}
-		if err := m.offer(ctx, row); err != nil {
-			m.fail(row.To, err)
-			return errors.Join(err, m.thaw(ctx), metadata.DeleteMove(ctx, m.Store, row))
-		}
-	case metadata.MoveOffered:
-		if named != m.frozen {
-			return metadata.DeleteMove(ctx, m.Store, row)
-		}
-	case metadata.MoveAdopted:
-		return m.decide(ctx, row, named)
-	case metadata.MoveGiven:
-		if err := m.forward(ctx); err != nil {
-			return err
-		}
-		if err := m.Shard.Archive(ctx); err != nil {
-			return err
-		}
-		return m.tell(ctx, row, metadata.MovePlaced)
-	case metadata.MoveDone:
-		if m.View.Cuts().Revision >= row.Revision {
-			return metadata.DeleteMove(ctx, m.Store, row)
-		}
+// move gives a shard what is wanted there, and tells for how long that was frozen.
+func (m *Mover) move(ctx context.Context, to metadata.ShardID) (frozen time.Duration, err error) {
+	freeze, err := m.prepare(ctx, to)
+	if err != nil {
+		return 0, err
 	}
-	return nil
+	began := m.Now()
+	refusal := m.handOver(ctx, freeze)
+	given := false
+	if out, _ := m.moves.Pending(); out.Number != 0 {
+		given, err = m.resolve(ctx, out, refusal == nil)
+	}
+	if !given {
+		return m.Now().Sub(began), errors.Join(refusal, err)
+	}
+	frozen, m.rest = m.served.Sub(began), 0
+	m.Stats.Given.Add(1)
+	m.Stats.Partitions.Add(int64(len(freeze.Keys)))
+	m.Logger.Info("partitions have moved", "to", to, "partitions", len(freeze.Keys), "frozen", frozen.Round(time.Millisecond))
+	return frozen, nil // a target that has not heard yet is told by the next Step
 }
 
-// offer freezes what is wanted in the target, and brings it into the bucket.
-func (m *Mover) offer(ctx context.Context, row metadata.Move) error {
+// prepare does all that can be done while writers go on.
+func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.Freeze, error) {
+	freeze := m.choose(to) // before the row is made: that shows that a cut has their last moves
+	if len(freeze.Keys) == 0 {
+		return nil, fmt.Errorf("none is wanted there any more, or each has more state than the %d MiB that a move carries", partition.MaxParcel>>20)
+	}
+	if err := metadata.BeginMove(ctx, m.Store, m.ID, to); err != nil {
+		return nil, err
+	}
+	if err := m.Shard.Archive(ctx); err != nil {
+		return nil, err
+	}
 	for range sealsMax {
 		began := m.Now()
 		if err := m.Shard.Seal(ctx); err != nil {
-			return err
+			return nil, err
 		}
 		if m.Now().Sub(began) < sealQuick {
 			break
 		}
 	}
-	freeze := m.choose(row.To)
-	if len(freeze.Keys) == 0 {
-		return fmt.Errorf("none is wanted there any more, or each has more state than the %d MiB that a move carries", partition.MaxParcel>>20)
+	target, err := m.ask(ctx, partition.Transfer{Shard: freeze.To}, Question{Kind: Greet})
+	if err == nil && !target.Yes {
+		err = errors.New("that shard waits for the end of another move")
 	}
-	freeze.EpochStep = int32(int64(m.Shard.State().Status().Term)-int64(row.Term)) + partition.EpochMargin
+	freeze.EpochStep = int32(int64(m.Shard.State().Status().Term)-int64(target.Term)) + partition.EpochMargin
+	return freeze, err
+}
 
-	m.since = m.Now()
+// handOver freezes partitions, and has the target adopt them.
+func (m *Mover) handOver(ctx context.Context, freeze *partition.Freeze) error {
 	ctx, cancel := context.WithTimeout(ctx, frozenMax)
 	defer cancel()
 	number, err := m.Shard.Commit(ctx, freeze)
 	if err != nil {
 		return err
 	}
-	if err := m.Shard.Seal(ctx); err != nil {
-		return err
+	unsealed := func(k partition.Key) bool {
+		v, _ := m.Shard.State().View(k)
+		return v.HotBytes > 0
 	}
-	if err := m.Shard.Archive(ctx); err != nil {
-		return err
+	if slices.ContainsFunc(freeze.Keys, unsealed) {
+		if err := m.Shard.Seal(ctx); err != nil {
+			return err
+		}
 	}
-	row.Number = number.(uint64)
-	if err := m.tell(ctx, row, metadata.MoveOffered); err != nil {
-		return err
+	return m.offer(ctx, partition.Transfer{Shard: freeze.To, Number: number.(uint64)})
+}
+
+// offer sends the target a copy of what is frozen.
+func (m *Mover) offer(ctx context.Context, out partition.Transfer) error {
+	parcel, err := m.moves.Parcel(out)
+	for at := 0; at < len(parcel) && err == nil; at += pieceMax {
+		var a Answer
+		a, err = m.ask(ctx, out, Question{Kind: Offer, At: at, Size: len(parcel), Piece: parcel[at:min(at+pieceMax, len(parcel))]})
+		if err == nil && !a.Yes {
+			err = errors.New("that shard refuses them: its leader's log says why")
+		}
 	}
-	m.frozen = partition.Transfer{Shard: freeze.To, Number: row.Number}
-	return nil
+	return err
 }
 
 // choose picks as many of the partitions that are wanted in a shard as one move carries.
@@ -166,7 +181,7 @@ func (m *Mover) choose(to metadata.ShardID) *partition.Freeze {
 		before := len(f.Keys)
 		for _, p := range slices.Sorted(maps.Keys(t.Wanted)) {
 			k := partition.Key{Topic: t.ID, Partition: p}
-			if t.Wanted[p] != to || t.Shards[p] != m.ID || len(f.Keys) == partition.MaxMoves {
+			if t.Wanted[p] != to || t.Stored().Shards[p] != m.ID || len(f.Keys) == partition.MaxMoves {
 				continue
 			}
 			var slots []uint32
@@ -186,41 +201,9 @@ func (m *Mover) choose(to metadata.ShardID) *partition.Freeze {
 	return f
 }
 
-// decide answers a target that has adopted a move: by the log, whatever this leader believes.
-func (m *Mover) decide(ctx context.Context, row metadata.Move, named partition.Transfer) error {
-	given, err := m.Shard.Commit(ctx, &partition.Decide{Transfer: named, Give: named == m.frozen})
-	if err != nil {
-		return err
-	}
-	if !given.(bool) {
-		return m.tell(ctx, row, metadata.MoveKept)
-	}
-	if named == m.frozen {
-		m.Logger.Info("partitions have moved", "to", row.To, "frozen", m.Now().Sub(m.since).Round(time.Millisecond))
-		m.frozen, m.rest = partition.Transfer{}, 0
-	}
-	return m.tell(ctx, row, metadata.MoveGiven)
-}
-
-// thaw keeps what is frozen, unless this leader has offered it and may still hope for an answer.
-func (m *Mover) thaw(ctx context.Context) error {
-	out, _ := m.moves.Pending()
-	if out.Number != 0 && out == m.frozen {
-		to := metadata.ShardID(out.Shard)
-		if m.View.Cluster().Moves[to].From == m.ID && m.Now().Sub(m.since) < frozenMax {
-			return nil
-		}
-		m.fail(to, fmt.Errorf("that shard has refused them, or not taken them within %v", frozenMax))
-	}
-	if m.frozen = (partition.Transfer{}); out.Number == 0 {
-		return nil
-	}
-	_, err := m.Shard.Commit(ctx, &partition.Decide{Transfer: out})
-	return err
-}
-
 // fail puts the next move off: each try keeps writers waiting.
 func (m *Mover) fail(to metadata.ShardID, why error) {
+	m.Stats.Failed.Add(1)
 	m.rest = min(max(2*m.rest, restMin), restMax)
 	m.restUntil = m.Now().Add(m.rest)
 	m.Logger.Warn("partitions that are to move stay for now", "to", to, "again in", m.rest, "error", why)

@@ -3,72 +3,97 @@ package move
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 )
 
-// receive takes the target's next step; row is zero if there is none.
-func (m *Mover) receive(ctx context.Context, row metadata.Move) error {
-	named := partition.Transfer{Shard: uint32(row.From), Number: row.Number}
-	if _, in := m.moves.Pending(); in.Number != 0 {
-		given := row.Phase == metadata.MoveGiven || row.Phase == metadata.MovePlaced
-		switch {
-		case in == named && row.Phase == metadata.MoveAdopted:
-			return nil
-		case in != named || !given && row.Phase != metadata.MoveKept:
-			return m.inquire(ctx, in, row.Revision)
-		}
-		if _, err := m.Shard.Commit(ctx, &partition.Conclude{Transfer: in, Given: given}); err != nil {
-			return err
-		}
+// Answer answers another shard's leader. Any goroutine may call it, beside Step. Questions may
+// come late, or twice: whatever counts is answered by the log.
+func (m *Mover) Answer(ctx context.Context, q Question) (a Answer, err error) {
+	switch q.Kind {
+	case Greet:
+		err = m.Shard.Confirm(ctx)
+		_, in := m.moves.Pending()
+		a.Yes = in.Number == 0
+	case Offer:
+		a.Yes, err = m.adopt(ctx, &q)
+	case Given, Kept:
+		a.Yes, err = m.commit(ctx, &partition.Conclude{Transfer: q.Transfer, Given: q.Kind == Given})
+	case Inquire:
+		a.Yes, err = m.verdict(ctx, q.Transfer)
+	default:
+		err = errMalformed
 	}
-	switch row.Phase {
-	case metadata.MoveAsked:
-		row.Term = m.Shard.State().Status().Term
-		return m.tell(ctx, row, metadata.MoveReady)
-	case metadata.MoveOffered:
-		if err := m.adopt(ctx, named); err != nil {
-			m.Logger.Warn("partitions of another shard are not taken, and stay there", "from", row.From, "error", err)
-			return errors.Join(err, metadata.DeleteMove(ctx, m.Store, row))
-		}
-		return m.inquire(ctx, named, row.Revision)
-	case metadata.MovePlaced:
-		if err := m.Shard.Archive(ctx); err != nil {
-			return err
-		}
-		return m.tell(ctx, row, metadata.MoveDone)
-	case metadata.MoveKept:
-		return metadata.DeleteMove(ctx, m.Store, row)
-	}
-	return nil
+	a.Term = m.Shard.State().Status().Term
+	return a, err
 }
 
-// adopt takes a copy of what a source has frozen, out of its snapshot.
-func (m *Mover) adopt(ctx context.Context, from partition.Transfer) error {
-	ctx, cancel := context.WithTimeout(ctx, frozenMax)
-	defer cancel()
-	source, err := m.Stored(ctx, metadata.ShardID(from.Shard))
-	if err != nil {
-		return err
+// adopt takes a piece of what a source has frozen, and with the last one a copy of it all.
+// False: the shard refuses it.
+func (m *Mover) adopt(ctx context.Context, q *Question) (bool, error) {
+	parcel, err := m.inbox.add(q)
+	if parcel == nil {
+		return true, err
 	}
-	parcel, err := partition.MovesOf(source).Parcel(partition.Transfer{Shard: uint32(m.ID), Number: from.Number})
-	if err != nil {
-		return err
+	_, err = m.Shard.Commit(ctx, &partition.Adopt{Transfer: q.Transfer, Parcel: parcel})
+	if errors.Is(err, partition.ErrPartitionExists) || errors.Is(err, partition.ErrCoordinatorFull) {
+		m.Logger.Warn("partitions of another shard are not taken", "from", q.Shard, "error", err)
+		return false, nil
 	}
-	_, err = m.Shard.Commit(ctx, &partition.Adopt{Transfer: from, Parcel: parcel})
+	return true, err
+}
+
+// inbox puts one parcel together. A first piece drops what was there.
+type inbox struct {
+	mu     sync.Mutex
+	of     partition.Transfer
+	pieces []byte
+}
+
+// add returns the parcel once it is whole.
+func (b *inbox) add(q *Question) (parcel []byte, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if q.At == 0 {
+		b.of, b.pieces = q.Transfer, nil
+	}
+	if q.Transfer != b.of || q.At != len(b.pieces) || q.Size > partition.MaxParcel {
+		return nil, fmt.Errorf("expected byte %d of move %v, found byte %d of %d of move %v", len(b.pieces), b.of, q.At, q.Size, q.Transfer)
+	}
+	if b.pieces = append(b.pieces, q.Piece...); len(b.pieces) >= q.Size {
+		parcel, b.pieces = b.pieces, nil
+	}
+	return parcel, nil
+}
+
+// inquire asks for the decision about a copy that is here, in case that the source's word got lost.
+func (m *Mover) inquire(ctx context.Context) error {
+	_, in := m.moves.Pending()
+	if in.Number == 0 {
+		return nil
+	}
+	a, err := m.ask(ctx, in, Question{Kind: Inquire})
+	if err == nil {
+		_, err = m.Shard.Commit(ctx, &partition.Conclude{Transfer: in, Given: a.Yes})
+	}
 	return err
 }
 
-// inquire asks the source for its decision about the copy that is here, in the place of the row of
-// that revision. The copy is safe by then, in the shard's logs and in the bucket.
-func (m *Mover) inquire(ctx context.Context, in partition.Transfer, revision int64) error {
-	// This changes nothing. An Adopt whose answer was lost may be applied, and not acknowledged yet.
-	if _, err := m.Shard.Commit(ctx, &partition.Conclude{}); err != nil {
+// store brings what was given to the shard into the bucket, when the row asks for that.
+func (m *Mover) store(ctx context.Context, row metadata.Move) error {
+	if row.Phase != metadata.MoveGiven {
+		return nil
+	}
+	// The source has said so before. This shows that the state here is not a deposed leader's.
+	has, err := m.commit(ctx, &partition.Conclude{Transfer: partition.Transfer{Shard: uint32(row.From), Number: row.Number}, Given: true})
+	if !has {
 		return err
 	}
 	if err := m.Shard.Archive(ctx); err != nil {
 		return err
 	}
-	return m.tell(ctx, metadata.Move{From: metadata.ShardID(in.Shard), To: m.ID, Number: in.Number, Revision: revision}, metadata.MoveAdopted)
+	return m.tell(ctx, row, metadata.MoveStored)
 }

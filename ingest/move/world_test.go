@@ -43,9 +43,10 @@ type bugs struct {
 	dropUnasked     bool // its new leader drops the copy
 	decideByBelief  bool // the source answers what its leader wanted, not what the log says
 	presumeGiven    bool // it says "given" of any move that is over
+	departAtOnce    bool // the source drops its copy with the decision
 	sameEpochs      bool
 	skipConfirm     bool // a deposed leader mends rows
-	adoptUnarchived bool // the target asks before its copy is in the bucket
+	adoptUnarchived bool // the target says "stored" before its copy is in the bucket
 	releaseAll      bool // a lender lets go of all at once
 }
 
@@ -81,6 +82,11 @@ type world struct {
 	wentBack bool
 	cut      cut
 	deleted  metadata.TopicID // as Movers are told
+	// echoes deliver messages again. asked, if set, sees each question first, and may lose it.
+	echoes []func()
+	asked  func(move.Question) error
+	// away: neither metadata nor bucket take anything.
+	away bool
 	clients
 	given, kept, restores int
 }
@@ -227,6 +233,7 @@ func (w *world) lead(m *member) *leader {
 	l := &leader{w: w, m: m, set: m.set.Set, at: max(0, len(w.past)-1-w.rng.IntN(8))}
 	l.Mover = move.New(move.Options{
 		ID: metadata.ShardID(m.id), Shard: l, View: l, Store: rows{w.meta, w}, Now: func() time.Time { return w.now }, Logger: quiet,
+		Peers: l, Pace: &move.Pace{}, Stats: &move.Stats{},
 		Movable: func(*metadata.Topic) bool { return true },
 		Stored: func(_ context.Context, id metadata.ShardID) (s *partition.Set, err error) {
 			if w.shards[id].stored == nil {
@@ -294,9 +301,12 @@ func (l *leader) commit(command any) (any, error) {
 			return true, nil
 		}
 		given, err := l.m.apply(c)
-		if c.Transfer == out && given == true {
+		if b.departAtOnce {
+			defer l.m.apply(&partition.Depart{Transfer: c.Transfer})
+		}
+		if c.Give && given == true {
 			l.w.given++
-		} else if c.Transfer == out {
+		} else if c.Transfer == out && given == false {
 			l.w.kept++
 		}
 		return given == true && (c.Give || !b.decideByBelief), err
@@ -316,12 +326,41 @@ func (l *leader) Seal(context.Context) error {
 }
 
 func (l *leader) Archive(context.Context) error {
+	if l.w.away {
+		return errFault
+	}
 	return l.led(func() error {
-		if _, in := partition.MovesOf(l.set).Pending(); in.Number == 0 || !l.w.bugs.adoptUnarchived {
+		if l.Cluster().Moves[l.ID].Phase != metadata.MoveGiven || !l.w.bugs.adoptUnarchived {
 			l.m.stored = imageOf(l.set)
 		}
 		return nil
 	})
+}
+
+// Ask reaches the shard's leader, or one that was. The question may come once more, much later.
+func (l *leader) Ask(_ context.Context, to metadata.ShardID, q move.Question) (a move.Answer, err error) {
+	w := l.w
+	if w.asked != nil {
+		if err := w.asked(q); err != nil {
+			return a, err
+		}
+	}
+	w.echoes = append(w.echoes, func() { _, _ = w.leaders[to-1].Answer(ctx, q) })
+	err = w.risky(func() error {
+		other := w.leaders[w.rng.IntN(len(w.leaders))]
+		if other.ID != to || w.calm || w.rng.IntN(4) > 0 {
+			other = w.leaders[to-1]
+		}
+		a, err = other.Answer(ctx, q)
+		return err
+	})
+	return a, err
+}
+
+func (l *leader) Announce(_ context.Context, n *move.Notice) {
+	tell := func() { l.w.view.Anticipate(n.Partitions); l.w.see() }
+	l.w.echoes = append(l.w.echoes, tell)
+	_ = l.w.risky(func() error { tell(); return nil })
 }
 
 func (l *leader) Cluster() *metadata.Cluster          { return l.w.past[l.at].cluster }
@@ -360,6 +399,9 @@ type rows struct {
 }
 
 func (r rows) Commit(ctx context.Context, t metadata.Txn) (revision int64, err error) {
+	if r.w.away {
+		return 0, errFault
+	}
 	err = r.w.risky(func() error {
 		revision, err = r.Store.Commit(ctx, t)
 		r.w.see()
@@ -391,6 +433,12 @@ func (w *world) goBack() {
 	w.backup = now.Rows
 }
 
+func (w *world) want(topic string, p int32, in metadata.ShardID) {
+	_, err := metadata.UpdateTopic(ctx, w.meta, topic, func(t *metadata.Topic) error { t.Want(p, in); return nil })
+	must(err)
+	w.see()
+}
+
 // event has one thing happen.
 func (w *world) event() {
 	w.depth++
@@ -403,12 +451,7 @@ func (w *world) event() {
 	case n < 450:
 		w.leaders[w.rng.IntN(len(w.leaders))].work()
 	case n < 480:
-		_, err := metadata.UpdateTopic(ctx, w.meta, w.view.Topics()[w.rng.IntN(2)].Name, func(t *metadata.Topic) error {
-			t.Want(p, metadata.ShardID(m.id))
-			return nil
-		})
-		must(err)
-		w.see()
+		w.want(w.view.Topics()[w.rng.IntN(2)].Name, p, metadata.ShardID(m.id))
 	case n < 495:
 		w.elect(m)
 	case n < 505:
@@ -423,6 +466,8 @@ func (w *world) event() {
 		w.checkRestore()
 	case n == 574:
 		w.goBack()
+	case n < 600 && len(w.echoes) > 0:
+		w.echoes[w.rng.IntN(len(w.echoes))]()
 	case n < 680:
 		w.commitOffset(m, p)
 	default:

@@ -55,7 +55,7 @@ func (s *Set) applyMoves(c *MoveLogStarts) (moved int) {
 	for i := range c.Starts {
 		m := &c.Starts[i]
 		p := s.applied.parts.byRef[m.Ref]
-		if p == nil || p.state.standing == leaving || m.Offset < p.state.logStart || m.Offset > p.state.logEnd || m.Offset <= p.state.cold.from {
+		if p == nil || p.state.standing.frozen() || m.Offset < p.state.logStart || m.Offset > p.state.logEnd || m.Offset <= p.state.cold.from {
 			continue
 		}
 		all := m.Offset >= p.state.tieredEnd

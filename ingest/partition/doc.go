@@ -48,6 +48,7 @@
 //	18 decide         target v, number v, give u8
 //	19 conclude       source v, number v, given u8
 //	20 forget topic   topic id 16 B
+//	21 depart         target v, number v
 //
 // Within bodies: v is an unsigned varint, z a zigzag varint, s a length (v) and
 // that many bytes. A config is a count (v) and that many pairs of s, by key
@@ -80,7 +81,7 @@
 //	                    epoch base z, log start z, tiered end z, log end z, cold bytes z,
 //	                    epochs count v: epoch z, first offset z
 //	                    from version 6 on: standing v (0 settled, 1 leaving, 2 arriving,
-//	                      3 departed), shard that it has departed to v, loans count v:
+//	                      3 given, 4 departed), shard that it has departed to v, loans count v:
 //	                      shard v, number there v, end z, tiered index v
 //	                    producers count v, by id: id z, last time z, epoch z,
 //	                      batches u8 (0 to 5; from version 5 on + 8 if any sequence may
@@ -135,10 +136,11 @@
 //
 // # Moves
 //
-// Partitions and slots go to another shard by four commands, which package ingest/move proposes.
-// In the source Freeze ends their changes, and Decide gives them away or keeps them; in the target
-// Adopt takes a copy that nobody sees, and Conclude shows or drops it. Producers and open
-// transactions go along; records do not. Of a partition that was given away its number and its
+// Partitions and slots go to another shard by five commands, which package ingest/move proposes.
+// In the source Freeze ends their changes, Decide gives them away or keeps them, and Depart drops
+// what was given; in the target Adopt takes a copy that nobody sees, and Conclude shows or drops it.
+// Producers and open transactions go along; records do not.
+// Of a partition that was given away its number and its
 // bounds stay, so that the directory keeps its objects, and it is never made anew here.
 //
 // # What deletion gives up, and when

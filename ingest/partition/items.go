@@ -34,6 +34,7 @@ const (
 	itemDecide
 	itemConclude
 	itemForget
+	itemDepart
 	itemKinds // one more than the last
 )
 
@@ -212,7 +213,7 @@ func decodeCommand(it item) (cmd any, err error) {
 		c.Name = d.string(maxName, "topic name")
 		c.Config = d.config()
 		cmd = c
-	case itemFreeze, itemAdopt, itemDecide, itemConclude, itemForget:
+	case itemFreeze, itemAdopt, itemDecide, itemConclude, itemForget, itemDepart:
 		cmd = d.moveCommand(it.kind)
 	case itemDelete:
 		cmd = &DeletePartition{}

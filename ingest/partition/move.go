@@ -45,11 +45,15 @@ type (
 		Transfer
 		Give bool
 	}
-	// Conclude carries out in the target what the source has decided. Result: nil.
+	// Conclude carries out in the target what the source has decided. Result: bool, whether
+	// the move has ever been adopted.
 	Conclude struct {
 		Transfer
 		Given bool
 	}
+	// Depart drops the source's copy of what it has given, but for what it lends. Until then
+	// a restore can take that copy, and no other move leaves the shard. Result: nil.
+	Depart struct{ Transfer }
 	// ForgetTopic drops all that the shard has of a deleted topic, also what is moving or
 	// lent. Result: nil.
 	ForgetTopic struct{ Topic metadata.TopicID }
@@ -69,8 +73,12 @@ const (
 	settled  standing = iota
 	leaving           // frozen: it is read, and not changed
 	arriving          // adopted: it is neither
-	departed          // given away: of a partition, what it has in the store is still kept
+	given             // decided: it is neither, and still whole
+	departed          // gone: of a partition, what it has in the store is still kept
 )
+
+// frozen tells what is on its way out, and must stay as its parcel has it.
+func (s standing) frozen() bool { return s == leaving || s == given }
 
 // moves is what a shard remembers of moves. Its maps are replaced, never changed: images share them.
 type moves struct {
@@ -98,7 +106,7 @@ type moveCommand interface {
 func (c *Freeze) apply(s *Set) (any, error) {
 	a := &s.applied
 	if a.moves.out != (Transfer{}) {
-		return nil, fmt.Errorf("freeze: move %d is not decided: %w", a.moves.out.Number, ErrMoving)
+		return nil, fmt.Errorf("freeze: move %d is not over: %w", a.moves.out.Number, ErrMoving)
 	}
 	for _, k := range c.Keys {
 		if p := a.parts.byKey[k]; p == nil || p.state.standing != settled || len(p.state.loans) >= MaxLoans {
@@ -123,23 +131,39 @@ func (c *Freeze) apply(s *Set) (any, error) {
 
 func (c *Decide) apply(s *Set) (any, error) {
 	a := &s.applied
-	if c.Transfer != a.moves.out {
-		return a.moves.gave[c.Shard] == c.Number, nil
+	if gave := a.moves.gave[c.Shard] == c.Number; gave || c.Transfer != a.moves.out {
+		return gave, nil
 	}
-	frozen := a.parts.standing(leaving)
-	give := c.Give && !slices.ContainsFunc(frozen, func(p *part) bool { return p.state.tail.rows > 0 })
+	frozen, next := a.parts.standing(leaving), settled
+	if c.Give && !slices.ContainsFunc(frozen, func(p *part) bool { return p.state.tail.rows > 0 }) {
+		next, a.moves.gave = given, noted(a.moves.gave, c.Transfer)
+	} else {
+		a.moves.out, a.moves.epochStep = Transfer{}, 0
+	}
 	for _, p := range frozen {
-		if s.changes.touch(p); give {
-			a.lend(p, c.Shard, stepped(p.state.epochBase, int64(a.moves.epochStep)))
-		} else {
-			p.own(a.parts.gen).standing = settled
-		}
+		s.changes.touch(p)
+		p.own(a.parts.gen).standing = next
 	}
-	if a.slots.resolve(leaving, !give); give {
-		a.moves.gave = noted(a.moves.gave, c.Transfer)
+	a.slots.turn(leaving, next)
+	return next == given, nil
+}
+
+func (c *Depart) apply(s *Set) (any, error) {
+	a := &s.applied
+	if c.Transfer != a.moves.out || a.moves.gave[c.Shard] != c.Number {
+		return nil, nil
 	}
+	for _, p := range a.parts.standing(given) {
+		a.lend(p, c.Shard, a.baseInTarget(p))
+	}
+	a.slots.turn(given, departed)
 	a.moves.out, a.moves.epochStep = Transfer{}, 0
-	return give, nil
+	return nil, nil
+}
+
+// baseInTarget is the epoch base that a frozen partition gets.
+func (a *applied) baseInTarget(p *part) int32 {
+	return stepped(p.state.epochBase, int64(a.moves.epochStep))
 }
 
 // stepped is an epoch base in another shard. It is never 0, which rows do not tell from none.
@@ -225,7 +249,7 @@ func (a *applied) graft(p *part) {
 func (c *Conclude) apply(s *Set) (any, error) {
 	a := &s.applied
 	if c.Transfer != a.moves.in {
-		return nil, nil
+		return c.Number <= a.moves.took[c.Shard], nil
 	}
 	for _, p := range a.parts.standing(arriving) {
 		if s.changes.touch(p); c.Given {
@@ -234,9 +258,13 @@ func (c *Conclude) apply(s *Set) (any, error) {
 			a.remove(p)
 		}
 	}
-	a.slots.resolve(arriving, c.Given)
+	if c.Given {
+		a.slots.turn(arriving, settled)
+	} else {
+		a.slots.turn(arriving, departed)
+	}
 	a.moves.in = Transfer{}
-	return nil, nil
+	return true, nil
 }
 
 func (c *ForgetTopic) apply(s *Set) (any, error) {
@@ -268,7 +296,7 @@ func (a *applied) frozen(it *item) bool {
 		return false
 	}
 	p := a.parts.byRef[it.ref]
-	return p != nil && p.state.standing == leaving
+	return p != nil && p.state.standing.frozen()
 }
 
 // writable says why a slot takes no writes.
@@ -288,15 +316,11 @@ func (l *slots) stand(slot uint32, now standing) {
 	l.set(slot, st)
 }
 
-// resolve ends the move of the slots that are leaving, or arriving.
-func (l *slots) resolve(moving standing, stay bool) {
+// turn gives all slots of one standing another.
+func (l *slots) turn(from, to standing) {
 	for slot, st := range l.byNumber {
-		switch {
-		case st.standing != moving:
-		case stay:
-			l.stand(slot, settled)
-		default:
-			l.stand(slot, departed)
+		if st.standing == from {
+			l.stand(slot, to)
 		}
 	}
 }
@@ -307,11 +331,25 @@ type Moves struct{ s *Set }
 // MovesOf returns them.
 func MovesOf(s *Set) Moves { return Moves{s} }
 
-// Pending returns the move that is frozen here, and the one that is adopted and not concluded.
+// Pending returns the move that is frozen here, given or not, and the one that is adopted and not concluded.
 func (m Moves) Pending() (out, in Transfer) {
 	m.s.mu.RLock()
 	defer m.s.mu.RUnlock()
 	return m.s.applied.moves.out, m.s.applied.moves.in
+}
+
+// Given lists the partitions that are given, and have not departed.
+func (m Moves) Given() (list []metadata.Relocated) {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	a := &m.s.applied
+	for _, p := range a.parts.standing(given) {
+		list = append(list, metadata.Relocated{
+			Topic: p.state.key.Topic, Partition: p.state.key.Partition, From: metadata.ShardID(a.ids.shard), To: metadata.ShardID(a.moves.out.Shard),
+			FromBase: p.state.epochBase, ToBase: a.baseInTarget(p),
+		})
+	}
+	return list
 }
 
 // Count rises with each move that is frozen or adopted here.
@@ -368,7 +406,7 @@ type Lent struct {
 	// The offsets [LogStart, End) are kept for it.
 	LogStart, End int64
 	// Heir is the shard that it went to, with EpochBase: this one, if it is back. It is 0 for
-	// all but its last stay, and while it is arriving again.
+	// all but its last stay, and while it is arriving or given again.
 	Heir      uint32
 	EpochBase int32
 }
@@ -385,7 +423,7 @@ func (m Moves) Lent() (list []Lent) {
 			case i < len(stays)-1:
 			case back == nil:
 				l.Heir, l.EpochBase = st.heir, st.epochBase
-			case back.state.standing != arriving:
+			case back.state.standing <= leaving:
 				l.Heir, l.EpochBase = m.s.opt.Shard, back.state.epochBase
 			}
 			list = append(list, l)

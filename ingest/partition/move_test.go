@@ -42,6 +42,7 @@ func TestImageOfMoves(t *testing.T) {
 		adopt := &Adopt{Transfer{source.s.opt.Shard, 1}, parcel}
 		target.must(adopt)
 		source.must(&Decide{Transfer{target.s.opt.Shard, 1}, true})
+		source.must(&Depart{Transfer{target.s.opt.Shard, 1}})
 		return adopt
 	}
 	first := offer(a, b, 0)

@@ -24,15 +24,15 @@ func (m Moves) Parcel(t Transfer) ([]byte, error) {
 	empty := newApplied(a.ids.shard)
 	im := empty.freeze()
 	im.nextRef, im.moves.used = a.parts.nextRef, true
-	for _, p := range a.parts.standing(leaving) {
+	for _, p := range a.parts.where(func(p *part) bool { return p.state.standing.frozen() }) {
 		st := *p.state
 		if st.tail.rows > 0 {
 			return nil, fmt.Errorf("partition %d of %q has records that are not in the store: %w", st.key.Partition, p.topic.cur.name, ErrInvalidCommand)
 		}
-		st.loans, st.epochBase = a.loansOf(p), stepped(st.epochBase, int64(a.moves.epochStep))
+		st.loans, st.epochBase = a.loansOf(p), a.baseInTarget(p)
 		im.states = append(im.states, frozen{&st, p.topic.cur})
 	}
-	im.slots = slices.DeleteFunc(a.slots.freeze(), func(s frozenSlot) bool { return s.standing != leaving })
+	im.slots = slices.DeleteFunc(a.slots.freeze(), func(s frozenSlot) bool { return !s.standing.frozen() })
 	var b bytes.Buffer
 	err := im.Encode(&b)
 	return b.Bytes(), err
@@ -106,6 +106,8 @@ func (c *Conclude) append(b []byte) ([]byte, itemKind) {
 	return appendTruth(c.appendTo(b), c.Given), itemConclude
 }
 
+func (c *Depart) append(b []byte) ([]byte, itemKind) { return c.appendTo(b), itemDepart }
+
 func (c *ForgetTopic) append(b []byte) ([]byte, itemKind) {
 	return append(b, c.Topic[:]...), itemForget
 }
@@ -124,6 +126,8 @@ func (d *decoder) moveCommand(kind itemKind) moveCommand {
 		return &Decide{d.transfer(), d.upTo(1, "decision") == 1}
 	case itemConclude:
 		return &Conclude{d.transfer(), d.upTo(1, "decision") == 1}
+	case itemDepart:
+		return &Depart{d.transfer()}
 	case itemForget:
 		return &ForgetTopic{d.topicID()}
 	}

@@ -13,7 +13,7 @@ func (s *Set) View(k Key) (View, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	p := s.applied.parts.byKey[k]
-	if p == nil || p.state.standing == arriving {
+	if p == nil || p.state.standing > leaving {
 		return View{}, false
 	}
 	st := p.state

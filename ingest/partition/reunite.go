@@ -41,7 +41,7 @@ func Reunite(sets []*Set) {
 	// Lower is better. Of two that were adopted, one may have been kept by its source.
 	claim := func(a *applied, is standing) int {
 		if source := shards[a.moves.in.Shard]; is == arriving && (source == nil || source.moves.gave[a.ids.shard] != a.moves.in.Number) {
-			return int(arriving) + 1
+			return int(departed)
 		}
 		return int(is)
 	}
@@ -49,14 +49,18 @@ func Reunite(sets []*Set) {
 		living := slices.DeleteFunc(slices.Clone(all), func(c copyOf) bool { return c.state.standing == departed })
 		if len(living) > 0 {
 			slices.MinFunc(living, func(x, y copyOf) int {
-				return cmp.Or(cmp.Compare(y.state.logEnd, x.state.logEnd), claim(x.in, x.state.standing)-claim(y.in, y.state.standing))
+				return cmp.Or(cmp.Compare(x.hole(shards), y.hole(shards)), cmp.Compare(y.state.logEnd, x.state.logEnd), claim(x.in, x.state.standing)-claim(y.in, y.state.standing))
 			}).prevail(all)
 		}
 	}
 	owners := map[uint32]*applied{}
 	for _, s := range sets {
 		for slot, st := range s.applied.slots.byNumber {
-			if o := owners[slot]; st.standing != departed && (o == nil || claim(&s.applied, st.standing) < claim(o, o.slots.byNumber[slot].standing)) {
+			better := func(o *applied) bool {
+				theirs := o.slots.byNumber[slot]
+				return cmp.Or(cmp.Compare(theirs.number, st.number), claim(&s.applied, st.standing)-claim(o, theirs.standing)) < 0
+			}
+			if o := owners[slot]; st.standing != departed && (o == nil || better(o)) {
 				owners[slot] = &s.applied
 			}
 		}
@@ -72,6 +76,17 @@ func Reunite(sets []*Set) {
 		}
 		a.moves = moves{used: a.moves.used}
 	}
+}
+
+// hole counts the offsets that c borrows and its lenders lack: a restore to a point in time may
+// have a move's source from before the freeze, and its target from after it.
+func (c copyOf) hole(shards map[uint32]*applied) (offsets int64) {
+	for _, l := range c.state.loans {
+		if lender := shards[l.Shard]; lender != nil && lender.parts.byRef[l.Ref] != nil {
+			offsets += max(l.End-lender.parts.byRef[l.Ref].state.logEnd, 0)
+		}
+	}
+	return offsets
 }
 
 // prevail makes c the partition. Other copies lend it their records, or go.

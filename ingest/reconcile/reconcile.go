@@ -192,7 +192,7 @@ func (r *reconciler) topics() []*metadata.Topic {
 func (r *reconciler) topicCommands(ctx context.Context, t *metadata.Topic) ([]any, error) {
 	var out []any
 	here := false
-	for i, s := range t.Shards {
+	for i, s := range t.Stored().Shards {
 		if s != r.Shard {
 			continue
 		}

@@ -7,6 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -22,6 +26,7 @@ import (
 	"thermocline/localstack/faults/members"
 	"thermocline/localstack/faults/transactions"
 	"thermocline/localstack/processes"
+	"thermocline/localstack/s3"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 )
@@ -32,22 +37,9 @@ import (
 func TestFromThreeToSixBrokers(t *testing.T) {
 	c, ctx := cluster(t, map[string]string{"store.url": "", "tiering.segment.ms": "3s", "broker.replace.after": "15s", "group.initial.rebalance.delay.ms": "0"})
 	b := startBusy(t, ctx, c)
-	for range 3 {
-		must(t, c.AddBroker())
-	}
-	must(t, c.WaitReady(ctx))
-	operate(t, ctx, c, "cluster", "plan")
-	b.await("shards are added", func(r *controller.Report) bool { return len(r.Shards) == 12 })
-	began := b.written.Now()
-	b.await("all brokers have the same", func(r *controller.Report) bool {
-		return len(r.Moving) == 0 && !slices.ContainsFunc(r.Brokers, func(x controller.BrokerReport) bool {
-			return x.Replicas != 6 || x.Leads != 2 || x.Partitions != 4 || x.Slots != 8
-		})
-	})
-	ops, now := b.written.Ops(), b.written.Now()
-	t.Logf("balanced in %v; produce p99 before %v, meanwhile %v", now-began, p99(ops, began/2, began), p99(ops, began, now))
+	b.grow(c)
 	operate(t, ctx, c, "cluster", "status")
-	operate(t, ctx, c, "broker", "drain", "5")
+	b.measure("a broker is drained", func() { operate(t, ctx, c, "broker", "drain", "5") })
 	if errs := b.member.Errors(); len(errs) > 0 {
 		t.Errorf("the consumer saw errors: %v", errs)
 	}
@@ -61,14 +53,36 @@ func TestFromThreeToSixBrokers(t *testing.T) {
 	b.check(c)
 }
 
+// TestGrowingBesideADistantStore: each request to the store takes 50 ms more.
+func TestGrowingBesideADistantStore(t *testing.T) {
+	store, err := s3.Start(context.Background(), s3.Config{Dir: t.TempDir(), Addr: "127.0.0.1:0", AccessKey: "distant", SecretKey: "distant-secret", Bucket: "distant"})
+	must(t, err)
+	t.Cleanup(func() { _ = store.Close() })
+	near, err := url.Parse(store.Endpoint())
+	must(t, err)
+	proxy := httputil.NewSingleHostReverseProxy(near)
+	distant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		<-time.After(50 * time.Millisecond)
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(distant.Close)
+	c, ctx := cluster(t, map[string]string{"store.url": "", "group.initial.rebalance.delay.ms": "0"}, func(o *processes.Options) {
+		o.StoreURL = "s3://distant/cluster?region=us-east-1&endpoint=" + distant.URL
+		o.Env = []string{"AWS_ACCESS_KEY_ID=distant", "AWS_SECRET_ACCESS_KEY=distant-secret"}
+	})
+	b := startBusy(t, ctx, c)
+	b.grow(c)
+	b.check(c)
+}
+
 // TestMovesWhileBrokersDie: partitions and coordinator slots are reassigned at random, and a broker is
 // killed in the middle of each round.
 func TestMovesWhileBrokersDie(t *testing.T) {
-	c, ctx := cluster(t, map[string]string{"tiering.segment.ms": "1s", "group.initial.rebalance.delay.ms": "0"})
+	c, ctx := cluster(t, map[string]string{"tiering.segment.ms": "1s", "cluster.balance.pause.ms.per.minute": "60000", "group.initial.rebalance.delay.ms": "0"})
 	b, seed := startBusy(t, ctx, c), rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for _, phase := range []metadata.MovePhase{metadata.MoveOffered, metadata.MoveAdopted, metadata.MoveGiven} {
+	for _, phase := range []metadata.MovePhase{metadata.MoveAsked, metadata.MoveGiven, metadata.MoveStored} {
 		report, err := clustercmd.Ask(ctx, b.client)
 		must(t, err)
 		var to []int32
@@ -139,15 +153,14 @@ func startBusy(t *testing.T, ctx context.Context, c *processes.Cluster) *busy {
 	return b
 }
 
-// produce writes to each partition ten times a second, with the client's default settings.
+// produce writes to each partition ten times a second, with the client's default settings. Its
+// records come evenly, so that no short freeze falls between them.
 func (b *busy) produce(ctx context.Context) {
-	tick := time.NewTicker(100 * time.Millisecond)
+	tick := time.NewTicker(100 * time.Millisecond / partitions)
 	defer tick.Stop()
 	for seq := int32(0); ctx.Err() == nil; seq++ {
 		id, p := history.ID{Seq: seq}, seq%partitions
-		if p == 0 {
-			<-tick.C
-		}
+		<-tick.C
 		op, _ := b.written.Call(id, p)
 		b.client.Produce(b.ctx, &kgo.Record{Topic: "plain", Partition: p, Value: history.Value(id, 200)}, func(r *kgo.Record, err error) {
 			b.written.Return(op, history.Fate(err), r.Offset, err)
@@ -198,14 +211,39 @@ func operate(t *testing.T, ctx context.Context, c *processes.Cluster, args ...st
 	must(t, err)
 }
 
-// p99 is that of the time to an acknowledgement, of the calls between two times.
-func p99(ops []history.Op, from, to time.Duration) time.Duration {
+// measure logs the times to an acknowledgement of the records that are produced during something.
+func (b *busy) measure(what string, during func()) {
+	from := b.written.Now()
+	during()
+	to := b.written.Now()
+	must(b.t, progress(b.ctx, b.written, partitions, 5)) // the last ones have their answers
 	took := []time.Duration{0}
-	for _, o := range ops {
+	for _, o := range b.written.Ops() {
 		if o.Outcome == history.Acked && o.Call >= from && o.Call < to {
-			took = append(took, o.Return-o.Call)
+			took = append(took, (o.Return - o.Call).Round(100*time.Microsecond))
 		}
 	}
 	slices.Sort(took)
-	return took[len(took)*99/100]
+	n := len(took) - 1
+	b.t.Logf("%s: %v, %d records; p50 %v, p99 %v, p99.9 %v, max %v", what, (to - from).Round(time.Second), n, took[n/2], took[n*99/100], took[n*999/1000], took[n])
+}
+
+// grow starts three more brokers, and waits until all have the same.
+func (b *busy) grow(c *processes.Cluster) {
+	b.measure("three brokers", func() { must(b.t, progress(b.ctx, b.written, partitions, 100)) })
+	b.measure("from the fourth one's start to the last move", func() {
+		for range 3 {
+			must(b.t, c.AddBroker())
+		}
+		must(b.t, c.WaitReady(b.ctx))
+		operate(b.t, b.ctx, c, "cluster", "plan")
+		b.await("shards are added", func(r *controller.Report) bool { return len(r.Shards) == 12 })
+		b.measure("from the first new shard on", func() {
+			b.await("all brokers have the same", func(r *controller.Report) bool {
+				return len(r.Moving) == 0 && !slices.ContainsFunc(r.Brokers, func(x controller.BrokerReport) bool {
+					return x.Replicas != 6 || x.Leads != 2 || x.Partitions != 4 || x.Slots != 8
+				})
+			})
+		})
+	})
 }

@@ -21,7 +21,7 @@ type Relocation struct {
 // shards, and then the numbers of all partitions, as Place would have. Moves that are wanted
 // already count as done. Pinned shards neither give nor take.
 func Spread(shards []*metadata.Shard, topics []*metadata.Topic, movable func(*metadata.Topic) bool) (moves []Relocation) {
-	s := spreader{at: map[metadata.BrokerID][]metadata.ShardID{}, total: map[metadata.ShardID]int{}}
+	s := spreader{at: map[metadata.BrokerID][]metadata.ShardID{}, total: map[metadata.ShardID]int{}, routes: map[metadata.ShardID][]route{}}
 	for _, row := range unpinned(shards) {
 		s.at[row.Home] = append(s.at[row.Home], row.ID)
 	}
@@ -36,6 +36,10 @@ func Spread(shards []*metadata.Shard, topics []*metadata.Topic, movable func(*me
 			s.total[placed[i][p]]++
 		}
 	}
+	for _, row := range unpinned(shards) {
+		s.mean += float64(s.total[row.ID])
+	}
+	s.mean /= float64(len(unpinned(shards)))
 	for _, totals := range []bool{false, true} {
 		for i, t := range topics {
 			if movable(t) {
@@ -63,6 +67,15 @@ type spreader struct {
 	brokers []metadata.BrokerID
 	at      map[metadata.BrokerID][]metadata.ShardID
 	total   map[metadata.ShardID]int
+	mean    float64 // of total
+	// routes are where each shard sends partitions so far. They are used again where that is as
+	// good: all that takes one route is one move, and moves are paced.
+	routes map[metadata.ShardID][]route
+}
+
+type route struct {
+	to   metadata.ShardID
+	home metadata.BrokerID
 }
 
 // even changes the shards of one topic's partitions until no broker has two more than
@@ -91,6 +104,15 @@ func (s *spreader) even(placed []metadata.ShardID, totals bool) {
 			return
 		}
 		from, to := slices.MaxFunc(s.at[most], byShard), slices.MinFunc(s.at[least], byShard)
+		if i := slices.IndexFunc(s.routes[from], func(r route) bool {
+			more, _ := gaps(r.home, least)
+			_, gain := gaps(most, r.home)
+			return r.to == to || more == 0 && gain >= 2 && len(in[r.to]) <= len(in[to]) && float64(s.total[r.to]+1) <= s.mean
+		}); i >= 0 {
+			to = s.routes[from][i].to
+		} else {
+			s.routes[from] = append(s.routes[from], route{to, least})
+		}
 		p := in[from][0]
 		placed[p], in[from], in[to] = to, in[from][1:], append(in[to], p)
 		s.total[from]--

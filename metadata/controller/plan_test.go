@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -93,6 +94,35 @@ func TestNewBrokersGetTheirShares(t *testing.T) {
 	}
 	if got := fmt.Sprint(slices.Compact(shares[1:]), len(moves)); got != "[{6 2 2 4}] 12" {
 		t.Errorf("expected the same for all brokers, by 12 moves, found %s", got)
+	}
+}
+
+// Each pair of shards between which partitions go costs a freeze and a pause.
+func TestSpreadTakesFewRoutes(t *testing.T) {
+	for _, n := range [][2]int{{3, 6}, {30, 40}, {30, 60}} {
+		_, shards := Plan(grown(t, brokers(n[1]), n[0]), Goal{Even: true, ShardsPerBroker: 2})
+		rng, topics, all := rand.New(rand.NewPCG(1, 0)), make([]*metadata.Topic, 500), 0
+		has := map[metadata.BrokerID]int{}
+		for i := range topics {
+			topics[i] = &metadata.Topic{}
+			for range []int{1, 3, 6, 12, 12, 50}[rng.IntN(6)] {
+				s := shards[all%(2*n[0])]
+				topics[i].Shards, all = append(topics[i].Shards, s.ID), all+1
+				has[s.Home]++
+			}
+		}
+		routes := map[[2]metadata.ShardID]bool{}
+		for _, m := range Spread(shards, topics, func(*metadata.Topic) bool { return true }) {
+			from := m.Topic.Shards[m.Partition]
+			routes[[2]metadata.ShardID{from, m.To}] = true
+			has[shards[from-1].Home]--
+			has[shards[m.To-1].Home]++
+		}
+		counts := slices.Sorted(maps.Values(has))
+		t.Logf("from %d to %d brokers: %d routes, %d to %d partitions", n[0], n[1], len(routes), counts[0], counts[n[1]-1])
+		if len(routes) > 25*n[0] || counts[n[1]-1]-counts[0] > 1 {
+			t.Error("expected 25 routes from a broker at most, and equal shares")
+		}
 	}
 }
 

@@ -74,7 +74,7 @@ func Moving(c *metadata.Cluster, topics []*metadata.Topic) []Flow {
 	var wanted []Relocation
 	for _, t := range topics {
 		for p, to := range t.Wanted {
-			wanted = append(wanted, Relocation{t, p, to})
+			wanted = append(wanted, Relocation{t.Stored(), p, to})
 		}
 	}
 	return flows(wanted, c.Moves)

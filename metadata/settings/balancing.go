@@ -6,11 +6,13 @@ const (
 	Drained        = "cluster.drained.brokers"
 	BalanceEnable  = "cluster.balance.enable"
 	BalanceRequest = "cluster.balance.request"
+	BalancePause   = "cluster.balance.pause.ms.per.minute"
 )
 
 var ofBalancing = atRunTime(
 	long(ReplaceAfter, "600000", 0, "How long a broker may be away before its replicas are made anew on others, if there are others: milliseconds, in a file also 10m. 0: for ever. Not one of Kafka's."),
 	list(Drained, "", "The node.id of brokers that are to have no replicas: thermocline broker drain sets it. Not one of Kafka's."),
 	truth(BalanceEnable, "true", "Give new brokers shards, partitions and coordinator slots, and balance leaders by load, without being asked. Not one of Kafka's."),
+	long(BalancePause, "300", 1, "For how many milliseconds of a minute a broker's producers may have to wait for partitions that move. Up to 600 their p99 does not show it; 60000 balances as fast as can be. Not one of Kafka's."),
 	text(BalanceRequest, "", "Each new value has the cluster balanced once: thermocline cluster balance sets it. Not one of Kafka's."),
 )
