@@ -59,7 +59,7 @@ func (g *gate) pass(ctx context.Context) error {
 	select {
 	case <-way:
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -77,7 +77,7 @@ func (g *gate) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
-	closed, cancel := context.WithCancel(context.Background())
+	closed, cancel := context.WithCancelCause(context.Background())
 	c := &gatedConn{Conn: nc, gate: g, closed: closed, cancel: cancel}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -89,7 +89,7 @@ type gatedConn struct {
 	net.Conn
 	gate   *gate
 	closed context.Context
-	cancel context.CancelFunc
+	cancel context.CancelCauseFunc
 }
 
 // Read implements net.Conn: what has come stays unread while the gate is shut.
@@ -111,7 +111,7 @@ func (c *gatedConn) Write(b []byte) (int, error) {
 
 // Close implements net.Conn.
 func (c *gatedConn) Close() error {
-	c.cancel()
+	c.cancel(net.ErrClosed) // franz-go takes context.Canceled for the order to leave its group
 	c.gate.mu.Lock()
 	delete(c.gate.conns, c)
 	c.gate.mu.Unlock()

@@ -3,6 +3,7 @@ package members
 import (
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"syscall"
 	"testing"
@@ -44,6 +45,23 @@ func TestDialToASilentHostEnds(t *testing.T) {
 	g.cut()
 	if !os.IsTimeout(err) {
 		t.Errorf("expected a time-out, found %v", err)
+	}
+}
+
+// The client closes its connections to a broker that is no longer listed, and must go on with another.
+func TestClosedConnectionIsWorthARetry(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer l.Close()
+	g := newGate()
+	conn, err := g.dial(t.Context(), "tcp", l.Addr().String())
+	must(t, err)
+	g.shut()
+	must(t, conn.Close())
+	for _, use := range []func([]byte) (int, error){conn.Read, conn.Write} {
+		if _, err := use([]byte{0}); !kgo.IsRetryableBrokerErr(err) {
+			t.Errorf("found %v", err)
+		}
 	}
 }
 
