@@ -385,3 +385,50 @@ func TestSegmentsLeaveNothingInTheMetadata(t *testing.T) {
 		t.Errorf("%d commits for %d segments", n, segments)
 	}
 }
+
+// A transaction's records are an hour older than its marker.
+func TestMarkersAreNotFoundByTime(t *testing.T) {
+	w := newWard(t, 1)
+	cl, at := w.client(kgo.TransactionalID("late")), time.Now().Add(-time.Hour)
+	defer cl.Close()
+	w.must(cl.BeginTransaction())
+	w.must(cl.ProduceSync(w.ctx, &kgo.Record{Topic: "old", Timestamp: at}).FirstErr())
+	w.must(cl.EndTransaction(w.ctx, kgo.TryCommit))
+	look := func() error {
+		for asked, want := range map[int64]int64{-1: 2, -3: 0, at.UnixMilli(): 0, at.UnixMilli() + 1: -1} { // the end; the highest time
+			req := kmsg.NewPtrListOffsetsRequest()
+			req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: "old", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{CurrentLeaderEpoch: -1, Timestamp: asked}}}}
+			resp, err := req.RequestWith(w.ctx, cl)
+			w.must(err)
+			if p := resp.Topics[0].Partitions[0]; p.ErrorCode != 0 || p.Offset != want {
+				return fmt.Errorf("time %d: expected offset %d, found %d, error %d", asked, want, p.Offset, p.ErrorCode)
+			}
+		}
+		return nil
+	}
+	until(t, look) // the marker follows the answer
+	until(t, look)
+	sealer, _ := w.brokers[0].sealing.Sealer(w.brokers[0].view.Topic("old").Shards[0])
+	w.must(sealer.Roll(w.ctx))
+	until(t, look)
+}
+
+// A consumer that may not be reset takes one record at a time out of the store, and loses its leader.
+func TestColdConsumerOutlivesItsLeader(t *testing.T) {
+	w := newWard(t, 3, "tiering.segment.ms", "100ms")
+	w.write(5)
+	w.tiered()
+	cl := w.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"t": {0: kgo.NewOffset().At(0)}}),
+		kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.FetchMaxPartitionBytes(1))
+	defer cl.Close()
+	for i, want := range w.values {
+		got := cl.PollRecords(w.ctx, 1)
+		if w.must(got.Err()); string(got.Records()[0].Value) != want {
+			t.Fatalf("expected %s, found %s", want, got.Records()[0].Value)
+		}
+		if leader, _, err := cl.PartitionLeader("t", 0); i == 1 {
+			w.must(err)
+			w.stop(int(leader) - 1)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package insync
 
 import (
+	"context"
 	"errors"
 	"math"
 	"os"
@@ -9,7 +10,9 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
+	"thermocline/wal/shard"
 )
 
 func expect(t *testing.T, what string, found, want error) {
@@ -70,4 +73,28 @@ func TestRecordFormat(t *testing.T) {
 		}
 		golden[bit/8] ^= 1 << (bit % 8)
 	}
+}
+
+// unconditional is a store that has lapsed: it overwrites what is to be created only.
+type unconditional struct{ object.Store }
+
+func (u unconditional) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	o.IfAbsent = false
+	return u.Store.Put(ctx, key, body, o)
+}
+
+func TestFencesHoldWithoutConditions(t *testing.T) {
+	ctx, l := t.Context(), Ledger{Store: unconditional{memory.New(memory.Options{})}, Cluster: "c", Shard: 1}
+	write := func(term, number uint64, want error) {
+		t.Helper()
+		if err := l.Write(ctx, Record{Name: Name{term, number}, Members: []metadata.ReplicaID{2, 3}}); !errors.Is(err, want) {
+			t.Errorf("record %d of term %d: expected %v, found %v", number, term, want, err)
+		}
+	}
+	write(3, 1, nil)
+	write(2, 1, ErrFenced)
+	if err := l.Claim(ctx, shard.FirstTerm(1), 1, time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	write(3, 2, ErrRebuilt)
 }
