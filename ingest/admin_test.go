@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 )
 
@@ -232,6 +233,9 @@ func TestDescribeProducers(t *testing.T) {
 		return ask[*kmsg.DescribeProducersResponse](w, req).Topics[0].Partitions[0]
 	}
 	produceIdempotent(t, s, "t")
+	if out := c.replicas[1].command(&partition.BeginTransaction{Key: keyOf(topicOf(t, s, "t")), ProducerID: 77, Number: 1}); out.Err != nil {
+		t.Fatal(out.Err) // this one writes nothing, and is not listed
+	}
 	if got := describe("t", 0); got.ErrorCode != 0 || len(got.ActiveProducers) != 1 || got.ActiveProducers[0].LastSequence != 0 || got.ActiveProducers[0].CurrentTxnStartOffset != -1 {
 		t.Errorf("found %+v", got)
 	}
