@@ -4,7 +4,6 @@ package differential
 
 import (
 	"cmp"
-	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -29,7 +28,7 @@ func TestDifferentialWithACLs(t *testing.T) {
 		t.Fatal(err)
 	}
 	open := seed%3 == 0
-	r := newRun(t, fmt.Sprintf("a%d-", seed), startKafka(t, Guard{port, open}), startThermocline(t, Guard{port + 1, open}))
+	r := newRun(t, prefixFor('a', seed), startKafka(t, Guard{port, open}), startThermocline(t, Guard{port + 1, open}))
 	addUsers(t, r.kafka)
 	addUsers(t, r.thermocline)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -102,7 +102,7 @@ const (
 func TestDifferential(t *testing.T) {
 	seed, steps := number(t, "SEED", uint64(time.Now().UnixNano()%1_000_000)), number(t, "STEPS", 2000)
 	t.Logf("DIFFERENTIAL_SEED=%d DIFFERENTIAL_STEPS=%d", seed, steps)
-	r := newRun(t, fmt.Sprintf("d%d-", seed), startKafka(t, Guard{}), startThermocline(t, Guard{}))
+	r := newRun(t, prefixFor('d', seed), startKafka(t, Guard{}), startThermocline(t, Guard{}))
 	r.play(steps, func(n uint64) { r.step(NewStep(seed, n, &r.world), n) })
 }
 
@@ -136,6 +136,26 @@ func (r *run) play(steps uint64, step func(n uint64)) {
 		}
 		step(n)
 	}
+}
+
+// prefixFor begins a run's names, with the first letter from one on under which no two groups share
+// a partition of Kafka's __consumer_offsets. Kafka's transactions know groups by that partition
+// alone, and take offsets for a group that was never added if its neighbour was.
+func prefixFor(letter rune, seed uint64) string {
+	const kafkaPartitions = 50
+	prefix, taken := fmt.Sprintf("%c%d-", letter, seed), map[int32]bool{}
+	for _, name := range append([]string{"nobody"}, groupNames...) {
+		var hash int32 // Java's of a string
+		for _, c := range prefix + name {
+			hash = 31*hash + c
+		}
+		p := max(hash, -hash) % kafkaPartitions
+		if taken[p] {
+			return prefixFor(letter+1, seed)
+		}
+		taken[p] = true
+	}
+	return prefix
 }
 
 func newRun(t *testing.T, prefix string, kafka, thermocline *Side) *run {

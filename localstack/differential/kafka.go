@@ -15,7 +15,7 @@ var sameSettings = map[string]string{
 	"group.initial.rebalance.delay.ms":      "0",
 	"group.consumer.assignment.interval.ms": "0",
 	"group.consumer.session.timeout.ms":     "1800000",
-	"offsets.retention.check.interval.ms":   "86400000",
+	"offsets.retention.check.interval.ms":   "8640000000", // here each group has its turn somewhere within it
 	"group.consumer.max.session.timeout.ms": "1800000",
 }
 

@@ -41,7 +41,7 @@ func (r *run) note(s *Side, n uint64, req kmsg.Request, resp kmsg.Response) {
 		}
 	case *kmsg.LeaveGroupResponse:
 		asked := req.(*kmsg.LeaveGroupRequest)
-		if resp.ErrorCode == 0 {
+		if resp.ErrorCode == 0 && asked.Version < 3 { // later ones name members in their list alone
 			r.unseat(s, asked.Group, unknownMember, asked.MemberID)
 		}
 		for _, m := range resp.Members {
