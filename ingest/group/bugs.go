@@ -20,3 +20,10 @@ type Bugs struct {
 	ForgetEnded         bool // a transaction that has ended takes offsets
 	CommitByEnd         bool // the offset counts whose transaction ended last
 }
+
+// Plant is New with bugs, for simulators in other packages.
+func Plant(o Options, t Topics, bugs Bugs) *Coordinator {
+	c := New(o, t)
+	c.bugs = bugs
+	return c
+}

@@ -42,8 +42,8 @@ func (mo *model) covered(index uint64) bool {
 		return true
 	}
 	for k, l := range mo.logs {
-		for i := len(l.batches) - 1; i >= 0 && l.batches[i].index > tiered; i-- {
-			if b := &l.batches[i]; b.index <= index && b.last >= mo.starts[k] {
+		for b := range l.between(mo.shard, tiered+1, index) {
+			if b.last >= mo.starts[k] {
 				return false
 			}
 		}
@@ -72,6 +72,7 @@ func (w *world) checkAck(r *replica, k partition.Key, id uint64, base int64) {
 	if b == nil || b.first != base || b.id != id {
 		w.violate("acked-is-there", "shard %d %v: node %d acknowledges batch %d at offset %d, where the committed log has %+v", r.shard, k.Partition, r.node.index, id, base, short(b))
 	}
+	mo, l.acked = w.model[b.shard], max(l.acked, b.last+1) // a repeated one may be of a former shard
 	mo.checkHeld(b.index, b.term, "an acknowledged record")
 	if n := len(mo.acked); n == 0 || mo.acked[n-1].index != b.index {
 		mo.acked = append(mo.acked, ackedIndex{b.index, b.term})

@@ -67,7 +67,7 @@ func (w *world) pump(r *replica) {
 func expected(err error) bool {
 	for _, e := range []error{
 		shard.ErrNotLeader, shard.ErrNotReady, shard.ErrDropped, shard.ErrUnknownFate,
-		shard.ErrLogFull, shard.ErrStopped, shard.ErrBusy,
+		shard.ErrLogFull, shard.ErrStopped, shard.ErrBusy, partition.ErrMoving,
 	} {
 		if errors.Is(err, e) {
 			return true
@@ -95,6 +95,7 @@ func (w *world) startClients() {
 			w.keys[s] = append(w.keys[s], k)
 			w.create(s, k)
 		}
+		w.keys[s] = append(w.keys[s], w.moves.visitors(s)...)
 		for i := range producersPerShard {
 			c := &producer{
 				w: w, shard: s, pid: int64(s*100 + i + 1), key: w.keys[s][i%partitions],
@@ -134,7 +135,7 @@ func (w *world) leaderOf(s int) *replica {
 func (w *world) create(s int, k partition.Key) {
 	again := func() { w.after(w.between(100, 300), func() { w.create(s, k) }) }
 	w.command(s, &partition.CreatePartition{Key: k, Name: fmt.Sprintf("t%d", s), Config: map[string]string{"retention.ms": "1"}}, func(_ any, err error) {
-		if err != nil && !errors.Is(err, partition.ErrPartitionExists) {
+		if err != nil && !errors.Is(err, partition.ErrPartitionExists) && !errors.Is(err, partition.ErrMoving) {
 			again()
 		}
 	})
@@ -256,7 +257,7 @@ func (c *producer) make() *outgoing {
 // send makes one attempt at a batch.
 func (c *producer) send(o *outgoing) {
 	w := c.w
-	r := w.leaderOf(c.shard)
+	r := w.leaderOf(w.moves.route(c.key))
 	c.sent++
 	attempt := c.sent
 	if o.attempt != 0 {
@@ -384,9 +385,9 @@ func (w *world) fetch(s int) {
 	if !n.up {
 		return
 	}
-	r := n.reps[s]
+	r := n.reps[w.moves.route(k)]
 	v, ok := r.set.View(k)
-	l := w.model[s].logs[k]
+	l := w.model[r.shard].logs[k]
 	if !ok || l == nil || r.core.Failed() != nil {
 		return
 	}
@@ -408,37 +409,34 @@ func (w *world) fetch(s int) {
 	switch {
 	case got == nil && why == readAgain:
 	case got == nil:
-		w.violate("no-hole", "node %d shard %d %v: fetch of offset %d (start %d, tiered end %d, high watermark %d): %s", n.index, s, k.Partition, off, v.LogStart, v.TieredEnd, v.HW, why)
+		w.violate("no-hole", "node %d shard %d %v: fetch of offset %d (start %d, tiered end %d, high watermark %d): %s", n.index, r.shard, k.Partition, off, v.LogStart, v.TieredEnd, v.HW, why)
 	case want == nil || !bytes.Equal(got, want.bytes):
-		w.violate("fetch-is-committed", "node %d shard %d %v: fetch of offset %d gives what is not committed", n.index, s, k.Partition, off)
+		w.violate("fetch-is-committed", "node %d shard %d %v: fetch of offset %d gives what is not committed", n.index, r.shard, k.Partition, off)
 	}
 }
 
-// told is the highest that clients were told, by the leader's term.
+// told is the highest that clients were told, by the leader's epoch.
 type told struct {
-	term uint64
-	hw   int64
+	epoch int32
+	hw    int64
 }
 
 // checkTold: the end of the log that a leader tells never falls, for a client
-// that does not go back to a leader of a lower term.
+// that does not go back to a leader of a lower epoch.
 func (w *world) checkTold(r *replica, k partition.Key, v *partition.View) {
 	mo := w.model[r.shard]
 	lead := r.core.Leadership()
 	if lead.Leader != r.node.id() || !v.LatestKnown {
 		return
 	}
-	if mo.toldBy == nil {
-		mo.toldBy = map[partition.Key]told{}
-	}
-	t := mo.toldBy[k]
-	if lead.Term < t.term {
+	t, epoch := mo.toldBy[k], v.Epoch+int32(lead.Term-r.set.Status().Term) // its own entry may be unapplied
+	if epoch < t.epoch {
 		return
 	}
 	if v.HW < t.hw && mo.logs[k] != nil && mo.logs[k].made <= r.core.Applied() {
-		w.violate("client-hw-monotone", "shard %d %v: the leader of term %d tells a high watermark of %d, after %d in term %d", r.shard, k.Partition, lead.Term, v.HW, t.hw, t.term)
+		w.violate("client-hw-monotone", "shard %d %v: the leader of epoch %d tells a high watermark of %d, after %d in epoch %d", r.shard, k.Partition, epoch, v.HW, t.hw, t.epoch)
 	}
-	mo.toldBy[k] = told{lead.Term, v.HW}
+	mo.toldBy[k] = told{epoch, v.HW}
 }
 
 // latest asks for the end of the log with a confirmation of leadership.
@@ -449,15 +447,14 @@ func (w *world) latest(s int) {
 		return
 	}
 	mo := w.model[s]
-	k := w.keys[s][w.rng.IntN(partitions)]
+	keys := append(w.moves.visitors(s), w.keys[s][:partitions]...)
+	k := keys[w.rng.IntN(len(keys))]
 	var before int64
 	if l := mo.logs[k]; l != nil && len(mo.acked) > 0 {
-		last := mo.acked[len(mo.acked)-1].index
-		for i := len(l.batches) - 1; i >= 0; i-- {
-			if l.batches[i].index <= last {
-				before = l.batches[i].last + 1
-				break
-			}
+		before = l.acked
+		for b := range l.between(s, 0, mo.acked[len(mo.acked)-1].index) {
+			before = max(before, b.last+1)
+			break
 		}
 	}
 	gen := r.node.gen
@@ -466,7 +463,7 @@ func (w *world) latest(s int) {
 			return
 		}
 		w.counts.Latest++
-		if v, ok := r.set.View(k); !ok && before > 0 || ok && v.HW < before {
+		if v, ok := r.set.View(k); !ok && before > 0 && !w.moves.carries(k) || ok && v.HW < before {
 			w.violate("read-is-linear", "node %d shard %d %v: latest is %d, acknowledged before the request was %d", r.node.index, s, k.Partition, v.HW, before)
 		}
 	})
@@ -539,7 +536,7 @@ func (w *world) deleteRecords(s int) {
 	if offset >= 0 {
 		offset /= 2 // most of it stays
 	}
-	w.command(s, &partition.DeleteRecords{Key: k, Offset: offset}, func(any, error) {})
+	w.command(w.moves.route(k), &partition.DeleteRecords{Key: k, Offset: offset}, func(any, error) {})
 }
 
 // commitRun commits a directory run over the loose segments.

@@ -81,7 +81,7 @@ func (x *transactions) learnBatch(l *partLog, b *modelBatch, raw batch.Batch) {
 	}
 }
 
-// decided: a transaction has ended in a partition.
+// decided: a transaction has ended in a partition or a group.
 func (x *transactions) decided(in *written) {
 	t, f := in.of, abortedFate
 	if in.commit {
@@ -89,7 +89,7 @@ func (x *transactions) decided(in *written) {
 	}
 	switch {
 	case t.fate != undecided && t.fate != f:
-		x.w.violate("all-or-nothing", "a transaction of producer %d is committed in one partition and aborted in another", t.by.n)
+		x.w.violate("all-or-nothing", "a transaction of producer %d is committed in one place and aborted in another", t.by.n)
 	case in.commit && !t.commit:
 		x.w.violate("commit-is-asked-for", "a transaction of producer %d is committed, which nobody asked for", t.by.n)
 	case in.commit && t.late:
@@ -160,13 +160,13 @@ func (x *transactions) readCommitted(r *replica, k partition.Key, v *partition.V
 // and in what the replica knows.
 func (x *transactions) aborted(r *replica, k partition.Key, v *partition.View, from, to int64) ([]format.AbortedTransaction, bool) {
 	out, open := v.Aborted(from, to), false
-	for _, key := range x.w.segments(r, v) {
-		o := x.w.store.objects[key]
+	for _, s := range x.w.segments(r, v) {
+		o := x.w.store.objects[s.key]
 		if o == nil {
 			return nil, false // readCold says whether it may be
 		}
 		batches := o.parts[k]
-		if o.refs[k] != v.Ref || len(batches) == 0 || batches[len(batches)-1].LastOffset() < from {
+		if o.refs[k] != s.ref || len(batches) == 0 || batches[len(batches)-1].LastOffset() < from {
 			continue
 		}
 		if batches[0].BaseOffset() >= to && !open {
@@ -199,7 +199,7 @@ func (x *transactions) calm() {
 // ended.
 func (x *transactions) settled() bool {
 	for _, c := range x.living {
-		if c.t != nil || c.gone {
+		if c.t != nil || c.gone || !x.inputs[c.index].settled() {
 			return false
 		}
 	}
@@ -252,6 +252,8 @@ func (x *transactions) finish() {
 func (x *transactions) stuck(b *strings.Builder) {
 	for _, c := range x.living {
 		fmt.Fprintf(b, "\n%s, producer %d: id %d epoch %d, v2 %v, commits %d, waits %d ms, gone %v", c.name(), c.n, c.id, c.epoch, c.v2, c.commits, c.waits-x.w.now, c.gone)
+		in := x.inputs[c.index]
+		fmt.Fprintf(b, "\n  %s: stable at %d of %d, pending %v", in.name, in.stable, in.newest(), in.pending)
 		if t := c.t; t != nil {
 			fmt.Fprintf(b, "\n  transaction: joined %v ending %v commit %v fate %d", t.joined, t.ending, t.commit, t.fate)
 			for _, p := range t.batches {

@@ -19,7 +19,14 @@
 // slot of each shard): markers travel to the partitions of all shards, and producers commit,
 // abort, fall silent and are replaced while they go on. No transaction may be torn, lost or
 // doubled, or hold readers up in the end, and readers of committed records, who apply the
-// lists of aborted transactions as clients do, see just these (committed.go).
+// lists of aborted transactions as clients do, see just these (committed.go). Transactions
+// also commit offsets of groups (group.Coordinator), which must share their fate (offsets.go).
+//
+// With Options.Moves each leader runs a move.Mover, as a coroutine (tasks.go), and partitions and
+// slots go back and forth beneath all of the above but survivors and the deletion of objects.
+// Questions between leaders are lost, late and doubled, views lag, etcd goes away, and leaders
+// are hit as they commit a step (moves.go). Restores in the middle of a move, and a third shard,
+// are in the tests of ingest/move.
 //
 // With Options.InSync leaders keep in-sync sets, and at every moment each replica that the
 // record in force names must hold all that is acknowledged (insync.go); with

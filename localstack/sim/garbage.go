@@ -66,7 +66,7 @@ func (w *world) commitGarbage(s int, r *replica) {
 		return
 	}
 	w.store.names++
-	name := format.Name{Kind: format.KindRun, Shard: uint32(s), Number: uint64(w.store.names)}
+	name := format.Name{Kind: format.KindRun, Shard: shardID(s), Number: uint64(w.store.names)}
 	c.Run.Key, c.Garbage = name.Key()+"+", []format.Name{name}
 	w.command(s, c, func(_ any, err error) {
 		if _, collected := w.model[s].clean.waits[name]; err == nil && !collected {

@@ -95,12 +95,26 @@ var hunts = []hunt{
 	{"compact.DropNewest", func(o *Options) { o.tune = living; o.Compact.DropNewest = true }, "newest-stays", 1},
 	{"reckless.UpToHW", func(o *Options) { o.tune = living; o.Reckless.UpToHW = true }, "no-hole", 1},
 
-	{"txn.EndBeforeWritten", func(o *Options) { o.Transactions = true; o.Txn.EndBeforeWritten = true }, "all-or-nothing", 20},
+	{"txn.EndBeforeWritten", func(o *Options) { o.Transactions = true; o.Txn.EndBeforeWritten = true }, "all-or-nothing", 39},
 	{"txn.NoFencing", func(o *Options) { o.Transactions = true; o.Txn.NoFencing = true }, "fenced-stays-out", 55},
-	{"txn.ForgetAdditions", func(o *Options) { o.Transactions = true; o.Txn.ForgetAdditions = true }, "all-or-nothing", 50},
-	{"txn.ReplyBeforeWritten", func(o *Options) { o.Transactions = true; o.Txn.ReplyBeforeWritten = true }, "told-is-committed", 5},
+	{"txn.ForgetAdditions", func(o *Options) { o.Transactions = true; o.Txn.ForgetAdditions = true }, "all-or-nothing", 56},
+	{"txn.ReplyBeforeWritten", func(o *Options) { o.Transactions = true; o.Txn.ReplyBeforeWritten = true }, "told-is-committed", 51},
+	{"group.ForgetPending", func(o *Options) { o.Transactions, o.Group.ForgetPending = true, true }, "offsets-follow", 1},
+	{"group.ReplyBeforeWritten", func(o *Options) { o.Transactions, o.Group.ReplyBeforeWritten = true, true }, "offsets-follow", 23},
+	{"group.StableWhilePending", func(o *Options) { o.Transactions, o.Group.StableWhilePending = true, true }, "offsets-follow", 8},
+	{"group.CommitAborted", func(o *Options) { o.Transactions, o.Group.CommitAborted = true, true }, "all-or-nothing", 1},
+	{"group.ForgetEnded", func(o *Options) { o.Transactions, o.Group.ForgetEnded = true, true }, "offsets-follow", 8},
 	{"LoseAborted", func(o *Options) { o.Transactions = true; o.LoseAborted = true }, "committed-only", 1},
 	{"partition.StableIsHW", func(o *Options) { o.Transactions = true; o.Partition.StableIsHW = true }, "stable-is-decided", 1},
+
+	{"rash.AdoptAtLocalSync", func(o *Options) { o.Moves, o.Rash.AdoptAtLocalSync = true, true }, "copy-stays", 1},
+	{"rash.TellUncommitted", func(o *Options) { o.Moves, o.Rash.TellUncommitted = true, true }, "one-owner", 1},
+	{"rash.ServeUndecided", func(o *Options) { o.Moves, o.Rash.ServeUndecided = true, true }, "one-owner", 1},
+	{"rash.DropUnasked", func(o *Options) { o.Moves, o.Rash.DropUnasked = true, true }, "copy-stays", 1},
+	{"rash.SameEpochs", func(o *Options) { o.Moves, o.Rash.SameEpochs = true, true }, "epochs-rise", 1},
+	{"rash.ReleaseAll", func(o *Options) { o.Moves, o.Rash.ReleaseAll = true, true }, "loans-stay", 1},
+	{"partition.WriteWhileFrozen", func(o *Options) { o.Moves, o.Partition.WriteWhileFrozen = true, true }, "slot-write-once", 1},
+	{"partition.AdoptWithoutSequences", func(o *Options) { o.Moves, o.Partition.AdoptWithoutSequences = true, true }, "idempotent-order", 1},
 
 	{"wal.AckBeforeSync", func(o *Options) { o.WAL.AckBeforeSync = true }, "vote-is-durable", 1},
 	{"wal.RecycleWithoutRewrite", func(o *Options) { o.WAL.RecycleWithoutRewrite = true }, "no-hole", 7},
@@ -190,6 +204,11 @@ func TestInSyncSeeds(t *testing.T) {
 			seen[what] += n
 		}
 	}
+	requireAll(t, seen)
+}
+
+// requireAll sees that each thing has happened.
+func requireAll(t *testing.T, seen map[string]int) {
 	t.Log(seen)
 	for what, n := range seen {
 		if n == 0 {

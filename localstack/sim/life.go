@@ -114,7 +114,7 @@ func (l *life) leader(s int) *replica {
 // name makes an object's name, which is never used twice.
 func (w *world) name(kind format.Kind, s int, term, number uint64) string {
 	w.store.names++
-	return format.Name{Kind: kind, Shard: uint32(s), Term: term, Number: number, Random: w.store.names}.Key()
+	return format.Name{Kind: kind, Shard: shardID(s), Term: term, Number: number, Random: w.store.names}.Key()
 }
 
 func named(key string) format.Name {
@@ -369,7 +369,7 @@ func (l *life) scrub(s int) {
 	}
 	for _, k := range slices.Sorted(maps.Keys(l.w.store.objects)) {
 		n := named(k)
-		if n.Shard != uint32(s) || refs[k] || !state.Orphan(n, false) {
+		if n.Shard != shardID(s) || refs[k] || !state.Orphan(n, false) {
 			continue
 		}
 		due := r.sightings.Due(n, time.UnixMilli(l.w.now), grace)
@@ -431,7 +431,7 @@ func (l *life) left(s int) (keys []string) {
 	r := l.leader(s)
 	for _, k := range slices.Sorted(maps.Keys(l.w.store.objects)) {
 		n := named(k)
-		if n.Shard == uint32(s) && !l.refs[s][k] && !(l.unnamed[k] && r != nil && n.Term >= r.set.Status().Term) {
+		if n.Shard == shardID(s) && !l.refs[s][k] && !(l.unnamed[k] && r != nil && n.Term >= r.set.Status().Term) {
 			keys = append(keys, k)
 		}
 	}

@@ -61,7 +61,9 @@ func (w *world) liveness() {
 			w.checkHW(r.sm)
 			w.model[r.shard].compareNow(r)
 			w.model[r.shard].checkClean(r)
-			w.model[r.shard].checkSlot(r.set.Slot(slotOf), slotKept, fmt.Sprintf("node %d at the end", n.index))
+			for _, home := range w.moves.origins(r.shard) {
+				w.model[home].checkSlot(r.set.Slot(plainSlot(home)), slotKept, fmt.Sprintf("node %d at the end", n.index))
+			}
 		}
 	}
 	w.checkAllAcked()
@@ -95,7 +97,7 @@ func (w *world) converged() bool {
 	if w.transactions != nil && !w.transactions.settled() {
 		return false
 	}
-	if w.plan.loseEvery > 0 && !w.whole() || !w.inSync.whole() {
+	if w.plan.loseEvery > 0 && !w.whole() || !w.inSync.whole() || !w.moves.settled() {
 		return false
 	}
 	for s := range shards {
@@ -133,6 +135,7 @@ func (w *world) stuck() string {
 	if w.transactions != nil {
 		w.transactions.stuck(&b)
 	}
+	w.moves.stuck(&b)
 	return b.String()
 }
 

@@ -15,11 +15,11 @@ func (w *world) checkLookups(r *replica, k partition.Key, v *partition.View) {
 	}
 	w.checkPoll(r, k, v)
 	pick := &l.batches[w.rng.IntN(len(l.batches))]
-	epoch := int32(pick.term)
+	epoch := batch.Batch(pick.bytes).LeaderEpoch()
 	if found, end, ok := v.EpochEnd(epoch); ok && found == epoch && pick.first < v.LogEnd {
 		want := v.LogEnd
 		for _, b := range l.batches {
-			if b.term > pick.term && b.first < v.LogEnd {
+			if batch.Batch(b.bytes).LeaderEpoch() > epoch && b.first < v.LogEnd {
 				want = b.first
 				break
 			}
@@ -78,7 +78,7 @@ func (w *world) findTime(l *partLog, v *partition.View, ts int64) *modelBatch {
 
 // checkPoll: a long poll is woken when the high watermark moves.
 func (w *world) checkPoll(r *replica, k partition.Key, v *partition.View) {
-	if k.Partition != 0 {
+	if k != topicKey(r.shard, 0) {
 		return
 	}
 	if r.poll == nil {

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"hash/crc64"
 	"io"
+	"iter"
 	"slices"
 	"sort"
 
@@ -26,19 +27,32 @@ type model struct {
 	last    uint64
 	// images are hashes of the encoded state at some indexes.
 	images map[uint64]uint64
-	logs   map[partition.Key]*partLog
+	// logs are those of all partitions that have been here; two shards share that of one that moves.
+	logs map[partition.Key]*partLog
 	// leaders by term; bound is the highest acknowledged index of any leader.
-	leaders map[uint64]shard.ReplicaID
-	acked   []ackedIndex
+	leaders  map[uint64]shard.ReplicaID
+	acked    []ackedIndex
+	segments []segmentRange
+	clean    cleanModel
+	slot     slotModel // of the slot that begins here, wherever it is
+	// frozenIn are the terms in which a write has met a freeze. Those of its slot that were in
+	// flight behind it are refused too.
+	frozenIn map[uint64]bool
+	*records
+}
+
+// records is the truth about partitions that holds in whichever shard they are.
+type records struct {
 	// produced counts each batch id in the log; refused are ids that were
 	// definitely not written.
 	produced map[uint64]int
 	refused  map[uint64]bool
-	segments []segmentRange
 	starts   map[partition.Key]int64 // highest log start seen
 	toldBy   map[partition.Key]told
-	clean    cleanModel
-	slot     slotModel
+}
+
+func newRecords() *records {
+	return &records{produced: map[uint64]int{}, refused: map[uint64]bool{}, starts: map[partition.Key]int64{}, toldBy: map[partition.Key]told{}}
 }
 
 // committed is one entry: its own hash and the chain's up to it.
@@ -60,6 +74,7 @@ type segmentRange struct {
 type partLog struct {
 	batches []modelBatch
 	end     int64
+	acked   int64              // the offset after the last that was acknowledged
 	next    map[int64]sequence // what must come next, by producer
 	made    uint64             // index that created it
 	open    map[int64]*written // transactions that have not ended, by producer
@@ -72,17 +87,17 @@ type sequence struct {
 
 type modelBatch struct {
 	first, last int64
+	shard       int // whose entry it is in
 	index, term uint64
 	id          uint64
 	bytes       []byte
 	in          *written // nil: outside of a transaction
 }
 
-func newModel(w *world, s int) *model {
+func newModel(w *world, s int, all *records) *model {
 	return &model{
 		w: w, shard: s, entries: map[uint64]committed{}, last: 1, images: map[uint64]uint64{},
-		logs: map[partition.Key]*partLog{}, leaders: map[uint64]shard.ReplicaID{},
-		produced: map[uint64]int{}, refused: map[uint64]bool{}, starts: map[partition.Key]int64{},
+		logs: map[partition.Key]*partLog{}, leaders: map[uint64]shard.ReplicaID{}, frozenIn: map[uint64]bool{}, records: all,
 		clean: cleanModel{waits: map[format.Name]bool{}, starts: map[format.PartitionRef]int64{}},
 		slot:  slotModel{ids: map[uint64]uint64{}, refused: map[uint64]bool{}},
 	}
@@ -111,7 +126,10 @@ func (m *machine) Apply(e shard.Applied, emit func(int, any, error)) error {
 		}
 	}
 	err := m.Planted.Apply(e, func(i int, result any, err error) {
-		if err != nil && refusedProduce(err) {
+		if errors.Is(err, partition.ErrMoving) {
+			mo.frozenIn[e.Term] = true
+		}
+		if err != nil && refusedProduce(err) && !(mo.frozenIn[e.Term] && errors.Is(err, partition.ErrStaleCoordinator)) {
 			w.violate("apply-agrees", "node %d shard %d index %d item %d: apply refuses what the leader of its term stamped: %v",
 				m.r.node.index, m.r.shard, e.Index, i, err)
 		}
@@ -129,7 +147,10 @@ func (m *machine) Apply(e shard.Applied, emit func(int, any, error)) error {
 		if w.life != nil {
 			w.life.learn(m.r.shard, m.Manifest(), e.Index)
 		}
-		mo.learnSlot(m, e.Index)
+		for _, home := range w.moves.origins(mo.shard) {
+			w.model[home].learnSlot(m, e.Index)
+		}
+		w.moves.checkLoans(m)
 	}
 	mo.compare(m, e.Index)
 	return nil
@@ -213,6 +234,9 @@ func (mo *model) commit(r *replica, index, term uint64, payload uint32) bool {
 // learn takes what an entry appended to a partition.
 func (mo *model) learn(m *machine, k partition.Key, e shard.Applied) {
 	v, ok := m.View(k)
+	if mo.w.moves.carries(k) && !mo.w.moves.learn(mo, k, &v, ok) {
+		return
+	}
 	l := mo.logs[k]
 	if !ok {
 		delete(mo.logs, k)
@@ -232,22 +256,22 @@ func (mo *model) learn(m *machine, k partition.Key, e shard.Applied) {
 		if ref.First != l.end || ref.Index != e.Index || ref.Last < ref.First {
 			mo.w.violate("offsets-dense", "shard %d %v: expected offset %d of index %d, found %d of %d", mo.shard, k.Partition, l.end, e.Index, ref.First, ref.Index)
 		}
-		mo.append(l, k, ref, bytes.Clone(e.Payload[ref.Pos:ref.Pos+ref.Len]))
+		mo.append(l, k, ref, v.Epoch-int32(e.Term), bytes.Clone(e.Payload[ref.Pos:ref.Pos+ref.Len]))
 	}
 	if l.end != v.LogEnd {
 		mo.w.violate("offsets-dense", "shard %d %v: the log ends at %d, its rows at %d", mo.shard, k.Partition, v.LogEnd, l.end)
 	}
 }
 
-func (mo *model) append(l *partLog, k partition.Key, ref partition.TailRef, raw []byte) {
+func (mo *model) append(l *partLog, k partition.Key, ref partition.TailRef, epochBase int32, raw []byte) {
 	b := batch.Batch(raw)
 	if err := b.CheckCRC(); err != nil || b.BaseOffset() != ref.First || b.LastOffset() != ref.Last {
 		mo.w.violate("offsets-dense", "shard %d %v offset %d: the batch says %d to %d, %v", mo.shard, k.Partition, ref.First, b.BaseOffset(), b.LastOffset(), err)
 	}
-	if int64(b.LeaderEpoch()) != int64(ref.Term) || ref.Epoch != b.LeaderEpoch() {
+	if int64(b.LeaderEpoch()-epochBase) != int64(ref.Term) || ref.Epoch != b.LeaderEpoch() {
 		mo.w.violate("epoch-is-term", "shard %d %v offset %d: stamped in epoch %d, in an entry of term %d", mo.shard, k.Partition, ref.First, b.LeaderEpoch(), ref.Term)
 	}
-	row := modelBatch{first: ref.First, last: ref.Last, index: ref.Index, term: ref.Term, bytes: raw}
+	row := modelBatch{first: ref.First, last: ref.Last, shard: mo.shard, index: ref.Index, term: ref.Term, bytes: raw}
 	if b.IsControl() {
 		if next := l.next[b.ProducerID()]; b.ProducerEpoch() > next.epoch {
 			l.next[b.ProducerID()] = sequence{epoch: b.ProducerEpoch()}
@@ -303,6 +327,17 @@ func (l *partLog) at(offset int64) *modelBatch {
 	return &l.batches[i]
 }
 
+// between yields the batches of a shard's entries from first to last, the newest first.
+func (l *partLog) between(shard int, first, last uint64) iter.Seq[*modelBatch] {
+	return func(yield func(*modelBatch) bool) {
+		for i := len(l.batches) - 1; i >= 0; i-- {
+			if b := &l.batches[i]; b.shard == shard && b.index <= last && (b.index < first || !yield(b)) {
+				return
+			}
+		}
+	}
+}
+
 // learnSegments takes new segment rows, as the store must stand behind them.
 func (mo *model) learnSegments(m *machine) {
 	rows := m.Manifest().Segments
@@ -345,12 +380,8 @@ func (mo *model) checkSegment(key string, first, last uint64) {
 		mo.w.violate("store-covers", "shard %d: segment %s is committed and not in the store", mo.shard, key)
 	}
 	for k, l := range mo.logs {
-		for i := len(l.batches) - 1; i >= 0 && l.batches[i].index >= first; i-- {
-			b := &l.batches[i]
-			if b.index > last || b.last < mo.starts[k] {
-				continue
-			}
-			if !bytes.Equal(obj.find(k, b.first), b.bytes) {
+		for b := range l.between(mo.shard, first, last) {
+			if b.last >= mo.starts[k] && !bytes.Equal(obj.find(k, b.first), b.bytes) {
 				mo.w.violate("store-covers", "shard %d: segment %s lacks offset %d of %v", mo.shard, key, b.first, k.Partition)
 			}
 		}

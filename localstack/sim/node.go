@@ -97,6 +97,11 @@ type replica struct {
 	holdUntil, holdNext int64
 }
 
+// shardID is what states, objects and rows call a shard: to them 0 is none. shardAt is its inverse.
+func shardID(s int) uint32 { return uint32(s + 1) }
+
+func shardAt(id uint32) int { return int(id) - 1 }
+
 func (n *node) id() shard.ReplicaID { return idOf(n.index, n.disk) }
 
 func (r *replica) alive(gen int) bool { return r.node.up && r.node.gen == gen }
@@ -111,8 +116,12 @@ func (w *world) start() {
 		w.o.tune(&w.plan)
 	}
 	w.store = newStore()
+	all := newRecords()
 	for s := range shards {
-		w.model[s] = newModel(w, s)
+		w.model[s] = newModel(w, s, all)
+	}
+	if w.o.Moves {
+		w.moves = newMoves(w)
 	}
 	w.place()
 	if w.o.InSync {
@@ -161,7 +170,7 @@ func (n *node) open() map[wal.ShardID]*wal.RecoveredShard {
 
 // first makes a shard's replica exist.
 func (n *node) first(s int) {
-	a, _, err := shard.InitialSnapshot(n.fs, logDir, wal.ShardID(s), []uint64{1, 2, 3}, shard.EmptyFirst(partition.NewSet(partition.Options{Shard: uint32(s)})))
+	a, _, err := shard.InitialSnapshot(n.fs, logDir, wal.ShardID(s), []uint64{1, 2, 3}, shard.EmptyFirst(partition.NewSet(partition.Options{Shard: shardID(s)})))
 	if err == nil {
 		err = n.log.Commit([]*wal.Append{a})
 	}
@@ -178,7 +187,7 @@ func (n *node) startReplica(s int, rec *wal.RecoveredShard) {
 		rec = r.durable.recovered()
 	}
 	p := &n.w.plan
-	r.set = partition.Plant(partition.Options{Shard: uint32(s)}, n.w.o.Partition)
+	r.set = partition.Plant(partition.Options{Shard: shardID(s)}, n.w.o.Partition)
 	r.sm = &machine{Planted: r.set, r: r}
 	r.pending, r.loads, r.sealing, r.poll, r.receiving = nil, nil, 0, nil, false
 	r.givenUp, r.collector, r.looks, r.round = nil, nil, 0, nil

@@ -5,17 +5,22 @@ import (
 	"errors"
 	"fmt"
 
+	"thermocline/ingest/journal"
 	"thermocline/ingest/partition"
 	"thermocline/wal/shard"
 )
 
 const (
-	slotOf        = uint32(7) // the coordinator slot of each shard
-	writersOfSlot = 2         // two coordinators that both take the slot for theirs
-	slotWindow    = 4         // writes in flight
-	slotKept      = 64        // records that a slot keeps, one for each write
-	slotLooks     = 8         // of them the checker looks at with each entry
+	writersOfSlot = 2  // two coordinators that both take the slot for theirs
+	slotWindow    = 4  // writes in flight
+	slotKept      = 64 // records that a slot keeps, one for each write
+	slotLooks     = 8  // of them the checker looks at with each entry
 )
+
+// Each shard begins with three slots: one for slotWriters, one for transactions, one for groups.
+func plainSlot(s int) uint32 { return uint32(s) }
+func txnSlot(s int) uint32   { return journal.FirstTransactions + uint32(s) }
+func groupSlot(s int) uint32 { return uint32(shards + s) }
 
 // slotModel is the truth about a coordinator slot: which write has each
 // number. A slot's records say the same about its newest ones.
@@ -31,7 +36,10 @@ func slotKey(number uint64) string { return fmt.Sprintf("%016x", number) }
 // learnSlot takes what an entry wrote, and looks whether what was written
 // before still stands: one number, one write.
 func (mo *model) learnSlot(m *machine, index uint64) {
-	v, sl := m.Slot(slotOf), &mo.slot
+	v, sl := m.Slot(plainSlot(mo.shard)), &mo.slot
+	if elsewhere := v.Moving || v.Number == 0 && m.r.shard != mo.shard; elsewhere && v.Number <= sl.number {
+		return
+	}
 	if v.Number < sl.number {
 		mo.w.violate("slot-write-once", "shard %d index %d: the slot's number falls from %d to %d", mo.shard, index, sl.number, v.Number)
 	}
@@ -113,7 +121,7 @@ func (c *slotWriter) work() {
 // everything acknowledged before must be there.
 func (c *slotWriter) load() {
 	w, mo := c.w, c.w.model[c.shard]
-	r := w.leaderOf(c.shard)
+	r := w.leaderOf(w.moves.routeSlot(plainSlot(c.shard)))
 	if r == nil {
 		return
 	}
@@ -128,11 +136,11 @@ func (c *slotWriter) load() {
 		if session != c.session || !r.alive(gen) {
 			return
 		}
-		if err != nil {
+		if err != nil || !w.moves.hasSlot(r, plainSlot(c.shard)) {
 			c.r = nil
 			return
 		}
-		v := r.set.Slot(slotOf)
+		v := r.set.Slot(plainSlot(c.shard))
 		if v.Number < acked {
 			w.violate("slot-has-acked", "node %d shard %d: a coordinator loads the slot at number %d, acknowledged before was %d", r.node.index, c.shard, v.Number, acked)
 		}
@@ -150,7 +158,7 @@ func (c *slotWriter) write() {
 	c.next++
 	c.flying++
 	c.patient = w.now + requestTimeout
-	cmd := &partition.CoordinatorWrite{Slot: slotOf, After: number - 1, Records: []partition.CoordinatorRecord{
+	cmd := &partition.CoordinatorWrite{Slot: plainSlot(c.shard), After: number - 1, Records: []partition.CoordinatorRecord{
 		{Key: slotKey(number), Value: idBytes(id)}, {Key: "newest", Value: idBytes(id)},
 	}}
 	if number > slotKept {

@@ -71,24 +71,37 @@ func (w *world) read(r *replica, k partition.Key, v *partition.View, offset int6
 const readAgain = "its object is not needed any more"
 
 func (w *world) readCold(r *replica, k partition.Key, v *partition.View, offset int64) ([]byte, string) {
-	keys := w.segments(r, v)
-	for _, key := range keys {
-		o := w.store.objects[key]
-		if o == nil && w.life.excused(r, key) {
+	all := w.segments(r, v)
+	for _, s := range all {
+		o := w.store.objects[s.key]
+		if o == nil && w.life.excused(r, s.key) {
 			return nil, readAgain
 		}
 		if o == nil {
-			return nil, "the manifest names " + key + ", which is not in the store"
+			return nil, "the manifest names " + s.key + ", which is not in the store"
 		}
-		if b := o.find(k, offset); b != nil && o.refs[k] == v.Ref {
+		if b := o.find(k, offset); b != nil && o.refs[k] == s.ref {
 			return b, ""
 		}
 	}
-	return nil, fmt.Sprintf("none of %d segments has it", len(keys))
+	return nil, fmt.Sprintf("none of %d segments has it", len(all))
 }
 
-// segments names the segments that a view's manifest refers to, in order.
-func (w *world) segments(r *replica, v *partition.View) []string {
+// segment is an object in which a partition may have records, under the number ref.
+type segment struct {
+	key string
+	ref format.PartitionRef
+}
+
+// segments lists those that a view's loans and its manifest refer to, in order.
+func (w *world) segments(r *replica, v *partition.View) (list []segment) {
+	for _, loan := range v.Loans {
+		for _, s := range w.model[shardAt(loan.Shard)].segments {
+			if s.last <= loan.TieredIndex {
+				list = append(list, segment{s.key, loan.Ref})
+			}
+		}
+	}
 	var keys []string
 	segs := w.model[r.shard].segments
 	for _, run := range v.Manifest.Runs {
@@ -103,7 +116,10 @@ func (w *world) segments(r *replica, v *partition.View) []string {
 	for _, row := range v.Manifest.Segments {
 		keys = append(keys, row.Key)
 	}
-	return keys
+	for _, key := range keys {
+		list = append(list, segment{key, v.Ref})
+	}
+	return list
 }
 
 // sealSomething lets each leader seal, upload and commit, as the tiering does.

@@ -97,7 +97,7 @@ func (v *survivor) rebuild(s int, log *wal.RecoveredShard) bool {
 		Shard: wal.ShardID(s), RecoveredShard: *log, FS: n.fs, Dir: logDir, ReadPayload: v.payloads(s),
 		Append: func(a *wal.Append) error { return n.log.Commit([]*wal.Append{a}) },
 	}
-	set := partition.NewSet(partition.Options{Shard: uint32(s)})
+	set := partition.NewSet(partition.Options{Shard: shardID(s)})
 	v.must(remains.Replay(set))
 	v.must(remains.Rebuild(set, n.id(), term, 0))
 	return true
@@ -106,7 +106,7 @@ func (v *survivor) rebuild(s int, log *wal.RecoveredShard) bool {
 // lead starts a rebuilt replica, which must come to lead by itself.
 func (v *survivor) lead(s int, log *wal.RecoveredShard) *replica {
 	n := v.node
-	r := &replica{node: n, shard: s, set: partition.Plant(partition.Options{Shard: uint32(s)}, partition.Bugs{})}
+	r := &replica{node: n, shard: s, set: partition.Plant(partition.Options{Shard: shardID(s)}, partition.Bugs{})}
 	var err error
 	r.core, err = shard.Plant(shard.Options{
 		Shard: wal.ShardID(s), ID: n.id(), StateMachine: r.set, Buffers: n.bufs, Recovered: log, InSync: &shard.InSyncOptions{},

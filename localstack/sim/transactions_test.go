@@ -19,7 +19,7 @@ func TestTransactions(t *testing.T) {
 		total.Add(res.Transactions)
 	}
 	t.Logf("%d seeds: %+v", *transactionSeeds, total)
-	if total.Committed == 0 || total.Aborted == 0 || total.Fenced == 0 || total.Repeated == 0 || total.Skipped == 0 {
+	if total.Committed == 0 || total.Aborted == 0 || total.Fenced == 0 || total.Repeated == 0 || total.Skipped == 0 || total.Offsets == 0 || total.Unstable == 0 {
 		t.Error("nothing happened: the simulator does not test it")
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // transactor is a producer with a transactional id. It does one thing after the other, as
 // real ones do: it gets an id and an epoch, writes batches to several partitions, waits
-// for their acknowledgement, ends the transaction, and begins the next.
+// for their acknowledgement, commits an offset, ends the transaction, and begins the next.
 type transactor struct {
 	x       *transactions
 	n       int // counts transactors
@@ -37,11 +37,12 @@ type transactor struct {
 type transaction struct {
 	by      *transactor
 	batches []*transactional
-	joined  bool // partitions were announced: transactions v1
-	ending  bool // nothing is written any more
-	commit  bool // a commit was asked for
-	late    bool // that was when another producer had begun with its id
-	told    bool // the producer was told that it is committed
+	offset  int64 // what it has yet to commit for its input; -1: nothing
+	joined  bool  // partitions were announced: transactions v1
+	ending  bool  // nothing is written any more
+	commit  bool  // a commit was asked for
+	late    bool  // that was when another producer had begun with its id
+	told    bool  // the producer was told that it is committed
 	fate    fate
 }
 
@@ -72,8 +73,8 @@ func newTransactor(x *transactions, index, n int) *transactor {
 
 func (c *transactor) name() string { return fmt.Sprint("id-", c.index) }
 
-// slot is the shard that coordinates c's transactions.
-func (c *transactor) slot() int { return c.index % shards }
+// slot is that of c's transactional id.
+func (c *transactor) slot() uint32 { return txnSlot(c.index % shards) }
 
 // work does the next thing, and comes back.
 func (c *transactor) work() {
@@ -155,10 +156,13 @@ func (c *transactor) raised(id int64, epoch int16) {
 
 // plan draws the batches of a transaction.
 func (c *transactor) plan() *transaction {
-	w, t := c.x.w, &transaction{by: c}
+	w, t := c.x.w, &transaction{by: c, offset: -1}
+	if in := c.x.inputs[c.index]; w.rng.IntN(3) > 0 {
+		t.offset, in.commits = int64(len(in.commits)), append(in.commits, t)
+	}
 	for range 1 + w.rng.IntN(5) {
 		s := w.rng.IntN(shards)
-		b := &transactional{id: uint64(c.x.newID()) | 1<<60, key: w.keys[s][w.rng.IntN(partitions)], records: 1 + int32(w.rng.IntN(3))}
+		b := &transactional{id: uint64(c.x.newID()) | 1<<60, key: topicKey(s, w.rng.IntN(partitions)), records: 1 + int32(w.rng.IntN(3))}
 		b.sequence = c.next[b.key]
 		c.next[b.key] += b.records
 		t.batches = append(t.batches, b)
@@ -185,10 +189,28 @@ func (c *transactor) write() {
 		}
 		busy[b.key] = true
 	}
-	if !left {
+	switch {
+	case left:
+	case t.offset >= 0:
+		c.commitOffset()
+	default:
 		t.ending, t.commit = true, w.rng.IntN(4) > 0
 		t.late = t.commit && c.n < c.x.begun[c.name()]
 	}
+}
+
+// commitOffset adds the offset of what was consumed to the transaction.
+func (c *transactor) commitOffset() {
+	t := c.t
+	c.waits = c.x.w.now + requestTimeout
+	c.x.inputs[c.index].commit(c, t.offset, func(code int16) {
+		if c.t != t || t.offset < 0 || c.gone {
+			return
+		}
+		if c.waits = 0; !c.failed(code) {
+			t.offset = -1
+		}
+	})
 }
 
 // announce says which partitions take part, as producers of transactions v1 do.
@@ -222,7 +244,7 @@ func (c *transactor) send(t *transaction, b *transactional) {
 	b.attempt++
 	attempt := b.attempt
 	b.waits = w.now + requestTimeout
-	r := w.leaderOf(shardOf(b.key))
+	r := w.leaderOf(w.moves.route(b.key))
 	if r == nil {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/txn"
 	"thermocline/tiering/compact"
@@ -51,17 +52,22 @@ type Options struct {
 	// Reckless are mistakes of those who delete objects.
 	Reckless Reckless
 	Compact  compact.Bugs
-	// Transactions adds producers of transactions (transactions.go). Txn are their
+	// Transactions adds producers of transactions (transactions.go). Txn and Group are their
 	// coordinators' mistakes, LoseAborted that of a sealer which keeps no list of
 	// aborted transactions.
 	Transactions bool
 	Txn          txn.Bugs
+	Group        group.Bugs
 	LoseAborted  bool
 	// InSync makes leaders keep in-sync sets (insync.go). With Survivor too, the run ends
 	// in a recovery from one node (survivor.go), of which Hasty are the mistakes.
 	InSync, Survivor bool
 	Hasty            Hasty
 	Rot              Rot
+	// Moves has partitions and coordinator slots go back and forth between the shards (moves.go),
+	// with the mistakes of Rash. It does not go with Survivor.
+	Moves bool
+	Rash  Rash
 	// tune changes the plan that the seed drew: hunts ask for more of the
 	// faults that their bug needs.
 	tune func(*plan)
@@ -91,6 +97,7 @@ type Result struct {
 	Transactions TransactionCounts
 	InSync       InSyncCounts
 	Rot          RotCounts
+	Moves        MoveCounts
 }
 
 // Counts tells how much of each thing happened, so that a simulator which
@@ -195,6 +202,7 @@ type world struct {
 	life         *life         // nil without plan.life
 	transactions *transactions // nil without Options.Transactions
 	inSync       *inSync       // nil without Options.InSync
+	moves        *moves        // nil without Options.Moves
 	calm         bool          // no faults any more: the liveness phase
 	quiet        bool          // clients make nothing new
 	idle         [shards]bool  // hardly anything is asked of the shard
@@ -202,7 +210,7 @@ type world struct {
 	rot          rot
 
 	clients []*producer
-	keys    [shards][]partition.Key
+	keys    [shards][]partition.Key // all that a shard may have, its own first
 
 	hash   uint64
 	events int
@@ -248,7 +256,7 @@ func Run(o Options) (res Result, err error) {
 			}
 			err = &Failure{Seed: o.Seed, Checker: v.checker, What: v.what, Trace: w.traceTail()}
 		}
-		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts, Rot: w.rot.counts}
+		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts, Rot: w.rot.counts, Moves: w.moves.end()}
 		if w.inSync != nil {
 			res.InSync = w.inSync.counts
 		}
