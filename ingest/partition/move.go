@@ -370,22 +370,24 @@ func (m Moves) Any() bool {
 	return m.s.applied.moves.used
 }
 
-// AdoptedMore tells whether a move has arrived here of which another state of the same shard
+// Ahead tells whether a move was adopted or given here of which another state of the same shard
 // knows nothing.
-func (m Moves) AdoptedMore(than Moves) bool {
-	theirs := than.took()
-	for source, number := range m.took() {
-		if number > theirs[source] {
-			return true
+func (m Moves) Ahead(of Moves) bool {
+	theirs := of.numbers()
+	for i, own := range m.numbers() {
+		for other, number := range own {
+			if number > theirs[i][other] {
+				return true
+			}
 		}
 	}
 	return false
 }
 
-func (m Moves) took() map[uint32]uint64 {
+func (m Moves) numbers() [2]map[uint32]uint64 {
 	m.s.mu.RLock()
 	defer m.s.mu.RUnlock()
-	return m.s.applied.moves.took
+	return [...]map[uint32]uint64{m.s.applied.moves.took, m.s.applied.moves.gave}
 }
 
 // Moving tells whether a partition is leaving or arriving, or has gone.

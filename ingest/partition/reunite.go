@@ -2,6 +2,7 @@ package partition
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"thermocline/tiering/format"
@@ -136,4 +137,36 @@ func (a *applied) giveWay(k Key) {
 	if p := a.parts.byKey[k]; p != nil && p.state.standing == arriving {
 		a.remove(p)
 	}
+}
+
+// Concede makes up, in a revived state, for the Freeze and the Decide of a move that the shard has
+// lost and whose target serves keys and slots. What follows a decision then takes its course.
+func Concede(source, target *Set, keys []Key, slots []uint32) error {
+	a, theirs := &source.applied, &target.applied
+	move := Transfer{theirs.ids.shard, theirs.moves.took[a.ids.shard]}
+	if move.Number <= a.moves.gave[move.Shard] {
+		return fmt.Errorf("shard %d has adopted nothing more than shard %d has given: %w", move.Shard, a.ids.shard, ErrInvalidCommand)
+	}
+	if a.moves.out != move {
+		step := theirs.parts.byKey[keys[0]].state.epochBase - a.parts.byKey[keys[0]].state.epochBase
+		if _, err := (&Freeze{To: move.Shard, EpochStep: step, Keys: keys, Slots: slots}).apply(source); err != nil {
+			return err
+		}
+		a.moves.last, a.moves.out = max(a.moves.last, move.Number), move
+	}
+	a.noteMove()
+	_, err := (&Decide{Transfer: move, Give: true}).apply(source)
+	return err
+}
+
+// Disown drops a partition that a revived state knows from later segments alone, and tells whether
+// it was such a one. Without the Adopt it lacks its past, and would keep the source's copy out.
+func Disown(s *Set, k Key) bool {
+	a := &s.applied
+	p := a.parts.byKey[k]
+	late := p != nil && a.revival.late != 0 && p.state.ref >= a.revival.late
+	if late {
+		a.remove(p)
+	}
+	return late
 }

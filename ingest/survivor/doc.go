@@ -17,8 +17,12 @@
 //
 // A replica that had left the in-sync set may be behind the object store. Then the shard
 // goes on from what the store has, as in a restore: else its segments would be taken for
-// orphans, and deleted. Each shard is looked at by itself: transactions, offsets of groups
-// and moves of partitions are not brought in line across shards, as a restore does.
+// orphans, and deleted. Transactions and offsets of groups are not brought in line across
+// shards, as a restore does.
+//
+// Moves are: a source that has lost its decision gives what the target serves, and a target that
+// has lost its copy takes the source's again. Of a shard that is not rebuilt here only its newest
+// snapshot in the bucket can tell, so a move that neither shard has stored yet is missed.
 //
 // Damage to the log costs the proof only if the entry has records that the store lacks, or
 // follows both the replica's snapshot and the bucket's newest. Then the whole log is given up.

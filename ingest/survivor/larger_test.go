@@ -124,7 +124,8 @@ func stateOf(t *testing.T, id uint32, commands ...any) *partition.Set {
 // The store has a later snapshot than the survivor's log, and no later segment.
 func TestLogOrStore(t *testing.T) {
 	moved := partition.Key{Topic: metadata.TopicID{8}}
-	source := stateOf(t, 2, &partition.CreatePartition{Key: moved, Name: "moved"}, &partition.Freeze{To: 1, Keys: []partition.Key{moved}})
+	other := &partition.CreatePartition{Key: moved, Name: "moved"}
+	source := stateOf(t, 2, other, &partition.Freeze{To: 1, Keys: []partition.Key{moved}})
 	parcel, err := partition.MovesOf(source).Parcel(partition.Transfer{Shard: 1, Number: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -140,6 +141,7 @@ func TestLogOrStore(t *testing.T) {
 		"and knows of the same move":    {[]any{create, produce, adopt}, []any{create, adopt}, false},
 		"a partition has moved in":      {[]any{create, produce}, []any{create, adopt}, true},
 		"a partition has moved out":     {[]any{create}, give, true},
+		"and the log has more records":  {[]any{create, other, &partition.Produce{Key: moved, Batch: produce.Batch}}, append(give[:3:3], other), true},
 		"a partition was deleted since": {[]any{create, produce}, []any{create, &partition.DeletePartition{Key: newTopic}}, true},
 	} {
 		s := &Shard{State: stateOf(t, 1, x.log...)}

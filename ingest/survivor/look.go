@@ -67,9 +67,11 @@ type Shard struct {
 	incarnation uint32
 	// above is the highest index that the store knows of.
 	above uint64
-	// revisions are restore.Shard's, if State is from the store.
-	revisions map[metadata.TopicID]int64
+	// stored is what the store has of a shard without a proof.
+	stored *restore.Shard
 }
+
+func (s *Shard) takeStored() { s.State, s.FromStore = s.stored.State, true }
 
 func (s *Shard) term() uint64 { return shard.FirstTerm(s.incarnation) }
 
@@ -98,7 +100,7 @@ func Look(ctx context.Context, o Options) (p *Plan, err error) {
 			return nil, fmt.Errorf("shard %d: %w", row.ID, err)
 		}
 	}
-	return p, nil
+	return p, p.alignMoves(ctx)
 }
 
 // consider adds a shard to the plan, if it has to be rebuilt.
@@ -205,8 +207,8 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
 	s.above = max(stored.Known, pointer.Index)
-	if s.FromStore = unreadable != nil || s.behind(stored, latest); s.FromStore {
-		s.State, s.revisions = stored.State, stored.Revisions
+	if s.stored = stored; unreadable != nil || s.behind(stored, latest) {
+		s.takeStored()
 	}
 	return nil
 }
@@ -240,8 +242,9 @@ func (s *Shard) behind(stored *restore.Shard, latest uint64) bool {
 	if latest > term { // what was not committed here may have been replaced
 		end = max(s.remains.Hard.Commit, s.remains.Snapshot.Index)
 	}
-	// A partition that has moved in since would begin anew, without all that it ever had.
-	if stored.Stored > end || partition.MovesOf(stored.State).AdoptedMore(partition.MovesOf(s.State)) {
+	// A partition that has moved in since would begin anew, without all that it ever had; one that
+	// was given away would have two owners.
+	if stored.Stored > end || partition.MovesOf(stored.State).Ahead(partition.MovesOf(s.State)) {
 		return true
 	}
 	hasMore := slices.ContainsFunc(s.Partitions(), func(b partition.Bounds) bool {

@@ -39,7 +39,7 @@ func (p *Plan) knows(revision int64) bool { return revision != 0 && revision <= 
 
 // deleted tells whether the metadata have had a topic, and have it no more.
 func (p *Plan) deleted(id metadata.TopicID) bool {
-	had := slices.ContainsFunc(p.Shards, func(s *Shard) bool { return p.knows(s.revisions[id]) })
+	had := slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.FromStore && p.knows(s.stored.Revisions[id]) })
 	return had && p.o.View.TopicByID(id) == nil || p.o.View.WasDeleted(id)
 }
 

@@ -29,7 +29,7 @@ func oneRecord() *partition.Produce {
 func (r *ruin) snapshot(fs vfs.FS, dir string, set *partition.Set) *wal.SnapshotPointer {
 	at := set.Status()
 	file := shard.SnapshotName(1, at.Index, 0)
-	r.must(shard.WriteSnapshot(fs, dir, file, shard.SnapshotMeta{Shard: 1, Index: at.Index, Term: at.Term, HW: at.Index}, set.Image().Encode))
+	r.must(shard.WriteSnapshot(fs, dir, file, shard.SnapshotMeta{Shard: wal.ShardID(set.Manifest().Shard), Index: at.Index, Term: at.Term, HW: at.Index}, set.Image().Encode))
 	return &wal.SnapshotPointer{Index: at.Index, Term: at.Term, File: file}
 }
 
@@ -42,7 +42,7 @@ func (r *ruin) archive(term uint64, set *partition.Set) format.CutSnapshot {
 	size, err := f.Size()
 	r.must(err)
 	crc, err := object.Checksum(archive.Body(f, size))
-	name := format.Name{Kind: format.KindSnapshot, Shard: 1, Term: term, Number: at.Index}
+	name := format.Name{Kind: format.KindSnapshot, Shard: set.Manifest().Shard, Term: term, Number: at.Index}
 	r.must(errors.Join(err, r.ledger.Store.Put(r.t.Context(), format.ObjectKey("c", name.Key()), archive.Body(f, size), object.PutOptions{CRC32C: crc})))
 	return format.CutSnapshot{Object: name, Term: at.Term}
 }
