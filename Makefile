@@ -68,6 +68,7 @@ cover: ## statement coverage by package
 
 sim: ## the simulator alone: make sim SEEDS=100000
 	$(GO) test -timeout 24h -count=1 ./localstack/sim -run TestSeeds -args -sim.seeds=$(SEEDS)
+	$(GO) test -timeout 24h -count=1 ./localstack/sim -run 'TestMoves|TestTransactions' -args -sim.moves=$$(($(SEEDS) / 10 + 24)) -sim.transactions=$$(($(SEEDS) / 10 + 30))
 
 fuzz: ## every fuzz target for TIME each (default 1m)
 	./.ci/fuzz $(TIME)

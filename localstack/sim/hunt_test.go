@@ -107,12 +107,12 @@ var hunts = []hunt{
 	{"LoseAborted", func(o *Options) { o.Transactions = true; o.LoseAborted = true }, "committed-only", 1},
 	{"partition.StableIsHW", func(o *Options) { o.Transactions = true; o.Partition.StableIsHW = true }, "stable-is-decided", 1},
 
-	{"rash.AdoptAtLocalSync", func(o *Options) { o.Moves, o.Rash.AdoptAtLocalSync = true, true }, "copy-stays", 1},
+	{"rash.AdoptAtLocalSync", func(o *Options) { o.Moves, o.Rash.AdoptAtLocalSync = true, true }, "copy-stays", 17},
 	{"rash.TellUncommitted", func(o *Options) { o.Moves, o.Rash.TellUncommitted = true, true }, "one-owner", 1},
 	{"rash.ServeUndecided", func(o *Options) { o.Moves, o.Rash.ServeUndecided = true, true }, "one-owner", 1},
-	{"rash.DropUnasked", func(o *Options) { o.Moves, o.Rash.DropUnasked = true, true }, "copy-stays", 1},
-	{"rash.SameEpochs", func(o *Options) { o.Moves, o.Rash.SameEpochs = true, true }, "epochs-rise", 1},
-	{"rash.ReleaseAll", func(o *Options) { o.Moves, o.Rash.ReleaseAll = true, true }, "loans-stay", 1},
+	{"rash.DropUnasked", func(o *Options) { o.Moves, o.Rash.DropUnasked = true, true }, "copy-stays", 18},
+	{"rash.SameEpochs", func(o *Options) { o.Moves, o.Rash.SameEpochs = true, true }, "epochs-rise", 3},
+	{"rash.ReleaseAll", func(o *Options) { o.Moves, o.Rash.ReleaseAll = true, true }, "loans-stay", 7},
 	{"partition.WriteWhileFrozen", func(o *Options) { o.Moves, o.Partition.WriteWhileFrozen = true, true }, "slot-write-once", 1},
 	{"partition.AdoptWithoutSequences", func(o *Options) { o.Moves, o.Partition.AdoptWithoutSequences = true, true }, "idempotent-order", 1},
 
