@@ -2,6 +2,7 @@ package group
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 
@@ -309,11 +310,6 @@ func (c *classics) storeAll(g *groupState) {
 			records = append(records, memberRecord(g, m))
 		}
 	}
-	if c.bugs.TornGeneration {
-		c.write(records[:len(records)/2]...)
-		c.seal()
-		records = records[len(records)/2:]
-	}
 	c.write(records...)
 }
 
@@ -323,9 +319,6 @@ func (c *classics) groupRecords(g *groupState) []Record {
 		records = append(records, Record{Key: key(g.name, kindClassicMember, id)})
 	}
 	g.classic.removed, g.classic.stored = nil, true
-	if c.bugs.ForgetRebalance && g.classic.state == statePreparing {
-		return records
-	}
 	return append(records, Record{Key: key(g.name, kindClassic, ""), Value: classicValue(g.classic)})
 }
 
@@ -395,4 +388,16 @@ func (g *classicGroup) fits(m *member) bool {
 	}
 	at := sort.Search(len(g.order), func(i int) bool { return g.order[i].order >= m.order })
 	return at == len(g.order) || g.order[at].order != m.order
+}
+
+// dropClassic ends a classic group that has no members; its offsets stay.
+func (c *classics) dropClassic(g *groupState) {
+	for _, id := range slices.Sorted(maps.Keys(g.classic.pending)) {
+		c.forgetPending(g, id)
+	}
+	c.timers.cancel(joinKey(g))
+	c.timers.cancel(syncKey(g))
+	c.write(g.classicTombstones()...)
+	c.settle(g.classic)
+	g.classic = nil
 }

@@ -31,7 +31,7 @@ func (c *Coordinator) join(now int64, call *Call, r *kmsg.JoinGroupRequest) {
 	g := c.group(r.Group)
 	if g != nil && g.consumer != nil {
 		if !g.consumer.isEmpty() {
-			c.consumers.consumerJoin(now, g, call, r)
+			c.guests.join(now, g, call, r)
 			return
 		}
 		c.consumers.dropConsumer(g)
@@ -285,7 +285,7 @@ func (c *classics) replaceStatic(now int64, g *groupState, call *Call, r *kmsg.J
 	}
 	c.touch(now, g, m)
 	fits := c.retake(cg, m, r)
-	if stored && !c.bugs.KeepOldStaticID {
+	if stored {
 		// Whatever comes next, a coordinator that takes over must fence the old id.
 		c.write(append(c.groupRecords(g), memberRecord(g, m))...)
 	}

@@ -21,7 +21,7 @@ func (c *Coordinator) sync(now int64, call *Call, r *kmsg.SyncGroupRequest) {
 	}
 	g := c.group(r.Group)
 	if g != nil && g.consumer != nil {
-		c.consumers.consumerSync(now, g, call, r)
+		c.guests.sync(now, g, call, r)
 		return
 	}
 	if g == nil || g.classic == nil || g.classic.state == stateEmpty {
@@ -45,9 +45,6 @@ func (c *Coordinator) sync(now int64, call *Call, r *kmsg.SyncGroupRequest) {
 		// One that waits already has lost its connection.
 		c.classics.answerSync(m, syncError(kerr.RebalanceInProgress))
 		m.sync = call
-		if c.bugs.AnswerOldAssignment {
-			c.classics.answerSync(m, cg.assigned(m))
-		}
 		if cg.leader == m.id {
 			c.classics.takeAssignment(now, g, r)
 		}
@@ -125,7 +122,7 @@ func (c *Coordinator) heartbeat(now int64, call *Call, r *kmsg.HeartbeatRequest)
 	}
 	g := c.group(r.Group)
 	if g != nil && g.consumer != nil {
-		c.consumers.consumerClassicHeartbeat(now, g, call, r)
+		c.guests.heartbeat(now, g, call, r)
 		return
 	}
 	if g == nil || g.classic == nil {
@@ -159,7 +156,7 @@ func (c *Coordinator) leave(now int64, call *Call, r *kmsg.LeaveGroupRequest) {
 	}
 	g := c.group(r.Group)
 	if g != nil && g.consumer != nil {
-		c.consumers.consumerLeave(now, g, call, r)
+		c.guests.leave(now, g, call, r)
 		return
 	}
 	members := r.Members

@@ -25,9 +25,7 @@ func (c *classics) classicLoaded(now int64, g *groupState) {
 	cg.subscribed = cg.subscriptions()
 	cg.previous = stateStable
 	for _, m := range cg.order {
-		if !c.bugs.NoSessionsOnLoad {
-			c.touch(now, g, m)
-		}
+		c.touch(now, g, m)
 	}
 	switch cg.state {
 	case statePreparing:
@@ -116,7 +114,7 @@ func (c *classics) completeJoin(now int64, g *groupState) {
 	cg := g.classic
 	c.timers.cancel(joinKey(g))
 	for _, m := range append([]*member(nil), cg.order...) {
-		if m.join == nil && m.instance == nil && !c.bugs.KeepSilentMembers {
+		if m.join == nil && m.instance == nil {
 			c.removeMember(g, m, kerr.UnknownMemberID)
 		}
 	}
@@ -248,7 +246,7 @@ func (c *classics) touch(now int64, g *groupState, m *member) {
 // expire ends a member's session, unless it waits for an answer from here: its
 // session begins anew with that.
 func (c *classics) expire(now int64, g *groupState, m *member) {
-	if !m.isNew && (m.join != nil || m.sync != nil) && !c.bugs.ExpireWaiting {
+	if !m.isNew && (m.join != nil || m.sync != nil) {
 		return
 	}
 	c.removeMember(g, m, kerr.UnknownMemberID)

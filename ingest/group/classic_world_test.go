@@ -26,7 +26,7 @@ type classicWorld struct {
 	o      Options
 	topics *fakeTopics
 	bugs   Bugs
-	c      *Coordinator
+	c      *Planted
 	now    int64
 	store  map[string][]byte
 	flying []Write // made, and not replicated
@@ -73,8 +73,7 @@ func newClassicWorld(seed uint64, bugs Bugs) *classicWorld {
 }
 
 func (w *classicWorld) start() {
-	w.c = New(w.o, w.topics)
-	w.c.bugs = w.bugs
+	w.c = Plant(w.o, w.topics, w.bugs)
 	for _, k := range slices.Sorted(maps.Keys(w.store)) {
 		if err := w.c.Load(k, w.store[k]); err != nil {
 			w.fail("%v", err)
@@ -386,7 +385,7 @@ func (w *classicWorld) compare() {
 			w.fail("%v", err)
 		}
 	}
-	for _, c := range []*Coordinator{w.c, next} {
+	for _, c := range []*Coordinator{w.c.Coordinator, next} {
 		want := expected(c)
 		for k, v := range overlay {
 			if g := c.groups[worldGroup].classic; g != nil && g.state == statePreparing && !strings.Contains(k, "\x03t") {

@@ -8,8 +8,7 @@ import (
 	"thermocline/ingest/journal"
 )
 
-// consumers is the part for groups of KIP-848, and for the way between the two
-// protocols.
+// consumers is the part for groups of KIP-848: who is a member, and what each has.
 //
 // A partition has one owner: consumerGroup.owner has what members hold or have yet
 // to give up, and nobody gets what another has there. What one call changes of a
@@ -19,9 +18,15 @@ import (
 // follows from it and the topics alone, are methods of consumerGroup and view.
 type consumers struct {
 	*core
-	classics *classics
-	matcher  matcher
-	later    later
+	classics  *classics
+	targets   targets
+	migration migration
+}
+
+func newConsumers(s *core, classics *classics) *consumers {
+	c := &consumers{core: s, classics: classics, migration: migration{s, classics}}
+	c.targets = targets{core: s, matcher: matcher{most: matchSteps}, topicsMoved: c.topicsMoved}
+	return c
 }
 
 // consumerGroup is a group whose assignment the coordinator makes (KIP-848).
@@ -51,7 +56,6 @@ type consumerGroup struct {
 	patience    patience // with assigned topics that are missing
 	lent        patience // with those that members of the classic protocol have
 	bytes       int      // of all members' profiles as stored
-	bugs        *ConsumerBugs
 }
 
 // partition names a partition of a topic.
@@ -133,9 +137,8 @@ type interest struct {
 	resolved bool
 }
 
-func newConsumerGroup(bugs *ConsumerBugs) *consumerGroup {
+func newConsumerGroup() *consumerGroup {
 	return &consumerGroup{
-		bugs:    bugs,
 		members: make(map[string]*consumerMember), static: make(map[string]string),
 		target: make(map[string]assign.Assignment), owner: make(map[partition]*consumerMember),
 		subs: make(map[string]*interest), expressions: make(map[string]*expression),

@@ -102,7 +102,7 @@ func (g *consumerGroup) checkCommit(memberID string, instance *string, epoch int
 		return nil, kerr.UnknownMemberID
 	case m.classic == nil && version < 9:
 		return nil, kerr.UnsupportedVersion
-	case g.bugs.CommitAnyEpoch, epoch == m.epoch && m.classic == nil:
+	case epoch == m.epoch && m.classic == nil:
 		return nil, nil
 	case epoch == m.epoch:
 		return g.notOfOthers(m), nil
@@ -131,7 +131,7 @@ func (g *consumerGroup) checkCommit(memberID string, instance *string, epoch int
 // it may have been fenced, and taken in again, without having given up anything.
 func (g *consumerGroup) notOfOthers(m *consumerMember) commitCheck {
 	return func(_ string, id [16]byte, index int32) *kerr.Error {
-		if o := g.owner[partition{id, index}]; o != nil && o != m && !g.bugs.CommitOthers {
+		if o := g.owner[partition{id, index}]; o != nil && o != m {
 			return kerr.RebalanceInProgress
 		}
 		return nil

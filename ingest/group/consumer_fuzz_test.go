@@ -25,7 +25,7 @@ func FuzzLoadConsumer(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		w := newWorld(rand.New(rand.NewPCG(1, 1)), Bugs{})
-		w.c = New(w.o, w.topics)
+		w.c = Plant(w.o, w.topics, w.bugs)
 		taken := map[string][]byte{}
 		for _, rec := range unpack(data) {
 			if _, twice := taken[rec.Key]; twice || w.c.Load(rec.Key, rec.Value) != nil {

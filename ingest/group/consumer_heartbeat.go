@@ -166,8 +166,8 @@ func (c *consumers) memberBeats(now int64, call *Call, r *kmsg.ConsumerGroupHear
 	}
 	m.clientID, m.clientHost, m.classic, m.unnamed = call.ClientID, call.ClientHost, nil, nil
 	changed := ch.resubscribe(m, r.SubscribedTopicNames, r.SubscribedTopicRegex)
-	if c.matcher.see(m.sub.regex, c.topics.Topics, call.Sight, changed) {
-		c.matchLater(now, ch.g.name)
+	if c.targets.matcher.see(m.sub.regex, c.topics.Topics, call.Sight, changed) {
+		c.targets.matchLater(now, ch.g.name)
 	}
 	if profileBefore.classic != nil {
 		c.timers.cancelClassic(ch.g.name, m.id)
@@ -196,9 +196,9 @@ func (c *consumers) updateMember(now int64, ch *change, m *consumerMember, befor
 		ch.storeProfile(m)
 	}
 	if subscriptionChanged || cg.epoch == 0 || ch.upgraded {
-		c.bump(now, ch)
+		c.targets.bump(now, ch)
 	}
-	c.retarget(now, ch)
+	c.targets.retarget(now, ch)
 	c.reconcile(now, ch, m, subscriptionChanged, owned)
 }
 
@@ -211,7 +211,7 @@ func (c *consumers) openGroup(now int64, name string, join bool) (*change, *refu
 	case g == nil && !join:
 		return nil, refuse(kerr.GroupIDNotFound, "Group %s not found.", name)
 	case g == nil:
-		return &change{g: &groupState{name: name}, cg: newConsumerGroup(&c.bugs.ConsumerBugs)}, nil
+		return &change{g: &groupState{name: name}, cg: newConsumerGroup()}, nil
 	case g.consumer != nil:
 		return &change{g: g, cg: g.consumer}, nil
 	case !join:
@@ -219,9 +219,9 @@ func (c *consumers) openGroup(now int64, name string, join bool) (*change, *refu
 		// GROUP_ID_NOT_FOUND, which ends its clients; this way they join again.
 		return nil, refuse(kerr.UnknownMemberID, "Group %s is not a consumer group.", name)
 	case g.classic == nil || len(g.classic.members) == 0:
-		return &change{g: g, cg: newConsumerGroup(&c.bugs.ConsumerBugs)}, nil
+		return &change{g: g, cg: newConsumerGroup()}, nil
 	}
-	cg, no := c.upgraded(g)
+	cg, no := c.migration.upgraded(g)
 	if no != nil {
 		return nil, no
 	}
@@ -242,7 +242,7 @@ func (c *consumers) commitOpen(now int64, ch *change) {
 		c.leaveClassic(now, ch)
 	}
 	g.consumer = ch.cg
-	c.lostLent(now, g)
+	c.targets.lostLent(now, g)
 }
 
 // beatingMember finds or makes the member that a heartbeat is of. Its errors
@@ -294,7 +294,7 @@ func (c *consumers) beatingStatic(ch *change, r *kmsg.ConsumerGroupHeartbeatRequ
 			return m, nil
 		}
 		return ch.newMember(id, instance), nil
-	case old.classic == nil && old.id != id && old.epoch != epochLeaveStatic && !c.bugs.TakeLivingInstance:
+	case old.classic == nil && old.id != id && old.epoch != epochLeaveStatic:
 		// One with the same id is the same process, whose first answer was lost.
 		return nil, refuse(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", id, instance, old.id)
 	}

@@ -65,11 +65,11 @@ func (c *consumers) removeMembers(now int64, g *groupState, members []*consumerM
 		c.timers.cancelMember(g.name, m.id)
 		ch.cg.remove(m)
 	}
-	if c.downgradable(ch.cg) {
-		c.downgrade(now, ch, true)
+	if c.migration.downgradable(ch.cg) {
+		c.migration.downgrade(now, ch, true)
 		return
 	}
-	c.bump(now, ch)
+	c.targets.bump(now, ch)
 	ch.write(c.core)
 }
 
@@ -87,9 +87,6 @@ func (c *consumers) extendSession(now int64, group string, m *consumerMember) {
 	timeout := c.o.of(group).SessionTimeout
 	if m.classic != nil {
 		timeout = int64(m.classic.sessionTimeout)
-	}
-	if c.bugs.SessionForever {
-		return
 	}
 	k := timerKey{timerConsumer, group, m.id}
 	if !c.timers.extend(k, now+timeout) {
@@ -128,7 +125,7 @@ func (t *timers) cancelMember(group, member string) {
 // consumerLoaded begins to serve a group that was loaded: sessions begin anew,
 // and so does the time for giving up partitions.
 func (c *consumers) consumerLoaded(now int64, g *groupState) {
-	c.match(now, g, g.consumer, true)
+	c.targets.match(now, g, g.consumer, true)
 	c.nameHeld(g)
 	for _, id := range g.consumer.ids() {
 		m := g.consumer.members[id]
@@ -138,4 +135,10 @@ func (c *consumers) consumerLoaded(now int64, g *groupState) {
 		}
 	}
 	c.topicsMoved(now, g)
+}
+
+// dropConsumer ends a KIP-848 group that has no members; its offsets stay.
+func (c *consumers) dropConsumer(g *groupState) {
+	c.write(g.consumer.tombstones(g.name)...)
+	g.consumer = nil
 }

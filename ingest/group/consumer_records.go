@@ -205,7 +205,7 @@ func (c *consumers) loadConsumer(g *groupState, k recordKey, value []byte) error
 		}
 		d := decoder{Decoder: journal.Decode(value)}
 		d.Version(1)
-		cg := newConsumerGroup(&c.bugs.ConsumerBugs)
+		cg := newConsumerGroup()
 		cg.epoch, cg.targetEpoch, cg.topicsHash = d.I32(), d.I32(), d.U64()
 		g.consumer = cg
 		return d.Done()
@@ -304,4 +304,10 @@ func (g *consumerGroup) loadStanding(m *consumerMember, value []byte) error {
 		}
 	}
 	return nil
+}
+
+// decoder takes values apart that list partitions.
+type decoder struct {
+	*journal.Decoder
+	twice bool // a partition was listed twice
 }

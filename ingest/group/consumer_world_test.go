@@ -70,7 +70,7 @@ func (w *worldTopics) with(name string, partitions int32) *worldTopics {
 // world is a coordinator, the store behind it, and its clients.
 type world struct {
 	rnd      *rand.Rand
-	c        *Coordinator
+	c        *Planted
 	o        Options
 	bugs     Bugs
 	topics   *worldTopics
@@ -111,10 +111,9 @@ func (w *world) log(format string, args ...any) {
 
 // load begins anew from the store.
 func (w *world) load() {
-	w.c = New(w.o, w.topics)
-	w.c.bugs = w.bugs
+	w.c = Plant(w.o, w.topics, w.bugs)
 	if w.slow {
-		w.c.consumers.matcher.most = 1
+		w.c.consumers.targets.matcher.most = 1
 	}
 	for _, k := range slices.Sorted(maps.Keys(w.stored)) {
 		if err := w.c.Load(k, w.stored[k]); err != nil {

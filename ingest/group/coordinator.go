@@ -2,8 +2,6 @@ package group
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -19,6 +17,7 @@ type Coordinator struct {
 	*core
 	classics  *classics
 	consumers *consumers
+	guests    *guests
 	offsets   *offsets
 	// transactions uses offsets.
 	transactions *transactions
@@ -31,10 +30,11 @@ type Coordinator struct {
 func New(o Options, t Topics) *Coordinator {
 	s := &core{o: o, topics: view{t}, groups: make(map[string]*groupState), bare: make(map[*groupState]bool)}
 	c := &Coordinator{core: s, classics: &classics{core: s}}
-	c.consumers = &consumers{core: s, classics: c.classics, matcher: matcher{most: matchSteps}}
+	c.consumers = newConsumers(s, c.classics)
+	c.guests = &guests{consumers: c.consumers}
 	c.offsets = &offsets{core: s, classics: c.classics, byTopic: make(map[[16]byte]map[*groupState]int)}
 	c.transactions = &transactions{offsets: c.offsets, ended: make(map[int64]endedTransaction), most: endedMax}
-	s.retain = c.retain
+	s.retain, s.journal.Sift = c.retain, s.sound
 	return c
 }
 
@@ -177,7 +177,7 @@ func (c *Coordinator) Deadline() (int64, bool) { return c.timers.deadline() }
 // SetTopics tells of changed topics. Offsets of topics that were deleted go.
 func (c *Coordinator) SetTopics(now int64, t Topics) {
 	defer c.finish()
-	c.topics, c.consumers.matcher.names = view{t}, nil
+	c.topics, c.consumers.targets.matcher.names = view{t}, nil
 	if !c.loaded || c.gone != nil {
 		return
 	}
@@ -201,23 +201,11 @@ func (c *Coordinator) SetWall(now, wall int64) { c.calendar.Set(now, wall) }
 func (c *Coordinator) SetRoom(bytes int64) { c.room.tell(bytes) }
 
 // Writes takes the writes that were made since it was last asked, in order.
-func (c *Coordinator) Writes() []Write {
-	w := c.writes
-	c.writes = nil
-	return w
-}
+func (c *Coordinator) Writes() []Write { return c.journal.Writes() }
 
 // Written tells that all writes up to number are replicated, and releases the
 // answers that waited for them.
-func (c *Coordinator) Written(number uint64) {
-	if number > c.made {
-		panic(fmt.Sprintf("group: write %d is said to be written, and %d is the last one made", number, c.made))
-	}
-	if number > c.written && c.gone == nil {
-		c.written = number
-	}
-	c.release()
-}
+func (c *Coordinator) Written(number uint64) { c.journal.Written(number) }
 
 // Unload ends the Coordinator: everyone who waits, and every call that comes,
 // is answered with err, for it is not known which writes will last.
@@ -227,13 +215,13 @@ func (c *Coordinator) Unload(err *kerr.Error) {
 		return
 	}
 	c.gone = err
-	held := append(c.held, c.fresh...)
-	c.held, c.fresh, c.records, c.writes = nil, nil, nil, nil
-	for _, h := range held {
-		h.call.Reply(respond(h.call.Request, ErrorResponse(h.call.Request, err)))
+	c.journal.End(err)
+	for _, a := range c.answers { // of a call that has panicked
+		a.send(err)
 	}
-	c.consumers.later.end(err)
-	c.consumers.later = nil
+	c.answers = nil
+	c.guests.later.end(err)
+	c.guests.later = nil
 	for _, name := range c.names() {
 		if g := c.groups[name].classic; g != nil {
 			g.abandon(err)
@@ -243,26 +231,8 @@ func (c *Coordinator) Unload(err *kerr.Error) {
 	c.groups = nil
 }
 
-// dropConsumer ends a KIP-848 group that has no members; its offsets stay.
-func (c *consumers) dropConsumer(g *groupState) {
-	c.write(g.consumer.tombstones(g.name)...)
-	g.consumer = nil
-}
-
-// dropClassic ends a classic group that has no members; its offsets stay.
-func (c *classics) dropClassic(g *groupState) {
-	for _, id := range slices.Sorted(maps.Keys(g.classic.pending)) {
-		c.forgetPending(g, id)
-	}
-	c.timers.cancel(joinKey(g))
-	c.timers.cancel(syncKey(g))
-	c.write(g.classicTombstones()...)
-	c.settle(g.classic)
-	g.classic = nil
-}
-
 // finish ends each public call.
 func (c *Coordinator) finish() {
-	c.consumers.matcher.spent = 0
+	c.consumers.targets.matcher.spent = 0
 	c.core.finish()
 }

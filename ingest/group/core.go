@@ -16,7 +16,6 @@ import (
 type core struct {
 	o      Options
 	topics view
-	bugs   Bugs
 	gone   *kerr.Error // why the Coordinator was unloaded
 
 	groups map[string]*groupState
@@ -29,12 +28,14 @@ type core struct {
 	calendar journal.Calendar
 	room     room
 
-	made, written uint64
-	records       []Record // of the write that the call under way makes
-	recordBytes   int
-	writes        []Write
-	fresh         []heldReply // answers of the call under way
-	held          []heldReply // answers that wait for a write, oldest first
+	journal journal.Journal
+	answers []response // of the call under way
+}
+
+// response is what a call is going to be told.
+type response struct {
+	call Call
+	resp kmsg.Response
 }
 
 // groupState is one group: its offsets, and at most one of classic and
@@ -57,34 +58,13 @@ func (g *groupState) isBare() bool {
 	return g.out == nil && g.classic == nil && g.consumer == nil && !g.hasOffsets()
 }
 
-// heldReply is an answer and the write it must not overtake.
-type heldReply struct {
-	call  Call
-	resp  kmsg.Response
-	after uint64
-}
-
-// A write is closed before it has more records or bytes than these, unless
-// they are of one change.
-const (
-	writeRecordsMax = 10_000
-	writeBytesMax   = 1 << 20
-)
-
 // bareMax bounds the groups of which nothing is left and that are kept for a
 // while, so that calls which leave nothing behind cannot fill the memory.
 const bareMax = 10_000
 
 // write adds records to what the call under way changes. The records of one
 // call of write change the map as one.
-func (c *core) write(records ...Record) {
-	size := recordBytes(records)
-	if len(c.records) > 0 && (len(c.records)+len(records) > writeRecordsMax || c.recordBytes+size > writeBytesMax) {
-		c.seal()
-	}
-	c.records = append(c.records, records...)
-	c.recordBytes += size
-}
+func (c *core) write(records ...Record) { c.journal.Write(records...) }
 
 // writeEach is write for records that need not change the map as one, however
 // many there are.
@@ -94,21 +74,10 @@ func (c *core) writeEach(records []Record) {
 	}
 }
 
-// seal closes the write under way.
-func (c *core) seal() {
-	records := c.sound(c.records)
-	c.records, c.recordBytes = nil, 0
-	if len(records) == 0 {
-		return
-	}
-	c.made++
-	c.writes = append(c.writes, Write{Number: c.made, Records: records})
-}
-
 // reply answers a call, once everything that has been changed by the end of
 // the call under way is written.
 func (c *core) reply(call *Call, resp kmsg.Response) {
-	c.fresh = append(c.fresh, heldReply{call: *call, resp: resp})
+	c.answers = append(c.answers, response{call: *call, resp: resp})
 }
 
 // fail is reply with an error.
@@ -118,35 +87,24 @@ func (c *core) fail(call *Call, err *kerr.Error) {
 
 // finish closes what a public call has written and answered.
 func (c *core) finish() {
-	c.seal()
-	for i := range c.fresh {
-		if f := &c.fresh[i]; c.broken > 0 && c.isBroken(f.call.Request) {
-			f.resp = ErrorResponse(f.call.Request, kerr.CoordinatorNotAvailable)
+	c.journal.Seal() // which may put groups out of service
+	for _, a := range c.answers {
+		if c.broken > 0 && c.isBroken(a.call.Request) {
+			a.resp = ErrorResponse(a.call.Request, kerr.CoordinatorNotAvailable)
 		}
-		c.fresh[i].after = c.made
-		if c.bugs.ReplyBeforeWritten {
-			c.fresh[i].after = 0
-		}
+		c.journal.Then(a.send)
 	}
-	c.held = append(c.held, c.fresh...)
-	clear(c.fresh)
-	c.fresh = c.fresh[:0]
-	c.release()
+	clear(c.answers)
+	c.answers = c.answers[:0]
+	c.journal.Finish()
 }
 
-// release sends the answers that wait for nothing any more.
-func (c *core) release() {
-	n := 0
-	for n < len(c.held) && (c.held[n].after <= c.written || c.gone != nil) {
-		h := &c.held[n]
-		h.call.Reply(respond(h.call.Request, h.resp))
-		*h = heldReply{}
-		n++
+// send answers the call: with why, if the coordinator has ended before all was written.
+func (a response) send(why *kerr.Error) {
+	if why != nil {
+		a.resp = ErrorResponse(a.call.Request, why)
 	}
-	c.held = c.held[n:]
-	if len(c.held) == 0 {
-		c.held = nil
-	}
+	a.call.Reply(respond(a.call.Request, a.resp))
 }
 
 // timer makes fn be called by the first Tick at or after at; one that is set

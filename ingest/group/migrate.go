@@ -17,7 +17,7 @@ import (
 // group whose members are consumers is upgraded when the first member of the
 // new protocol joins, and downgraded when the last of them is gone. In between
 // it is a consumer group, in which members of the classic protocol are served
-// as migrate_classic.go says.
+// as consumer_guests.go says.
 
 // mayUpgrade and mayDowngrade read the policy.
 func (o *Options) mayUpgrade() bool {
@@ -28,13 +28,20 @@ func (o *Options) mayDowngrade() bool {
 	return o.ConsumerMigration == "bidirectional" || o.ConsumerMigration == "downgrade"
 }
 
+// migration turns a living group of one protocol into one of the other. Every member keeps
+// what it has, and the whole change is one write.
+type migration struct {
+	*core
+	classics *classics
+}
+
 // upgraded is the consumer group that a living classic group becomes: each
 // member is at the classic generation, and has what the last assignment gave
 // it, and what it said to own when it last joined: a cooperative member gives
 // that up once it has its assignment, and may not have it yet. The target may
 // be out of date, so that the join that upgrades the group makes a new group
 // epoch (KAFKA-21582).
-func (c *consumers) upgraded(g *groupState) (*consumerGroup, *refusal) {
+func (c *migration) upgraded(g *groupState) (*consumerGroup, *refusal) {
 	cg := g.classic
 	cannot := func(why string) (*consumerGroup, *refusal) {
 		return nil, refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.name, why)
@@ -47,7 +54,7 @@ func (c *consumers) upgraded(g *groupState) (*consumerGroup, *refusal) {
 	case len(cg.members) > c.o.ConsumerMaxSize, tooManyKeys(g.name, len(cg.members)+1):
 		return cannot("the group size exceeds the consumer group maximum size")
 	}
-	out := newConsumerGroup(&c.bugs.ConsumerBugs)
+	out := newConsumerGroup()
 	out.epoch, out.targetEpoch = cg.generation, cg.generation
 	says, taken := make(map[string]*kmsg.ConsumerMemberMetadata), make(claims)
 	for _, m := range cg.order {
@@ -61,10 +68,6 @@ func (c *consumers) upgraded(g *groupState) (*consumerGroup, *refusal) {
 		}
 		if a := assignmentOf(n.assigned); len(a) > 0 {
 			out.target[n.id] = a
-		}
-		if c.bugs.LendUpgraded {
-			out.disown(n)
-			n.assigned, n.unnamed, says[m.id].OwnedPartitions = nil, nil, nil
 		}
 		out.add(n)
 	}
@@ -196,7 +199,7 @@ func (c *consumers) leaveClassic(now int64, ch *change) {
 // downgradable tells whether a group has only members of the classic protocol
 // left and may become a classic group. While the view lacks a topic of theirs it
 // may not: the classic protocol knows topics by their names.
-func (c *consumers) downgradable(cg *consumerGroup) bool {
+func (c *migration) downgradable(cg *consumerGroup) bool {
 	n := len(cg.members)
 	if n == 0 || n > c.o.MaxSize || !c.o.mayDowngrade() || cg.classicMembers() != n {
 		return false
@@ -225,7 +228,7 @@ func (v view) downgraded(cg *consumerGroup) *classicGroup {
 // its assignment what everyone has; Kafka's is the target, of which a member may
 // be far, and an upgrade would take it for the truth. If these differ, or
 // rebalance says so, all are to join again at once.
-func (c *consumers) downgrade(now int64, ch *change, rebalance bool) {
+func (c *migration) downgrade(now int64, ch *change, rebalance bool) {
 	g, old := ch.g, ch.cg
 	cg := c.topics.downgraded(old)
 	ch.add(Record{Key: key(g.name, kindConsumerGroup, "")})
@@ -237,7 +240,6 @@ func (c *consumers) downgrade(now int64, ch *change, rebalance bool) {
 	c.timers.cancel(timerKey{timerConsumerMisc, g.name, "regex"})
 	c.timers.cancel(timerKey{timerConsumerMisc, g.name, "blind"})
 	c.timers.cancel(timerKey{timerConsumerMisc, g.name, "lent"})
-	rebalance = rebalance && !c.bugs.SleepAfterLast
 	g.consumer, g.classic = nil, cg
 	cg.enter(c.calendar.Stamp(now), stateStable)
 	stored := *cg

@@ -123,6 +123,7 @@ func (w *world) accepted(id string, epoch int32, p partition) bool {
 	case g == nil || id == "":
 		return false
 	case g.consumer != nil:
+		defer w.c.forCommit(g.consumer)()
 		check, err := g.consumer.checkCommit(id, nil, epoch, 9)
 		return err == nil && (check == nil || check("", p.topic, p.index) == nil)
 	case g.classic != nil:

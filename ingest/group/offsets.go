@@ -245,7 +245,7 @@ func (c *offsets) checkCommit(now int64, r *kmsg.OffsetCommitRequest) (commitChe
 	switch {
 	case err != nil:
 		return nil, err
-	case r.Generation != cg.generation && !c.bugs.CommitAnyGeneration:
+	case r.Generation != cg.generation:
 		return nil, kerr.IllegalGeneration
 	case cg.state == stateCompleting:
 		// It knows the generation, so it waits for its assignment.
@@ -335,7 +335,7 @@ func (c *offsets) loadOffset(g *groupState, k recordKey, value []byte) error {
 func (c *offsets) offsetFetch(call *Call, r *kmsg.OffsetFetchRequest) {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	for i := range r.Groups {
-		resp.Groups = append(resp.Groups, c.fetchGroup(&r.Groups[i], r.Version, r.RequireStable && !c.bugs.StableWhilePending))
+		resp.Groups = append(resp.Groups, c.fetchGroup(&r.Groups[i], r.Version, r.RequireStable))
 	}
 	c.reply(call, resp)
 }
@@ -480,9 +480,7 @@ func (c *offsets) offsetDelete(call *Call, r *kmsg.OffsetDeleteRequest) {
 		resp.Topics = append(resp.Topics, out)
 	}
 	records = append(records, c.dropPending(g, func(s spot, _ *pendingOffset) bool { return deleted[s] })...)
-	if !c.bugs.NoTombstones {
-		c.writeEach(records)
-	}
+	c.writeEach(records)
 	c.reply(call, resp)
 	c.linger(g)
 }

@@ -84,20 +84,6 @@ func (k recordKey) offset() (topic string, partition int32, err error) {
 	return k.rest[:n], partition, nil
 }
 
-// decoder takes a value apart.
-type decoder struct {
-	*journal.Decoder
-	twice bool // a partition was listed twice
-}
-
-func recordBytes(records []Record) int {
-	n := 0
-	for i := range records {
-		n += len(records[i].Key) + len(records[i].Value)
-	}
-	return n
-}
-
 // The value of a committed offset, version 1.
 func offsetValue(o committed) []byte {
 	e := make(journal.Encoder, 0, 49+len(o.metadata))
@@ -112,7 +98,7 @@ func offsetValue(o committed) []byte {
 }
 
 func parseOffset(value []byte) (committed, error) {
-	d := decoder{Decoder: journal.Decode(value)}
+	d := journal.Decode(value)
 	d.Version(1)
 	o := committed{offset: d.I64(), leaderEpoch: d.I32(), at: d.I64(), expires: d.I64(), topicID: d.ID(), metadata: d.String()}
 	return o, d.Done()
@@ -132,7 +118,7 @@ func classicValue(g *classicGroup) []byte {
 }
 
 func parseClassic(value []byte) (*classicGroup, error) {
-	d := decoder{Decoder: journal.Decode(value)}
+	d := journal.Decode(value)
 	d.Version(1)
 	g := newClassicGroup()
 	g.state = classicState(d.U8())
@@ -168,7 +154,7 @@ func memberValue(m *member) []byte {
 }
 
 func parseMember(id string, value []byte) (*member, error) {
-	d := decoder{Decoder: journal.Decode(value)}
+	d := journal.Decode(value)
 	d.Version(1)
 	m := &member{id: id, order: d.U64(), instance: d.OptString(), clientID: d.String(), clientHost: d.String()}
 	m.rebalanceTimeout, m.sessionTimeout = d.I32(), d.I32()

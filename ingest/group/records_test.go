@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"thermocline/ingest/journal"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -174,7 +176,7 @@ func TestLargeChangesAreSeveralWrites(t *testing.T) {
 	}
 	last := uint64(3)
 	for _, w := range r.queued {
-		if last++; w.Number != last || len(w.Records) > writeRecordsMax {
+		if last++; w.Number != last || len(w.Records) > journal.WriteRecordsMax {
 			t.Fatalf("write %d has %d records", w.Number, len(w.Records))
 		}
 	}

@@ -212,7 +212,7 @@ func (m *matcher) begin(e *expression, all *catalog) *matching {
 // match brings a group's expressions to the names of all topics: those that
 // have seen none yet, or all. What is left when the call has done its share
 // follows by itself.
-func (c *consumers) match(now int64, g *groupState, cg *consumerGroup, all bool) {
+func (c *targets) match(now int64, g *groupState, cg *consumerGroup, all bool) {
 	if len(cg.expressions) == 0 {
 		return
 	}
@@ -240,7 +240,7 @@ func (c *consumers) match(now int64, g *groupState, cg *consumerGroup, all bool)
 }
 
 // matchLater matches a group's expressions at a time.
-func (c *consumers) matchLater(at int64, name string) {
+func (c *targets) matchLater(at int64, name string) {
 	c.timer(timerKey{timerConsumerMisc, name, "regex"}, at, func(now int64) {
 		if g := c.group(name); g != nil && g.consumer != nil {
 			c.match(now, g, g.consumer, true)

@@ -30,7 +30,7 @@ func TestCostlyExpressionsAreRefused(t *testing.T) {
 	s.beat("m", 0, "2 a:0,1,2,3,4,5", joins(), regex("("+strings.Repeat("x|", 1000)+"a)"))
 	// One that was stored before there was a bound is loaded, and matches nothing.
 	e := s.group().express("(?:" + strings.Repeat("a?", 200) + "){1000}x")
-	if s.c.consumers.matcher.match(e, s.c.consumers.matcher.catalog(s.topics)); e.compiled != nil || e.under != nil || len(e.names) > 0 {
+	if s.c.consumers.targets.matcher.match(e, s.c.consumers.targets.matcher.catalog(s.topics)); e.compiled != nil || e.under != nil || len(e.names) > 0 {
 		t.Fatalf("%+v", e)
 	}
 }

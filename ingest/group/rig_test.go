@@ -60,7 +60,6 @@ type rig struct {
 	c      *Coordinator
 	o      Options
 	topics *fakeTopics
-	bugs   Bugs
 	now    int64
 	store  map[string][]byte
 	queued []Write
@@ -78,7 +77,6 @@ func newRig(t testing.TB) *rig {
 
 func (r *rig) start() {
 	r.c = New(r.o, r.topics)
-	r.c.bugs = r.bugs
 	for _, k := range slices.Sorted(maps.Keys(r.store)) {
 		if err := r.c.Load(k, r.store[k]); err != nil {
 			r.t.Fatal(err)
@@ -509,4 +507,12 @@ func (r *rig) state(group, want string) {
 	if got := r.describe(group).State; got != want {
 		r.t.Fatalf("group %s is %s, expected %s", group, got, want)
 	}
+}
+
+func recordBytes(records []Record) int {
+	n := 0
+	for i := range records {
+		n += len(records[i].Key) + len(records[i].Value)
+	}
+	return n
 }

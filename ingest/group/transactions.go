@@ -133,7 +133,7 @@ func (c *transactions) checkTxnCommit(call *Call, r *kmsg.TxnOffsetCommitRequest
 	if n > c.o.MaxOffsetsPerRequest {
 		return nil, kerr.InvalidRequest
 	}
-	if e, ok := c.ended[r.ProducerID]; ok && call.Transaction <= e.number && !c.bugs.ForgetEnded {
+	if e, ok := c.ended[r.ProducerID]; ok && call.Transaction <= e.number {
 		// It ended while its coordinator's word was under way, by a time-out or by
 		// another producer with its id; or a deposed coordinator named the transaction
 		// before. Who comes again is told which.
@@ -162,7 +162,7 @@ func (c *transactions) checkTxnCommit(call *Call, r *kmsg.TxnOffsetCommitRequest
 		return nil, nil
 	}
 	_, err := cg.check(r.MemberID, r.InstanceID)
-	if err == nil && r.Generation != cg.generation && !c.bugs.CommitAnyGeneration {
+	if err == nil && r.Generation != cg.generation {
 		err = kerr.IllegalGeneration
 	}
 	return nil, err
@@ -193,9 +193,7 @@ func (c *transactions) takePending(now int64, r *kmsg.TxnOffsetCommitRequest, nu
 		o := pendingOffset{committed: n.committed, number: number, order: g.pending.last}
 		s := spot{n.topic, n.partition}
 		c.setPending(g, r.ProducerID, s, o)
-		if !c.bugs.ForgetPending {
-			c.write(Record{Key: pendingKey(g.name, s, r.ProducerID), Value: pendingValue(o)})
-		}
+		c.write(Record{Key: pendingKey(g.name, s, r.ProducerID), Value: pendingValue(o)})
 	}
 }
 
@@ -220,7 +218,7 @@ func (c *transactions) endTransaction(now int64, call *Call, r *EndTransaction) 
 // settlePending ends the waiting of one offset.
 func (c *transactions) settlePending(g *groupState, producer int64, s spot, o pendingOffset, commit bool) {
 	records := []Record{c.unsetPending(g, producer, s)}
-	if (commit || c.bugs.CommitAborted) && !o.overtaken {
+	if commit && !o.overtaken {
 		c.setOffset(g, s.topic, s.partition, o.committed)
 		records = append(records, c.overtake(g, s, o.order)...)
 		records = append(records, Record{Key: offsetKey(g.name, s.topic, s.partition), Value: offsetValue(o.committed)})
@@ -231,7 +229,7 @@ func (c *transactions) settlePending(g *groupState, producer int64, s spot, o pe
 // overtake notes that an offset was committed which is newer than what is pending with
 // a lower order. The records are part of that change.
 func (c *offsets) overtake(g *groupState, s spot, order uint64) []Record {
-	if !g.pending.has(s.topic, s.partition) || c.bugs.CommitByEnd {
+	if !g.pending.has(s.topic, s.partition) {
 		return nil
 	}
 	var records []Record
@@ -395,7 +393,7 @@ func pendingValue(o pendingOffset) []byte {
 }
 
 func parsePending(value []byte) (o pendingOffset, err error) {
-	d := decoder{Decoder: journal.Decode(value)}
+	d := journal.Decode(value)
 	d.Version(1)
 	o.number, o.order = d.U64(), d.U64()
 	switch v := d.U8(); v {
@@ -429,7 +427,7 @@ func parseEnded(k recordKey, value []byte) (producer int64, t endedTransaction, 
 	if len(k.rest) != 8 {
 		return 0, t, fmt.Errorf("a producer id of %d bytes, expected 8", len(k.rest))
 	}
-	d := decoder{Decoder: journal.Decode(value)}
+	d := journal.Decode(value)
 	d.Version(1)
 	t.number, t.at = d.U64(), d.I64()
 	return int64(binary.BigEndian.Uint64([]byte(k.rest))), t, d.Done()

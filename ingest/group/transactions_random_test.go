@@ -18,7 +18,7 @@ import (
 type txnWorld struct {
 	rng    *rand.Rand
 	bugs   Bugs
-	c      *Coordinator
+	c      *Planted
 	now    int64
 	store  map[string][]byte
 	flying []Write
@@ -97,8 +97,7 @@ func (w *txnWorld) note(format string, args ...any) {
 func (w *txnWorld) start() {
 	o := OptionsOf(nil)
 	o.OffsetsRetention = 1 << 50
-	w.c = New(o, topicsOf("a"))
-	w.c.bugs = w.bugs
+	w.c = Plant(o, topicsOf("a"), w.bugs)
 	for _, k := range slices.Sorted(maps.Keys(w.store)) {
 		if err := w.c.Load(k, w.store[k]); err != nil {
 			w.fail("%v", err)
@@ -292,7 +291,7 @@ func (w *txnWorld) compare() {
 	for _, f := range w.flying {
 		apply(overlay, f)
 	}
-	if want := expected(w.c); !maps.EqualFunc(want, overlay, bytes.Equal) {
+	if want := expected(w.c.Coordinator); !maps.EqualFunc(want, overlay, bytes.Equal) {
 		w.fail("records are %q, memory says %q", overlay, want)
 	}
 }

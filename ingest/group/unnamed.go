@@ -106,7 +106,7 @@ func (u unnamed) keep(named []kmsg.ConsumerMemberMetadataOwnedPartition) (fewer 
 // lostLent tells whether members of the classic protocol have something of topics
 // that the view has lacked for blindMax: these were deleted, and this broker has
 // not seen it.
-func (c *consumers) lostLent(now int64, g *groupState) bool {
+func (c *targets) lostLent(now int64, g *groupState) bool {
 	cg, misses := g.consumer, false
 	for _, m := range cg.members {
 		misses = misses || m.classic != nil && (len(m.unnamed) > 0 || c.topics.holdsMissing(m))

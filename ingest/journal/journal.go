@@ -27,14 +27,17 @@ type Write struct {
 // A write is closed before it has more records or bytes than these, unless they
 // are of one change.
 const (
-	writeRecordsMax = 10_000
-	writeBytesMax   = 1 << 20
+	WriteRecordsMax = 10_000
+	WriteBytesMax   = 1 << 20
 )
 
 // Journal numbers what a coordinator writes, and keeps back what may not be known
 // before it is written. Its owner calls Finish at the end of each call that it
 // works on.
 type Journal struct {
+	// Sift, unless nil, sees the records of each write that is closed, and returns those to be written.
+	Sift func([]Record) []Record
+
 	made, written uint64
 	records       []Record // of the write under way
 	bytes         int
@@ -58,8 +61,8 @@ func (j *Journal) Write(records ...Record) {
 	for i := range records {
 		size += records[i].size()
 	}
-	if len(j.records) > 0 && (len(j.records)+len(records) > writeRecordsMax || j.bytes+size > writeBytesMax) {
-		j.seal()
+	if len(j.records) > 0 && (len(j.records)+len(records) > WriteRecordsMax || j.bytes+size > WriteBytesMax) {
+		j.Seal()
 	}
 	j.records = append(j.records, records...)
 	j.bytes += size
@@ -70,8 +73,11 @@ func (j *Journal) Write(records ...Record) {
 // acknowledged. So what it says of its state is true, and not what was.
 func (j *Journal) Prove() { j.prove = true }
 
-// seal closes the write under way.
-func (j *Journal) seal() {
+// Seal closes the write under way.
+func (j *Journal) Seal() {
+	if j.Sift != nil {
+		j.records, j.bytes = j.Sift(j.records), 0
+	}
 	if len(j.records) == 0 && !j.prove {
 		return
 	}
@@ -89,7 +95,7 @@ func (j *Journal) Then(do func(*kerr.Error)) {
 
 // Finish ends a call.
 func (j *Journal) Finish() {
-	j.seal()
+	j.Seal()
 	for i := len(j.held) - j.fresh; i < len(j.held); i++ {
 		j.held[i].after = j.made
 	}
@@ -128,7 +134,7 @@ func (j *Journal) Written(number uint64) {
 // End gives up what is not written: nobody knows which of it will last.
 func (j *Journal) End(why *kerr.Error) {
 	gone := j.held
-	*j = Journal{made: j.made, written: j.made}
+	*j = Journal{Sift: j.Sift, made: j.made, written: j.made}
 	for _, h := range gone {
 		h.do(why)
 	}

@@ -146,29 +146,6 @@ type stored struct {
 	gone      bool // it was deleted
 }
 
-// store notes that the account has changed.
-func (c *Coordinator) store(now int64, a *account) {
-	a.changed = c.calendar.Stamp(now)
-	a.stored.whole = true
-	c.list(a)
-}
-
-func (c *Coordinator) list(a *account) {
-	if !a.stored.listed {
-		a.stored.listed = true
-		c.changed = append(c.changed, a)
-	}
-}
-
-// flush writes what has changed, each account once however often it did.
-func (c *Coordinator) flush() {
-	for i, a := range c.changed {
-		c.journal.Write(a.records()...)
-		c.changed[i] = nil
-	}
-	c.changed = c.changed[:0]
-}
-
 // records brings the replicated map up to date. An addition is a small record, so
 // that a transaction of thousands of partitions is not written anew with each.
 func (a *account) records() []journal.Record {

@@ -94,7 +94,7 @@ func rowOf(t *testing.T, situation func(*rig, producer), call func(now, former p
 	if reload {
 		r.reload()
 	}
-	a := r.c.accounts["t"]
+	a := r.c.accounts.byID["t"]
 	present, former := a.producer, a.former
 	got := r.ask(call(present, former))
 	waited := ""

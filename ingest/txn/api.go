@@ -89,8 +89,7 @@ type End struct {
 
 // Record and Write are what a Coordinator leaves to be replicated.
 type (
-	Record = journal.Record
-	Write  = journal.Write
+	Write = journal.Write
 )
 
 // Options are a Coordinator's limits: Kafka's settings, under Kafka's names. Times

@@ -2,8 +2,6 @@ package txn
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,99 +11,52 @@ import (
 
 // Coordinator owns the transactional ids of one slot. It is not safe for
 // concurrent use: one goroutine drives it.
-//
-// An account is in accounts from its first InitProducerID until it expires, in open
-// while its transaction is ongoing, and in changed from when something of it is to
-// be written until the end of the call.
 type Coordinator struct {
 	o     Options
 	epoch int32
-	bugs  Bugs
 
 	loaded bool
 	gone   *kerr.Error // why the Coordinator was unloaded
 
-	accounts map[string]*account
-	open     map[string]*account
-	changed  []*account
+	accounts accounts
+	timeouts timeouts
 	journal  journal.Journal
 	ends     []End
-	told     []*account // their ends are told, and requests wait for that
 	patience patience
-	calendar journal.Calendar
 	room     room
 
-	nextAbort, nextExpiry int64
+	nextExpiry int64
 }
 
 // New returns an empty Coordinator: Load and Loaded come next. epoch is the term in
 // which the slot is led: markers say it.
 func New(o Options, epoch int32) *Coordinator {
-	return &Coordinator{o: o, epoch: epoch, accounts: make(map[string]*account), open: make(map[string]*account)}
+	c := &Coordinator{o: o, epoch: epoch, accounts: accounts{byID: make(map[string]*account)}}
+	c.timeouts = timeouts{o: &c.o, open: make(map[string]*account)}
+	return c
 }
 
 // Load takes one record of the slot's map, in the order of keys. An error means
 // that the record is damaged or of a newer version: its transactional id is out of
 // service, and the others are not. Loading goes on; each further record of that id
 // gives the same error.
-func (c *Coordinator) Load(key string, value []byte) error {
-	k, err := parseKey(key)
-	if k.id == "" {
-		return fmt.Errorf("txn: record key %x: %w", key, err)
-	}
-	a := c.accounts[k.id]
-	if a != nil && a.out != nil {
-		return a.out
-	}
-	switch {
-	case err != nil:
-	case k.kind == kindAccount:
-		if a, err = parseAccount(k.id, value); err == nil {
-			c.accounts[k.id] = a
-			c.calendar.Saw(a.changed)
-		}
-	case a == nil || a.stored.additions != k.addition:
-		err = fmt.Errorf("what comes before it is missing")
-	default:
-		a.stored.additions++
-		if !c.bugs.ForgetAdditions {
-			err = parseAddition(a, value)
-		}
-	}
-	if err != nil {
-		err = fmt.Errorf("txn: record of transactional id %q, key %x: %w", k.id, key, err)
-		c.accounts[k.id] = &account{id: k.id, out: err}
-	}
-	return err
-}
+func (c *Coordinator) Load(key string, value []byte) error { return c.accounts.load(key, value) }
 
 // Loaded ends loading, and begins to serve. now is in milliseconds, here and in all
 // calls.
 func (c *Coordinator) Loaded(now int64) {
 	defer c.finish(now)
 	c.loaded = true
-	c.calendar.Begin(now)
+	c.accounts.calendar.Begin(now)
 	c.nextExpiry = now + c.o.ExpirationInterval
-	for _, a := range c.pick(func(a *account) bool { return a.state == ongoing || a.state.ending() }) {
+	for _, a := range c.accounts.pick(func(a *account) bool { return a.state == ongoing || a.state.ending() }) {
 		if a.state.ending() {
 			c.ends = append(c.ends, c.tell(a))
 			continue
 		}
-		left := a.began + a.timeout - c.calendar.At(now)
-		c.watch(now, a, min(max(left, 0), a.timeout))
+		left := a.began + a.timeout - c.accounts.calendar.At(now)
+		c.timeouts.start(now, a, min(max(left, 0), a.timeout))
 	}
-}
-
-// pick lists accounts by transactional id, without those that are out of service.
-func (c *Coordinator) pick(which func(*account) bool) []*account {
-	var out []*account
-	for _, a := range c.accounts {
-		if a.out == nil && which(a) {
-			out = append(out, a)
-		}
-	}
-	slices.SortFunc(out, func(a, b *account) int { return strings.Compare(a.id, b.id) })
-	return out
 }
 
 // Handle works on a call. Its answer leaves from within this call or a later one.
@@ -144,7 +95,7 @@ func (c *Coordinator) handle(now int64, q *request) {
 // under way.
 func (c *Coordinator) reply(q *request, resp kmsg.Response) {
 	resp.SetVersion(q.Request.GetVersion())
-	c.after(func(why *kerr.Error) {
+	c.journal.Then(func(why *kerr.Error) {
 		if why != nil {
 			resp = ErrorResponse(q.Request, why)
 		}
@@ -156,21 +107,12 @@ func (c *Coordinator) reply(q *request, resp kmsg.Response) {
 // producer for whom things have gone on elsewhere.
 func (c *Coordinator) fail(q *request, err *kerr.Error) {
 	c.journal.Prove()
-	c.after(func(why *kerr.Error) {
+	c.journal.Then(func(why *kerr.Error) {
 		if why != nil {
 			err = why
 		}
 		q.Fail(err)
 	})
-}
-
-// after is Journal.Then, unless a planted bug forgets it.
-func (c *Coordinator) after(do func(*kerr.Error)) {
-	if c.bugs.ReplyBeforeWritten {
-		do(nil)
-		return
-	}
-	c.journal.Then(do)
 }
 
 // Tick does what is due.
@@ -182,11 +124,12 @@ func (c *Coordinator) Tick(now int64) {
 	for q := c.patience.over(now); q != nil; q = c.patience.over(now) {
 		c.fail(q, kerr.ConcurrentTransactions)
 	}
-	if len(c.open) > 0 && now >= c.nextAbort {
-		c.abortOld(now)
+	for _, a := range c.timeouts.overdue(now) {
+		c.decide(now, a, false, a.producer.raised()) // fenced: what it has on its way comes too late
 	}
 	if now >= c.nextExpiry {
-		c.expire(now)
+		c.nextExpiry = now + c.o.ExpirationInterval
+		c.accounts.expire(now, c.o.IDExpiration)
 	}
 }
 
@@ -196,13 +139,13 @@ func (c *Coordinator) Deadline() (int64, bool) {
 		return 0, false
 	}
 	at := c.nextExpiry
-	if len(c.open) > 0 {
-		at = min(at, c.nextAbort)
+	if look, ok := c.timeouts.next(); ok {
+		at = min(at, look)
 	}
 	if held, ok := c.patience.next(); ok {
 		at = min(at, held)
 	}
-	return at, len(c.accounts) > 0
+	return at, len(c.accounts.byID) > 0
 }
 
 // Configure changes the options. They hold for what comes.
@@ -210,7 +153,7 @@ func (c *Coordinator) Configure(o Options) { c.o = o }
 
 // SetWall tells what the wall clock says, in ms since 1970, when the steady time
 // is now. Without it, it says the same.
-func (c *Coordinator) SetWall(now, wall int64) { c.calendar.Set(now, wall) }
+func (c *Coordinator) SetWall(now, wall int64) { c.accounts.calendar.Set(now, wall) }
 
 // SetRoom tells by how many bytes the slot's records may grow, each counted with
 // its key, its value and 64 more. Without it, there is no bound.
@@ -231,18 +174,15 @@ func (c *Coordinator) Unload(err *kerr.Error) {
 	}
 	c.gone = err
 	c.journal.End(err)
-	for _, q := range c.patience.queue {
-		if q.waits != nil {
-			q.Fail(err)
-		}
-	}
-	c.patience = patience{}
-	c.accounts, c.open, c.changed, c.told, c.ends = nil, nil, nil, nil, nil
+	c.patience.end(err)
+	c.accounts, c.timeouts, c.ends = accounts{}, timeouts{}, nil
 }
 
 // finish ends each call that may change something.
 func (c *Coordinator) finish(now int64) {
-	c.goOn(now)
-	c.flush()
+	for q := c.patience.woken(); q != nil; q = c.patience.woken() {
+		c.handle(now, q)
+	}
+	c.accounts.flush(&c.journal)
 	c.journal.Finish()
 }

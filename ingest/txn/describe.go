@@ -19,7 +19,7 @@ func (c *Coordinator) describe(q *request, r *kmsg.DescribeTransactionsRequest) 
 	for _, id := range r.TransactionalIDs {
 		st := kmsg.NewDescribeTransactionsResponseTransactionState()
 		st.TransactionalID = id
-		switch a := c.accounts[id]; {
+		switch a := c.accounts.byID[id]; {
 		case id == "":
 			st.ErrorCode = kerr.InvalidRequest.Code
 		case a == nil:
@@ -87,8 +87,8 @@ func (c *Coordinator) listTransactions(now int64, q *request, r *kmsg.ListTransa
 			return
 		}
 	}
-	at := c.calendar.At(now)
-	for _, a := range c.pick(func(a *account) bool { return f.passes(at, a) }) {
+	at := c.accounts.calendar.At(now)
+	for _, a := range c.accounts.pick(func(a *account) bool { return f.passes(at, a) }) {
 		st := kmsg.NewListTransactionsResponseTransactionState()
 		st.TransactionalID, st.ProducerID, st.TransactionState = a.id, a.producer.id, stateNames[a.state]
 		resp.TransactionStates = append(resp.TransactionStates, st)

@@ -10,7 +10,7 @@ import (
 // endTxn ends a producer's transaction. From version 5 on his epoch rises with each
 // end (KIP-890), so that a request that comes again is told from the next one.
 func (c *Coordinator) endTxn(now int64, q *request, r *kmsg.EndTxnRequest) {
-	a, by := c.accounts[r.TransactionalID], producer{r.ProducerID, r.ProducerEpoch}
+	a, by := c.accounts.byID[r.TransactionalID], producer{r.ProducerID, r.ProducerEpoch}
 	var err *kerr.Error
 	switch {
 	case r.TransactionalID == "":
@@ -27,7 +27,7 @@ func (c *Coordinator) endTxn(now int64, q *request, r *kmsg.EndTxnRequest) {
 	case by == a.producer:
 		err = c.endRaising(now, a, r.Commit)
 	case by == a.former && r.Version >= 5:
-		err = c.endAgain(now, a, r.Commit)
+		err = a.endAgain(r.Commit)
 	case by.id != a.producer.id:
 		err = kerr.InvalidProducerIDMapping
 	default:
@@ -65,7 +65,7 @@ func (c *Coordinator) endRaising(now int64, a *account, commit bool) *kerr.Error
 		if commit {
 			return kerr.InvalidTxnState
 		}
-		a.began = c.calendar.Stamp(now)
+		a.began = c.accounts.calendar.Stamp(now)
 	}
 	c.decide(now, a, commit, a.producer.raised())
 	return nil
@@ -74,10 +74,8 @@ func (c *Coordinator) endRaising(now int64, a *account, commit bool) *kerr.Error
 // endAgain answers a request that the producer's epoch has risen by: it comes again,
 // for its answer was lost, or a time-out was faster. Whoever wants to commit what was
 // aborted so is fenced, which his client can live with (KAFKA-20785).
-func (c *Coordinator) endAgain(now int64, a *account, commit bool) *kerr.Error {
+func (a *account) endAgain(commit bool) *kerr.Error {
 	switch {
-	case c.bugs.EndTheNext && a.state == ongoing:
-		return c.endRaising(now, a, commit)
 	case commit && a.state.committed(), !commit && a.state.aborted():
 		return nil
 	case !commit && a.state.committed():
@@ -89,7 +87,7 @@ func (c *Coordinator) endAgain(now int64, a *account, commit bool) *kerr.Error {
 // decide ends a's transaction, if there is one. marker is the producer as its markers
 // have him; if his epoch has risen, his requests need it from here on.
 func (c *Coordinator) decide(now int64, a *account, commit bool, marker producer) {
-	delete(c.open, a.id)
+	c.timeouts.stop(a)
 	if marker != a.producer {
 		a.former, a.producer = a.producer, marker
 	}
@@ -97,16 +95,12 @@ func (c *Coordinator) decide(now int64, a *account, commit bool, marker producer
 	if a.state = prepareAbort; commit {
 		a.state = prepareCommit
 	}
-	c.store(now, a)
+	c.accounts.store(now, a)
 	if a.parts.none() {
 		c.complete(now, a)
 		return
 	}
 	end := c.tell(a)
-	if c.bugs.EndBeforeWritten {
-		c.ends = append(c.ends, end)
-		return
-	}
 	c.journal.Then(func(why *kerr.Error) {
 		if why == nil {
 			c.ends = append(c.ends, end)
@@ -139,7 +133,7 @@ func (c *Coordinator) Ends() []End {
 // no harm.
 func (c *Coordinator) Told(now int64, transactionalID string, number uint64, partitions []Partition, groups []string) {
 	defer c.finish(now)
-	a := c.accounts[transactionalID]
+	a := c.accounts.byID[transactionalID]
 	if a == nil || a.number != number || !a.state.ending() {
 		return
 	}
@@ -161,8 +155,6 @@ func (c *Coordinator) complete(now int64, a *account) {
 		a.state = completeCommit
 	}
 	a.parts, a.untold = participants{}, participants{}
-	c.store(now, a)
-	if len(a.waiting) > 0 {
-		c.told = append(c.told, a)
-	}
+	c.accounts.store(now, a)
+	c.patience.wake(a)
 }

@@ -33,7 +33,7 @@ func (c *Coordinator) initProducer(now int64, q *request, r *kmsg.InitProducerID
 		a.producer = a.producer.raised()
 	}
 	a.state, a.began, a.timeout = empty, -1, int64(r.TransactionTimeoutMillis)
-	c.store(now, a)
+	c.accounts.store(now, a)
 	if err := c.speakable(a, q); err != nil {
 		c.fail(q, err)
 		return
@@ -50,7 +50,7 @@ func (c *Coordinator) initAccount(q *request, r *kmsg.InitProducerIDRequest, cla
 		id = *r.TransactionalID
 	}
 	timeout := int64(r.TransactionTimeoutMillis)
-	a := c.accounts[id]
+	a := c.accounts.byID[id]
 	switch {
 	case id == "", len(id) > idMax, (claimed.id < 0) != (claimed.epoch < 0):
 		return nil, kerr.InvalidRequest
@@ -63,9 +63,6 @@ func (c *Coordinator) initAccount(q *request, r *kmsg.InitProducerIDRequest, cla
 	case claimed == nobody || claimed == a.producer || claimed == a.former && a.state != ongoing:
 		return a, nil
 	}
-	if c.bugs.NoFencing {
-		return a, nil
-	}
 	return nil, kerr.ProducerFenced
 }
 
@@ -75,11 +72,11 @@ func (c *Coordinator) create(id string, q *request) (*account, *kerr.Error) {
 	switch {
 	case q.NewID < 0:
 		return nil, kerr.CoordinatorLoadInProgress
-	case len(c.accounts) >= c.o.MaxIDs || !c.room.take(accountRoom+len(id), roomReserve):
+	case len(c.accounts.byID) >= c.o.MaxIDs || !c.room.take(accountRoom+len(id), roomReserve):
 		return nil, kerr.PolicyViolation
 	}
 	a := &account{id: id, producer: producer{q.NewID, -1}, former: nobody, marker: nobody, began: -1}
-	c.accounts[id] = a
+	c.accounts.byID[id] = a
 	return a, nil
 }
 
@@ -94,6 +91,6 @@ func (c *Coordinator) speakable(a *account, q *request) *kerr.Error {
 	}
 	a.producer = producer{q.NewID, 0}
 	a.stored.whole = true
-	c.list(a)
+	c.accounts.list(a)
 	return nil
 }

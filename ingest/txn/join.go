@@ -7,7 +7,7 @@ import (
 // join tells which transaction partitions and groups are in, and lets them take part
 // if they may.
 func (c *Coordinator) join(now int64, q *request, j *Join) {
-	a := c.accounts[j.TransactionalID]
+	a := c.accounts.byID[j.TransactionalID]
 	var err *kerr.Error
 	switch {
 	case j.TransactionalID == "":
@@ -20,7 +20,7 @@ func (c *Coordinator) join(now int64, q *request, j *Join) {
 		err = kerr.CoordinatorNotAvailable
 	case j.ProducerID != a.producer.id:
 		err = kerr.InvalidProducerIDMapping
-	case j.Epoch != a.producer.epoch && !c.bugs.NoFencing:
+	case j.Epoch != a.producer.epoch:
 		err = kerr.ProducerFenced
 	case a.state.ending():
 		c.hold(now, a, q)
@@ -36,7 +36,7 @@ func (c *Coordinator) join(now int64, q *request, j *Join) {
 	if !all {
 		c.journal.Prove()
 	}
-	c.after(func(why *kerr.Error) {
+	c.journal.Then(func(why *kerr.Error) {
 		if why != nil {
 			out = Joined{Err: why}
 		}
@@ -81,15 +81,15 @@ func (c *Coordinator) add(now int64, a *account, j *Join) *kerr.Error {
 	if a.state != ongoing {
 		a.number++
 		a.state, a.marker, a.parts = ongoing, nobody, participants{}
-		c.store(now, a)
+		c.accounts.store(now, a)
 		a.began = a.changed
-		c.watch(now, a, a.timeout)
+		c.timeouts.start(now, a, a.timeout)
 	}
 	if fresh.none() {
 		return nil
 	}
 	a.parts.join(&fresh)
 	a.stored.added.join(&fresh)
-	c.list(a)
+	c.accounts.list(a)
 	return nil
 }

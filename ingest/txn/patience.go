@@ -22,7 +22,8 @@ type request struct {
 // are the first.
 type patience struct {
 	queue  []*request
-	weight int // of those that wait
+	weight int        // of those that wait
+	told   []*account // their ends are told, and requests have waited for that
 }
 
 const (
@@ -43,10 +44,15 @@ func (q *request) weight() int {
 
 // hold lets a request wait until all participants know how a's transaction ended.
 func (c *Coordinator) hold(now int64, a *account, q *request) {
-	p := &c.patience
-	if len(a.waiting) >= heldByOne || p.weight+q.weight() > heldMax || q.until != 0 && now >= q.until {
+	if !c.patience.add(now, a, q) {
 		c.fail(q, kerr.ConcurrentTransactions)
-		return
+	}
+}
+
+// add tells whether the request may wait.
+func (p *patience) add(now int64, a *account, q *request) bool {
+	if len(a.waiting) >= heldByOne || p.weight+q.weight() > heldMax || q.until != 0 && now >= q.until {
+		return false
 	}
 	if q.until == 0 {
 		q.until = now + holdTime
@@ -55,6 +61,7 @@ func (c *Coordinator) hold(now int64, a *account, q *request) {
 	q.waits = a
 	a.waiting = append(a.waiting, q)
 	p.weight += q.weight()
+	return true
 }
 
 // next is when the patience with the first that waits is over.
@@ -87,16 +94,33 @@ func (p *patience) leave(q *request) {
 	p.weight -= q.weight()
 }
 
-// goOn works on what has waited for ends that are told now.
-func (c *Coordinator) goOn(now int64) {
-	for len(c.told) > 0 {
-		a := c.told[0]
-		c.told = c.told[1:]
-		for len(a.waiting) > 0 && !a.state.ending() {
+// wake notes that all participants know how a's transaction ended.
+func (p *patience) wake(a *account) {
+	if len(a.waiting) > 0 {
+		p.told = append(p.told, a)
+	}
+}
+
+// woken takes a request that may go on, or returns nil. One that ends the next transaction
+// lets those behind it wait on.
+func (p *patience) woken() *request {
+	for ; len(p.told) > 0; p.told = p.told[1:] {
+		if a := p.told[0]; len(a.waiting) > 0 && !a.state.ending() {
 			q := a.waiting[0]
 			a.waiting = a.waiting[1:]
-			c.patience.leave(q)
-			c.handle(now, q)
+			p.leave(q)
+			return q
 		}
 	}
+	return nil
+}
+
+// end answers all that wait with err.
+func (p *patience) end(err *kerr.Error) {
+	for _, q := range p.queue {
+		if q.waits != nil {
+			q.Fail(err)
+		}
+	}
+	*p = patience{}
 }

@@ -21,7 +21,7 @@ type world struct {
 	telling []errand // that somebody may not have heard of
 	// deposed is a coordinator that does not know yet that another one has its place.
 	// What it writes is never acknowledged.
-	deposed *Coordinator
+	deposed *Planted
 	tries   []*try
 	owner   map[producer]*client // who was told that he is this producer
 	batches int
@@ -108,7 +108,7 @@ func (w *world) deliver() {
 // errand is an End with the coordinator that has it told, until that is unloaded.
 type errand struct {
 	End
-	from *Coordinator
+	from *Planted
 }
 
 func (w *world) collect() {
@@ -125,7 +125,7 @@ func (w *world) tellOne() {
 	}
 	i := w.rng.IntN(len(w.telling))
 	e, from := w.telling[i].End, w.telling[i].from
-	if a := from.accounts[e.TransactionalID]; a == nil || a.number != e.Number || !a.state.ending() {
+	if a := from.accounts.byID[e.TransactionalID]; a == nil || a.number != e.Number || !a.state.ending() {
 		w.telling = append(w.telling[:i:i], w.telling[i+1:]...)
 		return
 	}
@@ -158,7 +158,7 @@ func (w *world) tick(ms int64) {
 }
 
 // depose lets a coordinator go on beside the next one; the one before it notices.
-func (w *world) depose(c *Coordinator) {
+func (w *world) depose(c *Planted) {
 	if w.deposed != nil {
 		w.deposed.Unload(kerr.NotCoordinator)
 	}

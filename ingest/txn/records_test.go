@@ -100,7 +100,7 @@ func FuzzRecords(f *testing.F) {
 		f.Add(r[0], r[1])
 	}
 	f.Fuzz(func(t *testing.T, key, value []byte) {
-		c := New(OptionsOf(nil), 1)
+		c := Plant(OptionsOf(nil), 1, Bugs{})
 		c.Load(string(key), value)
 		c.Loaded(1_800_000_000_000)
 		k, err := parseKey(string(key))
@@ -110,7 +110,7 @@ func FuzzRecords(f *testing.F) {
 		r := &rig{t: t, c: c, now: 1_800_000_000_000, store: map[string][]byte{}}
 		r.gather()
 		r.tell()
-		if a := c.accounts[k.id]; a != nil && a.out == nil {
+		if a := c.accounts.byID[k.id]; a != nil && a.out == nil {
 			if err := readBack([]byte(accountKey(a.id)), accountValue(a)); err != nil {
 				t.Fatal(err)
 			}
@@ -127,7 +127,7 @@ func TestADamagedAccountIsAlone(t *testing.T) {
 	}
 	good := r.store[accountKey("good")]
 	r.store[accountKey("bad")][0] = 9 // a version of the future
-	r.c = New(r.o, 2)
+	r.c = Plant(r.o, 2, Bugs{})
 	if err := r.c.Load(accountKey("bad"), r.store[accountKey("bad")]); err == nil {
 		t.Fatal("a record of a newer version was read")
 	}

@@ -15,7 +15,7 @@ import (
 // rig drives a Coordinator as a broker does: it keeps the replicated map.
 type rig struct {
 	t      testing.TB
-	c      *Coordinator
+	c      *Planted
 	o      Options
 	bugs   Bugs
 	epoch  int32
@@ -35,8 +35,7 @@ func newRig(t testing.TB) *rig {
 
 func (r *rig) start() {
 	r.epoch++
-	r.c = New(r.o, r.epoch)
-	r.c.bugs = r.bugs
+	r.c = Plant(r.o, r.epoch, r.bugs)
 	for _, k := range slices.Sorted(maps.Keys(r.store)) {
 		if err := r.c.Load(k, r.store[k]); err != nil {
 			r.t.Fatal(err)

@@ -119,9 +119,9 @@ func (t *coordinator) handle(call interface{ Fail(*kerr.Error) }) {
 		return
 	}
 	switch c := t.c.(type) {
-	case *txn.Coordinator:
+	case *txn.Planted:
 		c.Handle(t.x.w.now, call.(txn.Call))
-	case *group.Coordinator:
+	case *group.Planted:
 		c.Handle(t.x.w.now, call.(group.Call))
 	}
 	t.pump()
@@ -146,7 +146,7 @@ func (t *coordinator) read(call group.Call) {
 // pump carries out what the coordinator asks for.
 func (t *coordinator) pump() {
 	session := t.session
-	if c, ok := t.c.(*txn.Coordinator); ok {
+	if c, ok := t.c.(*txn.Planted); ok {
 		for _, e := range c.Ends() {
 			for _, p := range e.Partitions {
 				t.tell(session, func(done func(bool)) { t.x.mark(e, p, done) },

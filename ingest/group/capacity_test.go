@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"thermocline/ingest/journal"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -97,7 +99,7 @@ func TestOneCommitFitsIntoWrites(t *testing.T) {
 	req.Group = "g"
 	r.send(req)
 	for _, w := range r.queued {
-		if n := recordBytes(w.Records); n > 2*writeBytesMax {
+		if n := recordBytes(w.Records); n > 2*journal.WriteBytesMax {
 			t.Fatalf("a write of %d bytes", n)
 		}
 	}

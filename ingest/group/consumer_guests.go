@@ -7,10 +7,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Members of the classic protocol in a consumer group: JoinGroup is their
+// guests is the part for members of the classic protocol in a consumer group: JoinGroup is their
 // heartbeat with news, the generation is their member epoch, SyncGroup fetches
 // what they have, and Heartbeat tells them to join again when there is more to
 // give up or to get. None of them leads: the coordinator assigns.
+//
+// It only translates: consumers never calls it.
+type guests struct {
+	*consumers
+	later lateRefusals
+}
 
 // classicTimer names a timer of such a member: "join" (it is to join again) or
 // "sync" (it is to fetch what it has).
@@ -24,16 +30,16 @@ func (t *timers) cancelClassic(group, member string) {
 }
 
 // expectJoin gives a member its rebalance time-out to join again, once.
-func (c *consumers) expectJoin(now int64, group string, m *consumerMember) {
+func (c *guests) expectJoin(now int64, group string, m *consumerMember) {
 	k, id := classicTimer("join", group, m.id), m.id
 	if c.timers.byKey[k] == nil {
 		c.timer(k, now+int64(m.rebalanceTimeout), func(now int64) { c.fence(now, group, id) })
 	}
 }
 
-// consumerJoin handles a JoinGroup to a group that has a consumerGroup. As in
+// join handles a JoinGroup to a group that has a consumerGroup. As in
 // Kafka, its refusals do not repeat the member's id.
-func (c *consumers) consumerJoin(now int64, g *groupState, call *Call, r *kmsg.JoinGroupRequest) {
+func (c *guests) join(now int64, g *groupState, call *Call, r *kmsg.JoinGroupRequest) {
 	cg := g.consumer
 	r.InstanceID = named(r.InstanceID)
 	id := r.MemberID
@@ -83,8 +89,8 @@ func (c *consumers) consumerJoin(now int64, g *groupState, call *Call, r *kmsg.J
 	resp.MemberID, resp.Generation = m.id, m.epoch
 	resp.ProtocolType, resp.Protocol = &protocolType, &protocol
 	c.reply(call, resp)
-	if c.downgradable(cg) {
-		c.downgrade(now, ch, changed)
+	if c.migration.downgradable(cg) {
+		c.migration.downgrade(now, ch, changed)
 		return
 	}
 	c.extendSession(now, g.name, m)
@@ -110,7 +116,7 @@ type classicSays struct {
 }
 
 // checkJoiner refuses whom the group cannot have.
-func (c *consumers) checkJoiner(cg *consumerGroup, id string, r *kmsg.JoinGroupRequest) *kerr.Error {
+func (c *guests) checkJoiner(cg *consumerGroup, id string, r *kmsg.JoinGroupRequest) *kerr.Error {
 	switch {
 	case c.o.ConsumerMigration == "disabled":
 		// Otherwise the group would have both protocols for good (KAFKA-20640).
@@ -183,7 +189,7 @@ func (g *consumerGroup) supports(protocols []kmsg.JoinGroupRequestProtocol) bool
 
 // joiningMember finds or makes the member of a JoinGroup. A static one without
 // an id takes the place of who had its instance id.
-func (c *consumers) joiningMember(ch *change, id string, r *kmsg.JoinGroupRequest) (*consumerMember, *kerr.Error) {
+func (c *guests) joiningMember(ch *change, id string, r *kmsg.JoinGroupRequest) (*consumerMember, *kerr.Error) {
 	cg := ch.cg
 	if r.InstanceID == nil {
 		if m := cg.members[id]; m != nil {
@@ -226,8 +232,8 @@ func (g *consumerGroup) classicMember(id string, instance *string, generation in
 	return m, nil
 }
 
-// consumerSync handles a SyncGroup to a group that has a consumerGroup.
-func (c *consumers) consumerSync(now int64, g *groupState, call *Call, r *kmsg.SyncGroupRequest) {
+// sync handles a SyncGroup to a group that has a consumerGroup.
+func (c *guests) sync(now int64, g *groupState, call *Call, r *kmsg.SyncGroupRequest) {
 	m, err := g.consumer.classicMember(r.MemberID, r.InstanceID, r.Generation)
 	switch {
 	case err != nil:
@@ -255,8 +261,8 @@ func (c *consumers) consumerSync(now int64, g *groupState, call *Call, r *kmsg.S
 	c.reply(call, resp)
 }
 
-// consumerClassicHeartbeat handles a Heartbeat to a group that has a consumerGroup.
-func (c *consumers) consumerClassicHeartbeat(now int64, g *groupState, call *Call, r *kmsg.HeartbeatRequest) {
+// heartbeat handles a Heartbeat to a group that has a consumerGroup.
+func (c *guests) heartbeat(now int64, g *groupState, call *Call, r *kmsg.HeartbeatRequest) {
 	cg := g.consumer
 	m, err := cg.classicMember(r.MemberID, r.InstanceID, r.Generation)
 	if err != nil {
@@ -277,9 +283,9 @@ func (c *consumers) consumerClassicHeartbeat(now int64, g *groupState, call *Cal
 // makes it, as in Kafka; while nobody does, a member of the classic protocol must,
 // by joining, or there would never be one. If it cannot be made yet, members
 // would do nothing but join.
-func (c *consumers) outdated(now int64, g *groupState, m *consumerMember) bool {
+func (c *guests) outdated(now int64, g *groupState, m *consumerMember) bool {
 	cg := g.consumer
-	return m.epoch < cg.targetEpoch || m.epoch < cg.epoch && !cg.someoneBeats() && !c.mustWait(now, g, cg)
+	return m.epoch < cg.targetEpoch || m.epoch < cg.epoch && !cg.someoneBeats() && !c.targets.mustWait(now, g, cg)
 }
 
 // someoneBeats tells whether the group has a member that uses the new protocol
@@ -301,9 +307,9 @@ func (g *consumerGroup) waits(m *consumerMember, target []partition) bool {
 	})
 }
 
-// consumerLeave handles a LeaveGroup to a group that has a consumerGroup. An
+// leave handles a LeaveGroup to a group that has a consumerGroup. An
 // administrator may remove members of both protocols, static ones by instance.
-func (c *consumers) consumerLeave(now int64, g *groupState, call *Call, r *kmsg.LeaveGroupRequest) {
+func (c *guests) leave(now int64, g *groupState, call *Call, r *kmsg.LeaveGroupRequest) {
 	members := r.Members
 	if r.Version < 3 {
 		only := kmsg.NewLeaveGroupRequestMember()

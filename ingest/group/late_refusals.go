@@ -2,10 +2,10 @@ package group
 
 import "github.com/twmb/franz-go/pkg/kerr"
 
-// later holds refusals of calls that clients repeat at once, without a pause of
+// lateRefusals holds refusals of calls that clients repeat at once, without a pause of
 // their own. Each is sent when its timer fires, when another takes its place, or
 // when the Coordinator ends.
-type later map[timerKey]*lateRefusal
+type lateRefusals map[timerKey]*lateRefusal
 
 type lateRefusal struct {
 	call *Call
@@ -18,12 +18,12 @@ const latePause = 1000
 
 // failAgain is fail for who is likely to come again at once: the first refusal
 // leaves now, those after it one in latePause.
-func (c *consumers) failAgain(now int64, k timerKey, call *Call, err *kerr.Error) {
+func (c *guests) failAgain(now int64, k timerKey, call *Call, err *kerr.Error) {
 	l := c.later[k]
 	if l == nil {
 		l = &lateRefusal{last: never}
 		if c.later == nil {
-			c.later = make(later)
+			c.later = make(lateRefusals)
 		}
 		c.later[k] = l
 	}
@@ -46,7 +46,7 @@ func (c *consumers) failAgain(now int64, k timerKey, call *Call, err *kerr.Error
 }
 
 // end answers who waits with err.
-func (l later) end(err *kerr.Error) {
+func (l lateRefusals) end(err *kerr.Error) {
 	for _, r := range l {
 		if r.call != nil {
 			r.call.Reply(ErrorResponse(r.call.Request, err))
