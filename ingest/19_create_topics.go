@@ -95,7 +95,7 @@ func (s *topicHandler) createTopic(ctx context.Context, r *wire.Request, t *kmsg
 	ct := kmsg.NewCreateTopicsResponseTopic()
 	ct.Topic, ct.NumPartitions, ct.ReplicationFactor = t.Topic, int32(nt.Partitions), nt.ReplicationFactor
 	if !validateOnly {
-		if err := r.Mutate(nt.Partitions, 6); err != nil {
+		if err := r.Mutate(nt.Partitions, r.Version >= 6); err != nil {
 			return createFailed(t.Topic, err)
 		}
 		row, err := s.changes.CreateTopic(ctx, nt)

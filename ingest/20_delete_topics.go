@@ -90,7 +90,7 @@ func (s *topicHandler) deleteTopic(ctx context.Context, r *wire.Request, t *kmsg
 	}
 	if err == nil {
 		dt.Topic, dt.TopicID = &row.Name, row.ID
-		err = r.Mutate(len(row.Shards), 5)
+		err = r.Mutate(len(row.Shards), r.Version >= 5)
 	}
 	if err == nil {
 		err = s.changes.DeleteTopic(ctx, row.ID)

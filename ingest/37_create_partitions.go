@@ -74,7 +74,7 @@ func (s *topicHandler) addPartitions(ctx context.Context, r *wire.Request, t *km
 	if validateOnly {
 		return nil
 	}
-	if err := r.Mutate(int(t.Count)-have, 3); err != nil {
+	if err := r.Mutate(int(t.Count)-have, r.Version >= 3); err != nil {
 		return err
 	}
 	_, err = s.changes.AddPartitions(ctx, row.ID, int(t.Count))

@@ -60,6 +60,3 @@ func User(name string) Principal { return Principal{Name: "User:" + name} }
 
 // Anonymous is who has proved nothing, where nothing has to be proved.
 var Anonymous = User("ANONYMOUS")
-
-// Listener is the name of the listener that the request came by.
-func (r *Request) Listener() string { return r.conn.listener.Name }

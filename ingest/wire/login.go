@@ -151,7 +151,9 @@ func (c *reader) nextBare() (*Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Request{conn: c.conn, api: bareAPI, Size: int(size), frame: f, received: c.srv.o.Now(), done: make(chan struct{})}, nil
+	r := newRequest(Sender{conn: c.conn, api: bareAPI}, 0, int(size))
+	r.frame, r.received = f, c.srv.o.Now()
+	return r, nil
 }
 
 // readUncharged reads a stranger's frame, of which the first bytes may have been read. It

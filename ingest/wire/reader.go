@@ -71,7 +71,7 @@ func (c *reader) next() (*Request, error) {
 	if a == nil {
 		return nil, fmt.Errorf("request: API key %d is not known", key)
 	}
-	r := &Request{conn: c.conn, api: a, Version: version, Principal: c.login.principal, Size: size, done: make(chan struct{})}
+	r := newRequest(Sender{Principal: c.login.principal, conn: c.conn, api: a}, version, size)
 	if a.Key != apiVersionsKey && (version < a.Served || version > a.Max) {
 		return nil, fmt.Errorf("request: %s version %d, expected %d to %d", a.Name, version, a.Served, a.Max)
 	}

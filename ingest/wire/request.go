@@ -17,26 +17,21 @@ import (
 // Request is one request from its frame to its answer. The fields are the handler's
 // to read until it has answered.
 type Request struct {
-	Version   int16
-	ClientID  string
-	Principal Principal
-	Size      int // of the frame, in bytes
+	Sender
+	Meter
+
+	Version int16
+	Size    int // of the frame, in bytes
 	// Message is the decoded request; its byte slices are parts of the frame.
 	Message kmsg.Request
 	// Failed counts the request as an error in the statistics. Handlers set it
 	// before they answer.
 	Failed bool
-	// Throttle mutes the connection for so long once the answer leaves, and is told
-	// in it.
-	Throttle time.Duration
 	// Span is nil unless Trace has chosen this request.
 	Span *trace.Span
 
-	conn        *conn
-	api         *API
 	correlation int32
 	received    time.Time
-	handling    time.Time                    // since when the reader works for it; see Working
 	unaudited   atomic.Pointer[kmsg.Request] // a request for changes, until they are in the audit log
 	frame       *frame
 	waits       atomic.Bool // on a goroutine of Go, which holds the frame
@@ -46,6 +41,12 @@ type Request struct {
 	answered atomic.Bool
 	done     chan struct{}
 	answer
+}
+
+func newRequest(from Sender, version int16, size int) *Request {
+	r := &Request{Sender: from, Version: version, Size: size, done: make(chan struct{})}
+	r.Meter.sender = &r.Sender
+	return r
 }
 
 // answer is what the writer sends, or does instead; it is written before done.
@@ -127,18 +128,6 @@ func (r *Request) Context() context.Context { return r.conn.ctx }
 
 // Session is what handlers keep for the connection (Options.NewSession).
 func (r *Request) Session() any { return r.conn.session }
-
-// Software is the name that the client's software has given itself (KIP-511); empty if
-// none.
-func (r *Request) Software() string {
-	if name := r.conn.software.Load(); name != nil {
-		return *name
-	}
-	return ""
-}
-
-// ClientHost is the client's address, without its port.
-func (r *Request) ClientHost() string { return hostOf(r.conn.remote) }
 
 // Go runs fn on a goroutine of its own, when one of the connection's slots is free.
 // The frame, and the charge for what was decoded from it, is held until fn returns,
