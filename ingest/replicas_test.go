@@ -41,7 +41,7 @@ func (r *realReplica) Receive(in *transport.Inbound) {
 
 func (r *realReplica) ReceiveSnapshot(in *transport.Inbound, from io.Reader) error {
 	<-r.ready
-	return r.Runner.ReceiveSnapshot(in, from)
+	return r.Runner.Snapshots.Receive(in, from)
 }
 
 func (r *realReplica) Unreachable(_ uint32, to uint64) {

@@ -105,5 +105,5 @@ func (m moving) Archive(ctx context.Context) error {
 	if !m.b.marker.Wait(ctx) {
 		return context.Cause(ctx)
 	}
-	return m.b.archiver.Now(ctx, archive.Shard{ID: m.ID, Term: m.term, Applied: m.State().Status().Index, Hold: m.PinSnapshot})
+	return m.b.archiver.Now(ctx, archive.Shard{ID: m.ID, Term: m.term, Applied: m.State().Status().Index, Hold: m.Snapshots.Pin})
 }

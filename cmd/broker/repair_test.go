@@ -218,7 +218,7 @@ func TestDamagedEntryThatOthersHaveTrimmed(t *testing.T) {
 			return nil
 		})
 		if i != victim {
-			pinned, err := r.PinSnapshot(w.ctx)
+			pinned, err := r.Snapshots.Pin(w.ctx)
 			w.must(err)
 			pinned.Release()
 		}

@@ -120,7 +120,7 @@ func ackPolicy(c *config.Config, values *settings.Values, keeper *insync.Keeper)
 func (b *Broker) snapshots() (led []archive.Shard) {
 	for _, r := range b.replicas.All() {
 		if l := r.Leadership(); l.Ready {
-			led = append(led, archive.Shard{ID: r.ID, Term: l.Term, Applied: r.State().Status().Index, Hold: r.PinSnapshot})
+			led = append(led, archive.Shard{ID: r.ID, Term: l.Term, Applied: r.State().Status().Index, Hold: r.Snapshots.Pin})
 		}
 	}
 	return led

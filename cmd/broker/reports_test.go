@@ -168,7 +168,7 @@ func TestIdleProducerOutlivesItsSegments(t *testing.T) {
 	}
 	send(0, 3)
 	w.tiered()
-	trimming, err := w.brokers[0].replicas.All()[0].PinSnapshot(w.ctx)
+	trimming, err := w.brokers[0].replicas.All()[0].Snapshots.Pin(w.ctx)
 	w.must(err)
 	trimming.Release()
 	w.stop(0)

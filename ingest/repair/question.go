@@ -95,7 +95,7 @@ func (r *Repairer) snapshot(ctx context.Context, q question) []byte {
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	pinned, err := at.Lend(ctx)
+	pinned, err := at.Snapshots.PinCommitted(ctx)
 	if err != nil {
 		return nil
 	}

@@ -173,7 +173,7 @@ func (r *round) repair(ctx context.Context, at *replica.Replica, t Trouble) (obs
 		case err == nil || errors.Is(err, wal.ErrNotFound):
 			continue
 		case d.Index <= at.State().Status().Index:
-			at.Shed(d.Index)
+			at.Snapshots.Shed(d.Index)
 		case blocking == 0:
 			blocking = d.Index
 		}
@@ -182,9 +182,9 @@ func (r *round) repair(ctx context.Context, at *replica.Replica, t Trouble) (obs
 		}
 	}
 	if t.Stateless {
-		return r.borrow(ctx, at, 0)
+		return r.substitute(ctx, at, 0)
 	}
-	if blocking > 0 && r.borrow(ctx, at, blocking) == nil {
+	if blocking > 0 && r.substitute(ctx, at, blocking) == nil {
 		return nil
 	}
 	return obstacle
@@ -235,15 +235,15 @@ func majority(a, b, c []byte) []byte {
 	return a
 }
 
-// borrow gives a replica a state that has reached index: another's, else the store's.
-func (r *round) borrow(ctx context.Context, at *replica.Replica, index uint64) error {
+// substitute gives a replica a state that has reached index: another's, else the store's.
+func (r *round) substitute(ctx context.Context, at *replica.Replica, index uint64) error {
 	var errs []error
 	take := func(from string, meta shard.SnapshotMeta, state io.Reader, err error) bool {
 		if err == nil && meta.Index < index {
 			err = fmt.Errorf("its snapshot is of index %d", meta.Index)
 		}
 		if err == nil {
-			err = at.Borrow(ctx, meta, state)
+			err = at.Snapshots.Substitute(ctx, meta, state)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", from, err))

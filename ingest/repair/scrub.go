@@ -44,7 +44,7 @@ func (r *Repairer) scrub(ctx context.Context, at *replica.Replica, pace *rate.Li
 		return
 	}
 	if file := status.SnapshotFile; file != "" && !at.Stateless() {
-		if _, _, err := shard.VerifySnapshot(r.o.FS, r.o.Dir, file); shard.Damaged(err) && at.SnapshotDamaged(ctx, file, err) {
+		if _, _, err := shard.VerifySnapshot(r.o.FS, r.o.Dir, file); shard.Damaged(err) && at.Snapshots.Rewrite(ctx, file, err) {
 			r.snapshots.Add(1)
 		}
 	}

@@ -265,7 +265,7 @@ func (s *Replicas) ReceiveSnapshot(in *transport.Inbound, r io.Reader) error {
 	if !ok {
 		return fmt.Errorf("broker: no replica of shard %d here", in.Shard)
 	}
-	return at.ReceiveSnapshot(in, r)
+	return at.Snapshots.Receive(in, r)
 }
 
 // Unreachable tells a shard that messages to a replica were dropped.

@@ -13,12 +13,12 @@ type Rot struct {
 	On bool
 	// LeadDamaged: a replica is not told that it lacks payloads, and stands for election.
 	LeadDamaged bool
-	// NoLoans: only payloads are asked for, never a state.
-	NoLoans bool
+	// NoSubstitutes: only payloads are asked for, never a state.
+	NoSubstitutes bool
 }
 
 // RotCounts tells what was damaged and repaired.
-type RotCounts struct{ Headers, Payloads, Snapshots, Mended, Loans int }
+type RotCounts struct{ Headers, Payloads, Snapshots, Mended, Substitutes int }
 
 // rot harms disks, and repairs them as package repair does. All three logs may be damaged
 // at once, but one intact copy of what may be committed stays. Of shard s, node s may lose
@@ -120,8 +120,8 @@ func (r *rot) repair(n *node) {
 	}
 	for s, to := range n.reps {
 		switch damaged := wal.LastDamaged(n.log.Damaged(), wal.ShardID(s)); {
-		case (to.core.Applied() == 0 || damaged > to.core.Applied()) && !w.o.Rot.NoLoans:
-			r.lend(peer.reps[s], to)
+		case (to.core.Applied() == 0 || damaged > to.core.Applied()) && !w.o.Rot.NoSubstitutes:
+			r.substitute(peer.reps[s], to)
 		case damaged > 0:
 			to.core.RequestSnapshot()
 		}
@@ -129,7 +129,7 @@ func (r *rot) repair(n *node) {
 	}
 }
 
-func (r *rot) lend(from, to *replica) {
+func (r *rot) substitute(from, to *replica) {
 	from.core.RequestSnapshot() // for the next try
 	r.w.drain(from)
 	meta, state, err := shard.OpenSnapshot(from.node.fs, logDir, from.core.Status().SnapshotFile)
@@ -144,8 +144,8 @@ func (r *rot) lend(from, to *replica) {
 			return err
 		})
 	}
-	if err == nil && (shard.Loan{File: file, Meta: meta}).Give(to.core.Core) == nil {
-		r.counts.Loans++
-		r.w.log("loan", uint64(to.node.index), uint64(to.shard), meta.Index)
+	if err == nil && to.core.Substitute(file, meta) == nil {
+		r.counts.Substitutes++
+		r.w.log("substitute", uint64(to.node.index), uint64(to.shard), meta.Index)
 	}
 }

@@ -22,7 +22,7 @@ func TestRot(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-		headers, mended, loans = headers+res.Rot.Headers, mended+res.Rot.Mended, loans+res.Rot.Loans
+		headers, mended, loans = headers+res.Rot.Headers, mended+res.Rot.Mended, loans+res.Rot.Substitutes
 	}
 	t.Logf("%d headers damaged, %d entries mended, %d states lent", headers, mended, loans)
 	if headers == 0 || mended == 0 || loans == 0 {
@@ -36,7 +36,7 @@ func TestRotFindsMistakes(t *testing.T) {
 		checker string
 	}{
 		"leads though damaged":   {func(o *Options) { o.Rot.LeadDamaged = true }, "liveness"},
-		"asks for payloads only": {func(o *Options) { o.Rot.NoLoans = true }, "liveness"},
+		"asks for payloads only": {func(o *Options) { o.Rot.NoSubstitutes = true }, "liveness"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 500; seed++ {

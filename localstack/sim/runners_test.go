@@ -168,7 +168,7 @@ func (n *liveNode) take(m *transport.Message) {
 		_, err := m.Snapshot.WriteTo(&b)
 		m.Snapshot.Close()
 		if err == nil {
-			err = r.ReceiveSnapshot(&transport.Inbound{Shard: m.Shard, From: m.From, To: m.To, HW: m.HW, Raft: proto.CloneOf(m.Raft)}, &b)
+			err = r.Snapshots.Receive(&transport.Inbound{Shard: m.Shard, From: m.From, To: m.To, HW: m.HW, Raft: proto.CloneOf(m.Raft)}, &b)
 		}
 		if s := from.running(); s != nil {
 			s.SnapshotSent(n.id, err)

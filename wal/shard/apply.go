@@ -115,7 +115,7 @@ func (c *Core) apply(e *raftpb.Entry) bool {
 		if refused = !ok || by.term != term; !refused {
 			c.members.conf = c.rn.ApplyConfChange(change)
 			c.snapshots.noteJoining(change, index)
-			c.told.again = true
+			c.published.again = true
 		}
 		c.o.StateMachine.SkipEntry(index, term)
 	case len(e.GetData()) == 0: // a new leader's first

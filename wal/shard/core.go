@@ -31,7 +31,7 @@ const (
 //
 // Core itself only sequences. What each step must keep is written at the type that
 // it belongs to: standing, proposals, appends, committed, reads, snapshots, membership,
-// inSync.
+// inSync, inbound, outbound, restorer.
 //
 // The way of an entry, on the leader:
 //
@@ -59,15 +59,16 @@ const (
 // its index (overwrite), the log has no room (restartRaft), the replica fails (Fail).
 // Each ends in exactly one answer for every waiter.
 type Core struct {
-	o     Options
-	at    standing
-	told  told
-	rn    *raft.RawNode
-	st    *storage
-	table *payloadTable
+	o         Options
+	at        standing
+	published published
+	rn        *raft.RawNode
+	st        *storage
+	table     *payloadTable
 
 	clock     raftClock
 	inbound   inbound
+	outbound  outbound
 	proposals proposals
 	appends   appends
 	committed committed
@@ -75,7 +76,7 @@ type Core struct {
 	snapshots snapshots
 	members   membership
 	inSync    inSync
-	transfer  transfer
+	restorer  restorer
 	room      logRoom
 	out       Outbox
 }
@@ -121,49 +122,17 @@ func NewCore(o Options) (*Core, error) {
 	c.members.conf = &raftpb.ConfState{}
 	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
-	err := c.recover()
+	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room}
+	c.restorer = restorer{o: &c.o, at: &c.at, st: c.st, snapshots: &c.snapshots, members: &c.members, published: &c.published}
+	err := c.restorer.recover()
 	if err == nil {
 		err = c.beginRaft()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("shard %d replica %d: start: %w", o.Shard, o.ID, err)
 	}
-	c.told.tellHW(&c.at, o.StateMachine)
+	c.published.tellHW(&c.at, o.StateMachine)
 	return c, nil
-}
-
-// recover takes what the log holds, and restores the state machine.
-func (c *Core) recover() (err error) {
-	rec := c.o.Recovered
-	if rec == nil {
-		rec = &wal.RecoveredShard{}
-	}
-	c.st.hard = rec.Hard
-	ptr := rec.Snapshot
-	if c.at.hw, err = c.st.load(ptr.Trimmed, ptr.TrimmedTerm, rec.Entries); err != nil {
-		return fmt.Errorf("recovered %w", err)
-	}
-	if ptr.Index > 0 {
-		hw, err := c.restore(ptr.File, ptr.Index, ptr.Term)
-		if c.at.stateless = Damaged(err); c.at.stateless {
-			c.at.lost, c.snapshots.damaged = ptr, true
-			c.o.Logger.Error("the snapshot is damaged: this replica keeps its log and its vote, and waits for another one's state", "shard", c.o.Shard, "index", ptr.Index, "reason", err)
-		} else if err != nil {
-			return err
-		}
-		c.at.hw = max(c.at.hw, hw)
-		c.snapshots.pointer = ptr.Index
-		c.snapshots.files.recovered(ptr.File)
-	}
-	if c.st.last() < ptr.Index {
-		return fmt.Errorf("recovered log ends at %d, below its snapshot at %d", c.st.last(), ptr.Index)
-	}
-	// Rule: the commit index is not synced by itself, a snapshot is.
-	c.st.hard.Commit = max(c.st.hard.Commit, ptr.Index)
-	if c.st.hard.Commit > c.st.last() {
-		return fmt.Errorf("recovered commit %d is beyond the log's end %d", c.st.hard.Commit, c.st.last())
-	}
-	return nil
 }
 
 // beginRaft makes Raft's node over the storage, with everything up to the applied
@@ -201,8 +170,8 @@ func (c *Core) Tick() {
 	}
 	tick := c.at.tick
 	c.clock.tick(c.rn, &c.o, &c.at, c.members.conf.GetVoters())
-	if c.transfer.asked && c.rn.BasicStatus().LeadTransferee == 0 {
-		c.transfer = transfer{}
+	if c.outbound.transfer.asked && c.rn.BasicStatus().LeadTransferee == 0 {
+		c.outbound.transfer = transfer{}
 	}
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
 	c.inSync.tick(c.rn, c.clock.late)
@@ -213,7 +182,7 @@ func (c *Core) Tick() {
 		c.table.evict(tick - c.o.CacheTicks)
 	}
 	c.advance()
-	if c.at.leads() && c.at.straggling.behind && !c.transfer.asked {
+	if c.at.leads() && c.at.straggling.behind && !c.outbound.transfer.asked {
 		c.o.Logger.Warn("this broker's disk does not keep up with those of its followers: the shard is handed over", "shard", c.o.Shard)
 		c.TransferLeader(0)
 	}
@@ -252,7 +221,7 @@ func (c *Core) Intake() (open bool, refusal error) {
 	if !c.at.leads() {
 		return false, c.at.refusal()
 	}
-	return c.proposals.refusal() == nil && !c.transfer.asked && c.at.tick >= c.members.pausedUntil &&
+	return c.proposals.refusal() == nil && !c.outbound.transfer.asked && c.at.tick >= c.members.pausedUntil &&
 		c.proposals.entries < c.o.UncommittedEntries && c.proposals.bytes < c.o.UncommittedBytes, nil
 }
 
@@ -269,16 +238,16 @@ func (c *Core) advance() {
 			continue
 		}
 		promotion := c.members.promotion(c.rn, &c.at, &c.inSync)
-		if promotion == nil || c.transfer.asked || c.proposals.refusal() != nil {
+		if promotion == nil || c.outbound.transfer.asked || c.proposals.refusal() != nil {
 			break
 		}
 		c.o.Stats.Promotions.Add(1)
 		c.changeReplicas(promotion)
 	}
 	c.settle()
-	c.handOver()
-	if now := c.at.leadership(); now != before || c.told.again {
-		c.told.again = false
+	c.outbound.handOver(c.rn, c.inSync.Stalled)
+	if now := c.at.leadership(); now != before || c.published.again {
+		c.published.again = false
 		c.out.Leadership = &now
 	}
 }
@@ -315,7 +284,7 @@ func (c *Core) handle(rd raft.Ready) {
 		case raft.LocalApplyThread:
 			c.committed.queue = append(c.committed.queue, m)
 		default:
-			c.send(m)
+			c.outbound.send(c.rn, m)
 		}
 	}
 	for _, rs := range rd.ReadStates {
@@ -330,14 +299,14 @@ func (c *Core) handle(rd raft.Ready) {
 func (c *Core) changeRole(role raft.StateType, lead uint64) {
 	led := c.at.role == raft.StateLeader
 	c.at.role, c.at.lead = role, lead
-	c.told.again = true
-	c.told.tellLead(&c.at, c.o.Publish)
+	c.published.again = true
+	c.published.tellLead(&c.at, c.o.Publish)
 	if led == (role == raft.StateLeader) {
 		return
 	}
 	c.at.firstOwn = 0
 	if led {
-		c.transfer, c.members.change = transfer{}, change{}
+		c.outbound.transfer, c.members.change = transfer{}, change{}
 		c.proposals.draining = false
 		c.reads.fail(ErrNotLeader)
 	}
@@ -430,7 +399,7 @@ func (c *Core) AppendDone(id uint64, err error) {
 			if m.GetTo() == uint64(c.o.ID) { // its own vote and acknowledgement
 				_ = c.rn.Step(m)
 			} else {
-				c.send(m)
+				c.outbound.send(c.rn, m)
 			}
 		}
 		if ia.received != nil {
@@ -448,7 +417,7 @@ func (c *Core) makeStable(ia *inflightAppend) error {
 		c.st.hard = *ia.hard
 	}
 	if ia.received != nil {
-		if err := c.install(ia.received); err != nil {
+		if err := c.restorer.install(ia.received); err != nil {
 			return err
 		}
 	}
@@ -496,12 +465,12 @@ func (c *Core) restartRaft() {
 func (c *Core) settle() {
 	sm := c.o.StateMachine
 	c.inSync.follow()
-	c.told.tellLead(&c.at, c.o.Publish)
+	c.published.tellLead(&c.at, c.o.Publish)
 	c.at.hw = c.at.ackBound(c.inSync.gate(c.rn))
 	if r := c.inSync.due(c.rn); r != nil {
 		c.out.Record = r
 	}
-	c.told.tellHW(&c.at, sm)
+	c.published.tellHW(&c.at, sm)
 	c.proposals.acknowledge(c.at.hw)
 	if c.proposals.drained() {
 		sm.ResetProposed()
@@ -522,8 +491,8 @@ func (c *Core) Fail(err error) {
 		c.o.Logger.Error("shard replica out of service", "shard", c.o.Shard, "replica", c.o.ID, "reason", err)
 	}
 	c.at.failed, c.at.role, c.at.lead, c.at.firstOwn = err, raft.StateFollower, 0, 0
-	c.told.tellLead(&c.at, c.o.Publish)
-	for _, m := range c.out.Messages {
+	c.published.tellLead(&c.at, c.o.Publish)
+	for _, m := range c.outbound.take() {
 		releaseMessage(m)
 	}
 	now := c.at.leadership()
@@ -542,7 +511,7 @@ func (c *Core) Fail(err error) {
 // TakeOutbox returns what the inputs since the last call have caused.
 func (c *Core) TakeOutbox() Outbox {
 	out := c.out
-	out.Appends, out.Remove = c.appends.take(), c.snapshots.files.removable()
+	out.Appends, out.Messages, out.Remove = c.appends.take(), c.outbound.take(), c.snapshots.files.removable()
 	out.Loads, c.committed.loads = c.committed.loads, nil
 	c.out = Outbox{}
 	return out

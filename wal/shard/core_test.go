@@ -235,7 +235,7 @@ func TestLateTransferIsForgotten(t *testing.T) {
 	c.settle()
 	l.core.TransferLeader(to.id)
 	c.settle()
-	if l.core.transfer.message == nil {
+	if l.core.outbound.transfer.message == nil {
 		t.Fatal("the transfer does not wait for what is under way")
 	}
 	c.tick(2 * l.core.o.ElectionTicks)

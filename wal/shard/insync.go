@@ -85,8 +85,8 @@ type inSyncTerm struct {
 	last               InSyncRecord
 	writing, confirmed bool
 	againTick          uint64 // no write before
-	// heldTicks is for how long the gate has had a replica that does not keep up.
-	heldTicks int
+	// blockedTicks is for how long the gate has had a replica that does not keep up.
+	blockedTicks int
 }
 
 // kept tells whether there is a set: the policy asks for one, and this replica leads.
@@ -158,14 +158,14 @@ func (s *inSync) tick(rn *raft.RawNode, late int) {
 	unfit := func(id ReplicaID) bool {
 		return id != s.o.ID && !s.pace.keepsUp(id, slices.Contains(s.wanted, id), s.at.tick, late)
 	}
-	if s.heldTicks++; !slices.ContainsFunc(s.promised, unfit) {
-		s.heldTicks = 0
+	if s.blockedTicks++; !slices.ContainsFunc(s.promised, unfit) {
+		s.blockedTicks = 0
 	}
 	s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)
 	if s.last.Members != nil && s.last.Binding != s.binding() {
 		s.again()
 	}
-	if stalled := s.heldTicks > stalledTicks; stalled != s.Stalled {
+	if stalled := s.blockedTicks > stalledTicks; stalled != s.Stalled {
 		s.publish(InSync{Members: s.Members, Recorded: s.Recorded, Stalled: stalled})
 	}
 }
@@ -241,7 +241,7 @@ func (s *inSync) written(r *InSyncRecord, err error) {
 	both := len(union(s.Members, r.Members))
 	s.o.Stats.Shrinks.Add(uint64(both - len(r.Members)))
 	s.o.Stats.Expands.Add(uint64(both - len(s.Members)))
-	s.promised, s.confirmed, s.heldTicks = r.Members, true, 0
+	s.promised, s.confirmed, s.blockedTicks = r.Members, true, 0
 	s.publish(InSync{Members: r.Members, Recorded: true})
 }
 
@@ -255,7 +255,7 @@ func union(a, b []ReplicaID) []ReplicaID {
 // to be the one in force.
 func (c *Core) Recorded(r *InSyncRecord, err error) {
 	c.inSync.written(r, err)
-	c.told.again = c.told.again || err == nil
+	c.published.again = c.published.again || err == nil
 	c.advance()
 }
 

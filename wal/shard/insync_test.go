@@ -117,29 +117,29 @@ func TestUnacknowledgedSnapshotIsOnlyLent(t *testing.T) {
 	})
 	defer c.stop()
 	l := c.ready()
-	lent, err := l.Lend(t.Context())
+	lent, err := l.Snapshots.PinCommitted(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	lent.Release()
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if pinned, err := l.PinSnapshot(ctx); err == nil {
+	if pinned, err := l.Snapshots.Pin(ctx); err == nil {
 		t.Errorf("a snapshot of index %d is pinned", pinned.Index)
 	}
 }
 
-// A loan stands in for entries of the replica's own log, not for others at the same index.
-func TestLoanMatchesTheLog(t *testing.T) {
+// A substitute stands in for entries of the replica's own log, not for others at the same index.
+func TestSubstituteMatchesTheLog(t *testing.T) {
 	c, l := inSyncCluster(t, InSyncOptions{})
 	l.cut = true
 	c.put(l, AcksAll, put(1))
 	c.settle()
 	own := l.core.Leadership().Term
-	for term, want := range map[uint64]error{own: nil, own + 1: ErrLoan} {
-		loan := Loan{Meta: SnapshotMeta{Shard: testShard, Index: l.core.Applied() + 1, Term: term}}
-		if err := loan.fits(l.core); !errors.Is(err, want) {
-			t.Errorf("a loan of term %d for an entry of term %d: %v", term, own, err)
+	for term, want := range map[uint64]error{own: nil, own + 1: ErrMisfit} {
+		meta := SnapshotMeta{Shard: testShard, Index: l.core.Applied() + 1, Term: term}
+		if err := l.core.restorer.fits(meta); !errors.Is(err, want) {
+			t.Errorf("a substitute of term %d for an entry of term %d: %v", term, own, err)
 		}
 	}
 }
@@ -209,7 +209,7 @@ func TestRecordBecomesBinding(t *testing.T) {
 func TestIncarnationsNeverMeet(t *testing.T) {
 	c, l := inSyncCluster(t, InSyncOptions{})
 	term, other := l.core.Leadership().Term, c.replicas[2].core
-	other.send(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(FirstTerm(NextIncarnation(term)))})
+	other.outbound.send(other.rn, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(FirstTerm(NextIncarnation(term)))})
 	c.settle()
 	if now := l.core.Leadership().Term; now != term {
 		t.Errorf("the term went from %d to %d", term, now)

@@ -63,8 +63,8 @@ func (r *logRoom) worst() uint16 {
 	return worst
 }
 
-// crowded: this volume is full, or those with room are no majority of who is heard.
-func (r *logRoom) crowded() bool {
+// tooManyFull: this volume is full, or those with room are no majority of who is heard.
+func (r *logRoom) tooManyFull() bool {
 	roomy, full := 1, 0
 	for _, p := range r.peers {
 		switch {
@@ -138,4 +138,38 @@ func (r *logRoom) hear(in *transport.Inbound) bool {
 		in.Raft.Context = bytes.Clone(ctx[:n])
 	}
 	return true
+}
+
+// Load is what a driver has measured of its broker lately.
+type Load struct {
+	// LogUsed is how full the broker's log is, in 1/1000 of its budget.
+	LogUsed uint16
+	// VolumeFull is wal.Usage's.
+	VolumeFull bool
+	// Damaged is the shard's last entry whose payload the log has lost, or 0.
+	Damaged uint64
+	// LateTicks is how late the driver's own loop has been.
+	LateTicks int
+	// CacheBytes takes the place of Options.CacheBytes, unless it is 0: replicas come and go.
+	CacheBytes int
+}
+
+// SetLoad tells of the broker's load: peers hear how full the log is, from half of its
+// budget on whatever can be freed is, and Raft's clock slows down with a late driver.
+// A leader that cannot store entries, or read its own, gives way.
+func (c *Core) SetLoad(l Load) {
+	c.room.own, c.room.ownFull, c.at.damaged = l.LogUsed, l.VolumeFull, l.Damaged
+	if l.VolumeFull && !c.outbound.transfer.asked {
+		c.TransferLeader(0)
+	}
+	if c.at.leads() && !c.at.ready() && c.at.damaged > c.at.applied {
+		c.restartRaft()
+	}
+	if l.CacheBytes > 0 {
+		c.table.budget = l.CacheBytes // only this goroutine reads it
+	}
+	c.clock.late = max(0, min(l.LateTicks, c.o.ElectionTicks))
+	if c.snapshots.timing.press(l.LogUsed >= pressureAt || l.VolumeFull) {
+		c.advance()
+	}
 }

@@ -230,7 +230,7 @@ func successor(rn *raft.RawNode, may func(ReplicaID) bool) (best ReplicaID) {
 func (c *Core) Approach(target []ReplicaID) ChangeProgress {
 	p := ChangeProgress{Step: StepIdle, Commit: c.at.commit}
 	switch m := &c.members; {
-	case c.proposals.refusal() != nil || c.transfer.asked || len(target) == 0:
+	case c.proposals.refusal() != nil || c.outbound.transfer.asked || len(target) == 0:
 	case m.proposed == c.at.term:
 		p.Step = StepProposed
 	default:
@@ -307,5 +307,5 @@ func (c *Core) ConfState() *raftpb.ConfState { return proto.CloneOf(c.members.co
 
 // Approach takes one step towards a configuration with these voters; see Core.
 func (r *Runner) Approach(ctx context.Context, target []ReplicaID) (ChangeProgress, error) {
-	return ask(ctx, r, func() ChangeProgress { return r.core.Approach(target) })
+	return ask(ctx, r.queues, func() ChangeProgress { return r.core.Approach(target) })
 }

@@ -7,6 +7,92 @@ import (
 	"thermocline/wal/transport"
 )
 
+// outbound makes Raft's messages ready for the transport.
+//
+// Rules: each carries the high watermark, and a reference to every payload that it names,
+// which whoever takes the message releases. A replica that has failed sends nothing, not even
+// what it had made before.
+type outbound struct {
+	o         *Options
+	at        *standing
+	st        *storage
+	table     *payloadTable
+	snapshots *snapshots
+	room      *logRoom
+
+	transfer transfer
+	messages []*transport.Message
+}
+
+// send hands a message to the transport, with the payloads that its entries
+// name and our high watermark beside it.
+func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
+	if ob.at.failed != nil || ob.at.withholds(m, true) {
+		return
+	}
+	out := &transport.Message{
+		Shard: uint32(ob.o.Shard), From: uint64(ob.o.ID), To: m.GetTo(), HW: ob.at.hw, Raft: m,
+	}
+	switch m.GetType() {
+	case raftpb.MsgSnap:
+		src := ob.snapshots.stream(out.To, m.GetSnapshot().GetMetadata(), ob.st, ob.at.tick)
+		if src == nil {
+			rn.ReportSnapshot(out.To, raft.SnapshotFailure)
+			return
+		}
+		src.open, src.table, out.Snapshot = ob.o.OpenSnapshot, ob.table, src
+		ob.o.Stats.StreamsSent.Add(1)
+	case raftpb.MsgHeartbeatResp:
+		out.Raft = ob.room.tell(m)
+	case raftpb.MsgTimeoutNow:
+		if ob.transfer.message != m {
+			ob.transfer.message = m // handOver sends it
+			return
+		}
+	}
+	for i, e := range m.GetEntries() {
+		n := payloadLen(e)
+		if n == 0 {
+			continue
+		}
+		if out.Payloads == nil {
+			out.Payloads = make([]transport.Payload, len(m.GetEntries()))
+		}
+		out.Payloads[i] = ob.table.send(e.GetIndex(), e.GetTerm(), n, ob.o.SendPinBytes)
+	}
+	ob.messages = append(ob.messages, out)
+}
+
+// handOver lets another replica take over, if it is time. The heartbeat before it
+// goes the same lane.
+func (ob *outbound) handOver(rn *raft.RawNode, stalled bool) {
+	m := ob.transfer.message
+	if m == nil || ob.at.commit < ob.at.end || ob.at.hw < ob.at.end && !stalled && !ob.at.straggling.behind {
+		return
+	}
+	ob.send(rn, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term, Commit: new(ob.at.commit)})
+	ob.send(rn, m)
+	ob.transfer.message = nil
+}
+
+// take returns the messages that were made since the last call.
+func (ob *outbound) take() []*transport.Message {
+	messages := ob.messages
+	ob.messages = nil
+	return messages
+}
+
+func releaseMessage(m *transport.Message) {
+	for _, p := range m.Payloads {
+		if p != nil {
+			p.Release()
+		}
+	}
+	if m.Snapshot != nil {
+		m.Snapshot.Close()
+	}
+}
+
 // transfer is a hand-over of leadership that was asked for.
 //
 // Rule: the next leader takes over when all that is under way is acknowledged, and is
@@ -33,61 +119,10 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 	}
 	if to != 0 && !c.room.volumeFull(to) {
 		c.rn.TransferLeader(uint64(to))
-		c.transfer.asked = c.rn.BasicStatus().LeadTransferee != 0
+		c.outbound.transfer.asked = c.rn.BasicStatus().LeadTransferee != 0
 		c.advance()
 	}
-	return c.transfer.asked
-}
-
-// handOver lets another replica take over, if it is time. The heartbeat before it
-// goes the same lane.
-func (c *Core) handOver() {
-	m := c.transfer.message
-	if m == nil || c.at.commit < c.at.end || c.at.hw < c.at.end && !c.inSync.Stalled && !c.at.straggling.behind {
-		return
-	}
-	c.send(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: m.Term, Commit: new(c.at.commit)})
-	c.send(m)
-	c.transfer.message = nil
-}
-
-// send hands a message to the transport, with the payloads that its entries
-// name and our high watermark beside it.
-func (c *Core) send(m *raftpb.Message) {
-	if c.at.failed != nil || c.at.withholds(m, true) {
-		return
-	}
-	out := &transport.Message{
-		Shard: uint32(c.o.Shard), From: uint64(c.o.ID), To: m.GetTo(), HW: c.at.hw, Raft: m,
-	}
-	switch m.GetType() {
-	case raftpb.MsgSnap:
-		src := c.snapshots.stream(out.To, m.GetSnapshot().GetMetadata(), c.st, c.at.tick)
-		if src == nil {
-			c.rn.ReportSnapshot(out.To, raft.SnapshotFailure)
-			return
-		}
-		src.open, src.table, out.Snapshot = c.o.OpenSnapshot, c.table, src
-		c.o.Stats.StreamsSent.Add(1)
-	case raftpb.MsgHeartbeatResp:
-		out.Raft = c.room.tell(m)
-	case raftpb.MsgTimeoutNow:
-		if c.transfer.message != m {
-			c.transfer.message = m // handOver sends it
-			return
-		}
-	}
-	for i, e := range m.GetEntries() {
-		n := payloadLen(e)
-		if n == 0 {
-			continue
-		}
-		if out.Payloads == nil {
-			out.Payloads = make([]transport.Payload, len(m.GetEntries()))
-		}
-		out.Payloads[i] = c.table.send(e.GetIndex(), e.GetTerm(), n, c.o.SendPinBytes)
-	}
-	c.out.Messages = append(c.out.Messages, out)
+	return c.outbound.transfer.asked
 }
 
 // Unreachable tells Raft that messages to a peer were dropped.

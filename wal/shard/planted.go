@@ -183,7 +183,7 @@ func (p *Planted) answerEarly() {
 				if m.GetTo() == uint64(p.o.ID) {
 					own = append(own, m)
 				} else {
-					p.send(m)
+					p.outbound.send(p.rn, m)
 				}
 			}
 			ia.responses = own

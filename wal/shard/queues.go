@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"context"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -29,6 +30,7 @@ const (
 // was put in before stop is taken out or given back.
 type queues struct {
 	wake chan struct{} // has room for one: there is something to do
+	done chan struct{} // closed when the goroutine has ended
 
 	mu             sync.Mutex
 	room           sync.Cond // MsgApps were taken, or the shard has stopped
@@ -43,7 +45,7 @@ type queues struct {
 }
 
 func newQueues() *queues {
-	q := &queues{wake: make(chan struct{}, 1)}
+	q := &queues{wake: make(chan struct{}, 1), done: make(chan struct{})}
 	q.room.L = &q.mu
 	return q
 }
@@ -187,4 +189,20 @@ func (q *queues) stop() []func() {
 	q.stopped, q.results = true, nil
 	q.room.Broadcast()
 	return results
+}
+
+// ask runs fn on the shard's goroutine and returns its answer, or ErrStopped.
+func ask[T any](ctx context.Context, q *queues, fn func() T) (answer T, err error) {
+	got := make(chan T, 1)
+	if !q.post(func() { got <- fn() }) {
+		return answer, ErrStopped
+	}
+	select {
+	case answer = <-got:
+		return answer, nil
+	case <-q.done:
+		return answer, ErrStopped
+	case <-ctx.Done():
+		return answer, ctx.Err()
+	}
 }

@@ -16,12 +16,12 @@ const readWaitersMax = 1 << 14
 // Invariants: one round is under way at a time, named by seq, and what arrives
 // meanwhile shares the next one; every function is called exactly once.
 type reads struct {
-	seq      uint64
-	waiting  []func(error)
-	round    []func(error)
-	underWay bool
-	answered []readAt
-	held     int // reads in answered
+	seq       uint64
+	waiting   []func(error)
+	round     []func(error)
+	underWay  bool
+	answered  []readAt
+	unapplied int // reads in answered
 }
 
 // readAt are confirmed reads that wait until their index is applied.
@@ -32,7 +32,7 @@ type readAt struct {
 
 // add takes a read, unless too many wait.
 func (r *reads) add(done func(error)) bool {
-	if len(r.waiting)+r.held >= readWaitersMax {
+	if len(r.waiting)+r.unapplied >= readWaitersMax {
 		return false
 	}
 	r.waiting = append(r.waiting, done)
@@ -64,7 +64,7 @@ func (r *reads) confirmed(name []byte, index uint64) {
 		return
 	}
 	r.answered = append(r.answered, readAt{index, r.round})
-	r.held += len(r.round)
+	r.unapplied += len(r.round)
 	r.round, r.underWay = nil, false
 }
 
@@ -72,7 +72,7 @@ func (r *reads) confirmed(name []byte, index uint64) {
 func (r *reads) answer(index uint64) {
 	for len(r.answered) > 0 && r.answered[0].index <= index {
 		at := r.answered[0]
-		r.answered, r.held = r.answered[1:], r.held-len(at.fns)
+		r.answered, r.unapplied = r.answered[1:], r.unapplied-len(at.fns)
 		for _, fn := range at.fns {
 			fn(nil)
 		}

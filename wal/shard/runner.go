@@ -2,7 +2,6 @@ package shard
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -25,25 +24,10 @@ const (
 	// toDisk stops taking MsgApps while so much is on its way to the disk: at
 	// most that, and a sixteenth of the log's budget.
 	toDisk = 32 << 20
-	// throttleFrom is the share of the log's budget (1/1000) from which intake
-	// of client data slows down; at fullAt it stops.
-	throttleFrom, fullAt = 750, 1000
-	// freeShare of what is left of the budget is what one shard may take in one
-	// tick (120 MB/s of an empty log of 64 MiB), so that half a dozen shards that
-	// share a log do not use it up before its owner has told how full it is; and
-	// throttleShare once it is throttled, when they stay below half of what is
-	// left for the five ticks that the report of another broker, whose log is
-	// trimmed later, may be late. A log that runs full all the same refuses
-	// appends for a moment, which costs a resend.
-	freeShare, throttleShare = 8, 64
-	// throttleLeast keeps a throttled shard going, one payload at a time.
-	throttleLeast = 64 << 10
 	// defaultBudget is assumed when Config.Budget is not set.
 	defaultBudget = 1 << 30
 	// pressureAt is the share from which every trimmable byte is worth a snapshot.
 	pressureAt = 500
-	// unacknowledgedMax bounds the applied entries whose clients wait for the in-sync set.
-	unacknowledgedMax = 1 << 14
 	// handoverMax bounds the hand-over of leadership when a runner closes.
 	handoverMax = 2 * time.Second
 )
@@ -80,30 +64,28 @@ type Config struct {
 // Runner drives one shard replica: one goroutine owns the core, with the clock,
 // the log and the transport around it. All methods are safe for concurrent use.
 type Runner struct {
+	Snapshots SnapshotIO
+
 	c     Config
 	core  *Core
 	stats *Stats
 	log   *slog.Logger
 
 	lead      atomic.Pointer[Leadership]
-	full      atomic.Bool // intake of client data is refused
 	fail      atomic.Pointer[error]
-	crowded   atomic.Bool // by full volumes
 	stateless atomic.Bool
 
 	queues      *queues
+	admission   admission
 	subscribers subscribers
 	outlet      outlet
 	recorder    recorder
 
 	stop    chan struct{}
 	stopped sync.Once
-	done    chan struct{}
 	workers sync.WaitGroup
-	stream  sync.Mutex // one snapshot stream is taken in at a time
 	// toDiskMax bounds what is on its way to the disk, in bytes.
 	toDiskMax int
-	allow     int // bytes that throttled intake may take in this tick
 	late      lateness
 }
 
@@ -134,10 +116,10 @@ func NewRunner(c Config) (*Runner, error) {
 	}
 	r := &Runner{
 		c: c, stats: c.Core.Stats, log: c.Core.Logger, queues: newQueues(),
-		outlet: outlet{pass: c.Send}, stop: make(chan struct{}), done: make(chan struct{}),
+		outlet: outlet{pass: c.Send}, stop: make(chan struct{}),
 	}
 	r.toDiskMax = min(toDisk, share)
-	r.allow = share // until the first tick says otherwise
+	r.admission = admission{budget: c.Budget, stats: r.stats, allow: share} // until the first tick says otherwise
 	r.c.Core.Publish = func(l Leadership, failed error) {
 		if failed != nil {
 			r.fail.Store(&failed)
@@ -147,7 +129,7 @@ func NewRunner(c Config) (*Runner, error) {
 	}
 	r.c.Core.InSync = r.recorder.start(c.Core.InSync)
 	r.lead.Store(&Leadership{})
-	if err := r.first(); err != nil {
+	if err := r.c.first(); err != nil {
 		return nil, err
 	}
 	if err := contained(func() (err error) {
@@ -156,7 +138,8 @@ func NewRunner(c Config) (*Runner, error) {
 	}); err != nil {
 		return nil, err
 	}
-	if err := r.clean(); err != nil {
+	r.Snapshots = SnapshotIO{c: &r.c, core: r.core, queues: r.queues}
+	if err := r.Snapshots.clean(); err != nil {
 		return nil, err
 	}
 	r.stateless.Store(r.core.at.stateless)
@@ -165,27 +148,25 @@ func NewRunner(c Config) (*Runner, error) {
 }
 
 // first makes a new shard's replica durable before it runs.
-func (r *Runner) first() error {
-	if r.c.Core.Recovered != nil || len(r.c.Voters) == 0 {
+func (c *Config) first() error {
+	if c.Core.Recovered != nil || len(c.Voters) == 0 {
 		return nil
 	}
 	var voters []uint64
-	for _, v := range r.c.Voters {
+	for _, v := range c.Voters {
 		voters = append(voters, uint64(v))
 	}
 	slices.Sort(voters)
-	a, rec, err := InitialSnapshot(r.c.FS, r.c.Dir, r.c.Core.Shard, voters, r.c.First)
+	a, rec, err := InitialSnapshot(c.FS, c.Dir, c.Core.Shard, voters, c.First)
 	if err != nil {
 		return err
 	}
-	if err := r.submitAndWait(a); err != nil {
-		return fmt.Errorf("shard %d: first append: %w", r.c.Core.Shard, err)
+	if err := SubmitAndWait(c.Log, a); err != nil {
+		return fmt.Errorf("shard %d: first append: %w", c.Core.Shard, err)
 	}
-	r.c.Core.Recovered = rec
+	c.Core.Recovered = rec
 	return nil
 }
-
-func (r *Runner) submitAndWait(a *wal.Append) error { return SubmitAndWait(r.c.Log, a) }
 
 // SubmitAndWait returns once an append, whose Done it sets, is durable or has failed.
 func SubmitAndWait(log Log, a *wal.Append) error {
@@ -195,35 +176,8 @@ func SubmitAndWait(log Log, a *wal.Append) error {
 	return <-done
 }
 
-// clean removes this shard's snapshot files that the log does not point to:
-// unfinished ones, and those replaced just before a crash.
-func (r *Runner) clean() error {
-	names, err := r.c.FS.List(r.c.Dir)
-	if err != nil {
-		return fmt.Errorf("shard %d: list snapshots: %w", r.c.Core.Shard, err)
-	}
-	for _, name := range StaleSnapshots(names, r.c.Core.Shard, r.core.snapshots.files.current) {
-		if err := r.c.FS.Remove(r.c.Dir + "/" + name); err != nil {
-			return fmt.Errorf("shard %d: remove %s: %w", r.c.Core.Shard, name, err)
-		}
-	}
-	return nil
-}
-
-// StaleSnapshots picks the snapshot files of a shard that are not current.
-func StaleSnapshots(names []string, id wal.ShardID, current string) []string {
-	prefix := fmt.Sprintf("shard-%08x-", uint32(id))
-	var stale []string
-	for _, n := range names {
-		if len(n) > len(prefix) && n[:len(prefix)] == prefix && n != current {
-			stale = append(stale, n)
-		}
-	}
-	return stale
-}
-
 func (r *Runner) run() {
-	defer close(r.done)
+	defer close(r.queues.done)
 	tick := time.NewTicker(untilTick(time.Now(), r.c.Tick, r.c.Core.ID))
 	defer tick.Stop()
 	aligned := false
@@ -261,32 +215,10 @@ func (r *Runner) ticked() {
 	}
 	load.LateTicks = r.late.tick(time.Now(), r.c.Tick)
 	r.core.SetLoad(load)
-	worst := int(r.core.room.worst())
-	r.full.Store(worst >= fullAt)
-	r.crowded.Store(r.core.room.crowded())
-	r.recorder.crowded.Store(len(r.core.proposals.applied)+len(r.core.proposals.repeats) >= unacknowledgedMax)
-	if worst >= throttleFrom && worst < fullAt {
-		r.stats.Throttled.Add(1)
-	}
-	share := intakeShare(r.c.Budget, worst)
-	// What the last proposal took beyond its share is paid back first.
-	r.allow = min(r.allow+share, share)
+	r.admission.tick(int(r.core.room.worst()), r.core.room.tooManyFull(), len(r.core.proposals.applied)+len(r.core.proposals.repeats))
 	r.outlet.tick()
 	r.core.Tick()
 	r.drain()
-}
-
-// intakeShare is how many bytes of client data a shard may take in one tick
-// when the fullest log among its replicas has used worst/1000 of its budget.
-func intakeShare(budget int64, worst int) int {
-	left := int(budget) / fullAt * max(0, fullAt-worst)
-	switch {
-	case worst >= fullAt:
-		return 0
-	case worst >= throttleFrom:
-		return max(left/throttleShare, throttleLeast)
-	}
-	return max(left/freeShare, throttleLeast)
 }
 
 // pass takes what waits and works on it once: results before messages before
@@ -318,7 +250,7 @@ func (r *Runner) propose() bool {
 	if !open {
 		return false
 	}
-	batch := r.queues.proposals(&r.allow)
+	batch := r.queues.proposals(&r.admission.allow)
 	if len(batch) == 0 {
 		return false
 	}
@@ -375,22 +307,6 @@ func (r *Runner) drain() {
 // post lets the goroutine run fn; after the runner has stopped fn is dropped.
 func (r *Runner) post(fn func()) bool { return r.queues.post(fn) }
 
-// ask runs fn on the shard's goroutine and returns its answer, or ErrStopped.
-func ask[T any](ctx context.Context, r *Runner, fn func() T) (answer T, err error) {
-	got := make(chan T, 1)
-	if !r.post(func() { got <- fn() }) {
-		return answer, ErrStopped
-	}
-	select {
-	case answer = <-got:
-		return answer, nil
-	case <-r.done:
-		return answer, ErrStopped
-	case <-ctx.Done():
-		return answer, ctx.Err()
-	}
-}
-
 // finish ends the goroutine's work: every waiter is answered.
 func (r *Runner) finish() {
 	r.guard(func() { r.core.Fail(ErrStopped) })
@@ -400,17 +316,6 @@ func (r *Runner) finish() {
 	r.queues.refuse(ErrStopped)
 	r.lead.Store(&Leadership{})
 	r.subscribers.tell(Leadership{})
-}
-
-func releaseMessage(m *transport.Message) {
-	for _, p := range m.Payloads {
-		if p != nil {
-			p.Release()
-		}
-	}
-	if m.Snapshot != nil {
-		m.Snapshot.Close()
-	}
 }
 
 // Close hands leadership over if it can, then stops. It returns once the
@@ -424,7 +329,7 @@ func (r *Runner) Close(ctx context.Context) error {
 // Stop is Close without a hand-over.
 func (r *Runner) Stop() {
 	r.stopped.Do(func() { close(r.stop) })
-	<-r.done
+	<-r.queues.done
 	r.recorder.cancel()
 	r.workers.Wait()
 }
@@ -453,7 +358,7 @@ func (r *Runner) HandOver(ctx context.Context) {
 	select {
 	case <-lost:
 	case <-ctx.Done():
-	case <-r.done:
+	case <-r.queues.done:
 	}
 }
 
@@ -461,18 +366,18 @@ func (r *Runner) HandOver(ctx context.Context) {
 // when the queue is full; ErrLogFull; else an error that does not go away by waiting
 // a little.
 func (r *Runner) Propose(p *Proposal) error {
-	if err := r.refuses(p.Class); err != nil {
+	if err := r.refuses(p); err != nil {
 		return err
 	}
-	if crowded := p.Acks == AcksAll && r.recorder.crowded.Load(); crowded || !r.queues.propose(p) {
+	if !r.queues.propose(p) {
 		r.stats.QueueFull.Add(1)
 		return ErrBusy
 	}
 	return nil
 }
 
-// refuses is why the shard takes no proposals of that class at the moment, or nil.
-func (r *Runner) refuses(class Class) error {
+// refuses is why the shard does not take p at the moment, or nil.
+func (r *Runner) refuses(p *Proposal) error {
 	switch l := r.lead.Load(); {
 	case r.fail.Load() != nil:
 		return ErrStopped
@@ -480,11 +385,8 @@ func (r *Runner) refuses(class Class) error {
 		return ErrNotLeader
 	case !l.Ready:
 		return ErrNotReady
-	case class != ClassSystem && r.full.Load(), class == ClassClient && r.crowded.Load():
-		r.stats.LogFull.Add(1)
-		return ErrLogFull
 	}
-	return nil
+	return r.admission.refusal(p)
 }
 
 // Leadership is the replica's newest view of who leads.
@@ -536,46 +438,6 @@ func (r *Runner) ProposeConfChange(changes []*raftpb.ConfChangeSingle, done func
 func (r *Runner) Receive(in *transport.Inbound) {
 	if !r.queues.receive(in) {
 		r.c.Core.Buffers.putAll(in.Payloads)
-	}
-}
-
-// ReceiveSnapshot takes a snapshot stream in and returns once it is durable
-// and restored, or was not needed.
-func (r *Runner) ReceiveSnapshot(in *transport.Inbound, stream io.Reader) error {
-	r.stream.Lock()
-	defer r.stream.Unlock()
-	index := in.Raft.GetSnapshot().GetMetadata().GetIndex()
-	var refused error
-	file, err := ask(context.Background(), r, func() (file string) {
-		file, refused = r.core.BeginReceive(index)
-		return file
-	})
-	if err != nil || refused != nil {
-		return errors.Join(err, refused)
-	}
-	sink := StreamSink{
-		FS: r.c.FS, Dir: r.c.Dir, File: file, Shard: r.c.Core.Shard, Buffers: r.c.Core.Buffers,
-		Submit: r.submitAndWait, CheckPayload: r.c.Core.CheckPayload,
-	}
-	defer func() {
-		if err := sink.End(); err != nil {
-			r.log.Warn("what a snapshot stream has staged stays in the log for now", "shard", r.c.Core.Shard, "reason", err)
-		}
-	}()
-	rs, err := sink.Receive(stream)
-	if err != nil {
-		return errors.Join(err, r.c.FS.Remove(r.c.Dir+"/"+sink.File))
-	}
-	done := make(chan error, 1)
-	rs.Done = func(err error) { done <- err }
-	if !r.post(func() { r.core.StepSnapshot(in, rs) }) {
-		return ErrStopped
-	}
-	select {
-	case err := <-done:
-		return err
-	case <-r.done:
-		return ErrStopped
 	}
 }
 

@@ -14,8 +14,6 @@ type recorder struct {
 	set    atomic.Pointer[InSync]
 	// majority is that of the voters.
 	majority atomic.Int32
-	// crowded: so many wait for the acknowledgement bound that no more are taken.
-	crowded atomic.Bool
 	// failing: the last write has failed, which was logged. The runner's goroutine owns it.
 	failing bool
 }

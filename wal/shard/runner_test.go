@@ -291,16 +291,16 @@ func TestRunnerPaysBack(t *testing.T) {
 	l.post(func() {
 		l.core.SetLoad(Load{LogUsed: throttleFrom})
 		l.ticked()
-		share := l.allow
-		l.allow -= 3 * share // a proposal of three shares
-		after := l.allow
+		share := l.admission.allow
+		l.admission.allow -= 3 * share // a proposal of three shares
+		after := l.admission.allow
 		l.ticked()
-		got <- look{after + share, l.allow}
+		got <- look{after + share, l.admission.allow}
 		for range 10 {
 			l.ticked()
 		}
-		if l.allow != share {
-			t.Errorf("after ten quiet ticks expected one share of %d, found %d", share, l.allow)
+		if l.admission.allow != share {
+			t.Errorf("after ten quiet ticks expected one share of %d, found %d", share, l.admission.allow)
 		}
 	})
 	if g := <-got; g.next != g.after {

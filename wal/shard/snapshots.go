@@ -140,40 +140,6 @@ func (c *Core) RequestSnapshot() {
 	c.advance()
 }
 
-// Load is what a driver has measured of its broker lately.
-type Load struct {
-	// LogUsed is how full the broker's log is, in 1/1000 of its budget.
-	LogUsed uint16
-	// VolumeFull is wal.Usage's.
-	VolumeFull bool
-	// Damaged is the shard's last entry whose payload the log has lost, or 0.
-	Damaged uint64
-	// LateTicks is how late the driver's own loop has been.
-	LateTicks int
-	// CacheBytes takes the place of Options.CacheBytes, unless it is 0: replicas come and go.
-	CacheBytes int
-}
-
-// SetLoad tells of the broker's load: peers hear how full the log is, from half of its
-// budget on whatever can be freed is, and Raft's clock slows down with a late driver.
-// A leader that cannot store entries, or read its own, gives way.
-func (c *Core) SetLoad(l Load) {
-	c.room.own, c.room.ownFull, c.at.damaged = l.LogUsed, l.VolumeFull, l.Damaged
-	if l.VolumeFull && !c.transfer.asked {
-		c.TransferLeader(0)
-	}
-	if c.at.leads() && !c.at.ready() && c.at.damaged > c.at.applied {
-		c.restartRaft()
-	}
-	if l.CacheBytes > 0 {
-		c.table.budget = l.CacheBytes // only this goroutine reads it
-	}
-	c.clock.late = max(0, min(l.LateTicks, c.o.ElectionTicks))
-	if c.snapshots.timing.press(l.LogUsed >= pressureAt || l.VolumeFull) {
-		c.advance()
-	}
-}
-
 // decideSnapshot starts a snapshot when it frees enough, when the budget needs
 // what it frees, or on request.
 func (c *Core) decideSnapshot() {
@@ -303,44 +269,4 @@ func (c *Core) StepSnapshot(in *transport.Inbound, rs *ReceivedSnapshot) {
 		s.files.doom(rs.File)
 		rs.Done(nil)
 	}
-}
-
-// install makes a durable received snapshot the replica's state.
-func (c *Core) install(rs *ReceivedSnapshot) error {
-	theirs, err := c.restore(rs.File, rs.Meta.Index, rs.Meta.Term)
-	if err != nil {
-		return err
-	}
-	hw, err := c.st.load(rs.Trimmed, rs.TrimmedTerm, rs.Entries)
-	if err != nil {
-		return err
-	}
-	c.o.Stats.StreamsReceived.Add(1)
-	c.at.hw = max(c.at.hw, hw, min(theirs, rs.Meta.Index)) // more than that the leader tells
-	c.snapshots.received = nil
-	c.snapshots.timing.imageBytes = 0 // not known; the next image tells
-	c.snapshots.files.replace(rs.File)
-	c.told.hw, c.told.latest = 0, false // the state machine has forgotten it
-	c.told.tellHW(&c.at, c.o.StateMachine)
-	return nil
-}
-
-// restore loads the state machine from a snapshot file, which is of that index, and
-// returns the high watermark that its writer knew.
-func (c *Core) restore(file string, index, term uint64) (hw uint64, err error) {
-	meta, r, err := c.o.OpenSnapshot(file)
-	if err != nil {
-		return 0, fmt.Errorf("open snapshot %s: %w", file, err)
-	}
-	defer r.Close()
-	if meta.Index != index || meta.Term != term {
-		return 0, fmt.Errorf("snapshot %s: expected index %d term %d, found %d, %d: %w", file, index, term, meta.Index, meta.Term, ErrSnapshot)
-	}
-	if err := c.o.StateMachine.Restore(r); err != nil {
-		return 0, fmt.Errorf("restore snapshot %s: %w", file, err)
-	}
-	c.st.setSnapshot(meta.raft())
-	c.members.conf = meta.raft().GetConfState()
-	c.at.applied, c.at.stateless = index, false
-	return meta.HW, nil
 }

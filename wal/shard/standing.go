@@ -21,7 +21,7 @@ type standing struct {
 	hw       uint64
 	// failed is why the replica is out of service for good, or nil.
 	failed error
-	// suspended: the log had no room for an append, or the state is a loan. Raft hears of
+	// suspended: the log had no room for an append, or the state was substituted. Raft hears of
 	// nothing until every append under way has been answered; then it begins again from
 	// what is durable.
 	suspended  bool
@@ -118,9 +118,9 @@ func (s *straggling) tick(at *standing, durable uint64, patience int) {
 	s.behind = s.ticks > patience
 }
 
-// told is what others were told last: the state machine of the high watermark, the
+// published is what others were told last: the state machine of the high watermark, the
 // driver of who leads.
-type told struct {
+type published struct {
 	hw     uint64
 	latest bool
 	lead   Leadership
@@ -129,18 +129,24 @@ type told struct {
 }
 
 // tellHW passes the high watermark on, if there is news.
-func (t *told) tellHW(s *standing, sm StateMachine) {
-	if latest := s.latestKnown(); s.hw != t.hw || latest != t.latest {
-		t.hw, t.latest = s.hw, latest
-		sm.SetHW(t.hw, t.latest)
+func (p *published) tellHW(s *standing, sm StateMachine) {
+	if latest := s.latestKnown(); s.hw != p.hw || latest != p.latest {
+		p.hw, p.latest = s.hw, latest
+		sm.SetHW(p.hw, p.latest)
 	}
 }
 
+// tellHWAnew is for a state machine that was restored, and has forgotten it.
+func (p *published) tellHWAnew(s *standing, sm StateMachine) {
+	p.hw, p.latest = 0, false
+	p.tellHW(s, sm)
+}
+
 // tellLead passes on who leads, if there is news.
-func (t *told) tellLead(s *standing, publish func(Leadership, error)) {
+func (p *published) tellLead(s *standing, publish func(Leadership, error)) {
 	now := s.leadership()
-	if publish != nil && (now != t.lead || s.failed != nil) {
+	if publish != nil && (now != p.lead || s.failed != nil) {
 		publish(now, s.failed)
 	}
-	t.lead = now
+	p.lead = now
 }
