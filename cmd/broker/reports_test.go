@@ -408,8 +408,12 @@ func TestMarkersAreNotFoundByTime(t *testing.T) {
 	}
 	until(t, look) // the marker follows the answer
 	until(t, look)
-	sealer, _ := w.brokers[0].sealing.Sealer(w.brokers[0].view.Topic("old").Shards[0])
-	w.must(sealer.Roll(w.ctx))
+	until(t, func() error {
+		if sealer, ok := w.brokers[0].sealing.Sealer(w.brokers[0].view.Topic("old").Shards[0]); ok {
+			return sealer.Roll(w.ctx)
+		}
+		return errors.New("nothing is sealed yet")
+	})
 	until(t, look)
 }
 
@@ -422,13 +426,24 @@ func TestColdConsumerOutlivesItsLeader(t *testing.T) {
 		kgo.ConsumeResetOffset(kgo.NoResetOffset()), kgo.FetchMaxPartitionBytes(1))
 	defer cl.Close()
 	for i, want := range w.values {
-		got := cl.PollRecords(w.ctx, 1)
-		if w.must(got.Err()); string(got.Records()[0].Value) != want {
+		var got kgo.Fetches
+		for got.NumRecords() == 0 {
+			got = cl.PollRecords(w.ctx, 1)
+			w.must(got.Err())
+		}
+		if string(got.Records()[0].Value) != want {
 			t.Fatalf("expected %s, found %s", want, got.Records()[0].Value)
 		}
-		if leader, _, err := cl.PartitionLeader("t", 0); i == 1 {
-			w.must(err)
-			w.stop(int(leader) - 1)
+		if i == 1 {
+			until(t, func() error {
+				for n, b := range w.brokers {
+					if r, ok := b.replicas.Get(w.brokers[0].view.Topic("t").Shards[0]); ok && r.Leadership().Ready {
+						w.stop(n)
+						return nil
+					}
+				}
+				return errors.New("nobody leads")
+			})
 		}
 	}
 }
