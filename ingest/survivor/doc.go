@@ -25,7 +25,8 @@
 // snapshot in the bucket can tell, so a move that neither shard has stored yet is missed.
 //
 // Damage to the log costs the proof only if the entry has records that the store lacks, or
-// follows both the replica's snapshot and the bucket's newest. Then the whole log is given up.
+// follows both the replica's snapshot and the bucket's newest. Then the log is given up from
+// that entry on, or as a whole if its own snapshot is past it.
 //
 // # Those that come back
 //

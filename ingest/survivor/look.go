@@ -65,7 +65,7 @@ type Shard struct {
 	remains     shard.Remains
 	ledger      insync.Ledger
 	incarnation uint32
-	// above is the highest index that the store knows of.
+	// above is the highest index that the store or the log knows of.
 	above uint64
 	// stored is what the store has of a shard without a proof.
 	stored *restore.Shard
@@ -195,8 +195,12 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 			s.State, unreadable = set, nil
 		}
 	}
-	if unreadable != nil {
+	end, _ := s.remains.End()
+	if unreadable != nil { // what precedes the damage may still be more than the store has
 		s.Doubt = fmt.Sprintf("its log cannot be read here (%v)", unreadable)
+		s.remains.Shorten()
+		s.State = partition.NewSet(partition.Options{Shard: uint32(s.Row.ID)})
+		unreadable = s.remains.Replay(s.State)
 	}
 	if s.Doubt == "" {
 		return nil
@@ -206,7 +210,7 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 		return err
 	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
-	s.above = max(stored.Known, pointer.Index)
+	s.above = max(stored.Known, pointer.Index, end)
 	if s.stored = stored; unreadable != nil || s.behind(stored, latest) {
 		s.takeStored()
 	}

@@ -3,6 +3,7 @@ package survivor
 import (
 	"bytes"
 	"errors"
+	"io"
 	"testing"
 
 	"thermocline/ingest/archive"
@@ -162,5 +163,45 @@ func TestDeletedTopicStaysDeleted(t *testing.T) {
 		if _, err := metadata.GetTopic(t.Context(), r.meta, "new"); (err == nil) != returns {
 			t.Errorf("a row of revision %d: expected it to return: %v, found %v", revision, returns, err)
 		}
+	}
+}
+
+// Of three records that are committed, and not in the store, the second has rotted on the disk.
+func TestWhatPrecedesDamageIsKept(t *testing.T) {
+	r := newRuin(t)
+	r.record(lastTerm, true, 1, 2, 3)
+	r.with(func(o Options) {
+		commands := []any{made}
+		for _, value := range []string{"first", "second", "third"} {
+			produce := &partition.Produce{Key: newTopic, Batch: batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, []byte(value)).Build()}
+			r.append(o, stateOf(t, 1, commands...), produce)
+			commands = append(commands, produce)
+		}
+		r.must(shard.SubmitAndWait(o.Log, &wal.Append{Shard: 1, Hard: &wal.HardState{Term: lastTerm, Commit: 5}}))
+	})
+	r.rot("second")
+	r.must(r.recover(true, func(p *Plan) {
+		if v, _ := p.Shards[0].State.View(newTopic); p.Proven() || v.LogEnd != 1 {
+			t.Fatalf("%d records, and the doubt %q", v.LogEnd, p.Shards[0].Doubt)
+		}
+	}))
+	r.wantRebuilt()
+	if left, err := wal.Verify(r.disk, "wal"); err != nil || len(left.Damaged) > 0 {
+		t.Errorf("the broker would wait for the repair of %v; %v", left.Damaged, err)
+	}
+}
+
+// rot changes a byte wherever the log has a text.
+func (r *ruin) rot(text string) {
+	names, err := r.disk.List("wal")
+	r.must(err)
+	for _, name := range names {
+		f, err := r.disk.Open("wal/" + name)
+		r.must(err)
+		raw, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<20))
+		if at := bytes.Index(raw, []byte(text)); at >= 0 {
+			_, err = f.WriteAtv([][]byte{{0}}, int64(at))
+		}
+		r.must(errors.Join(err, f.Sync(), f.Close()))
 	}
 }

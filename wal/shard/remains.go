@@ -76,6 +76,20 @@ func (r *Remains) ReplayFrom(sm StateMachine, index, term uint64) error {
 	return nil
 }
 
+// Shorten gives up the entries from the first one after the snapshot that cannot be read. The log
+// keeps them until Rebuild.
+func (r *Remains) Shorten() {
+	for i, e := range r.Entries {
+		if e.Index <= r.Snapshot.Index {
+			continue
+		}
+		if _, _, err := r.read(e); err != nil {
+			r.Entries, r.Hard.Commit = r.Entries[:i], min(r.Hard.Commit, e.Index-1)
+			return
+		}
+	}
+}
+
 // termOf is the term of an entry of the log, or of the last that was trimmed.
 func (r *Remains) termOf(index uint64) (term uint64, ok bool) {
 	switch trimmed := r.Snapshot.Trimmed; {
