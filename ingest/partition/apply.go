@@ -29,7 +29,7 @@ func (s *Set) Apply(e shard.Applied, emit func(item int, result any, err error))
 	return nil
 }
 
-func (s *Set) applyEntry(e *shard.Applied) error {
+func (s *stateMachine) applyEntry(e *shard.Applied) error {
 	a := &s.applied
 	a.index, a.term = e.Index, e.Term
 	a.clock.pass(e.TimeUnixMilli)
@@ -70,7 +70,7 @@ func (s *Set) applyEntry(e *shard.Applied) error {
 
 // applyProduce appends a batch, or says why not. boxed is the result that
 // Prepare made, to be used again if it came true.
-func (s *Set) applyProduce(e *shard.Applied, it item, boxed any) (o outcome, err error) {
+func (s *stateMachine) applyProduce(e *shard.Applied, it item, boxed any) (o outcome, err error) {
 	b, err := itemBatch(it.body)
 	if err != nil {
 		return o, err
@@ -113,7 +113,7 @@ func (r *ProduceResult) checkStamp(b batch.Batch) error {
 }
 
 // applyMarker ends a transaction, or says that it was over.
-func (s *Set) applyMarker(e *shard.Applied, it item) (o outcome, err error) {
+func (s *stateMachine) applyMarker(e *shard.Applied, it item) (o outcome, err error) {
 	b, err := itemBatch(it.body)
 	if err != nil {
 		return o, err
@@ -143,7 +143,7 @@ func (s *Set) applyMarker(e *shard.Applied, it item) (o outcome, err error) {
 }
 
 // appendBatch puts a checked batch at the end of p's log.
-func (s *Set) appendBatch(e *shard.Applied, p *part, b batch.Batch, epoch int32, pos uint32, maxTime int64) {
+func (s *stateMachine) appendBatch(e *shard.Applied, p *part, b batch.Batch, epoch int32, pos uint32, maxTime int64) {
 	a := &s.applied
 	st := p.own(a.parts.gen)
 	base := st.logEnd
@@ -161,7 +161,7 @@ func (s *Set) appendBatch(e *shard.Applied, p *part, b batch.Batch, epoch int32,
 }
 
 // applyCommand applies every item but Produce.
-func (s *Set) applyCommand(e *shard.Applied, it item) (o outcome, err error) {
+func (s *stateMachine) applyCommand(e *shard.Applied, it item) (o outcome, err error) {
 	cmd, err := decodeCommand(it)
 	if err != nil {
 		return o, err
@@ -208,7 +208,7 @@ func (s *Set) applyCommand(e *shard.Applied, it item) (o outcome, err error) {
 	case *Collected:
 		a.store.garbage.collect(c.UpTo, c.Spared)
 	case *MoveLogStarts:
-		o.result = s.applyMoves(c)
+		o.result = s.applyLogStarts(c)
 	case *MarkCleaned:
 		o.result = a.parts.applyCleaned(c)
 	case *CoordinatorWrite:
@@ -230,7 +230,7 @@ func result[T any](v T, err error) (any, error) {
 
 // applyDelete ends a partition. What it has in the store is dead from here on: its
 // number is never used again, also if a topic of the same name is made anew.
-func (s *Set) applyDelete(p *part) {
+func (s *stateMachine) applyDelete(p *part) {
 	s.applied.remove(p)
 	s.changes.touch(p)
 }
@@ -244,7 +244,7 @@ func (a *applied) remove(p *part) {
 
 // applyDeleteRecords moves the log start. The leader proposed an offset that
 // was acknowledged, so a follower's HW may follow it.
-func (s *Set) applyDeleteRecords(p *part, offset int64) (any, error) {
+func (s *stateMachine) applyDeleteRecords(p *part, offset int64) (any, error) {
 	if offset < 0 || offset > p.state.logEnd {
 		return nil, fmt.Errorf("delete records: expected at most %d, found %d: %w", p.state.logEnd, offset, ErrOffsetOutOfRange)
 	}
@@ -255,7 +255,7 @@ func (s *Set) applyDeleteRecords(p *part, offset int64) (any, error) {
 
 // moveLogStart moves p's log start up; it never goes back. The entries are to be
 // settled afterwards.
-func (s *Set) moveLogStart(p *part, offset int64) {
+func (s *stateMachine) moveLogStart(p *part, offset int64) {
 	if offset <= p.state.logStart {
 		return
 	}
@@ -286,7 +286,7 @@ func (a *applied) dropRows(p *part, n int) {
 // applyTier commits a segment: its rows leave the tails. This is the one entry
 // whose work follows the number of partitions with a tail; it comes once per
 // segment, not once per batch.
-func (s *Set) applyTier(r *format.SegmentRow) (any, error) {
+func (s *stateMachine) applyTier(r *format.SegmentRow) (any, error) {
 	a := &s.applied
 	if err := s.let(a.store.checkSegment(r, a.index-1)); err != nil {
 		return nil, err

@@ -41,8 +41,8 @@ func (c *cold) clean(m *Cleaned) {
 	c.cleanedTo, c.cleanBytes = m.UpTo, min(max(m.Bytes, 0), c.bytes)
 }
 
-// prepareMoves checks that no log start passes its high watermark: apply cannot see that.
-func (t *table) prepareMoves(starts []LogStart) error {
+// prepareLogStarts checks that no log start passes its high watermark: apply cannot see that.
+func (t *table) prepareLogStarts(starts []LogStart) error {
 	for i := range starts {
 		if p := t.byRef[starts[i].Ref]; p != nil && starts[i].Offset > p.hw {
 			return fmt.Errorf("log start of partition %d: expected at most %d, found %d: %w", starts[i].Ref, p.hw, starts[i].Offset, ErrOffsetOutOfRange)
@@ -51,7 +51,7 @@ func (t *table) prepareMoves(starts []LogStart) error {
 	return nil
 }
 
-func (s *Set) applyMoves(c *MoveLogStarts) (moved int) {
+func (s *stateMachine) applyLogStarts(c *MoveLogStarts) (moved int) {
 	for i := range c.Starts {
 		m := &c.Starts[i]
 		p := s.applied.parts.byRef[m.Ref]

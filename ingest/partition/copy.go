@@ -72,7 +72,7 @@ func (r *proposed) copyBatch(a *applied, c *Copy, ticket uint64, payload []byte)
 }
 
 // applyCopy appends a copied batch, or says why not.
-func (s *Set) applyCopy(e *shard.Applied, it item) (o outcome, err error) {
+func (s *stateMachine) applyCopy(e *shard.Applied, it item) (o outcome, err error) {
 	b, err := itemBatch(it.body)
 	if err != nil {
 		return o, err

@@ -100,10 +100,10 @@ func noted(m map[uint32]uint64, t Transfer) map[uint32]uint64 {
 // moveCommand is one of the commands above.
 type moveCommand interface {
 	append(b []byte) ([]byte, itemKind)
-	apply(s *Set) (any, error)
+	apply(s *stateMachine) (any, error)
 }
 
-func (c *Freeze) apply(s *Set) (any, error) {
+func (c *Freeze) apply(s *stateMachine) (any, error) {
 	a := &s.applied
 	if a.moves.out != (Transfer{}) {
 		return nil, fmt.Errorf("freeze: move %d is not over: %w", a.moves.out.Number, ErrMoving)
@@ -129,7 +129,7 @@ func (c *Freeze) apply(s *Set) (any, error) {
 	return a.moves.last, nil
 }
 
-func (c *Decide) apply(s *Set) (any, error) {
+func (c *Decide) apply(s *stateMachine) (any, error) {
 	a := &s.applied
 	if gave := a.moves.gave[c.Shard] == c.Number; gave || c.Transfer != a.moves.out {
 		return gave, nil
@@ -148,7 +148,7 @@ func (c *Decide) apply(s *Set) (any, error) {
 	return next == given, nil
 }
 
-func (c *Depart) apply(s *Set) (any, error) {
+func (c *Depart) apply(s *stateMachine) (any, error) {
 	a := &s.applied
 	if c.Transfer != a.moves.out || a.moves.gave[c.Shard] != c.Number {
 		return nil, nil
@@ -187,7 +187,7 @@ func (a *applied) lend(p *part, heir uint32, base int32) {
 	a.parts.lent[st.key] = append(a.parts.lent[st.key], p)
 }
 
-func (c *Adopt) apply(s *Set) (any, error) {
+func (c *Adopt) apply(s *stateMachine) (any, error) {
 	a, parcel := &s.applied, newApplied(c.Shard)
 	if a.moves.in != (Transfer{}) || c.Number <= a.moves.took[c.Shard] {
 		return nil, fmt.Errorf("adopt move %d of shard %d: it has come before, or another one is here: %w", c.Number, c.Shard, ErrMoving)
@@ -246,7 +246,7 @@ func (a *applied) graft(p *part) {
 	a.parts.add(p)
 }
 
-func (c *Conclude) apply(s *Set) (any, error) {
+func (c *Conclude) apply(s *stateMachine) (any, error) {
 	a := &s.applied
 	if c.Transfer != a.moves.in {
 		return c.Number <= a.moves.took[c.Shard], nil
@@ -267,7 +267,7 @@ func (c *Conclude) apply(s *Set) (any, error) {
 	return true, nil
 }
 
-func (c *ForgetTopic) apply(s *Set) (any, error) {
+func (c *ForgetTopic) apply(s *stateMachine) (any, error) {
 	if tp := s.applied.parts.topics[c.Topic]; tp != nil {
 		for _, p := range s.applied.parts.where(func(p *part) bool { return p.topic == tp }) {
 			s.applyDelete(p)

@@ -10,7 +10,7 @@ import (
 )
 
 // Size bounds the bytes that Prepare appends for cmd.
-func (s *Set) Size(cmd any) int {
+func (s *stateMachine) Size(cmd any) int {
 	if c, ok := cmd.(*Produce); ok {
 		return itemHeaderLen + len(c.Batch)
 	}
@@ -32,7 +32,7 @@ func (s *Set) Size(cmd any) int {
 }
 
 // Prepare implements shard.StateMachine.
-func (s *Set) Prepare(cmd any, term, ticket uint64, nowUnixMilli int64, payload []byte) ([]byte, shard.Prepared) {
+func (s *stateMachine) Prepare(cmd any, term, ticket uint64, nowUnixMilli int64, payload []byte) ([]byte, shard.Prepared) {
 	s.proposed.begin(term, nowUnixMilli)
 	if c, ok := cmd.(*Produce); ok {
 		return s.prepareProduce(c, term, ticket, payload)
@@ -70,7 +70,7 @@ func (s *Set) Prepare(cmd any, term, ticket uint64, nowUnixMilli int64, payload 
 
 // prepareCommand checks a command against the applied state. Two that exclude
 // each other may be in flight together: then apply refuses the second.
-func (s *Set) prepareCommand(cmd *any) (p *part, ref format.PartitionRef, prep shard.Prepared) {
+func (s *stateMachine) prepareCommand(cmd *any) (p *part, ref format.PartitionRef, prep shard.Prepared) {
 	a := &s.applied
 	switch c := (*cmd).(type) {
 	case *CreatePartition:
@@ -94,7 +94,7 @@ func (s *Set) prepareCommand(cmd *any) (p *part, ref format.PartitionRef, prep s
 	case *Freeze:
 		prep.Err = s.proposed.freeze(&a.parts, c.Keys)
 	case *MoveLogStarts:
-		prep.Err = a.parts.prepareMoves(c.Starts)
+		prep.Err = a.parts.prepareLogStarts(c.Starts)
 	case *CoordinatorWrite:
 		prep.Result = c.After + 1
 		if prep.Err = s.let(c.follows(s.proposed.number(c.Slot, a.slots.byNumber[c.Slot].number))); prep.Err == nil {
@@ -119,7 +119,7 @@ func (p *part) deleteUpTo(offset int64) (int64, error) {
 	return offset, nil
 }
 
-func (s *Set) prepareProduce(c *Produce, term, ticket uint64, payload []byte) ([]byte, shard.Prepared) {
+func (s *stateMachine) prepareProduce(c *Produce, term, ticket uint64, payload []byte) ([]byte, shard.Prepared) {
 	p, err := s.applied.parts.writable(c.Key)
 	if err != nil {
 		return payload, shard.Prepared{Err: err}
@@ -176,4 +176,4 @@ func (st *state) produced(base int64, term uint64) ProduceResult {
 }
 
 // ResetProposed implements shard.StateMachine.
-func (s *Set) ResetProposed() { s.proposed.reset() }
+func (s *stateMachine) ResetProposed() { s.proposed.reset() }

@@ -149,13 +149,13 @@ func Concede(source, target *Set, keys []Key, slots []uint32) error {
 	}
 	if a.moves.out != move {
 		step := theirs.parts.byKey[keys[0]].state.epochBase - a.parts.byKey[keys[0]].state.epochBase
-		if _, err := (&Freeze{To: move.Shard, EpochStep: step, Keys: keys, Slots: slots}).apply(source); err != nil {
+		if _, err := (&Freeze{To: move.Shard, EpochStep: step, Keys: keys, Slots: slots}).apply(&source.stateMachine); err != nil {
 			return err
 		}
 		a.moves.last, a.moves.out = max(a.moves.last, move.Number), move
 	}
 	a.noteMove()
-	_, err := (&Decide{Transfer: move, Give: true}).apply(source)
+	_, err := (&Decide{Transfer: move, Give: true}).apply(&source.stateMachine)
 	return err
 }
 

@@ -82,12 +82,12 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	m := *a.store.manifest
 	m.TieredIndex = at.Index // of what lies between, nothing is left
 	a.store.manifest = &m
-	return lost, Outlive(s, at.ProducerIDs)
+	return lost, s.Outlive(at.ProducerIDs)
 }
 
 // Outlive readies a state that is not in use for a life after the loss of later entries
 // and of its metadata store. producerIDs are left out: they may have been given out.
-func Outlive(s *Set, producerIDs int64) error {
+func (s *Set) Outlive(producerIDs int64) error {
 	a := &s.applied
 	for _, t := range a.parts.topics {
 		next := *t.cur

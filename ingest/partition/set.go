@@ -37,18 +37,28 @@ type Options struct {
 // waking) happen after mu is released. The watchers have a lock of their own,
 // which is never held together with mu.
 type Set struct {
-	opt Options
-	// forgives is a planted bug (see Planted): which refusals are ignored. nil in use.
-	forgives func(error) bool
-
-	mu      sync.RWMutex
-	applied applied
-	bound   bound
-	counts  Stats // since the start; Stats adds what there is now
+	mu sync.RWMutex
+	stateMachine
 	// restored counts Restores, for Seal to notice one.
 	restored uint64
 
 	watch watchers
+}
+
+// stateMachine turns commands into entries (prepare.go) and entries into state (apply.go). It
+// knows neither locks nor readers: it notes whom a change concerns, and Set wakes them.
+//
+// Rules: preparing changes only what is proposed. Applying repeats every check, and its outcome
+// follows from the applied state and the entry alone, so it is the same on every replica.
+type stateMachine struct {
+	opt Options
+	// forgives is a planted bug (see Planted): which refusals are ignored. nil in use.
+	forgives func(error) bool
+
+	// What readers see.
+	applied applied
+	bound   bound
+	counts  Stats // since the start; Stats adds what there is now
 
 	// Of the shard's goroutine alone.
 	proposed proposed
@@ -82,7 +92,7 @@ var _ shard.StateMachine = (*Set)(nil)
 
 // NewSet returns an empty state at BootstrapIndex.
 func NewSet(o Options) *Set {
-	return &Set{opt: o, applied: newApplied(o.Shard), bound: bound{index: BootstrapIndex}}
+	return &Set{stateMachine: stateMachine{opt: o, applied: newApplied(o.Shard), bound: bound{index: BootstrapIndex}}}
 }
 
 // newApplied is the state of a new shard.
@@ -109,7 +119,7 @@ func (s *Set) locked(fn func()) {
 }
 
 // let passes a check's refusal on.
-func (s *Set) let(refusal error) error {
+func (s *stateMachine) let(refusal error) error {
 	if refusal != nil && s.forgives != nil && s.forgives(refusal) {
 		return nil
 	}

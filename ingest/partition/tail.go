@@ -53,9 +53,6 @@ func (t *tail) at(i int) *TailRef {
 	return &t.open[i-len(t.full)*chunkRows]
 }
 
-// last returns the newest row; there must be one.
-func (t *tail) last() *TailRef { return &t.open[len(t.open)-1] }
-
 // dropFront drops the first n rows. What is cut moves to a new array: an image
 // may still read the old one, and a slice of it would keep all of it alive.
 func (t *tail) dropFront(n int) {

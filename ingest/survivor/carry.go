@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/wal/shard"
@@ -70,7 +69,7 @@ func (s *Shard) rebuild(self shard.ReplicaID) error {
 	if s.FromStore {
 		return s.remains.Replace(shard.First{State: s.State, Index: s.State.Status().Index, Term: s.term()}, self)
 	}
-	if err := partition.Outlive(s.State, restore.Above); err != nil {
+	if err := s.State.Outlive(restore.Above); err != nil {
 		return err
 	}
 	return s.remains.Rebuild(s.State, self, s.term(), s.above)
