@@ -1,9 +1,7 @@
 package metadata
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -44,8 +42,7 @@ type ViewOptions struct {
 //
 // It owns two goroutines: one follows the watch, one probes. Close stops both.
 type View struct {
-	store Store
-	o     ViewOptions
+	o ViewOptions
 
 	cluster atomic.Pointer[Cluster]
 	cuts    atomic.Pointer[Cuts]
@@ -53,24 +50,14 @@ type View struct {
 	mu       sync.RWMutex
 	revision int64
 	rows     smallRows
-	topics   map[string]*Topic // by name
-	byKey    map[string]*Topic // by the row's key
-	byID     map[TopicID]*Topic
-	sorted   []*Topic // all topics by name; nil when it must be built again
-	load     map[ShardID]int
-	total    int // partitions
-	deleted  map[string]*Topic
-	gone     goneTopics
+	topics   topicRows
 	pointers map[ShardID]SnapshotPointer
 	configRows
 	refused  map[string]error
 	subs     map[*Subscription]struct{}
 	advanced chan struct{} // closed and replaced at each change
 	health   health
-	// relist has an element when the store may have been put back to an earlier
-	// state, which a watch does not tell.
-	relist chan struct{}
-	// restores counts how often it was.
+	// restores counts how often the store was put back to an earlier state.
 	restores int
 
 	stop context.CancelFunc
@@ -93,14 +80,13 @@ func OpenView(ctx context.Context, s Store, o ViewOptions) (*View, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	v := &View{
-		store: s, o: o, rows: newSmallRows(),
-		topics: map[string]*Topic{}, byKey: map[string]*Topic{}, byID: map[TopicID]*Topic{},
-		load: map[ShardID]int{}, deleted: map[string]*Topic{}, pointers: map[ShardID]SnapshotPointer{},
+		o: o, rows: newSmallRows(),
+		topics: newTopicRows(), pointers: map[ShardID]SnapshotPointer{},
 		configRows: configRows{configs: map[string]*DynamicConfig{}},
 		refused:    map[string]error{}, subs: map[*Subscription]struct{}{}, advanced: make(chan struct{}),
-		relist: make(chan struct{}, 1),
 	}
-	listing, err := v.list(ctx)
+	f := &feed{store: s, view: v, o: o, relist: make(chan struct{}, 1)}
+	listing, err := f.list(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -113,9 +99,8 @@ func OpenView(ctx context.Context, s Store, o ViewOptions) (*View, error) {
 	}
 	run, stop := context.WithCancel(context.Background())
 	v.stop = stop
-	v.wg.Add(2)
-	go func() { defer v.wg.Done(); v.follow(run) }()
-	go func() { defer v.wg.Done(); v.probeLoop(run) }()
+	v.wg.Go(func() { f.follow(run) })
+	v.wg.Go(func() { f.probeLoop(run) })
 	return v, nil
 }
 
@@ -148,42 +133,35 @@ func (v *View) Revision() int64 {
 func (v *View) Topic(name string) *Topic {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return v.topics[name]
+	return v.topics.byName[name]
 }
 
 // TopicByID returns a topic by id, or nil.
 func (v *View) TopicByID(id TopicID) *Topic {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return v.byID[id]
+	return v.topics.byID[id]
 }
 
 // Topics returns all topics in order of their names. The slice is shared: it
 // is not to be changed.
 func (v *View) Topics() []*Topic {
 	v.mu.RLock()
-	sorted := v.sorted
+	sorted := v.topics.sorted
 	v.mu.RUnlock()
 	if sorted != nil {
 		return sorted
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.sorted == nil {
-		v.sorted = make([]*Topic, 0, len(v.topics))
-		for _, t := range v.topics {
-			v.sorted = append(v.sorted, t)
-		}
-		slices.SortFunc(v.sorted, func(a, b *Topic) int { return cmp.Compare(a.Name, b.Name) })
-	}
-	return v.sorted
+	return v.topics.inOrder()
 }
 
 // Collision returns the topic whose name differs from name only in '.' and '_', or nil.
 func (v *View) Collision(name string) *Topic {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	if t := v.byKey[topicKey(name)]; t != nil && collides(t.Name, name) {
+	if t := v.topics.byKey[topicKey(name)]; t != nil && collides(t.Name, name) {
 		return t
 	}
 	return nil
@@ -193,7 +171,7 @@ func (v *View) Collision(name string) *Topic {
 func (v *View) Loads() (perShard map[ShardID]int, total int) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return maps.Clone(v.load), v.total
+	return maps.Clone(v.topics.load), v.topics.total
 }
 
 // Deleted lists the deleted topics that shards still have to let go of:
@@ -201,9 +179,9 @@ func (v *View) Loads() (perShard map[ShardID]int, total int) {
 func (v *View) Deleted() []*Topic {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	out := make([]*Topic, 0, len(v.deleted))
-	for _, key := range slices.Sorted(maps.Keys(v.deleted)) {
-		out = append(out, v.deleted[key])
+	out := make([]*Topic, 0, len(v.topics.deleted))
+	for _, key := range slices.Sorted(maps.Keys(v.topics.deleted)) {
+		out = append(out, v.topics.deleted[key])
 	}
 	return out
 }
@@ -235,72 +213,5 @@ func (v *View) WaitFor(ctx context.Context, ok func() bool) error {
 		case <-ctx.Done():
 			return fmt.Errorf("metadata view at revision %d: %w", v.Revision(), ctx.Err())
 		}
-	}
-}
-
-// follow watches, and lists again whenever a watch has ended.
-func (v *View) follow(ctx context.Context) {
-	for ctx.Err() == nil {
-		v.setWatching(true)
-		err := v.watch(ctx)
-		v.setWatching(false)
-		if ctx.Err() != nil {
-			return
-		}
-		if !errors.Is(err, ErrCompacted) && !errors.Is(err, errOutage) {
-			v.o.Logger.Warn("metadata watch ended, listing again", "error", err)
-		}
-		listing, err := v.list(ctx)
-		if err != nil {
-			return // closed: ours or the store
-		}
-		v.applyListing(listing)
-	}
-}
-
-// errOutage ends a watch that has outlived an outage of the store: if the store
-// was restored from a backup meanwhile, the watch waits for a revision that may
-// be days away, or misses what was written up to it.
-var errOutage = errors.New("metadata: the store was away")
-
-// watch applies changes until the watch ends; it returns why.
-func (v *View) watch(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	changes := v.store.Watch(ctx, "", v.Revision())
-	for {
-		select {
-		case c, ok := <-changes:
-			if !ok {
-				return ErrClosed
-			}
-			if c.Err != nil {
-				return c.Err
-			}
-			v.applyChanges(c)
-		case <-v.relist:
-			return errOutage
-		}
-	}
-}
-
-// list reads everything; it tries again until ctx ends or the store is closed.
-func (v *View) list(ctx context.Context) (Listing, error) {
-	pause := relistPauseMin
-	for {
-		l, err := v.store.List(ctx, "")
-		if err == nil {
-			return l, nil
-		}
-		if ctx.Err() != nil || errors.Is(err, ErrClosed) {
-			return Listing{}, fmt.Errorf("metadata view: %w", err)
-		}
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-		}
-		pause = min(2*pause, relistPauseMax)
 	}
 }

@@ -37,9 +37,9 @@ func (v *View) Anticipate(moves []Relocated) {
 	defer v.mu.Unlock()
 	b := batch{revision: v.revision}
 	for id, moves := range byTopic {
-		if old := v.byID[id]; old != nil {
+		if old := v.topics.byID[id]; old != nil {
 			if t := old.after(moves); t != old {
-				v.replaceTopic(&b, topicKey(t.Name), t)
+				v.topics.replace(&b, topicKey(t.Name), t)
 			}
 		}
 	}

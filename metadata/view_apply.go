@@ -57,7 +57,7 @@ func (v *View) applyListing(l Listing) {
 		v.o.Logger.Error("the metadata store has gone back, as after a restore from a backup: topics, configs and placement are those of that time",
 			"revision", l.Revision, "before", v.revision)
 		v.restores++
-		v.gone = goneTopics{}
+		v.topics.gone = goneTopics{}
 	}
 	b := batch{revision: l.Revision}
 	b.cluster = back
@@ -65,7 +65,7 @@ func (v *View) applyListing(l Listing) {
 	for i := range l.Rows {
 		r := &l.Rows[i]
 		listed[r.Key] = struct{}{}
-		if t := v.byKey[r.Key]; t != nil && t.Revision == r.Modified && bytes.Equal(encodeTopic(t.Stored()), r.Value) {
+		if t := v.topics.byKey[r.Key]; t != nil && t.Revision == r.Modified && bytes.Equal(encodeTopic(t.Stored()), r.Value) {
 			continue
 		}
 		v.applyChange(&b, &Change{Row: *r})
@@ -80,8 +80,8 @@ func (v *View) applyListing(l Listing) {
 
 // heldKeys names every row that the view holds, in order.
 func (v *View) heldKeys() []string {
-	keys := slices.Collect(maps.Keys(v.byKey))
-	keys = slices.AppendSeq(keys, maps.Keys(v.deleted))
+	keys := slices.Collect(maps.Keys(v.topics.byKey))
+	keys = slices.AppendSeq(keys, maps.Keys(v.topics.deleted))
 	for id := range v.rows.brokers {
 		keys = append(keys, brokerKey(id))
 	}
@@ -135,9 +135,9 @@ func (v *View) applyChange(b *batch, c *Change) {
 	var err error
 	switch kind := kindOf(key); kind {
 	case prefixTopics:
-		err = v.applyTopic(b, c)
+		err = v.topics.apply(b, c)
 	case prefixDeleted:
-		err = v.applyDeleted(b, c)
+		err = v.topics.applyDeleted(b, c)
 	case prefixSnapshots:
 		err = v.applySnapshot(c)
 	case prefixConfigs:
@@ -154,69 +154,6 @@ func (v *View) applyChange(b *batch, c *Change) {
 		v.refused[key] = err
 		v.o.Logger.Error("metadata row refused, keeping what was known of it", "error", err)
 	}
-}
-
-func (v *View) applyTopic(b *batch, c *Change) error {
-	var t *Topic
-	if !c.Deleted {
-		var err error
-		if t, err = decodeTopic(c.Row); err != nil {
-			return err
-		}
-		if old := v.byKey[c.Row.Key]; old != nil && old.ahead != nil {
-			t = t.after(old.ahead.moves)
-		}
-	}
-	v.replaceTopic(b, c.Row.Key, t)
-	return nil
-}
-
-// replaceTopic puts a topic, or none, in the place of what a row's key stood for.
-func (v *View) replaceTopic(b *batch, key string, t *Topic) {
-	old := v.byKey[key]
-	v.sorted = nil
-	if old != nil {
-		delete(v.byKey, key)
-		delete(v.topics, old.Name)
-		delete(v.byID, old.ID)
-		v.count(old, -1)
-		b.topics = append(b.topics, old.ID)
-	}
-	if t != nil {
-		v.byKey[key] = t
-		b.cluster = b.cluster || t.HasSlots() // it places the coordinators
-		v.topics[t.Name] = t
-		v.byID[t.ID] = t
-		v.count(t, 1)
-		if old == nil || old.ID != t.ID {
-			b.topics = append(b.topics, t.ID)
-		}
-	}
-}
-
-// count adds a topic's partitions to the loads, or takes them away.
-func (v *View) count(t *Topic, sign int) {
-	for _, s := range t.Shards {
-		v.load[s] += sign
-		if v.load[s] == 0 {
-			delete(v.load, s)
-		}
-	}
-	v.total += sign * len(t.Shards)
-}
-
-func (v *View) applyDeleted(b *batch, c *Change) error {
-	b.deleted = true
-	if c.Deleted {
-		delete(v.deleted, c.Row.Key)
-		return nil
-	}
-	t, err := decodeTopic(c.Row)
-	if err == nil {
-		v.deleted[c.Row.Key] = t
-		v.gone.add(t.ID)
-	}
-	return err
 }
 
 func (v *View) applySnapshot(c *Change) error {
@@ -367,7 +304,7 @@ func (v *View) broadcast() {
 
 // publishCluster builds the Cluster from its rows. Callers hold mu.
 func (v *View) publishCluster() {
-	if len(v.rows.doubt) > 0 && v.healthyFor(v.o.LapseGrace) {
+	if len(v.rows.doubt) > 0 && v.health.goodFor(v.o.LapseGrace, v.o.Now()) {
 		clear(v.rows.doubt)
 	}
 	brokers := make([]*Broker, 0, len(v.rows.brokers))

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -14,6 +13,24 @@ type health struct {
 	// lastAnswer is when the store last answered; since is when it became
 	// healthy after the last outage.
 	lastAnswer, since time.Time
+}
+
+// note takes a probe's outcome, and tells whether it ends an outage. A silence of more than
+// gap counts as one: this process was stopped, and may hear the echo of its own absence.
+func (h *health) note(answered bool, now time.Time, gap time.Duration) (back bool) {
+	if answered {
+		if back = !h.answering || now.Sub(h.lastAnswer) > gap; back {
+			h.since = now
+		}
+		h.lastAnswer = now
+	}
+	h.answering = answered
+	return back
+}
+
+// goodFor tells whether the store has been healthy for d.
+func (h *health) goodFor(d time.Duration, now time.Time) bool {
+	return h.answering && h.watching && now.Sub(h.since) >= d
 }
 
 // Health tells how far a view can be believed.
@@ -44,11 +61,6 @@ func (v *View) Health() Health {
 	return h
 }
 
-// healthyFor tells whether the store has been healthy for d. Callers hold mu.
-func (v *View) healthyFor(d time.Duration) bool {
-	return v.health.answering && v.health.watching && v.o.Now().Sub(v.health.since) >= d
-}
-
 // setWatching notes that a watch has begun or ended. A watch that begins right
 // after a listing, without a failed probe in between, is no outage; a listing
 // that had to wait for the store shows in the probes.
@@ -58,49 +70,14 @@ func (v *View) setWatching(on bool) {
 	v.health.watching = on
 }
 
-// probeLoop asks for a sign of life again and again.
-func (v *View) probeLoop(ctx context.Context) {
-	t := time.NewTicker(v.o.ProbeEvery)
-	defer t.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			v.probe(ctx)
-		}
-	}
-}
-
-// probe asks the store for its revision. It also counts as an outage that this
-// process itself was stopped for long: what it then hears may be the echo of
-// its own absence. After an outage everything is listed again.
-func (v *View) probe(ctx context.Context) {
-	before := v.Revision()
-	l, err := v.store.List(ctx, keyCluster)
-	if ctx.Err() != nil {
-		return
-	}
-	answered := err == nil
+// probed takes a probe's outcome, and tells whether the store is back from an outage.
+func (v *View) probed(answered bool) (back bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	now := v.o.Now()
-	changed := answered != v.health.answering
-	if answered {
-		outage := !v.health.answering || now.Sub(v.health.lastAnswer) > v.gapMax()
-		if outage {
-			v.health.since = now
-		}
-		if outage || l.Revision < before {
-			select {
-			case v.relist <- struct{}{}:
-			default:
-			}
-		}
-		v.health.lastAnswer = now
-	}
-	v.health.answering = answered
-	if len(v.rows.doubt) > 0 && v.healthyFor(v.o.LapseGrace) {
+	now, changed := v.o.Now(), answered != v.health.answering
+	gap := max(3*v.o.ProbeEvery, v.o.LapseGrace/2) // in which no lease lapses unnoticed
+	back = v.health.note(answered, now, gap)
+	if len(v.rows.doubt) > 0 && v.health.goodFor(v.o.LapseGrace, now) {
 		v.publishCluster()
 		for s := range v.subs {
 			s.mark(&batch{cluster: true})
@@ -110,8 +87,5 @@ func (v *View) probe(ctx context.Context) {
 	if changed {
 		v.broadcast()
 	}
+	return back
 }
-
-// gapMax is the silence between two answers that counts as an outage: leases
-// shorter than that cannot have lapsed unnoticed.
-func (v *View) gapMax() time.Duration { return max(3*v.o.ProbeEvery, v.o.LapseGrace/2) }

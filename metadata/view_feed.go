@@ -1,0 +1,117 @@
+package metadata
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// feed is all that a view asks of its store: it lists, watches and probes. It never holds the
+// view's lock while it asks, so the view answers while the store does not.
+//
+// Rule: after anything that may have lost changes, everything is listed again.
+type feed struct {
+	store Store
+	view  *View
+	o     ViewOptions
+	// relist has an element when the store may have been put back to an earlier
+	// state, which a watch does not tell.
+	relist chan struct{}
+}
+
+// follow watches, and lists again whenever a watch has ended.
+func (f *feed) follow(ctx context.Context) {
+	for ctx.Err() == nil {
+		f.view.setWatching(true)
+		err := f.watch(ctx)
+		f.view.setWatching(false)
+		if ctx.Err() != nil {
+			return
+		}
+		if !errors.Is(err, ErrCompacted) && !errors.Is(err, errOutage) {
+			f.o.Logger.Warn("metadata watch ended, listing again", "error", err)
+		}
+		listing, err := f.list(ctx)
+		if err != nil {
+			return // closed: ours or the store
+		}
+		f.view.applyListing(listing)
+	}
+}
+
+// errOutage ends a watch that has outlived an outage of the store: if the store
+// was restored from a backup meanwhile, the watch waits for a revision that may
+// be days away, or misses what was written up to it.
+var errOutage = errors.New("metadata: the store was away")
+
+// watch applies changes until the watch ends; it returns why.
+func (f *feed) watch(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	changes := f.store.Watch(ctx, "", f.view.Revision())
+	for {
+		select {
+		case c, ok := <-changes:
+			if !ok {
+				return ErrClosed
+			}
+			if c.Err != nil {
+				return c.Err
+			}
+			f.view.applyChanges(c)
+		case <-f.relist:
+			return errOutage
+		}
+	}
+}
+
+// list reads everything; it tries again until ctx ends or the store is closed.
+func (f *feed) list(ctx context.Context) (Listing, error) {
+	pause := relistPauseMin
+	for {
+		l, err := f.store.List(ctx, "")
+		if err == nil {
+			return l, nil
+		}
+		if ctx.Err() != nil || errors.Is(err, ErrClosed) {
+			return Listing{}, fmt.Errorf("metadata view: %w", err)
+		}
+		t := time.NewTimer(pause)
+		select {
+		case <-t.C:
+		case <-ctx.Done():
+			t.Stop()
+		}
+		pause = min(2*pause, relistPauseMax)
+	}
+}
+
+// probeLoop asks for a sign of life again and again.
+func (f *feed) probeLoop(ctx context.Context) {
+	t := time.NewTicker(f.o.ProbeEvery)
+	defer t.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-t.C:
+			f.probe(ctx)
+		}
+	}
+}
+
+// probe asks the store for its revision.
+func (f *feed) probe(ctx context.Context) {
+	before := f.view.Revision()
+	l, err := f.store.List(ctx, keyCluster)
+	if ctx.Err() != nil {
+		return
+	}
+	if back := f.view.probed(err == nil); back || err == nil && l.Revision < before {
+		select {
+		case f.relist <- struct{}{}:
+		default:
+		}
+	}
+}
