@@ -100,8 +100,6 @@ func (m *answerMemory) give(n int64) {
 	m.mu.Unlock()
 }
 
-func (m *answerMemory) held() int64 { m.mu.Lock(); defer m.mu.Unlock(); return m.used }
-
 // leaves notes that an answer is on its way; gone, that it has left.
 func (m *answerMemory) leaves(a sent) {
 	m.mu.Lock()

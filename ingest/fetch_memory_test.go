@@ -307,3 +307,5 @@ func TestUnreadablePayload(t *testing.T) {
 		t.Errorf("two answers within %v", d)
 	}
 }
+
+func (m *answerMemory) held() int64 { m.mu.Lock(); defer m.mu.Unlock(); return m.used }

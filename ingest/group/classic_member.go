@@ -159,28 +159,12 @@ func (c *Coordinator) leave(now int64, call *Call, r *kmsg.LeaveGroupRequest) {
 		c.guests.leave(now, g, call, r)
 		return
 	}
-	members := r.Members
-	if r.Version < 3 {
-		only := kmsg.NewLeaveGroupRequestMember()
-		only.MemberID = r.MemberID
-		members = []kmsg.LeaveGroupRequestMember{only}
-	}
-	resp := kmsg.NewPtrLeaveGroupResponse()
 	gone, changed := false, false
-	for _, l := range members {
-		out := kmsg.NewLeaveGroupResponseMember()
-		out.MemberID, out.InstanceID = l.MemberID, l.InstanceID
+	c.reply(call, leaveEach(r, func(l kmsg.LeaveGroupRequestMember) *kerr.Error {
 		was, err := c.classics.leaveOne(g, l)
-		if err != nil {
-			out.ErrorCode = err.Code
-		}
 		gone, changed = gone || was, changed || err == nil
-		resp.Members = append(resp.Members, out)
-	}
-	if r.Version < 3 {
-		resp.ErrorCode, resp.Members = resp.Members[0].ErrorCode, nil
-	}
-	c.reply(call, resp)
+		return err
+	}))
 	switch {
 	case gone:
 		c.classics.left(now, g)
@@ -188,6 +172,27 @@ func (c *Coordinator) leave(now int64, call *Call, r *kmsg.LeaveGroupRequest) {
 		c.classics.maybeCompleteJoin(now, g)
 		c.classics.tidy(g)
 	}
+}
+
+// leaveEach calls leave for each member that a LeaveGroup of any version names, and makes the answer.
+func leaveEach(r *kmsg.LeaveGroupRequest, leave func(kmsg.LeaveGroupRequestMember) *kerr.Error) kmsg.Response {
+	members := r.Members
+	if r.Version < 3 {
+		members = []kmsg.LeaveGroupRequestMember{{MemberID: r.MemberID}}
+	}
+	resp := kmsg.NewPtrLeaveGroupResponse()
+	for _, l := range members {
+		out := kmsg.NewLeaveGroupResponseMember()
+		out.MemberID, out.InstanceID = l.MemberID, l.InstanceID
+		if err := leave(l); err != nil {
+			out.ErrorCode = err.Code
+		}
+		resp.Members = append(resp.Members, out)
+	}
+	if r.Version < 3 {
+		resp.ErrorCode, resp.Members = resp.Members[0].ErrorCode, nil
+	}
+	return resp
 }
 
 // leaveOne lets one member go, and tells whether it was one, or only an id

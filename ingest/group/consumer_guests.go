@@ -310,30 +310,14 @@ func (g *consumerGroup) waits(m *consumerMember, target []partition) bool {
 // leave handles a LeaveGroup to a group that has a consumerGroup. An
 // administrator may remove members of both protocols, static ones by instance.
 func (c *guests) leave(now int64, g *groupState, call *Call, r *kmsg.LeaveGroupRequest) {
-	members := r.Members
-	if r.Version < 3 {
-		only := kmsg.NewLeaveGroupRequestMember()
-		only.MemberID = r.MemberID
-		members = []kmsg.LeaveGroupRequestMember{only}
-	}
-	resp := kmsg.NewPtrLeaveGroupResponse()
 	var leaving []*consumerMember
-	for _, l := range members {
-		out := kmsg.NewLeaveGroupResponseMember()
-		out.MemberID, out.InstanceID = l.MemberID, l.InstanceID
+	c.reply(call, leaveEach(r, func(l kmsg.LeaveGroupRequestMember) *kerr.Error {
 		m, err := g.consumer.leaver(l)
-		switch {
-		case err != nil:
-			out.ErrorCode = err.Code
-		case !slices.Contains(leaving, m):
+		if err == nil && !slices.Contains(leaving, m) {
 			leaving = append(leaving, m)
 		}
-		resp.Members = append(resp.Members, out)
-	}
-	if r.Version < 3 {
-		resp.ErrorCode, resp.Members = resp.Members[0].ErrorCode, nil
-	}
-	c.reply(call, resp)
+		return err
+	}))
 	c.removeMembers(now, g, leaving)
 }
 

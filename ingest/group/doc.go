@@ -174,7 +174,7 @@
 //
 //	  an empty instance id, rack, assignor or expression: none; topics are sorted
 //	  classic  1: the member uses the classic protocol (migrate.go), else 0; a
-//	  last protocol "\x00has" is what it has of topics not in view (unnamed.go)
+//	  last protocol "\x00has" is what it has of topics not in view (unknown_topics.go)
 //
 //	target, version 1
 //	u8 version   u32 topics   topics × ( 16 bytes topic id   u32 n   n × u32 partition )

@@ -61,16 +61,40 @@ func (c *offsets) offsetCommit(now int64, call *Call, r *kmsg.OffsetCommitReques
 	c.commit(now, call, r, check)
 }
 
+// commitTerms are what holds for all offsets of one OffsetCommit or TxnOffsetCommit.
+type commitTerms struct {
+	at, expires int64
+	hasEpochs   bool // the request's version has leader epochs
+	// sureOfIDs: no topic id can be that of an earlier topic of the same name, with which the
+	// offset would be deleted.
+	sureOfIDs bool
+}
+
+// offset is what is kept of one partition of the request.
+func (t commitTerms) offset(topic [16]byte, offset int64, leaderEpoch int32, metadata *string) committed {
+	o := committed{offset: offset, leaderEpoch: -1, at: t.at, expires: t.expires}
+	if t.hasEpochs {
+		o.leaderEpoch = leaderEpoch
+	}
+	if t.sureOfIDs {
+		o.topicID = topic
+	}
+	if metadata != nil {
+		o.metadata = *metadata
+	}
+	return o
+}
+
 // commit takes the offsets that may be committed. A partition that is named
 // several times is committed once, as it is named last. Nothing changes unless
 // there is room for all.
 func (c *offsets) commit(now int64, call *Call, r *kmsg.OffsetCommitRequest, check commitCheck) {
-	o := committed{at: c.calendar.Stamp(now), expires: -1}
+	terms := commitTerms{at: c.calendar.Stamp(now), expires: -1, hasEpochs: r.Version >= 6}
 	if r.Version >= 2 && r.Version <= 4 && r.RetentionTimeMillis >= 0 {
-		o.expires = o.at + min(r.RetentionTimeMillis, retentionMax)
+		terms.expires = terms.at + min(r.RetentionTimeMillis, retentionMax)
 	}
 	// Up to version 9 the client named the topic, and the broker added the id.
-	sure := r.Version >= 10 || c.topics.Current()
+	terms.sureOfIDs = r.Version >= 10 || c.topics.Current()
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	var taken []newOffset
 	for _, t := range r.Topics {
@@ -81,16 +105,7 @@ func (c *offsets) commit(now int64, call *Call, r *kmsg.OffsetCommitRequest, che
 		for i, p := range t.Partitions {
 			part := &out.Partitions[i]
 			part.Partition = p.Partition
-			o.offset, o.leaderEpoch, o.topicID, o.metadata = p.Offset, p.LeaderEpoch, t.TopicID, ""
-			if r.Version < 6 {
-				o.leaderEpoch = -1
-			}
-			if !sure {
-				o.topicID = [16]byte{} // or it would go when an earlier topic of that name does
-			}
-			if p.Metadata != nil {
-				o.metadata = *p.Metadata
-			}
+			o := terms.offset(t.TopicID, p.Offset, p.LeaderEpoch, p.Metadata)
 			if err := c.checkOffset(t.Topic, id, p.Partition, o.metadata, check); err != nil {
 				part.ErrorCode = err.Code
 			} else {

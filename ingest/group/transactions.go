@@ -84,7 +84,7 @@ func (c *transactions) txnOffsetCommit(now int64, call *Call, r *kmsg.TxnOffsetC
 		c.fail(call, err)
 		return
 	}
-	o := committed{at: c.calendar.Stamp(now), expires: -1}
+	terms := commitTerms{at: c.calendar.Stamp(now), expires: -1, hasEpochs: r.Version >= 2, sureOfIDs: c.topics.Current()}
 	resp := kmsg.NewPtrTxnOffsetCommitResponse()
 	var taken []newOffset
 	for _, t := range r.Topics {
@@ -95,16 +95,7 @@ func (c *transactions) txnOffsetCommit(now int64, call *Call, r *kmsg.TxnOffsetC
 		for i, p := range t.Partitions {
 			part := &out.Partitions[i]
 			part.Partition = p.Partition
-			o.offset, o.leaderEpoch, o.topicID, o.metadata = p.Offset, p.LeaderEpoch, t.TopicID, ""
-			if r.Version < 2 {
-				o.leaderEpoch = -1
-			}
-			if !c.topics.Current() {
-				o.topicID = [16]byte{} // as for OffsetCommit
-			}
-			if p.Metadata != nil {
-				o.metadata = *p.Metadata
-			}
+			o := terms.offset(t.TopicID, p.Offset, p.LeaderEpoch, p.Metadata)
 			if err := c.checkOffset(t.Topic, id, p.Partition, o.metadata, nil); err != nil {
 				part.ErrorCode = err.Code
 			} else if check != nil && check(t.Topic, id, p.Partition) != nil {

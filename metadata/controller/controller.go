@@ -1,7 +1,7 @@
 // Package controller is what one broker at a time does for all: it lays the shards out when a
 // cluster begins, adds some when it grows, has replicas replaced that are lost, or whose broker
 // is to leave, and spreads leaders and partitions over the brokers. The decisions are pure
-// functions (InitialShards, Place, Replacements, Additions, Plan, Spread, Balance); every write
+// functions (initialShards, Place, Replacements, Additions, Plan, Spread, Balance); every write
 // of a shard's row carries the office's fence, so that a controller that was deposed without
 // noticing can do no harm.
 //
@@ -239,7 +239,7 @@ func (c *Controller) layOut(ctx context.Context, cl *metadata.Cluster) error {
 	if again := cl.Info.Restored.Shards; again > 0 {
 		total = again // its topics say which shard has what
 	}
-	shards, err := spread(alive, total, c.c.ShardReplicas)
+	shards, err := initialShards(alive, total, c.c.ShardReplicas)
 	if err != nil {
 		return err
 	}

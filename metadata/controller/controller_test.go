@@ -233,7 +233,7 @@ func topics(ctx context.Context, t *testing.T, edit func(*TopicsConfig)) (*memor
 	if err != nil {
 		t.Fatal(err)
 	}
-	shards, err := InitialShards(brokers(3), 2, 3)
+	shards, err := initialShards(brokers(3), 2*3, 3)
 	if err != nil {
 		t.Fatal(err)
 	}

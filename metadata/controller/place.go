@@ -19,15 +19,9 @@ var (
 	ErrTooFewBrokers = errors.New("controller: too few brokers")
 )
 
-// InitialShards lays the first shards of a cluster out: perBroker shards at
-// home on each broker, homes rotating, so that any run of shards is spread;
-// the other replicas rotate too, on racks of their own as far as there are any.
-func InitialShards(brokers []*metadata.Broker, perBroker, replicas int) ([]metadata.Shard, error) {
-	return spread(brokers, perBroker*len(brokers), replicas)
-}
-
-// spread lays out as many shards, on brokers that may not be those of before.
-func spread(brokers []*metadata.Broker, total, replicas int) ([]metadata.Shard, error) {
+// initialShards lays the first shards of a cluster out. Homes rotate, so that any run of shards
+// is spread; the other replicas rotate too, on racks of their own as far as there are any.
+func initialShards(brokers []*metadata.Broker, total, replicas int) ([]metadata.Shard, error) {
 	n := len(brokers)
 	if n < replicas || replicas < 1 {
 		return nil, fmt.Errorf("initial shards: expected at least %d brokers, found %d: %w", replicas, n, ErrTooFewBrokers)

@@ -54,7 +54,7 @@ func TestInitialShards(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got, err := InitialShards(tt.brokers, tt.perBroker, tt.replicas)
+			got, err := initialShards(tt.brokers, tt.perBroker*len(tt.brokers), tt.replicas)
 			if !errors.Is(err, tt.err) {
 				t.Fatalf("expected error %v, found %v", tt.err, err)
 			}
@@ -72,7 +72,7 @@ func TestInitialShardsAreEven(t *testing.T) {
 		for per := 1; per <= 4; per++ {
 			for replicas := 1; replicas <= min(n, 5); replicas++ {
 				bs := brokers(n)
-				shards, err := InitialShards(bs, per, replicas)
+				shards, err := initialShards(bs, per*len(bs), replicas)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -94,7 +94,7 @@ func TestInitialShardsAreEven(t *testing.T) {
 					}
 				}
 				slices.Reverse(bs)
-				again, err := InitialShards(bs, per, replicas)
+				again, err := initialShards(bs, per*len(bs), replicas)
 				if err != nil || draw(again) != draw(shards) {
 					t.Fatalf("n=%d per=%d r=%d: the order of brokers matters: %v", n, per, replicas, err)
 				}
@@ -107,7 +107,7 @@ func TestInitialShardsAreEven(t *testing.T) {
 func cluster(t *testing.T, n, per int, hints ...metadata.LeaderHint) *metadata.Cluster {
 	t.Helper()
 	bs := brokers(n)
-	shards, err := InitialShards(bs, per, min(n, 3))
+	shards, err := initialShards(bs, per*len(bs), min(n, 3))
 	if err != nil {
 		t.Fatal(err)
 	}

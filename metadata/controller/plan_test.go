@@ -14,7 +14,7 @@ import (
 // grown is a cluster that began with some of its brokers.
 func grown(t *testing.T, all []*metadata.Broker, first int) *metadata.Cluster {
 	t.Helper()
-	rows, err := InitialShards(all[:first], 2, 3)
+	rows, err := initialShards(all[:first], 2*first, 3)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -168,10 +168,7 @@ type FenceFooter struct {
 	Fences  uint64
 }
 
-// FenceFooterLen is the length of a fence object's footer.
-const FenceFooterLen = fenceFooterLen
-
-// ParseFenceFooter parses a fence object's last FenceFooterLen bytes.
+// ParseFenceFooter parses a fence object's last fenceFooterLen bytes.
 func ParseFenceFooter(p []byte) (FenceFooter, error) {
 	const what = "fence footer"
 	if len(p) != fenceFooterLen {

@@ -51,7 +51,6 @@ type Writer struct {
 	maxTimestamp int64
 	batches      uint32
 	records      uint64
-	scratch      []byte
 }
 
 type extentEpoch struct {

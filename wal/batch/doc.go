@@ -65,8 +65,8 @@
 // a true length, CRC, record count, dense offset deltas and max timestamp, and
 // readers need not repeat those checks. Compressed records are walked as a
 // stream through a small window: what is held is the decoder's own window and
-// 32 KiB, whatever size the batch claims to have. Iterate, FindTime and
-// FindMaxTime are as strict about bounds as the gate, since damage on a disk is
+// 32 KiB, whatever size the batch claims to have. Iterate and
+// FindTime are as strict about bounds as the gate, since damage on a disk is
 // as hostile as a client.
 //
 // The recipe to change the format: there is none; it is Kafka's. A magic 3

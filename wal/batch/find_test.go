@@ -29,15 +29,6 @@ func TestFindAgainstBruteForce(t *testing.T) {
 					t.Fatalf("%s, time %d: expected %d %d %v, found %d %d %v (%v)", c, ts, wantOff, wantTS, wantOK, off, at, ok, err)
 				}
 			}
-			wantOff, wantTS := int64(-1), int64(-1)
-			for i, s := range ss {
-				if s.ts > wantTS {
-					wantOff, wantTS = 1000+int64(i), s.ts
-				}
-			}
-			if off, at, err := FindMaxTime(b); err != nil || off != wantOff || at != wantTS {
-				t.Fatalf("%s, max: expected %d %d, found %d %d (%v)", c, wantOff, wantTS, off, at, err)
-			}
 		}
 	}
 }
@@ -47,9 +38,6 @@ func TestControlBatchesHaveNoTime(t *testing.T) {
 		Add(5000, []byte{0, 0, 0, 1}, []byte{0, 0, 0, 0, 0, 9}).Build()
 	if _, _, ok, err := FindTime(b, 1); ok || err != nil {
 		t.Fatalf("found a control batch by time: %v", err)
-	}
-	if off, ts, err := FindMaxTime(b); off != -1 || ts != -1 || err != nil {
-		t.Fatalf("max time of a control batch: %d %d %v", off, ts, err)
 	}
 	if !b.IsControl() || len(iterated(t, b)) != 1 {
 		t.Fatal("a control batch must be readable")

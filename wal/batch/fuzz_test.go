@@ -103,8 +103,7 @@ func FuzzIterate(f *testing.F) {
 			if ierr == nil && ferr == nil && ok && (!found || off != offAt || ts != tsAt) {
 				t.Fatalf("find time: %d %d, iterate: %d %d", off, ts, offAt, tsAt)
 			}
-			_, _, merr := FindMaxTime(b)
-			for _, err := range []error{ierr, ferr, merr} {
+			for _, err := range []error{ierr, ferr} {
 				if err != nil {
 					classified(t, err)
 				}

@@ -195,22 +195,3 @@ func FindTime(b Batch, ts int64) (offset, timestamp int64, ok bool, err error) {
 	}
 	return offset, timestamp, ok, nil
 }
-
-// FindMaxTime finds the first record with the largest timestamp. Both are -1
-// for control batches and for batches without records or timestamps.
-func FindMaxTime(b Batch) (offset, timestamp int64, err error) {
-	offset, timestamp = -1, -1
-	if b.IsControl() {
-		return offset, timestamp, nil
-	}
-	err = walkTimes(b, func(o, t int64) bool {
-		if t > timestamp {
-			offset, timestamp = o, t
-		}
-		return timestamp < b.MaxTimestamp() // nothing later can be larger
-	})
-	if err != nil {
-		return -1, -1, err
-	}
-	return offset, timestamp, nil
-}
