@@ -42,7 +42,7 @@ func place(r *format.SealRange) (list []placement, end int64) {
 }
 
 // copyPayloads puts every batch at its place.
-func copyPayloads(src Source, list []placement, s *spool) error {
+func copyPayloads(src Source, list []placement, s *spool, worked func(bytes int)) error {
 	for len(list) > 0 {
 		n := 1
 		for n < len(list) && list[n].index == list[0].index {
@@ -51,6 +51,7 @@ func copyPayloads(src Source, list []placement, s *spool) error {
 		if err := copyPayload(src, list[:n], s); err != nil {
 			return err
 		}
+		worked(int(list[n-1].pos + list[n-1].len))
 		list = list[n:]
 	}
 	return nil
@@ -78,10 +79,10 @@ func copyPayload(src Source, list []placement, s *spool) error {
 // the batches at their places in the order of the log, since reading the
 // payloads partition by partition would read each of them many times; the
 // second walks the result front to back, checks every batch, and writes the
-// indexes behind.
-func buildSegment(src Source, r *format.SealRange, info format.SegmentInfo, s *spool) (format.SegmentRow, error) {
+// indexes behind. Both tell worked of their progress, which may hold them up.
+func buildSegment(src Source, r *format.SealRange, info format.SegmentInfo, s *spool, worked func(bytes int)) (format.SegmentRow, error) {
 	list, end := place(r)
-	if err := copyPayloads(src, list, s); err != nil {
+	if err := copyPayloads(src, list, s, worked); err != nil {
 		return format.SegmentRow{}, err
 	}
 	out := &appender{s: s, from: format.SegmentHeaderLen, skip: end}
@@ -110,6 +111,7 @@ func buildSegment(src Source, r *format.SealRange, info format.SegmentInfo, s *s
 				return format.SegmentRow{}, err
 			}
 			at += int64(ref.Len)
+			worked(len(b))
 		}
 	}
 	return w.Finish()

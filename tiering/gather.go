@@ -425,8 +425,8 @@ func (g *gatherer) dataLen(ctx context.Context, x *sourceSegment) (int64, error)
 // readData fills p from an object, at the pace of gathering, until check is content.
 func (g *gatherer) readData(ctx context.Context, key string, at int64, p []byte, check func([]byte) error) error {
 	for attempt, wrong := 0, 0; ; attempt++ {
-		if d := g.up.pace.delay(g.o.Now(), len(p)); d > 0 && !sleep(ctx, d) {
-			return context.Cause(ctx)
+		if err := g.up.pace.wait(ctx, g.o.Now(), len(p)); err != nil {
+			return err
 		}
 		err := readFull(ctx, g.up.store, format.ObjectKey(g.o.Cluster, key), at, p)
 		if err == nil {

@@ -2,7 +2,6 @@ package tiering
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"testing"
 	"time"
@@ -17,14 +16,14 @@ func TestUploadLastsAsLongAsItMoves(t *testing.T) {
 	const window = 500 * time.Millisecond
 	store := faulty.New(memory.New(memory.Options{}), 1)
 	data := make([]byte, 2<<20)
-	body := func(context.Context) object.Body { return bytes.NewReader(data) }
+	body, o := bytes.NewReader(data), object.PutOptions{CRC32C: object.CRC32C(data)}
 	store.SetObject("slow", faulty.Ailment{BytesPerSecond: 1 << 20})
 	start := time.Now()
-	if err := putMoving(t.Context(), store, "slow", body, object.CRC32C(data), window, movesLeast); err != nil || time.Since(start) < 3*window {
+	if err := putMoving(t.Context(), store, "slow", body, o, window, movesLeast); err != nil || time.Since(start) < 3*window {
 		t.Fatalf("after %v: %v", time.Since(start), err)
 	}
 	store.SetObject("stuck", faulty.Ailment{Hangs: true})
-	if err := putMoving(t.Context(), store, "stuck", body, object.CRC32C(data), window, movesLeast); !errors.Is(err, errStalled) {
+	if err := putMoving(t.Context(), store, "stuck", body, o, window, movesLeast); !errors.Is(err, errStalled) {
 		t.Fatalf("expected an end for standing still, found %v", err)
 	}
 }

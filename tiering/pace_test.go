@@ -13,12 +13,12 @@ func TestPaceFollowsIngest(t *testing.T) {
 	for range 600 {
 		now = now.Add(100 * time.Millisecond)
 		total += ingest / 10
-		p.observe(now, total, false)
+		p.observe(now, total, Pending{})
 	}
 	if got := took(&p, now, 120<<20); got < 1900*time.Millisecond || got > 2100*time.Millisecond {
 		t.Fatalf("120 MiB at 1.5 times 40 MiB/s took %v", got)
 	}
-	p.observe(now, total, true)
+	p.observe(now, total, Pending{Urgent: true})
 	if got := took(&p, now, 120<<20); got != 0 {
 		t.Fatalf("an urgent upload was held back for %v", got)
 	}
@@ -28,6 +28,20 @@ func TestPaceFloor(t *testing.T) {
 	p := pace{factor: 1.5}
 	if got := took(&p, time.Unix(1000, 0), 16<<20); got < 1700*time.Millisecond || got > 2*time.Second {
 		t.Fatalf("16 MiB at the floor of 8 MiB/s took %v", got)
+	}
+}
+
+// A store that is slower than the pace, or a load that has just begun, leaves a backlog.
+func TestBacklogHurries(t *testing.T) {
+	p, now := pace{factor: 1.5}, time.Unix(1000, 0)
+	p.observe(now, 0, Pending{Bytes: 64 << 20})
+	if got := took(&p, now, 64<<20); got > backlogWithin || got < backlogWithin*9/10 || !p.unhurried() {
+		t.Fatalf("one segment took %v; unhurried: %v", got, p.unhurried())
+	}
+	for _, behind := range []Pending{{Bytes: 4 * 64 << 20}, {Bytes: 1, Urgent: true}} {
+		if p.observe(now, 0, behind); p.unhurried() {
+			t.Errorf("no hurry with %+v", behind)
+		}
 	}
 }
 

@@ -23,7 +23,7 @@ import (
 type piecewise struct{ object.Store }
 
 func (s piecewise) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
-	if _, err := object.Checksum(body); err != nil {
+	if err := object.EachChunk(body, 0, body.Size(), func(p []byte) error { return o.Pace(ctx, len(p)) }); err != nil {
 		return object.NewError("put", key, object.ErrUnavailable, err)
 	}
 	return s.Store.Put(ctx, key, body, o)
@@ -88,8 +88,12 @@ func TestSlowUploadIsNotCutOff(t *testing.T) {
 	o.AttemptTimeout = 500 * time.Millisecond
 	sealer := start(t, o)
 	fill(s, rand.New(rand.NewSource(1)), 80, 1, 64<<10)
+	began := time.Now()
 	if err := sealer.Roll(ctx(t)); err != nil {
 		t.Fatal(err)
+	}
+	if took := time.Since(began); took < o.AttemptTimeout {
+		t.Errorf("the upload was not held to the pace: it took %v", took)
 	}
 	if st := sealer.Stats(); st.Segments != 1 || st.Attempts > 3 {
 		t.Fatalf("expected one segment by one upload, found %+v", st)

@@ -251,7 +251,7 @@ func (s *Sealer) answer(progress bool, err error) {
 func (s *Sealer) observe(now time.Time) (Pending, bool) {
 	p, ok := s.o.Source.Pending()
 	total := s.tiered.Load() + p.Bytes
-	s.pace.observe(now, total, p.Urgent)
+	s.pace.observe(now, total, p)
 	s.o.Memory.took(now, total-s.seen.Swap(total))
 	return p, ok
 }
@@ -305,7 +305,7 @@ func (s *Sealer) tier(ctx context.Context, r *format.SealRange) (err error) {
 	}
 	defer sp.close()
 	info := format.SegmentInfo{Cluster: s.o.Cluster, Shard: s.o.Shard, Term: s.o.Term, FirstIndex: r.First, LastIndex: r.Last}
-	row, err := buildSegment(s.o.Source, r, info, sp)
+	row, err := buildSegment(s.o.Source, r, info, sp, s.pace.building(ctx))
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func (m *Memory) took(now time.Time, n int64) {
 	m.ingested += max(0, n)
 	total := m.ingested
 	m.mu.Unlock()
-	m.gathering.observe(now, total, false)
+	m.gathering.observe(now, total, Pending{})
 }
 
 func (m *Memory) reserve(n int64) bool {

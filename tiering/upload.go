@@ -1,13 +1,11 @@
 package tiering
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -106,8 +104,9 @@ func (u *uploader) attempt(ctx context.Context, key string, body object.Body, cr
 
 // put sends the body at our pace, for as long as it moves.
 func (u *uploader) put(ctx context.Context, key string, body object.Body, crc uint32) error {
-	paced := func(ctx context.Context) object.Body { return &pacedBody{Body: body, ctx: ctx, u: u} }
-	err := putMoving(ctx, u.o.Store, key, paced, crc, u.o.AttemptTimeout, u.least)
+	// After a failure parts are better: each is tried again by itself.
+	o := object.PutOptions{CRC32C: crc, Pace: u.pacer(), Unhurried: u.pace.unhurried() && u.failing.Load() == nil}
+	err := putMoving(ctx, u.o.Store, key, body, o, u.o.AttemptTimeout, u.least)
 	switch {
 	case err == nil:
 		u.least = min(2*u.least, movesMost)
@@ -117,11 +116,26 @@ func (u *uploader) put(ctx context.Context, key string, body object.Body, crc ui
 	return err
 }
 
+// pacer is the object.PutOptions.Pace of one upload.
+func (u *uploader) pacer() func(context.Context, int) error {
+	var mu sync.Mutex
+	var looked time.Time
+	return func(ctx context.Context, n int) error {
+		now := u.o.Now()
+		mu.Lock()
+		if u.look != nil && now.Sub(looked) >= u.o.Tick {
+			looked = now
+			u.look(now) // an upload takes longer than a tick, and may become urgent
+		}
+		mu.Unlock()
+		return u.pace.wait(ctx, now, n)
+	}
+}
+
 // Upload puts an object under a name of its own, once, and verifies it. It may
 // take as long as it moves: nothing bounds the whole but ctx.
 func Upload(ctx context.Context, store object.Store, key string, body object.Body, crc uint32) error {
-	plain := func(context.Context) object.Body { return body }
-	if err := putMoving(ctx, store, key, plain, crc, defaultAttempt, movesLeast); err != nil {
+	if err := putMoving(ctx, store, key, body, object.PutOptions{CRC32C: crc}, defaultAttempt, movesLeast); err != nil {
 		return err
 	}
 	return verify(ctx, bounded{store, defaultAttempt}, key, body, crc)
@@ -131,16 +145,17 @@ var errStalled = errors.New("nothing has moved for too long")
 
 // putMoving sends a body until a window has passed in which less than least of
 // it was read: errStalled.
-func putMoving(ctx context.Context, store object.Store, key string, body func(context.Context) object.Body, crc uint32, window time.Duration, least int64) error {
+func putMoving(ctx context.Context, store object.Store, key string, body object.Body, o object.PutOptions, window time.Duration, least int64) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	counted := &countedBody{Body: body(ctx)}
+	counted := &countedBody{Body: body}
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		if !counted.moving(ctx, window, least) {
 			cancel(errStalled)
 		}
 	})
-	err := store.Put(ctx, key, counted, object.PutOptions{IfAbsent: true, CRC32C: crc})
+	o.IfAbsent = true
+	err := store.Put(ctx, key, counted, o)
 	if err != nil && context.Cause(ctx) == errStalled {
 		err = errors.Join(errStalled, err)
 	}
@@ -331,99 +346,4 @@ const (
 	// AttemptTimeout: with 90 s, 12 KiB/s at first and 180 B/s at the end.
 	movesMost  = 1 << 20
 	movesLeast = 16 << 10
-	// paceFloor is the slowest upload: a trickle of data is not worth a
-	// connection held for minutes.
-	paceFloor = 8 << 20
-	// gatherPace times what the broker takes in may be read and written to merge data:
-	// each byte is read and written up to three times, and some time is lost.
-	gatherPace = 8
-	// gatherFloor lets space come back on a quiet broker too: 1.3 TB of it a day.
-	gatherFloor = 32 << 20
-	// paceBurst is what may pass at once: a part of an upload.
-	paceBurst = 1 << 20
-	// paceMemory is how long the measured rate looks back.
-	paceMemory = 5 * time.Second
 )
-
-// pace spreads an upload, so that it is no burst on a shared disk or network.
-// The rate follows what comes in; an urgent seal is not held back.
-type pace struct {
-	mu     sync.Mutex
-	factor float64
-	floor  float64 // of the rate, in bytes/s; 0: paceFloor
-	urgent bool
-	rate   float64 // bytes/s of ingest, smoothed
-	total  int64   // bytes ever seen pending or tiered
-	seen   time.Time
-	next   time.Time // when the next byte may go
-}
-
-// observe tells how many bytes have come in all.
-func (p *pace) observe(now time.Time, total int64, urgent bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.urgent = urgent
-	if !p.seen.IsZero() {
-		d := now.Sub(p.seen)
-		if d <= 0 {
-			return
-		}
-		w := min(1, float64(d)/float64(paceMemory))
-		p.rate += w * (float64(max(0, total-p.total))/d.Seconds() - p.rate)
-	}
-	p.total, p.seen = total, now
-}
-
-// delay takes n bytes and returns how long to wait before they go.
-func (p *pace) delay(now time.Time, n int) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.factor < 0 || p.urgent {
-		p.next = time.Time{}
-		return 0
-	}
-	rate := max(p.factor*p.rate, cmp.Or(p.floor, paceFloor))
-	if earliest := now.Add(-time.Duration(float64(paceBurst) / rate * float64(time.Second))); p.next.Before(earliest) {
-		p.next = earliest
-	}
-	d := p.next.Sub(now)
-	p.next = p.next.Add(time.Duration(float64(n) / rate * float64(time.Second)))
-	return d
-}
-
-// pacedBody holds back the first reading of each byte; reading again, as a
-// repeated request does, costs nothing.
-type pacedBody struct {
-	object.Body
-	ctx  context.Context
-	u    *uploader
-	mu   sync.Mutex
-	sent int64
-	seen time.Time
-}
-
-// ReadAt implements io.ReaderAt.
-func (b *pacedBody) ReadAt(p []byte, at int64) (int, error) {
-	now := b.u.o.Now()
-	b.mu.Lock()
-	look := b.u.look != nil && now.Sub(b.seen) >= b.u.o.Tick
-	if look {
-		b.seen = now
-	}
-	fresh := max(0, min(at+int64(len(p)), b.Size())-max(at, b.sent))
-	b.sent = max(b.sent, min(at+int64(len(p)), b.Size()))
-	b.mu.Unlock()
-	if look {
-		b.u.look(now) // an upload takes longer than a tick, and may become urgent
-	}
-	if fresh > 0 {
-		if d := b.u.pace.delay(now, int(fresh)); d > 0 && !sleep(b.ctx, d) {
-			return 0, fmt.Errorf("tiering: upload: %w", context.Cause(b.ctx))
-		}
-	}
-	n, err := b.Body.ReadAt(p, at)
-	if errors.Is(err, io.EOF) && n == len(p) {
-		err = nil
-	}
-	return n, err
-}

@@ -52,6 +52,14 @@ type PutOptions struct {
 	// CRC32C of the whole body, always needed (Checksum computes it); verified
 	// by the adapter, and by the store where it can.
 	CRC32C uint32
+	// Pace, if set, is called before each piece of the body goes to a network or a disk,
+	// and may delay it, by less than Options.Timeout. Reading for a checksum is not
+	// paced. It returns an error only when ctx has ended. The parts of an upload call it
+	// at the same time.
+	Pace func(ctx context.Context, bytes int) error
+	// Unhurried says that one connection is fast enough, so that parts would only cost
+	// requests, a checksum each, and in some stores a copy of the whole.
+	Unhurried bool
 }
 
 // Store is an object store, as little of one as Thermocline needs. All

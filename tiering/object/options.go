@@ -24,10 +24,6 @@ type Options struct {
 	PartBytes int64
 	// PartsInFlight bounds the parallelism of one upload.
 	PartsInFlight int
-	// Pace, if set, is called before each piece of at most 256 KiB of an upload
-	// is sent, and delays it, by less than Timeout. It returns an error only when
-	// ctx has ended. The parts of an upload call it at the same time.
-	Pace func(ctx context.Context, bytes int) error
 }
 
 // Limits of the protocol, and defaults.

@@ -98,7 +98,7 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 		_ = f.Close()           // closed already if all went well
 		_ = os.Remove(f.Name()) // gone already after a rename; else removed when stale
 	}()
-	if err := s.fill(ctx, f, body, o.CRC32C); err != nil {
+	if err := s.fill(ctx, f, body, o); err != nil {
 		var done *object.Error
 		if errors.As(err, &done) {
 			done.Key = key
@@ -113,9 +113,12 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 }
 
 // fill writes body and trailer and makes them durable.
-func (s *Store) fill(ctx context.Context, f *os.File, body object.Body, want uint32) error {
-	crc := uint32(0)
+func (s *Store) fill(ctx context.Context, f *os.File, body object.Body, o object.PutOptions) error {
+	crc, want := uint32(0), o.CRC32C
 	err := object.EachChunk(body, 0, body.Size(), func(p []byte) error {
+		if o.Pace != nil {
+			_ = o.Pace(ctx, len(p)) // it fails only when ctx has ended
+		}
 		if err := object.Ended(ctx, "put", ""); err != nil {
 			return err
 		}

@@ -252,7 +252,7 @@ func TestParallelismAndPaceAreBounded(t *testing.T) {
 	o.PartsInFlight, o.MaxConns = 2, 3
 	var mu sync.Mutex
 	paced, largest := 0, 0
-	o.Pace = func(_ context.Context, n int) error {
+	pace := func(_ context.Context, n int) error {
 		mu.Lock()
 		defer mu.Unlock()
 		paced += n
@@ -274,7 +274,7 @@ func TestParallelismAndPaceAreBounded(t *testing.T) {
 		return nil
 	}
 	body := objecttest.Random(1, 5*object.PartBytesMin+10)
-	if err := put(s, "x", body, false); err != nil {
+	if err := s.Put(t.Context(), "x", bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), Pace: pace}); err != nil {
 		t.Fatal(err)
 	}
 	if f.busiest["part"] != 2 {
@@ -301,15 +301,24 @@ func TestParallelismAndPaceAreBounded(t *testing.T) {
 func TestPaceHoldsUntilTheContextEnds(t *testing.T) {
 	o := quick()
 	ctx, cancel := context.WithCancel(t.Context())
-	o.Pace = func(ctx context.Context, _ int) error {
+	pace := func(ctx context.Context, _ int) error {
 		cancel()
 		<-ctx.Done()
 		return ctx.Err()
 	}
 	s := store(newFake(), o)
-	err := s.Put(ctx, "x", bytes.NewReader([]byte("x")), object.PutOptions{CRC32C: object.CRC32C([]byte("x"))})
+	err := s.Put(ctx, "x", bytes.NewReader([]byte("x")), object.PutOptions{CRC32C: object.CRC32C([]byte("x")), Pace: pace})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("expected the caller's cancellation, got %v", err)
+	}
+}
+
+func TestUnhurriedUploadIsOneRequest(t *testing.T) {
+	f, body, paced := newFake(), objecttest.Random(1, 3*object.PartBytesMin), 0
+	pace := func(_ context.Context, n int) error { paced += n; return nil }
+	err := store(f, quick()).Put(t.Context(), "x", bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), Pace: pace, Unhurried: true})
+	if err != nil || f.busiest["part"] != 0 || paced != len(body) {
+		t.Errorf("expected %d paced bytes and no parts, found %d and %v: %v", len(body), paced, f.busiest, err)
 	}
 }
 

@@ -20,6 +20,16 @@ const paceBytes = 256 << 10
 // found by AbortUploads.
 const abortWithin = 10 * time.Second
 
+// unhurriedMax is the largest body of a single PUT that is in no hurry: a failure costs
+// all of it again.
+const unhurriedMax = 256 << 20
+
+// source is a body with the pace at which it is to be sent, or nil.
+type source struct {
+	object.Body
+	pace func(context.Context, int) error
+}
+
 // section is what a request reads: n bytes of a body from base on, each piece
 // paced, each read a sign of life for the watchdog.
 //
@@ -96,16 +106,16 @@ func (r *section) Seek(offset int64, whence int) (int64, error) {
 
 // send runs one attempt at sending a section, and tells the body's own
 // failure from the store's.
-func (s *Store) send(ctx context.Context, touch func(), op, key string, body object.Body, base, n int64, crc uint32, fn func(Part) error) error {
+func (s *Store) send(ctx context.Context, touch func(), key string, body source, base, n int64, crc uint32, fn func(Part) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	r := &section{ctx: ctx, body: body, base: base, n: n, pace: s.o.Pace, touch: touch}
+	r := &section{ctx: ctx, body: body, base: base, n: n, pace: body.pace, touch: touch}
 	err := fn(Part{ReadSeeker: r, Size: n, CRC32C: crc})
 	cancel() // wakes a read that the pacer holds
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.closed = true
 	if r.err != nil {
-		return object.NewError(op, key, object.ErrCorrupt, fmt.Errorf("reading the body: %w", r.err))
+		return object.NewError("put", key, object.ErrCorrupt, fmt.Errorf("reading the body: %w", r.err))
 	}
 	return err
 }
@@ -115,7 +125,7 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 	if err := object.CheckKey(key); err != nil {
 		return object.NewError("put", key, object.ErrRefused, err)
 	}
-	if body.Size() > s.o.PartBytes {
+	if body.Size() > s.o.PartBytes && (!o.Unhurried || body.Size() > unhurriedMax) {
 		return s.putInParts(ctx, key, body, o, s.o.PartBytes)
 	}
 	if s.verify {
@@ -124,7 +134,7 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 		}
 	}
 	return s.retry(ctx, "put", key, func(actx context.Context, touch func(), n int) error {
-		err := s.send(actx, touch, "put", key, body, 0, body.Size(), o.CRC32C, func(p Part) error {
+		err := s.send(actx, touch, key, source{body, o.Pace}, 0, body.Size(), o.CRC32C, func(p Part) error {
 			return s.c.Put(actx, s.prefix+key, p, o.IfAbsent)
 		})
 		if err != nil && n > 0 && o.IfAbsent {
@@ -224,7 +234,7 @@ func (s *Store) putInParts(ctx context.Context, key string, body object.Body, o 
 	if err != nil {
 		return err
 	}
-	parts, crc, err := s.sendParts(ctx, key, id, body, partBytes)
+	parts, crc, err := s.sendParts(ctx, key, id, source{body, o.Pace}, partBytes)
 	if err == nil && crc != o.CRC32C {
 		err = object.NewError("put", key, object.ErrCorrupt, fmt.Errorf("expected CRC32C %08x, found %08x", o.CRC32C, crc))
 	}
@@ -254,7 +264,7 @@ func (s *Store) abort(ctx context.Context, key, id string) {
 
 // sendParts uploads all parts, PartsInFlight at a time, and returns them in
 // order with the checksum of the whole. It returns after the last of them.
-func (s *Store) sendParts(ctx context.Context, key, id string, body object.Body, partBytes int64) ([]Uploaded, uint32, error) {
+func (s *Store) sendParts(ctx context.Context, key, id string, body source, partBytes int64) ([]Uploaded, uint32, error) {
 	count := int(max(1, (body.Size()+partBytes-1)/partBytes))
 	parts := make([]Uploaded, count)
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -300,7 +310,7 @@ func (s *Store) sendParts(ctx context.Context, key, id string, body object.Body,
 	return parts, crc, fail
 }
 
-func (s *Store) sendPart(ctx context.Context, key, id string, body object.Body, i int, partBytes int64) (Uploaded, error) {
+func (s *Store) sendPart(ctx context.Context, key, id string, body source, i int, partBytes int64) (Uploaded, error) {
 	base := int64(i) * partBytes
 	n := min(partBytes, body.Size()-base)
 	crc, err := object.ChecksumRange(body, base, n)
@@ -309,7 +319,7 @@ func (s *Store) sendPart(ctx context.Context, key, id string, body object.Body, 
 	}
 	var part Uploaded
 	err = s.retry(ctx, "put", key, func(ctx context.Context, touch func(), _ int) error {
-		return s.send(ctx, touch, "put", key, body, base, n, crc, func(p Part) (err error) {
+		return s.send(ctx, touch, key, body, base, n, crc, func(p Part) (err error) {
 			part, err = s.c.UploadPart(ctx, s.prefix+key, id, i+1, p)
 			return err
 		})
