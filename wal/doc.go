@@ -163,6 +163,8 @@
 // before it hands anything out. That group names the end of the one before; the old
 // file is read no further, and what stands there from now on names the new file.
 //
+// The next group begins at once, unless the disk has stalled lately (tempo.go).
+//
 // # Repair
 //
 // A replica that has lost a payload can ask another; one that does not know which entries
@@ -199,7 +201,8 @@
 // recycle, the Writer writes zeroes into a new free-N in the background
 // (Options.FillPerSecond); a crash leaves a free file that is shorter. A file that
 // was not written before grows in steps of 512 KiB, in zeroes behind the group
-// that begins a step, unless the group is a large one. None of this may make a group
+// that begins a step, unless the group is a large one. A log that is faster than the
+// fill does without both kinds of zeroes. None of this may make a group
 // fail for want of room: a file is written ahead only while the volume has room for
 // another, growth ends with the volume, and free files give way.
 //

@@ -139,7 +139,7 @@ func (w *filler) step() error {
 			return nil
 		}
 	}
-	if w.after == w.log.stats.files.Load() {
+	if w.log.outruns || w.after == w.log.stats.files.Load() {
 		return nil
 	}
 	f, ok := w.log.reserveFree()

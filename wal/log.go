@@ -33,6 +33,7 @@ type Log struct {
 
 	end      Position // synced end of the last group
 	unclosed bool     // nothing names the synced end yet
+	outruns  bool     // it is faster than Options.FillPerSecond: zeroes would only take the disk from it
 
 	failed atomic.Pointer[error]
 	closed bool
@@ -297,7 +298,7 @@ func (l *Log) write(flags uint8) error {
 func (l *Log) put(f *logFile, total int64) (int64, error) {
 	group := len(l.g.pieces)
 	want := total
-	if !l.volume.full.Load() {
+	if !l.volume.full.Load() && !l.outruns {
 		want += l.g.grow(f, total)
 	}
 	n, err := f.file.WriteAtv(l.g.pieces, l.g.off)

@@ -50,6 +50,7 @@ type Writer struct {
 	taking []*Append // the goroutine's own, as is
 	ahead  *filler
 	change *changer
+	tempo  tempo
 }
 
 // NewWriter starts the goroutine that owns l from now on. Close stops it.
@@ -221,15 +222,25 @@ func (w *Writer) run() {
 			}
 			continue
 		}
-		// What an append got went to its Done; here only the log's health counts.
-		_ = w.log.Commit(group)
-		_, _ = w.log.Maintain(copyStep)
+		w.commit(group)
 		if w.log.Err() != nil {
 			w.giveUp()
 			return
 		}
 		idle.Reset(closeAfter)
 	}
+}
+
+// commit writes a group, recycles a little, and keeps the tempo. What an append got goes
+// to its Done, a failure into the log's Err.
+func (w *Writer) commit(group []*Append) {
+	l := w.log
+	began, shared := l.o.Clock(), shared(group)
+	_ = l.Commit(group)
+	pause := w.tempo.committed(began, l.o.Clock(), w.writing, shared)
+	l.outruns = l.o.FillPerSecond > 0 && w.tempo.perSecond > l.o.FillPerSecond
+	_, _ = l.Maintain(copyStep)
+	time.Sleep(pause)
 }
 
 // take moves the front of the queue, at most one group's worth, to the goroutine.
