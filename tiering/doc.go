@@ -12,6 +12,9 @@
 // one another: without sealing the log fills and producers stop, without a run
 // readers only have more directories to look at.
 //
+// Producers feel bursts, so a segment is built in steps and leaves as one PUT, a little
+// faster than it came in. A backlog ends that: then it leaves in parts, side by side.
+//
 // An upload may take as long as it moves. What ends it is a time without
 // progress; GETs are small, and each has a time of its own.
 //

@@ -190,7 +190,8 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 	var records, failed atomic.Int64
 	var failure atomic.Value
 	var mu sync.Mutex
-	var delays Delays
+	// Made at once: acks would wait behind the copying of a list that grows.
+	delays := make(Delays, 0, int(float64(rate)*l.Duration.Seconds())+1)
 	ends := commits{cl: cl, every: l.Commit}
 	if err := ends.begin(); err != nil {
 		return Produced{}, err

@@ -141,7 +141,8 @@ func (r *runner) prebuilt(ctx context.Context, t *target) error {
 	return nil
 }
 
-// fixedRates measures the delay to the ack below saturation.
+// fixedRates measures the delay to the ack below saturation. Its beginning has a row of its
+// own: the client connects, and the brokers still upload what the load before has left.
 func (r *runner) fixedRates(ctx context.Context, t *target) error {
 	for _, l := range []struct {
 		name  string
@@ -156,13 +157,15 @@ func (r *runner) fixedRates(ctx context.Context, t *target) error {
 		if err := CreateTopic(ctx, t.seeds, topic, partitions); err != nil {
 			return err
 		}
-		load := Load{Topic: topic, RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration}
+		load := Load{Topic: topic, RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration * 3 / 2}
 		p, err := Produce(ctx, t.seeds, load, t.pids)
 		if err != nil {
 			return err
 		}
-		r.put(t.column, name, "ms", ms(p.Delays.At(0.99)), false)
-		r.put(t.column, "ack p50 at "+l.name, "ms", ms(p.Delays.At(0.5)), false)
+		first, steady := p.Delays[:len(p.Delays)/3], p.Delays[len(p.Delays)/3:]
+		r.put(t.column, name, "ms", ms(steady.At(0.99)), false)
+		r.put(t.column, "ack p50 at "+l.name, "ms", ms(steady.At(0.5)), false)
+		r.put(t.column, name+", warming up", "ms", ms(first.At(0.99)), false)
 	}
 	return nil
 }
