@@ -5,9 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"thermocline/cmd/clustercmd"
 	"thermocline/ingest/cluster"
 	"thermocline/metadata"
+	metadatamemory "thermocline/metadata/memory"
+	"thermocline/wal/shard"
 )
 
 // TestReplicasKnowWhoIsAlive: whatever the last word of the metadata store was.
@@ -31,6 +36,40 @@ func TestReplicasKnowWhoIsAlive(t *testing.T) {
 	}
 	expect(3, false)
 	expect(2, true)
+}
+
+// The last word of the metadata store says that it leads. Without an error, consumers would
+// never look for the broker that does.
+func TestLeaderThatIsCutOffSendsConsumersAway(t *testing.T) {
+	w := newWard(t, 3)
+	view := w.brokers[0].view
+	w.must(view.WaitFor(w.ctx, func() bool { return view.Topic("t") != nil }))
+	until(t, func() error { // then it stays where it is
+		id := view.Topic("t").Shards[0]
+		if hint, _ := view.Cluster().Leader(id); hint.Broker != view.Cluster().Shard(id).Home {
+			return fmt.Errorf("the leader is not home: %+v", hint)
+		}
+		return nil
+	})
+	topic := view.Topic("t")
+	leader := w.brokers[view.Cluster().Shard(topic.Shards[0]).Home-1]
+	store := leader.store.(*metadatamemory.Store)
+	store.SetUnavailable(true)
+	defer store.SetUnavailable(false)
+	for _, b := range w.brokers {
+		if b != leader {
+			b.replicas.Fail(shard.ErrStopped)
+		}
+	}
+	cl, req := client(t, leader.KafkaAddr()), kmsg.NewPtrFetchRequest()
+	req.Topics = []kmsg.FetchRequestTopic{{TopicID: topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{kmsg.NewFetchRequestTopicPartition()}}}
+	until(t, func() error {
+		resp, err := req.RequestWith(w.ctx, cl.SeedBrokers()[0])
+		if err == nil && resp.Topics[0].Partitions[0].ErrorCode != kerr.NotLeaderForPartition.Code {
+			err = fmt.Errorf("it answers %+v", resp.Topics[0].Partitions[0])
+		}
+		return err
+	})
 }
 
 func TestWhoIsDrainedAndGoneIsNotMissed(t *testing.T) {

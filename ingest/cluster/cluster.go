@@ -40,7 +40,7 @@ type Options struct {
 func New(o Options) ingest.Cluster {
 	return &cluster{
 		self: o.Self, view: o.View, store: o.Store, office: o.Office, own: o.Own,
-		Shards:      Shards{View: o.View, Replicas: o.Replicas, Leaders: o.Leaders},
+		Shards:      Shards{Here: o.Self, View: o.View, Replicas: o.Replicas, Leaders: o.Leaders},
 		topics:      topics{view: o.View, store: o.Store, rows: o.Topics, wishes: o.Wishes},
 		readers:     readers{view: o.View, asks: o.Asks},
 		producerIDs: producerIDs{self: o.Self, view: o.View, replicas: o.Replicas, leaders: o.Leaders, lines: o.Lines},

@@ -12,6 +12,7 @@ import (
 // Shards tells who leads each shard and who follows. What a replica of this broker knows
 // counts for more than the hints in the metadata.
 type Shards struct {
+	Here     metadata.BrokerID // this broker
 	View     *metadata.View
 	Replicas *replica.Replicas
 	Leaders  *reader.Leaders // of a reader, which has no replicas; else nil
@@ -41,6 +42,10 @@ func (s *Shards) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) {
 			if at, ok := row.BrokerOf(metadata.ReplicaID(l.Leader)); ok {
 				return at, l.Term, true
 			}
+		}
+		// Deposed, and no hint can tell by whom: its consumers would wait here for good.
+		if l.Leader == 0 && hint.Broker == s.Here && !s.View.Health().Healthy {
+			return metadata.NoBroker, hint.Term, false
 		}
 	}
 	return hint.Broker, hint.Term, hinted
