@@ -276,7 +276,7 @@ func (plan *fetchPlan) bounds(f *fetched, v *partition.View) (waits bool, err er
 		f.where.upTo = v.LSO
 	}
 	if !plan.toReader(f, v) && leads {
-		plan.preferred(f)
+		plan.preferred(f, v)
 	}
 	if p.lastEpoch < 0 || f.preferred >= 0 {
 		return false, nil
@@ -410,8 +410,9 @@ func checkOffset(offset int64, v *partition.View, leads bool) error {
 	return kerr.OffsetNotAvailable
 }
 
-// preferred sends a consumer to a replica in its own rack that keeps up (KIP-392).
-func (plan *fetchPlan) preferred(f *fetched) {
+// preferred sends a consumer to a replica in its own rack that keeps up (KIP-392). One that
+// comes back for the same records in the store is served here: that replica may lack the store.
+func (plan *fetchPlan) preferred(f *fetched, v *partition.View) {
 	rack := plan.ask.rack
 	if rack == "" || plan.ask.version < followerFetch {
 		return
@@ -426,7 +427,11 @@ func (plan *fetchPlan) preferred(f *fetched) {
 	}
 	for _, r := range row.Replicas {
 		if b, live := brokerOf(plan.live, r.Broker); live && b.Rack == rack && b.ID != self && f.where.replica.Follows(r.ID) {
-			f.preferred = int32(b.ID)
+			// Where the rack has a reader, sent remembers that one.
+			remembered := f.part.offset < min(v.TieredEnd, f.where.upTo) && !slices.ContainsFunc(plan.racks, func(r readerRack) bool { return r.rack == rack })
+			if !remembered || plan.sent.away(f.where.key, f.part.offset, int32(b.ID), plan.began) {
+				f.preferred = int32(b.ID)
+			}
 			return
 		}
 	}

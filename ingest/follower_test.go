@@ -109,3 +109,25 @@ func TestFollowerServes(t *testing.T) {
 		t.Errorf("produce to a follower: error %d", got)
 	}
 }
+
+// A follower may be unable to use the store. At the log's end, to come back means nothing.
+func TestWhoComesBackFromAFollowerIsServed(t *testing.T) {
+	cluster := newFakeCluster(1, "a", "b", "c")
+	s := startServer(t, cluster, nil)
+	create(t, s, "t", 1, nil)
+	row := topicOf(t, s, "t")
+	fill(t, s, row, 0, "cold")
+	cluster.replicas[1].tier(t, s.cold)
+	w := dial(t, s.addr)
+	for i, step := range []struct {
+		offset int64
+		sentTo int32
+	}{{0, 2}, {0, -1}, {1, 2}, {1, 2}} {
+		req := fetchRequest(12, row, step.offset)
+		req.Rack, req.MaxWaitMillis, req.MinBytes = "b", 60_000, 1
+		p := ask[*kmsg.FetchResponse](w, req).Topics[0].Partitions[0]
+		if p.PreferredReadReplica != step.sentTo || (len(p.RecordBatches) > 0) != (step.sentTo < 0) {
+			t.Errorf("fetch %d: expected replica %d, found %+v", i, step.sentTo, p)
+		}
+	}
+}

@@ -57,7 +57,8 @@ func withReaders(replicas []int32, racks []readerRack, topic metadata.TopicID, p
 	return all
 }
 
-// sentAway remembers which partitions a connection's consumer was sent to a reader for.
+// sentAway remembers which partitions a connection's consumer was sent to a reader for,
+// or to a follower for what is in the store.
 // One that comes back with the same offset could not go to that one: its metadata do not list
 // the reader yet, or it cannot reach it. Then it is served here for a while, so that
 // whatever is wrong, it gets its records.
@@ -75,7 +76,7 @@ type sending struct {
 	back   bool
 }
 
-// away tells whether the fetch that began at that time may be sent to that reader.
+// away tells whether the fetch that began at that time may be sent to that broker.
 func (s *sentAway) away(key partition.Key, offset int64, to int32, began time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
