@@ -260,6 +260,9 @@ func disk(does string, f hosts.DiskFault) func(*injury) error {
 		before := d.Hits()
 		d.Set(f)
 		in.cure(func() error { d.Set(hosts.DiskFault{}); return nil })
+		if in.victim >= founders { // it may have nothing to write
+			return nil
+		}
 		return await(in.ctx, "the broker meets the fault", func() error { return more(d.Hits(), before) })
 	}
 }
@@ -285,7 +288,7 @@ func rot(n int) func(*injury) error {
 		err := kill(n)(in)
 		for _, b := range in.order[:min(n, len(in.order))] {
 			files, _ := filepath.Glob(filepath.Join(in.DataDir(b), "wal", "wal-*")) // the pattern is right
-			if len(files) == 0 {
+			if len(files) == 0 && b < founders {                                    // a later one may have no replica yet
 				return fmt.Errorf("the log of broker %d has no files", b+1)
 			}
 			var places []string
