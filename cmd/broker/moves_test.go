@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,6 @@ func TestMovedPartition(t *testing.T) {
 	brokers, stop := together(t, metadatamemory.New(), objects, settings.BalancePause, "60000")
 	adm, view := kadm.NewClient(client(t, brokers[0].KafkaAddr())), brokers[0].view
 	must(adm.CreateTopic(ctx, 1, -1, nil, "t"))
-	must(adm.CreateTopic(ctx, 1, -1, map[string]*string{"cleanup.policy": new("compact")}, "keys"))
 	all := write(ctx, t, brokers[0], "t", 1, 5, "before")
 	must(nil, adm.CommitAllOffsets(ctx, "g", kadm.Offsets{"t": {0: {At: 3}}}))
 	producer := func() (int64, int16) { // of a transactional id in the group's slot
@@ -93,11 +93,9 @@ func TestMovedPartition(t *testing.T) {
 	}
 	id, epoch := producer()
 	to := []int32{3, 2, 1} // no shard is like that
-	for topic, lists := range map[string][][]int32{"t": {{1, 2}, {1, 2, 2}, {1, 2, 4}}, "keys": {to}} {
-		for _, list := range lists {
-			if err := reassign(t, adm, topic, 0, list...); !errors.Is(err, kerr.InvalidReplicaAssignment) {
-				t.Errorf("%s to %v: %v", topic, list, err)
-			}
+	for _, list := range [][]int32{{1, 2}, {1, 2, 2}, {1, 2, 4}} {
+		if err := reassign(t, adm, "t", 0, list...); !errors.Is(err, kerr.InvalidReplicaAssignment) {
+			t.Errorf("to %v: %v", list, err)
 		}
 	}
 	former, slot := view.Topic("t").Shards[0], metadata.CoordinatorSlot("g", metadata.CoordinatorSlots)
@@ -229,33 +227,51 @@ func throughReader(ctx context.Context, t *testing.T, b *Broker, topic string, r
 	})
 }
 
-// A topic becomes a compacted one after a partition has moved: no deleted key comes back.
-func TestTombstonesOutliveLoans(t *testing.T) {
+// A partition moves, its topic becomes a compacted one, and it moves back, in the middle of a
+// transaction each time: all three stretches are compacted, and the tombstones go.
+func TestCompactionReachesIntoLoans(t *testing.T) {
 	t.Parallel()
-	brokers, _ := together(t, metadatamemory.New(), memory.New(memory.Options{}), "log.cleaner.backoff.ms", "50")
-	cl := client(t, brokers[0].KafkaAddr(), kgo.DefaultProduceTopic("t"), kgo.MetadataMinAge(50*time.Millisecond))
-	adm, last := kadm.NewClient(cl), int64(-1)
-	put := func(key string, value []byte) error {
-		last++
-		return cl.ProduceSync(t.Context(), kgo.KeySliceRecord([]byte(key), value)).FirstErr()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	must := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
 	}
-	_, err := adm.CreateTopic(t.Context(), 1, -1, map[string]*string{"delete.retention.ms": new("0"), "min.cleanable.dirty.ratio": new("0")}, "t")
-	if err = errors.Join(err, put("k", []byte("lent")), reassign(t, adm, "t", 0, 3, 2, 1), put("k", nil), put("other", []byte("v"))); err != nil {
-		t.Fatal(err)
+	brokers, _ := together(t, metadatamemory.New(), memory.New(memory.Options{}), "log.cleaner.backoff.ms", "50", settings.BalancePause, "60000")
+	options := []kgo.Opt{kgo.DefaultProduceTopic("t"), kgo.MetadataMinAge(50 * time.Millisecond)}
+	plain, txn := client(t, brokers[0].KafkaAddr(), options...), client(t, brokers[0].KafkaAddr(), append(options, kgo.TransactionalID("x"), kgo.TransactionTimeout(5*time.Minute))...)
+	adm, last := kadm.NewClient(plain), int64(0)
+	put := func(cl *kgo.Client, records string) (err error) { // key=value, or a key to be deleted
+		for one := range strings.FieldsSeq(records) {
+			key, value, _ := bytes.Cut([]byte(one), []byte("="))
+			r := kgo.KeySliceRecord(key, value)
+			err = errors.Join(err, cl.ProduceSync(ctx, r).FirstErr())
+			last = r.Offset
+		}
+		return err
 	}
-	if _, err := adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "t"); err != nil {
-		t.Fatal(err)
-	}
-	for range 3 { // rounds: the first sets a tombstone's time, the next would drop it
-		until(t, func() error { return put("other", []byte("v")) })
-		until(t, func() error {
-			log, err := readUpTo(t, brokers[0], "t", last)
-			if err == nil && (len(log) != 3 || log[1].Value != nil) {
-				err = fmt.Errorf("expected what is lent, its tombstone and the newest record, found %d records", len(log))
+	_, err := adm.CreateTopic(ctx, 1, -1, map[string]*string{"delete.retention.ms": new("0"), "min.cleanable.dirty.ratio": new("0")}, "t")
+	must(err, put(plain, "stays=1 a=1 b=1 c=1"))
+	topics, err := adm.ListTopics(ctx, "t")
+	must(err, txn.BeginTransaction(), put(txn, "stays=aborted"), reassign(t, adm, "t", 0, 3, 2, 1), txn.EndTransaction(ctx, kgo.TryAbort), put(plain, "a c=2 d=2"))
+	_, err = adm.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "t")
+	must(err, txn.BeginTransaction(), put(txn, "e=2"), reassign(t, adm, "t", 0, topics["t"].Partitions[0].Replicas...), txn.EndTransaction(ctx, kgo.TryCommit), put(plain, "b d c=3"))
+	until(t, func() error {
+		must(put(plain, "dirt=3"))
+		log, err := readUpTo(t, brokers[0], "t", last)
+		found := ""
+		for _, r := range log {
+			if string(r.Key) != "dirt" {
+				found += fmt.Sprintf("%s=%s ", r.Key, r.Value)
 			}
-			return err
-		})
-	}
+		}
+		if expected := "stays=1 e=2 c=3 "; found != expected {
+			return errors.Join(err, fmt.Errorf("expected %s, found %s", expected, found))
+		}
+		return nil
+	})
 }
 
 // rewrite has a shard put its segments into runs, without what it takes for dead, and tell the others.

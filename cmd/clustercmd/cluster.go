@@ -62,7 +62,7 @@ func balanceCommand(c *cli.Cluster) *cobra.Command {
 		Short: "Spread shards, leaders, partitions and coordinator slots evenly, now",
 		Long: `Carry out what 'thermocline cluster plan' shows, also with cluster.balance.enable
 false, and wait until it is done. Writers of a partition wait while it moves, as a
-rule for less than a second. Partitions of compacted topics stay in their shards.`,
+rule for less than a second. cluster.balance.pause.ms.per.minute sets the pace.`,
 		Args: cobra.NoArgs,
 	}
 	wait := waitFlag(cmd)

@@ -20,6 +20,8 @@ type Shard interface {
 	// Partitions appends the next partitions by number after the given one.
 	Partitions(after format.PartitionRef, limit int, dst []partition.Bounds) []partition.Bounds
 	View(partition.Key) (partition.View, bool)
+	// Lent lists what is kept of partitions that have moved away.
+	Lent() []partition.Lent
 	// MarkCleaned proposes the marks as one entry and waits for its fate.
 	MarkCleaned(ctx context.Context, cleaned []partition.Cleaned) error
 	// Clean passes what partitions have in the store through their filters.
@@ -36,8 +38,10 @@ type Store interface {
 
 // Options say how Run works.
 type Options struct {
-	Shard Shard
-	Store Store
+	ID     metadata.ShardID
+	Shard  Shard
+	Others Others
+	Store  Store
 	// Topic tells what is in force for a topic; false if it is not known.
 	Topic func(metadata.TopicID) (settings.Topic, bool)
 	// Limits are asked before each pass.

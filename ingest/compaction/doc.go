@@ -26,4 +26,15 @@
 // A partition with a batch that is damaged is left alone for an hour, with a line in
 // the log that names it. So is the dirty part behind an object that is missing: it may
 // hold the tombstone of a key.
+//
+// # Partitions that have moved
+//
+// Their logs lie in stretches, in the objects of several shards (package move). Each shard reads the
+// whole log for its map, rewrites its own stretch, and has its own mark: no record of the stretch is
+// superseded by one below it. The owner decides what is due; a lender follows up to the owner's
+// mark. They know of each other by their snapshots in the bucket, and none waits for another.
+//
+// Only tombstones need an order: the time of one begins when the marks of all older stretches have
+// passed it. A producer's first marker in a later stretch stays, since its transaction may have
+// records in an older one; and so does the last batch of a lent stretch, if need be empty.
 package compaction

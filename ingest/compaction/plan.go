@@ -22,6 +22,9 @@ type plan struct {
 	newest *compact.Map
 	filter *compact.Filter
 	err    error // what the filter broke with
+	lent   bool
+	// freedElsewhere is what lenders have freed since the owner last counted.
+	freedElsewhere int64
 }
 
 // batch is the filter, and remembers what went wrong with this partition.
@@ -35,34 +38,44 @@ func (p *plan) batch(b batch.Batch) (batch.Batch, error) {
 
 // plan reads the dirty part of a partition, as far as there is memory for its keys;
 // nil if it is not due, or gone.
-func (w *worker) plan(ctx context.Context, b *partition.Bounds, memory int64) (*plan, error) {
-	v, ok := w.o.Shard.View(b.Key)
-	from, end := max(b.CleanedTo, v.OwnFrom()), cleanable(v.TieredEnd, v.LSO)
-	t, known := w.o.Topic(b.Key.Topic)
-	if !ok || v.Ref != b.Ref || from >= end || !known {
+func (w *worker) plan(ctx context.Context, s *stretch, memory int64) (*plan, error) {
+	v, ok := w.o.Shard.View(s.Key)
+	end, lent := cleanable(v.TieredEnd, v.LSO), s.borrower != nil
+	if lent {
+		v, end = *s.borrower, s.borrower.CleanedTo
+	}
+	from := max(s.CleanedTo, v.LogStart)
+	t, known := w.o.Topic(s.Key.Topic)
+	if !lent && (!ok || v.Ref != s.Ref) || from >= end || !known {
 		return nil, nil
 	}
 	d := dirty{
-		w: w, view: &v, from: from, end: end, ripe: math.MaxInt64, policy: policy(&t), log: compact.Log{Clean: b.CleanBytes},
-		part: index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.OwnFrom(), TieredEnd: v.TieredEnd},
+		w: w, view: &v, from: from, end: end, ripe: math.MaxInt64, policy: policy(&t), log: compact.Log{Clean: s.CleanBytes},
+		part: index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans},
 	}
-	due, err := d.look(ctx)
+	due, err := true, error(nil)
+	if !lent {
+		due, err = d.look(ctx)
+	}
 	if err == nil && due {
 		err = d.read(ctx, memory)
 	}
 	switch {
 	case err != nil && index.Retriable(err):
 		return nil, err
+	case err == nil && lent && d.newest.End() == from: // the borrower's next round is under way
+		w.later[s.Ref] = w.o.Now().Add(lookAgain).UnixMilli()
+		return nil, nil
 	case err == nil && due && d.newest.End() == from:
 		err = fmt.Errorf("what lies at offset %d is lost", from)
 		fallthrough
 	case err != nil:
-		w.leave(&v, err)
+		w.leave(s.Ref, &v, err)
 		return nil, nil
 	case !due:
 		return nil, nil
 	}
-	return &plan{view: &v, newest: d.newest, filter: d.filter(&t)}, nil
+	return &plan{view: &v, newest: d.newest, filter: d.filter(ctx, s, &t), lent: lent, freedElsewhere: d.freedElsewhere}, nil
 }
 
 // cleanable is where compaction ends at the latest: what is in the store, and of which
@@ -70,16 +83,16 @@ func (w *worker) plan(ctx context.Context, b *partition.Bounds, memory int64) (*
 func cleanable(tieredEnd, stable int64) int64 { return min(tieredEnd, stable) }
 
 // leave puts a partition off for long, and says why.
-func (w *worker) leave(v *partition.View, why error) {
-	w.later[v.Ref] = w.o.Now().Add(leftAlone).UnixMilli()
+func (w *worker) leave(ref format.PartitionRef, v *partition.View, why error) {
+	w.later[ref] = w.o.Now().Add(leftAlone).UnixMilli()
 	w.o.Logger.Warn("a partition cannot be compacted for now", "topic", v.Topic, "partition", v.Key.Partition, "error", why)
 }
 
 // blame leaves the partitions alone whose filters broke, and counts them.
 func (w *worker) blame(plans map[format.PartitionRef]*plan) (blamed int) {
-	for _, p := range plans {
+	for ref, p := range plans {
 		if p.err != nil {
-			w.leave(p.view, p.err)
+			w.leave(ref, p.view, p.err)
 			blamed++
 		}
 	}
@@ -98,12 +111,29 @@ type dirty struct {
 	log             compact.Log
 	newest          *compact.Map
 	// aborted are the aborted transactions from the log's start on, once they are known.
-	aborted []format.AbortedTransaction
-	known   bool
+	aborted        []format.AbortedTransaction
+	known          bool
+	freedElsewhere int64
+}
+
+// recount measures a log with loans: its lenders free bytes without a word.
+func (d *dirty) recount(ctx context.Context) error {
+	d.log.Clean, d.freedElsewhere = 0, d.view.ColdBytes
+	return d.w.o.Store.EachExtent(ctx, d.part, d.part.LogStart, func(x *index.Extent) bool {
+		if d.freedElsewhere -= x.Bytes; x.FirstOffset < d.from {
+			d.log.Clean += x.Bytes
+		}
+		return true
+	})
 }
 
 // look sums up extents; false if the partition is not due. It is then put off.
 func (d *dirty) look(ctx context.Context) (due bool, err error) {
+	if len(d.part.Loans) > 0 {
+		if err := d.recount(ctx); err != nil {
+			return false, err
+		}
+	}
 	now := d.w.o.Now().UnixMilli()
 	err = d.w.o.Store.EachExtent(ctx, d.part, d.from, func(x *index.Extent) bool {
 		if x.FirstOffset >= d.end {
@@ -194,11 +224,15 @@ func (d *dirty) extent(ctx context.Context, x *index.Extent) error {
 	return why
 }
 
-func (d *dirty) filter(t *settings.Topic) *compact.Filter {
-	return compact.NewFilter(compact.Round{
-		Newest: d.newest, DeleteRetention: t.DeleteRetentionMs, Aborted: d.aborted, Partial: len(d.view.Loans) > 0,
+func (d *dirty) filter(ctx context.Context, s *stretch, t *settings.Topic) *compact.Filter {
+	r := compact.Round{
+		Newest: d.newest, DeleteRetention: t.DeleteRetentionMs, Aborted: d.aborted,
 		Now: func() int64 { return d.w.o.Now().UnixMilli() },
-	})
+	}
+	if r.Older, r.OlderCleanTo = d.w.older(ctx, d.view, s.Ref); s.borrower != nil {
+		r.End = s.TieredEnd
+	}
+	return compact.NewFilter(r)
 }
 
 // paced waits as long as bytes take at the rate that is allowed; false when ctx ends.

@@ -18,7 +18,7 @@ import (
 
 // Run compacts the partitions of one shard until ctx ends: with the leadership.
 func Run(ctx context.Context, o Options) {
-	w := &worker{o: o, later: map[format.PartitionRef]int64{}}
+	w := &worker{o: o, later: map[format.PartitionRef]int64{}, others: map[metadata.ShardID]other{}}
 	retry := retryMin
 	for sleep.For(ctx, o.Limits().Every) {
 		err := w.pass(ctx)
@@ -44,13 +44,16 @@ type worker struct {
 	later map[format.PartitionRef]int64
 	read  int64 // bytes, since the round began
 	began time.Time
+	// others are read once in a pass at most: tried says which have been.
+	others map[metadata.ShardID]other
+	tried  map[metadata.ShardID]bool
 }
 
 // pass does rounds until no partition is due.
 func (w *worker) pass(ctx context.Context) error {
-	w.limits = w.o.Limits()
+	w.limits, w.tried = w.o.Limits(), map[metadata.ShardID]bool{}
 	for {
-		due := w.due()
+		due := w.due(ctx)
 		if len(due) == 0 {
 			return ctx.Err()
 		}
@@ -68,10 +71,17 @@ func (w *worker) pass(ctx context.Context) error {
 }
 
 // due lists the partitions that may be due, the dirtiest first.
-func (w *worker) due() (due []partition.Bounds) {
+func (w *worker) due(ctx context.Context) (due []stretch) {
 	now := w.o.Now().UnixMilli()
 	topics, before := map[metadata.TopicID]settings.Topic{}, w.later
 	w.later = map[format.PartitionRef]int64{}
+	waits := func(ref format.PartitionRef) bool {
+		if at := before[ref]; now < at && at-now <= leftAlone.Milliseconds() { // else the clock has gone back
+			w.later[ref] = at
+		}
+		return w.later[ref] != 0
+	}
+	due = slices.DeleteFunc(w.lentDue(ctx), func(s stretch) bool { return waits(s.Ref) })
 	var list []partition.Bounds
 	for after := format.PartitionRef(0); ; after = list[len(list)-1].Ref {
 		if list = w.o.Shard.Partitions(after, scanned, list[:0]); len(list) == 0 {
@@ -84,20 +94,16 @@ func (w *worker) due() (due []partition.Bounds) {
 				t, _ = w.o.Topic(b.Key.Topic)
 				topics[b.Key.Topic] = t
 			}
-			if !t.Compacted || b.CleanedTo >= cleanable(b.TieredEnd, b.LSO) {
-				continue
-			}
-			if at := before[b.Ref]; now < at && at-now <= leftAlone.Milliseconds() { // else the clock has gone back
-				w.later[b.Ref] = at
+			if !t.Compacted || b.CleanedTo >= cleanable(b.TieredEnd, b.LSO) || waits(b.Ref) {
 				continue
 			}
 			p := policy(&t)
 			if p.LagMax < math.MaxInt64 || p.Due(compact.Log{Clean: b.CleanBytes, Dirty: b.ColdBytes - b.CleanBytes}, now) {
-				due = append(due, *b)
+				due = append(due, stretch{Bounds: *b})
 			}
 		}
 	}
-	slices.SortStableFunc(due, func(a, b partition.Bounds) int { return cmp.Compare(dirt(&b), dirt(&a)) })
+	slices.SortStableFunc(due, func(a, b stretch) int { return cmp.Compare(dirt(&b.Bounds), dirt(&a.Bounds)) })
 	return due[:min(len(due), partitionsMax)]
 }
 
@@ -111,7 +117,7 @@ func policy(t *settings.Topic) compact.Policy {
 
 // round compacts as many partitions as there is memory for, and tells for how many
 // the next round is another one.
-func (w *worker) round(ctx context.Context, due []partition.Bounds) (done int, err error) {
+func (w *worker) round(ctx context.Context, due []stretch) (done int, err error) {
 	w.began, w.read = time.Now(), 0
 	left, bytes := w.limits.Memory, int64(0)
 	plans, cleanings := map[format.PartitionRef]*plan{}, map[format.PartitionRef]*tiering.Cleaning{}
@@ -126,14 +132,18 @@ func (w *worker) round(ctx context.Context, due []partition.Bounds) (done int, e
 		}
 		if p != nil {
 			left, bytes = left-p.newest.Bytes(), bytes+due[i].ColdBytes
-			plans[p.view.Ref], cleanings[p.view.Ref] = p, &tiering.Cleaning{UpTo: p.newest.End(), Filter: p.batch}
+			plans[due[i].Ref] = p
 		}
 	}
-	if len(plans) == 0 {
-		return 0, nil
-	}
-	if err := w.announce(ctx, plans); err != nil {
+	if err := w.announce(ctx, plans); err != nil || len(plans) == 0 {
 		return 0, err
+	}
+	shared := false
+	for ref, p := range plans {
+		cleanings[ref], shared = &tiering.Cleaning{UpTo: p.newest.End(), Filter: p.batch}, shared || len(p.view.Loans) > 0
+	}
+	if shared {
+		defer w.o.Others.Publish()
 	}
 	if err := w.o.Shard.Clean(ctx, cleanings); err != nil {
 		w.o.Stats.Failures.Add(int64(len(plans)))
@@ -145,7 +155,7 @@ func (w *worker) round(ctx context.Context, due []partition.Bounds) (done int, e
 	var cleaned []partition.Cleaned
 	for ref, p := range plans {
 		s := p.filter.Stats()
-		cleaned = append(cleaned, partition.Cleaned{Ref: ref, UpTo: p.newest.End(), Bytes: s.BytesKept, Freed: cleanings[ref].Freed})
+		cleaned = append(cleaned, partition.Cleaned{Ref: ref, UpTo: p.newest.End(), Bytes: s.BytesKept, Freed: cleanings[ref].Freed + p.freedElsewhere})
 		w.o.Stats.Rounds.Add(1)
 		w.o.Stats.Records.Add(s.Records)
 		w.o.Stats.RecordsDropped.Add(s.Records - s.RecordsKept)
@@ -162,7 +172,7 @@ func (w *worker) round(ctx context.Context, due []partition.Bounds) (done int, e
 func (w *worker) announce(ctx context.Context, plans map[format.PartitionRef]*plan) error {
 	var first []partition.Cleaned
 	for ref, p := range plans {
-		if p.newest.From() <= p.view.LogStart {
+		if !p.lent && p.newest.From() <= p.view.LogStart {
 			first = append(first, partition.Cleaned{Ref: ref, UpTo: p.view.LogStart + 1})
 		}
 	}
@@ -170,5 +180,11 @@ func (w *worker) announce(ctx context.Context, plans map[format.PartitionRef]*pl
 		return nil
 	}
 	slices.SortFunc(first, func(a, b partition.Cleaned) int { return cmp.Compare(a.Ref, b.Ref) })
-	return w.o.Shard.MarkCleaned(ctx, first)
+	err := w.o.Shard.MarkCleaned(ctx, first)
+	for _, c := range first {
+		if v, ok := w.o.Shard.View(plans[c.Ref].view.Key); !ok || v.Frozen || v.Ref != c.Ref {
+			delete(plans, c.Ref) // it may have moved without the mark
+		}
+	}
+	return err
 }

@@ -136,6 +136,8 @@ func (w *world) Partitions(after format.PartitionRef, limit int, dst []partition
 	return dst
 }
 
+func (w *world) Lent() []partition.Lent { return nil }
+
 func (w *world) View(k partition.Key) (partition.View, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -52,6 +52,6 @@
 //
 // The source goes on gathering, scrubbing and collecting what it lends as if it were its own. Others
 // find it by the manifest in its newest snapshot. Retention is the new shard's: the lender reads log
-// starts off that one's snapshots, and lets go of what lies below them. Compaction does not reach
-// into loans, so partitions of compacted topics do not move, nor do those of mirrors.
+// starts off that one's snapshots, and lets go of what lies below them. In the same way it follows
+// that one's compaction (package compaction). Partitions of mirrors do not move.
 package move

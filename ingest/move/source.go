@@ -66,12 +66,12 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 }
 
 // targets lists the shards in which partitions of this one are wanted, ascending. It cancels the
-// moves of a topic that has become a compacted one.
+// moves of a topic that has become a mirror.
 func (m *Mover) targets(ctx context.Context) ([]metadata.ShardID, error) {
 	found := map[metadata.ShardID]bool{}
 	for _, t := range m.View.Topics() {
 		if len(t.Wanted) > 0 && !m.Movable(t) {
-			m.Logger.Warn("partitions of a compacted topic do not move", "topic", t.Name)
+			m.Logger.Warn("partitions of a mirror do not move", "topic", t.Name)
 			if _, err := metadata.UpdateTopic(ctx, m.Store, t.Name, func(now *metadata.Topic) error { now.Wanted = nil; return nil }); err != nil {
 				return nil, err
 			}

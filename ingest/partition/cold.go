@@ -67,10 +67,15 @@ func (s *stateMachine) applyLogStarts(c *MoveLogStarts) (moved int) {
 	return moved
 }
 
+// mayBeCleanTo: what is lent is compacted by what its borrower has written since, too.
+func (st *state) mayBeCleanTo(offset int64) bool {
+	return offset <= st.tieredEnd || st.standing == departed
+}
+
 func (t *table) applyCleaned(c *MarkCleaned) (marked int) {
 	for i := range c.Partitions {
 		m := &c.Partitions[i]
-		if p := t.byRef[m.Ref]; p != nil && m.UpTo > p.state.cold.cleanedTo && m.UpTo <= p.state.tieredEnd {
+		if p := t.byRef[m.Ref]; p != nil && m.UpTo > p.state.cold.cleanedTo && p.state.mayBeCleanTo(m.UpTo) {
 			p.own(t.gen).cold.clean(m)
 			marked++
 		}
@@ -157,7 +162,7 @@ func (t *table) decodeCold(d *decoder) {
 		}
 		c := &p.state.cold
 		c.from, c.cleanedTo, c.cleanBytes = d.varint(), d.varint(), d.varint()
-		if !c.trimmed() || c.from < 0 || c.from > p.state.logStart || c.cleanedTo < 0 || c.cleanedTo > p.state.tieredEnd || c.cleanBytes < 0 || c.cleanBytes > c.bytes {
+		if !c.trimmed() || c.from < 0 || c.from > p.state.logStart || c.cleanedTo < 0 || !p.state.mayBeCleanTo(c.cleanedTo) || c.cleanBytes < 0 || c.cleanBytes > c.bytes {
 			d.fail("partition %d: cold from %d, clean to %d, %d bytes", last, c.from, c.cleanedTo, c.cleanBytes)
 		}
 	}

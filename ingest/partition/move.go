@@ -407,6 +407,8 @@ type Lent struct {
 	Ref   format.PartitionRef
 	// The offsets [LogStart, End) are kept for it.
 	LogStart, End int64
+	// CleanedTo is how far compaction has come for them: it may be beyond End. They have Bytes at most.
+	CleanedTo, Bytes int64
 	// Heir is the shard that it went to, with EpochBase: this one, if it is back. It is 0 for
 	// all but its last stay, and while it is arriving or given again.
 	Heir      uint32
@@ -420,7 +422,7 @@ func (m Moves) Lent() (list []Lent) {
 	for k, stays := range t.lent {
 		for i, p := range stays {
 			st := p.state
-			l := Lent{Key: k, Topic: p.topic.cur.name, Ref: st.ref, LogStart: st.logStart, End: st.logEnd}
+			l := Lent{Key: k, Topic: p.topic.cur.name, Ref: st.ref, LogStart: st.logStart, End: st.logEnd, CleanedTo: st.cold.cleanedTo, Bytes: st.cold.bytes}
 			switch back := t.byKey[k]; {
 			case i < len(stays)-1:
 			case back == nil:

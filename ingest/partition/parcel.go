@@ -55,9 +55,6 @@ func lentTo(loans []format.Loan) int64 {
 	return loans[len(loans)-1].End
 }
 
-// OwnFrom is the first offset from the log start on that is not in a former shard's objects.
-func (v *View) OwnFrom() int64 { return max(v.LogStart, lentTo(v.Loans)) }
-
 // ReadManifest reads a shard's manifest off the beginning of its image, and no more. The caller
 // answers for the bytes: the image's checksum is at its end.
 func ReadManifest(shard uint32, image io.Reader) (*format.Manifest, error) {

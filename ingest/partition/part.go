@@ -47,7 +47,7 @@ type part struct {
 // Invariants, whenever the Set's lock is free: logStart <= tieredEnd <= logEnd,
 // logStart <= part.hw <= logEnd, the tail's rows are contiguous and end at logEnd,
 // the first of them begins at or before tieredEnd. coldFrom <= logStart,
-// cleanedTo <= tieredEnd, cleanBytes <= coldBytes.
+// cleanedTo <= tieredEnd unless it has departed, cleanBytes <= coldBytes.
 type state struct {
 	gen       uint64
 	key       Key

@@ -20,7 +20,7 @@ func (u *Upkeep) Compact(ctx context.Context, r *replica.Replica, _ uint64) {
 	}
 	compaction.Run(ctx, compaction.Options{
 		Shard: compacted{r.State(), r, u.o.Sealer}, Store: u.o.Reader, Turn: u.round, Stats: &u.Stats.Compaction, Logger: r.Log, Now: u.calendar.now,
-		Topic: u.topic,
+		ID: r.ID, Others: others{&u.o, r}, Topic: u.topic,
 		Limits: func() compaction.Limits {
 			v := u.o.Settings.Values()
 			return compaction.Limits{Every: v.Millis("log.cleaner.backoff.ms"), Memory: v.Int("log.cleaner.dedupe.buffer.size"),
@@ -36,6 +36,9 @@ type compacted struct {
 	sealer func(metadata.ShardID) (*tiering.Sealer, bool)
 }
 
+// Lent implements compaction.Shard.
+func (c compacted) Lent() []partition.Lent { return partition.MovesOf(c.r.State()).Lent() }
+
 // MarkCleaned implements compaction.Shard.
 func (c compacted) MarkCleaned(ctx context.Context, cleaned []partition.Cleaned) error {
 	_, err := c.r.Do(ctx, shard.ClassSystem, &partition.MarkCleaned{Partitions: cleaned})
@@ -50,3 +53,27 @@ func (c compacted) Clean(ctx context.Context, partitions map[format.PartitionRef
 	}
 	return s.Clean(ctx, partitions)
 }
+
+// others are the other shards as the compaction of one sees them (compaction.Others).
+type others struct {
+	o *Options
+	r *replica.Replica
+}
+
+func (s others) Owner(k partition.Key) metadata.ShardID {
+	if t := s.o.View.TopicByID(k.Topic); t != nil {
+		return t.Stored().ShardOf(k.Partition)
+	}
+	return 0
+}
+
+func (s others) Newest(id metadata.ShardID) uint64 {
+	p, _ := s.o.View.SnapshotPointer(id)
+	return p.Index
+}
+
+func (s others) State(ctx context.Context, id metadata.ShardID) (*partition.Set, error) {
+	return s.o.Snapshot(ctx, id)
+}
+
+func (s others) Publish() { s.o.AskSnapshot(s.r.ID, s.r.State().Status().Index) }

@@ -16,6 +16,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/compaction"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/replica"
 	"thermocline/ingest/retention"
 	"thermocline/metadata"
@@ -39,6 +40,8 @@ type Options struct {
 	// AskSnapshot has a shard's snapshot at or above an index brought into the store soon,
 	// unless one is there.
 	AskSnapshot func(id metadata.ShardID, index uint64)
+	// Snapshot reads a shard's newest one in the store.
+	Snapshot func(context.Context, metadata.ShardID) (*partition.Set, error)
 	// DeleteDelay is how long what nothing refers to is kept all the same.
 	DeleteDelay time.Duration
 	// Window is how far back a restore may go (restore.window.ms).

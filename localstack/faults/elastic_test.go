@@ -156,7 +156,7 @@ func startBusy(t *testing.T, ctx context.Context, c *processes.Cluster) *busy {
 // produce writes to each partition ten times a second, with the client's default settings. Its
 // records come evenly, so that no short freeze falls between them.
 func (b *busy) produce(ctx context.Context) {
-	tick := time.NewTicker(100 * time.Millisecond / partitions)
+	tick := time.NewTicker(100 * time.Millisecond / time.Duration(partitions))
 	defer tick.Stop()
 	for seq := int32(0); ctx.Err() == nil; seq++ {
 		id, p := history.ID{Seq: seq}, seq%partitions

@@ -202,7 +202,7 @@ func unassignable(c *metadata.Cluster, topic *metadata.Topic, brokers []metadata
 	case w.Movable == nil:
 		return "partitions move through the object store, and these brokers do not share one"
 	case !w.Movable(topic):
-		return "partitions of a mirrored or compacted topic stay in their shard; `thermocline broker drain` moves whole shards"
+		return "partitions of a mirror stay in their shard until its cut-over; `thermocline broker drain` moves whole shards"
 	}
 	return ""
 }

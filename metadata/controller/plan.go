@@ -30,9 +30,8 @@ type Wishes struct {
 func WishesOf(v *settings.Values) Wishes {
 	w := Wishes{
 		ReplaceAfter: v.Millis(settings.ReplaceAfter), Automatic: v.Bool(settings.BalanceEnable), Request: v.String(settings.BalanceRequest),
-		// What a partition leaves in its former shard is out of compaction's reach, and a
-		// mirror may be compacted after its cut-over.
-		Movable: func(t *metadata.Topic) bool { return t.HasSlots() || !v.Topic(t.Config).Compacted && !t.Mirrored() },
+		// A mirror's batches bring their epochs along, and its cut-over sets the bases.
+		Movable: func(t *metadata.Topic) bool { return !t.Mirrored() },
 	}
 	for _, member := range v.List(settings.Drained) {
 		if id, err := strconv.ParseInt(member, 10, 32); err == nil {

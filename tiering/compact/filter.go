@@ -24,9 +24,12 @@ type Round struct {
 	// if need be empty, since it has the producer's last sequence number. nil: nobody
 	// learns of producers from the log.
 	LastOf func(producer int64) (offset int64, ok bool)
-	// Partial: the log has older records that do not come through the filter. Tombstones and
-	// markers stay, since they may speak of those.
-	Partial bool
+	// Older: the log has older records that do not come through the filter. None of them is
+	// superseded by a record below OlderCleanTo.
+	Older        bool
+	OlderCleanTo int64
+	// End, unless 0, is where what comes through the filter ends, while the log goes on elsewhere.
+	End int64
 	// Bugs are for tests.
 	Bugs Bugs
 }
@@ -52,8 +55,8 @@ type Bugs struct {
 type Filter struct {
 	r       Round
 	aborted aborted
-	// open are the producers with a batch of a transaction since their last marker.
-	open map[int64]struct{}
+	// open tells of each producer of transactions whether it has had a batch since its last marker.
+	open map[int64]bool
 	keep []bool // of the batch at hand, by record
 	s    Stats
 }
@@ -66,7 +69,7 @@ type Stats struct {
 
 // NewFilter begins a round.
 func NewFilter(r Round) *Filter {
-	return &Filter{r: r, aborted: byProducer(r.Aborted), open: map[int64]struct{}{}}
+	return &Filter{r: r, aborted: byProducer(r.Aborted), open: map[int64]bool{}}
 }
 
 // Stats returns what went through so far.
@@ -97,15 +100,17 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 		return nil, err
 	}
 	horizon, waits := b.DeleteHorizon()
+	// All that it deletes has gone, or goes in this round.
+	spent := b.LastOffset() < f.r.Newest.End() && (!f.r.Older || b.LastOffset() < f.r.OlderCleanTo)
 	// A mirrored batch brings its horizon along, before what it deletes is gone here.
-	due := waits && !f.r.Partial && b.LastOffset() < f.r.Newest.End() && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
+	due := waits && spent && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
 	v, err := f.judge(b, due)
 	switch {
 	case err != nil:
 		return nil, err
 	case v.kept == 0 && !f.staysEmpty(b):
 		return nil, nil
-	case v.deletes && !waits && (b.LastOffset() < f.r.Newest.End() || f.r.Bugs.EarlyHorizon): // all that it deletes goes in this round
+	case v.deletes && !waits && (spent || f.r.Bugs.EarlyHorizon):
 		return f.retain(b, f.r.Now()+f.r.DeleteRetention)
 	case v.kept == b.Count():
 		return b, nil
@@ -123,12 +128,9 @@ type verdict struct {
 // judge fills f.keep. due says that the batch's delete horizon has passed.
 func (f *Filter) judge(b batch.Batch, due bool) (verdict, error) {
 	var v verdict
-	_, lives := f.open[b.ProducerID()]
-	switch {
-	case b.IsControl():
-		delete(f.open, b.ProducerID())
-	case b.IsTransactional():
-		f.open[b.ProducerID()] = struct{}{}
+	lives, seen := f.open[b.ProducerID()]
+	if lives = lives || f.r.Older && !seen; b.IsTransactional() || b.IsControl() {
+		f.open[b.ProducerID()] = !b.IsControl()
 	}
 	gone := f.aborted.has(b)
 	f.keep = f.keep[:0]
@@ -160,7 +162,7 @@ func (f *Filter) newest(offset int64, key []byte) bool {
 
 // staysEmpty tells whether a batch stays although it has lost all its records.
 func (f *Filter) staysEmpty(b batch.Batch) bool {
-	if b.LastOffset() >= f.r.Newest.End()-1 && !f.r.Bugs.DropEmptyEnd {
+	if (b.LastOffset() >= f.r.Newest.End()-1 || b.LastOffset() == f.r.End-1) && !f.r.Bugs.DropEmptyEnd {
 		return true
 	}
 	if f.r.LastOf == nil || b.ProducerID() == batch.NoProducer {
