@@ -195,6 +195,18 @@ func TestBouncedBatchIsToldTheNextLeader(t *testing.T) {
 	}
 }
 
+func TestBatchWaitsForAHandOver(t *testing.T) {
+	s, row, _ := twoShards(t, nil)
+	elected := s.cluster.replicas[1]
+	elected.change(func() { elected.lead.Ready = false })
+	// The second partition is looked at after the first was found without a leader.
+	s.cluster.replicas[2].looked = func() { elected.change(func() { elected.lead.Ready = true }) }
+	req := with(produceRequest(10, row, 0, -1, testBatch(batch.None, "v")), produceRequest(10, row, 1, -1, testBatch(batch.None, "v")))
+	if req.TimeoutMillis = 60_000; produced(dial(t, s.addr), req).ErrorCode != 0 {
+		t.Error("the batch is refused by a leader that was about to be ready")
+	}
+}
+
 // sequenceRequest writes one batch of an idempotent producer.
 func sequenceRequest(row *metadata.Topic, epoch int16, sequence, timeout int32) *kmsg.ProduceRequest {
 	p := &batch.Producer{ID: 5001, Epoch: epoch, Sequence: sequence}

@@ -61,6 +61,9 @@ func TestMoveIsServedWithoutMetadata(t *testing.T) {
 	if row := w.view.Topic("t"); row.Shards[0] != 2 || row.Stored().Shards[0] != 1 || !w.logs[0].produce(target.m, 0, 0) {
 		t.Errorf("the target does not serve, or nobody knows: %+v", row)
 	}
+	if w.want("t", 1, 3); w.view.Topic("t").Shards[0] != 2 {
+		t.Error("another change of the row has made the view forget")
+	}
 	w.away = false
 	w.settle()
 }

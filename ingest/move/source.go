@@ -22,6 +22,9 @@ const (
 	// most: what comes in meanwhile is sealed while writers wait.
 	sealQuick = 200 * time.Millisecond
 	sealsMax  = 8
+	// sealFrozen is how long writers wait for a store that has just gone; longer after each failure,
+	// in case that it is merely slow.
+	sealFrozen = 2 * time.Second
 )
 
 // Look compares the shard with the topics' rows: it mends those that name it for partitions that
@@ -150,6 +153,8 @@ func (m *Mover) handOver(ctx context.Context, freeze *partition.Freeze) error {
 		return v.HotBytes > 0
 	}
 	if slices.ContainsFunc(freeze.Keys, unsealed) {
+		ctx, cancel := context.WithTimeout(ctx, sealFrozen+m.rest)
+		defer cancel()
 		if err := m.Shard.Seal(ctx); err != nil {
 			return err
 		}
