@@ -321,6 +321,9 @@ func (v *View) publishCluster() {
 	c.Departed, c.Balancing = v.rows.departed, v.rows.balancing
 	c.hints = maps.Clone(v.rows.hints)
 	c.Revision, c.Restores, c.Coordinators = v.revision, v.restores, v.rows.coordinators
+	if t := v.topics.byID[offsetsTopicID]; t != nil && t.ahead != nil {
+		c.Coordinators = t.Shards
+	}
 	c.Controller, c.Fence.Revision, c.Office = v.rows.controller, v.rows.fence, v.rows.office
 	v.cluster.Store(c)
 }

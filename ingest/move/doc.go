@@ -13,7 +13,7 @@
 //	         tells the decision:      the target commits partition.Conclude, and serves
 //	         sends all brokers a Notice, by which they send clients there
 //	after    stores a snapshot; "given": the target stores a snapshot; "stored"
-//	         has the topics' rows name the target; partition.Depart; "done"
+//	         has the topics' rows name the target; partition.Depart; stores a snapshot; "done"
 //	         removes the row once a cut has all of this
 //
 // Writers wait for five commits and one upload, whatever the size of the shards' states, and for a

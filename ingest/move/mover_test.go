@@ -90,6 +90,35 @@ func TestTargetsSnapshotAheadOfTheSources(t *testing.T) {
 	}
 }
 
+// The newest cut is from before a partition came back, its segments from after.
+func TestRestoreAfterAReturn(t *testing.T) {
+	w, source, target := wanted(t)
+	for range 4 {
+		source.work()
+		target.work()
+	}
+	w.makeCut()
+	source.work()
+	w.want("t", 0, 1)
+	if target.work(); !w.logs[0].produce(source.m, 0, 0) {
+		t.Fatal("the partition is not back")
+	}
+	w.seal(source.m)
+	w.checkRestore()
+}
+
+// A cut has a slot as settled in both shards: it stays with its partition.
+func TestRestoreOfASlotInTwoShards(t *testing.T) {
+	w, source, target := wanted(t)
+	w.want(metadata.OffsetsTopic, 0, 2)
+	if source.work(); !w.commitOffset(target.m, 0) {
+		t.Fatal("the slot has not moved")
+	}
+	target.m.stored = imageOf(target.set)
+	w.makeCut()
+	w.checkRestore()
+}
+
 func TestParcelOfManyPieces(t *testing.T) {
 	w, source, target := wanted(t)
 	_, err := source.m.apply(&partition.CoordinatorWrite{Records: []partition.CoordinatorRecord{{Key: "k", Value: make([]byte, 3<<20)}}})

@@ -63,6 +63,14 @@ func (m *Mover) settle(ctx context.Context, out partition.Transfer) error {
 	if _, err := m.Shard.Commit(ctx, &partition.Depart{Transfer: out}); err != nil {
 		return err
 	}
+	return m.done(ctx, row)
+}
+
+// done ends a move whose partitions have departed. The bucket must know that before they can come back.
+func (m *Mover) done(ctx context.Context, row metadata.Move) error {
+	if err := m.Shard.Archive(ctx); err != nil {
+		return err
+	}
 	return m.tell(ctx, row, metadata.MoveDone)
 }
 
@@ -83,7 +91,7 @@ func (m *Mover) finish(ctx context.Context, out partition.Transfer) (errs error)
 		if row.Phase == metadata.MoveAsked || row.Phase == metadata.MoveDone {
 			errs = errors.Join(errs, metadata.DeleteMove(ctx, m.Store, row))
 		} else {
-			errs = errors.Join(errs, m.tell(ctx, row, metadata.MoveDone))
+			errs = errors.Join(errs, m.done(ctx, row))
 		}
 	}
 	if idle {

@@ -39,29 +39,18 @@ func Reunite(sets []*Set) {
 			copies[p.state.key] = append(copies[p.state.key], copyOf{p, a})
 		}
 	}
-	// Lower is better. Of two that were adopted, one may have been kept by its source.
-	claim := func(a *applied, is standing) int {
-		if source := shards[a.moves.in.Shard]; is == arriving && (source == nil || source.moves.gave[a.ids.shard] != a.moves.in.Number) {
-			return int(departed)
-		}
-		return int(is)
-	}
 	for _, all := range copies {
 		living := slices.DeleteFunc(slices.Clone(all), func(c copyOf) bool { return c.state.standing == departed })
 		if len(living) > 0 {
 			slices.MinFunc(living, func(x, y copyOf) int {
-				return cmp.Or(cmp.Compare(x.hole(shards), y.hole(shards)), cmp.Compare(y.state.logEnd, x.state.logEnd), claim(x.in, x.state.standing)-claim(y.in, y.state.standing))
+				return cmp.Or(cmp.Compare(x.hole(shards), y.hole(shards)), cmp.Compare(y.state.logEnd, x.state.logEnd), claim{x.in, x.state.standing}.compare(claim{y.in, y.state.standing}, shards))
 			}).prevail(all)
 		}
 	}
 	owners := map[uint32]*applied{}
 	for _, s := range sets {
 		for slot, st := range s.applied.slots.byNumber {
-			better := func(o *applied) bool {
-				theirs := o.slots.byNumber[slot]
-				return cmp.Or(cmp.Compare(theirs.number, st.number), claim(&s.applied, st.standing)-claim(o, theirs.standing)) < 0
-			}
-			if o := owners[slot]; st.standing != departed && (o == nil || better(o)) {
+			if o := owners[slot]; st.standing != departed && (o == nil || claim{&s.applied, st.standing}.compare(claim{o, o.slots.byNumber[slot].standing}, shards) < 0) {
 				owners[slot] = &s.applied
 			}
 		}
@@ -77,6 +66,38 @@ func Reunite(sets []*Set) {
 		}
 		a.moves = moves{used: a.moves.used}
 	}
+}
+
+// claim is that of a shard to a partition or a slot. Both are judged alike, and so stay together.
+type claim struct {
+	of *applied
+	is standing
+}
+
+// compare is negative if c is the better one.
+func (c claim) compare(other claim, shards map[uint32]*applied) int {
+	switch {
+	case c.supersedes(other):
+		return -1
+	case other.supersedes(c):
+		return 1
+	}
+	return cmp.Compare(c.rank(shards), other.rank(shards))
+}
+
+// supersedes tells that c comes of a freeze that the other's state is too old to know of.
+func (c claim) supersedes(other claim) bool {
+	source, m := other.of.ids.shard, &c.of.moves
+	return m.took[source] > other.of.moves.last && (c.is == settled || c.is == arriving && m.in.Shard == source)
+}
+
+// rank is lower for the better claim. Of two that were adopted, one may have been kept by its source.
+func (c claim) rank(shards map[uint32]*applied) standing {
+	in := c.of.moves.in
+	if source := shards[in.Shard]; c.is == arriving && (source == nil || source.moves.gave[c.of.ids.shard] != in.Number) {
+		return departed
+	}
+	return c.is
 }
 
 // hole counts the offsets that c borrows and its lenders lack: a restore to a point in time may
