@@ -197,11 +197,13 @@ func (f *fetched) abort() {
 	f.aborted = slices.DeleteFunc(slices.Clone(f.aborted), func(a format.AbortedTransaction) bool { return a.FirstOffset > last })
 }
 
-// refuseZstd refuses zstd to clients that do not know it.
+// refuseZstd refuses zstd to clients that do not know it, once they have what precedes it.
 func refuseZstd(f *fetched) {
 	eachBatch(f.pieces, func(b batchHead) bool {
 		if b.codec == batch.Zstd {
-			f.err, f.pieces, f.bytes = kerr.UnsupportedCompressionType.Code, nil, 0
+			if f.pieces, f.bytes = cutBatches(f.pieces, b.at, false); b.at == 0 {
+				f.err = kerr.UnsupportedCompressionType.Code
+			}
 			return false
 		}
 		return true

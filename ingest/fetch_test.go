@@ -427,14 +427,19 @@ func TestFetchZstdForOldClients(t *testing.T) {
 	create(t, s, "zstd", 1, nil)
 	row := topicOf(t, s, "zstd")
 	w := dial(t, s.addr)
+	plain := testBatch(batch.None, "before")
+	produced(w, produceRequest(6, row, 0, -1, plain))
 	if c := firstError(ask[kmsg.Response](w, produceRequest(6, row, 0, -1, testBatch(batch.Zstd, "z")))); c != kerr.UnsupportedCompressionType.Code {
 		t.Errorf("produce v6: error %d", c)
 	}
 	if c := firstError(ask[kmsg.Response](w, produceRequest(7, row, 0, -1, testBatch(batch.Zstd, "z")))); c != 0 {
 		t.Errorf("produce v7: error %d", c)
 	}
+	if p := ask[*kmsg.FetchResponse](w, fetchRequest(9, row, 0)).Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.RecordBatches) != len(plain) {
+		t.Errorf("what precedes zstd: error %d, %d bytes", p.ErrorCode, len(p.RecordBatches))
+	}
 	for _, version := range []int16{9, 10} {
-		p := ask[*kmsg.FetchResponse](w, fetchRequest(version, row, 0)).Topics[0].Partitions[0]
+		p := ask[*kmsg.FetchResponse](w, fetchRequest(version, row, 1)).Topics[0].Partitions[0]
 		if refused := p.ErrorCode == kerr.UnsupportedCompressionType.Code; refused != (version < 10) {
 			t.Errorf("fetch v%d: error %d", version, p.ErrorCode)
 		}

@@ -76,7 +76,7 @@ var rules = []Rule{
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{65}, Kafka: whole("14|15|16"), Thermocline: whole("105"), Why: "Kafka's coordinator is elsewhere, or is being made"},
 	{Path: whole(`Topics\[.*\]`), Keys: []int16{3}, Kafka: whole(regexp.QuoteMeta(absent)), Thermocline: whole("is there"), Why: "Kafka answers for ids only when names stand beside them"},
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{1}, Kafka: whole("0"), Thermocline: whole("76"), Why: "zstd is refused to clients that do not know it; Kafka 4 sends it all the same"},
-	{Path: whole(`.*\.RecordBatches`), Keys: []int16{1}, Kafka: whole(".*codec 4.*"), Thermocline: whole(""), Why: "zstd is refused to clients that do not know it; Kafka 4 sends it all the same"},
+	{Path: whole(`.*\.RecordBatches`), Keys: []int16{1}, Kafka: whole("[^,]*codec 4.*"), Thermocline: whole(""), Why: "zstd is refused to clients that do not know it; Kafka 4 sends it all the same"},
 	{Path: whole(`.*\.RecordBatches`), Keys: []int16{1}, Both: oneBeginsTheOther, Why: "an answer may end where a segment does, or what is in the object store: the client asks for the rest"},
 	{Path: whole(`TransactionStates\[.*\]\.Topics\[__.*\].*`), Keys: []int16{65}, Why: "Kafka's internal topics: what they hold lives in shard state"},
 	{Path: whole(`Topics\[__.*\]`), Thermocline: whole(regexp.QuoteMeta(absent)), Why: "Kafka's internal topics: what they hold lives in shard state"},
