@@ -3,6 +3,7 @@ package differential
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -49,6 +50,8 @@ const sharedGroup = "shared"
 // groupNames tell which kind of member a group mostly has.
 var groupNames = []string{"classic-1", "classic-2", "static", "consumer-1", "consumer-2", sharedGroup, "simple"}
 
+var consumerGroups = []string{"consumer-1", "consumer-2", sharedGroup}
+
 // topicsFor are topics that a member may subscribe to, by its id and instance.
 func (g *generator) topicsFor(group, id string, instance *string) []string {
 	name := g.side.called(id)
@@ -77,6 +80,12 @@ func (w *World) taken(group, name, topic string) bool {
 		}
 	}
 	return false
+}
+
+// emptyConsumerGroup tells whether a group that mostly has members of the new protocol has none.
+func (w *World) emptyConsumerGroup(group string) bool {
+	return slices.Contains(consumerGroups, strings.TrimPrefix(group, w.Prefix)) &&
+		!slices.ContainsFunc(w.Members, func(m GroupMember) bool { return m.Group == group })
 }
 
 func (g *generator) group() string {
@@ -184,6 +193,11 @@ func (g *generator) joinGroup() kmsg.Request {
 	case 5:
 		req.MemberID, req.InstanceID = "nobody", g.instance(req.Group, 5)
 	}
+	// Kafka drops an empty consumer group for a join that it then refuses, and keeps the offsets
+	// of a group that it calls dead. Here a group with offsets is there.
+	if req.MemberID == "nobody" && g.world.emptyConsumerGroup(req.Group) {
+		req.Group = g.world.Prefix + "classic-1"
+	}
 	subscribes := subscription(g.joins(req)...)
 	for _, name := range protocols {
 		req.Protocols = append(req.Protocols, kmsg.JoinGroupRequestProtocol{Name: name, Metadata: subscribes})
@@ -272,7 +286,7 @@ func (g *generator) consumerMember(group string) (string, seat) {
 
 func (g *generator) consumerHeartbeat() kmsg.Request {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
-	req.Group = g.world.Prefix + pick(g, "consumer-1", "consumer-2", sharedGroup)
+	req.Group = g.world.Prefix + pick(g, consumerGroups...)
 	if g.one(20) {
 		req.Group = g.group()
 	}
