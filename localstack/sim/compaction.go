@@ -12,7 +12,7 @@ import (
 )
 
 // tables are the compacted partitions of runs with a life, one per shard. Leaders
-// compact them with the real compact.Map and compact.Filter, run by run, and may lose
+// compact them with the real compact.Map and compact.Planted, run by run, and may lose
 // their office, or a commit, after each. Whoever reads one, through any replica, must find
 // the newest value of each key, and nothing of a deleted one but its tombstone.
 type tables struct {
@@ -67,7 +67,7 @@ type round struct {
 	term   uint64
 	ref    format.PartitionRef
 	newest *compact.Map
-	filter *compact.Filter
+	filter *compact.Planted
 	done   format.SegmentID // up to here
 	busy   bool             // a commit is under way
 }
@@ -124,9 +124,9 @@ func (l *life) beginRound(r *replica, term uint64) *round {
 	if newest.End() == b.CleanedTo {
 		return nil
 	}
-	return &round{term: term, ref: v.Ref, newest: newest, filter: compact.NewFilter(compact.Round{
-		Newest: newest, DeleteRetention: tombstonesStay, Now: func() int64 { return epochMilli + l.w.now }, Bugs: l.w.o.Compact,
-	})}
+	return &round{term: term, ref: v.Ref, newest: newest, filter: compact.Plant(compact.Round{
+		Newest: newest, DeleteRetention: tombstonesStay, Now: func() int64 { return epochMilli + l.w.now },
+	}, l.w.o.Compact)}
 }
 
 // rowsOf returns the batches that a run has of the table.

@@ -30,24 +30,6 @@ type Round struct {
 	OlderCleanTo int64
 	// End, unless 0, is where what comes through the filter ends, while the log goes on elsewhere.
 	End int64
-	// Bugs are for tests.
-	Bugs Bugs
-}
-
-// Bugs are switches that open one rule each, for tests and the simulator.
-type Bugs struct {
-	// DropNewest: a record goes when its key is known, newer or not.
-	DropNewest bool
-	// EarlyHorizon: a tombstone's time begins before what it deletes is gone.
-	EarlyHorizon bool
-	// DropTombstones: a record without value goes at once.
-	DropTombstones bool
-	// DropEmptyEnd: the last batch of a round goes like any other.
-	DropEmptyEnd bool
-	// DropMarkers: a transaction's marker does not wait for its records.
-	DropMarkers bool
-	// MoveOffsets: what stays of a batch moves up to its end.
-	MoveOffsets bool
 }
 
 // Filter is one round's way through a partition's log, from its start. It belongs to
@@ -79,7 +61,7 @@ func (f *Filter) Stats() Stats { return f.s }
 // that covers the same offsets, or nil. An error says that b is damaged, or that what
 // is left of it is larger than a batch may be.
 func (f *Filter) Batch(b batch.Batch) (batch.Batch, error) {
-	if b.BaseOffset() >= f.r.Newest.End() && !f.r.Bugs.EarlyHorizon {
+	if b.BaseOffset() >= f.r.Newest.End() {
 		return b, nil
 	}
 	out, err := f.batch(b)
@@ -103,14 +85,14 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 	// All that it deletes has gone, or goes in this round.
 	spent := b.LastOffset() < f.r.Newest.End() && (!f.r.Older || b.LastOffset() < f.r.OlderCleanTo)
 	// A mirrored batch brings its horizon along, before what it deletes is gone here.
-	due := waits && spent && horizon <= f.r.Now() || f.r.Bugs.DropTombstones
+	due := waits && spent && horizon <= f.r.Now()
 	v, err := f.judge(b, due)
 	switch {
 	case err != nil:
 		return nil, err
 	case v.kept == 0 && !f.staysEmpty(b):
 		return nil, nil
-	case v.deletes && !waits && (spent || f.r.Bugs.EarlyHorizon):
+	case v.deletes && !waits && spent:
 		return f.retain(b, f.r.Now()+f.r.DeleteRetention)
 	case v.kept == b.Count():
 		return b, nil
@@ -137,7 +119,7 @@ func (f *Filter) judge(b batch.Batch, due bool) (verdict, error) {
 	err := batch.Iterate(b, func(r batch.Record) bool {
 		keep, deletes := !gone, r.Value == nil
 		if b.IsControl() {
-			deletes = !lives || f.r.Bugs.DropMarkers
+			deletes = !lives
 		} else if keep {
 			keep = f.newest(b.BaseOffset()+int64(r.OffsetDelta), r.Key)
 		}
@@ -157,12 +139,12 @@ func (f *Filter) newest(offset int64, key []byte) bool {
 		return offset >= f.r.Newest.End()
 	}
 	newest, ok := f.r.Newest.Newest(key)
-	return !ok || offset >= newest && !f.r.Bugs.DropNewest
+	return !ok || offset >= newest
 }
 
 // staysEmpty tells whether a batch stays although it has lost all its records.
 func (f *Filter) staysEmpty(b batch.Batch) bool {
-	if (b.LastOffset() >= f.r.Newest.End()-1 || b.LastOffset() == f.r.End-1) && !f.r.Bugs.DropEmptyEnd {
+	if b.LastOffset() >= f.r.Newest.End()-1 || b.LastOffset() == f.r.End-1 {
 		return true
 	}
 	if f.r.LastOf == nil || b.ProducerID() == batch.NoProducer {
@@ -175,14 +157,10 @@ func (f *Filter) staysEmpty(b batch.Batch) bool {
 // retain makes b again with the records that judge has kept.
 func (f *Filter) retain(b batch.Batch, horizon int64) (batch.Batch, error) {
 	i := -1
-	out, err := batch.Retain(b, horizon, func(batch.Record) bool {
+	return batch.Retain(b, horizon, func(batch.Record) bool {
 		i++
 		return f.keep[i]
 	})
-	if err == nil && f.r.Bugs.MoveOffsets {
-		out.Stamp(b.BaseOffset()+int64(b.Count()-out.Count()), b.LeaderEpoch())
-	}
-	return out, err
 }
 
 // aborted are a partition's aborted transactions, of each producer by offset.

@@ -149,7 +149,7 @@ full:
 	if len(w.runs) > 0 && m.End() <= w.clean && w.clean < w.end {
 		return fmt.Errorf("a round from %d makes no progress", w.clean)
 	}
-	f := NewFilter(Round{Newest: m, DeleteRetention: retention, Now: func() int64 { return w.now }, Aborted: w.txns, Bugs: w.bugs})
+	f := Plant(Round{Newest: m, DeleteRetention: retention, Now: func() int64 { return w.now }, Aborted: w.txns}, w.bugs)
 	for i := range w.runs {
 		if w.rng.IntN(8) == 0 {
 			return nil
@@ -177,7 +177,7 @@ full:
 }
 
 // filter rewrites a run. What has not changed must be the same bytes.
-func filter(f *Filter, run []batch.Batch) ([]batch.Batch, error) {
+func filter(f *Planted, run []batch.Batch) ([]batch.Batch, error) {
 	var out []batch.Batch
 	for _, b := range run {
 		before := bytes.Clone(b)
