@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/wal/shard"
 )
 
 // ListOffsets v1-11.
@@ -134,14 +135,7 @@ func (s *logHandler) confirmAll(ctx context.Context, r *wire.Request, req *kmsg.
 func confirm(ctx context.Context, r Replica) error {
 	ctx, cancel := context.WithTimeout(ctx, readIndexWait)
 	defer cancel()
-	done := make(chan error, 1)
-	r.ReadIndex(func(err error) { done <- err })
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return shard.Confirm(ctx, r.ReadIndex)
 }
 
 // list answers for one partition, now or in stored.

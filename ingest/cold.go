@@ -3,7 +3,6 @@ package ingest
 import (
 	"context"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 // indexPartition names the cold part of a partition as of one view.
 func indexPartition(v *partition.View) index.Partition {
 	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.CleanedTo, Loans: v.Loans}
-	if v.CleanedTo > 0 || strings.Contains(v.Config["cleanup.policy"], "compact") {
+	if v.MayHaveGaps() {
 		// A round may be under way, or have been cut off, and the log start have passed
 		// what was clean before it.
 		p.Cleaned = v.TieredEnd

@@ -80,14 +80,7 @@ func (m moving) Commit(ctx context.Context, command any) (any, error) {
 }
 
 func (m moving) Confirm(ctx context.Context) error {
-	done := make(chan error, 1)
-	m.ReadIndex(func(err error) { done <- err })
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return shard.Confirm(ctx, m.ReadIndex)
 }
 
 func (m moving) Seal(ctx context.Context) error {

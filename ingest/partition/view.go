@@ -1,5 +1,7 @@
 package partition
 
+import "strings"
+
 // Tail appends to dst the rows of whole batches from the one that holds offset
 // on: none that begins at or after upTo, and no more than maxBytes, but for the
 // first if minOne. It appends nothing when offset is not in the tail.
@@ -73,4 +75,9 @@ func (v *View) EpochEnd(epoch int32) (found int32, end int64, ok bool) {
 		end = v.epochs[i].first
 	}
 	return -1, end, false
+}
+
+// MayHaveGaps tells whether compaction may have left offsets without records.
+func (v *View) MayHaveGaps() bool {
+	return v.CleanedTo > 0 || strings.Contains(v.Config["cleanup.policy"], "compact")
 }

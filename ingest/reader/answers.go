@@ -3,7 +3,6 @@ package reader
 import (
 	"crypto/sha256"
 	"encoding/binary"
-	"strings"
 	"sync"
 
 	"thermocline/ingest/partition"
@@ -84,7 +83,7 @@ func (a *Answers) shard(asked byte, q *shardQuestion) *shardAnswer {
 				break
 			}
 			answer.bounds[i] = bounds{
-				exists: true, gaps: v.CleanedTo > 0 || strings.Contains(v.Config["cleanup.policy"], "compact"),
+				exists: true, gaps: v.MayHaveGaps(),
 				ref: v.Ref, logStart: v.LogStart, tieredEnd: v.TieredEnd, hw: v.HW, lso: v.LSO, epoch: v.Epoch, loans: v.Loans,
 			}
 			if p.from >= 0 {

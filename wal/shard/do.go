@@ -32,3 +32,16 @@ func DoOne(ctx context.Context, to Proposer, class Class, bytes int, command any
 	}
 	return outcomes[0].Result, outcomes[0].Err
 }
+
+// Confirm calls readIndex (Runner.ReadIndex) and waits for its answer: nil once the replica is
+// known to have led after the call.
+func Confirm(ctx context.Context, readIndex func(done func(error))) error {
+	done := make(chan error, 1)
+	readIndex(func(err error) { done <- err })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
