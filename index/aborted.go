@@ -30,7 +30,7 @@ func (r *Reader) Aborted(ctx context.Context, p Partition, from, to int64) ([]fo
 // walk goes through one stretch of the partition.
 func (w *markers) walk(ctx context.Context, p *Partition) error {
 	w.p, w.last = p, piece{}
-	c, err := w.r.seek(ctx, p, w.from, noMinTime, 0)
+	c, err := w.r.catalog.seek(ctx, p, w.from, noMinTime, 0)
 	for more := true; more && err == nil; {
 		var x piece
 		if x, more, err = c.next(ctx); err != nil {
@@ -138,7 +138,7 @@ func (w *markers) enter(ctx context.Context, x piece) error {
 	if w.last = x; known {
 		return nil
 	}
-	all, err := w.r.transactions(ctx, x.seg)
+	all, err := w.r.catalog.transactions(ctx, x.seg)
 	if err != nil {
 		return err
 	}

@@ -67,6 +67,9 @@ type ReadRequest struct {
 	// HideGaps leaves out batches that only cover offsets (batch.Gap), but for one that
 	// reaches UpTo: without that, a reader would never get there.
 	HideGaps bool
+	// Tentative: the answer may never reach a consumer, or only its beginning. Nothing counts
+	// as read before Data.Sent.
+	Tentative bool
 }
 
 // Data is an answer: verbatim batches, in pieces of cached blocks. Release it
@@ -80,14 +83,23 @@ type Data struct {
 	// Aborted are the aborted transactions that the batches may belong to, by marker:
 	// those whose markers are in the store. The tail's are the caller's to add: AddAborted.
 	Aborted []format.AbortedTransaction
-	release func()
+	taker   *taker
+}
+
+// Sent tells of a tentative answer that a consumer has got its first bytes, and goes on at
+// next: read-ahead follows, and what lies before is the first to leave the cache. Each
+// consumer's goroutine may call it, until Release.
+func (d *Data) Sent(bytes int, next int64) {
+	if d.taker != nil {
+		d.taker.sent(bytes, next)
+	}
 }
 
 // Release gives the cached blocks back. It may be called once.
 func (d *Data) Release() {
-	if d.release != nil {
-		d.release()
-		d.release = nil
+	if d.taker != nil {
+		d.taker.release()
+		d.taker = nil
 	}
 }
 
@@ -140,21 +152,19 @@ const (
 
 	// firstReadAhead is what the second sequential read asks for.
 	firstReadAhead = 512 << 10
-	// neighbourWait is how long the index may take to say what other partitions have next
-	// to what is fetched: mostly it is in memory.
-	neighbourWait = 10 * time.Millisecond
 	// aheadAnswers is how many answers like the last one a stream's read-ahead holds at least.
 	aheadAnswers = 4
-	// getMax is the largest GET: a connection then spends most of its time
-	// with data, and what it brings is not late for the reader.
-	getMax = 4 << 20
+	// getUsual is the size of a replay's GETs: a connection then spends most of its time
+	// with data, and what it brings is not late for the reader. One has up to getMax, so
+	// that no remainder is left for a small one.
+	getUsual = 4 << 20
+	getMax   = getUsual * 3 / 2
 	// chargeMin is the least that a span counts for, so that tiny ones are
 	// bounded in number as well.
 	chargeMin = 16 << 10
-	// aheadPieces bounds how many pieces a stream looks ahead.
+	// aheadPieces bounds how many pieces a stream looks ahead, listedMax all together.
 	aheadPieces = 512
-	// aheadShare of the data cache may hold what nobody has read yet.
-	aheadShareNum, aheadShareDen = 3, 4
+	listedMax   = 64 << 10
 	// aheadStale is when read-ahead that nobody came for may be dropped for other read-ahead.
 	aheadStale = 15 * time.Second
 	// streamsMax bounds the sequential readers that are recognised.
@@ -189,6 +199,9 @@ func (o *Options) withDefaults() Options {
 	return d
 }
 
+// aheadBytes of the data cache may hold what nobody has read yet.
+func (o *Options) aheadBytes() int64 { return o.DataBytes * 3 / 4 }
+
 func def[T int | int64 | time.Duration](v *T, value T) {
 	if *v == 0 {
 		*v = value
@@ -201,7 +214,7 @@ type Stats struct {
 	Gets, GetBytes, Failures int64
 	// Hedged GETs were late, and asked for once more.
 	Hedged int64
-	// Delivered is what Read has returned.
+	// Delivered is what has reached readers.
 	Reads, Delivered int64
 	// Hits found their data in the cache, Shared waited for another's GET,
 	// Misses made one.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -25,7 +24,7 @@ type cacheKey struct {
 // cache keeps decoded index parts, least recently used out first. Equal loads
 // run once; a load goes on when its caller leaves.
 type cache struct {
-	r     *Reader
+	*scope
 	loads *semaphore.Weighted
 
 	mu      sync.Mutex
@@ -45,8 +44,8 @@ type cacheEntry struct {
 	elem  *list.Element
 }
 
-func newCache(r *Reader, max int64) *cache {
-	return &cache{r: r, max: max, entries: map[cacheKey]*cacheEntry{}, loads: semaphore.NewWeighted(indexLoads)}
+func newCache(s *scope, max int64) *cache {
+	return &cache{scope: s, max: max, entries: map[cacheKey]*cacheEntry{}, loads: semaphore.NewWeighted(indexLoads)}
 }
 
 func (c *cache) held() int64 { c.mu.Lock(); defer c.mu.Unlock(); return c.used }
@@ -75,7 +74,7 @@ var errSlow = errors.New("still loading")
 // it; 0: for ever.
 func (c *cache) getWithin(ctx context.Context, key cacheKey, patience time.Duration, load func(context.Context) (any, int64, error)) (any, error) {
 	if v, ok := c.peek(key); ok {
-		c.r.count.indexHits.Add(1)
+		c.count.indexHits.Add(1)
 		return v, nil
 	}
 	e, err := c.begin(ctx, key, load)
@@ -92,7 +91,7 @@ func (c *cache) getWithin(ctx context.Context, key cacheKey, patience time.Durat
 	case <-e.done:
 		return e.value, e.err
 	case <-slow:
-		return nil, c.r.fail(key.object, 0, nil, object.NewError("get", key.object, object.ErrUnavailable, errSlow))
+		return nil, c.fail(key.object, 0, nil, object.NewError("get", key.object, object.ErrUnavailable, errSlow))
 	case <-ctx.Done():
 		return nil, fmt.Errorf("index: %s: %w", key.object, context.Cause(ctx))
 	}
@@ -119,8 +118,8 @@ func (c *cache) begin(ctx context.Context, key cacheKey, load func(context.Conte
 	e = &cacheEntry{key: key, done: make(chan struct{}), since: time.Now()}
 	c.entries[key] = e
 	c.mu.Unlock()
-	c.r.count.indexMisses.Add(1)
-	if !c.r.spawn(func() { defer c.loads.Release(1); c.fill(e, load) }) {
+	c.count.indexMisses.Add(1)
+	if !c.spawn(func() { defer c.loads.Release(1); c.fill(e, load) }) {
 		c.loads.Release(1)
 		c.finish(e, nil, 0, ErrClosed)
 	}
@@ -128,7 +127,7 @@ func (c *cache) begin(ctx context.Context, key cacheKey, load func(context.Conte
 }
 
 func (c *cache) fill(e *cacheEntry, load func(context.Context) (any, int64, error)) {
-	ctx, cancel := context.WithTimeout(c.r.life, c.r.o.LoadTimeout)
+	ctx, cancel := context.WithTimeout(c.life, c.o.LoadTimeout)
 	defer cancel()
 	v, size, err := load(ctx)
 	c.finish(e, v, size, err)
@@ -171,21 +170,5 @@ func (c *cache) evict() {
 		e.elem = nil
 		c.used -= e.size
 		delete(c.entries, e.key)
-	}
-}
-
-// wait sleeps for a backoff with jitter; false when ctx has ended.
-func (r *Reader) wait(ctx context.Context, attempt int) bool {
-	d := r.o.BackoffMax
-	if attempt < 16 {
-		d = min(d, r.o.BackoffMin<<attempt)
-	}
-	t := time.NewTimer(d/2 + time.Duration(rand.Int64N(int64(d/2)+1)))
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
 	}
 }

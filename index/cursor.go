@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sort"
-	"time"
 
 	"thermocline/tiering/format"
 )
@@ -24,9 +23,9 @@ type piece struct {
 // It passes over what is lost, a page or a directory, and keeps the reason in
 // passed: who needs every offset compares them and asks missing about a gap.
 type cursor struct {
-	r *Reader
-	m *format.Manifest
-	p format.PartitionRef
+	cat *catalog
+	m   *format.Manifest
+	p   format.PartitionRef
 	// minTime skips extents, and whole pages, whose own maximum is below it.
 	minTime int64
 
@@ -64,33 +63,6 @@ const pathMax = 12
 
 const noMinTime = -1 << 63
 
-// seek places a cursor. Who compares offsets may be impatient: a directory that
-// has been loading for longer than that is passed over.
-func (r *Reader) seek(ctx context.Context, p *Partition, offset, minTime int64, patience time.Duration) (*cursor, error) {
-	c := &cursor{r: r, m: p.Manifest, p: p.Ref, minTime: minTime, floor: offset}
-	var err error
-	if c.dirs, err = r.levelZero(ctx, p.Manifest, patience); err != nil {
-		return nil, err
-	}
-	for d := len(c.dirs) - 1; d >= 0; d-- {
-		if c.dirs[d].unreadable != nil {
-			continue // if the offset is in there, a gap tells
-		}
-		if i, below, ok := c.dirs[d].Floor(c.p, offset); ok && !below {
-			c.d, c.i = d, i
-			_, c.hi = c.dirs[d].Of(c.p)
-			return c, nil
-		}
-	}
-	if err := c.seekFence(ctx, offset); err != nil {
-		return nil, err
-	}
-	if !c.inRuns {
-		c.enterLevelZero(0)
-	}
-	return c, nil
-}
-
 // seekFence places the cursor on the last fence at or below offset, else on
 // the partition's first; inRuns stays false when the runs have none at all.
 func (c *cursor) seekFence(ctx context.Context, offset int64) error {
@@ -101,7 +73,7 @@ func (c *cursor) seekFence(ctx context.Context, offset int64) error {
 		return b.Partition > c.p || b.Partition == c.p && b.Offset > offset
 	})
 	if n > 0 {
-		b, err := c.r.fenceBlock(ctx, c.m, n-1)
+		b, err := c.cat.fenceBlock(ctx, c.m, n-1)
 		if err != nil {
 			return err
 		}
@@ -118,7 +90,7 @@ func (c *cursor) seekFence(ctx context.Context, offset int64) error {
 		}
 	}
 	if n < len(blocks) && blocks[n].Partition == c.p {
-		b, err := c.r.fenceBlock(ctx, c.m, n)
+		b, err := c.cat.fenceBlock(ctx, c.m, n)
 		if err != nil {
 			return err
 		}
@@ -139,7 +111,7 @@ func (c *cursor) nextFence(ctx context.Context) error {
 			return nil
 		}
 	} else if n := c.bn + 1; n < len(c.m.Fence.Blocks) && c.m.Fence.Blocks[n].Partition == c.p {
-		b, err := c.r.fenceBlock(ctx, c.m, n)
+		b, err := c.cat.fenceBlock(ctx, c.m, n)
 		if err != nil {
 			return err
 		}
@@ -252,7 +224,7 @@ func (c *cursor) fenceRun(f *format.Fence) (format.SegmentRef, error) {
 // open loads a page of a run and goes down into it. A lost one is passed over.
 func (c *cursor) open(ctx context.Context, run format.SegmentRef, page uint32, first int64) (lost bool, err error) {
 	key := run.Name.Key()
-	pg, err := c.r.page(ctx, run, page)
+	pg, err := c.cat.page(ctx, run, page)
 	if err == nil {
 		n := node{page: pg}
 		n.i, n.hi = pg.Directory.Of(c.p)
@@ -265,7 +237,7 @@ func (c *cursor) open(ctx context.Context, run format.SegmentRef, page uint32, f
 			c.depth++
 			return false, nil
 		}
-		err = c.r.fail(key, int64(page)*format.PageLen, nil, fmt.Errorf("expected partition %d from offset %d: %w", c.p, first, format.ErrCorrupt))
+		err = c.cat.fail(key, int64(page)*format.PageLen, nil, fmt.Errorf("expected partition %d from offset %d: %w", c.p, first, format.ErrCorrupt))
 	}
 	c.atFloor = false
 	if isLost(err) {
@@ -286,7 +258,7 @@ func (c *cursor) cheap() bool {
 				return true
 			}
 			run, page := n.page.Child(n.i)
-			return c.r.hasLeaf(run.Name.Key(), page)
+			return c.cat.hasLeaf(run.Name.Key(), page)
 		}
 	}
 	fi := c.fi
@@ -302,13 +274,7 @@ func (c *cursor) cheap() bool {
 		return true
 	}
 	run, ok := c.m.Run(f.Run)
-	return ok && c.r.hasLeaf(run.Key, f.Page)
-}
-
-// hasLeaf tells whether a page with extents is cached.
-func (r *Reader) hasLeaf(key string, page uint32) bool {
-	v, ok := r.blocks.peek(cacheKey{key, kindPage, page})
-	return ok && !v.(*format.Page).Inner
+	return ok && c.cat.hasLeaf(run.Key, f.Page)
 }
 
 // pieceOf is entry i of a page that is no inner one.

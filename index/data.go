@@ -1,12 +1,16 @@
 package index
 
 import (
+	"cmp"
 	"container/list"
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"thermocline/tiering/format"
 )
@@ -18,15 +22,21 @@ import (
 //
 // A loaded span is in exactly one list, by what is known of its future:
 // passed (a sequential reader has been through), kept (read, not to its end),
-// or ahead (fetched and not read yet). A span that is loading, or held by a
+// or ahead (half or more is yet to be read). A span that is loading, or held by a
 // reader, is never dropped.
 type dataCache struct {
-	r   *Reader
-	max int64
+	*scope
+	link    *link
+	streams *streams
+	max     int64
+	// work admits checksums: half of the processors stay free for others.
+	work *semaphore.Weighted
+	// fetching is what GETs of data bring: read-ahead keeps to the pace.
+	fetching Meter
 
 	mu     sync.Mutex
 	used   int64
-	unread int64 // bytes fetched ahead, or being so, that nobody has read
+	unread int64 // bytes fetched for streams, or being so, that nobody has read
 	pieces map[pieceKey]slot
 	passed list.List // of *span; each list: oldest at the back
 	kept   list.List
@@ -49,30 +59,46 @@ type slot struct {
 }
 
 type span struct {
-	pieces []piece
-	ends   []pieceEnd // of each piece; set when loaded
-	buf    []byte
-	done   chan struct{} // closed when loaded or failed
-	err    error
-	charge int64
+	pieces  []piece
+	ends    []pieceEnd // of each piece; set when loaded
+	buf     []byte
+	done    chan struct{} // closed when loaded or failed
+	err     error
+	charge  int64
+	purpose purpose
+	ctx     context.Context // of the download
+	cancel  context.CancelFunc
 
 	// Under the cache's mutex.
+	open   bool // it waits for a connection, and may be merged with others
 	loaded bool
 	refs   int
-	unread bool // counts in dataCache.unread
-	seen   []bool
-	left   int // pieces that nobody has read to the end
+	unread int64                         // its part of dataCache.unread
+	seen   []struct{ begun, whole bool } // of each piece
+	fresh  int                           // pieces that nobody has begun to read
+	left   int                           // pieces that nobody has read to the end
 	list   *list.List
 	elem   *list.Element
 	since  time.Time
-	cancel context.CancelFunc // of the download
 }
+
+// purpose is what a span is fetched for.
+type purpose uint8
+
+const (
+	forRead   purpose = iota // one read, which gets these pieces and no others
+	forStream                // a sequential reader that waits
+	forLater                 // sequential readers that will come
+)
 
 // lateLook is how often one who waits for room looks for downloads that hang.
 const lateLook = 250 * time.Millisecond
 
-func newDataCache(r *Reader, max int64) *dataCache {
-	return &dataCache{r: r, max: max, pieces: map[pieceKey]slot{}, loading: map[*span]bool{}}
+func newDataCache(l *link, s *streams) *dataCache {
+	return &dataCache{
+		scope: l.scope, link: l, streams: s, max: l.o.DataBytes, pieces: map[pieceKey]slot{}, loading: map[*span]bool{},
+		work: semaphore.NewWeighted(max(int64(runtime.GOMAXPROCS(0)/2), 1)), fetching: Meter{Pace: new(Pace)},
+	}
 }
 
 func (c *dataCache) waiting() int64 { c.mu.Lock(); defer c.mu.Unlock(); return int64(c.queue.Len()) }
@@ -116,29 +142,29 @@ type pieceEnd struct {
 // pin returns group[0], waiting for it, and starts a GET of the whole group if
 // it is not known. The others must follow it contiguously and not be known. With
 // the error of a GET comes its span, which is not held.
-func (c *dataCache) pin(ctx context.Context, group []piece) (pin, error) {
+func (c *dataCache) pin(ctx context.Context, group []piece, why purpose) (pin, error) {
 	var turn *list.Element
 	for {
 		c.mu.Lock()
 		if s, ok := c.pieces[group[0].dataKey()]; ok {
 			s.s.refs++
 			if s.s.loaded {
-				c.r.count.hits.Add(1)
+				c.count.hits.Add(1)
 			} else {
-				c.r.count.shared.Add(1)
+				c.count.shared.Add(1)
 			}
 			c.leave(turn)
 			c.mu.Unlock()
 			return c.await(ctx, s)
 		}
-		s := c.newSpan(group, false)
-		if c.queue.Front() == turn && c.reserve(s, true) { // both nil: nobody waits
+		s := newSpan(group, why)
+		if c.queue.Front() == turn && c.room(s.charge, true) { // both nil: nobody waits
 			s.refs++
 			c.register(s)
 			c.leave(turn)
 			c.mu.Unlock()
-			c.r.count.misses.Add(1)
-			if !c.r.spawn(func() { c.load(s, false) }) {
+			c.count.misses.Add(1)
+			if !c.spawn(func() { c.demand(s) }) {
 				c.finish(s, ErrClosed)
 			}
 			return c.await(ctx, slot{s, 0})
@@ -151,7 +177,7 @@ func (c *dataCache) pin(ctx context.Context, group []piece) (pin, error) {
 		select {
 		case <-turn.Value.(chan struct{}):
 		case <-time.After(lateLook):
-		case <-c.r.life.Done():
+		case <-c.life.Done():
 			c.mu.Lock()
 			c.leave(turn)
 			c.mu.Unlock()
@@ -167,13 +193,16 @@ func (c *dataCache) pin(ctx context.Context, group []piece) (pin, error) {
 
 // pinSound is pin, and does not fail for damage to what was fetched together with
 // the piece: by this group, or by somebody's read-ahead.
-func (c *dataCache) pinSound(ctx context.Context, group []piece) (pin, error) {
+func (c *dataCache) pinSound(ctx context.Context, group []piece, why purpose) (pin, error) {
 	for {
-		p, err := c.pin(ctx, group)
+		p, err := c.pin(ctx, group, why)
+		if errors.Is(err, errMerged) {
+			continue
+		}
 		if err == nil || !damaged(err) || ctx.Err() != nil || p.s == nil || len(p.s.pieces) == 1 {
 			return p, err
 		}
-		group = group[:1]
+		group, why = group[:1], forRead
 	}
 }
 
@@ -204,7 +233,7 @@ func (c *dataCache) pinLoaded(p *piece) (pin, bool) {
 		return pin{}, false
 	}
 	s.s.refs++
-	c.r.count.hits.Add(1)
+	c.count.hits.Add(1)
 	return pin{c, s.s, s.n}, true
 }
 
@@ -222,46 +251,54 @@ func (c *dataCache) await(ctx context.Context, s slot) (pin, error) {
 	return pin{c, s.s, s.n}, nil
 }
 
-// prefetch starts a GET of a group that is not known, once there is a
-// connection for what nobody waits for; false when there is no room, or when
-// it is no longer wanted by then.
-func (c *dataCache) prefetch(ctx context.Context, group []piece, wanted func() bool) bool {
-	if !c.r.fetching.wait(ctx) || c.r.ahead.Acquire(ctx, 1) != nil {
-		return false
-	}
-	// ahead leaves connections over, so this one does not wait long; whoever
-	// waits for data is in the same queue, and before other read-ahead.
-	if c.r.conns.enter(ctx) != nil {
-		c.r.ahead.Release(1)
-		return false
-	}
-	if !wanted() {
-		c.r.conns.leave()
-		c.r.ahead.Release(1)
-		return false
-	}
+// prefetch begins a GET of about size for a piece that nobody waits for yet, on conn, which
+// it takes over; false when there is no room.
+func (c *dataCache) prefetch(conn *connection, x piece, size int64) bool {
+	near := c.streams.near(&x)
 	c.mu.Lock()
-	s := c.newSpan(group, true)
-	_, taken := c.pieces[group[0].dataKey()]
-	ok := !taken && c.queue.Len() == 0 && c.reserve(s, false)
-	if ok {
-		c.register(s)
+	var s *span
+	_, known := c.pieces[x.dataKey()]
+	if !known {
+		s = c.merge(part{pieces: []piece{x}}, near, size)
 	}
 	c.mu.Unlock()
-	if ok {
-		c.r.count.ahead.Add(s.charge)
-		if c.r.spawn(func() { defer c.r.ahead.Release(1); c.load(s, true) }) {
+	if s != nil {
+		if c.spawn(func() { c.load(s, conn) }) {
 			return true
 		}
 		c.finish(s, ErrClosed)
 	}
-	c.r.conns.leave()
-	c.r.ahead.Release(1)
-	return taken
+	conn.leave()
+	return known
 }
 
-func (c *dataCache) newSpan(group []piece, ahead bool) *span {
-	s := &span{pieces: group, done: make(chan struct{}), unread: ahead, left: len(group)}
+// demand loads a span that somebody waits for, once it has a connection, unless another
+// GET has taken it along by then.
+func (c *dataCache) demand(s *span) {
+	conn, first := &connection{of: &c.link.conns}, &s.pieces[0]
+	defer conn.leave()
+	if err := c.link.connect(s.ctx, conn); err != nil {
+		c.finish(s, c.fail(first.key, int64(first.Position), nil, err))
+		return
+	}
+	var near []piece
+	if s.purpose == forStream {
+		near = c.streams.near(first)
+	}
+	c.mu.Lock()
+	if s.open {
+		s.open = false
+		s = cmp.Or(c.merge(part{s.pieces, s}, near, c.link.speed.getSize()), s)
+	}
+	wanted := c.loading[s]
+	c.mu.Unlock()
+	if wanted {
+		c.load(s, conn)
+	}
+}
+
+func newSpan(group []piece, why purpose) *span {
+	s := &span{pieces: group, done: make(chan struct{}), purpose: why, open: why == forStream, fresh: len(group), left: len(group)}
 	for i := range group {
 		s.charge += int64(group[i].Length)
 	}
@@ -269,13 +306,26 @@ func (c *dataCache) newSpan(group []piece, ahead bool) *span {
 	return s
 }
 
+// setUnread notes how many of a span's pieces streams have yet to come for.
+func (c *dataCache) setUnread(s *span, pieces int) {
+	if s.purpose != forRead {
+		c.unread -= s.unread
+		s.unread = s.charge * int64(pieces) / int64(len(s.pieces))
+		c.unread += s.unread
+	}
+}
+
+// register takes a span's bytes, for which there is room, and makes its pieces known.
 func (c *dataCache) register(s *span) {
+	c.used += s.charge
+	c.setUnread(s, s.fresh)
+	s.ctx, s.cancel = context.WithCancel(c.life) // what bounds it is a time in which nothing comes
 	for i := range s.pieces {
 		if _, taken := c.pieces[s.pieces[i].dataKey()]; !taken {
 			c.pieces[s.pieces[i].dataKey()] = slot{s, i}
 		}
 	}
-	s.seen = make([]bool, len(s.pieces))
+	s.seen = make([]struct{ begun, whole bool }, len(s.pieces))
 	s.since = time.Now()
 	c.loading[s] = true
 }
@@ -285,8 +335,9 @@ func (c *dataCache) register(s *span) {
 // they end.
 func (c *dataCache) giveUpLate() {
 	for s := range c.loading {
-		if s.refs == 0 && s.cancel != nil && time.Since(s.since) > 2*c.r.speed.should(int(s.charge)) {
+		if s.refs == 0 && time.Since(s.since) > 2*c.link.speed.should(int(s.charge)) {
 			s.cancel()
+			s.open = false
 			c.unname(s) // nobody joins it any more
 		}
 	}
@@ -301,50 +352,58 @@ func (c *dataCache) unname(s *span) {
 	}
 }
 
-// reserve takes a span's bytes, dropping others for it: passed ones, then the
-// least recently used, then read-ahead that nobody came for, which for other
-// read-ahead must be stale.
-func (c *dataCache) reserve(s *span, demand bool) bool {
-	if s.unread && c.unread+s.charge > c.max*aheadShareNum/aheadShareDen {
-		c.dropStale(s.charge)
-		if c.unread+s.charge > c.max*aheadShareNum/aheadShareDen {
-			return false
+// roomAhead is room for read-ahead, which has its share, and none while others wait for room.
+func (c *dataCache) roomAhead(n int64) bool {
+	for _, l := range []*list.List{&c.ahead, &c.kept} {
+		for e := l.Back(); e != nil && c.unread+n > c.o.aheadBytes(); {
+			x := e.Value.(*span)
+			if time.Since(x.since) <= aheadStale {
+				break
+			}
+			e = e.Prev()
+			c.drop(x)
 		}
 	}
+	return n <= 0 || c.queue.Len() == 0 && c.unread+n <= c.o.aheadBytes() && c.room(n, false)
+}
+
+// room tells whether n bytes are free, dropping spans for it: passed ones, then the
+// least recently used, then read-ahead that nobody came for, which must be stale unless
+// somebody waits.
+func (c *dataCache) room(n int64, demand bool) bool {
 	for _, l := range []*list.List{&c.passed, &c.kept} {
-		for e := l.Back(); e != nil && c.used+s.charge > c.max; {
+		for e := l.Back(); e != nil && c.used+n > c.max; {
 			x := e.Value.(*span)
 			e = e.Prev()
 			c.drop(x)
 		}
 	}
-	for e := c.ahead.Back(); e != nil && c.used+s.charge > c.max; {
+	for e := c.ahead.Back(); e != nil && c.used+n > c.max; {
 		x := e.Value.(*span)
 		e = e.Prev()
 		if demand || time.Since(x.since) > aheadStale {
 			c.drop(x)
 		}
 	}
-	if c.used+s.charge > c.max && c.used > 0 {
+	return c.used+n <= c.max || demand && c.used == 0
+}
+
+// borrow takes room for n bytes that are no span.
+func (c *dataCache) borrow(n int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.room(int64(n), false) {
 		return false
 	}
-	c.used += s.charge
-	if s.unread {
-		c.unread += s.charge
-	}
+	c.used += int64(n)
 	return true
 }
 
-func (c *dataCache) dropStale(need int64) {
-	for e := c.ahead.Back(); e != nil && need > 0; {
-		x := e.Value.(*span)
-		e = e.Prev()
-		if time.Since(x.since) <= aheadStale {
-			return
-		}
-		need -= x.charge
-		c.drop(x)
-	}
+func (c *dataCache) giveBack(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.used -= int64(n)
+	c.wake()
 }
 
 // drop removes a loaded span unless someone holds it.
@@ -369,38 +428,24 @@ func (c *dataCache) unlist(s *span) {
 func (c *dataCache) forget(s *span) {
 	c.unname(s)
 	c.used -= s.charge
-	if s.unread {
-		s.unread = false
-		c.unread -= s.charge
-		c.r.count.aheadUnused.Add(s.charge)
-	}
+	c.count.aheadUnused.Add(s.unread)
+	c.setUnread(s, 0)
 	c.wake()
 }
 
-// load fetches and verifies a span. A prefetch holds a connection already.
-func (c *dataCache) load(s *span, admitted bool) {
-	ctx, cancel := context.WithCancel(c.r.life) // what bounds it is a time in which nothing comes
-	defer cancel()
-	c.mu.Lock()
-	s.cancel = cancel
-	c.mu.Unlock()
+// load fetches and verifies a span, on a connection that is held.
+func (c *dataCache) load(s *span, conn *connection) {
 	first, last := &s.pieces[0], &s.pieces[len(s.pieces)-1]
 	s.buf = c.buffers.get(int64(last.Position) + int64(last.Length) - int64(first.Position))
-	c.r.fetching.Spend(int64(len(s.buf)))
+	c.fetching.Spend(int64(len(s.buf)))
 	check := func(buf []byte) error {
-		if err := c.r.work.Acquire(ctx, 1); err != nil {
+		if err := c.work.Acquire(s.ctx, 1); err != nil {
 			return err
 		}
-		defer c.r.work.Release(1)
+		defer c.work.Release(1)
 		return s.verify(buf)
 	}
-	var err error
-	if admitted {
-		err = c.r.getAdmitted(ctx, first.key, int64(first.Position), s.buf, check)
-	} else {
-		err = c.r.get(ctx, first.key, int64(first.Position), s.buf, check)
-	}
-	c.finish(s, err)
+	c.finish(s, c.link.getOn(s.ctx, conn, first.key, int64(first.Position), s.buf, check))
 }
 
 // verify checks every batch of every piece.
@@ -421,7 +466,17 @@ func (s *span) verify(buf []byte) error {
 
 func (c *dataCache) finish(s *span, err error) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.loading[s] {
+		c.end(s, err)
+	}
+}
+
+// end ends a span's loading, and tells who waits for it.
+func (c *dataCache) end(s *span, err error) {
 	delete(c.loading, s)
+	s.cancel()
+	s.open = false
 	s.err = err
 	s.loaded = err == nil
 	switch {
@@ -430,7 +485,6 @@ func (c *dataCache) finish(s *span, err error) {
 	case s.refs == 0:
 		c.enlist(s)
 	}
-	c.mu.Unlock()
 	close(s.done)
 }
 
@@ -440,7 +494,7 @@ func (c *dataCache) enlist(s *span) {
 	switch {
 	case s.left == 0:
 		s.list = &c.passed
-	case s.unread:
+	case 2*s.unread >= s.charge:
 		s.list = &c.ahead
 	default:
 		s.list = &c.kept
@@ -463,12 +517,14 @@ func (c *dataCache) unpin(s *span) {
 func (c *dataCache) read(p pin, whole bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p.s.unread {
-		p.s.unread = false
-		c.unread -= p.s.charge
+	seen := &p.s.seen[p.n]
+	if !seen.begun {
+		seen.begun = true
+		p.s.fresh--
+		c.setUnread(p.s, p.s.fresh)
 	}
-	if whole && !p.s.seen[p.n] {
-		p.s.seen[p.n] = true
+	if whole && !seen.whole {
+		seen.whole = true
 		p.s.left--
 	}
 }

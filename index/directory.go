@@ -12,6 +12,14 @@ import (
 	"thermocline/tiering/object"
 )
 
+// catalog has what tells where data lies: directories, fences and pages, each loaded once
+// and kept while there is room. Cursors walk it.
+type catalog struct {
+	*scope
+	link         *link
+	dirs, blocks *cache
+}
+
 // Kinds of index parts, for cache keys.
 const (
 	kindDirectory uint8 = iota
@@ -30,7 +38,7 @@ type directory struct {
 	unreadable error
 }
 
-func (r *Reader) parseDirectory(row *format.SegmentRow, tail []byte) (*directory, int64, error) {
+func parseDirectory(row *format.SegmentRow, tail []byte) (*directory, int64, error) {
 	seg, err := format.ParseSegment(tail, row.Size)
 	if err != nil {
 		return nil, 0, err
@@ -54,12 +62,12 @@ func (d *directory) piece(i int) piece {
 // levelZero returns the directories of the segments that are in no run, oldest
 // first. In the place of a missing or damaged one it says what is wrong; with
 // patience also in the place of one that has been loading for longer.
-func (r *Reader) levelZero(ctx context.Context, m *format.Manifest, patience time.Duration) ([]*directory, error) {
+func (cat *catalog) levelZero(ctx context.Context, m *format.Manifest, patience time.Duration) ([]*directory, error) {
 	rows := m.LevelZero()
 	out := make([]*directory, len(rows))
 	missing := 0
 	for i := range rows {
-		if v, ok := r.dirs.peek(cacheKey{object: rows[i].Key}); ok {
+		if v, ok := cat.dirs.peek(cacheKey{object: rows[i].Key}); ok {
 			out[i] = v.(*directory)
 		} else {
 			missing++
@@ -69,13 +77,13 @@ func (r *Reader) levelZero(ctx context.Context, m *format.Manifest, patience tim
 		return out, nil
 	}
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(r.o.Connections)
+	g.SetLimit(cat.o.Connections)
 	for i := range rows {
 		if out[i] != nil {
 			continue
 		}
 		g.Go(func() error {
-			d, err := r.directory(gctx, &rows[i], patience)
+			d, err := cat.directory(gctx, &rows[i], patience)
 			if isLost(err) || errors.Is(err, errSlow) {
 				d, err = &directory{key: rows[i].Key, unreadable: err}, nil
 			}
@@ -98,13 +106,13 @@ func damaged(err error) bool {
 	return errors.Is(err, format.ErrCorrupt) || errors.Is(err, object.ErrCorrupt)
 }
 
-func (r *Reader) directory(ctx context.Context, row *format.SegmentRow, patience time.Duration) (*directory, error) {
-	v, err := r.dirs.getWithin(ctx, cacheKey{object: row.Key}, patience, func(ctx context.Context) (any, int64, error) {
+func (cat *catalog) directory(ctx context.Context, row *format.SegmentRow, patience time.Duration) (*directory, error) {
+	v, err := cat.dirs.getWithin(ctx, cacheKey{object: row.Key}, patience, func(ctx context.Context) (any, int64, error) {
 		var d *directory
 		var size int64
 		tail := make([]byte, row.FooterLen)
-		err := r.get(ctx, row.Key, row.Size-int64(row.FooterLen), tail, func(p []byte) (err error) {
-			d, size, err = r.parseDirectory(row, p)
+		err := cat.link.get(ctx, row.Key, row.Size-int64(row.FooterLen), tail, func(p []byte) (err error) {
+			d, size, err = parseDirectory(row, p)
 			return err
 		})
 		return d, size, err
@@ -116,10 +124,10 @@ func (r *Reader) directory(ctx context.Context, row *format.SegmentRow, patience
 }
 
 // fenceBlock returns one block of the manifest's fence object.
-func (r *Reader) fenceBlock(ctx context.Context, m *format.Manifest, n int) (*format.FenceBlock, error) {
-	v, err := r.blocks.get(ctx, cacheKey{m.Fence.Key, kindFence, uint32(n)}, func(ctx context.Context) (any, int64, error) {
+func (cat *catalog) fenceBlock(ctx context.Context, m *format.Manifest, n int) (*format.FenceBlock, error) {
+	v, err := cat.blocks.get(ctx, cacheKey{m.Fence.Key, kindFence, uint32(n)}, func(ctx context.Context) (any, int64, error) {
 		var b *format.FenceBlock
-		err := r.get(ctx, m.Fence.Key, int64(n)*format.PageLen, make([]byte, format.PageLen), func(p []byte) (err error) {
+		err := cat.link.get(ctx, m.Fence.Key, int64(n)*format.PageLen, make([]byte, format.PageLen), func(p []byte) (err error) {
 			if b, err = format.ParseFenceBlock(p); err == nil && (b.Shard != m.Shard || int(b.Number) != n) {
 				err = fmt.Errorf("expected fence block %d of shard %d, found %d of %d: %w", n, m.Shard, b.Number, b.Shard, format.ErrCorrupt)
 			}
@@ -134,11 +142,11 @@ func (r *Reader) fenceBlock(ctx context.Context, m *format.Manifest, n int) (*fo
 }
 
 // page returns a page of a run.
-func (r *Reader) page(ctx context.Context, run format.SegmentRef, number uint32) (*format.Page, error) {
+func (cat *catalog) page(ctx context.Context, run format.SegmentRef, number uint32) (*format.Page, error) {
 	key := run.Name.Key()
-	v, err := r.blocks.get(ctx, cacheKey{key, kindPage, number}, func(ctx context.Context) (any, int64, error) {
+	v, err := cat.blocks.get(ctx, cacheKey{key, kindPage, number}, func(ctx context.Context) (any, int64, error) {
 		var pg *format.Page
-		err := r.get(ctx, key, int64(number)*format.PageLen, make([]byte, format.PageLen), func(p []byte) (err error) {
+		err := cat.link.get(ctx, key, int64(number)*format.PageLen, make([]byte, format.PageLen), func(p []byte) (err error) {
 			if pg, err = format.ParsePage(p); err == nil && (uint64(pg.Run) != run.Name.Number || pg.Number != number) {
 				err = fmt.Errorf("expected page %d of run %d, found %d of %d: %w", number, run.Name.Number, pg.Number, pg.Run, format.ErrCorrupt)
 			}
@@ -154,10 +162,10 @@ func (r *Reader) page(ctx context.Context, run format.SegmentRef, number uint32)
 
 // transactions returns what a segment tells of its partitions' transactions: mostly one
 // GET when cold. Partitions that have none are not in it.
-func (r *Reader) transactions(ctx context.Context, seg format.SegmentRef) (map[format.PartitionRef]*format.Transactions, error) {
+func (cat *catalog) transactions(ctx context.Context, seg format.SegmentRef) (map[format.PartitionRef]*format.Transactions, error) {
 	key := seg.Name.Key()
-	v, err := r.blocks.get(ctx, cacheKey{key, kindTransactions, 0}, func(ctx context.Context) (any, int64, error) {
-		all, err := format.ReadTransactions(seg, func(at int64, p []byte, check func([]byte) error) error { return r.get(ctx, key, at, p, check) })
+	v, err := cat.blocks.get(ctx, cacheKey{key, kindTransactions, 0}, func(ctx context.Context) (any, int64, error) {
+		all, err := format.ReadTransactions(seg, func(at int64, p []byte, check func([]byte) error) error { return cat.link.get(ctx, key, at, p, check) })
 		size := int64(256)
 		for _, t := range all {
 			size += 128 + int64(len(t.Aborted))*32 + int64(len(t.Open))*16
@@ -168,4 +176,37 @@ func (r *Reader) transactions(ctx context.Context, seg format.SegmentRef) (map[f
 		return nil, err
 	}
 	return v.(map[format.PartitionRef]*format.Transactions), nil
+}
+
+// seek places a cursor. Who compares offsets may be impatient: a directory that
+// has been loading for longer than that is passed over.
+func (cat *catalog) seek(ctx context.Context, p *Partition, offset, minTime int64, patience time.Duration) (*cursor, error) {
+	c := &cursor{cat: cat, m: p.Manifest, p: p.Ref, minTime: minTime, floor: offset}
+	var err error
+	if c.dirs, err = cat.levelZero(ctx, p.Manifest, patience); err != nil {
+		return nil, err
+	}
+	for d := len(c.dirs) - 1; d >= 0; d-- {
+		if c.dirs[d].unreadable != nil {
+			continue // if the offset is in there, a gap tells
+		}
+		if i, below, ok := c.dirs[d].Floor(c.p, offset); ok && !below {
+			c.d, c.i = d, i
+			_, c.hi = c.dirs[d].Of(c.p)
+			return c, nil
+		}
+	}
+	if err := c.seekFence(ctx, offset); err != nil {
+		return nil, err
+	}
+	if !c.inRuns {
+		c.enterLevelZero(0)
+	}
+	return c, nil
+}
+
+// hasLeaf tells whether a page with extents is cached.
+func (cat *catalog) hasLeaf(key string, page uint32) bool {
+	v, ok := cat.blocks.peek(cacheKey{key, kindPage, page})
+	return ok && !v.(*format.Page).Inner
 }

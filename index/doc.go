@@ -45,12 +45,18 @@
 // While producers need the machine, read-ahead keeps to a Pace that others set. What a
 // reader waits for does not: whoever asks is held back before (ingest).
 //
-// The delay of a GET is worth megabytes, so what a reader waits for comes with
-// what lies behind it: what was asked for, and 4 MiB for a sequential reader.
-// Measured with 16 readers on 3 connections of 80 MiB/s and 30 ms: 0.93 of what
-// raw GETs of 4 MiB bring; with one piece of 1 MiB at a time it was 0.59. Where a
-// partition has little in each segment, what other readers want next and lies behind it
-// comes along.
+// # Replays
+//
+// A read that begins where another ended is a stream's, and each stream has a list of the
+// pieces in its window. Read-ahead serves the stream first that would have to wait first.
+//
+// The delay of a GET is worth megabytes: on a connection of 80 MB/s and 30 ms, GETs of 1 MiB
+// bring half of what those of 4 MiB do. So when a stream's GET has its connection, it takes
+// along what lies next to it and is on any stream's list, or waits for a connection too, until
+// it has about 4 MiB (merge.go).
+//
+// Only what a consumer has got counts as read (Data.Sent). A fetch begins more reads than its
+// answer waits for: else their data would leave the cache first, and be fetched twice.
 //
 // # What is lost
 //
@@ -59,6 +65,11 @@
 // next extent begins later than expected, it looks for a lost object in between,
 // and answers with an error that names it.
 //
-// Goroutines: one for each GET under way or admitted and waiting for a
-// connection, and one for each stream that is looking ahead. All end with Close.
+// # Parts
+//
+// link brings verified ranges; catalog and its cursors tell where data lies; dataCache holds
+// it; streams knows who reads on, and readAhead fetches for them. Reader answers with these.
+//
+// Goroutines: one for each GET under way or admitted and waiting for a connection, one for
+// each stream whose list is being made, and one that begins read-ahead. All end with Close.
 package index

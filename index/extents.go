@@ -34,7 +34,7 @@ func (r *Reader) EachExtent(ctx context.Context, p Partition, from int64, fn fun
 }
 
 func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn func(*Extent) bool) error {
-	c, err := r.seek(ctx, &p, from, noMinTime, 0)
+	c, err := r.catalog.seek(ctx, &p, from, noMinTime, 0)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (r *Reader) Stored(ctx context.Context, x *Extent) (int64, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.o.AttemptTimeout)
 	defer cancel()
-	info, err := r.store.Head(ctx, format.ObjectKey(r.o.Cluster, x.piece.key))
+	info, err := r.link.store.Head(ctx, format.ObjectKey(r.o.Cluster, x.piece.key))
 	if isLost(err) {
 		return 0, nil
 	}
@@ -83,7 +83,7 @@ func (r *Reader) Stored(ctx context.Context, x *Extent) (int64, error) {
 }
 
 // Gets is how many requests to the store a sequential reader needs for the extent.
-func (x *Extent) Gets() int64 { return (x.Bytes + getMax - 1) / getMax }
+func (x *Extent) Gets() int64 { return (x.Bytes + getUsual - 1) / getUsual }
 
 // Within tells whether the extent lies in the object that has this key below the
 // cluster's prefix.
@@ -92,7 +92,7 @@ func (x *Extent) Within(key string) bool { return x.piece.key == key }
 // Known lists the extents of a recent segment if its directory is kept here, without
 // a GET.
 func (r *Reader) Known(row *format.SegmentRow) []format.Extent {
-	if v, ok := r.dirs.peek(cacheKey{object: row.Key}); ok {
+	if v, ok := r.catalog.dirs.peek(cacheKey{object: row.Key}); ok {
 		return v.(*directory).Extents
 	}
 	return nil

@@ -46,13 +46,13 @@ var errHedged = errors.New("another request has brought it")
 // getRange is the store's, asked once more when the answer is late: then the first that
 // has everything counts, and ends the other. What is asked again has a connection that
 // nobody waits for, and room in the data cache.
-func (r *Reader) getRange(ctx context.Context, key string, at int64, p []byte) (int, error) {
+func (l *link) getRange(ctx context.Context, key string, at int64, p []byte) (int, error) {
 	start := time.Now()
-	usual := time.Duration(r.tails.of(len(p)).Load())
+	usual := time.Duration(l.tails.of(len(p)).Load())
 	if usual == 0 {
-		n, err := r.store.GetRange(ctx, key, at, p)
+		n, err := l.store.GetRange(ctx, key, at, p)
 		if err == nil {
-			r.tails.saw(len(p), time.Since(start))
+			l.tails.saw(len(p), time.Since(start))
 		}
 		return n, err
 	}
@@ -60,13 +60,13 @@ func (r *Reader) getRange(ctx context.Context, key string, at int64, p []byte) (
 	defer end(nil)
 	second := make(chan []byte, 1)
 	late := time.AfterFunc(max(time.Duration(hedgeAfter*float64(usual)), hedgeLeast), func() {
-		b := r.askAgain(ctx, key, at, len(p))
+		b := l.askAgain(ctx, key, at, len(p))
 		if b != nil {
 			end(errHedged)
 		}
 		second <- b
 	})
-	n, err := r.store.GetRange(ctx, key, at, p)
+	n, err := l.store.GetRange(ctx, key, at, p)
 	if !late.Stop() {
 		if err == nil {
 			end(errHedged)
@@ -75,47 +75,29 @@ func (r *Reader) getRange(ctx context.Context, key string, at int64, p []byte) (
 			if err != nil {
 				n, err = copy(p, b), nil
 			}
-			r.data.giveBack(len(b))
+			l.room.giveBack(len(b))
 		}
 	}
 	if err == nil {
-		r.tails.saw(len(p), time.Since(start))
+		l.tails.saw(len(p), time.Since(start))
 	}
 	return n, err
 }
 
 // askAgain returns the n bytes, for which room is taken, or nil.
-func (r *Reader) askAgain(ctx context.Context, key string, at int64, n int) []byte {
-	if r.count.hedged.Load() >= r.count.gets.Load()/hedgeShare+hedgeBurst || !r.conns.TryAcquire(1) {
+func (l *link) askAgain(ctx context.Context, key string, at int64, n int) []byte {
+	if l.count.hedged.Load() >= l.count.gets.Load()/hedgeShare+hedgeBurst || !l.conns.TryAcquire(1) {
 		return nil
 	}
-	defer r.conns.leave()
-	if !r.data.borrow(n) {
+	defer l.conns.Release(1)
+	if !l.room.borrow(n) {
 		return nil
 	}
-	r.count.hedged.Add(1)
+	l.count.hedged.Add(1)
 	b := make([]byte, n)
-	if got, err := r.store.GetRange(ctx, key, at, b); err != nil || got < n {
-		r.data.giveBack(n)
+	if got, err := l.store.GetRange(ctx, key, at, b); err != nil || got < n {
+		l.room.giveBack(n)
 		return nil
 	}
 	return b
-}
-
-// borrow takes room for n bytes that are no span, if it is free.
-func (c *dataCache) borrow(n int) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.used+int64(n) > c.max {
-		return false
-	}
-	c.used += int64(n)
-	return true
-}
-
-func (c *dataCache) giveBack(n int) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.used -= int64(n)
-	c.wake()
 }

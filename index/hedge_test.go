@@ -46,7 +46,7 @@ func TestSlowTailIsCut(t *testing.T) {
 		})
 		s := &longTail{Store: b.mem, slow: 2 * time.Second}
 		s.every.Store(50)
-		r := index.NewReader(s, index.Options{Cluster: cluster})
+		r := index.NewReader(s, index.Options{Cluster: cluster, DataBytes: 1 << 20}) // soon full
 		defer r.Close()
 		p := b.partition(0)
 		if err := r.Warm(t.Context(), p.Manifest); err != nil {

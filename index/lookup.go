@@ -26,7 +26,7 @@ func (r *Reader) offsetForTime(ctx context.Context, p Partition, from, ts int64)
 	if from >= p.TieredEnd {
 		return Found{}, false, nil
 	}
-	c, err := r.seek(ctx, &p, from, ts, 0)
+	c, err := r.catalog.seek(ctx, &p, from, ts, 0)
 	if err != nil {
 		return Found{}, false, err
 	}
@@ -92,7 +92,7 @@ func (r *Reader) maxTimestamp(ctx context.Context, p Partition, from int64) (Fou
 	// The extent that holds from may have its maximum below it: it is looked
 	// into, and then the one with the largest maximum of all others, if that is
 	// larger. Where an extent is lost, the next lower maximum has its turn.
-	c, err := r.seek(ctx, &p, from, noMinTime, 0)
+	c, err := r.catalog.seek(ctx, &p, from, noMinTime, 0)
 	if err != nil {
 		return best, false, err
 	}
@@ -137,7 +137,7 @@ type maximum struct{ offset, ts int64 }
 // m.offset on; none when those that have it are lost.
 func (r *Reader) maxFrom(ctx context.Context, p *Partition, m maximum, from int64) (Found, error) {
 	none := Found{Offset: -1, Timestamp: -1}
-	c, err := r.seek(ctx, p, m.offset, m.ts, 0)
+	c, err := r.catalog.seek(ctx, p, m.offset, m.ts, 0)
 	if err != nil {
 		return none, err
 	}
@@ -230,7 +230,7 @@ func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32) (found 
 	if p.LogStart >= p.TieredEnd {
 		return -1, end, false, nil
 	}
-	dirs, err := r.levelZero(ctx, p.Manifest, 0)
+	dirs, err := r.catalog.levelZero(ctx, p.Manifest, 0)
 	if err != nil {
 		return -1, end, false, err
 	}
@@ -261,7 +261,7 @@ func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32) (found 
 	// epoch that it begins with.
 	found, ok = f.Epoch, true
 	for number, inner := f.Page, true; inner; {
-		pg, err := r.page(ctx, run, number)
+		pg, err := r.catalog.page(ctx, run, number)
 		if isLost(err) {
 			break
 		}
@@ -312,7 +312,7 @@ func (r *Reader) floorEpochFence(ctx context.Context, p *Partition, epoch int32)
 			return true
 		}
 		var b *format.FenceBlock
-		if b, err = r.fenceBlock(ctx, p.Manifest, lo+i); err != nil {
+		if b, err = r.catalog.fenceBlock(ctx, p.Manifest, lo+i); err != nil {
 			return true
 		}
 		return b.Fences[0].Epoch > epoch
@@ -321,7 +321,7 @@ func (r *Reader) floorEpochFence(ctx context.Context, p *Partition, epoch int32)
 		return nil, nil, err
 	}
 	if n := lo + above; n < hi {
-		b, err := r.fenceBlock(ctx, p.Manifest, n)
+		b, err := r.catalog.fenceBlock(ctx, p.Manifest, n)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -330,7 +330,7 @@ func (r *Reader) floorEpochFence(ctx context.Context, p *Partition, epoch int32)
 	if lo+above == 0 {
 		return nil, next, nil
 	}
-	b, err := r.fenceBlock(ctx, p.Manifest, lo+above-1)
+	b, err := r.catalog.fenceBlock(ctx, p.Manifest, lo+above-1)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -14,7 +14,7 @@ import (
 // are looked at again, and the extents of those that are back are returned.
 func (c *cursor) missing(ctx context.Context, after, before format.SegmentID) (back []piece, why error) {
 	why = c.passed
-	l := &cursor{r: c.r, m: c.m, p: format.LostSegments, minTime: noMinTime, floor: int64(after.Place()) + 1}
+	l := &cursor{cat: c.cat, m: c.m, p: format.LostSegments, minTime: noMinTime, floor: int64(after.Place()) + 1}
 	if err := l.seekFence(ctx, l.floor); err != nil {
 		return nil, err
 	}
@@ -32,7 +32,7 @@ func (c *cursor) missing(ctx context.Context, after, before format.SegmentID) (b
 		if x.Segment <= after.Place() {
 			continue
 		}
-		d, err := c.r.directory(ctx, &format.SegmentRow{ID: x.Segment, Key: x.key, Size: x.seg.Size, FooterLen: x.seg.FooterLen}, 0)
+		d, err := c.cat.directory(ctx, &format.SegmentRow{ID: x.Segment, Key: x.key, Size: x.seg.Size, FooterLen: x.seg.FooterLen}, 0)
 		if err != nil {
 			why = err
 			lost++

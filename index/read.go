@@ -25,7 +25,7 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 		req.UpTo = p.TieredEnd
 	}
 	window := r.streams.window(&req)
-	c, err := r.seek(ctx, p, req.Offset, noMinTime, r.o.Patience)
+	c, err := r.catalog.seek(ctx, p, req.Offset, noMinTime, r.o.Patience)
 	if err != nil {
 		return nil, err
 	}
@@ -43,14 +43,10 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 		}
 		t.data.AddAborted(aborted)
 	}
-	t.data.release = t.release
+	t.data.taker = &t
 	r.count.reads.Add(1)
-	r.count.delivered.Add(int64(t.data.Bytes))
-	if t.data.Bytes > 0 {
-		budget := r.o.DataBytes * aheadShareNum / aheadShareDen
-		if st := r.streams.advance(&req, t.data, min(r.o.ReadAheadMax, budget), budget); st != nil {
-			r.lookAhead(st)
-		}
+	if !req.Tentative {
+		t.sent(t.data.Bytes, t.data.NextOffset)
 	}
 	return t.data, nil
 }
@@ -69,6 +65,19 @@ type taker struct {
 	// looked: into what is lost, and why holds what came of it.
 	looked bool
 	why    error
+}
+
+func (t *taker) sent(bytes int, next int64) {
+	if bytes == 0 {
+		return
+	}
+	t.r.count.delivered.Add(int64(bytes))
+	for _, p := range t.pins {
+		if p.s.pieces[p.n].FirstOffset < next {
+			p.c.read(p, p.end() <= next)
+		}
+	}
+	t.r.ahead.follow(t.req, bytes, next)
 }
 
 func (t *taker) release() {
@@ -166,11 +175,11 @@ func (t *taker) first(ctx context.Context, c *cursor, x piece, window int64) (pi
 	if !t.r.data.known(&x) {
 		look := *c // a copy looks, since what follows is taken piece by piece
 		group = t.r.group(ctx, &look, x, t.r.demandBytes(int64(t.left), window))
-		if window > 0 {
-			group = t.r.neighbours(ctx, &t.req.Partition, group)
-		}
 	}
-	return t.r.data.pinSound(ctx, group)
+	if window > 0 {
+		return t.r.data.pinSound(ctx, group, forStream)
+	}
+	return t.r.data.pinSound(ctx, group, forRead)
 }
 
 // demandAhead times its window is what a sequential reader gets with the piece
@@ -181,7 +190,7 @@ const demandAhead = 8
 // demandBytes is the size of a GET that a read waits for. All readers' together
 // stay within the cache, so that nothing is dropped before it is read.
 func (r *Reader) demandBytes(wanted, window int64) int64 {
-	return min(max(wanted, demandAhead*window), r.speed.getMost(), r.o.DataBytes*aheadShareNum/aheadShareDen/r.streams.activeNow())
+	return min(max(wanted, demandAhead*window), r.link.speed.getSize(), r.o.aheadBytes()/r.streams.activeNow())
 }
 
 // group extends a piece, up to size, by those that lie right behind it and are not known. An
@@ -202,45 +211,6 @@ func (r *Reader) group(ctx context.Context, c *cursor, x piece, size int64) []pi
 	return group
 }
 
-// neighbours extends a sequential reader's GET by what lies behind it and is what readers
-// of other partitions want next: where a consumer reads many partitions that have little in
-// each segment, a GET for each would spend the connections on delays.
-func (r *Reader) neighbours(ctx context.Context, p *Partition, group []piece) []piece {
-	bytes, most := int64(0), r.speed.getMost()
-	for i := range group {
-		bytes += int64(group[i].Length)
-	}
-	if bytes >= most/2 {
-		return group
-	}
-	ctx, cancel := context.WithTimeout(ctx, neighbourWait)
-	defer cancel()
-	for _, s := range r.streams.above(p) {
-		c, err := r.seek(ctx, &s.from, s.key.next, noMinTime, r.o.Patience)
-		if err != nil {
-			return group
-		}
-		before := len(group)
-		for c.cheap() {
-			x, ok, err := c.next(ctx)
-			if err != nil || !ok || x.FirstOffset >= s.from.TieredEnd {
-				break
-			}
-			if len(group) == before && r.data.known(&x) {
-				continue // what it wants next lies further on
-			}
-			if !follows(group, &x) || bytes+int64(x.Length) > most || r.data.known(&x) {
-				break
-			}
-			group, bytes = append(group, x), bytes+int64(x.Length)
-		}
-		if len(group) == before {
-			return group
-		}
-	}
-	return group
-}
-
 // take adds what the request wants of a piece.
 func (t *taker) take(p pin) {
 	if t.req.HideGaps {
@@ -249,7 +219,7 @@ func (t *taker) take(p pin) {
 	}
 	b, e := p.bytes(), &p.s.pieces[p.n]
 	if e.FirstOffset >= t.req.Offset && p.end() <= t.req.UpTo && len(b) <= t.left {
-		t.add(p, b, p.end(), true)
+		t.add(p, b, p.end())
 		return
 	}
 	from, to, next := t.cut(b)
@@ -258,7 +228,7 @@ func (t *taker) take(p pin) {
 		t.r.data.unpin(p.s)
 		return
 	}
-	t.add(p, b[from:to], next, to == len(b))
+	t.add(p, b[from:to], next)
 }
 
 // takeBetweenGaps is take for each stretch of the piece that has no gap to hide.
@@ -274,7 +244,7 @@ func (t *taker) takeBetweenGaps(p pin) {
 		}
 		rest = rest[len(stretch)+len(gap):]
 	}
-	t.hold(p, !t.full)
+	t.hold(p)
 }
 
 // untilGap returns verified bytes up to their first gap that ends below upTo, and that gap.
@@ -291,14 +261,13 @@ func untilGap(b []byte, upTo int64) (stretch []byte, gap batch.Batch) {
 	}
 }
 
-func (t *taker) add(p pin, b []byte, next int64, whole bool) {
-	t.hold(p, whole)
+func (t *taker) add(p pin, b []byte, next int64) {
+	t.hold(p)
 	t.append(b, next)
 }
 
-func (t *taker) hold(p pin, whole bool) {
+func (t *taker) hold(p pin) {
 	t.pins = append(t.pins, p)
-	t.r.data.read(p, whole)
 	t.transactional = t.transactional || p.s.ends[p.n].transactional
 }
 
@@ -337,7 +306,7 @@ func (t *taker) cut(b []byte) (from, to int, next int64) {
 // each calls fn with every batch of a piece that ends at or above from, until
 // it returns false.
 func (r *Reader) each(ctx context.Context, x *piece, from int64, fn func(batch.Batch) (bool, error)) error {
-	p, err := r.data.pinSound(ctx, []piece{*x})
+	p, err := r.data.pinSound(ctx, []piece{*x}, forRead)
 	if err != nil {
 		return err
 	}

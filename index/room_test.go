@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
+	"testing/synctest"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -18,12 +20,12 @@ func TestEvictedBlocksAreForgotten(t *testing.T) {
 	r := NewReader(memory.New(memory.Options{}), Options{BlockBytes: 1000})
 	defer r.Close()
 	for i := range uint32(500) {
-		v, err := r.blocks.get(t.Context(), cacheKey{object: "x", number: i}, func(context.Context) (any, int64, error) { return i, 100, nil })
+		v, err := r.catalog.blocks.get(t.Context(), cacheKey{object: "x", number: i}, func(context.Context) (any, int64, error) { return i, 100, nil })
 		if err != nil || v != i {
 			t.Fatal(v, err)
 		}
 	}
-	if c := r.blocks; len(c.entries) != c.lru.Len() || c.lru.Len() != 10 || c.used != 1000 {
+	if c := r.catalog.blocks; len(c.entries) != c.lru.Len() || c.lru.Len() != 10 || c.used != 1000 {
 		t.Fatalf("%d entries, %d in the list, %d bytes", len(c.entries), c.lru.Len(), c.used)
 	}
 }
@@ -32,17 +34,12 @@ func TestEvictedBlocksAreForgotten(t *testing.T) {
 func TestUnwantedReadAheadKeepsNoConnection(t *testing.T) {
 	r := NewReader(memory.New(memory.Options{}), Options{Connections: 8})
 	defer r.Close()
-	for i := range uint32(20) {
-		group := []piece{{Extent: format.Extent{Position: i, Length: 1}, key: fmt.Sprint(i)}}
-		if !r.conns.TryAcquire(8) {
-			t.Fatalf("connections are missing after %d that were given up", i)
-		}
-		r.conns.Release(8)
-		if r.data.prefetch(t.Context(), group, func() bool { return false }) {
+	for range 20 {
+		if r.ahead.fetch() {
 			t.Fatal("an unwanted piece was fetched")
 		}
 	}
-	if !r.conns.TryAcquire(8) || !r.ahead.TryAcquire(7) {
+	if !r.link.conns.TryAcquire(8) || !r.link.conns.ahead.TryAcquire(7) {
 		t.Fatal("connections are missing")
 	}
 }
@@ -62,15 +59,12 @@ func TestDamageFetchedTogether(t *testing.T) {
 	group := []piece{{Extent: format.Extent{Length: n}, epoch: good.LeaderEpoch(), key: "x"}, {Extent: format.Extent{Position: n, Length: n, FirstOffset: 1}, key: "x"}}
 	c := r.data
 	c.mu.Lock()
-	s := c.newSpan(group, true)
-	if !c.reserve(s, false) {
-		t.Fatal("no room")
-	}
+	s := newSpan(group, forLater)
 	c.register(s)
 	c.mu.Unlock()
 	got := make(chan error)
 	go func() {
-		p, err := c.pinSound(t.Context(), group[:1])
+		p, err := c.pinSound(t.Context(), group[:1], forStream)
 		if err == nil && !bytes.Equal(p.bytes(), good) {
 			err = fmt.Errorf("found %x", p.bytes())
 		}
@@ -82,7 +76,7 @@ func TestDamageFetchedTogether(t *testing.T) {
 		c.mu.Unlock()
 		runtime.Gosched()
 	}
-	c.load(s, false)
+	c.demand(s)
 	if s.err == nil {
 		t.Fatal("the damage is not found")
 	}
@@ -91,18 +85,62 @@ func TestDamageFetchedTogether(t *testing.T) {
 	}
 }
 
-// A look ahead from the middle of an extent that was dropped fetches it, and ends: it does
-// not take it for passed, and look again and again.
+// The extent that a stream is in the middle of is due if it was dropped, once; those that
+// the stream has passed are not.
 func TestLookAheadFromTheMiddleOfAnExtent(t *testing.T) {
-	s := newStreams()
-	req := &ReadRequest{Partition: Partition{Manifest: &format.Manifest{}}, MaxBytes: firstReadAhead}
-	st := s.advance(req, &Data{NextOffset: 5}, 1<<20, 1<<20)
-	if !s.before(st, 5, 3) || !s.before(st, 5, 9) || !s.rest(st) {
-		t.Error("a stream at 5 has passed the extent that it is in, or the next one")
-	}
-	req.Offset = 5
-	s.advance(req, &Data{NextOffset: 12}, 1<<20, 1<<20)
-	if s.before(st, 5, 9) || s.rest(st) {
-		t.Error("a stream that went from 5 to 12 has not passed an extent that begins at 9")
+	synctest.Test(t, func(t *testing.T) {
+		s := newStreams(1<<20, 1<<20)
+		due := func() (offsets []int64) {
+			for {
+				x, _, ok := s.due(func(*piece) bool { return false })
+				if !ok {
+					return offsets
+				}
+				offsets = append(offsets, x.FirstOffset)
+			}
+		}
+		req := &ReadRequest{Partition: Partition{Manifest: &format.Manifest{}, TieredEnd: 20}, MaxBytes: firstReadAhead}
+		var coming []piece
+		for _, first := range []int64{0, 3, 9, 12} {
+			coming = append(coming, piece{Extent: format.Extent{FirstOffset: first, Length: 1}})
+		}
+		s.rest(s.advance(req, 1, 1), coming)
+		req.Offset = 1
+		for _, step := range []struct {
+			to  int64
+			due []int64
+		}{{5, []int64{3, 9, 12}}, {12, []int64{12}}, {20, nil}} {
+			s.advance(req, 1, step.to)
+			if found := due(); !slices.Equal(found, step.due) || s.listed != len(found) {
+				t.Errorf("at %d: expected %v, found %v of %d", step.to, step.due, found, s.listed)
+			}
+			req.Offset = step.to
+		}
+	})
+}
+
+// A letter is a MiB of an object: X is asked for, w is wanted too; capitals come with one GET.
+func TestAdjoining(t *testing.T) {
+	for _, want := range []string{"X", "w.X.w", "wwwXWWWwww", "XWWWWW.w", "wwwWWXW.w", "WXWWWwww", "WWWWWX", "wXWWWWW"} {
+		var parts []part
+		var own part
+		for i, letter := range want {
+			p := part{pieces: []piece{{Extent: format.Extent{Position: uint32(i << 20), Length: 1 << 20}}}}
+			if letter == 'X' {
+				own = p
+			} else if letter != '.' {
+				parts = append(parts, p)
+			}
+		}
+		found := bytes.ToLower([]byte(want))
+		taken := adjoining(own, parts, getUsual)
+		for i, p := range taken {
+			if found[p.from()>>20] -= 'a' - 'A'; i > 0 && taken[i-1].to() != p.from() {
+				t.Errorf("%s: part %d does not follow the one before", want, i)
+			}
+		}
+		if string(found) != want {
+			t.Errorf("expected %s, found %s", want, found)
+		}
 	}
 }

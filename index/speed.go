@@ -56,17 +56,10 @@ func (s *speed) should(n int) time.Duration {
 	return getWithin
 }
 
-// getMost is the largest GET that does not take long.
-func (s *speed) getMost() int64 {
+// getSize is the size of GETs that do not take long.
+func (s *speed) getSize() int64 {
 	if now := s.Load(); now > 0 {
-		return max(min(getMax, int64(getWithin.Seconds()*float64(now))), firstReadAhead)
+		return max(min(getUsual, int64(getWithin.Seconds()*float64(now))), firstReadAhead)
 	}
-	return getMax
-}
-
-// getBytes is the size of GETs for a window: several at a time while there are
-// more connections than readers.
-func (r *Reader) getBytes(window int64) int64 {
-	parallel := min(max(int64(r.o.Connections)/r.streams.activeNow(), 1), getsMost)
-	return max(min(window/parallel, r.speed.getMost()), firstReadAhead)
+	return getUsual
 }

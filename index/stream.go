@@ -1,10 +1,7 @@
 package index
 
 import (
-	"cmp"
 	"container/list"
-	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -15,9 +12,12 @@ import (
 // ended. Nothing is asked of the reader, who may be any consumer of any
 // connection.
 type streams struct {
-	mu  sync.Mutex
-	by  map[streamKey]*stream
-	lru list.List // of *stream, newest first
+	windowMax, budget int64 // of one stream, and of all
+
+	mu     sync.Mutex
+	by     map[streamKey]*stream
+	lru    list.List // of *stream, newest first
+	listed int       // pieces that are coming, of all
 
 	counted  time.Time // when countedN was true
 	countedN int64
@@ -37,9 +37,34 @@ type stream struct {
 	busy   bool // a goroutine is looking ahead for it
 	again  bool // and must look again
 	from   Partition
+
+	// coming are the pieces of the window. The first asked of them, lead bytes, are not
+	// read-ahead's business any more.
+	coming []piece
+	asked  int
+	lead   int64
 }
 
-func newStreams() *streams { return &streams{by: map[streamKey]*stream{}} }
+// goesOn tells that the stream is sequential, and has more to read in the store.
+func (st *stream) goesOn() bool { return st.window > 0 && st.key.next < st.from.TieredEnd }
+
+// hungry tells that the next piece is due. The end of the window only comes along with
+// other pieces: else each step of the reader would make a GET of that step's size.
+func (st *stream) hungry() bool {
+	return st.asked < len(st.coming) && st.lead < max(st.window/2, st.window-getMax)
+}
+
+// ask returns the next piece, and moves behind it.
+func (st *stream) ask() piece {
+	x := st.coming[st.asked]
+	st.asked++
+	st.lead += int64(x.Length)
+	return x
+}
+
+func newStreams(windowMax, budget int64) *streams {
+	return &streams{windowMax: min(windowMax, budget), budget: budget, by: map[streamKey]*stream{}}
+}
 
 func (s *streams) len() int { s.mu.Lock(); defer s.mu.Unlock(); return s.lru.Len() }
 
@@ -69,7 +94,7 @@ func keyOf(p *Partition, offset int64) streamKey {
 
 // advance moves the request's stream to the end of its answer, or begins one.
 // It returns the stream if it shall look ahead and nobody does so for it yet.
-func (s *streams) advance(req *ReadRequest, d *Data, windowMax, budget int64) *stream {
+func (s *streams) advance(req *ReadRequest, bytes int, next int64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -78,27 +103,27 @@ func (s *streams) advance(req *ReadRequest, d *Data, windowMax, budget int64) *s
 	if st != nil {
 		delete(s.by, old)
 		s.lru.MoveToFront(st.elem)
-		st.window = min(max(4*st.window, aheadAnswers*int64(d.Bytes), firstReadAhead), windowMax)
+		st.window = min(max(4*st.window, aheadAnswers*int64(bytes), firstReadAhead), s.windowMax)
 	} else {
 		st = &stream{}
 		if req.replays() {
-			st.window = min(max(aheadAnswers*int64(d.Bytes), firstReadAhead), windowMax)
+			st.window = min(max(aheadAnswers*int64(bytes), firstReadAhead), s.windowMax)
 		}
 		st.elem = s.lru.PushFront(st)
 	}
-	st.key, st.used, st.from = keyOf(&req.Partition, d.NextOffset), now, req.Partition
+	st.key, st.used, st.from = keyOf(&req.Partition, next), now, req.Partition
 	if other := s.by[st.key]; other != nil {
-		s.lru.Remove(other.elem) // two readers at the same place are one
+		st.window = max(st.window, other.window)
+		s.forget(other) // two readers at the same place are one
 	}
 	s.by[st.key] = st
 	if s.lru.Len() > streamsMax {
-		last := s.lru.Remove(s.lru.Back()).(*stream)
-		delete(s.by, last.key)
+		s.forget(s.lru.Back().Value.(*stream))
 	}
-	if st.window == 0 {
+	if s.expect(st, st.coming); !st.goesOn() {
 		return nil
 	}
-	st.window = min(st.window, max(firstReadAhead, budget/s.active(now)))
+	st.window = min(st.window, max(firstReadAhead, s.budget/s.active(now)))
 	if st.busy {
 		st.again = true
 		return nil
@@ -107,8 +132,8 @@ func (s *streams) advance(req *ReadRequest, d *Data, windowMax, budget int64) *s
 	return st
 }
 
-// active counts the streams that have been used lately: once per activeEvery,
-// since it looks at all of them.
+// active counts the streams that have been used lately and go on, and takes the others'
+// lists away: once per activeEvery, since it looks at all of them.
 func (s *streams) active(now time.Time) (n int64) {
 	if now.Sub(s.counted) < activeEvery {
 		return s.countedN
@@ -117,9 +142,8 @@ func (s *streams) active(now time.Time) (n int64) {
 	for e := s.lru.Front(); e != nil; e = e.Next() {
 		st := e.Value.(*stream)
 		if now.Sub(st.used) > streamActive {
-			break
-		}
-		if st.window > 0 {
+			s.expect(st, nil)
+		} else if st.goesOn() {
 			n++
 		}
 	}
@@ -128,128 +152,103 @@ func (s *streams) active(now time.Time) (n int64) {
 
 func (s *streams) activeNow() int64 { s.mu.Lock(); defer s.mu.Unlock(); return s.active(time.Now()) }
 
-// above returns copies of the streams that are in use in the partitions of a shard behind
-// this one, in their order: so they lie in a segment.
-func (s *streams) above(p *Partition) []stream {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var out []stream
-	now := time.Now()
-	for e, n := s.lru.Front(), 0; e != nil && n < aheadPieces; e, n = e.Next(), n+1 {
-		st := e.Value.(*stream)
-		if now.Sub(st.used) > streamActive {
-			break
-		}
-		if st.window > 0 && st.key.shard == p.Manifest.Shard && st.key.ref > p.Ref {
-			out = append(out, *st)
-		}
-	}
-	slices.SortFunc(out, func(a, b stream) int { return cmp.Compare(a.key.ref, b.key.ref) })
-	return out
-}
-
-// state returns where a stream is and how far it may look.
-func (s *streams) state(st *stream) (p Partition, next, window int64) {
+// state returns where a stream is, and how many bytes and pieces it may list.
+func (s *streams) state(st *stream) (p Partition, next, window int64, pieces int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st.again = false
-	return st.from, st.key.next, st.window
+	return st.from, st.key.next, st.window, min(aheadPieces, listedMax/int(s.active(time.Now())))
 }
 
-// before tells whether a stream that was at began has not passed an extent yet. If it has,
-// the look ahead begins anew from where it is. The extent in which it was then begins
-// before it, and is wanted all the same.
-func (s *streams) before(st *stream, began, extent int64) bool {
+// rest notes what a stream will read, and ends the look ahead; false when the stream has
+// moved meanwhile, and there is more to look at.
+func (s *streams) rest(st *stream, coming []piece) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st.key.next > max(began, extent) {
-		st.again = true
-		return false
+	if s.by[st.key] == st {
+		s.expect(st, coming)
 	}
-	return true
+	st.busy = st.again
+	return !st.again
 }
 
-// rest ends the look ahead; false when there is more to look at.
-func (s *streams) rest(st *stream) bool {
+// skip gives a look ahead up: the stream's next read begins another.
+func (s *streams) skip(st *stream) { s.mu.Lock(); defer s.mu.Unlock(); st.busy = false }
+
+// expect replaces what a stream will read by those of the pieces that it has not passed.
+func (s *streams) expect(st *stream, coming []piece) {
+	for len(coming) > 1 && coming[1].FirstOffset <= st.key.next {
+		coming = coming[1:]
+	}
+	s.listed -= len(st.coming)
+	if coming = coming[:min(len(coming), listedMax-s.listed)]; len(coming) == 0 || !st.goesOn() {
+		coming = nil
+	}
+	s.listed += len(coming)
+	st.coming, st.asked, st.lead = coming, 0, 0
+}
+
+func (s *streams) forget(st *stream) {
+	s.expect(st, nil)
+	s.lru.Remove(st.elem)
+	delete(s.by, st.key)
+}
+
+// recent yields the streams that have been used lately, newest first.
+func (s *streams) recent(yield func(*stream) bool) {
+	now := time.Now()
+	for e := s.lru.Front(); e != nil; e = e.Next() {
+		if st := e.Value.(*stream); now.Sub(st.used) > streamActive || !yield(st) {
+			return
+		}
+	}
+}
+
+// hungry tells whether a stream lacks a piece that is due.
+func (s *streams) hungry(known func(*piece) bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if st.again {
-		return false
-	}
-	st.busy = false
-	return true
+	return s.hungriest(known) != nil
 }
 
-// lookAhead runs on a goroutine of its own while the stream moves.
-func (r *Reader) lookAhead(st *stream) {
-	if !r.tasks.TryAcquire(1) {
-		r.streams.mu.Lock()
-		st.busy = false
-		r.streams.mu.Unlock()
-		return
+// due returns the piece that will be missed first, and its stream's window. Whatever becomes
+// of it, it is not due again before the stream has moved.
+func (s *streams) due(known func(*piece) bool) (x piece, window int64, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st := s.hungriest(known)
+	if st == nil {
+		return piece{}, 0, false
 	}
-	run := func() {
-		defer r.tasks.Release(1)
-		for {
-			p, next, window := r.streams.state(st)
-			ctx, cancel := context.WithTimeout(r.life, r.o.LoadTimeout)
-			r.fetchAhead(ctx, &p, next, window, func(extent int64) bool { return r.streams.before(st, next, extent) })
-			cancel()
-			if r.streams.rest(st) {
-				return
+	return st.ask(), st.window, true
+}
+
+// hungriest is the stream that has least before the first piece that it lacks; of equal
+// ones, that whose turn with its consumer is longest ago.
+func (s *streams) hungriest(known func(*piece) bool) (found *stream) {
+	for st := range s.recent {
+		for st.hungry() && (found == nil || st.lead <= found.lead) {
+			if !known(&st.coming[st.asked]) {
+				found = st
+				break
+			}
+			st.ask()
+		}
+	}
+	return found
+}
+
+// near returns what streams will read of the object of x, within a GET's reach of it.
+func (s *streams) near(x *piece) (found []piece) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for st := range s.recent {
+		for i := range st.coming {
+			y := &st.coming[i]
+			if y.Segment == x.Segment && max(y.Position, x.Position)-min(y.Position, x.Position) <= 2*getMax && y.key == x.key {
+				found = append(found, *y)
 			}
 		}
 	}
-	if !r.spawn(run) {
-		r.tasks.Release(1)
-	}
-}
-
-// fetchAhead asks for what a stream will want, in groups of contiguous pieces.
-// Errors end it: the reader will meet them itself. wanted tells whether the
-// stream has not passed an offset meanwhile.
-func (r *Reader) fetchAhead(ctx context.Context, p *Partition, next, window int64, wanted func(offset int64) bool) {
-	if next >= p.TieredEnd {
-		return
-	}
-	c, err := r.seek(ctx, p, next, noMinTime, r.o.Patience)
-	if err != nil {
-		return
-	}
-	size := r.getBytes(window)
-	var group []piece
-	var bytes, total int64
-	flush := func() bool {
-		g := group
-		group, bytes = nil, 0
-		return len(g) == 0 || r.data.prefetch(ctx, g, func() bool { return wanted(g[0].FirstOffset) })
-	}
-	for n := 0; total < window && n < aheadPieces; n++ {
-		x, ok, err := c.next(ctx)
-		if err != nil {
-			return
-		}
-		if !ok || x.FirstOffset >= p.TieredEnd {
-			break
-		}
-		total += int64(x.Length)
-		if r.data.known(&x) {
-			if !flush() {
-				return
-			}
-			continue
-		}
-		if len(group) > 0 && (!follows(group, &x) || bytes+int64(x.Length) > size) && !flush() {
-			return
-		}
-		group = append(group, x)
-		bytes += int64(x.Length)
-	}
-	flush()
-}
-
-// follows tells whether x lies right behind the group.
-func follows(group []piece, x *piece) bool {
-	last := &group[len(group)-1]
-	return last.key == x.key && last.Position+last.Length == x.Position
+	return found
 }

@@ -15,6 +15,8 @@ import (
 type turns struct {
 	*semaphore.Weighted
 	waiting atomic.Int64
+	// ahead admits read-ahead, and leaves connections over for who waits for data.
+	ahead *semaphore.Weighted
 }
 
 // errTurn ends an attempt whose connection others wait for.
@@ -23,13 +25,46 @@ var errTurn = errors.New("others wait for the connection")
 // turnLook is how often a GET that is late looks whether others wait.
 const turnLook = 100 * time.Millisecond
 
-func (t *turns) enter(ctx context.Context) error {
-	t.waiting.Add(1)
-	defer t.waiting.Add(-1)
-	return t.Acquire(ctx, 1)
+// connection is one GET's claim to a connection.
+type connection struct {
+	of    *turns
+	held  bool
+	ahead bool // it has a place in turns.ahead too
 }
 
-func (t *turns) leave() { t.Release(1) }
+// take waits for the connection, unless it is held.
+func (c *connection) take(ctx context.Context) error {
+	if c.held {
+		return nil
+	}
+	c.of.waiting.Add(1)
+	defer c.of.waiting.Add(-1)
+	if c.held = c.of.Acquire(ctx, 1) == nil; !c.held {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+// leave gives back what is held.
+func (c *connection) leave() {
+	if c.held {
+		c.of.Release(1)
+	}
+	if c.ahead {
+		c.of.ahead.Release(1)
+	}
+	c.held, c.ahead = false, false
+}
+
+// takeAhead waits for a connection for what nobody waits for; nil when ctx has ended.
+func (t *turns) takeAhead(ctx context.Context) *connection {
+	c := &connection{of: t, ahead: t.ahead.Acquire(ctx, 1) == nil}
+	if !c.ahead || c.take(ctx) != nil {
+		c.leave()
+		return nil
+	}
+	return c
+}
 
 // turn returns a context for one attempt: once that has taken longer than it
 // should, errTurn ends it as soon as somebody waits. end must be called.

@@ -154,8 +154,14 @@ func (c *coldReads) payLocked(r *coldRead, bytes int64) {
 	r.paid = bytes
 }
 
-// send notes that n bytes of a read leave in an answer: the first one's are paid for.
-func (c *coldReads) send(r *coldRead, n int) {
+// send notes that the first n bytes of a read leave in an answer, as pieces: the first
+// answer's are paid for.
+func (c *coldReads) send(r *coldRead, pieces [][]byte, n int) {
+	next := r.data.NextOffset
+	if n < r.data.Bytes {
+		eachBatch(pieces, func(b batchHead) bool { next = b.last + 1; return true })
+	}
+	r.data.Sent(n, next)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.payLocked(r, int64(n))

@@ -37,7 +37,7 @@ func (h *fetchRecords) load(plan *fetchPlan) {
 	for _, f := range plan.seen.results {
 		if f.where.cold != nil {
 			plan.srv.stats.coldBytesOut.Add(int64(f.bytes))
-			plan.srv.coldReads.send(f.where.cold, f.bytes)
+			plan.srv.coldReads.send(f.where.cold, f.pieces, f.bytes)
 		}
 		if plan.ask.version < zstdFetch && f.bytes > 0 {
 			refuseZstd(f)

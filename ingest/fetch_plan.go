@@ -477,7 +477,7 @@ func (plan *fetchPlan) fromStore(f *fetched, v *partition.View, maxBytes int, mi
 		}
 		c = reads.join(plan, v, &f.where.target, key, index.ReadRequest{
 			Partition: indexPartition(v), Offset: f.part.offset, Committed: plan.ask.committed,
-			MaxBytes: maxBytes, MinOne: true, UpTo: min(f.where.upTo, v.TieredEnd),
+			MaxBytes: maxBytes, MinOne: true, Tentative: true, UpTo: min(f.where.upTo, v.TieredEnd),
 			HideGaps: metadata.FirstEpochBase(f.where.row.Config) > 0,
 		})
 		if c == nil {

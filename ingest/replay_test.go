@@ -212,7 +212,7 @@ func TestReplayFillsItsConnections(t *testing.T) {
 	}{
 		{history{1, 4, 192}, 0.85},
 		{history{12, 4, 16}, 0.85},
-		{history{50, 4, 4}, 0.5},
+		{history{50, 4, 4}, 0.75},
 	} {
 		t.Run(fmt.Sprint(c.partitions), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -234,6 +234,52 @@ func TestReplayFillsItsConnections(t *testing.T) {
 			})
 		})
 	}
+}
+
+// consumeShare reads every of-th partition once, as a member of a group does.
+func (rig *replayRig) consumeShare(which, of int) {
+	from := map[int32]kgo.Offset{}
+	for p := which; p < int(rig.records/rig.each); p += of {
+		from[int32(p)] = kgo.NewOffset().AtStart()
+	}
+	cl, err := kgo.NewClient(rig.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"history": from}),
+		kgo.FetchMaxBytes(16<<20), kgo.FetchMaxPartitionBytes(4<<20))...)
+	if err != nil {
+		rig.t.Error(err)
+		return
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(rig.t.Context(), time.Minute)
+	defer cancel()
+	for left := len(from) * int(rig.each); left > 0; {
+		f := cl.PollFetches(ctx)
+		if err := f.Err(); err != nil {
+			rig.t.Errorf("%d records are left: %v", left, err)
+			return
+		}
+		left -= f.NumRecords()
+	}
+}
+
+// TestConsumersShareTheirGets: partitions that have little in each segment come with their
+// neighbours, whoever reads those, and nothing comes twice.
+func TestConsumersShareTheirGets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const connections, consumers = 3, 4
+		rig := newReplayRig(t, history{32, 6, 4}, index.Options{Connections: connections, DataBytes: 96 << 20})
+		defer rig.close()
+		raw, start := rig.throttle(connections), time.Now()
+		var wg sync.WaitGroup
+		for i := range consumers {
+			wg.Go(func() { rig.consumeShare(i, consumers) })
+		}
+		wg.Wait()
+		rate, stats := float64(rig.bytes)/time.Since(start).Seconds(), rig.reader.Stats()
+		if rate < 0.75*raw || stats.GetBytes > rig.bytes*21/20 {
+			t.Errorf("expected three quarters of the raw rate, and %d bytes from the store", rig.bytes)
+		}
+		t.Logf("%.3g MB/s of %.3g (%.2f), %+v", rate/1e6, raw/1e6, rate/raw, stats)
+	})
 }
 
 // TestReplayKeepsToThePace: a replay gets what cold work is held to, no less and hardly

@@ -1,0 +1,132 @@
+package index
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// link is the way to the store: it brings a range of an object, verified, on a bounded
+// number of connections, and knows how long that should take.
+type link struct {
+	*scope
+	store object.Store
+	conns turns
+	speed speed // of one connection
+	tails tails // of the delays of GETs
+	// room has the memory for what is asked for twice.
+	room interface {
+		borrow(n int) bool
+		giveBack(n int)
+	}
+}
+
+// get reads a span of bytes of an object, verified by check.
+func (l *link) get(ctx context.Context, key string, at int64, p []byte, check func([]byte) error) error {
+	return l.getOn(ctx, &connection{of: &l.conns}, key, at, p, check)
+}
+
+// connect waits for a connection, for LoadTimeout at the most.
+func (l *link) connect(ctx context.Context, conn *connection) error {
+	ctx, cancel := context.WithTimeout(ctx, l.o.LoadTimeout)
+	defer cancel()
+	return conn.take(ctx)
+}
+
+// getOn is get on a connection that may be held already, and is given back. It
+// repeats what may succeed: an unavailable store until nothing has come for
+// LoadTimeout, damaged bytes a few times. What has come stays, and the next attempt
+// goes on behind it.
+func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64, p []byte, check func([]byte) error) error {
+	defer conn.leave()
+	if err := l.connect(ctx, conn); err != nil {
+		return l.fail(key, at, p, err)
+	}
+	full := format.ObjectKey(l.o.Cluster, key)
+	got, joined, keep := 0, false, true
+	last := time.Now()
+	for attempt, damaged := 0, 0; ; attempt++ {
+		if err := conn.take(ctx); err != nil {
+			return l.fail(key, at, p, errors.Join(err, object.ErrUnavailable))
+		}
+		n, err := l.attempt(ctx, full, at+int64(got), p[got:])
+		if err == nil {
+			conn.leave() // the next GET does not wait for checksums
+			if err = check(p); err == nil {
+				l.count.gets.Add(1)
+				l.count.getBytes.Add(int64(len(p)))
+				return nil
+			}
+			if joined { // before the object is blamed, it is read in one go
+				got, joined, keep = 0, false, false
+				continue
+			}
+			got = 0
+		}
+		if errors.Is(err, errTurn) {
+			conn.leave()
+		}
+		l.count.failures.Add(1)
+		switch {
+		case ctx.Err() != nil:
+			return l.fail(key, at, p, errors.Join(context.Cause(ctx), err))
+		case errors.Is(err, format.ErrCorrupt) || errors.Is(err, object.ErrCorrupt):
+			if damaged++; damaged == corruptAttempts {
+				return l.fail(key, at, p, err)
+			}
+		case !errors.Is(err, object.ErrUnavailable):
+			return l.fail(key, at, p, err)
+		case n > 0:
+			last = time.Now()
+			if keep {
+				got, joined = got+n, true
+			}
+			continue
+		case time.Since(last) >= l.o.LoadTimeout:
+			return l.fail(key, at, p, err)
+		}
+		if !errors.Is(err, errTurn) && !l.wait(ctx, attempt) {
+			return l.fail(key, at, p, errors.Join(context.Cause(ctx), err))
+		}
+	}
+}
+
+func (l *link) attempt(ctx context.Context, full string, at int64, p []byte) (int, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.speed.allows(len(p), l.o.AttemptTimeout))
+	defer cancel()
+	ctx, end := l.conns.turn(ctx, l.speed.should(len(p)))
+	defer end()
+	start := time.Now()
+	n, err := l.getRange(ctx, full, at, p)
+	if err != nil && context.Cause(ctx) == errTurn {
+		err = errors.Join(errTurn, err)
+	}
+	if errors.Is(err, object.ErrRange) || err == nil && n < len(p) {
+		return 0, fmt.Errorf("expected %d bytes, found %d: the object is shorter than its row says: %w", len(p), n, format.ErrCorrupt)
+	}
+	l.speed.saw(n, time.Since(start), err != nil)
+	return min(n, len(p)-1), err
+}
+
+func isUnavailable(err error) bool { return errors.Is(err, object.ErrUnavailable) }
+
+// wait sleeps for a backoff with jitter; false when ctx has ended.
+func (l *link) wait(ctx context.Context, attempt int) bool {
+	d := l.o.BackoffMax
+	if attempt < 16 {
+		d = min(d, l.o.BackoffMin<<attempt)
+	}
+	t := time.NewTimer(d/2 + time.Duration(rand.Int64N(int64(d/2)+1)))
+	defer t.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-t.C:
+		return true
+	}
+}
