@@ -132,20 +132,32 @@ func (p *Plan) silence(ctx context.Context, o *Options, now time.Time, quiet tim
 	}
 }
 
-// newestKeys are the last keys of the cuts, and of each shard's segments.
+// newestKeys are the last keys of the cuts, and of each shard's segments. Years of segments
+// take long to list: it begins at one that is known to be recent.
 func (p *Plan) newestKeys(ctx context.Context, store object.Store) ([]object.Info, error) {
-	prefixes := []string{format.CutPrefix(p.Cluster)}
-	for _, s := range p.Shards {
-		prefixes = append(prefixes, fmt.Sprintf("%s%d/", format.Prefix(p.Cluster, format.KindSegment), s.ID))
+	last := make([]object.Info, 1+len(p.Shards))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(opens)
+	find := func(last *object.Info, prefix, recent string) {
+		last.Key = prefix
+		keep := func(o object.Info) bool { *last = o; return true }
+		g.Go(func() error {
+			if err := store.List(ctx, prefix, recent, keep); err != nil || last.Key != prefix || recent == "" {
+				return err
+			}
+			return store.List(ctx, prefix, "", keep)
+		})
 	}
-	last := make([]object.Info, len(prefixes))
-	for i, prefix := range prefixes {
-		last[i].Key = prefix
-		if err := store.List(ctx, prefix, "", func(o object.Info) bool { last[i] = o; return true }); err != nil {
-			return nil, err
+	find(&last[0], format.CutPrefix(p.Cluster), "")
+	for i, s := range p.Shards {
+		recent := ""
+		if rows := s.State.Manifest().Segments; len(rows) > 0 {
+			key := format.ObjectKey(p.Cluster, rows[len(rows)-1].Key)
+			recent = key[:len(key)-1] // just before it
 		}
+		find(&last[1+i], fmt.Sprintf("%s%d/", format.Prefix(p.Cluster, format.KindSegment), s.ID), recent)
 	}
-	return last, nil
+	return last, g.Wait()
 }
 
 // takeOver writes the cut that the cluster is founded from.

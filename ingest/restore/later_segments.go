@@ -179,38 +179,60 @@ func (s *segment) read(ctx context.Context, store object.Store) (partition.Uploa
 	return u, nil
 }
 
-// newest reads the producers' last batches out of the newest data.
+// newest reads the producers' last batches out of the newest data. Partitions that lie
+// together are read together: there may be thousands in each segment.
 func newest(ctx context.Context, store object.Store, cluster string, later []partition.Uploaded) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(opens)
 	left := int64(newestBytes)
 	for _, u := range slices.Backward(later) {
+		var wanted []*partition.Written
 		for i := range u.Partitions {
 			w := &u.Partitions[i]
-			if left -= w.Length; left < 0 {
-				return nil
+			if left -= w.Length; left >= 0 && len(w.Producers) > 0 {
+				wanted = append(wanted, w)
 			}
-			if len(w.Producers) == 0 {
-				continue
+		}
+		slices.SortFunc(wanted, func(a, b *partition.Written) int { return cmp.Compare(a.Position, b.Position) })
+		for len(wanted) > 0 {
+			n := 1
+			for n < len(wanted) && wanted[n].Position+wanted[n].Length-wanted[0].Position <= pieceBytes {
+				n++
 			}
-			if err := produced(ctx, store, format.ObjectKey(cluster, u.Row.Key), w); err != nil {
-				return err
-			}
+			together := wanted[:n]
+			g.Go(func() error { return readProduced(ctx, store, format.ObjectKey(cluster, u.Row.Key), together) })
+			wanted = wanted[n:]
+		}
+	}
+	return g.Wait()
+}
+
+// readProduced reads a segment's data from the first of these partitions to the last.
+func readProduced(ctx context.Context, store object.Store, key string, list []*partition.Written) error {
+	from, to := list[0].Position, int64(0)
+	for _, w := range list {
+		to = max(to, w.Position+w.Length)
+	}
+	p := make([]byte, to-from)
+	for at := 0; at < len(p); at += pieceBytes {
+		if err := readFull(ctx, store, key, from+int64(at), p[at:min(at+pieceBytes, len(p))]); err != nil {
+			return err
+		}
+	}
+	for _, w := range list {
+		if err := produced(w, p[w.Position-from:][:w.Length]); err != nil {
+			return fmt.Errorf("%s: %s/%d: %w", key, w.Topic, w.Key.Partition, err)
 		}
 	}
 	return nil
 }
 
-// produced lists the batches that producers have written to one partition.
-func produced(ctx context.Context, store object.Store, key string, w *partition.Written) error {
-	p := make([]byte, w.Length)
-	for at := int64(0); at < w.Length; at += pieceBytes {
-		if err := readFull(ctx, store, key, w.Position+at, p[at:min(at+pieceBytes, w.Length)]); err != nil {
-			return err
-		}
-	}
+// produced lists the batches that producers have written to one partition, whose data p is.
+func produced(w *partition.Written, p []byte) error {
 	for len(p) > 0 {
 		b, rest, err := batch.Next(p)
 		if err != nil {
-			return fmt.Errorf("%s: %s/%d: %w", key, w.Topic, w.Key.Partition, err)
+			return err
 		}
 		p = rest
 		if b.ProducerID() >= 0 && !b.IsControl() {

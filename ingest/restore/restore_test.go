@@ -379,3 +379,24 @@ func TestLivesNeverMeet(t *testing.T) {
 		t.Errorf("indexes %x, terms %d", indexes, terms)
 	}
 }
+
+// TestRequestsDoNotGrowWithPartitions: each takes its time in a store far away.
+func TestRequestsDoNotGrowWithPartitions(t *testing.T) {
+	const topics = 100
+	f := newFormer(t)
+	for i := range topics {
+		f.write(f.topic(fmt.Sprint("t", i), byte(i+1)), 0, i+1)
+	}
+	f.upload(1, false, false)
+	store := object.NewCounted(f.store)
+	later, err := Later(t.Context(), store, cluster, f.shards[1].set.Manifest(), all)
+	f.must(err)
+	if gets := store.Stats()[object.OpGet].Calls; gets > 3 || len(later[0].Partitions) != topics {
+		t.Errorf("%d GETs for a segment of %d partitions", gets, len(later[0].Partitions))
+	}
+	for _, w := range later[0].Partitions {
+		if len(w.Newest) != 1 || int64(w.Newest[0].Last) != w.LastOffset {
+			t.Errorf("%s ends at %d, and its producer has written %+v", w.Topic, w.LastOffset, w.Newest)
+		}
+	}
+}

@@ -375,18 +375,24 @@ func changes(records []group.Record) (list []partition.CoordinatorRecord) {
 
 // halves reads what segments that came into the store since then say of transactions.
 func (p *Plan) halves(ctx context.Context, o *Options, since int64) (*halves, error) {
-	var ends []end
 	if !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.State.Transactional() }) {
 		return newHalves(nil), nil
 	}
-	for _, s := range p.Shards {
-		of, err := p.ends(ctx, o.Store, s, since)
-		if err != nil {
-			return nil, fmt.Errorf("transactions of shard %d: %w", s.ID, err)
-		}
-		ends = append(ends, of...)
+	ends := make([][]end, len(p.Shards))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(loads)
+	for i, s := range p.Shards {
+		g.Go(func() (err error) {
+			if ends[i], err = p.ends(ctx, o.Store, s, since); err != nil {
+				return fmt.Errorf("transactions of shard %d: %w", s.ID, err)
+			}
+			return nil
+		})
 	}
-	return newHalves(ends), nil
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	return newHalves(slices.Concat(ends...)), nil
 }
 
 // ends reads what segments of a shard that came into the store since then tell of

@@ -7,6 +7,7 @@
 package faulty
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -392,8 +393,11 @@ func (s *Store) Head(ctx context.Context, key string) (object.Info, error) {
 	return info, err
 }
 
-// List implements object.Store. Each page of a real store is a request; here
-// the whole listing is one.
+// A page of a listing has pageKeys keys, which take keyBytes each in S3's answers.
+const pageKeys, keyBytes = 1000, 350
+
+// List implements object.Store. Each page takes the time of a request; for faults and
+// counts the whole listing is one.
 func (s *Store) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
 	f := s.draw(object.OpList, prefix)
 	leave, err := f.enter(ctx, "list", prefix)
@@ -401,13 +405,17 @@ func (s *Store) List(ctx context.Context, prefix, after string, fn func(object.I
 		return err
 	}
 	n := int64(0)
+	var ended error
 	err = s.inner.List(ctx, prefix, after, func(i object.Info) bool {
 		if s.lost(i.Key) {
 			return true
 		}
-		n++
-		return fn(i)
+		if n++; n%pageKeys == 0 {
+			ended = wait(ctx, f.link.takes(pageKeys*keyBytes), "list", prefix)
+		}
+		return ended == nil && fn(i)
 	})
+	err = cmp.Or(err, ended)
 	s.count(object.OpList, n)
 	if lerr := leave(0); err == nil {
 		err = lerr
