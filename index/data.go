@@ -115,6 +115,14 @@ func (c *dataCache) known(p *piece) bool {
 	return ok
 }
 
+// has tells whether a piece is loaded.
+func (c *dataCache) has(p *piece) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s, ok := c.pieces[p.dataKey()]
+	return ok && s.s.loaded
+}
+
 // pin is a piece held for reading.
 type pin struct {
 	c *dataCache
@@ -275,7 +283,7 @@ func (c *dataCache) prefetch(conn *connection, x piece, size int64) bool {
 // demand loads a span that somebody waits for, once it has a connection, unless another
 // GET has taken it along by then.
 func (c *dataCache) demand(s *span) {
-	conn, first := &connection{of: &c.link.conns}, &s.pieces[0]
+	conn, first := &connection{of: c.link.conns, data: true}, &s.pieces[0]
 	defer conn.leave()
 	if err := c.link.connect(s.ctx, conn); err != nil {
 		c.finish(s, c.fail(first.key, int64(first.Position), nil, err))
@@ -369,7 +377,7 @@ func (c *dataCache) roomAhead(n int64) bool {
 
 // room tells whether n bytes are free, dropping spans for it: passed ones, then the
 // least recently used, then read-ahead that nobody came for, which must be stale unless
-// somebody waits.
+// somebody waits whose GET is about to begin.
 func (c *dataCache) room(n int64, demand bool) bool {
 	for _, l := range []*list.List{&c.passed, &c.kept} {
 		for e := l.Back(); e != nil && c.used+n > c.max; {
@@ -378,10 +386,11 @@ func (c *dataCache) room(n int64, demand bool) bool {
 			c.drop(x)
 		}
 	}
+	urgent := demand && len(c.loading) <= c.o.Connections
 	for e := c.ahead.Back(); e != nil && c.used+n > c.max; {
 		x := e.Value.(*span)
 		e = e.Prev()
-		if demand || time.Since(x.since) > aheadStale {
+		if urgent || time.Since(x.since) > aheadStale {
 			c.drop(x)
 		}
 	}

@@ -77,7 +77,7 @@ func (cat *catalog) levelZero(ctx context.Context, m *format.Manifest, patience 
 		return out, nil
 	}
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(cat.o.Connections)
+	g.SetLimit(indexLoads)
 	for i := range rows {
 		if out[i] != nil {
 			continue

@@ -56,7 +56,8 @@
 // it has about 4 MiB (merge.go).
 //
 // Only what a consumer has got counts as read (Data.Sent). A fetch begins more reads than its
-// answer waits for: else their data would leave the cache first, and be fetched twice.
+// answer waits for: else their data would leave the cache first, and be fetched twice. The
+// next fetch finds it by Reader.Ready, whichever partitions have their turn.
 //
 // # What is lost
 //

@@ -16,7 +16,7 @@ import (
 type link struct {
 	*scope
 	store object.Store
-	conns turns
+	conns *turns
 	speed speed // of one connection
 	tails tails // of the delays of GETs
 	// room has the memory for what is asked for twice.
@@ -28,7 +28,7 @@ type link struct {
 
 // get reads a span of bytes of an object, verified by check.
 func (l *link) get(ctx context.Context, key string, at int64, p []byte, check func([]byte) error) error {
-	return l.getOn(ctx, &connection{of: &l.conns}, key, at, p, check)
+	return l.getOn(ctx, &connection{of: l.conns}, key, at, p, check)
 }
 
 // connect waits for a connection, for LoadTimeout at the most.

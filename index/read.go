@@ -51,6 +51,17 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 	return t.data, nil
 }
 
+// Ready tells that a sequential reader at this offset would not wait for the store. It is a
+// hint, and costs two look-ups in memory.
+func (r *Reader) Ready(p Partition, offset int64) bool {
+	key := keyOf(&p, offset)
+	if i := p.stretchAt(offset); i < len(p.Loans) {
+		key.shard, key.ref = p.Loans[i].Shard, p.Loans[i].Ref
+	}
+	x, ok := r.streams.next(key)
+	return ok && r.data.has(&x)
+}
+
 // taker collects an answer.
 type taker struct {
 	r    *Reader
@@ -176,10 +187,14 @@ func (t *taker) first(ctx context.Context, c *cursor, x piece, window int64) (pi
 		look := *c // a copy looks, since what follows is taken piece by piece
 		group = t.r.group(ctx, &look, x, t.r.demandBytes(int64(t.left), window))
 	}
-	if window > 0 {
-		return t.r.data.pinSound(ctx, group, forStream)
+	if window == 0 {
+		return t.r.data.pinSound(ctx, group, forRead)
 	}
-	return t.r.data.pinSound(ctx, group, forRead)
+	t.r.streams.await(t.req, group)
+	if t.r.link.conns.waiting.Load() > 0 {
+		group = group[:1] // what only waits in line takes little room: the rest is on the stream's list
+	}
+	return t.r.data.pinSound(ctx, group, forStream)
 }
 
 // demandAhead times its window is what a sequential reader gets with the piece

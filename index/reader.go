@@ -50,9 +50,8 @@ func (s *scope) fail(key string, at int64, p []byte, err error) error {
 func NewReader(store object.Store, o Options) *Reader {
 	s := &scope{o: o.withDefaults()}
 	s.life, s.cancel = context.WithCancelCause(context.Background())
-	n := int64(s.o.Connections)
 	r := &Reader{scope: s, streams: newStreams(s.o.ReadAheadMax, s.o.aheadBytes())}
-	r.link = &link{scope: s, store: store, conns: turns{Weighted: semaphore.NewWeighted(n), ahead: semaphore.NewWeighted(n - n/8)}}
+	r.link = &link{scope: s, store: store, conns: newTurns(int64(s.o.Connections))}
 	r.catalog = &catalog{scope: s, link: r.link, dirs: newCache(s, s.o.DirectoryBytes), blocks: newCache(s, s.o.BlockBytes)}
 	r.data = newDataCache(r.link, r.streams)
 	r.link.room = r.data

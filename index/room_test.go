@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -143,4 +145,27 @@ func TestAdjoining(t *testing.T) {
 			t.Errorf("expected %s, found %s", want, found)
 		}
 	}
+}
+
+// A GET of the index waits behind one of data, however many of those wait.
+func TestIndexGoesFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conns, start := newTurns(1), time.Now()
+		get := func(data bool) {
+			c := connection{of: conns, data: data}
+			defer c.leave()
+			if c.take(t.Context()) == nil && data {
+				<-time.After(time.Second)
+			}
+		}
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		for range 10 {
+			wg.Go(func() { get(true) })
+		}
+		synctest.Wait()
+		if get(false); time.Since(start) > 2*time.Second {
+			t.Errorf("it has waited for %v", time.Since(start))
+		}
+	})
 }

@@ -92,38 +92,64 @@ func keyOf(p *Partition, offset int64) streamKey {
 	return streamKey{p.Manifest.Shard, p.Ref, offset}
 }
 
+// at returns the stream at the request's offset, a new one if none is known, as just used.
+func (s *streams) at(req *ReadRequest) (st *stream, known bool) {
+	key := keyOf(&req.Partition, req.Offset)
+	if st, known = s.by[key]; !known {
+		if s.lru.Len() >= streamsMax {
+			s.forget(s.lru.Back().Value.(*stream))
+		}
+		st = &stream{key: key}
+		s.by[key], st.elem = st, s.lru.PushFront(st)
+	}
+	s.lru.MoveToFront(st.elem)
+	st.used, st.from = time.Now(), req.Partition
+	return st, known
+}
+
+// await notes that a sequential reader waits for the first of these pieces.
+func (s *streams) await(req *ReadRequest, group []piece) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	st, _ := s.at(req)
+	if st.window == 0 {
+		st.window = 1 // it counts, and grows once something was sent
+	}
+	if len(st.coming) < len(group) || st.coming[0].dataKey() != group[0].dataKey() {
+		s.expect(st, group)
+	}
+}
+
+// next is the piece that the stream at this place reads next, if that is known.
+func (s *streams) next(key streamKey) (piece, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if st := s.by[key]; st != nil && len(st.coming) > 0 {
+		return st.coming[0], true
+	}
+	return piece{}, false
+}
+
 // advance moves the request's stream to the end of its answer, or begins one.
 // It returns the stream if it shall look ahead and nobody does so for it yet.
 func (s *streams) advance(req *ReadRequest, bytes int, next int64) *stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := time.Now()
-	old := keyOf(&req.Partition, req.Offset)
-	st := s.by[old]
-	if st != nil {
-		delete(s.by, old)
-		s.lru.MoveToFront(st.elem)
+	st, known := s.at(req)
+	if known || req.replays() {
 		st.window = min(max(4*st.window, aheadAnswers*int64(bytes), firstReadAhead), s.windowMax)
-	} else {
-		st = &stream{}
-		if req.replays() {
-			st.window = min(max(aheadAnswers*int64(bytes), firstReadAhead), s.windowMax)
-		}
-		st.elem = s.lru.PushFront(st)
 	}
-	st.key, st.used, st.from = keyOf(&req.Partition, next), now, req.Partition
+	delete(s.by, st.key)
+	st.key.next = next
 	if other := s.by[st.key]; other != nil {
 		st.window = max(st.window, other.window)
 		s.forget(other) // two readers at the same place are one
 	}
 	s.by[st.key] = st
-	if s.lru.Len() > streamsMax {
-		s.forget(s.lru.Back().Value.(*stream))
-	}
 	if s.expect(st, st.coming); !st.goesOn() {
 		return nil
 	}
-	st.window = min(st.window, max(firstReadAhead, s.budget/s.active(now)))
+	st.window = min(st.window, max(firstReadAhead, s.budget/s.active(st.used)))
 	if st.busy {
 		st.again = true
 		return nil

@@ -17,6 +17,13 @@ type turns struct {
 	waiting atomic.Int64
 	// ahead admits read-ahead, and leaves connections over for who waits for data.
 	ahead *semaphore.Weighted
+	// data lets one GET of data at a time into the queue. So those of the index, which are
+	// small and come one after the other, do not wait behind all of them each time.
+	data *semaphore.Weighted
+}
+
+func newTurns(n int64) *turns {
+	return &turns{Weighted: semaphore.NewWeighted(n), ahead: semaphore.NewWeighted(n - n/8), data: semaphore.NewWeighted(1)}
 }
 
 // errTurn ends an attempt whose connection others wait for.
@@ -28,6 +35,7 @@ const turnLook = 100 * time.Millisecond
 // connection is one GET's claim to a connection.
 type connection struct {
 	of    *turns
+	data  bool // the GET is not of the index
 	held  bool
 	ahead bool // it has a place in turns.ahead too
 }
@@ -39,6 +47,12 @@ func (c *connection) take(ctx context.Context) error {
 	}
 	c.of.waiting.Add(1)
 	defer c.of.waiting.Add(-1)
+	if c.data {
+		if c.of.data.Acquire(ctx, 1) != nil {
+			return context.Cause(ctx)
+		}
+		defer c.of.data.Release(1)
+	}
 	if c.held = c.of.Acquire(ctx, 1) == nil; !c.held {
 		return context.Cause(ctx)
 	}
@@ -58,7 +72,7 @@ func (c *connection) leave() {
 
 // takeAhead waits for a connection for what nobody waits for; nil when ctx has ended.
 func (t *turns) takeAhead(ctx context.Context) *connection {
-	c := &connection{of: t, ahead: t.ahead.Acquire(ctx, 1) == nil}
+	c := &connection{of: t, data: true, ahead: t.ahead.Acquire(ctx, 1) == nil}
 	if !c.ahead || c.take(ctx) != nil {
 		c.leave()
 		return nil

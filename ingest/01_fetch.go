@@ -96,7 +96,7 @@ func (s *fetchHandler) handleFetch(r *wire.Request, req *kmsg.FetchRequest) {
 	}
 	r.Trace(s.cfg.Tracer)
 	now := time.Now()
-	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), listener: r.Listener(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent, r: r}}
+	op := &fetchOp{fetchPlan: fetchPlan{srv: s, ctx: r.Context(), wake: make(chan struct{}, 1), began: now, sent: &clientOf(r).sent, r: r}}
 	op.deadline = now.Add(min(max(time.Duration(req.MaxWaitMillis)*time.Millisecond, 0), maxFetchWait))
 	op.ask = fetchAsk{
 		version: req.Version, flexible: req.IsFlexible(), committed: req.IsolationLevel == 1, rack: req.Rack,
@@ -215,8 +215,8 @@ func (op *fetchOp) answer() *fetchAnswer {
 	if op.session != nil {
 		a.sessionID = op.session.id
 		switch l := &op.seen; {
-		case l.firstData >= 0:
-			op.session.start = l.firstData + 1
+		case l.planned > 0:
+			op.session.start = l.served + 1
 		case l.under > 0 || l.short:
 			op.session.start = rand.IntN(len(op.parts)) // the first ones may hang
 		}
@@ -234,7 +234,7 @@ func (op *fetchOp) endpoint(a *fetchAnswer, f *fetched) {
 			return
 		}
 	}
-	if b, ok := op.srv.broker(f.leader, op.listener); ok {
+	if b, ok := op.srv.broker(f.leader, op.r.Listener()); ok {
 		a.brokers = append(a.brokers, b)
 	}
 }

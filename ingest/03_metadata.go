@@ -234,7 +234,7 @@ func (m *metadataTopics) found(t *metadata.Topic) kmsg.MetadataResponseTopic {
 		p := &mt.Partitions[i]
 		p.Default()
 		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.leader, at.epoch(t, int32(i))
-		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.replicas, m.readers, t.ID, p.Partition), withReaders(at.inSync, m.readers, t.ID, p.Partition), at.offline
+		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.replicas, m.readers, t, p.Partition), withReaders(at.inSync, m.readers, t, p.Partition), at.offline
 		if at.leader < 0 {
 			p.ErrorCode = kerr.LeaderNotAvailable.Code
 		}

@@ -138,6 +138,7 @@ type Replica interface {
 // Cold reads what is in the object store.
 type Cold interface {
 	Read(ctx context.Context, r index.ReadRequest) (*index.Data, error)
+	Ready(p index.Partition, offset int64) bool
 	OffsetForTime(ctx context.Context, p index.Partition, from, ts int64) (index.Found, bool, error)
 	MaxTimestamp(ctx context.Context, p index.Partition, from int64) (index.Found, bool, error)
 	EpochEnd(ctx context.Context, p index.Partition, epoch int32) (found int32, end int64, ok bool, err error)

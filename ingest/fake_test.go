@@ -567,6 +567,8 @@ func (c *fakeCold) ask(ctx context.Context) error {
 	return err
 }
 
+func (*fakeCold) Ready(index.Partition, int64) bool { return false }
+
 func (c *fakeCold) Read(ctx context.Context, r index.ReadRequest) (*index.Data, error) {
 	if err := c.ask(ctx); err != nil {
 		return nil, err

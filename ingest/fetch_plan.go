@@ -35,7 +35,6 @@ type fetchPlan struct {
 	srv         *fetchHandler
 	r           *wire.Request
 	ctx         context.Context
-	listener    string
 	ask         fetchAsk
 	session     *fetchSession // nil without one; its turn is held
 	incremental bool
@@ -50,7 +49,6 @@ type fetchPlan struct {
 	cold      []*coldRead
 	places    *placement
 	live      []metadata.Broker // as of this look; for clients that have a rack
-	racks     []readerRack      // of live
 	word      leadersWord       // on a broker without shards
 	sent      *sentAway         // of the connection
 }
@@ -74,7 +72,9 @@ type fetchLook struct {
 	short     bool       // a cold read found no room
 	soon      time.Time  // when what may still go away is an error; zero if there is none
 	unwatched int        // partitions that cannot be subscribed to
-	firstData int        // position of the first partition with data, -1
+	// served is the position behind which the session's next fetch begins, or -1: the first
+	// partition with data, or the last from the store before which all have had their turn.
+	served int
 }
 
 // look goes over the partitions once, from a start that moves, and decides for
@@ -84,12 +84,12 @@ type fetchLook struct {
 func (plan *fetchPlan) look(last bool) {
 	defer plan.r.Worked(plan.r.Working())
 	l := &plan.seen
-	*l = fetchLook{results: l.results[:0], firstData: -1, unwatched: l.unwatched}
+	*l = fetchLook{results: l.results[:0], served: -1, unwatched: l.unwatched}
 	remaining, reserved := plan.ask.maxBytes, false
-	if plan.live, plan.racks = nil, nil; plan.ask.rack != "" { // once, not for each partition
-		plan.live = plan.srv.on(plan.listener).Brokers()
-		plan.racks = readerRacks(plan.live)
+	if plan.ask.rack != "" { // once, not for each partition
+		plan.live = plan.srv.cluster.Brokers()
 	}
+	passed := false // a partition that has records was not read
 	var scratch fetched
 	for n := range plan.parts {
 		at := (plan.start + n) % len(plan.parts)
@@ -102,12 +102,11 @@ func (plan *fetchPlan) look(last bool) {
 			remaining = max(remaining-int(p.maxBytes), 0)
 		}
 		remaining = max(remaining-f.bytes, 0)
-		if f.bytes > 0 {
-			l.planned += f.bytes
-			if l.firstData < 0 {
-				l.firstData = at
-			}
+		l.planned += f.bytes
+		if l.served < 0 && (f.bytes > 0 || waits) || f.bytes > 0 && f.where.cold != nil && !passed {
+			l.served = at
 		}
+		passed = passed || f.bytes == 0 && !waits && f.part.offset < f.where.upTo
 		urgent := f.urgent() && !waits && !plan.passes(f)
 		f.news = f.bytes > 0 || f.urgent() || !p.told || p.toldHW != f.hw || p.toldLSO != f.lso || p.toldFrom != f.logStart
 		l.urgent = l.urgent || urgent
@@ -376,7 +375,7 @@ func (plan *fetchPlan) elsewhere(f *fetched) int32 {
 		return -1
 	}
 	for _, r := range row.Replicas {
-		if b, live := plan.srv.broker(int32(r.Broker), plan.listener); live && b.ID != plan.srv.cluster.Self() && f.where.replica.Follows(r.ID) {
+		if b, live := plan.srv.broker(int32(r.Broker), plan.r.Listener()); live && b.ID != plan.srv.cluster.Self() && f.where.replica.Follows(r.ID) {
 			return int32(b.ID)
 		}
 	}
@@ -426,9 +425,10 @@ func (plan *fetchPlan) preferred(f *fetched, v *partition.View) {
 		return
 	}
 	for _, r := range row.Replicas {
-		if b, live := brokerOf(plan.live, r.Broker); live && b.Rack == rack && b.ID != self && f.where.replica.Follows(r.ID) {
+		if b, live := brokerOf(plan.live, r.Broker); live && plan.inRack(&b) && b.ID != self && f.where.replica.Follows(r.ID) {
 			// Where the rack has a reader, sent remembers that one.
-			remembered := f.part.offset < min(v.TieredEnd, f.where.upTo) && !slices.ContainsFunc(plan.racks, func(r readerRack) bool { return r.rack == rack })
+			_, hasReader := plan.readerOf(f)
+			remembered := f.part.offset < min(v.TieredEnd, f.where.upTo) && !hasReader
 			if !remembered || plan.sent.away(f.where.key, f.part.offset, int32(b.ID), plan.began) {
 				f.preferred = int32(b.ID)
 			}
@@ -459,11 +459,6 @@ func (plan *fetchPlan) source(f *fetched, v *partition.View, maxBytes int, minOn
 
 // fromStore takes over a cold read, or starts one.
 func (plan *fetchPlan) fromStore(f *fetched, v *partition.View, maxBytes int, minOne bool) (waits bool, err error) {
-	if maxBytes == 0 && !minOne {
-		// If nothing is there yet, what has taken the room is worth waiting for.
-		plan.seen.left = plan.seen.left || plan.seen.planned > 0
-		return false, nil
-	}
 	reads, key := plan.srv.coldReads, coldPlace{f.where.key, f.part.offset, plan.ask.committed}
 	var c *coldRead
 	for _, r := range plan.cold {
@@ -471,13 +466,20 @@ func (plan *fetchPlan) fromStore(f *fetched, v *partition.View, maxBytes int, mi
 			c = r
 		}
 	}
-	if c == nil {
-		if len(plan.cold) >= maxColdPerFetch {
-			return false, nil // the first that is done wakes the fetch
+	l, want, roomless := &plan.seen, maxBytes, maxBytes == 0 && !minOne
+	if c == nil && (roomless || len(plan.cold) >= maxColdPerFetch) {
+		// What is in the cache does not wait behind what is not: it would be dropped unread.
+		want = min(int(f.part.maxBytes), plan.ask.maxBytes-l.planned)
+		if want <= 0 || len(plan.cold) >= maxColdPerFetch+maxReadyPerFetch || !plan.srv.cold.Ready(indexPartition(v), f.part.offset) {
+			// If nothing is there yet, the first read that is done wakes the fetch.
+			l.left = l.left || roomless && l.planned > 0
+			return false, nil
 		}
+	}
+	if c == nil {
 		c = reads.join(plan, v, &f.where.target, key, index.ReadRequest{
 			Partition: indexPartition(v), Offset: f.part.offset, Committed: plan.ask.committed,
-			MaxBytes: maxBytes, MinOne: true, Tentative: true, UpTo: min(f.where.upTo, v.TieredEnd),
+			MaxBytes: want, MinOne: true, Tentative: true, UpTo: min(f.where.upTo, v.TieredEnd),
 			HideGaps: metadata.FirstEpochBase(f.where.row.Config) > 0,
 		})
 		if c == nil {
@@ -561,7 +563,7 @@ func cutBatches(pieces [][]byte, maxBytes int, minOne bool) ([][]byte, int) {
 // leaderOf fills in who leads, for KIP-951.
 func (plan *fetchPlan) leaderOf(f *fetched) {
 	if plan.places == nil {
-		plan.places = newPlacement(plan.srv.on(plan.listener))
+		plan.places = newPlacement(plan.srv.on(plan.r.Listener()))
 	}
 	if leader, epoch, ok := plan.srv.leaderHint(plan.places, f.where.row, f.where.key.Partition); ok && plan.ask.version >= 12 {
 		f.leader, f.leaderEpoch = leader, epoch

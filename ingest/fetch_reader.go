@@ -91,7 +91,7 @@ func (plan *fetchPlan) storedBounds(f *fetched, v *partition.View) error {
 		f.where.upTo = v.LSO
 	}
 	// Where a transaction is open, too, the leader knows when there is more.
-	if offset := f.part.offset; checkEpoch(f.part.leaderEpoch, v) == nil && offset >= v.LogStart && offset < min(v.TieredEnd, f.where.upTo) {
+	if offset := f.part.offset; checkEpoch(f.part.leaderEpoch, v) == nil && offset >= v.LogStart && offset < min(v.TieredEnd, f.where.upTo) && !plan.handsOver(f) {
 		return nil
 	}
 	leader, _, ok := plan.srv.cluster.Leader(f.where.shard)
@@ -108,16 +108,37 @@ func (plan *fetchPlan) toReader(f *fetched, v *partition.View) bool {
 	if plan.ask.rack == "" || plan.ask.version < followerFetch || f.part.offset >= min(v.TieredEnd, f.where.upTo) {
 		return false
 	}
-	for _, r := range plan.racks {
-		if r.rack != plan.ask.rack {
-			continue
-		}
-		id := r.of(f.where.row.ID, f.part.partition)
-		if !plan.srv.cluster.SendsTo(metadata.BrokerID(id)) || !plan.sent.away(f.where.key, f.part.offset, id, plan.began) {
-			return false
-		}
-		f.preferred = id
-		return true
+	id, ok := plan.readerOf(f)
+	if !ok || !plan.srv.cluster.SendsTo(id) || !plan.sent.away(f.where.key, f.part.offset, int32(id), plan.began) {
+		return false
 	}
-	return false
+	f.preferred = int32(id)
+	return true
+}
+
+// handsOver tells that a reader gives a partition up, since others have come or gone. Left
+// alone, consumers would stay for many minutes, and a new reader have nothing to do.
+func (plan *fetchPlan) handsOver(f *fetched) bool {
+	id, ok := plan.readerOf(f)
+	return ok && plan.sent.handOver(f.where.key, f.part.offset, int32(plan.srv.cluster.Self()), int32(id), plan.began)
+}
+
+// readerOf is the partition's reader in the consumer's rack, if that has any.
+func (plan *fetchPlan) readerOf(f *fetched) (metadata.BrokerID, bool) {
+	ids := make([]metadata.BrokerID, 0, 32) // on the stack
+	for i := range plan.live {
+		if b := &plan.live[i]; b.Reader && plan.inRack(b) {
+			ids = append(ids, b.ID)
+		}
+	}
+	if len(ids) == 0 {
+		return 0, false
+	}
+	return ids[readerTurn(f.where.row, f.part.partition, len(ids))], true
+}
+
+// inRack tells whether a broker is in the consumer's rack, and has its listener.
+func (plan *fetchPlan) inRack(b *metadata.Broker) bool {
+	_, listens := b.On(plan.r.Listener())
+	return listens && b.Rack == plan.ask.rack
 }

@@ -46,7 +46,6 @@ func (op *fetchOp) await() {
 // rest waits in place of a first look, which would find nothing. It returns false when
 // there is nothing to look for any more: the time is up, or the client has gone.
 func (op *fetchOp) rest(w *partition.Waiter) bool {
-	op.seen.firstData = -1
 	if !time.Now().Before(op.deadline) {
 		return false
 	}

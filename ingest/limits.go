@@ -62,6 +62,8 @@ const (
 	// maxColdPerFetch is how many partitions of one request are read from the
 	// store at the same time.
 	maxColdPerFetch = 8
+	// maxReadyPerFetch is how many more are read whose records are in the cache.
+	maxReadyPerFetch = 8
 	// maxColdReads bounds the cold reads of all fetches, lingering ones
 	// included: a fetch that has timed out keeps its download.
 	maxColdReads = 256
@@ -103,6 +105,11 @@ const (
 	// up to maxSent partitions of a connection; the others stay.
 	sentMemory = time.Minute
 	maxSent    = 10_000
+	// sentAgain is for how long one that comes back is only sent again: it is asking for metadata.
+	sentAgain = 500 * time.Millisecond
+	// sentStay is how long a consumer is served where it does not belong, the first time:
+	// by then brokers and clients have heard of a new reader.
+	sentStay = 2 * time.Second
 	// StandInFor is how long franz-go goes on asking for a broker that has gone
 	// (RecheckPreferredReplicaInterval).
 	StandInFor = 30 * time.Minute

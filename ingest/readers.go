@@ -36,23 +36,23 @@ func readerRacks(brokers []metadata.Broker) (racks []readerRack) {
 	return racks
 }
 
-// of is the reader that a partition's consumers in this rack are sent to: they take
-// turns over the partitions of a topic, so that each has its share, and none reads from
-// the store what another one has in its cache.
-func (r *readerRack) of(topic metadata.TopicID, partition int32) int32 {
-	return r.ids[(binary.BigEndian.Uint32(topic[:4])+uint32(partition))%uint32(len(r.ids))]
+// readerTurn tells which of a rack's n readers has a partition. Each has as many of a topic,
+// and adjacent ones: those lie together in segments, and come with one GET.
+func readerTurn(topic *metadata.Topic, partition int32, n int) int {
+	first := int(binary.BigEndian.Uint16(topic.ID[:]))
+	return (first + int(partition)*n/len(topic.Shards)) % n
 }
 
 // withReaders appends a partition's readers, one in each rack, to its replicas: Java's
 // consumers fetch only from brokers that Metadata lists there.
-func withReaders(replicas []int32, racks []readerRack, topic metadata.TopicID, partition int32) []int32 {
+func withReaders(replicas []int32, racks []readerRack, topic *metadata.Topic, partition int32) []int32 {
 	if len(racks) == 0 {
 		return replicas
 	}
 	all := make([]int32, len(replicas), len(replicas)+len(racks))
 	copy(all, replicas)
 	for i := range racks {
-		all = append(all, racks[i].of(topic, partition))
+		all = append(all, racks[i].ids[readerTurn(topic, partition, len(racks[i].ids))])
 	}
 	return all
 }
@@ -61,10 +61,14 @@ func withReaders(replicas []int32, racks []readerRack, topic metadata.TopicID, p
 // or to a follower for what is in the store.
 // One that comes back with the same offset could not go to that one: its metadata do not list
 // the reader yet, or it cannot reach it. Then it is served here for a while, so that
-// whatever is wrong, it gets its records.
+// whatever is wrong, it gets its records: not at once, and briefly at first, since new
+// metadata come soon.
+//
+// On a reader it remembers whose the partitions are that the consumer reads there.
 type sentAway struct {
-	mu sync.Mutex
-	m  map[partition.Key]sending
+	mu    sync.Mutex
+	m     map[partition.Key]sending
+	swept time.Time // when forget has last looked at all
 }
 
 // sending is one partition's: where the consumer was, and where and by which fetch it
@@ -74,6 +78,7 @@ type sending struct {
 	to     int32
 	at     time.Time
 	back   bool
+	stay   time.Duration // how long it is served here before it is sent again
 }
 
 // away tells whether the fetch that began at that time may be sent to that broker.
@@ -81,26 +86,66 @@ func (s *sentAway) away(key partition.Key, offset int64, to int32, began time.Ti
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last, known := s.m[key]
-	switch {
-	case known && began.Equal(last.at): // the same fetch, which looks again
+	next := sending{offset: offset, to: to, at: began}
+	switch since := began.Sub(last.at); {
+	case known && since == 0: // the same fetch, which looks again
 		return !last.back
-	case known && to == last.to && began.Sub(last.at) < sentMemory && last.back:
+	case !known || to != last.to:
+	case last.back && since < last.stay:
 		return false
-	case known && to == last.to && began.Sub(last.at) < sentMemory && offset == last.offset:
-		s.m[key] = sending{offset, to, began, true}
+	case last.back:
+		next.stay = last.stay
+	case offset == last.offset && since < sentAgain && last.stay == 0:
+		return true
+	case offset == last.offset && since < sentMemory:
+		next.back, next.stay = true, min(max(4*last.stay, sentStay), sentMemory)
+	}
+	return s.note(key, next) && !next.back
+}
+
+// handOver tells a reader whether to send a consumer back to the leader, for a partition
+// that it takes for the reader to's. One that was sent here all the same may have a leader
+// that knows better: it gets some records first, lest it seem unable to come here, and stays
+// longer each time.
+func (s *sentAway) handOver(key partition.Key, offset int64, self, to int32, began time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last, known := s.m[key]
+	next := sending{offset: offset, to: to, at: began, back: true, stay: sentStay}
+	switch since := began.Sub(last.at); {
+	case known && since == 0:
+		return !last.back
+	case known && to != last.to && last.back: // the readers have changed while it was here
+		next.offset = -1
+	case !known || to != last.to:
+	case !last.back:
+		next.stay = min(4*last.stay, sentMemory)
+	case to == self || since < last.stay || offset == last.offset:
 		return false
-	case !known && len(s.m) >= maxSent && !s.forget(began):
+	default:
+		next.back, next.stay = false, last.stay
+	}
+	return s.note(key, next) && !next.back
+}
+
+// note remembers a sending; false if there is no room.
+func (s *sentAway) note(key partition.Key, next sending) bool {
+	if _, known := s.m[key]; !known && len(s.m) >= maxSent && !s.forget(next.at) {
 		return false
 	}
 	if s.m == nil {
 		s.m = map[partition.Key]sending{}
 	}
-	s.m[key] = sending{offset: offset, to: to, at: began}
+	s.m[key] = next
 	return true
 }
 
 // forget makes room, if there is anything old.
 func (s *sentAway) forget(now time.Time) bool {
+	if now.Sub(s.swept) < sentStay {
+		return false
+	}
+	s.swept = now
 	for key, last := range s.m {
 		if now.Sub(last.at) >= sentMemory {
 			delete(s.m, key)

@@ -191,8 +191,8 @@ func TestConsumersAreSentToReaders(t *testing.T) {
 	}
 }
 
-// TestRacksCostOnceForEachLook: with readers, the list of brokers is made anew each time;
-// a consumer that has a rack, and many partitions, needs it once.
+// TestRacksCostOnceForEachLook: a consumer that has a rack, and many partitions, needs the
+// list of brokers once.
 func TestRacksCostOnceForEachLook(t *testing.T) {
 	cluster := newFakeCluster(1, "a")
 	cluster.withReader(7, "c")
@@ -229,10 +229,14 @@ func TestWhoComesBackIsServed(t *testing.T) {
 		{key, 0, 7, 0, true}, {key, 0, 7, 0, true}, // one fetch looks twice
 		{key, 500, 7, time.Second, true},    // back after some records
 		{key, 500, 8, time.Second, true},    // its reader has gone: there is another one
+		{key, 500, 8, sentAgain / 2, true},  // of which it has yet to hear, and
 		{key, 500, 8, time.Second, false},   // which it cannot reach
 		{key, 500, 8, 0, false},             // the same fetch
 		{other, 500, 8, 0, true},            // has another partition too
 		{key, 600, 8, time.Second, false},   // it reads on here
+		{key, 700, 8, sentStay, true},       // it may know the reader by now
+		{key, 700, 8, time.Second, false},   // it does not
+		{key, 800, 8, sentStay, false},      // and stays longer
 		{key, 900, 8, sentMemory, true},     // and tries again
 		{key, 900, 8, 2 * sentMemory, true}, // as one that begins anew later does
 	} {
@@ -249,6 +253,45 @@ func TestWhoComesBackIsServed(t *testing.T) {
 	}
 	if !s.away(partition.Key{Partition: -1}, 0, 7, now.Add(sentMemory)) {
 		t.Error("nobody is sent any more once there were many")
+	}
+}
+
+// TestReadersHandPartitionsOver: a reader sends a consumer back for what has become
+// another's, less often if the leader is of another mind.
+func TestReadersHandPartitionsOver(t *testing.T) {
+	var s sentAway
+	now := time.Now()
+	for i, step := range []struct {
+		offset int64
+		to     int32
+		after  time.Duration
+		back   bool
+	}{
+		{0, 7, 0, false}, {5, 7, sentMemory, false}, // its own
+		{5, 8, time.Second, false}, {5, 8, sentStay, true}, {5, 8, 0, true}, // another reader has come
+		{5, 8, time.Second, false}, {20, 8, sentStay, false}, {30, 8, sentMemory, true}, // the leader sends it here
+		{30, 8, time.Second, false}, {30, 8, sentMemory, false}, // again, and it has got nothing since
+	} {
+		now = now.Add(step.after)
+		if got := s.handOver(partition.Key{}, step.offset, 7, step.to, now); got != step.back {
+			t.Errorf("step %d: sent back: %v", i, got)
+		}
+	}
+}
+
+// TestReadersHaveEqualShares, for any number of them and of partitions.
+func TestReadersHaveEqualShares(t *testing.T) {
+	for partitions := 1; partitions <= 50; partitions++ {
+		topic := &metadata.Topic{ID: metadata.TopicID{255, byte(partitions)}, Shards: make([]metadata.ShardID, partitions)}
+		for n := 1; n <= 12; n++ {
+			shares := make([]int, n)
+			for p := range int32(partitions) {
+				shares[readerTurn(topic, p, n)]++
+			}
+			if slices.Max(shares)-slices.Min(shares) > 1 {
+				t.Errorf("%d partitions: %v", partitions, shares)
+			}
+		}
 	}
 }
 

@@ -90,6 +90,10 @@ func (c bucketCold) Read(ctx context.Context, r index.ReadRequest) (*index.Data,
 	return c.Reader.Read(ctx, r)
 }
 
+func (c bucketCold) Ready(p index.Partition, offset int64) bool {
+	return c.Reader.Ready(c.parts[p.Ref], offset)
+}
+
 func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 	rig := &replayRig{t: t, pipes: &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}}
 	mem, source := memory.New(memory.Options{}), tieringtest.New(1)
@@ -237,13 +241,12 @@ func TestReplayFillsItsConnections(t *testing.T) {
 }
 
 // consumeShare reads every of-th partition once, as a member of a group does.
-func (rig *replayRig) consumeShare(which, of int) {
+func (rig *replayRig) consumeShare(which, of int, opts ...kgo.Opt) {
 	from := map[int32]kgo.Offset{}
 	for p := which; p < int(rig.records/rig.each); p += of {
 		from[int32(p)] = kgo.NewOffset().AtStart()
 	}
-	cl, err := kgo.NewClient(rig.client(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"history": from}),
-		kgo.FetchMaxBytes(16<<20), kgo.FetchMaxPartitionBytes(4<<20))...)
+	cl, err := kgo.NewClient(rig.client(append(opts, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"history": from}))...)...)
 	if err != nil {
 		rig.t.Error(err)
 		return
@@ -271,7 +274,7 @@ func TestConsumersShareTheirGets(t *testing.T) {
 		raw, start := rig.throttle(connections), time.Now()
 		var wg sync.WaitGroup
 		for i := range consumers {
-			wg.Go(func() { rig.consumeShare(i, consumers) })
+			wg.Go(func() { rig.consumeShare(i, consumers, kgo.FetchMaxBytes(16<<20), kgo.FetchMaxPartitionBytes(4<<20)) })
 		}
 		wg.Wait()
 		rate, stats := float64(rig.bytes)/time.Since(start).Seconds(), rig.reader.Stats()
@@ -279,6 +282,20 @@ func TestConsumersShareTheirGets(t *testing.T) {
 			t.Errorf("expected three quarters of the raw rate, and %d bytes from the store", rig.bytes)
 		}
 		t.Logf("%.3g MB/s of %.3g (%.2f), %+v", rate/1e6, raw/1e6, rate/raw, stats)
+	})
+}
+
+// TestSlowStoreBringsNothingTwice: GETs take longer than fetches wait, and the cache has no
+// room for one of each partition. What has come is sent before it has to make room.
+func TestSlowStoreBringsNothingTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rig := newReplayRig(t, history{20, 1, 16}, index.Options{Connections: 1, DataBytes: 48 << 20})
+		defer rig.close()
+		rig.store.SetLink(faulty.Link{FirstByte: 30 * time.Millisecond, BytesPerSecond: 4e6, Conns: 1})
+		rig.consumeShare(0, 1, kgo.FetchMaxWait(500*time.Millisecond))
+		if stats := rig.reader.Stats(); stats.GetBytes > rig.bytes*11/10 {
+			t.Errorf("for %d bytes: %+v", rig.bytes, stats)
+		}
 	})
 }
 

@@ -71,45 +71,43 @@ func (c *cluster) StateVersion() int { return c.view.Cluster().FeatureLevel() }
 
 func (c *cluster) CoordinatorSlots() []metadata.ShardID { return c.view.CoordinatorSlots() }
 
-// Brokers lists live brokers.
+// Brokers lists live brokers. Fetches ask, so the list is kept while nobody knows better
+// than the leases.
 func (c *cluster) Brokers() []metadata.Broker {
-	now := c.view.Cluster()
-	live := c.writers(now)
-	if len(now.Readers) == 0 && c.Leaders == nil {
-		return live
+	now, leased := c.view.Cluster(), func(b *metadata.Broker) bool { return b.Alive }
+	if !c.view.Health().Healthy {
+		return c.list(now, func(b *metadata.Broker) bool { return c.SeemsAlive(now, b) }, c.lost)
 	}
-	live = append(slices.Clip(live), c.alive()...)
+	if slices.ContainsFunc(now.Readers, c.lost) {
+		return c.list(now, leased, c.lost)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.liveOf != now {
+		c.live, c.liveOf = c.list(now, leased, func(*metadata.Broker) bool { return false }), now
+	}
+	return c.live
+}
+
+// list returns the writers that are alive and the readers that are not lost, by id. Who
+// answers is alive, also while it stops: an empty list would let librdkafka forget all
+// brokers, and never come back.
+func (c *cluster) list(now *metadata.Cluster, alive, lost func(*metadata.Broker) bool) (live []metadata.Broker) {
+	for _, b := range now.Brokers {
+		if b.ID == c.self || alive(b) {
+			live = append(live, *b)
+		}
+	}
+	for _, b := range now.Readers {
+		if !lost(b) {
+			live = append(live, *b)
+		}
+	}
 	if c.Leaders != nil && !slices.ContainsFunc(live, func(b metadata.Broker) bool { return b.ID == c.self }) {
 		live = append(live, c.own())
 	}
 	slices.SortFunc(live, func(a, b metadata.Broker) int { return cmp.Compare(a.ID, b.ID) })
 	return live
-}
-
-// writers lists those of the live brokers that have shards.
-func (c *cluster) writers(now *metadata.Cluster) (live []metadata.Broker) {
-	if !c.view.Health().Healthy {
-		for _, b := range now.Brokers {
-			if b.ID == c.self || c.SeemsAlive(now, b) {
-				live = append(live, *b)
-			}
-		}
-		return live
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.liveOf != now {
-		c.live = nil
-		for _, b := range now.Brokers {
-			// Who answers is alive, also while it stops. An empty list would let
-			// librdkafka forget all brokers, and never come back.
-			if b.Alive || b.ID == c.self {
-				c.live = append(c.live, *b)
-			}
-		}
-		c.liveOf = now
-	}
-	return c.live
 }
 
 // Controller names a live broker; every broker takes admin requests, so any

@@ -50,15 +50,8 @@ func (r *readers) SendsTo(id metadata.BrokerID) bool {
 	return false
 }
 
-// alive lists the readers that are there.
-func (r *readers) alive() (all []metadata.Broker) {
-	for _, b := range r.view.Cluster().Readers {
-		if _, lost := r.hears(b); !lost {
-			all = append(all, *b)
-		}
-	}
-	return all
-}
+// lost tells that a reader has gone, though its lease lasts.
+func (r *readers) lost(b *metadata.Broker) bool { _, lost := r.hears(b); return lost }
 
 // Departed implements ingest.View.
 func (r *readers) Departed() (all []metadata.Broker) {
@@ -69,7 +62,7 @@ func (r *readers) Departed() (all []metadata.Broker) {
 		}
 	}
 	for _, b := range c.Readers {
-		if _, lost := r.hears(b); lost {
+		if r.lost(b) {
 			all = append(all, *b)
 		}
 	}
