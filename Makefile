@@ -146,7 +146,7 @@ transactions: ## transactional producers and a consume-transform-produce job whi
 bench: build ## print the table of figures; QUICK=1: in minutes; PEER=kafka adds Apache Kafka's column (needs Java 17 and Maven)
 	./bin/thermocline bench $(if $(QUICK),--quick) $(if $(PEER),--peer $(PEER)) $(BENCHFLAGS)
 
-loads: ## a thousand members in one group, a thousand groups on one cluster: minutes, with figures
+loads: ## a thousand members and groups, ten readers, a bucket of 10 TB restored: minutes, with figures
 	$(GO) test -timeout 40m -count=1 -v -tags loads ./localstack/loads
 	$(GO) test -timeout 10m -count=1 -v -tags loads -run 'TestColdConsumersStayWithinMemory|TestManyPartitionsAreRestored' ./localstack/faults
 

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/localstack/processes"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 )
@@ -23,22 +25,24 @@ const (
 	replayLatency     = 30 * time.Millisecond
 	replayBandwidth   = "80MB"
 	replayConnections = 3
-	// replayGet is the size of the raw GETs: what the reader itself asks for.
+	// replayGet is the size of the raw GETs: what the reader itself aims at.
 	replayGet = 4 << 20
 	// replayAckMBps is the load beside the replays.
 	replayAckMBps = 10
 	replayers     = 4
 )
 
-// replay is a topic that one client reads back.
+// replay is a topic that is read back.
 type replay struct {
 	row        string
 	partitions int
 	brokers    int // that lead them
+	clients    int // that share them
 }
 
-// replayed are the topics; four clients share the last one, and read it beside producers.
-var replayed = []replay{{rowReplayOne, 1, 1}, {rowReplayTwelve, 12, 3}, {rowReplay, replayMost, 3}}
+// replayed are the topics: one for each row, which would else find in the caches what another
+// has left. The last two are read beside producers too.
+var replayed = []replay{{rowReplayOne, 1, 1, 1}, {rowReplayTwelve, 12, 3, 1}, {rowReplay, replayMost, 3, 1}, {rowReplayFour, replayMost, 3, replayers}}
 
 const replayMost = 100
 
@@ -73,14 +77,14 @@ func (t *target) row(name string) string {
 }
 
 // topic is the replay's topic.
-func (one replay) topic() string { return fmt.Sprint("history-", one.partitions) }
+func (one replay) topic() string { return fmt.Sprint("history-", one.partitions, "-", one.clients) }
 
 // replaysOn fills the store, and has it replayed by the writing brokers, then by as many readers.
 func (r *runner) replaysOn(ctx context.Context, t *target) (err error) {
 	records := map[replay]int64{}
 	for _, one := range replayed {
-		last := one.partitions == replayMost && r.wantedAny(rowReplayFour, rowReplayAck)
-		if !r.wanted(one.row) && !last {
+		beside := one.partitions == replayMost && r.wanted(rowReplayAck)
+		if !r.wanted(one.row) && !beside {
 			continue
 		}
 		if err := CreateTopic(ctx, t.seeds, one.topic(), one.partitions); err != nil {
@@ -95,6 +99,9 @@ func (r *runner) replaysOn(ctx context.Context, t *target) (err error) {
 		}
 		records[one] = p.Records
 	}
+	for i := range t.seeds {
+		t.serving = append(t.serving, t.ours.HTTP(i))
+	}
 	if err := r.replayAll(ctx, t, records); err != nil {
 		return err
 	}
@@ -105,7 +112,7 @@ func (r *runner) replaysOn(ctx context.Context, t *target) (err error) {
 			return failed
 		}
 		defer func() { err = errors.Join(err, reader.Stop()) }()
-		t.pids = append(t.pids, reader.PID())
+		t.pids, t.serving[i] = append(t.pids, reader.PID()), reader.HTTP
 	}
 	return r.replayAll(ctx, t, records)
 }
@@ -119,52 +126,59 @@ func (r *runner) replayAll(ctx context.Context, t *target, records map[replay]in
 			}
 		}
 	}
-	topic := replayed[len(replayed)-1].topic()
-	if r.wanted(rowReplayFour) {
-		if err := r.replayShared(ctx, t, topic); err != nil {
-			return err
-		}
-	}
 	if r.wanted(rowReplayAck) {
-		return r.replayBeside(ctx, t, topic)
+		return r.replayBeside(ctx, t)
 	}
 	return nil
 }
 
-// rawRate measures what so many brokers' connections bring, for a row.
-func (r *runner) rawRate(ctx context.Context, row string, brokers int) error {
-	n := brokers * replayConnections
-	raw, err := rawGets(ctx, r.throttled(n), n, min(r.o.Duration, 3*time.Second))
-	if err == nil {
-		r.put(Floor, row, "MB/s", raw/1e6, true)
-	}
-	return err
+// spent is what brokers have taken so far: seconds of processors, GETs, and their bytes.
+type spent struct{ cpu, gets, bytes float64 }
+
+func (t *target) spent() (s spent, err error) {
+	var errs [3]error
+	s.cpu, errs[0] = CPUSeconds(t.pids...)
+	s.gets, errs[1] = processes.Metric("thermocline_cold_gets_total", t.serving...)
+	s.bytes, errs[2] = processes.Metric("thermocline_cold_fetched_bytes_total", t.serving...)
+	return s, errors.Join(errs[:]...)
 }
 
+// replayOnce measures a replay, beside what its brokers' connections bring. It tells what
+// came from the store too: less than all, and a cache has flattered the row.
 func (r *runner) replayOnce(ctx context.Context, t *target, one replay, records int64) error {
-	if err := r.rawRate(ctx, t.row(one.row), one.brokers); err != nil {
+	n := one.brokers * replayConnections
+	raw, err := rawGets(ctx, r.throttled(n), n, min(r.o.Duration, 3*time.Second))
+	if err != nil {
 		return err
 	}
-	c, err := Consume(ctx, t.seeds, one.topic(), records, t.pids, kgo.Rack(t.rack))
+	r.put(Floor, t.row(one.row), "MB/s", raw/1e6, true)
+	before, err := t.spent()
+	if err != nil {
+		return err
+	}
+	c, err := one.read(ctx, t, records)
+	if err != nil {
+		return err
+	}
+	after, err := t.spent()
 	if err != nil {
 		return err
 	}
 	r.put(t.column, t.row(one.row), "MB/s", c.MBps(), true)
-	r.say("the brokers took %.3g s of processors for a GB of it", c.CPU/(float64(c.Bytes)/1e9))
+	fetched := after.bytes - before.bytes
+	r.say("for %d MB the brokers fetched %.0f, in GETs of %.2g MiB, with %.3g s of processors for a GB",
+		c.Bytes/1e6, fetched/1e6, fetched/(1<<20)/max(after.gets-before.gets, 1), (after.cpu-before.cpu)/(float64(c.Bytes)/1e9))
 	return nil
 }
 
-// replayShared has four clients read a quarter of the partitions each.
-func (r *runner) replayShared(ctx context.Context, t *target, topic string) error {
-	if err := r.rawRate(ctx, t.row(rowReplayFour), 3); err != nil {
-		return err
+// read reads the topic, which has so many records, once.
+func (one replay) read(ctx context.Context, t *target, records int64) (Consumed, error) {
+	if one.clients == 1 {
+		return Consume(ctx, t.seeds, one.topic(), records, nil, kgo.Rack(t.rack))
 	}
 	start := time.Now()
-	bytes, err := sideBySide(replayers, func(i int) (int64, error) { return replayPart(ctx, t, topic, i, replayers) })
-	if err == nil {
-		r.put(t.column, t.row(rowReplayFour), "MB/s", float64(bytes)/1e6/time.Since(start).Seconds(), true)
-	}
-	return err
+	bytes, err := sideBySide(one.clients, func(i int) (int64, error) { return replayPart(ctx, t, one.topic(), i, one.clients) })
+	return Consumed{Bytes: bytes, Took: time.Since(start)}, cmp.Or(err, ctx.Err())
 }
 
 // sideBySide runs n replays side by side and adds up what they have read.
@@ -236,7 +250,7 @@ func listPieces(ctx context.Context, store object.Store) ([]objectPiece, error) 
 
 // replayBeside measures the ack delay at a fixed load, without replays, beside one, and
 // beside four that share the partitions.
-func (r *runner) replayBeside(ctx context.Context, t *target, topic string) error {
+func (r *runner) replayBeside(ctx context.Context, t *target) error {
 	if err := CreateTopic(ctx, t.seeds, "beside", partitions); err != nil {
 		return err
 	}
@@ -248,7 +262,7 @@ func (r *runner) replayBeside(ctx context.Context, t *target, topic string) erro
 		ended := make(chan error, 1)
 		go func() {
 			var err error
-			read, err = sideBySide(n, func(i int) (int64, error) { return replayAgain(running, t, topic, i, n) })
+			read, err = sideBySide(n, func(i int) (int64, error) { return replayAgain(running, t, i, n) })
 			ended <- err
 		}()
 		p, err := Produce(ctx, t.seeds, load, t.pids)
@@ -269,11 +283,11 @@ func (r *runner) replayBeside(ctx context.Context, t *target, topic string) erro
 }
 
 // replayAgain reads every of-th partition from the start, again and again,
-// until ctx ends, and returns the bytes read.
-func replayAgain(ctx context.Context, t *target, topic string, which, of int) (int64, error) {
+// until ctx ends, and returns the bytes read. Two topics take turns: the caches hold most of one.
+func replayAgain(ctx context.Context, t *target, which, of int) (int64, error) {
 	var total int64
-	for ctx.Err() == nil {
-		n, err := replayPart(ctx, t, topic, which, of)
+	for pass := of; ctx.Err() == nil; pass++ {
+		n, err := replayPart(ctx, t, replayed[len(replayed)-1-pass%2].topic(), which, of)
 		if total += n; err != nil {
 			return total, err
 		}

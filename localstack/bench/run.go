@@ -44,10 +44,11 @@ type Options struct {
 
 // target is a cluster under load: ours, or a peer.
 type target struct {
-	column string
-	seeds  []string
-	pids   []int
-	close  func() error
+	serving []string // HTTP addresses of the brokers that serve replays
+	column  string
+	seeds   []string
+	pids    []int
+	close   func() error
 	// ours are the processes; nil for a peer.
 	ours *processes.Cluster
 	// rack is that of replaying consumers: readers, or none.

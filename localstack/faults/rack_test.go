@@ -3,8 +3,6 @@ package faults_test
 import (
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -108,23 +106,8 @@ func (w *racked) sent() ([]float64, error) {
 }
 
 // fetchBytes is how many bytes the broker at an HTTP address has sent to consumers.
-func fetchBytes(http string) (sum float64, err error) {
-	_, body, err := faults.Get(http + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(body) {
-		if !strings.HasPrefix(line, "thermocline_fetch_bytes_total{") {
-			continue
-		}
-		fields := strings.Fields(line)
-		n, err := strconv.ParseFloat(fields[len(fields)-1], 64)
-		if err != nil {
-			return 0, fmt.Errorf("%s, metric %q: %w", http, line, err)
-		}
-		sum += n
-	}
-	return sum, nil
+func fetchBytes(http string) (float64, error) {
+	return processes.Metric("thermocline_fetch_bytes_total", http)
 }
 
 // client is one for a test, closed at its end.

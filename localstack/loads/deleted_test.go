@@ -197,30 +197,11 @@ func wait(ctx context.Context, d time.Duration) {
 // figure compares a metric, summed over the shards, with what every broker must tell.
 func figure(c *processes.Cluster, name string, want float64) error {
 	for i := range c.Brokers {
-		if got, err := total(c, i, name); err != nil || got != want {
+		if got, err := processes.Metric(name, c.HTTP(i)); err != nil || got != want {
 			return fmt.Errorf("broker %d: %s is %v, to be %v (%v)", i+1, name, got, want, err)
 		}
 	}
 	return nil
-}
-
-// total is a broker's metric, summed over the shards.
-func total(c *processes.Cluster, i int, name string) (sum float64, err error) {
-	_, body, err := faults.Get(c.HTTP(i) + "/metrics")
-	if err != nil {
-		return 0, err
-	}
-	err = fmt.Errorf("there is no metric %s", name)
-	for line := range strings.Lines(body) {
-		if rest, ok := strings.CutPrefix(line, name); ok && (rest[0] == '{' || rest[0] == ' ') {
-			var v float64
-			if _, err = fmt.Sscan(line[strings.LastIndexByte(line, ' ')+1:], &v); err != nil {
-				return 0, err
-			}
-			sum += v
-		}
-	}
-	return sum, err
 }
 
 // reclaim has the space of what is deleted freed now.

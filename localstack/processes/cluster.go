@@ -10,6 +10,7 @@ import (
 	"maps"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -340,17 +341,21 @@ type Reader struct {
 }
 
 // StartReader starts a broker with role: reader and this node.id in a rack, and returns
-// once clients can connect. Its settings are otherwise those of the first broker. Stop it
+// once clients can connect. Beyond settings (name, value, …) it has the first broker's. Stop it
 // before the cluster is closed.
-func (c *Cluster) StartReader(ctx context.Context, node int, rack string) (*Reader, error) {
+func (c *Cluster) StartReader(ctx context.Context, node int, rack string, settings ...string) (*Reader, error) {
 	first, err := ports.Take(2)
 	if err != nil {
 		return nil, err
 	}
-	p, err := c.Mistaken(fmt.Sprintf("reader%d", node), 0, map[string]string{
+	change := map[string]string{
 		"role": "reader", "node.id": strconv.Itoa(node), "broker.rack": rack, "data.dir": "",
 		"listeners": "PLAINTEXT://" + local(first), "http.listener": local(first + 1),
-	})
+	}
+	for pair := range slices.Chunk(settings, 2) {
+		change[pair[0]] = pair[1]
+	}
+	p, err := c.Mistaken(fmt.Sprintf("reader%d", node), 0, change)
 	if err != nil {
 		return nil, err
 	}
