@@ -429,7 +429,7 @@ func (plan *fetchPlan) preferred(f *fetched, v *partition.View) {
 			// Where the rack has a reader, sent remembers that one.
 			_, hasReader := plan.readerOf(f)
 			remembered := f.part.offset < min(v.TieredEnd, f.where.upTo) && !hasReader
-			if !remembered || plan.sent.away(f.where.key, f.part.offset, int32(b.ID), plan.began) {
+			if !remembered || plan.sent.away(f.where.key, f.part.offset, int32(b.ID), plan.began, 0) {
 				f.preferred = int32(b.ID)
 			}
 			return

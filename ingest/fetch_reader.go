@@ -109,7 +109,7 @@ func (plan *fetchPlan) toReader(f *fetched, v *partition.View) bool {
 		return false
 	}
 	id, ok := plan.readerOf(f)
-	if !ok || !plan.srv.cluster.SendsTo(id) || !plan.sent.away(f.where.key, f.part.offset, int32(id), plan.began) {
+	if !ok || !plan.srv.cluster.SendsTo(id) || !plan.sent.away(f.where.key, f.part.offset, int32(id), plan.began, sentAgain) {
 		return false
 	}
 	f.preferred = int32(id)

@@ -61,8 +61,7 @@ func withReaders(replicas []int32, racks []readerRack, topic *metadata.Topic, pa
 // or to a follower for what is in the store.
 // One that comes back with the same offset could not go to that one: its metadata do not list
 // the reader yet, or it cannot reach it. Then it is served here for a while, so that
-// whatever is wrong, it gets its records: not at once, and briefly at first, since new
-// metadata come soon.
+// whatever is wrong, it gets its records: briefly at first, since new metadata come soon.
 //
 // On a reader it remembers whose the partitions are that the consumer reads there.
 type sentAway struct {
@@ -81,8 +80,9 @@ type sending struct {
 	stay   time.Duration // how long it is served here before it is sent again
 }
 
-// away tells whether the fetch that began at that time may be sent to that broker.
-func (s *sentAway) away(key partition.Key, offset int64, to int32, began time.Time) bool {
+// away tells whether the fetch that began at that time may be sent to that broker. Who
+// comes back sooner than again is sent there anew.
+func (s *sentAway) away(key partition.Key, offset int64, to int32, began time.Time, again time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last, known := s.m[key]
@@ -95,7 +95,7 @@ func (s *sentAway) away(key partition.Key, offset int64, to int32, began time.Ti
 		return false
 	case last.back:
 		next.stay = last.stay
-	case offset == last.offset && since < sentAgain && last.stay == 0:
+	case offset == last.offset && since < again && last.stay == 0:
 		return true
 	case offset == last.offset && since < sentMemory:
 		next.back, next.stay = true, min(max(4*last.stay, sentStay), sentMemory)

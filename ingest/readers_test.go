@@ -241,17 +241,17 @@ func TestWhoComesBackIsServed(t *testing.T) {
 		{key, 900, 8, 2 * sentMemory, true}, // as one that begins anew later does
 	} {
 		now = now.Add(step.after)
-		if got := s.away(step.key, step.offset, step.to, now); got != step.away {
+		if got := s.away(step.key, step.offset, step.to, now, sentAgain); got != step.away {
 			t.Errorf("step %d: sent away: %v", i, got)
 		}
 	}
 	for i := range int32(2 * maxSent) {
-		s.away(partition.Key{Partition: i}, 0, 7, now)
+		s.away(partition.Key{Partition: i}, 0, 7, now, sentAgain)
 	}
 	if len(s.m) > maxSent {
 		t.Errorf("%d partitions are remembered", len(s.m))
 	}
-	if !s.away(partition.Key{Partition: -1}, 0, 7, now.Add(sentMemory)) {
+	if !s.away(partition.Key{Partition: -1}, 0, 7, now.Add(sentMemory), sentAgain) {
 		t.Error("nobody is sent any more once there were many")
 	}
 }
