@@ -58,7 +58,8 @@ type PutOptions struct {
 	// at the same time.
 	Pace func(ctx context.Context, bytes int) error
 	// Unhurried says that one connection is fast enough, so that parts would only cost
-	// requests, a checksum each, and in some stores a copy of the whole.
+	// requests, a checksum each, and in some stores a copy of the whole. If the one request
+	// fails, parts follow.
 	Unhurried bool
 }
 

@@ -20,7 +20,7 @@ type Options struct {
 	// further one up to BackoffMax, and spread over half to the whole of that.
 	Backoff, BackoffMax time.Duration
 	// PartBytes is the size of a multipart upload's parts and the largest body
-	// that goes by a single PUT. Stores refuse parts below 5 MiB.
+	// that goes by a single PUT, unless it is unhurried. Stores refuse parts below 5 MiB.
 	PartBytes int64
 	// PartsInFlight bounds the parallelism of one upload.
 	PartsInFlight int

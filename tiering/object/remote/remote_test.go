@@ -322,6 +322,38 @@ func TestUnhurriedUploadIsOneRequest(t *testing.T) {
 	}
 }
 
+// A proxy may bound the size or the time of a request, and a bad link breaks the long ones.
+func TestUnhurriedUploadFallsBackOnParts(t *testing.T) {
+	body := objecttest.Random(1, object.PartBytesMin+1)
+	for _, c := range []struct {
+		name    string
+		failure error
+		after   bool
+		there   []byte
+		want    error
+	}{
+		{name: "too large", failure: answer(413, "")},
+		{name: "broken off", failure: io.ErrUnexpectedEOF},
+		{name: "answer lost", failure: io.ErrUnexpectedEOF, after: true},
+		{name: "another's key", failure: io.ErrUnexpectedEOF, there: make([]byte, len(body)), want: object.ErrExists},
+	} {
+		f := newFake()
+		if c.there != nil {
+			f.objects["pre/fix/x"] = c.there
+		}
+		f.hook = func(_ context.Context, at call) error {
+			if at.Kind == "put" && at.After == c.after {
+				return c.failure
+			}
+			return nil
+		}
+		err := store(f, quick()).Put(t.Context(), "x", bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: true, Unhurried: true})
+		if stored := bytes.Equal(f.objects["pre/fix/x"], body); !errors.Is(err, c.want) || stored != (err == nil) || f.calls["put"] != 1 {
+			t.Errorf("%s: expected %v and one PUT, found %v and %v; stored: %v", c.name, c.want, err, f.calls, stored)
+		}
+	}
+}
+
 // broken is a body that cannot be read beyond its first bytes.
 type broken struct{ io.ReaderAt }
 

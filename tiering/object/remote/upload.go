@@ -133,14 +133,39 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 			return err
 		}
 	}
+	if body.Size() > s.o.PartBytes {
+		return s.putUnhurried(ctx, key, body, o)
+	}
 	return s.retry(ctx, "put", key, func(actx context.Context, touch func(), n int) error {
-		err := s.send(actx, touch, key, source{body, o.Pace}, 0, body.Size(), o.CRC32C, func(p Part) error {
-			return s.c.Put(actx, s.prefix+key, p, o.IfAbsent)
-		})
+		err := s.sendWhole(actx, touch, key, body, o)
 		if err != nil && n > 0 && o.IfAbsent {
 			return s.settle(ctx, actx, key, body.Size(), o.CRC32C, err)
 		}
 		return err
+	})
+}
+
+func (s *Store) sendWhole(ctx context.Context, touch func(), key string, body object.Body, o object.PutOptions) error {
+	return s.send(ctx, touch, key, source{body, o.Pace}, 0, body.Size(), o.CRC32C, func(p Part) error {
+		return s.c.Put(ctx, s.prefix+key, p, o.IfAbsent)
+	})
+}
+
+// putUnhurried tries one PUT of a large body, then parts: a proxy's limit or a bad link
+// would end the same request in the same way again.
+func (s *Store) putUnhurried(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	err := s.once(ctx, "put", key, func(ctx context.Context, touch func()) error {
+		return s.sendWhole(ctx, touch, key, body, o)
+	})
+	partsMayDo := object.Retryable(err) || errors.Is(err, object.ErrRefused)
+	if !partsMayDo || s.backOff(ctx, 0) != nil {
+		return err
+	}
+	if err = s.putInParts(ctx, key, body, o, s.o.PartBytes); !errors.Is(err, object.ErrExists) {
+		return err
+	}
+	return s.retry(ctx, "put", key, func(actx context.Context, _ func(), _ int) error {
+		return s.settle(ctx, actx, key, body.Size(), o.CRC32C, err)
 	})
 }
 
