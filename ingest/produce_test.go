@@ -208,8 +208,6 @@ func TestOneProposalPerShard(t *testing.T) {
 	}
 }
 
-// min.insync.replicas is a matter of acks=all, and of each topic: before the append, and
-// again when it is acknowledged.
 func TestCopiesKeepToMinInsyncReplicas(t *testing.T) {
 	cluster := newFakeCluster(1)
 	cluster.version = mirrored.StateVersion
@@ -227,6 +225,8 @@ func TestCopiesKeepToMinInsyncReplicas(t *testing.T) {
 	}
 }
 
+// min.insync.replicas is a matter of acks=all, and of each topic: before the append, and
+// again when it is acknowledged.
 func TestMinInsyncReplicas(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), func(c *Config) { c.ShardReplicas = 3 })
 	create(t, s, "two", 1, map[string]*string{"min.insync.replicas": stringp("2")})

@@ -14,6 +14,7 @@
 //
 // Producers feel bursts, so a segment is built in steps and leaves as one PUT, a little
 // faster than it came in. A backlog ends that: then it leaves in parts, side by side.
+// A small segment that a roll waits for leaves at once.
 //
 // An upload may take as long as it moves. What ends it is a time without
 // progress; GETs are small, and each has a time of its own.

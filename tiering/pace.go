@@ -18,6 +18,9 @@ const (
 	gatherFloor = 32 << 20
 	// paceBurst is what may pass at once: a part of an upload.
 	paceBurst = 1 << 20
+	// rollBurst is the largest segment that is not held back when a roll waits for it:
+	// writers may wait with it, and feel that more than so short a burst.
+	rollBurst = 8 << 20
 	// paceMemory is how long the measured rate looks back.
 	paceMemory = 5 * time.Second
 	// backlogWithin is the time in which what waits would be uploaded at least: the
@@ -40,6 +43,7 @@ type pace struct {
 	factor  float64
 	floor   float64 // of the rate, in bytes/s; 0: paceFloor
 	pending Pending
+	waived  bool    // for the segment at hand
 	rate    float64 // bytes/s of ingest, smoothed
 	total   int64   // bytes ever seen pending or tiered
 	seen    time.Time
@@ -62,10 +66,17 @@ func (p *pace) observe(now time.Time, total int64, pending Pending) {
 	p.total, p.seen = total, now
 }
 
+// waive says whether everything may go at once from now on.
+func (p *pace) waive(waived bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waived = waived
+}
+
 // limit is the rate in bytes/s, if anything is held to one. The caller has mu.
 func (p *pace) limit() (rate float64, held bool) {
 	rate = max(p.factor*p.rate, float64(p.pending.Bytes)/backlogWithin.Seconds(), cmp.Or(p.floor, paceFloor))
-	return rate, p.factor >= 0 && !p.pending.Urgent
+	return rate, p.factor >= 0 && !p.pending.Urgent && !p.waived
 }
 
 // unhurried tells whether there is time to do things in the way that disturbs least.

@@ -100,6 +100,39 @@ func TestSlowUploadIsNotCutOff(t *testing.T) {
 	}
 }
 
+// impatient notes whether the pace would have held a body back, without waiting for it.
+type impatient struct {
+	object.Store
+	held, unhurried atomic.Bool
+}
+
+func (s *impatient) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	s.held.Store(errors.Join(o.Pace(ended, 1<<30), o.Pace(ended, 1)) != nil)
+	s.unhurried.Store(o.Unhurried)
+	return s.Store.Put(ctx, key, body, o)
+}
+
+// Writers of a partition that moves wait for the last roll. Nobody waits for what follows.
+func TestSmallRollIsNotPaced(t *testing.T) {
+	s, store := tieringtest.New(1), &impatient{Store: memory.New(memory.Options{})}
+	o := options(s, store)
+	o.PaceFactor = 0 // the default
+	sealer := start(t, o)
+	fill(s, rand.New(rand.NewSource(1)), 1, 1, 100)
+	if err := sealer.Roll(ctx(t)); err != nil || store.held.Load() {
+		t.Fatalf("held back: %v, error: %v", store.held.Load(), err)
+	}
+	s.Append([]format.PartitionRef{0}, func(_ format.PartitionRef, next int64) batch.Batch {
+		return makeBatch(next, 1, int(o.SegmentBytes), next)
+	})
+	eventually(t, "a full segment", func() bool { return sealer.Stats().Segments == 2 })
+	if !store.held.Load() || !store.unhurried.Load() {
+		t.Errorf("the next segment: paced %v, unhurried %v", store.held.Load(), store.unhurried.Load())
+	}
+}
+
 // stuck never answers what touches the directory's objects.
 type stuck struct {
 	object.Store

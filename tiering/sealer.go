@@ -277,6 +277,7 @@ func (s *Sealer) seal(ctx context.Context, maxBytes int64) (progress bool, err e
 	if !ok {
 		return false, nil
 	}
+	s.pace.waive(len(s.rolling) > 0 && r.Bytes <= rollBurst)
 	if err = s.tier(ctx, r); err == nil {
 		s.sealErrors, s.nextSeal = 0, time.Time{}
 		s.up.failing.Store(nil)
