@@ -111,25 +111,7 @@ func (s *SnapshotIO) pin(ctx context.Context, acknowledged bool) (*PinnedSnapsho
 	defer tick.Stop()
 	wanted := uint64(0)
 	for {
-		p, err := ask(ctx, s.queues, func() *PinnedSnapshot {
-			c := s.core
-			if wanted == 0 {
-				wanted = c.at.applied
-			}
-			files, newest := &c.snapshots.files, c.st.snap
-			if c.at.failed != nil || c.at.stateless || c.snapshots.damaged || files.current == "" || newest.GetIndex() < wanted {
-				c.RequestSnapshot()
-				return nil
-			}
-			if acknowledged && newest.GetIndex() > c.at.hw {
-				return nil // a survivor may lack what is not acknowledged
-			}
-			file := files.current
-			files.pin(file)
-			return &PinnedSnapshot{
-				File: file, Index: newest.GetIndex(), Term: newest.GetTerm(), release: func() { files.unpin(file) },
-			}
-		})
+		p, err := s.tryPin(ctx, &wanted, acknowledged)
 		if err != nil {
 			return nil, err
 		}
@@ -148,6 +130,35 @@ func (s *SnapshotIO) pin(ctx context.Context, acknowledged bool) (*PinnedSnapsho
 			return nil, fmt.Errorf("shard %d: waiting for a snapshot of index %d: %w", s.c.Core.Shard, wanted, context.Cause(ctx))
 		}
 	}
+}
+
+// tryPin pins the newest snapshot if it has reached wanted, which the first try sets to what is
+// applied. Else it asks for one, and returns nil.
+func (s *SnapshotIO) tryPin(ctx context.Context, wanted *uint64, acknowledged bool) (*PinnedSnapshot, error) {
+	release := func() {} // the shard's goroutine owns it
+	p, err := ask(ctx, s.queues, func() *PinnedSnapshot {
+		c := s.core
+		if *wanted == 0 {
+			*wanted = c.at.applied
+		}
+		files, newest := &c.snapshots.files, c.st.snap
+		if c.at.failed != nil || c.at.stateless || c.snapshots.damaged || files.current == "" || newest.GetIndex() < *wanted {
+			c.RequestSnapshot()
+			return nil
+		}
+		if acknowledged && newest.GetIndex() > c.at.hw {
+			return nil // a survivor may lack what is not acknowledged
+		}
+		file := files.current
+		files.pin(file)
+		release = func() { files.unpin(file) }
+		return &PinnedSnapshot{File: file, Index: newest.GetIndex(), Term: newest.GetTerm(), release: release}
+	})
+	if err != nil {
+		// The shard answers the question all the same, and nobody takes the pin.
+		s.queues.post(func() { release() })
+	}
+	return p, err
 }
 
 // Substitute takes the state of another replica's snapshot in place of what this one cannot
