@@ -21,7 +21,7 @@ func BenchmarkCommit(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer l.Close()
-			c := newCommitter(l, size)
+			c := newSteadyLoad(l, size)
 			for written := 0; written < 256<<20 && size >= 64<<10; written += size { // reach the steady state
 				c.commit(b)
 			}
@@ -35,8 +35,8 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-// committer appends entries of one size and trims behind them.
-type committer struct {
+// steadyLoad appends entries of one size and trims behind them.
+type steadyLoad struct {
 	l        *Log
 	a        *Append
 	group    []*Append
@@ -44,16 +44,16 @@ type committer struct {
 	unsealed int
 }
 
-func newCommitter(l *Log, size int) *committer {
+func newSteadyLoad(l *Log, size int) *steadyLoad {
 	e := entry(0, 1, string(make([]byte, size)))
 	e.Descriptor = make([]byte, 56)
-	return &committer{
+	return &steadyLoad{
 		l: l, a: &Append{Shard: 1, Entries: []Entry{e}}, group: make([]*Append, 1),
 		trim: &Append{Shard: 1, Snapshot: &SnapshotPointer{Term: 1, TrimmedTerm: 1, File: "bench.snap"}},
 	}
 }
 
-func (c *committer) commit(b testing.TB) {
+func (c *steadyLoad) commit(b testing.TB) {
 	c.a.Entries[0].Index++
 	c.group[0] = c.a
 	if err := c.l.Commit(c.group); err != nil {

@@ -30,7 +30,7 @@ func TestPlantedBugs(t *testing.T) {
 	for _, h := range hunts {
 		t.Run(h.name, func(t *testing.T) {
 			o := smallFiles
-			o.Bugs = h.bugs
+			o.bugs = h.bugs
 			const seeds = 40
 			for seed := range uint64(seeds) {
 				if err := h.hunt(seed, o); err != nil {
@@ -41,6 +41,11 @@ func TestPlantedBugs(t *testing.T) {
 			t.Fatalf("not found with %d seeds", seeds)
 		})
 	}
+}
+
+// open opens the log with the bugs that a hunt has put into the options, if any.
+func (o Options) open(fs vfs.FS) (*Log, map[ShardID]*RecoveredShard, error) {
+	return Plant(fs, "wal", o, o.bugs)
 }
 
 func huntCrashes(seed uint64, o Options) error { return crashEverywhere(seed, 60, o) }
@@ -58,7 +63,7 @@ func huntUnclosed(seed uint64, o Options) error { return flipEverywhere(seed, 10
 func flipEverywhere(seed uint64, groups int, stride int64, idle bool, o Options) error {
 	mem := vfs.NewMem(seed)
 	h := &history{states: []model{{}}}
-	l, _, err := Open(mem, "wal", o)
+	l, _, err := o.open(mem)
 	if err != nil {
 		return err
 	}

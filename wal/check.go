@@ -5,7 +5,7 @@ import "fmt"
 // check holds an append against the rules of record.go and the budget, and adds
 // up what it needs. What is refused leaves no trace, but that a snapshot stream
 // which begins has ended the one before it.
-func (l *Log) check(s *shardState, a *Append) (plan, error) {
+func (c *committer) check(s *shardState, a *Append) (plan, error) {
 	if err := s.checkShape(a); err != nil {
 		return plan{}, fmt.Errorf("%w: shard %d: %w", ErrInvalid, s.id, err)
 	}
@@ -14,19 +14,19 @@ func (l *Log) check(s *shardState, a *Append) (plan, error) {
 		return plan{}, fmt.Errorf("%w: shard %d: expected at most %d bytes, found %d", ErrInvalid, s.id, maxAppend, p.size)
 	}
 	if a.Staged && len(a.Entries) > 0 && s.beginsRun(a.Entries[0].Index) {
-		l.dropStaged(s)
+		c.dropStaged(s)
 	}
 	if p.data > 0 {
-		if err := l.volume.admit(l.planned.size + p.size); err != nil {
+		if err := c.volume.admit(c.planned.size + p.size); err != nil {
 			return plan{}, fmt.Errorf("shard %d: %w", s.id, err)
 		}
-		limit := l.o.dataLimit()
+		limit := c.o.dataLimit()
 		if a.Staged {
 			// A snapshot stream replaces more than it brings: a full log needs it.
 			// The rest of that file is for what its records leave unused of others.
-			limit += l.o.FileBytes / 2
+			limit += c.o.FileBytes / 2
 		}
-		if live := l.planned.live + l.planned.size + p.size; live > limit {
+		if live := c.planned.live + c.planned.size + p.size; live > limit {
 			return plan{}, fmt.Errorf("shard %d: expected at most %d live bytes, found %d: %w", s.id, limit, live, ErrFull)
 		}
 	}
@@ -35,14 +35,14 @@ func (l *Log) check(s *shardState, a *Append) (plan, error) {
 
 // dropStaged drops what a snapshot stream has brought. Recovery does so by itself,
 // since the next run is marked as a new one.
-func (l *Log) dropStaged(s *shardState) {
+func (c *committer) dropStaged(s *shardState) {
 	if s.staged.empty() {
 		return
 	}
-	l.mu.Lock()
+	c.mu.Lock()
 	s.staged.cutFrom(0, 0)
-	l.mu.Unlock()
-	l.planned.live = l.liveBytes()
+	c.mu.Unlock()
+	c.planned.live = c.liveBytes()
 }
 
 // hasData tells whether an append brings payloads, which a full log refuses.
@@ -203,16 +203,6 @@ func (s *shardState) installs(a *Append) (bool, error) {
 	return true, nil
 }
 
-// Refuse refuses everything of a shard that is of this generation, from now on:
-// see Append.Generation. The log does so by itself when it has no room for an
-// append; an owner of the Log that refuses one before it gets here says so.
-// Generation 0 is never refused.
-func (l *Log) Refuse(id ShardID, generation uint64) {
-	if generation != 0 {
-		l.shard(id).refused = generation
-	}
-}
-
 // checkGeneration refuses what was submitted before its shard could know that an
 // earlier append was refused: it may continue what the log does not hold.
 func (s *shardState) checkGeneration(a *Append) error {
@@ -220,4 +210,11 @@ func (s *shardState) checkGeneration(a *Append) error {
 		return nil
 	}
 	return fmt.Errorf("shard %d: an earlier append of generation %d was refused: %w", s.id, a.Generation, ErrFull)
+}
+
+// refuse is Log.Refuse.
+func (c *committer) refuse(id ShardID, generation uint64) {
+	if generation != 0 {
+		c.shard(id).refused = generation
+	}
 }

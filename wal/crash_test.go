@@ -35,7 +35,7 @@ func crashEverywhere(seed uint64, groups int, o Options) error {
 		}
 		return nil
 	})
-	l, _, err := Open(faulty, "wal", o)
+	l, _, err := o.open(faulty)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func lives(seed uint64, n int, o Options) error {
 		if early {
 			cut(8)
 		}
-		l, got, err := Open(faulty, "wal", o)
+		l, got, err := o.open(faulty)
 		if err == nil {
 			k, diff := h.match(l, got)
 			if diff != "" {
@@ -111,8 +111,8 @@ func (h *history) live(l *Log, s *script) error {
 		if err = l.Idle(); err == nil {
 			_, err = l.Maintain(copyStep)
 		}
-		if err == nil && l.changer != nil {
-			err = l.changer.step()
+		if err == nil && l.recycler.changer != nil {
+			err = l.recycler.changer.step()
 		}
 	}
 	if err == nil && s.rng.IntN(2) == 0 {
@@ -156,7 +156,7 @@ func failEverywhere(seed uint64, groups int, fault error, o Options) error {
 			changes++
 			return true
 		}))
-		l, _, err := Open(faulty, "wal", o)
+		l, _, err := o.open(faulty)
 		if err != nil {
 			if !errors.Is(err, syscall.EIO) {
 				return err
@@ -222,7 +222,7 @@ func missEverywhere(seed uint64, o Options) error {
 	s := newScript(seed)
 	h := &history{states: []model{{}}}
 	for life := range uint64(6) {
-		l, got, err := Open(mem, "wal", o)
+		l, got, err := o.open(mem)
 		if err != nil {
 			return fmt.Errorf("seed %d, life %d: %w", seed, life, err)
 		}
@@ -244,7 +244,7 @@ func missEverywhere(seed uint64, o Options) error {
 				if err := cut.Remove("wal/" + f.name); err != nil {
 					return err
 				}
-				if _, _, err := Open(cut, "wal", o); !errors.Is(err, ErrCorrupt) {
+				if _, _, err := o.open(cut); !errors.Is(err, ErrCorrupt) {
 					return fmt.Errorf("seed %d, life %d: without %s of %d files: %w", seed, life, f.name, len(l.files), errors.Join(err, errMissed))
 				}
 			}

@@ -127,8 +127,8 @@ func TestHolesAreReported(t *testing.T) {
 			fill(l, 2, 1, 2)
 			s := l.shards[1]
 			l.begin(1000) // a copy of the first entry only
-			l.emptying.buf = make([]byte, 0, 1000)
-			if err := l.emptying.copyEntry(&liveRecord{shard: s, index: 1}, s.log.get(1)); err != nil {
+			l.recycler.emptying.buf = make([]byte, 0, 1000)
+			if err := l.recycler.emptying.copyEntry(&liveRecord{shard: s, index: 1}, s.log.get(1)); err != nil {
 				t.Fatal(err)
 			}
 			if err := l.write(0); err != nil {
@@ -141,8 +141,8 @@ func TestHolesAreReported(t *testing.T) {
 			fill(l, 2, 1, 2)
 			s := l.shards[1]
 			l.begin(1000)
-			l.emptying.buf = make([]byte, 0, 1000)
-			if err := l.emptying.copyEntry(&liveRecord{shard: s, index: 1}, s.log.get(1)); err != nil {
+			l.recycler.emptying.buf = make([]byte, 0, 1000)
+			if err := l.recycler.emptying.copyEntry(&liveRecord{shard: s, index: 1}, s.log.get(1)); err != nil {
 				t.Fatal(err)
 			}
 			l.g.add(s, hardRecord(1, HardState{Term: 1, Commit: 5}, 0, l.g.body[:0]), nil)
@@ -160,8 +160,8 @@ func TestHolesAreReported(t *testing.T) {
 				t.Fatal(err)
 			}
 			o := smallFiles
-			o.Bugs.IgnoreMissingFiles = true
-			if _, _, err := Open(c, "wal", o); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "shard 1") {
+			o.bugs.IgnoreMissingFiles = true
+			if _, _, err := o.open(c); !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "shard 1") {
 				t.Fatalf("got %v, want corruption of shard 1", err)
 			}
 		})
@@ -183,7 +183,7 @@ func TestTornTail(t *testing.T) {
 		var logged bytes.Buffer
 		o := smallFiles
 		o.Logger = slog.New(slog.NewTextHandler(&logged, nil))
-		l2, got, err := Open(c, "wal", o)
+		l2, got, err := o.open(c)
 		if err != nil {
 			t.Fatalf("cut at %d: %v", cut, err)
 		}
@@ -289,7 +289,7 @@ func TestOptions(t *testing.T) {
 		{FileBytes: 4 << 30, MaxBytes: 64 << 30},
 		{MaxBytes: 1000},
 	} {
-		if _, _, err := Open(vfs.NewMem(1), "wal", o); err == nil {
+		if _, _, err := o.open(vfs.NewMem(1)); err == nil {
 			t.Errorf("%+v was accepted", o)
 		}
 	}

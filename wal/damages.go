@@ -27,7 +27,7 @@ func (d Damage) String() string {
 // wrong. One counts for as long as its entry lives in that place: so nothing has to
 // tell of trims, new suffixes and copies. Any goroutine may note one.
 type damages struct {
-	mu    sync.Mutex // taken after the Log's
+	mu    sync.Mutex // taken after the core's
 	known map[Damage]bool
 	found chan struct{} // has room for one
 
@@ -67,19 +67,19 @@ func (t *shardTable) live(id ShardID, index, term uint64) *slot {
 
 // Damaged lists the entries whose payloads are known to be lost, by shard and index.
 // It may be called from any goroutine.
-func (l *Log) Damaged() []Damage {
+func (c *core) Damaged() []Damage {
 	var list []Damage
-	l.mu.RLock()
-	l.damages.mu.Lock()
-	for d := range l.damages.known {
-		if at := l.live(d.Shard, d.Index, d.Term); at != nil && at.file.name == d.File && int64(at.off) == d.Offset {
+	c.mu.RLock()
+	c.damages.mu.Lock()
+	for d := range c.damages.known {
+		if at := c.live(d.Shard, d.Index, d.Term); at != nil && at.file.name == d.File && int64(at.off) == d.Offset {
 			list = append(list, d)
 		} else {
-			delete(l.damages.known, d)
+			delete(c.damages.known, d)
 		}
 	}
-	l.damages.mu.Unlock()
-	l.mu.RUnlock()
+	c.damages.mu.Unlock()
+	c.mu.RUnlock()
 	slices.SortFunc(list, func(a, b Damage) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.Index, b.Index)) })
 	return list
 }
@@ -113,12 +113,12 @@ func (l *Log) Mend(d Damage, payload []byte) error {
 		return err
 	}
 	if need := groupOverhead + at.size(); l.active == nil || l.active.room() < need {
-		if err := l.makeRoom(need, false); err != nil {
+		if err := l.recycler.makeRoom(need, false); err != nil {
 			return err
 		}
 		at = l.live(d.Shard, d.Index, d.Term) // recycling may have moved it
 	}
-	r, _, err := l.emptying.read(at, make([]byte, at.size()))
+	r, _, err := l.recycler.emptying.read(at, make([]byte, at.size()))
 	if err != nil {
 		return l.fail("mending", err)
 	}

@@ -30,25 +30,25 @@ func (f fileSet) missing(live []uint64) uint64 {
 }
 
 // tellFiles puts the file set into the group, if the active file does not have it.
-func (l *Log) tellFiles() {
-	if set := l.fileSet(l.active); l.active.off == blockSize || set != l.told {
-		l.g.add(nil, set.record(), nil)
+func (c *core) tellFiles() {
+	if set := c.fileSet(c.active); c.active.off == blockSize || set != c.told {
+		c.g.add(nil, set.record(), nil)
 	}
 }
 
 // writeFiles writes a group to the end of f that tells the log's files and holds
 // nothing else. Each file has a block for it that no other group takes.
-func (l *Log) writeFiles(f *logFile) error {
-	use, start := l.checkBase(f)
-	l.g.begin(f, use, start, 0)
-	l.g.add(nil, l.fileSet(f).record(), nil)
-	return l.write(0)
+func (c *core) writeFiles(f *logFile) error {
+	use, start := c.checkBase(f)
+	c.g.begin(f, use, start, 0)
+	c.g.add(nil, c.fileSet(f).record(), nil)
+	return c.write(0)
 }
 
 // checkFiles sees that no file is missing which the log has said to need.
-func (l *recovery) checkFiles(live []uint64) error {
-	if use := l.told.missing(live); use != 0 && !l.o.Bugs.IgnoreMissingFiles {
-		return &CorruptionError{File: path.Join(l.dir, liveName(use)), Expected: "the file, which the log needs", Found: fmt.Sprintf("%d others", len(live))}
+func (l *recovery) checkFiles() error {
+	if use := l.told.missing(l.uses); use != 0 {
+		return &CorruptionError{File: path.Join(l.dir, liveName(use)), Expected: "the file, which the log needs", Found: fmt.Sprintf("%d others", len(l.uses))}
 	}
 	return nil
 }

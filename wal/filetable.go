@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"sync"
@@ -19,7 +20,7 @@ type fileTable struct {
 	fs    vfs.FS
 	dir   string
 	o     *Options
-	mu    *sync.RWMutex // the Log's
+	mu    *sync.RWMutex // the core's
 	stats *stats
 
 	files  []*logFile // with records, oldest first
@@ -32,9 +33,6 @@ type fileTable struct {
 
 	told    fileSet // what the log last said of its files, durably
 	leaving uint64  // files up to this use number are being done without
-	// vain is how many bytes lived when a round of recycling made no room for data;
-	// 0 when the last one did.
-	vain int64
 
 	nextUse   uint64
 	nextStart Position
@@ -222,4 +220,15 @@ func (t *fileTable) freeName(f *logFile) error {
 		return fmt.Errorf("sync of the directory: %w", err)
 	}
 	return nil
+}
+
+func (t *fileTable) closeFiles() error {
+	var errs []error
+	for _, f := range t.files {
+		errs = append(errs, f.close())
+	}
+	if t.next != nil {
+		errs = append(errs, t.next.close())
+	}
+	return errors.Join(errs...)
 }

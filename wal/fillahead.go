@@ -21,33 +21,33 @@ const DefaultFillPerSecond = 32 << 20
 
 // reserveFree names a file to be written ahead, when the next rotation would
 // find no free one and the budget has room for it. Its number is used up.
-func (l *Log) reserveFree() (f freeFile, ok bool) {
-	if l.usable() != nil || len(l.free) > 0 || l.next != nil || l.reach()+l.o.FileBytes > l.o.MaxBytes {
+func (c *core) reserveFree() (f freeFile, ok bool) {
+	if c.usable() != nil || len(c.free) > 0 || c.next != nil || c.reach()+c.o.FileBytes > c.o.MaxBytes {
 		return freeFile{}, false
 	}
-	f = freeFile{name: freeName(l.nextUse), use: l.nextUse, size: l.o.FileBytes}
-	l.nextUse++
-	l.mu.Lock()
-	l.filling = f.size
-	l.mu.Unlock()
+	f = freeFile{name: freeName(c.nextUse), use: c.nextUse, size: c.o.FileBytes}
+	c.nextUse++
+	c.mu.Lock()
+	c.filling = f.size
+	c.mu.Unlock()
 	return f, true
 }
 
 // takeFilled adds a file that was written ahead to the free ones, or forgets
 // about it.
-func (l *Log) takeFilled(f freeFile, err error) error {
-	l.mu.Lock()
-	l.filling = 0
+func (c *core) takeFilled(f freeFile, err error) error {
+	c.mu.Lock()
+	c.filling = 0
 	if err == nil {
-		l.free = append(l.free, f)
-		l.stats.filled.Add(1)
+		c.free = append(c.free, f)
+		c.stats.filled.Add(1)
 	}
-	l.mu.Unlock()
-	if err != nil || l.usable() != nil {
+	c.mu.Unlock()
+	if err != nil || c.usable() != nil {
 		return nil
 	}
-	if err := l.dropFree(); err != nil {
-		return l.fail("free files", err)
+	if err := c.dropFree(); err != nil {
+		return c.fail("free files", err)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func (t *fileTable) spare(rest int64) error {
 // filler writes one file at a time ahead of the log, for the Writer's goroutine,
 // which starts and ends it.
 type filler struct {
-	log   *Log
+	log   *core
 	start func(work func()) // on a goroutine of the Writer's
 	stop  chan struct{}
 	done  chan error // of the fill under way
@@ -120,7 +120,7 @@ type filler struct {
 	after int64 // files begun when a fill failed: the next try is with the next one
 }
 
-func newFiller(l *Log, start func(work func())) *filler {
+func newFiller(l *core, start func(work func())) *filler {
 	return &filler{log: l, start: start, stop: make(chan struct{}), done: make(chan error, 1), after: -1}
 }
 

@@ -157,12 +157,12 @@ func TestFullVolume(t *testing.T) {
 func TestNextFileOnFullVolume(t *testing.T) {
 	mem := vfs.NewMem(1)
 	l, _ := open(t, mem, Options{FileBytes: 64 << 10, MaxBytes: 1 << 20})
-	newChanger(l, func(work func()) { work() })
+	newChanger(l.recycler, func(work func()) { work() })
 	mem.SetCapacity(16 * blockSize) // the first file, which grows to its end at once
 	for i := range uint64(14) {
 		commit(t, l, &Append{Shard: 1, Entries: []Entry{entry(i+1, 1, "x")}})
 		for range 2 {
-			if err := l.changer.step(); err != nil {
+			if err := l.recycler.changer.step(); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -33,7 +33,7 @@ func goldenLog(t *testing.T) *vfs.Mem {
 		&Append{Shard: 3, Snapshot: &SnapshotPointer{Index: 9, Term: 2, File: "got.snap", Trimmed: 7, TrimmedTerm: 2}},
 		&Append{Shard: 2, Remove: true},
 	)
-	if err := l.emptyWhole(); err != nil { // copies of all that lives in the first
+	if err := l.recycler.emptyWhole(); err != nil { // copies of all that lives in the first
 		t.Fatal(err)
 	}
 	if err := l.Idle(); err != nil {

@@ -16,7 +16,7 @@ type tail struct {
 // move writes the group anew. The new file gets its name only with the group in it,
 // so that there is always one place where it counts: the group names the end of the
 // one before it, and recovery reads the old file no further.
-func (t *tail) move(l *Log) error {
+func (t *tail) move(l *core) error {
 	h, group, d, err := t.in.salvaged(t.off, false)
 	if err != nil {
 		return err

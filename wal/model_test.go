@@ -311,21 +311,21 @@ type history struct {
 // opens it again after a second crash and must find the same: what recovery
 // handed out is durable. It returns the matching state.
 func (h *history) verify(m *vfs.Mem, seed uint64, o Options) (int, error) {
-	l, got, err := Open(m, "wal", o)
+	l, got, err := o.open(m)
 	if err != nil {
 		return 0, err
 	}
-	defer l.closeFiles()
+	defer l.release()
 	k, diff := h.match(l, got)
 	if diff != "" {
 		return 0, fmt.Errorf("no state from %d to %d: %s", h.acked, len(h.states)-1, diff)
 	}
 	again := m.Crash(seed + 1)
-	l2, got2, err := Open(again, "wal", o)
+	l2, got2, err := o.open(again)
 	if err != nil {
 		return 0, fmt.Errorf("second recovery: %w", err)
 	}
-	defer l2.closeFiles()
+	defer l2.release()
 	if d := h.states[k].differs(l2, got2); d != "" {
 		return 0, fmt.Errorf("second recovery: %s", d)
 	}
@@ -351,8 +351,8 @@ func (h *history) match(l *Log, got map[ShardID]*RecoveredShard) (int, string) {
 // play runs n groups of a script on a log and keeps the history. It stops at the
 // first error that takes the log out of service and returns it.
 func (h *history) play(l *Log, s *script, n int) error {
-	if s.rng.IntN(2) == 0 && l.changer == nil {
-		newChanger(l, func(work func()) { work() })
+	if s.rng.IntN(2) == 0 && l.recycler.changer == nil {
+		newChanger(l.recycler, func(work func()) { work() })
 	}
 	for i := range n {
 		steps := s.group()
@@ -377,8 +377,8 @@ func (h *history) play(l *Log, s *script, n int) error {
 		if err == nil && i%2 == 0 {
 			_, err = l.Maintain(8 << 10)
 		}
-		if err == nil && l.changer != nil && s.rng.IntN(2) == 0 {
-			err = l.changer.step()
+		if err == nil && l.recycler.changer != nil && s.rng.IntN(2) == 0 {
+			err = l.recycler.changer.step()
 		}
 		if err != nil {
 			if errors.Is(err, ErrInvalid) || errors.Is(err, ErrFull) {

@@ -60,8 +60,8 @@ type Options struct {
 	// Clock reads a monotonic clock for the latencies in Stats. Nil, as in the
 	// simulator, means that none are kept; NewWriter sets it.
 	Clock func() time.Duration
-	// Bugs plants mistakes for the tests. Off outside tests.
-	Bugs Bugs
+
+	bugs Bugs // set by Plant alone
 }
 
 func (o Options) withDefaults() (Options, error) {

@@ -1,6 +1,10 @@
 package wal
 
-import "thermocline/wal/vfs"
+import (
+	"errors"
+
+	"thermocline/wal/vfs"
+)
 
 // Bugs are mistakes that tests plant, to see that they would be found. Each one
 // breaks a rule of the log. All are off outside tests.
@@ -17,7 +21,7 @@ type Bugs struct {
 	// ReuseUseNumber checks records against the same use number and start
 	// position in every file, so that records of a file's earlier use pass.
 	ReuseUseNumber bool
-	// SkipRecoverySync hands out what recovery read without having synced it.
+	// SkipRecoverySync hands out the last group without having written it anew.
 	SkipRecoverySync bool
 	// ShareBlocks starts a group right behind the last one, in a block that
 	// holds acked bytes.
@@ -26,6 +30,60 @@ type Bugs struct {
 	IgnoreMissingFiles bool
 	// CutAnywhere takes every damage for a torn tail.
 	CutAnywhere bool
+}
+
+// Plant is Open with bugs, for tests and the simulator. They work on the disk below the log and
+// between the steps of its start, so nobody who reads the log has to think of them.
+func Plant(fs vfs.FS, dir string, o Options, bugs Bugs) (*Log, map[ShardID]*RecoveredShard, error) {
+	if bugs == (Bugs{}) {
+		return Open(fs, dir, o)
+	}
+	fs, o.bugs = bugs.disk(fs), bugs
+	o, err := o.withDefaults()
+	if err != nil {
+		return nil, nil, err
+	}
+	lock, err := lockDir(fs, dir)
+	if err != nil {
+		return nil, nil, err
+	}
+	r, err := bugs.readLog(fs, dir, o)
+	if err != nil {
+		return nil, nil, withClose(err, lock)
+	}
+	if bugs.SkipRecoverySync {
+		r.last, r.unoutlined = tail{}, nil
+	}
+	l, recovered, err := resume(r, lock)
+	if err == nil && bugs.RecycleWithoutRewrite {
+		l.recycler.emptying.shards = &shardTable{}
+	}
+	return l, recovered, err
+}
+
+// readLog forgets what is missing or damaged before that is looked for.
+func (b Bugs) readLog(fs vfs.FS, dir string, o Options) (*recovery, error) {
+	if !b.IgnoreMissingFiles && !b.CutAnywhere {
+		return readLog(fs, dir, o)
+	}
+	r := newRecovery(fs, dir, o)
+	err := r.read(nil)
+	if b.IgnoreMissingFiles {
+		r.told = fileSet{}
+	}
+	if b.CutAnywhere {
+		for _, d := range r.Damaged() {
+			s := r.shards[d.Shard]
+			s.log.cutFrom(d.Index, s.ptr.Trimmed)
+		}
+	}
+	if err == nil || b.CutAnywhere && errors.Is(err, ErrCorrupt) {
+		err = r.checkWhole()
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.closeFiles())
+	}
+	return r, nil
 }
 
 // disk is fs, or one that lies about what it has stored.
@@ -84,16 +142,16 @@ func (f lyingFile) Sync() error {
 }
 
 // checkBase is the use number and start position that checksums in f cover.
-func (l *Log) checkBase(f *logFile) (uint64, Position) {
-	if l.o.Bugs.ReuseUseNumber {
+func (c *core) checkBase(f *logFile) (uint64, Position) {
+	if c.o.bugs.ReuseUseNumber {
 		return 1, 0
 	}
 	return f.use, f.start
 }
 
 // nextOffset is where a group may start behind one that ends at off.
-func (l *Log) nextOffset(off int64) int64 {
-	if l.o.Bugs.ShareBlocks {
+func (c *core) nextOffset(off int64) int64 {
+	if c.o.bugs.ShareBlocks {
 		return (off + 63) / 64 * 64
 	}
 	return roundUp(off)

@@ -1,33 +1,26 @@
 package wal
 
-import (
-	"cmp"
-	"errors"
-	"fmt"
-	"syscall"
-)
+import "fmt"
 
-// emptying is the work on the oldest file: which of its records were live when
-// it began. Each is looked at again when its turn comes.
-// None of it is lost on the way: an original counts until its copy is durable, and
-// the file goes only when nothing lives in it.
-type emptying struct {
-	log  *Log
-	file *logFile
-	todo []liveRecord
-	done bool   // nothing lives in it, and the log has said that it can do without
-	buf  []byte // descriptors and payloads on their way from the old file to the new
-	// outline is that of outlined, the last file in which a header was damaged.
-	outline  *outline
-	outlined *logFile
+// recycler makes room within the budget: it begins new files (rotate.go), has the oldest one
+// emptied, and retires it. It works between groups, and knows nothing of appends. Its rules:
+//
+//   - Only the oldest file goes, or one without groups.
+//   - It goes when nothing lives in it and the log has said, durably, that it can do without.
+//   - A file gets groups only once the one before has named it.
+type recycler struct {
+	*core
+	emptying emptying
+	changer  *changer // nil without a Writer: then changes of file are made on the spot
+	// vain is how many bytes lived when a round of recycling made no room for data;
+	// 0 when the last one did.
+	vain int64
 }
 
-// liveRecord names one record to rewrite: an entry by index, or the shard's hard
-// state and snapshot pointer.
-type liveRecord struct {
-	shard  *shardState
-	staged bool
-	index  uint64 // 0: hard state and pointer
+func newRecycler(c *core) *recycler {
+	r := &recycler{core: c}
+	r.emptying = emptying{log: c, shards: &c.shardTable, rotate: r.rotate}
+	return r
 }
 
 // Recycling before the budget demands it: a file that was written before is
@@ -41,276 +34,156 @@ const (
 	spareLive = 64 << 10
 )
 
-// maxCopyBuf is the buffer size that is kept from one step to the next.
-const maxCopyBuf = 2 * copyStep
-
-// Maintain does one step of recycling ahead of need, when the budget would be
-// reached within two more files, or the next rotation would find no free file
-// and next to nothing lives in the oldest one: it rewrites up to max live bytes of the oldest
-// file, or retires it. It reports whether there is more to do. Called after
-// groups it keeps Commit from having to do all of it at the end of a file.
-func (l *Log) Maintain(max int64) (more bool, err error) {
-	if err := l.usable(); err != nil {
+// maintain is Log.Maintain.
+func (r *recycler) maintain(max int64) (more bool, err error) {
+	if err := r.usable(); err != nil {
 		return false, err
 	}
-	if !l.pressed() {
+	if !r.pressed() {
 		return false, nil
 	}
-	if _, err := l.emptyOldest(min(max, copyStep)); err != nil {
+	if _, err := r.emptyOldest(min(max, copyStep)); err != nil {
 		return false, err
 	}
-	if l.tight() {
+	if r.tight() {
 		// The copies filled a file: another one would exceed the budget, so this
 		// is no time for small steps.
-		if err := l.makeRoom(0, false); err != nil {
+		if err := r.makeRoom(0, false); err != nil {
 			return false, err
 		}
 	}
-	return l.pressed(), nil
+	return r.pressed(), nil
 }
 
 // pressed tells whether recycling should go ahead: a file is to be had for next
 // to nothing, or two more files do not fit and there is dead space to be gained
 // by it.
-func (l *Log) pressed() bool {
-	if l.active != nil && len(l.free) == 0 && len(l.files) > spareFrom && l.files[0].live <= spareLive {
+func (r *recycler) pressed() bool {
+	if r.active != nil && len(r.free) == 0 && len(r.files) > spareFrom && r.files[0].live <= spareLive {
 		return true
 	}
-	reach := l.reach()
-	return l.active != nil && len(l.files) > 1 && reach+2*l.o.FileBytes > l.o.MaxBytes &&
-		reach-l.liveBytes() >= 2*l.o.FileBytes
+	reach := r.reach()
+	return r.active != nil && len(r.files) > 1 && reach+2*r.o.FileBytes > r.o.MaxBytes &&
+		reach-r.liveBytes() >= 2*r.o.FileBytes
+}
+
+// makeRoom opens a new active file for a group of need bytes, and empties the
+// oldest ones until another rotation fits into the budget.
+func (r *recycler) makeRoom(need int64, data bool) error {
+	if data && r.vain > 0 && r.liveBytes() > r.vain-r.o.FileBytes/4 {
+		return r.noRoom(need)
+	}
+	// What lives in an emptied file goes into the active one, which may fill up,
+	// and so on round the log. After one round nothing more is to be gained.
+	rotated := false
+	for tries := len(r.files) + 2; tries > 0; {
+		switch {
+		case r.active != nil && r.tight():
+			if err := r.emptyWhole(); err != nil {
+				return err
+			}
+			tries--
+		case r.active != nil && r.active.room() >= need:
+			r.vain = 0
+			return r.dropEmpty()
+		case rotated:
+			// Recycling has written into the file that was opened for the group, and would do
+			// so with each further one. This time the group comes first.
+			r.vain = 0
+			return r.rotate(need)
+		default:
+			if err := r.rotate(need); err != nil {
+				return err
+			}
+			rotated = true
+		}
+	}
+	if r.active.room() >= need {
+		return nil
+	}
+	if data {
+		// To try again is to rewrite the whole log again: first something must die.
+		r.vain = r.liveBytes()
+		return r.noRoom(need)
+	}
+	return r.rotate(need)
+}
+
+func (r *recycler) noRoom(need int64) error {
+	return fmt.Errorf("no room for a group of %d bytes with %d of %d bytes live: %w", need, r.liveBytes(), r.o.MaxBytes, ErrFull)
+}
+
+// emptyWhole empties the oldest file at once.
+func (r *recycler) emptyWhole() error {
+	files := len(r.files)
+	if err := r.changer.wait(); err != nil || len(r.files) < files {
+		return err // it went meanwhile
+	}
+	for {
+		if done, err := r.emptyOldest(copyStep); done || err != nil {
+			return err
+		}
+		if r.retirable() {
+			return r.retire(0)
+		}
+		if len(r.emptying.todo) == 0 {
+			// Nobody else is going to say that the log can do without the file.
+			if r.active.room() < groupOverhead {
+				if err := r.rotate(groupOverhead); err != nil {
+					return err
+				}
+			}
+			if err := r.writeFiles(r.active); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 // emptyOldest rewrites up to max live bytes of the oldest file into the active
 // one; when nothing lives in it any more it is retired, and done is true. There
 // must be a younger file.
-func (l *Log) emptyOldest(max int64) (done bool, err error) {
-	f := l.files[0]
-	if l.emptying.file != f {
-		l.emptying.file, l.emptying.done = f, false
-		l.emptying.todo = l.emptying.list(f, l.emptying.todo[:0])
+func (r *recycler) emptyOldest(max int64) (done bool, err error) {
+	f := r.files[0]
+	if empty, err := r.emptying.step(f, max); !empty || err != nil {
+		return false, err
 	}
-	if !l.o.Bugs.RecycleWithoutRewrite {
-		if err := l.emptying.rewrite(f, max); err != nil {
-			return false, err
-		}
-		if len(l.emptying.todo) == 0 && f.live > 0 {
-			// Staged entries that were installed since the list was made are entries
-			// of the shard's log now.
-			l.emptying.todo = l.emptying.list(f, l.emptying.todo)
-		}
-		if len(l.emptying.todo) > 0 {
-			return false, nil
-		}
-	}
-	if l.told.oldest <= f.use {
-		l.leaving = f.use // the next group says so, and then the file may go
+	if r.told.oldest <= f.use {
+		r.leaving = f.use // the next group says so, and then the file may go
 		return false, nil
 	}
-	l.emptying.done = true
-	if l.changer != nil {
+	r.emptying.done = true
+	if r.changer != nil {
 		return false, nil // which retires it in its own time
 	}
-	return true, l.retire(0)
+	return true, r.retire(0)
 }
 
-// list finds the live records of f, shard by shard in the order of ids.
-func (e *emptying) list(f *logFile, todo []liveRecord) []liveRecord {
-	l := e.log
-	for _, s := range l.order {
-		if s.hardFile == f || s.ptrFile == f {
-			todo = append(todo, liveRecord{shard: s})
-		}
-		if f.live == 0 {
-			continue
-		}
-		for i := s.log.countTo(s.ptr.Trimmed); i < len(s.log.slots); i++ {
-			if s.log.slots[i].file == f {
-				todo = append(todo, liveRecord{shard: s, index: s.log.first + uint64(i)})
-			}
-		}
-		for i := range s.staged.slots {
-			if s.staged.slots[i].file == f {
-				todo = append(todo, liveRecord{shard: s, index: s.staged.first + uint64(i), staged: true})
-			}
-		}
-	}
-	return todo
+// retirable tells whether the oldest file is only waiting for its free name.
+func (r *recycler) retirable() bool {
+	return r.emptying.done && r.emptying.file == r.files[0]
 }
 
-// entry returns the slot of a record that is still live in f, or nil.
-func (r *liveRecord) entry(l *Log, f *logFile) *slot {
-	if l.shards[r.shard.id] != r.shard {
-		return nil // removed since
+// watchVolume looks at the volume, if it is time, and gives back what it needs.
+func (r *recycler) watchVolume() {
+	if r.usable() == nil {
+		r.volume.step(r.shrink)
 	}
-	at := r.shard.staged.get(r.index)
-	if !r.staged {
-		at = r.shard.log.get(r.index)
-		if r.index <= r.shard.ptr.Trimmed {
-			return nil
-		}
-	}
-	if at == nil || at.file != f {
-		return nil
-	}
-	return at
 }
 
-// rewrite copies the next live records of f, up to max bytes or what the active
-// file has room for, as one group.
-func (e *emptying) rewrite(f *logFile, max int64) error {
-	l := e.log
-	n, size, need := e.pick(f, max)
-	if n == 0 && need > 0 {
-		if err := l.rotate(need); err != nil {
-			return err
-		}
-		n, size, _ = e.pick(f, max)
-	}
-	if n == len(e.todo) {
-		l.leaving = f.use // which the group of its last records may say
-	}
-	if size > 0 {
-		if err := e.copyRecords(f, e.todo[:n], size); err != nil {
-			return err
-		}
-	}
-	todo := e.todo
-	e.todo = append(todo[:0], todo[n:]...)
-	return nil
-}
-
-// pick chooses how many of the records to do go into one group: their count and
-// size. When not even the first fits, need is what it takes.
-func (e *emptying) pick(f *logFile, max int64) (n int, size, need int64) {
-	l := e.log
-	room := l.active.room() - groupOverhead
-	for n < len(e.todo) {
-		one := e.todo[n].size(l, f)
-		if size > 0 && size+one > max {
+// shrink gives back the files in which next to nothing lives.
+func (r *recycler) shrink() {
+	v := &r.volume
+	for r.active != nil && r.files[0].live <= spareLive && v.free > 2*spareLive {
+		// The only file goes too, if it is what fills the volume.
+		if len(r.files) == 1 && (r.active.off <= r.o.Headroom+2*spareLive || r.rotate(groupOverhead) != nil) {
 			break
 		}
-		if size+one > room {
-			return n, size, groupOverhead + one
-		}
-		size += one
-		n++
-	}
-	return n, size, 0
-}
-
-// size is what the record's copy takes: 0 when it is not live any more.
-func (r *liveRecord) size(l *Log, f *logFile) int64 {
-	if r.index > 0 {
-		if at := r.entry(l, f); at != nil {
-			return at.size()
-		}
-		return 0
-	}
-	if l.shards[r.shard.id] != r.shard {
-		return 0
-	}
-	var n int64
-	if r.shard.hardFile == f {
-		n += r.shard.hardSize()
-	}
-	if r.shard.ptrFile == f {
-		n += r.shard.ptrSize()
-	}
-	return n
-}
-
-// copyRecords writes one group of copies. Their originals stay what counts until
-// it is durable.
-func (e *emptying) copyRecords(f *logFile, todo []liveRecord, size int64) error {
-	l := e.log
-	if int64(cap(e.buf)) < size {
-		e.buf = make([]byte, 0, size)
-	}
-	e.buf = e.buf[:0]
-	l.begin(size)
-	for i := range todo {
-		r := &todo[i]
-		if r.index == 0 {
-			e.copyShard(r.shard, f)
-		} else if at := r.entry(l, f); at != nil {
-			if err := e.copyEntry(r, at); err != nil {
-				return l.fail("rewriting "+f.name, err)
-			}
+		if r.emptyWhole() != nil {
+			return // the log is out of service, and says why
 		}
 	}
-	err := l.write(0)
-	l.stats.rewritten.Add(size)
-	if cap(e.buf) > maxCopyBuf {
-		e.buf = nil
+	if r.giveSpace() {
+		v.look()
 	}
-	return err
-}
-
-// copyShard copies a shard's hard state and pointer, from memory.
-func (e *emptying) copyShard(s *shardState, f *logFile) {
-	l := e.log
-	if l.shards[s.id] != s {
-		return
-	}
-	if s.hardFile == f {
-		l.g.add(s, hardRecord(s.id, s.hard, flagCopy, l.g.body[:0]), nil)
-	}
-	if s.ptrFile == f {
-		l.g.add(s, pointerRecord(s.id, &s.ptr, flagCopy, l.g.body[:0]), nil)
-	}
-}
-
-// copyEntry copies one entry from its file, checked: damage is found here at the
-// latest, and handed on as what it is.
-func (e *emptying) copyEntry(r *liveRecord, at *slot) error {
-	from := len(e.buf)
-	e.buf = e.buf[:from+int(at.size())]
-	rec, payload, err := e.read(at, e.buf[from:])
-	if err != nil {
-		return err
-	}
-	if rec.shard != r.shard.id || rec.index != r.index || rec.term != at.term {
-		return e.log.damaged(at.file.name, &damage{
-			off:      int64(at.off),
-			expected: fmt.Sprintf("shard %d, index %d, term %d", r.shard.id, r.index, at.term),
-			found:    fmt.Sprintf("shard %d, index %d, term %d", rec.shard, rec.index, rec.term),
-		})
-	}
-	rec.flags = flagCopy
-	if r.staged {
-		rec.flags |= flagStaged
-	}
-	if !rec.carries(payload) {
-		rec.flags |= flagDamaged
-	}
-	e.log.g.add(r.shard, rec, payload)
-	return nil
-}
-
-// read reads an entry's record into b, which has its size. The header is checked, and
-// put right if need be; the payload is whatever the file gives.
-func (e *emptying) read(at *slot, b []byte) (record, []byte, error) {
-	l, f, off := e.log, at.file, int64(at.off)
-	n, err := f.file.ReadAt(b, off)
-	if n < len(b) && errors.Is(err, syscall.EIO) {
-		n, err = f.file.ReadAt(b, off) // the original is about to go: not for an error that passes
-	}
-	if n < len(b) && !unreadable(err) {
-		return record{}, nil, fmt.Errorf("read of %s at %d: %w", f.name, off, err)
-	}
-	clear(b[n:])
-	use, start := l.checkBase(f)
-	if pos := start + Position(off); !soundHead(b, use, pos) {
-		if e.outlined != f {
-			e.outline, e.outlined = parseOutline(readOutline(l.fs, l.dir, f.use), use, start), f
-		}
-		copy(b, e.outline.head(off))
-		if !soundHead(b, use, pos) && !correctHead(b, use, pos) {
-			return record{}, nil, cmp.Or(err, l.damaged(f.name, &damage{off: off, expected: "a record header, here or in the outline", found: "none"}))
-		}
-		l.damages.righted.Add(1)
-	}
-	r := decodeHead(b)
-	return r, b[r.headSize():], nil
 }

@@ -84,7 +84,7 @@ func TestIdleShardPinsNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer l2.closeFiles()
+			defer l2.release()
 			for _, e := range idle {
 				wantPayload(t, l2, 2, e)
 			}
@@ -198,7 +198,7 @@ func TestOversizedAppend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l2.closeFiles()
+	defer l2.release()
 	for _, e := range big {
 		wantPayload(t, l, 1, e)
 		wantPayload(t, l2, 1, e)
@@ -306,7 +306,7 @@ func TestRestartsUseUpNothing(t *testing.T) {
 // pressUp writes and trims entries of a shard until the log wants to recycle.
 func pressUp(t *testing.T, l *Log, id ShardID) {
 	t.Helper()
-	for index := uint64(1); !l.pressed(); index++ {
+	for index := uint64(1); !l.recycler.pressed(); index++ {
 		commit(t, l, &Append{Shard: id, Entries: []Entry{entry(index, 1, strings.Repeat("w", 3000))}},
 			&Append{Shard: id, Snapshot: &SnapshotPointer{Index: index, Term: 1, Trimmed: index, TrimmedTerm: 1}})
 	}
@@ -342,7 +342,7 @@ func TestInstallWhileEmptying(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l2.closeFiles()
+	defer l2.release()
 	for _, e := range staged {
 		wantPayload(t, l2, 1, e)
 	}

@@ -10,7 +10,7 @@ import (
 
 // remedy is what an operator can do about a failure that has taken the log out
 // of service, as the end of its text; empty for what no operator can. A log that
-// has failed is not tried again (Log.fail): whoever opens it anew goes on from what
+// has failed is not tried again (core.fail): whoever opens it anew goes on from what
 // the disk then holds.
 func remedy(err error) string {
 	var at *fs.PathError

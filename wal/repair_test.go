@@ -30,11 +30,11 @@ func (m model) mend(l *Log) error {
 
 // whole opens a damaged log, mends it, and holds it against the model.
 func (m model) whole(fs vfs.FS, o Options) error {
-	l, got, err := Open(fs, "wal", o)
+	l, got, err := o.open(fs)
 	if err != nil {
 		return err
 	}
-	defer l.closeFiles()
+	defer l.release()
 	if err := m.mend(l); err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func killed(t *testing.T, seed uint64) (*vfs.Mem, *Log, model) {
 	if err == nil {
 		err = (&history{states: []model{{}}}).play(l, s, 30)
 	}
-	err = errors.Join(err, l.changer.wait())
+	err = errors.Join(err, l.recycler.changer.wait())
 	for _, f := range l.files { // as the kernel does within half a minute
 		err = errors.Join(err, f.outline.file.Sync())
 	}
@@ -165,7 +165,7 @@ func TestAckedTailIsNotTorn(t *testing.T) {
 			t.Fatal(err)
 		}
 		flipBit(t, mem, l.active.name, off+500, 0)
-		if err := l.closeFiles(); err != nil {
+		if err := l.release(); err != nil {
 			t.Fatal(err)
 		}
 		for life := range uint64(3) { // what the first start has decided stands
@@ -217,7 +217,7 @@ func TestDamageFoundByReads(t *testing.T) {
 	if got := l.Damaged(); len(got) != 1 || got[0] != want {
 		t.Fatalf("damaged: %v, expected %v", got, want)
 	}
-	if err := l.emptyWhole(); err != nil {
+	if err := l.recycler.emptyWhole(); err != nil {
 		t.Fatal(err)
 	}
 	restarted, _ := open(t, withoutOutlines(mem.Crash(1)), smallFiles)

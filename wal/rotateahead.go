@@ -11,17 +11,17 @@ import (
 // and gives dead ones their free names. One job at a time runs beside the log, on
 // the disk alone; the log's owner starts it and takes over what came of it.
 type changer struct {
-	log   *Log
-	start func(work func()) // runs a job, on a goroutine or at once
-	done  chan error        // of the job under way
-	take  func() error      // takes over what it did; nil when there is none
-	drop  func()            // undoes what it did for want of room; nil if it takes none
-	full  *logFile          // the active file when there was no room for a next one
+	recycler *recycler
+	start    func(work func()) // runs a job, on a goroutine or at once
+	done     chan error        // of the job under way
+	take     func() error      // takes over what it did; nil when there is none
+	drop     func()            // undoes what it did for want of room; nil if it takes none
+	full     *logFile          // the active file when there was no room for a next one
 }
 
-func newChanger(l *Log, start func(work func())) *changer {
-	c := &changer{log: l, start: start, done: make(chan error, 1)}
-	l.changer = c
+func newChanger(r *recycler, start func(work func())) *changer {
+	c := &changer{recycler: r, start: start, done: make(chan error, 1)}
+	r.changer = c
 	return c
 }
 
@@ -34,39 +34,39 @@ func (c *changer) step() error {
 		}
 	default:
 	}
-	l := c.log
-	if c.take != nil || l.usable() != nil || l.active == nil {
+	r := c.recycler
+	if c.take != nil || r.usable() != nil || r.active == nil {
 		return nil
 	}
-	if l.retirable() {
-		f := l.files[0]
-		c.take = func() error { return l.retired(0) }
-		c.start(func() { c.done <- l.freeName(f) })
+	if r.retirable() {
+		f := r.files[0]
+		c.take = func() error { return r.retired(0) }
+		c.start(func() { c.done <- r.freeName(f) })
 		return nil
 	}
-	if l.next != nil || l.active == c.full || l.tight() || len(l.free) == 0 && l.active.room() > l.lateRoom() {
+	if r.next != nil || r.active == c.full || r.tight() || len(r.free) == 0 && r.active.room() > r.lateRoom() {
 		return nil
 	}
-	f, from, err := l.claim(0)
+	f, from, err := r.claim(0)
 	if errors.Is(err, syscall.ENOSPC) {
-		c.full = l.active
+		c.full = r.active
 		return nil
 	}
 	if err != nil {
-		return l.fail("new file", err)
+		return r.fail("new file", err)
 	}
 	c.take = func() error {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.next = f
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.next = f
 		return nil
 	}
 	c.drop = func() {
 		// What is left of it is a free file at the next start.
-		_, _ = f.file.Close(), l.fs.Remove(path.Join(l.dir, from))
-		c.full = l.active
+		_, _ = f.file.Close(), r.fs.Remove(path.Join(r.dir, from))
+		c.full = r.active
 	}
-	c.start(func() { c.done <- l.publish(f, from, nil) })
+	c.start(func() { c.done <- r.publish(f, from, nil) })
 	return nil
 }
 
@@ -86,12 +86,7 @@ func (c *changer) end(err error) error {
 		return nil
 	}
 	if err != nil {
-		return c.log.fail("change of file", err)
+		return c.recycler.fail("change of file", err)
 	}
 	return take()
-}
-
-// retirable tells whether the oldest file is only waiting for its free name.
-func (l *Log) retirable() bool {
-	return l.emptying.done && l.emptying.file == l.files[0]
 }

@@ -33,9 +33,9 @@ func cutFirst(t *testing.T, mem *vfs.Mem, o Options, a *Append, look func(before
 	var failed error
 	fs := vfs.NewFaulty(mem, func(op vfs.Op) error {
 		for c := uint64(0); c < 150 && op.Kind.Changes() && before != nil && failed == nil; c++ {
-			l, after, err := Open(mem.Crash(c), "wal", o)
+			l, after, err := o.open(mem.Crash(c))
 			if err == nil {
-				err = errors.Join(look(before[a.Shard], after[a.Shard]), l.closeFiles())
+				err = errors.Join(look(before[a.Shard], after[a.Shard]), l.release())
 			}
 			if err != nil {
 				failed = fmt.Errorf("power cut %d before %v of %s: %w", c, op.Kind, op.Name, err)
@@ -61,12 +61,12 @@ func TestLastGroupTellsFiles(t *testing.T) {
 		mem := vfs.NewMem(seed)
 		l, last := turned(t, mem, roomyFiles)
 		for n := len(l.files); len(l.files) > n-2; {
-			if err := l.emptyWhole(); err != nil {
+			if err := l.recycler.emptyWhole(); err != nil {
 				t.Fatal(err)
 			}
 		}
 		l.closed = true // killed
-		if err := l.closeFiles(); err != nil {
+		if err := l.release(); err != nil {
 			t.Fatal(err)
 		}
 		cutFirst(t, mem, roomyFiles, &Append{Shard: 1, Hard: &HardState{Term: 2, Commit: last}}, func(_, _ *RecoveredShard) error { return nil })

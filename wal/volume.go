@@ -28,7 +28,7 @@ const (
 // frees the log (tiering's commits, snapshots), also when another program has taken the
 // last byte at once. It belongs to the log's owner; anybody may read full.
 type volume struct {
-	log     *Log
+	files   *fileTable
 	full    atomic.Bool
 	free    int64 // at the last look
 	ballast bool
@@ -37,13 +37,13 @@ type volume struct {
 	written int64
 }
 
-// step looks at the volume, if it is time.
-func (v *volume) step() {
-	l, h := v.log, v.log.o.Headroom
-	if h == 0 || l.usable() != nil {
+// step looks at the volume, if it is time. shrink is to give back what the log can spare.
+func (v *volume) step(shrink func()) {
+	t, h := v.files, v.files.o.Headroom
+	if h == 0 {
 		return
 	}
-	now, written := l.o.Clock(), l.stats.bytes.Load()
+	now, written := t.o.Clock(), t.stats.bytes.Load()
 	if v.ballast && now-v.looked < lookAtVolume/2 && written-v.written < h/4 {
 		return
 	}
@@ -52,74 +52,57 @@ func (v *volume) step() {
 		return
 	}
 	if v.free < h || v.full.Load() && v.free < 3*h {
-		v.shrink()
+		shrink()
 	}
 	switch {
 	case v.free < h:
 		v.exhausted()
 	case v.free >= 3*h:
 		if v.full.Swap(false) {
-			l.o.Logger.Info("wal: the volume has room again", "free", v.free)
+			t.o.Logger.Info("wal: the volume has room again", "free", v.free)
 		}
 		v.ballast = v.ballast || v.writeBallast() == nil
 	}
 }
 
 func (v *volume) look() bool {
-	_, free, err := v.log.fs.Space(v.log.dir)
+	_, free, err := v.files.fs.Space(v.files.dir)
 	if err == nil {
 		v.free = int64(min(free, 1<<62))
 	}
 	return err == nil
 }
 
-// shrink gives back the files in which next to nothing lives.
-func (v *volume) shrink() {
-	l := v.log
-	for l.active != nil && l.files[0].live <= spareLive && v.free > 2*spareLive {
-		// The only file goes too, if it is what fills the volume.
-		if len(l.files) == 1 && (l.active.off <= l.o.Headroom+2*spareLive || l.rotate(groupOverhead) != nil) {
-			break
-		}
-		if l.emptyWhole() != nil {
-			return // the log is out of service, and says why
-		}
-	}
-	if l.giveSpace() {
-		v.look()
-	}
-}
-
 // exhausted notes that the volume is full, and tells whether there was a ballast to drop.
 func (v *volume) exhausted() bool {
-	l := v.log
-	if l.o.Headroom == 0 || v.full.Swap(true) {
+	t := v.files
+	if t.o.Headroom == 0 || v.full.Swap(true) {
 		return false
 	}
-	l.o.Logger.Error("wal: the volume is full: this broker takes no records until there is room, and goes on serving what it has", "needed_free_bytes", 3*l.o.Headroom)
+	t.o.Logger.Error("wal: the volume is full: this broker takes no records until there is room, and goes on serving what it has", "needed_free_bytes", 3*t.o.Headroom)
 	v.ballast = false
-	dropped := l.fs.Remove(path.Join(l.dir, ballastName)) == nil
+	dropped := t.fs.Remove(path.Join(t.dir, ballastName)) == nil
 	v.look()
 	return dropped
 }
 
 // writeBallast needs no sync: the file system sets the room aside when it takes the bytes.
 func (v *volume) writeBallast() error {
-	l := v.log
-	file, err := l.fs.Create(path.Join(l.dir, ballastName))
+	t := v.files
+	file, err := t.fs.Create(path.Join(t.dir, ballastName))
 	if err != nil {
 		return err
 	}
-	_, err = file.WriteAtv(slices.Repeat([][]byte{zeroes[:]}, int(l.o.Headroom/blockSize)), 0)
+	_, err = file.WriteAtv(slices.Repeat([][]byte{zeroes[:]}, int(t.o.Headroom/blockSize)), 0)
 	return errors.Join(err, file.Close())
 }
 
 // admit refuses a group of that size with payloads in it, if the volume cannot spare it.
 func (v *volume) admit(size int64) error {
-	if !v.full.Load() || 4*size <= v.free-v.log.o.Headroom/4 {
+	if !v.full.Load() || 4*size <= v.free-v.files.o.Headroom/4 {
 		return nil
 	}
-	if f := v.log.active; f != nil && f.off+size+v.log.o.Headroom/4 <= f.size {
+	if f := v.files.active; f != nil && f.off+size+v.files.o.Headroom/4 <= f.size {
 		return nil // the file has that room already
 	}
 	return fmt.Errorf("no room for %d bytes on a volume that has %d free: %w", size, v.free, ErrFull)

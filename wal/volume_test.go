@@ -19,7 +19,7 @@ func TestVolumeRunsFull(t *testing.T) {
 		l, _ := open(t, mem, Options{FileBytes: fileBytes, MaxBytes: 256 << 20, Headroom: 1 << 20, Clock: func() time.Duration { return now }})
 		next, large := uint64(1), strings.Repeat("v", 300<<10)
 		put := func(payload string) error {
-			l.volume.step()
+			l.recycler.watchVolume()
 			err := l.Commit([]*Append{{Shard: 1, Entries: []Entry{entry(next, 1, payload)}}})
 			if err == nil {
 				next++
@@ -27,7 +27,7 @@ func TestVolumeRunsFull(t *testing.T) {
 			return err
 		}
 		err := put(large)
-		if l.volume.step(); atOnce {
+		if l.recycler.watchVolume(); atOnce {
 			total, free, _ := mem.Space("wal")
 			mem.SetCapacity(int64(total - free))
 		}

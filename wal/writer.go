@@ -72,7 +72,7 @@ func NewWriter(l *Log) *Writer {
 			w.signal()
 		}()
 	}
-	w.ahead, w.change = newFiller(l, beside), newChanger(l, beside)
+	w.ahead, w.change = newFiller(l.core, beside), newChanger(l.recycler, beside)
 	w.notFull.L = &w.mu
 	go w.run()
 	return w
@@ -201,7 +201,7 @@ func (w *Writer) run() {
 	idle := time.NewTimer(closeAfter)
 	defer idle.Stop()
 	for {
-		w.log.volume.step()
+		w.log.recycler.watchVolume()
 		select {
 		case mend := <-w.mends:
 			mend()

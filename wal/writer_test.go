@@ -348,7 +348,7 @@ func TestHardStatesRideAlongWithinTheFile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := l2.closeFiles(); err != nil {
+		if err := l2.release(); err != nil {
 			t.Fatal(err)
 		}
 		if got[shards].Hard.Commit < i-1 {
@@ -540,7 +540,7 @@ func TestRotationCostsNoSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	beside := int64(0)
-	newChanger(l, func(work func()) { // as on a goroutine: what it syncs holds up nobody
+	newChanger(l.recycler, func(work func()) { // as on a goroutine: what it syncs holds up nobody
 		before := syncs.Load()
 		work()
 		beside += syncs.Load() - before
@@ -557,7 +557,7 @@ func TestRotationCostsNoSync(t *testing.T) {
 		if _, err := l.Maintain(copyStep); err != nil {
 			t.Fatal(err)
 		}
-		if err := l.changer.step(); err != nil {
+		if err := l.recycler.changer.step(); err != nil {
 			t.Fatal(err)
 		}
 		if i == 1 {

@@ -9,7 +9,7 @@
 // one model of the truth (model.go), built from the entries that any replica
 // applies first. A violation names its checker. Planted bugs show that each checker
 // can fire: mistakes of what surrounds a core (Around), of the core itself
-// (each package's Planted), and switches in the log.
+// and of the other parts (each package's planted.go).
 //
 // Beside producers and readers there are coordinators: two for the one slot of
 // each shard, each believing that the slot is its own (slots.go). What one has

@@ -158,9 +158,9 @@ func (w *world) start() {
 func (n *node) open() map[wal.ShardID]*wal.RecoveredShard {
 	n.fs = nodeFS{vfs.NewFaulty(n.mem, n.judge)}
 	n.failIn, n.syncFail, n.dying, n.dirty, n.diskBusy, n.queue = 0, false, false, false, false, nil
-	l, rec, err := wal.Open(n.fs, logDir, wal.Options{
-		FileBytes: n.w.plan.fileBytes, MaxBytes: n.w.plan.maxBytes, Bugs: n.w.o.WAL,
-	})
+	l, rec, err := wal.Plant(n.fs, logDir, wal.Options{
+		FileBytes: n.w.plan.fileBytes, MaxBytes: n.w.plan.maxBytes,
+	}, n.w.o.WAL)
 	if err != nil {
 		n.w.violate("log-recovers", "node %d: %v", n.index, err)
 	}
