@@ -1,0 +1,27 @@
+package metadata
+
+import (
+	"testing"
+	"time"
+)
+
+func TestSilenceCountsAsAnOutage(t *testing.T) {
+	const gap, grace = 3 * time.Second, 2 * time.Second
+	h := health{watching: true}
+	for _, probe := range []struct {
+		second               int64
+		answered, back, good bool
+	}{
+		{second: 0, answered: true, back: true},
+		{second: 2, answered: true, good: true},
+		{second: 3},
+		{second: 4, answered: true, back: true},
+		{second: 7, answered: true, good: true},
+		{second: 11, answered: true, back: true}, // this process has stood still
+	} {
+		now := time.Unix(probe.second, 0)
+		if back, good := h.note(probe.answered, now, gap), h.goodFor(grace, now); back != probe.back || good != probe.good {
+			t.Errorf("expected %+v, found back %v, good %v", probe, back, good)
+		}
+	}
+}
