@@ -246,4 +246,5 @@ func (b *busy) grow(c *processes.Cluster) {
 			})
 		})
 	})
+	b.measure("six brokers", func() { must(b.t, progress(b.ctx, b.written, partitions, 100)) }) // on the same processors
 }
