@@ -149,6 +149,7 @@ bench: build ## print the table of figures; QUICK=1: in minutes; PEER=kafka adds
 loads: ## a thousand members and groups, ten readers, a bucket of 10 TB restored: minutes, with figures
 	$(GO) test -timeout 40m -count=1 -v -tags loads ./localstack/loads
 	$(GO) test -timeout 10m -count=1 -v -tags loads -run 'TestColdConsumersStayWithinMemory|TestManyPartitionsAreRestored' ./localstack/faults
+	$(GO) test -timeout 10m -count=1 -v -tags loads -run TestMadeUpGroups ./localstack/stranger
 
 history: ## what a GB of records costs in the store, and what a shard becomes after up to a million segments (BENCH=Merge or History/segments=1000$$): up to half an hour
 	$(GO) test -run xxx -bench '$(or $(BENCH),Merge|History)' -benchtime 1x -timeout 2h ./localstack/bench

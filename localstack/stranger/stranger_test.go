@@ -56,13 +56,11 @@ const (
 	widePartitions = 100_000
 )
 
-// TestStranger plays each attack against running brokers. They must live on with
-// bounded memory, and an ordinary client must not wait for long.
-func TestStranger(t *testing.T) {
+func newScene(t *testing.T) *scene {
 	c, ctx := clustertest.Start(t, patience, processes.Options{Binary: binaryPath})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.DefaultProduceTopic(topic))
 	must(t, err)
-	defer cl.Close()
+	t.Cleanup(cl.Close)
 	adm := kadm.NewClient(cl)
 	_, err = adm.CreateTopic(ctx, 1, 3, nil, topic)
 	must(t, err)
@@ -71,6 +69,13 @@ func TestStranger(t *testing.T) {
 	s := &scene{t: t, ctx: ctx, cluster: c, client: cl}
 	must(t, s.fill(60))
 	must(t, s.find(adm))
+	return s
+}
+
+// TestStranger plays each attack against running brokers. They must live on with
+// bounded memory, and an ordinary client must not wait for long.
+func TestStranger(t *testing.T) {
+	s := newScene(t)
 	for _, a := range []struct {
 		name string
 		play func(*scene)
@@ -83,7 +88,7 @@ func TestStranger(t *testing.T) {
 		{"bombs in one request", (*scene).bombs},
 		{"answers that nobody reads", (*scene).unread},
 		{"long answers that nobody reads", (*scene).metadata},
-		{"made-up groups with large commits", (*scene).groups},
+		{"large commits for partitions that do not exist", (*scene).groups},
 		{"one group's many offsets asked for again and again", (*scene).offsets},
 		{"idle and slow connections to the HTTP port", (*scene).idleHTTP},
 		{"noise and silence on the replication port", (*scene).peerNoise},
