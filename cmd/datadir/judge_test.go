@@ -163,3 +163,24 @@ func TestDamageOfManyIsForTheOperator(t *testing.T) {
 		}
 	}
 }
+
+// A directory knows by itself that it had a log. Without it, it is another replica's, also
+// where the metadata know of no leader yet, or do not count it among a shard's replicas.
+func TestALostLogIsMissedWithoutTheMetadata(t *testing.T) {
+	for name, member := range map[string]metadata.ReplicaID{"no leader is known": self, "not a member yet": former} {
+		w := newWorld(t, [3]metadata.ReplicaID{member, 12, 13})
+		if err := w.Judge(t.Context(), w.view, w.store); err != nil || w.Replica() != self {
+			t.Fatalf("%s: the first start goes on as %s (%v)", name, w.Replica(), err)
+		}
+		if err := errors.Join(w.Close(), os.RemoveAll(filepath.Join(w.o.Path, LogDir))); err != nil {
+			t.Fatal(err)
+		}
+		again, err := Open(w.o)
+		if err != nil || again.Replica() != self {
+			t.Fatalf("%s: the directory is not known again: %v", name, err)
+		}
+		if err := errors.Join(again.Judge(t.Context(), w.view, w.store), again.Close()); err != nil || again.Replica() == self {
+			t.Errorf("%s: without its log it goes on as %s (%v)", name, again.Replica(), err)
+		}
+	}
+}
