@@ -75,7 +75,7 @@ of a group ends when it has read that far every partition it is assigned.`,
 	f.Int32SliceVar(&o.partitions, "partition", nil, "only these partitions")
 	f.Int64VarP(&o.count, "count", "n", 0, "stop after this many records (0: no limit)")
 	f.BoolVarP(&o.untilEnd, "until-end", "e", false, "stop at the end of the log as it was at the start")
-	f.StringVarP(&o.format, "format", "f", "value", `value, key-value, json, or a pattern of %t topic %p partition %o offset %k key %v value %T milliseconds %h headers \n \t`)
+	f.StringVarP(&o.format, "format", "f", "value", `value, key-value, json, or a pattern of %t topic %p partition %o offset %k key %v value %S its size (-1: null) %T milliseconds %h headers \n \t`)
 	f.StringVar(&o.isolation, "isolation", readUncommitted, "read-uncommitted, or read-committed to leave out records of aborted and open transactions")
 	f.StringVarP(&o.group, "group", "g", "", "read as a member of this consumer group")
 	f.StringVar(&o.protocol, "group-protocol", "classic", "classic (members divide the partitions, cooperative-sticky) or consumer (the cluster does, KIP-848)")

@@ -88,6 +88,7 @@ func patternWriter(pattern string) (func(*bufio.Writer, *kgo.Record) error, erro
 		'o': func(w *bufio.Writer, r *kgo.Record) { fmt.Fprint(w, r.Offset) },
 		'k': func(w *bufio.Writer, r *kgo.Record) { w.Write(r.Key) },
 		'v': func(w *bufio.Writer, r *kgo.Record) { w.Write(r.Value) },
+		'S': writeValueSize,
 		'T': func(w *bufio.Writer, r *kgo.Record) { fmt.Fprint(w, r.Timestamp.UnixMilli()) },
 		'h': writeHeaders,
 		'%': func(w *bufio.Writer, _ *kgo.Record) { w.WriteByte('%') },
@@ -98,7 +99,7 @@ func patternWriter(pattern string) (func(*bufio.Writer, *kgo.Record) error, erro
 			i++
 			step, ok := fields[pattern[i]]
 			if !ok {
-				return nil, fmt.Errorf("--format: %%%c is not one of %%t %%p %%o %%k %%v %%T %%h %%%%", pattern[i])
+				return nil, fmt.Errorf("--format: %%%c is not one of %%t %%p %%o %%k %%v %%S %%T %%h %%%%", pattern[i])
 			}
 			steps = append(steps, step)
 		case pattern[i] == '\\' && i+1 < len(pattern):
@@ -114,6 +115,15 @@ func patternWriter(pattern string) (func(*bufio.Writer, *kgo.Record) error, erro
 		}
 		return nil // a bufio.Writer keeps its first error for Flush
 	}, nil
+}
+
+// writeValueSize tells a tombstone, -1, from an empty value, 0, as kcat does.
+func writeValueSize(w *bufio.Writer, r *kgo.Record) {
+	if r.Value == nil {
+		w.WriteString("-1")
+		return
+	}
+	fmt.Fprint(w, len(r.Value))
 }
 
 func writeHeaders(w *bufio.Writer, r *kgo.Record) {

@@ -16,6 +16,7 @@ import (
 // inspectCommand looks into everything that a cluster writes, without a lock
 // and without changing anything.
 func inspectCommand() *cobra.Command {
+	var output cli.Output
 	cmd := &cobra.Command{
 		Use:   "inspect",
 		Short: "Look into log files, snapshots, segments, manifests and partitions",
@@ -25,8 +26,10 @@ no lock is taken. Damage is printed with file, offset, and what was expected and
 found; the exit code is then 1.
 
 Credentials for --store come from the environment, as a broker's do.`,
+		PersistentPreRunE: func(*cobra.Command, []string) error { return output.Check() },
 	}
-	cmd.PersistentFlags().Bool("json", false, "print JSON instead of a table")
+	output.AddFlag(cmd)
+	cmd.PersistentFlags().Bool("json", false, "the same as --output json")
 	cmd.AddCommand(inspectWAL(), inspectSegment(), inspectManifest(), inspectSnapshot(), inspectPartition())
 	return cmd
 }
@@ -75,10 +78,17 @@ func (f findings) print(out io.Writer) {
 	}
 }
 
+// wantsJSON tells whether a command below inspect was asked for JSON, in either spelling.
+func wantsJSON(cmd *cobra.Command) bool {
+	short, _ := cmd.Flags().GetBool("json")
+	form, _ := cmd.Flags().GetString("output")
+	return short || form == "json"
+}
+
 // report prints v as JSON, or what table prints and the damage below it.
 func report(cmd *cobra.Command, v any, damage findings, table func(io.Writer) error) error {
 	out := cmd.OutOrStdout()
-	if asJSON, _ := cmd.Flags().GetBool("json"); asJSON {
+	if wantsJSON(cmd) {
 		if err := cli.PrintJSON(out, v); err != nil {
 			return err
 		}

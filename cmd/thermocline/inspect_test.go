@@ -272,3 +272,14 @@ func TestInspectPartitionOfAnotherCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestInspectTakesOutputAsOthersDo(t *testing.T) {
+	dir := dataDirectory(t)
+	want := mustCLI(t, "", "inspect", "wal", dir, "--json")
+	if got := mustCLI(t, "", "inspect", "wal", dir, "-o", "json"); got != want {
+		t.Errorf("expected %s, found %s", want, got)
+	}
+	if _, err := execute(t, "", "inspect", "wal", dir, "-o", "yaml"); err == nil {
+		t.Error("a form that there is not was taken")
+	}
+}

@@ -33,7 +33,7 @@ snapshot file beside it, and verify all checksums.
 
 A torn tail, which holds nothing that was acknowledged, is shown and is no
 damage. Beside a running broker the end of the newest file may look torn.`,
-		Example: "  thermocline inspect wal ./data/broker1\n  thermocline inspect wal ./data/broker1 --records --json",
+		Example: "  thermocline inspect wal ./data/broker1\n  thermocline inspect wal ./data/broker1 --records -o json",
 		Args:    cli.NameOf("directory", "./data/broker1"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir, err := logDirectory(args[0])
@@ -272,7 +272,7 @@ func (w *walReport) table(out io.Writer) error {
 // showRecord prints one record of --records.
 func showRecord(cmd *cobra.Command, r wal.ScanRecord) error {
 	out := cmd.OutOrStdout()
-	if asJSON, _ := cmd.Flags().GetBool("json"); asJSON {
+	if wantsJSON(cmd) {
 		return json.NewEncoder(out).Encode(r)
 	}
 	line := fmt.Sprintf("%s %9d  %-16s", r.File, r.Offset, r.Kind)

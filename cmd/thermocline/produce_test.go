@@ -214,3 +214,18 @@ func TestTroublesAreTold(t *testing.T) {
 		t.Error("an error that does not pass was taken")
 	}
 }
+
+func TestPatternTellsNullFromEmpty(t *testing.T) {
+	b := fakeCluster(t)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b), kgo.DefaultProduceTopic("seeded"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+	if err := cl.ProduceSync(t.Context(), kgo.SliceRecord(nil), kgo.SliceRecord([]byte{}), kgo.StringRecord("abc")).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	if got := mustCLI(t, "", "consume", "seeded", "--from", "beginning", "-e", "-q", "-f", "%S ", "-b", b); got != "-1 0 3 " {
+		t.Errorf("found %q", got)
+	}
+}
