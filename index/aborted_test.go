@@ -1,6 +1,7 @@
 package index_test
 
 import (
+	"context"
 	"errors"
 	"math/rand"
 	"slices"
@@ -252,5 +253,62 @@ func TestTransactionThatARestoreGaveUp(t *testing.T) {
 		if !slices.Equal(got, []int64{2, 3}) {
 			t.Errorf("%d batches in an answer: expected the records 2 and 3, found %v", most, got)
 		}
+	}
+}
+
+// A partition moves in the middle of a transaction, and its new shard compacts before the former
+// one does: the way from the records to their marker leads through compacted segments.
+func TestAbortIsFoundBehindACompactedStretch(t *testing.T) {
+	b, s := transacted(t, nil, 0, 1, 4<<10, 1)
+	write := func(batches ...batch.Batch) {
+		for _, x := range batches {
+			b.shard.Append([]format.PartitionRef{0}, func(format.PartitionRef, int64) batch.Batch { return x })
+		}
+		if err := s.Roll(background(t)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(ofProducer("aborted", 1))
+	lender := b.shard.Manifest()
+	b.shard.SetLogStart(0, 1)
+	other := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 8, Epoch: 1}}).Add(1, nil, make([]byte, 4<<10)).Build()
+	write(other, other, tieringtest.Marker(8, 1, true), tieringtest.Marker(7, 1, false))
+	for round := range 3 {
+		p := b.partition(0)
+		p.LogStart, p.Loans, p.Lenders = 0, []format.Loan{{Shard: 2, End: 1}}, map[uint32]*format.Manifest{2: lender}
+		if got := offsets(t, 0, seen(t, b.reader(t, index.Options{}), p, 0, 5, 1)); !slices.Equal(got, []int64{1, 2}) {
+			t.Fatalf("after %d rounds: expected the records 1 and 2, found %v", round, got)
+		}
+		same := func(x batch.Batch) (batch.Batch, error) { return x, nil }
+		if err := s.Clean(background(t), map[format.PartitionRef]*tiering.Cleaning{0: {From: 1, UpTo: 5, Filter: same}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A lender compacts in the middle of a read: records of before are not judged by the log of after.
+func TestLenderCompactsDuringARead(t *testing.T) {
+	b, s := transacted(t, nil, 0, 1, 1<<20, 1)
+	for _, x := range []batch.Batch{ofProducer("aborted", 1), tieringtest.Marker(7, 1, false), ofProducer("a", 1), tieringtest.Marker(7, 1, true)} {
+		b.shard.Append([]format.PartitionRef{0}, func(format.PartitionRef, int64) batch.Batch { return x })
+	}
+	withoutAborted := func(x batch.Batch) (batch.Batch, error) {
+		if x.BaseOffset() < 2 {
+			return nil, nil
+		}
+		return x, nil
+	}
+	err := s.Roll(background(t))
+	next := b.shard.Manifest()
+	if err := errors.Join(err, s.Clean(background(t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: 4, Filter: withoutAborted}})); err != nil {
+		t.Fatal(err)
+	}
+	r := b.reader(t, index.Options{Lender: func(context.Context, uint32) (m *format.Manifest, _ error) {
+		m, next = next, b.shard.Manifest()
+		return m, nil
+	}})
+	p := index.Partition{Manifest: &format.Manifest{Shard: 2}, TieredEnd: 4, Cleaned: 4, Loans: []format.Loan{{Shard: 1, End: 4}}}
+	if got := offsets(t, 0, seen(t, r, p, 0, 4, 1<<20)); !slices.Equal(got, []int64{2}) {
+		t.Errorf("expected record 2, found %v", got)
 	}
 }

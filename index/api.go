@@ -48,7 +48,8 @@ type Partition struct {
 	// below it is no loss.
 	Cleaned int64
 	// Loans are where older offsets lie, if the partition has moved. Lenders has the manifests of
-	// their shards; for those that it lacks Options.Lender is asked.
+	// their shards; for those that it lacks Options.Lender is asked. Unless nil it keeps the answers,
+	// so that the calls of one goroutine all see the same log.
 	Loans   []format.Loan
 	Lenders map[uint32]*format.Manifest
 }

@@ -29,7 +29,9 @@ func (p Partition) stretch(ctx context.Context, o *Options, i int) (_ Partition,
 	l := loans[i]
 	p.Ref, p.TieredEnd, p.Manifest = l.Ref, min(p.TieredEnd, l.End), p.Lenders[l.Shard]
 	if p.Manifest == nil && o.Lender != nil {
-		p.Manifest, err = o.Lender(ctx, l.Shard)
+		if p.Manifest, err = o.Lender(ctx, l.Shard); err == nil && p.Lenders != nil {
+			p.Lenders[l.Shard] = p.Manifest
+		}
 	}
 	if err == nil && (p.Manifest == nil || p.Manifest.TieredIndex < l.TieredIndex) {
 		err = errors.New("no manifest of it that has them is known yet")

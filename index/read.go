@@ -17,6 +17,9 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 		return nil, fmt.Errorf("index: partition %d: expected an offset in [%d, %d), found %d: %w", p.Ref, p.LogStart, p.TieredEnd, req.Offset, ErrOffset)
 	}
 	whole := *p
+	if req.Committed && len(p.Loans) > 0 && p.Lenders == nil {
+		whole.Lenders = map[uint32]*format.Manifest{} // one that compacts meanwhile forgets what was aborted
+	}
 	var err error
 	if *p, err = whole.stretch(ctx, &r.o, whole.stretchAt(req.Offset)); err != nil {
 		return nil, err

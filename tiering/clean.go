@@ -17,6 +17,9 @@ type Filter func(b batch.Batch) (batch.Batch, error)
 
 // Cleaning is what Clean does with a partition.
 type Cleaning struct {
+	// From is where the shard's stretch of a log begins that has older ones in other shards, else 0.
+	// Those may still have records of aborted transactions.
+	From int64
 	// UpTo is where it ends: batches that begin there or later stay as they are. No
 	// transaction that begins below it is undecided, and of aborted ones the filter
 	// leaves no records.

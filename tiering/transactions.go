@@ -58,9 +58,10 @@ func (m *moving) tell() {
 	if m.holds == nil || c.of != m.holds || c.latest == nil {
 		return
 	}
-	var open []format.OpenTransaction
-	if clean := c.of.clean; clean == nil || c.upTo >= clean.UpTo {
-		open = c.latest.OpenAt(c.upTo)
+	open := c.latest.OpenAt(c.upTo)
+	if clean := c.of.clean; clean != nil && c.upTo < clean.UpTo {
+		// Only readers of older stretches still have to be led to a marker.
+		open = slices.DeleteFunc(open, func(o format.OpenTransaction) bool { return o.FirstOffset >= clean.From })
 	}
 	m.w.Transactions(c.aborted, open)
 	c.aborted = nil

@@ -36,5 +36,6 @@
 //
 // Only tombstones need an order: the time of one begins when the marks of all older stretches have
 // passed it. A producer's first marker in a later stretch stays, since its transaction may have
-// records in an older one; and so does the last batch of a lent stretch, if need be empty.
+// records in an older one, and segments go on telling that such a one is open. The last batch of a
+// lent stretch stays too, if need be empty.
 package compaction

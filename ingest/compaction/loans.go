@@ -3,7 +3,6 @@ package compaction
 import (
 	"context"
 	"math"
-	"slices"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
@@ -85,12 +84,21 @@ func (w *worker) lentDue(ctx context.Context) (due []stretch) {
 	return due
 }
 
+// before lists the stretches of a log that precede one of this shard, and tells where they end.
+func (w *worker) before(v *partition.View, ref format.PartitionRef) (loans []format.Loan, end int64) {
+	for _, l := range v.Loans {
+		if l.Shard == uint32(w.o.ID) && l.Ref == ref {
+			break
+		}
+		loans, end = append(loans, l), l.End
+	}
+	return loans, end
+}
+
 // older tells whether the log has stretches before one of this shard, and how far all are clean.
 func (w *worker) older(ctx context.Context, v *partition.View, ref format.PartitionRef) (some bool, cleanTo int64) {
-	loans, cleanTo := v.Loans, int64(math.MaxInt64)
-	if i := slices.IndexFunc(loans, func(l format.Loan) bool { return l.Shard == uint32(w.o.ID) && l.Ref == ref }); i >= 0 {
-		loans = loans[:i]
-	}
+	loans, _ := w.before(v, ref)
+	cleanTo = math.MaxInt64
 	for _, l := range loans {
 		cleanTo = min(cleanTo, w.other(ctx, metadata.ShardID(l.Shard)).cleaned[l.Ref])
 	}

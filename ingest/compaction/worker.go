@@ -140,7 +140,8 @@ func (w *worker) round(ctx context.Context, due []stretch) (done int, err error)
 	}
 	shared := false
 	for ref, p := range plans {
-		cleanings[ref], shared = &tiering.Cleaning{UpTo: p.newest.End(), Filter: p.batch}, shared || len(p.view.Loans) > 0
+		_, from := w.before(p.view, ref)
+		cleanings[ref], shared = &tiering.Cleaning{From: from, UpTo: p.newest.End(), Filter: p.batch}, shared || len(p.view.Loans) > 0
 	}
 	if shared {
 		defer w.o.Others.Publish()

@@ -7,6 +7,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/tiering/format"
 	"thermocline/wal/batch"
 )
 
@@ -58,6 +59,7 @@ func (l *look) run(ctx context.Context) error {
 func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	v := l.view
 	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans}
+	p.Lenders = map[uint32]*format.Manifest{} // one may compact between the measuring and the cutting
 	cold := v.ColdBytes
 	if l.measure {
 		cold = 0

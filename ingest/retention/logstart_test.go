@@ -6,7 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
+	"thermocline/wal/batch"
 )
 
 // moment draws a record's timestamp: in order, out of it, equal, missing, ahead.
@@ -114,4 +118,35 @@ func (w *world) coldBytes(k partition.Key) (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// A lender compacts in the middle of a look: what is left does not go for the size of what was.
+func TestLenderCompactsDuringALook(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: -1, Bytes: 5000, Ahead: -1})
+	for range 10 {
+		w.write(k, 1000, w.unix())
+		w.seal()
+	}
+	v, _ := w.set.View(k)
+	theLast := func(b batch.Batch) (batch.Batch, error) {
+		if b.BaseOffset() < 9 {
+			return nil, nil
+		}
+		return b, nil
+	}
+	if err := w.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: 10, Filter: theLast}}); err != nil {
+		t.Fatal(err)
+	}
+	next := v.Manifest
+	r := index.NewReader(w.store, index.Options{Cluster: "c", Lender: func(context.Context, uint32) (m *format.Manifest, _ error) {
+		m, next = next, w.set.Manifest()
+		return m, nil
+	}})
+	defer r.Close()
+	v.Manifest, v.Loans = &format.Manifest{Shard: 2}, []format.Loan{{Shard: 1, Ref: v.Ref, End: 10}}
+	l := look{store: r, limits: w.limits[k.Topic], now: w.unix(), view: &v, measure: true}
+	if err := l.run(t.Context()); err != nil || l.start > 9 {
+		t.Errorf("the log begins at %d, behind its only record: %v", l.start, err)
+	}
 }
