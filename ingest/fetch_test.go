@@ -440,7 +440,7 @@ func TestFetchZstdForOldClients(t *testing.T) {
 	}
 	for _, version := range []int16{9, 10} {
 		p := ask[*kmsg.FetchResponse](w, fetchRequest(version, row, 1)).Topics[0].Partitions[0]
-		if refused := p.ErrorCode == kerr.UnsupportedCompressionType.Code; refused != (version < 10) {
+		if refused := p.ErrorCode == kerr.UnsupportedCompressionType.Code; refused != (version < 10) || refused != (len(p.RecordBatches) == 0) {
 			t.Errorf("fetch v%d: error %d", version, p.ErrorCode)
 		}
 	}

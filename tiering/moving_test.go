@@ -2,14 +2,35 @@ package tiering
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"testing"
 	"time"
 
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 )
+
+// onlyParts stands for a link on which one long request does not get through.
+type onlyParts struct{ object.Store }
+
+func (s onlyParts) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if o.Unhurried {
+		return object.NewError("put", key, object.ErrUnavailable, errStalled)
+	}
+	return s.Store.Put(ctx, key, body, o)
+}
+
+func TestFailedUploadIsRepeatedInParts(t *testing.T) {
+	o := Options{Cluster: "c", Store: onlyParts{memory.New(memory.Options{})}, BackoffMin: time.Microsecond}
+	o = o.withDefaults()
+	u, data := newUploader(&o, &pace{}, &names{}, &counters{}), []byte("x")
+	if _, err := u.upload(t.Context(), format.Name{Kind: format.KindSegment}, bytes.NewReader(data), object.CRC32C(data), 2); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // An upload is ended for standing still, not for taking long.
 func TestUploadLastsAsLongAsItMoves(t *testing.T) {

@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"context"
 	"testing"
 	"time"
 )
@@ -42,6 +43,23 @@ func TestBacklogHurries(t *testing.T) {
 		if p.observe(now, 0, behind); p.unhurried() {
 			t.Errorf("no hurry with %+v", behind)
 		}
+	}
+}
+
+func TestUploadUnderWayBecomesUrgent(t *testing.T) {
+	now := time.Unix(1000, 0)
+	u := uploader{o: &Options{Tick: time.Second, Now: func() time.Time { return now }}, pace: &pace{factor: 1.5}}
+	var pending Pending
+	u.look = func(now time.Time) { u.pace.observe(now, 0, pending) }
+	ended, cancel := context.WithCancel(t.Context()) // so that a wait is an error
+	cancel()
+	pacer := u.pacer()
+	if pacer(ended, 1<<30) != nil || pacer(ended, 1) == nil {
+		t.Fatal("expected the second piece to wait for the first")
+	}
+	now, pending.Urgent = now.Add(u.o.Tick), true
+	if pacer(ended, 1) != nil {
+		t.Error("the log fills, and the upload is still held back")
 	}
 }
 

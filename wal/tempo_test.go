@@ -4,6 +4,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/wal/vfs"
@@ -45,6 +46,37 @@ func TestGroupsAreSpacedOnlyWhereItPays(t *testing.T) {
 	if shared(group[:3]) || !shared(group) {
 		t.Error("expected a group to be shared by the shards that have payloads in it")
 	}
+}
+
+func TestWriterPausesAfterStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var takes atomic.Int64
+		w := newWriter(t, vfs.NewFaulty(vfs.NewMem(1), func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync {
+				<-time.After(time.Duration(takes.Load()))
+			}
+			return nil
+		}), Options{})
+		records := func(s ShardID, index uint64) *Append {
+			return &Append{Shard: s, Entries: []Entry{entry(index, 1, strings.Repeat("x", spacedFrom))}, Done: func(error) {}}
+		}
+		write := func(s ShardID, index uint64) {
+			if err := wait(w, records(s, index)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		takes.Store(int64(stall))
+		write(1, 1)
+		w.Submit(records(1, 2))
+		synctest.Wait() // it stalls again, and the next two share a group
+		takes.Store(0)
+		w.Submit(records(1, 3))
+		write(2, 1)
+		began := time.Now()
+		if write(2, 2); time.Since(began) != spacing {
+			t.Errorf("expected the next group after %v, found %v", spacing, time.Since(began))
+		}
+	})
 }
 
 // Zeroes double what a growing log writes, which only a slow one can afford.
