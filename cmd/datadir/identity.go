@@ -30,6 +30,8 @@ type identity struct {
 	// Log: the replica takes part, with the log below wal/ that names it in
 	// ownerFile. Without that log it has forgotten what it promised.
 	Log bool `json:"log,omitempty"`
+	// Files: that log has written a file, so it is never without one again.
+	Files bool `json:"files,omitempty"`
 }
 
 const (

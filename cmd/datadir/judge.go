@@ -33,6 +33,20 @@ var ErrKept = errors.New("it is left as it is")
 // comment). From then on Replica and Log are those that take part.
 func (d *Dir) Judge(ctx context.Context, view *metadata.View, store metadata.Store) error {
 	d.view, d.store = view, store
+	if err := d.judge(ctx); err != nil || d.id.Files {
+		return err
+	}
+	if d.log.End() == 0 {
+		const noShard = 0
+		if err := d.log.RemoveShard(noShard); err != nil { // any record makes the first file
+			return err
+		}
+	}
+	d.id.Files = true
+	return d.id.write(filepath.Join(d.o.Path, identityFile))
+}
+
+func (d *Dir) judge(ctx context.Context) error {
 	damage := d.damage
 	if err := d.mendOwner(); err != nil {
 		return err
@@ -190,10 +204,13 @@ func setAside(where, aside string, damage error) error {
 	return vfs.OS(where).SyncDir(".")
 }
 
-// expectsLog: a shard that has been led, or that this replica is to join, counts
+// expectsLog: it had files, or a shard that has been led, or that this replica is to join, counts
 // on it. So an empty log has lost its files, or this replica is the one that its
 // shards were led without: being renewed costs that one no more than a copy.
 func (d *Dir) expectsLog() bool {
+	if d.id.Files && d.log.End() == 0 {
+		return true
+	}
 	c := d.view.Cluster()
 	for _, row := range c.Shards {
 		_, led := c.Leader(row.ID)

@@ -184,3 +184,35 @@ func TestALostLogIsMissedWithoutTheMetadata(t *testing.T) {
 		}
 	}
 }
+
+// Nor does it take a log whose files were deleted for one that has had no shard yet.
+func TestDeletedFilesAreMissedWithoutTheMetadata(t *testing.T) {
+	w := newWorld(t, [3]metadata.ReplicaID{self, 12, 13})
+	if err := errors.Join(w.Judge(t.Context(), w.view, w.store), w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	restart := func() metadata.ReplicaID {
+		d, err := Open(w.o)
+		if err == nil {
+			err = errors.Join(d.Judge(t.Context(), w.view, w.store), d.Close())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		return d.Replica()
+	}
+	for range 3 {
+		if got := restart(); got != self {
+			t.Fatalf("with its log it goes on as %s", got)
+		}
+	}
+	files, _ := filepath.Glob(filepath.Join(w.o.Path, LogDir, "*.log"))
+	for _, f := range files {
+		if err := os.Remove(f); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if renewed := restart(); renewed == self || restart() != renewed {
+		t.Errorf("without its files it goes on as %s, or is renewed at each start", renewed)
+	}
+}
