@@ -63,8 +63,7 @@ func (w *worker) plan(ctx context.Context, s *stretch, memory int64) (*plan, err
 	switch {
 	case err != nil && index.Retriable(err):
 		return nil, err
-	case err == nil && lent && d.newest.End() == from: // the borrower's next round is under way
-		w.later[s.Ref] = w.o.Now().Add(lookAgain).UnixMilli()
+	case err == nil && lent && d.newest.End() == from: // the borrower's next round is under way: the next pass looks again
 		return nil, nil
 	case err == nil && due && d.newest.End() == from:
 		err = fmt.Errorf("what lies at offset %d is lost", from)

@@ -44,15 +44,15 @@ type worker struct {
 	later map[format.PartitionRef]int64
 	read  int64 // bytes, since the round began
 	began time.Time
-	// others are read once in a pass at most: tried says which have been.
+	// others are read once in a round at most: tried says which have been.
 	others map[metadata.ShardID]other
 	tried  map[metadata.ShardID]bool
 }
 
 // pass does rounds until no partition is due.
 func (w *worker) pass(ctx context.Context) error {
-	w.limits, w.tried = w.o.Limits(), map[metadata.ShardID]bool{}
-	for {
+	for { // without end, where records come faster than rounds go
+		w.limits, w.tried = w.o.Limits(), map[metadata.ShardID]bool{}
 		due := w.due(ctx)
 		if len(due) == 0 {
 			return ctx.Err()
