@@ -633,3 +633,28 @@ func TestGolden(t *testing.T) {
 		}
 	}
 }
+
+// A merged segment has what a shard has lent to a partition beside what that wrote after its return.
+func TestPartitionThatHasReturned(t *testing.T) {
+	var out bytes.Buffer
+	w, err := NewWriter(&out, SegmentInfo{Cluster: "c", Shard: 1, Term: 1, FirstIndex: 1, LastIndex: 2, Merged: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, ref := range []PartitionRef{17, 18} {
+		b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: int64(ref)}).Add(1, nil, nil).Build()
+		if err := errors.Join(w.BeginPartition(ref, Key{}, "t"), w.Add(b)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if w.BeginPartition(18, Key{}, "t") == nil {
+		t.Error("a ref was taken twice")
+	}
+	row, err := w.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if s, err := ParseSegment(out.Bytes()[out.Len()-int(row.FooterLen):], row.Size); err != nil || s.Partitions != 2 {
+		t.Errorf("expected both stretches, found %+v, %v", s, err)
+	}
+}

@@ -100,12 +100,13 @@ func (w *Writer) write(p []byte) error {
 	return nil
 }
 
-// BeginPartition ends the partition before and begins the next.
+// BeginPartition ends the partition before and begins the next. One that has left the
+// shard and returned comes once for each ref that it has had.
 func (w *Writer) BeginPartition(ref PartitionRef, key Key, topic string) error {
 	if len(topic) > math.MaxUint16 {
 		return fmt.Errorf("segment: topic name of %d bytes", len(topic))
 	}
-	if c := w.cur; c != nil && (topic < c.Topic || topic == c.Topic && key.Partition <= c.Key.Partition && key.Topic == c.Key.Topic) {
+	if c := w.cur; c != nil && (ref == c.Ref && key == c.Key || topic < c.Topic || topic == c.Topic && key.Partition < c.Key.Partition && key.Topic == c.Key.Topic) {
 		return fmt.Errorf("segment: expected partitions by topic and number, found %s/%d after %s/%d", topic, key.Partition, c.Topic, c.Key.Partition)
 	}
 	w.endPartition()
