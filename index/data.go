@@ -205,6 +205,7 @@ func (c *dataCache) pinSound(ctx context.Context, group []piece, why purpose) (p
 	for {
 		p, err := c.pin(ctx, group, why)
 		if errors.Is(err, errMerged) {
+			why = forRead // the larger GET may have failed already: the next one is not merged
 			continue
 		}
 		if err == nil || !damaged(err) || ctx.Err() != nil || p.s == nil || len(p.s.pieces) == 1 {

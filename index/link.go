@@ -69,7 +69,7 @@ func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64
 			got = 0
 		}
 		if errors.Is(err, errTurn) {
-			conn.leave()
+			conn.yield()
 		}
 		l.count.failures.Add(1)
 		switch {

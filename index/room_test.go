@@ -3,13 +3,17 @@ package index
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -168,4 +172,53 @@ func TestIndexGoesFirst(t *testing.T) {
 			t.Errorf("it has waited for %v", time.Since(start))
 		}
 	})
+}
+
+// hangingStore answers at once, but never for objects whose names end with "hangs".
+type hangingStore struct{ object.Store }
+
+func (hangingStore) GetRange(ctx context.Context, key string, _ int64, p []byte) (int, error) {
+	if !strings.HasSuffix(key, "hangs") {
+		return len(p), nil
+	}
+	<-ctx.Done()
+	return 0, object.NewError("get", key, object.ErrUnavailable, ctx.Err())
+}
+
+// GETs of the index that hang do not go first again and again: those of data would get
+// one turn in each round, and time out.
+func TestHangingIndexLetsDataThrough(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewReader(hangingStore{}, Options{Connections: 4})
+		defer r.Close()
+		sound := func([]byte) error { return nil }
+		for range 12 {
+			r.spawn(func() { _ = r.link.get(r.life, "hangs", 0, make([]byte, 1), sound) })
+		}
+		synctest.Wait()
+		var gets errgroup.Group
+		start := time.Now()
+		for range 50 {
+			gets.Go(func() error {
+				return r.link.getOn(t.Context(), &connection{of: r.link.conns, data: true}, "x", 0, make([]byte, 1), sound)
+			})
+		}
+		if err := gets.Wait(); err != nil || time.Since(start) > 4*getWithin {
+			t.Errorf("%d GETs in %v: %v", r.Stats().Gets, time.Since(start), err)
+		}
+	})
+}
+
+// A read whose GET was merged learns of a failure even if that comes before the read
+// runs again, as it does on one processor.
+func TestMergedGetThatFailsAtOnce(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	r := NewReader(memory.New(memory.Options{}), Options{Cluster: "c"})
+	defer r.Close()
+	group := []piece{{Extent: format.Extent{Length: 1}, key: "x"}, {Extent: format.Extent{Position: 1, Length: 1, FirstOffset: 1}, key: "x"}}
+	r.streams.await(&ReadRequest{Partition: Partition{Manifest: &format.Manifest{}, TieredEnd: 2}}, group)
+	_, err := r.data.pinSound(t.Context(), group[:1], forStream)
+	if gets := r.Stats().Failures; !errors.Is(err, object.ErrNotFound) || gets > 2 {
+		t.Errorf("after %d GETs: %v", gets, err)
+	}
 }

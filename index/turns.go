@@ -35,7 +35,7 @@ const turnLook = 100 * time.Millisecond
 // connection is one GET's claim to a connection.
 type connection struct {
 	of    *turns
-	data  bool // the GET is not of the index
+	data  bool // it queues with the GETs of data
 	held  bool
 	ahead bool // it has a place in turns.ahead too
 }
@@ -68,6 +68,12 @@ func (c *connection) leave() {
 		c.of.ahead.Release(1)
 	}
 	c.held, c.ahead = false, false
+}
+
+// yield is leave for a GET that is late. If it is of the index, it goes first no more.
+func (c *connection) yield() {
+	c.leave()
+	c.data = true
 }
 
 // takeAhead waits for a connection for what nobody waits for; nil when ctx has ended.
