@@ -56,7 +56,9 @@ func TestSlowTailIsCut(t *testing.T) {
 			before := s.gets.Load()
 			for at := from; at < to; at++ {
 				start := time.Now()
-				if err := readOne(t.Context(), r, p, (at*7)%segments); err != nil {
+				// Backwards, so that no read begins where one has ended: what read-ahead
+				// fetches, and so which GET is the slow one, would depend on the scheduler.
+				if err := readOne(t.Context(), r, p, segments-1-at); err != nil {
 					t.Fatal(err)
 				}
 				delays = append(delays, time.Since(start))
