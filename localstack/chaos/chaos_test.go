@@ -77,7 +77,8 @@ func TestChaos(t *testing.T) {
 	for left, seed := *long, *seed; left > 0 && !t.Failed(); left, seed = left-round, seed+1 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s", seed, min(left, round), *only)
-			w, c := start(t, seed, processes.Options{OwnEtcd: seed%2 == 0})
+			unpaced := map[string]string{"cluster.balance.pause.ms.per.minute": "60000"} // moves end within a step
+			w, c := start(t, seed, processes.Options{OwnEtcd: seed%2 == 0, Settings: unpaced})
 			end := time.Now().Add(min(left, round))
 			for step := range Schedule(seed, chosen) {
 				if err := w.Take(t.Context(), step, c); err != nil {

@@ -37,7 +37,7 @@ const (
 // busySettings let all that takes hours in production happen many times in a run.
 var busySettings = map[string]string{
 	"tiering.segment.ms": "4s", "tiering.delete.delay.ms": "1m", "tiering.scrub.interval.ms": "2m", "restore.age.ms": "20s",
-	"wal.max.bytes": "128MiB", "wal.file.bytes": "4MiB", "group.initial.rebalance.delay.ms": "0", "cluster.balance.pause.ms.per.minute": "60000",
+	"wal.max.bytes": "128MiB", "wal.file.bytes": "4MiB", "group.initial.rebalance.delay.ms": "0",
 }
 
 // World is a cluster on hosts that can be hurt. It is for one goroutine.
