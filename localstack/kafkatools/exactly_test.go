@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -98,20 +99,44 @@ func input(t *testing.T, ctx context.Context, c *processes.Cluster, write, accid
 	all.Wait()
 }
 
+// stall is how long no committed record may come: longer than a killed instance keeps its
+// place in a group, and its transaction open.
+const stall = 2 * time.Minute
+
+// standing is what an operator would look at when a topic gets no further.
+func standing(c *processes.Cluster, topic string) (text string) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, command := range []string{"topic describe " + topic, "txn list", "txn find-hanging", "group list", "group lag"} {
+		out, err := exec.CommandContext(ctx, binary, append(strings.Fields(command), "-b", strings.Join(c.Bootstrap(), ","))...).CombinedOutput()
+		if text += fmt.Sprintf("\n$ thermocline %s\n%s", command, out); err != nil {
+			text += err.Error()
+		}
+	}
+	return text
+}
+
 // committed reads a topic's committed records from the beginning until enough
-// says so, or finds a fault.
+// says so, or finds a fault. If they stall, the error says how things stand.
 func committed(ctx context.Context, c *processes.Cluster, topic string, enough func(*kgo.Record) (bool, error)) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watch := time.AfterFunc(stall, func() { cancel(fmt.Errorf("no committed record for %v", stall)) })
+	defer watch.Stop()
+	last := map[int32]int64{}
 	for {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return fmt.Errorf("%w; the last offsets read, by partition: %v%s", context.Cause(ctx), last, standing(c, topic))
 		}
 		for _, r := range fetches.Records() { // errors are of brokers that are away
+			watch.Reset(stall)
+			last[r.Partition] = r.Offset
 			if done, err := enough(r); done || err != nil {
 				return err
 			}
@@ -192,6 +217,10 @@ func TestConnectCopiesOnce(t *testing.T) {
 		worker.end(syscall.SIGKILL)
 		connect(t, libs, dir, c, more)
 	})
+	// After a full batch FileStreamSourceTask looks at the rest of its buffer, of 1,024
+	// characters, only when the file has more: the last lines need something behind them.
+	_, err = f.WriteString(strings.Repeat("the end\n", 256))
+	must(t, err)
 	read := 0
 	err = committed(ctx, c, "lines", func(r *kgo.Record) (bool, error) {
 		if want := fmt.Sprint("line ", read); string(r.Value) != want {

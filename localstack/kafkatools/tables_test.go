@@ -73,6 +73,10 @@ func java(t *testing.T, libs, log string, args ...string) *program {
 	must(t, cmd.Start())
 	p := &program{cmd, f}
 	t.Cleanup(func() {
+		if t.Failed() && p.cmd != nil {
+			threads, err := exec.Command("jstack", fmt.Sprint(cmd.Process.Pid)).CombinedOutput()
+			t.Logf("the threads of %s (error: %v):\n%s", args[0], err, threads)
+		}
 		p.end(syscall.SIGTERM)
 		if text, err := os.ReadFile(log); t.Failed() && err == nil {
 			t.Logf("%s: …%s", log, text[max(0, len(text)-4000):])
