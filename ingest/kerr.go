@@ -45,9 +45,10 @@ var kerrTable = []struct {
 	{partition.ErrNoTransaction, kerr.InvalidTxnState},
 	{partition.ErrTransactionOpen, kerr.InvalidTxnState},
 	// Retriable: a deposed coordinator may have named the transaction before, and the
-	// present one is asked then; others end theirs; brokers are upgraded.
+	// present one is asked then; others end theirs, or fall silent; brokers are upgraded.
 	{partition.ErrTransactionOver, kerr.NotEnoughReplicas},
 	{partition.ErrTooManyTransactions, kerr.NotEnoughReplicas},
+	{partition.ErrTooManyProducers, kerr.NotEnoughReplicas},
 	{partition.ErrNotYetKnown, kerr.NotEnoughReplicas},
 	{partition.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 

@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"path/filepath"
+	"sync"
 
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
@@ -45,9 +46,13 @@ func (b *Broker) duties() []replica.Duty {
 	}
 }
 
-// reconcile brings a shard's partitions in line with the topic rows.
+// reconcile brings a shard's state in line with the topic rows and the settings.
 func (b *Broker) reconcile(ctx context.Context, r *replica.Replica, _ uint64) {
-	reconcile.Run(ctx, reconcile.Options{Shard: r.ID, State: r.State(), Moved: partition.MovesOf(r.State()).Any, Propose: r.DoAll, View: b.view, Store: b.store, Logger: r.Log})
+	o := reconcile.Options{Shard: r.ID, State: r.State(), Moved: partition.MovesOf(r.State()).Any, Propose: r.DoAll, View: b.view, Store: b.store, Logger: r.Log}
+	var expiry sync.WaitGroup
+	expiry.Go(func() { reconcile.ProducerExpiry(ctx, o, b.settings) })
+	reconcile.Run(ctx, o)
+	expiry.Wait()
 }
 
 // makeReplicas makes what holds this broker's replicas, and what works for them.

@@ -196,6 +196,8 @@ func (s *stateMachine) applyCommand(e *shard.Applied, it item) (o outcome, err e
 		}
 	case *AllocateProducerIDs:
 		o.result, o.err = result(a.ids.take(c.Count))
+	case *SetProducerExpiry:
+		a.expiry.set(int64(c.Milli))
 	case *TierSegment:
 		o.result, o.err = s.applyTier(&c.Row)
 	case *CommitRun:

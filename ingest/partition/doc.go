@@ -49,6 +49,7 @@
 //	19 conclude       source v, number v, given u8
 //	20 forget topic   topic id 16 B
 //	21 depart         target v, number v
+//	22 expiry         of producers: milliseconds z
 //
 // Within bodies: v is an unsigned varint, z a zigzag varint, s a length (v) and
 // that many bytes. A config is a count (v) and that many pairs of s, by key
@@ -70,11 +71,13 @@
 // # The image of a Set
 //
 //	0  4 B  "TCPI"
-//	4  u8   version, 1 to 6
+//	4  u8   version, 1 to 7
 //	5  3 B  reserved, 0
 //	8  ...  shard v, index v, term v, next partition v, next segment v, next run v,
 //	        producer ids used z
 //	        manifest    length v, then as package tiering/format draws it
+//	        expiry      from version 7 on: of producers, milliseconds v; then the version v,
+//	                    3 to 6, that holds for all below
 //	        topics      count v, by id: id 16 B, revision z, name s, config
 //	        partitions  count v, by number:
 //	                    number v, topic v (its place in the list above), partition z,
@@ -115,7 +118,8 @@
 //	                    last moves given, then those adopted: count v, by shard: shard v, number v
 //	   u32  CRC32C of everything before
 //
-// An image is written in the lowest version that holds the state: version 6 once the shard
+// An image is written in the lowest version that holds the state: version 7 while
+// producers expire after another time than ProducerExpiryMilli, else version 6 once the shard
 // has taken part in a move, else version 5 once a
 // transaction has begun or ended in the shard, else version 4 if there is garbage, a trimmed partition or a run that tells its bytes, else version 3. A state that began before version
 // 3 has no clock (see clock) until an item comes that only newer binaries know (a run

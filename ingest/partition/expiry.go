@@ -1,14 +1,31 @@
 package partition
 
 import (
+	"errors"
+	"fmt"
+
 	"thermocline/tiering/format"
 	"thermocline/wal/batch"
 )
 
-// ProducerExpiryMilli is producer.id.expiration.ms: a producer that has been
-// silent for so long is forgotten. It is a constant, since apply may only
-// depend on state and entry: replicas with other settings would diverge.
+// SetProducerExpiry brings producer.id.expiration.ms into the state: a producer that has
+// been silent for longer is forgotten with the shard's next entry. Replicas that each went
+// by their broker's setting would diverge. Result: nil.
+type SetProducerExpiry struct{ Milli int32 }
+
+// ProducerExpiryMilli holds until a SetProducerExpiry. Images leave it out, so it never changes.
 const ProducerExpiryMilli = 24 * 60 * 60 * 1000
+
+// transactionalMilli is how long a producer of transactions is kept however short the expiry:
+// its number is what refuses a late BeginTransaction, which nobody would ever end.
+const transactionalMilli = 15 * 60 * 1000
+
+// ErrTooManyProducers refuses a producer that is new to a partition with producersCrowd
+// others, while the shard could only make room by forgetting one that may still send again.
+var ErrTooManyProducers = errors.New("partition: too many producers")
+
+// producersCrowd tells the partitions that fill a shard with producers from their neighbours.
+const producersCrowd = 1000
 
 // producerExpiryBatch bounds how many producers one entry may forget, so that
 // a day's worth of them does not stop the shard at once.
@@ -18,7 +35,7 @@ const producerExpiryBatch = 1024
 // partitions counted for each: about 100 MB in each replica. Beyond it the longest
 // silent are forgotten before their time, which costs them nothing unless they
 // send a batch again whose answer was lost. Every client that starts has a new id,
-// and ids need not be given out to be used. A constant as the one above.
+// and ids need not be given out to be used. It is no setting: replicas must agree.
 const ProducersMax = 500_000
 
 // producerDropBatch bounds how many one entry may forget because they are too
@@ -34,8 +51,9 @@ type expiry struct {
 	count int64 // producers of all partitions
 	open  int   // transactions of all partitions
 	// held are producers without a mark: they had a transaction open when it came up.
-	held map[producerKey]struct{}
-	most int64 // ProducersMax but in tests
+	held  map[producerKey]struct{}
+	most  int64 // ProducersMax but in tests
+	after int64 // ms of silence
 	// gone marks are of partitions that were deleted. They are looked for a few at a
 	// time, from at on, so that they do not all come up in one entry a day later.
 	gone int64
@@ -44,6 +62,39 @@ type expiry struct {
 
 // sweepStep is how many marks each entry looks at while some are gone: some 10 µs.
 const sweepStep = 256
+
+// set changes after how many ms of silence producers are forgotten.
+func (x *expiry) set(after int64) {
+	for i := range x.marks {
+		x.marks[i].time -= x.grace() // they stay lower bounds, and in order
+	}
+	x.after = after
+}
+
+// grace is by how many ms producers of transactions outlast the others.
+func (x *expiry) grace() int64 { return max(transactionalMilli-x.after, 0) }
+
+// silentSince is from when a producer's silence counts.
+func (x *expiry) silentSince(pr *producer) int64 {
+	if pr.number != 0 {
+		return pr.lastTime + x.grace()
+	}
+	return pr.lastTime
+}
+
+// admit says why p takes no batch of a producer that it does not know. Only Prepare asks,
+// and it does not count what is in flight: expire keeps the bound.
+func (a *applied) admit(p *part, at *progress, nowUnixMilli int64) error {
+	x, then := &a.expiry, a.clock
+	if at.epoch >= 0 || x.count < x.most || p.state.producers.count < producersCrowd || len(x.marks) == 0 {
+		return nil
+	}
+	if then.pass(nowUnixMilli); then.now-x.marks[0].time > min(resendMilli, x.after) {
+		return nil
+	}
+	return fmt.Errorf("%w: %d have written to this one in the last minutes, and its shard remembers %d in all: "+
+		"keep producers open instead of making new ones", ErrTooManyProducers, p.state.producers.count, x.most)
+}
 
 // remember updates the state of a batch's producer, of which now has been heard.
 func (x *expiry) remember(gen uint64, p *part, b batch.Batch, base, now int64) {
@@ -127,7 +178,7 @@ func (x *expiry) expire(parts *table, now int64) {
 	x.sweep(parts)
 	for n := 0; len(x.marks) > 0; {
 		m := x.marks[0]
-		if over := x.count > x.most; n >= producerDropBatch || !over && (n >= producerExpiryBatch || now-m.time <= ProducerExpiryMilli) {
+		if over := x.count > x.most; n >= producerDropBatch || !over && (n >= producerExpiryBatch || now-m.time <= x.after) {
 			return
 		}
 		p := parts.byRef[m.ref]
@@ -144,7 +195,7 @@ func (x *expiry) expire(parts *table, now int64) {
 			x.hold(producerKey{m.ref, m.id})
 			continue
 		}
-		if t := p.state.producers.at(i).lastTime; t != m.time {
+		if t := x.silentSince(p.state.producers.at(i)); t != m.time {
 			x.marks[0].time = t
 			x.marks.down(0)
 			continue
@@ -156,7 +207,7 @@ func (x *expiry) expire(parts *table, now int64) {
 	}
 }
 
-// expiryMark says that a producer was last seen at time or later.
+// expiryMark says that a producer is silent since time, or a later one.
 type expiryMark struct {
 	time int64
 	ref  format.PartitionRef

@@ -238,6 +238,7 @@ func TestItemsGolden(t *testing.T) {
 	d.must(&Conclude{Transfer{8, 2}, true})
 	d.must(&ForgetTopic{key(9, 0).Topic})
 	d.must(&Depart{Transfer{8, 1}})
+	d.must(&SetProducerExpiry{60_000})
 	for _, e := range d.log {
 		for pos := 0; pos < len(e.payload); {
 			it, next, err := nextItem(e.payload, pos)

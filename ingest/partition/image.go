@@ -18,7 +18,7 @@ const (
 	imageMagic = "TCPI"
 	// imageVersion is the newest that is read. An image is written in the lowest
 	// version that holds it.
-	imageVersion = 6
+	imageVersion = 7
 )
 
 // image is a frozen Set. It holds the states themselves: the Set copies a
@@ -33,6 +33,7 @@ type image struct {
 	entries     []entryMark
 	slots       []frozenSlot
 	moves       moves
+	expiry      int64 // of producers, in ms
 	size        int
 	// transactional: as applied has it.
 	transactional bool
@@ -54,7 +55,7 @@ func (a *applied) freeze() *image {
 	return &image{
 		index: a.index, term: a.term, clock: a.clock, ids: a.ids, nextRef: a.parts.nextRef, store: a.store,
 		states: a.parts.freeze(), entries: a.tails.freeze(), slots: a.slots.freeze(), size: a.sizeEstimate(),
-		transactional: a.transactional, moves: a.moves,
+		transactional: a.transactional, moves: a.moves, expiry: a.expiry.after,
 	}
 }
 
@@ -108,6 +109,11 @@ func (im *image) Encode(out io.Writer) error {
 	w.varint(im.ids.next)
 	w.flush()
 	encodeManifest(w, im.store.manifest)
+	if version > 6 {
+		version = im.bodyVersion()
+		w.uvarint(uint64(im.expiry))
+		w.uvarint(uint64(version))
+	}
 	encodeStates(w, version, im.states, encodeTopics(w, im.states))
 	encodeEntries(w, im.entries)
 	if version > 1 {
@@ -137,8 +143,17 @@ func (im *image) Encode(out io.Writer) error {
 }
 
 // version is the lowest that holds the image: so an older binary can read what holds
-// nothing new. A state from before version 3 has no clock until a recent item comes.
+// nothing new.
 func (im *image) version() byte {
+	if im.expiry != ProducerExpiryMilli {
+		return 7
+	}
+	return im.bodyVersion()
+}
+
+// bodyVersion is the lowest that holds the topics and all behind them. A state from before
+// version 3 has no clock until a recent item comes.
+func (im *image) bodyVersion() byte {
 	switch {
 	case im.moves.used:
 		return 6

@@ -35,6 +35,7 @@ const (
 	itemConclude
 	itemForget
 	itemDepart
+	itemProducerExpiry
 	itemKinds // one more than the last
 )
 
@@ -171,6 +172,8 @@ func appendCommand(b []byte, cmd any) ([]byte, itemKind, error) {
 		return binary.AppendVarint(b, c.Offset), itemDeleteRecords, nil
 	case *AllocateProducerIDs:
 		return binary.AppendVarint(b, c.Count), itemProducerIDs, nil
+	case *SetProducerExpiry:
+		return binary.AppendVarint(b, int64(c.Milli)), itemProducerExpiry, nil
 	case *TierSegment:
 		return format.AppendSegmentRow(b, &c.Row), itemTier, nil
 	case *CommitRun:
@@ -227,6 +230,8 @@ func decodeCommand(it item) (cmd any, err error) {
 		cmd = &DeleteRecords{Offset: d.varint()}
 	case itemProducerIDs:
 		cmd = &AllocateProducerIDs{Count: d.varint()}
+	case itemProducerExpiry:
+		cmd = &SetProducerExpiry{Milli: d.int32("producer expiry")}
 	case itemTier:
 		row, rest, err := format.DecodeSegmentRow(d.rest())
 		d.after(rest, err)
@@ -287,6 +292,10 @@ func checkCommand(cmd any) error {
 	case *AllocateProducerIDs:
 		if c.Count < 1 || c.Count > MaxProducerIDs {
 			return bad("count", c.Count)
+		}
+	case *SetProducerExpiry:
+		if c.Milli < 1 {
+			return bad("milliseconds", c.Milli)
 		}
 	case *TierSegment:
 		if c.Row.Key == "" || len(c.Row.Key) > maxObjectKey || c.Row.Size < 0 {

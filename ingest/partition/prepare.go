@@ -135,6 +135,10 @@ func (s *stateMachine) prepareProduce(c *Produce, term, ticket uint64, payload [
 			}
 			return payload, prep
 		}
+		if err := s.applied.admit(p, &run.progress, s.proposed.now); err != nil {
+			s.proposed.drop(&pr)
+			return payload, shard.Prepared{Err: err}
+		}
 	}
 	pr.base = p.next()
 	result := p.state.produced(pr.base, term)

@@ -20,7 +20,7 @@ type proposed struct {
 	queue     deque[proposal]
 	opening   int // how many of them begin a transaction
 	producers map[producerKey]runningProducer
-	// dropped holds, for each producer that lost batches in a reset, the first
+	// dropped holds, for each producer that lost batches in a reset or found no room, the first
 	// sequence that was lost. Where the applied state knows the producer, its
 	// sequences say as much; for a new producer nothing else would keep its
 	// second batch from being taken before its first comes back.
@@ -31,13 +31,13 @@ type proposed struct {
 	freezing []*part
 }
 
-// maxDropped bounds proposed.dropped; more than that are in flight at once only
-// if a shard takes over 65,536 new producers in a few milliseconds.
+// maxDropped bounds proposed.dropped, which then begins anew: most of those producers have
+// gone, and the connections of the others know what was refused.
 const maxDropped = 1 << 16
 
-// droppedMilli is how long a producer is held to a batch that was dropped.
-// Clients that will send it again do so within seconds.
-const droppedMilli = 5 * 60 * 1000
+// resendMilli is how long a producer is expected to send a batch again that was dropped, or
+// whose answer was lost. Clients that will do so within seconds.
+const resendMilli = 5 * 60 * 1000
 
 type producerKey struct {
 	ref format.PartitionRef
@@ -114,7 +114,7 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 	*run = r.running(p, pr.producer, applied)
 	run.free = run.free && !c.NewEpoch
 	if run.free {
-		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < droppedMilli {
+		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < resendMilli {
 			return shard.Prepared{Err: fmt.Errorf("sequence after a dropped batch: expected %d, found %d: %w", d.first, pr.first, ErrOutOfOrderSequence)}, 0, true
 		}
 	}
@@ -278,9 +278,6 @@ func (r *proposed) popSlot(slot uint32) {
 
 // reset drops everything, and notes which producers have lost their first batches.
 func (r *proposed) reset() {
-	if len(r.dropped) > maxDropped {
-		clear(r.dropped)
-	}
 	seen := r.producers // each is removed when its first proposal comes by
 	for i := 0; i < r.queue.len(); i++ {
 		pr := r.queue.at(i)
@@ -290,11 +287,8 @@ func (r *proposed) reset() {
 		if pr.kind != itemProduce || !pr.idempotent() {
 			continue
 		}
-		if _, first := seen[pr.producer]; first && len(r.dropped) < maxDropped {
-			if r.dropped == nil {
-				r.dropped = make(map[producerKey]droppedBatch)
-			}
-			r.dropped[pr.producer] = droppedBatch{pr.epoch, pr.first, r.now}
+		if _, first := seen[pr.producer]; first {
+			r.drop(pr)
 			delete(seen, pr.producer)
 		}
 	}
@@ -303,6 +297,14 @@ func (r *proposed) reset() {
 	r.endFreeze()
 	clear(r.producers)
 	clear(r.slots)
+}
+
+// drop holds a producer to a batch that is not written.
+func (r *proposed) drop(pr *proposal) {
+	if r.dropped == nil || len(r.dropped) >= maxDropped {
+		r.dropped = make(map[producerKey]droppedBatch)
+	}
+	r.dropped[pr.producer] = droppedBatch{pr.epoch, pr.first, r.now}
 }
 
 // freeze has partitions take nothing more while a Freeze is in flight.

@@ -46,7 +46,7 @@ func TestProposed(t *testing.T) {
 	wantErr(t, prep.Err, ErrOutOfOrderSequence) // the dropped one comes first
 	_, _, done = r.checkBatch(p, &again, &run, &Produce{Batch: from(9, 0, 0, 1)})
 	want(t, "the dropped batch is refused", done, false)
-	r.begin(5, 1000+droppedMilli)
+	r.begin(5, 1000+resendMilli)
 	_, _, done = r.checkBatch(p, &third, &run, &Produce{Batch: from(9, 0, 0, 1)})
 	want(t, "a later one is refused for ever", done, false)
 }

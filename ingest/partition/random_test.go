@@ -314,7 +314,7 @@ func (w *world) expectedBatch(p *modelPart, at modelStanding, e *modelEvent) sha
 	if e.id < 0 {
 		return shard.Prepared{Result: result}
 	}
-	if d, ok := w.dropped[producerKey{p.ref, e.id}]; ok && at.free && d.epoch == e.epoch && d.first != e.fseq && w.time-d.at < droppedMilli {
+	if d, ok := w.dropped[producerKey{p.ref, e.id}]; ok && at.free && d.epoch == e.epoch && d.first != e.fseq && w.time-d.at < resendMilli {
 		return shard.Prepared{Err: ErrOutOfOrderSequence}
 	}
 	if f := w.repeats(p, e); f != nil {

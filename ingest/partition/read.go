@@ -125,6 +125,13 @@ func (s *Set) Producers(k Key) []ProducerState {
 	return slices.DeleteFunc(out, func(pr ProducerState) bool { return pr.Epoch < 0 }) // see blank
 }
 
+// ProducerExpiry is after how many ms of silence producers are forgotten.
+func (s *Set) ProducerExpiry() int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.applied.expiry.after
+}
+
 // Status is a Set as a whole.
 type Status struct {
 	Index, Term, HW uint64

@@ -74,6 +74,12 @@ func (a *applied) decode(d *decoder) error {
 	if err != nil {
 		return err
 	}
+	if version > 6 {
+		a.expiry.after, version = int64(d.u32("producer expiry")), byte(d.upTo(6, "version of the body"))
+		if a.expiry.after == 0 || version < 3 {
+			d.fail("producer expiry %d, body of version %d", a.expiry.after, version)
+		}
+	}
 	a.transactional, a.moves.used = version > 4, version > 5
 	a.decodeStates(d, a.parts.decodeTopics(d))
 	a.tails.decode(d, a.index, a.parts.hot)

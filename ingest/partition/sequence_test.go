@@ -241,7 +241,7 @@ func TestDroppedBatchIsForgotten(t *testing.T) {
 			d.index--
 			_, err := d.produce(k, from(9, 0, 1, 1))
 			wantErr(t, err, ErrOutOfOrderSequence)
-			d.time += droppedMilli
+			d.time += resendMilli
 		}
 		d.term++ // leads again
 		if _, err := d.produce(k, from(9, 0, 1, 1)); err != nil {

@@ -106,7 +106,7 @@ func newApplied(shard uint32) applied {
 		},
 		store:  directory{manifest: &format.Manifest{Shard: shard, TieredIndex: BootstrapIndex}, nextSegment: 1, nextRun: 1},
 		slots:  slots{byNumber: make(map[uint32]slotState)},
-		expiry: expiry{most: ProducersMax},
+		expiry: expiry{most: ProducersMax, after: ProducerExpiryMilli},
 	}
 }
 

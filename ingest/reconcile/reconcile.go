@@ -1,6 +1,7 @@
 // Package reconcile brings a shard's partitions in line with the topic rows while it
 // is led here: topics and configs reach the state machine as entries, and a deletion
-// is reported back once its entry is applied.
+// is reported back once its entry is applied. The brokers' setting for producers' expiry
+// takes the same way.
 package reconcile
 
 import (
@@ -29,6 +30,7 @@ type State interface {
 	Keys() []partition.Key
 	Topics() []partition.Topic
 	View(k partition.Key) (partition.View, bool)
+	ProducerExpiry() int64
 }
 
 // Options are a shard that is led here, and the metadata.

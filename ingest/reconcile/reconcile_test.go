@@ -43,6 +43,8 @@ func (f *fakeState) View(k partition.Key) (partition.View, bool) {
 	return partition.View{LogEnd: f.ends[k]}, f.parts[k]
 }
 
+func (f *fakeState) ProducerExpiry() int64 { return partition.ProducerExpiryMilli }
+
 func (f *fakeState) propose(_ context.Context, commands []any) error {
 	if f.fail != nil {
 		return f.fail

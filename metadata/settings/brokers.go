@@ -122,7 +122,7 @@ var ofBrokersAlone = []Setting{
 	rate("log.cleaner.io.max.bytes.per.second", "1.7976931348623157E308", "Most that compaction reads of what is new.").here("33554432").dynamic(),
 	long("replica.lag.time.max.ms", "30000", 1, "How long a replica may lag and stay in the in-sync set. One that does not answer is taken out after a second.").here("3000"),
 	text("replica.selector.class", "", "A consumer with a client.rack always reads from the replica in its rack.").null().derived(),
-	integer("producer.id.expiration.ms", "86400000", 1, "How long an idle producer's state is kept.").dynamic(),
+	integer("producer.id.expiration.ms", "86400000", 1, "How long an idle producer's state is kept; with transactions, 15 minutes at least.").dynamic(),
 
 	integer("group.initial.rebalance.delay.ms", "3000", 0, "How long an empty classic group waits for more members before its first rebalance."),
 	integer("group.min.session.timeout.ms", "6000", 0, "Shortest session timeout that a member of a classic group may ask for."),
@@ -133,7 +133,8 @@ var ofBrokersAlone = []Setting{
 	integer("offset.metadata.max.bytes", "4096", 0, "Largest metadata string of a committed offset."),
 	integer("offsets.topic.num.partitions", "50", 1, "Partitions of __consumer_offsets.").stored(whyInside),
 	integer("offsets.topic.replication.factor", "3", 1, "Replicas of __consumer_offsets.").stored(whyInside),
-	list("group.coordinator.rebalance.protocols", "classic,consumer,streams", "Group protocols served.").oneOf("classic", "consumer", "share", "streams"),
+	list("group.coordinator.rebalance.protocols", "classic,consumer,streams", "Group protocols served.").oneOf("classic", "consumer", "share", "streams").
+		stored("classic and consumer are always served, and no other"),
 	integer("group.consumer.session.timeout.ms", "45000", 1, "Session timeout of members of consumer groups."),
 	integer("group.consumer.min.session.timeout.ms", "45000", 1, "Shortest session timeout that a consumer group may be given."),
 	integer("group.consumer.max.session.timeout.ms", "60000", 1, "Longest session timeout that a consumer group may be given."),
