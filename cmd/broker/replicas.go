@@ -105,7 +105,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	b.archiver = archive.New(archive.Options{
 		FS: disk, Dir: datadir.LogDir, Led: b.snapshots,
 		CutterOptions: archive.CutterOptions{
-			Store: b.uploads, Metadata: b.store, View: b.view, Office: func() bool { return b.office.Leading() },
+			Store: b.uploads, Metadata: b.store, View: b.view, Office: func() bool { return b.office.Leading() }, GiveWay: func() { b.office.GiveWay() },
 			Age: values.Millis("restore.age.ms"), Window: values.Millis("restore.window.ms"), Delay: b.cfg.DeleteDelay, Alone: b.ownStore(), Logger: b.log,
 		},
 	})

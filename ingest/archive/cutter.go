@@ -28,6 +28,9 @@ const (
 	Alive = time.Minute
 	// sweepEvery is the pause between looks for snapshots that no cut names.
 	sweepEvery = 10 * time.Minute
+	// giveWayAfter is how long cuts may fail before another broker is to try: the store may be
+	// away for this one alone, and moves, deletion and a restore all need cuts.
+	giveWayAfter = 20 * time.Second
 	// sayAgain bounds how often the log tells of one trouble.
 	sayAgain = 10 * time.Minute
 )
@@ -39,6 +42,8 @@ type CutterOptions struct {
 	View     *metadata.View
 	// Office tells whether this broker has it: one writes cuts.
 	Office func() bool
+	// GiveWay asks that another broker gets the office; it may be nil.
+	GiveWay func()
 	// Age is how old the newest cut may be, and the snapshots that it names.
 	Age time.Duration
 	// Window is how far back cuts are kept, Delay how long at least: longer than it
@@ -80,6 +85,8 @@ type term struct {
 	known   []known   // the cuts in the store, the oldest first
 	seen    time.Time // when the newest was known
 	stepped time.Time
+	// due is since when a cut is being tried for; zero once the store has it.
+	due time.Time
 	// content is what the newest cut says, but for its time; put is when it was written,
 	// and wrote its number.
 	content [sha256.Size]byte
@@ -146,6 +153,7 @@ func (c *Cutter) turn(ctx context.Context) {
 		return
 	}
 	c.stepped, c.soon, c.awaited = c.now(), false, false
+	c.due = cmp.Or(c.due, c.stepped)
 	within, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
 	err := c.step(within)
@@ -157,6 +165,9 @@ func (c *Cutter) turn(ctx context.Context) {
 		c.failures.Add(1)
 		c.failed = true
 		c.say("what the cluster could be restored from is not brought up to date in the store; this is tried again", "error", err)
+		if c.o.GiveWay != nil && !c.due.IsZero() && c.now().Sub(c.due) >= giveWayAfter {
+			c.o.GiveWay()
+		}
 	case c.failed:
 		c.failed, c.said = false, time.Time{}
 		c.o.Logger.Info("what the cluster could be restored from is up to date in the store again")
@@ -204,6 +215,7 @@ func (c *Cutter) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.due = time.Time{}
 	if len(c.known) == 0 {
 		return nil // the store does not list it yet
 	}

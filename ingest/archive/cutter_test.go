@@ -19,6 +19,7 @@ import (
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 )
 
@@ -457,4 +458,27 @@ func TestCutsAreWhole(t *testing.T) {
 			t.Errorf("deleting by %s is not found", what)
 		}
 	}
+}
+
+// Another broker may reach the store. That old cuts cannot be removed is no reason to ask it.
+func TestWhoCannotWriteCutsGivesWay(t *testing.T) {
+	var asked atomic.Bool
+	store := faulty.New(memory.New(memory.Options{}), 1)
+	inBubble(t, 1, CutterOptions{Store: store, Age: 2 * time.Second, Delay: time.Second, GiveWay: func() { asked.Store(true) }}, func(w *cutting) {
+		for _, c := range []struct {
+			refused  object.Op
+			lasts    time.Duration
+			givesWay bool
+		}{{object.OpList, giveWayAfter / 2, false}, {object.OpDelete, 5 * Alive, false}, {object.OpPut, Alive + 2*giveWayAfter, true}} {
+			store.SetHook(func(op faulty.Op) error {
+				if op.Kind == c.refused {
+					return faulty.ErrSlowDown
+				}
+				return nil
+			})
+			if w.after(c.lasts); asked.Load() != c.givesWay {
+				t.Errorf("%+v: found %v", c, asked.Load())
+			}
+		}
+	})
 }

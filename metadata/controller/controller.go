@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,8 @@ const (
 	transferBound = 5 * time.Second
 	// resignBound bounds giving the office up at the end.
 	resignBound = time.Second
+	// abstainFor is how long a broker that has given way leaves the vacant office to others.
+	abstainFor = 5 * time.Second
 )
 
 // Office is what a candidate brings along: metadata.Registration is one.
@@ -99,11 +102,13 @@ func (c *Config) normalize() error {
 type Controller struct {
 	c        Config
 	leading  atomic.Bool
+	unfit    atomic.Bool // GiveWay was called
 	presence presence
 
 	// Only Run's goroutine uses these.
 	fence    metadata.Guard // Revision 0: not in office
 	restores int            // of the store, as of fence
+	gaveWay  time.Time
 	balancer *Balancer
 	said     [2]int // what saySize has last spoken of
 }
@@ -118,6 +123,10 @@ func New(c Config) (*Controller, error) {
 
 // Leading tells whether this broker holds the office, as far as it knows.
 func (c *Controller) Leading() bool { return c.leading.Load() }
+
+// GiveWay has the office passed on, if another broker is alive: this one cannot do all of its
+// work. It does not block.
+func (c *Controller) GiveWay() { c.unfit.Store(true) }
 
 // Run stands for the office and does its duties until ctx ends; then it resigns.
 func (c *Controller) Run(ctx context.Context) {
@@ -176,7 +185,15 @@ func (c *Controller) office(ctx context.Context, cl *metadata.Cluster) error {
 		c.restores = cl.Restores
 		c.leave()
 	}
+	successor := func(b *metadata.Broker) bool { return b.Alive && b.ID != me }
 	switch {
+	case c.unfit.Swap(false) && mine && slices.ContainsFunc(cl.Brokers, successor):
+		c.c.Logger.Warn("controller: this broker cannot do the office's work, and leaves it to another")
+		c.gaveWay = c.c.Now()
+		c.resign()
+		return nil
+	case c.c.Now().Sub(c.gaveWay) < abstainFor:
+		return nil
 	case c.fence.Revision != 0 && cl.Revision < c.fence.Revision:
 		return nil // the view has not seen the election yet
 	case mine && c.fence != cl.Fence:
@@ -283,7 +300,7 @@ func (c *Controller) balance(ctx context.Context, cl *metadata.Cluster) error {
 	return errs
 }
 
-// resign gives the office up when the broker stops, so that the next one need
+// resign gives the office up, so that the next one need
 // not wait for the lease. If it fails, the lease does it; and where the broker's
 // registration has ended before, the office has gone, or goes, with that.
 func (c *Controller) resign() {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -55,7 +56,12 @@ func newNode(ctx context.Context, t *testing.T, s metadata.Store, id int, transf
 	}
 	n.ctl, err = New(Config{
 		Store: s, View: n.view, Registration: n.reg, InitialBrokers: 3, Transfer: transfer, Tick: 5 * time.Millisecond,
-		Now: func() time.Time { return time.Now().Add(time.Duration(n.view.Revision()) * time.Hour) }, // each write ages everything
+		Now: func() time.Time {
+			if transfer == nil {
+				return time.Now()
+			}
+			return time.Now().Add(time.Duration(n.view.Revision()) * time.Hour) // each write has homes settle
+		},
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -128,6 +134,34 @@ func TestOffice(t *testing.T) {
 	if n := len(other.Cluster().Shards); n != 6 {
 		t.Fatalf("shards after the succession: expected the same 6, found %d", n)
 	}
+}
+
+// Who gives way keeps the office while it is alone, and takes it back if nobody else does.
+func TestGivingWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, s := context20(t), memory.New()
+		n := newNode(ctx, t, s, 1, nil)
+		expect := func(when string, leading bool) {
+			t.Helper()
+			<-time.After(time.Second)
+			if n.ctl.Leading() != leading || (n.view.Cluster().Controller == 1) != leading {
+				t.Fatalf("%s: broker %d has the office", when, n.view.Cluster().Controller)
+			}
+		}
+		expect("at first", true)
+		n.ctl.GiveWay()
+		expect("alone", true)
+		other, err := metadata.Register(ctx, s, metadata.RegisterOptions{Broker: metadata.Broker{ID: 2, Replica: 2}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer other.Close(ctx)
+		expect("another has come", true)
+		n.ctl.GiveWay()
+		expect("beside another", false)
+		<-time.After(abstainFor)
+		expect("the other does not stand", true)
+	})
 }
 
 // awaitMove expects shard 1 to be sent home. Until then it writes hints of a
