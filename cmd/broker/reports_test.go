@@ -336,6 +336,31 @@ func TestStartAmidRefusalsAndJunk(t *testing.T) {
 	w.read()
 }
 
+// overwriting is a store that takes no notice of a PUT's condition.
+type overwriting struct{ object.Store }
+
+func (s overwriting) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	return s.Store.Put(ctx, key, body, object.PutOptions{CRC32C: o.CRC32C})
+}
+
+func TestOnlyAWrongStoreStopsAStart(t *testing.T) {
+	check := func(s object.Store) error {
+		return (&Stores{Uploads: object.NewCounted(s)}).check(t.Context(), slog.New(slog.DiscardHandler))
+	}
+	store := faulty.New(memory.New(memory.Options{}), 1)
+	if err := check(overwriting{store}); err == nil || !strings.Contains(err.Error(), "create-only PUT") {
+		t.Errorf("a store that ignores conditions: %v", err)
+	}
+	for _, f := range []faulty.Faults{{Unavailable: 1}, {Unavailable: 0.1}, {Unclear: 0.2}, {Cut: 0.2}} {
+		store.SetFaults(f)
+		for range 50 {
+			if err := check(store); err != nil {
+				t.Fatalf("a sound store with %+v: %v", f, err)
+			}
+		}
+	}
+}
+
 func TestTopicDeletedWhileTheStoreIsAway(t *testing.T) {
 	w := newTrial(t)
 	w.objects.SetAway(true)

@@ -178,7 +178,7 @@ func TestHarderSeeds(t *testing.T) {
 		total.Add(res.Counts)
 	}
 	t.Logf("%d seeds: %d disks lost, %d replicas replaced, %d appends refused, %d crashes", harderSeeds, total.DisksLost, total.Replaced, total.Full, total.Crashes)
-	if total.DisksLost == 0 || total.Replaced == 0 || total.Full == 0 {
+	if total.DisksLost == 0 || total.Replaced == 0 || total.Full == 0 || total.Crashes == 0 {
 		t.Error("nothing happened: the simulator does not test it")
 	}
 }
