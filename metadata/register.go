@@ -20,6 +20,8 @@ const (
 	registerRetry = 200 * time.Millisecond
 	// signOffWithin leaves most of a stop's time for giving the lease back.
 	signOffWithin = 500 * time.Millisecond
+	// suspendWithin bounds giving the lease back for a suspension, which a stop may have to wait for.
+	suspendWithin = time.Second
 )
 
 // RegisterOptions says what to register and for how long.
@@ -47,6 +49,9 @@ type Registration struct {
 	lease    *Lease
 	revision int64 // of the rows
 	err      error
+	// suspended is why the broker is to have no lease; changed has an element after it was set.
+	suspended error
+	changed   chan struct{}
 
 	stop context.CancelFunc
 	done chan struct{}
@@ -74,7 +79,7 @@ func Register(ctx context.Context, s Store, o RegisterOptions) (*Registration, e
 			return nil, fmt.Errorf("metadata: register: %q is not UTF-8", text)
 		}
 	}
-	r := &Registration{store: s, o: o, done: make(chan struct{})}
+	r := &Registration{store: s, o: o, changed: make(chan struct{}, 1), done: make(chan struct{})}
 	if err := r.retry(ctx); err != nil {
 		return nil, err
 	}
@@ -128,13 +133,38 @@ func (r *Registration) Err() error {
 	return r.err
 }
 
+// Suspend has the lease given back, so that the broker counts as away until Resume. It does not block.
+func (r *Registration) Suspend(why error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.suspended = why
+	select {
+	case r.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Resume has a suspended broker registered again, as after a lapse. It does not block.
+func (r *Registration) Resume() { r.Suspend(nil) }
+
+// Suspended is the reason that Suspend was given; nil after Resume.
+func (r *Registration) Suspended() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.suspended
+}
+
 // Close ends the registration and gives the lease back, so that others know at
 // once.
 func (r *Registration) Close(ctx context.Context) error {
 	r.stop()
 	<-r.done
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	return r.release(ctx)
+}
+
+// release gives the lease back. Only run's goroutine may call it while there is one: it reads
+// what that writes.
+func (r *Registration) release(ctx context.Context) error {
 	if !r.broker.Reader {
 		r.signOff(ctx)
 	}
@@ -143,7 +173,7 @@ func (r *Registration) Close(ctx context.Context) error {
 
 // signOff tells that the lease's end will be no lapse, which a view doubts during its first
 // seconds: in a rolling restart that is the view of the broker that takes over. If it fails,
-// others only learn later. Callers hold mu.
+// others only learn later.
 func (r *Registration) signOff(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, signOffWithin)
 	defer cancel()
@@ -152,7 +182,7 @@ func (r *Registration) signOff(ctx context.Context) {
 	_, _ = r.store.Commit(ctx, Txn{Guards: []Guard{{Key: key, Revision: r.revision}}, Writes: []Write{{Key: key, Value: row, Lease: r.lease.ID}}})
 }
 
-// run registers again whenever the lease is lost.
+// run registers again whenever the lease is lost, and after a suspension.
 func (r *Registration) run(ctx context.Context) {
 	defer close(r.done)
 	for {
@@ -163,8 +193,15 @@ func (r *Registration) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-lost:
+			r.o.Logger.Warn("lease lapsed, registering again", "broker", r.o.Broker.ID)
+		case <-r.changed:
+			if r.Suspended() == nil {
+				continue
+			}
+			if !r.stayAway(ctx) {
+				return
+			}
 		}
-		r.o.Logger.Warn("lease lapsed, registering again", "broker", r.o.Broker.ID)
 		if err := r.retry(ctx); err != nil {
 			if ctx.Err() == nil {
 				r.mu.Lock()
@@ -174,6 +211,21 @@ func (r *Registration) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// stayAway does without a lease until Resume. It returns false if ctx ends first.
+func (r *Registration) stayAway(ctx context.Context) bool {
+	within, cancel := context.WithTimeout(context.WithoutCancel(ctx), suspendWithin)
+	defer cancel()
+	_ = r.release(within) // else it lapses: nobody renews it any more
+	for r.Suspended() != nil {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-r.changed:
+		}
+	}
+	return true
 }
 
 // retry registers; it repeats while the store is away, and for a while when the

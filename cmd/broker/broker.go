@@ -211,6 +211,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.work.Go(func() { b.writer.repairer.Scrub(b.ctx, repair.ScrubPause) })
 	b.work.Go(func() { b.replacer.Run(b.ctx) })
 	b.work.Go(func() { b.forgetPeers(b.ctx) })
+	b.work.Go(b.watchReach)
 	b.work.Go(b.trimBuffers)
 	b.work.Go(func() { b.writer.headroom.Run(b.ctx, &b.writer, b.sealing.Blocked, b.log) })
 	if err := b.startOffice(); err != nil {

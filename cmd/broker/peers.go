@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"thermocline/cmd/listeners"
+	"thermocline/ingest/reach"
 	"thermocline/metadata"
 	"thermocline/wal/transport"
 	"thermocline/wal/vfs"
@@ -125,4 +126,16 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 		case <-changes.C:
 		}
 	}
+}
+
+// watchReach has this broker count as away while it is cut off from the others.
+func (b *Broker) watchReach() {
+	relay := b.transactions.relay
+	w := reach.Watch{
+		Registration: b.registration, Others: relay.Others, Logger: b.log,
+		Leads:   func() bool { return len(b.replicas.Led()) > 0 },
+		Current: func() bool { return b.view.Health().Healthy },
+		Echo:    func(ctx context.Context, via metadata.ReplicaID) error { return relay.Echo(ctx, via, b.replica) },
+	}
+	w.Run(b.ctx)
 }

@@ -42,8 +42,9 @@ type Broker struct {
 	Settings *settings.InForce
 	Certs    *certs.Keeper // nil without certificates
 
-	View   *metadata.View
-	Office *controller.Controller // nil on a reader
+	View         *metadata.View
+	Registration *metadata.Registration
+	Office       *controller.Controller // nil on a reader
 	// DatabaseSize is that of the embedded etcd, in bytes; nil without one.
 	DatabaseSize func() (used, bound int64)
 

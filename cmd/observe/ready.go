@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,7 +19,7 @@ func (b *Broker) Ready() error {
 	if b.Leaders != nil {
 		return b.readerReady()
 	}
-	if err := b.Disk.err(); err != nil { // what else is wrong follows from it
+	if err := cmp.Or(b.Disk.err(), b.Registration.Suspended()); err != nil { // what else is wrong follows from it
 		return fmt.Errorf("broker %d: %w", b.ID, err)
 	}
 	reasons := b.outside()

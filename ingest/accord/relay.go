@@ -50,7 +50,11 @@ func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte)
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
 	if w, ok := r.ways.Load(to); ok {
-		return r.askVia(ctx, w.(way), to, question)
+		answer, err := r.askVia(ctx, w.(way).via, to, question)
+		if err != nil || time.Now().After(w.(way).until) {
+			r.ways.CompareAndDelete(to, w)
+		}
+		return answer, err
 	}
 	answer, err := r.Direct(ctx, to, question)
 	if err != nil && !errors.Is(err, context.Canceled) {
@@ -61,17 +65,21 @@ func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte)
 	return answer, err
 }
 
-func (r *Relay) askVia(ctx context.Context, w way, to metadata.ReplicaID, question []byte) ([]byte, error) {
+// Echo has another broker pass an empty question on to this one, self. It is nil if each has
+// reached the other.
+func (r *Relay) Echo(ctx context.Context, via, self metadata.ReplicaID) error {
+	_, err := r.askVia(ctx, via, self, nil) // a refusal is an answer too
+	return err
+}
+
+func (r *Relay) askVia(ctx context.Context, via, to metadata.ReplicaID, question []byte) ([]byte, error) {
 	head := binary.LittleEndian.AppendUint64([]byte{version, askRelay}, uint64(to))
-	answer, err := r.Direct(ctx, w.via, append(head, question...))
-	if err == nil && len(answer) < 2 {
-		err = errNotRelayed
-	}
-	if err != nil || time.Now().After(w.until) {
-		r.ways.CompareAndDelete(to, w)
-	}
+	answer, err := r.Direct(ctx, via, append(head, question...))
 	if err != nil {
 		return nil, err
+	}
+	if len(answer) < 2 {
+		return nil, errNotRelayed
 	}
 	return answer[1:], nil
 }

@@ -48,5 +48,12 @@ func TestQuestionsGoRoundACutLink(t *testing.T) {
 		expect("the broker is gone", failure, failure)
 		cut[link{1, 2}] = false
 		expect("it is back", direct)
+		for l, echoes := range map[link]bool{{1, 2}: true, {3, 2}: false, {2, 3}: false} {
+			ctx, cancel := context.WithTimeout(t.Context(), 2*answerWait)
+			if err := relays[l[0]].Echo(ctx, l[1], l[0]); (err == nil) != echoes {
+				t.Errorf("an echo for %d from %d, while 3 does not reach 2: %v", l[0], l[1], err)
+			}
+			cancel()
+		}
 	})
 }

@@ -1,0 +1,71 @@
+package reach
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/metadata"
+	"thermocline/metadata/memory"
+)
+
+func TestWhoIsCutOffCountsAsAway(t *testing.T) {
+	type phase struct {
+		what         string
+		others       int
+		echoes       metadata.ReplicaID
+		leads, stale bool
+		lasts        time.Duration
+		away         bool
+	}
+	synctest.Test(t, func(t *testing.T) {
+		ctx, store := t.Context(), memory.New()
+		r, err := metadata.Register(ctx, store, metadata.RegisterOptions{Broker: metadata.Broker{ID: 1, Replica: 1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var now atomic.Pointer[phase]
+		w := Watch{
+			Registration: r, Logger: slog.New(slog.DiscardHandler),
+			Leads:   func() bool { return now.Load().leads },
+			Others:  func() []metadata.ReplicaID { return []metadata.ReplicaID{2, 3}[:now.Load().others] },
+			Current: func() bool { return !now.Load().stale },
+			Echo: func(ctx context.Context, via metadata.ReplicaID) error {
+				if via == now.Load().echoes {
+					return nil
+				}
+				<-ctx.Done()
+				return ctx.Err()
+			},
+		}
+		go w.Run(ctx)
+		const long = 11 * time.Second
+		for _, p := range []phase{
+			{what: "one link is cut", others: 2, echoes: 3, lasts: long},
+			{what: "two others have crashed", others: 2, lasts: metadata.DefaultLeaseTTL},
+			{what: "their leases have lapsed", lasts: long},
+			{what: "the only other one is silent", others: 1, lasts: long},
+			{what: "the metadata store is away too", others: 2, stale: true, lasts: long},
+			{what: "it leads a shard of one replica", others: 2, leads: true, lasts: long},
+			{what: "it is cut off", others: 2, lasts: long, away: true},
+			{what: "another one restarts meanwhile", others: 1, lasts: long, away: true},
+			{what: "one link is mended", others: 2, echoes: 2, lasts: 2 * round},
+			{what: "it is cut off again", others: 2, lasts: long, away: true},
+			{what: "all took themselves for cut off", lasts: 2 * round},
+			{what: "it is cut off when it stops", others: 2, lasts: long, away: true},
+		} {
+			now.Store(&p)
+			<-time.After(p.lasts)
+			synctest.Wait()
+			if b, err := metadata.FindBroker(ctx, store, 1); err != nil || b.Alive == p.away {
+				t.Errorf("%s: found %+v, %v", p.what, b, err)
+			}
+		}
+		if err := r.Close(ctx); err != nil || r.Broker().Epoch != 3 || len(store.Leases()) > 0 {
+			t.Errorf("expected three registrations and no lease, found %d and %v, %v", r.Broker().Epoch, store.Leases(), err)
+		}
+	})
+}
