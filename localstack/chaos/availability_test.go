@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
@@ -27,6 +28,20 @@ import (
 func inject(t *testing.T, w *World, name string, seed uint64) (heal func()) {
 	t.Helper()
 	undo, err := w.Inject(context.WithoutCancel(t.Context()), name, seed)
+	return lasting(t, w, undo, err)
+}
+
+// injectAt does so to one of three brokers.
+func injectAt(t *testing.T, w *World, name string, victim int) (heal func()) {
+	t.Helper()
+	f, err := Named(name)
+	must(t, err)
+	in := &injury{World: w, ctx: t.Context(), name: name, victim: victim, order: slices.Concat(w.members[victim:], w.members[:victim])}
+	return lasting(t, w, in.heal, f[0].inject(in))
+}
+
+func lasting(t *testing.T, w *World, undo func() error, err error) (heal func()) {
+	t.Helper()
 	heal = func() {
 		if t.Failed() {
 			w.Preserve()
@@ -119,31 +134,66 @@ func TestAvailableWithoutStore(t *testing.T) {
 }
 
 // TestAvailableWhereOneBrokerLacksTheStore: what its shards take in gets into the store all
-// the same, again and again, and does not fill the logs of all.
+// the same, again and again, and does not fill the logs of all. It was the controller, whose cuts
+// another one writes.
 func TestAvailableWhereOneBrokerLacksTheStore(t *testing.T) {
 	w, c := start(t, *seed, processes.Options{})
-	back := inject(t, w, "store-away-for-one", *seed)
+	victim := officer(t, w)
+	back := injectAt(t, w, "store-away-for-one", victim)
 	for range 2 {
 		served(t, c, Hot, 30*time.Second) // its shards are home
 		_, err := faults.CLI(t.Context(), binary, "topic", "roll", events, "--wait", "--timeout", "4m", "--bootstrap-server", w.Bootstrap()[0])
 		must(t, err)
 		w.Say("  all is in the store")
 	}
+	must(t, await(t.Context(), "it has left the office", func() error { return w.expect(victim, 0, "thermocline_metadata_controller") }))
 	back()
 	must(t, c.Verify(t.Context()))
 }
 
-// TestAvailableBesideABrokerThatHalfWorks: it keeps its lease, so that nobody takes it for
-// gone, and for longer than leaders need to come home.
+// TestAvailableBesideABrokerThatHalfWorks: it is the controller and reaches etcd all the time, which
+// is longer than leaders need to come home.
 func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
 	w, c := start(t, *seed, processes.Options{OwnEtcd: true})
-	for i, fault := range []string{"cut-link", "mute", "deaf", "isolate", "stalled-disk"} {
-		heal := inject(t, w, fault, *seed+uint64(i))
-		served(t, c, Everybody, 25*time.Second)
-		heal()
-		must(t, w.AwaitWhole(t.Context()))
+	for fault, listed := range map[string]int{"cut-link": 3, "stalled-disk": 3, "mute": 2, "deaf": 2, "isolate": 2, "unreachable": 2} {
+		t.Run(fault, func(t *testing.T) {
+			ctx, victim := t.Context(), officer(t, w)
+			heal := injectAt(t, w, fault, victim)
+			must(t, w.AwaitNewcomer(ctx))
+			served(t, c, Everybody, 25*time.Second)
+			witness := (victim + 1) % founders
+			must(t, lists(ctx, w, witness, listed))
+			heal()
+			must(t, errors.Join(w.AwaitWhole(ctx), lists(ctx, w, witness, founders)))
+		})
 	}
 	must(t, c.Verify(t.Context()))
+}
+
+// officer finds the controller.
+func officer(t *testing.T, w *World) (broker int) {
+	t.Helper()
+	must(t, await(t.Context(), "there is a controller", func() error {
+		broker = (broker + 1) % founders
+		return w.expect(broker, 1, "thermocline_metadata_controller")
+	}))
+	return broker
+}
+
+// lists waits until a broker tells clients of n brokers.
+func lists(ctx context.Context, w *World, broker, n int) error {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(w.Bootstrap()[broker]))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	return await(ctx, fmt.Sprint(n, " brokers are listed"), func() error {
+		m, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl.SeedBrokers()[0])
+		if err == nil && len(m.Brokers) != n {
+			err = fmt.Errorf("found %d", len(m.Brokers))
+		}
+		return err
+	})
 }
 
 // TestAvailableWhenCoordinatorsFallSilent: a schedule hits a group's coordinator by chance;
@@ -151,19 +201,18 @@ func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
 func TestAvailableWhenCoordinatorsFallSilent(t *testing.T) {
 	ctx, rng := t.Context(), rand.New(rand.NewPCG(*seed, 0))
 	w, c := start(t, *seed, processes.Options{OwnEtcd: *seed%2 == 0})
-	silent, err := Named("unplug", "pause")
-	must(t, err)
-	for _, f := range silent {
+	for _, fault := range []string{"unplug", "pause", "unreachable"} {
 		for i, group := range []string{"classic", "consumer", "job"} {
 			leaders, err := faults.Leaders(ctx, w.Cluster, metadata.OffsetsTopic, nil)
 			must(t, err)
 			victim := leaders[int32(metadata.CoordinatorSlot(group, metadata.CoordinatorSlots))]
 			must(t, c.replaceOne(uint64(i)))
 			pass(ctx, time.Millisecond<<rng.IntN(11))
-			in := &injury{World: w, name: f.Name + " under " + group, victim: victim, order: slices.Concat(w.members[victim:], w.members[:victim])}
-			must(t, f.inject(in))
+			w.Say("the coordinator of %s is hit", group)
+			heal := injectAt(t, w, fault, victim)
 			pass(ctx, time.Second)
-			must(t, errors.Join(c.AwaitProgress(ctx, Everybody), in.heal()))
+			must(t, c.AwaitProgress(ctx, Everybody))
+			heal()
 			must(t, w.AwaitWhole(ctx))
 		}
 	}

@@ -3,11 +3,13 @@
 package chaos
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +19,7 @@ import (
 )
 
 var (
-	seed   = flag.Uint64("seed", rand.Uint64N(1e9), "decides the schedule; with an even one etcd is a process of its own")
+	seed   = flag.Uint64("seed", rand.Uint64N(1e9), "decides the schedule; with an even one etcd is a process of its own; with a multiple of 3 the cluster does not grow")
 	long   = flag.Duration("for", 5*time.Minute, "how long faults are made")
 	only   = flag.String("faults", "", "the faults to draw from, comma-separated (default: all)")
 	folder = flag.String("results", "../../chaos-results", "where runs leave their folders")
@@ -68,28 +70,49 @@ func start(t *testing.T, seed uint64, o processes.Options) (*World, *Clients) {
 	return w, c
 }
 
-// round is how long one cluster is hurt: it bounds the histories, and the time to a verdict.
-const round = 30 * time.Minute
+const (
+	// round is how long one cluster is hurt: it bounds the histories, and the time to a verdict.
+	round = 30 * time.Minute
+	// checkEvery is how many steps lie between two checks within a round.
+	checkEvery = 5
+)
+
+// restless clusters end moves within a step, and begin to replace a broker during a long one.
+var restless = map[string]string{"cluster.balance.pause.ms.per.minute": "60000", "broker.replace.after": "12s"}
 
 func TestChaos(t *testing.T) {
+	for left, seed := *long, *seed; left > 0 && !t.Failed(); left, seed = left-round, seed+1 {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { hurt(t, seed, min(left, round)) })
+	}
+}
+
+// hurt is one round.
+func hurt(t *testing.T, seed uint64, long time.Duration) {
 	chosen, err := Named(strings.FieldsFunc(*only, func(r rune) bool { return r == ',' })...)
 	must(t, err)
-	for left, seed := *long, *seed; left > 0 && !t.Failed(); left, seed = left-round, seed+1 {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s", seed, min(left, round), *only)
-			unpaced := map[string]string{"cluster.balance.pause.ms.per.minute": "60000"} // moves end within a step
-			w, c := start(t, seed, processes.Options{OwnEtcd: seed%2 == 0, Settings: unpaced})
-			end := time.Now().Add(min(left, round))
-			for step := range Schedule(seed, chosen) {
-				if err := w.Take(t.Context(), step, c); err != nil {
-					w.Preserve()
-					t.Error(err) // whether anything was lost is still worth knowing
-				}
-				if t.Failed() || time.Now().After(end) {
-					break
-				}
-			}
-			must(t, c.Verify(t.Context()))
-		})
+	if *only == "" && seed%3 == 0 { // else a cluster has three brokers for its first minutes alone
+		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f Fault) bool { return f.Grows })
 	}
+	t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s", seed, long, *only)
+	w, c := start(t, seed, processes.Options{OwnEtcd: seed%2 == 0, Settings: restless})
+	end, steps := time.Now().Add(long), 0
+	for step := range Schedule(seed, chosen) {
+		err = w.Take(t.Context(), step, c)
+		if steps++; err == nil && steps%checkEvery == 0 {
+			w.Say("%d steps and %d records so far; %v of this round are left", steps, c.records.Acked(), max(time.Until(end), 0).Round(time.Second))
+			err = errors.Join(c.VerifySoFar(), w.panics())
+		}
+		if err != nil || time.Now().After(end) {
+			break
+		}
+	}
+	if err == nil {
+		w.Say("%d steps were taken", steps)
+		err = w.AwaitSettled(t.Context())
+	}
+	if err != nil {
+		w.Preserve()
+		t.Error(err) // whether anything was lost is still worth knowing
+	}
+	must(t, c.Verify(t.Context()))
 }

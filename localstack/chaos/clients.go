@@ -28,6 +28,9 @@ const (
 	txnTimeout  = 6 * time.Second
 )
 
+// As in Kafka, a broker whose clock is behind would refuse records as from the future.
+const futureSetting, anyFuture = "message.timestamp.after.max.ms", "9223372036854775807"
+
 // curious clients soon learn that a broker is no longer listed: nothing else makes franz-go
 // leave a coordinator that takes connections and says nothing.
 var curious = kgo.MetadataMaxAge(3 * time.Second)
@@ -89,8 +92,7 @@ func (w *World) StartClients(ctx context.Context, seed uint64) (*Clients, error)
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	for _, topic := range []string{events, results, ledger} {
-		// As in Kafka, a broker whose clock is behind would refuse records as from the future.
-		if err := faults.CreateTopic(ctx, w.Cluster, topic, partitions, map[string]string{"message.timestamp.after.max.ms": "9223372036854775807"}); err != nil {
+		if err := faults.CreateTopic(ctx, w.Cluster, topic, partitions, map[string]string{futureSetting: anyFuture}); err != nil {
 			return c, err
 		}
 	}
@@ -232,7 +234,7 @@ func consumerOf(rack string) string { return "consumer rack=" + rack }
 
 // follow runs a consumer of events until ctx ends.
 func (c *Clients) follow(ctx context.Context, polls *history.Polls, rack string, opts ...kgo.Opt) error {
-	cl, err := kgo.NewClient(slices.Concat(impatient, opts, []kgo.Opt{kgo.SeedBrokers(c.w.Bootstrap()...), kgo.ConsumeTopics(events), kgo.Rack(rack), c.w.logAs(consumerOf(rack))})...)
+	cl, err := c.w.connect(append(opts, kgo.ConsumeTopics(events), kgo.Rack(rack), c.w.logAs(consumerOf(rack)))...)
 	if err == nil {
 		c.work.Go(func() {
 			defer cl.Close()

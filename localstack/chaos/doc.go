@@ -9,11 +9,12 @@
 // Safety, checked at the end (verify.go): nothing acknowledged is lost, doubled or out of
 // order; consumers of leaders and of followers were shown just what comes back from the
 // store; no high watermark went back; groups skipped nothing and had one owner for each
-// partition; transactions are whole; a job transformed each record once.
+// partition; transactions are whole; a job transformed each record once. The first
+// of these is also checked every few steps.
 //
 // Liveness, checked at each step (schedule.go): every client gets on WHILE a fault lasts
-// that the cluster is to bear; after any fault the cluster becomes whole by itself; no
-// process ends or panics.
+// that the cluster is to bear, and a new one can make and use a topic; after any fault the
+// cluster becomes whole by itself; no process ends or panics. In the end, every move is over.
 //
 // The seed decides the schedule, not how the processes interleave: it makes a failure
 // likely again, not certain. So a run leaves in its folder timeline.log, the processes'

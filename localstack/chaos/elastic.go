@@ -1,15 +1,17 @@
 package chaos
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/clustercmd"
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 )
 
 // What operators do to a cluster. None of it is waited for: the next faults meet partitions,
@@ -47,7 +49,7 @@ func (in *injury) drain() error {
 
 // move sends a third of all partitions and coordinator slots to one shard's brokers.
 func (in *injury) move() error {
-	cl, err := kgo.NewClient(slices.Concat(impatient, []kgo.Opt{kgo.SeedBrokers(in.Bootstrap()...)})...)
+	cl, err := in.connect()
 	if err != nil {
 		return err
 	}
@@ -72,4 +74,29 @@ func (in *injury) move() error {
 		answers, err := kadm.NewClient(cl).AlterPartitionAssignments(in.ctx, moves)
 		return errors.Join(err, answers.Error())
 	})
+}
+
+// AwaitSettled waits until no partition, slot or replica is on its way any more. There may be
+// many: its patience begins anew whenever they are fewer than ever.
+func (w *World) AwaitSettled(ctx context.Context) error {
+	cl, err := w.connect()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for fewest := math.MaxInt; fewest > 0 && err == nil; {
+		err = await(ctx, "moves end", func() error {
+			report, err := clustercmd.Ask(ctx, cl)
+			if err != nil {
+				return err
+			}
+			changing := slices.DeleteFunc(report.Shards, func(s controller.ShardReport) bool { return s.Joining == metadata.NoBroker })
+			if len(changing)+len(report.Moving) >= fewest {
+				return fmt.Errorf("shards %+v, partitions %+v", changing, report.Moving)
+			}
+			fewest = len(changing) + len(report.Moving)
+			return nil
+		})
+	}
+	return err
 }

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -25,7 +22,11 @@ type Fault struct {
 	Spared Who
 	// Ambient: it may come on top of another one, since it takes no process or data away.
 	Ambient bool
-	inject  func(*injury) error
+	// OfEtcd: no topic can be made while it lasts. Otherwise newcomers are spared if anybody is.
+	OfEtcd bool
+	// Grows: it adds a broker, which stays.
+	Grows  bool
+	inject func(*injury) error
 }
 
 // Faults are all that a schedule draws from.
@@ -41,6 +42,7 @@ var Faults = []Fault{
 	{Name: "cut-link", Spared: Everybody, Ambient: true, inject: (*injury).cutLink},
 	{Name: "mute", Spared: Everybody, Ambient: true, inject: (*injury).mute},
 	{Name: "deaf", Spared: Everybody, Ambient: true, inject: (*injury).deaf},
+	{Name: "unreachable", Spared: Everybody, Ambient: true, inject: (*injury).unreachable},
 	{Name: "lost-answers", Ambient: true, inject: (*injury).loseAnswers},
 	{Name: "slow-network", Spared: Everybody, Ambient: true, inject: (*injury).slowNetwork},
 	{Name: "slow-disk", Spared: Everybody, inject: disk("takes 200 ms for a sync", hosts.DiskFault{Of: hosts.Syncs, Delay: 200 * time.Millisecond})},
@@ -50,17 +52,25 @@ var Faults = []Fault{
 	{Name: "read-only", Spared: Everybody, inject: disk("is read-only", hosts.DiskFault{Of: hosts.Writes | hosts.Syncs, Err: unix.EROFS})},
 	{Name: "full-disk", Spared: Everybody, inject: (*injury).fillDisk},
 	{Name: "emptied", Spared: Everybody, inject: (*injury).empty},
-	{Name: "bit-rot", Spared: Everybody, inject: rot(1)},
-	{Name: "bit-rot-all", inject: rot(maxBrokers)},
+	{Name: "bit-rot", Spared: Everybody, inject: rot(1, logFiles)},
+	{Name: "bit-rot-all", inject: rot(maxBrokers, logFiles)},
+	{Name: "bit-rot-snapshots", Spared: Everybody, inject: rot(1, snapshots)},
+	{Name: "bit-rot-running", Spared: Everybody, inject: (*injury).rotRunning},
+	{Name: "file-deleted", Spared: Everybody, inject: (*injury).deleteFile},
+	{Name: "directories-swapped", inject: (*injury).swapDirectories},
+	{Name: "destroy-two", Spared: Everybody, inject: (*injury).destroyTwo},
 	{Name: "clock-ahead", Spared: Everybody, inject: clock(time.Hour)},
 	{Name: "clock-behind", Spared: Everybody, inject: clock(-time.Hour)},
 	{Name: "store-killed", Spared: Hot, inject: (*injury).killStore},
 	{Name: "store-paused", Spared: Hot, inject: (*injury).pauseStore},
+	{Name: "store-slow", Spared: Everybody, Ambient: true, inject: (*injury).slowStore},
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
-	{Name: "etcd-away", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcd},
-	{Name: "grow", Spared: Everybody, inject: (*injury).grow},
-	{Name: "drain", Spared: Everybody, inject: (*injury).drain},
+	{Name: "etcd-away", Spared: Everybody, Ambient: true, OfEtcd: true, inject: (*injury).cutEtcd},
+	{Name: "etcd-killed", Spared: Everybody, OfEtcd: true, inject: ownEtcd((*injury).killEtcd)},
+	{Name: "etcd-paused", Spared: Everybody, OfEtcd: true, inject: ownEtcd((*injury).pauseEtcd)},
+	{Name: "grow", Spared: Everybody, Grows: true, inject: (*injury).grow},
+	{Name: "drain", Spared: Everybody, Grows: true, inject: (*injury).drain},
 	{Name: "move", Spared: Everybody, inject: (*injury).move},
 }
 
@@ -174,6 +184,28 @@ func (in *injury) pauseStore() error {
 	return in.Store.Pause()
 }
 
+// ownEtcd is a fault of etcd's process. An embedded etcd has none, and is cut off instead.
+func ownEtcd(inject func(*injury) error) func(*injury) error {
+	return func(in *injury) error {
+		if in.Etcd == nil {
+			return in.cutEtcd()
+		}
+		return inject(in)
+	}
+}
+
+func (in *injury) killEtcd() error {
+	in.say("etcd gets SIGKILL")
+	in.cure(func() error { return in.RestartEtcd(in.ctx) })
+	return in.Etcd.Kill()
+}
+
+func (in *injury) pauseEtcd() error {
+	in.say("etcd gets SIGSTOP")
+	in.cure(in.Etcd.Continue)
+	return in.Etcd.Pause()
+}
+
 // The network.
 
 func (in *injury) apply(rules ...hosts.Rule) error {
@@ -221,6 +253,11 @@ func (in *injury) deaf() error {
 	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: in.hostsOf(in.victim), Port: listening, Loss: 1})
 }
 
+func (in *injury) unreachable() error {
+	in.say("neither brokers nor clients reach broker %d, it reaches all", in.victim+1)
+	return in.apply(hosts.Rule{From: append(in.hostsOf(in.order...), in.Net.Self), To: in.hostsOf(in.victim), Port: listening, Loss: 1})
+}
+
 func (in *injury) loseAnswers() error {
 	in.say("no packet of broker %d reaches a client", in.victim+1)
 	return in.apply(hosts.Rule{From: in.hostsOf(in.victim), To: []*hosts.Host{in.Net.Self}, Loss: 1})
@@ -230,6 +267,12 @@ func (in *injury) slowNetwork() error {
 	delay := time.Duration(20+in.rng.IntN(80)) * time.Millisecond
 	in.say("packets between broker %d and the others take %v, and 2 %% are lost", in.victim+1, delay)
 	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Delay: delay, Jitter: delay / 4, Loss: 0.02})
+}
+
+func (in *injury) slowStore() error {
+	delay := time.Duration(200+in.rng.IntN(600)) * time.Millisecond
+	in.say("packets to the store take %v", delay)
+	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: []*hosts.Host{in.Net.Host("s3")}, Delay: delay})
 }
 
 func (in *injury) cutStore() error {
@@ -272,47 +315,6 @@ func disk(does string, f hosts.DiskFault) func(*injury) error {
 func (in *injury) fillDisk() error {
 	in.cure(in.volume(in.victim).Free)
 	return errors.Join(in.volume(in.victim).Fill(), disk("is full", hosts.DiskFault{Of: hosts.Writes, Err: unix.ENOSPC})(in))
-}
-
-func (in *injury) empty() error {
-	if err := kill(1)(in); err != nil {
-		return err
-	}
-	in.say("its data directory is lost")
-	return os.RemoveAll(in.DataDir(in.victim))
-}
-
-// rot flips a bit in each log file of n brokers that are down: they read all when they start.
-func rot(n int) func(*injury) error {
-	return func(in *injury) error {
-		err := kill(n)(in)
-		for _, b := range in.order[:min(n, len(in.order))] {
-			files, _ := filepath.Glob(filepath.Join(in.DataDir(b), "wal", "wal-*")) // the pattern is right
-			if len(files) == 0 && b < founders {                                    // a later one may have no replica yet
-				return fmt.Errorf("the log of broker %d has no files", b+1)
-			}
-			var places []string
-			for _, file := range files {
-				at, failed := in.flip(file)
-				places, err = append(places, fmt.Sprint(strings.TrimLeft(filepath.Base(file)[len("wal-"):], "0"), "@", at)), errors.Join(err, failed)
-			}
-			in.say("bits are flipped in the log of broker %d: %v", b+1, places)
-		}
-		return err
-	}
-}
-
-// flip changes a bit of a byte that is not 0: most of a quiet log is padding. It tells
-// where, or -1 of a file that holds nothing yet.
-func (in *injury) flip(file string) (at int, err error) {
-	data, err := os.ReadFile(file)
-	for try := 0; try < 1000 && len(data) > 0; try++ {
-		if at = in.rng.IntN(len(data)); data[at] != 0 {
-			data[at] ^= 1 << in.rng.IntN(8)
-			return at, os.WriteFile(file, data, 0o644)
-		}
-	}
-	return -1, err
 }
 
 // Clocks.

@@ -67,7 +67,10 @@ func (w *World) endure(ctx context.Context, s Step, c *Clients) (err error) {
 	}
 	pass(ctx, s.Hold)
 	if f := s.Faults[0]; len(s.Faults) == 1 && f.Spared != Nobody {
-		if err := c.AwaitProgress(ctx, f.Spared); err != nil {
+		if err = c.AwaitProgress(ctx, f.Spared); err == nil && !f.OfEtcd {
+			err = w.AwaitNewcomer(ctx)
+		}
+		if err != nil {
 			return fmt.Errorf("during %s: %w", f.Name, err)
 		}
 	}

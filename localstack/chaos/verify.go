@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -15,6 +16,16 @@ import (
 	"thermocline/localstack/faults/members"
 	"thermocline/localstack/faults/transactions"
 )
+
+// VerifySoFar holds the calls against what the leaders' consumer has been shown, while all go on:
+// a long run is to fail while the brokers' logs still have the evidence.
+func (c *Clients) VerifySoFar() error {
+	shown, err := c.polls[""].Logs()
+	ops := slices.DeleteFunc(c.records.Ops(), func(op history.Op) bool {
+		return op.Outcome == history.Acked && op.Offset >= int64(len(shown[op.Partition]))
+	})
+	return errors.Join(err, history.Check(ops, shown))
+}
 
 // Verify stops those who write, lets those who read catch up, and compares what all have
 // seen with the logs as they come back from the store.

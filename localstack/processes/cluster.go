@@ -170,13 +170,19 @@ func (c *Cluster) Mistaken(name string, i int, change map[string]string) (*Proce
 	return start(c.machine(name), name, c.options.Binary, c.options.Dir, env, args...)
 }
 
-// AsBroker runs another command with the settings of broker i, and returns all that it prints.
+// AsBroker runs another command on the machine of broker i, with its settings, and returns all
+// that it prints.
 func (c *Cluster) AsBroker(ctx context.Context, i int, command ...string) (string, error) {
 	args, env := c.commandLine(i, nil, command...)
 	cmd := exec.CommandContext(ctx, c.options.Binary, args...)
 	cmd.Env = append(cmd.Environ(), env...)
-	out, err := cmd.CombinedOutput()
-	return string(out), err
+	var out strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &out
+	err := c.machine(BrokerName(i)).Start(cmd)
+	if err == nil {
+		err = cmd.Wait()
+	}
+	return out.String(), err
 }
 
 func (c *Cluster) commandLine(i int, change map[string]string, command ...string) (args, env []string) {
