@@ -85,5 +85,5 @@ func (s *topicHandler) destination(ctx context.Context, place *placement, row *m
 	for i, id := range replicas {
 		brokers[i] = metadata.BrokerID(id)
 	}
-	return s.changes.ShardOn(ctx, row, brokers)
+	return s.changes.ShardOn(ctx, brokers)
 }

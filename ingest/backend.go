@@ -87,7 +87,7 @@ type TopicChanges interface {
 	TransferLeader(id metadata.ShardID, to metadata.BrokerID)
 	// ShardOn finds or makes a shard on these brokers, led by the first, for a partition of
 	// the topic. controller.ErrAssignment says why there is none.
-	ShardOn(ctx context.Context, t *metadata.Topic, brokers []metadata.BrokerID) (metadata.ShardID, error)
+	ShardOn(ctx context.Context, brokers []metadata.BrokerID) (metadata.ShardID, error)
 	// Relocate has partitions moved to shards; to shard 0 cancels a move. It does not wait.
 	Relocate(ctx context.Context, t *metadata.Topic, to map[int32]metadata.ShardID) error
 	// Report tells what is where, and what moves; false on a reader.

@@ -322,7 +322,7 @@ func (c *fakeCluster) TransferLeader(id metadata.ShardID, to metadata.BrokerID) 
 }
 
 // Nothing moves here: package cmd/broker has the tests in which something does.
-func (c *fakeCluster) ShardOn(context.Context, *metadata.Topic, []metadata.BrokerID) (metadata.ShardID, error) {
+func (c *fakeCluster) ShardOn(context.Context, []metadata.BrokerID) (metadata.ShardID, error) {
 	return 0, controller.ErrAssignment
 }
 

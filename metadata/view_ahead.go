@@ -1,6 +1,9 @@
 package metadata
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // Relocated is a partition that one shard has given to another.
 type Relocated struct {
@@ -46,6 +49,25 @@ func (v *View) Anticipate(moves []Relocated) {
 	if len(b.topics) > 0 {
 		v.finish(&b)
 	}
+}
+
+// applyShard takes a shard's row in. One that was rebuilt may have lost a decision that it had told
+// of, so what it told is forgotten: its new leader repeats what still holds.
+func (v *View) applyShard(b *batch, c *Change) error {
+	number, _ := keyNumber(c.Row.Key, prefixShards, 32)
+	id := ShardID(number)
+	was := v.rows.shards[id]
+	err := v.applySmall(b, prefixShards, c)
+	if now := v.rows.shards[id]; was == nil || now == nil || now.Incarnation == was.Incarnation {
+		return err
+	}
+	for _, key := range slices.Sorted(maps.Keys(v.topics.byKey)) {
+		if t := v.topics.byKey[key]; t.ahead != nil {
+			others := slices.DeleteFunc(slices.Clone(t.ahead.moves), func(m Relocated) bool { return m.From == id })
+			v.topics.replace(b, key, t.Stored().after(others))
+		}
+	}
+	return err
 }
 
 // after is the topic with those of the moves that continue it; t itself if none does.

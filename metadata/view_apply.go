@@ -142,6 +142,8 @@ func (v *View) applyChange(b *batch, c *Change) {
 		err = v.applySnapshot(c)
 	case prefixConfigs:
 		err = v.applyConfig(c)
+	case prefixShards:
+		err = v.applyShard(b, c)
 	case keyCuts:
 		err = v.applyCuts(c)
 	case prefixMoves, prefixLoads, keyBalanced:

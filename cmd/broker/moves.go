@@ -9,7 +9,6 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/move"
 	"thermocline/ingest/replica"
-	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/settings"
 	"thermocline/tiering"
@@ -19,9 +18,7 @@ import (
 // wishes are what the settings in force say of where work goes.
 func (b *Broker) wishes() controller.Wishes {
 	w := controller.WishesOf(b.settings.Values())
-	if b.ownStore() {
-		w.Movable = nil
-	}
+	w.NoSharedStore = b.ownStore()
 	return w
 }
 
@@ -55,9 +52,9 @@ func (b *Broker) moves(ctx context.Context, r *replica.Replica, term uint64) {
 		return
 	}
 	m := move.New(move.Options{
-		ID: r.ID, Shard: moving{r, b, term}, View: b.view, Store: b.store, Stored: b.newest.State,
+		ID: r.ID, Term: term, Shard: moving{r, b, term}, View: b.view, Store: b.store, Stored: b.newest.State,
 		Peers: &b.movers.exchange, Pace: &b.movers.pace, Stats: &b.movers.stats,
-		Movable: func(t *metadata.Topic) bool { return b.wishes().Movable(t) }, Now: time.Now, Logger: r.Log,
+		Intend: move.Intents{Store: b.uploads, Cluster: b.view.Cluster().Info.ID}.Write, Now: time.Now, Logger: r.Log,
 	})
 	changes := b.view.Subscribe()
 	defer changes.Close()

@@ -139,8 +139,8 @@ func (ts *topics) AlterTopic(ctx context.Context, id metadata.TopicID, revision 
 	return ts.view.Wait(ctx, row.Revision)
 }
 
-func (ts *topics) ShardOn(ctx context.Context, t *metadata.Topic, brokers []metadata.BrokerID) (metadata.ShardID, error) {
-	return ts.rows.ShardOn(ctx, t, brokers, ts.wishes())
+func (ts *topics) ShardOn(ctx context.Context, brokers []metadata.BrokerID) (metadata.ShardID, error) {
+	return ts.rows.ShardOn(ctx, brokers, ts.wishes())
 }
 
 func (ts *topics) Relocate(ctx context.Context, t *metadata.Topic, to map[int32]metadata.ShardID) error {

@@ -26,9 +26,8 @@ import (
 // clients know what was acknowledged. They ask any shard, as those do whose metadata are old.
 type clients struct {
 	logs [partitions]written
-	// offsets count the writes of each slot; named are the shards that rows have named for it.
-	offsets [partitions]uint64
-	named   [partitions][shards + 1]bool
+	// named are the shards that rows have named for each slot.
+	named [partitions][shards + 1]bool
 }
 
 // written is a partition's log. Each batch is one record, whose timestamp is its offset.
@@ -116,8 +115,8 @@ func (w *world) commitOffset(m *member, p int32) bool {
 	before := m.set.Slot(slot)
 	_, err := m.apply(&partition.CoordinatorWrite{Slot: slot, After: before.Number, Records: []partition.CoordinatorRecord{{Key: fmt.Sprint("~", before.Number), Value: []byte{}}}})
 	if taken(err) {
-		check(before.Number == w.offsets[p] && before.Len() == int(before.Number), "slot %d has forked: shard %d has %d of %d writes", p, m.id, before.Len(), w.offsets[p])
-		w.offsets[p]++
+		check(before.Len() == int(before.Number), "slot %d has forked: shard %d has %d of %d writes", p, m.id, before.Len(), before.Number)
+		w.commits[p].add(fmt.Sprint("slot ", p), before.Len(), m.id)
 	}
 	return err == nil
 }
@@ -253,7 +252,8 @@ func (w *world) settle() {
 	row, slots, sets := w.view.Topic("t"), w.view.Topic(metadata.OffsetsTopic), map[uint32]*partition.Set{}
 	check(len(row.Wanted)+len(slots.Wanted)+len(w.view.Cluster().Moves) == 0, "the moves are stuck: %v, %v, %+v", row.Wanted, slots.Wanted, w.view.Cluster().Moves)
 	for p := range int32(partitions) {
-		check(w.logs[p].produce(w.shards[row.Shards[p]], p, 0) && w.commitOffset(w.shards[slots.Shards[p]], p), "partition or slot %d is missing", p)
+		m := w.shards[row.Shards[p]]
+		check((w.lossy && w.writePlainly(m, p) || w.logs[p].produce(m, p, 0)) && w.commitOffset(w.shards[slots.Shards[p]], p), "partition or slot %d is missing", p)
 	}
 	for _, m := range w.shards[1:] {
 		w.seal(m)

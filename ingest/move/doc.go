@@ -7,6 +7,7 @@
 // It is a two-phase commit whose coordinator is the source's log. The source's leader drives it.
 //
 //	before   makes a row (metadata.Move: "asked"); stores a snapshot; seals; greets the target
+//	         stores its intent
 //	frozen   partition.Freeze; seals the rest
 //	         offers the parcel:       the target commits partition.Adopt
 //	         partition.Decide: gives, or keeps
@@ -32,6 +33,17 @@
 //   - The source's copy stays whole until the target's is in the bucket, and a partition moves again
 //     only after a cut: so every cut has each partition whole in some shard (partition.Reunite).
 //
+// # When a log is lost
+//
+// A shard that is rebuilt with a loss (package survivor) may lack all that followed its last
+// snapshot in the bucket. The intents tell it which moves that may have been (partition.Moves.Resume).
+//
+//   - A source begins with their partitions frozen, and asks the target (Recall). It gives what that
+//     serves, and keeps what it does not. Brokers forget the notices of its former life.
+//   - A target begins without them. Its source still has them whole, and offers them again.
+//
+// So one shard at most takes writes then too, and a shard that lives loses nothing.
+//
 // # Messages
 //
 // Numbers are unsigned varints but where a size is given.
@@ -48,10 +60,22 @@
 //	          1 1: yes, 0: no
 //	            the shard's term
 //
+//	list        (the piece of a Recall) number of partitions, then for each
+//	         16   topic id
+//	              partition
+//
+// An intent is the object <cluster>/moves/<source>/<term>-<count>, with 20 digits for each of the
+// last two. The last one counts.
+//
+//	intent    1 version (1)
+//	            source, target, number of the move, epoch step as an unsigned 32-bit number
+//	            number of slots, each slot; a list
+//	          4 CRC32C of all before, little-endian
+//
 // # Loans
 //
 // The source goes on gathering, scrubbing and collecting what it lends as if it were its own. Others
 // find it by the manifest in its newest snapshot. Retention is the new shard's: the lender reads log
 // starts off that one's snapshots, and lets go of what lies below them. In the same way it follows
-// that one's compaction (package compaction). Partitions of mirrors do not move.
+// that one's compaction (package compaction).
 package move

@@ -16,8 +16,11 @@ const (
 	tag, version = 'M', 1
 	// pieceMax is how much of a parcel one question carries.
 	pieceMax = 1 << 20
-	// relocatedMin is the least that a partition takes in a notice.
-	relocatedMin = 21
+	// manifestMax bounds the manifest in a notice, which must fit into a question and is repeated
+	// each second. Usually it has some kilobytes; it grows while the directory's runs are behind.
+	manifestMax = 1 << 20
+	// keyMin and relocatedMin are the least that a partition takes in a list, and in a notice.
+	keyMin, relocatedMin = 17, 21
 )
 
 var errMalformed = errors.New("move: malformed message")
@@ -39,6 +42,9 @@ const (
 	Inquire
 	// announce is for a broker, not for a shard: it has nothing but a Notice.
 	announce
+	// Recall is asked by a source that may have lost its decision; its Piece lists the partitions.
+	// Yes: the target serves them; no: it never will.
+	Recall
 )
 
 // Question is what the leader of one shard asks that of another.
@@ -62,7 +68,8 @@ type Answer struct {
 // Notice is what brokers need to serve partitions that were given, until the metadata have it.
 type Notice struct {
 	Partitions []metadata.Relocated
-	// Manifest is the source's: their records are found by it.
+	// Manifest is the source's: their records are found by it. One above manifestMax arrives empty:
+	// then reads of these records are retried until the source has stored its next snapshot.
 	Manifest *format.Manifest
 }
 
@@ -76,6 +83,23 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
+func appendKeys(b []byte, keys []partition.Key) []byte {
+	b = appendNumbers(b, uint64(len(keys)))
+	for _, k := range keys {
+		b = appendNumbers(append(b, k.Topic[:]...), uint64(k.Partition))
+	}
+	return b
+}
+
+func decodeKeys(d *varint.Decoder) []partition.Key {
+	keys := make([]partition.Key, d.Count(keyMin))
+	for i := range keys {
+		copy(keys[i].Topic[:], d.Take(len(keys[i].Topic)))
+		keys[i].Partition = int32(d.Number(math.MaxInt32))
+	}
+	return keys
+}
+
 func (q *Question) encode(to metadata.ShardID) []byte {
 	b := appendNumbers([]byte{tag, version, byte(q.Kind)}, uint64(to), uint64(q.Shard), q.Number, uint64(q.At), uint64(q.Size), uint64(len(q.Piece)))
 	if b = append(b, q.Piece...); q.Notice == nil {
@@ -86,6 +110,9 @@ func (q *Question) encode(to metadata.ShardID) []byte {
 		b = appendNumbers(append(b, p.Topic[:]...), uint64(p.Partition), uint64(p.From), uint64(p.To), uint64(p.FromBase), uint64(p.ToBase))
 	}
 	manifest := format.AppendManifest(nil, q.Notice.Manifest)
+	if len(manifest) > manifestMax {
+		manifest = format.AppendManifest(nil, &format.Manifest{Shard: q.Notice.Manifest.Shard})
+	}
 	return append(appendNumbers(b, uint64(len(manifest))), manifest...)
 }
 

@@ -2,11 +2,15 @@ package move
 
 import (
 	"bytes"
+	"encoding/hex"
+	"errors"
+	"reflect"
 	"testing"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/wal/transport"
 )
 
 func FuzzQuestion(f *testing.F) {
@@ -30,4 +34,33 @@ func FuzzQuestion(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A decision that cannot be told would leave its partitions without a broker that serves them.
+func TestLargestNoticeCanBeSent(t *testing.T) {
+	n := &Notice{make([]metadata.Relocated, partition.MaxMoves), &format.Manifest{Shard: 3, TieredIndex: 9}}
+	n.Manifest.Fence.Blocks = make([]format.FenceKey, transport.MaxTalk/12)
+	message := (&Question{Kind: Given, Notice: n}).encode(4)
+	_, q, err := decodeQuestion(message)
+	if err != nil || len(message) > transport.MaxTalk || len(q.Notice.Partitions) != partition.MaxMoves || q.Notice.Manifest.TieredIndex != 0 {
+		t.Errorf("a notice of %d bytes: %v", len(message), err)
+	}
+}
+
+func TestIntentBytes(t *testing.T) {
+	in := &partition.Intent{From: 1, Number: 3, Freeze: partition.Freeze{To: 2, EpochStep: -1, Slots: []uint32{5}, Keys: []partition.Key{{Topic: metadata.TopicID{9}, Partition: 7}}}}
+	b := encodeIntent(in)
+	const golden = "01010203ffffffff0f0105010900000000000000000000000000000007"
+	if back, err := decodeIntent(b); err != nil || !reflect.DeepEqual(back, in) || hex.EncodeToString(b[:len(b)-4]) != golden {
+		t.Errorf("%x is read as %+v, %v", b, back, err)
+	}
+	for i := range b {
+		flipped := bytes.Clone(b)
+		flipped[i] ^= 1
+		for _, damaged := range [][]byte{flipped, b[:i]} {
+			if _, err := decodeIntent(damaged); !errors.Is(err, ErrDamagedIntent) {
+				t.Errorf("%x: %v", damaged, err)
+			}
+		}
+	}
 }

@@ -61,7 +61,7 @@ type Peers interface {
 
 // Stats count what the shards of a broker have done as sources, since its start.
 type Stats struct {
-	// Given moves have carried Partitions; Failed ones are tried again.
+	// Given moves have carried Partitions; Failed ones are tried again, or cannot be made.
 	Given, Partitions, Failed atomic.Int64
 	// FrozenNanos is how long writers had to wait for all of them.
 	FrozenNanos atomic.Int64
@@ -70,6 +70,7 @@ type Stats struct {
 // Options are what a Mover works with.
 type Options struct {
 	ID    metadata.ShardID
+	Term  uint64
 	Shard Shard
 	View  View
 	Store metadata.Store
@@ -79,10 +80,10 @@ type Options struct {
 	Stats *Stats
 	// Stored returns a shard's state as its newest snapshot in the bucket has it.
 	Stored func(context.Context, metadata.ShardID) (*partition.Set, error)
-	// Movable tells whether the partitions of a topic can move.
-	Movable func(*metadata.Topic) bool
-	Now     func() time.Time
-	Logger  *slog.Logger
+	// Intend is Intents.Write.
+	Intend func(context.Context, Attempt, *partition.Intent) error
+	Now    func() time.Time
+	Logger *slog.Logger
 }
 
 // Mover is a shard's part in moves for one term of its leader. One goroutine calls Step and Look.
@@ -99,14 +100,23 @@ type Mover struct {
 	written time.Time
 	// last is the target that was asked last: they take turns.
 	last metadata.ShardID
-	// No move begins before restUntil; rest is how long the last pause was.
-	restUntil time.Time
-	rest      time.Duration
+	// warned is when the log last told of a move that is in doubt.
+	warned time.Time
+	// attempt is that of the last intent.
+	attempt Attempt
+	// resting has the targets whose last move has failed.
+	resting map[metadata.ShardID]rest
+}
+
+// rest is the pause after a move that failed.
+type rest struct {
+	length time.Duration
+	until  time.Time
 }
 
 // New returns a Mover; Run has it work.
 func New(o Options) *Mover {
-	return &Mover{Options: o, moves: partition.MovesOf(o.Shard.State())}
+	return &Mover{Options: o, moves: partition.MovesOf(o.Shard.State()), attempt: Attempt{Term: o.Term}, resting: map[metadata.ShardID]rest{}}
 }
 
 // Run works until ctx ends, with the term. It calls Release at an interval.

@@ -3,6 +3,7 @@ package move_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -178,5 +179,52 @@ func TestWhatArrivedOfADeletedTopicGoes(t *testing.T) {
 	target.work()
 	if _, here := target.set.View(partition.Key{Topic: topicID}); here {
 		t.Error("the partition stays")
+	}
+}
+
+func TestWhatNoMoveCarriesHoldsNothingBack(t *testing.T) {
+	w, source, _ := wanted(t)
+	value := make([]byte, partition.MaxCoordinatorValue)
+	for i := range uint64(partition.MaxParcel / len(value)) {
+		_, err := source.m.apply(&partition.CoordinatorWrite{After: i, Records: []partition.CoordinatorRecord{{Key: fmt.Sprint(i), Value: value}}})
+		must(err)
+	}
+	w.want(metadata.OffsetsTopic, 0, 3)
+	source.work()
+	if left := w.view.Topic(metadata.OffsetsTopic).Wanted; w.given != 1 || w.kept != 0 || len(left) > 0 || source.Stats.Failed.Load() != 1 {
+		t.Errorf("%d moves given, %d frozen in vain, %d told of as failed; still wanted: %v", w.given, w.kept, source.Stats.Failed.Load(), left)
+	}
+}
+
+func TestFailingTargetHoldsNoOtherBack(t *testing.T) {
+	w, source, _ := wanted(t)
+	w.lose(move.Offer)
+	source.work()
+	w.asked = nil
+	w.want(metadata.OffsetsTopic, 0, 3)
+	source.work()
+	if source.work(); !w.commitOffset(w.shards[3], 0) {
+		t.Error("the slot waits for the end of another target's pause")
+	}
+}
+
+// The target comes back twice from the same objects, the second time after the intent has gone.
+func TestRebuiltTwiceFromOneSnapshot(t *testing.T) {
+	w, source, target := wanted(t)
+	source.work()
+	w.logs[0].produce(target.m, 0, 0)
+	w.seal(target.m)
+	behind := target.m.lagging
+	w.rebuild(source.m)
+	w.rebuild(target.m)
+	w.want("t", 0, 3)
+	w.makeCut()
+	for range 3 {
+		w.leaders[0].work()
+	}
+	target.m.lagging = behind
+	w.rebuild(target.m)
+	if w.checkOwners(); w.given != 2 || w.disowned != 2 {
+		t.Errorf("%d moves given, %d partitions disowned", w.given, w.disowned)
 	}
 }

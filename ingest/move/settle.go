@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
@@ -39,9 +40,32 @@ func (m *Mover) verdict(ctx context.Context, t partition.Transfer) (given bool, 
 	return m.commit(ctx, &partition.Decide{Transfer: t})
 }
 
+// recall tells whether the shard had given what is frozen before it was rebuilt with a loss.
+func (m *Mover) recall(ctx context.Context, out partition.Transfer) (given bool, err error) {
+	if !m.moves.InDoubt() {
+		return false, nil
+	}
+	keys := m.moves.Frozen()
+	a, err := m.ask(ctx, out, Question{Kind: Recall, Piece: appendKeys(nil, keys)})
+	if err == nil && a.Yes {
+		err = m.sealRest(ctx, keys)
+	}
+	if err == nil {
+		m.Logger.Info("a move from before the shard was rebuilt is cleared up", "to", out.Shard, "partitions", len(keys), "given", a.Yes)
+	} else if m.Now().Sub(m.warned) >= time.Minute {
+		m.warned = m.Now()
+		m.Logger.Warn("partitions may have moved before the shard was rebuilt, and take no writes until their target has a leader that tells", "to", out.Shard, "partitions", len(keys), "error", err)
+	}
+	return a.Yes, err
+}
+
 // settle takes the next step of what follows a freeze: the bucket and the rows get to know of it.
 func (m *Mover) settle(ctx context.Context, out partition.Transfer) error {
-	if given, err := m.resolve(ctx, out, false); !given || err != nil {
+	give, err := m.recall(ctx, out)
+	if err != nil {
+		return err
+	}
+	if given, err := m.resolve(ctx, out, give); !given || err != nil {
 		return err
 	}
 	to := metadata.ShardID(out.Shard)

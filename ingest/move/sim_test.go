@@ -3,6 +3,7 @@ package move_test
 import (
 	"flag"
 	"regexp"
+	"strings"
 	"testing"
 
 	"thermocline/ingest/partition"
@@ -14,8 +15,9 @@ var (
 )
 
 // simulate runs a world, and returns what was violated in it, if anything.
-func simulate(seed uint64, b bugs) (w *world, found violation) {
+func simulate(seed uint64, b bugs, lossy bool) (w *world, found violation) {
 	w = newWorld(seed, b)
+	w.lossy = lossy
 	defer w.view.Close()
 	defer func() {
 		switch r := recover().(type) {
@@ -36,13 +38,29 @@ func simulate(seed uint64, b bugs) (w *world, found violation) {
 func TestSimulatedMoves(t *testing.T) {
 	var given, kept, restores int
 	for seed := *firstSeed; seed < *firstSeed+*worlds; seed++ {
-		w, found := simulate(seed, bugs{})
+		w, found := simulate(seed, bugs{}, false)
 		if found != "" {
 			t.Errorf("-seed %d -worlds 1: %s", seed, found)
 		}
 		given, kept, restores = given+w.given, kept+w.kept, restores+w.restores
 	}
 	if t.Logf("%d moves given, %d kept, %d restores", given, kept, restores); min(given, kept, restores) == 0 {
+		t.Error("the worlds have not tried everything")
+	}
+}
+
+// Shards are rebuilt with a loss at any moment, also both ends of a move, and again and again.
+// Never have two a partition, in the end one has, and no write is missing but a lost shard's last.
+func TestSimulatedMovesWithLosses(t *testing.T) {
+	var doubts, disowned int
+	for seed := *firstSeed; seed < *firstSeed+*worlds; seed++ {
+		w, found := simulate(seed, bugs{}, true)
+		if found != "" {
+			t.Errorf("-seed %d -worlds 1: %s", seed, found)
+		}
+		doubts, disowned = doubts+w.doubts, disowned+w.disowned
+	}
+	if t.Logf("%d sources in doubt, %d partitions disowned", doubts, disowned); min(doubts, disowned) == 0 {
 		t.Error("the worlds have not tried everything")
 	}
 }
@@ -63,10 +81,15 @@ func TestPlantedBugs(t *testing.T) {
 		"skip confirm":            {bugs{skipConfirm: true}, "leads away"},
 		"adopt unarchived":        {bugs{adoptUnarchived: true}, "missing"},
 		"release all":             {bugs{releaseAll: true}, "has let go"},
+		"loss: forget freeze":     {bugs{forgetFreeze: true}, "two owners"},
+		"loss: keep unasked":      {bugs{keepUnasked: true}, "two owners"},
+		"loss: former notices":    {bugs{believeFormerLife: true}, "missing"},
+		"loss: late partition":    {bugs{keepLatePartition: true}, "forked|stuck"},
+		"loss: slot begins anew":  {bugs{beginSlotAnew: true}, "slot . has forked|stuck"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := uint64(1); seed <= 100; seed++ {
-				if _, found := simulate(seed, c.bugs); regexp.MustCompile(c.shows).MatchString(string(found)) {
+				if _, found := simulate(seed, c.bugs, strings.HasPrefix(name, "loss")); regexp.MustCompile(c.shows).MatchString(string(found)) {
 					t.Logf("seed %d: %s", seed, found)
 					return
 				}

@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,8 +17,6 @@ import (
 const (
 	// topicsMax bounds the topics of one move: their rows are written one by one.
 	topicsMax = 1024
-	// partitionBytes and producerBytes are more than each takes in a parcel.
-	partitionBytes, producerBytes = 1 << 10, 160
 	// Before a freeze the shard is sealed until that takes less than sealQuick, sealsMax times at
 	// most: what comes in meanwhile is sealed while writers wait.
 	sealQuick = 200 * time.Millisecond
@@ -49,9 +48,9 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 	}
 	targets = slices.DeleteFunc(targets, func(id metadata.ShardID) bool {
 		// A restore looks for the segments of the shards that its cut knows.
-		return busy[id] || c.Shard(id) == nil || m.View.Cuts().Revision < c.Shard(id).Revision
+		return busy[id] || m.rests(id) || c.Shard(id) == nil || m.View.Cuts().Revision < c.Shard(id).Revision
 	})
-	if len(targets) == 0 || busy[m.ID] || !c.KnowMoves() || m.Now().Before(m.restUntil) || !m.Pace.take(m.Now()) {
+	if len(targets) == 0 || busy[m.ID] || !c.KnowMoves() || !m.Pace.take(m.Now()) {
 		return true, nil
 	}
 	next, _ := slices.BinarySearch(targets, m.last+1)
@@ -69,34 +68,65 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 }
 
 // targets lists the shards in which partitions of this one are wanted, ascending. It cancels the
-// moves of a topic that has become a mirror.
+// moves that cannot be made: whoever waits for the end of all would wait for ever.
 func (m *Mover) targets(ctx context.Context) ([]metadata.ShardID, error) {
 	found := map[metadata.ShardID]bool{}
 	for _, t := range m.View.Topics() {
-		if len(t.Wanted) > 0 && !m.Movable(t) {
-			m.Logger.Warn("partitions of a mirror do not move", "topic", t.Name)
-			if _, err := metadata.UpdateTopic(ctx, m.Store, t.Name, func(now *metadata.Topic) error { now.Wanted = nil; return nil }); err != nil {
-				return nil, err
-			}
-			continue
-		}
 		for p, to := range t.Wanted {
-			if t.Stored().Shards[p] == m.ID {
+			if t.Stored().Shards[p] != m.ID {
+				continue
+			}
+			if _, why := m.weigh(t, p); why == nil {
 				found[to] = true
+			} else if err := m.cancel(ctx, t, p, why); err != nil {
+				return nil, err
 			}
 		}
 	}
 	return slices.Sorted(maps.Keys(found)), nil
 }
 
+// slotsOf lists the coordinator slots that go with a partition.
+func slotsOf(t *metadata.Topic, p int32) []uint32 {
+	if !t.HasSlots() {
+		return nil
+	}
+	return []uint32{uint32(p), journal.FirstTransactions + uint32(p)}
+}
+
+// weigh tells how many bytes of a parcel a partition takes, or why no move can carry it.
+func (m *Mover) weigh(t *metadata.Topic, p int32) (int, error) {
+	k := partition.Key{Topic: t.ID, Partition: p}
+	if v, _ := m.Shard.State().View(k); len(v.Loans) >= partition.MaxLoans {
+		return 0, fmt.Errorf("its records lie in the objects of %d former shards, which is the most", len(v.Loans))
+	}
+	size := m.moves.Weight(k, slotsOf(t, p))
+	if size > partition.MaxParcel {
+		return 0, fmt.Errorf("its producers, groups and transactions take %d bytes, and a move carries %d", size, partition.MaxParcel)
+	}
+	return size, nil
+}
+
+func (m *Mover) cancel(ctx context.Context, t *metadata.Topic, p int32, why error) error {
+	m.Stats.Failed.Add(1)
+	m.Logger.Warn("a partition cannot move, and stays in its shard", "topic", t.Name, "partition", p, "error", why)
+	_, err := metadata.UpdateTopic(ctx, m.Store, t.Name, func(now *metadata.Topic) error {
+		if now.ID == t.ID {
+			delete(now.Wanted, p)
+		}
+		return nil
+	})
+	return err
+}
+
 // move gives a shard what is wanted there, and tells for how long that was frozen.
 func (m *Mover) move(ctx context.Context, to metadata.ShardID) (frozen time.Duration, err error) {
-	freeze, err := m.prepare(ctx, to)
+	intent, err := m.prepare(ctx, to)
 	if err != nil {
 		return 0, err
 	}
 	began := m.Now()
-	refusal := m.handOver(ctx, freeze)
+	refusal := m.handOver(ctx, intent)
 	given := false
 	if out, _ := m.moves.Pending(); out.Number != 0 {
 		given, err = m.resolve(ctx, out, refusal == nil)
@@ -104,18 +134,19 @@ func (m *Mover) move(ctx context.Context, to metadata.ShardID) (frozen time.Dura
 	if !given {
 		return m.Now().Sub(began), errors.Join(refusal, err)
 	}
-	frozen, m.rest = m.served.Sub(began), 0
+	frozen = m.served.Sub(began)
+	delete(m.resting, to)
 	m.Stats.Given.Add(1)
-	m.Stats.Partitions.Add(int64(len(freeze.Keys)))
-	m.Logger.Info("partitions have moved", "to", to, "partitions", len(freeze.Keys), "frozen", frozen.Round(time.Millisecond))
+	m.Stats.Partitions.Add(int64(len(intent.Keys)))
+	m.Logger.Info("partitions have moved", "to", to, "partitions", len(intent.Keys), "frozen", frozen.Round(time.Millisecond))
 	return frozen, nil // a target that has not heard yet is told by the next Step
 }
 
 // prepare does all that can be done while writers go on.
-func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.Freeze, error) {
+func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.Intent, error) {
 	freeze := m.choose(to) // before the row is made: that shows that a cut has their last moves
 	if len(freeze.Keys) == 0 {
-		return nil, fmt.Errorf("none is wanted there any more, or each has more state than the %d MiB that a move carries", partition.MaxParcel>>20)
+		return nil, errors.New("none that is here is wanted there any more")
 	}
 	if err := metadata.BeginMove(ctx, m.Store, m.ID, to); err != nil {
 		return nil, err
@@ -133,33 +164,45 @@ func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.Fr
 		}
 	}
 	target, err := m.ask(ctx, partition.Transfer{Shard: freeze.To}, Question{Kind: Greet})
-	if err == nil && !target.Yes {
-		err = errors.New("that shard waits for the end of another move")
+	if err != nil || !target.Yes {
+		return nil, cmp.Or(err, errors.New("that shard waits for the end of another move"))
 	}
-	freeze.EpochStep = int32(int64(m.Shard.State().Status().Term)-int64(target.Term)) + partition.EpochMargin
-	return freeze, err
+	freeze.EpochStep = int32(int64(m.Term)-int64(target.Term)) + partition.EpochMargin
+	intent := m.moves.Intend(*freeze)
+	m.attempt.Count++
+	return intent, m.Intend(ctx, m.attempt, intent)
 }
 
 // handOver freezes partitions, and has the target adopt them.
-func (m *Mover) handOver(ctx context.Context, freeze *partition.Freeze) error {
+func (m *Mover) handOver(ctx context.Context, in *partition.Intent) error {
 	ctx, cancel := context.WithTimeout(ctx, frozenMax)
 	defer cancel()
-	number, err := m.Shard.Commit(ctx, freeze)
-	if err != nil {
+	number, err := m.Shard.Commit(ctx, &in.Freeze)
+	if err != nil || number != in.Number {
+		return cmp.Or(err, fmt.Errorf("expected to freeze move %d, found %v", in.Number, number))
+	}
+	sealing, cancel := context.WithTimeout(ctx, sealFrozen+m.resting[metadata.ShardID(in.To)].length)
+	defer cancel()
+	if err := m.sealRest(sealing, in.Keys); err != nil {
 		return err
 	}
+	return m.offer(ctx, partition.Transfer{Shard: in.To, Number: in.Number})
+}
+
+// sealRest brings all records of frozen partitions into the store.
+func (m *Mover) sealRest(ctx context.Context, keys []partition.Key) error {
 	unsealed := func(k partition.Key) bool {
 		v, _ := m.Shard.State().View(k)
 		return v.HotBytes > 0
 	}
-	if slices.ContainsFunc(freeze.Keys, unsealed) {
-		ctx, cancel := context.WithTimeout(ctx, sealFrozen+m.rest)
-		defer cancel()
-		if err := m.Shard.Seal(ctx); err != nil {
-			return err
-		}
+	if !slices.ContainsFunc(keys, unsealed) {
+		return nil
 	}
-	return m.offer(ctx, partition.Transfer{Shard: freeze.To, Number: number.(uint64)})
+	err := m.Shard.Seal(ctx)
+	if err == nil && slices.ContainsFunc(keys, unsealed) {
+		return errors.New("not all of their records are in the store yet")
+	}
+	return err
 }
 
 // offer sends the target a copy of what is frozen.
@@ -178,9 +221,9 @@ func (m *Mover) offer(ctx context.Context, out partition.Transfer) error {
 // choose picks as many of the partitions that are wanted in a shard as one move carries.
 func (m *Mover) choose(to metadata.ShardID) *partition.Freeze {
 	state, f := m.Shard.State(), &partition.Freeze{To: uint32(to)}
-	room, topics := int64(partition.MaxParcel), 0
+	room, topics := partition.MaxParcel, 0
 	for _, t := range m.View.Topics() {
-		if len(t.Wanted) == 0 || topics == topicsMax || !m.Movable(t) {
+		if len(t.Wanted) == 0 || topics == topicsMax {
 			continue
 		}
 		before := len(f.Keys)
@@ -189,14 +232,9 @@ func (m *Mover) choose(to metadata.ShardID) *partition.Freeze {
 			if t.Wanted[p] != to || t.Stored().Shards[p] != m.ID || len(f.Keys) == partition.MaxMoves {
 				continue
 			}
-			var slots []uint32
-			size := int64(partitionBytes + producerBytes*len(state.Producers(k)))
-			if t.HasSlots() {
-				slots = []uint32{uint32(p), journal.FirstTransactions + uint32(p)}
-				size += state.Slot(slots[0]).Bytes() + state.Slot(slots[1]).Bytes()
-			}
-			if v, ok := state.View(k); ok && size <= room && len(v.Loans) < partition.MaxLoans {
-				f.Keys, f.Slots, room = append(f.Keys, k), append(f.Slots, slots...), room-size
+			size, err := m.weigh(t, p)
+			if _, here := state.View(k); here && err == nil && size <= room {
+				f.Keys, f.Slots, room = append(f.Keys, k), append(f.Slots, slotsOf(t, p)...), room-size
 			}
 		}
 		if len(f.Keys) > before {
@@ -206,10 +244,12 @@ func (m *Mover) choose(to metadata.ShardID) *partition.Freeze {
 	return f
 }
 
-// fail puts the next move off: each try keeps writers waiting.
+// fail puts the next move to a shard off: each try keeps writers waiting.
 func (m *Mover) fail(to metadata.ShardID, why error) {
 	m.Stats.Failed.Add(1)
-	m.rest = min(max(2*m.rest, restMin), restMax)
-	m.restUntil = m.Now().Add(m.rest)
-	m.Logger.Warn("partitions that are to move stay for now", "to", to, "again in", m.rest, "error", why)
+	length := min(max(2*m.resting[to].length, restMin), restMax)
+	m.resting[to] = rest{length, m.Now().Add(length)}
+	m.Logger.Warn("partitions that are to move stay for now", "to", to, "again in", length, "error", why)
 }
+
+func (m *Mover) rests(to metadata.ShardID) bool { return m.Now().Before(m.resting[to].until) }

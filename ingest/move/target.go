@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/varint"
 	"thermocline/metadata"
 )
 
@@ -24,6 +26,8 @@ func (m *Mover) Answer(ctx context.Context, q Question) (a Answer, err error) {
 		a.Yes, err = m.commit(ctx, &partition.Conclude{Transfer: q.Transfer, Given: q.Kind == Given})
 	case Inquire:
 		a.Yes, err = m.verdict(ctx, q.Transfer)
+	case Recall:
+		a.Yes, err = m.serves(ctx, &q)
 	default:
 		err = errMalformed
 	}
@@ -44,6 +48,21 @@ func (m *Mover) adopt(ctx context.Context, q *Question) (bool, error) {
 		return false, nil
 	}
 	return true, err
+}
+
+// serves tells a source whether it has given a move. A copy that still waits for the decision is
+// dropped first, so that the answer stays true.
+func (m *Mover) serves(ctx context.Context, q *Question) (bool, error) {
+	d := varint.Decode(q.Piece)
+	keys := decodeKeys(&d)
+	if err := d.End(errMalformed); err != nil {
+		return false, err
+	}
+	adopted, err := m.commit(ctx, &partition.Conclude{Transfer: q.Transfer})
+	return adopted && slices.ContainsFunc(keys, func(k partition.Key) bool {
+		_, here := m.Shard.State().View(k)
+		return here
+	}), err
 }
 
 // inbox puts one parcel together. A first piece drops what was there.

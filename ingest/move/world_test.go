@@ -48,6 +48,12 @@ type bugs struct {
 	skipConfirm     bool // a deposed leader mends rows
 	adoptUnarchived bool // the target says "stored" before its copy is in the bucket
 	releaseAll      bool // a lender lets go of all at once
+	// These need a loss.
+	forgetFreeze      bool // a rebuilt source goes on with what it has
+	keepUnasked       bool // it keeps what it finds frozen
+	believeFormerLife bool // brokers keep its notices
+	keepLatePartition bool // a rebuilt target keeps a partition that only its segments tell of
+	beginSlotAnew     bool // it takes writes for a slot that it has lost
 }
 
 // violation ends a world.
@@ -88,6 +94,9 @@ type world struct {
 	// away: neither metadata nor bucket take anything.
 	away bool
 	clients
+	// lossy: shards are rebuilt with a loss.
+	lossy bool
+	losses
 	given, kept, restores int
 }
 
@@ -104,6 +113,10 @@ type member struct {
 	index, term   uint64
 	payloads      map[uint64][]byte
 	stored        []byte
+	// lagging is the state of a replica that is not in sync, uploaded the last index in a segment.
+	lagging  []byte
+	uploaded uint64
+	leaders  []*leader // all that it has had
 }
 
 func newWorld(seed uint64, b bugs) *world {
@@ -129,7 +142,7 @@ func newWorld(seed uint64, b bugs) *world {
 			_, err := m.apply(&partition.CreatePartition{Key: partition.Key{Topic: t.ID, Partition: int32(p)}, Name: t.Name})
 			must(err)
 		}
-		w.shards[id], m.stored = m, imageOf(m.set.Set)
+		w.shards[id], m.stored, m.lagging = m, imageOf(m.set.Set), imageOf(m.set.Set)
 		w.leaders = append(w.leaders, w.lead(m))
 	}
 	w.see()
@@ -193,6 +206,7 @@ func (w *world) seal(m *member) {
 	must(err)
 	row.Key = format.Name{Kind: format.KindSegment, Shard: m.id, Term: m.term, Number: r.First}.Key()
 	must(tiering.Upload(ctx, w.bucket, format.ObjectKey(clusterID, row.Key), bytes.NewReader(b.Bytes()), row.CRC32C))
+	m.uploaded = r.Last
 	_, err = m.apply(&partition.TierSegment{Row: row})
 	must(err)
 }
@@ -227,14 +241,17 @@ type leader struct {
 	set  *partition.Set
 	at   int // of past
 	busy bool
+	dead bool // lost with its shard
 }
 
 func (w *world) lead(m *member) *leader {
 	l := &leader{w: w, m: m, set: m.set.Set, at: max(0, len(w.past)-1-w.rng.IntN(8))}
 	l.Mover = move.New(move.Options{
-		ID: metadata.ShardID(m.id), Shard: l, View: l, Store: rows{w.meta, w}, Now: func() time.Time { return w.now }, Logger: quiet,
+		ID: metadata.ShardID(m.id), Term: m.term, Shard: l, View: l, Store: rows{w.meta, w, l}, Now: func() time.Time { return w.now }, Logger: quiet,
 		Peers: l, Pace: &move.Pace{}, Stats: &move.Stats{},
-		Movable: func(*metadata.Topic) bool { return true },
+		Intend: func(_ context.Context, at move.Attempt, in *partition.Intent) error {
+			return l.living(func() error { return w.intents().Write(ctx, at, in) })
+		},
 		Stored: func(_ context.Context, id metadata.ShardID) (s *partition.Set, err error) {
 			if w.shards[id].stored == nil {
 				return nil, format.ErrCorrupt
@@ -243,6 +260,7 @@ func (w *world) lead(m *member) *leader {
 			return s, err
 		},
 	})
+	m.leaders = append(m.leaders, l)
 	return l
 }
 
@@ -261,6 +279,25 @@ func (w *world) risky(effect func() error) error {
 		return errors.Join(effect(), errFault)
 	}
 	return effect()
+}
+
+// living is a call that a deposed leader can make too.
+func (l *leader) living(effect func() error) error {
+	return l.w.risky(func() error {
+		if l.dead {
+			return errFault
+		}
+		return effect()
+	})
+}
+
+// echo has a message come again.
+func (l *leader) echo(deliver func()) {
+	l.w.echoes = append(l.w.echoes, func() {
+		if !l.dead {
+			deliver()
+		}
+	})
 }
 
 // led is a call that a deposed leader cannot make.
@@ -345,8 +382,11 @@ func (l *leader) Ask(_ context.Context, to metadata.ShardID, q move.Question) (a
 			return a, err
 		}
 	}
-	w.echoes = append(w.echoes, func() { _, _ = w.leaders[to-1].Answer(ctx, q) })
-	err = w.risky(func() error {
+	if q.Kind == move.Recall && w.bugs.keepUnasked {
+		return a, nil
+	}
+	l.echo(func() { _, _ = w.leaders[to-1].Answer(ctx, q) })
+	err = l.living(func() error {
 		other := w.leaders[w.rng.IntN(len(w.leaders))]
 		if other.ID != to || w.calm || w.rng.IntN(4) > 0 {
 			other = w.leaders[to-1]
@@ -359,8 +399,9 @@ func (l *leader) Ask(_ context.Context, to metadata.ShardID, q move.Question) (a
 
 func (l *leader) Announce(_ context.Context, n *move.Notice) {
 	tell := func() { l.w.view.Anticipate(n.Partitions); l.w.see() }
-	l.w.echoes = append(l.w.echoes, tell)
-	_ = l.w.risky(func() error { tell(); return nil })
+	l.echo(tell)
+	_ = l.living(func() error { tell(); return nil })
+	l.w.strike(n)
 }
 
 func (l *leader) Cluster() *metadata.Cluster          { return l.w.past[l.at].cluster }
@@ -396,13 +437,14 @@ func (l *leader) work() {
 type rows struct {
 	metadata.Store
 	w *world
+	l *leader
 }
 
 func (r rows) Commit(ctx context.Context, t metadata.Txn) (revision int64, err error) {
 	if r.w.away {
 		return 0, errFault
 	}
-	err = r.w.risky(func() error {
+	err = r.l.living(func() error {
 		revision, err = r.Store.Commit(ctx, t)
 		r.w.see()
 		r.w.checkRows()
@@ -446,6 +488,15 @@ func (w *world) event() {
 	w.now = w.now.Add(10 * time.Millisecond)
 	m, p := w.shards[1+w.rng.IntN(shards)], w.rng.Int32N(partitions)
 	switch n := w.rng.IntN(1000); {
+	case w.lossy && n >= 990:
+		w.rebuild(m)
+	case w.lossy && n >= 950:
+		m.lagging = imageOf(m.set.Set)
+	case w.lossy && n >= 900:
+		w.seal(m)
+	case w.lossy && n >= 680:
+		w.checkOwners()
+		w.writePlainly(m, p)
 	case n < 400:
 		w.leaders[m.id-1].work()
 	case n < 450:
@@ -462,7 +513,7 @@ func (w *world) event() {
 		m.stored = imageOf(m.set.Set)
 	case n < 570:
 		w.makeCut()
-	case n < 574 && !w.wentBack:
+	case n < 574 && !w.wentBack && !w.lossy:
 		w.checkRestore()
 	case n == 574:
 		w.goBack()

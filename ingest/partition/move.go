@@ -82,7 +82,7 @@ func (s standing) frozen() bool { return s == leaving || s == given }
 
 // moves is what a shard remembers of moves. Its maps are replaced, never changed: images share them.
 type moves struct {
-	last      uint64 // number of the newest freeze
+	last      uint64 // number of the newest freeze; above that of out if that is in doubt
 	out, in   Transfer
 	epochStep int32 // of out
 	// By the other shard, the number of the last move that was given to it, and adopted from it.
@@ -109,7 +109,7 @@ func (c *Freeze) apply(s *stateMachine) (any, error) {
 		return nil, fmt.Errorf("freeze: move %d is not over: %w", a.moves.out.Number, ErrMoving)
 	}
 	for _, k := range c.Keys {
-		if p := a.parts.byKey[k]; p == nil || p.state.standing != settled || len(p.state.loans) >= MaxLoans {
+		if !a.parts.byKey[k].movable() {
 			return nil, fmt.Errorf("freeze partition %x/%d: it is not here, or has moved too often: %w", k.Topic, k.Partition, ErrMoving)
 		}
 	}
@@ -118,15 +118,25 @@ func (c *Freeze) apply(s *stateMachine) (any, error) {
 			return nil, err
 		}
 	}
+	a.moves.last++
+	a.beginMove(c)
+	return a.moves.last, nil
+}
+
+// movable tells whether there is such a partition, and it can be frozen.
+func (p *part) movable() bool {
+	return p != nil && p.state.standing == settled && len(p.state.loans) < MaxLoans
+}
+
+// beginMove freezes, under the newest number.
+func (a *applied) beginMove(c *Freeze) {
 	for _, k := range c.Keys {
 		a.parts.byKey[k].own(a.parts.gen).standing = leaving
 	}
 	for _, slot := range c.Slots {
 		a.slots.stand(slot, leaving)
 	}
-	a.moves.last++
 	a.moves.out, a.moves.epochStep = Transfer{c.To, a.moves.last}, c.EpochStep
-	return a.moves.last, nil
 }
 
 func (c *Decide) apply(s *stateMachine) (any, error) {
@@ -338,6 +348,16 @@ func (m Moves) Pending() (out, in Transfer) {
 	return m.s.applied.moves.out, m.s.applied.moves.in
 }
 
+// Frozen lists the partitions that are on their way out, given or not.
+func (m Moves) Frozen() (keys []Key) {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	for _, p := range m.s.applied.parts.where(func(p *part) bool { return p.state.standing.frozen() }) {
+		keys = append(keys, p.state.key)
+	}
+	return keys
+}
+
 // Given lists the partitions that are given, and have not departed.
 func (m Moves) Given() (list []metadata.Relocated) {
 	m.s.mu.RLock()
@@ -368,26 +388,6 @@ func (m Moves) Any() bool {
 	m.s.mu.RLock()
 	defer m.s.mu.RUnlock()
 	return m.s.applied.moves.used
-}
-
-// Ahead tells whether a move was adopted or given here of which another state of the same shard
-// knows nothing.
-func (m Moves) Ahead(of Moves) bool {
-	theirs := of.numbers()
-	for i, own := range m.numbers() {
-		for other, number := range own {
-			if number > theirs[i][other] {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func (m Moves) numbers() [2]map[uint32]uint64 {
-	m.s.mu.RLock()
-	defer m.s.mu.RUnlock()
-	return [...]map[uint32]uint64{m.s.applied.moves.took, m.s.applied.moves.gave}
 }
 
 // Moving tells whether a partition is leaving or arriving, or has gone.

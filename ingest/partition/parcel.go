@@ -38,6 +38,25 @@ func (m Moves) Parcel(t Transfer) ([]byte, error) {
 	return b.Bytes(), err
 }
 
+// Weight is more than a partition and slots will take in a parcel, in bytes, unless they grow.
+func (m Moves) Weight(k Key, slots []uint32) int {
+	const partitionBytes, producerBytes, rowBytes = 1 << 10, 160, 48
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	a, n := &m.s.applied, partitionBytes
+	if p := a.parts.byKey[k]; p != nil {
+		st := p.state
+		n += len(appendConfig(nil, p.topic.cur.config)) + producerBytes*st.producers.count + rowBytes*(len(st.loans)+len(st.epochs))
+		if t := st.transactions; t != nil {
+			n += rowBytes * (len(t.open) + len(t.abandoned))
+		}
+	}
+	for _, slot := range slots {
+		n += int(a.slots.byNumber[slot].records.bytes)
+	}
+	return n
+}
+
 // loansOf lists where a partition's records lie, to another shard.
 func (a *applied) loansOf(p *part) []format.Loan {
 	st := p.state

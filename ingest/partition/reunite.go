@@ -2,9 +2,10 @@ package partition
 
 import (
 	"cmp"
-	"fmt"
+	"maps"
 	"slices"
 
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 )
 
@@ -160,34 +161,101 @@ func (a *applied) giveWay(k Key) {
 	}
 }
 
-// Concede makes up, in a revived state, for the Freeze and the Decide of a move that the shard has
-// lost and whose target serves keys and slots. What follows a decision then takes its course.
-func Concede(source, target *Set, keys []Key, slots []uint32) error {
-	a, theirs := &source.applied, &target.applied
-	move := Transfer{theirs.ids.shard, theirs.moves.took[a.ids.shard]}
-	if move.Number <= a.moves.gave[move.Shard] {
-		return fmt.Errorf("shard %d has adopted nothing more than shard %d has given: %w", move.Shard, a.ids.shard, ErrInvalidCommand)
-	}
-	if a.moves.out != move {
-		step := theirs.parts.byKey[keys[0]].state.epochBase - a.parts.byKey[keys[0]].state.epochBase
-		if _, err := (&Freeze{To: move.Shard, EpochStep: step, Keys: keys, Slots: slots}).apply(&source.stateMachine); err != nil {
-			return err
-		}
-		a.moves.last, a.moves.out = max(a.moves.last, move.Number), move
-	}
-	a.noteMove()
-	_, err := (&Decide{Transfer: move, Give: true}).apply(&source.stateMachine)
-	return err
+// Intent is a move that its source is about to freeze. It is kept outside both shards, so that
+// one which loses the end of its log still knows what it may have given away, or been given.
+type Intent struct {
+	From uint32
+	// Number is the one that the Freeze will get.
+	Number uint64
+	Freeze
 }
 
-// Disown drops a partition that a revived state knows from later segments alone, and tells whether
-// it was such a one. Without the Adopt it lacks its past, and would keep the source's copy out.
-func Disown(s *Set, k Key) bool {
-	a := &s.applied
-	p := a.parts.byKey[k]
-	late := p != nil && a.revival.late != 0 && p.state.ref >= a.revival.late
-	if late {
+// Intend returns the intent of the shard's next Freeze.
+func (m Moves) Intend(f Freeze) *Intent {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	return &Intent{From: m.s.applied.ids.shard, Number: m.s.applied.moves.last + 1, Freeze: f}
+}
+
+// Resume readies a state that is not in use, and may have lost later entries, for the moves that
+// those may have had. intents are the newest one of each shard; rows returns nil for unknown topics.
+//
+// What the shard may have given away is frozen, and InDoubt. What it may have been given is left to
+// the source, which has it whole; disowned are those of which it had uploaded records.
+func (m Moves) Resume(intents []*Intent, rows func(metadata.TopicID) *metadata.Topic) (disowned []Bounds) {
+	a, offered := &m.s.applied, map[Key]bool{}
+	for _, in := range intents {
+		switch self := a.ids.shard; {
+		case in.From == self && in.Number > a.moves.last:
+			a.refreeze(in)
+		case in.To == self && in.Number > a.moves.took[in.From]:
+			a.awaitSlots(in.Slots)
+			for _, k := range in.Keys {
+				offered[k] = true
+			}
+		}
+	}
+	// Rows name a target only once it has stored its copy. They may be too old to know the topic, and
+	// an intent may be gone when a shard is rebuilt twice from one snapshot: so both are asked.
+	disowned = a.disown(func(k Key) bool {
+		t := rows(k.Topic)
+		return offered[k] || t != nil && int(k.Partition) < len(t.Shards) && uint32(t.Stored().Shards[k.Partition]) != a.ids.shard
+	})
+	if a.moves.undecided() {
+		a.moves.last = max(a.moves.last, a.moves.out.Number+1)
+	}
+	return disowned
+}
+
+// refreeze makes up for a Freeze that may be lost, as far as its partitions are still here.
+func (a *applied) refreeze(in *Intent) {
+	f := in.Freeze
+	f.Keys = slices.DeleteFunc(slices.Clone(f.Keys), func(k Key) bool { return !a.parts.byKey[k].movable() })
+	f.Slots = slices.DeleteFunc(slices.Clone(f.Slots), func(slot uint32) bool { return a.slots.writable(slot) != nil })
+	a.noteMove()
+	if a.moves.last = in.Number; len(f.Keys) > 0 && a.moves.out.Number == 0 {
+		a.beginMove(&f)
+	}
+}
+
+// disown drops the partitions of other shards that only later segments have told of. They lack their
+// past, and would keep the source's copy out.
+func (a *applied) disown(foreign func(Key) bool) (dropped []Bounds) {
+	late := a.revival.late
+	for _, p := range a.parts.where(func(p *part) bool { return late != 0 && p.state.ref >= late && foreign(p.state.key) }) {
+		dropped = append(dropped, Bounds{Key: p.state.key, Topic: p.topic.cur.name, LogStart: p.state.logStart, LogEnd: p.state.logEnd})
 		a.remove(p)
 	}
-	return late
+	return dropped
+}
+
+// awaitSlots keeps slots from beginning empty, to which brokers may still send their clients.
+func (a *applied) awaitSlots(slots []uint32) {
+	a.noteMove()
+	for _, slot := range slots {
+		if _, known := a.slots.byNumber[slot]; !known {
+			a.slots.stand(slot, departed)
+		}
+	}
+}
+
+func (m *moves) undecided() bool { return m.out.Number != 0 && m.gave[m.out.Shard] != m.out.Number }
+
+// InDoubt tells that the decision about what is frozen may have been lost (Resume). Then the shard
+// may not keep it before the target has said that it does not serve it.
+func (m Moves) InDoubt() bool {
+	now := m.now()
+	return now.undecided() && now.out.Number < now.last
+}
+
+// Equal tells whether two states of a shard have come equally far in all moves.
+func (m Moves) Equal(other Moves) bool {
+	x, y := m.now(), other.now()
+	return x.last == y.last && x.out == y.out && x.in == y.in && maps.Equal(x.gave, y.gave) && maps.Equal(x.took, y.took)
+}
+
+func (m Moves) now() moves {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	return m.s.applied.moves
 }

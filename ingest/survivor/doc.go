@@ -20,9 +20,8 @@
 // orphans, and deleted. Transactions and offsets of groups are not brought in line across
 // shards, as a restore does.
 //
-// Moves are: a source that has lost its decision gives what the target serves, and a target that
-// has lost its copy takes the source's again. Of a shard that is not rebuilt here only its newest
-// snapshot in the bucket can tell, so a move that neither shard has stored yet is missed.
+// Moves are, by their intents in the bucket (package move): a source that may have lost its decision
+// asks the target once both run, and a target that has lost its copy takes the source's again.
 //
 // Damage to the log costs the proof only if the entry has records that the store lacks, or
 // follows both the replica's snapshot and the bucket's newest. Then the log is given up from

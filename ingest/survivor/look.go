@@ -71,8 +71,6 @@ type Shard struct {
 	stored *restore.Shard
 }
 
-func (s *Shard) takeStored() { s.State, s.FromStore = s.stored.State, true }
-
 func (s *Shard) term() uint64 { return shard.FirstTerm(s.incarnation) }
 
 // Proven tells whether no shard lacks anything that was acknowledged.
@@ -100,7 +98,7 @@ func Look(ctx context.Context, o Options) (p *Plan, err error) {
 			return nil, fmt.Errorf("shard %d: %w", row.ID, err)
 		}
 	}
-	return p, p.alignMoves(ctx)
+	return p, p.resumeMoves(ctx)
 }
 
 // consider adds a shard to the plan, if it has to be rebuilt.
@@ -212,7 +210,7 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
 	s.above = max(stored.Known, pointer.Index, end)
 	if s.stored = stored; unreadable != nil || s.behind(stored, latest) {
-		s.takeStored()
+		s.State, s.FromStore = stored.State, true
 	}
 	return nil
 }
@@ -246,9 +244,9 @@ func (s *Shard) behind(stored *restore.Shard, latest uint64) bool {
 	if latest > term { // what was not committed here may have been replaced
 		end = max(s.remains.Hard.Commit, s.remains.Snapshot.Index)
 	}
-	// A partition that has moved in since would begin anew, without all that it ever had; one that
-	// was given away would have two owners.
-	if stored.Stored > end || partition.MovesOf(stored.State).Ahead(partition.MovesOf(s.State)) {
+	// Other shards rely on each step of a move that the store has, and on none that was replaced.
+	superseded := stored.Known > end || end < last
+	if stored.Stored > end || superseded && !partition.MovesOf(stored.State).Equal(partition.MovesOf(s.State)) {
 		return true
 	}
 	hasMore := slices.ContainsFunc(s.Partitions(), func(b partition.Bounds) bool {

@@ -59,6 +59,11 @@ func (p *Plan) topics() map[metadata.TopicID]*metadata.Topic {
 			place(rows[k.Topic], k, s.Row.ID)
 		}
 	}
+	for _, s := range p.Shards { // what is on its way belongs to its source, which mends the row
+		for _, k := range partition.MovesOf(s.State).Frozen() {
+			place(rows[k.Topic], k, s.Row.ID)
+		}
+	}
 	return rows
 }
 

@@ -2,106 +2,49 @@ package survivor
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"slices"
 
-	"thermocline/ingest/journal"
+	"thermocline/ingest/move"
 	"thermocline/ingest/partition"
-	"thermocline/ingest/restore"
-	"thermocline/metadata"
-	"thermocline/wal/shard"
 )
 
-// alignMoves leaves each partition and slot in one shard, where a shard without a proof has lost
-// its part of a move. Until both have stored their parts the rows name the source.
-func (p *Plan) alignMoves(ctx context.Context) error {
+// resumeMoves has the shards without a proof reckon with the moves that they may have lost.
+func (p *Plan) resumeMoves(ctx context.Context) error {
 	if p.Proven() {
 		return nil
 	}
-	states, err := p.states(ctx)
+	intents, err := p.intents(ctx)
 	if err != nil {
 		return err
 	}
 	for _, s := range p.Shards {
-		if s.FromStore {
-			p.disown(s, states)
+		if s.Doubt == "" {
+			continue
 		}
-	}
-	for _, s := range p.Shards {
-		for _, target := range p.o.View.Cluster().Shards {
-			if s.stored != nil && target.ID != s.Row.ID {
-				p.concede(s, target.ID, states[target.ID])
-			}
+		moves := partition.MovesOf(s.State)
+		for _, b := range moves.Resume(intents, p.o.View.TopicByID) {
+			p.o.Say("%s/%d had just moved to shard %d, which has lost that: its records from offset %d on are given up", b.Topic, b.Key.Partition, s.Row.ID, b.LogStart)
+		}
+		if out, _ := moves.Pending(); moves.InDoubt() {
+			p.o.Say("shard %d: %d partitions may have moved to shard %d, and take no writes until that has a leader to say so", s.Row.ID, len(moves.Frozen()), out.Shard)
 		}
 	}
 	return nil
 }
 
-// states are those of all shards: as they will be rebuilt here, or else as the bucket has them.
-func (p *Plan) states(ctx context.Context) (states map[metadata.ShardID]*partition.Set, err error) {
-	c, states := p.o.View.Cluster(), map[metadata.ShardID]*partition.Set{}
-	for _, s := range p.Shards {
-		states[s.Row.ID] = s.State
-	}
+// intents are the newest one of each shard that has any.
+func (p *Plan) intents(ctx context.Context) (list []*partition.Intent, _ error) {
+	c := p.o.View.Cluster()
 	for _, row := range c.Shards {
-		if states[row.ID] != nil {
-			continue
-		}
-		part := restore.Part{Cluster: c.Info.ID, Shard: uint32(row.ID), Led: shard.FirstTerm(row.Incarnation)}
-		if states[row.ID], err = part.Snapshot(ctx, restore.Options{Store: p.o.Store, Say: p.o.Say}); err != nil {
-			return nil, fmt.Errorf("shard %d, to which partitions may have moved: %w", row.ID, err)
-		}
-	}
-	return states, nil
-}
-
-// disown has a target that has lost its Adopt leave partitions to their source, which has them
-// whole: that keeps them, or offers them again.
-func (p *Plan) disown(s *Shard, states map[metadata.ShardID]*partition.Set) {
-	for _, b := range s.Partitions() {
-		t := p.o.View.TopicByID(b.Key.Topic)
-		if t == nil {
-			continue
-		}
-		from := t.ShardOf(b.Key.Partition)
-		if from != s.Row.ID && states[from] != nil && holds(states[from], b.Key) && partition.Disown(s.State, b.Key) {
-			p.o.Say("%s/%d had just moved to shard %d, which has lost that: its records from offset %d on are given up", t.Name, b.Key.Partition, s.Row.ID, b.LogStart)
+		switch in, err := (move.Intents{Store: p.o.Store, Cluster: c.Info.ID}).Newest(ctx, row.ID); {
+		case errors.Is(err, move.ErrDamagedIntent):
+			return nil, fmt.Errorf("%w. Delete that object to go on without it: partitions that were leaving shard %d may then be in two shards", err, row.ID)
+		case err != nil:
+			return nil, fmt.Errorf("the last move out of shard %d: %w", row.ID, err)
+		case in != nil:
+			list = append(list, in)
 		}
 	}
-}
-
-func serves(state *partition.Set, k partition.Key) bool {
-	_, ok := state.View(k)
-	return ok
-}
-
-// holds tells whether a shard has a whole copy of a partition, given away or not.
-func holds(state *partition.Set, k partition.Key) bool {
-	return serves(state, k) || slices.ContainsFunc(partition.MovesOf(state).Given(), func(r metadata.Relocated) bool {
-		return r.Topic == k.Topic && r.Partition == k.Partition
-	})
-}
-
-// concede has a source that has lost its Decide give what the target serves. It goes on from the
-// store then, whose segments the target has borrowed.
-func (p *Plan) concede(s *Shard, to metadata.ShardID, target *partition.Set) {
-	var keys []partition.Key
-	var slots []uint32
-	for _, k := range target.Keys() {
-		twice := serves(target, k) && serves(s.State, k) && serves(s.stored.State, k)
-		if t := p.o.View.TopicByID(k.Topic); twice && t != nil && t.ShardOf(k.Partition) == s.Row.ID {
-			if keys = append(keys, k); t.HasSlots() {
-				slots = append(slots, uint32(k.Partition), journal.FirstTransactions+uint32(k.Partition))
-			}
-		}
-	}
-	if len(keys) == 0 {
-		return
-	}
-	if err := partition.Concede(s.stored.State, target, keys, slots); err != nil {
-		p.o.Say("shard %d keeps %d partitions of which shard %d has a copy: %v", s.Row.ID, len(keys), to, err)
-		return
-	}
-	p.o.Say("shard %d: %d partitions had just moved to shard %d, and stay there", s.Row.ID, len(keys), to)
-	s.takeStored()
+	return list, nil
 }

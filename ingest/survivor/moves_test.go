@@ -7,17 +7,17 @@ import (
 	"testing"
 	"time"
 
+	"thermocline/ingest/move"
 	"thermocline/ingest/partition"
-	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 )
 
-// aMove is the logs of two shards, the first of which gives the second a partition with its slots.
+// aMove is the log of a shard that gives another a partition with its slots.
 type aMove struct {
 	*ruin
-	key            partition.Key
-	source, target []any
+	key    partition.Key
+	source []any
 }
 
 func newMove(t *testing.T) *aMove {
@@ -27,15 +27,12 @@ func newMove(t *testing.T) *aMove {
 	row, err := metadata.GetTopic(t.Context(), m.meta, metadata.OffsetsTopic)
 	m.must(err)
 	m.key = partition.Key{Topic: row.ID}
-	out, in := partition.Transfer{Shard: 2, Number: 1}, partition.Transfer{Shard: 1, Number: 1}
+	intent := &partition.Intent{From: 1, Number: 1, Freeze: partition.Freeze{To: 2, EpochStep: 1007, Keys: []partition.Key{m.key}, Slots: []uint32{0}}}
 	m.source = []any{
-		&partition.CreatePartition{Key: m.key, Name: row.Name},
-		&partition.Freeze{To: 2, EpochStep: 1007, Keys: []partition.Key{m.key}, Slots: []uint32{0}},
-		&partition.Decide{Transfer: out, Give: true},
+		&partition.CreatePartition{Key: m.key, Name: row.Name}, &intent.Freeze,
+		&partition.Decide{Transfer: partition.Transfer{Shard: 2, Number: 1}, Give: true},
 	}
-	parcel, err := partition.MovesOf(stateOf(t, 1, m.source...)).Parcel(out)
-	m.must(err)
-	m.target = []any{&partition.Adopt{Transfer: in, Parcel: parcel}, &partition.Conclude{Transfer: in, Given: true}}
+	m.must(move.Intents{Store: m.ledger.Store, Cluster: "c"}.Write(t.Context(), move.Attempt{Term: lastTerm}, intent))
 	return m
 }
 
@@ -47,30 +44,43 @@ func (m *aMove) started(s *Shard) *partition.Set {
 	return set
 }
 
-// The source is rebuilt from every moment of a move, beside a target that lives at every moment.
-func TestLostDecisionLeavesOneOwner(t *testing.T) {
+// The source is rebuilt from every moment of a move, of which its target has stored nothing.
+func TestLostDecisionIsInDoubt(t *testing.T) {
 	for kept := 1; kept <= 3; kept++ {
-		for done := 1; done <= 2; done++ {
-			m := newMove(t)
-			m.record(lastTerm, true, 2, 3)
-			m.archive(lastTerm, stateOf(t, 1, slices.Concat([]any{made}, m.source[:kept])...))
-			m.archive(lastTerm, stateOf(t, 2, m.target[:done]...))
-			m.must(m.recover(true, func(p *Plan) {
-				source, gone := m.started(p.Shards[0]), kept == 3 || done == 2
-				want := []metadata.Relocated{{Topic: m.key.Topic, From: 1, To: 2, ToBase: 1007}}
-				_, serves := source.View(m.key)
-				if given := partition.MovesOf(source).Given(); serves == gone || gone && (!slices.Equal(given, want) || !source.Slot(0).Moving) {
-					t.Errorf("%d steps of the source, %d of the target: the source serves: %v; it has given %+v", kept, done, serves, given)
-				}
-			}))
-		}
+		m := newMove(t)
+		m.record(lastTerm, true, 2, 3)
+		m.archive(lastTerm, stateOf(t, 1, slices.Concat([]any{made}, m.source[:kept])...))
+		m.must(m.recover(true, func(p *Plan) {
+			source := m.started(p.Shards[0])
+			if moves := partition.MovesOf(source); !moves.Moving(m.key) || !source.Slot(0).Moving || moves.InDoubt() != (kept < 3) {
+				t.Errorf("after %d steps: %v are frozen; in doubt: %v", kept, moves.Frozen(), moves.InDoubt())
+			}
+		}))
 	}
+}
+
+// The survivor has led, and was cut off with a decision that nobody else got. Its successor has kept
+// the partition, and the target has dropped its copy.
+func TestReplacedDecisionDoesNotCount(t *testing.T) {
+	m := newMove(t)
+	log := slices.Concat([]any{made}, m.source)
+	m.with(func(o Options) {
+		for i := 1; i < len(log); i++ {
+			m.append(o, stateOf(t, 1, log[:i]...), log[i])
+		}
+	})
+	m.archive(lastTerm, stateOf(t, 1, made, m.source[0]))
+	m.record(lastTerm+1, true, 2, 3)
+	m.must(m.recover(true, func(p *Plan) {
+		if !partition.MovesOf(m.started(p.Shards[0])).InDoubt() {
+			t.Error("the partition counts as given")
+		}
+	}))
 }
 
 // The target comes back from before its Adopt, with a segment that it has uploaded since.
 func TestLostAdoptionCanBeRepeated(t *testing.T) {
 	m := newMove(t)
-	m.archive(lastTerm, stateOf(t, 1, m.source...))
 	state := stateOf(t, 2)
 	_, err := state.Revive([]partition.Uploaded{{
 		Row:        format.SegmentRow{Key: "segment", FirstIndex: 2, LastIndex: 4},
@@ -80,9 +90,8 @@ func TestLostAdoptionCanBeRepeated(t *testing.T) {
 		t.Fatal("the segment has made no partition")
 	}
 	m.with(func(o Options) {
-		s := &Shard{Row: o.View.Cluster().Shard(2), Doubt: "it was behind", stored: &restore.Shard{State: state}}
-		s.takeStored()
-		if m.must((&Plan{o: o, Shards: []*Shard{s}}).alignMoves(t.Context())); len(m.started(s).Keys()) > 0 {
+		s := &Shard{Row: o.View.Cluster().Shard(2), Doubt: "it was behind", State: state}
+		if m.must((&Plan{o: o, Shards: []*Shard{s}}).resumeMoves(t.Context())); len(m.started(s).Keys()) > 0 {
 			t.Error("the target has a partition without a past, and will refuse the whole one")
 		}
 	})

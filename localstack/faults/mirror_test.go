@@ -142,6 +142,24 @@ func (m *migration) roll(topics ...string) {
 	}
 }
 
+// reassign moves a topic's one partition to the other of the target's two brokers.
+func (m *migration) reassign(topic string) {
+	leader := func() int32 {
+		topics, err := m.target.ListTopics(m.ctx, topic)
+		must(m.t, errors.Join(err, topics.Error()))
+		return topics[topic].Partitions[0].Leader
+	}
+	to := 3 - leader()
+	answers, err := m.target.AlterPartitionAssignments(m.ctx, kadm.AlterPartitionAssignmentsReq{topic: {0: {to}}})
+	must(m.t, errors.Join(err, answers.Error()))
+	must(m.t, faults.Until(m.ctx, "the partition has moved", func() error {
+		if at := leader(); at != to {
+			return fmt.Errorf("broker %d leads it", at)
+		}
+		return nil
+	}))
+}
+
 func (m *migration) commit(in *kadm.Client, group string, at int64) {
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, at, -1)
@@ -166,7 +184,7 @@ func TestMovingIn(t *testing.T) {
 	single := func(o *processes.Options) { o.Brokers = 1 }
 	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1"}
 	from, _ := cluster(t, alone, single)
-	to, ctx := cluster(t, alone, single)
+	to, ctx := cluster(t, map[string]string{"cluster.brokers": "2", "shard.replicas": "1"}, func(o *processes.Options) { o.Brokers = 2 })
 	m := newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
 	open := m.fill()
 	m.create("zeros", 1) // one fetch of it decompresses to more than a request may
@@ -181,6 +199,7 @@ func TestMovingIn(t *testing.T) {
 	if err := m.send(m.client(m.to), "orders", 1); !errors.Is(err, kerr.PolicyViolation) {
 		t.Fatalf("a producer before the cut-over: %v", err)
 	}
+	m.reassign("orders")
 	stable, err := m.target.ListCommittedOffsets(ctx, "orders")
 	if at := stable["orders"][0].Offset; err != nil || at != 200 {
 		t.Fatalf("expected the open transaction to hold consumers at 200, found %d, %v", at, err)

@@ -46,9 +46,10 @@ type mover struct {
 func newMover(m *moves, r *replica) *mover {
 	l := &mover{m: m, r: r, set: r.set.Set, gen: r.node.gen, term: r.core.Leadership().Term}
 	l.Mover = move.New(move.Options{
-		ID: metadata.ShardID(shardID(r.shard)), Shard: l, View: l, Peers: l, Store: etcd{m.store, l}, Stored: l.stored,
-		Pace: &move.Pace{}, Stats: &move.Stats{}, Movable: func(*metadata.Topic) bool { return true },
-		Now: func() time.Time { return time.UnixMilli(r.node.clock()).Add(l.skipped) }, Logger: slog.New(slog.DiscardHandler),
+		ID: metadata.ShardID(shardID(r.shard)), Term: l.term, Shard: l, View: l, Peers: l, Store: etcd{m.store, l}, Stored: l.stored,
+		Pace: &move.Pace{}, Stats: &move.Stats{},
+		Intend: func(context.Context, move.Attempt, *partition.Intent) error { return nil }, // no shard is rebuilt with a loss here
+		Now:    func() time.Time { return time.UnixMilli(r.node.clock()).Add(l.skipped) }, Logger: slog.New(slog.DiscardHandler),
 	})
 	return l
 }

@@ -109,7 +109,7 @@ var own = []struct {
 	{"ingest/txn", []string{"ingest/journal", "metadata"}},
 	{"ingest/coordinator", []string{"ingest/group", "ingest/journal", "ingest/partition", "ingest/txn", "metadata", "wal/shard"}},
 	{"ingest/accord", []string{"ingest/group", "ingest/partition", "ingest/txn", "ingest/varint", "metadata", "wal/shard", "wal/transport"}},
-	{"ingest/move", []string{"ingest/journal", "ingest/partition", "ingest/varint", "metadata", "tiering/format", "wal/sleep"}},
+	{"ingest/move", []string{"ingest/journal", "ingest/partition", "ingest/varint", "metadata", "tiering/format", "tiering/object", "wal/sleep"}},
 	{"ingest/reach", []string{"metadata"}},
 	{"ingest/reconcile", []string{"ingest/partition", "metadata"}},
 	{"ingest/retention", []string{"ingest/partition", "metadata", "index", "tiering/format", "wal/batch"}},

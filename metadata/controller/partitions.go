@@ -17,15 +17,23 @@ type Relocation struct {
 	To        metadata.ShardID
 }
 
+// spread is Spread, where partitions can move.
+func (w *Wishes) spread(shards []*metadata.Shard, topics []*metadata.Topic) []Relocation {
+	if w.NoSharedStore {
+		return nil
+	}
+	return Spread(shards, topics)
+}
+
 // Spread lists the moves of partitions that make each topic even over the brokers that lead
 // shards, and then the numbers of all partitions, as Place would have. Moves that are wanted
 // already count as done. Pinned shards neither give nor take.
-func Spread(shards []*metadata.Shard, topics []*metadata.Topic, movable func(*metadata.Topic) bool) (moves []Relocation) {
+func Spread(shards []*metadata.Shard, topics []*metadata.Topic) (moves []Relocation) {
 	s := spreader{at: map[metadata.BrokerID][]metadata.ShardID{}, total: map[metadata.ShardID]int{}, routes: map[metadata.ShardID][]route{}}
 	for _, row := range unpinned(shards) {
 		s.at[row.Home] = append(s.at[row.Home], row.ID)
 	}
-	if s.brokers = slices.Sorted(maps.Keys(s.at)); len(s.brokers) == 0 || movable == nil {
+	if s.brokers = slices.Sorted(maps.Keys(s.at)); len(s.brokers) == 0 {
 		return nil
 	}
 	placed := make([][]metadata.ShardID, len(topics))
@@ -41,10 +49,8 @@ func Spread(shards []*metadata.Shard, topics []*metadata.Topic, movable func(*me
 	}
 	s.mean /= float64(len(unpinned(shards)))
 	for _, totals := range []bool{false, true} {
-		for i, t := range topics {
-			if movable(t) {
-				s.even(placed[i], totals)
-			}
+		for i := range topics {
+			s.even(placed[i], totals)
 		}
 	}
 	for i, t := range topics {
@@ -148,11 +154,11 @@ func want(ctx context.Context, s metadata.Store, topic *metadata.Topic, to map[i
 // removed, and each has its heartbeats, cache and objects.
 const pinnedPerBroker = 8
 
-// ShardOn finds a shard for a partition of a topic that is to be on these brokers, and led by
+// ShardOn finds a shard for a partition that is to be on these brokers, and led by
 // the first. If there is none it makes one. ErrAssignment says why that cannot be.
-func (t *Topics) ShardOn(ctx context.Context, topic *metadata.Topic, brokers []metadata.BrokerID, w Wishes) (metadata.ShardID, error) {
+func (t *Topics) ShardOn(ctx context.Context, brokers []metadata.BrokerID, w Wishes) (metadata.ShardID, error) {
 	c := t.c.View.Cluster()
-	if why := unassignable(c, topic, brokers, w); why != "" {
+	if why := unassignable(c, brokers, w); why != "" {
 		return 0, fmt.Errorf("%w: %s", ErrAssignment, why)
 	}
 	var led [][]metadata.BrokerID
@@ -182,8 +188,8 @@ func (t *Topics) ShardOn(ctx context.Context, topic *metadata.Topic, brokers []m
 	return made.ID, t.c.View.Wait(ctx, revision)
 }
 
-// unassignable says why a topic's partitions cannot move to these brokers, if they cannot.
-func unassignable(c *metadata.Cluster, topic *metadata.Topic, brokers []metadata.BrokerID, w Wishes) string {
+// unassignable says why partitions cannot move to these brokers, if they cannot.
+func unassignable(c *metadata.Cluster, brokers []metadata.BrokerID, w Wishes) string {
 	for i, id := range brokers {
 		switch {
 		case slices.Contains(brokers[:i], id):
@@ -199,10 +205,8 @@ func unassignable(c *metadata.Cluster, topic *metadata.Topic, brokers []metadata
 		return fmt.Sprintf("expected %d replicas, as all partitions have (shard.replicas), found %d", c.FewestReplicas(), len(brokers))
 	case !c.KnowMoves():
 		return "partitions move once all brokers are upgraded"
-	case w.Movable == nil:
+	case w.NoSharedStore:
 		return "partitions move through the object store, and these brokers do not share one"
-	case !w.Movable(topic):
-		return "partitions of a mirror stay in their shard until its cut-over; `thermocline broker drain` moves whole shards"
 	}
 	return ""
 }

@@ -22,16 +22,14 @@ type Wishes struct {
 	// has it do so once (cluster.balance.request).
 	Automatic bool
 	Request   string
-	// Movable tells whether the partitions of a topic can move; nil: none can.
-	Movable func(*metadata.Topic) bool
+	// NoSharedStore: each broker has an object store of its own, so that no partition can move.
+	NoSharedStore bool
 }
 
 // WishesOf reads them off the settings in force.
 func WishesOf(v *settings.Values) Wishes {
 	w := Wishes{
 		ReplaceAfter: v.Millis(settings.ReplaceAfter), Automatic: v.Bool(settings.BalanceEnable), Request: v.String(settings.BalanceRequest),
-		// A mirror's batches bring their epochs along, and its cut-over sets the bases.
-		Movable: func(t *metadata.Topic) bool { return !t.Mirrored() },
 	}
 	for _, member := range v.List(settings.Drained) {
 		if id, err := strconv.ParseInt(member, 10, 32); err == nil {

@@ -71,10 +71,10 @@ func TestNewBrokersGetTheirShares(t *testing.T) {
 	for i := range 12 {
 		topics = append(topics, &metadata.Topic{Shards: []metadata.ShardID{metadata.ShardID(1 + i%6)}})
 	}
-	if moves := Spread(shards, topics, func(*metadata.Topic) bool { return false }); len(moves) > 0 {
+	if moves := (&Wishes{NoSharedStore: true}).spread(shards, topics); len(moves) > 0 {
 		t.Errorf("what cannot move does: %v", moves)
 	}
-	moves := Spread(shards, topics, func(*metadata.Topic) bool { return true })
+	moves := Spread(shards, topics)
 	for _, m := range moves {
 		m.Topic.Shards[m.Partition] = m.To
 	}
@@ -112,7 +112,7 @@ func TestSpreadTakesFewRoutes(t *testing.T) {
 			}
 		}
 		routes := map[[2]metadata.ShardID]bool{}
-		for _, m := range Spread(shards, topics, func(*metadata.Topic) bool { return true }) {
+		for _, m := range Spread(shards, topics) {
 			from := m.Topic.Shards[m.Partition]
 			routes[[2]metadata.ShardID{from, m.To}] = true
 			has[shards[from-1].Home]--

@@ -93,7 +93,7 @@ func (c *Controller) Report() Report {
 	g.Even = true
 	steps, shards := Plan(cl, g)
 	r := Report{
-		Shards: shardReports(cl, topics), Moving: Moving(cl, topics), Steps: steps, Planned: flows(Spread(shards, topics, w.Movable), nil),
+		Shards: shardReports(cl, topics), Moving: Moving(cl, topics), Steps: steps, Planned: flows(w.spread(shards, topics), nil),
 		Waits: waits, Answered: cl.Balanced.Request,
 	}
 	for _, b := range cl.Brokers {

@@ -142,7 +142,7 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	if cl.Balanced == now {
 		return nil
 	}
-	moves := Spread(cl.Shards, c.c.View.Topics(), w.Movable)
+	moves := w.spread(cl.Shards, c.c.View.Topics())
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}
 	for _, m := range moves {
 		if byTopic[m.Topic] == nil {
