@@ -266,7 +266,7 @@ func (op *produceOp) gateCopies() (groups []produceGroup) {
 			var list []batch.Batch
 			res := &op.results[i]
 			*res = produceResult{base: -1, logStart: -1, appendTime: -1}
-			res.place.producer = batch.NoProducer // offsets keep the order
+			res.place.partition, res.place.producer = p.Partition, batch.NoProducer // offsets keep the order
 			where, err := op.mirror(&t, p.Partition)
 			if err == nil {
 				err = res.requireReplicas(where.replica, op.req.Acks, op.srv.effective(where.row).MinInsync)
@@ -514,7 +514,7 @@ func (op *produceOp) finish() {
 		op.timer.Stop()
 	}
 	if op.req.Acks != 0 {
-		op.answerWithLeaders(0)
+		op.answerWithLeaders()
 		return
 	}
 	// Nobody listens: closing the connection is the only way to tell of an error.

@@ -58,6 +58,8 @@ type View interface {
 	DynamicConfigs(kind metadata.ConfigKind) []metadata.DynamicConfig
 	// ConfigVersion rises with each change of any dynamic config; cheap.
 	ConfigVersion() int64
+	// Changed is closed by the next change of the metadata.
+	Changed() <-chan struct{}
 }
 
 // Cluster is View and the writes to it.
@@ -85,8 +87,8 @@ type TopicChanges interface {
 	// TransferLeader asks the shard's leader, if that is this broker, to hand
 	// over to another replica. It does not wait.
 	TransferLeader(id metadata.ShardID, to metadata.BrokerID)
-	// ShardOn finds or makes a shard on these brokers, led by the first, for a partition of
-	// the topic. controller.ErrAssignment says why there is none.
+	// ShardOn finds or makes a shard on these brokers, led by the first.
+	// controller.ErrAssignment says why there is none.
 	ShardOn(ctx context.Context, brokers []metadata.BrokerID) (metadata.ShardID, error)
 	// Relocate has partitions moved to shards; to shard 0 cancels a move. It does not wait.
 	Relocate(ctx context.Context, t *metadata.Topic, to map[int32]metadata.ShardID) error
@@ -123,6 +125,8 @@ type Replica interface {
 	// Failed is why the replica is out of service (shard.ErrStopped), or nil.
 	Failed() error
 	Leadership() shard.Leadership
+	// Subscribe calls fn, which must not block, at each change of Leadership until cancel.
+	Subscribe(fn func(shard.Leadership)) (cancel func())
 	// Copies is on how many replicas, at least, a record is that is acknowledged now.
 	Copies() int
 	// ReadIndex calls done once this replica is confirmed to lead and has

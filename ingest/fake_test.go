@@ -55,6 +55,8 @@ type fakeCluster struct {
 	version int // StateVersion; 0 is the newest
 	// deleting, if set, is called first by DeleteTopic.
 	deleting func(context.Context) error
+	// changed is what Changed returns.
+	changed chan struct{}
 }
 
 const fakeTerm = 7
@@ -65,7 +67,7 @@ func newFakeCluster(shards int, racks ...string) *fakeCluster {
 	}
 	c := &fakeCluster{
 		replicas: map[metadata.ShardID]*fakeReplica{}, leaders: map[metadata.ShardID]metadata.BrokerID{},
-		topics: map[metadata.TopicID]*metadata.Topic{}, producerID: 4000,
+		topics: map[metadata.TopicID]*metadata.Topic{}, producerID: 4000, changed: make(chan struct{}),
 	}
 	var members []metadata.Replica
 	for i, rack := range racks {
@@ -87,6 +89,8 @@ func (c *fakeCluster) StateVersion() int {
 	defer c.mu.Unlock()
 	return cmp.Or(c.version, transactionsState)
 }
+
+func (c *fakeCluster) Changed() <-chan struct{} { return c.changed }
 
 func (c *fakeCluster) CoordinatorSlots() []metadata.ShardID { return []metadata.ShardID{1} }
 
@@ -361,6 +365,8 @@ type fakeReplica struct {
 	looked func()
 	// outOfSync is how many of three replicas are.
 	outOfSync atomic.Int32
+	// subscriber is the last one.
+	subscriber atomic.Pointer[func(shard.Leadership)]
 }
 
 func newFakeReplica(id uint32) *fakeReplica {
@@ -387,6 +393,11 @@ func (r *fakeReplica) State() *partition.Set {
 		r.looked()
 	}
 	return r.set
+}
+
+func (r *fakeReplica) Subscribe(fn func(shard.Leadership)) func() {
+	r.subscriber.Store(&fn)
+	return func() { r.subscriber.CompareAndSwap(&fn, nil) }
 }
 
 func (r *fakeReplica) Copies() int { return 3 - int(r.outOfSync.Load()) }

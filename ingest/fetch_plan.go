@@ -41,7 +41,7 @@ type fetchPlan struct {
 	parts       []*fetchPart
 	start       int // the partition that comes first
 	began       time.Time
-	moved       time.Time     // when a partition was first found between two shards
+	moves       patience      // with partitions that are between two shards
 	wake        chan struct{} // a cold read or a question is done
 
 	seen      fetchLook
@@ -68,7 +68,7 @@ type fetchLook struct {
 	urgent    bool       // an error, or something else that the client must know at once
 	left      bool       // there are records that this answer has no room for: waiting brings none of them
 	under     int        // cold reads and questions under way
-	moving    bool       // a partition is between two shards
+	moving    target     // a partition that is between two shards, if it has a replica
 	short     bool       // a cold read found no room
 	soon      time.Time  // when what may still go away is an error; zero if there is none
 	unwatched int        // partitions that cannot be subscribed to
@@ -167,7 +167,7 @@ func (plan *fetchPlan) examine(f *fetched, maxBytes int, minOne bool) (waits boo
 		f.err = fetchCode(err)
 		f.hw, f.lso, f.logStart = -1, -1, -1
 		if errors.Is(err, partition.ErrMoving) {
-			plan.seen.moving = true
+			plan.seen.moving = f.where.target
 		} else if f.err == kerr.NotLeaderForPartition.Code || f.err == kerr.FencedLeaderEpoch.Code {
 			plan.leaderOf(f)
 		}

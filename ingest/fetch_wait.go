@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"cmp"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -20,6 +19,10 @@ func (op *fetchOp) await() {
 			w.Rearm()
 		}
 		op.look(false)
+		if op.awaitMove() {
+			w = nil // to subscribe anew: it may be in another shard of this broker now
+			continue
+		}
 		at, done := op.next(time.Now())
 		if done {
 			break
@@ -41,6 +44,16 @@ func (op *fetchOp) await() {
 	if op.seen.under > 0 {
 		op.look(true) // what is not there in time leaves its room to others
 	}
+}
+
+// awaitMove waits for a partition that the last look has found between two shards: in a moment it is
+// served here, or the client can be told where. It tells whether that has come.
+func (op *fetchOp) awaitMove() bool {
+	if op.seen.moving.replica == nil {
+		return false
+	}
+	op.moves.most = fetchCreationWait
+	return op.srv.await(op.ctx, op.seen.moving, &op.moves, func(t target) bool { return op.srv.placed(t, false) })
 }
 
 // rest waits in place of a first look, which would find nothing. It returns false when
@@ -79,11 +92,6 @@ func (op *fetchOp) sleep(w *partition.Waiter, until time.Time) (woken bool) {
 // look again.
 func (op *fetchOp) next(now time.Time) (at time.Time, done bool) {
 	l := &op.seen
-	if l.moving { // in a moment it is served here, or the client can be told where
-		if op.moved = cmp.Or(op.moved, now); now.Sub(op.moved) < fetchCreationWait {
-			return now.Add(creationPoll), false
-		}
-	}
 	enough := l.urgent || l.left || len(op.parts) == 0 || l.planned >= op.ask.minBytes
 	if enough || !now.Before(op.deadline) && l.soon.IsZero() {
 		if l.under == 0 {

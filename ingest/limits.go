@@ -131,8 +131,6 @@ const (
 	// fetchCreationWait is creationWait for a fetch, whose other partitions should
 	// not wait long.
 	fetchCreationWait = 200 * time.Millisecond
-	// creationPoll is the pause between two looks at that state.
-	creationPoll = 2 * time.Millisecond
 	// metadataWait bounds a metadata write on behalf of a client that gives no timeout.
 	metadataWait = 15 * time.Second
 	// autoCreateWait bounds creation of a topic on first use.

@@ -11,6 +11,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/wal/shard"
 )
 
 // partitions finds topics and their partitions: rows in the cluster's view, this
@@ -101,7 +102,7 @@ func (s *partitions) viewOf(ctx context.Context, t *target, p *patience) (partit
 		if ok && !(v.Frozen && p.writes) {
 			return v, nil
 		}
-		if !p.pause(ctx, creationPoll) {
+		if !s.await(ctx, *t, p, func(t target) bool { return s.placed(t, p.writes) }) {
 			return v, t.missing()
 		}
 		row, ok := s.cluster.TopicByID(t.row.ID)
@@ -116,6 +117,18 @@ func (s *partitions) viewOf(ctx context.Context, t *target, p *patience) (partit
 			return v, err
 		}
 	}
+}
+
+// placed tells that a partition is served by t's replica, or need not be waited for there any more.
+func (s *partitions) placed(t target, writes bool) bool {
+	v, here := t.replica.State().View(t.key)
+	return here && !(v.Frozen && writes) || s.left(t) || t.leads() != nil
+}
+
+// left tells that a partition is known to have moved out of t's shard, or to be deleted.
+func (s *partitions) left(t target) bool {
+	row, ok := s.cluster.TopicByID(t.row.ID)
+	return !ok || row.ShardOf(t.key.Partition) != t.shard
 }
 
 // missing says why the replica does not serve the partition.
@@ -134,22 +147,35 @@ type patience struct {
 	writes bool
 }
 
-// pause waits for d and returns true, or returns false when patience or ctx has ended.
-func (p *patience) pause(ctx context.Context, d time.Duration) bool {
-	now := time.Now()
+// await waits until something is true of a partition; false when patience or ctx has ended before.
+// It looks whenever the partition, its shard's leadership or the metadata have changed.
+func (s *partitions) await(ctx context.Context, t target, p *patience, holds func(target) bool) bool {
 	if p.end.IsZero() {
-		p.end = now.Add(p.most)
+		p.end = time.Now().Add(p.most)
 	}
-	if !now.Before(p.end) {
+	if !time.Now().Before(p.end) {
 		return false
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
+	ctx, cancel := context.WithDeadline(ctx, p.end)
+	defer cancel()
+	w := partition.NewWaiter()
+	defer w.Close()
+	defer t.replica.Subscribe(func(shard.Leadership) { w.Wake() })()
+	if !t.replica.State().Subscribe(w, t.key) {
 		return false
+	}
+	for {
+		w.Rearm()
+		changed := s.cluster.Changed()
+		if holds(t) {
+			return true
+		}
+		select {
+		case <-w.C():
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
 	}
 }
 

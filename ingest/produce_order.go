@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -154,12 +155,11 @@ func (op *produceOp) awaitLeader(where *target, wait *patience) error {
 	if where.leads() == nil {
 		return nil
 	}
-	c, handOver := clientOf(op.r), patience{most: handOverWait}
-	for op.srv.betweenLeaders(where.shard) && time.Since(c.leaderless) > leaderlessFor {
+	if c := clientOf(op.r); op.srv.betweenLeaders(where.shard) && time.Since(c.leaderless) > leaderlessFor {
 		if wait == nil {
 			return errLate
 		}
-		if !handOver.pause(op.r.Context(), creationPoll) {
+		if !op.srv.await(op.r.Context(), *where, &patience{most: handOverWait}, op.srv.led) {
 			c.leaderless = time.Now()
 		}
 	}
@@ -168,25 +168,33 @@ func (op *produceOp) awaitLeader(where *target, wait *patience) error {
 
 // answerWithLeaders answers once it is known where batches are to go that were on their way when
 // their partition froze, or their shard was handed over.
-func (op *produceOp) answerWithLeaders(waited time.Duration) {
+func (op *produceOp) answerWithLeaders() {
 	if !slices.ContainsFunc(op.results, func(res produceResult) bool { return res.bounced }) {
 		op.r.FinishLater(op.answer)
 		return
 	}
-	time.AfterFunc(creationPoll, func() {
+	go func() {
+		move, handOver := patience{most: creationWait}, patience{most: handOverWait}
 		for i := range op.results {
-			res := &op.results[i]
-			res.bounced = res.bounced && op.srv.unplaced(res, waited)
+			if res := &op.results[i]; res.bounced {
+				op.srv.awaitNextLeader(op.r.Context(), res, &move, &handOver)
+			}
 		}
-		op.answerWithLeaders(waited + creationPoll)
-	})
+		op.r.FinishLater(op.answer)
+	}()
 }
 
-// unplaced tells whether it is worth waiting longer to learn where a batch is to go.
-func (s *partitions) unplaced(res *produceResult, waited time.Duration) bool {
-	id := res.row.ShardOf(res.place.partition)
-	if errors.Is(res.err, partition.ErrMoving) {
-		return waited < creationWait && s.newest(res.row).ShardOf(res.place.partition) == id
+// awaitNextLeader waits to learn where a batch is to go; false if that was in vain.
+func (s *partitions) awaitNextLeader(ctx context.Context, res *produceResult, move, handOver *patience) bool {
+	where, err := s.locate(res.row, res.place.partition)
+	switch {
+	case err != nil: // the shard has left this broker
+		return true
+	case errors.Is(res.err, partition.ErrMoving):
+		return s.await(ctx, where, move, s.left)
 	}
-	return waited < handOverWait && s.betweenLeaders(id)
+	return s.await(ctx, where, handOver, s.led)
 }
+
+// led tells that there is somebody to send a partition's clients to, or nobody to wait for.
+func (s *partitions) led(t target) bool { return !s.betweenLeaders(t.shard) }

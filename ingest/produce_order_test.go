@@ -178,7 +178,10 @@ func TestBouncedBatchIsToldTheNextLeader(t *testing.T) {
 		c, source := s.cluster, s.cluster.replicas[1]
 		source.change(func() { source.lead.Ready = why == partition.ErrMoving })
 		parts, res := &partitions{cluster: c, replicas: c}, &produceResult{row: row, err: why}
-		if !parts.unplaced(res, 0) || parts.unplaced(res, time.Minute) {
+		learns := func(within time.Duration) bool {
+			return parts.awaitNextLeader(t.Context(), res, &patience{most: within}, &patience{most: within})
+		}
+		if learns(10 * time.Millisecond) {
 			t.Errorf("%v: expected a wait, with an end", why)
 		}
 		c.mu.Lock()
@@ -189,7 +192,7 @@ func TestBouncedBatchIsToldTheNextLeader(t *testing.T) {
 		}
 		c.leaders[c.topics[row.ID].Shards[0]] = 77
 		c.mu.Unlock()
-		if leader, _, _ := parts.leaderHint(newPlacement(c), row, 0); leader != 77 || parts.unplaced(res, 0) {
+		if leader, _, _ := parts.leaderHint(newPlacement(c), row, 0); leader != 77 || !learns(time.Minute) {
 			t.Errorf("%v: expected broker 77 at once, found %d", why, leader)
 		}
 	}

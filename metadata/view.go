@@ -202,9 +202,7 @@ func (v *View) Wait(ctx context.Context, revision int64) error {
 // WaitFor returns once ok does, which is asked after each change of the view.
 func (v *View) WaitFor(ctx context.Context, ok func() bool) error {
 	for {
-		v.mu.RLock()
-		advanced := v.advanced
-		v.mu.RUnlock()
+		advanced := v.Changed()
 		if ok() {
 			return nil
 		}
@@ -214,4 +212,11 @@ func (v *View) WaitFor(ctx context.Context, ok func() bool) error {
 			return fmt.Errorf("metadata view at revision %d: %w", v.Revision(), ctx.Err())
 		}
 	}
+}
+
+// Changed is closed by the view's next change. To miss none, take it before looking.
+func (v *View) Changed() <-chan struct{} {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	return v.advanced
 }

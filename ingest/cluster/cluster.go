@@ -67,6 +67,8 @@ type cluster struct {
 func (c *cluster) ClusterID() string       { return c.view.Cluster().Info.ID }
 func (c *cluster) Self() metadata.BrokerID { return c.self }
 
+func (c *cluster) Changed() <-chan struct{} { return c.view.Changed() }
+
 func (c *cluster) StateVersion() int { return c.view.Cluster().FeatureLevel() }
 
 func (c *cluster) CoordinatorSlots() []metadata.ShardID { return c.view.CoordinatorSlots() }

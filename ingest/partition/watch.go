@@ -56,7 +56,8 @@ func (w *Waiter) Rearm() {
 	w.fired.Store(false)
 }
 
-func (w *Waiter) fire() {
+// Wake wakes the Waiter. Unlike its other methods, any goroutine may call it.
+func (w *Waiter) Wake() {
 	if w.fired.Load() || w.fired.Swap(true) {
 		return
 	}
@@ -169,6 +170,6 @@ func (l *watchers) wake(c *changes) {
 
 func fireAll(sub *subscription) {
 	for ; sub != nil; sub = sub.next {
-		sub.w.fire()
+		sub.w.Wake()
 	}
 }
