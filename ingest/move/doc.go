@@ -46,6 +46,9 @@
 //
 // # Messages
 //
+// A question is believed whichever broker brings it: it may come by way of a third, and who has the
+// cluster's secret can pass for any replica.
+//
 // Numbers are unsigned varints but where a size is given.
 //
 //	question  3 'M', version (1), Kind

@@ -177,6 +177,11 @@ func (m Moves) Intend(f Freeze) *Intent {
 	return &Intent{From: m.s.applied.ids.shard, Number: m.s.applied.moves.last + 1, Freeze: f}
 }
 
+// Lacks tells whether a move was meant for the shard, and is not adopted.
+func (m Moves) Lacks(in *Intent) bool {
+	return in.To == m.s.opt.Shard && in.Number > m.now().took[in.From]
+}
+
 // Resume readies a state that is not in use, and may have lost later entries, for the moves that
 // those may have had. intents are the newest one of each shard; rows returns nil for unknown topics.
 //
@@ -185,10 +190,10 @@ func (m Moves) Intend(f Freeze) *Intent {
 func (m Moves) Resume(intents []*Intent, rows func(metadata.TopicID) *metadata.Topic) (disowned []Bounds) {
 	a, offered := &m.s.applied, map[Key]bool{}
 	for _, in := range intents {
-		switch self := a.ids.shard; {
-		case in.From == self && in.Number > a.moves.last:
+		switch {
+		case in.From == a.ids.shard && in.Number > a.moves.last:
 			a.refreeze(in)
-		case in.To == self && in.Number > a.moves.took[in.From]:
+		case m.Lacks(in):
 			a.awaitSlots(in.Slots)
 			for _, k := range in.Keys {
 				offered[k] = true

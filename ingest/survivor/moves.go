@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"thermocline/ingest/move"
 	"thermocline/ingest/partition"
+	"thermocline/metadata"
 )
 
 // resumeMoves has the shards without a proof reckon with the moves that they may have lost.
@@ -26,11 +28,33 @@ func (p *Plan) resumeMoves(ctx context.Context) error {
 		for _, b := range moves.Resume(intents, p.o.View.TopicByID) {
 			p.o.Say("%s/%d had just moved to shard %d, which has lost that: its records from offset %d on are given up", b.Topic, b.Key.Partition, s.Row.ID, b.LogStart)
 		}
+		for _, in := range intents {
+			if moves.Lacks(in) {
+				p.o.Say("shard %d: %s may have come from shard %d, which has them as they were then; what was written to them since may be missing", s.Row.ID, p.names(in.Keys), in.From)
+			}
+		}
 		if out, _ := moves.Pending(); moves.InDoubt() {
-			p.o.Say("shard %d: %d partitions may have moved to shard %d, and take no writes until that has a leader to say so", s.Row.ID, len(moves.Frozen()), out.Shard)
+			p.o.Say("shard %d: %s may have moved to shard %d, and take no writes until that has a leader to say so", s.Row.ID, p.names(moves.Frozen()), out.Shard)
 		}
 	}
 	return nil
+}
+
+// names lists the first few partitions for the operator.
+func (p *Plan) names(keys []partition.Key) string {
+	const few = 20
+	var names []string
+	for _, k := range keys[:min(len(keys), few)] {
+		topic := metadata.TopicID(k.Topic).String()
+		if t := p.o.View.TopicByID(k.Topic); t != nil {
+			topic = t.Name
+		}
+		names = append(names, fmt.Sprintf("%s/%d", topic, k.Partition))
+	}
+	if len(keys) > few {
+		names = append(names, fmt.Sprintf("and %d more", len(keys)-few))
+	}
+	return strings.Join(names, ", ")
 }
 
 // intents are the newest one of each shard that has any.
