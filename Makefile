@@ -131,8 +131,8 @@ upgrade: ## rolling upgrade and rolling restart without an error for clients (ne
 	$(MAKE) -C bin/older build
 	$(CHAOS) -run TestRollingUpgrade -args -older='$(CURDIR)/bin/older/bin/thermocline' $(if $(SEED),-seed=$(SEED))
 
-elastic: ## from three brokers to six and back under load; partitions move while brokers die; 1,000 simulated worlds of moves
-	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestGrowingBesideADistantStore|TestMovesWhileBrokersDie' ./localstack/faults
+elastic: ## from three brokers to six and back under franz-go, Java and kcat; partitions move while brokers die; 2,000 simulated worlds of moves
+	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestGrowingBesideADistantStore|TestGrowingUnderJavaAndLibrdkafka|TestMovesWhileBrokersDie|TestLossJustAfterAMove' ./localstack/faults
 	$(GO) test -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
 
 soak: ## records, topics and objects come and go while brokers die and the store fails: make soak [SOAK=15m]

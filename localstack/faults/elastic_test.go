@@ -55,6 +55,15 @@ func TestFromThreeToSixBrokers(t *testing.T) {
 
 // TestGrowingBesideADistantStore: each request to the store takes 50 ms more.
 func TestGrowingBesideADistantStore(t *testing.T) {
+	distant := storeBehind(t, func(*http.Request) bool { <-time.After(50 * time.Millisecond); return true })
+	c, ctx := cluster(t, map[string]string{"store.url": "", "group.initial.rebalance.delay.ms": "0"}, distant)
+	b := startBusy(t, ctx, c)
+	b.grow(c)
+	b.check(c)
+}
+
+// storeBehind gives a cluster an S3 store that serves the requests which pass.
+func storeBehind(t *testing.T, passes func(*http.Request) bool) func(*processes.Options) {
 	store, err := s3.Start(context.Background(), s3.Config{Dir: t.TempDir(), Addr: "127.0.0.1:0", AccessKey: "distant", SecretKey: "distant-secret", Bucket: "distant"})
 	must(t, err)
 	t.Cleanup(func() { _ = store.Close() })
@@ -62,17 +71,17 @@ func TestGrowingBesideADistantStore(t *testing.T) {
 	must(t, err)
 	proxy := httputil.NewSingleHostReverseProxy(near)
 	distant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		<-time.After(50 * time.Millisecond)
-		proxy.ServeHTTP(w, r)
+		if passes(r) {
+			proxy.ServeHTTP(w, r)
+		} else {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
 	}))
 	t.Cleanup(distant.Close)
-	c, ctx := cluster(t, map[string]string{"store.url": "", "group.initial.rebalance.delay.ms": "0"}, func(o *processes.Options) {
+	return func(o *processes.Options) {
 		o.StoreURL = "s3://distant/cluster?region=us-east-1&endpoint=" + distant.URL
 		o.Env = []string{"AWS_ACCESS_KEY_ID=distant", "AWS_SECRET_ACCESS_KEY=distant-secret"}
-	})
-	b := startBusy(t, ctx, c)
-	b.grow(c)
-	b.check(c)
+	}
 }
 
 // TestMovesWhileBrokersDie: partitions and coordinator slots are reassigned at random, and a broker is
@@ -239,12 +248,15 @@ func (b *busy) grow(c *processes.Cluster) {
 		operate(b.t, b.ctx, c, "cluster", "plan")
 		b.await("shards are added", func(r *controller.Report) bool { return len(r.Shards) == 12 })
 		b.measure("from the first new shard on", func() {
-			b.await("all brokers have the same", func(r *controller.Report) bool {
-				return len(r.Moving) == 0 && !slices.ContainsFunc(r.Brokers, func(x controller.BrokerReport) bool {
-					return x.Replicas != 6 || x.Leads != 2 || x.Partitions != 4 || x.Slots != 8
-				})
-			})
+			b.await("all brokers have the same", even)
 		})
 	})
 	b.measure("six brokers", func() { must(b.t, progress(b.ctx, b.written, partitions, 100)) }) // on the same processors
+}
+
+// even tells whether each broker has its sixth of 12 shards, 24 partitions and the slots.
+func even(r *controller.Report) bool {
+	return len(r.Moving) == 0 && !slices.ContainsFunc(r.Brokers, func(x controller.BrokerReport) bool {
+		return x.Replicas != 6 || x.Leads != 2 || x.Partitions != 4 || x.Slots != 8
+	})
 }

@@ -142,21 +142,18 @@ func (m *migration) roll(topics ...string) {
 	}
 }
 
-// reassign moves a topic's one partition to the other of the target's two brokers.
-func (m *migration) reassign(topic string) {
-	leader := func() int32 {
-		topics, err := m.target.ListTopics(m.ctx, topic)
-		must(m.t, errors.Join(err, topics.Error()))
-		return topics[topic].Partitions[0].Leader
-	}
-	to := 3 - leader()
-	answers, err := m.target.AlterPartitionAssignments(m.ctx, kadm.AlterPartitionAssignmentsReq{topic: {0: {to}}})
-	must(m.t, errors.Join(err, answers.Error()))
-	must(m.t, faults.Until(m.ctx, "the partition has moved", func() error {
-		if at := leader(); at != to {
+// reassign moves a topic's first partition to brokers, and waits until the first of them leads it.
+func reassign(t *testing.T, ctx context.Context, adm *kadm.Client, topic string, to ...int32) {
+	must(t, faults.Until(ctx, "the move is asked for", func() error {
+		answers, err := adm.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{topic: {0: to}})
+		return errors.Join(err, answers.Error())
+	}))
+	must(t, faults.Until(ctx, "the partition has moved", func() error {
+		topics, err := adm.ListTopics(ctx, topic)
+		if at := topics[topic].Partitions[0].Leader; err == nil && at != to[0] {
 			return fmt.Errorf("broker %d leads it", at)
 		}
-		return nil
+		return err
 	}))
 }
 
@@ -199,7 +196,9 @@ func TestMovingIn(t *testing.T) {
 	if err := m.send(m.client(m.to), "orders", 1); !errors.Is(err, kerr.PolicyViolation) {
 		t.Fatalf("a producer before the cut-over: %v", err)
 	}
-	m.reassign("orders")
+	topics, err := m.target.ListTopics(ctx, "orders")
+	must(t, errors.Join(err, topics.Error()))
+	reassign(t, ctx, m.target, "orders", 3-topics["orders"].Partitions[0].Leader) // to the other broker
 	stable, err := m.target.ListCommittedOffsets(ctx, "orders")
 	if at := stable["orders"][0].Offset; err != nil || at != 200 {
 		t.Fatalf("expected the open transaction to hold consumers at 200, found %d, %v", at, err)
