@@ -13,6 +13,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/txn"
 	"thermocline/metadata"
+	"thermocline/wal/shard"
 )
 
 // joinedIn asks from a node, and returns how long the answer took.
@@ -309,4 +310,38 @@ func TestEndsThroughFaults(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Nobody tells a partition again once it has said yes, and a full log must not keep its
+// transactions open. Groups count by their slots.
+func TestHowMarkersAreProposed(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		groups := []string{"one more"}
+		for i := range shards {
+			groups = append(groups, idIn(metadata.ShardID(i+1)))
+		}
+		w.nodes[1].tell(txn.End{TransactionalID: "t", ProducerID: 5, Number: 1, Partitions: everywhere("a"), Groups: groups}).await(t)
+		p := w.shards[0].last
+		if marker := p.Commands[0].(*partition.EndTransaction); p.Acks != shard.AcksAll || p.Class != shard.ClassSystem || marker.Groups != shards {
+			t.Errorf("acks %d, class %d, %+v", p.Acks, p.Class, marker)
+		}
+	})
+}
+
+// Neither a group whose write has failed counts as told, nor a partition that the metadata
+// lack while its shard has no leader.
+func TestWhoHasNotSaidYesIsToldAgain(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		w.with(func(w *world) { w.groupsFail = kerr.NotCoordinator.Code })
+		w.shards[2].has[partition.Key{Topic: idOf("lost")}] = true
+		w.lead(3, 0)
+		g := w.nodes[0].tell(txn.End{TransactionalID: "t", ProducerID: 5, Number: 1, Partitions: everywhere("lost")[:1], Groups: []string{idIn(2)}})
+		<-time.After(time.Minute)
+		w.with(func(w *world) { w.groupsFail = 0 })
+		w.lead(3, 1)
+		g.await(t)
+		if len(w.shards[2].markers) != 1 || !w.groups[idIn(2)+"5 1 false"] {
+			t.Errorf("markers %v, groups %v", w.shards[2].markers, w.groups)
+		}
+	})
 }

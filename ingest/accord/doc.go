@@ -50,7 +50,7 @@
 //	       number of the transaction
 //	   1   1: it is committed, 0: aborted
 //	       coordinator's epoch
-//	       how many partitions and how many groups take part in all
+//	       how many partitions and how many slots of groups take part in all
 //	       number of partitions here, then for each:
 //	  16     topic id
 //	         partition

@@ -30,7 +30,8 @@ type errand struct {
 	told       func([]txn.Partition, []string)
 	partitions []txn.Partition
 	groups     []string
-	size       int // of what it makes the shard write
+	slots      uint32 // of all groups that take part
+	size       int    // of what it makes the shard write
 	tries      int
 	due        time.Time // of the next try, after one that failed
 }
@@ -85,9 +86,19 @@ func (s *errands) begin(ctx context.Context) {
 // has said yes or ctx ends. told hears who has, a part of them at a time, from any
 // goroutine. Tell does not block.
 func (a *Accord) Tell(ctx context.Context, end txn.End, told func([]txn.Partition, []string)) {
-	e := &errand{ctx: ctx, end: &end, told: told, partitions: end.Partitions, groups: end.Groups}
+	e := &errand{ctx: ctx, end: &end, told: told, partitions: end.Partitions, groups: end.Groups, slots: a.slotsOf(end.Groups)}
 	a.errands.waiting.Add(int64(e.parts()))
 	a.errands.send(e)
+}
+
+// slotsOf counts the slots of groups. Markers count groups so, since a restore sees only
+// which slots have heard of a transaction.
+func (a *Accord) slotsOf(groups []string) uint32 {
+	all, slots := max(len(a.o.View.CoordinatorSlots()), 1), map[uint32]bool{}
+	for _, g := range groups {
+		slots[metadata.CoordinatorSlot(g, all)] = true
+	}
+	return uint32(len(slots))
 }
 
 // done tells the coordinator of those who have ended the transaction, or are no more.
@@ -313,7 +324,7 @@ func (s *errands) ask(at metadata.ShardID, batch []*errand) []verdict {
 func endingOf(e *errand) ending {
 	out := ending{
 		producer: e.end.ProducerID, epoch: e.end.Epoch, number: e.end.Number, commit: e.end.Commit, coordinatorEpoch: e.end.CoordinatorEpoch,
-		partitions: uint32(len(e.end.Partitions)), groups: uint32(len(e.end.Groups)),
+		partitions: uint32(len(e.end.Partitions)), groups: e.slots,
 		here: make([]place, len(e.partitions)), groupsHere: e.groups,
 	}
 	for i, p := range e.partitions {

@@ -51,6 +51,8 @@ type world struct {
 	// joins and groups are what coordinators were asked: by id, and by group and number.
 	joins  map[string]int
 	groups map[string]bool
+	// groupsFail is what coordinators of groups answer.
+	groupsFail int16
 }
 
 type node struct {
@@ -210,8 +212,12 @@ func (n *node) endGroup(name string, c group.Call) *kerr.Error {
 		return err
 	}
 	r := c.Request.(*group.EndTransaction)
-	n.w.with(func(w *world) { w.groups[fmt.Sprint(r.Group, r.ProducerID, r.Number, r.Commit)] = true })
-	c.Reply(kmsg.NewPtrEndTxnResponse())
+	resp := kmsg.NewPtrEndTxnResponse()
+	n.w.with(func(w *world) {
+		resp.ErrorCode = w.groupsFail
+		w.groups[fmt.Sprint(r.Group, r.ProducerID, r.Number, r.Commit)] = w.groupsFail == 0
+	})
+	c.Reply(resp)
 	return nil
 }
 
@@ -223,6 +229,7 @@ type fakeShard struct {
 	ended     map[string]bool // transactions, by partition
 	markers   map[string]int  // the same, and how often they were written
 	proposals int
+	last      *shard.Proposal
 	refuse    error // the outcome of markers where there is a partition
 	stuck     bool
 	held      []func()
@@ -268,6 +275,7 @@ func (r *fakeReplica) Propose(p *shard.Proposal) error {
 		return shard.ErrNotLeader
 	}
 	r.proposals++
+	r.last = p
 	if r.stuck {
 		r.held = append(r.held, func() { r.apply(p) })
 		return nil

@@ -16,7 +16,8 @@ type Marker struct {
 	Commit           bool
 	CoordinatorEpoch int32
 	Number           uint64
-	// Partitions and Groups are how many take part in the transaction in all.
+	// Partitions and Groups are how many take part in the transaction in all; groups of one
+	// coordinator slot count as one.
 	Partitions, Groups uint32
 }
 

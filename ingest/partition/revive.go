@@ -52,8 +52,9 @@ type Lost struct {
 	Topic string
 	// From is the first offset and To the one after the last.
 	From, To int64
-	// SinceUnixMilli is the timestamp of the first batch.
-	SinceUnixMilli int64
+	// SinceUnixMilli is the timestamp of the first batch, which its producer chose, and
+	// WrittenUnixMilli when the shard's leader took it.
+	SinceUnixMilli, WrittenUnixMilli int64
 }
 
 // Revive makes of a state that was read from the store the one with which a shard's
@@ -253,7 +254,9 @@ func (a *applied) cut() (lost []Lost) {
 	for _, p := range slices.Clone(a.parts.hot) {
 		st := p.own(a.parts.gen)
 		if i := st.tail.findOffset(st.tieredEnd); i < st.tail.rows {
-			lost = append(lost, Lost{st.key, p.topic.cur.name, st.tieredEnd, st.logEnd, st.tail.at(i).MaxTimestamp})
+			first := st.tail.at(i)
+			written := a.tails.marks.at(a.tails.find(first.Index)).time
+			lost = append(lost, Lost{st.key, p.topic.cur.name, st.tieredEnd, st.logEnd, first.MaxTimestamp, written})
 			a.forgetFrom(p, st.tieredEnd)
 		}
 		st.tail, st.maxTime, st.epochs, st.logEnd = tail{}, -1, nil, st.tieredEnd
@@ -290,6 +293,20 @@ func (s *Set) Transactional() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.applied.transactional
+}
+
+// EachEnded tells fn, for each producer of each partition, a number up to which its transactions
+// have ended. The Set may not be in use.
+func (s *Set) EachEnded(fn func(producer int64, number uint64)) {
+	for _, p := range s.applied.parts.list {
+		for i := range p.state.producers.count {
+			if pr := p.state.producers.at(i); p.state.transactions.has(pr.id) {
+				fn(pr.id, pr.number-1)
+			} else if pr.number > 0 {
+				fn(pr.id, pr.number)
+			}
+		}
+	}
 }
 
 // EachSlot hands the records of each coordinator slot to fn, and makes the changes that

@@ -149,7 +149,7 @@ func TestReviveWithoutTheLastRecords(t *testing.T) {
 	lost, err := s.Revive(nil, Beginning{Index: 1 << 32, Term: 1_000_005})
 	wantErr(t, err, nil)
 	want(t, "lost", len(lost), 1)
-	want(t, "lost records", lost[0], Lost{Key: a, Topic: "topic-1", From: 3, To: 8, SinceUnixMilli: 1000})
+	want(t, "lost records", lost[0], Lost{Key: a, Topic: "topic-1", From: 3, To: 8, SinceUnixMilli: 1000, WrittenUnixMilli: d.time})
 	life := newDriver(t, Options{})
 	life.s = restored(t, Options{Shard: 7}, imageOf(t, s))
 	life.sm, life.index, life.term = life.s, 1<<32, 1_000_006

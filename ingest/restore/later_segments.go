@@ -82,11 +82,12 @@ func (e *damagedError) Error() string { return fmt.Sprintf("%s: %v", e.key, e.er
 
 // segment is an object that may follow.
 type segment struct {
-	key  string // below the cluster's prefix
-	full string
-	size int64
-	info format.SegmentInfo
-	data int64 // where its data ends
+	uploaded int64  // Unix ms; only the search for transactions knows it
+	key      string // below the cluster's prefix
+	full     string
+	size     int64
+	info     format.SegmentInfo
+	data     int64 // where its data ends
 }
 
 // after lists the segments that begin behind a manifest's tiered end. A merged one is

@@ -79,7 +79,7 @@ func (f *former) do(id uint32, cmd any) {
 	f.must(p.Err)
 	m.index++
 	m.payloads[m.index] = payload
-	e := shard.Applied{Index: m.index, Term: m.term, Kind: shard.KindItems, TimeUnixMilli: 1000, Payload: payload}
+	e := shard.Applied{Index: m.index, Term: m.term, Kind: shard.KindItems, TimeUnixMilli: time.Now().UnixMilli(), Payload: payload}
 	f.must(m.set.Apply(e, func(_ int, _ any, err error) { f.must(err) }))
 	m.set.SetHW(m.index, true)
 }

@@ -7,7 +7,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -28,22 +27,12 @@ import (
 // (format.SharedTransaction). Offsets that a group committed in a transaction that does not
 // return cannot be taken back one by one: its coordinator slot returns as an older cut has
 // it, and with it what its producers had committed by then. To find them, every transaction
-// of a slot's producers must be known since a cut that was written before anything was
-// missing; one of which no segment tells has lost all its parts.
+// of a slot's producers must be known since the baseline;
+// one of which no segment tells has lost all its parts.
 //
 // Segments do not tell of a transaction within one partition and without offsets, so a later
 // one of that kind returns. No marker ends what is aborted here, so no fetch may bring both
 // (index.Data.AddAborted).
-
-const (
-	// transactionsLook is how long before a cut the search for transactions begins that may
-	// lack a part: longer than a snapshot or an upload takes, and clocks differ.
-	transactionsLook = 5 * time.Minute
-	// transactionsMost is the longest that a shard may have brought nothing into the store.
-	transactionsMost = 24 * time.Hour
-	// olderCuts bounds how many are tried for a slot.
-	olderCuts = 10
-)
 
 // name names a transaction.
 type name struct {
@@ -57,6 +46,8 @@ type end struct {
 	shard  *Shard
 	ref    format.PartitionRef
 	stored bool // the partition returns with it
+	// uploaded is when its segment came into the store, in Unix ms.
+	uploaded int64
 }
 
 // fate is what became of a transaction in which more than one takes part.
@@ -70,13 +61,14 @@ type fate struct {
 type halves struct {
 	ends  []end
 	fates map[name]*fate
-	first map[int64]uint64 // by producer: the first of them
+	// safe is, by producer, the last transaction that had ended by the baseline.
+	safe map[int64]uint64
 	// from is, by producer, the first transaction that does not return.
 	from map[int64]uint64
 }
 
-func newHalves(ends []end) *halves {
-	h := &halves{ends: ends, fates: map[name]*fate{}, first: map[int64]uint64{}, from: map[int64]uint64{}}
+func newHalves(ends []end, base *baseline) *halves {
+	h := &halves{ends: ends, fates: map[name]*fate{}, safe: base.ended, from: map[int64]uint64{}}
 	for _, e := range ends {
 		n := name{e.ProducerID, e.Number}
 		f := h.fates[n]
@@ -87,8 +79,8 @@ func newHalves(ends []end) *halves {
 		if e.stored {
 			f.stored++
 		}
-		if first, ok := h.first[n.producer]; !ok || n.number < first {
-			h.first[n.producer] = n.number
+		if e.uploaded < base.at {
+			base.note(n.producer, n.number)
 		}
 	}
 	return h
@@ -109,14 +101,13 @@ func (h *halves) returns(n name) bool {
 // whole tells whether all partitions return with a transaction that was committed.
 func (h *halves) whole(n name) bool {
 	f := h.fates[n]
-	return f != nil && !f.aborted && f.stored >= f.partitions && h.returns(n)
+	return f != nil && !f.aborted && (n.number <= h.safe[n.producer] || f.stored >= f.partitions) && h.returns(n)
 }
 
 // slotTells is what the records of groups in one slot say of transactions.
 type slotTells struct {
 	ended   map[int64]group.Mention // by producer
 	pending map[name]bool
-	empty   bool // from before the cluster's first transaction
 }
 
 func slotTold(records iter.Seq2[string, []byte]) *slotTells {
@@ -134,19 +125,12 @@ func slotTold(records iter.Seq2[string, []byte]) *slotTells {
 // has tells whether a group in the slot has heard of a transaction's offsets.
 func (s *slotTells) has(n name) bool { return s.pending[n] || s.ended[n.producer].Number >= n.number }
 
-// ahead tells whether the slot has offsets of a transaction that does not return. base is
-// the slot as it was when nothing was missing yet, so that every later one must be known.
-func (s *slotTells) ahead(h *halves, base *slotTells, since int64) bool {
+// ahead tells whether the slot has offsets of a transaction that does not return.
+func (s *slotTells) ahead(h *halves) bool {
 	for producer, m := range s.ended {
-		if m.Ended < since {
-			continue // it ended before anything was missing
-		}
-		from := m.Number
-		if first, ok := h.first[producer]; ok {
-			from = min(from, first)
-		}
-		if at, ok := base.ended[producer]; ok || base.empty {
-			from = at.Number + 1
+		from := h.safe[producer] + 1
+		if given, ok := h.from[producer]; ok {
+			from = min(from, given)
 		}
 		for n := (name{producer, from}); n.number <= m.Number; n.number++ {
 			if f := h.fates[n]; f == nil || !f.aborted && !h.whole(n) {
@@ -165,29 +149,25 @@ type slotAt struct {
 
 // endTransactions leaves of the former cluster's transactions what is whole.
 func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
-	lost := p.Cut.UnixMilli
-	for _, s := range p.Shards {
-		for _, l := range s.Lost {
-			if l.SinceUnixMilli > p.Cut.UnixMilli-transactionsMost.Milliseconds() {
-				lost = min(lost, l.SinceUnixMilli)
-			}
-		}
+	base, err := p.baseline(ctx, o)
+	if err != nil {
+		return err
 	}
-	w := &rewinding{p: p, o: o, slots: map[slotAt]*slotTells{}, base: map[slotAt]*slotTells{}, since: lost - transactionsLook.Milliseconds()}
+	w := &rewinding{p: p, o: o, slots: map[slotAt]*slotTells{}}
 	for _, s := range p.Shards {
 		s.State.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
 			if slot < journal.FirstTransactions {
 				w.slots[slotAt{s, slot}] = slotTold(records)
+				base.slot(w.slots[slotAt{s, slot}], base.at)
 			}
 			return nil
 		})
 	}
-	var err error
-	if w.h, err = p.halves(ctx, o, w.since); err != nil {
+	if w.h, err = p.halves(ctx, o, base); err != nil {
 		return err
 	}
 	w.compare()
-	if err := w.rewind(ctx); err != nil {
+	if err := w.rewind(ctx, base.cuts); err != nil {
 		return err
 	}
 	h := w.h
@@ -216,18 +196,18 @@ type rewinding struct {
 	o     *Options
 	h     *halves
 	slots map[slotAt]*slotTells
-	base  map[slotAt]*slotTells // as a cut has them in which nothing is missing
-	since int64                 // what was written before is in the store
 }
 
 // compare gives up the transactions that lack a partition, or a group's offsets.
 func (w *rewinding) compare() {
 	for n, f := range w.h.fates {
-		heard := f.aborted || f.groups == 0
+		heard := uint32(0)
 		for _, s := range w.slots {
-			heard = heard || s.has(n)
+			if s.has(n) {
+				heard++
+			}
 		}
-		if !f.aborted && (!heard || !w.h.whole(n)) {
+		if !f.aborted && (heard < f.groups || !w.h.whole(n)) {
 			w.h.giveUp(n)
 		}
 	}
@@ -235,23 +215,13 @@ func (w *rewinding) compare() {
 
 // rewind takes the groups of slots that are ahead from older cuts. That may give up more
 // transactions, and so have other slots be ahead.
-func (w *rewinding) rewind(ctx context.Context) error {
-	if len(w.behind()) == 0 {
-		return nil
-	}
-	cuts := w.p.older[:min(len(w.p.older), olderCuts)]
-	if i := slices.IndexFunc(cuts, func(c archive.CutInfo) bool { return c.StoredUnixMilli < w.since+transactionsLook.Milliseconds()/2 }); i >= 0 {
-		// Every transaction since must be known, or its part is missing.
-		if err := w.each(ctx, cuts[i], w.shards(), func(at slotAt, then *partition.Set) { w.base[at] = slotTold(then.Slot(at.slot).All()) }); err != nil {
-			return err
-		}
-	}
+func (w *rewinding) rewind(ctx context.Context, cuts []archive.CutInfo) error {
 	for _, c := range cuts {
 		behind := w.behind()
 		if len(behind) == 0 {
 			return nil
 		}
-		if err := w.each(ctx, c, behind, w.back); err != nil {
+		if err := w.backTo(ctx, c, behind); err != nil {
 			return err
 		}
 	}
@@ -261,42 +231,19 @@ func (w *rewinding) rewind(ctx context.Context) error {
 	return nil
 }
 
-// young tells whether the bucket has the cluster's first cut: then nothing came before all
-// that is looked at.
-func (w *rewinding) young() bool {
-	oldest := w.p.Cut.Number
-	if n := len(w.p.older); n > 0 {
-		oldest = w.p.older[n-1].Number
-	}
-	return oldest == 1
-}
-
 // behind lists the slots that are ahead, by shard.
 func (w *rewinding) behind() map[*Shard][]uint32 {
 	list := map[*Shard][]uint32{}
 	for at, s := range w.slots {
-		base := w.base[at]
-		if base == nil {
-			base = &slotTells{empty: w.young()}
-		}
-		if s.ahead(w.h, base, w.since) {
+		if s.ahead(w.h) {
 			list[at.shard] = append(list[at.shard], at.slot)
 		}
 	}
 	return list
 }
 
-// shards lists all slots, by shard.
-func (w *rewinding) shards() map[*Shard][]uint32 {
-	list := map[*Shard][]uint32{}
-	for at := range w.slots {
-		list[at.shard] = append(list[at.shard], at.slot)
-	}
-	return list
-}
-
-// each hands fn slots, and their shards as a cut has them. What is damaged is passed over.
-func (w *rewinding) each(ctx context.Context, c archive.CutInfo, slots map[*Shard][]uint32, fn func(slotAt, *partition.Set)) error {
+// backTo has slots return as a cut has them. What is damaged is passed over.
+func (w *rewinding) backTo(ctx context.Context, c archive.CutInfo, slots map[*Shard][]uint32) error {
 	cut, err := archive.ReadCut(ctx, w.o.Store, w.p.Cluster, c.Number)
 	if damaged(err) {
 		return nil
@@ -321,7 +268,7 @@ func (w *rewinding) each(ctx context.Context, c archive.CutInfo, slots map[*Shar
 		}
 		for _, at := range list {
 			if !then.Slot(at.slot).Gone {
-				fn(at, then)
+				w.back(at, then)
 			}
 		}
 	}
@@ -373,17 +320,17 @@ func changes(records []group.Record) (list []partition.CoordinatorRecord) {
 	return list
 }
 
-// halves reads what segments that came into the store since then say of transactions.
-func (p *Plan) halves(ctx context.Context, o *Options, since int64) (*halves, error) {
-	if !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.State.Transactional() }) {
-		return newHalves(nil), nil
+// halves reads what segments say of transactions, from before the baseline on.
+func (p *Plan) halves(ctx context.Context, o *Options, base *baseline) (*halves, error) {
+	if !p.transactional() {
+		return newHalves(nil, base), nil
 	}
 	ends := make([][]end, len(p.Shards))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(loads)
 	for i, s := range p.Shards {
 		g.Go(func() (err error) {
-			if ends[i], err = p.ends(ctx, o.Store, s, since); err != nil {
+			if ends[i], err = p.ends(ctx, o.Store, s, base.since); err != nil {
 				return fmt.Errorf("transactions of shard %d: %w", s.ID, err)
 			}
 			return nil
@@ -392,7 +339,7 @@ func (p *Plan) halves(ctx context.Context, o *Options, since int64) (*halves, er
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	return newHalves(slices.Concat(ends...)), nil
+	return newHalves(slices.Concat(ends...), base), nil
 }
 
 // ends reads what segments of a shard that came into the store since then tell of
@@ -402,7 +349,7 @@ func (p *Plan) ends(ctx context.Context, store object.Store, s *Shard, since int
 	prefix := fmt.Sprintf("%s%d/", format.Prefix(p.Cluster, format.KindSegment), s.ID)
 	err := store.List(ctx, prefix, "", func(i object.Info) bool {
 		if i.ModifiedUnixMilli >= since {
-			list = append(list, segment{key: strings.TrimPrefix(i.Key, p.Cluster+"/"), full: i.Key, size: i.Size})
+			list = append(list, segment{key: strings.TrimPrefix(i.Key, p.Cluster+"/"), full: i.Key, size: i.Size, uploaded: i.ModifiedUnixMilli})
 		}
 		return true
 	})
@@ -455,7 +402,7 @@ func (s *segment) ends(ctx context.Context, store object.Store, of *Shard) (list
 	}
 	for _, w := range u.Partitions {
 		for _, t := range w.Shared {
-			list = append(list, end{t, of, w.Ref, s.info.LastIndex <= of.Stored})
+			list = append(list, end{t, of, w.Ref, s.info.LastIndex <= of.Stored, s.uploaded})
 		}
 	}
 	return list, nil

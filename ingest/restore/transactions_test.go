@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -41,6 +42,7 @@ type jobs struct {
 	slot   uint64 // writes
 	all    map[int64]*job
 	now    int64
+	behind int64 // what timestamps are, in ms
 }
 
 type job struct {
@@ -101,7 +103,7 @@ func (j *jobs) step(id int64) {
 			key := partition.Key{Topic: j.topic.ID, Partition: p}
 			j.do(uint32(p+1), &partition.BeginTransaction{Key: key, ProducerID: id, Number: job.number})
 			b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: id, Sequence: job.sequences[p]}})
-			b.Add(j.now, nil, fmt.Appendf(nil, "%d/%d", id, job.input))
+			b.Add(j.now-j.behind, nil, fmt.Appendf(nil, "%d/%d", id, job.input))
 			j.do(uint32(p+1), &partition.Produce{Key: key, Batch: b.Build()})
 			job.sequences[p]++
 		}
@@ -135,7 +137,7 @@ func (j *jobs) step(id int64) {
 func (j *jobs) returned(p *Plan, number int32) map[int64][]int64 {
 	set := p.Shards[number].State
 	v, _ := set.View(partition.Key{Topic: j.topic.ID, Partition: number})
-	aborted := append(j.shards[uint32(number+1)].aborted[j.topic.ID], v.Aborted(0, v.LogEnd)...)
+	aborted := slices.Concat(j.shards[uint32(number+1)].aborted[j.topic.ID], v.Aborted(0, v.LogEnd))
 	slices.SortFunc(aborted, func(a, b format.AbortedTransaction) int { return int(a.FirstOffset - b.FirstOffset) })
 	seen, out := map[int64][]int64{}, map[int64]bool{}
 	for _, e := range j.log(uint32(number+1), j.topic.ID) {
@@ -192,38 +194,102 @@ func TestTransactionsReturnWhole(t *testing.T) {
 				case n == 0:
 					j.cut()
 				case n < 3:
-					if r, ok := j.shards[uint32(n)].set.Seal(1 << 40); ok && len(r.Partitions) > 0 {
-						j.upload(uint32(n), true, false)
-					}
+					j.seal(uint32(n))
 				default:
 					j.step(1 + int64(j.r.IntN(3)))
 				}
 			}
-			p := looked(t, j.store, time.Time{})
-			seen := []map[int64][]int64{j.returned(p, 0), j.returned(p, 1)}
-			offsets := committed(p)
-			for id, job := range j.all {
-				for n := int64(1); n <= job.input; n++ {
-					returns := 0
-					for i := range seen {
-						if slices.Contains(seen[i][id], n) {
-							returns++
-						}
-					}
-					want := 0
-					if n <= offsets[fmt.Sprintf("g%d", id)] {
-						want = len(job.wrote[n])
-						if want == 0 {
-							t.Errorf("job %d goes on behind input %d, of which it has committed nothing", id, n)
-						}
-					}
-					if returns != want {
-						t.Errorf("job %d goes on behind %d: of input %d the outputs in %d partitions return, expected %d", id, offsets[fmt.Sprintf("g%d", id)], n, returns, want)
-					}
-				}
-			}
+			j.check(t, time.Time{})
 		})
 	}
+}
+
+// TestTransactionsOfALongLife: the same holds where the search for halves begins in the middle
+// of the cluster's life, and what was committed long before its end returns.
+func TestTransactionsOfALongLife(t *testing.T) {
+	for name, c := range map[string]struct {
+		uploads [2]int // seconds between those of each shard
+		cuts    int    // seconds between them
+		kept    uint64 // so many cuts at most
+		behind  int64  // what records' timestamps are, in ms
+		lost    int    // seconds at most
+	}{
+		"as by default":     {[2]int{30, 35}, 60, 99, 0, 240},
+		"rare uploads":      {[2]int{30, 800}, 60, 99, 0, 1000},
+		"many cuts":         {[2]int{30, 200}, 10, 999, 0, 600},
+		"no old cut":        {[2]int{30, 35}, 60, 4, 0, 240},
+		"events of old age": {[2]int{30, 1300}, 60, 99, 48 * 3_600_000, 1500},
+	} {
+		for seed := range uint64(3) {
+			t.Run(fmt.Sprint(name, " ", seed), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					j := newJobs(t, seed)
+					j.behind = c.behind
+					end, safe := 1800+100*int(seed), int64(0)
+					for at := 0; at < end; at += 5 {
+						j.now = (<-time.After(5 * time.Second)).UnixMilli()
+						for range 5 {
+							j.step(1 + int64(j.r.IntN(2)))
+						}
+						for i, every := range c.uploads {
+							if at%every == 5 {
+								j.seal(uint32(i + 1))
+							}
+						}
+						if at%c.cuts == 0 {
+							j.cut()
+						}
+						if at < end-c.lost {
+							safe = j.all[1].input - 1
+						}
+					}
+					for n := uint64(1); n+c.kept <= j.cuts; n++ {
+						_, err := j.store.Delete(t.Context(), []string{format.CutKey(cluster, n)})
+						j.must(err)
+					}
+					if at := j.check(t, time.Time{})["g1"]; at < safe {
+						t.Errorf("job 1 goes on behind %d, and had committed %d when there were %d s to go", at, safe, c.lost)
+					}
+					j.check(t, time.Now().Add(-70*time.Second))
+				})
+			})
+		}
+	}
+}
+
+// seal uploads what a shard has, if anything.
+func (j *jobs) seal(id uint32) {
+	if r, ok := j.shards[id].set.Seal(1 << 40); ok && len(r.Partitions) > 0 {
+		j.upload(id, true, false)
+	}
+}
+
+// check compares the outputs that a restore brings back with the groups' offsets, and returns those.
+func (j *jobs) check(t *testing.T, to time.Time) map[string]int64 {
+	p := looked(t, j.store, to)
+	seen := []map[int64][]int64{j.returned(p, 0), j.returned(p, 1)}
+	offsets := committed(p)
+	for id, job := range j.all {
+		for n := int64(1); n <= job.input; n++ {
+			returns := 0
+			for i := range seen {
+				if slices.Contains(seen[i][id], n) {
+					returns++
+				}
+			}
+			want := 0
+			if n <= offsets[fmt.Sprintf("g%d", id)] {
+				want = len(job.wrote[n])
+				if want == 0 {
+					t.Errorf("job %d goes on behind input %d, of which it has committed nothing", id, n)
+				}
+			}
+			if returns != want {
+				t.Errorf("job %d goes on behind %d: of input %d the outputs in %d partitions return, expected %d", id, offsets[fmt.Sprintf("g%d", id)], n, returns, want)
+			}
+		}
+	}
+	return offsets
 }
 
 // committed are the groups' offsets of inputs in a plan.
@@ -257,4 +323,19 @@ func TestTransactionalIdsBeginAnew(t *testing.T) {
 	if n := p.Shards[0].State.Slot(journal.FirstTransactions).Len(); n != 1 {
 		t.Errorf("a record that cannot be read is the coordinator's to name: %d are left", n)
 	}
+}
+
+// A transaction with offsets in two slots, of which the cut has one, lacks a part.
+func TestTransactionLacksOneOfItsGroups(t *testing.T) {
+	j := newJobs(t, 0)
+	j.step(1)
+	j.cut()
+	parts := j.all[1].parts
+	for _, p := range parts {
+		j.do(uint32(p+1), &partition.EndTransaction{
+			Key: partition.Key{Topic: j.topic.ID, Partition: p}, ProducerID: 1, Number: 1, Commit: true, Partitions: uint32(len(parts)), Groups: 2,
+		})
+		j.seal(uint32(p + 1))
+	}
+	j.check(t, time.Time{}) // to the job it is not committed
 }

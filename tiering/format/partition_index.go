@@ -57,7 +57,7 @@ type OpenTransaction struct {
 }
 
 // SharedTransaction is one in which others take part, too: Partitions partitions and
-// Groups groups in all. A restore must have all of it, or nothing. It reaches from its
+// groups of Groups slots in all. A restore must have all of it, or nothing. It reaches from its
 // first batch to its marker, whose offset is LastOffset; producer and number name it. Of
 // an aborted one nobody counts who takes part: both are 0.
 type SharedTransaction struct {
