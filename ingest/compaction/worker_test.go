@@ -55,7 +55,8 @@ type log struct {
 	lost    int  // the extent of this number cannot be read
 	unknown bool // nor does the directory list it
 	aborted []format.AbortedTransaction
-	open    int64 // where a transaction begins that is under way; 0: none
+	tail    []format.AbortedTransaction // aborted by markers that are not in the store
+	open    int64                       // where a transaction begins that is under way; 0: none
 }
 
 var compacted = settings.Topic{Compacted: true, MinDirtyRatio: 0.5, MaxCompactionLagMs: math.MaxInt64, DeleteRetentionMs: 1000}
@@ -142,7 +143,9 @@ func (w *world) View(k partition.Key) (partition.View, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	b := w.bounds(int(k.Topic[0]))
-	return partition.View{Key: k, Ref: b.Ref, Topic: fmt.Sprint("topic-", b.Ref), TieredEnd: b.TieredEnd, LSO: b.LSO}, true
+	v := partition.View{Key: k, Ref: b.Ref, Topic: fmt.Sprint("topic-", b.Ref), TieredEnd: b.TieredEnd, LSO: b.LSO}
+	v.SetAborted(w.parts[k.Topic[0]].tail)
+	return v, true
 }
 
 // stable is the last stable offset.
@@ -479,8 +482,13 @@ func TestAbortedRecordsReplaceNothing(t *testing.T) {
 		w.append(l, batch.NewBuilder(batch.BuilderOptions{BaseOffset: 3, Producer: p, Transactional: true}).Add(1, []byte("a"), []byte("aborted")).Build())
 		w.append(l, batch.NewBuilder(batch.BuilderOptions{BaseOffset: 4, Producer: p, Transactional: true, Control: true}).Add(1, []byte{0, 0, 0, 0}, []byte{0}).Build())
 		l.aborted = []format.AbortedTransaction{{ProducerID: 5, FirstOffset: 3, LastOffset: 4}}
+		hot := w.add(compacted)
+		w.write(hot, "a", "a")
+		w.append(hot, batch.NewBuilder(batch.BuilderOptions{BaseOffset: 2, Producer: p, Transactional: true}).Add(1, []byte("a"), []byte("aborted")).Build())
+		hot.tail = []format.AbortedTransaction{{ProducerID: 5, FirstOffset: 2, LastOffset: 3}}
 		defer w.run()()
 		pass(time.Minute)
 		w.expect("aborted", l, "a@1 b@2 \x00\x00\x00\x00@4")
+		w.expect("aborted in the tail", hot, "a@1")
 	})
 }

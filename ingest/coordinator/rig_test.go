@@ -354,6 +354,9 @@ func (g *gate) lead(on bool) {
 func (g *gate) Propose(p *shard.Proposal) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if p.Acks != shard.AcksAll {
+		panic("a coordinator would answer before its write is replicated")
+	}
 	if g.full != nil {
 		return g.full
 	}

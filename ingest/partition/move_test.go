@@ -65,3 +65,25 @@ func TestImageOfMoves(t *testing.T) {
 	a.must(&ForgetTopic{k.Topic})
 	want(t, "what is left of the topic", len(a.s.Topics())+len(MovesOf(a.s).Lent())+int(a.s.Stats().Producers), 0)
 }
+
+// A transaction that is open when its partition moves ends in the target.
+func TestOpenTransactionMoves(t *testing.T) {
+	a, b, k := newDriver(t, Options{Shard: 7}), newDriver(t, Options{Shard: 8}), key(1, 0)
+	a.create(k)
+	a.must(begin(k, 5, 0, 1))
+	a.must(&Produce{Key: k, Batch: within(5, 0, 0, 2)})
+	a.tier()
+	a.must(&Freeze{To: 8, Keys: []Key{k}})
+	_, err := a.do(end(k, 5, 0, 1, false))
+	wantErr(t, err, ErrMoving)
+	parcel, err := MovesOf(a.s).Parcel(Transfer{8, 1})
+	wantErr(t, err, nil)
+	b.must(&Adopt{Transfer{7, 1}, parcel})
+	b.must(&Conclude{Transfer{7, 1}, true})
+	want(t, "open", b.s.Stats().OpenTransactions, 1)
+	want(t, "last stable offset", b.view(k).LSO, 0)
+	b.must(end(k, 5, 0, 1, false))
+	v := b.view(k)
+	want(t, "last stable offset", v.LSO, 3)
+	want(t, "aborted", len(v.Aborted(0, 1)), 1)
+}

@@ -394,7 +394,7 @@ func TestAbortedTransactions(t *testing.T) {
 	}
 	leader.old.Store(false) // it has been replaced
 	leader.transactional.Store(true)
-	if got := w.lookAt(Place{1, key, 20, 0})[0].Aborted(20, 50); len(got) != 2 {
+	if got := w.lookAt(Place{1, key, 0, 0})[0].Aborted(20, 50); len(got) != 2 {
 		t.Errorf("a leader that is new again says %v", got)
 	}
 }

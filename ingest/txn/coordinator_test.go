@@ -169,6 +169,7 @@ func TestExhaustedEpochs(t *testing.T) {
 				}
 			}
 			r.tell()
+			r.reload()
 			r.add("t", p, 1)
 			r.is("the old one", r.join(joinOf("t", last, true, 1)).Err, kerr.InvalidProducerIDMapping)
 		})
