@@ -119,7 +119,7 @@ chaos: ## a seeded schedule of all faults against real clients, histories checke
 	$(GO) test -count=1 -tags chaos ./localstack/hosts
 	$(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
 
-availability: ## etcd away, then the store away until the log is full: make availability [FOR=10m] [SEED=n]
+availability: ## etcd away, then the store away until the log is full; brokers that half work (needs kcat): make availability [FOR=10m] [SEED=n]
 	$(CHAOS) -run TestAvailable -args -for=$(or $(FOR),10m) $(if $(SEED),-seed=$(SEED))
 
 disks: ## brokers on volumes that are full, read-only or fail, and what thermocline doctor says of them

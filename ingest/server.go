@@ -109,6 +109,9 @@ func (s *Server) Close(ctx context.Context) error {
 	return err
 }
 
+// HangUp ends the connections that have been open for so long (wire.Server.HangUp).
+func (s *Server) HangUp(age time.Duration) { s.wire.HangUp(age) }
+
 // client is what handlers keep for one connection.
 type client struct {
 	lanes      lanes

@@ -211,7 +211,6 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.work.Go(func() { b.writer.repairer.Scrub(b.ctx, repair.ScrubPause) })
 	b.work.Go(func() { b.replacer.Run(b.ctx) })
 	b.work.Go(func() { b.forgetPeers(b.ctx) })
-	b.work.Go(b.watchReach)
 	b.work.Go(b.trimBuffers)
 	b.work.Go(func() { b.writer.headroom.Run(b.ctx, &b.writer, b.sealing.Blocked, b.log) })
 	if err := b.startOffice(); err != nil {
@@ -224,7 +223,11 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	})
 	b.work.Go(b.watchParts)
 	b.work.Go(func() { observe.LogChanges(b.ctx, b.id, b.view, b.replicas, b.log) })
-	return b.serveKafka(ctx)
+	if err := b.serveKafka(ctx); err != nil {
+		return err
+	}
+	b.work.Go(b.watchReach)
+	return nil
 }
 
 // joinCluster reads or founds the cluster, and binds the data directory to it.

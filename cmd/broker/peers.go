@@ -132,7 +132,7 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 func (b *Broker) watchReach() {
 	relay := b.transactions.relay
 	w := reach.Watch{
-		Registration: b.registration, Others: relay.Others, Logger: b.log,
+		Registration: b.registration, Others: relay.Others, HangUp: b.server.HangUp, Logger: b.log,
 		Leads:   func() bool { return len(b.replicas.Led()) > 0 },
 		Current: func() bool { return b.view.Health().Healthy },
 		Echo:    func(ctx context.Context, via metadata.ReplicaID) error { return relay.Echo(ctx, via, b.replica) },

@@ -6,8 +6,10 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"thermocline/ingest"
 	"thermocline/ingest/reader"
@@ -113,8 +115,14 @@ func (c *cluster) list(now *metadata.Cluster, alive, lost func(*metadata.Broker)
 }
 
 // Controller names a live broker; every broker takes admin requests, so any
-// will do when nobody holds the office.
+// will do when nobody holds the office. After a lease's time without the metadata store
+// nothing is known of the office, or of who can serve them: clients that ask again try all.
 func (c *cluster) Controller() metadata.BrokerID {
+	if h := c.view.Health(); !h.Healthy && time.Since(h.LastContact) > metadata.DefaultLeaseTTL {
+		if live := slices.DeleteFunc(slices.Clone(c.Brokers()), func(b metadata.Broker) bool { return b.Reader }); len(live) > 0 {
+			return live[rand.IntN(len(live))].ID
+		}
+	}
 	now := c.view.Cluster()
 	if now.Controller != metadata.NoBroker && now.Alive(now.Controller) {
 		return now.Controller

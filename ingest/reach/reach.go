@@ -6,6 +6,9 @@
 // asks the others to call it back, and gives its lease up while none does. From there on it is
 // treated as one that has crashed. Nothing but availability rests on this: a lease may lapse at
 // any time.
+//
+// It also hangs up on its clients. Many ask only a broker that they are connected to, and one
+// that is cut off from the metadata store as well cannot tell them who leads now.
 package reach
 
 import (
@@ -27,6 +30,9 @@ const (
 	patience = int(metadata.DefaultLeaseTTL/round) + 1
 	// witnesses is how many others must be alive: of two, neither knows whose fault it is.
 	witnesses = 2
+	// visit is how long a client may stay with a broker that is cut off: it may be the last one, and
+	// operators have questions for it.
+	visit = 5 * time.Second
 )
 
 // ErrCutOff is why a registration is suspended.
@@ -49,7 +55,9 @@ type Watch struct {
 	Others  func() []metadata.ReplicaID
 	Current func() bool
 	// Echo is nil if that broker was reached, and has reached this one over a connection of its own.
-	Echo   func(ctx context.Context, via metadata.ReplicaID) error
+	Echo func(ctx context.Context, via metadata.ReplicaID) error
+	// HangUp ends the connections of clients that have been open for so long.
+	HangUp func(age time.Duration)
 	Logger *slog.Logger
 }
 
@@ -57,23 +65,28 @@ type Watch struct {
 func (w *Watch) Run(ctx context.Context) {
 	tick := time.NewTicker(round)
 	defer tick.Stop()
-	for failed := 0; ; {
+	failed, witnessed := 0, 0 // rounds in a row; those of them in which enough others were known to be alive
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		switch others := w.Others(); {
-		case len(others) == 0 || w.Leads() || w.echoes(ctx, others):
-			failed = 0
+		others := w.Others()
+		if len(others) == 0 || w.Leads() || w.echoes(ctx, others) {
+			failed, witnessed = 0, 0
 			w.resume()
-		case len(others) < witnesses || !w.Current() || ctx.Err() != nil:
-			failed = 0
-		default:
-			if failed++; failed == patience {
-				w.Logger.Error("this broker is cut off", "error", ErrCutOff)
-				w.Registration.Suspend(ErrCutOff)
-			}
+			continue
+		}
+		if failed++; failed >= patience {
+			w.HangUp(visit)
+		}
+		if witnessed++; len(others) < witnesses || !w.Current() {
+			witnessed = 0
+		}
+		if witnessed == patience && ctx.Err() == nil {
+			w.Logger.Error("this broker is cut off", "error", ErrCutOff)
+			w.Registration.Suspend(ErrCutOff)
 		}
 	}
 }

@@ -14,12 +14,12 @@ import (
 
 func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 	type phase struct {
-		what         string
-		others       int
-		echoes       metadata.ReplicaID
-		leads, stale bool
-		lasts        time.Duration
-		away         bool
+		what          string
+		others        int
+		echoes        metadata.ReplicaID
+		leads, stale  bool
+		lasts         time.Duration
+		away, hangsUp bool
 	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, store := t.Context(), memory.New()
@@ -28,11 +28,13 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		var now atomic.Pointer[phase]
+		var hungUp atomic.Bool
 		w := Watch{
 			Registration: r, Logger: slog.New(slog.DiscardHandler),
 			Leads:   func() bool { return now.Load().leads },
 			Others:  func() []metadata.ReplicaID { return []metadata.ReplicaID{2, 3}[:now.Load().others] },
 			Current: func() bool { return !now.Load().stale },
+			HangUp:  func(time.Duration) { hungUp.Store(true) },
 			Echo: func(ctx context.Context, via metadata.ReplicaID) error {
 				if via == now.Load().echoes {
 					return nil
@@ -47,8 +49,8 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			{what: "one link is cut", others: 2, echoes: 3, lasts: long},
 			{what: "two others have crashed", others: 2, lasts: metadata.DefaultLeaseTTL},
 			{what: "their leases have lapsed", lasts: long},
-			{what: "the only other one is silent", others: 1, lasts: long},
-			{what: "the metadata store is away too", others: 2, stale: true, lasts: long},
+			{what: "the only other one is silent", others: 1, lasts: long, hangsUp: true},
+			{what: "the metadata store is away too", others: 2, stale: true, lasts: long, hangsUp: true},
 			{what: "it leads a shard of one replica", others: 2, leads: true, lasts: long},
 			{what: "it is cut off", others: 2, lasts: long, away: true},
 			{what: "another one restarts meanwhile", others: 1, lasts: long, away: true},
@@ -58,8 +60,14 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			{what: "it is cut off when it stops", others: 2, lasts: long, away: true},
 		} {
 			now.Store(&p)
-			<-time.After(p.lasts)
+			<-time.After(round) // the one under way ends
 			synctest.Wait()
+			hungUp.Store(false)
+			<-time.After(p.lasts - round)
+			synctest.Wait()
+			if hungUp.Load() != (p.hangsUp || p.away) {
+				t.Errorf("%s: hangs up: %v", p.what, hungUp.Load())
+			}
 			if b, err := metadata.FindBroker(ctx, store, 1); err != nil || b.Alive == p.away {
 				t.Errorf("%s: found %+v, %v", p.what, b, err)
 			}

@@ -63,6 +63,12 @@ func (c *conn) fail(err error) {
 	})
 }
 
+// hangUp has long polls answer at once, and the reader stop.
+func (c *conn) hangUp() {
+	c.cancel()
+	c.nc.SetReadDeadline(time.Unix(1, 0))
+}
+
 // drop closes the connection at once, whatever has yet to leave.
 func (c *conn) drop(why error) {
 	c.fail(why)

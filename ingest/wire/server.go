@@ -176,12 +176,23 @@ func (s *Server) forget(c *conn) {
 	s.stats.connections.Add(-1)
 }
 
+// HangUp ends the connections that have been open for so long, once their answers have left. Those
+// that still wait for one at the next call are cut.
+func (s *Server) HangUp(age time.Duration) {
+	for _, c := range s.conns.list() {
+		if c.ctx.Err() != nil {
+			c.nc.Close()
+		} else if time.Since(c.opened) >= age {
+			c.hangUp()
+		}
+	}
+}
+
 // Close stops accepting and reading, lets answers under way leave until ctx
 // ends, then cuts the connections. When it returns, all goroutines have ended.
 func (s *Server) Close(ctx context.Context) error {
 	for _, c := range s.conns.close() {
-		c.cancel() // long polls answer at once; the reader stops
-		c.nc.SetReadDeadline(time.Unix(1, 0))
+		c.hangUp()
 	}
 	s.cancelClosing()
 	ended := make(chan struct{})

@@ -159,6 +159,21 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 	}
 }
 
+func TestHangUp(t *testing.T) {
+	held := make(chan *Request, 1)
+	s := start(t, nil, Handle(API{Key: 16, Name: "ListGroups"}, kmsg.NewPtrListGroupsRequest, func(r *Request, _ *kmsg.ListGroupsRequest) { held <- r }))
+	idle, waiting := wiretest.Dial(t, s.addr), wiretest.Dial(t, s.addr)
+	waiting.Send(kmsg.NewPtrListGroupsRequest())
+	defer (<-held).Finish(kmsg.NewPtrListGroupsResponse())
+	s.HangUp(time.Hour)
+	wiretest.Ask[*kmsg.ApiVersionsResponse](idle, kmsg.NewPtrApiVersionsRequest())
+	for _, w := range []*wiretest.Client{idle, waiting} {
+		s.HangUp(0)
+		wiretest.ClosedByPeer(t, w.Conn)
+	}
+	wiretest.Ask[*kmsg.ApiVersionsResponse](wiretest.Dial(t, s.addr), kmsg.NewPtrApiVersionsRequest())
+}
+
 // TestStopIsNoMistakeOfTheClient: whoever has connected and was answered nothing
 // but ApiVersions yet sees a reset when the server stops, others an orderly end.
 func TestStopIsNoMistakeOfTheClient(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -168,6 +169,39 @@ func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
 		})
 	}
 	must(t, c.Verify(t.Context()))
+}
+
+// TestAvailableToWhoKnowsOnlyAnIsolatedBroker: it was leader and controller, and has lost etcd with
+// the other brokers. librdkafka, like Java's client, asks no other while it is connected to one.
+func TestAvailableToWhoKnowsOnlyAnIsolatedBroker(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	defer cancel()
+	w, _ := start(t, *seed, processes.Options{})
+	victim := officer(t, w)
+	must(t, leadsAgain(ctx, w, victim))
+	leaders, err := faults.Leaders(ctx, w.Cluster, results, nil)
+	must(t, err)
+	partition := int32(0)
+	for p, b := range leaders {
+		if b == victim {
+			partition = p
+		}
+	}
+	addr := w.Bootstrap()[victim]
+	injectAt(t, w, "isolate", victim)
+	kcat := exec.CommandContext(ctx, "kcat", "-P", "-E", "-b", addr, "-t", results, "-p", fmt.Sprint(partition))
+	kcat.Stdin = strings.NewReader("a record\n")
+	if said, err := kcat.CombinedOutput(); err != nil {
+		t.Fatalf("kcat (Debian: apt-get install kcat): %v\n%s", err, said)
+	}
+	w.Say("  the record is acknowledged")
+	must(t, await(ctx, "a topic is made", func() error {
+		within, cancel := context.WithTimeout(ctx, visitMax)
+		defer cancel()
+		_, err := processes.Command(within, binary, "topic", "create", fmt.Sprint("made-", rand.Int()), "-b", addr)
+		return err
+	}))
+	w.Say("  a topic is made")
 }
 
 // officer finds the controller.
