@@ -117,11 +117,7 @@ func (r *Replacer) step(ctx context.Context, at *replica.Replica) (shard.ChangeP
 		return shard.ChangeProgress{}, err
 	}
 	replicas := standing(row.Target(), st.Voters, r.o.View.Cluster())
-	var target []shard.ReplicaID
-	for _, m := range replicas {
-		target = append(target, shard.ReplicaID(m.ID))
-	}
-	got, err := at.Approach(ctx, target)
+	got, err := at.Approach(ctx, homeFirst(replicas, row.Home))
 	if err != nil || got.Step != shard.StepDone {
 		return got, err
 	}
@@ -137,6 +133,19 @@ func (r *Replacer) step(ctx context.Context, at *replica.Replica) (shard.ChangeP
 			"old", row.Replacing.Old.ID.String(), "new", row.Replacing.New.ID.String())
 	}
 	return got, err
+}
+
+// homeFirst lists replicas so that a leader that leaves hands over to the shard's home: else
+// clients would be sent on a second time.
+func homeFirst(replicas []metadata.Replica, home metadata.BrokerID) (target []shard.ReplicaID) {
+	for _, m := range replicas {
+		at := len(target)
+		if m.Broker == home {
+			at = 0
+		}
+		target = slices.Insert(target, at, shard.ReplicaID(m.ID))
+	}
+	return target
 }
 
 // standing corrects a plan by what Raft has: a change that was carried out, but

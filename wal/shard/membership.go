@@ -224,9 +224,18 @@ func successor(rn *raft.RawNode, may func(ReplicaID) bool) (best ReplicaID) {
 	return best
 }
 
+// heir is the successor of a leader that leaves: the first of target, if that has all up to hw.
+func heir(rn *raft.RawNode, target []ReplicaID, hw uint64) ReplicaID {
+	if pr, _ := progress(rn, target[0]); pr.RecentActive && !pr.IsLearner && pr.Match >= hw {
+		return target[0]
+	}
+	return successor(rn, func(id ReplicaID) bool { return slices.Contains(target, id) })
+}
+
 // Approach takes one step towards a configuration whose voters are target, and
 // tells where that stands. It is called again and again, by whoever leads, until
 // it answers StepDone: every step is decided from the present configuration.
+// A leader that is not in target hands over, if it can to the first that is.
 func (c *Core) Approach(target []ReplicaID) ChangeProgress {
 	p := ChangeProgress{Step: StepIdle, Commit: c.at.commit}
 	switch m := &c.members; {
@@ -248,7 +257,7 @@ func (c *Core) Approach(target []ReplicaID) ChangeProgress {
 			pr, _ := progress(c.rn, mv.learner)
 			p.Learner, p.Match = mv.learner, pr.Match
 		case StepHandingOver:
-			if to := successor(c.rn, func(id ReplicaID) bool { return slices.Contains(target, id) }); to != 0 {
+			if to := heir(c.rn, target, c.at.hw); to != 0 {
 				c.TransferLeader(to)
 			} else {
 				p.Step = StepIdle

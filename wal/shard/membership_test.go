@@ -102,6 +102,18 @@ func TestReplaceLeaderAndForeignLearner(t *testing.T) {
 	}
 }
 
+func TestLeaderThatLeavesHandsOverToTheFirst(t *testing.T) {
+	for first := range 2 {
+		c := newTestCluster(t, 3, func(o *Options) { o.SnapshotMinBytes = 1 })
+		leader := c.leader().id
+		others := slices.DeleteFunc(slices.Clone(c.order), func(id ReplicaID) bool { return id == leader })
+		c.start(c.add(9))
+		if next := c.approach(others[first], others[1-first], 9); next.id != others[first] {
+			t.Errorf("expected replica %d to lead, found %d", others[first], next.id)
+		}
+	}
+}
+
 // A learner that does not have what is committed stays a learner.
 func TestLearnerIsPromotedOnlyWhenCaughtUp(t *testing.T) {
 	c := newTestCluster(t, 3, func(o *Options) { o.SnapshotMinBytes = 1 })
