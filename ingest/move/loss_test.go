@@ -24,10 +24,11 @@ type losses struct {
 // takers are the shards that have acknowledged a log's writes; 0 where that has been lost since.
 type takers []uint32
 
-// add notes write number n. It may take the place of writes that were lost with their shards.
+// add notes write number n. It may take the place of writes that were lost with their shards. Those
+// behind it stay listed: a second rebuilding may bring them back out of the bucket.
 func (t *takers) add(what string, n int, by uint32) {
 	check(n <= len(*t) && !slices.ContainsFunc((*t)[n:], func(id uint32) bool { return id != 0 }), "%s has forked: shard %d takes write %d after those of %v", what, by, n, *t)
-	*t = append((*t)[:n], by)
+	*t = slices.Replace(*t, n, min(n+1, len(*t)), by)
 }
 
 func (t takers) excuse(lost uint32) {
