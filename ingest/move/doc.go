@@ -63,7 +63,9 @@
 //	          1 1: yes, 0: no
 //	            the shard's term
 //
-//	list        (the piece of a Recall) number of partitions, then for each
+//	recall      (as a question's piece) the target's term; a list
+//
+//	list        number of partitions, then for each
 //	         16   topic id
 //	              partition
 //

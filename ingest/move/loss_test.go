@@ -106,6 +106,7 @@ func (w *world) rebuild(m *member) {
 	w.see()
 	w.elect(m)
 	for p := range partitions {
+		w.named[p][m.id] = false // its broker starts with a new view
 		w.records[p].excuse(m.id)
 		w.commits[p].excuse(m.id)
 	}

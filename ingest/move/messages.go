@@ -42,8 +42,8 @@ const (
 	Inquire
 	// announce is for a broker, not for a shard: it has nothing but a Notice.
 	announce
-	// Recall is asked by a source that may have lost its decision; its Piece lists the partitions.
-	// Yes: the target serves them; no: it never will.
+	// Recall is asked by a source that may have lost its decision; its Piece has the target's term and
+	// lists the partitions. Yes: the target serves them; no: it never will.
 	Recall
 )
 

@@ -228,3 +228,55 @@ func TestRebuiltTwiceFromOneSnapshot(t *testing.T) {
 		t.Errorf("%d moves given, %d partitions disowned", w.given, w.disowned)
 	}
 }
+
+// echoAll delivers all messages once more.
+func (w *world) echoAll() {
+	for _, deliver := range w.echoes {
+		deliver()
+	}
+}
+
+func TestLateRecallDropsNothing(t *testing.T) {
+	w, source, target := wanted(t)
+	source.work()
+	w.rebuild(source.m)
+	w.leaders[0].work() // recalls, and gives
+	w.rebuild(target.m)
+	w.leaders[0].work() // offers again
+	w.echoAll()
+	w.settle()
+}
+
+// The partition returns to a shard whose term has leapt, and must not get the base that it had there.
+func TestLateNoticeOfAnEarlierStay(t *testing.T) {
+	w, _, target := wanted(t)
+	target.m.term += 1e6
+	w.elect(target.m)
+	w.settle()
+	w.want("t", 0, 1)
+	w.settle()
+	late := w.echoes
+	target.m.term += 1e6
+	w.elect(target.m)
+	w.want("t", 0, 2)
+	w.settle()
+	w.echoes = late
+	w.echoAll()
+	w.settle()
+}
+
+// The metadata have gone back, so that a partition has returned before its departure was stored.
+func TestRebuiltFromBeforeADepartureAndAReturn(t *testing.T) {
+	w, source, _ := wanted(t)
+	source.work()
+	given := imageOf(source.set)
+	w.settle()
+	w.want("t", 0, 1)
+	w.leaders[1].work()
+	w.logs[0].produce(source.m, 0, 0)
+	w.seal(source.m)
+	source.m.stored = given
+	if w.rebuild(source.m); w.disowned != 1 {
+		t.Errorf("%d partitions are left to their source", w.disowned)
+	}
+}

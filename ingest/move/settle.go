@@ -46,7 +46,10 @@ func (m *Mover) recall(ctx context.Context, out partition.Transfer) (given bool,
 		return false, nil
 	}
 	keys := m.moves.Frozen()
-	a, err := m.ask(ctx, out, Question{Kind: Recall, Piece: appendKeys(nil, keys)})
+	a, err := m.ask(ctx, out, Question{Kind: Greet})
+	if err == nil {
+		a, err = m.ask(ctx, out, Question{Kind: Recall, Piece: appendKeys(appendNumbers(nil, a.Term), keys)})
+	}
 	if err == nil && a.Yes {
 		err = m.sealRest(ctx, keys)
 	}

@@ -17,6 +17,8 @@ import (
 const (
 	// topicsMax bounds the topics of one move: their rows are written one by one.
 	topicsMax = 1024
+	// epochMax is the highest leader epoch with which a partition moves: the rest is for elections.
+	epochMax = 3 << 29
 	// Before a freeze the shard is sealed until that takes less than sealQuick, sealsMax times at
 	// most: what comes in meanwhile is sealed while writers wait.
 	sealQuick = 200 * time.Millisecond
@@ -97,8 +99,8 @@ func slotsOf(t *metadata.Topic, p int32) []uint32 {
 // weigh tells how many bytes of a parcel a partition takes, or why no move can carry it.
 func (m *Mover) weigh(t *metadata.Topic, p int32) (int, error) {
 	k := partition.Key{Topic: t.ID, Partition: p}
-	if v, _ := m.Shard.State().View(k); len(v.Loans) >= partition.MaxLoans {
-		return 0, fmt.Errorf("its records lie in the objects of %d former shards, which is the most", len(v.Loans))
+	if v, _ := m.Shard.State().View(k); len(v.Loans) >= partition.MaxLoans || v.Epoch > epochMax {
+		return 0, fmt.Errorf("it has moved too often: its records lie in %d former shards, and its leader epoch is %d", len(v.Loans), v.Epoch)
 	}
 	size := m.moves.Weight(k, slotsOf(t, p))
 	if size > partition.MaxParcel {
@@ -167,7 +169,8 @@ func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.In
 	if err != nil || !target.Yes {
 		return nil, cmp.Or(err, errors.New("that shard waits for the end of another move"))
 	}
-	freeze.EpochStep = int32(int64(m.Term)-int64(target.Term)) + partition.EpochMargin
+	// Bases rise with each move: by them a view tells a late notice from one about the present stay.
+	freeze.EpochStep = int32(max(int64(m.Term)-int64(target.Term), 0)) + partition.EpochMargin
 	intent := m.moves.Intend(*freeze)
 	m.attempt.Count++
 	return intent, m.Intend(ctx, m.attempt, intent)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
@@ -51,9 +52,11 @@ func (m *Mover) adopt(ctx context.Context, q *Question) (bool, error) {
 }
 
 // serves tells a source whether it has given a move. A copy that still waits for the decision is
-// dropped first, so that the answer stays true.
+// dropped first, so that the answer stays true. The question is for one term: were it late for a
+// shard that was rebuilt since, it would drop a copy that was given and offered again.
 func (m *Mover) serves(ctx context.Context, q *Question) (bool, error) {
 	d := varint.Decode(q.Piece)
+	d.Require(d.Number(math.MaxUint64) == m.Term)
 	keys := decodeKeys(&d)
 	if err := d.End(errMalformed); err != nil {
 		return false, err

@@ -154,10 +154,15 @@ func (c copyOf) succeed(former copyOf) {
 // noteMove has the state written in the version that holds moves, which holds transactions too.
 func (a *applied) noteMove() { a.moves.used, a.transactional, a.clock.wall = true, true, false }
 
-// giveWay drops the copy of a move that failed, where later segments tell of one that did not.
+// giveWay makes room for a partition that later segments tell of: the copy of a move that failed
+// goes, and one that was given away before it came back departs.
 func (a *applied) giveWay(k Key) {
-	if p := a.parts.byKey[k]; p != nil && p.state.standing == arriving {
+	switch p := a.parts.byKey[k]; {
+	case p == nil:
+	case p.state.standing == arriving:
 		a.remove(p)
+	case p.state.standing == given:
+		a.lend(p, a.moves.out.Shard, a.baseInTarget(p))
 	}
 }
 
