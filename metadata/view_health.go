@@ -61,6 +61,12 @@ func (v *View) Health() Health {
 	return h
 }
 
+// Absent tells that no live broker has this data directory, and that the view can be believed.
+func (v *View) Absent(id ReplicaID) bool {
+	present := func(b *Broker) bool { return b.Alive && b.Replica == id }
+	return !slices.ContainsFunc(v.Cluster().Brokers, present) && v.Health().Healthy
+}
+
 // setWatching notes that a watch has begun or ended. A watch that begins right
 // after a listing, without a failed probe in between, is no outage; a listing
 // that had to wait for the store shows in the probes.

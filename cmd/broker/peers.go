@@ -44,7 +44,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	}
 	o := lines
 	o.Listener, o.Buffers, o.Logger = l, b.buffers, b.log
-	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, b.transactions.relay.Hear, b.station.Serve
+	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, b.hear, b.station.Serve
 	b.peers, err = transport.New(o)
 	if err != nil {
 		l.Close()
@@ -128,11 +128,21 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 	}
 }
 
-// watchReach has this broker count as away while it is cut off from the others.
+// hear takes what another broker asks over a transport.Talk.
+func (b *Broker) hear(from uint64, question []byte, answer func([]byte)) {
+	if reach.IsQuestion(question) {
+		answer(reach.Answer(b.view, metadata.ReplicaID(from)))
+		return
+	}
+	b.transactions.relay.Hear(from, question, answer)
+}
+
+// watchReach has this broker step aside while it is cut off from the others, or from the metadata.
 func (b *Broker) watchReach() {
 	relay := b.transactions.relay
 	w := reach.Watch{
-		Registration: b.registration, Others: relay.Others, HangUp: b.server.HangUp, Logger: b.log,
+		Registration: b.registration, Others: relay.Others, HangUp: b.server.HangUp,
+		Ask: relay.Direct, HandOver: b.replicas.HandAllTo, Logger: b.log,
 		Leads:   func() bool { return len(b.replicas.Led()) > 0 },
 		Current: func() bool { return b.view.Health().Healthy },
 		Echo:    func(ctx context.Context, via metadata.ReplicaID) error { return relay.Echo(ctx, via, b.replica) },

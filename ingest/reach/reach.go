@@ -1,22 +1,28 @@
-// Package reach has a broker count as away while it is cut off from the other brokers.
+// Package reach makes a broker's lease and its work agree where the network has parted them.
+// Nothing but availability rests on it: a lease may lapse, and a leader change, at any time.
 //
-// A lease shows only that a broker reaches the metadata store. Behind a firewall that lets
-// nothing in, or with a wrong advertised address, it would stay listed for clients, keep the
-// controller's office, be given replicas and never be replaced. So a broker that leads no shard
-// asks the others to call it back, and gives its lease up while none does. From there on it is
-// treated as one that has crashed. Nothing but availability rests on this: a lease may lapse at
-// any time.
+// Cut off from the brokers. A lease shows only that a broker reaches the metadata store. Behind a
+// firewall that lets nothing in, it would stay listed for clients, keep the controller's office,
+// be given replicas and never be replaced. So a broker that leads no shard asks the others to call
+// it back, and gives its lease up while none does. From there on it is as one that has crashed.
 //
-// It also hangs up on its clients. Many ask only a broker that they are connected to, and one
-// that is cut off from the metadata store as well cannot tell them who leads now.
+// Cut off from the metadata store. Raft would let it lead on, while the others send no client to
+// it and it hears of no new topic. So a broker without the store asks the others whether they take
+// it for away, and hands its shards to those that do. If the store is away for all, none does.
+//
+// Either way it hangs up on its clients: many ask only a broker that they are connected to, and
+// this one may not know who leads now.
+//
+// The question goes over a transport.Talk, and is the byte 'R'. The answer is 'R' and a byte:
+// 1 if the asker's lease is known to have lapsed, else 0. An older broker's refusal counts as 0.
 package reach
 
 import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"thermocline/metadata"
@@ -46,26 +52,34 @@ type Registration interface {
 	Suspended() error
 }
 
-// Watch looks after one broker's registration.
+// Watch looks after one broker.
 type Watch struct {
 	Registration Registration
 	// Leads tells whether a shard is led here. Then a majority answers, and clients need this broker.
 	Leads func() bool
+	// HandOver asks that the shards that are led here go to any of these.
+	HandOver func(to []metadata.ReplicaID)
 	// Others lists the other brokers that are alive; Current tells whether that is up to date.
 	Others  func() []metadata.ReplicaID
 	Current func() bool
 	// Echo is nil if that broker was reached, and has reached this one over a connection of its own.
 	Echo func(ctx context.Context, via metadata.ReplicaID) error
+	// Ask has another broker's Answer answer.
+	Ask func(ctx context.Context, to metadata.ReplicaID, question []byte) ([]byte, error)
 	// HangUp ends the connections of clients that have been open for so long.
 	HangUp func(age time.Duration)
 	Logger *slog.Logger
+
+	// unheard counts the rounds in a row without an echo, witnessed the last of them in which
+	// enough others were known to be alive.
+	unheard, witnessed int
+	lapsed             bool // by the others' word
 }
 
-// Run watches until ctx ends. During a round it has a goroutine for each other broker.
+// Run watches until ctx ends. While it asks, it has a goroutine for each other broker.
 func (w *Watch) Run(ctx context.Context) {
 	tick := time.NewTicker(round)
 	defer tick.Stop()
-	failed, witnessed := 0, 0 // rounds in a row; those of them in which enough others were known to be alive
 	for {
 		select {
 		case <-ctx.Done():
@@ -73,45 +87,81 @@ func (w *Watch) Run(ctx context.Context) {
 		case <-tick.C:
 		}
 		others := w.Others()
-		if len(others) == 0 || w.Leads() || w.echoes(ctx, others) {
-			failed, witnessed = 0, 0
-			w.resume()
-			continue
-		}
-		if failed++; failed >= patience {
+		var both sync.WaitGroup
+		both.Go(func() { w.checkLease(ctx, others) })
+		w.checkPeers(ctx, others)
+		both.Wait()
+		if w.unheard >= patience || w.lapsed && !w.Leads() {
 			w.HangUp(visit)
 		}
-		if witnessed++; len(others) < witnesses || !w.Current() {
-			witnessed = 0
-		}
-		if witnessed == patience && ctx.Err() == nil {
-			w.Logger.Error("this broker is cut off", "error", ErrCutOff)
-			w.Registration.Suspend(ErrCutOff)
-		}
 	}
 }
 
-func (w *Watch) resume() {
-	if w.Registration.Suspended() != nil {
-		w.Logger.Info("this broker no longer takes itself for cut off, and registers again")
-		w.Registration.Resume()
+// checkPeers suspends the registration while no other broker calls back.
+func (w *Watch) checkPeers(ctx context.Context, others []metadata.ReplicaID) {
+	echoes := func(ctx context.Context, via metadata.ReplicaID) bool { return w.Echo(ctx, via) == nil }
+	if len(others) == 0 || w.Leads() || len(poll(ctx, others, echoes)) > 0 {
+		w.unheard, w.witnessed = 0, 0
+		if w.Registration.Suspended() != nil {
+			w.Logger.Info("this broker no longer takes itself for cut off, and registers again")
+			w.Registration.Resume()
+		}
+		return
+	}
+	w.unheard++
+	if w.witnessed++; len(others) < witnesses || !w.Current() {
+		w.witnessed = 0
+	}
+	if w.witnessed == patience && ctx.Err() == nil {
+		w.Logger.Error("this broker is cut off", "error", ErrCutOff)
+		w.Registration.Suspend(ErrCutOff)
 	}
 }
 
-// echoes tells whether any of the others calls back within a round.
-func (w *Watch) echoes(ctx context.Context, others []metadata.ReplicaID) bool {
+// checkLease hands shards over while other brokers have the metadata store, and miss this one there.
+func (w *Watch) checkLease(ctx context.Context, others []metadata.ReplicaID) {
+	if w.Current() {
+		w.lapsed = false
+		return
+	}
+	heirs := poll(ctx, others, func(ctx context.Context, to metadata.ReplicaID) bool {
+		answer, err := w.Ask(ctx, to, []byte(question))
+		return err == nil && string(answer) == yes
+	})
+	if len(heirs) > 0 && !w.lapsed {
+		w.Logger.Error("this broker does not reach the metadata store while others do: it hands its shards over to them")
+	}
+	if w.lapsed = len(heirs) > 0; w.lapsed {
+		w.HandOver(heirs)
+	}
+}
+
+// poll asks all at once, and returns those that have agreed within a round.
+func poll(ctx context.Context, all []metadata.ReplicaID, agrees func(context.Context, metadata.ReplicaID) bool) []metadata.ReplicaID {
 	ctx, cancel := context.WithTimeout(ctx, round)
 	defer cancel()
-	var heard atomic.Bool
+	agreed := make([]metadata.ReplicaID, len(all))
 	var asking sync.WaitGroup
-	for _, via := range others {
+	for i, id := range all {
 		asking.Go(func() {
-			if w.Echo(ctx, via) == nil {
-				heard.Store(true)
-				cancel()
+			if agrees(ctx, id) {
+				agreed[i] = id
 			}
 		})
 	}
 	asking.Wait()
-	return heard.Load()
+	return slices.DeleteFunc(agreed, func(id metadata.ReplicaID) bool { return id == 0 })
+}
+
+const question, no, yes = "R", "R\x00", "R\x01"
+
+// IsQuestion tells the messages that are for Answer.
+func IsQuestion(message []byte) bool { return string(message) == question }
+
+// Answer tells another broker whether it counts as away here.
+func Answer(view *metadata.View, asker metadata.ReplicaID) []byte {
+	if view.Absent(asker) {
+		return []byte(yes)
+	}
+	return []byte(no)
 }

@@ -14,12 +14,12 @@ import (
 
 func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 	type phase struct {
-		what          string
-		others        int
-		echoes        metadata.ReplicaID
-		leads, stale  bool
-		lasts         time.Duration
-		away, hangsUp bool
+		what           string
+		others         int
+		echoes, misses metadata.ReplicaID
+		leads, stale   bool
+		lasts          time.Duration
+		away, hangsUp  bool
 	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, store := t.Context(), memory.New()
@@ -28,13 +28,18 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		var now atomic.Pointer[phase]
+		var heir atomic.Uint64
 		var hungUp atomic.Bool
 		w := Watch{
 			Registration: r, Logger: slog.New(slog.DiscardHandler),
-			Leads:   func() bool { return now.Load().leads },
-			Others:  func() []metadata.ReplicaID { return []metadata.ReplicaID{2, 3}[:now.Load().others] },
-			Current: func() bool { return !now.Load().stale },
-			HangUp:  func(time.Duration) { hungUp.Store(true) },
+			Leads:    func() bool { return now.Load().leads },
+			Others:   func() []metadata.ReplicaID { return []metadata.ReplicaID{2, 3}[:now.Load().others] },
+			Current:  func() bool { return !now.Load().stale },
+			HangUp:   func(time.Duration) { hungUp.Store(true) },
+			HandOver: func(to []metadata.ReplicaID) { heir.Store(uint64(to[0])) },
+			Ask: func(_ context.Context, to metadata.ReplicaID, _ []byte) ([]byte, error) {
+				return []byte(map[bool]string{true: yes, false: no}[to == now.Load().misses]), nil
+			},
 			Echo: func(ctx context.Context, via metadata.ReplicaID) error {
 				if via == now.Load().echoes {
 					return nil
@@ -52,21 +57,25 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			{what: "the only other one is silent", others: 1, lasts: long, hangsUp: true},
 			{what: "the metadata store is away too", others: 2, stale: true, lasts: long, hangsUp: true},
 			{what: "it leads a shard of one replica", others: 2, leads: true, lasts: long},
+			{what: "the metadata store is away for all", others: 2, echoes: 2, leads: true, stale: true, lasts: long},
+			{what: "another has it back", others: 2, echoes: 2, misses: 3, leads: true, stale: true, lasts: long},
+			{what: "it has handed over", others: 2, echoes: 2, misses: 3, stale: true, lasts: long, hangsUp: true},
 			{what: "it is cut off", others: 2, lasts: long, away: true},
 			{what: "another one restarts meanwhile", others: 1, lasts: long, away: true},
-			{what: "one link is mended", others: 2, echoes: 2, lasts: 2 * round},
+			{what: "one link is mended", others: 2, echoes: 2, lasts: long},
 			{what: "it is cut off again", others: 2, lasts: long, away: true},
-			{what: "all took themselves for cut off", lasts: 2 * round},
+			{what: "all took themselves for cut off", lasts: long},
 			{what: "it is cut off when it stops", others: 2, lasts: long, away: true},
 		} {
 			now.Store(&p)
-			<-time.After(round) // the one under way ends
+			<-time.After(2 * round) // the one under way ends
 			synctest.Wait()
 			hungUp.Store(false)
-			<-time.After(p.lasts - round)
+			heir.Store(0)
+			<-time.After(p.lasts - 2*round)
 			synctest.Wait()
-			if hungUp.Load() != (p.hangsUp || p.away) {
-				t.Errorf("%s: hangs up: %v", p.what, hungUp.Load())
+			if hungUp.Load() != (p.hangsUp || p.away) || heir.Load() != uint64(p.misses) {
+				t.Errorf("%s: hangs up: %v; hands over to %d", p.what, hungUp.Load(), heir.Load())
 			}
 			if b, err := metadata.FindBroker(ctx, store, 1); err != nil || b.Alive == p.away {
 				t.Errorf("%s: found %+v, %v", p.what, b, err)

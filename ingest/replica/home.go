@@ -2,10 +2,12 @@ package replica
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/wal/shard"
 )
 
 // balanceEvery is the pause between looks at where shards are led.
@@ -27,6 +29,18 @@ func (s *Replicas) BringLeadersHome(ctx context.Context, stays func(metadata.Sha
 				if r, ok := s.Get(m.Shard); ok && m.From == s.o.Broker && !stays(m.Shard) {
 					r.HandTo(s.o.View.Cluster().Shard(m.Shard), m.To)
 				}
+			}
+		}
+	}
+}
+
+// HandAllTo hands each shard that is led here to any one of these replicas that keeps up.
+func (s *Replicas) HandAllTo(heirs []metadata.ReplicaID) {
+	for _, r := range s.Led() {
+		for _, i := range rand.Perm(len(heirs)) {
+			if r.Follows(heirs[i]) {
+				r.TransferLeader(shard.ReplicaID(heirs[i]))
+				break
 			}
 		}
 	}

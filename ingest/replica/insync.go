@@ -30,10 +30,7 @@ func (p *InSyncPolicy) options(view *metadata.View, id metadata.ShardID) *shard.
 	return &shard.InSyncOptions{
 		LagTicks: int(min(max(p.MaxLag/shard.DefaultTick, 1), math.MaxInt32)),
 		Binding:  func() bool { return view.Cluster().AcksInSync(id) },
-		Absent: func(replica shard.ReplicaID) bool {
-			present := func(b *metadata.Broker) bool { return b.Alive && b.Replica == metadata.ReplicaID(replica) }
-			return !slices.ContainsFunc(view.Cluster().Brokers, present) && view.Health().Healthy
-		},
+		Absent:   func(replica shard.ReplicaID) bool { return view.Absent(metadata.ReplicaID(replica)) },
 	}
 }
 

@@ -152,18 +152,19 @@ func TestAvailableWhereOneBrokerLacksTheStore(t *testing.T) {
 	must(t, c.Verify(t.Context()))
 }
 
-// TestAvailableBesideABrokerThatHalfWorks: it is the controller and reaches etcd all the time, which
-// is longer than leaders need to come home.
+// TestAvailableBesideABrokerThatHalfWorks: it is the controller, and reaches either etcd or the
+// other brokers, for longer than leaders need to come home.
 func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
 	w, c := start(t, *seed, processes.Options{OwnEtcd: true})
-	for fault, listed := range map[string]int{"cut-link": 3, "stalled-disk": 3, "mute": 2, "deaf": 2, "isolate": 2, "unreachable": 2} {
+	for fault, listed := range map[string]int{"cut-link": 3, "stalled-disk": 3, "mute": 2, "deaf": 2, "isolate": 2, "unreachable": 2, "etcd-away-for-one": 2} {
 		t.Run(fault, func(t *testing.T) {
 			ctx, victim := t.Context(), officer(t, w)
+			must(t, leadsAgain(ctx, w, victim))
 			heal := injectAt(t, w, fault, victim)
 			must(t, w.AwaitNewcomer(ctx))
 			served(t, c, Everybody, 25*time.Second)
 			witness := (victim + 1) % founders
-			must(t, lists(ctx, w, witness, listed))
+			must(t, errors.Join(lists(ctx, w, witness, listed), w.AwaitNewcomer(ctx)))
 			heal()
 			must(t, errors.Join(w.AwaitWhole(ctx), lists(ctx, w, witness, founders)))
 		})

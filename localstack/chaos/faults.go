@@ -67,6 +67,7 @@ var Faults = []Fault{
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
 	{Name: "etcd-away", Spared: Everybody, Ambient: true, OfEtcd: true, inject: (*injury).cutEtcd},
+	{Name: "etcd-away-for-one", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcdForOne},
 	{Name: "etcd-killed", Spared: Everybody, OfEtcd: true, inject: ownEtcd((*injury).killEtcd)},
 	{Name: "etcd-paused", Spared: Everybody, OfEtcd: true, inject: ownEtcd((*injury).pauseEtcd)},
 	{Name: "grow", Spared: Everybody, Grows: true, inject: (*injury).grow},
@@ -287,11 +288,21 @@ func (in *injury) cutStoreForOne() error {
 
 func (in *injury) cutEtcd() error {
 	in.say("no packet reaches etcd")
+	return in.apply(in.toEtcd(in.order...))
+}
+
+func (in *injury) cutEtcdForOne() error {
+	in.say("broker %d is cut off from etcd", in.victim+1)
+	return in.bothWays(in.toEtcd(in.victim))
+}
+
+// toEtcd drops what these brokers send to etcd, embedded or not.
+func (in *injury) toEtcd(from ...int) hosts.Rule {
 	ports := in.EtcdPorts()
-	return in.apply(hosts.Rule{
-		From: in.hostsOf(in.order...), To: append(in.hostsOf(in.order...), in.Net.Host("etcd")),
+	return hosts.Rule{
+		From: in.hostsOf(from...), To: append(in.hostsOf(in.order...), in.Net.Host("etcd")),
 		Port: func(port int) bool { return slices.Contains(ports, port) }, Loss: 1,
-	})
+	}
 }
 
 // Disks.

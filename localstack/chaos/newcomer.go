@@ -12,8 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// visitMax bounds one attempt of a newcomer, so that it gets several.
-const visitMax = patience / 8
+const (
+	// visitMax bounds one attempt of a newcomer, so that it gets several.
+	visitMax = patience / 8
+	// everyShard is as many partitions as there may be shards.
+	everyShard = 2 * maxBrokers
+)
 
 // AwaitNewcomer waits until a client that knows only the seeds has made a topic, written to it and
 // deleted it. Those who have long been there need neither the controller nor a producer id.
@@ -41,11 +45,11 @@ func (w *World) visit(ctx context.Context, topic string) error {
 	}
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	if _, err := adm.CreateTopic(ctx, founders, -1, map[string]*string{futureSetting: new(anyFuture)}, topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+	if _, err := adm.CreateTopic(ctx, everyShard, -1, map[string]*string{futureSetting: new(anyFuture)}, topic); err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fmt.Errorf("making %s: %w", topic, err)
 	}
 	var written kgo.FirstErrPromise
-	for p := range int32(founders) {
+	for p := range int32(everyShard) {
 		cl.Produce(ctx, &kgo.Record{Topic: topic, Partition: p}, written.Promise())
 	}
 	if err = cl.Flush(ctx); err == nil {
