@@ -35,7 +35,7 @@ type core struct {
 
 	end      Position // synced end of the last group
 	unclosed bool     // nothing names the synced end yet
-	outruns  bool     // it is faster than Options.FillPerSecond: zeroes would only take the disk from it
+	outruns  bool     // it is faster than half of Options.FillPerSecond: zeroes would only take the disk from it
 
 	failed atomic.Pointer[error]
 	closed bool

@@ -5,20 +5,28 @@ import "time"
 // A log syncs as soon as it has something, so under load it makes as many syncs as the disk
 // takes. Where syncs are rationed (a volume with a limit of operations, a virtual machine or
 // container with a quota of processor time), that uses the ration up early, and everybody
-// stands still until the next one. Fewer, larger groups are faster there.
+// stands still until the next one. Fewer, larger groups are faster there, so a log that has
+// met stalls begins at most one group in each beat.
+//
+// Beats are counted from the full second, and so fall together on brokers whose clocks
+// agree: a record then waits for one beat, not for the last of three, and logs on one disk
+// share its flushes. Clocks that differ cost a part of a beat, and nothing else.
 const (
 	// stall is far longer than a small group takes on a disk that is quick enough to be
 	// spaced at all. Two of them within stallsWithin are no accident.
 	stall        = 5 * time.Millisecond
 	stallsWithin = time.Second
-	// spacedFor is how long after them groups begin at least spacing apart.
+	// spacedFor is how long after them the log keeps to the beat.
 	spacedFor = 30 * time.Second
-	spacing   = 1500 * time.Microsecond
-	// A pause follows only a group that is worth it. Below spacedFrom bytes, or with one
-	// shard's records alone, its producers probably send nothing more before their answer;
-	// from spacedBelow on the bytes are the cost, not the sync.
-	spacedFrom  = 32 << 10
+	// The beat is long from longFrom bytes a second on, which need more of the ration.
+	shortBeat = time.Millisecond
+	longBeat  = 2 * shortBeat
+	longFrom  = 16 << 20
+	// From spacedBelow on a group's bytes are the cost, not its sync: no pause follows it.
 	spacedBelow = 512 << 10
+	// A log is crowded for crowdedFor after a group that several shards shared. Else its
+	// producer probably sends nothing more before the answer, and a pause would only slow it.
+	crowdedFor = 10 * time.Millisecond
 	// rateWindow is the time over which the log's rate is taken.
 	rateWindow = 250 * time.Millisecond
 )
@@ -30,8 +38,9 @@ type tempo struct {
 	window    time.Duration
 	bytes     int64 // since window began
 
-	waryUntil   time.Duration // a stall before this is the second
-	spacedUntil time.Duration
+	waryUntil    time.Duration // a stall before this is the second
+	spacedUntil  time.Duration
+	crowdedUntil time.Duration
 }
 
 // committed takes note of a group of size bytes, shared by several shards or not, and
@@ -50,10 +59,17 @@ func (t *tempo) committed(began, ended time.Duration, size int64, shared bool) t
 		}
 		t.waryUntil = ended + stallsWithin
 	}
-	if ended >= t.spacedUntil || size < spacedFrom || !shared {
+	if shared {
+		t.crowdedUntil = ended + crowdedFor
+	}
+	if ended >= min(t.spacedUntil, t.crowdedUntil) {
 		return 0
 	}
-	return max(0, began+spacing-ended)
+	beat := shortBeat
+	if t.perSecond >= longFrom {
+		beat = longBeat
+	}
+	return max(0, began.Truncate(beat)+beat-ended)
 }
 
 // shared tells whether a group has payloads of more than one shard.

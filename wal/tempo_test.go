@@ -4,7 +4,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"thermocline/wal/vfs"
@@ -22,13 +21,14 @@ func TestGroupsAreSpacedOnlyWhereItPays(t *testing.T) {
 		shared  bool
 		want    time.Duration
 	}{
-		{"a disk that stalls", twice, size, 5 * time.Second, size, true, spacing - quick},
+		{"a disk that stalls", twice, size, 5 * time.Second, size, true, shortBeat - quick},
+		{"begun between two beats", twice, size, 5*time.Second + quick, size, true, shortBeat - 2*quick},
+		{"ended in the next beat", twice, size, 5*time.Second - quick/2, size, true, 0},
 		{"a sound disk", nil, size, 5 * time.Second, size, true, 0},
 		{"a stall now and then", []time.Duration{0, 2 * time.Second, 4 * time.Second}, size, 5 * time.Second, size, true, 0},
 		{"stalls of long ago", twice, size, time.Minute, size, true, 0},
 		{"large groups take long", twice, groupBytes, 5 * time.Second, size, true, 0},
 		{"full speed", twice, size, 5 * time.Second, 1 << 20, true, 0},
-		{"single records", twice, size, 5 * time.Second, 4 << 10, true, 0},
 		{"one partition", twice, size, 5 * time.Second, size, false, 0},
 	} {
 		var tempo tempo
@@ -48,35 +48,56 @@ func TestGroupsAreSpacedOnlyWhereItPays(t *testing.T) {
 	}
 }
 
+// Logs that began their groups at different moments come to begin them together.
+func TestLogsKeepOneBeat(t *testing.T) {
+	for size, beat := range map[int64]time.Duration{8 << 10: shortBeat, 200 << 10: longBeat} {
+		for _, now := range []time.Duration{0, 300 * time.Microsecond, 1700 * time.Microsecond} {
+			tempo := tempo{spacedUntil: time.Minute}
+			for n := 0; now < time.Second; n++ {
+				began, ended := now, now+250*time.Microsecond
+				now = ended + tempo.committed(began, ended, size, n%3 == 0)
+				if began > 2*rateWindow && (now%beat != 0 || now-began != beat) {
+					t.Fatalf("groups of %d bytes: expected one at each multiple of %v, found %v and %v", size, beat, began, now)
+				}
+			}
+		}
+	}
+}
+
 func TestWriterPausesAfterStalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var takes atomic.Int64
-		w := newWriter(t, vfs.NewFaulty(vfs.NewMem(1), func(op vfs.Op) error {
-			if op.Kind == vfs.OpSync {
-				<-time.After(time.Duration(takes.Load()))
-			}
-			return nil
-		}), Options{})
-		records := func(s ShardID, index uint64) *Append {
-			return &Append{Shard: s, Entries: []Entry{entry(index, 1, strings.Repeat("x", spacedFrom))}, Done: func(error) {}}
+	var now, takes atomic.Int64
+	w := newWriter(t, vfs.NewFaulty(vfs.NewMem(1), func(op vfs.Op) error {
+		if op.Kind == vfs.OpSync {
+			now.Add(takes.Load())
 		}
-		write := func(s ShardID, index uint64) {
-			if err := wait(w, records(s, index)); err != nil {
-				t.Fatal(err)
-			}
-		}
-		takes.Store(int64(stall))
-		write(1, 1)
-		w.Submit(records(1, 2))
-		synctest.Wait() // it stalls again, and the next two share a group
+		return nil
+	}), Options{Clock: func() time.Duration { return time.Duration(now.Load()) }})
+	records := func(s ShardID, index uint64) *Append {
+		return &Append{Shard: s, Entries: []Entry{entry(index, 1, "x")}, Done: func(error) {}}
+	}
+	takes.Store(int64(stall))
+	if err := wait(w, records(1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	second, queued := records(1, 2), make(chan struct{})
+	second.Done = func(error) { // on the writer's goroutine: the next two share a group
 		takes.Store(0)
-		w.Submit(records(1, 3))
-		write(2, 1)
-		began := time.Now()
-		if write(2, 2); time.Since(began) != spacing {
-			t.Errorf("expected the next group after %v, found %v", spacing, time.Since(began))
+		w.Submit(records(2, 1))
+		w.Submit(records(3, 1))
+		close(queued)
+	}
+	w.Submit(second)
+	<-queued
+	const pauses = 50
+	began := time.Now()
+	for i := range uint64(pauses + 1) {
+		if err := wait(w, records(1, 3+i)); err != nil {
+			t.Fatal(err)
 		}
-	})
+	}
+	if took := time.Since(began); took < pauses*shortBeat {
+		t.Errorf("expected %d pauses of %v at least, found %v in all", pauses, shortBeat, took)
+	}
 }
 
 // Zeroes double what a growing log writes, which only a slow one can afford.

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"thermocline/wal/sleep"
 )
 
 // Bounds of the Writer's queue and groups.
@@ -51,12 +53,14 @@ type Writer struct {
 	ahead  *filler
 	change *changer
 	tempo  tempo
+	pauses sleep.Exact
 }
 
 // NewWriter starts the goroutine that owns l from now on. Close stops it.
 func NewWriter(l *Log) *Writer {
 	if l.o.Clock == nil {
-		start := time.Now()
+		now := time.Now()
+		start := now.Add(-time.Duration(now.Nanosecond())) // for the tempo's beats
 		l.o.Clock = func() time.Duration { return time.Since(start) }
 	}
 	w := &Writer{
@@ -198,6 +202,7 @@ func (w *Writer) Close() error {
 // run is the goroutine.
 func (w *Writer) run() {
 	defer close(w.done)
+	defer w.pauses.Close()
 	idle := time.NewTimer(closeAfter)
 	defer idle.Stop()
 	for {
@@ -238,9 +243,9 @@ func (w *Writer) commit(group []*Append) {
 	began, shared := l.o.Clock(), shared(group)
 	_ = l.Commit(group)
 	pause := w.tempo.committed(began, l.o.Clock(), w.writing, shared)
-	l.outruns = l.o.FillPerSecond > 0 && w.tempo.perSecond > l.o.FillPerSecond
+	l.outruns = l.o.FillPerSecond > 0 && w.tempo.perSecond > l.o.FillPerSecond/2
 	_, _ = l.Maintain(copyStep)
-	time.Sleep(pause)
+	w.pauses.For(pause)
 }
 
 // take moves the front of the queue, at most one group's worth, to the goroutine.
