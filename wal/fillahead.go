@@ -14,15 +14,15 @@ const fillStep = 1 << 20
 // disk that is busy or slow is left to those who wait for it.
 const fillRest = 7
 
-// DefaultFillPerSecond keeps ahead of a log that grows as fast, and takes a
+// DefaultFillPerSecond keeps ahead of a log that grows half as fast, and takes a
 // small part of a slow disk's throughput. Faster logs outrun it: they get files
 // that grow, until recycled ones come.
 const DefaultFillPerSecond = 32 << 20
 
 // reserveFree names a file to be written ahead, when the next rotation would
-// find no free one and the budget has room for it. Its number is used up.
+// find no free or spare one and the budget has room for it. Its number is used up.
 func (c *core) reserveFree() (f freeFile, ok bool) {
-	if c.usable() != nil || len(c.free) > 0 || c.next != nil || c.reach()+c.o.FileBytes > c.o.MaxBytes {
+	if c.usable() != nil || len(c.free) > 0 || c.next != nil || c.oldestIsSpare() || c.reach()+c.o.FileBytes > c.o.MaxBytes {
 		return freeFile{}, false
 	}
 	f = freeFile{name: freeName(c.nextUse), use: c.nextUse, size: c.o.FileBytes}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/wal/vfs"
@@ -193,4 +194,24 @@ func TestFillLeavesRoom(t *testing.T) {
 	if _, free, _ := mem.Space("wal"); free < uint64(filling.FileBytes) {
 		t.Errorf("%d bytes are left", free)
 	}
+}
+
+// Nor does a Writer that has dead files to take write further ones ahead.
+func TestNothingIsFilledBesideDeadFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWriter(t, vfs.NewMem(1), Options{FileBytes: 128 << 10, MaxBytes: 64 << 20, FillPerSecond: 1 << 30})
+		for index := uint64(1); index <= 1000; index++ {
+			err := wait(w, &Append{Shard: 1, Entries: []Entry{entry(index, 1, strings.Repeat("x", 8_000))}})
+			if err == nil && index%10 == 0 {
+				err = wait(w, &Append{Shard: 1, Snapshot: &SnapshotPointer{Index: index, Term: 1, File: "s.snap", Trimmed: index, TrimmedTerm: 1}})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+		if s := w.Stats(); s.Filled > 2*spareFrom || s.Files < 60 {
+			t.Errorf("expected a few files to go round, found %d of %d written ahead", s.Filled, s.Files)
+		}
+	})
 }

@@ -34,6 +34,11 @@ const (
 	spareLive = 64 << 10
 )
 
+// oldestIsSpare tells whether a file is to be had for next to nothing.
+func (t *fileTable) oldestIsSpare() bool {
+	return len(t.files) > spareFrom && t.files[0].live <= spareLive
+}
+
 // maintain is Log.Maintain.
 func (r *recycler) maintain(max int64) (more bool, err error) {
 	if err := r.usable(); err != nil {
@@ -59,7 +64,7 @@ func (r *recycler) maintain(max int64) (more bool, err error) {
 // to nothing, or two more files do not fit and there is dead space to be gained
 // by it.
 func (r *recycler) pressed() bool {
-	if r.active != nil && len(r.free) == 0 && len(r.files) > spareFrom && r.files[0].live <= spareLive {
+	if r.active != nil && len(r.free) == 0 && r.oldestIsSpare() {
 		return true
 	}
 	reach := r.reach()
