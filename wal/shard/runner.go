@@ -294,9 +294,11 @@ func (r *Runner) drain() {
 		r.record(out.Record)
 	}
 	for _, name := range out.Remove {
-		if err := r.c.FS.Remove(r.c.Dir + "/" + name); err != nil {
-			r.log.Warn("snapshot file not removed", "shard", r.c.Core.Shard, "file", name, "reason", err)
-		}
+		r.workers.Go(func() { // it may wait for the disk to discard the blocks
+			if err := r.c.FS.Remove(r.c.Dir + "/" + name); err != nil {
+				r.log.Warn("snapshot file not removed", "shard", r.c.Core.Shard, "file", name, "reason", err)
+			}
+		})
 	}
 	if out.Leadership != nil {
 		r.recorder.count(&r.core.members)

@@ -310,3 +310,31 @@ func TestRunnerPaysBack(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// Removing a file may take as long as the disk needs to discard its blocks.
+func TestSlowRemovalHoldsNoProposalUp(t *testing.T) {
+	removing, began := context.WithCancel(t.Context())
+	removed, finish := context.WithTimeout(t.Context(), time.Minute)
+	c := newRunnerCluster(t, func(c *Config) {
+		c.FS = vfs.NewFaulty(c.FS, func(op vfs.Op) error {
+			if op.Kind == vfs.OpRemove {
+				began()
+				<-removed.Done()
+			}
+			return nil
+		})
+	})
+	defer c.stop()
+	defer finish()
+	for n, beside := 0, 0; beside < 3; n++ {
+		l, done := c.ready(), make(chan error, 1)
+		l.RequestSnapshot()
+		err := l.Propose(&Proposal{Commands: []any{put(n)}, Bytes: 32, Acks: AcksAll, Done: func(o []Outcome) { done <- o[0].Err }})
+		if err == nil && <-done == nil && removing.Err() != nil {
+			beside++
+		}
+		if removed.Err() != nil {
+			t.Fatalf("expected answers beside a removal, found %d within a minute", beside)
+		}
+	}
+}
