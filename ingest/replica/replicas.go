@@ -163,7 +163,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 	runner, err := shard.NewRunner(shard.Config{
 		Core: shard.Options{
 			Shard: wal.ShardID(row.ID), ID: shard.ReplicaID(s.o.Replica), Home: homeOf(row),
-			CacheBytes: s.cacheShare(), InSync: s.o.InSync.options(s.o.View, row.ID),
+			CacheBytes: s.cacheShare(row.ID), InSync: s.o.InSync.options(s.o.View, row.ID),
 			StateMachine: set, CheckPayload: partition.CheckPayload,
 			Buffers: s.o.Buffers, Recovered: recovered, Logger: log,
 			Stats: s.o.Stats, Planned: func(id shard.ReplicaID) bool { return s.planned(row.ID, id) },
@@ -221,15 +221,29 @@ func (s *Replicas) load(id metadata.ShardID) shard.Load {
 	u := s.o.Log.Usage()
 	return shard.Load{
 		LogUsed: uint16(min(1000*u.Used/max(u.Max, 1), 1000)), VolumeFull: u.VolumeFull,
-		Damaged: wal.LastDamaged(s.o.Log.Damaged(), wal.ShardID(id)), CacheBytes: s.cacheShare(),
+		Damaged: wal.LastDamaged(s.o.Log.Damaged(), wal.ShardID(id)), CacheBytes: s.cacheShare(id),
 	}
 }
 
+// leaderShares is how many times a follower's tail cache a leader has. A leader reads its
+// whole tail again, to seal it; a follower only serves consumers of its rack, near the end.
+const leaderShares = 32
+
 // cacheShare is the tail cache of one replica, of as many as there are now.
-func (s *Replicas) cacheShare() int {
+func (s *Replicas) cacheShare(id metadata.ShardID) int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.o.CacheBytes / max(1, len(s.byID))
+	own, all := 1, 0
+	for _, r := range s.byID {
+		shares := 1
+		if r.Leadership().Ready {
+			shares = leaderShares
+		}
+		if all += shares; r.ID == id {
+			own = shares
+		}
+	}
+	return s.o.CacheBytes / max(1, all) * own
 }
 
 // Fail takes every replica out of service.
