@@ -11,6 +11,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 )
 
 // Garbage is what one commit has left in the store without a reference.
@@ -110,7 +111,7 @@ func Collect(ctx context.Context, o CollectOptions) {
 			o.Stats.Failures.Add(1)
 			pause = backoff(failures)
 		}
-		if !sleep(ctx, pause) {
+		if !sleep.For(ctx, pause) {
 			return
 		}
 	}
@@ -304,7 +305,7 @@ func (c *Collector) delete(ctx context.Context, names []format.Name) error {
 		}
 		c.Stats.Objects.Add(int64(len(part) - len(failed)))
 		c.Stats.Failures.Add(int64(len(failed)))
-		if !sleep(ctx, c.Pause) {
+		if !sleep.For(ctx, c.Pause) {
 			return ctx.Err()
 		}
 		for key, why := range failed {

@@ -5,6 +5,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -33,7 +35,7 @@ const (
 	// buildRest in between. At once, it would take a processor for tens of milliseconds,
 	// and shards that fill at the same rate would take all of them together.
 	buildStep = 512 << 10
-	buildRest = time.Millisecond
+	buildRest = 2 * time.Millisecond
 )
 
 // pace spreads an upload, so that it is no burst on a shared disk or network.
@@ -106,7 +108,7 @@ func (p *pace) delay(now time.Time, n int) time.Duration {
 
 // wait returns when n more bytes may go, or with why ctx has ended.
 func (p *pace) wait(ctx context.Context, now time.Time, n int) error {
-	if d := p.delay(now, n); d > 0 && !sleep(ctx, d) {
+	if d := p.delay(now, n); d > 0 && !sleep.For(ctx, d) {
 		return context.Cause(ctx)
 	}
 	return nil
@@ -119,7 +121,7 @@ func (p *pace) building(ctx context.Context) func(n int) {
 		if done += n; done >= buildStep {
 			done = 0
 			if p.unhurried() {
-				sleep(ctx, buildRest)
+				sleep.For(ctx, buildRest)
 			}
 		}
 	}

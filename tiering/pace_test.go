@@ -2,6 +2,7 @@ package tiering
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 )
@@ -78,4 +79,33 @@ func took(p *pace, start time.Time, n int) time.Duration {
 		now = now.Add(max(0, p.delay(now, part)))
 	}
 	return now.Sub(start)
+}
+
+// filling is a shard of which only the pending bytes are known.
+type filling struct {
+	Source
+	bytes int64
+}
+
+func (f *filling) Pending() (Pending, bool) {
+	return Pending{Bytes: f.bytes, OldestIndex: 1}, f.bytes > 0
+}
+
+func TestShardsThatFillAlikeSealApart(t *testing.T) {
+	var due []int64
+	for shard := range uint32(6) {
+		f := &filling{}
+		o := Options{Shard: shard + 1, Source: f, Now: func() time.Time { return time.UnixMilli(0) }}
+		s := &Sealer{o: o.withDefaults(), dueBytes: defaultSegmentBytes}
+		for !s.triggered() {
+			f.bytes += 1 << 20
+		}
+		due = append(due, f.bytes)
+	}
+	slices.Sort(due)
+	for i, n := range due {
+		if n < rollBurst || n > defaultSegmentBytes || i > 0 && n-due[i-1] < defaultSegmentBytes/16 {
+			t.Fatalf("expected first segments of well spread sizes, found %v", due)
+		}
+	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 )
 
 // ScrubState is what a shard's leader knows of the store.
@@ -257,7 +258,7 @@ func (s *scrub) orphans(ctx context.Context, state *ScrubState, objects map[form
 			return err
 		}
 		s.report.Removed += int64(len(part) - len(failed))
-		if !sleep(ctx, s.Pause) {
+		if !sleep.For(ctx, s.Pause) {
 			return ctx.Err()
 		}
 	}
@@ -332,7 +333,7 @@ func (s *scrub) checksum(ctx context.Context, key string, size int64) (crc uint3
 		crc = format.UpdateChecksum(crc, p)
 		if s.BytesPerSecond > 0 {
 			whole := time.Duration(int64(len(p)) * int64(time.Second) / s.BytesPerSecond)
-			if !sleep(ctx, whole-time.Since(began)) {
+			if !sleep.For(ctx, whole-time.Since(began)) {
 				return 0, ctx.Err()
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -32,6 +33,7 @@ type Sealer struct {
 	pace       pace
 	up         uploader
 	rolling    []*roll
+	dueBytes   int64  // pending bytes that trigger the next seal
 	seenIndex  uint64 // oldest pending entry, and when it was first seen
 	seenAt     time.Time
 	nextSeal   time.Time // not before: the last seal failed
@@ -54,7 +56,7 @@ func Start(o Options) (*Sealer, error) {
 		return nil, fmt.Errorf("tiering: a sealer needs a cluster, a source, a committer and a store")
 	}
 	s := &Sealer{o: o.withDefaults(), rolls: make(chan *roll, rollQueue), done: make(chan struct{})}
-	s.pace.factor = s.o.PaceFactor
+	s.pace.factor, s.dueBytes = s.o.PaceFactor, s.o.firstBytes()
 	s.up = newUploader(&s.o, &s.pace, &s.spent, &s.count)
 	s.up.look = func(now time.Time) { s.observe(now) }
 	s.builder = newRunBuilder(&s.o, &s.spent, &s.count)
@@ -256,10 +258,21 @@ func (s *Sealer) observe(now time.Time) (Pending, bool) {
 	return p, ok
 }
 
+// firstBytes is the size of the first segment after the shard had nothing pending. Shards that
+// fill at one rate would else build and upload all at the same moments, for as long as the
+// load lasts. Multiples of the golden ratio spread any number of shards evenly.
+func (o *Options) firstBytes() int64 {
+	_, share := math.Modf(float64(o.Shard) * math.Phi)
+	return o.SegmentBytes - int64(share*float64(max(0, o.SegmentBytes-rollBurst)))
+}
+
 // triggered tells whether it is time to seal.
 func (s *Sealer) triggered() bool {
 	now := s.o.Now()
 	p, ok := s.observe(now)
+	if !ok {
+		s.dueBytes = s.o.firstBytes()
+	}
 	if !ok || now.Before(s.nextSeal) {
 		return false
 	}
@@ -268,7 +281,7 @@ func (s *Sealer) triggered() bool {
 	}
 	// The proposer's clock may be another broker's, so ours counts as well.
 	age := max(now.Sub(s.seenAt), now.Sub(time.UnixMilli(p.OldestUnixMilli)))
-	return p.Urgent || p.Bytes >= s.o.SegmentBytes || age >= s.o.SegmentAge
+	return p.Urgent || p.Bytes >= s.dueBytes || age >= s.o.SegmentAge
 }
 
 // seal tiers one range. progress is false when there was nothing to seal.
@@ -279,7 +292,7 @@ func (s *Sealer) seal(ctx context.Context, maxBytes int64) (progress bool, err e
 	}
 	s.pace.waive(len(s.rolling) > 0 && r.Bytes <= rollBurst)
 	if err = s.tier(ctx, r); err == nil {
-		s.sealErrors, s.nextSeal = 0, time.Time{}
+		s.sealErrors, s.nextSeal, s.dueBytes = 0, time.Time{}, s.o.SegmentBytes
 		s.up.failing.Store(nil)
 		return true, nil
 	}

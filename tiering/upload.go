@@ -13,6 +13,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 	"thermocline/wal/trace"
 )
 
@@ -274,18 +275,7 @@ func (u *uploader) wait(ctx context.Context, attempt int) bool {
 	}
 	d = d/2 + time.Duration(mathrand.Int64N(int64(d/2)+1))
 	defer u.span.Step("back off")
-	return sleep(ctx, d)
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
+	return sleep.For(ctx, d)
 }
 
 // failed counts a failure and logs it: the first ones of a streak, then one in
