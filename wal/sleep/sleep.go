@@ -1,4 +1,4 @@
-// Package sleep is time.Sleep for goroutines that can be stopped.
+// Package sleep is time.Sleep for goroutines that can be stopped, and for very short pauses.
 package sleep
 
 import (
