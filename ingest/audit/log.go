@@ -53,7 +53,12 @@ const (
 	sharesMax  = 10_000
 	// excessSuffix ends the name of the file that takes what is beyond a share.
 	excessSuffix = ".excess"
+	// diskWait is how long the disk is waited for; writesMax bounds the writes that it has yet to end.
+	diskWait  = 2 * time.Second
+	writesMax = 64
 )
+
+var errDiskHangs = errors.New("the disk does not answer")
 
 // Log is an audit log, for any goroutine. Nil records nothing.
 type Log struct {
@@ -65,17 +70,19 @@ type Log struct {
 	refusals, routine thinning // apart, so that busy applications hide no attack
 	shares            shares
 	writing           sync.Mutex
+	writes            chan struct{} // an element for each under way
 }
 
 // New returns the log in the file at path; without a path, lines go to log.
 func New(path string, log *slog.Logger) *Log {
-	return &Log{path: path, log: log, now: time.Now, full: fileBytes}
+	return &Log{path: path, log: log, now: time.Now, full: fileBytes, writes: make(chan struct{}, writesMax)}
 }
 
 // Check tells whether the file can be written, and makes it.
 func (l *Log) Check() error { return l.write(l.path, nil, false) }
 
 // Record writes events of one principal. It waits for the disk if one of them is a change.
+// What the disk has not taken within two seconds goes into the broker's log.
 func (l *Log) Record(events ...Event) {
 	if l == nil {
 		return
@@ -104,7 +111,7 @@ func (l *Log) Record(events ...Event) {
 		if !l.shares.take(now, short(events[0].Principal), lines.Len()) && rotates(path) {
 			path += excessSuffix
 		}
-		if err := l.write(path, lines.Bytes(), durable); err != nil {
+		if err := l.writeInTime(path, lines.Bytes(), durable); err != nil {
 			l.log.Warn("the audit log cannot be written: see to audit.log.file", "error", err, "events", lines.String())
 		}
 	}
@@ -130,6 +137,27 @@ func cut(s string, most int) string {
 		return s[:most] + "…"
 	}
 	return s
+}
+
+// writeInTime leaves a write that hangs to a goroutine, which ends with it: admin calls all go to
+// one broker, and must not stand still with its disk.
+func (l *Log) writeInTime(path string, lines []byte, durable bool) error {
+	late, done := time.After(diskWait), make(chan error, 1)
+	select {
+	case l.writes <- struct{}{}:
+	case <-late:
+		return errDiskHangs
+	}
+	go func() {
+		done <- l.write(path, lines, durable)
+		<-l.writes
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-late:
+		return errDiskHangs
+	}
 }
 
 func (l *Log) write(path string, lines []byte, durable bool) error {

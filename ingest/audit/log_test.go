@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -90,5 +91,21 @@ func TestAFloodOfChangesErasesNoHistory(t *testing.T) {
 		if text, err := os.ReadFile(file); !strings.Contains(string(text), action) {
 			t.Errorf("%s lacks the event %q: %v", file, action, err)
 		}
+	}
+}
+
+func TestADiskThatHangsHoldsNobodyUp(t *testing.T) {
+	t.Parallel()
+	var said strings.Builder
+	l := New(os.DevNull, slog.New(slog.NewTextHandler(&said, nil)))
+	l.writing.Lock() // as by an open that does not return
+	defer l.writing.Unlock()
+	var all sync.WaitGroup
+	for range 2 * writesMax {
+		all.Go(func() { l.Record(Event{Action: "CreateTopics", Outcome: Done}) })
+	}
+	all.Wait()
+	if n := strings.Count(said.String(), "CreateTopics"); n != 2*writesMax {
+		t.Errorf("the broker's log has %d of %d events", n, 2*writesMax)
 	}
 }
