@@ -9,19 +9,19 @@
 // Cut off from the metadata store. Raft would let it lead on, while the others send no client to
 // it and it hears of no new topic. So a broker without the store asks the others whether they take
 // it for away, and hands its shards to those that do. If the store is away for all, none does.
+// It gives its lease up here too: an etcd member that can read nothing may still pass renewals on.
 //
 // Either way it hangs up on its clients: many ask only a broker that they are connected to, and
 // this one may not know who leads now.
 //
 // The question goes over a transport.Talk, and is the byte 'R'. The answer is 'R' and a byte:
-// 1 if the asker's lease is known to have lapsed, else 0. An older broker's refusal counts as 0.
+// 0 without the store, 1 if the asker's lease has lapsed, 2 if it holds. An older broker refuses.
 package reach
 
 import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -41,9 +41,12 @@ const (
 	visit = 5 * time.Second
 )
 
-// ErrCutOff is why a registration is suspended.
-var ErrCutOff = errors.New("it has a connection in both directions with no other broker, and counts as away until it has: " +
-	"look at firewalls before peer.listener, at the address that it advertises, and at secrets and certificates")
+// Why a registration is suspended.
+var (
+	ErrCutOff = errors.New("it has a connection in both directions with no other broker, and counts as away until it has: " +
+		"look at firewalls before peer.listener, at the address that it advertises, and at secrets and certificates")
+	ErrNoMetadata = errors.New("the metadata store answers other brokers and not this one, which counts as away until it does: look at the network to etcd")
+)
 
 // Registration is a metadata.Registration.
 type Registration interface {
@@ -70,13 +73,27 @@ type Watch struct {
 	HangUp func(age time.Duration)
 	Logger *slog.Logger
 
-	// unheard counts the rounds in a row without an echo, witnessed the last of them in which
-	// enough others were known to be alive.
-	unheard, witnessed int
-	lapsed             bool // by the others' word
+	peers, store trouble
 }
 
-// Run watches until ctx ends. While it asks, it has a goroutine for each other broker.
+// trouble is what the last rounds have shown of one kind of connection.
+type trouble struct {
+	// failed counts the rounds in a row without it, witnessed the last of them in which the others
+	// seemed to have theirs.
+	failed, witnessed int
+	// own: the fault is this broker's. That stands until the connection is back.
+	own bool
+}
+
+func (t *trouble) note(witnessed bool) {
+	t.failed++
+	if t.witnessed++; !witnessed {
+		t.witnessed = 0
+	}
+	t.own = t.own || t.witnessed >= patience
+}
+
+// Run watches until ctx ends. While it asks, it has a goroutine for each question.
 func (w *Watch) Run(ctx context.Context) {
 	tick := time.NewTicker(round)
 	defer tick.Stop()
@@ -88,80 +105,90 @@ func (w *Watch) Run(ctx context.Context) {
 		}
 		others := w.Others()
 		var both sync.WaitGroup
-		both.Go(func() { w.checkLease(ctx, others) })
+		both.Go(func() { w.checkStore(ctx, others) })
 		w.checkPeers(ctx, others)
 		both.Wait()
-		if w.unheard >= patience || w.lapsed && !w.Leads() {
-			w.HangUp(visit)
-		}
+		w.judge()
 	}
 }
 
-// checkPeers suspends the registration while no other broker calls back.
+// checkPeers asks to be called back.
 func (w *Watch) checkPeers(ctx context.Context, others []metadata.ReplicaID) {
 	echoes := func(ctx context.Context, via metadata.ReplicaID) bool { return w.Echo(ctx, via) == nil }
-	if len(others) == 0 || w.Leads() || len(poll(ctx, others, echoes)) > 0 {
-		w.unheard, w.witnessed = 0, 0
-		if w.Registration.Suspended() != nil {
-			w.Logger.Info("this broker no longer takes itself for cut off, and registers again")
-			w.Registration.Resume()
-		}
+	if len(others) == 0 || w.Leads() || len(poll(ctx, others, echoes)[true]) > 0 {
+		w.peers = trouble{}
 		return
 	}
-	w.unheard++
-	if w.witnessed++; len(others) < witnesses || !w.Current() {
-		w.witnessed = 0
-	}
-	if w.witnessed == patience && ctx.Err() == nil {
-		w.Logger.Error("this broker is cut off", "error", ErrCutOff)
-		w.Registration.Suspend(ErrCutOff)
-	}
+	w.peers.note(len(others) >= witnesses && w.Current())
 }
 
-// checkLease hands shards over while other brokers have the metadata store, and miss this one there.
-func (w *Watch) checkLease(ctx context.Context, others []metadata.ReplicaID) {
+// checkStore asks who has the metadata store while this broker has not, and hands shards over.
+func (w *Watch) checkStore(ctx context.Context, others []metadata.ReplicaID) {
 	if w.Current() {
-		w.lapsed = false
+		w.store = trouble{}
 		return
 	}
-	heirs := poll(ctx, others, func(ctx context.Context, to metadata.ReplicaID) bool {
-		answer, err := w.Ask(ctx, to, []byte(question))
-		return err == nil && string(answer) == yes
+	said := poll(ctx, others, func(ctx context.Context, to metadata.ReplicaID) string {
+		answer, _ := w.Ask(ctx, to, []byte(question)) // none tells nothing
+		return string(answer)
 	})
-	if len(heirs) > 0 && !w.lapsed {
-		w.Logger.Error("this broker does not reach the metadata store while others do: it hands its shards over to them")
-	}
-	if w.lapsed = len(heirs) > 0; w.lapsed {
+	w.store.note(len(said[present])+len(said[absent]) > 0)
+	if heirs := said[absent]; len(heirs) > 0 {
 		w.HandOver(heirs)
 	}
 }
 
-// poll asks all at once, and returns those that have agreed within a round.
-func poll(ctx context.Context, all []metadata.ReplicaID, agrees func(context.Context, metadata.ReplicaID) bool) []metadata.ReplicaID {
-	ctx, cancel := context.WithTimeout(ctx, round)
-	defer cancel()
-	agreed := make([]metadata.ReplicaID, len(all))
-	var asking sync.WaitGroup
-	for i, id := range all {
-		asking.Go(func() {
-			if agrees(ctx, id) {
-				agreed[i] = id
-			}
-		})
+// judge has the registration and the clients follow what was found.
+func (w *Watch) judge() {
+	var why error
+	switch {
+	case w.peers.own:
+		why = ErrCutOff
+	case w.store.own:
+		why = ErrNoMetadata
 	}
-	asking.Wait()
-	return slices.DeleteFunc(agreed, func(id metadata.ReplicaID) bool { return id == 0 })
+	switch was := w.Registration.Suspended(); {
+	case why == nil && was != nil:
+		w.Logger.Info("this broker no longer takes itself for cut off, and registers again")
+		w.Registration.Resume()
+	case !errors.Is(was, why):
+		w.Logger.Error("this broker is cut off", "error", why)
+		w.Registration.Suspend(why)
+	}
+	if w.peers.failed >= patience || w.store.own && !w.Leads() {
+		w.HangUp(visit)
+	}
 }
 
-const question, no, yes = "R", "R\x00", "R\x01"
+// poll asks all at once, for a round at most, and groups them by their answers.
+func poll[A comparable](ctx context.Context, all []metadata.ReplicaID, ask func(context.Context, metadata.ReplicaID) A) map[A][]metadata.ReplicaID {
+	ctx, cancel := context.WithTimeout(ctx, round)
+	defer cancel()
+	answers := make([]A, len(all))
+	var asking sync.WaitGroup
+	for i, id := range all {
+		asking.Go(func() { answers[i] = ask(ctx, id) })
+	}
+	asking.Wait()
+	said := map[A][]metadata.ReplicaID{}
+	for i, a := range answers {
+		said[a] = append(said[a], all[i])
+	}
+	return said
+}
+
+const question, unknown, absent, present = "R", "R\x00", "R\x01", "R\x02"
 
 // IsQuestion tells the messages that are for Answer.
 func IsQuestion(message []byte) bool { return string(message) == question }
 
-// Answer tells another broker whether it counts as away here.
+// Answer tells another broker what is known of its lease here.
 func Answer(view *metadata.View, asker metadata.ReplicaID) []byte {
-	if view.Absent(asker) {
-		return []byte(yes)
+	switch {
+	case view.Absent(asker):
+		return []byte(absent)
+	case view.Health().Healthy:
+		return []byte(present)
 	}
-	return []byte(no)
+	return []byte(unknown)
 }

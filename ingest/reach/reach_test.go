@@ -14,12 +14,12 @@ import (
 
 func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 	type phase struct {
-		what           string
-		others         int
-		echoes, misses metadata.ReplicaID
-		leads, stale   bool
-		lasts          time.Duration
-		away, hangsUp  bool
+		what                  string
+		others                int
+		echoes, misses, lists metadata.ReplicaID
+		leads, stale          bool
+		lasts                 time.Duration
+		away, hangsUp         bool
 	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, store := t.Context(), memory.New()
@@ -38,7 +38,7 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			HangUp:   func(time.Duration) { hungUp.Store(true) },
 			HandOver: func(to []metadata.ReplicaID) { heir.Store(uint64(to[0])) },
 			Ask: func(_ context.Context, to metadata.ReplicaID, _ []byte) ([]byte, error) {
-				return []byte(map[bool]string{true: yes, false: no}[to == now.Load().misses]), nil
+				return []byte(map[metadata.ReplicaID]string{now.Load().misses: absent, now.Load().lists: present}[to]), nil
 			},
 			Echo: func(ctx context.Context, via metadata.ReplicaID) error {
 				if via == now.Load().echoes {
@@ -58,8 +58,11 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			{what: "the metadata store is away too", others: 2, stale: true, lasts: long, hangsUp: true},
 			{what: "it leads a shard of one replica", others: 2, leads: true, lasts: long},
 			{what: "the metadata store is away for all", others: 2, echoes: 2, leads: true, stale: true, lasts: long},
-			{what: "another has it back", others: 2, echoes: 2, misses: 3, leads: true, stale: true, lasts: long},
-			{what: "it has handed over", others: 2, echoes: 2, misses: 3, stale: true, lasts: long, hangsUp: true},
+			{what: "another has it back first", others: 2, echoes: 2, lists: 3, leads: true, stale: true, lasts: 2 * round},
+			{what: "only renewals get there", others: 2, echoes: 2, lists: 3, leads: true, stale: true, lasts: long, away: true},
+			{what: "the other misses it", others: 2, echoes: 2, misses: 3, leads: true, stale: true, lasts: long, away: true},
+			{what: "it has handed over", others: 2, echoes: 2, misses: 3, stale: true, lasts: long, away: true},
+			{what: "it has the store back", others: 2, echoes: 2, lasts: long},
 			{what: "it is cut off", others: 2, lasts: long, away: true},
 			{what: "another one restarts meanwhile", others: 1, lasts: long, away: true},
 			{what: "one link is mended", others: 2, echoes: 2, lasts: long},
@@ -74,15 +77,15 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			heir.Store(0)
 			<-time.After(p.lasts - 2*round)
 			synctest.Wait()
-			if hungUp.Load() != (p.hangsUp || p.away) || heir.Load() != uint64(p.misses) {
+			if hungUp.Load() != (p.hangsUp || p.away && !p.leads) || heir.Load() != uint64(p.misses) {
 				t.Errorf("%s: hangs up: %v; hands over to %d", p.what, hungUp.Load(), heir.Load())
 			}
 			if b, err := metadata.FindBroker(ctx, store, 1); err != nil || b.Alive == p.away {
 				t.Errorf("%s: found %+v, %v", p.what, b, err)
 			}
 		}
-		if err := r.Close(ctx); err != nil || r.Broker().Epoch != 3 || len(store.Leases()) > 0 {
-			t.Errorf("expected three registrations and no lease, found %d and %v, %v", r.Broker().Epoch, store.Leases(), err)
+		if err := r.Close(ctx); err != nil || r.Broker().Epoch != 4 || len(store.Leases()) > 0 {
+			t.Errorf("expected four registrations and no lease, found %d and %v, %v", r.Broker().Epoch, store.Leases(), err)
 		}
 	})
 }

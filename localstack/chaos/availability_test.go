@@ -155,8 +155,13 @@ func TestAvailableWhereOneBrokerLacksTheStore(t *testing.T) {
 // TestAvailableBesideABrokerThatHalfWorks: it is the controller, and reaches either etcd or the
 // other brokers, for longer than leaders need to come home.
 func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
-	w, c := start(t, *seed, processes.Options{OwnEtcd: true})
-	for fault, listed := range map[string]int{"cut-link": 3, "stalled-disk": 3, "mute": 2, "deaf": 2, "isolate": 2, "unreachable": 2, "etcd-away-for-one": 2} {
+	t.Run("own", func(t *testing.T) { besideOneThatHalfWorks(t, processes.Options{OwnEtcd: true}) })
+	t.Run("embedded", func(t *testing.T) { besideOneThatHalfWorks(t, processes.Options{}) })
+}
+
+func besideOneThatHalfWorks(t *testing.T, o processes.Options) {
+	w, c := start(t, *seed, o)
+	for fault, unlisted := range map[string]bool{"cut-link": false, "stalled-disk": false, "mute": true, "deaf": true, "isolate": true, "unreachable": true, "etcd-away-for-one": true} {
 		t.Run(fault, func(t *testing.T) {
 			ctx, victim := t.Context(), officer(t, w)
 			must(t, leadsAgain(ctx, w, victim))
@@ -164,7 +169,12 @@ func TestAvailableBesideABrokerThatHalfWorks(t *testing.T) {
 			must(t, w.AwaitNewcomer(ctx))
 			served(t, c, Everybody, 25*time.Second)
 			witness := (victim + 1) % founders
-			must(t, errors.Join(lists(ctx, w, witness, listed), w.AwaitNewcomer(ctx)))
+			if unlisted {
+				must(t, lists(ctx, w, witness, founders-1))
+			} else if o.OwnEtcd { // an embedded member shares the fault
+				must(t, lists(ctx, w, witness, founders))
+			}
+			must(t, w.AwaitNewcomer(ctx))
 			heal()
 			must(t, errors.Join(w.AwaitWhole(ctx), lists(ctx, w, witness, founders)))
 		})
