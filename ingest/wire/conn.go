@@ -28,6 +28,7 @@ type conn struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	failure  sync.Once
+	hungUp   atomic.Bool
 
 	queue chan *Request
 	async chan struct{} // slots of Request.Go
@@ -65,6 +66,7 @@ func (c *conn) fail(err error) {
 
 // hangUp has long polls answer at once, and the reader stop.
 func (c *conn) hangUp() {
+	c.hungUp.Store(true)
 	c.cancel()
 	c.nc.SetReadDeadline(time.Unix(1, 0))
 }
@@ -85,8 +87,8 @@ func quiet(err error) bool {
 
 var errIdle = errors.New("wire: connection was idle")
 
-// reset closes a connection on which nothing but a greeting was answered, because
-// the server stops. Clients take an orderly end before the first answer for a mistake in
+// reset closes a connection on which nothing but a greeting was answered, because the server
+// stops or hangs up. Clients take an orderly end before the first answer for a mistake in
 // their settings (TLS, SASL), and some give up what they wanted to send; after a
 // reset they ask the other brokers.
 func reset(nc net.Conn) {

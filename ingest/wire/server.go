@@ -180,8 +180,8 @@ func (s *Server) forget(c *conn) {
 // that still wait for one at the next call are cut.
 func (s *Server) HangUp(age time.Duration) {
 	for _, c := range s.conns.list() {
-		if c.ctx.Err() != nil {
-			c.nc.Close()
+		if c.hungUp.Load() {
+			reset(c.nc) // the answer that it waits for may be its first
 		} else if time.Since(c.opened) >= age {
 			c.hangUp()
 		}

@@ -159,6 +159,7 @@ func TestIdleConnectionIsClosed(t *testing.T) {
 	}
 }
 
+// As at a stop, a client that has had no answer but to its greeting must see a reset.
 func TestHangUp(t *testing.T) {
 	held := make(chan *Request, 1)
 	s := start(t, nil, Handle(API{Key: 16, Name: "ListGroups"}, kmsg.NewPtrListGroupsRequest, func(r *Request, _ *kmsg.ListGroupsRequest) { held <- r }))
@@ -169,7 +170,9 @@ func TestHangUp(t *testing.T) {
 	wiretest.Ask[*kmsg.ApiVersionsResponse](idle, kmsg.NewPtrApiVersionsRequest())
 	for _, w := range []*wiretest.Client{idle, waiting} {
 		s.HangUp(0)
-		wiretest.ClosedByPeer(t, w.Conn)
+		if _, err := w.Conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("expected %v, found %v", syscall.ECONNRESET, err)
+		}
 	}
 	wiretest.Ask[*kmsg.ApiVersionsResponse](wiretest.Dial(t, s.addr), kmsg.NewPtrApiVersionsRequest())
 }

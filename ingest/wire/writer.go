@@ -49,7 +49,7 @@ func (c *writer) loop() {
 		}
 	}
 	c.cancel()
-	if !answered && c.srv.conns.isClosed() {
+	if !answered && c.hungUp.Load() {
 		reset(c.nc)
 		return
 	}
