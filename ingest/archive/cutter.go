@@ -198,7 +198,11 @@ func (c *Cutter) say(what string, args ...any) {
 }
 
 func (c *Cutter) step(ctx context.Context) error {
+	had := len(c.known)
 	if err := c.look(ctx); err != nil {
+		if len(c.known) > had {
+			c.due = time.Time{} // it gets on, and another broker would have to read them all again
+		}
 		return err
 	}
 	if by := c.takenBy(); by != "" {

@@ -482,3 +482,25 @@ func TestWhoCannotWriteCutsGivesWay(t *testing.T) {
 		}
 	})
 }
+
+// Each new holder of the office first reads all cuts. If it gave way in the middle of that,
+// a store that throttles everybody would never get another one.
+func TestWhoGetsOnWithTheCutsKeepsTheOffice(t *testing.T) {
+	var asked atomic.Bool
+	store := faulty.New(memory.New(memory.Options{}), 1)
+	inBubble(t, 1, CutterOptions{Store: store, Age: 2 * Alive, Delay: time.Hour, GiveWay: func() { asked.Store(true) }}, func(w *cutting) {
+		w.after(15 * Alive)
+		var reads atomic.Int64
+		store.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpGet && reads.Add(1)%5 == 0 {
+				return faulty.ErrSlowDown
+			}
+			return nil
+		})
+		w.elect(1)
+		w.after(5 * Alive)
+		if found := w.cutters[1].Stats(); asked.Load() || found.Written == 0 || found.Failures < 2 {
+			t.Errorf("expected a cut after some failures, found %+v; gave way: %v", found, asked.Load())
+		}
+	})
+}
