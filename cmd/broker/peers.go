@@ -141,8 +141,9 @@ func (b *Broker) hear(from uint64, question []byte, answer func([]byte)) {
 func (b *Broker) watchReach() {
 	relay := b.transactions.relay
 	w := reach.Watch{
-		Registration: b.registration, Others: relay.Others, HangUp: b.server.HangUp,
+		Registration: b.registration, HangUp: b.server.HangUp,
 		Ask: relay.Direct, HandOver: b.replicas.HandAllTo, Logger: b.log,
+		Others:  func() []metadata.ReplicaID { return reach.Others(b.view.Cluster(), b.id) },
 		Leads:   func() bool { return len(b.replicas.Led()) > 0 },
 		Current: func() bool { return b.view.Health().Healthy },
 		Echo:    func(ctx context.Context, via metadata.ReplicaID) error { return relay.Echo(ctx, via, b.replica) },

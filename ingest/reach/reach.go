@@ -39,6 +39,8 @@ const (
 	// visit is how long a client may stay with a broker that is cut off: it may be the last one, and
 	// operators have questions for it.
 	visit = 5 * time.Second
+	// echoVersion is the partition.Version from which on brokers call back.
+	echoVersion = 4
 )
 
 // Why a registration is suspended.
@@ -55,6 +57,17 @@ type Registration interface {
 	Suspended() error
 }
 
+// Others lists the other brokers whose silence means something: they are alive, and not too old
+// to call back. Else the first broker of a rolling upgrade would take itself for cut off.
+func Others(c *metadata.Cluster, self metadata.BrokerID) (others []metadata.ReplicaID) {
+	for _, b := range c.Brokers {
+		if b.Alive && b.ID != self && b.StateVersion >= echoVersion {
+			others = append(others, b.Replica)
+		}
+	}
+	return others
+}
+
 // Watch looks after one broker.
 type Watch struct {
 	Registration Registration
@@ -62,7 +75,7 @@ type Watch struct {
 	Leads func() bool
 	// HandOver asks that the shards that are led here go to any of these.
 	HandOver func(to []metadata.ReplicaID)
-	// Others lists the other brokers that are alive; Current tells whether that is up to date.
+	// Others lists the brokers to ask (func Others); Current tells whether that is up to date.
 	Others  func() []metadata.ReplicaID
 	Current func() bool
 	// Echo is nil if that broker was reached, and has reached this one over a connection of its own.

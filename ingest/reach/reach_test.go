@@ -3,6 +3,7 @@ package reach
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -88,4 +89,16 @@ func TestWhoIsCutOffCountsAsAway(t *testing.T) {
 			t.Errorf("expected four registrations and no lease, found %d and %v, %v", r.Broker().Epoch, store.Leases(), err)
 		}
 	})
+}
+
+func TestOnlyWhoCanCallBackIsAsked(t *testing.T) {
+	c := &metadata.Cluster{Brokers: []*metadata.Broker{
+		{ID: 1, Replica: 11, Alive: true, StateVersion: 5},
+		{ID: 2, Replica: 12, Alive: true, StateVersion: 4},
+		{ID: 3, Replica: 13, Alive: true, StateVersion: 3},
+		{ID: 4, Replica: 14, StateVersion: 5},
+	}}
+	if found := Others(c, 1); !slices.Equal(found, []metadata.ReplicaID{12}) {
+		t.Errorf("expected broker 2 alone, found %v", found)
+	}
 }
