@@ -233,17 +233,23 @@ const leaderShares = 32
 func (s *Replicas) cacheShare(id metadata.ShardID) int {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	own, all := 1, 0
+	leaders, leads := 0, false
 	for _, r := range s.byID {
-		shares := 1
 		if r.Leadership().Ready {
-			shares = leaderShares
-		}
-		if all += shares; r.ID == id {
-			own = shares
+			leaders++
+			leads = leads || r.ID == id
 		}
 	}
-	return s.o.CacheBytes / max(1, all) * own
+	return shareOf(s.o.CacheBytes, leaders, len(s.byID)-leaders, leads)
+}
+
+// shareOf is one replica's part of so many bytes. It is never 0, which a shard takes for its default.
+func shareOf(bytes, leaders, followers int, leads bool) int {
+	share := bytes / max(1, leaders*leaderShares+followers)
+	if leads {
+		share *= leaderShares
+	}
+	return max(1, share)
 }
 
 // Fail takes every replica out of service.

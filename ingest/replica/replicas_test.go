@@ -26,3 +26,20 @@ func TestHomesStartFirst(t *testing.T) {
 		t.Errorf("expected no home where it has no replica, found %d", homeOf(row))
 	}
 }
+
+func TestLeadersGetMostOfTheTailCache(t *testing.T) {
+	const cache = 256 << 20
+	for _, c := range []struct{ leaders, followers int }{{2, 4}, {0, 6}, {6, 0}, {1, 0}, {40, 80}} {
+		led := c.leaders * shareOf(cache, c.leaders, c.followers, true)
+		all := led + c.followers*shareOf(cache, c.leaders, c.followers, false)
+		if all > cache || all < cache*99/100 || c.leaders > 0 && led < cache*9/10 {
+			t.Errorf("%+v: of %d bytes all have %d, and leaders %d", c, cache, all, led)
+		}
+	}
+	if found := shareOf(cache, 0, 0, false); found != cache {
+		t.Errorf("expected all for the first replica, found %d", found)
+	}
+	if found := shareOf(3, 1, 2, true); found != 1 {
+		t.Errorf("expected a byte of a tiny cache, found %d", found)
+	}
+}
