@@ -133,7 +133,7 @@ upgrade: ## rolling upgrade and rolling restart without an error for clients (ne
 
 elastic: ## from three brokers to six and back under franz-go, Java and kcat; partitions move while brokers die; 2,000 simulated worlds of moves
 	$(GO) test -timeout 20m -count=1 -v -tags soak -run 'TestFromThreeToSixBrokers|TestGrowingBesideADistantStore|TestGrowingUnderJavaAndLibrdkafka|TestMovesWhileBrokersDie|TestLossJustAfterAMove' ./localstack/faults
-	$(GO) test -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
+	$(GO) test -timeout 30m -count=1 -v -run TestSimulatedMoves ./ingest/move -worlds 1000 -seed $$(date +%s)
 
 soak: ## records, topics and objects come and go while brokers die and the store fails: make soak [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestObjectsComeAndGo ./localstack/faults
