@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -162,6 +163,23 @@ func TestSealsBySize(t *testing.T) {
 	if st := sealer.Stats(); st.Segments < 5 || st.Failures != 0 || st.Orphans != 0 {
 		t.Fatalf("stats: %+v", st)
 	}
+}
+
+// Small segments cost requests: once shards are apart, each waits for a whole one.
+func TestOnlyTheFirstSegmentIsDueEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := tieringtest.New(3) // its first is due at less than 9 MiB
+		o := options(s, memory.New(memory.Options{}))
+		o.SegmentBytes = 12 << 20
+		for range 21 {
+			s.Append([]format.PartitionRef{0}, func(_ format.PartitionRef, next int64) batch.Batch { return makeBatch(next, 1, 1<<20, 0) })
+		}
+		sealer := start(t, o)
+		<-time.After(time.Second)
+		if found := sealer.Stats().Segments; found != 1 {
+			t.Errorf("expected one segment, and the rest to wait, found %d", found)
+		}
+	})
 }
 
 func TestSealsByAge(t *testing.T) {
