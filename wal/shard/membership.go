@@ -225,11 +225,12 @@ func successor(rn *raft.RawNode, may func(ReplicaID) bool) (best ReplicaID) {
 }
 
 // heir is the successor of a leader that leaves: the first of target, if that has all up to hw.
-func heir(rn *raft.RawNode, target []ReplicaID, hw uint64) ReplicaID {
-	if pr, _ := progress(rn, target[0]); pr.RecentActive && !pr.IsLearner && pr.Match >= hw {
+// None whose volume is full is handed over to.
+func heir(rn *raft.RawNode, target []ReplicaID, hw uint64, full func(ReplicaID) bool) ReplicaID {
+	if pr, _ := progress(rn, target[0]); !full(target[0]) && pr.RecentActive && !pr.IsLearner && pr.Match >= hw {
 		return target[0]
 	}
-	return successor(rn, func(id ReplicaID) bool { return slices.Contains(target, id) })
+	return successor(rn, func(id ReplicaID) bool { return slices.Contains(target, id) && !full(id) })
 }
 
 // Approach takes one step towards a configuration whose voters are target, and
@@ -257,7 +258,7 @@ func (c *Core) Approach(target []ReplicaID) ChangeProgress {
 			pr, _ := progress(c.rn, mv.learner)
 			p.Learner, p.Match = mv.learner, pr.Match
 		case StepHandingOver:
-			if to := heir(c.rn, target, c.at.hw); to != 0 {
+			if to := heir(c.rn, target, c.at.hw, c.room.volumeFull); to != 0 {
 				c.TransferLeader(to)
 			} else {
 				p.Step = StepIdle

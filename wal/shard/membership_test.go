@@ -114,6 +114,20 @@ func TestLeaderThatLeavesHandsOverToTheFirst(t *testing.T) {
 	}
 }
 
+func TestLeaderThatLeavesPassesOverAFullVolume(t *testing.T) {
+	for first := range 2 {
+		c := newTestCluster(t, 3, func(o *Options) { o.SnapshotMinBytes = 1 })
+		leader := c.leader().id
+		others := slices.DeleteFunc(slices.Clone(c.order), func(id ReplicaID) bool { return id == leader })
+		c.replicas[others[first]].core.SetLoad(Load{VolumeFull: true})
+		c.tick(10)
+		c.start(c.add(9))
+		if next := c.approach(others[first], others[1-first], 9); next.id == others[first] {
+			t.Errorf("replica %d leads on a full volume", next.id)
+		}
+	}
+}
+
 // A learner that does not have what is committed stays a learner.
 func TestLearnerIsPromotedOnlyWhenCaughtUp(t *testing.T) {
 	c := newTestCluster(t, 3, func(o *Options) { o.SnapshotMinBytes = 1 })
