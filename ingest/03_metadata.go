@@ -233,7 +233,7 @@ func (m *metadataTopics) found(t *metadata.Topic) kmsg.MetadataResponseTopic {
 		at := m.place.of(shard)
 		p := &mt.Partitions[i]
 		p.Default()
-		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.leader, at.epoch(t, int32(i))
+		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.leader, m.place.epoch(at, t, int32(i))
 		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.replicas, m.readers, t, p.Partition), withReaders(at.inSync, m.readers, t, p.Partition), at.offline
 		if at.leader < 0 {
 			p.ErrorCode = kerr.LeaderNotAvailable.Code

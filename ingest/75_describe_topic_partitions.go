@@ -136,7 +136,7 @@ func unknownTopic(name string) *kerr.Error {
 func (d *partitionDescriber) partition(row *metadata.Topic, p int32) kmsg.DescribeTopicPartitionsResponseTopicPartition {
 	at := d.place.of(row.Shards[p])
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.leader, at.epoch(row, p)
+	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.leader, d.place.epoch(at, row, p)
 	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.replicas, at.inSync, at.offline
 	dp.EligibleLeaderReplicas, dp.LastKnownELR = []int32{}, []int32{}
 	if at.leader < 0 {

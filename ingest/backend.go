@@ -45,6 +45,8 @@ type View interface {
 	Shard(id metadata.ShardID) (metadata.Shard, bool)
 	// Leader is the shard's leader as far as this broker knows, and its term.
 	Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool)
+	// EpochMayFall is metadata.Cluster.EpochMayFall.
+	EpochMayFall(t *metadata.Topic, partition int32) bool
 	// InSync lists the brokers of a shard's in-sync set; nil if its leader tells of none.
 	InSync(id metadata.ShardID) []metadata.BrokerID
 	// StateVersion is the newest partition.Version that the brokers of all shards know.

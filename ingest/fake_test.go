@@ -90,6 +90,8 @@ func (c *fakeCluster) StateVersion() int {
 	return cmp.Or(c.version, transactionsState)
 }
 
+func (c *fakeCluster) EpochMayFall(*metadata.Topic, int32) bool { return false }
+
 func (c *fakeCluster) Changed() <-chan struct{} { return c.changed }
 
 func (c *fakeCluster) CoordinatorSlots() []metadata.ShardID { return []metadata.ShardID{1} }

@@ -188,10 +188,11 @@ func (s *partitions) leaderHint(place *placement, row *metadata.Topic, p int32) 
 	row = s.newest(row)
 	id := row.ShardOf(p)
 	at := place.of(id)
-	if at.leader < 0 || metadata.BrokerID(at.leader) == s.cluster.Self() && !s.leadsShard(id) {
+	epoch = place.epoch(at, row, p)
+	if at.leader < 0 || epoch < 0 || metadata.BrokerID(at.leader) == s.cluster.Self() && !s.leadsShard(id) {
 		return -1, -1, false
 	}
-	return at.leader, at.epoch(row, p), true
+	return at.leader, epoch, true
 }
 
 // newest is a topic's row as it is now: a partition may have moved since a request came.

@@ -15,14 +15,6 @@ type placed struct {
 	offline  []int32
 }
 
-// epoch is the leader epoch that clients see of a partition in the shard; -1 while unknown.
-func (at *placed) epoch(row *metadata.Topic, partition int32) int32 {
-	if at.term < 0 {
-		return -1
-	}
-	return row.EpochBase(partition) + at.term
-}
-
 // placement answers for shards within one request, each looked up once. It is
 // not safe for concurrent use.
 type placement struct {
@@ -70,6 +62,14 @@ func (p *placement) of(id metadata.ShardID) *placed {
 		}
 	}
 	return at
+}
+
+// epoch is the leader epoch that clients see of a partition whose shard is at; -1 while unknown.
+func (p *placement) epoch(at *placed, row *metadata.Topic, partition int32) int32 {
+	if at.term < 0 || len(row.Wanted) > 0 && p.view.EpochMayFall(row, partition) {
+		return -1
+	}
+	return row.EpochBase(partition) + at.term
 }
 
 // listenerView is the cluster as the clients of one listener see it: brokers have their

@@ -51,8 +51,22 @@ type Move struct {
 	Phase MovePhase `json:"phase"`
 	// Number is the move's among those of its source, from MoveGiven on.
 	Number uint64 `json:"number,omitempty"`
+	// Incarnation is that of the source when the move began.
+	Incarnation uint32 `json:"incarnation,omitempty"`
 	// Revision is that of the row; 0 for one that is not written yet.
 	Revision int64 `json:"-"`
+}
+
+// EpochMayFall tells that a partition's shard was rebuilt during a move that may have given it away.
+// That shard's term has leapt far beyond the leader epoch that the partition has in the target, and
+// clients ignore a leader whose epoch is lower than one that they have heard (KIP-320).
+func (c *Cluster) EpochMayFall(t *Topic, partition int32) bool {
+	move, ok := c.Moves[t.Wanted[partition]]
+	if !ok || move.From != t.ShardOf(partition) {
+		return false
+	}
+	source := c.Shard(move.From)
+	return source != nil && source.Incarnation != move.Incarnation
 }
 
 // Load is how busy a shard is.
@@ -86,8 +100,9 @@ func writeValue(ctx context.Context, s Store, key string, value any, guards ...G
 }
 
 // BeginMove makes a move's row. ErrFenced: one of the two shards is the target of another.
-func BeginMove(ctx context.Context, s Store, from, to ShardID) error {
-	return writeValue(ctx, s, moveKey(to), Move{From: from, To: to, Phase: MoveAsked}, Guard{Key: moveKey(from)}, Guard{Key: moveKey(to)})
+func BeginMove(ctx context.Context, s Store, from *Shard, to ShardID) error {
+	move := Move{From: from.ID, To: to, Phase: MoveAsked, Incarnation: from.Incarnation}
+	return writeValue(ctx, s, moveKey(to), move, Guard{Key: moveKey(from.ID)}, Guard{Key: moveKey(to)})
 }
 
 // WriteMove writes a move's row. ErrFenced: that is not of m.Revision any more.

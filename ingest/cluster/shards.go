@@ -51,6 +51,11 @@ func (s *Shards) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) {
 	return hint.Broker, hint.Term, hinted
 }
 
+// EpochMayFall is metadata.Cluster.EpochMayFall.
+func (s *Shards) EpochMayFall(t *metadata.Topic, partition int32) bool {
+	return s.View.Cluster().EpochMayFall(t, partition)
+}
+
 // InSync is the set that is kept here, else the one that the leader has told of.
 func (s *Shards) InSync(id metadata.ShardID) []metadata.BrokerID {
 	now := s.View.Cluster()

@@ -39,7 +39,9 @@
 // snapshot in the bucket. The intents tell it which moves that may have been (partition.Moves.Resume).
 //
 //   - A source begins with their partitions frozen, and asks the target (Recall). It gives what that
-//     serves, and keeps what it does not. Brokers forget the notices of its former life.
+//     serves, and keeps what it does not. Until then nobody reads them there: their logs may have
+//     grown. Brokers forget the notices of its former life, and tell no leader epoch of its new one
+//     for them (metadata.Cluster.EpochMayFall).
 //   - A target begins without them. Its source still has them whole, and offers them again.
 //
 // So one shard at most takes writes then too, and a shard that lives loses nothing.

@@ -280,3 +280,33 @@ func TestRebuiltFromBeforeADepartureAndAReturn(t *testing.T) {
 		t.Errorf("%d partitions are left to their source", w.disowned)
 	}
 }
+
+// A consumer that has read on in the target would hear that its offset is out of range, and begin anew.
+func TestWhatIsInDoubtIsNotRead(t *testing.T) {
+	w, source, target := wanted(t)
+	source.work()
+	w.logs[0].produce(target.m, 0, 0)
+	w.rebuild(source.m)
+	if v, read := source.m.set.View(keyOf(0)); read || w.doubts != 1 {
+		t.Errorf("%d sources in doubt; this one tells that the log ends at %d of %d", w.doubts, v.LogEnd, len(w.logs[0].epochs))
+	}
+	w.settle()
+}
+
+func TestRebuiltSourceTellsNoEpochThatFalls(t *testing.T) {
+	w, source, _ := wanted(t)
+	expect := func(when string, row *metadata.Topic, hidden bool) {
+		if w.view.Cluster().EpochMayFall(row, 0) != hidden {
+			t.Errorf("%s: expected the epoch to be hidden: %v", when, hidden)
+		}
+	}
+	w.rebuild(source.m)
+	w.makeCut()
+	w.leaders[0].work()
+	expect("rebuilt before the move", w.view.Topic("t").Stored(), false)
+	w.rebuild(source.m)
+	expect("rebuilt during the move", w.view.Topic("t"), true)
+	w.leaders[0].work()
+	expect("without the notice", w.view.Topic("t").Stored(), true)
+	expect("with the notice", w.view.Topic("t"), false)
+}

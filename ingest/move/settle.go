@@ -51,13 +51,13 @@ func (m *Mover) recall(ctx context.Context, out partition.Transfer) (given bool,
 		a, err = m.ask(ctx, out, Question{Kind: Recall, Piece: appendKeys(appendNumbers(nil, a.Term), keys)})
 	}
 	if err == nil && a.Yes {
-		err = m.sealRest(ctx, keys)
+		err = m.sealRest(ctx)
 	}
 	if err == nil {
 		m.Logger.Info("a move from before the shard was rebuilt is cleared up", "to", out.Shard, "partitions", len(keys), "given", a.Yes)
 	} else if m.Now().Sub(m.warned) >= time.Minute {
 		m.warned = m.Now()
-		m.Logger.Warn("partitions may have moved before the shard was rebuilt, and take no writes until their target has a leader that tells", "to", out.Shard, "partitions", len(keys), "error", err)
+		m.Logger.Warn("partitions may have moved before the shard was rebuilt, and are not served until their target has a leader that tells", "to", out.Shard, "partitions", len(keys), "error", err)
 	}
 	return a.Yes, err
 }
@@ -80,7 +80,8 @@ func (m *Mover) settle(ctx context.Context, out partition.Transfer) error {
 		if err := m.Shard.Archive(ctx); err != nil {
 			return err
 		}
-		return m.tell(ctx, metadata.Move{From: m.ID, To: to, Number: out.Number, Revision: row.Revision}, metadata.MoveGiven)
+		row.From, row.To, row.Number = m.ID, to, out.Number
+		return m.tell(ctx, row, metadata.MoveGiven)
 	case row.Phase == metadata.MoveGiven:
 		return nil
 	}

@@ -150,7 +150,11 @@ func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.In
 	if len(freeze.Keys) == 0 {
 		return nil, errors.New("none that is here is wanted there any more")
 	}
-	if err := metadata.BeginMove(ctx, m.Store, m.ID, to); err != nil {
+	own := m.View.Cluster().Shard(m.ID)
+	if own == nil {
+		return nil, errors.New("the metadata do not know this shard")
+	}
+	if err := metadata.BeginMove(ctx, m.Store, own, to); err != nil {
 		return nil, err
 	}
 	if err := m.Shard.Archive(ctx); err != nil {
@@ -186,23 +190,19 @@ func (m *Mover) handOver(ctx context.Context, in *partition.Intent) error {
 	}
 	sealing, cancel := context.WithTimeout(ctx, sealFrozen+m.resting[metadata.ShardID(in.To)].length)
 	defer cancel()
-	if err := m.sealRest(sealing, in.Keys); err != nil {
+	if err := m.sealRest(sealing); err != nil {
 		return err
 	}
 	return m.offer(ctx, partition.Transfer{Shard: in.To, Number: in.Number})
 }
 
 // sealRest brings all records of frozen partitions into the store.
-func (m *Mover) sealRest(ctx context.Context, keys []partition.Key) error {
-	unsealed := func(k partition.Key) bool {
-		v, _ := m.Shard.State().View(k)
-		return v.HotBytes > 0
-	}
-	if !slices.ContainsFunc(keys, unsealed) {
+func (m *Mover) sealRest(ctx context.Context) error {
+	if m.moves.Sealed() {
 		return nil
 	}
 	err := m.Shard.Seal(ctx)
-	if err == nil && slices.ContainsFunc(keys, unsealed) {
+	if err == nil && !m.moves.Sealed() {
 		return errors.New("not all of their records are in the store yet")
 	}
 	return err

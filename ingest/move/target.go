@@ -62,9 +62,13 @@ func (m *Mover) serves(ctx context.Context, q *Question) (bool, error) {
 		return false, err
 	}
 	adopted, err := m.commit(ctx, &partition.Conclude{Transfer: q.Transfer})
+	var hidden []partition.Key // this shard may have been rebuilt too
+	if m.moves.InDoubt() {
+		hidden = m.moves.Frozen()
+	}
 	return adopted && slices.ContainsFunc(keys, func(k partition.Key) bool {
 		_, here := m.Shard.State().View(k)
-		return here
+		return here || slices.Contains(hidden, k)
 	}), err
 }
 

@@ -145,7 +145,7 @@ func (c *Decide) apply(s *stateMachine) (any, error) {
 		return gave, nil
 	}
 	frozen, next := a.parts.standing(leaving), settled
-	if c.Give && !slices.ContainsFunc(frozen, func(p *part) bool { return p.state.tail.rows > 0 }) {
+	if c.Give && sealed(frozen) {
 		next, a.moves.gave = given, noted(a.moves.gave, c.Transfer)
 	} else {
 		a.moves.out, a.moves.epochStep = Transfer{}, 0
@@ -156,6 +156,10 @@ func (c *Decide) apply(s *stateMachine) (any, error) {
 	}
 	a.slots.turn(leaving, next)
 	return next == given, nil
+}
+
+func sealed(parts []*part) bool {
+	return !slices.ContainsFunc(parts, func(p *part) bool { return p.state.tail.rows > 0 })
 }
 
 func (c *Depart) apply(s *stateMachine) (any, error) {
@@ -356,6 +360,13 @@ func (m Moves) Frozen() (keys []Key) {
 		keys = append(keys, p.state.key)
 	}
 	return keys
+}
+
+// Sealed tells whether all records of what is frozen are in the store: else no Decide gives it.
+func (m Moves) Sealed() bool {
+	m.s.mu.RLock()
+	defer m.s.mu.RUnlock()
+	return sealed(m.s.applied.parts.standing(leaving))
 }
 
 // Given lists the partitions that are given, and have not departed.

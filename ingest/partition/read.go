@@ -8,12 +8,13 @@ import (
 	"thermocline/tiering/format"
 )
 
-// View returns one consistent look at a partition; false if it is not here.
+// View returns one consistent look at a partition; false if it is not here, or may have gone on in
+// another shard (Moves.InDoubt).
 func (s *Set) View(k Key) (View, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	p := s.applied.parts.byKey[k]
-	if p == nil || p.state.standing > leaving {
+	if p == nil || p.state.standing > leaving || p.state.standing == leaving && s.applied.moves.inDoubt() {
 		return View{}, false
 	}
 	st := p.state

@@ -251,11 +251,14 @@ func (a *applied) awaitSlots(slots []uint32) {
 
 func (m *moves) undecided() bool { return m.out.Number != 0 && m.gave[m.out.Shard] != m.out.Number }
 
+// inDoubt: only Resume skips a number, and that is how an image keeps the doubt.
+func (m *moves) inDoubt() bool { return m.undecided() && m.out.Number < m.last }
+
 // InDoubt tells that the decision about what is frozen may have been lost (Resume). Then the shard
-// may not keep it before the target has said that it does not serve it.
+// may neither keep nor show it before the target has said that it does not serve it.
 func (m Moves) InDoubt() bool {
 	now := m.now()
-	return now.undecided() && now.out.Number < now.last
+	return now.inDoubt()
 }
 
 // Equal tells whether two states of a shard have come equally far in all moves.

@@ -34,7 +34,7 @@ func (p *Plan) resumeMoves(ctx context.Context) error {
 			}
 		}
 		if out, _ := moves.Pending(); moves.InDoubt() {
-			p.o.Say("shard %d: %s may have moved to shard %d, and take no writes until that has a leader to say so", s.Row.ID, p.names(moves.Frozen()), out.Shard)
+			p.o.Say("shard %d: %s may have moved to shard %d, and are not served until that has a leader to say so", s.Row.ID, p.names(moves.Frozen()), out.Shard)
 		}
 	}
 	return nil

@@ -14,10 +14,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
 	"thermocline/metadata/controller"
+	"thermocline/wal/sleep"
 )
 
 // TestLossJustAfterAMove: a partition moves between the brokers 1 to 3 and 4 to 6, and takes a record.
@@ -61,14 +63,42 @@ func TestLossJustAfterAMove(t *testing.T) {
 			must(t, errors.Join(c.Brokers[3].Kill(), c.Brokers[4].Kill()))
 			recoverOn(t, ctx, c, 5, true, x.says, "--accept-loss")
 			noSnapshots.Store(false)
+			highest := watchEpoch(ctx, cl, "t")
 			must(t, faults.Restart(ctx, c, 5))
 			b.await("the move is over", over)
 			write("after")
+			if most, now := highest(), epochOf(ctx, cl, "t"); now < most {
+				t.Errorf("the leader epoch has gone back from %d to %d: Java's client would not follow", most, now)
+			}
 			if log := readUpTo(t, ctx, cl, "t", "after"); !slices.Equal(log, x.log) {
 				t.Errorf("expected %v, found %v", x.log, log)
 			}
 		})
 	}
+}
+
+// epochOf is the leader epoch that broker 1 tells of a topic's first partition; -1 if none.
+func epochOf(ctx context.Context, cl *kgo.Client, topic string) int32 {
+	ask := kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
+	answer, err := ask.RequestWith(ctx, cl.Broker(1))
+	if err != nil || len(answer.Topics[0].Partitions) == 0 {
+		return -1
+	}
+	return answer.Topics[0].Partitions[0].LeaderEpoch
+}
+
+// watchEpoch asks for it again and again, until highest is called.
+func watchEpoch(ctx context.Context, cl *kgo.Client, topic string) (highest func() int32) {
+	watching, stop := context.WithCancel(ctx)
+	result := make(chan int32, 1)
+	go func() {
+		most := int32(-1)
+		for sleep.For(watching, 50*time.Millisecond) {
+			most = max(most, epochOf(ctx, cl, topic))
+		}
+		result <- most
+	}()
+	return func() int32 { stop(); return <-result }
 }
 
 func readUpTo(t *testing.T, ctx context.Context, cl *kgo.Client, topic, last string) (log []string) {
