@@ -56,7 +56,8 @@ leaves the group, and the others take over at once. What this member is assigned
 is told on standard error.
 
 With --until-end it ends at the end of the log as it was at the start; a member
-of a group ends when it has read that far every partition it is assigned.`,
+of a group ends when it has read that far every partition it is assigned.
+Interrupted before that, or before --count is reached, it ends with 130 or 143.`,
 		Example: `  thermocline consume flights --until-end
   thermocline consume flights --from 2001-01-10 --count 5 --format json
   thermocline consume flights --from offset:1000 --partition 3
@@ -66,7 +67,7 @@ of a group ends when it has read that far every partition it is assigned.`,
   thermocline consume flights --group audit --group-protocol consumer --from latest`,
 		Args: cli.NamesOf("topic", "flights"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.run(cmd, c, args)
+			return o.outcome(cmd.Context(), o.run(cmd, c, args))
 		},
 	}
 	c.AddFlag(cmd)
@@ -162,6 +163,18 @@ func (o *consumeOptions) run(cmd *cobra.Command, c *cli.Cluster, topics []string
 		}
 		return watch.look(cmd.Context(), adm, time.Now())
 	}))
+}
+
+// outcome judges a signal: it is the good end of reading without a bound, and leaves
+// an export incomplete.
+func (o *consumeOptions) outcome(ctx context.Context, err error) error {
+	switch {
+	case ctx.Err() == nil, err != nil && !cutShort(ctx, err):
+		return err
+	case o.untilEnd || o.count > 0:
+		return cli.Interrupted{Cause: errors.New("interrupted: not all was read")}
+	}
+	return nil
 }
 
 // clientOptions are those of both ways to read. Control records are asked for

@@ -41,8 +41,11 @@ func main() {
 		signal.Stop(signals) // another one ends the process at once
 	}()
 	err := root().ExecuteContext(ctx)
-	if err == nil || errors.Is(err, context.Canceled) {
+	if err == nil {
 		return
+	}
+	if cutShort(ctx, err) && !errors.As(err, new(cli.Interrupted)) {
+		err = cli.Interrupted{Cause: errors.New("interrupted before it was done")}
 	}
 	if !errors.Is(err, errSaid) {
 		fmt.Fprintf(os.Stderr, "thermocline: %v\n", err)
@@ -56,6 +59,23 @@ func main() {
 // sameStop is how long further signals count as the first: timeout(1), and whoever
 // signals a process and then its group, send the same one twice.
 const sameStop = time.Second
+
+// cutShort tells whether err comes of the signal that has ended ctx.
+func cutShort(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && errors.Is(err, context.Canceled)
+}
+
+// untilStopped makes a signal the good end of a server, also of one that is still starting.
+func untilStopped(cmd *cobra.Command) *cobra.Command {
+	serve := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := serve(cmd, args); !cutShort(cmd.Context(), err) {
+			return err
+		}
+		return nil
+	}
+	return cmd
+}
 
 func root() *cobra.Command {
 	cmd := &cobra.Command{
@@ -90,16 +110,16 @@ for as long as retention says.
 	cmd.AddCommand(
 		accesscmd.ACL(),
 		accesscmd.Quota(),
-		bareNodeCommand(),
+		untilStopped(bareNodeCommand()),
 		benchCommand(),
 		brokerCommand(),
 		certs.Command(),
 		clustercmd.Command(),
 		configCommand(),
 		consumeCommand(),
-		devCommand(),
+		untilStopped(devCommand()),
 		doctor.Command(settingFlags),
-		etcdCommand(),
+		untilStopped(etcdCommand()),
 		firstrun.Command(),
 		groupCommand(),
 		inspectCommand(),
@@ -108,7 +128,7 @@ for as long as retention says.
 		produceCommand(),
 		replayCommand(),
 		restoreCommand(),
-		s3Command(),
+		untilStopped(s3Command()),
 		console.ScrubCommand(),
 		shardCommand(),
 		console.StatusCommand(),

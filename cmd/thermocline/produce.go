@@ -80,7 +80,7 @@ It may take 15 minutes (transaction.max.timeout.ms).`,
 	f.StringVar(&o.input.nullValue, "null-value", "", "a value equal to this is published as null (a tombstone)")
 	f.StringArrayVarP(&o.headers, "header", "H", nil, "header key=value on every record; may be repeated")
 	f.StringVarP(&o.compression, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
-	f.StringVarP(&o.acks, "acks", "a", "all", "all (a quorum has fsynced), 1 (the leader has) or 0 (do not ask)")
+	f.StringVarP(&o.acks, "acks", "a", "all", "all (the in-sync replicas have fsynced), 1 (the leader has) or 0 (do not ask)")
 	f.Int32Var(&o.partition, "partition", -1, "publish to this partition only (-1: by key, or spread)")
 	f.Float64Var(&o.rate, "rate", 0, "records per second at most (0: as fast as they are acknowledged)")
 	f.BoolVar(&o.idempotent, "idempotence", true, "number the records, so that a retry never writes one twice (needs acks all)")
@@ -143,6 +143,9 @@ func endTransaction(ctx context.Context, cl *kgo.Client, failed error) error {
 		return nil
 	}
 	if err := errors.Join(cl.AbortBufferedRecords(ctx), cl.EndTransaction(ctx, kgo.TryAbort)); err != nil {
+		if errors.Is(failed, kerr.InvalidProducerEpoch) || errors.Is(failed, kerr.ProducerFenced) {
+			return fmt.Errorf("%w; the transaction was aborted: by thermocline txn abort, another producer of its name, or its time-out", failed)
+		}
 		return fmt.Errorf("%w; the transaction stays open until its time is over, or until another producer of its name begins", failed)
 	}
 	return fmt.Errorf("%w; the transaction was aborted: who reads committed records sees nothing of it", failed)
