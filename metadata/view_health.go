@@ -47,6 +47,18 @@ type Health struct {
 	Refused []error
 }
 
+// staleAfter is longer than an election in the store takes.
+const staleAfter = 5 * time.Second
+
+// Stale is for how long the store has not answered, in whole seconds; 0 while that is not
+// worth telling anybody. Brokers that die meanwhile stay alive in the view.
+func (h Health) Stale(now time.Time) time.Duration {
+	if age := now.Sub(h.LastContact); !h.Healthy && age > staleAfter {
+		return age.Round(time.Second)
+	}
+	return 0
+}
+
 // Health tells how far the view can be believed.
 func (v *View) Health() Health {
 	v.mu.RLock()

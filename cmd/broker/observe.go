@@ -3,6 +3,7 @@ package broker
 import (
 	"net"
 
+	"thermocline/cmd/config"
 	"thermocline/cmd/console/survey"
 	"thermocline/cmd/observe"
 	"thermocline/ingest/wire"
@@ -43,6 +44,9 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
 		},
 		ServeKafka: func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
+	}
+	if b.cfg.Role != config.Reader {
+		o.ShardReplicas = b.cfg.ShardReplicas
 	}
 	if b.dir != nil {
 		o.Dir = b.cfg.DataDir

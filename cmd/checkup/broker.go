@@ -25,6 +25,8 @@ const (
 	endsSoon = 30 * 24 * time.Hour
 	// statusMax bounds the answer of a broker.
 	statusMax = 16 << 20
+	// startIt is the remedy for a broker that is missing.
+	startIt = "start it; if it does not come, run `thermocline doctor` on its machine"
 )
 
 // Certificates reads those that the settings name, as a broker does, and tells when each ends.
@@ -83,7 +85,7 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 	if theirs, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		found = append(found, skew(at, theirs, asked)...)
 	}
-	return slices.Concat(found, ofCluster(&all[0]), unreachable(ctx, all[0].Brokers)), nil
+	return slices.Concat(found, ofCluster(&all[0]), unreachable(ctx, &all[0])), nil
 }
 
 // ofBroker passes on what a broker says of itself, remedies included.
@@ -108,13 +110,13 @@ func ofBroker(s *observe.Status) (found []Finding) {
 func ofCluster(s *observe.Status) (found []Finding) {
 	for _, b := range s.Brokers {
 		if !b.Alive {
-			found = append(found, Found("cluster", Warning, "broker %d (%s) is away", b.Broker, b.Kafka).Do("start it; if it does not come, run `thermocline doctor` on its machine"))
+			found = append(found, Found("cluster", Warning, "broker %d (%s) is away", b.Broker, b.Kafka).Do(startIt))
 		}
 	}
 	if len(s.Unled) > 0 {
 		found = append(found, Found("cluster", Problem, "shards %v have no leader", s.Unled).Do("start a majority of their brokers; if these are lost: `thermocline shard recover --help`"))
 	}
-	if len(found) == 0 && len(s.Brokers) > 0 {
+	if len(found) == 0 && len(s.Brokers) > 0 && !s.MetadataStale {
 		found = append(found, Found("cluster", OK, "every broker of %d is alive, and every shard has a leader", len(s.Brokers)))
 	}
 	return found
@@ -122,10 +124,10 @@ func ofCluster(s *observe.Status) (found []Finding) {
 
 // unreachable names the live brokers that take no connection where clients are sent. No broker
 // notices that: they use other ports among themselves.
-func unreachable(ctx context.Context, brokers []observe.BrokerStatus) []Finding {
-	found := make([][]Finding, len(brokers))
+func unreachable(ctx context.Context, s *observe.Status) []Finding {
+	found := make([][]Finding, len(s.Brokers))
 	var dials sync.WaitGroup
-	for i, b := range brokers {
+	for i, b := range s.Brokers {
 		if !b.Alive {
 			continue
 		}
@@ -133,6 +135,10 @@ func unreachable(ctx context.Context, brokers []observe.BrokerStatus) []Finding 
 			conn, err := new(net.Dialer).DialContext(ctx, "tcp", b.Kafka)
 			if err == nil {
 				conn.Close()
+				return
+			}
+			if s.MetadataStale { // nobody could have noted its death
+				found[i] = []Finding{Found("cluster", Warning, "broker %d does not answer: %v", b.Broker, err).Do(startIt)}
 				return
 			}
 			found[i] = []Finding{Found("clients", Warning, "broker %d runs, but a client on this machine does not reach it: %v", b.Broker, err).

@@ -107,6 +107,7 @@ func TestWhatAnswersAtAPort(t *testing.T) {
 		`{"broker":2,"ready":"broker 2: shard 1 has no leader","remarks":["a remark"],"brokers":[{"broker":3}]}`: {"shard 1 has no leader", "a remark", "broker 3 () is away", "differs from"},
 		`[{"broker":1,"ready":"yes"},{"broker":2,"ready":"starting"}]`:                                           {"ready, with", "starting"},
 		`{"ready":"no","brokers":[{"broker":3,"alive":true,"kafka":"127.0.0.1:1"}]}`:                             {"broker 3 runs, but a client", "advertised.listeners"},
+		`{"ready":"no","metadata_stale":true,"brokers":[{"broker":3,"alive":true,"kafka":"127.0.0.1:1"}]}`:       {"broker 3 does not answer", "start it"},
 		`<html>`: {"tells of no broker"},
 		`[]`:     {"tells of no broker"},
 	} {

@@ -50,10 +50,18 @@ func showCommand(c *cli.Cluster, name, short string, table func(io.Writer, *cont
 	var o cli.Output
 	cmd := &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs, PreRunE: func(*cobra.Command, []string) error { return o.Check() }}
 	cmd.RunE = connected(c, func(s *session, _ []string) error {
-		return o.Print(cmd, s.report, func(w io.Writer) error { return table(w, s.report) })
+		return errors.Join(o.Print(cmd, s.report, func(w io.Writer) error { return table(w, s.report) }), outdated(s.report))
 	})
 	o.AddFlag(cmd)
 	return cmd
+}
+
+// outdated is the error of a report that may show dead brokers as alive and leading.
+func outdated(r *controller.Report) error {
+	if r.StaleSeconds == 0 {
+		return nil
+	}
+	return fmt.Errorf("this is how it was %v ago, when the metadata store last answered: thermocline status tells who runs and leads now", time.Duration(r.StaleSeconds)*time.Second)
 }
 
 func balanceCommand(c *cli.Cluster) *cobra.Command {

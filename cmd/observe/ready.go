@@ -113,8 +113,8 @@ func (b *Broker) Remarks() []string {
 		out = append(out, fmt.Sprintf("broker %d: nothing has got into the object store for %v: records are kept in the log, until it is full (time to full: %v)",
 			b.ID, longest.Round(time.Second), b.Disk.Headroom.Forecast().TimeToFull.Round(time.Second)))
 	}
-	if h := b.View.Health(); !h.Healthy && time.Since(h.LastContact) > sayWithout {
-		out = append(out, fmt.Sprintf("broker %d: the metadata store has not answered for %v: no topic can be made or changed", b.ID, time.Since(h.LastContact).Round(time.Second)))
+	if age := b.View.Health().Stale(time.Now()); age > 0 {
+		out = append(out, fmt.Sprintf("broker %d: the metadata store has not answered for %v: no topic can be made or changed", b.ID, age))
 	}
 	return out
 }

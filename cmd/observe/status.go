@@ -33,6 +33,8 @@ type Status struct {
 	Restorable Restorable `json:"restorable"`
 	// MetadataAge is how long ago the metadata store was heard of.
 	MetadataAge string `json:"metadata_age"`
+	// MetadataStale: it does not answer, so Brokers are as they were then.
+	MetadataStale bool `json:"metadata_stale,omitempty"`
 }
 
 // BrokerStatus is one broker of the cluster, as this one knows it.
@@ -122,9 +124,10 @@ func (b *Broker) Status() Status {
 	c, usage := b.View.Cluster(), b.Disk.usage()
 	s := Status{
 		Broker: int32(b.ID), Replica: b.Replica.String(), Cluster: c.Info.ID, Kafka: b.Clients.Addr, Ready: "yes", Remarks: b.Remarks(),
-		Log:         LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.Disk.damaged()},
-		Brokers:     slices.DeleteFunc(brokersOf(c), func(o BrokerStatus) bool { return b.Retired(metadata.BrokerID(o.Broker)) }),
-		MetadataAge: time.Since(b.View.Health().LastContact).Round(time.Millisecond).String(),
+		Log:           LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.Disk.damaged()},
+		Brokers:       slices.DeleteFunc(brokersOf(c), func(o BrokerStatus) bool { return b.Retired(metadata.BrokerID(o.Broker)) }),
+		MetadataAge:   time.Since(b.View.Health().LastContact).Round(time.Millisecond).String(),
+		MetadataStale: b.View.Health().Stale(time.Now()) > 0,
 	}
 	if err := b.Ready(); err != nil {
 		s.Ready = err.Error()

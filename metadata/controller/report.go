@@ -25,6 +25,8 @@ type Report struct {
 	Waits string `json:"waits,omitempty"`
 	// Answered is the last cluster.balance.request that all moves have been asked for.
 	Answered string `json:"answered,omitempty"`
+	// StaleSeconds is how old all this is, if the metadata store does not answer.
+	StaleSeconds int `json:"stale_seconds,omitempty"`
 }
 
 // Share is the work of a shard, or of those that a broker leads.
@@ -94,7 +96,7 @@ func (c *Controller) Report() Report {
 	steps, shards := Plan(cl, g)
 	r := Report{
 		Shards: shardReports(cl, topics), Moving: Moving(cl, topics), Steps: steps, Planned: flows(w.spread(shards, topics), nil),
-		Waits: waits, Answered: cl.Balanced.Request,
+		Waits: waits, Answered: cl.Balanced.Request, StaleSeconds: int(c.c.View.Health().Stale(c.c.Now()).Seconds()),
 	}
 	for _, b := range cl.Brokers {
 		one := BrokerReport{ID: b.ID, Rack: b.Rack, Alive: b.Alive, Drained: slices.Contains(w.Drained, b.ID)}

@@ -204,7 +204,7 @@ func (s *Station) Cluster() *Cluster {
 		}
 		c.Brokers = slices.DeleteFunc(c.Brokers, func(b Broker) bool { return s.o.Retired(b.ID) })
 		c.countPartitions(s.o.View.Topics())
-		c.judge()
+		c.judge(s.o.ShardReplicas)
 		c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
 		return c
 	})

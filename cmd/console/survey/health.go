@@ -48,9 +48,11 @@ type Finding struct {
 func (f Finding) Grave() bool { return f.Level == Critical || f.Level == Warning }
 
 // judge sets Findings and Health. Within a level, causes come before what follows from them.
-func (c *Cluster) judge() {
+// copies is how many replicas a shard should have.
+func (c *Cluster) judge(copies int) {
 	c.judgeLeaders()
 	c.judgePresence()
+	c.judgeCopies(copies)
 	c.judgeStore()
 	for i := range c.Brokers {
 		c.judgeBroker(&c.Brokers[i])
@@ -92,7 +94,7 @@ func (c *Cluster) judgeLeaders() {
 	}
 	do := "An election takes seconds. If this stays, see why brokers are not ready, and whether they reach each other."
 	if len(needed) > 0 {
-		do = fmt.Sprintf("Bring back %s: a shard needs most of its replicas.", named("broker", needed))
+		do = fmt.Sprintf("Bring back %s: a shard needs most of its replicas. If they are lost for good: `thermocline shard recover --help`.", named("broker", needed))
 	}
 	c.find(Critical, "brokers", fmt.Sprintf("nobody leads %s: partitions there can be neither written nor read", named("shard", unled)), do)
 }
@@ -113,6 +115,14 @@ func (c *Cluster) judgePresence() {
 		case Older:
 			c.find(Notice, "brokers", fmt.Sprintf("broker %d runs an older version: its figures are missing here", b.ID), "Go on with the upgrade.")
 		}
+	}
+}
+
+// judgeCopies finds what a recovery leaves: shards that miss no replica, and have too few.
+func (c *Cluster) judgeCopies(copies int) {
+	if few := c.shardsWith(func(s *Shard, _ Replica) bool { return len(s.Replicas) < copies }); len(few) > 0 {
+		c.find(Warning, "brokers", fmt.Sprintf("new records in %s have fewer than %d copies", named("shard", few), copies),
+			fmt.Sprintf("See to it that %d brokers run (`shard.replicas`): they get their replicas by themselves.", copies))
 	}
 }
 

@@ -39,7 +39,7 @@ func health(change func(*world)) Finding {
 	}
 	rows := metadata.NewCluster(metadata.ClusterInfo{}, w.brokers, []*metadata.Shard{&w.row}, []metadata.LeaderHint{{Shard: 7, Broker: 1}})
 	c := assemble(rows, &metadata.Cuts{}, told, w.silent)
-	c.judge()
+	c.judge(3)
 	return c.Health
 }
 
@@ -59,6 +59,7 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		{Warning, "can be reached (refused)", func(w *world) { w.silent[2] = refused }},
 		{Warning, "Broker 2 is not ready: disk", func(w *world) { w.told[2].Reasons = []string{"disk"} }},
 		{Warning, "Broker 2 is behind in shard 7", func(w *world) { w.led.Replicas[1].Follows = false }},
+		{Warning, "fewer than 3 copies", func(w *world) { w.led.Replicas = w.led.Replicas[:1]; delete(w.told, 2); delete(w.told, 3) }},
 		{Warning, "80 % full", func(w *world) { w.told[3].Log.Used = 80 }},
 		{Warning, "full in 3 h", func(w *world) { w.led.Blocked = 60 }},
 		{Critical, "full in 5 min", func(w *world) { w.led.Blocked, w.told[2].Log.TimeToFull = 60, 300; delete(w.told, 3) }},
