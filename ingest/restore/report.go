@@ -75,8 +75,30 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 		}
 		list = append(list, of...)
 	}
+	list = append(list, p.unmade(list)...)
 	slices.SortFunc(list, func(a, b Returning) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	return list, nil
+}
+
+// unmade are the partitions that are newer than their shards' snapshots, and have nothing
+// in the store: all but those listed. They return empty.
+func (p *Plan) unmade(listed []Returning) (empty []Returning) {
+	type place struct {
+		topic     string
+		partition int32
+	}
+	has := map[place]bool{}
+	for _, r := range listed {
+		has[place{r.Topic, r.Partition}] = true
+	}
+	for _, t := range p.Topics {
+		for n := range int32(len(t.Shards)) {
+			if !has[place{t.Name, n}] {
+				empty = append(empty, Returning{Topic: t.Name, Partition: n, NewestUnixMilli: -1})
+			}
+		}
+	}
+	return empty
 }

@@ -75,7 +75,7 @@ func TestLook(t *testing.T) {
 	f.write(made, 0, 4)
 	f.upload(2, false, false) // its leader was lost before the commit
 	p := looked(t, f.store, time.Time{})
-	if got := ends(t, p, f.store); !maps.Equal(got, map[string][2]int64{"kept/0": {2, 1}, "kept/1": {3, 0}, "made/1": {4, 0}}) {
+	if got := ends(t, p, f.store); !maps.Equal(got, map[string][2]int64{"kept/0": {2, 1}, "kept/1": {3, 0}, "made/0": {0, 0}, "made/1": {4, 0}}) {
 		t.Fatalf("with later segments: %v", got)
 	}
 	if len(p.Topics) != 2 || p.Topics[1].ID != made.ID || p.Topics[1].Shards[1] != 2 {
