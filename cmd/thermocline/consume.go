@@ -82,6 +82,7 @@ Interrupted before that, or before --count is reached, it ends with 130 or 143.`
 	f.StringVar(&o.protocol, "group-protocol", "classic", "classic (members divide the partitions, cooperative-sticky) or consumer (the cluster does, KIP-848)")
 	f.DurationVar(&o.commitEvery, "commit-every", 5*time.Second, "with --group: how often offsets are committed (0: after every write)")
 	f.BoolVarP(&o.quiet, "quiet", "q", false, "no progress, no summary")
+	c.CompleteNames(cmd)
 	return cmd
 }
 

@@ -51,6 +51,7 @@ would go on from where it is and commit over what was set.`,
 	o.Cluster.AddFlag(cmd)
 	o.output.AddFlag(cmd)
 	cmd.AddCommand(groupList(o), groupDescribe(o), groupLag(o), groupReset(o), groupDelete(o), groupDeleteOffsets(o))
+	o.Cluster.CompleteNames(cmd)
 	return cmd
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -56,5 +57,33 @@ func TestExitCodesAfterASignal(t *testing.T) {
 				t.Errorf("expected exit code %d, found %v: %s", tc.code, err, &said)
 			}
 		})
+	}
+}
+
+func TestShellsCompleteNames(t *testing.T) {
+	t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", fakeCluster(t))
+	mustCLI(t, "", "topic", "create", "other")
+	mustCLI(t, "one", "produce", "seeded")
+	for _, group := range []string{"audit", "a$(date)"} {
+		mustCLI(t, "", "consume", "seeded", "--count", "1", "--group", group)
+	}
+	for line, want := range map[string]string{ // after the colon, 4 forbids names of files
+		"consume ":                            "other seeded :4",
+		"produce se":                          "seeded :4",
+		"produce seeded ":                     ":0",
+		"topic delete other ":                 "seeded :4",
+		"topic create ":                       ":4",
+		"group lag ":                          "audit :4",
+		"consume seeded --group a":            "audit :4",
+		"group reset-offsets audit --topic o": "other :4",
+		"consume -b 127.0.0.1:1 ":             ":4",
+	} {
+		// On a busy machine a completion may give up.
+		for got, deadline := "", time.Now().Add(devWithin); got != want; {
+			if time.Now().After(deadline) {
+				t.Fatalf("%q: expected %q, found %q", line, want, got)
+			}
+			got = strings.Join(strings.Fields(mustCLI(t, "", strings.Split("__complete "+line, " ")...)), " ")
+		}
 	}
 }

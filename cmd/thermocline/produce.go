@@ -86,6 +86,7 @@ It may take 15 minutes (transaction.max.timeout.ms).`,
 	f.BoolVar(&o.idempotent, "idempotence", true, "number the records, so that a retry never writes one twice (needs acks all)")
 	f.StringVar(&o.transactionalID, "transactional-id", "", "publish everything as one transaction of this name; it ends what an earlier one of that name has left open")
 	f.BoolVarP(&o.quiet, "quiet", "q", false, "no progress, no summary")
+	c.CompleteNames(cmd)
 	return cmd
 }
 

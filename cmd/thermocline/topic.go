@@ -33,6 +33,7 @@ func topicCommand() *cobra.Command {
 	c.AddFlag(cmd)
 	o.AddFlag(cmd)
 	cmd.AddCommand(topicCreate(c), topicList(c, &o), topicDescribe(c, &o), topicAlter(c), topicDelete(c), topicRoll(c))
+	c.CompleteNames(cmd)
 	return cmd
 }
 
@@ -74,6 +75,7 @@ func topicCreate(c *cli.Cluster) *cobra.Command {
 	cmd.Flags().Int16VarP(&factor, "replication-factor", "r", -1, "replication factor (-1: the brokers' default)")
 	cmd.Flags().StringArrayVarP(&configs, "config", "c", nil, "topic config key=value; may be repeated")
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists already")
+	cmd.ValidArgsFunction = cobra.NoFileCompletions // the name is a new one
 	return cmd
 }
 
@@ -111,14 +113,28 @@ type listedTopic struct {
 }
 
 func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
-	return &cobra.Command{
+	var lacking bool
+	cmd := &cobra.Command{
 		Use:   "describe TOPIC…",
 		Short: "Show partitions, leaders, offsets and set configs",
-		Args:  cli.NamesOf("topic", "flights"),
+		Example: `  thermocline topic describe flights
+  thermocline topic describe --under-replicated`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if lacking && len(args) == 0 {
+				return nil
+			}
+			return cli.NamesOf("topic", "flights")(cmd, args)
+		},
 		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			topics, err := adm.ListTopics(cmd.Context(), args...)
 			if err != nil {
 				return err
+			}
+			if lacking {
+				if args = underReplicated(topics); len(args) == 0 {
+					fmt.Fprintln(cmd.ErrOrStderr(), "no partition is under-replicated")
+					return o.Print(cmd, []describedTopic{}, func(io.Writer) error { return nil })
+				}
 			}
 			starts, _ := adm.ListStartOffsets(cmd.Context(), args...)
 			ends, _ := adm.ListEndOffsets(cmd.Context(), args...)
@@ -129,7 +145,11 @@ func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
 				if !ok || t.Err != nil {
 					return cli.OrUnknown(t.Err)
 				}
-				found = append(found, describeTopic(t, starts, ends, configs))
+				d := describeTopic(t, starts, ends, configs)
+				if lacking {
+					d.Partitions = slices.DeleteFunc(d.Partitions, func(p describedPartition) bool { return !lacksReplica(t.Partitions[p.Partition]) })
+				}
+				found = append(found, d)
 				return nil
 			})
 			err = o.Print(cmd, found, func(out io.Writer) error {
@@ -143,7 +163,21 @@ func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			return errors.Join(failed, err)
 		}),
 	}
+	cmd.Flags().BoolVar(&lacking, "under-replicated", false, "only partitions with a replica out of sync, or without a leader; of all topics if none is named")
+	return cmd
 }
+
+// underReplicated names the topics with a partition that lacks a replica, and those that were refused.
+func underReplicated(topics kadm.TopicDetails) (names []string) {
+	for _, t := range topics.Sorted() {
+		if t.Err != nil || slices.ContainsFunc(t.Partitions.Sorted(), lacksReplica) {
+			names = append(names, t.Topic)
+		}
+	}
+	return names
+}
+
+func lacksReplica(p kadm.PartitionDetail) bool { return p.Leader < 0 || len(p.ISR) < len(p.Replicas) }
 
 // describedTopic is what describe shows of a topic.
 type describedTopic struct {
@@ -151,6 +185,7 @@ type describedTopic struct {
 	ID         string               `json:"id"`
 	Configs    map[string]string    `json:"configs"` // those that were set for it
 	Partitions []describedPartition `json:"partitions"`
+	total      int                  // of partitions, shown or not
 }
 
 type describedPartition struct {
@@ -164,7 +199,7 @@ type describedPartition struct {
 }
 
 func describeTopic(t kadm.TopicDetail, starts, ends kadm.ListedOffsets, configs kadm.ResourceConfigs) describedTopic {
-	d := describedTopic{Topic: t.Topic, ID: t.ID.String(), Configs: map[string]string{}}
+	d := describedTopic{Topic: t.Topic, ID: t.ID.String(), Configs: map[string]string{}, total: len(t.Partitions)}
 	for _, rc := range configs {
 		for _, kv := range rc.Configs {
 			if rc.Name == t.Topic && kv.Source.String() == "DYNAMIC_TOPIC_CONFIG" && kv.Value != nil {
@@ -180,7 +215,7 @@ func describeTopic(t kadm.TopicDetail, starts, ends kadm.ListedOffsets, configs 
 }
 
 func (d *describedTopic) print(out io.Writer) error {
-	fmt.Fprintf(out, "%s  id %s  %d partitions\n", d.Topic, d.ID, len(d.Partitions))
+	fmt.Fprintf(out, "%s  id %s  %d partitions\n", d.Topic, d.ID, d.total)
 	for _, k := range slices.Sorted(maps.Keys(d.Configs)) {
 		fmt.Fprintf(out, "  %s=%s\n", k, d.Configs[k])
 	}

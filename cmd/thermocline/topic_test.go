@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -45,5 +46,25 @@ func TestListingWaitsForALeaderThatDied(t *testing.T) {
 	})
 	if !errors.Is(err, dead) {
 		t.Errorf("no leader in time: expected the last error, found %v", err)
+	}
+}
+
+func TestUnderReplicatedTopics(t *testing.T) {
+	all := []int32{1, 2, 3}
+	well := kadm.PartitionDetail{Leader: 1, Replicas: all, ISR: all}
+	got := underReplicated(kadm.TopicDetails{
+		"well":  {Topic: "well", Partitions: kadm.PartitionDetails{0: well}},
+		"short": {Topic: "short", Partitions: kadm.PartitionDetails{0: well, 1: {Partition: 1, Leader: 1, Replicas: all, ISR: all[:2]}}},
+		"unled": {Topic: "unled", Partitions: kadm.PartitionDetails{0: {Leader: -1, Replicas: all, ISR: all}}},
+	})
+	if !slices.Equal(got, []string{"short", "unled"}) {
+		t.Errorf("found %v", got)
+	}
+	b := fakeCluster(t)
+	if out := mustCLI(t, "", "topic", "describe", "--under-replicated", "-o", "json", "-b", b); out != "[]\n" {
+		t.Errorf("while all is well: %q", out)
+	}
+	if _, err := execute(t, "", "topic", "describe", "mistyped", "--under-replicated", "-b", b); err == nil {
+		t.Error("a topic that does not exist was found well")
 	}
 }

@@ -48,6 +48,7 @@ them.`,
 	o.Cluster.AddFlag(cmd)
 	o.output.AddFlag(cmd)
 	cmd.AddCommand(txnList(o), txnDescribe(o), txnFindHanging(o), txnAbort(o))
+	o.Cluster.CompleteNames(cmd)
 	return cmd
 }
 
