@@ -87,7 +87,6 @@ var own = []struct {
 	{"wal/batch", nil},
 	{"wal/sleep", nil},
 	{"wal/trace", nil},
-	{"wal/sleep", nil},
 	{"wal/tlsconn", nil},
 	{"wal/doorway", nil},
 	{"wal/transport", []string{"wal/doorway", "wal/tlsconn"}},
