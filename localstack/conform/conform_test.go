@@ -165,8 +165,8 @@ func keepLogs(t *testing.T, dir string) {
 // wanted keeps the scenarios that SCENARIOS names.
 func wanted(list []string) []string {
 	names := os.Getenv("SCENARIOS")
-	if names == "" { // transactions are on their way
-		return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return strings.HasPrefix(s, "txn-") })
+	if names == "" {
+		return list
 	}
 	return slices.DeleteFunc(slices.Clone(list), func(s string) bool { return !slices.Contains(strings.Split(names, ","), s) })
 }
