@@ -71,6 +71,7 @@ var rules = []Rule{
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{0}, Kafka: whole(`[1-9][0-9]*`), Thermocline: whole("21"), Why: "acks that make no sense are found before anything else"},
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{0}, Kafka: whole("2"), Thermocline: whole("3|100"), Why: "of a topic that is not there and a batch that cannot be, we tell the first"},
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{33, 44}, Kafka: whole("40"), Thermocline: whole("3|17|42"), Why: "of a resource that is not there and a config that cannot be, we tell the first"},
+	{Path: whole(`.*\.ErrorCode`), Keys: []int16{33, 44}, Kafka: whole("40"), Thermocline: whole("31"), Why: "of a missing right and a broker's config that cannot be, we tell the first"},
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{44}, Kafka: whole("-1"), Thermocline: whole("42"), Why: "Kafka fails inside on an unknown operation on a group"},
 	{Path: whole(`(.*\.)?ErrorCode`), Keys: []int16{10}, Kafka: whole("15"), Thermocline: whole("0"), Why: "Kafka makes the topic of its coordinators when one is asked for first"},
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{65}, Kafka: whole("14|15|16"), Thermocline: whole("105"), Why: "Kafka's coordinator is elsewhere, or is being made"},
