@@ -3,6 +3,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	bigendian "encoding/binary"
 	"errors"
@@ -117,7 +118,7 @@ func standing(c *processes.Cluster, topic string) (text string) {
 }
 
 // committed reads a topic's committed records from the beginning until enough
-// says so, or finds a fault. If they stall, the error says how things stand.
+// says so, or finds a fault. A stall is one; the error says how things stand.
 func committed(ctx context.Context, c *processes.Cluster, topic string, enough func(*kgo.Record) (bool, error)) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	if err != nil {
@@ -128,18 +129,24 @@ func committed(ctx context.Context, c *processes.Cluster, topic string, enough f
 	defer cancel(nil)
 	watch := time.AfterFunc(stall, func() { cancel(fmt.Errorf("no committed record for %v", stall)) })
 	defer watch.Stop()
-	last := map[int32]int64{}
+	last, trouble := map[int32]int64{}, error(nil)
+	explained := func(err error) error {
+		return fmt.Errorf("%w; the offsets read before, by partition: %v; the reader's last error: %v%s", err, last, trouble, standing(c, topic))
+	}
 	for {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("%w; the last offsets read, by partition: %v%s", context.Cause(ctx), last, standing(c, topic))
+			return explained(context.Cause(ctx))
 		}
+		trouble = cmp.Or(fetches.Err(), trouble)
 		for _, r := range fetches.Records() { // errors are of brokers that are away
 			watch.Reset(stall)
-			last[r.Partition] = r.Offset
-			if done, err := enough(r); done || err != nil {
-				return err
+			if done, err := enough(r); err != nil {
+				return explained(err)
+			} else if done {
+				return nil
 			}
+			last[r.Partition] = r.Offset
 		}
 	}
 }

@@ -38,11 +38,20 @@ func tables(t *testing.T) (libs, dir string, c *processes.Cluster, ctx context.C
 	libs, err = kafka.Jars(t.Context(), filepath.Join(cache, "thermocline"))
 	must(t, err)
 	more, _ := lasting(t)
-	c, ctx = clustertest.Start(t, 10*time.Minute+more, processes.Options{Binary: binary, Settings: map[string]string{
+	dir, err = os.MkdirTemp("", t.Name())
+	must(t, err)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("logs, data and bucket are kept in %s", dir)
+			return
+		}
+		must(t, os.RemoveAll(dir))
+	})
+	c, ctx = clustertest.Start(t, 10*time.Minute+more, processes.Options{Binary: binary, Dir: dir, Settings: map[string]string{
 		"tiering.segment.bytes": "64KiB", "tiering.segment.ms": "200ms",
 		"log.cleaner.backoff.ms": "200", "log.cleaner.min.cleanable.ratio": "0.1", "log.cleaner.max.compaction.lag.ms": "1000",
 	}})
-	return libs, t.TempDir(), c, ctx
+	return libs, dir, c, ctx
 }
 
 // program is a running Java program.
