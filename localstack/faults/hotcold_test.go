@@ -253,7 +253,7 @@ func misses(c *processes.Cluster) (uint64, error) {
 // records.
 func TestHotEqualsCold(t *testing.T) {
 	t.Parallel()
-	c, ctx, p, _ := proxied(t, map[string]string{"tail.cache.bytes": "3MiB", "tiering.segment.bytes": "64MiB", "tiering.segment.ms": "1h", "wal.max.bytes": "256MiB"})
+	c, ctx, p, _ := proxied(t, map[string]string{"tail.cache.bytes": "1MiB", "tiering.segment.bytes": "64MiB", "tiering.segment.ms": "1h", "wal.max.bytes": "256MiB"})
 	must(t, faults.CreateTopic(ctx, c, hotTopic, int32(len(codecs)), map[string]string{"message.timestamp.after.max.ms": fmt.Sprint(100 * hour)}))
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.MetadataMinAge(20*time.Millisecond))
 	must(t, err)
