@@ -312,3 +312,40 @@ func TestLenderCompactsDuringARead(t *testing.T) {
 		t.Errorf("expected record 2, found %v", got)
 	}
 }
+
+// TestMarkerStaysBetweenWhatIsMergedTwice: the first merge leaves a gap around the marker, and
+// the second may end a segment just before that gap.
+func TestMarkerStaysBetweenWhatIsMergedTwice(t *testing.T) {
+	for first := 100; first < 4000; first += 400 {
+		b, s := transacted(t, nil, 0, 1, 4<<10, 1)
+		for _, segment := range []struct {
+			batch batch.Batch
+			refs  []format.PartitionRef
+		}{
+			{ofProducer("a", first), []format.PartitionRef{0, 2}},
+			{ofProducer("b", 1500), []format.PartitionRef{0, 1, 2}},
+			{tieringtest.Marker(7, 1, false), []format.PartitionRef{0}},
+			{ofProducer("c", 1500), []format.PartitionRef{0, 1}},
+			{tieringtest.Marker(7, 1, true), []format.PartitionRef{0}},
+		} {
+			b.shard.Append(segment.refs, func(ref format.PartitionRef, _ int64) batch.Batch {
+				if ref == 0 {
+					return segment.batch
+				}
+				return ofProducer("other", 1)
+			})
+			if err := s.Roll(background(t)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, ref := range []format.PartitionRef{1, 2} {
+			b.shard.Delete(ref)
+			if err := s.Reclaim(background(t)); err != nil {
+				t.Fatal(err)
+			}
+			if got := offsets(t, 0, seen(t, b.reader(t, index.Options{}), b.partition(0), 0, 5, 1)); !slices.Equal(got, []int64{3}) {
+				t.Errorf("first batch of %d bytes, merge %d: expected record 3 alone, found %v", first, ref, got)
+			}
+		}
+	}
+}

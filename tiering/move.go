@@ -256,7 +256,9 @@ func (m *moving) begin(ctx context.Context, h *held, n int64) error {
 	if m.holds == h {
 		return nil
 	}
-	m.tell()
+	if err := m.tell(ctx); err != nil {
+		return err
+	}
 	m.holds = h
 	return m.w.BeginPartition(h.ref, h.key, h.topic)
 }
@@ -267,7 +269,9 @@ func (m *moving) finish(ctx context.Context) error {
 		return nil
 	}
 	defer m.drop()
-	m.tell()
+	if err := m.tell(ctx); err != nil {
+		return err
+	}
 	row, err := m.w.Finish()
 	if err != nil {
 		return err

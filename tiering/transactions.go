@@ -1,6 +1,7 @@
 package tiering
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -28,7 +29,9 @@ const toldMost = 1 << 20
 func (m *moving) carry(ctx context.Context, x *want, b, out batch.Batch) error {
 	c := &m.txns
 	if c.of != x.h {
-		m.tell()
+		if err := m.tell(ctx); err != nil {
+			return err
+		}
 		*c = carried{of: x.h}
 	}
 	c.upTo = b.LastOffset()
@@ -53,18 +56,48 @@ func (m *moving) carry(ctx context.Context, x *want, b, out batch.Batch) error {
 }
 
 // tell gives the segment that is being written what it is to tell of its partition.
-func (m *moving) tell() {
+func (m *moving) tell(ctx context.Context) error {
 	c := &m.txns
 	if m.holds == nil || c.of != m.holds || c.latest == nil {
-		return
+		return nil
 	}
-	open := c.latest.OpenAt(c.upTo)
+	open, err := m.open(ctx)
+	if err != nil {
+		return err
+	}
 	if clean := c.of.clean; clean != nil && c.upTo < clean.UpTo {
 		// Only readers of older stretches still have to be led to a marker.
 		open = slices.DeleteFunc(open, func(o format.OpenTransaction) bool { return o.FirstOffset >= clean.From })
 	}
 	m.w.Transactions(c.aborted, open)
 	c.aborted = nil
+	return nil
+}
+
+// open lists what is open, or may be, behind what has been moved. A source that was merged
+// itself has gaps, and knows nothing of what ends in them: the segments there are asked too.
+func (m *moving) open(ctx context.Context) ([]format.OpenTransaction, error) {
+	c := &m.txns
+	open := c.latest.OpenAt(c.upTo)
+	if c.upTo >= c.latest.Last {
+		return open, nil
+	}
+	asked := map[format.SegmentID]bool{}
+	err := m.s.each(c.of, func(e *entry) error {
+		if e.FirstOffset <= c.upTo || e.FirstOffset > c.latest.Last || asked[e.Segment] || m.s.sources[e.Segment].stays {
+			return nil
+		}
+		asked[e.Segment] = true
+		told, err := m.source(ctx, e)
+		if told != nil {
+			open = append(open, told.OpenAt(c.upTo)...)
+		}
+		return err
+	})
+	slices.SortFunc(open, func(a, b format.OpenTransaction) int {
+		return cmp.Or(cmp.Compare(a.ProducerID, b.ProducerID), cmp.Compare(a.FirstOffset, b.FirstOffset))
+	})
+	return slices.Compact(open), err
 }
 
 // source is what an entry's segment says of its partition's transactions; nil: nothing.
