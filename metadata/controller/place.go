@@ -101,7 +101,7 @@ type Placement struct {
 // Place chooses the shards of a topic's new partitions: first so that the
 // topic is even over brokers and then over shards, since one topic may carry
 // all the load; then where fewest partitions are; then in rotation. The same
-// question has the same answer.
+// question has the same answer. An added shard that was never led is the last choice.
 func Place(c *metadata.Cluster, loads map[metadata.ShardID]int, q Placement) ([]metadata.ShardID, error) {
 	if len(c.Shards) == 0 {
 		return nil, ErrNoShards
@@ -121,13 +121,16 @@ func Place(c *metadata.Cluster, loads map[metadata.ShardID]int, q Placement) ([]
 	placed := make([]metadata.ShardID, 0, q.Add)
 	for i := range q.Add {
 		var best *metadata.Shard
-		var bestCost [3]int
+		var bestCost [4]int
 		for k := range c.Shards {
 			s := c.Shards[(start+k)%len(c.Shards)]
 			if s.Pinned || q.Leaders != nil && s.Home != q.Leaders[i] {
 				continue
 			}
-			cost := [3]int{onBroker[s.Home], onShard[s.ID], loads[s.ID] + onShard[s.ID]}
+			cost := [4]int{0, onBroker[s.Home], onShard[s.ID], loads[s.ID] + onShard[s.ID]}
+			if _, led := c.Leader(s.ID); s.Added && !led {
+				cost[0] = 1 // it cannot begin while the object store is away
+			}
 			if best == nil || slices.Compare(cost[:], bestCost[:]) < 0 {
 				best, bestCost = s, cost
 			}

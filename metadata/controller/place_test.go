@@ -174,3 +174,14 @@ func TestPlaceManyTopics(t *testing.T) {
 		t.Fatalf("partitions per shard: expected them within 10, found %v", loads)
 	}
 }
+
+func TestShardsThatHaveNotBegunGetNoPartitions(t *testing.T) {
+	shards := []*metadata.Shard{{ID: 1, Home: 1}, {ID: 2, Home: 2, Added: true}, {ID: 3, Home: 3, Added: true}}
+	c := metadata.NewCluster(metadata.ClusterInfo{}, brokers(3), shards, []metadata.LeaderHint{{Shard: 2, Broker: 2}})
+	if got, err := Place(c, nil, Placement{Add: 4}); !slices.Equal(got, []metadata.ShardID{1, 2, 1, 2}) {
+		t.Errorf("found %v, %v", got, err)
+	}
+	if got, err := Place(c, nil, Placement{Add: 1, Leaders: []metadata.BrokerID{3}}); !slices.Equal(got, []metadata.ShardID{3}) {
+		t.Errorf("for who asks for that broker: found %v, %v", got, err)
+	}
+}
