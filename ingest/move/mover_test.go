@@ -247,6 +247,19 @@ func TestLateRecallDropsNothing(t *testing.T) {
 	w.settle()
 }
 
+func TestRecallOfADeposedLeaderDropsNothing(t *testing.T) {
+	w, source, target := wanted(t)
+	source.work()
+	w.rebuild(source.m)
+	deposed := w.leaders[0]
+	w.elect(source.m)
+	w.leaders[0].work() // recalls, and gives
+	w.rebuild(target.m)
+	w.leaders[0].work() // offers again
+	deposed.work()      // is still in doubt
+	w.settle()
+}
+
 // The partition returns to a shard whose term has leapt, and must not get the base that it had there.
 func TestLateNoticeOfAnEarlierStay(t *testing.T) {
 	w, _, target := wanted(t)

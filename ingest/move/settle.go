@@ -48,6 +48,10 @@ func (m *Mover) recall(ctx context.Context, out partition.Transfer) (given bool,
 	keys := m.moves.Frozen()
 	a, err := m.ask(ctx, out, Question{Kind: Greet})
 	if err == nil {
+		// A successor may have given them, and offered them again: the question would drop that copy.
+		err = m.Shard.Confirm(ctx)
+	}
+	if err == nil {
 		a, err = m.ask(ctx, out, Question{Kind: Recall, Piece: appendKeys(appendNumbers(nil, a.Term), keys)})
 	}
 	if err == nil && a.Yes {
