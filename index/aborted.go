@@ -39,15 +39,10 @@ func (w *markers) walk(ctx context.Context, p *Partition) error {
 		if more = more && x.FirstOffset < p.TieredEnd; !more {
 			x = piece{Extent: format.Extent{FirstOffset: p.TieredEnd, Segment: afterAll}}
 		}
-		if x.FirstOffset >= w.to && x.FirstOffset > w.settled && !w.open {
+		if err = w.between(ctx, c, &x); err != nil || !more || !w.needs(x.FirstOffset) {
 			break
 		}
-		if w.open && x.FirstOffset >= w.to && x.Segment != w.last.Segment {
-			err = w.between(ctx, c, &x)
-		}
-		if err == nil && more {
-			err = w.enter(ctx, x)
-		}
+		err = w.enter(ctx, x)
 	}
 	return err
 }
@@ -132,6 +127,11 @@ type markers struct {
 	open    bool
 }
 
+// needs tells whether what lies at an offset, behind all that was seen, may have a marker that is sought.
+func (w *markers) needs(offset int64) bool {
+	return offset < w.to || offset <= w.settled || w.open
+}
+
 // enter takes what the segment of the next piece tells.
 func (w *markers) enter(ctx context.Context, x piece) error {
 	known := x.key == w.last.key
@@ -162,28 +162,44 @@ func (w *markers) enter(ctx context.Context, x piece) error {
 	return nil
 }
 
-// between looks for what the directory has lost between the last piece and the next one:
-// the end of what is open may be there.
+// between looks for what the directory has lost between the last piece and x. It takes what the
+// segments tell that are back, and fails if one that is needed is not.
 func (w *markers) between(ctx context.Context, c *cursor, x *piece) error {
+	// Nothing is merged across a segment that a run lacks, so such a one lies behind settled.
+	unseen := max(w.from, w.p.LogStart, w.settled+1)
+	if c.passed == nil && (x.Segment == w.last.Segment || unseen >= x.FirstOffset || !w.needs(unseen)) {
+		return nil
+	}
 	back, why := c.missing(ctx, w.last.Segment, x.Segment)
 	c.passed = nil
 	for _, b := range back {
+		if err := w.reach(ctx, b.FirstOffset, why); err != nil {
+			return err
+		}
+		if !w.needs(b.FirstOffset) {
+			return nil
+		}
 		if err := w.enter(ctx, b); err != nil {
 			return err
 		}
 	}
-	if why == nil || !isLost(why) {
-		return why
+	return w.reach(ctx, x.FirstOffset, why)
+}
+
+// reach returns lost, the error of an object between the last piece and an offset, if that may
+// hide what is needed. Most segments have nothing of a partition: only a gap tells that this one had.
+func (w *markers) reach(ctx context.Context, offset int64, lost error) error {
+	end := max(w.from, w.p.LogStart)
+	if lost == nil || end >= offset {
+		return nil
 	}
-	// Most segments have nothing of a partition: only a gap tells that this one had.
-	end := x.FirstOffset
-	if w.last.key == "" { // the stretch begins
-		end = w.p.LogStart
-	} else if err := w.r.each(ctx, &w.last, 0, func(b batch.Batch) (bool, error) { end = b.LastOffset() + 1; return true, nil }); err != nil {
-		return err
+	if w.last.key != "" { // else the stretch begins
+		if err := w.r.each(ctx, &w.last, end, func(b batch.Batch) (bool, error) { end = b.LastOffset() + 1; return true, nil }); err != nil {
+			return err
+		}
 	}
-	if end < x.FirstOffset {
-		return why
+	if end < offset && w.needs(end) {
+		return lost
 	}
 	return nil
 }

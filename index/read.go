@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -141,9 +142,7 @@ func (t *taker) run(ctx context.Context, c *cursor, window int64) error {
 		p, err := t.first(ctx, c, x, window)
 		if isLost(err) {
 			// The offset may lie behind this extent, in a segment that is back.
-			if c.passed == nil {
-				c.passed = err
-			}
+			c.passed, t.why = cmp.Or(c.passed, err), err
 			continue
 		}
 		if err != nil {

@@ -3,6 +3,7 @@ package tiering
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 
 	"thermocline/tiering/format"
@@ -29,6 +30,31 @@ type Cleaning struct {
 	Freed int64
 
 	freed int64 // by what is not committed yet
+	// wholeFrom is the offset behind the last lost object that was passed over; while the
+	// partition has had nothing since, it is above all.
+	wholeFrom int64
+}
+
+// passOver notes that a lost object comes next, which may have records of the partition.
+func (c *Cleaning) passOver() { c.wholeFrom = math.MaxInt64 }
+
+// notePassed notes what of a run the filter will not get; h is nil if that has nothing of the partition.
+func (c *Cleaning) notePassed(s *survey, h *held) (err error) {
+	zone := 0
+	if h != nil {
+		err = s.each(h, func(e *entry) error {
+			if s.sources[e.Segment].stays {
+				c.passOver()
+			} else if z := s.zone(e.Segment); z > zone || c.wholeFrom == math.MaxInt64 {
+				zone, c.wholeFrom = z, e.FirstOffset
+			}
+			return nil
+		})
+	}
+	if zone < len(s.lost) {
+		c.passOver()
+	}
+	return err
 }
 
 // Clean passes everything that the store has of some partitions through filters: run by

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -247,22 +248,18 @@ func (g *gatherer) gather(ctx context.Context, run *format.RunRow, purge bool, p
 	}
 	if errors.Is(err, errLost) || err != nil && !final(err) && g.doubt(ctx, run.Key) {
 		g.dir.gathered.add(run.Key) // nobody can tell what it leads to: the others go on
+		for _, c := range parts {
+			c.passOver()
+		}
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
 	defer s.close()
-	some := false
-	if g.o.GatherBytes > 0 && parts == nil {
-		if some, err = s.choose(g.o, purge, func(x *sourceSegment) (int64, error) { return g.dataLen(ctx, x) }); err != nil {
-			return false, err
-		}
-	}
-	for ref, c := range parts {
-		if h := s.of(ref); h != nil && h.from < c.UpTo {
-			h.clean, c.freed, some = c, 0, true
-		}
+	some, err := g.choose(ctx, s, purge, parts)
+	if err != nil {
+		return false, err
 	}
 	if !some {
 		if parts == nil {
@@ -274,6 +271,23 @@ func (g *gatherer) gather(ctx context.Context, run *format.RunRow, purge bool, p
 		return false, g.swap(ctx, job{level: run.Level, runs: []format.RunRow{*run}, drops: s.drops})
 	}
 	return g.move(ctx, s, parts)
+}
+
+// choose marks what of a run is to be moved, and tells whether anything is.
+func (g *gatherer) choose(ctx context.Context, s *survey, purge bool, parts map[format.PartitionRef]*Cleaning) (some bool, err error) {
+	if g.o.GatherBytes > 0 && parts == nil {
+		return s.choose(g.o, purge, func(x *sourceSegment) (int64, error) { return g.dataLen(ctx, x) })
+	}
+	for _, ref := range slices.Sorted(maps.Keys(parts)) { // the order of the run's pages
+		c, h := parts[ref], s.of(ref)
+		if err := c.notePassed(s, h); err != nil {
+			return false, err
+		}
+		if h != nil && h.from < c.UpTo {
+			h.clean, c.freed, some = c, 0, true
+		}
+	}
+	return some, nil
 }
 
 // dissolve has a run written anew out of those that an inner one stands above. It fails

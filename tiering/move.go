@@ -71,7 +71,7 @@ type want struct {
 func (m *moving) run(ctx context.Context) error {
 	order := m.s.byTopic()
 	for z := range len(m.s.lost) + 1 {
-		m.zone = z
+		m.zone, m.txns = z, carried{} // nobody knows what has begun in a lost segment
 		for i, at := range order {
 			h := &m.s.held[at]
 			err := m.s.each(h, func(e *entry) error {
@@ -210,8 +210,8 @@ func (m *moving) write(ctx context.Context, x *want) error {
 		rest = after
 		out := b
 		if c := x.h.clean; c != nil && b.BaseOffset() < c.UpTo {
-			if out, err = c.Filter(b); err != nil {
-				return fmt.Errorf("tiering: %s/%d: filter: %w", x.h.topic, x.h.key.Partition, err)
+			if out, err = m.filter(ctx, x, b); err != nil {
+				return err
 			}
 			c.freed += int64(len(b) - len(out))
 		}

@@ -3,6 +3,7 @@ package tiering
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"thermocline/tiering/format"
@@ -15,10 +16,10 @@ import (
 type carried struct {
 	of      *held // the partition
 	aborted []format.AbortedTransaction
-	// latest is what the newest source with any says, upTo the last offset that has
-	// been moved or dropped.
-	latest *format.Transactions
-	upTo   int64
+	// latest is what the newest source with any says, which had the offset latestAt.
+	latest   *format.Transactions
+	latestAt int64
+	upTo     int64 // the last offset that has been moved or dropped
 }
 
 // toldMost aborted transactions, of 32 bytes each, are remembered of all sources at once:
@@ -42,17 +43,34 @@ func (m *moving) carry(ctx context.Context, x *want, b, out batch.Batch) error {
 	if err != nil || told == nil {
 		return err
 	}
-	c.latest = told
+	c.latest, c.latestAt = told, c.upTo
 	if !b.IsControl() || out == nil || out.Count() == 0 {
 		return nil
 	}
-	i, ok := slices.BinarySearchFunc(told.Aborted, b.BaseOffset(), func(a format.AbortedTransaction, at int64) int {
-		return int(min(max(a.LastOffset-at, -1), 1))
-	})
-	if ok {
-		c.aborted = append(c.aborted, told.Aborted[i])
+	if a, ok := told.AbortedAt(b.BaseOffset()); ok {
+		c.aborted = append(c.aborted, a)
 	}
 	return nil
+}
+
+// filter is what takes the place of b in a partition that is cleaned. A marker that aborts stays
+// if the filter may have missed records of its transaction: they may come back.
+func (m *moving) filter(ctx context.Context, x *want, b batch.Batch) (batch.Batch, error) {
+	c := x.h.clean
+	out, err := c.Filter(b)
+	if err != nil {
+		return nil, fmt.Errorf("tiering: %s/%d: filter: %w", x.h.topic, x.h.key.Partition, err)
+	}
+	if c.wholeFrom == 0 || !b.IsControl() {
+		return out, nil
+	}
+	told, err := m.source(ctx, &x.entry)
+	if told != nil {
+		if a, ok := told.AbortedAt(b.BaseOffset()); ok && a.FirstOffset < c.wholeFrom {
+			return b, nil
+		}
+	}
+	return out, err
 }
 
 // tell gives the segment that is being written what it is to tell of its partition.
@@ -66,31 +84,41 @@ func (m *moving) tell(ctx context.Context) error {
 		return err
 	}
 	if clean := c.of.clean; clean != nil && c.upTo < clean.UpTo {
-		// Only readers of older stretches still have to be led to a marker.
-		open = slices.DeleteFunc(open, func(o format.OpenTransaction) bool { return o.FirstOffset >= clean.From })
+		// Only readers of what the filter has not seen still have to be led to a marker.
+		open = slices.DeleteFunc(open, func(o format.OpenTransaction) bool { return o.FirstOffset >= max(clean.From, clean.wholeFrom) })
 	}
 	m.w.Transactions(c.aborted, open)
 	c.aborted = nil
 	return nil
 }
 
-// open lists what is open, or may be, behind what has been moved. A source that was merged
-// itself has gaps, and knows nothing of what ends in them: the segments there are asked too.
+// open lists what is open, or may be, behind what has been moved. The newest source may not know:
+// one that was merged itself has gaps, and tells nothing at all if it has only plain records. So the
+// segments that lie between are asked too; for one that cannot be, anything may be open.
 func (m *moving) open(ctx context.Context) ([]format.OpenTransaction, error) {
 	c := &m.txns
-	open := c.latest.OpenAt(c.upTo)
-	if c.upTo >= c.latest.Last {
+	open, last := c.latest.OpenAt(c.upTo), c.latest.Last
+	if c.latestAt == c.upTo && c.upTo >= last {
 		return open, nil
 	}
 	asked := map[format.SegmentID]bool{}
 	err := m.s.each(c.of, func(e *entry) error {
-		if e.FirstOffset <= c.upTo || e.FirstOffset > c.latest.Last || asked[e.Segment] || m.s.sources[e.Segment].stays {
+		if e.FirstOffset <= c.latestAt || e.FirstOffset > max(c.upTo, last) || asked[e.Segment] {
 			return nil
 		}
-		asked[e.Segment] = true
+		ahead := e.FirstOffset > c.upTo
+		asked[e.Segment] = ahead
+		if m.s.sources[e.Segment].stays {
+			open = append(open, format.AnyTransaction())
+			return nil
+		}
 		told, err := m.source(ctx, e)
-		if told != nil {
+		switch {
+		case told == nil:
+		case ahead:
 			open = append(open, told.OpenAt(c.upTo)...)
+		default: // it knows better than all before it
+			open, last = told.OpenAt(c.upTo), told.Last
 		}
 		return err
 	})

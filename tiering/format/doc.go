@@ -136,7 +136,8 @@
 //	             last timestamp 8, batches 4, zero 4; by id; the state after the last batch
 //	  .  a × 32  aborted transaction whose marker is in the segment: producer id 8, first
 //	             offset 8, last offset 8 (the marker's), last stable offset 8; by marker
-//	  .  o × 16  transaction that is open after the last batch: producer id 8, first offset 8
+//	  .  o × 16  transaction that is open after the last batch: producer id 8, first offset 8;
+//	             -1 and 0, in a merged segment: any may be
 //	  .  c × 40  transaction whose marker is in the segment, in which others take part
 //	             too: producer id 8, number 8, first offset 8, last offset 8 (the
 //	             marker's), partitions 4, groups 4 (both 0: aborted); by marker

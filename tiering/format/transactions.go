@@ -1,5 +1,10 @@
 package format
 
+import (
+	"cmp"
+	"slices"
+)
+
 // Of a partition index: where the batches' attributes are, or-ed, and the bit of a
 // transactional one.
 const (
@@ -18,6 +23,19 @@ type Transactions struct {
 	// Aborted and Open are a PartitionIndex's.
 	Aborted []AbortedTransaction
 	Open    []OpenTransaction
+}
+
+// AnyTransaction stands among the open ones of a merged segment for those that could not be
+// found out. It begins at offset 0, and so leads every reader on to the next segment.
+func AnyTransaction() OpenTransaction { return OpenTransaction{ProducerID: -1} }
+
+// AbortedAt finds the aborted transaction whose marker lies at an offset.
+func (t *Transactions) AbortedAt(marker int64) (AbortedTransaction, bool) {
+	i, ok := slices.BinarySearchFunc(t.Aborted, marker, func(a AbortedTransaction, at int64) int { return cmp.Compare(a.LastOffset, at) })
+	if !ok {
+		return AbortedTransaction{}, false
+	}
+	return t.Aborted[i], true
 }
 
 // OpenAt lists what is open, or may be, after an offset inside the segment: what was

@@ -1,0 +1,287 @@
+package index_test
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/index"
+	"thermocline/tiering"
+	"thermocline/tiering/compact"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
+	"thermocline/tiering/tieringtest"
+	"thermocline/wal/batch"
+)
+
+var patchworks = flag.Int("patchworks", 24, "how many random logs TestEveryRangeOfAPatchwork tries")
+
+// patchwork is a transactional log, partition 0, of which any stretches can be merged while
+// those between stay: deleting a neighbour empties just the segments that it was written to.
+type patchwork struct {
+	bucket
+	t       *testing.T
+	store   *faulty.Store
+	sealer  *tiering.Sealer
+	log     *tieringtest.Partition
+	hidden  []string // objects that the store does not find for now
+	cleaned int64
+}
+
+// inPatchwork runs fn with an empty one, on a clock by which objects soon count as lost.
+func inPatchwork(t *testing.T, fn func(*patchwork)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &patchwork{t: t}
+		w.shard, w.mem = tieringtest.New(1), memory.New(memory.Options{})
+		w.store, w.log = faulty.New(w.mem, 1), w.shard.Partition(0)
+		var err error
+		w.sealer, err = tiering.Start(tiering.Options{Cluster: cluster, Shard: 1, Term: 1, Source: w.shard, Committer: w.shard, Store: w.store,
+			SegmentBytes: 1 << 40, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1, GatherBytes: 4 << 10, PieceBytes: 1,
+			AttemptTimeout: time.Millisecond, BackoffMin: 10 * time.Millisecond, BackoffMax: 10 * time.Millisecond})
+		w.must(err)
+		defer w.sealer.Stop()
+		fn(w)
+	})
+}
+
+func (w *patchwork) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// refused tells whether something has failed, which it may only for a hidden object.
+func (w *patchwork) refused(err error) bool {
+	w.t.Helper()
+	if len(w.hidden) == 0 || !errors.Is(err, object.ErrNotFound) {
+		w.must(err)
+	}
+	return err != nil
+}
+
+func plain(size int) batch.Batch {
+	return batch.NewBuilder(batch.BuilderOptions{}).Add(1, []byte("plain"), make([]byte, size)).Build()
+}
+
+func (w *patchwork) write(b batch.Batch, refs ...format.PartitionRef) {
+	w.shard.Append(refs, func(format.PartitionRef, int64) batch.Batch { return b })
+}
+
+// seal ends a segment with b and a record of each neighbour, and returns its key.
+func (w *patchwork) seal(b batch.Batch, neighbours ...format.PartitionRef) (key string) {
+	w.write(b, 0)
+	w.write(plain(1), neighbours...)
+	w.shard.OnCommit = func(row format.SegmentRow) (bool, error) { key = row.Key; return true, nil }
+	w.must(w.sealer.Roll(background(w.t)))
+	synctest.Wait()
+	return key
+}
+
+// merge merges the segments that have records of a neighbour, after all are put into runs.
+func (w *patchwork) merge(neighbour format.PartitionRef) {
+	w.shard.Delete(neighbour)
+	w.insist(func() error { return w.sealer.Reclaim(background(w.t)) })
+}
+
+// compact cleans the log below an offset; markers go as soon as they may.
+func (w *patchwork) compact(upTo int64) {
+	aborted := w.log.Aborted(0, w.log.Next)
+	w.cleaned = max(w.cleaned, upTo)
+	newest := compact.NewMap(upTo, 0, nil)
+	w.insist(func() error {
+		filter := compact.NewFilter(compact.Round{Newest: newest, Now: func() int64 { return 1 }, Aborted: aborted})
+		return w.sealer.Clean(background(w.t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: upTo, Filter: filter.Batch}})
+	})
+}
+
+// insist tries until what is hidden counts as lost.
+func (w *patchwork) insist(try func() error) {
+	for i := 0; i < 20 && w.refused(try()); i++ {
+		<-time.After(4 * time.Millisecond)
+	}
+	synctest.Wait()
+}
+
+func (w *patchwork) hide(key string) {
+	w.hidden = append(w.hidden, key)
+	w.store.SetObject(format.ObjectKey(cluster, key), faulty.Ailment{Lost: true})
+}
+
+// check verifies the log as it is, and again when all that was hidden is back.
+func (w *patchwork) check() {
+	w.t.Helper()
+	if w.verify(); len(w.hidden) == 0 {
+		return
+	}
+	for _, key := range w.hidden {
+		w.store.SetObject(format.ObjectKey(cluster, key), faulty.Ailment{})
+	}
+	w.hidden = nil
+	w.verify()
+}
+
+// verify demands that a consumer is shown each batch just if it was committed.
+func (w *patchwork) verify() {
+	w.t.Helper()
+	r, p, stable := newReader(w.t, w.store, index.Options{}), w.partition(0), w.log.Stable()
+	p.Cleaned = p.TieredEnd
+	ctx := background(w.t)
+	for at := stable - 1; at >= 0; at-- { // a batch has one record; answers go on into what is cached
+		for _, size := range []int{1, 3000} {
+			d, err := r.Read(ctx, index.ReadRequest{Partition: p, Offset: at, MaxBytes: size, MinOne: true, UpTo: stable, Committed: true})
+			if w.refused(err) {
+				continue
+			}
+			visible, err := tieringtest.Visible(d.Pieces, d.Aborted)
+			w.must(err)
+			if got, want := offsets(w.t, at, visible), offsets(w.t, at, w.log.Committed(at, d.NextOffset)); !slices.Equal(got, want) {
+				w.t.Fatalf("from %d to %d: expected the records %v, found %v", at, d.NextOffset, want, got)
+			}
+			d.Release()
+		}
+	}
+	w.verifyLists(r, p, stable)
+}
+
+// verifyLists demands that the list for each range is whole, as far as nothing was compacted.
+func (w *patchwork) verifyLists(r *index.Reader, p index.Partition, stable int64) {
+	w.t.Helper()
+	ctx, truth := background(w.t), w.log.Aborted(0, w.log.Next)
+	for from := range stable {
+		var want []format.AbortedTransaction
+		for last := max(from, w.cleaned); last < stable; last++ {
+			for _, a := range truth {
+				if a.ProducerID == w.log.Batches[last].ProducerID() && a.FirstOffset <= last && last < a.LastOffset {
+					want = append(want, a)
+				}
+			}
+			list, err := r.Aborted(ctx, p, from, last+1)
+			if !w.refused(err) && !slices.Equal(index.Join(list, want), list) {
+				w.t.Fatalf("from %d to %d: expected at least %+v, found %+v", from, last+1, want, list)
+			}
+		}
+	}
+}
+
+// next is a marker, a record of one of two producers' transactions, or a plain one.
+func (w *patchwork) next(rng *rand.Rand) batch.Batch {
+	n, size := rng.Intn(10), rng.Intn(1500)
+	if end := w.log.End(rng); end != nil && n < 3 {
+		return end
+	}
+	if n > 6 {
+		return plain(size)
+	}
+	return batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: rng.Int63n(2), Epoch: 1}}).
+		Add(1, []byte("key"), make([]byte, size)).Build()
+}
+
+// TestEveryRangeOfAPatchwork: however a log is merged and compacted, and whichever segments are
+// away meanwhile, a reader gets the truth or an error, and the truth once they are back.
+func TestEveryRangeOfAPatchwork(t *testing.T) {
+	for seed := range *patchworks {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inPatchwork(t, func(w *patchwork) { w.random(rand.New(rand.NewSource(int64(seed))), seed&1 > 0, seed&2 > 0) })
+		})
+	}
+}
+
+func (w *patchwork) random(rng *rand.Rand, loses, compacts bool) {
+	const neighbours = 5
+	var keys []string
+	for range 22 {
+		for rng.Intn(4) == 0 {
+			w.write(w.next(rng), 0)
+			w.shard.Epoch += rng.Int31n(2)
+		}
+		with := format.PartitionRef(1 + rng.Intn(neighbours))
+		keys = append(keys, w.seal(w.next(rng), []format.PartitionRef{with, with%neighbours + 1}[:rng.Intn(3)]...))
+		if loses && rng.Intn(16) == 0 {
+			w.hide(keys[len(keys)-1])
+		}
+	}
+	w.verify()
+	for _, n := range rng.Perm(neighbours) {
+		w.merge(format.PartitionRef(1 + n))
+		if compacts {
+			w.compact(rng.Int63n(w.log.Stable() + 1))
+		}
+		if w.check(); loses {
+			w.hide(keys[rng.Intn(len(keys))])
+		}
+	}
+}
+
+// TestPatchworksThatHideAMarker has the shortest log for each way in which records and their
+// marker can come apart.
+func TestPatchworksThatHideAMarker(t *testing.T) {
+	record, abort, commit := ofProducer("a", 1), tieringtest.Marker(7, 1, false), tieringtest.Marker(7, 1, true)
+	for name, story := range map[string]func(*patchwork){
+		"a merge ends with plain records that were merged before": func(w *patchwork) {
+			w.write(record, 0)
+			w.seal(commit, 2)
+			w.seal(record)
+			w.seal(plain(1), 1, 2)
+			w.seal(abort)
+			w.merge(1)
+			w.merge(2)
+		},
+		"a second merge is cut before a marker that is away": func(w *patchwork) {
+			w.seal(ofProducer("a", 2500), 2)
+			w.seal(ofProducer("b", 1500), 1, 2)
+			marker := w.seal(abort)
+			w.seal(ofProducer("c", 1500), 1)
+			w.seal(commit)
+			w.merge(1)
+			w.hide(marker)
+			w.merge(2)
+		},
+		"the marker is away": func(w *patchwork) {
+			w.seal(record)
+			w.hide(w.seal(abort))
+			w.seal(record)
+			w.seal(commit)
+		},
+		"the records were away when their run was made": func(w *patchwork) {
+			w.hide(w.seal(record))
+			w.seal(abort)
+			w.merge(1)
+		},
+		"compaction passes over records that are away": func(w *patchwork) {
+			records := w.seal(record)
+			w.seal(abort)
+			w.seal(plain(1))
+			w.merge(1)
+			w.hide(records)
+			w.compact(3)
+			w.compact(3)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inPatchwork(t, func(w *patchwork) { story(w); w.check() })
+		})
+	}
+}
+
+// A read that begins in a gap of compaction does not take a lost segment for more of that gap.
+func TestLostSegmentBehindAGap(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.seal(ofProducer("a", 1))
+		w.seal(tieringtest.Marker(7, 1, false))
+		lost := w.seal(plain(1))
+		w.seal(plain(1))
+		nothing := func(batch.Batch) (batch.Batch, error) { return nil, nil }
+		w.must(w.sealer.Clean(background(w.t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: 2, Filter: nothing}}))
+		w.cleaned = 2
+		w.hide(lost)
+		w.check()
+	})
+}
