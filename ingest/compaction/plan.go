@@ -170,8 +170,12 @@ var (
 // read fills the map with what lies below end.
 func (d *dirty) read(ctx context.Context, memory int64) error {
 	d.newest = compact.NewMap(d.from, memory, d.aborted)
+	from := d.from
+	if from == d.part.LogStart+1 {
+		from-- // announce calls the first record clean, which may be of an aborted transaction
+	}
 	var why error
-	err := d.w.o.Store.EachExtent(ctx, d.part, d.from, func(x *index.Extent) bool {
+	err := d.w.o.Store.EachExtent(ctx, d.part, from, func(x *index.Extent) bool {
 		if x.Lost {
 			why = errEnough
 			return false

@@ -473,6 +473,21 @@ func TestOpenTransactionsWait(t *testing.T) {
 	})
 }
 
+// The first record counts as clean before any round has succeeded, though it may be aborted.
+func TestAbortedFirstRecordGoesAfterAFailedRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		l := w.add(compacted)
+		w.append(l, batch.NewBuilder(batch.BuilderOptions{Producer: &batch.Producer{ID: 5}, Transactional: true}).Add(1, []byte("a"), []byte("aborted")).Build())
+		l.written = 0 // another extent
+		w.write(l, "b", "b")
+		l.tail, w.fail = []format.AbortedTransaction{{ProducerID: 5, LastOffset: 3}}, 1
+		defer w.run()()
+		pass(time.Hour)
+		w.expect("second round", l, "b@2")
+	})
+}
+
 func TestAbortedRecordsReplaceNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
