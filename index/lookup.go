@@ -214,7 +214,7 @@ func (r *Reader) maxIn(ctx context.Context, x *piece, from int64) (Found, error)
 // EpochEnd answers OffsetForLeaderEpoch from what is in the store: the largest
 // epoch not above the asked one, and the offset at which the next one begins
 // (TieredEnd when none does in the store). ok is false when all epochs of
-// records at LogStart or above are larger.
+// records at LogStart or above are larger: none of those lies below end then.
 func (r *Reader) EpochEnd(ctx context.Context, p Partition, epoch int32) (found int32, end int64, ok bool, err error) {
 	for i := len(p.Loans); i >= p.stretchAt(p.LogStart) && !ok && err == nil; i-- {
 		var s Partition

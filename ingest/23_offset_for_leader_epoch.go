@@ -15,8 +15,8 @@ import (
 //
 // The largest epoch not above the asked one, and the offset where it ends:
 // exact at any age, from the tail or from the store's pages. An epoch above
-// the current one gives -1, -1; one below every known one gives itself and the
-// log start, as Kafka does. Only the leader answers.
+// the current one gives -1, -1; one below every known one gives itself and where
+// the first known one begins, as Kafka does. Only the leader answers.
 func offsetForLeaderEpochAPI(s *logHandler) wire.API {
 	return wire.Handle(wire.API{Key: 23, Name: "OffsetForLeaderEpoch", Min: 2, Max: 4}, kmsg.NewPtrOffsetForLeaderEpochRequest, s.handleOffsetForLeaderEpoch)
 }

@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -46,6 +47,23 @@ func (r tiered) CommitSegment(_ context.Context, row format.SegmentRow) (format.
 
 func (r tiered) CommitRun(_ context.Context, run format.RunRow, replaces []uint32, fence format.FenceRow, garbage []format.Name) error {
 	return r.command(&partition.CommitRun{Run: run, Replaces: replaces, Fence: fence, Garbage: garbage}).Err
+}
+
+// withStore gives a server that has had no connection yet a real sealer and reader.
+func withStore(t *testing.T, s *testServer) (tiered, *tiering.Sealer) {
+	t.Helper()
+	store := memory.New(memory.Options{})
+	reader := index.NewReader(store, index.Options{Cluster: "c"})
+	t.Cleanup(reader.Close)
+	s.partitions.cold = reader
+	replica := tiered{s.cluster.replicas[1]}
+	sealer, err := tiering.Start(tiering.Options{Cluster: "c", Shard: 1, Term: 1, Source: replica, Committer: replica, Store: store,
+		SegmentBytes: 1 << 40, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1, GatherBytes: 8 << 10, PieceBytes: 1 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(sealer.Stop)
+	return replica, sealer
 }
 
 // ledger has what was written to a partition, and what became of it.
@@ -205,22 +223,12 @@ func TestCommittedRecords(t *testing.T) {
 	for seed := range uint64(3) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := startServer(t, newFakeCluster(1), nil)
-		store := memory.New(memory.Options{})
-		reader := index.NewReader(store, index.Options{Cluster: "c"})
-		t.Cleanup(reader.Close)
-		s.partitions.cold = reader // before the first connection
+		replica, sealer := withStore(t, s)
 		create(t, s, "ledger", 1, nil)
 		row := topicOf(t, s, "ledger")
-		replica := tiered{s.cluster.replicas[1]}
-		sealer, err := tiering.Start(tiering.Options{Cluster: "c", Shard: 1, Term: 1, Source: replica, Committer: replica, Store: store,
-			SegmentBytes: 1 << 40, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1, GatherBytes: 8 << 10, PieceBytes: 1 << 20})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(sealer.Stop)
 		l := newLedger(t, replica.fakeReplica, keyOf(row), rng)
 		away := startServer(t, s.cluster, func(c *Config) { c.Leaders = &leadersOf{fakeCluster: s.cluster} })
-		away.partitions.replicas, away.partitions.cold = noReplicas{}, reader
+		away.partitions.replicas, away.partitions.cold = noReplicas{}, s.partitions.cold
 		leader := dial(t, s.addr)
 		clients := []*rawClient{leader, dial(t, away.addr)}
 		check := func() {
@@ -259,6 +267,35 @@ func TestCommittedRecords(t *testing.T) {
 		if sealer.Stats().GatheredBytes == 0 {
 			t.Errorf("nothing was merged: %+v", replica.set.Manifest().Runs)
 		}
+	}
+}
+
+// A consumer that has read records of an epoch is not sent back when compaction has taken them all.
+func TestEpochThatIsCompactedAway(t *testing.T) {
+	s := startServer(t, newFakeCluster(1), nil)
+	replica, sealer := withStore(t, s)
+	create(t, s, "table", 1, nil)
+	row := topicOf(t, s, "table")
+	fill(t, s, row, 0, "a", "b")
+	replica.mu.Lock()
+	replica.term++
+	replica.mu.Unlock()
+	fill(t, s, row, 0, "a", "b")
+	v, _ := replica.set.View(keyOf(row))
+	newest := func(b batch.Batch) (batch.Batch, error) {
+		if b.BaseOffset() < 2 {
+			return nil, nil
+		}
+		return b, nil
+	}
+	if err := errors.Join(sealer.Roll(t.Context()), sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: 4, Filter: newest}})); err != nil {
+		t.Fatal(err)
+	}
+	req := sampleRequest(s, 23, 4, row).(*kmsg.OffsetForLeaderEpochRequest)
+	req.Version = 4
+	req.Topics[0].Partitions[0].LeaderEpoch, req.Topics[0].Partitions[0].CurrentLeaderEpoch = fakeTerm, -1
+	if p := ask[*kmsg.OffsetForLeaderEpochResponse](dial(t, s.addr), req).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.LeaderEpoch != fakeTerm || p.EndOffset != 2 {
+		t.Errorf("expected epoch %d to end at 2, found %+v", fakeTerm, p)
 	}
 }
 

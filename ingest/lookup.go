@@ -121,12 +121,15 @@ func (s *partitions) epochEnd(ctx context.Context, t *target, v *partition.View,
 	if found, end, ok := v.EpochEnd(epoch); ok {
 		return found, end, nil
 	}
-	if v.TieredEnd > v.LogStart {
-		if found, end, ok, err := s.cold.EpochEnd(ctx, indexPartition(v), epoch); err != nil || ok {
-			return found, end, err
-		}
+	if v.TieredEnd == v.LogStart {
+		return epoch, v.LogStart, nil
 	}
-	return epoch, v.LogStart, nil
+	found, end, ok, err := s.cold.EpochEnd(ctx, indexPartition(v), epoch)
+	if err != nil || ok {
+		return found, end, err
+	}
+	// Compaction may have taken all its records: who has read them is not to go back.
+	return epoch, max(end, v.LogStart), nil
 }
 
 // storedLookups are the look-ups of one request that need the store. What memory
