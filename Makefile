@@ -139,7 +139,7 @@ soak: ## records, topics and objects come and go while brokers die and the store
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestObjectsComeAndGo ./localstack/faults
 
 transactions: ## transactional producers and a consume-transform-produce job while brokers die: make transactions [SOAK=15m]
-	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run TestTransactionsWhileBrokersDie ./localstack/faults
+	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags soak -run 'TestTransactionsWhileBrokersDie|TestTransactionsAfterALoss' ./localstack/faults
 
 ##@ Measure
 

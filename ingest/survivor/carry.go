@@ -28,6 +28,9 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 			return err
 		}
 	}
+	if !p.Proven() {
+		p.endTransactions()
+	}
 	for _, s := range p.Shards {
 		if err := s.rebuild(shard.ReplicaID(p.o.Self.ID)); err != nil {
 			return fmt.Errorf("shard %d: %w", s.Row.ID, err)
@@ -72,5 +75,8 @@ func (s *Shard) rebuild(self shard.ReplicaID) error {
 	if err := s.State.Outlive(restore.Above); err != nil {
 		return err
 	}
-	return s.remains.Rebuild(s.State, self, s.term(), s.above)
+	if err := s.remains.Rebuild(s.State, self, s.term(), s.above); err != nil {
+		return err
+	}
+	return s.remains.Propose(s.State, s.State.Status().Index, s.term(), time.Now().UnixMilli(), s.markers)
 }

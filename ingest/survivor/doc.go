@@ -17,10 +17,15 @@
 //
 // A replica that had left the in-sync set may be behind the object store. Then the shard
 // goes on from what the store has, as in a restore: else its segments would be taken for
-// orphans, and deleted. Transactions and offsets of groups are not brought in line across
-// shards, as a restore does.
+// orphans, and deleted.
 //
-// Moves are, by their intents in the bucket (package move): a source that may have lost its decision
+// A coordinator may then be behind its participants, which would refuse the epochs and numbers that
+// it gives out, or ahead of them. So all transactional ids of the rebuilt shards get new producer ids,
+// and what the former ones have open there is ended: committed if that is known to be decided, else
+// aborted. Unlike after a restore, a transaction may have lost a part and keep the others.
+//
+// Moves are brought in line by their intents in the bucket (package move):
+// a source that may have lost its decision
 // asks the target once both run, and a target that has lost its copy takes the source's again.
 //
 // Damage to the log costs the proof only if the entry has records that the store lacks, or

@@ -69,6 +69,8 @@ type Shard struct {
 	above uint64
 	// stored is what the store has of a shard without a proof.
 	stored *restore.Shard
+	// markers end the transactions that a loss has left open. A state from the store has none.
+	markers []any
 }
 
 func (s *Shard) term() uint64 { return shard.FirstTerm(s.incarnation) }

@@ -5,8 +5,10 @@ import (
 	"encoding/hex"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -168,5 +170,40 @@ func TestRestoredRecords(t *testing.T) {
 	r.is("going on as before", err, kerr.ProducerFenced)
 	if next := r.init("t", nobody); next.id == p.id || next.epoch != 0 {
 		t.Fatalf("%v is followed by %v", p, next)
+	}
+}
+
+func TestRetiredProducers(t *testing.T) {
+	r := newRig(t)
+	was := map[string]producer{}
+	for _, id := range []string{"told", "decided", "ongoing"} {
+		was[id] = r.init(id, nobody)
+		r.add(id, was[id], 1)
+		r.add(id, was[id], 2)
+	}
+	for _, id := range []string{"told", "decided"} {
+		r.tell()
+		_, err := r.end(5, id, was[id], true)
+		r.is("the commit", err, nil)
+	}
+	changes, verdicts := Retire(func(yield func(string, []byte) bool) {
+		for _, key := range slices.Sorted(maps.Keys(r.store)) {
+			yield(key, r.store[key])
+		}
+	})
+	if want := (map[int64]Verdict{was["told"].id: {1, false}, was["decided"].id: {1, true}, was["ongoing"].id: {}}); !maps.Equal(verdicts, want) {
+		t.Errorf("expected %v, found %v", want, verdicts)
+	}
+	apply(r.store, Write{Records: changes})
+	r.reload()
+	if e := r.ends; len(e) != 2 || !e[0].Commit || e[1].Commit || len(e[1].Partitions) != 2 || e[1].ProducerID != was["ongoing"].id {
+		t.Fatalf("expected a commit, and an abort in both partitions, found %+v", e)
+	}
+	r.tell()
+	for id, p := range was {
+		r.is("a request of before", r.join(joinOf(id, p, true, 1)).Err, kerr.ProducerFenced)
+		if next := r.init(id, nobody); next.id == p.id {
+			t.Errorf("%s: %v is followed by %v", id, p, next)
+		}
 	}
 }

@@ -2,6 +2,8 @@ package shard
 
 import (
 	"fmt"
+	"hash/crc32"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -11,6 +13,9 @@ import (
 
 // emptyPerAppend bounds the empty entries of one append.
 const emptyPerAppend = 1024
+
+// commandsPerEntry bounds an entry of Propose.
+const commandsPerEntry = 1024
 
 // Remains are what a log holds of a replica that does not run, and whose majority is lost.
 //
@@ -187,3 +192,30 @@ func NextIncarnation(term uint64) uint32 {
 
 // LaterIncarnation tells whether term is of a later incarnation than the term own.
 func LaterIncarnation(term, own uint64) bool { return term > own && term-own >= incarnationLeap }
+
+// Propose follows Rebuild, which has brought sm to the entry index of term. It appends small
+// commands, which the shard applies before any other when it runs. Those that sm refuses are
+// left out. sm is of no use afterwards.
+func (r *Remains) Propose(sm StateMachine, index, term uint64, nowUnixMilli int64, commands []any) error {
+	ticket := uint64(0)
+	for some := range slices.Chunk(commands, commandsPerEntry) {
+		var payload []byte
+		for _, c := range some {
+			ticket++
+			payload, _ = sm.Prepare(c, term, ticket, nowUnixMilli, payload)
+		}
+		if len(payload) == 0 {
+			continue
+		}
+		index++
+		d := Descriptor{
+			Kind: KindItems, Term: term, ID: PayloadID{Seq: index}, TimeUnixMilli: nowUnixMilli,
+			PayloadLen: uint32(len(payload)), PayloadCRC: crc32.Checksum(payload, castagnoli),
+		}
+		entry := wal.Entry{Index: index, Term: term, Descriptor: d.Append(nil), Payload: payload, PayloadCRC: d.PayloadCRC}
+		if err := r.Append(&wal.Append{Shard: r.Shard, Entries: []wal.Entry{entry}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
