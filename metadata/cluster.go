@@ -198,3 +198,10 @@ func Resign(ctx context.Context, s Store, fence Guard) error {
 	}
 	return nil
 }
+
+// Unbegun tells of a shard that was added to the running cluster and is not known to have had a
+// leader. It cannot begin while the object store is away.
+func (c *Cluster) Unbegun(s *Shard) bool {
+	_, led := c.Leader(s.ID)
+	return s.Added && !led
+}

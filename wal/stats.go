@@ -28,6 +28,8 @@ type Stats struct {
 	SyncCounts             [len(SyncBuckets) + 1]int64
 	// QueueLen and QueueBytes are the Writer's queue now.
 	QueueLen, QueueBytes int64
+	// Busy: appends wait in that queue, or are being written.
+	Busy bool
 }
 
 // stats is the same in atomics.

@@ -184,6 +184,7 @@ func (w *Writer) Stats() Stats {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s.QueueLen, s.QueueBytes = int64(len(w.queue)), w.bytes
+	s.Busy = len(w.queue)+len(w.taking) > 0
 	return s
 }
 

@@ -28,7 +28,7 @@ func (b *Broker) Ready() error {
 		return fmt.Errorf("broker %d: no shard is placed here yet; %d of %d brokers are registered", b.ID, len(b.View.Cluster().Brokers), b.Config.ClusterBrokers)
 	}
 	for _, row := range rows {
-		if b.gains(row, rows) {
+		if b.gains(row, rows) || b.unbegun(row) {
 			continue
 		}
 		o, ok := b.Replicas.Get(row.ID)
@@ -59,6 +59,13 @@ func (b *Broker) gains(row *metadata.Shard, rows []*metadata.Shard) bool {
 		return false
 	}
 	return !row.Replacing.Adds() || slices.ContainsFunc(rows, func(other *metadata.Shard) bool { return other.Has(b.Replica) })
+}
+
+// unbegun tells of a shard that no client misses. Metadata that were taken from a cut know of no
+// leader either, but of snapshots.
+func (b *Broker) unbegun(row *metadata.Shard) bool {
+	_, stored := b.View.SnapshotPointer(row.ID)
+	return b.View.Cluster().Unbegun(row) && !stored
 }
 
 // lostMajority tells of a shard that cannot have a leader any more: most of its
@@ -107,6 +114,9 @@ func (b *Broker) Remarks() []string {
 	for _, row := range rows {
 		if b.gains(row, rows) {
 			out = append(out, b.joining(row).Error())
+		}
+		if b.unbegun(row) {
+			out = append(out, fmt.Sprintf("broker %d: shard %d was added and has not begun, for which it needs the object store; if that lasts, the log says why", b.ID, row.ID))
 		}
 	}
 	if longest := b.Store.Sealing.Blocked(); longest > sayWithout {
@@ -174,6 +184,10 @@ func (b *Broker) diskTroubles() (blocking []error, remarks []string) {
 		} else {
 			remarks = append(remarks, err.Error())
 		}
+	}
+	if d := b.Disk.Headroom.Hanging(); d > 0 {
+		blocking = append(blocking, fmt.Errorf("broker %d: the disk of %s hangs: the log has waited for it for %v. Look at the device and the kernel's messages; this broker goes on by itself once it answers",
+			b.ID, b.Config.DataDir, d))
 	}
 	if b.Disk.usage().VolumeFull {
 		remarks = append(remarks, fmt.Sprintf("broker %d: the volume of %s is full: this broker takes no records and serves what it has; free %v there, and it goes on by itself",

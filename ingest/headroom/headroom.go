@@ -4,6 +4,8 @@
 //
 // The figure is there at all times, so that a log which is too small shows before the
 // first outage. During one, it is also written into the broker's own log.
+//
+// The same samples show a log that takes nothing at all, because its disk hangs.
 package headroom
 
 import (
@@ -50,6 +52,7 @@ type Log interface {
 type Watch struct {
 	mu       sync.Mutex
 	forecast Forecast
+	stall    stall
 
 	// Of Run alone.
 	samples  []sample
@@ -74,8 +77,9 @@ func (w *Watch) Run(ctx context.Context, l Log, blocked func() time.Duration, lo
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	for {
-		now, usage := time.Now(), l.Usage()
-		w.observe(sample{now, l.Stats().Taken}, usage)
+		now, usage, stats := time.Now(), l.Usage(), l.Stats()
+		w.observe(sample{now, stats.Taken}, usage)
+		w.stall.observe(stats, log)
 		w.warn(log, now, usage, blocked())
 		select {
 		case <-ctx.Done():

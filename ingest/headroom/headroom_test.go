@@ -61,3 +61,30 @@ func TestAnOutageIsToldNowAndThen(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyWaitingInVainIsHanging(t *testing.T) {
+	var h history
+	var stats wal.Stats
+	for _, step := range []struct {
+		name   string
+		busy   bool
+		groups int64 // in each second
+		want   time.Duration
+	}{
+		{"idle", false, 0, 0},
+		{"slow", true, 1, 0},
+		{"hanging", true, 0, time.Minute},
+		{"back", true, 1, 0},
+	} {
+		for range 60 {
+			stats.Busy, stats.Groups = step.busy, stats.Groups+step.groups
+			h.stall.observe(stats, slog.New(slog.NewTextHandler(&h.said, nil)))
+		}
+		if got := h.Hanging(); got != step.want {
+			t.Errorf("%s: expected %v, found %v", step.name, step.want, got)
+		}
+	}
+	if said := h.said.String(); strings.Count(said, "hangs") != 1 || strings.Count(said, "answers again") != 1 {
+		t.Errorf("expected its beginning and its end, found %s", said)
+	}
+}

@@ -107,7 +107,7 @@ func (s *Replicas) Run(ctx context.Context) {
 		if !s.dropDismissed(ctx) {
 			again = time.After(startAgain)
 		}
-		for _, row := range homesFirst(s.o.View.Cluster().Replicas(s.o.Replica), s.o.Broker) {
+		for _, row := range s.startOrder(s.o.View.Cluster()) {
 			if _, ok := s.Get(row.ID); ok {
 				continue
 			}
@@ -129,16 +129,20 @@ func (s *Replicas) Run(ctx context.Context) {
 // away, from which the first state of a restored shard comes.
 const startAgain = 5 * time.Second
 
-// homesFirst puts the shards that are at home on a broker before the others:
-// those replicas are to lead, and the others wait for them.
-func homesFirst(rows []*metadata.Shard, id metadata.BrokerID) []*metadata.Shard {
-	away := func(row *metadata.Shard) int {
-		if row.Home == id {
-			return 0
+// startOrder lists this broker's shards. Those that are at home here come first: they are to lead,
+// and the others wait for them. Those that were just added come last: they may wait for the store.
+func (s *Replicas) startOrder(c *metadata.Cluster) []*metadata.Shard {
+	rank := func(row *metadata.Shard) (later int) {
+		if row.Added && row.Has(s.o.Replica) && s.o.Recovered[wal.ShardID(row.ID)] == nil {
+			later += 2
 		}
-		return 1
+		if row.Home != s.o.Broker {
+			later++
+		}
+		return later
 	}
-	slices.SortStableFunc(rows, func(x, y *metadata.Shard) int { return away(x) - away(y) })
+	rows := c.Replicas(s.o.Replica)
+	slices.SortStableFunc(rows, func(x, y *metadata.Shard) int { return rank(x) - rank(y) })
 	return rows
 }
 

@@ -10,13 +10,16 @@ import (
 
 // A broker starts the replicas that are to lead before those that wait for them.
 func TestHomesStartFirst(t *testing.T) {
-	rows := []*metadata.Shard{{ID: 1, Home: 2}, {ID: 2, Home: 1}, {ID: 3, Home: 3}, {ID: 4, Home: 1}}
+	rows := []*metadata.Shard{{ID: 1, Home: 2}, {ID: 2, Home: 1}, {ID: 3, Home: 3}, {ID: 4, Home: 1}, {ID: 5, Home: 1, Added: true}}
+	for _, row := range rows {
+		row.Replicas = []metadata.Replica{{ID: 11, Broker: 1}}
+	}
 	var order []metadata.ShardID
-	for _, row := range homesFirst(rows, 1) {
+	for _, row := range New(Options{Broker: 1, Replica: 11}).startOrder(metadata.NewCluster(metadata.ClusterInfo{}, nil, rows, nil)) {
 		order = append(order, row.ID)
 	}
-	if fmt.Sprint(order) != "[2 4 1 3]" {
-		t.Errorf("expected the shards at home first, found %v", order)
+	if fmt.Sprint(order) != "[2 4 1 3 5]" {
+		t.Errorf("expected the shards at home first and the new one last, found %v", order)
 	}
 	row := &metadata.Shard{Home: 2, Replicas: []metadata.Replica{{ID: 11, Broker: 1}, {ID: 12, Broker: 2}}}
 	if h := homeOf(row); h != shard.ReplicaID(12) {

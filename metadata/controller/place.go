@@ -128,8 +128,8 @@ func Place(c *metadata.Cluster, loads map[metadata.ShardID]int, q Placement) ([]
 				continue
 			}
 			cost := [4]int{0, onBroker[s.Home], onShard[s.ID], loads[s.ID] + onShard[s.ID]}
-			if _, led := c.Leader(s.ID); s.Added && !led {
-				cost[0] = 1 // it cannot begin while the object store is away
+			if c.Unbegun(s) {
+				cost[0] = 1
 			}
 			if best == nil || slices.Compare(cost[:], bestCost[:]) < 0 {
 				best, bestCost = s, cost

@@ -98,6 +98,8 @@ type Shard struct {
 	Move    *Move `json:"move,omitempty"`
 	// Scrub is the last one by a broker that has not been restarted since.
 	Scrub *Scrubbed `json:"scrub,omitempty"`
+
+	unbegun bool // metadata.Cluster.Unbegun
 }
 
 // Replica is a shard's copy on one broker.
@@ -240,7 +242,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 	}
 	for _, row := range rows.Shards {
 		s, r := shardOf(row, told), &c.Restore
-		if s.Leader == metadata.NoBroker {
+		if s.unbegun = rows.Unbegun(row); s.Leader == metadata.NoBroker && !s.unbegun {
 			r.Untold++
 			if hint, ok := rows.Leader(row.ID); ok && c.state(hint.Broker) == Older {
 				s.Leader = hint.Broker

@@ -79,7 +79,7 @@ func (c *Cluster) judgeLeaders() {
 	var unled []metadata.ShardID
 	var needed []metadata.BrokerID
 	for _, s := range c.Shards {
-		if s.Leader != metadata.NoBroker {
+		if s.Leader != metadata.NoBroker || s.unbegun && s.Partitions == 0 { // its brokers remark on that one
 			continue
 		}
 		unled = append(unled, s.ID)

@@ -53,6 +53,7 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		{OK, "All is well", func(*world) {}},
 		{OK, "All is well", func(w *world) { w.told[2].Led = []Shard{{ID: 7, Leader: 2, Term: 1, Stalled: true}} }}, // deposed
 		{OK, "All is well", func(w *world) { w.told[1].Scrubs, w.told[2].Scrubs = damaged, []Scrubbed{{Shard: 7, At: 2}} }},
+		{OK, "All is well", func(w *world) { w.row.ID, w.row.Added = 8, true }}, // not begun, and empty
 		{Notice, "older version", func(w *world) { w.silent[1], w.brokers[0].StateVersion = refused, 1 }},
 		{Notice, "shard 7 are moving", func(w *world) { w.row.Replacing = &metadata.Replacement{} }},
 		{Warning, "Broker 3 is away", func(w *world) { delete(w.told, 3); w.told[1].Remarks = []string{"what follows from it"} }},
