@@ -323,8 +323,8 @@ func TestDrainedAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := write(t.Context(), t, first, "t", 3, 3, "before")
-	for id, why := range map[string]string{"1": "start another one first", "9": "no broker 9"} {
-		if err := drain(id); !strings.Contains(fmt.Sprint(err), why) {
+	for id, why := range map[string]string{"1": "start another one first", "9": "no broker 9", "9 --cancel": "no broker 9"} {
+		if err := drain(strings.Fields(id)...); !strings.Contains(fmt.Sprint(err), why) {
 			t.Fatalf("broker %s: expected %q, found %v", id, why, err)
 		}
 	}

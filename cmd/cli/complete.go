@@ -59,6 +59,15 @@ func (c *Cluster) CompleteNames(cmd *cobra.Command) {
 	}
 }
 
+// CompleteValues has shells offer words after flags, by the flags' names. It panics if cmd lacks one.
+func CompleteValues(cmd *cobra.Command, words map[string][]string) {
+	for flag, list := range words {
+		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(list, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+			panic(err)
+		}
+	}
+}
+
 // offer gives the names that begin with what is typed, and are not named yet. Errors are left
 // for the command itself to tell.
 func (c *Cluster) offer(ctx context.Context, list lister, named []string, typed string) ([]string, cobra.ShellCompDirective) {

@@ -19,6 +19,7 @@ type Output struct{ Form string }
 // AddFlag gives cmd, and the commands below it, --output.
 func (o *Output) AddFlag(cmd *cobra.Command) {
 	cmd.PersistentFlags().StringVarP(&o.Form, "output", "o", "table", "table or json")
+	CompleteValues(cmd, map[string][]string{"output": {"table", "json"}})
 }
 
 // Check refuses a form that there is not.

@@ -34,6 +34,9 @@ of those has to keep running.`,
 	wait, cancel := waitFlag(cmd), cmd.Flags().Bool("cancel", false, "let the broker have its share again")
 	cmd.RunE = connected(&c, func(s *session, args []string) error {
 		if *cancel {
+			if _, err := find(s.report, args[0]); err != nil {
+				return err
+			}
 			if err := s.alter(kadm.SubtractConfig, settings.Drained, args[0]); err != nil {
 				return err
 			}

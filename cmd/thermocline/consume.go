@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type consumeOptions struct {
 	count      int64
 	untilEnd   bool
 	format     string
+	output     string
 	isolation  string
 	quiet      bool
 
@@ -77,12 +79,17 @@ Interrupted before that, or before --count is reached, it ends with 130 or 143.`
 	f.Int64VarP(&o.count, "count", "n", 0, "stop after this many records (0: no limit)")
 	f.BoolVarP(&o.untilEnd, "until-end", "e", false, "stop at the end of the log as it was at the start")
 	f.StringVarP(&o.format, "format", "f", "value", `value, key-value, json, or a pattern of %t topic %p partition %o offset %k key %v value %S its size (-1: null) %T milliseconds %h headers \n \t`)
+	f.StringVarP(&o.output, "output", "o", "", "json, as other commands take it: the same as --format json")
 	f.StringVar(&o.isolation, "isolation", readUncommitted, "read-uncommitted, or read-committed to leave out records of aborted and open transactions")
 	f.StringVarP(&o.group, "group", "g", "", "read as a member of this consumer group")
 	f.StringVar(&o.protocol, "group-protocol", "classic", "classic (members divide the partitions, cooperative-sticky) or consumer (the cluster does, KIP-848)")
 	f.DurationVar(&o.commitEvery, "commit-every", 5*time.Second, "with --group: how often offsets are committed (0: after every write)")
 	f.BoolVarP(&o.quiet, "quiet", "q", false, "no progress, no summary")
 	c.CompleteNames(cmd)
+	cli.CompleteValues(cmd, map[string][]string{
+		"from": {"start", "end"}, "format": {"value", "key-value", "json"}, "output": {"json"},
+		"isolation": {readUncommitted, readCommitted}, "group-protocol": {"classic", "consumer"},
+	})
 	return cmd
 }
 
@@ -96,6 +103,10 @@ const (
 func (o *consumeOptions) check(cmd *cobra.Command, topics []string) error {
 	o.isolation = strings.ReplaceAll(o.isolation, "_", "-")
 	switch {
+	case o.output != "" && o.output != "json":
+		return fmt.Errorf("--output is json, not %q: --format has other forms, --from says where to begin, and > FILE writes a file", o.output)
+	case o.output != "" && cmd.Flags().Changed("format") && o.format != o.output:
+		return errors.New("--output and --format name two forms: leave one out")
 	case o.count < 0:
 		return errors.New("--count is 0 or more")
 	case o.isolation != readUncommitted && o.isolation != readCommitted:
@@ -118,7 +129,7 @@ func (o *consumeOptions) run(cmd *cobra.Command, c *cli.Cluster, topics []string
 	if err := o.check(cmd, topics); err != nil {
 		return err
 	}
-	sink, err := newRecordSink(cmd.OutOrStdout(), o.format, o.count)
+	sink, err := newRecordSink(cmd.OutOrStdout(), cmp.Or(o.output, o.format), o.count)
 	if err != nil {
 		return err
 	}

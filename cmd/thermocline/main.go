@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -139,6 +140,7 @@ for as long as retention says.
 	)
 	cmd.SetFlagErrorFunc(plainFlagError)
 	refuseUnknown(cmd)
+	suggestConfig(cmd)
 	return cmd
 }
 
@@ -163,6 +165,26 @@ func refuseUnknown(cmd *cobra.Command) {
 		return fmt.Errorf("unknown command %q for %q%s: see %s --help", args[0], cmd.CommandPath(), hint, cmd.CommandPath())
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+}
+
+// suggestConfig has every command that takes a broker's file with --config say so, when it is
+// given a file without. None of them takes one as its argument.
+func suggestConfig(cmd *cobra.Command) {
+	for _, c := range cmd.Commands() {
+		suggestConfig(c)
+	}
+	if f := cmd.Flags().Lookup("config"); f == nil || f.Value.Type() != "string" { // a topic's is a list
+		return
+	}
+	cmd.Args = cobra.MatchAll(func(cmd *cobra.Command, args []string) error {
+		for _, arg := range args {
+			info, err := os.Stat(arg)
+			if ext := filepath.Ext(arg); err == nil && !info.IsDir() || err != nil && (ext == ".yaml" || ext == ".yml") {
+				return fmt.Errorf("a configuration file is named with --config: %s --config %s", cmd.CommandPath(), cli.Shown(arg))
+			}
+		}
+		return nil
+	}, cmd.Args)
 }
 
 // plainFlagError says what is wrong with a flag's value without the name of the

@@ -76,6 +76,9 @@ func TestShellsCompleteNames(t *testing.T) {
 		"group lag ":                          "audit :4",
 		"consume seeded --group a":            "audit :4",
 		"group reset-offsets audit --topic o": "other :4",
+		"produce seeded --acks ":              "all 1 0 :4",
+		"consume seeded --from ":              "start end :4",
+		"group lag -o ":                       "table json :4",
 		"consume -b 127.0.0.1:1 ":             ":4",
 	} {
 		// On a busy machine a completion may give up.

@@ -87,6 +87,9 @@ It may take 15 minutes (transaction.max.timeout.ms).`,
 	f.StringVar(&o.transactionalID, "transactional-id", "", "publish everything as one transaction of this name; it ends what an earlier one of that name has left open")
 	f.BoolVarP(&o.quiet, "quiet", "q", false, "no progress, no summary")
 	c.CompleteNames(cmd)
+	cli.CompleteValues(cmd, map[string][]string{
+		"input": {"lines", "json", "file"}, "compression": {"none", "gzip", "snappy", "lz4", "zstd"}, "acks": {"all", "1", "0"},
+	})
 	return cmd
 }
 

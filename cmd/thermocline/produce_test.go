@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestTooLargeARecordIsNamed(t *testing.T) {
@@ -228,4 +229,20 @@ func TestPatternTellsNullFromEmpty(t *testing.T) {
 	if got := mustCLI(t, "", "consume", "seeded", "--from", "beginning", "-e", "-q", "-f", "%S ", "-b", b); got != "-1 0 3 " {
 		t.Errorf("found %q", got)
 	}
+}
+
+// A client that may create topics would bring one back that is deleted while it writes.
+func TestProduceAsksForNoTopicThatWasThere(t *testing.T) {
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "seeded"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	c.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		if ask := r.(*kmsg.MetadataRequest); ask.AllowAutoTopicCreation && len(ask.Topics) > 0 {
+			t.Error("the cluster is asked to create the topic")
+		}
+		return nil, nil, false
+	})
+	mustCLI(t, "one", "produce", "seeded", "-b", c.ListenAddrs()[0])
 }

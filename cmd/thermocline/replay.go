@@ -83,8 +83,11 @@ missing or damaged are left out and named, and the exit code is 1.
 	f.StringVarP(&r.output, "output", "o", "-", "file to write; it has its name when it is whole")
 	f.StringVar(&r.isolation, "isolation", readUncommitted, "read-uncommitted, or read-committed to leave out records of transactions that were aborted or, in the store, have not ended")
 	f.BoolVarP(&r.quiet, "quiet", "q", false, "no progress, no summary")
+	cli.CompleteValues(cmd, map[string][]string{"format": replayFormats, "isolation": {readUncommitted, readCommitted}})
 	return cmd
 }
+
+var replayFormats = []string{"value", "key-value", "json", "ndjson", "raw", "parquet"}
 
 // times reads the bounds of time.
 func (r *replaying) times(now time.Time) (o replay.Options, asOf time.Time, err error) {
@@ -121,6 +124,9 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 	o, asOf, err := r.times(time.Now())
 	if err != nil {
 		return err
+	}
+	if slices.Contains(replayFormats, r.output) && !cmd.Flags().Changed("format") {
+		return fmt.Errorf("--output names a file here: write --format %s, or ./%[1]s for a file of that name", r.output)
 	}
 	if r.url == "" {
 		r.url = os.Getenv("THERMOCLINE_STORE_URL") // as a broker does

@@ -76,3 +76,26 @@ func TestDevWaitsForALockThatIsAboutToGo(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestHabitsOfOtherCommands(t *testing.T) {
+	for line, want := range map[string]string{
+		"doctor b1.yaml":             "thermocline doctor --config b1.yaml",
+		"doctor main.go":             "thermocline doctor --config main.go",
+		"broker b1.yml":              "thermocline broker --config b1.yml",
+		"config show b1.yaml":        "thermocline config show --config b1.yaml",
+		"shard recover b1.yaml":      "thermocline shard recover --config b1.yaml",
+		"restore b1.yaml":            "thermocline restore --config b1.yaml",
+		"consume t -o beginning":     "--from says where to begin",
+		"consume t -o json -f value": "leave one out",
+		"replay t -o json":           "write --format json",
+	} {
+		if _, err := execute(t, "", strings.Fields(line)...); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: expected an error with %q, found %v", line, want, err)
+		}
+	}
+	b := fakeCluster(t)
+	mustCLI(t, "one", "produce", "seeded", "-b", b)
+	if out := mustCLI(t, "", "consume", "seeded", "-e", "-o", "json", "-b", b); !strings.Contains(out, `"value":"one"`) {
+		t.Errorf("-o json: found %s", out)
+	}
+}
