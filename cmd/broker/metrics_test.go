@@ -31,7 +31,12 @@ import (
 // on disk and everything else in memory.
 func startBrokers(t *testing.T, n int, settings ...string) []*Broker {
 	t.Helper()
-	store, objects := metadatamemory.New(), memory.New(memory.Options{})
+	return startBrokersOn(t, metadatamemory.New(), n, settings...)
+}
+
+func startBrokersOn(t *testing.T, store metadata.Store, n int, settings ...string) []*Broker {
+	t.Helper()
+	objects := memory.New(memory.Options{})
 	var brokers []*Broker
 	for i := range n {
 		c := brokerConfig(t, i+1, n, settings...)

@@ -20,6 +20,7 @@ import (
 
 	"thermocline/cmd/datadir"
 	"thermocline/metadata"
+	metadatamemory "thermocline/metadata/memory"
 	"thermocline/wal"
 	"thermocline/wal/shard"
 	"thermocline/wal/vfs"
@@ -35,11 +36,15 @@ type ward struct {
 
 // newWard starts brokers that keep records in their logs.
 func newWard(t *testing.T, n int, settings ...string) *ward {
+	return newWardOn(t, metadatamemory.New(), n, settings...)
+}
+
+func newWardOn(t *testing.T, store metadata.Store, n int, settings ...string) *ward {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	t.Cleanup(cancel)
 	settings = append([]string{"tiering.segment.ms", "1h", "num.partitions", "1", "group.initial.rebalance.delay.ms", "0"}, settings...)
-	w := &ward{T: t, ctx: ctx, brokers: startBrokers(t, n, settings...)}
+	w := &ward{T: t, ctx: ctx, brokers: startBrokersOn(t, store, n, settings...)}
 	w.write(3)
 	return w
 }

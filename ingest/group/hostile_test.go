@@ -2,7 +2,9 @@ package group
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,11 +18,13 @@ type hostile struct {
 	rng *rand.Rand
 	ids []string
 	all []*answer
+	// mixed: members of both protocols come, so that groups change theirs.
+	mixed bool
 }
 
 func TestHostileCalls(t *testing.T) {
-	for s := uint64(1); s <= 40; s++ {
-		h := &hostile{rig: newRig(t), rng: rand.New(rand.NewPCG(s, 2)), ids: []string{"", "x"}}
+	for s := uint64(1); s <= 80; s++ {
+		h := &hostile{rig: newRig(t), rng: rand.New(rand.NewPCG(s, 2)), ids: []string{"", "x"}, mixed: s > 40}
 		h.o.MaxSize, h.o.MaxGroupBytes, h.o.InitialRebalanceDelay = 4, 3000, int64(h.rng.IntN(3000))
 		h.o.MinSessionTimeout, h.o.RetentionCheck, h.o.OffsetsRetention = 0, 1000, 5000
 		h.reload()
@@ -53,6 +57,30 @@ func (h *hostile) step() {
 			h.ids = append(h.ids, j.MemberID)
 		}
 		h.all = append(h.all, a)
+		h.checkConsumers()
+	}
+}
+
+// checkConsumers is checkStored for the members of consumer groups.
+func (h *hostile) checkConsumers() {
+	next := New(h.o, h.topics)
+	for _, k := range slices.Sorted(maps.Keys(h.store)) {
+		_ = next.Load(k, h.store[k]) // checkStored has tried it
+	}
+	members := func(c *Coordinator) map[string]string {
+		all := map[string]string{}
+		for name, g := range c.groups {
+			if g.consumer == nil {
+				continue
+			}
+			for id, m := range g.consumer.members {
+				all[name+"/"+id] = fmt.Sprintln(g.consumer.epoch, m.epoch, m.instance, m.assigned, m.revoking, g.consumer.target[id])
+			}
+		}
+		return all
+	}
+	if has, loaded := members(h.c), members(next); !maps.Equal(has, loaded) {
+		h.t.Fatalf("in memory %q, after loading %q", has, loaded)
 	}
 }
 
@@ -80,6 +108,9 @@ func (h *hostile) request() kmsg.Request {
 		if o := g.classic.order; len(o) > 0 && h.rng.IntN(2) == 0 {
 			id = o[h.rng.IntN(len(o))].id
 		}
+	}
+	if h.mixed && h.rng.IntN(4) == 0 {
+		return h.beat(group, id)
 	}
 	switch h.rng.IntN(14) {
 	case 0, 1, 2, 3, 4:
@@ -113,6 +144,27 @@ func (h *hostile) request() kmsg.Request {
 	}
 }
 
+func (h *hostile) beat(group, id string) kmsg.Request {
+	r := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+	r.Version, r.Group, r.MemberID, r.InstanceID = int16(h.rng.IntN(2)), group, id, h.instance()
+	if g := h.c.group(group); g != nil && g.consumer != nil && len(g.consumer.members) > 0 && h.rng.IntN(3) > 0 {
+		r.MemberID = g.consumer.ids()[h.rng.IntN(len(g.consumer.members))]
+		r.MemberEpoch = g.consumer.members[r.MemberID].epoch
+	}
+	switch h.rng.IntN(6) {
+	case 0, 1:
+		r.MemberEpoch = 0
+		joins([]string{"a", "b", "none"}[:h.rng.IntN(4)]...)(r)
+	case 2:
+		r.MemberEpoch = -1 - h.rng.Int32N(2) // leaves, for good or for a while
+	case 3:
+		r.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{{TopicID: idOf("a"), Partitions: []int32{h.number(-1), h.number(-1)}}}
+	case 4:
+		r.SubscribedTopicRegex = ptr("a|c.*")
+	}
+	return r
+}
+
 func (h *hostile) join(group, id string) kmsg.Request {
 	r := joinReq(group, id, []string{"range", "x", "range"}[:h.rng.IntN(4)]...)
 	if h.rng.IntN(8) == 0 {
@@ -140,6 +192,10 @@ func (h *hostile) syncOf(group, id string, generation int32) kmsg.Request {
 		for _, m := range g.classic.order {
 			a := kmsg.NewSyncGroupRequestGroupAssignment()
 			a.MemberID, a.MemberAssignment = m.id, make([]byte, h.rng.IntN(600))
+			if h.mixed { // one that an upgrade can read
+				owned := kmsg.ConsumerMemberAssignmentTopic{Topic: "a", Partitions: []int32{h.number(-1), h.number(1<<31 - 1)}}
+				a.MemberAssignment = (&kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{owned, owned}}).AppendTo(nil)
+			}
 			r.GroupAssignment = append(r.GroupAssignment, a, a)
 		}
 	}

@@ -59,6 +59,11 @@ func TestMistakesWithNumbersAndDirectories(t *testing.T) {
 	if _, err := os.Stat(own); err != nil {
 		t.Error(err)
 	}
+	for _, b := range c.Brokers {
+		if log, err := os.ReadFile(b.LogFile); err != nil || strings.Contains(string(log), "too many connections") {
+			t.Errorf("%s: a replacement is taken for a flood (%v)", b.LogFile, err)
+		}
+	}
 }
 
 func copyDir(t *testing.T, from, to string) {

@@ -350,6 +350,24 @@ func TestChainOfMoves(t *testing.T) {
 	}
 }
 
+// Each member shares a topic with the next, and half of the ring has more: chains are as long as
+// they can be, and the work on them is given up with every partition assigned.
+func TestRingOfSubscriptions(t *testing.T) {
+	const n = 200
+	counts, members, left := map[TopicID]int32{}, []Member{}, 0
+	for i := range n {
+		counts[topic(i)] = int32(450 + 50*(2*i/n))
+		left += int(counts[topic(i)])
+		members = append(members, Member{ID: fmt.Sprintf("%03d", i), Topics: []TopicID{topic(min(i, (i+1)%n)), topic(max(i, (i+1)%n))}})
+	}
+	for _, a := range Uniform(members, counts) {
+		left -= size(a)
+	}
+	if left != 0 {
+		t.Errorf("%d partitions are left", left)
+	}
+}
+
 func TestNothingToAssign(t *testing.T) {
 	for _, assign := range []Assignor{Uniform, Range} {
 		if got := assign(nil, nil); len(got) != 0 {
