@@ -77,7 +77,7 @@ func onlyTopics(topics []kmsg.AddPartitionsToTxnResponseTransactionTopic) []kmsg
 func (s *transactionHandler) addPartitions(r *wire.Request, t *kmsg.AddPartitionsToTxnRequestTransaction, to []kmsg.AddPartitionsToTxnResponseTransactionTopic, done func()) {
 	ofBroker := r.Version >= 4 // who has asked for his client
 	own := ofBroker || r.May(acl.Write, acl.TransactionalID(t.TransactionalID))
-	join := txn.Join{TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, Add: !t.VerifyOnly}
+	join := txn.Join{TransactionalID: t.TransactionalID, ProducerID: t.ProducerID, Epoch: t.ProducerEpoch, Add: !t.VerifyOnly, Announced: true}
 	var codes []*int16 // of the partitions, in order
 	missing := !own
 	for i := range t.Topics {

@@ -36,7 +36,7 @@ func (s *transactionHandler) handleAddOffsetsToTxn(r *wire.Request, req *kmsg.Ad
 		answer(txn.Joined{Err: kerr.InvalidGroupID})
 		return
 	}
-	join := txn.Join{TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Add: true, Group: req.Group}
+	join := txn.Join{TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch, Add: true, Announced: true, Group: req.Group}
 	s.call(r, req.TransactionalID, txn.Call{Join: &join, Joined: answer})
 }
 

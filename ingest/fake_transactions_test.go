@@ -28,6 +28,7 @@ type fakeTransactions struct {
 	// joining, if set, is called first by Join.
 	joining func(ctx context.Context)
 	held    bool // markers wait for release
+	cutOff  bool // the next write fails: another coordinator has taken over
 	answers []func()
 }
 
@@ -92,6 +93,10 @@ func (f *fakeTransactions) settle() {
 	}()
 	for {
 		writes := f.c.Writes()
+		if f.cutOff && len(writes) > 0 {
+			f.c.Unload(kerr.NotCoordinator)
+			return
+		}
 		for _, w := range writes {
 			f.c.Written(w.Number)
 		}

@@ -485,3 +485,23 @@ func TestDeposedCoordinatorIsAskedAgain(t *testing.T) {
 	says(nil)
 	expectCodes(t, "again", append(codesOf(ask[*kmsg.ProduceResponse](w, batch)), commit(), p.end(3, true)), nil, nil, nil)
 }
+
+// Under transactions v1 the request that begins the next transaction looks like a repeated one
+// to a coordinator that has missed the end. Its yes would let records slip in before the marker.
+func TestDeposedCoordinatorLetsNoTransactionBegin(t *testing.T) {
+	for name, add := range map[string]func(*producerOf, *metadata.Topic) []int16{
+		"AddPartitionsToTxn": func(p *producerOf, row *metadata.Topic) []int16 { return p.add(3, row, 0) },
+		"AddOffsetsToTxn": func(p *producerOf, _ *metadata.Topic) []int16 {
+			req := &kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: p.id, ProducerID: p.producer, ProducerEpoch: p.epoch, Group: "g"}
+			return []int16{ask[*kmsg.AddOffsetsToTxnResponse](p.w, req).ErrorCode}
+		},
+	} {
+		s, row, w := startTransactions(t)
+		p, f := newProducer(w, "a"), s.cluster.transactions
+		expectCodes(t, name+", twice", append(add(p, row), add(p, row)...), nil, nil)
+		f.mu.Lock()
+		f.cutOff = true
+		f.mu.Unlock()
+		expectCodes(t, name+", deposed", add(p, row), kerr.NotCoordinator)
+	}
+}

@@ -47,6 +47,10 @@ type Join struct {
 	// under way: transactions v2 (KIP-890), AddPartitionsToTxn and AddOffsetsToTxn of
 	// clients. Without, what does not take part gets TRANSACTION_ABORTABLE.
 	Add bool
+	// Announced: the producer asks itself (AddPartitionsToTxn, AddOffsetsToTxn). It learns no
+	// number, and takes a yes to mean that its previous transaction has ended everywhere.
+	// Such a Join never goes from broker to broker.
+	Announced bool
 	// Partitions, or Group, or neither: then nothing is added.
 	Partitions []Partition
 	Group      string

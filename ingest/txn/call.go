@@ -3,8 +3,8 @@ package txn
 import "github.com/twmb/franz-go/pkg/kmsg"
 
 // ReadsOnly tells whether a deposed leader could answer the call wrongly: what is said
-// follows from the records alone. A Join is none of them: what an old leader tells of a
-// transaction opens it only where it has not ended yet.
+// follows from the records alone. A Join is none of them: where an old leader's answer
+// could do harm, it waits for a write.
 func (c Call) ReadsOnly() bool {
 	switch c.Request.(type) {
 	case *kmsg.DescribeTransactionsRequest, *kmsg.ListTransactionsRequest:

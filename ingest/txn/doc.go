@@ -35,8 +35,9 @@
 //     that the epoch has risen by is known when it comes again (account.former), and
 //     gets the same answer; it never touches the next transaction.
 //   - Who leads no more tells nothing. What is said of an account waits for a write, if
-//     need be for an empty one, which a deposed leader never has acknowledged. That
-//     something takes part needs none: where the transaction has ended it is not begun.
+//     need be for an empty one, which a deposed leader never has acknowledged. A broker
+//     is told without one that something takes part: it gets the number too, and where that
+//     transaction has ended it is not begun.
 //
 // # Where it is not Kafka's
 //

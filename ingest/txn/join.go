@@ -33,7 +33,7 @@ func (c *Coordinator) join(now int64, q *request, j *Join) {
 		return
 	}
 	out, all := a.joined(j)
-	if !all {
+	if !all || j.Announced {
 		c.journal.Prove()
 	}
 	c.journal.Then(func(why *kerr.Error) {
