@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -431,7 +432,7 @@ func (op *produceOp) propose(groups []produceGroup) {
 		g.proposal = &shard.Proposal{
 			Commands: g.commands, Bytes: g.bytes, Acks: shard.Acks(op.req.Acks),
 			Copied: op.r.Release,
-			Done:   func(out []shard.Outcome) { op.outcome(g, out) },
+			Done:   g.done,
 		}
 		if op.r.Span != nil {
 			g.trace()
@@ -456,6 +457,30 @@ func refused(n int, err error) []shard.Outcome {
 		out[i].Err = err
 	}
 	return out
+}
+
+// done takes the shard's answer. A leader that was deposed, and does not know, has missed batches
+// and markers, and finds fault with what follows them. Producers would abort for that, or write
+// again under a new epoch: so they hear it only once a quorum has confirmed the leader.
+func (g *produceGroup) done(outcomes []shard.Outcome) {
+	if !slices.ContainsFunc(outcomes, outOfStep) {
+		g.op.outcome(g, outcomes)
+		return
+	}
+	g.replica.ReadIndex(func(err error) {
+		for i := range outcomes {
+			if err != nil && outOfStep(outcomes[i]) {
+				outcomes[i].Err = err
+			}
+		}
+		g.op.outcome(g, outcomes)
+	})
+}
+
+// outOfStep tells the refusals of what does not follow its producer's last item in the log.
+func outOfStep(o shard.Outcome) bool {
+	return o.Err != nil && (errors.Is(o.Err, partition.ErrOutOfOrderSequence) ||
+		errors.Is(o.Err, partition.ErrTransactionOpen) || errors.Is(o.Err, partition.ErrNoTransaction))
 }
 
 // outcome records what has become of a group.

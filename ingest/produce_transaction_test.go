@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/txn"
 	"thermocline/wal/batch"
 )
 
@@ -182,4 +183,26 @@ func TestHangingTransactionIsEnded(t *testing.T) {
 	if a, b := started(0), started(1); a != -1 || b != 0 {
 		t.Errorf("expected that one is open still, in partition 1; found %d and %d", a, b)
 	}
+}
+
+// A leader that was deposed has missed markers and batches. A refusal for that reason would end
+// the transaction of a producer that has done nothing wrong, or have it write a batch twice.
+func TestDeposedLeaderDoesNotJudgeProducers(t *testing.T) {
+	s, row, w := startTransactions(t)
+	p, f := newProducer(w, "a"), s.cluster.transactions
+	expectCodes(t, "the first transaction", p.produce(12, row, 0), nil)
+	writeSequence(w, row, 0, 0, 60_000)
+	f.hold(true) // the marker goes to the next leader
+	p.end(5, true)
+	f.mu.Lock()
+	f.deposed = &txn.Joined{Number: 2, Partitions: []*kerr.Error{nil}}
+	f.mu.Unlock()
+	afterMarker, afterBatch := p.request(12, row, 0), sequenceRequest(row, 0, 2, 60_000)
+	codes := func() []int16 {
+		w := dial(t, s.addr)
+		return []int16{produced(w, afterMarker).ErrorCode, produced(w, afterBatch).ErrorCode}
+	}
+	expectCodes(t, "a leader", codes(), kerr.InvalidTxnState, kerr.OutOfOrderSequenceNumber)
+	s.partitions.replicas = oneReplica{&deposedReplica{fakeReplica: s.cluster.replicas[row.Shards[0]]}}
+	expectCodes(t, "a deposed one", codes(), kerr.NotLeaderForPartition, kerr.NotLeaderForPartition)
 }
