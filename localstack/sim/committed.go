@@ -72,8 +72,11 @@ func (x *transactions) learnBatch(l *partLog, b *modelBatch, raw batch.Batch) {
 	if b.in.of != t {
 		x.w.violate("transactions-apart", "batch %d of producer %d is in another one's transaction", b.id, id)
 	}
-	for _, own := range t.batches {
+	for i, own := range t.batches {
 		if own.id == b.id {
+			if slices.ContainsFunc(t.batches[:i], func(o *transactional) bool { return o.key == own.key && o.found == 0 }) {
+				x.w.violate("written-in-order", "batch %d of producer %d has overtaken another one", b.id, id)
+			}
 			if own.found++; own.found > 1 {
 				x.w.violate("written-once", "batch %d of producer %d is in the log twice", b.id, id)
 			}

@@ -46,6 +46,9 @@ func (w *world) checkLookups(r *replica, k partition.Key, v *partition.View) {
 		w.violate("lookups-exact", "node %d shard %d: status %+v, applied %d", r.node.index, r.shard, st, r.core.Applied())
 	}
 	for _, p := range r.set.Producers(k) {
+		if _, _, open := r.set.OpenTransaction(k, p.ID); open && p.LastSequence < 0 {
+			continue // a transaction's beginning raises the epoch, and is no batch of the log
+		}
 		if s := l.next[p.ID]; p.Epoch > s.epoch || p.Epoch == s.epoch && p.LastSequence >= s.next {
 			w.violate("lookups-exact", "node %d shard %d %v: producer %+v is ahead of %+v", r.node.index, r.shard, k.Partition, p, s)
 		}

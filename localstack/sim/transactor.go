@@ -29,6 +29,7 @@ type transactor struct {
 	waits   int64 // until when it waits for an answer
 	request int   // the one that it waits for
 	anew    bool  // its epoch is to rise before it goes on
+	inTurn  bool  // it had begun before its successor was there, and goes on until it is fenced
 	gone    bool
 	commits int
 }
@@ -91,7 +92,7 @@ func (c *transactor) work() {
 	case c.id < 0 || c.anew:
 		c.begin()
 	case c.t == nil:
-		if !w.quiet && x.living[c.index] == c {
+		if !w.quiet && c.inTurn {
 			c.t = c.plan()
 			x.all = append(x.all, c.t)
 		}
@@ -144,7 +145,7 @@ func (c *transactor) begin() {
 		}
 		c.x.begun[id] = max(c.x.begun[id], c.n)
 		c.raised(resp.ProducerID, resp.ProducerEpoch)
-		c.anew = false
+		c.anew, c.inTurn = false, c.inTurn || c.x.living[c.index] == c
 	})
 }
 
@@ -171,7 +172,8 @@ func (c *transactor) plan() *transaction {
 	return t
 }
 
-// write sends what is due. Of each partition one batch is under way.
+// write sends what is due. Under transactions v2 all batches are under way at once, and overtake
+// each other. Else it is one of each partition: one that does not know the producer takes any first.
 func (c *transactor) write() {
 	t, w := c.t, c.x.w
 	if !c.v2 && !t.joined {
@@ -187,10 +189,11 @@ func (c *transactor) write() {
 		if !busy[b.key] && w.now >= b.waits {
 			c.send(t, b)
 		}
-		busy[b.key] = true
+		busy[b.key] = !c.v2
 	}
 	switch {
 	case left:
+		t.ending = w.chance(0.03) // it gives up, whatever is under way
 	case t.offset >= 0:
 		c.commitOffset()
 	default:
@@ -215,7 +218,7 @@ func (c *transactor) commitOffset() {
 
 // announce says which partitions take part, as producers of transactions v1 do.
 func (c *transactor) announce() {
-	j := txn.Join{TransactionalID: c.name(), ProducerID: c.id, Epoch: c.epoch, Add: true}
+	j := txn.Join{TransactionalID: c.name(), ProducerID: c.id, Epoch: c.epoch, Add: true, Announced: true}
 	for _, b := range c.t.batches {
 		j.Partitions = append(j.Partitions, place(b.key))
 	}
@@ -238,7 +241,7 @@ func place(k partition.Key) txn.Partition {
 	return txn.Partition{Topic: k.Topic, Name: fmt.Sprint("t", shardOf(k)), Partition: k.Partition}
 }
 
-// send makes one attempt at a batch.
+// send makes one attempt at a batch. Some lie in a socket until their transaction is long over.
 func (c *transactor) send(t *transaction, b *transactional) {
 	w := c.x.w
 	b.attempt++
@@ -249,14 +252,18 @@ func (c *transactor) send(t *transaction, b *transactional) {
 		return
 	}
 	gen := r.node.gen
-	made := c.batch(b)
-	w.after(w.between(0, 4), func() {
+	made := &partition.Produce{Key: b.key, Batch: c.batch(b), NewEpoch: c.v2}
+	delay := w.between(0, 4)
+	if w.chance(0.05) {
+		delay, b.waits = w.between(10, transactionTimeout), w.now+w.between(10, 100)
+	}
+	w.after(delay, func() {
 		if !r.alive(gen) {
 			return
 		}
 		c.x.lead(r, c, b, made, func(err error) {
-			if err != nil && w.rng.IntN(50) == 0 {
-				return // the answer got lost
+			if w.chance(0.05) {
+				err = shard.ErrUnknownFate // the connection broke before the answer
 			}
 			w.after(w.between(0, 4), func() { c.answered(t, b, attempt, err) })
 		})
@@ -278,28 +285,28 @@ var errAbort = errors.New("sim: the transaction is to be aborted")
 
 // lead is what a partition's leader does with a transactional batch: a transaction that
 // is not open there is begun first, once its coordinator has told its number.
-func (x *transactions) lead(r *replica, c *transactor, b *transactional, made batch.Batch, done func(error)) {
-	epoch, _, open := r.set.OpenTransaction(b.key, made.ProducerID())
-	if open && epoch == made.ProducerEpoch() {
+func (x *transactions) lead(r *replica, c *transactor, b *transactional, made *partition.Produce, done func(error)) {
+	id, epoch := made.Batch.ProducerID(), made.Batch.ProducerEpoch()
+	if with, _, open := r.set.OpenTransaction(b.key, id); open && with == epoch {
 		x.propose(r, b, made, nil, done)
 		return
 	}
 	gen := r.node.gen
 	x.join(c.slot(), txn.Join{
-		TransactionalID: c.name(), ProducerID: made.ProducerID(), Epoch: made.ProducerEpoch(), Add: c.v2, Partitions: []txn.Partition{place(b.key)},
+		TransactionalID: c.name(), ProducerID: id, Epoch: epoch, Add: made.NewEpoch, Partitions: []txn.Partition{place(b.key)},
 	}, func(j txn.Joined) {
 		switch {
 		case !r.alive(gen):
 		case j.Err != nil || j.Partitions[0] != nil:
 			done(errAbort)
 		default:
-			x.propose(r, b, made, &partition.BeginTransaction{Key: b.key, ProducerID: made.ProducerID(), Epoch: made.ProducerEpoch(), Number: j.Number}, done)
+			x.propose(r, b, made, &partition.BeginTransaction{Key: b.key, ProducerID: id, Epoch: epoch, Number: j.Number}, done)
 		}
 	})
 }
 
-func (x *transactions) propose(r *replica, b *transactional, made batch.Batch, begin *partition.BeginTransaction, done func(error)) {
-	p := &shard.Proposal{Commands: []any{&partition.Produce{Key: b.key, Batch: made}}, Bytes: len(made), Acks: shard.AcksAll}
+func (x *transactions) propose(r *replica, b *transactional, made *partition.Produce, begin *partition.BeginTransaction, done func(error)) {
+	p := &shard.Proposal{Commands: []any{made}, Bytes: len(made.Batch), Acks: shard.AcksAll}
 	if begin != nil {
 		p.Commands = []any{begin, p.Commands[0]}
 	}
@@ -310,7 +317,7 @@ func (x *transactions) propose(r *replica, b *transactional, made batch.Batch, b
 		case last.Err == nil:
 			x.w.checkAck(r, b.key, b.id, last.Result.(partition.ProduceResult).BaseOffset)
 			done(nil)
-		case expected(last.Err):
+		case expected(last.Err), made.NewEpoch && errors.Is(last.Err, partition.ErrOutOfOrderSequence):
 			done(last.Err)
 		case transactionOver(last.Err):
 			done(errAbort)
@@ -373,6 +380,9 @@ func (c *transactor) end() {
 		}
 		for _, b := range t.batches {
 			c.anew = c.anew || !b.acked // nobody knows which sequence comes next
+		}
+		if c.x.w.chance(0.05) { // it has heard of transactions v2, and changes over as Java's does
+			c.v2, c.anew = true, true
 		}
 	})
 }
