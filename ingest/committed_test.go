@@ -1,14 +1,17 @@
 package ingest
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/index"
@@ -50,7 +53,7 @@ func (r tiered) CommitRun(_ context.Context, run format.RunRow, replaces []uint3
 }
 
 // withStore gives a server that has had no connection yet a real sealer and reader.
-func withStore(t *testing.T, s *testServer) (tiered, *tiering.Sealer) {
+func withStore(t *testing.T, s *testServer, segmentBytes int64) (tiered, *tiering.Sealer) {
 	t.Helper()
 	store := memory.New(memory.Options{})
 	reader := index.NewReader(store, index.Options{Cluster: "c"})
@@ -58,7 +61,7 @@ func withStore(t *testing.T, s *testServer) (tiered, *tiering.Sealer) {
 	s.partitions.cold = reader
 	replica := tiered{s.cluster.replicas[1]}
 	sealer, err := tiering.Start(tiering.Options{Cluster: "c", Shard: 1, Term: 1, Source: replica, Committer: replica, Store: store,
-		SegmentBytes: 1 << 40, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1, GatherBytes: 8 << 10, PieceBytes: 1 << 20})
+		SegmentBytes: segmentBytes, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1, GatherBytes: 8 << 10, PieceBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,6 +199,7 @@ func readCommitted(t *testing.T, w, leader *rawClient, row *metadata.Topic, from
 		if err != nil {
 			t.Fatal(err)
 		}
+		sameForFranz(t, p, at, visible)
 		for _, b := range visible {
 			if b.BaseOffset() >= from {
 				out = append(out, b.BaseOffset())
@@ -216,6 +220,60 @@ func readCommitted(t *testing.T, w, leader *rawClient, row *metadata.Topic, from
 	}
 }
 
+// sameForFranz demands that franz-go, which has a rule of its own, sees in an answer what Java does.
+func sameForFranz(t *testing.T, p *kmsg.FetchResponseTopicPartition, from int64, visible []batch.Batch) {
+	t.Helper()
+	var want, got []int64
+	for _, b := range visible {
+		for at := max(from, b.BaseOffset()); at <= b.LastOffset(); at++ {
+			want = append(want, at)
+		}
+	}
+	read, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: from, IsolationLevel: kgo.ReadCommitted()}, p, nil, nil)
+	for _, r := range read.Records {
+		got = append(got, r.Offset)
+	}
+	if read.Err != nil || !slices.Equal(got, want) {
+		t.Fatalf("from %d: Java sees %v, franz-go %v, %v", from, want, got, read.Err)
+	}
+}
+
+var ledgerSteps = flag.Int("ledger-steps", 300, "how long the log of TestOneProducerAtTheSeam gets")
+
+// TestOneProducerAtTheSeam reads one producer's short transactions after each step, from each recent
+// offset, while segments end anywhere in them, terms change and the state comes back from its image.
+func TestOneProducerAtTheSeam(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 0))
+	s := startServer(t, newFakeCluster(1), nil)
+	replica, sealer := withStore(t, s, 200)
+	create(t, s, "seam", 1, nil)
+	row, w := topicOf(t, s, "seam"), dial(t, s.addr)
+	l := newLedger(t, replica.fakeReplica, keyOf(row), rng)
+	l.writers = l.writers[:1]
+	for step := range *ledgerSteps {
+		var err error
+		switch l.step(); rng.IntN(6) {
+		case 0:
+			err = sealer.Roll(t.Context())
+		case 1:
+			var image bytes.Buffer
+			replica.mu.Lock()
+			err = errors.Join(replica.set.Image().Encode(&image), replica.set.Restore(&image))
+			replica.term++
+			replica.mu.Unlock()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		v, _ := replica.set.View(l.key)
+		for from := max(v.LSO-16, 0); from <= v.LSO; from++ {
+			if got, want := readCommitted(t, w, w, row, from, 1+rng.Int32N(1500)), l.committed(from); !slices.Equal(got, want) {
+				t.Fatalf("step %d, from %d, in the store up to %d: expected batches at %v, found %v", step, from, v.TieredEnd, want, got)
+			}
+		}
+	}
+}
+
 // TestCommittedRecords: who reads committed records gets them all and no others, from the
 // tail, from the store as it is sealed and merged, and where one becomes the other; and
 // from a broker without shards.
@@ -223,7 +281,7 @@ func TestCommittedRecords(t *testing.T) {
 	for seed := range uint64(3) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		s := startServer(t, newFakeCluster(1), nil)
-		replica, sealer := withStore(t, s)
+		replica, sealer := withStore(t, s, 1<<40)
 		create(t, s, "ledger", 1, nil)
 		row := topicOf(t, s, "ledger")
 		l := newLedger(t, replica.fakeReplica, keyOf(row), rng)
@@ -273,7 +331,7 @@ func TestCommittedRecords(t *testing.T) {
 // A consumer that has read records of an epoch is not sent back when compaction has taken them all.
 func TestEpochThatIsCompactedAway(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
-	replica, sealer := withStore(t, s)
+	replica, sealer := withStore(t, s, 1<<40)
 	create(t, s, "table", 1, nil)
 	row := topicOf(t, s, "table")
 	fill(t, s, row, 0, "a", "b")
