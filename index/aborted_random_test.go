@@ -115,6 +115,28 @@ func (w *patchwork) hide(key string) {
 	w.store.SetObject(format.ObjectKey(cluster, key), faulty.Ailment{Lost: true})
 }
 
+// hideAny hides a run with its twin, or a segment that is in use.
+func (w *patchwork) hideAny(rng *rand.Rand) {
+	runs := w.shard.Manifest().Runs
+	run := runs[rng.Intn(len(runs))]
+	if run.Key != "" && rng.Intn(4) == 0 {
+		name, err := format.ParseName(run.Key)
+		w.must(err)
+		w.hide(run.Key)
+		w.hide(name.Twin().Key())
+		return
+	}
+	var keys []string
+	garbage := w.shard.Garbage()
+	w.must(w.mem.List(background(w.t), cluster+"/segments/", "", func(i object.Info) bool {
+		if key := i.Key[len(cluster+"/"):]; !slices.ContainsFunc(garbage, func(n format.Name) bool { return n.Key() == key }) {
+			keys = append(keys, key)
+		}
+		return true
+	}))
+	w.hide(keys[rng.Intn(len(keys))])
+}
+
 // check verifies the log as it is, and again when all that was hidden is back.
 func (w *patchwork) check() {
 	w.t.Helper()
@@ -184,7 +206,7 @@ func (w *patchwork) next(rng *rand.Rand) batch.Batch {
 		Add(1, []byte("key"), make([]byte, size)).Build()
 }
 
-// TestEveryRangeOfAPatchwork: however a log is merged and compacted, and whichever segments are
+// TestEveryRangeOfAPatchwork: however a log is merged and compacted, and whichever objects are
 // away meanwhile, a reader gets the truth or an error, and the truth once they are back.
 func TestEveryRangeOfAPatchwork(t *testing.T) {
 	for seed := range *patchworks {
@@ -196,16 +218,15 @@ func TestEveryRangeOfAPatchwork(t *testing.T) {
 
 func (w *patchwork) random(rng *rand.Rand, loses, compacts bool) {
 	const neighbours = 5
-	var keys []string
 	for range 22 {
 		for rng.Intn(4) == 0 {
 			w.write(w.next(rng), 0)
 			w.shard.Epoch += rng.Int31n(2)
 		}
 		with := format.PartitionRef(1 + rng.Intn(neighbours))
-		keys = append(keys, w.seal(w.next(rng), []format.PartitionRef{with, with%neighbours + 1}[:rng.Intn(3)]...))
+		key := w.seal(w.next(rng), []format.PartitionRef{with, with%neighbours + 1}[:rng.Intn(3)]...)
 		if loses && rng.Intn(16) == 0 {
-			w.hide(keys[len(keys)-1])
+			w.hide(key)
 		}
 	}
 	w.verify()
@@ -215,7 +236,7 @@ func (w *patchwork) random(rng *rand.Rand, loses, compacts bool) {
 			w.compact(rng.Int63n(w.log.Stable() + 1))
 		}
 		if w.check(); loses {
-			w.hide(keys[rng.Intn(len(keys))])
+			w.hideAny(rng)
 		}
 	}
 }
