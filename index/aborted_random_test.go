@@ -115,15 +115,20 @@ func (w *patchwork) hide(key string) {
 	w.store.SetObject(format.ObjectKey(cluster, key), faulty.Ailment{Lost: true})
 }
 
-// hideAny hides a run with its twin, or a segment that is in use.
+// hideRun hides both copies of a run.
+func (w *patchwork) hideRun(run format.RunRow) {
+	name, err := format.ParseName(run.Key)
+	w.must(err)
+	w.hide(run.Key)
+	w.hide(name.Twin().Key())
+}
+
+// hideAny hides a run, or a segment that is in use.
 func (w *patchwork) hideAny(rng *rand.Rand) {
 	runs := w.shard.Manifest().Runs
 	run := runs[rng.Intn(len(runs))]
 	if run.Key != "" && rng.Intn(4) == 0 {
-		name, err := format.ParseName(run.Key)
-		w.must(err)
-		w.hide(run.Key)
-		w.hide(name.Twin().Key())
+		w.hideRun(run)
 		return
 	}
 	var keys []string
@@ -276,18 +281,42 @@ func TestPatchworksThatHideAMarker(t *testing.T) {
 			w.seal(abort)
 			w.merge(1)
 		},
-		"compaction passes over records that are away": func(w *patchwork) {
-			records := w.seal(record)
-			w.seal(abort)
-			w.seal(plain(1))
+		"the marker is still away, and the segment behind it is back": func(w *patchwork) {
+			w.seal(record)
+			marker := w.seal(abort)
+			w.hide(marker)
+			w.write(record, 0)
+			w.hide(w.seal(commit))
 			w.merge(1)
-			w.hide(records)
-			w.compact(3)
-			w.compact(3)
+			w.check()
+			w.hide(marker)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inPatchwork(t, func(w *patchwork) { story(w); w.check() })
+		})
+	}
+}
+
+// Aborted records that compaction could not see are still aborted when they come back.
+func TestCompactionPassesOverLostRecords(t *testing.T) {
+	for name, lose := range map[string]func(w *patchwork, key string){
+		"in their run":        func(w *patchwork, key string) { w.merge(1); w.hide(key) },
+		"amid a run":          func(w *patchwork, key string) { w.hide(key) },
+		"at the end of a run": func(w *patchwork, key string) { w.hide(key); w.merge(1) },
+		"with their run":      func(w *patchwork, _ string) { w.merge(1); w.hideRun(w.shard.Manifest().Runs[0]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inPatchwork(t, func(w *patchwork) {
+				lose(w, w.seal(ofProducer("a", 1)))
+				w.seal(batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 8}}).Add(1, []byte("b"), make([]byte, 4000)).Build())
+				w.seal(tieringtest.Marker(8, 0, true))
+				w.seal(plain(4000)) // the marker is in a later merged segment
+				w.seal(tieringtest.Marker(7, 1, false))
+				w.compact(5)
+				w.compact(5)
+				w.check()
+			})
 		})
 	}
 }
