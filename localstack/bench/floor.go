@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -246,48 +247,64 @@ func (d *floorDisk) run(todo <-chan frame, synced func(uint64)) error {
 	return nil
 }
 
-// floorClient sends frames of size for a while with at most window under way,
-// at most rate bytes per second (0: no limit), and returns each one's delay.
-func floorClient(ctx context.Context, addr string, size, window int, rate float64, d time.Duration) (bytes int64, delays []time.Duration, err error) {
-	conn, err := net.Dial("tcp", addr)
-	if err != nil {
-		return 0, nil, err
-	}
-	defer conn.Close()
-	data := make([]byte, size)
-	sent := make(chan time.Time, window)
-	result := make(chan []time.Duration, 1)
-	go func() { result <- collectFloorAcks(conn, sent) }()
-	begin := time.Now()
-	var seq uint64
-	for time.Since(begin) < d && ctx.Err() == nil {
-		if rate > 0 {
-			if wait := time.Until(begin.Add(time.Duration(float64(seq) * float64(size) / rate * 1e9))); wait > 0 {
-				time.Sleep(wait)
-			}
+// floorFlood sends frames of size for a while, as fast as they are acknowledged with
+// about window of them under way, and returns each one's delay.
+func floorFlood(ctx context.Context, conn net.Conn, size, window int, d time.Duration) (Delays, error) {
+	return floorClient(conn, size, window, func(offer func()) {
+		for begin := time.Now(); time.Since(begin) < d && ctx.Err() == nil; {
+			offer()
 		}
-		seq++
-		sent <- time.Now()
-		if err := writeFrame(conn, frame{seq, data}); err != nil {
-			return 0, nil, err
-		}
-	}
-	close(sent)
-	return int64(seq) * int64(size), <-result, nil
+	})
 }
 
-func collectFloorAcks(conn net.Conn, sent <-chan time.Time) []time.Duration {
-	var delays []time.Duration
-	var acked, b = uint64(0), [8]byte{}
-	for t := range sent {
-		seq := uint64(len(delays) + 1)
-		for acked < seq {
-			if _, err := io.ReadFull(conn, b[:]); err != nil {
-				return delays
-			}
-			acked = binary.LittleEndian.Uint64(b[:])
+// floorPaced sends a frame each millisecond, rate bytes a second, and returns each one's
+// delay. Like a Kafka producer it goes on taking frames while none is acknowledged. If it
+// waited, a stall would delay a few frames and not all of its time, and miss the p99.
+func floorPaced(ctx context.Context, conn net.Conn, rate float64, d time.Duration) (Delays, error) {
+	const every = time.Millisecond
+	frames := int(d / every)
+	return floorClient(conn, int(rate*every.Seconds()), frames, func(offer func()) {
+		begin := time.Now()
+		for n := 0; n < frames && ctx.Err() == nil; n++ {
+			time.Sleep(time.Until(begin.Add(time.Duration(n) * every)))
+			offer()
 		}
-		delays = append(delays, time.Since(t))
-	}
-	return delays
+	})
+}
+
+// floorClient sends a frame of size for each offer that load makes, and returns the delays
+// from offer to acknowledgement. An offer waits while window frames are unacknowledged.
+func floorClient(conn net.Conn, size, window int, load func(offer func())) (delays Delays, err error) {
+	unsent, unacked := make(chan uint64, window), make(chan time.Time, window)
+	var both sync.WaitGroup
+	var sendErr error
+	both.Go(func() {
+		data := make([]byte, size)
+		for seq := range unsent {
+			if sendErr == nil {
+				sendErr = writeFrame(conn, frame{seq, data})
+			}
+		}
+	})
+	both.Go(func() {
+		var acked uint64
+		for offered := range unacked {
+			for err == nil && acked <= uint64(len(delays)) {
+				err = binary.Read(conn, binary.LittleEndian, &acked)
+			}
+			if err == nil {
+				delays = append(delays, time.Since(offered))
+			}
+		}
+	})
+	var seq uint64
+	load(func() {
+		seq++
+		unacked <- time.Now()
+		unsent <- seq
+	})
+	close(unsent)
+	close(unacked)
+	both.Wait()
+	return delays, errors.Join(sendErr, err)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -35,9 +36,13 @@ func TestFloorAcknowledgesEveryFrame(t *testing.T) {
 		waitListening(t, a)
 	}
 	waitListening(t, addrs[0])
-	n, delays, err := floorClient(ctx, addrs[0], 64<<10, 4, 0, 200*time.Millisecond)
-	if err != nil || n == 0 || int64(len(delays))*(64<<10) != n {
-		t.Fatalf("sent %d bytes, %d frames acknowledged, err %v", n, len(delays), err)
+	conn, err := net.Dial("tcp", addrs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if delays, err := floorPaced(ctx, conn, 64e6, 200*time.Millisecond); err != nil || len(delays) != 200 {
+		t.Fatalf("expected 200 frames acknowledged, found %d, error %v", len(delays), err)
 	}
 	cancel()
 	for range addrs {
@@ -45,6 +50,27 @@ func TestFloorAcknowledgesEveryFrame(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+// TestFloorFeelsAStall has a node stand still for 2 % of the time. Half of the frames of that
+// time wait for at least half of it, so that is the p99.
+func TestFloorFeelsAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const stall = 100 * time.Millisecond
+		client, node := net.Pipe()
+		defer client.Close()
+		votes := newFloorVotes(node, 0)
+		go readFloor(node, func(f frame) {
+			if f.seq == 1000 {
+				<-time.After(stall)
+			}
+			votes.cast(f.seq)
+		})
+		delays, err := floorPaced(t.Context(), client, 1e6, 50*stall)
+		if p99 := delays.At(0.99); err != nil || (p99-stall/2).Abs() > time.Millisecond {
+			t.Fatalf("expected a p99 of %v, found %v, error %v", stall/2, p99, err)
+		}
+	})
 }
 
 func waitListening(t *testing.T, addr string) {

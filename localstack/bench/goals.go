@@ -11,6 +11,8 @@ const (
 	rowFranz        = "produce 100 B, franz-go"
 	rowPrebuilt     = "produce 100 B, prebuilt 16 KiB batches"
 	rowAck82        = "ack p99 at 82 MB/s of 1 KiB"
+	rowAck24        = "ack p99 at 24 MB/s of 100 B"
+	rowAck10        = "ack p99 at 10 MB/s of 1 KiB"
 	rowPoll         = "produce to poll p99 at 2,000/s"
 	rowKeyed        = "produce 1 KiB keyed over 1,000 partitions"
 	rowReplay       = "cold replay from a throttled store, 100 partitions"
@@ -57,37 +59,37 @@ type goal struct {
 
 // goals by row. Rows without one are for reading.
 var goals = map[string]goal{
-	rowOff:                        {kafka, 1, 2},
-	rowOffCPU:                     {kafkaDefault, 0.5, 0.25},
-	rowProduce:                    {kafka, 0.7, 1},
-	rowProduceCPU:                 {kafkaDefault, 0.7, 0.4},
-	rowHot:                        {kafka, 0.7, 1},
-	rowFranz:                      {machine, 0.5, 0.7},
-	rowPrebuilt:                   {itself, 1e6, 3e6},
-	rowAck82:                      {itself, 10, 3},
-	"ack p99 at 24 MB/s of 100 B": {itself, 10, 3},
-	"ack p99 at 10 MB/s of 1 KiB": {itself, 10, 3},
-	rowPoll:                       {itself, 10, 3},
-	rowKeyed:                      {kafka, 5, 5},
-	rowReplay:                     {machine, 0.7, 0.95},
-	rowReplayOne:                  {machine, 0.7, 0.95},
-	rowReplayTwelve:               {machine, 0.7, 0.95},
-	rowReplayFour:                 {machine, 0.7, 0.95},
-	rowReplayAck:                  {itself, 1.5, 1.1},
-	rowManyMemory:                 {itself, 2048, 1024},
-	rowManyRate:                   {itself, 0.7, 0.9},
-	rowState:                      {itself, 4, 1},
-	rowLookupCold:                 {itself, 3, 2},
-	rowLookupWarm:                 {itself, 0, 0},
-	rowTimeCold:                   {itself, 3, 2},
-	rowTimeWarm:                   {itself, 0, 0},
-	rowLookupSize:                 {itself, 2048, 256},
-	rowTxnRate:                    {itself, 0.8, 0.95},
-	rowTxnCommit:                  {itself, 20, 5},
-	rowTLS:                        {kafkaDefault, 1, 1.5},
-	rowTLSRate:                    {itself, 0.6, 0.8},
-	rowStart:                      {itself, 5, 2},
-	rowIdle:                       {itself, 500, 200},
+	rowOff:          {kafka, 1, 2},
+	rowOffCPU:       {kafkaDefault, 0.5, 0.25},
+	rowProduce:      {kafka, 0.7, 1},
+	rowProduceCPU:   {kafkaDefault, 0.7, 0.4},
+	rowHot:          {kafka, 0.7, 1},
+	rowFranz:        {machine, 0.5, 0.7},
+	rowPrebuilt:     {itself, 1e6, 3e6},
+	rowAck82:        {itself, 10, 3},
+	rowAck24:        {itself, 10, 3},
+	rowAck10:        {itself, 10, 3},
+	rowPoll:         {itself, 10, 3},
+	rowKeyed:        {kafka, 5, 5},
+	rowReplay:       {machine, 0.7, 0.95},
+	rowReplayOne:    {machine, 0.7, 0.95},
+	rowReplayTwelve: {machine, 0.7, 0.95},
+	rowReplayFour:   {machine, 0.7, 0.95},
+	rowReplayAck:    {itself, 1.5, 1.1},
+	rowManyMemory:   {itself, 2048, 1024},
+	rowManyRate:     {itself, 0.7, 0.9},
+	rowState:        {itself, 4, 1},
+	rowLookupCold:   {itself, 3, 2},
+	rowLookupWarm:   {itself, 0, 0},
+	rowTimeCold:     {itself, 3, 2},
+	rowTimeWarm:     {itself, 0, 0},
+	rowLookupSize:   {itself, 2048, 256},
+	rowTxnRate:      {itself, 0.8, 0.95},
+	rowTxnCommit:    {itself, 20, 5},
+	rowTLS:          {kafkaDefault, 1, 1.5},
+	rowTLSRate:      {itself, 0.6, 0.8},
+	rowStart:        {itself, 5, 2},
+	rowIdle:         {itself, 500, 200},
 }
 
 // Row is one line of the table.

@@ -2,6 +2,8 @@ package bench
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -9,7 +11,7 @@ import (
 
 // mainRows are what the main cluster, and a peer, are measured by.
 var mainRows = []string{
-	rowProduce, rowFranz, rowPrebuilt, rowAck82, "ack p99 at 24 MB/s of 100 B", "ack p99 at 10 MB/s of 1 KiB", rowPoll, rowKeyed, rowStart, rowIdle,
+	rowProduce, rowFranz, rowPrebuilt, rowAck82, rowAck24, rowAck10, rowPoll, rowKeyed, rowStart, rowIdle,
 	rowTxnRate, rowTxnProduce, rowTxnCommit, rowTxnWhole,
 }
 
@@ -141,19 +143,27 @@ func (r *runner) prebuilt(ctx context.Context, t *target) error {
 	return nil
 }
 
+// rates are the loads below saturation, each with the row of its p99.
+var rates = []struct {
+	row   string
+	bytes int // of a record
+	mbps  float64
+}{{rowAck82, 1024, 82}, {rowAck24, 100, 24}, {rowAck10, 1024, 10}}
+
+// putDelays records a row's p99, and the median in a row beside it.
+func (r *runner) putDelays(column, row string, d Delays) {
+	r.put(column, row, "ms", ms(d.At(0.99)), false)
+	r.put(column, strings.Replace(row, "p99", "p50", 1), "ms", ms(d.At(0.5)), false)
+}
+
 // fixedRates measures the delay to the ack below saturation. Its beginning has a row of its
 // own: the client connects, and the brokers still upload what the load before has left.
 func (r *runner) fixedRates(ctx context.Context, t *target) error {
-	for _, l := range []struct {
-		name  string
-		bytes int
-		mbps  float64
-	}{{"82 MB/s of 1 KiB", 1024, 82}, {"24 MB/s of 100 B", 100, 24}, {"10 MB/s of 1 KiB", 1024, 10}} {
-		name := "ack p99 at " + l.name
-		if !r.wanted(name) {
+	for _, l := range rates {
+		if !r.wanted(l.row) {
 			continue
 		}
-		topic := "rate-" + l.name[:2]
+		topic := fmt.Sprint("rate-", l.mbps)
 		if err := CreateTopic(ctx, t.seeds, topic, partitions); err != nil {
 			return err
 		}
@@ -163,9 +173,8 @@ func (r *runner) fixedRates(ctx context.Context, t *target) error {
 			return err
 		}
 		first, steady := p.Delays[:len(p.Delays)/3], p.Delays[len(p.Delays)/3:]
-		r.put(t.column, name, "ms", ms(steady.At(0.99)), false)
-		r.put(t.column, "ack p50 at "+l.name, "ms", ms(steady.At(0.5)), false)
-		r.put(t.column, name+", warming up", "ms", ms(first.At(0.99)), false)
+		r.putDelays(t.column, l.row, steady)
+		r.put(t.column, l.row+", warming up", "ms", ms(first.At(0.99)), false)
 	}
 	return nil
 }

@@ -2,7 +2,9 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -99,7 +101,7 @@ func (r *runner) machine(ctx context.Context) error {
 		return err
 	}
 	r.put(Floor, "loopback, one stream", "MB/s", loop/1e6, true)
-	if r.wantedAny(rowProduce, rowOff, rowAck82) {
+	if r.wantedAny(rowProduce, rowOff, rowAck82, rowAck24, rowAck10) {
 		return r.floor(ctx)
 	}
 	return nil
@@ -135,10 +137,14 @@ func (r *runner) floor(ctx context.Context) error {
 		}
 		nodes = append(nodes, n)
 	}
-	return r.floorLoads(ctx, addrs[0], nodes)
+	if err := r.floorSpeed(ctx, addrs[0], nodes); err != nil {
+		return err
+	}
+	return r.floorRates(ctx, addrs[0])
 }
 
-func (r *runner) floorLoads(ctx context.Context, addr string, nodes []*processes.Process) error {
+// floorSpeed is the bare nodes at full speed.
+func (r *runner) floorSpeed(ctx context.Context, addr string, nodes []*processes.Process) error {
 	var pids []int
 	for _, n := range nodes {
 		pids = append(pids, n.PID())
@@ -147,22 +153,41 @@ func (r *runner) floorLoads(ctx context.Context, addr string, nodes []*processes
 	if err != nil {
 		return err
 	}
-	start := time.Now()
-	n, _, err := floorClient(ctx, addr, 1<<20, 8, 0, min(r.o.Duration, 10*time.Second))
+	conn, err := net.Dial("tcp", addr)
 	if err != nil {
 		return err
 	}
-	took := time.Since(start)
+	defer conn.Close()
+	start := time.Now()
+	acks, err := floorFlood(ctx, conn, floorMaxSize, 8, min(r.o.Duration, 10*time.Second))
+	if err != nil {
+		return err
+	}
+	n, took := len(acks)*floorMaxSize, time.Since(start)
 	after, err := CPUSeconds(pids...)
 	if err != nil {
 		return err
 	}
 	r.put(Floor, rowProduce, "MB/s", float64(n)/1e6/took.Seconds(), true)
 	r.put(Floor, rowProduceCPU, "s/GB", (after-before)/(float64(n)/1e9), false)
-	_, delays, err := floorClient(ctx, addr, 64<<10, 8, 82e6, min(r.o.Duration, 10*time.Second))
-	if err != nil {
-		return err
+	return nil
+}
+
+// floorRates is the bare nodes at the fixed rates, for as long as the brokers are measured.
+func (r *runner) floorRates(ctx context.Context, addr string) error {
+	for _, l := range rates {
+		if !r.wanted(l.row) {
+			continue
+		}
+		conn, err := net.Dial("tcp", addr)
+		if err != nil {
+			return err
+		}
+		delays, err := floorPaced(ctx, conn, l.mbps*1e6, r.o.Duration)
+		if err = errors.Join(err, conn.Close()); err != nil {
+			return err
+		}
+		r.putDelays(Floor, l.row, delays)
 	}
-	r.put(Floor, rowAck82, "ms", ms(Delays(delays).At(0.99)), false)
 	return nil
 }
