@@ -208,7 +208,10 @@ func TestConnectCopiesOnce(t *testing.T) {
 	f, err := os.Create(in)
 	must(t, err)
 	defer f.Close()
-	const more = "exactly.once.source.support=enabled\nsession.timeout.ms=6000\nheartbeat.interval.ms=500\nscheduled.rebalance.max.delay.ms=0\n"
+	// Java's producer may let a commit overtake its last records (docs/groups-and-transactions.md).
+	// If none leaves before the commit, that fails the task instead of tearing the transaction.
+	const more = "producer.linger.ms=60000\n" +
+		"exactly.once.source.support=enabled\nsession.timeout.ms=6000\nheartbeat.interval.ms=500\nscheduled.rebalance.max.delay.ms=0\n"
 	worker, rest := connect(t, libs, dir, c, more)
 	put(t, ctx, rest, "source", `{"connector.class": "FileStreamSource", "tasks.max": "1", "file": "`+in+`", "topic": "lines",
 		"batch.size": "50", "exactly.once.support": "required"}`)
