@@ -27,15 +27,6 @@ var ErrTooManyProducers = errors.New("partition: too many producers")
 // producersCrowd tells the partitions that fill a shard with producers from their neighbours.
 const producersCrowd = 1000
 
-// Room for a crowd is made of producers that have been silent for crowdMilli: longer than a
-// client waits for an answer before it sends again (request.timeout.ms, 30 s), and shorter than a
-// new one tries (delivery.timeout.ms, 2 min). So a fleet that writes to many partitions can start
-// anew. One partition with a floodShare-th of all places is flooded, and waits for resendMilli.
-const (
-	crowdMilli = 75 * 1000
-	floodShare = 10
-)
-
 // producerExpiryBatch bounds how many producers one entry may forget, so that
 // a day's worth of them does not stop the shard at once.
 const producerExpiryBatch = 1024
@@ -98,11 +89,7 @@ func (a *applied) admit(p *part, at *progress, nowUnixMilli int64) error {
 	if at.epoch >= 0 || x.count < x.most || p.state.producers.count < producersCrowd || len(x.marks) == 0 {
 		return nil
 	}
-	silence := int64(crowdMilli)
-	if int64(p.state.producers.count) >= x.most/floodShare {
-		silence = resendMilli
-	}
-	if then.pass(nowUnixMilli); then.now-x.marks[0].time > min(silence, x.after) {
+	if then.pass(nowUnixMilli); then.now-x.marks[0].time > min(resendMilli, x.after) {
 		return nil
 	}
 	return fmt.Errorf("%w: %d have written to this one in the last minutes, and its shard remembers %d in all: "+

@@ -114,28 +114,6 @@ func TestFloodOfProducers(t *testing.T) {
 	d.must(&Produce{Key: flooded, Batch: from(1<<42, 0, 0, 1)})
 }
 
-// Producers that write to many partitions each, and all start anew, fill the shard too. They get
-// in before they give up, and not before a batch whose answer was lost has come again.
-func TestFleetOfProducersStartsAnew(t *testing.T) {
-	const partitions, requestTimeout, deliveryTimeout = 20, 30_000, 120_000 // Java's defaults
-	d := newDriver(t, Options{})
-	d.s.applied.expiry.most = partitions * producersCrowd
-	for p := range int32(partitions) {
-		d.create(key(1, p))
-		for id := range int64(producersCrowd) {
-			d.must(&Produce{Key: key(1, p), Batch: from(id, 0, 0, 1)})
-		}
-	}
-	stopped := d.time
-	d.time = stopped + requestTimeout + 10_000
-	_, err := d.produce(key(1, 0), from(1<<40, 0, 0, 1))
-	wantErr(t, err, ErrTooManyProducers)
-	d.time = stopped + deliveryTimeout - 10_000
-	for p := range int32(partitions) {
-		d.must(&Produce{Key: key(1, p), Batch: from(1<<40, 0, 0, 1)})
-	}
-}
-
 // Producers that lost a batch and never came back do not use up the place for the next.
 func TestDroppedBatchesOfProducersThatHaveGone(t *testing.T) {
 	d, k := newDriver(t, Options{}), key(1, 0)
