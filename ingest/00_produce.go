@@ -463,6 +463,11 @@ func refused(n int, err error) []shard.Outcome {
 // and markers, and finds fault with what follows them. Producers would abort for that, or write
 // again under a new epoch: so they hear it only once a quorum has confirmed the leader.
 func (g *produceGroup) done(outcomes []shard.Outcome) {
+	for i, at := range g.results { // at once: the connection's next batches do not wait for the quorum
+		if err := g.failure(outcomes, i); err != nil && at >= 0 {
+			clientOf(g.op.r).refusals.note(g.op.results[at].place, err)
+		}
+	}
 	if !slices.ContainsFunc(outcomes, outOfStep) {
 		g.op.outcome(g, outcomes)
 		return
@@ -486,11 +491,6 @@ func outOfStep(o shard.Outcome) bool {
 // outcome records what has become of a group.
 func (op *produceOp) outcome(g *produceGroup, outcomes []shard.Outcome) {
 	op.mu.Lock()
-	for i, at := range g.results {
-		if err := g.failure(outcomes, i); err != nil && at >= 0 {
-			clientOf(op.r).refusals.note(op.results[at].place, err)
-		}
-	}
 	if op.answered {
 		op.mu.Unlock()
 		return

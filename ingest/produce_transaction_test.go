@@ -9,8 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/partition"
 	"thermocline/ingest/txn"
 	"thermocline/wal/batch"
+	"thermocline/wal/shard"
 )
 
 // asked is how often partitions' leaders have asked for a transaction.
@@ -205,4 +207,31 @@ func TestDeposedLeaderDoesNotJudgeProducers(t *testing.T) {
 	expectCodes(t, "a leader", codes(), kerr.InvalidTxnState, kerr.OutOfOrderSequenceNumber)
 	s.partitions.replicas = oneReplica{&deposedReplica{fakeReplica: s.cluster.replicas[row.Shards[0]]}}
 	expectCodes(t, "a deposed one", codes(), kerr.NotLeaderForPartition, kerr.NotLeaderForPartition)
+}
+
+// A transaction could not be opened, and the leader's confirmation takes long. A partition that does
+// not know the producer would take its second batch meanwhile, and never the first.
+func TestNothingOvertakesWhileTheLeaderIsConfirmed(t *testing.T) {
+	s, row, w := startTransactions(t)
+	p, r := newProducer(w, "a"), s.cluster.replicas[row.Shards[0]]
+	p.add(3, row, 0)
+	s.partitions.replicas = oneReplica{&deposedReplica{fakeReplica: r, silent: true}}
+	r.mu.Lock()
+	r.lost = func() []shard.Outcome {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.lost = nil
+		return []shard.Outcome{{Err: partition.ErrTooManyTransactions}, {Err: partition.ErrNoTransaction}}
+	}
+	r.mu.Unlock()
+	s.cluster.transactions.deposed = &txn.Joined{Number: 1, Partitions: []*kerr.Error{nil}} // within any time-out
+	w = dial(t, s.addr)
+	first, second := p.request(11, row, 0), p.request(11, row, 0)
+	hasty := *first
+	hasty.TimeoutMillis = 1
+	var codes []int16
+	for _, req := range []*kmsg.ProduceRequest{&hasty, second, first, second} {
+		codes = append(codes, produced(w, req).ErrorCode)
+	}
+	expectCodes(t, "both, twice", codes, kerr.RequestTimedOut, kerr.NotEnoughReplicas, nil, nil)
 }
