@@ -23,5 +23,6 @@
 // Number 0 is the claim of a survivor, in the term in which it rebuilds the shard. It too
 // writes first and lists then. So of a claim and a leader's record that cross, at least one
 // writer sees the other's: the leader acknowledges nothing without the survivor, or the
-// survivor learns that it is no member any more.
+// survivor learns that it is no member any more. A claim without a proof has "lossy":true,
+// for a recovery that is cut off: by then it may have removed the other signs of the loss.
 package insync

@@ -67,8 +67,8 @@ func (l Ledger) Write(ctx context.Context, r Record) error {
 
 // Claim fences all leaders of terms before term, for a survivor that is to rebuild the
 // shard in it. From then on InForceBefore(term) tells for good whether it is complete.
-func (l Ledger) Claim(ctx context.Context, term uint64, survivor metadata.ReplicaID, now time.Time) error {
-	claim := Record{Name: Name{Term: term}, Members: []metadata.ReplicaID{survivor}, Binding: true, Written: now}
+func (l Ledger) Claim(ctx context.Context, term uint64, survivor metadata.ReplicaID, lossy bool, now time.Time) error {
+	claim := Record{Name: Name{Term: term}, Members: []metadata.ReplicaID{survivor}, Binding: true, Lossy: lossy, Written: now}
 	if _, err := l.create(ctx, claim); err != nil {
 		return err
 	}

@@ -46,9 +46,9 @@ func TestLedger(t *testing.T) {
 	}
 
 	const term = 1_000_000
-	expect(t, "a claim", l.Claim(ctx, term, 3, time.Now()), nil)
-	expect(t, "the same again", l.Claim(ctx, term, 3, time.Now()), nil)
-	expect(t, "another survivor's", l.Claim(ctx, term, 2, time.Now()), ErrRebuilt)
+	expect(t, "a claim", l.Claim(ctx, term, 3, false, time.Now()), nil)
+	expect(t, "the same again", l.Claim(ctx, term, 3, false, time.Now()), nil)
+	expect(t, "another survivor's", l.Claim(ctx, term, 2, false, time.Now()), ErrRebuilt)
 	inForce(term, record(16, 2, 2, 3))
 	expect(t, "a leader after the claim", l.Write(ctx, record(17, 1, 1, 2)), ErrRebuilt)
 	if terms, err := LastTerms(ctx, l.Store, "c"); err != nil || terms[1] != term || terms[10] != 99 {
@@ -93,7 +93,7 @@ func TestFencesHoldWithoutConditions(t *testing.T) {
 	}
 	write(3, 1, nil)
 	write(2, 1, ErrFenced)
-	if err := l.Claim(ctx, shard.FirstTerm(1), 1, time.Now()); err != nil {
+	if err := l.Claim(ctx, shard.FirstTerm(1), 1, false, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	write(3, 2, ErrRebuilt)

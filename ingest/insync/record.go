@@ -50,6 +50,8 @@ type Record struct {
 	Members []metadata.ReplicaID
 	// Binding: every broker that may lead the shard keeps to it.
 	Binding bool
+	// Lossy marks the claim of a survivor that was not proven complete.
+	Lossy bool
 	// Written is by the writer's clock, and for people only.
 	Written time.Time
 }
@@ -69,11 +71,12 @@ type content struct {
 	V         int      `json:"v"`
 	Members   []string `json:"members"`
 	Binding   bool     `json:"binding"`
+	Lossy     bool     `json:"lossy,omitempty"`
 	UnixMilli int64    `json:"unix_milli"`
 }
 
 func (r *Record) encode() ([]byte, error) {
-	c := content{V: version, Binding: r.Binding, UnixMilli: r.Written.UnixMilli()}
+	c := content{V: version, Binding: r.Binding, Lossy: r.Lossy, UnixMilli: r.Written.UnixMilli()}
 	for _, id := range r.Members {
 		c.Members = append(c.Members, id.String())
 	}
@@ -100,7 +103,7 @@ func decode(name Name, b []byte) (Record, error) {
 	if err != nil {
 		return Record{}, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	r := Record{Name: name, Binding: c.Binding, Written: time.UnixMilli(c.UnixMilli)}
+	r := Record{Name: name, Binding: c.Binding, Lossy: c.Lossy, Written: time.UnixMilli(c.UnixMilli)}
 	for _, m := range c.Members {
 		id, err := strconv.ParseUint(strings.TrimPrefix(m, "r"), 16, 64)
 		if err != nil {

@@ -49,7 +49,7 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 func (p *Plan) claim(ctx context.Context) error {
 	for i, s := range p.Shards {
 		proven := s.Doubt == ""
-		if err := s.ledger.Claim(ctx, s.term(), p.o.Self.ID, time.Now()); err != nil {
+		if err := s.ledger.Claim(ctx, s.term(), p.o.Self.ID, !proven, time.Now()); err != nil {
 			return err
 		}
 		if _, err := s.prove(ctx, &p.o); err != nil {

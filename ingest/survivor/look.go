@@ -167,7 +167,7 @@ func (s *Shard) chooseIncarnation(ctx context.Context, self metadata.ReplicaID) 
 	}
 	_, own := s.remains.End()
 	own = max(own, s.remains.Hard.Term)
-	begun = last.IsClaim() && last.Proves(self) && last.Term > shard.FirstTerm(s.Row.Incarnation)
+	begun = s.unfinished(&last, self)
 	switch {
 	case begun && own < last.Term:
 		s.incarnation = shard.IncarnationOf(last.Term)
@@ -226,6 +226,9 @@ func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
 		s.Doubt = err.Error()
 	case err != nil:
 		return r, err
+	case s.unfinished(&r, o.Self.ID) && r.Lossy:
+		s.Doubt = "a recovery with --accept-loss was begun here, and has not ended"
+		return s.beforeClaims(ctx, r, o.Self.ID)
 	case r.Term == 0:
 		s.Doubt = "the store has no record of its in-sync set"
 	case !r.Binding || !o.View.Cluster().AcksInSync(s.Row.ID):
@@ -234,6 +237,22 @@ func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
 		s.Doubt = fmt.Sprintf("this broker was not in its in-sync set, as recorded at %s", r.Written.UTC().Format(time.RFC3339))
 	case term < r.Term: // a member has the first entry of the record's term
 		s.Doubt = "this data directory is older than the record that names it: is it a copy?"
+	}
+	return r, nil
+}
+
+// unfinished tells the claim of a recovery that was cut off here.
+func (s *Shard) unfinished(r *insync.Record, self metadata.ReplicaID) bool {
+	return r.IsClaim() && r.Proves(self) && r.Term > shard.FirstTerm(s.Row.Incarnation)
+}
+
+// beforeClaims goes back from r to the record that the first try has found. Its term tells which
+// of the store's snapshots count.
+func (s *Shard) beforeClaims(ctx context.Context, r insync.Record, self metadata.ReplicaID) (_ insync.Record, err error) {
+	for s.unfinished(&r, self) {
+		if r, err = s.ledger.InForceBefore(ctx, r.Term); err != nil && !errors.Is(err, insync.ErrDamaged) {
+			return r, err
+		}
 	}
 	return r, nil
 }

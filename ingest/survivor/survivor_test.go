@@ -150,7 +150,7 @@ func TestWhatProvesNothing(t *testing.T) {
 		},
 		"not in its": func(r *ruin) { // nor does the survivor's own claim
 			r.record(lastTerm, true, 2, 3)
-			r.must(r.ledger.Claim(context.Background(), shard.FirstTerm(1), self.ID, time.Now()))
+			r.must(r.ledger.Claim(context.Background(), shard.FirstTerm(1), self.ID, false, time.Now()))
 		},
 	} {
 		t.Run(doubt, func(t *testing.T) {
@@ -196,7 +196,7 @@ func TestClaimLosesToALeader(t *testing.T) {
 func TestSecondSurvivorIsRefused(t *testing.T) {
 	r := newRuin(t)
 	r.record(lastTerm, true, 1, 2, 3)
-	r.must(r.ledger.Claim(t.Context(), shard.FirstTerm(1), 2, time.Now()))
+	r.must(r.ledger.Claim(t.Context(), shard.FirstTerm(1), 2, false, time.Now()))
 	if err := r.recover(true, func(*Plan) {}); !errors.Is(err, insync.ErrRebuilt) {
 		t.Errorf("its recovery: %v", err)
 	}
@@ -210,22 +210,29 @@ func TestSecondSurvivorIsRefused(t *testing.T) {
 // The power fails before each operation of the disk; the next try needs no --accept-loss.
 func TestRecoveryIsRepeated(t *testing.T) {
 	for n, cut := 0, true; cut; n++ {
-		r, left := newRuin(t), n
+		r := newRuin(t)
 		r.record(lastTerm, true, 1, 2, 3)
-		err := r.recover(false, func(*Plan) {
-			r.fault = func(vfs.Op) error {
-				if left--; left < 0 {
-					return vfs.ErrInjected
-				}
-				return nil
+		if cut = r.cutOff(n, false); cut {
+			if err := r.recover(false, func(*Plan) {}); err != nil {
+				t.Fatalf("cut off after %d operations: %v", n, err)
 			}
-		})
-		if cut = left < 0; cut {
-			err = r.recover(false, func(*Plan) {})
-		}
-		if err != nil {
-			t.Fatalf("cut off after %d operations: %v", n, err)
 		}
 		r.wantRebuilt()
 	}
+}
+
+// cutOff recovers with a disk that fails after so many operations; false if those were enough.
+func (r *ruin) cutOff(operations int, acceptLoss bool) bool {
+	err := r.recover(acceptLoss, func(*Plan) {
+		r.fault = func(vfs.Op) error {
+			if operations--; operations < 0 {
+				return vfs.ErrInjected
+			}
+			return nil
+		}
+	})
+	if operations >= 0 {
+		r.must(err)
+	}
+	return operations < 0
 }

@@ -36,13 +36,9 @@ func TestTransactionWithoutACoordinator(t *testing.T) {
 				})
 			}
 			r.must(errors.Join(err, r.recover(true, func(*Plan) {})))
-			r.with(func(o Options) {
-				state := partition.NewSet(partition.Options{Shard: 1})
-				r.must((&Plan{o: o}).newShard(o.View.Cluster().Shard(1)).remains.Replay(state))
-				if _, _, open := state.OpenTransaction(newTopic, 9); open != x.stays {
-					t.Errorf("open: %v", open)
-				}
-			})
+			if _, _, open := r.replayed().OpenTransaction(newTopic, 9); open != x.stays {
+				t.Errorf("open: %v", open)
+			}
 		})
 	}
 }
@@ -65,4 +61,44 @@ func TestOnlyWhatIsDecidedIsCommitted(t *testing.T) {
 	if want := (map[int64]bool{undecided: false, decided: true, coordinatorBehind: false, coordinatorAhead: false}); !maps.Equal(commits, want) {
 		t.Errorf("expected %v, found %v", want, commits)
 	}
+}
+
+// The power fails before each operation of the disk. The next try finds the survivor's own claim and
+// entries, and still knows of the loss: it ends the transaction, and goes beyond the bucket's snapshot.
+func TestRecoveryWithALossIsRepeated(t *testing.T) {
+	const storedIndex = 1500 // more than one append away
+	stored := stateOf(t, 1, made)
+	for index := stored.Status().Index + 1; index <= storedIndex; index++ {
+		stored.SkipEntry(index, lastTerm)
+	}
+	for doubt, members := range map[string][]metadata.ReplicaID{"out of sync": {2, 3}, "an old copy": {1, 2, 3}} {
+		for n, cut := 0, true; cut; n++ {
+			r := newRuin(t)
+			r.record(lastTerm+1, true, members...)
+			r.archive(lastTerm, stored)
+			r.with(func(o Options) {
+				r.append(o, stateOf(t, 1, made), oneRecord())
+				r.append(o, stateOf(t, 1, made, oneRecord()), &partition.BeginTransaction{Key: newTopic, ProducerID: 9, Number: 1})
+			})
+			if cut = r.cutOff(n, true); cut {
+				r.must(r.recover(true, func(p *Plan) {
+					if len(p.Shards) > 0 && p.Proven() { // none: it had ended
+						t.Errorf("%s, cut off after %d operations: it is proven complete", doubt, n)
+					}
+				}))
+			}
+			state := r.replayed()
+			v, _ := state.View(newTopic)
+			if _, _, open := state.OpenTransaction(newTopic, 9); open || v.LogEnd != 2 || state.Status().Index <= storedIndex {
+				t.Errorf("%s, cut off after %d operations: open: %v, log end %d, index %d", doubt, n, open, v.LogEnd, state.Status().Index)
+			}
+		}
+	}
+}
+
+// replayed is the state at the end of the log.
+func (r *ruin) replayed() *partition.Set {
+	state := partition.NewSet(partition.Options{Shard: 1})
+	r.with(func(o Options) { r.must((&Plan{o: o}).newShard(o.View.Cluster().Shard(1)).remains.Replay(state)) })
+	return state
 }

@@ -78,7 +78,7 @@ func (v *survivor) rebuild(s int, log *wal.RecoveredShard) bool {
 	ctx, n, ledger, hasty := context.Background(), v.node, v.w.inSync.ledgers[s], v.w.o.Hasty
 	self, term := metadata.ReplicaID(n.id()), shard.FirstTerm(shard.NextIncarnation(log.Hard.Term))
 	if !hasty.WithoutClaim {
-		v.must(ledger.Claim(ctx, term, self, time.UnixMilli(v.w.now)))
+		v.must(ledger.Claim(ctx, term, self, false, time.UnixMilli(v.w.now)))
 	}
 	record, err := ledger.InForceBefore(ctx, term)
 	v.must(err)
