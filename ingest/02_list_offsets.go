@@ -161,6 +161,12 @@ func (op *listOp) list(ctx context.Context, topic string, denied error, p *kmsg.
 		answer(notListed, err)
 		return
 	}
+	if _, asked := op.confirmed[t.shard]; !asked && p.Timestamp == latestOffset {
+		// The partition has come to this shard since the request did. Only a later view counts.
+		op.confirmed[t.shard] = confirm(ctx, t.replica)
+		op.list(ctx, topic, nil, p, to)
+		return
+	}
 	upTo := v.HW
 	if op.req.IsolationLevel == 1 {
 		upTo = v.LSO

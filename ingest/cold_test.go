@@ -13,6 +13,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/metadata"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
 )
@@ -236,6 +237,32 @@ func TestDeposedLeaderDoesNotJudgeOffsets(t *testing.T) {
 		s.partitions.replicas = oneReplica{&deposedReplica{s.cluster.replicas[1], silent}}
 		if r := ask[*kmsg.FetchResponse](dial(t, s.addr), fetchRequest(12, row, 5)); failure(r) != kerr.OffsetNotAvailable.Code {
 			t.Errorf("a deposed leader, silent quorum %v: %v", silent, kerr.ErrorForCode(failure(r)))
+		}
+	}
+}
+
+// lateReplica is not found at the first look, like that of a partition which is moving here.
+type lateReplica struct {
+	r      Replica
+	looked atomic.Bool
+}
+
+func (l *lateReplica) Replica(metadata.ShardID) (Replica, bool) { return l.r, l.looked.Swap(true) }
+
+// A quorum is asked for the latest offset of a partition that arrives during the request too.
+func TestLatestOffsetOfALateArrival(t *testing.T) {
+	for _, deposed := range []bool{false, true} {
+		s := startServer(t, newFakeCluster(1), nil)
+		create(t, s, "late", 1, nil)
+		late := &lateReplica{r: s.cluster.replicas[1]}
+		if deposed {
+			late.r = &deposedReplica{fakeReplica: s.cluster.replicas[1]}
+		}
+		s.partitions.replicas = late
+		req := sampleRequest(s, 2, 7, topicOf(t, s, "late")).(*kmsg.ListOffsetsRequest)
+		req.Version, req.Topics[0].Partitions = 7, req.Topics[0].Partitions[1:] // the latest alone
+		if p := ask[*kmsg.ListOffsetsResponse](dial(t, s.addr), req).Topics[0].Partitions[0]; (p.ErrorCode != 0) != deposed {
+			t.Errorf("deposed %v: %+v", deposed, p)
 		}
 	}
 }
