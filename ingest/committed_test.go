@@ -328,32 +328,47 @@ func TestCommittedRecords(t *testing.T) {
 	}
 }
 
-// A consumer that has read records of an epoch is not sent back when compaction has taken them all.
+// Who has read records of an epoch is not sent back when compaction has taken them all, whether
+// or not an older one is left.
 func TestEpochThatIsCompactedAway(t *testing.T) {
-	s := startServer(t, newFakeCluster(1), nil)
-	replica, sealer := withStore(t, s, 1<<40)
-	create(t, s, "table", 1, nil)
-	row := topicOf(t, s, "table")
-	fill(t, s, row, 0, "a", "b")
-	replica.mu.Lock()
-	replica.term++
-	replica.mu.Unlock()
-	fill(t, s, row, 0, "a", "b")
-	v, _ := replica.set.View(keyOf(row))
-	newest := func(b batch.Batch) (batch.Batch, error) {
-		if b.BaseOffset() < 2 {
-			return nil, nil
+	for gone := range int32(2) {
+		s := startServer(t, newFakeCluster(1), nil)
+		replica, sealer := withStore(t, s, 1<<40)
+		create(t, s, "table", 1, nil)
+		row := topicOf(t, s, "table")
+		for range 3 {
+			fill(t, s, row, 0, "a", "b")
+			replica.change(func() { replica.term++ })
 		}
-		return b, nil
-	}
-	if err := errors.Join(sealer.Roll(t.Context()), sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: 4, Filter: newest}})); err != nil {
-		t.Fatal(err)
-	}
-	req := sampleRequest(s, 23, 4, row).(*kmsg.OffsetForLeaderEpochRequest)
-	req.Version = 4
-	req.Topics[0].Partitions[0].LeaderEpoch, req.Topics[0].Partitions[0].CurrentLeaderEpoch = fakeTerm, -1
-	if p := ask[*kmsg.OffsetForLeaderEpochResponse](dial(t, s.addr), req).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.LeaderEpoch != fakeTerm || p.EndOffset != 2 {
-		t.Errorf("expected epoch %d to end at 2, found %+v", fakeTerm, p)
+		v, _ := replica.set.View(keyOf(row))
+		epoch, end := fakeTerm+gone, int64(2*gone+2)
+		others := func(b batch.Batch) (batch.Batch, error) {
+			if b.LeaderEpoch() == epoch {
+				return nil, nil
+			}
+			return b, nil
+		}
+		if err := errors.Join(sealer.Roll(t.Context()), replica.command(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 1}}}).Err,
+			sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: 6, Filter: others}})); err != nil {
+			t.Fatal(err)
+		}
+		req := sampleRequest(s, 23, 4, row).(*kmsg.OffsetForLeaderEpochRequest)
+		req.Version = 4
+		req.Topics[0].Partitions[0].LeaderEpoch, req.Topics[0].Partitions[0].CurrentLeaderEpoch = epoch, -1
+		if p := ask[*kmsg.OffsetForLeaderEpochResponse](dial(t, s.addr), req).Topics[0].Partitions[0]; p.ErrorCode != 0 || p.LeaderEpoch != fakeTerm || p.EndOffset != end {
+			t.Errorf("expected epoch %d to end at %d, found %+v", epoch, end, p)
+		}
+		for offset, diverges := range map[int64]int64{end: -1, end + 1: end} {
+			fetch := fetchRequest(12, row, offset)
+			fetch.Topics[0].Partitions[0].LastFetchedEpoch, fetch.MinBytes, fetch.MaxWaitMillis = epoch, 1, 60_000
+			p := kmsg.FetchResponseTopicPartition{ErrorCode: kerr.KafkaStorageError.Code}
+			for try := 0; try < 30 && p.ErrorCode == kerr.KafkaStorageError.Code; try++ { // the look-up may be slow
+				p = ask[*kmsg.FetchResponse](dial(t, s.addr), fetch).Topics[0].Partitions[0]
+			}
+			if p.ErrorCode != 0 || p.DivergingEpoch.EndOffset != diverges {
+				t.Errorf("epoch %d, offset %d: expected the diverging offset %d, found %+v", epoch, offset, diverges, p)
+			}
+		}
 	}
 }
 

@@ -294,7 +294,8 @@ func (plan *fetchPlan) bounds(f *fetched, v *partition.View) (waits bool, err er
 			return false, err
 		}
 	}
-	if found < p.lastEpoch || end < p.offset {
+	mayBeGone := !known && v.MayHaveGaps() // the store forgets an epoch with its last record
+	if found < p.lastEpoch && !mayBeGone || end < p.offset {
 		f.divergingEpoch, f.divergingEnd = found, end
 	}
 	return false, nil
