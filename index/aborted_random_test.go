@@ -76,8 +76,13 @@ func (w *patchwork) write(b batch.Batch, refs ...format.PartitionRef) {
 }
 
 // seal ends a segment with b and a record of each neighbour, and returns its key.
-func (w *patchwork) seal(b batch.Batch, neighbours ...format.PartitionRef) (key string) {
+func (w *patchwork) seal(b batch.Batch, neighbours ...format.PartitionRef) string {
 	w.write(b, 0)
+	return w.sealOthers(neighbours...)
+}
+
+// sealOthers is seal without a further batch of the log.
+func (w *patchwork) sealOthers(neighbours ...format.PartitionRef) (key string) {
 	w.write(plain(1), neighbours...)
 	w.shard.OnCommit = func(row format.SegmentRow) (bool, error) { key = row.Key; return true, nil }
 	w.must(w.sealer.Roll(background(w.t)))
@@ -100,6 +105,17 @@ func (w *patchwork) compact(upTo int64) {
 		filter := compact.NewFilter(compact.Round{Newest: newest, Now: func() int64 { return 1 }, Aborted: aborted})
 		return w.sealer.Clean(background(w.t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: upTo, Filter: filter.Batch}})
 	})
+}
+
+// drop cleans the log below upTo with a filter that takes just the batches at these offsets.
+func (w *patchwork) drop(upTo int64, gone ...int64) {
+	filter := func(b batch.Batch) (batch.Batch, error) {
+		if slices.Contains(gone, b.BaseOffset()) {
+			return nil, nil
+		}
+		return b, nil
+	}
+	w.must(w.sealer.Clean(background(w.t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: upTo, Filter: filter}}))
 }
 
 // insist tries until what is hidden counts as lost.
@@ -240,7 +256,11 @@ func (w *patchwork) random(rng *rand.Rand, loses, compacts bool) {
 		if compacts {
 			w.compact(rng.Int63n(w.log.Stable() + 1))
 		}
-		if w.check(); loses {
+		if w.check(); loses && compacts && n == 0 {
+			w.drop(w.cleaned) // by a filter that does not know what is back
+			w.verify()
+		}
+		if loses {
 			w.hideAny(rng)
 		}
 	}
@@ -316,6 +336,8 @@ func TestCompactionPassesOverLostRecords(t *testing.T) {
 				w.compact(5)
 				w.compact(5)
 				w.check()
+				w.drop(5) // a round that meets no new transaction does not ask which were aborted
+				w.check()
 			})
 		})
 	}
@@ -328,10 +350,103 @@ func TestLostSegmentBehindAGap(t *testing.T) {
 		w.seal(tieringtest.Marker(7, 1, false))
 		lost := w.seal(plain(1))
 		w.seal(plain(1))
-		nothing := func(batch.Batch) (batch.Batch, error) { return nil, nil }
-		w.must(w.sealer.Clean(background(w.t), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: 2, Filter: nothing}}))
+		w.drop(2, 0, 1)
 		w.cleaned = 2
 		w.hide(lost)
 		w.check()
+	})
+}
+
+// Nor does one that has only a mirror's hidden batch between that gap and the lost segment.
+func TestLostSegmentBehindAHiddenGap(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.seal(plain(1))
+		w.seal(batch.Gap(0, 1, 0))
+		w.drop(2, 0)
+		w.hide(w.seal(plain(1)))
+		w.seal(plain(1))
+		p := w.partition(0)
+		p.Cleaned = p.TieredEnd
+		d, err := newReader(w.t, w.store, index.Options{}).Read(background(w.t), index.ReadRequest{Partition: p, MaxBytes: 1000, HideGaps: true})
+		if !w.refused(err) {
+			w.t.Errorf("expected an error for offset 2, found an answer up to %d", d.NextOffset)
+		}
+	})
+}
+
+// A segment that is lost for good does not stop the readers, nor the compaction, of a log that had
+// nothing in it.
+func TestCompactionAroundTheLossOfOthers(t *testing.T) {
+	for before := range 10 { // at the log's start, amid a run, at its end, at the start of the next
+		inPatchwork(t, func(w *patchwork) {
+			for i := range 10 {
+				if i == before {
+					w.hide(w.sealOthers(1))
+				}
+				w.write(ofProducer("a", 1), 0)
+				w.seal(ofProducer("b", 1))
+			}
+			w.seal(tieringtest.Marker(7, 1, false))
+			for range 3 {
+				w.compact(w.log.Next)
+			}
+			w.hidden = nil // it is no excuse
+			w.verify()
+		})
+	}
+}
+
+// The search for markers fails only for an object that may have one, and ends when nothing is open.
+func TestLossThatHidesNoMarker(t *testing.T) {
+	for _, inRun := range []bool{false, true} {
+		inPatchwork(t, func(w *patchwork) {
+			w.seal(plain(1))
+			w.hide(w.sealOthers(2))
+			w.seal(ofProducer("a", 1))
+			w.seal(tieringtest.Marker(7, 1, false))
+			later := w.seal(ofProducer("b", 1))
+			w.seal(tieringtest.Marker(7, 1, true))
+			if inRun {
+				w.merge(1)
+			}
+			w.hide(later)
+			if list, err := newReader(w.t, w.store, index.Options{}).Aborted(background(w.t), w.partition(0), 0, 2); len(list) != 1 || err != nil {
+				w.t.Errorf("expected one transaction, found %v, %v", list, err)
+			}
+		})
+	}
+}
+
+// Of a transaction that began behind a lost segment compaction leaves nothing.
+func TestMarkersGoBehindALoss(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.hide(w.seal(plain(1)))
+		for _, b := range []batch.Batch{plain(1), ofProducer("a", 1), tieringtest.Marker(7, 1, false), plain(1)} {
+			w.seal(b)
+		}
+		for range 3 {
+			w.compact(5)
+		}
+		if list, err := newReader(w.t, w.store, index.Options{}).Aborted(background(w.t), w.partition(0), 1, 5); len(list) != 0 || err != nil {
+			w.t.Errorf("expected no transaction, found %v, %v", list, err)
+		}
+	})
+}
+
+// An epoch that began with a move, and is compacted away, does not end where the loan does.
+func TestEpochCompactedAwayBehindALoan(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.seal(plain(1))
+		lender := w.shard.Manifest()
+		w.shard.SetLogStart(0, 1)
+		for w.shard.Epoch = 5; w.shard.Epoch <= 6; w.shard.Epoch++ {
+			w.seal(plain(1))
+		}
+		w.drop(3, 1)
+		p := w.partition(0)
+		p.LogStart, p.Loans, p.Lenders = 0, []format.Loan{{Shard: 2, End: 1}}, map[uint32]*format.Manifest{2: lender}
+		if _, end, _, err := newReader(w.t, w.store, index.Options{}).EpochEnd(background(w.t), p, 5); end != 2 || err != nil {
+			w.t.Errorf("expected the end 2, found %d, %v", end, err)
+		}
 	})
 }

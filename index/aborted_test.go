@@ -272,12 +272,12 @@ func TestAbortIsFoundBehindACompactedStretch(t *testing.T) {
 	lender := b.shard.Manifest()
 	b.shard.SetLogStart(0, 1)
 	other := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 8, Epoch: 1}}).Add(1, nil, make([]byte, 4<<10)).Build()
-	write(other, other, tieringtest.Marker(8, 1, true), tieringtest.Marker(7, 1, false))
+	write(other, tieringtest.Marker(8, 1, true), plain(4<<10), tieringtest.Marker(7, 1, false))
 	for round := range 3 {
 		p := b.partition(0)
 		p.LogStart, p.Loans, p.Lenders = 0, []format.Loan{{Shard: 2, End: 1}}, map[uint32]*format.Manifest{2: lender}
-		if got := offsets(t, 0, seen(t, b.reader(t, index.Options{}), p, 0, 5, 1)); !slices.Equal(got, []int64{1, 2}) {
-			t.Fatalf("after %d rounds: expected the records 1 and 2, found %v", round, got)
+		if got := offsets(t, 0, seen(t, b.reader(t, index.Options{}), p, 0, 5, 1)); !slices.Equal(got, []int64{1, 3}) {
+			t.Fatalf("after %d rounds: expected the records 1 and 3, found %v", round, got)
 		}
 		same := func(x batch.Batch) (batch.Batch, error) { return x, nil }
 		if err := s.Clean(background(t), map[format.PartitionRef]*tiering.Cleaning{0: {From: 1, UpTo: 5, Filter: same}}); err != nil {

@@ -216,17 +216,19 @@ func (r *Reader) maxIn(ctx context.Context, x *piece, from int64) (Found, error)
 // (TieredEnd when none does in the store). ok is false when all epochs of
 // records at LogStart or above are larger: none of those lies below end then.
 func (r *Reader) EpochEnd(ctx context.Context, p Partition, epoch int32) (found int32, end int64, ok bool, err error) {
+	end = p.TieredEnd
 	for i := len(p.Loans); i >= p.stretchAt(p.LogStart) && !ok && err == nil; i-- {
 		var s Partition
 		if s, err = p.stretch(ctx, &r.o, i); err == nil {
-			found, end, ok, err = r.epochEnd(ctx, s, epoch)
+			found, end, ok, err = r.epochEnd(ctx, s, epoch, end)
 		}
 	}
 	return found, end, ok, err
 }
 
-func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32) (found int32, end int64, ok bool, err error) {
-	end = p.TieredEnd
+// epochEnd looks into one stretch, behind which the log goes on at later: compaction may have left a gap.
+func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32, later int64) (found int32, end int64, ok bool, err error) {
+	end = later
 	if p.LogStart >= p.TieredEnd {
 		return -1, end, false, nil
 	}

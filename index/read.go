@@ -176,7 +176,7 @@ func (t *taker) lookAgain(ctx context.Context, c *cursor, x *piece, ok bool) boo
 	for len(back) > 1 && back[1].FirstOffset <= t.data.NextOffset {
 		back = back[1:]
 	}
-	c.again = back
+	c.again = append(back, c.again...)
 	return true
 }
 
@@ -257,11 +257,18 @@ func (t *taker) takeBetweenGaps(p pin) {
 			t.append(stretch[from:to], next)
 		}
 		if t.full = to < len(stretch); !t.full && gap != nil {
-			t.data.NextOffset = max(t.data.NextOffset, gap.LastOffset()+1)
+			t.skipTo(gap.LastOffset() + 1)
 		}
 		rest = rest[len(stretch)+len(gap):]
 	}
 	t.hold(p)
+}
+
+// skipTo goes on behind a hidden gap. What is missing there has not been looked into.
+func (t *taker) skipTo(offset int64) {
+	if offset > t.data.NextOffset {
+		t.data.NextOffset, t.looked = offset, false
+	}
 }
 
 // untilGap returns verified bytes up to their first gap that ends below upTo, and that gap.

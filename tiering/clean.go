@@ -2,6 +2,8 @@ package tiering
 
 import (
 	"context"
+	"errors"
+	"io"
 	"maps"
 	"math"
 	"slices"
@@ -22,8 +24,8 @@ type Cleaning struct {
 	// Those may still have records of aborted transactions.
 	From int64
 	// UpTo is where it ends: batches that begin there or later stay as they are. No
-	// transaction that begins below it is undecided, and of aborted ones the filter
-	// leaves no records.
+	// transaction that begins below it is undecided, and the filter leaves the marker
+	// of each that it leaves records of.
 	UpTo   int64
 	Filter Filter
 	// Freed is how many bytes fewer the partition has in the store afterwards.
@@ -33,6 +35,17 @@ type Cleaning struct {
 	// wholeFrom is the offset behind the last lost object that was passed over; while the
 	// partition has had nothing since, it is above all.
 	wholeFrom int64
+	// unended are the producers of which records have stayed whose marker is still to come.
+	unended map[int64]bool
+}
+
+// noteKept notes that out, which may be nil, has taken the place of a transaction's batch.
+func (c *Cleaning) noteKept(b, out batch.Batch) {
+	if b.IsControl() {
+		delete(c.unended, b.ProducerID())
+	} else if out != nil && out.Count() > 0 {
+		c.unended[b.ProducerID()] = true
+	}
 }
 
 // passOver notes that a lost object comes next, which may have records of the partition.
@@ -57,6 +70,33 @@ func (c *Cleaning) notePassed(s *survey, h *held) (err error) {
 	return err
 }
 
+// markEdges finds the entries of cleaned partitions that may border on a lost segment, if any run
+// of the shard lacks one. Their outer batches stay, if need be empty: only by offsets that go on
+// without a gap do readers know that a partition had nothing in it.
+func (s *survey) markEdges(all fences) error {
+	f, err := all()
+	for err == nil && f.Partition != format.LostSegments {
+		f, err = all()
+	}
+	if errors.Is(err, io.EOF) {
+		return nil
+	}
+	for i := 0; i < len(s.held) && err == nil; i++ {
+		h, zone := &s.held[i], -1
+		if h.clean == nil {
+			continue
+		}
+		err = s.each(h, func(e *entry) error {
+			if z := s.zone(e.Segment); z > zone {
+				zone, h.edges = z, append(h.edges, e.FirstOffset, e.FirstOffset)
+			}
+			h.edges[len(h.edges)-1] = e.FirstOffset
+			return nil
+		})
+	}
+	return err
+}
+
 // Clean passes everything that the store has of some partitions through filters: run by
 // run, the oldest first, each committed before the next begins. What has come into the
 // store since Clean began is not looked at. It ends at the first failure: what has been
@@ -77,6 +117,9 @@ func (g *gatherer) clean(ctx context.Context, parts map[format.PartitionRef]*Cle
 	defer g.release()
 	if err := g.hold(ctx, heldAll); err != nil {
 		return err
+	}
+	for _, c := range parts {
+		c.unended = map[int64]bool{}
 	}
 	done := format.SegmentID(0)
 	for {

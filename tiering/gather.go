@@ -258,6 +258,9 @@ func (g *gatherer) gather(ctx context.Context, run *format.RunRow, purge bool, p
 	}
 	defer s.close()
 	some, err := g.choose(ctx, s, purge, parts)
+	if err == nil && some && parts != nil {
+		err = s.markEdges(fencesOf(current, nil, false))
+	}
 	if err != nil {
 		return false, err
 	}

@@ -210,7 +210,12 @@ func (m *moving) write(ctx context.Context, x *want) error {
 		rest = after
 		out := b
 		if c := x.h.clean; c != nil && b.BaseOffset() < c.UpTo {
-			if out, err = m.filter(ctx, x, b); err != nil {
+			out, err = m.filter(ctx, x, b)
+			outer := b.BaseOffset() == x.FirstOffset || len(rest) == 0
+			if err == nil && out == nil && outer && slices.Contains(x.h.edges, x.FirstOffset) {
+				out, err = batch.Retain(b, batch.KeepHorizon, func(batch.Record) bool { return false })
+			}
+			if err != nil {
 				return err
 			}
 			c.freed += int64(len(b) - len(out))

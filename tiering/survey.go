@@ -50,6 +50,7 @@ type held struct {
 	bytes, pieces int64
 	scattered     bool
 	clean         *Cleaning
+	edges         []int64 // where the first and the last entry of each zone begin: see markEdges
 }
 
 // isScattered tells that a replay spends its time with waiting, and that moving the

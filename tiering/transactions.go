@@ -36,6 +36,9 @@ func (m *moving) carry(ctx context.Context, x *want, b, out batch.Batch) error {
 		*c = carried{of: x.h}
 	}
 	c.upTo = b.LastOffset()
+	if x.h.clean != nil && b.IsTransactional() {
+		x.h.clean.noteKept(b, out)
+	}
 	if !b.IsTransactional() && c.latest == nil {
 		return nil
 	}
@@ -83,7 +86,7 @@ func (m *moving) tell(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if clean := c.of.clean; clean != nil && c.upTo < clean.UpTo {
+	if clean := c.of.clean; clean != nil && c.upTo < clean.UpTo && len(clean.unended) == 0 {
 		// Only readers of what the filter has not seen still have to be led to a marker.
 		open = slices.DeleteFunc(open, func(o format.OpenTransaction) bool { return o.FirstOffset >= max(clean.From, clean.wholeFrom) })
 	}

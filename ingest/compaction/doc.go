@@ -25,7 +25,8 @@
 //
 // A partition with a batch that is damaged is left alone for an hour, with a line in
 // the log that names it. So is the dirty part behind an object that is missing: it may
-// hold the tombstone of a key.
+// hold the tombstone of a key. With transactions it is the whole partition, for as long as any
+// of its records are missing: a marker may be among them.
 //
 // # Partitions that have moved
 //
