@@ -53,8 +53,12 @@ func (t *troubles) passing(e kgo.FetchError, now time.Time) bool {
 		return true
 	}
 	p.due = now.Add(troubleAgain)
-	fmt.Fprintf(t.out, "%s/%d cannot be read for %v now: %v%s; trying again\n",
-		cli.Shown(e.Topic), e.Partition, now.Sub(p.began).Round(time.Second), cli.Refused(e.Err, ""), whatToDo(e.Err))
+	what := cli.Shown(e.Topic)
+	if e.Partition >= 0 { // else the error is the whole topic's
+		what += fmt.Sprint("/", e.Partition)
+	}
+	fmt.Fprintf(t.out, "%s cannot be read for %v now: %v%s; trying again\n",
+		what, now.Sub(p.began).Round(time.Second), cli.Refused(e.Err, ""), whatToDo(e.Err))
 	return true
 }
 

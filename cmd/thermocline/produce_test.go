@@ -211,6 +211,11 @@ func TestTroublesAreTold(t *testing.T) {
 	if said.Len() > 0 {
 		t.Errorf("told at once: %s", said.String())
 	}
+	e.Partition = -1
+	w.passing(e, now)
+	if w.passing(e, now.Add(troubleAfter)); !strings.HasPrefix(said.String(), "flights cannot be read") {
+		t.Errorf("of a whole topic: %s", said.String())
+	}
 	if w.passing(kgo.FetchError{Topic: "flights", Err: fmt.Errorf("x: %w", kerr.TopicAuthorizationFailed)}, now) || w.passing(kgo.FetchError{Err: context.Canceled}, now) {
 		t.Error("an error that does not pass was taken")
 	}
