@@ -5,6 +5,10 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/group"
+	"thermocline/ingest/journal"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/txn"
 	"thermocline/metadata"
@@ -101,4 +105,55 @@ func (r *ruin) replayed() *partition.Set {
 	state := partition.NewSet(partition.Options{Shard: 1})
 	r.with(func(o Options) { r.must((&Plan{o: o}).newShard(o.View.Cluster().Shard(1)).remains.Replay(state)) })
 	return state
+}
+
+// anyTopic lets groups commit offsets of all names.
+type anyTopic struct{ group.Topics }
+
+func (anyTopic) Topic(name string) (group.Topic, bool) {
+	return group.Topic{Name: name, ID: newTopic.Topic, Partitions: 1}, true
+}
+func (anyTopic) Current() bool { return true }
+
+// written is all that a coordinator has written, as one command.
+func written(slot uint32, writes []journal.Write) *partition.CoordinatorWrite {
+	c := &partition.CoordinatorWrite{Slot: slot}
+	for _, w := range writes {
+		c.Records = append(c.Records, changes(w.Records)...)
+	}
+	return c
+}
+
+// Three producers have an offset pending in a shard, each its own id. Two have their coordinator there.
+func TestPendingOffsetsAfterALoss(t *testing.T) {
+	const decided, ongoing, foreign = 1, 2, 3
+	ids, groups := txn.New(txn.OptionsOf(nil), 0), group.New(group.OptionsOf(nil), anyTopic{})
+	ids.Loaded(1)
+	groups.Loaded(1)
+	for producer, name := range map[int64]string{decided: "decided", ongoing: "ongoing", foreign: "foreign"} {
+		if producer != foreign {
+			ids.Handle(1, txn.Call{NewID: producer, Request: &kmsg.InitProducerIDRequest{TransactionalID: &name, TransactionTimeoutMillis: 1000}})
+			ids.Handle(1, txn.Call{Join: &txn.Join{TransactionalID: name, ProducerID: producer, Add: true, Group: name}})
+		}
+		groups.Handle(1, group.Call{Transaction: 1, Request: &kmsg.TxnOffsetCommitRequest{Group: name, ProducerID: producer, Generation: -1,
+			Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "new", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: producer}}}}}})
+	}
+	ids.Handle(1, txn.Call{Request: &kmsg.EndTxnRequest{TransactionalID: "decided", ProducerID: decided, Commit: true}})
+	log, r := []any{written(0, groups.Writes()), written(journal.FirstTransactions, ids.Writes())}, newRuin(t)
+	_, err := metadata.CreateShards(t.Context(), r.meta, unfenced, []metadata.Shard{{ID: 2, Home: 4, Replicas: on(4)}})
+	r.must(err)
+	for doubt, want := range map[string]map[int64]string{"": {decided: "committed", foreign: "pending"}, "behind": {decided: "committed"}} {
+		s, found := &Shard{State: stateOf(t, 1, log...), Doubt: doubt}, map[int64]string{}
+		r.with(func(o Options) { (&Plan{o: o, Shards: []*Shard{s}}).endTransactions() })
+		for key, value := range s.State.Slot(0).All() {
+			if m, ok := group.Mentions(key, value); ok {
+				found[m.Producer] += "pending"
+			} else if p, ok := group.ReadPosition(key, value); ok {
+				found[p.Offset] += "committed"
+			}
+		}
+		if !maps.Equal(found, want) {
+			t.Errorf("doubt %q: expected %v, found %v", doubt, want, found)
+		}
+	}
 }

@@ -175,6 +175,9 @@ func TestRestoredRecords(t *testing.T) {
 
 func TestRetiredProducers(t *testing.T) {
 	r := newRig(t)
+	// The commit of this one gives it another producer id.
+	r.store[accountKey("told")] = accountValue(&account{producer: producer{7, ExhaustedEpoch - 1}, former: nobody, marker: nobody, changed: r.now})
+	r.reload()
 	was := map[string]producer{}
 	for _, id := range []string{"told", "decided", "ongoing"} {
 		was[id] = r.init(id, nobody)
@@ -186,20 +189,24 @@ func TestRetiredProducers(t *testing.T) {
 		_, err := r.end(5, id, was[id], true)
 		r.is("the commit", err, nil)
 	}
+	renewed := r.describe("told").ProducerID
 	changes, verdicts := Retire(func(yield func(string, []byte) bool) {
 		for _, key := range slices.Sorted(maps.Keys(r.store)) {
 			yield(key, r.store[key])
 		}
 	})
-	if want := (map[int64]Verdict{was["told"].id: {1, false}, was["decided"].id: {1, true}, was["ongoing"].id: {}}); !maps.Equal(verdicts, want) {
+	if want := (map[int64]Verdict{was["told"].id: {1, false}, renewed: {}, was["decided"].id: {1, true}, was["ongoing"].id: {}}); !maps.Equal(verdicts, want) {
 		t.Errorf("expected %v, found %v", want, verdicts)
 	}
 	apply(r.store, Write{Records: changes})
 	r.reload()
-	if e := r.ends; len(e) != 2 || !e[0].Commit || e[1].Commit || len(e[1].Partitions) != 2 || e[1].ProducerID != was["ongoing"].id {
+	if e := r.ends; len(e) != 2 || !e[0].Commit || e[1].Commit || len(e[1].Partitions) != 2 || (producer{e[1].ProducerID, e[1].Epoch}) != was["ongoing"].raised() {
 		t.Fatalf("expected a commit, and an abort in both partitions, found %+v", e)
 	}
 	r.tell()
+	_, err := r.end(5, "decided", was["decided"], true)
+	r.is("a commit that comes again", err, kerr.ProducerFenced)
+	was["told"] = producer{renewed, 0}
 	for id, p := range was {
 		r.is("a request of before", r.join(joinOf(id, p, true, 1)).Err, kerr.ProducerFenced)
 		if next := r.init(id, nobody); next.id == p.id {
