@@ -86,11 +86,14 @@ func (x *expiry) silentSince(pr *producer) int64 {
 // and it does not count what is in flight: expire keeps the bound.
 func (a *applied) admit(p *part, at *progress, nowUnixMilli int64) error {
 	x, then := &a.expiry, a.clock
-	if at.epoch >= 0 || x.count < x.most || p.state.producers.count < producersCrowd || len(x.marks) == 0 {
+	if at.epoch >= 0 || x.count < x.most || p.state.producers.count < producersCrowd {
 		return nil
 	}
-	if then.pass(nowUnixMilli); then.now-x.marks[0].time > min(resendMilli, x.after) {
-		return nil
+	then.pass(nowUnixMilli)
+	for len(x.marks) > 0 && then.now-x.marks[0].time > min(resendMilli, x.after) {
+		if _, _, ok := x.longestSilent(&a.parts); ok {
+			return nil
+		}
 	}
 	return fmt.Errorf("%w: %d have written to this one in the last minutes, and its shard remembers %d in all: "+
 		"keep producers open instead of making new ones", ErrTooManyProducers, p.state.producers.count, x.most)
@@ -181,30 +184,37 @@ func (x *expiry) expire(parts *table, now int64) {
 		if over := x.count > x.most; n >= producerDropBatch || !over && (n >= producerExpiryBatch || now-m.time <= x.after) {
 			return
 		}
-		p := parts.byRef[m.ref]
-		i := -1
-		if p != nil {
-			i = p.findProducer(m.id)
+		if p, i, ok := x.longestSilent(parts); ok {
+			p.forgetProducer(parts.gen, i)
+			x.count--
+			x.marks.remove(0)
+			n++
 		}
-		if i < 0 {
-			x.marks.remove(0) // its partition is gone
-			x.gone--
-			continue
-		}
-		if p.state.transactions.has(m.id) {
-			x.hold(producerKey{m.ref, m.id})
-			continue
-		}
-		if t := x.silentSince(p.state.producers.at(i)); t != m.time {
-			x.marks[0].time = t
-			x.marks.down(0)
-			continue
-		}
-		p.forgetProducer(parts.gen, i)
-		x.count--
-		x.marks.remove(0)
-		n++
 	}
+}
+
+// longestSilent finds the producer of the first mark, who is the next to be forgotten. A mark that
+// is out of date it corrects instead, and returns false: another one may be the first then.
+func (x *expiry) longestSilent(parts *table) (p *part, i int, ok bool) {
+	m := x.marks[0]
+	if p, i = parts.byRef[m.ref], -1; p != nil {
+		i = p.findProducer(m.id)
+	}
+	if i < 0 {
+		x.marks.remove(0) // its partition is gone
+		x.gone--
+		return nil, 0, false
+	}
+	if p.state.transactions.has(m.id) {
+		x.hold(producerKey{m.ref, m.id})
+		return nil, 0, false
+	}
+	if t := x.silentSince(p.state.producers.at(i)); t != m.time {
+		x.marks[0].time = t
+		x.marks.down(0)
+		return nil, 0, false
+	}
+	return p, i, true
 }
 
 // expiryMark says that a producer is silent since time, or a later one.

@@ -126,3 +126,33 @@ func TestDroppedBatchesOfProducersThatHaveGone(t *testing.T) {
 	wantErr(t, err, ErrOutOfOrderSequence)
 	want(t, "within the bound", len(d.s.proposed.dropped) <= maxDropped, true)
 }
+
+// Producers that came long ago, and are still at work, are no room for new ones.
+func TestShardFullOfBusyProducers(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.s.applied.expiry.most = producersCrowd
+	d.create(k)
+	for sequence := range int32(2) {
+		d.time += resendMilli + 1
+		for id := range int64(producersCrowd) {
+			d.must(&Produce{Key: k, Batch: from(id, 0, sequence, 1)})
+		}
+	}
+	d.time++
+	follower, since := restored(t, d.s.opt, imageOf(t, d.s)), len(d.log)
+	follower.applied.expiry.most = producersCrowd
+	_, err := d.produce(k, from(1<<40, 0, 0, 1))
+	d.pass(1)
+	again := d.must(&Produce{Key: k, Batch: from(0, 0, 1, 1)})
+	want(t, "offset of a batch that comes again", again.(ProduceResult).BaseOffset, producersCrowd)
+	wantErr(t, err, ErrTooManyProducers)
+
+	d.time += resendMilli
+	d.must(&Produce{Key: k, Batch: from(1<<40, 0, 0, 1)})
+	d.pass(1)
+	for _, e := range d.log[since:] {
+		_, err := applyTo(follower, e)
+		wantErr(t, err, nil)
+	}
+	want(t, "a replica that was not asked has the same image", bytes.Equal(imageOf(t, follower), imageOf(t, d.s)), true)
+}
