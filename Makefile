@@ -100,8 +100,8 @@ conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,k
 kafka-tools: ## Apache Kafka's command-line tools, Streams and Connect against three brokers (needs Java 17 and Maven)
 	$(GO) test -timeout 30m -count=1 -v -tags kafkatools ./localstack/kafkatools
 
-exactly-once: ## Streams, Connect and a Java job with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
-	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags kafkatools -run 'TestStreamsCountsOnce|TestConnectCopiesOnce|TestJavaJobCopiesOnce' ./localstack/kafkatools
+exactly-once: ## Streams, Connect, a Java job and 64 sources with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
+	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags kafkatools -run 'TestStreamsCountsOnce|TestConnectCopiesOnce|TestJavaJobCopiesOnce|TestManySourcesCopyOnce' ./localstack/kafkatools
 
 mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address (needs Java 17 and Maven)
 	$(GO) test -timeout 20m -count=1 -v -tags kafkatools -run TestMovingInFromKafka ./localstack/faults

@@ -43,15 +43,46 @@ func lasting(t *testing.T) (time.Duration, bool) {
 	return d, true
 }
 
-// trouble kills a broker or pauses it, one at a time, until ctx ends.
-func trouble(ctx context.Context, c *processes.Cluster) (kills, pauses int, err error) {
-	between := time.NewTicker(5 * time.Second)
-	defer between.Stop()
-	for {
+// weather is how brokers suffer for half a minute.
+type weather struct {
+	every   time.Duration // from one fault's start to the next
+	pause   time.Duration // the longest
+	starved bool          // between faults brokers run by fits and starts, as on a busy machine
+}
+
+var (
+	steady     = []weather{{5 * time.Second, 8 * time.Second, false}}
+	changeable = []weather{steady[0], {2 * time.Second, 2 * time.Second, false}, {5 * time.Second, 3 * time.Second, true}}
+)
+
+// stutter pauses some of the brokers, or all or none, for a moment.
+func stutter(c *processes.Cluster) (err error) {
+	for _, b := range c.Brokers {
+		if rand.IntN(3) == 0 {
+			err = errors.Join(err, b.Pause())
+		}
+	}
+	<-time.After(rand.N(10 * time.Millisecond << rand.N(7)))
+	for _, b := range c.Brokers {
+		err = errors.Join(err, b.Continue())
+	}
+	return err
+}
+
+// trouble kills a broker or pauses it, one at a time, in one weather after the other
+// until ctx ends.
+func trouble(ctx context.Context, c *processes.Cluster, climate []weather) (kills, pauses int, err error) {
+	for start, last := time.Now(), time.Now(); ; {
+		w := climate[int(time.Since(start)/(30*time.Second))%len(climate)]
+		for w.starved && time.Since(last) < w.every {
+			if err := stutter(c); err != nil {
+				return kills, pauses, err
+			}
+		}
 		select {
 		case <-ctx.Done():
 			return kills, pauses, nil
-		case <-between.C:
+		case last = <-time.After(w.every - time.Since(last)):
 		}
 		i := rand.IntN(len(c.Brokers))
 		if rand.IntN(2) == 0 {
@@ -65,7 +96,7 @@ func trouble(ctx context.Context, c *processes.Cluster) (kills, pauses int, err 
 		if err := c.Brokers[i].Pause(); err != nil {
 			return kills, pauses, err
 		}
-		<-time.After(time.Duration(rand.IntN(8000)) * time.Millisecond)
+		<-time.After(rand.N(w.pause))
 		if err := c.Brokers[i].Continue(); err != nil {
 			return kills, pauses, err
 		}
@@ -75,7 +106,7 @@ func trouble(ctx context.Context, c *processes.Cluster) (kills, pauses int, err 
 // input calls write, which returns once a record or more are written, until the
 // time is over, with brokers in trouble if they are to be. Half-way there is an
 // accident of the test's own.
-func input(t *testing.T, ctx context.Context, c *processes.Cluster, write, accident func()) {
+func input(t *testing.T, ctx context.Context, c *processes.Cluster, climate []weather, write, accident func()) {
 	t.Helper()
 	d, suffer := lasting(t)
 	ctx, cancel := context.WithTimeout(ctx, d)
@@ -83,7 +114,7 @@ func input(t *testing.T, ctx context.Context, c *processes.Cluster, write, accid
 	var all sync.WaitGroup
 	if suffer {
 		all.Go(func() {
-			kills, pauses, err := trouble(ctx, c)
+			kills, pauses, err := trouble(ctx, c, climate)
 			t.Logf("brokers were killed %d times and paused %d times", kills, pauses)
 			if err != nil {
 				t.Error(err)
@@ -169,7 +200,7 @@ func TestStreamsCountsOnce(t *testing.T) {
 	defer cl.Close()
 	const words = 20
 	each := uint64(0)
-	input(t, ctx, c, func() {
+	input(t, ctx, c, steady, func() {
 		var records []*kgo.Record
 		for w := range words {
 			records = append(records, kgo.KeyStringRecord(fmt.Sprint(each), fmt.Sprint("word", w)))
@@ -218,7 +249,7 @@ func TestConnectCopiesOnce(t *testing.T) {
 	lines := 0
 	pace := time.NewTicker(2 * time.Millisecond)
 	defer pace.Stop()
-	input(t, ctx, c, func() {
+	input(t, ctx, c, steady, func() {
 		<-pace.C
 		_, err := fmt.Fprintf(f, "line %d\n", lines)
 		must(t, err)
@@ -262,7 +293,7 @@ func TestJavaJobCopiesOnce(t *testing.T) {
 	must(t, err)
 	defer cl.Close()
 	written := 0
-	input(t, ctx, c, func() {
+	input(t, ctx, c, steady, func() {
 		var records []*kgo.Record
 		for range 2000 {
 			records = append(records, kgo.StringRecord(fmt.Sprint(written)))
