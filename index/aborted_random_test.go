@@ -33,6 +33,8 @@ type patchwork struct {
 	log     *tieringtest.Partition
 	hidden  []string // objects that the store does not find for now
 	cleaned int64
+	lent    []*stretch // what the log has left behind when it moved
+	start   int64
 }
 
 // inPatchwork runs fn with an empty one, on a clock by which objects soon count as lost.
@@ -77,7 +79,7 @@ func (w *patchwork) write(b batch.Batch, refs ...format.PartitionRef) {
 
 // seal ends a segment with b and a record of each neighbour, and returns its key.
 func (w *patchwork) seal(b batch.Batch, neighbours ...format.PartitionRef) string {
-	w.write(b, 0)
+	w.write(b, w.log.Ref)
 	return w.sealOthers(neighbours...)
 }
 
@@ -174,10 +176,9 @@ func (w *patchwork) check() {
 // verify demands that a consumer is shown each batch just if it was committed.
 func (w *patchwork) verify() {
 	w.t.Helper()
-	r, p, stable := newReader(w.t, w.store, index.Options{}), w.partition(0), w.log.Stable()
-	p.Cleaned = p.TieredEnd
+	r, p, stable := newReader(w.t, w.store, index.Options{}), w.view(), w.log.Stable()
 	ctx := background(w.t)
-	for at := stable - 1; at >= 0; at-- { // a batch has one record; answers go on into what is cached
+	for at := stable - 1; at >= w.start; at-- { // a batch has one record; answers go on into what is cached
 		for _, size := range []int{1, 3000} {
 			d, err := r.Read(ctx, index.ReadRequest{Partition: p, Offset: at, MaxBytes: size, MinOne: true, UpTo: stable, Committed: true})
 			if w.refused(err) {
@@ -185,7 +186,7 @@ func (w *patchwork) verify() {
 			}
 			visible, err := tieringtest.Visible(d.Pieces, d.Aborted)
 			w.must(err)
-			if got, want := offsets(w.t, at, visible), offsets(w.t, at, w.log.Committed(at, d.NextOffset)); !slices.Equal(got, want) {
+			if got, want := w.keyed(visible), w.keyed(w.log.Committed(at, d.NextOffset)); !slices.Equal(got, want) {
 				w.t.Fatalf("from %d to %d: expected the records %v, found %v", at, d.NextOffset, want, got)
 			}
 			d.Release()
@@ -194,11 +195,24 @@ func (w *patchwork) verify() {
 	w.verifyLists(r, p, stable)
 }
 
+// keyed lists the offsets of records that have a key: the others stand for superseded ones.
+func (w *patchwork) keyed(batches []batch.Batch) (out []int64) {
+	for _, b := range batches {
+		w.must(batch.Iterate(b, func(r batch.Record) bool {
+			if r.Key != nil {
+				out = append(out, b.BaseOffset())
+			}
+			return true
+		}))
+	}
+	return out
+}
+
 // verifyLists demands that the list for each range is whole, as far as nothing was compacted.
 func (w *patchwork) verifyLists(r *index.Reader, p index.Partition, stable int64) {
 	w.t.Helper()
 	ctx, truth := background(w.t), w.log.Aborted(0, w.log.Next)
-	for from := range stable {
+	for from := w.start; from < stable; from++ {
 		var want []format.AbortedTransaction
 		for last := max(from, w.cleaned); last < stable; last++ {
 			for _, a := range truth {
@@ -290,6 +304,17 @@ func TestPatchworksThatHideAMarker(t *testing.T) {
 			w.hide(marker)
 			w.merge(2)
 		},
+		"a merge spans a merged segment that has another in its gap": func(w *patchwork) {
+			w.seal(record, 3)
+			w.seal(record, 1)
+			w.seal(commit)
+			w.seal(record, 1)
+			w.seal(plain(1), 2, 3)
+			w.seal(abort)
+			w.merge(1)
+			w.merge(2)
+			w.merge(3)
+		},
 		"the marker is away": func(w *patchwork) {
 			w.seal(record)
 			w.hide(w.seal(abort))
@@ -316,6 +341,30 @@ func TestPatchworksThatHideAMarker(t *testing.T) {
 			inPatchwork(t, func(w *patchwork) { story(w); w.check() })
 		})
 	}
+}
+
+// A merged segment ends with nothing open, but the marker in its gap is listed on a damaged page.
+func TestMarkerOnALostPage(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.seal(ofProducer("a", 1), 1)
+		for range format.PageLen / 32 { // more extents than a page has
+			w.write(plain(1), 0)
+			w.shard.Epoch++
+		}
+		w.sealOthers()
+		w.seal(tieringtest.Marker(7, 1, false))
+		w.write(ofProducer("b", 1), 0)
+		w.seal(tieringtest.Marker(7, 1, true), 1)
+		w.merge(1)
+		name, err := format.ParseName(w.shard.Manifest().Runs[0].Key)
+		w.must(err)
+		for _, key := range []string{name.Key(), name.Twin().Key()} {
+			w.mem.Corrupt(format.ObjectKey(cluster, key), format.PageLen+100)
+		}
+		if list, err := newReader(w.t, w.store, index.Options{}).Aborted(background(w.t), w.partition(0), 0, 1); !errors.Is(err, format.ErrCorrupt) {
+			w.t.Errorf("expected the page's error, found %v, %v", list, err)
+		}
+	})
 }
 
 // Aborted records that compaction could not see are still aborted when they come back.
@@ -415,6 +464,23 @@ func TestLossThatHidesNoMarker(t *testing.T) {
 			}
 		})
 	}
+}
+
+// What was open before a lost segment is not carried across it: the search for its marker would not end.
+func TestNothingStaysOpenAcrossALoss(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.seal(ofProducer("a", 1), 2)
+		w.hide(w.seal(tieringtest.Marker(7, 1, true)))
+		w.seal(plain(1), 1)
+		w.seal(plain(1), 1, 2)
+		later := w.seal(plain(1))
+		w.merge(1)
+		w.merge(2)
+		w.hide(later)
+		if list, err := newReader(w.t, w.store, index.Options{}).Aborted(background(w.t), w.partition(0), 2, 3); len(list) != 0 || err != nil {
+			w.t.Errorf("expected no transaction, found %v, %v", list, err)
+		}
+	})
 }
 
 // Of a transaction that began behind a lost segment compaction leaves nothing.
