@@ -248,10 +248,7 @@ func (g *gatherer) gather(ctx context.Context, run *format.RunRow, purge bool, p
 	}
 	if errors.Is(err, errLost) || err != nil && !final(err) && g.doubt(ctx, run.Key) {
 		g.dir.gathered.add(run.Key) // nobody can tell what it leads to: the others go on
-		for _, c := range parts {
-			c.passOver()
-		}
-		return false, nil
+		return false, g.blockByRun(run, current, parts, err)
 	}
 	if err != nil {
 		return false, err
@@ -286,7 +283,13 @@ func (g *gatherer) choose(ctx context.Context, s *survey, purge bool, parts map[
 		if err := c.notePassed(s, h); err != nil {
 			return false, err
 		}
-		if h != nil && h.from < c.UpTo {
+		if h == nil || h.from >= c.UpTo || c.Blocked != nil {
+			continue
+		}
+		if err := g.askAgain(ctx, s, h, c); err != nil {
+			return false, err
+		}
+		if c.Blocked == nil {
 			h.clean, c.freed, some = c, 0, true
 		}
 	}

@@ -89,7 +89,7 @@ func (b *runBuilder) inputs(ctx context.Context, j job) ([]entries, error) {
 		out = append(out, b.runEntries(ctx, &j.runs[i]))
 	}
 	if j.moved != nil {
-		out = []entries{without(out[0], j.moved.s.moved), listed(j.moved.entries)}
+		out = []entries{without(out[0], j.moved.s.gone), listed(j.moved.entries)}
 	}
 	return out, nil
 }

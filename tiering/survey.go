@@ -73,6 +73,8 @@ type sourceSegment struct {
 	empty bool
 	// stays: it could not be read, so nothing is moved.
 	stays bool
+	// failed is why it could not be read when it was asked again.
+	failed error
 }
 
 // survey looks at a run that has pages of entries.
@@ -329,8 +331,9 @@ func (s *survey) moves(h *held, e *entry) bool {
 	return e.FirstOffset >= h.from && !x.stays && (x.empty || h.scattered || h.clean != nil && e.FirstOffset < h.clean.UpTo)
 }
 
-// moved tells whether an entry's data has been moved.
-func (s *survey) moved(e *entry) bool {
+// gone tells whether an entry's data has been moved, or lies below the log start: once compaction has
+// left a gap behind it, nobody could tell that.
+func (s *survey) gone(e *entry) bool {
 	if e.Partition == format.LostSegments {
 		return false
 	}
@@ -339,5 +342,5 @@ func (s *survey) moved(e *entry) bool {
 		return false
 	}
 	z := s.zone(e.Segment)
-	return s.moves(h, e) && (z < s.cutZone || z == s.cutZone && h.order < s.cutPart)
+	return e.FirstOffset < h.from || s.moves(h, e) && (z < s.cutZone || z == s.cutZone && h.order < s.cutPart)
 }

@@ -60,6 +60,7 @@ func (m *moving) carry(ctx context.Context, x *want, b, out batch.Batch) error {
 // if the filter may have missed records of its transaction: they may come back.
 func (m *moving) filter(ctx context.Context, x *want, b batch.Batch) (batch.Batch, error) {
 	c := x.h.clean
+	c.noteNext(b)
 	out, err := c.Filter(b)
 	if err != nil {
 		return nil, fmt.Errorf("tiering: %s/%d: filter: %w", x.h.topic, x.h.key.Partition, err)

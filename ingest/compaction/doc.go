@@ -25,8 +25,10 @@
 //
 // A partition with a batch that is damaged is left alone for an hour, with a line in
 // the log that names it. So is the dirty part behind an object that is missing: it may
-// hold the tombstone of a key. With transactions it is the whole partition, for as long as any
-// of its records are missing: a marker may be among them.
+// hold the tombstone of a key. If it is in the clean part, or there are transactions, the whole partition
+// waits until it is back or below the log start: it may hold a value that a tombstone deletes, or a
+// marker. A segment that was lost when its run was made is never compacted, even when it is back:
+// tombstones behind its records stay.
 //
 // # Partitions that have moved
 //

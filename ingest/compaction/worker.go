@@ -141,7 +141,8 @@ func (w *worker) round(ctx context.Context, due []stretch) (done int, err error)
 	shared := false
 	for ref, p := range plans {
 		_, from := w.before(p.view, ref)
-		cleanings[ref], shared = &tiering.Cleaning{From: from, UpTo: p.newest.End(), Filter: p.batch}, shared || len(p.view.Loans) > 0
+		cleanings[ref] = &tiering.Cleaning{From: from, UpTo: p.newest.End(), Filter: p.batch, Bypassed: p.filter.Bypassed}
+		shared = shared || len(p.view.Loans) > 0
 	}
 	if shared {
 		defer w.o.Others.Publish()
@@ -153,8 +154,18 @@ func (w *worker) round(ctx context.Context, due []stretch) (done int, err error)
 		}
 		return 0, err
 	}
+	return len(plans), w.mark(ctx, plans, cleanings)
+}
+
+// mark notes how far a round has cleaned its partitions.
+func (w *worker) mark(ctx context.Context, plans map[format.PartitionRef]*plan, cleanings map[format.PartitionRef]*tiering.Cleaning) error {
 	var cleaned []partition.Cleaned
 	for ref, p := range plans {
+		if lost := cleanings[ref].Blocked; lost != nil {
+			w.o.Stats.Failures.Add(1)
+			w.leave(ref, p.view, lost)
+			continue
+		}
 		s := p.filter.Stats()
 		cleaned = append(cleaned, partition.Cleaned{Ref: ref, UpTo: p.newest.End(), Bytes: s.BytesKept, Freed: cleanings[ref].Freed + p.freedElsewhere})
 		w.o.Stats.Rounds.Add(1)
@@ -163,8 +174,11 @@ func (w *worker) round(ctx context.Context, due []stretch) (done int, err error)
 		w.o.Stats.Bytes.Add(s.Bytes)
 		w.o.Stats.BytesFreed.Add(s.Bytes - s.BytesKept)
 	}
+	if len(cleaned) == 0 {
+		return nil
+	}
 	slices.SortFunc(cleaned, func(a, b partition.Cleaned) int { return cmp.Compare(a.Ref, b.Ref) })
-	return len(cleaned), w.o.Shard.MarkCleaned(ctx, cleaned)
+	return w.o.Shard.MarkCleaned(ctx, cleaned)
 }
 
 // announce marks the first record of each log that was never compacted as clean, which

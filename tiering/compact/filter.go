@@ -54,6 +54,10 @@ func NewFilter(r Round) *Filter {
 	return &Filter{r: r, aborted: byProducer(r.Aborted), open: map[int64]bool{}}
 }
 
+// Bypassed tells that the log has records before the next batch that do not come through the filter:
+// tombstones and markers stay from here on.
+func (f *Filter) Bypassed() { f.r.Older, f.r.OlderCleanTo = true, 0 }
+
 // Stats returns what went through so far.
 func (f *Filter) Stats() Stats { return f.s }
 
