@@ -78,5 +78,5 @@ func (s *Shard) rebuild(self shard.ReplicaID) error {
 	if err := s.remains.Rebuild(s.State, self, s.term(), s.above); err != nil {
 		return err
 	}
-	return s.remains.Propose(s.State, s.State.Status().Index, s.term(), time.Now().UnixMilli(), s.markers)
+	return s.remains.AppendCommands(s.State, s.State.Status().Index, s.term(), time.Now().UnixMilli(), s.markers)
 }

@@ -14,7 +14,7 @@ import (
 // emptyPerAppend bounds the empty entries of one append.
 const emptyPerAppend = 1024
 
-// commandsPerEntry bounds an entry of Propose.
+// commandsPerEntry bounds an entry of AppendCommands.
 const commandsPerEntry = 1024
 
 // Remains are what a log holds of a replica that does not run, and whose majority is lost.
@@ -193,10 +193,10 @@ func NextIncarnation(term uint64) uint32 {
 // LaterIncarnation tells whether term is of a later incarnation than the term own.
 func LaterIncarnation(term, own uint64) bool { return term > own && term-own >= incarnationLeap }
 
-// Propose follows Rebuild, which has brought sm to the entry index of term. It appends small
+// AppendCommands follows Rebuild, which has brought sm to the entry index of term. It appends small
 // commands, which the shard applies before any other when it runs. Those that sm refuses are
 // left out. sm is of no use afterwards.
-func (r *Remains) Propose(sm StateMachine, index, term uint64, nowUnixMilli int64, commands []any) error {
+func (r *Remains) AppendCommands(sm StateMachine, index, term uint64, nowUnixMilli int64, commands []any) error {
 	ticket := uint64(0)
 	for some := range slices.Chunk(commands, commandsPerEntry) {
 		var payload []byte
