@@ -141,8 +141,8 @@
 //
 // # Committing
 //
-// A group goes to the disk by one vectored write and one fdatasync. Since a group
-// starts on a block of its own, a block with acked bytes is never written again,
+// A group goes to the disk by one write, past the page cache, and one fdatasync. Since a
+// group starts on a block of its own, a block with acked bytes is never written again,
 // whatever the drive does to the block it is writing when the power fails. At any
 // time at most one group is written and not synced: the one behind the last synced
 // end. Hence recovery's rule. It reads groups as long as each is whole and names

@@ -1,8 +1,8 @@
 // Package vfs is the seam between the log and a disk. It has three file
 // systems:
 //
-//   - OS: real files (one pwritev per write of up to 1,024 pieces, fdatasync,
-//     flock).
+//   - OS: real files (fdatasync, flock). Whole blocks are written past the page
+//     cache where the file system allows (O_DIRECT), all else by pwritev.
 //   - Mem: files in memory that can be crashed. It tracks every 4 KiB block that
 //     was written and not synced, and every directory change that was not made
 //     durable by SyncDir; Crash builds what a power cut might have left.

@@ -18,15 +18,18 @@ const maxPieces = 1024
 
 // OS returns the file system below root, which need not exist yet. Names given
 // to it are relative to root.
-func OS(root string) FS { return osFS{root: root, access: os.O_RDWR} }
+func OS(root string) FS {
+	return osFS{root: root, access: os.O_RDWR, gathers: make(gathers, gathersKept)}
+}
 
 // ReadOnly is OS for who only looks: Open opens for reading alone, which a read-only
 // volume allows.
 func ReadOnly(root string) FS { return osFS{root: root, access: os.O_RDONLY} }
 
 type osFS struct {
-	root   string
-	access int
+	root    string
+	access  int
+	gathers gathers
 }
 
 func (o osFS) path(name string) string {
@@ -34,11 +37,11 @@ func (o osFS) path(name string) string {
 }
 
 func (o osFS) Create(name string) (File, error) {
-	return openOS(o.path(name), os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+	return o.open(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 }
 
 func (o osFS) Open(name string) (File, error) {
-	return openOS(o.path(name), o.access)
+	return o.open(name, o.access)
 }
 
 func (o osFS) Remove(name string) error { return os.Remove(o.path(name)) }
@@ -132,6 +135,8 @@ func (o osFS) Space(dir string) (total, free uint64, err error) {
 type osFile struct {
 	f       *os.File
 	raw     syscall.RawConn
+	direct  direct
+	bufs    [][]byte
 	iov     []unix.Iovec // reused; cleared after use so that it keeps no buffer alive
 	off     int64
 	n       int
@@ -140,8 +145,8 @@ type osFile struct {
 	doSync  func(fd uintptr)
 }
 
-func openOS(path string, flag int) (File, error) {
-	f, err := os.OpenFile(path, flag, 0o644)
+func (o osFS) open(name string, flag int) (File, error) {
+	f, err := os.OpenFile(o.path(name), flag, 0o644)
 	if err != nil {
 		return nil, err
 	}
@@ -149,14 +154,19 @@ func openOS(path string, flag int) (File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	o := &osFile{f: f, raw: raw}
-	o.doWrite, o.doSync = o.pwritev, o.fdatasync
-	return o, nil
+	file := &osFile{f: f, raw: raw, direct: direct{gathers: o.gathers}}
+	file.doWrite, file.doSync = file.write, file.fdatasync
+	return file, nil
 }
 
-func (o *osFile) ReadAt(p []byte, off int64) (int, error) { return o.f.ReadAt(p, off) }
+func (o *osFile) ReadAt(p []byte, off int64) (int, error) {
+	if len(p) < readWindow && off < o.direct.end.Load() {
+		_ = o.raw.Control(func(fd uintptr) { o.direct.readAhead(fd, off) }) // the read tells of a closed file
+	}
+	return o.f.ReadAt(p, off)
+}
 
-func (o *osFile) Close() error { return o.f.Close() }
+func (o *osFile) Close() error { return errors.Join(o.f.Close(), o.direct.close()) }
 
 func (o *osFile) Truncate(size int64) error { return o.f.Truncate(size) }
 
@@ -186,14 +196,9 @@ func (o *osFile) fdatasync(fd uintptr) {
 }
 
 func (o *osFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
-	o.iov = o.iov[:0]
-	for _, b := range bufs {
-		if len(b) > 0 {
-			o.iov = append(o.iov, unix.Iovec{Base: unsafe.SliceData(b), Len: uint64(len(b))})
-		}
-	}
-	o.off, o.n, o.errno = off, 0, nil
+	o.bufs, o.off, o.n, o.errno = bufs, off, 0, nil
 	err := o.raw.Control(o.doWrite)
+	o.bufs = nil
 	clear(o.iov)
 	if err != nil {
 		return o.n, o.closedError("pwritev")
@@ -201,10 +206,24 @@ func (o *osFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
 	return o.n, o.pathError("pwritev")
 }
 
+// write writes directly what can be, and the rest in the usual way.
+func (o *osFile) write(fd uintptr) {
+	if o.n, o.errno = o.direct.write(fd, o.bufs, o.off); o.errno != nil {
+		return
+	}
+	o.iov = o.iov[:0]
+	for _, b := range o.bufs {
+		if len(b) > 0 {
+			o.iov = append(o.iov, unix.Iovec{Base: unsafe.SliceData(b), Len: uint64(len(b))})
+		}
+	}
+	o.off += int64(o.n)
+	o.pwritev(fd, advance(o.iov, uint64(o.n)))
+}
+
 // pwritev writes all of iov, going on after a short write. It uses the system
 // call itself since unix.Pwritev builds a new iovec list for each call.
-func (o *osFile) pwritev(fd uintptr) {
-	iov := o.iov
+func (o *osFile) pwritev(fd uintptr, iov []unix.Iovec) {
 	for len(iov) > 0 {
 		n, _, errno := unix.Syscall6(unix.SYS_PWRITEV, fd,
 			uintptr(unsafe.Pointer(&iov[0])), uintptr(min(len(iov), maxPieces)),

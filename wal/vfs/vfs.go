@@ -39,8 +39,8 @@ type FS interface {
 type File interface {
 	io.ReaderAt
 	io.Closer
-	// WriteAtv writes bufs one after the other at off: one system call for up
-	// to 1,024 pieces. The file keeps nothing of bufs after it returns.
+	// WriteAtv writes bufs one after the other at off, by as few system calls as
+	// can be. The file keeps nothing of bufs after it returns.
 	WriteAtv(bufs [][]byte, off int64) (int, error)
 	// Sync makes the file's contents, and what is needed to read them back,
 	// durable (fdatasync).

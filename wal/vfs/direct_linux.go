@@ -1,0 +1,124 @@
+package vfs
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"sync/atomic"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// directBlock is what offset, length and address of a direct write are multiples of.
+	directBlock = 4096
+	// gatherBytes is the most of one direct write: enough to keep a device's queue filled.
+	gatherBytes = 4 << 20
+	// gathersKept is for a log's groups and for the file that is written ahead of them.
+	gathersKept = 2
+	// readWindow is the unit in which the neighbours of a small read are fetched.
+	readWindow = 256 << 10
+)
+
+// direct takes a file's writes of whole blocks past the page cache (O_DIRECT), which a log
+// would fill with gigabytes that are seldom read. Each such page has to be found, zeroed and
+// written back while producers wait; in a virtual machine its first use costs the host a fault
+// as well, which made that several times the work of replicating its bytes.
+//
+// Reads still go through the page cache, which the kernel keeps in step. Nothing is durable
+// before Sync, as with any write.
+type direct struct {
+	gathers gathers
+	f       *os.File // the file once more; opened at the first write
+	refused bool     // by the file system
+	// end is where the last direct write ended. Readers look at it.
+	end atomic.Int64
+}
+
+// write writes bufs into the file that has descriptor fd, and returns how many bytes that were.
+// What it leaves without an error is to be written in the usual way.
+func (d *direct) write(fd uintptr, bufs [][]byte, off int64) (written int, err error) {
+	total := 0
+	for _, b := range bufs {
+		total += len(b)
+	}
+	if total == 0 || total%directBlock != 0 || off%directBlock != 0 || !d.open(fd) {
+		return 0, nil
+	}
+	buf := d.gathers.get()
+	defer d.gathers.put(buf)
+	for piece, at := 0, 0; written < total && err == nil; {
+		size := min(total-written, len(buf))
+		for filled := 0; filled < size; {
+			n := copy(buf[filled:size], bufs[piece][at:])
+			if filled, at = filled+n, at+n; at == len(bufs[piece]) {
+				piece, at = piece+1, 0
+			}
+		}
+		var n int
+		n, err = d.f.WriteAt(buf[:size], off+int64(written))
+		written += n
+	}
+	d.end.Store(off + int64(written))
+	if err == nil {
+		return written, nil
+	}
+	// Larger blocks are refused. A volume that is nearly full refuses a direct write as a
+	// whole, and takes of a usual one what it has room for.
+	if d.refused = errors.Is(err, unix.EINVAL); d.refused || errors.Is(err, unix.ENOSPC) {
+		return written, nil
+	}
+	return written, errors.Unwrap(err) // which names the descriptor, not the file
+}
+
+// open tells whether direct writes are to be had. It goes by the descriptor, since the file
+// may have been renamed.
+func (d *direct) open(fd uintptr) bool {
+	if d.f == nil && !d.refused {
+		// The new descriptor must not allow what the old one does not.
+		if flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0); err == nil {
+			d.f, _ = os.OpenFile(fmt.Sprint("/proc/self/fd/", fd), flags&unix.O_ACCMODE|unix.O_DIRECT, 0)
+		}
+		d.refused = d.f == nil
+	}
+	return !d.refused
+}
+
+// readAhead has the kernel fetch what lies around and behind a small read. A shard's entries
+// lie between those of others: the kernel sees no sequence in their reads, and each would
+// wait for the disk by itself.
+func (d *direct) readAhead(fd uintptr, off int64) {
+	from := off / readWindow * readWindow
+	if to := min(from+2*readWindow, d.end.Load()); from < to {
+		_ = unix.Fadvise(int(fd), from, to-from, unix.FADV_WILLNEED) // only advice
+	}
+}
+
+func (d *direct) close() error {
+	if d.f == nil {
+		return nil
+	}
+	return d.f.Close()
+}
+
+// gathers keeps a file system's buffers for direct writes.
+type gathers chan []byte
+
+func (g gathers) get() []byte {
+	select {
+	case buf := <-g:
+		return buf
+	default:
+	}
+	buf := make([]byte, gatherBytes+directBlock)
+	skip := -uintptr(unsafe.Pointer(&buf[0])) % directBlock
+	return buf[skip:][:gatherBytes]
+}
+
+func (g gathers) put(buf []byte) {
+	select {
+	case g <- buf:
+	default:
+	}
+}
