@@ -353,6 +353,25 @@ func TestInitProducerID(t *testing.T) {
 	}
 }
 
+// @platformatic/kafka and kafka-go begin as producer 0 of epoch 0. With the epoch of its last run,
+// such a program would have its batches acknowledged as duplicates.
+func TestWhoBeginsWithZeroesIsSomebodyNew(t *testing.T) {
+	_, row, w := startTransactions(t)
+	for run := range int64(3) {
+		req := kmsg.NewPtrInitProducerIDRequest()
+		req.Version, req.TransactionalID, req.TransactionTimeoutMillis, req.ProducerID, req.ProducerEpoch = 5, new("a"), 60_000, 0, 0
+		resp := ask[*kmsg.InitProducerIDResponse](w, req)
+		p := &producerOf{w, "a", resp.ProducerID, resp.ProducerEpoch, map[int32]int32{}}
+		expectCodes(t, "it begins", append(p.add(3, row, 0), resp.ErrorCode), nil, nil)
+		if r := produced(w, p.request(11, row, 0)); r.ErrorCode != 0 || r.BaseOffset != 2*run {
+			t.Errorf("run %d: expected offset %d, found %d and error %d", run, 2*run, r.BaseOffset, r.ErrorCode)
+		}
+		if run != 1 { // else it dies
+			p.end(4, true)
+		}
+	}
+}
+
 // TestStrangersEndNoTransaction: whoever does not know a producer's id and its epoch can
 // neither end its transaction nor write into it, whatever else of it he has guessed. (With
 // its transactional id he may fence it, as in Kafka: that is for an authorizer.)

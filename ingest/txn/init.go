@@ -10,7 +10,9 @@ import (
 // (KIP-360) is only let in if nobody has come since.
 func (c *Coordinator) initProducer(now int64, q *request, r *kmsg.InitProducerIDRequest) {
 	claimed := producer{r.ProducerID, r.ProducerEpoch}
-	if r.Version < 3 {
+	// Some clients begin with zeroes, which name nobody here. Taken for a request that comes
+	// again, each of their runs would get the epoch of the one before.
+	if r.Version < 3 || claimed == (producer{}) {
 		claimed = nobody
 	}
 	a, err := c.initAccount(q, r, claimed)
