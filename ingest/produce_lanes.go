@@ -126,10 +126,11 @@ func (g *produceGroup) overtakes() error {
 		return nil
 	}
 	for i, at := range g.results {
-		if at < 0 {
+		c, ok := g.commands[i].(*partition.Produce)
+		if !ok {
 			continue
 		}
-		if err := refusals.check(g.op.results[at].place, g.replica.State(), g.commands[i].(*partition.Produce).Key); err != nil {
+		if err := refusals.check(g.op.results[at].place, g.replica.State(), c.Key); err != nil {
 			return err
 		}
 	}

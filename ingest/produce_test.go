@@ -225,6 +225,21 @@ func TestCopiesKeepToMinInsyncReplicas(t *testing.T) {
 	}
 }
 
+func TestCopiesPassARefusedBatch(t *testing.T) {
+	cluster := newFakeCluster(1)
+	cluster.version = mirrored.StateVersion
+	s := startServer(t, cluster, nil)
+	create(t, s, "t", 1, map[string]*string{settings.MirrorOf: new("elsewhere"), settings.EpochBase: new("1000")})
+	w, req := dial(t, s.addr), produceRequest(9, topicOf(t, s, "t"), 0, -1, batch.Gap(0, 1, 0))
+	mirrored.Mark(req)
+	if _, k := writeSequence(w, &metadata.Topic{Name: "nowhere"}, 0, 0, 1); k != kerr.UnknownTopicOrPartition {
+		t.Fatalf("expected a refusal that the connection remembers, found %v", k)
+	}
+	if r := produced(w, req); r.ErrorCode != 0 {
+		t.Errorf("the copy: %+v", r)
+	}
+}
+
 // min.insync.replicas is a matter of acks=all, and of each topic: before the append, and
 // again when it is acknowledged.
 func TestMinInsyncReplicas(t *testing.T) {
