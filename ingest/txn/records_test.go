@@ -173,6 +173,18 @@ func TestRestoredRecords(t *testing.T) {
 	}
 }
 
+// Nobody will say that he has heard of its end.
+func TestARetiredTransactionWithoutParticipantsEnds(t *testing.T) {
+	r := newRig(t)
+	r.add("t", r.init("t", nobody))
+	r.state("t", "Ongoing")
+	changes, _ := Retire(maps.All(r.store))
+	apply(r.store, Write{Records: changes})
+	r.reload()
+	r.state("t", "CompleteAbort")
+	r.init("t", nobody)
+}
+
 func TestRetiredProducers(t *testing.T) {
 	r := newRig(t)
 	// The commit of this one gives it another producer id.

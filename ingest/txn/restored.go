@@ -48,7 +48,9 @@ func Retire(records iter.Seq2[string, []byte]) (changes []journal.Record, verdic
 	verdicts = map[int64]Verdict{}
 	for _, a := range slot.pick(func(*account) bool { return true }) {
 		if a.state == ongoing {
-			a.state, a.marker = prepareAbort, a.producer.raised()
+			if a.state, a.marker = prepareAbort, a.producer.raised(); a.parts.none() {
+				a.state = completeAbort
+			}
 		}
 		verdicts[a.producer.id] = Verdict{}
 		if a.state.committed() {
