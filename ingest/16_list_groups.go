@@ -48,7 +48,7 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 			mu.Lock()
 			l := from.(*kmsg.ListGroupsResponse)
 			resp.Groups = append(resp.Groups, l.Groups...)
-			resp.ErrorCode = max(resp.ErrorCode, l.ErrorCode)
+			resp.ErrorCode = max(resp.ErrorCode, listError(l.ErrorCode))
 			mu.Unlock()
 			left.one()
 		})
@@ -65,4 +65,13 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 		}
 		left.one()
 	}
+}
+
+// listError is what one slot's error makes of a list. One that has left while it was asked has
+// the client ask again: at NOT_COORDINATOR Java's gives up.
+func listError(code int16) int16 {
+	if code == kerr.NotCoordinator.Code {
+		return kerr.CoordinatorLoadInProgress.Code
+	}
+	return code
 }

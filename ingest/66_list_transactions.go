@@ -61,7 +61,7 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 		l := from.(*kmsg.ListTransactionsResponse)
 		mu.Lock()
 		resp.TransactionStates = append(resp.TransactionStates, l.TransactionStates...)
-		resp.ErrorCode = max(resp.ErrorCode, l.ErrorCode)
+		resp.ErrorCode = max(resp.ErrorCode, listError(l.ErrorCode))
 		mu.Unlock()
 		left.one()
 	}

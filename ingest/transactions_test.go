@@ -330,6 +330,18 @@ func TestTransactionsAreListed(t *testing.T) {
 	}
 }
 
+// A slot leaves while it is asked. Java's admin client gives up at NOT_COORDINATOR, which Kafka
+// never says of a list.
+func TestListsAreAskedAgainWhenASlotLeaves(t *testing.T) {
+	s, _, w := startTransactions(t)
+	s.cluster.transactions.c.Unload(kerr.NotCoordinator)
+	s.cluster.coordinators.c.Unload(kerr.NotCoordinator)
+	expectCodes(t, "transactions and groups", []int16{
+		ask[*kmsg.ListTransactionsResponse](w, kmsg.NewPtrListTransactionsRequest()).ErrorCode,
+		ask[*kmsg.ListGroupsResponse](w, kmsg.NewPtrListGroupsRequest()).ErrorCode,
+	}, kerr.CoordinatorLoadInProgress, kerr.CoordinatorLoadInProgress)
+}
+
 // TestInitProducerID: half a producer is none, and an id that nobody coordinates here is
 // for another broker.
 func TestInitProducerID(t *testing.T) {
