@@ -33,11 +33,8 @@ func (w *markers) walk(ctx context.Context, p *Partition) error {
 	c, err := w.r.catalog.seek(ctx, p, w.from, noMinTime, 0)
 	for more := true; more && err == nil; {
 		var x piece
-		if x, more, err = c.next(ctx); err != nil {
+		if x, more, err = c.nextBelow(ctx, p.TieredEnd); err != nil {
 			break
-		}
-		if more = more && x.FirstOffset < p.TieredEnd; !more {
-			x = piece{Extent: format.Extent{FirstOffset: p.TieredEnd, Segment: afterAll}}
 		}
 		if err = w.between(ctx, c, &x); err != nil || !more || !w.needs(x.FirstOffset) {
 			break
@@ -45,6 +42,14 @@ func (w *markers) walk(ctx context.Context, p *Partition) error {
 		err = w.enter(ctx, x)
 	}
 	return err
+}
+
+// nextBelow is next for the extents below an offset; behind them stands an empty one that begins there.
+func (c *cursor) nextBelow(ctx context.Context, end int64) (x piece, more bool, err error) {
+	if x, more, err = c.next(ctx); more && x.FirstOffset < end {
+		return x, true, nil
+	}
+	return piece{Extent: format.Extent{FirstOffset: end, Segment: afterAll}}, false, err
 }
 
 // Join returns the aborted transactions of both lists, by marker, each once: clients take

@@ -2,6 +2,7 @@ package index
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 
@@ -43,6 +44,28 @@ func (c *cursor) missing(ctx context.Context, after, before format.SegmentID) (b
 		}
 	}
 	return back, why
+}
+
+// errUnlisted: a segment is back that was lost when its run was made.
+var errUnlisted = errors.New("index: the directory lacks a segment")
+
+// Listed fails unless the directory lists all that a partition without loans has from its log start on.
+// EachExtent does not tell of a segment that its run lacks, be that back or not.
+func (r *Reader) Listed(ctx context.Context, p Partition) error {
+	w := markers{r: r, p: &p, to: p.TieredEnd}
+	c, err := r.catalog.seek(ctx, &p, p.LogStart, noMinTime, 0)
+	for more := true; more && err == nil; {
+		var x piece
+		if x, more, err = c.nextBelow(ctx, p.TieredEnd); err == nil && (x.Segment != w.last.Segment || c.passed != nil) {
+			back, why := c.missing(ctx, w.last.Segment, x.Segment)
+			if c.passed = nil; len(back) > 0 {
+				why = errUnlisted
+			}
+			err = w.reach(ctx, x.FirstOffset, why)
+		}
+		w.last = x
+	}
+	return err
 }
 
 // lostLooks bounds the segments that one read finds still lost. Those that are

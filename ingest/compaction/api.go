@@ -34,6 +34,7 @@ type Store interface {
 	EachExtent(ctx context.Context, p index.Partition, from int64, fn func(*index.Extent) bool) error
 	EachBatch(ctx context.Context, x *index.Extent, fn func(batch.Batch) bool) error
 	Aborted(ctx context.Context, p index.Partition, from, to int64) ([]format.AbortedTransaction, error)
+	Listed(ctx context.Context, p index.Partition) error
 }
 
 // Options say how Run works.

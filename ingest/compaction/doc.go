@@ -38,7 +38,7 @@
 // mark. They know of each other by their snapshots in the bucket, and none waits for another.
 //
 // Only tombstones need an order: the time of one begins when the marks of all older stretches have
-// passed it. A producer's first marker in a later stretch stays, since its transaction may have
-// records in an older one, and segments go on telling that such a one is open. The last batch of a
-// lent stretch stays too, if need be empty.
+// passed it, and their runs lack no segment with its partition's records. A producer's first marker
+// in a later stretch stays, since its transaction may have records in an older one, and segments go
+// on telling that such a one is open. The last batch of a lent stretch stays too, if need be empty.
 package compaction

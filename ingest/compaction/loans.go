@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"thermocline/index"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
@@ -31,7 +32,8 @@ type stretch struct {
 
 // other is what is kept of a shard's snapshot.
 type other struct {
-	index uint64
+	index    uint64
+	manifest *format.Manifest
 	// borrows are its compacted partitions with a stretch here, by the number that this has here.
 	borrows map[format.PartitionRef]*partition.View
 	// cleaned says for each stretch that it lends how far that is clean.
@@ -55,7 +57,7 @@ func (w *worker) other(ctx context.Context, id metadata.ShardID) other {
 		delete(w.others, id)
 		return other{}
 	}
-	o := other{index, map[format.PartitionRef]*partition.View{}, map[format.PartitionRef]int64{}}
+	o := other{index, state.Manifest(), map[format.PartitionRef]*partition.View{}, map[format.PartitionRef]int64{}}
 	for _, l := range partition.MovesOf(state).Lent() {
 		o.cleaned[l.Ref] = l.CleanedTo
 	}
@@ -98,9 +100,15 @@ func (w *worker) before(v *partition.View, ref format.PartitionRef) (loans []for
 // older tells whether the log has stretches before one of this shard, and how far all are clean.
 func (w *worker) older(ctx context.Context, v *partition.View, ref format.PartitionRef) (some bool, cleanTo int64) {
 	loans, _ := w.before(v, ref)
-	cleanTo = math.MaxInt64
+	cleanTo, from := int64(math.MaxInt64), v.LogStart
 	for _, l := range loans {
-		cleanTo = min(cleanTo, w.other(ctx, metadata.ShardID(l.Shard)).cleaned[l.Ref])
+		o := w.other(ctx, metadata.ShardID(l.Shard))
+		// A lender's mark passes over a segment that its run lacks.
+		lent := index.Partition{Manifest: o.manifest, Ref: l.Ref, LogStart: from, TieredEnd: l.End}
+		if o.cleaned[l.Ref] <= l.End || w.o.Store.Listed(ctx, lent) != nil {
+			return true, 0
+		}
+		cleanTo, from = min(cleanTo, o.cleaned[l.Ref]), l.End
 	}
 	return len(loans) > 0, cleanTo
 }

@@ -256,6 +256,8 @@ func (w *world) Aborted(_ context.Context, p index.Partition, _, _ int64) ([]for
 	return w.parts[p.Ref-1].aborted, nil
 }
 
+func (w *world) Listed(context.Context, index.Partition) error { return nil }
+
 // run compacts until the returned function is called.
 func (w *world) run() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
