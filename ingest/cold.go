@@ -13,13 +13,7 @@ import (
 
 // indexPartition names the cold part of a partition as of one view.
 func indexPartition(v *partition.View) index.Partition {
-	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.CleanedTo, Loans: v.Loans}
-	if v.MayHaveGaps() {
-		// A round may be under way, or have been cut off, and the log start have passed
-		// what was clean before it.
-		p.Cleaned = v.TieredEnd
-	}
-	return p
+	return index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans}
 }
 
 // coldReads are the reads of the store on behalf of fetches. A read outlives a

@@ -81,3 +81,12 @@ func (v *View) EpochEnd(epoch int32) (found int32, end int64, ok bool) {
 func (v *View) MayHaveGaps() bool {
 	return v.CleanedTo > 0 || strings.Contains(v.Config["cleanup.policy"], "compact")
 }
+
+// GapsBelow is the offset below which a gap is no loss. CleanedTo is not: a round may be under
+// way, or have been cut off.
+func (v *View) GapsBelow() int64 {
+	if v.MayHaveGaps() {
+		return v.TieredEnd
+	}
+	return 0
+}

@@ -100,8 +100,9 @@ func (l *living) end(n int32, producer int64, commit bool) {
 	l.do(&partition.EndTransaction{Key: key(n), ProducerID: producer, Number: 1, Commit: commit})
 }
 
-// upload brings what is new into the bucket, and returns the object's key.
-func (l *living) upload(commit bool) string {
+// upload brings what is new into the bucket, but for the batches at the offsets that are
+// compacted away, and returns the object's key.
+func (l *living) upload(commit bool, compacted ...int64) string {
 	l.t.Helper()
 	r, ok := l.set.Seal(1 << 40)
 	if !ok {
@@ -114,7 +115,9 @@ func (l *living) upload(commit bool) string {
 		l.must(w.BeginPartition(p.Ref, p.Key, p.Topic))
 		w.Transactions(p.Aborted, p.Open)
 		for _, x := range p.Batches {
-			l.must(w.Add(l.payloads[x.Index][x.Pos:][:x.Len]))
+			if !slices.Contains(compacted, x.First) {
+				l.must(w.Add(l.payloads[x.Index][x.Pos:][:x.Len]))
+			}
 		}
 	}
 	row, err := w.Finish()
@@ -283,6 +286,23 @@ func TestWhatIsLostIsNamedAndTheRestIsRead(t *testing.T) {
 	lost := r.Lost()
 	if !slices.Equal(got, []string{"0/00@0", "0/01@1", "0/06@30", "0/07@31"}) || len(lost) != 1 || lost[0].From != 2 || lost[0].To != 6 || lost[0].Err == nil {
 		t.Errorf("%q, lost %+v", got, lost)
+	}
+}
+
+// A round of compaction leaves gaps before it moves its mark, and a snapshot may lie between.
+func TestGapsOfAnUnfinishedRoundAreNoLoss(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 10)
+	l.write(0, nil, 11)
+	l.upload(true, 1)
+	l.write(0, nil, 12)
+	l.write(0, nil, 13)
+	l.upload(true, 2)
+	v, _ := l.set.View(key(0))
+	l.do(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 1}}})
+	l.snapshot()
+	if got, r := l.replay(Options{From: Always, To: Forever}, nil); !slices.Equal(got, []string{"0/00@10", "0/03@13"}) || len(r.Lost()) > 0 {
+		t.Errorf("%q, lost %+v", got, r.Lost())
 	}
 }
 

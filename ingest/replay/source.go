@@ -349,7 +349,7 @@ func (f *finder) add(set *partition.Set, lenders map[uint32]*format.Manifest) {
 		t.Partitions = append(t.Partitions, Partition{
 			Number: k.Partition,
 			Partition: index.Partition{
-				Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.CleanedTo, Loans: v.Loans, Lenders: lenders,
+				Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
 			},
 			Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
 		})
