@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -18,7 +19,7 @@ func newZap(l *slog.Logger, gaveUp func(error)) *zap.Logger {
 	if gaveUp == nil {
 		return zap.New(core)
 	}
-	return zap.New(core, zap.WithFatalHook(fatal(gaveUp)))
+	return zap.New(core, zap.WithFatalHook(fatal(gaveUp)), zap.WithPanicHook(forgetful(gaveUp)))
 }
 
 // fatal is what follows a line that etcd would end the process with.
@@ -33,6 +34,20 @@ func (f fatal) OnWrite(e *zapcore.CheckedEntry, fields []zapcore.Field) {
 		}
 	}
 	f(err)
+	select {} // etcd relies on it that nothing follows
+}
+
+// forgetful is what follows a line that etcd would panic with. One of them is an operator's
+// doing, and would come again at each start: the leader counts on entries that the log lacks.
+type forgetful func(error)
+
+// OnWrite implements zapcore.CheckWriteHook.
+func (f forgetful) OnWrite(e *zapcore.CheckedEntry, fields []zapcore.Field) {
+	if !strings.HasPrefix(e.Message, "tocommit(") {
+		zapcore.WriteThenPanic.OnWrite(e, fields)
+	}
+	f(errors.New("it lacks what it has acknowledged, as when data.dir is put back from an older copy: " +
+		"while the other brokers run, start this one with an empty data.dir, and they fill it"))
 	select {} // etcd relies on it that nothing follows
 }
 

@@ -3,11 +3,15 @@ package embedded
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"syscall"
 	"testing"
 
+	"go.etcd.io/etcd/server/v3/etcdserver"
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 )
 
@@ -33,5 +37,32 @@ func TestEtcdGivesUp(t *testing.T) {
 	go log.Fatal("failed to commit tx", zap.Error(syscall.ENOSPC)) // which never returns
 	if err := <-gaveUp; !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "failed to commit tx") {
 		t.Errorf("found %v", err)
+	}
+}
+
+// A member whose data were put back from an older copy hears of entries that it has
+// acknowledged and lacks. That is no panic, and says what to do; other panics stay.
+func TestAnOlderCopyIsToldOf(t *testing.T) {
+	gaveUp := make(chan error)
+	log := newZap(slog.New(slog.DiscardHandler), func(err error) { gaveUp <- err })
+	member, err := raft.NewRawNode(&raft.Config{
+		ID: 1, ElectionTick: 10, HeartbeatTick: 1, MaxInflightMsgs: 1, Storage: raft.NewMemoryStorage(), Logger: etcdserver.NewRaftLoggerZap(log),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	end := func(step func()) error {
+		go func() {
+			defer func() { gaveUp <- fmt.Errorf("panic: %v", recover()) }()
+			step()
+		}()
+		return <-gaveUp
+	}
+	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(1)), Commit: new(uint64(5))}
+	if err := end(func() { _ = member.Step(beat) }); !strings.Contains(err.Error(), "empty data.dir") {
+		t.Errorf("expected what to do, found %v", err)
+	}
+	if err := end(func() { log.Panic("failed to recover") }); err.Error() != "panic: failed to recover" {
+		t.Errorf("expected a panic, found %v", err)
 	}
 }
