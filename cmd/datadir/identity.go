@@ -129,6 +129,19 @@ func (id *identity) own(dir string) error {
 	return id.write(filepath.Join(dir, identityFile))
 }
 
+// expect is own for a log that is about to go: one that names a replica keeps that name.
+func (id *identity) expect(dir string) error {
+	owner, err := logOwner(dir)
+	if err != nil || id.Log {
+		return err
+	}
+	if owner == 0 {
+		return id.own(dir)
+	}
+	id.Log = true
+	return id.write(filepath.Join(dir, identityFile))
+}
+
 func newIdentity(path string, node metadata.BrokerID) (metadata.ReplicaID, *identity, error) {
 	var b [8]byte
 	if _, err := rand.Read(b[:]); err != nil {

@@ -140,10 +140,8 @@ func (d *Dir) putAside(ctx context.Context, damage error, replicas ...metadata.R
 		d.log = nil
 	}
 	// After a crash from here on the directory lacks its log, and is renewed.
-	if !d.id.Log {
-		if err := d.id.own(d.o.Path); err != nil {
-			return err
-		}
+	if err := d.id.expect(d.o.Path); err != nil {
+		return err
 	}
 	if err := setAside(where, aside, damage); err != nil {
 		return err

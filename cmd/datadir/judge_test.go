@@ -216,3 +216,19 @@ func TestDeletedFilesAreMissedWithoutTheMetadata(t *testing.T) {
 		t.Errorf("without its files it goes on as %s, or is renewed at each start", renewed)
 	}
 }
+
+// A directory that has lost identity.json puts a former log aside under that log's own name:
+// with the new one's, a start after a crash in between would take it for its own.
+func TestAFormerLogKeepsItsName(t *testing.T) {
+	w := newWorld(t, [3]metadata.ReplicaID{77, 12, 13})
+	name := fmt.Sprintf("%016x\n", uint64(former))
+	if err := os.WriteFile(filepath.Join(w.o.Path, LogDir, ownerFile), []byte(name), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := w.formerLog(t.Context(), former, nil); err != nil {
+		t.Fatal(err)
+	}
+	if found, err := os.ReadFile(filepath.Join(w.o.Path, damagedDir, ownerFile)); err != nil || string(found) != name {
+		t.Errorf("expected the log of %q, found that of %q (%v)", name, found, err)
+	}
+}
