@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -216,12 +217,17 @@ func closing(err *error, close func() error) {
 // of the embedded one.
 func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) error {
 	endpoints := c.EtcdEndpoints
+	var peers []string // of the embedded etcd, if that is where endpoints are from
 	if len(endpoints) == 0 && !runsMember(&c) {
 		err := announceNewcomer(&c, dir, log)
 		if err != nil {
 			return err
 		}
-		if endpoints, err = p.endpointsOf(ctx, c, log); err != nil {
+		members, _ := c.InitialCluster() // which is valid
+		for _, m := range members {
+			peers = append(peers, m.PeerURL)
+		}
+		if endpoints, err = p.endpointsOf(ctx, peers, log); err != nil {
 			return err
 		}
 	}
@@ -230,7 +236,14 @@ func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.D
 		if err != nil {
 			return fmt.Errorf("etcd.endpoints: %w", err)
 		}
-		p.metadata, p.closers = s, append(p.closers, s.Close)
+		looking, stop := context.WithCancel(ctx)
+		var look sync.WaitGroup
+		look.Go(func() { embedded.MoreEndpoints(looking, peers, p.memberTLS(), endpoints, s.SetEndpoints) })
+		p.metadata, p.closers = s, append(p.closers, func() error {
+			stop()
+			look.Wait()
+			return s.Close()
+		})
 		return nil
 	}
 	server, err := p.startMember(ctx, c, dir, gaveUp, log)
@@ -268,15 +281,7 @@ func announceNewcomer(c *config.Config, dir datadir.Directory, log *slog.Logger)
 
 // endpointsOf asks the brokers that etcd is embedded in where its clients connect, until
 // one answers.
-func (p *parts) endpointsOf(ctx context.Context, c config.Config, log *slog.Logger) ([]string, error) {
-	members, err := c.InitialCluster()
-	if err != nil {
-		return nil, err
-	}
-	var peers []string
-	for _, m := range members {
-		peers = append(peers, m.PeerURL)
-	}
+func (p *parts) endpointsOf(ctx context.Context, peers []string, log *slog.Logger) ([]string, error) {
 	pause := time.NewTicker(waitingFirst)
 	defer pause.Stop()
 	for next := time.Now(); ; {

@@ -16,6 +16,9 @@ import (
 // endpointsWithin bounds the question to one member.
 const endpointsWithin = 2 * time.Second
 
+// endpointsAgain is the pause between two looks for members that have yet to join.
+const endpointsAgain = 2 * time.Second
+
 // Endpoints asks the members at these peer URLs, one after the other, where clients of
 // their etcd connect: for processes without a member of their own.
 func Endpoints(ctx context.Context, peers []string, t TLS) ([]string, error) {
@@ -28,6 +31,25 @@ func Endpoints(ctx context.Context, peers []string, t TLS) ([]string, error) {
 		errs = append(errs, err)
 	}
 	return nil, errors.Join(errs...)
+}
+
+// MoreEndpoints asks again until it knows as many as there are peers, or ctx ends, and gives use
+// each longer list. Members join one by one, when a cluster begins and after a recovery: who
+// has heard of the first alone would lose etcd with that one.
+func MoreEndpoints(ctx context.Context, peers []string, t TLS, known []string, use func([]string)) {
+	tick := time.NewTicker(endpointsAgain)
+	defer tick.Stop()
+	for len(known) < len(peers) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if found, _ := Endpoints(ctx, peers, t); len(found) > len(known) {
+			known = found
+			use(known)
+		}
+	}
 }
 
 func endpoints(ctx context.Context, client *http.Client, peer string) ([]string, error) {

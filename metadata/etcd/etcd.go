@@ -123,6 +123,9 @@ func New(client *clientv3.Client, c Config) *Store {
 	return s
 }
 
+// SetEndpoints changes where a store from Open looks for etcd.
+func (s *Store) SetEndpoints(endpoints []string) { s.client.SetEndpoints(endpoints...) }
+
 // Close implements metadata.Store.
 func (s *Store) Close() error {
 	s.mu.Lock()
