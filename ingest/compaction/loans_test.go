@@ -198,15 +198,18 @@ func (s *shards) move(id metadata.ShardID) {
 }
 
 // compact runs compaction for long enough that what is hidden counts as lost.
-func (m *member) compact() {
-	ctx, cancel := context.WithTimeout(m.t.Context(), 50*time.Minute)
+func (m *member) compact() { m.compactEvery(10 * time.Minute) }
+
+// compactEvery runs it for five such pauses.
+func (m *member) compactEvery(pause time.Duration) {
+	ctx, cancel := context.WithTimeout(m.t.Context(), 5*pause)
 	defer cancel()
 	r, topic := m.reader(), compacted
 	defer r.Close()
 	topic.MinDirtyRatio = 0
 	Run(ctx, Options{
 		ID: m.id, Shard: m, Others: m, Store: r, Turn: make(chan struct{}, 1), Stats: &Stats{}, Logger: slog.New(slog.DiscardHandler), Now: time.Now,
-		Limits: func() Limits { return Limits{Every: 10 * time.Minute, Memory: 1 << 20, BytesPerSecond: 1 << 20} },
+		Limits: func() Limits { return Limits{Every: pause, Memory: 1 << 20, BytesPerSecond: 1 << 20} },
 		Topic:  func(metadata.TopicID) (settings.Topic, bool) { return topic, true },
 	})
 }

@@ -49,6 +49,13 @@ func (d *directory) addSegment(r *format.SegmentRow) (format.SegmentID, error) {
 	return row.ID, nil
 }
 
+// reach has the store end where a new life begins: of what lies between, nothing is left.
+func (d *directory) reach(index uint64) {
+	m := *d.manifest
+	m.TieredIndex = index
+	d.manifest = &m
+}
+
 // checkRun checks a run commit: what it replaces is current, and adds up to
 // exactly the segments that it covers.
 func (d *directory) checkRun(c *CommitRun) error {

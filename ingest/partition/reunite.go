@@ -13,12 +13,14 @@ import (
 // know of the move, some tell clients an epoch that follows the elections of the former shard.
 const EpochMargin = 1000
 
-// revival is what Revive leaves for Reunite.
+// revival is what Revive leaves for Reunite and Undone.
 type revival struct {
 	// late is the first number of a partition that only later segments told of; 0: there is none.
 	late format.PartitionRef
 	// abandoned are the transactions that were so before this revival.
 	abandoned map[format.PartitionRef][]endedTransaction
+	// undone is the first offset of those that it has aborted.
+	undone map[Key]int64
 }
 
 // copyOf is a partition as one shard has it.

@@ -65,7 +65,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	if at.Index <= a.index || at.Term <= a.term {
 		return nil, fmt.Errorf("shard %d: a new life above index %d and term %d, found %d and %d: %w", a.ids.shard, a.index, a.term, at.Index, at.Term, ErrInvalidCommand)
 	}
-	a.revival = revival{late: a.parts.nextRef, abandoned: map[format.PartitionRef][]endedTransaction{}}
+	a.revival = revival{late: a.parts.nextRef, abandoned: map[format.PartitionRef][]endedTransaction{}, undone: map[Key]int64{}}
 	if err := a.createLater(later); err != nil {
 		return nil, err
 	}
@@ -80,9 +80,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	}
 	lost := a.cut()
 	a.index, a.term = at.Index, at.Term
-	m := *a.store.manifest
-	m.TieredIndex = at.Index // of what lies between, nothing is left
-	a.store.manifest = &m
+	a.store.reach(at.Index)
 	return lost, s.Outlive(at.ProducerIDs)
 }
 
@@ -221,7 +219,7 @@ func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 		p.forgetEnded(a.parts.gen, 0)
 	}
 	for _, o := range open {
-		a.abort(p, o.ProducerID, o.FirstOffset, p.state.tieredEnd-1)
+		a.undo(p, o.ProducerID, o.FirstOffset, p.state.tieredEnd-1)
 	}
 }
 
@@ -229,8 +227,18 @@ func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 // its first offset to its marker, in a state that was revived.
 func (s *Set) Abort(ref format.PartitionRef, producer, first, marker int64) {
 	if p := s.applied.parts.byRef[ref]; p != nil {
-		s.applied.abort(p, producer, first, marker)
+		s.applied.undo(p, producer, first, marker)
 	}
+}
+
+// Undone tells where the transactions begin that Revive and Abort have aborted.
+func (s *Set) Undone() map[Key]int64 { return s.applied.revival.undone }
+
+func (a *applied) undo(p *part, producer, first, last int64) {
+	if before, ok := a.revival.undone[p.state.key]; !ok || first < before {
+		a.revival.undone[p.state.key] = first
+	}
+	a.abort(p, producer, first, last)
 }
 
 func (a *applied) abort(p *part, producer, first, last int64) {
@@ -286,6 +294,52 @@ func (a *applied) forgetFrom(p *part, offset int64) {
 			a.expiry.gone++
 		}
 	}
+}
+
+// Compacted lists the partitions of which the shard compacts records, each with the offset below
+// which a record may have replaced others; a lender leaves that to the owner, and says 0. Marks do
+// not tell it: a round may be under way. The Set may not be in use, nor revived.
+func (s *Set) Compacted() map[Key]int64 {
+	reach := map[Key]int64{}
+	for _, p := range s.applied.parts.where(compacted) {
+		st, below := p.state, p.state.tieredEnd
+		if st.standing == departed {
+			below = 0
+		} else if st.transactions != nil {
+			below = min(below, st.transactions.first)
+		}
+		reach[st.key] = max(reach[st.key], below)
+	}
+	return reach
+}
+
+func compacted(p *part) bool { return p.state.cold.cleanedTo > 0 }
+
+// Uncompact has a revived state go by the objects of an earlier one, and the segments that have
+// followed that up to its own last. What was compacted in between is dirty again.
+func (s *Set) Uncompact(earlier *Set, later []Uploaded) error {
+	a, then := &s.applied, &earlier.applied
+	added := map[format.PartitionRef]int64{}
+	for i := range later {
+		if _, err := then.store.addSegment(&later[i].Row); err != nil {
+			return err
+		}
+		for _, w := range later[i].Partitions {
+			added[w.Ref] += w.Length
+		}
+	}
+	a.store = then.store
+	a.store.reach(a.index)
+	for _, p := range a.parts.where(compacted) {
+		st, was := p.own(a.parts.gen), cold{}
+		if q := then.parts.byRef[st.ref]; q != nil {
+			was = q.state.cold
+		} else if len(st.loans) > 0 { // it has arrived since, with bytes that no segment here tells of
+			was = cold{bytes: max(st.cold.bytes-added[st.ref], 0), from: st.cold.from}
+		}
+		st.cold = cold{was.bytes + added[st.ref], was.from, max(was.cleanedTo, 1), was.cleanBytes} // gaps stay no loss
+	}
+	return nil
 }
 
 // Transactional tells whether there have ever been transactions in the shard.

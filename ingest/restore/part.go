@@ -43,7 +43,12 @@ func (x Part) Look(ctx context.Context, o Options, term uint64) (*Shard, error) 
 	if err != nil {
 		return nil, err
 	}
-	return p.revive(ctx, &o, x.Shard, set, func(uint64) uint64 { return term })
+	s, err := p.revive(ctx, &o, x.Shard, set, func(uint64) uint64 { return term })
+	if err != nil {
+		return nil, err
+	}
+	p.Shards = []*Shard{s}
+	return s, p.keepReplaced(ctx, &o)
 }
 
 // Snapshot is the shard's newest state in the bucket, as it was stored; an empty one if there

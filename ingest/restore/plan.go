@@ -90,7 +90,8 @@ type Shard struct {
 	// 0 where the snapshot does not know it.
 	Revisions map[metadata.TopicID]int64
 
-	at partition.Beginning
+	at        partition.Beginning
+	compacted map[partition.Key]int64 // by its snapshot
 }
 
 // Look reads what the bucket has, and changes nothing.
@@ -138,6 +139,9 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	}
 	p.followMoves()
 	if err := p.endTransactions(ctx, &o); err != nil {
+		return nil, err
+	}
+	if err := p.keepReplaced(ctx, &o); err != nil {
 		return nil, err
 	}
 	p.cutBack()
@@ -253,7 +257,7 @@ func (p *Plan) snapshot(ctx context.Context, o *Options, id uint32) (*partition.
 // revive makes of a snapshot the state with which a shard begins, in the term that begin
 // makes of the highest that its snapshots know.
 func (p *Plan) revive(ctx context.Context, o *Options, id uint32, set *partition.Set, begin func(known uint64) uint64) (*Shard, error) {
-	s := &Shard{ID: id, State: set, Revisions: map[metadata.TopicID]int64{}}
+	s := &Shard{ID: id, State: set, Revisions: map[metadata.TopicID]int64{}, compacted: set.Compacted()}
 	for _, t := range set.Topics() {
 		s.Revisions[t.ID] = t.Revision
 	}
@@ -276,16 +280,21 @@ func (p *Plan) revive(ctx context.Context, o *Options, id uint32, set *partition
 	if newest, ok := p.newest.Snapshot(id); ok { // of a later life, where an older cut is chosen
 		last, term = max(last, newest.Object.Number), max(term, newest.Object.Term, newest.Term)
 	}
-	s.Later, s.Known, s.Stored = len(later), last, set.Manifest().TieredIndex
-	if len(later) > 0 {
-		s.Stored = later[len(later)-1].Row.LastIndex
-	}
+	s.Later, s.Known, s.Stored = len(later), last, storedWith(set, later)
 	s.at = partition.Beginning{Index: (last>>lifeBits + 1) << lifeBits, Term: begin(term), ProducerIDs: Above}
 	if s.Lost, err = set.Revive(later, s.at); err != nil {
 		return nil, fmt.Errorf("shard %d: %w", id, err)
 	}
 	o.Say("shard %d: %d partitions, %d segments uploaded since", id, set.Status().Partitions, s.Later)
 	return s, nil
+}
+
+// storedWith is the last index that a state's segments and later ones have.
+func storedWith(set *partition.Set, later []partition.Uploaded) uint64 {
+	if len(later) > 0 {
+		return later[len(later)-1].Row.LastIndex
+	}
+	return set.Manifest().TieredIndex
 }
 
 // arrange brings the cut's topics together with what the shards have.

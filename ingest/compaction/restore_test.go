@@ -1,0 +1,187 @@
+package compaction
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/index"
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	metadatamemory "thermocline/metadata/memory"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/tiering/tieringtest"
+	"thermocline/wal"
+	"thermocline/wal/batch"
+	"thermocline/wal/shard"
+	"thermocline/wal/vfs"
+)
+
+// table is a cluster in which transactions change the keys of the moving partition.
+type table struct {
+	*shards
+	rng     *rand.Rand
+	cut     format.Cut
+	number  uint64 // of the last transaction
+	changes []change
+}
+
+// change is a transaction's record; an empty value deletes the key.
+type change struct {
+	offset     int64
+	key, value string
+	aborted    bool
+}
+
+func newTable(t *testing.T, seed uint64) *table {
+	x := &table{shards: newShards(t, 2), rng: rand.New(rand.NewPCG(seed, 1)), cut: format.Cut{Cluster: cluster, Owner: "former"}}
+	ctx, meta := t.Context(), metadatamemory.New()
+	_, err := metadata.EnsureCluster(ctx, meta, metadata.ClusterInfo{ID: cluster, Created: time.UnixMilli(5), Owner: "former"})
+	x.must(err)
+	x.must(marker.New(x.store, meta, cluster, slog.New(slog.DiscardHandler)).Start(ctx))
+	rows, err := metadata.ReadArchived(ctx, meta)
+	x.must(err)
+	for _, r := range rows.Rows {
+		x.cut.Rows = append(x.cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
+	}
+	x.writeCut()
+	return x
+}
+
+// transact changes one key. The record is uploaded, and the marker with the next one. Some
+// transactions have a second partition, which never gets into the store.
+func (x *table) transact() {
+	m := x.owner
+	v, _ := m.View(moving)
+	x.number++
+	c := change{offset: v.LogEnd, key: fmt.Sprint("k", x.rng.IntN(3)), aborted: x.rng.IntN(6) == 0}
+	var value []byte
+	if x.rng.IntN(5) > 0 {
+		c.value = fmt.Sprint("v", x.number)
+		value = []byte(c.value)
+	}
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1, Sequence: int32(x.number - 1)}})
+	m.do(&partition.BeginTransaction{Key: moving, ProducerID: 1, Number: x.number})
+	m.do(&partition.Produce{Key: moving, Batch: b.Add(1, []byte(c.key), value).Build()})
+	x.must(m.sealer.Roll(x.t.Context()))
+	m.do(&partition.EndTransaction{Key: moving, ProducerID: 1, Number: x.number, Commit: !c.aborted, Partitions: uint32(1 + x.rng.IntN(8)/7)})
+	x.changes = append(x.changes, c)
+}
+
+func (x *table) writeCut() {
+	x.cut.Number, x.cut.UnixMilli, x.cut.Snapshots = x.cut.Number+1, time.Now().UnixMilli(), nil
+	for _, m := range []*member{x.all[1], x.all[2]} {
+		m.Publish()
+		fs, meta := vfs.NewMem(1), shard.SnapshotMeta{Shard: wal.ShardID(m.id), Index: m.newest, Term: 1, HW: m.newest}
+		x.must(shard.WriteSnapshot(fs, ".", "a.snap", meta, func(w io.Writer) error { _, err := w.Write(m.published); return err }))
+		f, err := fs.Open("a.snap")
+		x.must(err)
+		p, err := io.ReadAll(io.NewSectionReader(f, 0, 1<<30))
+		x.must(err)
+		name := format.Name{Kind: format.KindSnapshot, Shard: uint32(m.id), Term: 1, Number: m.newest, Random: x.cut.Number}
+		x.must(x.store.Put(x.t.Context(), format.ObjectKey(cluster, name.Key()), bytes.NewReader(p), object.PutOptions{CRC32C: object.CRC32C(p)}))
+		x.cut.Snapshots = append(x.cut.Snapshots, format.CutSnapshot{Object: name, Term: 1})
+	}
+	_, err := archive.WriteCut(x.t.Context(), x.store, &x.cut)
+	x.must(err)
+}
+
+// restored is the partition as a restore brings it back, and what that has said.
+func (x *table) restored() (v partition.View, r *index.Reader, said string) {
+	lines := make(chan string, 100)
+	plan, err := restore.Look(x.t.Context(), restore.Options{Store: x.store, Say: func(format string, args ...any) { lines <- fmt.Sprintf(format, args...) }})
+	x.must(err)
+	for close(lines); len(lines) > 0; {
+		said += <-lines + "\n"
+	}
+	manifests := map[uint32]*format.Manifest{}
+	for _, s := range plan.Shards {
+		var image bytes.Buffer
+		x.must(s.State.Image().Encode(&image))
+		set := partition.NewSet(partition.Options{Shard: s.ID})
+		x.must(set.Restore(&image))
+		manifests[s.ID] = set.Manifest()
+		if found, ok := set.View(moving); ok {
+			v = found
+		}
+	}
+	return v, index.NewReader(x.store, index.Options{Cluster: cluster, Lender: func(_ context.Context, id uint32) (*format.Manifest, error) { return manifests[id], nil }}), said
+}
+
+// committed is what a consumer of committed records makes of a partition.
+func (x *table) committed(r *index.Reader, v *partition.View) map[string]string {
+	values := map[string]string{}
+	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans}
+	for at := int64(0); at < v.TieredEnd; {
+		d, err := r.Read(x.t.Context(), index.ReadRequest{Partition: p, Offset: at, MaxBytes: 1, MinOne: true, Committed: true})
+		x.must(err)
+		d.AddAborted(v.Aborted(at, v.TieredEnd))
+		visible, err := tieringtest.Visible(d.Pieces, d.Aborted)
+		x.must(err)
+		for _, b := range visible {
+			x.must(batch.Iterate(b, func(r batch.Record) bool { values[string(r.Key)] = string(r.Value); return true }))
+		}
+		at = d.NextOffset
+		d.Release()
+	}
+	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
+	return values
+}
+
+// Whenever the cluster is lost, a table is what the transactions that return have made of it.
+func TestRestoreKeepsWhatWasReplaced(t *testing.T) {
+	takenBack := 0
+	for seed := range uint64(25) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newTable(t, seed)
+				for range 12 {
+					for range x.rng.IntN(3) {
+						x.transact()
+					}
+					if x.rng.IntN(6) == 0 {
+						if _, tail := x.owner.SealPending(); tail {
+							x.must(x.owner.sealer.Roll(t.Context()))
+						}
+						x.move(3 - x.owner.id)
+					}
+					x.owner.compactEvery(time.Second)
+					x.all[3-x.owner.id].compactEvery(time.Second)
+					x.writeCut()
+
+					v, r, said := x.restored()
+					want := map[string]string{}
+					for _, c := range x.changes {
+						undone := slices.ContainsFunc(v.Aborted(0, v.TieredEnd), func(a format.AbortedTransaction) bool { return a.FirstOffset == c.offset })
+						if !c.aborted && !undone {
+							want[c.key] = c.value
+						}
+					}
+					maps.DeleteFunc(want, func(_, value string) bool { return value == "" })
+					got := x.committed(r, &v)
+					r.Close()
+					if !maps.Equal(got, want) || strings.Contains(said, "may lack") {
+						t.Fatalf("expected %v, found %v; the restore said:\n%s", want, got, said)
+					}
+					takenBack += strings.Count(said, "taken back")
+				}
+			})
+		})
+	}
+	if takenBack < 50 {
+		t.Errorf("compaction was taken back only %d times", takenBack)
+	}
+}

@@ -1,0 +1,92 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
+)
+
+// Compaction drops a value as soon as a committed transaction has replaced it. If that
+// transaction does not return, the key would have no value at all. But the objects of before are
+// still there, for as long as a cut refers to them. So shards go by the objects of the newest cut
+// in which compaction had come to none of these transactions, and by the segments since. All
+// else that they know stays as it is. It is one cut for all of them, since the stretches of a
+// partition that has moved are compacted in step.
+
+// reaches tells whether compaction (partition.Set.Compacted) may have come to a transaction that
+// does not return.
+func (p *Plan) reaches(compacted map[partition.Key]int64) bool {
+	for _, s := range p.Shards {
+		for key, first := range s.State.Undone() {
+			if compacted[key] > first {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// keepReplaced brings back the values that transactions have replaced which do not return.
+func (p *Plan) keepReplaced(ctx context.Context, o *Options) error {
+	if !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return p.reaches(s.compacted) }) {
+		return nil
+	}
+	// That is mostly the cut before. Further back the steps grow.
+	for at := 0; ; at = min(at+1+at/2, len(p.older)) {
+		before, err := p.beforeCompaction(ctx, o, at)
+		switch {
+		case err != nil:
+			return err
+		case before != nil:
+			return p.uncompact(ctx, o, before)
+		case at == len(p.older):
+			o.Say("compacted topics may lack the values that transactions have replaced which do not return: no cut is old enough to have them")
+			return nil
+		}
+	}
+}
+
+// beforeCompaction reads the states of the shards that compact, as they were so many cuts ago. It
+// returns nil if that is not long enough, or they are damaged.
+func (p *Plan) beforeCompaction(ctx context.Context, o *Options, ago int) (map[*Shard]*partition.Set, error) {
+	cut, err := p.Cut, error(nil)
+	if ago > 0 {
+		cut, err = archive.ReadCut(ctx, o.Store, p.Cluster, p.older[ago-1].Number)
+	}
+	then, states := Plan{Cluster: p.Cluster, Cut: cut}, map[*Shard]*partition.Set{}
+	for _, s := range p.Shards {
+		if err != nil || len(s.compacted) == 0 {
+			continue
+		}
+		if states[s], err = then.snapshot(ctx, o, s.ID); err == nil && p.reaches(states[s].Compacted()) {
+			return nil, nil
+		}
+	}
+	if damaged(err) {
+		return nil, nil
+	}
+	return states, err
+}
+
+// uncompact has shards go by the objects of earlier states.
+func (p *Plan) uncompact(ctx context.Context, o *Options, before map[*Shard]*partition.Set) error {
+	for s, set := range before {
+		later, err := Later(ctx, o.Store, p.Cluster, set.Manifest(), s.Stored)
+		if err != nil {
+			return err
+		}
+		if stored := storedWith(set, later); stored != s.Stored {
+			o.Say("shard %d: compacted topics may lack the values that transactions have replaced which do not return: "+
+				"the segments of before their compaction end at index %d, expected %d", s.ID, stored, s.Stored)
+			continue
+		}
+		if err := s.State.Uncompact(set, later); err != nil {
+			return fmt.Errorf("shard %d: %w", s.ID, err)
+		}
+		o.Say("shard %d: its last compaction is taken back, for values that transactions have replaced which do not return", s.ID)
+	}
+	return nil
+}
