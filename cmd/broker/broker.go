@@ -42,8 +42,8 @@ import (
 )
 
 const (
-	// idleBufferBytes bounds the idle payload buffers, and trimEvery says how long
-	// one is kept that nobody needs.
+	// idleBufferBytes of payload buffers are kept beside a full tail cache, and trimEvery
+	// says how long one is kept that nobody needs.
 	idleBufferBytes = 64 << 20
 	trimEvery       = 10 * time.Second
 	// closeTimeout bounds each part's clean stop.
@@ -158,7 +158,7 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
 		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
 		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer, databaseSize: o.DatabaseSize},
-		buffers:     shard.NewBuffers(idleBufferBytes, false),
+		buffers:     shard.NewBuffers(int(o.Config.TailCacheBytes)+idleBufferBytes, false),
 		failed:      make(chan error, 1),
 	}
 	b.listeners = listeners.New(&b.cfg, o.Certs, b.log)

@@ -195,8 +195,10 @@ func (c *consumers) updateMember(now int64, ch *change, m *consumerMember, befor
 	if !m.profile.equal(before) {
 		ch.storeProfile(m)
 	}
-	if subscriptionChanged || cg.epoch == 0 || ch.upgraded {
+	if subscriptionChanged || ch.upgraded {
 		c.targets.bump(now, ch)
+	} else if cg.epoch == 0 { // its first member wants nothing
+		c.targets.setEpoch(now, ch, firstEpoch-1)
 	}
 	c.targets.retarget(now, ch)
 	c.reconcile(now, ch, m, subscriptionChanged, owned)

@@ -24,10 +24,14 @@ type targets struct {
 
 // bump makes a new group epoch: what the target rests on has changed.
 func (c *targets) bump(now int64, ch *change) {
+	c.setEpoch(now, ch, max(ch.cg.epoch+1, firstEpoch))
+}
+
+func (c *targets) setEpoch(now int64, ch *change, epoch int32) {
 	cg := ch.cg
 	c.match(now, ch.g, cg, false)
 	cg.topicsHash = c.topics.hashTopics(cg)
-	cg.epoch = max(cg.epoch+1, firstEpoch)
+	cg.epoch = epoch
 	ch.add(cg.groupRecord(ch.g.name))
 }
 

@@ -228,6 +228,13 @@ func TestMemberIDs(t *testing.T) {
 	s.beat("mine", 0, "3 none", joins("b"))
 }
 
+func TestAFirstMemberThatWantsNothing(t *testing.T) {
+	s := newScript(t)
+	s.beat("m", 0, "1 none", joins("a"), topics())
+	s.reload()
+	s.beat("m", 1, "2 b:0,1,2", topics("b"))
+}
+
 func TestSubscriptions(t *testing.T) {
 	s := newScript(t)
 	s.beat("m", 0, "2 none", joins("nothing"))

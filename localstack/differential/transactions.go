@@ -174,11 +174,12 @@ func (g client) produceInTxn() kmsg.Request {
 	rp.Partition = g.rng.Int32N(t.Partitions)
 	to := stream{name, Partition{t.Name, rp.Partition}}
 	next := g.world.Sent[to]
-	if g.one(16) {
+	// Kafka insists on the sequence number of a transactional batch that it has refused, also
+	// when a plain batch has used it since; we do only where the client will send it again.
+	// From there on the two logs would differ.
+	if g.one(16) && !g.side.refused[to] {
 		next += pick[int32](g.generator, 1, 5)
 	}
-	// Kafka insists on the sequence number of a transactional batch that it has refused, also
-	// when a plain batch has used it since. From there on the two logs would differ.
 	plain := g.one(24) && !g.side.refused[to]
 	b := batch.NewBuilder(batch.BuilderOptions{Transactional: !plain, Producer: &batch.Producer{ID: max(p.id, 0), Epoch: max(p.epoch, 0), Sequence: next}})
 	for i := range 1 + g.rng.IntN(3) {

@@ -10,6 +10,8 @@ const (
 	bufferMost  = 1 << 20 // a full payload; larger ones are rare and stay plain
 	// Four classes for each power of two: at most a fifth of a buffer is unused.
 	bufferClasses = 4*8 + 1
+	// idleShare of the bound may be idle however much is lent.
+	idleShare = 5
 )
 
 // Buffers lends payload buffers by size class, from 4 KiB to 1 MiB. A 1 MiB
@@ -34,8 +36,9 @@ type bufferClass struct {
 	least int
 }
 
-// NewBuffers keeps at most keepBytes of idle buffers. With poison, returned
-// buffers are overwritten, so that a use after return shows.
+// NewBuffers keeps idle buffers as long as they and the lent ones are at most keepBytes:
+// a trimmed log gives a segment's worth back at once, which the next segment needs. With
+// poison, returned buffers are overwritten, so that a use after return shows.
 func NewBuffers(keepBytes int, poison bool) *Buffers {
 	return &Buffers{keepBytes: keepBytes, poison: poison}
 }
@@ -97,7 +100,7 @@ func (p *Buffers) Put(b []byte) {
 	}
 	p.classes[k].free = append(p.classes[k].free, b)
 	p.idle += size
-	for p.idle > p.keepBytes { // the classes take turns
+	for p.idle > max(p.keepBytes-int(p.lent), p.keepBytes/idleShare) { // the classes take turns
 		p.victim = (p.victim + 1) % bufferClasses
 		if len(p.classes[p.victim].free) > 0 {
 			p.take(p.victim)

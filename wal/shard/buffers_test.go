@@ -44,6 +44,31 @@ func TestBuffersAreBounded(t *testing.T) {
 	}
 }
 
+// TestTrimmedBuffersServeTheNextSegment: a log that fills and is trimmed makes no garbage,
+// and a backlog beyond the bound leaves little idle.
+func TestTrimmedBuffersServeTheNextSegment(t *testing.T) {
+	const keep = 20 << 20
+	p := NewBuffers(keep, false)
+	out := make([][]byte, 0, 40)
+	fill := func(n int) {
+		for range n {
+			out = append(out, p.Get(1<<20))
+		}
+	}
+	trim := func(n int) {
+		p.putAll(out[len(out)-n:])
+		out = out[:len(out)-n]
+	}
+	if made := testing.AllocsPerRun(3, func() { fill(20); trim(20) }); made > 0 {
+		t.Errorf("%v allocations for a segment", made)
+	}
+	fill(40)
+	trim(10)
+	if _, idle := p.Bytes(); idle != keep/idleShare {
+		t.Errorf("%d bytes idle beside a backlog, expected %d", idle, keep/idleShare)
+	}
+}
+
 // TestIdleBuffersAreGivenUp: those that were not needed between two looks.
 func TestIdleBuffersAreGivenUp(t *testing.T) {
 	p := NewBuffers(64<<20, false)
