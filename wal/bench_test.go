@@ -70,7 +70,7 @@ func (c *steadyLoad) commit(b testing.TB) {
 	}
 }
 
-// BenchmarkBare is the floor: the same bytes in whole blocks by one pwritev and
+// BenchmarkBare is the floor: the same bytes in whole blocks by one WriteAtv and
 // one fdatasync, round a file that was written before, or at the end of a
 // growing one.
 func BenchmarkBare(b *testing.B) {

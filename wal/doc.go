@@ -141,10 +141,11 @@
 //
 // # Committing
 //
-// A group goes to the disk by one write, past the page cache, and one fdatasync. Since a
-// group starts on a block of its own, a block with acked bytes is never written again,
-// whatever the drive does to the block it is writing when the power fails. At any
-// time at most one group is written and not synced: the one behind the last synced
+// A group goes to the disk by one WriteAtv, past the page cache where the file system
+// allows, and one fdatasync. Since a group starts on a block of its own,
+// a block with acked bytes is never written again, whatever the drive does to the
+// block it is writing when the power fails. At any time
+// at most one group is written and not synced: the one behind the last synced
 // end. Hence recovery's rule. It reads groups as long as each is whole and names
 // the end of the one before it as synced. Where it stops,
 //
@@ -158,7 +159,7 @@
 // record that an idle log writes within 100 ms (Writer: after 50 ms).
 //
 // Nor is it known whether the last group that recovery finds is on the disk: after a
-// failed fdatasync it may be in the page cache only, marked clean. So a start writes
+// failed fdatasync it may be in a cache only, the drive's or the kernel's. So a start writes
 // it anew, as the first group of a new file that gets its name with the group in it,
 // before it hands anything out. That group names the end of the one before; the old
 // file is read no further, and what stands there from now on names the new file.
@@ -222,7 +223,7 @@
 //	5  rotate's rename is not durable: as 4, and the number is used up
 //	6  the new file has no group: it is retired once the next start's first file has
 //	   one (TestRestartsUseUpNothing)
-//	7  kill -9, or a restart after a failed fdatasync: what is in the page cache is
+//	7  kill -9, or a restart after a failed fdatasync: what only a cache has is
 //	   read, and written anew before it is handed out (TestRestartAfterFailedSync)
 //	8  a start ends before the rename of the file with the last group: the number is
 //	   given again, and nothing of the group counts (TestThrownAwayStaysAway)

@@ -164,8 +164,8 @@ func metaSize(descLen, payloadLen int) int64 {
 	return n
 }
 
-// zeroes pads groups to whole blocks, so that the kernel never has to read a
-// block in order to write part of it.
+// zeroes pads groups to whole blocks: only such go past the page cache, and no
+// block has to be read in order to write part of it.
 var zeroes [blockSize]byte
 
 // finish writes the header and pads the pieces to a whole block.

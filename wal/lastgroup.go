@@ -2,8 +2,8 @@ package wal
 
 // tail is the last group that recovery has read. It is the only one that may not be
 // on the disk: each other one is named by what was written after its sync. To sync
-// its file again proves nothing, since the kernel takes what a failed sync has left
-// for clean. So the group is written anew, into a new file, before anything of it is
+// its file again proves nothing, since what a failed sync has left is not tried
+// again. So the group is written anew, into a new file, before anything of it is
 // handed out. That holds for one that only tells the log's files too: a file that the
 // group before it names may be gone since. A closing record without anything in it
 // stays where it is until something is written over it.

@@ -283,7 +283,7 @@ func (l *recovery) settle() error {
 }
 
 // makeDurable makes durable what recovery read: after kill -9 or a failed sync the last
-// group and the last rename may be in the page cache only, and whoever gets the
+// group and the last rename may be in a cache only, and whoever gets the
 // recovered entries will count them as stored.
 func (l *recovery) makeDurable() error {
 	if err := l.fs.SyncDir(l.dir); err != nil {

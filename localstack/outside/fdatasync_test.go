@@ -110,7 +110,7 @@ func acks(ctx context.Context, cl *kgo.Client, topic string) ([]time.Duration, e
 
 // TestDelayedSyncs: with the syncs of two of three brokers late by 2 s no
 // majority has a record on disk earlier, so no acknowledgement comes earlier.
-// kill -9 cannot show this: the page cache survives it.
+// kill -9 cannot show this: what is written and not synced survives it.
 func TestDelayedSyncs(t *testing.T) {
 	c, ctx := cluster(t)
 	must(t, faults.CreateTopic(ctx, c, "late", partitions, nil))

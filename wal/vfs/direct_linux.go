@@ -26,8 +26,8 @@ const (
 // written back while producers wait; in a virtual machine its first use costs the host a fault
 // as well, which made that several times the work of replicating its bytes.
 //
-// Reads still go through the page cache, which the kernel keeps in step. Nothing is durable
-// before Sync, as with any write.
+// Reads still go through the page cache, which the kernel keeps in step. The write waits for
+// the device, yet nothing is durable before Sync: the time of a Sync alone is not the disk's.
 type direct struct {
 	gathers gathers
 	f       *os.File // the file once more; opened at the first write
@@ -36,8 +36,8 @@ type direct struct {
 	end atomic.Int64
 }
 
-// write writes bufs into the file that has descriptor fd, and returns how many bytes that were.
-// What it leaves without an error is to be written in the usual way.
+// write copies bufs into an aligned buffer, writes that into the file that has descriptor fd, and
+// returns how many bytes it has written. What it leaves without an error is to be written by pwritev.
 func (d *direct) write(fd uintptr, bufs [][]byte, off int64) (written int, err error) {
 	total := 0
 	for _, b := range bufs {
@@ -64,8 +64,8 @@ func (d *direct) write(fd uintptr, bufs [][]byte, off int64) (written int, err e
 	if err == nil {
 		return written, nil
 	}
-	// Larger blocks are refused. A volume that is nearly full refuses a direct write as a
-	// whole, and takes of a usual one what it has room for.
+	// EINVAL: the device's blocks are larger than directBlock. ENOSPC: a volume that is nearly
+	// full refuses a direct write as a whole, and takes of a usual one what it has room for.
 	if d.refused = errors.Is(err, unix.EINVAL); d.refused || errors.Is(err, unix.ENOSPC) {
 		return written, nil
 	}

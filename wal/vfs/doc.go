@@ -25,10 +25,11 @@
 //     atomic. A file is unreachable until its name is durable, also when its
 //     contents were synced.
 //  5. After a failed write or Sync nothing is known of the blocks concerned. The
-//     kernel keeps the pages and marks them clean: they read as they were written,
-//     also for the next process, the next Sync of the file succeeds, and a power
-//     cut shows what the disk really has. So nobody retries on the same file, and
-//     what a start finds there is written again before it counts.
+//     drive's cache may have them or, where they went through the page cache, the
+//     kernel, which marks them clean: they read as they were written, also for the
+//     next process, the next Sync of the file succeeds, and a power cut shows what
+//     the disk really has. So nobody retries on the same file, and what a start
+//     finds there is written again before it counts.
 //  6. Directory changes are journalled: what a failed SyncDir left open is made
 //     durable by the next one that succeeds.
 package vfs

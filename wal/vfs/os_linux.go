@@ -129,7 +129,7 @@ func (o osFS) Space(dir string) (total, free uint64, err error) {
 	return st.Blocks * size, st.Bavail * size, nil
 }
 
-// osFile adds a vectored write to os.File. The request's fields and the bound
+// osFile adds direct and vectored writes to os.File. The request's fields and the bound
 // method are kept so that a write allocates nothing; the raw connection holds
 // the descriptor open against a Close that runs beside a read or write.
 type osFile struct {

@@ -5,15 +5,13 @@ import (
 	"io"
 )
 
-// ErrExist and ErrNotExist are what every FS wraps when a name is taken or
-// missing; test with errors.Is. They equal io/fs's sentinels.
-var (
-	ErrInjected = errors.New("vfs: injected fault")
-)
+// ErrInjected is an error for Faulty to fail with, where it does not matter which.
+var ErrInjected = errors.New("vfs: injected fault")
 
 // FS is the seam between the log and a disk: the operating system's files
 // (OS), a memory file system that can lose what was not synced (Mem), and a
 // wrapper that makes chosen operations fail (Faulty). Names are slash-separated.
+// The error for one that is missing wraps io/fs's ErrNotExist.
 type FS interface {
 	// Create makes name, or truncates it, and opens it for reading and writing.
 	Create(name string) (File, error)
