@@ -45,7 +45,7 @@ var Own = Table{
 	text("tracing.endpoint", "", "An OpenTelemetry collector that gets traces of produce, fetch and tiering, by OTLP over gRPC: http://host:4317, or https:// for TLS. Empty: nothing is traced."),
 	share("tracing.sample.ratio", "0.001", "The share of Produce and Fetch requests that are traced. Every segment is."),
 	integer("gc.percent", "0", -1, "Go's GOGC. 0: leave it as the environment says."),
-	long("memory.limit.bytes", "0", 0, "Memory that the process tries to stay within (GOMEMLIMIT). 0: tail.cache.bytes + cold.cache.bytes + queued.max.request.bytes + 100 MiB, or more where more must be kept."),
+	long("memory.limit.bytes", "0", 0, "Memory that the process tries to stay within (GOMEMLIMIT). 0: tail.cache.bytes + cold.cache.bytes + queued.max.request.bytes + 340 MiB, or more where more must be kept."),
 	text("audit.log.file", "", "The log of who changed what and who was refused, as lines of JSON; 8 files of 32 MiB are kept. Empty: audit.log in data.dir, or on a reader its own log."),
 	text("log.level", "info", "debug, info, warn or error.").oneOf("debug", "info", "warn", "error"),
 	text("log.format", "text", "text or json.").oneOf("text", "json"),
