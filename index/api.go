@@ -44,8 +44,8 @@ type Partition struct {
 	Ref      format.PartitionRef
 	// LogStart and TieredEnd bound the offsets that may be returned: [LogStart, TieredEnd).
 	LogStart, TieredEnd int64
-	// Cleaned is the first offset that compaction has not come to: a gap between offsets
-	// below it is no loss.
+	// Cleaned is the first offset that compaction cannot have come to, not even in a round
+	// that is unfinished: a gap between offsets below it is no loss.
 	Cleaned int64
 	// Loans are where older offsets lie, if the partition has moved. Lenders has the manifests of
 	// their shards; for those that it lacks Options.Lender is asked. Unless nil it keeps the answers,

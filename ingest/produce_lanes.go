@@ -127,7 +127,7 @@ func (g *produceGroup) overtakes() error {
 	}
 	for i, at := range g.results {
 		c, ok := g.commands[i].(*partition.Produce)
-		if !ok {
+		if !ok { // the beginning of a transaction, or a mirror's copy: neither has a sequence
 			continue
 		}
 		if err := refusals.check(g.op.results[at].place, g.replica.State(), c.Key); err != nil {

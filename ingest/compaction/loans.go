@@ -97,7 +97,8 @@ func (w *worker) before(v *partition.View, ref format.PartitionRef) (loans []for
 	return loans, end
 }
 
-// older tells whether the log has stretches before one of this shard, and how far all are clean.
+// older tells whether the log has stretches before one of this shard, and how far all are clean:
+// 0 while one of them is not known to be clean beyond its own end, or its run lacks a segment.
 func (w *worker) older(ctx context.Context, v *partition.View, ref format.PartitionRef) (some bool, cleanTo int64) {
 	loans, _ := w.before(v, ref)
 	cleanTo, from := int64(math.MaxInt64), v.LogStart

@@ -6,8 +6,8 @@ import (
 	"thermocline/ingest/group/assign"
 )
 
-// firstEpoch is a new group's first epoch. Kafka keeps 1 for members that join
-// before there is a target.
+// firstEpoch is that of a new group's first subscription. Kafka keeps 1 for members that join
+// before there is a target, and a group whose first member subscribes to nothing begins there.
 const firstEpoch = 2
 
 // targets keeps each consumer group's epoch and target in step with subscriptions and topics.

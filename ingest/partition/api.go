@@ -157,7 +157,7 @@ type View struct {
 	Manifest            *format.Manifest
 	MaxTimestampTail    int64 // -1 when the tail is empty
 	HotBytes, ColdBytes int64
-	// CleanedTo is up to where compaction has come: offsets below have gaps.
+	// CleanedTo is up to where compaction has finished. Gaps may lie above it too: see GapsBelow.
 	CleanedTo int64
 
 	// Loans are the stretches of the log that lie in the objects of former shards.

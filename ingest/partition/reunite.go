@@ -19,7 +19,7 @@ type revival struct {
 	late format.PartitionRef
 	// abandoned are the transactions that were so before this revival.
 	abandoned map[format.PartitionRef][]endedTransaction
-	// undone is the first offset of those that it has aborted.
+	// undone has for each partition the first offset of the transactions that this revival has aborted.
 	undone map[Key]int64
 }
 

@@ -31,7 +31,7 @@
 // many. Of one that lacks a part nothing returns, nor of its producer's later ones that have
 // several, and the offsets that groups committed in them are taken back (transactions.go).
 // What had ended five minutes before anything is missing counts as whole (baseline.go). Values
-// that compaction has dropped for such a transaction's come back (compacted.go).
+// that compaction has dropped because such a transaction replaced them come back (compacted.go).
 //
 // # Objects in the store
 //

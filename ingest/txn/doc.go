@@ -49,7 +49,8 @@
 //     nothing. A producer that was fenced by another one is not let in again.
 //   - The first answer to a producer that brings the id of an account that has expired
 //     may get lost, too.
-//   - Who begins as producer 0 of epoch 0 is somebody new. Kafka lets him in only once.
+//   - InitProducerID with id 0 and epoch 0 counts as one with -1 and -1, and fences the
+//     producer before. Kafka lets such a client in only once.
 //   - Partitions, groups and transactional ids are bounded: POLICY_VIOLATION.
 //
 // # Records
