@@ -214,25 +214,13 @@ func (m *member) compactEvery(pause time.Duration) {
 	})
 }
 
-// keys lists what a consumer reads of moving; a minus follows the key of a tombstone.
-func (s *shards) keys() (got string) {
+// keys lists what a consumer reads of moving.
+func (s *shards) keys() string {
 	r := s.reader()
 	defer r.Close()
 	v, _ := s.owner.View(moving)
 	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.TieredEnd, Loans: v.Loans}
-	for at := v.LogStart; at < v.TieredEnd; {
-		d, err := r.Read(s.t.Context(), index.ReadRequest{Partition: p, Offset: at, MaxBytes: 1, MinOne: true})
-		s.must(err)
-		s.must(batch.Iterate(d.Pieces[0], func(r batch.Record) bool {
-			if got += string(r.Key); r.Value == nil {
-				got += "-"
-			}
-			return true
-		}))
-		at = d.NextOffset
-		d.Release()
-	}
-	return got
+	return keysOf(s.t, r, p)
 }
 
 // A tombstone stays while a lender has records that it cannot compact, and only then.

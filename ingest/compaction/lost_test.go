@@ -117,26 +117,37 @@ func (s *stored) age() {
 	}
 }
 
-// expect compares the keys that a consumer reads; a minus follows that of a tombstone.
-func (s *stored) expect(ref format.PartitionRef, want string) {
-	s.t.Helper()
-	r := index.NewReader(s.store, index.Options{Cluster: cluster})
-	defer r.Close()
-	l, got := s.shard.Partition(ref), ""
-	p := index.Partition{Manifest: s.shard.Manifest(), Ref: ref, LogStart: l.From, TieredEnd: l.Next, Cleaned: l.Next}
-	for at := l.From; at < l.Next; {
-		d, err := r.Read(s.t.Context(), index.ReadRequest{Partition: p, Offset: at, MaxBytes: 1, MinOne: true})
-		s.must(err)
-		s.must(batch.Iterate(d.Pieces[0], func(r batch.Record) bool {
+// keysOf lists the keys that a consumer reads; a minus follows that of a tombstone.
+func keysOf(t *testing.T, r *index.Reader, p index.Partition) (got string) {
+	t.Helper()
+	for at := p.LogStart; at < p.TieredEnd; {
+		d, err := r.Read(t.Context(), index.ReadRequest{Partition: p, Offset: at, MaxBytes: 1, MinOne: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = batch.Iterate(d.Pieces[0], func(r batch.Record) bool {
 			if got += string(r.Key); r.Value == nil {
 				got += "-"
 			}
 			return true
-		}))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
 		at = d.NextOffset
 		d.Release()
 	}
-	if got != want {
+	return got
+}
+
+// expect compares the keys that a consumer reads.
+func (s *stored) expect(ref format.PartitionRef, want string) {
+	s.t.Helper()
+	r := index.NewReader(s.store, index.Options{Cluster: cluster})
+	defer r.Close()
+	l := s.shard.Partition(ref)
+	p := index.Partition{Manifest: s.shard.Manifest(), Ref: ref, LogStart: l.From, TieredEnd: l.Next, Cleaned: l.Next}
+	if got := keysOf(s.t, r, p); got != want {
 		s.t.Errorf("partition %d: expected %q, found %q", ref, want, got)
 	}
 }
