@@ -99,11 +99,12 @@ func (c *core) write(flags uint8) error {
 	if c.g.off+total > f.length {
 		return c.fail("group", fmt.Errorf("expected to end within %d bytes of %s, found %d", f.length, f.name, c.g.off+total))
 	}
+	began := c.now()
 	total, err := c.put(f, total)
 	if err != nil {
 		return err
 	}
-	if err := c.sync(f); err != nil {
+	if err := c.sync(f, began); err != nil {
 		return c.fail("fdatasync of "+f.name, err)
 	}
 	f.outline.add(c.g.heads) // before anybody is answered: a killed process has outlined all that it acked

@@ -142,12 +142,12 @@
 // # Committing
 //
 // A group goes to the disk by one WriteAtv, past the page cache where the file system
-// allows, and one fdatasync. Since a group starts on a block of its own,
-// a block with acked bytes is never written again, whatever the drive does to the
-// block it is writing when the power fails. At any time
-// at most one group is written and not synced: the one behind the last synced
-// end. Hence recovery's rule. It reads groups as long as each is whole and names
-// the end of the one before it as synced. Where it stops,
+// allows, and one fdatasync. Since a group starts on a block of its own, a block with
+// acked bytes is never written again, whatever the drive does to the block it is
+// writing when the power fails. At any time at most one group is written and not
+// synced: the one behind the last synced end. Hence recovery's rule. It reads groups as
+// long as each is whole and names the end of the one before it as synced. Where it
+// stops,
 //
 //   - if a later file with groups or, in the last one, a later group header of this
 //     use of the file exists, the damage lies below a synced end; so it does if the

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path"
 	"sync"
+	"time"
 
 	"thermocline/wal/vfs"
 )
@@ -77,15 +78,20 @@ func (t *fileTable) fileSet(in *logFile) fileSet {
 	return set
 }
 
-// sync makes f durable, and takes the time that it needs.
-func (t *fileTable) sync(f *logFile) error {
-	var err error
+// now reads the log's clock, if it has one.
+func (t *fileTable) now() time.Duration {
 	if t.o.Clock == nil {
-		err = f.file.Sync()
-	} else {
-		before := t.o.Clock()
-		err = f.file.Sync()
-		t.stats.observeSync(t.o.Clock() - before)
+		return 0
+	}
+	return t.o.Clock()
+}
+
+// sync makes a write to f durable, and takes the time since that began: a direct write
+// waits for the disk too.
+func (t *fileTable) sync(f *logFile, began time.Duration) error {
+	err := f.file.Sync()
+	if t.o.Clock != nil {
+		t.stats.observeSync(t.o.Clock() - began)
 	}
 	return err
 }
@@ -145,10 +151,10 @@ func (t *fileTable) publish(f *logFile, from string, group [][]byte) error {
 		group = [][]byte{zeroes[:]}
 	}
 	h := fileHeader{version: formatVersion, use: f.use, start: f.start, length: f.length}
-	head := h.block()
+	head, began := h.block(), t.now()
 	_, err := f.file.WriteAtv(append([][]byte{head}, group...), 0)
 	if err == nil {
-		err = t.sync(f)
+		err = t.sync(f, began)
 	}
 	if err == nil {
 		err = t.fs.Rename(path.Join(t.dir, from), path.Join(t.dir, f.name))

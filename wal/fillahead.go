@@ -10,7 +10,7 @@ import (
 // takes about 2 ms for it, which is what a group commit may have to wait.
 const fillStep = 1 << 20
 
-// fillRest is how many times as long as a step's sync took the fill rests: a
+// fillRest is how many times as long as a step took the fill rests: a
 // disk that is busy or slow is left to those who wait for it.
 const fillRest = 7
 
@@ -78,9 +78,8 @@ func (t *fileTable) zero(f freeFile, perSecond int64, stop <-chan struct{}) erro
 			continue
 		case <-pause.C:
 		}
-		n := min(fillStep, f.size-off)
+		n, before := min(fillStep, f.size-off), t.o.Clock()
 		_, err = file.WriteAtv(pieces[:n/blockSize], off)
-		before := t.o.Clock()
 		if err == nil {
 			err = file.Sync()
 		}

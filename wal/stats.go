@@ -24,7 +24,7 @@ type Stats struct {
 	Rewritten              int64 // live bytes rewritten by recycling
 	Righted, Mended        int64 // damaged headers put right; payloads written anew
 	Syncs                  int64
-	SyncTime               time.Duration
+	SyncTime               time.Duration // with the writes before them
 	SyncCounts             [len(SyncBuckets) + 1]int64
 	// QueueLen and QueueBytes are the Writer's queue now.
 	QueueLen, QueueBytes int64

@@ -87,10 +87,10 @@ func timeSyncs(ctx context.Context, volume vfs.FS) (times []time.Duration, err e
 	defer cancel()
 	block := [][]byte{make([]byte, 4096)}
 	for len(times) == 0 || len(times) < syncs && ctx.Err() == nil {
+		began := time.Now()
 		if _, err := f.WriteAtv(block, 0); err != nil {
 			return nil, err
 		}
-		began := time.Now()
 		if err := f.Sync(); err != nil {
 			return nil, err
 		}

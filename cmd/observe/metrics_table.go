@@ -120,7 +120,7 @@ func ofUsage(get func(*wal.Usage) int64) func(*figures, emitter) {
 }
 
 var walMetrics = []metric{
-	{name: "thermocline.wal.fsync.duration", unit: "s", kind: histogram, about: "Time of one fdatasync of the log", buckets: func(s *figures, emit func(durations, ...string)) {
+	{name: "thermocline.wal.fsync.duration", unit: "s", kind: histogram, about: "Time of one write of the log with its fdatasync", buckets: func(s *figures, emit func(durations, ...string)) {
 		h := durations{sum: s.wal.SyncTime.Seconds()}
 		for _, b := range wal.SyncBuckets {
 			h.bounds = append(h.bounds, b.Seconds())

@@ -19,7 +19,7 @@ import (
 // nothing a log could leave out. A client sends frames; the leader copies each
 // to both followers and to its own file, one write and one fdatasync for all
 // that has come meanwhile; it acknowledges a frame when two of three have
-// synced it. No broker that keeps the same promise can be faster.
+// synced it. So it shows what the machine leaves to a broker that keeps that promise.
 
 const (
 	floorFile    = 256 << 20 // each process writes around in a file of this size, written once before
