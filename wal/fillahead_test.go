@@ -215,3 +215,45 @@ func TestNothingIsFilledBesideDeadFiles(t *testing.T) {
 		}
 	})
 }
+
+// slowToWrite is a disk that takes its time in writes, as it does past the page cache.
+func slowToWrite(d time.Duration) vfs.FS {
+	return vfs.NewFaulty(vfs.NewMem(1), func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite && !strings.Contains(op.Name, outlinePrefix) {
+			<-time.After(d)
+		}
+		return nil
+	})
+}
+
+func TestFillRestsOnADiskThatIsSlowToWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const steps, write = 3, 50 * time.Millisecond
+		began := time.Now()
+		l, _ := open(t, slowToWrite(write), Options{FileBytes: steps * fillStep, MaxBytes: 64 << 20, Clock: func() time.Duration { return time.Since(began) }})
+		f, _ := l.reserveFree()
+		before := time.Now()
+		if err := l.zero(f, DefaultFillPerSecond, nil); err != nil {
+			t.Fatal(err)
+		}
+		if rested, want := time.Since(before)-steps*write, (steps-1)*fillRest*write; rested < want {
+			t.Errorf("expected rests of %v in all, found %v", want, rested)
+		}
+	})
+}
+
+// The alert of a slow disk goes by this time.
+func TestTheTimeOfASyncHasItsWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const write = 60 * time.Millisecond
+		w := newWriter(t, slowToWrite(write), Options{})
+		before := w.Stats()
+		if err := wait(w, &Append{Shard: 1, Entries: []Entry{entry(1, 1, "x")}}); err != nil {
+			t.Fatal(err)
+		}
+		s := w.Stats()
+		if n, took := s.Syncs-before.Syncs, s.SyncTime-before.SyncTime; n == 0 || took != time.Duration(n)*write {
+			t.Errorf("expected %v for each of %d syncs, found %v in all", write, n, took)
+		}
+	})
+}

@@ -124,18 +124,3 @@ func TestFastLogWritesNoZeroes(t *testing.T) {
 		t.Errorf("expected a slow log to write each byte about twice and a fast one once, found %.2f and %.2f", slow, fast)
 	}
 }
-
-// A throttled volume holds up the direct write, and leaves the sync nothing to do.
-func TestSlowWritesCountAsSlowSyncs(t *testing.T) {
-	var now time.Duration
-	l, _ := open(t, vfs.NewFaulty(vfs.NewMem(1), func(op vfs.Op) error {
-		if vfs.OfKind("*.log", vfs.OpWrite)(op) {
-			now += time.Second
-		}
-		return nil
-	}), Options{Clock: func() time.Duration { return now }})
-	commit(t, l, &Append{Shard: 1, Entries: []Entry{entry(1, 1, "x")}})
-	if s := l.Stats(); s.Syncs == 0 || s.SyncTime != time.Duration(s.Syncs)*time.Second {
-		t.Errorf("%d syncs have taken %v, expected a second each", s.Syncs, s.SyncTime)
-	}
-}

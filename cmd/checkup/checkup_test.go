@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/cmd/certs"
@@ -48,6 +49,21 @@ func TestDisksThatFail(t *testing.T) {
 			t.Errorf("left behind: %v", left)
 		}
 	}
+}
+
+// Past the page cache a slow disk shows in the write, and may have nothing left to do in the sync.
+func TestADiskThatIsSlowToWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mem := vfs.NewMem(1)
+		mem.SetCapacity(1 << 40)
+		slow := vfs.NewFaulty(mem, func(op vfs.Op) error {
+			if op.Kind == vfs.OpWrite {
+				<-time.After(2 * slowSync)
+			}
+			return nil
+		})
+		want(t, disk(t.Context(), slow, "data"), Warning, "takes 20ms", "on an SSD")
+	})
 }
 
 func TestDirectories(t *testing.T) {
