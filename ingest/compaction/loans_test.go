@@ -45,6 +45,8 @@ type member struct {
 	payloads  map[uint64]payload
 	published []byte
 	newest    uint64
+	// unmarked: its rounds are cut off before their marks.
+	unmarked bool
 }
 
 type payload []byte
@@ -129,6 +131,9 @@ func (m *member) CommitRun(_ context.Context, run format.RunRow, replaces []uint
 }
 
 func (m *member) MarkCleaned(_ context.Context, cleaned []partition.Cleaned) error {
+	if m.unmarked {
+		return errors.New("the leader has changed")
+	}
 	_, err := m.apply(&partition.MarkCleaned{Partitions: cleaned})
 	return err
 }

@@ -185,3 +185,30 @@ func TestRestoreKeepsWhatWasReplaced(t *testing.T) {
 		t.Errorf("compaction was taken back only %d times", takenBack)
 	}
 }
+
+// A lender announces nothing: in its first round it has dropped values before it has any mark.
+func TestRestoreKeepsWhatALenderDroppedInItsFirstRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTable(t, 0)
+		x.put(moving, "k", []byte("before"))
+		x.put(moving, "other", []byte("v"))
+		x.move(2)
+		x.writeCut()
+
+		b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1}})
+		x.owner.do(&partition.BeginTransaction{Key: moving, ProducerID: 1, Number: 1})
+		x.owner.do(&partition.Produce{Key: moving, Batch: b.Add(1, []byte("k"), []byte("undone")).Build()})
+		x.must(x.owner.sealer.Roll(t.Context()))
+		x.owner.do(&partition.EndTransaction{Key: moving, ProducerID: 1, Number: 1, Commit: true, Partitions: 1})
+		x.owner.compactEvery(time.Second)
+		x.all[1].unmarked = true
+		x.all[1].compactEvery(time.Second)
+		x.writeCut()
+
+		v, r, said := x.restored()
+		defer r.Close()
+		if got := x.committed(r, &v); got["k"] != "before" {
+			t.Errorf("expected the value of before, found %v; the restore said:\n%s", got, said)
+		}
+	})
+}

@@ -296,12 +296,13 @@ func (a *applied) forgetFrom(p *part, offset int64) {
 	}
 }
 
-// Compacted lists the partitions of which the shard compacts records, each with the offset below
+// Compacted lists the partitions of which the shard may compact records, each with the offset below
 // which a record may have replaced others; a lender leaves that to the owner, and says 0. Marks do
-// not tell it: a round may be under way. The Set may not be in use, nor revived.
+// not tell it: a round may be under way, and before a lender's first there is none at all. The Set
+// may not be in use, nor revived.
 func (s *Set) Compacted() map[Key]int64 {
 	reach := map[Key]int64{}
-	for _, p := range s.applied.parts.where(compacted) {
+	for _, p := range s.applied.parts.where(func(p *part) bool { return compacted(p) || p.state.standing == departed }) {
 		st, below := p.state, p.state.tieredEnd
 		if st.standing == departed {
 			below = 0
