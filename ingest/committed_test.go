@@ -328,6 +328,46 @@ func TestCommittedRecords(t *testing.T) {
 	}
 }
 
+// Consumers at one offset share a read of the store, unless only one of them stops at an open transaction.
+func TestIsolationLevelsShareNoRead(t *testing.T) {
+	s := startServer(t, newFakeCluster(1), nil)
+	create(t, s, "t", 1, nil)
+	row, r := topicOf(t, s, "t"), s.cluster.replicas[1]
+	fill(t, s, row, 0, "stable")
+	l := newLedger(t, r, keyOf(row), nil)
+	l.do(&partition.BeginTransaction{Key: l.key, ProducerID: 7, Number: 1})
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 7}})
+	l.do(&partition.Produce{Key: l.key, Batch: b.Add(1, nil, []byte("undecided")).Build()})
+	r.tier(t, s.cold)
+
+	gate := make(chan struct{})
+	s.cold.mu.Lock()
+	s.cold.gate = gate
+	s.cold.mu.Unlock()
+	waiting := func() (n int) {
+		reads := s.fetch.coldReads
+		reads.mu.Lock()
+		defer reads.mu.Unlock()
+		for _, c := range reads.m {
+			n += len(c.plans)
+		}
+		return n
+	}
+	clients, req := []*rawClient{dial(t, s.addr), dial(t, s.addr)}, fetchRequest(12, row, 0)
+	for level, w := range clients {
+		req.IsolationLevel, req.MaxWaitMillis, req.MinBytes = int8(level), 60_000, 1
+		w.Send(req)
+		eventually(t, "the fetch waits for the store", func() bool { return waiting() > level })
+	}
+	close(gate)
+	for level, w := range clients {
+		got := w.Receive(req, w.Correlation).(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches
+		if !bytes.Contains(got, []byte("stable")) || bytes.Contains(got, []byte("undecided")) != (level == 0) {
+			t.Errorf("isolation level %d: %q", level, got)
+		}
+	}
+}
+
 // Who has read records of an epoch is not sent back when compaction has taken them all, whether
 // or not an older one is left.
 func TestEpochThatIsCompactedAway(t *testing.T) {

@@ -3,6 +3,7 @@ package accord
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -313,7 +314,7 @@ func TestEndsThroughFaults(t *testing.T) {
 }
 
 // Nobody tells a partition again once it has said yes, and a full log must not keep its
-// transactions open. Groups count by their slots.
+// transactions open. A marker counts the partitions of all shards, and groups by their slots.
 func TestHowMarkersAreProposed(t *testing.T) {
 	bubble(t, func(t *testing.T, w *world) {
 		groups := []string{"one more"}
@@ -322,7 +323,7 @@ func TestHowMarkersAreProposed(t *testing.T) {
 		}
 		w.nodes[1].tell(txn.End{TransactionalID: "t", ProducerID: 5, Number: 1, Partitions: everywhere("a"), Groups: groups}).await(t)
 		p := w.shards[0].last
-		if marker := p.Commands[0].(*partition.EndTransaction); p.Acks != shard.AcksAll || p.Class != shard.ClassSystem || marker.Groups != shards {
+		if marker := p.Commands[0].(*partition.EndTransaction); p.Acks != shard.AcksAll || p.Class != shard.ClassSystem || marker.Groups != shards || marker.Partitions != shards {
 			t.Errorf("acks %d, class %d, %+v", p.Acks, p.Class, marker)
 		}
 	})
@@ -342,6 +343,47 @@ func TestWhoHasNotSaidYesIsToldAgain(t *testing.T) {
 		g.await(t)
 		if len(w.shards[2].markers) != 1 || !w.groups[idIn(2)+"5 1 false"] {
 			t.Errorf("markers %v, groups %v", w.shards[2].markers, w.groups)
+		}
+	})
+}
+
+// Of ends that share a question, each has its own answer.
+func TestEndsThatAreToldTogether(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		s, late := w.shards[1], partition.Key{Topic: idOf("b"), Partition: 1}
+		s.has[late] = false
+		s.stick(true)
+		var all []*telling
+		for i, topic := range strings.Repeat("a", errandsMost) + "aba" {
+			all = append(all, w.nodes[0].tell(txn.End{TransactionalID: fmt.Sprint(i), ProducerID: int64(i), Number: 1, Partitions: everywhere(string(topic))[1:2]}))
+			synctest.Wait()
+		}
+		s.stick(false)
+		synctest.Wait()
+		s.mu.Lock()
+		s.has[late] = true
+		s.mu.Unlock()
+		for _, g := range all {
+			g.await(t)
+		}
+		if len(s.markers) != len(all) {
+			t.Errorf("expected %d markers, found %v", len(all), s.markers)
+		}
+	})
+}
+
+func TestAnEndThatNeedsSeveralQuestions(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		const long = 30_000
+		var groups []string
+		for i := range 2 * shards * sizeMost / long {
+			groups = append(groups, fmt.Sprint(i, strings.Repeat("g", long)))
+		}
+		g := w.nodes[0].tell(txn.End{TransactionalID: "t", ProducerID: 5, Number: 1, Groups: groups})
+		defer g.cancel()
+		synctest.Wait()
+		if len(g.groups) != len(groups) {
+			t.Errorf("of %d groups %d were told", len(groups), len(g.groups))
 		}
 	})
 }

@@ -109,6 +109,15 @@ func TestOffsetsOfATransaction(t *testing.T) {
 	}
 }
 
+// Offsets whose transaction's end was lost are not committed by the end of the next one.
+func TestOffsetsOfATransactionThatNeverEnded(t *testing.T) {
+	r := newRig(t)
+	r.txnCommit(1, txnReq("g", 7, "a", 0, 8), nil)
+	r.txnCommit(2, txnReq("g", 7, "a", 1, 9), nil)
+	r.endTxn("g", 7, 2, true)
+	r.has("g", "-1 9 -1 9")
+}
+
 // TestTheLatestCommitCounts: not the latest end.
 func TestTheLatestCommitCounts(t *testing.T) {
 	r := newRig(t)
