@@ -81,6 +81,16 @@ func (x *table) transact() {
 	x.changes = append(x.changes, c)
 }
 
+// replace has compaction drop the value of k for that of a transaction whose marker is not uploaded.
+func (x *table) replace() {
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1}})
+	x.owner.do(&partition.BeginTransaction{Key: moving, ProducerID: 1, Number: 1})
+	x.owner.do(&partition.Produce{Key: moving, Batch: b.Add(1, []byte("k"), []byte("undone")).Build()})
+	x.must(x.owner.sealer.Roll(x.t.Context()))
+	x.owner.do(&partition.EndTransaction{Key: moving, ProducerID: 1, Number: 1, Commit: true, Partitions: 1})
+	x.owner.compactEvery(time.Second)
+}
+
 func (x *table) writeCut() {
 	x.cut.Number, x.cut.UnixMilli, x.cut.Snapshots = x.cut.Number+1, time.Now().UnixMilli(), nil
 	for _, m := range []*member{x.all[1], x.all[2]} {
@@ -114,6 +124,9 @@ func (x *table) restored() (v partition.View, r *index.Reader, said string) {
 		set := partition.NewSet(partition.Options{Shard: s.ID})
 		x.must(set.Restore(&image))
 		manifests[s.ID] = set.Manifest()
+		if got, want := set.Manifest().TieredIndex, set.Status().Index; got != want {
+			x.t.Fatalf("shard %d could commit no segment: its store ends at index %d, and its log follows %d", s.ID, got, want)
+		}
 		if found, ok := set.View(moving); ok {
 			v = found
 		}
@@ -195,12 +208,7 @@ func TestRestoreKeepsWhatALenderDroppedInItsFirstRound(t *testing.T) {
 		x.move(2)
 		x.writeCut()
 
-		b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1}})
-		x.owner.do(&partition.BeginTransaction{Key: moving, ProducerID: 1, Number: 1})
-		x.owner.do(&partition.Produce{Key: moving, Batch: b.Add(1, []byte("k"), []byte("undone")).Build()})
-		x.must(x.owner.sealer.Roll(t.Context()))
-		x.owner.do(&partition.EndTransaction{Key: moving, ProducerID: 1, Number: 1, Commit: true, Partitions: 1})
-		x.owner.compactEvery(time.Second)
+		x.replace()
 		x.all[1].unmarked = true
 		x.all[1].compactEvery(time.Second)
 		x.writeCut()
@@ -209,6 +217,47 @@ func TestRestoreKeepsWhatALenderDroppedInItsFirstRound(t *testing.T) {
 		defer r.Close()
 		if got := x.committed(r, &v); got["k"] != "before" {
 			t.Errorf("expected the value of before, found %v; the restore said:\n%s", got, said)
+		}
+	})
+}
+
+// A shard that is rebuilt alone gets its values back too, and compacts them anew.
+func TestOneShardKeepsWhatWasReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTable(t, 0)
+		x.put(moving, "k", []byte("before"))
+		x.put(moving, "other", []byte("v"))
+		x.writeCut()
+		x.replace()
+		x.writeCut()
+
+		s, err := restore.Part{Cluster: cluster, Shard: 1}.Look(t.Context(), restore.Options{Store: x.store, Say: t.Logf}, 2)
+		x.must(err)
+		v, _ := s.State.View(moving)
+		r := x.reader()
+		defer r.Close()
+		if got := x.committed(r, &v); got["k"] != "before" || v.CleanedTo != 1 {
+			t.Errorf("expected the value of before, and nothing clean; found %v, clean up to %d", got, v.CleanedTo)
+		}
+	})
+}
+
+// Where a segment of before the compaction is lost, the shard keeps what it has, and that is said.
+func TestRestoreWithoutWhatWasReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTable(t, 0)
+		x.put(moving, "k", []byte("before"))
+		x.writeCut()
+		lost := x.put(moving, "other", []byte("v"))
+		x.replace()
+		x.writeCut()
+		_, err := x.store.Delete(t.Context(), []string{lost})
+		x.must(err)
+
+		v, r, said := x.restored()
+		defer r.Close()
+		if !strings.Contains(said, "may lack") || v.Manifest.Runs[0].Key != x.owner.Manifest().Runs[0].Key {
+			t.Errorf("found %+v; the restore said:\n%s", v.Manifest, said)
 		}
 	})
 }

@@ -120,6 +120,8 @@ func TestReviveEndsTransactions(t *testing.T) {
 	life.must(&Produce{Key: a, Batch: plain(1, 1)})
 	life.tier()
 	want(t, "aborted for long", aborted(a), "[{1 0 3 0} {2 3 3 3}]")
+	life.must(&DeleteRecords{Key: a, Offset: 3})
+	want(t, "aborted while a record may be left", aborted(a), "[{1 0 3 0} {2 3 3 3}]")
 	life.must(&DeleteRecords{Key: a, Offset: 4})
 	want(t, "aborted and gone", aborted(a), "[]")
 	again := restored(t, Options{Shard: 7}, imageOf(t, life.s))

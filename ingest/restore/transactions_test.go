@@ -339,3 +339,23 @@ func TestTransactionLacksOneOfItsGroups(t *testing.T) {
 	}
 	j.check(t, time.Time{}) // to the job it is not committed
 }
+
+// A marker that two leaders have uploaded does not make up for one that is lost.
+func TestAMarkerInTwoSegmentsCountsOnce(t *testing.T) {
+	j := newJobs(t, 0)
+	j.cut()
+	for p := range int32(2) {
+		key := partition.Key{Topic: j.topic.ID, Partition: p}
+		b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1}})
+		j.do(uint32(p+1), &partition.BeginTransaction{Key: key, ProducerID: 1, Number: 1})
+		j.do(uint32(p+1), &partition.Produce{Key: key, Batch: b.Add(j.now, nil, []byte("1/1")).Build()})
+		j.seal(uint32(p + 1))
+		j.do(uint32(p+1), &partition.EndTransaction{Key: key, ProducerID: 1, Number: 1, Commit: true, Partitions: 2})
+	}
+	j.upload(1, false, false)
+	j.shards[1].term++
+	j.upload(1, true, false)
+	if seen := j.returned(looked(t, j.store, time.Time{}), 0); len(seen) > 0 {
+		t.Errorf("half a transaction returns: %v", seen)
+	}
+}
