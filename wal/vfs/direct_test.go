@@ -5,7 +5,9 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"unsafe"
@@ -121,4 +123,34 @@ func TestWhoOnlyLooksWritesNoBlocks(t *testing.T) {
 	if n, err := f.WriteAtv([][]byte{make([]byte, directBlock)}, 0); n != 0 || err == nil {
 		t.Errorf("wrote %d bytes: %v", n, err)
 	}
+}
+
+func TestARefusedDirectWriteGoesTheUsualWay(t *testing.T) {
+	for name, refuse := range map[string]func(*direct){
+		"not aligned": func(d *direct) { d.gathers.put(d.gathers.get()[1:][:directBlock]) },
+		"no room":     func(d *direct) { d.f = must(os.OpenFile("/dev/full", os.O_WRONLY, 0))(t) },
+	} {
+		f := must(OS(t.TempDir()).Create("log"))(t)
+		refuse(&f.(*osFile).direct)
+		rest := strings.Repeat("x", 2*directBlock-4)
+		put(t, f, 0, "head", rest)
+		if content(t, f) != "head"+rest {
+			t.Errorf("%s: the file is not what was written", name)
+		}
+		ok(t, f.Close())
+	}
+}
+
+// A file that is removed keeps its room while a descriptor is open.
+func TestCloseLeavesNoDescriptor(t *testing.T) {
+	dir := must(filepath.EvalSymlinks(t.TempDir()))(t)
+	f := must(OS(dir).Create("log"))(t)
+	put(t, f, 0, string(make([]byte, directBlock)))
+	ok(t, f.Close())
+	for _, fd := range must(filepath.Glob("/proc/self/fd/*"))(t) {
+		if to, _ := os.Readlink(fd); to == filepath.Join(dir, "log") {
+			t.Errorf("%s is still open", fd)
+		}
+	}
+	runtime.KeepAlive(f) // or the collector would close it
 }
