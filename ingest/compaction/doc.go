@@ -9,7 +9,8 @@
 // what it has in the store is new, or can be older than max.compaction.lag.ms. The
 // look sums up the directory's extents, up to the first with a record younger than
 // min.compaction.lag.ms: those are Kafka's segments, 1 MiB at most. The tail in the
-// brokers' logs, Kafka's active segment, is never compacted.
+// brokers' logs, Kafka's active segment, is never compacted. Nor is a transaction whose
+// marker is still there, and all behind it: to who has only the bucket it has replaced nothing.
 //
 // # A round
 //

@@ -54,14 +54,14 @@ func (s *stored) Lent() []partition.Lent { return nil }
 func (s *stored) Partitions(after format.PartitionRef, _ int, dst []partition.Bounds) []partition.Bounds {
 	for ref := after + 1; ref <= 2; ref++ {
 		p := s.shard.Partition(ref)
-		dst = append(dst, partition.Bounds{Ref: ref, Key: partition.Key{Partition: int32(ref)}, TieredEnd: p.Next, LSO: p.Next, ColdBytes: 1, CleanedTo: s.marks[ref]})
+		dst = append(dst, partition.Bounds{Ref: ref, Key: partition.Key{Partition: int32(ref)}, TieredEnd: p.Next, Decided: p.Next, ColdBytes: 1, CleanedTo: s.marks[ref]})
 	}
 	return dst
 }
 
 func (s *stored) View(k partition.Key) (partition.View, bool) {
 	p := s.shard.Partition(format.PartitionRef(k.Partition))
-	return partition.View{Key: k, Ref: p.Ref, Manifest: s.shard.Manifest(), LogStart: p.From, TieredEnd: p.Next, LSO: p.Next}, true
+	return partition.View{Key: k, Ref: p.Ref, Manifest: s.shard.Manifest(), LogStart: p.From, TieredEnd: p.Next}, true
 }
 
 func (s *stored) MarkCleaned(_ context.Context, cleaned []partition.Cleaned) error {

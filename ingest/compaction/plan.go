@@ -40,7 +40,7 @@ func (p *plan) batch(b batch.Batch) (batch.Batch, error) {
 // nil if it is not due, or gone.
 func (w *worker) plan(ctx context.Context, s *stretch, memory int64) (*plan, error) {
 	v, ok := w.o.Shard.View(s.Key)
-	end, lent := cleanable(v.TieredEnd, v.LSO), s.borrower != nil
+	end, lent := s.Decided, s.borrower != nil
 	if lent {
 		v, end = *s.borrower, s.borrower.CleanedTo
 	}
@@ -76,10 +76,6 @@ func (w *worker) plan(ctx context.Context, s *stretch, memory int64) (*plan, err
 	}
 	return &plan{view: &v, newest: d.newest, filter: d.filter(ctx, s, &t), lent: lent, freedElsewhere: d.freedElsewhere}, nil
 }
-
-// cleanable is where compaction ends at the latest: what is in the store, and of which
-// transactions have ended.
-func cleanable(tieredEnd, stable int64) int64 { return min(tieredEnd, stable) }
 
 // leave puts a partition off for long, and says why.
 func (w *worker) leave(ref format.PartitionRef, v *partition.View, why error) {

@@ -81,14 +81,20 @@ func (x *table) transact() {
 	x.changes = append(x.changes, c)
 }
 
-// replace has compaction drop the value of k for that of a transaction whose marker is not uploaded.
+// replace has compaction drop the value of k for that of a transaction that lacks its second partition.
 func (x *table) replace() {
+	x.commit(2)
+	x.must(x.owner.sealer.Roll(x.t.Context()))
+	x.owner.compactEvery(time.Second)
+}
+
+// commit changes k in a transaction of so many partitions, and uploads all but the marker.
+func (x *table) commit(partitions uint32) {
 	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1}})
 	x.owner.do(&partition.BeginTransaction{Key: moving, ProducerID: 1, Number: 1})
 	x.owner.do(&partition.Produce{Key: moving, Batch: b.Add(1, []byte("k"), []byte("undone")).Build()})
 	x.must(x.owner.sealer.Roll(x.t.Context()))
-	x.owner.do(&partition.EndTransaction{Key: moving, ProducerID: 1, Number: 1, Commit: true, Partitions: 1})
-	x.owner.compactEvery(time.Second)
+	x.owner.do(&partition.EndTransaction{Key: moving, ProducerID: 1, Number: 1, Commit: true, Partitions: partitions})
 }
 
 func (x *table) writeCut() {
@@ -215,20 +221,21 @@ func TestRestoreKeepsWhatALenderDroppedInItsFirstRound(t *testing.T) {
 
 		v, r, said := x.restored()
 		defer r.Close()
-		if got := x.committed(r, &v); got["k"] != "before" {
-			t.Errorf("expected the value of before, found %v; the restore said:\n%s", got, said)
+		if got := x.committed(r, &v); got["k"] != "before" || v.CleanedTo != 1 {
+			t.Errorf("expected the value of before and nothing clean, found %v, clean up to %d; the restore said:\n%s", got, v.CleanedTo, said)
 		}
 	})
 }
 
-// A shard that is rebuilt alone gets its values back too, and compacts them anew.
-func TestOneShardKeepsWhatWasReplaced(t *testing.T) {
+// A replay, and a shard that is rebuilt alone, take nothing back, and know no marker of the tail.
+func TestCompactionWaitsForTheMarkersUpload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newTable(t, 0)
 		x.put(moving, "k", []byte("before"))
 		x.put(moving, "other", []byte("v"))
 		x.writeCut()
-		x.replace()
+		x.commit(1)
+		x.owner.compactEvery(time.Second)
 		x.writeCut()
 
 		s, err := restore.Part{Cluster: cluster, Shard: 1}.Look(t.Context(), restore.Options{Store: x.store, Say: t.Logf}, 2)
@@ -236,8 +243,8 @@ func TestOneShardKeepsWhatWasReplaced(t *testing.T) {
 		v, _ := s.State.View(moving)
 		r := x.reader()
 		defer r.Close()
-		if got := x.committed(r, &v); got["k"] != "before" || v.CleanedTo != 1 {
-			t.Errorf("expected the value of before, and nothing clean; found %v, clean up to %d", got, v.CleanedTo)
+		if got := x.committed(r, &v); got["k"] != "before" || v.CleanedTo != 2 {
+			t.Errorf("expected the value of before, clean up to the transaction; found %v, clean up to %d", got, v.CleanedTo)
 		}
 	})
 }

@@ -94,7 +94,7 @@ func (w *worker) due(ctx context.Context) (due []stretch) {
 				t, _ = w.o.Topic(b.Key.Topic)
 				topics[b.Key.Topic] = t
 			}
-			if !t.Compacted || b.CleanedTo >= cleanable(b.TieredEnd, b.LSO) || waits(b.Ref) {
+			if !t.Compacted || b.CleanedTo >= b.Decided || waits(b.Ref) {
 				continue
 			}
 			p := policy(&t)

@@ -124,7 +124,7 @@ func (l *log) bytes() (all int64) {
 
 func (w *world) bounds(i int) partition.Bounds {
 	l := w.parts[i]
-	return partition.Bounds{Ref: format.PartitionRef(i + 1), Exists: true, Key: partition.Key{Topic: metadata.TopicID{byte(i)}}, TieredEnd: l.end, LSO: l.stable(),
+	return partition.Bounds{Ref: format.PartitionRef(i + 1), Exists: true, Key: partition.Key{Topic: metadata.TopicID{byte(i)}}, TieredEnd: l.end, Decided: l.stable(),
 		ColdBytes: l.bytes(), CleanedTo: l.cleaned.UpTo, CleanBytes: l.cleaned.Bytes}
 }
 
@@ -143,7 +143,7 @@ func (w *world) View(k partition.Key) (partition.View, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	b := w.bounds(int(k.Topic[0]))
-	v := partition.View{Key: k, Ref: b.Ref, Topic: fmt.Sprint("topic-", b.Ref), TieredEnd: b.TieredEnd, LSO: b.LSO}
+	v := partition.View{Key: k, Ref: b.Ref, Topic: fmt.Sprint("topic-", b.Ref), TieredEnd: b.TieredEnd}
 	v.SetAborted(w.parts[k.Topic[0]].tail)
 	return v, true
 }

@@ -185,9 +185,10 @@ type Bounds struct {
 	LogStart  int64
 	TieredEnd int64
 	HW        int64
-	LSO       int64
 	LogEnd    int64
-	HotBytes  int64
+	// Decided is the offset below which records are in the store with their transactions' markers.
+	Decided  int64
+	HotBytes int64
 	// ColdBytes lie in the store from ColdFrom on. While that is below LogStart, some
 	// of them are dead: a LogStart with Freed puts it right.
 	ColdBytes, ColdFrom int64

@@ -53,7 +53,7 @@ func (p *part) bounds() Bounds {
 	st := p.state
 	return Bounds{
 		Ref: st.ref, Exists: true, Key: st.key, Topic: p.topic.cur.name, Config: p.topic.cur.config,
-		LogStart: st.logStart, TieredEnd: st.tieredEnd, HW: p.hw, LSO: st.stableEnd(p.hw), LogEnd: st.logEnd,
+		LogStart: st.logStart, TieredEnd: st.tieredEnd, HW: p.hw, LogEnd: st.logEnd, Decided: st.decidedEnd(),
 		HotBytes: st.tail.bytes, ColdBytes: st.cold.bytes, ColdFrom: st.cold.from,
 		CleanedTo: max(st.cold.cleanedTo, st.logStart), CleanBytes: st.cold.cleanBytes,
 	}

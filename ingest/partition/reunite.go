@@ -13,14 +13,12 @@ import (
 // know of the move, some tell clients an epoch that follows the elections of the former shard.
 const EpochMargin = 1000
 
-// revival is what Revive leaves for Reunite and Undone.
+// revival is what Revive leaves for Reunite.
 type revival struct {
 	// late is the first number of a partition that only later segments told of; 0: there is none.
 	late format.PartitionRef
 	// abandoned are the transactions that were so before this revival.
 	abandoned map[format.PartitionRef][]endedTransaction
-	// undone has for each partition the first offset of the transactions that this revival has aborted.
-	undone map[Key]int64
 }
 
 // copyOf is a partition as one shard has it.

@@ -65,7 +65,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	if at.Index <= a.index || at.Term <= a.term {
 		return nil, fmt.Errorf("shard %d: a new life above index %d and term %d, found %d and %d: %w", a.ids.shard, a.index, a.term, at.Index, at.Term, ErrInvalidCommand)
 	}
-	a.revival = revival{late: a.parts.nextRef, abandoned: map[format.PartitionRef][]endedTransaction{}, undone: map[Key]int64{}}
+	a.revival = revival{late: a.parts.nextRef, abandoned: map[format.PartitionRef][]endedTransaction{}}
 	if err := a.createLater(later); err != nil {
 		return nil, err
 	}
@@ -219,7 +219,7 @@ func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 		p.forgetEnded(a.parts.gen, 0)
 	}
 	for _, o := range open {
-		a.undo(p, o.ProducerID, o.FirstOffset, p.state.tieredEnd-1)
+		a.abort(p, o.ProducerID, o.FirstOffset, p.state.tieredEnd-1)
 	}
 }
 
@@ -227,18 +227,8 @@ func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 // its first offset to its marker, in a state that was revived.
 func (s *Set) Abort(ref format.PartitionRef, producer, first, marker int64) {
 	if p := s.applied.parts.byRef[ref]; p != nil {
-		s.applied.undo(p, producer, first, marker)
+		s.applied.abort(p, producer, first, marker)
 	}
-}
-
-// Undone tells where the transactions begin that Revive and Abort have aborted.
-func (s *Set) Undone() map[Key]int64 { return s.applied.revival.undone }
-
-func (a *applied) undo(p *part, producer, first, last int64) {
-	if before, ok := a.revival.undone[p.state.key]; !ok || first < before {
-		a.revival.undone[p.state.key] = first
-	}
-	a.abort(p, producer, first, last)
 }
 
 func (a *applied) abort(p *part, producer, first, last int64) {
@@ -303,11 +293,9 @@ func (a *applied) forgetFrom(p *part, offset int64) {
 func (s *Set) Compacted() map[Key]int64 {
 	reach := map[Key]int64{}
 	for _, p := range s.applied.parts.where(func(p *part) bool { return compacted(p) || p.state.standing == departed }) {
-		st, below := p.state, p.state.tieredEnd
+		st, below := p.state, p.state.decidedEnd()
 		if st.standing == departed {
 			below = 0
-		} else if st.transactions != nil {
-			below = min(below, st.transactions.first)
 		}
 		reach[st.key] = max(reach[st.key], below)
 	}

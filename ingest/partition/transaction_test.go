@@ -138,6 +138,33 @@ func TestTransactionsInFlight(t *testing.T) {
 	want(t, "open", open, false)
 }
 
+// TestDecidedEnd: it waits for the markers to be in the store, in whichever order they come.
+func TestDecidedEnd(t *testing.T) {
+	for _, order := range [][]int64{{8, 9}, {9, 8}} {
+		d := newDriver(t, Options{})
+		k := key(1, 0)
+		d.create(k)
+		decided := func(expected int64) {
+			t.Helper()
+			want(t, "decided", d.s.Bounds([]format.PartitionRef{1}, nil)[0].Decided, expected)
+		}
+		d.must(&Produce{Key: k, Batch: plain(2, 5)})
+		decided(0)
+		for _, id := range []int64{8, 9} {
+			d.must(begin(k, id, 0, 1))
+			d.must(&Produce{Key: k, Batch: within(id, 0, 0, 1)})
+		}
+		d.tier()
+		for _, id := range order {
+			decided(2)
+			d.must(end(k, id, 0, 1, true))
+		}
+		decided(2)
+		d.tier()
+		decided(6)
+	}
+}
+
 // TestStableOffset: it waits for the first open transaction, and for its marker to be
 // acknowledged; whoever waits for it is woken.
 func TestStableOffset(t *testing.T) {
@@ -147,7 +174,6 @@ func TestStableOffset(t *testing.T) {
 	stable := func(expected int64) {
 		t.Helper()
 		want(t, "last stable offset", d.view(k).LSO, expected)
-		want(t, "in bounds", d.s.Bounds([]format.PartitionRef{1}, nil)[0].LSO, expected)
 	}
 	d.must(&Produce{Key: k, Batch: plain(2, 5)})
 	d.must(begin(k, 9, 0, 1))

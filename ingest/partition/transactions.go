@@ -200,6 +200,18 @@ func (st *state) stableEnd(hw int64) int64 {
 	return max(stable, st.logStart)
 }
 
+// decidedEnd is the last stable offset of one who has only the store.
+func (st *state) decidedEnd() int64 {
+	end := st.tieredEnd
+	if t := st.transactions; t != nil {
+		end = min(end, t.first)
+		if i := endedBelow(t.ended, st.tieredEnd); i < len(t.ended) {
+			end = min(end, t.ended[i].first, t.ended[i].stable) // all that ended later were open then, or had yet to begin
+		}
+	}
+	return max(end, st.logStart)
+}
+
 // Aborted returns the aborted transactions that have records in [from, to) and whose
 // markers are in the tail, in the order of their markers. Those whose markers are in
 // the store, its segments tell; but not those of a former life of the shard, which have

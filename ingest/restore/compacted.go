@@ -19,11 +19,9 @@ import (
 // reaches tells whether compaction (partition.Set.Compacted) may have come to a transaction that
 // does not return.
 func (p *Plan) reaches(compacted map[partition.Key]int64) bool {
-	for _, s := range p.Shards {
-		for key, first := range s.State.Undone() {
-			if compacted[key] > first {
-				return true
-			}
+	for key, first := range p.undone {
+		if compacted[key] > first {
+			return true
 		}
 	}
 	return false

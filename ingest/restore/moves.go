@@ -70,6 +70,9 @@ func (p *Plan) deletion(l partition.Lent) *metadata.Topic {
 // abort has a transaction count as aborted in a partition, wherever that has moved since.
 func (p *Plan) abort(e *end) {
 	key := e.shard.State.Bounds([]format.PartitionRef{e.ref}, nil)[0].Key
+	if first, ok := p.undone[key]; !ok || e.FirstOffset < first {
+		p.undone[key] = e.FirstOffset
+	}
 	for _, s := range p.Shards {
 		if v, ok := s.State.View(key); ok {
 			s.State.Abort(v.Ref, e.ProducerID, e.FirstOffset, e.LastOffset)

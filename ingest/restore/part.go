@@ -43,12 +43,7 @@ func (x Part) Look(ctx context.Context, o Options, term uint64) (*Shard, error) 
 	if err != nil {
 		return nil, err
 	}
-	s, err := p.revive(ctx, &o, x.Shard, set, func(uint64) uint64 { return term })
-	if err != nil {
-		return nil, err
-	}
-	p.Shards = []*Shard{s}
-	return s, p.keepReplaced(ctx, &o)
+	return p.revive(ctx, &o, x.Shard, set, func(uint64) uint64 { return term })
 }
 
 // Snapshot is the shard's newest state in the bucket, as it was stored; an empty one if there

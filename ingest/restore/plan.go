@@ -73,6 +73,8 @@ type Plan struct {
 	// found are the topics that the cut's rows lack, or have with other partitions or places;
 	// deleted are those that the shards still have, and the cluster had not.
 	found, deleted []*metadata.Topic
+	// undone is where the transactions begin that were committed, and do not return.
+	undone map[partition.Key]int64
 }
 
 // Shard is one shard as it will be.
@@ -103,7 +105,7 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", o.Store, err)
 	}
-	p := &Plan{Cluster: m.Cluster}
+	p := &Plan{Cluster: m.Cluster, undone: map[partition.Key]int64{}}
 	if err := p.choose(ctx, &o); err != nil {
 		return nil, err
 	}
