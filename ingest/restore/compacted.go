@@ -32,19 +32,17 @@ func (p *Plan) keepReplaced(ctx context.Context, o *Options) error {
 	if !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return p.reaches(s.compacted) }) {
 		return nil
 	}
-	// That is mostly the cut before. Further back the steps grow.
-	for at := 0; ; at = min(at+1+at/2, len(p.older)) {
-		before, err := p.beforeCompaction(ctx, o, at)
-		switch {
-		case err != nil:
+	for ago := range 1 + len(p.older) {
+		before, err := p.beforeCompaction(ctx, o, ago)
+		if err != nil {
 			return err
-		case before != nil:
+		}
+		if before != nil {
 			return p.uncompact(ctx, o, before)
-		case at == len(p.older):
-			o.Say("compacted topics may lack the values that transactions have replaced which do not return: no cut is old enough to have them")
-			return nil
 		}
 	}
+	o.Say("compacted topics may lack the values that transactions have replaced which do not return: no cut is old enough to have them")
+	return nil
 }
 
 // beforeCompaction reads the states of the shards that compact, as they were so many cuts ago. It
