@@ -58,7 +58,9 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 	n := 0
 	for i := range req.Topics {
 		n += len(req.Topics[i].Partitions)
+		r.Keeps += len(req.Topics[i].Topic) + (1+len(req.Topics[i].Partitions))*produceEntryBytes
 	}
+	defer op.forgetRecords()
 	op.results = make([]produceResult, n)
 	op.unpack = unpackedBase + unpackedFactor*r.Size
 	if err := checkProduce(r, req); err != nil {
@@ -90,6 +92,19 @@ func (s *produceHandler) handleProduce(r *wire.Request, req *kmsg.ProduceRequest
 		op.join()
 	}
 	op.outcome(&produceGroup{}, nil) // the handler itself is not waited for any more
+}
+
+// forgetRecords takes out of the request what its answer does not need: that may wait for long,
+// and must not keep the frame alive.
+func (op *produceOp) forgetRecords() {
+	op.req.TransactionID, op.req.UnknownTags = nil, kmsg.Tags{}
+	for i := range op.req.Topics {
+		t := &op.req.Topics[i]
+		t.UnknownTags = kmsg.Tags{}
+		for j := range t.Partitions {
+			t.Partitions[j].Records, t.Partitions[j].UnknownTags = nil, kmsg.Tags{}
+		}
+	}
 }
 
 // checkProduce refuses a whole request.

@@ -45,8 +45,9 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 	for _, slot := range slots {
 		one := *req
 		c := groupCall(r, &one, func(from kmsg.Response) {
-			mu.Lock()
 			l := from.(*kmsg.ListGroupsResponse)
+			r.Announce(len(l.Groups) * listedBytes)
+			mu.Lock()
 			resp.Groups = append(resp.Groups, l.Groups...)
 			resp.ErrorCode = max(resp.ErrorCode, listError(l.ErrorCode))
 			mu.Unlock()

@@ -59,6 +59,7 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	})
 	add := func(from kmsg.Response) {
 		l := from.(*kmsg.ListTransactionsResponse)
+		r.Announce(len(l.TransactionStates) * listedBytes)
 		mu.Lock()
 		resp.TransactionStates = append(resp.TransactionStates, l.TransactionStates...)
 		resp.ErrorCode = max(resp.ErrorCode, listError(l.ErrorCode))

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -89,4 +90,29 @@ func TestAWaitingFetchKeepsNoLongRack(t *testing.T) {
 	req.Rack = strings.Repeat("x", maxRack+1)
 	s.admin.Send(req)
 	eventually(t, "the connection is closed", func() bool { return s.Stats().ClosedOnError == 1 })
+}
+
+func liveBytes() int {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.GC() // pools are emptied by the second
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+// The answer to a produce is made from its request, when its turn has come.
+func TestAnswersBehindAPollKeepNoRecords(t *testing.T) {
+	s := startGuarded(t)
+	poll := fetchRequest(12, s.row, 0)
+	poll.MaxWaitMillis, poll.MinBytes = 300_000, 1<<30
+	s.admin.Send(poll)
+	before := liveBytes()
+	for i := range 8 {
+		s.admin.Send(&kmsg.ProduceRequest{Version: 9, Acks: 1, Topics: []kmsg.ProduceRequestTopic{
+			{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, 8<<20)}}},
+		}})
+		if grown := liveBytes() - before; grown > 40<<20 {
+			t.Fatalf("%d refused batches keep %d MiB", i+1, grown>>20)
+		}
+	}
 }

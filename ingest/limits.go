@@ -18,6 +18,9 @@ const (
 	// the time of a core that is bounded here: a second or less.
 	unpackedBase   = 256 << 20
 	unpackedFactor = 64
+	// produceEntryBytes is what a topic or partition of a produce request takes until
+	// the answer has left.
+	produceEntryBytes = 200
 	// maxWaitingGroups is how many proposals of one connection may wait for room
 	// in their shards' queues while its later requests are worked on.
 	maxWaitingGroups = 8
@@ -29,6 +32,8 @@ const (
 	// maxGroupsPerRequest bounds what describes, deletes or looks up many
 	// groups at once: each becomes a call of its own.
 	maxGroupsPerRequest = 10_000
+	// listedBytes is what a group or a transactional id takes in a list that is not encoded yet.
+	listedBytes = 80
 	// maxGroupsAnswer bounds what groups' offsets or members take in one answer.
 	maxGroupsAnswer = 48 << 20
 	// maxCreateTopics bounds one CreateTopics request, and with

@@ -38,6 +38,8 @@ type conn struct {
 	finished   finishedBytes
 	unread     atomic.Int64 // its part of Server.unread
 	writing    atomic.Int64 // unix nanoseconds since when nothing has left; 0: nothing is to leave
+	// awaited is the request whose answer the writer waits for; later ones stand behind it.
+	awaited atomic.Pointer[Request]
 }
 
 func newConn(s *Server, nc net.Conn, on *Listener) *conn {

@@ -22,11 +22,15 @@ type Request struct {
 
 	Version int16
 	Size    int // of the frame, in bytes
-	// Message is the decoded request; its byte slices are parts of the frame.
+	// Message is the decoded request; its byte slices are parts of the frame. It is nil once
+	// the handler has returned.
 	Message kmsg.Request
 	// Failed counts the request as an error in the statistics. Handlers set it
 	// before they answer.
 	Failed bool
+	// Keeps is how many bytes of the request an answer keeps that FinishLater has given. It begins
+	// as all that decoding may have made; handlers of requests with records set it.
+	Keeps int
 	// Span is nil unless Trace has chosen this request.
 	Span *trace.Span
 
@@ -52,6 +56,7 @@ func newRequest(from Sender, version int16, size int) *Request {
 // answer is what the writer sends, or does instead; it is written before done.
 type answer struct {
 	later    func() kmsg.Response // encoded by the writer
+	kept     int                  // Keeps, once it is counted
 	head     *[]byte              // pooled: size, header, encoded response
 	rest     net.Buffers          // stored bytes and what lies between them, after head
 	restSize int
@@ -75,6 +80,9 @@ func (r *Request) parse() error {
 		if err := r.api.Shape(body, r.Version); err != nil {
 			return err
 		}
+	}
+	if !r.api.Records {
+		r.Keeps = r.Size * decodeFactor
 	}
 	return r.decode(body)
 }
@@ -165,7 +173,6 @@ func (r *Request) GoFor(most time.Duration, fn func(ctx context.Context)) {
 // nothing that was decoded.
 func (r *Request) Forget() {
 	if r.waits.CompareAndSwap(true, false) {
-		r.Message = nil
 		r.frame.release()
 	}
 }
@@ -197,7 +204,9 @@ func (r *Request) Finish(resp kmsg.Response) {
 // FinishLater answers with what resp returns, called and encoded by the writer.
 func (r *Request) FinishLater(resp func() kmsg.Response) {
 	if r.answered.CompareAndSwap(false, true) {
-		r.later = resp
+		r.later, r.kept = resp, r.Keeps
+		r.conn.finished.add(r.kept)
+		r.Announce(r.kept)
 		close(r.done)
 	}
 }
@@ -274,7 +283,7 @@ func (r *Request) dispose() {
 	r.Span.Step("respond")
 	r.Span.Fail(r.aborted)
 	r.Span.End()
-	size := r.restSize
+	size := r.restSize + r.kept
 	if r.head != nil {
 		size += len(*r.head)
 		r.conn.count(-len(*r.head))

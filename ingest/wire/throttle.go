@@ -130,6 +130,7 @@ func (c *reader) handle(r *Request) {
 		r.unaudited.Store(new(r.Message))
 	}
 	r.api.Handle(r)
+	r.Message = nil // the answer may wait for minutes behind others
 	r.Waiting()
 }
 

@@ -17,7 +17,7 @@ import (
 //
 // Small answers are only counted. A large one waits for room before it is made
 // (Request.Expect). Room comes from those who read, and from closing connections
-// whose answers stand still.
+// whose answers stand still: unread, or behind a request that waits.
 type unread struct {
 	most  int64 // maxUnread but in tests
 	bytes atomic.Int64
@@ -71,13 +71,10 @@ func (s *Server) cutUnread() {
 	var all []stuck
 	over := u.bytes.Load() - u.most/2
 	for _, c := range s.conns.list() {
-		n := c.unread.Load()
 		if c.ctx.Err() != nil {
-			over -= n // on its way out
-		} else if at := c.writing.Load(); n >= unreadSmall && at > 0 {
-			if since := now.Sub(time.Unix(0, at)); since > unreadStill {
-				all = append(all, stuck{c, n, since})
-			}
+			over -= c.unread.Load() // on its way out
+		} else if n, since := c.standing(); n >= unreadSmall && since > unreadStill {
+			all = append(all, stuck{c, n, since})
 		}
 	}
 	slices.SortFunc(all, func(a, b stuck) int {
@@ -92,6 +89,19 @@ func (s *Server) cutUnread() {
 	}
 }
 
+// standing tells how many bytes of the connection's answers stand still, and for how long. The
+// one that the writer waits for does not: it is being made.
+func (c *conn) standing() (bytes int64, since time.Duration) {
+	bytes = c.unread.Load()
+	if at := c.writing.Load(); at > 0 {
+		return bytes, time.Since(time.Unix(0, at))
+	}
+	if r := c.awaited.Load(); r != nil && !r.answered.Load() {
+		return bytes - r.announced.bytes.Load(), c.srv.o.Now().Sub(r.received)
+	}
+	return 0, 0
+}
+
 // count adds bytes that the connection's answers take, or no longer.
 func (c *conn) count(n int) {
 	c.unread.Add(int64(n))
@@ -103,7 +113,7 @@ func (c *conn) count(n int) {
 // announced is what a request's answer takes before it is encoded.
 type announced struct {
 	mu    sync.Mutex
-	bytes int
+	bytes atomic.Int64
 	over  bool // the request is disposed of: nothing is counted any more
 }
 
@@ -112,7 +122,7 @@ func (r *Request) Announce(n int) {
 	r.announced.mu.Lock()
 	defer r.announced.mu.Unlock()
 	if !r.announced.over {
-		r.announced.bytes += n
+		r.announced.bytes.Add(int64(n))
 		r.conn.count(n)
 	}
 }
@@ -135,7 +145,7 @@ func (r *Request) endAnnounced() {
 	r.announced.mu.Lock()
 	defer r.announced.mu.Unlock()
 	r.announced.over = true
-	if r.announced.bytes > 0 {
-		r.conn.count(-r.announced.bytes)
+	if n := r.announced.bytes.Load(); n > 0 {
+		r.conn.count(-int(n))
 	}
 }

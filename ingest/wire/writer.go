@@ -62,6 +62,8 @@ func (c *writer) loop() {
 // awaitAnswer waits for a request's answer. When connections are cut, what is
 // unanswered stays so.
 func (c *writer) awaitAnswer(r *Request) {
+	c.awaited.Store(r)
+	defer c.awaited.Store(nil)
 	select {
 	case <-r.done:
 	case <-c.srv.cut.Done():
