@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/wire"
+	"thermocline/metadata"
 )
 
 // Lists take no right, and every coordinator works through their filters.
@@ -114,5 +115,17 @@ func TestAnswersBehindAPollKeepNoRecords(t *testing.T) {
 		if grown := liveBytes() - before; grown > 40<<20 {
 			t.Fatalf("%d refused batches keep %d MiB", i+1, grown>>20)
 		}
+	}
+}
+
+// A connection remembers refused batches by their topic's name.
+func TestRefusalsKeepNoLongNames(t *testing.T) {
+	s := startGuarded(t)
+	p, before := &producerOf{w: s.admin, sequence: map[int32]int32{}}, liveBytes()
+	for i := range int32(16) {
+		p.produce(9, &metadata.Topic{Name: strings.Repeat("x", 4<<20)}, i)
+	}
+	if grown := liveBytes() - before; grown > 40<<20 {
+		t.Errorf("the connection keeps %d MiB", grown>>20)
 	}
 }

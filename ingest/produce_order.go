@@ -69,7 +69,7 @@ func before(a, b int32) bool {
 
 // note remembers a refused batch, unless an earlier one of its producer is.
 func (r *refusals) note(s sequenced, err error) {
-	if s.producer < 0 || !kerrOf(err).Retriable {
+	if s.producer < 0 || len(s.topic) > metadata.TopicNameMax || !kerrOf(err).Retriable {
 		return
 	}
 	r.mu.Lock()
