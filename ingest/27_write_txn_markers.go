@@ -23,6 +23,16 @@ func writeTxnMarkersAPI(s *transactionHandler) wire.API {
 }
 
 func (s *transactionHandler) handleWriteTxnMarkers(r *wire.Request, req *kmsg.WriteTxnMarkersRequest) {
+	n := 0
+	for i := range req.Markers {
+		for _, t := range req.Markers[i].Topics {
+			n += len(t.Partitions)
+		}
+	}
+	if n > maxMarkers {
+		r.Abort(tooMany("partitions", n, maxMarkers))
+		return
+	}
 	may := r.Could(acl.ClusterAction, acl.Cluster) || r.May(acl.Alter, acl.Cluster)
 	r.GoFor(metadataWait, func(ctx context.Context) {
 		resp := kmsg.NewPtrWriteTxnMarkersResponse()

@@ -118,6 +118,13 @@ func TestAnswersBehindAPollKeepNoRecords(t *testing.T) {
 	}
 }
 
+func TestMarkersOfOneRequestAreBounded(t *testing.T) {
+	s := startGuarded(t)
+	half := kmsg.WriteTxnMarkersRequestMarker{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "orders", Partitions: make([]int32, maxMarkers/2+1)}}}
+	s.admin.Send(&kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{half, half}})
+	eventually(t, "the connection is closed", func() bool { return s.Stats().ClosedOnError == 1 })
+}
+
 // A connection remembers refused batches by their topic's name.
 func TestRefusalsKeepNoLongNames(t *testing.T) {
 	s := startGuarded(t)

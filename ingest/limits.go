@@ -42,6 +42,9 @@ const (
 	maxPartitionsPerTopic = 100_000
 	// maxDeletions is how many partitions one DeleteRecords request works on at once.
 	maxDeletions = 16
+	// maxMarkers bounds the partitions of one WriteTxnMarkers request, as many as a transaction
+	// has: each is a proposal, and other large requests wait for its memory meanwhile.
+	maxMarkers = 10_000
 	// maxDescribed bounds the resources of one DescribeConfigs request: each
 	// answer takes 4 to 12 KiB.
 	maxDescribed = 10_000
