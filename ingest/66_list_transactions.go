@@ -48,12 +48,7 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	left := newCountdown(len(slots), func() {
 		stop()
 		r.FinishLater(func() kmsg.Response { // the connection's writer sorts out, no coordinator
-			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
-				return !r.Could(acl.Describe, acl.TransactionalID(t.TransactionalID)) || !matches(t.TransactionalID)
-			})
-			slices.SortFunc(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
-				return cmp.Compare(a.TransactionalID, b.TransactionalID)
-			})
+			s.sortOut(r, resp, matches)
 			return resp
 		})
 	})
@@ -84,15 +79,31 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	}
 }
 
+// sortOut leaves the ids that the client may see and has asked for, in order. An expression
+// that takes too long is refused: with long ids it could go on for hours.
+func (s *transactionHandler) sortOut(r *wire.Request, resp *kmsg.ListTransactionsResponse, matches func(id string) bool) {
+	until, late := s.now().Add(patternWait), false
+	resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
+		late = late || matches != nil && s.now().After(until)
+		return late || !r.Could(acl.Describe, acl.TransactionalID(t.TransactionalID)) || matches != nil && !matches(t.TransactionalID)
+	})
+	if late {
+		resp.TransactionStates, resp.ErrorCode = nil, kerr.InvalidRegularExpression.Code
+	}
+	slices.SortFunc(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
+		return cmp.Compare(a.TransactionalID, b.TransactionalID)
+	})
+}
+
 // transactionFilter checks a request's filters, and returns that by an expression, which must
-// match the whole of an id, as in Kafka; none, or an empty one, lets all pass.
+// match the whole of an id, as in Kafka; nil for none, or an empty one.
 func transactionFilter(req *kmsg.ListTransactionsRequest) (matches func(id string) bool, _ *kerr.Error) {
 	p := req.TransactionalIDPattern
 	switch {
 	case len(req.StateFilters) > maxFilterNames || len(req.ProducerIDFilters) > maxFilterProducers:
 		return nil, kerr.InvalidRequest
 	case p == nil || *p == "":
-		return func(string) bool { return true }, nil
+		return nil, nil
 	case len(*p) > maxPattern:
 		return nil, kerr.InvalidRegularExpression
 	}

@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -123,6 +124,22 @@ func TestMarkersOfOneRequestAreBounded(t *testing.T) {
 	half := kmsg.WriteTxnMarkersRequestMarker{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "orders", Partitions: make([]int32, maxMarkers/2+1)}}}
 	s.admin.Send(&kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{half, half}})
 	eventually(t, "the connection is closed", func() bool { return s.Stats().ClosedOnError == 1 })
+}
+
+// An expression within all bounds takes a tenth of a second for one long transactional id.
+func TestAPatternIsNotMatchedForHours(t *testing.T) {
+	var late atomic.Int64
+	s := startServer(t, newFakeCluster(2), func(c *Config) { // each look at the clock finds it a second later
+		c.Now = func() time.Time { return time.Now().Add(time.Duration(late.Add(1)) * time.Second) }
+	})
+	w := dial(t, s.addr)
+	for i := range 20 {
+		newProducer(w, strings.Repeat("a", 100+i))
+	}
+	req := &kmsg.ListTransactionsRequest{Version: 2, DurationFilterMillis: -1, TransactionalIDPattern: new(`(?:.*a){100}`)}
+	if resp := ask[*kmsg.ListTransactionsResponse](w, req); resp.ErrorCode != kerr.InvalidRegularExpression.Code || len(resp.TransactionStates) > 0 {
+		t.Errorf("error %d, and %d ids", resp.ErrorCode, len(resp.TransactionStates))
+	}
 }
 
 // A connection remembers refused batches by their topic's name.

@@ -163,8 +163,10 @@ const (
 	// have to be elected, or to end the transaction before. Later requests of the
 	// connection wait behind a produce.
 	joinWait = 3 * time.Second
-	// maxPattern bounds an expression that transactional ids are listed by.
-	maxPattern = 4 << 10
+	// maxPattern bounds an expression that transactional ids are listed by, and patternWait
+	// the time that matching them takes.
+	maxPattern  = 4 << 10
+	patternWait = 5 * time.Second
 	// maxFilterNames bounds the states or types that groups and transactions are listed by, of
 	// which there are ten, and maxFilterProducers the producer ids: anybody may ask, and each
 	// coordinator works through them.

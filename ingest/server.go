@@ -66,7 +66,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	s.logs = &logHandler{p, s.settings}
 	s.topics = &topicHandler{p, s.settings, cluster}
 	s.groups = &groupHandler{p, coordinators}
-	s.transactions = &transactionHandler{partitions: p, coordinators: transactions, groups: coordinators, ids: cluster}
+	s.transactions = &transactionHandler{partitions: p, coordinators: transactions, groups: coordinators, ids: cluster, now: cfg.Now}
 	s.configs = &configHandler{p, s.settings, cluster}
 	s.wire.Register(s.apis())
 	return s, nil

@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"context"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -35,6 +36,7 @@ type transactionHandler struct {
 	coordinators Transactions
 	groups       Coordinators
 	ids          ProducerIDs
+	now          func() time.Time
 }
 
 // call hands a call to the coordinator of a transactional id. Its answer, or the reason
