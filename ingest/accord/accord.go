@@ -72,6 +72,9 @@ func New(o Options) *Accord {
 // nobody knows whether it has heard.
 func (a *Accord) Join(ctx context.Context, j txn.Join) txn.Joined {
 	a.count.joins.Add(1)
+	if err := j.Check(); err != nil { // it may not even fit into a question
+		return txn.Joined{Err: err}
+	}
 	for try := 0; ctx.Err() == nil; try++ {
 		at, ok := a.coordinator(j.TransactionalID)
 		if !ok {

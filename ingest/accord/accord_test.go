@@ -52,6 +52,27 @@ func TestJoin(t *testing.T) {
 	})
 }
 
+// TestJoinOfNobody: what no coordinator can know is refused, and not sent again and again.
+func TestJoinOfNobody(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		long := strings.Repeat("x", 5<<20)
+		for i, c := range []struct {
+			join txn.Join
+			want *kerr.Error
+		}{
+			{txn.Join{TransactionalID: idIn(2), ProducerID: -1}, kerr.InvalidProducerIDMapping},
+			{txn.Join{TransactionalID: long}, kerr.InvalidProducerIDMapping},
+			{txn.Join{TransactionalID: idIn(2), Group: long}, kerr.InvalidGroupID},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if got := w.nodes[0].Join(ctx, c.join).Err; got != c.want {
+				t.Errorf("join %d: expected %v, found %v", i, c.want, got)
+			}
+			cancel()
+		}
+	})
+}
+
 // TestJoinFollowsTheCoordinator: a question to a broker that hangs is asked of the next
 // leader as soon as there is one, and one that comes while nobody leads is answered then.
 func TestJoinFollowsTheCoordinator(t *testing.T) {

@@ -4,16 +4,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
+// Check refuses a Join that no coordinator would take, whatever it knows.
+func (j *Join) Check() *kerr.Error {
+	switch {
+	case j.TransactionalID == "":
+		return kerr.InvalidRequest
+	case len(j.Group) > idMax:
+		return kerr.InvalidGroupID
+	case len(j.TransactionalID) > idMax, j.ProducerID < 0:
+		return kerr.InvalidProducerIDMapping
+	}
+	return nil
+}
+
 // join tells which transaction partitions and groups are in, and lets them take part
 // if they may.
 func (c *Coordinator) join(now int64, q *request, j *Join) {
 	a := c.accounts.byID[j.TransactionalID]
-	var err *kerr.Error
+	err := j.Check()
 	switch {
-	case j.TransactionalID == "":
-		err = kerr.InvalidRequest
-	case len(j.Group) > idMax:
-		err = kerr.InvalidGroupID
+	case err != nil:
 	case a == nil:
 		err = kerr.InvalidProducerIDMapping
 	case a.out != nil:
