@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
+	"thermocline/wal/sleep"
 )
 
 // produceRetries bounds how often a batch is tried: a few minutes with the
@@ -27,6 +28,10 @@ const produceRetries = 100
 // transactionWithin is how long a transaction may take: as long as brokers let any, by
 // default.
 const transactionWithin = 15 * time.Minute
+
+// signalWithin is how long a transaction waits for a signal after the end of its input. Ctrl-C
+// ends all of a pipeline, and the input may be seen to end first: half of it must not be committed.
+const signalWithin = 250 * time.Millisecond
 
 // maxBuffered bounds the records between the input and the brokers.
 const maxBuffered = 50_000
@@ -59,7 +64,8 @@ or 143. A topic that does not exist is created where the brokers allow it.
 
 With --transactional-id everything is one transaction: consumers that read committed
 records (isolation.level=read_committed) see all of it, once it is complete, or nothing.
-It may take 15 minutes (transaction.max.timeout.ms).`,
+It may take 15 minutes (transaction.max.timeout.ms). The end of the input commits, also
+where a program that writes into a pipe has failed.`,
 		Example: `  thermocline produce flights < events.txt
   thermocline produce flights --input json --key-field origin --timestamp-field date flights.json
   thermocline produce logs --key-separator : --compression zstd --acks all app.log
@@ -127,6 +133,9 @@ func (o *produceOptions) run(cmd *cobra.Command, c *cli.Cluster, topic string, f
 	select {
 	case err = <-read:
 	case <-cmd.Context().Done():
+	}
+	if o.transactionalID != "" && err == nil {
+		sleep.For(cmd.Context(), signalWithin) // finish tells of the signal
 	}
 	err = p.finish(topic, limit, err)
 	if o.transactionalID != "" {

@@ -3,11 +3,16 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/cli"
 )
 
 // startTxn leaves a transaction open with a record in seeded/1.
@@ -118,5 +123,30 @@ func TestPublishedAsOne(t *testing.T) {
 	}
 	if _, err := execute(t, "", "produce", "seeded", "--transactional-id", "import", "--acks", "1", "-b", b); err == nil || !strings.Contains(err.Error(), "needs --acks all") {
 		t.Fatalf("with one ack: %v", err)
+	}
+}
+
+// Ctrl-C reaches all of a pipeline, and the end of the input may be seen before the signal.
+func TestAnInterruptedPipelineCommitsNothing(t *testing.T) {
+	b := fakeCluster(t)
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	in, feed := io.Pipe()
+	cmd := root()
+	cmd.SetIn(in)
+	cmd.SetArgs(strings.Fields("produce seeded -q --transactional-id import -b " + b))
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.ExecuteContext(ctx) }()
+	if _, err := io.WriteString(feed, "the first of many\n"); err != nil {
+		t.Fatal(err)
+	}
+	mustCLI(t, "", "consume", "seeded", "-n", "1", "-b", b)
+	time.AfterFunc(20*time.Millisecond, interrupt)
+	feed.Close()
+	if err := <-ended; !errors.As(err, new(cli.Interrupted)) {
+		t.Errorf("it ended with %v", err)
+	}
+	if out := mustCLI(t, "", "consume", "seeded", "-e", "--isolation", "read-committed", "-b", b); out != "" {
+		t.Errorf("%q was committed", out)
 	}
 }
