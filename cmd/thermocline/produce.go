@@ -73,6 +73,9 @@ where a program that writes into a pipe has failed.`,
 		Args: cli.NamesOf("topic", "flights"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.input.hasNull = cmd.Flags().Changed("null-value")
+			if cmd.Flags().Changed("transactional-id") && o.transactionalID == "" {
+				return errors.New("--transactional-id is empty: write a name, or leave it out to publish without a transaction")
+			}
 			return o.run(cmd, c, args[0], args[1:])
 		},
 	}

@@ -150,3 +150,10 @@ func TestAnInterruptedPipelineCommitsNothing(t *testing.T) {
 		t.Errorf("%q was committed", out)
 	}
 }
+
+// A script whose variable is not set must not publish without a transaction.
+func TestAnEmptyTransactionalIDIsRefused(t *testing.T) {
+	if _, err := execute(t, "a\n", "produce", "seeded", "--transactional-id", "", "-b", fakeCluster(t)); err == nil || !strings.Contains(err.Error(), "is empty") {
+		t.Fatalf("it ended with %v", err)
+	}
+}
