@@ -109,7 +109,7 @@ func (g *groupState) offsetTable(out io.Writer) error {
 	w := cli.Table(out, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "NOTE")
 	for _, o := range g.Offsets {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", o.Topic, o.Partition,
-			numberOrDash(o.Committed), numberOrDash(o.End), numberOrDash(o.Lag), cli.OrDash(o.Member), o.Problem)
+			numberOrDash(o.Committed), numberOrDash(o.End), numberOrDash(o.Lag), cli.OrDash(o.Member), o.note())
 	}
 	fmt.Fprintf(w, "total\t%d\t\t\t%d\t\t%s\n", len(g.Offsets), g.Lag, g.uncommittedText())
 	return w.Flush()

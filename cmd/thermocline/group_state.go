@@ -64,6 +64,8 @@ type groupOffset struct {
 	Committed *int64 `json:"committed"`
 	Start     *int64 `json:"start"`
 	End       *int64 `json:"end"`
+	// Stable is where an open transaction begins, if that is ahead of the group.
+	Stable *int64 `json:"stable,omitempty"`
 	// Lag is what is in the log from the committed offset on.
 	Lag      *int64 `json:"lag"`
 	Member   string `json:"member,omitempty"`
@@ -101,7 +103,29 @@ func loadGroup(ctx context.Context, adm *kadm.Client, name string, until time.Ti
 		return nil, fmt.Errorf("group %s: asking where its partitions end: %w", cli.Shown(name), err)
 	}
 	g.measure(starts, ends)
+	stable, _ := adm.ListCommittedOffsets(ctx, topics...) // the lag holds without them
+	g.findTransactions(stable)
 	return g, nil
+}
+
+// findTransactions notes where readers of committed records wait. stable is asked for after the
+// ends, so that it lies before one only by a transaction.
+func (g *groupState) findTransactions(stable kadm.ListedOffsets) {
+	for i := range g.Offsets {
+		o := &g.Offsets[i]
+		s, ok := stable.Lookup(o.Topic, o.Partition)
+		if ok && s.Err == nil && o.End != nil && s.Offset < *o.End && (o.Committed == nil || *o.Committed <= s.Offset) {
+			o.Stable = &s.Offset
+		}
+	}
+}
+
+// note is what is wrong with a partition, or what its reader may be waiting for.
+func (o *groupOffset) note() string {
+	if o.Problem != "" || o.Stable == nil {
+		return o.Problem
+	}
+	return fmt.Sprintf("read_committed waits at %d for a transaction: thermocline txn list --state ongoing", *o.Stable)
 }
 
 // logBounds asks for the first and the next offset of every partition. What

@@ -157,3 +157,17 @@ func TestAnEmptyTransactionalIDIsRefused(t *testing.T) {
 		t.Fatalf("it ended with %v", err)
 	}
 }
+
+func TestLagNamesAnOpenTransaction(t *testing.T) {
+	b := fakeCluster(t)
+	mustCLI(t, "a\n", "produce", "seeded", "--partition", "1", "-b", b)
+	mustCLI(t, "", "consume", "seeded", "-e", "--group", "audit", "--from", "earliest", "-b", b)
+	startTxn(t, b, "payments-0")
+	if out := mustCLI(t, "", "group", "lag", "audit", "-b", b); strings.Count(out, "thermocline txn list") != 1 {
+		t.Errorf("while it is open:\n%s", out)
+	}
+	mustCLI(t, "", "txn", "abort", "payments-0", "-b", b)
+	if out := mustCLI(t, "", "group", "lag", "audit", "-b", b); strings.Contains(out, "transaction") {
+		t.Errorf("after its end:\n%s", out)
+	}
+}
