@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -107,7 +108,10 @@ func (l *hangingUp) Accept() (net.Conn, error) {
 func TestInterruptedProduceFails(t *testing.T) {
 	b := fakeCluster(t)
 	mustCLI(t, "", "topic", "create", "cut", "-p", "1", "-b", b)
-	for sig, code := range map[syscall.Signal]int{syscall.SIGINT: 130, syscall.SIGTERM: 143} {
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // under nohup the command would inherit that it is ignored
+	defer signal.Stop(hangups)
+	for sig, code := range map[syscall.Signal]int{syscall.SIGHUP: 129, syscall.SIGINT: 130, syscall.SIGTERM: 143} {
 		cmd := exec.Command(os.Args[0], "produce", "cut", "-b", b)
 		cmd.Env = append(os.Environ(), asCommand+"=1")
 		var said bytes.Buffer
