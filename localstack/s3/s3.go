@@ -16,6 +16,7 @@
 //   - The file system must have user extended attributes (ext4, xfs, btrfs and
 //     a recent tmpfs do).
 //   - A key cannot be there beside one that continues it ("x" and "x/y").
+//   - An ETag is made of the object's checksum, and is no MD5.
 package s3
 
 import (
@@ -122,7 +123,8 @@ func prepareFiles(c Config) (Config, *posix.Posix, error) {
 	if err != nil {
 		return c, nil, err
 	}
-	files, err := posix.New(c.Dir, meta.XattrMeta{}, posix.PosixOpts{CopyObjectThreshold: copyBytesMax, ValidateBucketNames: true})
+	// ETags of MD5 would take a core for each 600 MB/s, from the brokers beside it.
+	files, err := posix.New(c.Dir, meta.XattrMeta{}, posix.PosixOpts{CopyObjectThreshold: copyBytesMax, ValidateBucketNames: true, DataIntegrityEtag: true})
 	if err != nil {
 		return c, nil, fmt.Errorf("s3 server: %w", err)
 	}
