@@ -84,7 +84,9 @@ func (d *configDescriber) list(t settings.Table, only []string, from func(*setti
 	var out []configEntry
 	for i := range t {
 		if s := &t[i]; wanted(only, s.Name) {
-			out = append(out, d.entry(s, from(s)))
+			if e := d.entry(s, from(s)); e.Value != nil || !s.Unlisted {
+				out = append(out, e)
+			}
 		}
 	}
 	return out

@@ -191,6 +191,25 @@ func TestDynamicBrokerConfigs(t *testing.T) {
 	}
 }
 
+// Tools that move replicas set throttles on the brokers, and read them back.
+func TestThrottlesOfReplicationAreShown(t *testing.T) {
+	w := dial(t, startServer(t, newFakeCluster(1), nil).addr)
+	for _, name := range []string{
+		"leader.replication.throttled.rate", "follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second",
+	} {
+		for _, broker := range []string{"", "1"} {
+			alterIncrementally(w, ofBroker, broker, false, change{name, opSet, "123"})
+			if c, _ := describe(w, ofBroker, broker); c[name].Value == nil || *c[name].Value != "123" || c[name].IsSensitive {
+				t.Errorf("%s of broker %q: %+v", name, broker, c[name])
+			}
+			alterIncrementally(w, ofBroker, broker, false, change{name, opDelete, nil})
+			if c, _ := describe(w, ofBroker, broker); c[name].Name != "" {
+				t.Errorf("%s of broker %q, deleted again: %+v", name, broker, c[name])
+			}
+		}
+	}
+}
+
 // A topic keeps a value that is no longer accepted, until it is changed.
 func TestStricterSettingsKeepWhatIsSet(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)

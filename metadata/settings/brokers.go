@@ -121,6 +121,10 @@ var ofBrokersAlone = []Setting{
 	long("log.cleaner.dedupe.buffer.size", "134217728", 1<<20, "Most memory for the keys of a round of compaction, 24 bytes each.").here("33554432").dynamic(),
 	rate("log.cleaner.io.max.bytes.per.second", "1.7976931348623157E308", "Most that compaction reads of what is new.").here("33554432").dynamic(),
 	long("replica.lag.time.max.ms", "30000", 1, "How long a replica may lag and stay in the in-sync set. One that does not answer is taken out after a second.").here("3000"),
+	long("leader.replication.throttled.rate", "9223372036854775807", 0, "Bytes a second that throttled replicas are sent.").unlisted().stored(whyThrottle).dynamic(),
+	long("follower.replication.throttled.rate", "9223372036854775807", 0, "Bytes a second that throttled replicas fetch.").unlisted().stored(whyThrottle).dynamic(),
+	long("replica.alter.log.dirs.io.max.bytes.per.second", "9223372036854775807", 0, "Bytes a second that move between a broker's directories.").unlisted().
+		stored("a broker has one data directory").dynamic(),
 	text("replica.selector.class", "", "A consumer with a client.rack always reads from the replica in its rack.").null().derived(),
 	integer("producer.id.expiration.ms", "86400000", 1, "How long an idle producer's state is kept; with transactions, 15 minutes at least.").dynamic(),
 

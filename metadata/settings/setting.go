@@ -59,6 +59,8 @@ type Setting struct {
 	Here string
 	// Null: the default is Kafka's null, and another setting decides.
 	Null bool
+	// Unlisted: clients are told of it only while it is set, as by Kafka.
+	Unlisted bool
 	// Min and Max bound numbers.
 	Min, Max float64
 	// Values lists what a String or the members of a List may be; nil: anything.

@@ -86,6 +86,7 @@ func list(name, def, doc string) Setting {
 func (s Setting) upTo(most float64) Setting          { s.Max = most; return s }
 func (s Setting) oneOf(values ...string) Setting     { s.Values = values; return s }
 func (s Setting) null() Setting                      { s.Null = true; return s }
+func (s Setting) unlisted() Setting                  { s.Null, s.Unlisted = true, true; return s }
 func (s Setting) dynamic() Setting                   { s.Update = Dynamic; return s }
 func (s Setting) perListener() Setting               { s.PerListener = true; return s }
 func (s Setting) derived() Setting                   { s.Update = Derived; return s }
