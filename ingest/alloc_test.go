@@ -82,7 +82,7 @@ func TestProduceAllocations(t *testing.T) {
 			replicas, w, request := measured(t, n)
 			w.Conn.SetDeadline(time.Now().Add(time.Minute))
 			produceLoop(t, w.Conn, request, warmRequests)
-			replicas.filled(2) // the next file is no part of what is measured
+			replicas.filled(3) // the next file, and the free one behind it, are no part of what is measured
 			best := 1.0
 			for i := 0; i < rounds && best > 0.05; i++ {
 				replicas.level()

@@ -113,7 +113,7 @@ func (rs *realReplicas) filled(n int64) {
 func (rs *realReplicas) open(l net.Listener, members transport.Members, id shard.ReplicaID, fileBytes int64) *realReplica {
 	r := &realReplica{
 		fs: vfs.NewMem(uint64(id)), set: partition.NewSet(partition.Options{Shard: 1}),
-		bufs: shard.NewBuffers(16<<20, false), ready: make(chan struct{}),
+		bufs: shard.NewBuffers(realTail+16<<20, false), ready: make(chan struct{}),
 	}
 	log, _, err := wal.Open(r.fs, "wal", wal.Options{FileBytes: fileBytes, MaxBytes: 16 * fileBytes, FillPerSecond: 1 << 40})
 	if err != nil {

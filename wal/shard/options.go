@@ -95,7 +95,7 @@ func (o *Options) defaults() {
 		o.SnapshotMinBytes = 1 << 20
 	}
 	if o.Buffers == nil {
-		o.Buffers = NewBuffers(16<<20, false)
+		o.Buffers = NewBuffers(o.CacheBytes+16<<20, false)
 	}
 	if o.Stats == nil {
 		o.Stats = &Stats{}
