@@ -184,7 +184,7 @@ func (op *fetchOp) begin(req *kmsg.FetchRequest) error {
 			op.parts = op.session.order
 		}
 	}
-	if n := len(op.parts); n > 0 {
+	if n := len(op.parts); n > 1 && clientOf(op.r).orders.repeats(op.parts) {
 		op.start = rand.IntN(n) // so that each partition comes first now and then
 	}
 	return nil

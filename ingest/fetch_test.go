@@ -340,6 +340,15 @@ func TestFetchLimits(t *testing.T) {
 	if len(seen) != 3 {
 		t.Errorf("only partitions %v were served", seen)
 	}
+	// A client that changes the order itself is served in that order.
+	for round := range int32(30) {
+		req, first := fetchRequest(12, row, 0, 0, 0), (round+1)%3
+		parts := req.Topics[0].Partitions
+		req.MaxBytes, parts[0], parts[first] = 1, parts[first], parts[0]
+		if p := ask[*kmsg.FetchResponse](w, req).Topics[0].Partitions[0]; p.Partition != first || len(p.RecordBatches) == 0 {
+			t.Fatalf("asked for partition %d first, found %d with %d bytes", first, p.Partition, len(p.RecordBatches))
+		}
+	}
 }
 
 func TestFetchErrors(t *testing.T) {

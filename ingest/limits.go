@@ -59,6 +59,8 @@ const (
 	// maxConfigValue bounds one topic config value.
 	maxConfigValue = 32 << 10
 
+	// maxFetchOrders is for how many sets of partitions a connection remembers how their fetches began.
+	maxFetchOrders = 256
 	// maxFetchSessionPartitions bounds one session's memory.
 	maxFetchSessionPartitions = 200_000
 	// sessionTurnWait is how long a fetch waits for another one of its session, with

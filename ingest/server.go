@@ -120,6 +120,7 @@ type client struct {
 	leaderless time.Time     // when its reader last waited for a leader in vain
 	asking     chan struct{} // slots of requests that read groups
 	sent       sentAway
+	orders     fetchOrders
 }
 
 func openClient() *client { return &client{asking: make(chan struct{}, maxAsking)} }
