@@ -22,10 +22,8 @@ import (
 // v4 lets partitions and replication factor be -1 for the defaults, v5 returns
 // counts and configs, v6 knows THROTTLING_QUOTA_EXCEEDED,
 // v7 the topic id. The replication factor is the shard's:
-// as many as the shards have is accepted, and the answer tells the real one. A manual
-// assignment is taken as a number of partitions: which shard a partition lives
-// in is the controller's to say, so an assignment is accepted only if each
-// partition's replicas are those of some shard.
+// as many as the shards have is accepted, and the answer tells the real one. So a manual
+// assignment may name some or all replicas of a shard. It is followed in the leaders.
 func createTopicsAPI(s *topicHandler) wire.API {
 	return wire.Handle(wire.API{Key: 19, Name: "CreateTopics", Min: 2, Max: 7}, kmsg.NewPtrCreateTopicsRequest, s.handleCreateTopics)
 }
@@ -152,7 +150,11 @@ func (s *topicHandler) newTopic(r *wire.Request, t *kmsg.CreateTopicsRequestTopi
 		if nt.Partitions != -1 || nt.ReplicationFactor != -1 {
 			return nt, refuse(kerr.InvalidRequest, "partitions and replication factor must be -1 beside a replica assignment")
 		}
-		if err := s.checkAssignment(t.ReplicaAssignment); err != nil {
+		lists, err := byPartition(t.ReplicaAssignment)
+		if err != nil {
+			return nt, err
+		}
+		if nt.Leaders, err = s.assignedLeaders(lists); err != nil {
 			return nt, err
 		}
 		nt.Partitions = len(t.ReplicaAssignment)
@@ -174,44 +176,54 @@ func (s *topicHandler) newTopic(r *wire.Request, t *kmsg.CreateTopicsRequestTopi
 	return nt, nil
 }
 
-func (s *topicHandler) checkAssignment(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) error {
+// byPartition puts the lists of an assignment in order.
+func byPartition(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, error) {
 	if len(list) > maxPartitionsPerTopic {
-		return refuse(kerr.InvalidPartitions, fmt.Sprintf("number of partitions is %d: write at most %d", len(list), maxPartitionsPerTopic))
+		return nil, refuse(kerr.InvalidPartitions, fmt.Sprintf("number of partitions is %d: write at most %d", len(list), maxPartitionsPerTopic))
 	}
-	seen := make([]bool, len(list))
-	sets := s.replicaSets()
+	lists, seen := make([][]int32, len(list)), make([]bool, len(list))
 	for _, a := range list {
 		if a.Partition < 0 || int(a.Partition) >= len(list) || seen[a.Partition] {
-			return refuse(kerr.InvalidReplicaAssignment, "partitions of an assignment must be numbered from 0 without gaps")
+			return nil, refuse(kerr.InvalidReplicaAssignment, "partitions of an assignment must be numbered from 0 without gaps")
 		}
-		seen[a.Partition] = true
-		if err := sets.check(a.Replicas); err != nil {
-			return err
-		}
+		lists[a.Partition], seen[a.Partition] = a.Replicas, true
 	}
-	return nil
+	return lists, nil
 }
 
-// replicaSets are the sets of brokers that hold some shard, each sorted.
-type replicaSets [][]int32
-
-func (s *topicHandler) replicaSets() replicaSets {
-	var sets replicaSets
-	place := newPlacement(s.cluster)
+// assignedLeaders checks an assignment, and returns the first broker of each partition; nil if
+// one of them is home to no shard, so that the controller chooses.
+func (s *topicHandler) assignedLeaders(lists [][]int32) (leaders []metadata.BrokerID, _ error) {
+	var shards [][]int32
+	place, homes := newPlacement(s.cluster), map[int32]bool{}
 	for _, id := range s.knownShards() {
-		set := slices.Sorted(slices.Values(place.of(id).replicas))
-		if !slices.ContainsFunc(sets, func(o []int32) bool { return slices.Equal(o, set) }) {
-			sets = append(sets, set)
+		if replicas := place.of(id).replicas; len(replicas) > 0 {
+			shards, homes[replicas[0]] = append(shards, replicas), true
 		}
 	}
-	return sets
+	for _, list := range lists {
+		if len(list) != len(lists[0]) {
+			return nil, refuse(kerr.InvalidReplicaAssignment, fmt.Sprintf("expected %d replicas for each partition, found %d", len(lists[0]), len(list)))
+		}
+		if !slices.ContainsFunc(shards, func(replicas []int32) bool { return among(list, replicas) }) {
+			return nil, refuse(kerr.InvalidReplicaAssignment, fmt.Sprintf("replicas %v are not among those of any shard: leave placement to the cluster", list))
+		}
+		if homes[list[0]] {
+			leaders = append(leaders, metadata.BrokerID(list[0]))
+		}
+	}
+	if len(leaders) < len(lists) {
+		return nil, nil
+	}
+	return leaders, nil
 }
 
-// check accepts a list of replicas only if some shard has exactly these.
-func (sets replicaSets) check(replicas []int32) error {
-	want := slices.Sorted(slices.Values(replicas))
-	if slices.ContainsFunc(sets, func(o []int32) bool { return slices.Equal(o, want) }) {
-		return nil
+// among tells whether a list names some of the replicas, each once.
+func among(list, replicas []int32) bool {
+	for i, b := range list {
+		if !slices.Contains(replicas, b) || slices.Contains(list[:i], b) {
+			return false
+		}
 	}
-	return refuse(kerr.InvalidReplicaAssignment, fmt.Sprintf("replicas %v are not those of any shard: leave placement to the cluster", replicas))
+	return len(list) > 0
 }

@@ -10,6 +10,7 @@ import (
 	"thermocline/ingest/acl"
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
+	"thermocline/metadata"
 )
 
 // CreatePartitions v0-3.
@@ -60,15 +61,17 @@ func (s *topicHandler) addPartitions(ctx context.Context, r *wire.Request, t *km
 	if t.Count > maxPartitionsPerTopic {
 		return refuse(kerr.InvalidPartitions, fmt.Sprintf("number of partitions is %d: write at most %d", t.Count, maxPartitionsPerTopic))
 	}
+	var leaders []metadata.BrokerID
 	if t.Assignment != nil {
 		if len(t.Assignment) != int(t.Count)-have {
 			return refuse(kerr.InvalidReplicaAssignment, fmt.Sprintf("expected an assignment of %d partitions, found %d", int(t.Count)-have, len(t.Assignment)))
 		}
-		sets := s.replicaSets()
-		for _, a := range t.Assignment {
-			if err := sets.check(a.Replicas); err != nil {
-				return err
-			}
+		lists := make([][]int32, len(t.Assignment))
+		for i, a := range t.Assignment {
+			lists[i] = a.Replicas
+		}
+		if leaders, err = s.assignedLeaders(lists); err != nil {
+			return err
 		}
 	}
 	if validateOnly {
@@ -77,6 +80,6 @@ func (s *topicHandler) addPartitions(ctx context.Context, r *wire.Request, t *km
 	if err := r.Mutate(int(t.Count)-have, r.Version >= 3); err != nil {
 		return err
 	}
-	_, err = s.changes.AddPartitions(ctx, row.ID, int(t.Count))
+	_, err = s.changes.AddPartitions(ctx, row.ID, int(t.Count), leaders)
 	return err
 }

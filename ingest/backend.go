@@ -21,6 +21,8 @@ type NewTopic struct {
 	Partitions        int
 	ReplicationFactor int16
 	Config            map[string]string
+	// Leaders are the brokers that are to lead its partitions; nil: any.
+	Leaders []metadata.BrokerID
 }
 
 // View is the cached view of the cluster. Its methods do no I/O and may be
@@ -85,7 +87,7 @@ type TopicChanges interface {
 	TopicFinder
 	CreateTopic(ctx context.Context, t NewTopic) (*metadata.Topic, error)
 	DeleteTopic(ctx context.Context, id metadata.TopicID) error
-	AddPartitions(ctx context.Context, id metadata.TopicID, total int) (*metadata.Topic, error)
+	AddPartitions(ctx context.Context, id metadata.TopicID, total int, leaders []metadata.BrokerID) (*metadata.Topic, error)
 	// TransferLeader asks the shard's leader, if that is this broker, to hand
 	// over to another replica. It does not wait.
 	TransferLeader(id metadata.ShardID, to metadata.BrokerID)

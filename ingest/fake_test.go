@@ -248,7 +248,7 @@ func (c *fakeCluster) DeleteTopic(ctx context.Context, id metadata.TopicID) erro
 	return c.failWith
 }
 
-func (c *fakeCluster) AddPartitions(_ context.Context, id metadata.TopicID, total int) (*metadata.Topic, error) {
+func (c *fakeCluster) AddPartitions(_ context.Context, id metadata.TopicID, total int, _ []metadata.BrokerID) (*metadata.Topic, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failWith != nil {

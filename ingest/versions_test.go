@@ -367,8 +367,13 @@ func TestManualAssignment(t *testing.T) {
 	if c := create("equal", -1, []int32{2, 1}, []int32{1, 2}); c != 0 || len(topicOf(t, s, "equal").Shards) != 2 {
 		t.Errorf("the replicas of a shard: error %d", c)
 	}
-	if c := create("other", -1, []int32{1, 3}); c != kerr.InvalidReplicaAssignment.Code {
-		t.Errorf("other replicas: error %d", c)
+	if c := create("some", -1, []int32{2}, []int32{1}); c != 0 {
+		t.Errorf("some replicas of a shard: error %d", c)
+	}
+	for _, lists := range [][][]int32{{{1, 3}}, {{1, 1}}, {{}}, {{1, 2}, {1}}} {
+		if c := create("other", -1, lists...); c != kerr.InvalidReplicaAssignment.Code {
+			t.Errorf("replicas %v: error %d", lists, c)
+		}
 	}
 	if c := create("both", 2, []int32{1, 2}); c != kerr.InvalidRequest.Code {
 		t.Errorf("count beside an assignment: error %d", c)

@@ -54,7 +54,7 @@ func (ts *topics) Collision(name string) (*metadata.Topic, bool) {
 
 func (ts *topics) CreateTopic(ctx context.Context, t ingest.NewTopic) (*metadata.Topic, error) {
 	row, err := ts.rows.Create(ctx, controller.Spec{
-		Name: t.Name, Partitions: t.Partitions, ReplicationFactor: int(t.ReplicationFactor), Config: t.Config,
+		Name: t.Name, Partitions: t.Partitions, ReplicationFactor: int(t.ReplicationFactor), Config: t.Config, Leaders: t.Leaders,
 	})
 	if errors.Is(err, controller.ErrNoShards) {
 		return nil, fmt.Errorf("%w: %w", ingest.ErrNoShards, err)
@@ -105,12 +105,12 @@ func (ts *topics) DeleteTopic(ctx context.Context, id metadata.TopicID) error {
 	return ts.view.WaitFor(ctx, func() bool { return ts.view.TopicByID(id) == nil })
 }
 
-func (ts *topics) AddPartitions(ctx context.Context, id metadata.TopicID, total int) (*metadata.Topic, error) {
+func (ts *topics) AddPartitions(ctx context.Context, id metadata.TopicID, total int, leaders []metadata.BrokerID) (*metadata.Topic, error) {
 	t := ts.view.TopicByID(id)
 	if t == nil {
 		return nil, metadata.ErrNotFound
 	}
-	row, err := ts.rows.AddPartitions(ctx, t.Name, total, nil, false)
+	row, err := ts.rows.AddPartitions(ctx, t.Name, total, leaders, false)
 	if err != nil {
 		return nil, err
 	}
