@@ -130,7 +130,13 @@ class Client {
     let now
     const producer = {
       begin: async () => { now = await p.transaction() },
-      send: (records) => now.sendBatch({ acks: -1, topicMessages: byTopic(records) }),
+      // KafkaJS 2.2.4 sends a second time only to brokers that have not answered. If one that has
+      // answered takes a partition over, its records are never sent, and only the result shows it.
+      send: async (records) => {
+        const acked = await now.sendBatch({ acks: -1, topicMessages: byTopic(records) })
+        const left = records.find((r) => !acked.some((a) => a.topicName === r.topic && a.partition === r.partition))
+        if (left) throw new Error(`KafkaJS has not sent the records of partition ${left.partition}`)
+      },
       sendOffsets: (group, topic, offsets) => now.sendOffsets({ consumerGroupId: group,
         topics: [{ topic, partitions: [...offsets].map(([partition, offset]) => ({ partition, offset: String(offset) })) }] }),
       end: (commit) => (commit ? now.commit() : now.abort()),
