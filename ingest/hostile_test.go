@@ -13,6 +13,7 @@ import (
 
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/wal/batch"
 )
 
 // Lists take no right, and every coordinator works through their filters.
@@ -152,4 +153,23 @@ func TestRefusalsKeepNoLongNames(t *testing.T) {
 	if grown := liveBytes() - before; grown > 40<<20 {
 		t.Errorf("the connection keeps %d MiB", grown>>20)
 	}
+}
+
+// A request for changes is kept until the audit log has it, also one that gets no answer.
+func TestAbortedChangesBehindAPollAreNotKept(t *testing.T) {
+	s := startGuarded(t)
+	poll := fetchRequest(12, s.row, 0)
+	poll.MaxWaitMillis, poll.MinBytes = 300_000, 1<<30
+	s.admin.Send(poll)
+	req := &kmsg.AlterUserSCRAMCredentialsRequest{Deletions: make([]kmsg.AlterUserSCRAMCredentialsRequestDeletion, 200_000)}
+	before := liveBytes()
+	for range 16 {
+		s.admin.Send(req)
+	}
+	s.admin.Send(produceRequest(9, s.row, 1, 1, batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, nil).Build()))
+	eventually(t, "all requests are read", func() bool { return s.Stats().BatchesIn == 1 })
+	if grown := liveBytes() - before; grown > 40<<20 {
+		t.Errorf("the connection keeps %d MiB", grown>>20)
+	}
+	runtime.KeepAlive(req)
 }

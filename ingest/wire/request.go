@@ -237,6 +237,7 @@ func (r *Request) FinishSilent() {
 func (r *Request) Abort(err error) {
 	if r.answered.CompareAndSwap(false, true) {
 		r.aborted = err
+		r.auditChanges(nil) // now, or the request would be kept for as long as earlier ones wait
 		close(r.done)
 	}
 }
