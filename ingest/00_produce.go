@@ -185,6 +185,8 @@ type produceOp struct {
 	req    *kmsg.ProduceRequest
 	unpack int // bytes that further batches may decompress to
 	place  *placement
+	// badRecords is how many records the refusals name so far.
+	badRecords int
 	// joining are batches whose transaction is not open in their partition yet.
 	joining []joiningBatch
 	// overdrawn says that the sender is too far beyond his quota for any batch to be taken.
@@ -375,6 +377,7 @@ func (op *produceOp) checkBatch(e *settings.Topic, b batch.Batch, now int64, res
 	b, info, err := batch.Gate(b, &o)
 	op.unpack -= info.Uncompressed
 	if err != nil {
+		op.limitBadRecords(err)
 		return nil, info, err
 	}
 	if e.LogAppendTime {
@@ -382,6 +385,20 @@ func (op *produceOp) checkBatch(e *settings.Topic, b batch.Batch, now int64, res
 	}
 	op.srv.stats.taken(b)
 	return b, info, nil
+}
+
+// limitBadRecords leaves a refusal its first record alone once the request has named
+// maxBadRecords, and counts what stays until the answer has left.
+func (op *produceOp) limitBadRecords(err error) {
+	bad, ok := errors.AsType[*batch.RecordsError](err)
+	if !ok {
+		return
+	}
+	if op.badRecords >= maxBadRecords && len(bad.Records) > 1 {
+		bad.Records = []batch.RecordError{bad.Records[0]}
+	}
+	op.badRecords += len(bad.Records)
+	op.r.Announce(len(bad.Records) * badRecordBytes)
 }
 
 // taken counts a batch that has passed its gate.

@@ -173,3 +173,23 @@ func TestAbortedChangesBehindAPollAreNotKept(t *testing.T) {
 	}
 	runtime.KeepAlive(req)
 }
+
+// Each bad record is told of in a sentence, and takes one byte of a compressed batch.
+func TestBadRecordsOfOneRequestAreBounded(t *testing.T) {
+	s := startGuarded(t)
+	b := batch.NewBuilder(batch.BuilderOptions{Codec: batch.Zstd})
+	for range batch.MaxRecordErrors {
+		b.Add(time.Now().AddDate(1, 0, 0).Unix()*1000, nil, nil)
+	}
+	req := produceRequest(9, s.row, 0, 1, b.Build())
+	req.Topics[0].Partitions = slices.Repeat(req.Topics[0].Partitions, 500)
+	resp := ask[*kmsg.ProduceResponse](s.admin, req)
+	if asked, answered := len(req.AppendTo(nil)), len(resp.AppendTo(nil)); answered > 2<<20 {
+		t.Errorf("a request of %d bytes has an answer of %d", asked, answered)
+	}
+	for i, p := range resp.Topics[0].Partitions {
+		if n := len(p.ErrorRecords); p.ErrorCode != kerr.InvalidTimestamp.Code || n == 0 || i == 0 && n != batch.MaxRecordErrors {
+			t.Fatalf("batch %d: error %d, and %d records named", i, p.ErrorCode, n)
+		}
+	}
+}

@@ -21,6 +21,10 @@ const (
 	// produceEntryBytes is what a topic or partition of a produce request takes until
 	// the answer has left.
 	produceEntryBytes = 200
+	// maxBadRecords is how many records the refusals of one request name before further ones
+	// name only their first. Each takes badRecordBytes, and of a compressed batch one byte.
+	maxBadRecords  = 8192
+	badRecordBytes = 100
 	// maxWaitingGroups is how many proposals of one connection may wait for room
 	// in their shards' queues while its later requests are worked on.
 	maxWaitingGroups = 8
