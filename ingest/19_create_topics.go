@@ -192,13 +192,16 @@ func byPartition(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int
 }
 
 // assignedLeaders checks an assignment, and returns the first broker of each partition; nil if
-// one of them is home to no shard, so that the controller chooses.
+// one of them is home to no shard that takes new partitions, so that the controller chooses.
 func (s *topicHandler) assignedLeaders(lists [][]int32) (leaders []metadata.BrokerID, _ error) {
 	var shards [][]int32
 	place, homes := newPlacement(s.cluster), map[int32]bool{}
 	for _, id := range s.knownShards() {
 		if replicas := place.of(id).replicas; len(replicas) > 0 {
-			shards, homes[replicas[0]] = append(shards, replicas), true
+			shards = append(shards, replicas)
+			if row, _ := s.cluster.Shard(id); !row.Pinned {
+				homes[replicas[0]] = true
+			}
 		}
 	}
 	for _, list := range lists {

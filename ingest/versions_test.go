@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 	"thermocline/wal/batch"
 )
 
@@ -377,6 +378,19 @@ func TestManualAssignment(t *testing.T) {
 	}
 	if c := create("both", 2, []int32{1, 2}); c != kerr.InvalidRequest.Code {
 		t.Errorf("count beside an assignment: error %d", c)
+	}
+}
+
+// A pinned shard takes no new partitions, so its home cannot be asked for on its account.
+func TestAnAssignmentNeedsNoPinnedShard(t *testing.T) {
+	cluster := newFakeCluster(2, "a", "b")
+	cluster.shards[1].Home, cluster.shards[1].Pinned = 2, true
+	leaders, err := startServer(t, cluster, nil).topics.assignedLeaders([][]int32{{1, 2}, {2, 1}})
+	if err == nil {
+		_, err = controller.Place(&metadata.Cluster{Shards: []*metadata.Shard{&cluster.shards[0], &cluster.shards[1]}}, nil, controller.Placement{Add: 2, Leaders: leaders})
+	}
+	if err != nil {
+		t.Error(err)
 	}
 }
 
