@@ -50,8 +50,7 @@ func (s *Server) awaitUnread(ctx context.Context, n int64) error {
 	}
 }
 
-// cutUnread closes connections whose answers stand still, those first that hold
-// most for longest, until what is left is within the bound or nobody stands still.
+// cutUnread closes connections whose answers stand still, so that half of the bound is free.
 func (s *Server) cutUnread() {
 	u := &s.unread
 	if !u.mu.TryLock() {
@@ -63,30 +62,54 @@ func (s *Server) cutUnread() {
 		return
 	}
 	u.last = now
-	type stuck struct {
-		c     *conn
-		bytes int64
-		since time.Duration
-	}
-	var all []stuck
+	var open []*conn
 	over := u.bytes.Load() - u.most/2
 	for _, c := range s.conns.list() {
 		if c.ctx.Err() != nil {
 			over -= c.unread.Load() // on its way out
-		} else if n, since := c.standing(); n >= unreadSmall && since > unreadStill {
-			all = append(all, stuck{c, n, since})
+		} else {
+			open = append(open, c)
 		}
 	}
-	slices.SortFunc(all, func(a, b stuck) int {
+	for _, c := range giveWay(open, over) {
+		c.drop(errSlowReader)
+	}
+}
+
+// giveWay chooses among connections whose answers stand still, those first that hold most for
+// longest, until they make up for over bytes. Nobody pays for a larger holder that has not stood
+// for long: that one reads, or has its turn soon.
+func giveWay(conns []*conn, over int64) (cut []*conn) {
+	type holder struct {
+		c     *conn
+		bytes int64
+		since time.Duration
+	}
+	var stuck, young []holder
+	for _, c := range conns {
+		switch n, since := c.standing(); {
+		case n < unreadSmall:
+		case since > unreadStill:
+			stuck = append(stuck, holder{c, n, since})
+		default:
+			young = append(young, holder{c, n, since})
+		}
+	}
+	slices.SortFunc(stuck, func(a, b holder) int {
 		return cmp.Compare(float64(b.bytes)*float64(b.since), float64(a.bytes)*float64(a.since))
 	})
-	for _, v := range all {
-		if over <= 0 {
-			return
+	for _, v := range stuck {
+		owed := over
+		for i := 0; i < len(young) && owed > 0; i++ {
+			if young[i].bytes > v.bytes {
+				owed -= young[i].bytes
+			}
 		}
-		over -= v.bytes
-		v.c.drop(errSlowReader)
+		if owed > 0 {
+			cut, over = append(cut, v.c), over-v.bytes
+		}
 	}
+	return cut
 }
 
 // standing tells how many bytes of the connection's answers stand still, and for how long. The

@@ -3,7 +3,9 @@ package wire
 import (
 	"context"
 	"runtime"
+	"slices"
 	"testing"
+	"time"
 	"weak"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -58,4 +60,27 @@ func TestAnswersBehindAPollGiveWay(t *testing.T) {
 	wiretest.Eventually(t, "the answer is made", func() bool { return s.unread.bytes.Load() > 6<<20 })
 	wiretest.Ask[*kmsg.MetadataResponse](wiretest.Dial(t, s.addr), metadataOf(8))
 	wiretest.ClosedByPeer(t, w.Conn)
+}
+
+// Else a few large requests behind a poll would have everybody cut who waits with a small one.
+func TestNobodyGivesWayForALargerNewcomer(t *testing.T) {
+	now := time.Now()
+	s := &Server{o: Options{Now: func() time.Time { return now }}}
+	holder := func(bytes int64, since time.Duration) *conn {
+		c := &conn{srv: s}
+		c.unread.Store(bytes)
+		c.awaited.Store(&Request{received: now.Add(-since)})
+		return c
+	}
+	small, large, newcomer := holder(unreadSmall, time.Minute), holder(5<<20, time.Minute), holder(4<<20, 0)
+	if cut := giveWay([]*conn{small, newcomer}, 4<<20); len(cut) > 0 {
+		t.Errorf("%d are cut for what a newcomer holds", len(cut))
+	}
+	if cut := giveWay([]*conn{small, large, newcomer}, 9<<20); !slices.Equal(cut, []*conn{large}) {
+		t.Errorf("%d are cut, expected the large one alone", len(cut))
+	}
+	now = now.Add(unreadStill + 1)
+	if cut := giveWay([]*conn{small, newcomer}, 4<<20); !slices.Equal(cut, []*conn{newcomer}) {
+		t.Errorf("%d are cut, expected the newcomer alone, who stands still by now", len(cut))
+	}
 }
