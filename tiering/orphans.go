@@ -88,6 +88,25 @@ func references(ctx context.Context, store object.Store, o *OrphanOptions) (refs
 	return refs, unsure, nil
 }
 
+// Revertible fails if an object is lost that an earlier manifest of a shard needs, and the present
+// one does not.
+func Revertible(ctx context.Context, store object.Store, cluster string, present, earlier *format.Manifest) error {
+	refs, unsure, err := references(ctx, store, &OrphanOptions{Cluster: cluster, Manifests: []*format.Manifest{present}})
+	if err != nil {
+		return err
+	}
+	lost, err := eachReference(ctx, store, cluster, earlier, func(r reference) (err error) {
+		if !refs[r.name] && r.name.Kind != format.KindRun { // runs are read, and their second copies not needed
+			_, err = store.Head(ctx, format.ObjectKey(cluster, r.name.Key()))
+		}
+		return err
+	})
+	if err == nil && lost && !unsure[present.Shard] {
+		return fmt.Errorf("tiering: shard %d: a run, or a segment of one: %w", present.Shard, object.ErrNotFound)
+	}
+	return err
+}
+
 // reference is an object that a shard refers to.
 type reference struct {
 	name format.Name

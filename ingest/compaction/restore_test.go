@@ -251,20 +251,42 @@ func TestCompactionWaitsForTheMarkersUpload(t *testing.T) {
 
 // Where a segment of before the compaction is lost, the shard keeps what it has, and that is said.
 func TestRestoreWithoutWhatWasReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		x := newTable(t, 0)
-		x.put(moving, "k", []byte("before"))
-		x.writeCut()
-		lost := x.put(moving, "other", []byte("v"))
-		x.replace()
-		x.writeCut()
-		_, err := x.store.Delete(t.Context(), []string{lost})
-		x.must(err)
+	for name, c := range map[string]struct {
+		segment int
+		damaged bool
+	}{
+		"lost, of the older cut": {0, false},
+		"lost, uploaded since":   {1, false},
+		"damaged":                {2, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newTable(t, 0)
+				x.put(moving, "k", []byte("before"))
+				x.writeCut()
+				x.put(moving, "other", []byte("v"))
+				x.commit(2)
+				x.must(x.owner.sealer.Roll(t.Context()))
+				row := x.owner.Manifest().LevelZero()[c.segment]
+				x.owner.compactEvery(time.Second)
+				x.writeCut()
 
-		v, r, said := x.restored()
-		defer r.Close()
-		if !strings.Contains(said, "may lack") || v.Manifest.Runs[0].Key != x.owner.Manifest().Runs[0].Key {
-			t.Errorf("found %+v; the restore said:\n%s", v.Manifest, said)
-		}
-	})
+				key, p := format.ObjectKey(cluster, row.Key), make([]byte, row.Size)
+				_, err := x.store.GetRange(t.Context(), key, 0, p)
+				x.must(err)
+				_, err = x.store.Delete(t.Context(), []string{key})
+				x.must(err)
+				if c.damaged {
+					p[format.SegmentHeaderLen+9] ^= 1 // the length of its batch
+					x.must(x.store.Put(t.Context(), key, bytes.NewReader(p), object.PutOptions{CRC32C: object.CRC32C(p)}))
+				}
+
+				v, r, said := x.restored()
+				defer r.Close()
+				if got := x.committed(r, &v); !strings.Contains(said, "may lack") || got["other"] != "v" {
+					t.Errorf("found %v; the restore said:\n%s", got, said)
+				}
+			})
+		})
+	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
+	"thermocline/tiering"
+	"thermocline/tiering/object"
 )
 
 // Compaction drops a value as soon as a committed transaction has replaced it. If that
@@ -70,14 +72,13 @@ func (p *Plan) beforeCompaction(ctx context.Context, o *Options, ago int) (map[*
 // uncompact has shards go by the objects of earlier states.
 func (p *Plan) uncompact(ctx context.Context, o *Options, before map[*Shard]*partition.Set) error {
 	for s, set := range before {
-		later, err := Later(ctx, o.Store, p.Cluster, set.Manifest(), s.Stored)
+		later, err := p.segmentsSince(ctx, o, s, set)
+		if damaged(err) {
+			o.Say("shard %d: compacted topics may lack the values that transactions have replaced which do not return: %v", s.ID, err)
+			continue
+		}
 		if err != nil {
 			return err
-		}
-		if stored := storedWith(set, later); stored != s.Stored {
-			o.Say("shard %d: compacted topics may lack the values that transactions have replaced which do not return: "+
-				"the segments of before their compaction end at index %d, expected %d", s.ID, stored, s.Stored)
-			continue
 		}
 		if err := s.State.Uncompact(set, later); err != nil {
 			return fmt.Errorf("shard %d: %w", s.ID, err)
@@ -85,4 +86,17 @@ func (p *Plan) uncompact(ctx context.Context, o *Options, before map[*Shard]*par
 		o.Say("shard %d: its last compaction is taken back, for values that transactions have replaced which do not return", s.ID)
 	}
 	return nil
+}
+
+// segmentsSince lead from an earlier state of a shard to its last. It fails if what the shard would
+// go by is damaged: the records in it may be whole in the objects that it has now.
+func (p *Plan) segmentsSince(ctx context.Context, o *Options, s *Shard, earlier *partition.Set) ([]partition.Uploaded, error) {
+	later, err := Later(ctx, o.Store, p.Cluster, earlier.Manifest(), s.Stored)
+	if err != nil {
+		return nil, err
+	}
+	if stored := storedWith(earlier, later); stored != s.Stored {
+		return nil, fmt.Errorf("the segments of before their compaction end at index %d, expected %d: %w", stored, s.Stored, object.ErrNotFound)
+	}
+	return later, tiering.Revertible(ctx, o.Store, p.Cluster, s.State.Manifest(), earlier.Manifest())
 }

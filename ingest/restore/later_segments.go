@@ -222,7 +222,7 @@ func readProduced(ctx context.Context, store object.Store, key string, list []*p
 	}
 	for _, w := range list {
 		if err := produced(w, p[w.Position-from:][:w.Length]); err != nil {
-			return fmt.Errorf("%s: %s/%d: %w", key, w.Topic, w.Key.Partition, err)
+			return fmt.Errorf("%s: %s/%d: %w: %w", key, w.Topic, w.Key.Partition, format.ErrCorrupt, err)
 		}
 	}
 	return nil
