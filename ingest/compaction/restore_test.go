@@ -271,15 +271,7 @@ func TestRestoreWithoutWhatWasReplaced(t *testing.T) {
 				x.owner.compactEvery(time.Second)
 				x.writeCut()
 
-				key, p := format.ObjectKey(cluster, row.Key), make([]byte, row.Size)
-				_, err := x.store.GetRange(t.Context(), key, 0, p)
-				x.must(err)
-				_, err = x.store.Delete(t.Context(), []string{key})
-				x.must(err)
-				if c.damaged {
-					p[format.SegmentHeaderLen+9] ^= 1 // the length of its batch
-					x.must(x.store.Put(t.Context(), key, bytes.NewReader(p), object.PutOptions{CRC32C: object.CRC32C(p)}))
-				}
+				x.spoil(row, c.damaged)
 
 				v, r, said := x.restored()
 				defer r.Close()
@@ -289,4 +281,38 @@ func TestRestoreWithoutWhatWasReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+// spoil deletes a segment, or with garble only damages the length of its first batch.
+func (x *table) spoil(row format.SegmentRow, garble bool) {
+	ctx, key, p := x.t.Context(), format.ObjectKey(cluster, row.Key), make([]byte, row.Size)
+	_, err := x.store.GetRange(ctx, key, 0, p)
+	x.must(err)
+	_, err = x.store.Delete(ctx, []string{key})
+	x.must(err)
+	if garble {
+		p[format.SegmentHeaderLen+9] ^= 1
+		x.must(x.store.Put(ctx, key, bytes.NewReader(p), object.PutOptions{CRC32C: object.CRC32C(p)}))
+	}
+}
+
+// The newest batches are read for their sequences alone: one that is damaged stops no restore.
+func TestRestoreBesideADamagedBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTable(t, 0)
+		x.put(moving, "k", []byte("before"))
+		x.writeCut()
+		x.commit(2)
+		x.must(x.owner.sealer.Roll(t.Context()))
+		rows := x.owner.Manifest().LevelZero()
+		x.spoil(rows[len(rows)-1], true)
+		x.put(moving, "other", []byte("v"))
+
+		want, _ := x.owner.View(moving)
+		v, r, said := x.restored()
+		defer r.Close()
+		if v.TieredEnd != want.TieredEnd || !strings.Contains(said, rows[len(rows)-1].Key) {
+			t.Errorf("the log ends at %d, expected %d; the restore said:\n%s", v.TieredEnd, want.TieredEnd, said)
+		}
+	})
 }

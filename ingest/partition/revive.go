@@ -27,6 +27,8 @@ type Written struct {
 	// they were read: what must not be written twice when it is sent again. Of the
 	// producers that it lacks the index tells the last sequence.
 	Newest []ProducedBatch
+	// Damage is why they could not be read.
+	Damage error
 }
 
 // ProducedBatch is a batch of an idempotent producer.

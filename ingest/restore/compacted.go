@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -74,7 +75,8 @@ func (p *Plan) uncompact(ctx context.Context, o *Options, before map[*Shard]*par
 	for s, set := range before {
 		later, err := p.segmentsSince(ctx, o, s, set)
 		if damaged(err) {
-			o.Say("shard %d: compacted topics may lack the values that transactions have replaced which do not return: %v", s.ID, err)
+			o.Say("shard %d: compacted topics may lack the values that transactions have replaced which do not return, "+
+				"and partitions that have moved may have keys again that were deleted: %v", s.ID, err)
 			continue
 		}
 		if err != nil {
@@ -92,7 +94,7 @@ func (p *Plan) uncompact(ctx context.Context, o *Options, before map[*Shard]*par
 // go by is damaged: the records in it may be whole in the objects that it has now.
 func (p *Plan) segmentsSince(ctx context.Context, o *Options, s *Shard, earlier *partition.Set) ([]partition.Uploaded, error) {
 	later, err := Later(ctx, o.Store, p.Cluster, earlier.Manifest(), s.Stored)
-	if err != nil {
+	if err = cmp.Or(err, damageIn(later)); err != nil {
 		return nil, err
 	}
 	if stored := storedWith(earlier, later); stored != s.Stored {

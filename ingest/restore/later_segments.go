@@ -222,7 +222,7 @@ func readProduced(ctx context.Context, store object.Store, key string, list []*p
 	}
 	for _, w := range list {
 		if err := produced(w, p[w.Position-from:][:w.Length]); err != nil {
-			return fmt.Errorf("%s: %s/%d: %w: %w", key, w.Topic, w.Key.Partition, format.ErrCorrupt, err)
+			w.Newest, w.Damage = nil, fmt.Errorf("%s: %s/%d: %w: %w", key, w.Topic, w.Key.Partition, format.ErrCorrupt, err)
 		}
 	}
 	return nil
@@ -240,6 +240,16 @@ func produced(w *partition.Written, p []byte) error {
 			w.Newest = append(w.Newest, partition.ProducedBatch{
 				ID: b.ProducerID(), Epoch: b.ProducerEpoch(), First: b.BaseSequence(), Last: b.LastSequence(), Offset: b.BaseOffset(),
 			})
+		}
+	}
+	return nil
+}
+
+// damageIn tells of the first partition whose batches were found damaged.
+func damageIn(later []partition.Uploaded) error {
+	for _, u := range later {
+		if i := slices.IndexFunc(u.Partitions, func(w partition.Written) bool { return w.Damage != nil }); i >= 0 {
+			return u.Partitions[i].Damage
 		}
 	}
 	return nil

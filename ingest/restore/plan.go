@@ -274,6 +274,9 @@ func (p *Plan) revive(ctx context.Context, o *Options, id uint32, set *partition
 	if err != nil {
 		return nil, err
 	}
+	if err := damageIn(later); err != nil {
+		o.Say("shard %d: not all of its records will be readable: %v", id, err)
+	}
 	last := now.Index
 	for _, u := range later {
 		last = max(last, u.Row.LastIndex)
