@@ -45,16 +45,24 @@ func (r *runner) transactionalRate(ctx context.Context, t *target) error {
 	if _, err := Produce(ctx, t.seeds, load, nil); err != nil { // to be warm
 		return err
 	}
+	// Each turn begins with all in the store: else it would pay for the uploads of the one before.
+	turn := func(commit time.Duration) (Produced, error) {
+		if t.column == Ours {
+			if err := Roll(ctx, t.seeds, load.Topic); err != nil {
+				return Produced{}, err
+			}
+		}
+		load.Commit = commit
+		return Produce(ctx, t.seeds, load, nil)
+	}
 	var without, with float64
 	for range turns {
-		load.Commit = 0
-		p, err := Produce(ctx, t.seeds, load, nil)
+		p, err := turn(0)
 		if err != nil {
 			return err
 		}
 		without += p.MBps() / turns
-		load.Commit = commitEvery
-		if p, err = Produce(ctx, t.seeds, load, nil); err != nil {
+		if p, err = turn(commitEvery); err != nil {
 			return fmt.Errorf("in transactions: %w", err)
 		}
 		with += p.MBps() / turns
