@@ -278,6 +278,9 @@ func TestRestoreWithoutWhatWasReplaced(t *testing.T) {
 				if got := x.committed(r, &v); !strings.Contains(said, "may lack") || got["other"] != "v" {
 					t.Errorf("found %v; the restore said:\n%s", got, said)
 				}
+				if v.Manifest.Runs[0].Key != x.owner.Manifest().Runs[0].Key {
+					t.Errorf("the shard has not kept its run: found %+v", v.Manifest)
+				}
 			})
 		})
 	}
