@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -27,6 +28,8 @@ type network struct {
 	seen int // requests of the method
 	verb string
 	fwd  *httputil.ReverseProxy
+	// pages decides the lengths of pages, and whether a short one admits that more follows.
+	pages *rand.Rand
 }
 
 func (n *network) set(verb, mode string, times int) {
@@ -56,6 +59,9 @@ const slowDown = `<?xml version="1.0" encoding="UTF-8"?><Error><Code>SlowDown</C
 
 // ServeHTTP implements http.Handler.
 func (n *network) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path == "/login" {
+		return
+	}
 	switch n.next(r.Method) {
 	case "":
 		n.fwd.ServeHTTP(w, r)
@@ -72,6 +78,16 @@ func (n *network) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "hang":
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
+	case "redirect":
+		http.Redirect(w, r, "/login", http.StatusFound)
+	case "web page":
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.Header().Set("ETag", `"page"`)
+		_, _ = io.WriteString(w, "<html><body>Please log in.</body></html>")
+	case "empty success":
+		_, _ = io.Copy(io.Discard, r.Body)
+	case "short pages":
+		n.shortPage(w, r)
 	case "cut":
 		answer := httptest.NewRecorder()
 		n.fwd.ServeHTTP(answer, r)

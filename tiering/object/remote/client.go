@@ -7,10 +7,12 @@ package remote
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/tiering/object"
@@ -26,7 +28,7 @@ type Client interface {
 	// unless it is empty.
 	Get(ctx context.Context, key string, offset, n int64, etag string) (*Response, error)
 	Head(ctx context.Context, key string) (object.Info, error)
-	// ListPage returns up to n keys greater than after; fewer only at the end.
+	// ListPage returns up to n keys greater than after; none only at the end.
 	ListPage(ctx context.Context, prefix, after string, n int) ([]object.Info, error)
 	// DeleteBatch removes up to object.BatchKeysMax keys.
 	DeleteBatch(ctx context.Context, keys []string) (map[string]error, error)
@@ -93,12 +95,17 @@ type Connections struct {
 	// date is the newest that the store has told, at the moment heard. Answers that a
 	// proxy has kept are older.
 	date, heard time.Time
+	// tagged tells that the store has answered an upload with an ETag.
+	tagged atomic.Bool
 }
 
 // RoundTrip implements http.RoundTripper.
 func (c *Connections) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := c.Transport.RoundTrip(r)
 	if err == nil {
+		if err := c.fromTheStore(r, resp); err != nil {
+			return nil, errors.Join(err, resp.Body.Close())
+		}
 		if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 			c.mu.Lock()
 			if date.After(c.time()) {

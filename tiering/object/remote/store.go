@@ -281,7 +281,8 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 				return nil
 			}
 		}
-		if len(page) < pageKeys {
+		// A short page proves nothing: S3 allows them, and a proxy may cut one.
+		if len(page) == 0 {
 			return nil
 		}
 	}

@@ -243,15 +243,24 @@ func (c *client) ListPage(ctx context.Context, prefix, after string, n int) ([]o
 	if after != "" {
 		in.StartAfter = &after
 	}
-	out, err := c.api.ListObjectsV2(ctx, in)
-	if err != nil {
-		return nil, failed(err)
+	for {
+		out, err := c.api.ListObjectsV2(ctx, in)
+		if err != nil {
+			return nil, failed(err)
+		}
+		if len(out.Contents) > 0 || out.IsTruncated != nil && !*out.IsTruncated {
+			page := make([]object.Info, len(out.Contents))
+			for i, o := range out.Contents {
+				page[i] = object.Info{Key: aws.ToString(o.Key), Size: aws.ToInt64(o.Size), ModifiedUnixMilli: aws.ToTime(o.LastModified).UnixMilli()}
+			}
+			return page, nil
+		}
+		// A page is empty where the store has passed over many deleted keys.
+		if next := aws.ToString(out.NextContinuationToken); next == "" || next == aws.ToString(in.ContinuationToken) {
+			return nil, errors.New("a page of the listing is empty, and tells neither that it is the last nor where to go on")
+		}
+		in.ContinuationToken = out.NextContinuationToken
 	}
-	page := make([]object.Info, len(out.Contents))
-	for i, o := range out.Contents {
-		page[i] = object.Info{Key: aws.ToString(o.Key), Size: aws.ToInt64(o.Size), ModifiedUnixMilli: aws.ToTime(o.LastModified).UnixMilli()}
-	}
-	return page, nil
 }
 
 // DeleteBatch implements remote.Client.

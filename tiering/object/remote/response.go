@@ -1,0 +1,40 @@
+package remote
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+)
+
+// fromTheStore refuses a response that a login page, a proxy or a web server has given in the
+// store's place. The libraries would take it for a successful write, or for an empty listing.
+// The request fails as one that may pass, like any other that does not reach the store.
+func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
+	var found string
+	switch status := resp.StatusCode; {
+	case status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusMovedPermanently && resp.Header.Get("Location") != "":
+		// Following it would turn a PUT into a GET. S3's own 301, for another region, has no Location.
+		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
+	case status/100 != 2:
+		return nil
+	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !readsObject(r):
+		found = "a web page"
+	case r.URL.Query().Has("list-type") && resp.ContentLength == 0:
+		found = "a listing without a body"
+	case r.Method == http.MethodPut && resp.Header.Get("ETag") != "":
+		c.tagged.Store(true)
+		return nil
+	case r.Method == http.MethodPut && r.Header.Get("X-Amz-Content-Sha256") == "UNSIGNED-PAYLOAD" && c.tagged.Load():
+		found = "success without the ETag that this store gives to uploads"
+	default:
+		return nil
+	}
+	return fmt.Errorf("expected a response of the object store, found %s: check that store.url names the S3 API, and that no proxy or login page answers in its place", found)
+}
+
+// readsObject tells a request whose response has the object's own type, which a tool that copied the
+// bucket may have guessed. What is read has checksums of its own.
+func readsObject(r *http.Request) bool {
+	query := r.URL.Query()
+	return r.Method == http.MethodHead || r.Method == http.MethodGet && !query.Has("list-type") && !query.Has("uploads")
+}
