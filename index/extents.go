@@ -85,6 +85,9 @@ func (r *Reader) Stored(ctx context.Context, x *Extent) (int64, error) {
 // Gets is how many requests to the store a sequential reader needs for the extent.
 func (x *Extent) Gets() int64 { return (x.Bytes + getUsual - 1) / getUsual }
 
+// Merged tells whether the extent was written again since its upload.
+func (x *Extent) Merged() bool { return x.piece.Segment != x.piece.Segment.Place() }
+
 // Within tells whether the extent lies in the object that has this key below the
 // cluster's prefix.
 func (x *Extent) Within(key string) bool { return x.piece.key == key }

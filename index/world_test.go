@@ -195,6 +195,7 @@ func (w *world) check() {
 			d, err := r.Read(background(w.t), index.ReadRequest{Partition: p, Offset: at, MaxBytes: 1, MinOne: true})
 			var named *index.ObjectError
 			switch {
+			case err == nil && len(d.Pieces) == 1 && x.BaseOffset() < p.LogStart && bytes.Equal(w.from(p.LogStart, d.Pieces[0]), w.from(p.LogStart, x.Batch)):
 			case err == nil && len(d.Pieces) == 1 && bytes.Equal(d.Pieces[0], x.Batch): // lost or not: it may have been moved before
 			case err != nil && (lost || hidden) && errors.Is(err, object.ErrNotFound) && errors.As(err, &named):
 			default:
@@ -211,6 +212,15 @@ func (w *world) check() {
 			w.checkEpochs(r, p, slices.DeleteFunc(slices.Clone(all), func(x stored) bool { return x.LastOffset() < p.LogStart }))
 		}
 	}
+}
+
+// from is a batch without the records below an offset, which a purge may have taken out of it.
+func (w *world) from(offset int64, b batch.Batch) batch.Batch {
+	out, err := batch.Retain(b, batch.KeepHorizon, func(r batch.Record) bool { return b.BaseOffset()+int64(r.OffsetDelta) >= offset })
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return out
 }
 
 // checkTimes compares look-ups by time with the records that are left.

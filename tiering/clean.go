@@ -121,7 +121,7 @@ func (g *gatherer) blockByRun(run *format.RunRow, current *spool, parts map[form
 	if err != nil {
 		return err
 	}
-	live := living{in: in, later: fencesOf(current, []uint32{run.ID}, false), shard: g.o.Source, left: func(e *entry, _ bool) {
+	live := living{in: in, later: fencesOf(current, []uint32{run.ID}, false), shard: g.o.Source, left: func(e *entry) {
 		if c := parts[e.Partition]; c != nil {
 			c.givenUp = true
 		}

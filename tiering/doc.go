@@ -84,8 +84,9 @@
 // each partition begins in each page, and the shard's state what is still needed. A run
 // that is dead as a whole goes without a look at its pages or data. Of the others the
 // pages tell how much of each segment is needed: what is left in one that is more than
-// half dead is moved out of it. Twice a day the same is done for every segment that has
-// anything of a deleted partition. An inner run is dissolved for that into one that has
+// half dead is moved out of it. A purge (Sealer.Purge) does the same for every segment
+// that holds more than is needed, and takes the records below a log start out of the batches
+// that stay. An inner run is dissolved for that into one that has
 // the entries of what is below; where that is too much, only whole runs below it can go.
 //
 // Key compaction (Sealer.Clean) is a move of all data of a partition, through a filter.

@@ -26,10 +26,9 @@ const (
 	// more than one page in lookShare since the last time.
 	lookEvery = time.Hour
 	lookShare = 64
-	// purgeFirst and purgeEvery are when data of deleted partitions leaves the objects
-	// that have anything else: within a day, and for many topics at once.
-	purgeFirst = 2 * time.Hour
-	purgeEvery = 12 * time.Hour
+	// looseFirst and looseEvery are when the segments of a quiet shard are brought into a run.
+	looseFirst = 2 * time.Hour
+	looseEvery = 12 * time.Hour
 	// readAttempts bounds the GETs of one range, damagedAttempts those that brought
 	// something wrong.
 	readAttempts, damagedAttempts = 10, 3
@@ -47,8 +46,10 @@ type gatherer struct {
 	// stays are the objects that could not be read.
 	stays map[string]bool
 	// dead is of how many pages of each run something had died when it was looked at.
-	dead             map[string]int
-	nextLook, purges time.Time
+	dead                map[string]int
+	nextLook, nextLoose time.Time
+	// whole are the runs whose segments held nothing but what the run leads to, when it was last purged.
+	whole *marks
 }
 
 // task is what somebody waits for.
@@ -60,12 +61,12 @@ type task struct {
 
 func newGatherer(o *Options, dir *runBuilder, spent *names, count *counters) *gatherer {
 	g := &gatherer{runBuilder: newRunBuilder(o, spent, count), dir: dir, wake: make(chan struct{}, 1), tasks: make(chan *task), settles: make(chan chan bool),
-		stays: map[string]bool{}, dead: map[string]int{}}
+		stays: map[string]bool{}, dead: map[string]int{}, whole: &marks{keys: map[string]bool{}}}
 	if o.PaceFactor >= 0 {
 		g.up.pace = &o.Memory.gathering
 	}
 	now := o.Now()
-	g.nextLook, g.purges = now.Add(lookEvery), now.Add(purgeFirst)
+	g.nextLook, g.nextLoose = now.Add(lookEvery), now.Add(looseFirst)
 	return g
 }
 
@@ -129,14 +130,16 @@ func (g *gatherer) step(ctx context.Context) (bool, error) {
 	if now.Before(g.nextLook) {
 		return false, nil
 	}
-	purge := !now.Before(g.purges)
-	if err := g.lookForDead(ctx, purge); err != nil {
+	if !now.Before(g.nextLoose) && g.o.GatherBytes > 0 {
+		if err := g.takeLoose(ctx); err != nil {
+			return false, err
+		}
+		g.nextLoose = now.Add(looseEvery)
+	}
+	if err := g.lookForDead(ctx); err != nil {
 		return false, err
 	}
 	g.nextLook = now.Add(lookEvery)
-	if purge {
-		g.purges = now.Add(purgeEvery)
-	}
 	return false, nil
 }
 
@@ -148,12 +151,7 @@ func (b *runBuilder) wantsGathering(r *format.RunRow) bool {
 // lookForDead finds the runs that something has died of since the last time: fences
 // tell where each partition begins in each page. Runs of which nothing is left cost no
 // look at their pages.
-func (g *gatherer) lookForDead(ctx context.Context, purge bool) error {
-	if purge && g.o.GatherBytes > 0 { // of a quiet shard too
-		if err := g.takeLoose(ctx); err != nil {
-			return err
-		}
-	}
+func (g *gatherer) lookForDead(ctx context.Context) error {
 	m := g.o.Source.Manifest()
 	current, err := g.currentFences(ctx, m)
 	if err != nil {
@@ -166,7 +164,7 @@ func (g *gatherer) lookForDead(ctx context.Context, purge bool) error {
 	}
 	dead, alive := map[format.SegmentID]int{}, map[format.SegmentID]int{}
 	live := living{in: in, later: func() (format.Fence, error) { return format.Fence{}, io.EOF }, shard: g.o.Source,
-		left: func(e *entry, _ bool) { dead[e.Segment]++ }}
+		left: func(e *entry) { dead[e.Segment]++ }}
 	for {
 		e, err := live.next()
 		if errors.Is(err, io.EOF) {
@@ -184,14 +182,14 @@ func (g *gatherer) lookForDead(ctx context.Context, purge bool) error {
 		r := &m.Runs[i]
 		id := format.SegmentID(r.ID)
 		g.dead[r.Key] = known[r.Key]
-		if dead[id] == 0 || dead[id]-known[r.Key] <= (dead[id]+alive[id])/lookShare && !purge {
+		if dead[id] == 0 || dead[id]-known[r.Key] <= (dead[id]+alive[id])/lookShare {
 			continue
 		}
 		g.dead[r.Key] = dead[id]
 		if alive[id] == 0 {
 			err = g.swap(ctx, job{level: r.Level, runs: []format.RunRow{*r}, drops: func(*entry) bool { return true }})
 		} else {
-			err = g.gatherAll(ctx, r, purge)
+			err = g.gatherAll(ctx, r, false)
 		}
 		if err != nil && !errors.Is(err, errLost) {
 			return err
@@ -262,7 +260,7 @@ func (g *gatherer) gather(ctx context.Context, run *format.RunRow, purge bool, p
 		return false, err
 	}
 	if !some {
-		if parts == nil {
+		if parts == nil && !purge {
 			g.dir.gathered.add(run.Key)
 		}
 		if !s.dead {
@@ -276,6 +274,11 @@ func (g *gatherer) gather(ctx context.Context, run *format.RunRow, purge bool, p
 // choose marks what of a run is to be moved, and tells whether anything is.
 func (g *gatherer) choose(ctx context.Context, s *survey, purge bool, parts map[format.PartitionRef]*Cleaning) (some bool, err error) {
 	if g.o.GatherBytes > 0 && parts == nil {
+		if purge {
+			if err := g.findErased(ctx, s); err != nil {
+				return false, err
+			}
+		}
 		return s.choose(g.o, purge, func(x *sourceSegment) (int64, error) { return g.dataLen(ctx, x) })
 	}
 	for _, ref := range slices.Sorted(maps.Keys(parts)) { // the order of the run's pages
@@ -431,14 +434,17 @@ func (g *gatherer) takeLoose(ctx context.Context) error {
 
 // dataLen asks a segment how much data it has.
 func (g *gatherer) dataLen(ctx context.Context, x *sourceSegment) (int64, error) {
-	p := make([]byte, format.FooterFixedLen)
-	key := x.ref.Name.Key()
-	n := int64(0)
-	err := g.readData(ctx, key, x.ref.Size-int64(len(p)), p, func(p []byte) (err error) { n, err = format.DataLen(p); return err })
+	n, err := g.readDataLen(ctx, x)
 	if final(err) {
-		g.stays[key], x.stays = true, true
+		g.stays[x.ref.Name.Key()], x.stays = true, true
 		return 0, nil
 	}
+	return n, err
+}
+
+func (g *gatherer) readDataLen(ctx context.Context, x *sourceSegment) (n int64, err error) {
+	p := make([]byte, format.FooterFixedLen)
+	err = g.readData(ctx, x.ref.Name.Key(), x.ref.Size-int64(len(p)), p, func(p []byte) (err error) { n, err = format.DataLen(p); return err })
 	return n, err
 }
 

@@ -72,11 +72,28 @@ func checkHistory(t *testing.T, s *tieringtest.Shard, store object.Store) map[fo
 				want = append(want, b...)
 			}
 		}
-		if !bytes.HasSuffix(got, want) {
+		if !bytes.HasSuffix(got, want) && !bytes.HasSuffix(purged(t, got, p.From), purged(t, want, p.From)) {
 			t.Fatalf("partition %d from %d on: %d bytes are needed, the %d in the store are not those", ref, p.From, len(want), len(got))
 		}
 	}
 	return pieces
+}
+
+// purged is a log without the records below an offset, which a purge may have taken out of their batches.
+func purged(t *testing.T, log []byte, from int64) (out []byte) {
+	t.Helper()
+	for len(log) > 0 {
+		b, rest, err := batch.Next(log)
+		if err == nil && b.BaseOffset() < from {
+			base := b.BaseOffset()
+			b, err = batch.Retain(b, batch.KeepHorizon, func(r batch.Record) bool { return base+int64(r.OffsetDelta) >= from })
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		out, log = append(out, b...), rest
+	}
+	return out
 }
 
 func gathering(s *tieringtest.Shard, store object.Store) tiering.Options {

@@ -16,9 +16,8 @@ type living struct {
 	in    entries
 	later fences // of the runs that stay
 	shard Source
-	// left, if set, is told of each entry that is left out, and whether since its
-	// partition has been deleted.
-	left func(e *entry, deleted bool)
+	// left, if set, is told of each entry that is left out.
+	left func(e *entry)
 	// keep, if set, tells which entries of deleted partitions stay.
 	keep func(e *entry) bool
 
@@ -50,7 +49,7 @@ func (l *living) next() (entry, error) {
 			return e, nil
 		}
 		if l.left != nil {
-			l.left(&e, !l.bounds.Exists)
+			l.left(&e)
 		}
 	}
 }

@@ -209,6 +209,11 @@ func (m *moving) write(ctx context.Context, x *want) error {
 		}
 		rest = after
 		out := b
+		if x.h.trim && x.h.hasBelowStart(b) {
+			if out, err = x.h.trimmed(b); err != nil {
+				return err
+			}
+		}
 		if c := x.h.clean; c != nil && b.BaseOffset() < c.UpTo {
 			out, err = m.filter(ctx, x, b)
 			outer := b.BaseOffset() == x.FirstOffset || len(rest) == 0

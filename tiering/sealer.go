@@ -146,19 +146,6 @@ func ask[T any](ctx context.Context, s *Sealer, to chan chan T) (answer T, err e
 	}
 }
 
-// Reclaim does at once what is done every few hours otherwise: nothing of deleted
-// partitions stays in the segments that runs lead to, nor any segment that is mostly
-// dead. What is garbage then is for the shard to have deleted.
-func (s *Sealer) Reclaim(ctx context.Context) error {
-	return s.do(ctx, func(ctx context.Context) error {
-		err := s.gather.lookForDead(ctx, true)
-		for errors.Is(err, errChanged) { // runs were merged meanwhile
-			err = s.gather.lookForDead(ctx, true)
-		}
-		return err
-	})
-}
-
 // do has the goroutine that moves data do something, and waits for it.
 func (s *Sealer) do(ctx context.Context, do func(context.Context) error) error {
 	t := &task{ctx: ctx, do: do, done: make(chan error, 1)}

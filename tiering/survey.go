@@ -42,13 +42,16 @@ type survey struct {
 // held is what a run holds of one partition.
 type held struct {
 	ref   format.PartitionRef
-	from  int64 // where the first entry that is needed begins
+	from  int64  // where the first entry that is needed begins
+	start int64  // of its log
+	head  *entry // its first entry, if that begins below start
 	key   format.Key
 	topic string
 	order int // among the partitions by topic
 	// Pieces are those that could be one: not around what is lost, or cannot be read.
 	bytes, pieces int64
 	scattered     bool
+	trim          bool // head has records that are to be erased
 	clean         *Cleaning
 	edges         []int64 // where the first and the last entry of each zone begin: see markEdges
 }
@@ -66,9 +69,11 @@ func (h *held) isScattered(o *Options) bool {
 // sourceSegment is a segment that a run leads to.
 type sourceSegment struct {
 	ref format.SegmentRef
-	// needed and deleted are bytes of entries: deleted ones are of deleted partitions.
-	needed, deleted int64
-	stored          int64 // when it came into the store, in Unix ms; 0: nobody has asked
+	// needed are the bytes of the entries that are.
+	needed int64
+	stored int64 // when it came into the store, in Unix ms; 0: nobody has asked
+	// erase: it holds records that are to leave the store now.
+	erase bool
 	// empty: everything that is needed moves out of it.
 	empty bool
 	// stays: it could not be read, so nothing is moved.
@@ -94,12 +99,7 @@ func (g *gatherer) survey(ctx context.Context, run *format.RunRow, current *spoo
 	if err := s.readLost(); err != nil {
 		return nil, err
 	}
-	live := living{in: s.entries(0), later: fencesOf(current, []uint32{run.ID}, false), shard: g.o.Source, left: func(e *entry, deleted bool) {
-		s.dead = true
-		if deleted {
-			s.source(e).deleted += int64(e.Length)
-		}
-	}}
+	live := living{in: s.entries(0), later: fencesOf(current, []uint32{run.ID}, false), shard: g.o.Source, left: func(*entry) { s.dead = true }}
 	var last entry
 	for {
 		e, err := live.next()
@@ -134,7 +134,10 @@ func (s *survey) add(e, last *entry, b *Bounds) {
 	x := s.source(e)
 	x.needed += int64(e.Length)
 	if n := len(s.held); n == 0 || s.held[n-1].ref != e.Partition {
-		s.held = append(s.held, held{ref: e.Partition, from: e.FirstOffset, key: b.Key, topic: b.Topic, pieces: 1})
+		s.held = append(s.held, held{ref: e.Partition, from: e.FirstOffset, start: b.From, key: b.Key, topic: b.Topic, pieces: 1})
+		if e.FirstOffset < b.From {
+			s.held[n].head = new(*e)
+		}
 	} else if (last.Segment != e.Segment || last.Position+last.Length != e.Position) &&
 		s.zone(last.Segment) == s.zone(e.Segment) && !x.stays && !s.source(last).stays {
 		s.held[n-1].pieces++
@@ -286,15 +289,15 @@ func (s *survey) drops(e *entry) bool {
 }
 
 // choose marks the segments that are to be emptied: what is still needed in them, once
-// scattered partitions have left, is less than half of what they hold, or they hold data
-// of deleted partitions and purge says that its time has come. dataLen tells how much a
-// segment holds. It returns whether there is anything to move.
+// scattered partitions have left, is less than half of what they hold, or they hold records
+// that are to be erased. A purge moves nothing for being scattered: that would leave copies behind.
+// dataLen tells how much a segment holds. It returns whether there is anything to move.
 func (s *survey) choose(o *Options, purge bool, dataLen func(*sourceSegment) (int64, error)) (bool, error) {
 	leaving := map[format.SegmentID]int64{}
 	some := false
 	for i := range s.held {
 		h := &s.held[i]
-		if h.scattered = h.isScattered(o); !h.scattered {
+		if h.scattered = !purge && h.isScattered(o); !h.scattered {
 			continue
 		}
 		if err := s.each(h, func(e *entry) error {
@@ -312,7 +315,7 @@ func (s *survey) choose(o *Options, purge bool, dataLen func(*sourceSegment) (in
 		if x.stays {
 			continue
 		}
-		x.empty = stay == 0 || purge && x.deleted > 0
+		x.empty = stay == 0 || x.erase
 		if !x.empty && 2*stay < x.ref.Size {
 			n, err := dataLen(x)
 			if err != nil {

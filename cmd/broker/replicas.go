@@ -41,6 +41,7 @@ func (b *Broker) duties() []replica.Duty {
 		b.sealing.Detour,
 		b.upkeep.Retain,
 		b.upkeep.Compact,
+		b.upkeep.Erase,
 		b.upkeep.Collect,
 		b.upkeep.ScrubNowAndThen,
 	}

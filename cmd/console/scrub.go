@@ -33,8 +33,10 @@ missing or damaged are named with their records, and make the exit code 1.
 Any one broker has all shards looked at, for an administrator.
 The brokers do the same by themselves, every tiering.scrub.interval.ms.
 
-Records that are deleted share objects with others, and leave them within a day. With
---reclaim that is done first, which reads and writes what is still needed of them.`,
+Records that were deleted, have expired or were compacted away share objects with others, and
+leave the store within tiering.erasure.deadline.ms, a day by default. --reclaim does not wait
+for that: it writes what is still needed of those objects again. The old objects are deleted
+after tiering.delete.delay.ms or restore.window.ms, since readers and restores may need them.`,
 		Example: `  thermocline scrub --dry-run
   thermocline scrub --verify --http b1:9644 --user admin`,
 		Args: cobra.NoArgs,

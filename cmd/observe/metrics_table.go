@@ -373,6 +373,14 @@ var tieringMetrics = []metric{
 			emit(float64(s.b.Store.Upkeep.Damaged(s.shards[i].shard)), s.shards[i].id)
 		}
 	}},
+	{name: "thermocline.erasure.oldest.age", unit: "s", kind: gauge, attrs: byShard, about: "Time since the oldest record that may still be in the store was deleted, expired or was compacted away; 0 if all such records have left it", read: func(s *figures, emit emitter) {
+		for i := range s.shards {
+			if s.shards[i].sealer != nil {
+				emit(s.b.Store.Upkeep.ErasureAge(s.shards[i].shard).Seconds(), s.shards[i].id)
+			}
+		}
+	}},
+	{name: "thermocline.erasure.deadline", unit: "s", kind: gauge, about: "Time within which such records leave the store: tiering.erasure.deadline.ms, or more beside a long restore.window.ms", read: one(func(s *figures) float64 { return s.b.Store.Upkeep.ErasureDeadline().Seconds() })},
 	{name: "thermocline.scrub.removed", unit: "{object}", about: "Objects that nothing refers to and no shard knew of, found by looking and deleted", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Removed.Load()) })},
 	{name: "thermocline.scrub.passes", unit: "{look}", about: "Looks at all that the store has of a shard", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Passes.Load()) })},
 	{name: "thermocline.scrub.failures", unit: "{look}", about: "Such looks that failed", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Failures.Load()) })},

@@ -244,6 +244,18 @@ groups:
             thermocline scrub --dry-run names objects and offsets. Put them back from the store's versions
             or a backup, and remove such rules from the bucket.
 
+      - alert: ThermoclineErasureOverdue
+        expr: max by (job, shard) (thermocline_erasure_oldest_age_seconds) > on (job) group_left max by (job) (thermocline_erasure_deadline_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Records of shard {{ $labels.shard }} that were deleted {{ $value | humanizeDuration }} ago are still in the store."
+          cause: >-
+            The store refuses writes or deletes, no checkpoint is written, or more has to be rewritten than
+            tiering.erasure.deadline.ms leaves time for.
+          remedy: >-
+            The log of the shard's leader names what failed. thermocline scrub --reclaim tries it now.
+
       - alert: ThermoclineRestorePointOld
         expr: max by (job) (thermocline_restore_state_age_seconds) > 900
         for: 5m

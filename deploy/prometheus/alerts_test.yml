@@ -185,6 +185,16 @@ tests:
       - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
       - {eval_time: 68m, expr: 'count(ALERTS{alertname="ThermoclineStoreDamaged",alertstate="firing"})', exp_samples: [{value: 1}]}
 
+  - name: ThermoclineErasureOverdue
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_erasure_oldest_age_seconds{job="thermocline",shard="1"}', values: 80000+0x60 90000+0x200}
+      - {series: 'thermocline_erasure_deadline_seconds{job="thermocline"}', values: 86400+0x260}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineErasureOverdue}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineErasureOverdue",alertstate="firing"})', exp_samples: [{value: 1}]}
+
   - name: ThermoclineRestorePointOld
     interval: 1m
     input_series:

@@ -101,7 +101,12 @@ type (
 	// Ref, none above its high watermark. Partitions that are gone or whose log
 	// starts further up are passed over: so it may be repeated. Result: int, how many
 	// were not.
-	MoveLogStarts struct{ Starts []LogStart }
+	MoveLogStarts struct {
+		Starts []LogStart
+		// Owned has the leader refuse it if one of the partitions has been given to another shard:
+		// from then on the borrower says what is needed. It is not written to the log.
+		Owned bool
+	}
 	// LogStart is a log start to be.
 	LogStart struct {
 		Ref    format.PartitionRef

@@ -58,3 +58,27 @@ func (p *part) bounds() Bounds {
 		CleanedTo: max(st.cold.cleanedTo, st.logStart), CleanBytes: st.cold.cleanBytes,
 	}
 }
+
+// Removals is a digest of what has been deleted, has expired or was compacted in the shard's objects,
+// lent records included. It changes when more is, and is 0 while nothing ever was.
+func Removals(s *Set) (digest uint64) {
+	s.mu.RLock()
+	t := &s.applied.parts
+	digest = uint64(t.nextRef) - 1 - uint64(len(t.byRef)) // how many partitions are gone
+	s.mu.RUnlock()
+	for after, more := format.PartitionRef(0), true; more; {
+		s.mu.RLock()
+		list := s.applied.parts.after(after)
+		for _, p := range list[:min(boundsStride, len(list))] {
+			st := p.state
+			// Records that were deleted in the tail count once they are in the store.
+			if removed := min(st.logStart, st.tieredEnd) + st.cold.cleanedTo; !p.gone {
+				digest += uint64(removed) * (uint64(st.ref)*0x9e3779b97f4a7c15 | 1)
+			}
+			after = st.ref
+		}
+		more = len(list) > boundsStride
+		s.mu.RUnlock()
+	}
+	return digest
+}

@@ -42,8 +42,12 @@ func (c *cold) clean(m *Cleaned) {
 }
 
 // prepareLogStarts checks that no log start passes its high watermark: apply cannot see that.
-func (t *table) prepareLogStarts(starts []LogStart) error {
+func (t *table) prepareLogStarts(c *MoveLogStarts) error {
+	starts := c.Starts
 	for i := range starts {
+		if p := t.byRef[starts[i].Ref]; p != nil && c.Owned && p.state.standing >= given {
+			return fmt.Errorf("log start of partition %d: %w", starts[i].Ref, ErrMoving)
+		}
 		if p := t.byRef[starts[i].Ref]; p != nil && starts[i].Offset > p.hw {
 			return fmt.Errorf("log start of partition %d: expected at most %d, found %d: %w", starts[i].Ref, p.hw, starts[i].Offset, ErrOffsetOutOfRange)
 		}

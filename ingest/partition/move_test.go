@@ -87,3 +87,26 @@ func TestOpenTransactionMoves(t *testing.T) {
 	want(t, "last stable offset", v.LSO, 3)
 	want(t, "aborted", len(v.Aborted(0, 1)), 1)
 }
+
+// Retention may have looked at a partition before it moved. Its log start is the borrower's to raise then.
+func TestRetentionLeavesWhatIsLent(t *testing.T) {
+	d, k := newDriver(t, Options{Shard: 7}), key(1, 0)
+	d.create(k)
+	d.must(&Produce{Key: k, Batch: plain(5, 1)})
+	d.tier()
+	starts := []LogStart{{Ref: d.view(k).Ref, Offset: 3}}
+	want(t, "removals at first", Removals(d.s), 0)
+	move := Transfer{8, d.must(&Freeze{To: 8, Keys: []Key{k}}).(uint64)}
+	for _, step := range []any{&Decide{move, true}, &Depart{move}} {
+		d.must(step)
+		_, err := d.do(&MoveLogStarts{Starts: starts, Owned: true})
+		wantErr(t, err, ErrMoving)
+	}
+	want(t, "log start of the loan", MovesOf(d.s).Lent()[0].LogStart, 0)
+	d.must(&MoveLogStarts{Starts: starts})
+	released := Removals(d.s)
+	d.must(&ForgetTopic{k.Topic})
+	if gone := Removals(d.s); released == 0 || gone == 0 || gone == released {
+		t.Errorf("expected the digest of removals to change twice, found %d and %d", released, gone)
+	}
+}

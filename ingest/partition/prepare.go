@@ -94,7 +94,7 @@ func (s *stateMachine) prepareCommand(cmd *any) (p *part, ref format.PartitionRe
 	case *Freeze:
 		prep.Err = s.proposed.freeze(&a.parts, c.Keys)
 	case *MoveLogStarts:
-		prep.Err = a.parts.prepareLogStarts(c.Starts)
+		prep.Err = a.parts.prepareLogStarts(c)
 	case *CoordinatorWrite:
 		prep.Result = c.After + 1
 		if prep.Err = s.let(c.follows(s.proposed.number(c.Slot, a.slots.byNumber[c.Slot].number))); prep.Err == nil {

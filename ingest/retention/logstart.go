@@ -61,6 +61,13 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans}
 	p.Lenders = map[uint32]*format.Manifest{} // one may compact between the measuring and the cutting
 	cold := v.ColdBytes
+	// A purge shortens the extent in which the log begins, and the state does not hear of that.
+	if err := l.store.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
+		l.measure = l.measure || x.Merged() && x.FirstOffset < p.LogStart
+		return false
+	}); err != nil {
+		return false, err
+	}
 	if l.measure {
 		cold = 0
 		if err := l.store.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool { cold += x.Bytes; return true }); err != nil {

@@ -17,7 +17,7 @@ func (u *Upkeep) Collect(ctx context.Context, r *replica.Replica, _ uint64) {
 		return
 	}
 	tiering.Collect(ctx, tiering.CollectOptions{
-		Cluster: u.o.View.Cluster().Info.ID, Store: u.o.Store, Queue: garbage{r},
+		Cluster: u.o.View.Cluster().Info.ID, Store: u.o.Store, Queue: garbage{r, u},
 		Snapshot:    func() uint64 { return u.o.View.Cuts().Shards[r.ID].Kept },
 		AskSnapshot: func(index uint64) { u.o.AskSnapshot(r.ID, index) },
 		Grace:       func() time.Duration { return u.o.DeleteDelay },
@@ -26,14 +26,21 @@ func (u *Upkeep) Collect(ctx context.Context, r *replica.Replica, _ uint64) {
 }
 
 // garbage is a shard's queue of objects to be deleted.
-type garbage struct{ *replica.Replica }
+type garbage struct {
+	*replica.Replica
+	u *Upkeep
+}
 
 // Garbage implements tiering.GarbageQueue.
 func (g garbage) Garbage() []tiering.Garbage {
 	list := g.State().Garbage()
 	out := make([]tiering.Garbage, len(list))
+	e, erasing := g.u.eraser(g.ID)
 	for i, m := range list {
 		out[i] = tiering.Garbage{Index: m.Index, Age: time.Duration(m.AgeMilli) * time.Millisecond, Names: m.Names}
+		if erasing {
+			out[i].Age = max(out[i].Age, e.GarbageAge(m.Index))
+		}
 	}
 	return out
 }

@@ -41,6 +41,6 @@ type retained struct {
 
 // MoveLogStarts implements retention.Shard.
 func (r retained) MoveLogStarts(ctx context.Context, starts []partition.LogStart) error {
-	_, err := r.r.Do(ctx, shard.ClassSystem, &partition.MoveLogStarts{Starts: starts})
+	_, err := r.r.Do(ctx, shard.ClassSystem, &partition.MoveLogStarts{Starts: starts, Owned: true})
 	return err
 }

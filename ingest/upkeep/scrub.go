@@ -38,7 +38,7 @@ type ScrubStats struct {
 type Wish struct {
 	// DryRun deletes nothing; Verify reads every object whole.
 	DryRun, Verify bool
-	// Reclaim first frees the space of what is dead, which is done twice a day otherwise.
+	// Reclaim first frees the space of what is dead, without waiting for the deadline of erasure.
 	Reclaim bool
 }
 
@@ -69,25 +69,54 @@ func (u *Upkeep) spares() bool {
 	return !restored.IsZero() && time.Since(restored) < max(formerKept, u.o.Window)
 }
 
+// scrubs is what a broker remembers of a shard's scrubs. It outlasts the terms: else leaders that change
+// often would never come to the first look, or to the second that deletes an orphan.
+type scrubs struct {
+	sightings tiering.Sightings // of who holds Upkeep.scrubbing
+	due       atomic.Pointer[time.Time]
+	soon      chan struct{}
+}
+
+func (u *Upkeep) scrubbed(id metadata.ShardID) *scrubs {
+	s, _ := u.scrubs.LoadOrStore(id, &scrubs{soon: make(chan struct{}, 1)})
+	return s.(*scrubs)
+}
+
+// hasten makes the next look due now.
+func (s *scrubs) hasten() {
+	select {
+	case s.soon <- struct{}{}:
+	default:
+	}
+}
+
 // ScrubNowAndThen looks at the store of a shard now and then while it is led here.
 func (u *Upkeep) ScrubNowAndThen(ctx context.Context, r *replica.Replica, _ uint64) {
 	every := u.o.ScrubInterval
 	if every <= 0 || !u.o.Ready(ctx) {
 		return
 	}
-	defer u.sightings.Delete(r.ID)
-	// Leadership comes and goes: the first look is not far off, nor at once.
-	next := every/48 + rand.N(every/48+1)
+	s := u.scrubbed(r.ID)
+	// The first look is not far off, nor at once.
+	s.due.CompareAndSwap(nil, new(time.Now().Add(every/48+rand.N(every/48+1))))
 	for {
-		if !sleep.For(ctx, next) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-s.soon:
+		case <-time.After(time.Until(*s.due.Load())):
+		}
+		s.due.Store(new(time.Now())) // should the leadership end meanwhile
+		found, err := u.Scrub(ctx, r, Wish{})
+		if ctx.Err() != nil {
 			return
 		}
-		found, err := u.Scrub(ctx, r, Wish{})
-		if next = every; found.Young > 0 {
-			next = min(every, max(u.o.DeleteDelay, every/48)) // they can go then
+		next := every
+		if found.Young > 0 {
+			next = min(every, max(u.o.DeleteDelay, min(every, u.ErasureDeadline())/48)) // they can go then
 		}
+		s.due.Store(new(time.Now().Add(next)))
 		switch {
-		case ctx.Err() != nil:
 		case err != nil:
 			r.Log.Warn("looking for objects that are missing or that nothing refers to; this is tried again", "error", err)
 		case found.Removed > 0:
@@ -102,12 +131,11 @@ func (u *Upkeep) ScrubNowAndThen(ctx context.Context, r *replica.Replica, _ uint
 func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering.ScrubReport, error) {
 	u.scrubbing.Lock()
 	defer u.scrubbing.Unlock()
-	if sealer, ok := u.o.Sealer(r.ID); ok && w.Reclaim && !w.DryRun {
-		if err := sealer.Reclaim(ctx); err != nil {
+	if w.Reclaim && !w.DryRun {
+		if err := u.reclaim(ctx, r.ID); err != nil {
 			return tiering.ScrubReport{}, err
 		}
 	}
-	seen, _ := u.sightings.LoadOrStore(r.ID, &tiering.Sightings{})
 	found, err := tiering.Scrub(ctx, tiering.ScrubOptions{
 		Cluster: u.o.View.Cluster().Info.ID, Shard: uint32(r.ID), Store: u.o.Store, DryRun: w.DryRun || u.spares(), Verify: w.Verify,
 		State:   func() tiering.ScrubState { return u.Stored(r) },
@@ -115,7 +143,7 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 		Records: func(ctx context.Context, row *format.SegmentRow, pieces []format.Extent) []tiering.DamagedRecords {
 			return u.records(ctx, r, row, pieces)
 		},
-		Sightings: seen.(*tiering.Sightings), Grace: u.o.DeleteDelay, Now: time.Now,
+		Sightings: &u.scrubbed(r.ID).sightings, Grace: u.o.DeleteDelay, Now: time.Now,
 		BytesPerSecond: scrubVerifyRate, Pause: scrubPause,
 	})
 	u.Stats.Scrub.Removed.Add(found.Removed)

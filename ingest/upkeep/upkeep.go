@@ -1,6 +1,6 @@
 // Package upkeep is what a leader does for that part of its shard that is in the object
 // store: old records end (retention), of a compacted topic the newest of each key stays
-// (compaction), what nothing refers to any more is deleted (collect), and now and then
+// (compaction), what was removed so leaves its objects (erase), what nothing refers to any more is deleted (collect), and now and then
 // all is looked at, for what is missing, damaged or nobody's (scrub).
 //
 // Each is a replica.Duty. The work itself lies in packages that know no replicas:
@@ -61,7 +61,8 @@ type Upkeep struct {
 	round     chan struct{} // holds who compacts
 	scrubbing sync.Mutex    // held by who scrubs
 	looks     sync.Map      // the last scrub: metadata.ShardID to Look
-	sightings sync.Map      // of who scrubs: metadata.ShardID to *tiering.Sightings
+	scrubs    sync.Map      // metadata.ShardID to *scrubs
+	erasers   sync.Map      // of the shards that are led here: metadata.ShardID to *erasure.Eraser
 }
 
 // Stats are the counters of all duties.

@@ -35,6 +35,7 @@ var Own = Table{
 	long("tiering.segment.bytes", "64MiB", 64<<10, "A shard's log is sealed into a segment at this size …").upTo(1 << 30),
 	long("tiering.segment.ms", "30s", 100, "… or when its oldest record has waited this long."),
 	long("tiering.delete.delay.ms", "1h", 0, "How long an object stays in the store once nothing refers to it: longer than any read takes, and than a replica may lag."),
+	long("tiering.erasure.deadline.ms", "24h", 1000, "Within this time a record that was deleted, has expired or was compacted away has left the store. What shares an object with it is written again, up to twice in this time. If tiering.delete.delay.ms or restore.window.ms is more than half of it, the deadline is that and half of this."),
 	long("tiering.scrub.interval.ms", "24h", 0, "How often what is in the store is compared with what should be there: orphans are deleted, damage is told. 0: only by thermocline scrub."),
 	long("restore.age.ms", "2m", 1000, "How old at most is what the store has of topics, committed offsets and producers, should all brokers be lost (records: tiering.segment.ms). A shard whose state is larger than 7 MiB is stored less often, every 10 minutes at the latest."),
 	long("restore.window.ms", "0", 0, "How far back thermocline restore --to can go. What is deleted, merged or compacted takes its room in the store for so much longer. 0: as far as tiering.delete.delay.ms."),

@@ -1,0 +1,92 @@
+package upkeep
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"thermocline/ingest/partition"
+	"thermocline/ingest/replica"
+	"thermocline/ingest/upkeep/erasure"
+	"thermocline/metadata"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
+)
+
+// Erase sees to it that removed records leave the store in time, while their shard is led here.
+func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
+	if !u.o.Ready(ctx) {
+		return
+	}
+	e := erasure.New(erasure.Options{
+		Cluster: u.o.View.Cluster().Info.ID, ID: uint32(r.ID), Shard: erased{r, u.o.Sealer}, Store: u.o.Store,
+		Deadline: u.configuredDeadline(), Held: u.held(), Logger: r.Log, Now: u.calendar.now,
+		// Uploads that were cut off may hold the same records.
+		Purging: func() { u.scrubbed(r.ID).hasten() },
+	})
+	u.erasers.Store(r.ID, e)
+	defer u.erasers.CompareAndDelete(r.ID, e)
+	e.Run(ctx)
+}
+
+func (u *Upkeep) configuredDeadline() time.Duration {
+	return u.o.Settings.Values().Millis("tiering.erasure.deadline.ms")
+}
+
+// held is how long garbage stays. Old checkpoints are a sixteenth of their age apart, and each stands
+// for the time until the next.
+func (u *Upkeep) held() time.Duration { return max(u.o.DeleteDelay, u.o.Window+u.o.Window/16) }
+
+// ErasureDeadline is the time within which removed records leave the store.
+func (u *Upkeep) ErasureDeadline() time.Duration {
+	return erasure.Deadline(u.configuredDeadline(), u.held())
+}
+
+// ErasureAge is for how long the oldest removed record of a shard that is led here has waited to leave the store.
+func (u *Upkeep) ErasureAge(id metadata.ShardID) time.Duration {
+	if e, ok := u.eraser(id); ok {
+		return e.Age()
+	}
+	return 0
+}
+
+func (u *Upkeep) eraser(id metadata.ShardID) (*erasure.Eraser, bool) {
+	stored, _ := u.erasers.Load(id)
+	e, ok := stored.(*erasure.Eraser)
+	return e, ok
+}
+
+// reclaim purges a shard now.
+func (u *Upkeep) reclaim(ctx context.Context, id metadata.ShardID) error {
+	e, ok := u.eraser(id)
+	if !ok {
+		return fmt.Errorf("shard %d has changed its leader, or cannot use the store yet; try again: %w", id, tiering.ErrNotLeader)
+	}
+	return e.Reclaim(ctx)
+}
+
+// erased is a shard as erasure sees it.
+type erased struct {
+	r      *replica.Replica
+	sealer func(metadata.ShardID) (*tiering.Sealer, bool)
+}
+
+// Removals implements erasure.Shard.
+func (e erased) Removals() uint64 { return partition.Removals(e.r.State()) }
+
+// Purge implements erasure.Shard.
+func (e erased) Purge(ctx context.Context, after format.SegmentID) (format.SegmentID, bool, error) {
+	s, ok := e.sealer(e.r.ID)
+	if !ok {
+		return after, false, fmt.Errorf("upkeep: shard %d: %w", e.r.ID, tiering.ErrNotLeader)
+	}
+	return s.Purge(ctx, after)
+}
+
+// Garbage implements erasure.Shard.
+func (e erased) Garbage() (first, last uint64) {
+	if list := e.r.State().Garbage(); len(list) > 0 {
+		return list[0].Index, list[len(list)-1].Index
+	}
+	return 0, 0
+}
