@@ -80,3 +80,6 @@ func (p *Partition) hole(offset int64) error {
 
 // afterAll is above every segment.
 const afterAll = format.SegmentID(math.MaxUint32)
+
+// Key is that of the extent's object, below the cluster's prefix.
+func (x *Extent) Key() string { return x.piece.key }

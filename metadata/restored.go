@@ -212,3 +212,25 @@ func foundingWrites(ctx context.Context, s Store, rows []Row, snapshots []Snapsh
 	}
 	return slices.Concat(old, writes, last), nil
 }
+
+// CutDeleted returns the deleted topics that a checkpoint's rows still name.
+func CutDeleted(rows []Row) (topics []*Topic, err error) {
+	for _, r := range rows {
+		if kindOf(r.Key) == prefixDeleted {
+			t, err := decodeTopic(r)
+			if err != nil {
+				return nil, err
+			}
+			topics = append(topics, t)
+		}
+	}
+	return topics, nil
+}
+
+// CutStoreMark returns the id of the store's marker by a checkpoint's rows; empty if they name none.
+func CutStoreMark(rows []Row) (string, error) {
+	if i := slices.IndexFunc(rows, func(r Row) bool { return r.Key == keyStore }); i >= 0 {
+		return decodeStoreMark(rows[i])
+	}
+	return "", nil
+}

@@ -23,6 +23,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/cmd/parquetfile"
 	"thermocline/cmd/times"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/replay"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
@@ -182,6 +183,7 @@ func (r *replaying) choose(t *replay.Topic) error {
 	}
 	if len(r.partitions) > 0 {
 		t.Partitions = slices.DeleteFunc(t.Partitions, func(p replay.Partition) bool { return !slices.Contains(r.partitions, p.Number) })
+		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return !slices.Contains(r.partitions, l.Key.Partition) })
 	}
 	return nil
 }
@@ -237,12 +239,22 @@ func tellLost(out io.Writer, t *replay.Topic, lost []replay.Lost) error {
 	}
 	offsets := int64(0)
 	for i, l := range lost {
-		if offsets += l.To - l.From; i < lostShown {
+		switch offsets += l.To - l.From; {
+		case i >= lostShown:
+		case l.To == l.From:
+			fmt.Fprintf(out, "LOST  %s/%d any offsets from %d on: a segment of its shard is missing or damaged\n", cli.Shown(t.Name), l.Partition, l.From)
+		default:
 			fmt.Fprintf(out, "LOST  %s/%d offsets %d to %d: %v\n", cli.Shown(t.Name), l.Partition, l.From, l.To-1, l.Err)
 		}
 	}
-	if len(lost) == 0 {
+	for _, g := range t.Gaps {
+		fmt.Fprintf(out, "LOST  %s\n", g)
+	}
+	if len(lost)+len(t.Gaps) == 0 {
 		return nil
+	}
+	if offsets == 0 {
+		return errors.New("records may be lost, and the bucket does not tell how many; all else was read")
 	}
 	return fmt.Errorf("%d offsets in %d %s are lost; all else was read", offsets, len(lost), cli.Plural(len(lost), "place", "places"))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +29,8 @@ const (
 	knockWithin = 3 * time.Second
 	// fewPartitions are shown one by one.
 	fewPartitions = 40
+	// gapsShown are named without --partitions.
+	gapsShown = 100
 )
 
 // restoring is what `thermocline restore` was told.
@@ -54,6 +57,9 @@ It takes seconds, copies no records and deletes nothing. Then start the brokers 
 always, with the same configuration files and empty data directories (and an empty
 etcd, if it is one of your own): they found the cluster again. Brokers that wait for
 the restore already go on by themselves.
+
+Records that were uploaded and do not return, because objects are missing or damaged, are
+printed as gaps. All else is restored, and the exit code is 1, with --dry-run too.
 
 It may be run again whenever it was cut off. A cluster that still runs is refused.
 
@@ -119,7 +125,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	}
 	if r.dryRun {
 		o.Say("Nothing was changed. Without --dry-run this takes about %v, and then the start of the brokers.", (2 * time.Since(began)).Round(time.Second))
-		return nil
+		return report.incomplete("would be restored")
 	}
 	if err := knock(ctx, plan); err != nil {
 		return err
@@ -128,7 +134,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	o.Say("The bucket is ready. Start the brokers now, as always, with empty data directories (and an empty etcd, if it is your own).")
-	return nil
+	return report.incomplete("is restored")
 }
 
 // open opens the bucket.
@@ -180,6 +186,7 @@ type returning struct {
 	UploadedUnixMilli int64               `json:"uploaded_unix_milli"`
 	Partitions        []restore.Returning `json:"partitions"`
 	Offsets           []group.CutOffset   `json:"offsets_cut_back,omitempty"`
+	Gaps              []restore.Gap       `json:"gaps,omitempty"`
 	Seconds           float64             `json:"seconds"`
 }
 
@@ -187,10 +194,20 @@ func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (
 	list, err := plan.Partitions(ctx, store)
 	return &returning{
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
+		Gaps: plan.Gaps,
 	}, err
 }
 
-func (r *returning) table(out io.Writer, each bool) error {
+// incomplete fails if the bucket has lost something that it had.
+func (r *returning) incomplete(done string) error {
+	if len(r.Gaps) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the cluster %s with %d %s, where objects of the bucket are missing or damaged. "+
+		"If a backup or an older version of the bucket has them, put them back first", done, len(r.Gaps), cli.Plural(len(r.Gaps), "gap", "gaps"))
+}
+
+func (r *returning) table(out io.Writer, all bool) error {
 	cli.Field(out, "cluster", r.Cluster)
 	cli.Field(out, "topics, groups", "as of "+clock(time.UnixMilli(r.AsOfUnixMilli)))
 	if r.UploadedUnixMilli > 0 {
@@ -198,18 +215,29 @@ func (r *returning) table(out io.Writer, each bool) error {
 	} else {
 		cli.Field(out, "records", "none were uploaded yet")
 	}
-	each = each || len(r.Partitions) <= fewPartitions
+	each := all || len(r.Partitions) <= fewPartitions
+	gaps := map[string][]restore.Gap{}
+	for _, g := range r.Gaps {
+		gaps[g.Topic] = append(gaps[g.Topic], g)
+	}
 	w := cli.Table(out, "TOPIC", "PARTITION", "RECORDS", "NEXT OFFSET", "NEWEST RECORD", "KNOWN TO BE MISSING")
 	for rest := r.Partitions; len(rest) > 0; {
 		n := 1
 		for !each && n < len(rest) && rest[n].Topic == rest[0].Topic {
 			n++
 		}
-		row(w, rest[:n])
+		row(w, rest[:n], gaps)
 		rest = rest[n:]
 	}
 	if err := w.Flush(); err != nil {
 		return err
+	}
+	for i, g := range r.Gaps {
+		if i == gapsShown && !all {
+			fmt.Fprintf(out, "and %d more gaps (--partitions)\n", len(r.Gaps)-i)
+			break
+		}
+		fmt.Fprintf(out, "GAP  %s\n", g)
 	}
 	for _, o := range r.Offsets {
 		fmt.Fprintf(out, "group %s goes on at offset %d of %s/%d: it had committed %d, which is lost\n", o.Group, o.To, o.Topic, o.Partition, o.From)
@@ -218,7 +246,7 @@ func (r *returning) table(out io.Writer, each bool) error {
 }
 
 // row prints partitions of one topic as one line.
-func row(w io.Writer, of []restore.Returning) {
+func row(w io.Writer, of []restore.Returning, gaps map[string][]restore.Gap) {
 	first, records, newest, missing, since := of[0], int64(0), int64(-1), int64(0), int64(0)
 	for _, p := range of {
 		records, newest, missing = records+p.End-p.Start, max(newest, p.NewestUnixMilli), missing+p.Missing
@@ -236,6 +264,10 @@ func row(w io.Writer, of []restore.Returning) {
 	}
 	if missing > 0 {
 		lost = fmt.Sprintf("%d records since %s", missing, clock(time.UnixMilli(since)))
+	}
+	concerns := func(g restore.Gap) bool { return len(of) > 1 || g.Partition < 0 || g.Partition == first.Partition }
+	if missing == 0 && slices.ContainsFunc(gaps[first.Topic], concerns) {
+		lost = "see the gaps below"
 	}
 	fmt.Fprintln(w, strings.Join([]string{first.Topic, number, fmt.Sprint(records), next, last, lost}, "\t"))
 }

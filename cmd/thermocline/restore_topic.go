@@ -52,7 +52,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		for _, p := range topic.Partitions {
 			fmt.Fprintf(cmd.OutOrStdout(), "%s/%d  offsets %d to %d would return\n", cli.Shown(name), p.Number, p.LogStart, p.TieredEnd-1)
 		}
-		return nil
+		return tellLost(said, topic, nil)
 	}
 	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(returnBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression()))

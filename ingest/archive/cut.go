@@ -37,20 +37,23 @@ type CutInfo struct {
 	StoredUnixMilli int64
 }
 
-// Cuts lists the cuts of a cluster that the store has, the newest first.
+// Cuts lists the cuts of a cluster that the store has, the newest first. That there is no newer
+// one is checked by name.
 func Cuts(ctx context.Context, store object.Store, cluster string) ([]CutInfo, error) {
 	cuts, err := listCuts(ctx, store, cluster, "")
+	if err == nil {
+		cuts, err = probeNewer(ctx, store, cluster, cuts)
+	}
 	slices.Reverse(cuts)
 	return cuts, err
 }
 
 // listCuts lists the cuts whose keys come after one, the oldest first.
 func listCuts(ctx context.Context, store object.Store, cluster, after string) (cuts []CutInfo, err error) {
-	err = store.List(ctx, format.CutPrefix(cluster), after, func(i object.Info) bool {
+	err = ListAll(ctx, store, format.CutPrefix(cluster), after, func(i object.Info) {
 		if n, err := format.ParseCutKey(cluster, i.Key); err == nil {
 			cuts = append(cuts, CutInfo{Number: n, Size: i.Size, StoredUnixMilli: i.ModifiedUnixMilli})
 		}
-		return true
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cuts of cluster %s: %w", cluster, err)
@@ -82,11 +85,10 @@ func readHead(ctx context.Context, store object.Store, cluster string, info CutI
 
 // eachSnapshot shows every shard snapshot of a cluster that the store has.
 func eachSnapshot(ctx context.Context, store object.Store, cluster string, fn func(key string, name format.Name)) error {
-	return store.List(ctx, format.Prefix(cluster, format.KindSnapshot), "", func(i object.Info) bool {
+	return ListAll(ctx, store, format.Prefix(cluster, format.KindSnapshot), "", func(i object.Info) {
 		if name, err := format.ParseName(strings.TrimPrefix(i.Key, cluster+"/")); err == nil {
 			fn(i.Key, name)
 		}
-		return true
 	})
 }
 

@@ -91,11 +91,7 @@ func (n *Newest) stored(ctx context.Context, id uint32) (*format.Manifest, error
 	read := n.reading.DoChan(name.Key(), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), manifestWithin)
 		defer cancel()
-		image, err := openImage(ctx, n.Store, n.View.Cluster().Info.ID, name)
-		if err != nil {
-			return nil, err
-		}
-		m, err := partition.ReadManifest(id, image)
+		m, err := LoadManifest(ctx, n.Store, n.View.Cluster().Info.ID, name)
 		if err == nil {
 			n.manifests.Store(id, storedManifest{name, m})
 		}

@@ -19,6 +19,8 @@ type revival struct {
 	late format.PartitionRef
 	// abandoned are the transactions that were so before this revival.
 	abandoned map[format.PartitionRef][]endedTransaction
+	// displaced have left the shard since its state, as later segments show in which they are back.
+	displaced []*part
 }
 
 // copyOf is a partition as one shard has it.
@@ -29,7 +31,7 @@ type copyOf struct {
 
 // Reunite ends all moves between revived shards. Their states are of different moments, so that
 // a partition or slot may be in two of them. Afterwards each is in one: in that which has most
-// of its log, and else the best claim to it.
+// of its log without a gap, and else the best claim to it. What lies beyond a gap is dropped.
 func Reunite(sets []*Set) {
 	shards := map[uint32]*applied{}
 	copies := map[Key][]copyOf{}
@@ -43,8 +45,9 @@ func Reunite(sets []*Set) {
 	for _, all := range copies {
 		living := slices.DeleteFunc(slices.Clone(all), func(c copyOf) bool { return c.state.standing == departed })
 		if len(living) > 0 {
+			gaps := link(all)
 			slices.MinFunc(living, func(x, y copyOf) int {
-				return cmp.Or(cmp.Compare(x.hole(shards), y.hole(shards)), cmp.Compare(y.state.logEnd, x.state.logEnd), claim{x.in, x.state.standing}.compare(claim{y.in, y.state.standing}, shards))
+				return cmp.Or(cmp.Compare(gaps[x.part]+x.hole(shards), gaps[y.part]+y.hole(shards)), cmp.Compare(y.state.logEnd, x.state.logEnd), claim{x.in, x.state.standing}.compare(claim{y.in, y.state.standing}, shards))
 			}).prevail(all)
 		}
 	}
@@ -112,25 +115,56 @@ func (c copyOf) hole(shards map[uint32]*applied) (offsets int64) {
 	return offsets
 }
 
+// late tells that only later segments have told of c: it knows nothing of what came before them.
+func (c copyOf) late() bool { return c.in.revival.late != 0 && c.state.ref >= c.in.revival.late }
+
+// gaveTo tells whether c's log is known to have ended with a move to a shard.
+func (c copyOf) gaveTo(shard uint32) bool {
+	return c.state.standing == departed && c.state.heir == shard || c.state.standing == given && c.in.moves.out.Shard == shard
+}
+
+// link puts before each late copy of a partition the copy whose log it continues. For those that
+// continue none, it returns how many offsets are missing before them.
+func link(all []copyOf) map[*part]int64 {
+	gaps := map[*part]int64{}
+	slices.SortStableFunc(all, func(x, y copyOf) int { return cmp.Compare(x.state.logStart, y.state.logStart) })
+	for _, c := range all {
+		if !c.late() || len(c.state.loans) > 0 {
+			continue
+		}
+		before := slices.DeleteFunc(slices.Clone(all), func(o copyOf) bool {
+			return o.part == c.part || o.state.standing == arriving || o.state.logEnd > c.state.logStart
+		})
+		if len(before) == 0 {
+			continue
+		}
+		former := slices.MinFunc(before, func(x, y copyOf) int {
+			return cmp.Or(cmp.Compare(y.state.logEnd, x.state.logEnd), cmp.Compare(x.state.standing, y.state.standing)) // the latest stay
+		})
+		switch gap := c.state.logStart - former.state.logEnd; {
+		case gap == 0:
+			gaps[c.part] = gaps[former.part]
+			c.succeed(former)
+		case !former.gaveTo(c.in.ids.shard): // else those records were c's, and deleted before their upload
+			gaps[c.part] = gaps[former.part] + gap
+		}
+	}
+	return gaps
+}
+
 // prevail makes c the partition. Other copies lend it their records, or go.
 func (c copyOf) prevail(all []copyOf) {
 	st := c.own(c.in.parts.gen)
 	st.standing = settled
-	slices.SortStableFunc(all, func(x, y copyOf) int { return cmp.Compare(x.state.standing, y.state.standing) }) // the latest stay first
-	for _, o := range all {
-		if o.part == c.part {
-			continue
-		}
-		c.in.noteMove()
-		o.in.noteMove()
-		if late := c.in.revival.late; late != 0 && st.ref >= late && o.state.standing != arriving && o.state.logEnd == st.logStart && len(st.loans) == 0 {
-			c.succeed(o)
+	if len(all) > 1 {
+		for _, o := range all {
+			o.in.noteMove()
 		}
 	}
 	for _, o := range all {
 		switch {
 		case o.part == c.part || o.state.standing == departed:
-		case o.state.standing == arriving:
+		case o.state.standing == arriving || o.late() && o.state.logEnd > st.logEnd:
 			o.in.remove(o.part)
 		default:
 			o.in.lend(o.part, c.in.ids.shard, st.epochBase)
@@ -163,6 +197,19 @@ func (a *applied) giveWay(k Key) {
 		a.remove(p)
 	case p.state.standing == given:
 		a.lend(p, a.moves.out.Shard, a.baseInTarget(p))
+	default: // later segments may have more of it, so it departs when they are adopted
+		delete(a.parts.byKey, k)
+		a.revival.displaced = append(a.revival.displaced, p)
+	}
+}
+
+// lendDisplaced has the partitions depart that giveWay has set aside. Where they went is not known.
+func (a *applied) lendDisplaced() {
+	for _, p := range a.revival.displaced {
+		back := a.parts.byKey[p.state.key]
+		a.noteMove()
+		a.lend(p, 0, p.state.epochBase)
+		a.parts.byKey[p.state.key] = back
 	}
 }
 

@@ -3,6 +3,7 @@ package partition
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"iter"
 	"slices"
 
@@ -81,6 +82,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 		a.abandon(p, open[p.state.ref])
 	}
 	lost := a.cut()
+	a.lendDisplaced()
 	a.index, a.term = at.Index, at.Term
 	a.store.reach(at.Index)
 	return lost, s.Outlive(at.ProducerIDs)
@@ -371,4 +373,81 @@ func (s *Set) EachSlot(fn func(slot uint32, records iter.Seq2[string, []byte]) [
 		}
 		l.set(slot.slot, next)
 	}
+}
+
+// Stored tells what a restore must know of a state that was read from the store. The Set may not be in use.
+type Stored struct{ a *applied }
+
+// StoredOf returns it.
+func StoredOf(s *Set) Stored { return Stored{&s.applied} }
+
+// Held is a partition as one shard holds it, in whatever phase of a move.
+type Held struct {
+	Key              Key
+	Topic            string
+	Ref              format.PartitionRef
+	LogStart, LogEnd int64
+	Loans            []format.Loan
+	// Departed: it has moved away, and the shard only lends its records.
+	Departed bool
+}
+
+// Held lists all of them, in the order in which they came to the shard.
+func (s Stored) Held() (list []Held) {
+	for _, p := range s.a.parts.where(func(*part) bool { return true }) {
+		st := p.state
+		list = append(list, Held{st.key, p.topic.cur.name, st.ref, st.logStart, st.logEnd, st.loans, st.standing == departed})
+	}
+	return list
+}
+
+// LastEntryUnixMilli is when the leader proposed the last entry that was applied.
+func (s Stored) LastEntryUnixMilli() int64 { return s.a.clock.entry }
+
+// LastUnsealed is the index of the last entry with records that no segment of the state has; 0 if
+// there is none.
+func (s Stored) LastUnsealed() uint64 {
+	for i := s.a.tails.marks.len() - 1; i >= 0; i-- {
+		if m := s.a.tails.marks.at(i); m.bytes > 0 {
+			return m.index
+		}
+	}
+	return 0
+}
+
+// MissesMoveFrom tells whether another shard has given this one something that this state is too old to know of.
+func (s Stored) MissesMoveFrom(source Stored) bool {
+	return source.a.moves.gave[s.a.ids.shard] > s.a.moves.took[source.a.ids.shard]
+}
+
+// Disown drops from a revived state the unwanted ones of the partitions that only later segments
+// have told of, and returns them.
+func (s Stored) Disown(unwanted func(Key) bool) []Bounds { return s.a.disown(unwanted) }
+
+// EachFinished calls fn for each producer of each partition of a revived state, with the number of its
+// last transaction there, unless the revival has aborted one of them. trimmed: the log start has moved.
+func (s Stored) EachFinished(fn func(k Key, trimmed bool, producer int64, number uint64)) {
+	for _, p := range s.a.parts.where(func(*part) bool { return true }) {
+		st, aborted := p.state, map[int64]bool{}
+		if st.transactions != nil {
+			for _, e := range st.transactions.abandoned {
+				aborted[e.producer] = true
+			}
+		}
+		for i := range st.producers.count {
+			if pr := st.producers.at(i); pr.number > 0 && !aborted[pr.id] {
+				fn(st.key, st.logStart > 0, pr.id, pr.number)
+			}
+		}
+	}
+}
+
+// ProducerIDs is how many producer ids the shard has given out or skipped.
+func (s Stored) ProducerIDs() int64 { return s.a.ids.next }
+
+// ReadProducerIDs reads that number off the beginning of an image, as ReadManifest does the manifest.
+func ReadProducerIDs(shard uint32, image io.Reader) (int64, error) {
+	a := newApplied(shard)
+	_, err := a.decodeHead(newStreamDecoder(image))
+	return a.ids.next, err
 }

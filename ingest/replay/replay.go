@@ -152,13 +152,31 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	}
 	var err error
 	if r.o.From != Always {
-		s.from, err = at(r.o.From, p.TieredEnd)
+		if s.from, err = at(r.o.From, p.TieredEnd); err == nil {
+			s.from, err = r.firstPassedOver(ctx, p, s.from)
+		}
 	}
 	if err == nil && r.o.To != Forever {
 		s.expected, err = at(r.o.To, p.TieredEnd)
 	}
 	s.expected = max(s.expected, s.from)
 	return s, err
+}
+
+// firstPassedOver is where reading must begin for a loss to be named that a look-up by time has passed
+// over on its way to an offset.
+func (r *Replay) firstPassedOver(ctx context.Context, p *Partition, found int64) (int64, error) {
+	from, last := found, p.LogStart
+	err := r.reader.EachExtent(ctx, p.Partition, p.LogStart, func(x *index.Extent) bool {
+		if !x.Lost {
+			last = max(x.FirstOffset, p.LogStart)
+		}
+		if x.Lost || x.MaxTimestamp >= r.o.From {
+			from = min(from, last)
+		}
+		return last < from
+	})
+	return from, err
 }
 
 // reading is one partition being read.
@@ -186,8 +204,14 @@ func (p *reading) run(ctx context.Context) error {
 		err = p.take(at, data)
 		next := data.NextOffset
 		data.Release()
-		if err != nil || next <= at {
+		if err != nil {
 			return err
+		}
+		if next <= at {
+			if at, err = p.skip(ctx, at, errors.New("no object of the bucket has them")); err != nil {
+				return err
+			}
+			continue
 		}
 		p.r.done.Add(max(min(next, p.expected)-min(at, p.expected), 0))
 		at = next
@@ -213,7 +237,9 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		}
 		r.moved, r.looked = map[int32]index.Partition{}, time.Now()
 		for _, p := range t.Partitions {
-			r.moved[p.Number] = p.Partition
+			if t.ID == r.topic.ID && p.Manifest != nil { // else the name is another topic's by now
+				r.moved[p.Number] = p.Partition
+			}
 		}
 	}
 	now, ok := r.moved[p.Number]

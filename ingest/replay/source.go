@@ -4,13 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
-	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"thermocline/index"
 	"thermocline/ingest/archive"
@@ -20,14 +16,6 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
-)
-
-const (
-	// loads is how many shards' states are read at the same time.
-	loads = 4
-	// aboveIndex and aboveTerm are how far the index and the term of a revived state, which nobody goes on
-	// with, are above all that it has.
-	aboveIndex, aboveTerm = 1 << 32, 1_000_000
 )
 
 // ErrNoTopic: the bucket has no such topic.
@@ -45,8 +33,11 @@ type Topic struct {
 	Partitions []Partition
 	// Config are the settings that were made for it.
 	Config map[string]string
-	// Lost are records that should be in the store and are not.
+	// Lost are records that should be in the store and are not. From and To are equal where the
+	// bucket does not tell how many.
 	Lost []partition.Lost
+	// Gaps are the losses that have no offsets: of the whole topic, or of a checkpoint.
+	Gaps []restore.Gap
 }
 
 // Partition is one of a topic's partitions.
@@ -61,44 +52,53 @@ type Partition struct {
 // Find looks a topic up: as it is in the bucket now, or as it was at a time, as far back
 // as the cluster keeps cuts.
 func Find(ctx context.Context, store object.Store, name string, at time.Time) (*Topic, error) {
-	id, err := clusterOf(ctx, store)
+	plan, err := restore.Read(ctx, restore.Options{Store: store, To: at}, 0)
 	if err != nil {
 		return nil, err
 	}
-	cut, err := newestOf(ctx, store, id, at)
+	if i := slices.IndexFunc(plan.Topics, func(t *metadata.Topic) bool { return t.Name == name }); i >= 0 {
+		return collect(plan, store, name, plan.Topics[i].ID)
+	}
+	// It was deleted, and may still be in snapshots. Shards forget it at different moments, so what they
+	// have may be a part of it. A checkpoint has it whole.
+	t, err := collect(plan, store, name, held(plan, name))
 	if err != nil {
 		return nil, err
 	}
-	t, err := find(ctx, store, cut, name, metadata.TopicID{}, at.IsZero())
-	if err != nil || !at.IsZero() {
-		return t, err
-	}
-	// Shards forget a deleted topic at different moments, so what their newest snapshots
-	// have may be a part of it. A cut has it whole.
-	err = past(ctx, store, id, name, func(c *format.Cut, row *metadata.Topic, _ time.Time) (bool, error) {
-		if row.ID != t.ID {
-			return true, nil
+	err = past(ctx, store, plan.Cluster, name, func(c *format.Cut, row *metadata.Topic) (bool, error) {
+		if row.ID != t.ID || len(row.Shards) <= len(t.Partitions) {
+			return row.ID != t.ID, nil
 		}
-		if len(row.Shards) > len(t.Partitions) {
-			whole, err := find(ctx, store, c, name, t.ID, true)
-			if err != nil {
-				return false, err
-			}
-			if len(whole.Partitions) > len(t.Partitions) {
-				t = whole
-			}
+		whole, err := find(ctx, store, c, row)
+		if err == nil {
+			t = whole
 		}
-		return false, nil
+		return false, err
 	})
 	return t, err
 }
 
+// held is the id of a topic of that name of which a shard has partitions; zero if there is none.
+func held(plan *restore.Plan, name string) (id metadata.TopicID) {
+	for _, s := range plan.Shards {
+		for _, h := range partition.StoredOf(s.State).Held() {
+			if h.Topic == name && !h.Departed {
+				id = h.Key.Topic
+			}
+		}
+	}
+	return id
+}
+
 // FindDeleted looks up a topic that may have been deleted, in the newest cut that has it.
-// The time is when that was stored. The name may have stood for several topics: a client
+// The time is that checkpoint's own. The name may have stood for several topics: a client
 // made it anew, or somebody brought it back in part. Those without records are passed
 // over; of several that have some, the caller has to choose one by its time.
 func FindDeleted(ctx context.Context, store object.Store, name string) (*Topic, time.Time, error) {
-	id, err := clusterOf(ctx, store)
+	id, _, err := marker.Cluster(ctx, store)
+	if errors.Is(err, object.ErrNotFound) {
+		err = fmt.Errorf("%s has no %s: it is no cluster's store", store, format.MarkerKey)
+	}
 	if err != nil {
 		return nil, time.Time{}, err
 	}
@@ -107,13 +107,9 @@ func FindDeleted(ctx context.Context, store object.Store, name string) (*Topic, 
 		at    time.Time
 	}
 	var full, empty []was
-	seen := map[metadata.TopicID]bool{}
-	err = past(ctx, store, id, name, func(c *format.Cut, row *metadata.Topic, at time.Time) (bool, error) {
-		if seen[row.ID] {
-			return true, nil
-		}
-		seen[row.ID] = true
-		t, err := find(ctx, store, c, name, row.ID, true)
+	err = past(ctx, store, id, name, func(c *format.Cut, row *metadata.Topic) (bool, error) {
+		at := time.UnixMilli(c.UnixMilli)
+		t, err := find(ctx, store, c, row)
 		switch {
 		case errors.Is(err, ErrNoTopic): // just made, and nothing written
 		case err != nil:
@@ -144,38 +140,52 @@ func FindDeleted(ctx context.Context, store object.Store, name string) (*Topic, 
 	return nil, time.Time{}, fmt.Errorf("%w: choose one of them:%s", ErrSeveral, which.String())
 }
 
-// past calls fn with the cuts that have a topic of a name, its row, and when each was
-// stored, the newest first, until fn returns false.
-func past(ctx context.Context, store object.Store, cluster, name string, fn func(*format.Cut, *metadata.Topic, time.Time) (bool, error)) error {
-	cuts, err := archive.Cuts(ctx, store, cluster)
+// past calls fn for each topic that had a name, with the last checkpoint that has it and its row there,
+// the newest first, until fn returns false.
+func past(ctx context.Context, store object.Store, cluster, name string, fn func(*format.Cut, *metadata.Topic) (bool, error)) error {
+	history, err := archive.OpenHistory(ctx, store, cluster)
 	if err != nil {
 		return err
 	}
-	for _, c := range cuts {
-		cut, err := archive.ReadCut(ctx, store, cluster, c.Number)
-		if errors.Is(err, archive.ErrNoCut) { // its time was over meanwhile
-			continue
+	seen := map[uint64]*metadata.Topic{} // nil for a checkpoint without one
+	heads := map[uint64]*format.Cut{}
+	has := func(number uint64) (bool, error) {
+		if row, ok := seen[number]; ok {
+			return row != nil, nil
+		}
+		cut, err := archive.ReadCut(ctx, store, cluster, number)
+		if errors.Is(err, archive.ErrNoCut) || errors.Is(err, format.ErrCorrupt) { // its time was over meanwhile, or others stand in
+			return false, nil
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
 		rows := make([]metadata.Row, len(cut.Rows))
 		for i, r := range cut.Rows {
 			rows[i] = metadata.Row{Key: r.Key, Value: r.Value}
 		}
 		topics, err := metadata.CutTopics(rows)
-		if err != nil {
+		seen[number] = nil
+		if i := slices.IndexFunc(topics, func(t *metadata.Topic) bool { return t.Name == name }); i >= 0 {
+			seen[number], heads[number] = topics[i], &format.Cut{Number: number, UnixMilli: cut.UnixMilli}
+		}
+		return seen[number] != nil, err
+	}
+	// Each topic of the name is looked for by itself, so that a listing hides none of their last checkpoints.
+	for done := map[metadata.TopicID]bool{}; ; {
+		at, err := history.Find(ctx, func(number uint64) (bool, error) {
+			ok, err := has(number)
+			return ok && !done[seen[number].ID], err
+		})
+		if err != nil || at < 0 {
 			return err
 		}
-		i := slices.IndexFunc(topics, func(t *metadata.Topic) bool { return t.Name == name })
-		if i < 0 {
-			continue
-		}
-		if more, err := fn(cut, topics[i], time.UnixMilli(c.StoredUnixMilli)); err != nil || !more {
+		number := history.Cuts[at].Number
+		done[seen[number].ID] = true
+		if more, err := fn(heads[number], seen[number]); err != nil || !more {
 			return err
 		}
 	}
-	return nil
 }
 
 // records is how many offsets the topic has in the bucket.
@@ -186,191 +196,75 @@ func (t *Topic) records() (n int64) {
 	return n
 }
 
-func clusterOf(ctx context.Context, store object.Store) (string, error) {
-	m, err := marker.Read(ctx, store)
-	if errors.Is(err, object.ErrNotFound) {
-		return "", fmt.Errorf("%s has no %s: it is no cluster's store", store, format.MarkerKey)
-	}
-	return m.Cluster, err
-}
-
-// find collects a topic from the shards of a cut, with what was uploaded since if wanted.
-// Without an id it is the one that has the name.
-func find(ctx context.Context, store object.Store, cut *format.Cut, name string, id metadata.TopicID, since bool) (*Topic, error) {
-	f := finder{store: store, cut: cut, name: name, id: id, since: since, found: map[metadata.TopicID]*Topic{}}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(loads)
-	for _, s := range cut.Snapshots {
-		g.Go(func() error { return f.look(ctx, s.Object.Shard) })
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	f.collect()
-	t, err := f.only()
+// find collects a topic as a checkpoint has it, with what was uploaded since.
+func find(ctx context.Context, store object.Store, cut *format.Cut, row *metadata.Topic) (*Topic, error) {
+	plan, err := restore.Read(ctx, restore.Options{Store: store}, cut.Number)
 	if err != nil {
 		return nil, err
+	}
+	return collect(plan, store, row.Name, row.ID)
+}
+
+// collect takes one topic out of what the bucket has.
+func collect(plan *restore.Plan, store object.Store, name string, id metadata.TopicID) (*Topic, error) {
+	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster}
+	lenders, named := map[uint32]*format.Manifest{}, map[int32]bool{}
+	for _, s := range plan.Shards {
+		lenders[s.ID] = s.State.Manifest()
+		for _, k := range s.State.Keys() {
+			if v, ok := s.State.View(k); ok && k.Topic == id {
+				t.add(&v, lenders)
+			}
+		}
+		for _, l := range s.Lost {
+			if l.Key.Topic == id {
+				t.Lost, named[l.Key.Partition] = append(t.Lost, l), true
+			}
+		}
+	}
+	for _, g := range plan.Gaps {
+		switch {
+		case g.Topic == "" && g.Shard == 0 || g.Topic == name && g.Partition < 0:
+			t.Gaps = append(t.Gaps, g)
+		case g.Topic == name && !named[g.Partition]:
+			t.Lost = append(t.Lost, partition.Lost{Key: partition.Key{Topic: id, Partition: g.Partition}, Topic: name, From: g.From, To: g.To})
+		}
+	}
+	if len(t.Partitions)+len(t.Lost) == 0 {
+		return nil, fmt.Errorf("%w: %q in %s", ErrNoTopic, name, store)
+	}
+	if i := slices.IndexFunc(plan.Topics, func(row *metadata.Topic) bool { return row.ID == id }); i >= 0 {
+		t.complete(plan.Topics[i])
 	}
 	slices.SortFunc(t.Partitions, func(a, b Partition) int { return int(a.Number) - int(b.Number) })
 	return t, nil
 }
 
-// newestOf names one snapshot for each shard: the newest in the bucket, or what the
-// newest cut before a time names.
-func newestOf(ctx context.Context, store object.Store, cluster string, at time.Time) (*format.Cut, error) {
-	if !at.IsZero() {
-		cuts, err := archive.Cuts(ctx, store, cluster)
-		if err != nil {
-			return nil, err
-		}
-		i := slices.IndexFunc(cuts, func(c archive.CutInfo) bool { return c.StoredUnixMilli <= at.UnixMilli() })
-		if i < 0 {
-			return nil, fmt.Errorf("%s does not reach back to %s (restore.window.ms says how long it keeps the past)", store, at.UTC().Format(time.RFC3339))
-		}
-		return archive.ReadCut(ctx, store, cluster, cuts[i].Number)
+func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest) {
+	if len(t.Config) == 0 {
+		t.Config = v.Config
 	}
-	newest := map[uint32]format.Name{}
-	err := store.List(ctx, format.Prefix(cluster, format.KindSnapshot), "", func(i object.Info) bool {
-		n, err := format.ParseName(strings.TrimPrefix(i.Key, cluster+"/"))
-		if err != nil {
-			return true // not ours
-		}
-		if old, ok := newest[n.Shard]; !ok || n.Term > old.Term || n.Term == old.Term && n.Number > old.Number {
-			newest[n.Shard] = n
-		}
-		return true
+	t.Partitions = append(t.Partitions, Partition{
+		Number: v.Key.Partition,
+		Partition: index.Partition{
+			Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
+		},
+		Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
 	})
-	if err != nil {
-		return nil, err
-	}
-	if len(newest) == 0 {
-		return nil, fmt.Errorf("%s has no snapshot of a shard yet: brokers write the first some minutes after they began", store)
-	}
-	if err := eachShard(ctx, store, cluster, func(shard uint32) error {
-		if _, ok := newest[shard]; !ok {
-			return fmt.Errorf("%s has records of shard %d, but no snapshot yet: try again in a minute", store, shard)
-		}
-		return nil
-	}); err != nil {
-		return nil, err
-	}
-	cut := &format.Cut{Cluster: cluster}
-	for _, n := range newest {
-		cut.Snapshots = append(cut.Snapshots, format.CutSnapshot{Object: n, Term: n.Term})
-	}
-	return cut, nil
 }
 
-// eachShard calls fn with the shards that have segments: a page of LIST for each.
-func eachShard(ctx context.Context, store object.Store, cluster string, fn func(uint32) error) error {
-	prefix := format.Prefix(cluster, format.KindSegment)
-	for after := ""; ; {
-		var found *format.Name
-		err := store.List(ctx, prefix, after, func(i object.Info) bool {
-			n, err := format.ParseName(strings.TrimPrefix(i.Key, cluster+"/"))
-			if err != nil {
-				return true // not ours
-			}
-			found = &n
-			return false
-		})
-		if err != nil || found == nil {
-			return err
-		}
-		if err := fn(found.Shard); err != nil {
-			return err
-		}
-		after = fmt.Sprintf("%s%d/~", prefix, found.Shard) // behind all names in its folder
+// complete adds what a topic's row has and snapshots are too old for: settings, and partitions without records.
+func (t *Topic) complete(row *metadata.Topic) {
+	if len(row.Config) > 0 {
+		t.Config = row.Config
 	}
-}
-
-// finder collects the partitions of a name from all shards.
-type finder struct {
-	store object.Store
-	cut   *format.Cut
-	name  string
-	id    metadata.TopicID
-	since bool
-
-	mu     sync.Mutex
-	shards []*partition.Set // that have anything of the name
-	lost   []partition.Lost
-	found  map[metadata.TopicID]*Topic
-}
-
-// look adds what one shard has.
-func (f *finder) look(ctx context.Context, shard uint32) error {
-	set, err := archive.LoadShard(ctx, f.store, f.cut, shard)
-	if err != nil {
-		return err
+	has := map[int32]bool{}
+	for _, p := range t.Partitions {
+		has[p.Number] = true
 	}
-	upTo := uint64(math.MaxUint64)
-	if !f.since {
-		upTo = set.Status().Index
-	}
-	later, err := restore.Later(ctx, f.store, f.cut.Cluster, set.Manifest(), upTo)
-	if err != nil {
-		return err
-	}
-	status := set.Status()
-	lost, err := set.Revive(later, partition.Beginning{Index: status.Index + aboveIndex, Term: status.Term + aboveTerm})
-	if err != nil {
-		return fmt.Errorf("shard %d: %w", shard, err)
-	}
-	if slices.ContainsFunc(set.Topics(), func(t partition.Topic) bool { return t.Name == f.name }) {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.shards, f.lost = append(f.shards, set), append(f.lost, lost...)
-	}
-	return nil
-}
-
-// collect finds each partition in one of the shards, also if it was moving.
-func (f *finder) collect() {
-	partition.Reunite(f.shards)
-	lenders := map[uint32]*format.Manifest{}
-	for _, set := range f.shards {
-		lenders[set.Manifest().Shard] = set.Manifest()
-		f.add(set, lenders)
-	}
-}
-
-func (f *finder) add(set *partition.Set, lenders map[uint32]*format.Manifest) {
-	for _, k := range set.Keys() {
-		v, ok := set.View(k)
-		if !ok || v.Topic != f.name || f.id != (metadata.TopicID{}) && k.Topic != f.id {
-			continue
-		}
-		t := f.found[k.Topic]
-		if t == nil {
-			t = &Topic{Name: f.name, ID: k.Topic, Cluster: f.cut.Cluster, Config: v.Config}
-			f.found[k.Topic] = t
-		}
-		t.Partitions = append(t.Partitions, Partition{
-			Number: k.Partition,
-			Partition: index.Partition{
-				Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
-			},
-			Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
-		})
-		for _, l := range f.lost {
-			if l.Key == k {
-				t.Lost = append(t.Lost, l)
-			}
+	for n := range int32(len(row.Shards)) {
+		if !has[n] {
+			t.Partitions = append(t.Partitions, Partition{Number: n})
 		}
 	}
-}
-
-// only returns the topic of the name. There can be two for some minutes, when one was
-// deleted and another made: the snapshots of shards are of different moments.
-func (f *finder) only() (*Topic, error) {
-	switch len(f.found) {
-	case 0:
-		return nil, fmt.Errorf("%w: %q in %s", ErrNoTopic, f.name, f.store)
-	case 1:
-		for _, t := range f.found {
-			return t, nil
-		}
-	}
-	return nil, fmt.Errorf("topic %s was deleted and made again, and %s has parts of both: try again in ten minutes", f.name, f.store)
 }

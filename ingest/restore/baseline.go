@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/journal"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 const (
@@ -19,19 +20,27 @@ const (
 	transactionsLook = 5 * time.Minute
 	// transactionsMost is the longest that a shard may have brought nothing into the store.
 	transactionsMost = 24 * time.Hour
+	// groupsRemember is for how long, at least, a slot knows of a transaction that ended in it.
+	groupsRemember = 50 * time.Minute
 	// olderCuts bounds how many are tried for a slot.
 	olderCuts = 10
+	// segmentsBeside bounds the segments of a shard that are searched before the baseline, and
+	// after the last one that returns.
+	segmentsBeside = 512
 )
 
-// baseline is a moment well before anything is missing: a transaction that had ended anywhere
-// by then has all its partitions in the store. Only later ones are judged by counting their
-// markers. Wherever the search begins, it begins between the markers of some.
+// baseline is a moment well before anything is known to be missing: a transaction that had ended
+// anywhere by then is taken as whole, unless there is a reason for doubt (rewinding.doubt). Later
+// ones are judged by counting their markers.
 type baseline struct {
-	// at is that moment, and since is from when on segments are searched, in Unix ms: earlier,
-	// for a slot that goes back to the baseline's cut has a snapshot from before it.
-	at, since int64
+	// at is that moment, in Unix ms.
+	at int64
 	// ended is, by producer, the last transaction that is known to have ended by then.
 	ended map[int64]uint64
+	// cut is its checkpoint: wanted, unless segments since are gone. far is an earlier one, from
+	// before the last sign of any shard, and forgotten one from before what slots remember. nil is
+	// the beginning of the cluster.
+	cut, wanted, far, forgotten *format.Cut
 	// cuts are those that slots may go back to, the newest first.
 	cuts []archive.CutInfo
 }
@@ -40,36 +49,116 @@ func (p *Plan) transactional() bool {
 	return slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.State.Transactional() })
 }
 
-// missingSince is from when on the store may lack something, in Unix ms.
-func (p *Plan) missingSince() int64 {
-	at := p.Cut.UnixMilli
+// missingSince tells from when on the store may lack something, in Unix ms. A shard with records
+// beyond its snapshot's segments is known only up to that snapshot's last entry. A shard without
+// any may have been idle since, or dead: nothing in the bucket tells which, so it counts for far only.
+func (p *Plan) missingSince() (at, far int64) {
+	at, far = p.Cut.UnixMilli, p.Cut.UnixMilli
 	for _, s := range p.Shards {
+		if far = min(far, s.lastEntry); s.active {
+			at = min(at, s.lastEntry)
+		}
 		for _, l := range s.Lost {
 			at = min(at, l.WrittenUnixMilli)
 		}
 	}
-	return max(at, p.Cut.UnixMilli-transactionsMost.Milliseconds())
+	most := p.Cut.UnixMilli - transactionsMost.Milliseconds()
+	return max(at, most), max(min(far, at), most)
 }
 
-// baseline is the newest cut that is old enough, or the one that an earlier restore has made.
-// Without either only times tell what had ended.
-func (p *Plan) baseline(ctx context.Context, o *Options) (*baseline, error) {
-	info, err := metadata.CutCluster(cutRows(p.Cut))
+// timeline has the checkpoints of the chosen one's life, without their rows, the newest first. A
+// last one that is nil stands for the beginning of the cluster.
+type timeline []*format.Cut
+
+// timeline reads back to the first checkpoint before a time.
+func (p *Plan) timeline(ctx context.Context, before int64) (timeline, error) {
+	line := timeline{p.Cut}
+	for _, c := range p.older {
+		if line[len(line)-1].UnixMilli < before {
+			return line, nil
+		}
+		head, err := p.history.Head(ctx, c.Number)
+		switch {
+		case err != nil:
+			return nil, err
+		case head == nil:
+		case head.Owner != p.Cut.Owner: // a former life's transactions were judged when it ended
+			return append(line, nil), nil
+		default:
+			line = append(line, head)
+		}
+	}
+	return append(line, nil), nil
+}
+
+// before is the newest checkpoint that is older than a time, or else the last.
+func (t timeline) before(unixMilli int64) *format.Cut {
+	if i := slices.IndexFunc(t, func(c *format.Cut) bool { return c == nil || c.UnixMilli < unixMilli }); i >= 0 {
+		return t[i]
+	}
+	return t[len(t)-1]
+}
+
+// indexIn is the Raft index of a shard's snapshot in a checkpoint.
+func indexIn(c *format.Cut, shard uint32) uint64 {
+	if c != nil {
+		if s, ok := c.Snapshot(shard); ok {
+			return s.Object.Number
+		}
+	}
+	return partition.BootstrapIndex
+}
+
+// baseline chooses it, and returns the ends of transactions from before it on. Markers can only be
+// counted in segments as they were uploaded, so it is never before one that is gone.
+func (p *Plan) baseline(ctx context.Context, o *Options) (*baseline, []end, error) {
+	look := transactionsLook.Milliseconds()
+	at, far := p.missingSince()
+	b := &baseline{at: at - look, ended: map[int64]uint64{}, cuts: spread(p.older)}
+	if !p.transactional() {
+		return b, nil, nil
+	}
+	forgotten := p.Cut.UnixMilli - groupsRemember.Milliseconds()
+	line, err := p.timeline(ctx, min(far-2*look, forgotten))
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	look, founded := transactionsLook.Milliseconds(), info.Restored
-	b := &baseline{at: p.missingSince() - look, ended: map[int64]uint64{}, cuts: spread(p.older)}
-	i := slices.IndexFunc(p.older, func(c archive.CutInfo) bool { return c.StoredUnixMilli < b.at || c.Number == founded.Cut })
-	switch {
-	case p.Cut.Number == founded.Cut:
-		b.cuts, err = nil, b.read(ctx, o, p, founded.Cut)
-	case i >= 0:
-		b.at, b.cuts = p.older[i].StoredUnixMilli, spread(p.older[:i+1])
-		err = b.read(ctx, o, p, p.older[i].Number)
+	b.forgotten = line.before(forgotten)
+	// The search begins earlier, for a slot that goes back to a checkpoint has a snapshot from before it.
+	near := slices.DeleteFunc(slices.Clone(line), func(c *format.Cut) bool { return c == nil })
+	ends, whole, err := p.ends(ctx, o, timeline(near).before(at-2*look), line.before(far-2*look))
+	if err != nil {
+		return nil, nil, err
 	}
-	b.since = max(b.at-look, founded.At.UnixMilli()) // a former life's transactions were judged when it ended
-	return b, err
+	uncounted := func(c *format.Cut) bool {
+		return slices.ContainsFunc(p.Shards, func(s *Shard) bool { return indexIn(c, s.ID) < whole[s.ID] })
+	}
+	if b.wanted = line.before(at - look); b.wanted == nil && uncounted(nil) {
+		b.wanted = near[len(near)-1]
+	}
+	if i := slices.IndexFunc(line[1:], uncounted); i >= 0 {
+		line = line[:i+1]
+	}
+	b.cut, b.far = line.before(at-look), line.before(far-look)
+	if b.cut != nil {
+		b.at = min(b.at, b.cut.UnixMilli)
+	}
+	b.cuts = line.rewinds(b.cut, b.far)
+	return b, ends, b.read(ctx, o, p, b.cut)
+}
+
+// rewinds picks the checkpoints that slots may go back to: some up to near, and some more up to far.
+func (t timeline) rewinds(near, far *format.Cut) []archive.CutInfo {
+	numbers := func(part timeline) (list []archive.CutInfo) {
+		for _, c := range part {
+			if c != nil {
+				list = append(list, archive.CutInfo{Number: c.Number})
+			}
+		}
+		return list
+	}
+	i, j := slices.Index(t, near), slices.Index(t, far)
+	return slices.Concat(spread(numbers(t[1:i+1])), spread(numbers(t[i+1:max(i, j)+1])))
 }
 
 // spread picks olderCuts at most, evenly, and always the last.
@@ -82,16 +171,9 @@ func spread(cuts []archive.CutInfo) []archive.CutInfo {
 }
 
 // read notes what had ended in the shards of a cut. What is damaged is passed over.
-func (b *baseline) read(ctx context.Context, o *Options, p *Plan, number uint64) error {
-	if !p.transactional() {
+func (b *baseline) read(ctx context.Context, o *Options, p *Plan, cut *format.Cut) error {
+	if cut == nil {
 		return nil
-	}
-	cut, err := archive.ReadCut(ctx, o.Store, p.Cluster, number)
-	if damaged(err) {
-		return nil
-	}
-	if err != nil {
-		return err
 	}
 	for _, s := range cut.Snapshots {
 		then, err := archive.LoadShard(ctx, o.Store, cut, s.Object.Shard)
@@ -121,6 +203,109 @@ func (b *baseline) slot(s *slotTells, before int64) {
 	}
 }
 
+// segments notes what has ended in segments that a checkpoint's snapshots cover: a snapshot
+// does not tell of a partition that was deleted.
+func (b *baseline) segments(ends []end, cut *format.Cut) {
+	for i := range ends {
+		if e := &ends[i]; e.before(cut) {
+			b.note(e.ProducerID, e.Number)
+		}
+	}
+}
+
 func (b *baseline) note(producer int64, number uint64) {
 	b.ended[producer] = max(b.ended[producer], number)
+}
+
+// doubt gives up transactions from before the baseline that lack a marker: those that would be
+// counted if no segment were gone, and those that may have had a part in a shard which died while it
+// seemed idle. A marker that was deleted before its upload is missing too, and is no reason to undo
+// hours of work: so nothing is given up that a deletion can explain.
+func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
+	since, gone := base.far, base.wanted != base.cut
+	if gone {
+		since = base.wanted
+	}
+	h, short := w.h, map[name]uint32{}
+	for n, f := range h.fates {
+		if h.whole(n) && f.stored < f.partitions {
+			short[n] = f.partitions - f.stored
+		}
+	}
+	if len(short) == 0 || since == base.cut {
+		return nil
+	}
+	if !gone {
+		if deleted, err := w.p.deletedSince(ctx, w.o, since); err != nil || deleted {
+			return err
+		}
+	}
+	then := &baseline{ended: map[int64]uint64{}}
+	then.segments(h.ends, since)
+	if err := then.read(ctx, w.o, w.p, since); err != nil {
+		return err
+	}
+	marked, finished := map[name][]partition.Key{}, w.p.finished(gone)
+	for _, e := range h.ends {
+		if n := (name{e.ProducerID, e.Number}); short[n] > 0 {
+			marked[n] = append(marked[n], e.key)
+		}
+	}
+	for n, lacking := range short {
+		for k, last := range finished[n.producer] {
+			if last >= n.number && lacking > 0 && !slices.Contains(marked[n], k) {
+				lacking--
+			}
+		}
+		if lacking > 0 && n.number > then.ended[n.producer] {
+			h.giveUp(n)
+		}
+	}
+	return nil
+}
+
+// finished is, by producer, its last transaction in each partition whose markers may be unseen and
+// not lost: in any if segments are gone, else in those whose log start has moved.
+func (p *Plan) finished(gone bool) map[int64]map[partition.Key]uint64 {
+	last := map[int64]map[partition.Key]uint64{}
+	for _, s := range p.Shards {
+		lost := map[partition.Key]bool{}
+		for _, l := range s.Lost {
+			lost[l.Key] = true
+		}
+		partition.StoredOf(s.State).EachFinished(func(k partition.Key, trimmed bool, producer int64, number uint64) {
+			if last[producer] == nil {
+				last[producer] = map[partition.Key]uint64{}
+			}
+			if (gone || trimmed) && !lost[k] {
+				last[producer][k] = number
+			}
+		})
+	}
+	return last
+}
+
+// deletedSince tells whether a topic was deleted since a checkpoint.
+func (p *Plan) deletedSince(ctx context.Context, o *Options, since *format.Cut) (bool, error) {
+	living := map[metadata.TopicID]bool{}
+	for _, t := range p.Topics {
+		living[t.ID] = true
+	}
+	for _, c := range p.older {
+		if since != nil && c.Number < since.Number {
+			break
+		}
+		cut, err := archive.ReadCut(ctx, o.Store, p.Cluster, c.Number)
+		if damaged(err) {
+			continue
+		}
+		if err != nil {
+			return false, err
+		}
+		topics, err := metadata.CutTopics(cutRows(cut))
+		if err != nil || slices.ContainsFunc(topics, func(t *metadata.Topic) bool { return !living[t.ID] }) {
+			return true, err
+		}
+	}
+	return len(p.deleted) > 0, nil
 }

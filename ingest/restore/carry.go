@@ -18,6 +18,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal"
 	"thermocline/wal/shard"
@@ -40,6 +41,9 @@ const (
 // is there nothing has changed, and all of it may be done again. quiet is for how long
 // nobody may have written into the bucket.
 func (p *Plan) Carry(ctx context.Context, o Options, quiet time.Duration) error {
+	if p.readOnly {
+		return errors.New("restore: expected a plan of Look, found one of Read")
+	}
 	dir, err := os.MkdirTemp("", "thermocline-restore-")
 	if err != nil {
 		return err
@@ -65,7 +69,23 @@ func (p *Plan) Carry(ctx context.Context, o Options, quiet time.Duration) error 
 	if err := p.silence(ctx, &o, time.UnixMilli(now.ModifiedUnixMilli), quiet); err != nil {
 		return err
 	}
+	if err := p.mark(ctx, &o); err != nil {
+		return err
+	}
 	return p.takeOver(ctx, o.Store, made)
+}
+
+// mark puts the bucket's marker back if it is gone: brokers do not start without it.
+func (p *Plan) mark(ctx context.Context, o *Options) error {
+	if !p.unmarked {
+		return nil
+	}
+	id, err := metadata.CutStoreMark(cutRows(p.Cut))
+	if err != nil {
+		return err
+	}
+	o.Say("%s is written again", format.MarkerKey)
+	return marker.Write(ctx, o.Store, format.Marker{Cluster: p.Cluster, ID: cmp.Or(id, rand.Text())})
 }
 
 // put writes a shard's state into the bucket.
@@ -140,12 +160,12 @@ func (p *Plan) newestKeys(ctx context.Context, store object.Store) ([]object.Inf
 	g.SetLimit(opens)
 	find := func(last *object.Info, prefix, recent string) {
 		last.Key = prefix
-		keep := func(o object.Info) bool { *last = o; return true }
+		keep := func(o object.Info) { *last = o }
 		g.Go(func() error {
-			if err := store.List(ctx, prefix, recent, keep); err != nil || last.Key != prefix || recent == "" {
+			if err := archive.ListAll(ctx, store, prefix, recent, keep); err != nil || last.Key != prefix || recent == "" {
 				return err
 			}
-			return store.List(ctx, prefix, "", keep)
+			return archive.ListAll(ctx, store, prefix, "", keep)
 		})
 	}
 	find(&last[0], format.CutPrefix(p.Cluster), "")

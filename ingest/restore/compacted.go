@@ -3,12 +3,13 @@ package restore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
-	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/tiering"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -44,17 +45,14 @@ func (p *Plan) keepReplaced(ctx context.Context, o *Options) error {
 			return p.uncompact(ctx, o, before)
 		}
 	}
-	o.Say("compacted topics may lack the values that transactions have replaced which do not return: no cut is old enough to have them")
+	p.lackReplaced(o, 0, errors.New("no checkpoint is old enough to have them"))
 	return nil
 }
 
 // beforeCompaction reads the states of the shards that compact, as they were so many cuts ago. It
 // returns nil if that is not long enough, or they are damaged.
 func (p *Plan) beforeCompaction(ctx context.Context, o *Options, ago int) (map[*Shard]*partition.Set, error) {
-	cut, err := p.Cut, error(nil)
-	if ago > 0 {
-		cut, err = archive.ReadCut(ctx, o.Store, p.Cluster, p.older[ago-1].Number)
-	}
+	cut, err := p.cutAgo(ctx, o, ago)
 	then, states := Plan{Cluster: p.Cluster, Cut: cut}, map[*Shard]*partition.Set{}
 	for _, s := range p.Shards {
 		if err != nil || len(s.compacted) == 0 {
@@ -70,24 +68,50 @@ func (p *Plan) beforeCompaction(ctx context.Context, o *Options, ago int) (map[*
 	return states, err
 }
 
-// uncompact has shards go by the objects of earlier states.
+// lackReplaced names the gap that is left where compaction cannot be taken back.
+func (p *Plan) lackReplaced(o *Options, shard uint32, why error) {
+	g := Gap{Partition: -1, Shard: shard, Reason: fmt.Sprintf("compacted topics may lack the values that transactions have replaced which do not return: %v", why)}
+	o.Say("%s", g)
+	p.Gaps = append(p.Gaps, g)
+}
+
+// uncompact has shards go by the objects of earlier states. Shards that share a partition do so
+// together or not at all: else one could have a value again whose tombstone another has dropped.
 func (p *Plan) uncompact(ctx context.Context, o *Options, before map[*Shard]*partition.Set) error {
+	later, stay := map[*Shard][]partition.Uploaded{}, []*Shard(nil)
 	for s, set := range before {
-		later, err := p.segmentsSince(ctx, o, s, set)
+		since, err := p.segmentsSince(ctx, o, s, set)
 		if damaged(err) {
-			o.Say("shard %d: compacted topics may lack the values that transactions have replaced which do not return, "+
-				"and partitions that have moved may have keys again that were deleted: %v", s.ID, err)
-			continue
-		}
-		if err != nil {
+			p.lackReplaced(o, s.ID, fmt.Errorf("shard %d: %w", s.ID, err))
+			stay = append(stay, s)
+		} else if later[s] = since; err != nil {
 			return err
 		}
-		if err := s.State.Uncompact(set, later); err != nil {
+	}
+	for i := 0; i < len(stay); i++ {
+		for s := range later {
+			if borrowsCompacted(s, stay[i]) || borrowsCompacted(stay[i], s) {
+				p.lackReplaced(o, s.ID, fmt.Errorf("shard %d shares a partition with shard %d", s.ID, stay[i].ID))
+				delete(later, s)
+				stay = append(stay, s)
+			}
+		}
+	}
+	for s, since := range later {
+		if err := s.State.Uncompact(before[s], since); err != nil {
 			return fmt.Errorf("shard %d: %w", s.ID, err)
 		}
 		o.Say("shard %d: its last compaction is taken back, for values that transactions have replaced which do not return", s.ID)
 	}
 	return nil
+}
+
+// borrowsCompacted tells whether a lender has older records of a partition that s may compact.
+func borrowsCompacted(s, lender *Shard) bool {
+	return slices.ContainsFunc(partition.StoredOf(s.State).Held(), func(h partition.Held) bool {
+		_, compacted := s.compacted[h.Key]
+		return compacted && slices.ContainsFunc(h.Loans, func(l format.Loan) bool { return l.Shard == lender.ID })
+	})
 }
 
 // segmentsSince lead from an earlier state of a shard to its last. It fails if what the shard would

@@ -66,7 +66,7 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	}
 	within, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	m, err := marker.Read(within, store)
+	cluster, unmarked, err := marker.Cluster(within, store)
 	if errors.Is(err, object.ErrNotFound) {
 		return metadata.EnsureCluster(ctx, meta, proposed)
 	}
@@ -77,14 +77,14 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if info, err = metadata.FindCluster(ctx, meta); !errors.Is(err, metadata.ErrNotFound) {
 		return info, err
 	}
-	c, err := ready(ctx, store, m.Cluster)
+	c, err := ready(ctx, store, cluster)
 	if err != nil {
 		return info, err
 	}
-	if c == nil {
+	if c == nil || unmarked {
 		return info, fmt.Errorf("store.url %s belongs to cluster %s, and this broker's etcd knows of no cluster. "+
 			"If all data directories were lost, bring it back: run `thermocline restore --config FILE` on one machine (--dry-run shows what returns), and this broker goes on by itself. "+
-			"A new cluster takes a bucket, prefix or directory of its own: %w", store, m.Cluster, marker.ErrOtherStore)
+			"A new cluster takes a bucket, prefix or directory of its own: %w", store, cluster, marker.ErrOtherStore)
 	}
 	if err := claim(ctx, store, meta, c); err != nil {
 		return info, err

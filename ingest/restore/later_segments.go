@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -26,6 +28,8 @@ const (
 	newestBytes = 64 << 20
 	// pieceBytes is read at once.
 	pieceBytes = 8 << 20
+	// termsAsked of the lowest and of the highest possible terms are tried for the next segment.
+	termsAsked = 4
 )
 
 // Later finds the segments of a shard that follow what a manifest has, without a gap in
@@ -35,26 +39,173 @@ func Later(ctx context.Context, store object.Store, cluster string, m *format.Ma
 	if m.TieredIndex >= upTo {
 		return nil, nil
 	}
-	found, err := after(ctx, store, cluster, m)
+	list, err := listSegments(ctx, store, cluster, m.Shard)
 	if err != nil {
 		return nil, err
 	}
+	later, err := list.follow(ctx, m, 0, upTo)
+	if err != nil {
+		return nil, err
+	}
+	return later, newest(ctx, store, cluster, later)
+}
+
+// segmentList has the names and sizes of a shard's segments.
+type segmentList struct {
+	store   object.Store
+	cluster string
+	shard   uint32
+	sizes   map[format.Name]int64
+}
+
+func listSegments(ctx context.Context, store object.Store, cluster string, shard uint32) (*segmentList, error) {
+	l := &segmentList{store: store, cluster: cluster, shard: shard, sizes: map[format.Name]int64{}}
+	_, err := l.list(ctx, "")
+	return l, err
+}
+
+// list adds the segments whose names begin with a prefix, and returns those that are new.
+func (l *segmentList) list(ctx context.Context, prefix string) (added []format.Name, err error) {
+	err = archive.ListAll(ctx, l.store, fmt.Sprintf("%s%d/%s", format.Prefix(l.cluster, format.KindSegment), l.shard, prefix), "", func(i object.Info) {
+		n, err := format.ParseName(strings.TrimPrefix(i.Key, l.cluster+"/"))
+		if _, known := l.sizes[n]; err == nil && !known {
+			l.sizes[n], added = i.Size, append(added, n)
+		}
+	})
+	if err != nil {
+		return nil, fmt.Errorf("segments of shard %d: %w", l.shard, err)
+	}
+	return added, nil
+}
+
+func (l *segmentList) segment(n format.Name) segment {
+	return segment{first: n.Number, term: n.Term, key: n.Key(), full: format.ObjectKey(l.cluster, n.Key()), size: l.sizes[n]}
+}
+
+// where returns the wanted segments, unopened, by their first index.
+func (l *segmentList) where(wanted func(format.Name) bool) (list []segment) {
+	for n := range l.sizes {
+		if wanted(n) {
+			list = append(list, l.segment(n))
+		}
+	}
+	slices.SortFunc(list, func(a, b segment) int { return cmp.Or(cmp.Compare(a.first, b.first), cmp.Compare(a.key, b.key)) })
+	return list
+}
+
+// follow is Later without the producers' batches. term is one that the shard has come to. A
+// segment's name has its term and first index, so that the one which would come next is asked for by
+// that prefix: the listing may have left it out.
+func (l *segmentList) follow(ctx context.Context, m *format.Manifest, term, upTo uint64) ([]partition.Uploaded, error) {
+	var found []segment
+	fresh := l.where(func(n format.Name) bool { return n.Number > m.TieredIndex && n.Number <= upTo })
+	terms := map[uint64]bool{term: true, term + 1: true}
+	for n := range l.sizes {
+		terms[n.Term], terms[n.Term+1] = true, true
+	}
+	floor := uint64(0) // terms only rise along the log
+	if len(m.Segments) > 0 {
+		n, _ := format.ParseName(m.Segments[len(m.Segments)-1].Key)
+		floor, terms[n.Term] = n.Term, true
+	}
 	for {
-		chain := longest(found, m.TieredIndex+1)
+		if err := openAll(ctx, l.store, fresh); err != nil {
+			return nil, err
+		}
+		// A merged one has a part of what others have whole.
+		found = append(found, slices.DeleteFunc(fresh, func(s segment) bool { return s.data == 0 || s.info.Merged || s.info.Shard != m.Shard })...)
+		chain, end, from := longest(found, m.TieredIndex+1), m.TieredIndex, floor
 		if i := slices.IndexFunc(chain, func(s segment) bool { return s.info.LastIndex >= upTo }); i >= 0 {
 			chain = chain[:i+1]
 		}
-		later, err := readAll(ctx, store, chain)
-		var bad *damagedError
-		if errors.As(err, &bad) { // what it holds may lie in another one too
-			found = slices.DeleteFunc(found, func(s segment) bool { return s.key == bad.key })
+		if n := len(chain); n > 0 {
+			end, from = chain[n-1].info.LastIndex, chain[n-1].term
+		}
+		var err error
+		if fresh = nil; end < upTo {
+			if fresh, err = l.ask(ctx, slices.Sorted(maps.Keys(terms)), from, end+1); err != nil {
+				return nil, err
+			}
+		}
+		if len(fresh) > 0 {
 			continue
 		}
+		later, err := readAll(ctx, l.store, chain)
+		var bad *damagedError
+		if !errors.As(err, &bad) {
+			return later, err
+		}
+		found = slices.DeleteFunc(found, func(s segment) bool { return s.key == bad.key }) // what it holds may lie in another one too
+	}
+}
+
+// ask lists the segments that begin at an index, in the last terms from one on, and returns the new ones.
+func (l *segmentList) ask(ctx context.Context, terms []uint64, from, index uint64) (fresh []segment, err error) {
+	terms = slices.DeleteFunc(terms, func(t uint64) bool { return t < from })
+	if len(terms) > 2*termsAsked {
+		terms = slices.Delete(terms, termsAsked, len(terms)-termsAsked)
+	}
+	for _, t := range terms {
+		added, err := l.list(ctx, fmt.Sprintf("%016x-%016x-", t, index))
 		if err != nil {
 			return nil, err
 		}
-		return later, newest(ctx, store, cluster, later)
+		for _, n := range added {
+			fresh = append(fresh, l.segment(n))
+		}
 	}
+	return fresh, nil
+}
+
+// shardsWithSegments costs a page of a listing for each shard.
+func shardsWithSegments(ctx context.Context, store object.Store, cluster string) (ids []uint32, err error) {
+	prefix := format.Prefix(cluster, format.KindSegment)
+	for after := ""; ; {
+		known := len(ids)
+		err := store.List(ctx, prefix, after, func(i object.Info) bool {
+			n, err := format.ParseName(strings.TrimPrefix(i.Key, cluster+"/"))
+			if err == nil {
+				ids = append(ids, n.Shard)
+			}
+			return err != nil
+		})
+		if err != nil || len(ids) == known {
+			return ids, err
+		}
+		after = fmt.Sprintf("%s%d/~", prefix, ids[known]) // behind all names in its folder
+	}
+}
+
+// openAll reads the footers of segments.
+func openAll(ctx context.Context, store object.Store, list []segment) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(opens)
+	for i := range list {
+		g.Go(func() error { return list[i].open(ctx, store) })
+	}
+	return g.Wait()
+}
+
+// eachSegment calls fn, from several goroutines, with those segments that can be read.
+func eachSegment(ctx context.Context, store object.Store, list []segment, fn func(*segment, *partition.Uploaded)) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(opens)
+	for i := range list {
+		g.Go(func() error {
+			if err := list[i].open(ctx, store); err != nil || list[i].data == 0 {
+				return err
+			}
+			u, err := list[i].read(ctx, store)
+			var bad *damagedError
+			if err == nil {
+				fn(&list[i], &u)
+			} else if !errors.As(err, &bad) {
+				return err
+			}
+			return nil
+		})
+	}
+	return g.Wait()
 }
 
 // readAll reads the directories of segments.
@@ -82,47 +233,23 @@ func (e *damagedError) Error() string { return fmt.Sprintf("%s: %v", e.key, e.er
 
 // segment is an object that may follow.
 type segment struct {
-	uploaded int64  // Unix ms; only the search for transactions knows it
-	key      string // below the cluster's prefix
-	full     string
-	size     int64
-	info     format.SegmentInfo
-	data     int64 // where its data ends
+	first, term uint64 // by its name
+	key         string // below the cluster's prefix
+	full        string
+	size        int64
+	info        format.SegmentInfo
+	data        int64 // where its data ends
 }
 
-// after lists the segments that begin behind a manifest's tiered end. A merged one is
-// none: it has a part of what others have whole.
-func after(ctx context.Context, store object.Store, cluster string, m *format.Manifest) ([]segment, error) {
-	var list []segment
-	prefix := fmt.Sprintf("%s%d/", format.Prefix(cluster, format.KindSegment), m.Shard)
-	err := store.List(ctx, prefix, "", func(i object.Info) bool {
-		key := strings.TrimPrefix(i.Key, cluster+"/")
-		if n, err := format.ParseName(key); err == nil && n.Number > m.TieredIndex {
-			list = append(list, segment{key: key, full: i.Key, size: i.Size})
-		}
-		return true
-	})
-	if err != nil {
-		return nil, fmt.Errorf("segments of shard %d: %w", m.Shard, err)
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(opens)
-	for i := range list {
-		g.Go(func() error { return list[i].open(ctx, store) })
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(list, func(s segment) bool { return s.data == 0 || s.info.Merged || s.info.Shard != m.Shard }), nil
-}
-
-// open reads the footer. A damaged object stays without data.
+// open reads the footer. An object that is damaged or gone stays without data.
 func (s *segment) open(ctx context.Context, store object.Store) error {
 	if s.size < format.FooterFixedLen {
 		return nil
 	}
 	last := make([]byte, format.FooterFixedLen)
-	if err := readFull(ctx, store, s.full, s.size-int64(len(last)), last); err != nil {
+	if err := readFull(ctx, store, s.full, s.size-int64(len(last)), last); unreadable(err) {
+		return nil
+	} else if err != nil {
 		return err
 	}
 	info, data, err := format.SegmentEnd(last)
@@ -166,7 +293,9 @@ func longest(list []segment, first uint64) []segment {
 // read reads all of a segment but its data.
 func (s *segment) read(ctx context.Context, store object.Store) (partition.Uploaded, error) {
 	p := make([]byte, s.size-s.data)
-	if err := readFull(ctx, store, s.full, s.data, p); err != nil {
+	if err := readFull(ctx, store, s.full, s.data, p); unreadable(err) {
+		return partition.Uploaded{}, &damagedError{s.key, err}
+	} else if err != nil {
 		return partition.Uploaded{}, err
 	}
 	row, parts, err := format.ReadRowless(s.key, p, s.size)

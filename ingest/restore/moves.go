@@ -35,12 +35,9 @@ func (p *Plan) followMoves() {
 	}
 	for _, s := range p.Shards {
 		moves, id := partition.MovesOf(s.State), metadata.ShardID(s.ID)
-		if !moves.Any() {
-			continue
-		}
 		for _, k := range s.State.Keys() {
 			v, _ := s.State.View(k)
-			if t, base := living[k.Topic], v.Epoch-int32(s.at.Term); t != nil && (t.Shards[k.Partition] != id || t.EpochBase(k.Partition) != base) {
+			if t, base := living[k.Topic], v.Epoch-int32(s.at.Term); t != nil && (t.Shards[k.Partition] != id || moves.Any() && t.EpochBase(k.Partition) != base) {
 				t.Moved(k.Partition, id, base)
 				changed[t.ID] = t
 			}
@@ -69,7 +66,7 @@ func (p *Plan) deletion(l partition.Lent) *metadata.Topic {
 
 // abort has a transaction count as aborted in a partition, wherever that has moved since.
 func (p *Plan) abort(e *end) {
-	key := e.shard.State.Bounds([]format.PartitionRef{e.ref}, nil)[0].Key
+	key := e.key
 	if first, ok := p.undone[key]; !ok || e.FirstOffset < first {
 		p.undone[key] = e.FirstOffset
 	}

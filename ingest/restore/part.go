@@ -15,8 +15,8 @@ import (
 // that has more of.
 
 // newestPlan is a plan with nothing but the newest cut; an empty one where there is none.
-func newestPlan(ctx context.Context, o *Options, cluster string) (*Plan, error) {
-	p := &Plan{Cluster: cluster}
+func newestPlan(ctx context.Context, o *Options, cluster string) (*moment, error) {
+	p := &moment{Plan: &Plan{Cluster: cluster}}
 	err := p.choose(ctx, o)
 	if errors.Is(err, ErrNothing) {
 		p.Cut, p.newest, err = &format.Cut{}, &format.Cut{}, nil
@@ -43,7 +43,8 @@ func (x Part) Look(ctx context.Context, o Options, term uint64) (*Shard, error) 
 	if err != nil {
 		return nil, err
 	}
-	return p.revive(ctx, &o, x.Shard, set, func(uint64) uint64 { return term })
+	s := &Shard{ID: x.Shard, State: set}
+	return s, p.revive(ctx, &o, s, all, format.Name{}, func(uint64) uint64 { return term })
 }
 
 // Snapshot is the shard's newest state in the bucket, as it was stored; an empty one if there
@@ -59,7 +60,7 @@ func (x Part) Snapshot(ctx context.Context, o Options) (*partition.Set, error) {
 // newest prefers a snapshot that has come since the cut: the other shards do not go back to
 // that, and only snapshots tell of partitions that have moved. Those of other incarnations,
 // as of a restore that was given up, do not count.
-func (x Part) newest(ctx context.Context, o *Options, p *Plan) (*partition.Set, error) {
+func (x Part) newest(ctx context.Context, o *Options, p *moment) (*partition.Set, error) {
 	names, err := archive.Snapshots(ctx, o.Store, x.Cluster, x.Shard)
 	if err != nil {
 		return nil, err

@@ -4,20 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
-	"thermocline/ingest/insync"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
-	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal"
 	"thermocline/wal/shard"
@@ -56,6 +51,8 @@ type Plan struct {
 	Topics []*metadata.Topic
 	// Offsets are those that groups had committed beyond an end.
 	Offsets []group.CutOffset
+	// Gaps are what was in the bucket and does not return, by topic, partition and offset.
+	Gaps []Gap
 
 	// Ready is when an earlier restore has made the bucket ready; zero if no cluster
 	// waits there to be founded.
@@ -75,6 +72,13 @@ type Plan struct {
 	found, deleted []*metadata.Topic
 	// undone is where the transactions begin that were committed, and do not return.
 	undone map[partition.Key]int64
+
+	history *archive.History
+	// dropped are the partitions of which a shard's records were left out, because they came
+	// there after the moment.
+	dropped map[partition.Key]bool
+	// readOnly: it is a plan of Read. unmarked: the bucket lacks its marker.
+	readOnly, unmarked bool
 }
 
 // Shard is one shard as it will be.
@@ -83,7 +87,7 @@ type Shard struct {
 	State *partition.Set
 	// Later is how many segments were uploaded after the cut's snapshot.
 	Later int
-	// Lost is what the snapshot knows of and the store has not.
+	// Lost is what is known to have followed the ends of its partitions.
 	Lost []partition.Lost
 	// Stored is the last index that the store has without a gap, Known the last that it
 	// knows of.
@@ -93,65 +97,48 @@ type Shard struct {
 	Revisions map[metadata.TopicID]int64
 
 	at        partition.Beginning
-	compacted map[partition.Key]int64 // by its snapshot
+	compacted map[partition.Key]int64    // by its snapshot
+	borrows   map[partition.Key][]uint32 // the lenders, by its snapshot
+	lastEntry int64                      // the time of its snapshot's last entry, in Unix ms
+	// ago is how many checkpoints before the chosen one its snapshot is from.
+	ago int
+	// active: its snapshot is not its last word, as there are records that it has no segment of.
+	// outdated: a snapshot that no checkpoint names has more than returns.
+	active, outdated bool
+	segments         *segmentList
+	// stamps are the largest timestamps in the later segments.
+	stamps map[metadata.TopicID]int64
+	// broken says why it ends before the bucket's last segment, and uploaded what those beyond have.
+	broken   string
+	uploaded map[partition.Key]extent
 }
 
 // Look reads what the bucket has, and changes nothing.
 func Look(ctx context.Context, o Options) (*Plan, error) {
-	m, err := marker.Read(ctx, o.Store)
-	if errors.Is(err, object.ErrNotFound) {
-		return nil, fmt.Errorf("%s has no %s, and so no cluster: is store.url right? %w", o.Store, format.MarkerKey, ErrNothing)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", o.Store, err)
-	}
-	p := &Plan{Cluster: m.Cluster, undone: map[partition.Key]int64{}}
-	if err := p.choose(ctx, &o); err != nil {
+	p := &Plan{undone: map[partition.Key]int64{}}
+	m := &moment{Plan: p}
+	if err := m.open(ctx, &o); err != nil {
 		return nil, err
 	}
-	ids, err := p.ids()
-	if err != nil {
+	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err
 	}
-	o.Say("cluster %s as of %s: reading %d shards", p.Cluster, time.UnixMilli(p.Cut.UnixMilli).UTC().Format(time.RFC3339), len(ids))
-	// A shard that was rebuilt lately is in terms that no snapshot knows of.
-	recorded, err := insync.LastTerms(ctx, o.Store, p.Cluster)
-	if err != nil {
-		return nil, err
-	}
-	p.Shards = make([]*Shard, len(ids))
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(loads)
-	for i, id := range ids {
-		g.Go(func() error {
-			set, err := p.snapshot(gctx, &o, id)
-			if err != nil {
-				return err
-			}
-			p.Shards[i], err = p.revive(gctx, &o, id, set, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(id)]) + Above })
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	partition.Reunite(p.states())
-	if err := p.arrange(); err != nil {
-		return nil, err
-	}
-	p.followMoves()
 	if err := p.endTransactions(ctx, &o); err != nil {
 		return nil, err
 	}
 	if err := p.keepReplaced(ctx, &o); err != nil {
 		return nil, err
 	}
+	if err := p.checkObjects(ctx, &o); err != nil {
+		return nil, err
+	}
 	p.cutBack()
-	return p, p.signs(ctx, o.Store)
+	return p, p.signs(ctx, &o)
 }
 
 // signs reads what tells of the former cluster's life.
-func (p *Plan) signs(ctx context.Context, store object.Store) error {
+func (p *Plan) signs(ctx context.Context, o *Options) error {
+	store := o.Store
 	last, err := p.newestKeys(ctx, store)
 	if err != nil {
 		return err
@@ -161,11 +148,16 @@ func (p *Plan) signs(ctx context.Context, store object.Store) error {
 			p.Uploaded = at
 		}
 	}
+	// A copy of the bucket has the times of the copying, and a past moment lacks the later segments.
+	copied := time.Duration(last[0].ModifiedUnixMilli-p.newest.UnixMilli)*time.Millisecond > transactionsLook
+	if at := time.UnixMilli(p.Cut.UnixMilli); (copied || !o.To.IsZero()) && p.Uploaded.After(at) {
+		p.Uploaded = at
+	}
 	if p.Brokers, err = metadata.CutBrokers(cutRows(p.Cut)); err != nil {
 		return err
 	}
 	info, err := metadata.CutCluster(cutRows(p.newest))
-	if err != nil || info.Restored.Cut != p.newest.Number {
+	if err != nil || info.Restored.Cut != p.newest.Number || p.unmarked {
 		return err
 	}
 	if _, err = store.Head(ctx, claimKey(p.newest)); errors.Is(err, object.ErrNotFound) {
@@ -174,199 +166,10 @@ func (p *Plan) signs(ctx context.Context, store object.Store) error {
 	return err
 }
 
-// ids are the shards of the cut. One that is new may have no snapshot yet.
-func (p *Plan) ids() ([]uint32, error) {
-	rows, err := metadata.CutShards(cutRows(p.Cut))
-	if err != nil {
-		return nil, err
-	}
-	var ids []uint32
-	for _, id := range rows {
-		ids = append(ids, uint32(id))
-	}
-	// Shards that were added since return empty: made anew, they would meet their former life.
-	for _, s := range slices.Concat(p.Cut.Snapshots, p.newest.Snapshots) {
-		ids = append(ids, s.Object.Shard)
-	}
-	if len(ids) == 0 {
-		return nil, fmt.Errorf("cluster %s had no shards yet: %w", p.Cluster, ErrNothing)
-	}
-	slices.Sort(ids)
-	return slices.Compact(ids), nil
-}
-
-// choose reads the cut to restore.
-func (p *Plan) choose(ctx context.Context, o *Options) error {
-	cuts, err := archive.Cuts(ctx, o.Store, p.Cluster)
-	if err != nil {
-		return err
-	}
-	if len(cuts) == 0 {
-		return fmt.Errorf("%s belongs to cluster %s, which has not written yet what a restore needs: %w", o.Store, p.Cluster, ErrNothing)
-	}
-	p.next = cuts[0].Number + 1
-	for len(cuts) > 0 {
-		if p.newest, err = archive.ReadCut(ctx, o.Store, p.Cluster, cuts[0].Number); !damaged(err) {
-			break
-		}
-		o.Say("cut %d cannot be read, the one before it is taken: %v", cuts[0].Number, err)
-		cuts = cuts[1:]
-	}
-	if err != nil {
-		return err
-	}
-	at := 0
-	if !o.To.IsZero() {
-		at = slices.IndexFunc(cuts, func(c archive.CutInfo) bool { return c.StoredUnixMilli <= o.To.UnixMilli() })
-	}
-	if at < 0 {
-		oldest := time.UnixMilli(cuts[len(cuts)-1].StoredUnixMilli).UTC().Format(time.RFC3339)
-		return fmt.Errorf("the bucket reaches back to %s (restore.window.ms says how long it keeps the past): %w", oldest, ErrNothing)
-	}
-	if p.Cut = p.newest; at > 0 {
-		p.Cut, err = archive.ReadCut(ctx, o.Store, p.Cluster, cuts[at].Number)
-	}
-	p.older = cuts[at+1:]
-	return err
-}
-
 // damaged tells that an object is not what it was, or gone: no later try helps.
 func damaged(err error) bool {
 	return errors.Is(err, format.ErrCorrupt) || errors.Is(err, shard.ErrSnapshot) || errors.Is(err, wal.ErrCorrupt) || errors.Is(err, partition.ErrCorrupt) ||
 		errors.Is(err, object.ErrNotFound) || errors.Is(err, archive.ErrNoCut)
-}
-
-// snapshot reads a shard's state as the cut has it. Where that is damaged an older one
-// does as well: the segments since are all there. One without any is filled by them alone.
-func (p *Plan) snapshot(ctx context.Context, o *Options, id uint32) (*partition.Set, error) {
-	cut, older := p.Cut, p.older
-	for {
-		if _, ok := cut.Snapshot(id); !ok {
-			return partition.NewSet(partition.Options{Shard: id}), nil
-		}
-		set, err := archive.LoadShard(ctx, o.Store, cut, id)
-		if !damaged(err) || len(older) == 0 {
-			return set, err
-		}
-		o.Say("shard %d: its snapshot cannot be read, one before it is taken: %v", id, err)
-		if cut, err = archive.ReadCut(ctx, o.Store, p.Cluster, older[0].Number); err != nil {
-			return nil, err
-		}
-		older = older[1:]
-	}
-}
-
-// revive makes of a snapshot the state with which a shard begins, in the term that begin
-// makes of the highest that its snapshots know.
-func (p *Plan) revive(ctx context.Context, o *Options, id uint32, set *partition.Set, begin func(known uint64) uint64) (*Shard, error) {
-	s := &Shard{ID: id, State: set, Revisions: map[metadata.TopicID]int64{}, compacted: set.Compacted()}
-	for _, t := range set.Topics() {
-		s.Revisions[t.ID] = t.Revision
-	}
-	now := set.Status()
-	upTo := uint64(all)
-	if !o.To.IsZero() {
-		if upTo = 0; set.Stats().TailRows > 0 {
-			upTo = now.Index // and what lies in the same segment
-		}
-	}
-	later, err := Later(ctx, o.Store, p.Cluster, set.Manifest(), upTo)
-	if err != nil {
-		return nil, err
-	}
-	if err := damageIn(later); err != nil {
-		o.Say("shard %d: not all of its records will be readable: %v", id, err)
-	}
-	last := now.Index
-	for _, u := range later {
-		last = max(last, u.Row.LastIndex)
-	}
-	term := now.Term
-	if newest, ok := p.newest.Snapshot(id); ok { // of a later life, where an older cut is chosen
-		last, term = max(last, newest.Object.Number), max(term, newest.Object.Term, newest.Term)
-	}
-	s.Later, s.Known, s.Stored = len(later), last, storedWith(set, later)
-	s.at = partition.Beginning{Index: (last>>lifeBits + 1) << lifeBits, Term: begin(term), ProducerIDs: Above}
-	if s.Lost, err = set.Revive(later, s.at); err != nil {
-		return nil, fmt.Errorf("shard %d: %w", id, err)
-	}
-	o.Say("shard %d: %d partitions, %d segments uploaded since", id, set.Status().Partitions, s.Later)
-	return s, nil
-}
-
-// storedWith is the last index that a state's segments and later ones have.
-func storedWith(set *partition.Set, later []partition.Uploaded) uint64 {
-	if len(later) > 0 {
-		return later[len(later)-1].Row.LastIndex
-	}
-	return set.Manifest().TieredIndex
-}
-
-// arrange brings the cut's topics together with what the shards have.
-//
-// The rows are at least as new as the snapshots. So a topic that a snapshot has and the
-// rows lack was deleted; one that only later segments have was made since.
-func (p *Plan) arrange() error {
-	rows := cutRows(p.Cut)
-	topics, err := metadata.CutTopics(rows)
-	if err != nil {
-		return err
-	}
-	byID := map[metadata.TopicID]*metadata.Topic{}
-	placed := map[metadata.TopicID]int{} // how many partitions have their shard from the rows
-	for _, t := range topics {
-		byID[t.ID], placed[t.ID] = t, len(t.Shards)
-	}
-	changed, gone := map[metadata.TopicID]*metadata.Topic{}, map[metadata.TopicID]*metadata.Topic{}
-	for _, s := range p.Shards {
-		for _, b := range s.State.Partitions(0, s.State.Status().Partitions, nil) {
-			t := byID[b.Key.Topic]
-			switch {
-			case t != nil && int(b.Key.Partition) < placed[t.ID]:
-				continue
-			case t == nil && p.had(b.Key.Topic):
-				if gone[b.Key.Topic] == nil {
-					gone[b.Key.Topic] = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, ReplicationFactor: -1}
-				}
-				gone[b.Key.Topic].Shards = append(gone[b.Key.Topic].Shards, metadata.ShardID(s.ID))
-				continue
-			case t == nil:
-				t = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, Created: time.UnixMilli(p.Cut.UnixMilli), ReplicationFactor: -1}
-				byID[t.ID], topics = t, append(topics, t)
-			}
-			for n := len(t.Shards); n <= int(b.Key.Partition); n++ { // one without records may be anywhere
-				t.Shards = append(t.Shards, metadata.ShardID(p.Shards[n%len(p.Shards)].ID))
-			}
-			t.Shards[b.Key.Partition] = metadata.ShardID(s.ID)
-			changed[t.ID] = t
-		}
-	}
-	p.found, p.deleted = byName(changed), byName(gone)
-	for _, t := range topics { // a name that was used again since
-		if i := slices.IndexFunc(p.found, func(f *metadata.Topic) bool { return f.Name == t.Name && f.ID != t.ID }); i >= 0 && changed[t.ID] == nil {
-			p.deleted = append(p.deleted, t)
-		} else {
-			p.Topics = append(p.Topics, t)
-		}
-	}
-	slices.SortFunc(p.Topics, func(a, b *metadata.Topic) int { return cmp.Compare(a.Name, b.Name) })
-	return nil
-}
-
-// had tells whether a snapshot has a topic.
-func (p *Plan) had(id metadata.TopicID) bool {
-	return slices.ContainsFunc(p.Shards, func(s *Shard) bool { _, ok := s.Revisions[id]; return ok })
-}
-
-func byName(m map[metadata.TopicID]*metadata.Topic) []*metadata.Topic {
-	list := make([]*metadata.Topic, 0, len(m))
-	for _, t := range m {
-		list = append(list, t)
-	}
-	slices.SortFunc(list, func(a, b *metadata.Topic) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), slices.Compare(a.ID[:], b.ID[:]))
-	})
-	return list
 }
 
 // cutBack sees to it that no committed offset is beyond the end of its partition.
@@ -387,21 +190,27 @@ func (p *Plan) cutBack() {
 		v, _ := states[t.Shards[number]].View(partition.Key{Topic: t.ID, Partition: number})
 		return v.LogEnd, true // 0 if the partition is still to be made
 	}
-	for _, s := range p.Shards {
-		s.State.EachSlot(func(_ uint32, records iter.Seq2[string, []byte]) (changes []partition.CoordinatorRecord) {
+	p.Offsets = CutBack(p.states(), end)
+}
+
+// CutBack lowers the offsets that groups have committed in the states to the ends of their
+// partitions, as far as end knows those, and returns what it has changed. The states may not be in use.
+func CutBack(states []*partition.Set, end func(topic string, partition int32) (int64, bool)) (offsets []group.CutOffset) {
+	for _, state := range states {
+		state.EachSlot(func(_ uint32, records iter.Seq2[string, []byte]) (changes []partition.CoordinatorRecord) {
 			for key, value := range records {
-				value, cut := group.CutBack(key, value, end)
-				if cut != nil {
-					p.Offsets = append(p.Offsets, *cut)
+				if value, cut := group.CutBack(key, value, end); cut != nil {
+					offsets = append(offsets, *cut)
 					changes = append(changes, partition.CoordinatorRecord{Key: key, Value: value})
 				}
 			}
 			return changes
 		})
 	}
-	slices.SortFunc(p.Offsets, func(a, b group.CutOffset) int {
+	slices.SortFunc(offsets, func(a, b group.CutOffset) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
+	return offsets
 }
 
 // cutRows are a cut's rows as the metadata has them.

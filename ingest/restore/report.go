@@ -64,10 +64,14 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 			v, _ := s.State.View(b.Key)
 			at := index.Partition{Manifest: s.State.Manifest(), Ref: b.Ref, LogStart: b.LogStart, TieredEnd: b.TieredEnd, Cleaned: b.CleanedTo, Loans: v.Loans, Lenders: lenders}
 			g.Go(func() error {
-				return r.EachExtent(gctx, at, b.TieredEnd-1, func(x *index.Extent) bool {
+				err := r.EachExtent(gctx, at, b.TieredEnd-1, func(x *index.Extent) bool {
 					of[i].NewestUnixMilli = max(of[i].NewestUnixMilli, x.MaxTimestamp)
 					return true
 				})
+				if unreadable(err) { // Gaps names it
+					return nil
+				}
+				return err
 			})
 		}
 		if err := g.Wait(); err != nil {
@@ -93,10 +97,16 @@ func (p *Plan) unmade(listed []Returning) (empty []Returning) {
 	for _, r := range listed {
 		has[place{r.Topic, r.Partition}] = true
 	}
+	lost := map[partition.Key]partition.Lost{}
+	for _, s := range p.Shards {
+		for _, l := range s.Lost {
+			lost[l.Key] = l
+		}
+	}
 	for _, t := range p.Topics {
 		for n := range int32(len(t.Shards)) {
-			if !has[place{t.Name, n}] {
-				empty = append(empty, Returning{Topic: t.Name, Partition: n, NewestUnixMilli: -1})
+			if l := lost[partition.Key{Topic: t.ID, Partition: n}]; !has[place{t.Name, n}] {
+				empty = append(empty, Returning{Topic: t.Name, Partition: n, NewestUnixMilli: -1, Missing: l.To, MissingUnixMilli: l.SinceUnixMilli})
 			}
 		}
 	}

@@ -1,14 +1,14 @@
 package restore
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
-	"strings"
-
-	"golang.org/x/sync/errgroup"
+	"sort"
+	"sync"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
@@ -44,17 +44,22 @@ type name struct {
 type end struct {
 	format.SharedTransaction
 	shard  *Shard
-	ref    format.PartitionRef
+	key    partition.Key
 	stored bool // the partition returns with it
-	// uploaded is when its segment came into the store, in Unix ms.
-	uploaded int64
+	// index is the last Raft index of its segment.
+	index uint64
 }
+
+// before tells whether a checkpoint's snapshot is later than the end.
+func (e *end) before(c *format.Cut) bool { return e.index <= indexIn(c, e.shard.ID) }
 
 // fate is what became of a transaction in which more than one takes part.
 type fate struct {
 	aborted            bool
 	partitions, groups uint32 // that take part
 	stored             uint32 // partitions that return with it
+	// leftOut: the bucket has a marker that does not return. old: slots may have forgotten it.
+	leftOut, old bool
 }
 
 // halves are the transactions that ended not long before the cluster was lost.
@@ -79,10 +84,9 @@ func newHalves(ends []end, base *baseline) *halves {
 		if e.stored {
 			f.stored++
 		}
-		if e.uploaded < base.at {
-			base.note(n.producer, n.number)
-		}
+		f.leftOut, f.old = f.leftOut || !e.stored, f.old || e.before(base.forgotten)
 	}
+	base.segments(ends, base.cut)
 	return h
 }
 
@@ -101,7 +105,7 @@ func (h *halves) returns(n name) bool {
 // whole tells whether all partitions return with a transaction that was committed.
 func (h *halves) whole(n name) bool {
 	f := h.fates[n]
-	return f != nil && !f.aborted && (n.number <= h.safe[n.producer] || f.stored >= f.partitions) && h.returns(n)
+	return f != nil && !f.aborted && !f.leftOut && (n.number <= h.safe[n.producer] || f.stored >= f.partitions) && h.returns(n)
 }
 
 // slotTells is what the records of groups in one slot say of transactions.
@@ -149,7 +153,7 @@ type slotAt struct {
 
 // endTransactions leaves of the former cluster's transactions what is whole.
 func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
-	base, err := p.baseline(ctx, o)
+	base, ends, err := p.baseline(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -163,7 +167,8 @@ func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
 			return nil
 		})
 	}
-	if w.h, err = p.halves(ctx, o, base); err != nil {
+	w.h = newHalves(ends, base)
+	if err := w.doubt(ctx, base); err != nil {
 		return err
 	}
 	w.compare()
@@ -201,13 +206,19 @@ type rewinding struct {
 // compare gives up the transactions that lack a partition, or a group's offsets.
 func (w *rewinding) compare() {
 	for n, f := range w.h.fates {
-		heard := uint32(0)
+		heard, behind := uint32(0), false
 		for _, s := range w.slots {
 			if s.has(n) {
 				heard++
+			} else if _, ok := s.ended[n.producer]; ok {
+				behind = true
 			}
 		}
-		if !f.aborted && (heard < f.groups || !w.h.whole(n)) {
+		groups := f.groups
+		if n.number <= w.h.safe[n.producer] { // two of its groups may share a slot
+			groups = min(groups, 1)
+		}
+		if !f.aborted && (heard < groups && (behind || !f.old) || !w.h.whole(n)) {
 			w.h.giveUp(n)
 		}
 	}
@@ -226,7 +237,7 @@ func (w *rewinding) rewind(ctx context.Context, cuts []archive.CutInfo) error {
 		}
 	}
 	for s, slots := range w.behind() {
-		w.o.Say("shard %d: groups of the coordinator slots %v may have committed offsets of transactions that do not return, and no cut is old enough to take them back", s.ID, slots)
+		w.o.Say("shard %d: groups of the coordinator slots %v may have committed offsets of transactions that do not return, and no checkpoint is old enough to take them back", s.ID, slots)
 	}
 	return nil
 }
@@ -320,90 +331,81 @@ func changes(records []group.Record) (list []partition.CoordinatorRecord) {
 	return list
 }
 
-// halves reads what segments say of transactions, from before the baseline on.
-func (p *Plan) halves(ctx context.Context, o *Options, base *baseline) (*halves, error) {
-	if !p.transactional() {
-		return newHalves(nil, base), nil
+// ends reads what segments say of transactions: from a checkpoint on, and some more back to an
+// earlier one. whole is, by shard, the index after which no segment is missing.
+func (p *Plan) ends(ctx context.Context, o *Options, near, far *format.Cut) (ends []end, whole map[uint32]uint64, err error) {
+	returning := map[partition.Key]int64{}
+	for k := range p.dropped {
+		returning[k] = 0
 	}
-	ends := make([][]end, len(p.Shards))
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(loads)
-	for i, s := range p.Shards {
-		g.Go(func() (err error) {
-			if ends[i], err = p.ends(ctx, o.Store, s, base.since); err != nil {
-				return fmt.Errorf("transactions of shard %d: %w", s.ID, err)
+	for _, s := range p.Shards {
+		for _, b := range s.State.Partitions(0, s.State.Status().Partitions, nil) {
+			returning[b.Key] = b.LogEnd
+		}
+	}
+	var mu sync.Mutex
+	whole = map[uint32]uint64{}
+	err = p.eachShard(ctx, func(ctx context.Context, s *Shard) error {
+		found, from, err := s.ends(ctx, o.Store, indexIn(near, s.ID), indexIn(far, s.ID))
+		if err != nil {
+			return fmt.Errorf("transactions of shard %d: %w", s.ID, err)
+		}
+		for i := range found {
+			if end, ok := returning[found[i].key]; ok && found[i].LastOffset >= end {
+				found[i].stored = false
 			}
-			return nil
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	return newHalves(slices.Concat(ends...), base), nil
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		ends, whole[s.ID] = append(ends, found...), from
+		return nil
+	})
+	return ends, whole, err
 }
 
-// ends reads what segments of a shard that came into the store since then tell of
-// transactions, each once.
-func (p *Plan) ends(ctx context.Context, store object.Store, s *Shard, since int64) ([]end, error) {
-	var list []segment
-	prefix := fmt.Sprintf("%s%d/", format.Prefix(p.Cluster, format.KindSegment), s.ID)
-	err := store.List(ctx, prefix, "", func(i object.Info) bool {
-		if i.ModifiedUnixMilli >= since {
-			list = append(list, segment{key: strings.TrimPrefix(i.Key, p.Cluster+"/"), full: i.Key, size: i.Size, uploaded: i.ModifiedUnixMilli})
+// ends is Plan.ends for one shard, by its Raft indexes. Each end is there once.
+func (s *Shard) ends(ctx context.Context, store object.Store, near, far uint64) (once []end, whole uint64, err error) {
+	list := s.segments.where(func(n format.Name) bool { return n.Number>>lifeBits == s.Stored>>lifeBits })
+	after := func(index uint64) int {
+		return sort.Search(len(list), func(i int) bool { return list[i].first > index })
+	}
+	holding := func(index uint64) int { // a merged one may have the same first index
+		if i := after(index); i > 0 {
+			return after(list[i-1].first - 1)
 		}
-		return true
-	})
-	if err != nil {
-		return nil, err
+		return 0
 	}
-	found := make([][]end, len(list))
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(opens)
-	for i := range list {
-		g.Go(func() (err error) {
-			found[i], err = list[i].ends(gctx, store, s)
-			return err
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
+	list = list[max(holding(min(near, far)), holding(near)-segmentsBeside):min(after(s.Stored)+segmentsBeside, len(list))]
 	type place struct {
 		name
 		ref format.PartitionRef
 	}
-	at := map[place]int{}
-	var once []end
-	for _, e := range slices.Concat(found...) {
-		where := place{name{e.ProducerID, e.Number}, e.ref}
-		if i, twice := at[where]; twice { // uploaded twice
-			once[i].stored = once[i].stored || e.stored
-			continue
+	var mu sync.Mutex
+	at, firsts := map[place]int{}, map[uint64]uint64{} // the lowest first index, by last index
+	err = eachSegment(ctx, store, list, func(x *segment, u *partition.Uploaded) {
+		if x.info.Merged || x.info.Shard != s.ID { // merged ones do not tell who takes part
+			return
 		}
-		at[where] = len(once)
-		once = append(once, e)
-	}
-	return once, nil
-}
-
-// ends are those of a segment. What cannot be read has none: other segments have the same
-// entries, or their records do not return.
-func (s *segment) ends(ctx context.Context, store object.Store, of *Shard) (list []end, err error) {
-	if err := s.open(ctx, store); err != nil || s.data == 0 || s.info.Merged || s.info.Shard != of.ID {
-		return nil, err
-	}
-	u, err := s.read(ctx, store)
-	var bad *damagedError
-	if errors.As(err, &bad) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	for _, w := range u.Partitions {
-		for _, t := range w.Shared {
-			list = append(list, end{t, of, w.Ref, s.info.LastIndex <= of.Stored, s.uploaded})
+		mu.Lock()
+		defer mu.Unlock()
+		last := x.info.LastIndex
+		firsts[last] = min(cmp.Or(firsts[last], x.first), x.first)
+		for _, w := range u.Partitions {
+			for _, t := range w.Shared {
+				where := place{name{t.ProducerID, t.Number}, w.Ref}
+				if i, twice := at[where]; twice { // uploaded twice
+					once[i].stored, once[i].index = once[i].stored || last <= s.Stored, min(once[i].index, last)
+				} else {
+					at[where], once = len(once), append(once, end{t, s, w.Key, last <= s.Stored, last})
+				}
+			}
+		}
+	})
+	whole = s.Stored
+	for _, last := range slices.Backward(slices.Sorted(maps.Keys(firsts))) {
+		if last >= whole {
+			whole = min(whole, firsts[last]-1)
 		}
 	}
-	return list, nil
+	return once, whole, err
 }

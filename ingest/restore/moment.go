@@ -1,0 +1,504 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/insync"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+)
+
+// moment fills a plan with what belongs to a point in time, for restores and replays alike: a
+// checkpoint, a snapshot of each shard, and the segments that follow it.
+type moment struct {
+	*Plan
+	// fixed is the checkpoint that Read was asked for.
+	fixed uint64
+	// had are the topics that existed at the checkpoint or before.
+	had map[metadata.TopicID]bool
+}
+
+// Read returns what the bucket has as of o.To, for a caller that only reads records: the states,
+// topics and gaps that Look finds. With a checkpoint's number it begins at that one, and adds all
+// that the same life of the cluster uploaded since. The plan cannot be carried out.
+func Read(ctx context.Context, o Options, checkpoint uint64) (*Plan, error) {
+	p := &moment{Plan: &Plan{readOnly: true}, fixed: checkpoint}
+	if err := p.open(ctx, &o); err != nil {
+		return nil, err
+	}
+	return p.Plan, p.assemble(ctx, &o)
+}
+
+// open finds the bucket's cluster and chooses its checkpoint.
+func (p *moment) open(ctx context.Context, o *Options) (err error) {
+	if o.Say == nil {
+		o.Say = func(string, ...any) {}
+	}
+	p.Cluster, p.unmarked, err = marker.Cluster(ctx, o.Store)
+	if errors.Is(err, object.ErrNotFound) {
+		return fmt.Errorf("%s has no %s and no objects of a cluster: is store.url right? %w", o.Store, format.MarkerKey, ErrNothing)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", o.Store, err)
+	}
+	if p.unmarked {
+		o.Say("%s is missing or damaged; the bucket's other objects belong to cluster %s", format.MarkerKey, p.Cluster)
+	}
+	err = p.choose(ctx, o)
+	if errors.Is(err, ErrNothing) && p.readOnly && o.To.IsZero() { // the first release wrote no checkpoints
+		p.Cut, p.newest, err = &format.Cut{Cluster: p.Cluster}, &format.Cut{}, nil
+	}
+	return err
+}
+
+// choose reads the checkpoint to begin with, and the newest one.
+func (p *moment) choose(ctx context.Context, o *Options) (err error) {
+	if p.history, err = archive.OpenHistory(ctx, o.Store, p.Cluster); err != nil {
+		return err
+	}
+	if len(p.history.Cuts) == 0 {
+		return fmt.Errorf("%s belongs to cluster %s, which has not written yet what a restore needs: %w", o.Store, p.Cluster, ErrNothing)
+	}
+	p.next = p.history.Cuts[0].Number + 1
+	unreadable := map[uint64]error{}
+	read := func(number uint64, into **format.Cut) (bool, error) {
+		if unreadable[number] != nil {
+			return false, nil
+		}
+		c, err := archive.ReadCut(ctx, o.Store, p.Cluster, number)
+		if damaged(err) {
+			o.Say("checkpoint %d cannot be read, the one before it is taken: %v", number, err)
+			unreadable[number], err = err, nil
+		} else if err == nil {
+			*into = c
+		}
+		return c != nil, err
+	}
+	at, err := p.history.Find(ctx, func(n uint64) (bool, error) { return read(n, &p.newest) })
+	if err != nil || at < 0 {
+		return cmp.Or(err, unreadable[p.next-1])
+	}
+	if p.Cut = p.newest; p.fixed != 0 || !o.To.IsZero() {
+		oldest := p.newest.UnixMilli
+		at, err = p.history.Find(ctx, func(n uint64) (bool, error) {
+			if p.fixed != 0 && n != p.fixed {
+				return false, nil
+			}
+			head, err := p.history.Head(ctx, n)
+			if head == nil {
+				unreadable[n] = archive.ErrNoCut
+				return false, err
+			}
+			if oldest = head.UnixMilli; p.fixed == 0 && head.UnixMilli > o.To.UnixMilli() {
+				return false, nil
+			}
+			return read(n, &p.Cut)
+		})
+		if err != nil || at < 0 {
+			return cmp.Or(err, p.beforeOldest(oldest))
+		}
+		if at > 0 && p.fixed == 0 && unreadable[p.history.Cuts[at-1].Number] != nil {
+			p.Gaps = append(p.Gaps, Gap{Partition: -1, Reason: fmt.Sprintf("checkpoint %d cannot be read: what was written after %s is left out", p.history.Cuts[at-1].Number, rfc3339(p.Cut.UnixMilli))})
+		}
+	}
+	p.older = slices.Clone(p.history.Cuts[at+1:])
+	return nil
+}
+
+func (p *moment) beforeOldest(oldestUnixMilli int64) error {
+	if p.fixed != 0 {
+		return fmt.Errorf("checkpoint %d: %w", p.fixed, archive.ErrNoCut)
+	}
+	return fmt.Errorf("the bucket reaches back to %s (restore.window.ms says how long it keeps the past): %w", rfc3339(oldestUnixMilli), ErrNothing)
+}
+
+func rfc3339(unixMilli int64) string { return time.UnixMilli(unixMilli).UTC().Format(time.RFC3339) }
+
+// latest tells that all which the bucket has is wanted, of whichever life of the cluster.
+func (p *moment) latest(o *Options) bool { return o.To.IsZero() && p.fixed == 0 }
+
+// assemble makes each shard's state, with each partition in one of them, and the topics to match.
+func (p *moment) assemble(ctx context.Context, o *Options) error {
+	newer, err := p.newerSnapshots(ctx, o)
+	if err != nil {
+		return err
+	}
+	if p.Cut.Number == 0 {
+		p.Cut = withSnapshots(p.Cut, newer)
+	}
+	ids, err := p.ids(ctx, o, newer)
+	if err != nil {
+		return err
+	}
+	o.Say("cluster %s as of %s: reading %d shards", p.Cluster, rfc3339(p.Cut.UnixMilli), len(ids))
+	if err := p.load(ctx, o, ids, newer); err != nil {
+		return err
+	}
+	p.had = map[metadata.TopicID]bool{}
+	for _, s := range p.Shards {
+		for id := range s.Revisions {
+			p.had[id] = p.Cut.Number != 0
+		}
+	}
+	// All shards go on together: compaction and moves keep the newest snapshots consistent, and no mixture.
+	if p.latest(o) && slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.outdated }) {
+		o.Say("objects that the checkpoint needs are missing or damaged: the shards' newest snapshots are taken")
+		p.older = slices.Insert(p.older, 0, archive.CutInfo{Number: p.Cut.Number})
+		p.Cut = withSnapshots(p.Cut, newer)
+		if err := p.load(ctx, o, ids, nil); err != nil {
+			return err
+		}
+	}
+	if err := p.dropLater(o); err != nil {
+		return err
+	}
+	known := p.knownEnds()
+	partition.Reunite(p.states())
+	if err := p.arrange(ctx, o); err != nil {
+		return err
+	}
+	p.followMoves()
+	p.checkEnds(o, known)
+	return nil
+}
+
+// newerSnapshots returns, by shard, the newest snapshot that is later than the newest checkpoint's.
+// One at the very beginning of a life counts only by a checkpoint: its restore may have been given up.
+func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]format.Name, error) {
+	names, err := archive.AllSnapshots(ctx, o.Store, p.Cluster)
+	newer := map[uint32]format.Name{}
+	for _, n := range names {
+		named, _ := p.newest.Snapshot(n.Shard)
+		if n.Number%(1<<lifeBits) != 0 && n.Number > max(named.Object.Number, newer[n.Shard].Number) {
+			newer[n.Shard] = n
+		}
+	}
+	return newer, err
+}
+
+// withSnapshots is a copy of a checkpoint that names other snapshots for some shards.
+func withSnapshots(c *format.Cut, others map[uint32]format.Name) *format.Cut {
+	next := *c
+	next.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s format.CutSnapshot) bool { _, ok := others[s.Object.Shard]; return ok })
+	for _, n := range others {
+		next.Snapshots = append(next.Snapshots, format.CutSnapshot{Object: n, Term: n.Term})
+	}
+	slices.SortFunc(next.Snapshots, func(a, b format.CutSnapshot) int { return cmp.Compare(a.Object.Shard, b.Object.Shard) })
+	return &next
+}
+
+// ids are all shards that the bucket knows. Those that were added after the moment return empty:
+// made again, they would meet their former life.
+func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Name) ([]uint32, error) {
+	ids, err := shardsWithSegments(ctx, o.Store, p.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	if p.Cut.Number == 0 {
+		if len(newer) == 0 {
+			return nil, fmt.Errorf("%s has no snapshot of a shard yet: brokers write the first some minutes after they began", o.Store)
+		}
+		if i := slices.IndexFunc(ids, func(id uint32) bool { _, ok := newer[id]; return !ok }); i >= 0 {
+			return nil, fmt.Errorf("%s has records of shard %d, but no snapshot yet: try again in a minute", o.Store, ids[i])
+		}
+	}
+	for _, c := range []*format.Cut{p.Cut, p.newest} {
+		rows, err := metadata.CutShards(cutRows(c))
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range rows {
+			ids = append(ids, uint32(id))
+		}
+		for _, s := range c.Snapshots {
+			ids = append(ids, s.Object.Shard)
+		}
+	}
+	if ids = slices.AppendSeq(ids, maps.Keys(newer)); len(ids) == 0 {
+		return nil, fmt.Errorf("cluster %s had no shards yet: %w", p.Cluster, ErrNothing)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), nil
+}
+
+// eachShard calls fn for several shards at the same time.
+func (p *Plan) eachShard(ctx context.Context, fn func(context.Context, *Shard) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(loads)
+	for _, s := range p.Shards {
+		g.Go(func() error { return fn(ctx, s) })
+	}
+	return g.Wait()
+}
+
+// load reads the shards' snapshots and revives them. newer are later snapshots to hold the result against.
+func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[uint32]format.Name) error {
+	p.Shards = make([]*Shard, len(ids))
+	for i, id := range ids {
+		p.Shards[i] = &Shard{ID: id}
+	}
+	if err := p.loadSnapshots(ctx, o, newer); err != nil {
+		return err
+	}
+	recorded := map[metadata.ShardID]uint64{}
+	if !p.readOnly { // a shard that was rebuilt lately is in terms that no snapshot knows of
+		var err error
+		if recorded, err = insync.LastTerms(ctx, o.Store, p.Cluster); err != nil {
+			return err
+		}
+	}
+	reach := p.reach(o)
+	return p.eachShard(ctx, func(ctx context.Context, s *Shard) error {
+		next, ok := newer[s.ID]
+		var tiered uint64
+		if ok && p.latest(o) { // before the segments are listed, which may go on meanwhile
+			m, err := archive.LoadManifest(ctx, o.Store, p.Cluster, next)
+			if err == nil {
+				tiered = m.TieredIndex
+			} else if !damaged(err) {
+				return err
+			}
+		}
+		err := p.revive(ctx, o, s, reach[s.ID], next, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(s.ID)]) + Above })
+		s.outdated = tiered > 0 && (tiered > s.Stored || s.ago > 0)
+		return err
+	})
+}
+
+// loadSnapshots reads a snapshot of each shard. Where one has to be older than the checkpoint's, so
+// have those of the shards that share a move or a compacted partition with it: else a partition
+// could be in neither, or a lender have a value whose tombstone the borrower has dropped.
+func (p *moment) loadSnapshots(ctx context.Context, o *Options, newer map[uint32]format.Name) error {
+	for again := true; again; {
+		err := p.eachShard(ctx, func(ctx context.Context, s *Shard) (err error) {
+			if s.State != nil {
+				return nil
+			}
+			s.State, s.ago, err = p.snapshotFrom(ctx, o, s.ID, s.ago)
+			if next, ok := newer[s.ID]; damaged(err) && ok && p.latest(o) {
+				if s.State, err = archive.Load(ctx, o.Store, p.Cluster, next); err == nil {
+					s.ago = 1 // not the checkpoint's, so that all go on to their newest
+				}
+			}
+			if err == nil {
+				s.compacted = s.State.Compacted()
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		again = false
+		for _, old := range p.Shards {
+			for _, s := range p.Shards {
+				if old.State != nil && s.State != nil && s.ago < old.ago && old.ago <= len(p.older) && entangled(old, s) {
+					o.Say("shard %d: an older snapshot is taken, to match that of shard %d", s.ID, old.ID)
+					s.State, s.ago, again = nil, old.ago, true
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// entangled tells whether a shard's snapshot relies on more than the older one of another shard has.
+func entangled(old, s *Shard) bool {
+	return partition.StoredOf(old.State).MissesMoveFrom(partition.StoredOf(s.State)) || borrowsCompacted(s, old)
+}
+
+// snapshot reads a shard's state as the checkpoint has it, or an older one if that is damaged.
+func (p *Plan) snapshot(ctx context.Context, o *Options, id uint32) (*partition.Set, error) {
+	set, _, err := p.snapshotFrom(ctx, o, id, 0)
+	return set, err
+}
+
+// snapshotFrom reads a shard's state as it was so many checkpoints ago. Where that is damaged it
+// goes further back, and returns how far: the segments since are all there. A shard without a
+// snapshot is filled by its segments alone.
+func (p *Plan) snapshotFrom(ctx context.Context, o *Options, id uint32, ago int) (*partition.Set, int, error) {
+	var tried format.Name
+	var failed error
+	for ; ago <= len(p.older); ago++ {
+		cut, err := p.cutAgo(ctx, o, ago)
+		if damaged(err) {
+			failed = cmp.Or(failed, err)
+			continue
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		named, ok := cut.Snapshot(id)
+		if !ok {
+			return partition.NewSet(partition.Options{Shard: id}), ago, nil
+		}
+		if named.Object == tried {
+			continue
+		}
+		set, err := archive.Load(ctx, o.Store, p.Cluster, named.Object)
+		if !damaged(err) {
+			return set, ago, err
+		}
+		o.Say("shard %d: its snapshot cannot be read, one before it is taken: %v", id, err)
+		tried, failed = named.Object, cmp.Or(failed, err)
+	}
+	return nil, 0, fmt.Errorf("shard %d has no snapshot that can be read: %w", id, failed)
+}
+
+// cutAgo reads the checkpoint that lies so many before the chosen one.
+func (p *Plan) cutAgo(ctx context.Context, o *Options, ago int) (*format.Cut, error) {
+	if ago == 0 {
+		return p.Cut, nil
+	}
+	return archive.ReadCut(ctx, o.Store, p.Cluster, p.older[ago-1].Number)
+}
+
+// reach is, by shard, the last Raft index that belongs to the moment: that of the last records which
+// the shard's snapshot knows, or which another shard borrows from it.
+func (p *moment) reach(o *Options) map[uint32]uint64 {
+	reach := map[uint32]uint64{}
+	for _, s := range p.Shards {
+		stored := partition.StoredOf(s.State)
+		own := stored.LastUnsealed()
+		if named, _ := p.Cut.Snapshot(s.ID); o.To.IsZero() {
+			own = all
+		} else if s.ago > 0 {
+			own = named.Object.Number
+		}
+		reach[s.ID] = max(reach[s.ID], own)
+		for _, h := range stored.Held() {
+			for _, l := range h.Loans {
+				reach[l.Shard] = max(reach[l.Shard], l.TieredIndex)
+			}
+		}
+	}
+	return reach
+}
+
+// dropLater takes out of a past moment the partitions that were made or moved after it, and only
+// share a segment with its last records. The checkpoint's rows say what was where.
+func (p *moment) dropLater(o *Options) error {
+	p.dropped = map[partition.Key]bool{}
+	if o.To.IsZero() {
+		return nil
+	}
+	topics, err := metadata.CutTopics(cutRows(p.Cut))
+	byID := map[metadata.TopicID]*metadata.Topic{}
+	for _, t := range topics {
+		byID[t.ID] = t
+	}
+	for _, s := range p.Shards {
+		// A shard may borrow from a partition that is newer than the lender's snapshot.
+		later := func(k partition.Key) bool {
+			t := byID[k.Topic]
+			return (t == nil || t.ShardOf(k.Partition) != metadata.ShardID(s.ID)) && !p.lends(s, k)
+		}
+		for _, b := range partition.StoredOf(s.State).Disown(later) {
+			p.dropped[b.Key] = true
+		}
+	}
+	return err
+}
+
+// lends tells whether another shard's snapshot borrows records of a partition from s.
+func (p *moment) lends(s *Shard, k partition.Key) bool {
+	return slices.ContainsFunc(p.Shards, func(other *Shard) bool { return slices.Contains(other.borrows[k], s.ID) })
+}
+
+// revive makes of a shard's snapshot the state with which it begins, with its segments up to an
+// index. next is its newest snapshot if no checkpoint names that. The new term is what begin makes
+// of the highest one that the bucket knows.
+func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, next format.Name, begin func(known uint64) uint64) (err error) {
+	set, now := s.State, s.State.Status()
+	s.describe()
+	if s.segments, err = listSegments(ctx, o.Store, p.Cluster, s.ID); err != nil {
+		return err
+	}
+	later, err := s.segments.follow(ctx, set.Manifest(), now.Term, upTo)
+	if err == nil && !p.readOnly {
+		err = newest(ctx, o.Store, p.Cluster, later)
+	}
+	if err != nil {
+		return err
+	}
+	if err := damageIn(later); err != nil {
+		o.Say("shard %d: not all of its records will be readable: %v", s.ID, err)
+	}
+	s.Later, s.Stored = len(later), storedWith(set, later)
+	s.active = len(later) > 0 || partition.StoredOf(set).LastUnsealed() > 0
+	if err := p.findStranded(ctx, o, s, later, upTo); err != nil {
+		return err
+	}
+	named, _ := p.newest.Snapshot(s.ID) // of a later life, where an older checkpoint is chosen
+	s.Known = max(now.Index, s.Stored, named.Object.Number)
+	index, term := max(s.Known, next.Number), max(now.Term, named.Object.Term, named.Term, next.Term)
+	for n := range s.segments.sizes {
+		index, term = max(index, n.Number), max(term, n.Term)
+	}
+	s.at = partition.Beginning{Index: (index>>lifeBits + 1) << lifeBits, Term: begin(term)}
+	if p.readOnly {
+		s.segments = nil
+	} else if s.at.ProducerIDs, err = p.producerIDsToSkip(ctx, o, s, named.Object, next); err != nil {
+		return err
+	}
+	if s.Lost, err = set.Revive(later, s.at); err != nil {
+		return fmt.Errorf("shard %d: %w", s.ID, err)
+	}
+	o.Say("shard %d: %d partitions, %d segments uploaded since", s.ID, set.Status().Partitions, s.Later)
+	return nil
+}
+
+// describe notes what a revival makes the state forget.
+func (s *Shard) describe() {
+	stored := partition.StoredOf(s.State)
+	s.Revisions, s.compacted, s.lastEntry = map[metadata.TopicID]int64{}, s.State.Compacted(), stored.LastEntryUnixMilli()
+	for _, t := range s.State.Topics() {
+		s.Revisions[t.ID] = t.Revision
+	}
+	s.borrows = map[partition.Key][]uint32{}
+	for _, h := range stored.Held() {
+		for _, l := range h.Loans {
+			s.borrows[h.Key] = append(s.borrows[h.Key], l.Shard)
+		}
+	}
+}
+
+// producerIDsToSkip takes the new life's producer ids above those of all former lives. Each life
+// raises its term by at least as much as it skips ids, so the terms also account for lives of which
+// no snapshot is left; the newest snapshots tell how many ids were given out besides.
+func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard, newest ...format.Name) (int64, error) {
+	own, now := partition.StoredOf(s.State).ProducerIDs(), s.State.Status()
+	since := func(term uint64) int64 { return max(Above, int64(s.at.Term)-int64(term)) }
+	skip := since(now.Term)
+	for _, name := range newest {
+		if name.Number <= now.Index {
+			continue
+		}
+		used, err := archive.LoadProducerIDs(ctx, o.Store, p.Cluster, name)
+		if err == nil {
+			skip = max(skip, used-own+since(name.Term))
+		} else if !damaged(err) {
+			return 0, err
+		}
+	}
+	return skip, nil
+}
+
+// storedWith is the last index that a state's segments and later ones have.
+func storedWith(set *partition.Set, later []partition.Uploaded) uint64 {
+	if len(later) > 0 {
+		return later[len(later)-1].Row.LastIndex
+	}
+	return set.Manifest().TieredIndex
+}
