@@ -21,6 +21,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/headroom"
+	"thermocline/ingest/insync/witness"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
 	"thermocline/ingest/repair"
@@ -62,6 +63,8 @@ type Options struct {
 	// DatabaseSize is the size and the bound of the embedded etcd's database, in
 	// bytes; nil without.
 	DatabaseSize func() (used, bound int64)
+	// EtcdCommitted is the id of the embedded etcd and its committed index; nil without.
+	EtcdCommitted func() (cluster string, index uint64)
 	// Uploads and Cold are the object store, opened twice, so that reading old
 	// data never waits behind uploads. They stay the caller's too.
 	Uploads, Cold object.Store
@@ -123,6 +126,7 @@ type storage struct {
 	uploads  *archive.Guarded
 	cold     object.Store
 	marker   *marker.Marker
+	witness  *witness.Witness
 	newest   *archive.Newest
 	sealing  *sealing.Sealing
 	reader   *index.Reader
@@ -192,6 +196,10 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		return err
 	}
 	b.replica, b.writer.Writer = b.dir.Replica(), b.dir.Log()
+	b.witness = witness.New(witness.Options{
+		Cluster: clusterID, Broker: b.id, View: b.view, Store: b.uploads, StoreKnown: b.marker.Known(), Recovered: b.dir.Recovered(),
+		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, Logger: b.log,
+	})
 	if err := b.makeReplicas(clusterID); err != nil {
 		return err
 	}
@@ -207,6 +215,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	}
 	b.coordinators.run(b.ctx, b.view, &b.work)
 	b.work.Go(func() { b.replicas.Run(b.ctx) })
+	b.work.Go(func() { b.witness.Run(b.ctx) })
 	b.work.Go(func() { b.writer.repairer.Run(b.ctx) })
 	b.work.Go(func() { b.writer.repairer.Scrub(b.ctx, repair.ScrubPause) })
 	b.work.Go(func() { b.replacer.Run(b.ctx) })
@@ -217,7 +226,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		return err
 	}
 	b.work.Go(func() {
-		if b.marker.Wait(b.ctx) {
+		if b.witness.Wait(b.ctx) {
 			b.archiver.Run(b.ctx)
 		}
 	})

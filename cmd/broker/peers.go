@@ -36,7 +36,10 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	b.station = b.newStation(lines)
 	b.writer.repairer = b.newRepairer(lines)
 	readers := b.answers()
-	answer := func(_ uint64, question []byte) []byte {
+	answer := func(from uint64, question []byte) []byte {
+		if answer, ok := b.witness.Respond(b.ctx, from, question); ok {
+			return answer
+		}
 		if answer, ok := b.writer.repairer.Answer(b.ctx, question); ok {
 			return answer
 		}
@@ -50,6 +53,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 		l.Close()
 		return "", err
 	}
+	b.witness.Start(ctx, lines)
 	return b.cfg.PeerAddr(listeners.Hostname()), nil
 }
 

@@ -73,7 +73,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	}
 	var err error
 	b.sealing, err = sealing.New(sealing.Options{
-		Cluster: clusterID, Replica: b.replica, View: b.view, Store: b.uploads, Ready: b.marker.Wait,
+		Cluster: clusterID, Replica: b.replica, View: b.view, Store: b.uploads, Ready: b.witness.Wait,
 		TempDir: uploadDir, SegmentBytes: int64(b.cfg.SegmentBytes), SegmentAge: b.cfg.SegmentMaxAge, Tracer: b.tracer,
 		Log: b.writer.Writer, Reader: b.reader, Rolled: func(id metadata.ShardID) { b.archiver.Ask(id, math.MaxUint64) }, Fail: b.fail, Logger: b.log,
 	})
@@ -81,14 +81,14 @@ func (b *Broker) makeReplicas(clusterID string) error {
 		return err
 	}
 	b.upkeep = upkeep.New(upkeep.Options{
-		View: b.view, Settings: b.settings, Store: b.uploads, Reader: b.reader, Ready: b.marker.Wait, Sealer: b.sealing.Sealer,
+		View: b.view, Settings: b.settings, Store: b.uploads, Reader: b.reader, Ready: b.witness.Wait, Sealer: b.sealing.Sealer,
 		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, Snapshot: b.newest.State, DeleteDelay: b.cfg.DeleteDelay,
 		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, Logger: b.log,
 	})
-	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.marker.Wait, View: b.view, Rebuilt: b.fail})
+	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.witness.Wait, View: b.view, Rebuilt: b.fail})
 	b.replicas = replica.New(replica.Options{
 		Broker: b.id, Replica: b.replica, View: b.view, Store: b.store, InSync: policy,
-		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Send: b.send,
+		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Committed: b.witness.Committed, Send: b.send,
 		First: func(ctx context.Context, id metadata.ShardID) (shard.First, error) {
 			newest, _ := b.view.SnapshotPointer(id)
 			if row := b.view.Cluster().Shard(id); row != nil && row.Added {

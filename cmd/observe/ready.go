@@ -36,7 +36,7 @@ func (b *Broker) Ready() error {
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is not running", b.ID, row.ID))
 			continue
 		}
-		failed := o.Runner.Failed()
+		failed, behind := o.Runner.Failed(), o.Behind()
 		switch joining, lost := b.joining(row), lostMajority(b.View.Cluster(), row); {
 		case failed != nil:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is out of service: %w", b.ID, row.ID, failed))
@@ -44,6 +44,8 @@ func (b *Broker) Ready() error {
 			reasons = append(reasons, fmt.Errorf("broker %d: %w", b.ID, lost))
 		case joining != nil:
 			reasons = append(reasons, joining)
+		case o.Leadership().Leader == 0 && behind != nil:
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader, and this broker cannot be one: %w", b.ID, row.ID, behind))
 		case o.Leadership().Leader == 0:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader", b.ID, row.ID))
 		}

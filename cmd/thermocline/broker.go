@@ -91,7 +91,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 		if b := running.Load(); b != nil {
 			return b.Ready()
 		}
-		return errors.New("starting")
+		return next.starting()
 	}, func() any { return next.status(c.NodeID) })
 	if err != nil {
 		return fmt.Errorf("http.listener: %w", err)
@@ -116,7 +116,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	store, objects := p.metadata, p.objects
 	o := broker.Options{Config: c, Metadata: store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: log}
 	if p.member != nil {
-		o.DatabaseSize = p.member.Space
+		o.DatabaseSize, o.EtcdCommitted = p.member.Space, p.member.Committed
 	}
 	b, err := broker.Serve(ctx, o)
 	if err != nil {
@@ -159,6 +159,8 @@ type parts struct {
 	member  *embedded.Server
 	objects *broker.Stores
 	closers []func() error
+	// next is nil where no broker is to run.
+	next *successor
 }
 
 // openParts opens the object store, whose check takes a dozen requests, while etcd
@@ -166,7 +168,7 @@ type parts struct {
 // once, by giveUp, whatever the other still waits for. Close the parts also after
 // an error.
 func openParts(ctx context.Context, giveUp func(), c config.Config, keeper *certs.Keeper, dir datadir.Directory, next *successor, log *slog.Logger) (*parts, error) {
-	p := parts{certs: keeper}
+	p := parts{certs: keeper, next: next}
 	checked := make(chan error, 1)
 	go func() {
 		var err error
@@ -324,7 +326,7 @@ func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Di
 	if mine == "" {
 		return nil, fmt.Errorf("node.id %d is not in etcd.initial.cluster (%s): add it, or write etcd.endpoints with those members' client URLs", c.NodeID, c.EtcdInitialCluster)
 	}
-	server, err := embedded.Start(ctx, embedded.Config{
+	member := embedded.Config{
 		Name: mine, DataDir: filepath.Join(c.DataDir, "etcd"), ClientAddr: hostOf(c.EtcdClientURL),
 		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: gaveUp,
 		Known: dir.Cluster != "", Vacant: func(ctx context.Context, client *clientv3.Client) error {
@@ -336,9 +338,16 @@ func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Di
 			}
 			return err
 		},
-	})
+	}
+	if p.next != nil {
+		member.Committed = etcdCommitted(c, dir)
+	}
+	server, err := embedded.Start(ctx, member)
 	if err != nil {
 		return nil, fmt.Errorf("embedded etcd: %w", err)
+	}
+	if p.next != nil {
+		p.next.member.Store(server)
 	}
 	for next := waitingFirst; ; next = waitingEvery {
 		wait, cancel := context.WithTimeout(ctx, next)
@@ -355,6 +364,10 @@ func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Di
 		case !errors.Is(err, context.DeadlineExceeded):
 			return nil, errors.Join(err, server.Close())
 		}
-		log.Info("waiting for the embedded etcd", "for", server.Waiting())
+		if err := behind(server); err != nil && next == waitingEvery {
+			log.Error("this broker does not start", "error", err)
+		} else {
+			log.Info("waiting for the embedded etcd", "for", server.Waiting())
+		}
 	}
 }

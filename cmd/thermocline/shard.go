@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,8 +15,11 @@ import (
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
 	"thermocline/cmd/shards"
+	"thermocline/ingest/insync/witness"
 	"thermocline/metadata/embedded"
 	etcdstore "thermocline/metadata/etcd"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
 )
 
 // etcdWithin bounds how long a recovery waits for the metadata.
@@ -35,7 +39,7 @@ func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directo
 		return nil, err
 	}
 	p := parts{certs: keeper, closers: []func() error{func() error { keeper.Close(); return nil }}}
-	if !p.lastMember(ctx, c) {
+	if !p.lastMember(ctx, c, dir) {
 		if err := p.openMetadata(ctx, c, dir, nil, log); err != nil {
 			return nil, errors.Join(fmt.Errorf("a recovery needs etcd (an embedded one is re-formed by a recovery on its last member): %w", err), p.close())
 		}
@@ -51,8 +55,8 @@ func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directo
 }
 
 // lastMember tells that this broker is one of several members of an embedded etcd, and that
-// no other one runs with its data.
-func (p *parts) lastMember(ctx context.Context, c config.Config) bool {
+// no other one runs with its data; or that it is the only one, and was put back from an older copy.
+func (p *parts) lastMember(ctx context.Context, c config.Config, dir datadir.Directory) bool {
 	members, _ := c.InitialCluster() // checked when it was loaded
 	var others []string
 	for _, m := range members {
@@ -60,9 +64,36 @@ func (p *parts) lastMember(ctx context.Context, c config.Config) bool {
 			others = append(others, m.PeerURL)
 		}
 	}
-	if len(c.EtcdEndpoints) > 0 || len(others) == 0 || len(others) == len(members) {
+	if len(c.EtcdEndpoints) > 0 || len(others) == len(members) {
 		return false
+	}
+	if len(others) == 0 {
+		return embedded.Lacks(ctx, filepath.Join(c.DataDir, "etcd"), etcdCommitted(c, dir))
 	}
 	_, err := embedded.Endpoints(ctx, others, p.memberTLS())
 	return err != nil
+}
+
+// progressDeadline bounds what a store that hangs adds to the start of the embedded etcd. The check
+// of the store, which runs beside it, waits longer.
+const progressDeadline = 10 * time.Second
+
+// etcdCommitted is embedded.Config.Committed by the brokers' progress objects. A store that is
+// away tells nothing, and is reported by those who need it.
+func etcdCommitted(c config.Config, dir datadir.Directory) func(context.Context, string) uint64 {
+	return func(ctx context.Context, etcd string) uint64 {
+		ctx, cancel := context.WithTimeout(ctx, progressDeadline)
+		defer cancel()
+		store, err := storeurl.Open(ctx, c.Store(), object.Options{})
+		if err != nil {
+			return 0
+		}
+		defer func() { _ = object.Close(store) }()     // it was only read
+		cluster, _, _ := strings.Cut(dir.Cluster, " ") // metadata.ClusterInfo.Life
+		stored, err := witness.Read(ctx, store, cluster)
+		if err != nil {
+			return 0
+		}
+		return stored.Etcd(etcd)
+	}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -12,6 +13,8 @@ import (
 
 	"thermocline/cmd/broker"
 	"thermocline/cmd/observe"
+	"thermocline/metadata/embedded"
+	"thermocline/wal/shard"
 )
 
 // anewAfter is the pause before a new process goes on. The broker closes meanwhile,
@@ -28,6 +31,8 @@ type successor struct {
 	running *atomic.Pointer[broker.Service]
 	once    sync.Once
 	why     atomic.Pointer[error]
+	// member is the embedded etcd's, from its start on.
+	member atomic.Pointer[embedded.Server]
 }
 
 // ready is why this process is about to go, nil while it is not.
@@ -46,7 +51,25 @@ func (s *successor) status(node int32) observe.Status {
 	if b := s.running.Load(); b != nil {
 		return b.Status()
 	}
-	return observe.Status{Broker: node, Ready: "starting"}
+	return observe.Status{Broker: node, Ready: s.starting().Error()}
+}
+
+// starting is why there is no broker yet.
+func (s *successor) starting() error {
+	if member := s.member.Load(); member != nil {
+		if err := behind(member); err != nil {
+			return err
+		}
+	}
+	return errors.New("starting")
+}
+
+// behind is Server.Behind, with what to do.
+func behind(member *embedded.Server) error {
+	if err := member.Behind(); err != nil {
+		return fmt.Errorf("%w. %s", err, shard.RollbackRemedy)
+	}
+	return nil
 }
 
 // await keeps a process that is about to be replaced from ending by itself.
@@ -72,8 +95,11 @@ func (s *successor) outlast(err *error) {
 // takeOver does not return. What no later try would change ends the process.
 func (s *successor) takeOver(cause error) {
 	s.once.Do(func() {
-		again := broker.OfTheDisk(cause)
-		why := fmt.Errorf("%w: this broker starts anew in %v, and again until it can", cause, anewAfter)
+		again, after := broker.OfTheDisk(cause), anewAfter
+		if errors.Is(cause, embedded.ErrRolledBack) { // waiting mends nothing
+			again, after = true, time.Second
+		}
+		why := fmt.Errorf("%w: this broker starts anew in %v, and again until it can", cause, after)
 		if !again {
 			why = cause
 		}
@@ -86,7 +112,7 @@ func (s *successor) takeOver(cause error) {
 				_ = b.Close() // it may wait for that etcd: then the next start recovers from the log
 			}
 		}()
-		pause := time.NewTimer(anewAfter)
+		pause := time.NewTimer(after)
 		if !again {
 			select {
 			case <-closed:

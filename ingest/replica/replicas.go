@@ -39,6 +39,8 @@ type Options struct {
 	// First returns the state with which a shard's replicas begin, and the entry that
 	// their logs follow. It may ask the store, for as long as ctx allows.
 	First func(ctx context.Context, id metadata.ShardID) (shard.First, error)
+	// Committed, if not nil, tells how far others know a shard to have come (shard.Core.Require).
+	Committed func(metadata.ShardID) []shard.Position
 	// CacheBytes bounds the tail caches of all replicas together.
 	CacheBytes int
 	// InSync is nil under ack.policy quorum.
@@ -164,6 +166,10 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 	if err != nil {
 		return err
 	}
+	var committed []shard.Position
+	if s.o.Committed != nil {
+		committed = s.o.Committed(row.ID)
+	}
 	runner, err := shard.NewRunner(shard.Config{
 		Core: shard.Options{
 			Shard: wal.ShardID(row.ID), ID: shard.ReplicaID(s.o.Replica), Home: homeOf(row),
@@ -173,7 +179,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 			Stats: s.o.Stats, Planned: func(id shard.ReplicaID) bool { return s.planned(row.ID, id) },
 		},
 		Log: s.o.Log, FS: s.o.FS, Dir: s.o.Dir,
-		Voters: voters, First: first,
+		Voters: voters, First: first, Committed: committed,
 		Send:   s.o.Send,
 		Record: func(ctx context.Context, r shard.InSyncRecord) error { return s.o.InSync.Record(ctx, row.ID, r) },
 		Load:   func() shard.Load { return s.load(row.ID) },

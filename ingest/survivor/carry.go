@@ -24,6 +24,9 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 		return err
 	}
 	if p.o.Reformed {
+		if err := p.progress.ResetEtcd(ctx, p.o.Store, p.o.View.Cluster().Info.ID, p.o.Self.Broker); err != nil {
+			return err
+		}
 		if err := p.mendMetadata(ctx); err != nil {
 			return err
 		}

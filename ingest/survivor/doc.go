@@ -17,7 +17,8 @@
 //
 // A replica that had left the in-sync set may be behind the object store. Then the shard
 // goes on from what the store has, as in a restore: else its segments would be taken for
-// orphans, and deleted.
+// orphans, and deleted. The same holds for a data directory that the store shows to be an older
+// copy, and for a log whose state refers to objects that have been deleted since.
 //
 // A coordinator may then be behind its participants, which would refuse the epochs and numbers that
 // it gives out, or ahead of them. So all transactional ids of the rebuilt shards get new producer ids,

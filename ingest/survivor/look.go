@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/ingest/insync"
+	"thermocline/ingest/insync/witness"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -49,7 +50,8 @@ type Plan struct {
 	o       Options
 	running map[metadata.ReplicaID]bool
 	// known is the revision of the former store up to which a re-formed one has all.
-	known int64
+	known    int64
+	progress *witness.Stored
 }
 
 // Shard is one shard as it will be.
@@ -65,6 +67,8 @@ type Shard struct {
 	remains     shard.Remains
 	ledger      insync.Ledger
 	incarnation uint32
+	// rolledBack is shard.ErrBehind or shard.ErrDiverged if the log lacks what the store knows of.
+	rolledBack error
 	// above is the highest index that the store or the log knows of.
 	above uint64
 	// stored is what the store has of a shard without a proof.
@@ -88,6 +92,9 @@ func Look(ctx context.Context, o Options) (p *Plan, err error) {
 		if p.known, err = restore.CatchUp(ctx, restore.Options{Store: o.Store, Say: o.Say}, o.Metadata, o.View); err != nil {
 			return nil, err
 		}
+	}
+	if err := p.readProgress(ctx); err != nil {
+		return nil, err
 	}
 	c := o.View.Cluster()
 	for _, b := range c.Brokers {
@@ -114,15 +121,19 @@ func (p *Plan) consider(ctx context.Context, row *metadata.Shard) error {
 	}
 	s := p.newShard(row)
 	begun, err := s.chooseIncarnation(ctx, self)
-	if err != nil || !lost && !begun {
+	if err == nil {
+		err = s.checkRollback(ctx, p)
+	}
+	// The only replica is a majority, and nobody can fill it.
+	if alone := len(row.Replicas) == 1 && row.Has(self); err != nil || !lost && !begun && (!alone || s.rolledBack == nil) {
 		return err
 	}
 	record, err := s.prove(ctx, &p.o)
 	if err != nil {
 		return err
 	}
-	complete := func(r metadata.Replica) bool { return p.running[r.ID] && record.Proves(r.ID) }
-	if !begun && !record.Proves(self) && slices.ContainsFunc(slices.Concat(row.Replicas, row.Target()), complete) {
+	complete := func(r metadata.Replica) bool { return r.ID != self && p.running[r.ID] && record.Proves(r.ID) }
+	if !begun && (!record.Proves(self) || s.rolledBack != nil) && slices.ContainsFunc(slices.Concat(row.Replicas, row.Target()), complete) {
 		p.Elsewhere = append(p.Elsewhere, row) // rebuilt here, it would have that replica deleted
 		return nil
 	}
@@ -211,10 +222,13 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
 	s.above = max(stored.Known, pointer.Index, end)
-	if s.stored = stored; unreadable != nil || s.behind(stored, latest) {
-		s.State, s.FromStore = stored.State, true
+	if s.stored, s.FromStore = stored, unreadable != nil || s.behind(stored, latest); !s.FromStore {
+		s.FromStore, err = s.unusable(ctx, o, stored, stored.Known > s.certain(latest))
 	}
-	return nil
+	if s.FromStore {
+		s.State = stored.State
+	}
+	return err
 }
 
 // prove reads the record in force, and sets Doubt unless that proves the survivor complete.
@@ -237,6 +251,8 @@ func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
 		s.Doubt = fmt.Sprintf("this broker was not in its in-sync set, as recorded at %s", r.Written.UTC().Format(time.RFC3339))
 	case term < r.Term: // a member has the first entry of the record's term
 		s.Doubt = "this data directory is older than the record that names it: is it a copy?"
+	case s.rolledBack != nil:
+		s.Doubt = "the store knows of acknowledged entries that this data directory lacks: is it an older copy?"
 	}
 	return r, nil
 }
@@ -260,11 +276,8 @@ func (s *Shard) beforeClaims(ctx context.Context, r insync.Record, self metadata
 // behind tells whether the shard goes on better from the store than from the log here.
 // latest is the last term that is known to have had a leader.
 func (s *Shard) behind(stored *restore.Shard, latest uint64) bool {
-	last, term := s.remains.End()
-	end := last
-	if latest > term { // what was not committed here may have been replaced
-		end = max(s.remains.Hard.Commit, s.remains.Snapshot.Index)
-	}
+	last, _ := s.remains.End()
+	end := s.certain(latest)
 	// Other shards rely on each step of a move that the store has, and on none that was replaced.
 	superseded := stored.Known > end || end < last
 	if stored.Stored > end || superseded && !partition.MovesOf(stored.State).Equal(partition.MovesOf(s.State)) {
@@ -278,6 +291,15 @@ func (s *Shard) behind(stored *restore.Shard, latest uint64) bool {
 		return b.LogEnd > v.LogEnd
 	})
 	return stored.Known > end && !hasMore // the store has later offsets of groups
+}
+
+// certain is the last entry of the log that no later leader can have replaced.
+func (s *Shard) certain(latest uint64) uint64 {
+	last, term := s.remains.End()
+	if latest > term {
+		return max(s.remains.Hard.Commit, s.remains.Snapshot.Index)
+	}
+	return last
 }
 
 // Partitions are those of the shard, with their ends.

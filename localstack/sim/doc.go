@@ -32,6 +32,8 @@
 // record in force names must hold all that is acknowledged (insync.go); with
 // Options.Survivor shards are rebuilt from one disk in the end (survivor.go).
 //
+// With Options.Rollback one or two disks at a time go back to earlier copies (rollback.go).
+//
 // # Fault atlas
 //
 // Faults never destroy more than the design promises to survive: a crash loses

@@ -47,7 +47,7 @@ func newInSync(w *world) *inSync {
 	}
 	w.repeat(2500, func() { s.awayUntil = w.now + w.between(0, 1000) })
 	w.repeat(700, func() { s.absent = shard.ReplicaID(w.rng.IntN(3 * nodes)) })
-	if w.plan.loseEvery == 0 && !w.o.Rot.On { // a voter fewer and a disk fewer is more than is promised
+	if w.plan.loseEvery == 0 && !w.o.Rot.On && !w.o.Rollback { // a voter fewer and a disk fewer is more than is promised
 		w.repeat(1200, func() { s.without[w.rng.IntN(shards)] = shard.ReplicaID(w.rng.IntN(2 * nodes)) })
 		s.drain()
 	}
@@ -138,6 +138,9 @@ func (s *inSync) check(i int, hw uint64) {
 	}
 	s.acknowledged[i] = max(s.acknowledged[i], hw)
 	for _, id := range s.inForce[i].Members {
+		if s.w.rollbacks.excuses(shard.ReplicaID(id)) {
+			continue
+		}
 		d, index := s.disks[i][shard.ReplicaID(id)], s.acknowledged[i]
 		e, applied := s.w.model[i].entries[index]
 		if inLog, inSnapshot := d.holds(index, e.term); d.last() < index || applied && !inLog && !inSnapshot {

@@ -124,6 +124,9 @@ func (w *world) start() {
 		w.moves = newMoves(w)
 	}
 	w.place()
+	if w.o.Rollback {
+		w.rollbacks = newRollbacks(w)
+	}
 	if w.o.InSync {
 		w.inSync = newInSync(w)
 	}
@@ -215,6 +218,7 @@ func (n *node) startReplica(s int, rec *wal.RecoveredShard) {
 	if err != nil {
 		n.w.violate("log-recovers", "node %d shard %d: start: %v", n.index, s, err)
 	}
+	core.RequireAtStart(n.w.rollbacks.committed(s)...)
 	r.core = core
 	n.w.checkCover(r, n.gen)
 	n.w.drain(r)

@@ -68,6 +68,8 @@ type Options struct {
 	// with the mistakes of Rash. It does not go with Survivor.
 	Moves bool
 	Rash  Rash
+	// Rollback puts disks back from earlier copies (rollback.go).
+	Rollback bool
 	// tune changes the plan that the seed drew: hunts ask for more of the
 	// faults that their bug needs.
 	tune func(*plan)
@@ -98,6 +100,7 @@ type Result struct {
 	InSync       InSyncCounts
 	Rot          RotCounts
 	Moves        MoveCounts
+	Rollbacks    RollbackCounts
 }
 
 // Counts tells how much of each thing happened, so that a simulator which
@@ -203,6 +206,7 @@ type world struct {
 	transactions *transactions // nil without Options.Transactions
 	inSync       *inSync       // nil without Options.InSync
 	moves        *moves        // nil without Options.Moves
+	rollbacks    *rollbacks    // nil without Options.Rollback
 	calm         bool          // no faults any more: the liveness phase
 	quiet        bool          // clients make nothing new
 	idle         [shards]bool  // hardly anything is asked of the shard
@@ -257,6 +261,9 @@ func Run(o Options) (res Result, err error) {
 			err = &Failure{Seed: o.Seed, Checker: v.checker, What: v.what, Trace: w.traceTail()}
 		}
 		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts, Rot: w.rot.counts, Moves: w.moves.end()}
+		if w.rollbacks != nil {
+			res.Rollbacks = w.rollbacks.counts
+		}
 		if w.inSync != nil {
 			res.InSync = w.inSync.counts
 		}

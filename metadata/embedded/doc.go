@@ -33,6 +33,11 @@
 //	all are there, one has had    waits, and says whose data are to be put back
 //	a vote or belongs to a cluster
 //
+// A log may be from an older copy of the directory. A member whose log ends before what the store
+// (Config.Committed) or a running member knows to be committed starts only after one that is not
+// behind, and never together with another that is. If the leader counts on entries that it lacks,
+// etcd gives up (ErrRolledBack); the file rolled-back has the next start join as a new member.
+//
 // Config.InitialCluster says where members are, also later: one that the cluster has
 // under another address (localhost, while it was alone) tells it the new one.
 //

@@ -46,8 +46,7 @@ func (f forgetful) OnWrite(e *zapcore.CheckedEntry, fields []zapcore.Field) {
 	if !strings.HasPrefix(e.Message, "tocommit(") {
 		zapcore.WriteThenPanic.OnWrite(e, fields)
 	}
-	f(errors.New("it lacks what it has acknowledged, as when data.dir is put back from an older copy: " +
-		"while the other brokers run, start this one with an empty data.dir, and they fill it"))
+	f(ErrRolledBack)
 	select {} // etcd relies on it that nothing follows
 }
 

@@ -41,7 +41,7 @@ func TestEtcdGivesUp(t *testing.T) {
 }
 
 // A member whose data were put back from an older copy hears of entries that it has
-// acknowledged and lacks. That is no panic, and says what to do; other panics stay.
+// acknowledged and lacks. That is no panic, and is told by name; other panics stay.
 func TestAnOlderCopyIsToldOf(t *testing.T) {
 	gaveUp := make(chan error)
 	log := newZap(slog.New(slog.DiscardHandler), func(err error) { gaveUp <- err })
@@ -59,8 +59,8 @@ func TestAnOlderCopyIsToldOf(t *testing.T) {
 		return <-gaveUp
 	}
 	beat := &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(1)), Commit: new(uint64(5))}
-	if err := end(func() { _ = member.Step(beat) }); !strings.Contains(err.Error(), "empty data.dir") {
-		t.Errorf("expected what to do, found %v", err)
+	if err := end(func() { _ = member.Step(beat) }); !errors.Is(err, ErrRolledBack) {
+		t.Errorf("expected ErrRolledBack, found %v", err)
 	}
 	if err := end(func() { log.Panic("failed to recover") }); err.Error() != "panic: failed to recover" {
 		t.Errorf("expected a panic, found %v", err)

@@ -76,6 +76,9 @@ type Config struct {
 	// return: such an etcd can be neither closed nor started a second time in this
 	// process. nil ends the process.
 	GaveUp func(cause error) `json:"-"`
+	// Committed, if not nil, tells the highest index that is known to be committed in the etcd of
+	// that id (Server.Committed), or 0. It is asked once, and must not take long.
+	Committed func(ctx context.Context, cluster string) uint64 `json:"-"`
 	// Token begins the name that keeps clusters apart; empty is "thermocline".
 	Token string
 	// Tick and Election; 0 chooses by the number of members. Raise both when
@@ -108,6 +111,7 @@ type Server struct {
 	endpoint string
 	client   *clientv3.Client
 	waiting  string
+	behind   error
 }
 
 // Start starts a member. It returns before the member takes part: how a member
@@ -130,6 +134,9 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 	m, err := recall(c.DataDir)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
+	}
+	if c.GaveUp != nil {
+		c.GaveUp = c.notingRollback()
 	}
 	s := &Server{c: c, lock: lock, memory: m, ready: make(chan struct{}), done: make(chan struct{})}
 	life, stop := context.WithCancel(context.Background())

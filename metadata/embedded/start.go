@@ -33,11 +33,19 @@ func (s *Server) live(ctx context.Context) error {
 	if err := s.dropDamaged(ctx); err != nil {
 		return err
 	}
+	if err := s.dropRolledBack(ctx); err != nil {
+		return fmt.Errorf("etcd: %w", err)
+	}
+	behind, err := s.awaitComplete(ctx)
+	if err != nil {
+		return err
+	}
 	for {
 		ec, err := s.decide(ctx)
 		if err != nil {
 			return err
 		}
+		ec.InitialElectionTickAdvance = !behind
 		err = s.run(ctx, ec)
 		switch {
 		case ctx.Err() != nil || err == nil:

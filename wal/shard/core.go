@@ -78,6 +78,7 @@ type Core struct {
 	inSync    inSync
 	restorer  restorer
 	room      logRoom
+	guard     rollbackGuard
 	out       Outbox
 }
 
@@ -122,7 +123,8 @@ func NewCore(o Options) (*Core, error) {
 	c.members.conf = &raftpb.ConfState{}
 	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
-	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room}
+	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard}
+	c.guard = rollbackGuard{o: &c.o, at: &c.at, st: c.st}
 	c.restorer = restorer{o: &c.o, at: &c.at, st: c.st, snapshots: &c.snapshots, members: &c.members, published: &c.published}
 	err := c.restorer.recover()
 	if err == nil {
@@ -176,6 +178,7 @@ func (c *Core) Tick() {
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
 	c.inSync.tick(c.rn, c.clock.late)
 	c.at.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late)
+	c.guard.tick()
 	c.appends.flush()
 	c.committed.stuck = false
 	if c.o.CacheTicks > 0 && tick > c.o.CacheTicks {
@@ -396,10 +399,10 @@ func (c *Core) AppendDone(id uint64, err error) {
 	case !c.at.suspended:
 		c.table.evict(0)
 		for _, m := range ia.responses {
-			if m.GetTo() == uint64(c.o.ID) { // its own vote and acknowledgement
-				_ = c.rn.Step(m)
-			} else {
+			if m.GetTo() != uint64(c.o.ID) {
 				c.outbound.send(c.rn, m)
+			} else if !c.guard.withholds(m) { // its own vote and acknowledgement
+				_ = c.rn.Step(m)
 			}
 		}
 		if ia.received != nil {

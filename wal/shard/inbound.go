@@ -35,7 +35,7 @@ type inbound struct {
 
 // Step takes a message from a peer. The core owns the payloads.
 func (c *Core) Step(in *transport.Inbound) {
-	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || c.inbound.abstains(in) || !c.inbound.accept(in) {
+	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || c.inbound.abstains(in) || c.rolledBack(in.Raft) || !c.inbound.accept(in) {
 		c.o.Buffers.putAll(in.Payloads)
 		return
 	}
@@ -139,8 +139,7 @@ func (n *inbound) checkClaims(m *raftpb.Message) error {
 	case raftpb.MsgHeartbeat:
 		// A leader tells of no more than this replica has acknowledged to it.
 		if m.GetCommit() > n.at.end && m.GetTerm() >= n.at.term {
-			return fmt.Errorf("heartbeat: expected a commit index up to %d, found %d: if the data directory was put back from an older copy, "+
-				"start this broker with an empty one while the others run", n.at.end, m.GetCommit())
+			return fmt.Errorf("heartbeat: expected a commit index up to %d, found %d", n.at.end, m.GetCommit())
 		}
 	case raftpb.MsgAppResp:
 		if m.GetIndex() > n.at.end && m.GetTerm() >= n.at.term {

@@ -19,6 +19,7 @@ type outbound struct {
 	table     *payloadTable
 	snapshots *snapshots
 	room      *logRoom
+	guard     *rollbackGuard
 
 	transfer transfer
 	messages []*transport.Message
@@ -27,9 +28,10 @@ type outbound struct {
 // send hands a message to the transport, with the payloads that its entries
 // name and our high watermark beside it.
 func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
-	if ob.at.failed != nil || ob.at.withholds(m, true) {
+	if ob.at.failed != nil || ob.at.withholds(m, true) || ob.guard.withholds(m) {
 		return
 	}
+	ob.guard.sending(m)
 	out := &transport.Message{
 		Shard: uint32(ob.o.Shard), From: uint64(ob.o.ID), To: m.GetTo(), HW: ob.at.hw, Raft: m,
 	}

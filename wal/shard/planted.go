@@ -55,6 +55,10 @@ type Bugs struct {
 	ForgetUnclear bool
 	// RemoveWhileRecorded takes a voter out of the configuration that a record names.
 	RemoveWhileRecorded bool
+	// ElectWhileBehind votes and stands for election whatever others know to be committed.
+	ElectWhileBehind bool
+	// KeepLeaderAfterRollback only drops the heartbeats of a leader that counts on forgotten entries.
+	KeepLeaderAfterRollback bool
 }
 
 // Planted is a Core for the simulator: with mistakes, or with entries that reach Raft
@@ -130,6 +134,9 @@ func (p *Planted) release() {
 
 // Step implements Core's.
 func (p *Planted) Step(in *transport.Inbound) {
+	if p.bugs.KeepLeaderAfterRollback && p.guard.forgot(in.Raft) {
+		return
+	}
 	if !p.bugs.WaiterByIndex {
 		p.Core.Step(in)
 		return
@@ -152,6 +159,9 @@ func (p *Planted) Step(in *transport.Inbound) {
 
 // TakeOutbox implements Core's: it ends every input.
 func (p *Planted) TakeOutbox() Outbox {
+	if p.bugs.ElectWhileBehind {
+		p.guard.required = Position{}
+	}
 	if p.held != nil && !p.at.suspended && !p.hold() {
 		p.release()
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -46,6 +47,8 @@ type Config struct {
 	Voters []ReplicaID
 	// First is the state that a new shard's replicas begin with.
 	First First
+	// Committed is how far others know the shard to have come (Core.RequireAtStart).
+	Committed []Position
 	// Send hands a message to the transport; it must not block, and owns the
 	// message's payloads.
 	Send func(m *transport.Message)
@@ -73,6 +76,7 @@ type Runner struct {
 
 	lead      atomic.Pointer[Leadership]
 	fail      atomic.Pointer[error]
+	behind    atomic.Pointer[error]
 	stateless atomic.Bool
 
 	queues      *queues
@@ -133,7 +137,9 @@ func NewRunner(c Config) (*Runner, error) {
 		return nil, err
 	}
 	if err := contained(func() (err error) {
-		r.core, err = NewCore(r.c.Core)
+		if r.core, err = NewCore(r.c.Core); err == nil {
+			r.core.RequireAtStart(c.Committed...)
+		}
 		return err
 	}); err != nil {
 		return nil, err
@@ -451,4 +457,41 @@ func (r *Runner) Unreachable(to ReplicaID) {
 // SnapshotSent tells the outcome of a stream to a replica.
 func (r *Runner) SnapshotSent(to ReplicaID, err error) {
 	r.post(func() { r.core.SnapshotSent(to, err) })
+}
+
+// subscribers want to hear of each change of leadership. They are told in the order
+// in which they came.
+type subscribers struct {
+	mu   sync.Mutex
+	next int
+	fns  map[int]func(Leadership)
+}
+
+// add returns how to end the subscription.
+func (s *subscribers) add(fn func(Leadership)) (cancel func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := s.next
+	s.next++
+	if s.fns == nil {
+		s.fns = map[int]func(Leadership){}
+	}
+	s.fns[id] = fn
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.fns, id)
+	}
+}
+
+func (s *subscribers) tell(l Leadership) {
+	s.mu.Lock()
+	fns := make([]func(Leadership), 0, len(s.fns))
+	for _, id := range slices.Sorted(maps.Keys(s.fns)) {
+		fns = append(fns, s.fns[id])
+	}
+	s.mu.Unlock()
+	for _, fn := range fns {
+		fn(l)
+	}
 }

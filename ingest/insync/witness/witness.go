@@ -1,0 +1,276 @@
+package witness
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/ingest/insync"
+	"thermocline/ingest/replica"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
+	"thermocline/wal"
+	"thermocline/wal/shard"
+	"thermocline/wal/sleep"
+	"thermocline/wal/transport"
+)
+
+const (
+	// pollEvery is the pause between looks at the replicas, and the shortest between two writes.
+	pollEvery = 250 * time.Millisecond
+	// writeEvery is the mean pause between writes once writeBurst are used up, and degradedEvery
+	// the longest while an in-sync set lacks a replica: then one rollback can lose records.
+	writeEvery    = 5 * time.Second
+	writeBurst    = 24
+	degradedEvery = time.Second
+	// storeDeadline bounds what the store adds to a start, and each write.
+	storeDeadline = 10 * time.Second
+	// lateDeadline bounds a later try at reading the store, which may have much to list.
+	lateDeadline = 10 * time.Minute
+	// failureLogEvery throttles the log while the store fails.
+	failureLogEvery = 10 * time.Minute
+)
+
+// Options are a broker, and what it knows at its start.
+type Options struct {
+	Cluster string
+	Broker  metadata.BrokerID
+	View    *metadata.View
+	Store   object.Store
+	// StoreKnown is closed once Store is known to be the cluster's.
+	StoreKnown <-chan struct{}
+	// Recovered is what the broker's log held.
+	Recovered map[wal.ShardID]*wal.RecoveredShard
+	// Replicas lists those that run.
+	Replicas func() []*replica.Replica
+	// Etcd is the id of the embedded etcd and its committed index; nil without a member here.
+	Etcd   func() (cluster string, index uint64)
+	Logger *slog.Logger
+}
+
+type positions = map[metadata.ShardID]shard.Position
+
+// Witness is one broker's part. Call Start before the replicas start, and Run afterwards.
+type Witness struct {
+	o Options
+	// checked is closed once the replicas have been held against the store.
+	checked chan struct{}
+
+	mu sync.Mutex
+	// stored is what the store had when it was read, nil before, and generation its highest.
+	stored     map[metadata.ShardID][]shard.Position
+	generation uint64
+	// own is what the replicas here have committed, written what the broker's progress object
+	// was last seen to have, and told what each peer has said.
+	own, written positions
+	told         map[uint64]positions
+}
+
+// New makes a Witness that knows the broker's own log.
+func New(o Options) *Witness {
+	w := &Witness{o: o, checked: make(chan struct{}), own: positions{}, told: map[uint64]positions{}}
+	for id, log := range o.Recovered {
+		w.own[metadata.ShardID(id)] = shard.CommittedIn(log)
+	}
+	return w
+}
+
+// Committed is all that is known of how far a shard has come.
+func (w *Witness) Committed(id metadata.ShardID) []shard.Position {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	list := append(slices.Clone(w.stored[id]), w.written[id])
+	for _, peer := range w.told {
+		// A peer that has diverged must not take the others out of service.
+		p := peer[id]
+		p.Checksum = 0
+		list = append(list, p)
+	}
+	return list
+}
+
+// Wait waits until the store is known to be the cluster's, and the replicas have been held against
+// it; false when ctx ends first. Nothing may be uploaded or deleted before.
+func (w *Witness) Wait(ctx context.Context) bool {
+	select {
+	case <-w.checked:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Start asks the store, unless that is away, and the peers. It takes a bounded time.
+func (w *Witness) Start(ctx context.Context, peers transport.Options) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { w.askPeers(ctx, peers) })
+	select {
+	case <-w.o.StoreKnown:
+		if err := w.readStore(ctx, storeDeadline); err != nil {
+			w.o.Logger.Warn("the log cannot be held against the object store yet: until it can, nothing is uploaded or deleted", "error", err)
+		}
+	default:
+	}
+}
+
+// readStore learns all that the store knows, and tells the replicas.
+func (w *Witness) readStore(ctx context.Context, deadline time.Duration) error {
+	bounded, cancel := context.WithTimeout(ctx, deadline)
+	defer cancel()
+	found := map[metadata.ShardID][]shard.Position{}
+	var mu sync.Mutex
+	add := func(id metadata.ShardID, p shard.Position) {
+		mu.Lock()
+		defer mu.Unlock()
+		found[id] = append(found[id], p)
+	}
+	var g errgroup.Group
+	g.SetLimit(requests)
+	var generation uint64
+	g.Go(func() error {
+		stored, err := Read(bounded, w.o.Store, w.o.Cluster)
+		if err != nil {
+			return err
+		}
+		generation = stored.generation
+		for _, p := range stored.objects {
+			for id, at := range p.Shards {
+				add(id, at)
+			}
+		}
+		return nil
+	})
+	g.Go(func() error {
+		terms, err := insync.LastTerms(bounded, w.o.Store, w.o.Cluster)
+		for id, term := range terms {
+			add(id, shard.Position{Term: term, Election: term})
+		}
+		return err
+	})
+	for id, log := range w.o.Recovered {
+		if log.Snapshot.Index == 0 {
+			continue // it has no vote
+		}
+		g.Go(func() error {
+			p, err := Uploaded(bounded, w.o.Store, w.o.Cluster, metadata.ShardID(id), log)
+			add(metadata.ShardID(id), p)
+			return err
+		})
+	}
+	err := g.Wait()
+	w.mu.Lock()
+	w.stored, w.generation = found, generation // a part is better than nothing
+	w.mu.Unlock()
+	if w.poll(ctx); err == nil {
+		close(w.checked)
+	}
+	return err
+}
+
+// poll tells the replicas what is known, and returns what they have committed.
+func (w *Witness) poll(ctx context.Context) positions {
+	now := positions{}
+	for _, r := range w.o.Replicas() {
+		now[r.ID], _ = r.Require(ctx, w.Committed(r.ID)) // one that is out of service vouches for nothing
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.Copy(w.own, now)
+	return maps.Clone(w.own)
+}
+
+// Run keeps the replicas told and the broker's progress object current, until ctx ends.
+func (w *Witness) Run(ctx context.Context) {
+	var last progress
+	var pace throttle
+	var logged time.Time
+	for sleep.For(ctx, pollEvery) {
+		now := progress{Shards: w.poll(ctx)}
+		if w.o.Etcd != nil {
+			now.Etcd.Cluster, now.Etcd.Index = w.o.Etcd()
+		}
+		var err error
+		switch {
+		case !closed(w.o.StoreKnown):
+		case !closed(w.checked):
+			err = w.readStore(ctx, lateDeadline)
+		case now.Etcd == last.Etcd && maps.Equal(now.Shards, last.Shards):
+		case pace.allows(time.Now(), w.degraded()):
+			if err = w.write(ctx, now.Etcd); err == nil {
+				last = now
+			}
+		}
+		if err != nil && ctx.Err() == nil && time.Since(logged) > failureLogEvery {
+			logged = time.Now()
+			w.o.Logger.Warn("the object store is not told how far the shards have come, by which a data directory from an older copy is noticed; this is tried again", "error", err)
+		}
+	}
+}
+
+func closed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// write never takes back what the object says, and has the replicas look at it first: a machine
+// may be rolled back with its memory, and then has no start.
+func (w *Witness) write(ctx context.Context, etcd etcdPosition) error {
+	ctx, cancel := context.WithTimeout(ctx, storeDeadline)
+	defer cancel()
+	key := key(w.o.Cluster, w.o.Broker)
+	before, err := read(ctx, w.o.Store, key)
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	w.written = before.Shards
+	next := progress{Generation: w.generation, Etcd: etcd}
+	w.mu.Unlock()
+	if before.Generation > next.Generation {
+		next.Generation, next.Etcd = before.Generation, before.Etcd
+	}
+	next.Shards = w.poll(ctx)
+	for id, was := range before.Shards {
+		if is := next.Shards[id]; cmp.Or(cmp.Compare(was.Term, is.Term), cmp.Compare(was.Index, is.Index), cmp.Compare(was.Acknowledged, is.Acknowledged)) > 0 {
+			next.Shards[id] = was
+		}
+	}
+	return write(ctx, w.o.Store, key, next)
+}
+
+// degraded tells whether a shard that is led here acknowledges without one of its replicas.
+func (w *Witness) degraded() bool {
+	c := w.o.View.Cluster()
+	return slices.ContainsFunc(w.o.Replicas(), func(r *replica.Replica) bool {
+		row, set := c.Shard(r.ID), r.InSync()
+		return row != nil && set.Recorded && len(set.Members) < len(row.Replicas)
+	})
+}
+
+// throttle is a token bucket for writes, each of which the store charges for.
+type throttle struct {
+	// full is when the bucket will be full again.
+	full, last time.Time
+}
+
+func (t *throttle) allows(now time.Time, degraded bool) bool {
+	switch debt := max(0, t.full.Sub(now)); {
+	case debt <= (writeBurst-1)*writeEvery:
+		t.full = now.Add(debt + writeEvery)
+	case !degraded || now.Sub(t.last) < degradedEvery:
+		return false
+	}
+	t.last = now
+	return true
+}

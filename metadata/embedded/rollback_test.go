@@ -1,0 +1,54 @@
+package embedded_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"thermocline/metadata/embedded"
+)
+
+// A member from an older copy and one that was away are a majority without an acknowledged row.
+// They wait for the third.
+func TestRolledBackMemberElectsNobody(t *testing.T) {
+	ctx := bounded(t)
+	c := newTrio(t)
+	all := c.startAll(ctx, t)
+	closeServer(t, all[1])
+	closeServer(t, all[0])
+	dir, older := c.member(0).DataDir, filepath.Join(t.TempDir(), "older")
+	if err := os.CopyFS(older, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	all[0] = start(ctx, t, c.member(0))
+	put(ctx, t, all[2], "topic", "acknowledged by 1 and 3")
+	id, index := all[2].Committed()
+	closeServer(t, all[0])
+	closeServer(t, all[2])
+	for _, err := range []error{os.RemoveAll(dir), os.Rename(older, dir)} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	committed := func(_ context.Context, cluster string) uint64 { return map[string]uint64{id: index}[cluster] }
+	if !embedded.Lacks(ctx, dir, committed) || embedded.Lacks(ctx, c.member(2).DataDir, committed) {
+		t.Error("expected the older copy to lack entries, and the third member not to")
+	}
+	for i := range all {
+		member := c.member(i)
+		member.Committed = committed
+		if all[i] = start(ctx, t, member); i < 2 {
+			waiting(ctx, t, all[i], "lacks entries that were committed")
+		}
+	}
+	for i, s := range all {
+		if err := s.WaitReady(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if get(ctx, t, s, "topic") == "" || s.Behind() != nil {
+			t.Errorf("member %d: an acknowledged row is lost, or it is still behind: %v", i+1, s.Behind())
+		}
+	}
+	serves(ctx, t, all...)
+}

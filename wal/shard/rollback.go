@@ -1,0 +1,338 @@
+package shard
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"thermocline/wal"
+)
+
+// Raft trusts a replica to remember its votes and entries. One whose data directory was put
+// back from an older copy does not, and cannot tell by itself. So it is told what others know
+// to be committed (Require), and keeps these rules:
+//
+//   - It neither stands for election nor votes with a log that ends before that. Every
+//     rightful leader has all that is committed, so this never refuses one of those, and it
+//     needs no knowledge of who was rolled back, or how many.
+//   - It does not vote in a term that others have seen begin: it may have voted in it before.
+//   - If its leader counts on entries that it lacks, it forces an election. Raft never lowers
+//     what a follower has acknowledged within a term; the next leader sends them again.
+//   - If it has committed other entries than a leader or a witness, it goes out of service
+//     and keeps its log: either history may have acknowledged records.
+
+// ErrBehind tells of a replica that lacks committed entries, and so cannot lead.
+var ErrBehind = errors.New("its log lacks entries that were committed")
+
+// ErrDiverged tells of a replica whose committed entries are not those of the others.
+var ErrDiverged = errors.New("its log has diverged from what was committed elsewhere")
+
+// RollbackRemedy tells an operator what to do when no broker that runs has all that was committed.
+const RollbackRemedy = "Start the brokers that are away: one of them may have it. If none has, as when data directories were put back from older copies, " +
+	"stop all brokers, run `thermocline shard recover --accept-loss` on the one with the newest directory, start it, and then the others: " +
+	"all that the object store has comes back"
+
+const (
+	// forgottenMax bounds the entries that a replica can have forgotten. A commit index
+	// further ahead cannot be true.
+	forgottenMax = 1 << 32
+	// behindTimeouts is after how many election timeouts without a leader ErrBehind is logged.
+	behindTimeouts = 8
+)
+
+// Position says how far a shard has come at least. Its fields are lower bounds, each by itself.
+type Position struct {
+	// An entry at Index is committed, and so is one of Term.
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	// Checksum, if not 0, says that both are the same entry, and tells it from another one
+	// with that index and term.
+	Checksum uint32 `json:"checksum,omitempty"`
+	// Acknowledged is an index up to which clients may have been answered.
+	Acknowledged uint64 `json:"acknowledged,omitempty"`
+	// Election is a term that has begun.
+	Election uint64 `json:"election,omitempty"`
+}
+
+// SameIncarnation tells whether two terms are of one incarnation of a shard.
+func SameIncarnation(a, b uint64) bool { return !LaterIncarnation(a, b) && !LaterIncarnation(b, a) }
+
+// exceeds tells whether a log that ends with this entry lacks something.
+func (p Position) exceeds(index, term uint64) bool {
+	return SameIncarnation(p.Term, term) && (index < p.Index || term < p.Term)
+}
+
+// checksumLen is that of the checksum at the end of a descriptor.
+const checksumLen = 4
+
+// checksumOf is never 0.
+func checksumOf(data []byte) uint32 {
+	if len(data) < checksumLen {
+		return 1
+	}
+	return binary.LittleEndian.Uint32(data[len(data)-checksumLen:]) | 1
+}
+
+// entry is nil unless the log has one at that index.
+func (s *storage) entry(index uint64) *raftpb.Entry {
+	if index <= s.trimmed || index > s.last() {
+		return nil
+	}
+	return s.entries[index-s.trimmed-1]
+}
+
+// position describes the durable entry at an index, or the nearest one.
+func (s *storage) position(index uint64) Position {
+	if e := s.entry(min(index, s.last())); e != nil {
+		return Position{Index: e.GetIndex(), Term: e.GetTerm(), Checksum: checksumOf(e.GetData())}
+	}
+	return Position{Index: s.trimmed, Term: s.trimmedTerm}
+}
+
+// contradicts tells whether the log, up to an index, cannot be the one that led to p.
+func (s *storage) contradicts(p Position, upTo uint64) bool {
+	own := s.position(min(p.Index, upTo))
+	switch {
+	case p.Checksum == 0 || own.Index > p.Index || !SameIncarnation(p.Term, own.Term):
+		return false
+	case own.Index < p.Index:
+		return own.Term > p.Term
+	}
+	return own.Term != p.Term || own.Checksum != 0 && own.Checksum != p.Checksum
+}
+
+// storageOf holds a recovered log, and returns the high watermark that its entries carry.
+func storageOf(log *wal.RecoveredShard) (s *storage, hw uint64) {
+	s = &storage{}
+	hw, _ = s.load(log.Snapshot.Trimmed, log.Snapshot.TrimmedTerm, log.Entries) // which are contiguous
+	return s, hw
+}
+
+// CommittedIn is how far a log that does not run knows its shard to have come.
+func CommittedIn(log *wal.RecoveredShard) Position {
+	s, hw := storageOf(log)
+	p := s.position(max(log.Hard.Commit, log.Snapshot.Index))
+	p.Acknowledged, p.Election = hw, log.Hard.Term
+	return p
+}
+
+// Check returns ErrDiverged or ErrBehind unless the log has all that was acknowledged at these positions.
+func (r *Remains) Check(committed []Position) (err error) {
+	s, _ := storageOf(&r.RecoveredShard)
+	index, term := r.End()
+	for _, p := range committed {
+		if s.contradicts(p, max(r.Hard.Commit, r.Snapshot.Index)) {
+			return ErrDiverged
+		}
+		replaced := p.Acknowledged >= p.Index && s.contradicts(p, index)
+		if replaced || p.Acknowledged > index && SameIncarnation(p.Term, term) {
+			err = ErrBehind
+		}
+	}
+	return err
+}
+
+// rollbackGuard keeps the rules above.
+type rollbackGuard struct {
+	o  *Options
+	at *standing
+	st *storage
+	// required is the most that is known to be committed.
+	required Position
+	// matched is the last entry that was acknowledged since the start, and in which term.
+	matched Position
+	// waiting counts the ticks without a leader while the log is behind.
+	waiting int
+}
+
+// require takes a position, unless it is of another incarnation.
+func (g *rollbackGuard) require(p Position) {
+	if !SameIncarnation(p.Term, g.at.term) {
+		return
+	}
+	if !SameIncarnation(g.required.Term, g.at.term) {
+		g.required = Position{}
+	}
+	g.required = Position{Index: max(g.required.Index, p.Index), Term: max(g.required.Term, p.Term)}
+}
+
+func (g *rollbackGuard) behind() bool {
+	end := g.st.position(g.st.last())
+	return g.required.exceeds(end.Index, end.Term)
+}
+
+// err is ErrBehind with its figures, or nil.
+func (g *rollbackGuard) err() error {
+	if !g.behind() {
+		return nil
+	}
+	end := g.st.position(g.st.last())
+	return fmt.Errorf("%w (expected index %d and term %d, found %d and %d). %s", ErrBehind, g.required.Index, g.required.Term, end.Index, end.Term, RollbackRemedy)
+}
+
+func (g *rollbackGuard) tick() {
+	if g.waiting++; g.at.lead != 0 || !g.behind() {
+		g.waiting = 0
+	}
+	if g.waiting == behindTimeouts*g.o.ElectionTicks {
+		g.o.Logger.Error("the shard has no leader, and this replica cannot be one", "reason", g.err())
+	}
+}
+
+// withholds tells a message that would help to elect a log that is behind.
+func (g *rollbackGuard) withholds(m *raftpb.Message) bool {
+	switch m.GetType() {
+	case raftpb.MsgPreVote, raftpb.MsgVote:
+		return g.required.exceeds(m.GetIndex(), m.GetLogTerm())
+	case raftpb.MsgPreVoteResp: // its own is all that a lone voter needs
+		return m.GetFrom() == m.GetTo() && g.behind()
+	}
+	return false
+}
+
+// sending is told of each message to a peer. A MsgApp gets the checksum of the entry that it
+// follows as its context, which Raft ignores: after a rollback, two leaders may have used one term.
+func (g *rollbackGuard) sending(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgAppResp:
+		if !m.GetReject() && (m.GetTerm() > g.matched.Term || m.GetTerm() == g.matched.Term && m.GetIndex() > g.matched.Index) {
+			g.matched = Position{Index: m.GetIndex(), Term: m.GetTerm()}
+		}
+	case raftpb.MsgApp:
+		if e := g.st.entry(m.GetIndex()); e.GetTerm() == m.GetLogTerm() && len(e.GetData()) >= checksumLen {
+			m.Context = e.GetData()[len(e.GetData())-checksumLen:]
+		}
+	}
+}
+
+// forgot tells a heartbeat whose commit index rests on an acknowledgement that this log does not
+// bear out. A log that ends in an earlier term may be long enough, and have other entries.
+func (g *rollbackGuard) forgot(m *raftpb.Message) bool {
+	commit, term := m.GetCommit(), m.GetTerm()
+	switch {
+	case m.GetType() != raftpb.MsgHeartbeat || term < g.at.term || commit <= g.at.commit:
+		return false
+	case commit > g.at.end:
+		return commit-g.at.end < forgottenMax
+	}
+	return g.st.position(commit).Term < term && g.st.position(g.st.last()).Term < term && (g.matched.Term != term || g.matched.Index < commit)
+}
+
+// conflict is the index at which a leader's log differs from this one in a way that Raft
+// rules out, and so does not repair; 0 if there is none.
+func (g *rollbackGuard) conflict(m *raftpb.Message) uint64 {
+	if m.GetType() != raftpb.MsgApp || m.GetTerm() < g.at.term {
+		return 0
+	}
+	differs := func(index, term uint64, data []byte) bool {
+		own := g.st.entry(index)
+		if own.GetTerm() != term {
+			return own != nil && index <= min(g.at.commit, g.st.hard.Commit)
+		}
+		return own != nil && len(data) > 0 && checksumOf(data) != checksumOf(own.GetData())
+	}
+	if differs(m.GetIndex(), m.GetLogTerm(), m.GetContext()) {
+		return m.GetIndex()
+	}
+	for _, e := range m.GetEntries() {
+		if differs(e.GetIndex(), e.GetTerm(), e.GetData()) {
+			return e.GetIndex()
+		}
+	}
+	return 0
+}
+
+func diverged(index uint64) error {
+	return fmt.Errorf("%w, at index %d or before: data directories were put back from older copies, and their brokers went on. Keep a copy of this one. "+
+		"If other brokers serve the shard, start this one with an empty data.dir; else stop all brokers and run `thermocline shard recover --accept-loss` on one", ErrDiverged, index)
+}
+
+// rolledBack handles a message that shows a rollback, here or at the sender, and reports
+// whether it was one.
+func (c *Core) rolledBack(m *raftpb.Message) bool {
+	g := &c.guard
+	if g.withholds(m) {
+		return true
+	}
+	index, forgot := g.conflict(m), g.forgot(m)
+	if index == 0 && !forgot || c.inbound.checkSender(m) != nil {
+		return false
+	}
+	if !forgot {
+		c.Fail(diverged(index))
+		return true
+	}
+	c.o.Logger.Warn("this replica lacks entries that it has acknowledged, as after a start from an older copy of its data directory: it catches up before it can lead",
+		"last", c.at.end, "acknowledged", m.GetCommit())
+	// Raft enters the next term, and its response to the next heartbeat makes the leader step down.
+	_ = c.rn.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: m.From, Term: new(m.GetTerm() + 1), Reject: new(true)})
+	c.advance()
+	g.require(Position{Index: m.GetCommit(), Term: m.GetTerm()})
+	return true
+}
+
+// Require tells the replica how far its shard is known to have come. Positions of other
+// incarnations are ignored. Election counts in RequireAtStart alone, since a replica that
+// runs forgets no vote.
+func (c *Core) Require(committed ...Position) {
+	g := &c.guard
+	for _, p := range committed {
+		if c.st.contradicts(p, min(c.at.commit, c.st.hard.Commit)) {
+			c.Fail(diverged(p.Index))
+			return
+		}
+		g.require(p)
+	}
+	// A leader's own disk may be the last to have an entry.
+	if c.at.steps() && (c.at.leads() && g.required.exceeds(c.at.end, c.at.term) || c.at.role == raft.StateCandidate && g.behind()) {
+		c.restartRaft()
+	}
+}
+
+// RequireAtStart is Require before any other input. In the last term that others have seen, the
+// replica spends its vote on itself: it may have given it already.
+func (c *Core) RequireAtStart(committed ...Position) {
+	c.Require(committed...)
+	seen := uint64(0)
+	for _, p := range committed {
+		if SameIncarnation(p.Election, c.at.term) {
+			seen = max(seen, p.Election)
+		}
+	}
+	if c.at.steps() && c.at.end > 0 && (seen > c.at.term || seen == c.at.term && c.at.vote == 0) {
+		self := uint64(c.o.ID)
+		_ = c.rn.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: &self, Term: &seen, LogTerm: &seen, Index: new(c.at.end)})
+	}
+}
+
+// Committed is how far this replica knows its shard to have come.
+func (c *Core) Committed() Position {
+	p := c.st.position(min(c.at.commit, c.st.hard.Commit))
+	p.Acknowledged, p.Election = c.at.hw, c.st.hard.Term
+	return p
+}
+
+// Require is Core.Require, and returns Core.Committed; ErrStopped if the replica is out of service.
+func (r *Runner) Require(ctx context.Context, committed []Position) (Position, error) {
+	p, err := ask(ctx, r.queues, func() Position {
+		r.core.Require(committed...)
+		r.behind.Store(new(r.core.guard.err()))
+		return r.core.Committed()
+	})
+	if err == nil && r.Failed() != nil {
+		return Position{}, ErrStopped
+	}
+	return p, err
+}
+
+// Behind is ErrBehind, with what to do, if the last call of Require has found the log behind.
+func (r *Runner) Behind() error {
+	if err := r.behind.Load(); err != nil {
+		return *err
+	}
+	return nil
+}

@@ -1,0 +1,157 @@
+package shard
+
+import (
+	"errors"
+	"maps"
+	"testing"
+)
+
+// copyOf copies a replica's disk, and returns what puts the copy back and starts from it.
+func (c *testCluster) copyOf(r *testReplica) (rollBack func(committed ...Position)) {
+	log, files := *r.log, r.fs.Crash(1)
+	log.entries = maps.Clone(log.entries)
+	return func(committed ...Position) {
+		r.log, r.fs = &log, files
+		c.start(r)
+		r.core.RequireAtStart(committed...)
+	}
+}
+
+// trio elects a leader, and names the others.
+func (c *testCluster) trio() (l, f, g *testReplica) {
+	l = c.leader()
+	c.tick(2)
+	return l, c.replicas[l.id%3+1], c.replicas[(l.id+1)%3+1]
+}
+
+func (c *testCluster) acknowledged(l *testReplica, value int) {
+	c.t.Helper()
+	o := c.put(l, AcksAll, put(value))
+	c.tick(3)
+	o.wantErr(c.t, nil)
+}
+
+func (c *testCluster) wantNoLeader(among ...*testReplica) {
+	c.t.Helper()
+	for range 100 {
+		c.tick(1)
+		for _, r := range among {
+			if r.core.at.leads() {
+				c.t.Fatalf("replica %d leads in term %d", r.id, r.core.at.term)
+			}
+		}
+	}
+}
+
+func TestRolledBackFollowerCatchesUp(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	l, f, g := c.trio()
+	g.cut = true
+	rollBack := c.copyOf(f)
+	c.acknowledged(l, 1)
+	rollBack() // with no witness but the leader's heartbeat
+	c.tick(1)
+	l.cut, g.cut = true, false
+	c.wantNoLeader(f, g)
+	l.cut = false
+	c.leader()
+	c.tick(3)
+	c.wantLogs(1)
+}
+
+// The copy is long enough for the leader's commit index, but its last entries were replaced.
+func TestRolledBackTailIsNotCommitted(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	former, _, _ := c.trio()
+	former.cut = true
+	for range 3 {
+		c.put(former, AcksAll, put(9))
+	}
+	c.settle()
+	rollBack := c.copyOf(former)
+	l := c.leader()
+	former.cut = false
+	c.acknowledged(l, 1)
+	rollBack()
+	c.tick(3)
+	c.leader()
+	c.tick(3)
+	c.wantLogs(1)
+}
+
+func TestLoneVoterThatIsBehindDoesNotLead(t *testing.T) {
+	c := newTestCluster(t, 1, nil)
+	l := c.leader()
+	rollBack := c.copyOf(l)
+	c.acknowledged(l, 1)
+	at := l.core.Committed()
+	rollBack(at)
+	c.wantNoLeader(l)
+	if err := l.core.guard.err(); !errors.Is(err, ErrBehind) {
+		t.Errorf("expected ErrBehind, found %v", err)
+	}
+	at.Term += FirstTerm(1)
+	rollBack(at) // of another incarnation
+	c.leader()
+}
+
+// A vote that was forgotten is not given again, though nothing was committed in its term.
+func TestNoSecondVoteAfterARollback(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	l, f, g := c.trio()
+	g.cut = true
+	rollBack := c.copyOf(f)
+	l.core.TransferLeader(f.id)
+	c.settle()
+	used := f.core.at.term
+	l.cut, g.cut = true, false
+	rollBack(Position{Election: used})
+	if term := c.leader().core.at.term; term <= used {
+		t.Errorf("expected a term above %d, found %d", used, term)
+	}
+}
+
+// With no witness at the start, two go on from an older log, in a term that was used before.
+func TestDivergedHistoriesAreNotMixed(t *testing.T) {
+	for _, foundBy := range []string{"the one that remembers", "a late witness"} {
+		t.Run(foundBy, func(t *testing.T) {
+			c := newTestCluster(t, 3, nil)
+			l, f, g := c.trio()
+			rollBacks := []func(...Position){c.copyOf(l), c.copyOf(g)}
+			l.core.TransferLeader(f.id)
+			c.tick(2)
+			c.acknowledged(f, 1)
+			lost := f.core.Committed()
+			f.cut = true
+			for _, rollBack := range rollBacks {
+				rollBack()
+			}
+			next := c.leader()
+			c.acknowledged(next, 2)
+			if at := next.core.Committed(); at.Index != lost.Index || at.Term != lost.Term {
+				t.Fatalf("expected index and term of %+v again, found %+v", lost, at)
+			}
+			stops := next
+			if foundBy == "a late witness" {
+				next.core.Require(lost)
+			} else {
+				c.tick(20)
+				f.cut, stops = false, f
+				c.tick(20)
+			}
+			if err := stops.core.Failed(); !errors.Is(err, ErrDiverged) {
+				t.Errorf("expected ErrDiverged, found %v", err)
+			}
+		})
+	}
+}
+
+func TestLeaderThatLearnsItIsBehindStepsDown(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	l, f, g := c.trio()
+	ahead := Position{Index: l.core.at.end + 5, Term: l.core.at.term}
+	for _, r := range c.replicas {
+		r.core.Require(ahead)
+	}
+	c.wantNoLeader(l, f, g)
+}
