@@ -126,6 +126,9 @@ func TestDivergedHistoriesAreNotMixed(t *testing.T) {
 			for _, rollBack := range rollBacks {
 				rollBack()
 			}
+			c.must(l.core.rn.Campaign()) // no split vote takes it to another term
+			l.core.advance()
+			c.settle()
 			next := c.leader()
 			c.acknowledged(next, 2)
 			if at := next.core.Committed(); at.Index != lost.Index || at.Term != lost.Term {
