@@ -214,11 +214,7 @@ func (w *rewinding) compare() {
 				behind = true
 			}
 		}
-		groups := f.groups
-		if n.number <= w.h.safe[n.producer] { // two of its groups may share a slot
-			groups = min(groups, 1)
-		}
-		if !f.aborted && (heard < groups && (behind || !f.old) || !w.h.whole(n)) {
+		if !f.aborted && (heard < f.groups && (behind || !f.old) || !w.h.whole(n)) {
 			w.h.giveUp(n)
 		}
 	}
