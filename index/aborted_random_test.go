@@ -516,3 +516,25 @@ func TestEpochCompactedAwayBehindALoan(t *testing.T) {
 		}
 	})
 }
+
+// The only segment that knows of an abort was merged twice, and cannot be read while the others are merged.
+func TestMarkerInAnUnreadableSegmentThatWasMergedTwice(t *testing.T) {
+	inPatchwork(t, func(w *patchwork) {
+		w.seal(ofProducer("a", 2500), 3, 4)
+		w.seal(plain(1500), 3, 4)
+		w.seal(tieringtest.Marker(7, 1, false), 1, 2)
+		w.seal(ofProducer("b", 1), 2)
+		w.seal(tieringtest.Marker(7, 1, true), 3, 4)
+		w.merge(1)
+		w.merge(2)
+		var key string
+		w.must(newReader(w.t, w.store, index.Options{}).EachExtent(background(w.t), w.view(), 2, func(x *index.Extent) bool { key = x.Key(); return false }))
+		w.hide(key)
+		w.merge(3)
+		if _, err := newReader(w.t, w.store, index.Options{}).Aborted(background(w.t), w.view(), 0, 1); !errors.Is(err, object.ErrNotFound) {
+			w.t.Errorf("expected the segment's error, found %v", err)
+		}
+		w.merge(4)
+		w.check()
+	})
+}
