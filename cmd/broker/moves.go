@@ -9,6 +9,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/move"
 	"thermocline/ingest/replica"
+	"thermocline/ingest/survivor"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/settings"
 	"thermocline/tiering"
@@ -53,7 +54,7 @@ func (b *Broker) moves(ctx context.Context, r *replica.Replica, term uint64) {
 	}
 	m := move.New(move.Options{
 		ID: r.ID, Term: term, Shard: moving{r, b, term}, View: b.view, Store: b.store, Stored: b.newest.State,
-		Peers: &b.movers.exchange, Pace: &b.movers.pace, Stats: &b.movers.stats,
+		Peers: &b.movers.exchange, Pace: &b.movers.pace, Stats: &b.movers.stats, Retire: survivor.RetireProducers,
 		Intend: move.Intents{Store: b.uploads, Cluster: b.view.Cluster().Info.ID}.Write, Now: time.Now, Logger: r.Log,
 	})
 	changes := b.view.Subscribe()

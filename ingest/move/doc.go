@@ -42,7 +42,8 @@
 //     serves, and keeps what it does not. Until then nobody reads them there: their logs may have
 //     grown. Brokers forget the notices of its former life, and tell no leader epoch of its new one
 //     for them (metadata.Cluster.EpochMayFall).
-//   - A target begins without them. Its source still has them whole, and offers them again.
+//   - A target begins without them. Its source still has them whole, and offers them again, with
+//     new producer ids for the transactional ids among them (Options.Retire).
 //
 // So one shard at most takes writes then too, and a shard that lives loses nothing.
 //

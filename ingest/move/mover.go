@@ -82,6 +82,9 @@ type Options struct {
 	Stored func(context.Context, metadata.ShardID) (*partition.Set, error)
 	// Intend is Intents.Write.
 	Intend func(context.Context, Attempt, *partition.Intent) error
+	// Retire fences the transactional producers of a copy that is offered a second time: its target
+	// has served it, and lost what came of that. It may be nil.
+	Retire func(*partition.Set)
 	Now    func() time.Time
 	Logger *slog.Logger
 }

@@ -4,9 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"iter"
+	"maps"
 	"testing"
 	"time"
 
+	"thermocline/ingest/journal"
 	"thermocline/ingest/move"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
@@ -322,4 +325,40 @@ func TestRebuiltSourceTellsNoEpochThatFalls(t *testing.T) {
 	w.leaders[0].work()
 	expect("without the notice", w.view.Topic("t").Stored(), true)
 	expect("with the notice", w.view.Topic("t"), false)
+}
+
+// retire stands for the fencing of transactional ids: it changes each value in their slots.
+func retire(s *partition.Set) {
+	s.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) (changes []partition.CoordinatorRecord) {
+		for key := range records {
+			if slot >= journal.FirstTransactions {
+				changes = append(changes, partition.CoordinatorRecord{Key: key, Value: []byte("retired")})
+			}
+		}
+		return changes
+	})
+}
+
+// A coordinator that a target has served and lost is behind its participants in the source's copy.
+func TestCopyThatIsOfferedAgainIsRetired(t *testing.T) {
+	for lost, want := range map[bool]string{false: "", true: "retired"} {
+		w := newWorld(1, bugs{})
+		t.Cleanup(w.view.Close)
+		w.calm = true
+		from := w.view.CoordinatorSlots()[1]
+		source, target := w.leaders[from-1], w.leaders[from%shards]
+		if !w.commitOffset(source.m, 1) {
+			t.Fatal("the slot takes no write")
+		}
+		w.want(metadata.OffsetsTopic, 1, target.ID)
+		before := imageOf(target.set)
+		if source.work(); lost {
+			must(errors.Join(target.m.set.Restore(bytes.NewReader(before)), target.m.follower.Restore(bytes.NewReader(before))))
+			target.m.index = target.set.Status().Index
+		}
+		w.settle()
+		if got, ok := maps.Collect(target.m.set.Slot(journal.FirstTransactions + 1).All())["~0"]; !ok || string(got) != want {
+			t.Errorf("lost %v: expected %q, found %q, %v", lost, want, got, ok)
+		}
+	}
 }

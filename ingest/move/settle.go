@@ -27,7 +27,7 @@ func (m *Mover) resolve(ctx context.Context, out partition.Transfer, give bool) 
 	m.served = m.Now()
 	m.Peers.Announce(ctx, n)
 	if err == nil && !a.Yes { // it was rebuilt from a replica that was behind
-		err = errors.Join(errors.New("the target had lost its copy"), m.offer(ctx, out))
+		err = errors.Join(errors.New("the target had lost its copy"), m.offer(ctx, out, m.Retire))
 	}
 	return true, err
 }

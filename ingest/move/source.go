@@ -1,6 +1,7 @@
 package move
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -193,7 +194,7 @@ func (m *Mover) handOver(ctx context.Context, in *partition.Intent) error {
 	if err := m.sealRest(sealing); err != nil {
 		return err
 	}
-	return m.offer(ctx, partition.Transfer{Shard: in.To, Number: in.Number})
+	return m.offer(ctx, partition.Transfer{Shard: in.To, Number: in.Number}, nil)
 }
 
 // sealRest brings all records of frozen partitions into the store.
@@ -208,9 +209,12 @@ func (m *Mover) sealRest(ctx context.Context) error {
 	return err
 }
 
-// offer sends the target a copy of what is frozen.
-func (m *Mover) offer(ctx context.Context, out partition.Transfer) error {
+// offer sends the target a copy of what is frozen, which edit may change unless it is nil.
+func (m *Mover) offer(ctx context.Context, out partition.Transfer, edit func(*partition.Set)) error {
 	parcel, err := m.moves.Parcel(out)
+	if err == nil && edit != nil {
+		parcel, err = edited(uint32(m.ID), parcel, edit)
+	}
 	for at := 0; at < len(parcel) && err == nil; at += pieceMax {
 		var a Answer
 		a, err = m.ask(ctx, out, Question{Kind: Offer, At: at, Size: len(parcel), Piece: parcel[at:min(at+pieceMax, len(parcel))]})
@@ -219,6 +223,18 @@ func (m *Mover) offer(ctx context.Context, out partition.Transfer) error {
 		}
 	}
 	return err
+}
+
+// edited changes a parcel, which is the image of a shard that has nothing else.
+func edited(source uint32, parcel []byte, edit func(*partition.Set)) ([]byte, error) {
+	set := partition.NewSet(partition.Options{Shard: source})
+	if err := set.Restore(bytes.NewReader(parcel)); err != nil {
+		return nil, err
+	}
+	edit(set)
+	var b bytes.Buffer
+	err := set.Image().Encode(&b)
+	return b.Bytes(), err
 }
 
 // choose picks as many of the partitions that are wanted in a shard as one move carries.

@@ -248,7 +248,7 @@ func (w *world) lead(m *member) *leader {
 	l := &leader{w: w, m: m, set: m.set.Set, at: max(0, len(w.past)-1-w.rng.IntN(8))}
 	l.Mover = move.New(move.Options{
 		ID: metadata.ShardID(m.id), Term: m.term, Shard: l, View: l, Store: rows{w.meta, w, l}, Now: func() time.Time { return w.now }, Logger: quiet,
-		Peers: l, Pace: &move.Pace{}, Stats: &move.Stats{},
+		Peers: l, Pace: &move.Pace{}, Stats: &move.Stats{}, Retire: retire,
 		Intend: func(_ context.Context, at move.Attempt, in *partition.Intent) error {
 			return l.living(func() error { return w.intents().Write(ctx, at, in) })
 		},

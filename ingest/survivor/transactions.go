@@ -46,6 +46,12 @@ func (p *Plan) endTransactions() {
 	}
 }
 
+// RetireProducers gives the transactional ids of a state that is not in use new producer ids. It is
+// for coordinators that may be behind their participants, which would refuse the epochs that they give out.
+func RetireProducers(state *partition.Set) {
+	(&fenced{verdicts: map[int64]txn.Verdict{}}).retire(state)
+}
+
 func (f *fenced) retire(state *partition.Set) {
 	state.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
 		if slot < journal.FirstTransactions {

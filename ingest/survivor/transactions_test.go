@@ -157,3 +157,29 @@ func TestPendingOffsetsAfterALoss(t *testing.T) {
 		}
 	}
 }
+
+// A participant has come to an epoch that a coordinator which is behind would give out only after many starts.
+func TestRetiredProducerGetsANewID(t *testing.T) {
+	name := "job"
+	start := &kmsg.InitProducerIDRequest{TransactionalID: &name, TransactionTimeoutMillis: 1000}
+	ids := txn.New(txn.OptionsOf(nil), 0)
+	ids.Loaded(1)
+	ids.Handle(1, txn.Call{NewID: 1, Request: start})
+	state := stateOf(t, 1, written(journal.FirstTransactions, ids.Writes()))
+	RetireProducers(state)
+	ids = txn.New(txn.OptionsOf(nil), 0)
+	for key, value := range state.Slot(journal.FirstTransactions).All() {
+		if err := ids.Load(key, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	ids.Loaded(2)
+	var got int64
+	ids.Handle(2, txn.Call{NewID: 2, Request: start, Reply: func(r kmsg.Response) { got = r.(*kmsg.InitProducerIDResponse).ProducerID }})
+	for _, w := range ids.Writes() {
+		ids.Written(w.Number)
+	}
+	if got != 2 {
+		t.Errorf("expected the new producer id 2, found %d", got)
+	}
+}
