@@ -28,6 +28,8 @@ type moment struct {
 	fixed uint64
 	// had are the topics that existed at the checkpoint or before.
 	had map[metadata.TopicID]bool
+	// snapshots are each shard's, the newest first, but for those of restores that were given up.
+	snapshots map[uint32][]format.Name
 }
 
 // Read returns what the bucket has as of o.To, for a caller that only reads records: the states,
@@ -178,12 +180,22 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 // One at the very beginning of a life counts only by a checkpoint: its restore may have been given up.
 func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]format.Name, error) {
 	names, err := archive.AllSnapshots(ctx, o.Store, p.Cluster)
-	newer := map[uint32]format.Name{}
-	for _, n := range names {
-		named, _ := p.newest.Snapshot(n.Shard)
-		if n.Number%(1<<lifeBits) != 0 && n.Number > max(named.Object.Number, newer[n.Shard].Number) {
-			newer[n.Shard] = n
+	for _, s := range p.newest.Snapshots {
+		if !slices.Contains(names, s.Object) {
+			names = append(names, s.Object)
 		}
+	}
+	slices.SortFunc(names, func(a, b format.Name) int { return cmp.Compare(b.Number, a.Number) })
+	newer := map[uint32]format.Name{}
+	p.snapshots = map[uint32][]format.Name{}
+	for _, n := range names {
+		if named, _ := p.newest.Snapshot(n.Shard); n.Number > named.Object.Number {
+			if n.Number%(1<<lifeBits) == 0 {
+				continue
+			}
+			newer[n.Shard] = cmp.Or(newer[n.Shard], n)
+		}
+		p.snapshots[n.Shard] = append(p.snapshots[n.Shard], n)
 	}
 	return newer, err
 }
@@ -449,7 +461,7 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	s.at = partition.Beginning{Index: (index>>lifeBits + 1) << lifeBits, Term: begin(term)}
 	if p.readOnly {
 		s.segments = nil
-	} else if s.at.ProducerIDs, err = p.producerIDsToSkip(ctx, o, s, named.Object, next); err != nil {
+	} else if s.at.ProducerIDs, err = p.producerIDsToSkip(ctx, o, s); err != nil {
 		return err
 	}
 	if s.Lost, err = set.Revive(later, s.at); err != nil {
@@ -474,25 +486,22 @@ func (s *Shard) describe() {
 	}
 }
 
-// producerIDsToSkip takes the new life's producer ids above those of all former lives. Each life
-// raises its term by at least as much as it skips ids, so the terms also account for lives of which
-// no snapshot is left; the newest snapshots tell how many ids were given out besides.
-func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard, newest ...format.Name) (int64, error) {
+// producerIDsToSkip takes the new life's producer ids above those of all former lives. The newest
+// snapshot that can be read tells how many were given out. Each life raises its term by at least as
+// much as it skips ids, so the terms account for the lives after that one.
+func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard) (int64, error) {
 	own, now := partition.StoredOf(s.State).ProducerIDs(), s.State.Status()
 	since := func(term uint64) int64 { return max(Above, int64(s.at.Term)-int64(term)) }
-	skip := since(now.Term)
-	for _, name := range newest {
+	for _, name := range p.snapshots[s.ID] {
 		if name.Number <= now.Index {
-			continue
+			break
 		}
 		used, err := archive.LoadProducerIDs(ctx, o.Store, p.Cluster, name)
-		if err == nil {
-			skip = max(skip, used-own+since(name.Term))
-		} else if !damaged(err) {
-			return 0, err
+		if !damaged(err) {
+			return max(since(now.Term), used-own+since(name.Term)), err
 		}
 	}
-	return skip, nil
+	return since(now.Term), nil
 }
 
 // storedWith is the last index that a state's segments and later ones have.

@@ -1,0 +1,547 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
+	"thermocline/wal/batch"
+)
+
+func pass(d time.Duration) { <-time.After(d) }
+
+// add writes one batch to a partition.
+func (f *former) add(id uint32, k partition.Key, records int) {
+	f.t.Helper()
+	b := batch.NewBuilder(batch.BuilderOptions{})
+	for range records {
+		b.Add(time.Now().UnixMilli(), nil, nil)
+	}
+	f.do(id, &partition.Produce{Key: k, Batch: b.Build()})
+}
+
+// checkpoint writes the next one, in which the stale shards keep their last snapshots. It returns a
+// time at which it is the newest.
+func (f *former) checkpoint(stale ...uint32) time.Time {
+	f.t.Helper()
+	ctx := f.t.Context()
+	f.cut()
+	if len(stale) > 0 {
+		before, err := archive.ReadCut(ctx, f.store, cluster, f.cuts-1)
+		f.must(err)
+		c, err := archive.ReadCut(ctx, f.store, cluster, f.cuts)
+		f.must(err)
+		for _, id := range stale {
+			f.lose(c.Snapshots[id-1].Object.Key())
+			c.Snapshots[id-1] = before.Snapshots[id-1]
+		}
+		f.lose(strings.TrimPrefix(format.CutKey(cluster, f.cuts), cluster+"/"))
+		_, err = archive.WriteCut(ctx, f.store, c)
+		f.must(err)
+	}
+	at := time.Now()
+	pass(time.Second)
+	return at
+}
+
+// lose deletes an object below the cluster's prefix.
+func (f *former) lose(key string) {
+	f.t.Helper()
+	_, err := f.store.Delete(f.t.Context(), []string{format.ObjectKey(cluster, key)})
+	f.must(err)
+}
+
+// loseSnapshot deletes the snapshot that the newest checkpoint has of a shard.
+func (f *former) loseSnapshot(id uint32) {
+	f.t.Helper()
+	cuts, err := archive.Cuts(f.t.Context(), f.store, cluster)
+	f.must(err)
+	c, err := archive.ReadCut(f.t.Context(), f.store, cluster, cuts[0].Number)
+	f.must(err)
+	f.lose(c.Snapshots[id-1].Object.Key())
+}
+
+// copied is a copy of the bucket, made a day later.
+func (f *former) copied() object.Store {
+	f.t.Helper()
+	pass(24 * time.Hour)
+	ctx, to := f.t.Context(), memory.New(memory.Options{})
+	var list []object.Info
+	f.must(archive.ListAll(ctx, f.store, "", "", func(i object.Info) { list = append(list, i) }))
+	for _, i := range list {
+		p := make([]byte, i.Size)
+		f.must(readFull(ctx, f.store, i.Key, 0, p))
+		f.must(to.Put(ctx, i.Key, bytes.NewReader(p), object.PutOptions{CRC32C: object.CRC32C(p)}))
+	}
+	return to
+}
+
+// remove deletes a topic from the metadata and the shards.
+func (f *former) remove(t *metadata.Topic) {
+	f.t.Helper()
+	_, _, err := metadata.DeleteTopic(f.t.Context(), f.meta, t.Name, t.ID)
+	f.must(err)
+	for _, s := range t.Shards {
+		f.do(uint32(s), &partition.ForgetTopic{Topic: t.ID})
+		f.must(metadata.ReleaseDeleted(f.t.Context(), f.meta, t.ID, s))
+	}
+}
+
+// moveSteps take partition 0 of a topic, and slot 0, from one shard to the other. They upload what it has.
+func (f *former) moveSteps(t *metadata.Topic, from, to uint32) []func() {
+	k, out, in := partition.Key{Topic: t.ID}, partition.Transfer{Shard: to, Number: 1}, partition.Transfer{Shard: from, Number: 1}
+	return []func(){
+		func() {
+			f.do(from, &partition.Freeze{To: to, EpochStep: partition.EpochMargin, Keys: []partition.Key{k}, Slots: []uint32{0}})
+			if _, tail := f.shards[from].set.SealPending(); tail {
+				f.upload(from, true, false)
+			}
+		},
+		func() {
+			parcel, err := partition.MovesOf(f.shards[from].set).Parcel(out)
+			f.must(err)
+			f.do(to, &partition.Adopt{Transfer: in, Parcel: parcel})
+		},
+		func() { f.do(from, &partition.Decide{Transfer: out, Give: true}) },
+		func() { f.do(to, &partition.Conclude{Transfer: in, Given: true}) },
+		func() {
+			_, err := metadata.UpdateTopic(f.t.Context(), f.meta, t.Name, func(row *metadata.Topic) error {
+				row.Moved(0, metadata.ShardID(to), int32(to)*partition.EpochMargin)
+				return nil
+			})
+			f.must(err)
+			f.do(from, &partition.Depart{Transfer: out})
+		},
+	}
+}
+
+func (f *former) move(t *metadata.Topic, from, to uint32) {
+	for _, step := range f.moveSteps(t, from, to) {
+		step()
+	}
+}
+
+// bounds are the offsets with which a topic's partition 0 returns, from the shard that its row names.
+func bounds(t *testing.T, p *Plan, name string) [2]int64 {
+	t.Helper()
+	i := slices.IndexFunc(p.Topics, func(t *metadata.Topic) bool { return t.Name == name })
+	if i < 0 {
+		t.Fatalf("topic %s does not return", name)
+	}
+	v, _ := p.Shards[p.Topics[i].Shards[0]-1].State.View(partition.Key{Topic: p.Topics[i].ID})
+	for _, s := range p.Shards {
+		var image bytes.Buffer
+		if err := errors.Join(s.State.Image().Encode(&image), partition.NewSet(partition.Options{Shard: s.ID}).Restore(&image)); err != nil {
+			t.Fatalf("no broker could begin with shard %d: %v", s.ID, err)
+		}
+	}
+	return [2]int64{v.LogStart, v.LogEnd}
+}
+
+// Whichever step of a move each shard's snapshot is from, a partition returns with its history: for
+// restores and replays alike, and from a copy of the bucket.
+func TestEveryMomentOfAMove(t *testing.T) {
+	for stale := range uint32(3) {
+		for step := range 5 {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFormer(t)
+				topic := f.topic("t", 1)
+				k := partition.Key{Topic: topic.ID}
+				f.add(1, k, 100)
+				f.upload(1, true, false)
+				f.add(2, partition.Key{Topic: topic.ID, Partition: 1}, 1) // shares a segment with what follows the move
+				f.checkpoint()
+				var at time.Time
+				for i, do := range f.moveSteps(topic, 1, 2) {
+					if i == step {
+						at = f.checkpoint([]uint32{stale}[:min(stale, 1)]...)
+					}
+					if i == 0 {
+						f.add(1, k, 10)
+					}
+					do()
+				}
+				f.add(2, k, 5)
+				f.upload(2, true, false)
+				f.checkpoint()
+				for _, store := range []object.Store{f.store, f.copied()} {
+					p := looked(t, store, at)
+					read, err := Read(t.Context(), Options{Store: store, To: at}, 0)
+					f.must(err)
+					if got := bounds(t, p, "t"); got[0] != 0 || got[1] < 100 || len(p.Gaps) > 0 || got != bounds(t, read, "t") {
+						t.Errorf("before step %d, shard %d stale: a restore has %v, a replay %v, gaps %v", step, stale, got, bounds(t, read, "t"), p.Gaps)
+					}
+				}
+			})
+		}
+	}
+}
+
+// The source has let go of a partition and a slot, and the only snapshot of the target that has them is lost.
+func TestLostSnapshotAfterAMove(t *testing.T) {
+	for _, back := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFormer(t)
+			topic := f.topic("t", 1)
+			k, owner, want := partition.Key{Topic: topic.ID}, uint32(2), int64(100)
+			f.add(1, k, 100)
+			f.do(1, &partition.CoordinatorWrite{Records: []partition.CoordinatorRecord{{Key: "offset", Value: []byte("1")}}})
+			f.checkpoint()
+			f.move(topic, 1, 2)
+			if back {
+				f.add(2, k, 10)
+				f.move(topic, 2, 1)
+				f.add(1, k, 1)
+				f.upload(1, true, false)
+				owner, want = 1, 111
+			}
+			f.checkpoint()
+			f.loseSnapshot(owner)
+			p := looked(t, f.store, time.Time{})
+			if got := bounds(t, p, "t"); got != [2]int64{0, want} || len(p.Gaps) > 0 || p.Shards[0].State.Slot(0).Len() != 1 {
+				t.Errorf("back %v: offsets %v, gaps %v, %d records in the slot", back, got, p.Gaps, p.Shards[0].State.Slot(0).Len())
+			}
+		})
+	}
+}
+
+// The source's last segment is lost, and the target's segments go on behind it.
+func TestHistoryOutweighsWhatFollowsAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		topic := f.topic("t", 1)
+		k := partition.Key{Topic: topic.ID}
+		f.add(1, k, 100)
+		f.upload(1, true, false)
+		f.checkpoint()
+		f.add(1, k, 10)
+		last := f.upload(1, true, false)
+		f.move(topic, 1, 2)
+		f.add(2, k, 5)
+		f.upload(2, true, false)
+		if got := bounds(t, looked(t, f.store, time.Time{}), "t"); got != [2]int64{0, 115} {
+			t.Errorf("without a loss: %v", got)
+		}
+		f.lose(last)
+		p := looked(t, f.store, time.Time{})
+		if got := bounds(t, p, "t"); got != [2]int64{0, 100} || !slices.Equal(gapsOf(p, "t", 0), [][2]int64{{100, 115}}) {
+			t.Errorf("offsets %v, gaps %v", got, p.Gaps)
+		}
+	})
+}
+
+func gapsOf(p *Plan, topic string, number int32) (list [][2]int64) {
+	for _, g := range p.Gaps {
+		if g.Topic == topic && g.Partition == number {
+			list = append(list, [2]int64{g.From, g.To})
+		}
+	}
+	return list
+}
+
+// Three topics have a name, one after the other, and the snapshots know none or only the first.
+func TestTheTopicThatHadTheName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		other, times := f.topic("other", 9), map[int64]time.Time{}
+		topic := f.topic("t", 3)
+		f.write(topic, 0, 1)
+		f.write(other, 0, 1)
+		times[1] = f.checkpoint()
+		for records, id := range []byte{2, 1, 4} {
+			f.remove(topic)
+			topic = f.topic("t", id)
+			if id == 1 {
+				f.checkpoint(1, 2)
+			}
+			f.write(topic, 0, 10*(records+1))
+			if id == 2 { // in one segment with the records that the first snapshots know
+				f.write(other, 1, 1)
+			}
+			f.upload(1, true, false)
+			f.upload(2, true, false)
+			p := looked(t, f.store, time.Time{})
+			if got := bounds(t, p, "t"); got[1] != int64(10*(records+1)) || len(p.Topics) != 2 || len(p.Gaps) > 0 {
+				t.Errorf("topic %d: offsets %v, %d topics, gaps %v", id, got, len(p.Topics), p.Gaps)
+			}
+		}
+		if p := looked(t, f.store, times[1]); p.Topics[1].ID != (metadata.TopicID{3}) || len(p.deleted) > 0 {
+			t.Errorf("before the first deletion: %+v, deleted %v", p.Topics[1], p.deleted)
+		}
+	})
+}
+
+// A topic that came and went between the snapshots and the checkpoint stays deleted.
+func TestShortLivedTopicStaysDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		f.checkpoint()
+		topic := f.topic("t", 1)
+		f.checkpoint(1, 2)
+		f.write(topic, 0, 1)
+		f.upload(1, true, false)
+		f.remove(topic)
+		f.checkpoint(1, 2)
+		if p := looked(t, f.store, time.Time{}); len(p.Topics) > 0 || len(p.Gaps) > 0 {
+			t.Errorf("topics %v, gaps %v", p.Topics, p.Gaps)
+		}
+	})
+}
+
+// Each life's producer ids are its own, whatever it is restored to, and if the last one's snapshots are lost.
+func TestLivesShareNoProducerIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		early := f.checkpoint()
+		for range 3 {
+			f.do(1, &partition.AllocateProducerIDs{Count: partition.MaxProducerIDs})
+		}
+		f.checkpoint()
+		used := int64(3 * partition.MaxProducerIDs)
+		for life := range 3 {
+			p := looked(t, f.store, early)
+			first := partition.StoredOf(p.Shards[0].State).ProducerIDs()
+			if first < used+Above {
+				t.Errorf("life %d begins at producer id %d, and the one before it at or below %d", life, first, used)
+			}
+			f.must(p.Carry(t.Context(), Options{Store: f.store, Say: t.Logf}, 0))
+			if used = first; life == 1 {
+				f.loseSnapshot(1)
+			}
+		}
+	})
+}
+
+// omitting is a store whose listings leave keys out.
+type omitting struct {
+	object.Store
+	// omit is asked with the listing's prefix, the key, and how many were listed before it.
+	omit func(prefix, key string, before int) bool
+}
+
+// List implements object.Store.
+func (s omitting) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	n := 0
+	return s.Store.List(ctx, prefix, after, func(i object.Info) bool {
+		if s.omit(prefix, i.Key, n) {
+			return true
+		}
+		n++
+		return fn(i)
+	})
+}
+
+// sixSegments has a checkpoint after each of the first three segments, of ten records each.
+func sixSegments(t *testing.T) (f *former, keys []string, times []time.Time) {
+	f = newFormer(t)
+	k := partition.Key{Topic: f.topic("t", 1).ID}
+	for i := range 6 {
+		f.add(1, k, 10)
+		if keys = append(keys, f.upload(1, true, false)); i < 3 {
+			times = append(times, f.checkpoint())
+		}
+	}
+	return f, keys, times
+}
+
+func TestListingsThatLeaveOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, keys, times := sixSegments(t)
+		cases := map[string]func(prefix, key string, before int) bool{
+			"all but the first key": func(_, _ string, before int) bool { return before > 0 },
+			"all checkpoints":       func(_, key string, _ int) bool { return strings.Contains(key, "/cuts/") },
+			"all segments": func(prefix, key string, _ int) bool {
+				return strings.HasSuffix(prefix, "/") && strings.HasSuffix(key, ".seg")
+			},
+		}
+		for n := range uint64(3) {
+			cases[fmt.Sprint("checkpoint ", n+1)] = func(_, key string, _ int) bool { return key == format.CutKey(cluster, n+1) }
+		}
+		for _, hidden := range keys {
+			cases[hidden] = func(prefix, key string, _ int) bool {
+				return strings.HasSuffix(prefix, "/") && strings.HasSuffix(key, hidden)
+			}
+		}
+		for name, omit := range cases {
+			for i, at := range append(times, time.Time{}) {
+				p := looked(t, omitting{f.store, omit}, at)
+				if got, want := bounds(t, p, "t")[1], []int64{10, 20, 30, 60}[i]; got != want || len(p.Gaps) > 0 || p.next != 4 {
+					t.Errorf("without %s: the log ends at %d, expected %d; gaps %v, next checkpoint %d", name, got, want, p.Gaps, p.next)
+				}
+			}
+		}
+	})
+}
+
+// Whichever segment is lost or cut short, the gap names its records, and all others that do not return.
+func TestEachLostSegmentIsNamed(t *testing.T) {
+	for lost, want := range [][2]int64{{0, 10}, {10, 20}, {20, 30}, {30, 60}, {40, 60}, {50, 50}} {
+		for _, short := range []bool{true, false}[:min(2, 6-lost)] { // of the last one nothing tells once it is gone
+			synctest.Test(t, func(t *testing.T) {
+				f, keys, _ := sixSegments(t)
+				if f.lose(keys[lost]); short {
+					f.put(keys[lost], []byte("cut short"))
+				}
+				p := looked(t, f.store, time.Time{})
+				if got := gapsOf(p, "t", 0); !slices.Equal(got, [][2]int64{want}) {
+					t.Errorf("segment %d: expected the gap %v, found %v", lost, want, p.Gaps)
+				}
+				if got := ends(t, p, f.store)["t/0"]; got[0]+got[1] != max(want[1], min(got[0], 60)) {
+					t.Errorf("segment %d: the log ends at %d, and %d are missing", lost, got[0], got[1])
+				}
+			})
+		}
+	}
+}
+
+// A snapshot that no checkpoint names yet leads past a lost segment.
+func TestNewerSnapshotLeadsPastAGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, keys, _ := sixSegments(t)
+		f.write(f.topic("new", 2), 0, 1)
+		f.upload(1, true, false)
+		f.checkpoint()
+		f.lose(strings.TrimPrefix(format.CutKey(cluster, f.cuts), cluster+"/"))
+		f.lose(keys[3])
+		p := looked(t, f.store, time.Time{})
+		if got := bounds(t, p, "t"); got[1] != 60 || bounds(t, p, "new")[1] != 1 || !slices.Equal(gapsOf(p, "t", 0), [][2]int64{{30, 40}}) {
+			t.Errorf("offsets %v, gaps %v", got, p.Gaps)
+		}
+	})
+}
+
+// Records that a past moment's snapshot knows were uploaded later, as a later snapshot tells.
+func TestLostSegmentOfAPastMoment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		f.add(1, partition.Key{Topic: f.topic("t", 1).ID}, 10)
+		at := f.checkpoint()
+		if p := looked(t, f.store, at); len(p.Gaps) > 0 {
+			t.Errorf("what was never uploaded is no gap: %v", p.Gaps)
+		}
+		f.lose(f.upload(1, true, false))
+		f.checkpoint()
+		if p := looked(t, f.store, at); !slices.Equal(gapsOf(p, "t", 0), [][2]int64{{0, 10}}) {
+			t.Errorf("gaps %v", p.Gaps)
+		}
+	})
+}
+
+func TestBucketWithoutItsMarker(t *testing.T) {
+	f := newFormer(t)
+	kept := f.topic("kept", 1)
+	f.write(kept, 0, 2)
+	f.upload(1, true, false)
+	f.upload(2, true, false)
+	f.cut()
+	was, err := marker.Read(t.Context(), f.store)
+	f.must(err)
+	_, err = f.store.Delete(t.Context(), []string{format.MarkerKey})
+	f.must(err)
+	if err := waits(t, f.store); !errors.Is(err, marker.ErrOtherStore) {
+		t.Fatalf("a new cluster is founded in it: %v", err)
+	}
+	f.must(looked(t, f.store, time.Time{}).Carry(t.Context(), Options{Store: f.store, Say: t.Logf}, 0))
+	if now, err := marker.Read(t.Context(), f.store); now != was {
+		t.Errorf("expected the marker %+v, found %+v (%v)", was, now, err)
+	}
+	founded(t, f.store, kept)
+}
+
+// both commits a transaction of producer 1 in both shards.
+func (j *jobs) both(number uint64) {
+	j.t.Helper()
+	for id := uint32(1); id <= 2; id++ {
+		k := partition.Key{Topic: j.topic.ID, Partition: int32(id - 1)}
+		b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1, Sequence: int32(number) - 1}})
+		b.Add(1, nil, fmt.Appendf(nil, "1/%d", number))
+		j.do(id, &partition.BeginTransaction{Key: k, ProducerID: 1, Number: number})
+		j.do(id, &partition.Produce{Key: k, Batch: b.Build()})
+		j.do(id, &partition.EndTransaction{Key: k, ProducerID: 1, Number: number, Commit: true, Partitions: 2})
+	}
+}
+
+// Ten transactions are in the store. Whatever follows, and in a copy of the bucket, these return, and
+// no half of another one.
+func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
+	idle := func(j *jobs, stale ...uint32) (at time.Time) {
+		for range 12 {
+			pass(10 * time.Minute)
+			at = j.checkpoint(stale...)
+		}
+		return at
+	}
+	for name, c := range map[string]struct {
+		story func(j *jobs, segments []string) time.Time
+		want  [2]int
+	}{
+		"segments were merged away": {func(j *jobs, segments []string) time.Time {
+			j.lose(segments[0])
+			j.lose(segments[8])
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"a shard dies that seemed idle": {func(j *jobs, _ []string) time.Time {
+			idle(j)
+			j.both(11)
+			j.seal(1)
+			idle(j, 2)
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"a shard dies after an upload": {func(j *jobs, _ []string) time.Time {
+			j.both(11)
+			j.seal(2)
+			j.both(12)
+			j.seal(1)
+			idle(j, 2)
+			return time.Time{}
+		}, [2]int{11, 11}},
+		"a shard's snapshots are rare": {func(j *jobs, _ []string) time.Time {
+			j.both(11)
+			j.seal(1)
+			j.seal(2)
+			return idle(j, 2)
+		}, [2]int{10, 10}},
+		"a part is deleted before its upload": {func(j *jobs, _ []string) time.Time {
+			j.both(11)
+			j.do(2, &partition.DeleteRecords{Key: partition.Key{Topic: j.topic.ID, Partition: 1}, Offset: 22})
+			j.seal(1)
+			idle(j)
+			return time.Time{}
+		}, [2]int{11, 10}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				j := newJobs(t, 0)
+				j.checkpoint()
+				var segments []string
+				for n := range uint64(10) {
+					j.both(n + 1)
+					j.seal(1)
+					segments = append(segments, j.upload(2, true, false))
+					pass(time.Minute)
+					j.checkpoint()
+				}
+				at := c.story(j, segments)
+				for _, store := range []object.Store{j.store, j.copied()} {
+					p := looked(t, store, at)
+					if got := [2]int{len(j.returned(p, 0)[1]), len(j.returned(p, 1)[1])}; got != c.want {
+						t.Errorf("the partitions have %v committed transactions, expected %v", got, c.want)
+					}
+				}
+			})
+		})
+	}
+}
