@@ -112,7 +112,7 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 		return fmt.Errorf("store.url: %w", err)
 	}
 	defer func() { err = errors.Join(err, object.Close(store)) }()
-	mark, err := marker.Read(ctx, store)
+	cluster, _, err := marker.Cluster(ctx, store)
 	if err != nil {
 		return fmt.Errorf("store.url: a recovery needs the cluster's object store: %s: %w", store, err)
 	}
@@ -126,8 +126,8 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 		return fmt.Errorf("a recovery needs the cluster's etcd: %w", err)
 	}
 	defer view.Close()
-	if info := view.Cluster().Info; info.ID != mark.Cluster || info.Life() != dir.Directory().Cluster {
-		return fmt.Errorf("data.dir is of cluster %q, etcd of %q and store.url of %q: use the settings that the broker ran with", dir.Directory().Cluster, info.Life(), mark.Cluster)
+	if info := view.Cluster().Info; info.ID != cluster || info.Life() != dir.Directory().Cluster {
+		return fmt.Errorf("data.dir is of cluster %q, etcd of %q and store.url of %q: use the settings that the broker ran with", dir.Directory().Cluster, info.Life(), cluster)
 	}
 	plan, err := survivor.Look(ctx, survivor.Options{
 		Self: metadata.Replica{ID: dir.Replica(), Broker: self}, Log: dir.Log(), FS: dir.FS(), Dir: datadir.LogDir, Recovered: dir.Recovered(),

@@ -1,6 +1,5 @@
-// Package replay reads a topic out of the bucket alone, without a broker: the state of
-// each shard comes from its newest snapshot object, or from that of an older cut, with the
-// segments that were uploaded since; the records come through an index.Reader.
+// Package replay reads a topic out of the bucket alone, without a broker. What belongs to a
+// moment is chosen as for a restore (restore.Read); the records come through an index.Reader.
 //
 // Partitions are read in parallel, each in order. What a reader sees is what a consumer
 // would see: no control batches, no records below the log start, gaps where compaction

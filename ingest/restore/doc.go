@@ -17,6 +17,13 @@
 // cluster's own last. Each replica begins with the cut's snapshot of its shard (First), so
 // that all of a shard begin with the same state.
 //
+// # A moment
+//
+// Look and Read choose it by the same code (moment.go), which goes by numbers and by times that are
+// written in objects, never by modification times. A listing proves no absence: checkpoints are
+// probed by number, the next segment by the term and Raft index in its name, and the result is held
+// against later snapshots. What the bucket had and does not return is a Gap (gaps.go).
+//
 // # The new life
 //
 // Records keep their offsets, the cluster its id, clients their settings. But nothing of
@@ -30,7 +37,8 @@
 // Each shard has come into the store up to a moment of its own, and a transaction ends in
 // many. Of one that lacks a part nothing returns, nor of its producer's later ones that have
 // several, and the offsets that groups committed in them are taken back (transactions.go).
-// What had ended five minutes before anything is missing counts as whole (baseline.go). Values
+// What had ended five minutes before anything is missing counts as whole, unless a marker is missing
+// that no deletion explains (baseline.go). Values
 // that compaction has dropped because such a transaction replaced them come back (compacted.go).
 //
 // # Objects in the store

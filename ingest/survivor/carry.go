@@ -33,6 +33,8 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 	}
 	if !p.Proven() {
 		p.endTransactions()
+		p.lowerOffsets()
+		p.warnOfOffsets(ctx)
 	}
 	for _, s := range p.Shards {
 		if err := s.rebuild(shard.ReplicaID(p.o.Self.ID)); err != nil {
@@ -75,7 +77,8 @@ func (s *Shard) rebuild(self shard.ReplicaID) error {
 	if s.FromStore {
 		return s.remains.Replace(shard.First{State: s.State, Index: s.State.Status().Index, Term: s.term()}, self)
 	}
-	if err := s.State.Outlive(restore.Above); err != nil {
+	// As in a restore, the terms account for the incarnations that this state knows nothing of.
+	if err := s.State.Outlive(max(restore.Above, int64(s.term())-int64(s.State.Status().Term))); err != nil {
 		return err
 	}
 	if err := s.remains.Rebuild(s.State, self, s.term(), s.above); err != nil {

@@ -25,6 +25,8 @@
 // and what the former ones have open there is ended: committed if that is known to be decided, else
 // aborted. Unlike after a restore, a transaction may have lost a part and keep the others.
 //
+// Offsets that groups of the rebuilt shards had committed beyond a partition's end are set to that end.
+//
 // Moves are brought in line by their intents in the bucket (package move):
 // a source that may have lost its decision
 // asks the target once both run, and a target that has lost its copy takes the source's again.
