@@ -36,6 +36,9 @@ type ScrubOptions struct {
 	// Records names the records of which a damaged segment has these pieces, as far
 	// as they are known (nil: nothing is).
 	Records func(ctx context.Context, segment *format.SegmentRow, pieces []format.Extent) []DamagedRecords
+	// Compare holds records of an orphan against the shard's. Without it a segment goes once the
+	// shard has uploaded the same range of its log.
+	Compare func(ctx context.Context, part OrphanPart) Verdict
 	// Sightings are what earlier looks at this shard have found. An orphan whose uploader
 	// has not given it up goes Grace after it was found first.
 	Sightings *Sightings
@@ -64,6 +67,8 @@ type ScrubReport struct {
 	Names       []string `json:"names,omitempty"`
 	Removed     int64    `json:"removed"`
 	Young       int64    `json:"young"`
+	// Diverged orphans stay: they are of a history that the shard has lost, and may be its only copy.
+	Diverged int64 `json:"diverged"`
 	// Waiting objects go later: they are garbage whose time has not come.
 	Waiting int64 `json:"waiting"`
 	// Verified objects were read whole, and had their checksums.
@@ -117,9 +122,9 @@ var scrubKinds = []format.Kind{format.KindSegment, format.KindRun, format.KindFe
 // refers to. It deletes orphans: objects that nothing refers to, and that their
 // uploader has given up, or that have a lower term than an entry that has applied, so
 // that no commit of them can be under way. Of these an earlier look must have found the
-// same (Sightings). It names what is missing or damaged.
+// same (Sightings), and they must hold no records that the shard lacks (Verdict). It names what is missing or damaged.
 func Scrub(ctx context.Context, o ScrubOptions) (ScrubReport, error) {
-	s := &scrub{ScrubOptions: o}
+	s := &scrub{ScrubOptions: o, divergedTerms: map[uint64]bool{}}
 	for _, kind := range scrubKinds {
 		for after, more := "", true; more; {
 			var err error
@@ -135,6 +140,10 @@ func Scrub(ctx context.Context, o ScrubOptions) (ScrubReport, error) {
 type scrub struct {
 	ScrubOptions
 	report ScrubReport
+	// divergedTerms are those of the diverged segments so far, and undecided tells whether any
+	// segment was that. Segments are looked at first.
+	divergedTerms map[uint64]bool
+	undecided     bool
 }
 
 // part compares the next objects of a kind, in the order of their keys.
@@ -229,7 +238,7 @@ func (s *scrub) spare(ctx context.Context, state *ScrubState, objects map[format
 // and deletes those that nobody can still be reading.
 func (s *scrub) orphans(ctx context.Context, state *ScrubState, objects map[format.Name]int64, lost bool) error {
 	var gone []format.Name
-	now := s.Now()
+	now, due := s.Now(), map[format.Name]int64{}
 	for n, size := range objects {
 		if !state.Orphan(n, lost) {
 			continue
@@ -239,14 +248,18 @@ func (s *scrub) orphans(ctx context.Context, state *ScrubState, objects map[form
 		if len(s.report.Names) < scrubNames {
 			s.report.Names = append(s.report.Names, format.ObjectKey(s.Cluster, n.Key()))
 		}
-		if slices.Contains(state.GivenUp, n) || s.Sightings.Due(n, now, s.Grace) {
+		switch {
+		case slices.Contains(state.GivenUp, n):
 			gone = append(gone, n)
-		} else {
+		case s.Sightings.Due(n, now, s.Grace):
+			due[n] = size
+		default:
 			s.report.Young++
 		}
 	}
-	if s.DryRun || len(gone) == 0 {
-		return nil
+	redundant, err := s.withoutDiverged(ctx, state, due)
+	if gone = append(gone, redundant...); err != nil || s.DryRun || len(gone) == 0 {
+		return err
 	}
 	// A snapshot in the store may be older than the commit that let go of an object.
 	if err := s.Covered(ctx, state.Index); err != nil {

@@ -75,6 +75,7 @@ func (s *scrubResult) total() (t tiering.ScrubReport) {
 		t.OrphanBytes += r.OrphanBytes
 		t.Removed += r.Removed
 		t.Young += r.Young
+		t.Diverged += r.Diverged
 		t.Waiting += r.Waiting
 		t.Verified += r.Verified
 		t.VerifiedBytes += r.VerifiedBytes
@@ -95,6 +96,9 @@ func (s *scrubResult) table(out io.Writer) error {
 	t := s.total()
 	cli.Field(out, "looked at", fmt.Sprintf("%d objects, %d bytes, of %d %s", t.Objects, t.Bytes, len(s.Shards), cli.Plural(len(s.Shards), "shard", "shards")))
 	cli.Field(out, "orphans", fmt.Sprintf("%d found, %d bytes; %d deleted, %d go later", t.Orphans, t.OrphanBytes, t.Removed, t.Young))
+	if t.Diverged > 0 {
+		cli.Field(out, "kept", fmt.Sprintf("%d of these are of a history that their shard has lost, and may be its only copy", t.Diverged))
+	}
 	cli.Field(out, "replaced", fmt.Sprintf("%d wait to be deleted (tiering.delete.delay.ms)", t.Waiting))
 	if t.Verified > 0 {
 		cli.Field(out, "verified", fmt.Sprintf("%d objects, %d bytes", t.Verified, t.VerifiedBytes))

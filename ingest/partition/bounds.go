@@ -82,3 +82,11 @@ func Removals(s *Set) (digest uint64) {
 	}
 	return digest
 }
+
+// HasHad tells whether the shard has ever had a partition of that number.
+func (s *Set) HasHad(ref format.PartitionRef) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	next := s.applied.parts.nextRef
+	return next == 0 || ref < next // 0: all numbers are used up
+}

@@ -143,6 +143,9 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 		Records: func(ctx context.Context, row *format.SegmentRow, pieces []format.Extent) []tiering.DamagedRecords {
 			return u.records(ctx, r, row, pieces)
 		},
+		Compare: func(ctx context.Context, part tiering.OrphanPart) tiering.Verdict {
+			return compare(ctx, u.o.Reader, r.State(), part)
+		},
 		Sightings: &u.scrubbed(r.ID).sightings, Grace: u.o.DeleteDelay, Now: time.Now,
 		BytesPerSecond: scrubVerifyRate, Pause: scrubPause,
 	})
@@ -153,6 +156,10 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 	}
 	u.Stats.Scrub.Passes.Add(1)
 	u.looks.Store(r.ID, Look{time.Now(), found})
+	if found.Diverged > 0 {
+		r.Log.Warn("the store has records of a history that the shard has lost, as after a start from older data directories: they are kept. "+
+			"`thermocline scrub --dry-run` names the objects; delete them once nobody wants them back", "objects", found.Diverged)
+	}
 	for _, d := range found.Damage {
 		r.Log.Error("an object in the store is damaged or missing", "object", d.Object, "problem", d.Problem, "records", d.Records)
 	}
