@@ -11,9 +11,11 @@ import (
 	"strings"
 
 	"thermocline/ingest/partition"
+	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
+	"thermocline/wal/vfs"
 )
 
 const (
@@ -160,6 +162,21 @@ func Snapshots(ctx context.Context, store object.Store, cluster string, id uint3
 	})
 	slices.SortFunc(list, func(a, b format.Name) int { return cmp.Compare(b.Number, a.Number) })
 	return list, err
+}
+
+// PutSnapshot uploads a snapshot file and verifies it. at has its shard, term and index; the name
+// that it gets is returned.
+func PutSnapshot(ctx context.Context, store object.Store, cluster string, f vfs.File, at format.Name) (format.Name, error) {
+	at.Kind, at.Random = format.KindSnapshot, randomName()
+	size, err := f.Size()
+	if err != nil {
+		return at, err
+	}
+	crc, err := object.Checksum(Body(f, size))
+	if err != nil {
+		return at, err
+	}
+	return at, tiering.Upload(ctx, store, format.ObjectKey(cluster, at.Key()), Body(f, size), crc)
 }
 
 // openImage reads the image in a snapshot. Each piece is verified before it is returned.

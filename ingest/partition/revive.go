@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"slices"
 
 	"thermocline/tiering/format"
@@ -47,6 +48,9 @@ type Beginning struct {
 	Index, Term uint64
 	// ProducerIDs is how many ids are left out.
 	ProducerIDs int64
+	// Past: the state is wanted as it was. A later segment may show that a log start has moved into
+	// the tail since; then the partition keeps its records, and ends before that segment.
+	Past bool
 }
 
 // Lost are records that a state knows of, and the store has not.
@@ -73,8 +77,13 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 		return nil, err
 	}
 	open := a.openInStore()
+	severed := map[format.PartitionRef]int64{} // the end of what later segments have of each
 	for i := range later {
-		if err := a.adopt(&later[i], at.Index, open); err != nil {
+		u := later[i]
+		if at.Past {
+			u.Partitions = a.continuing(u.Partitions, severed)
+		}
+		if err := a.adopt(&u, at.Index, open); err != nil {
 			return nil, err
 		}
 	}
@@ -83,6 +92,9 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	}
 	lost := a.cut()
 	a.lendDisplaced()
+	for _, ref := range slices.Sorted(maps.Keys(severed)) {
+		a.renumber(a.parts.byRef[ref], severed[ref])
+	}
 	a.index, a.term = at.Index, at.Term
 	a.store.reach(at.Index)
 	return lost, s.Outlive(at.ProducerIDs)
@@ -141,6 +153,35 @@ func (a *applied) openInStore() map[format.PartitionRef][]format.OpenTransaction
 		}
 	}
 	return open
+}
+
+// continuing returns those parts of a segment that continue their partitions' logs, and adds the
+// others to severed.
+func (a *applied) continuing(parts []Written, severed map[format.PartitionRef]int64) []Written {
+	return slices.DeleteFunc(slices.Clone(parts), func(w Written) bool {
+		p := a.parts.byRef[w.Ref]
+		if p == nil || a.parts.byKey[w.Key] != p || p.state.standing > leaving {
+			return false
+		}
+		if st := p.state; severed[w.Ref] > 0 || w.FirstOffset > st.tieredEnd && st.logStart < st.tieredEnd {
+			severed[w.Ref] = w.LastOffset + 1
+		}
+		return severed[w.Ref] > 0
+	})
+}
+
+// renumber has a partition without a tail go on under a new number, and borrow its records from the
+// old one. Under that the directory has offsets up to end, which new records are going to take.
+func (a *applied) renumber(p *part, end int64) {
+	old := p.own(a.parts.gen)
+	next := *old
+	next.loans = a.loansOf(p)
+	q := &part{state: &next, topic: p.topic, producerAt: p.producerAt}
+	a.noteMove()
+	a.lend(p, a.ids.shard, old.epochBase)
+	old.tieredEnd, old.logEnd = end, end
+	a.graft(q)
+	next.standing = settled
 }
 
 // adopt commits a later segment, and notes what is open at its end. Its partitions that

@@ -43,6 +43,7 @@ type baseline struct {
 	cut, wanted, far, forgotten *format.Cut
 	// cuts are those that slots may go back to, the newest first.
 	cuts []archive.CutInfo
+	line timeline
 }
 
 func (p *Plan) transactional() bool {
@@ -143,7 +144,7 @@ func (p *Plan) baseline(ctx context.Context, o *Options) (*baseline, []end, erro
 	if b.cut != nil {
 		b.at = min(b.at, b.cut.UnixMilli)
 	}
-	b.cuts = line.rewinds(b.cut, b.far)
+	b.cuts, b.line = line.rewinds(b.cut, b.far), line
 	return b, ends, b.read(ctx, o, p, b.cut)
 }
 
@@ -260,6 +261,76 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 		if lacking > 0 && n.number > then.ended[n.producer] {
 			h.giveUp(n)
 		}
+	}
+	return nil
+}
+
+// remembered is, by slot and producer, the last transaction that the slot knew of at some time since
+// the baseline. Snapshots that are later than those which return do not count.
+func (w *rewinding) remembered(ctx context.Context, base *baseline) (map[uint32]map[int64]uint64, error) {
+	last, seen, next := map[uint32]map[int64]uint64{}, map[format.Name]bool{}, int64(math.MaxInt64)
+	for _, c := range base.line[:slices.Index(base.line, base.cut)+1] {
+		if c == nil || c.UnixMilli > next {
+			continue
+		}
+		next = c.UnixMilli - groupsRemember.Milliseconds()/4
+		for _, s := range w.p.Shards {
+			named, ok := c.Snapshot(s.ID)
+			if !ok || named.Object.Number >= s.index || seen[named.Object] {
+				continue
+			}
+			seen[named.Object] = true
+			then, err := archive.Load(ctx, w.o.Store, w.p.Cluster, named.Object)
+			if damaged(err) {
+				continue
+			}
+			if err != nil {
+				return nil, err
+			}
+			for slot := range uint32(journal.FirstTransactions) {
+				if last[slot] == nil {
+					last[slot] = map[int64]uint64{}
+				}
+				for producer, m := range slotTold(then.Slot(slot).All()).ended {
+					last[slot][producer] = max(last[slot][producer], m.Number)
+				}
+			}
+		}
+	}
+	return last, nil
+}
+
+// warn names the slots with offsets of transactions from before the baseline of which no segment
+// tells. Those may have had nothing but offsets, or all their records in a shard that died while it
+// seemed idle; taking them back would undo hours of work on a guess.
+func (w *rewinding) warn(ctx context.Context, base *baseline) error {
+	if base.far == base.cut {
+		return nil
+	}
+	var far *baseline
+	slots := map[*Shard][]uint32{}
+	for at, s := range w.slots {
+		if len(s.ended) > 0 && far == nil {
+			far = &baseline{ended: map[int64]uint64{}}
+			if err := far.read(ctx, w.o, w.p, base.far); err != nil {
+				return err
+			}
+		}
+		for producer, m := range s.ended {
+			n := name{producer, far.ended[producer] + 1}
+			for w.h.fates[n] != nil {
+				n.number++
+			}
+			if n.number <= min(m.Number, w.h.safe[producer]) {
+				slots[at.shard] = append(slots[at.shard], at.slot)
+				break
+			}
+		}
+	}
+	for s, list := range slots {
+		slices.Sort(list)
+		w.o.Say("shard %d: groups of the coordinator slots %v may have committed offsets of transactions that do not return: "+
+			"no segment has records of some, which is as it should be only if they wrote none", s.ID, list)
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -16,7 +15,6 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
-	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
@@ -90,9 +88,6 @@ func (p *Plan) mark(ctx context.Context, o *Options) error {
 
 // put writes a shard's state into the bucket.
 func (s *Shard) put(ctx context.Context, store object.Store, cluster string, fs vfs.FS) (made format.CutSnapshot, err error) {
-	var random [8]byte
-	_, _ = rand.Read(random[:]) // never fails: the runtime ends the process instead
-	name := format.Name{Kind: format.KindSnapshot, Shard: s.ID, Term: s.at.Term, Number: s.at.Index, Random: binary.LittleEndian.Uint64(random[:])}
 	file := shard.SnapshotName(wal.ShardID(s.ID), s.at.Index, 0)
 	meta := shard.SnapshotMeta{Shard: wal.ShardID(s.ID), Index: s.at.Index, Term: s.at.Term, HW: s.at.Index}
 	if err := shard.WriteSnapshot(fs, ".", file, meta, s.State.Image().Encode); err != nil {
@@ -103,16 +98,8 @@ func (s *Shard) put(ctx context.Context, store object.Store, cluster string, fs 
 		return made, err
 	}
 	defer func() { err = errors.Join(err, f.Close(), fs.Remove(file)) }()
-	size, err := f.Size()
-	if err != nil {
-		return made, err
-	}
-	body := archive.Body(f, size)
-	crc, err := object.Checksum(body)
-	if err != nil {
-		return made, err
-	}
-	return format.CutSnapshot{Object: name, Term: s.at.Term}, tiering.Upload(ctx, store, format.ObjectKey(cluster, name.Key()), body, crc)
+	name, err := archive.PutSnapshot(ctx, store, cluster, f, format.Name{Shard: s.ID, Term: s.at.Term, Number: s.at.Index})
+	return format.CutSnapshot{Object: name, Term: s.at.Term}, err
 }
 
 // silence waits until nobody has written a cut or a segment for long enough. now is the

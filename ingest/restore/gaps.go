@@ -72,7 +72,7 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 		return nil
 	}
 	stranded := s.segments.where(func(n format.Name) bool {
-		return n.Number > s.Stored && !shard.LaterIncarnation(term, n.Term) && (p.latest(o) || n.Number>>lifeBits == s.Stored>>lifeBits)
+		return n.Number > s.Stored && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || n.Number>>lifeBits == s.Stored>>lifeBits)
 	})
 	if len(stranded) == 0 {
 		if uploaded, err := p.uploadedLater(ctx, o, s); err != nil || !uploaded {
@@ -90,11 +90,17 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 	})
 }
 
+// recoveredSince tells an object of an incarnation that began after a past moment: it proves no
+// upload of the moment's records, which the recovery may have lost.
+func recoveredSince(o *Options, s *Shard, n format.Name) bool {
+	return !o.To.IsZero() && s.ago == 0 && shard.LaterIncarnation(n.Term, s.State.Status().Term)
+}
+
 // uploadedLater tells whether the newest checkpoint's snapshot knows of a segment that follows those
 // which a shard returns with.
 func (p *moment) uploadedLater(ctx context.Context, o *Options, s *Shard) (bool, error) {
 	named, _ := p.newest.Snapshot(s.ID)
-	if n := named.Object.Number; n <= s.State.Status().Index || n>>lifeBits != s.Stored>>lifeBits {
+	if n := named.Object.Number; n <= s.State.Status().Index || n>>lifeBits != s.Stored>>lifeBits || recoveredSince(o, s, named.Object) {
 		return false, nil
 	}
 	m, err := archive.LoadManifest(ctx, o.Store, p.Cluster, named.Object)
@@ -108,8 +114,12 @@ func (p *moment) uploadedLater(ctx context.Context, o *Options, s *Shard) (bool,
 func (p *moment) knownEnds() map[partition.Key]extent {
 	known := map[partition.Key]extent{}
 	for _, s := range p.Shards {
+		last := map[partition.Key]partition.Held{} // an earlier stay may have what was written after the moment
 		for _, h := range partition.StoredOf(s.State).Held() {
-			known[h.Key] = extent{h.Topic, max(known[h.Key].end, h.LogEnd)}
+			last[h.Key] = h
+		}
+		for k, h := range last {
+			known[k] = extent{h.Topic, max(known[k].end, h.LogEnd)}
 		}
 		for k, x := range s.uploaded {
 			known[k] = extent{x.topic, max(known[k].end, x.end)}
@@ -146,6 +156,10 @@ func (p *moment) checkEnds(o *Options, known map[partition.Key]extent) {
 			// A past moment ends where its snapshot does; only the latest has an end that nobody knows.
 			if open := o.To.IsZero() || s.ago > 0; known[k].end > v.LogEnd || s.broken != "" && (open || l.To > l.From) {
 				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: l.From, To: l.To, Reason: cmp.Or(s.broken, "they follow records that the bucket has lost")})
+			}
+			if was, ok := s.starts[k]; ok && was < v.LogStart && !o.To.IsZero() {
+				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: was, To: v.LogStart,
+					Reason: "they were deleted, and without the checkpoint's snapshot nothing tells whether before that time"})
 			}
 			delete(known, k)
 		}

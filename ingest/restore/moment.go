@@ -18,6 +18,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
+	"thermocline/wal/shard"
 )
 
 // moment fills a plan with what belongs to a point in time, for restores and replays alike: a
@@ -26,6 +27,8 @@ type moment struct {
 	*Plan
 	// fixed is the checkpoint that Read was asked for.
 	fixed uint64
+	// rebuilt: one shard is read for a recovery.
+	rebuilt bool
 	// had are the topics that existed at the checkpoint or before.
 	had map[metadata.TopicID]bool
 	// snapshots are each shard's, the newest first, but for those of restores that were given up.
@@ -156,7 +159,7 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 	}
 	// All shards go on together: compaction and moves keep the newest snapshots consistent, and no mixture.
 	if p.latest(o) && slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.outdated }) {
-		o.Say("objects that the checkpoint needs are missing or damaged: the shards' newest snapshots are taken")
+		o.Say("the checkpoint lacks objects, or is from before a recovery: the shards' newest snapshots are taken")
 		p.older = slices.Insert(p.older, 0, archive.CutInfo{Number: p.Cut.Number})
 		p.Cut = withSnapshots(p.Cut, newer)
 		if err := p.load(ctx, o, ids, nil); err != nil {
@@ -177,7 +180,6 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 }
 
 // newerSnapshots returns, by shard, the newest snapshot that is later than the newest checkpoint's.
-// One at the very beginning of a life counts only by a checkpoint: its restore may have been given up.
 func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]format.Name, error) {
 	names, err := archive.AllSnapshots(ctx, o.Store, p.Cluster)
 	for _, s := range p.newest.Snapshots {
@@ -190,7 +192,7 @@ func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]for
 	p.snapshots = map[uint32][]format.Name{}
 	for _, n := range names {
 		if named, _ := p.newest.Snapshot(n.Shard); n.Number > named.Object.Number {
-			if n.Number%(1<<lifeBits) == 0 {
+			if ofRestore(n) {
 				continue
 			}
 			newer[n.Shard] = cmp.Or(newer[n.Shard], n)
@@ -199,6 +201,10 @@ func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]for
 	}
 	return newer, err
 }
+
+// ofRestore tells a snapshot that a restore has written. It counts only if a checkpoint names it: the
+// restore may have been given up.
+func ofRestore(n format.Name) bool { return n.Number%(1<<lifeBits) == 0 }
 
 // withSnapshots is a copy of a checkpoint that names other snapshots for some shards.
 func withSnapshots(c *format.Cut, others map[uint32]format.Name) *format.Cut {
@@ -283,8 +289,9 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 				return err
 			}
 		}
+		rebuilt := ok && p.latest(o) && shard.LaterIncarnation(next.Term, s.State.Status().Term)
 		err := p.revive(ctx, o, s, reach[s.ID], next, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(s.ID)]) + Above })
-		s.outdated = tiered > 0 && (tiered > s.Stored || s.ago > 0)
+		s.outdated = rebuilt || tiered > 0 && (tiered > s.Stored || s.ago > 0)
 		return err
 	})
 }
@@ -411,10 +418,13 @@ func (p *moment) dropLater(o *Options) error {
 		byID[t.ID] = t
 	}
 	for _, s := range p.Shards {
-		// A shard may borrow from a partition that is newer than the lender's snapshot.
+		// A partition may have left a shard of which only an older snapshot is there.
 		later := func(k partition.Key) bool {
 			t := byID[k.Topic]
-			return (t == nil || t.ShardOf(k.Partition) != metadata.ShardID(s.ID)) && !p.lends(s, k)
+			if t == nil || t.ShardOf(k.Partition) == 0 {
+				return true
+			}
+			return t.ShardOf(k.Partition) != metadata.ShardID(s.ID) && s.ago == 0 && !p.lends(s, k)
 		}
 		for _, b := range partition.StoredOf(s.State).Disown(later) {
 			p.dropped[b.Key] = true
@@ -438,6 +448,9 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 		return err
 	}
 	later, err := s.segments.follow(ctx, set.Manifest(), now.Term, upTo)
+	if !o.To.IsZero() {
+		later = p.beforeRecovery(s, later)
+	}
 	if err == nil && !p.readOnly {
 		err = newest(ctx, o.Store, p.Cluster, later)
 	}
@@ -458,7 +471,10 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	for n := range s.segments.sizes {
 		index, term = max(index, n.Number), max(term, n.Term)
 	}
-	s.at = partition.Beginning{Index: (index>>lifeBits + 1) << lifeBits, Term: begin(term)}
+	s.at = partition.Beginning{Index: (index>>lifeBits + 1) << lifeBits, Term: begin(term), Past: !o.To.IsZero() && s.ago == 0}
+	if p.rebuilt { // so that its first snapshot is not taken for a restore's
+		s.at.Index++
+	}
 	if p.readOnly {
 		s.segments = nil
 	} else if s.at.ProducerIDs, err = p.producerIDsToSkip(ctx, o, s); err != nil {
@@ -471,6 +487,23 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	return nil
 }
 
+// beforeRecovery ends the segments of a past moment where a recovery since may have put other
+// records at the moment's offsets. The checkpoint's own snapshot tells that by their leader epochs.
+func (p *moment) beforeRecovery(s *Shard, later []partition.Uploaded) []partition.Uploaded {
+	named, _ := p.Cut.Snapshot(s.ID)
+	replaced := func(w partition.Written) bool {
+		v, ok := s.State.View(w.Key)
+		return ok && slices.ContainsFunc(w.Epochs, func(e format.EpochStart) bool { return e.FirstOffset < v.LogEnd && e.Epoch > v.Epoch })
+	}
+	for i, u := range later {
+		name, _ := format.ParseName(u.Row.Key)
+		if shard.LaterIncarnation(name.Term, named.Object.Term) && (s.ago > 0 || slices.ContainsFunc(u.Partitions, replaced)) {
+			return later[:i]
+		}
+	}
+	return later
+}
+
 // describe notes what a revival makes the state forget.
 func (s *Shard) describe() {
 	stored := partition.StoredOf(s.State)
@@ -478,8 +511,12 @@ func (s *Shard) describe() {
 	for _, t := range s.State.Topics() {
 		s.Revisions[t.ID] = t.Revision
 	}
-	s.borrows = map[partition.Key][]uint32{}
+	s.index, s.borrows = s.State.Status().Index, map[partition.Key][]uint32{}
+	s.starts = map[partition.Key]int64{}
 	for _, h := range stored.Held() {
+		if s.ago > 0 && !h.Departed {
+			s.starts[h.Key] = h.LogStart
+		}
 		for _, l := range h.Loans {
 			s.borrows[h.Key] = append(s.borrows[h.Key], l.Shard)
 		}

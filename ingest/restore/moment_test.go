@@ -545,3 +545,71 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 		})
 	}
 }
+
+// The moment before records were deleted by mistake has them, though some never came into the store.
+func TestMomentBeforeRecordsWereDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		topic := f.topic("t", 1)
+		k := partition.Key{Topic: topic.ID}
+		f.write(topic, 0, 100)
+		f.upload(1, true, false)
+		f.write(topic, 100, 10)
+		at := f.checkpoint()
+		f.do(1, &partition.DeleteRecords{Key: k, Offset: 110})
+		f.write(topic, 110, 5)
+		f.upload(1, true, false)
+		p := looked(t, f.store, at)
+		if got := bounds(t, p, "t"); got != [2]int64{0, 100} || ends(t, p, f.store)["t/0"] != [2]int64{100, 10} || len(p.Gaps) > 0 {
+			t.Errorf("offsets %v, lost %v, gaps %v", got, p.Shards[0].Lost, p.Gaps)
+		}
+		v, _ := p.Shards[0].State.View(k)
+		if pr, _ := p.Shards[0].State.Producer(k, 9); len(v.Loans) != 1 || v.Loans[0].Ref == v.Ref || pr.LastSequence != 99 {
+			t.Errorf("new records would meet those of the segment, or their producer is forgotten: number %d, loans %v, %+v", v.Ref, v.Loans, pr)
+		}
+		if got := bounds(t, looked(t, f.store, time.Time{}), "t"); got != [2]int64{110, 115} {
+			t.Errorf("now: offsets %v", got)
+		}
+	})
+}
+
+// A recovery has lost the last records of a past moment, and put others at their offsets.
+func TestMomentBeforeARecoveryWithALoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		k, m := partition.Key{Topic: f.topic("t", 1).ID}, f.shards[1]
+		f.add(1, k, 100)
+		f.upload(1, true, false)
+		var behind bytes.Buffer
+		f.must(m.set.Image().Encode(&behind))
+		f.add(1, k, 10)
+		at := f.checkpoint()
+		f.must(m.set.Restore(&behind))
+		m.term = 2 * Above
+		m.set.SkipEntry(m.index, m.term)
+		f.add(1, k, 20)
+		f.upload(1, true, false)
+		if p := looked(t, f.store, at); ends(t, p, f.store)["t/0"] != [2]int64{100, 10} || len(p.Gaps) > 0 {
+			t.Errorf("found %v, gaps %v", ends(t, p, f.store), p.Gaps)
+		}
+	})
+}
+
+// A recovery takes no snapshot that a restore has left which was given up, and leaves none like it.
+func TestRecoveryBesideARestoreThatWasGivenUp(t *testing.T) {
+	f := newFormer(t)
+	k, o := partition.Key{Topic: f.topic("t", 1).ID}, Options{Store: f.store, Say: t.Logf}
+	f.cut()
+	p := looked(t, f.store, time.Time{})
+	f.cut()
+	if err := p.Carry(t.Context(), o, 0); !errors.Is(err, ErrLives) {
+		t.Fatalf("expected a refusal, found %v", err)
+	}
+	f.add(1, k, 10)
+	f.upload(1, true, false)
+	s, err := Part{Cluster: cluster, Shard: 1, Led: Above}.Look(t.Context(), o, 3*Above)
+	f.must(err)
+	if v, _ := s.State.View(k); v.LogEnd != 10 || ofRestore(format.Name{Number: s.State.Status().Index}) {
+		t.Errorf("the log ends at %d, the shard begins at index %d", v.LogEnd, s.State.Status().Index)
+	}
+}

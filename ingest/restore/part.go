@@ -44,6 +44,7 @@ func (x Part) Look(ctx context.Context, o Options, term uint64) (*Shard, error) 
 		return nil, err
 	}
 	s := &Shard{ID: x.Shard, State: set}
+	p.rebuilt = true
 	return s, p.revive(ctx, &o, s, all, format.Name{}, func(uint64) uint64 { return term })
 }
 
@@ -68,7 +69,7 @@ func (x Part) newest(ctx context.Context, o *Options, p *moment) (*partition.Set
 	cut, _ := p.Cut.Snapshot(x.Shard)
 	led := max(x.Led, cut.Object.Term)
 	for _, n := range names {
-		if n.Number <= cut.Object.Number || shard.LaterIncarnation(n.Term, led) || shard.LaterIncarnation(led, n.Term) {
+		if n.Number <= cut.Object.Number || ofRestore(n) || shard.LaterIncarnation(n.Term, led) || shard.LaterIncarnation(led, n.Term) {
 			continue
 		}
 		if set, err := archive.Load(ctx, o.Store, x.Cluster, n); !damaged(err) {

@@ -99,9 +99,12 @@ type Shard struct {
 	at        partition.Beginning
 	compacted map[partition.Key]int64    // by its snapshot
 	borrows   map[partition.Key][]uint32 // the lenders, by its snapshot
+	index     uint64                     // of its snapshot
 	lastEntry int64                      // the time of its snapshot's last entry, in Unix ms
 	// ago is how many checkpoints before the chosen one its snapshot is from.
 	ago int
+	// starts are the log starts in a snapshot that is older than the checkpoint's.
+	starts map[partition.Key]int64
 	// active: its snapshot is not its last word, as there are records that it has no segment of.
 	// outdated: a snapshot that no checkpoint names has more than returns.
 	active, outdated bool

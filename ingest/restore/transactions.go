@@ -171,8 +171,13 @@ func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
 	if err := w.doubt(ctx, base); err != nil {
 		return err
 	}
-	w.compare()
+	if err := w.compare(ctx, base); err != nil {
+		return err
+	}
 	if err := w.rewind(ctx, base.cuts); err != nil {
+		return err
+	}
+	if err := w.warn(ctx, base); err != nil {
 		return err
 	}
 	h := w.h
@@ -204,7 +209,8 @@ type rewinding struct {
 }
 
 // compare gives up the transactions that lack a partition, or a group's offsets.
-func (w *rewinding) compare() {
+func (w *rewinding) compare(ctx context.Context, base *baseline) error {
+	var unheard []name // by the slots, which may have forgotten them
 	for n, f := range w.h.fates {
 		heard, behind := uint32(0), false
 		for _, s := range w.slots {
@@ -214,10 +220,30 @@ func (w *rewinding) compare() {
 				behind = true
 			}
 		}
-		if !f.aborted && (heard < f.groups && (behind || !f.old) || !w.h.whole(n)) {
+		switch {
+		case f.aborted:
+		case !w.h.whole(n) || heard < f.groups && (behind || !f.old):
+			w.h.giveUp(n)
+		case heard < f.groups && n.number > w.h.safe[n.producer]:
+			unheard = append(unheard, n)
+		}
+	}
+	if len(unheard) == 0 {
+		return nil
+	}
+	remembered, err := w.remembered(ctx, base)
+	for _, n := range unheard {
+		heard := uint32(0)
+		for at, s := range w.slots {
+			if s.has(n) || remembered[at.slot][n.producer] >= n.number {
+				heard++
+			}
+		}
+		if heard < w.h.fates[n].groups {
 			w.h.giveUp(n)
 		}
 	}
+	return err
 }
 
 // rewind takes the groups of slots that are ahead from older cuts. That may give up more

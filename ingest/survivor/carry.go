@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 	"thermocline/wal/shard"
 )
 
@@ -37,7 +40,11 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 		p.warnOfOffsets(ctx)
 	}
 	for _, s := range p.Shards {
-		if err := s.rebuild(shard.ReplicaID(p.o.Self.ID)); err != nil {
+		index, err := s.rebuild(shard.ReplicaID(p.o.Self.ID))
+		if err == nil && s.Doubt != "" {
+			err = p.storeSnapshot(ctx, s, index)
+		}
+		if err != nil {
 			return fmt.Errorf("shard %d: %w", s.Row.ID, err)
 		}
 	}
@@ -73,16 +80,37 @@ func (p *Plan) claim(ctx context.Context) error {
 	return nil
 }
 
-func (s *Shard) rebuild(self shard.ReplicaID) error {
-	if s.FromStore {
-		return s.remains.Replace(shard.First{State: s.State, Index: s.State.Status().Index, Term: s.term()}, self)
+// rebuild returns the index of the snapshot with which the new incarnation begins.
+func (s *Shard) rebuild(self shard.ReplicaID) (uint64, error) {
+	if at := s.State.Status().Index; s.FromStore {
+		return at, s.remains.Replace(shard.First{State: s.State, Index: at, Term: s.term()}, self)
 	}
 	// As in a restore, the terms account for the incarnations that this state knows nothing of.
 	if err := s.State.Outlive(max(restore.Above, int64(s.term())-int64(s.State.Status().Term))); err != nil {
-		return err
+		return 0, err
 	}
 	if err := s.remains.Rebuild(s.State, self, s.term(), s.above); err != nil {
+		return 0, err
+	}
+	at := s.State.Status().Index
+	return at, s.remains.AppendCommands(s.State, at, s.term(), time.Now().UnixMilli(), s.markers)
+}
+
+// storeSnapshot brings the new incarnation's first snapshot into the bucket. After a loss its segments
+// do not continue the former one's snapshots, with which a restore or a replay would else read them.
+func (p *Plan) storeSnapshot(ctx context.Context, s *Shard, index uint64) (err error) {
+	f, err := p.o.FS.Open(path.Join(p.o.Dir, shard.SnapshotName(s.remains.Shard, index, 0)))
+	if err != nil {
 		return err
 	}
-	return s.remains.AppendCommands(s.State, s.State.Status().Index, s.term(), time.Now().UnixMilli(), s.markers)
+	defer func() { err = errors.Join(err, f.Close()) }()
+	name, err := archive.PutSnapshot(ctx, p.o.Store, s.ledger.Cluster, f, format.Name{Shard: uint32(s.Row.ID), Term: s.term(), Number: index})
+	if err != nil {
+		return err
+	}
+	err = metadata.WriteSnapshotPointer(ctx, p.o.Metadata, metadata.SnapshotPointer{Shard: s.Row.ID, Object: name.Key(), Index: index, Term: s.term()})
+	if errors.Is(err, metadata.ErrFenced) { // an earlier try has come as far
+		return nil
+	}
+	return err
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
@@ -69,5 +70,23 @@ func TestOffsetsInAShardThatLivesAreNamed(t *testing.T) {
 	}))
 	if !strings.Contains(said.String(), "group g has committed offset 500 of new/1, which now ends at 0") {
 		t.Errorf("the operator is told %q", said.String())
+	}
+}
+
+// From then on a restore or a replay reads the new incarnation's segments by its own snapshot.
+func TestRecoveryWithALossStoresASnapshot(t *testing.T) {
+	for _, fromStore := range []bool{false, true} {
+		r := newRuin(t)
+		if r.record(lastTerm, true, 2, 3); fromStore {
+			r.archive(lastTerm, stateOf(t, 1, made, oneRecord(), commit(0)))
+		}
+		r.must(r.recover(true, func(*Plan) {}))
+		r.with(func(o Options) {
+			state, err := (&archive.Newest{Store: o.Store, View: o.View}).State(t.Context(), 1)
+			r.must(err)
+			if at, own := state.Status(), o.Recovered[1].Snapshot; at.Index != own.Index || at.Term != own.Term {
+				t.Errorf("from the store %v: the bucket has %+v, the broker %+v", fromStore, at, own)
+			}
+		})
 	}
 }
