@@ -20,6 +20,9 @@ type (
 	configSynonym = kmsg.DescribeConfigsResponseResourceConfigConfigSynonym
 )
 
+// upgraded is a Cluster that may have topics from before retention existed.
+type upgraded interface{ BeforeRetention(*metadata.Topic) bool }
+
 // configDescriber answers for the resources of one request.
 type configDescriber struct {
 	srv            *brokerSettings
@@ -38,7 +41,11 @@ func (d *configDescriber) resource(res *kmsg.DescribeConfigsRequestResource) ([]
 		if !ok {
 			return nil, kerr.UnknownTopicOrPartition
 		}
-		return showDoubles(d.topic(row.Config, only)), nil
+		config := row.Config
+		if c, ok := d.srv.cluster.(upgraded); ok && c.BeforeRetention(row) {
+			config = d.values.KeepingAll(config)
+		}
+		return showDoubles(d.topic(config, only)), nil
 	case kmsg.ConfigResourceTypeBroker:
 		if name == "" {
 			return d.allBrokers(only), nil

@@ -13,7 +13,7 @@
 // (/thermocline/ by default). Numbers are ten decimal digits, so that key
 // order is number order.
 //
-//	cluster              the cluster's id and fixed facts   JSON, never rewritten
+//	cluster              the cluster's id and fixed facts   JSON; only MarkRetention rewrites it
 //	founding             a name for this metadata store,    JSON, never rewritten
 //	                     before a cluster is restored to it
 //	brokers/NNNNNNNNNN   a broker's registration            JSON, outlives the broker's lease

@@ -106,6 +106,9 @@ func RestoredRows(rows []Row, info ClusterInfo, found, deleted []*Topic) []Row {
 			values[r.Key] = r.Value
 		}
 	}
+	if former, err := CutCluster(rows); err == nil { // without it no restore has come this far
+		info.RetentionFrom = former.RetentionFrom
+	}
 	values[keyCluster] = encodeCluster(info)
 	for _, t := range found {
 		values[topicKey(t.Name)] = encodeTopic(t)

@@ -25,7 +25,8 @@ type (
 		ID      string `json:"id"`
 		Created int64  `json:"created_unix_milli"`
 		// Of the same version of the row: older binaries do without.
-		Owner string `json:"owner,omitempty"`
+		Owner         string `json:"owner,omitempty"`
+		RetentionFrom int64  `json:"retention_from_unix_milli,omitempty"`
 		// Since version 2, which a binary that does not know it must not read: it
 		// would begin the shards empty.
 		Restored *restoredRow `json:"restored,omitempty"`
@@ -131,7 +132,7 @@ func newerVersion(key string, found, known int) error {
 }
 
 func encodeCluster(c ClusterInfo) []byte {
-	row := clusterRow{V: jsonVersion, ID: c.ID, Created: c.Created.UnixMilli(), Owner: c.Owner}
+	row := clusterRow{V: jsonVersion, ID: c.ID, Created: c.Created.UnixMilli(), Owner: c.Owner, RetentionFrom: c.RetentionFrom}
 	if r := c.Restored; r.Cut != 0 {
 		row.V, row.Restored = clusterAgainVersion, &restoredRow{r.Cut, r.At.UnixMilli(), r.Shards}
 	}
@@ -146,7 +147,7 @@ func decodeCluster(r Row) (ClusterInfo, error) {
 	if row.ID == "" {
 		return ClusterInfo{}, fmt.Errorf("row %s: cluster id is empty: %w", r.Key, ErrCorrupt)
 	}
-	info := ClusterInfo{ID: row.ID, Created: time.UnixMilli(row.Created), Owner: row.Owner}
+	info := ClusterInfo{ID: row.ID, Created: time.UnixMilli(row.Created), Owner: row.Owner, RetentionFrom: row.RetentionFrom}
 	if r := row.Restored; r != nil {
 		info.Restored = Restoration{r.Cut, time.UnixMilli(r.At), r.Shards}
 	}

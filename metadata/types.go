@@ -40,6 +40,9 @@ type ClusterInfo struct {
 	Owner string
 	// Restored says whether it was founded out of its own store.
 	Restored Restoration
+	// RetentionFrom, in Unix milliseconds, is set in a cluster that was founded before retention existed:
+	// see BeforeRetention.
+	RetentionFrom int64
 }
 
 // Broker is a registration, kept alive by a lease.

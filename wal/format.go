@@ -9,6 +9,9 @@ import (
 )
 
 // The format is drawn in doc.go; the offsets here are the same.
+// FormatVersion is the format in which log files are written. Older ones are read.
+const FormatVersion = formatVersion
+
 const (
 	// formatVersion is what is written; files of every version from 1 on are read.
 	formatVersion = 2

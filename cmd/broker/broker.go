@@ -210,6 +210,9 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	if err := b.listeners.Listen(); err != nil {
 		return err
 	}
+	if err := b.markRetention(ctx); err != nil {
+		return err
+	}
 	if err := b.register(ctx, peerAddr); err != nil {
 		return err
 	}
@@ -299,7 +302,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 }
 
 // Version is what brokers register with.
-const Version = "0.1.0"
+const Version = "0.2.0"
 
 func (b *Broker) startOffice() error {
 	var err error

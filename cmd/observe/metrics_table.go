@@ -387,6 +387,7 @@ var tieringMetrics = []metric{
 	{name: "thermocline.archive.snapshots", unit: "{snapshot}", about: "Shard snapshots stored in the bucket", read: ofArchive(func(a archive.Stats) int64 { return a.Stored })},
 	{name: "thermocline.archive.snapshots.size", unit: "By", about: "Bytes of shard snapshots stored in the bucket", read: ofArchive(func(a archive.Stats) int64 { return a.Bytes })},
 	{name: "thermocline.archive.failed", unit: "{attempt}", about: "Attempts at storing a shard's snapshot, or at aborting uploads, that failed", read: ofArchive(func(a archive.Stats) int64 { return a.Failures })},
+	{name: "thermocline.archive.removed", unit: "{object}", about: "Replaced snapshots removed from the bucket; the controller does that for all shards", read: ofArchive(func(a archive.Stats) int64 { return a.Removed })},
 	{name: "thermocline.restore.cut.age", unit: "s", kind: gauge, about: "Since when the newest cut is in the store, from which the cluster could be restored; at most a minute or two while all is well, 10 where the metadata is very large. Nothing is told before there is one", read: func(s *figures, emit emitter) {
 		if c := s.b.View.Cuts(); c.Newest > 0 {
 			emit(max(0, s.now.Sub(c.Written).Seconds()))

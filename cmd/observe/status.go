@@ -10,6 +10,7 @@ import (
 	"thermocline/ingest/replacement"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/wal"
 	"thermocline/wal/shard"
 )
 
@@ -68,6 +69,8 @@ type LogStatus struct {
 	VolumeFull bool `json:"volume_full,omitempty"`
 	// Error is why the log is out of service; empty while it is well.
 	Error string `json:"error,omitempty"`
+
+	olderLog
 }
 
 // ReplicaStatus is a member of a shard, as its replica here knows it.
@@ -114,6 +117,8 @@ type ShardStatus struct {
 	Restorable *ShardRestorable `json:"restorable,omitempty"`
 	// Replacing is a planned change of the shard's replicas.
 	Replacing *replacement.Status `json:"replacing,omitempty"`
+
+	olderShard
 }
 
 // statusTimeout bounds how long a busy shard may take to describe itself.
@@ -132,6 +137,7 @@ func (b *Broker) Status() Status {
 	if err := b.Ready(); err != nil {
 		s.Ready = err.Error()
 	}
+	s.Log.olderLog = olderLog{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget}
 	forecast := b.Disk.Headroom.Forecast()
 	s.Log.TimeToFull, s.Log.Intake = int64(forecast.TimeToFull.Seconds()), int64(forecast.Rate)
 	if err := b.Disk.err(); err != nil {
@@ -144,6 +150,7 @@ func (b *Broker) Status() Status {
 		if err != nil && st.Failed == "" {
 			st.Failed = err.Error()
 		}
+		st.Shard = wal.ShardID(o.ID) // also of a replica that has not answered
 		one := shardStatus(c, st)
 		one.Shard, one.Replacing, one.Restorable = uint32(o.ID), b.Replacer.Status(o.ID), b.lacking(o.ID)
 		parts := o.State().Status()
@@ -195,7 +202,7 @@ func shardStatus(c *metadata.Cluster, st shard.Status) ShardStatus {
 	s := ShardStatus{
 		Role: st.Role, Leader: int32(metadata.NoBroker), Serving: st.Ready, Term: st.Term,
 		Applied: st.Applied, Commit: st.Commit, HW: st.HW, FirstIndex: st.FirstIndex, LastIndex: st.LastIndex, Snapshot: st.SnapshotIndex,
-		LogBytes: st.LogBytes, CacheBytes: st.CacheBytes, CacheMiss: st.CacheMiss, Failed: st.Failed,
+		LogBytes: st.LogBytes, CacheBytes: st.CacheBytes, CacheMiss: st.CacheMiss, Failed: st.Failed, olderShard: olderShardOf(&st),
 	}
 	if st.Leader != 0 {
 		s.Leader = int32(holder(c, metadata.ReplicaID(st.Leader)))

@@ -33,7 +33,7 @@ func output(cmd *exec.Cmd) ([]byte, error) {
 
 func (r *release) compile(arch string) (b *binary, err error) {
 	b = &binary{path: filepath.Join(r.work, "thermocline-"+arch)}
-	cmd := exec.Command("go", "build", "-C", r.root, "-trimpath", "-buildvcs=false", "-ldflags=-s -w", "-o", b.path, "./cmd/thermocline")
+	cmd := exec.Command("go", "build", "-C", r.root, "-trimpath", "-buildvcs=false", "-ldflags=-s -w -X main.commit="+r.commit, "-o", b.path, "./cmd/thermocline")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux", "GOARCH="+arch, "GOAMD64=v1", "GOARM64=v8.0")
 	if _, err = output(cmd); err != nil {
 		return nil, err

@@ -30,6 +30,7 @@ type release struct {
 	maintainer string
 	time       time.Time // of every file
 	version    string
+	commit     string
 	sums       map[string][sha256.Size]byte // of what is in out, by name
 }
 
@@ -38,6 +39,7 @@ func main() {
 	flag.StringVar(&r.root, "root", "../..", "the root of the sources")
 	flag.StringVar(&r.out, "out", "../../dist", "where the results go")
 	flag.StringVar(&r.maintainer, "maintainer", "The Thermocline authors <packages@thermocline.example>", "who answers for the packages")
+	flag.StringVar(&r.commit, "commit", "", "the commit of the sources, which thermocline version tells")
 	archs := flag.String("arch", runtime.GOARCH, "architectures as Go names them, comma-separated")
 	seconds := flag.Int64("time", 0, "the time of every file, in seconds since 1970 (SOURCE_DATE_EPOCH)")
 	flag.Parse()
@@ -64,7 +66,8 @@ func (r *release) make(archs []string) (err error) {
 	if err != nil {
 		return err
 	}
-	r.version = strings.TrimSpace(strings.TrimPrefix(string(said), "thermocline version"))
+	first, _, _ := strings.Cut(string(said), "\n")
+	r.version = strings.TrimPrefix(first, "thermocline version ")
 	shared, err := r.sharedFiles(native)
 	if err != nil {
 		return err

@@ -173,6 +173,9 @@ func (o *consumeOptions) run(cmd *cobra.Command, c *cli.Cluster, topics []string
 		if err != nil {
 			return watch.explain(cmd.Context(), adm, err)
 		}
+		if plan.bounded {
+			plan.passDeleted(watch.starts(cmd.Context(), adm), cmd.ErrOrStderr())
+		}
 		return watch.look(cmd.Context(), adm, time.Now())
 	}))
 }
@@ -442,4 +445,15 @@ func (p *consumePlan) take(r *kgo.Record) bool {
 		p.left--
 	}
 	return r.Offset < s.end
+}
+
+// passDeleted ends the spans of which nothing is left.
+func (p *consumePlan) passDeleted(starts map[partitionOf]int64, out io.Writer) {
+	for id, start := range starts {
+		if s := p.spans[id.partition]; s != nil && s.start < s.end && start >= s.end {
+			fmt.Fprintln(out, deletedUnread(id, s.start, s.end))
+			s.start = s.end
+			p.left--
+		}
+	}
 }

@@ -67,6 +67,7 @@ type groupReader struct {
 	waits   troubles
 
 	starts, ends map[partitionOf]int64 // as they were at the start
+	emptied      map[partitionOf]bool  // all before the end has been deleted since
 
 	mu sync.Mutex
 	// position is the next offset to be read, of assigned partitions only.
@@ -120,7 +121,7 @@ func (g *groupReader) bounds(ctx context.Context, topics []string) error {
 	if err == nil {
 		var ends kadm.ListedOffsets
 		if ends, err = g.o.ends(ctx, g.adm, topics...); err == nil {
-			g.starts, g.ends = byPartition(starts), byPartition(ends)
+			g.starts, g.ends, g.emptied = byPartition(starts), byPartition(ends), map[partitionOf]bool{}
 			return nil
 		}
 	}
@@ -400,10 +401,19 @@ func firstOf(err error) error {
 // was at the start, by a member that has joined. A member that is assigned nothing, since there are more
 // members than partitions, ends when the others have committed that far.
 func (g *groupReader) finished(ctx context.Context) (bool, error) {
+	starts := g.topics.starts(ctx, g.adm)
 	g.mu.Lock()
 	none, done := len(g.position) == 0, true
+	for id, start := range starts {
+		if end := g.ends[id]; start >= end && !g.emptied[id] {
+			if at, mine := g.position[id]; mine && at != unknownPosition && at < end {
+				g.notice("%s", deletedUnread(id, at, end))
+			}
+			g.emptied[id] = true
+		}
+	}
 	for id, at := range g.position {
-		done = done && at != unknownPosition && at >= g.ends[id]
+		done = done && at != unknownPosition && (at >= g.ends[id] || g.emptied[id])
 	}
 	g.mu.Unlock()
 	if !none {
@@ -431,7 +441,7 @@ func (g *groupReader) finished(ctx context.Context) (bool, error) {
 		} else if g.idleLooks <= idleLooks {
 			return false, nil // it may only not have been assigned anything yet
 		}
-		if at < end {
+		if at < end && !g.emptied[id] {
 			return false, nil
 		}
 	}

@@ -23,6 +23,8 @@ const topicLook = 2 * time.Second
 type topicWatch struct {
 	ids  map[string]kadm.TopicID
 	next time.Time
+	// nextStarts is when the log starts are asked for again.
+	nextStarts time.Time
 	// gone are those that the last look did not find. One look may be answered
 	// by a broker that has not heard of the topic yet.
 	gone []string
@@ -33,7 +35,7 @@ func newTopicWatch(ctx context.Context, adm *kadm.Client, topics []string) (*top
 	if err != nil {
 		return nil, err
 	}
-	w := &topicWatch{ids: map[string]kadm.TopicID{}, next: time.Now().Add(topicLook)}
+	w := &topicWatch{ids: map[string]kadm.TopicID{}, next: time.Now().Add(topicLook), nextStarts: time.Now().Add(topicLook)}
 	var errs []error
 	for _, t := range topics {
 		d, ok := found[t]
@@ -62,6 +64,27 @@ func (w *topicWatch) look(ctx context.Context, adm *kadm.Client, now time.Time) 
 		return nil
 	}
 	return w.judge(found)
+}
+
+// starts tells where the partitions' logs begin, if it is time to ask and they answer. A reader that
+// is to end at an offset would wait for ever once retention has taken all before that.
+func (w *topicWatch) starts(ctx context.Context, adm *kadm.Client) map[partitionOf]int64 {
+	if time.Now().Before(w.nextStarts) {
+		return nil
+	}
+	w.nextStarts = time.Now().Add(topicLook)
+	ctx, cancel := context.WithTimeout(ctx, topicLook)
+	defer cancel()
+	found, err := adm.ListStartOffsets(ctx, w.names()...)
+	if err != nil || found.Error() != nil {
+		return nil
+	}
+	return byPartition(found)
+}
+
+// deletedUnread tells of the offsets [from, end).
+func deletedUnread(id partitionOf, from, end int64) string {
+	return fmt.Sprintf("%s/%d: offsets %d to %d were deleted before they could be read", cli.Shown(id.topic), id.partition, from, end-1)
 }
 
 func (w *topicWatch) names() []string {

@@ -140,7 +140,9 @@ for as long as retention says.
 		topicCommand(),
 		txnCommand(),
 		user.Command(),
+		versionCommand(),
 	)
+	cmd.SetVersionTemplate(thisBuild().String())
 	cmd.SetFlagErrorFunc(plainFlagError)
 	refuseUnknown(cmd)
 	suggestConfig(cmd)

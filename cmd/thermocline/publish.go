@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
+	"thermocline/wal/sleep"
 )
 
 // flushWithin is how long an interrupted command waits for what it has sent.
@@ -102,12 +103,13 @@ func (p *publisher) pace() error {
 // how reading the input ended.
 func (p *publisher) finish(topic string, limit int, read error) (err error) {
 	defer func() { p.silent = err != nil && p.acked == 0 }()
-	ctx := context.WithoutCancel(p.stop)
-	if p.stop.Err() != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, flushWithin)
-		defer cancel()
-	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(p.stop))
+	defer cancel()
+	// The signal may also come while this waits.
+	defer context.AfterFunc(p.stop, func() {
+		sleep.For(ctx, flushWithin)
+		cancel()
+	})()
 	flushed := p.client.Flush(ctx)
 	p.mu.Lock()
 	defer p.mu.Unlock()

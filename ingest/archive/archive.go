@@ -97,7 +97,7 @@ type attempt struct {
 
 // Stats count since the start.
 type Stats struct {
-	Stored, Bytes, Failures, AbortedUploads int64
+	Stored, Bytes, Failures, AbortedUploads, Removed int64
 }
 
 // New makes an Archiver; Run has it work.
@@ -107,7 +107,7 @@ func New(o Options) *Archiver {
 
 // Stats returns what was counted.
 func (a *Archiver) Stats() Stats {
-	return Stats{a.stored.Load(), a.bytes.Load(), a.failures.Load(), a.abortedUploads.Load()}
+	return Stats{a.stored.Load(), a.bytes.Load(), a.failures.Load(), a.abortedUploads.Load(), a.Cutter.removedSnapshots.Load()}
 }
 
 // Ask wants a shard's snapshot at or above an index in the bucket now, unless one is there.

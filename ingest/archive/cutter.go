@@ -70,7 +70,7 @@ type Cutter struct {
 	o   CutterOptions
 	now func() time.Time
 
-	written, removed, failures atomic.Int64
+	written, removed, removedSnapshots, failures atomic.Int64
 
 	// Only Run's goroutine uses the rest.
 	soon    bool // a topic was made or deleted
@@ -476,6 +476,7 @@ func (c *Cutter) sweep(ctx context.Context) error {
 		c.o.Logger.Error("a shard's snapshot has gone from the store, and is stored anew", "shard", id, "object", name.Key())
 	}
 	c.lost, c.swept = lost, c.now()
-	_, err = c.remove(ctx, old)
+	gone, err := c.remove(ctx, old)
+	c.removedSnapshots.Add(int64(len(gone)))
 	return err
 }

@@ -47,6 +47,11 @@ func (ts *topics) TopicByID(id metadata.TopicID) (*metadata.Topic, bool) {
 	return t, t != nil
 }
 
+// BeforeRetention is that of metadata.ClusterInfo.
+func (ts *topics) BeforeRetention(t *metadata.Topic) bool {
+	return ts.view.Cluster().Info.BeforeRetention(t)
+}
+
 func (ts *topics) Collision(name string) (*metadata.Topic, bool) {
 	t := ts.view.Collision(name)
 	return t, t != nil

@@ -18,6 +18,9 @@ import (
 // new only once every replica's broker knows it (Options.Known).
 const Version = 5
 
+// ImageVersion is the newest format of snapshots that this binary reads.
+const ImageVersion = imageVersion
+
 // recent tells that the run, or what is said with it, has what version 1 had not.
 func (c *CommitRun) recent() bool {
 	return len(c.Garbage) > 0 || recentRow(&c.Run)

@@ -11,6 +11,10 @@ type room struct {
 const (
 	roomReserve = 64 << 20
 	roomLast    = 16 << 20
+	// Ids of more than longID bytes leave roomReserveLong: a flood of them would
+	// otherwise keep new groups and ordinary ids out of the shard until they expire.
+	longID          = 512
+	roomReserveLong = 128 << 20
 	// accountRoom is what an account takes beside its id, and memberRoom what a
 	// partition or group takes beside its name.
 	accountRoom = 256
@@ -29,4 +33,12 @@ func (r *room) take(bytes int, leave int64) bool {
 	}
 	r.left -= int64(bytes)
 	return true
+}
+
+// takeID takes the room for a new transactional id.
+func (r *room) takeID(id string) bool {
+	if len(id) > longID {
+		return r.take(accountRoom+len(id), roomReserveLong)
+	}
+	return r.take(accountRoom+len(id), roomReserve)
 }

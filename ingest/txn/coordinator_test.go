@@ -235,6 +235,18 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+func TestLongIDsLeaveRoomForOthers(t *testing.T) {
+	r := newRig(t)
+	long := fmt.Sprintf("%01900d", 0)
+	r.c.SetRoom(roomReserveLong + 3000)
+	r.init(long+"1", nobody)
+	_, err := r.answered(r.ask(Call{Request: initRequest(long+"2", nobody)})).init()
+	r.is("one long id more", err, kerr.PolicyViolation)
+	for i := range 100 {
+		r.init(fmt.Sprint("ordinary-", i), nobody)
+	}
+}
+
 // A coordinator that was replaced, and has not noticed, knows nothing of what came since.
 // It must not say that a transaction is committed, or a producer fenced.
 func TestADeposedCoordinatorTellsNothing(t *testing.T) {

@@ -74,7 +74,7 @@ func (c *Coordinator) create(id string, q *request) (*account, *kerr.Error) {
 	switch {
 	case q.NewID < 0:
 		return nil, kerr.CoordinatorLoadInProgress
-	case len(c.accounts.byID) >= c.o.MaxIDs || !c.room.take(accountRoom+len(id), roomReserve):
+	case len(c.accounts.byID) >= c.o.MaxIDs || !c.room.takeID(id):
 		return nil, kerr.PolicyViolation
 	}
 	a := &account{id: id, producer: producer{q.NewID, -1}, former: nobody, marker: nobody, began: -1}

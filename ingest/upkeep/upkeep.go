@@ -84,7 +84,11 @@ func (u *Upkeep) topic(id metadata.TopicID) (settings.Topic, bool) {
 	if row == nil {
 		return settings.Topic{}, false
 	}
-	return u.o.Settings.Values().Topic(row.Config), true
+	values, config := u.o.Settings.Values(), row.Config
+	if u.o.View.Cluster().Info.BeforeRetention(row) {
+		config = values.KeepingAll(config)
+	}
+	return values.Topic(config), true
 }
 
 // Stored is what a leader knows of its shard's objects. It asks in the order that

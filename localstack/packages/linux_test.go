@@ -77,6 +77,7 @@ func TestRPM(t *testing.T) {
 func TestReproducible(t *testing.T) {
 	sums := made(t, "SHA256SUMS")
 	run(t, "bash", "-ec", `cd ../..; export SOURCE_DATE_EPOCH=$(tar -tv --full-time -f dist/*.tgz | awk '{print $4, $5}' | sort -u | date -f - +%s)
+		export COMMIT=$(dist/thermocline-*-linux-$(go env GOARCH) version | awk '$1 == "commit" {print $2}')
 		umask 077; git ls-files -co --exclude-standard | tar -c -T - | tar -x -m --no-same-permissions -C "$0"
 		TZ=Asia/Tokyo GOPROXY=off make -C "$0" packages; cd "$0/dist"; sha256sum --check "$1"`, t.TempDir(), sums)
 }

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -72,6 +73,20 @@ func (v *Values) Topic(config map[string]string) Topic {
 		t.Level = int(c.whole(level.Name))
 	}
 	return t
+}
+
+// KeepingAll is the config of a topic from before retention existed: no default of the brokers' deletes its
+// records, until it has a retention.ms of its own.
+func (v *Values) KeepingAll(config map[string]string) map[string]string {
+	if _, set := config["retention.ms"]; set {
+		return config
+	}
+	out := map[string]string{"retention.ms": "-1"}
+	if v.Topic(nil).RetentionBytes >= 0 {
+		out["retention.bytes"] = "-1"
+	}
+	maps.Copy(out, config)
+	return out
 }
 
 // unbounded makes -1 of the number by which Kafka writes that there is no bound.

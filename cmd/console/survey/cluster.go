@@ -206,6 +206,9 @@ func (s *Station) Cluster() *Cluster {
 		}
 		c.Brokers = slices.DeleteFunc(c.Brokers, func(b Broker) bool { return s.o.Retired(b.ID) })
 		c.countPartitions(s.o.View.Topics())
+		if s.o.Kept != nil {
+			c.judgeKept(s.o.Kept())
+		}
 		c.judge(s.o.ShardReplicas)
 		c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
 		return c

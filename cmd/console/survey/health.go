@@ -38,7 +38,7 @@ type Finding struct {
 	// Level is ok, notice (it passes by itself), warning (somebody should act) or critical
 	// (clients are refused, or soon will be, or records are lost).
 	Level string `json:"level"`
-	// About is brokers or store.
+	// About is brokers, store or topics.
 	About string `json:"about,omitempty"`
 	What  string `json:"what"`
 	Do    string `json:"do,omitempty"`
@@ -188,6 +188,13 @@ func (c *Cluster) judgeBroker(b *Broker) {
 	}
 	if b.Flow.AckP99 > slowAcks.Seconds() {
 		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "If this stays, measure the brokers' disks with `thermocline doctor`.")
+	}
+}
+
+func (c *Cluster) judgeKept(topics string) {
+	if topics != "" {
+		c.find(Notice, "topics", "topics that were created before retention existed keep all their records: "+topics,
+			"Give each its own retention: `thermocline topic alter NAME --config retention.ms=604800000` for a week, or -1 to go on keeping all.")
 	}
 }
 

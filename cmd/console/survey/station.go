@@ -35,6 +35,8 @@ type Options struct {
 	ServeKafka func(conn net.Conn, principal string)
 	// Retired tells that a broker has left for good: it is not shown, and not missed.
 	Retired func(metadata.BrokerID) bool
+	// Kept, if set, names the topics from before retention that keep all their records; empty if there are none.
+	Kept func() string
 	// ShardReplicas is how many replicas a shard should have; 0 on a reader, which cannot know.
 	ShardReplicas int
 	// Dir keeps the history of lags over a restart; empty: nothing does.

@@ -1,0 +1,42 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// The records go between the look at where the topic ends and the first fetch.
+func TestUntilEndOutlivesTheRecords(t *testing.T) {
+	for name, flags := range map[string][]string{"alone": nil, "in a group": {"--group", "g"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, adm, b := controlled(t)
+			mustCLI(t, "a\nb\n", "produce", "seeded", "--partition", "0", "-b", b)
+			c.ControlKey(int16(kmsg.Fetch), func(kmsg.Request) (kmsg.Response, error, bool) {
+				c.DropControl()
+				c.SleepControl(func() {
+					all := kadm.Offsets{}
+					all.AddOffset("seeded", 0, 2, -1)
+					if _, err := adm.DeleteRecords(t.Context(), all); err != nil {
+						t.Error(err)
+					}
+				})
+				return nil, nil, false
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			cmd, said := root(), &bytes.Buffer{}
+			cmd.SetErr(said)
+			cmd.SetArgs(append([]string{"consume", "seeded", "--until-end", "-b", b}, flags...))
+			if err := cmd.ExecuteContext(ctx); err != nil || !strings.Contains(said.String(), "seeded/0: offsets 0 to 1 were deleted before they could be read") {
+				t.Errorf("expected an end that names the deleted records, found %v and %q", err, said)
+			}
+		})
+	}
+}
