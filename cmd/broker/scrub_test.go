@@ -94,4 +94,13 @@ func TestScrub(t *testing.T) {
 	if _, _, damaged, text := scrub(""); damaged != 1 || !strings.Contains(text, `{"topic":"t","partition":0,"first":0,"last":1}`) {
 		t.Errorf("a segment is gone: %s", text)
 	}
+	if _, err := b.uploads.Delete(t.Context(), []string{format.MarkerKey}); err != nil {
+		t.Fatal(err)
+	}
+	until(t, func() error { // once a checkpoint tells what it had
+		if _, _, damaged, text := scrub(`{"verify": true}`); damaged != 2 || !strings.Contains(text, format.MarkerKey) {
+			return fmt.Errorf("the marker is gone: %s", text)
+		}
+		return nil
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"thermocline/ingest/partition"
+	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -123,6 +124,15 @@ func ReadCut(ctx context.Context, store object.Store, cluster string, number uin
 		return nil, fmt.Errorf("%s: found cut %d of cluster %s: %w", key, c.Number, c.Cluster, format.ErrCorrupt)
 	}
 	return c, nil
+}
+
+// Rows are a checkpoint's rows as the metadata has them.
+func Rows(c *format.Cut) []metadata.Row {
+	rows := make([]metadata.Row, len(c.Rows))
+	for i, r := range c.Rows {
+		rows[i] = metadata.Row{Key: r.Key, Value: r.Value}
+	}
+	return rows
 }
 
 func noCut(err error) error {

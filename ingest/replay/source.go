@@ -160,11 +160,7 @@ func past(ctx context.Context, store object.Store, cluster, name string, fn func
 		if err != nil {
 			return false, err
 		}
-		rows := make([]metadata.Row, len(cut.Rows))
-		for i, r := range cut.Rows {
-			rows[i] = metadata.Row{Key: r.Key, Value: r.Value}
-		}
-		topics, err := metadata.CutTopics(rows)
+		topics, err := metadata.CutTopics(archive.Rows(cut))
 		seen[number] = nil
 		if i := slices.IndexFunc(topics, func(t *metadata.Topic) bool { return t.Name == name }); i >= 0 {
 			seen[number], heads[number] = topics[i], &format.Cut{Number: number, UnixMilli: cut.UnixMilli}

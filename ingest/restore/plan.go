@@ -216,11 +216,4 @@ func CutBack(states []*partition.Set, end func(topic string, partition int32) (i
 	return offsets
 }
 
-// cutRows are a cut's rows as the metadata has them.
-func cutRows(c *format.Cut) []metadata.Row {
-	rows := make([]metadata.Row, len(c.Rows))
-	for i, r := range c.Rows {
-		rows[i] = metadata.Row{Key: r.Key, Value: r.Value}
-	}
-	return rows
-}
+func cutRows(c *format.Cut) []metadata.Row { return archive.Rows(c) }

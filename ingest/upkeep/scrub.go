@@ -150,6 +150,9 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 		BytesPerSecond: scrubVerifyRate, Pause: scrubPause,
 	})
 	u.Stats.Scrub.Removed.Add(found.Removed)
+	if err == nil {
+		err = u.checkMarker(ctx, r.ID, &found)
+	}
 	if err != nil {
 		u.Stats.Scrub.Failures.Add(1)
 		return found, err

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -78,23 +77,4 @@ func clustersIn(ctx context.Context, store object.Store) (ids []string, err erro
 func Write(ctx context.Context, store object.Store, m format.Marker) error {
 	body := m.Encode()
 	return store.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
-}
-
-// Verify says what is wrong with the marker of a store that is in use; empty if nothing is. Brokers
-// that run do not read it again, so its loss would show only when one starts.
-func (m *Marker) Verify(ctx context.Context) (problem string, err error) {
-	known, err := metadata.StoreMark(ctx, m.meta)
-	if err != nil || known == "" { // a store in memory has none
-		return "", err
-	}
-	want := format.Marker{Cluster: m.cluster, ID: known}
-	switch found, err := m.read(ctx); {
-	case errors.Is(err, object.ErrNotFound):
-		problem = "missing"
-	case Unreadable(err) || err == nil && found != want:
-		problem = "not what this cluster has written"
-	default:
-		return "", err
-	}
-	return fmt.Sprintf("%s, and no broker starts without it: put it back as this one line, %s", problem, bytes.TrimSpace(want.Encode())), nil
 }
