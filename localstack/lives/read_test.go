@@ -1,0 +1,181 @@
+package lives
+
+import (
+	"math"
+	"slices"
+
+	"thermocline/index"
+	"thermocline/ingest/group"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/tieringtest"
+	"thermocline/wal"
+	"thermocline/wal/batch"
+)
+
+// reading is a partition as a consumer of committed records finds it.
+type reading struct {
+	// The offsets from start to stable were read; those below tiered are in the bucket.
+	start, tiered, stable, end int64
+	records                    map[int64]record
+	markers                    map[int64]bool
+	// missing is how many offsets beyond the end the tool has named as lost.
+	missing int64
+	// entry is the last of the shard that was read.
+	entry entry
+}
+
+// cluster is all that clients find in a cluster, or would after a restore.
+type cluster struct {
+	topics    map[metadata.TopicID][]*reading
+	positions []group.Position
+}
+
+func newReading() *reading { return &reading{records: map[int64]record{}, markers: map[int64]bool{}} }
+
+// endIn is the end of the reading without the markers that a recovery has appended to p.
+func (r *reading) endIn(p *partitionLog) int64 {
+	end := r.end
+	for r.markers[end-1] && !slices.ContainsFunc(p.events, func(e *event) bool { return e.kind == markerEvent && e.offset == end-1 }) {
+		end--
+	}
+	return end
+}
+
+// take adds the response to a fetch, as Kafka's consumer filters it.
+func (l *life) take(r *reading, pieces [][]byte, aborted []format.AbortedTransaction) {
+	for rest := slices.Concat(pieces...); len(rest) > 0; {
+		b, after, err := batch.Next(rest)
+		l.must(err)
+		r.markers[b.BaseOffset()], rest = b.IsControl(), after
+	}
+	visible, err := tieringtest.Visible(pieces, aborted)
+	l.must(err)
+	for _, b := range visible {
+		l.must(batch.Iterate(b, func(x batch.Record) bool {
+			if offset := b.BaseOffset() + int64(x.OffsetDelta); offset >= r.start {
+				r.records[offset] = record{string(x.Key), string(x.Value)}
+			}
+			return true
+		}))
+	}
+}
+
+// readStored reads what a partition has in the bucket, below the offset stable.
+func (l *life) readStored(reader *index.Reader, v *partition.View, stable int64, lenders map[uint32]*format.Manifest) *reading {
+	r := newReading()
+	r.start, r.tiered, r.stable, r.end = v.LogStart, v.TieredEnd, stable, v.LogEnd
+	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders}
+	for at, to := r.start, min(r.tiered, stable); at < to; {
+		data, err := reader.Read(l.ctx, index.ReadRequest{Partition: p, Offset: at, UpTo: to, MaxBytes: 1 << 20, MinOne: true, Committed: true})
+		if err != nil {
+			l.failf("offset %d of %s/%d cannot be read: %v", at, v.Topic, v.Key.Partition, err)
+		}
+		data.AddAborted(v.Aborted(at, to))
+		l.take(r, data.Pieces, data.Aborted)
+		next := data.NextOffset
+		data.Release()
+		if next <= at {
+			break
+		}
+		at = next
+	}
+	return r
+}
+
+// readRunning reads the cluster that runs. A partition that no shard serves has a nil reading.
+func (l *life) readRunning() *cluster {
+	got := &cluster{topics: map[metadata.TopicID][]*reading{}}
+	for _, row := range l.broker.view.Topics() {
+		for n := range row.Shards {
+			s, v := l.owner(partition.Key{Topic: row.ID, Partition: int32(n)})
+			switch {
+			case row.HasSlots() && s != nil:
+				got.addPositions(s.Slot(uint32(n)))
+			case row.HasSlots():
+			case s == nil:
+				got.topics[row.ID] = append(got.topics[row.ID], nil)
+			default:
+				got.topics[row.ID] = append(got.topics[row.ID], s.read(&v))
+			}
+		}
+	}
+	return got
+}
+
+func (s *leader) read(v *partition.View) *reading {
+	l := s.life
+	r := l.readStored(s.broker.reader, v, v.LSO, nil)
+	r.entry = s.last()
+	var pieces [][]byte
+	for _, row := range v.Tail(v.TieredEnd, math.MaxInt32, true, v.LSO, nil) {
+		p, err := s.broker.log.payload(wal.ShardID(s.id), row.Index, row.Term)
+		l.must(err)
+		pieces = append(pieces, p[row.Pos:][:row.Len])
+	}
+	l.take(r, pieces, v.Aborted(v.TieredEnd, v.LSO))
+	return r
+}
+
+// readPlan reads the cluster that a restore would bring back, and compares that with its report.
+func (l *life) readPlan(plan *restore.Plan) *cluster {
+	reader := index.NewReader(l.bucket, index.Options{Cluster: clusterID})
+	defer reader.Close()
+	report, err := plan.Partitions(l.ctx, l.bucket)
+	l.must(err)
+	lenders := map[uint32]*format.Manifest{}
+	for _, s := range plan.Shards {
+		lenders[s.ID] = s.State.Manifest()
+	}
+	got := &cluster{topics: map[metadata.TopicID][]*reading{}}
+	for _, row := range plan.Topics {
+		for n, id := range row.Shards {
+			state := plan.Shards[id-1].State
+			if row.HasSlots() {
+				got.addPositions(state.Slot(uint32(n)))
+				continue
+			}
+			v, _ := state.View(partition.Key{Topic: row.ID, Partition: int32(n)}) // empty if the shard has yet to create it
+			stable := v.LogEnd
+			if slices.ContainsFunc(plan.Gaps, func(g restore.Gap) bool { return g.Topic == row.Name && int(g.Partition) == n && g.From < v.LogEnd }) {
+				stable = v.LogStart // it cannot be read through
+			}
+			r := l.readStored(reader, &v, stable, lenders)
+			i := slices.IndexFunc(report, func(x restore.Returning) bool { return x.Topic == row.Name && int(x.Partition) == n })
+			if i < 0 || report[i].Start != r.start || report[i].End != r.end {
+				l.failf("%s/%d returns with the offsets [%d, %d), and the report says %+v", row.Name, n, r.start, r.end, report)
+			}
+			r.missing = report[i].Missing
+			got.topics[row.ID] = append(got.topics[row.ID], r)
+		}
+	}
+	return got
+}
+
+func (c *cluster) addPositions(slot partition.SlotView) {
+	for key, value := range slot.All() {
+		if at, ok := group.ReadPosition(key, value); ok {
+			c.positions = append(c.positions, at)
+		}
+	}
+}
+
+// position is the offset that a group has committed; 0 if it has none.
+func (c *cluster) position(name, topic string, number int32) int64 {
+	for _, at := range c.positions {
+		if at.Group == name && at.Topic == topic && at.Partition == number {
+			return at.Offset
+		}
+	}
+	return 0
+}
+
+// of is the reading of a partition; an empty one if that has not returned.
+func (c *cluster) of(p *partitionLog) *reading {
+	if list := c.topics[p.topic.id]; int(p.number) < len(list) {
+		return list[p.number]
+	}
+	return newReading()
+}
