@@ -456,6 +456,18 @@ func (s Stored) LastUnsealed() uint64 {
 	return 0
 }
 
+// EachUnsealedEnd calls fn with the transactions that others take part in, and whose markers no
+// segment of the state has.
+func (s Stored) EachUnsealedEnd(fn func(Key, format.SharedTransaction)) {
+	for _, p := range s.a.parts.hot {
+		var told SealedPartition
+		p.state.transactions.sealed(p.state.logEnd-1, &told)
+		for _, t := range told.Shared {
+			fn(p.state.key, t)
+		}
+	}
+}
+
 // MissesMoveFrom tells whether another shard has given this one something that this state is too old to know of.
 func (s Stored) MissesMoveFrom(source Stored) bool {
 	return source.a.moves.gave[s.a.ids.shard] > s.a.moves.took[source.a.ids.shard]

@@ -512,6 +512,9 @@ func (s *Shard) describe() {
 		s.Revisions[t.ID] = t.Revision
 	}
 	s.index, s.borrows = s.State.Status().Index, map[partition.Key][]uint32{}
+	stored.EachUnsealedEnd(func(k partition.Key, t format.SharedTransaction) {
+		s.unsealed = append(s.unsealed, end{SharedTransaction: t, shard: s, key: k, index: s.index})
+	})
 	s.starts = map[partition.Key]int64{}
 	for _, h := range stored.Held() {
 		if s.ago > 0 && !h.Departed {

@@ -508,6 +508,14 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 			idle(j, 2)
 			return time.Time{}
 		}, [2]int{11, 11}},
+		"a shard has uploaded nothing for days": {func(j *jobs, _ []string) time.Time {
+			j.both(11)
+			j.seal(1)
+			j.checkpoint()
+			pass(48 * time.Hour)
+			j.checkpoint()
+			return time.Time{}
+		}, [2]int{10, 10}},
 		"a shard's snapshots are rare": {func(j *jobs, _ []string) time.Time {
 			j.both(11)
 			j.seal(1)

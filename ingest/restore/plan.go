@@ -105,6 +105,8 @@ type Shard struct {
 	ago int
 	// starts are the log starts in a snapshot that is older than the checkpoint's.
 	starts map[partition.Key]int64
+	// unsealed are the ends of transactions in its snapshot's tail.
+	unsealed []end
 	// active: its snapshot is not its last word, as there are records that it has no segment of.
 	// outdated: a snapshot that no checkpoint names has more than returns.
 	active, outdated bool

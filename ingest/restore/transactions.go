@@ -377,6 +377,11 @@ func (p *Plan) ends(ctx context.Context, o *Options, near, far *format.Cut) (end
 				found[i].stored = false
 			}
 		}
+		for _, e := range s.unsealed { // these are known to be missing, however long ago they ended
+			if end, ok := returning[e.key]; ok && e.LastOffset >= end {
+				found = append(found, e)
+			}
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		ends, whole[s.ID] = append(ends, found...), from
