@@ -31,6 +31,8 @@ const (
 	// giveWayAfter is how long cuts may fail before another broker is to try: the store may be
 	// away for this one alone, and moves, deletion and a restore all need cuts.
 	giveWayAfter = 20 * time.Second
+	// probeWithin bounds for how long the next cut waits for the probing of old ones.
+	probeWithin = 30 * time.Second
 	// sayAgain bounds how often the log tells of one trouble.
 	sayAgain = 10 * time.Minute
 )
@@ -95,6 +97,8 @@ type term struct {
 	swept   time.Time
 	lost    map[metadata.ShardID]format.Name // snapshots that are named and not there
 	told    *metadata.Cuts
+	// completed: the numbers that the listing lacks were probed.
+	completed bool
 }
 
 // known is a cut in the store.
@@ -223,6 +227,9 @@ func (c *Cutter) step(ctx context.Context) error {
 	if len(c.known) == 0 {
 		return nil // the store does not list it yet
 	}
+	if err := c.complete(ctx); err != nil {
+		return err
+	}
 	return errors.Join(c.trim(ctx), c.sweep(ctx), c.tell(ctx))
 }
 
@@ -254,6 +261,42 @@ func (c *Cutter) look(ctx context.Context) error {
 		}
 		c.know(info, head)
 	}
+	return nil
+}
+
+// complete probes once in a term for the checkpoints that the listing has left out, before anything
+// is deleted on the strength of it. It begins with the oldest, which keep the most.
+func (c *Cutter) complete(ctx context.Context) error {
+	if c.completed {
+		return nil
+	}
+	h := newHistory(c.o.Store, c.o.View.Cluster().Info.ID, nil)
+	listed := map[uint64]bool{}
+	for _, k := range slices.Backward(c.known) {
+		h.Cuts, listed[k.Number] = append(h.Cuts, k.CutInfo), true
+	}
+	probing, cancel := context.WithTimeout(ctx, probeWithin)
+	defer cancel()
+	if _, err := h.Find(probing, func(uint64) (bool, error) { return false, nil }); err != nil && probing.Err() == nil {
+		return err
+	}
+	seen := c.seen
+	defer func() {
+		c.seen = seen
+		slices.SortFunc(c.known, func(a, b known) int { return cmp.Compare(a.Number, b.Number) })
+	}()
+	for _, info := range h.Cuts {
+		if listed[info.Number] {
+			continue
+		}
+		head, err := h.Head(ctx, info.Number)
+		if err != nil {
+			return err
+		}
+		c.o.Logger.Warn("the store's listing has left out a checkpoint", "object", format.CutKey(h.cluster, info.Number))
+		c.know(info, head)
+	}
+	c.completed = true
 	return nil
 }
 
@@ -423,11 +466,13 @@ func (c *Cutter) tell(ctx context.Context) error {
 	return nil
 }
 
-// kept is the lowest index of a shard's snapshots in any cut.
+// kept is the lowest index of a shard's snapshots in any cut. Indexes tell nothing between lives: one
+// that was restored to an earlier time needs what this one has inherited as garbage. So all is kept
+// while a checkpoint of another life is left.
 func (c *Cutter) kept(id metadata.ShardID) uint64 {
 	least := c.known[len(c.known)-1].snapshots[id].Object.Number
 	for _, k := range c.known {
-		if k.snapshots == nil {
+		if k.snapshots == nil || k.owner != c.known[len(c.known)-1].owner {
 			return 0
 		}
 		if s, ok := k.snapshots[id]; ok {

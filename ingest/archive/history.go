@@ -99,7 +99,11 @@ type History struct {
 // OpenHistory lists a cluster's checkpoints.
 func OpenHistory(ctx context.Context, store object.Store, cluster string) (*History, error) {
 	cuts, err := Cuts(ctx, store, cluster)
-	return &History{Cuts: cuts, store: store, cluster: cluster, heads: map[uint64]*format.Cut{}, probed: map[uint64]bool{}}, err
+	return newHistory(store, cluster, cuts), err
+}
+
+func newHistory(store object.Store, cluster string, cuts []CutInfo) *History {
+	return &History{Cuts: cuts, store: store, cluster: cluster, heads: map[uint64]*format.Cut{}, probed: map[uint64]bool{}}
 }
 
 // Head returns a checkpoint without its rows, or nil if it is damaged or gone. It reads the next
