@@ -18,8 +18,6 @@ const (
 	// transactionsLook is longer than snapshots lie apart, markers of one transaction do,
 	// and clocks differ.
 	transactionsLook = 5 * time.Minute
-	// transactionsMost is the longest that a shard may have brought nothing into the store.
-	transactionsMost = 24 * time.Hour
 	// groupsRemember is for how long, at least, a slot knows of a transaction that ended in it.
 	groupsRemember = 50 * time.Minute
 	// olderCuts bounds how many are tried for a slot.
@@ -56,15 +54,14 @@ func (p *Plan) transactional() bool {
 func (p *Plan) missingSince() (at, far int64) {
 	at, far = p.Cut.UnixMilli, p.Cut.UnixMilli
 	for _, s := range p.Shards {
-		if far = min(far, s.lastEntry); s.active {
+		if far = min(far, s.lastEntry); (s.active || s.ago > 0) && s.lastEntry > 0 {
 			at = min(at, s.lastEntry)
 		}
 		for _, l := range s.Lost {
 			at = min(at, l.WrittenUnixMilli)
 		}
 	}
-	most := p.Cut.UnixMilli - transactionsMost.Milliseconds()
-	return max(at, most), max(min(far, at), most)
+	return at, min(far, at)
 }
 
 // timeline has the checkpoints of the chosen one's life, without their rows, the newest first. A
@@ -127,7 +124,7 @@ func (p *Plan) baseline(ctx context.Context, o *Options) (*baseline, []end, erro
 	b.forgotten = line.before(forgotten)
 	// The search begins earlier, for a slot that goes back to a checkpoint has a snapshot from before it.
 	near := slices.DeleteFunc(slices.Clone(line), func(c *format.Cut) bool { return c == nil })
-	ends, whole, err := p.ends(ctx, o, timeline(near).before(at-2*look), line.before(far-2*look))
+	ends, whole, err := p.ends(ctx, o, near[len(near)-1], timeline(near).before(at-2*look), line.before(far-2*look))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -304,6 +301,14 @@ func (w *rewinding) remembered(ctx context.Context, base *baseline) (map[uint32]
 // tells. Those may have had nothing but offsets, or all their records in a shard that died while it
 // seemed idle; taking them back would undo hours of work on a guess.
 func (w *rewinding) warn(ctx context.Context, base *baseline) error {
+	for at, s := range w.slots {
+		for n := range s.pending {
+			if w.h.fates[n] == nil && n.number <= w.h.safe[n.producer] {
+				w.o.Say("shard %d: coordinator slot %d has offsets of a transaction that ended too long ago to tell how: they are dropped, and its job may repeat it", at.shard.ID, at.slot)
+				break
+			}
+		}
+	}
 	if base.far == base.cut {
 		return nil
 	}

@@ -369,7 +369,7 @@ func (p *Plan) snapshotFrom(ctx context.Context, o *Options, id uint32, ago int)
 		if !damaged(err) {
 			return set, ago, err
 		}
-		o.Say("shard %d: its snapshot cannot be read, one before it is taken: %v", id, err)
+		o.Say("shard %d: its snapshot cannot be read, one before it is taken, without the offsets that groups have committed since: %v", id, err)
 		tried, failed = named.Object, cmp.Or(failed, err)
 	}
 	return nil, 0, fmt.Errorf("shard %d has no snapshot that can be read: %w", id, failed)

@@ -516,6 +516,16 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 			j.checkpoint()
 			return time.Time{}
 		}, [2]int{10, 10}},
+		"a shard was rebuilt from the store": {func(j *jobs, _ []string) time.Time {
+			m := j.shards[2]
+			s, err := Part{Cluster: cluster, Shard: 2}.Look(j.t.Context(), Options{Store: j.store, Say: j.t.Logf}, 2*Above)
+			j.must(err)
+			m.set, m.index, m.term = s.State, s.at.Index, s.at.Term
+			j.both(11)
+			j.seal(1)
+			j.checkpoint()
+			return time.Time{}
+		}, [2]int{10, 10}},
 		"a shard's snapshots are rare": {func(j *jobs, _ []string) time.Time {
 			j.both(11)
 			j.seal(1)

@@ -354,8 +354,9 @@ func changes(records []group.Record) (list []partition.CoordinatorRecord) {
 }
 
 // ends reads what segments say of transactions: from a checkpoint on, and some more back to an
-// earlier one. whole is, by shard, the index after which no segment is missing.
-func (p *Plan) ends(ctx context.Context, o *Options, near, far *format.Cut) (ends []end, whole map[uint32]uint64, err error) {
+// earlier one, but none of a life before the oldest. whole is, by shard, the index after which no
+// segment is missing.
+func (p *Plan) ends(ctx context.Context, o *Options, oldest, near, far *format.Cut) (ends []end, whole map[uint32]uint64, err error) {
 	returning := map[partition.Key]int64{}
 	for k := range p.dropped {
 		returning[k] = 0
@@ -368,7 +369,7 @@ func (p *Plan) ends(ctx context.Context, o *Options, near, far *format.Cut) (end
 	var mu sync.Mutex
 	whole = map[uint32]uint64{}
 	err = p.eachShard(ctx, func(ctx context.Context, s *Shard) error {
-		found, from, err := s.ends(ctx, o.Store, indexIn(near, s.ID), indexIn(far, s.ID))
+		found, from, err := s.ends(ctx, o.Store, indexIn(oldest, s.ID), indexIn(near, s.ID), indexIn(far, s.ID))
 		if err != nil {
 			return fmt.Errorf("transactions of shard %d: %w", s.ID, err)
 		}
@@ -391,8 +392,11 @@ func (p *Plan) ends(ctx context.Context, o *Options, near, far *format.Cut) (end
 }
 
 // ends is Plan.ends for one shard, by its Raft indexes. Each end is there once.
-func (s *Shard) ends(ctx context.Context, store object.Store, near, far uint64) (once []end, whole uint64, err error) {
-	list := s.segments.where(func(n format.Name) bool { return n.Number>>lifeBits == s.Stored>>lifeBits })
+func (s *Shard) ends(ctx context.Context, store object.Store, oldest, near, far uint64) (once []end, whole uint64, err error) {
+	first := min(oldest, s.Stored) >> lifeBits
+	list := s.segments.where(func(n format.Name) bool {
+		return n.Number>>lifeBits >= first && n.Number>>lifeBits <= s.Stored>>lifeBits
+	})
 	after := func(index uint64) int {
 		return sort.Search(len(list), func(i int) bool { return list[i].first > index })
 	}
@@ -428,11 +432,16 @@ func (s *Shard) ends(ctx context.Context, store object.Store, near, far uint64) 
 			}
 		}
 	})
+	// A recovery from the store goes on in the next multiple of the indexes, with nothing missing in between.
+	leaps := func(index uint64) bool { return index%(1<<lifeBits) <= 1 && index>>lifeBits > first }
 	whole = s.Stored
 	for _, last := range slices.Backward(slices.Sorted(maps.Keys(firsts))) {
-		if last >= whole {
+		if last >= whole || leaps(whole) {
 			whole = min(whole, firsts[last]-1)
 		}
+	}
+	if leaps(whole) {
+		whole = partition.BootstrapIndex
 	}
 	return once, whole, err
 }

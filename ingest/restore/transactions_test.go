@@ -2,6 +2,7 @@ package restore
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -172,7 +173,7 @@ func (j *jobs) returned(p *Plan, number int32) map[int64][]int64 {
 // log are the batches of a shard's partition of a topic, by offset.
 func (f *former) log(id uint32, topic metadata.TopicID) (list []batch.Batch) {
 	m := f.shards[id]
-	for index := uint64(0); index <= m.index; index++ {
+	for _, index := range slices.Sorted(maps.Keys(m.written)) {
 		for _, b := range m.written[index] {
 			if b.topic == topic {
 				list = append(list, b.Batch)
