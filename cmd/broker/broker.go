@@ -197,7 +197,8 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	}
 	b.replica, b.writer.Writer = b.dir.Replica(), b.dir.Log()
 	b.witness = witness.New(witness.Options{
-		Cluster: clusterID, Broker: b.id, View: b.view, Store: b.uploads, StoreKnown: b.marker.Known(), Recovered: b.dir.Recovered(),
+		Cluster: clusterID, Broker: b.id, Replica: b.replica, View: b.view, Store: b.uploads, StoreKnown: b.marker.Known(),
+		Directory: datadir.Origin(b.cfg.DataDir), Recovered: b.dir.Recovered(),
 		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, Logger: b.log,
 	})
 	if err := b.makeReplicas(clusterID); err != nil {
@@ -380,6 +381,9 @@ func (b *Broker) Close() error {
 	b.listeners.Close()
 	b.cancel()
 	b.work.Wait()
+	if b.witness != nil {
+		b.witness.Close()
+	}
 	b.stopTracer()
 	if b.transactions.peers != nil {
 		b.transactions.peers.Close()

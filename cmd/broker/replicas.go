@@ -88,7 +88,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.witness.Wait, View: b.view, Rebuilt: b.fail})
 	b.replicas = replica.New(replica.Options{
 		Broker: b.id, Replica: b.replica, View: b.view, Store: b.store, InSync: policy,
-		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Committed: b.witness.Committed, Send: b.send,
+		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Committed: b.witness.Committed, Doubt: b.witness.Doubt, Send: b.send,
 		First: func(ctx context.Context, id metadata.ShardID) (shard.First, error) {
 			newest, _ := b.view.SnapshotPointer(id)
 			if row := b.view.Cluster().Shard(id); row != nil && row.Added {

@@ -10,6 +10,8 @@
 //
 //	identity.json     version, replica, node.id, cluster, whether there is a log
 //	recovering.txt    shards are being rebuilt from it: no broker starts
+//	origin.txt        when that file was made: in a copy it is not true
+//	stopped.txt       the token of a clean stop (package witness)
 //	wal/              the log (package wal) and the shards' snapshots
 //	wal/replica       whose log it is
 //	wal/damaged.txt   why it is of no use any more: acted on at the next start

@@ -66,9 +66,12 @@ brokers are gone with their disks. If those can be started again, do that instea
   4. Start brokers in the place of the lost ones. They get their replicas by themselves.
 
 Under ack.policy insync the object store has a record of the replicas that hold all
-that was acknowledged. If it names this broker, nothing is lost. If not, this command
-changes nothing and says what may be missing; --accept-loss then goes on with the most
-that this broker or the store has.
+that was acknowledged. If it names this broker, and nothing shows its data directory to
+be an older copy, nothing is lost. If not, this command changes nothing and says what may
+be missing; --accept-loss then goes on with the most that this broker or the store has.
+
+The same steps bring a cluster back whose data directories were all put back from older
+copies: stop all brokers, and run this on the one with the newest.
 
 Whatever cuts it off, run it again.`,
 		Example: `  thermocline shard recover --config broker.yaml --dry-run
@@ -131,7 +134,7 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 	}
 	plan, err := survivor.Look(ctx, survivor.Options{
 		Self: metadata.Replica{ID: dir.Replica(), Broker: self}, Log: dir.Log(), FS: dir.FS(), Dir: datadir.LogDir, Recovered: dir.Recovered(),
-		Store: store, Metadata: meta.Store, View: view, Reformed: meta.Keep != nil,
+		Store: store, Metadata: meta.Store, View: view, Reformed: meta.Keep != nil, Directory: datadir.Origin(c.DataDir),
 		Answers: func(b *metadata.Broker) bool { return datadir.Answers(ctx, b.PeerAddr) },
 		Say:     func(format string, args ...any) { cmd.PrintErrf(format+"\n", args...) },
 	})
@@ -167,6 +170,9 @@ func (r *recovery) decide(cmd *cobra.Command, plan *survivor.Plan, dir *datadir.
 	}
 	if err == nil && meta.Keep != nil {
 		err = meta.Keep()
+	}
+	if err == nil {
+		err = datadir.Origin(r.config.DataDir).Adopt()
 	}
 	if err == nil {
 		err = dir.EndRecovery()

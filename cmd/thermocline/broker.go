@@ -340,7 +340,8 @@ func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Di
 		},
 	}
 	if p.next != nil {
-		member.Committed = etcdCommitted(c, dir)
+		stored := &etcdWitness{c: &c, dir: dir}
+		member.Committed, member.Copied = stored.committed, stored.copied
 	}
 	server, err := embedded.Start(ctx, member)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"thermocline/cmd/datadir"
 	"thermocline/cmd/shards"
 	"thermocline/ingest/insync/witness"
+	"thermocline/metadata"
 	"thermocline/metadata/embedded"
 	etcdstore "thermocline/metadata/etcd"
 	"thermocline/tiering/object"
@@ -68,7 +69,7 @@ func (p *parts) lastMember(ctx context.Context, c config.Config, dir datadir.Dir
 		return false
 	}
 	if len(others) == 0 {
-		return embedded.Lacks(ctx, filepath.Join(c.DataDir, "etcd"), etcdCommitted(c, dir))
+		return embedded.Lacks(ctx, filepath.Join(c.DataDir, "etcd"), (&etcdWitness{c: &c, dir: dir}).committed)
 	}
 	_, err := embedded.Endpoints(ctx, others, p.memberTLS())
 	return err != nil
@@ -78,22 +79,32 @@ func (p *parts) lastMember(ctx context.Context, c config.Config, dir datadir.Dir
 // of the store, which runs beside it, waits longer.
 const progressDeadline = 10 * time.Second
 
-// etcdCommitted is embedded.Config.Committed by the brokers' progress objects. A store that is
+// etcdWitness is what the brokers' progress objects say of the embedded etcd. A store that is
 // away tells nothing, and is reported by those who need it.
-func etcdCommitted(c config.Config, dir datadir.Directory) func(context.Context, string) uint64 {
-	return func(ctx context.Context, etcd string) uint64 {
-		ctx, cancel := context.WithTimeout(ctx, progressDeadline)
-		defer cancel()
-		store, err := storeurl.Open(ctx, c.Store(), object.Options{})
-		if err != nil {
-			return 0
-		}
-		defer func() { _ = object.Close(store) }()     // it was only read
-		cluster, _, _ := strings.Cut(dir.Cluster, " ") // metadata.ClusterInfo.Life
-		stored, err := witness.Read(ctx, store, cluster)
-		if err != nil {
-			return 0
-		}
-		return stored.Etcd(etcd)
-	}
+type etcdWitness struct {
+	c   *config.Config
+	dir datadir.Directory
+	// current: the directory is as the broker's last run left it.
+	current bool
 }
+
+// committed is embedded.Config.Committed.
+func (w *etcdWitness) committed(ctx context.Context, etcd string) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, progressDeadline)
+	defer cancel()
+	store, err := storeurl.Open(ctx, w.c.Store(), object.Options{})
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = object.Close(store) }()       // it was only read
+	cluster, _, _ := strings.Cut(w.dir.Cluster, " ") // metadata.ClusterInfo.Life
+	stored, err := witness.Read(ctx, store, cluster)
+	if err != nil {
+		return 0
+	}
+	w.current = stored.StoppedWith(metadata.BrokerID(w.c.NodeID), datadir.Origin(w.c.DataDir).StopToken())
+	return stored.Etcd(etcd)
+}
+
+// copied is embedded.Config.Copied.
+func (w *etcdWitness) copied() bool { return !w.current && datadir.Origin(w.c.DataDir).Copied() }

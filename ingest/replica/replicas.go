@@ -41,6 +41,8 @@ type Options struct {
 	First func(ctx context.Context, id metadata.ShardID) (shard.First, error)
 	// Committed, if not nil, tells how far others know a shard to have come (shard.Core.Require).
 	Committed func(metadata.ShardID) []shard.Position
+	// Doubt, if not nil, tells how far a replica may vote when it starts.
+	Doubt func(metadata.ShardID) shard.Doubt
 	// CacheBytes bounds the tail caches of all replicas together.
 	CacheBytes int
 	// InSync is nil under ack.policy quorum.
@@ -170,6 +172,10 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 	if s.o.Committed != nil {
 		committed = s.o.Committed(row.ID)
 	}
+	var doubt shard.Doubt
+	if s.o.Doubt != nil {
+		doubt = s.o.Doubt(row.ID)
+	}
 	runner, err := shard.NewRunner(shard.Config{
 		Core: shard.Options{
 			Shard: wal.ShardID(row.ID), ID: shard.ReplicaID(s.o.Replica), Home: homeOf(row),
@@ -179,7 +185,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 			Stats: s.o.Stats, Planned: func(id shard.ReplicaID) bool { return s.planned(row.ID, id) },
 		},
 		Log: s.o.Log, FS: s.o.FS, Dir: s.o.Dir,
-		Voters: voters, First: first, Committed: committed,
+		Voters: voters, First: first, Committed: committed, Doubt: doubt,
 		Send:   s.o.Send,
 		Record: func(ctx context.Context, r shard.InSyncRecord) error { return s.o.InSync.Record(ctx, row.ID, r) },
 		Load:   func() shard.Load { return s.load(row.ID) },

@@ -34,6 +34,8 @@ type Options struct {
 	// Reformed: Metadata is a copy of what this broker's member of the embedded etcd had,
 	// which may be behind the bucket and the shards.
 	Reformed bool
+	// Directory, if not nil, tells whether the broker's data directory is a copy.
+	Directory witness.Directory
 	// Answers tells whether another broker runs.
 	Answers func(*metadata.Broker) bool
 	// Say is told what is being done, in words.
@@ -69,6 +71,8 @@ type Shard struct {
 	incarnation uint32
 	// rolledBack is shard.ErrBehind or shard.ErrDiverged if the log lacks what the store knows of.
 	rolledBack error
+	// copied: it is in a copy that may be older than the store can tell.
+	copied bool
 	// above is the highest index that the store or the log knows of.
 	above uint64
 	// stored is what the store has of a shard without a proof.
@@ -253,6 +257,8 @@ func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
 		s.Doubt = "this data directory is older than the record that names it: is it a copy?"
 	case s.rolledBack != nil:
 		s.Doubt = "the store knows of acknowledged entries that this data directory lacks: is it an older copy?"
+	case s.copied:
+		s.Doubt = "this data directory is a copy, and its broker may have gone on after it was taken"
 	}
 	return r, nil
 }

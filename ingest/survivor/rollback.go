@@ -56,6 +56,7 @@ func (s *Shard) checkRollback(ctx context.Context, p *Plan) error {
 			known = append(known, shard.Position{Term: n.Term, Acknowledged: n.Number})
 		}
 	}
+	s.copied = o.Directory != nil && o.Directory.Copied() && !p.progress.StoppedWith(o.Self.Broker, o.Directory.StopToken())
 	s.rolledBack = s.remains.Check(append(known, uploaded))
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"thermocline/cmd/datadir"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
 	"thermocline/localstack/processes"
@@ -22,6 +23,8 @@ type rollbacks struct {
 	r        *history.Recorder
 	copies   string
 	producer int32
+	// unmarked copies cannot be told from the original, like snapshots of machines.
+	unmarked bool
 }
 
 const rolledBackTopic = "remembered"
@@ -51,6 +54,9 @@ func (x *rollbacks) rollBack(brokers ...int) {
 	for _, i := range brokers {
 		must(x.t, os.RemoveAll(x.c.DataDir(i)))
 		must(x.t, os.Rename(filepath.Join(x.copies, fmt.Sprint(i)), x.c.DataDir(i)))
+		if x.unmarked {
+			must(x.t, datadir.Origin(x.c.DataDir(i)).Adopt())
+		}
 	}
 	x.start(brokers...)
 }
@@ -115,6 +121,7 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.whole()
 
 			t.Log("one beside two that run")
+			x.unmarked = true
 			x.snapshot(1)
 			x.produce()
 			must(t, faults.CreateTopic(ctx, c, "later", 1, nil))
@@ -132,7 +139,6 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.produce()
 			x.snapshot(1)
 			x.produce()
-			x.upload(0)
 			x.kill(0)
 			x.rollBack(1)
 			x.start(2)
@@ -140,7 +146,18 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.start(0)
 			x.whole()
 
+			t.Log("two, while the third is away")
+			x.unmarked = false
+			x.snapshot(0, 1)
+			x.produce()
+			x.kill(2)
+			x.rollBack(0, 1)
+			x.waits(0, 1)
+			x.start(2)
+			x.whole()
+
 			t.Log("all three")
+			x.unmarked = true
 			x.snapshot(0, 1, 2)
 			x.produce()
 			x.upload(0)

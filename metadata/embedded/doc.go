@@ -34,8 +34,8 @@
 //	a vote or belongs to a cluster
 //
 // A log may be from an older copy of the directory. A member whose log ends before what the store
-// (Config.Committed) or a running member knows to be committed starts only after one that is not
-// behind, and never together with another that is. If the leader counts on entries that it lacks,
+// (Config.Committed) or a running member knows to be committed, or that is known to be a copy,
+// starts only after one that is neither, and never together with another that is held back. If the leader counts on entries that it lacks,
 // etcd gives up (ErrRolledBack); the file rolled-back has the next start join as a new member.
 //
 // Config.InitialCluster says where members are, also later: one that the cluster has

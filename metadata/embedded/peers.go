@@ -32,6 +32,8 @@ type presence struct {
 	Blank bool `json:"blank"`
 	// Members is the initial cluster that it was told.
 	Members string `json:"members"`
+	// Index is that of its log's last entry, if it has a log and is held back.
+	Index uint64 `json:"index,omitempty"`
 }
 
 // remoteMember is a member as a peer tells of it (etcd's GET /members).
@@ -122,7 +124,7 @@ func get(ctx context.Context, client *http.Client, url string, into any) (cluste
 }
 
 // present answers the other members on the peer address, until it is closed.
-func (c *Config) present(blank bool) (io.Closer, error) {
+func (c *Config) present(blank bool, index uint64) (io.Closer, error) {
 	l, err := net.Listen("tcp", c.PeerAddr)
 	if err != nil {
 		return nil, fmt.Errorf("etcd: the address for the other members: %w", err)
@@ -132,7 +134,7 @@ func (c *Config) present(blank bool) (io.Closer, error) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+presentPath, func(w http.ResponseWriter, _ *http.Request) {
-		_ = json.NewEncoder(w).Encode(presence{Name: c.Name, Blank: blank, Members: c.members()}) // or the peer asks again
+		_ = json.NewEncoder(w).Encode(presence{Name: c.Name, Blank: blank, Members: c.members(), Index: index}) // or the peer asks again
 	})
 	srv := &http.Server{Handler: mux, ReadTimeout: askPeer, WriteTimeout: askPeer, ErrorLog: slog.NewLogLogger(c.Logger.Handler(), slog.LevelDebug)}
 	go func() { _ = srv.Serve(l) }() // until it is closed

@@ -166,17 +166,19 @@ func (s *Server) committed(ctx context.Context) (index uint64) {
 
 // awaitComplete holds back a member whose log ends before what is committed, as after any time
 // away, until it cannot be elected: until a member runs that has not been held back, and no other
-// one that is behind starts with it. It reports whether the member is behind.
+// one that is behind starts with it. A copy is held back in the same way, unless it has the
+// longest log of all. It reports whether the member is behind.
 func (s *Server) awaitComplete(ctx context.Context) (behind bool, _ error) {
 	if !s.memory.log || s.memory.Step != voting {
 		return false, nil
 	}
 	own, committed := lastIndex(s.c.DataDir), s.committed(ctx)
-	if own >= committed {
+	copied := s.c.Copied != nil && s.c.Copied() && len(s.c.InitialCluster) > 1
+	if own >= committed && !copied {
 		return false, nil
 	}
 	if len(s.c.InitialCluster) > 1 {
-		present, err := s.c.present(false)
+		present, err := s.c.present(false, own)
 		if err != nil {
 			return true, err
 		}
@@ -184,6 +186,9 @@ func (s *Server) awaitComplete(ctx context.Context) (behind bool, _ error) {
 	}
 	defer s.setBehind(nil)
 	alone := fmt.Errorf("the embedded etcd's log lacks entries that were committed (expected index %d, found %d), and no other member runs", committed, own)
+	if own >= committed {
+		alone = errors.New("the embedded etcd's log is in a copy of the data directory, and no member that runs can confirm that it is complete")
+	}
 	for since, count := time.Now(), 0; ; {
 		found := s.c.look(ctx)
 		if n := len(s.running(found)); n != count {
@@ -193,6 +198,8 @@ func (s *Server) awaitComplete(ctx context.Context) (behind bool, _ error) {
 		}
 		yields := slices.ContainsFunc(found, func(p peer) bool { return p.present != nil && p.name < s.c.Name })
 		switch waited := time.Since(since); {
+		case own >= committed && !slices.ContainsFunc(found, func(p peer) bool { return p.present == nil || p.present.Index > own }):
+			return false, nil // all are there, and none has more
 		case count == 0:
 			s.setBehind(alone)
 		case waited > giveWay, count == 1 && !yields && waited > steadyFor, s.othersAgree(ctx, found):

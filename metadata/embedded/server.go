@@ -79,6 +79,9 @@ type Config struct {
 	// Committed, if not nil, tells the highest index that is known to be committed in the etcd of
 	// that id (Server.Committed), or 0. It is asked once, and must not take long.
 	Committed func(ctx context.Context, cluster string) uint64 `json:"-"`
+	// Copied, if not nil, tells whether DataDir is a copy that may lack more than Committed shows.
+	// It is asked after Committed.
+	Copied func() bool `json:"-"`
 	// Token begins the name that keeps clusters apart; empty is "thermocline".
 	Token string
 	// Tick and Election; 0 chooses by the number of members. Raise both when

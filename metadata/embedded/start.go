@@ -117,7 +117,7 @@ func (s *Server) decide(ctx context.Context) (*embed.Config, error) {
 		}
 		return ec, s.found(ec)
 	}
-	present, err := s.c.present(blank)
+	present, err := s.c.present(blank, 0)
 	if err != nil {
 		return nil, err
 	}

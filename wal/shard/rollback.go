@@ -19,6 +19,7 @@ import (
 //   - It neither stands for election nor votes with a log that ends before that. Every
 //     rightful leader has all that is committed, so this never refuses one of those, and it
 //     needs no knowledge of who was rolled back, or how many.
+//   - While it may have forgotten what nobody else present has, it abstains (Doubt).
 //   - It does not vote in a term that others have seen begin: it may have voted in it before.
 //   - If its leader counts on entries that it lacks, it forces an election. Raft never lowers
 //     what a follower has acknowledged within a term; the next leader sends them again.
@@ -27,6 +28,9 @@ import (
 
 // ErrBehind tells of a replica that lacks committed entries, and so cannot lead.
 var ErrBehind = errors.New("its log lacks entries that were committed")
+
+// errAbstains tells of a replica with Doubt.Abstain.
+var errAbstains = errors.New("it was started after a crash or from a copy, and no broker that runs can confirm that it has all that was acknowledged")
 
 // ErrDiverged tells of a replica whose committed entries are not those of the others.
 var ErrDiverged = errors.New("its log has diverged from what was committed elsewhere")
@@ -56,6 +60,20 @@ type Position struct {
 	Acknowledged uint64 `json:"acknowledged,omitempty"`
 	// Election is a term that has begun.
 	Election uint64 `json:"election,omitempty"`
+}
+
+// Doubt limits the vote of a replica that may have forgotten more than any witness has been told.
+type Doubt struct {
+	// Abstain: it neither votes nor stands for election.
+	Abstain bool
+	// End is the last entry of a log that is known to be complete. No log that is less up to date,
+	// by Raft's own rule, gets its vote.
+	End Position
+}
+
+// refuses tells whether a log that ends with this entry is not to be elected.
+func (d Doubt) refuses(index, term uint64) bool {
+	return d.Abstain || SameIncarnation(d.End.Term, term) && (term < d.End.Term || term == d.End.Term && index < d.End.Index)
 }
 
 // SameIncarnation tells whether two terms are of one incarnation of a shard.
@@ -143,6 +161,7 @@ type rollbackGuard struct {
 	st *storage
 	// required is the most that is known to be committed.
 	required Position
+	doubt    Doubt
 	// matched is the last entry that was acknowledged since the start, and in which term.
 	matched Position
 	// waiting counts the ticks without a leader while the log is behind.
@@ -160,18 +179,28 @@ func (g *rollbackGuard) require(p Position) {
 	g.required = Position{Index: max(g.required.Index, p.Index), Term: max(g.required.Term, p.Term)}
 }
 
-func (g *rollbackGuard) behind() bool {
-	end := g.st.position(g.st.last())
-	return g.required.exceeds(end.Index, end.Term)
+func (g *rollbackGuard) refuses(index, term uint64) bool {
+	return g.required.exceeds(index, term) || g.doubt.refuses(index, term)
 }
 
-// err is ErrBehind with its figures, or nil.
+func (g *rollbackGuard) behind() bool {
+	end := g.st.position(g.st.last())
+	return g.refuses(end.Index, end.Term)
+}
+
+// err is why the replica cannot lead, and what to do; or nil.
 func (g *rollbackGuard) err() error {
-	if !g.behind() {
+	end, expected := g.st.position(g.st.last()), g.required
+	switch {
+	case expected.exceeds(end.Index, end.Term):
+	case g.doubt.Abstain:
+		return fmt.Errorf("%w. %s", errAbstains, RollbackRemedy)
+	case g.behind():
+		expected = g.doubt.End
+	default:
 		return nil
 	}
-	end := g.st.position(g.st.last())
-	return fmt.Errorf("%w (expected index %d and term %d, found %d and %d). %s", ErrBehind, g.required.Index, g.required.Term, end.Index, end.Term, RollbackRemedy)
+	return fmt.Errorf("%w (expected index %d and term %d, found %d and %d). %s", ErrBehind, expected.Index, expected.Term, end.Index, end.Term, RollbackRemedy)
 }
 
 func (g *rollbackGuard) tick() {
@@ -187,7 +216,7 @@ func (g *rollbackGuard) tick() {
 func (g *rollbackGuard) withholds(m *raftpb.Message) bool {
 	switch m.GetType() {
 	case raftpb.MsgPreVote, raftpb.MsgVote:
-		return g.required.exceeds(m.GetIndex(), m.GetLogTerm())
+		return g.refuses(m.GetIndex(), m.GetLogTerm())
 	case raftpb.MsgPreVoteResp: // its own is all that a lone voter needs
 		return m.GetFrom() == m.GetTo() && g.behind()
 	}
@@ -309,6 +338,15 @@ func (c *Core) RequireAtStart(committed ...Position) {
 	}
 }
 
+// SetDoubt replaces the replica's Doubt, and returns the end of its log: zero if it could not lead
+// with it, so that nobody waits for that.
+func (c *Core) SetDoubt(d Doubt) (end Position) {
+	if c.guard.doubt = d; c.at.failed != nil || c.at.stateless || c.at.damaged > c.at.applied {
+		return Position{}
+	}
+	return c.st.position(c.st.last())
+}
+
 // Committed is how far this replica knows its shard to have come.
 func (c *Core) Committed() Position {
 	p := c.st.position(min(c.at.commit, c.st.hard.Commit))
@@ -329,7 +367,12 @@ func (r *Runner) Require(ctx context.Context, committed []Position) (Position, e
 	return p, err
 }
 
-// Behind is ErrBehind, with what to do, if the last call of Require has found the log behind.
+// SetDoubt is Core.SetDoubt.
+func (r *Runner) SetDoubt(ctx context.Context, d Doubt) (end Position, _ error) {
+	return ask(ctx, r.queues, func() Position { return r.core.SetDoubt(d) })
+}
+
+// Behind is why the replica could not lead at the last call of Require, and what to do; or nil.
 func (r *Runner) Behind() error {
 	if err := r.behind.Load(); err != nil {
 		return *err

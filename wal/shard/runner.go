@@ -49,6 +49,8 @@ type Config struct {
 	First First
 	// Committed is how far others know the shard to have come (Core.RequireAtStart).
 	Committed []Position
+	// Doubt is the replica's first (Core.SetDoubt).
+	Doubt Doubt
 	// Send hands a message to the transport; it must not block, and owns the
 	// message's payloads.
 	Send func(m *transport.Message)
@@ -138,6 +140,7 @@ func NewRunner(c Config) (*Runner, error) {
 	}
 	if err := contained(func() (err error) {
 		if r.core, err = NewCore(r.c.Core); err == nil {
+			r.core.SetDoubt(c.Doubt)
 			r.core.RequireAtStart(c.Committed...)
 		}
 		return err

@@ -9,12 +9,25 @@
 //   - The object store has each shard's newest segment, the record of its in-sync set, and the
 //     brokers' progress objects. Until it has been read, this broker uploads and deletes nothing.
 //
+// # Doubt
+//
+// The store is told a moment late, and nothing while it is away. So a replica abstains from
+// elections where that moment could cost a record:
+//
+//   - in a directory that is known to be a copy;
+//   - after a crash, if the in-sync set lacks enough replicas to make a majority with it.
+//
+// It votes again once it has caught up with a leader, or has heard where the log ends of all other
+// replicas, or of one member of the set that is no copy. A clean stop leaves one token in the
+// directory and in the store, and the next start withdraws it: where both have it, there is no doubt.
+//
 // # Progress objects
 //
 //	<cluster>/progress/<node.id>.json
 //
 //	{"crc32c":N,"progress":{"v":1,"generation":N,"etcd":{"cluster":"9f…","index":N},
-//	 "shards":{"1":{"index":N,"term":N,"checksum":N,"acknowledged":N,"election":N}}}}
+//	 "shards":{"1":{"index":N,"term":N,"checksum":N,"acknowledged":N,"election":N}},
+//	 "broker":N,"stopped":"token"}}
 //
 // crc32c is of the bytes of progress. A broker overwrites its own within a quarter of a second
 // after a commit; under steady load every five seconds, or every second while an in-sync set
@@ -24,6 +37,6 @@
 //
 // # Between brokers
 //
-// A request over a transport.Line is the byte 0x90 and a progress object; so is its response.
-// A broker that does not know it responds with something else, which is ignored.
+// A request over a transport.Line is the byte 0x90 and a progress object with "ends", shaped
+// like "shards", and "copied"; so is its response. A broker that does not know it responds with something else, which is ignored.
 package witness

@@ -18,7 +18,8 @@ const (
 
 // askPeers exchanges positions with the brokers that share a shard with this one. One that does
 // not listen yet will do the same when it does.
-func (w *Witness) askPeers(ctx context.Context, peers transport.Options) {
+func (w *Witness) askPeers(ctx context.Context) {
+	peers := w.peers
 	ctx, cancel := context.WithTimeout(ctx, peerDeadline)
 	defer cancel()
 	request := w.message(ctx)
@@ -35,8 +36,9 @@ func (w *Witness) askPeers(ctx context.Context, peers transport.Options) {
 			wg.Go(func() {
 				line := transport.NewLine(peers, to)
 				defer line.Close()
-				response, _ := line.Ask(ctx, request) // one that is away tells nothing
-				w.hear(to, response)
+				if response, err := line.Ask(ctx, request); err == nil && !w.hear(to, response) {
+					w.note(to, progress{}) // an older broker, which counts as it always has
+				}
 			})
 		}
 	}
@@ -51,7 +53,11 @@ func (w *Witness) Respond(ctx context.Context, from uint64, request []byte) (res
 }
 
 func (w *Witness) message(ctx context.Context) []byte {
-	return append([]byte{requestKind}, progress{Shards: w.poll(ctx)}.encode()...)
+	p := progress{Broker: w.o.Broker, Shards: w.poll(ctx)}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p.Ends, p.Copied = w.ends, w.doubts.copied
+	return append([]byte{requestKind}, p.encode()...)
 }
 
 func (w *Witness) hear(from uint64, message []byte) bool {
@@ -59,11 +65,14 @@ func (w *Witness) hear(from uint64, message []byte) bool {
 		return false
 	}
 	p, err := decode(message[1:])
-	if err != nil {
-		return false
+	if err == nil {
+		w.note(from, p)
 	}
+	return err == nil
+}
+
+func (w *Witness) note(from uint64, p progress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.told[from] = p.Shards
-	return true
+	w.told[from] = p
 }

@@ -32,6 +32,12 @@ type progress struct {
 	Generation uint64                              `json:"generation,omitempty"`
 	Etcd       etcdPosition                        `json:"etcd,omitzero"`
 	Shards     map[metadata.ShardID]shard.Position `json:"shards"`
+	// Stopped is the token of a clean stop of Broker, which has not run since.
+	Broker  metadata.BrokerID `json:"broker"`
+	Stopped string            `json:"stopped,omitempty"`
+	// Only peers are told where the logs end, and that they are in a copy.
+	Ends   positions `json:"ends,omitempty"`
+	Copied bool      `json:"copied,omitempty"`
 }
 
 type etcdPosition struct {

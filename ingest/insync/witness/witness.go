@@ -3,6 +3,7 @@ package witness
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -41,11 +42,13 @@ const (
 type Options struct {
 	Cluster string
 	Broker  metadata.BrokerID
+	Replica metadata.ReplicaID
 	View    *metadata.View
 	Store   object.Store
 	// StoreKnown is closed once Store is known to be the cluster's.
 	StoreKnown <-chan struct{}
-	// Recovered is what the broker's log held.
+	// Directory is the broker's, which may be nil, and Recovered what its log held.
+	Directory Directory
 	Recovered map[wal.ShardID]*wal.RecoveredShard
 	// Replicas lists those that run.
 	Replicas func() []*replica.Replica
@@ -61,6 +64,9 @@ type Witness struct {
 	o Options
 	// checked is closed once the replicas have been held against the store.
 	checked chan struct{}
+	peers   transport.Options
+	// stopToken is what the directory had at the start.
+	stopToken string
 
 	mu sync.Mutex
 	// stored is what the store had when it was read, nil before, and generation its highest.
@@ -69,14 +75,26 @@ type Witness struct {
 	// own is what the replicas here have committed, written what the broker's progress object
 	// was last seen to have, and told what each peer has said.
 	own, written positions
-	told         map[uint64]positions
+	told         map[uint64]progress
+	// ends are those of the logs here.
+	ends   positions
+	doubts doubts
 }
 
 // New makes a Witness that knows the broker's own log.
 func New(o Options) *Witness {
-	w := &Witness{o: o, checked: make(chan struct{}), own: positions{}, told: map[uint64]positions{}}
-	for id, log := range o.Recovered {
-		w.own[metadata.ShardID(id)] = shard.CommittedIn(log)
+	w := &Witness{o: o, checked: make(chan struct{}), own: positions{}, ends: positions{}, told: map[uint64]progress{}}
+	w.doubts = doubts{copied: o.Directory != nil && o.Directory.Copied(), shards: map[metadata.ShardID]shard.Doubt{}, records: map[metadata.ShardID]insync.Record{}}
+	if o.Directory != nil {
+		w.stopToken = o.Directory.StopToken()
+	}
+	for shardID, log := range o.Recovered {
+		id := metadata.ShardID(shardID)
+		index, term := (&shard.Remains{RecoveredShard: *log}).End()
+		w.own[id], w.ends[id] = shard.CommittedIn(log), shard.Position{Index: index, Term: term}
+		if w.doubts.copied {
+			w.doubts.shards[id] = shard.Doubt{Abstain: true}
+		}
 	}
 	return w
 }
@@ -88,7 +106,7 @@ func (w *Witness) Committed(id metadata.ShardID) []shard.Position {
 	list := append(slices.Clone(w.stored[id]), w.written[id])
 	for _, peer := range w.told {
 		// A peer that has diverged must not take the others out of service.
-		p := peer[id]
+		p := peer.Shards[id]
 		p.Checksum = 0
 		list = append(list, p)
 	}
@@ -110,18 +128,24 @@ func (w *Witness) Wait(ctx context.Context) bool {
 func (w *Witness) Start(ctx context.Context, peers transport.Options) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { w.askPeers(ctx, peers) })
+	w.peers = peers
+	wg.Go(func() { w.askPeers(ctx) })
 	select {
 	case <-w.o.StoreKnown:
-		if err := w.readStore(ctx, storeDeadline); err != nil {
+		clean, err := w.readStore(ctx, storeDeadline)
+		if !clean {
+			w.doubtAfterCrash()
+		}
+		if err != nil {
 			w.o.Logger.Warn("the log cannot be held against the object store yet: until it can, nothing is uploaded or deleted", "error", err)
 		}
 	default:
 	}
 }
 
-// readStore learns all that the store knows, and tells the replicas.
-func (w *Witness) readStore(ctx context.Context, deadline time.Duration) error {
+// readStore learns all that the store knows, and tells the replicas. clean: the directory is as
+// the broker's last run left it.
+func (w *Witness) readStore(ctx context.Context, deadline time.Duration) (clean bool, _ error) {
 	bounded, cancel := context.WithTimeout(ctx, deadline)
 	defer cancel()
 	found := map[metadata.ShardID][]shard.Position{}
@@ -135,11 +159,11 @@ func (w *Witness) readStore(ctx context.Context, deadline time.Duration) error {
 	g.SetLimit(requests)
 	var generation uint64
 	g.Go(func() error {
-		stored, err := Read(bounded, w.o.Store, w.o.Cluster)
+		stored, err := Read(bounded, w.o.Store, w.o.Cluster, w.o.Broker)
 		if err != nil {
 			return err
 		}
-		generation = stored.generation
+		generation, clean = stored.generation, stored.StoppedWith(w.o.Broker, w.stopToken)
 		for _, p := range stored.objects {
 			for id, at := range p.Shards {
 				add(id, at)
@@ -147,13 +171,7 @@ func (w *Witness) readStore(ctx context.Context, deadline time.Duration) error {
 		}
 		return nil
 	})
-	g.Go(func() error {
-		terms, err := insync.LastTerms(bounded, w.o.Store, w.o.Cluster)
-		for id, term := range terms {
-			add(id, shard.Position{Term: term, Election: term})
-		}
-		return err
-	})
+	w.readRecords(bounded, g.Go)
 	for id, log := range w.o.Recovered {
 		if log.Snapshot.Index == 0 {
 			continue // it has no vote
@@ -166,23 +184,38 @@ func (w *Witness) readStore(ctx context.Context, deadline time.Duration) error {
 	}
 	err := g.Wait()
 	w.mu.Lock()
+	for id, record := range w.doubts.records {
+		found[id] = append(found[id], shard.Position{Term: record.Term, Election: record.Term})
+	}
 	w.stored, w.generation = found, generation // a part is better than nothing
+	if clean {
+		w.doubts.copied = false
+		clear(w.doubts.shards)
+	}
 	w.mu.Unlock()
 	if w.poll(ctx); err == nil {
 		close(w.checked)
 	}
-	return err
+	return clean, err
 }
 
 // poll tells the replicas what is known, and returns what they have committed.
 func (w *Witness) poll(ctx context.Context) positions {
-	now := positions{}
+	now, ends := positions{}, positions{}
 	for _, r := range w.o.Replicas() {
-		now[r.ID], _ = r.Require(ctx, w.Committed(r.ID)) // one that is out of service vouches for nothing
+		ends[r.ID], _ = r.SetDoubt(ctx, w.Doubt(r.ID)) // nobody is to wait for one that has stopped
+		at, err := r.Require(ctx, w.Committed(r.ID))
+		if err == nil || errors.Is(r.Failed(), shard.ErrDiverged) { // which takes its word back
+			now[r.ID] = at
+		}
+		if l := r.Leadership(); l.Leader != 0 && l.Term == at.Term {
+			w.caughtUp(r.ID)
+		}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.Copy(w.own, now)
+	maps.Copy(w.ends, ends)
 	return maps.Clone(w.own)
 }
 
@@ -191,19 +224,20 @@ func (w *Witness) Run(ctx context.Context) {
 	var last progress
 	var pace throttle
 	var logged time.Time
+	if w.o.Directory != nil {
+		_ = w.o.Directory.SetStopToken("") // the first write voids it in any case
+	}
 	for sleep.For(ctx, pollEvery) {
-		now := progress{Shards: w.poll(ctx)}
-		if w.o.Etcd != nil {
-			now.Etcd.Cluster, now.Etcd.Index = w.o.Etcd()
-		}
+		w.settleDoubts(ctx)
+		now := progress{Shards: w.poll(ctx), Etcd: w.etcd()}
 		var err error
 		switch {
 		case !closed(w.o.StoreKnown):
 		case !closed(w.checked):
-			err = w.readStore(ctx, lateDeadline)
-		case now.Etcd == last.Etcd && maps.Equal(now.Shards, last.Shards):
+			_, err = w.readStore(ctx, lateDeadline)
+		case last.Shards != nil && now.Etcd == last.Etcd && maps.Equal(now.Shards, last.Shards):
 		case pace.allows(time.Now(), w.degraded()):
-			if err = w.write(ctx, now.Etcd); err == nil {
+			if err = w.write(ctx, ""); err == nil {
 				last = now
 			}
 		}
@@ -212,6 +246,13 @@ func (w *Witness) Run(ctx context.Context) {
 			w.o.Logger.Warn("the object store is not told how far the shards have come, by which a data directory from an older copy is noticed; this is tried again", "error", err)
 		}
 	}
+}
+
+func (w *Witness) etcd() (at etcdPosition) {
+	if w.o.Etcd != nil {
+		at.Cluster, at.Index = w.o.Etcd()
+	}
+	return at
 }
 
 func closed(c <-chan struct{}) bool {
@@ -225,7 +266,7 @@ func closed(c <-chan struct{}) bool {
 
 // write never takes back what the object says, and has the replicas look at it first: a machine
 // may be rolled back with its memory, and then has no start.
-func (w *Witness) write(ctx context.Context, etcd etcdPosition) error {
+func (w *Witness) write(ctx context.Context, stopToken string) error {
 	ctx, cancel := context.WithTimeout(ctx, storeDeadline)
 	defer cancel()
 	key := key(w.o.Cluster, w.o.Broker)
@@ -233,9 +274,9 @@ func (w *Witness) write(ctx context.Context, etcd etcdPosition) error {
 	if err != nil {
 		return err
 	}
+	next := progress{Etcd: w.etcd(), Broker: w.o.Broker, Stopped: stopToken}
 	w.mu.Lock()
-	w.written = before.Shards
-	next := progress{Generation: w.generation, Etcd: etcd}
+	w.written, next.Generation = before.Shards, w.generation
 	w.mu.Unlock()
 	if before.Generation > next.Generation {
 		next.Generation, next.Etcd = before.Generation, before.Etcd
