@@ -60,3 +60,9 @@ func TakeCut(ctx context.Context, s Store, view *View, number uint64, rows []Row
 	}
 	return view.Wait(ctx, last.Modified)
 }
+
+// MarkDeleted has the shards let go of a topic whose row is gone: they have come back from before
+// its deletion.
+func MarkDeleted(ctx context.Context, s Store, t *Topic) error {
+	return commitAll(ctx, s, []Write{{Key: deletedKey(t.ID), Value: encodeTopic(t.deletion())}})
+}

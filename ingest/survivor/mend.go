@@ -1,14 +1,17 @@
 package survivor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 // mendMetadata gives a re-formed etcd what the lost majority had committed without this
@@ -23,11 +26,19 @@ func (p *Plan) mendMetadata(ctx context.Context) error {
 	if len(p.Shards) < len(c.Shards) {
 		return nil // a row names the shard of each partition, and only some are known here
 	}
-	for _, t := range p.topics() {
-		if onlyLent := len(t.Shards) == 0; onlyLent || p.knows(t.Revision) || p.deleted(t.ID) {
-			continue
+	// Of two topics with one name, the later one comes last.
+	byRevision := func(a, b *metadata.Topic) int { return cmp.Compare(uint64(a.Revision-1), uint64(b.Revision-1)) }
+	for _, t := range slices.SortedFunc(maps.Values(p.topics()), byRevision) {
+		var err error
+		switch {
+		case len(t.Shards) == 0: // it is only lent
+		case p.deleted(t):
+			o.Say("topic %s (%s) was deleted after what its shards have, and stays deleted", t.Name, t.ID)
+			err = metadata.MarkDeleted(ctx, o.Metadata, t)
+		case !p.knows(t.Revision):
+			err = p.mendTopic(ctx, t)
 		}
-		if err := p.mendTopic(ctx, t); err != nil {
+		if err != nil {
 			return fmt.Errorf("topic %s: %w", t.Name, err)
 		}
 	}
@@ -38,9 +49,25 @@ func (p *Plan) mendMetadata(ctx context.Context) error {
 func (p *Plan) knows(revision int64) bool { return revision != 0 && revision <= p.known }
 
 // deleted tells whether the metadata have had a topic, and have it no more.
-func (p *Plan) deleted(id metadata.TopicID) bool {
-	had := slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.FromStore && p.knows(s.stored.Revisions[id]) })
-	return had && p.o.View.TopicByID(id) == nil || p.o.View.WasDeleted(id)
+func (p *Plan) deleted(t *metadata.Topic) bool {
+	return p.o.View.TopicByID(t.ID) == nil && (p.knows(t.Revision) || p.o.View.WasDeleted(t.ID))
+}
+
+// madeAfter tells which of two topics with one name is the later one, where no revision does. A
+// shard numbers its partitions in the order in which they were made.
+func (p *Plan) madeAfter(t, other metadata.TopicID) (after, known bool) {
+	otherHasRecords := false
+	for _, s := range p.Shards {
+		refs := map[metadata.TopicID]format.PartitionRef{}
+		for _, b := range s.Partitions() {
+			refs[b.Key.Topic] = b.Ref
+			otherHasRecords = otherHasRecords || b.Key.Topic == other && b.LogEnd > b.LogStart
+		}
+		if refs[t] != 0 && refs[other] != 0 {
+			return refs[t] > refs[other], true
+		}
+	}
+	return !otherHasRecords, !otherHasRecords // nothing is lost with an empty one
 }
 
 // topics are the rows as the shards have them. Revision is 0 where they do not know it.
@@ -50,6 +77,9 @@ func (p *Plan) topics() map[metadata.TopicID]*metadata.Topic {
 		for _, t := range s.State.Topics() {
 			if rows[t.ID] == nil {
 				rows[t.ID] = &metadata.Topic{Name: t.Name, ID: t.ID, Created: time.Now(), ReplicationFactor: -1}
+			}
+			if s.FromStore { // whose state has forgotten them
+				t.Revision = s.stored.Revisions[t.ID]
 			}
 			if row := rows[t.ID]; t.Revision >= row.Revision {
 				row.Config, row.Revision = t.Config, t.Revision
@@ -93,9 +123,18 @@ func (p *Plan) mendTopic(ctx context.Context, t *metadata.Topic) error {
 			return nil
 		})
 		return err
-	case t.Revision == 0:
-		return nil // nothing says which of the two is the later one
 	default: // the name was used again
+		after, known := true, true
+		if t.Revision == 0 {
+			after, known = p.madeAfter(t.ID, row.ID)
+		}
+		if !known {
+			p.o.Say("two topics are called %s, and nothing tells which is the later one: %s is served, and the records of %s stay in their shards", t.Name, row.ID, t.ID)
+			return nil
+		}
+		if !after {
+			return metadata.MarkDeleted(ctx, store, t)
+		}
 		if _, _, err := metadata.DeleteTopic(ctx, store, row.Name, row.ID); err != nil {
 			return err
 		}
