@@ -102,11 +102,29 @@ func (c *Config) notingRollback() func(error) {
 	}
 }
 
-// dropRolledBack forgets a log that the leader counts on for more than it has, so that the member
-// joins again. If the others are no majority the log stays: the next leader knows better.
-func (s *Server) dropRolledBack(ctx context.Context) error {
+// guardRollback returns once the member may start, and reports whether its log is behind.
+func (s *Server) guardRollback(ctx context.Context) (behind bool, _ error) {
+	var committed uint64
+	copied := false
+	if s.memory.log && s.memory.Step == voting {
+		committed = s.committed(ctx)
+		copied = s.c.Copied != nil && s.c.Copied() && len(s.c.InitialCluster) > 1
+	}
+	if err := s.dropRolledBack(ctx, copied); err != nil {
+		return false, fmt.Errorf("etcd: %w", err)
+	}
+	if !s.memory.log || s.memory.Step != voting {
+		return false, nil
+	}
+	return s.awaitComplete(ctx, committed, copied)
+}
+
+// dropRolledBack forgets a log that the leader counts on for more than it has, or a copy, whose
+// database may be torn, so that the member joins again. If the others are no majority the log
+// stays: the next leader knows better.
+func (s *Server) dropRolledBack(ctx context.Context, copied bool) error {
 	path := filepath.Join(s.c.DataDir, rolledBackFile)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && !copied {
 		return nil
 	}
 	if s.othersAgree(ctx, s.c.look(ctx)) {
@@ -115,7 +133,7 @@ func (s *Server) dropRolledBack(ctx context.Context) error {
 			return err
 		}
 	}
-	return os.Remove(path)
+	return os.RemoveAll(path)
 }
 
 // othersAgree tells whether the other members have a leader without this one.
@@ -168,12 +186,8 @@ func (s *Server) committed(ctx context.Context) (index uint64) {
 // away, until it cannot be elected: until a member runs that has not been held back, and no other
 // one that is behind starts with it. A copy is held back in the same way, unless it has the
 // longest log of all. It reports whether the member is behind.
-func (s *Server) awaitComplete(ctx context.Context) (behind bool, _ error) {
-	if !s.memory.log || s.memory.Step != voting {
-		return false, nil
-	}
-	own, committed := lastIndex(s.c.DataDir), s.committed(ctx)
-	copied := s.c.Copied != nil && s.c.Copied() && len(s.c.InitialCluster) > 1
+func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied bool) (behind bool, _ error) {
+	own := lastIndex(s.c.DataDir)
 	if own >= committed && !copied {
 		return false, nil
 	}

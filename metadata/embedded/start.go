@@ -33,10 +33,7 @@ func (s *Server) live(ctx context.Context) error {
 	if err := s.dropDamaged(ctx); err != nil {
 		return err
 	}
-	if err := s.dropRolledBack(ctx); err != nil {
-		return fmt.Errorf("etcd: %w", err)
-	}
-	behind, err := s.awaitComplete(ctx)
+	behind, err := s.guardRollback(ctx)
 	if err != nil {
 		return err
 	}

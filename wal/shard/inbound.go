@@ -35,8 +35,17 @@ type inbound struct {
 
 // Step takes a message from a peer. The core owns the payloads.
 func (c *Core) Step(in *transport.Inbound) {
-	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || c.inbound.abstains(in) || c.rolledBack(in.Raft) || !c.inbound.accept(in) {
+	if c.at.failed != nil || c.appends.refuses(in) || c.at.withholds(in.Raft, false) || c.inbound.abstains(in) {
 		c.o.Buffers.putAll(in.Payloads)
+		return
+	}
+	if drop, err := c.guard.inspect(c.rn, &c.inbound, in.Raft); drop || !c.inbound.accept(in) {
+		c.o.Buffers.putAll(in.Payloads)
+		if err != nil {
+			c.Fail(err)
+		} else if drop {
+			c.advance()
+		}
 		return
 	}
 	known := c.at.hear(in.Raft, in.HW)

@@ -280,28 +280,25 @@ func diverged(index uint64) error {
 		"If other brokers serve the shard, start this one with an empty data.dir; else stop all brokers and run `thermocline shard recover --accept-loss` on one", ErrDiverged, index)
 }
 
-// rolledBack handles a message that shows a rollback, here or at the sender, and reports
-// whether it was one.
-func (c *Core) rolledBack(m *raftpb.Message) bool {
-	g := &c.guard
+// inspect looks at a message from a peer for signs of a rollback, here or at the sender. With any,
+// Raft is not to see it; an error takes the replica out of service.
+func (g *rollbackGuard) inspect(rn *raft.RawNode, in *inbound, m *raftpb.Message) (drop bool, _ error) {
 	if g.withholds(m) {
-		return true
+		return true, nil
 	}
 	index, forgot := g.conflict(m), g.forgot(m)
-	if index == 0 && !forgot || c.inbound.checkSender(m) != nil {
-		return false
+	if index == 0 && !forgot || in.checkSender(m) != nil {
+		return false, nil
 	}
 	if !forgot {
-		c.Fail(diverged(index))
-		return true
+		return true, diverged(index)
 	}
-	c.o.Logger.Warn("this replica lacks entries that it has acknowledged, as after a start from an older copy of its data directory: it catches up before it can lead",
-		"last", c.at.end, "acknowledged", m.GetCommit())
-	// Raft enters the next term, and its response to the next heartbeat makes the leader step down.
-	_ = c.rn.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: m.From, Term: new(m.GetTerm() + 1), Reject: new(true)})
-	c.advance()
+	g.o.Logger.Warn("this replica lacks entries that it has acknowledged, as after a start from an older copy of its data directory: it catches up before it can lead",
+		"last", g.at.end, "acknowledged", m.GetCommit())
 	g.require(Position{Index: m.GetCommit(), Term: m.GetTerm()})
-	return true
+	// Raft enters the next term, and its response to the next heartbeat makes the leader step down.
+	_ = rn.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: m.From, Term: new(m.GetTerm() + 1), Reject: new(true)})
+	return true, nil
 }
 
 // Require tells the replica how far its shard is known to have come. Positions of other
