@@ -6,8 +6,10 @@ TIME    ?= 1m
 DATA    ?= ./data
 SOAK    ?= 15m
 PKG     ?= ./...
+COMMIT  ?= $(shell test -e .git && git describe --always --dirty --abbrev=12 --exclude "*" 2>/dev/null)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
+TAGS  = browser packages chaos kcat outside conform differential kafkatools loads soak compat
 CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 
 # What takes long in one goroutine: the race detector would spend minutes, and could find nothing.
@@ -16,7 +18,7 @@ SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperat
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
-  vet test race cover sim fuzz check browser alerts check-packages \
+  vet lint compat test race cover sim fuzz check browser alerts check-packages \
   conform kafka-tools exactly-once mirror differential compaction \
   chaos availability disks upgrade elastic soak transactions \
   bench loads history
@@ -27,7 +29,7 @@ help: ## list the targets
 	@awk -F':.*## ' '/^##@/{printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## /{printf "  %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/thermocline
-	$(GO) build -trimpath -ldflags "-s -w" -o bin/thermocline ./cmd/thermocline
+	$(GO) build -trimpath -ldflags "-s -w -X main.commit=$(COMMIT)" -o bin/thermocline ./cmd/thermocline
 
 run: build ## start the local stack: etcd, an S3 store and three brokers in one process; DEMO=1: with real data
 	./bin/thermocline dev --data-dir $(DATA) $(if $(DEMO),--demo)
@@ -38,7 +40,7 @@ demo: build ## publish a real event file, kill a broker, replay it byte for byte
 
 packages: ## .deb, .rpm, image, Helm chart and bill of materials in dist/: make packages [ARCH=amd64,arm64] [MAINTAINER='Name <address>']
 	rm -rf dist
-	$(GO) run -C cmd/packager . -time $(SOURCE_DATE_EPOCH) $(if $(ARCH),-arch $(ARCH)) $(if $(MAINTAINER),-maintainer "$(MAINTAINER)")
+	$(GO) run -C cmd/packager . -time $(SOURCE_DATE_EPOCH) -commit "$(COMMIT)" $(if $(ARCH),-arch $(ARCH)) $(if $(MAINTAINER),-maintainer "$(MAINTAINER)")
 
 pictures: ## each page of the console light, dark and on a phone in bin/pictures, and the README's anew
 	mkdir -p bin/pictures
@@ -54,7 +56,10 @@ clean: ## remove what builds and local runs leave
 ##@ Test
 
 vet: ## vet the code
-	$(GO) vet -tags "browser packages chaos kcat outside conform differential kafkatools loads soak" ./...
+	$(GO) vet -tags "$(TAGS)" ./...
+
+lint: ## golangci-lint on the Go files that are newer than the release f4d1283; ruff and mypy on such Python files
+	TAGS="$(TAGS)" ./.ci/lint
 
 test: ## all Go tests: units, formats, crash tests, simulator, brokers as real processes
 	$(GO) test -timeout 20m $(PKG)
@@ -78,6 +83,9 @@ check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the
 	  echo "make check needs $$tool: install it (Debian: apt-get install $$tool)"; exit 1; }; done
 	$(GO) test -timeout 20m -count=1 -tags kcat -run Kcat ./ingest
 	$(GO) test -timeout 20m -count=1 -tags outside ./localstack/outside/...
+
+compat: ## against every release, built from the git history: its data after an upgrade, going back, its commands, settings, routes, metrics and Go names
+	$(GO) test -timeout 30m -count=1 -v -tags compat ./localstack/compat
 
 browser: ## the console in a real browser, with a check of accessibility (needs chromium); QUICK=1: one look of each page, few topics
 	$(GO) test -timeout 20m -count=1 -v -tags browser $(if $(QUICK),-short) ./localstack/browser
@@ -126,7 +134,7 @@ disks: ## brokers on volumes that are full, read-only or fail, and what thermocl
 	$(CHAOS) -run TestDisks
 
 upgrade: ## rolling upgrade and rolling restart without an error for clients (needs git and kcat): make upgrade FROM=revision [SEED=n]
-	@git cat-file -e '$(FROM)^{commit}' || { echo "name the older revision: make upgrade FROM=v0.1.0"; exit 1; }
+	@git cat-file -e '$(FROM)^{commit}' || { echo "name the older revision: make upgrade FROM=f4d1283"; exit 1; }
 	rm -rf bin/older && mkdir -p bin/older && git archive '$(FROM)' | tar -x -C bin/older
 	$(MAKE) -C bin/older build
 	$(CHAOS) -run TestRollingUpgrade -args -older='$(CURDIR)/bin/older/bin/thermocline' $(if $(SEED),-seed=$(SEED))

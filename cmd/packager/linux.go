@@ -46,6 +46,7 @@ func (r *release) sharedFiles(native *binary) (tree, error) {
 		"README.md":                        "usr/share/doc/thermocline/README.md",
 		"ARCHITECTURE.md":                  "usr/share/doc/thermocline/ARCHITECTURE.md",
 		"docs":                             "usr/share/doc/thermocline/docs",
+		"CHANGELOG.md":                     "usr/share/doc/thermocline/CHANGELOG.md",
 		"deploy/README.md":                 "usr/share/doc/thermocline/deploy/README.md",
 		"deploy/linux/copyright":           "usr/share/doc/thermocline/copyright",
 		"deploy/linux/broker.yaml":         "usr/share/thermocline/broker.yaml",
@@ -62,7 +63,7 @@ func (r *release) deb(arch string, t tree) error {
 	t["usr/share/zsh/vendor-completions/_thermocline"] = t[zshCompletion]
 	delete(t, zshCompletion)
 	t["usr/share/doc/thermocline/changelog.gz"] = gzipped(fmt.Appendf(nil,
-		"thermocline (%s) stable; urgency=medium\n\n  * See deploy/README.md before an upgrade.\n\n -- %s  %s\n", r.version, r.maintainer, r.time.Format(time.RFC1123Z)))
+		"thermocline (%s) stable; urgency=medium\n\n  * See CHANGELOG.md before an upgrade.\n\n -- %s  %s\n", r.version, r.maintainer, r.time.Format(time.RFC1123Z)))
 	if err := t.copy("usr/share/lintian/overrides/thermocline", r.source("deploy/linux/lintian-overrides")); err != nil {
 		return err
 	}

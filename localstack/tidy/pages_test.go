@@ -20,7 +20,7 @@ func pages(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	out := map[string]string{}
-	for _, name := range append(names, "README.md", "ARCHITECTURE.md") {
+	for _, name := range append(names, "README.md", "ARCHITECTURE.md", "CHANGELOG.md") {
 		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			t.Fatal(err)
