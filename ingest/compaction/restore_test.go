@@ -319,3 +319,43 @@ func TestRestoreBesideADamagedBatch(t *testing.T) {
 		}
 	})
 }
+
+// The lender has dropped a value, and then the borrower its tombstone. Neither goes back alone to
+// what it had before, whichever object is lost.
+func TestRestoreBringsNoDeletedKeyBack(t *testing.T) {
+	for _, lost := range []string{"a segment of the borrower", "the lender's snapshot"} {
+		t.Run(lost, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				x := newTable(t, 0)
+				x.put(moving, "deleted", []byte("v"))
+				x.put(moving, "k", []byte("before"))
+				x.move(2)
+				tombstone := x.put(moving, "deleted", nil)
+				x.writeCut()
+				for range 4 {
+					x.put(moving, "other", []byte("v"))
+					x.all[2].compact()
+					x.all[1].compact()
+				}
+				if keys := x.keys(); strings.Contains(keys, "deleted") {
+					t.Fatalf("compaction has left %q", keys)
+				}
+				if lost == "a segment of the borrower" {
+					x.replace()
+				}
+				x.writeCut()
+				if lost == "the lender's snapshot" {
+					tombstone = format.ObjectKey(cluster, x.cut.Snapshots[0].Object.Key())
+				}
+				_, err := x.store.Delete(t.Context(), []string{tombstone})
+				x.must(err)
+
+				v, r, said := x.restored()
+				defer r.Close()
+				if got := x.committed(r, &v); got["deleted"] != "" || got["other"] != "v" {
+					t.Errorf("without %s: found %v; the restore said:\n%s", lost, got, said)
+				}
+			})
+		})
+	}
+}
