@@ -57,8 +57,10 @@ func TestReplayReadsWhatConsumeReads(t *testing.T) {
 	}
 
 	// And a topic that was deleted comes back with it.
-	if _, err := execute(t, "", "restore", "--from", bucket, "--topic", "numbers", "-b", b); err == nil || !strings.Contains(err.Error(), "has records") {
-		t.Errorf("records would be there twice: %v", err)
+	for _, dryRun := range []string{"--dry-run=true", "--dry-run=false"} {
+		if _, err := execute(t, "", "restore", "--from", bucket, "--topic", "numbers", "-b", b, dryRun); err == nil || !strings.Contains(err.Error(), "has records") {
+			t.Errorf("%s: records would be there twice: %v", dryRun, err)
+		}
 	}
 	mustCLI(t, "", "topic", "delete", "numbers", "-b", b)
 	if said := mustCLI(t, "", "restore", "--from", bucket, "--topic", "numbers", "-b", b); !strings.Contains(said, "as they were") {
@@ -67,6 +69,7 @@ func TestReplayReadsWhatConsumeReads(t *testing.T) {
 	if got := sorted(mustCLI(t, "", "consume", "numbers", "-e", "-q", "-f", "json", "-b", b)); !slices.Equal(got, consumed) {
 		t.Errorf("%d records were there, %d came back, or others", len(consumed), len(got))
 	}
+	restoreExpired(t, bucket, b)
 	s.interrupt(t)
 }
 

@@ -20,6 +20,7 @@ import (
 	"thermocline/cmd/times"
 	"thermocline/ingest/group"
 	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 )
@@ -83,7 +84,7 @@ A deleted topic can return as long as restore.window.ms says.`,
 	cmd.Flags().StringVar(&r.file, "config", "", "a broker's configuration file: its store.url is used")
 	cmd.Flags().StringVar(&r.from, "from", "", "the bucket instead, as store.url names it")
 	cmd.Flags().StringVar(&r.to, "to", "", "the cluster as it was at this time, within restore.window.ms (2026-03-01T12:00:00Z)")
-	cmd.Flags().StringSliceVar(&r.topics, "topic", nil, "bring only these topics back, into the cluster that runs at --bootstrap-server")
+	cmd.Flags().StringSliceVar(&r.topics, "topic", nil, "bring only these topics back, into the cluster that runs at --bootstrap-server, or at the first listener of --config")
 	r.cluster.AddFlag(cmd)
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: say what would return, and what is missing")
 	cmd.Flags().BoolVar(&r.each, "partitions", false, "name each partition, not only the topics")
@@ -105,6 +106,9 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		}
 	}
 	if len(r.topics) > 0 {
+		if err := r.findCluster(cmd); err != nil {
+			return err
+		}
 		return each("topic", r.topics, func(name string) error { return restoreTopic(cmd, &r.cluster, store, name, o.To, r.dryRun) })
 	}
 	plan, err := restore.Look(ctx, o)
@@ -125,7 +129,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	}
 	if r.dryRun {
 		o.Say("Nothing was changed. Without --dry-run this takes about %v, and then the start of the brokers.", (2 * time.Since(began)).Round(time.Second))
-		return report.incomplete("would be restored")
+		return report.incomplete("would be restored", "put them back first")
 	}
 	if err := knock(ctx, plan); err != nil {
 		return err
@@ -134,7 +138,21 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	o.Say("The bucket is ready. Start the brokers now, as always, with empty data directories (and an empty etcd, if it is your own).")
-	return report.incomplete("is restored")
+	return report.incomplete("is restored", fmt.Sprintf("put them back before a broker starts, delete the newest object in %s, and run this again", format.CutPrefix(plan.Cluster)))
+}
+
+// findCluster goes by the listeners in the broker's file, unless the cluster is named otherwise.
+func (r *restoring) findCluster(cmd *cobra.Command) error {
+	if r.file == "" || cmd.Flags().Changed("bootstrap-server") || os.Getenv("THERMOCLINE_BOOTSTRAP_SERVER") != "" {
+		return nil
+	}
+	c, _ := config.Load(r.file, os.LookupEnv, nil) // what a broker would refuse may be another machine's
+	listeners, err := c.KafkaListeners("127.0.0.1")
+	if err != nil {
+		return fmt.Errorf("%s: %w; or name the cluster with -b", r.file, err)
+	}
+	r.cluster.Bootstrap = listeners[0].Advertised.String()
+	return nil
 }
 
 // open opens the bucket.
@@ -199,12 +217,12 @@ func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (
 }
 
 // incomplete fails if the bucket has lost something that it had.
-func (r *returning) incomplete(done string) error {
+func (r *returning) incomplete(done, remedy string) error {
 	if len(r.Gaps) == 0 {
 		return nil
 	}
 	return fmt.Errorf("the cluster %s with %d %s, where objects of the bucket are missing or damaged. "+
-		"If a backup or an older version of the bucket has them, put them back first", done, len(r.Gaps), cli.Plural(len(r.Gaps), "gap", "gaps"))
+		"If a backup or an older version of the bucket has them, %s", done, len(r.Gaps), cli.Plural(len(r.Gaps), "gap", "gaps"), remedy)
 }
 
 func (r *returning) table(out io.Writer, all bool) error {

@@ -1,8 +1,15 @@
 package main
 
 import (
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/ingest/restore"
 )
@@ -10,7 +17,7 @@ import (
 // A gap is printed and fails the command. Records that were never uploaded are only counted.
 func TestRestoreReportsGaps(t *testing.T) {
 	r := returning{Partitions: []restore.Returning{{Topic: "t", End: 30}, {Topic: "t", Partition: 1, End: 5, Missing: 2}, {Topic: "t", Partition: 2}}}
-	if err := r.incomplete("is restored"); err != nil {
+	if err := r.incomplete("is restored", "put them back"); err != nil {
 		t.Errorf("without a gap: %v", err)
 	}
 	r.Gaps = []restore.Gap{{Topic: "t", From: 10, To: 20, Reason: "a segment is missing"}}
@@ -23,7 +30,55 @@ func TestRestoreReportsGaps(t *testing.T) {
 			t.Errorf("expected %q once in\n%s", want, out.String())
 		}
 	}
-	if r.incomplete("is restored") == nil {
+	if r.incomplete("is restored", "put them back") == nil {
 		t.Error("the exit code is 0")
+	}
+}
+
+// restoreExpired brings back a record of 2001 that a topic has lost, into the cluster that a file names.
+func restoreExpired(t *testing.T, bucket, b string) {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	mustCLI(t, "", "topic", "create", "old", "-p", "1", "-c", "retention.ms=-1", "-b", b)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b))
+	must(err)
+	defer cl.Close()
+	must(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "old", Value: []byte("flight"), Timestamp: time.Unix(1e9, 0)}).FirstErr())
+	mustCLI(t, "", "topic", "roll", "old", "--wait", "-b", b)
+	var then string
+	for n, end := 0, time.Now().Add(devWithin); then == ""; n++ {
+		now := time.Now().Format(time.RFC3339Nano)
+		if out, _ := execute(t, "", "replay", "old", "--store", bucket, "-q", "--as-of", now); out == "flight\n" {
+			then = now
+		} else if time.Now().After(end) {
+			t.Fatalf("no checkpoint has the record: %s", out)
+		}
+		mustCLI(t, "", "topic", "create", fmt.Sprint("other", n), "-p", "1", "-b", b) // brings the next checkpoint forward
+		<-time.After(500 * time.Millisecond)
+	}
+	adm, all := kadm.NewClient(cl), kadm.Offsets{}
+	all.Add(kadm.Offset{Topic: "old", At: 1})
+	_, err = adm.DeleteRecords(t.Context(), all)
+	must(err)
+	file := filepath.Join(t.TempDir(), "broker.yaml")
+	must(os.WriteFile(file, fmt.Appendf(nil, "listeners: PLAINTEXT://%s\nstore.url: %s\n", b, bucket), 0o600))
+	retain := func(ms string) {
+		_, err := adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: &ms}}, "old")
+		must(err)
+	}
+	retain("1000")
+	for _, dryRun := range []string{"--dry-run=true", "--dry-run=false"} {
+		if _, err := execute(t, "", "restore", "--config", file, "--topic", "old", "--to", then, dryRun); err == nil || !strings.Contains(err.Error(), "deleted again") {
+			t.Errorf("%s: the record would expire at once: %v", dryRun, err)
+		}
+	}
+	retain("-1")
+	if said := mustCLI(t, "", "restore", "--config", file, "--topic", "old", "--to", then); !strings.Contains(said, "each is 1 more") {
+		t.Errorf("of offsets it was said: %s", said)
 	}
 }

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -48,20 +51,29 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	if !at.IsZero() {
 		fmt.Fprintf(said, "topic %s as it was at %s\n", cli.Shown(name), clock(at))
 	}
-	if dryRun {
-		for _, p := range topic.Partitions {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s/%d  offsets %d to %d would return\n", cli.Shown(name), p.Number, p.LogStart, p.TieredEnd-1)
-		}
-		return tellLost(said, topic, nil)
+	if !slices.ContainsFunc(topic.Partitions, func(p replay.Partition) bool { return p.LogStart < p.TieredEnd }) {
+		fmt.Fprintln(said, "It had no records then: --to names an earlier time.")
 	}
 	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(returnBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	switch {
+	case err == nil:
+		defer cl.Close()
+		err = prepareTopic(cmd, kadm.NewClient(cl), store, topic, dryRun)
+	case dryRun:
+		fmt.Fprintf(said, "Whether the cluster would take them is not known: %v\n", err)
+		err = nil
+	}
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
-	if err := emptyTopic(ctx, kadm.NewClient(cl), topic); err != nil {
-		return err
+	if dryRun {
+		for _, p := range topic.Partitions {
+			if p.LogStart < p.TieredEnd {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s/%d  offsets %d to %d would return\n", cli.Shown(name), p.Number, p.LogStart, p.TieredEnd-1)
+			}
+		}
+		return tellLost(said, topic, nil)
 	}
 	run := replay.New(store, topic, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
 	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
@@ -75,32 +87,97 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	return tellLost(said, topic, run.Lost())
 }
 
-// emptyTopic makes the topic as it was. One that is there must be empty: records would
-// come twice.
-func emptyTopic(ctx context.Context, adm *kadm.Client, t *replay.Topic) error {
-	configs := map[string]*string{}
+// prepareTopic makes the topic as it was, unless it is there. A dry run makes the same checks, and nothing else.
+func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *replay.Topic, dryRun bool) error {
+	ctx, configs := cmd.Context(), map[string]*string{}
 	for k, v := range t.Config {
 		configs[k] = &v
 	}
 	delete(configs, settings.MirrorOf) // its records come from a producer now
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
-	_, err := adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
-	if !errors.Is(err, kerr.TopicAlreadyExists) {
+	would, err := adm.ValidateCreateTopics(ctx, partitions, -1, configs, t.Name)
+	if err != nil {
 		return cli.Refused(err, "")
 	}
-	ends, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, t.Name) })
-	if err != nil {
+	inForce, exists := slices.Collect(maps.Values(would[t.Name].Configs)), errors.Is(would[t.Name].Err, kerr.TopicAlreadyExists)
+	if exists {
+		inForce, err = emptyTopic(ctx, adm, t.Name, int(partitions))
+	} else {
+		err = cli.Refused(would[t.Name].Err, would[t.Name].ErrMessage)
+	}
+	if err == nil {
+		err = checkRetention(cmd, store, t, inForce)
+	}
+	if err != nil || exists || dryRun {
 		return err
 	}
-	if len(ends[t.Name]) < int(partitions) {
-		return fmt.Errorf("topic %s exists with %d partitions, and had %d: delete it first", cli.Shown(t.Name), len(ends[t.Name]), partitions)
+	_, err = adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
+	if errors.Is(err, kerr.TopicAlreadyExists) { // a client that still asks for it has made it
+		_, err = emptyTopic(ctx, adm, t.Name, int(partitions))
+		return err
 	}
-	for _, p := range ends[t.Name] {
-		if p.Offset > 0 {
-			return fmt.Errorf("topic %s exists and has records: delete it first, or read what it had with thermocline replay", cli.Shown(t.Name))
+	return cli.Refused(err, "")
+}
+
+// emptyTopic returns the settings of a topic that exists. It must have no records: they would come twice.
+func emptyTopic(ctx context.Context, adm *kadm.Client, name string, partitions int) ([]kadm.Config, error) {
+	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, name) })
+	if err != nil {
+		return nil, err
+	}
+	ends, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, name) })
+	if err != nil {
+		return nil, err
+	}
+	if len(ends[name]) < partitions {
+		return nil, fmt.Errorf("topic %s exists with %d partitions, and had %d: delete it first", cli.Shown(name), len(ends[name]), partitions)
+	}
+	for n, p := range ends[name] {
+		if p.Offset > starts[name][n].Offset {
+			return nil, fmt.Errorf("topic %s exists and has records: delete it first, or read what it had with thermocline replay", cli.Shown(name))
 		}
 	}
-	return nil
+	described, err := adm.DescribeTopicConfigs(ctx, name)
+	if err != nil || len(described) == 0 { // who may write need not be allowed to read the settings
+		return nil, nil
+	}
+	return described[0].Configs, nil
+}
+
+// checkRetention tells if records would expire as soon as they are back, since they keep their
+// timestamps. It fails if all of them would.
+func checkRetention(cmd *cobra.Command, store object.Store, t *replay.Topic, inForce []kadm.Config) error {
+	values := map[string]string{}
+	for _, c := range inForce {
+		values[c.Key] = c.MaybeValue()
+	}
+	keep, err := strconv.ParseInt(values["retention.ms"], 10, 64)
+	if err != nil || keep < 0 || !strings.Contains(values["cleanup.policy"], "delete") || values["message.timestamp.type"] == "LogAppendTime" {
+		return nil
+	}
+	limit := max(time.Now().UnixMilli()-keep, 0)
+	if old, err := hasRecords(cmd.Context(), store, t, 0, limit); err != nil || !old {
+		return err
+	}
+	const remedy = "To keep them, create or alter it first with a longer retention.ms (-1: for ever)"
+	young, err := hasRecords(cmd.Context(), store, t, limit, replay.Forever)
+	if err == nil && !young {
+		return fmt.Errorf("all records of topic %s are older than its retention.ms of %d, and would be deleted again at once. %s", cli.Shown(t.Name), keep, remedy)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "Records of topic %s from before %s are older than its retention.ms, and may be deleted again at once. %s.\n", cli.Shown(t.Name), clock(time.UnixMilli(limit)), remedy)
+	return err
+}
+
+// hasRecords tells whether a topic has a record with a timestamp in [from, to).
+func hasRecords(ctx context.Context, store object.Store, t *replay.Topic, from, to int64) (bool, error) {
+	found := errors.New("found one")
+	err := replay.New(store, t, replay.Options{From: from, To: to}).Run(ctx, func(int32) (replay.Sink, func() error) {
+		return func(int64, *batch.Record) error { return found }, func() error { return nil }
+	})
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
 }
 
 // offsetMove is how the offsets of a partition have changed.
@@ -173,6 +250,8 @@ func (b *returned) print(out io.Writer, topic string) {
 			how = "without the gaps that there were"
 		case m.oldFirst == m.newFirst:
 			how = "as they were"
+		case m.oldFirst < m.newFirst:
+			how = fmt.Sprintf("each is %d more", m.newFirst-m.oldFirst)
 		}
 		fmt.Fprintf(out, "%s/%d  %d records, offsets %d to %d are now %d to %d: %s\n", cli.Shown(topic), n, m.records, m.oldFirst, m.oldLast, m.newFirst, m.newLast, how)
 	}
