@@ -84,11 +84,11 @@ func (a *audit) partition(p *partitionLog, r *reading, w wanted, due func(*trans
 	switch end := r.endIn(p); {
 	case end > p.end:
 		a.failf("%s: too long: %v ends at %d, and only %d offsets were acknowledged", a.what, p, end, p.end)
-	case w.from < w.to && (r.start > w.from || end < w.to):
+	case r.lacks(w.from, w.to, end):
 		a.failf("%s: records are lost: %v has the offsets [%d, %d), expected at least [%d, %d); %d are said to be missing", a.what, p, r.start, end, w.from, w.to, r.missing)
 	case r.start < min(w.deleted, end):
 		a.failf("%s: deleted records are back: %v begins at %d, expected %d", a.what, p, r.start, w.deleted)
-	case w.known > w.from && r.end+r.missing < w.known:
+	case w.known > w.from && r.end+r.missing < w.known && !r.inGap(w.known-1):
 		a.failf("%s: a loss is not named: %v ends at %d and %d offsets are said to be missing, but a snapshot knows of %d", a.what, p, r.end, r.missing, w.known)
 	}
 	strangers := maps.Clone(r.records)
@@ -112,6 +112,8 @@ func (a *audit) partition(p *partitionLog, r *reading, w wanted, due func(*trans
 		case there:
 			replaced[e.key], a.seen[x] = true, p
 		case e.hidden(), e.offset >= r.stable && e.offset < r.end:
+		case e.offset < r.end && r.inGap(e.offset):
+			replaced[e.key] = true
 		case e.offset >= r.endIn(p):
 			if a.hidden[e] = true; e.offset >= w.from {
 				a.unseen[x] = p

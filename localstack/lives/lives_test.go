@@ -57,6 +57,9 @@ type options struct {
 	// How often, from 0 to 1, a tool goes back to a time, lists through short pages, lacks a
 	// snapshot, lacks the marker, or reads a copy of the bucket, and a message of a move is lost.
 	toTime, shortPages, lostSnapshot, lostMarker, copied, lostMessage float64
+	// lostSegments picks the segments that runs of the tools lack; nil: they lack none. It is a
+	// source of its own, so that a life can be repeated without that.
+	lostSegments *rand.Rand
 }
 
 const (
@@ -107,6 +110,9 @@ func live(t *testing.T, seed uint64, pages *pagedServer) {
 		window: pick(l, []time.Duration{0, time.Hour}),
 		toTime: pick(l, []float64{0, 0.5, 0.8}), shortPages: sometimes(0.1), lostSnapshot: sometimes(0.3),
 		lostMarker: sometimes(0.15), copied: sometimes(0.3), lostMessage: sometimes(0.15),
+	}
+	if seed%2 == 1 {
+		l.lostSegments = rand.New(rand.NewPCG(seed, 1))
 	}
 	l.note("%d shards, restore.age.ms %v, restore.window.ms %v", l.shards, l.age, l.window)
 	var deck []func(*life)

@@ -23,6 +23,8 @@ type reading struct {
 	markers                    map[int64]bool
 	// missing is how many offsets beyond the end the tool has named as lost.
 	missing int64
+	// gaps are the offsets that the tool has named as lost from the bucket.
+	gaps []restore.Gap
 	// entry is the last of the shard that was read.
 	entry entry
 }
@@ -34,6 +36,21 @@ type cluster struct {
 }
 
 func newReading() *reading { return &reading{records: map[int64]record{}, markers: map[int64]bool{}} }
+
+// inGap tells whether the tool has named an offset. A gap without a length has no known end.
+func (r *reading) inGap(offset int64) bool {
+	return slices.ContainsFunc(r.gaps, func(g restore.Gap) bool { return offset >= g.From && (offset < g.To || g.From == g.To) })
+}
+
+// lacks tells whether an offset of [from, to) lies outside [start, end), and was not named.
+func (r *reading) lacks(from, to, end int64) bool {
+	for offset := from; offset < to; offset++ {
+		if (offset < r.start || offset >= end) && !r.inGap(offset) {
+			return true
+		}
+	}
+	return false
+}
 
 // endIn is the end of the reading without the markers that a recovery has appended to p.
 func (r *reading) endIn(p *partitionLog) int64 {
@@ -138,8 +155,9 @@ func (l *life) readPlan(plan *restore.Plan) *cluster {
 				continue
 			}
 			v, _ := state.View(partition.Key{Topic: row.ID, Partition: int32(n)}) // empty if the shard has yet to create it
+			gaps := slices.DeleteFunc(slices.Clone(plan.Gaps), func(g restore.Gap) bool { return g.Topic != row.Name || int(g.Partition) != n })
 			stable := v.LogEnd
-			if slices.ContainsFunc(plan.Gaps, func(g restore.Gap) bool { return g.Topic == row.Name && int(g.Partition) == n && g.From < v.LogEnd }) {
+			if slices.ContainsFunc(gaps, func(g restore.Gap) bool { return g.From < v.LogEnd }) {
 				stable = v.LogStart // it cannot be read through
 			}
 			r := l.readStored(reader, &v, stable, lenders)
@@ -147,7 +165,7 @@ func (l *life) readPlan(plan *restore.Plan) *cluster {
 			if i < 0 || report[i].Start != r.start || report[i].End != r.end {
 				l.failf("%s/%d returns with the offsets [%d, %d), and the report says %+v", row.Name, n, r.start, r.end, report)
 			}
-			r.missing = report[i].Missing
+			r.missing, r.gaps = report[i].Missing, gaps
 			got.topics[row.ID] = append(got.topics[row.ID], r)
 		}
 	}

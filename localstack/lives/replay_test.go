@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"thermocline/ingest/replay"
+	"thermocline/ingest/restore"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
 )
@@ -14,6 +15,7 @@ import (
 func (l *life) replay() {
 	r := l.prepare("replay")
 	defer r.repair()
+	l.loseSegment(r)
 	h, at, covered := l.historyOf(r), r.at(), nothing
 	topics := h.topicsAt(time.Now())
 	if !at.IsZero() {
@@ -30,7 +32,7 @@ func (l *life) replay() {
 		case !t.hasDue(covered, at), err == nil && len(found.Gaps) > 0:
 		case err == nil:
 			l.failf("%s: wrong topic: it reads #%d in the place of %v", r.what, found.ID[0], t)
-		case r.damaged && errors.Is(err, object.ErrNotFound):
+		case r.damaged() && errors.Is(err, object.ErrNotFound):
 			l.note("  %v is refused: %v", t, err)
 		default:
 			l.failf("%s: %v is refused: %v", r.what, t, err)
@@ -74,9 +76,14 @@ func (l *life) checkReplay(r *run, t *topic, found *replay.Topic, covered func(e
 		got := readings[p.Number]
 		got.start, got.stable, got.end = p.LogStart, p.TieredEnd, p.TieredEnd
 	}
-	named := map[int32]bool{}
+	name := func(n int32, from, to int64) {
+		if r.damaged() {
+			readings[n].gaps = append(readings[n].gaps, restore.Gap{From: from, To: to})
+		}
+	}
 	for _, lost := range found.Lost {
-		readings[lost.Key.Partition].missing, named[lost.Key.Partition] = lost.To-lost.From, true
+		readings[lost.Key.Partition].missing = lost.To - lost.From
+		name(lost.Key.Partition, lost.From, lost.To)
 	}
 	reader := replay.New(l.bucket, found, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
 	l.must(reader.Run(l.ctx, func(n int32) (replay.Sink, func() error) {
@@ -86,19 +93,19 @@ func (l *life) checkReplay(r *run, t *topic, found *replay.Topic, covered func(e
 		}, func() error { return nil }
 	}))
 	for _, lost := range reader.Lost() {
-		if named[lost.Partition] = true; !r.damaged {
+		if name(lost.Partition, lost.From, lost.To); !r.damaged() {
 			l.failf("%s: %v cannot be read from a bucket that has lost nothing: %+v", r.what, t, lost)
 		}
 	}
 	a := l.newAudit(r.what)
 	for n, p := range t.partitions {
-		if r.damaged && (named[p.number] || len(found.Gaps) > 0) {
+		if r.snapshotLost && len(readings[n].gaps) > 0 || r.damaged() && len(found.Gaps) > 0 {
 			continue
 		}
 		w := p.wanted(covered, at)
-		if r.damaged {
+		if r.snapshotLost {
 			w.deleted, w.known = 0, 0 // older snapshots may be taken of other shards too
 		}
-		a.partition(p, readings[n], w, func(x *transaction) bool { return w.has(x.markers[p]) })
+		a.partition(p, readings[n], w, func(x *transaction) bool { return w.has(x.markers[p]) && !readings[n].inGap(x.markers[p].offset) })
 	}
 }

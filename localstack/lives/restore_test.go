@@ -43,8 +43,8 @@ type run struct {
 	// to is the time to go back to, or zero. checkpoints are those up to then, the newest first.
 	to          time.Time
 	checkpoints []*checkpoint
-	// damaged: a snapshot of the first checkpoint is lost.
-	damaged bool
+	// snapshotLost is about the snapshots of the first checkpoint.
+	snapshotLost, segmentLost bool
 	// repairs undo what was taken away for this run.
 	repairs []func()
 }
@@ -83,12 +83,36 @@ func (l *life) damage(r *run, c *checkpoint) {
 			r.repairs = append(r.repairs, l.bucket.take(format.ObjectKey(clusterID, name.Key())), func() { delete(l.bucket.lost, name) })
 		}
 	}
-	r.damaged = slices.ContainsFunc(c.Snapshots, func(s format.CutSnapshot) bool { return l.bucket.lost[s.Object] })
+	r.snapshotLost = slices.ContainsFunc(c.Snapshots, func(s format.CutSnapshot) bool { return l.bucket.lost[s.Object] })
 	if l.chance(l.lostMarker) {
 		l.note("  %s is lost", format.MarkerKey)
 		r.repairs = append(r.repairs, l.bucket.take(format.MarkerKey))
 	}
 }
+
+// loseSegment takes a segment away for a run that only reads. It is never the last that its shard
+// has uploaded, whose loss nobody can notice.
+func (l *life) loseSegment(r *run) {
+	if l.lostSegments == nil || l.lostSegments.IntN(2) == 0 {
+		return
+	}
+	var list []format.Name
+	for _, key := range l.bucket.Keys() {
+		if n, err := format.ParseName(strings.TrimPrefix(key, clusterID+"/")); err == nil && n.Kind == format.KindSegment {
+			list = append(list, n)
+		}
+	}
+	followed := slices.DeleteFunc(slices.Clone(list), func(n format.Name) bool {
+		return !slices.ContainsFunc(list, func(m format.Name) bool { return m.Shard == n.Shard && m.Term == n.Term && m.Number > n.Number })
+	})
+	if len(followed) > 0 {
+		n := followed[l.lostSegments.IntN(len(followed))]
+		l.note("  the segment of shard %d that begins at index %d is lost", n.Shard, n.Number)
+		r.segmentLost, r.repairs = true, append(r.repairs, l.bucket.take(format.ObjectKey(clusterID, n.Key())))
+	}
+}
+
+func (r *run) damaged() bool { return r.snapshotLost || r.segmentLost }
 
 func (r *run) repair() {
 	for _, undo := range r.repairs {
@@ -118,7 +142,7 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 	said := &output{}
 	plan, err := restore.Look(l.ctx, restore.Options{Store: r.store, To: r.to, Say: said.say})
 	l.show(said)
-	if err != nil && r.damaged && errors.Is(err, object.ErrNotFound) {
+	if err != nil && r.damaged() && errors.Is(err, object.ErrNotFound) {
 		l.note("  it is refused: %v", err)
 		return nil, nil
 	}
@@ -132,7 +156,7 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 	l.checkGaps(r, h, plan.Gaps)
 	got := l.readPlan(plan)
 	a := l.checkPlan(r, h, got, plan.Gaps, said)
-	if r.damaged && len(plan.Gaps) > 0 {
+	if r.damaged() && len(plan.Gaps) > 0 {
 		return nil, nil
 	}
 	return plan, h.continued(got, func(e *event) (aborted, partial bool) {
@@ -147,7 +171,7 @@ func (l *life) checkGaps(r *run, h *history, gaps []restore.Gap) {
 	}
 	for _, g := range gaps {
 		namesakes := slices.DeleteFunc(slices.Clone(h.topics), func(t *topic) bool { return t.name != g.Topic })
-		if inDoubt := g.Partition < 0 && len(namesakes) > 1; !r.damaged && !inDoubt {
+		if inDoubt := g.Partition < 0 && len(namesakes) > 1; !r.damaged() && !inDoubt {
 			l.failf("%s: a gap in a bucket that has lost nothing: %v", r.what, g)
 		}
 	}
@@ -172,32 +196,35 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 		return t.deleted.IsZero() && (t.existsAt(c.at) || t.hasDue(nothing, time.Time{}) && !names(gaps, t.name, -1))
 	})
 	known := covered
-	if r.damaged && said.has("an older snapshot is taken") {
+	if r.damaged() && said.has("an older snapshot is taken") {
 		known = nothing // the operator was told, and only what was uploaded is due
 	}
 	wants := map[*partitionLog]wanted{}
 	var returned []*partitionLog
 	for _, t := range h.topics {
 		for _, p := range t.partitions {
-			if got.topics[t.id] == nil || r.damaged && names(gaps, t.name, p.number) {
+			if got.topics[t.id] == nil || r.snapshotLost && names(gaps, t.name, p.number) {
 				continue
 			}
 			w, k := p.wanted(covered, r.at()), p.wanted(known, r.at())
 			if w.deleted, w.known = k.deleted, k.known; r.to.IsZero() && !t.deleted.IsZero() {
 				w = wanted{from: p.start} // the shards have let go of it, each at its own time
 			}
-			if names(gaps, t.name, p.number) {
+			if names(gaps, t.name, p.number) && len(got.of(p).gaps) == 0 {
 				w.to = w.from
 			}
 			wants[p], returned = w, append(returned, p)
 		}
 	}
 	due := dueAfterRestore(h, wants, known, c.at)
+	if r.segmentLost {
+		due = func(*transaction) bool { return false } // its markers cannot be counted
+	}
 	for _, p := range returned {
 		a.partition(p, got.of(p), wants[p], due)
 	}
 	a.whole(h, got, said.has("may have committed offsets of transactions that do not return"))
-	if r.damaged && len(gaps) > 0 {
+	if r.damaged() && len(gaps) > 0 {
 		known = nothing
 	}
 	a.offsets(h, got, known)
@@ -207,6 +234,7 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 // dryRun checks what a restore would bring back if all brokers were lost now.
 func (l *life) dryRun() {
 	r := l.prepare("restore --dry-run")
+	l.loseSegment(r)
 	l.look(r)
 	r.repair()
 }
