@@ -18,7 +18,7 @@ SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperat
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
-  vet lint compat test race cover sim fuzz check browser alerts check-packages \
+  vet lint compat test race cover sim lives fuzz check browser alerts check-packages \
   conform kafka-tools exactly-once mirror differential compaction \
   chaos availability disks upgrade elastic soak transactions \
   bench loads history
@@ -74,6 +74,9 @@ cover: ## statement coverage by package
 sim: ## the simulator alone: make sim SEEDS=100000
 	$(GO) test -timeout 24h -count=1 ./localstack/sim -run TestSeeds -args -sim.seeds=$(SEEDS)
 	$(GO) test -timeout 24h -count=1 ./localstack/sim -run 'TestMoves|TestTransactions' -args -sim.moves=$$(($(SEEDS) / 10 + 24)) -sim.transactions=$$(($(SEEDS) / 10 + 30))
+
+lives: ## random histories of a cluster with restores, replays and recoveries, against what was acknowledged: make lives [SEEDS=2000] [SEED=n]
+	$(GO) test -timeout 24h -count=1 $(if $(SEED),-v) ./localstack/lives -args $(if $(SEED),-lives.first=$(SEED) -lives.seeds=1 -lives.steps,-lives.seeds=$(SEEDS))
 
 fuzz: ## every fuzz target for TIME each (default 1m)
 	./.ci/fuzz $(TIME)

@@ -10,8 +10,8 @@ import (
 	"thermocline/wal/batch"
 )
 
-// compare holds what an unreferenced segment has of a partition against a shard's state.
-func compare(ctx context.Context, reader *index.Reader, state *partition.Set, x tiering.OrphanPart) tiering.Verdict {
+// CompareOrphan holds what an unreferenced segment has of a partition against a shard's state.
+func CompareOrphan(ctx context.Context, reader *index.Reader, state *partition.Set, x tiering.OrphanPart) tiering.Verdict {
 	b := state.Bounds([]format.PartitionRef{x.Ref}, nil)[0]
 	v, here := state.View(x.Key)
 	switch {

@@ -144,7 +144,7 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 			return u.records(ctx, r, row, pieces)
 		},
 		Compare: func(ctx context.Context, part tiering.OrphanPart) tiering.Verdict {
-			return compare(ctx, u.o.Reader, r.State(), part)
+			return CompareOrphan(ctx, u.o.Reader, r.State(), part)
 		},
 		Sightings: &u.scrubbed(r.ID).sightings, Grace: u.o.DeleteDelay, Now: time.Now,
 		BytesPerSecond: scrubVerifyRate, Pause: scrubPause,

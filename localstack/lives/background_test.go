@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reconcile"
 	"thermocline/ingest/retention"
+	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
 	"thermocline/tiering"
@@ -231,6 +232,9 @@ func (s *leader) scrub() {
 		Cluster: clusterID, Shard: uint32(s.id), Store: l.toolStore(), DryRun: s.broker.sparesOrphans(), Verify: true,
 		Sightings: s.sightings, Grace: deleteDelay, Now: time.Now,
 		Covered: func(context.Context, uint64) error { s.snapshot(); return nil },
+		Compare: func(ctx context.Context, part tiering.OrphanPart) tiering.Verdict {
+			return upkeep.CompareOrphan(ctx, s.broker.reader, s.Set, part)
+		},
 		State: func() tiering.ScrubState {
 			state := tiering.ScrubState{GivenUp: s.sealer.GivenUp(), Term: s.term, Manifest: s.Manifest(), Index: s.Status().Index}
 			for _, g := range s.Garbage() {

@@ -72,6 +72,8 @@ type audit struct {
 	hidden map[*event]bool
 	// abortsHalves: the tool has said that it undoes transactions which lack a part.
 	abortsHalves bool
+	// mixed: the result goes on into the history that a recovery has begun.
+	mixed bool
 }
 
 func (l *life) newAudit(what string) *audit {
@@ -185,8 +187,9 @@ func (a *audit) offsets(h *history, got *cluster, covered func(entry) bool) {
 	}
 }
 
-// whole checks that each transaction is visible everywhere or nowhere, its group's offset included.
-func (a *audit) whole(h *history, got *cluster, offsetsInDoubt bool) {
+// whole checks that each transaction is visible everywhere or nowhere, its group's offset included,
+// unless the tool has said that groups may be ahead or behind.
+func (a *audit) whole(h *history, got *cluster, mayBeAhead, mayBeBehind bool) {
 	a.t.Helper()
 	for _, x := range h.transactions {
 		seen, unseen := a.seen[x], a.unseen[x]
@@ -197,9 +200,9 @@ func (a *audit) whole(h *history, got *cluster, offsetsInDoubt bool) {
 			continue
 		}
 		switch at := uint64(got.position(x.producer.group(), inputs, 0)); {
-		case seen != nil && at < x.number:
+		case seen != nil && at < x.number && !mayBeBehind:
 			a.failf("%s: half a transaction: %v is visible in %v, and its group goes on at %d", a.what, x, seen, at)
-		case unseen != nil && at >= x.number && !offsetsInDoubt:
+		case unseen != nil && at >= x.number && !mayBeAhead:
 			a.failf("%s: half a transaction: %v is not visible in %v, and its group goes on at %d", a.what, x, unseen, at)
 		}
 	}

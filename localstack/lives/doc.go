@@ -1,17 +1,18 @@
-// Package lives is a seeded model test of what a cluster keeps in its bucket, and of the tools
-// that bring it back. It has tests only.
+// Package lives is a seeded model test of what a cluster keeps in its bucket, and of the tools that
+// bring it back. It has tests only.
 //
 // A seed decides one life of a cluster: clients write, the cluster uploads, merges, compacts,
-// deletes and moves, machines are lost or go back in time, and an operator restores, replays and
-// recovers. Every result is compared with a plain list of what was acknowledged (history_test.go).
-// The rules are in check_test.go.
+// deletes and moves, objects are lost, machines are lost or go back in time, and an operator
+// restores, replays and recovers. Every result is compared with a plain list of what was
+// acknowledged (history_test.go). The rules are in check_test.go.
 //
 // # What is real
 //
 // The shards' state machines, the log files, the group coordinator, reconciling, sealing, merging,
 // retention, compaction, garbage collection, scrubbing, moves, snapshots, checkpoints (package
-// archive), restore, replay and recovery are the product's code. Some runs of the tools list the
-// bucket through the S3 adapter, from a server that gives short and empty pages.
+// archive), the checks for a rolled-back directory, restore, replay and recovery are the product's
+// code. Some runs of the tools list the bucket through the S3 adapter, from a server that gives
+// short and empty pages.
 //
 // The model stands in for Raft, the transaction coordinator, the protocol and the wiring of
 // cmd/broker: one data directory represents the three replicas, and an entry is acknowledged once

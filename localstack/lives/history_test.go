@@ -12,6 +12,8 @@ import (
 // history lists what was acknowledged. A restore, or a recovery with a loss, begins a new one with
 // what has returned. The old one stays as it is, for restores to its time.
 type history struct {
+	// recovered: a recovery with a loss has ended it.
+	recovered    bool
 	began        time.Time
 	topics       []*topic
 	transactions []*transaction

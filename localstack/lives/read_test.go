@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"maps"
 	"math"
 	"slices"
 
@@ -37,9 +38,9 @@ type cluster struct {
 
 func newReading() *reading { return &reading{records: map[int64]record{}, markers: map[int64]bool{}} }
 
-// inGap tells whether the tool has named an offset. A gap without a length has no known end.
+// inGap tells whether the tool has named an offset. Of a gap at the end only the least length is known.
 func (r *reading) inGap(offset int64) bool {
-	return slices.ContainsFunc(r.gaps, func(g restore.Gap) bool { return offset >= g.From && (offset < g.To || g.From == g.To) })
+	return slices.ContainsFunc(r.gaps, func(g restore.Gap) bool { return offset >= g.From && (offset < g.To || g.To >= r.end) })
 }
 
 // lacks tells whether an offset of [from, to) lies outside [start, end), and was not named.
@@ -50,6 +51,22 @@ func (r *reading) lacks(from, to, end int64) bool {
 		}
 	}
 	return false
+}
+
+// dropSequel takes out of a reading of a past moment what was written after a recovery, at offsets
+// from known on that the recovery had lost, and tells whether there was any. It shares a segment
+// with the moment's last records.
+func (r *reading) dropSequel(p *partitionLog, known int64) bool {
+	replaced := slices.ContainsFunc(p.events, func(e *event) bool {
+		found, there := r.records[e.offset]
+		return e.kind != startEvent && e.offset >= known && e.offset < r.end && (there && found != e.record || r.markers[e.offset] && e.kind != markerEvent)
+	})
+	if !replaced && r.endIn(p) <= p.end {
+		return false
+	}
+	maps.DeleteFunc(r.records, func(offset int64, _ record) bool { return offset >= known })
+	r.stable, r.end = known, known
+	return true
 }
 
 // endIn is the end of the reading without the markers that a recovery has appended to p.

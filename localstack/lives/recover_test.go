@@ -2,7 +2,6 @@ package lives
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -102,16 +101,18 @@ func (l *life) recoverFrom(m *machine, embedded bool, kind survivorKind) {
 	for _, s := range l.broker.leaders { // two new brokers come
 		l.must(metadata.FinishReplacement(l.ctx, m.etcd, l.broker.view.Cluster().Shard(s.id), replicas))
 	}
+	anywhere := func(string, int32) bool { return true }
 	switch {
 	case kind == upToDate:
 		l.checkRunning()
 	case !proven:
+		l.abortOpen(said.names) // the operator does, in partitions that were moving
 		l.goOnAfterLoss("shard recover --accept-loss", former, said, nothing)
 	case kind == witnessed:
-		l.abortOpen()
+		l.abortOpen(anywhere)
 		l.goOnAfterLoss("shard recover, proven complete", former, said, everything)
 	default: // what only the lost brokers had, nobody can miss
-		l.abortOpen()
+		l.abortOpen(anywhere)
 		l.goOnAfterLoss("shard recover, proven complete", former, said, l.bucket.covers(l.bucket.checkpoints(time.Time{})))
 	}
 }
@@ -158,13 +159,14 @@ func (l *life) goOnAfterLoss(what string, former *history, said *output, covered
 			if r.stable < r.end {
 				l.failf("%s: a transaction hangs: the last stable offset of %v is %d, expected %d", what, p, r.stable, r.end)
 			}
-			if named := fmt.Sprintf("%s/%d", t.name, p.number); !t.deleted.IsZero() || said.has(named) {
+			if !t.deleted.IsZero() || said.names(t.name, p.number) {
 				w = wanted{}
 			}
 			a.partition(p, r, w, func(x *transaction) bool { return w.has(x.markers[p]) })
 		}
 	}
 	a.offsets(former, got, nothing)
+	former.recovered = true
 	l.history, l.copies = former.continued(got, func(e *event) (bool, bool) { return a.hidden[e], true }), nil
 	l.checkRunning()
 	l.newClients()
@@ -182,14 +184,14 @@ func (l *life) settleMoves() {
 	l.reconcile()
 }
 
-// abortOpen ends all open transactions, as their coordinators do when they time out.
-func (l *life) abortOpen() {
+// abortOpen ends the open transactions of some partitions, as their coordinators do when they time out.
+func (l *life) abortOpen(in func(topic string, number int32) bool) {
 	for _, s := range l.broker.leaders {
 		for _, b := range s.Partitions(0, s.Status().Partitions, nil) {
 			producers := s.Producers(b.Key)
 			slices.SortFunc(producers, func(x, y partition.ProducerState) int { return int(x.ID - y.ID) })
 			for _, p := range producers {
-				if epoch, number, open := s.OpenTransaction(b.Key, p.ID); open && l.writable(b.Key) == s {
+				if epoch, number, open := s.OpenTransaction(b.Key, p.ID); open && in(b.Topic, b.Key.Partition) && l.writable(b.Key) == s {
 					s.do(&partition.EndTransaction{Key: b.Key, ProducerID: p.ID, Epoch: epoch, Number: number})
 				}
 			}

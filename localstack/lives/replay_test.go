@@ -30,6 +30,7 @@ func (l *life) replay() {
 		case err == nil && found.ID == t.id:
 			l.checkReplay(r, t, found, covered, at)
 		case !t.hasDue(covered, at), err == nil && len(found.Gaps) > 0:
+		case err == nil && r.damaged() && len(found.Partitions) == 0: // all that it knows of the name is lost
 		case err == nil:
 			l.failf("%s: wrong topic: it reads #%d in the place of %v", r.what, found.ID[0], t)
 		case r.damaged() && errors.Is(err, object.ErrNotFound):
@@ -105,6 +106,9 @@ func (l *life) checkReplay(r *run, t *topic, found *replay.Topic, covered func(e
 		w := p.wanted(covered, at)
 		if r.snapshotLost {
 			w.deleted, w.known = 0, 0 // older snapshots may be taken of other shards too
+		}
+		if l.historyOf(r).recovered {
+			readings[n].dropSequel(p, p.wanted(covered, at).known)
 		}
 		a.partition(p, readings[n], w, func(x *transaction) bool { return w.has(x.markers[p]) && !readings[n].inGap(x.markers[p].offset) })
 	}

@@ -29,6 +29,13 @@ func (o *output) has(text string) bool {
 	return slices.ContainsFunc(o.lines, func(line string) bool { return strings.Contains(line, text) })
 }
 
+// names tells whether a recovery has warned of a partition that was moving.
+func (o *output) names(topic string, number int32) bool {
+	return slices.ContainsFunc(o.lines, func(line string) bool {
+		return !strings.HasPrefix(line, "group ") && strings.Contains(line, fmt.Sprintf("%s/%d", topic, number))
+	})
+}
+
 // show adds the output to the life's steps.
 func (l *life) show(o *output) {
 	for _, line := range slices.Compact(slices.Sorted(slices.Values(o.lines))) {
@@ -156,7 +163,7 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 	l.checkGaps(r, h, plan.Gaps)
 	got := l.readPlan(plan)
 	a := l.checkPlan(r, h, got, plan.Gaps, said)
-	if r.damaged() && len(plan.Gaps) > 0 {
+	if a.mixed || slices.ContainsFunc(plan.Gaps, func(g restore.Gap) bool { return r.damaged() || g.Topic == "" }) {
 		return nil, nil
 	}
 	return plan, h.continued(got, func(e *event) (aborted, partial bool) {
@@ -171,17 +178,23 @@ func (l *life) checkGaps(r *run, h *history, gaps []restore.Gap) {
 	}
 	for _, g := range gaps {
 		namesakes := slices.DeleteFunc(slices.Clone(h.topics), func(t *topic) bool { return t.name != g.Topic })
-		if inDoubt := g.Partition < 0 && len(namesakes) > 1; !r.damaged() && !inDoubt {
+		inDoubt := g.Partition < 0 && len(namesakes) > 1
+		if !r.damaged() && !inDoubt && !lacksReplaced(g) {
 			l.failf("%s: a gap in a bucket that has lost nothing: %v", r.what, g)
 		}
 	}
+}
+
+// lacksReplaced tells the gap of values that a transaction has replaced which does not return.
+func lacksReplaced(g restore.Gap) bool {
+	return strings.HasPrefix(g.Reason, "compacted topics may lack")
 }
 
 // names tells whether a gap concerns a partition, or with the number -1 any of its topic. One that
 // concerns a shard comes with a gap for each of that shard's partitions.
 func names(gaps []restore.Gap, topic string, number int32) bool {
 	return slices.ContainsFunc(gaps, func(g restore.Gap) bool {
-		return g.Topic == "" && (g.Shard == 0 || number < 0) || g.Topic == topic && (g.Partition < 0 || number < 0 || g.Partition == number)
+		return g.Topic == "" && !lacksReplaced(g) && (g.Shard == 0 || number < 0) || g.Topic == topic && (g.Partition < 0 || number < 0 || g.Partition == number)
 	})
 }
 
@@ -203,7 +216,7 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 	var returned []*partitionLog
 	for _, t := range h.topics {
 		for _, p := range t.partitions {
-			if got.topics[t.id] == nil || r.snapshotLost && names(gaps, t.name, p.number) {
+			if got.topics[t.id] == nil || r.snapshotLost && names(gaps, t.name, p.number) || t.compacted && slices.ContainsFunc(gaps, lacksReplaced) {
 				continue
 			}
 			w, k := p.wanted(covered, r.at()), p.wanted(known, r.at())
@@ -213,6 +226,7 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 			if names(gaps, t.name, p.number) && len(got.of(p).gaps) == 0 {
 				w.to = w.from
 			}
+			a.mixed = h.recovered && got.of(p).dropSequel(p, w.known) || a.mixed
 			wants[p], returned = w, append(returned, p)
 		}
 	}
@@ -223,7 +237,10 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 	for _, p := range returned {
 		a.partition(p, got.of(p), wants[p], due)
 	}
-	a.whole(h, got, said.has("may have committed offsets of transactions that do not return"))
+	if a.mixed {
+		return a
+	}
+	a.whole(h, got, said.has("may have committed offsets of transactions that do not return"), r.snapshotLost && said.has("without the offsets that groups have committed since"))
 	if r.damaged() && len(gaps) > 0 {
 		known = nothing
 	}
