@@ -83,3 +83,21 @@ const afterAll = format.SegmentID(math.MaxUint32)
 
 // Key is that of the extent's object, below the cluster's prefix.
 func (x *Extent) Key() string { return x.piece.key }
+
+// FirstSince returns where the first extent begins that has a timestamp of ts or later, be its data
+// there or not; TieredEnd if there is none. passed tells that a lost part of the directory lies before it.
+func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset int64, passed bool, err error) {
+	offset = p.TieredEnd
+	err = p.eachStretch(ctx, &r.o, p.LogStart, func(s Partition) (bool, error) {
+		c, err := r.catalog.seek(ctx, &s, s.LogStart, ts, 0)
+		if err != nil {
+			return false, err
+		}
+		x, found, err := c.nextBelow(ctx, s.TieredEnd)
+		if passed = passed || c.passed != nil; found {
+			offset = max(x.FirstOffset, s.LogStart)
+		}
+		return !found, err
+	})
+	return offset, passed, err
+}

@@ -152,9 +152,7 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	}
 	var err error
 	if r.o.From != Always {
-		if s.from, err = at(r.o.From, p.TieredEnd); err == nil {
-			s.from, err = r.firstPassedOver(ctx, p, s.from)
-		}
+		s.from, err = r.first(ctx, p)
 	}
 	if err == nil && r.o.To != Forever {
 		s.expected, err = at(r.o.To, p.TieredEnd)
@@ -163,16 +161,19 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	return s, err
 }
 
-// firstPassedOver is where reading must begin for a loss to be named that a look-up by time has passed
-// over on its way to an offset.
-func (r *Replay) firstPassedOver(ctx context.Context, p *Partition, found int64) (int64, error) {
-	from, last := found, p.LogStart
-	err := r.reader.EachExtent(ctx, p.Partition, p.LogStart, func(x *index.Extent) bool {
-		if !x.Lost {
-			last = max(x.FirstOffset, p.LogStart)
-		}
-		if x.Lost || x.MaxTimestamp >= r.o.From {
+// first is where the records from a time on may begin. It goes by the directory alone: a look-up of
+// the record would pass over what is lost, which then nobody would name.
+func (r *Replay) first(ctx context.Context, p *Partition) (int64, error) {
+	from, passed, err := r.reader.FirstSince(ctx, p.Partition, r.o.From)
+	if err != nil || !passed {
+		return from, err
+	}
+	last := p.LogStart
+	err = r.reader.EachExtent(ctx, p.Partition, p.LogStart, func(x *index.Extent) bool {
+		if x.Lost {
 			from = min(from, last)
+		} else {
+			last = max(x.FirstOffset, p.LogStart)
 		}
 		return last < from
 	})
