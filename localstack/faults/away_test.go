@@ -225,6 +225,9 @@ func orphans(t *testing.T, ctx context.Context, c *processes.Cluster, store obje
 			return true // each deletes those before it
 		}
 		key := strings.TrimPrefix(i.Key, options.Cluster+"/")
+		if strings.HasPrefix(key, "progress/") || strings.HasPrefix(key, "erasure/") {
+			return true // one for each broker, and for each shard
+		}
 		if !garbage[key] && refs[key] == listed[i.Key] && (listed[i.Key] || !strings.HasPrefix(i.Key, snapshots)) {
 			t.Errorf("%s: referred to: %v, listed as an orphan: %v", key, refs[key], listed[i.Key])
 		}

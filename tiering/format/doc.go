@@ -18,6 +18,7 @@
 //	<cluster>/lists/<shard>/<term>-<run id>-<random>.lst
 //	<cluster>/cuts/<number>.cut
 //	<cluster>/insync/<shard>/<term>-<number>.json (package insync)
+//	<cluster>/progress/<node.id>.json (package witness)
 //	<cluster>/erasure/<shard>.json (package erasure)
 //	<cluster>/moves/<shard>/<term>-<count> (package move)
 //
