@@ -52,7 +52,9 @@ type Plan struct {
 	o       Options
 	running map[metadata.ReplicaID]bool
 	// known is the revision of the former store up to which a re-formed one has all.
-	known    int64
+	known int64
+	// former are the topics that it had before it took the rows of a checkpoint.
+	former   map[metadata.TopicID]bool
 	progress *witness.Stored
 }
 
@@ -71,6 +73,8 @@ type Shard struct {
 	incarnation uint32
 	// rolledBack is shard.ErrBehind or shard.ErrDiverged if the log lacks what the store knows of.
 	rolledBack error
+	// uploaded is the last index that any of its segments in the store has.
+	uploaded uint64
 	// copied: it is in a copy that may be older than the store can tell.
 	copied bool
 	// above is the highest index that the store or the log knows of.
@@ -93,6 +97,10 @@ func (p *Plan) Proven() bool {
 func Look(ctx context.Context, o Options) (p *Plan, err error) {
 	p = &Plan{o: o, running: map[metadata.ReplicaID]bool{o.Self.ID: true}}
 	if o.Reformed { // by old rows a shard may seem lost that lives on other brokers
+		p.former = map[metadata.TopicID]bool{}
+		for _, t := range o.View.Topics() {
+			p.former[t.ID] = true
+		}
 		if p.known, err = restore.CatchUp(ctx, restore.Options{Store: o.Store, Say: o.Say}, o.Metadata, o.View); err != nil {
 			return nil, err
 		}
@@ -224,8 +232,12 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 	if err != nil {
 		return err
 	}
+	if s.uploaded > max(stored.Stored, end) {
+		o.Say("shard %d: the store has segments up to Raft index %d, but lacks one after index %d: new records will take the offsets of those beyond it. "+
+			"If a backup of the bucket has that segment, put it back first", s.Row.ID, s.uploaded, stored.Stored)
+	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
-	s.above = max(stored.Known, pointer.Index, end)
+	s.above = max(stored.Known, pointer.Index, s.uploaded, end)
 	if s.stored, s.FromStore = stored, unreadable != nil || s.behind(stored, latest); !s.FromStore {
 		s.FromStore, err = s.unusable(ctx, o, stored, stored.Known > s.certain(latest))
 	}

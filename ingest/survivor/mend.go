@@ -50,7 +50,7 @@ func (p *Plan) knows(revision int64) bool { return revision != 0 && revision <= 
 
 // deleted tells whether the metadata have had a topic, and have it no more.
 func (p *Plan) deleted(t *metadata.Topic) bool {
-	return p.o.View.TopicByID(t.ID) == nil && (p.knows(t.Revision) || p.o.View.WasDeleted(t.ID))
+	return p.o.View.TopicByID(t.ID) == nil && (p.knows(t.Revision) || p.former[t.ID] || p.o.View.WasDeleted(t.ID))
 }
 
 // madeAfter tells which of two topics with one name is the later one, where no revision does. A

@@ -57,7 +57,7 @@ func (s *Shard) checkRollback(ctx context.Context, p *Plan) error {
 		}
 	}
 	s.copied = o.Directory != nil && o.Directory.Copied() && !p.progress.StoppedWith(o.Self.Broker, o.Directory.StopToken())
-	s.rolledBack = s.remains.Check(append(known, uploaded))
+	s.uploaded, s.rolledBack = uploaded.Index, s.remains.Check(append(known, uploaded))
 	return nil
 }
 

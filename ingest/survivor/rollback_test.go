@@ -132,3 +132,18 @@ func TestShardsLetGoOfADeletedTopic(t *testing.T) {
 		t.Errorf("expected a row that deletes it, found %v, %v", rows, err)
 	}
 }
+
+// A segment is missing, and the next one is there.
+func TestSegmentsBeyondAGapAreNamed(t *testing.T) {
+	r := newRuin(t)
+	r.record(lastTerm, true, 1, 2, 3)
+	r.put(format.ObjectKey("c", format.Name{Kind: format.KindSegment, Shard: 1, Term: lastTerm, Number: 9}.Key()), []byte("x"))
+	r.with(func(o Options) {
+		var said strings.Builder
+		o.Say = func(format string, args ...any) { said.WriteString(fmt.Sprintln(fmt.Sprintf(format, args...))) }
+		_, err := Look(t.Context(), o)
+		if r.must(err); !strings.Contains(said.String(), "up to Raft index 9, but lacks one") {
+			t.Errorf("nothing is said of it: %s", &said)
+		}
+	})
+}
