@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"thermocline/ingest/partition"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/wal/batch"
 )
 
 // A restore writes its snapshots before it waits. If it is given up, they stay.
@@ -64,5 +66,25 @@ func TestLossAtTheBeginningOfASpan(t *testing.T) {
 	got, r := l.replay(Options{From: 10, To: Forever}, nil)
 	if lost := r.Lost(); !slices.Equal(got, []string{"0/02@20"}) || len(lost) != 1 || lost[0].From != 1 || lost[0].To != 2 {
 		t.Errorf("%q, lost %+v", got, lost)
+	}
+}
+
+// What a deleted topic had not uploaded is named, also if another one has its name by now.
+func TestLossOfADeletedTopic(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 1)
+	l.upload(true)
+	l.write(0, nil, 2, 3)
+	l.snapshot()
+	l.cut(1, key(0).Topic)
+	l.do(&partition.ForgetTopic{Topic: key(0).Topic})
+	next := partition.Key{Topic: metadata.TopicID{8}}
+	l.do(&partition.CreatePartition{Key: next, Name: "events"})
+	l.do(&partition.Produce{Key: next, Batch: batch.NewBuilder(batch.BuilderOptions{}).Add(4, nil, nil).Build()})
+	l.upload(true)
+	topic, _, err := FindDeleted(t.Context(), l.store, "events")
+	l.must(err)
+	if len(topic.Lost) != 1 || topic.Lost[0].From != 1 || topic.Lost[0].To != 3 {
+		t.Errorf("lost: %+v", topic.Lost)
 	}
 }

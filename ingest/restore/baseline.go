@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"math"
@@ -139,6 +140,9 @@ func (p *Plan) baseline(ctx context.Context, o *Options) (*baseline, []end, erro
 	}
 	b.cut, b.far = line.before(at-look), line.before(far-look)
 	if b.cut != nil {
+		if b.cut.UnixMilli >= b.at && slices.ContainsFunc(b.cut.Snapshots, func(s format.CutSnapshot) bool { return !ofRestore(s.Object) }) {
+			o.Say("transactions that ended shortly before %s may lack a part: the bucket no longer has all segments to count them in", rfc3339(b.cut.UnixMilli))
+		}
 		b.at = min(b.at, b.cut.UnixMilli)
 	}
 	b.cuts, b.line = line.rewinds(b.cut, b.far), line
@@ -218,7 +222,7 @@ func (b *baseline) note(producer int64, number uint64) {
 // doubt gives up transactions from before the baseline that lack a marker: those that would be
 // counted if no segment were gone, and those that may have had a part in a shard which died while it
 // seemed idle. A marker that was deleted before its upload is missing too, and is no reason to undo
-// hours of work: so nothing is given up that a deletion can explain.
+// hours of work: so what a deletion can explain is only named.
 func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 	since, gone := base.far, base.wanted != base.cut
 	if gone {
@@ -233,10 +237,9 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 	if len(short) == 0 || since == base.cut {
 		return nil
 	}
-	if !gone {
-		if deleted, err := w.p.deletedSince(ctx, w.o, since); err != nil || deleted {
-			return err
-		}
+	deleted, err := w.p.deletedSince(ctx, w.o, since)
+	if err != nil {
+		return err
 	}
 	then := &baseline{ended: map[int64]uint64{}}
 	then.segments(h.ends, since)
@@ -249,15 +252,27 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 			marked[n] = append(marked[n], e.key)
 		}
 	}
+	var excused []name
 	for n, lacking := range short {
 		for k, last := range finished[n.producer] {
 			if last >= n.number && lacking > 0 && !slices.Contains(marked[n], k) {
 				lacking--
 			}
 		}
-		if lacking > 0 && n.number > then.ended[n.producer] {
+		switch {
+		case n.number <= then.ended[n.producer]:
+		case lacking > 0 && (gone || !deleted):
 			h.giveUp(n)
+		default:
+			excused = append(excused, n)
 		}
+	}
+	if excused = slices.DeleteFunc(excused, func(n name) bool { return !h.returns(n) }); len(excused) > 0 {
+		first := slices.MinFunc(excused, func(a, b name) int {
+			return cmp.Or(cmp.Compare(a.producer, b.producer), cmp.Compare(a.number, b.number))
+		})
+		w.o.Say("%d committed transactions may lack a part, such as number %d of producer %d: a marker is in no segment. "+
+			"It may have been deleted or merged away, so they return", len(excused), first.number, first.producer)
 	}
 	return nil
 }

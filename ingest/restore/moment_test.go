@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -554,7 +555,13 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 				}
 				at := c.story(j, segments)
 				for _, store := range []object.Store{j.store, j.copied()} {
-					p := looked(t, store, at)
+					var doubts atomic.Bool
+					p, err := Look(t.Context(), Options{Store: store, To: at, Say: func(format string, _ ...any) {
+						doubts.CompareAndSwap(false, strings.Contains(format, "may lack a part"))
+					}})
+					if j.must(err); c.want[0] != c.want[1] && !doubts.Load() {
+						t.Error("half a transaction returns without a word")
+					}
 					if got := [2]int{len(j.returned(p, 0)[1]), len(j.returned(p, 1)[1])}; got != c.want {
 						t.Errorf("the partitions have %v committed transactions, expected %v", got, c.want)
 					}

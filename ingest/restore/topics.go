@@ -65,6 +65,11 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 		p.deleted = append(p.deleted, t)
 	}
 	p.found = byName(changed)
+	for _, t := range p.found {
+		if _, ok := placed[t.ID]; !ok {
+			o.Say("topic %s is not in the checkpoint, and returns as one that was made since: check its settings, or delete it again", t.Name)
+		}
+	}
 	return nil
 }
 
@@ -108,6 +113,9 @@ func (p *moment) keepLastOfEachName(o *Options, topics []*metadata.Topic, placed
 			continue
 		}
 		later, proven := p.cameAfter(t.ID, other.ID)
+		if _, own := placed[other.ID]; own && p.fixed != 0 { // that checkpoint's topic is what is wanted
+			later, proven = false, true
+		}
 		if !proven { // records' timestamps are their producers', and only a hint
 			since := p.stamped(other.ID)
 			if _, ok := placed[other.ID]; ok {
