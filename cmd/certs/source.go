@@ -149,7 +149,10 @@ func decrypted(text, password string) ([]byte, error) {
 	if password == "" {
 		return nil, errors.New("the key is encrypted: set ssl.key.password")
 	}
-	key, err := pkcs8.ParsePKCS8PrivateKey(sealed[0], []byte(password))
+	key, err := parseOlderKey(sealed[0], password)
+	if errors.Is(err, errOtherScheme) {
+		key, err = pkcs8.ParsePKCS8PrivateKey(sealed[0], []byte(password))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("ssl.key.password does not open the key (openssl pkcs8 -topk8 -v2 aes256 writes the form that is read): %w", err)
 	}

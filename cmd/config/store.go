@@ -6,7 +6,7 @@ import (
 )
 
 // inStoreURL are the settings that are said in a store's URL, with their names there.
-var inStoreURL = map[string]string{"store.credentials.file": "credentials", "store.sse": "sse", "store.sse.kms.key.id": "sse_key"}
+var inStoreURL = map[string]string{"store.credentials.file": "credentials", "store.ssl.truststore.location": "ca", "store.sse": "sse", "store.sse.kms.key.id": "sse_key"}
 
 // Store is the URL by which the store is opened: store.url with the other settings of the store.
 func (c *Config) Store() string {

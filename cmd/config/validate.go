@@ -79,6 +79,9 @@ func (c *Config) validateCluster(p *problems) {
 			p.add("etcd.initial.cluster: %v", err)
 		}
 	}
+	if err := c.checkEtcdAccess(); err != nil {
+		p.add("%v", err)
+	}
 	if c.StoreURL == "" {
 		p.add("store.url is missing: write s3://bucket/prefix?region=…, minio://host:port/bucket/prefix or file:///directory")
 	} else if _, err := storeurl.Parse(c.Store()); err != nil { // whose text holds nothing secret

@@ -29,7 +29,7 @@ func promise(c *config.Config) int64 {
 }
 
 // Limit makes the garbage collector keep the process within what its
-// brokers' settings promise, until ctx ends. A limit of the operator's (of this
+// brokers' settings promise and their container allows, until ctx ends. A limit of the operator's (of this
 // setting or GOMEMLIMIT) stands instead.
 func Limit(ctx context.Context, brokers ...config.Config) {
 	promised := int64(0)
@@ -46,6 +46,7 @@ func Limit(ctx context.Context, brokers ...config.Config) {
 	if debug.SetMemoryLimit(-1) != math.MaxInt64 {
 		return
 	}
+	promised = min(promised, container())
 	debug.SetMemoryLimit(promised)
 	go func() {
 		tick := time.NewTicker(every)

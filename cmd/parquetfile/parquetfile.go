@@ -7,7 +7,10 @@ package parquetfile
 
 import (
 	"io"
+	"slices"
+	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress/zstd"
@@ -34,6 +37,9 @@ type Row struct {
 type Header struct {
 	Key   string  `parquet:"key"`
 	Value *[]byte `parquet:"value,optional"`
+	// KeyBytes has a key that is not UTF-8 as it was. Key then has U+FFFD for what is not: readers
+	// refuse the whole column otherwise.
+	KeyBytes *[]byte `parquet:"key_bytes,optional"`
 }
 
 const (
@@ -53,7 +59,14 @@ type Writer struct {
 
 // New begins a file.
 func New(out io.Writer) *Writer {
-	return &Writer{w: parquet.NewGenericWriter[Row](out, parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest}))}
+	options := []parquet.WriterOption{parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest})}
+	// The smallest and the largest of users' bytes would be copied whole into the footer, for each row group.
+	for _, column := range parquet.SchemaOf(Row{}).Columns() {
+		if !slices.Contains([]string{"partition", "offset", "timestamp"}, column[0]) {
+			options = append(options, parquet.SkipPageBounds(column...), parquet.SkipPageStatistics(column...))
+		}
+	}
+	return &Writer{w: parquet.NewGenericWriter[Row](out, options...)}
 }
 
 // Sink takes the records of one partition; end says that they have all come.
@@ -68,7 +81,11 @@ func (p *Writer) Sink(partition int32) (put replay.Sink, end func() error) {
 	return func(offset int64, r *batch.Record) error {
 		row := Row{Partition: partition, Offset: offset, Timestamp: r.Timestamp, Key: kept(r.Key), Value: kept(r.Value)}
 		for _, h := range r.Headers {
-			row.Headers = append(row.Headers, Header{string(h.Key), kept(h.Value)})
+			header := Header{Key: string(h.Key), Value: kept(h.Value)}
+			if !utf8.Valid(h.Key) {
+				header.Key, header.KeyBytes = strings.ToValidUTF8(header.Key, "\uFFFD"), kept(h.Key)
+			}
+			row.Headers = append(row.Headers, header)
 			size += len(h.Key) + len(h.Value)
 		}
 		rows = append(rows, row)

@@ -61,6 +61,10 @@ A broker stops cleanly on SIGTERM and SIGINT: it hands its leadership over first
 		}
 		var keeper *certs.Keeper
 		if err == nil {
+			err = bypassProxy(&c, log)
+		}
+		if err == nil {
+			memory.WarnOfContainer(log, c)
 			keeper, err = certs.Open(&c, log)
 			defer keeper.Close()
 		}
@@ -234,9 +238,9 @@ func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.D
 		}
 	}
 	if len(endpoints) > 0 {
-		s, err := etcdstore.Open(etcdstore.Config{Endpoints: endpoints, TLS: p.certs.ToEtcd()})
+		s, err := p.connectEtcd(ctx, &c, endpoints, log)
 		if err != nil {
-			return fmt.Errorf("etcd.endpoints: %w", err)
+			return err
 		}
 		looking, stop := context.WithCancel(ctx)
 		var look sync.WaitGroup

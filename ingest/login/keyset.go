@@ -3,15 +3,19 @@ package login
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +28,8 @@ const (
 	keysPause = time.Second
 	keysWait  = 5 * time.Second
 	keysBytes = 1 << 20
+	// keysSkippedMax bounds the unusable keys that the log names.
+	keysSkippedMax = 100
 )
 
 // keySet has an issuer's public keys (RFC 7517). They are read again by the login that finds
@@ -32,10 +38,12 @@ type keySet struct {
 	from *url.URL
 	keep time.Duration
 	log  *slog.Logger
+	http *http.Client
 	keys atomic.Pointer[[]jose.JSONWebKey]
 
 	reading     sync.Mutex
 	read, tried time.Time
+	skipped     map[string]bool // keys of which the log has told
 }
 
 func newKeySet(ctx context.Context, where string, keep time.Duration, log *slog.Logger) (*keySet, error) {
@@ -43,13 +51,27 @@ func newKeySet(ctx context.Context, where string, keep time.Duration, log *slog.
 	if err != nil || from.User != nil || !slices.Contains([]string{"https", "http", "file"}, from.Scheme) {
 		return nil, errors.New("write https://host/path or file:///path")
 	}
-	s := &keySet{from: from, keep: keep, log: log}
+	s := &keySet{from: from, keep: keep, log: log, http: http.DefaultClient, skipped: map[string]bool{}}
 	s.keys.Store(new([]jose.JSONWebKey))
 	if from.Scheme != "file" {
 		return s, nil
 	}
 	s.keep = keysPause
 	return s, s.load(ctx)
+}
+
+// trust has the keys' server checked against the authorities of a PEM file, if one is named.
+func (s *keySet) trust(file string) error {
+	if file == "" {
+		return nil
+	}
+	pem, err := os.ReadFile(file)
+	pool := x509.NewCertPool()
+	if err == nil && !pool.AppendCertsFromPEM(pem) {
+		err = fmt.Errorf("expected certificates in PEM form in %s, found none", file)
+	}
+	s.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: pool}}}
+	return err
 }
 
 // named returns the keys with an id, or all for a token that names none. Who names a key
@@ -88,9 +110,21 @@ func (s *keySet) load(ctx context.Context) error {
 	}
 	var keys []jose.JSONWebKey
 	for _, raw := range set.Keys {
-		var k jose.JSONWebKey // of unknown kinds: passed over, as the RFC has it
-		if k.UnmarshalJSON(raw) == nil && k.Use != "enc" {
+		var members map[string]json.RawMessage
+		_ = json.Unmarshal(raw, &members) // what is no object has none, and is no key below
+		// A key is trusted for where it comes from. Its certificates add nothing, and may be of a kind that Go refuses.
+		maps.DeleteFunc(members, func(name string, _ json.RawMessage) bool { return strings.HasPrefix(name, "x5") })
+		var k jose.JSONWebKey
+		raw, err := json.Marshal(members)
+		if err == nil {
+			err = k.UnmarshalJSON(raw)
+		}
+		switch id := string(members["kid"]); {
+		case err == nil && k.Use != "enc":
 			keys = append(keys, k.Public())
+		case err != nil && !s.skipped[id] && len(s.skipped) < keysSkippedMax: // passed over, as the RFC has it
+			s.skipped[id] = true
+			s.log.Warn("a key for tokens cannot be used: tokens that it has signed are refused", "from", s.from.String(), "key", id, "error", err)
 		}
 	}
 	s.keys.Store(&keys)
@@ -107,7 +141,10 @@ func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
 		return nil, err
 	}
 	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := s.http.Do(req)
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		return nil, fmt.Errorf("%w: name the authority's PEM file in sasl.oauthbearer.jwks.truststore.location", err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,9 @@ func NewTokens(ctx context.Context, v *settings.Values, log *slog.Logger) (*Toke
 	if err != nil {
 		return nil, fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url: %w", err)
 	}
+	if err := keys.trust(v.String("sasl.oauthbearer.jwks.truststore.location")); err != nil {
+		return nil, fmt.Errorf("sasl.oauthbearer.jwks.truststore.location: %w", err)
+	}
 	return &Tokens{
 		keys: keys, claim: v.String("sasl.oauthbearer.sub.claim.name"), skew: time.Duration(v.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,
 		expected: jwt.Expected{Issuer: v.String("sasl.oauthbearer.expected.issuer"), AnyAudience: v.List("sasl.oauthbearer.expected.audience")},

@@ -75,7 +75,7 @@ type Store struct {
 var _ metadata.Store = (*Store)(nil)
 
 // Open connects to an etcd cluster. It does not wait for an answer: an etcd
-// that is away shows as metadata.ErrUnavailable in the calls.
+// that is away shows as metadata.ErrUnavailable in the calls, or here if a user has to log in.
 func Open(c Config) (*Store, error) {
 	if len(c.Endpoints) == 0 {
 		return nil, errors.New("etcd store: expected at least one endpoint, found none")
@@ -97,7 +97,12 @@ func Open(c Config) (*Store, error) {
 		// Every error is returned; the client's own log adds nothing.
 		Logger: zap.NewNop(),
 	})
-	if err != nil {
+	switch {
+	case errors.Is(err, rpctypes.ErrAuthFailed):
+		return nil, fmt.Errorf("etcd store: user %s: %w: check etcd.username and etcd.password.file", c.Username, err)
+	case err != nil && c.Username != "": // the login is the only request of an Open
+		return nil, fmt.Errorf("etcd store: logging in at %s: %w: %w", strings.Join(c.Endpoints, ","), metadata.ErrUnavailable, err)
+	case err != nil:
 		return nil, fmt.Errorf("etcd store: endpoints %s: %w", strings.Join(c.Endpoints, ","), err)
 	}
 	s := New(client, c)
@@ -177,6 +182,8 @@ func (s *Store) fail(parent context.Context, what string, err error) error {
 		return fmt.Errorf("%s: %w", what, metadata.ErrLeaseLost)
 	case errors.Is(err, rpctypes.ErrTooManyOps), errors.Is(err, rpctypes.ErrRequestTooLarge):
 		return fmt.Errorf("%s: %w: %w", what, metadata.ErrTooLarge, err)
+	case errors.Is(err, rpctypes.ErrUserEmpty), errors.Is(err, rpctypes.ErrPermissionDenied):
+		return fmt.Errorf("%s: %w: %w: etcd.username must name a user that may read and write below %s (etcd.prefix)", what, metadata.ErrUnavailable, err, s.prefix)
 	case errors.Is(err, rpctypes.ErrNoSpace):
 		return fmt.Errorf("%s: %w, %w: compact and defragment etcd, then disarm its alarm (the embedded one does so by itself)", what, metadata.ErrFull, metadata.ErrUnavailable)
 	}

@@ -198,13 +198,14 @@ func (m *Marker) create(ctx context.Context) (format.Marker, error) {
 
 func (m *Marker) lacks(known string) error {
 	return fmt.Errorf("the store at %s lacks this cluster's %s: is store.url the same as on the other brokers? Set it to theirs and start again. "+
+		"If this is a new cluster that shares its etcd with another, give it an etcd.prefix of its own instead. "+
 		"If the objects were moved here, %s belongs to them: it is one line, %s: %w",
 		m.store, format.MarkerKey, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: known}.Encode()), ErrOtherStore)
 }
 
 func (m *Marker) foreign(found format.Marker) error {
 	return fmt.Errorf("store.url %s belongs to cluster %s, this is cluster %s: set store.url to what the other brokers of this cluster have; "+
-		"a new cluster takes a bucket, prefix or directory of its own. "+
+		"a new cluster takes a bucket, prefix or directory of its own, and in a shared etcd an etcd.prefix. "+
 		"If the disks of cluster %s were lost, `thermocline restore` brings it back from there, with empty data directories and an empty etcd: %w",
 		m.store, found.Cluster, m.cluster, found.Cluster, ErrOtherStore)
 }

@@ -23,6 +23,12 @@ certsSecret: ""
 # More settings of the brokers, as `thermocline config show` lists them.
 settings: {}
 
+# More for the brokers' container, as Kubernetes writes it: for example a volume with the private
+# authority that the setting store.ssl.truststore.location names.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
 # For the write-ahead log, which may fill half of it unless wal.max.bytes is among the
 # settings. The latency of its fdatasync is that of every acknowledgement.
 volume:

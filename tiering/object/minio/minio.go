@@ -44,6 +44,8 @@ type Config struct {
 	// KeysFile, if set, has the keys instead (remote.ReadKeys).
 	KeysFile   string
 	Encryption remote.Encryption
+	// Authorities names a PEM file with those that are trusted beside the system's.
+	Authorities string
 }
 
 const defaultRegion = "us-east-1" // named, so that the library does not ask the server
@@ -53,6 +55,9 @@ const checksumHeader = "X-Amz-Checksum-Crc32c"
 // Open returns the store. It sends no request.
 func Open(c Config, o object.Options) (*remote.Store, error) {
 	transport := remote.Transport(o)
+	if err := transport.Trust(c.Authorities); err != nil {
+		return nil, err
+	}
 	if c.Region == "" {
 		c.Region = defaultRegion
 	}

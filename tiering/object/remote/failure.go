@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 
@@ -116,6 +117,9 @@ func classify(ctx, attempt context.Context, op, key string, err error) *object.E
 			said = h + ": " + said
 		}
 		return object.NewError(op, key, f.kind(), text(said))
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		err = fmt.Errorf("the store's certificate is of an authority that is not trusted: name its PEM file in store.ssl.truststore.location, or as ca= in the URL: %w", err)
 	}
 	if attempt.Err() != nil {
 		return object.NewError(op, key, object.ErrUnavailable, text(context.Cause(attempt).Error()))

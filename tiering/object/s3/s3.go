@@ -10,12 +10,14 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 
@@ -52,6 +54,8 @@ type Config struct {
 	// KeysFile, if set, has the keys instead (remote.ReadKeys).
 	KeysFile   string
 	Encryption remote.Encryption
+	// Authorities names a PEM file with those that are trusted beside the system's; empty: AWS_CA_BUNDLE.
+	Authorities string
 }
 
 const defaultRegion = "us-east-1"
@@ -59,6 +63,9 @@ const defaultRegion = "us-east-1"
 // Open returns the store. It sends no request to the bucket.
 func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error) {
 	transport := remote.Transport(o)
+	if err := transport.Trust(cmp.Or(c.Authorities, os.Getenv("AWS_CA_BUNDLE"))); err != nil {
+		return nil, err
+	}
 	load := []func(*config.LoadOptions) error{}
 	if c.Region != "" {
 		load = append(load, config.WithRegion(c.Region))

@@ -16,6 +16,7 @@
 //	sse=AES256|aws:kms     s3, minio: the store is asked to encrypt each object
 //	sse_key=ID             s3, minio: with this key of its key service
 //	credentials=FILE       s3, minio: a file with the keys (remote.ReadKeys)
+//	ca=FILE                s3, minio: a PEM file with authorities to trust beside the system's
 //	discard=true keep=N    memory: keep only the last N bytes of each object (benches)
 //	latency=30ms bandwidth=80MB connections=8
 //	                       all: behave like a store so far away, per connection (benches)
@@ -145,8 +146,8 @@ const examples = "write s3://bucket/prefix?region=…, minio://host:port/bucket/
 
 // settings that each scheme takes, beside those that all do.
 var settings = map[string][]string{
-	"s3":     {"region", "endpoint", "path_style", "checksum", "sse", "sse_key", "credentials"},
-	"minio":  {"region", "secure", "checksum", "sse", "sse_key", "credentials"},
+	"s3":     {"region", "endpoint", "path_style", "checksum", "sse", "sse_key", "credentials", "ca"},
+	"minio":  {"region", "secure", "checksum", "sse", "sse_key", "credentials", "ca"},
 	"file":   {},
 	"memory": {"discard", "keep"},
 }
@@ -237,7 +238,7 @@ func parseS3(u *url.URL, q *query) (*s3.Config, error) {
 		return nil, err
 	}
 	c := &s3.Config{Bucket: u.Host, Prefix: prefix, Region: q.text("region"), Endpoint: q.text("endpoint"), NoChecksum: q.noChecksum()}
-	c.KeysFile, c.Encryption = q.text("credentials"), q.encryption()
+	c.KeysFile, c.Encryption, c.Authorities = q.text("credentials"), q.encryption(), q.text("ca")
 	if c.Endpoint != "" {
 		e, err := url.Parse(c.Endpoint)
 		if err != nil || e.Scheme != "http" && e.Scheme != "https" || e.Host == "" || e.User != nil || e.RawQuery != "" || strings.Trim(e.Path, "/") != "" {
@@ -265,7 +266,7 @@ func parseMinIO(u *url.URL, q *query) (*minio.Config, error) {
 		return nil, err
 	}
 	c := &minio.Config{Host: u.Host, Bucket: bucket, Prefix: prefix, Region: q.text("region"), NoChecksum: q.noChecksum()}
-	c.KeysFile, c.Encryption = q.text("credentials"), q.encryption()
+	c.KeysFile, c.Encryption, c.Authorities = q.text("credentials"), q.encryption(), q.text("ca")
 	c.Secure = q.flag("secure", u.Port() == "443")
 	if u.User != nil {
 		c.AccessKey = u.User.Username()

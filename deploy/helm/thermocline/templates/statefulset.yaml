@@ -52,6 +52,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NUMBER
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
           {{- with .Values.store.secret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
@@ -79,7 +82,13 @@ spec:
             {{- if $secure }}
             - {name: certs, mountPath: /etc/thermocline-certs}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
       volumes:
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
         - name: tmp
           emptyDir: {}
         - name: settings

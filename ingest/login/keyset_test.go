@@ -1,0 +1,31 @@
+package login
+
+import (
+	"bytes"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"thermocline/ingest/login/logintest"
+)
+
+func TestIssuerWithAPrivateAuthorityAndOddCertificates(t *testing.T) {
+	issuer := logintest.NewIssuer(t, "key")
+	keys := bytes.Replace(issuer.Keys(), []byte(`"kid"`), []byte(`"x5c":["AAAA"],"kid"`), 1)
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(keys) }))
+	defer server.Close()
+	authority := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(authority, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, trusted := range []string{"", authority} {
+		file := issuer.Settings()
+		file["sasl.oauthbearer.jwks.endpoint.url"], file["sasl.oauthbearer.jwks.truststore.location"] = server.URL, trusted
+		if _, _, err := newTokens(t, file).verify(t.Context(), issuer.Token("bob", nil)); (err == nil) != (trusted != "") {
+			t.Errorf("trusting %q: %v", trusted, err)
+		}
+	}
+}
