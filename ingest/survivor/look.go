@@ -195,7 +195,7 @@ func (s *Shard) chooseIncarnation(ctx context.Context, self metadata.ReplicaID) 
 	case begun && own < last.Term:
 		s.incarnation = shard.IncarnationOf(last.Term)
 	case own > 0 && shard.LaterIncarnation(last.Term, own):
-		return false, fmt.Errorf("%w, on another broker or by a restore: start this one as always, beside those", insync.ErrRebuilt)
+		return false, errRebuiltElsewhere
 	default:
 		s.incarnation = shard.NextIncarnation(max(own, last.Term, shard.FirstTerm(s.Row.Incarnation)))
 	}
@@ -338,7 +338,7 @@ func CheckStart(ctx context.Context, store object.Store, c *metadata.Cluster, lo
 		log := logs[wal.ShardID(row.ID)]
 		if log != nil && log.Snapshot.Index > 0 && shard.LaterIncarnation(terms[row.ID], max(log.Hard.Term, shard.FirstTerm(row.Incarnation))) {
 			return fmt.Errorf("shard %d: %w, and this broker's etcd knows nothing of it. Stop all brokers that were given up for lost, "+
-				"start the one on which `thermocline shard recover` was run, then the others; after `thermocline restore`, start them with empty data directories", row.ID, insync.ErrRebuilt)
+				"start the one on which `thermocline shard recover` was run, then the others; after `thermocline restore`, start them with empty data directories. %s", row.ID, insync.ErrRebuilt, restoreRemedy)
 		}
 	}
 	return nil

@@ -22,6 +22,11 @@ import (
 // lifeBits of a Raft index count the entries between two restores.
 const lifeBits = 32
 
+// restoreRemedy is for data directories that were all put back from before a recovery or a restore.
+const restoreRemedy = "If no data directory of since then is left, `thermocline restore` brings the cluster back from the store"
+
+var errRebuiltElsewhere = fmt.Errorf("%w, on another broker or by a restore: start this one as always, beside those. %s", insync.ErrRebuilt, restoreRemedy)
+
 // readProgress reads the progress objects, by their names too, in case a listing lacks one.
 func (p *Plan) readProgress(ctx context.Context) (err error) {
 	c := p.o.View.Cluster()
@@ -40,7 +45,7 @@ func (s *Shard) checkRollback(ctx context.Context, p *Plan) error {
 	known := p.progress.Shard(s.Row.ID)
 	for _, at := range known {
 		if end > 0 && shard.LaterIncarnation(at.Term, max(term, s.remains.Hard.Term)) {
-			return fmt.Errorf("%w, on another broker or by a restore: start this one as always, beside those", insync.ErrRebuilt)
+			return errRebuiltElsewhere
 		}
 	}
 	uploaded, err := witness.Uploaded(ctx, o.Store, cluster, s.Row.ID, &s.remains.RecoveredShard)

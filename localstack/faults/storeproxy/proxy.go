@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 )
@@ -173,6 +174,13 @@ type modeKey struct{}
 func (p *Proxy) take(r *http.Request) (Mode, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// Brokers note their progress all the time. Tests that wait for so many requests mean others.
+	if strings.Contains(r.URL.Path, "/progress/") {
+		if p.mode == LoseAnswer || p.mode == CutBody {
+			return Pass, p.changed
+		}
+		return p.mode, p.changed
+	}
 	if r.Method == http.MethodGet && r.Header.Get("Range") != "" {
 		p.reads++
 	}
