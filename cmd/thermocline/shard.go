@@ -103,6 +103,9 @@ func (w *etcdWitness) committed(ctx context.Context, etcd string) uint64 {
 		return 0
 	}
 	w.current = stored.StoppedWith(metadata.BrokerID(w.c.NodeID), datadir.Origin(w.c.DataDir).StopToken())
+	if stored.Reformed(metadata.BrokerID(w.c.NodeID)) {
+		return embedded.Superseded
+	}
 	return stored.Etcd(etcd)
 }
 

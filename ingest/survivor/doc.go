@@ -40,5 +40,6 @@
 // A replica of the former incarnation is heard by nobody, and hears nobody, of the new one
 // (shard.LaterIncarnation). Its broker drops it on seeing the shard's row, and is filled
 // anew. Brokers that come back with a majority of the former embedded etcd see no such
-// row: they find the claim in the store, and end (CheckStart, insync.Keeper).
+// row: their members wait (embedded.Superseded), or they find the claim in the store, and end
+// (CheckStart, insync.Keeper).
 package survivor

@@ -166,8 +166,7 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.kill(0, 1, 2)
 			recoverOn(t, ctx, c, 1, false, "not proven")
 			recoverOn(t, ctx, c, 1, true, "Done", "--accept-loss")
-			must(t, faults.Restart(ctx, c, 1))
-			x.start(0, 2)
+			x.start(0, 2, 1)
 			x.whole()
 		})
 	}

@@ -152,12 +152,7 @@ func TestSurvivorThatWasBehind(t *testing.T) {
 	for i := range 2 { // among themselves they are a majority of everything
 		must(t, c.RestartBroker(i))
 	}
-	select {
-	case <-c.Brokers[0].Done():
-	case <-c.Brokers[1].Done():
-	case <-ctx.Done():
-		t.Fatal("brokers of the former incarnation go on")
-	}
+	(&rollbacks{t: t, ctx: ctx, c: c}).waits(0, 1)
 	for i := range 2 {
 		must(t, c.Brokers[i].Kill())
 	}

@@ -26,6 +26,10 @@ const (
 	steadyFor = 500 * time.Millisecond
 )
 
+// Superseded is Config.Committed's result where the cluster was formed again without this member,
+// which is not to make a majority with the others that were given up.
+const Superseded = ^uint64(0) - 1
+
 // ErrRolledBack is given to Config.GaveUp for a member whose log lacks what it has acknowledged.
 // The next start mends that.
 var ErrRolledBack = errors.New("it lacks what it has acknowledged, as when data.dir is put back from an older copy, and is filled again by the other members")
@@ -200,7 +204,9 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 	}
 	defer s.setBehind(nil)
 	alone := fmt.Errorf("the embedded etcd's log lacks entries that were committed (expected index %d, found %d), and no other member runs", committed, own)
-	if own >= committed {
+	if committed == Superseded {
+		alone = errors.New("the embedded etcd was formed again by `thermocline shard recover` on another broker, which does not run")
+	} else if own >= committed {
 		alone = errors.New("the embedded etcd's log is in a copy of the data directory, and no member that runs can confirm that it is complete")
 	}
 	for since, count := time.Now(), 0; ; {

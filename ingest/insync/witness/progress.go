@@ -158,6 +158,11 @@ func (s *Stored) Etcd(cluster string) (index uint64) {
 	return index
 }
 
+// Reformed tells whether the embedded etcd was formed again on another broker since this one last ran.
+func (s *Stored) Reformed(broker metadata.BrokerID) bool {
+	return s.generation > 0 && !slices.ContainsFunc(s.objects, func(p progress) bool { return p.Broker == broker && p.Generation == s.generation })
+}
+
 // ResetEtcd voids what has been said of the embedded etcd, which a broker is about to form again
 // from its own member.
 func (s *Stored) ResetEtcd(ctx context.Context, store object.Store, cluster string, broker metadata.BrokerID) error {
@@ -165,6 +170,6 @@ func (s *Stored) ResetEtcd(ctx context.Context, store object.Store, cluster stri
 	if err != nil {
 		return err
 	}
-	own.Generation, own.Etcd = s.generation+1, etcdPosition{}
+	own.Broker, own.Generation, own.Etcd = broker, s.generation+1, etcdPosition{}
 	return write(ctx, store, key(cluster, broker), own)
 }

@@ -183,6 +183,9 @@ func TestEtcdOfAFormerGenerationDoesNotCount(t *testing.T) {
 		if stored.Etcd("e") != want || stored.Etcd("another") != 0 {
 			t.Errorf("expected index %d, found %d", want, stored.Etcd("e"))
 		}
+		if stored.Reformed(1) || stored.Reformed(2) != (want == 0) {
+			t.Errorf("expected only broker 2 to be left out, and only afterwards")
+		}
 		must(t, stored.ResetEtcd(t.Context(), store, "c", 1))
 	}
 }
