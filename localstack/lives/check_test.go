@@ -187,22 +187,29 @@ func (a *audit) offsets(h *history, got *cluster, covered func(entry) bool) {
 	}
 }
 
+// warnings are what a restore has said that it cannot tell: whether transactions lack a part, and
+// whether groups are ahead of them or behind them.
+type warnings struct{ partial, ahead, behind bool }
+
 // whole checks that each transaction is visible everywhere or nowhere, its group's offset included,
-// unless the tool has said that groups may be ahead or behind.
-func (a *audit) whole(h *history, got *cluster, mayBeAhead, mayBeBehind bool) {
+// unless the tool has warned.
+func (a *audit) whole(h *history, got *cluster, warned warnings) {
 	a.t.Helper()
 	for _, x := range h.transactions {
 		seen, unseen := a.seen[x], a.unseen[x]
 		if seen != nil && unseen != nil {
+			if warned.partial {
+				continue
+			}
 			a.failf("%s: half a transaction: %v is visible in %v, and not in %v", a.what, x, seen, unseen)
 		}
 		if x.producer.slot == 0 || !x.committed {
 			continue
 		}
 		switch at := uint64(got.position(x.producer.group(), inputs, 0)); {
-		case seen != nil && at < x.number && !mayBeBehind:
+		case seen != nil && at < x.number && !warned.behind:
 			a.failf("%s: half a transaction: %v is visible in %v, and its group goes on at %d", a.what, x, seen, at)
-		case unseen != nil && at >= x.number && !mayBeAhead:
+		case unseen != nil && at >= x.number && !warned.ahead:
 			a.failf("%s: half a transaction: %v is not visible in %v, and its group goes on at %d", a.what, x, unseen, at)
 		}
 	}

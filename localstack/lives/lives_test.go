@@ -129,7 +129,9 @@ func live(t *testing.T, seed uint64, pages *pagedServer) {
 	l.createTopic()
 	for range 30 + l.rand.IntN(90) {
 		l.sleep(time.Duration(1+l.rand.IntN(300)) * time.Millisecond)
-		pick(l, deck)(l)
+		if pick(l, deck)(l); l.broker == nil {
+			return
+		}
 	}
 	l.checkRunning()
 	l.replay()

@@ -163,15 +163,16 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 	l.checkGaps(r, h, plan.Gaps)
 	got := l.readPlan(plan)
 	a := l.checkPlan(r, h, got, plan.Gaps, said)
-	if a.mixed || slices.ContainsFunc(plan.Gaps, func(g restore.Gap) bool { return r.damaged() || g.Topic == "" }) {
+	if a.mixed || slices.ContainsFunc(plan.Gaps, func(g restore.Gap) bool { return r.damaged() || g.Topic == "" || g.Partition >= 0 }) {
 		return nil, nil
 	}
 	return plan, h.continued(got, func(e *event) (aborted, partial bool) {
-		return a.hidden[e] || e.transaction != nil && a.unseen[e.transaction] != nil, false
+		return a.hidden[e] || e.transaction != nil && a.unseen[e.transaction] != nil && a.seen[e.transaction] == nil, false
 	})
 }
 
-// checkGaps checks that a tool has a reason for saying that the bucket lacks something.
+// checkGaps checks that a tool has a reason for saying that the bucket lacks something: damage, two
+// topics of one name, or a deletion that the checkpoint does not know yet.
 func (l *life) checkGaps(r *run, h *history, gaps []restore.Gap) {
 	for _, g := range gaps {
 		l.note("  > %v", g)
@@ -179,7 +180,8 @@ func (l *life) checkGaps(r *run, h *history, gaps []restore.Gap) {
 	for _, g := range gaps {
 		namesakes := slices.DeleteFunc(slices.Clone(h.topics), func(t *topic) bool { return t.name != g.Topic })
 		inDoubt := g.Partition < 0 && len(namesakes) > 1
-		if !r.damaged() && !inDoubt && !lacksReplaced(g) {
+		deleted := r.to.IsZero() && slices.ContainsFunc(namesakes, func(t *topic) bool { return t.deleted.After(r.checkpoints[0].at) })
+		if !r.damaged() && !inDoubt && !deleted && !lacksReplaced(g) {
 			l.failf("%s: a gap in a bucket that has lost nothing: %v", r.what, g)
 		}
 	}
@@ -202,7 +204,11 @@ func names(gaps []restore.Gap, topic string, number int32) bool {
 func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, said *output) *audit {
 	a, c, covered := l.newAudit(r.what), r.checkpoints[0], l.bucket.covers(r.checkpoints)
 	a.abortsHalves = said.has("count as aborted")
-	a.topics(h, got, c.at, func(t *topic) bool {
+	deletedBefore := c.at
+	if r.snapshotLost && said.has("is not in the checkpoint") {
+		deletedBefore = time.Time{} // the operator is told that it may have been deleted
+	}
+	a.topics(h, got, deletedBefore, func(t *topic) bool {
 		if !r.to.IsZero() {
 			return t.existsAt(c.at)
 		}
@@ -240,7 +246,11 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 	if a.mixed {
 		return a
 	}
-	a.whole(h, got, said.has("may have committed offsets of transactions that do not return"), r.snapshotLost && said.has("without the offsets that groups have committed since"))
+	a.whole(h, got, warnings{
+		partial: said.has("may lack a part"),
+		ahead:   said.has("may have committed offsets of transactions that do not return"),
+		behind:  r.snapshotLost && said.has("without the offsets that groups have committed since"),
+	})
 	if r.damaged() && len(gaps) > 0 {
 		known = nothing
 	}
@@ -289,6 +299,10 @@ func (l *life) restoreStopped() {
 	for restored := false; !restored || l.chance(0.15); {
 		r := l.prepare("restore")
 		plan, next := l.look(r)
+		if plan == nil && !restored && r.to.IsZero() && len(r.repairs) == 0 {
+			l.note("the life ends here: the tool has named a gap that no repair closes")
+			return
+		}
 		if plan == nil {
 			r.repair()
 			continue
