@@ -18,7 +18,7 @@ SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperat
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
-  vet lint compat test race cover sim lives fuzz check browser alerts check-packages \
+  vet lint cross compat test race cover sim lives fuzz check browser alerts check-packages \
   conform kafka-tools exactly-once mirror differential compaction \
   chaos availability disks upgrade elastic soak transactions \
   bench loads history
@@ -57,6 +57,10 @@ clean: ## remove what builds and local runs leave
 
 vet: ## vet the code
 	$(GO) vet -tags "$(TAGS)" ./...
+
+cross: ## compile and vet for macOS and Linux on arm64, and compile the binary for Windows
+	for os in darwin linux; do GOOS=$$os GOARCH=arm64 $(GO) vet $$($(GO) list ./... | grep -vE '/localstack/(hosts|chaos)$$') || exit 1; done
+	for target in darwin/arm64 linux/arm64 windows/amd64; do GOOS=$${target%/*} GOARCH=$${target#*/} $(GO) build -o /dev/null ./cmd/thermocline || exit 1; done
 
 lint: ## golangci-lint on the Go files that are newer than the release f4d1283; ruff and mypy on such Python files
 	TAGS="$(TAGS)" ./.ci/lint

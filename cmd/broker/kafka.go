@@ -9,7 +9,6 @@ import (
 	"math"
 	"net"
 	"path/filepath"
-	"syscall"
 
 	"thermocline/ingest"
 	"thermocline/ingest/access"
@@ -17,6 +16,7 @@ import (
 	"thermocline/ingest/cluster"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/wal/vfs/system"
 )
 
 // KafkaAddr is where clients of the first listener connect.
@@ -66,11 +66,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 // that the process may open. A log that cannot open its next file is out of
 // service, so that it must not be clients who take the last one.
 func clientSockets() int {
-	var l syscall.Rlimit
-	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return math.MaxInt32
-	}
-	return int(min(l.Cur/2, math.MaxInt32))
+	return int(min(system.OpenFilesMax()/2, math.MaxInt32))
 }
 
 func (b *Broker) ingestConfig() ingest.Config {

@@ -13,10 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"thermocline/cmd/datadir"
 	"thermocline/wal/vfs"
+	"thermocline/wal/vfs/system"
 )
 
 const (
@@ -37,15 +36,14 @@ const (
 // Disk looks at the volume on which dir is, or would be made: its kind, its room, and how
 // long an fdatasync takes.
 func Disk(ctx context.Context, dir string) []Finding {
-	var volume unix.Statfs_t
-	for errors.Is(unix.Statfs(dir, &volume), fs.ErrNotExist) && filepath.Dir(dir) != dir {
+	for errors.Is(system.Writable(dir), fs.ErrNotExist) && filepath.Dir(dir) != dir {
 		dir = filepath.Dir(dir)
 	}
 	found := disk(ctx, vfs.OS(dir), dir)
-	switch volume.Type {
-	case unix.TMPFS_MAGIC:
+	switch system.FileSystem(dir) {
+	case "tmpfs":
 		found = append(found, Found("disk", Warning, "%s is in memory (tmpfs): a power cut empties it", dir).Do("put data.dir on a disk"))
-	case unix.NFS_SUPER_MAGIC:
+	case "nfs":
 		found = append(found, Found("disk", Warning, "%s is on NFS", dir).Do("put data.dir on a local disk: replicas are to fail apart"))
 	}
 	return found
@@ -123,14 +121,14 @@ func size(n uint64) string {
 
 // Clock asks the kernel whether somebody keeps its clock in time.
 func Clock() Finding {
-	var state unix.Timex
-	switch _, err := unix.Adjtimex(&state); {
+	synchronized, within, err := system.Clock()
+	switch {
 	case err != nil:
 		return Found("clock", Warning, "the kernel does not tell whether its clock is synchronized: %v", err).Do(keepTime)
-	case state.Status&unix.STA_UNSYNC != 0:
+	case !synchronized:
 		return Found("clock", Warning, "not synchronized").Do(keepTime)
 	}
-	return Found("clock", OK, "synchronized, to within %v", time.Duration(state.Maxerror)*time.Microsecond)
+	return Found("clock", OK, "synchronized, to within %v", within)
 }
 
 // skew holds this machine's clock against another that was read since asked.

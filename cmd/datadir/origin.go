@@ -7,9 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"thermocline/wal/vfs"
+	"thermocline/wal/vfs/system"
 )
 
 const (
@@ -25,11 +24,11 @@ type Origin string
 
 // born is empty where the file system does not tell when a file was made.
 func born(path string) string {
-	var st unix.Statx_t
-	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME, &st) != nil || st.Mask&unix.STATX_BTIME == 0 {
+	at := system.Created(path)
+	if at.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("%d.%09d\n", st.Btime.Sec, st.Btime.Nsec)
+	return fmt.Sprintf("%d.%09d\n", at.Unix(), at.Nanosecond())
 }
 
 // Copied tells whether the directory was copied file by file since Adopt. A snapshot of its

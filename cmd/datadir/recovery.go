@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"thermocline/wal/vfs"
+	"thermocline/wal/vfs/system"
 )
 
 // recoveringMark is there while shards are being rebuilt from this directory: their former
@@ -24,8 +25,8 @@ func OpenSurvivor(o Options) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data.dir %s is no broker's: run this on the broker that is left, with its configuration: %w", o.Path, err)
 	}
-	if s, ok := at.Sys().(*syscall.Stat_t); ok && int(s.Uid) != os.Geteuid() {
-		return nil, fmt.Errorf("%s belongs to user %d: run this as that user, or the broker could not use what is written", o.Path, s.Uid)
+	if uid, known := system.Owner(at); known && uid != os.Geteuid() {
+		return nil, fmt.Errorf("%s belongs to user %d: run this as that user, or the broker could not use what is written", o.Path, uid)
 	}
 	d, err := open(o)
 	if errors.Is(err, syscall.EWOULDBLOCK) {

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"thermocline/cmd/checkup"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
+	"thermocline/wal/vfs/system"
 )
 
 // check tries what can be tried from this machine, and judges the plan.
@@ -59,10 +59,10 @@ func isOwn(ip string) bool {
 func (p *plan) checkMachine(ctx context.Context) []checkup.Finding {
 	found := append(checkup.Ports("0.0.0.0:9092", "0.0.0.0:9095", "0.0.0.0:2379", "0.0.0.0:2380", "0.0.0.0:9644"), checkup.Clock())
 	dir := p.dataDir
-	for errors.Is(unix.Access(dir, unix.W_OK), unix.ENOENT) {
+	for errors.Is(system.Writable(dir), syscall.ENOENT) {
 		dir = filepath.Dir(dir)
 	}
-	if errors.Is(unix.Access(dir, unix.W_OK), unix.EACCES) {
+	if errors.Is(system.Writable(dir), syscall.EACCES) {
 		return append(found, checkup.Found("disk", checkup.Warning, "you may not write to %s: it was not tried", dir).Do(askDoctor))
 	}
 	return append(found, checkup.Disk(ctx, p.dataDir)...)

@@ -11,11 +11,11 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"thermocline/localstack/ports"
+	"thermocline/wal/vfs/system"
 )
 
 // asCommand makes the test's own binary the thermocline command, so that a
@@ -57,7 +57,7 @@ func devProcess(t *testing.T, dir string, port int, args ...string) *stack {
 		"--s3", fmt.Sprintf("127.0.0.1:%d", port+4)}, args...)
 	s := &stack{cmd: exec.Command(os.Args[0], args...), ready: make(chan struct{}), ended: make(chan error, 1)}
 	s.cmd.Dir, s.cmd.Env = dir, append(os.Environ(), asCommand+"=1")
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	s.cmd.SysProcAttr = system.Child(false)
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"thermocline/wal/vfs/system"
 )
 
 // The floor: a leader and two followers, each a process of its own, that do
@@ -235,10 +235,10 @@ func (d *floorDisk) run(todo <-chan frame, synced func(uint64)) error {
 		if d.pos+int64(size) > floorFile {
 			d.pos = 0
 		}
-		if _, err := unix.Pwritev(int(d.f.Fd()), iov, d.pos); err != nil {
+		if err := system.WriteAt(d.f, iov, d.pos); err != nil {
 			return err
 		}
-		if err := unix.Fdatasync(int(d.f.Fd())); err != nil {
+		if err := system.SyncData(d.f); err != nil {
 			return err
 		}
 		d.pos += int64(size+4095) &^ 4095

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"thermocline/wal/vfs/system"
 )
 
 // Delays are a sample of durations.
@@ -49,7 +49,7 @@ func SyncDelays(dir string, size, n int) (Delays, error) {
 		if _, err := f.WriteAt(buf, int64(i*size)); err != nil {
 			return nil, err
 		}
-		if err := unix.Fdatasync(int(f.Fd())); err != nil {
+		if err := system.SyncData(f); err != nil {
 			return nil, fmt.Errorf("bench: fdatasync: %w", err)
 		}
 		out[i] = time.Since(start)

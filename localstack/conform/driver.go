@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"thermocline/wal/vfs/system"
 )
 
 // Results of a scenario.
@@ -151,7 +153,7 @@ func (d *Driver) start(scenarios []string) (*process, error) {
 	p := &process{cmd: exec.Command(d.Command[0], args...), lines: make(chan []byte, 16)}
 	p.cmd.Env = append(os.Environ(), d.Env...)
 	p.cmd.Stderr = io.MultiWriter(&p.stderr, d.Log)
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	p.cmd.SysProcAttr = system.Child(true)
 	var err error
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
 		return nil, err

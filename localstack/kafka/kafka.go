@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/localstack/ports"
+	"thermocline/wal/vfs/system"
 )
 
 // Version is the Apache Kafka that is run.
@@ -177,7 +178,7 @@ func (c *Cluster) launch(i int) error {
 	node := exec.Command("java", "-Xmx"+c.o.Heap, "-Xms"+c.o.Heap, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", c.classpath(),
 		"kafka.Kafka", filepath.Join(c.home(i), "server.properties"))
 	node.Stdout, node.Stderr = log, log
-	node.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	node.SysProcAttr = system.Child(false)
 	if err := node.Start(); err != nil {
 		return err
 	}

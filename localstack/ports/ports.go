@@ -17,6 +17,8 @@ import (
 	"path/filepath"
 	"sync"
 	"syscall"
+
+	"thermocline/wal/vfs/system"
 )
 
 const (
@@ -71,7 +73,7 @@ func nextBlock() error {
 		if err != nil {
 			return fmt.Errorf("ports: %w", err)
 		}
-		if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		if err := system.TryLock(f); err != nil {
 			if err = f.Close(); err != nil {
 				return fmt.Errorf("ports: %w", err)
 			}

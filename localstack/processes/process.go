@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"thermocline/wal/vfs/system"
 )
 
 // stopTimeout is how long a process may take to stop by itself.
@@ -44,7 +46,7 @@ func start(on Machine, name, binary, dir string, env []string, args ...string) (
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	p.cmd.Env = append(os.Environ(), env...)
 	// A child must not outlive the test that made it.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	p.cmd.SysProcAttr = system.Child(true)
 	if err := on.Start(p.cmd); err != nil {
 		return nil, fmt.Errorf("processes: starting %s: %w", name, err)
 	}
@@ -79,10 +81,10 @@ func (p *Process) Kill() error {
 }
 
 // Pause stops the process from running (SIGSTOP); Continue lets it go on.
-func (p *Process) Pause() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
+func (p *Process) Pause() error { return system.Pause(p.cmd.Process) }
 
 // Continue lets a paused process run on.
-func (p *Process) Continue() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
+func (p *Process) Continue() error { return system.Continue(p.cmd.Process) }
 
 func (p *Process) terminate() {
 	p.asked.Do(func() { _ = p.cmd.Process.Signal(syscall.SIGTERM) })

@@ -18,6 +18,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"thermocline/wal/vfs"
+	"thermocline/wal/vfs/system"
 )
 
 const (
@@ -307,7 +308,7 @@ func lockDir(dir string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("etcd: data directory: %w", err)
 	}
-	if err := flock(f); err != nil {
+	if err := system.TryLock(f); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w (%w)", dir, ErrLocked, err), f.Close())
 	}
 	return f, nil

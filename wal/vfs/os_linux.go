@@ -2,11 +2,8 @@ package vfs
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"sort"
 	"syscall"
 	"unsafe"
 
@@ -15,119 +12,6 @@ import (
 
 // maxPieces is the kernel's limit (UIO_MAXIOV) of pieces in one vectored write.
 const maxPieces = 1024
-
-// OS returns the file system below root, which need not exist yet. Names given
-// to it are relative to root.
-func OS(root string) FS {
-	return osFS{root: root, access: os.O_RDWR, gathers: make(gathers, gathersKept)}
-}
-
-// ReadOnly is OS for who only looks: Open opens for reading alone, which a read-only
-// volume allows.
-func ReadOnly(root string) FS { return osFS{root: root, access: os.O_RDONLY} }
-
-type osFS struct {
-	root    string
-	access  int
-	gathers gathers
-}
-
-func (o osFS) path(name string) string {
-	return filepath.Join(o.root, filepath.FromSlash(name))
-}
-
-func (o osFS) Create(name string) (File, error) {
-	return o.open(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC)
-}
-
-func (o osFS) Open(name string) (File, error) {
-	return o.open(name, o.access)
-}
-
-func (o osFS) Remove(name string) error { return os.Remove(o.path(name)) }
-
-func (o osFS) Rename(oldName, newName string) error {
-	return os.Rename(o.path(oldName), o.path(newName))
-}
-
-func (o osFS) List(dir string) ([]string, error) {
-	f, err := os.Open(o.path(dir))
-	if err != nil {
-		return nil, err
-	}
-	names, err := f.Readdirnames(-1)
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	sort.Strings(names)
-	return names, err
-}
-
-// MkdirAll makes dir and its parents and syncs the parent of each directory
-// that it made, so that the path itself survives a power cut.
-func (o osFS) MkdirAll(dir string) error {
-	full := o.path(dir)
-	var missing []string
-	for p := full; ; p = filepath.Dir(p) {
-		if _, err := os.Stat(p); err == nil || !errors.Is(err, os.ErrNotExist) || p == filepath.Dir(p) {
-			break
-		}
-		missing = append(missing, p)
-	}
-	if err := os.MkdirAll(full, 0o755); err != nil {
-		return err
-	}
-	for i := len(missing) - 1; i >= 0; i-- {
-		if err := syncPath(filepath.Dir(missing[i])); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (o osFS) SyncDir(dir string) error { return syncPath(o.path(dir)) }
-
-func syncPath(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
-}
-
-// Lock opens name, which stays behind when it is released, and takes flock's
-// exclusive lock: it goes with the process, also after kill -9.
-func (o osFS) Lock(name string) (io.Closer, error) {
-	f, err := os.OpenFile(o.path(name), os.O_RDWR|os.O_CREATE, 0o644)
-	if err != nil {
-		return nil, err
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		err = fmt.Errorf("vfs: lock %s: held by another process: %w", f.Name(), err)
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
-func (o osFS) Space(dir string) (total, free uint64, err error) {
-	var st unix.Statfs_t
-	// A directory that does not exist yet lies on the volume of its parent.
-	for p := o.path(dir); ; p = filepath.Dir(p) {
-		err = unix.Statfs(p, &st)
-		if !errors.Is(err, unix.ENOENT) || p == filepath.Dir(p) {
-			break
-		}
-	}
-	if err != nil {
-		return 0, 0, fmt.Errorf("vfs: space of %s: %w", dir, err)
-	}
-	size := uint64(st.Bsize)
-	return st.Blocks * size, st.Bavail * size, nil
-}
 
 // osFile adds direct and vectored writes to os.File. The request's fields and the bound
 // method are kept so that a write allocates nothing; the raw connection holds

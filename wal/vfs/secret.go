@@ -6,7 +6,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"syscall"
+
+	"thermocline/wal/vfs/system"
 )
 
 // secretBytesMax bounds a file with a secret: a key with its chain takes some 10 KiB.
@@ -28,8 +29,8 @@ func ReadSecret(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	owner, known := info.Sys().(*syscall.Stat_t)
-	if !info.IsDir() && exposed(info.Mode(), known && owner.Uid == 0) {
+	owner, known := system.Owner(info)
+	if known && !info.IsDir() && exposed(info.Mode(), owner == 0) {
 		return nil, fmt.Errorf("%s holds a secret, and %w (mode %04o): run chmod 600 %[1]s", path, ErrExposed, info.Mode().Perm())
 	}
 	secret, err := io.ReadAll(io.LimitReader(f, secretBytesMax+1))

@@ -1,0 +1,40 @@
+package system
+
+import (
+	"os"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// SyncData makes a file's contents durable.
+func SyncData(f *os.File) error { return unix.Fdatasync(int(f.Fd())) }
+
+// Created is when the file system made a file; zero if it does not tell.
+func Created(path string) time.Time {
+	var st unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME, &st) != nil || st.Mask&unix.STATX_BTIME == 0 {
+		return time.Time{}
+	}
+	return time.Unix(st.Btime.Sec, int64(st.Btime.Nsec))
+}
+
+// FileSystem is "tmpfs" or "nfs" for a path on one of those, and may be empty for others.
+func FileSystem(path string) string {
+	var st unix.Statfs_t
+	_ = unix.Statfs(path, &st) // then it has no type
+	return map[int64]string{unix.TMPFS_MAGIC: "tmpfs", unix.NFS_SUPER_MAGIC: "nfs"}[st.Type]
+}
+
+// Clock tells whether somebody keeps the clock in time, and how wrong it may be then.
+func Clock() (synchronized bool, within time.Duration, err error) {
+	var state unix.Timex
+	_, err = unix.Adjtimex(&state)
+	return state.Status&unix.STA_UNSYNC == 0, time.Duration(state.Maxerror) * time.Microsecond, err
+}
+
+// Child is for a process that must not outlive this one, if need be in a process group of its own.
+func Child(ownGroup bool) *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: ownGroup}
+}
