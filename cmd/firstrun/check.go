@@ -90,6 +90,15 @@ func (p *plan) checkStore(ctx context.Context) []checkup.Finding {
 		return problem(err)
 	}
 	defer object.Close(s)
+	if errors.Is(s.List(ctx, format.MarkerKey, "", func(object.Info) bool { return false }), object.ErrNoBucket) {
+		buckets, can := object.As[object.Buckets](s)
+		if !p.createBucket || !can {
+			return []checkup.Finding{checkup.Found("store", checkup.Problem, "%s: the bucket does not exist", s).Do("say --create-bucket, or make it with the store's tools")}
+		}
+		if err := buckets.CreateBucket(ctx); err != nil {
+			return problem(err)
+		}
+	}
 	found := checkup.Store(ctx, s)
 	if checkup.Worst(found) == checkup.Problem {
 		return found
@@ -114,7 +123,8 @@ func (p *plan) risks() (found []checkup.Finding) {
 	warn(!p.storeIsRemote(), "store", "it is lost with this machine, and was not tried", "use an S3 store; else keep the directory below "+defaultDataDir+", where the service may write")
 	warn(len(p.hosts) == 1, "replicas", "with one broker, the loss of its disk loses what is not in the store yet", "name three machines")
 	warn(p.plaintext, "security", "whoever reaches the ports may read, write and delete everything", "leave out --plaintext, or keep all ports on a trusted network")
-	warn(!strings.HasPrefix(p.dataDir+"/", defaultDataDir+"/"), "disk", "the packages' service may not write to "+p.dataDir,
+	warn(onOneMachine(p.hosts), "replicas", "all brokers are on this machine, and fail with it", "name three machines once the trial is over")
+	warn(!onOneMachine(p.hosts) && !strings.HasPrefix(p.dataDir+"/", defaultDataDir+"/"), "disk", "the packages' service may not write to "+p.dataDir,
 		"give it to the user thermocline, and add ReadWritePaths="+p.dataDir+" with: systemctl edit thermocline")
 	return found
 }

@@ -32,10 +32,14 @@ AWS_SECRET_ACCESS_KEY.
 
 Before, it tries the store and the machines' names, and on one of the brokers'
 machines its disk (how long an fdatasync takes), clock and ports. If something
-would not work, nothing is written. It starts nothing, and replaces nothing.`,
+would not work, nothing is written. It starts nothing, and replaces nothing.
+
+With loopback addresses as hosts, all brokers run on this machine, for a trial.
+macOS needs them first: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
 		Example: `  thermocline init
   thermocline init --hosts b1.example,b2.example,b3.example \
-      --store minio://minio.example:9000/thermocline`,
+      --store minio://minio.example:9000/thermocline --create-bucket
+  thermocline init --hosts 127.0.0.1,127.0.0.2,127.0.0.3 --store file:///tmp/bucket`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	f := cmd.Flags()
@@ -43,12 +47,22 @@ would not work, nothing is written. It starts nothing, and replaces nothing.`,
 	f.StringVar(&p.store, "store", "", "the object store: "+storeForms)
 	f.StringVar(&p.dataDir, "data-dir", defaultDataDir, "where each broker keeps its log")
 	f.BoolVar(&p.plaintext, "plaintext", false, "no TLS, no users: for a network on which everybody is trusted")
+	f.BoolVar(&p.createBucket, "create-bucket", false, "make the store's bucket if it does not exist")
 	f.BoolVar(&force, "force", false, "write the files although the checks find problems")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, out := cmd.Context(), cmd.OutOrStdout()
 		p.dir, p.keys = cmp.Or(append(args, "cluster")...), keysOfEnvironment()
 		if err := p.ask(newDialogue(ctx, cmd.InOrStdin(), out)); err != nil {
 			return err
+		}
+		if onOneMachine(p.hosts) {
+			var err error
+			if p.dir, err = filepath.Abs(p.dir); err != nil {
+				return err
+			}
+			if p.dataDir == defaultDataDir {
+				p.dataDir = filepath.Join(p.dir, "data")
+			}
 		}
 		if err := p.validate(); err != nil {
 			return err
@@ -63,6 +77,9 @@ would not work, nothing is written. It starts nothing, and replaces nothing.`,
 		}
 		if err := p.write(); err != nil {
 			return err
+		}
+		if onOneMachine(p.hosts) {
+			return p.tellTrial(out)
 		}
 		p.tellNextSteps(out)
 		return nil

@@ -36,6 +36,7 @@ type plan struct {
 	store, dataDir string
 	keys           remote.Keys // of the store; may be empty
 	plaintext      bool
+	createBucket   bool
 }
 
 func (p *plan) storeIsRemote() bool {
@@ -56,8 +57,8 @@ func checkHosts(hosts []string) error {
 			return fmt.Errorf("%q is no host name or address: write it without scheme and port", h)
 		case slices.Contains(hosts[:i], h):
 			return fmt.Errorf("%s is named twice: each broker needs a machine of its own", h)
-		case len(hosts) > 1 && (h == "localhost" || ip.IsLoopback()):
-			return fmt.Errorf("no other machine reaches %s: for three brokers on one there is thermocline dev", h)
+		case len(hosts) > 1 && (h == "localhost" || ip.IsLoopback()) && !onOneMachine(hosts):
+			return fmt.Errorf("no other machine reaches %s: for three brokers on one, write 127.0.0.1,127.0.0.2,127.0.0.3, or use thermocline dev", h)
 		}
 	}
 	return nil
@@ -79,7 +80,7 @@ func (p *plan) validate() error {
 		return fmt.Errorf("--store: %w", err)
 	case store.MinIO != nil && store.MinIO.AccessKey != "":
 		return errors.New("--store: leave the keys out of the URL, which is no secret: set MINIO_ACCESS_KEY and MINIO_SECRET_KEY")
-	case len(p.hosts) > 1 && !p.storeIsRemote():
+	case len(p.hosts) > 1 && !p.storeIsRemote() && !onOneMachine(p.hosts):
 		return errors.New("--store: a directory serves one machine only: name an S3 store")
 	}
 	_, err = p.config(settingsDir)
@@ -113,7 +114,7 @@ func (p *plan) settings(i int, dir string) []setting {
 	if p.hasKeys() {
 		secured = append(secured, setting{"store.credentials.file", filepath.Join(dir, keysFile)})
 	}
-	return append([]setting{
+	all := append([]setting{
 		{"node.id", strconv.Itoa(i + 1)},
 		{"listeners", protocol + "://0.0.0.0:9092"},
 		{"advertised.listeners", protocol + "://" + net.JoinHostPort(p.hosts[i], "9092")},
@@ -124,12 +125,20 @@ func (p *plan) settings(i int, dir string) []setting {
 		{"shard.replicas", strconv.Itoa(replicas)},
 		{"etcd.initial.cluster", strings.Join(members, ",")},
 	}, secured...)
+	if onOneMachine(p.hosts) {
+		return p.trialSettings(i, protocol, all)
+	}
+	return all
 }
 
 // file is the i-th broker's broker.yaml.
 func (p *plan) file(i int) ([]byte, error) {
 	file := yaml.Node{Kind: yaml.MappingNode, HeadComment: "The broker on " + p.hosts[i] + ". `thermocline config show` explains every setting."}
-	for _, s := range p.settings(i, settingsDir) {
+	dir := settingsDir
+	if onOneMachine(p.hosts) {
+		dir = p.brokerDir(p.hosts[i])
+	}
+	for _, s := range p.settings(i, dir) {
 		file.Content = append(file.Content, &yaml.Node{Kind: yaml.ScalarNode, Value: s.name}, &yaml.Node{Kind: yaml.ScalarNode, Value: s.value})
 	}
 	return yaml.Marshal(&file)
