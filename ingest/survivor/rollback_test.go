@@ -140,7 +140,7 @@ func TestSegmentsBeyondAGapAreNamed(t *testing.T) {
 	r.put(format.ObjectKey("c", format.Name{Kind: format.KindSegment, Shard: 1, Term: lastTerm, Number: 9}.Key()), []byte("x"))
 	r.with(func(o Options) {
 		var said strings.Builder
-		o.Say = func(format string, args ...any) { said.WriteString(fmt.Sprintln(fmt.Sprintf(format, args...))) }
+		o.Say = func(format string, args ...any) { fmt.Fprintf(&said, format+"\n", args...) }
 		_, err := Look(t.Context(), o)
 		if r.must(err); !strings.Contains(said.String(), "up to Raft index 9, but lacks one") {
 			t.Errorf("nothing is said of it: %s", &said)
