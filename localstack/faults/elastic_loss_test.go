@@ -61,8 +61,8 @@ func TestLossJustAfterAMove(t *testing.T) {
 			reassign(t, ctx, kadm.NewClient(cl), "t", x.to...)
 			write("between")
 			must(t, errors.Join(c.Brokers[3].Kill(), c.Brokers[4].Kill()))
+			noSnapshots.Store(false) // the recovery stores one, and the lost shard has no leader that could
 			recoverOn(t, ctx, c, 5, true, x.says, "--accept-loss")
-			noSnapshots.Store(false)
 			highest := watchEpoch(ctx, cl, "t")
 			must(t, faults.Restart(ctx, c, 5))
 			b.await("the move is over", over)
