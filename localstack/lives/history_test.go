@@ -13,7 +13,9 @@ import (
 // what has returned. The old one stays as it is, for restores to its time.
 type history struct {
 	// recovered: a recovery with a loss has ended it.
-	recovered    bool
+	recovered bool
+	// afterLoss: such a recovery has begun it.
+	afterLoss    bool
 	began        time.Time
 	topics       []*topic
 	transactions []*transaction

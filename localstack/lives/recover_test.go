@@ -168,6 +168,7 @@ func (l *life) goOnAfterLoss(what string, former *history, said *output, covered
 	a.offsets(former, got, nothing)
 	former.recovered = true
 	l.history, l.copies = former.continued(got, func(e *event) (bool, bool) { return a.hidden[e], true }), nil
+	l.history.afterLoss = true
 	l.checkRunning()
 	l.newClients()
 }

@@ -236,9 +236,12 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 			wants[p], returned = w, append(returned, p)
 		}
 	}
-	due := dueAfterRestore(h, wants, known, c.at)
-	if r.segmentLost {
-		due = func(*transaction) bool { return false } // its markers cannot be counted
+	complete := dueAfterRestore(h, wants, known, c.at)
+	due := func(x *transaction) bool {
+		// A recovery leaves offsets of transactions that it has lost. A slot that goes back for
+		// those takes the transactions of its later producers along.
+		goesBack := h.afterLoss && x.producer.slot != 0 && said.has(fmt.Sprintf("coordinator slot %d return as an older", x.producer.slot))
+		return complete(x) && !goesBack && !r.segmentLost // whose markers cannot be counted
 	}
 	for _, p := range returned {
 		a.partition(p, got.of(p), wants[p], due)
