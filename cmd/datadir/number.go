@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"time"
 
 	"thermocline/metadata"
@@ -28,13 +29,28 @@ func Vacant(ctx context.Context, store metadata.Store, id metadata.BrokerID, rep
 		return err
 	}
 	// This process does not listen yet: whoever answers there is another one.
-	if Answers(ctx, b.PeerAddr) {
+	if listens(ctx, b.PeerAddr) {
 		return fmt.Errorf("%w: broker %d runs at %s: give this one another node.id, or stop that one first; if that is another cluster in the same etcd, set etcd.prefix", ErrNumberInUse, id, b.PeerAddr)
 	}
 	if b.Replica != replica {
 		return fmt.Errorf("broker %d was at %s a moment ago and does not answer: waiting for its lease to lapse", id, b.PeerAddr)
 	}
 	return nil
+}
+
+// listens tells whether a process is behind an address. A forwarder, such as Docker's for published
+// ports, accepts every connection and closes it when nobody is; a broker waits for seconds to be greeted.
+func listens(ctx context.Context, addr string) bool {
+	d := net.Dialer{Timeout: knock}
+	conn, err := d.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	if err = conn.SetReadDeadline(time.Now().Add(knock)); err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return err == nil || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // Answers tells whether somebody accepts connections at a broker's address.
