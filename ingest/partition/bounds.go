@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"thermocline/tiering/format"
+	"thermocline/wal/shard"
 )
 
 // boundsStride is how many partitions Bounds and Partitions look at before they let
@@ -60,11 +61,13 @@ func (p *part) bounds() Bounds {
 }
 
 // Removals is a digest of what has been deleted, has expired or was compacted in the shard's objects,
-// lent records included. It changes when more is, and is 0 while nothing ever was.
+// lent records included. It changes when more is, and is 0 while nothing ever was. Each
+// incarnation has digests of its own: a restore may bring back objects that were purged.
 func Removals(s *Set) (digest uint64) {
 	s.mu.RLock()
 	t := &s.applied.parts
 	digest = uint64(t.nextRef) - 1 - uint64(len(t.byRef)) // how many partitions are gone
+	incarnation := uint64(shard.IncarnationOf(s.applied.term))
 	s.mu.RUnlock()
 	for after, more := format.PartitionRef(0), true; more; {
 		s.mu.RLock()
@@ -80,7 +83,7 @@ func Removals(s *Set) (digest uint64) {
 		more = len(list) > boundsStride
 		s.mu.RUnlock()
 	}
-	return digest
+	return digest * (incarnation*0xbf58476d1ce4e5b9<<1 | 1)
 }
 
 // HasHad tells whether the shard has ever had a partition of that number.

@@ -166,3 +166,22 @@ func TestReviveWithoutTheLastRecords(t *testing.T) {
 		wantErr(t, err, b.err)
 	}
 }
+
+// A restore or recovery may bring back records that were purged. The same removal must then count as a new one.
+func TestRemovalsOfEachIncarnationDiffer(t *testing.T) {
+	d, k := newDriver(t, Options{Shard: 7}), key(1, 0)
+	d.create(k)
+	d.must(&Produce{Key: k, Batch: plain(5, 1)})
+	d.tier()
+	revived := func(term uint64) uint64 {
+		s := restored(t, d.s.opt, imageOf(t, d.s))
+		_, err := s.Revive(nil, Beginning{Index: 1 << 32, Term: term})
+		wantErr(t, err, nil)
+		return Removals(s)
+	}
+	want(t, "removals if there were none", revived(1_000_005), 0)
+	d.must(&ForgetTopic{k.Topic})
+	digests := map[uint64]bool{0: true, Removals(d.s): true, revived(1_000_005): true, revived(2_000_005): true}
+	want(t, "different digests, with 0", len(digests), 4)
+	want(t, "after an election", revived(1_000_006), revived(1_000_005))
+}
