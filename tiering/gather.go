@@ -203,6 +203,10 @@ func (g *gatherer) gatherAll(ctx context.Context, run *format.RunRow, purge bool
 	for {
 		more, err := g.gather(ctx, run, purge, nil)
 		if errors.Is(err, errInner) {
+			if purge {
+				g.o.Logger.Warn("a part of the directory is too large to be rewritten, or has lost an object: removed records in its segments are not erased",
+					"shard", g.o.Shard, "object", run.Key)
+			}
 			return nil
 		}
 		if err != nil || !more {

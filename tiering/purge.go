@@ -25,6 +25,11 @@ func (s *Sealer) Reclaim(ctx context.Context) (err error) {
 // first run that ends behind a segment (0 to begin) and returns that run's last one; more is false
 // if there was no such run.
 func (s *Sealer) Purge(ctx context.Context, after format.SegmentID) (last format.SegmentID, more bool, err error) {
+	if after == 0 { // a segment that is being uploaded may have a partition that was deleted meanwhile
+		if err := s.await(ctx, &roll{waitOnly: true}); err != nil {
+			return after, false, err
+		}
+	}
 	next := make(chan format.SegmentID, 1) // the work may outlast this call
 	err = s.do(ctx, func(ctx context.Context) error {
 		last, err := s.gather.purge(ctx, after)
@@ -40,6 +45,7 @@ func (s *Sealer) Purge(ctx context.Context, after format.SegmentID) (last format
 
 func (g *gatherer) purge(ctx context.Context, after format.SegmentID) (format.SegmentID, error) {
 	if after == 0 && g.o.GatherBytes > 0 {
+		clear(g.stays) // what could not be read may be back
 		if err := g.takeLoose(ctx); err != nil {
 			return after, err
 		}

@@ -1,10 +1,14 @@
 package tiering_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand"
 	"regexp"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"thermocline/tiering"
 	"thermocline/tiering/format"
@@ -109,5 +113,81 @@ func TestPurgeLeavesNoRemovedRecord(t *testing.T) {
 				t.Fatalf("seed %d, step %d: a second purge has moved %d bytes", seed, step, again)
 			}
 		}
+	}
+}
+
+// interfering is a store that calls its hooks, if they are set, before the requests for segments.
+type interfering struct {
+	object.Store
+	put, get atomic.Pointer[func() error]
+}
+
+func interfere(hook *atomic.Pointer[func() error], key string) error {
+	if fn := hook.Load(); fn != nil && strings.HasPrefix(key, format.Prefix(cluster, format.KindSegment)) {
+		return (*fn)()
+	}
+	return nil
+}
+
+func (s *interfering) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if err := interfere(&s.put, key); err != nil {
+		return err
+	}
+	return s.Store.Put(ctx, key, body, o)
+}
+
+func (s *interfering) GetRange(ctx context.Context, key string, at int64, p []byte) (int, error) {
+	if err := interfere(&s.get, key); err != nil {
+		return 0, err
+	}
+	return s.Store.GetRange(ctx, key, at, p)
+}
+
+// A segment that a purge could not see or read does not keep its removed records.
+func TestPurgeReachesLateSegments(t *testing.T) {
+	must := func(t *testing.T, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for name, purge := range map[string]func(*testing.T, *tieringtest.Shard, *tiering.Sealer, *interfering){
+		"being uploaded": func(t *testing.T, s *tieringtest.Shard, sealer *tiering.Sealer, store *interfering) {
+			uploading, rolled := make(chan struct{}), make(chan error, 1)
+			store.put.Store(new(func() error {
+				store.put.Store(nil)
+				close(uploading)
+				<-time.After(200 * time.Millisecond)
+				return nil
+			}))
+			go func() { rolled <- sealer.Roll(t.Context()) }()
+			<-uploading
+			s.Delete(1)
+			must(t, sealer.Reclaim(ctx(t)))
+			must(t, <-rolled)
+		},
+		"missing for a while": func(t *testing.T, s *tieringtest.Shard, sealer *tiering.Sealer, store *interfering) {
+			must(t, sealer.Roll(ctx(t)))
+			must(t, sealer.Reclaim(ctx(t)))
+			s.Delete(1)
+			store.get.Store(new(func() error { return object.ErrNotFound }))
+			must(t, sealer.Reclaim(ctx(t)))
+			store.get.Store(nil)
+			must(t, sealer.Reclaim(ctx(t)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, store := tieringtest.New(1), &interfering{Store: memory.New(memory.Options{})}
+			sealer := start(t, gathering(s, store))
+			s.Append([]format.PartitionRef{0, 1}, func(ref format.PartitionRef, next int64) batch.Batch {
+				return batch.NewBuilder(batch.BuilderOptions{BaseOffset: next}).Add(1, nil, []byte(secret(ref, next))).Build()
+			})
+			purge(t, s, sealer, store)
+			settle(t, sealer)
+			checkGarbage(t, s, store)
+			if found := secretsIn(t, store); len(found) != 1 || !found[secret(0, 0)] {
+				t.Errorf("expected only %s in the store, found %v", secret(0, 0), found)
+			}
+		})
 	}
 }

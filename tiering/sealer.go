@@ -46,6 +46,9 @@ type counters struct {
 
 // roll is an explicit request to seal everything.
 type roll struct {
+	// waitOnly: it seals nothing, and ends with the segment that is under way.
+	waitOnly bool
+
 	target uint64 // the last index that was acknowledged when the roll was looked at
 	done   chan error
 }
@@ -81,8 +84,11 @@ func (s *Sealer) Stop() {
 
 // Roll seals everything that is acknowledged now and waits until all of it is
 // committed.
-func (s *Sealer) Roll(ctx context.Context) error {
-	r := &roll{done: make(chan error, 1)}
+func (s *Sealer) Roll(ctx context.Context) error { return s.await(ctx, &roll{}) }
+
+// await hands a roll to the sealing goroutine, which takes it between two segments, and waits for its end.
+func (s *Sealer) await(ctx context.Context, r *roll) error {
+	r.done = make(chan error, 1)
 	select {
 	case s.rolls <- r:
 	case <-s.done:
@@ -208,7 +214,7 @@ func (s *Sealer) work(ctx context.Context) {
 // begin notes a roll, or answers it when there is nothing to seal.
 func (s *Sealer) begin(r *roll) {
 	p, ok := s.o.Source.Pending()
-	if !ok {
+	if !ok || r.waitOnly {
 		r.done <- nil
 		return
 	}
