@@ -162,6 +162,14 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 	}
 	err = run.Run(ctx, out.Sink)
 	stop()
+	if err == nil && asOf.IsZero() {
+		said := cmd.ErrOrStderr()
+		if err := topic.AwaitUploads(ctx, o.Again, func() {
+			_, _ = fmt.Fprintln(said, "The newest records are not in the bucket: waiting to see whether the cluster still uploads them.")
+		}); err != nil {
+			_, _ = fmt.Fprintf(said, "Whether the newest records have reached the bucket meanwhile is not known: %v\n", err)
+		}
+	}
 	if ctx.Err() != nil {
 		return cli.Interrupted{Cause: errors.New("interrupted: not all was read")}
 	}

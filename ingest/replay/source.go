@@ -38,6 +38,9 @@ type Topic struct {
 	Lost []partition.Lost
 	// Gaps are the losses that have no offsets: of the whole topic, or of a checkpoint.
 	Gaps []restore.Gap
+
+	// gapped are the partitions of which the bucket has lost something that it had.
+	gapped map[int32]bool
 }
 
 // Partition is one of a topic's partitions.
@@ -203,7 +206,7 @@ func find(ctx context.Context, store object.Store, cut *format.Cut, row *metadat
 
 // collect takes one topic out of what the bucket has.
 func collect(plan *restore.Plan, store object.Store, name string, id metadata.TopicID) (*Topic, error) {
-	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster}
+	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster, gapped: map[int32]bool{}}
 	lenders, named := map[uint32]*format.Manifest{}, map[int32]bool{}
 	for _, s := range plan.Shards {
 		lenders[s.ID] = s.State.Manifest()
@@ -219,6 +222,9 @@ func collect(plan *restore.Plan, store object.Store, name string, id metadata.To
 		}
 	}
 	for _, g := range plan.Gaps {
+		if g.Topic == name {
+			t.gapped[g.Partition] = true
+		}
 		switch {
 		case g.Topic == "" && g.Shard == 0 || g.Topic == name && g.Partition < 0:
 			t.Gaps = append(t.Gaps, g)
