@@ -26,6 +26,11 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 	if err := p.claim(ctx); err != nil {
 		return err
 	}
+	if !p.Proven() {
+		if err := p.deleteAgain(ctx); err != nil {
+			return err
+		}
+	}
 	if p.o.Reformed {
 		if err := p.progress.ResetEtcd(ctx, p.o.Store, p.o.View.Cluster().Info.ID, p.o.Self.Broker); err != nil {
 			return err

@@ -31,6 +31,14 @@ func TestLives(t *testing.T) {
 	}
 }
 
+// In these lives a recovery takes shards back to before a topic's deletion, and another one follows.
+func TestDeletedTopicsOutlastTwoRecoveries(t *testing.T) {
+	pages := startPagedServer(t)
+	for _, seed := range []uint64{1319, 1384} {
+		synctest.Test(t, func(t *testing.T) { live(t, seed, pages) })
+	}
+}
+
 // life is one run of the model. Only the test's goroutine changes it, or one that this waits for.
 type life struct {
 	t     *testing.T
