@@ -17,7 +17,7 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
 	case status/100 != 2:
 		return nil
-	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !readsObject(r):
+	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !readsObject(r) && !mislabeled(resp):
 		found = "a web page"
 	case r.URL.Query().Has("list-type") && resp.ContentLength == 0:
 		found = "a listing without a body"
@@ -37,4 +37,12 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 func readsObject(r *http.Request) bool {
 	query := r.URL.Query()
 	return r.Method == http.MethodHead || r.Method == http.MethodGet && !query.Has("list-type") && !query.Has("uploads")
+}
+
+// mislabeled tells a store's response that only has the type of a web page. Google Cloud Storage
+// and OpenStack Swift give that type to responses without a body, such as the one to an upload.
+func mislabeled(resp *http.Response) bool {
+	h := resp.Header
+	return resp.StatusCode == http.StatusNoContent || resp.ContentLength == 0 && h.Get("ETag") != "" ||
+		h.Get("X-Amz-Request-Id") != "" || h.Get("X-Guploader-Uploadid") != ""
 }

@@ -1,0 +1,33 @@
+package remote
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"thermocline/tiering/object"
+)
+
+func TestStoresThatLabelResponsesAsWebPages(t *testing.T) {
+	for _, c := range []struct {
+		name, method, header string
+		status               int
+		length               int64
+		accepted             bool
+	}{
+		{"an upload", http.MethodPut, "ETag", 200, 0, true},
+		{"an aborted upload", http.MethodDelete, "Server", 204, 0, true},
+		{"a new bucket", http.MethodPut, "X-Amz-Request-Id", 200, 0, true},
+		{"a begun upload", http.MethodPost, "X-GUploader-UploadID", 200, 300, true},
+		{"a web server's file", http.MethodPut, "ETag", 200, 300, false},
+		{"an empty page", http.MethodPut, "Server", 200, 0, false},
+	} {
+		resp := &http.Response{StatusCode: c.status, ContentLength: c.length, Header: http.Header{}}
+		resp.Header.Set("Content-Type", "text/html; charset=UTF-8")
+		resp.Header.Set(c.header, "x")
+		err := Transport(object.Options{}).fromTheStore(httptest.NewRequest(c.method, "/bucket/key", nil), resp)
+		if (err == nil) != c.accepted {
+			t.Errorf("%s: expected accepted = %v, found %v", c.name, c.accepted, err)
+		}
+	}
+}
