@@ -65,6 +65,8 @@ type Options struct {
 	DatabaseSize func() (used, bound int64)
 	// EtcdCommitted is the id of the embedded etcd and its committed index; nil without.
 	EtcdCommitted func() (cluster string, index uint64)
+	// EtcdMember is the id of this broker's member of it.
+	EtcdMember string
 	// Uploads and Cold are the object store, opened twice, so that reading old
 	// data never waits behind uploads. They stay the caller's too.
 	Uploads, Cold object.Store
@@ -199,7 +201,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.witness = witness.New(witness.Options{
 		Cluster: clusterID, Broker: b.id, Replica: b.replica, View: b.view, Store: b.uploads, StoreKnown: b.marker.Known(),
 		Directory: datadir.Origin(b.cfg.DataDir), Recovered: b.dir.Recovered(),
-		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, Logger: b.log,
+		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, EtcdMember: o.EtcdMember, Logger: b.log,
 	})
 	if err := b.makeReplicas(clusterID); err != nil {
 		return err

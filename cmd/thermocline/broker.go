@@ -120,7 +120,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	store, objects := p.metadata, p.objects
 	o := broker.Options{Config: c, Metadata: store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: log}
 	if p.member != nil {
-		o.DatabaseSize, o.EtcdCommitted = p.member.Space, p.member.Committed
+		o.DatabaseSize, o.EtcdCommitted, o.EtcdMember = p.member.Space, p.member.Committed, p.member.MemberID()
 	}
 	b, err := broker.Serve(ctx, o)
 	if err != nil {

@@ -89,7 +89,7 @@ type etcdWitness struct {
 }
 
 // committed is embedded.Config.Committed.
-func (w *etcdWitness) committed(ctx context.Context, etcd string) uint64 {
+func (w *etcdWitness) committed(ctx context.Context, etcd string, removed []string) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, progressDeadline)
 	defer cancel()
 	store, err := storeurl.Open(ctx, w.c.Store(), object.Options{})
@@ -106,7 +106,7 @@ func (w *etcdWitness) committed(ctx context.Context, etcd string) uint64 {
 	if stored.Reformed(metadata.BrokerID(w.c.NodeID)) {
 		return embedded.Superseded
 	}
-	return stored.Etcd(etcd)
+	return stored.Etcd(etcd, removed...)
 }
 
 // copied is embedded.Config.Copied.

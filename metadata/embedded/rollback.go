@@ -7,9 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"time"
 
+	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
 
@@ -45,6 +48,16 @@ func (s *Server) Committed() (cluster string, index uint64) {
 	return s.etcd.Server.Cluster().ID().String(), s.etcd.Server.CommittedIndex()
 }
 
+// MemberID is the id that the member has in its cluster; empty before it runs.
+func (s *Server) MemberID() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.etcd == nil {
+		return ""
+	}
+	return s.etcd.Server.MemberID().String()
+}
+
 // Behind says why the member does not start, while it lacks committed entries
 // and no other member runs; else it is nil.
 func (s *Server) Behind() error {
@@ -63,9 +76,38 @@ func (s *Server) setBehind(err error) {
 
 // Lacks tells whether the member in dir, which does not run, has a log that ends before
 // what is committed (Config.Committed).
-func Lacks(ctx context.Context, dir string, committed func(ctx context.Context, cluster string) uint64) bool {
+func Lacks(ctx context.Context, dir string, committed func(ctx context.Context, cluster string, removed []string) uint64) bool {
 	m, err := recall(dir)
-	return err == nil && m.log && lastIndex(dir) < committed(ctx, m.Cluster)
+	return err == nil && m.log && lastIndex(dir) < committed(ctx, m.Cluster, removedMembers(dir))
+}
+
+// removedMembers are the ids of those that the member in dir, which does not run, knows to have
+// been removed. Its log goes beyond their time in the cluster, or the cluster was formed again
+// without them. A database that cannot be read names none.
+func removedMembers(dir string) (ids []string) {
+	db, err := bbolt.Open(filepath.Join(dir, dataDir, "snap", "db"), 0o600, &bbolt.Options{ReadOnly: true, Timeout: askMajority})
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = db.Close() }() // it was only read
+	// The database of a copy may be torn, at which bbolt panics.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		if recover() != nil {
+			ids = nil
+		}
+	}()
+	_ = db.View(func(tx *bbolt.Tx) error {
+		bucket := tx.Bucket(schema.MembersRemoved.Name())
+		if bucket == nil {
+			return nil
+		}
+		return bucket.ForEach(func(id, _ []byte) error {
+			ids = append(ids, string(id))
+			return nil
+		})
+	})
+	return ids
 }
 
 // lastIndex is that of the last entry in a member's log. A log that cannot be read is left to
@@ -164,7 +206,7 @@ func (s *Server) running(found []peer) []peer {
 // committed is the highest index that the store or a member that serves knows to be committed.
 func (s *Server) committed(ctx context.Context) (index uint64) {
 	if s.c.Committed != nil {
-		index = s.c.Committed(ctx, s.memory.Cluster)
+		index = s.c.Committed(ctx, s.memory.Cluster, removedMembers(s.c.DataDir))
 	}
 	running := s.running(s.c.look(ctx))
 	client, err := s.c.others(running)

@@ -2,8 +2,11 @@ package embedded_test
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"thermocline/metadata/embedded"
@@ -31,7 +34,9 @@ func TestRolledBackMemberElectsNobody(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	committed := func(_ context.Context, cluster string) uint64 { return map[string]uint64{id: index}[cluster] }
+	committed := func(_ context.Context, cluster string, _ []string) uint64 {
+		return map[string]uint64{id: index}[cluster]
+	}
 	if !embedded.Lacks(ctx, dir, committed) || embedded.Lacks(ctx, c.member(2).DataDir, committed) {
 		t.Error("expected the older copy to lack entries, and the third member not to")
 	}
@@ -51,4 +56,36 @@ func TestRolledBackMemberElectsNobody(t *testing.T) {
 		}
 	}
 	serves(ctx, t, all...)
+}
+
+// The recovery of an earlier release forms the cluster again, and leaves in the store what the lost members have said.
+func TestLostMembersDoNotHoldBackAReformedOne(t *testing.T) {
+	ctx := bounded(t)
+	c := newTrio(t)
+	all := c.startAll(ctx, t)
+	lost := all[0].MemberID()
+	for _, s := range all {
+		closeServer(t, s)
+	}
+	committed := func(_ context.Context, _ string, removed []string) uint64 {
+		if slices.Contains(removed, lost) {
+			return 0
+		}
+		return 1000
+	}
+	survivor := c.member(2)
+	if !embedded.Lacks(ctx, survivor.DataDir, committed) {
+		t.Error("expected the word of a member to count")
+	}
+	reformed, err := embedded.Reform(ctx, survivor.Name, survivor.DataDir, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(reformed.Keep(), reformed.Close()); err != nil {
+		t.Fatal(err)
+	}
+	survivor.Committed = committed
+	if err := start(ctx, t, survivor).WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
 }

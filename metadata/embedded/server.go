@@ -78,8 +78,9 @@ type Config struct {
 	// process. nil ends the process.
 	GaveUp func(cause error) `json:"-"`
 	// Committed, if not nil, tells the highest index that is known to be committed in the etcd of
-	// that id (Server.Committed), or 0. It is asked once, and must not take long.
-	Committed func(ctx context.Context, cluster string) uint64 `json:"-"`
+	// that id (Server.Committed), or 0. What removed members (Server.MemberID) have said does not
+	// count. It is asked once, and must not take long.
+	Committed func(ctx context.Context, cluster string, removed []string) uint64 `json:"-"`
 	// Copied, if not nil, tells whether DataDir is a copy that may lack more than Committed shows.
 	// It is asked after Committed.
 	Copied func() bool `json:"-"`

@@ -25,7 +25,7 @@
 //
 //	<cluster>/progress/<node.id>.json
 //
-//	{"crc32c":N,"progress":{"v":1,"generation":N,"etcd":{"cluster":"9f…","index":N},
+//	{"crc32c":N,"progress":{"v":1,"generation":N,"etcd":{"cluster":"9f…","index":N,"member":"3c…"},
 //	 "shards":{"1":{"index":N,"term":N,"checksum":N,"acknowledged":N,"election":N}},
 //	 "broker":N,"stopped":"token"}}
 //
@@ -33,7 +33,8 @@
 // after a commit; under steady load every five seconds, or every second while an in-sync set
 // lacks a replica. No acknowledgement waits for it. All that it says stays true, so a late or lost
 // write only tells less. The exception is the embedded etcd, whose log `thermocline shard recover`
-// may shorten: that raises generation, and only the highest one counts for etcd.
+// may shorten: that raises generation, and only the highest one counts for etcd. The recovery
+// of an earlier release does not raise it, so a member also ignores those that it knows to be removed.
 //
 // # Between brokers
 //

@@ -43,6 +43,7 @@ type progress struct {
 type etcdPosition struct {
 	Cluster string `json:"cluster"`
 	Index   uint64 `json:"index"`
+	Member  string `json:"member,omitempty"`
 }
 
 type envelope struct {
@@ -148,10 +149,11 @@ func (s *Stored) Shard(id metadata.ShardID) (list []shard.Position) {
 	return list
 }
 
-// Etcd is the highest index that is known to be committed in the embedded etcd of that id.
-func (s *Stored) Etcd(cluster string) (index uint64) {
+// Etcd is the highest index that is known to be committed in the embedded etcd of that id, by
+// members other than the removed ones.
+func (s *Stored) Etcd(cluster string, removed ...string) (index uint64) {
 	for _, p := range s.objects {
-		if p.Generation == s.generation && p.Etcd.Cluster == cluster {
+		if p.Generation == s.generation && p.Etcd.Cluster == cluster && !slices.Contains(removed, p.Etcd.Member) {
 			index = max(index, p.Etcd.Index)
 		}
 	}

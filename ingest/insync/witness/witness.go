@@ -53,8 +53,10 @@ type Options struct {
 	// Replicas lists those that run.
 	Replicas func() []*replica.Replica
 	// Etcd is the id of the embedded etcd and its committed index; nil without a member here.
-	Etcd   func() (cluster string, index uint64)
-	Logger *slog.Logger
+	Etcd func() (cluster string, index uint64)
+	// EtcdMember is the id of that member.
+	EtcdMember string
+	Logger     *slog.Logger
 }
 
 type positions = map[metadata.ShardID]shard.Position
@@ -251,6 +253,7 @@ func (w *Witness) Run(ctx context.Context) {
 func (w *Witness) etcd() (at etcdPosition) {
 	if w.o.Etcd != nil {
 		at.Cluster, at.Index = w.o.Etcd()
+		at.Member = w.o.EtcdMember
 	}
 	return at
 }

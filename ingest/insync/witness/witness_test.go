@@ -176,11 +176,11 @@ func TestNothingIsUploadedBeforeTheStoreIsRead(t *testing.T) {
 
 func TestEtcdOfAFormerGenerationDoesNotCount(t *testing.T) {
 	store := memory.New(memory.Options{})
-	must(t, write(t.Context(), store, key("c", 2), progress{Etcd: etcdPosition{"e", 7}}))
+	must(t, write(t.Context(), store, key("c", 2), progress{Etcd: etcdPosition{"e", 7, "m"}}))
 	for _, want := range []uint64{7, 0} {
 		stored, err := Read(t.Context(), store, "c")
 		must(t, err)
-		if stored.Etcd("e") != want || stored.Etcd("another") != 0 {
+		if stored.Etcd("e") != want || stored.Etcd("another") != 0 || stored.Etcd("e", "m") != 0 {
 			t.Errorf("expected index %d, found %d", want, stored.Etcd("e"))
 		}
 		if stored.Reformed(1) || stored.Reformed(2) != (want == 0) {
