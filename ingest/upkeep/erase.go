@@ -33,9 +33,14 @@ func (u *Upkeep) configuredDeadline() time.Duration {
 	return u.o.Settings.Values().Millis("tiering.erasure.deadline.ms")
 }
 
-// held is how long garbage stays. Old checkpoints are a sixteenth of their age apart, and each stands
-// for the time until the next.
-func (u *Upkeep) held() time.Duration { return max(u.o.DeleteDelay, u.o.Window+u.o.Window/16) }
+// collectorLag is more than the collector needs to notice garbage that is due, and to have a snapshot stored.
+const collectorLag = 30 * time.Second
+
+// held is how long garbage stays: for readers and restores, and until a newer checkpoint does without it.
+// Old checkpoints are a sixteenth of their age apart, and each stands for the time until the next.
+func (u *Upkeep) held() time.Duration {
+	return max(u.o.DeleteDelay, u.o.Window+u.o.Window/16) + u.o.Settings.Values().Millis("restore.age.ms") + collectorLag
+}
 
 // ErasureDeadline is the time within which removed records leave the store.
 func (u *Upkeep) ErasureDeadline() time.Duration {

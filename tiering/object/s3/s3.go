@@ -357,6 +357,9 @@ func (c *client) ListUploads(ctx context.Context, prefix string) ([]remote.Uploa
 		if !aws.ToBool(out.IsTruncated) {
 			return all, nil
 		}
+		if aws.ToString(out.NextKeyMarker) == aws.ToString(in.KeyMarker) && aws.ToString(out.NextUploadIdMarker) == aws.ToString(in.UploadIdMarker) {
+			return nil, errors.New("a page of the listing of uploads is not the last, and does not tell where to go on")
+		}
 		in.KeyMarker, in.UploadIdMarker = out.NextKeyMarker, out.NextUploadIdMarker
 	}
 }
