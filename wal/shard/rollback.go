@@ -40,6 +40,10 @@ const RollbackRemedy = "Start the brokers that are away: one of them may have it
 	"stop all brokers, run `thermocline shard recover --accept-loss` on the one with the newest directory, start it, and then the others: " +
 	"all that the object store has comes back"
 
+// abstainRemedy does not ask to accept a loss: a replica that abstains has most likely lost nothing.
+const abstainRemedy = "Start the brokers that are away. If one is gone for good, stop all brokers, run `thermocline shard recover` on this one, start it, and then the others: " +
+	"the command changes nothing unless it can prove that no record is lost, and else says how to go on"
+
 const (
 	// forgottenMax bounds the entries that a replica can have forgotten. A commit index
 	// further ahead cannot be true.
@@ -194,7 +198,7 @@ func (g *rollbackGuard) err() error {
 	switch {
 	case expected.exceeds(end.Index, end.Term):
 	case g.doubt.Abstain:
-		return fmt.Errorf("%w. %s", errAbstains, RollbackRemedy)
+		return fmt.Errorf("%w. %s", errAbstains, abstainRemedy)
 	case g.behind():
 		expected = g.doubt.End
 	default:
