@@ -259,7 +259,12 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 		case <-e.Server.StopNotify():
 			return errRemoved
 		case err := <-e.Err():
-			return err
+			select {
+			case <-e.Server.StoppingNotify(): // its listeners fail before it has stopped
+				return errRemoved
+			default:
+				return err
+			}
 		case <-ready:
 			ready = nil
 		case <-tick.C:
