@@ -44,3 +44,23 @@ func TestCommandsSayWhatIsWrong(t *testing.T) {
 		}
 	}
 }
+
+func TestReclaimSaysWhenRecordsAreGone(t *testing.T) {
+	for response, want := range map[string]string{
+		`{"shards": [{"shard": 1}]}`:                             "thermocline_erasure_oldest_age_seconds is 0",
+		`{"shards": [{"shard": 1, "error": "nobody leads it"}]}`: "run this again",
+		`{"dry_run": true}`:                                      "Nothing was reclaimed",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, response, http.StatusOK) }))
+		var out strings.Builder
+		cmd := ScrubCommand()
+		cmd.SetOut(&out)
+		cmd.SetErr(&out)
+		cmd.SetArgs([]string{"--reclaim", "--http", server.Listener.Addr().String()})
+		err := cmd.ExecuteContext(t.Context())
+		server.Close()
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("%s: expected %q, found %v and\n%s", response, want, err, out.String())
+		}
+	}
+}

@@ -51,6 +51,9 @@ after tiering.delete.delay.ms or restore.window.ms, since readers and restores m
 			if err := o.Print(cmd, &s, s.table); err != nil {
 				return err
 			}
+			if wish.Reclaim {
+				cmd.PrintErrln(s.erasure())
+			}
 			return s.err()
 		},
 	}
@@ -99,12 +102,24 @@ func (s *scrubResult) table(out io.Writer) error {
 	if t.Diverged > 0 {
 		cli.Field(out, "kept", fmt.Sprintf("%d of these are of a history that their shard has lost, and may be its only copy", t.Diverged))
 	}
-	cli.Field(out, "replaced", fmt.Sprintf("%d wait to be deleted (tiering.delete.delay.ms)", t.Waiting))
+	cli.Field(out, "replaced", fmt.Sprintf("%d wait to be deleted (tiering.delete.delay.ms, or restore.window.ms if longer)", t.Waiting))
 	if t.Verified > 0 {
 		cli.Field(out, "verified", fmt.Sprintf("%d objects, %d bytes", t.Verified, t.VerifiedBytes))
 	}
 	cli.Field(out, "damaged", t.Damaged)
 	return nil
+}
+
+// erasure tells, after --reclaim, when the deleted records are gone.
+func (s *scrubResult) erasure() string {
+	switch {
+	case s.DryRun:
+		return "Nothing was reclaimed: this was a dry run."
+	case s.err() != nil:
+		return "Deleted records may stay in the shards or objects that have failed: run this again once they are back."
+	}
+	return "Deleted records stay in the store until the replaced objects are deleted, an hour from now by default.\n" +
+		"They have left it when thermocline_erasure_oldest_age_seconds is 0 on all brokers."
 }
 
 func recordsText(list []tiering.DamagedRecords) string {

@@ -120,16 +120,20 @@ func (e *Eraser) Reclaim(ctx context.Context) error { return e.step(ctx, true) }
 func (e *Eraser) Age() time.Duration {
 	p := e.progress.Load()
 	if p == nil {
-		return 0
+		p = &progress{}
 	}
 	since := cmp.Or(p.Purging, p.Pending)
 	if len(p.Deleting) > 0 {
 		since = p.Deleting[0].Since
 	}
-	if since == 0 {
+	if since == 0 && e.o.Shard.Removals() == p.Digest {
 		return 0
 	}
-	return max(0, e.o.Now().Sub(time.UnixMilli(since)))
+	// Operators take 0 for proof that all is erased, so a removal counts before the next check notices it.
+	if since == 0 {
+		return time.Millisecond
+	}
+	return max(time.Millisecond, e.o.Now().Sub(time.UnixMilli(since)))
 }
 
 // GarbageAge is how old a commit's garbage is at least, if a purge has ended since; else 0. An idle shard's

@@ -159,3 +159,22 @@ func TestReclaimAndDamagedProgressDoNotWait(t *testing.T) {
 		})
 	}
 }
+
+func TestAgeIsNotZeroBetweenChecks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &shard{}
+		e := eraser(s, memory.New(memory.Options{}))
+		for round := range 2 {
+			if age := e.Age(); age != 0 {
+				t.Fatalf("round %d: expected no age while all is erased, found %v", round, age)
+			}
+			s.remove(0)
+			if e.Age() == 0 {
+				t.Fatalf("round %d: the age is 0 while a removed record is in the store", round)
+			}
+			lead(t.Context(), e, deadline)
+			s.collect(e)
+			lead(t.Context(), e, time.Second)
+		}
+	})
+}
