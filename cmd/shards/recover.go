@@ -180,6 +180,6 @@ func (r *recovery) decide(cmd *cobra.Command, plan *survivor.Plan, dir *datadir.
 	if err != nil {
 		return fmt.Errorf("the recovery has not ended, and the broker does not start before it has: run this again: %w", err)
 	}
-	cmd.PrintErrln("Done. Start this broker as always, then brokers in the place of the lost ones: until they are there, new records have one copy.")
+	cmd.PrintErrln("Done. Start this broker as always, then the others, or brokers in the place of the lost ones: until they are there, new records have one copy.")
 	return nil
 }

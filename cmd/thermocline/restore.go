@@ -115,9 +115,12 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	if !plan.Ready.IsZero() && !r.dryRun && r.to == "" {
+	done := !plan.Ready.IsZero() && !r.dryRun && r.to == ""
+	if done {
 		o.Say("The bucket has been ready since %s: start the brokers now, with empty data directories.", clock(plan.Ready))
-		return nil
+		if len(plan.Gaps) == 0 { // else they are reported again: the first run's output may be lost
+			return nil
+		}
 	}
 	report, err := newReturning(ctx, plan, store)
 	if err != nil {
@@ -128,16 +131,19 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if r.dryRun {
-		o.Say("Nothing was changed. Without --dry-run this takes about %v, and then the start of the brokers.", (2 * time.Since(began)).Round(time.Second))
+		o.Say("Nothing was changed. Without --dry-run this takes about %v once nobody has written into the bucket for %v, and then the start of the brokers.",
+			max(time.Second, (2*time.Since(began)).Round(time.Second)), r.quiet)
 		return report.incomplete("would be restored", "put them back first")
 	}
-	if err := knock(ctx, plan); err != nil {
-		return err
+	if !done {
+		if err := knock(ctx, plan); err != nil {
+			return err
+		}
+		if err := plan.Carry(ctx, o, r.quiet); err != nil {
+			return err
+		}
+		o.Say("The bucket is ready. Start the brokers now, as always, with empty data directories (and an empty etcd, if it is your own).")
 	}
-	if err := plan.Carry(ctx, o, r.quiet); err != nil {
-		return err
-	}
-	o.Say("The bucket is ready. Start the brokers now, as always, with empty data directories (and an empty etcd, if it is your own).")
 	return report.incomplete("is restored", fmt.Sprintf("put them back before a broker starts, delete the newest object in %s, and run this again", format.CutPrefix(plan.Cluster)))
 }
 

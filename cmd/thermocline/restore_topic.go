@@ -130,11 +130,12 @@ func emptyTopic(ctx context.Context, adm *kadm.Client, name string, partitions i
 		return nil, err
 	}
 	if len(ends[name]) < partitions {
-		return nil, fmt.Errorf("topic %s exists with %d partitions, and had %d: delete it first", cli.Shown(name), len(ends[name]), partitions)
+		return nil, fmt.Errorf("topic %s exists with %d partitions, and had %d: add partitions with thermocline topic alter, or delete it with what it has now", cli.Shown(name), len(ends[name]), partitions)
 	}
 	for n, p := range ends[name] {
 		if p.Offset > starts[name][n].Offset {
-			return nil, fmt.Errorf("topic %s exists and has records: delete it first, or read what it had with thermocline replay", cli.Shown(name))
+			return nil, fmt.Errorf("topic %s exists and has records: it is restored already, or producers have written to it since. "+
+				"Deleting it first deletes those too; to keep them, read the old ones with thermocline replay --as-of", cli.Shown(name))
 		}
 	}
 	described, err := adm.DescribeTopicConfigs(ctx, name)
