@@ -2,6 +2,7 @@ package tiering_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand"
 	"regexp"
@@ -189,5 +190,36 @@ func TestPurgeReachesLateSegments(t *testing.T) {
 				t.Errorf("expected only %s in the store, found %v", secret(0, 0), found)
 			}
 		})
+	}
+}
+
+// However many reads fail before the store is back, a purge that reports success has erased the record.
+func TestPurgeFailsOrErasesAfterAnOutage(t *testing.T) {
+	for failures := range int64(12) {
+		s, store := tieringtest.New(1), &interfering{Store: memory.New(memory.Options{})}
+		sealer := start(t, gathering(s, store))
+		s.Append([]format.PartitionRef{1}, func(ref format.PartitionRef, _ int64) batch.Batch {
+			return batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, []byte(secret(ref, 0))).Add(1, nil, []byte(secret(ref, 1))).Build()
+		})
+		if err := errors.Join(sealer.Roll(ctx(t)), sealer.Reclaim(ctx(t))); err != nil {
+			t.Fatal(err)
+		}
+		s.SetLogStart(1, 1)
+		var reads atomic.Int64
+		store.get.Store(new(func() error {
+			if reads.Add(1) <= failures {
+				return object.ErrUnavailable
+			}
+			return nil
+		}))
+		err := sealer.Reclaim(ctx(t))
+		if store.get.Store(nil); err != nil {
+			err = sealer.Reclaim(ctx(t))
+		}
+		settle(t, sealer)
+		checkGarbage(t, s, store)
+		if found := secretsIn(t, store); err != nil || len(found) != 1 || !found[secret(1, 1)] {
+			t.Errorf("%d reads fail: expected only %s in the store, found %v, %v", failures, secret(1, 1), found, err)
+		}
 	}
 }

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -61,5 +62,19 @@ func TestCheckpointThatIsNotListed(t *testing.T) {
 				t.Errorf("checkpoint %d is hidden: the brokers are told %+v, and the store lacks %v", hidden, k, lacks)
 			}
 		})
+	}
+}
+
+// headless is a store whose HEAD requests fail.
+type headless struct{ object.Store }
+
+// Head implements object.Store.
+func (headless) Head(context.Context, string) (object.Info, error) {
+	return object.Info{}, object.ErrUnavailable
+}
+
+func TestFailedProbeIsNoAbsentCheckpoint(t *testing.T) {
+	if _, err := OpenHistory(t.Context(), headless{memory.New(memory.Options{})}, "c"); !errors.Is(err, object.ErrUnavailable) {
+		t.Errorf("expected the store's error, found %v", err)
 	}
 }

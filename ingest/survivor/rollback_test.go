@@ -27,11 +27,11 @@ func (r *ruin) progress(term, index uint64) {
 }
 
 // copied is a data directory that is known to be a copy.
-type copied struct{}
+type copied struct{ token string }
 
 func (copied) Copied() bool              { return true }
 func (copied) Adopt() error              { return nil }
-func (copied) StopToken() string         { return "" }
+func (c copied) StopToken() string       { return c.token }
 func (copied) SetStopToken(string) error { return nil }
 
 // The record names the survivor, whose log ends at 2 in the record's term.
@@ -46,7 +46,8 @@ func TestAnOlderCopyIsNotProven(t *testing.T) {
 		"a segment": {func(r *ruin, _ *Options) {
 			r.put(format.ObjectKey("c", format.Name{Kind: format.KindSegment, Shard: 1, Term: lastTerm, Number: 3}.Key()), []byte("x"))
 		}, "older copy"},
-		"the directory itself": {func(_ *ruin, o *Options) { o.Directory = copied{} }, "is a copy"},
+		"the directory itself":  {func(_ *ruin, o *Options) { o.Directory = copied{} }, "is a copy"},
+		"an earlier clean stop": {func(_ *ruin, o *Options) { o.Directory = copied{"stale"} }, "is a copy"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRuin(t)

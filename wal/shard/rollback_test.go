@@ -4,6 +4,8 @@ import (
 	"errors"
 	"maps"
 	"testing"
+
+	"thermocline/wal"
 )
 
 // copyOf copies a replica's disk, and returns what puts the copy back and starts from it.
@@ -157,4 +159,44 @@ func TestLeaderThatLearnsItIsBehindStepsDown(t *testing.T) {
 		r.core.Require(ahead)
 	}
 	c.wantNoLeader(l, f, g)
+}
+
+func TestNoLeaderWhileInDoubt(t *testing.T) {
+	for name, doubt := range map[string]func(end Position) Doubt{
+		"abstaining":   func(Position) Doubt { return Doubt{Abstain: true} },
+		"a longer log": func(end Position) Doubt { return Doubt{End: Position{Index: end.Index + 1, Term: end.Term}} },
+		"a later term": func(end Position) Doubt { return Doubt{End: Position{Index: 1, Term: end.Term + 1}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestCluster(t, 3, nil)
+			l, f, g := c.trio()
+			l.cut = true
+			end := f.core.SetDoubt(Doubt{})
+			f.core.SetDoubt(doubt(end))
+			c.wantNoLeader(f, g)
+			f.core.SetDoubt(Doubt{End: end})
+			c.leader()
+		})
+	}
+}
+
+// The log has the entries 2 and 3 of term 2, and knows the first to be committed.
+func TestRemainsAreCheckedAgainstWhatWasAcknowledged(t *testing.T) {
+	var r Remains
+	r.Hard, r.Snapshot = wal.HardState{Term: 2, Commit: 2}, wal.SnapshotPointer{Index: 1, Term: 1, Trimmed: 1, TrimmedTerm: 1}
+	r.Entries = []wal.EntryMeta{{Index: 2, Term: 2}, {Index: 3, Term: 2}}
+	own := checksumOf(nil)
+	for name, x := range map[string]struct {
+		at   Position
+		want error
+	}{
+		"the same entry":          {Position{Index: 3, Term: 2, Checksum: own, Acknowledged: 3}, nil},
+		"one more":                {Position{Index: 4, Term: 2, Checksum: own, Acknowledged: 4}, ErrBehind},
+		"another last entry":      {Position{Index: 3, Term: 3, Checksum: own, Acknowledged: 3}, ErrBehind},
+		"another committed entry": {Position{Index: 2, Term: 2, Checksum: own + 2, Acknowledged: 2}, ErrDiverged},
+	} {
+		if err := r.Check([]Position{x.at}); !errors.Is(err, x.want) {
+			t.Errorf("%s: expected %v, found %v", name, x.want, err)
+		}
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -222,5 +223,39 @@ func TestThrottle(t *testing.T) {
 		if least := int(time.Hour / every); writes < least || writes > least*6/5+writeBurst {
 			t.Errorf("degraded %v: expected about %d writes in an hour, found %d", degraded, least, writes)
 		}
+	}
+}
+
+// unlistable is a store whose listings fail.
+type unlistable struct{ object.Store }
+
+func (unlistable) List(context.Context, string, string, func(object.Info) bool) error {
+	return object.ErrUnavailable
+}
+
+func TestFailedReadOfTheStoreDoesNotCount(t *testing.T) {
+	c := newCluster(t, 1, 2, 3)
+	c.store = unlistable{c.store}
+	if closed(c.start(1, &directory{}, 5).checked) {
+		t.Error("the store has failed, and counts as read")
+	}
+}
+
+func TestRestartDoesNotEndTheDoubtOfACopy(t *testing.T) {
+	c, dir := newCluster(t, 1, 2, 3), &directory{copied: true}
+	w := c.start(1, dir, 5)
+	w.settleDoubts(t.Context())
+	w.Close()
+	if !c.start(1, dir, 5).Doubt(1).Abstain {
+		t.Error("the copy votes after a restart, though no peer has vouched for it")
+	}
+}
+
+// A checksum that differs takes a replica out of service, and the peer may be the one that has diverged.
+func TestPeerTellsItsIndexButNoChecksum(t *testing.T) {
+	w := newCluster(t, 1, 2, 3).start(1, &directory{}, 5)
+	w.note(2, progress{Shards: positions{1: {Index: 7, Term: 2, Checksum: 9}}})
+	if known := w.Committed(1); !slices.Contains(known, shard.Position{Index: 7, Term: 2}) {
+		t.Errorf("expected index 7 of term 2 without a checksum, found %+v", known)
 	}
 }

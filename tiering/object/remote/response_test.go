@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -29,5 +30,21 @@ func TestStoresThatLabelResponsesAsWebPages(t *testing.T) {
 		if (err == nil) != c.accepted {
 			t.Errorf("%s: expected accepted = %v, found %v", c.name, c.accepted, err)
 		}
+	}
+}
+
+// shortPages is a server that lists one key at a time, however many are asked for.
+type shortPages struct{ *fake }
+
+func (s shortPages) ListPage(ctx context.Context, prefix, after string, _ int) ([]object.Info, error) {
+	return s.fake.ListPage(ctx, prefix, after, 1)
+}
+
+func TestShortPageDoesNotEndAListing(t *testing.T) {
+	f, listed := newFake(), ""
+	f.objects = map[string][]byte{"a": nil, "b": nil, "c": nil}
+	err := New(Config{Client: shortPages{f}, Options: quick()}).List(t.Context(), "", "", func(i object.Info) bool { listed += i.Key; return true })
+	if err != nil || listed != "abc" {
+		t.Errorf("expected the keys a, b and c, found %q, %v", listed, err)
 	}
 }
