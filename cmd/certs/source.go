@@ -151,12 +151,22 @@ func decrypted(text, password string) ([]byte, error) {
 	}
 	key, err := parseOlderKey(sealed[0], password)
 	if errors.Is(err, errOtherScheme) {
-		key, err = pkcs8.ParsePKCS8PrivateKey(sealed[0], []byte(password))
+		key, err = parsePBES2(sealed[0], password)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ssl.key.password does not open the key (openssl pkcs8 -topk8 -v2 aes256 writes the form that is read): %w", err)
 	}
 	return keyPEM(key)
+}
+
+// parsePBES2 guards against the library, which panics where the IV or the data do not fit the cipher's blocks.
+func parsePBES2(der []byte, password string) (key any, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("the key is damaged: %v", cause)
+		}
+	}()
+	return pkcs8.ParsePKCS8PrivateKey(der, []byte(password))
 }
 
 func keyPEM(key any) ([]byte, error) {
