@@ -11,9 +11,10 @@
 // The stage is kept in the bucket, so a new leader goes on where the last one was:
 //
 //	<cluster>/erasure/<shard>.json
-//	{"digest":…,"pending":…,"purging":…,"after":…,"deleting":[{"since":…,"index":…,"purged":…}]}
+//	{"digest":…,"pending":…,"purging":…,"after":…,"deleting":[{"since":…,"index":…,"purged":…}],"crc32c":…}
 //
-// Times are Unix milliseconds. The object is overwritten, and nothing rests on it but the schedule and
-// the metric: without it, whatever was ever removed counts as pending from then on. A shard in which
-// nothing was ever removed has none.
+// Times are Unix milliseconds, and crc32c is of the object without that member. The object is overwritten,
+// and nothing rests on it but the schedule and the metric: without it, whatever was ever removed counts as
+// pending from then on, and if it is damaged, that is purged at once. A shard in which nothing was ever
+// removed has none.
 package erasure

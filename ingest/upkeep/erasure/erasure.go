@@ -69,6 +69,14 @@ type progress struct {
 	Purging  int64            `json:"purging,omitempty"`
 	After    format.SegmentID `json:"after,omitempty"`
 	Deleting []deleting       `json:"deleting,omitempty"`
+	CRC32C   uint32           `json:"crc32c,omitempty"`
+}
+
+// checksum is that of p's JSON without the checksum.
+func (p progress) checksum() uint32 {
+	p.CRC32C = 0
+	body, _ := json.Marshal(p) // numbers cannot fail
+	return object.CRC32C(body)
 }
 
 // deleting is a purge that ended at the time Purged, whose removals from Since on are in garbage up to Index.
@@ -225,13 +233,24 @@ func (e *Eraser) load(ctx context.Context) error {
 	n, err := e.o.Store.GetRange(ctx, e.key(), 0, body)
 	switch {
 	case errors.Is(err, object.ErrNotFound):
-	case err != nil && !errors.Is(err, object.ErrRange):
+	case err != nil && !errors.Is(err, object.ErrRange) && !errors.Is(err, object.ErrCorrupt):
 		return err
 	default:
 		e.stored = body[:n]
-		if err := json.Unmarshal(e.stored, &p); err != nil || len(p.Deleting) > deletingMax {
+		err := json.Unmarshal(e.stored, &p)
+		if sum := p.checksum(); err == nil && sum != p.CRC32C {
+			err = fmt.Errorf("checksum: expected %08x, found %08x", p.CRC32C, sum)
+		}
+		if err != nil || len(p.Deleting) > deletingMax {
 			e.o.Logger.Warn("the progress of erasure is damaged in the store: all of the shard is purged again now", "object", e.key(), "error", err)
 			p = progress{Digest: e.o.Shard.Removals(), Purging: e.o.Now().UnixMilli()}
+		}
+	}
+	// A recovery may have taken the log back. Garbage that is yet to come must not get the age of an old purge.
+	_, last := e.o.Shard.Garbage()
+	for i := range p.Deleting {
+		if d := &p.Deleting[i]; d.Index > last {
+			d.Index, d.Purged = last, e.o.Now().UnixMilli()
 		}
 	}
 	e.progress.Store(&p)
@@ -240,6 +259,7 @@ func (e *Eraser) load(ctx context.Context) error {
 
 // save makes p the progress, and stores it if it has changed.
 func (e *Eraser) save(ctx context.Context, p progress) error {
+	p.CRC32C = p.checksum()
 	e.progress.Store(&p)
 	body, err := json.Marshal(p)
 	if err != nil || bytes.Equal(body, e.stored) {

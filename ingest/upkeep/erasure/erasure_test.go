@@ -178,3 +178,46 @@ func TestAgeIsNotZeroBetweenChecks(t *testing.T) {
 		}
 	})
 }
+
+// corrupt is a store that finds each object to differ from its checksum.
+type corrupt struct{ object.Store }
+
+func (corrupt) GetRange(context.Context, string, int64, []byte) (int, error) {
+	return 0, object.ErrCorrupt
+}
+
+func TestWrongProgressNeitherStopsNorHastensErasure(t *testing.T) {
+	put := func(body string) func(*testing.T, *Eraser) {
+		return func(t *testing.T, e *Eraser) { objecttest.Put(t, e.o.Store, e.key(), []byte(body)) }
+	}
+	for name, cause := range map[string]func(*testing.T, *Eraser){
+		"corrupt":          func(_ *testing.T, e *Eraser) { e.o.Store = corrupt{e.o.Store} },
+		"absurd time":      put(`{"pending":-9223372036854775808}`),
+		"absurd segment":   put(`{"digest":1,"purging":1,"after":10}`),
+		"purge of no time": put(`{"purging":1,"deleting":[{"since":1,"index":1000}]}`),
+		// As after a recovery that has taken the shard's log back.
+		"of a longer log": func(t *testing.T, e *Eraser) {
+			then := time.Now().Add(-2 * held).UnixMilli()
+			if err := eraser(&shard{}, e.o.Store).save(t.Context(), progress{Purging: then, Deleting: []deleting{{then, 1000, then}}}); err != nil {
+				t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &shard{index: 1, garbage: []garbage{{1, time.Now()}}}
+				e := eraser(s, memory.New(memory.Options{}))
+				s.remove(0)
+				cause(t, e)
+				lead(t.Context(), e, held-time.Minute)
+				if age := max(e.GarbageAge(1), e.GarbageAge(2)); age >= held {
+					t.Errorf("garbage that readers and restores may need counts as %v old", age)
+				}
+				lead(t.Context(), e, deadline-held)
+				if oldest := s.collect(e); oldest > 0 {
+					t.Errorf("the record is still there after %v", oldest)
+				}
+			})
+		})
+	}
+}
