@@ -245,7 +245,7 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 		defer func() { _ = present.Close() }() // etcd takes the port
 	}
 	defer s.setBehind(nil)
-	alone := fmt.Errorf("the embedded etcd's log lacks entries that were committed (expected index %d, found %d), and no other member runs", committed, own)
+	alone := fmt.Errorf("the embedded etcd's log lacks entries that were committed (expected index %d, found %d), and no member that has them runs", committed, own)
 	if committed == Superseded {
 		alone = errors.New("the embedded etcd was formed again by `thermocline shard recover` on another broker, which does not run")
 	} else if own >= committed {
