@@ -33,7 +33,7 @@ func (p *Plan) deleteAgain(ctx context.Context) error {
 		return err
 	}
 	checkpoints = slices.DeleteFunc(checkpoints, func(c archive.CutInfo) bool { return c.Number > seen })
-	for _, c := range slices.Backward(checkpoints[max(0, len(checkpoints)-checkpointsRead):]) {
+	for _, c := range checkpoints[:min(len(checkpoints), checkpointsRead)] { // the newest first
 		had, err := topicsOf(ctx, o.Store, cluster, c.Number)
 		if err != nil {
 			return err

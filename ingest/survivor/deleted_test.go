@@ -11,7 +11,7 @@ import (
 
 // The log has a topic that the metadata lack. It was deleted only if they have seen a checkpoint with it.
 func TestCheckpointProvesADeletionOnlyIfItWasSeen(t *testing.T) {
-	const first = 2 // of the checkpoints that have the topic
+	const first = 70 // of the checkpoints that have the topic
 	for _, seen := range []uint64{first - 1, first} {
 		r, then := newRuin(t), rows.New()
 		r.record(lastTerm, true, 2, 3)

@@ -59,7 +59,7 @@ func (s *Server) MemberID() string {
 }
 
 // Behind says why the member does not start, while it lacks committed entries
-// and no other member runs; else it is nil.
+// and no member that has them runs; else it is nil.
 func (s *Server) Behind() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

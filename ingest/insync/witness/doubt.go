@@ -44,8 +44,8 @@ type doubts struct {
 	copied, adopted bool
 	// crashed is when the doubts after a crash began.
 	crashed time.Time
-	shards          map[metadata.ShardID]shard.Doubt
-	records         map[metadata.ShardID]insync.Record
+	shards  map[metadata.ShardID]shard.Doubt
+	records map[metadata.ShardID]insync.Record
 }
 
 // abstaining tells whether any replica does.
