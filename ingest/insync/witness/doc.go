@@ -15,7 +15,7 @@
 // elections where that moment could cost a record:
 //
 //   - in a directory that is known to be a copy;
-//   - for five seconds after a crash, if the in-sync set lacks enough replicas to make a majority with it.
+//   - after a crash, if the in-sync set lacks enough replicas to make a majority with it.
 //
 // It votes again once it has caught up with a leader, or has heard where the log ends of all other
 // replicas, or of one member of the set that is no copy. A clean stop leaves one token in the

@@ -17,10 +17,6 @@ import (
 // stopDeadline bounds what noting a clean stop adds to it.
 const stopDeadline = time.Second
 
-// crashWait is how long a replica that has crashed waits for the rest of its in-sync set. Then the store's
-// word has to do: a shard is writable while a majority of its replicas lives.
-const crashWait = 5 * time.Second
-
 // Directory is what a data directory knows of its own past.
 type Directory interface {
 	// Copied tells whether it is known to be a copy, until Adopt.
@@ -42,10 +38,8 @@ func (s *Stored) StoppedWith(broker metadata.BrokerID, token string) bool {
 type doubts struct {
 	// copied: the directory is a copy, and not known to be current. adopted: that is settled.
 	copied, adopted bool
-	// crashed is when the doubts after a crash began.
-	crashed time.Time
-	shards  map[metadata.ShardID]shard.Doubt
-	records map[metadata.ShardID]insync.Record
+	shards          map[metadata.ShardID]shard.Doubt
+	records         map[metadata.ShardID]insync.Record
 }
 
 // abstaining tells whether any replica does.
@@ -80,7 +74,6 @@ func (w *Witness) readRecords(ctx context.Context, run func(func() error)) {
 func (w *Witness) doubtAfterCrash() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.doubts.crashed = time.Now()
 	for id, record := range w.doubts.records {
 		row := w.o.View.Cluster().Shard(id)
 		if row == nil || !record.Proves(w.o.Replica) || len(record.Members) < 2 {
@@ -112,7 +105,7 @@ func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 			}
 		}
 	}
-	doubt.Abstain = !all && !vouched && (w.doubts.copied || time.Since(w.doubts.crashed) < crashWait)
+	doubt.Abstain = !all && !vouched
 	w.doubts.shards[id] = doubt
 	return doubt
 }
