@@ -82,8 +82,8 @@ func (x *rollbacks) upload(via int) {
 	must(x.t, err)
 }
 
-// waits expects brokers to name the command instead of serving.
-func (x *rollbacks) waits(brokers ...int) {
+// waits expects brokers to name a command instead of serving. One that only abstains names it without --accept-loss.
+func (x *rollbacks) waits(command string, brokers ...int) {
 	x.t.Helper()
 	for _, i := range brokers {
 		must(x.t, faults.Until(x.ctx, "the broker says that it is behind", func() error {
@@ -91,7 +91,7 @@ func (x *rollbacks) waits(brokers ...int) {
 			if strings.HasPrefix(body, "ready") {
 				x.t.Fatalf("broker %d serves from an older copy", i+1)
 			}
-			if err == nil && !strings.Contains(body, "shard recover --accept-loss") {
+			if err == nil && !strings.Contains(body, command) {
 				err = fmt.Errorf("broker %d says %q", i+1, body)
 			}
 			return err
@@ -142,7 +142,7 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.kill(0)
 			x.rollBack(1)
 			x.start(2)
-			x.waits(1, 2)
+			x.waits("thermocline shard recover", 1, 2)
 			x.start(0)
 			x.whole()
 
@@ -152,7 +152,7 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.produce()
 			x.kill(2)
 			x.rollBack(0, 1)
-			x.waits(0, 1)
+			x.waits("thermocline shard recover", 0, 1)
 			x.start(2)
 			x.whole()
 
@@ -162,7 +162,7 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.produce()
 			x.upload(0)
 			x.rollBack(0, 1, 2)
-			x.waits(0, 1, 2)
+			x.waits("thermocline shard recover --accept-loss", 0, 1, 2)
 			x.kill(0, 1, 2)
 			recoverOn(t, ctx, c, 1, false, "not proven")
 			recoverOn(t, ctx, c, 1, true, "Done", "--accept-loss")
