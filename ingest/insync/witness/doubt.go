@@ -17,6 +17,11 @@ import (
 // stopDeadline bounds what noting a clean stop adds to it.
 const stopDeadline = time.Second
 
+// endsWait is for how long after a start a replica that has no doubt helps to elect no log that ends before a
+// peer's. A follower learns last that an entry is committed, so its end may be all that tells of an acknowledged
+// one. That must not last: the entry may be uncommitted, and the peer may die with it.
+const endsWait = 10 * time.Second
+
 // Directory is what a data directory knows of its own past.
 type Directory interface {
 	// Copied tells whether it is known to be a copy, until Adopt.
@@ -92,6 +97,11 @@ func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 	defer w.mu.Unlock()
 	doubt, row := w.doubts.shards[id], w.o.View.Cluster().Shard(id)
 	if !doubt.Abstain {
+		if time.Since(w.started) < endsWait {
+			for _, said := range w.told {
+				doubt.End = later(doubt.End, said.Ends[id])
+			}
+		}
 		return doubt
 	}
 	record, all, vouched := w.doubts.records[id], true, row == nil || !row.Has(w.o.Replica)
@@ -100,14 +110,20 @@ func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 			said, heard := w.told[uint64(r.ID)]
 			all = all && (heard || r.ID == w.o.Replica)
 			vouched = vouched || heard && !said.Copied && record.Proves(r.ID)
-			if end := said.Ends[id]; cmp.Or(cmp.Compare(end.Term, doubt.End.Term), cmp.Compare(end.Index, doubt.End.Index)) > 0 {
-				doubt.End = end
-			}
+			doubt.End = later(doubt.End, said.Ends[id])
 		}
 	}
 	doubt.Abstain = !all && !vouched
 	w.doubts.shards[id] = doubt
 	return doubt
+}
+
+// later is the one of two logs' ends that would win an election.
+func later(a, b shard.Position) shard.Position {
+	if cmp.Or(cmp.Compare(b.Term, a.Term), cmp.Compare(b.Index, a.Index)) > 0 {
+		return b
+	}
+	return a
 }
 
 // caughtUp ends the doubt of a replica that has committed an entry of its leader.

@@ -81,6 +81,8 @@ type Witness struct {
 	// ends are those of the logs here.
 	ends   positions
 	doubts doubts
+	// started is when the peers had been asked at the start.
+	started time.Time
 }
 
 // New makes a Witness that knows the broker's own log.
@@ -129,7 +131,12 @@ func (w *Witness) Wait(ctx context.Context) bool {
 // Start asks the store, unless that is away, and the peers. It takes a bounded time.
 func (w *Witness) Start(ctx context.Context, peers transport.Options) {
 	var wg sync.WaitGroup
-	defer wg.Wait()
+	defer func() {
+		wg.Wait()
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.started = time.Now()
+	}()
 	w.peers = peers
 	wg.Go(func() { w.askPeers(ctx) })
 	select {
