@@ -46,6 +46,8 @@ func TestAnAnswerThatIsNotEncodedYetIsCounted(t *testing.T) {
 	})
 	w.Send(metadataOf(200_000))
 	r := <-answered
+	r.conn.finished.mu.Lock()
+	defer r.conn.finished.mu.Unlock()
 	if all, own := s.unread.bytes.Load(), r.conn.finished.n; all <= maxFinished || own <= maxFinished {
 		t.Errorf("200,000 topics count for %d bytes in all, and for %d of their connection", all, own)
 	}
