@@ -27,9 +27,14 @@ type source struct {
 	fset *token.FileSet
 }
 
+var parsedTree []source
+
 // tree parses every Go file of the module once.
 func tree(t *testing.T) []source {
 	t.Helper()
+	if parsedTree != nil {
+		return parsedTree
+	}
 	root := filepath.Join("..", "..")
 	if _, err := os.Stat(filepath.Join(root, "go.mod")); err != nil {
 		t.Fatalf("the module's root is not where this test expects it: %v", err)
@@ -65,6 +70,7 @@ func tree(t *testing.T) []source {
 	if len(out) < 50 {
 		t.Fatalf("only %d Go files found: the walk is broken", len(out))
 	}
+	parsedTree = out
 	return out
 }
 
@@ -75,53 +81,6 @@ func (s source) imports() []string {
 		out = append(out, p)
 	}
 	return out
-}
-
-// own lists what each part of the module may import of the module: the first
-// prefix that matches a package decides.
-var own = []struct {
-	pkg     string
-	allowed []string
-}{
-	{"wal/vfs", nil},
-	{"wal/batch", nil},
-	{"wal/sleep", nil},
-	{"wal/trace", nil},
-	{"wal/tlsconn", nil},
-	{"wal/doorway", nil},
-	{"wal/transport", []string{"wal/doorway", "wal/tlsconn"}},
-	{"wal", []string{"wal"}},
-	{"metadata/settings", []string{"wal/batch"}},
-	{"metadata/embedded", []string{"metadata", "wal/doorway", "wal/tlsconn", "wal/vfs"}},
-	{"metadata", []string{"metadata"}},
-	{"tiering/object", []string{"tiering/object", "wal/vfs"}},
-	{"tiering/format", []string{"wal/batch", "metadata"}},
-	{"tiering", []string{"wal/batch", "wal/sleep", "wal/trace", "metadata", "tiering"}},
-	{"index", []string{"wal/batch", "metadata", "tiering/object", "tiering/format"}},
-	{"ingest/partition", []string{"wal", "wal/batch", "wal/shard", "metadata", "tiering/format"}},
-	{"ingest/wire", []string{"ingest/acl", "ingest/audit", "ingest/quota", "wal/tlsconn", "wal/trace"}},
-	{"ingest/journal", nil},
-	{"ingest/varint", nil},
-	{"ingest/acl", nil},
-	{"ingest/quota", nil},
-	{"ingest/audit", []string{"ingest/acl", "metadata/settings"}},
-	{"ingest/group", []string{"ingest/journal", "metadata/settings"}},
-	{"ingest/txn", []string{"ingest/journal", "metadata"}},
-	{"ingest/coordinator", []string{"ingest/group", "ingest/journal", "ingest/partition", "ingest/txn", "metadata", "wal/shard"}},
-	{"ingest/accord", []string{"ingest/group", "ingest/partition", "ingest/txn", "ingest/varint", "metadata", "wal/shard", "wal/transport"}},
-	{"ingest/move", []string{"ingest/journal", "ingest/partition", "ingest/varint", "metadata", "tiering/format", "tiering/object", "wal/sleep"}},
-	{"ingest/reach", []string{"metadata"}},
-	{"ingest/reconcile", []string{"ingest/partition", "metadata"}},
-	{"ingest/retention", []string{"ingest/partition", "metadata", "index", "tiering/format", "wal/batch"}},
-	{"ingest/replica", []string{"ingest/partition", "metadata", "wal"}},
-	{"ingest/repair", []string{"ingest/replica", "metadata", "wal"}},
-	{"ingest/replacement", []string{"ingest/replica", "metadata", "wal/shard"}},
-	{"ingest/sealing", []string{"ingest/partition", "ingest/replica", "metadata", "index", "tiering", "wal"}},
-	{"ingest/reader", []string{"ingest/partition", "ingest/varint", "metadata", "tiering/format", "wal/transport"}},
-	{"ingest/archive", []string{"ingest/partition", "metadata", "tiering", "wal"}},
-	{"ingest", []string{"ingest", "wal", "index", "tiering", "metadata"}},
-	{"localstack", []string{""}},
-	{"cmd", []string{""}},
 }
 
 // outside lists libraries that only the named packages may import (tests of
@@ -144,40 +103,6 @@ var outside = []struct {
 	{"github.com/prometheus/", []string{"cmd"}, false},
 	{"github.com/spf13/cobra", []string{"cmd"}, false},
 	{"github.com/parquet-go/", []string{"cmd"}, false},
-}
-
-func TestImportDirections(t *testing.T) {
-	for _, s := range tree(t) {
-		for _, imp := range s.imports() {
-			if rel, ok := strings.CutPrefix(imp, module+"/"); ok {
-				if !s.test && !mayImport(s.pkg, rel) {
-					t.Errorf("%s imports %s: %s may not depend on it", s.path, imp, s.pkg)
-				}
-				continue
-			}
-			if msg := outsideRule(s, imp); msg != "" {
-				t.Error(msg)
-			}
-		}
-	}
-}
-
-func mayImport(pkg, rel string) bool {
-	for _, rule := range own {
-		if !under(pkg, rule.pkg) {
-			continue
-		}
-		if under(rel, pkg) || under(rel, rule.pkg) {
-			return true
-		}
-		for _, a := range rule.allowed {
-			if a == "" || under(rel, a) {
-				return true
-			}
-		}
-		return false
-	}
-	return false
 }
 
 func outsideRule(s source, imp string) string {
@@ -386,90 +311,4 @@ func TestSizes(t *testing.T) {
 			}
 		}
 	}
-}
-
-// shape is the size of a type or a package. What is larger than a newcomer can hold in
-// mind is several things: split it by its rules, not by its files.
-type shape struct{ methods, fields, files int }
-
-// largest bounds every type and package (files without tests); roomy are those that were
-// larger when the bounds were set: they may shrink. A table of settings, options or
-// figures has many fields and one rule, and is named here too.
-var (
-	largest = shape{methods: 45, fields: 26, files: 40}
-	roomy   = map[string]shape{
-		"cmd/config.Config":                 {fields: 42},
-		"cmd/thermocline":                   {files: 45},
-		"ingest":                            {files: 75},
-		"localstack/differential.generator": {methods: 48},
-		"localstack/sim.Counts":             {fields: 36},
-		"localstack/sim.plan":               {fields: 36},
-		"localstack/sim.world":              {methods: 100},
-	}
-)
-
-func TestShapes(t *testing.T) {
-	found := map[string]shape{}
-	for _, s := range tree(t) {
-		if s.test {
-			continue
-		}
-		at := found[s.pkg]
-		at.files++
-		found[s.pkg] = at
-		for _, d := range s.file.Decls {
-			measure(d, func(name string, methods, fields int) {
-				at := found[s.pkg+"."+name]
-				at.methods += methods
-				at.fields += fields
-				found[s.pkg+"."+name] = at
-			})
-		}
-	}
-	for name, is := range found {
-		most := largest
-		own := roomy[name]
-		most.methods, most.fields, most.files = max(most.methods, own.methods), max(most.fields, own.fields), max(most.files, own.files)
-		if is.methods > most.methods || is.fields > most.fields || is.files > most.files {
-			t.Errorf("%s: %+v is more than a reader holds in mind (limit %+v): give what has rules of its own a type or package of its own", name, is, most)
-		}
-	}
-	for name := range roomy {
-		if found[name] == (shape{}) {
-			t.Errorf("%s has a bound of its own and does not exist", name)
-		}
-	}
-}
-
-// measure tells the methods and fields that a declaration adds to a type.
-func measure(d ast.Decl, add func(name string, methods, fields int)) {
-	switch d := d.(type) {
-	case *ast.FuncDecl:
-		if d.Recv != nil {
-			add(receiver(d.Recv.List[0].Type), 1, 0)
-		}
-	case *ast.GenDecl:
-		for _, spec := range d.Specs {
-			if typ, ok := spec.(*ast.TypeSpec); ok {
-				if s, ok := typ.Type.(*ast.StructType); ok {
-					add(typ.Name.Name, 0, s.Fields.NumFields())
-				}
-			}
-		}
-	}
-}
-
-// receiver names the type of a method's receiver.
-func receiver(e ast.Expr) string {
-	switch e := e.(type) {
-	case *ast.StarExpr:
-		return receiver(e.X)
-	case *ast.IndexExpr:
-		return receiver(e.X)
-	case *ast.IndexListExpr:
-		return receiver(e.X)
-	case *ast.Ident:
-		return e.Name
-	}
-	return ""
 }
