@@ -4,6 +4,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -14,9 +15,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 
 	"thermocline/metadata"
 )
@@ -57,13 +55,11 @@ type Config struct {
 	CallTimeout time.Duration
 }
 
-// Store is a metadata.Store in etcd. Each lease owns one goroutine, and each
-// watch one; Close, or the end of the watch's context, stops them.
+// Store is a metadata.Store in etcd. It owns one goroutine that chooses among the endpoints,
+// each lease one, and each watch one; Close, or the end of the watch's context, stops them.
 type Store struct {
-	client  *clientv3.Client
-	owned   bool // the client was made here
-	prefix  string
-	timeout time.Duration
+	failover failover
+	prefix   string
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
@@ -80,56 +76,39 @@ func Open(c Config) (*Store, error) {
 	if len(c.Endpoints) == 0 {
 		return nil, errors.New("etcd store: expected at least one endpoint, found none")
 	}
-	client, err := clientv3.New(clientv3.Config{
-		Endpoints:            c.Endpoints,
-		TLS:                  c.TLS,
-		Username:             c.Username,
-		Password:             c.Password,
-		DialTimeout:          defaultDialTimeout,
-		DialKeepAliveTime:    keepAliveTime,
-		DialKeepAliveTimeout: keepAliveTimeout,
-		// Left alone, gRPC would wait up to two minutes before it dials again
-		// after a long outage.
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: redialMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: redialMax},
-			MinConnectTimeout: defaultDialTimeout,
-		})},
-		// Every error is returned; the client's own log adds nothing.
-		Logger: zap.NewNop(),
-	})
-	switch {
-	case errors.Is(err, rpctypes.ErrAuthFailed):
-		return nil, fmt.Errorf("etcd store: user %s: %w: check etcd.username and etcd.password.file", c.Username, err)
-	case err != nil && c.Username != "": // the login is the only request of an Open
-		return nil, fmt.Errorf("etcd store: logging in at %s: %w: %w", strings.Join(c.Endpoints, ","), metadata.ErrUnavailable, err)
-	case err != nil:
-		return nil, fmt.Errorf("etcd store: endpoints %s: %w", strings.Join(c.Endpoints, ","), err)
+	s := newStore(nil, c)
+	if c.Username != "" || len(c.Endpoints) == 1 {
+		if err := s.failover.choose(s.ctx); err != nil {
+			if c.Username != "" && !errors.Is(err, errLogin) {
+				err = fmt.Errorf("%w: %w", metadata.ErrUnavailable, err)
+			}
+			return nil, errors.Join(fmt.Errorf("etcd store: %w", err), s.Close())
+		}
 	}
-	s := New(client, c)
-	s.owned = true
+	s.spawn(func() { s.failover.run(s.ctx) })
 	return s, nil
 }
 
 // New makes a store from a client that stays the caller's: such as the one
-// inside the process of an embedded server. Of c, only Prefix and CallTimeout
-// count. Close the store before the client.
+// inside the process of an embedded server. Close the store before the client.
+// The endpoints of c count only without a client (SetClient).
 func New(client *clientv3.Client, c Config) *Store {
-	s := &Store{client: client, prefix: c.Prefix, timeout: c.CallTimeout}
-	if s.prefix == "" {
-		s.prefix = DefaultPrefix
-	}
-	if !strings.HasSuffix(s.prefix, "/") {
-		s.prefix += "/"
-	}
-	if s.timeout == 0 {
-		s.timeout = defaultCallTimeout
-	}
-	s.ctx, s.stop = context.WithCancel(context.Background())
+	s := newStore(client, c)
+	s.spawn(func() { s.failover.run(s.ctx) })
 	return s
 }
 
-// SetEndpoints changes where a store from Open looks for etcd.
-func (s *Store) SetEndpoints(endpoints []string) { s.client.SetEndpoints(endpoints...) }
+func newStore(client *clientv3.Client, c Config) *Store {
+	c.Prefix = strings.TrimSuffix(cmp.Or(c.Prefix, DefaultPrefix), "/") + "/"
+	c.CallTimeout = cmp.Or(c.CallTimeout, defaultCallTimeout)
+	s := &Store{prefix: c.Prefix, failover: failover{
+		config: c, suspect: make(chan struct{}, 1), clients: map[string]*clientv3.Client{},
+		endpoints: distinct(c.Endpoints), pinned: client != nil,
+	}}
+	s.failover.use(client)
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	return s
+}
 
 // Close implements metadata.Store.
 func (s *Store) Close() error {
@@ -138,10 +117,7 @@ func (s *Store) Close() error {
 	s.mu.Unlock()
 	s.stop()
 	s.wg.Wait()
-	if !s.owned {
-		return nil
-	}
-	if err := s.client.Close(); err != nil && !errors.Is(err, context.Canceled) {
+	if err := s.failover.closeClients(nil); err != nil {
 		return fmt.Errorf("etcd store: close: %w", err)
 	}
 	return nil
@@ -162,9 +138,9 @@ func (s *Store) spawn(f func()) bool {
 	return true
 }
 
-// call bounds one call by the caller's context, the store's life and the timeout.
-func (s *Store) call(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+// bound bounds one call by the caller's context, the store's life and the timeout.
+func (s *Store) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, s.failover.config.CallTimeout)
 	detach := context.AfterFunc(s.ctx, cancel)
 	return ctx, func() { detach(); cancel() }
 }
@@ -187,14 +163,23 @@ func (s *Store) fail(parent context.Context, what string, err error) error {
 	case errors.Is(err, rpctypes.ErrNoSpace):
 		return fmt.Errorf("%s: %w, %w: compact and defragment etcd, then disarm its alarm (the embedded one does so by itself)", what, metadata.ErrFull, metadata.ErrUnavailable)
 	}
+	if errors.Is(err, context.Canceled) { // which callers would take for the end of their own context
+		return fmt.Errorf("%s: %w: the member did not respond, and another one is used", what, metadata.ErrUnavailable)
+	}
 	return fmt.Errorf("%s: %w: %w", what, metadata.ErrUnavailable, err)
+}
+
+func (s *Store) get(ctx context.Context, key string, opts ...clientv3.OpOption) (resp *clientv3.GetResponse, err error) {
+	err = s.repeatable(ctx, func(ctx context.Context, client *clientv3.Client) (err error) {
+		resp, err = client.Get(ctx, key, opts...)
+		return err
+	})
+	return resp, err
 }
 
 // Get implements metadata.Store.
 func (s *Store) Get(parent context.Context, key string) (metadata.Row, error) {
-	ctx, cancel := s.call(parent)
-	defer cancel()
-	resp, err := s.client.Get(ctx, s.prefix+key)
+	resp, err := s.get(parent, s.prefix+key)
 	if err != nil {
 		return metadata.Row{}, s.fail(parent, "etcd: get "+key, err)
 	}
@@ -215,9 +200,7 @@ func (s *Store) List(parent context.Context, prefix string) (metadata.Listing, e
 		if l.Revision != 0 {
 			opts = append(opts, clientv3.WithRev(l.Revision))
 		}
-		ctx, cancel := s.call(parent)
-		resp, err := s.client.Get(ctx, from, opts...)
-		cancel()
+		resp, err := s.get(parent, from, opts...)
 		if err != nil {
 			return metadata.Listing{}, s.fail(parent, "etcd: list "+prefix, err)
 		}
@@ -259,9 +242,11 @@ func (s *Store) Commit(parent context.Context, t metadata.Txn) (int64, error) {
 			writes = append(writes, clientv3.OpPut(s.prefix+w.Key, string(w.Value)))
 		}
 	}
-	ctx, cancel := s.call(parent)
-	defer cancel()
-	resp, err := s.client.Txn(ctx).If(guards...).Then(writes...).Commit()
+	var resp *clientv3.TxnResponse
+	err := s.once(parent, func(ctx context.Context, client *clientv3.Client) (err error) {
+		resp, err = client.Txn(ctx).If(guards...).Then(writes...).Commit()
+		return err
+	})
 	if err != nil {
 		return 0, s.fail(parent, "etcd: commit", err)
 	}
@@ -280,13 +265,31 @@ func (s *Store) Watch(ctx context.Context, prefix string, after int64) <-chan me
 	return out
 }
 
+// watch follows the store from one route to the next.
 func (s *Store) watch(parent context.Context, prefix string, after int64, out chan<- metadata.Changes) {
 	defer close(out)
+	for parent.Err() == nil && s.ctx.Err() == nil {
+		r, _ := s.failover.current()
+		if failed := s.watchOn(parent, r, prefix, &after, out); failed {
+			return
+		}
+	}
+}
+
+// watchOn delivers changes until the watch or the route ends, and keeps after at the last of them.
+// It reports whether it has delivered an error.
+func (s *Store) watchOn(parent context.Context, r *route, prefix string, after *int64, out chan<- metadata.Changes) (failed bool) {
 	// A member that has lost its leader would be silent for ever: it must say so.
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(parent))
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	in := s.client.Watch(ctx, s.prefix+prefix, clientv3.WithPrefix(), clientv3.WithRev(after+1))
+	defer context.AfterFunc(r.ctx, cancel)()
+	if r.client == nil {
+		s.failover.probeSoon()
+		<-ctx.Done()
+		return false
+	}
+	in := r.client.Watch(ctx, s.prefix+prefix, clientv3.WithPrefix(), clientv3.WithRev(*after+1))
 	for resp := range in {
 		c := metadata.Changes{Revision: resp.Header.Revision}
 		if err := resp.Err(); err != nil {
@@ -307,19 +310,25 @@ func (s *Store) watch(parent context.Context, prefix string, after int64, out ch
 		if c.Err == nil && len(c.Changes) == 0 {
 			continue
 		}
+		if c.Err != nil && ctx.Err() != nil {
+			return false
+		}
 		select {
 		case out <- c:
+			*after = c.Revision
 		case <-ctx.Done():
-			return
+			return false
 		}
 		if c.Err != nil {
-			return
+			return true
 		}
 	}
 	if ctx.Err() == nil {
 		select {
 		case out <- metadata.Changes{Err: fmt.Errorf("etcd: watch %s ended: %w", prefix, metadata.ErrUnavailable)}:
+			return true
 		case <-ctx.Done():
 		}
 	}
+	return false
 }

@@ -53,8 +53,10 @@ type link struct {
 	target atomic.Pointer[string]
 	mu     sync.Mutex
 	cut    bool
-	conns  map[net.Conn]struct{}
-	wg     sync.WaitGroup
+	// hung: connections stay open, and nothing passes.
+	hung  atomic.Bool
+	conns map[net.Conn]struct{}
+	wg    sync.WaitGroup
 }
 
 func newLink(t *testing.T, target string) *link {
@@ -106,7 +108,15 @@ func (k *link) hold(conns ...net.Conn) bool {
 }
 
 func (k *link) relay(from, to net.Conn) {
-	_, _ = io.Copy(to, from)
+	for buf := make([]byte, 32<<10); ; {
+		n, err := from.Read(buf)
+		if err == nil && !k.hung.Load() {
+			_, err = to.Write(buf[:n])
+		}
+		if err != nil {
+			break
+		}
+	}
 	_, _ = from.Close(), to.Close()
 	k.mu.Lock()
 	delete(k.conns, from)

@@ -18,9 +18,11 @@ import (
 // the lease is renewed call by call.
 func (s *Store) Lease(parent context.Context, ttl time.Duration) (*metadata.Lease, error) {
 	seconds := int64((ttl + time.Second - 1) / time.Second)
-	ctx, cancel := s.call(parent)
-	defer cancel()
-	resp, err := s.client.Grant(ctx, seconds)
+	var resp *clientv3.LeaseGrantResponse
+	err := s.repeatable(parent, func(ctx context.Context, client *clientv3.Client) (err error) {
+		resp, err = client.Grant(ctx, seconds) // a lease too many lapses
+		return err
+	})
 	if err != nil {
 		return nil, s.fail(parent, "etcd: grant lease", err)
 	}
@@ -59,9 +61,10 @@ func (s *Store) renew(ctx context.Context, id clientv3.LeaseID, every time.Durat
 			return
 		case <-t.C:
 		}
-		call, cancel := s.call(ctx)
-		_, err := s.client.KeepAliveOnce(call, id)
-		cancel()
+		err := s.repeatable(ctx, func(ctx context.Context, client *clientv3.Client) error {
+			_, err := client.KeepAliveOnce(ctx, id)
+			return err
+		})
 		if errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			close(lost)
 			return
@@ -73,9 +76,11 @@ func (s *Store) renew(ctx context.Context, id clientv3.LeaseID, every time.Durat
 
 // revoke ends a lease; one that is gone already has ended.
 func (s *Store) revoke(parent context.Context, id clientv3.LeaseID) error {
-	ctx, cancel := s.call(parent)
-	defer cancel()
-	if _, err := s.client.Revoke(ctx, id); err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	err := s.repeatable(parent, func(ctx context.Context, client *clientv3.Client) error {
+		_, err := client.Revoke(ctx, id)
+		return err
+	})
+	if err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		return s.fail(parent, "etcd: revoke lease", err)
 	}
 	return nil
