@@ -155,7 +155,7 @@ func putMoving(ctx context.Context, store object.Store, key string, body object.
 			cancel(errStalled)
 		}
 	})
-	o.IfAbsent = true
+	o.IfAbsent, o.Unique = true, true
 	err := store.Put(ctx, key, counted, o)
 	if err != nil && context.Cause(ctx) == errStalled {
 		err = errors.Join(errStalled, err)

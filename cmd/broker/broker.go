@@ -187,7 +187,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	clusterID, err := b.joinCluster(ctx, o.Uploads)
+	clusterID, err := b.joinCluster(ctx, checkedFirst{o.Uploads})
 	if err != nil {
 		return errors.Join(b.dir.Damage(), err)
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/cmd/config"
@@ -13,12 +15,19 @@ import (
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
+	"thermocline/wal/sleep"
 )
 
 // Stores is the object store, opened once for uploads and once for cold reads:
 // each has a client, connections and limits of its own, and counts what passes.
 type Stores struct {
 	Uploads, Cold *object.Counted
+
+	mayCreate bool // store.create.bucket
+	// failure is why the self-check has not passed yet; nil once it has.
+	failure atomic.Pointer[error]
+	stop    context.CancelFunc
+	work    sync.WaitGroup
 }
 
 const (
@@ -27,12 +36,18 @@ const (
 	// checkWithin bounds the start-up check. A store that is away is no reason
 	// not to start: produce and hot fetch need none.
 	checkWithin = 20 * time.Second
+	// recheckWithin bounds a later self-check, which nothing waits for. The pause before it is
+	// recheckAway while the store is away, and else recheckFailed, since it uploads megabytes.
+	recheckWithin = 2 * time.Minute
+	recheckAway   = time.Second
+	recheckFailed = 30 * time.Second
 )
 
 // OpenStores opens store.url and tries what a broker relies on. What the store
-// does wrong is an error that names it; a store that is away is a warning.
+// does wrong is an error that names it. A store that is away or full is a warning,
+// and is checked in the background until it passes.
 func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores, error) {
-	uploads, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: uploadConns})
+	uploads, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: uploadConns, Logger: log})
 	if err != nil {
 		return nil, fmt.Errorf("store.url: %w", err)
 	}
@@ -40,17 +55,62 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("store.url: %w", err), object.Close(uploads))
 	}
-	s := &Stores{Uploads: object.NewCounted(uploads), Cold: object.NewCounted(cold)}
-	err = s.check(ctx, log)
-	if errors.Is(err, object.ErrNoBucket) && c.CreateBucket {
-		if err = s.createBucket(ctx, log); err == nil {
-			err = s.check(ctx, log)
-		}
+	background, stop := context.WithCancel(context.WithoutCancel(ctx))
+	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: stop}
+	s.Uploads = object.NewCounted(checked{uploads, s})
+	if c.Role == config.Reader { // its keys may be read-only, and reading the marker tries them
+		return s, nil
 	}
-	if err != nil {
+	if err := s.check(ctx, log); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	if s.Err() != nil {
+		s.work.Go(func() { s.recheck(background, log) })
+	}
 	return s, nil
+}
+
+// check is the first self-check. Its error ends the start.
+func (s *Stores) check(ctx context.Context, log *slog.Logger) error {
+	switch err := s.try(ctx, checkWithin, log); {
+	case err != nil && ctx.Err() != nil: // the start was given up
+		return ctx.Err()
+	case errors.Is(err, object.ErrFull):
+		log.Warn("the bucket is full: records are kept in the log until there is room", "store", s.Uploads.String(), "error", err)
+	case errors.Is(err, object.ErrUnavailable):
+		log.Warn("the object store is away: records are kept in the log until it is back", "store", s.Uploads.String(), "error", err)
+	default:
+		return err
+	}
+	return nil
+}
+
+// Err says why the store has not passed the self-check yet, and is nil once it has. It wraps
+// object.ErrUnavailable while the store is away or full. Create-only PUTs do not depend on it:
+// the adapters send none before they have seen the store honor one.
+func (s *Stores) Err() error {
+	if why := s.failure.Load(); why != nil {
+		return *why
+	}
+	return nil
+}
+
+// recheck repeats the self-check until it passes or ctx ends.
+func (s *Stores) recheck(ctx context.Context, log *slog.Logger) {
+	for pause, logged := recheckAway, false; sleep.For(ctx, pause); {
+		err := s.try(ctx, recheckWithin, log)
+		if err == nil {
+			log.Info("the object store has passed its self-check", "store", s.Uploads.String())
+			return
+		}
+		pause = min(2*pause, recheckFailed)
+		if object.Retryable(err) {
+			pause = recheckAway
+		} else if !logged && !errors.Is(err, object.ErrUnavailable) {
+			log.Error("the object store has failed its self-check, which is repeated until it passes", "error", err)
+			logged = true
+		}
+	}
 }
 
 func (s *Stores) createBucket(ctx context.Context, log *slog.Logger) error {
@@ -67,21 +127,54 @@ func (s *Stores) createBucket(ctx context.Context, log *slog.Logger) error {
 	return nil
 }
 
-func (s *Stores) check(ctx context.Context, log *slog.Logger) error {
-	within, cancel := context.WithTimeout(ctx, checkWithin)
-	defer cancel()
-	problems := errors.Join(object.SelfCheck(within, s.Uploads.Unwrap())...)
-	switch {
-	case problems == nil:
-		return nil
-	case ctx.Err() != nil: // the start was given up
-		return ctx.Err()
-	case errors.Is(problems, object.ErrUnavailable) || within.Err() != nil:
-		log.Warn("the object store is away: records are kept in the log until it is back", "store", s.Uploads.String(), "error", problems)
-		return nil
-	default:
-		return fmt.Errorf("store.url: %s does not do what a broker relies on:\n%w", s.Uploads, problems)
+// try runs the self-check once, and records the result for Err.
+func (s *Stores) try(ctx context.Context, within time.Duration, log *slog.Logger) error {
+	err := s.selfCheck(ctx, within)
+	if errors.Is(err, object.ErrNoBucket) && s.mayCreate {
+		if err = s.createBucket(ctx, log); err == nil {
+			err = s.selfCheck(ctx, within)
+		}
 	}
+	s.failure.Store(&err)
+	return err
+}
+
+func (s *Stores) selfCheck(ctx context.Context, within time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	problems := errors.Join(object.SelfCheck(ctx, s.Uploads.Unwrap())...)
+	switch {
+	case problems == nil || errors.Is(problems, object.ErrUnavailable):
+		return problems
+	case ctx.Err() != nil:
+		return errors.Join(object.ErrUnavailable, problems)
+	}
+	return fmt.Errorf("store.url: %s does not do what a broker relies on:\n%w", s.Uploads, problems)
+}
+
+// checked is the store for uploads. It implements object.Checked.
+type checked struct {
+	object.Store
+	of *Stores
+}
+
+func (c checked) CheckErr() error      { return c.of.Err() }
+func (c checked) Unwrap() object.Store { return c.Store }
+func (c checked) Close() error         { return object.Close(c.Store) }
+
+// checkedFirst is the store as the founding of a cluster sees it: unreadable until it has passed the
+// self-check. So no cluster is founded on a store that was away at the start and will not do.
+type checkedFirst struct{ object.Store }
+
+// GetRange implements object.Store.
+func (c checkedFirst) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	switch err := object.CheckErr(c.Store); {
+	case errors.Is(err, object.ErrUnavailable):
+		return 0, object.NewError("get", key, object.ErrUnavailable, errors.New(err.Error()))
+	case err != nil:
+		return 0, errors.New(err.Error()) // unwrapped: a 404 in it must not pass for an empty bucket
+	}
+	return c.Store.GetRange(ctx, key, offset, p)
 }
 
 // inProcess begins the URL of a store that is each process's own (benches without
@@ -117,5 +210,9 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 
 // Close closes both.
 func (s *Stores) Close() error {
+	if s.stop != nil {
+		s.stop()
+	}
+	s.work.Wait()
 	return errors.Join(object.Close(s.Uploads), object.Close(s.Cold))
 }

@@ -11,6 +11,7 @@ import (
 
 	"thermocline/cmd/config"
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 )
 
 // Ready tells whether every shard that should be here runs and has a leader; the
@@ -95,6 +96,9 @@ func (b *Broker) Remarks() []string {
 	_, out := b.diskTroubles()
 	if why := b.Store.Marker.Doubt(); why != nil {
 		out = append(out, fmt.Sprintf("broker %d: it is not known whether %s is this cluster's store, and nothing is put into it: %v", b.ID, b.Store.Uploads, why))
+	}
+	if err := object.CheckErr(b.Store.Uploads); errors.Is(err, object.ErrFull) || err != nil && !errors.Is(err, object.ErrUnavailable) {
+		out = append(out, fmt.Sprintf("broker %d: the store has not passed its self-check: %v", b.ID, err))
 	}
 	for _, remark := range b.Certs.Remarks() {
 		out = append(out, fmt.Sprintf("broker %d: %s", b.ID, remark))

@@ -107,7 +107,7 @@ type sound struct{}
 
 // RoundTrip implements http.RoundTripper.
 func (sound) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.Method != http.MethodPut {
+	if r.Method != http.MethodPut || r.Body == nil {
 		return http.DefaultTransport.RoundTrip(r)
 	}
 	body, err := io.ReadAll(r.Body)
@@ -162,6 +162,10 @@ func TestTroublesOfTheNetwork(t *testing.T) {
 		t.Run(adapter, func(t *testing.T) {
 			s, n := far(t, adapter, 2*time.Second) // which hanging requests take
 			body := objecttest.Random(2, 300_000)
+			// The requests that find out what the store can do are not to be counted.
+			if err := s.Put(t.Context(), "probed", bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: true}); err != nil {
+				t.Fatal(err)
+			}
 			for _, mode := range []string{"503", "503 without a body", "reset", "hang", "lost answer"} {
 				n.set("PUT", mode, 2)
 				key := "put/" + strings.ReplaceAll(mode, " ", "-")

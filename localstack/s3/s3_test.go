@@ -273,7 +273,7 @@ func TestStaleUploadsAreAborted(t *testing.T) {
 func settled(t *testing.T, o object.Options) object.Store {
 	t.Helper()
 	s := open(t, "minio", o)
-	objecttest.Put(t, s, "first", []byte("x"))
+	objecttest.Put(t, s, "first", make([]byte, object.PartBytesMin+1)) // in parts, so that no probe is left to run
 	return s
 }
 

@@ -37,9 +37,9 @@ func (e *Error) Unwrap() []error {
 }
 
 // Retryable reports whether the same request may succeed later: everything
-// that is ErrUnavailable, but not because the caller's own context ended.
+// that is ErrUnavailable, but not because the caller's own context ended or the bucket is full.
 func Retryable(err error) bool {
-	return errors.Is(err, ErrUnavailable) && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
+	return errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrFull) && !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
 }
 
 // Expected reports whether err is an answer rather than a failure: a missing

@@ -3,6 +3,7 @@ package object
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 )
 
@@ -25,6 +26,9 @@ var (
 	// ErrUnavailable: the store is away, throttles or timed out, or the caller's
 	// context ended. Worth a retry.
 	ErrUnavailable = errors.New("object: store unavailable")
+	// ErrFull means that the bucket has reached its quota or the store's disks are full. Reads and
+	// deletions still work. It wraps ErrUnavailable, since uploads succeed once there is room.
+	ErrFull = fmt.Errorf("%w: the bucket is full", ErrUnavailable)
 )
 
 // Info describes one object.
@@ -61,6 +65,9 @@ type PutOptions struct {
 	// requests, a checksum each, and in some stores a copy of the whole. If the one request
 	// fails, parts follow.
 	Unhurried bool
+	// Unique says that no other writer can choose this key. With IfAbsent a large body may then
+	// go in parts also to a store that cannot make a multipart upload create-only.
+	Unique bool
 }
 
 // Store is an object store, as little of one as Thermocline needs. All

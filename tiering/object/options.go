@@ -2,6 +2,7 @@ package object
 
 import (
 	"context"
+	"log/slog"
 	"time"
 )
 
@@ -24,6 +25,8 @@ type Options struct {
 	PartBytes int64
 	// PartsInFlight bounds the parallelism of one upload.
 	PartsInFlight int
+	// Logger, if set, is told once of each fallback (see Adaptive).
+	Logger *slog.Logger
 }
 
 // Limits of the protocol, and defaults.
@@ -74,6 +77,12 @@ type Clock interface {
 	// Time is the time by the store's clock, reckoned from its answers; false before the
 	// first one.
 	Time() (time.Time, bool)
+}
+
+// Adaptive is what adapters offer beyond Store that find out what their store can do.
+type Adaptive interface {
+	// Fallbacks says, a sentence each, what the store was found to lack so far, and what is done instead.
+	Fallbacks() []string
 }
 
 // Buckets is what adapters offer beyond Store whose bucket may have to be made.

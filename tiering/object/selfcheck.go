@@ -41,6 +41,20 @@ func SelfCheck(ctx context.Context, s Store) []error {
 	return all
 }
 
+// Checked is a Store whose owner runs SelfCheck on it until that passes.
+type Checked interface {
+	// CheckErr says why it has not passed yet, and is nil once it has.
+	CheckErr() error
+}
+
+// CheckErr is that of the first Checked in the chain of wrappers, or nil.
+func CheckErr(s Store) error {
+	if c, ok := As[Checked](s); ok {
+		return c.CheckErr()
+	}
+	return nil
+}
+
 // Need is something that a broker relies on in a store.
 type Need string
 
@@ -122,10 +136,12 @@ func (c *check) basic() {
 			c.report(err, "writing is denied: check the credentials and that they allow PutObject")
 		case errors.Is(err, ErrNoBucket):
 			c.report(err, "the bucket does not exist: create it first, or let the broker do it with store.create.bucket: true")
+		case errors.Is(err, ErrFull):
+			c.report(err, "nothing can be written")
 		case errors.Is(err, ErrUnavailable):
 			c.report(err, "the store cannot be reached: check the address and that it runs")
 		case errors.Is(err, ErrCorrupt), errors.Is(err, ErrRefused):
-			c.report(err, "a PUT with a CRC32C checksum is refused: if the store does not know checksums, add checksum=none to the URL")
+			c.report(err, "a PUT is refused, with a CRC32C and with Content-MD5: if the store's message is about checksums, add checksum=none to the URL")
 		default:
 			c.report(err, "writing an object failed")
 		}

@@ -308,6 +308,8 @@ func kind(err error, missing error) error {
 		return object.ErrExists
 	case errors.Is(err, fs.ErrPermission):
 		return object.ErrDenied
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return object.ErrFull
 	case errors.Is(err, syscall.ENAMETOOLONG), errors.Is(err, syscall.EISDIR):
 		return object.ErrRefused
 	case errors.Is(err, io.ErrUnexpectedEOF): // the body is shorter than it says

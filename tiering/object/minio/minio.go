@@ -120,7 +120,19 @@ type client struct {
 	checksum bool
 	name     string
 	sse      encrypt.ServerSide
+	dialect  remote.Dialect
 }
+
+// In implements remote.Adaptable.
+func (c *client) In(d remote.Dialect) remote.Client {
+	other := *c
+	other.dialect = d
+	return &other
+}
+
+// wholeCRC and partsCRC tell whether single PUTs and multipart uploads carry a CRC32C.
+func (c *client) wholeCRC() bool { return c.checksum && !c.dialect.MD5 }
+func (c *client) partsCRC() bool { return c.checksum && !c.dialect.PartsMD5 }
 
 func (c *client) String() string { return c.name }
 
@@ -152,12 +164,14 @@ func parseCRC(h string) (uint32, bool) {
 
 // put returns the options of an upload; headers that begin with x-amz-checksum-
 // go out as they are.
-func (c *client) put(headers map[string]string, ifAbsent bool) minio.PutObjectOptions {
+func (c *client) put(withCRC bool, headers map[string]string, ifAbsent bool) minio.PutObjectOptions {
 	o := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: c.sse}
-	if c.checksum {
+	if withCRC {
 		o.UserMetadata = headers
 	}
-	if ifAbsent {
+	if ifAbsent && c.dialect.IfMatch {
+		o.SetMatchETag(remote.NoETag)
+	} else if ifAbsent {
 		o.SetMatchETagExcept("*")
 	}
 	return o
@@ -165,8 +179,8 @@ func (c *client) put(headers map[string]string, ifAbsent bool) minio.PutObjectOp
 
 // Put implements remote.Client.
 func (c *client) Put(ctx context.Context, key string, body remote.Part, ifAbsent bool) error {
-	o := c.put(map[string]string{checksumHeader: crcHeader(body.CRC32C)}, ifAbsent)
-	_, err := c.api.PutObject(ctx, c.bucket, key, body, body.Size, "", "", o)
+	o := c.put(c.wholeCRC(), map[string]string{checksumHeader: crcHeader(body.CRC32C)}, ifAbsent)
+	_, err := c.api.PutObject(ctx, c.bucket, key, body, body.Size, body.MD5, "", o)
 	return failed(err)
 }
 
@@ -190,7 +204,7 @@ func (c *client) Get(ctx context.Context, key string, offset, n int64, etag stri
 
 // Head implements remote.Client.
 func (c *client) Head(ctx context.Context, key string) (object.Info, error) {
-	stat, err := c.api.StatObject(ctx, c.bucket, key, minio.StatObjectOptions{Checksum: c.checksum})
+	stat, err := c.api.StatObject(ctx, c.bucket, key, minio.StatObjectOptions{Checksum: c.wholeCRC()})
 	if err != nil {
 		return object.Info{}, failed(err)
 	}
@@ -249,7 +263,7 @@ func (c *client) DeleteBatch(ctx context.Context, keys []string) (map[string]err
 // CreateUpload implements remote.Client. The checksum's algorithm and type are
 // named at once: some stores refuse parts' checksums otherwise.
 func (c *client) CreateUpload(ctx context.Context, key string) (string, error) {
-	id, err := c.api.NewMultipartUpload(ctx, c.bucket, key, c.put(map[string]string{
+	id, err := c.api.NewMultipartUpload(ctx, c.bucket, key, c.put(c.partsCRC(), map[string]string{
 		"X-Amz-Checksum-Algorithm": "CRC32C", "X-Amz-Checksum-Type": "FULL_OBJECT",
 	}, false))
 	return id, failed(err)
@@ -257,8 +271,8 @@ func (c *client) CreateUpload(ctx context.Context, key string) (string, error) {
 
 // UploadPart implements remote.Client.
 func (c *client) UploadPart(ctx context.Context, key, id string, number int, body remote.Part) (remote.Uploaded, error) {
-	o := minio.PutObjectPartOptions{DisableContentSha256: true}
-	if c.checksum {
+	o := minio.PutObjectPartOptions{DisableContentSha256: true, Md5Base64: body.MD5}
+	if c.partsCRC() {
 		o.CustomHeader = http.Header{checksumHeader: {crcHeader(body.CRC32C)}}
 	}
 	part, err := c.api.PutObjectPart(ctx, c.bucket, key, id, number, body, body.Size, o)
@@ -273,11 +287,11 @@ func (c *client) CompleteUpload(ctx context.Context, key, id string, parts []rem
 	done := make([]minio.CompletePart, len(parts))
 	for i, p := range parts {
 		done[i] = minio.CompletePart{PartNumber: p.Number, ETag: p.ETag}
-		if c.checksum {
+		if c.partsCRC() {
 			done[i].ChecksumCRC32C = crcHeader(p.CRC32C)
 		}
 	}
-	o := c.put(map[string]string{checksumHeader: crcHeader(crc), "X-Amz-Checksum-Type": "FULL_OBJECT"}, ifAbsent)
+	o := c.put(c.partsCRC(), map[string]string{checksumHeader: crcHeader(crc), "X-Amz-Checksum-Type": "FULL_OBJECT"}, ifAbsent)
 	o.ServerSideEncryption = nil // said when the upload began: AWS refuses it here
 	_, err := c.api.CompleteMultipartUpload(ctx, c.bucket, key, id, done, o)
 	return failed(err)

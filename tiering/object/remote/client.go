@@ -52,6 +52,8 @@ type Part struct {
 	io.ReadSeeker
 	Size   int64
 	CRC32C uint32
+	// MD5 is the value of Content-MD5, in a Dialect that has it.
+	MD5 string
 }
 
 // Uploaded is a part that the store has.

@@ -5,6 +5,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/http"
+	"slices"
+	"strings"
 
 	"thermocline/tiering/object"
 )
@@ -61,6 +64,9 @@ var codes = map[string]error{
 
 // kind maps an answer to the sentinel that callers know.
 func (f *Failure) kind() error {
+	if f.full() {
+		return object.ErrFull
+	}
 	if k := codes[f.Code]; k != nil {
 		return k
 	}
@@ -82,6 +88,21 @@ func (f *Failure) kind() error {
 		return object.ErrRefused
 	}
 	return object.ErrUnavailable
+}
+
+// fullWords are in the codes or messages with which stores refuse an upload for lack of room. The
+// statuses differ: MinIO's quota is a 400, Ceph's and Garage's a 403, a full disk mostly a 507.
+var fullWords = []string{
+	"quotaexceeded", "quotareached", "quotaisreached", "storagefull", "insufficientstorage", "insufficientcapacity",
+	"storagecapexceeded", "nospaceleft",
+}
+
+func (f *Failure) full() bool {
+	if f.Status == http.StatusTooManyRequests { // a quota of requests
+		return false
+	}
+	said := strings.ToLower(strings.ReplaceAll(f.Error(), " ", ""))
+	return f.Status == http.StatusInsufficientStorage || slices.ContainsFunc(fullWords, func(w string) bool { return strings.Contains(said, w) })
 }
 
 // hints say what to do about codes that users meet.
@@ -115,6 +136,9 @@ func classify(ctx, attempt context.Context, op, key string, err error) *object.E
 		said := f.Error()
 		if h := hints[f.Code]; h != "" {
 			said = h + ": " + said
+		}
+		if f.full() {
+			said = "raise its quota, add disks to the store, or delete topics or lower their retention: " + said
 		}
 		return object.NewError(op, key, f.kind(), text(said))
 	}

@@ -482,14 +482,16 @@ func TestAbortUploadsByAge(t *testing.T) {
 
 func TestKinds(t *testing.T) {
 	for want, failures := range map[error][]Failure{
-		object.ErrNotFound:    {{Status: 404}, {Status: 404, Code: "NoSuchKey"}, {Code: "NoSuchKey"}},
-		object.ErrNoBucket:    {{Status: 404, Code: "NoSuchBucket"}},
-		object.ErrExists:      {{Status: 412}, {Status: 412, Code: "PreconditionFailed"}},
-		object.ErrRange:       {{Status: 416}},
-		object.ErrCorrupt:     {{Status: 400, Code: "BadDigest"}, {Status: 400, Code: "XAmzContentChecksumMismatch"}},
-		object.ErrDenied:      {{Status: 401}, {Status: 403}, {Status: 403, Code: "SignatureDoesNotMatch"}, {Status: 404, Code: "XAdminUserNotFound"}},
-		object.ErrRefused:     {{Status: 400}, {Status: 409, Code: "ObjectParentIsFile"}, {Status: 501, Code: "NotImplemented"}, {Status: 301, Code: "PermanentRedirect"}},
-		object.ErrUnavailable: {{Status: 503}, {Status: 500}, {Status: 429}, {Status: 408}, {Status: 400, Code: "RequestTimeout"}, {Status: 409, Code: "ConditionalRequestConflict"}, {Code: "SlowDown"}},
+		object.ErrNotFound: {{Status: 404}, {Status: 404, Code: "NoSuchKey"}, {Code: "NoSuchKey"}},
+		object.ErrNoBucket: {{Status: 404, Code: "NoSuchBucket"}},
+		object.ErrExists:   {{Status: 412}, {Status: 412, Code: "PreconditionFailed"}},
+		object.ErrRange:    {{Status: 416}},
+		object.ErrCorrupt:  {{Status: 400, Code: "BadDigest"}, {Status: 400, Code: "XAmzContentChecksumMismatch"}},
+		object.ErrDenied:   {{Status: 401}, {Status: 403}, {Status: 403, Code: "SignatureDoesNotMatch"}, {Status: 404, Code: "XAdminUserNotFound"}},
+		object.ErrRefused:  {{Status: 400}, {Status: 409, Code: "ObjectParentIsFile"}, {Status: 501, Code: "NotImplemented"}, {Status: 301, Code: "PermanentRedirect"}},
+		object.ErrFull: {{Status: 400, Code: "XMinioAdminBucketQuotaExceeded"}, {Status: 507}, {Code: "XMinioStorageFull"}, {Status: 403, Code: "QuotaExceeded"},
+			{Status: 403, Code: "AccessDenied", Err: errors.New("Forbidden: Bucket size quota is reached")}},
+		object.ErrUnavailable: {{Status: 429, Code: "QuotaExceeded"}, {Status: 503}, {Status: 500}, {Status: 429}, {Status: 408}, {Status: 400, Code: "RequestTimeout"}, {Status: 409, Code: "ConditionalRequestConflict"}, {Code: "SlowDown"}},
 	} {
 		for _, f := range failures {
 			if got := f.kind(); got != want {

@@ -33,6 +33,9 @@ type Store struct {
 	o      object.Options
 	conns  chan struct{} // one token per request in flight
 	http   *Connections
+	// learned is shared with the copies that in makes; dialect is that of c.
+	learned *learned
+	dialect Dialect
 }
 
 // New returns a Store.
@@ -42,7 +45,10 @@ func New(c Config) *Store {
 	if prefix != "" {
 		prefix = strings.Trim(prefix, "/") + "/"
 	}
-	return &Store{c: c.Client, prefix: prefix, verify: c.Verify, o: o, conns: make(chan struct{}, o.MaxConns), http: c.Transport}
+	return &Store{
+		c: c.Client, prefix: prefix, verify: c.Verify, o: o, conns: make(chan struct{}, o.MaxConns), http: c.Transport,
+		learned: &learned{turn: make(chan struct{}, 1)},
+	}
 }
 
 // Close closes idle connections.
@@ -241,8 +247,16 @@ func (s *Store) Head(ctx context.Context, key string) (object.Info, error) {
 	if err := object.CheckKey(key); err != nil {
 		return object.Info{}, object.NewError("head", key, object.ErrRefused, err)
 	}
-	var info object.Info
-	err := s.retry(ctx, "head", key, func(ctx context.Context, _ func(), _ int) (err error) {
+	_, d := s.learned.get()
+	info, err := s.in(d).head(ctx, key)
+	if errors.Is(err, object.ErrRefused) && !d.MD5 { // some stores refuse to be asked for a checksum
+		return s.in(Dialect{MD5: true}).head(ctx, key)
+	}
+	return info, err
+}
+
+func (s *Store) head(ctx context.Context, key string) (info object.Info, err error) {
+	err = s.retry(ctx, "head", key, func(ctx context.Context, _ func(), _ int) (err error) {
 		info, err = s.c.Head(ctx, s.prefix+key)
 		return err
 	})

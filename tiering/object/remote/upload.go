@@ -106,10 +106,18 @@ func (r *section) Seek(offset int64, whence int) (int64, error) {
 
 // send runs one attempt at sending a section, and tells the body's own
 // failure from the store's.
-func (s *Store) send(ctx context.Context, touch func(), key string, body source, base, n int64, crc uint32, fn func(Part) error) error {
+func (s *Store) send(ctx context.Context, touch func(), key string, body source, base, n int64, crc uint32, withMD5 bool, fn func(Part) error) (err error) {
+	part := Part{Size: n, CRC32C: crc}
+	if withMD5 {
+		if part.MD5, err = contentMD5(body, base, n, crc); err != nil {
+			return object.NewError("put", key, object.ErrCorrupt, err)
+		}
+		touch()
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	r := &section{ctx: ctx, body: body, base: base, n: n, pace: body.pace, touch: touch}
-	err := fn(Part{ReadSeeker: r, Size: n, CRC32C: crc})
+	part.ReadSeeker = r
+	err = fn(part)
 	cancel() // wakes a read that the pacer holds
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -122,19 +130,21 @@ func (s *Store) send(ctx context.Context, touch func(), key string, body source,
 
 // Put implements object.Store.
 func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
-	if err := object.CheckKey(key); err != nil {
-		return object.NewError("put", key, object.ErrRefused, err)
-	}
-	if body.Size() > s.o.PartBytes && (!o.Unhurried || body.Size() > unhurriedMax) {
-		return s.putInParts(ctx, key, body, o, s.o.PartBytes)
-	}
-	if s.verify {
-		if err := verify(key, body, o.CRC32C); err != nil {
-			return err
+	large := body.Size() > s.o.PartBytes
+	return s.write(ctx, key, o, large, func(s *Store) error {
+		switch {
+		case !large:
+			return s.putWhole(ctx, key, body, o)
+		case o.Unhurried && body.Size() <= unhurriedMax:
+			return s.putUnhurried(ctx, key, body, o)
 		}
-	}
-	if body.Size() > s.o.PartBytes {
-		return s.putUnhurried(ctx, key, body, o)
+		return s.putInParts(ctx, key, body, o, s.o.PartBytes)
+	})
+}
+
+func (s *Store) putWhole(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if err := s.checkBody(key, body, o.CRC32C); err != nil {
+		return err
 	}
 	return s.retry(ctx, "put", key, func(actx context.Context, touch func(), n int) error {
 		err := s.sendWhole(actx, touch, key, body, o)
@@ -146,7 +156,7 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 }
 
 func (s *Store) sendWhole(ctx context.Context, touch func(), key string, body object.Body, o object.PutOptions) error {
-	return s.send(ctx, touch, key, source{body, o.Pace}, 0, body.Size(), o.CRC32C, func(p Part) error {
+	return s.send(ctx, touch, key, source{body, o.Pace}, 0, body.Size(), o.CRC32C, s.dialect.MD5, func(p Part) error {
 		return s.c.Put(ctx, s.prefix+key, p, o.IfAbsent)
 	})
 }
@@ -154,6 +164,9 @@ func (s *Store) sendWhole(ctx context.Context, touch func(), key string, body ob
 // putUnhurried tries one PUT of a large body, then parts: a proxy's limit or a bad link
 // would end the same request in the same way again.
 func (s *Store) putUnhurried(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if err := s.checkBody(key, body, o.CRC32C); err != nil {
+		return err
+	}
 	err := s.once(ctx, "put", key, func(ctx context.Context, touch func()) error {
 		return s.sendWhole(ctx, touch, key, body, o)
 	})
@@ -169,7 +182,11 @@ func (s *Store) putUnhurried(ctx context.Context, key string, body object.Body, 
 	})
 }
 
-func verify(key string, body object.Body, want uint32) error {
+// checkBody compares a body with its checksum if the store is not told any.
+func (s *Store) checkBody(key string, body object.Body, want uint32) error {
+	if !s.verify {
+		return nil
+	}
 	crc, err := object.Checksum(body)
 	if err == nil && crc != want {
 		err = fmt.Errorf("expected CRC32C %08x, found %08x", want, crc)
@@ -233,10 +250,7 @@ func (s *Store) checksumOf(ctx context.Context, key string, size int64) (uint32,
 
 // PutInParts implements object.Probe.
 func (s *Store) PutInParts(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
-	if err := object.CheckKey(key); err != nil {
-		return object.NewError("put", key, object.ErrRefused, err)
-	}
-	return s.putInParts(ctx, key, body, o, object.PartBytesMin)
+	return s.write(ctx, key, o, true, func(s *Store) error { return s.putInParts(ctx, key, body, o, object.PartBytesMin) })
 }
 
 func (s *Store) putInParts(ctx context.Context, key string, body object.Body, o object.PutOptions, partBytes int64) error {
@@ -247,6 +261,16 @@ func (s *Store) putInParts(ctx context.Context, key string, body object.Body, o 
 			return err
 		}
 	}
+	if o.IfAbsent && s.dialect.wholeCreates {
+		if !o.Unique {
+			return s.putWhole(ctx, key, body, o)
+		}
+		o.IfAbsent = false
+	}
+	return s.multipart(ctx, key, body, o, partBytes)
+}
+
+func (s *Store) multipart(ctx context.Context, key string, body object.Body, o object.PutOptions, partBytes int64) error {
 	// Round up to whole MiB so that a huge body stays within PartsMax parts.
 	if least := (body.Size() + object.PartsMax - 1) / object.PartsMax; partBytes < least {
 		partBytes = (least + 1<<20 - 1) &^ (1<<20 - 1)
@@ -344,7 +368,7 @@ func (s *Store) sendPart(ctx context.Context, key, id string, body source, i int
 	}
 	var part Uploaded
 	err = s.retry(ctx, "put", key, func(ctx context.Context, touch func(), _ int) error {
-		return s.send(ctx, touch, key, body, base, n, crc, func(p Part) (err error) {
+		return s.send(ctx, touch, key, body, base, n, crc, s.dialect.PartsMD5, func(p Part) (err error) {
 			part, err = s.c.UploadPart(ctx, s.prefix+key, id, i+1, p)
 			return err
 		})

@@ -29,6 +29,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/middleware"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/remote"
@@ -133,7 +135,19 @@ type client struct {
 	name     string
 	sse      types.ServerSideEncryption
 	sseKey   *string
+	dialect  remote.Dialect
 }
+
+// In implements remote.Adaptable.
+func (c *client) In(d remote.Dialect) remote.Client {
+	other := *c
+	other.dialect = d
+	return &other
+}
+
+// wholeCRC and partsCRC tell whether single PUTs and multipart uploads carry a CRC32C.
+func (c *client) wholeCRC() bool { return c.checksum && !c.dialect.MD5 }
+func (c *client) partsCRC() bool { return c.checksum && !c.dialect.PartsMD5 }
 
 func (c *client) String() string { return c.name }
 
@@ -193,18 +207,42 @@ func unsigned(o *s3.Options) {
 	o.APIOptions = append(o.APIOptions, v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
 }
 
-func anyETag(ifAbsent bool) *string {
-	if !ifAbsent {
+// withContentMD5 replaces the CRC32 that the SDK puts on a DELETE of many objects. Every store takes
+// Content-MD5, and older ones demand it.
+func withContentMD5(o *s3.Options) {
+	o.APIOptions = append(o.APIOptions, func(stack *middleware.Stack) error {
+		if _, err := stack.Finalize.Remove("AWSChecksum:ComputeInputPayloadChecksum"); err != nil {
+			return err
+		}
+		return smithyhttp.AddContentChecksumMiddleware(stack)
+	})
+}
+
+// conditions returns the If-None-Match and If-Match headers of an upload.
+func (c *client) conditions(ifAbsent bool) (ifNoneMatch, ifMatch *string) {
+	switch {
+	case !ifAbsent:
+		return nil, nil
+	case c.dialect.IfMatch:
+		return nil, aws.String(`"` + remote.NoETag + `"`)
+	}
+	return aws.String("*"), nil
+}
+
+// unlessEmpty is an optional field of a request.
+func unlessEmpty(s string) *string {
+	if s == "" {
 		return nil
 	}
-	return aws.String("*")
+	return &s
 }
 
 // Put implements remote.Client.
 func (c *client) Put(ctx context.Context, key string, body remote.Part, ifAbsent bool) error {
-	in := &s3.PutObjectInput{Bucket: &c.bucket, Key: &key, Body: body, ContentLength: &body.Size, IfNoneMatch: anyETag(ifAbsent)}
+	in := &s3.PutObjectInput{Bucket: &c.bucket, Key: &key, Body: body, ContentLength: &body.Size, ContentMD5: unlessEmpty(body.MD5)}
+	in.IfNoneMatch, in.IfMatch = c.conditions(ifAbsent)
 	in.ServerSideEncryption, in.SSEKMSKeyId = c.sse, c.sseKey
-	if c.checksum {
+	if c.wholeCRC() {
 		in.ChecksumCRC32C = crcHeader(body.CRC32C)
 	}
 	_, err := c.api.PutObject(ctx, in, unsigned)
@@ -227,7 +265,7 @@ func (c *client) Get(ctx context.Context, key string, offset, n int64, etag stri
 // Head implements remote.Client.
 func (c *client) Head(ctx context.Context, key string) (object.Info, error) {
 	in := &s3.HeadObjectInput{Bucket: &c.bucket, Key: &key}
-	if c.checksum {
+	if c.wholeCRC() {
 		in.ChecksumMode = types.ChecksumModeEnabled
 	}
 	out, err := c.api.HeadObject(ctx, in)
@@ -276,7 +314,7 @@ func (c *client) DeleteBatch(ctx context.Context, keys []string) (map[string]err
 	for i := range keys {
 		ids[i].Key = &keys[i]
 	}
-	out, err := c.api.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: &c.bucket, Delete: &types.Delete{Objects: ids, Quiet: aws.Bool(true)}})
+	out, err := c.api.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: &c.bucket, Delete: &types.Delete{Objects: ids, Quiet: aws.Bool(true)}}, withContentMD5)
 	if err != nil {
 		return nil, failed(err)
 	}
@@ -291,7 +329,7 @@ func (c *client) DeleteBatch(ctx context.Context, keys []string) (map[string]err
 // named at once: some stores refuse parts' checksums otherwise.
 func (c *client) CreateUpload(ctx context.Context, key string) (string, error) {
 	in := &s3.CreateMultipartUploadInput{Bucket: &c.bucket, Key: &key, ServerSideEncryption: c.sse, SSEKMSKeyId: c.sseKey}
-	if c.checksum {
+	if c.partsCRC() {
 		in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
 		in.ChecksumType = types.ChecksumTypeFullObject
 	}
@@ -305,7 +343,8 @@ func (c *client) CreateUpload(ctx context.Context, key string) (string, error) {
 // UploadPart implements remote.Client.
 func (c *client) UploadPart(ctx context.Context, key, id string, number int, body remote.Part) (remote.Uploaded, error) {
 	in := &s3.UploadPartInput{Bucket: &c.bucket, Key: &key, UploadId: &id, PartNumber: aws.Int32(int32(number)), Body: body, ContentLength: &body.Size}
-	if c.checksum {
+	in.ContentMD5 = unlessEmpty(body.MD5)
+	if c.partsCRC() {
 		in.ChecksumCRC32C = crcHeader(body.CRC32C)
 	}
 	out, err := c.api.UploadPart(ctx, in, unsigned)
@@ -320,13 +359,13 @@ func (c *client) CompleteUpload(ctx context.Context, key, id string, parts []rem
 	done := make([]types.CompletedPart, len(parts))
 	for i, p := range parts {
 		done[i] = types.CompletedPart{PartNumber: aws.Int32(int32(p.Number)), ETag: aws.String(p.ETag)}
-		if c.checksum {
+		if c.partsCRC() {
 			done[i].ChecksumCRC32C = crcHeader(p.CRC32C)
 		}
 	}
-	in := &s3.CompleteMultipartUploadInput{Bucket: &c.bucket, Key: &key, UploadId: &id, IfNoneMatch: anyETag(ifAbsent),
-		MultipartUpload: &types.CompletedMultipartUpload{Parts: done}}
-	if c.checksum {
+	in := &s3.CompleteMultipartUploadInput{Bucket: &c.bucket, Key: &key, UploadId: &id, MultipartUpload: &types.CompletedMultipartUpload{Parts: done}}
+	in.IfNoneMatch, in.IfMatch = c.conditions(ifAbsent)
+	if c.partsCRC() {
 		in.ChecksumCRC32C, in.ChecksumType = crcHeader(crc), types.ChecksumTypeFullObject
 	}
 	_, err := c.api.CompleteMultipartUpload(ctx, in)
