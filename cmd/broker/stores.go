@@ -49,11 +49,11 @@ const (
 func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores, error) {
 	uploads, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: uploadConns, Logger: log})
 	if err != nil {
-		return nil, fmt.Errorf("store.url: %w", err)
+		return nil, c.StoreError(err)
 	}
 	cold, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: c.ColdConns})
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("store.url: %w", err), object.Close(uploads))
+		return nil, errors.Join(c.StoreError(err), object.Close(uploads))
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: stop}
@@ -64,6 +64,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	if err := s.check(ctx, log); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
+	s.work.Go(func() { watchBucket(background, uploads, log) })
 	if s.Err() != nil {
 		s.work.Go(func() { s.recheck(background, log) })
 	}
@@ -199,6 +200,9 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 		if err := survivor.CheckStart(ctx, b.uploads, b.view.Cluster(), b.dir.Recovered()); err != nil {
 			return err
 		}
+	}
+	if b.dir != nil {
+		b.work.Go(func() { b.sweepVersions(b.ctx, clusterID, b.log) })
 	}
 	b.work.Go(func() {
 		if err := b.marker.Run(b.ctx); err != nil {

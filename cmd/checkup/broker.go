@@ -85,7 +85,7 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 	if theirs, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		found = append(found, skew(at, theirs, asked)...)
 	}
-	return slices.Concat(found, ofCluster(&all[0]), unreachable(ctx, &all[0])), nil
+	return slices.Concat(found, ofCluster(&all[0]), ofNotices(all[0].Bucket), unreachable(ctx, &all[0])), nil
 }
 
 // ofBroker passes on what a broker says of itself, remedies included.

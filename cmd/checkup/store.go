@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,19 +33,55 @@ func Store(ctx context.Context, s object.Store) []Finding {
 	switch {
 	case errors.Is(err, object.ErrNoBucket):
 		return []Finding{wrong.Do("make the bucket, set store.create.bucket, or correct store.url")}
+	case errors.Is(err, object.ErrFull):
+		return append([]Finding{wrong}, bucket(ctx, s)...)
 	case errors.Is(err, object.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		return []Finding{wrong.Do("check the endpoint in store.url and the way to it; meanwhile brokers keep records in their logs, until these are full")}
 	case err != nil:
 		return []Finding{wrong.Do("check store.url, the credentials, and that they may put, get, list and delete")}
 	}
 	good := Found("store", OK, "%s does all that a broker relies on; a small PUT takes %v", s, took.Round(100*time.Microsecond))
-	return append([]Finding{good}, skew("the store", time.UnixMilli(info.ModifiedUnixMilli), asked)...)
+	return slices.Concat([]Finding{good}, skew("the store", time.UnixMilli(info.ModifiedUnixMilli), asked), ofNotices(object.Fallbacks(s)), bucket(ctx, s))
+}
+
+// bucket looks at versioning, object lock, lifecycle rules and the quota.
+func bucket(ctx context.Context, s object.Store) []Finding {
+	ctx, cancel := context.WithTimeout(ctx, storeWithin)
+	defer cancel()
+	notices, err := object.Inspect(ctx, s)
+	if err != nil {
+		return []Finding{Found("bucket", Warning, "its configuration cannot be read: %v", err)}
+	}
+	return ofNotices(notices)
+}
+
+var noticeLevels = map[object.Severity]Level{object.Note: OK, object.Warning: Warning, object.Danger: Problem}
+
+func ofNotices(notices []object.Notice) (found []Finding) {
+	for _, n := range notices {
+		found = append(found, Found("bucket", noticeLevels[n.Severity], "%s", n.Found).Do(n.Remedy))
+	}
+	return found
+}
+
+// ReadOnlyStore is Store for a reader, whose keys need not allow writing.
+func ReadOnlyStore(ctx context.Context, s object.Store) Finding {
+	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+	defer cancel()
+	id, _, err := marker.Cluster(ctx, s)
+	if err == nil {
+		err = s.List(ctx, id+"/", "", func(object.Info) bool { return false })
+	}
+	if err != nil {
+		return Found("store", Problem, "%s: %v", s, err).Do("give this reader the store.url of the brokers, and keys that may get and list")
+	}
+	return Found("store", OK, "%s can be read, and is that of cluster %s", s, id)
 }
 
 func putOne(ctx context.Context, s object.Store) (info object.Info, took time.Duration, err error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	key, began := "checkup-"+rand.Text(), time.Now()
+	key, began := object.SelfCheckPrefix+"checkup-"+rand.Text(), time.Now()
 	if err := s.Put(ctx, key, bytes.NewReader([]byte(key)), object.PutOptions{CRC32C: object.CRC32C([]byte(key))}); err != nil {
 		return info, 0, err
 	}

@@ -1,8 +1,12 @@
 package config
 
 import (
+	"errors"
+	"fmt"
 	"net/url"
 	"strings"
+
+	"thermocline/tiering/object/remote"
 )
 
 // inStoreURL are the settings that are said in a store's URL, with their names there.
@@ -23,4 +27,14 @@ func (c *Config) Store() string {
 		return c.StoreURL + "&" + more.Encode()
 	}
 	return c.StoreURL + "?" + more.Encode()
+}
+
+// StoreError names the setting that an error of opening the store is about.
+func (c *Config) StoreError(err error) error {
+	for key, kind := range map[string]error{"store.credentials.file": remote.ErrKeys, "store.ssl.truststore.location": remote.ErrAuthorities} {
+		if errors.Is(err, kind) && c.Get(key) != "" {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return fmt.Errorf("store.url: %w", err)
 }

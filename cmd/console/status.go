@@ -14,6 +14,7 @@ import (
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/headroom"
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 )
 
 // StatusCommand shows the console's first screen in a terminal.
@@ -61,6 +62,11 @@ func printStatus(out io.Writer, c *survey.Cluster) error {
 	cli.Field(out, "cluster", c.ID)
 	cli.Field(out, "traffic", fmt.Sprintf("%s/s in, %s/s out, ack p99 %s", megabytes(c.Flow.In), megabytes(c.Flow.Out), p99(c.Flow)))
 	cli.Field(out, "store", c.Store.URL)
+	for _, n := range c.Store.Bucket {
+		if n.Severity == object.Note { // the others are findings
+			cli.Field(out, "", n.Found)
+		}
+	}
 	if c.TimeToFull != nil && *c.TimeToFull < headroom.Never.Seconds() {
 		cli.Field(out, "without it", "the first log is full in "+survey.Span(*c.TimeToFull))
 	}

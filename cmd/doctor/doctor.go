@@ -160,10 +160,14 @@ func (v *visit) directory(ctx context.Context, dir string, node int32) (cluster 
 func (v *visit) store(ctx context.Context, c *config.Config, cluster string) {
 	s, err := storeurl.Open(ctx, c.Store(), object.Options{})
 	if err != nil {
-		v.note(checkup.Found("store", checkup.Problem, "store.url: %v", err))
+		v.note(checkup.Found("store", checkup.Problem, "%v", c.StoreError(err)))
 		return
 	}
 	defer object.Close(s)
+	if c.Role == config.Reader {
+		v.note(checkup.ReadOnlyStore(ctx, s))
+		return
+	}
 	found := checkup.Store(ctx, s)
 	if v.note(found...); cluster != "" && checkup.Worst(found) < checkup.Problem {
 		v.note(checkup.StoreOf(ctx, s, cluster))

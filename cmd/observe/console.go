@@ -42,7 +42,7 @@ func (b *Broker) Report() survey.Report {
 		return lines
 	}
 	r := survey.Report{
-		Drained: b.Office.Drained(b.ID), Remarks: unsigned(st.Remarks), Store: storeurl.Redact(b.Config.StoreURL),
+		Drained: b.Office.Drained(b.ID), Remarks: unsigned(st.Remarks), Store: storeurl.Redact(b.Config.StoreURL), Bucket: st.Bucket,
 		Log: survey.Log{Used: st.Log.Used, Max: st.Log.Max, TimeToFull: float64(st.Log.TimeToFull)},
 	}
 	if st.Ready != "yes" {

@@ -10,6 +10,7 @@ import (
 	"thermocline/ingest/replacement"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/tiering/object"
 	"thermocline/wal"
 	"thermocline/wal/shard"
 )
@@ -27,6 +28,8 @@ type Status struct {
 	Remarks []string      `json:"remarks,omitempty"`
 	Log     LogStatus     `json:"log"`
 	Shards  []ShardStatus `json:"shards"`
+	// Bucket is what was noticed of the bucket's configuration.
+	Bucket []object.Notice `json:"bucket,omitempty"`
 	// Brokers are all that have registered, alive or not, but for those that were drained and have left.
 	Brokers []BrokerStatus `json:"brokers"`
 	// Unled are the cluster's shards that nobody is known to lead.
@@ -131,6 +134,7 @@ func (b *Broker) Status() Status {
 		Broker: int32(b.ID), Replica: b.Replica.String(), Cluster: c.Info.ID, Kafka: b.Clients.Addr, Ready: "yes", Remarks: b.Remarks(),
 		Log:           LogStatus{Used: usage.Used, Max: usage.Max, Disk: usage.Disk, Budget: usage.Budget, VolumeFull: usage.VolumeFull, Damaged: b.Disk.damaged()},
 		Brokers:       slices.DeleteFunc(brokersOf(c), func(o BrokerStatus) bool { return b.Retired(metadata.BrokerID(o.Broker)) }),
+		Bucket:        object.Notices(b.Store.Uploads),
 		MetadataAge:   time.Since(b.View.Health().LastContact).Round(time.Millisecond).String(),
 		MetadataStale: b.View.Health().Stale(time.Now()) > 0,
 	}

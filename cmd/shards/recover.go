@@ -112,7 +112,7 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 	defer func() { err = errors.Join(err, dir.Close()) }()
 	store, err := storeurl.Open(ctx, c.Store(), object.Options{})
 	if err != nil {
-		return fmt.Errorf("store.url: %w", err)
+		return c.StoreError(err)
 	}
 	defer func() { err = errors.Join(err, object.Close(store)) }()
 	cluster, _, err := marker.Cluster(ctx, store)

@@ -102,7 +102,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	}
 	defer closing(&err, func() error { return admin.Close(context.Background()) })
 	defer next.outlast(&err)
-	if err := checkStore(ctx, c.Store()); err != nil {
+	if err := checkStore(ctx, &c); err != nil {
 		return err
 	}
 	// Whose directory it is comes before anything that others take notice of.
@@ -206,10 +206,10 @@ func (p *parts) close() error {
 
 // checkStore finds a wrong URL and missing credentials before etcd, which may
 // have to wait for other machines, is begun. It sends no request.
-func checkStore(ctx context.Context, url string) error {
-	s, err := storeurl.Open(ctx, url, object.Options{})
+func checkStore(ctx context.Context, c *config.Config) error {
+	s, err := storeurl.Open(ctx, c.Store(), object.Options{})
 	if err != nil {
-		return fmt.Errorf("store.url: %w", err)
+		return c.StoreError(err)
 	}
 	return object.Close(s)
 }

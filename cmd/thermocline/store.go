@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -34,7 +35,8 @@ func storeCheck() *cobra.Command {
 		Long: `Try everything that Thermocline needs of an object store: ranged GETs, LIST in
 pages, DELETE of many objects, multipart uploads, checksums, create-only PUTs,
 200 requests at once; and measure how long requests take and how many megabytes a
-second go up and down. What is missing is named, with what it means for you.
+second go up and down. What is missing is named, with what it means for you,
+and so are the bucket's versioning, object lock, lifecycle rules and quota.
 
 URL is what a broker's store.url will be; credentials come from the environment,
 as a broker's do. The check writes up to 300 MB below a prefix of its own and
@@ -106,6 +108,15 @@ func storeTable(out io.Writer, r *trial.Report) error {
 		}
 		if n.Means != "" {
 			cli.Field(out, "", "  "+n.Means)
+		}
+	}
+	for _, n := range r.Notices {
+		severity := string(n.Severity)
+		if n.Severity != object.Note {
+			severity = strings.ToUpper(severity)
+		}
+		if cli.Field(out, severity, n.Found); n.Remedy != "" {
+			cli.Field(out, "", "  "+n.Remedy)
 		}
 	}
 	if len(r.Latency) > 0 {

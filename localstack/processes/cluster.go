@@ -44,6 +44,8 @@ type Options struct {
 	Of []map[string]string
 	// StoreURL replaces the local S3 process by a store elsewhere.
 	StoreURL string
+	// StoreServer runs in the place of the local S3 process.
+	StoreServer StoreServer
 	// Env is added to every process's environment.
 	Env []string
 	// Machine tells where a process runs, by its name: broker1, s3, etcd. Nil: here.
@@ -132,7 +134,11 @@ func (c *Cluster) choosePorts() error {
 	return err
 }
 
-func (c *Cluster) startStore(ctx context.Context) error {
+func (c *Cluster) startStore(ctx context.Context) (err error) {
+	if o := c.options; o.StoreServer != nil {
+		c.Store, err = startServer(ctx, c.machine("s3"), o.StoreServer, o.Dir, o.StoreDir, c.addr("s3", c.s3))
+		return err
+	}
 	p, err := start(c.machine("s3"), "s3", c.options.Binary, c.options.Dir, c.options.Env,
 		"s3", "--dir", c.options.StoreDir, "--listen", c.addr("s3", c.s3), "--access-key", accessKey, "--secret-key", secretKey, "--bucket", bucket)
 	if err != nil {
@@ -222,6 +228,9 @@ func (c *Cluster) settings(i int) map[string]string {
 	}
 	if i == 0 && c.options.Listener != "" {
 		s["listeners"] += "," + c.options.Listener
+	}
+	if c.options.StoreServer != nil {
+		s["store.create.bucket"] = "true"
 	}
 	maps.Copy(s, c.options.Settings)
 	if i < len(c.options.Of) {

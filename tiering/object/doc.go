@@ -24,6 +24,9 @@
 // multipart, CRC32C) is checked by SelfCheck. The order is that of bytes; a store may
 // sort folder by folder, as SeaweedFS does, which is the same for names of ours.
 //
+// The S3 adapters find out with a few tiny uploads which checksums and which form of create-only Put
+// a store takes, before the first upload that depends on it (remote.Dialect).
+//
 // # Unclear outcomes
 //
 // A request can fail after the store has carried it out. Overwriting Puts and

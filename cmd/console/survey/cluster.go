@@ -139,6 +139,8 @@ type Store struct {
 	// FailsFor are the brokers whose requests fail.
 	FailsFor   List[metadata.BrokerID] `json:"fails_for"`
 	Operations List[Operation]         `json:"operations"`
+	// Bucket is what was noticed of the bucket's versioning, object lock, lifecycle rules and quota.
+	Bucket []object.Notice `json:"bucket,omitempty"`
 }
 
 // Restore is what the store could bring back if all brokers were lost now.
@@ -166,6 +168,8 @@ type Report struct {
 	Log     Log      `json:"log"`
 	Store   string   `json:"store"`
 	Drained bool     `json:"drained"`
+	// Bucket is what it has noticed of the bucket's configuration.
+	Bucket []object.Notice `json:"bucket,omitempty"`
 	// Led are the shards that it leads.
 	Led []Shard `json:"led"`
 }
@@ -301,6 +305,9 @@ func (c *Cluster) count(id metadata.BrokerID, v *vitals) {
 		c.TimeToFull = &v.Log.TimeToFull
 	}
 	c.Store.URL = v.Store
+	if len(v.Bucket) > len(c.Store.Bucket) {
+		c.Store.Bucket = v.Bucket
+	}
 	if v.Traffic.StoreFailing || slices.ContainsFunc(v.Led, func(s Shard) bool { return s.Blocked > blockedFor.Seconds() }) {
 		c.Store.FailsFor = append(c.Store.FailsFor, id)
 	}

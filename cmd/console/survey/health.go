@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 )
 
 // The levels of findings.
@@ -54,6 +55,7 @@ func (c *Cluster) judge(copies int) {
 	c.judgePresence()
 	c.judgeCopies(copies)
 	c.judgeStore()
+	c.judgeBucket()
 	for i := range c.Brokers {
 		c.judgeBroker(&c.Brokers[i])
 	}
@@ -165,6 +167,14 @@ func (c *Cluster) judgeStore() {
 	}
 	c.find(level, "store", fmt.Sprintf("the object store fails for %s: %s", named("broker", c.Store.FailsFor), room),
 		"Bring it back: `thermocline store check` says what is wrong.")
+}
+
+func (c *Cluster) judgeBucket() {
+	for _, n := range c.Store.Bucket {
+		if level := map[object.Severity]string{object.Warning: Warning, object.Danger: Critical}[n.Severity]; level != "" && n.Remedy != "" {
+			c.find(level, "store", n.Found, strings.ToUpper(n.Remedy[:1])+n.Remedy[1:]+".")
+		}
+	}
 }
 
 func (c *Cluster) judgeBroker(b *Broker) {

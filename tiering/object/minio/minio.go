@@ -15,12 +15,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
+	"github.com/minio/minio-go/v7/pkg/signer"
 
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/remote"
@@ -46,6 +48,8 @@ type Config struct {
 	Encryption remote.Encryption
 	// Authorities names a PEM file with those that are trusted beside the system's.
 	Authorities string
+	// Versions is remote.VersionsKeep, remote.VersionsDelete or empty.
+	Versions string
 }
 
 const defaultRegion = "us-east-1" // named, so that the library does not ask the server
@@ -91,7 +95,7 @@ func Open(c Config, o object.Options) (*remote.Store, error) {
 			return nil, fmt.Errorf("minio: %w", err)
 		}
 	}
-	return remote.New(remote.Config{Client: cl, Prefix: c.Prefix, Verify: c.NoChecksum, Transport: transport, Options: o}), nil
+	return remote.New(remote.Config{Client: cl, Prefix: c.Prefix, Verify: c.NoChecksum, Transport: transport, Options: o, Versions: c.Versions}), nil
 }
 
 // keysFile is a credentials.Provider.
@@ -135,6 +139,22 @@ func (c *client) wholeCRC() bool { return c.checksum && !c.dialect.MD5 }
 func (c *client) partsCRC() bool { return c.checksum && !c.dialect.PartsMD5 }
 
 func (c *client) String() string { return c.name }
+
+// BucketURL implements remote.Signer.
+func (c *client) BucketURL(context.Context) (url.URL, error) {
+	u := *c.api.EndpointURL()
+	u.Path = "/" + c.bucket
+	return u, nil
+}
+
+// Sign implements remote.Signer.
+func (c *client) Sign(r *http.Request) (*http.Request, error) {
+	keys, err := c.api.GetCreds()
+	if err != nil {
+		return nil, err
+	}
+	return signer.SignV4(*r, keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken, c.region), nil
+}
 
 // CreateBucket implements remote.Client.
 func (c *client) CreateBucket(ctx context.Context) error {

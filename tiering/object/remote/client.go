@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -99,6 +100,8 @@ type Connections struct {
 	date, heard time.Time
 	// tagged tells that the store has answered an upload with an ETag.
 	tagged atomic.Bool
+	// versioned tells that it has named an object's version, and minIO that it has named itself so.
+	versioned, minIO atomic.Bool
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -107,6 +110,12 @@ func (c *Connections) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err == nil {
 		if err := c.fromTheStore(r, resp); err != nil {
 			return nil, errors.Join(err, resp.Body.Close())
+		}
+		if id := resp.Header.Get("X-Amz-Version-Id"); id != "" && id != "null" {
+			c.versioned.Store(true)
+		}
+		if strings.HasPrefix(resp.Header.Get("Server"), "MinIO") || resp.Header.Get("X-Minio-Error-Code") != "" {
+			c.minIO.Store(true)
 		}
 		if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 			c.mu.Lock()

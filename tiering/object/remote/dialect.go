@@ -133,6 +133,9 @@ func (s *Store) write(ctx context.Context, key string, o object.PutOptions, inPa
 	if rejected(err) || errors.Is(err, object.ErrNotFound) { // the store may have been replaced by another release
 		s.learned.set(0, Dialect{})
 	}
+	if err == nil && !o.IfAbsent {
+		purger{s}.overwritten(ctx, key)
+	}
 	return err
 }
 

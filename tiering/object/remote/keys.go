@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -27,13 +28,16 @@ type Keys struct{ Access, Secret, Token string }
 // KeysLast is how long what was read of a file is used: keys are changed without a restart.
 const KeysLast = 10 * time.Second
 
+// ErrKeys is wrapped by the errors of ReadKeys.
+var ErrKeys = errors.New("the store's credentials")
+
 // ReadKeys reads a file that others cannot read, with lines of NAME=VALUE as in an environment,
 // or in AWS's file of credentials, of which the profile default counts. Errors tell nothing of
 // what is in it.
 func ReadKeys(path string) (Keys, error) {
 	text, err := vfs.ReadSecret(path)
 	if err != nil {
-		return Keys{}, fmt.Errorf("the store's credentials: %w", err)
+		return Keys{}, fmt.Errorf("%w: %w", ErrKeys, err)
 	}
 	values, counts := map[string]string{}, true
 	for line := range strings.Lines(string(text)) {
@@ -48,7 +52,7 @@ func ReadKeys(path string) (Keys, error) {
 			return k, nil
 		}
 	}
-	return Keys{}, fmt.Errorf("the store's credentials: %s has none: write the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…", path)
+	return Keys{}, fmt.Errorf("%w: %s has none: write the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…", ErrKeys, path)
 }
 
 // KeyNames are what an access key and its secret may be called; the first pair that is set counts.

@@ -36,7 +36,7 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 // bucket may have guessed. What is read has checksums of its own.
 func readsObject(r *http.Request) bool {
 	query := r.URL.Query()
-	return r.Method == http.MethodHead || r.Method == http.MethodGet && !query.Has("list-type") && !query.Has("uploads")
+	return r.Method == http.MethodHead || r.Method == http.MethodGet && !query.Has("list-type") && !query.Has("uploads") && !query.Has("versions")
 }
 
 // mislabeled tells a store's response that only has the type of a web page. Google Cloud Storage

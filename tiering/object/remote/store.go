@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -23,6 +24,8 @@ type Config struct {
 	Verify    bool
 	Transport *Connections // closed by Close; may be nil
 	Options   object.Options
+	// Versions is VersionsKeep, VersionsDelete or empty.
+	Versions string
 }
 
 // Store implements object.Store over a Client.
@@ -33,8 +36,9 @@ type Store struct {
 	o      object.Options
 	conns  chan struct{} // one token per request in flight
 	http   *Connections
-	// learned is shared with the copies that in makes; dialect is that of c.
+	// learned and bucket are shared with the copies that in makes; dialect is that of c.
 	learned *learned
+	bucket  *bucket
 	dialect Dialect
 }
 
@@ -48,6 +52,7 @@ func New(c Config) *Store {
 	return &Store{
 		c: c.Client, prefix: prefix, verify: c.Verify, o: o, conns: make(chan struct{}, o.MaxConns), http: c.Transport,
 		learned: &learned{turn: make(chan struct{}, 1)},
+		bucket:  &bucket{versions: c.Versions, overwrites: map[string]int{}},
 	}
 }
 
@@ -317,7 +322,11 @@ func (s *Store) Delete(ctx context.Context, keys []string) (map[string]error, er
 	}
 	for len(full) > 0 {
 		batch := full[:min(len(full), object.BatchKeysMax)]
-		if err := s.deleteBatch(ctx, batch, failed); err != nil {
+		err := s.deleteBatch(ctx, batch, failed)
+		if errors.Is(err, object.ErrRefused) {
+			err = s.deleteEach(ctx, batch, err)
+		}
+		if err != nil {
 			for _, key := range full { // this batch's and those that were not tried
 				failed[strings.TrimPrefix(key, s.prefix)] = err
 			}
@@ -325,7 +334,22 @@ func (s *Store) Delete(ctx context.Context, keys []string) (map[string]error, er
 		}
 		full = full[len(batch):]
 	}
-	return failed, object.Ended(ctx, "delete", "")
+	err := object.Ended(ctx, "delete", "")
+	purger{s}.deleted(ctx, keys)
+	return failed, err
+}
+
+// deleteEach removes a batch with a request for each key, after the store has refused it as a whole.
+func (s *Store) deleteEach(ctx context.Context, batch []string, refusal error) error {
+	for _, key := range batch {
+		if _, err := s.call(ctx, request{op: "delete", method: http.MethodDelete, key: key}); errors.Is(err, object.ErrUnavailable) {
+			return err
+		} else if err != nil && !errors.Is(err, object.ErrNotFound) {
+			return refusal
+		}
+	}
+	s.fallBack("the store refuses a DELETE of many objects: they are deleted one by one")
+	return nil
 }
 
 // deleteBatch removes one batch; keys that failed in a way that may pass are

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -58,6 +59,8 @@ type Config struct {
 	Encryption remote.Encryption
 	// Authorities names a PEM file with those that are trusted beside the system's; empty: AWS_CA_BUNDLE.
 	Authorities string
+	// Versions is remote.VersionsKeep, remote.VersionsDelete or empty.
+	Versions string
 }
 
 const defaultRegion = "us-east-1"
@@ -93,6 +96,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 		so.Retryer = aws.NopRetryer{}
 		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
+		so.APIOptions = append(so.APIOptions, withoutAcceptEncoding)
 		so.UsePathStyle = c.PathStyle
 		so.DisableLogOutputChecksumValidationSkipped = true
 		if c.Endpoint != "" {
@@ -103,7 +107,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	if cl.sse = types.ServerSideEncryption(c.Encryption.Algorithm); c.Encryption.KeyID != "" {
 		cl.sseKey = &c.Encryption.KeyID
 	}
-	return remote.New(remote.Config{Client: cl, Prefix: c.Prefix, Verify: c.NoChecksum, Transport: transport, Options: o}), nil
+	return remote.New(remote.Config{Client: cl, Prefix: c.Prefix, Verify: c.NoChecksum, Transport: transport, Options: o, Versions: c.Versions}), nil
 }
 
 // keysFile is the path of a file with keys.
@@ -150,6 +154,31 @@ func (c *client) wholeCRC() bool { return c.checksum && !c.dialect.MD5 }
 func (c *client) partsCRC() bool { return c.checksum && !c.dialect.PartsMD5 }
 
 func (c *client) String() string { return c.name }
+
+// BucketURL implements remote.Signer.
+func (c *client) BucketURL(ctx context.Context) (url.URL, error) {
+	o := c.api.Options()
+	endpoint, err := o.EndpointResolverV2.ResolveEndpoint(ctx, s3.EndpointParameters{
+		Bucket: &c.bucket, Region: &c.region, Endpoint: o.BaseEndpoint, ForcePathStyle: &o.UsePathStyle,
+		UseFIPS:      aws.Bool(o.EndpointOptions.UseFIPSEndpoint == aws.FIPSEndpointStateEnabled),
+		UseDualStack: aws.Bool(o.EndpointOptions.UseDualStackEndpoint == aws.DualStackEndpointStateEnabled),
+	})
+	return endpoint.URI, err
+}
+
+// Sign implements remote.Signer.
+func (c *client) Sign(r *http.Request) (*http.Request, error) {
+	provider := c.api.Options().Credentials
+	if provider == nil { // anonymous access
+		return r, nil
+	}
+	keys, err := provider.Retrieve(r.Context())
+	if err != nil {
+		return nil, failed(err)
+	}
+	return r, v4.NewSigner().SignHTTP(r.Context(), keys, r, r.Header.Get("X-Amz-Content-Sha256"), "s3", c.region, time.Now(),
+		func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
+}
 
 // CreateBucket implements remote.Client.
 func (c *client) CreateBucket(ctx context.Context) error {
@@ -205,6 +234,13 @@ func parseCRC(h *string) (uint32, bool) {
 // compute by reading the body once more.
 func unsigned(o *s3.Options) {
 	o.APIOptions = append(o.APIOptions, v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware)
+}
+
+// withoutAcceptEncoding leaves out a header that the SDK would sign. Proxies and Google's front ends
+// rewrite it, which breaks the signature. The transport asks for no compression anyway.
+func withoutAcceptEncoding(stack *middleware.Stack) error {
+	_, _ = stack.Finalize.Remove("DisableAcceptEncodingGzip") // fine if an operation has none
+	return nil
 }
 
 // withContentMD5 replaces the CRC32 that the SDK puts on a DELETE of many objects. Every store takes
@@ -293,7 +329,9 @@ func (c *client) ListPage(ctx context.Context, prefix, after string, n int) ([]o
 		if err != nil {
 			return nil, failed(err)
 		}
-		if len(out.Contents) > 0 || out.IsTruncated != nil && !*out.IsTruncated {
+		// A listing that names its bucket is the store's own, and may leave out what is false.
+		last := !aws.ToBool(out.IsTruncated) && (out.IsTruncated != nil || out.Name != nil && aws.ToString(out.NextContinuationToken) == "")
+		if len(out.Contents) > 0 || last {
 			page := make([]object.Info, len(out.Contents))
 			for i, o := range out.Contents {
 				page[i] = object.Info{Key: aws.ToString(o.Key), Size: aws.ToInt64(o.Size), ModifiedUnixMilli: aws.ToTime(o.LastModified).UnixMilli()}

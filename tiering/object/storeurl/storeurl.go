@@ -17,6 +17,7 @@
 //	sse_key=ID             s3, minio: with this key of its key service
 //	credentials=FILE       s3, minio: a file with the keys (remote.ReadKeys)
 //	ca=FILE                s3, minio: a PEM file with authorities to trust beside the system's
+//	versions=keep|delete   s3, minio: what becomes of deleted objects in a versioned bucket
 //	discard=true keep=N    memory: keep only the last N bytes of each object (benches)
 //	latency=30ms bandwidth=80MB connections=8
 //	                       all: behave like a store so far away, per connection (benches)
@@ -146,8 +147,8 @@ const examples = "write s3://bucket/prefix?region=…, minio://host:port/bucket/
 
 // settings that each scheme takes, beside those that all do.
 var settings = map[string][]string{
-	"s3":     {"region", "endpoint", "path_style", "checksum", "sse", "sse_key", "credentials", "ca"},
-	"minio":  {"region", "secure", "checksum", "sse", "sse_key", "credentials", "ca"},
+	"s3":     {"region", "endpoint", "path_style", "checksum", "sse", "sse_key", "credentials", "ca", "versions"},
+	"minio":  {"region", "secure", "checksum", "sse", "sse_key", "credentials", "ca", "versions"},
 	"file":   {},
 	"memory": {"discard", "keep"},
 }
@@ -239,6 +240,7 @@ func parseS3(u *url.URL, q *query) (*s3.Config, error) {
 	}
 	c := &s3.Config{Bucket: u.Host, Prefix: prefix, Region: q.text("region"), Endpoint: q.text("endpoint"), NoChecksum: q.noChecksum()}
 	c.KeysFile, c.Encryption, c.Authorities = q.text("credentials"), q.encryption(), q.text("ca")
+	c.Versions = q.versions()
 	if c.Endpoint != "" {
 		e, err := url.Parse(c.Endpoint)
 		if err != nil || e.Scheme != "http" && e.Scheme != "https" || e.Host == "" || e.User != nil || e.RawQuery != "" || strings.Trim(e.Path, "/") != "" {
@@ -267,6 +269,7 @@ func parseMinIO(u *url.URL, q *query) (*minio.Config, error) {
 	}
 	c := &minio.Config{Host: u.Host, Bucket: bucket, Prefix: prefix, Region: q.text("region"), NoChecksum: q.noChecksum()}
 	c.KeysFile, c.Encryption, c.Authorities = q.text("credentials"), q.encryption(), q.text("ca")
+	c.Versions = q.versions()
 	c.Secure = q.flag("secure", u.Port() == "443")
 	if u.User != nil {
 		c.AccessKey = u.User.Username()
@@ -332,6 +335,14 @@ func (q *query) noChecksum() bool {
 		q.wrong("checksum", v, "crc32c or checksum=none")
 	}
 	return false
+}
+
+func (q *query) versions() string {
+	v := q.text("versions")
+	if v != "" && v != remote.VersionsKeep && v != remote.VersionsDelete {
+		q.wrong("versions", v, "keep or versions=delete")
+	}
+	return v
 }
 
 func (q *query) encryption() remote.Encryption {

@@ -67,6 +67,8 @@ type Report struct {
 	// Up and Down are megabytes per second of large objects; 0: not measured.
 	Up   float64 `json:"up_mb_per_second"`
 	Down float64 `json:"down_mb_per_second"`
+	// Notices are the adapter's fallbacks, and what was noticed of the bucket's configuration.
+	Notices []object.Notice `json:"notices,omitempty"`
 	// Left is what could not be deleted.
 	Left []string `json:"left_behind,omitempty"`
 }
@@ -123,6 +125,7 @@ func Run(ctx context.Context, open Open, o Options) (*Report, error) {
 	t := &trial{o: o, usual: usual, once: once}
 	t.report.Store = usual.String()
 	t.run(ctx)
+	t.report.Notices = slices.Concat(object.Fallbacks(usual), object.Notices(usual), t.report.Notices)
 	return &t.report, nil
 }
 
@@ -138,6 +141,7 @@ func (t *trial) run(ctx context.Context) {
 	for _, f := range object.Try(ctx, t.usual) {
 		t.found(ctx, f.Need, f.Wrong...)
 	}
+	_, _ = object.Inspect(ctx, t.usual) // a store that is away has failed the needs
 	if t.report.Results[0].State != Met {
 		return
 	}
@@ -214,6 +218,14 @@ func (t *trial) cleanUp(ctx context.Context) {
 		}
 		if _, err = t.usual.Delete(ctx, keys); err == nil {
 			keys, err = t.list(ctx, "")
+		}
+	}
+	if versions, ok := object.As[object.Versions](t.usual); ok && err == nil {
+		if err := versions.DeleteOldVersions(ctx, ""); err != nil {
+			t.report.Notices = append(t.report.Notices, object.Notice{
+				Severity: object.Warning, Found: fmt.Sprintf("this check has left old versions below %s (%v)", object.SelfCheckPrefix, err),
+				Remedy: "delete them with the store's own tools",
+			})
 		}
 	}
 	t.report.Left = keys

@@ -1,0 +1,59 @@
+package broker
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"time"
+
+	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// inspectEvery is how often the bucket's configuration is read, and inspectAgain how soon after a failure.
+	inspectEvery = 2 * time.Minute
+	inspectAgain = 15 * time.Second
+	// sweepEvery is the pause between two listings of all versions.
+	sweepEvery = 6 * time.Hour
+)
+
+var noticeLevels = map[object.Severity]slog.Level{object.Note: slog.LevelInfo, object.Warning: slog.LevelWarn, object.Danger: slog.LevelError}
+
+// watchBucket reads the bucket's configuration until ctx ends, and logs each notice when it appears.
+// The broker's status has those of the last reading.
+func watchBucket(ctx context.Context, store object.Store, log *slog.Logger) {
+	bucket, ok := object.As[object.Inspector](store)
+	if !ok {
+		return
+	}
+	for {
+		before, pause := bucket.Notices(), inspectEvery
+		notices, err := bucket.Inspect(ctx)
+		if err != nil { // the uploads report a store that is away
+			pause = inspectAgain
+		}
+		for _, n := range notices {
+			if !slices.Contains(before, n) {
+				log.Log(ctx, noticeLevels[n.Severity], n.String(), "store", store.String())
+			}
+		}
+		if !sleep.For(ctx, pause) {
+			return
+		}
+	}
+}
+
+// sweepVersions deletes the old versions that the deletion of their objects has left: those from before
+// versions=delete was set, those that were locked then, and those of a broker that crashed.
+func (s *storage) sweepVersions(ctx context.Context, clusterID string, log *slog.Logger) {
+	versions, ok := object.As[object.Versions](s.uploads)
+	if !ok || !s.marker.Wait(ctx) {
+		return
+	}
+	for pause := time.Duration(0); sleep.For(ctx, pause) && s.uploads.Err() == nil; pause = sweepEvery {
+		if err := versions.DeleteOldVersions(ctx, clusterID+"/"); err != nil && ctx.Err() == nil {
+			log.Warn("old versions of objects could not all be deleted, which is tried again later", "error", err)
+		}
+	}
+}
