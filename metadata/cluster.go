@@ -130,10 +130,20 @@ func (c *Cluster) FeatureLevel() int {
 // AcksInSync tells whether the brokers of all replicas of a shard, those that are to come
 // included, keep an in-sync set when they lead it.
 func (c *Cluster) AcksInSync(id ShardID) bool {
+	return c.allBrokersOf(id, func(b *Broker) bool { return b.AcksInSync })
+}
+
+// AcksLeased tells whether they all hold leases, so that a leader need not wait for the object
+// store to go on without one of them.
+func (c *Cluster) AcksLeased(id ShardID) bool {
+	return c.allBrokersOf(id, func(b *Broker) bool { return b.AcksLeased })
+}
+
+func (c *Cluster) allBrokersOf(id ShardID, have func(*Broker) bool) bool {
 	row := c.Shard(id)
 	return row != nil && !slices.ContainsFunc(slices.Concat(row.Replicas, row.Target()), func(r Replica) bool {
 		b := c.Broker(r.Broker)
-		return b != nil && !b.AcksInSync
+		return b != nil && !have(b)
 	})
 }
 

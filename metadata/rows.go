@@ -46,6 +46,7 @@ type (
 		Epoch        int64      `json:"epoch"`
 		Version      string     `json:"version,omitempty"`
 		AcksInSync   bool       `json:"acks_insync,omitempty"`
+		AcksLeased   bool       `json:"acks_leased,omitempty"`
 	}
 	liveRow struct {
 		V       int    `json:"v"`
@@ -158,7 +159,7 @@ func encodeBroker(b *Broker) []byte {
 	return encodeJSON(brokerRow{
 		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort, Listeners: b.Listeners,
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
-		AcksInSync: b.AcksInSync,
+		AcksInSync: b.AcksInSync, AcksLeased: b.AcksLeased,
 	})
 }
 
@@ -176,7 +177,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		ID: BrokerID(id), Replica: ReplicaID(row.Replica), Rack: row.Rack, Listeners: row.Listeners, KafkaHost: row.KafkaHost,
 		KafkaPort: row.KafkaPort, PeerAddr: row.PeerAddr, PeerVersion: row.PeerVersion, StateVersion: row.StateVersion,
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
-		AcksInSync: row.AcksInSync,
+		AcksInSync: row.AcksInSync, AcksLeased: row.AcksLeased,
 	}, nil
 }
 

@@ -65,6 +65,9 @@ type Broker struct {
 	KnowsReaders bool
 	// AcksInSync: the shards that it leads keep in-sync sets (ack.policy insync).
 	AcksInSync bool
+	// AcksLeased: it holds leases for its replicas, so leaders may go on without it while the
+	// object store is away (ack.policy insync, not strict).
+	AcksLeased bool
 	// Reader: it has no log and no shards, and serves what is in the object store.
 	Reader bool
 	// Epoch rises with each registration of this broker.

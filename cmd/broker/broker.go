@@ -21,6 +21,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/headroom"
+	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/insync/witness"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
@@ -129,6 +130,7 @@ type storage struct {
 	cold     object.Store
 	marker   *marker.Marker
 	witness  *witness.Witness
+	leases   *lease.Holder
 	newest   *archive.Newest
 	sealing  *sealing.Sealing
 	reader   *index.Reader
@@ -222,6 +224,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.coordinators.run(b.ctx, b.view, &b.work)
 	b.work.Go(func() { b.replicas.Run(b.ctx) })
 	b.work.Go(func() { b.witness.Run(b.ctx) })
+	b.work.Go(func() { b.leases.Run(b.ctx) })
 	b.work.Go(func() { b.writer.repairer.Run(b.ctx) })
 	b.work.Go(func() { b.writer.repairer.Scrub(b.ctx, repair.ScrubPause) })
 	b.work.Go(func() { b.replacer.Run(b.ctx) })
@@ -297,7 +300,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 		Broker: metadata.Broker{
 			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: at[0].Host, KafkaPort: at[0].Port, Listeners: at, PeerAddr: peerAddr,
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
-			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), Reader: b.leaders != nil,
+			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.leaders != nil,
 		},
 		Logger: b.log,
 	})

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"thermocline/cmd/listeners"
+	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/reach"
 	"thermocline/metadata"
 	"thermocline/wal/transport"
@@ -33,6 +34,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 		return "", fmt.Errorf("peer.listener: %w", err)
 	}
 	b.makeCoordinators(lines)
+	b.leases = b.newLeaseHolder()
 	b.station = b.newStation(lines)
 	b.writer.repairer = b.newRepairer(lines)
 	readers := b.answers()
@@ -48,6 +50,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	o := lines
 	o.Listener, o.Buffers, o.Logger = l, b.buffers, b.log
 	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, b.hear, b.station.Serve
+	o.Disconnected = b.leases.Wake
 	b.peers, err = transport.New(o)
 	if err != nil {
 		l.Close()
@@ -136,6 +139,10 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 func (b *Broker) hear(from uint64, question []byte, answer func([]byte)) {
 	if reach.IsQuestion(question) {
 		answer(reach.Answer(b.view, metadata.ReplicaID(from)))
+		return
+	}
+	if len(question) > 0 && question[0] == lease.Kind {
+		answer(b.leases.Respond(metadata.ReplicaID(from)))
 		return
 	}
 	b.transactions.relay.Hear(from, question, answer)

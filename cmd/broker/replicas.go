@@ -13,6 +13,7 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/insync"
+	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reconcile"
 	"thermocline/ingest/repair"
@@ -23,6 +24,7 @@ import (
 	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/marker"
 	"thermocline/wal"
 	"thermocline/wal/shard"
 	"thermocline/wal/transport"
@@ -120,6 +122,17 @@ func ackPolicy(c *config.Config, values *settings.Values, keeper *insync.Keeper)
 		return nil, keeper.Void
 	}
 	return &replica.InSyncPolicy{MaxLag: values.Millis("replica.lag.time.max.ms"), Record: keeper.Record}, keeper.Scrub
+}
+
+// newLeaseHolder makes what proves this broker's replicas complete beside the records of in-sync sets.
+func (b *Broker) newLeaseHolder() *lease.Holder {
+	return lease.NewHolder(lease.Options{
+		Self: b.replica, View: b.view, Dir: b.cfg.DataDir, Replicas: b.replicas.All, Send: b.transactions.peers.Ask, Logger: b.log,
+		Store: func(ctx context.Context) error {
+			_, _, err := marker.Cluster(ctx, b.cold)
+			return err
+		},
+	})
 }
 
 // snapshots are those of the shards that are led here.

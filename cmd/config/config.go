@@ -73,5 +73,8 @@ const Reader = "reader"
 // Bytes is a size.
 type Bytes = settings.Bytes
 
-// AcksInSync tells whether ack.policy is insync.
-func (c *Config) AcksInSync() bool { return c.AckPolicy == "insync" }
+// AcksInSync tells whether ack.policy is insync or strict.
+func (c *Config) AcksInSync() bool { return c.AcksLeased() || c.AckPolicy == "strict" }
+
+// AcksLeased tells whether ack.policy is insync.
+func (c *Config) AcksLeased() bool { return c.AckPolicy == "insync" }

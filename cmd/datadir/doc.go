@@ -12,6 +12,7 @@
 //	recovering.txt    shards are being rebuilt from it: no broker starts
 //	origin.txt        when that file was made: in a copy it is not true
 //	stopped.txt       the token of a clean stop (package witness)
+//	leases.bin        until when no leader has gone on without it unrecorded (package lease)
 //	wal/              the log (package wal) and the shards' snapshots
 //	wal/replica       whose log it is
 //	wal/damaged.txt   why it is of no use any more: acted on at the next start

@@ -200,6 +200,7 @@ var shardMetrics = []metric{
 	{name: "thermocline.shard.replica.lag", unit: "{entry}", kind: gauge, attrs: []string{"shard", "peer"}, about: "Entries that a replica on another broker lacks, as the leader knows", read: replicaLag},
 	{name: "thermocline.shard.insync.replicas", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Members of the in-sync set of a shard that is led here", read: ofInSync(func(s shard.InSync) float64 { return float64(len(s.Members)) })},
 	{name: "thermocline.shard.insync.stalled", kind: gauge, attrs: []string{"shard"}, about: "1 while acks=all waits because a replica has fallen out of sync and the store does not take the record of it", read: ofInSync(func(s shard.InSync) float64 { return truth(s.Stalled) })},
+	{name: "thermocline.shard.insync.unrecorded", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Replicas that acks=all does without, although the store has not taken the record of it", read: ofInSync(func(s shard.InSync) float64 { return float64(len(s.Unrecorded)) })},
 	{name: "thermocline.insync.shrinks", unit: "{replica}", about: "Replicas that were taken out of in-sync sets", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Shrinks })},
 	{name: "thermocline.insync.expands", unit: "{replica}", about: "Replicas that have joined in-sync sets", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Expands })},
 }

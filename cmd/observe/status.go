@@ -200,7 +200,7 @@ func shardStatus(c *metadata.Cluster, st shard.Status) ShardStatus {
 		if at := slices.IndexFunc(st.Peers, func(p shard.PeerStatus) bool { return uint64(p.Replica) == id }); at >= 0 {
 			r.Match, r.State = st.Peers[at].Match, st.Peers[at].State
 		}
-		r.InSync = st.InSync.Recorded && slices.Contains(st.InSync.Members, shard.ReplicaID(id))
+		r.InSync = (st.InSync.Recorded || len(st.InSync.Unrecorded) > 0) && slices.Contains(st.InSync.Members, shard.ReplicaID(id))
 		return r
 	}
 	s := ShardStatus{

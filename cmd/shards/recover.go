@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -14,6 +15,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
+	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/survivor"
 	"thermocline/metadata"
 	"thermocline/tiering/marker"
@@ -49,6 +51,7 @@ type recovery struct {
 	broker             Broker
 	config             config.Config
 	dryRun, acceptLoss bool
+	lostBy             time.Time
 	output             cli.Output
 }
 
@@ -65,10 +68,15 @@ brokers are gone with their disks. If those can be started again, do that instea
   3. Start it as always. It serves alone, with one copy of what is new.
   4. Start brokers in the place of the lost ones. They get their replicas by themselves.
 
-Under ack.policy insync the object store has a record of the replicas that hold all
-that was acknowledged. If it names this broker, and nothing shows its data directory to
-be an older copy, nothing is lost. If not, this command changes nothing and says what may
-be missing; --accept-loss then goes on with the most that this broker or the store has.
+The object store has a record of the replicas that hold all that was acknowledged. If it
+names this broker, and nothing shows its data directory to be an older copy, nothing is
+lost. If not, this command changes nothing and says what may be missing; --accept-loss
+then goes on with the most that this broker or the store has.
+
+Under ack.policy insync a majority goes on while the store is away, so the record may be out
+of date. The proof therefore needs this broker to have seen the others go down. If it was
+down itself, or they only fell silent, the command says until when it is complete; --lost-by
+gives it your word that they have not run since.
 
 The same steps bring a cluster back whose data directories were all put back from older
 copies: stop all brokers, and run this on the one with the newest.
@@ -84,10 +92,16 @@ Whatever cuts it off, run it again.`,
 	file := cmd.Flags().String("config", "", "the broker's configuration file (YAML)")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: say what would be rebuilt, and whether it is complete")
 	cmd.Flags().BoolVar(&r.acceptLoss, "accept-loss", false, "rebuild also the shards that may lack acknowledged records")
+	lostBy := cmd.Flags().String("lost-by", "", "a time since which the other brokers have not run, such as 2026-03-01T12:00:00Z")
 	r.output.AddFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if err := r.output.Check(); err != nil {
 			return err
+		}
+		if *lostBy != "" {
+			if r.lostBy, err = time.Parse(time.RFC3339, *lostBy); err != nil {
+				return fmt.Errorf("--lost-by: expected a time with its zone, such as 2026-03-01T12:00:00Z, found %q", *lostBy)
+			}
 		}
 		if r.config, err = config.Load(*file, os.LookupEnv, overrides()); err != nil {
 			return err
@@ -102,7 +116,7 @@ Whatever cuts it off, run it again.`,
 
 // run opens what is left, and looks at it.
 func (r *recovery) run(cmd *cobra.Command) (err error) {
-	ctx, c := cmd.Context(), &r.config
+	ctx, c, now := cmd.Context(), &r.config, time.Now()
 	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelError}))
 	self := metadata.BrokerID(c.NodeID)
 	dir, err := datadir.OpenSurvivor(datadir.Options{Path: c.DataDir, Node: self, FileBytes: int64(c.WALFileBytes), MaxBytes: int64(c.WALMaxBytes), Logger: log})
@@ -135,11 +149,17 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 	plan, err := survivor.Look(ctx, survivor.Options{
 		Self: metadata.Replica{ID: dir.Replica(), Broker: self}, Log: dir.Log(), FS: dir.FS(), Dir: datadir.LogDir, Recovered: dir.Recovered(),
 		Store: store, Metadata: meta.Store, View: view, Reformed: meta.Keep != nil, Directory: datadir.Origin(c.DataDir),
+		Leases: lease.Load(c.DataDir), Now: now, LostBy: r.lostBy,
 		Answers: func(b *metadata.Broker) bool { return datadir.Answers(ctx, b.PeerAddr) },
 		Say:     func(format string, args ...any) { cmd.PrintErrf(format+"\n", args...) },
 	})
 	if err != nil {
 		return err
+	}
+	if leases, changed := plan.Leases(); changed {
+		if err := leases.Save(c.DataDir, true); err != nil {
+			return err
+		}
 	}
 	return r.decide(cmd, plan, dir, meta)
 }
@@ -153,7 +173,7 @@ func (r *recovery) decide(cmd *cobra.Command, plan *survivor.Plan, dir *datadir.
 	resumed := datadir.Recovering(r.config.DataDir)
 	switch {
 	case !plan.Proven() && !r.acceptLoss:
-		return fmt.Errorf("%w. Nothing was changed. Bring one of the other brokers back if there is any way; else run this again with --accept-loss", survivor.ErrUnproven)
+		return fmt.Errorf("%w. Nothing was changed. %s", survivor.ErrUnproven, report.remedy())
 	case r.dryRun:
 		cmd.PrintErrln("Nothing was changed.")
 		return nil

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
+	"time"
 
 	"thermocline/cmd/cli"
 	"thermocline/ingest/survivor"
@@ -28,6 +30,10 @@ type rebuilt struct {
 	From       string           `json:"from"`
 	Complete   bool             `json:"complete"`
 	Doubt      string           `json:"doubt,omitempty"`
+	// Assumes is what a proof takes for granted. CompleteUntil is set where a proof fails only
+	// because the other brokers may have run after that time.
+	Assumes       string    `json:"assumes,omitempty"`
+	CompleteUntil time.Time `json:"complete_until,omitzero"`
 }
 
 type partitionEnd struct {
@@ -45,7 +51,10 @@ type elsewhere struct {
 func newReport(p *survivor.Plan) *report {
 	r := &report{Shards: []rebuilt{}}
 	for _, s := range p.Shards {
-		one := rebuilt{Shard: s.Row.ID, From: "log", Complete: s.Doubt == "", Doubt: s.Doubt}
+		one := rebuilt{Shard: s.Row.ID, From: "log", Complete: s.Doubt == "", Doubt: s.Doubt, CompleteUntil: s.CompleteUntil.UTC()}
+		if one.Complete {
+			one.Assumes = s.Assumes
+		}
 		if s.FromStore {
 			one.From = "store"
 		}
@@ -91,7 +100,15 @@ func (r *report) table(out io.Writer) error {
 		}
 		fmt.Fprintf(w, "%d\t%d\t%s\t%s\n", s.Shard, s.Partitions, s.From, verdict)
 	}
-	if err := w.Flush(); err != nil || complete {
+	err := w.Flush()
+	var assumed []string
+	for _, s := range r.Shards {
+		if s.Assumes != "" && !slices.Contains(assumed, s.Assumes) {
+			assumed = append(assumed, s.Assumes)
+			fmt.Fprintf(out, "The proof assumes that %s.\n", s.Assumes)
+		}
+	}
+	if err != nil || complete {
 		return err
 	}
 	fmt.Fprint(out, "\nAcknowledged records may be missing from these offsets on, which new records will take.\n"+
@@ -104,4 +121,21 @@ func (r *report) table(out io.Writer) error {
 		fmt.Fprintf(w, "and %d more, which --output json lists\n", more)
 	}
 	return w.Flush()
+}
+
+// remedy says how to go on without a proof.
+func (r *report) remedy() string {
+	const accept = "Bring one of the other brokers back if there is any way; else run this again with --accept-loss"
+	var earliest time.Time
+	for _, s := range r.Shards {
+		switch {
+		case s.Complete:
+		case s.CompleteUntil.IsZero():
+			return accept
+		case earliest.IsZero() || s.CompleteUntil.Before(earliest):
+			earliest = s.CompleteUntil
+		}
+	}
+	return fmt.Sprintf("If you know that the other brokers have not run since %[1]s, nothing is missing: run this again with --lost-by %[1]s. If not: %s",
+		earliest.Format(time.RFC3339), strings.ToLower(accept[:1])+accept[1:])
 }

@@ -26,7 +26,8 @@ func (s *Replicas) BringLeadersHome(ctx context.Context, stays func(metadata.Sha
 			return
 		case now := <-tick.C:
 			for _, m := range balancer.Next(s.o.View.Cluster(), now) {
-				if r, ok := s.Get(m.Shard); ok && m.From == s.o.Broker && !stays(m.Shard) {
+				// The next leader would have to wait for a lease to run out.
+				if r, ok := s.Get(m.Shard); ok && m.From == s.o.Broker && !stays(m.Shard) && len(r.InSync().Unrecorded) == 0 {
 					r.HandTo(s.o.View.Cluster().Shard(m.Shard), m.To)
 				}
 			}

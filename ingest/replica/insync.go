@@ -14,7 +14,7 @@ import (
 // can take it out of the in-sync set first: as long as the leader would else wait for it.
 const leaveWithin = time.Second
 
-// InSyncPolicy is ack.policy insync.
+// InSyncPolicy is ack.policy insync or strict.
 type InSyncPolicy struct {
 	// MaxLag is replica.lag.time.max.ms.
 	MaxLag time.Duration
@@ -30,6 +30,7 @@ func (p *InSyncPolicy) options(view *metadata.View, id metadata.ShardID) *shard.
 	return &shard.InSyncOptions{
 		LagTicks: int(min(max(p.MaxLag/shard.DefaultTick, 1), math.MaxInt32)),
 		Binding:  func() bool { return view.Cluster().AcksInSync(id) },
+		Leased:   func() bool { return view.Cluster().AcksLeased(id) },
 		Absent:   func(replica shard.ReplicaID) bool { return view.Absent(metadata.ReplicaID(replica)) },
 	}
 }

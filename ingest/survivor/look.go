@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/ingest/insync"
+	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/insync/witness"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
@@ -36,6 +37,11 @@ type Options struct {
 	Reformed bool
 	// Directory, if not nil, tells whether the broker's data directory is a copy.
 	Directory witness.Directory
+	// Leases are those of the broker's replicas, and Now is when the recovery was asked for.
+	Leases lease.Table
+	Now    time.Time
+	// LostBy, unless zero, is the operator's word for when the other brokers last ran.
+	LostBy time.Time
 	// Answers tells whether another broker runs.
 	Answers func(*metadata.Broker) bool
 	// Say is told what is being done, in words.
@@ -65,6 +71,10 @@ type Shard struct {
 	// Doubt is why State may lack something that was acknowledged; empty if it is proven
 	// to have all.
 	Doubt string
+	// Assumes, unless empty, is what the proof takes for granted.
+	Assumes string
+	// CompleteUntil is when the lease ran out, if that alone is the Doubt.
+	CompleteUntil time.Time
 	// FromStore: State is what the object store has, which is more than the log here.
 	FromStore bool
 
@@ -77,6 +87,11 @@ type Shard struct {
 	uploaded uint64
 	// copied: it is in a copy that may be older than the store can tell.
 	copied bool
+	// unleased is why the record in force may be out of date; empty if it is not.
+	unleased string
+	leaseEnd time.Time
+	// claimedWithProof: an interrupted recovery had a proof, for which the lease may be too old by now.
+	claimedWithProof bool
 	// above is the highest index that the store or the log knows of.
 	above uint64
 	// stored is what the store has of a shard without a proof.
@@ -140,6 +155,9 @@ func (p *Plan) consider(ctx context.Context, row *metadata.Shard) error {
 	if alone := len(row.Replicas) == 1 && row.Has(self); err != nil || !lost && !begun && (!alone || s.rolledBack == nil) {
 		return err
 	}
+	if !s.claimedWithProof {
+		s.checkLease(p)
+	}
 	record, err := s.prove(ctx, &p.o)
 	if err != nil {
 		return err
@@ -191,6 +209,7 @@ func (s *Shard) chooseIncarnation(ctx context.Context, self metadata.ReplicaID) 
 	_, own := s.remains.End()
 	own = max(own, s.remains.Hard.Term)
 	begun = s.unfinished(&last, self)
+	s.claimedWithProof = begun && !last.Lossy
 	switch {
 	case begun && own < last.Term:
 		s.incarnation = shard.IncarnationOf(last.Term)
@@ -271,6 +290,8 @@ func (s *Shard) prove(ctx context.Context, o *Options) (insync.Record, error) {
 		s.Doubt = "the store knows of acknowledged entries that this data directory lacks: is it an older copy?"
 	case s.copied:
 		s.Doubt = "this data directory is a copy, and its broker may have gone on after it was taken"
+	case s.unleased != "":
+		s.Doubt, s.CompleteUntil = s.unleased, s.leaseEnd
 	}
 	return r, nil
 }

@@ -130,7 +130,7 @@ func (in *injury) destroyTwo() error {
 	}
 	said, err := in.AsBroker(ctx, left, "shard", "recover")
 	switch {
-	case err != nil && strings.Contains(said, "was not in its in-sync set"): // as on a machine that stalls
+	case err != nil && (strings.Contains(said, "was not in its in-sync set") || strings.Contains(said, "not proven: complete until")): // as on a machine that stalls
 		in.say("broker %d has just left an in-sync set: the two keep their disks", left+1)
 		return in.RestartBroker(left)
 	case err != nil || !strings.Contains(said, "yes, proven"):

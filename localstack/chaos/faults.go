@@ -66,6 +66,9 @@ var Faults = []Fault{
 	{Name: "store-slow", Spared: Everybody, Ambient: true, inject: (*injury).slowStore},
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
+	{Name: "store-and-broker-killed", Spared: Hot, inject: both((*injury).killStore, kill(1))},
+	{Name: "store-and-broker-unplugged", Spared: Hot, inject: both((*injury).cutStore, (*injury).unplug)},
+	{Name: "store-and-broker-killed-restart", Spared: Hot, inject: both((*injury).killStore, (*injury).killAndRestartAnother)},
 	{Name: "etcd-away", Spared: Everybody, Ambient: true, OfEtcd: true, inject: (*injury).cutEtcd},
 	{Name: "etcd-away-for-one", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcdForOne},
 	{Name: "etcd-killed", Spared: Everybody, OfEtcd: true, inject: ownEtcd((*injury).killEtcd)},
@@ -183,6 +186,20 @@ func (in *injury) pauseStore() error {
 	in.say("the store gets SIGSTOP")
 	in.cure(in.Store.Continue)
 	return in.Store.Pause()
+}
+
+// both is two faults at once, as when the store is on a broker's machine.
+func both(first, second func(*injury) error) func(*injury) error {
+	return func(in *injury) error { return errors.Join(first(in), second(in)) }
+}
+
+func (in *injury) killAndRestartAnother() error {
+	if err := kill(1)(in); err != nil {
+		return err
+	}
+	other := in.order[1]
+	in.say("broker %d gets SIGKILL, and is started again", other+1)
+	return errors.Join(in.Brokers[other].Kill(), in.RestartBroker(other))
 }
 
 // ownEtcd is a fault of etcd's process. An embedded etcd has none, and is cut off instead.

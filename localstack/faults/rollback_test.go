@@ -112,10 +112,14 @@ func (x *rollbacks) whole() {
 // the other. With the embedded etcd, that is what holds a broker back first; with another, the shards.
 func TestRolledBackDirectories(t *testing.T) {
 	t.Parallel()
-	for name, own := range map[string]bool{"embedded etcd": false, "own etcd": true} {
+	for name, own := range map[string]bool{"embedded etcd": false, "own etcd, strict": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, ctx := cluster(t, map[string]string{"wal.max.bytes": "64MiB", "wal.file.bytes": "4MiB"}, func(o *processes.Options) { o.OwnEtcd = own })
+			settings := map[string]string{"wal.max.bytes": "64MiB", "wal.file.bytes": "4MiB"}
+			if own {
+				settings["ack.policy"] = "strict"
+			}
+			c, ctx := cluster(t, settings, func(o *processes.Options) { o.OwnEtcd = own })
 			x := &rollbacks{t: t, ctx: ctx, c: c, r: history.NewRecorder()}
 			must(t, faults.CreateTopic(ctx, c, rolledBackTopic, partitions, nil))
 			x.whole()
@@ -139,6 +143,9 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.produce()
 			x.snapshot(1)
 			x.produce()
+			if !own { // only ack.policy strict needs no witness for this
+				x.upload(0)
+			}
 			x.kill(0)
 			x.rollBack(1)
 			x.start(2)

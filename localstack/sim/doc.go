@@ -30,7 +30,8 @@
 //
 // With Options.InSync leaders keep in-sync sets, and at every moment each replica that the
 // record in force names must hold all that is acknowledged (insync.go); with
-// Options.Survivor shards are rebuilt from one disk in the end (survivor.go).
+// Options.Survivor shards are rebuilt from one disk in the end (survivor.go). With Options.Leases
+// that holds only under the replica's lease, and two nodes must serve without the store (leases.go).
 //
 // With Options.Rollback one or two disks at a time go back to earlier copies (rollback.go).
 //

@@ -55,6 +55,10 @@ var hunts = []hunt{
 	{"shard.RemoveWhileRecorded", func(o *Options) { o.InSync, o.Shard.RemoveWhileRecorded = true, true }, "recorded-has-acked", 4},
 	{"shard.ElectWhileBehind", func(o *Options) { o.Rollback, o.Shard.ElectWhileBehind = true, true }, "committed-agrees", 20},
 	{"shard.KeepLeaderAfterRollback", func(o *Options) { o.Rollback, o.Shard.KeepLeaderAfterRollback = true, true }, "liveness", 12},
+	{"shard.IgnoreLease", func(o *Options) { o.InSync, o.Leases, o.Shard.IgnoreLease = true, true, true }, "recorded-has-acked", 1},
+	{"shard.WaitForRecord", func(o *Options) { o.InSync, o.Leases, o.Shard.WaitForRecord = true, true, true }, "quorum-writes", 1},
+	{"credulous.SilenceIsDeath", func(o *Options) { o.InSync, o.Leases, o.Credulous.SilenceIsDeath = true, true, true }, "recorded-has-acked", 1},
+	{"credulous.AcrossGaps", func(o *Options) { o.InSync, o.Leases, o.Credulous.AcrossGaps = true, true, true }, "recorded-has-acked", 1},
 	{"hasty.WithoutProof", func(o *Options) { o.InSync, o.Survivor, o.Hasty.WithoutProof = true, true, true }, "survivor-has-acked", 5},
 	{"hasty.WithoutClaim", func(o *Options) { o.InSync, o.Survivor, o.Hasty.WithoutClaim = true, true, true }, "survivor-has-acked", 1},
 	{"hasty.IgnoreClaim", func(o *Options) { o.InSync, o.Survivor, o.Hasty.IgnoreClaim = true, true, true }, "recorded-has-acked", 1},
@@ -205,6 +209,20 @@ func TestInSyncSeeds(t *testing.T) {
 		} {
 			seen[what] += n
 		}
+	}
+	requireAll(t, seen)
+}
+
+// TestLeaseSeeds sees that leaders go on unrecorded, and that replicas see majorities go down.
+func TestLeaseSeeds(t *testing.T) {
+	seen := map[string]int{}
+	for seed := uint64(1); seed <= 12; seed++ {
+		res, err := Run(Options{Seed: seed, InSync: true, Leases: true, Transactions: seed%4 == 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen["replicas left out unrecorded"] += res.InSync.Unrecorded
+		seen["majorities seen to go down"] += res.InSync.SeenLost
 	}
 	requireAll(t, seen)
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -17,6 +18,9 @@ type InSyncCounts struct {
 	Shrinks, Expands, Unclear, Drained int
 	// Rebuilt and Unproven are shards of survivors.
 	Rebuilt, Unproven int
+	// Unrecorded counts checks at which a record named a replica that was left out, and SeenLost
+	// the leases of replicas that saw a majority go down.
+	Unrecorded, SeenLost int
 }
 
 // inSync is the part of a run with Options.InSync: the real records (insync.Ledger) in a
@@ -35,6 +39,7 @@ type inSync struct {
 	absent    shard.ReplicaID
 	// without is the voter that a shard is to do without for now; 0: none.
 	without [shards]shard.ReplicaID
+	leases  *leases // nil without Options.Leases
 	counts  InSyncCounts
 }
 
@@ -45,7 +50,11 @@ func newInSync(w *world) *inSync {
 		s.ledgers[i] = insync.Ledger{Store: store, Cluster: "sim", Shard: metadata.ShardID(i)}
 		s.disks[i] = map[shard.ReplicaID]*durable{}
 	}
-	w.repeat(2500, func() { s.awayUntil = w.now + w.between(0, 1000) })
+	longest := int64(1000)
+	if w.o.Leases {
+		s.leases, longest = newLeases(w), 4000
+	}
+	w.repeat(2500, func() { s.awayUntil = w.now + w.between(0, longest) })
 	w.repeat(700, func() { s.absent = shard.ReplicaID(w.rng.IntN(3 * nodes)) })
 	if w.plan.loseEvery == 0 && !w.o.Rot.On && !w.o.Rollback { // a voter fewer and a disk fewer is more than is promised
 		w.repeat(1200, func() { s.without[w.rng.IntN(shards)] = shard.ReplicaID(w.rng.IntN(2 * nodes)) })
@@ -61,7 +70,7 @@ func (s *inSync) options(r *replica) *shard.InSyncOptions {
 	}
 	s.disks[r.shard][r.node.id()] = &r.durable
 	return &shard.InSyncOptions{
-		SilentTicks: 6, LagTicks: 10,
+		SilentTicks: 6, LagTicks: 10, LeaseTicks: leaseTicks, Leased: func() bool { return s.leases != nil },
 		Absent: func(id shard.ReplicaID) bool { return id == s.absent && !s.w.calm },
 	}
 }
@@ -99,7 +108,7 @@ func (s *inSync) write(r *replica, rec *shard.InSyncRecord) {
 		})
 	}
 	switch {
-	case w.now < s.awayUntil && !w.calm:
+	case w.now < s.awayUntil && (!w.calm || s.awayUntil == math.MaxInt64):
 		answer(errMoody)
 	case w.chance(0.25):
 		s.counts.Unclear++
@@ -131,7 +140,7 @@ func (s *inSync) arrive(i int, rec *shard.InSyncRecord) error {
 }
 
 // check: each replica that the record in force names holds all that is acknowledged, up
-// to hw at least. So any two of three may be lost at this moment.
+// to hw at least, unless its lease has run out. So any two of three may be lost at this moment.
 func (s *inSync) check(i int, hw uint64) {
 	if s == nil {
 		return
@@ -144,6 +153,10 @@ func (s *inSync) check(i int, hw uint64) {
 		d, index := s.disks[i][shard.ReplicaID(id)], s.acknowledged[i]
 		e, applied := s.w.model[i].entries[index]
 		if inLog, inSnapshot := d.holds(index, e.term); d.last() < index || applied && !inLog && !inSnapshot {
+			if s.leases.expired(i, shard.ReplicaID(id)) {
+				s.counts.Unrecorded++
+				continue
+			}
 			s.w.violate("recorded-has-acked", "shard %d: record %v names replica %d, which lacks the acknowledged index %d (its log ends at %d)",
 				i, s.inForce[i].Name, id, index, d.last())
 		}

@@ -45,6 +45,10 @@ func (w *world) liveness() {
 	if !progress() {
 		w.violate("liveness", "no progress within %d s of calm: %s", livenessMax/second, w.stuck())
 	}
+	if w.o.Leases {
+		w.inSync.leases.outage()
+		end = w.now + livenessMax
+	}
 	w.quiet = true
 	if w.life != nil {
 		w.life.finish()

@@ -64,6 +64,9 @@ type Options struct {
 	InSync, Survivor bool
 	Hasty            Hasty
 	Rot              Rot
+	// Leases, with InSync and without Survivor, lets leaders go on while the store is away (leases.go).
+	Leases    bool
+	Credulous Credulous
 	// Moves has partitions and coordinator slots go back and forth between the shards (moves.go),
 	// with the mistakes of Rash. It does not go with Survivor.
 	Moves bool

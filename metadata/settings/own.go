@@ -18,7 +18,7 @@ var Own = Table{
 	integer("cluster.brokers", "3", 0, "How many brokers must be there before shards are placed the first time: 1, 3 or more."),
 	integer("shards.per.broker", "2", 1, "Shards created for each broker. More shards use more cores, fewer make larger writes.").upTo(64),
 	integer("shard.replicas", "3", 0, "Replicas of each shard: 1, 3 or 5, at most cluster.brokers."),
-	text("ack.policy", "insync", "When acks=all is answered. insync: fsynced on every in-sync replica, so that one survivor of three has all; when a replica is lost while the object store is away, it waits for either. quorum: fsynced on a majority of replicas.").oneOf("insync", "quorum"),
+	text("ack.policy", "insync", "When acks=all is answered. insync: fsynced on every in-sync replica, so that one survivor of three has all. strict: the same, but it waits where going on could cost the proof of that, as when a replica is lost while the object store is away. quorum: fsynced on a majority of replicas.").oneOf("insync", "strict", "quorum"),
 	list("etcd.endpoints", "", "An etcd cluster of your own, comma-separated (http://e1:2379,…). Empty: etcd is embedded in the brokers of etcd.initial.cluster."),
 	text("etcd.prefix", "/thermocline/", "What all keys in etcd.endpoints begin with. Clusters that share an etcd need one each, and none may begin with another."),
 	text("etcd.username", "", "The user of etcd.endpoints, where they ask for one. It needs to read and write below etcd.prefix."),

@@ -176,7 +176,9 @@ func (c *Core) Tick() {
 		c.outbound.transfer = transfer{}
 	}
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
-	c.inSync.tick(c.rn, c.clock.late)
+	if c.inSync.tick(c.rn, c.clock.late) {
+		c.published.again = true
+	}
 	c.at.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late)
 	c.guard.tick()
 	c.appends.flush()

@@ -28,6 +28,10 @@ type InSyncOptions struct {
 	Absent func(ReplicaID) bool
 	// Binding, if not nil, tells whether all replicas keep such a set when they lead.
 	Binding func() bool
+	// Leased, if not nil, tells whether every replica proves itself complete only under a
+	// lease. Then a shrink that cannot be recorded takes effect after LeaseTicks (90: 4.5 s).
+	Leased     func() bool
+	LeaseTicks int
 	// Publish, if not nil, is told of each change, before any waiter is answered by it.
 	Publish func(InSync)
 }
@@ -41,6 +45,11 @@ type InSync struct {
 	// Stalled: nothing is acknowledged, since a member has fallen out and that cannot
 	// be recorded.
 	Stalled bool
+	// Unrecorded are not waited for any more, although the record in force may name them.
+	Unrecorded []ReplicaID
+	// Wanted are waited for until at least LeaseTicks from now. Complete are those of them
+	// that have all that was ever acknowledged.
+	Wanted, Complete []ReplicaID
 }
 
 // InSyncRecord names replicas each of which has every acknowledged entry, for as long as
@@ -67,6 +76,8 @@ type InSyncRecord struct {
 //     until it is confirmed. After an unclear write the gate is the union of both outcomes.
 //   - A replica leaves the record before it leaves Raft's configuration (retains): the
 //     next leader would not wait for it.
+//
+// The one exception is a replica whose lease has run out (leases).
 type inSync struct {
 	o       *Options
 	at      *standing
@@ -87,6 +98,7 @@ type inSyncTerm struct {
 	againTick          uint64 // no write before
 	// blockedTicks is for how long the gate has had a replica that does not keep up.
 	blockedTicks int
+	leases       leases
 }
 
 // kept tells whether there is a set: the policy asks for one, and this replica leads.
@@ -111,8 +123,18 @@ func (s *inSync) follow() {
 func (s *inSync) publish(now InSync) {
 	s.InSync = now
 	if tell := s.o.InSync.Publish; tell != nil {
-		tell(now)
+		tell(s.current())
 	}
+}
+
+// current is the set as others see it.
+func (s *inSync) current() InSync {
+	now := s.InSync
+	now.Wanted, now.Complete, now.Unrecorded = s.wanted, s.leases.complete, s.leases.expired
+	if len(now.Unrecorded) > 0 {
+		now.Members, now.Recorded = s.wanted, false
+	}
+	return now
 }
 
 // gate is the index up to which the set lets entries be acknowledged.
@@ -120,7 +142,7 @@ func (s *inSync) gate(rn *raft.RawNode) uint64 {
 	if !s.kept() || s.at.commit <= s.at.hw {
 		return math.MaxUint64
 	}
-	return leastMatch(rn, s.waitsFor)
+	return leastMatch(rn, func(id ReplicaID) bool { return s.waitsFor(id) && !slices.Contains(s.leases.expired, id) })
 }
 
 func (s *inSync) waitsFor(id ReplicaID) bool {
@@ -148,26 +170,34 @@ func leastMatch(rn *raft.RawNode, chosen func(ReplicaID) bool) uint64 {
 	return least
 }
 
-// tick decides anew who is wanted. late is by how many ticks the driver runs late.
-func (s *inSync) tick(rn *raft.RawNode, late int) {
+// tick decides anew who is wanted. late is by how many ticks the driver runs late. It tells
+// whether the members have changed.
+func (s *inSync) tick(rn *raft.RawNode, late int) (changed bool) {
 	if !s.kept() {
-		return
+		return false
 	}
+	before := s.current()
 	voters := s.members.voters()
 	s.pace.measure(rn, voters, s.at)
 	unfit := func(id ReplicaID) bool {
 		return id != s.o.ID && !s.pace.keepsUp(id, slices.Contains(s.wanted, id), s.at.tick, late)
 	}
-	if s.blockedTicks++; !slices.ContainsFunc(s.promised, unfit) {
+	s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)
+	s.tickLeases(rn)
+	blocks := func(id ReplicaID) bool { return unfit(id) && !slices.Contains(s.leases.expired, id) }
+	if s.blockedTicks++; !slices.ContainsFunc(s.promised, blocks) {
 		s.blockedTicks = 0
 	}
-	s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)
 	if s.last.Members != nil && s.last.Binding != s.binding() {
 		s.again()
 	}
-	if stalled := s.blockedTicks > stalledTicks; stalled != s.Stalled {
-		s.publish(InSync{Members: s.Members, Recorded: s.Recorded, Stalled: stalled})
+	s.Stalled = s.blockedTicks > stalledTicks
+	now := s.current()
+	changed = !slices.Equal(now.Members, before.Members) || !slices.Equal(now.Unrecorded, before.Unrecorded)
+	if changed || now.Stalled != before.Stalled || !slices.Equal(now.Wanted, before.Wanted) || !slices.Equal(now.Complete, before.Complete) {
+		s.publish(s.InSync)
 	}
+	return changed
 }
 
 // choose picks the members out of the voters that keep up. With fewer than least nothing
@@ -242,6 +272,7 @@ func (s *inSync) written(r *InSyncRecord, err error) {
 	s.o.Stats.Shrinks.Add(uint64(both - len(r.Members)))
 	s.o.Stats.Expands.Add(uint64(both - len(s.Members)))
 	s.promised, s.confirmed, s.blockedTicks = r.Members, true, 0
+	s.leases.expired = slices.DeleteFunc(slices.Clone(s.leases.expired), func(id ReplicaID) bool { return !slices.Contains(r.Members, id) })
 	s.publish(InSync{Members: r.Members, Recorded: true})
 }
 

@@ -54,8 +54,8 @@ func TestInSyncSetShrinksAndGrows(t *testing.T) {
 	}
 }
 
-// Without the store acks=all goes on while all replicas do. With one lost as well it waits,
-// and goes on when either is back.
+// Without the store acks=all goes on while all replicas do. With one lost as well and no leases it
+// waits, and goes on when either is back.
 func TestInSyncSetWithoutTheStore(t *testing.T) {
 	for name, mend := range map[string]func(*testCluster){
 		"the store":   func(c *testCluster) { c.storeErr = nil },
@@ -81,6 +81,40 @@ func TestInSyncSetWithoutTheStore(t *testing.T) {
 				t.Errorf("stalled before: %v; now: %+v", stalled, now)
 			}
 		})
+	}
+}
+
+// With leases a majority goes on without the store, but not before the lost replica's lease has
+// run out, and a new leader waits again.
+func TestInSyncSetShrinksUnrecorded(t *testing.T) {
+	c, l := inSyncCluster(t, InSyncOptions{Leased: func() bool { return true }})
+	c.tick(5)
+	if set := l.core.Status().InSync; len(set.Complete) != 3 {
+		t.Fatalf("expected three complete replicas, found %+v", set)
+	}
+	c.storeErr, c.replicas[3].cut = errors.New("away"), true
+	for _, next := range []ReplicaID{2, 0} {
+		w := c.put(l, AcksAll, put(int(next)))
+		for i := 0; i < 30 && slices.Contains(l.core.Status().InSync.Wanted, 3); i++ {
+			c.tick(1)
+		}
+		c.tick(88)
+		w.wantOpen(t)
+		c.tick(5)
+		w.wantErr(t, nil)
+		if set := l.core.Status().InSync; set.Stalled || set.Recorded || !slices.Equal(set.Members, []ReplicaID{1, 2}) || !slices.Equal(set.Unrecorded, []ReplicaID{3}) {
+			t.Fatalf("the set is %+v", set)
+		}
+		if next != 0 {
+			l.core.TransferLeader(next)
+			l = c.leader()
+		}
+	}
+	c.storeErr = nil
+	c.tick(10)
+	c.wantRecord(1, 2)
+	if set := l.core.Status().InSync; !set.Recorded || len(set.Unrecorded) > 0 {
+		t.Errorf("with the store back the set is %+v", set)
 	}
 }
 

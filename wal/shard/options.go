@@ -90,6 +90,7 @@ func (o *Options) defaults() {
 		o.InSync = new(*o.InSync)
 		def(&o.InSync.SilentTicks, 20)
 		def(&o.InSync.LagTicks, 60)
+		def(&o.InSync.LeaseTicks, 90)
 	}
 	if o.SnapshotMinBytes == 0 {
 		o.SnapshotMinBytes = 1 << 20

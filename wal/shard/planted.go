@@ -55,6 +55,10 @@ type Bugs struct {
 	ForgetUnclear bool
 	// RemoveWhileRecorded takes a voter out of the configuration that a record names.
 	RemoveWhileRecorded bool
+	// IgnoreLease does without a replica that cannot be recorded before its lease has run out.
+	IgnoreLease bool
+	// WaitForRecord waits for the store however long ago the lease has run out.
+	WaitForRecord bool
 	// ElectWhileBehind votes and stands for election whatever others know to be committed.
 	ElectWhileBehind bool
 	// KeepLeaderAfterRollback only drops the heartbeats of a leader that counts on forgotten entries.
@@ -78,6 +82,15 @@ type Planted struct {
 
 // Plant is NewCore with mistakes.
 func Plant(o Options, bugs Bugs, hold func() bool) (*Planted, error) {
+	if o.InSync != nil {
+		o.InSync = new(*o.InSync)
+		if bugs.IgnoreLease {
+			o.InSync.LeaseTicks = 1
+		}
+		if bugs.WaitForRecord {
+			o.InSync.Leased = nil
+		}
+	}
 	c, err := NewCore(o)
 	if err != nil {
 		return nil, err

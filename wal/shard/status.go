@@ -54,7 +54,7 @@ func (c *Core) Status() Status {
 		SnapshotFile: c.snapshots.files.current, LogBytes: c.st.bytes, CacheBytes: cache, InflightBytes: c.appends.bytes,
 		UncommittedBytes: c.proposals.bytes, WorstUsage: c.room.worst(),
 		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners(),
-		InSync: c.inSync.InSync, Draining: c.proposals.draining, CacheHits: hits, CacheMiss: misses,
+		InSync: c.inSync.current(), Draining: c.proposals.draining, CacheHits: hits, CacheMiss: misses,
 	}
 	if c.at.failed != nil {
 		s.Failed = c.at.failed.Error()

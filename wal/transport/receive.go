@@ -128,6 +128,9 @@ func (t *Transport) serve(c *inbound) {
 		err = t.answerAll(c.conn, p, h.from)
 	case laneTalk:
 		err = t.talk(c.conn, p, h.from)
+		if t.o.Disconnected != nil {
+			t.o.Disconnected()
+		}
 	case laneTunnel:
 		t.o.Tunnel(c.conn)
 	default:

@@ -76,6 +76,8 @@ type Options struct {
 	Tunnel  func(net.Conn)
 	Buffers Buffers
 	Logger  *slog.Logger
+	// Disconnected, if not nil, is told when a peer's Talk has ended. It must not block.
+	Disconnected func()
 	// Dial opens connections to peers; nil: TCP. Tests put faults here.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 

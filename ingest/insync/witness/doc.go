@@ -15,7 +15,8 @@
 // elections where that moment could cost a record:
 //
 //   - in a directory that is known to be a copy;
-//   - after a crash, if the in-sync set lacks enough replicas to make a majority with it.
+//   - after a crash, if the in-sync set lacks enough replicas to make a majority with it. That lasts
+//     for 3 s only, unless ack.policy is strict or the store shows that the directory has gone back.
 //
 // It votes again once it has caught up with a leader, or has heard where the log ends of all other
 // replicas, or of one member of the set that is no copy. A clean stop leaves one token in the

@@ -11,6 +11,7 @@ import (
 
 	"thermocline/ingest/insync"
 	"thermocline/metadata"
+	"thermocline/wal"
 	"thermocline/wal/shard"
 )
 
@@ -21,6 +22,10 @@ const stopDeadline = time.Second
 // peer's. A follower learns last that an entry is committed, so its end may be all that tells of an acknowledged
 // one. That must not last: the entry may be uncommitted, and the peer may die with it.
 const endsWait = 10 * time.Second
+
+// crashWait is for how long a replica abstains after a crash, where nothing shows that its directory
+// has gone back. A fellow of its set that starts at about the same time is heard within that.
+const crashWait = 3 * time.Second
 
 // Directory is what a data directory knows of its own past.
 type Directory interface {
@@ -38,13 +43,20 @@ func (s *Stored) StoppedWith(broker metadata.BrokerID, token string) bool {
 	return token != "" && slices.ContainsFunc(s.objects, func(p progress) bool { return p.Broker == broker && p.Stopped == token })
 }
 
+// StoppedCleanly tells whether a broker's last run that could use the store ended with a clean stop.
+func (s *Stored) StoppedCleanly(broker metadata.BrokerID) bool {
+	return slices.ContainsFunc(s.objects, func(p progress) bool { return p.Broker == broker && p.Stopped != "" })
+}
+
 // doubts are the replicas that abstain until a peer vouches for them (package comment). The
 // Witness's mutex guards them.
 type doubts struct {
 	// copied: the directory is a copy, and not known to be current. adopted: that is settled.
 	copied, adopted bool
-	shards          map[metadata.ShardID]shard.Doubt
-	records         map[metadata.ShardID]insync.Record
+	// wentBack: one of its logs lacks what this broker has told the store.
+	wentBack bool
+	shards   map[metadata.ShardID]shard.Doubt
+	records  map[metadata.ShardID]insync.Record
 }
 
 // abstaining tells whether any replica does.
@@ -91,6 +103,20 @@ func (w *Witness) doubtAfterCrash() {
 	}
 }
 
+// lacksOwnProgress tells whether any log here ends before what this broker has said to have committed.
+func (w *Witness) lacksOwnProgress(stored *Stored) bool {
+	for _, p := range stored.objects {
+		for id, at := range p.Shards {
+			if log := w.o.Recovered[wal.ShardID(id)]; p.Broker == w.o.Broker && log != nil {
+				if end, term := (&shard.Remains{RecoveredShard: *log}).End(); end < at.Index && shard.SameIncarnation(at.Term, term) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // Doubt tells whether the replica of a shard abstains, and what a peer has said of its log's end.
 func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 	w.mu.Lock()
@@ -113,7 +139,10 @@ func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 			doubt.End = later(doubt.End, said.Ends[id])
 		}
 	}
-	doubt.Abstain = !all && !vouched
+	// A majority that lives is to serve, unless ack.policy is strict.
+	waited := !w.doubts.copied && !w.doubts.wentBack && closed(w.checked) && !w.started.IsZero() &&
+		time.Since(w.started) > crashWait && w.o.View.Cluster().AcksLeased(id)
+	doubt.Abstain = !all && !vouched && !waited
 	w.doubts.shards[id] = doubt
 	return doubt
 }

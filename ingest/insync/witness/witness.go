@@ -25,6 +25,8 @@ import (
 const (
 	// pollEvery is the pause between looks at the replicas, and the shortest between two writes.
 	pollEvery = 250 * time.Millisecond
+	// pollDegraded takes its place while an in-sync set lacks a replica.
+	pollDegraded = 50 * time.Millisecond
 	// writeEvery is the mean pause between writes once writeBurst are used up, and degradedEvery
 	// the longest while an in-sync set lacks a replica: then one rollback can lose records.
 	writeEvery    = 5 * time.Second
@@ -167,12 +169,14 @@ func (w *Witness) readStore(ctx context.Context, deadline time.Duration) (clean 
 	var g errgroup.Group
 	g.SetLimit(requests)
 	var generation uint64
+	var wentBack bool
 	g.Go(func() error {
 		stored, err := Read(bounded, w.o.Store, w.o.Cluster, w.o.Broker)
 		if err != nil {
 			return err
 		}
 		generation, clean = stored.generation, stored.StoppedWith(w.o.Broker, w.stopToken)
+		wentBack = w.lacksOwnProgress(stored)
 		for _, p := range stored.objects {
 			for id, at := range p.Shards {
 				add(id, at)
@@ -197,6 +201,7 @@ func (w *Witness) readStore(ctx context.Context, deadline time.Duration) (clean 
 		found[id] = append(found[id], shard.Position{Term: record.Term, Election: record.Term})
 	}
 	w.stored, w.generation = found, generation // a part is better than nothing
+	w.doubts.wentBack = wentBack
 	if clean {
 		w.doubts.copied = false
 		clear(w.doubts.shards)
@@ -236,7 +241,7 @@ func (w *Witness) Run(ctx context.Context) {
 	if w.o.Directory != nil {
 		_ = w.o.Directory.SetStopToken("") // the first write voids it in any case
 	}
-	for sleep.For(ctx, pollEvery) {
+	for sleep.For(ctx, w.pause()) {
 		w.settleDoubts(ctx)
 		now := progress{Shards: w.poll(ctx), Etcd: w.etcd()}
 		var err error
@@ -255,6 +260,13 @@ func (w *Witness) Run(ctx context.Context) {
 			w.o.Logger.Warn("the object store is not told how far the shards have come, by which a data directory from an older copy is noticed; this is tried again", "error", err)
 		}
 	}
+}
+
+func (w *Witness) pause() time.Duration {
+	if w.degraded() {
+		return pollDegraded
+	}
+	return pollEvery
 }
 
 func (w *Witness) etcd() (at etcdPosition) {

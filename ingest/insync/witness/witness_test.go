@@ -128,6 +128,29 @@ func TestWhoAbstainsAndWhoVouches(t *testing.T) {
 	}
 }
 
+// After a crash a majority serves again, unless something shows that the directory has gone back.
+func TestAbstentionAfterACrashEnds(t *testing.T) {
+	for name, x := range map[string]struct {
+		told         uint64
+		copied, held bool
+	}{
+		"nothing is amiss":              {told: 5},
+		"it had told the store of more": {told: 9, held: true},
+		"it is a copy":                  {told: 5, copied: true, held: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, 1, 2)
+			must(t, c.start(1, &directory{}, x.told).write(t.Context(), ""))
+			w := c.start(1, &directory{copied: x.copied}, 5)
+			early := w.Doubt(1).Abstain
+			w.started = w.started.Add(-2 * crashWait)
+			if late := w.Doubt(1).Abstain; !early || late != x.held {
+				t.Errorf("it abstains at first: %v; later: %v", early, late)
+			}
+		})
+	}
+}
+
 // A copy from a clean stop is current only until the broker has run again.
 func TestARunVoidsTheStopToken(t *testing.T) {
 	c, dir := newCluster(t, 1, 2, 3), &directory{}
