@@ -69,7 +69,7 @@ groups:
           summary: "Producers with acks=all wait on shard {{ $labels.shard }}."
           cause: >-
             A replica has fallen out of sync while the object store, where that must be recorded first, is
-            away.
+            away, and a broker of the shard has ack.policy strict or a version before 0.2.0.
           remedy: >-
             Bring back the store or the broker; either is enough.
 

@@ -1,6 +1,7 @@
 // Package insync keeps the records of shards' in-sync sets in the object store: the one
 // place that is still there when two of three brokers are not. Package shard decides what
-// they say; `thermocline shard recover` proves by them that a survivor is complete.
+// they say; `thermocline shard recover` proves by them, and by a lease (package lease), that a
+// survivor is complete.
 //
 // # Records
 //

@@ -3,7 +3,7 @@
 //
 // Look changes nothing that lasts. It finds the shards, by the bucket's newest cut if a
 // re-formed etcd is behind that, replays their logs, and reads the records of their in-sync
-// sets (package insync). Carry then takes three steps, each for all shards:
+// sets (package insync) and the broker's leases (package lease). Carry then takes three steps, each for all shards:
 //
 //  1. It claims the shard, which fences its former leaders, and reads the record in force
 //     again. Only now is the proof final.

@@ -32,7 +32,7 @@ func leased(t *testing.T, ctx context.Context, c *processes.Cluster, i int, what
 // first broker, which must not be called complete.
 func TestStoreAndBrokerAway(t *testing.T) {
 	t.Parallel()
-	c, ctx := cluster(t, nil)
+	c, ctx := cluster(t, map[string]string{"store.url": ""})
 	const topic = "goes-on"
 	must(t, faults.CreateTopic(ctx, c, topic, partitions, nil))
 	recorded(t, ctx, c, topic, 0, 1, 2)

@@ -6,8 +6,8 @@
 // Duration from then on, the record in the store is right about it. That is its lease, and
 // `thermocline shard recover` says "proven" only with both the record and the lease.
 //
-// Each broker polls the brokers that share a shard with it, once a second and whenever a
-// connection from one ends. Lease.Next has the rules. Leases rest on clocks that run at about
+// Each broker polls the brokers that share a shard with it, once a second, when the cluster
+// changes and when a connection from one ends. Lease.Next has the rules. Leases rest on clocks that run at about
 // the same rate; records never do.
 //
 // # What cannot be known

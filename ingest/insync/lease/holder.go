@@ -80,6 +80,8 @@ func (h *Holder) Wake() {
 // Run renews the leases and keeps them in the data directory, until ctx ends.
 func (h *Holder) Run(ctx context.Context) {
 	saved, failing := Load(h.o.Dir), false
+	changes := h.o.View.Subscribe()
+	defer changes.Close()
 	for table := saved; ctx.Err() == nil; {
 		start := time.Now()
 		var pause time.Duration
@@ -93,11 +95,25 @@ func (h *Holder) Run(ctx context.Context) {
 			}
 			failing = err != nil
 		}
+		h.wait(ctx, changes, pause-time.Since(start))
+	}
+}
+
+// wait ends early when a peer may have gone, or shards and in-sync sets have changed.
+func (h *Holder) wait(ctx context.Context, changes *metadata.Subscription, pause time.Duration) {
+	timer := time.NewTimer(pause)
+	defer timer.Stop()
+	for {
 		select {
+		case <-changes.C:
+			if !changes.Take().Cluster {
+				continue
+			}
 		case <-ctx.Done():
 		case <-h.wake:
-		case <-time.After(pause - time.Since(start)):
+		case <-timer.C:
 		}
+		return
 	}
 }
 
