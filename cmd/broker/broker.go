@@ -21,7 +21,6 @@ import (
 	"thermocline/ingest"
 	"thermocline/ingest/archive"
 	"thermocline/ingest/headroom"
-	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/insync/witness"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
@@ -130,7 +129,6 @@ type storage struct {
 	cold     object.Store
 	marker   *marker.Marker
 	witness  *witness.Witness
-	leases   *lease.Holder
 	newest   *archive.Newest
 	sealing  *sealing.Sealing
 	reader   *index.Reader
@@ -224,7 +222,6 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.coordinators.run(b.ctx, b.view, &b.work)
 	b.work.Go(func() { b.replicas.Run(b.ctx) })
 	b.work.Go(func() { b.witness.Run(b.ctx) })
-	b.work.Go(func() { b.leases.Run(b.ctx) })
 	b.work.Go(func() { b.writer.repairer.Run(b.ctx) })
 	b.work.Go(func() { b.writer.repairer.Scrub(b.ctx, repair.ScrubPause) })
 	b.work.Go(func() { b.replacer.Run(b.ctx) })

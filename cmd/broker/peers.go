@@ -34,7 +34,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 		return "", fmt.Errorf("peer.listener: %w", err)
 	}
 	b.makeCoordinators(lines)
-	b.leases = b.newLeaseHolder()
+	leases := newLeaseHolder(b)
 	b.station = b.newStation(lines)
 	b.writer.repairer = b.newRepairer(lines)
 	readers := b.answers()
@@ -47,16 +47,24 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 		}
 		return readers.To(question)
 	}
+	hear := func(from uint64, request []byte, respond func([]byte)) {
+		if len(request) > 0 && request[0] == lease.Kind {
+			respond(leases.Respond(metadata.ReplicaID(from)))
+			return
+		}
+		b.hear(from, request, respond)
+	}
 	o := lines
 	o.Listener, o.Buffers, o.Logger = l, b.buffers, b.log
-	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, b.hear, b.station.Serve
-	o.Disconnected = b.leases.Wake
+	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, hear, b.station.Serve
+	o.Disconnected = leases.Wake
 	b.peers, err = transport.New(o)
 	if err != nil {
 		l.Close()
 		return "", err
 	}
 	b.witness.Start(ctx, lines)
+	b.work.Go(func() { leases.Run(b.ctx) })
 	return b.cfg.PeerAddr(listeners.Hostname()), nil
 }
 
@@ -139,10 +147,6 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 func (b *Broker) hear(from uint64, question []byte, answer func([]byte)) {
 	if reach.IsQuestion(question) {
 		answer(reach.Answer(b.view, metadata.ReplicaID(from)))
-		return
-	}
-	if len(question) > 0 && question[0] == lease.Kind {
-		answer(b.leases.Respond(metadata.ReplicaID(from)))
 		return
 	}
 	b.transactions.relay.Hear(from, question, answer)

@@ -125,7 +125,7 @@ func ackPolicy(c *config.Config, values *settings.Values, keeper *insync.Keeper)
 }
 
 // newLeaseHolder makes what proves this broker's replicas complete beside the records of in-sync sets.
-func (b *Broker) newLeaseHolder() *lease.Holder {
+func newLeaseHolder(b *Broker) *lease.Holder {
 	return lease.NewHolder(lease.Options{
 		Self: b.replica, View: b.view, Dir: b.cfg.DataDir, Replicas: b.replicas.All, Send: b.transactions.peers.Ask, Logger: b.log,
 		Store: func(ctx context.Context) error {

@@ -68,7 +68,7 @@ var Faults = []Fault{
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
 	{Name: "store-and-broker-killed", Spared: Hot, inject: both((*injury).killStore, kill(1))},
 	{Name: "store-and-broker-unplugged", Spared: Hot, inject: both((*injury).cutStore, (*injury).unplug)},
-	{Name: "store-and-broker-killed-restart", Spared: Hot, inject: both((*injury).killStore, (*injury).killAndRestartAnother)},
+	{Name: "store-and-broker-killed-restart", Spared: Hot, inject: both((*injury).killStore, killAndRestartAnother)},
 	{Name: "etcd-away", Spared: Everybody, Ambient: true, OfEtcd: true, inject: (*injury).cutEtcd},
 	{Name: "etcd-away-for-one", Spared: Everybody, Ambient: true, inject: (*injury).cutEtcdForOne},
 	{Name: "etcd-killed", Spared: Everybody, OfEtcd: true, inject: ownEtcd((*injury).killEtcd)},
@@ -193,7 +193,7 @@ func both(first, second func(*injury) error) func(*injury) error {
 	return func(in *injury) error { return errors.Join(first(in), second(in)) }
 }
 
-func (in *injury) killAndRestartAnother() error {
+func killAndRestartAnother(in *injury) error {
 	if err := kill(1)(in); err != nil {
 		return err
 	}
