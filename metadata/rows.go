@@ -47,6 +47,7 @@ type (
 		Version      string     `json:"version,omitempty"`
 		AcksInSync   bool       `json:"acks_insync,omitempty"`
 		AcksLeased   bool       `json:"acks_leased,omitempty"`
+		EtcdAddr     string     `json:"etcd_addr,omitempty"`
 	}
 	liveRow struct {
 		V       int    `json:"v"`
@@ -160,6 +161,7 @@ func encodeBroker(b *Broker) []byte {
 		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort, Listeners: b.Listeners,
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
 		AcksInSync: b.AcksInSync, AcksLeased: b.AcksLeased,
+		EtcdAddr: b.EtcdAddr,
 	})
 }
 
@@ -178,6 +180,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		KafkaPort: row.KafkaPort, PeerAddr: row.PeerAddr, PeerVersion: row.PeerVersion, StateVersion: row.StateVersion,
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
 		AcksInSync: row.AcksInSync, AcksLeased: row.AcksLeased,
+		EtcdAddr: row.EtcdAddr,
 	}, nil
 }
 

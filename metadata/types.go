@@ -68,6 +68,9 @@ type Broker struct {
 	// AcksLeased: it holds leases for its replicas, so leaders may go on without it while the
 	// object store is away (ack.policy insync, not strict).
 	AcksLeased bool
+	// EtcdAddr is the host:port at which it is a member of the embedded etcd, or would be. It is
+	// empty for a broker that cannot follow a change of the members.
+	EtcdAddr string
 	// Reader: it has no log and no shards, and serves what is in the object store.
 	Reader bool
 	// Epoch rises with each registration of this broker.

@@ -67,6 +67,8 @@ type Options struct {
 	EtcdCommitted func() (cluster string, index uint64)
 	// EtcdMember is the id of this broker's member of it.
 	EtcdMember string
+	// Etcd takes the place of EtcdCommitted and EtcdMember where the members may change; nil without.
+	Etcd EmbeddedEtcd
 	// Uploads and Cold are the object store, opened twice, so that reading old
 	// data never waits behind uploads. They stay the caller's too.
 	Uploads, Cold object.Store
@@ -115,12 +117,12 @@ type Broker struct {
 
 // instruments are where the parts tell what they do.
 type instruments struct {
-	shardStats   *shard.Stats
-	tracer       *trace.Tracer // nil without tracing.endpoint
-	stopTracer   func()
-	station      *survey.Station
-	observed     observe.Broker
-	databaseSize func() (used, bound int64)
+	shardStats *shard.Stats
+	tracer     *trace.Tracer // nil without tracing.endpoint
+	stopTracer func()
+	station    *survey.Station
+	observed   observe.Broker
+	etcd       embeddedEtcd
 }
 
 // storage is the object store and the parts that use it.
@@ -163,7 +165,7 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 	b := &Broker{
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
 		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
-		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer, databaseSize: o.DatabaseSize},
+		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer, etcd: embeddedEtcd{o.Etcd, o.DatabaseSize}},
 		buffers:     shard.NewBuffers(int(o.Config.TailCacheBytes)+idleBufferBytes, false),
 		failed:      make(chan error, 1),
 	}
@@ -201,7 +203,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.witness = witness.New(witness.Options{
 		Cluster: clusterID, Broker: b.id, Replica: b.replica, View: b.view, Store: b.uploads, StoreKnown: b.marker.Known(),
 		Directory: datadir.Origin(b.cfg.DataDir), Recovered: b.dir.Recovered(),
-		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, EtcdMember: o.EtcdMember, Logger: b.log,
+		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, EtcdMember: o.EtcdMember, EtcdNode: o.Etcd, Logger: b.log,
 	})
 	if err := b.makeReplicas(clusterID); err != nil {
 		return err
@@ -298,9 +300,13 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: at[0].Host, KafkaPort: at[0].Port, Listeners: at, PeerAddr: peerAddr,
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
 			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.leaders != nil,
+			EtcdAddr: b.etcd.addr(),
 		},
 		Logger: b.log,
 	})
+	if err == nil {
+		b.etcd.follow(b.ctx, b.view, b.wishes)
+	}
 	return err
 }
 
@@ -310,7 +316,7 @@ const Version = "0.2.0"
 func (b *Broker) startOffice() error {
 	var err error
 	b.office, err = controller.New(controller.Config{
-		Store: b.store, View: b.view, Registration: b.registration, Wishes: b.wishes,
+		Store: b.store, View: b.view, Registration: b.registration, Wishes: b.wishes, EtcdMembers: b.etcd.members,
 		InitialBrokers: b.cfg.ClusterBrokers, ShardsPerBroker: b.cfg.ShardsPerBroker, ShardReplicas: b.cfg.ShardReplicas,
 		Logger: b.log,
 	})

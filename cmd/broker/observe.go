@@ -20,7 +20,7 @@ func (b *Broker) Status() observe.Status { return b.observed.Status() }
 func (b *Broker) observeParts() {
 	b.observed = observe.Broker{
 		ID: b.id, Replica: b.replica, Config: &b.cfg, Settings: b.settings, Certs: b.certs,
-		View: b.view, Registration: b.registration, Office: b.office, DatabaseSize: b.databaseSize,
+		View: b.view, Registration: b.registration, Office: b.office, DatabaseSize: b.etcd.databaseSize, Etcd: b.etcd.node,
 		Replicas: b.replicas, Replacer: b.replacer, Buffers: b.buffers, ShardStats: b.shardStats, Peers: b.peers, Leaders: b.leaders,
 		Disk: observe.Disk{Dir: b.dir, Log: b.writer.Writer, Headroom: &b.writer.headroom, Repairer: b.writer.repairer},
 		Store: observe.Store{

@@ -24,8 +24,8 @@ each new one has caught up before the old one goes. Only what is not in the obje
 store is copied. It works for a broker that is down, too, and takes at least
 shard.replicas others. A drained broker gets nothing again until --cancel.
 
-A broker of etcd.initial.cluster stays a member of the embedded etcd: a majority
-of those has to keep running.`,
+A member of the embedded etcd gives its place to a broker that is none. If there is
+no such broker, it stays a member until one is started.`,
 		Example: `  thermocline broker drain 4
   thermocline broker drain 4 --cancel`,
 		Args: cli.NameOf("broker", "4"),
@@ -49,8 +49,15 @@ of those has to keep running.`,
 		if err := s.alter(kadm.AppendConfig, settings.Drained, args[0]); err != nil || !*wait {
 			return err
 		}
-		done := fmt.Sprintf("Broker %s has no replicas any more. It can be stopped, unless the embedded etcd needs it for its majority.", args[0])
-		return s.await(done, func(r *controller.Report) (string, error) { return draining(r, args[0]) })
+		var last *controller.Report
+		err := s.await(fmt.Sprintf("Broker %s has no replicas any more.", args[0]), func(r *controller.Report) (string, error) {
+			last = r
+			return draining(r, args[0])
+		})
+		if err == nil {
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), mayStop(last, args[0]))
+		}
+		return err
 	})
 	return cmd
 }
@@ -88,8 +95,11 @@ func drainable(r *controller.Report, id string) error {
 // draining says what a broker still has.
 func draining(r *controller.Report, id string) (string, error) {
 	b, err := find(r, id)
-	if err != nil || b.Drained && b.Replicas == 0 {
+	if err != nil {
 		return "", err
+	}
+	if b.Drained && b.Replicas == 0 {
+		return r.EtcdChange, nil
 	}
 	has := fmt.Sprintf("broker %d: replicas %d, leaders %d", b.ID, b.Replicas, b.Leads)
 	for _, s := range r.Steps {
@@ -98,4 +108,16 @@ func draining(r *controller.Report, id string) (string, error) {
 		}
 	}
 	return has, nil
+}
+
+// mayStop says whether the embedded etcd can do without a drained broker.
+func mayStop(r *controller.Report, id string) string {
+	members := etcdMembers(r)
+	switch b, _ := find(r, id); { // it was there for the drain
+	case b.EtcdMember:
+		return "It is still a member of the embedded etcd, which needs a majority of its members: " + r.EtcdBlocked + "."
+	case len(members) > 0:
+		return fmt.Sprintf("It can be stopped. The embedded etcd's members are %s: readers and new brokers need them in etcd.initial.cluster.", brokers(members...))
+	}
+	return "It can be stopped, unless the embedded etcd needs it for its majority." // of which an older release tells nothing
 }

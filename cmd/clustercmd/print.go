@@ -20,10 +20,22 @@ func printStatus(out io.Writer, r *controller.Report) error {
 		fmt.Fprintf(t, "%d\t%s\t%s\t%s\t%s\n", s.ID, brokers(s.Brokers...), brokers(s.Leader), share(s.Share), note(s))
 	}
 	printFlows(t, r.Moving, "waiting")
+	if members := etcdMembers(r); len(members) > 0 {
+		fmt.Fprintf(t, "\nThe embedded etcd's members are %s.\n", brokers(members...))
+	}
 	if len(r.Steps)+len(r.Planned) > 0 {
 		fmt.Fprintln(t, "\nThe cluster is not balanced: see thermocline cluster plan.")
 	}
 	return t.Flush()
+}
+
+func etcdMembers(r *controller.Report) (members []metadata.BrokerID) {
+	for _, b := range r.Brokers {
+		if b.EtcdMember {
+			members = append(members, b.ID)
+		}
+	}
+	return members
 }
 
 func printPlan(out io.Writer, r *controller.Report) error {

@@ -25,6 +25,7 @@ import (
 	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/metadata/membership"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
@@ -47,6 +48,7 @@ type Broker struct {
 	Office       *controller.Controller // nil on a reader
 	// DatabaseSize is that of the embedded etcd, in bytes; nil without one.
 	DatabaseSize func() (used, bound int64)
+	Etcd         EmbeddedEtcd // nil where etcd is the operator's
 
 	Replicas   *replica.Replicas
 	Replacer   *replacement.Replacer
@@ -58,6 +60,12 @@ type Broker struct {
 	Disk    Disk
 	Store   Store
 	Clients Clients
+}
+
+// EmbeddedEtcd tells who the members of the embedded etcd are, and what is wrong with them.
+type EmbeddedEtcd interface {
+	State() membership.State
+	Warnings() []string
 }
 
 // Store is the parts that use the object store.

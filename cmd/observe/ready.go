@@ -135,6 +135,11 @@ func (b *Broker) Remarks() []string {
 	if age := b.View.Health().Stale(time.Now()); age > 0 {
 		out = append(out, fmt.Sprintf("broker %d: the metadata store has not answered for %v: no topic can be made or changed", b.ID, age))
 	}
+	if b.Etcd != nil {
+		for _, warning := range b.Etcd.Warnings() {
+			out = append(out, fmt.Sprintf("broker %d: %s", b.ID, warning))
+		}
+	}
 	return out
 }
 

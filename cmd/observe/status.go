@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"thermocline/cmd/config"
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/replacement"
 	"thermocline/metadata"
@@ -172,8 +171,7 @@ func (b *Broker) Retired(id metadata.BrokerID) bool {
 	if c.Broker(id) == nil || c.Alive(id) || !slices.Contains(controller.WishesOf(b.Settings.Values()).Drained, id) {
 		return false
 	}
-	members, _ := b.Config.InitialCluster() // none where etcd is the operator's
-	return !slices.ContainsFunc(members, func(m config.Member) bool { return m.Node == int32(id) }) &&
+	return (b.Etcd == nil || !b.Etcd.State().Has(id)) &&
 		!slices.ContainsFunc(c.Shards, func(s *metadata.Shard) bool { return slices.Contains(s.Brokers(), id) })
 }
 

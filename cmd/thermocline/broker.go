@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"thermocline/cmd/broker"
 	"thermocline/cmd/certs"
@@ -23,7 +20,6 @@ import (
 	"thermocline/cmd/memory"
 	"thermocline/metadata"
 	"thermocline/metadata/embedded"
-	etcdstore "thermocline/metadata/etcd"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 )
@@ -120,7 +116,7 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	store, objects := p.metadata, p.objects
 	o := broker.Options{Config: c, Metadata: store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: log}
 	if p.member != nil {
-		o.DatabaseSize, o.EtcdCommitted, o.EtcdMember = p.member.Space, p.member.Committed, p.member.MemberID()
+		o.Etcd, o.DatabaseSize = p.member, p.member.Space
 	}
 	b, err := broker.Serve(ctx, o)
 	if err != nil {
@@ -159,8 +155,8 @@ func identify(c *config.Config) (datadir.Directory, error) {
 type parts struct {
 	certs    *certs.Keeper
 	metadata metadata.Store
-	// member is this broker's member of the embedded etcd, nil without.
-	member  *embedded.Server
+	// member is this broker's part in the embedded etcd, nil without.
+	member  *embedded.Node
 	objects *broker.Stores
 	closers []func() error
 	// next is nil where no broker is to run.
@@ -217,162 +213,4 @@ func checkStore(ctx context.Context, c *config.Config) error {
 // closing joins the error of a deferred close to the function's own.
 func closing(err *error, close func() error) {
 	*err = errors.Join(*err, close())
-}
-
-// openMetadata connects to the operator's etcd, or runs this broker's member
-// of the embedded one.
-func (p *parts) openMetadata(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) error {
-	endpoints := c.EtcdEndpoints
-	var peers []string // of the embedded etcd, if that is where endpoints are from
-	if len(endpoints) == 0 && !runsMember(&c) {
-		err := announceNewcomer(&c, dir, log)
-		if err != nil {
-			return err
-		}
-		members, _ := c.InitialCluster() // which is valid
-		for _, m := range members {
-			peers = append(peers, m.PeerURL)
-		}
-		if endpoints, err = p.endpointsOf(ctx, peers, log); err != nil {
-			return err
-		}
-	}
-	if len(endpoints) > 0 {
-		s, err := p.connectEtcd(ctx, &c, endpoints, log)
-		if err != nil {
-			return err
-		}
-		looking, stop := context.WithCancel(ctx)
-		var look sync.WaitGroup
-		look.Go(func() { embedded.MoreEndpoints(looking, peers, p.memberTLS(), endpoints, s.SetEndpoints) })
-		p.metadata, p.closers = s, append(p.closers, func() error {
-			stop()
-			look.Wait()
-			return s.Close()
-		})
-		return nil
-	}
-	server, err := p.startMember(ctx, c, dir, gaveUp, log)
-	if err != nil {
-		return err
-	}
-	s := etcdstore.New(server.Client(), etcdstore.Config{})
-	p.member, p.metadata, p.closers = server, s, append(p.closers, server.Close, s.Close)
-	return nil
-}
-
-// runsMember tells whether a broker has a member of the embedded etcd. Readers have none, nor
-// have brokers that were added later. One that had one does not drop it for a mistyped list.
-func runsMember(c *config.Config) bool {
-	members, _ := c.InitialCluster() // which is valid
-	_, missing := os.Stat(filepath.Join(c.DataDir, "etcd"))
-	return c.Role != config.Reader && (missing == nil || slices.ContainsFunc(members, func(m config.Member) bool { return m.Node == c.NodeID }))
-}
-
-// announceNewcomer says at a broker's first start that it is taken for an added one, which is also
-// what a mistyped node.id looks like.
-func announceNewcomer(c *config.Config, dir datadir.Directory, log *slog.Logger) error {
-	if c.Role == config.Reader || dir.Cluster != "" {
-		return nil
-	}
-	hostname, _ := os.Hostname() // without one, peer.advertised is still compared
-	if err := c.CheckNewcomer(hostname); err != nil {
-		return err
-	}
-	log.Warn("node.id is not in etcd.initial.cluster: this broker joins as a further one, and is given shards",
-		"node.id", c.NodeID, "etcd.initial.cluster", c.EtcdInitialCluster,
-		"if that is a typing error", fmt.Sprintf("run `thermocline broker drain %d`, stop it, empty its data.dir and start it with the right number", c.NodeID))
-	return nil
-}
-
-// endpointsOf asks the brokers that etcd is embedded in where its clients connect, until
-// one answers.
-func (p *parts) endpointsOf(ctx context.Context, peers []string, log *slog.Logger) ([]string, error) {
-	pause := time.NewTicker(waitingFirst)
-	defer pause.Stop()
-	for next := time.Now(); ; {
-		endpoints, err := embedded.Endpoints(ctx, peers, p.memberTLS())
-		if err == nil || ctx.Err() != nil {
-			return endpoints, errors.Join(err, ctx.Err())
-		}
-		if now := time.Now(); !now.Before(next) {
-			log.Info("waiting for the embedded etcd of the brokers in etcd.initial.cluster, which this one is not among", "error", err)
-			next = now.Add(waitingEvery)
-		}
-		select {
-		case <-ctx.Done():
-		case <-pause.C:
-		}
-	}
-}
-
-// memberTLS is how the embedded etcd is spoken to.
-func (p *parts) memberTLS() embedded.TLS {
-	t := embedded.TLS{Server: p.certs.ForBrokers(), Client: p.certs.ToBrokers()}
-	t.Pair, t.Authorities, t.Names = p.certs.EtcdFiles()
-	return t
-}
-
-func (p *parts) startMember(ctx context.Context, c config.Config, dir datadir.Directory, gaveUp func(error), log *slog.Logger) (*embedded.Server, error) {
-	members, err := c.InitialCluster()
-	if err != nil {
-		return nil, err
-	}
-	peers := map[string]string{}
-	mine := ""
-	for _, m := range members {
-		name := fmt.Sprintf("etcd%d", m.Node)
-		peers[name] = hostOf(m.PeerURL)
-		if m.Node == c.NodeID {
-			mine = name
-		}
-	}
-	if mine == "" {
-		return nil, fmt.Errorf("node.id %d is not in etcd.initial.cluster (%s): add it, or write etcd.endpoints with those members' client URLs", c.NodeID, c.EtcdInitialCluster)
-	}
-	member := embedded.Config{
-		Name: mine, DataDir: filepath.Join(c.DataDir, "etcd"), ClientAddr: hostOf(c.EtcdClientURL),
-		PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: peers, TLS: p.memberTLS(), Logger: calmed(ctx, log), GaveUp: gaveUp,
-		Known: dir.Cluster != "", Vacant: func(ctx context.Context, client *clientv3.Client) error {
-			store := etcdstore.New(client, etcdstore.Config{})
-			defer store.Close()
-			err := datadir.Vacant(ctx, store, metadata.BrokerID(c.NodeID), dir.Replica)
-			if errors.Is(err, datadir.ErrNumberInUse) {
-				return fmt.Errorf("%w: %w", embedded.ErrRefused, err)
-			}
-			return err
-		},
-	}
-	if p.next != nil {
-		stored := &etcdWitness{c: &c, dir: dir}
-		member.Committed, member.Copied = stored.committed, stored.copied
-	}
-	server, err := embedded.Start(ctx, member)
-	if err != nil {
-		return nil, fmt.Errorf("embedded etcd: %w", err)
-	}
-	if p.next != nil {
-		p.next.member.Store(server)
-	}
-	for next := waitingFirst; ; next = waitingEvery {
-		wait, cancel := context.WithTimeout(ctx, next)
-		err := server.WaitReady(wait)
-		cancel()
-		switch {
-		case err == nil:
-			return server, nil
-		case ctx.Err() != nil:
-			return nil, errors.Join(ctx.Err(), server.Close())
-		case errors.Is(err, embedded.ErrInUse):
-			err = fmt.Errorf("node.id %d is in use by the broker whose etcd answers at %s, as etcd.initial.cluster says: give this one another number, or stop that one first", c.NodeID, peers[mine])
-			return nil, errors.Join(err, server.Close())
-		case !errors.Is(err, context.DeadlineExceeded):
-			return nil, errors.Join(err, server.Close())
-		}
-		if err := behind(server); err != nil && next == waitingEvery {
-			log.Error("this broker does not start", "error", err)
-		} else {
-			log.Info("waiting for the embedded etcd", "for", server.Waiting())
-		}
-	}
 }

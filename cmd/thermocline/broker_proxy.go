@@ -4,12 +4,16 @@ import (
 	"cmp"
 	"errors"
 	"log/slog"
+	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 
 	"thermocline/cmd/config"
+	"thermocline/metadata/embedded"
 	"thermocline/tiering/object/storeurl"
 )
 
@@ -21,10 +25,12 @@ func bypassProxy(c *config.Config, log *slog.Logger) error {
 		return nil
 	}
 	direct := []string{cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))}
-	members, _ := c.InitialCluster() // none where etcd is the operator's
-	for _, m := range members {
-		if u, err := url.Parse(m.PeerURL); err == nil {
-			direct = append(direct, u.Hostname())
+	configured := configuredMembers(c)
+	for _, members := range []map[string]string{configured, embedded.KnownMembers(c.DataDir, configured)} {
+		for _, name := range slices.Sorted(maps.Keys(members)) {
+			if host, _, err := net.SplitHostPort(members[name]); err == nil && !slices.Contains(direct, host) {
+				direct = append(direct, host)
+			}
 		}
 	}
 	list := strings.Trim(strings.Join(direct, ","), ",")

@@ -46,7 +46,7 @@ func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directo
 		}
 		return &shards.Metadata{Store: p.metadata, Close: p.close}, nil
 	}
-	member, err := embedded.Reform(ctx, fmt.Sprintf("etcd%d", c.NodeID), filepath.Join(c.DataDir, "etcd"), slog.New(slog.DiscardHandler))
+	member, err := embedded.Reform(ctx, embedded.MemberName(metadata.BrokerID(c.NodeID)), filepath.Join(c.DataDir, "etcd"), slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, errors.Join(err, p.close())
 	}
@@ -58,11 +58,11 @@ func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directo
 // lastMember tells that this broker is one of several members of an embedded etcd, and that
 // no other one runs with its data; or that it is the only one, and was put back from an older copy.
 func (p *parts) lastMember(ctx context.Context, c config.Config, dir datadir.Directory) bool {
-	members, _ := c.InitialCluster() // checked when it was loaded
+	members, self := embedded.KnownMembers(c.DataDir, configuredMembers(&c)), embedded.MemberName(metadata.BrokerID(c.NodeID))
 	var others []string
-	for _, m := range members {
-		if m.Node != c.NodeID {
-			others = append(others, m.PeerURL)
+	for name, addr := range members {
+		if name != self {
+			others = append(others, addr)
 		}
 	}
 	if len(c.EtcdEndpoints) > 0 || len(others) == len(members) {

@@ -32,7 +32,7 @@ type successor struct {
 	once    sync.Once
 	why     atomic.Pointer[error]
 	// member is the embedded etcd's, from its start on.
-	member atomic.Pointer[embedded.Server]
+	member atomic.Pointer[embedded.Node]
 }
 
 // ready is why this process is about to go, nil while it is not.
@@ -65,7 +65,7 @@ func (s *successor) starting() error {
 }
 
 // behind is Server.Behind, with what to do.
-func behind(member *embedded.Server) error {
+func behind(member *embedded.Node) error {
 	if err := member.Behind(); err != nil {
 		return fmt.Errorf("%w. %s", err, shard.RollbackRemedy)
 	}

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/metadata/membership"
 )
 
 const (
@@ -60,6 +61,8 @@ type Config struct {
 	Transfer func(ctx context.Context, m Move) error
 	// Wishes tells those in force; nil: there are none, and shards stay on their brokers.
 	Wishes func() Wishes
+	// EtcdMembers lists those of the embedded etcd, for reports; nil without one.
+	EtcdMembers func() []membership.Member
 	// Tick bounds the pause between looks; 0 is one second.
 	Tick time.Duration
 	// Now is the clock; nil is time.Now.

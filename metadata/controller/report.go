@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"thermocline/metadata"
+	"thermocline/metadata/membership"
 )
 
 // ReportTag is the tagged field with which a ListPartitionReassignments request asks for a Report,
@@ -27,6 +28,9 @@ type Report struct {
 	Answered string `json:"answered,omitempty"`
 	// StaleSeconds is how old all this is, if the metadata store does not answer.
 	StaleSeconds int `json:"stale_seconds,omitempty"`
+	// EtcdChange is how the embedded etcd's members are changing, and EtcdBlocked why they cannot.
+	EtcdChange  string `json:"etcd_change,omitempty"`
+	EtcdBlocked string `json:"etcd_blocked,omitempty"`
 }
 
 // Share is the work of a shard, or of those that a broker leads.
@@ -42,6 +46,8 @@ type BrokerReport struct {
 	Rack    string            `json:"rack,omitempty"`
 	Alive   bool              `json:"alive"`
 	Drained bool              `json:"drained"`
+	// EtcdMember: it is a member of the embedded etcd.
+	EtcdMember bool `json:"etcd_member,omitempty"`
 	// Replicas counts those that are on their way here too.
 	Replicas int `json:"replicas"`
 	Leads    int `json:"leads"`
@@ -98,8 +104,14 @@ func (c *Controller) Report() Report {
 		Shards: shardReports(cl, topics), Moving: Moving(cl, topics), Steps: steps, Planned: flows(w.spread(shards, topics), nil),
 		Waits: waits, Answered: cl.Balanced.Request, StaleSeconds: int(c.c.View.Health().Stale(c.c.Now()).Seconds()),
 	}
+	etcd := membership.State{Cluster: cl, Drained: w.Drained}
+	if c.c.EtcdMembers != nil {
+		etcd.Members = c.c.EtcdMembers()
+	}
+	step := etcd.Next()
+	r.EtcdChange, r.EtcdBlocked = step.String(), step.Blocked
 	for _, b := range cl.Brokers {
-		one := BrokerReport{ID: b.ID, Rack: b.Rack, Alive: b.Alive, Drained: slices.Contains(w.Drained, b.ID)}
+		one := BrokerReport{ID: b.ID, Rack: b.Rack, Alive: b.Alive, Drained: slices.Contains(w.Drained, b.ID), EtcdMember: etcd.Has(b.ID)}
 		for _, s := range r.Shards {
 			if s.Joining == b.ID || slices.Contains(s.Brokers, b.ID) {
 				one.Replicas++

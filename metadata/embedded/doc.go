@@ -1,5 +1,5 @@
 // Package embedded runs an etcd server inside a broker's process: alone for a
-// local stack, or as one of the first three brokers of a small installation.
+// local stack, or as one of three brokers of a small installation.
 // It keeps its data directory to itself, compacts its history, and writes to
 // the broker's own log. Brokers reach it without a socket (Client), others
 // through its endpoint.
@@ -39,9 +39,18 @@
 // etcd gives up (ErrRolledBack); the file rolled-back has the next start join as a new member.
 //
 // Config.InitialCluster says where members are, also later: one that the cluster has
-// under another address (localhost, while it was alone) tells it the new one.
+// under another address (localhost, while it was alone) tells it the new one. When all
+// have moved, each first changes the others' addresses in its own database.
 //
 // Nobody takes a place that is in use: neither while somebody answers at the
 // member's own address, nor against the word of Config.Vacant. Waiting says what a
 // member waits for.
+//
+// # How the members change
+//
+// Every broker has a Node, which runs a member or connects to the others', and takes the steps
+// that package membership decides on. A broker joins by itself, as above, and etcd's leader removes
+// members. Nothing else is stored of a change: after a crash the next step follows from the members
+// and the brokers' rows. A Node keeps the members in etcd-members.json, and at a start believes that
+// file, except for entries of the settings that have changed since it was written.
 package embedded

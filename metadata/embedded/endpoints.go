@@ -36,6 +36,8 @@ func Endpoints(ctx context.Context, peers []string, t TLS) ([]string, error) {
 // MoreEndpoints asks again until it knows as many as there are peers, or ctx ends, and gives use
 // each longer list. Members join one by one, when a cluster begins and after a recovery: who
 // has heard of the first alone would lose etcd with that one.
+//
+// Deprecated: a Node follows the members also when they are replaced.
 func MoreEndpoints(ctx context.Context, peers []string, t TLS, known []string, use func([]string)) {
 	tick := time.NewTicker(endpointsAgain)
 	defer tick.Stop()

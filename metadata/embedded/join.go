@@ -27,6 +27,9 @@ const (
 // errRemoved: the others have taken this member out of the cluster.
 var errRemoved = errors.New("the other members have taken this one out of the cluster")
 
+// errFull: there is no place for this member.
+var errFull = errors.New("the cluster has all its members without this one")
+
 // others connects to the members that serve clients and have a vote.
 func (c *Config) others(found []peer) (*clientv3.Client, error) {
 	var endpoints []string
@@ -179,9 +182,8 @@ func (s *Server) join(ctx context.Context, found []peer, alone bool) (members st
 		}
 		s.c.Logger.Warn("etcd: the data of this member are gone, a new member takes its place", "member", s.c.Name)
 	}
-	if len(rest) >= membersMax {
-		return "", fmt.Errorf("the cluster has %d members beside this one (%s): give this broker the number of the one that it replaces, or take that one out with etcdctl member remove: %w",
-			len(rest), strings.Join(rest, ", "), ErrRefused)
+	if len(rest) > membersMax || len(rest) == membersMax && !s.c.replaces {
+		return "", fmt.Errorf("%w (%s): %w", errFull, strings.Join(rest, ", "), ErrRefused)
 	}
 	if !in {
 		err := change(ctx, func(ctx context.Context) error {

@@ -85,19 +85,7 @@ func Lacks(ctx context.Context, dir string, committed func(ctx context.Context, 
 // been removed. Its log goes beyond their time in the cluster, or the cluster was formed again
 // without them. A database that cannot be read names none.
 func removedMembers(dir string) (ids []string) {
-	db, err := bbolt.Open(filepath.Join(dir, dataDir, "snap", "db"), 0o600, &bbolt.Options{ReadOnly: true, Timeout: askMajority})
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = db.Close() }() // it was only read
-	// The database of a copy may be torn, at which bbolt panics.
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if recover() != nil {
-			ids = nil
-		}
-	}()
-	_ = db.View(func(tx *bbolt.Tx) error {
+	whole := readDatabase(dir, func(tx *bbolt.Tx) error {
 		bucket := tx.Bucket(schema.MembersRemoved.Name())
 		if bucket == nil {
 			return nil
@@ -107,7 +95,23 @@ func removedMembers(dir string) (ids []string) {
 			return nil
 		})
 	})
+	if !whole {
+		return nil
+	}
 	return ids
+}
+
+// readDatabase reads that of the member in dir, which does not run, and reports whether it could.
+func readDatabase(dir string, read func(*bbolt.Tx) error) (whole bool) {
+	// The database of a copy may be torn, at which bbolt panics.
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() { _ = recover() }()
+	db, err := bbolt.Open(filepath.Join(dir, dataDir, "snap", "db"), 0o600, &bbolt.Options{ReadOnly: true, Timeout: askMajority})
+	if err != nil {
+		return false
+	}
+	defer func() { _ = db.Close() }() // it was only read
+	return db.View(read) == nil
 }
 
 // lastIndex is that of the last entry in a member's log. A log that cannot be read is left to

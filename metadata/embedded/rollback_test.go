@@ -85,7 +85,5 @@ func TestLostMembersDoNotHoldBackAReformedOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	survivor.Committed = committed
-	if err := start(ctx, t, survivor).WaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
+	serves(ctx, t, start(ctx, t, survivor))
 }

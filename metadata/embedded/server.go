@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 
+	"thermocline/metadata/membership"
 	"thermocline/wal/vfs"
 	"thermocline/wal/vfs/system"
 )
@@ -24,7 +26,7 @@ import (
 const (
 	// membersMax: three members survive the loss of one; more only slow the
 	// writes of what is a small installation.
-	membersMax = 3
+	membersMax = membership.Size
 	// A lone member elects itself: short ticks make it ready in well under
 	// 0.2 s. Members on three machines must tell a slow disk from a dead peer, and
 	// each tick costs two messages for each of them, also when nothing happens.
@@ -94,6 +96,10 @@ type Config struct {
 	// History is how long old revisions are kept; 0 is ten minutes.
 	History time.Duration
 	Logger  *slog.Logger `json:"-"`
+
+	// managed: a Node runs the member, and InitialCluster may have one that is being replaced.
+	// replaces: it joins although the cluster is complete, and another one is then removed.
+	managed, replaces bool
 }
 
 // Server is a member. It owns the goroutines of etcd and one of its own, which
@@ -231,8 +237,8 @@ func (c *Config) normalize() error {
 	switch n := len(c.InitialCluster); {
 	case c.DataDir == "":
 		return errors.New("etcd: data directory is empty")
-	case n > membersMax:
-		return fmt.Errorf("etcd: expected at most %d embedded members, found %d: run etcd by itself and name its endpoints", membersMax, n)
+	case n > membersMax && !c.managed:
+		return tooMany(n)
 	case c.InitialCluster[c.Name] == "":
 		return fmt.Errorf("etcd: member %s is not in the initial cluster %v", c.Name, c.InitialCluster)
 	case n > 1 && c.ClientAddr == "":
@@ -241,6 +247,10 @@ func (c *Config) normalize() error {
 		return c.choosePort()
 	}
 	return nil
+}
+
+func tooMany(members int) error {
+	return fmt.Errorf("etcd: expected at most %d embedded members, found %d: run etcd by itself and name its endpoints", membersMax, members)
 }
 
 // choosePort replaces port 0 for clients: the other members are told the address.
@@ -318,9 +328,11 @@ func lockDir(dir string) (*os.File, error) {
 // Ready is closed once the member serves: it has its vote and knows a leader.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-func (s *Server) served() bool {
+func (s *Server) served() bool { return closed(s.ready) }
+
+func closed(c <-chan struct{}) bool {
 	select {
-	case <-s.ready:
+	case <-c:
 		return true
 	default:
 		return false
@@ -374,7 +386,7 @@ func (s *Server) wait(format string, args ...any) {
 }
 
 // waitForLeader says who is missing for an election.
-func (s *Server) waitForLeader(ctx context.Context) {
+func (s *Server) waitForLeader(ctx context.Context, e *embed.Etcd) {
 	var away []string
 	for _, p := range s.c.look(ctx) {
 		if len(p.members) == 0 {
@@ -382,8 +394,14 @@ func (s *Server) waitForLeader(ctx context.Context) {
 		}
 	}
 	if len(away) > 0 {
-		s.wait("a majority of the members elects a leader (if the others are lost for good: `thermocline shard recover`); missing: %s", strings.Join(away, ", "))
+		s.wait("a majority of the members elects a leader (if the others are lost for good: `thermocline shard recover`; %s); missing: %s", addressRemedy, strings.Join(away, ", "))
 		return
+	}
+	for _, m := range e.Server.Cluster().Members() {
+		if at := s.c.InitialCluster[m.Name]; at != "" && !slices.Contains(m.PeerURLs, s.c.TLS.url(at)) {
+			s.wait("the members elect a leader: %s is at %s, and is looked for at %s until it reaches another member (%s on every broker)", m.Name, at, m.PeerURLs, addressRemedy)
+			return
+		}
 	}
 	s.wait("the members elect a leader: all of them can be reached")
 }

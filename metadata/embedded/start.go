@@ -211,7 +211,7 @@ func (s *Server) found(ec *embed.Config) error {
 
 // run begins etcd, and returns when it has ended. A nil error: ctx has.
 func (s *Server) run(ctx context.Context, ec *embed.Config) error {
-	if err := s.changeScheme(); err != nil {
+	if err := s.changeURLs(ctx); err != nil {
 		return err
 	}
 	ports, err := openFront(&s.c.TLS, ec)
@@ -269,7 +269,7 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 			ready = nil
 		case <-tick.C:
 			if ready != nil {
-				s.waitForLeader(ctx)
+				s.waitForLeader(ctx, e)
 				continue
 			}
 		}
@@ -329,10 +329,12 @@ func (s *Server) ended(ctx context.Context, e *embed.Etcd) error {
 	case <-ctx.Done():
 		return nil
 	case err := <-e.Err():
-		return fmt.Errorf("etcd: member %s: %w", s.c.Name, err)
+		if !closed(e.Server.StoppingNotify()) { // its listeners fail before it has stopped
+			return fmt.Errorf("etcd: member %s: %w", s.c.Name, err)
+		}
 	case <-e.Server.StopNotify():
-		return fmt.Errorf("etcd: member %s: %w: start it again, and it joins as a new one", s.c.Name, errRemoved)
 	}
+	return fmt.Errorf("etcd: member %s: %w: start it again, and it joins as a new one", s.c.Name, errRemoved)
 }
 
 // pause waits for the next look.

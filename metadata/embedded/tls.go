@@ -1,6 +1,8 @@
 package embedded
 
 import (
+	"cmp"
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -65,16 +67,17 @@ func (t *TLS) dial(endpoints ...string) (*clientv3.Client, error) {
 // has this member's new URL.
 const schemeChanging = "changing"
 
-// changeScheme lets a cluster that has run take up TLS, or give it up. Members dial the URLs
-// in their databases, and only a majority can change those, which does not come about while
-// each dials with the scheme of before. So each changes its own copy before it begins, and
+// changeURLs lets a cluster that has run take up TLS, give it up, or move as a whole. Members dial
+// the URLs in their databases, and only a majority can change those, which does not come about while
+// each dials as before. So each changes its own copy before it begins, and
 // says so through the log afterwards (readdress), for members that join later.
-func (s *Server) changeScheme() error {
+func (s *Server) changeURLs(ctx context.Context) error {
 	m, t := s.memory, &s.c.TLS
 	if !m.log {
 		m.Scheme = t.scheme()
 	}
-	if m.Scheme == t.scheme() || m.Scheme == "" && t.Client == nil {
+	moved := s.c.newAddresses(ctx, m)
+	if len(moved) == 0 && (m.Scheme == t.scheme() || m.Scheme == "" && t.Client == nil) {
 		return nil
 	}
 	m.Scheme = schemeChanging
@@ -83,15 +86,15 @@ func (s *Server) changeScheme() error {
 	}
 	db, err := bbolt.Open(filepath.Join(m.dir, dataDir, "snap", "db"), 0o600, &bbolt.Options{Timeout: askMajority})
 	if err == nil {
-		err = errors.Join(db.Update(t.rewriteMembers), db.Close())
+		err = errors.Join(db.Update(func(tx *bbolt.Tx) error { return t.rewriteMembers(tx, moved) }), db.Close())
 	}
 	if err != nil {
-		return fmt.Errorf("etcd: changing the members' URLs to %s: %w", t.scheme(), err)
+		return fmt.Errorf("etcd: changing the members' URLs: %w", err)
 	}
 	return nil
 }
 
-func (t *TLS) rewriteMembers(tx *bbolt.Tx) error {
+func (t *TLS) rewriteMembers(tx *bbolt.Tx, moved map[string]string) error {
 	bucket, err := tx.CreateBucketIfNotExists(schema.Members.Name())
 	if err != nil {
 		return err
@@ -103,7 +106,7 @@ func (t *TLS) rewriteMembers(tx *bbolt.Tx) error {
 			return err
 		}
 		for i, u := range m.PeerURLs {
-			m.PeerURLs[i] = t.url(u)
+			m.PeerURLs[i] = t.url(cmp.Or(moved[m.Name], u))
 		}
 		rows[string(id)], err = json.Marshal(&m)
 		return err

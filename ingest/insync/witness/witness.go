@@ -58,7 +58,11 @@ type Options struct {
 	Etcd func() (cluster string, index uint64)
 	// EtcdMember is the id of that member.
 	EtcdMember string
-	Logger     *slog.Logger
+	// EtcdNode takes the place of both where the broker may become a member, or cease to be one.
+	EtcdNode interface {
+		Committed() (cluster, member string, index uint64)
+	}
+	Logger *slog.Logger
 }
 
 type positions = map[metadata.ShardID]shard.Position
@@ -270,7 +274,9 @@ func (w *Witness) pause() time.Duration {
 }
 
 func (w *Witness) etcd() (at etcdPosition) {
-	if w.o.Etcd != nil {
+	if w.o.EtcdNode != nil {
+		at.Cluster, at.Member, at.Index = w.o.EtcdNode.Committed()
+	} else if w.o.Etcd != nil {
 		at.Cluster, at.Index = w.o.Etcd()
 		at.Member = w.o.EtcdMember
 	}

@@ -1,0 +1,226 @@
+package embedded_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"thermocline/metadata"
+	"thermocline/metadata/embedded"
+	"thermocline/metadata/etcd"
+)
+
+// site is brokers 1 to 5 as far as the embedded etcd is concerned. The first ones are in its settings.
+type site struct {
+	t        *testing.T
+	ctx      context.Context
+	dir      string
+	founders int
+	addrs    []string // for members, then for clients
+
+	mu      sync.Mutex
+	nodes   map[metadata.BrokerID]*embedded.Node
+	stores  map[metadata.BrokerID]*etcd.Store
+	drained []metadata.BrokerID
+}
+
+const siteBrokers = 5
+
+func newSite(t *testing.T, founders int) *site {
+	t.Parallel() // mostly waiting
+	s := &site{
+		t: t, ctx: bounded(t), dir: t.TempDir(), founders: founders, addrs: freePorts(t, 2*siteBrokers),
+		nodes: map[metadata.BrokerID]*embedded.Node{}, stores: map[metadata.BrokerID]*etcd.Store{},
+	}
+	t.Cleanup(func() { s.stop(1, 2, 3, 4, 5) })
+	return s
+}
+
+func (s *site) dataDir(id metadata.BrokerID) string { return filepath.Join(s.dir, fmt.Sprint(id)) }
+
+// start starts brokers, and returns once each has written a row.
+func (s *site) start(ids ...metadata.BrokerID) {
+	s.t.Helper()
+	for _, id := range ids {
+		configured := map[string]string{}
+		for i := range s.founders {
+			configured[embedded.MemberName(metadata.BrokerID(i+1))] = s.addrs[i]
+		}
+		store := etcd.New(nil, etcd.Config{})
+		err := os.MkdirAll(s.dataDir(id), 0o700)
+		node, started := embedded.StartNode(s.ctx, embedded.NodeConfig{
+			Broker: id, Dir: s.dataDir(id), Addr: s.addrs[id-1],
+			Member: embedded.Config{PeerAddr: s.addrs[id-1], ClientAddr: s.addrs[siteBrokers+id-1], InitialCluster: configured, GaveUp: func(err error) { panic(err) }},
+			Use: func(member *clientv3.Client, endpoints []string) {
+				store.SetEndpoints(endpoints)
+				store.SetClient(member)
+			},
+		})
+		if err := errors.Join(err, started); err != nil {
+			s.t.Fatal(err)
+		}
+		s.mu.Lock()
+		s.nodes[id], s.stores[id] = node, store
+		s.mu.Unlock()
+	}
+	for _, id := range ids {
+		if err := s.nodes[id].WaitReady(s.ctx); err != nil {
+			s.t.Fatalf("broker %d: %v: %s", id, err, s.nodes[id].Waiting())
+		}
+		s.nodes[id].Follow(s.cluster)
+	}
+	s.write(ids...)
+}
+
+func (s *site) stop(ids ...metadata.BrokerID) {
+	for _, id := range ids {
+		s.mu.Lock()
+		node, store := s.nodes[id], s.stores[id]
+		delete(s.nodes, id)
+		s.mu.Unlock()
+		if node == nil {
+			continue
+		}
+		if err := errors.Join(store.Close(), node.Close()); err != nil {
+			s.t.Error(err)
+		}
+	}
+}
+
+func (s *site) cluster() (*metadata.Cluster, []metadata.BrokerID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c := &metadata.Cluster{}
+	for id := metadata.BrokerID(1); id <= siteBrokers; id++ {
+		b := &metadata.Broker{ID: id}
+		if node := s.nodes[id]; node != nil {
+			b.Alive, b.EtcdAddr = true, node.Addr()
+		}
+		c.Brokers = append(c.Brokers, b)
+	}
+	return c, s.drained
+}
+
+func (s *site) drain(ids ...metadata.BrokerID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.drained = ids
+}
+
+// write writes through each broker, and finds what broker 1 wrote at its first start.
+func (s *site) write(ids ...metadata.BrokerID) {
+	s.t.Helper()
+	for _, id := range ids {
+		answered(s.ctx, s.t, func(ctx context.Context) (int64, error) {
+			return s.stores[id].Commit(ctx, metadata.Txn{Writes: []metadata.Write{{Key: fmt.Sprint(id), Value: []byte("v")}}})
+		})
+		answered(s.ctx, s.t, func(ctx context.Context) (metadata.Row, error) { return s.stores[id].Get(ctx, "1") })
+	}
+}
+
+// await returns once every broker that runs has these members on its disk, and no other broker has a member's data.
+func (s *site) await(members ...metadata.BrokerID) {
+	s.t.Helper()
+	for id := range s.nodes {
+		answered(s.ctx, s.t, func(context.Context) (any, error) {
+			known := embedded.KnownMembers(s.dataDir(id), nil)
+			_, noData := os.Stat(filepath.Join(s.dataDir(id), "etcd"))
+			lacks := slices.ContainsFunc(members, func(m metadata.BrokerID) bool { return known[embedded.MemberName(m)] != s.addrs[m-1] })
+			if lacks || len(known) != len(members) || (noData == nil) != slices.Contains(members, id) {
+				return nil, fmt.Errorf("broker %d: expected the members %v, found %v and its data: %w", id, members, known, noData)
+			}
+			return nil, nil
+		})
+	}
+}
+
+// A lone member grows to three and is then drained, after which no broker's settings name a member.
+func TestGrowingAndDrainingTheFounder(t *testing.T) {
+	s := newSite(t, 1)
+	s.start(1, 2, 3)
+	s.await(1, 2, 3)
+	s.start(4, 5)
+	s.drain(1)
+	s.await(2, 3, 4)
+	s.write(1, 2, 3, 4, 5)
+	s.stop(1, 5, 2, 3, 4)
+	s.start(5, 4, 3, 1)
+	s.await(2, 3, 4)
+}
+
+// A founder that was replaced while it was away comes back as a broker without a member: with its
+// data, and with an empty disk.
+func TestAFounderIsReplacedWhileItIsAway(t *testing.T) {
+	s := newSite(t, 3)
+	s.start(1, 2, 3, 4)
+	s.await(1, 2, 3)
+	s.stop(3)
+	if said := strings.Join(s.nodes[4].Warnings(), "\n"); !strings.Contains(said, "broker drain 3") {
+		t.Errorf("expected a warning with its remedy, found %q", said)
+	}
+	s.drain(3)
+	s.await(1, 2, 4)
+	s.start(3)
+	s.await(1, 2, 4)
+	s.stop(3, 4)
+	if err := errors.Join(os.RemoveAll(s.dataDir(3)), os.RemoveAll(s.dataDir(4))); err != nil {
+		t.Fatal(err)
+	}
+	s.start(3, 4)
+	s.await(1, 2, 4)
+	s.stop(2)
+	s.write(1, 3, 4)
+}
+
+// A candidate that cannot take its port says so and leaves the members as they are, as does one
+// that was added as a learner and has crashed; both join later.
+func TestAJoinThatFailsIsTriedAgain(t *testing.T) {
+	s := newSite(t, 3)
+	s.start(1, 2, 3, 4)
+	taken, err := net.Listen("tcp", s.addrs[siteBrokers+3])
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.drain(3)
+	answered(s.ctx, t, func(context.Context) (any, error) {
+		if said := strings.Join(s.nodes[4].Warnings(), "\n"); !strings.Contains(said, "etcd.listen.client: ") {
+			return nil, fmt.Errorf("expected a warning that names the setting, found %q", said)
+		}
+		return nil, nil
+	})
+	s.await(1, 2, 3)
+	s.stop(4)
+	client, err := clientv3.New(clientv3.Config{Endpoints: s.addrs[siteBrokers : siteBrokers+1]})
+	if err == nil {
+		_, err = client.MemberAddAsLearner(s.ctx, []string{"http://" + s.addrs[3]})
+	}
+	if err := errors.Join(err, client.Close(), taken.Close()); err != nil {
+		t.Fatal(err)
+	}
+	s.start(4)
+	s.await(1, 2, 4)
+}
+
+// All members get new addresses while they are stopped; then each takes over another one's.
+func TestAllAddressesChange(t *testing.T) {
+	s := newSite(t, 3)
+	s.start(1, 2, 3, 4)
+	s.await(1, 2, 3)
+	fresh := freePorts(t, 2*siteBrokers)
+	for _, addrs := range [][]string{fresh, slices.Concat(fresh[1:3], fresh[:1], fresh[3:])} {
+		s.stop(4, 1, 2, 3)
+		s.addrs = addrs
+		s.start(1, 2, 4)
+		s.start(3)
+		s.await(1, 2, 3)
+	}
+}
