@@ -277,6 +277,12 @@ func (s *Store) List(ctx context.Context, prefix, after string, fn func(object.I
 // ListInPages implements object.Probe.
 func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys int, fn func(object.Info) bool) error {
 	last := after
+	if !strings.HasPrefix(after, prefix) { // which MinIO of 2023 refuses
+		if after > prefix {
+			return object.Ended(ctx, "list", prefix)
+		}
+		last = ""
+	}
 	for {
 		var page []object.Info
 		err := s.retry(ctx, "list", prefix, func(ctx context.Context, _ func(), _ int) (err error) {
