@@ -9,7 +9,7 @@ PKG     ?= ./...
 COMMIT  ?= $(shell test -e .git && git describe --always --dirty --abbrev=12 --exclude "*" 2>/dev/null)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
-TAGS  = browser packages chaos kcat outside conform differential kafkatools loads soak compat
+TAGS  = browser packages chaos kcat outside conform differential kafkatools loads soak compat stores
 CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 
 # What takes long in one goroutine: the race detector would spend minutes, and could find nothing.
@@ -18,7 +18,7 @@ SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperat
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
-  vet lint cross compat test race cover sim lives fuzz check browser alerts check-packages \
+  vet lint cross compat test race cover sim lives fuzz check stores browser alerts check-packages \
   conform kafka-tools exactly-once mirror differential compaction \
   chaos availability disks upgrade elastic soak transactions \
   bench loads history
@@ -91,6 +91,9 @@ check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the
 	$(GO) test -timeout 20m -count=1 -tags kcat -run Kcat ./ingest
 	$(GO) test -timeout 20m -count=1 -tags outside ./localstack/outside/...
 
+stores: ## the store's contract and a cluster's life on real stores (needs micromamba, or minio, mc and weed): make stores [STORES=minio,minio@2024.02.06,seaweedfs]
+	STORES="$(STORES)" $(GO) test -timeout 60m -count=1 -v -tags stores ./localstack/stores
+
 compat: ## against every release, built from the git history: its data after an upgrade, going back, its commands, settings, routes, metrics and Go names
 	$(GO) test -timeout 30m -count=1 -v -tags compat ./localstack/compat
 
@@ -130,9 +133,9 @@ compaction: ## the same random logs through Apache Kafka's log cleaner and ours,
 
 ##@ Faults, for minutes or hours
 
-chaos: ## a seeded schedule of all faults against real clients, histories checked: make chaos [FOR=5m] [SEED=n] [FAULTS=kill,mute,…]
+chaos: ## a seeded schedule of all faults against real clients, histories checked: make chaos [FOR=5m] [SEED=n] [FAULTS=kill,mute,…] [STORE=minio]
 	$(GO) test -count=1 -tags chaos ./localstack/hosts
-	$(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
+	STORE="$(STORE)" $(CHAOS) -run TestChaos -args -for=$(or $(FOR),5m) $(if $(SEED),-seed=$(SEED)) -faults=$(FAULTS)
 
 availability: ## etcd away, then the store away until the log is full; brokers that half work (needs kcat): make availability [FOR=10m] [SEED=n]
 	$(CHAOS) -run TestAvailable -args -for=$(or $(FOR),10m) $(if $(SEED),-seed=$(SEED))

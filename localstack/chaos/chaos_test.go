@@ -3,6 +3,7 @@
 package chaos
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"thermocline/localstack/hosts"
 	"thermocline/localstack/processes"
+	"thermocline/localstack/stores"
 )
 
 var (
@@ -25,6 +27,8 @@ var (
 	folder = flag.String("results", "../../chaos-results", "where runs leave their folders")
 
 	binary = os.Getenv(processes.BinaryEnv)
+	// server is the real store that STORE names (see stores.Find); nil is the local one.
+	server processes.StoreServer
 )
 
 // isolated runs the tests in namespaces, once the binary is built, which may need the network.
@@ -33,6 +37,13 @@ type isolated struct{}
 func (isolated) Run() int { return hosts.Isolate(processes.BinaryEnv + "=" + binary) }
 
 func TestMain(m *testing.M) {
+	if name := os.Getenv("STORE"); name != "" { // installed here, where there is a network, and found again in the namespaces
+		var err error
+		if server, err = stores.Find(context.Background(), name); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+	}
 	if hosts.Isolated() {
 		os.Exit(m.Run())
 	}
@@ -52,6 +63,7 @@ func start(t *testing.T, seed uint64, o processes.Options) (*World, *Clients) {
 	var err error
 	o.Dir, err = filepath.Abs(filepath.Join(*folder, time.Now().Format("20060102-150405-")+strings.ReplaceAll(t.Name(), "/", "-")))
 	must(t, err)
+	o.StoreServer = server
 	if o.Binary == "" {
 		o.Binary = binary
 	}
@@ -93,7 +105,7 @@ func hurt(t *testing.T, seed uint64, long time.Duration) {
 	if *only == "" && seed%3 == 0 { // else a cluster has three brokers for its first minutes alone
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f Fault) bool { return f.Grows })
 	}
-	t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s", seed, long, *only)
+	t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s STORE=%s", seed, long, *only, os.Getenv("STORE"))
 	w, c := start(t, seed, processes.Options{OwnEtcd: seed%2 == 0, Settings: restless})
 	end, steps := time.Now().Add(long), 0
 	for step := range Schedule(seed, chosen) {

@@ -50,6 +50,8 @@ type Config struct {
 	AccessKey, SecretKey string
 	// Bucket is created if need be; "thermocline" if empty.
 	Bucket string
+	// VersionsDir, an existing directory outside Dir, lets buckets be versioned. Old versions are not synced.
+	VersionsDir string
 	// Sync replaces the fsync of files and folders; only tests set it.
 	Sync func(*os.File) error
 }
@@ -124,7 +126,7 @@ func prepareFiles(c Config) (Config, *posix.Posix, error) {
 		return c, nil, err
 	}
 	// ETags of MD5 would take a core for each 600 MB/s, from the brokers beside it.
-	files, err := posix.New(c.Dir, meta.XattrMeta{}, posix.PosixOpts{CopyObjectThreshold: copyBytesMax, ValidateBucketNames: true, DataIntegrityEtag: true})
+	files, err := posix.New(c.Dir, meta.XattrMeta{}, posix.PosixOpts{CopyObjectThreshold: copyBytesMax, ValidateBucketNames: true, DataIntegrityEtag: true, VersioningDir: c.VersionsDir})
 	if err != nil {
 		return c, nil, fmt.Errorf("s3 server: %w", err)
 	}

@@ -17,7 +17,7 @@ import (
 
 func (at site) contract(t *testing.T, bucket string) {
 	objecttest.Acceptance(t, func(t *testing.T) object.Store { return open(t, at.url(bucket, newName())) },
-		objecttest.Options{LargeBytes: 2*object.PartBytesMin + 12345, ListKeys: 1010, HidesBelowObjects: at.isMinIO})
+		objecttest.Options{LargeBytes: 2*object.PartBytesMin + 12345, ListKeys: 1010, Folders: true})
 }
 
 // countVersions counts the versions and delete markers below a prefix.
@@ -28,10 +28,16 @@ func (at site) countVersions(t *testing.T, bucket, prefix string) int {
 func (at site) versions(t *testing.T) {
 	bucket := at.newBucket(t)
 	at.mc(t, "version", "enable", "store/"+bucket)
-	must(t, contains(run(t, "store", "check", at.url(bucket, "check"), "--each", "50ms"), "WARNING", "versioned", "versions=delete"))
+	said, err := processes.Command(within(t), binary, "store", "check", at.url(bucket, "check"), "--each", "50ms")
+	must(t, contains(said, "WARNING", "versioned", "versions=delete"))
 	if n := at.countVersions(t, bucket, "check/"); n > 0 {
 		t.Errorf("store check has left %d versions", n)
 	}
+	if err != nil && !at.isMinIO { // SeaweedFS 4.18 lists a versioned bucket out of order, and must be refused for that
+		must(t, contains(said, "some stores do so only with versioning"))
+		return
+	}
+	must(t, err)
 
 	keeping, deleting := open(t, at.url(bucket, "c")), open(t, at.url(bucket, "c", "versions=delete"))
 	remove := func(s object.Store, keys ...string) {

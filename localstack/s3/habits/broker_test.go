@@ -62,3 +62,22 @@ func TestNoClusterIsFoundedOnAStoreThatWillNotDo(t *testing.T) {
 		}
 	})
 }
+
+func TestReaderNeedsNoWriteAccess(t *testing.T) {
+	onBothAdapters(t, Habits{Denied: []string{"PUT", "POST", "DELETE"}}, func(t *testing.T, at site) {
+		c := config.Defaults()
+		c.Role = config.Reader
+		if err := at.stores(t, &c).Err(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestErrorsNameTheirSetting(t *testing.T) {
+	for _, key := range []string{"store.ssl.truststore.location", "store.credentials.file"} {
+		c, _ := config.Load("", func(string) (string, bool) { return "", false }, map[string]string{"store.url": server.MinioURL(""), key: "/no/such/file"})
+		if _, err := broker.OpenStores(t.Context(), c, slog.New(slog.DiscardHandler)); err == nil || !strings.HasPrefix(err.Error(), key+": ") {
+			t.Errorf("expected an error about %s, found %v", key, err)
+		}
+	}
+}

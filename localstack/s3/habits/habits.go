@@ -12,6 +12,7 @@ import (
 	"maps"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,20 @@ type Habits struct {
 	UnconditionalCompletion bool
 	// IgnoresCRC neither verifies nor keeps x-amz-checksum-* headers; RefusesCRC answers them with 501.
 	IgnoresCRC, RefusesCRC bool
+	// StrictStartAfter refuses a listing that starts after a key without its prefix: MinIO of 2023.
+	StrictStartAfter bool
+	// InclusiveStartAfter lists the key after which a listing is to start: SeaweedFS with versioning.
+	InclusiveStartAfter bool
+	// NoMultiDelete refuses a DELETE of many objects.
+	NoMultiDelete bool
+	// RewritesAcceptEncoding breaks a signature that covers that header, as some proxies do.
+	RewritesAcceptEncoding bool
+	// OmitsIsTruncated leaves that element out of a listing if it is false.
+	OmitsIsTruncated bool
+	// Lifecycle and ObjectLock are the bucket's configurations in XML. They are shown, not applied.
+	Lifecycle, ObjectLock string
+	// Denied are the methods (PUT) and query parameters (versions) that the policy forbids.
+	Denied []string
 }
 
 // Proxy is an http.Handler in front of a server.
@@ -61,8 +76,15 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h := p.habits.Load()
+	if h.Quota > 0 {
+		w.Header().Set("Server", "MinIO")
+	}
 	if status, code := p.refusal(h, r); status != 0 {
 		fail(w, status, code)
+		return
+	}
+	if text := h.configuration(r); text != "" {
+		_, _ = io.WriteString(w, text)
 		return
 	}
 	h.rewrite(r)
@@ -72,9 +94,31 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer func() { _ = resp.Body.Close() }()
+	if body, err = io.ReadAll(resp.Body); err != nil {
+		fail(w, http.StatusServiceUnavailable, "ServiceUnavailable")
+		return
+	}
+	resp.Header.Del("Server")
+	if h.OmitsIsTruncated && r.URL.Query().Has("list-type") {
+		body = bytes.ReplaceAll(body, []byte("<IsTruncated>false</IsTruncated>"), nil)
+		resp.Header.Del("Content-Length")
+	}
 	maps.Copy(w.Header(), resp.Header)
 	w.WriteHeader(resp.StatusCode)
-	_, _ = io.Copy(w, resp.Body) // the client notices a short body
+	_, _ = w.Write(body) // the client notices a short body
+}
+
+// configuration returns the response to a request for a configuration that the habits have.
+func (h *Habits) configuration(r *http.Request) string {
+	switch query := r.URL.Query(); {
+	case query.Has("lifecycle"):
+		return h.Lifecycle
+	case query.Has("object-lock"):
+		return h.ObjectLock
+	case r.URL.Path == "/minio/admin/v3/get-bucket-quota":
+		return fmt.Sprintf(`{"quota":%d,"size":0,"quotatype":"hard"}`, h.Quota)
+	}
+	return ""
 }
 
 func fail(w http.ResponseWriter, status int, code string) {
@@ -99,14 +143,19 @@ func checksumHeaders(r *http.Request) (names []string) {
 
 // refusal returns the error response that a request gets, or status 0.
 func (p *Proxy) refusal(h *Habits, r *http.Request) (status int, code string) {
-	switch {
+	switch query := r.URL.Query(); {
+	case slices.Contains(h.Denied, r.Method) || slices.ContainsFunc(h.Denied, query.Has):
+		return http.StatusForbidden, "AccessDenied"
+	case h.RewritesAcceptEncoding && strings.Contains(r.Header.Get("Authorization"), "accept-encoding"):
+		return http.StatusForbidden, "SignatureDoesNotMatch"
 	case h.Quota > 0 && r.Method == http.MethodPut && p.used()+r.ContentLength >= h.Quota:
 		return http.StatusBadRequest, "XMinioAdminBucketQuotaExceeded"
 	case h.CompositeChecksums && completes(r) && r.Header.Get("X-Amz-Checksum-Crc32c") != "":
 		return http.StatusBadRequest, "XAmzContentChecksumMismatch"
-	case h.DeleteNeedsMD5 && r.URL.Query().Has("delete") && r.Header.Get("Content-Md5") == "":
+	case h.DeleteNeedsMD5 && query.Has("delete") && r.Header.Get("Content-Md5") == "":
 		return http.StatusBadRequest, "MissingContentMD5"
-	case h.RefusesCRC && len(checksumHeaders(r)) > 0:
+	case h.RefusesCRC && len(checksumHeaders(r)) > 0, h.NoMultiDelete && query.Has("delete"),
+		h.StrictStartAfter && query.Get("start-after") != "" && !strings.HasPrefix(query.Get("start-after"), query.Get("prefix")):
 		return http.StatusNotImplemented, "NotImplemented"
 	}
 	return 0, ""
@@ -124,6 +173,11 @@ func (h *Habits) rewrite(r *http.Request) {
 	}
 	if h.UnconditionalCompletion && completes(r) {
 		r.Header.Del("If-None-Match")
+	}
+	if query := r.URL.Query(); h.InclusiveStartAfter && query.Get("start-after") != "" {
+		key := query.Get("start-after")
+		query.Set("start-after", key[:len(key)-1]+string(rune(key[len(key)-1]-1))+"~")
+		r.URL.RawQuery = query.Encode()
 	}
 	if h.IgnoresCRC {
 		for _, name := range checksumHeaders(r) {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http/httptest"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -30,10 +31,15 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) (err error) {
-	if server.Dir, err = os.MkdirTemp("", "habits-*"); err != nil {
+	dir, err := os.MkdirTemp("", "habits-*")
+	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(server.Dir)) }()
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	server.Dir, server.VersionsDir = filepath.Join(dir, "data"), filepath.Join(dir, "versions")
+	if err := os.Mkdir(server.VersionsDir, 0o700); err != nil {
+		return err
+	}
 	s, err := s3.Start(context.Background(), server)
 	if err != nil {
 		return err
@@ -95,11 +101,13 @@ func TestFallbacks(t *testing.T) {
 		Habits
 		logged []string
 	}{
-		"none":          {},
-		"MinIO 2024-12": {Habits{CompositeChecksums: true, DeleteNeedsMD5: true}, []string{"no full-object CRC32C"}},
-		"MinIO 2024-02": {oldMinIO, []string{"no full-object CRC32C", "use If-Match", "no create-only multipart"}},
-		"ignores CRC":   {Habits{IgnoresCRC: true}, []string{"does not verify CRC32C"}},
-		"refuses CRC":   {Habits{RefusesCRC: true}, []string{"does not verify CRC32C"}},
+		"none":                  {},
+		"MinIO 2024-12":         {Habits{CompositeChecksums: true, DeleteNeedsMD5: true}, []string{"no full-object CRC32C"}},
+		"MinIO 2024-02":         {oldMinIO, []string{"no full-object CRC32C", "use If-Match", "no create-only multipart"}},
+		"SeaweedFS":             {Habits{IgnoresCRC: true}, []string{"does not verify CRC32C"}},
+		"no multi-delete":       {Habits{NoMultiDelete: true}, []string{"one by one"}},
+		"terse, behind a proxy": {Habits: Habits{OmitsIsTruncated: true, RewritesAcceptEncoding: true}},
+		"refuses CRC":           {Habits{RefusesCRC: true}, []string{"does not verify CRC32C"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onBothAdapters(t, c.Habits, func(t *testing.T, at site) {
@@ -186,6 +194,19 @@ func TestFullBucketIsNamed(t *testing.T) {
 		}
 		if err := create(t.Context(), s, "a", []byte("a")); err != nil {
 			t.Errorf("after a deletion: %v", err)
+		}
+	})
+}
+
+func TestListingStartsOutsideItsPrefix(t *testing.T) {
+	onBothAdapters(t, Habits{StrictStartAfter: true}, func(t *testing.T, at site) {
+		s := at.open(t, nil)
+		objecttest.Put(t, s, "b/1", nil)
+		for after, want := range map[string]int{"a": 1, "b": 1, "b/1": 0, "c": 0} {
+			n := 0
+			if err := s.List(t.Context(), "b/", after, func(object.Info) bool { n++; return true }); err != nil || n != want {
+				t.Errorf("after %q: expected %d keys, found %d: %v", after, want, n, err)
+			}
 		}
 	})
 }

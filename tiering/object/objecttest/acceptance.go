@@ -25,9 +25,9 @@ type Options struct {
 	// ListKeys is how many keys the paging test writes; 0 is 1,200, more than
 	// a page of S3 holds.
 	ListKeys int
-	// HidesBelowObjects is for a store that takes "a/b" beside "a" and does not list it, as MinIO does.
-	// No key of Thermocline's continues another with a slash.
-	HidesBelowObjects bool
+	// Folders is for a store that keeps keys in a tree of folders. MinIO does not list "a/b" beside an
+	// object "a"; SeaweedFS may refuse either, and sorts "a/b" before "a!b". Thermocline has no such keys.
+	Folders bool
 }
 
 // Acceptance runs the whole test. newStore returns an empty store, or one with
@@ -224,8 +224,10 @@ func refusedKeys(t *testing.T, s object.Store, _ Options) {
 
 func listOrder(t *testing.T, s object.Store, o Options) {
 	keys := []string{"l/a", "l/a!b", "l/a-c", "l/a.b/x", "l/a/b", "l/a/b0", "l/a0", "l/b/c/d", "l/b/c/e", "l/b/c0", "l/bb", "m"}
-	if s.Put(t.Context(), "l/a", bytes.NewReader(nil), object.PutOptions{}) == nil &&
-		(s.Put(t.Context(), "l/a/b", bytes.NewReader(nil), object.PutOptions{}) != nil || o.HidesBelowObjects) {
+	if o.Folders {
+		keys = keys[4:]
+	} else if s.Put(t.Context(), "l/a", bytes.NewReader(nil), object.PutOptions{}) == nil &&
+		s.Put(t.Context(), "l/a/b", bytes.NewReader(nil), object.PutOptions{}) != nil {
 		// Some stores keep objects as files, and cannot have "l/a" beside "l/a/b".
 		if failed, err := s.Delete(t.Context(), []string{"l/a"}); err != nil || len(failed) > 0 {
 			t.Fatal(failed, err)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -524,5 +525,26 @@ func TestForgottenUpload(t *testing.T) {
 	f.hook = nil
 	if err := put(s, "y", body, false); err != nil {
 		t.Error(err)
+	}
+}
+
+// racy ignores If-None-Match, and honors If-Match only for requests that come one by one.
+type racy struct {
+	*fake
+	ifMatch bool
+	sent    *atomic.Int32
+}
+
+func (r racy) In(d Dialect) Client { return racy{r.fake, d.IfMatch, r.sent} }
+
+func (r racy) Put(ctx context.Context, key string, p Part, ifAbsent bool) error {
+	return r.fake.Put(ctx, key, p, ifAbsent && r.ifMatch && r.sent.Add(1) <= 2)
+}
+
+func TestIfMatchIsNotUsedWhereItIsNotAtomic(t *testing.T) {
+	f := newFake()
+	err := put(New(Config{Client: racy{fake: f, sent: new(atomic.Int32)}, Options: quick()}), "x", []byte("x"), true)
+	if !errors.Is(err, errNoCreateOnly) || len(f.objects) > 0 {
+		t.Errorf("expected a refusal and no object, found %v and %d", err, len(f.objects))
 	}
 }

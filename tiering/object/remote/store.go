@@ -299,7 +299,7 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 		for _, info := range page {
 			key, ok := strings.CutPrefix(info.Key, s.prefix)
 			if !ok || !strings.HasPrefix(key, prefix) || key <= last {
-				return object.NewError("list", prefix, object.ErrRefused, fmt.Errorf("the store lists %q after %q: not in byte order, or not what was asked for", info.Key, last))
+				return object.NewError("list", prefix, object.ErrRefused, s.misordered(info.Key, last))
 			}
 			info.Key, last = key, key
 			if !fn(info) {
@@ -311,6 +311,14 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 			return nil
 		}
 	}
+}
+
+func (s *Store) misordered(key, last string) error {
+	err := fmt.Errorf("the store lists %q after %q: not in byte order, or not what was asked for", key, last)
+	if s.http != nil && s.http.versioned.Load() { // SeaweedFS 4.18 sorts them by the name of their versions' folder
+		return fmt.Errorf("%w; some stores do so only with versioning: use a bucket without it", err)
+	}
+	return err
 }
 
 // Delete implements object.Store.

@@ -208,8 +208,8 @@ func (t *trial) cleanUp(ctx context.Context) {
 		// could be found.
 		_, _ = uploads.AbortUploads(ctx, -24*time.Hour)
 	}
-	keys, err := t.list(ctx, "")
-	for round := 0; err == nil && len(keys) > 0 && round < cleanUpRounds; round++ {
+	keys, err := t.list(ctx, "") // what a listing that fails has given is deleted too
+	for round := 0; len(keys) > 0 && ctx.Err() == nil && round < cleanUpRounds; round++ {
 		if round > 0 { // a PUT that was cut short may be carried out late
 			select {
 			case <-time.After(cleanUpPause):
