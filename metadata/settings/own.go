@@ -28,7 +28,7 @@ var Own = Table{
 	text("etcd.initial.cluster", "", "Embedded etcd: node.id=peer URL of each of the first brokers, comma-separated (1=http://b1:2380,2=http://b2:2380,3=http://b3:2380)."),
 	text("etcd.listen.client", "http://0.0.0.0:2379", "Embedded etcd: where its clients connect."),
 	text("etcd.listen.peer", "http://0.0.0.0:2380", "Embedded etcd: where its peers connect."),
-	text("store.url", "", "Where segments live: s3://bucket/prefix?region=…&endpoint=…, minio://host:port/bucket/prefix, or file:///directory (one machine only). Required. Credentials come from the environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY; MINIO_ACCESS_KEY, MINIO_SECRET_KEY)."),
+	text("store.url", "", "Where segments live: s3://bucket/prefix?region=…&endpoint=…, minio://host:port/bucket/prefix, or file:///directory (one machine only). Required. In a versioned bucket, versions=delete in it frees what is deleted. Credentials come from the environment (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY; MINIO_ACCESS_KEY, MINIO_SECRET_KEY)."),
 	text("store.credentials.file", "", "File with the store's credentials, in place of the environment: the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…, or AWS's own form. Others must not be able to read it. Changes count within 10 seconds."),
 	text("store.ssl.truststore.location", "", "PEM file with the private authorities that sign the store's certificate; the system's are trusted too. Empty: for s3://, the file in AWS_CA_BUNDLE."),
 	text("store.sse", "", "Ask the store to encrypt each object: AES256 (with keys of its own) or aws:kms. Empty: as the bucket is set.").oneOf("AES256", "aws:kms").null(),
