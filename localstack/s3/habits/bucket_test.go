@@ -106,6 +106,16 @@ func TestVersioningThatBreaksListingsIsNamed(t *testing.T) {
 	})
 }
 
+func TestPlainBucketHasNoNotices(t *testing.T) {
+	onBothAdapters(t, Habits{AlwaysNamesVersion: true}, func(t *testing.T, at site) {
+		s := at.open(t, nil)
+		objecttest.Put(t, s, "x", nil)
+		if found, err := object.Inspect(t.Context(), s); err != nil || len(found) > 0 {
+			t.Errorf("expected nothing, found %v, %v", found, err)
+		}
+	})
+}
+
 func lifecycle(filter, action string) string {
 	return "<LifecycleConfiguration><Rule><ID>r</ID><Status>Enabled</Status>" + filter + action + "</Rule></LifecycleConfiguration>"
 }

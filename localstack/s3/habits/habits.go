@@ -47,6 +47,8 @@ type Habits struct {
 	RewritesAcceptEncoding bool
 	// OmitsIsTruncated leaves that element out of a listing if it is false.
 	OmitsIsTruncated bool
+	// AlwaysNamesVersion gives uploads a version id in a bucket without versioning.
+	AlwaysNamesVersion bool
 	// Lifecycle and ObjectLock are the bucket's configurations in XML. They are shown, not applied.
 	Lifecycle, ObjectLock string
 	// Denied are the methods (PUT) and query parameters (versions) that the policy forbids.
@@ -99,6 +101,9 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	resp.Header.Del("Server")
+	if h.AlwaysNamesVersion && r.Method == http.MethodPut {
+		resp.Header.Set("X-Amz-Version-Id", "1")
+	}
 	if h.OmitsIsTruncated && r.URL.Query().Has("list-type") {
 		body = bytes.ReplaceAll(body, []byte("<IsTruncated>false</IsTruncated>"), nil)
 		resp.Header.Del("Content-Length")

@@ -100,8 +100,11 @@ type Connections struct {
 	date, heard time.Time
 	// tagged tells that the store has answered an upload with an ETag.
 	tagged atomic.Bool
-	// versioned tells that it has named an object's version, and minIO that it has named itself so.
-	versioned, minIO atomic.Bool
+	// minIO tells that it has named itself so.
+	minIO atomic.Bool
+	// sawVersion tells that it has named an object's version. Some stores do that without versioning,
+	// so neverVersioned, which the bucket's configuration says, overrides it.
+	sawVersion, neverVersioned atomic.Bool
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -112,7 +115,7 @@ func (c *Connections) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, errors.Join(err, resp.Body.Close())
 		}
 		if id := resp.Header.Get("X-Amz-Version-Id"); id != "" && id != "null" {
-			c.versioned.Store(true)
+			c.sawVersion.Store(true)
 		}
 		if strings.HasPrefix(resp.Header.Get("Server"), "MinIO") || resp.Header.Get("X-Minio-Error-Code") != "" {
 			c.minIO.Store(true)
@@ -126,6 +129,10 @@ func (c *Connections) RoundTrip(r *http.Request) (*http.Response, error) {
 		}
 	}
 	return resp, err
+}
+
+func (c *Connections) versioned() bool {
+	return c != nil && c.sawVersion.Load() && !c.neverVersioned.Load()
 }
 
 // time is the store's. That it goes on rests on this machine's steady clock.

@@ -130,7 +130,8 @@ func (s *Store) write(ctx context.Context, key string, o object.PutOptions, inPa
 		return err
 	}
 	err = upload(s.in(d))
-	if rejected(err) || errors.Is(err, object.ErrNotFound) { // the store may have been replaced by another release
+	// The store may have been replaced by another release, in which If-Match fails on a free key.
+	if rejected(err) || errors.Is(err, object.ErrNotFound) || d.IfMatch && errors.Is(err, object.ErrExists) {
 		s.learned.set(0, Dialect{})
 	}
 	if err == nil && !o.IfAbsent {

@@ -100,7 +100,7 @@ func (s *Store) Inspect(ctx context.Context) ([]object.Notice, error) {
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()
 	notices := append(c.lifecycleNotices(prefix), c.lockNotices()...)
-	if c.versioning.Status != "" || s.http != nil && s.http.versioned.Load() {
+	if c.versioning.Status != "" || s.http.versioned() {
 		notices = append(notices, c.versioningNotice(prefix, s.bucket))
 	}
 	if quota := cmp.Or(c.quota.Size, c.quota.Quota); quota > 0 {
@@ -117,6 +117,9 @@ func (s *Store) readConfiguration(ctx context.Context) (*configuration, error) {
 		err := s.callXML(ctx, request{op: "get " + query, method: http.MethodGet, query: url.Values{query: {""}}}, into)
 		if errors.Is(err, object.ErrUnavailable) {
 			return nil, err
+		}
+		if err == nil && query == "versioning" {
+			s.http.neverVersioned.Store(c.versioning.Status == "")
 		}
 	}
 	signer, ok := s.c.(Signer)

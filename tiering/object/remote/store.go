@@ -315,7 +315,7 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 
 func (s *Store) misordered(key, last string) error {
 	err := fmt.Errorf("the store lists %q after %q: not in byte order, or not what was asked for", key, last)
-	if s.http != nil && s.http.versioned.Load() { // SeaweedFS 4.18 sorts them by the name of their versions' folder
+	if s.http.versioned() { // SeaweedFS 4.18 sorts them by the name of their versions' folder
 		return fmt.Errorf("%w; some stores do so only with versioning: use a bucket without it", err)
 	}
 	return err

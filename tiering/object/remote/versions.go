@@ -108,7 +108,7 @@ var errVersionsKept = errors.New("old versions are kept")
 // purge deletes the old versions in a folder, page by page, from the key after `after` until it has
 // passed `until`. It returns the last key that it is done with.
 func (s purger) purge(ctx context.Context, folder, after, until string) (reached string, err error) {
-	if s.http == nil || !s.http.versioned.Load() && s.bucket.versions != VersionsDelete {
+	if !s.http.versioned() && s.bucket.versions != VersionsDelete {
 		return afterAllKeys, nil
 	}
 	var refusal error

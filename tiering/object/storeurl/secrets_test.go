@@ -20,12 +20,14 @@ import (
 // since AWS refuses that.
 func TestEncryptionAndKeysOfAFile(t *testing.T) {
 	var begun atomic.Int32
+	var expected atomic.Value // of the probes too: a bucket's policy may demand it
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.Copy(io.Discard, r.Body)
 		want := ""
-		if r.Method != http.MethodHead && !r.URL.Query().Has("uploadId") {
-			want = strings.TrimPrefix(r.URL.Path, "/bucket/")
-			begun.Add(1)
+		if r.Method != http.MethodHead && !r.URL.Query().Has("uploadId") && !r.URL.Query().Has("delete") {
+			if want = expected.Load().(string); r.URL.Path == "/bucket/"+want {
+				begun.Add(1)
+			}
 		}
 		asked := r.Header.Get("X-Amz-Server-Side-Encryption") + r.Header.Get("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id")
 		if strings.ReplaceAll(asked, ":", "") != want || !strings.Contains(r.Header.Get("Authorization"), "Credential=mine/") || r.Header.Get("X-Amz-Security-Token") != "t=" {
@@ -48,6 +50,7 @@ func TestEncryptionAndKeysOfAFile(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			expected.Store(key)
 			objecttest.Put(t, s, key, []byte("small"))
 			objecttest.Put(t, s, key, make([]byte, object.PartBytesMin+1))
 			object.Close(s)
