@@ -57,9 +57,18 @@ func checkHosts(hosts []string) error {
 			return fmt.Errorf("%q is no host name or address: write it without scheme and port", h)
 		case slices.Contains(hosts[:i], h):
 			return fmt.Errorf("%s is named twice: each broker needs a machine of its own", h)
-		case len(hosts) > 1 && (h == "localhost" || ip.IsLoopback()) && !onOneMachine(hosts):
-			return fmt.Errorf("no other machine reaches %s: for three brokers on one, write 127.0.0.1,127.0.0.2,127.0.0.3, or use thermocline dev", h)
 		}
+	}
+	if len(hosts) == 1 || onOneMachine(hosts) {
+		return nil
+	}
+	// localhost alone may keep loopback addresses from being a trial, so it is named before them.
+	i := slices.IndexFunc(hosts, func(h string) bool { return strings.EqualFold(h, "localhost") })
+	if i < 0 {
+		i = slices.IndexFunc(hosts, func(h string) bool { return net.ParseIP(h).IsLoopback() })
+	}
+	if i >= 0 {
+		return fmt.Errorf("no other machine reaches %s: for three brokers on one, write 127.0.0.1,127.0.0.2,127.0.0.3, or use thermocline dev", hosts[i])
 	}
 	return nil
 }
