@@ -22,6 +22,8 @@ type Cuts struct {
 	// TakenBy is the owner of the cluster that has been restored out of the bucket, and
 	// goes on in this one's place; else empty. See ClusterInfo.
 	TakenBy string
+	// Full: the bucket has no room for the next one.
+	Full bool
 }
 
 // CutShard is what the cuts say of one shard.
@@ -44,6 +46,7 @@ type (
 		Shards   []cutShardRow `json:"shards"`
 		TakenBy  string        `json:"taken_by,omitempty"`
 		Revision int64         `json:"revision,omitempty"`
+		Full     bool          `json:"full,omitempty"`
 	}
 	cutShardRow struct {
 		Shard  ShardID `json:"shard"`
@@ -54,7 +57,7 @@ type (
 )
 
 func encodeCuts(c *Cuts) []byte {
-	row := cutsRow{V: jsonVersion, Newest: c.Newest, Written: c.Written.UnixMilli(), Oldest: c.Oldest.UnixMilli(), Bytes: c.Bytes, TakenBy: c.TakenBy, Revision: c.Revision}
+	row := cutsRow{V: jsonVersion, Newest: c.Newest, Written: c.Written.UnixMilli(), Oldest: c.Oldest.UnixMilli(), Bytes: c.Bytes, TakenBy: c.TakenBy, Revision: c.Revision, Full: c.Full}
 	for _, id := range slices.Sorted(maps.Keys(c.Shards)) {
 		s := c.Shards[id]
 		row.Shards = append(row.Shards, cutShardRow{Shard: id, Newest: s.Newest, Kept: s.Kept, Lost: s.Lost})
@@ -69,7 +72,7 @@ func decodeCuts(r Row) (*Cuts, error) {
 	}
 	c := &Cuts{
 		Newest: row.Newest, Written: time.UnixMilli(row.Written), Oldest: time.UnixMilli(row.Oldest), Bytes: row.Bytes,
-		Shards: make(map[ShardID]CutShard, len(row.Shards)), TakenBy: row.TakenBy, Revision: row.Revision,
+		Shards: make(map[ShardID]CutShard, len(row.Shards)), TakenBy: row.TakenBy, Revision: row.Revision, Full: row.Full,
 	}
 	for _, s := range row.Shards {
 		c.Shards[s.Shard] = CutShard{Newest: s.Newest, Kept: s.Kept, Lost: s.Lost}

@@ -97,6 +97,8 @@
 // the objects deleted: a reader may still be using them, and a snapshot that refers to
 // them may be the newest in the store.
 //
+// All of that begins with writing. In a full bucket a DeadFinder tells which segments can be deleted without.
+//
 // # Lost objects
 //
 // What does no harm if the object comes back is done at once: a run that is missing

@@ -342,7 +342,11 @@ func (b *runBuilder) build(ctx context.Context, m *format.Manifest, j job) error
 	}
 	var replaces []uint32
 	if j.segments != nil {
-		info.First, info.Last = j.segments[0].ID, j.segments[len(j.segments)-1].ID
+		// It begins behind the last run, also where dead segments were dropped there.
+		info.First, info.Last = 1, j.segments[len(j.segments)-1].ID
+		if n := len(m.Runs); n > 0 {
+			info.First = m.Runs[n-1].Last + 1
+		}
 	} else {
 		info.First, info.Last = j.runs[0].First, j.runs[len(j.runs)-1].Last
 		for i := range j.runs {

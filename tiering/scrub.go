@@ -36,6 +36,8 @@ type ScrubOptions struct {
 	// Records names the records of which a damaged segment has these pieces, as far
 	// as they are known (nil: nothing is).
 	Records func(ctx context.Context, segment *format.SegmentRow, pieces []format.Extent) []DamagedRecords
+	// Bounds, if set, is Source.Bounds: a segment that no read is led to may be missing (DeadFinder).
+	Bounds func(format.PartitionRef) Bounds
 	// Compare holds records of an orphan against the shard's. Without it a segment goes once the
 	// shard has uploaded the same range of its log.
 	Compare func(ctx context.Context, part OrphanPart) Verdict
@@ -144,6 +146,9 @@ type scrub struct {
 	// segment was that. Segments are looked at first.
 	divergedTerms map[uint64]bool
 	undecided     bool
+	// needed are the segments in the run neededIn that reads are led to.
+	needed   map[format.SegmentID]bool
+	neededIn string
 }
 
 // part compares the next objects of a kind, in the order of their keys.
@@ -290,6 +295,9 @@ func (s *scrub) check(ctx context.Context, r *reference) error {
 	if still, err := s.referred(ctx, r.name); err != nil || !still {
 		return err // it has been replaced, and deleted
 	}
+	if dead, err := s.dead(ctx, r); err != nil || dead {
+		return err
+	}
 	s.report.Damaged++
 	if len(s.report.Damage) == scrubDamage {
 		return nil
@@ -304,6 +312,21 @@ func (s *scrub) check(ctx context.Context, r *reference) error {
 	}
 	s.report.Damage = append(s.report.Damage, d)
 	return nil
+}
+
+// dead tells that a segment's run leads to none of its records any more.
+func (s *scrub) dead(ctx context.Context, r *reference) (bool, error) {
+	if r.run == nil || s.Bounds == nil {
+		return false, nil
+	}
+	if s.neededIn != r.run.Key {
+		needed, err := neededSegments(ctx, s.Store, s.Cluster, r.run, s.Bounds)
+		if err != nil {
+			return false, unlessLost(err)
+		}
+		s.needed, s.neededIn = needed, r.run.Key
+	}
+	return !s.needed[r.segment.ID], nil
 }
 
 // problem says what is wrong with an object; nothing if it is as it was uploaded.

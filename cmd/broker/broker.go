@@ -154,6 +154,8 @@ func (l *diskLog) Failed() <-chan struct{} {
 	return l.Writer.Failed()
 }
 
+func (l *diskLog) hangs() bool { return l.headroom.Hanging() > 0 }
+
 // Start starts a broker and returns once it takes part: its log is recovered,
 // it is registered, and it accepts clients. On an error everything that was
 // started is stopped again.
@@ -230,6 +232,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	b.work.Go(func() { b.forgetPeers(b.ctx) })
 	b.work.Go(b.trimBuffers)
 	b.work.Go(func() { b.writer.headroom.Run(b.ctx, &b.writer, b.sealing.Blocked, b.log) })
+	b.work.Go(func() { b.writer.headroom.Probe(b.ctx, &b.writer, b.dir.FS(), datadir.LogDir) })
 	if err := b.startOffice(); err != nil {
 		return err
 	}
@@ -305,7 +308,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 		Logger: b.log,
 	})
 	if err == nil {
-		b.etcd.follow(b.ctx, b.view, b.wishes)
+		b.etcd.follow(b.ctx, b.view, b.wishes, b.writer.hangs)
 	}
 	return err
 }

@@ -14,8 +14,8 @@ type EmbeddedEtcd interface {
 	observe.EmbeddedEtcd
 	// Addr is where the broker's member is, or would be.
 	Addr() string
-	// Follow is given the brokers and which of them are drained.
-	Follow(cluster func() (*metadata.Cluster, []metadata.BrokerID))
+	// Follow is given the brokers and which of them are drained, and whether this one's disk hangs.
+	Follow(cluster func() (*metadata.Cluster, []metadata.BrokerID), diskHangs func() bool)
 	// Committed is the id of the etcd, that of the broker's member, and its committed index.
 	Committed() (cluster, member string, index uint64)
 }
@@ -35,7 +35,7 @@ func (e embeddedEtcd) addr() string {
 }
 
 // follow lets the members change with the brokers, while the view is current and ctx lasts.
-func (e embeddedEtcd) follow(ctx context.Context, view *metadata.View, wishes func() controller.Wishes) {
+func (e embeddedEtcd) follow(ctx context.Context, view *metadata.View, wishes func() controller.Wishes, diskHangs func() bool) {
 	if e.node == nil {
 		return
 	}
@@ -44,7 +44,7 @@ func (e embeddedEtcd) follow(ctx context.Context, view *metadata.View, wishes fu
 			return nil, nil
 		}
 		return view.Cluster(), wishes().Drained
-	})
+	}, diskHangs)
 }
 
 // members is controller.Config.EtcdMembers.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"thermocline/metadata"
 	metadatamemory "thermocline/metadata/memory"
+	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -45,14 +47,14 @@ func TestBrokerRefusesAnotherStore(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	right := o.Uploads
-	o.Uploads = memory.New(memory.Options{})
+	right, url := o.Uploads, o.Config.StoreURL
+	o.Uploads, o.Config.StoreURL = memory.New(memory.Options{}), "file:///mistyped"
 	b, err = Start(t.Context(), o)
 	if err == nil {
 		err = errors.Join(errors.New("it started"), b.Close())
 	}
 	refused(t, err, "broker 1", "lacks this cluster's cluster.json")
-	o.Uploads = right
+	o.Uploads, o.Config.StoreURL = right, url
 	if b, err = Start(t.Context(), o); err != nil {
 		t.Fatalf("with its own store again: %v", err)
 	}
@@ -111,6 +113,56 @@ func TestStoreIsCheckedOnceItAnswers(t *testing.T) {
 				refused(t, err, "belongs to cluster another")
 			case <-time.After(time.Minute):
 				t.Fatal("the store answers, and was not checked within a minute")
+			}
+		})
+	}
+}
+
+// At an unchanged store.url, no response of the store keeps a broker from starting again. It says what is
+// wrong, changes nothing there, and takes nothing for lost.
+func TestABrokerThatHasServedAlwaysStarts(t *testing.T) {
+	marked := func(body []byte) *faulty.Store {
+		store := memory.New(memory.Options{})
+		if err := store.Put(t.Context(), format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}); err != nil {
+			t.Fatal(err)
+		}
+		return faulty.New(store, 1)
+	}
+	forbidden := marked([]byte("unread"))
+	forbidden.SetHook(func(op faulty.Op) error { return object.NewError("get", op.Key, object.ErrDenied, nil) })
+	for said, store := range map[string]*faulty.Store{
+		"lacks this cluster's":       faulty.New(memory.New(memory.Options{}), 1),
+		"belongs to cluster another": marked(format.Marker{Cluster: "another", ID: "its"}.Encode()),
+		format.ErrCorrupt.Error():    marked([]byte("<html>")),
+		object.ErrDenied.Error():     forbidden,
+	} {
+		t.Run(said, func(t *testing.T) {
+			t.Parallel()
+			o := markedOptions(t, memory.New(memory.Options{}))
+			b, err := Start(t.Context(), o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			until(t, b.Ready)
+			if err := b.Close(); err != nil {
+				t.Fatal(err)
+			}
+			o.Uploads, o.Cold = store, store
+			if b, err = Start(t.Context(), o); err != nil {
+				t.Fatal(err)
+			}
+			until(t, b.Ready)
+			until(t, remarked([]*Broker{b}, said, true))
+			_, unread := b.cold.GetRange(t.Context(), "segment", 0, make([]byte, 1))
+			_, undeleted := b.uploads.Delete(t.Context(), []string{format.MarkerKey})
+			if !errors.Is(unread, object.ErrUnavailable) || !errors.Is(undeleted, object.ErrUnavailable) {
+				t.Errorf("expected the store to count as away, found %v and %v", unread, undeleted)
+			}
+			if err := b.Close(); err != nil {
+				t.Error(err)
+			}
+			if n := store.Counts(object.OpPut).Calls + store.Counts(object.OpDelete).Calls; n > 0 {
+				t.Errorf("%d requests would have changed the store", n)
 			}
 		})
 	}

@@ -38,6 +38,33 @@ func TestNotReadyWhileTheDiskHangs(t *testing.T) {
 	w.read()
 }
 
+// Nobody writes: the broker finds out by itself, and the others take its shards and count it as away.
+func TestAnIdleBrokerStepsAsideWhileItsDiskHangs(t *testing.T) {
+	w := newWard(t, 3)
+	disk := vfs.NewFaulty(vfs.OS(w.brokers[2].cfg.DataDir), nil)
+	w.stop(2)
+	w.start(2, disk)
+	sick := w.brokers[2]
+	state := func(well bool) func() error {
+		return func() error {
+			if leads, alive := len(sick.replicas.Led()) > 0, w.brokers[0].view.Cluster().Alive(sick.id); leads != well || alive != well {
+				return fmt.Errorf("it leads: %v, and is listed: %v", leads, alive)
+			}
+			return nil
+		}
+	}
+	until(t, state(true))
+	hanging, answer := context.WithCancel(w.ctx)
+	defer answer()
+	disk.SetJudge(func(vfs.Op) error { <-hanging.Done(); return nil })
+	until(t, state(false))
+	w.must(says(sick.Ready(), "the disk of"))
+	w.write(1)
+	answer()
+	until(t, sick.Ready)
+	w.read()
+}
+
 // lateList is a store that answers no listing of one shard's objects until it is told to.
 type lateList struct {
 	object.Store

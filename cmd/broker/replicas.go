@@ -84,7 +84,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	}
 	b.upkeep = upkeep.New(upkeep.Options{
 		View: b.view, Settings: b.settings, Store: b.uploads, Reader: b.reader, Ready: b.witness.Wait, Sealer: b.sealing.Sealer,
-		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, Snapshot: b.newest.State, DeleteDelay: b.cfg.DeleteDelay,
+		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, Snapshot: b.newest.State, Full: b.uploads.Full, DeleteDelay: b.cfg.DeleteDelay,
 		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, Logger: b.log,
 	})
 	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.witness.Wait, View: b.view, Rebuilt: b.fail})

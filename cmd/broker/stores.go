@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/cmd/datadir"
+	"thermocline/ingest/archive"
 	"thermocline/ingest/survivor"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
@@ -26,8 +28,10 @@ type Stores struct {
 	mayCreate bool // store.create.bucket
 	// failure is why the self-check has not passed yet; nil once it has.
 	failure atomic.Pointer[error]
-	stop    context.CancelFunc
-	work    sync.WaitGroup
+	// checkLater begins to repeat the self-check in the background, once.
+	checkLater func()
+	stop       context.CancelFunc
+	work       sync.WaitGroup
 }
 
 const (
@@ -45,7 +49,8 @@ const (
 
 // OpenStores opens store.url and tries what a broker relies on. What the store
 // does wrong is an error that names it. A store that is away or full is a warning,
-// and is checked in the background until it passes.
+// and is checked in the background until it passes. A broker that has served its cluster before
+// starts whatever the store does, and checks it once the store is known to be the cluster's.
 func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores, error) {
 	uploads, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: uploadConns, Logger: log})
 	if err != nil {
@@ -58,16 +63,25 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: stop}
 	s.Uploads = object.NewCounted(checked{uploads, s})
+	s.checkLater = sync.OnceFunc(func() {
+		if c.Role != config.Reader {
+			s.work.Go(func() { watchBucket(background, uploads, log) })
+		}
+		if s.Err() != nil {
+			s.work.Go(func() { s.recheck(background, log) })
+		}
+	})
 	if c.Role == config.Reader { // its keys may be read-only, and reading the marker tries them
+		return s, nil
+	}
+	if datadir.TookPart(c.DataDir) {
+		s.failure.Store(new(fmt.Errorf("the self-check has not run yet: %w", object.ErrUnavailable)))
 		return s, nil
 	}
 	if err := s.check(ctx, log); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	s.work.Go(func() { watchBucket(background, uploads, log) })
-	if s.Err() != nil {
-		s.work.Go(func() { s.recheck(background, log) })
-	}
+	s.checkLater()
 	return s, nil
 }
 
@@ -107,6 +121,9 @@ func (s *Stores) recheck(ctx context.Context, log *slog.Logger) {
 		pause = min(2*pause, recheckFailed)
 		if object.Retryable(err) {
 			pause = recheckAway
+		} else if !logged && errors.Is(err, object.ErrFull) {
+			log.Error("the bucket is full: "+archive.FullRemedy, "error", err)
+			logged = true
 		} else if !logged && !errors.Is(err, object.ErrUnavailable) {
 			log.Error("the object store has failed its self-check, which is repeated until it passes", "error", err)
 			logged = true
@@ -163,12 +180,20 @@ func (c checked) CheckErr() error      { return c.of.Err() }
 func (c checked) Unwrap() object.Store { return c.Store }
 func (c checked) Close() error         { return object.Close(c.Store) }
 
+// checkLater has a store from OpenStores checked in the background, unless it has passed.
+func checkLater(store object.Store) {
+	if c, ok := object.As[checked](store); ok {
+		c.of.checkLater()
+	}
+}
+
 // checkedFirst is the store as the founding of a cluster sees it: unreadable until it has passed the
 // self-check. So no cluster is founded on a store that was away at the start and will not do.
 type checkedFirst struct{ object.Store }
 
 // GetRange implements object.Store.
 func (c checkedFirst) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	checkLater(c.Store)
 	switch err := object.CheckErr(c.Store); {
 	case errors.Is(err, object.ErrUnavailable):
 		return 0, object.NewError("get", key, object.ErrUnavailable, errors.New(err.Error()))
@@ -188,14 +213,20 @@ func (b *Broker) ownStore() bool { return strings.HasPrefix(b.cfg.StoreURL, inPr
 // checkStore finds out whether the store is the cluster's: beside the broker, if it
 // does not answer at once.
 func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
-	b.marker = marker.New(b.uploads, b.store, clusterID, b.log)
+	b.marker = marker.New(b.uploads.Store, b.store, clusterID, b.log)
 	if b.ownStore() {
 		b.marker.Trust()
+		checkLater(b.uploads)
 		return nil
+	}
+	url := storeurl.Redact(b.cfg.StoreURL)
+	if b.dir != nil && datadir.TookPart(b.cfg.DataDir) {
+		b.marker.Resume(!datadir.StoreChanged(b.cfg.DataDir, url))
 	}
 	if err := b.marker.Start(ctx); err != nil {
 		return err
 	}
+	b.uploads.Marker, b.cold = b.marker, &archive.Guarded{Store: b.cold, Marker: b.marker}
 	if b.dir != nil && b.marker.Doubt() == nil {
 		if err := survivor.CheckStart(ctx, b.uploads, b.view.Cluster(), b.dir.Recovered()); err != nil {
 			return err
@@ -207,6 +238,13 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 	b.work.Go(func() {
 		if err := b.marker.Run(b.ctx); err != nil {
 			b.fail(fmt.Errorf("broker %d: %w", b.id, err))
+		}
+		if b.dir == nil || b.marker.Doubt() != nil {
+			return
+		}
+		checkLater(b.uploads)
+		if err := datadir.NoteStore(b.cfg.DataDir, url); err != nil {
+			b.log.Warn("store.url could not be noted in data.dir", "error", err)
 		}
 	})
 	return nil

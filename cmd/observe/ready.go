@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/ingest/archive"
 	"thermocline/metadata"
 	"thermocline/tiering/object"
 )
@@ -20,7 +21,7 @@ func (b *Broker) Ready() error {
 	if b.Leaders != nil {
 		return b.readerReady()
 	}
-	if err := cmp.Or(b.Disk.err(), b.Registration.Suspended()); err != nil { // what else is wrong follows from it
+	if err := cmp.Or(b.Disk.err(), b.diskHangs(), b.Registration.Suspended()); err != nil { // what else is wrong follows from it
 		return fmt.Errorf("broker %d: %w", b.ID, err)
 	}
 	reasons := b.outside()
@@ -97,7 +98,10 @@ func (b *Broker) Remarks() []string {
 	if why := b.Store.Marker.Doubt(); why != nil {
 		out = append(out, fmt.Sprintf("broker %d: it is not known whether %s is this cluster's store, and nothing is put into it: %v", b.ID, b.Store.Uploads, why))
 	}
-	if err := object.CheckErr(b.Store.Uploads); errors.Is(err, object.ErrFull) || err != nil && !errors.Is(err, object.ErrUnavailable) {
+	if b.Store.Uploads.Full() {
+		out = append(out, fmt.Sprintf("broker %d: the bucket is full: %s", b.ID, archive.FullRemedy))
+	}
+	if err := object.CheckErr(b.Store.Uploads); err != nil && !errors.Is(err, object.ErrUnavailable) {
 		out = append(out, fmt.Sprintf("broker %d: the store has not passed its self-check: %v", b.ID, err))
 	}
 	for _, remark := range b.Certs.Remarks() {
@@ -189,6 +193,13 @@ func (b *Broker) readerReady() error {
 	return nil
 }
 
+func (b *Broker) diskHangs() error {
+	if d := b.Disk.Headroom.Hanging(); d > 0 {
+		return fmt.Errorf("the disk of %s hangs: the log has waited for it for %v. Look at the device and the kernel's messages; this broker goes on by itself once it answers", b.Config.DataDir, d)
+	}
+	return nil
+}
+
 // diskTroubles says what is wrong with b's disk: what keeps a shard from being served
 // here, and what does not.
 func (b *Broker) diskTroubles() (blocking []error, remarks []string) {
@@ -198,10 +209,6 @@ func (b *Broker) diskTroubles() (blocking []error, remarks []string) {
 		} else {
 			remarks = append(remarks, err.Error())
 		}
-	}
-	if d := b.Disk.Headroom.Hanging(); d > 0 {
-		blocking = append(blocking, fmt.Errorf("broker %d: the disk of %s hangs: the log has waited for it for %v. Look at the device and the kernel's messages; this broker goes on by itself once it answers",
-			b.ID, b.Config.DataDir, d))
 	}
 	if b.Disk.usage().VolumeFull {
 		remarks = append(remarks, fmt.Sprintf("broker %d: the volume of %s is full: this broker takes no records and serves what it has; free %v there, and it goes on by itself",

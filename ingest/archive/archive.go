@@ -185,6 +185,9 @@ func (a *Archiver) turn(ctx context.Context, wanted func(Shard) bool) {
 			a.failures.Add(1)
 			a.o.Logger.Warn("a shard's snapshot did not get into the bucket, will try again", "shard", s.ID, "error", err)
 		}
+		if errors.Is(err, object.ErrFull) { // a restore needs a new snapshot as soon as there is room
+			last.failures = 0
+		}
 		a.last[s.ID] = last
 	}
 }

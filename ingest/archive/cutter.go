@@ -99,6 +99,8 @@ type term struct {
 	told    *metadata.Cuts
 	// completed: the numbers that the listing lacks were probed.
 	completed bool
+	// full: the bucket had no room for the last one.
+	full bool
 }
 
 // known is a cut in the store.
@@ -165,6 +167,10 @@ func (c *Cutter) turn(ctx context.Context) {
 	case ctx.Err() != nil:
 	case errors.Is(err, metadata.ErrFenced):
 		c.term = term{} // the office is another's, or was for a while
+	case errors.Is(err, object.ErrFull):
+		c.failures.Add(1)
+		c.failed = true
+		c.say("the bucket is full: "+FullRemedy, "error", err)
 	case err != nil:
 		c.failures.Add(1)
 		c.failed = true
@@ -182,7 +188,7 @@ func (c *Cutter) turn(ctx context.Context) {
 // needs newer ones.
 func (c *Cutter) pause() time.Duration {
 	wanted := min(c.o.Age/2, max(c.o.Delay, cutLook), Alive)
-	if c.soon {
+	if c.soon || c.full {
 		wanted = min(wanted, cutSoon)
 	}
 	if c.awaited {
@@ -220,17 +226,18 @@ func (c *Cutter) step(ctx context.Context) error {
 		c.stepped = time.Time{} // somebody else was first: the next turn looks who
 		return nil
 	}
-	if err != nil {
+	// A full bucket is that for every broker, and old checkpoints must go on making room.
+	if c.full = errors.Is(err, object.ErrFull); err != nil && !c.full {
 		return err
 	}
 	c.due = time.Time{}
 	if len(c.known) == 0 {
-		return nil // the store does not list it yet
+		return err // the store does not list it yet
 	}
 	if err := c.complete(ctx); err != nil {
 		return err
 	}
-	return errors.Join(c.trim(ctx), c.sweep(ctx), c.tell(ctx))
+	return errors.Join(err, c.trim(ctx), c.sweep(ctx), c.tell(ctx))
 }
 
 // look learns of the cuts that were written since the last look.
@@ -358,7 +365,7 @@ func (c *Cutter) write(ctx context.Context) error {
 	sum := sha256.Sum256(content)
 	if n := len(c.known); n > 0 {
 		nextTurn := c.stepped.Add(c.pause())
-		if sum == c.content && nextTurn.Sub(c.put) <= Alive && c.known[n-1].snapshots != nil {
+		if !c.full && sum == c.content && nextTurn.Sub(c.put) <= Alive && c.known[n-1].snapshots != nil {
 			return nil
 		}
 		cut.Number = c.known[n-1].Number
@@ -451,7 +458,7 @@ func (c *Cutter) tell(ctx context.Context) error {
 	newest := c.known[len(c.known)-1]
 	now := &metadata.Cuts{
 		Newest: newest.Number, Written: time.UnixMilli(newest.StoredUnixMilli), Oldest: time.UnixMilli(c.known[0].StoredUnixMilli), Bytes: newest.Size,
-		Shards: make(map[metadata.ShardID]metadata.CutShard, len(newest.snapshots)), TakenBy: c.takenBy(), Revision: newest.revision,
+		Shards: make(map[metadata.ShardID]metadata.CutShard, len(newest.snapshots)), TakenBy: c.takenBy(), Revision: newest.revision, Full: c.full,
 	}
 	for id, s := range newest.snapshots {
 		now.Shards[id] = metadata.CutShard{Newest: s.Object.Number, Kept: c.kept(id), Lost: c.lost[id] == s.Object}

@@ -1,12 +1,25 @@
 package archive
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"sync/atomic"
+	"time"
 
 	"thermocline/metadata"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
+
+// fullFor is how long a PUT that was refused for lack of room counts. Uploads and checkpoints are
+// tried again sooner.
+const fullFor = 30 * time.Second
+
+// FullRemedy says what to do about a full bucket.
+const FullRemedy = "records are kept in the log, until that is full. Raise the quota, or delete topics or lower their retention: " +
+	"segments that hold only removed records are then deleted; those shared with other topics need some room to be rewritten"
 
 // Guarded is a cluster's store for all of its brokers that write. Once another cluster
 // was restored out of it and goes on in its place (metadata.Cuts), it takes nothing and
@@ -15,6 +28,50 @@ type Guarded struct {
 	object.Store
 	// View is nil before the metadata is known; then the store is open.
 	View *metadata.View
+	// Marker, if set, closes the store in the same way while it may be somebody else's. What it
+	// lacks does not count as missing meanwhile.
+	Marker *marker.Marker
+
+	refused atomic.Pointer[refusal]
+}
+
+// refusal is the last PUT for which the bucket had no room.
+type refusal struct {
+	at   time.Time
+	size int64
+}
+
+// Full tells whether this broker, or the controller with a checkpoint, has found the bucket full.
+func (g *Guarded) Full() bool {
+	last := g.refused.Load()
+	return last != nil && time.Since(last.at) < fullFor || g.View != nil && g.View.Cuts().Full || errors.Is(object.CheckErr(g.Store), object.ErrFull)
+}
+
+// doubt is why the store is not known to be the cluster's. It wraps nothing, since that may be a missing object.
+func (g *Guarded) doubt() error {
+	if g.Marker == nil || g.Marker.Doubt() == nil {
+		return nil
+	}
+	return errors.New("it is not known whether this is the cluster's store")
+}
+
+// GetRange implements object.Store.
+func (g *Guarded) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	n, err := g.Store.GetRange(ctx, key, offset, p)
+	return n, g.unlessDoubted("get", key, err)
+}
+
+// Head implements object.Store.
+func (g *Guarded) Head(ctx context.Context, key string) (object.Info, error) {
+	info, err := g.Store.Head(ctx, key)
+	return info, g.unlessDoubted("head", key, err)
+}
+
+func (g *Guarded) unlessDoubted(op, key string, err error) error {
+	if err == nil || errors.Is(err, object.ErrUnavailable) || errors.Is(err, context.Canceled) || g.doubt() == nil {
+		return err
+	}
+	return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("%w: %s", g.doubt(), err.Error()))
 }
 
 // Err says why the store is closed to this cluster; nil: it is not.
@@ -30,15 +87,23 @@ func (g *Guarded) Err() error {
 
 // Put implements object.Store.
 func (g *Guarded) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
-	if err := g.Err(); err != nil {
+	if err := cmp.Or(g.Err(), g.doubt()); err != nil {
 		return object.NewError("put", key, object.ErrUnavailable, err)
 	}
-	return g.Store.Put(ctx, key, body, o)
+	err := g.Store.Put(ctx, key, body, o)
+	// A quota that is nearly reached takes small objects still.
+	switch last := g.refused.Load(); {
+	case errors.Is(err, object.ErrFull):
+		g.refused.Store(&refusal{time.Now(), body.Size()})
+	case err == nil && last != nil && body.Size() >= last.size:
+		g.refused.CompareAndSwap(last, nil)
+	}
+	return err
 }
 
 // Delete implements object.Store.
 func (g *Guarded) Delete(ctx context.Context, keys []string) (map[string]error, error) {
-	if err := g.Err(); err != nil {
+	if err := cmp.Or(g.Err(), g.doubt()); err != nil {
 		return nil, object.NewError("delete", "", object.ErrUnavailable, err)
 	}
 	return g.Store.Delete(ctx, keys)

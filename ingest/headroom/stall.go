@@ -12,20 +12,24 @@ import (
 // hanging. Samples are counted, not time, since the whole process may have stood still.
 const hangsAfter = 5
 
-// stall finds a disk that neither answers nor fails. An idle log's is found by the next append.
+// stall finds a disk that neither answers nor fails. An idle log's is found by Watch.Probe.
 type stall struct {
-	groups  int64 // committed at the last sample
-	samples atomic.Int64
+	groups, probed int64 // committed, and ended, at the last sample
+	samples        atomic.Int64
+	// probing: a probe is under way; probes have ended.
+	probing atomic.Bool
+	probes  atomic.Int64
 }
 
 func (s *stall) observe(now wal.Stats, log *slog.Logger) {
-	if now.Busy && now.Groups == s.groups {
+	groups, probes := s.groups, s.probed
+	s.groups, s.probed = now.Groups, s.probes.Load()
+	if s.groups == groups && (now.Busy || s.probing.Load() && s.probed == probes) {
 		if s.samples.Add(1) == hangsAfter {
 			log.Error("the log's disk hangs: this broker takes no records until it answers; look at the device and the kernel's messages")
 		}
 		return
 	}
-	s.groups = now.Groups
 	if n := s.samples.Swap(0); n >= hangsAfter {
 		log.Info("the log's disk answers again", "after", time.Duration(n)*sampleEvery)
 	}

@@ -97,6 +97,9 @@ type (
 		UpTo   uint64
 		Spared []uint64
 	}
+	// DropSegments makes garbage of up to MaxGarbageNames segments that are in no run, by ascending id.
+	// The proposer has found none of their records to be needed. Ids of others are passed over. Result: nil.
+	DropSegments struct{ IDs []uint64 }
 	// MoveLogStarts moves the log starts of up to MaxMoves partitions, ascending by
 	// Ref, none above its high watermark. Partitions that are gone or whose log
 	// starts further up are passed over: so it may be repeated. Result: int, how many

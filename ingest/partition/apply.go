@@ -209,6 +209,8 @@ func (s *stateMachine) applyCommand(e *shard.Applied, it item) (o outcome, err e
 		o.result, o.err = c.apply(s)
 	case *Collected:
 		a.store.garbage.collect(c.UpTo, c.Spared)
+	case *DropSegments:
+		o.err = a.store.dropSegments(c.IDs, e.Index, a.clock.now)
 	case *MoveLogStarts:
 		o.result = s.applyLogStarts(c)
 	case *MarkCleaned:

@@ -10,7 +10,7 @@ import (
 
 // directory is what the shard knows of the store. Segments follow each other without
 // a gap in the log, from its first entry to the tiered index; runs cover adjacent
-// segments, from the first on, each once; those that no run covers have a row. So a
+// segments, from the first on, each once; those that no run covers have a row, unless they were dropped. So a
 // commit is taken only if it continues the segments, or replaces current runs by one
 // over the same. Numbers are never used again. The manifest is replaced, never
 // changed: readers may keep it.
@@ -47,6 +47,28 @@ func (d *directory) addSegment(r *format.SegmentRow) (format.SegmentID, error) {
 	m.TieredIndex = row.LastIndex
 	d.manifest = &m
 	return row.ID, nil
+}
+
+// dropSegments turns the rows of dead segments into garbage; time is the shard's.
+func (d *directory) dropSegments(ids []uint64, index uint64, time int64) error {
+	m := *d.manifest
+	m.Segments = nil
+	var names []format.Name
+	for _, row := range d.manifest.Segments {
+		if name, err := format.ParseName(row.Key); err == nil && slices.Contains(ids, uint64(row.ID)) {
+			names = append(names, name)
+		} else {
+			m.Segments = append(m.Segments, row)
+		}
+	}
+	if d.garbage.names+len(names) > MaxGarbage {
+		return fmt.Errorf("dropping segments: %d names wait: %w", d.garbage.names, ErrGarbageFull)
+	}
+	if len(names) > 0 {
+		d.garbage.add(garbageMark{index, time, names})
+		d.manifest = &m
+	}
+	return nil
 }
 
 // reach has the store end where a new life begins: of what lies between, nothing is left.

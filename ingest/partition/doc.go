@@ -50,6 +50,7 @@
 //	20 forget topic   topic id 16 B
 //	21 depart         target v, number v
 //	22 expiry         of producers: milliseconds z
+//	23 drop segments  count v, count x id v, as the difference from the one before
 //
 // Within bodies: v is an unsigned varint, z a zigzag varint, s a length (v) and
 // that many bytes. A config is a count (v) and that many pairs of s, by key

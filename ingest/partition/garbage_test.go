@@ -239,6 +239,7 @@ func TestItemsGolden(t *testing.T) {
 	d.must(&ForgetTopic{key(9, 0).Topic})
 	d.must(&Depart{Transfer{8, 1}})
 	d.must(&SetProducerExpiry{60_000})
+	d.must(&DropSegments{IDs: []uint64{2, 5}})
 	for _, e := range d.log {
 		for pos := 0; pos < len(e.payload); {
 			it, next, err := nextItem(e.payload, pos)
@@ -287,4 +288,30 @@ func TestNewerRowsAreNotCorrupt(t *testing.T) {
 	row := bytes.Index(image, format.AppendRunRow(nil, &c.Run))
 	image[row] = 99
 	wantErr(t, NewSet(d.s.opt).Restore(bytes.NewReader(reseal(image))), ErrNewerVersion)
+}
+
+func TestDroppedSegmentsBecomeGarbage(t *testing.T) {
+	known := 5
+	d := newDriver(t, Options{Known: func() int { return known }})
+	d.create(key(1, 0))
+	for range 3 {
+		d.must(&Produce{Key: key(1, 0), Batch: plain(1, 1)})
+		first := d.s.Manifest().TieredIndex + 1
+		name := format.Name{Kind: format.KindSegment, Shard: 7, Term: 5, Number: first, Random: 1}
+		d.must(&TierSegment{Row: format.SegmentRow{Key: name.Key(), FirstIndex: first, LastIndex: d.index}})
+	}
+	before := d.s.Manifest()
+	drop := &DropSegments{IDs: []uint64{1, 3, 9}}
+	_, err := d.do(drop)
+	wantErr(t, err, ErrNotYetKnown)
+	known = 6
+	d.must(drop)
+	d.must(drop)
+	for _, s := range []*Set{d.s, restored(t, d.s.opt, imageOf(t, d.s))} {
+		want(t, "rows", len(s.Manifest().Segments), 1)
+		want(t, "row", s.Manifest().Segments[0].Key, before.Segments[1].Key)
+		want(t, "tiered index", s.Manifest().TieredIndex, before.TieredIndex)
+		want(t, "commits with garbage", len(s.Garbage()), 1)
+		want(t, "garbage", s.Garbage()[0].Names[1].Key(), before.Segments[2].Key)
+	}
 }

@@ -36,6 +36,7 @@ const (
 	itemForget
 	itemDepart
 	itemProducerExpiry
+	itemDropSegments
 	itemKinds // one more than the last
 )
 
@@ -190,6 +191,8 @@ func appendCommand(b []byte, cmd any) ([]byte, itemKind, error) {
 	case *Collected:
 		b = binary.AppendUvarint(b, c.UpTo)
 		return appendAscending(b, c.Spared), itemCollected, nil
+	case *DropSegments:
+		return appendAscending(b, c.IDs), itemDropSegments, nil
 	case *MoveLogStarts:
 		return appendLogStarts(b, c.Starts), itemLogStarts, nil
 	case *MarkCleaned:
@@ -253,6 +256,8 @@ func decodeCommand(it item) (cmd any, err error) {
 		cmd = c
 	case itemCollected:
 		cmd = &Collected{UpTo: d.uvarint(), Spared: d.ascending(MaxGarbageNames, "spared commits")}
+	case itemDropSegments:
+		cmd = &DropSegments{IDs: d.ascending(MaxGarbageNames, "segments")}
 	case itemLogStarts:
 		cmd = &MoveLogStarts{Starts: d.logStarts()}
 	case itemCleaned:
@@ -309,6 +314,10 @@ func checkCommand(cmd any) error {
 	case *Collected:
 		if len(c.Spared) > MaxGarbageNames || !ascending(len(c.Spared), func(i int) uint64 { return c.Spared[i] }) {
 			return bad("spared commits", c.Spared)
+		}
+	case *DropSegments:
+		if len(c.IDs) > MaxGarbageNames || !ascending(len(c.IDs), func(i int) uint64 { return c.IDs[i] }) {
+			return bad("segments", c.IDs)
 		}
 	case *MoveLogStarts:
 		if len(c.Starts) > MaxMoves || !ascending(len(c.Starts), func(i int) uint64 { return uint64(c.Starts[i].Ref) }) {

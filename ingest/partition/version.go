@@ -11,12 +11,12 @@ import (
 // Version 2 has the commands that delete and compact: Collected, MoveLogStarts,
 // MarkCleaned, and CommitRun with Garbage or a run that tells its Bytes. Version 3 has
 // transactions: BeginTransaction and EndTransaction. Version 4 has Copy, and the commands
-// of moves. Version 5 has SetProducerExpiry.
+// of moves. Version 5 has SetProducerExpiry, and version 6 DropSegments.
 //
 // A replica stops at an item that it does not know, and an older binary knows no
 // newer ones. So brokers register with this number, and a leader proposes what is
 // new only once every replica's broker knows it (Options.Known).
-const Version = 5
+const Version = 6
 
 // ImageVersion is the newest format of snapshots that this binary reads.
 const ImageVersion = imageVersion
@@ -35,6 +35,8 @@ func recentRow(r *format.RunRow) bool { return r.Bytes != 0 || r.Scattered != 0 
 // commandVersion is the version that has a command.
 func commandVersion(cmd any) int {
 	switch c := cmd.(type) {
+	case *DropSegments:
+		return 6
 	case *SetProducerExpiry:
 		return 5
 	case *Copy, moveCommand:

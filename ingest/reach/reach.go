@@ -11,7 +11,10 @@
 // it for away, and hands its shards to those that do. If the store is away for all, none does.
 // It gives its lease up here too: an etcd member that can read nothing may still pass renewals on.
 //
-// Either way it hangs up on its clients: many ask only a broker that they are connected to, and
+// A disk that hangs is met in the same way: the broker hands its shards over, and then gives its lease
+// up. If all disks hang, no hand-over succeeds, and all go on serving what they have.
+//
+// In each case it hangs up on its clients: many ask only a broker that they are connected to, and
 // this one may not know who leads now.
 //
 // The question goes over a transport.Talk, and is the byte 'R'. The answer is 'R' and a byte:
@@ -48,6 +51,7 @@ var (
 	ErrCutOff = errors.New("it has a connection in both directions with no other broker, and counts as away until it has: " +
 		"look at firewalls before peer.listener, at the address that it advertises, and at secrets and certificates")
 	ErrNoMetadata = errors.New("the metadata store answers other brokers and not this one, which counts as away until it does: look at the network to etcd")
+	errDiskHangs  = errors.New("its disk hangs, and it counts as away until that responds")
 )
 
 // Registration is a metadata.Registration.
@@ -73,6 +77,8 @@ type Watch struct {
 	Registration Registration
 	// Leads tells whether a shard is led here. Then a majority answers, and clients need this broker.
 	Leads func() bool
+	// DiskHangs may be nil.
+	DiskHangs func() bool
 	// HandOver asks that the shards that are led here go to any of these.
 	HandOver func(to []metadata.ReplicaID)
 	// Others lists the brokers to ask (func Others); Current tells whether that is up to date.
@@ -87,6 +93,8 @@ type Watch struct {
 	Logger *slog.Logger
 
 	peers, store trouble
+	// hung: the disk hangs, and others have taken the shards.
+	hung bool
 }
 
 // trouble is what the last rounds have shown of one kind of connection.
@@ -117,12 +125,23 @@ func (w *Watch) Run(ctx context.Context) {
 		case <-tick.C:
 		}
 		others := w.Others()
+		w.checkDisk(others)
 		var both sync.WaitGroup
 		both.Go(func() { w.checkStore(ctx, others) })
 		w.checkPeers(ctx, others)
 		both.Wait()
 		w.judge()
 	}
+}
+
+// checkDisk hands shards over while the disk hangs.
+func (w *Watch) checkDisk(others []metadata.ReplicaID) {
+	if w.DiskHangs == nil || !w.DiskHangs() {
+		w.hung = false
+		return
+	}
+	w.HandOver(others)
+	w.hung = w.hung || len(others) > 0 && !w.Leads()
 }
 
 // checkPeers asks to be called back.
@@ -155,6 +174,8 @@ func (w *Watch) checkStore(ctx context.Context, others []metadata.ReplicaID) {
 func (w *Watch) judge() {
 	var why error
 	switch {
+	case w.hung:
+		why = errDiskHangs
 	case w.peers.own:
 		why = ErrCutOff
 	case w.store.own:
@@ -168,7 +189,7 @@ func (w *Watch) judge() {
 		w.Logger.Error("this broker is cut off", "error", why)
 		w.Registration.Suspend(why)
 	}
-	if w.peers.failed >= patience || w.store.own && !w.Leads() {
+	if w.peers.failed >= patience || w.hung || w.store.own && !w.Leads() {
 		w.HangUp(visit)
 	}
 }

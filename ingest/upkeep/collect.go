@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -15,6 +16,11 @@ import (
 func (u *Upkeep) Collect(ctx context.Context, r *replica.Replica, _ uint64) {
 	if !u.o.Ready(ctx) {
 		return
+	}
+	if u.o.Full != nil {
+		var freeing sync.WaitGroup
+		freeing.Go(func() { u.freeWhenFull(ctx, r) })
+		defer freeing.Wait()
 	}
 	tiering.Collect(ctx, tiering.CollectOptions{
 		Cluster: u.o.View.Cluster().Info.ID, Store: u.o.Store, Queue: garbage{r, u},

@@ -34,7 +34,7 @@ func (u *Upkeep) checkMarker(ctx context.Context, id metadata.ShardID, found *ti
 	line := bytes.TrimSpace(format.Marker{Cluster: c.Info.ID, ID: mark}.Encode())
 	found.Damaged++
 	found.Damage = append(found.Damage, tiering.Damage{
-		Object: format.MarkerKey, Problem: fmt.Sprintf("missing or damaged, and no broker starts without it: put it back as this one line, %s", line),
+		Object: format.MarkerKey, Problem: fmt.Sprintf("missing or damaged, and a broker that starts without it uploads nothing: put it back as this one line, %s", line),
 	})
 	return nil
 }

@@ -146,6 +146,7 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 		Compare: func(ctx context.Context, part tiering.OrphanPart) tiering.Verdict {
 			return CompareOrphan(ctx, u.o.Reader, r.State(), part)
 		},
+		Bounds:    boundsOf(r),
 		Sightings: &u.scrubbed(r.ID).sightings, Grace: u.o.DeleteDelay, Now: time.Now,
 		BytesPerSecond: scrubVerifyRate, Pause: scrubPause,
 	})

@@ -42,6 +42,8 @@ type Options struct {
 	AskSnapshot func(id metadata.ShardID, index uint64)
 	// Snapshot reads a shard's newest one in the store.
 	Snapshot func(context.Context, metadata.ShardID) (*partition.Set, error)
+	// Full tells whether the bucket is full; nil: it never is.
+	Full func() bool
 	// DeleteDelay is how long what nothing refers to is kept all the same.
 	DeleteDelay time.Duration
 	// Window is how far back a restore may go (restore.window.ms).

@@ -53,6 +53,7 @@ type Node struct {
 	// failure is why the last survey failed, and joinFailure why the last attempt to join did.
 	failure, joinFailure error
 	cluster              func() (*metadata.Cluster, []metadata.BrokerID)
+	diskHangs            func() bool
 }
 
 // StartNode starts the broker's member if it has one. Like Start, it returns before etcd serves.
@@ -207,11 +208,11 @@ func (n *Node) follow(ctx context.Context, server *Server) {
 	if n.failure = err; err == nil {
 		n.surveyed = found
 	}
-	endpoints := n.endpoints()
+	endpoints, hangs := n.endpoints(), n.diskHangs != nil && n.diskHangs()
 	n.mu.Unlock()
 	state := n.State()
-	switch leaves := slices.Contains(state.Drained, n.c.Broker) && len(endpoints) > 0; {
-	case server != nil && !leaves: // one that leaves turns to the others in good time
+	switch avoid := (hangs || slices.Contains(state.Drained, n.c.Broker)) && len(endpoints) > 0; {
+	case server != nil && !avoid: // one that leaves turns to the others in good time
 		n.c.Use(server.Client(), endpoints)
 	case len(endpoints) > 0:
 		n.c.Use(nil, endpoints)
@@ -259,11 +260,12 @@ func (n *Node) member() *Server {
 }
 
 // Follow has the node take part in changes of the members, once its broker has registered. cluster
-// returns the brokers and which of them are drained, or nil while that is not known.
-func (n *Node) Follow(cluster func() (*metadata.Cluster, []metadata.BrokerID)) {
+// returns the brokers and which of them are drained, or nil while that is not known. While diskHangs
+// the other members are used, since this one would stop at the next write.
+func (n *Node) Follow(cluster func() (*metadata.Cluster, []metadata.BrokerID), diskHangs func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cluster = cluster
+	n.cluster, n.diskHangs = cluster, diskHangs
 }
 
 // State is the members as last seen, with what Follow tells.

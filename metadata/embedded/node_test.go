@@ -76,7 +76,7 @@ func (s *site) start(ids ...metadata.BrokerID) {
 		if err := s.nodes[id].WaitReady(s.ctx); err != nil {
 			s.t.Fatalf("broker %d: %v: %s", id, err, s.nodes[id].Waiting())
 		}
-		s.nodes[id].Follow(s.cluster)
+		s.nodes[id].Follow(s.cluster, nil)
 	}
 	s.write(ids...)
 }

@@ -39,6 +39,8 @@ type Marker struct {
 
 	known chan struct{} // closed once the store is known to be the cluster's
 	doubt atomic.Pointer[error]
+	// resumed and sameURL are set by Resume.
+	resumed, sameURL bool
 }
 
 // New knows nothing yet: Start looks.
@@ -49,6 +51,14 @@ func New(store object.Store, meta metadata.Store, cluster string, log *slog.Logg
 // Trust takes the store for the cluster's without a look: one in the process's memory
 // is none that brokers could share.
 func (m *Marker) Trust() { close(m.known) }
+
+// Resume is called before Start for a broker that has served its cluster before. Whatever the store
+// responds is then a doubt, and no error. Only a store that is not the cluster's at a URL that has
+// changed still is: somebody has just mistyped that.
+func (m *Marker) Resume(sameURL bool) { m.resumed, m.sameURL = true, sameURL }
+
+// refuses tells whether an error of check ends the broker.
+func (m *Marker) refuses(err error) bool { return errors.Is(err, ErrOtherStore) && !m.sameURL }
 
 // Known is closed once the store is known to be the cluster's.
 func (m *Marker) Known() <-chan struct{} { return m.known }
@@ -83,11 +93,11 @@ func (m *Marker) Start(ctx context.Context) error {
 	case err == nil:
 		close(m.known)
 		return nil
-	case errors.Is(err, ErrOtherStore):
+	case m.refuses(err):
 		return err
 	case ctx.Err() != nil: // the start was given up
 		return ctx.Err()
-	case errors.Is(err, object.ErrUnavailable) || errors.Is(err, metadata.ErrUnavailable) || bounded.Err() != nil:
+	case m.resumed || errors.Is(err, object.ErrUnavailable) || errors.Is(err, metadata.ErrUnavailable) || bounded.Err() != nil:
 		m.log.Warn("it is not known yet whether this is the cluster's store: nothing is put into it until it answers", "store", m.store.String(), "error", err)
 		m.doubt.Store(&err)
 		return nil
@@ -121,7 +131,7 @@ func (m *Marker) Run(ctx context.Context) error {
 			return nil
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, ErrOtherStore):
+		case m.refuses(err):
 			return err
 		}
 		m.doubt.Store(&err)
