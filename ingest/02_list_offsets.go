@@ -9,10 +9,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
-	"thermocline/wal/shard"
 )
 
 // ListOffsets v1-11.
@@ -71,7 +71,7 @@ func (s *logHandler) handleListOffsets(r *wire.Request, req *kmsg.ListOffsetsReq
 		limit = min(time.Duration(req.TimeoutMillis)*time.Millisecond, limit)
 	}
 	r.GoFor(limit, func(ctx context.Context) {
-		op := listOp{srv: s, req: req, wait: patience{most: creationWait}, confirmed: s.confirmAll(ctx, r, req)}
+		op := listOp{srv: s, req: req, wait: backend.Wait{Max: backend.CreationWait}, confirmed: s.confirmAll(ctx, r, req)}
 		resp := kmsg.NewPtrListOffsetsResponse()
 		for i := range req.Topics {
 			from := &req.Topics[i]
@@ -97,7 +97,7 @@ func (s *logHandler) handleListOffsets(r *wire.Request, req *kmsg.ListOffsetsReq
 type listOp struct {
 	srv       *logHandler
 	req       *kmsg.ListOffsetsRequest
-	wait      patience
+	wait      backend.Wait
 	confirmed map[metadata.ShardID]error
 	stored    storedLookups
 }
@@ -109,33 +109,26 @@ func (s *logHandler) confirmAll(ctx context.Context, r *wire.Request, req *kmsg.
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for i := range req.Topics {
-		row, err := s.topic(req.Topics[i].Topic, metadata.TopicID{}, false)
+		row, err := s.Topic(req.Topics[i].Topic, metadata.TopicID{}, false)
 		if err != nil || hidden(r, row.Name) {
 			continue
 		}
 		for _, p := range req.Topics[i].Partitions {
-			t, err := s.locate(row, p.Partition)
-			if err != nil || asked[t.shard] || p.Timestamp != latestOffset {
+			t, err := s.Locate(row, p.Partition)
+			if err != nil || asked[t.Shard] || p.Timestamp != latestOffset {
 				continue
 			}
-			asked[t.shard] = true
+			asked[t.Shard] = true
 			wg.Go(func() {
-				err := confirm(ctx, t.replica)
+				err := backend.ConfirmLeader(ctx, t.Replica)
 				mu.Lock()
-				out[t.shard] = err
+				out[t.Shard] = err
 				mu.Unlock()
 			})
 		}
 	}
 	wg.Wait()
 	return out
-}
-
-// confirm waits until a replica is known to lead.
-func confirm(ctx context.Context, r Replica) error {
-	ctx, cancel := context.WithTimeout(ctx, readIndexWait)
-	defer cancel()
-	return shard.Confirm(ctx, r.ReadIndex)
 }
 
 // list answers for one partition, now or in stored.
@@ -161,9 +154,9 @@ func (op *listOp) list(ctx context.Context, topic string, denied error, p *kmsg.
 		answer(notListed, err)
 		return
 	}
-	if _, asked := op.confirmed[t.shard]; !asked && p.Timestamp == latestOffset {
+	if _, asked := op.confirmed[t.Shard]; !asked && p.Timestamp == latestOffset {
 		// The partition has come to this shard since the request did. Only a later view counts.
-		op.confirmed[t.shard] = confirm(ctx, t.replica)
+		op.confirmed[t.Shard] = backend.ConfirmLeader(ctx, t.Replica)
 		op.list(ctx, topic, nil, p, to)
 		return
 	}
@@ -195,10 +188,10 @@ func (op *listOp) list(ctx context.Context, topic string, denied error, p *kmsg.
 }
 
 // special answers what one View tells.
-func (op *listOp) special(t *target, v *partition.View, timestamp, upTo int64) (listed, error) {
+func (op *listOp) special(t *backend.Target, v *partition.View, timestamp, upTo int64) (listed, error) {
 	switch timestamp {
 	case latestOffset:
-		if err := op.confirmed[t.shard]; err != nil {
+		if err := op.confirmed[t.Shard]; err != nil {
 			return notListed, err
 		}
 		if !v.LatestKnown {

@@ -10,6 +10,7 @@ import (
 
 	"thermocline/ingest/acl"
 	"thermocline/ingest/audit"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -104,11 +105,15 @@ func (s *topicHandler) toCreate(r *wire.Request, req *kmsg.MetadataRequest) []st
 
 // answerMetadata answers once there is room for as many partitions as are asked for.
 func (s *topicHandler) answerMetadata(r *wire.Request, req *kmsg.MetadataRequest, all bool, failed map[string]error) {
-	seen := make(map[partKey]bool, len(req.Topics)) // naming a topic a million times is no way to get a million answers
+	type topicKey struct {
+		name string
+		id   metadata.TopicID
+	}
+	seen := make(map[topicKey]bool, len(req.Topics)) // naming a topic a million times is no way to get a million answers
 	req.Topics = slices.DeleteFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool {
-		k := partKey{topicID: t.TopicID}
+		k := topicKey{id: t.TopicID}
 		if t.Topic != nil {
-			k.topic = *t.Topic
+			k.name = *t.Topic
 		}
 		again := seen[k]
 		seen[k] = true
@@ -143,7 +148,7 @@ const metadataPartition = 150
 // metadataAnswer builds the answer from the cached view.
 func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest, all bool, failed map[string]error) kmsg.Response {
 	resp := kmsg.NewPtrMetadataResponse()
-	view := s.on(r.Listener())
+	view := s.On(r.Listener())
 	brokers := view.Brokers()
 	resp.ControllerID = s.controller(r.Listener())
 	if id := s.cluster.ClusterID(); id != "" {
@@ -151,14 +156,14 @@ func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest
 	}
 	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{
-			NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: rackOf(b),
+			NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: backend.RackOf(b),
 		})
 	}
 	resp.Brokers = append(resp.Brokers, s.standIns(r.Software(), brokers)...)
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = r.Operations(acl.Cluster)
 	}
-	m := metadataTopics{r: r, view: s.cluster, place: newPlacement(view), readers: readerRacks(brokers), operations: req.IncludeTopicAuthorizedOperations, failed: failed}
+	m := metadataTopics{r: r, view: s.cluster, place: backend.NewPlacement(view), readers: readerRacks(brokers), operations: req.IncludeTopicAuthorizedOperations, failed: failed}
 	if all {
 		for _, t := range s.topicsFor(r) {
 			resp.Topics = append(resp.Topics, m.found(t))
@@ -171,18 +176,11 @@ func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest
 	return resp
 }
 
-func rackOf(b metadata.Broker) *string {
-	if b.Rack == "" {
-		return nil
-	}
-	return &b.Rack
-}
-
 // metadataTopics builds the topics of one answer.
 type metadataTopics struct {
 	r          *wire.Request
 	view       View
-	place      *placement
+	place      *backend.Placement
 	readers    []readerRack
 	operations bool
 	failed     map[string]error // topics whose creation failed
@@ -230,12 +228,12 @@ func (m *metadataTopics) found(t *metadata.Topic) kmsg.MetadataResponseTopic {
 	mt.Topic, mt.TopicID, mt.IsInternal = &t.Name, t.ID, metadata.ReservedTopic(t.Name)
 	mt.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Shards))
 	for i, shard := range t.Shards {
-		at := m.place.of(shard)
+		at := m.place.Of(shard)
 		p := &mt.Partitions[i]
 		p.Default()
-		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.leader, m.place.epoch(at, t, int32(i))
-		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.replicas, m.readers, t, p.Partition), withReaders(at.inSync, m.readers, t, p.Partition), at.offline
-		if at.leader < 0 {
+		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.Leader, m.place.Epoch(at, t, int32(i))
+		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.Replicas, m.readers, t, p.Partition), withReaders(at.InSync, m.readers, t, p.Partition), at.Offline
+		if at.Leader < 0 {
 			p.ErrorCode = kerr.LeaderNotAvailable.Code
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/wire"
 )
 
@@ -92,9 +93,9 @@ func missingBeside(t *kmsg.OffsetCommitRequestTopic, answered []kmsg.OffsetCommi
 // goes when the topic does. It tells how many partitions there are, or what is
 // wrong with the topic.
 func (s *groupHandler) nameCommitted(r *wire.Request, t *kmsg.OffsetCommitRequestTopic) (int, *kerr.Error) {
-	row, err := s.topicFor(r, acl.Read, t.Topic, t.TopicID, r.Version >= 10)
+	row, err := s.TopicFor(r, acl.Read, t.Topic, t.TopicID, r.Version >= 10)
 	if err != nil {
-		return 0, kerrOf(err)
+		return 0, kafkaerr.Of(err)
 	}
 	t.Topic, t.TopicID = row.Name, row.ID
 	return len(row.Shards), nil

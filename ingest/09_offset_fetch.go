@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/wire"
 )
 
@@ -113,11 +114,11 @@ func (s *groupHandler) nameFetched(r *wire.Request, g *kmsg.OffsetFetchRequestGr
 	}
 	asked.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 	for _, t := range g.Topics {
-		row, err := s.topicFor(r, acl.Describe, t.Topic, t.TopicID, r.Version >= 10)
+		row, err := s.TopicFor(r, acl.Describe, t.Topic, t.TopicID, r.Version >= 10)
 		if err == nil {
 			t.Topic = row.Name
 		} else if !errors.Is(err, kerr.UnknownTopicOrPartition) { // offsets may outlive their topic
-			unknown = append(unknown, fetchErrors([]kmsg.OffsetFetchRequestGroupTopic{t}, kerrOf(err))...)
+			unknown = append(unknown, fetchErrors([]kmsg.OffsetFetchRequestGroupTopic{t}, kafkaerr.Of(err))...)
 			continue
 		}
 		asked.Topics = append(asked.Topics, t)

@@ -88,7 +88,7 @@ func (s *groupHandler) findCoordinator(r *wire.Request, key string, kind int8) k
 	if !ok || s.unsure(id, leader, term) {
 		return fail(kerr.CoordinatorNotAvailable, "the coordinator's shard has no leader at the moment")
 	}
-	if b, ok := s.broker(int32(leader), r.Listener()); ok {
+	if b, ok := s.Broker(int32(leader), r.Listener()); ok {
 		c.NodeID, c.Host, c.Port = int32(b.ID), b.KafkaHost, b.KafkaPort
 		return c
 	}
@@ -113,7 +113,7 @@ func coordinatorRight(kind int8, key string) (acl.Operation, acl.Resource) {
 // nothing give up sooner (librdkafka's commits after two tries) than those that
 // are told to wait.
 func (s *groupHandler) unsure(id metadata.ShardID, leader metadata.BrokerID, term uint64) bool {
-	replica, here := s.replicas.Replica(id)
+	replica, here := s.Replicas.Replica(id)
 	if !here {
 		return false
 	}

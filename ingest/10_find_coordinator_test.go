@@ -15,9 +15,9 @@ import (
 func TestFindCoordinatorWhileUnsure(t *testing.T) {
 	s, _, w := startGroups(t)
 	c := s.cluster
-	c.mu.Lock()
-	c.brokers = append(c.brokers, metadata.Broker{ID: 2, KafkaHost: "127.0.0.1", KafkaPort: 2})
-	c.mu.Unlock()
+	c.Mu.Lock()
+	c.Live = append(c.Live, metadata.Broker{ID: 2, KafkaHost: "127.0.0.1", KafkaPort: 2})
+	c.Mu.Unlock()
 	for name, tc := range map[string]struct {
 		known metadata.BrokerID // leader in fakeTerm
 		here  shard.Leadership
@@ -31,13 +31,13 @@ func TestFindCoordinatorWhileUnsure(t *testing.T) {
 		"this broker leads, and is not ready":   {1, shard.Leadership{Leader: 7, Term: fakeTerm}, kerr.CoordinatorNotAvailable.Code},
 		"this broker led before it was started": {1, shard.Leadership{Term: fakeTerm - 1}, kerr.CoordinatorNotAvailable.Code},
 	} {
-		c.mu.Lock()
-		c.leaders[1] = tc.known
-		c.mu.Unlock()
-		r := c.replicas[1]
-		r.mu.Lock()
-		r.lead = tc.here
-		r.mu.Unlock()
+		c.Mu.Lock()
+		c.Leaders[1] = tc.known
+		c.Mu.Unlock()
+		r := c.Replicas[1]
+		r.Mu.Lock()
+		r.Lead = tc.here
+		r.Mu.Unlock()
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.Version, req.CoordinatorKey = 3, "g"
 		resp := ask[*kmsg.FindCoordinatorResponse](w, req)

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/mirrored"
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
@@ -102,7 +103,7 @@ func (s *topicHandler) createTopic(ctx context.Context, r *wire.Request, t *kmsg
 		}
 		ct.TopicID, ct.NumPartitions = row.ID, int32(len(row.Shards))
 		if len(row.Shards) > 0 {
-			if n := len(newPlacement(s.cluster).of(row.Shards[0]).replicas); n > 0 {
+			if n := len(backend.NewPlacement(s.cluster).Of(row.Shards[0]).Replicas); n > 0 {
 				ct.ReplicationFactor = int16(n)
 			}
 		}
@@ -195,9 +196,9 @@ func byPartition(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int
 // one of them is home to no shard that takes new partitions, so that the controller chooses.
 func (s *topicHandler) assignedLeaders(lists [][]int32) (leaders []metadata.BrokerID, _ error) {
 	var shards [][]int32
-	place, homes := newPlacement(s.cluster), map[int32]bool{}
+	place, homes := backend.NewPlacement(s.cluster), map[int32]bool{}
 	for _, id := range s.knownShards() {
-		if replicas := place.of(id).replicas; len(replicas) > 0 {
+		if replicas := place.Of(id).Replicas; len(replicas) > 0 {
 			shards = append(shards, replicas)
 			if row, _ := s.cluster.Shard(id); !row.Pinned {
 				homes[replicas[0]] = true

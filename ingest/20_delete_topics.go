@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -86,7 +87,7 @@ func (s *topicHandler) deleteTopic(ctx context.Context, r *wire.Request, t *kmsg
 		}
 	}
 	if err == nil {
-		err = notInternal(row)
+		err = backend.NotInternal(row)
 	}
 	if err == nil {
 		dt.Topic, dt.TopicID = &row.Name, row.ID
@@ -125,7 +126,7 @@ func (s *topicHandler) topicToDelete(ctx context.Context, r *wire.Request, t *km
 	}
 	if t.Topic != nil {
 		if !couldDelete(r, *t.Topic) { // he costs the metadata store nothing
-			return s.topicFor(r, acl.Describe, *t.Topic, metadata.TopicID{}, false)
+			return s.TopicFor(r, acl.Describe, *t.Topic, metadata.TopicID{}, false)
 		}
 		return s.changes.FindTopic(ctx, *t.Topic)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/wal/shard"
@@ -24,7 +25,7 @@ func deleteRecordsAPI(s *logHandler) wire.API {
 func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecordsRequest) {
 	r.GoFor(adminWait(req.TimeoutMillis), func(ctx context.Context) {
 		resp := kmsg.NewPtrDeleteRecordsResponse()
-		wait := patience{most: creationWait}
+		wait := backend.Wait{Max: backend.CreationWait}
 		slots := make(chan struct{}, maxDeletions)
 		var wg sync.WaitGroup
 		for i := range req.Topics {
@@ -43,7 +44,7 @@ func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecord
 					continue
 				}
 				t, _, err := s.leaderView(ctx, from.Topic, p.Partition, -1, &wait)
-				if err == nil && !s.effective(t.row).Deletes && !t.row.Mirrored() {
+				if err == nil && !s.effective(t.Topic).Deletes && !t.Topic.Mirrored() {
 					err = kerr.PolicyViolation // as Kafka: what is compacted alone keeps its records
 				}
 				if err != nil {
@@ -64,11 +65,11 @@ func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecord
 }
 
 // deleteRecords proposes the new log start and waits for its fate.
-func deleteRecords(ctx context.Context, t *target, offset int64) (int64, error) {
+func deleteRecords(ctx context.Context, t *backend.Target, offset int64) (int64, error) {
 	if offset < -1 {
 		return -1, kerr.OffsetOutOfRange
 	}
-	result, err := shard.DoOne(ctx, t.replica, shard.ClassControl, commandBytes, &partition.DeleteRecords{Key: t.key, Offset: offset})
+	result, err := shard.DoOne(ctx, t.Replica, shard.ClassControl, backend.CommandBytes, &partition.DeleteRecords{Key: t.Key, Offset: offset})
 	if low, ok := result.(int64); ok && err == nil {
 		return low, nil
 	}

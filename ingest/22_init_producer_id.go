@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -21,7 +22,7 @@ func initProducerIDAPI(s *transactionHandler) wire.API {
 	return wire.Handle(wire.API{Key: 22, Name: "InitProducerId", Max: 5}, kmsg.NewPtrInitProducerIDRequest, s.handleInitProducerID)
 }
 
-var initProducerIDErrors = knownSince{fenced: 4, abortable: 5}
+var initProducerIDErrors = kafkaerr.KnownSince{Fenced: 4, Abortable: 5}
 
 func (s *transactionHandler) handleInitProducerID(r *wire.Request, req *kmsg.InitProducerIDRequest) {
 	if k := deniedProducerID(r, req.TransactionalID); k != nil {
@@ -40,7 +41,7 @@ func (s *transactionHandler) handleInitProducerID(r *wire.Request, req *kmsg.Ini
 		finish := finishOnce(r)
 		s.call(r, *req.TransactionalID, txn.Call{Request: req, NewID: s.newProducerID(ctx), Reply: func(resp kmsg.Response) {
 			to := resp.(*kmsg.InitProducerIDResponse)
-			to.ErrorCode = initProducerIDErrors.codeOf(to.ErrorCode, r.Version)
+			to.ErrorCode = initProducerIDErrors.Translate(to.ErrorCode, r.Version)
 			finish(to)
 		}})
 	})

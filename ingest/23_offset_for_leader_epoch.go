@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 )
@@ -23,7 +24,7 @@ func offsetForLeaderEpochAPI(s *logHandler) wire.API {
 
 func (s *logHandler) handleOffsetForLeaderEpoch(r *wire.Request, req *kmsg.OffsetForLeaderEpochRequest) {
 	r.GoFor(validateWait, func(ctx context.Context) {
-		wait := patience{most: creationWait}
+		wait := backend.Wait{Max: backend.CreationWait}
 		var stored storedLookups
 		resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 		for i := range req.Topics {
@@ -43,7 +44,7 @@ func (s *logHandler) handleOffsetForLeaderEpoch(r *wire.Request, req *kmsg.Offse
 
 // leaderEpochEnd answers for one partition, now or in stored.
 func (s *logHandler) leaderEpochEnd(ctx context.Context, topic string, may bool, p *kmsg.OffsetForLeaderEpochRequestTopicPartition,
-	to *kmsg.OffsetForLeaderEpochResponseTopicPartition, wait *patience, stored *storedLookups,
+	to *kmsg.OffsetForLeaderEpochResponseTopicPartition, wait *backend.Wait, stored *storedLookups,
 ) {
 	*to = kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 	to.Partition = p.Partition
@@ -63,12 +64,12 @@ func (s *logHandler) leaderEpochEnd(ctx context.Context, topic string, may bool,
 		return
 	}
 	if _, _, known := v.EpochEnd(p.LeaderEpoch); known {
-		answer(s.epochEnd(ctx, &t, &v, p.LeaderEpoch))
+		answer(s.EpochEnd(ctx, &t, &v, p.LeaderEpoch))
 		return
 	}
 	answer(-1, -1, errNotLookedUp)
 	stored.add(func(ctx context.Context) {
 		var v partition.View // of its own: there may be very many
-		answer(s.epochEnd(ctx, &t, &v, p.LeaderEpoch))
+		answer(s.EpochEnd(ctx, &t, &v, p.LeaderEpoch))
 	})
 }

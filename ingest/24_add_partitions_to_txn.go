@@ -5,6 +5,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -20,7 +21,7 @@ func addPartitionsToTxnAPI(s *transactionHandler) wire.API {
 	return wire.Handle(wire.API{Key: 24, Name: "AddPartitionsToTxn", Max: 5}, kmsg.NewPtrAddPartitionsToTxnRequest, s.handleAddPartitionsToTxn)
 }
 
-var addPartitionsErrors = knownSince{fenced: 2, abortable: 4}
+var addPartitionsErrors = kafkaerr.KnownSince{Fenced: 2, Abortable: 4}
 
 func (s *transactionHandler) handleAddPartitionsToTxn(r *wire.Request, req *kmsg.AddPartitionsToTxnRequest) {
 	all := req.Transactions
@@ -123,7 +124,7 @@ func (s *transactionHandler) addPartitions(r *wire.Request, t *kmsg.AddPartition
 			if k == nil {
 				k = j.Partitions[i]
 			}
-			*c = addPartitionsErrors.code(k, r.Version)
+			*c = addPartitionsErrors.Code(k, r.Version)
 		}
 		done()
 	}})

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -19,13 +20,13 @@ func addOffsetsToTxnAPI(s *transactionHandler) wire.API {
 	return wire.Handle(wire.API{Key: 25, Name: "AddOffsetsToTxn", Max: 4}, kmsg.NewPtrAddOffsetsToTxnRequest, s.handleAddOffsetsToTxn)
 }
 
-var addOffsetsErrors = knownSince{fenced: 2, abortable: 4}
+var addOffsetsErrors = kafkaerr.KnownSince{Fenced: 2, Abortable: 4}
 
 func (s *transactionHandler) handleAddOffsetsToTxn(r *wire.Request, req *kmsg.AddOffsetsToTxnRequest) {
 	finish := finishOnce(r)
 	answer := func(j txn.Joined) {
 		resp := kmsg.NewPtrAddOffsetsToTxnResponse()
-		resp.ErrorCode = addOffsetsErrors.code(cmp.Or(j.Err, j.Group), r.Version)
+		resp.ErrorCode = addOffsetsErrors.Code(cmp.Or(j.Err, j.Group), r.Version)
 		finish(resp)
 	}
 	if k := deniedOffsets(r, req.TransactionalID, req.Group); k != nil {

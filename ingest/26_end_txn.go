@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 )
@@ -19,7 +20,7 @@ func endTxnAPI(s *transactionHandler) wire.API {
 	return wire.Handle(wire.API{Key: 26, Name: "EndTxn", Max: 5}, kmsg.NewPtrEndTxnRequest, s.handleEndTxn)
 }
 
-var endTxnErrors = knownSince{fenced: 2, abortable: 4}
+var endTxnErrors = kafkaerr.KnownSince{Fenced: 2, Abortable: 4}
 
 func (s *transactionHandler) handleEndTxn(r *wire.Request, req *kmsg.EndTxnRequest) {
 	if k := r.Denied(acl.Write, acl.TransactionalID(req.TransactionalID)); k != nil {
@@ -37,7 +38,7 @@ func (s *transactionHandler) endTxn(r *wire.Request, req *kmsg.EndTxnRequest, ne
 	finish := finishOnce(r)
 	s.call(r, req.TransactionalID, txn.Call{Request: req, NewID: newID, Reply: func(resp kmsg.Response) {
 		to := resp.(*kmsg.EndTxnResponse)
-		to.ErrorCode = endTxnErrors.codeOf(to.ErrorCode, r.Version)
+		to.ErrorCode = endTxnErrors.Translate(to.ErrorCode, r.Version)
 		finish(to)
 	}})
 }

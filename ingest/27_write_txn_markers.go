@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/wal/shard"
@@ -69,15 +70,15 @@ func (s *transactionHandler) handleWriteTxnMarkers(r *wire.Request, req *kmsg.Wr
 
 // writeMarker ends what a producer has open in a partition.
 func (s *transactionHandler) writeMarker(ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, topic string, p int32) error {
-	t, _, err := s.leaderView(ctx, topic, p, -1, &patience{})
+	t, _, err := s.leaderView(ctx, topic, p, -1, &backend.Wait{})
 	if err != nil {
 		return err
 	}
-	if t.row.Mirrored() { // the source ends its transactions, and needs the offset
+	if t.Topic.Mirrored() { // the source ends its transactions, and needs the offset
 		return kerr.PolicyViolation
 	}
-	_, err = shard.DoOne(ctx, t.replica, shard.ClassControl, commandBytes, &partition.EndTransaction{
-		Key: t.key, ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch,
+	_, err = shard.DoOne(ctx, t.Replica, shard.ClassControl, backend.CommandBytes, &partition.EndTransaction{
+		Key: t.Key, ProducerID: m.ProducerID, Epoch: m.ProducerEpoch, Commit: m.Committed, CoordinatorEpoch: m.CoordinatorEpoch,
 	})
 	return err
 }

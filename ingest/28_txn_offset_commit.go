@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -25,7 +27,7 @@ func txnOffsetCommitAPI(s *transactionHandler) wire.API {
 
 var (
 	// offsetCommitErrors: a fenced producer is told so as on Produce, in all versions.
-	offsetCommitErrors = knownSince{fenced: 6, abortable: 4}
+	offsetCommitErrors = kafkaerr.KnownSince{Fenced: 6, Abortable: 4}
 	// implicitOffsets is the first version that adds its group to the transaction.
 	implicitOffsets = int16(5)
 )
@@ -49,13 +51,13 @@ func (s *transactionHandler) handleTxnOffsetCommit(r *wire.Request, req *kmsg.Tx
 		r.Finish(c.resp)
 		return
 	}
-	r.GoFor(joinWait, func(ctx context.Context) {
+	r.GoFor(backend.JoinWait, func(ctx context.Context) {
 		joined := s.coordinators.Join(ctx, txn.Join{
 			TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, Epoch: req.ProducerEpoch,
 			Add: r.Version >= implicitOffsets, Group: req.Group,
 		})
 		if k := cmp.Or(joined.Err, joined.Group); k != nil {
-			c.refuse(offsetCommitErrors.code(forGroupClient(k), r.Version))
+			c.refuse(offsetCommitErrors.Code(forGroupClient(k), r.Version))
 			r.Finish(c.resp)
 			return
 		}
@@ -78,7 +80,7 @@ func (s *transactionHandler) leadsSlotOf(group string) bool {
 	if len(slots) == 0 {
 		return false
 	}
-	replica, ok := s.replicas.Replica(slots[metadata.CoordinatorSlot(group, len(slots))])
+	replica, ok := s.Replicas.Replica(slots[metadata.CoordinatorSlot(group, len(slots))])
 	return ok && replica.Leadership().Ready
 }
 

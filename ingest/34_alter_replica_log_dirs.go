@@ -48,7 +48,7 @@ func (s *logHandler) moveDir(dir, topic string, p int32) error {
 	if !ok {
 		return kerr.UnknownTopicOrPartition
 	}
-	if _, err := s.locate(row, p); err != nil {
+	if _, err := s.Locate(row, p); err != nil {
 		return kerr.UnknownTopicOrPartition
 	}
 	return nil

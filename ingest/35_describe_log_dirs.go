@@ -58,18 +58,18 @@ func (s *logHandler) sizes(row *metadata.Topic, asked []int32, local, store *kms
 	hot, cold := kmsg.NewDescribeLogDirsResponseDirTopic(), kmsg.NewDescribeLogDirsResponseDirTopic()
 	hot.Topic, cold.Topic = row.Name, row.Name
 	add := func(p int32) {
-		t, err := s.locate(row, p)
+		t, err := s.Locate(row, p)
 		if err != nil {
 			return
 		}
-		v, ok := t.replica.State().View(partition.Key{Topic: row.ID, Partition: p})
+		v, ok := t.Replica.State().View(partition.Key{Topic: row.ID, Partition: p})
 		if !ok {
 			return
 		}
 		entry := kmsg.NewDescribeLogDirsResponseDirTopicPartition()
 		entry.Partition, entry.Size = p, v.HotBytes
 		hot.Partitions = append(hot.Partitions, entry)
-		if t.leads() == nil {
+		if t.Leads() == nil {
 			entry.Size = v.ColdBytes
 			cold.Partitions = append(cold.Partitions, entry)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -51,7 +52,7 @@ func (s *topicHandler) addPartitions(ctx context.Context, r *wire.Request, t *km
 	if err != nil {
 		return err
 	}
-	if err := notInternal(row); err != nil {
+	if err := backend.NotInternal(row); err != nil {
 		return err
 	}
 	have := len(row.Shards)

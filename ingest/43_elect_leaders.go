@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -104,20 +105,20 @@ func (e *election) elect(ctx context.Context, topic string, p int32) error {
 
 // shard brings one shard's leadership home.
 func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
-	at := newPlacement(e.srv.cluster).of(id)
+	at := backend.NewPlacement(e.srv.cluster).Of(id)
 	switch {
-	case e.kind == electUnclean && at.leader >= 0:
+	case e.kind == electUnclean && at.Leader >= 0:
 		return refuse(kerr.ElectionNotNeeded, "the partition has a leader")
 	case e.kind == electUnclean:
 		return refuse(kerr.EligibleLeadersNotAvailable, "the partition's replicas elect among themselves once a majority of them is there")
-	case len(at.replicas) == 0:
+	case len(at.Replicas) == 0:
 		return refuse(kerr.PreferredLeaderNotAvailable, "the partition is not placed yet")
-	case at.leader == at.replicas[0]:
+	case at.Leader == at.Replicas[0]:
 		return refuse(kerr.ElectionNotNeeded, "the preferred replica leads already")
-	case !slices.Contains(at.inSync, at.replicas[0]):
-		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is not there", at.replicas[0]))
+	case !slices.Contains(at.InSync, at.Replicas[0]):
+		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is not there", at.Replicas[0]))
 	}
-	return e.move(ctx, id, metadata.BrokerID(at.replicas[0]))
+	return e.move(ctx, id, metadata.BrokerID(at.Replicas[0]))
 }
 
 // move asks for the hand-over and waits until it has happened.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -55,7 +56,7 @@ func (s *topicHandler) reassign(ctx context.Context, t *kmsg.AlterPartitionAssig
 	if err != nil {
 		return errs
 	}
-	place, moves := newPlacement(s.cluster), map[int32]metadata.ShardID{}
+	place, moves := backend.NewPlacement(s.cluster), map[int32]metadata.ShardID{}
 	for i, p := range t.Partitions {
 		var to metadata.ShardID
 		if to, errs[i] = s.destination(ctx, place, row, p.Partition, p.Replicas); errs[i] == nil && to != row.Wanted[p.Partition] {
@@ -72,13 +73,13 @@ func (s *topicHandler) reassign(ctx context.Context, t *kmsg.AlterPartitionAssig
 }
 
 // destination is the shard that a partition is to move to; 0 if it is to stay.
-func (s *topicHandler) destination(ctx context.Context, place *placement, row *metadata.Topic, p int32, replicas []int32) (metadata.ShardID, error) {
+func (s *topicHandler) destination(ctx context.Context, place *backend.Placement, row *metadata.Topic, p int32, replicas []int32) (metadata.ShardID, error) {
 	switch {
 	case row.ShardOf(p) == 0:
 		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("topic %s has no partition %d", row.Name, p))
 	case replicas == nil && row.Wanted[p] == 0:
 		return 0, refuse(kerr.NoReassignmentInProgress, "no reassignment is in progress")
-	case replicas == nil || slices.Equal(replicas, place.of(row.Shards[p]).replicas):
+	case replicas == nil || slices.Equal(replicas, place.Of(row.Shards[p]).Replicas):
 		return 0, nil
 	}
 	brokers := make([]metadata.BrokerID, len(replicas))

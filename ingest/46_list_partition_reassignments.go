@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
@@ -30,7 +31,7 @@ func (s *topicHandler) handleListPartitionReassignments(r *wire.Request, req *km
 	for _, t := range req.Topics {
 		asked[t.Topic] = append(asked[t.Topic], t.Partitions...)
 	}
-	place := newPlacement(s.cluster)
+	place := backend.NewPlacement(s.cluster)
 	for _, row := range s.sortedTopics() {
 		rt := kmsg.NewListPartitionReassignmentsResponseTopic()
 		rt.Topic = row.Name
@@ -40,7 +41,7 @@ func (s *topicHandler) handleListPartitionReassignments(r *wire.Request, req *km
 				continue
 			}
 			if target := s.targetOf(place, row, p); target != nil {
-				rt.Partitions = append(rt.Partitions, reassignment(p, place.of(row.Shards[p]).replicas, target))
+				rt.Partitions = append(rt.Partitions, reassignment(p, place.Of(row.Shards[p]).Replicas, target))
 			}
 		}
 		if len(rt.Partitions) > 0 {
@@ -60,9 +61,9 @@ func (s *topicHandler) handleListPartitionReassignments(r *wire.Request, req *km
 }
 
 // targetOf lists the brokers that a partition is on its way to; nil if it stays.
-func (s *topicHandler) targetOf(place *placement, row *metadata.Topic, p int32) (brokers []int32) {
+func (s *topicHandler) targetOf(place *backend.Placement, row *metadata.Topic, p int32) (brokers []int32) {
 	if to, moves := row.Wanted[p]; moves {
-		return place.of(to).replicas
+		return place.Of(to).Replicas
 	}
 	if own, _ := s.cluster.Shard(row.Shards[p]); own.Replacing != nil {
 		for _, r := range own.Target() {

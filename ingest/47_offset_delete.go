@@ -23,7 +23,7 @@ func (s *groupHandler) handleOffsetDelete(r *wire.Request, req *kmsg.OffsetDelet
 	known.Topics = nil
 	var unknown []kmsg.OffsetDeleteResponseTopic
 	for _, t := range req.Topics {
-		row, err := s.topicFor(r, acl.Read, t.Topic, metadata.TopicID{}, false)
+		row, err := s.TopicFor(r, acl.Read, t.Topic, metadata.TopicID{}, false)
 		there, missing := deletable(t, row, err)
 		if len(there.Partitions) > 0 || len(missing.Partitions) == 0 && err == nil {
 			known.Topics = append(known.Topics, there)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 )
 
@@ -37,9 +38,9 @@ func (s *topicHandler) handleDescribeCluster(r *wire.Request, req *kmsg.Describe
 	}
 	resp.EndpointType = endpointBrokers
 	resp.ClusterID, resp.ControllerID = s.cluster.ClusterID(), s.controller(r.Listener())
-	for _, b := range s.on(r.Listener()).Brokers() {
+	for _, b := range s.On(r.Listener()).Brokers() {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{
-			NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: rackOf(b),
+			NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: backend.RackOf(b),
 		})
 	}
 	if req.IncludeClusterAuthorizedOperations {

@@ -56,20 +56,20 @@ func (s *logHandler) producers(topic string, p int32, most int) ([]kmsg.Describe
 	if !ok {
 		return nil, unknownTopic(topic)
 	}
-	t, err := s.locate(row, p)
+	t, err := s.Locate(row, p)
 	if err == nil {
-		err = t.leads()
+		err = t.Leads()
 	}
 	if err != nil {
 		return nil, err
 	}
-	known := t.replica.State().Producers(t.key)
+	known := t.Replica.State().Producers(t.Key)
 	if len(known) > most {
 		return nil, refuse(kerr.InvalidRequest, fmt.Sprintf("%d producers are too many for one answer, which has room for %d more: ask for fewer partitions", len(known), most))
 	}
 	// One whose first batch was refused has begun a transaction, and has nothing in the log.
 	known = slices.DeleteFunc(known, func(k partition.ProducerState) bool {
-		_, _, open := t.replica.State().OpenTransaction(t.key, k.ID)
+		_, _, open := t.Replica.State().OpenTransaction(t.Key, k.ID)
 		return open && k.LastSequence < 0 && k.TxnStart < 0 && k.CoordinatorEpoch < 0
 	})
 	slices.SortFunc(known, func(a, b partition.ProducerState) int { return cmp.Compare(a.ID, b.ID) })

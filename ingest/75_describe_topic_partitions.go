@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -36,7 +37,7 @@ func (s *topicHandler) handleDescribeTopicPartitions(r *wire.Request, req *kmsg.
 		return
 	}
 	room := int(max(1, min(int64(req.ResponsePartitionLimit), s.settings().Int("max.request.partition.size.limit"))))
-	d := partitionDescriber{srv: s, r: r, place: newPlacement(s.on(r.Listener())), resp: resp, room: room}
+	d := partitionDescriber{srv: s, r: r, place: backend.NewPlacement(s.On(r.Listener())), resp: resp, room: room}
 	var forbidden []kmsg.DescribeTopicPartitionsResponseTopic // they take no room
 	names = slices.DeleteFunc(names, func(name string) bool {
 		k := r.Denied(acl.Describe, acl.Topic(name))
@@ -90,7 +91,7 @@ func (s *topicHandler) namesFrom(r *wire.Request, req *kmsg.DescribeTopicPartiti
 type partitionDescriber struct {
 	srv   *topicHandler
 	r     *wire.Request
-	place *placement
+	place *backend.Placement
 	resp  *kmsg.DescribeTopicPartitionsResponse
 	room  int
 }
@@ -134,12 +135,12 @@ func unknownTopic(name string) *kerr.Error {
 }
 
 func (d *partitionDescriber) partition(row *metadata.Topic, p int32) kmsg.DescribeTopicPartitionsResponseTopicPartition {
-	at := d.place.of(row.Shards[p])
+	at := d.place.Of(row.Shards[p])
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
-	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.leader, d.place.epoch(at, row, p)
-	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.replicas, at.inSync, at.offline
+	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.Leader, d.place.Epoch(at, row, p)
+	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.Replicas, at.InSync, at.Offline
 	dp.EligibleLeaderReplicas, dp.LastKnownELR = []int32{}, []int32{}
-	if at.leader < 0 {
+	if at.Leader < 0 {
 		dp.ErrorCode = kerr.LeaderNotAvailable.Code
 	}
 	return dp

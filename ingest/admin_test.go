@@ -185,9 +185,9 @@ func TestElectLeaders(t *testing.T) {
 		t.Errorf("unknown type: %s", got)
 	}
 	leader(1, 2)
-	c.mu.Lock()
-	c.brokers = slices.DeleteFunc(c.brokers, func(b metadata.Broker) bool { return b.ID == 1 })
-	c.mu.Unlock()
+	c.Mu.Lock()
+	c.Live = slices.DeleteFunc(c.Live, func(b metadata.Broker) bool { return b.ID == 1 })
+	c.Mu.Unlock()
 	if got := elect(0, of("t", 0)); got != fmt.Sprintf("t/0:%d", kerr.PreferredLeaderNotAvailable.Code) {
 		t.Errorf("home not there: %s", got)
 	}
@@ -233,7 +233,7 @@ func TestDescribeProducers(t *testing.T) {
 		return ask[*kmsg.DescribeProducersResponse](w, req).Topics[0].Partitions[0]
 	}
 	produceIdempotent(t, s, "t")
-	if out := c.replicas[1].command(&partition.BeginTransaction{Key: keyOf(topicOf(t, s, "t")), ProducerID: 77, Number: 1}); out.Err != nil {
+	if out := c.Replicas[1].Command(&partition.BeginTransaction{Key: keyOf(topicOf(t, s, "t")), ProducerID: 77, Number: 1}); out.Err != nil {
 		t.Fatal(out.Err) // this one writes nothing, and is not listed
 	}
 	if got := describe("t", 0); got.ErrorCode != 0 || len(got.ActiveProducers) != 1 || got.ActiveProducers[0].LastSequence != 0 || got.ActiveProducers[0].CurrentTxnStartOffset != -1 {
@@ -258,9 +258,9 @@ func TestDescribeProducers(t *testing.T) {
 	if got := describe("bad name", 0).ErrorCode; got != kerr.InvalidTopicException.Code {
 		t.Errorf("bad name: %d", got)
 	}
-	c.replicas[1].mu.Lock()
-	c.replicas[1].lead.Ready = false
-	c.replicas[1].mu.Unlock()
+	c.Replicas[1].Mu.Lock()
+	c.Replicas[1].Lead.Ready = false
+	c.Replicas[1].Mu.Unlock()
 	if got := describe("t", 0).ErrorCode; got != kerr.NotLeaderForPartition.Code {
 		t.Errorf("not the leader: %d", got)
 	}
@@ -348,9 +348,9 @@ func TestFeatures(t *testing.T) {
 	for v := int16(0); v <= 4; v++ {
 		last := int64(-1)
 		for state := transactionsState - 1; state <= transactionsState; state++ {
-			cluster.mu.Lock()
+			cluster.Mu.Lock()
 			cluster.version = state
-			cluster.mu.Unlock()
+			cluster.Mu.Unlock()
 			req := kmsg.NewPtrApiVersionsRequest()
 			req.Version, req.ClientSoftwareName, req.ClientSoftwareVersion = v, "a", "1"
 			resp := ask[*kmsg.ApiVersionsResponse](w, req)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/wal/batch"
 )
@@ -47,17 +48,17 @@ const (
 
 // measured builds a server whose shard has n replicas with everything that a
 // broker's have, and a request of about 1 MiB in batches of four partitions.
-func measured(t testing.TB, n int) (*realReplicas, *rawClient, []byte) {
+func measured(t testing.TB, n int) (*ingesttest.RealShard, *rawClient, []byte) {
 	cluster := newFakeCluster(1)
-	replicas := startReplicas(t, n, measuredFile)
+	replicas := ingesttest.StartShard(t, n, measuredFile)
 	s := startServer(t, cluster, nil)
-	s.partitions.replicas = replicas // before the first connection
+	s.partitions.Replicas = replicas // before the first connection
 	row, err := cluster.CreateTopic(context.Background(), NewTopic{Name: "measured", Partitions: 4, ReplicationFactor: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for p := range row.Shards {
-		replicas.command(&partition.CreatePartition{Key: partition.Key{Topic: row.ID, Partition: int32(p)}, Name: row.Name})
+		replicas.Command(&partition.CreatePartition{Key: partition.Key{Topic: row.ID, Partition: int32(p)}, Name: row.Name})
 	}
 	values := make([]string, 255)
 	for i := range values {
@@ -82,14 +83,14 @@ func TestProduceAllocations(t *testing.T) {
 			replicas, w, request := measured(t, n)
 			w.Conn.SetDeadline(time.Now().Add(time.Minute))
 			produceLoop(t, w.Conn, request, warmRequests)
-			replicas.filled(3) // the next file, and the free one behind it, are no part of what is measured
+			replicas.Filled(3) // the next file, and the free one behind it, are no part of what is measured
 			best := 1.0
 			for i := 0; i < rounds && best > 0.05; i++ {
-				replicas.level()
+				replicas.Level()
 				var before, after runtime.MemStats
 				runtime.ReadMemStats(&before)
 				produceLoop(t, w.Conn, request, roundRequests)
-				replicas.level()
+				replicas.Level()
 				runtime.ReadMemStats(&after)
 				per := float64(after.TotalAlloc-before.TotalAlloc) / roundRequests
 				best = min(best, per/float64(len(request)))

@@ -3,7 +3,6 @@ package ingest
 import (
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
@@ -29,19 +28,6 @@ func hidden(r *wire.Request, topic string) bool { return !r.Could(acl.Describe, 
 // mayOnTopic asks for a right that can be had on the topic, or for all topics on the cluster.
 func mayOnTopic(r *wire.Request, op acl.Operation, topic string) bool {
 	return r.Could(op, acl.Cluster) || r.May(op, acl.Topic(topic))
-}
-
-// topicFor is topic for somebody who wants to do op to it. Of a name he is not told whether it
-// exists unless he may; an id cannot be guessed.
-func (s *partitions) topicFor(r *wire.Request, op acl.Operation, name string, id metadata.TopicID, byID bool) (*metadata.Topic, error) {
-	row, err := s.topic(name, id, byID)
-	if err == nil {
-		name = row.Name
-	}
-	if (err == nil || !byID) && !r.May(op, acl.Topic(name)) {
-		return nil, kerr.TopicAuthorizationFailed
-	}
-	return row, err
 }
 
 // topicsFor lists the topics that exist for a request's sender, by name.

@@ -2,18 +2,17 @@ package ingest
 
 import (
 	"context"
-	"errors"
 
-	"thermocline/index"
-	"thermocline/ingest/partition"
+	"thermocline/ingest/fetch"
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
-	"thermocline/wal/shard"
 )
 
 // ErrNoShards: shards are not placed yet; worth a retry. (Other refusals of a
 // Cluster's writes are package metadata's errors.)
-var ErrNoShards = errors.New("ingest: no shard is placed yet")
+var ErrNoShards = kafkaerr.ErrNoShards
 
 // NewTopic is what a topic is created from.
 type NewTopic struct {
@@ -116,38 +115,15 @@ type ProducerIDs interface {
 	AllocateProducerID(ctx context.Context) (int64, error)
 }
 
-// Replicas finds this broker's replica of a shard.
-type Replicas interface {
-	Replica(id metadata.ShardID) (Replica, bool)
-}
-
-// Replica is one shard replica on this broker; shard.Runner and its state machine.
-type Replica interface {
-	// Propose refuses with shard.ErrBusy when its queue is full, else with an error
-	// that will not go away by waiting a little.
-	shard.Proposer
-	// Failed is why the replica is out of service (shard.ErrStopped), or nil.
-	Failed() error
-	Leadership() shard.Leadership
-	// Subscribe calls fn, which must not block, at each change of Leadership until cancel.
-	Subscribe(fn func(shard.Leadership)) (cancel func())
-	// Copies is on how many replicas, at least, a record is that is acknowledged now.
-	Copies() int
-	// ReadIndex calls done once this replica is confirmed to lead and has
-	// applied everything that was acknowledged before the call.
-	ReadIndex(done func(error))
-	State() *partition.Set
-	// Follows tells whether another replica keeps up with this one, as far as
-	// this one knows; false unless it leads.
-	Follows(r metadata.ReplicaID) bool
-	Payload(index, term uint64) (shard.PayloadView, error)
-}
-
-// Cold reads what is in the object store.
-type Cold interface {
-	Read(ctx context.Context, r index.ReadRequest) (*index.Data, error)
-	Ready(p index.Partition, offset int64) bool
-	OffsetForTime(ctx context.Context, p index.Partition, from, ts int64) (index.Found, bool, error)
-	MaxTimestamp(ctx context.Context, p index.Partition, from int64) (index.Found, bool, error)
-	EpochEnd(ctx context.Context, p index.Partition, epoch int32) (found int32, end int64, ok bool, err error)
-}
+// The ways to this broker's replicas and to the object store. Package fetch and package
+// produce use them too.
+type (
+	// Replicas finds this broker's replica of a shard.
+	Replicas = backend.Replicas
+	// Replica is one shard replica on this broker; shard.Runner and its state machine.
+	Replica = backend.Replica
+	// Cold reads what is in the object store.
+	Cold = backend.Cold
+	// Leaders tells a broker without shards what partitions have in the store.
+	Leaders = fetch.Leaders
+)

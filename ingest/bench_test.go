@@ -15,7 +15,7 @@ import (
 func BenchmarkProduceSmall(b *testing.B) {
 	cluster := newFakeCluster(1)
 	s := startServer(b, cluster, nil)
-	cluster.replicas[1].discard = true
+	cluster.Replicas[1].Discard = true
 	row, err := cluster.CreateTopic(context.Background(), NewTopic{Name: "small", Partitions: 1, ReplicationFactor: 1})
 	if err != nil {
 		b.Fatal(err)
@@ -39,21 +39,37 @@ func BenchmarkProduceSmall(b *testing.B) {
 }
 
 // BenchmarkFetchHot reads 1 MiB of batches of 16 KiB from the tail.
-func BenchmarkFetchHot(b *testing.B) {
+func BenchmarkFetchHot(b *testing.B) { benchmarkFetch(b, 1, 64, false) }
+
+// BenchmarkFetchCold reads 1 MiB of batches of 16 KiB from the store.
+func BenchmarkFetchCold(b *testing.B) { benchmarkFetch(b, 1, 64, true) }
+
+// BenchmarkFetchWide reads one batch from each of 100 partitions, from the tail.
+func BenchmarkFetchWide(b *testing.B) { benchmarkFetch(b, 100, 1, false) }
+
+// BenchmarkFetchIdle looks at 1,000 partitions that have no records.
+func BenchmarkFetchIdle(b *testing.B) { benchmarkFetch(b, 1000, 0, false) }
+
+func benchmarkFetch(b *testing.B, partitions, batches int, cold bool) {
 	cluster := newFakeCluster(1)
 	s := startServer(b, cluster, nil)
-	row, err := cluster.CreateTopic(context.Background(), NewTopic{Name: "hot", Partitions: 1, ReplicationFactor: 1})
+	row, err := cluster.CreateTopic(context.Background(), NewTopic{Name: "read", Partitions: partitions, ReplicationFactor: 1})
 	if err != nil {
 		b.Fatal(err)
 	}
 	big := make([]byte, 16<<10)
-	for range 64 {
-		fill(b, s, row, 0, string(big))
+	for p := range int32(partitions) {
+		for range batches {
+			fill(b, s, row, p, string(big))
+		}
+	}
+	req := fetchRequest(16, row, make([]int64, partitions)...)
+	if cold {
+		cluster.Replicas[1].Tier(b, s.cold)
+		req.MaxWaitMillis = 10_000
 	}
 	w := dial(b, s.addr)
 	w.Conn.SetDeadline(time.Now().Add(10 * time.Minute))
-	req := fetchRequest(16, row, 0)
-	req.Topics[0].Partitions[0].PartitionMaxBytes = 1 << 20
 	raw := kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)
 	buf := make([]byte, 2<<20)
 	total := int64(0)

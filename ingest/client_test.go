@@ -119,8 +119,8 @@ func TestConsumeAcrossTheBoundary(t *testing.T) {
 		}
 	}
 	write(0, 40)
-	for _, r := range s.cluster.replicas {
-		r.tier(t, s.cold)
+	for _, r := range s.cluster.Replicas {
+		r.Tier(t, s.cold)
 	}
 	write(40, 60)
 	var values []string
@@ -139,18 +139,18 @@ func TestConsumeAcrossTheBoundary(t *testing.T) {
 func TestIdempotentProduceAfterLostAnswers(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "once", 1, nil)
-	r := s.cluster.replicas[1]
+	r := s.cluster.Replicas[1]
 	lost := 0
-	r.mu.Lock()
-	r.lost = func() []shard.Outcome { // the fate is unknown once, then all is well
-		r.mu.Lock()
-		defer r.mu.Unlock()
+	r.Mu.Lock()
+	r.Lost = func() []shard.Outcome { // the fate is unknown once, then all is well
+		r.Mu.Lock()
+		defer r.Mu.Unlock()
 		if lost++; lost == 1 {
-			r.lost = nil
+			r.Lost = nil
 		}
 		return []shard.Outcome{{Err: shard.ErrUnknownFate}}
 	}
-	r.mu.Unlock()
+	r.Mu.Unlock()
 	cl := newClient(t, s, kgo.DefaultProduceTopic("once"))
 	if err := cl.ProduceSync(testContext(t), kgo.StringRecord("a"), kgo.StringRecord("b")).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -243,7 +243,7 @@ func TestOffsetsAndDeleteRecords(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i == 9 {
-			s.cluster.replicas[1].tier(t, s.cold)
+			s.cluster.Replicas[1].Tier(t, s.cold)
 		}
 	}
 	check := func(what string, want int64, got kadm.ListedOffsets, err error) {

@@ -14,7 +14,7 @@ func (s *Server) Yield(ctx context.Context) {
 	tick := time.NewTicker(yield.Every)
 	defer tick.Stop()
 	requests, waited := s.wire.Answered(produceKey)
-	cold := s.stats.coldBytesOut.Load()
+	cold := s.fetch.Stats().ColdBytes
 	for {
 		select {
 		case <-tick.C:
@@ -23,7 +23,7 @@ func (s *Server) Yield(ctx context.Context) {
 		}
 		r, w, sent := requests, waited, cold
 		requests, waited = s.wire.Answered(produceKey)
-		cold = s.stats.coldBytesOut.Load()
-		s.fetch.cfg.ColdPace.Store(c.Look(yield.Seen{Produces: requests - r, Delay: waited - w, Cold: cold - sent}))
+		cold = s.fetch.Stats().ColdBytes
+		s.settings.cfg.ColdPace.Store(c.Look(yield.Seen{Produces: requests - r, Delay: waited - w, Cold: cold - sent}))
 	}
 }

@@ -29,27 +29,27 @@ import (
 type tiered struct{ *fakeReplica }
 
 func (r tiered) Pending() (tiering.Pending, bool) {
-	p, ok := r.set.SealPending()
+	p, ok := r.Set.SealPending()
 	return tiering.Pending{Bytes: p.Bytes, OldestIndex: p.OldestIndex, OldestUnixMilli: p.OldestUnixMilli, LastIndex: p.LastIndex}, ok
 }
-func (r tiered) Seal(maxBytes int64) (*format.SealRange, bool) { return r.set.Seal(maxBytes) }
+func (r tiered) Seal(maxBytes int64) (*format.SealRange, bool) { return r.Set.Seal(maxBytes) }
 func (r tiered) Payload(i, term uint64) (tiering.Payload, error) {
 	return r.fakeReplica.Payload(i, term)
 }
-func (r tiered) Manifest() *format.Manifest { return r.set.Manifest() }
+func (r tiered) Manifest() *format.Manifest { return r.Set.Manifest() }
 func (r tiered) Bounds(ref format.PartitionRef) tiering.Bounds {
-	b := r.set.Bounds([]format.PartitionRef{ref}, nil)[0]
+	b := r.Set.Bounds([]format.PartitionRef{ref}, nil)[0]
 	return tiering.Bounds{Exists: b.Exists, Key: b.Key, Topic: b.Topic, From: b.LogStart, TieredEnd: b.TieredEnd}
 }
 
 func (r tiered) CommitSegment(_ context.Context, row format.SegmentRow) (format.SegmentID, error) {
-	out := r.command(&partition.TierSegment{Row: row})
+	out := r.Command(&partition.TierSegment{Row: row})
 	id, _ := out.Result.(format.SegmentID)
 	return id, out.Err
 }
 
 func (r tiered) CommitRun(_ context.Context, run format.RunRow, replaces []uint32, fence format.FenceRow, garbage []format.Name) error {
-	return r.command(&partition.CommitRun{Run: run, Replaces: replaces, Fence: fence, Garbage: garbage}).Err
+	return r.Command(&partition.CommitRun{Run: run, Replaces: replaces, Fence: fence, Garbage: garbage}).Err
 }
 
 // withStore gives a server that has had no connection yet a real sealer and reader.
@@ -58,8 +58,8 @@ func withStore(t *testing.T, s *testServer, segmentBytes int64) (tiered, *tierin
 	store := memory.New(memory.Options{})
 	reader := index.NewReader(store, index.Options{Cluster: "c"})
 	t.Cleanup(reader.Close)
-	s.partitions.cold = reader
-	replica := tiered{s.cluster.replicas[1]}
+	s.partitions.Cold = reader
+	replica := tiered{s.cluster.Replicas[1]}
 	sealer, err := tiering.Start(tiering.Options{Cluster: "c", Shard: 1, Term: 1, Source: replica, Committer: replica, Store: store,
 		SegmentBytes: segmentBytes, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1, GatherBytes: 8 << 10, PieceBytes: 1 << 20})
 	if err != nil {
@@ -102,7 +102,7 @@ func newLedger(t *testing.T, r *fakeReplica, key partition.Key, rng *rand.Rand) 
 
 func (l *ledger) do(cmd any) any {
 	l.t.Helper()
-	out := l.r.command(cmd)
+	out := l.r.Command(cmd)
 	if out.Err != nil {
 		l.t.Fatalf("%+v: %v", cmd, out.Err)
 	}
@@ -257,15 +257,15 @@ func TestOneProducerAtTheSeam(t *testing.T) {
 			err = sealer.Roll(t.Context())
 		case 1:
 			var image bytes.Buffer
-			replica.mu.Lock()
-			err = errors.Join(replica.set.Image().Encode(&image), replica.set.Restore(&image))
-			replica.term++
-			replica.mu.Unlock()
+			replica.Mu.Lock()
+			err = errors.Join(replica.Set.Image().Encode(&image), replica.Set.Restore(&image))
+			replica.Term++
+			replica.Mu.Unlock()
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		v, _ := replica.set.View(l.key)
+		v, _ := replica.Set.View(l.key)
 		for from := max(v.LSO-16, 0); from <= v.LSO; from++ {
 			if got, want := readCommitted(t, w, w, row, from, 1+rng.Int32N(1500)), l.committed(from); !slices.Equal(got, want) {
 				t.Fatalf("step %d, from %d, in the store up to %d: expected batches at %v, found %v", step, from, v.TieredEnd, want, got)
@@ -286,11 +286,11 @@ func TestCommittedRecords(t *testing.T) {
 		row := topicOf(t, s, "ledger")
 		l := newLedger(t, replica.fakeReplica, keyOf(row), rng)
 		away := startServer(t, s.cluster, func(c *Config) { c.Leaders = &leadersOf{fakeCluster: s.cluster} })
-		away.partitions.replicas, away.partitions.cold = noReplicas{}, s.partitions.cold
+		away.partitions.Replicas, away.partitions.Cold = noReplicas{}, s.partitions.Cold
 		leader := dial(t, s.addr)
 		clients := []*rawClient{leader, dial(t, away.addr)}
 		check := func() {
-			v, _ := replica.set.View(l.key)
+			v, _ := replica.Set.View(l.key)
 			for range 6 {
 				from := rng.Int64N(v.LSO + 1)
 				if rng.IntN(2) == 0 {
@@ -323,47 +323,7 @@ func TestCommittedRecords(t *testing.T) {
 		}
 		check()
 		if sealer.Stats().GatheredBytes == 0 {
-			t.Errorf("nothing was merged: %+v", replica.set.Manifest().Runs)
-		}
-	}
-}
-
-// Consumers at one offset share a read of the store, unless only one of them stops at an open transaction.
-func TestIsolationLevelsShareNoRead(t *testing.T) {
-	s := startServer(t, newFakeCluster(1), nil)
-	create(t, s, "t", 1, nil)
-	row, r := topicOf(t, s, "t"), s.cluster.replicas[1]
-	fill(t, s, row, 0, "stable")
-	l := newLedger(t, r, keyOf(row), nil)
-	l.do(&partition.BeginTransaction{Key: l.key, ProducerID: 7, Number: 1})
-	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 7}})
-	l.do(&partition.Produce{Key: l.key, Batch: b.Add(1, nil, []byte("undecided")).Build()})
-	r.tier(t, s.cold)
-
-	gate := make(chan struct{})
-	s.cold.mu.Lock()
-	s.cold.gate = gate
-	s.cold.mu.Unlock()
-	waiting := func() (n int) {
-		reads := s.fetch.coldReads
-		reads.mu.Lock()
-		defer reads.mu.Unlock()
-		for _, c := range reads.m {
-			n += len(c.plans)
-		}
-		return n
-	}
-	clients, req := []*rawClient{dial(t, s.addr), dial(t, s.addr)}, fetchRequest(12, row, 0)
-	for level, w := range clients {
-		req.IsolationLevel, req.MaxWaitMillis, req.MinBytes = int8(level), 60_000, 1
-		w.Send(req)
-		eventually(t, "the fetch waits for the store", func() bool { return waiting() > level })
-	}
-	close(gate)
-	for level, w := range clients {
-		got := w.Receive(req, w.Correlation).(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches
-		if !bytes.Contains(got, []byte("stable")) || bytes.Contains(got, []byte("undecided")) != (level == 0) {
-			t.Errorf("isolation level %d: %q", level, got)
+			t.Errorf("nothing was merged: %+v", replica.Set.Manifest().Runs)
 		}
 	}
 }
@@ -378,9 +338,9 @@ func TestEpochThatIsCompactedAway(t *testing.T) {
 		row := topicOf(t, s, "table")
 		for range 3 {
 			fill(t, s, row, 0, "a", "b")
-			replica.change(func() { replica.term++ })
+			replica.Change(func() { replica.Term++ })
 		}
-		v, _ := replica.set.View(keyOf(row))
+		v, _ := replica.Set.View(keyOf(row))
 		epoch, end := fakeTerm+gone, int64(2*gone+2)
 		others := func(b batch.Batch) (batch.Batch, error) {
 			if b.LeaderEpoch() == epoch {
@@ -388,7 +348,7 @@ func TestEpochThatIsCompactedAway(t *testing.T) {
 			}
 			return b, nil
 		}
-		if err := errors.Join(sealer.Roll(t.Context()), replica.command(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 1}}}).Err,
+		if err := errors.Join(sealer.Roll(t.Context()), replica.Command(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 1}}}).Err,
 			sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: 6, Filter: others}})); err != nil {
 			t.Fatal(err)
 		}
@@ -416,13 +376,13 @@ func TestEpochThatIsCompactedAway(t *testing.T) {
 func TestMirrorTakesNoMarkerOfAnAdministrator(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "mirror", 1, map[string]*string{settings.MirrorOf: kmsg.StringPtr("elsewhere")})
-	key, r := keyOf(topicOf(t, s, "mirror")), s.cluster.replicas[1]
+	key, r := keyOf(topicOf(t, s, "mirror")), s.cluster.Replicas[1]
 	newLedger(t, r, key, nil).do(&partition.BeginTransaction{Key: key, ProducerID: 7, Number: 1})
 	req := &kmsg.WriteTxnMarkersRequest{Version: 1, Markers: []kmsg.WriteTxnMarkersRequestMarker{
 		{ProducerID: 7, Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: "mirror", Partitions: []int32{0}}}},
 	}}
 	code := ask[*kmsg.WriteTxnMarkersResponse](dial(t, s.addr), req).Markers[0].Topics[0].Partitions[0].ErrorCode
-	if v, _ := r.set.View(key); code != kerr.PolicyViolation.Code || v.LogEnd != 0 {
+	if v, _ := r.Set.View(key); code != kerr.PolicyViolation.Code || v.LogEnd != 0 {
 		t.Errorf("error %d, and the log ends at %d", code, v.LogEnd)
 	}
 }

@@ -310,7 +310,7 @@ func TestChangesFindTopicsNotHeardOf(t *testing.T) {
 	s := startServer(t, c, nil)
 	create(t, s, "t", 1, nil)
 	w := dial(t, s.addr)
-	c.unheard = "t"
+	c.Hidden = "t"
 	if got := alterIncrementally(w, ofTopic, "t", false, change{"retention.ms", opSet, "3600000"}); got != 0 {
 		t.Errorf("IncrementalAlterConfigs: error %d, expected none", got)
 	}

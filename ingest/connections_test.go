@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/wire"
 	"thermocline/wal/batch"
 )
@@ -105,7 +106,7 @@ func TestIdleTimeSparesLongPolls(t *testing.T) {
 // TestCloseCutsWhatHangs: a request that is never answered does not hold up Close.
 func TestCloseCutsWhatHangs(t *testing.T) {
 	cluster := newFakeCluster(1)
-	s, err := NewServer(withAccess(t, testConfig()), cluster, cluster, newFakeCold(), cluster.coordinators, nil)
+	s, err := NewServer(withAccess(t, testConfig()), cluster, cluster, ingesttest.NewCold(), cluster.coordinators, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,15 +120,15 @@ func TestCloseCutsWhatHangs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := cluster.replicas[1]
-	r.mu.Lock()
-	r.stall = true
-	r.mu.Unlock()
+	r := cluster.Replicas[1]
+	r.Mu.Lock()
+	r.Stall = true
+	r.Mu.Unlock()
 	w := dial(t, l.Addr().String())
 	req := produceRequest(9, row, 0, -1, testBatch(batch.None, "x"))
 	req.TimeoutMillis = 600_000
 	w.Send(req)
-	eventually(t, "the proposal is there", func() bool { r.mu.Lock(); defer r.mu.Unlock(); return len(r.stalled) == 1 })
+	eventually(t, "the proposal is there", func() bool { r.Mu.Lock(); defer r.Mu.Unlock(); return len(r.Stalled) == 1 })
 	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
 	defer cancel()
 	if err := s.Close(ctx); err != context.DeadlineExceeded {
@@ -135,7 +136,7 @@ func TestCloseCutsWhatHangs(t *testing.T) {
 	}
 	<-served
 	closedByPeer(t, w.Conn)
-	r.apply(r.stalled[0]) // too late, and harmless
+	r.Apply(r.Stalled[0]) // too late, and harmless
 }
 
 // TestWaitingMembersLeaveRoom: the members of a group that wait for the last one to

@@ -127,7 +127,7 @@ func (f *fakeTransactions) settled() { f.hold(false) }
 func (f *fakeTransactions) tell(e *txn.End) {
 	for _, p := range e.Partitions {
 		if row, ok := f.cluster.TopicByID(p.Topic); ok {
-			f.cluster.replicas[row.Shards[p.Partition]].command(&partition.EndTransaction{
+			f.cluster.Replicas[row.Shards[p.Partition]].Command(&partition.EndTransaction{
 				Key: partition.Key{Topic: p.Topic, Partition: p.Partition}, ProducerID: e.ProducerID, Epoch: e.Epoch, Number: e.Number,
 				Commit: e.Commit, CoordinatorEpoch: e.CoordinatorEpoch, Partitions: uint32(len(e.Partitions)), Groups: uint32(len(e.Groups)),
 			})

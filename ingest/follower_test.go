@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
 	"thermocline/wal/batch"
@@ -19,14 +20,14 @@ import (
 // knows to be acknowledged.
 func TestFollowerServes(t *testing.T) {
 	cluster := newFakeCluster(1)
-	rs := startReplicas(t, 3, 4<<20)
+	rs := ingesttest.StartShard(t, 3, 4<<20)
 	s := startServer(t, cluster, nil)
 	row, err := cluster.CreateTopic(context.Background(), NewTopic{Name: "t", Partitions: 1, ReplicationFactor: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := partition.Key{Topic: row.ID}
-	rs.command(&partition.CreatePartition{Key: key, Name: row.Name})
+	rs.Command(&partition.CreatePartition{Key: key, Name: row.Name})
 	produce := func(from, n int) {
 		t.Helper()
 		for i := from; i < from+n; i++ {
@@ -34,24 +35,24 @@ func TestFollowerServes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			rs.command(&partition.Produce{Key: key, Batch: b, Info: info})
+			rs.Command(&partition.Produce{Key: key, Batch: b, Info: info})
 		}
 	}
 	produce(0, 6)
-	follower := rs.all[0]
-	if follower == rs.leader {
-		follower = rs.all[1]
+	follower := rs.All[0]
+	if follower == rs.Leader {
+		follower = rs.All[1]
 	}
 	knows := func(hw int64) {
 		t.Helper()
 		eventually(t, fmt.Sprintf("the follower knows of high watermark %d", hw), func() bool {
-			v, ok := follower.set.View(key)
+			v, ok := follower.Set.View(key)
 			return ok && v.HW >= hw
 		})
 	}
 	knows(6)
-	leader := rs.leader
-	s.partitions.replicas = &realReplicas{t: t, leader: follower} // before the first connection
+	leader := rs.Leader
+	s.partitions.Replicas = ingesttest.Only(follower) // before the first connection
 	w := dial(t, s.addr)
 	fetch := func(offset int64, wait int32) kmsg.FetchResponseTopicPartition {
 		t.Helper()
@@ -66,7 +67,7 @@ func TestFollowerServes(t *testing.T) {
 	all := p.RecordBatches
 
 	// What is tiered is read from the store, by the follower's own manifest.
-	rng, ok := leader.set.Seal(1 << 40)
+	rng, ok := leader.Set.Seal(1 << 40)
 	if !ok {
 		t.Fatal("nothing to seal")
 	}
@@ -76,15 +77,15 @@ func TestFollowerServes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.cold.add(leader.set.Manifest().Shard, sp.Ref, bytes.Clone(view.Bytes()[ref.Pos:ref.Pos+ref.Len]), ref)
+			s.cold.Add(leader.Set.Manifest().Shard, sp.Ref, bytes.Clone(view.Bytes()[ref.Pos:ref.Pos+ref.Len]), ref)
 			view.Release()
 		}
 	}
-	rs.command(&partition.TierSegment{Row: format.SegmentRow{
+	rs.Command(&partition.TierSegment{Row: format.SegmentRow{
 		Key: "s/1", FirstIndex: rng.First, LastIndex: rng.Last, Size: rng.Bytes, FooterLen: 64, Batches: 1, Records: 1,
 	}})
 	eventually(t, "the follower knows that it is tiered", func() bool {
-		v, _ := follower.set.View(key)
+		v, _ := follower.Set.View(key)
 		return v.TieredEnd == 6
 	})
 	if p := fetch(0, 20_000); p.ErrorCode != 0 || !bytes.Equal(p.RecordBatches, all) {
@@ -117,7 +118,7 @@ func TestWhoComesBackFromAFollowerIsServed(t *testing.T) {
 	create(t, s, "t", 1, nil)
 	row := topicOf(t, s, "t")
 	fill(t, s, row, 0, "cold")
-	cluster.replicas[1].tier(t, s.cold)
+	cluster.Replicas[1].Tier(t, s.cold)
 	w := dial(t, s.addr)
 	for i, step := range []struct {
 		offset int64

@@ -659,9 +659,9 @@ func TestFindCoordinator(t *testing.T) {
 		}
 	}
 	req.Version, req.CoordinatorType = 3, coordinatorTxn
-	s.cluster.mu.Lock()
-	clear(s.cluster.leaders)
-	s.cluster.mu.Unlock()
+	s.cluster.Mu.Lock()
+	clear(s.cluster.Leaders)
+	s.cluster.Mu.Unlock()
 	if resp := ask[*kmsg.FindCoordinatorResponse](w, req); resp.ErrorCode != kerr.CoordinatorNotAvailable.Code || resp.NodeID != -1 {
 		t.Errorf("without a leader: %+v", resp)
 	}

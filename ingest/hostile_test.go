@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
 )
@@ -37,62 +36,6 @@ func TestHostileFiltersAreRefused(t *testing.T) {
 			t.Errorf("filter %d: %v", i, k)
 		}
 	}
-}
-
-// Nor does a fetch session take a right.
-func TestSessionsDoNotOutgrowTheirBounds(t *testing.T) {
-	s := startGuarded(t)
-	eve, cache := s.as("eve"), s.fetch.sessions
-	fetch := func(id, epoch int32, topic string, partitions int) *kmsg.FetchResponse {
-		req := kmsg.NewPtrFetchRequest()
-		req.Version, req.SessionID, req.SessionEpoch = sessionFetch, id, epoch
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: make([]kmsg.FetchRequestTopicPartition, partitions)}}
-		for i := range partitions {
-			req.Topics[0].Partitions[i].Partition = int32(i)
-		}
-		return ask[*kmsg.FetchResponse](eve, req)
-	}
-	endsBy := func(what, topic string, partitions int) {
-		id := fetch(0, 0, "first", 1).SessionID
-		if code := fetch(id, 1, topic, partitions).ErrorCode; id == 0 || code != kerr.FetchSessionIDNotFound.Code || cache.len() != 0 {
-			t.Errorf("%s in session %d: error %d, %d sessions are left", what, id, code, cache.len())
-		}
-	}
-	long := strings.Repeat("x", 30_000)
-	if fetch(0, 0, long, 1).SessionID != 0 {
-		t.Error("a session keeps a name that no topic can have")
-	}
-	endsBy("a long name", long, 1)
-	endsBy("too many for one", "more", maxFetchSessionPartitions)
-	cache.mu.Lock()
-	cache.parts += maxSessionPartitions - 5
-	cache.mu.Unlock()
-	endsBy("too many for all", "more", 5)
-}
-
-func TestSessionsKeepOnlyWhatIsCounted(t *testing.T) {
-	var parts []*fetchPart
-	var keys []partKey
-	for i := range int32(1000) {
-		parts = append(parts, &fetchPart{partition: i})
-		keys = append(keys, parts[i].key())
-	}
-	s := newSessionCache(1).open(wire.Anonymous, parts, false, time.Now())
-	s.forget(keys[1:])
-	if slices.Contains(parts, s.order[0]) {
-		t.Error("one partition keeps the list of its request alive")
-	}
-	if cap(s.order) > 4 || len(s.parts) != 1 || s.parts[keys[0]] != s.order[0] {
-		t.Errorf("%d partitions have room for %d", len(s.parts), cap(s.order))
-	}
-}
-
-func TestAWaitingFetchKeepsNoLongRack(t *testing.T) {
-	s := startGuarded(t)
-	req := fetchRequest(12, s.row, 0)
-	req.Rack = strings.Repeat("x", maxRack+1)
-	s.admin.Send(req)
-	eventually(t, "the connection is closed", func() bool { return s.Stats().ClosedOnError == 1 })
 }
 
 func liveBytes() int {

@@ -43,8 +43,8 @@ func TestKcat(t *testing.T) {
 			for i, half := range [][]string{in[:150], in[150:]} {
 				kcat(t, strings.Join(half, "\n"), "-b", s.addr, "-P", "-t", topic, "-z", codec, "-X", "enable.idempotence=true")
 				if i == 0 {
-					for _, r := range s.cluster.replicas {
-						r.tier(t, s.cold)
+					for _, r := range s.cluster.Replicas {
+						r.Tier(t, s.cold)
 					}
 				}
 			}

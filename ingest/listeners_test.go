@@ -20,14 +20,14 @@ func TestAnswersNameTheirListener(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "t", 1, nil)
 	c, row := s.cluster, topicOf(t, s, "t")
-	c.mu.Lock()
-	c.brokers = append(c.brokers, metadata.Broker{ID: 2, KafkaHost: "host-IN", Listeners: []metadata.Endpoint{{Listener: "IN", Host: "host-IN"}, {Listener: "OUT", Host: "host-OUT"}}})
-	c.leaders[1] = 2
-	c.mu.Unlock()
-	r := c.replicas[1]
-	r.mu.Lock()
-	r.lead = shard.Leadership{Term: fakeTerm - 1}
-	r.mu.Unlock()
+	c.Mu.Lock()
+	c.Live = append(c.Live, metadata.Broker{ID: 2, KafkaHost: "host-IN", Listeners: []metadata.Endpoint{{Listener: "IN", Host: "host-IN"}, {Listener: "OUT", Host: "host-OUT"}}})
+	c.Leaders[1] = 2
+	c.Mu.Unlock()
+	r := c.Replicas[1]
+	r.Mu.Lock()
+	r.Lead = shard.Leadership{Term: fakeTerm - 1}
+	r.Mu.Unlock()
 	for name, times := range map[string]int{"IN": 1, "OUT": 1, "PLAINTEXT": 0} {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"thermocline/index"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/wal/batch"
 )
@@ -19,33 +20,33 @@ import (
 // looked calls look with a View of a partition. Rows of the tail that have been
 // tiered since may be trimmed before look has read them: it is then called again,
 // with a new View.
-func looked(t *target, look func(v *partition.View) (listed, error)) (listed, error) {
+func looked(t *backend.Target, look func(v *partition.View) (listed, error)) (listed, error) {
 	for attempt := 1; ; attempt++ {
-		v, ok := t.replica.State().View(t.key)
+		v, ok := t.Replica.State().View(t.Key)
 		if !ok {
-			return notListed, t.missing()
+			return notListed, t.Missing()
 		}
 		found, err := look(&v)
 		if err == nil {
 			return found, nil
 		}
-		if now, ok := t.replica.State().View(t.key); ok && now.TieredEnd == v.TieredEnd || attempt == tailAttempts {
+		if now, ok := t.Replica.State().View(t.Key); ok && now.TieredEnd == v.TieredEnd || attempt == tailAttempts {
 			return notListed, err
 		}
 	}
 }
 
 // findTime finds the first record in [log start, upTo) whose timestamp is ts or later.
-func (s *partitions) findTime(ctx context.Context, t *target, ts, upTo int64) (listed, error) {
+func (s *partitions) findTime(ctx context.Context, t *backend.Target, ts, upTo int64) (listed, error) {
 	return looked(t, func(v *partition.View) (listed, error) {
 		if v.TieredEnd > v.LogStart {
-			found, ok, err := s.cold.OffsetForTime(ctx, indexPartition(v), v.LogStart, ts)
+			found, ok, err := s.Cold.OffsetForTime(ctx, backend.ColdPart(v), v.LogStart, ts)
 			if err != nil || ok && found.Offset < upTo {
 				return listedAt(found), err
 			}
 		}
 		first := notListed
-		err := eachRecord(t.replica, v, v.TailSince(ts, upTo), upTo, func(found listed) bool {
+		err := eachRecord(t.Replica, v, v.TailSince(ts, upTo), upTo, func(found listed) bool {
 			if found.timestamp >= ts {
 				first = found
 			}
@@ -56,11 +57,11 @@ func (s *partitions) findTime(ctx context.Context, t *target, ts, upTo int64) (l
 }
 
 // findMaxTime finds the first record with the largest timestamp in [log start, upTo).
-func (s *partitions) findMaxTime(ctx context.Context, t *target, upTo int64) (listed, error) {
+func (s *partitions) findMaxTime(ctx context.Context, t *backend.Target, upTo int64) (listed, error) {
 	return looked(t, func(v *partition.View) (listed, error) {
 		best := notListed
 		if v.TieredEnd > v.LogStart {
-			found, ok, err := s.cold.MaxTimestamp(ctx, indexPartition(v), v.LogStart)
+			found, ok, err := s.Cold.MaxTimestamp(ctx, backend.ColdPart(v), v.LogStart)
 			if err != nil {
 				return notListed, err
 			}
@@ -68,7 +69,7 @@ func (s *partitions) findMaxTime(ctx context.Context, t *target, upTo int64) (li
 				best = listedAt(found)
 			}
 		}
-		err := eachRecord(t.replica, v, v.TailMax(upTo), upTo, func(found listed) bool {
+		err := eachRecord(t.Replica, v, v.TailMax(upTo), upTo, func(found listed) bool {
 			if best.offset < 0 || found.timestamp > best.timestamp {
 				best = found
 			}
@@ -90,7 +91,7 @@ func eachRecord(r Replica, v *partition.View, rows []partition.TailRef, upTo int
 		if err != nil {
 			return err
 		}
-		b, err := sliceRef(view, ref)
+		b, err := backend.BatchAt(view, ref)
 		if err == nil && !batch.Batch(b).IsControl() {
 			err = batch.Iterate(b, func(rec batch.Record) bool {
 				if offset := ref.First + int64(rec.OffsetDelta); offset >= from && offset < upTo {
@@ -105,31 +106,6 @@ func eachRecord(r Replica, v *partition.View, rows []partition.TailRef, upTo int
 		}
 	}
 	return nil
-}
-
-// epochEnd finds the largest epoch not above the asked one, and its end. It leaves
-// in v the View that the answer is from.
-func (s *partitions) epochEnd(ctx context.Context, t *target, v *partition.View, epoch int32) (int32, int64, error) {
-	if epoch < 0 {
-		return -1, -1, nil
-	}
-	now, ok := t.replica.State().View(t.key)
-	if !ok {
-		return -1, -1, t.missing()
-	}
-	*v = now
-	if found, end, ok := v.EpochEnd(epoch); ok {
-		return found, end, nil
-	}
-	if v.TieredEnd == v.LogStart {
-		return epoch, v.LogStart, nil
-	}
-	found, end, ok, err := s.cold.EpochEnd(ctx, indexPartition(v), epoch)
-	if err != nil || ok {
-		return found, end, err
-	}
-	// Compaction may have taken all its records: who has read them is not to go back.
-	return epoch, max(end, v.LogStart), nil
 }
 
 // storedLookups are the look-ups of one request that need the store. What memory

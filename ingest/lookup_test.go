@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
@@ -42,7 +43,7 @@ func listIsolated(w *rawClient, version int16, row *metadata.Topic, ts int64, is
 func TestListOffsetsOfCommittedRecords(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "stable", 1, nil)
-	row, r, w := topicOf(t, s, "stable"), s.cluster.replicas[1], dial(t, s.addr)
+	row, r, w := topicOf(t, s, "stable"), s.cluster.Replicas[1], dial(t, s.addr)
 	now := time.Now().UnixMilli()
 	write := func(ts int64, p *batch.Producer) {
 		t.Helper()
@@ -51,12 +52,12 @@ func TestListOffsetsOfCommittedRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if out := r.command(&partition.Produce{Key: keyOf(row), Batch: b, Info: info}); out.Err != nil {
+		if out := r.Command(&partition.Produce{Key: keyOf(row), Batch: b, Info: info}); out.Err != nil {
 			t.Fatal(out.Err)
 		}
 	}
 	write(now-100, nil)
-	r.command(&partition.BeginTransaction{Key: keyOf(row), ProducerID: 5, Number: 1})
+	r.Command(&partition.BeginTransaction{Key: keyOf(row), ProducerID: 5, Number: 1})
 	write(now-50, &batch.Producer{ID: 5})
 	write(now-70, nil)
 	expect := func(where string, committed bool, asked map[int64]int64) {
@@ -75,12 +76,12 @@ func TestListOffsetsOfCommittedRecords(t *testing.T) {
 		where := "tail"
 		if tiered > 0 {
 			where = "store"
-			r.tier(t, s.cold)
+			r.Tier(t, s.cold)
 		}
 		expect(where, false, map[int64]int64{latestOffset: 3, now - 60: 1, now - 100: 0, maxTimestampOffset: 1, latestTieredOffset: tiered})
 		expect(where, true, map[int64]int64{latestOffset: 1, now - 60: -1, now - 100: 0, maxTimestampOffset: -1, latestTieredOffset: -1})
 	}
-	r.command(&partition.EndTransaction{Key: keyOf(row), ProducerID: 5, Number: 1, Partitions: 1})
+	r.Command(&partition.EndTransaction{Key: keyOf(row), ProducerID: 5, Number: 1, Partitions: 1})
 	expect("ended", true, map[int64]int64{latestOffset: 4, now - 60: 1, maxTimestampOffset: 1, latestTieredOffset: 2})
 }
 
@@ -88,7 +89,7 @@ func TestListOffsetsSpecialTimestamps(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "special", 1, nil)
 	row := topicOf(t, s, "special")
-	r := s.cluster.replicas[1]
+	r := s.cluster.Replicas[1]
 	w := dial(t, s.addr)
 	expect := func(what string, ts, offset, timestamp int64) {
 		t.Helper()
@@ -116,7 +117,7 @@ func TestListOffsetsSpecialTimestamps(t *testing.T) {
 	expect("by time, empty", now, -1, -1)
 	write(now-50, now-10, now-30)
 	expect("max timestamp, hot", maxTimestampOffset, 1, now-10)
-	r.tier(t, s.cold)
+	r.Tier(t, s.cold)
 	write(now-40, now-20)
 	expect("latest", latestOffset, 5, -1)
 	expect("earliest", earliestOffset, 0, -1)
@@ -137,13 +138,13 @@ func TestListOffsetsSpecialTimestamps(t *testing.T) {
 	if p := listOffset(w, 11, row, -7); p.ErrorCode != kerr.UnsupportedVersion.Code {
 		t.Errorf("-7: error %d", p.ErrorCode)
 	}
-	r.set.SetHW(r.index, false) // a new leader that is not sure yet
+	r.Set.SetHW(r.Index, false) // a new leader that is not sure yet
 	if p := listOffset(w, 11, row, latestOffset); p.ErrorCode != kerr.OffsetNotAvailable.Code {
 		t.Errorf("latest, not known: error %d", p.ErrorCode)
 	}
-	r.mu.Lock()
-	r.lead = shard.Leadership{Leader: 9}
-	r.mu.Unlock()
+	r.Mu.Lock()
+	r.Lead = shard.Leadership{Leader: 9}
+	r.Mu.Unlock()
 	if p := listOffset(w, 11, row, latestOffset); p.ErrorCode != kerr.NotLeaderForPartition.Code {
 		t.Errorf("not leader: error %d", p.ErrorCode)
 	}
@@ -152,13 +153,13 @@ func TestListOffsetsSpecialTimestamps(t *testing.T) {
 // commitsAtRandom returns a function that now and then puts the oldest entry of
 // the tail into the store.
 func commitsAtRandom(t *testing.T, s *testServer, rng *rand.Rand) func() {
-	r := s.cluster.replicas[1]
+	r := s.cluster.Replicas[1]
 	return func() {
 		if rng.IntN(24) > 0 {
 			return
 		}
-		if sealed, ok := r.set.Seal(1); ok {
-			r.commit(t, s.cold, sealed)
+		if sealed, ok := r.Set.Seal(1); ok {
+			r.Commit(t, s.cold, sealed)
 		}
 	}
 }
@@ -172,7 +173,7 @@ func TestTimeLookupAgainstBruteForce(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "times", 1, nil)
 	row := topicOf(t, s, "times")
-	r := s.cluster.replicas[1]
+	r := s.cluster.Replicas[1]
 	w := dial(t, s.addr)
 	base := time.Now().UnixMilli() - 100_000
 	var times []int64 // by offset
@@ -201,7 +202,7 @@ func TestTimeLookupAgainstBruteForce(t *testing.T) {
 			t.Fatalf("seed %d, start %d: expected the largest timestamp at %d, found %+v", seed, start, want, p)
 		}
 	}
-	r.looked = commitsAtRandom(t, s, rng)
+	r.Looked = commitsAtRandom(t, s, rng)
 	for round := range 60 {
 		b := batch.NewBuilder(batch.BuilderOptions{Codec: batch.Codec(round % 5)})
 		for range 1 + rng.IntN(6) {
@@ -235,21 +236,21 @@ func TestEpochEndAgainstBruteForce(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "ends", 1, nil)
 	row := topicOf(t, s, "ends")
-	r := s.cluster.replicas[1]
+	r := s.cluster.Replicas[1]
 	w := dial(t, s.addr)
 	ends := map[int32]int64{} // by epoch
 	end := int64(0)
-	r.looked = commitsAtRandom(t, s, rng)
+	r.Looked = commitsAtRandom(t, s, rng)
 	for range 30 {
-		r.mu.Lock()
-		r.term += 1 + uint64(rng.IntN(2))
-		r.mu.Unlock()
+		r.Mu.Lock()
+		r.Term += 1 + uint64(rng.IntN(2))
+		r.Mu.Unlock()
 		for range 1 + rng.IntN(4) {
 			fill(t, s, row, 0, "v")
 			end++
 		}
-		ends[int32(r.term)] = end
-		for epoch := int32(fakeTerm) + 1; epoch <= int32(r.term); epoch++ {
+		ends[int32(r.Term)] = end
+		for epoch := int32(fakeTerm) + 1; epoch <= int32(r.Term); epoch++ {
 			found := epoch
 			for found > fakeTerm && ends[found] == 0 {
 				found--
@@ -274,15 +275,15 @@ func TestLookupsWhileTheStoreIsAway(t *testing.T) {
 	s := startServer(t, newFakeCluster(1), nil)
 	create(t, s, "away", 2, nil)
 	row := topicOf(t, s, "away")
-	r := s.cluster.replicas[1]
+	r := s.cluster.Replicas[1]
 	fill(t, s, row, 0, "lagging")
-	r.term++
+	r.Term++
 	fill(t, s, row, 0, "lagging")
-	r.tier(t, s.cold)
+	r.Tier(t, s.cold)
 	fill(t, s, row, 1, "hot")
-	s.cold.mu.Lock()
-	s.cold.gate = make(chan struct{})
-	s.cold.mu.Unlock()
+	s.cold.Mu.Lock()
+	s.cold.Gate = make(chan struct{})
+	s.cold.Mu.Unlock()
 	w := dial(t, s.addr)
 	began := time.Now()
 	epochs := kmsg.NewPtrOffsetForLeaderEpochRequest()
@@ -351,7 +352,7 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 	}
 	for _, tiered := range []bool{false, true} {
 		if tiered {
-			s.cluster.replicas[1].tier(t, s.cold)
+			s.cluster.Replicas[1].Tier(t, s.cold)
 		}
 		if p := ends(fakeTerm, fakeTerm); p.ErrorCode != 0 || p.LeaderEpoch != fakeTerm || p.EndOffset != 3 {
 			t.Errorf("tiered %v, current epoch: %+v", tiered, p)
@@ -368,5 +369,31 @@ func TestOffsetForLeaderEpoch(t *testing.T) {
 	}
 	if p := ends(fakeTerm, fakeTerm+1); p.ErrorCode != kerr.UnknownLeaderEpoch.Code {
 		t.Errorf("unknown: %+v", p)
+	}
+}
+
+// lateReplica is not found at the first look, like that of a partition which is moving here.
+type lateReplica struct {
+	r      Replica
+	looked atomic.Bool
+}
+
+func (l *lateReplica) Replica(metadata.ShardID) (Replica, bool) { return l.r, l.looked.Swap(true) }
+
+// A quorum is asked for the latest offset of a partition that arrives during the request too.
+func TestLatestOffsetOfALateArrival(t *testing.T) {
+	for _, deposed := range []bool{false, true} {
+		s := startServer(t, newFakeCluster(1), nil)
+		create(t, s, "late", 1, nil)
+		late := &lateReplica{r: s.cluster.Replicas[1]}
+		if deposed {
+			late.r = &ingesttest.Deposed{Replica: s.cluster.Replicas[1]}
+		}
+		s.partitions.Replicas = late
+		req := sampleRequest(s, 2, 7, topicOf(t, s, "late")).(*kmsg.ListOffsetsRequest)
+		req.Version, req.Topics[0].Partitions = 7, req.Topics[0].Partitions[1:] // the latest alone
+		if p := ask[*kmsg.ListOffsetsResponse](dial(t, s.addr), req).Topics[0].Partitions[0]; (p.ErrorCode != 0) != deposed {
+			t.Errorf("deposed %v: %+v", deposed, p)
+		}
 	}
 }

@@ -9,11 +9,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/txn"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
+
+// implicitPartitions is the first version of Produce that adds its partitions to the transaction.
+const implicitPartitions = 12
 
 // asked is how often partitions' leaders have asked for a transaction.
 func (f *fakeTransactions) asked() int {
@@ -50,7 +54,7 @@ func TestFirstBatchOpensItsTransaction(t *testing.T) {
 		for at := range int32(3) {
 			k := keyOf(row)
 			k.Partition = at
-			v, _ := s.cluster.replicas[row.Shards[at]].set.View(k)
+			v, _ := s.cluster.Replicas[row.Shards[at]].Set.View(k)
 			if v.LogEnd != 9 || v.LSO != 9 {
 				t.Errorf("v%d, partition %d: log end %d, LSO %d", version, at, v.LogEnd, v.LSO)
 			}
@@ -193,19 +197,19 @@ func TestDeposedLeaderDoesNotJudgeProducers(t *testing.T) {
 	s, row, w := startTransactions(t)
 	p, f := newProducer(w, "a"), s.cluster.transactions
 	expectCodes(t, "the first transaction", p.produce(12, row, 0), nil)
-	writeSequence(w, row, 0, 0, 60_000)
+	ingesttest.WriteSequence(w, row, 0, 0, 60_000)
 	f.hold(true) // the marker goes to the next leader
 	p.end(5, true)
 	f.mu.Lock()
 	f.deposed = &txn.Joined{Number: 2, Partitions: []*kerr.Error{nil}}
 	f.mu.Unlock()
-	afterMarker, afterBatch := p.request(12, row, 0), sequenceRequest(row, 0, 2, 60_000)
+	afterMarker, afterBatch := p.request(12, row, 0), ingesttest.SequenceRequest(row, 0, 2, 60_000)
 	codes := func() []int16 {
 		w := dial(t, s.addr)
 		return []int16{produced(w, afterMarker).ErrorCode, produced(w, afterBatch).ErrorCode}
 	}
 	expectCodes(t, "a leader", codes(), kerr.InvalidTxnState, kerr.OutOfOrderSequenceNumber)
-	s.partitions.replicas = oneReplica{&deposedReplica{fakeReplica: s.cluster.replicas[row.Shards[0]]}}
+	s.partitions.Replicas = ingesttest.Only(&ingesttest.Deposed{Replica: s.cluster.Replicas[row.Shards[0]]})
 	expectCodes(t, "a deposed one", codes(), kerr.NotLeaderForPartition, kerr.NotLeaderForPartition)
 }
 
@@ -213,17 +217,17 @@ func TestDeposedLeaderDoesNotJudgeProducers(t *testing.T) {
 // not know the producer would take its second batch meanwhile, and never the first.
 func TestNothingOvertakesWhileTheLeaderIsConfirmed(t *testing.T) {
 	s, row, w := startTransactions(t)
-	p, r := newProducer(w, "a"), s.cluster.replicas[row.Shards[0]]
+	p, r := newProducer(w, "a"), s.cluster.Replicas[row.Shards[0]]
 	p.add(3, row, 0)
-	s.partitions.replicas = oneReplica{&deposedReplica{fakeReplica: r, silent: true}}
-	r.mu.Lock()
-	r.lost = func() []shard.Outcome {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.lost = nil
+	s.partitions.Replicas = ingesttest.Only(&ingesttest.Deposed{Replica: r, Silent: true})
+	r.Mu.Lock()
+	r.Lost = func() []shard.Outcome {
+		r.Mu.Lock()
+		defer r.Mu.Unlock()
+		r.Lost = nil
 		return []shard.Outcome{{Err: partition.ErrTooManyTransactions}, {Err: partition.ErrNoTransaction}}
 	}
-	r.mu.Unlock()
+	r.Mu.Unlock()
 	s.cluster.transactions.deposed = &txn.Joined{Number: 1, Partitions: []*kerr.Error{nil}} // within any time-out
 	w = dial(t, s.addr)
 	first, second := p.request(11, row, 0), p.request(11, row, 0)

@@ -25,7 +25,7 @@ type leadersOf struct {
 func (l *leadersOf) Look(_ context.Context, places []reader.Place) []*partition.View {
 	views := make([]*partition.View, len(places))
 	for i, p := range places {
-		if v, ok := l.replicas[p.Shard].set.View(p.Key); ok && !l.away {
+		if v, ok := l.Replicas[p.Shard].Set.View(p.Key); ok && !l.away {
 			aborted := v.Aborted(max(p.From, 0), min(v.LSO, v.TieredEnd))
 			if p.From < 0 {
 				aborted = nil
@@ -42,11 +42,6 @@ type noReplicas struct{}
 
 func (noReplicas) Replica(metadata.ShardID) (Replica, bool) { return nil, false }
 
-// withReader adds a reader to a cluster's brokers.
-func (c *fakeCluster) withReader(id metadata.BrokerID, rack string) {
-	c.brokers = append(c.brokers, metadata.Broker{ID: id, Rack: rack, KafkaHost: "127.0.0.1", KafkaPort: 9100 + int32(id), Reader: true})
-}
-
 // TestReaderServesTheStore: a broker without shards sends what is in the store, and
 // sends consumers back to the leader for all else, without keeping them waiting.
 func TestReaderServesTheStore(t *testing.T) {
@@ -55,12 +50,12 @@ func TestReaderServesTheStore(t *testing.T) {
 	create(t, writer, "t", 1, nil)
 	row := topicOf(t, writer, "t")
 	fill(t, writer, row, 0, "one", "two", "three")
-	cluster.replicas[1].tier(t, writer.cold)
+	cluster.Replicas[1].Tier(t, writer.cold)
 	fill(t, writer, row, 0, "four")
 
 	leaders := &leadersOf{fakeCluster: cluster}
 	s := startServer(t, cluster, func(c *Config) { c.Leaders = leaders })
-	s.partitions.replicas, s.partitions.cold = noReplicas{}, writer.cold // before the first connection
+	s.partitions.Replicas, s.partitions.Cold = noReplicas{}, writer.cold // before the first connection
 	w := dial(t, s.addr)
 	fetch := func(version int16, offset int64) kmsg.FetchResponseTopicPartition {
 		t.Helper()
@@ -85,17 +80,17 @@ func TestReaderServesTheStore(t *testing.T) {
 
 	// What is deleted while the store is slow is not sent.
 	gate := make(chan struct{})
-	reads := func() int { writer.cold.mu.Lock(); defer writer.cold.mu.Unlock(); return writer.cold.reads }
+	reads := func() int { writer.cold.Mu.Lock(); defer writer.cold.Mu.Unlock(); return writer.cold.Reads }
 	before := reads()
-	writer.cold.mu.Lock()
-	writer.cold.gate = gate
-	writer.cold.mu.Unlock()
+	writer.cold.Mu.Lock()
+	writer.cold.Gate = gate
+	writer.cold.Mu.Unlock()
 	req := fetchRequest(12, row, 0)
 	req.MaxWaitMillis, req.MinBytes = 60_000, 1
 	w.Send(req)
 	eventually(t, "the store is read", func() bool { return reads() > before })
-	cluster.replicas[1].command(&partition.DeleteRecords{Key: partition.Key{Topic: row.ID}, Offset: 2})
-	time.AfterFunc(lookedLongAgo+lookedLongAgo/10, func() { close(gate) })
+	cluster.Replicas[1].Command(&partition.DeleteRecords{Key: partition.Key{Topic: row.ID}, Offset: 2})
+	time.AfterFunc(1100*time.Millisecond, func() { close(gate) }) // The leader's report counts for a second.
 	if p := w.Receive(req, w.Correlation).(*kmsg.FetchResponse).Topics[0].Partitions[0]; len(p.RecordBatches) != 0 || p.PreferredReadReplica != 1 {
 		t.Errorf("deleted meanwhile: preferred %d, %q", p.PreferredReadReplica, p.RecordBatches)
 	}
@@ -113,16 +108,16 @@ func TestReaderServesTheStore(t *testing.T) {
 // those; the readers of a rack share a topic's partitions.
 func TestConsumersAreSentToReaders(t *testing.T) {
 	cluster := newFakeCluster(1, "a")
-	cluster.withReader(7, "b")
-	cluster.withReader(8, "b")
-	cluster.withReader(9, "c")
+	cluster.AddReader(7, "b")
+	cluster.AddReader(8, "b")
+	cluster.AddReader(9, "c")
 	s := startServer(t, cluster, nil)
 	create(t, s, "t", 4, nil)
 	row := topicOf(t, s, "t")
 	for p := range int32(4) {
 		fill(t, s, row, p, "old")
 	}
-	cluster.replicas[1].tier(t, s.cold)
+	cluster.Replicas[1].Tier(t, s.cold)
 	for p := range int32(4) {
 		fill(t, s, row, p, "new")
 	}
@@ -183,115 +178,11 @@ func TestConsumersAreSentToReaders(t *testing.T) {
 		t.Errorf("tools are told of replicas %v", p.Replicas)
 	}
 
-	cluster.mu.Lock()
-	cluster.deaf = map[metadata.BrokerID]bool{9: true}
-	cluster.mu.Unlock()
+	cluster.Mu.Lock()
+	cluster.Disconnected = map[metadata.BrokerID]bool{9: true}
+	cluster.Mu.Unlock()
 	if got := sent("c", 0); !slices.Equal(got, here) {
 		t.Errorf("to a reader that has gone: sent to %v", got)
-	}
-}
-
-// TestRacksCostOnceForEachLook: a consumer that has a rack, and many partitions, needs the
-// list of brokers once.
-func TestRacksCostOnceForEachLook(t *testing.T) {
-	cluster := newFakeCluster(1, "a")
-	cluster.withReader(7, "c")
-	s := startServer(t, cluster, nil)
-	create(t, s, "t", 50, nil)
-	row := topicOf(t, s, "t")
-	fill(t, s, row, 0, "new")
-	w := dial(t, s.addr)
-	listed := func() int { cluster.mu.Lock(); defer cluster.mu.Unlock(); return cluster.listed }
-	req := fetchRequest(12, row, make([]int64, 50)...)
-	req.Rack = "b"
-	before := listed()
-	if r := ask[*kmsg.FetchResponse](w, req); len(records(r)) == 0 {
-		t.Fatalf("%+v", r.Topics)
-	}
-	if n := listed() - before; n > 10 {
-		t.Errorf("the brokers were listed %d times for one fetch", n)
-	}
-}
-
-// TestWhoComesBackIsServed: a consumer that cannot go to its reader gets its records
-// all the same, and is sent again later.
-func TestWhoComesBackIsServed(t *testing.T) {
-	var s sentAway
-	key, other := partition.Key{Partition: 1}, partition.Key{Partition: 2}
-	now := time.Now()
-	for i, step := range []struct {
-		key    partition.Key
-		offset int64
-		to     int32
-		after  time.Duration
-		away   bool
-	}{
-		{key, 0, 7, 0, true}, {key, 0, 7, 0, true}, // one fetch looks twice
-		{key, 500, 7, time.Second, true},    // back after some records
-		{key, 500, 8, time.Second, true},    // its reader has gone: there is another one
-		{key, 500, 8, sentAgain / 2, true},  // of which it has yet to hear, and
-		{key, 500, 8, time.Second, false},   // which it cannot reach
-		{key, 500, 8, 0, false},             // the same fetch
-		{other, 500, 8, 0, true},            // has another partition too
-		{key, 600, 8, time.Second, false},   // it reads on here
-		{key, 700, 8, sentStay, true},       // it may know the reader by now
-		{key, 700, 8, time.Second, false},   // it does not
-		{key, 800, 8, sentStay, false},      // and stays longer
-		{key, 900, 8, sentMemory, true},     // and tries again
-		{key, 900, 8, 2 * sentMemory, true}, // as one that begins anew later does
-	} {
-		now = now.Add(step.after)
-		if got := s.away(step.key, step.offset, step.to, now, sentAgain); got != step.away {
-			t.Errorf("step %d: sent away: %v", i, got)
-		}
-	}
-	for i := range int32(2 * maxSent) {
-		s.away(partition.Key{Partition: i}, 0, 7, now, sentAgain)
-	}
-	if len(s.m) > maxSent {
-		t.Errorf("%d partitions are remembered", len(s.m))
-	}
-	if !s.away(partition.Key{Partition: -1}, 0, 7, now.Add(sentMemory), sentAgain) {
-		t.Error("nobody is sent any more once there were many")
-	}
-}
-
-// TestReadersHandPartitionsOver: a reader sends a consumer back for what has become
-// another's, less often if the leader is of another mind.
-func TestReadersHandPartitionsOver(t *testing.T) {
-	var s sentAway
-	now := time.Now()
-	for i, step := range []struct {
-		offset int64
-		to     int32
-		after  time.Duration
-		back   bool
-	}{
-		{0, 7, 0, false}, {5, 7, sentMemory, false}, // its own
-		{5, 8, time.Second, false}, {5, 8, sentStay, true}, {5, 8, 0, true}, // another reader has come
-		{5, 8, time.Second, false}, {20, 8, sentStay, false}, {30, 8, sentMemory, true}, // the leader sends it here
-		{30, 8, time.Second, false}, {30, 8, sentMemory, false}, // again, and it has got nothing since
-	} {
-		now = now.Add(step.after)
-		if got := s.handOver(partition.Key{}, step.offset, 7, step.to, now); got != step.back {
-			t.Errorf("step %d: sent back: %v", i, got)
-		}
-	}
-}
-
-// TestReadersHaveEqualShares, for any number of them and of partitions.
-func TestReadersHaveEqualShares(t *testing.T) {
-	for partitions := 1; partitions <= 50; partitions++ {
-		topic := &metadata.Topic{ID: metadata.TopicID{255, byte(partitions)}, Shards: make([]metadata.ShardID, partitions)}
-		for n := 1; n <= 12; n++ {
-			shares := make([]int, n)
-			for p := range int32(partitions) {
-				shares[readerTurn(topic, p, n)]++
-			}
-			if slices.Max(shares)-slices.Min(shares) > 1 {
-				t.Errorf("%d partitions: %v", partitions, shares)
-			}
-		}
 	}
 }
 
@@ -299,11 +190,11 @@ func TestReadersHaveEqualShares(t *testing.T) {
 // gone, one of its rack if there is one; others are not.
 func TestStandIns(t *testing.T) {
 	cluster := newFakeCluster(1, "a")
-	cluster.withReader(7, "b")
+	cluster.AddReader(7, "b")
 	cluster.departed = []metadata.Broker{{ID: 8, Rack: "b", Reader: true}, {ID: 9, Rack: "c", Reader: true}}
 	s := startServer(t, cluster, nil)
 	for software, want := range map[string]map[int32]int32{
-		"kgo": {1: cluster.brokers[0].KafkaPort, 7: 9107, 8: 9107, 9: cluster.brokers[0].KafkaPort}, "librdkafka": {1: cluster.brokers[0].KafkaPort, 7: 9107},
+		"kgo": {1: cluster.Live[0].KafkaPort, 7: 9107, 8: 9107, 9: cluster.Live[0].KafkaPort}, "librdkafka": {1: cluster.Live[0].KafkaPort, 7: 9107},
 	} {
 		w := dial(t, s.addr)
 		versions := kmsg.NewPtrApiVersionsRequest()

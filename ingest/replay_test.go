@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/index"
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/tiering"
@@ -138,16 +140,16 @@ func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 		t.Fatal(err)
 	}
 	cold := bucketCold{rig.reader, map[format.PartitionRef]index.Partition{}}
-	replica := cluster.replicas[1]
+	replica := cluster.Replicas[1]
 	for p := range h.partitions {
 		key := partition.Key{Topic: topic.ID, Partition: int32(p)}
 		for range rig.each {
-			replica.produce(t, key, "x")
+			replica.Produce(t, key, "x")
 		}
 	}
-	replica.tier(t, newFakeCold())
+	replica.Tier(t, ingesttest.NewCold())
 	for p, ref := range refs {
-		v, _ := replica.set.View(partition.Key{Topic: topic.ID, Partition: int32(p)})
+		v, _ := replica.Set.View(partition.Key{Topic: topic.ID, Partition: int32(p)})
 		cold.parts[v.Ref] = index.Partition{Manifest: source.Manifest(), Ref: ref, TieredEnd: v.TieredEnd}
 	}
 	cfg := testConfig()
@@ -315,7 +317,7 @@ func TestReplayKeepsToThePace(t *testing.T) {
 			wg.Go(func() { rig.consume(nil, kgo.FetchMaxWait(10*time.Millisecond)) })
 		}
 		wg.Wait()
-		if n, _ := rig.s.wire.Answered(fetchKey); float64(n) > 60*time.Since(start).Seconds() {
+		if n, _ := rig.s.wire.Answered(kmsg.Fetch.Int16()); float64(n) > 60*time.Since(start).Seconds() {
 			t.Errorf("%d fetches in %v", n, time.Since(start))
 		}
 		if rate := 2 * float64(rig.bytes) / time.Since(start).Seconds(); rate < 0.7*pace || rate > 1.3*pace {
@@ -353,10 +355,10 @@ func TestReplayYieldsToProducers(t *testing.T) {
 			t.Fatal(err)
 		}
 		var load atomic.Int64 // bytes that replays got in the last tenth of a second
-		rig.s.partitions.replicas = oneReplica{&busyReplica{rig.cluster.replicas[1], func() time.Duration {
+		rig.s.partitions.Replicas = ingesttest.Only(&busyReplica{rig.cluster.Replicas[1], func() time.Duration {
 			share := float64(10*load.Load()) / bears
 			return time.Duration((1 + share*share) * float64(calm))
-		}}}
+		}})
 		ctx, stop := context.WithTimeout(t.Context(), lasts)
 		defer stop()
 		var wg sync.WaitGroup

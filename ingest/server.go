@@ -9,7 +9,10 @@ import (
 
 	"thermocline/ingest/absent"
 	"thermocline/ingest/access"
+	"thermocline/ingest/fetch"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/login"
+	"thermocline/ingest/produce"
 	"thermocline/ingest/wire"
 )
 
@@ -19,10 +22,9 @@ type Server struct {
 	wire       *wire.Server
 	partitions *partitions
 	settings   *brokerSettings
-	stats      recordCounters
 
-	produce *produceHandler
-	fetch   *fetchHandler
+	produce *produce.Handler
+	fetch   *fetch.Handler
 	logs    *logHandler
 	topics  *topicHandler
 	groups  *groupHandler
@@ -31,8 +33,6 @@ type Server struct {
 
 	transactions *transactionHandler
 	users        login.Rows
-
-	openClient func() *client
 }
 
 // ErrServerClosed is what Serve returns after Close.
@@ -52,17 +52,25 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	p := &partitions{cluster: cluster, replicas: replicas, cold: cold}
-	s := &Server{partitions: p, users: cluster, access: cfg.Access, settings: newBrokerSettings(p, &cfg), openClient: openClient}
+	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: replicas, Cold: cold}, cluster: cluster}
+	s := &Server{partitions: p, users: cluster, access: cfg.Access, settings: newBrokerSettings(p, &cfg)}
 	s.wire = wire.New(wire.Options{
 		Guard:           cfg.Access.Guard,
 		MaxRequestBytes: cfg.MaxRequestBytes, RequestMemory: cfg.QueuedMaxBytes, MaxIdle: cfg.MaxIdle,
-		Limits: s.settings.connectionLimits, NewSession: func() any { return s.openClient() },
+		Limits: s.settings.connectionLimits, NewSession: func() any { return openClient() },
 		Features: func() []wire.Feature { return features(cluster) },
 		Logger:   cfg.Logger, Now: cfg.Now,
 	})
-	s.produce = &produceHandler{partitions: p, brokerSettings: s.settings, transactions: transactions, wire: s.wire, stats: &s.stats}
-	s.fetch = newFetchHandler(p, &cfg, s.wire, &s.stats)
+	s.produce = produce.New(produce.Options{
+		Partitions: p.Partitions, Wire: s.wire, Conn: func(r *wire.Request) *produce.Conn { return &clientOf(r).produce },
+		Settings: s.settings.effective, Transactions: transactions, MaxUncompressed: cfg.MaxUncompressed,
+		Tracer: cfg.Tracer, Now: cfg.Now,
+	})
+	s.fetch = fetch.New(fetch.Options{
+		Partitions: p.Partitions, Leaders: cfg.Leaders, Wire: s.wire, Conn: func(r *wire.Request) *fetch.Conn { return &clientOf(r).fetch },
+		MaxBytes: cfg.FetchMaxBytes, Sessions: cfg.FetchSessions, HotMemory: cfg.FetchMemory, ColdMemory: cfg.ColdMemory, ColdPace: cfg.ColdPace,
+		Logger: cfg.Logger, Tracer: cfg.Tracer, Now: cfg.Now,
+	})
 	s.logs = &logHandler{p, s.settings}
 	s.topics = &topicHandler{p, s.settings, cluster}
 	s.groups = &groupHandler{p, coordinators}
@@ -75,7 +83,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 // apis lists the API keys, one file each; package absent has those of what is not built.
 func (s *Server) apis() []wire.API {
 	return append(slices.Concat(absent.APIs(), login.APIs(s.users), s.access.APIs()),
-		produceAPI(s.produce), fetchAPI(s.fetch),
+		s.produce.API(), s.fetch.API(),
 		listOffsetsAPI(s.logs), offsetForLeaderEpochAPI(s.logs), deleteRecordsAPI(s.logs),
 		describeProducersAPI(s.logs), describeLogDirsAPI(s.logs), alterReplicaLogDirsAPI(s.logs),
 		metadataAPI(s.topics), describeClusterAPI(s.topics), describeTopicPartitionsAPI(s.topics),
@@ -105,7 +113,7 @@ func (s *Server) ServeAs(nc net.Conn, who wire.Principal) { s.wire.ServeAs(nc, w
 // ends, then cuts the connections. When it returns, all goroutines have ended.
 func (s *Server) Close(ctx context.Context) error {
 	err := s.wire.Close(ctx)
-	s.fetch.sessions.closeAll()
+	s.fetch.Close()
 	return err
 }
 
@@ -114,13 +122,9 @@ func (s *Server) HangUp(age time.Duration) { s.wire.HangUp(age) }
 
 // client is what handlers keep for one connection.
 type client struct {
-	lanes      lanes
-	refusals   refusals
-	overdue    overdueMoves
-	leaderless time.Time     // when its reader last waited for a leader in vain
-	asking     chan struct{} // slots of requests that read groups
-	sent       sentAway
-	orders     fetchOrders
+	produce produce.Conn
+	fetch   fetch.Conn
+	asking  chan struct{} // slots of requests that read groups
 }
 
 func openClient() *client { return &client{asking: make(chan struct{}, maxAsking)} }

@@ -1,16 +1,8 @@
 package ingest
 
 import (
-	"sync/atomic"
-
 	"thermocline/ingest/wire"
 )
-
-// recordCounters count what passes through produces and fetches.
-type recordCounters struct {
-	recordsIn, batchesIn, recordBytesIn       atomic.Int64
-	recordBytesOut, hotBytesOut, coldBytesOut atomic.Int64
-}
 
 // Stats is a snapshot of a server's counters.
 type Stats struct {
@@ -22,11 +14,11 @@ type Stats struct {
 
 // Stats returns a snapshot of the counters.
 func (s *Server) Stats() Stats {
-	c := &s.stats
+	in, out := s.produce.Stats(), s.fetch.Stats()
 	return Stats{
 		Stats:     s.wire.Stats(),
-		RecordsIn: c.recordsIn.Load(), BatchesIn: c.batchesIn.Load(), RecordBytesIn: c.recordBytesIn.Load(),
-		RecordBytesOut: c.recordBytesOut.Load(), HotBytesOut: c.hotBytesOut.Load(), ColdBytesOut: c.coldBytesOut.Load(),
-		FetchSessions: int64(s.fetch.sessions.len()),
+		RecordsIn: in.Records, BatchesIn: in.Batches, RecordBytesIn: in.Bytes,
+		RecordBytesOut: out.Bytes, HotBytesOut: out.HotBytes, ColdBytesOut: out.ColdBytes,
+		FetchSessions: int64(out.Sessions),
 	}
 }

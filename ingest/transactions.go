@@ -81,32 +81,6 @@ func (s *transactionHandler) newProducerID(ctx context.Context) int64 {
 	return id
 }
 
-// knownSince are the first versions of a request whose clients know two errors.
-type knownSince struct{ fenced, abortable int16 }
-
-// code is what a client of a version is told of k. Those that do not know PRODUCER_FENCED
-// take INVALID_PRODUCER_EPOCH for the same, and without TRANSACTION_ABORTABLE
-// (KIP-890) INVALID_TXN_STATE is what ends a transaction.
-func (v knownSince) code(k *kerr.Error, version int16) int16 {
-	switch {
-	case k == nil:
-		return 0
-	case k.Code == kerr.ProducerFenced.Code && version < v.fenced:
-		return kerr.InvalidProducerEpoch.Code
-	case k.Code == kerr.TransactionAbortable.Code && version < v.abortable:
-		return kerr.InvalidTxnState.Code
-	}
-	return k.Code
-}
-
-// codeOf is code for an answer that has one already.
-func (v knownSince) codeOf(code, version int16) int16 {
-	if code == 0 {
-		return 0
-	}
-	return v.code(&kerr.Error{Code: code}, version)
-}
-
 // takesPart names a partition for its transaction's coordinator.
 func takesPart(row *metadata.Topic, p int32) txn.Partition {
 	return txn.Partition{Topic: row.ID, Name: row.Name, Partition: p}

@@ -212,7 +212,7 @@ func TestOlderClientsAreToldWhatTheyKnow(t *testing.T) {
 		expectCodes(t, "AddOffsetsToTxn", []int16{ask[*kmsg.AddOffsetsToTxnResponse](w, req).ErrorCode}, want)
 	}
 	for version, want := range map[int16]*kerr.Error{3: kerr.InvalidTxnState, 4: kerr.TransactionAbortable} {
-		if got := addOffsetsErrors.code(kerr.TransactionAbortable, version); got != want.Code {
+		if got := addOffsetsErrors.Code(kerr.TransactionAbortable, version); got != want.Code {
 			t.Errorf("AddOffsetsToTxn v%d: TRANSACTION_ABORTABLE becomes %d", version, got)
 		}
 	}
@@ -228,11 +228,11 @@ func TestFormerCoordinatorSendsOffsetsOn(t *testing.T) {
 	s.cluster.transactions.mu.Lock()
 	s.cluster.transactions.answer = kerr.CoordinatorNotAvailable
 	s.cluster.transactions.mu.Unlock()
-	replica, _ := s.partitions.replicas.Replica(1)
+	replica, _ := s.partitions.Replicas.Replica(1)
 	former := replica.(*fakeReplica)
-	former.mu.Lock()
-	former.lead = shard.Leadership{}
-	former.mu.Unlock()
+	former.Mu.Lock()
+	former.Lead = shard.Leadership{}
+	former.Mu.Unlock()
 	resp := ask[*kmsg.TxnOffsetCommitResponse](w, p.txnCommitRequest(5, "g", row.Name, 0))
 	expectCodes(t, "deposed", []int16{resp.Topics[0].Partitions[0].ErrorCode}, kerr.NotCoordinator)
 }

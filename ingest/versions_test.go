@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -20,44 +19,6 @@ import (
 	"thermocline/metadata/controller"
 	"thermocline/wal/batch"
 )
-
-// testBatch builds a batch with one record for each value.
-func testBatch(codec batch.Codec, values ...string) []byte {
-	b := batch.NewBuilder(batch.BuilderOptions{Codec: codec})
-	now := time.Now().UnixMilli()
-	for _, v := range values {
-		b.Add(now, []byte("key"), []byte(v))
-	}
-	return b.Build()
-}
-
-// produceRequest writes one batch to one partition, by name or id as the version wants.
-func produceRequest(version int16, row *metadata.Topic, p int32, acks int16, records []byte) *kmsg.ProduceRequest {
-	req := kmsg.NewPtrProduceRequest()
-	req.Version, req.Acks, req.TimeoutMillis = version, acks, 5000
-	t := kmsg.NewProduceRequestTopic()
-	t.Topic, t.TopicID = row.Name, row.ID
-	rp := kmsg.NewProduceRequestTopicPartition()
-	rp.Partition, rp.Records = p, records
-	t.Partitions = append(t.Partitions, rp)
-	req.Topics = append(req.Topics, t)
-	return req
-}
-
-// fetchRequest reads partitions of a topic from given offsets.
-func fetchRequest(version int16, row *metadata.Topic, offsets ...int64) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.Version, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = version, 0, 1, 10<<20, -1
-	t := kmsg.NewFetchRequestTopic()
-	t.Topic, t.TopicID = row.Name, row.ID
-	for p, o := range offsets {
-		fp := kmsg.NewFetchRequestTopicPartition()
-		fp.Partition, fp.FetchOffset, fp.PartitionMaxBytes, fp.CurrentLeaderEpoch = int32(p), o, 1<<20, -1
-		t.Partitions = append(t.Partitions, fp)
-	}
-	req.Topics = append(req.Topics, t)
-	return req
-}
 
 func topicOf(t testing.TB, s *testServer, name string) *metadata.Topic {
 	t.Helper()
@@ -341,9 +302,9 @@ func TestMetadataTraps(t *testing.T) {
 	if n := len(ask(9, append(named("known"), named("known")...), false).Topics); n != 1 {
 		t.Errorf("a topic named twice: %d answers", n)
 	}
-	cluster.mu.Lock()
-	delete(cluster.leaders, 1)
-	cluster.mu.Unlock()
+	cluster.Mu.Lock()
+	delete(cluster.Leaders, 1)
+	cluster.Mu.Unlock()
 	if p := ask(9, named("known"), false).Topics[0].Partitions[0]; p.ErrorCode != kerr.LeaderNotAvailable.Code || p.Leader != -1 {
 		t.Errorf("without a leader: %+v", p)
 	}
@@ -384,10 +345,10 @@ func TestManualAssignment(t *testing.T) {
 // A pinned shard takes no new partitions, so its home cannot be asked for on its account.
 func TestAnAssignmentNeedsNoPinnedShard(t *testing.T) {
 	cluster := newFakeCluster(2, "a", "b")
-	cluster.shards[1].Home, cluster.shards[1].Pinned = 2, true
+	cluster.Shards[1].Home, cluster.Shards[1].Pinned = 2, true
 	leaders, err := startServer(t, cluster, nil).topics.assignedLeaders([][]int32{{1, 2}, {2, 1}})
 	if err == nil {
-		_, err = controller.Place(&metadata.Cluster{Shards: []*metadata.Shard{&cluster.shards[0], &cluster.shards[1]}}, nil, controller.Placement{Add: 2, Leaders: leaders})
+		_, err = controller.Place(&metadata.Cluster{Shards: []*metadata.Shard{&cluster.Shards[0], &cluster.Shards[1]}}, nil, controller.Placement{Add: 2, Leaders: leaders})
 	}
 	if err != nil {
 		t.Error(err)

@@ -57,8 +57,8 @@ var families = []family{
 	},
 	{
 		name: "the protocol",
-		packages: append(inIngest("produce", "fetch", "internal", "wire", "absent", "cluster", "reach", "reader", "varint", "yield",
-			"login", "acl", "quota", "audit", "access", "mirrored"), "ingest"),
+		packages: append(inIngest("produce", "fetch", "internal/backend", "internal/kafkaerr", "wire", "absent",
+			"cluster", "reach", "reader", "varint", "yield", "login", "acl", "quota", "audit", "access", "mirrored"), "ingest"),
 		imports: []string{
 			"wal/batch", "wal/shard", "wal/sleep", "wal/tlsconn", "wal/trace", "wal/transport", "tiering/format", "tiering/object", "index",
 			"metadata", "metadata/controller", "metadata/settings", "ingest/partition", "ingest/replica", "ingest/group/...", "ingest/txn",
@@ -75,7 +75,7 @@ var families = []family{
 	},
 	{
 		name:     "the test stack",
-		packages: []string{"localstack/..."},
+		packages: []string{"localstack/...", "ingest/internal/ingesttest"},
 		imports:  []string{"wal/...", "tiering/...", "index", "metadata/...", "ingest/...", "cmd/certs", "cmd/clustercmd", "cmd/config", "cmd/observe"},
 	},
 }

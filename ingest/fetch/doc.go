@@ -1,0 +1,29 @@
+// Package fetch serves Kafka's Fetch request, from the tail of the log and from the object store.
+//
+// A fetch is a row of steps, each in the file of its name. Handler.serve calls them, and each
+// hands a value to the next:
+//
+//	request ─ session ─► selection    which partitions, and in what order
+//	                        │
+//	      ┌─────────────► locate      the client's right, the replica, and one View
+//	      │                 │ locations
+//	      │               plan ─────► background: cold reads and checks, which wake the wait
+//	      │                 │ plan    what to send of each partition, and what waiting can bring
+//	      └─ not enough ── wait
+//	                        │ plan
+//	                      load        pins or copies the batches, within the memory for responses
+//	                        │ loaded
+//	                      encode      the response, with the stored bytes spliced in uncopied
+//
+// Planning reads no stored bytes and never blocks, so a slow partition delays no other. Each
+// pass builds a new plan. What outlasts a pass has one owner: the session what the client was
+// sent, background the reads and checks under way, and poll the timer and the subscriptions.
+//
+// A waiting fetch does not keep its decoded request. It plans again within a second even if
+// nothing wakes it, because leadership, rights and topic names change without a log entry.
+//
+// A consumer with a rack may be sent to a follower or a reader instead (redirect.go, KIP-392).
+// A reader has no replicas, so there locate gets its Views from the partitions' leaders.
+//
+// Every bound is in limits.go.
+package fetch

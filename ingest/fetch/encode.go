@@ -1,0 +1,225 @@
+package fetch
+
+import (
+	"encoding/binary"
+	"net"
+
+	"thermocline/ingest/quota"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+)
+
+// encoded is a response on its way to the connection's writer.
+type encoded struct {
+	head     *[]byte // a buffer of the wire server's
+	rest     net.Buffers
+	restSize int
+}
+
+// encode encodes a response, and charges it to the client's quota.
+func (h *Handler) encode(req *request, resp *response) encoded {
+	r := req.wire
+	since := r.Working()
+	out := encoded{head: h.o.Wire.Buffers.Get(4 << 10)}
+	e := encoder{version: req.version, flexible: req.flexible, dst: r.AppendHeader((*out.head)[:0], req.flexible)}
+	throttleAt := len(e.dst)
+	e.response(resp)
+	*out.head, out.rest, out.restSize = e.buffers()
+	r.Worked(since)
+
+	r.Charge(quota.Fetch, float64(len(*out.head)+out.restSize))
+	binary.BigEndian.PutUint32((*out.head)[throttleAt:], uint32(r.Throttle.Milliseconds()))
+	h.bytes.Add(int64(e.stored))
+	return out
+}
+
+// encoder writes Fetch responses by hand, because kmsg would copy the stored bytes. They are
+// spliced in between the bytes of dst instead. A test compares every version with kmsg's.
+type encoder struct {
+	version  int16
+	flexible bool
+	dst      []byte
+	splices  []splice
+	stored   int
+}
+
+// splice says that pieces follow dst[:at].
+type splice struct {
+	at     int
+	pieces [][]byte
+}
+
+func (e *encoder) i16(v int16) { e.dst = binary.BigEndian.AppendUint16(e.dst, uint16(v)) }
+func (e *encoder) i32(v int32) { e.dst = binary.BigEndian.AppendUint32(e.dst, uint32(v)) }
+func (e *encoder) i64(v int64) { e.dst = binary.BigEndian.AppendUint64(e.dst, uint64(v)) }
+func (e *encoder) uvarint(v int) {
+	e.dst = binary.AppendUvarint(e.dst, uint64(v))
+}
+
+func (e *encoder) length(n int) {
+	if e.flexible {
+		e.uvarint(n + 1)
+	} else {
+		e.i32(int32(n))
+	}
+}
+
+func (e *encoder) null() {
+	if e.flexible {
+		e.uvarint(0)
+	} else {
+		e.i32(-1)
+	}
+}
+
+func (e *encoder) string(s string) {
+	if e.flexible {
+		e.uvarint(len(s) + 1)
+	} else {
+		e.i16(int16(len(s)))
+	}
+	e.dst = append(e.dst, s...)
+}
+
+// response appends the body of a response.
+func (e *encoder) response(resp *response) {
+	e.i32(0) // the throttle time, which follows from the size of all this
+	if e.version >= sessionVersion {
+		e.i16(resp.err)
+		e.i32(resp.sessionID)
+	}
+	e.length(len(resp.topics))
+	for i := range resp.topics {
+		t := &resp.topics[i]
+		if e.version >= topicIDVersion {
+			e.dst = append(e.dst, t.id[:]...)
+		} else {
+			e.string(t.name)
+		}
+		e.length(len(t.partitions))
+		for _, p := range t.partitions {
+			e.partition(p)
+		}
+		if e.flexible {
+			e.uvarint(0)
+		}
+	}
+	if e.flexible {
+		e.endpoints(resp.brokers)
+	}
+}
+
+func (e *encoder) partition(p *partitionResponse) {
+	e.i32(p.partition)
+	e.i16(p.err)
+	e.i64(p.hw)
+	e.i64(p.lso)
+	if e.version >= logStartVersion {
+		e.i64(p.logStart)
+	}
+	if p.committed {
+		e.aborted(p.aborted)
+	} else {
+		e.null()
+	}
+	if e.version >= followerVersion {
+		e.i32(p.preferred)
+	}
+	e.length(p.bytes)
+	if p.bytes > 0 {
+		e.splices = append(e.splices, splice{at: len(e.dst), pieces: p.pieces})
+		e.stored += p.bytes
+	}
+	if e.flexible {
+		e.tags(p)
+	}
+}
+
+func (e *encoder) aborted(list []format.AbortedTransaction) {
+	e.length(len(list))
+	for i := range list {
+		e.i64(list[i].ProducerID)
+		e.i64(list[i].FirstOffset)
+		if e.flexible {
+			e.uvarint(0)
+		}
+	}
+}
+
+// tags writes a partition's tags: 0 is the diverging epoch, and 1 the current leader. Each is a
+// struct with an empty tag section of its own.
+func (e *encoder) tags(p *partitionResponse) {
+	diverging := p.diverging != noDivergence
+	leader := p.leader != noLeader
+	n := 0
+	if diverging {
+		n++
+	}
+	if leader {
+		n++
+	}
+	e.uvarint(n)
+	if diverging {
+		e.uvarint(0)
+		e.uvarint(4 + 8 + 1)
+		e.i32(p.diverging.epoch)
+		e.i64(p.diverging.end)
+		e.uvarint(0)
+	}
+	if leader {
+		e.uvarint(1)
+		e.uvarint(4 + 4 + 1)
+		e.i32(p.leader.id)
+		e.i32(p.leader.epoch)
+		e.uvarint(0)
+	}
+}
+
+// endpoints writes the response's tags: 0 has the addresses of the current leaders.
+func (e *encoder) endpoints(brokers []metadata.Broker) {
+	if len(brokers) == 0 {
+		e.uvarint(0)
+		return
+	}
+	e.uvarint(1)
+	e.uvarint(0)
+	in := encoder{version: e.version, flexible: true}
+	in.length(len(brokers))
+	for _, b := range brokers {
+		in.i32(int32(b.ID))
+		in.string(b.KafkaHost)
+		in.i32(b.KafkaPort)
+		if b.Rack == "" {
+			in.uvarint(0)
+		} else {
+			in.string(b.Rack)
+		}
+		in.uvarint(0)
+	}
+	e.uvarint(len(in.dst))
+	e.dst = append(e.dst, in.dst...)
+}
+
+// buffers returns what to write: the first bytes, and all that follows them.
+func (e *encoder) buffers() (head []byte, rest net.Buffers, restSize int) {
+	if len(e.splices) == 0 {
+		return e.dst, nil, 0
+	}
+	n := len(e.splices)
+	for i := range e.splices {
+		n += len(e.splices[i].pieces)
+	}
+	rest = make(net.Buffers, 0, n)
+	head = e.dst[:e.splices[0].at]
+	for i := range e.splices {
+		rest = append(rest, e.splices[i].pieces...)
+		end := len(e.dst)
+		if i+1 < len(e.splices) {
+			end = e.splices[i+1].at
+		}
+		if between := e.dst[e.splices[i].at:end]; len(between) > 0 {
+			rest = append(rest, between)
+		}
+	}
+	return head, rest, e.stored + len(e.dst) - len(head)
+}

@@ -1,0 +1,92 @@
+package fetch
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"thermocline/index"
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/wire"
+	"thermocline/wal/trace"
+)
+
+// Options configure a Handler. All are required but Leaders and Tracer.
+type Options struct {
+	Partitions *backend.Partitions
+	// Leaders is set on a reader, which has no replicas.
+	Leaders Leaders
+	Wire    *wire.Server
+	// Conn returns the state of a request's connection.
+	Conn func(*wire.Request) *Conn
+
+	MaxBytes int // fetch.max.bytes
+	Sessions int // max.incremental.fetch.session.cache.slots
+	// HotMemory and ColdMemory bound the records in unsent responses, from the tail and from the store.
+	HotMemory, ColdMemory int64
+	// ColdPace throttles what is sent from the store.
+	ColdPace *index.Pace
+
+	Logger *slog.Logger
+	Tracer *trace.Tracer
+	Now    func() time.Time
+}
+
+// Conn is what fetches remember of one connection. Its zero value is ready for use.
+type Conn struct {
+	redirects redirects
+	orders    orders
+}
+
+// Handler serves the fetches of one broker. All that it keeps for them is bounded.
+type Handler struct {
+	o Options
+
+	sessions       *sessionCache
+	pollMemory     *semaphore.Weighted
+	hotMemory      *responseMemory
+	coldReads      *coldReads
+	replanInterval time.Duration // Tests set it to rule out that only the timer wakes a fetch.
+
+	bytes, hotBytes, coldBytes atomic.Int64
+}
+
+// New returns a handler.
+func New(o Options) *Handler {
+	h := &Handler{
+		o:              o,
+		sessions:       newSessionCache(o.Sessions),
+		pollMemory:     semaphore.NewWeighted(maxPollMemory),
+		hotMemory:      newResponseMemory(o.HotMemory),
+		replanInterval: replanInterval,
+	}
+	h.coldReads = newColdReads(&h.o)
+	return h
+}
+
+// Close ends all sessions. The wire server must have been closed before.
+func (h *Handler) Close() { h.sessions.closeAll() }
+
+// Idle tells whether no fetch waits, no cold read runs, and no response holds memory.
+func (h *Handler) Idle() bool {
+	if !h.pollMemory.TryAcquire(maxPollMemory) {
+		return false
+	}
+	h.pollMemory.Release(maxPollMemory)
+	return h.hotMemory.idle() && h.coldReads.memory.idle() && h.coldReads.count() == 0
+}
+
+// Stats are a handler's counters.
+type Stats struct {
+	// Bytes counts the records in responses. HotBytes and ColdBytes count those that were loaded
+	// from the tail and from the store.
+	Bytes, HotBytes, ColdBytes int64
+	Sessions                   int
+}
+
+// Stats returns a snapshot of the counters.
+func (h *Handler) Stats() Stats {
+	return Stats{Bytes: h.bytes.Load(), HotBytes: h.hotBytes.Load(), ColdBytes: h.coldBytes.Load(), Sessions: h.sessions.len()}
+}

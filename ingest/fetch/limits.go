@@ -1,0 +1,96 @@
+package fetch
+
+import "time"
+
+// Requests and sessions.
+const (
+	// maxRack bounds the name of a consumer's rack, which a waiting fetch keeps.
+	maxRack = 1 << 10
+	// maxWait caps max_wait_ms, because a long poll holds a goroutine.
+	maxWait = 5 * time.Minute
+	// maxOrders is for how many sets of partitions a connection remembers which came first.
+	maxOrders = 256
+	// maxPartitionsPerSession bounds one session's memory.
+	maxPartitionsPerSession = 200_000
+	// maxSessionPartitions bounds the memory of all sessions, at about 250 bytes for each
+	// partition. It is below partition.MaxSubscriptions.
+	maxSessionPartitions = 500_000
+	// sessionLockWait is how long a fetch waits for another one of its session, with its
+	// decoded request in memory.
+	sessionLockWait = 2 * time.Second
+	// sessionIdle is Kafka's min.incremental.fetch.session.eviction.ms. A session that was unused
+	// for so long may be evicted for any new one, and one that is so old for a larger one.
+	sessionIdle = 2 * time.Minute
+)
+
+// Waiting.
+const (
+	// replanInterval is how often a waiting fetch plans again although nothing has woken it.
+	// It stays below a second even when the timer is late.
+	replanInterval = 800 * time.Millisecond
+	// maxPollMemory bounds what waiting fetches keep outside of sessions, at pollBytesPerPartition.
+	// When it is used up, fetches get their responses at once.
+	maxPollMemory         = 256 << 20
+	pollBytesPerPartition = 512
+	// creationWait is how long a fetch waits for a partition that is being created or moved.
+	// It is short, because the other partitions wait too.
+	creationWait = 200 * time.Millisecond
+	// storageErrorPause delays the response for records that cannot be read, because the
+	// client retries at once.
+	storageErrorPause = 100 * time.Millisecond
+	// checkWait is how long a fetch waits for a check even if max_wait_ms is shorter, and
+	// checkTimeout bounds the check itself.
+	checkWait    = time.Second
+	checkTimeout = 5 * time.Second
+	// backgroundGrace is how long a fetch that could respond waits for reads and checks under
+	// way. What is cached arrives within it.
+	backgroundGrace = 10 * time.Millisecond
+	// slowConsumer is how long a response may take to be sent while others need its memory.
+	slowConsumer = 10 * time.Second
+)
+
+// Cold reads.
+const (
+	// maxColdPerFetch is how many reads of the store one fetch has at a time, and how many checks.
+	maxColdPerFetch = 8
+	// maxCachedPerFetch is how many more reads it may have of records that are in the cache.
+	maxCachedPerFetch = 8
+	// maxColdReads bounds the cold reads of all fetches, with those that no fetch waits for.
+	maxColdReads = 256
+	// minColdBytes is the least memory that a cold read starts with.
+	minColdBytes = 64 << 10
+	// coldReadsPerSecond is into how many reads the bytes of one second are split under a throttle.
+	coldReadsPerSecond = 16
+	// coldTimeout bounds one read. Whoever wants the same records waits for it, and a new read
+	// may fare better.
+	coldTimeout = 10 * time.Second
+	// coldFailureKept is how long a failed read is returned to others before the store is tried again.
+	coldFailureKept = time.Second
+	// minColdRetry and maxColdRetry bound the pause of a fetch whose cold read could not start.
+	minColdRetry = 20 * time.Millisecond
+	maxColdRetry = 200 * time.Millisecond
+	// coldStartWait is how long such a fetch waits even if max_wait_ms is shorter, because the
+	// client would retry at once.
+	coldStartWait = 100 * time.Millisecond
+	// coldFailureInterval is how often the failed reads of one object are logged, and
+	// maxColdFailures bounds the objects that are named in that time. When a store is down all
+	// of them fail, and a few tell enough.
+	coldFailureInterval = time.Minute
+	maxColdFailures     = 32
+)
+
+// Redirects and readers.
+const (
+	// redirectMemory is how long a connection remembers a redirect, for up to maxRedirects
+	// partitions. Further partitions are not redirected.
+	redirectMemory = time.Minute
+	maxRedirects   = 10_000
+	// redirectRepeat is for how long a consumer that comes back is just redirected again, since it
+	// is still fetching its metadata.
+	redirectRepeat = 500 * time.Millisecond
+	// firstStay is how long a consumer is served at the wrong broker the first time. By then
+	// brokers and clients know of a new reader.
+	firstStay = 2 * time.Second
+	// maxReportAge is how old the leaders' report may be when a reader responds.
+	maxReportAge = time.Second
+)

@@ -1,0 +1,193 @@
+package fetch
+
+import (
+	"time"
+
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/partition"
+)
+
+// poll decides when a fetch plans again and when it responds, and sleeps in between.
+type poll struct {
+	h        *Handler
+	req      *request
+	selected selection
+	finished signal // of the fetch's reads and checks
+
+	// waiter is subscribed to the partitions, or nil. It is the session's unless ownsWaiter is set.
+	waiter     *partition.Waiter
+	ownsWaiter bool
+	timer      *time.Timer // nil until the first sleep, which most fetches never need
+	graceEnd   time.Time
+	moves      backend.Wait
+	charged    int64 // of Handler.pollMemory
+}
+
+func (h *Handler) newPoll(req *request, selected selection, finished signal) poll {
+	return poll{h: h, req: req, selected: selected, finished: finished, moves: backend.Wait{Max: creationWait}}
+}
+
+// start returns whether the fetch needs a plan at all. If its session was idle a moment ago, it
+// sleeps until there is a change instead, so that idle partitions cost nothing.
+func (p *poll) start() bool {
+	s := p.selected.session
+	if s == nil || !p.charge() {
+		return true
+	}
+	if p.waiter = s.subscribe(p.subscribe); p.waiter == nil {
+		return true
+	}
+	if replanAt, idle := s.idleUntil(p.h.replanInterval); idle {
+		if p.expired() {
+			return false
+		}
+		woken := p.sleep(earliest(replanAt, p.req.deadline))
+		if !woken && (p.expired() || p.req.ctx.Err() != nil) {
+			return false
+		}
+	}
+	p.waiter.Rearm()
+	return true
+}
+
+// wait returns false if the fetch is to respond with this plan. Otherwise it returns when the next
+// plan may be better.
+func (p *poll) wait(planned *plan) (again bool) {
+	if s := p.selected.session; s != nil {
+		s.notePlan(planned)
+	}
+	if p.awaitMove(planned.moving) {
+		p.unsubscribe() // The partition may be in another shard of this broker.
+		return true
+	}
+	at, respond := p.nextPlan(planned, time.Now())
+	switch {
+	case respond:
+		return false
+	case p.waiter == nil:
+		// Records that came before the subscription wake nobody, so a plan must follow it.
+		return p.charge() && p.subscribeOwn()
+	case !p.sleep(at) && p.req.ctx.Err() != nil:
+		return false
+	}
+	p.waiter.Rearm()
+	return true
+}
+
+// nextPlan returns whether to respond now, and if not, when to plan again at the latest.
+func (p *poll) nextPlan(planned *plan, now time.Time) (at time.Time, respond bool) {
+	expired := !now.Before(p.req.deadline)
+	if timedOut := expired && planned.holdUntil.IsZero(); timedOut || p.enough(planned) {
+		if !planned.pending {
+			return now, true
+		}
+		if p.graceEnd.IsZero() {
+			p.graceEnd = now.Add(backgroundGrace)
+		}
+		return p.graceEnd, !now.Before(p.graceEnd)
+	}
+	at = earliest(now.Add(p.h.replanInterval), planned.holdUntil)
+	if planned.throttled {
+		at = now.Add(p.h.coldReads.retryPause())
+	}
+	if !expired {
+		at = earliest(at, p.req.deadline)
+	}
+	return at, false
+}
+
+func (p *poll) enough(planned *plan) bool {
+	if planned.urgent || planned.full {
+		return true
+	}
+	return planned.bytes >= p.req.minBytes || len(p.selected.partitions) == 0
+}
+
+func (p *poll) expired() bool { return !time.Now().Before(p.req.deadline) }
+
+// awaitMove waits briefly for a partition that is between two shards, and tells whether it can
+// be served here now, or the client can be sent on.
+func (p *poll) awaitMove(moving backend.Target) bool {
+	if moving.Replica == nil {
+		return false
+	}
+	partitions := p.h.o.Partitions
+	return partitions.Await(p.req.ctx, moving, &p.moves, func(t backend.Target) bool { return partitions.Settled(t, false) })
+}
+
+// sleep returns true if something has happened before the given time.
+func (p *poll) sleep(until time.Time) (woken bool) {
+	if p.timer == nil {
+		p.timer = time.NewTimer(time.Until(until))
+	} else {
+		p.timer.Reset(time.Until(until))
+	}
+	defer p.timer.Stop()
+	select {
+	case <-p.waiter.C():
+		return true
+	case <-p.finished:
+		return true
+	case <-p.timer.C:
+	case <-p.req.ctx.Done():
+	}
+	return false
+}
+
+// subscribe asks the replicas to wake w when a partition changes. It returns how many partitions
+// have no replica to ask, and false if a replica has no room for more subscriptions.
+func (p *poll) subscribe(w *partition.Waiter) (missing int, ok bool) {
+	topics := topicFinder{partitions: p.h.o.Partitions, req: p.req}
+	for _, part := range p.selected.partitions {
+		topic, err := topics.find(part.topic)
+		if err != nil {
+			missing++
+			continue
+		}
+		t, err := p.h.o.Partitions.Locate(topic, part.partition)
+		if err != nil {
+			missing++
+		} else if !t.Replica.State().Subscribe(w, t.Key) {
+			return missing, false
+		}
+		part.subscribed = subscription{topic.ID, t.Shard}
+	}
+	return missing, true
+}
+
+// subscribeOwn gives the fetch a waiter that ends with it.
+func (p *poll) subscribeOwn() bool {
+	p.waiter, p.ownsWaiter = partition.NewWaiter(), true
+	_, ok := p.subscribe(p.waiter)
+	p.waiter.Rearm()
+	return ok
+}
+
+// unsubscribe ends the fetch's own subscriptions. Those of a session stay for its next fetch.
+func (p *poll) unsubscribe() {
+	if p.ownsWaiter {
+		p.waiter.Close()
+	}
+	p.waiter, p.ownsWaiter = nil, false
+}
+
+// charge accounts for the memory that the fetch keeps while it waits, and returns false if there
+// is no room. The partitions of an incremental fetch are accounted for by its session.
+func (p *poll) charge() bool {
+	if p.selected.incremental || p.charged > 0 {
+		return true
+	}
+	n := int64(len(p.selected.partitions)) * pollBytesPerPartition
+	if !p.h.pollMemory.TryAcquire(n) {
+		return false
+	}
+	p.charged = n
+	return true
+}
+
+// release returns what charge has taken.
+func (p *poll) release() {
+	if p.charged > 0 {
+		p.h.pollMemory.Release(p.charged)
+	}
+}

@@ -1,0 +1,96 @@
+package produce
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"thermocline/ingest/internal/backend"
+	"thermocline/wal/shard"
+)
+
+// lanes queues one connection's proposals for shards that are busy. Each such shard has a lane, so
+// that it delays neither other shards nor the connection, and no batch overtakes another. A lane
+// and its goroutine live until it is empty, even if the client has gone.
+type lanes struct {
+	mu      sync.Mutex
+	byShard map[backend.Replica][]*proposal
+	queued  int
+	room    chan struct{} // closed when a proposal leaves, and nil while nobody waits for that
+}
+
+// submit offers a proposal to its shard, or queues it. It blocks only while maxQueued are queued.
+func (l *lanes) submit(p *proposal) {
+	server, ctx := p.h.o.Wire, p.req.wire.Context()
+	for {
+		l.mu.Lock()
+		lane, busy := l.byShard[p.replica]
+		if !busy && p.offer() {
+			l.mu.Unlock()
+			return
+		}
+		if l.queued < maxQueued {
+			if l.byShard == nil {
+				l.byShard = map[backend.Replica][]*proposal{}
+			}
+			l.byShard[p.replica] = append(lane, p)
+			l.queued++
+			l.mu.Unlock()
+			if !busy {
+				server.Go(func() { l.drain(server.Cut(), p.replica) })
+			}
+			return
+		}
+		if l.room == nil {
+			l.room = make(chan struct{})
+		}
+		room := l.room
+		l.mu.Unlock()
+		select {
+		case <-room:
+		case <-ctx.Done():
+			p.fail(ctx.Err())
+			return
+		}
+	}
+}
+
+// drain offers a lane's proposals until it is empty. ctx ends when the server cuts its connections.
+func (l *lanes) drain(ctx context.Context, r backend.Replica) {
+	tick := time.NewTicker(queuePoll)
+	defer tick.Stop()
+	for !l.advance(ctx, r) {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// advance offers a lane's proposals in order, as far as the shard takes them. When the first one
+// has timed out, those behind it fail with it, or they would overtake it. They fail under the lock,
+// so that the next batch finds either the lane or their refusals.
+func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	lane := l.byShard[r]
+	n := 0
+	for n < len(lane) && lane[n].offer() {
+		n++
+	}
+	if n < len(lane) && (ctx.Err() != nil || !time.Now().Before(lane[n].deadline)) {
+		for ; n < len(lane); n++ {
+			lane[n].fail(shard.ErrBusy)
+		}
+	}
+	if l.queued -= n; n > 0 && l.room != nil {
+		close(l.room)
+		l.room = nil
+	}
+	if n == len(lane) {
+		delete(l.byShard, r)
+		return true
+	}
+	l.byShard[r] = lane[n:]
+	return false
+}

@@ -1,0 +1,37 @@
+package produce
+
+import "time"
+
+const (
+	// The batches of one request may decompress to decompressBase plus decompressFactor times the
+	// request's size. This bounds the processor's time for it to about a second.
+	decompressBase   = 256 << 20
+	decompressFactor = 64
+	// entryBytes is the memory that a topic or partition of a request takes until the response
+	// has been sent.
+	entryBytes = 200
+	// maxBadRecords is how many records a response names before further batches name only their
+	// first. Each takes badRecordBytes, and may be a single byte of a compressed batch.
+	maxBadRecords  = 8192
+	badRecordBytes = 100
+	// maxTimeout caps a request's timeout_ms.
+	maxTimeout = 5 * time.Minute
+
+	// maxQueued is how many proposals of one connection may wait for busy shards. Beyond that the
+	// connection is not read, which is the back-pressure.
+	maxQueued = 8
+	// queueWait is how long a proposal waits for a busy shard, and queuePoll the pause between two tries.
+	queueWait = 5 * time.Second
+	queuePoll = time.Millisecond
+	// maxRefusals is how many producers with a refused batch a connection remembers, each for
+	// refusalAge. Clients that retry do so within seconds.
+	maxRefusals = 1_000
+	refusalAge  = 30 * time.Second
+
+	// stuckAfter is how long a connection goes on waiting for a move that has outlasted one wait.
+	stuckAfter = 2 * time.Second
+	// handOverWait is how long a batch waits for the next leader of a shard that was led here.
+	// After such a wait has failed, its connection does not wait again for leaderlessFor.
+	handOverWait  = 250 * time.Millisecond
+	leaderlessFor = 10 * time.Second
+)

@@ -1,0 +1,77 @@
+package produce
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/internal/kafkaerr"
+	"thermocline/ingest/mirrored"
+	"thermocline/ingest/partition"
+	"thermocline/wal/batch"
+)
+
+// mirror is produce for batches that were copied from another cluster. They keep their offsets,
+// and a partition may have many. They skip the checks for producers, and so need a right on the cluster.
+func (h *Handler) mirror(req *request) error {
+	if err := req.checkTransactionalID(); err != nil {
+		return err
+	}
+	if !req.wire.May(acl.Alter, acl.Cluster) {
+		return kerr.ClusterAuthorizationFailed
+	}
+	if err := req.checkAcks(); err != nil {
+		return err
+	}
+	proposals := h.validateCopies(req)
+	h.startTimeout(req)
+	h.propose(req, proposals)
+	return nil
+}
+
+func (h *Handler) validateCopies(req *request) (proposals []proposal) {
+	gate := mirrored.Gate{Unpack: req.maxDecompressed()}
+	n := 0
+	for i := range req.msg.Topics {
+		t := &req.msg.Topics[i]
+		for _, p := range t.Partitions {
+			// The offsets keep copies in order, so no producer's sequence is tracked.
+			res := newResult(sequence{producerKey: producerKey{partition: p.Partition, producer: batch.NoProducer}})
+			var copies []batch.Batch
+			target, err := h.locateMirror(req, t, p.Partition)
+			if err == nil {
+				err = res.requireReplicas(target.Replica, req.msg.Acks, h.o.Settings(target.Topic).MinInsync)
+			}
+			if err == nil {
+				copies, err = gate.Split(p.Records)
+			}
+			res.done, res.err, res.topic = err != nil, err, target.Topic
+			req.results.set(n, &res)
+			for j, b := range copies {
+				result := noResult
+				if j == len(copies)-1 { // The last copy is appended only if all before it were.
+					result = n
+				}
+				proposals = addCommand(proposals, &target, &partition.Copy{Key: target.Key, Batch: b}, len(b), result)
+				h.count(b)
+			}
+			n++
+		}
+	}
+	return proposals
+}
+
+// locateMirror finds a partition that takes copies and that this broker leads.
+func (h *Handler) locateMirror(req *request, t *kmsg.ProduceRequestTopic, p int32) (backend.Target, error) {
+	topic, err := h.writableTopic(req, t)
+	if err != nil {
+		return backend.Target{}, err
+	}
+	if !topic.Mirrored() {
+		return backend.Target{}, kafkaerr.New(kerr.PolicyViolation, fmt.Sprintf("topic %q is no mirror, or has been cut over", topic.Name))
+	}
+	return h.o.Partitions.LocateLeader(topic, p)
+}

@@ -1,0 +1,154 @@
+package produce
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/wal/shard"
+)
+
+// proposal is all that a request has for one shard.
+type proposal struct {
+	shard.Proposal
+	replica backend.Replica
+	shardID metadata.ShardID
+	// results has the index of each command's result, or noResult.
+	results []int
+
+	// propose sets these.
+	h        *Handler
+	req      *request
+	deadline time.Time // for the wait for a busy shard
+}
+
+// noResult marks a command that only prepares the next one, whose result it shares.
+const noResult = -1
+
+// addCommand adds a command to the proposal for its shard.
+func addCommand(proposals []proposal, target *backend.Target, command any, bytes, result int) []proposal {
+	i := 0
+	for i < len(proposals) && proposals[i].replica != target.Replica {
+		i++
+	}
+	if i == len(proposals) {
+		proposals = append(proposals, proposal{replica: target.Replica, shardID: target.Shard})
+	}
+	p := &proposals[i]
+	p.Commands, p.results = append(p.Commands, command), append(p.results, result)
+	p.Bytes += bytes
+	return proposals
+}
+
+// propose hands each proposal to its shard, or queues it for a busy one. The request's frame is
+// held until every shard has copied its batches.
+func (h *Handler) propose(req *request, proposals []proposal) {
+	if len(proposals) == 0 {
+		return
+	}
+	req.results.expect(len(proposals))
+	deadline := time.Now().Add(max(req.timeout(queueWait), queuePoll))
+	for i := range proposals {
+		p := &proposals[i]
+		p.h, p.req, p.deadline = h, req, deadline
+		req.wire.Hold()
+		p.Acks, p.Copied, p.Done = shard.Acks(req.msg.Acks), req.wire.Release, p.done
+		req.conn.lanes.submit(p)
+	}
+}
+
+// offer proposes once, and returns false if the shard is busy. Any other error ends the proposal.
+func (p *proposal) offer() bool {
+	if err := p.checkOrder(); err != nil {
+		p.fail(err)
+		return true
+	}
+	err := p.replica.Propose(&p.Proposal)
+	if errors.Is(err, shard.ErrBusy) {
+		return false
+	}
+	if err != nil {
+		p.fail(err)
+	}
+	return true
+}
+
+// checkOrder returns an error if a batch would overtake one that was refused since its validation.
+func (p *proposal) checkOrder() error {
+	refusals := &p.req.conn.refusals
+	if refusals.empty() {
+		return nil
+	}
+	for i, command := range p.Commands {
+		if c, hasSequence := command.(*partition.Produce); hasSequence {
+			if err := refusals.check(p.req.results.sequence(p.results[i]), p.replica.State(), c.Key); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// fail ends a proposal that its shard has not taken.
+func (p *proposal) fail(err error) {
+	p.Copied()
+	p.done(slices.Repeat([]shard.Outcome{{Err: err}}, len(p.results)))
+}
+
+// done takes the shard's outcomes. A leader that was deposed without knowing it has missed batches
+// and markers, and finds those that follow out of order. Producers would abort for that, or write
+// again under a new epoch, so they get such an error only once a quorum has confirmed the leader.
+func (p *proposal) done(outcomes []shard.Outcome) {
+	if span := p.req.wire.Span; span != nil {
+		span.Branch("shard", slog.Int("thermocline.shard", int(p.shardID)), slog.Int("thermocline.bytes", p.Bytes))
+	}
+	for i, at := range p.results { // The connection's next batches do not wait for the quorum.
+		if err := p.errorOf(outcomes, i); err != nil && at != noResult {
+			p.req.conn.refusals.note(p.req.results.sequence(at), err)
+		}
+	}
+	if !slices.ContainsFunc(outcomes, outOfOrder) {
+		p.report(outcomes)
+		return
+	}
+	p.replica.ReadIndex(func(err error) {
+		for i := range outcomes {
+			if err != nil && outOfOrder(outcomes[i]) {
+				outcomes[i].Err = err
+			}
+		}
+		p.report(outcomes)
+	})
+}
+
+func (p *proposal) report(outcomes []shard.Outcome) {
+	if p.req.results.complete(p, outcomes) {
+		p.h.respond(p.req)
+	}
+}
+
+// outOfOrder tells whether a command was refused for not following its producer's last one in the log.
+func outOfOrder(o shard.Outcome) bool {
+	if o.Err == nil {
+		return false
+	}
+	return errors.Is(o.Err, partition.ErrOutOfOrderSequence) || errors.Is(o.Err, partition.ErrTransactionOpen) || errors.Is(o.Err, partition.ErrNoTransaction)
+}
+
+// errorOf returns why the i-th command has failed, or nil. If the commands that prepare it have
+// failed too, the first of their errors is the cause.
+func (p *proposal) errorOf(outcomes []shard.Outcome, i int) error {
+	err := outcomes[i].Err
+	if err == nil || p.results[i] == noResult {
+		return err
+	}
+	for ; i > 0 && p.results[i-1] == noResult; i-- {
+		err = cmp.Or(outcomes[i-1].Err, err)
+	}
+	return err
+}

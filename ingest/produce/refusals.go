@@ -1,0 +1,120 @@
+package produce
+
+import (
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/internal/kafkaerr"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/wal/batch"
+)
+
+// refusals keeps an idempotent producer's batches in order on one connection. Clients have several
+// in flight. When one is refused with a retriable error, those behind it are refused too until it
+// has come again. A partition that does not know the producer yet would take any of them for its
+// first, and the refused one could never follow.
+type refusals struct {
+	count atomic.Int32 // len(first), so that most requests need no lock
+	mu    sync.Mutex
+	first map[producerKey]refusal
+}
+
+// producerKey is a producer in a partition. It names the topic as the client does, because one
+// that the client has just created may not be known here yet.
+type producerKey struct {
+	topic     string
+	topicID   metadata.TopicID
+	partition int32
+	producer  int64 // batch.NoProducer if the batch is not idempotent
+}
+
+// sequence is a batch's position in its producer's order.
+type sequence struct {
+	producerKey
+	epoch  int16
+	number int32
+}
+
+type refusal struct {
+	sequence
+	err error
+	at  time.Time
+}
+
+// sequenceOf reads the sequence from a batch that may not have been validated yet.
+func sequenceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition) sequence {
+	s := sequence{producerKey: producerKey{t.Topic, t.TopicID, p.Partition, batch.NoProducer}}
+	if len(p.Records) >= batch.HeaderLen {
+		b := batch.Batch(p.Records)
+		s.producer, s.epoch, s.number = b.ProducerID(), b.ProducerEpoch(), b.BaseSequence()
+	}
+	return s
+}
+
+// before compares sequence numbers, which wrap from the largest int32 to 0.
+func before(a, b int32) bool {
+	d := (b - a) & math.MaxInt32
+	return d != 0 && d < 1<<30
+}
+
+// covers tells whether the refusal is recent, and s is the refused batch or follows it in its epoch.
+func (r *refusal) covers(s sequence) bool {
+	return r.epoch == s.epoch && !before(s.number, r.number) && time.Since(r.at) < refusalAge
+}
+
+// written tells whether the refused batch has arrived through another broker, which led for a
+// while. The partition then knows the producer, and keeps its order by itself.
+func (r *refusal) written(state *partition.Set, k partition.Key) bool {
+	p, known := state.Producer(k, r.producer)
+	switch {
+	case !known:
+		return false
+	case p.Epoch != r.epoch:
+		return p.Epoch > r.epoch
+	}
+	return p.LastSequence >= 0 && !before(p.LastSequence, r.number)
+}
+
+func (r *refusals) empty() bool { return r.count.Load() == 0 }
+
+// note remembers a refused batch, unless an earlier one of its producer is remembered.
+func (r *refusals) note(s sequence, err error) {
+	if s.producer < 0 || len(s.topic) > metadata.TopicNameMax || !kafkaerr.Of(err).Retriable {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if old, ok := r.first[s.producerKey]; ok && old.covers(s) {
+		return
+	}
+	if r.first == nil || len(r.first) >= maxRefusals {
+		r.first = map[producerKey]refusal{}
+	}
+	r.first[s.producerKey] = refusal{s, err, time.Now()}
+	r.count.Store(int32(len(r.first)))
+}
+
+// check returns an error if a batch must not be written before one that was refused.
+func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) error {
+	if r.empty() {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	old, ok := r.first[s.producerKey]
+	switch {
+	case !ok, old.epoch == s.epoch && before(s.number, old.number):
+		return nil
+	case old.covers(s) && s.number != old.number && !old.written(state, k):
+		return fmt.Errorf("sequence %d of producer %d comes after sequence %d, which was refused: %w", s.number, s.producer, old.number, old.err)
+	}
+	delete(r.first, s.producerKey)
+	r.count.Store(int32(len(r.first)))
+	return nil
+}

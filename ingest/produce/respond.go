@@ -1,0 +1,131 @@
+package produce
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/internal/kafkaerr"
+	"thermocline/wal/batch"
+)
+
+// startTimeout marks the end of validation. From here on the request waits for others, and gets
+// its response after timeout_ms at the latest.
+func (h *Handler) startTimeout(req *request) {
+	req.wire.Span.Step("validate")
+	req.wire.Waiting()
+	if req.msg.Acks == 0 {
+		return
+	}
+	req.results.after(req.timeout(maxTimeout), func() {
+		if req.results.expire() {
+			h.respond(req)
+		}
+	})
+}
+
+// respond ends a request whose results are final. It may run on a shard's goroutine, so it does
+// not block, and leaves building the response to the connection's writer.
+func (h *Handler) respond(req *request) {
+	req.wire.Span.Step("replicate")
+	results := req.results.all
+	if req.msg.Acks == 0 {
+		if i := slices.IndexFunc(results, func(res result) bool { return res.err != nil }); i >= 0 {
+			req.wire.Abort(fmt.Errorf("acks=0: %w", results[i].err)) // The client notices nothing else.
+		} else {
+			req.wire.FinishSilent()
+		}
+		return
+	}
+	build := func() kmsg.Response { return h.response(req) }
+	if !slices.ContainsFunc(results, func(res result) bool { return res.bounced }) {
+		req.wire.FinishLater(build)
+		return
+	}
+	go func() { // With the next leader in its response, a producer retries without a pause.
+		move, handOver := backend.Wait{Max: backend.CreationWait}, backend.Wait{Max: handOverWait}
+		for i := range results {
+			if results[i].bounced {
+				awaitNextLeader(req.wire.Context(), h.o.Partitions, &results[i], &move, &handOver)
+			}
+		}
+		req.wire.FinishLater(build)
+	}()
+}
+
+func (h *Handler) response(req *request) *kmsg.ProduceResponse {
+	resp := kmsg.NewPtrProduceResponse()
+	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.msg.Topics))
+	hints := leaderHints{partitions: h.o.Partitions, listener: req.wire.Listener()}
+	results := req.results.all
+	for i := range req.msg.Topics {
+		from, to := &req.msg.Topics[i], &resp.Topics[i]
+		to.Topic, to.TopicID = from.Topic, from.TopicID
+		to.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(from.Partitions))
+		for j := range from.Partitions {
+			p, res := &to.Partitions[j], &results[j]
+			p.Default()
+			p.Partition, p.BaseOffset, p.LogStartOffset, p.LogAppendTime = from.Partitions[j].Partition, res.base, res.logStart, res.appendTime
+			if res.err != nil {
+				req.wire.Failed = true
+				req.wire.Span.Fail(res.err)
+				setError(p, res.err)
+				hints.add(p, res)
+			}
+		}
+		results = results[len(from.Partitions):]
+	}
+	resp.Brokers = hints.endpoints
+	return resp
+}
+
+func setError(p *kmsg.ProduceResponseTopicPartition, err error) {
+	p.ErrorCode, p.ErrorMessage = kafkaerr.Code(err), kafkaerr.Message(err)
+	p.BaseOffset, p.LogAppendTime = -1, -1
+	switch p.ErrorCode {
+	case kerr.CorruptMessage.Code, kerr.MessageTooLarge.Code, kerr.KafkaStorageError.Code, kerr.RequestTimedOut.Code,
+		kerr.NotLeaderForPartition.Code, kerr.NotEnoughReplicas.Code, kerr.UnknownTopicOrPartition.Code, kerr.UnknownTopicID.Code:
+		// The batch was not compared with the log. After other errors, producers use the log start
+		// to see whether their earlier records are still there.
+		p.LogStartOffset = -1
+	}
+	if bad, ok := errors.AsType[*batch.RecordsError](err); ok {
+		for _, record := range bad.Records {
+			e := kmsg.NewProduceResponseTopicPartitionErrorRecord()
+			e.RelativeOffset, e.ErrorMessage = int32(record.Index), &record.Message
+			p.ErrorRecords = append(p.ErrorRecords, e)
+		}
+	}
+}
+
+// leaderHints names the current leaders in one response, and collects their endpoints (KIP-951).
+type leaderHints struct {
+	partitions *backend.Partitions
+	listener   string
+	placement  *backend.Placement // made for the first hint
+	endpoints  []kmsg.ProduceResponseBroker
+}
+
+func (l *leaderHints) add(p *kmsg.ProduceResponseTopicPartition, res *result) {
+	if p.ErrorCode != kerr.NotLeaderForPartition.Code || errors.Is(res.err, errStuck) {
+		return
+	}
+	if l.placement == nil {
+		l.placement = backend.NewPlacement(l.partitions.On(l.listener))
+	}
+	leader, epoch, ok := l.partitions.LeaderHint(l.placement, res.topic, p.Partition)
+	if !ok {
+		return
+	}
+	p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leader, epoch
+	if slices.ContainsFunc(l.endpoints, func(b kmsg.ProduceResponseBroker) bool { return b.NodeID == leader }) {
+		return
+	}
+	if b, ok := l.partitions.Broker(leader, l.listener); ok {
+		l.endpoints = append(l.endpoints, kmsg.ProduceResponseBroker{NodeID: leader, Host: b.KafkaHost, Port: b.KafkaPort, Rack: backend.RackOf(b)})
+	}
+}
