@@ -37,14 +37,6 @@ func (b *Broker) makeMovers(relay *accord.Relay) {
 		b.newest.Anticipate(n.Manifest)
 		b.view.Anticipate(n.Partitions)
 	}}
-	others := relay.Local
-	relay.Local = func(from uint64, question []byte, answer func([]byte)) {
-		if move.IsQuestion(question) {
-			b.movers.exchange.Hear(question, answer)
-		} else {
-			others(from, question, answer)
-		}
-	}
 }
 
 // moves is the duty to take part in moves of partitions and coordinator slots.

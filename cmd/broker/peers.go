@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"thermocline/cmd/listeners"
-	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/reach"
 	"thermocline/metadata"
 	"thermocline/wal/transport"
@@ -37,26 +36,14 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	leases := newLeaseHolder(b)
 	b.station = b.newStation(lines)
 	b.writer.repairer = b.newRepairer(lines)
-	readers := b.answers()
-	answer := func(from uint64, question []byte) []byte {
-		if answer, ok := b.witness.Respond(b.ctx, from, question); ok {
-			return answer
-		}
-		if answer, ok := b.writer.repairer.Answer(b.ctx, question); ok {
-			return answer
-		}
-		return readers.To(question)
-	}
-	hear := func(from uint64, request []byte, respond func([]byte)) {
-		if len(request) > 0 && request[0] == lease.Kind {
-			respond(leases.Respond(metadata.ReplicaID(from)))
-			return
-		}
-		b.hear(from, request, respond)
+	router, err := transport.NewRouter(b.routes(leases))
+	if err != nil {
+		l.Close()
+		return "", err
 	}
 	o := lines
 	o.Listener, o.Buffers, o.Logger = l, b.buffers, b.log
-	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, answer, hear, b.station.Serve
+	o.Handler, o.Answer, o.Talk, o.Tunnel = b.replicas, router.ServeLine, router.ServeTalk, b.station.Serve
 	o.Disconnected = leases.Wake
 	b.peers, err = transport.New(o)
 	if err != nil {
@@ -141,15 +128,6 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 		case <-changes.C:
 		}
 	}
-}
-
-// hear takes what another broker asks over a transport.Talk.
-func (b *Broker) hear(from uint64, question []byte, answer func([]byte)) {
-	if reach.IsQuestion(question) {
-		answer(reach.Answer(b.view, metadata.ReplicaID(from)))
-		return
-	}
-	b.transactions.relay.Hear(from, question, answer)
 }
 
 // watchReach has this broker step aside while it is cut off from the others, or from the metadata.

@@ -110,7 +110,7 @@
 //
 //	0     4  length n: of a question at most 8 MiB, of an answer 256 MiB
 //	4     4  CRC32C of the n bytes
-//	8     n  bytes, whose meaning is package ingest/reader's
+//	8     n  bytes
 //
 // Questions come at least once a second, be they empty: so a broker knows which
 // readers are there (Transport.Asks).
@@ -121,9 +121,12 @@
 //	 0     4  length n, at most 4 MiB
 //	 4     8  number
 //	12     4  CRC32C of bytes 0 to 11 and of the n bytes
-//	16     n  bytes, whose meaning is package ingest/accord's
+//	16     n  bytes
 //
 // A binary that does not know the lane refuses the handshake as malformed.
+//
+// On both, the first byte of a question is its kind. router.go lists the kinds, and a Router
+// takes each to its handler, whose package defines the other bytes.
 //
 // # Goroutines
 //
