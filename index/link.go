@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 )
 
 // link is the way to the store: it brings a range of an object, verified, on a bounded
@@ -117,16 +117,5 @@ func isUnavailable(err error) bool { return errors.Is(err, object.ErrUnavailable
 
 // wait sleeps for a backoff with jitter; false when ctx has ended.
 func (l *link) wait(ctx context.Context, attempt int) bool {
-	d := l.o.BackoffMax
-	if attempt < 16 {
-		d = min(d, l.o.BackoffMin<<attempt)
-	}
-	t := time.NewTimer(d/2 + time.Duration(rand.Int64N(int64(d/2)+1)))
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
+	return sleep.For(ctx, sleep.Backoff{Min: l.o.BackoffMin, Max: l.o.BackoffMax}.Jittered(attempt))
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"thermocline/wal/sleep"
 )
 
 // feed is all that a view asks of its store: it lists, watches and probes. It never holds the
@@ -68,8 +70,7 @@ func (f *feed) watch(ctx context.Context) error {
 
 // list reads everything; it tries again until ctx ends or the store is closed.
 func (f *feed) list(ctx context.Context) (Listing, error) {
-	pause := relistPauseMin
-	for {
+	for failures := 0; ; failures++ {
 		l, err := f.store.List(ctx, "")
 		if err == nil {
 			return l, nil
@@ -77,13 +78,7 @@ func (f *feed) list(ctx context.Context) (Listing, error) {
 		if ctx.Err() != nil || errors.Is(err, ErrClosed) {
 			return Listing{}, fmt.Errorf("metadata view: %w", err)
 		}
-		t := time.NewTimer(pause)
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			t.Stop()
-		}
-		pause = min(2*pause, relistPauseMax)
+		sleep.For(ctx, sleep.Backoff{Min: relistPauseMin, Max: relistPauseMax}.Pause(failures))
 	}
 }
 

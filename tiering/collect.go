@@ -119,7 +119,7 @@ func Collect(ctx context.Context, o CollectOptions) {
 
 // backoff is the pause after so many failures in a row.
 func backoff(failures int) time.Duration {
-	return min(collectRetryMin<<min(failures-1, 16), collectRetryMax)
+	return sleep.Backoff{Min: collectRetryMin, Max: collectRetryMax}.Pause(failures - 1)
 }
 
 // Collector is what Collect runs: a step at a time, for who has a clock of his own.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"thermocline/tiering/format"
+	"thermocline/wal/sleep"
 )
 
 // Sealer tiers one shard during one term of its leadership. One goroutine seals,
@@ -292,7 +293,7 @@ func (s *Sealer) seal(ctx context.Context, maxBytes int64) (progress bool, err e
 	if ctx.Err() == nil {
 		s.up.failed("segment", err, s.sealErrors)
 	}
-	s.nextSeal = s.o.Now().Add(min(s.o.BackoffMax, s.o.BackoffMin<<min(s.sealErrors, 16)))
+	s.nextSeal = s.o.Now().Add(sleep.Backoff{Min: s.o.BackoffMin, Max: s.o.BackoffMax}.Pause(s.sealErrors))
 	s.sealErrors++
 	return false, err
 }

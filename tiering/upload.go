@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	mathrand "math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -269,13 +268,8 @@ func verify(ctx context.Context, store object.Store, key string, body object.Bod
 
 // wait sleeps for a backoff with jitter; false when ctx has ended.
 func (u *uploader) wait(ctx context.Context, attempt int) bool {
-	d := u.o.BackoffMax
-	if attempt < 16 {
-		d = min(d, u.o.BackoffMin<<attempt)
-	}
-	d = d/2 + time.Duration(mathrand.Int64N(int64(d/2)+1))
 	defer u.span.Step("back off")
-	return sleep.For(ctx, d)
+	return sleep.For(ctx, sleep.Backoff{Min: u.o.BackoffMin, Max: u.o.BackoffMax}.Jittered(attempt))
 }
 
 // failed counts a failure and logs it: the first ones of a streak, then one in

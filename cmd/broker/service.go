@@ -103,7 +103,7 @@ func (s *Service) Close() error {
 
 func (s *Service) run() {
 	defer close(s.done)
-	pause := reopenMin
+	backoff, attempts := sleep.Backoff{Min: reopenMin, Max: reopenMax}, 0
 	for since := time.Now(); ; since = time.Now() {
 		b := s.current()
 		select {
@@ -115,15 +115,15 @@ func (s *Service) run() {
 		case <-b.writer.Failed():
 		}
 		if time.Since(since) >= reopenMax {
-			pause = reopenMin
+			attempts = 0
 		}
 		cause := b.writer.Err()
 		s.leave(b, cause)
 		for cause != nil {
-			if !s.wait(b, cause, pause) {
+			if !s.wait(b, cause, backoff.Pause(attempts)) {
 				return
 			}
-			pause = min(2*pause, reopenMax)
+			attempts++
 			err := s.reopen(b)
 			if err != nil && !OfTheDisk(err) {
 				if s.ctx.Err() == nil {

@@ -112,15 +112,16 @@ func (s *Stores) Err() error {
 
 // recheck repeats the self-check until it passes or ctx ends.
 func (s *Stores) recheck(ctx context.Context, log *slog.Logger) {
-	for pause, logged := recheckAway, false; sleep.For(ctx, pause); {
+	backoff := sleep.Backoff{Min: recheckAway, Max: recheckFailed}
+	for failures, logged := 0, false; sleep.For(ctx, backoff.Pause(failures)); {
 		err := s.try(ctx, recheckWithin, log)
 		if err == nil {
 			log.Info("the object store has passed its self-check", "store", s.Uploads.String())
 			return
 		}
-		pause = min(2*pause, recheckFailed)
+		failures++
 		if object.Retryable(err) {
-			pause = recheckAway
+			failures = 0
 		} else if !logged && errors.Is(err, object.ErrFull) {
 			log.Error("the bucket is full: "+archive.FullRemedy, "error", err)
 			logged = true

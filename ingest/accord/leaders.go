@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/wal/sleep"
 )
 
 // leaders knows who leads shards, and ends what is asked of somebody who does not any
@@ -106,4 +107,6 @@ func (l *leaders) look() {
 }
 
 // pauseOf is the pause after so many tries that failed, from 0 on.
-func pauseOf(tries int) time.Duration { return min(pauseMin<<min(tries, 16), pauseMax) }
+func pauseOf(tries int) time.Duration {
+	return sleep.Backoff{Min: pauseMin, Max: pauseMax}.Pause(tries)
+}

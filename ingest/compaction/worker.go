@@ -19,19 +19,18 @@ import (
 // Run compacts the partitions of one shard until ctx ends: with the leadership.
 func Run(ctx context.Context, o Options) {
 	w := &worker{o: o, later: map[format.PartitionRef]int64{}, others: map[metadata.ShardID]other{}}
-	retry := retryMin
+	backoff := sleep.Backoff{Min: retryMin, Max: retryMax}
 	for sleep.For(ctx, o.Limits().Every) {
-		err := w.pass(ctx)
-		for ; err != nil && sleep.For(ctx, retry); err = w.pass(ctx) {
-			if retry == 2*retryMin { // it has failed twice, so it is no change of leadership
+		retries, err := 0, w.pass(ctx)
+		for ; err != nil && sleep.For(ctx, backoff.Pause(retries)); err = w.pass(ctx) {
+			if retries == 1 { // it has failed twice, so it is no change of leadership
 				o.Logger.Warn("compacted topics cannot be compacted; this is tried again", "error", err)
 			}
-			retry = min(2*retry, retryMax)
+			retries++
 		}
-		if retry > 2*retryMin && err == nil {
+		if retries > 1 && err == nil {
 			o.Logger.Info("compacted topics are compacted again")
 		}
-		retry = retryMin
 	}
 }
 

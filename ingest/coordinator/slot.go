@@ -10,6 +10,7 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/wal/shard"
+	"thermocline/wal/sleep"
 )
 
 // state is where a slot is in its life; the package comment draws it.
@@ -140,20 +141,19 @@ func (s *slot[C]) run() {
 	defer close(s.done)
 	defer s.enter(stopped)
 	defer s.replica.Subscribe(func(shard.Leadership) { s.nudge() })()
-	pause := pauseMin
-	for {
+	backoff := sleep.Backoff{Min: pauseMin, Max: pauseMax}
+	for failures := 0; ; failures++ {
 		term, ok := s.awaitLeadership()
 		if !ok {
 			return
 		}
 		wrote, err := s.lead(term)
 		if wrote || errors.Is(err, errMoving) {
-			pause = pauseMin
+			failures = 0
 		}
-		if errors.Is(err, errStopped) || !s.rest(err, pause) {
+		if errors.Is(err, errStopped) || !s.rest(err, backoff.Pause(failures)) {
 			return
 		}
-		pause = min(2*pause, pauseMax)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/wal"
 	"thermocline/wal/shard"
+	"thermocline/wal/sleep"
 	"thermocline/wal/transport"
 	"thermocline/wal/vfs"
 )
@@ -115,18 +116,19 @@ func (r *Repairer) Troubles() (list []Trouble) {
 // Run repairs what is found damaged, until ctx ends.
 func (r *Repairer) Run(ctx context.Context) {
 	var reminded time.Time
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	backoff := sleep.Backoff{Min: pauseMin, Max: pauseMax}
+	for rounds := 0; ; rounds++ { // since damage was last found or repaired
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.o.Log.DamageFound():
-			pause = pauseMin
-		case <-time.After(pause):
+			rounds = 0
+		case <-time.After(backoff.Pause(rounds)):
 		}
 		this := round{Repairer: r, peers: map[metadata.ReplicaID]*peer{}}
 		left := this.run(ctx)
 		if this.repaired > 0 {
-			pause = pauseMin
+			rounds = 0
 		}
 		if len(left) > 0 && time.Since(reminded) >= remindEvery && ctx.Err() == nil {
 			reminded = time.Now()

@@ -14,13 +14,14 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/wal/sleep"
 )
 
 // Run moves the log starts of one shard until ctx ends: with the leadership.
 func Run(ctx context.Context, o Options) {
 	w := &worker{o: o}
 	w.due(0, false) // learns the limits of now
-	pause, retry := o.Every()/firstShare, retryMin
+	pause, failures := o.Every()/firstShare, 0
 	for {
 		// Topics with new limits do not wait for their turn.
 		for end := time.Now().Add(pause); w.changed(ctx, time.Until(end)); {
@@ -38,10 +39,10 @@ func Run(ctx context.Context, o Options) {
 		w.tell(err)
 		pause = max(o.Every(), time.Millisecond)
 		if err == nil {
-			retry = retryMin
+			failures = 0
 		} else {
-			pause = min(pause, retry)
-			retry = 2 * pause
+			pause = sleep.Backoff{Min: retryMin, Max: pause}.Pause(failures)
+			failures++
 		}
 	}
 }

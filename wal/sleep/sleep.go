@@ -1,4 +1,5 @@
 // Package sleep is time.Sleep for goroutines that can be stopped, and for very short pauses.
+// Backoff says how long to pause between attempts.
 package sleep
 
 import (

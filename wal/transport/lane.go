@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -165,11 +167,14 @@ func (l *lane) setDown(down bool) {
 	l.mu.Unlock()
 }
 
+// backoff spaces the attempts to dial, and to accept.
+var backoff = sleep.Backoff{Min: backoffMin, Max: backoffMax}
+
 // run owns the lane's connection until the peer is stopped.
 func (l *lane) run() {
 	defer l.end()
 	var batch []*Message
-	backoff := backoffMin
+	failures := 0
 	for {
 		if n, _ := l.queued(); n == 0 {
 			select {
@@ -181,13 +186,13 @@ func (l *lane) run() {
 		}
 		if !l.connected() {
 			if err := l.connect(); err != nil {
-				if !l.backOff(err, backoff) {
+				if !l.backOff(err, backoff.Pause(failures)) {
 					return
 				}
-				backoff = min(2*backoff, backoffMax)
+				failures++
 				continue
 			}
-			backoff = backoffMin
+			failures = 0
 		}
 		if l.ctx.Err() != nil {
 			return

@@ -34,7 +34,7 @@ type inbound struct {
 
 // accept takes connections until the listener closes.
 func (t *Transport) accept() {
-	delay := backoffMin
+	failures := 0
 	for {
 		conn, err := t.o.Listener.Accept()
 		if err != nil {
@@ -43,13 +43,13 @@ func (t *Transport) accept() {
 			}
 			// Out of file descriptors, most likely: it may pass.
 			t.log.Error("accept", "reason", err)
-			if !t.pause(delay) {
+			if !t.pause(backoff.Pause(failures)) {
 				return
 			}
-			delay = min(2*delay, backoffMax)
+			failures++
 			continue
 		}
-		delay = backoffMin
+		failures = 0
 		if t.o.TLS.Server != nil {
 			conn = tlsconn.Server(conn, t.o.TLS.Server) // its handshake comes with the first read
 		}

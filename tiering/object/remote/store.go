@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 )
 
 // Config is what an adapter builds a Store from.
@@ -117,11 +117,7 @@ func (s *Store) retry(ctx context.Context, op, key string, fn func(ctx context.C
 
 // backOff waits before attempt n+2, between half of its time and the whole.
 func (s *Store) backOff(ctx context.Context, n int) error {
-	d := s.o.BackoffMax
-	if n < 16 && s.o.Backoff<<n < d {
-		d = s.o.Backoff << n
-	}
-	t := time.NewTimer(d/2 + rand.N(d/2+1))
+	t := time.NewTimer(sleep.Backoff{Min: s.o.Backoff, Max: s.o.BackoffMax}.Jittered(n))
 	defer t.Stop()
 	select {
 	case <-t.C:
