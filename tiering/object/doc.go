@@ -23,6 +23,7 @@
 // Everything else (ranged GET, LIST in order and in pages, DELETE of many keys,
 // multipart, CRC32C) is checked by SelfCheck. The order is that of bytes; a store may
 // sort folder by folder, as SeaweedFS does, which is the same for names of ours.
+// objecttest.Options.Folders says which keys and listings must be avoided for such stores.
 //
 // The S3 adapters find out with a few tiny uploads which checksums and which form of create-only Put
 // a store takes, before the first upload that depends on it (remote.Dialect).

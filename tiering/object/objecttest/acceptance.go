@@ -27,6 +27,8 @@ type Options struct {
 	ListKeys int
 	// Folders is for a store that keeps keys in a tree of folders. MinIO does not list "a/b" beside an
 	// object "a"; SeaweedFS may refuse either, and sorts "a/b" before "a!b". Thermocline has no such keys.
+	// Nor does it start a listing after a folder's bare name, or inside a folder whose bare name is the
+	// prefix: SeaweedFS then leaves keys out.
 	Folders bool
 }
 
@@ -239,6 +241,10 @@ func listOrder(t *testing.T, s object.Store, o Options) {
 	}
 	for _, prefix := range []string{"", "l", "l/", "l/a", "l/a/", "l/b/c", "l/b/c/", "l/zz", "m", "n"} {
 		for _, after := range append([]string{"", "l/a/", "l/azz", "l/b", "zzz"}, keys...) {
+			inName := prefix != "" && !strings.HasSuffix(prefix, "/")
+			if o.Folders && (after == "l/b" || inName && strings.HasPrefix(after, prefix+"/")) {
+				continue
+			}
 			want := []string{}
 			for _, key := range keys {
 				if strings.HasPrefix(key, prefix) && key > after {

@@ -92,10 +92,12 @@ const (
 	defaultEach     = 4 * time.Second
 	// cleanUpWithin is what a trial that is cut short takes to clean up, at most.
 	cleanUpWithin = 20 * time.Second
-	cleanUpRounds = 10
-	cleanUpPause  = 300 * time.Millisecond
-	raceRounds    = 3
-	racers        = 16
+	// slowCleanUpWithin is what any other trial may take beyond that: versions are slow to delete.
+	slowCleanUpWithin = 2 * time.Minute
+	cleanUpRounds     = 10
+	cleanUpPause      = 300 * time.Millisecond
+	raceRounds        = 3
+	racers            = 16
 )
 
 // Open opens the store, with a prefix that nobody else uses, and with connections of
@@ -201,8 +203,10 @@ func (t *trial) race(ctx context.Context) (wrong []error) {
 // cleanUp deletes all that is left, also after ctx has ended, and notes what cannot be
 // deleted.
 func (t *trial) cleanUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanUpWithin)
+	run := ctx
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(run), cleanUpWithin+slowCleanUpWithin)
 	defer cancel()
+	defer context.AfterFunc(run, func() { time.AfterFunc(cleanUpWithin, cancel) })()
 	if uploads, ok := object.As[object.Uploads](t.usual); ok {
 		// Of any age, by whatever clock. A store that cannot list them has none that
 		// could be found.
