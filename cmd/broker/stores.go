@@ -30,7 +30,7 @@ type Stores struct {
 	failure atomic.Pointer[error]
 	// checkLater begins to repeat the self-check in the background, once.
 	checkLater func()
-	stop       context.CancelFunc
+	stop       *context.CancelFunc // a pointer, so that the struct stays comparable
 	work       sync.WaitGroup
 }
 
@@ -61,7 +61,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 		return nil, errors.Join(c.StoreError(err), object.Close(uploads))
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
-	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: stop}
+	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: &stop}
 	s.Uploads = object.NewCounted(checked{uploads, s})
 	s.checkLater = sync.OnceFunc(func() {
 		if c.Role != config.Reader {
@@ -254,7 +254,7 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 // Close closes both.
 func (s *Stores) Close() error {
 	if s.stop != nil {
-		s.stop()
+		(*s.stop)()
 	}
 	s.work.Wait()
 	return errors.Join(object.Close(s.Uploads), object.Close(s.Cold))
