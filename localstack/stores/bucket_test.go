@@ -75,6 +75,39 @@ func (at site) versions(t *testing.T) {
 	}
 }
 
+// freeing has a broker with versions=delete free the bytes of a deleted topic, and older versions too.
+func (at site) freeing(t *testing.T) {
+	bucket, ctx := at.newBucket(t), within(t)
+	at.mc(t, "version", "enable", "store/"+bucket)
+	c := startCluster(t, 1, map[string]string{"store.url": at.url(bucket, "c", "versions=delete"), "tiering.delete.delay.ms": "1s", "restore.age.ms": "1s"})
+	status, err := faults.Status(c, 0)
+	must(t, err)
+	noneBelow := func(folder string) func() error {
+		return func() error {
+			_, err := processes.Command(ctx, binary, "scrub", "--reclaim", "--http", strings.TrimPrefix(c.HTTP(0), "http://"))
+			if n := at.countVersions(t, bucket, "c/"+status.Cluster+folder); n > 0 {
+				return errors.Join(fmt.Errorf("%d versions are left", n), err)
+			}
+			return nil
+		}
+	}
+	servers := "--bootstrap-server=" + c.Bootstrap()[0]
+	run(t, "topic", "create", "kept", "expiring", servers)
+	produce(t, c, 100)
+	run(t, "topic", "roll", "kept", "--wait", servers)
+	if noneBelow("/segments/")() == nil {
+		t.Fatal("no segment was uploaded")
+	}
+	run(t, "topic", "delete", "kept", "expiring", servers)
+	must(t, faults.Until(ctx, "the segments' versions are gone", noneBelow("/segments/")))
+
+	plain, key := open(t, at.url(bucket, "c")), status.Cluster+"/earlier/x"
+	objecttest.Put(t, plain, key, []byte("x"))
+	_, err = plain.Delete(ctx, []string{key})
+	must(t, errors.Join(err, c.Brokers[0].Stop(), c.RestartBroker(0)))
+	must(t, faults.Until(ctx, "the earlier versions are gone", noneBelow("/earlier/")))
+}
+
 // configuration sets up all that the manual advises against, and expects each command to name it.
 func (at site) configuration(t *testing.T) {
 	bucket, ctx := newName(), within(t)

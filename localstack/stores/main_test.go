@@ -52,6 +52,7 @@ func TestStores(t *testing.T) {
 				t.Run(adapter+"/versions", at.versions)
 				if at.isMinIO {
 					t.Run(adapter+"/configuration", at.configuration)
+					t.Run(adapter+"/freeing", at.freeing)
 				}
 			}
 		})

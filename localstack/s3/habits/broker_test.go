@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"thermocline/cmd/broker"
+	"thermocline/cmd/checkup"
 	"thermocline/cmd/config"
 	"thermocline/metadata"
 	"thermocline/metadata/memory"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal/sleep"
 )
@@ -64,11 +67,16 @@ func TestNoClusterIsFoundedOnAStoreThatWillNotDo(t *testing.T) {
 }
 
 func TestReaderNeedsNoWriteAccess(t *testing.T) {
-	onBothAdapters(t, Habits{Denied: []string{"PUT", "POST", "DELETE"}}, func(t *testing.T, at site) {
+	onBothAdapters(t, Habits{}, func(t *testing.T, at site) {
+		if err := marker.Write(t.Context(), at.open(t, nil), format.Marker{Cluster: "AAAAAAAAAAAAAAAAAAAAAA", ID: "id"}); err != nil {
+			t.Fatal(err)
+		}
+		at.Set(Habits{Denied: []string{"PUT", "POST", "DELETE"}})
 		c := config.Defaults()
 		c.Role = config.Reader
-		if err := at.stores(t, &c).Err(); err != nil {
-			t.Error(err)
+		stores := at.stores(t, &c)
+		if found := checkup.ReadOnlyStore(t.Context(), stores.Cold); stores.Err() != nil || found.Level != checkup.OK {
+			t.Errorf("expected the reader and its doctor to take the store, found %v and %v", stores.Err(), found)
 		}
 	})
 }

@@ -101,7 +101,11 @@ func (s *Store) DeleteOldVersions(ctx context.Context, prefix string) error {
 	return err
 }
 
-const afterAllKeys = "\x7f"
+const (
+	afterAllKeys = "\x7f"
+	// nullVersion is the id of what was written without versioning.
+	nullVersion = "null"
+)
 
 var errVersionsKept = errors.New("old versions are kept")
 
@@ -191,7 +195,7 @@ func (s purger) listVersions(ctx context.Context, folder, after string) (*versio
 	if err := s.callXML(ctx, request{op: "list versions", method: http.MethodGet, query: query}, &page); err != nil {
 		return nil, err
 	}
-	foreign := func(v version) bool { return !strings.HasPrefix(v.Key, s.prefix+folder) || v.ID == "" }
+	foreign := func(v version) bool { return !strings.HasPrefix(v.Key, s.prefix+folder) }
 	page.Versions, page.Markers = slices.DeleteFunc(page.Versions, foreign), slices.DeleteFunc(page.Markers, foreign)
 	return &page, nil
 }
@@ -202,7 +206,7 @@ func (s purger) deleteOld(ctx context.Context, page *versionsPage) (refusal, err
 	all := page.sorted()
 	failed, err := s.deleteVersions(ctx, slices.DeleteFunc(slices.Clone(all), func(v version) bool {
 		// While versioning is suspended each PUT gets the id "null", so of a key in use it may be the latest by now.
-		return !v.old() || v.ID == "null" && !slices.ContainsFunc(page.Markers, func(m version) bool { return m.Key == v.Key && !m.old() })
+		return !v.old() || cmp.Or(v.ID, nullVersion) == nullVersion && !slices.ContainsFunc(page.Markers, func(m version) bool { return m.Key == v.Key && !m.old() })
 	}))
 	if err != nil {
 		return nil, err
@@ -222,7 +226,8 @@ func (s purger) deleteVersions(ctx context.Context, versions []version) (map[str
 	failed := map[string]error{}
 	for batch := range slices.Chunk(versions, object.BatchKeysMax) {
 		for i := range batch {
-			batch[i].IsLatest = nil // no part of the request
+			// Without an id the request would delete the object. IsLatest is no part of it.
+			batch[i].ID, batch[i].IsLatest = cmp.Or(batch[i].ID, nullVersion), nil
 		}
 		body, err := xml.Marshal(struct {
 			XMLName xml.Name `xml:"Delete"`
