@@ -115,15 +115,25 @@ type ProducerIDs interface {
 	AllocateProducerID(ctx context.Context) (int64, error)
 }
 
-// The ways to this broker's replicas and to the object store. Package fetch and package
-// produce use them too.
+// Replicas finds this broker's replica of a shard.
+type Replicas interface {
+	Replica(id metadata.ShardID) (Replica, bool)
+}
+
+// These have the methods of interfaces that the handlers' packages declare. They are no
+// aliases, so that they stay the types that programs have been written against.
 type (
-	// Replicas finds this broker's replica of a shard.
-	Replicas = backend.Replicas
 	// Replica is one shard replica on this broker; shard.Runner and its state machine.
-	Replica = backend.Replica
+	Replica backend.Replica
 	// Cold reads what is in the object store.
-	Cold = backend.Cold
+	Cold backend.Cold
 	// Leaders tells a broker without shards what partitions have in the store.
-	Leaders = fetch.Leaders
+	Leaders fetch.Leaders
 )
+
+// backendReplicas makes a Replicas a backend.Replicas.
+type backendReplicas struct{ all Replicas }
+
+func (r backendReplicas) Replica(id metadata.ShardID) (backend.Replica, bool) {
+	return r.all.Replica(id)
+}

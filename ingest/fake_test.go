@@ -46,6 +46,8 @@ func newFakeCluster(shards int, racks ...string) *fakeCluster {
 	return c
 }
 
+func (c *fakeCluster) Replica(id metadata.ShardID) (Replica, bool) { return c.Cluster.Replica(id) }
+
 func (c *fakeCluster) StateVersion() int {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
@@ -378,7 +379,9 @@ type lateReplica struct {
 	looked atomic.Bool
 }
 
-func (l *lateReplica) Replica(metadata.ShardID) (Replica, bool) { return l.r, l.looked.Swap(true) }
+func (l *lateReplica) Replica(metadata.ShardID) (backend.Replica, bool) {
+	return l.r, l.looked.Swap(true)
+}
 
 // A quorum is asked for the latest offset of a partition that arrives during the request too.
 func TestLatestOffsetOfALateArrival(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
 	"thermocline/metadata"
@@ -40,7 +41,7 @@ func (l *leadersOf) Look(_ context.Context, places []reader.Place) []*partition.
 // noReplicas is a broker without shards.
 type noReplicas struct{}
 
-func (noReplicas) Replica(metadata.ShardID) (Replica, bool) { return nil, false }
+func (noReplicas) Replica(metadata.ShardID) (backend.Replica, bool) { return nil, false }
 
 // TestReaderServesTheStore: a broker without shards sends what is in the store, and
 // sends consumers back to the leader for all else, without keeping them waiting.

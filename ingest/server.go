@@ -52,7 +52,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: replicas, Cold: cold}, cluster: cluster}
+	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: backendReplicas{replicas}, Cold: cold}, cluster: cluster}
 	s := &Server{partitions: p, users: cluster, access: cfg.Access, settings: newBrokerSettings(p, &cfg)}
 	s.wire = wire.New(wire.Options{
 		Guard:           cfg.Access.Guard,
