@@ -78,7 +78,7 @@ func (p *parts) nodeConfig(c *config.Config, dir datadir.Directory) embedded.Nod
 		ClientAddr: hostOf(c.EtcdClientURL), PeerAddr: hostOf(c.EtcdPeerURL), InitialCluster: configuredMembers(c), TLS: p.memberTLS(),
 		Known: dir.Cluster != "", Vacant: func(ctx context.Context, client *clientv3.Client) error {
 			store := etcdstore.New(client, etcdstore.Config{})
-			defer store.Close()
+			defer func() { _ = store.Close() }() // the client stays the caller's
 			err := datadir.Vacant(ctx, store, metadata.BrokerID(c.NodeID), dir.Replica)
 			if errors.Is(err, datadir.ErrNumberInUse) {
 				return fmt.Errorf("%w: %w", embedded.ErrRefused, err)

@@ -75,9 +75,9 @@ func (p *parts) lastMember(ctx context.Context, c config.Config, dir datadir.Dir
 	return err != nil
 }
 
-// progressDeadline bounds what a store that hangs adds to the start of the embedded etcd. The check
-// of the store, which runs beside it, waits longer.
-const progressDeadline = 10 * time.Second
+// progressDeadline bounds what a store that hangs adds to the start of the embedded etcd. Where the
+// store's machine has died with a broker, no write succeeds until this one is back.
+const progressDeadline = 4 * time.Second
 
 // etcdWitness is what the brokers' progress objects say of the embedded etcd. A store that is
 // away tells nothing, and is reported by those who need it.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"syscall"
 	"time"
 
 	"thermocline/metadata/membership"
@@ -79,7 +80,7 @@ func (n *Node) change(ctx context.Context, state membership.State, serving *Serv
 func (n *Node) join(ctx context.Context) error {
 	c := n.c.Member
 	c.Known, c.Vacant, c.replaces = true, nil, true // the broker's registration shows that it has no twin
-	if err := c.checkPorts(n.c.Addr); err != nil {
+	if err := c.checkPorts(ctx, n.c.Addr); err != nil {
 		return err
 	}
 	server, err := n.start(ctx, c, n.roster.with(nil))
@@ -94,15 +95,23 @@ func (n *Node) join(ctx context.Context) error {
 }
 
 // checkPorts finds what would leave the cluster with a member that nobody can use.
-func (c *Config) checkPorts(addr string) error {
-	for _, port := range [][2]string{{"etcd.listen.peer", c.PeerAddr}, {"etcd.listen.client", c.ClientAddr}} {
-		l, err := net.Listen("tcp", port[1])
-		if err == nil {
-			err = l.Close()
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", port[0], err)
-		}
+func (c *Config) checkPorts(ctx context.Context, addr string) error {
+	clients, err := net.Listen("tcp", c.ClientAddr)
+	if err != nil {
+		return fmt.Errorf("etcd.listen.client: %w", err)
+	}
+	defer func() { _ = clients.Close() }() // it has accepted nothing
+	members, err := net.Listen("tcp", c.PeerAddr)
+	if err != nil {
+		return fmt.Errorf("etcd.listen.peer: %w", err)
+	}
+	defer func() { _ = members.Close() }() // it has accepted nothing
+	// Only a refusal counts: behind NAT a machine may not reach itself as the others do.
+	switch conn, err := (&net.Dialer{Timeout: askPeer}).DialContext(ctx, "tcp", addr); {
+	case err == nil:
+		_ = conn.Close() // nothing was sent
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return fmt.Errorf("etcd.listen.peer is %s, which the others would not reach: %w", c.PeerAddr, err)
 	}
 	if c.TLS.Client == nil {
 		return nil

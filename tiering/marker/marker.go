@@ -21,6 +21,8 @@ import (
 const (
 	// within bounds what reading the marker adds to the start, and each later try.
 	within = 5 * time.Second
+	// resumeWithin is that at a restart, for which writes may be waiting.
+	resumeWithin = 2 * time.Second
 	// again is the pause between tries while the store is away.
 	again = time.Second
 	// sayAgain bounds how often that is said.
@@ -86,7 +88,11 @@ func (m *Marker) Doubt() error {
 // does not answer is no reason not to start: then Doubt says so, and the check is to go
 // on with Run. Any error means that the store must not be used.
 func (m *Marker) Start(ctx context.Context) error {
-	bounded, cancel := context.WithTimeout(ctx, within)
+	wait := within
+	if m.resumed {
+		wait = resumeWithin
+	}
+	bounded, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	err := m.check(bounded)
 	switch {
