@@ -13,7 +13,10 @@
 //	origin.txt        when that file was made: in a copy it is not true
 //	stopped.txt       the token of a clean stop (package witness)
 //	leases.bin        until when no leader has gone on without it unrecorded (package lease)
+//	store-url         where the cluster's store was last found
+//	etcd-members.json the members of the embedded etcd, as last known (package embedded)
 //	wal/              the log (package wal) and the shards' snapshots
+//	wal/probe         written while the log is idle (package headroom)
 //	wal/replica       whose log it is
 //	wal/damaged.txt   why it is of no use any more: acted on at the next start
 //	wal.damaged/      the newest log that was put aside; nobody reads it
