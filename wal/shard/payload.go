@@ -219,6 +219,9 @@ func (t *payloadTable) view(index, term uint64) (*payloadRef, error) {
 // Len implements transport.Payload.
 func (h *payloadRef) Len() int { return h.n }
 
+// Resident tells that Load does not read the log (transport.Payload).
+func (h *payloadRef) Resident() bool { return h.p != nil }
+
 // Load implements transport.Payload.
 func (h *payloadRef) Load() ([]byte, error) {
 	if h.p != nil {

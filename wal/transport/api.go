@@ -8,7 +8,8 @@ import (
 
 // Payload is one entry's bytes on the way out. Load is called on the sending
 // goroutine and may read the WAL; the bytes stay valid until Release, which is
-// called exactly once, also when the message is dropped.
+// called exactly once, also when the message is dropped. If it has a method Resident
+// that returns true, Load does no I/O, and Send may call it.
 type Payload interface {
 	Len() int
 	Load() ([]byte, error)

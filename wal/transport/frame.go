@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"io"
 
-	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -170,8 +169,8 @@ type frameReader struct {
 	head [frameHeadLen]byte
 	buf  []byte
 	// body, when set, is called before what follows a head is read, and before
-	// each payload: the place for a deadline.
-	body func()
+	// each payload, with the bytes to come: the place for a deadline.
+	body func(n int)
 	// size is the last frame's, for the counters.
 	size int
 }
@@ -185,10 +184,10 @@ func (f *frameReader) next() (*Inbound, error) {
 	if err != nil {
 		return nil, err
 	}
-	if f.body != nil {
-		f.body()
-	}
 	n := 4*count + raftLen
+	if f.body != nil {
+		f.body(n)
+	}
 	if cap(f.buf) < n {
 		f.buf = make([]byte, n)
 	}
@@ -240,16 +239,11 @@ func parseFrame(head, rest []byte, count int) (in *Inbound, lengths []byte, err 
 			return nil, nil, fmt.Errorf("frame payloads: expected at most %d bytes: %w", MaxFramePayloads, ErrFrame)
 		}
 	}
-	in = &Inbound{
-		Shard: binary.LittleEndian.Uint32(head[4:]),
-		From:  binary.LittleEndian.Uint64(head[8:]),
-		To:    binary.LittleEndian.Uint64(head[16:]),
-		HW:    binary.LittleEndian.Uint64(head[24:]),
-		Raft:  &raftpb.Message{},
-	}
-	if err := proto.Unmarshal(rest[4*count:], in.Raft); err != nil {
+	if in, err = decodeInbound(rest[4*count:]); err != nil {
 		return nil, nil, fmt.Errorf("frame's raft message: %w: %w", err, ErrFrame)
 	}
+	in.Shard, in.HW = binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint64(head[24:])
+	in.From, in.To = binary.LittleEndian.Uint64(head[8:]), binary.LittleEndian.Uint64(head[16:])
 	if in.Raft.GetFrom() != in.From || in.Raft.GetTo() != in.To {
 		return nil, nil, fmt.Errorf("frame's raft message: expected from %d to %d, found %d and %d: %w",
 			in.From, in.To, in.Raft.GetFrom(), in.Raft.GetTo(), ErrFrame)
@@ -273,7 +267,7 @@ func (f *frameReader) payloads(in *Inbound, lengths []byte) error {
 			continue
 		}
 		if f.body != nil {
-			f.body()
+			f.body(n)
 		}
 		p := f.bufs.Get(n)
 		in.Payloads[i] = p

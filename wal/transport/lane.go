@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"thermocline/wal/nonblock"
 	"thermocline/wal/sleep"
 )
 
@@ -17,6 +18,9 @@ const (
 	// queue's bound means little.
 	takeMessages = 512
 	takeBytes    = 4 << 20
+	// directBytes bounds a message that its sender writes itself: more would hold it up for
+	// longer than a goroutine takes to wake.
+	directBytes = 128 << 10
 )
 
 // peer is another replica: two lanes to it, and its counters. It lives from
@@ -45,7 +49,8 @@ func newPeer(t *Transport, replica uint64) *peer {
 func (p *peer) stop() { p.cancel() }
 
 // lane is one direction of one connection: a bounded queue, and the goroutine
-// (run) that owns the connection and writes what it finds in the queue.
+// (run) that owns the connection and writes what it finds in the queue. While that
+// sleeps, a sender writes a small message itself, as far as the socket takes it at once.
 type lane struct {
 	t       *Transport
 	p       *peer
@@ -64,7 +69,11 @@ type lane struct {
 	down   bool
 	closed bool
 
-	// The rest belongs to run.
+	// writing guards the rest. run holds it unless it waits for work.
+	writing sync.Mutex
+	direct  *nonblock.Writer // nil unless conn can be written to without waiting
+	// begun is a message of which its sender has left a part in writer.
+	begun  *Message
 	conn   net.Conn
 	dead   *atomic.Bool // set by conn's watcher
 	writer frameWriter
@@ -110,13 +119,87 @@ func (l *lane) enqueue(m *Message) {
 		l.drop(m)
 		return
 	}
+	if len(l.queue) == 0 && n <= directBytes && inMemory(m) && l.writing.TryLock() {
+		if l.direct != nil && l.begun == nil && !l.dead.Load() {
+			l.mu.Unlock()
+			l.writeDirectly(m)
+			return
+		}
+		l.writing.Unlock()
+	}
 	l.queue = append(l.queue, m)
 	l.bytes += n
 	l.mu.Unlock()
+	l.signal()
+}
+
+func (l *lane) signal() {
 	select {
 	case l.wake <- struct{}{}:
 	default:
 	}
+}
+
+// inMemory tells whether all of a message's payloads can be loaded without I/O.
+func inMemory(m *Message) bool {
+	for _, p := range m.Payloads {
+		if resident, ok := p.(interface{ Resident() bool }); p != nil && (!ok || !resident.Resident()) {
+			return false
+		}
+	}
+	return true
+}
+
+// writeDirectly writes what the socket takes of m, leaves the rest to run, and releases writing.
+func (l *lane) writeDirectly(m *Message) {
+	defer l.writing.Unlock()
+	w := &l.writer
+	w.begin(l.conn, l.timeout)
+	if err := w.add(m); err != nil {
+		l.refuse(m, err)
+	} else if w.tryFlush(l.direct) {
+		l.p.count.framesOut.Add(1)
+	} else {
+		l.begun = m
+		l.signal()
+		return
+	}
+	l.p.count.bytesOut.Add(uint64(w.end()))
+}
+
+// finishBegun writes the rest of a message that its sender has begun.
+func (l *lane) finishBegun() {
+	m := l.begun
+	if m == nil {
+		return
+	}
+	l.begun = nil
+	err := l.writer.flush()
+	l.p.count.bytesOut.Add(uint64(l.writer.end()))
+	if err != nil {
+		l.drop(m)
+		l.disconnect(err)
+		return
+	}
+	l.p.count.framesOut.Add(1)
+}
+
+// rest waits for work, and lets senders write meanwhile; false when the lane is stopped.
+func (l *lane) rest() bool {
+	l.writing.Unlock()
+	defer l.writing.Lock()
+	select {
+	case <-l.ctx.Done():
+		return false
+	case <-l.wake:
+		return true
+	}
+}
+
+// refuse drops a message that cannot be framed.
+func (l *lane) refuse(m *Message, err error) {
+	l.t.log.Error("message not sent", "peer", l.p.replica, "shard", m.Shard, "type", m.Raft.GetType().String(), "reason", err)
+	l.drop(m)
 }
 
 func (l *lane) queued() (messages, bytes int) {
@@ -172,15 +255,15 @@ var backoff = sleep.Backoff{Min: backoffMin, Max: backoffMax}
 
 // run owns the lane's connection until the peer is stopped.
 func (l *lane) run() {
+	l.writing.Lock() // for good: nobody writes after the end
 	defer l.end()
 	var batch []*Message
 	failures := 0
 	for {
+		l.finishBegun()
 		if n, _ := l.queued(); n == 0 {
-			select {
-			case <-l.ctx.Done():
+			if !l.rest() {
 				return
-			case <-l.wake:
 			}
 			continue
 		}
@@ -213,6 +296,7 @@ func (l *lane) end() {
 	if l.conn != nil {
 		l.conn.Close()
 	}
+	l.finishBegun()
 }
 
 func (l *lane) connected() bool {
@@ -232,7 +316,7 @@ func (l *lane) connect() error {
 	l.reason = ""
 	l.t.log.Info("connected", "peer", l.p.replica, "lane", l.kind.String(), "address", conn.RemoteAddr().String())
 	dead := new(atomic.Bool)
-	l.conn, l.dead = conn, dead
+	l.conn, l.dead, l.direct = conn, dead, nonblock.NewWriter(conn)
 	// Nothing ever comes back on a lane, so a read ends only when the
 	// connection does. Closing it also ends a write that is under way.
 	stop := context.AfterFunc(l.ctx, func() { conn.Close() })
@@ -252,7 +336,7 @@ func (l *lane) disconnect(err error) {
 		return
 	}
 	l.conn.Close()
-	l.conn = nil
+	l.conn, l.direct = nil, nil
 	if l.ctx.Err() == nil {
 		l.t.log.Warn("connection lost", "peer", l.p.replica, "lane", l.kind.String(), "reason", err)
 	}
@@ -291,8 +375,7 @@ func (l *lane) write(batch []*Message) error {
 	for _, m := range batch {
 		if err = w.add(m); err != nil && !w.broken {
 			// The message's own fault: the stream is where it was.
-			l.t.log.Error("message not sent", "peer", l.p.replica, "shard", m.Shard, "type", m.Raft.GetType().String(), "reason", err)
-			l.drop(m)
+			l.refuse(m, err)
 			err = nil
 			continue
 		}

@@ -9,6 +9,8 @@ import (
 	"net"
 	"time"
 
+	"thermocline/wal/nonblock"
+
 	"thermocline/wal/tlsconn"
 )
 
@@ -280,10 +282,14 @@ func (t *Transport) refuse(c *inbound, h hello, p *proof, st status, err error) 
 
 // receive hands frames to the handler until the connection ends.
 func (t *Transport) receive(conn net.Conn, p *peer, h hello) error {
-	f := frameReader{r: bufio.NewReaderSize(conn, readBuffer), bufs: t.o.Buffers}
+	r := bufio.NewReaderSize(nonblock.NewReader(conn), readBuffer)
+	f := frameReader{r: r, bufs: t.o.Buffers}
 	// An idle connection is no trouble, one that stops inside a frame is.
 	waiting := true
-	f.body = func() {
+	f.body = func(n int) {
+		if r.Buffered() >= n {
+			return
+		}
 		waiting = false
 		_ = conn.SetReadDeadline(time.Now().Add(frameTimeout))
 	}

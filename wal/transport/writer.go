@@ -3,8 +3,10 @@ package transport
 import (
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
+	"thermocline/wal/nonblock"
 	"thermocline/wal/tlsconn"
 )
 
@@ -146,6 +148,15 @@ func (w *frameWriter) cutHeaders() {
 		w.vec = append(w.vec, w.scratch[w.from:len(w.scratch):len(w.scratch)])
 		w.from = len(w.scratch)
 	}
+}
+
+// tryFlush writes what the socket takes at once, and tells whether that was all. If not, flush writes the rest.
+func (w *frameWriter) tryFlush(direct *nonblock.Writer) bool {
+	w.cutHeaders()
+	n, rest := direct.TryWrite(w.vec)
+	w.written += int64(n)
+	w.vec = slices.Delete(w.vec, 0, len(w.vec)-len(rest))
+	return len(rest) == 0
 }
 
 // flush writes what is gathered and releases its payloads.
