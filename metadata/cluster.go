@@ -141,10 +141,11 @@ func (c *Cluster) AcksLeased(id ShardID) bool {
 
 func (c *Cluster) allBrokersOf(id ShardID, have func(*Broker) bool) bool {
 	row := c.Shard(id)
-	return row != nil && !slices.ContainsFunc(slices.Concat(row.Replicas, row.Target()), func(r Replica) bool {
+	lacks := func(r Replica) bool {
 		b := c.Broker(r.Broker)
 		return b != nil && !have(b)
-	})
+	}
+	return row != nil && !slices.ContainsFunc(row.Replicas, lacks) && (row.Replacing == nil || !slices.ContainsFunc(row.Target(), lacks))
 }
 
 // Leader returns what the shard's leader last said of itself.

@@ -164,8 +164,6 @@
 // before it hands anything out. That group names the end of the one before; the old
 // file is read no further, and what stands there from now on names the new file.
 //
-// The next group begins at once, unless the disk has stalled lately (tempo.go).
-//
 // # Repair
 //
 // A replica that has lost a payload can ask another; one that does not know which entries

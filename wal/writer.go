@@ -5,8 +5,6 @@ import (
 	"sync"
 	"syscall"
 	"time"
-
-	"thermocline/wal/sleep"
 )
 
 // Bounds of the Writer's queue and groups.
@@ -52,15 +50,13 @@ type Writer struct {
 	taking []*Append // the goroutine's own, as is
 	ahead  *filler
 	change *changer
-	tempo  tempo
-	pauses sleep.Exact
+	rate   rate
 }
 
 // NewWriter starts the goroutine that owns l from now on. Close stops it.
 func NewWriter(l *Log) *Writer {
 	if l.o.Clock == nil {
-		now := time.Now()
-		start := now.Add(-time.Duration(now.Nanosecond())) // for the tempo's beats
+		start := time.Now()
 		l.o.Clock = func() time.Duration { return time.Since(start) }
 	}
 	w := &Writer{
@@ -86,10 +82,23 @@ func NewWriter(l *Log) *Writer {
 // while the queue is full. After Close, or once the log is out of service, Done
 // gets the error, also behind what was submitted before; once all of that has been
 // answered, it is called from the submitting goroutine.
-func (w *Writer) Submit(a *Append) {
+func (w *Writer) Submit(a *Append) { w.submit(a, true) }
+
+// Enqueue is Submit that never blocks, so an append's Done may call it. Whoever uses it keeps the
+// queue's bound by not beginning anything while the log is Backlogged.
+func (w *Writer) Enqueue(a *Append) { w.submit(a, false) }
+
+// Backlogged tells whether more is queued than the next group takes.
+func (w *Writer) Backlogged() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.queue) >= groupAppends || w.bytes >= groupBytes
+}
+
+func (w *Writer) submit(a *Append, wait bool) {
 	size := sizeOf(a).size
 	w.mu.Lock()
-	for !w.stopped && len(w.queue) > 0 && (len(w.queue) >= maxQueued || w.bytes+size > maxQueuedBytes) {
+	for wait && !w.stopped && len(w.queue) > 0 && (len(w.queue) >= maxQueued || w.bytes+size > maxQueuedBytes) {
 		w.notFull.Wait()
 	}
 	if w.stopped {
@@ -203,7 +212,6 @@ func (w *Writer) Close() error {
 // run is the goroutine.
 func (w *Writer) run() {
 	defer close(w.done)
-	defer w.pauses.Close()
 	idle := time.NewTimer(closeAfter)
 	defer idle.Stop()
 	for {
@@ -237,16 +245,31 @@ func (w *Writer) run() {
 	}
 }
 
-// commit writes a group, recycles a little, and keeps the tempo. What an append got goes
+// commit writes a group, and recycles a little. What an append got goes
 // to its Done, a failure into the log's Err.
 func (w *Writer) commit(group []*Append) {
 	l := w.log
-	began, shared := l.o.Clock(), shared(group)
 	_ = l.Commit(group)
-	pause := w.tempo.committed(began, l.o.Clock(), w.writing, shared)
-	l.outruns = l.o.FillPerSecond > 0 && w.tempo.perSecond > l.o.FillPerSecond/2
+	w.rate.add(l.o.Clock(), w.writing)
+	l.outruns = l.o.FillPerSecond > 0 && w.rate.perSecond > l.o.FillPerSecond/2
 	_, _ = l.Maintain(copyStep)
-	w.pauses.For(pause)
+}
+
+// rateWindow is the time over which the log's rate is taken.
+const rateWindow = 250 * time.Millisecond
+
+// rate is how fast bytes come, by Options.Clock.
+type rate struct {
+	perSecond int64 // in the last window
+	window    time.Duration
+	bytes     int64 // since window began
+}
+
+func (r *rate) add(now time.Duration, bytes int64) {
+	r.bytes += bytes
+	if d := now - r.window; d >= rateWindow {
+		r.perSecond, r.window, r.bytes = int64(float64(r.bytes)/d.Seconds()), now, 0
+	}
 }
 
 // take moves the front of the queue, at most one group's worth, to the goroutine.

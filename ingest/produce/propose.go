@@ -58,6 +58,7 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p.h, p.req, p.deadline = h, req, deadline
 		req.wire.Hold()
 		p.Acks, p.Copied, p.Done = shard.Acks(req.msg.Acks), req.wire.Release, p.done
+		p.Inline = len(proposals) == 1 // Several shards work side by side.
 		req.conn.lanes.submit(p)
 	}
 }

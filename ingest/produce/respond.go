@@ -13,6 +13,9 @@ import (
 	"thermocline/wal/batch"
 )
 
+// promptPartitions is the most partitions of a response that is built on a shard's goroutine.
+const promptPartitions = 16
+
 // startTimeout marks the end of validation. From here on the request waits for others, and gets
 // its response after timeout_ms at the latest.
 func (h *Handler) startTimeout(req *request) {
@@ -29,7 +32,7 @@ func (h *Handler) startTimeout(req *request) {
 }
 
 // respond ends a request whose results are final. It may run on a shard's goroutine, so it does
-// not block, and leaves building the response to the connection's writer.
+// not block, and leaves building any but a small, good response to the connection's writer.
 func (h *Handler) respond(req *request) {
 	req.wire.Span.Step("replicate")
 	results := req.results.all
@@ -42,6 +45,10 @@ func (h *Handler) respond(req *request) {
 		return
 	}
 	build := func() kmsg.Response { return h.response(req) }
+	if len(results) <= promptPartitions && !slices.ContainsFunc(results, func(res result) bool { return res.err != nil }) {
+		req.wire.FinishPromptly(build)
+		return
+	}
 	if !slices.ContainsFunc(results, func(res result) bool { return res.bounced }) {
 		req.wire.FinishLater(build)
 		return

@@ -9,11 +9,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"thermocline/wal/nonblock"
 	"thermocline/wal/tlsconn"
 )
 
 // conn is what the two directions of a client connection share. A reader owns the
-// queue's sending end and closes it; a writer closes the socket. Between them are the
+// pipeline's sending end and closes it; a writer closes the socket. Between them are the
 // requests whose answers leave in order.
 type conn struct {
 	srv      *Server
@@ -30,8 +31,9 @@ type conn struct {
 	failure  sync.Once
 	hungUp   atomic.Bool
 
-	queue chan *Request
-	async chan struct{} // slots of Request.Go
+	pipeline pipeline
+	writer   writer
+	async    chan struct{} // slots of Request.Go
 	// unanswered counts requests from their place in the queue to their answer.
 	unanswered atomic.Int32
 	muted      atomic.Int64 // for how many nanoseconds from opened on nothing is read
@@ -48,10 +50,13 @@ func newConn(s *Server, nc net.Conn, on *Listener) *conn {
 		stream = tlsconn.Server(nc, on.TLS)
 	}
 	ctx, cancel := context.WithCancel(s.cut)
-	return &conn{
+	c := &conn{
 		srv: s, listener: on, nc: nc, stream: stream, remote: nc.RemoteAddr().String(), session: s.o.NewSession(), ctx: ctx, cancel: cancel,
-		opened: time.Now(), queue: make(chan *Request, maxPipelined), async: make(chan struct{}, maxAsync),
+		opened: time.Now(), async: make(chan struct{}, maxAsync),
 	}
+	c.pipeline.wake, c.pipeline.room = make(chan struct{}, 1), make(chan struct{}, 1)
+	c.writer = writer{conn: c, direct: nonblock.NewWriter(stream)}
+	return c
 }
 
 // fail logs why the connection is closed, once, and makes both directions end.

@@ -17,7 +17,8 @@
 //	          waits on a goroutine of its own (Request.Go)
 //	answer    exactly once, by one of the Finish methods or Abort (request.go)
 //	writer    takes answers in the FIFO's order, as many as are ready with one
-//	          system call; then gives back all that the request held (writer.go)
+//	          system call; then gives back all that the request held (writer.go). On a quiet
+//	          connection, who finishes a small answer writes it (pipeline.go)
 //
 // The order matters: whatever a step costs has been bounded by the ones before it. A
 // body is not read before its bytes are granted, and nothing is allocated for a list

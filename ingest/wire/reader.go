@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"thermocline/wal/nonblock"
 )
 
 // reader takes requests off a connection. It goes on while earlier ones are being
@@ -21,12 +23,12 @@ type reader struct {
 }
 
 func newReader(c *conn) *reader {
-	return &reader{conn: c, in: bufio.NewReaderSize(c.stream, connBuffer)}
+	return &reader{conn: c, in: bufio.NewReaderSize(nonblock.NewReader(c.stream), connBuffer)}
 }
 
 // loop reads and dispatches requests until the connection ends.
 func (c *reader) loop() {
-	defer close(c.queue)
+	defer c.pipeline.close()
 	if err := c.greet(); err != nil {
 		c.fail(err)
 		return
@@ -38,9 +40,7 @@ func (c *reader) loop() {
 			return
 		}
 		c.unanswered.Add(1)
-		select {
-		case c.queue <- r:
-		case <-c.ctx.Done():
+		if !c.push(c.ctx, r) {
 			r.frame.release()
 			return
 		}

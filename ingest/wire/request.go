@@ -41,19 +41,19 @@ type Request struct {
 	waits       atomic.Bool // on a goroutine of Go, which holds the frame
 	announced   announced
 
-	// answered is set by the first answer; done tells the writer.
+	// answered is set by the first answer; ready, under the pipeline's lock, tells the writer.
 	answered atomic.Bool
-	done     chan struct{}
+	ready    bool
 	answer
 }
 
 func newRequest(from Sender, version int16, size int) *Request {
-	r := &Request{Sender: from, Version: version, Size: size, done: make(chan struct{})}
+	r := &Request{Sender: from, Version: version, Size: size}
 	r.Meter.sender = &r.Sender
 	return r
 }
 
-// answer is what the writer sends, or does instead; it is written before done.
+// answer is what the writer sends, or does instead; it is written before ready.
 type answer struct {
 	later    func() kmsg.Response // encoded by the writer
 	kept     int                  // Keeps, once it is counted
@@ -197,17 +197,25 @@ func (r *Request) Finish(resp kmsg.Response) {
 	r.auditChanges(resp)
 	if r.answered.CompareAndSwap(false, true) {
 		r.encode(resp)
-		close(r.done)
+		r.finish(false)
 	}
 }
 
 // FinishLater answers with what resp returns, called and encoded by the writer.
-func (r *Request) FinishLater(resp func() kmsg.Response) {
+func (r *Request) FinishLater(resp func() kmsg.Response) { r.finishLater(resp, false) }
+
+// FinishPromptly is FinishLater for a small response that is quickly built, without locks: the
+// caller may build and write it itself. It never waits for the client.
+func (r *Request) FinishPromptly(resp func() kmsg.Response) {
+	r.finishLater(resp, r.unaudited.Load() == nil)
+}
+
+func (r *Request) finishLater(resp func() kmsg.Response, prompt bool) {
 	if r.answered.CompareAndSwap(false, true) {
 		r.later, r.kept = resp, r.Keeps
 		r.conn.finished.add(r.kept)
 		r.Announce(r.kept)
-		close(r.done)
+		r.finish(prompt)
 	}
 }
 
@@ -222,14 +230,14 @@ func (r *Request) FinishEncoded(head *[]byte, rest net.Buffers, restSize int, go
 	}
 	r.rest, r.restSize, r.gone = rest, restSize, gone
 	r.setHead(head)
-	close(r.done)
+	r.finish(false)
 }
 
 // FinishSilent ends a request that has no answer.
 func (r *Request) FinishSilent() {
 	if r.answered.CompareAndSwap(false, true) {
 		r.silent = true
-		close(r.done)
+		r.finish(false)
 	}
 }
 
@@ -238,7 +246,7 @@ func (r *Request) Abort(err error) {
 	if r.answered.CompareAndSwap(false, true) {
 		r.aborted = err
 		r.auditChanges(nil) // now, or the request would be kept for as long as earlier ones wait
-		close(r.done)
+		r.finish(false)
 	}
 }
 

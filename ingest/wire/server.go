@@ -146,7 +146,7 @@ func (s *Server) accept(nc net.Conn, on *Listener) (pause time.Duration) {
 			s.strangers.enter(c, min(most.All/2+1, maxStrangers), most.OnListener/2+1)
 		}
 		s.wg.Go(newReader(c).loop)
-		s.wg.Go((&writer{conn: c}).loop)
+		s.wg.Go(c.writer.loop)
 		return c
 	})
 	switch err {

@@ -5,51 +5,47 @@ import (
 	"net"
 	"time"
 
+	"thermocline/wal/nonblock"
 	"thermocline/wal/tlsconn"
 )
 
-// writer sends a connection's answers.
+// writer sends a connection's answers. Its fields belong to whoever is writing (pipeline).
 type writer struct {
-	*conn
-	bufs net.Buffers // scratch
+	conn   *conn
+	direct *nonblock.Writer // nil where only the writer's goroutine can write
+	// taken are the requests that are being written. Once they are encoded, unsent is what has
+	// yet to leave of them, in the memory of bufs.
+	taken        []*Request
+	encoded      bool
+	bufs, unsent net.Buffers
+	size, stored int
+	aborted      error
+	// broken: a write has failed. answered: more than a greeting was answered.
+	broken, answered bool
 }
 
-// loop sends answers in order until the queue is closed and empty, or the
+// loop sends answers in order until the pipeline is closed and empty, or the
 // connection fails; then it closes the socket and disposes of what is left.
 // Answers that are ready at the same time leave with one system call.
-func (c *writer) loop() {
-	defer c.srv.forget(c.conn)
-	var broken, answered bool
-	var ready []*Request
-	var next *Request // taken from the queue, and not ready when it was looked at
-	for {
-		if next == nil {
-			var ok bool
-			if next, ok = <-c.queue; !ok {
-				break
-			}
-		}
-		c.awaitAnswer(next)
-		ready, next = c.gather(append(ready[:0], next))
-		for _, r := range ready {
+func (w *writer) loop() {
+	c := w.conn
+	defer c.srv.forget(c)
+	for c.awaitResponses() {
+		for _, r := range w.taken {
 			r.auditLate()
 		}
-		if !broken {
-			if err := c.write(ready); err != nil {
+		if !w.broken {
+			if err := w.write(); err != nil {
 				c.fail(err)
-				broken = true
+				w.broken = true
 				c.nc.Close() // ends the reader; later requests are only disposed of
 			}
 		}
-		for i, r := range ready {
-			answered = answered || !greeting(r.api.Key)
-			r.dispose()
-			ready[i] = nil
-			c.unanswered.Add(-1)
-		}
+		w.dispose()
+		c.pipeline.written()
 	}
 	c.cancel()
-	if !answered && c.hungUp.Load() {
+	if !w.answered && c.hungUp.Load() {
 		reset(c.nc)
 		return
 	}
@@ -59,49 +55,38 @@ func (c *writer) loop() {
 	c.nc.Close()
 }
 
-// awaitAnswer waits for a request's answer. When connections are cut, what is
-// unanswered stays so.
-func (c *writer) awaitAnswer(r *Request) {
-	c.awaited.Store(r)
-	defer c.awaited.Store(nil)
-	select {
-	case <-r.done:
-	case <-c.srv.cut.Done():
-		r.Abort(ErrServerClosed)
-		<-r.done
+// tryWrite writes the taken response without waiting, and tells whether all of it has left.
+func (w *writer) tryWrite() bool {
+	if w.broken {
+		return false
 	}
+	w.encode()
+	if _, w.unsent = w.direct.TryWrite(w.unsent); len(w.unsent) > 0 {
+		return false
+	}
+	w.count()
+	w.dispose()
+	return true
 }
 
-// gather adds the answers that are ready without waiting, and returns the
-// first one that is not.
-func (c *writer) gather(ready []*Request) ([]*Request, *Request) {
-	for len(ready) < maxGathered {
-		select {
-		case r, ok := <-c.queue:
-			if !ok {
-				return ready, nil
-			}
-			select {
-			case <-r.done:
-				ready = append(ready, r)
-			default:
-				return ready, r
-			}
-		default:
-			return ready, nil
-		}
+// dispose gives back all that the taken requests hold.
+func (w *writer) dispose() {
+	for _, r := range w.taken {
+		w.answered = w.answered || !greeting(r.api.Key)
+		r.dispose()
+		w.conn.unanswered.Add(-1)
 	}
-	return ready, nil
+	clear(w.taken)
+	clear(w.bufs)
+	w.taken, w.encoded, w.unsent = w.taken[:0], false, nil
 }
 
-// write sends answers, up to the first that closes the connection instead.
-func (c *writer) write(ready []*Request) error {
-	bufs := c.bufs[:0]
-	var aborted error
-	size, stored := 0, 0
-	for i, r := range ready {
+// encode gathers the taken answers, up to the first that closes the connection instead.
+func (w *writer) encode() {
+	w.bufs, w.size, w.stored, w.aborted, w.encoded = w.bufs[:0], 0, 0, nil, true
+	for _, r := range w.taken {
 		if r.aborted != nil {
-			ready, aborted = ready[:i], fmt.Errorf("%s: %w", r.api.Name, r.aborted)
+			w.aborted = fmt.Errorf("%s: %w", r.api.Name, r.aborted)
 			break
 		}
 		if r.later != nil {
@@ -112,42 +97,58 @@ func (c *writer) write(ready []*Request) error {
 		if r.silent {
 			continue
 		}
-		bufs = append(bufs, *r.head)
-		bufs = append(bufs, r.rest...)
-		size += len(*r.head) + r.restSize
-		stored += r.restSize
+		w.bufs = append(w.bufs, *r.head)
+		w.bufs = append(w.bufs, r.rest...)
+		w.size += len(*r.head) + r.restSize
+		w.stored += r.restSize
 		if r.Throttle > 0 { // before the answer leaves, so that it holds for the next request
-			c.mute(r.Throttle)
+			w.conn.mute(r.Throttle)
 		}
 	}
-	c.bufs = bufs // keeps what has grown; WriteTo consumes the copy
-	if size > 0 {
+	w.unsent = w.bufs
+}
+
+// write sends what is left of the taken answers.
+func (w *writer) write() error {
+	c := w.conn
+	if !w.encoded {
+		w.encode()
+	}
+	if w.size > 0 {
 		now := time.Now()
 		c.writing.Store(now.UnixNano())
-		err := c.nc.SetWriteDeadline(now.Add(writeWait + time.Duration(size/writeRate)*time.Second))
+		err := c.nc.SetWriteDeadline(now.Add(writeWait + time.Duration(w.size/writeRate)*time.Second))
 		switch {
 		case err != nil:
-		case len(bufs) == 1 || stored == 0 && size > writeStep:
-			err = c.writeSteps(bufs)
+		case len(w.unsent) == 1 || w.stored == 0 && w.size > writeStep:
+			err = c.writeSteps(w.unsent)
 		default:
-			_, err = tlsconn.Write(c.stream, &bufs)
+			_, err = tlsconn.Write(c.stream, &w.unsent)
 		}
 		c.writing.Store(0)
 		if err == nil && c.listener.TLS != nil {
 			err = c.nc.SetWriteDeadline(time.Time{}) // TLS answers key updates by itself, at any time
 		}
 		if err != nil {
-			return fmt.Errorf("answers of %d bytes: %w", size, err)
+			return fmt.Errorf("answers of %d bytes: %w", w.size, err)
 		}
 	}
-	for _, r := range ready {
-		c.srv.stats.count(r, c.srv.o.Now())
+	w.count()
+	return w.aborted
+}
+
+// count takes the answers that have left into the statistics.
+func (w *writer) count() {
+	for _, r := range w.taken {
+		if r.aborted != nil {
+			break
+		}
+		w.conn.srv.stats.count(r, w.conn.srv.o.Now())
 	}
-	return aborted
 }
 
 // writeSteps writes large answers so that it can be seen whether they are read.
-func (c *writer) writeSteps(bufs net.Buffers) error {
+func (c *conn) writeSteps(bufs net.Buffers) error {
 	for _, b := range bufs {
 		for len(b) > 0 {
 			n, err := c.stream.Write(b[:min(len(b), writeStep)])

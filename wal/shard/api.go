@@ -116,6 +116,9 @@ type Proposal struct {
 	Acks  Acks
 	// Class says which part of the log's budget the commands may use.
 	Class Class
+	// Inline lets Propose do the shard's work itself if the shard is idle, callbacks of any proposal
+	// included. The caller must hold no lock that one of those takes.
+	Inline bool
 	// Copied, if not nil, is called exactly once, before or beside Done, when
 	// every command has been copied or refused: the caller's buffers are free.
 	Copied func()

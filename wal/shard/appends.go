@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"thermocline/wal"
@@ -53,6 +55,12 @@ type inflightAppend struct {
 	responses []*raftpb.Message // Raft's, to itself and to peers
 	received  *ReceivedSnapshot // to be installed
 	own       *SnapshotTask     // written here, to be pointed to
+
+	// Most appends have one entry, and need no memory but this.
+	append     wal.Append
+	entry      [1]wal.Entry
+	oneLen     [1]uint32
+	onePayload [1]*payload
 }
 
 // state takes a new hard state, which the next append carries.
@@ -82,7 +90,11 @@ func (s *appends) flush() {
 }
 
 func (s *appends) write(ia *inflightAppend, snapshot *wal.SnapshotPointer, noSync bool) {
-	a := &wal.Append{Shard: s.o.Shard, Generation: s.generation, Snapshot: snapshot, NoSync: noSync}
+	ia.append = wal.Append{Shard: s.o.Shard, Generation: s.generation, Snapshot: snapshot, NoSync: noSync}
+	a := &ia.append
+	if len(ia.entries) > 0 {
+		a.Entries, ia.lens, ia.payloads = ia.entry[:0], ia.oneLen[:0], ia.onePayload[:0]
+	}
 	if s.stash != nil {
 		// The commit index may be of entries that are on their way: should the log
 		// refuse them, it refuses this as well.
@@ -123,7 +135,7 @@ func (s *appends) answered(id uint64, err error) *inflightAppend {
 		return nil
 	}
 	ia := s.inflight[0]
-	s.inflight = s.inflight[1:]
+	s.inflight = slices.Delete(s.inflight, 0, 1)
 	s.bytes -= ia.bytes
 	for _, p := range ia.payloads {
 		if err == nil {

@@ -3,6 +3,7 @@ package shard
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -40,7 +41,7 @@ func (q *committed) next(applied uint64) (e *raftpb.Entry, responses []*raftpb.M
 			return e, nil, true
 		}
 	}
-	q.queue, q.pos = q.queue[1:], 0
+	q.queue, q.pos = slices.Delete(q.queue, 0, 1), 0
 	return nil, m.GetResponses(), true
 }
 

@@ -253,7 +253,7 @@ func (c *Core) advance() {
 	c.outbound.handOver(c.rn, c.inSync.Stalled)
 	if now := c.at.leadership(); now != before || c.published.again {
 		c.published.again = false
-		c.out.Leadership = &now
+		c.out.Leadership = new(now)
 	}
 }
 
@@ -520,6 +520,15 @@ func (c *Core) TakeOutbox() Outbox {
 	out.Loads, c.committed.loads = c.committed.loads, nil
 	c.out = Outbox{}
 	return out
+}
+
+// recycle takes back the memory of the outbox that was taken last, once the driver has carried it out.
+func (c *Core) recycle(out *Outbox) {
+	if c.appends.submitted == nil && c.outbound.messages == nil {
+		clear(out.Appends)
+		clear(out.Messages)
+		c.appends.submitted, c.outbound.messages = out.Appends[:0], out.Messages[:0]
+	}
 }
 
 // Leadership tells who leads, and whether this replica may take requests.

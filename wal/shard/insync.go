@@ -182,7 +182,9 @@ func (s *inSync) tick(rn *raft.RawNode, late int) (changed bool) {
 	unfit := func(id ReplicaID) bool {
 		return id != s.o.ID && !s.pace.keepsUp(id, slices.Contains(s.wanted, id), s.at.tick, late)
 	}
-	s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)
+	if !slices.Equal(voters, s.wanted) || slices.ContainsFunc(voters, unfit) || slices.ContainsFunc(voters, s.leaves) {
+		s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)
+	}
 	s.tickLeases(rn)
 	blocks := func(id ReplicaID) bool { return unfit(id) && !slices.Contains(s.leases.expired, id) }
 	if s.blockedTicks++; !slices.ContainsFunc(s.promised, blocks) {
@@ -220,6 +222,11 @@ func (s *inSync) choose(fit []ReplicaID, least int) []ReplicaID {
 		staying = union(staying, s.wanted)
 	}
 	return staying
+}
+
+// leaves tells a voter that choose would rather do without.
+func (s *inSync) leaves(id ReplicaID) bool {
+	return s.members.removes(id) || id != s.o.ID && s.aboutToGo(id)
 }
 
 // aboutToGo tells a follower that keeps up, and will not for long: it is dismissed, its

@@ -24,7 +24,7 @@ type leases struct {
 // tickLeases follows the choice of who is wanted.
 func (s *inSync) tickLeases(rn *raft.RawNode) {
 	l, o := &s.leases, s.o.InSync
-	l.expired, l.complete = nil, nil
+	l.expired = nil
 	unwanted := func(id ReplicaID) bool { return slices.Contains(s.promised, id) && !slices.Contains(s.wanted, id) }
 	maps.DeleteFunc(l.unwantedSince, func(id ReplicaID, _ uint64) bool { return !unwanted(id) })
 	for _, id := range s.promised {
@@ -39,10 +39,12 @@ func (s *inSync) tickLeases(rn *raft.RawNode) {
 			l.expired = append(l.expired, id)
 		}
 	}
-	for _, id := range s.wanted {
-		// With this term's first entry it has all that earlier leaders have acknowledged.
-		if pr, _ := progress(rn, id); pr.Match >= max(s.at.firstOwn, s.at.hw) {
-			l.complete = append(l.complete, id)
-		}
+	// With this term's first entry it has all that earlier leaders have acknowledged.
+	lacks := func(id ReplicaID) bool {
+		pr, _ := progress(rn, id)
+		return pr.Match < max(s.at.firstOwn, s.at.hw)
+	}
+	if l.complete = s.wanted; slices.ContainsFunc(s.wanted, lacks) {
+		l.complete = slices.DeleteFunc(slices.Clone(s.wanted), lacks)
 	}
 }

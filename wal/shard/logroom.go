@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
-	"google.golang.org/protobuf/proto"
 
 	"thermocline/wal/transport"
 )
@@ -112,9 +111,8 @@ func (r *logRoom) fits(n, underWay int) error {
 	return nil
 }
 
-// tell returns a heartbeat answer with the trailer.
+// tell adds the trailer to a heartbeat answer, which Raft has made and forgotten.
 func (r *logRoom) tell(m *raftpb.Message) *raftpb.Message {
-	m = proto.CloneOf(m)
 	used := r.own
 	if r.ownFull {
 		used |= volumeFullBit
@@ -132,10 +130,10 @@ func (r *logRoom) hear(in *transport.Inbound) bool {
 		return false
 	}
 	r.told(in.From, binary.LittleEndian.Uint16(ctx[n:]))
-	in.Raft = proto.CloneOf(in.Raft)
-	in.Raft.Context = nil
+	m := in.Raft // which a test's network may deliver twice
+	in.Raft = &raftpb.Message{Type: m.Type, To: m.To, From: m.From, Term: m.Term}
 	if n > 0 {
-		in.Raft.Context = bytes.Clone(ctx[:n])
+		in.Raft.Context = ctx[:n:n]
 	}
 	return true
 }

@@ -17,7 +17,7 @@ const busyFrom = 2
 // be expected: the next entries' message tells it as well. Each costs a frame,
 // and an answer, for each follower: as many as the messages with entries do.
 // Nobody's ack waits for them; a follower's own readers wait until the next
-// message, at most a tick.
+// message, at most two ticks.
 type outlet struct {
 	pass      func(*transport.Message)
 	postponed []*transport.Message // at most one for each peer
@@ -43,10 +43,11 @@ func (o *outlet) send(ms []*transport.Message, underWay bool) {
 	}
 }
 
-// tick ends a tick: nothing waits for longer.
+// tick ends a tick. After a quiet one nothing waits any longer.
 func (o *outlet) tick() {
-	o.busy, o.rounds = o.rounds >= busyFrom, 0
-	o.flush()
+	if o.busy, o.rounds = o.rounds >= busyFrom, 0; !o.busy {
+		o.flush()
+	}
 }
 
 func (o *outlet) flush() {

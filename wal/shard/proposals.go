@@ -350,9 +350,8 @@ func (p *proposals) acknowledge(hw uint64) {
 		for i := range p.applied[n].items {
 			p.applied[n].answer(i, AcksAll)
 		}
-		p.applied[n] = nil
 	}
-	p.applied = p.applied[n:]
+	p.applied = slices.Delete(p.applied, 0, n)
 	kept := p.repeats[:0]
 	for _, r := range p.repeats {
 		if r.index <= hw {

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -24,24 +25,53 @@ const (
 	// peer's connection waits.
 	msgAppsMax     = 1024
 	msgAppBytesMax = 32 << 20
+	// inlineBytes is the most data that may wait for a pass on another goroutine than the shard's.
+	inlineBytes = 256 << 10
 )
 
 // queues are what waits for a shard's goroutine. Anybody may put something in; what
 // was put in before stop is taken out or given back.
+//
+// They also say whose turn it is to drive the core. Who adds something must see to it that it is
+// taken: by a turn of its own (borrow), or by waking the goroutine (signal).
 type queues struct {
 	wake chan struct{} // has room for one: there is something to do
 	done chan struct{} // closed when the goroutine has ended
 
-	mu             sync.Mutex
-	room           sync.Cond // MsgApps were taken, or the shard has stopped
-	stopped        bool
-	client, system []*Proposal
-	clientBytes    int
+	mu      sync.Mutex
+	room    sync.Cond // MsgApps were taken, or the shard has stopped
+	stopped bool
+	// driven: it is somebody's turn. added: something has come since the last take.
+	// wanted: the goroutine waits for its turn.
+	driven, added, wanted bool
+	client, system        []*Proposal
+	clientBytes           int
 	// results answer something that the core has asked for, which bounds them.
 	results     []func()
-	control     []*transport.Inbound
-	msgApps     []*transport.Inbound
+	inputs      inputs
 	msgAppBytes int
+	// installs: one of the appends is a snapshot's, whose completion may take long.
+	installs bool
+}
+
+// inputs are what a pass takes besides results and proposals.
+type inputs struct {
+	appends          []appendDone
+	control, msgApps []*transport.Inbound
+}
+
+// appendDone is the log's response to an append.
+type appendDone struct {
+	id  uint64
+	err error
+}
+
+// reset empties the lists, and keeps their memory.
+func (in *inputs) reset() {
+	clear(in.appends)
+	clear(in.control)
+	clear(in.msgApps)
+	in.appends, in.control, in.msgApps = in.appends[:0], in.control[:0], in.msgApps[:0]
 }
 
 func newQueues() *queues {
@@ -50,25 +80,90 @@ func newQueues() *queues {
 	return q
 }
 
-// unlock ends every input, and wakes the goroutine if something was added.
+// unlock ends every input.
 func (q *queues) unlock(added bool) bool {
+	q.added = q.added || added
 	q.mu.Unlock()
-	if added {
+	return added
+}
+
+// signal wakes the goroutine, unless whoever drives will look again.
+func (q *queues) signal() {
+	q.mu.Lock()
+	wake := (q.added || q.wanted) && !q.driven
+	q.mu.Unlock()
+	if wake {
 		select {
 		case q.wake <- struct{}{}:
 		default:
 		}
 	}
-	return added
 }
 
-// post adds a function to be run; false after stop.
+// acquire waits for the goroutine's turn.
+func (q *queues) acquire() {
+	for {
+		q.mu.Lock()
+		taken := q.driven
+		q.driven, q.wanted = true, taken
+		q.mu.Unlock()
+		if !taken {
+			return
+		}
+		<-q.wake
+	}
+}
+
+// light tells whether all that waits is quick work without I/O.
+func (q *queues) light() bool {
+	return !q.stopped && !q.installs && len(q.results) == 0 && q.clientBytes+q.msgAppBytes <= inlineBytes && len(q.system) == 0
+}
+
+// borrow takes a turn for another goroutine than the shard's, if nobody drives and the work is light.
+func (q *queues) borrow() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.driven || q.wanted || !q.light() {
+		return false
+	}
+	q.driven = true
+	return true
+}
+
+// giveBack ends a borrowed turn, which may have left work.
+func (q *queues) giveBack(workLeft bool) {
+	q.mu.Lock()
+	q.driven = false
+	q.unlock(workLeft)
+}
+
+// release ends the goroutine's turn, unless something has come since the last take.
+func (q *queues) release() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.driven = q.added
+	return !q.driven
+}
+
+// post adds a function to be run by the goroutine; false after stop.
 func (q *queues) post(fn func()) bool {
 	q.mu.Lock()
 	if q.stopped {
 		return q.unlock(false)
 	}
 	q.results = append(q.results, fn)
+	q.unlock(true)
+	q.signal()
+	return true
+}
+
+// appended adds the log's response to an append; false after stop.
+func (q *queues) appended(done appendDone, snapshot bool) bool {
+	q.mu.Lock()
+	if q.stopped {
+		return q.unlock(false)
+	}
+	q.inputs.appends, q.installs = append(q.inputs.appends, done), q.installs || snapshot
 	return q.unlock(true)
 }
 
@@ -97,20 +192,20 @@ func (q *queues) propose(p *Proposal) bool {
 func (q *queues) receive(in *transport.Inbound) bool {
 	q.mu.Lock()
 	if in.Raft.GetType() != raftpb.MsgApp {
-		if q.stopped || len(q.control) >= controlCount {
+		if q.stopped || len(q.inputs.control) >= controlCount {
 			return q.unlock(false)
 		}
-		q.control = append(q.control, in)
+		q.inputs.control = append(q.inputs.control, in)
 		return q.unlock(true)
 	}
 	n := inboundBytes(in)
-	for !q.stopped && len(q.msgApps) > 0 && (len(q.msgApps) >= msgAppsMax || q.msgAppBytes+n > msgAppBytesMax) {
+	for !q.stopped && len(q.inputs.msgApps) > 0 && (len(q.inputs.msgApps) >= msgAppsMax || q.msgAppBytes+n > msgAppBytesMax) {
 		q.room.Wait()
 	}
 	if q.stopped {
 		return q.unlock(false)
 	}
-	q.msgApps = append(q.msgApps, in)
+	q.inputs.msgApps = append(q.inputs.msgApps, in)
 	q.msgAppBytes += n
 	return q.unlock(true)
 }
@@ -123,36 +218,39 @@ func inboundBytes(in *transport.Inbound) int {
 	return n
 }
 
-// take takes all results and messages; but of MsgApps only a pass's worth, and none
-// unless the disk keeps up.
-func (q *queues) take(keepsUp bool) (results []func(), control, msgApps []*transport.Inbound) {
+// take moves all that waits into in, which is empty, and returns the results; but of MsgApps only a
+// pass's worth, and none unless the disk keeps up. In a borrowed turn it takes light work or nothing.
+func (q *queues) take(in *inputs, keepsUp, borrowed bool) (results []func(), ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	results, control = q.results, q.control
-	q.results, q.control = nil, nil
-	if len(q.msgApps) == 0 || !keepsUp {
-		return results, control, nil
+	if borrowed && !q.light() {
+		q.added = true
+		return nil, false
+	}
+	own := &q.inputs
+	results, q.results, q.added, q.installs = q.results, nil, false, false
+	in.appends, own.appends, in.control, own.control = own.appends, in.appends, own.control, in.control
+	if len(own.msgApps) == 0 || !keepsUp {
+		return results, true
 	}
 	n, bytes := 0, 0
-	for n < len(q.msgApps) && bytes < passBytes {
-		bytes += inboundBytes(q.msgApps[n])
+	for n < len(own.msgApps) && bytes < passBytes {
+		bytes += inboundBytes(own.msgApps[n])
 		n++
 	}
-	msgApps = q.msgApps[:n:n]
-	if q.msgApps = q.msgApps[n:]; len(q.msgApps) == 0 {
-		q.msgApps = nil
-	}
+	in.msgApps = append(in.msgApps, own.msgApps[:n]...)
+	own.msgApps = slices.Delete(own.msgApps, 0, n)
 	q.msgAppBytes -= bytes
 	q.room.Broadcast()
-	return results, control, msgApps
+	return results, true
 }
 
 // proposals takes what one pass may propose: what the system needs, then client data
 // while allow, which it lowers, is above 0.
-func (q *queues) proposals(allow *int) []*Proposal {
+func (q *queues) proposals(batch []*Proposal, allow *int) []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	batch := q.system
+	batch = append(batch, q.system...)
 	q.system = nil
 	n, bytes := 0, 0
 	for n < len(q.client) && bytes < passBytes && *allow > 0 {
@@ -162,10 +260,7 @@ func (q *queues) proposals(allow *int) []*Proposal {
 		n++
 	}
 	batch = append(batch, q.client[:n]...)
-	clear(q.client[:n])
-	if q.client = q.client[n:]; len(q.client) == 0 {
-		q.client = nil
-	}
+	q.client = slices.Delete(q.client, 0, n)
 	q.clientBytes -= bytes
 	return batch
 }
@@ -181,14 +276,14 @@ func (q *queues) refuse(err error) {
 	}
 }
 
-// stop takes nothing any more, and returns the functions that still wait.
-func (q *queues) stop() []func() {
+// stop takes nothing any more, and returns the log's responses and the functions that still wait.
+func (q *queues) stop() ([]appendDone, []func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	results := q.results
 	q.stopped, q.results = true, nil
 	q.room.Broadcast()
-	return results
+	return q.inputs.appends, results
 }
 
 // ask runs fn on the shard's goroutine and returns its answer, or ErrStopped.

@@ -28,7 +28,7 @@ func held(t *testing.T, c *runnerCluster, waiting int, then func(*Runner)) (f *R
 	full := func() bool {
 		f.queues.mu.Lock()
 		defer f.queues.mu.Unlock()
-		return len(f.queues.msgApps) >= msgAppsMax
+		return len(f.queues.inputs.msgApps) >= msgAppsMax
 	}
 	for !full() {
 		f.Receive(msg())

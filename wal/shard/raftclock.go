@@ -92,3 +92,10 @@ func (l *lateness) tick(now time.Time, tick time.Duration) int {
 	}
 	return int(max(l.worst, l.before) / tick)
 }
+
+// excuse tells that the next tick is late by design.
+func (l *lateness) excuse(by time.Duration) {
+	if !l.last.IsZero() {
+		l.last = l.last.Add(by)
+	}
+}

@@ -357,7 +357,7 @@ func (c *Core) Committed() Position {
 
 // Require is Core.Require, and returns Core.Committed; ErrStopped if the replica is out of service.
 func (r *Runner) Require(ctx context.Context, committed []Position) (Position, error) {
-	p, err := ask(ctx, r.queues, func() Position {
+	p, err := askPromptly(ctx, r, func() Position {
 		r.core.Require(committed...)
 		r.behind.Store(new(r.core.guard.err()))
 		return r.core.Committed()
@@ -370,7 +370,7 @@ func (r *Runner) Require(ctx context.Context, committed []Position) (Position, e
 
 // SetDoubt is Core.SetDoubt.
 func (r *Runner) SetDoubt(ctx context.Context, d Doubt) (end Position, _ error) {
-	return ask(ctx, r.queues, func() Position { return r.core.SetDoubt(d) })
+	return askPromptly(ctx, r, func() Position { return r.core.SetDoubt(d) })
 }
 
 // Behind is why the replica could not lead at the last call of Require, and what to do; or nil.

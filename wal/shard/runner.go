@@ -66,8 +66,8 @@ type Config struct {
 	Now    func() time.Time
 }
 
-// Runner drives one shard replica: one goroutine owns the core, with the clock,
-// the log and the transport around it. All methods are safe for concurrent use.
+// Runner drives one shard replica, with the clock, the log and the transport around the core.
+// One goroutine at a time has the core (runner_turns.go), and counts as the shard's. All methods are safe for concurrent use.
 type Runner struct {
 	Snapshots SnapshotIO
 
@@ -82,6 +82,7 @@ type Runner struct {
 	stateless atomic.Bool
 
 	queues      *queues
+	turn        turn
 	admission   admission
 	subscribers subscribers
 	outlet      outlet
@@ -124,6 +125,7 @@ func NewRunner(c Config) (*Runner, error) {
 		c: c, stats: c.Core.Stats, log: c.Core.Logger, queues: newQueues(),
 		outlet: outlet{pass: c.Send}, stop: make(chan struct{}),
 	}
+	r.turn.log, _ = c.Log.(promptLog)
 	r.toDiskMax = min(toDisk, share)
 	r.admission = admission{budget: c.Budget, stats: r.stats, allow: share} // until the first tick says otherwise
 	r.c.Core.Publish = func(l Leadership, failed error) {
@@ -187,34 +189,24 @@ func SubmitAndWait(log Log, a *wal.Append) error {
 
 func (r *Runner) run() {
 	defer close(r.queues.done)
-	tick := time.NewTicker(untilTick(time.Now(), r.c.Tick, r.c.Core.ID))
-	defer tick.Stop()
-	aligned := false
+	clock := newTicker(time.Now(), r.c.Tick, r.c.Core.ID)
+	defer clock.timer.Stop()
 	for {
 		select {
 		case <-r.queues.wake:
-		case <-tick.C:
-			if !aligned {
-				aligned = true
-				tick.Reset(r.c.Tick)
-			}
+			r.queues.acquire()
+		case <-clock.timer.C:
+			r.queues.acquire()
 			r.pass()
-			r.guard(r.ticked)
+			r.tick(clock)
 		case <-r.stop:
+			r.queues.acquire()
 			r.finish()
 			return
 		}
-		for r.pass() {
+		for r.pass() || !r.queues.release() {
 		}
 	}
-}
-
-// untilTick is the time until the first tick. The shards of one broker tick
-// together, so that their heartbeats leave as one and wake everybody once; those
-// of different brokers do not, or they would stand for election at the same time.
-func untilTick(now time.Time, tick time.Duration, id ReplicaID) time.Duration {
-	phase := time.Duration(uint64(id) % uint64(tick))
-	return tick - (time.Duration(now.UnixNano())-phase)%tick
 }
 
 func (r *Runner) ticked() {
@@ -233,17 +225,25 @@ func (r *Runner) ticked() {
 // pass takes what waits and works on it once: results before messages before
 // proposals, so that what frees room comes first.
 func (r *Runner) pass() bool {
-	results, control, msgApps := r.queues.take(r.core.appends.bytes < r.toDiskMax)
+	in := &r.turn.inputs
+	results, ok := r.queues.take(in, r.core.appends.bytes < r.toDiskMax, r.turn.borrowed)
+	if !ok {
+		return false
+	}
+	for _, done := range in.appends {
+		r.appendDone(done)
+	}
 	for _, fn := range results {
 		r.guard(fn)
 	}
-	for _, in := range control {
-		r.step(in)
+	for _, m := range in.control {
+		r.step(m)
 	}
-	for _, in := range msgApps {
-		r.step(in)
+	for _, m := range in.msgApps {
+		r.step(m)
 	}
-	did := len(results)+len(control)+len(msgApps) > 0
+	did := len(in.appends)+len(results)+len(in.control)+len(in.msgApps) > 0
+	in.reset()
 	if did {
 		r.guard(r.drain)
 	}
@@ -259,7 +259,7 @@ func (r *Runner) propose() bool {
 	if !open {
 		return false
 	}
-	batch := r.queues.proposals(&r.admission.allow)
+	batch := r.queues.proposals(r.turn.proposals, &r.admission.allow)
 	if len(batch) == 0 {
 		return false
 	}
@@ -268,6 +268,8 @@ func (r *Runner) propose() bool {
 		r.core.Propose(batch, r.c.Now().UnixMilli())
 		r.drain()
 	})
+	clear(batch)
+	r.turn.proposals = batch[:0]
 	return true
 }
 
@@ -276,11 +278,11 @@ func (r *Runner) drain() {
 	out := r.core.TakeOutbox()
 	r.stateless.Store(r.core.at.stateless)
 	for _, s := range out.Appends {
-		id := s.ID
-		s.Append.Done = func(err error) { r.post(func() { r.core.AppendDone(id, err) }) }
-		r.c.Log.Submit(s.Append)
+		r.submit(s)
 	}
+	r.turn.appending.Store(r.core.appends.bytes > 0)
 	r.outlet.send(out.Messages, r.core.proposals.entries > 0)
+	r.core.recycle(&out)
 	for _, l := range out.Loads {
 		r.workers.Go(func() {
 			var b []byte
@@ -321,7 +323,11 @@ func (r *Runner) post(fn func()) bool { return r.queues.post(fn) }
 // finish ends the goroutine's work: every waiter is answered.
 func (r *Runner) finish() {
 	r.guard(func() { r.core.Fail(ErrStopped) })
-	for _, fn := range r.queues.stop() {
+	appends, results := r.queues.stop()
+	for _, done := range appends {
+		r.appendDone(done)
+	}
+	for _, fn := range results {
 		r.guard(fn) // a stopped core answers everything at once
 	}
 	r.queues.refuse(ErrStopped)
@@ -384,6 +390,8 @@ func (r *Runner) Propose(p *Proposal) error {
 		r.stats.QueueFull.Add(1)
 		return ErrBusy
 	}
+	// While the log is at work, proposals gather in the queue and share an entry.
+	r.work(p.Inline && !r.turn.appending.Load())
 	return nil
 }
 
@@ -449,7 +457,9 @@ func (r *Runner) ProposeConfChange(changes []*raftpb.ConfChangeSingle, done func
 func (r *Runner) Receive(in *transport.Inbound) {
 	if !r.queues.receive(in) {
 		r.c.Core.Buffers.putAll(in.Payloads)
+		return
 	}
+	r.work(true)
 }
 
 // Unreachable says that messages to a replica were dropped.

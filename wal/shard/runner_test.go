@@ -40,6 +40,10 @@ func newAsyncLog(mem *memLog) *asyncLog {
 
 func (l *asyncLog) Submit(a *wal.Append) { l.queue <- a }
 
+// Enqueue and Backlogged let turns be borrowed (promptLog).
+func (l *asyncLog) Enqueue(a *wal.Append) { l.queue <- a }
+func (l *asyncLog) Backlogged() bool      { return len(l.queue) > cap(l.queue)/2 }
+
 func (l *asyncLog) ReadPayload(_ wal.ShardID, index, term uint64, get func(int) []byte) ([]byte, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -36,3 +36,24 @@ func TestShardsOfABrokerTickTogether(t *testing.T) {
 		t.Fatalf("%d of 100 pairs of brokers tick within a millisecond", together)
 	}
 }
+
+// Leases rest on ticks that do not outrun the clock, however late the runner is and whenever it is idle.
+func TestTicksKeepToTheClock(t *testing.T) {
+	const tick = 50 * time.Millisecond
+	rng, start := rand.New(rand.NewPCG(3, 4)), time.Now()
+	clock, ticks := newTicker(start, tick, 7), 0
+	defer clock.timer.Stop()
+	pairs := map[time.Duration]bool{}
+	for range 1000 {
+		if ticks += clock.due; time.Duration(ticks-1)*tick > clock.next.Sub(start) {
+			t.Fatalf("%d ticks within %v", ticks, clock.next.Sub(start))
+		}
+		late := time.Duration(rng.IntN(10)/9) * time.Duration(rng.Int64N(int64(5*tick)))
+		if clock.schedule(clock.next.Add(late), rng.IntN(2) == 0); clock.due == 2 && late == 0 {
+			pairs[clock.next.Sub(start)%(2*tick)] = true
+		}
+	}
+	if len(pairs) != 1 {
+		t.Errorf("expected all pairs at one phase, found %v", pairs)
+	}
+}

@@ -1,0 +1,59 @@
+package shard
+
+import "time"
+
+// ticker times a runner's ticks, which never come faster than the clock. A shard without new
+// entries takes them in pairs: that halves how often an idle broker wakes, and the heartbeats of
+// all its shards leave at one moment.
+type ticker struct {
+	timer *time.Timer
+	every time.Duration
+	// next is when the timer fires, and due how many ticks that stands for.
+	next time.Time
+	due  int
+	// odd: next lies between two of the moments at which pairs are taken.
+	odd bool
+	// end is the log's last index at the tick before.
+	end uint64
+}
+
+func newTicker(now time.Time, every time.Duration, id ReplicaID) *ticker {
+	t := &ticker{every: every, next: now.Add(untilTick(now, 2*every, id)), due: 1}
+	if t.next.Sub(now) > every {
+		t.next, t.odd = t.next.Add(-every), true
+	}
+	t.timer = time.NewTimer(t.next.Sub(now))
+	return t
+}
+
+// schedule sets the timer for the next tick or pair. Ticks that were missed are left out.
+func (t *ticker) schedule(now time.Time, idle bool) {
+	t.due = 1
+	if idle && !t.odd {
+		t.due = 2
+	}
+	steps := max(t.due, int(now.Sub(t.next)/t.every)+1)
+	t.next, t.odd = t.next.Add(time.Duration(steps)*t.every), t.odd != (steps%2 == 1)
+	t.timer.Reset(t.next.Sub(now))
+}
+
+// tick gives the core the ticks that are due.
+func (r *Runner) tick(t *ticker) {
+	if t.due > 1 {
+		r.late.excuse(t.every)
+	}
+	for range t.due {
+		r.guard(r.ticked)
+	}
+	at := &r.core.at
+	t.schedule(time.Now(), at.lead != 0 && at.end == t.end && at.hw >= at.end)
+	t.end = at.end
+}
+
+// untilTick is the time until the first tick. The shards of one broker tick
+// together, so that their heartbeats leave as one and wake everybody once; those
+// of different brokers do not, or they would stand for election at the same time.
+func untilTick(now time.Time, tick time.Duration, id ReplicaID) time.Duration {
+	phase := time.Duration(uint64(id) % uint64(tick))
+	return tick - (time.Duration(now.UnixNano())-phase)%tick
+}
