@@ -31,7 +31,7 @@ const (
 	// 0.2 s. Members on three machines must tell a slow disk from a dead peer, and
 	// each tick costs two messages for each of them, also when nothing happens.
 	tickAlone, electionAlone   = 10 * time.Millisecond, 100 * time.Millisecond
-	tickShared, electionShared = 50 * time.Millisecond, 250 * time.Millisecond
+	tickShared, electionShared = 150 * time.Millisecond, 750 * time.Millisecond
 	// defaultQuota bounds the database: rows are per topic, shard and broker,
 	// so even large clusters need tens of megabytes.
 	defaultQuota = 1 << 30
