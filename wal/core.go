@@ -147,7 +147,7 @@ func (c *core) put(f *logFile, total int64) (int64, error) {
 	if !c.volume.full.Load() && !c.outruns {
 		want += c.g.grow(f, total)
 	}
-	n, err := f.file.WriteAtv(c.g.pieces, c.g.off)
+	n, err := vfs.WriteBeforeSync(f.file, c.g.pieces, c.g.off)
 	for errors.Is(err, syscall.ENOSPC) && int64(n) < total && (c.giveSpace() || c.volume.exhausted()) {
 		// The file system refused to take the bytes; nothing that it took is lost.
 		want = total

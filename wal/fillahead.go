@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"path"
 	"time"
+
+	"thermocline/wal/vfs"
 )
 
 // fillStep is how much of a file is written ahead between two syncs: a disk
@@ -79,7 +81,7 @@ func (t *fileTable) zero(f freeFile, perSecond int64, stop <-chan struct{}) erro
 		case <-pause.C:
 		}
 		n, before := min(fillStep, f.size-off), t.o.Clock()
-		_, err = file.WriteAtv(pieces[:n/blockSize], off)
+		_, err = vfs.WriteBeforeSync(file, pieces[:n/blockSize], off)
 		if err == nil {
 			err = file.Sync()
 		}

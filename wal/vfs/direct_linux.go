@@ -32,19 +32,23 @@ type direct struct {
 	gathers gathers
 	f       *os.File // the file once more; opened at the first write
 	refused bool     // by the file system
+	// separate: the kernel knows no write that also syncs.
+	separate bool
+	piece    unix.Iovec
 	// end is where the last direct write ended. Readers look at it.
 	end atomic.Int64
 }
 
 // write copies bufs into an aligned buffer, writes that into the file that has descriptor fd, and
 // returns how many bytes it has written. What it leaves without an error is to be written by pwritev.
-func (d *direct) write(fd uintptr, bufs [][]byte, off int64) (written int, err error) {
+// With sync it tries to make them durable by the same system call, and tells whether it has.
+func (d *direct) write(fd uintptr, bufs [][]byte, off int64, sync bool) (written int, synced bool, err error) {
 	total := 0
 	for _, b := range bufs {
 		total += len(b)
 	}
 	if total == 0 || total%directBlock != 0 || off%directBlock != 0 || !d.open(fd) {
-		return 0, nil
+		return 0, false, nil
 	}
 	buf := d.gathers.get()
 	defer d.gathers.put(buf)
@@ -57,19 +61,45 @@ func (d *direct) write(fd uintptr, bufs [][]byte, off int64) (written int, err e
 			}
 		}
 		var n int
-		n, err = d.f.WriteAt(buf[:size], off+int64(written))
+		if sync && size == total {
+			n, synced, err = d.writeAndSync(buf[:size], off)
+		} else {
+			n, err = d.f.WriteAt(buf[:size], off+int64(written))
+		}
 		written += n
 	}
 	d.end.Store(off + int64(written))
 	if err == nil {
-		return written, nil
+		return written, synced, nil
 	}
 	// EINVAL: the device's blocks are larger than directBlock. ENOSPC: a volume that is nearly
 	// full refuses a direct write as a whole, and takes of a usual one what it has room for.
 	if d.refused = errors.Is(err, unix.EINVAL); d.refused || errors.Is(err, unix.ENOSPC) {
-		return written, nil
+		return written, false, nil
 	}
-	return written, errors.Unwrap(err) // which names the descriptor, not the file
+	return written, false, errors.Unwrap(err) // which names the descriptor, not the file
+}
+
+// writeAndSync is WriteAt with RWF_DSYNC: the thread sleeps once instead of twice, and a device
+// that can write through its cache (FUA) needs no flush. What it cannot do so, it writes unsynced.
+func (d *direct) writeAndSync(b []byte, off int64) (n int, synced bool, err error) {
+	if !d.separate {
+		d.piece = unix.Iovec{Base: &b[0], Len: uint64(len(b))}
+		done, errno := blockingSyscall(unix.SYS_PWRITEV2, d.f.Fd(), uintptr(unsafe.Pointer(&d.piece)), 1, uintptr(off), 0, unix.RWF_DSYNC)
+		switch errno {
+		case 0:
+			if n = int(done); n == len(b) {
+				return n, true, nil
+			}
+		case unix.ENOSYS, unix.EOPNOTSUPP, unix.EPERM: // an old kernel, or a container's filter
+			d.separate = true
+		case unix.EINTR:
+		default:
+			return 0, false, &os.PathError{Op: "pwritev2", Path: d.f.Name(), Err: errno}
+		}
+	}
+	rest, err := d.f.WriteAt(b[n:], off+int64(n))
+	return n + rest, false, err
 }
 
 // open tells whether direct writes are to be had. It goes by the descriptor, since the file

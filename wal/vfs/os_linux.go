@@ -27,6 +27,11 @@ type osFile struct {
 	errno   error
 	doWrite func(fd uintptr)
 	doSync  func(fd uintptr)
+	// syncNext: the write under way is followed by Sync. clean: all that was done to the file
+	// through this handle is durable, and so is what others did before its first Sync.
+	syncNext, clean bool
+	// synced: the last write was durable by itself, so Sync has nothing to do.
+	synced bool
 }
 
 func (o osFS) open(name string, flag int) (File, error) {
@@ -52,7 +57,10 @@ func (o *osFile) ReadAt(p []byte, off int64) (int, error) {
 
 func (o *osFile) Close() error { return errors.Join(o.f.Close(), o.direct.close()) }
 
-func (o *osFile) Truncate(size int64) error { return o.f.Truncate(size) }
+func (o *osFile) Truncate(size int64) error {
+	o.clean, o.synced = false, false
+	return o.f.Truncate(size)
+}
 
 func (o *osFile) Size() (int64, error) {
 	st, err := o.f.Stat()
@@ -63,10 +71,15 @@ func (o *osFile) Size() (int64, error) {
 }
 
 func (o *osFile) Sync() error {
+	if o.synced {
+		o.synced = false
+		return nil
+	}
 	o.errno = nil
 	if o.raw.Control(o.doSync) != nil {
 		return o.closedError("fdatasync")
 	}
+	o.clean = o.errno == nil
 	return o.pathError("fdatasync")
 }
 
@@ -79,10 +92,15 @@ func (o *osFile) fdatasync(fd uintptr) {
 	}
 }
 
+func (o *osFile) writeBeforeSync(bufs [][]byte, off int64) (int, error) {
+	o.syncNext = true
+	return o.WriteAtv(bufs, off)
+}
+
 func (o *osFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
-	o.bufs, o.off, o.n, o.errno = bufs, off, 0, nil
+	o.bufs, o.off, o.n, o.errno, o.synced = bufs, off, 0, nil, false
 	err := o.raw.Control(o.doWrite)
-	o.bufs = nil
+	o.bufs, o.syncNext, o.clean = nil, false, o.synced
 	clear(o.iov)
 	if err != nil {
 		return o.n, o.closedError("pwritev")
@@ -92,7 +110,7 @@ func (o *osFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
 
 // write writes directly what can be, and the rest in the usual way.
 func (o *osFile) write(fd uintptr) {
-	if o.n, o.errno = o.direct.write(fd, o.bufs, o.off); o.errno != nil {
+	if o.n, o.synced, o.errno = o.direct.write(fd, o.bufs, o.off, o.syncNext && o.clean); o.errno != nil || o.synced {
 		return
 	}
 	o.iov = o.iov[:0]

@@ -46,3 +46,14 @@ type File interface {
 	Truncate(size int64) error
 	Size() (int64, error)
 }
+
+// WriteBeforeSync is WriteAtv for a caller whose next call is Sync. A file may then do both at once,
+// so an error may be the sync's.
+func WriteBeforeSync(f File, bufs [][]byte, off int64) (int, error) {
+	if both, ok := f.(interface {
+		writeBeforeSync(bufs [][]byte, off int64) (int, error)
+	}); ok {
+		return both.writeBeforeSync(bufs, off)
+	}
+	return f.WriteAtv(bufs, off)
+}
