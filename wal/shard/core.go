@@ -522,8 +522,8 @@ func (c *Core) TakeOutbox() Outbox {
 	return out
 }
 
-// recycle takes back the memory of the outbox that was taken last, once the driver has carried it out.
-func (c *Core) recycle(out *Outbox) {
+// recycle gives the core back the memory of the outbox that was taken last, once the driver has carried it out.
+func (out *Outbox) recycle(c *Core) {
 	if c.appends.submitted == nil && c.outbound.messages == nil {
 		clear(out.Appends)
 		clear(out.Messages)

@@ -125,6 +125,7 @@ func NewRunner(c Config) (*Runner, error) {
 		c: c, stats: c.Core.Stats, log: c.Core.Logger, queues: newQueues(),
 		outlet: outlet{pass: c.Send}, stop: make(chan struct{}),
 	}
+	r.turn.r = r
 	r.turn.log, _ = c.Log.(promptLog)
 	r.toDiskMax = min(toDisk, share)
 	r.admission = admission{budget: c.Budget, stats: r.stats, allow: share} // until the first tick says otherwise
@@ -198,7 +199,7 @@ func (r *Runner) run() {
 		case <-clock.timer.C:
 			r.queues.acquire()
 			r.pass()
-			r.tick(clock)
+			clock.deliver(r)
 		case <-r.stop:
 			r.queues.acquire()
 			r.finish()
@@ -231,7 +232,7 @@ func (r *Runner) pass() bool {
 		return false
 	}
 	for _, done := range in.appends {
-		r.appendDone(done)
+		r.turn.appendDone(done)
 	}
 	for _, fn := range results {
 		r.guard(fn)
@@ -278,11 +279,11 @@ func (r *Runner) drain() {
 	out := r.core.TakeOutbox()
 	r.stateless.Store(r.core.at.stateless)
 	for _, s := range out.Appends {
-		r.submit(s)
+		r.turn.submit(s)
 	}
 	r.turn.appending.Store(r.core.appends.bytes > 0)
 	r.outlet.send(out.Messages, r.core.proposals.entries > 0)
-	r.core.recycle(&out)
+	out.recycle(r.core)
 	for _, l := range out.Loads {
 		r.workers.Go(func() {
 			var b []byte
@@ -325,7 +326,7 @@ func (r *Runner) finish() {
 	r.guard(func() { r.core.Fail(ErrStopped) })
 	appends, results := r.queues.stop()
 	for _, done := range appends {
-		r.appendDone(done)
+		r.turn.appendDone(done)
 	}
 	for _, fn := range results {
 		r.guard(fn) // a stopped core answers everything at once
@@ -391,7 +392,7 @@ func (r *Runner) Propose(p *Proposal) error {
 		return ErrBusy
 	}
 	// While the log is at work, proposals gather in the queue and share an entry.
-	r.work(p.Inline && !r.turn.appending.Load())
+	r.turn.work(p.Inline && !r.turn.appending.Load())
 	return nil
 }
 
@@ -459,7 +460,7 @@ func (r *Runner) Receive(in *transport.Inbound) {
 		r.c.Core.Buffers.putAll(in.Payloads)
 		return
 	}
-	r.work(true)
+	r.turn.work(true)
 }
 
 // Unreachable says that messages to a replica were dropped.

@@ -37,8 +37,8 @@ func (t *ticker) schedule(now time.Time, idle bool) {
 	t.timer.Reset(t.next.Sub(now))
 }
 
-// tick gives the core the ticks that are due.
-func (r *Runner) tick(t *ticker) {
+// deliver gives the core the ticks that are due.
+func (t *ticker) deliver(r *Runner) {
 	if t.due > 1 {
 		r.late.excuse(t.every)
 	}

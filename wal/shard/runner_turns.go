@@ -26,6 +26,7 @@ type promptLog interface {
 
 // turn belongs to whoever drives the core, but for log and appending.
 type turn struct {
+	r   *Runner
 	log promptLog
 	// appending tells whether payloads are on their way to the log.
 	appending atomic.Bool
@@ -35,39 +36,39 @@ type turn struct {
 }
 
 // work sees to it that what the caller has queued is taken: by the caller itself if inline allows.
-func (r *Runner) work(inline bool) {
-	if inline && r.borrow() {
-		r.giveBack()
+func (t *turn) work(inline bool) {
+	if inline && t.borrow() {
+		t.giveBack()
 	} else {
-		r.queues.signal()
+		t.r.queues.signal()
 	}
 }
 
-func (r *Runner) borrow() bool {
-	if r.turn.log == nil || r.turn.log.Backlogged() || !r.queues.borrow() {
+func (t *turn) borrow() bool {
+	if t.log == nil || t.log.Backlogged() || !t.r.queues.borrow() {
 		return false
 	}
-	r.turn.borrowed = true
+	t.borrowed = true
 	return true
 }
 
 // giveBack does what waits, and ends a borrowed turn.
-func (r *Runner) giveBack() {
+func (t *turn) giveBack() {
 	passes := 1
-	for r.pass() && passes < borrowedPasses {
+	for t.r.pass() && passes < borrowedPasses {
 		passes++
 	}
-	r.turn.borrowed = false
-	r.queues.giveBack(passes == borrowedPasses)
-	r.queues.signal()
+	t.borrowed = false
+	t.r.queues.giveBack(passes == borrowedPasses)
+	t.r.queues.signal()
 }
 
 // askPromptly is ask for a quick function without I/O, which may run in a borrowed turn.
 func askPromptly[T any](ctx context.Context, r *Runner, fn func() T) (response T, err error) {
-	if !r.borrow() {
+	if !r.turn.borrow() {
 		return ask(ctx, r.queues, fn)
 	}
-	defer r.giveBack()
+	defer r.turn.giveBack()
 	r.guard(func() {
 		response = fn()
 		r.drain()
@@ -76,22 +77,22 @@ func askPromptly[T any](ctx context.Context, r *Runner, fn func() T) (response T
 }
 
 // submit hands an append to the log.
-func (r *Runner) submit(s SubmitAppend) {
+func (t *turn) submit(s SubmitAppend) {
 	id, snapshot := s.ID, s.Append.Snapshot != nil
 	s.Append.Done = func(err error) {
-		if r.queues.appended(appendDone{id, err}, snapshot) {
-			r.work(err == nil)
+		if t.r.queues.appended(appendDone{id, err}, snapshot) {
+			t.work(err == nil)
 		}
 	}
-	if r.turn.borrowed {
-		r.turn.log.Enqueue(s.Append)
+	if t.borrowed {
+		t.log.Enqueue(s.Append)
 	} else {
-		r.c.Log.Submit(s.Append)
+		t.r.c.Log.Submit(s.Append)
 	}
 }
 
 // appendDone is guard for the log's response to an append.
-func (r *Runner) appendDone(done appendDone) {
-	defer r.contain()
-	r.core.AppendDone(done.id, done.err)
+func (t *turn) appendDone(done appendDone) {
+	defer t.r.contain()
+	t.r.core.AppendDone(done.id, done.err)
 }
