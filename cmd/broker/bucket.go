@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"bytes"
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"slices"
 	"time"
@@ -42,6 +44,17 @@ func watchBucket(ctx context.Context, store object.Store, log *slog.Logger) {
 			return
 		}
 	}
+}
+
+// tryWrite finds out whether the store would take the record of an in-sync set. A read does not tell:
+// a bucket that is full or read-only serves those.
+func tryWrite(ctx context.Context, store object.Store) error {
+	key, body := object.SelfCheckPrefix+"write-"+rand.Text(), make([]byte, 1<<10)
+	err := store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+	if err == nil {
+		_, _ = store.Delete(ctx, []string{key}) // what stays is tiny, and may be deleted by anyone
+	}
+	return err
 }
 
 // sweepVersions deletes the old versions that the deletion of their objects has left: those from before

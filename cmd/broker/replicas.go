@@ -24,7 +24,6 @@ import (
 	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
-	"thermocline/tiering/marker"
 	"thermocline/wal"
 	"thermocline/wal/shard"
 	"thermocline/wal/transport"
@@ -128,10 +127,7 @@ func ackPolicy(c *config.Config, values *settings.Values, keeper *insync.Keeper)
 func newLeaseHolder(b *Broker) *lease.Holder {
 	return lease.NewHolder(lease.Options{
 		Self: b.replica, View: b.view, Dir: b.cfg.DataDir, Replicas: b.replicas.All, Send: b.transactions.peers.Ask, Logger: b.log,
-		Store: func(ctx context.Context) error {
-			_, _, err := marker.Cluster(ctx, b.cold)
-			return err
-		},
+		Store: func(ctx context.Context) error { return tryWrite(ctx, b.uploads) },
 	})
 }
 

@@ -26,6 +26,8 @@ type Stores struct {
 	Uploads, Cold *object.Counted
 
 	mayCreate bool // store.create.bucket
+	// silentAt is when the store failed to respond at a restart.
+	silentAt time.Time
 	// failure is why the self-check has not passed yet; nil once it has.
 	failure atomic.Pointer[error]
 	// checkLater begins to repeat the self-check in the background, once.
@@ -40,6 +42,8 @@ const (
 	// checkWithin bounds the start-up check. A store that is away is no reason
 	// not to start: produce and hot fetch need none.
 	checkWithin = 20 * time.Second
+	// silentFor is how long a restart takes a store that has not responded for away.
+	silentFor = 5 * time.Second
 	// recheckWithin bounds a later self-check, which nothing waits for. The pause before it is
 	// recheckAway while the store is away, and else recheckFailed, since it uploads megabytes.
 	recheckWithin = 2 * time.Minute
@@ -76,6 +80,9 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	}
 	if datadir.TookPart(c.DataDir) {
 		s.failure.Store(new(fmt.Errorf("the self-check has not run yet: %w", object.ErrUnavailable)))
+		if !marker.Responds(ctx, uploads) { // while the embedded etcd waits for the same
+			s.silentAt = time.Now()
+		}
 		return s, nil
 	}
 	if err := s.check(ctx, log); err != nil {
@@ -223,6 +230,9 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 	url := storeurl.Redact(b.cfg.StoreURL)
 	if b.dir != nil && datadir.TookPart(b.cfg.DataDir) {
 		b.marker.Resume(!datadir.StoreChanged(b.cfg.DataDir, url))
+	}
+	if c, ok := object.As[checked](b.uploads); ok && time.Since(c.of.silentAt) < silentFor {
+		b.marker.Hurry()
 	}
 	if err := b.marker.Start(ctx); err != nil {
 		return err

@@ -19,6 +19,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/metadata/embedded"
 	etcdstore "thermocline/metadata/etcd"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 )
@@ -75,8 +76,8 @@ func (p *parts) lastMember(ctx context.Context, c config.Config, dir datadir.Dir
 	return err != nil
 }
 
-// progressDeadline bounds what a store that hangs adds to the start of the embedded etcd. Where the
-// store's machine has died with a broker, no write succeeds until this one is back.
+// progressDeadline bounds what a slow store adds to the start of the embedded etcd; one that does not
+// respond adds less. Where the store's machine has died with a broker, no write succeeds until this one is back.
 const progressDeadline = 4 * time.Second
 
 // etcdWitness is what the brokers' progress objects say of the embedded etcd. A store that is
@@ -96,7 +97,10 @@ func (w *etcdWitness) committed(ctx context.Context, etcd string, removed []stri
 	if err != nil {
 		return 0
 	}
-	defer func() { _ = object.Close(store) }()       // it was only read
+	defer func() { _ = object.Close(store) }() // it was only read
+	if !marker.Responds(ctx, store) {
+		return 0
+	}
 	cluster, _, _ := strings.Cut(w.dir.Cluster, " ") // metadata.ClusterInfo.Life
 	stored, err := witness.Read(ctx, store, cluster)
 	if err != nil {

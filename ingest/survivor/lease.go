@@ -13,10 +13,13 @@ import (
 // time when the store could not record that.
 func (s *Shard) checkLease(p *Plan) {
 	o, row := &p.o, s.Row
-	others := slices.DeleteFunc(slices.Clone(row.Replicas), func(r metadata.Replica) bool { return r.ID == o.Self.ID })
+	// A replica that is joining may have its vote before the row says so.
+	joining := slices.DeleteFunc(row.Target(), func(r metadata.Replica) bool { return row.Has(r.ID) })
+	voters := slices.Concat(row.Replicas, joining)
+	others := slices.DeleteFunc(slices.Clone(voters), func(r metadata.Replica) bool { return r.ID == o.Self.ID })
 	c := o.View.Cluster()
 	holdsLeases := c.Broker(o.Self.Broker) != nil || len(o.Leases) > 0
-	if !holdsLeases || !c.AcksLeased(row.ID) || len(others) <= len(row.Replicas)/2 {
+	if !holdsLeases || !c.AcksLeased(row.ID) || len(others) <= len(voters)/2 {
 		return
 	}
 	held := o.Leases[row.ID]

@@ -23,6 +23,8 @@ const (
 	within = 5 * time.Second
 	// resumeWithin is that at a restart, for which writes may be waiting.
 	resumeWithin = 2 * time.Second
+	// hurryWithin is that for a store that has just failed to respond.
+	hurryWithin = 200 * time.Millisecond
 	// again is the pause between tries while the store is away.
 	again = time.Second
 	// sayAgain bounds how often that is said.
@@ -43,6 +45,8 @@ type Marker struct {
 	doubt atomic.Pointer[error]
 	// resumed and sameURL are set by Resume.
 	resumed, sameURL bool
+	// hurried is set by Hurry.
+	hurried bool
 }
 
 // New knows nothing yet: Start looks.
@@ -58,6 +62,17 @@ func (m *Marker) Trust() { close(m.known) }
 // responds is then a doubt, and no error. Only a store that is not the cluster's at a URL that has
 // changed still is: somebody has just mistyped that.
 func (m *Marker) Resume(sameURL bool) { m.resumed, m.sameURL = true, sameURL }
+
+// Hurry is called before Start where Responds has failed, so that a restart waits for the store once.
+func (m *Marker) Hurry() { m.hurried = true }
+
+// Responds tells whether a store gives any response in the time for which a restart waits.
+func Responds(ctx context.Context, store object.Store) bool {
+	ctx, cancel := context.WithTimeout(ctx, resumeWithin)
+	defer cancel()
+	_, err := Read(ctx, store)
+	return err == nil || ctx.Err() == nil && !errors.Is(err, object.ErrUnavailable)
+}
 
 // refuses tells whether an error of check ends the broker.
 func (m *Marker) refuses(err error) bool { return errors.Is(err, ErrOtherStore) && !m.sameURL }
@@ -91,6 +106,9 @@ func (m *Marker) Start(ctx context.Context) error {
 	wait := within
 	if m.resumed {
 		wait = resumeWithin
+	}
+	if m.hurried {
+		wait = hurryWithin
 	}
 	bounded, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

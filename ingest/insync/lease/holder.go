@@ -35,7 +35,7 @@ type Options struct {
 	Replicas func() []*replica.Replica
 	// Send sends a request to the broker of a replica, directly.
 	Send func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error)
-	// Store sends any request to the object store.
+	// Store writes to the object store, as a leader does that records its in-sync set.
 	Store  func(ctx context.Context) error
 	Logger *slog.Logger
 }

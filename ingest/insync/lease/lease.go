@@ -62,7 +62,7 @@ type Poll struct {
 	Responses []Response
 	// Refused counts the replicas whose brokers do not run, and Silent those of which nothing is known.
 	Refused, Silent int
-	// Store tells whether the object store responded. A firewall refuses connections too, so a
+	// Store tells whether the object store took a write. A firewall refuses connections too, so a
 	// refusal counts only where leaders can be expected to have recorded what they did.
 	Store bool
 }

@@ -47,6 +47,8 @@ type Habits struct {
 	RewritesAcceptEncoding bool
 	// OmitsIsTruncated leaves that element out of a listing if it is false.
 	OmitsIsTruncated bool
+	// OmitsIsLatest leaves that element out of a listing of versions if it is false.
+	OmitsIsLatest bool
 	// AlwaysNamesVersion gives uploads a version id in a bucket without versioning.
 	AlwaysNamesVersion bool
 	// Lifecycle and ObjectLock are the bucket's configurations in XML. They are shown, not applied.
@@ -103,6 +105,10 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	resp.Header.Del("Server")
 	if h.AlwaysNamesVersion && r.Method == http.MethodPut {
 		resp.Header.Set("X-Amz-Version-Id", "1")
+	}
+	if h.OmitsIsLatest && r.URL.Query().Has("versions") {
+		body = bytes.ReplaceAll(body, []byte("<IsLatest>false</IsLatest>"), nil)
+		resp.Header.Del("Content-Length")
 	}
 	if h.OmitsIsTruncated && r.URL.Query().Has("list-type") {
 		body = bytes.ReplaceAll(body, []byte("<IsTruncated>false</IsTruncated>"), nil)

@@ -211,8 +211,12 @@ func (s purger) deleteOld(ctx context.Context, page *versionsPage) (refusal, err
 	if err != nil {
 		return nil, err
 	}
+	kept := map[string]bool{}
+	for _, v := range page.Versions {
+		kept[v.Key] = kept[v.Key] || !v.old()
+	}
 	bare := slices.DeleteFunc(slices.Clone(page.Markers), func(v version) bool {
-		return v.old() || failed[v.Key] != nil || page.IsTruncated && v.Key == all[len(all)-1].Key
+		return v.old() || kept[v.Key] || failed[v.Key] != nil || page.IsTruncated && v.Key == all[len(all)-1].Key
 	})
 	more, err := s.deleteVersions(ctx, bare)
 	for _, v := range all {
