@@ -96,7 +96,8 @@ func (p *plan) checkStore(ctx context.Context) []checkup.Finding {
 			return []checkup.Finding{checkup.Found("store", checkup.Problem, "%s: the bucket does not exist", s).Do("say --create-bucket, or make it with the store's tools")}
 		}
 		if err := buckets.CreateBucket(ctx); err != nil {
-			return problem(err)
+			return []checkup.Finding{checkup.Found("store", checkup.Problem, "%s: the bucket cannot be made: %v", s, err).
+				Do("make it with the store's tools (MinIO: mc mb), or allow these keys s3:CreateBucket")}
 		}
 	}
 	found := checkup.Store(ctx, s)
