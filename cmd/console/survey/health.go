@@ -153,7 +153,8 @@ func (c *Cluster) judgeStore() {
 	if damaged > 0 {
 		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged), "Put them back from the store's backup, then scrub again: `thermocline scrub --dry-run` names them.")
 	}
-	if len(c.Store.FailsFor) == 0 {
+	full := slices.ContainsFunc(c.Brokers, func(b Broker) bool { return slices.ContainsFunc(b.Remarks, saysFull) })
+	if len(c.Store.FailsFor) == 0 && !full {
 		if c.Restore.LostState > staleState.Seconds() {
 			c.find(Warning, "store", fmt.Sprintf("a restore would set topics and offsets back by %s", Span(c.Restore.LostState)), "The brokers' logs say why their state does not get into the store.")
 		}
@@ -165,9 +166,19 @@ func (c *Cluster) judgeStore() {
 			level = Critical
 		}
 	}
+	if full {
+		c.find(level, "store", bucketFull+room, "Raise the quota, or delete topics or lower their retention: segments that hold only removed records "+
+			"are then deleted; those shared with other topics need some room to be rewritten.")
+		return
+	}
 	c.find(level, "store", fmt.Sprintf("the object store fails for %s: %s", named("broker", c.Store.FailsFor), room),
 		"Bring it back: `thermocline store check` says what is wrong.")
 }
+
+// bucketFull begins a broker's remark on a full bucket, and the one finding that stands for all of those.
+const bucketFull = "the bucket is full: "
+
+func saysFull(remark string) bool { return strings.HasPrefix(remark, bucketFull) }
 
 func (c *Cluster) judgeBucket() {
 	for _, n := range c.Store.Bucket {
@@ -185,7 +196,9 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is not ready: %s", b.ID, b.Reasons[0]), "Stop no other broker until it is.")
 	}
 	for _, remark := range b.Remarks {
-		c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
+		if !saysFull(remark) {
+			c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
+		}
 	}
 	if full := float64(b.Log.Used) / float64(max(b.Log.Max, 1)); full >= throttledFrom {
 		c.find(Warning, "store", fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*full), "Records come faster than the store takes them: see to the store, or raise `wal.max.bytes`.")
