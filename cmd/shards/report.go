@@ -88,7 +88,8 @@ func (r *report) table(out io.Writer) error {
 		fmt.Fprintf(out, "Shard %d has no majority, and no complete replica here: once this broker runs again, do the same on one that is left of brokers %s.\n", e.Shard, cli.JoinInts(e.Brokers))
 	}
 	if len(r.Shards) == 0 {
-		_, err := fmt.Fprintln(out, "No shard of this broker has lost its majority.")
+		_, err := fmt.Fprintln(out, "No shard of this broker has lost its majority.\n"+
+			"A broker counts as running while its peer address accepts connections: if a lost one hangs, or a port forwarder stands before it, stop that.")
 		return err
 	}
 	w := cli.Table(out, "SHARD", "PARTITIONS", "FROM", "COMPLETE")

@@ -33,7 +33,12 @@ func shardCommand() *cobra.Command {
 
 // survivorsMetadata opens the metadata as the broker does; but a member of the embedded
 // etcd whose fellows are all gone is re-formed.
-func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directory, log *slog.Logger) (*shards.Metadata, error) {
+func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directory, log *slog.Logger) (_ *shards.Metadata, err error) {
+	defer func() {
+		if errors.Is(err, embedded.ErrLocked) { // a broker that waits for etcd has not locked its log
+			err = fmt.Errorf("the broker of %s runs: stop it first", c.DataDir)
+		}
+	}()
 	ctx, cancel := context.WithTimeout(ctx, etcdWithin)
 	defer cancel()
 	keeper, err := certs.Open(&c, log)

@@ -60,6 +60,11 @@ func (s *successor) starting() error {
 		if err := behind(member); err != nil {
 			return err
 		}
+		select {
+		case <-member.Ready():
+		default:
+			return fmt.Errorf("starting: waiting for the embedded etcd: %s", member.Waiting())
+		}
 	}
 	return errors.New("starting")
 }

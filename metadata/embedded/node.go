@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -315,12 +316,15 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	}
 }
 
+// Ready is closed once WaitReady succeeds.
+func (n *Node) Ready() <-chan struct{} { return n.ready }
+
 // Waiting says what WaitReady waits for.
 func (n *Node) Waiting() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.server != nil {
-		return n.server.Waiting()
+		return cmp.Or(n.server.Waiting(), "this member starts")
 	}
 	return fmt.Sprintf("a member to respond, since this broker is none (%s): %v", addressRemedy, n.failure)
 }
