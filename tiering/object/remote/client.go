@@ -105,6 +105,8 @@ type Connections struct {
 	// sawVersion tells that it has named an object's version. Some stores do that without versioning,
 	// so neverVersioned, which the bucket's configuration says, overrides it.
 	sawVersion, neverVersioned atomic.Bool
+	// expiry is what its responses have said of lifecycle rules.
+	expiry expiry
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -117,6 +119,7 @@ func (c *Connections) RoundTrip(r *http.Request) (*http.Response, error) {
 		if id := resp.Header.Get("X-Amz-Version-Id"); id != "" && id != "null" {
 			c.sawVersion.Store(true)
 		}
+		c.expiry.note(r, resp)
 		if strings.HasPrefix(resp.Header.Get("Server"), "MinIO") || resp.Header.Get("X-Minio-Error-Code") != "" {
 			c.minIO.Store(true)
 		}

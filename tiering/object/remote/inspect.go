@@ -27,6 +27,8 @@ type configuration struct {
 	lifecycle struct {
 		Rules []rule `xml:"Rule"`
 	}
+	// expiring stands in for lifecycle where the keys may not read that.
+	expiring []object.Notice
 	// quota is MinIO's, in bytes. Releases differ in the field that they set.
 	quota struct{ Quota, Size int64 }
 }
@@ -99,7 +101,7 @@ func (s *Store) Inspect(ctx context.Context) ([]object.Notice, error) {
 	prefix, _, _ := strings.Cut(s.prefix, object.SelfCheckPrefix) // a trial runs below the prefix that it is about
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()
-	notices := append(c.lifecycleNotices(prefix), c.lockNotices()...)
+	notices := slices.Concat(c.lifecycleNotices(prefix), c.expiring, c.lockNotices())
 	if c.versioning.Status != "" || s.http.versioned() {
 		notices = append(notices, c.versioningNotice(prefix, s.bucket))
 	}
@@ -117,6 +119,11 @@ func (s *Store) readConfiguration(ctx context.Context) (*configuration, error) {
 		err := s.callXML(ctx, request{op: "get " + query, method: http.MethodGet, query: url.Values{query: {""}}}, into)
 		if errors.Is(err, object.ErrUnavailable) {
 			return nil, err
+		}
+		if errors.Is(err, object.ErrDenied) && query == "lifecycle" {
+			if c.expiring, err = s.expiryNotices(ctx); err != nil {
+				return nil, err
+			}
 		}
 		if err == nil && query == "versioning" {
 			s.http.neverVersioned.Store(c.versioning.Status == "")
@@ -147,7 +154,7 @@ func (c *configuration) lifecycleNotices(prefix string) (notices []object.Notice
 			notices = append(notices, object.Notice{
 				Severity: object.Danger,
 				Found:    fmt.Sprintf("the bucket's lifecycle rule %q deletes this cluster's objects %s, so RECORDS WILL BE LOST", r.ID, w),
-				Remedy:   "remove the rule or limit it to another prefix, and let the topics' retention.ms delete records",
+				Remedy:   expiryRemedy,
 			})
 		}
 		for _, t := range r.Transition {
