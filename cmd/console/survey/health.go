@@ -121,10 +121,16 @@ func (c *Cluster) judgePresence() {
 }
 
 // judgeCopies finds what a recovery leaves: shards that miss no replica, and have too few.
+// A cluster that has grown from one broker has as few, since its files still ask for one.
 func (c *Cluster) judgeCopies(copies int) {
 	if few := c.shardsWith(func(s *Shard, _ Replica) bool { return len(s.Replicas) < copies }); len(few) > 0 {
 		c.find(Warning, "brokers", fmt.Sprintf("new records in %s have fewer than %d copies", named("shard", few), copies),
 			fmt.Sprintf("See to it that %d brokers run (`shard.replicas`): they get their replicas by themselves.", copies))
+	}
+	serving := slices.DeleteFunc(slices.Clone(c.Brokers), func(b Broker) bool { return b.State != Ready || b.Reader || b.Drained })
+	if copies == 1 && len(serving) >= 3 {
+		c.find(Notice, "brokers", "new records have one copy: the loss of any broker stops its partitions, and may lose records",
+			"Write `shard.replicas: 3` and `cluster.brokers: 3` into every broker's file, and restart them one after the other.")
 	}
 }
 
