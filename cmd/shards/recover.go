@@ -35,8 +35,22 @@ type Broker struct {
 type Metadata struct {
 	Store metadata.Store
 	// Keep makes a re-formed copy the cluster's; nil if Store is none.
-	Keep  func() error
-	Close func() error
+	Keep func() error
+	// MemberRuns tells whether a member of the embedded etcd runs at a host:port; nil if Keep is.
+	MemberRuns func(ctx context.Context, addr string) bool
+	Close      func() error
+}
+
+// checkAlone refuses to form a second etcd beside members that joined after this broker's data directory
+// last heard of any. c has their brokers, from the newest checkpoint.
+func (m *Metadata) checkAlone(ctx context.Context, c *metadata.Cluster, self metadata.BrokerID) error {
+	for _, b := range c.Brokers {
+		if m.MemberRuns != nil && b.ID != self && b.EtcdAddr != "" && m.MemberRuns(ctx, b.EtcdAddr) {
+			return fmt.Errorf("a member of the embedded etcd runs at %s (broker %d), which this broker does not know of. Nothing was changed. "+
+				"Write the present members in etcd.initial.cluster, and start this broker as always", b.EtcdAddr, b.ID)
+		}
+	}
+	return nil
 }
 
 // Command is `thermocline shard`.
@@ -153,6 +167,9 @@ func (r *recovery) run(cmd *cobra.Command) (err error) {
 		Answers: func(b *metadata.Broker) bool { return datadir.Answers(ctx, b.PeerAddr) },
 		Say:     func(format string, args ...any) { cmd.PrintErrf(format+"\n", args...) },
 	})
+	if err == nil {
+		err = meta.checkAlone(ctx, view.Cluster(), self)
+	}
 	if err != nil {
 		return err
 	}

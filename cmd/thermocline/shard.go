@@ -58,7 +58,11 @@ func survivorsMetadata(ctx context.Context, c config.Config, dir datadir.Directo
 	}
 	store := etcdstore.New(member.Client(), etcdstore.Config{})
 	p.closers = append(p.closers, member.Close, store.Close)
-	return &shards.Metadata{Store: store, Keep: member.Keep, Close: p.close}, nil
+	runs := func(ctx context.Context, addr string) bool {
+		_, err := embedded.Endpoints(ctx, []string{addr}, p.memberTLS())
+		return err == nil
+	}
+	return &shards.Metadata{Store: store, Keep: member.Keep, MemberRuns: runs, Close: p.close}, nil
 }
 
 // lastMember tells that this broker is one of several members of an embedded etcd, and that
