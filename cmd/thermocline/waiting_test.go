@@ -28,7 +28,7 @@ func TestABrokerThatWaitsForEtcdSaysSoAndCountsAsRunning(t *testing.T) {
 	log, ended := slog.New(slog.DiscardHandler), make(chan error, 1)
 	p := parts{next: &successor{}}
 	go func() { ended <- p.openMetadata(ctx, c, datadir.Directory{}, nil, log) }()
-	defer func() { cancel(); <-ended; _ = p.close() }()
+	defer func() { cancel(); _, _ = <-ended, p.close() }()
 	for p.next.member.Load() == nil {
 		if !sleep.For(ctx, waitingFirst/100) || len(ended) > 0 {
 			t.Fatal("the embedded etcd has not started")
