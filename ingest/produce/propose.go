@@ -57,10 +57,20 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p := &proposals[i]
 		p.h, p.req, p.deadline = h, req, deadline
 		req.wire.Hold()
-		p.Acks, p.Copied, p.Done = shard.Acks(req.msg.Acks), req.wire.Release, p.done
+		p.Acks, p.Copied, p.Done = p.acks(), req.wire.Release, p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.
 		req.conn.lanes.submit(p)
 	}
+}
+
+// acks is what the proposal waits for. One batch that needs the disks has all of them wait.
+func (p *proposal) acks() shard.Acks {
+	acks := shard.Acks(p.req.msg.Acks)
+	needsDisks := func(at int) bool { return at == noResult || !p.req.results.all[at].fromMemory }
+	if acks == shard.AcksAll && !slices.ContainsFunc(p.results, needsDisks) {
+		return shard.AcksMemory
+	}
+	return acks
 }
 
 // offer proposes once, and returns false if the shard is busy. Any other error ends the proposal.

@@ -25,6 +25,8 @@ type result struct {
 	topic     *metadata.Topic // nil unless the partition was found
 	sequence  sequence
 	minInsync int // 0 unless acks=all
+	// fromMemory is set if acks=all need not wait for the disks.
+	fromMemory bool
 }
 
 func newResult(s sequence) result { return result{base: -1, logStart: -1, appendTime: -1, sequence: s} }

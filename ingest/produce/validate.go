@@ -172,6 +172,7 @@ func (v *validator) check(target *backend.Target, logStart int64, records []byte
 	if config.LogAppendTime {
 		res.appendTime = v.now
 	}
+	res.fromMemory = config.AcksFromMemory && !b.IsTransactional()
 	v.h.count(b)
 	newEpoch := b.IsTransactional() && msg.Version >= implicitJoinVersion
 	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch}, nil

@@ -7,6 +7,7 @@ import (
 
 	"thermocline/ingest/insync/lease"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 )
 
 // checkLease finds out whether the other replicas may have gone on without the survivor at a
@@ -52,4 +53,17 @@ func (p *Plan) Leases() (table lease.Table, changed bool) {
 		table[id] = held
 	}
 	return table, changed
+}
+
+// noteMemoryAcks adds to a proof what it assumes of topics that are acknowledged from memory.
+func (s *Shard) noteMemoryAcks(view *metadata.View) {
+	for _, t := range view.Topics() {
+		if settings.AcksFromMemory(t.Config) && slices.Contains(t.Shards, s.Row.ID) {
+			if s.Assumes != "" {
+				s.Assumes += ", and that "
+			}
+			s.Assumes += "this broker did not crash together with the others: topics with thermocline.ack.from=memory would then lack their last moment"
+			return
+		}
+	}
 }

@@ -158,6 +158,7 @@ func (p *Plan) consider(ctx context.Context, row *metadata.Shard) error {
 	if !s.claimedWithProof {
 		s.checkLease(p)
 	}
+	s.noteMemoryAcks(p.o.View)
 	record, err := s.prove(ctx, &p.o)
 	if err != nil {
 		return err

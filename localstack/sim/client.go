@@ -198,6 +198,7 @@ type outgoing struct {
 	id      uint64
 	batch   batch.Batch
 	attempt uint64
+	sentAt  int64
 	acks    shard.Acks
 	unknown bool // an attempt ended without a definite answer
 	acked   bool
@@ -235,6 +236,8 @@ func (c *producer) make() *outgoing {
 			c.epoch, c.sequence = c.epoch+1, 0
 		}
 		opt.Producer = &batch.Producer{ID: c.pid, Epoch: c.epoch, Sequence: c.sequence}
+	} else if w.o.Memory {
+		o.acks = shard.AcksMemory
 	} else if w.rng.IntN(3) == 0 {
 		o.acks = shard.AcksLeader
 	} else if w.rng.IntN(6) == 0 {
@@ -263,7 +266,7 @@ func (c *producer) send(o *outgoing) {
 	if o.attempt != 0 {
 		w.counts.Resent++
 	}
-	o.attempt, o.waiting = attempt, true
+	o.attempt, o.waiting, o.sentAt = attempt, true, w.now
 	acks := o.acks
 	if r != nil {
 		gen := r.node.gen
@@ -322,6 +325,8 @@ func (c *producer) check(r *replica, o *outgoing, acks shard.Acks, res any) {
 		c.w.checkAck(r, c.key, o.id, res.(partition.ProduceResult).BaseOffset)
 	case shard.AcksLeader:
 		c.w.checkLeaderAck(r, o.id)
+	case shard.AcksMemory:
+		c.w.model[r.shard].memory.promised(r, promise{c.key, o.id, res.(partition.ProduceResult).BaseOffset, o.sentAt})
 	}
 }
 

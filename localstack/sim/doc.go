@@ -33,6 +33,8 @@
 // Options.Survivor shards are rebuilt from one disk in the end (survivor.go). With Options.Leases
 // that holds only under the replica's lease, and two nodes must serve without the store (leases.go).
 //
+// With Options.Memory a batch that was acknowledged from memory must outlive one failure (memory.go).
+//
 // With Options.Rollback one or two disks at a time go back to earlier copies (rollback.go).
 //
 // # Fault atlas

@@ -42,7 +42,7 @@ func (n *node) empty() {
 	if !n.up || !n.full || n.log.Err() != nil {
 		return
 	}
-	n.full = false
+	n.full, n.failedAt = false, n.w.now
 	n.w.log("empty", uint64(n.index))
 	if err := n.log.Commit([]*wal.Append{{Shard: ballast, Remove: true}}); err != nil && !n.syncFail {
 		n.w.violate("log-serves", "node %d: emptying the log: %v", n.index, err)

@@ -59,6 +59,7 @@ var hunts = []hunt{
 	{"shard.WaitForRecord", func(o *Options) { o.InSync, o.Leases, o.Shard.WaitForRecord = true, true, true }, "quorum-writes", 1},
 	{"credulous.SilenceIsDeath", func(o *Options) { o.InSync, o.Leases, o.Credulous.SilenceIsDeath = true, true, true }, "recorded-has-acked", 1},
 	{"credulous.AcrossGaps", func(o *Options) { o.InSync, o.Leases, o.Credulous.AcrossGaps = true, true, true }, "recorded-has-acked", 1},
+	{"shard.ReceiptsOfAMajority", func(o *Options) { o.tune, o.Memory, o.Shard.ReceiptsOfAMajority = unsynced, true, true }, "memory-survives-one", 136},
 	{"hasty.WithoutProof", func(o *Options) { o.InSync, o.Survivor, o.Hasty.WithoutProof = true, true, true }, "survivor-has-acked", 5},
 	{"hasty.WithoutClaim", func(o *Options) { o.InSync, o.Survivor, o.Hasty.WithoutClaim = true, true, true }, "survivor-has-acked", 1},
 	{"hasty.IgnoreClaim", func(o *Options) { o.InSync, o.Survivor, o.Hasty.IgnoreClaim = true, true, true }, "recorded-has-acked", 1},

@@ -20,8 +20,9 @@ import (
 // model is the truth about one shard: what the first replica that applies an
 // entry makes of it is what every other one must come to.
 type model struct {
-	w     *world
-	shard int
+	memory memoryAcks
+	w      *world
+	shard  int
 	// entries are the committed entries by index, as a hash chain.
 	entries map[uint64]committed
 	last    uint64
@@ -304,6 +305,7 @@ func (mo *model) append(l *partLog, k partition.Key, ref partition.TailRef, epoc
 	}
 	l.batches = append(l.batches, row)
 	l.end = ref.Last + 1
+	mo.memory.settle(mo.w, k, &row)
 }
 
 // batchID is the number in the batch's first record.

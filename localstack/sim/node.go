@@ -41,6 +41,7 @@ type node struct {
 
 	clockOff  int64 // of this node's clock
 	tickEvery int64
+	failedAt  int64 // when it last crashed, or had no room in its log
 	slow      bool
 	full      bool  // its log has no room for payloads
 	stalled   int64 // until when its disk does nothing
@@ -277,7 +278,7 @@ func (n *node) crash(power bool) {
 	}
 	n.w.counts.Crashes++
 	n.w.log("crash", uint64(n.index), b2u(power))
-	n.up = false
+	n.up, n.failedAt = false, n.w.now
 	n.gen++
 	if power {
 		n.mem = n.mem.Crash(n.w.rng.Uint64())

@@ -67,6 +67,9 @@ type Options struct {
 	// Leases, with InSync and without Survivor, lets leaders go on while the store is away (leases.go).
 	Leases    bool
 	Credulous Credulous
+	// Memory has producers without an id take their acknowledgements from memory (memory.go). It
+	// does not go with Moves or Rollback.
+	Memory bool
 	// Moves has partitions and coordinator slots go back and forth between the shards (moves.go),
 	// with the mistakes of Rash. It does not go with Survivor.
 	Moves bool
@@ -101,6 +104,7 @@ type Result struct {
 	// Transactions is what happened to them, if there were any.
 	Transactions TransactionCounts
 	InSync       InSyncCounts
+	Memory       MemoryCounts
 	Rot          RotCounts
 	Moves        MoveCounts
 	Rollbacks    RollbackCounts
@@ -264,6 +268,10 @@ func Run(o Options) (res Result, err error) {
 			err = &Failure{Seed: o.Seed, Checker: v.checker, What: v.what, Trace: w.traceTail()}
 		}
 		res = Result{Hash: w.hash, Events: w.events, Counts: w.counts, Rot: w.rot.counts, Moves: w.moves.end()}
+		for _, mo := range w.model {
+			c := mo.memory.counts
+			res.Memory = MemoryCounts{res.Memory.Early + c.Early, res.Memory.Survived + c.Survived, res.Memory.Lost + c.Lost}
+		}
 		if w.rollbacks != nil {
 			res.Rollbacks = w.rollbacks.counts
 		}

@@ -17,6 +17,8 @@ type Topic struct {
 	MaxMessageBytes int
 	MinInsync       int
 	LogAppendTime   bool
+	// AcksFromMemory: acks=all does not wait for the disks while all replicas are in sync.
+	AcksFromMemory bool
 	// TimestampBeforeMax and TimestampAfterMax are -1 for no bound.
 	TimestampBeforeMax, TimestampAfterMax int64
 	// Codec is batch.CodecProducer to keep the producer's.
@@ -44,6 +46,9 @@ type Topic struct {
 	FileDeleteDelayMs int64
 }
 
+// AcksFromMemory is Topic.AcksFromMemory, which no setting of the brokers changes.
+func AcksFromMemory(config map[string]string) bool { return config[ackFrom] == "memory" }
+
 // Topic returns what is in force for a topic with this config. Values that do
 // not parse (they were checked when they were set) give the default.
 func (v *Values) Topic(config map[string]string) Topic {
@@ -55,6 +60,7 @@ func (v *Values) Topic(config map[string]string) Topic {
 	t := Topic{
 		MaxMessageBytes:    int(c.whole("max.message.bytes")),
 		MinInsync:          int(c.whole("min.insync.replicas")),
+		AcksFromMemory:     AcksFromMemory(config),
 		LogAppendTime:      c.text("message.timestamp.type") == "LogAppendTime",
 		TimestampBeforeMax: unbounded(c.whole("message.timestamp.before.max.ms")),
 		TimestampAfterMax:  unbounded(c.whole("message.timestamp.after.max.ms")),

@@ -15,6 +15,7 @@ const (
 const (
 	// MirrorOf names the topic of another cluster that a topic follows, until it is cut over.
 	MirrorOf = "thermocline.mirror"
+	ackFrom  = "thermocline.ack.from"
 	// EpochBase is where a topic's own leader epochs begin.
 	EpochBase = "thermocline.epoch.base"
 )
@@ -57,6 +58,7 @@ var OfTopics = atRunTime(
 	integer("segment.index.bytes", "10485760", 4, "Size of index files.").inherits("log.index.size.max.bytes").stored(whyIndex),
 	long("segment.jitter.ms", "0", 0, "Jitter of segment.ms.").inherits("log.roll.jitter.ms").stored(whySegments),
 	long("segment.ms", "604800000", 1, "Age at which a segment file is rolled.").inherits("log.roll.ms").stored(whySegments),
+	text(ackFrom, "disk", "memory: acks=all is answered once all of three in-sync replicas hold a record, before they have synced it. It is lost if two brokers crash within the time of a sync. Transactions wait for the disk. Not one of Kafka's.").oneOf("disk", "memory"),
 	integer(EpochBase, "0", 0, "Leader epochs below this are those of the cluster that the topic was mirrored from. It is given when the topic is made, and stays. Not one of Kafka's.").upTo(1<<30),
 	text(MirrorOf, "", "The topic of another cluster that thermocline mirror copies into this one. Until it is deleted, which is the cut-over, producers are refused, and retention and compaction rest. Not one of Kafka's."),
 	long("thermocline.roll", "0", 0, "A change of this number makes the brokers seal, upload and trim the topic at once (thermocline topic roll). Not one of Kafka's."),

@@ -55,7 +55,7 @@ func (a *admission) refusal(p *Proposal) error {
 	case p.Class != ClassSystem && a.logFull.Load(), p.Class == ClassClient && a.volumesFull.Load():
 		a.stats.LogFull.Add(1)
 		return ErrLogFull
-	case p.Acks == AcksAll && a.backlog.Load():
+	case (p.Acks == AcksAll || p.Acks == AcksMemory) && a.backlog.Load():
 		a.stats.QueueFull.Add(1)
 		return ErrBusy
 	}

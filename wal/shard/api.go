@@ -37,6 +37,9 @@ const (
 	AcksNone Acks = 0
 	// AcksLeader waits for the leader's own fsync.
 	AcksLeader Acks = 1
+	// AcksMemory is answered when all of three or more voters hold the entry in memory, and else
+	// as AcksAll is. One replica may crash then without a loss, but not two.
+	AcksMemory Acks = 2
 )
 
 // Prepared is the state machine's verdict on one command.

@@ -31,7 +31,7 @@ const (
 //
 // Core itself only sequences. What each step must keep is written at the type that
 // it belongs to: standing, proposals, appends, committed, reads, snapshots, membership,
-// inSync, inbound, outbound, restorer.
+// inSync, receipts, inbound, outbound, restorer.
 //
 // The way of an entry, on the leader:
 //
@@ -79,6 +79,7 @@ type Core struct {
 	restorer  restorer
 	room      logRoom
 	guard     rollbackGuard
+	receipts  receipts
 	out       Outbox
 }
 
@@ -123,7 +124,8 @@ func NewCore(o Options) (*Core, error) {
 	c.members.conf = &raftpb.ConfState{}
 	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
-	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard}
+	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard, receipts: &c.receipts}
+	c.receipts = receipts{at: &c.at, room: &c.room, members: &c.members, set: &c.inSync}
 	c.guard = rollbackGuard{o: &c.o, at: &c.at, st: c.st}
 	c.restorer = restorer{o: &c.o, at: &c.at, st: c.st, snapshots: &c.snapshots, members: &c.members, published: &c.published}
 	err := c.restorer.recover()
@@ -210,6 +212,7 @@ func (c *Core) offer(e *pending) {
 	}
 	if err == nil {
 		c.proposals.offered(e)
+		c.receipts.expect(e)
 		return
 	}
 	if !errors.Is(err, raft.ErrProposalDropped) {
@@ -286,6 +289,7 @@ func (c *Core) handle(rd raft.Ready) {
 				c.overwrite(0) // what the replica had of the log is void
 			}
 			c.appends.submit(ia, pointer)
+			c.outbound.sendReceipts(c.rn, ia.responses)
 		case raft.LocalApplyThread:
 			c.committed.queue = append(c.committed.queue, m)
 		default:
@@ -477,6 +481,7 @@ func (c *Core) settle() {
 	}
 	c.published.tellHW(&c.at, sm)
 	c.proposals.acknowledge(c.at.hw)
+	c.receipts.prune()
 	if c.proposals.drained() {
 		sm.ResetProposed()
 	}

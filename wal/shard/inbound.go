@@ -48,11 +48,17 @@ func (c *Core) Step(in *transport.Inbound) {
 		}
 		return
 	}
+	if in.Raft.GetType() == msgReceipt {
+		c.receipts.hear(in.Raft)
+		return
+	}
 	known := c.at.hear(in.Raft, in.HW)
 	c.inSync.pace.hear(in.Raft, &c.at)
 	// An error means that raft does not know the sender: no harm, no effect.
 	_ = c.rn.Step(in.Raft)
+	c.receipts.asked = in.Raft.GetType() == raftpb.MsgApp && in.Raft.GetRejectHint() > 0
 	c.advance()
+	c.receipts.asked = false
 	if !known && c.at.hear(in.Raft, in.HW) { // the first that is heard of this leader
 		c.settle()
 	}
@@ -150,7 +156,7 @@ func (n *inbound) checkClaims(m *raftpb.Message) error {
 		if m.GetCommit() > n.at.end && m.GetTerm() >= n.at.term {
 			return fmt.Errorf("heartbeat: expected a commit index up to %d, found %d", n.at.end, m.GetCommit())
 		}
-	case raftpb.MsgAppResp:
+	case raftpb.MsgAppResp, msgReceipt:
 		if m.GetIndex() > n.at.end && m.GetTerm() >= n.at.term {
 			return fmt.Errorf("acknowledgement: expected an index up to %d, found %d", n.at.end, m.GetIndex())
 		}

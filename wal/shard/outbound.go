@@ -20,6 +20,7 @@ type outbound struct {
 	snapshots *snapshots
 	room      *logRoom
 	guard     *rollbackGuard
+	receipts  *receipts
 
 	transfer transfer
 	messages []*transport.Message
@@ -44,6 +45,8 @@ func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
 		}
 		src.open, src.table, out.Snapshot = ob.o.OpenSnapshot, ob.table, src
 		ob.o.Stats.StreamsSent.Add(1)
+	case raftpb.MsgApp:
+		ob.receipts.ask(m)
 	case raftpb.MsgHeartbeatResp:
 		out.Raft = ob.room.tell(m)
 	case raftpb.MsgTimeoutNow:
@@ -63,6 +66,15 @@ func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
 		out.Payloads[i] = ob.table.send(e.GetIndex(), e.GetTerm(), n, ob.o.SendPinBytes)
 	}
 	ob.messages = append(ob.messages, out)
+}
+
+// sendReceipts anticipates Raft's responses to an append, if its leader has asked for that.
+func (ob *outbound) sendReceipts(rn *raft.RawNode, responses []*raftpb.Message) {
+	for _, m := range responses {
+		if receipt := ob.receipts.receiptFor(m); receipt != nil {
+			ob.send(rn, receipt)
+		}
+	}
 }
 
 // handOver lets another replica take over, if it is time. The heartbeat before it

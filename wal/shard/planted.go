@@ -59,6 +59,8 @@ type Bugs struct {
 	IgnoreLease bool
 	// WaitForRecord waits for the store however long ago the lease has run out.
 	WaitForRecord bool
+	// ReceiptsOfAMajority answers AcksMemory although one voter has not accepted the entry.
+	ReceiptsOfAMajority bool
 	// ElectWhileBehind votes and stands for election whatever others know to be committed.
 	ElectWhileBehind bool
 	// KeepLeaderAfterRollback only drops the heartbeats of a leader that counts on forgotten entries.
@@ -94,6 +96,9 @@ func Plant(o Options, bugs Bugs, hold func() bool) (*Planted, error) {
 	c, err := NewCore(o)
 	if err != nil {
 		return nil, err
+	}
+	if bugs.ReceiptsOfAMajority {
+		c.receipts.excused = 1
 	}
 	if bugs.CommitBelowSnapshot {
 		c.st.hard.Commit = c.st.trimmed

@@ -419,7 +419,7 @@ func (e *pending) answer(i int, acks Acks) {
 	kept := it.refs[:0]
 	for _, r := range it.refs {
 		a := r.w.p.Acks
-		if acks == AcksAll || (a != AcksAll && a <= acks) {
+		if acks == AcksAll || a == acks || a == AcksNone {
 			r.answer(o)
 		} else {
 			kept = append(kept, r)

@@ -17,7 +17,7 @@ type received struct {
 	Inbound
 	message raftpb.Message
 	kind    raftpb.MessageType
-	numbers [9]uint64 // by field number
+	numbers [12]uint64 // by field number
 	entry   [1]*raftpb.Entry
 }
 
@@ -41,7 +41,7 @@ func decodeInbound(b []byte) (*Inbound, error) {
 
 func (r *received) decode(b []byte) bool {
 	m := &r.message
-	pointers := [...]**uint64{2: &m.To, 3: &m.From, 4: &m.Term, 5: &m.LogTerm, 6: &m.Index, 8: &m.Commit}
+	pointers := [...]**uint64{2: &m.To, 3: &m.From, 4: &m.Term, 5: &m.LogTerm, 6: &m.Index, 8: &m.Commit, 11: &m.RejectHint}
 	for len(b) > 0 {
 		f, ok := nextField(&b)
 		switch {

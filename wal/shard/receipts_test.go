@@ -1,0 +1,65 @@
+package shard
+
+import (
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// With all disks stalled an entry is acknowledged from memory, and nobody can read it yet.
+func TestAcksFromMemory(t *testing.T) {
+	for name, x := range map[string]struct {
+		voters int
+		fault  func(c *testCluster)
+		early  bool
+	}{
+		"three in sync": {3, func(*testCluster) {}, true},
+		"one is silent": {3, func(c *testCluster) { c.replicas[3].cut = true }, false},
+		"one is out of sync": {3, func(c *testCluster) {
+			c.replicas[3].slow = true
+			c.put(c.leader(), AcksAll, put(7))
+			c.tick(70)
+		}, false},
+		"a follower's log is nearly full": {3, func(c *testCluster) { c.replicas[2].core.SetLoad(Load{LogUsed: throttleFrom}) }, false},
+		"the leader's is":                 {3, func(c *testCluster) { c.replicas[1].core.SetLoad(Load{LogUsed: throttleFrom}) }, false},
+		"a replica is joining": {3, func(c *testCluster) {
+			joining := c.add(9)
+			c.start(joining)
+			joining.cut = true
+			c.leader().core.ProposeConfChange(propose(raftpb.ConfChangeAddLearnerNode, 9).propose, func(error) {})
+			c.settle()
+		}, false},
+		"two voters": {2, func(*testCluster) {}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestCluster(t, x.voters, func(o *Options) { o.InSync, o.Home = &InSyncOptions{}, 1 })
+			l := c.leader()
+			c.tick(2)
+			x.fault(c)
+			for _, r := range c.replicas {
+				r.slow = true
+			}
+			before := l.core.Status()
+			memory, disk, leader := c.put(l, AcksMemory, put(1)), c.put(l, AcksAll, put(2)), c.put(l, AcksLeader, put(3))
+			c.settle()
+			if x.early {
+				memory.wantErr(t, nil)
+			} else {
+				memory.wantOpen(t)
+			}
+			disk.wantOpen(t)
+			leader.wantOpen(t)
+			if now := l.core.Status(); now.Commit != before.Commit || now.HW != before.HW {
+				t.Errorf("without a sync, commit index and high watermark went from %d and %d to %d and %d", before.Commit, before.HW, now.Commit, now.HW)
+			}
+			for _, r := range c.replicas {
+				r.slow = false
+			}
+			c.tick(30)
+			memory.wantErr(t, nil)
+			if n := len(l.core.receipts.waiting); n > 0 {
+				t.Errorf("%d entries still wait for receipts", n)
+			}
+		})
+	}
+}
