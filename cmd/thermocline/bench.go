@@ -5,7 +5,9 @@ import (
 	"path/filepath"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/cmd/cli"
 	"thermocline/localstack/bench"
 	"thermocline/localstack/kafka"
 )
@@ -21,7 +23,11 @@ the machine's own limits beside: syncs, loopback, and three bare processes that
 only copy, sync and acknowledge, and what each row must reach and aims at. With --peer kafka the same loads run against
 three Apache Kafka brokers too (needs Java 17 and Maven).
 
-Everything stays on loopback. Machines are noisy: compare columns of one run.`,
+With --bootstrap-server the loads that need only a client run against that cluster
+instead, Thermocline's or Kafka's. They write at full speed, into a new topic that is
+deleted at the end: some gigabytes, which its other clients will feel.
+
+Without it everything stays on loopback. Machines are noisy: compare columns of one run.`,
 		Args: cobra.NoArgs,
 	}
 	cache, _ := os.UserCacheDir()
@@ -34,7 +40,16 @@ Everything stays on loopback. Machines are noisy: compare columns of one run.`,
 	f.BoolVar(&o.Quick, "quick", false, "a few minutes: short loads, and less of what takes long")
 	f.StringArrayVar(&o.Only, "only", nil, "only rows whose name contains this; may be repeated")
 	f.StringArrayVar(&settings, "set", nil, "broker setting key=value; may be repeated")
+	var remote cli.Cluster // without a default: nobody is to load a cluster by accident
+	f.StringVarP(&remote.Bootstrap, "bootstrap-server", "b", "", "measure this running cluster instead, host:port,…")
+	remote.Security.AddFlags(f, "")
+	for _, local := range []string{"dir", "bucket", "peer", "set"} {
+		cmd.MarkFlagsMutuallyExclusive("bootstrap-server", local)
+	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if remote.Bootstrap != "" {
+			return benchRemote(cmd, &remote, o)
+		}
 		set, err := parseConfigs("--set", settings)
 		if err != nil {
 			return err
@@ -50,6 +65,21 @@ Everything stays on loopback. Machines are noisy: compare columns of one run.`,
 		return bench.Run(cmd.Context(), o)
 	}
 	return cmd
+}
+
+// benchRemote measures a cluster that runs already.
+func benchRemote(cmd *cobra.Command, remote *cli.Cluster, o bench.Options) error {
+	cl, err := remote.Client(cmd.Context())
+	if err != nil {
+		return err
+	}
+	o.Bootstrap, _ = cl.OptValue(kgo.SeedBrokers).([]string)
+	cl.Close()
+	if o.Client, err = remote.Security.KafkaOptions(); err != nil {
+		return err
+	}
+	o.Out = cmd.OutOrStdout()
+	return bench.Run(cmd.Context(), o)
 }
 
 // bareNodeCommand is one process of the bench's floor.

@@ -263,13 +263,7 @@ func floorFlood(ctx context.Context, conn net.Conn, size, window int, d time.Dur
 func floorPaced(ctx context.Context, conn net.Conn, rate float64, d time.Duration) (Delays, error) {
 	const every = time.Millisecond
 	frames := int(d / every)
-	return floorClient(conn, int(rate*every.Seconds()), frames, func(offer func()) {
-		begin := time.Now()
-		for n := 0; n < frames && ctx.Err() == nil; n++ {
-			time.Sleep(time.Until(begin.Add(time.Duration(n) * every)))
-			offer()
-		}
-	})
+	return floorClient(conn, int(rate*every.Seconds()), frames, func(offer func()) { pace(ctx, frames, 1/every.Seconds(), offer) })
 }
 
 // floorClient sends a frame of size for each offer that load makes, and returns the delays

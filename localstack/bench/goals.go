@@ -7,6 +7,7 @@ const (
 	rowOff          = "produce 1 KiB, tiering off"
 	rowOffCPU       = "produce 1 KiB, tiering off, broker CPU"
 	rowHot          = "consume hot, one client"
+	rowCatchUp      = "consume what was just written, one client"
 	rowCold         = "consume cold, from the bucket, one client"
 	rowFranz        = "produce 100 B, franz-go"
 	rowPrebuilt     = "produce 100 B, prebuilt 16 KiB batches"
@@ -61,8 +62,16 @@ type goal struct {
 var goals = map[string]goal{
 	rowOff:          {kafka, 1, 2},
 	rowOffCPU:       {kafkaDefault, 0.5, 0.25},
-	rowProduce:      {kafka, 0.7, 1},
-	rowProduceCPU:   {kafkaDefault, 0.7, 0.4},
+	rowProduce:      {kafka, 1.5, 3},
+	rowProduceCPU:   {kafkaDefault, 0.5, 0.25},
+	rowCatchUp:      {kafka, 0.8, 1.2},
+	rowSwitches:     {itself, 21, 21},
+	rowAllocations:  {itself, 100, 30},
+	rowRequestCPU:   {machine, 1.35, 1.1},
+	rowIdleCPU:      {itself, 2, 0.5},
+	rowTurns10:      {itself, 1.5, 1.2},
+	rowTurns82:      {itself, 2.5, 1.2},
+	rowUploaded:     {itself, 1.5, 1.1},
 	rowHot:          {kafka, 0.7, 1},
 	rowFranz:        {machine, 0.5, 0.7},
 	rowPrebuilt:     {itself, 1e6, 3e6},

@@ -31,6 +31,9 @@ func (r *runner) loads(ctx context.Context, t *target) error {
 
 const partitions = 12
 
+// catchUpBytes is how far behind a consumer begins at most.
+const catchUpBytes = 3e9
+
 func ms(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // produce1K is full speed with 1 KiB records, and reading them back hot.
@@ -58,6 +61,11 @@ func (r *runner) produce1K(ctx context.Context, t *target) error {
 	}
 	r.put(t.column, rowHot, "MB/s", c.MBps(), true)
 	r.put(t.column, "consume hot, broker CPU", "s/GB", c.CPU/(float64(c.Bytes)/1e9), false)
+	if c, err = ConsumeTail(ctx, t.seeds, "kib", min(p.Records, int64(catchUpBytes)/1024), t.pids); err != nil {
+		return err
+	}
+	r.put(t.column, rowCatchUp, "MB/s", c.MBps(), true)
+	r.put(t.column, "consume what was just written, broker CPU", "s/GB", c.CPU/(float64(c.Bytes)/1e9), false)
 	if t.column == Ours {
 		return r.cold(ctx, t, p.Records)
 	}

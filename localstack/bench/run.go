@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	apache "thermocline/localstack/kafka"
 	"thermocline/localstack/ports"
 	"thermocline/localstack/processes"
@@ -39,7 +41,11 @@ type Options struct {
 	Only []string
 	// Settings are extra broker settings.
 	Settings map[string]string
-	Out      io.Writer
+	// Bootstrap, unless empty, is a running cluster that is measured instead of local ones, and
+	// Client how to log in to it.
+	Bootstrap []string
+	Client    []kgo.Opt
+	Out       io.Writer
 }
 
 // target is a cluster under load: ours, or a peer.
@@ -67,6 +73,12 @@ func Run(ctx context.Context, o Options) error {
 		if o.Quick {
 			o.Duration = 5 * time.Second
 		}
+	}
+	if len(o.Bootstrap) > 0 {
+		r := &runner{o: o, rows: map[string]*Row{}}
+		err := r.remote(ctx)
+		r.print()
+		return err
 	}
 	if o.BucketDir == "" {
 		dir, err := os.MkdirTemp("/dev/shm", "thermocline-bench-")
@@ -136,7 +148,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{r.tieringOff, r.policies, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
+	for _, own := range []func(context.Context) error{r.besideTheFloor, r.tieringOff, r.policies, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
 		if ctx.Err() != nil {
 			break
 		}
@@ -264,6 +276,9 @@ func (r *runner) started(ctx context.Context, t *target, start time.Time) error 
 	return nil
 }
 
+// settledTopic has its leaders spread over the brokers.
+const settledTopic = "settled"
+
 // settleWithin is how long leaders may take to be spread over the brokers.
 const settleWithin = time.Minute
 
@@ -271,7 +286,7 @@ const settleWithin = time.Minute
 // leader in the middle of a load would be what the load measures. It says so
 // when that does not come about.
 func (r *runner) settled(ctx context.Context, seeds []string) error {
-	const topic = "settled"
+	const topic = settledTopic
 	if err := CreateTopic(ctx, seeds, topic, partitions); err != nil {
 		return err
 	}

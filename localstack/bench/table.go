@@ -5,14 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"text/tabwriter"
 	"time"
-
-	"thermocline/localstack/ports"
-	"thermocline/localstack/processes"
 )
 
 // print writes the table: a row a measure, a column a system, and how ours
@@ -23,6 +18,9 @@ func (r *runner) print() {
 	columns := []string{Floor, Ours}
 	if r.o.Peer != "" {
 		columns = append(columns, KafkaPlain, KafkaFsync)
+	}
+	if len(r.o.Bootstrap) > 0 {
+		columns = []string{yours}
 	}
 	fmt.Fprint(w, "measure\tunit")
 	for _, c := range columns {
@@ -109,46 +107,18 @@ func (r *runner) machine(ctx context.Context) error {
 
 // floor runs the three bare nodes as processes of their own.
 func (r *runner) floor(ctx context.Context) error {
-	first, err := ports.Take(3)
+	b, err := r.startBareNodes(ctx)
 	if err != nil {
 		return err
 	}
-	addrs := make([]string, 3)
-	for i := range addrs {
-		addrs[i] = fmt.Sprintf("127.0.0.1:%d", first+i)
+	if err = r.floorSpeed(ctx, b.addr, b.pids()); err == nil {
+		err = r.floorRates(ctx, b.addr)
 	}
-	var nodes []*processes.Process
-	defer func() {
-		for _, n := range nodes {
-			_ = n.Kill()
-		}
-	}()
-	for i := 2; i >= 0; i-- {
-		args := []string{"bare-node", "--listen", addrs[i], "--dir", filepath.Join(r.o.Dir, fmt.Sprint("bare", i))}
-		if i == 0 {
-			args = append(args, "--follower", addrs[1], "--follower", addrs[2])
-		}
-		if err := os.MkdirAll(filepath.Join(r.o.Dir, fmt.Sprint("bare", i)), 0o755); err != nil {
-			return err
-		}
-		n, err := processes.Run(ctx, fmt.Sprint("bare", i), r.o.Binary, r.o.Dir, addrs[i], args...)
-		if err != nil {
-			return err
-		}
-		nodes = append(nodes, n)
-	}
-	if err := r.floorSpeed(ctx, addrs[0], nodes); err != nil {
-		return err
-	}
-	return r.floorRates(ctx, addrs[0])
+	return errors.Join(err, b.close())
 }
 
 // floorSpeed is the bare nodes at full speed.
-func (r *runner) floorSpeed(ctx context.Context, addr string, nodes []*processes.Process) error {
-	var pids []int
-	for _, n := range nodes {
-		pids = append(pids, n.PID())
-	}
+func (r *runner) floorSpeed(ctx context.Context, addr string, pids []int) error {
 	before, err := CPUSeconds(pids...)
 	if err != nil {
 		return err

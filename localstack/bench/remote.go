@@ -1,0 +1,80 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// yours is the column of a cluster that the bench has not started.
+const yours = "your cluster"
+
+// remote runs the loads that need nothing but a client against Options.Bootstrap, in a topic of
+// its own, which it deletes.
+func (r *runner) remote(ctx context.Context) (err error) {
+	seeds, client, topic := r.o.Bootstrap, r.o.Client, "thermocline-bench-"+rand.Text()[:8]
+	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(seeds...)}, client...)...)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	admin := kadm.NewClient(cl)
+	brokers, err := admin.ListBrokers(ctx)
+	if err != nil {
+		return err
+	}
+	replicas := int16(min(len(brokers), 3))
+	if _, err := admin.CreateTopic(ctx, partitions, replicas, nil, topic); err != nil {
+		return fmt.Errorf("creating the topic %s: %w", topic, err)
+	}
+	r.say("topic %s with %d partitions and %d replicas, %v per load; it is deleted at the end", topic, partitions, replicas, r.o.Duration)
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+		defer cancel()
+		if _, failed := admin.DeleteTopic(ctx, topic); failed != nil {
+			err = errors.Join(err, fmt.Errorf("the topic %s is left, delete it yourself: %w", topic, failed))
+		}
+	}()
+	var records int64
+	produce := func(l Load) (Produced, error) {
+		l.Topic, l.Client = topic, append([]kgo.Opt{kgo.RecordDeliveryTimeout(time.Minute)}, client...)
+		p, err := Produce(ctx, seeds, l, nil)
+		records += p.Records
+		return p, cmp.Or(err, ctx.Err())
+	}
+	if r.wantedAny(rowProduce, rowCatchUp) {
+		p, err := produce(Load{RecordBytes: 1024, Duration: r.o.Duration, BatchBytes: 1_000_000})
+		if err != nil {
+			return err
+		}
+		r.put(yours, rowProduce, "MB/s", p.MBps(), true)
+		c, err := Consume(ctx, seeds, topic, records, nil, client...)
+		if err != nil {
+			return err
+		}
+		r.put(yours, rowCatchUp, "MB/s", c.MBps(), true)
+	}
+	if r.wanted(rowFranz) {
+		p, err := produce(Load{RecordBytes: 100, Duration: r.o.Duration, BatchBytes: 1_000_000})
+		if err != nil {
+			return err
+		}
+		r.put(yours, rowFranz, "records/s", p.RecordsPerSecond(), true)
+	}
+	for _, l := range rates {
+		if r.wanted(l.row) {
+			p, err := produce(Load{RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration * 3 / 2})
+			if err != nil {
+				return err
+			}
+			r.putDelays(yours, l.row, p.Delays[len(p.Delays)/3:])
+		}
+	}
+	return nil
+}

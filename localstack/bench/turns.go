@@ -1,0 +1,152 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"thermocline/localstack/ports"
+	"thermocline/localstack/processes"
+)
+
+// A shared machine's times can drift tenfold within an hour. So a latency is taken in short turns
+// with what it is compared to, and the row has the median of the turns' ratios.
+
+const (
+	turns = 5
+
+	rowTurns10  = "ack p99 at 10 MB/s in turns, cheap store, times the floor's"
+	rowTurns82  = "ack p99 at 82 MB/s in turns, cheap store, times the floor's"
+	rowUploaded = "ack p99 at 82 MB/s in turns, with uploads, times without"
+)
+
+// bareNodes are the floor: a leader and two followers, each a process.
+type bareNodes struct {
+	addr  string // the leader's
+	nodes []*processes.Process
+}
+
+func (r *runner) startBareNodes(ctx context.Context) (*bareNodes, error) {
+	first, err := ports.Take(3)
+	if err != nil {
+		return nil, err
+	}
+	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", first+i) }
+	b := &bareNodes{addr: addr(0)}
+	for i := 2; i >= 0; i-- {
+		dir := filepath.Join(r.o.Dir, fmt.Sprint("bare", i))
+		args := []string{"bare-node", "--listen", addr(i), "--dir", dir}
+		if i == 0 {
+			args = append(args, "--follower", addr(1), "--follower", addr(2))
+		}
+		var node *processes.Process
+		if err = os.MkdirAll(dir, 0o755); err == nil {
+			node, err = processes.Run(ctx, fmt.Sprint("bare", i), r.o.Binary, r.o.Dir, addr(i), args...)
+		}
+		if err != nil {
+			return nil, errors.Join(err, b.close())
+		}
+		b.nodes = append(b.nodes, node)
+	}
+	// Nodes respond once they have written their files.
+	if _, err := b.send(1, 1, func(offer func()) { offer() }); err != nil {
+		return nil, errors.Join(err, b.close())
+	}
+	return b, nil
+}
+
+func (b *bareNodes) close() (err error) {
+	for _, n := range b.nodes {
+		err = errors.Join(err, n.Kill())
+	}
+	return err
+}
+
+func (b *bareNodes) pids() (pids []int) {
+	for _, n := range b.nodes {
+		pids = append(pids, n.PID())
+	}
+	return pids
+}
+
+// send is floorClient on a connection of its own.
+func (b *bareNodes) send(size, window int, load func(offer func())) (Delays, error) {
+	return b.with(func(conn net.Conn) (Delays, error) { return floorClient(conn, size, window, load) })
+}
+
+func (b *bareNodes) with(load func(net.Conn) (Delays, error)) (Delays, error) {
+	conn, err := net.Dial("tcp", b.addr)
+	if err != nil {
+		return nil, err
+	}
+	delays, err := load(conn)
+	return delays, errors.Join(err, conn.Close())
+}
+
+// inTurns returns the median of the ratios of two loads' p99, which it runs one after the other.
+func (r *runner) inTurns(row string, load, against func() (Delays, error)) error {
+	if !r.wanted(row) {
+		return nil
+	}
+	var ratios []float64
+	for turn := range turns {
+		base, err := against()
+		if err != nil {
+			return err
+		}
+		delays, err := load()
+		if err != nil {
+			return err
+		}
+		r.say("turn %d: p50 %.2f and p99 %.2f ms against %.2f and %.2f", turn+1, ms(delays.At(0.5)), ms(delays.At(0.99)), ms(base.At(0.5)), ms(base.At(0.99)))
+		ratios = append(ratios, ms(delays.At(0.99))/ms(base.At(0.99)))
+	}
+	slices.Sort(ratios)
+	r.put(Ours, row, "times", ratios[turns/2], false)
+	return nil
+}
+
+// besideTheFloor measures brokers whose store costs next to nothing against the bare nodes, and
+// brokers that upload against those.
+func (r *runner) besideTheFloor(ctx context.Context) (err error) {
+	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowUploaded) {
+		return nil
+	}
+	floor, err := r.startBareNodes(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, floor.close()) }()
+	cheap, err := r.settledCluster(ctx, "cheap", map[string]string{"store.url": discarding})
+	if err != nil {
+		return err
+	}
+	defer func() { err = joinClose(err, cheap) }()
+	turn := max(r.o.Duration/4, 2*time.Second)
+	bare := func(mbps float64) func() (Delays, error) {
+		return func() (Delays, error) {
+			return floor.with(func(conn net.Conn) (Delays, error) { return floorPaced(ctx, conn, mbps*1e6, turn) })
+		}
+	}
+	brokers := func(t *target, mbps float64) func() (Delays, error) {
+		return func() (Delays, error) {
+			const connecting = 4 // the first of so many parts is left out
+			p, err := Produce(ctx, t.seeds, Load{Topic: settledTopic, RecordBytes: 1024, Rate: int(mbps * 1e6 / 1024), Duration: turn * connecting / (connecting - 1)}, nil)
+			return p.Delays[len(p.Delays)/connecting:], err
+		}
+	}
+	err = errors.Join(r.requestCosts(ctx, cheap, floor), r.inTurns(rowTurns10, brokers(cheap, 10), bare(10)), r.inTurns(rowTurns82, brokers(cheap, 82), bare(82)))
+	if err != nil || !r.wanted(rowUploaded) {
+		return err
+	}
+	uploading, err := r.settledCluster(ctx, "uploading", nil)
+	if err != nil {
+		return err
+	}
+	return joinClose(r.inTurns(rowUploaded, brokers(uploading, 82), brokers(cheap, 82)), uploading)
+}
