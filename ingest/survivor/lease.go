@@ -34,7 +34,7 @@ func (s *Shard) checkLease(p *Plan) {
 	case !o.LostBy.IsZero() && o.LostBy.UnixMilli() <= held.Until:
 		s.Assumes = fmt.Sprintf("the other brokers have not run since %s, as --lost-by says", o.LostBy.UTC().Format(time.RFC3339))
 	case held.Lost && crashed:
-		s.Assumes = "the other brokers, which this one saw go down, were not started again after " + until
+		s.Assumes = "the other brokers, which were seen to be down, were not started again after " + until
 	default:
 		s.unleased = fmt.Sprintf("complete until %s; after that the others may have gone on without this broker, if the object store was away for them", until)
 		s.leaseEnd = time.UnixMilli(held.Until).Truncate(time.Second)

@@ -98,7 +98,7 @@ func TestSurvivorLongAfterItsStop(t *testing.T) {
 	leased(t, ctx, c, 2, "broker 3 sees the others down", func(l lease.Lease) bool { return l.Lost })
 	must(t, c.Brokers[2].Kill())
 	leased(t, ctx, c, 2, "its leases run out", func(l lease.Lease) bool { return l.Until < time.Now().UnixMilli() })
-	recoverOn(t, ctx, c, 2, true, "which this one saw go down")
+	recoverOn(t, ctx, c, 2, true, "which were seen to be down")
 }
 
 // TestCrashBesideOneThatLags: a broker lags, a second dies, the third crashes. The first and the
