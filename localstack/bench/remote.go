@@ -15,9 +15,9 @@ import (
 // yours is the column of a cluster that the bench has not started.
 const yours = "your cluster"
 
-// remote runs the loads that need nothing but a client against Options.Bootstrap, in a topic of
+// measureRemote runs the loads that need nothing but a client against Options.Bootstrap, in a topic of
 // its own, which it deletes.
-func (r *runner) remote(ctx context.Context) (err error) {
+func measureRemote(ctx context.Context, r *runner) (err error) {
 	seeds, client, topic := r.o.Bootstrap, r.o.Client, "thermocline-bench-"+rand.Text()[:8]
 	cl, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(seeds...)}, client...)...)
 	if err != nil {

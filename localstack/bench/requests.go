@@ -117,7 +117,7 @@ func during(read func() (counts, error), load func() error) (counts, error) {
 	return after, err
 }
 
-func (r *runner) putCounts(column string, c counts, requests int) {
+func (r floorRows) putCounts(column string, c counts, requests int) {
 	for _, row := range slices.Sorted(maps.Keys(c)) {
 		unit := "each"
 		if row == rowRequestCPU {
@@ -128,7 +128,7 @@ func (r *runner) putCounts(column string, c counts, requests int) {
 }
 
 // requestCosts measures the floor and the brokers at the same rate of requests, and the brokers idle.
-func (r *runner) requestCosts(ctx context.Context, t *target, floor *bareNodes) error {
+func (r floorRows) requestCosts(ctx context.Context, t *target, floor *bareNodes) error {
 	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU) {
 		return nil
 	}

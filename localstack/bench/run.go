@@ -76,7 +76,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	if len(o.Bootstrap) > 0 {
 		r := &runner{o: o, rows: map[string]*Row{}}
-		err := r.remote(ctx)
+		err := measureRemote(ctx, r)
 		r.print()
 		return err
 	}
@@ -148,7 +148,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{r.besideTheFloor, r.tieringOff, r.policies, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
+	for _, own := range []func(context.Context) error{floorRows{r}.measure, r.tieringOff, r.policies, secureRows{r}.measure, r.replays, r.many, r.state, r.lookups} {
 		if ctx.Err() != nil {
 			break
 		}

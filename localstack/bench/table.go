@@ -107,7 +107,7 @@ func (r *runner) machine(ctx context.Context) error {
 
 // floor runs the three bare nodes as processes of their own.
 func (r *runner) floor(ctx context.Context) error {
-	b, err := r.startBareNodes(ctx)
+	b, err := startBareNodes(ctx, &r.o)
 	if err != nil {
 		return err
 	}

@@ -25,13 +25,16 @@ const (
 	rowUploaded = "ack p99 at 82 MB/s in turns, with uploads, times without"
 )
 
+// floorRows are the rows that are taken side by side with the floor.
+type floorRows struct{ *runner }
+
 // bareNodes are the floor: a leader and two followers, each a process.
 type bareNodes struct {
 	addr  string // the leader's
 	nodes []*processes.Process
 }
 
-func (r *runner) startBareNodes(ctx context.Context) (*bareNodes, error) {
+func startBareNodes(ctx context.Context, o *Options) (*bareNodes, error) {
 	first, err := ports.Take(3)
 	if err != nil {
 		return nil, err
@@ -39,14 +42,14 @@ func (r *runner) startBareNodes(ctx context.Context) (*bareNodes, error) {
 	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", first+i) }
 	b := &bareNodes{addr: addr(0)}
 	for i := 2; i >= 0; i-- {
-		dir := filepath.Join(r.o.Dir, fmt.Sprint("bare", i))
+		dir := filepath.Join(o.Dir, fmt.Sprint("bare", i))
 		args := []string{"bare-node", "--listen", addr(i), "--dir", dir}
 		if i == 0 {
 			args = append(args, "--follower", addr(1), "--follower", addr(2))
 		}
 		var node *processes.Process
 		if err = os.MkdirAll(dir, 0o755); err == nil {
-			node, err = processes.Run(ctx, fmt.Sprint("bare", i), r.o.Binary, r.o.Dir, addr(i), args...)
+			node, err = processes.Run(ctx, fmt.Sprint("bare", i), o.Binary, o.Dir, addr(i), args...)
 		}
 		if err != nil {
 			return nil, errors.Join(err, b.close())
@@ -89,7 +92,7 @@ func (b *bareNodes) with(load func(net.Conn) (Delays, error)) (Delays, error) {
 }
 
 // inTurns returns the median of the ratios of two loads' p99, which it runs one after the other.
-func (r *runner) inTurns(row string, load, against func() (Delays, error)) error {
+func (r floorRows) inTurns(row string, load, against func() (Delays, error)) error {
 	if !r.wanted(row) {
 		return nil
 	}
@@ -111,13 +114,13 @@ func (r *runner) inTurns(row string, load, against func() (Delays, error)) error
 	return nil
 }
 
-// besideTheFloor measures brokers whose store costs next to nothing against the bare nodes, and
+// measure holds brokers whose store costs next to nothing against the bare nodes, and
 // brokers that upload against those.
-func (r *runner) besideTheFloor(ctx context.Context) (err error) {
+func (r floorRows) measure(ctx context.Context) (err error) {
 	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowUploaded) {
 		return nil
 	}
-	floor, err := r.startBareNodes(ctx)
+	floor, err := startBareNodes(ctx, &r.o)
 	if err != nil {
 		return err
 	}
