@@ -32,7 +32,7 @@ type direct struct {
 	gathers gathers
 	f       *os.File // the file once more; opened at the first write
 	refused bool     // by the file system
-	// separate: the kernel knows no write that also syncs.
+	// separate: the kernel or the file system knows no write that also syncs.
 	separate bool
 	piece    unix.Iovec
 	// end is where the last direct write ended. Readers look at it.
@@ -110,9 +110,19 @@ func (d *direct) open(fd uintptr) bool {
 		if flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0); err == nil {
 			d.f, _ = os.OpenFile(fmt.Sprint("/proc/self/fd/", fd), flags&unix.O_ACCMODE|unix.O_DIRECT, 0)
 		}
-		d.refused = d.f == nil
+		d.refused, d.separate = d.f == nil, !honorsDSync(fd)
 	}
 	return !d.refused
+}
+
+// honorsDSync tells whether a file system is known to sync a direct write with RWF_DSYNC. Others,
+// such as uncached mounts of FUSE, virtiofs and 9p, accept the flag and sync only for fdatasync.
+func honorsDSync(fd uintptr) bool {
+	var st unix.Statfs_t
+	if unix.Fstatfs(int(fd), &st) != nil {
+		return false
+	}
+	return st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC
 }
 
 // readAhead has the kernel fetch what lies around and behind a small read. A shard's entries

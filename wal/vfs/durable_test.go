@@ -10,7 +10,7 @@ func TestWriteBeforeSync(t *testing.T) {
 	f := must(OS(t.TempDir()).Create("log"))(t).(*osFile)
 	defer func() { ok(t, f.Close()) }()
 	must(f.WriteAtv(block, 0))(t)
-	direct := !f.direct.refused // by the file system of the temporary directory
+	direct := !f.direct.refused && honorsDSync(f.f.Fd()) // by the file system of the temporary directory
 	for name, x := range map[string]struct {
 		before func()
 		bufs   [][]byte
