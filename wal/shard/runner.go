@@ -206,6 +206,15 @@ func (r *Runner) run() {
 			return
 		}
 		for r.pass() || !r.queues.release() {
+			select { // The queues may never be empty.
+			case <-clock.timer.C:
+				r.pass()
+				clock.deliver(r)
+			case <-r.stop:
+				r.finish()
+				return
+			default:
+			}
 		}
 	}
 }
