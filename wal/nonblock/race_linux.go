@@ -3,17 +3,17 @@
 package nonblock
 
 import (
+	"bytes"
 	"errors"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
-// The race detector sees the bytes that a call touches only if it takes the ordinary way.
+// The race detector sees the bytes that a call touches, and that a read follows the write that it
+// gets, only through package syscall.
 const supported = true
 
 func read(fd uintptr, p []byte) (int, syscall.Errno) {
-	n, err := unix.Read(int(fd), p)
+	n, err := syscall.Read(int(fd), p)
 	errno, _ := errors.AsType[syscall.Errno](err)
 	return n, errno
 }
@@ -23,6 +23,6 @@ type vector [][]byte
 func (v *vector) set(bufs [][]byte) { *v = bufs }
 
 func (v vector) write(fd uintptr) int {
-	n, _ := unix.Writev(int(fd), v)
+	n, _ := syscall.Write(int(fd), bytes.Join(v, nil))
 	return max(n, 0)
 }

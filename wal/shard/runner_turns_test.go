@@ -27,6 +27,7 @@ func TestProposerTakesATurn(t *testing.T) {
 			}
 		})
 		defer c.stop()
+		defer turn.Store(nil) // The next leader sends entries too.
 		l := c.ready()
 		for i, x := range []struct {
 			p      Proposal
