@@ -14,6 +14,7 @@ import (
 
 // A manual assignment chooses the leaders; the replicas are those of their shards.
 func TestAssignmentsChooseLeaders(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

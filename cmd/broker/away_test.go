@@ -17,6 +17,7 @@ import (
 
 // TestReplicasKnowWhoIsAlive: whatever the last word of the metadata store was.
 func TestReplicasKnowWhoIsAlive(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	c := cluster.Shards{View: brokers[0].view, Replicas: brokers[0].replicas}
 	expect := func(id metadata.BrokerID, alive bool) {

@@ -33,6 +33,7 @@ func superfluous(t *testing.T, brokers []*Broker) (keys []string) {
 
 // What runs have replaced is deleted, once a snapshot without it is in the store.
 func TestReplacedObjectsGo(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3, "tiering.delete.delay.ms", "200ms")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"))
 	if err != nil {

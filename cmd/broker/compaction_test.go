@@ -12,6 +12,7 @@ import (
 // TestCompaction: of a compacted topic in a running cluster the newest record of each
 // key is left, at its offset.
 func TestCompaction(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3, "log.cleaner.backoff.ms", "100ms")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.DefaultProduceTopic("table"))
 	if err != nil {
@@ -87,6 +88,7 @@ func readUpTo(t *testing.T, b *Broker, topic string, last int64) (log []*kgo.Rec
 // record of a key too, and of the others the newest is left. What compaction has
 // left ages as well.
 func TestCompactAndDelete(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3, "log.cleaner.backoff.ms", "100ms", "log.retention.check.interval.ms", "200ms")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.DefaultProduceTopic("windows"))
 	if err != nil {

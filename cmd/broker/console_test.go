@@ -17,6 +17,7 @@ import (
 // With certificates the HTTP port and the tunnels speak TLS, and a certificate is a login,
 // not a right.
 func TestStatusOverTLS(t *testing.T) {
+	t.Parallel()
 	dir, err := certs.Init(filepath.Join(t.TempDir(), "certs"), 365*24*time.Hour, "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)
@@ -56,6 +57,7 @@ func TestStatusOverTLS(t *testing.T) {
 
 // Who has a certificate and no password does not get by HTTP what SASL keeps from him.
 func TestACertificateIsNoWayAroundSASL(t *testing.T) {
+	t.Parallel()
 	dir, err := certs.Init(filepath.Join(t.TempDir(), "certs"), 365*24*time.Hour, "127.0.0.1")
 	if err != nil {
 		t.Fatal(err)

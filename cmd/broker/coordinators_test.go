@@ -18,6 +18,7 @@ import (
 // read everything once while the leadership of their coordinator's shard moves,
 // and what they committed is where the next member begins.
 func TestGroupSurvivesItsCoordinator(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	addr := brokers[0].KafkaAddr()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -121,6 +122,7 @@ func moveCoordinator(ctx context.Context, t *testing.T, brokers []*Broker, group
 
 // TestCoordinatorsOfAllSlots: once a cluster is there, each slot has one coordinator.
 func TestCoordinatorsOfAllSlots(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	until(t, func() error {
 		serving := 0

@@ -23,6 +23,7 @@ func restart(t *testing.T, b *Broker) (*Broker, error) {
 // TestUselessAndLostLog: a broker whose log is beyond repair takes part as another
 // replica; so does one whose log is gone while its identity is not.
 func TestUselessAndLostLog(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

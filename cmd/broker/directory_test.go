@@ -157,6 +157,7 @@ func logOwner(t *testing.T, dir string) string {
 // The volume of the log was not mounted at one start, and is at the next: the log is
 // used again as long as nobody has taken its place, and nothing of it is deleted.
 func TestTheLogComesBack(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	for _, b := range brokers {
 		until(t, b.Ready)
@@ -200,6 +201,7 @@ func TestTheLogComesBack(t *testing.T) {
 
 // A power cut damages two of three logs. Neither is put aside, whatever leases say.
 func TestTwoDamagedLogsAreBothKept(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	for _, b := range brokers {
 		until(t, b.Ready)

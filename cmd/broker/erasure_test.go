@@ -15,6 +15,7 @@ import (
 
 // Nobody asks for it: the deleted half of a batch leaves the bucket, the rest is still read, and the age tells of both.
 func TestDeletedRecordsLeaveByThemselves(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3, "tiering.delete.delay.ms", "200ms", "tiering.erasure.deadline.ms", "4s", "restore.age.ms", "1s")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerLinger(time.Second), kgo.MetadataMinAge(50*time.Millisecond))

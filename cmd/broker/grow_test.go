@@ -21,6 +21,7 @@ import (
 // refuses a topic with three replicas as long as there is one copy, then keeps three:
 // what is acknowledged outlives the first broker's disk.
 func TestGrownFromOneToThree(t *testing.T) {
+	t.Parallel()
 	first := startBrokers(t, 1)
 	if err := first[0].Close(); err != nil {
 		t.Fatal(err)

@@ -28,6 +28,7 @@ func get(t *testing.T, a *Admin, path string) (int, string) {
 // /status speaks of brokers by their numbers, in keys of one style, and has no
 // number that a reader of JSON would round; "/" tells of each path.
 func TestStatusNamesBrokers(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	admin, err := StartAdmin("127.0.0.1:0", nil, brokers[0].Ready, func() any { return brokers[0].Status() })
 	if err != nil {

@@ -66,6 +66,7 @@ func TestBrokerRefusesAnotherStore(t *testing.T) {
 // A broker starts while the store is away and puts nothing into it until it has
 // seen the marker: then it goes on, or ends if the store is another cluster's.
 func TestStoreIsCheckedOnceItAnswers(t *testing.T) {
+	t.Parallel()
 	for name, whose := range map[string]string{"nobody's": "", "another cluster's": "another"} {
 		t.Run(name, func(t *testing.T) {
 			inner := memory.New(memory.Options{})

@@ -17,6 +17,7 @@ import (
 // __consumer_offsets is what tools and consoles expect: listed as internal, with
 // the coordinators as leaders, empty for who reads it, and closed to who writes.
 func TestOffsetsTopicIsListedAndClosed(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -33,6 +33,7 @@ func (o outsider) SnapshotSent(uint32, uint64, error)                  {}
 // TestStrangersAtThePeerPort: who knows everything of a cluster but its secret
 // speaks for none of its replicas, and cannot make a new one either.
 func TestStrangersAtThePeerPort(t *testing.T) {
+	t.Parallel()
 	const foreignTerm = 1000 // far above what elections come to here
 	brokers := startBrokers(t, 3)
 	cluster := brokers[0].view.Cluster()

@@ -135,6 +135,7 @@ func write(ctx context.Context, t *testing.T, b *Broker, topic string, partition
 // founds no second cluster in the bucket; after a restore everything that was uploaded is
 // there once, and the cluster goes on.
 func TestRestoredFromTheBucket(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	objects := memory.New(memory.Options{})

@@ -12,6 +12,7 @@ import (
 // Retention moves log starts in a running cluster: by time, by size, in the tail and
 // in the store, and as soon as a topic's settings change.
 func TestRetention(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3, "log.retention.check.interval.ms", "200ms")
 	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {

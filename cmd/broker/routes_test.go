@@ -14,6 +14,7 @@ import (
 // TestRequestsBetweenBrokers pins the bytes that brokers of other releases send and expect: a
 // request of each kind, requests of no kind, and malformed ones.
 func TestRequestsBetweenBrokers(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 3, "cluster.balance.enable", "false", "store.url", "file:///unused") // Moves need a shared store.
 	// The test speaks for a broker that has stopped, so that it displaces no connection.
 	if err := brokers[2].Close(); err != nil {

@@ -16,6 +16,7 @@ import (
 
 // A segment that nothing refers to goes only if the shard has the same records.
 func TestScrubKeepsAnotherHistory(t *testing.T) {
+	t.Parallel()
 	b := startBrokers(t, 1, "tiering.delete.delay.ms", "1ms")[0]
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"))
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 // A scrub that a broker is asked for takes what a deposed leader has left, spares what
 // is needed, and names the records of an object that is gone.
 func TestScrub(t *testing.T) {
+	t.Parallel()
 	brokers := startBrokers(t, 1, "tiering.delete.delay.ms", "1ms", "store.url", "file://"+t.TempDir()) // one in memory has no marker
 	b := brokers[0]
 	admin, err := StartAdmin("127.0.0.1:0", nil, func() error { return nil }, func() any { return nil })

@@ -50,6 +50,7 @@ func (d *failingDisk) Space(dir string) (total, free uint64, err error) {
 // A broker whose log has failed says so, comes back by itself once the disk is
 // well, and has what it acknowledged.
 func TestServiceOutlivesItsLog(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name string
 		err  error

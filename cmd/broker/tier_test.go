@@ -50,6 +50,7 @@ func damage(t *testing.T, dir string, what []byte) (n int) {
 // A leader that cannot read its own log any more does not hold up tiering, and with
 // it every log of the cluster: another replica has the same records.
 func TestTieringGoesOnWithAnotherLog(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	store, objects := metadatamemory.New(), faulty.New(memory.New(memory.Options{}), 1)

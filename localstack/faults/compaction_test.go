@@ -19,6 +19,7 @@ import (
 // kills a leader meanwhile. Once it is calm, a consumer gets the newest record of each
 // key and nothing else: that is what tables, connectors and registries live on.
 func TestCompactedTopic(t *testing.T) {
+	t.Parallel()
 	const partitions, keys = 6, 300
 	c, ctx := cluster(t, map[string]string{
 		"tiering.segment.bytes": "64KiB", "tiering.segment.ms": "200ms", "log.cleaner.backoff.ms": "100",

@@ -178,6 +178,7 @@ func (m *migration) writesOn() {
 // TestMovingIn has another Thermocline as the source, which gives out the same producer
 // ids as the target. TestMovingInFromKafka has Apache Kafka, load and failures.
 func TestMovingIn(t *testing.T) {
+	t.Parallel()
 	single := func(o *processes.Options) { o.Brokers = 1 }
 	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1"}
 	from, _ := cluster(t, alone, single)
@@ -235,6 +236,7 @@ func TestMovingIn(t *testing.T) {
 // TestMirrorsDoor knocks with what no mirror sends, and as who is no administrator.
 // What covers gaps comes in by it, and does not go out to consumers.
 func TestMirrorsDoor(t *testing.T) {
+	t.Parallel()
 	c, ctx := cluster(t, map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"},
 		func(o *processes.Options) { o.Brokers = 1 })
 	m := newMigration(t, ctx, c.Bootstrap(), c.Bootstrap())

@@ -23,6 +23,7 @@ import (
 // run without: its records stay, its own ports are for brokers alone, certificates are
 // renewed under way, and a broker that was emptied and a reader get in.
 func TestAClusterTakesUpTLS(t *testing.T) {
+	t.Parallel()
 	own := map[string]string{}
 	c, ctx := cluster(t, map[string]string{"shards.per.broker": "1"}, func(o *processes.Options) {
 		o.Listeners, o.Of = []string{"DOOR"}, []map[string]string{own, own, own}

@@ -72,6 +72,7 @@ var steps = []string{"thermocline.lock", "member.json", "member/snap", "member/s
 // A first start that is killed at any step is followed by one that works: of a lone
 // member, and of the first and the last of three, with the others killed too.
 func TestKilledDuringTheFirstStart(t *testing.T) {
+	t.Parallel()
 	for _, step := range steps {
 		t.Run(strings.ReplaceAll(step, "/", "-"), func(t *testing.T) {
 			t.Parallel()
@@ -105,6 +106,7 @@ func serves(ctx context.Context, t *testing.T, all ...*embedded.Server) {
 // A member whose data are gone is killed at any step of taking its place anew, and
 // takes it at the next start. The others serve all the time.
 func TestKilledWhileTakingItsPlaceAnew(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	all := c.startAll(ctx, t)
@@ -129,6 +131,7 @@ func TestKilledWhileTakingItsPlaceAnew(t *testing.T) {
 // A lone member is grown to three. The second one is killed in its first start,
 // which the first one must not notice.
 func TestGrowthCutShort(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	alone := c.member(0)
@@ -147,6 +150,7 @@ func TestGrowthCutShort(t *testing.T) {
 // A lone member is known under an address that nobody else understands, and is grown;
 // later one of the three gets another port.
 func TestMembersMove(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	alone := c.member(0)
@@ -163,6 +167,7 @@ func TestMembersMove(t *testing.T) {
 // lost its data does not vote with one that was away meanwhile. Both wait for the one
 // that remembers, and say so.
 func TestAnEmptiedMemberHasNoVote(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	all := c.startAll(ctx, t)
@@ -191,6 +196,7 @@ func TestAnEmptiedMemberHasNoVote(t *testing.T) {
 // A member was started once with another data directory, as when a volume is not
 // mounted. Back with its own, it finds that its place was taken, and takes it again.
 func TestBackWithItsFormerDirectory(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	all := c.startAll(ctx, t)
@@ -205,6 +211,7 @@ func TestBackWithItsFormerDirectory(t *testing.T) {
 // A second process with a member's name, empty or with a copy of its directory,
 // ends, and neither that member nor the cluster notices.
 func TestASecondProcessOfAMember(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	all := c.startAll(ctx, t)
@@ -230,6 +237,7 @@ func TestASecondProcessOfAMember(t *testing.T) {
 
 // Directories from before they said what they are go on as before.
 func TestDirectoriesWithoutANote(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	serves(ctx, t, c.startAll(ctx, t)...)
@@ -248,6 +256,7 @@ func TestDirectoriesWithoutANote(t *testing.T) {
 // Members whose data are gone found no new cluster while anybody may remember the
 // old one, and say what to do. A lone one ends.
 func TestNothingIsFoundedOverALostCluster(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	var all []*embedded.Server
@@ -316,6 +325,7 @@ func TestAHealthyFirstStartWarnsOfNothing(t *testing.T) {
 // A member that the others take out while it serves ends, and says what to do; it
 // must not go on with what it knew then. Started again, it joins as a new one.
 func TestARemovedMemberEnds(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	all := c.startAll(ctx, t)

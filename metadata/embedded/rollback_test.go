@@ -15,6 +15,7 @@ import (
 // A member from an older copy and one that was away are a majority without an acknowledged row.
 // They wait for the third.
 func TestRolledBackMemberElectsNobody(t *testing.T) {
+	t.Parallel()
 	ctx := bounded(t)
 	c := newTrio(t)
 	all := c.startAll(ctx, t)
