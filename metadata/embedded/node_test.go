@@ -47,10 +47,13 @@ func newSite(t *testing.T, founders int) *site {
 
 func (s *site) dataDir(id metadata.BrokerID) string { return filepath.Join(s.dir, fmt.Sprint(id)) }
 
-// start starts brokers, and returns once each has written a row.
-func (s *site) start(ids ...metadata.BrokerID) {
+// launch starts those of the brokers that do not run.
+func (s *site) launch(ids ...metadata.BrokerID) {
 	s.t.Helper()
 	for _, id := range ids {
+		if s.nodes[id] != nil {
+			continue
+		}
 		configured := map[string]string{}
 		for i := range s.founders {
 			configured[embedded.MemberName(metadata.BrokerID(i+1))] = s.addrs[i]
@@ -72,6 +75,12 @@ func (s *site) start(ids ...metadata.BrokerID) {
 		s.nodes[id], s.stores[id] = node, store
 		s.mu.Unlock()
 	}
+}
+
+// start starts brokers, and returns once each has written a row.
+func (s *site) start(ids ...metadata.BrokerID) {
+	s.t.Helper()
+	s.launch(ids...)
 	for _, id := range ids {
 		if err := s.nodes[id].WaitReady(s.ctx); err != nil {
 			s.t.Fatalf("broker %d: %v: %s", id, err, s.nodes[id].Waiting())
@@ -219,6 +228,14 @@ func TestAllAddressesChange(t *testing.T) {
 	for _, addrs := range [][]string{fresh, slices.Concat(fresh[1:3], fresh[:1], fresh[3:])} {
 		s.stop(4, 1, 2, 3)
 		s.addrs = addrs
+		// The first has applied its log, with the addresses of the move before, when the second starts.
+		s.launch(1)
+		answered(s.ctx, t, func(context.Context) (any, error) {
+			if why := s.nodes[1].Waiting(); !strings.Contains(why, "elects a leader") {
+				return nil, errors.New(why)
+			}
+			return nil, nil
+		})
 		s.start(1, 2, 4)
 		s.start(3)
 		s.await(1, 2, 3)

@@ -2,13 +2,19 @@ package embedded
 
 import (
 	"context"
+	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"maps"
+	"path/filepath"
 	"slices"
 	"sync"
 
 	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/server/v3/storage/schema"
+	"go.etcd.io/etcd/server/v3/storage/wal"
+	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
+	"go.uber.org/zap"
 )
 
 // newAddresses maps the names of members to the addresses that this one is to dial in place of those
@@ -65,4 +71,39 @@ func storedAddresses(dir string) map[string]string {
 		return nil
 	}
 	return voters(members)
+}
+
+// skipFormerURLs has a member that does not run begin after the changes of members that its
+// database holds already. At a start etcd replays its log from the last snapshot record, and would
+// dial the URLs of an earlier change again, whatever the database says. A log or a database that
+// cannot be read is left to etcd, which repairs it or says why not.
+func skipFormerURLs(dir string) (err error) {
+	var applied uint64
+	var record walpb.Snapshot
+	whole := readDatabase(dir, func(tx *bbolt.Tx) error {
+		meta := tx.Bucket(schema.Meta.Name())
+		applied = binary.BigEndian.Uint64(meta.Get(schema.MetaConsistentIndexKeyName))
+		return json.Unmarshal(meta.Get(schema.MetaConfStateName), &record.ConfState)
+	})
+	dir = filepath.Join(dir, dataDir, "wal")
+	snapshots, err := wal.ValidSnapshotEntries(zap.NewNop(), dir)
+	if !whole || err != nil || len(snapshots) == 0 {
+		return nil
+	}
+	log, err := wal.Open(zap.NewNop(), dir, snapshots[len(snapshots)-1])
+	if err != nil {
+		return nil
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	_, state, entries, err := log.ReadAll()
+	if err != nil {
+		return nil
+	}
+	for _, e := range slices.Backward(entries) {
+		if e.GetType().String() == "EntryConfChange" && e.GetIndex() <= min(applied, state.GetCommit()) {
+			record.Index, record.Term = e.Index, e.Term
+			return log.SaveSnapshot(&record)
+		}
+	}
+	return nil
 }

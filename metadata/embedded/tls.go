@@ -88,6 +88,9 @@ func (s *Server) changeURLs(ctx context.Context) error {
 	if err == nil {
 		err = errors.Join(db.Update(func(tx *bbolt.Tx) error { return t.rewriteMembers(tx, moved) }), db.Close())
 	}
+	if err == nil {
+		err = skipFormerURLs(m.dir)
+	}
 	if err != nil {
 		return fmt.Errorf("etcd: changing the members' URLs: %w", err)
 	}
