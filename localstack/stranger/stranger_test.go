@@ -166,7 +166,9 @@ func (s *scene) watched(play func()) {
 // bystander writes and reads a small record again and again, and returns the
 // longest time that took.
 func (s *scene) bystander(ctx context.Context) (longest time.Duration) {
-	for ctx.Err() == nil {
+	pace := time.NewTicker(50 * time.Millisecond) // without a pause it would use a core for itself
+	defer pace.Stop()
+	for ; ctx.Err() == nil; <-pace.C {
 		began := time.Now()
 		work, cancel := context.WithTimeout(s.ctx, 2*longestWait)
 		err := s.client.ProduceSync(work, kgo.StringRecord("small")).FirstErr()

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"thermocline/metadata/embedded"
 )
@@ -50,7 +51,9 @@ func killedAt(ctx context.Context, t *testing.T, file string, members ...embedde
 		}
 		children = append(children, child)
 	}
-	for ctx.Err() == nil {
+	tick := time.NewTicker(100 * time.Microsecond) // a write with its sync takes longer
+	defer tick.Stop()
+	for ; ctx.Err() == nil; <-tick.C {
 		if found, _ := filepath.Glob(filepath.Join(members[len(members)-1].DataDir, file)); len(found) > 0 {
 			break
 		}
