@@ -6,6 +6,7 @@ TIME    ?= 1m
 DATA    ?= ./data
 SOAK    ?= 15m
 PKG     ?= ./...
+JOBS    ?= 4
 COMMIT  ?= $(shell test -e .git && git describe --always --dirty --abbrev=12 --exclude "*" 2>/dev/null)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
@@ -15,6 +16,9 @@ CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 # What takes long in one goroutine: the race detector would spend minutes, and could find nothing.
 SERIAL_PACKAGES = ingest/group|ingest/txn
 SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperations|TestStateDoesNotGrowWithSegments
+
+# These take longest, so they start first.
+LONGEST = ./localstack/sim ./localstack/faults ./localstack/stranger ./metadata/embedded ./cmd/broker
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
@@ -65,8 +69,12 @@ cross: ## compile and vet for macOS and Linux on arm64, and compile the binary f
 lint: ## golangci-lint on the Go files that are newer than the release f4d1283; ruff and mypy on such Python files
 	TAGS="$(TAGS)" ./.ci/lint
 
-test: ## all Go tests: units, formats, crash tests, simulator, brokers as real processes
-	$(GO) test -timeout 20m $(PKG)
+# Clusters mostly wait, so more tests run at once than a small machine has cores. The tests use what
+# `build` has compiled, and its binary. GOGC spares the compiler and the tests most of their collections.
+test: export GOGC = 400
+test: export THERMOCLINE_BINARY ?= $(CURDIR)/bin/thermocline
+test: build ## all Go tests: units, formats, crash tests, simulator, brokers as real processes; JOBS=4 packages at a time
+	$(GO) test -trimpath -vet=off -timeout 20m -p $(JOBS) -parallel 4 $(if $(filter ./...,$(PKG)),$(LONGEST)) $(PKG)
 
 race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m -skip '^($(SERIAL_TESTS))$$' \

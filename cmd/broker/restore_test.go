@@ -244,8 +244,9 @@ func unknownStays(ctx context.Context, t *testing.T, brokers []*Broker) {
 			if r, ok := b.replicas.Get(1); ok && r.Leadership().Ready {
 				found, err := b.upkeep.Scrub(ctx, r, upkeep.Wish{})
 				switch {
-				case err != nil || found.Orphans != 1 || found.Removed != 0:
-					t.Fatalf("expected one orphan that stays, found %+v, %v", found, err)
+				// The cluster that was before may have left more, such as runs that no checkpoint names.
+				case err != nil || !slices.Contains(found.Names, orphan) || found.Removed != 0:
+					t.Fatalf("expected %s among orphans that stay, found %+v, %v", orphan, found, err)
 				case found.Young > 0:
 					return errors.New("its time has not come")
 				}

@@ -57,7 +57,8 @@ const (
 )
 
 func newScene(t *testing.T) *scene {
-	c, ctx := clustertest.Start(t, patience, processes.Options{Binary: binaryPath})
+	// Memory is measured with the collector's default, whatever the tests run with.
+	c, ctx := clustertest.Start(t, patience, processes.Options{Binary: binaryPath, Env: []string{"GOGC=100"}})
 	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.DefaultProduceTopic(topic))
 	must(t, err)
 	t.Cleanup(cl.Close)
