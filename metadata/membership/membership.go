@@ -72,8 +72,9 @@ func (s State) Next() Step {
 		return step
 	}
 	for _, b := range s.Cluster.Brokers {
-		if b.Alive && b.EtcdAddr == "" {
-			return Step{Blocked: fmt.Sprintf("broker %d could not follow a change of members: upgrade it, or give it etcd.initial.cluster in place of etcd.endpoints", b.ID)}
+		// One that is away may only be restarting, unless it is drained.
+		if b.EtcdAddr == "" && (b.Alive || !slices.Contains(s.Drained, b.ID)) {
+			return Step{Blocked: fmt.Sprintf("broker %d could not follow a change of members: upgrade it, or give it etcd.initial.cluster in place of etcd.endpoints; drain it if it is gone for good", b.ID)}
 		}
 	}
 	return step
