@@ -29,6 +29,8 @@ const (
 	strandDelay = 15 * time.Second
 	// freeWithin bounds one round; the next goes on with what it has read.
 	freeWithin = 10 * time.Minute
+	// freeLevel is the partition.Version that has DropSegments.
+	freeLevel = 6
 )
 
 // freer makes room in a full bucket. The usual way begins with writing: a directory, a snapshot and a
@@ -50,7 +52,7 @@ type freer struct {
 func (u *Upkeep) freeWhenFull(ctx context.Context, r *replica.Replica) {
 	f := freer{u: u, r: r, finder: tiering.DeadFinder{Cluster: u.o.View.Cluster().Info.ID, Store: u.o.Store, Bounds: boundsOf(r)}}
 	for failures := 0; sleep.For(ctx, fullCheckEvery<<min(failures, 5)); {
-		if !u.o.Full() {
+		if !u.o.Full() || !mayFree(u.o.View.Cluster()) {
 			if p, _ := u.o.View.SnapshotPointer(r.ID); p.Index < f.wanted {
 				u.o.AskSnapshot(r.ID, f.wanted)
 			}
@@ -64,6 +66,10 @@ func (u *Upkeep) freeWhenFull(ctx context.Context, r *replica.Replica) {
 		}
 	}
 }
+
+// mayFree goes by the whole cluster, not by one shard's brokers: while any broker has the release
+// before, all others may go back to it, and it stops at a DropSegments in its log.
+func mayFree(c *metadata.Cluster) bool { return c.FeatureLevel() >= freeLevel }
 
 func boundsOf(r *replica.Replica) func(format.PartitionRef) tiering.Bounds {
 	return func(ref format.PartitionRef) tiering.Bounds {
