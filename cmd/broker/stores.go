@@ -30,9 +30,10 @@ type Stores struct {
 	silentAt time.Time
 	// failure is why the self-check has not passed yet; nil once it has.
 	failure atomic.Pointer[error]
-	// checkLater begins to repeat the self-check in the background, once.
-	checkLater func()
-	stop       *context.CancelFunc // a pointer, so that the struct stays comparable
+	// checkLater begins to repeat the self-check in the background, once. It and stop are
+	// pointers, so that the struct stays comparable.
+	checkLater *func()
+	stop       *context.CancelFunc
 	work       sync.WaitGroup
 }
 
@@ -67,14 +68,14 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: &stop}
 	s.Uploads = object.NewCounted(checked{uploads, s})
-	s.checkLater = sync.OnceFunc(func() {
+	s.checkLater = new(sync.OnceFunc(func() {
 		if c.Role != config.Reader {
 			s.work.Go(func() { watchBucket(background, uploads, log) })
 		}
 		if s.Err() != nil {
 			s.work.Go(func() { s.recheck(background, log) })
 		}
-	})
+	}))
 	if c.Role == config.Reader { // its keys may be read-only, and reading the marker tries them
 		return s, nil
 	}
@@ -88,7 +89,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	if err := s.check(ctx, log); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	s.checkLater()
+	(*s.checkLater)()
 	return s, nil
 }
 
@@ -191,7 +192,7 @@ func (c checked) Close() error         { return object.Close(c.Store) }
 // checkLater has a store from OpenStores checked in the background, unless it has passed.
 func checkLater(store object.Store) {
 	if c, ok := object.As[checked](store); ok {
-		c.of.checkLater()
+		(*c.of.checkLater)()
 	}
 }
 
