@@ -140,12 +140,12 @@ func (r *Recorder) Ops() []Op {
 
 // Value makes a record's value: its name and padding up to size.
 func Value(id ID, size int) []byte {
-	v := make([]byte, 0, max(size, 32))
+	v := make([]byte, 0, max(size, 32)+8) // the last digits may go beyond size
 	v = append(v, id.String()...)
 	v = append(v, ' ')
 	for n := uint64(id.Seq)*0x9e3779b97f4a7c15 + uint64(id.Producer); len(v) < size; n = n*6364136223846793005 + 1442695040888963407 {
 		// Not all zeros: a log that loses or mixes blocks must show.
-		v = strconv.AppendUint(v, n>>32, 36)
+		v = strconv.AppendUint(v, n>>32, 32) // a power of two needs no division
 	}
 	return v[:max(size, bytes.IndexByte(v, ' ')+1)]
 }
