@@ -55,6 +55,7 @@ func shareSeeds(t *testing.T) {
 		wg.Go(func() {
 			cmd := exec.Command(self, "-test.run=^TestSeeds$", "-test.v", fmt.Sprintf("-sim.seeds=%d", n),
 				fmt.Sprintf("-sim.from=%d", *fromFlag+uint64(i)), fmt.Sprintf("-sim.step=%d", workers))
+			cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the collector would spin on the other workers' cores
 			out, err := cmd.CombinedOutput()
 			if err != nil {
 				t.Errorf("worker %d: %v\n%s", i, err, out)
