@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"time"
 
-	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/tiering/format"
@@ -47,6 +46,9 @@ const (
 	Older    = "older version" // registered, and cannot be asked
 )
 
+// surveyLevel is the feature level from which brokers respond to a survey.
+const surveyLevel = 5
+
 // Broker is one that has registered.
 type Broker struct {
 	ID      metadata.BrokerID `json:"id"`
@@ -67,6 +69,8 @@ type Broker struct {
 	Remarks List[string] `json:"remarks"`
 	Flow    Flow         `json:"flow"`
 	Log     *Log         `json:"log,omitempty"`
+
+	level int // metadata.Broker.StateVersion
 }
 
 // Log is a broker's write-ahead log.
@@ -228,7 +232,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 	for _, row := range slices.Concat(rows.Brokers, rows.Readers) {
 		b := Broker{
 			ID: row.ID, Address: Address(row), Rack: row.Rack, Version: row.Version,
-			Reader: row.Reader, Controller: rows.Controller == row.ID, State: Ready,
+			Reader: row.Reader, Controller: rows.Controller == row.ID, State: Ready, level: row.StateVersion,
 		}
 		switch v, answered := told[row.ID]; {
 		case answered:
@@ -240,7 +244,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 		case row.Reader:
 		case silent[row.ID] == nil:
 			b.State = Away
-		case row.StateVersion < partition.Version:
+		case row.StateVersion < surveyLevel:
 			b.State = Older
 		default:
 			b.State, b.Reasons = Silent, []string{silent[row.ID].Error()}

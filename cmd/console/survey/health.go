@@ -125,13 +125,28 @@ func (c *Cluster) judgePresence() {
 func (c *Cluster) judgeCopies(copies int) {
 	if few := c.shardsWith(func(s *Shard, _ Replica) bool { return len(s.Replicas) < copies }); len(few) > 0 {
 		c.find(Warning, "brokers", fmt.Sprintf("new records in %s have fewer than %d copies", named("shard", few), copies),
-			fmt.Sprintf("See to it that %d brokers run (`shard.replicas`): they get their replicas by themselves.", copies))
+			fmt.Sprintf("See to it that %d brokers run (`shard.replicas`): they get their replicas by themselves.%s", copies, c.upgradeAdvice()))
 	}
 	serving := slices.DeleteFunc(slices.Clone(c.Brokers), func(b Broker) bool { return b.State != Ready || b.Reader || b.Drained })
 	if copies == 1 && len(serving) >= 3 {
 		c.find(Notice, "brokers", "new records have one copy: the loss of any broker stops its partitions, and may lose records",
 			"Write `shard.replicas: 3` and `cluster.brokers: 3` into every broker's file, and restart them one after the other.")
 	}
+}
+
+// upgradeAdvice names the brokers that run an older release than others, whose shards they may not join.
+func (c *Cluster) upgradeAdvice() string {
+	var older []metadata.BrokerID
+	for _, b := range c.Brokers {
+		newer := func(o Broker) bool { return !o.Reader && o.level > b.level }
+		if b.State != Away && !b.Reader && !b.Drained && slices.ContainsFunc(c.Brokers, newer) {
+			older = append(older, b.ID)
+		}
+	}
+	if len(older) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" Upgrade %s: a shard that is only on newer brokers gets no replica on an older one.", named("broker", older))
 }
 
 func (c *Cluster) shardsWith(is func(*Shard, Replica) bool) (ids []metadata.ShardID) {
