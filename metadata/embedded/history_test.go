@@ -157,7 +157,7 @@ func TestMembersMove(t *testing.T) {
 	ctx := bounded(t)
 	c := newTrio(t)
 	alone := c.member(0)
-	alone.InitialCluster = map[string]string{"m1": "192.0.2.1:2380"}
+	alone.InitialCluster = map[string]string{"m1": freePorts(t, 1)[0]}
 	serves(ctx, t, start(ctx, t, alone))
 	all := c.startAll(ctx, t)
 	closeServer(t, all[2])

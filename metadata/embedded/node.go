@@ -91,11 +91,8 @@ func StartNode(ctx context.Context, c NodeConfig) (*Node, error) {
 func (n *Node) resume(ctx context.Context) (*Server, error) {
 	c := n.c.Member
 	members := n.roster.with(c.InitialCluster)
-	if found, err := n.roster.survey(ctx, c.InitialCluster, &c.TLS); err == nil {
-		now := voters(found.members)
-		if slices.ContainsFunc(slices.Collect(maps.Keys(now)), func(name string) bool { return members[name] == "" }) {
-			members = now
-		}
+	if now := n.newerMembers(ctx, members); now != nil {
+		members = now
 	}
 	if members[c.Name] == "" {
 		if err := n.discard(false); err != nil {
@@ -109,6 +106,33 @@ func (n *Node) resume(ctx context.Context) (*Server, error) {
 		}
 	}
 	return n.start(ctx, c, members)
+}
+
+// newerMembers returns the members as those that run list them, if one of them is not known.
+func (n *Node) newerMembers(ctx context.Context, known map[string]string) map[string]string {
+	found, _ := n.roster.survey(ctx, n.c.Member.InitialCluster, &n.c.Member.TLS) // none may run
+	now := voters(found.members)
+	for name := range now {
+		if known[name] == "" {
+			return now
+		}
+	}
+	return nil
+}
+
+// resumeAgain replaces a member that is held back, and waits only for the members that it knows of.
+func (n *Node) resumeAgain(ctx context.Context, server *Server) error {
+	n.mu.Lock()
+	n.server = nil
+	n.mu.Unlock()
+	if err := server.Close(); err != nil {
+		return err
+	}
+	server, err := n.resume(ctx)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.server = server
+	return err
 }
 
 func (n *Node) start(ctx context.Context, c Config, members map[string]string) (*Server, error) {
@@ -152,6 +176,11 @@ func (n *Node) run(ctx context.Context) error {
 		}
 		if serves == nil || n.changes.joining() { // else the broker's start waits for its member
 			n.follow(ctx, server)
+		} else if server.Behind() != nil && n.newerMembers(ctx, server.c.InitialCluster) != nil {
+			if err := n.resumeAgain(ctx, server); err != nil {
+				return err
+			}
+			continue
 		}
 		select {
 		case <-ctx.Done():

@@ -2,6 +2,7 @@ package embedded_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -31,6 +32,8 @@ type site struct {
 	nodes   map[metadata.BrokerID]*embedded.Node
 	stores  map[metadata.BrokerID]*etcd.Store
 	drained []metadata.BrokerID
+	// committed is Config.Committed for the brokers that are launched next.
+	committed func(context.Context, string, []string) uint64
 }
 
 const siteBrokers = 5
@@ -62,7 +65,7 @@ func (s *site) launch(ids ...metadata.BrokerID) {
 		err := os.MkdirAll(s.dataDir(id), 0o700)
 		node, started := embedded.StartNode(s.ctx, embedded.NodeConfig{
 			Broker: id, Dir: s.dataDir(id), Addr: s.addrs[id-1],
-			Member: embedded.Config{PeerAddr: s.addrs[id-1], ClientAddr: s.addrs[siteBrokers+id-1], InitialCluster: configured, GaveUp: func(err error) { panic(err) }},
+			Member: embedded.Config{PeerAddr: s.addrs[id-1], ClientAddr: s.addrs[siteBrokers+id-1], InitialCluster: configured, Committed: s.committed, GaveUp: func(err error) { panic(err) }},
 			Use: func(member *clientv3.Client, endpoints []string) {
 				store.SetEndpoints(endpoints)
 				store.SetClient(member)
@@ -188,6 +191,38 @@ func TestAFounderIsReplacedWhileItIsAway(t *testing.T) {
 	s.await(1, 2, 4)
 	s.stop(2)
 	s.write(1, 3, 4)
+}
+
+// A member that is behind, and went down before it had noted another one's vote, finds that one
+// although it starts first.
+func TestAMemberFindsOneThatItHasNotHeardOf(t *testing.T) {
+	s := newSite(t, 3)
+	s.start(1, 2, 3)
+	s.await(1, 2, 3)
+	s.stop(3)
+	s.write(1, 2)
+	s.stop(1, 2)
+	path := filepath.Join(s.dataDir(3), "etcd-members.json")
+	raw, err := os.ReadFile(path)
+	var roster map[string]any
+	if err := errors.Join(err, json.Unmarshal(raw, &roster)); err != nil {
+		t.Fatal(err)
+	}
+	delete(roster["members"].(map[string]any), "etcd2")
+	raw, err = json.Marshal(roster)
+	if err := errors.Join(err, os.WriteFile(path, raw, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	s.committed = func(context.Context, string, []string) uint64 { return 1 << 40 }
+	s.launch(3)
+	answered(s.ctx, t, func(context.Context) (any, error) {
+		if s.nodes[3].Behind() == nil {
+			return nil, errors.New("expected broker 3 to be held back")
+		}
+		return nil, nil
+	})
+	s.committed = nil
+	s.start(3, 2)
 }
 
 // A candidate that cannot take its port says so and leaves the members as they are, as does one
