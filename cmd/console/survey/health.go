@@ -104,7 +104,7 @@ func (c *Cluster) judgeLeaders() {
 func (c *Cluster) judgePresence() {
 	for _, b := range c.Brokers {
 		level, cost := Notice, "it has no replicas"
-		then := fmt.Sprintf("or, if it is gone for good and no member of the embedded etcd, say so: `thermocline broker drain %d`", b.ID)
+		then := fmt.Sprintf("or, if it is gone for good, say so: `thermocline broker drain %d`", b.ID)
 		if n := len(c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == b.ID })); n > 0 {
 			level, cost = Warning, fmt.Sprintf("%d of %d shards lack a copy", n, len(c.Shards))
 			then = "and stop no other until it is back"
