@@ -113,11 +113,8 @@ func (s *site) cluster() (*metadata.Cluster, []metadata.BrokerID) {
 	defer s.mu.Unlock()
 	c := &metadata.Cluster{}
 	for id := metadata.BrokerID(1); id <= siteBrokers; id++ {
-		b := &metadata.Broker{ID: id}
-		if node := s.nodes[id]; node != nil {
-			b.Alive, b.EtcdAddr = true, node.Addr()
-		}
-		c.Brokers = append(c.Brokers, b)
+		// A broker's row keeps its address while it is away.
+		c.Brokers = append(c.Brokers, &metadata.Broker{ID: id, Alive: s.nodes[id] != nil, EtcdAddr: s.addrs[id-1]})
 	}
 	return c, s.drained
 }
