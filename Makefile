@@ -65,9 +65,9 @@ vet: ## vet the code
 # Nothing of it is run, so the compiler need not optimize.
 cross: UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
 cross: export GOGC = 400
-cross: ## compile and vet for macOS and Linux on arm64, and compile the binary for Windows; QUICK=1: the binary for macOS and Windows
-	for os in $(if $(QUICK),,darwin linux); do GOOS=$$os GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) $$($(GO) list ./... | grep -vE '/localstack/(hosts|chaos)$$') || exit 1; done
-	for target in darwin/arm64 $(if $(QUICK),,linux/arm64) windows/amd64; do GOOS=$${target%/*} GOARCH=$${target#*/} $(GO) build $(UNOPTIMIZED) -ldflags="-s -w" -o /dev/null ./cmd/thermocline || exit 1; done
+cross: ## compile and vet for macOS and Linux on arm64, and compile the binary for Windows
+	for os in darwin linux; do GOOS=$$os GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) $$($(GO) list ./... | grep -vE '/localstack/(hosts|chaos)$$') || exit 1; done
+	for target in darwin/arm64 linux/arm64 windows/amd64; do GOOS=$${target%/*} GOARCH=$${target#*/} $(GO) build $(UNOPTIMIZED) -ldflags="-s -w" -o /dev/null ./cmd/thermocline || exit 1; done
 
 lint: ## golangci-lint on the Go files that are newer than the release f4d1283; ruff and mypy on such Python files
 	TAGS="$(TAGS)" ./.ci/lint
