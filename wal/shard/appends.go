@@ -39,6 +39,7 @@ type appends struct {
 	// write.
 	written    wal.HardState
 	stash      *wal.HardState
+	hardSlab   slab[wal.HardState]
 	generation uint64
 	// refuseUntil: messages with payloads are dropped up to this tick.
 	refuseUntil uint64
@@ -64,7 +65,12 @@ type inflightAppend struct {
 }
 
 // state takes a new hard state, which the next append carries.
-func (s *appends) state(hard wal.HardState) { s.stash = &hard }
+func (s *appends) state(hard wal.HardState) {
+	if s.stash == nil {
+		s.stash = s.hardSlab.new()
+	}
+	*s.stash = hard
+}
 
 func (s *appends) voted() bool {
 	return s.stash != nil && (s.stash.Term != s.written.Term || s.stash.Vote != s.written.Vote)

@@ -114,7 +114,7 @@ func (c *Core) apply(e *raftpb.Entry) bool {
 	case e.GetType() != raftpb.EntryNormal:
 		change, by, ok := parseChange(e)
 		if refused = !ok || by.term != term; !refused {
-			c.members.conf = c.rn.ApplyConfChange(change)
+			c.members.conf = c.rn.library().ApplyConfChange(change)
 			c.snapshots.noteJoining(change, index)
 			c.published.again = true
 		}

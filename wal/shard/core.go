@@ -63,7 +63,7 @@ type Core struct {
 	o         Options
 	at        standing
 	published published
-	rn        *raft.RawNode
+	rn        *node
 	st        *storage
 	table     *payloadTable
 
@@ -144,9 +144,9 @@ func NewCore(o Options) (*Core, error) {
 // index applied.
 func (c *Core) beginRaft() (err error) {
 	msgSize := uint64(entriesPerMessage * descriptorWire)
-	c.rn, err = raft.NewRawNode(&raft.Config{
+	c.rn, err = newNode(c, &raft.Config{
 		ID: uint64(c.o.ID), ElectionTick: c.o.ElectionTicks, HeartbeatTick: c.o.HeartbeatTicks,
-		Storage: c.st, Applied: c.at.applied, AsyncStorageWrites: true,
+		Applied: c.at.applied, AsyncStorageWrites: true,
 		MaxSizePerMsg: msgSize, MaxCommittedSizePerReady: applyingEntriesMax * descriptorWire,
 		MaxUncommittedEntriesSize: c.o.RaftUncommittedBytes,
 		MaxInflightMsgs:           inflightEntries, MaxInflightBytes: inflightEntries * descriptorWire,
@@ -175,7 +175,7 @@ func (c *Core) Tick() {
 	}
 	tick := c.at.tick
 	c.clock.tick(c.rn, &c.o, &c.at, c.members.conf.GetVoters())
-	if c.outbound.transfer.asked && c.rn.BasicStatus().LeadTransferee == 0 {
+	if c.outbound.transfer.asked && c.rn.library().BasicStatus().LeadTransferee == 0 {
 		c.outbound.transfer = transfer{}
 	}
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
@@ -207,7 +207,7 @@ func (c *Core) Propose(ps []*Proposal, nowUnixMilli int64) {
 func (c *Core) offer(e *pending) {
 	var err error
 	if e.change != nil {
-		err = c.rn.ProposeConfChange(e.change)
+		err = c.rn.library().ProposeConfChange(e.change)
 	} else {
 		err = c.rn.Propose(e.desc)
 	}

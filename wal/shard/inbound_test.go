@@ -134,7 +134,7 @@ func TestAnEmptyReplicaHasNoVote(t *testing.T) {
 	empty.core.Step(&transport.Inbound{Shard: uint32(testShard), From: 1, To: 4, Raft: &raftpb.Message{
 		Type: raftpb.MsgVote.Enum(), From: new(uint64(1)), To: new(uint64(4)), Term: new(uint64(9)), Index: new(uint64(1)), LogTerm: new(uint64(1)),
 	}})
-	if vote := empty.core.rn.BasicStatus().HardState.GetVote(); vote != 0 {
+	if vote := empty.core.rn.library().BasicStatus().HardState.GetVote(); vote != 0 {
 		t.Errorf("it has voted for %d", vote)
 	}
 }

@@ -138,7 +138,7 @@ func (s *inSync) current() InSync {
 }
 
 // gate is the index up to which the set lets entries be acknowledged.
-func (s *inSync) gate(rn *raft.RawNode) uint64 {
+func (s *inSync) gate(rn *node) uint64 {
 	if !s.kept() || s.at.commit <= s.at.hw {
 		return math.MaxUint64
 	}
@@ -160,7 +160,7 @@ func (s *inSync) retains(changes []*raftpb.ConfChangeSingle) ReplicaID {
 }
 
 // leastMatch is the index up to which all chosen replicas hold the log durably.
-func leastMatch(rn *raft.RawNode, chosen func(ReplicaID) bool) uint64 {
+func leastMatch(rn *node, chosen func(ReplicaID) bool) uint64 {
 	least := uint64(math.MaxUint64)
 	rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if chosen(ReplicaID(id)) {
@@ -172,7 +172,7 @@ func leastMatch(rn *raft.RawNode, chosen func(ReplicaID) bool) uint64 {
 
 // tick decides anew who is wanted. late is by how many ticks the driver runs late. It tells
 // whether the members have changed.
-func (s *inSync) tick(rn *raft.RawNode, late int) (changed bool) {
+func (s *inSync) tick(rn *node, late int) (changed bool) {
 	if !s.kept() {
 		return false
 	}
@@ -237,7 +237,7 @@ func (s *inSync) aboutToGo(id ReplicaID) bool {
 }
 
 // due returns the record that is to be written now, or nil.
-func (s *inSync) due(rn *raft.RawNode) *InSyncRecord {
+func (s *inSync) due(rn *node) *InSyncRecord {
 	if !s.kept() || s.writing || s.at.tick < s.againTick || s.confirmed && slices.Equal(s.wanted, s.promised) {
 		return nil
 	}
@@ -345,7 +345,7 @@ func (p *pace) begin(tick uint64) {
 }
 
 // measure looks at the voters, once in a tick.
-func (p *pace) measure(rn *raft.RawNode, voters []ReplicaID, at *standing) {
+func (p *pace) measure(rn *node, voters []ReplicaID, at *standing) {
 	maps.DeleteFunc(p.voters, func(id ReplicaID, _ *voterPace) bool { return !slices.Contains(voters, id) })
 	for _, id := range voters {
 		v := p.voters[id]

@@ -3,8 +3,6 @@ package shard
 import (
 	"maps"
 	"slices"
-
-	"go.etcd.io/raft/v3"
 )
 
 // leases let a leader go on without a replica while the store cannot record that.
@@ -22,7 +20,7 @@ type leases struct {
 }
 
 // tickLeases follows the choice of who is wanted.
-func (s *inSync) tickLeases(rn *raft.RawNode) {
+func (s *inSync) tickLeases(rn *node) {
 	l, o := &s.leases, s.o.InSync
 	l.expired = nil
 	unwanted := func(id ReplicaID) bool { return slices.Contains(s.promised, id) && !slices.Contains(s.wanted, id) }

@@ -173,7 +173,7 @@ func (m *membership) await(learner, leaving ReplicaID, tick uint64) {
 
 // promotion is the change that makes the candidate a voter, if it is known to hold,
 // durably, all that is committed at this moment; else nil.
-func (m *membership) promotion(rn *raft.RawNode, at *standing, set *inSync) []*raftpb.ConfChangeSingle {
+func (m *membership) promotion(rn *node, at *standing, set *inSync) []*raftpb.ConfChangeSingle {
 	if m.candidate == 0 || at.tick > m.until || m.proposed == at.term {
 		return nil
 	}
@@ -190,7 +190,7 @@ func (m *membership) promotion(rn *raft.RawNode, at *standing, set *inSync) []*r
 
 // pause stops intake for at most so many ticks when a learner follows closely, and
 // under load still never has everything at one moment. last is the log's last index.
-func (m *membership) pause(rn *raft.RawNode, tick, last uint64, ticks int) {
+func (m *membership) pause(rn *node, tick, last uint64, ticks int) {
 	if m.candidate == 0 || tick > m.until || tick < m.pauseNext || tick < m.since+pauseAfterTicks {
 		return
 	}
@@ -203,7 +203,7 @@ func (m *membership) pause(rn *raft.RawNode, tick, last uint64, ticks int) {
 }
 
 // progress is how far a leader knows a replica to be.
-func progress(rn *raft.RawNode, id ReplicaID) (found tracker.Progress, ok bool) {
+func progress(rn *node, id ReplicaID) (found tracker.Progress, ok bool) {
 	rn.WithProgress(func(at uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if at == uint64(id) {
 			found, ok = pr, true
@@ -214,7 +214,7 @@ func progress(rn *raft.RawNode, id ReplicaID) (found tracker.Progress, ok bool) 
 
 // successor is the voter with the longest log, among those that answer and may lead;
 // 0 without one.
-func successor(rn *raft.RawNode, may func(ReplicaID) bool) (best ReplicaID) {
+func successor(rn *node, may func(ReplicaID) bool) (best ReplicaID) {
 	var match uint64
 	rn.WithProgress(func(id uint64, typ raft.ProgressType, pr tracker.Progress) {
 		if typ == raft.ProgressTypePeer && may(ReplicaID(id)) && pr.RecentActive && (best == 0 || pr.Match > match) {
@@ -226,7 +226,7 @@ func successor(rn *raft.RawNode, may func(ReplicaID) bool) (best ReplicaID) {
 
 // heir is the successor of a leader that leaves: the first of target, if that has all up to hw.
 // None whose volume is full is handed over to.
-func heir(rn *raft.RawNode, target []ReplicaID, hw uint64, full func(ReplicaID) bool) ReplicaID {
+func heir(rn *node, target []ReplicaID, hw uint64, full func(ReplicaID) bool) ReplicaID {
 	if pr, _ := progress(rn, target[0]); !full(target[0]) && pr.RecentActive && !pr.IsLearner && pr.Match >= hw {
 		return target[0]
 	}

@@ -24,23 +24,32 @@ type outbound struct {
 
 	transfer transfer
 	messages []*transport.Message
+	slab     slab[outboundMessage]
+}
+
+// outboundMessage has room for the payload of one entry, which is all that most appends have.
+type outboundMessage struct {
+	transport.Message
+	payload [1]transport.Payload
 }
 
 // send hands a message to the transport, with the payloads that its entries
 // name and our high watermark beside it.
-func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
+func (ob *outbound) send(rn *node, m *raftpb.Message) {
 	if ob.at.failed != nil || ob.at.withholds(m, true) || ob.guard.withholds(m) {
 		return
 	}
 	ob.guard.sending(m)
-	out := &transport.Message{
+	memory := ob.slab.new()
+	out := &memory.Message
+	*out = transport.Message{
 		Shard: uint32(ob.o.Shard), From: uint64(ob.o.ID), To: m.GetTo(), HW: ob.at.hw, Raft: m,
 	}
 	switch m.GetType() {
 	case raftpb.MsgSnap:
 		src := ob.snapshots.stream(out.To, m.GetSnapshot().GetMetadata(), ob.st, ob.at.tick)
 		if src == nil {
-			rn.ReportSnapshot(out.To, raft.SnapshotFailure)
+			rn.library().ReportSnapshot(out.To, raft.SnapshotFailure)
 			return
 		}
 		src.open, src.table, out.Snapshot = ob.o.OpenSnapshot, ob.table, src
@@ -61,7 +70,7 @@ func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
 			continue
 		}
 		if out.Payloads == nil {
-			out.Payloads = make([]transport.Payload, len(m.GetEntries()))
+			out.Payloads = append(memory.payload[:], make([]transport.Payload, len(m.GetEntries())-1)...)
 		}
 		out.Payloads[i] = ob.table.send(e.GetIndex(), e.GetTerm(), n, ob.o.SendPinBytes)
 	}
@@ -69,7 +78,7 @@ func (ob *outbound) send(rn *raft.RawNode, m *raftpb.Message) {
 }
 
 // sendReceipts anticipates Raft's responses to an append, if its leader has asked for that.
-func (ob *outbound) sendReceipts(rn *raft.RawNode, responses []*raftpb.Message) {
+func (ob *outbound) sendReceipts(rn *node, responses []*raftpb.Message) {
 	for _, m := range responses {
 		if receipt := ob.receipts.receiptFor(m); receipt != nil {
 			ob.send(rn, receipt)
@@ -79,7 +88,7 @@ func (ob *outbound) sendReceipts(rn *raft.RawNode, responses []*raftpb.Message) 
 
 // handOver lets another replica take over, if it is time. The heartbeat before it
 // goes the same lane.
-func (ob *outbound) handOver(rn *raft.RawNode, stalled bool) {
+func (ob *outbound) handOver(rn *node, stalled bool) {
 	m := ob.transfer.message
 	if m == nil || ob.at.commit < ob.at.end || ob.at.hw < ob.at.end && !stalled && !ob.at.straggling.behind {
 		return
@@ -132,8 +141,8 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 		to = successor(c.rn, func(id ReplicaID) bool { return id != c.o.ID && !c.room.volumeFull(id) })
 	}
 	if to != 0 && !c.room.volumeFull(to) {
-		c.rn.TransferLeader(uint64(to))
-		c.outbound.transfer.asked = c.rn.BasicStatus().LeadTransferee != 0
+		c.rn.library().TransferLeader(uint64(to))
+		c.outbound.transfer.asked = c.rn.library().BasicStatus().LeadTransferee != 0
 		c.advance()
 	}
 	return c.outbound.transfer.asked
@@ -142,7 +151,7 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 // Unreachable tells Raft that messages to a peer were dropped.
 func (c *Core) Unreachable(to ReplicaID) {
 	if c.at.steps() {
-		c.rn.ReportUnreachable(uint64(to))
+		c.rn.library().ReportUnreachable(uint64(to))
 		c.advance()
 	}
 }

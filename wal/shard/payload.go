@@ -33,6 +33,9 @@ type payloadTable struct {
 	pinned    int // bytes held by peers' sends
 
 	hits, misses uint64
+
+	payloadSlab slab[payload]
+	refSlab     slab[payloadRef]
 }
 
 type payload struct {
@@ -55,7 +58,8 @@ func (t *payloadTable) add(index, term uint64, buf []byte, tick uint64) *payload
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.dropLocked(index)
-	p := &payload{index: index, term: term, buf: buf, refs: 2, resident: true, addedTick: tick}
+	p := t.payloadSlab.new()
+	*p = payload{index: index, term: term, buf: buf, refs: 2, resident: true, addedTick: tick}
 	t.byIndex[index] = p
 	if len(t.byIndex) == 1 {
 		t.low, t.high = index, index
@@ -190,9 +194,10 @@ type payloadRef struct {
 // reference is strong; beyond that a slow peer's payloads are read back from
 // the log, unless they cannot be read there yet.
 func (t *payloadTable) send(index, term uint64, n, pinBytes int) *payloadRef {
-	h := &payloadRef{t: t, index: index, term: term, n: n}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	h := t.refSlab.new()
+	*h = payloadRef{t: t, index: index, term: term, n: n}
 	p := t.byIndex[index]
 	if p == nil || p.term != term || (p.written && t.pinned+n > pinBytes) {
 		return h

@@ -37,6 +37,8 @@ type proposals struct {
 	repeats []repeat
 	// taking are the proposals that pack is at work on.
 	taking   []*waiter
+	slots    []slot
+	descSlab slab[[DescriptorLen]byte]
 	draining bool
 	// entries and bytes count what is under way and not applied.
 	entries, bytes int
@@ -52,6 +54,11 @@ type pending struct {
 	change           *raftpb.ConfChangeV2
 	synced           bool
 	resolved         bool
+
+	// Most entries have one item with one waiter, and need no memory but this.
+	item  [1]item
+	ref   [1]slotRef
+	alone [1]*pending
 }
 
 // item is one command inside an entry, and everyone who shares its fate.
@@ -97,7 +104,7 @@ func (p *proposals) refusal() error {
 // pack makes payloads of the proposals' commands, in order, and hands each entry to
 // offer before it begins the next. Whoever cannot be taken is answered at once.
 func (p *proposals) pack(ps []*Proposal, nowUnixMilli int64, offer func(*pending)) {
-	var batch []slot
+	batch := p.slots
 	size := 0
 	for _, pr := range ps {
 		if len(pr.Commands) == 0 {
@@ -114,6 +121,7 @@ func (p *proposals) pack(ps []*Proposal, nowUnixMilli int64, offer func(*pending
 			}
 			if len(batch) > 0 && size+n > p.o.PayloadBytes {
 				p.seal(batch, size, nowUnixMilli, offer)
+				clear(batch)
 				batch, size = batch[:0], 0
 			}
 			batch = append(batch, slot{cmd, slotRef{w, i}})
@@ -123,8 +131,9 @@ func (p *proposals) pack(ps []*Proposal, nowUnixMilli int64, offer func(*pending
 	if len(batch) > 0 {
 		p.seal(batch, size, nowUnixMilli, offer)
 	}
+	clear(batch)
 	clear(p.taking)
-	p.taking = p.taking[:0]
+	p.slots, p.taking = batch[:0], p.taking[:0]
 }
 
 // seal lets the state machine prepare commands into one payload of at most size
@@ -136,7 +145,9 @@ func (p *proposals) seal(batch []slot, size int, now int64, offer func(*pending)
 		}
 		return
 	}
-	e := &pending{term: p.at.term, items: make([]item, 0, len(batch))}
+	e := &pending{term: p.at.term}
+	e.items = slices.Grow(e.item[:0], len(batch))
+	refs := slices.Grow(e.ref[:0], len(batch))
 	buf := p.o.Buffers.Get(size)[:0]
 	for _, s := range batch {
 		p.nextTicket++
@@ -152,7 +163,8 @@ func (p *proposals) seal(batch []slot, size int, now int64, offer func(*pending)
 			p.share(s.ref, prep)
 		default:
 			p.tickets[p.nextTicket] = ticketAt{e, len(e.items)}
-			e.items = append(e.items, item{ticket: p.nextTicket, result: prep.Result, refs: []slotRef{s.ref}})
+			refs = append(refs, s.ref)
+			e.items = append(e.items, item{ticket: p.nextTicket, result: prep.Result, refs: slices.Clip(refs[len(refs)-1:])})
 		}
 	}
 	if len(e.items) == 0 {
@@ -165,7 +177,7 @@ func (p *proposals) seal(batch []slot, size int, now int64, offer func(*pending)
 		Kind: KindItems, PayloadLen: uint32(len(buf)), Term: e.term, HW: p.at.hw,
 		ID:            PayloadID{p.o.ID, e.seq},
 		TimeUnixMilli: now, PayloadCRC: crc32.Checksum(buf, castagnoli),
-	}.Append(make([]byte, 0, DescriptorLen))
+	}.Append(p.descSlab.new()[:0])
 	p.begin(e)
 	offer(e)
 }
@@ -232,7 +244,7 @@ func (p *proposals) bind(id PayloadID, index uint64) (payload []byte) {
 	}
 	delete(p.bySeq, e.seq)
 	e.index = index
-	p.byIndex[index] = append(p.byIndex[index], e)
+	p.byIndex[index] = append(append(e.alone[:0], p.byIndex[index]...), e)
 	payload, e.buf = e.buf, nil
 	return payload
 }

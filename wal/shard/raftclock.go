@@ -39,7 +39,7 @@ func (k *raftClock) due(electionTicks int) bool {
 // Safety does not rest on this. What the home asks for is a pre-vote, which
 // nobody grants who hears from a leader or has the longer log; and a home that is
 // away costs the others one election timeout, once.
-func (k *raftClock) tick(rn *raft.RawNode, o *Options, at *standing, voters []uint64) {
+func (k *raftClock) tick(rn *node, o *Options, at *standing, voters []uint64) {
 	if k.begun || at.lead != 0 || !slices.Contains(voters, uint64(o.Home)) {
 		k.begun = true
 		if k.due(o.ElectionTicks) {
@@ -60,8 +60,8 @@ func (k *raftClock) tick(rn *raft.RawNode, o *Options, at *standing, voters []ui
 	rn.Tick()
 	// A candidate has all the votes it needs for being one: asking anew would
 	// throw away the answers that are on their way.
-	if s := rn.BasicStatus().RaftState; at.tick%campaignEvery == 0 && (s == raft.StateFollower || s == raft.StatePreCandidate) {
-		_ = rn.Campaign() // Raft answers this with nil alone
+	if s := rn.library().BasicStatus().RaftState; at.tick%campaignEvery == 0 && (s == raft.StateFollower || s == raft.StatePreCandidate) {
+		_ = rn.library().Campaign() // Raft answers this with nil alone
 	}
 }
 

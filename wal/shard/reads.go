@@ -2,8 +2,6 @@ package shard
 
 import (
 	"encoding/binary"
-
-	"go.etcd.io/raft/v3"
 )
 
 // readWaitersMax bounds the reads that wait for a confirmation of leadership.
@@ -51,10 +49,10 @@ func (r *reads) next() (name []byte, ok bool) {
 }
 
 // ask begins a round at Raft, if one is due.
-func (r *reads) ask(rn *raft.RawNode, stats *Stats) {
+func (r *reads) ask(rn *node, stats *Stats) {
 	if name, ok := r.next(); ok {
 		stats.ReadRounds.Add(1)
-		rn.ReadIndex(name)
+		rn.library().ReadIndex(name)
 	}
 }
 

@@ -286,7 +286,7 @@ func diverged(index uint64) error {
 
 // inspect looks at a message from a peer for signs of a rollback, here or at the sender. With any,
 // Raft is not to see it; an error takes the replica out of service.
-func (g *rollbackGuard) inspect(rn *raft.RawNode, in *inbound, m *raftpb.Message) (drop bool, _ error) {
+func (g *rollbackGuard) inspect(rn *node, in *inbound, m *raftpb.Message) (drop bool, _ error) {
 	if g.withholds(m) {
 		return true, nil
 	}

@@ -128,7 +128,7 @@ func TestDivergedHistoriesAreNotMixed(t *testing.T) {
 			for _, rollBack := range rollBacks {
 				rollBack()
 			}
-			c.must(l.core.rn.Campaign()) // no split vote takes it to another term
+			c.must(l.core.rn.library().Campaign()) // no split vote takes it to another term
 			l.core.advance()
 			c.settle()
 			next := c.leader()

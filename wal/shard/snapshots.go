@@ -149,7 +149,7 @@ func (c *Core) decideSnapshot() {
 	}
 	trim := min(c.o.StateMachine.TrimmableIndex(), at.applied)
 	if len(c.committed.queue) > 0 { // apply waits in the middle of what Raft has handed out, and may read again
-		trim = min(trim, c.rn.BasicStatus().Applied)
+		trim = min(trim, c.rn.library().BasicStatus().Applied)
 	}
 	if !s.timing.due(at.tick, c.st.trimmed, trim, &c.o, c.st.bytesThrough) {
 		return
@@ -160,6 +160,7 @@ func (c *Core) decideSnapshot() {
 		s.timing.again(at.tick + 1)
 		return
 	}
+	c.rn.library() // It must have had the entries that this snapshot trims.
 	img := c.o.StateMachine.Image()
 	term, err := c.st.Term(at.applied)
 	if err == nil && img.Index() != at.applied {
@@ -225,7 +226,7 @@ func (c *Core) SnapshotSent(to ReplicaID, err error) {
 	} else {
 		s.retries.succeeded(to)
 	}
-	c.rn.ReportSnapshot(uint64(to), status)
+	c.rn.library().ReportSnapshot(uint64(to), status)
 	c.advance()
 }
 

@@ -43,7 +43,7 @@ type PeerStatus struct {
 
 // Status describes the replica; it is called on the core's goroutine.
 func (c *Core) Status() Status {
-	st := c.rn.Status()
+	st := c.rn.library().Status()
 	c.table.mu.Lock()
 	cache, hits, misses := c.table.resident, c.table.hits, c.table.misses
 	c.table.mu.Unlock()

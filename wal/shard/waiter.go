@@ -1,5 +1,7 @@
 package shard
 
+import "slices"
+
 // waiter collects the outcomes of one proposal, and answers it when it has all.
 type waiter struct {
 	p        *Proposal
@@ -7,11 +9,17 @@ type waiter struct {
 	answered []bool
 	left     int // outcomes to come
 	uncopied int // commands not yet prepared
+
+	// Most proposals have one command, and need no memory but this.
+	outcome     [1]Outcome
+	oneAnswered [1]bool
 }
 
 func newWaiter(p *Proposal) *waiter {
 	n := len(p.Commands)
-	return &waiter{p: p, outcomes: make([]Outcome, n), answered: make([]bool, n), left: n, uncopied: n}
+	w := &waiter{p: p, left: n, uncopied: n}
+	w.outcomes, w.answered = slices.Grow(w.outcome[:0], n)[:n], slices.Grow(w.oneAnswered[:0], n)[:n]
+	return w
 }
 
 // abandon answers whatever of a proposal is still open.
