@@ -5,6 +5,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"thermocline/wal/vfs"
 )
 
 // Bounds of the Writer's queue and groups.
@@ -41,8 +43,8 @@ type Writer struct {
 	stopped  bool // the goroutine takes nothing any more
 	stopErr  error
 
-	wake   chan struct{} // has room for one: there is something to do
-	mends  chan func()   // has room for one
+	wake   *vfs.Bell   // there is something to do
+	mends  chan func() // has room for one
 	done   chan struct{}
 	failed chan struct{}
 	err    error // of the final Close
@@ -61,7 +63,7 @@ func NewWriter(l *Log) *Writer {
 	}
 	w := &Writer{
 		log:    l,
-		wake:   make(chan struct{}, 1),
+		wake:   vfs.NewBell(l.fs),
 		mends:  make(chan func(), 1),
 		done:   make(chan struct{}),
 		failed: make(chan struct{}),
@@ -113,12 +115,7 @@ func (w *Writer) submit(a *Append, wait bool) {
 	w.signal()
 }
 
-func (w *Writer) signal() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
-}
+func (w *Writer) signal() { w.wake.Ring() }
 
 // RemoveShard drops a shard from the log and waits until that is durable.
 func (w *Writer) RemoveShard(id ShardID) error {
@@ -212,14 +209,14 @@ func (w *Writer) Close() error {
 // run is the goroutine.
 func (w *Writer) run() {
 	defer close(w.done)
-	idle := time.NewTimer(closeAfter)
-	defer idle.Stop()
+	defer w.wake.Close()
+	idle := time.Now().Add(closeAfter)
 	for {
 		w.log.recycler.watchVolume()
 		select {
 		case mend := <-w.mends:
 			mend()
-			idle.Reset(closeAfter)
+			idle = time.Now().Add(closeAfter)
 		default:
 		}
 		_, _ = w.ahead.step(), w.change.step() // as below
@@ -231,7 +228,7 @@ func (w *Writer) run() {
 				w.err = w.log.Close()
 				return
 			}
-			if !w.rest(idle) {
+			if !w.rest(&idle) {
 				return
 			}
 			continue
@@ -241,7 +238,7 @@ func (w *Writer) run() {
 			w.giveUp()
 			return
 		}
-		idle.Reset(closeAfter)
+		idle = time.Now().Add(closeAfter)
 	}
 }
 
@@ -307,17 +304,16 @@ func (w *Writer) take() (group []*Append, stopping bool) {
 
 // rest waits for work and closes the log's end meanwhile. It returns false when
 // that failed, and the log is given up.
-func (w *Writer) rest(idle *time.Timer) bool {
-	select {
-	case <-w.wake:
-	case <-idle.C:
-		if err := w.log.Idle(); err != nil {
-			w.giveUp()
-			return false
-		}
-		if w.log.o.Headroom > 0 {
-			idle.Reset(lookAtVolume)
-		}
+func (w *Writer) rest(idle *time.Time) bool {
+	if w.wake.Wait(*idle) {
+		return true
+	}
+	if err := w.log.Idle(); err != nil {
+		w.giveUp()
+		return false
+	}
+	if *idle = (time.Time{}); w.log.o.Headroom > 0 {
+		*idle = time.Now().Add(lookAtVolume)
 	}
 	return true
 }
@@ -354,7 +350,7 @@ func (w *Writer) giveUp() {
 		if stopping {
 			break
 		}
-		<-w.wake
+		w.wake.Wait(time.Time{})
 	}
 	w.err = errors.Join(w.log.Err(), w.log.Close())
 }

@@ -258,9 +258,10 @@ func parseFrame(head, rest []byte, count int) (in *Inbound, lengths []byte, err 
 // more memory than one payload beyond what it brought.
 func (f *frameReader) payloads(in *Inbound, lengths []byte) error {
 	if len(lengths) == 0 {
+		in.Payloads = nil
 		return nil
 	}
-	in.Payloads = make([][]byte, len(lengths)/4)
+	in.Payloads = append(in.Payloads, make([][]byte, len(lengths)/4)...)
 	for i := range in.Payloads {
 		n := int(binary.LittleEndian.Uint32(lengths[4*i:]))
 		if n == 0 {

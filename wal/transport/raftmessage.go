@@ -19,6 +19,7 @@ type received struct {
 	kind    raftpb.MessageType
 	numbers [12]uint64 // by field number
 	entry   [1]*raftpb.Entry
+	payload [1][]byte
 }
 
 // receivedEntry stays in memory for as long as the log has the entry.
@@ -32,7 +33,7 @@ type receivedEntry struct {
 // decodeInbound decodes a Raft message. The result shares nothing with b.
 func decodeInbound(b []byte) (*Inbound, error) {
 	r := &received{}
-	r.Raft = &r.message
+	r.Raft, r.Payloads = &r.message, r.payload[:0]
 	if r.decode(b) {
 		return &r.Inbound, nil
 	}

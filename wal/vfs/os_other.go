@@ -5,6 +5,7 @@ package vfs
 import (
 	"bytes"
 	"os"
+	"time"
 )
 
 // gathers would keep the buffers of direct writes, which only Linux has.
@@ -34,3 +35,14 @@ func (o osFile) Size() (int64, error) {
 func (o osFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
 	return o.WriteAt(bytes.Join(bufs, nil), off)
 }
+
+// polledBell needs an eventfd, which only Linux has.
+type polledBell struct{}
+
+func newPolledBell() *polledBell { return nil }
+
+func (*polledBell) ring() {}
+
+func (*polledBell) wait(time.Time) bool { return false }
+
+func (*polledBell) close() {}
