@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"thermocline/ingest/yield"
+	"thermocline/wal/sleep"
 )
 
 // Yield holds cold work back while it slows producers down, until ctx ends.
 func (s *Server) Yield(ctx context.Context) {
 	const produceKey = 0
 	var c yield.Controller
-	tick := time.NewTicker(yield.Every)
+	tick := time.NewTimer(sleep.UntilNext(yield.Every))
 	defer tick.Stop()
 	requests, waited := s.wire.Answered(produceKey)
 	other := cmp.Or(s.settings.cfg.OtherColdBytes, new(atomic.Int64))
@@ -21,12 +22,14 @@ func (s *Server) Yield(ctx context.Context) {
 	for {
 		select {
 		case <-tick.C:
+			tick.Reset(sleep.UntilNext(yield.Every))
 		case <-ctx.Done():
 			return
 		}
 		r, w, sent := requests, waited, cold
 		requests, waited = s.wire.Answered(produceKey)
 		cold = s.fetch.Stats().ColdBytes + other.Load()
-		s.settings.cfg.ColdPace.Store(c.Look(yield.Seen{Produces: requests - r, Delay: waited - w, Cold: cold - sent}))
+		seen := yield.Seen{Produces: requests - r, Delay: waited - w, Cold: cold - sent, Idle: requests == r && s.wire.Unanswered(produceKey) == 0}
+		s.settings.cfg.ColdPace.Store(c.Look(seen))
 	}
 }

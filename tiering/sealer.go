@@ -172,7 +172,7 @@ func (s *Sealer) do(ctx context.Context, do func(context.Context) error) error {
 }
 
 func (s *Sealer) run(ctx context.Context) {
-	ticker := time.NewTicker(s.o.Tick)
+	ticker := time.NewTimer(sleep.UntilNext(s.o.Tick))
 	defer ticker.Stop()
 	for {
 		select {
@@ -181,6 +181,7 @@ func (s *Sealer) run(ctx context.Context) {
 		case r := <-s.rolls:
 			s.begin(r)
 		case <-ticker.C:
+			ticker.Reset(sleep.UntilNext(s.o.Tick))
 		}
 		s.work(ctx)
 	}

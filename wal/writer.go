@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"thermocline/wal/sleep"
 	"thermocline/wal/vfs"
 )
 
@@ -313,7 +314,7 @@ func (w *Writer) rest(idle *time.Time) bool {
 		return false
 	}
 	if *idle = (time.Time{}); w.log.o.Headroom > 0 {
-		*idle = time.Now().Add(lookAtVolume)
+		*idle = time.Now().Add(sleep.UntilNext(lookAtVolume))
 	}
 	return true
 }

@@ -44,6 +44,7 @@ func (c *reader) loop() {
 			r.frame.release()
 			return
 		}
+		c.srv.stats.keys[r.api.Key].unanswered.Add(1)
 		c.handle(r)
 		r.frame.release()
 	}

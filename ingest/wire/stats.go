@@ -13,7 +13,7 @@ const LatencyBuckets = 28
 // keyCounters count one API key's requests.
 type keyCounters struct {
 	requests, errors, bytesIn, bytesOut atomic.Int64
-	latencyMicros                       atomic.Int64
+	latencyMicros, unanswered           atomic.Int64
 	latency                             [LatencyBuckets]atomic.Int64
 }
 
@@ -76,6 +76,9 @@ func (s *Server) Answered(key int16) (requests int64, waited time.Duration) {
 	k := &s.stats.keys[key]
 	return k.requests.Load(), time.Duration(k.latencyMicros.Load()) * time.Microsecond
 }
+
+// Unanswered is how many requests of an API key are under way.
+func (s *Server) Unanswered(key int16) int64 { return s.stats.keys[key].unanswered.Load() }
 
 // Stats returns a snapshot of the counters.
 func (s *Server) Stats() Stats {

@@ -75,6 +75,7 @@ func (w *writer) dispose() {
 		w.answered = w.answered || !greeting(r.api.Key)
 		r.dispose()
 		w.conn.unanswered.Add(-1)
+		w.conn.srv.stats.keys[r.api.Key].unanswered.Add(-1)
 	}
 	clear(w.taken)
 	clear(w.bufs)

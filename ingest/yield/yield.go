@@ -35,6 +35,8 @@ const (
 	slowLeast = 250
 	// fade is what a request counts for after a look, busy how much of them say something.
 	fade, busy = 0.6, 2
+	// stopped is so many recent requests that a look without any is no chance.
+	stopped = 20
 	// settle is how many looks it takes until what was before has faded away.
 	settle = 4
 	// trust is for how many looks a calm is good.
@@ -46,6 +48,8 @@ type Seen struct {
 	Produces int64         // requests of producers that were answered
 	Delay    time.Duration // what all of them together have waited
 	Cold     int64         // bytes from the store that were sent to consumers
+	// Idle: no request of a producer was answered, and none waits.
+	Idle bool
 }
 
 // Controller is the state between looks. It has no clock: its owner calls Look once
@@ -88,10 +92,10 @@ func (c *Controller) Look(s Seen) int64 {
 		}
 		c.rate = Least
 	case delay > max(slow*c.calm, c.calm+slowLeast):
-		if c.rate == 0 || c.rate > used {
-			c.rate = used
+		if c.rate == 0 { // Producers have just come, and would suffer while a high rate falls.
+			c.rate = begin
 		}
-		c.rate = max(fall*c.rate, Least)
+		c.rate = max(fall*min(c.rate, used), Least)
 	default:
 		c.rate = max(min(rise*c.rate, spare*used), begin)
 	}
@@ -100,6 +104,9 @@ func (c *Controller) Look(s Seen) int64 {
 
 // delay is what a producer's request has taken lately; false when there are too few.
 func (c *Controller) delay(s *Seen) (micros float64, known bool) {
+	if s.Idle && c.produces > stopped { // A steady flow has ended, and need not fade away.
+		c.produces, c.waited = 0, 0
+	}
 	c.produces = fade*c.produces + float64(s.Produces)
 	c.waited = fade*c.waited + float64(s.Delay.Microseconds())
 	return c.waited / max(c.produces, 1), c.produces >= busy

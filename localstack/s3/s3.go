@@ -65,6 +65,8 @@ const (
 	requestsMax    = 1024
 	partsMax       = 10_000
 	copyBytesMax   = 5 << 30 // S3's own; the library refuses all copies when it is unset
+	// bufferBytes stays in the processor's cache. The library allocates it for each ranged GET, by default a megabyte.
+	bufferBytes = 128 << 10
 
 	startWithin = 10 * time.Second
 	// closeWithin is how long Close waits for requests under way.
@@ -126,7 +128,9 @@ func prepareFiles(c Config) (Config, *posix.Posix, error) {
 		return c, nil, err
 	}
 	// ETags of MD5 would take a core for each 600 MB/s, from the brokers beside it.
-	files, err := posix.New(c.Dir, meta.XattrMeta{}, posix.PosixOpts{CopyObjectThreshold: copyBytesMax, ValidateBucketNames: true, DataIntegrityEtag: true, VersioningDir: c.VersionsDir})
+	files, err := posix.New(c.Dir, meta.XattrMeta{}, posix.PosixOpts{
+		CopyObjectThreshold: copyBytesMax, ValidateBucketNames: true, DataIntegrityEtag: true, VersioningDir: c.VersionsDir, IOBufferSize: bufferBytes,
+	})
 	if err != nil {
 		return c, nil, fmt.Errorf("s3 server: %w", err)
 	}

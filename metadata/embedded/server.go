@@ -273,6 +273,8 @@ func (c *Config) embed() (*embed.Config, error) {
 	ec.InitialClusterToken = c.Token
 	ec.TickMs, ec.ElectionMs = uint(c.Tick.Milliseconds()), uint(c.Election.Milliseconds())
 	ec.QuotaBackendBytes = c.QuotaBytes
+	// etcd's log makes writes durable. Its database may follow later, and then wakes an idle broker less often.
+	ec.BackendBatchInterval = time.Second
 	ec.AutoCompactionMode, ec.AutoCompactionRetention = "periodic", c.History.String()
 	ec.ZapLoggerBuilder = embed.NewZapLoggerBuilder(newZap(c.Logger, c.GaveUp))
 	ec.PeerTLSInfo, ec.ClientTLSInfo = c.TLS.info(), c.TLS.info()

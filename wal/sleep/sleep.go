@@ -15,3 +15,9 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 	return ctx.Err() == nil
 }
+
+// UntilNext returns the time until the clock shows the next multiple of period. Periodic work that is timed
+// by it shares its wake-ups, which cost an idle process more than the work does.
+func UntilNext(period time.Duration) time.Duration {
+	return period - time.Duration(time.Now().UnixNano())%period
+}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-
-	"google.golang.org/protobuf/proto"
 )
 
 // Limits, all checked before anything is allocated by what a frame claims.
@@ -69,7 +67,7 @@ func AppendHeader(dst []byte, m *Message) ([]byte, error) {
 		out = binary.LittleEndian.AppendUint32(out, uint32(n))
 	}
 	raftAt := len(out)
-	out, err := proto.MarshalOptions{}.MarshalAppend(out, m.Raft)
+	out, err := appendMessage(out, m.Raft)
 	if err != nil {
 		return dst, fmt.Errorf("raft message: %w", err)
 	}

@@ -124,3 +124,37 @@ func nextField(b *[]byte) (f field, ok bool) {
 	*b = (*b)[tag+n:]
 	return f, true
 }
+
+// appendMessage writes what proto.Marshal would, without reflection for the messages of the data path.
+func appendMessage(b []byte, m *raftpb.Message) ([]byte, error) {
+	if m.Type == nil || m.Snapshot != nil || m.Reject != nil || m.Vote != nil || m.Responses != nil {
+		return proto.MarshalOptions{}.MarshalAppend(b, m)
+	}
+	b = appendNumber(b, 1, new(uint64(*m.Type)))
+	for i, n := range [...]*uint64{m.To, m.From, m.Term, m.LogTerm, m.Index} {
+		b = appendNumber(b, protowire.Number(2+i), n)
+	}
+	for _, e := range m.Entries {
+		var room [96]byte
+		entry := room[:0]
+		if e.Type != nil {
+			entry = appendNumber(entry, 1, new(uint64(*e.Type)))
+		}
+		b = appendBytes(b, 7, appendBytes(appendNumber(appendNumber(entry, 2, e.Term), 3, e.Index), 4, e.Data))
+	}
+	return appendBytes(appendNumber(appendNumber(b, 8, m.Commit), 11, m.RejectHint), 12, m.Context), nil
+}
+
+func appendNumber(b []byte, field protowire.Number, n *uint64) []byte {
+	if n == nil {
+		return b
+	}
+	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), *n)
+}
+
+func appendBytes(b []byte, field protowire.Number, value []byte) []byte {
+	if value == nil {
+		return b
+	}
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), value)
+}

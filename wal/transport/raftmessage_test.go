@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -22,7 +23,8 @@ func appendOf(t testing.TB, entries int) []byte {
 	return b
 }
 
-// FuzzRaftMessage: whatever the bytes are, they mean what proto.Unmarshal takes them for.
+// FuzzRaftMessage: whatever the bytes are, they mean what proto.Unmarshal takes them for, and that is
+// encoded as proto.Marshal does it.
 func FuzzRaftMessage(f *testing.F) {
 	for entries := range 3 {
 		f.Add(appendOf(f, entries))
@@ -36,6 +38,13 @@ func FuzzRaftMessage(f *testing.F) {
 		in, err := decodeInbound(b)
 		if (err == nil) != (wantErr == nil) || err == nil && !proto.Equal(in.Raft, want) {
 			t.Errorf("expected %v (%v), found %v (%v)", want, wantErr, in.Raft, err)
+		}
+		if err != nil || (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, want) != nil {
+			return
+		}
+		encoded, _ := proto.Marshal(want)
+		if found, err := appendMessage(nil, want); err != nil || !bytes.Equal(found, encoded) {
+			t.Errorf("%v: expected the encoding %x, found %x (%v)", want, encoded, found, err)
 		}
 	})
 }

@@ -201,7 +201,8 @@ func (w *asyncWriter) submit(fd uintptr, b []byte, off int64) bool {
 
 // await returns what pwritev2 would. EAGAIN says that the file system would have had to wait before it could begin.
 func (w *asyncWriter) await() (n uintptr, errno syscall.Errno) {
-	for w.raw.Read(w.done) != nil { // Nothing closes the file, and it has no deadline.
+	if err := w.raw.Read(w.done); err != nil {
+		panic(err) // Nothing closes the file, and it has no deadline. The kernel still uses the buffer.
 	}
 	if w.result.result < 0 {
 		return 0, syscall.Errno(-w.result.result)

@@ -245,7 +245,7 @@ func (w *Witness) Run(ctx context.Context) {
 	if w.o.Directory != nil {
 		_ = w.o.Directory.SetStopToken("") // the first write voids it in any case
 	}
-	for sleep.For(ctx, w.pause()) {
+	for sleep.For(ctx, sleep.UntilNext(w.pause())) {
 		w.settleDoubts(ctx)
 		now := progress{Shards: w.poll(ctx), Etcd: w.etcd()}
 		var err error
