@@ -104,3 +104,28 @@ func TestSlowForAnotherReason(t *testing.T) {
 		}
 	}
 }
+
+// A consumer that catches up right after a load is not held back by its memory, but by producers that hang.
+func TestProducersStop(t *testing.T) {
+	for _, idle := range []bool{true, false} {
+		m := newMachine()
+		m.over(10)
+		if rate := m.c.Look(Seen{Cold: Least, Idle: idle}); (rate == 0) != idle {
+			t.Errorf("no request waits: %v, and the rate is %d", idle, rate)
+		}
+	}
+}
+
+// Producers that come while replays have the machine do not wait for a high rate to fall.
+func TestProducersReturn(t *testing.T) {
+	m := newMachine()
+	wants, each := m.wants, m.each
+	m.wants = 0
+	m.over(5)
+	m.wants, m.each = wants, 0
+	m.over(5)
+	m.each = each
+	if m.look(); m.rate == 0 || m.rate > begin {
+		t.Errorf("expected at most %d bytes a second after the first look, found %d", begin, m.rate)
+	}
+}

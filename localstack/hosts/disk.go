@@ -25,8 +25,8 @@ const (
 var accessOf = map[int32]Access{
 	unix.SYS_PREAD64: Reads, unix.SYS_PREADV: Reads,
 	unix.SYS_PWRITE64: Writes, unix.SYS_PWRITEV: Writes,
-	unix.SYS_PWRITEV2: Writes | Syncs, // the log calls it with RWF_DSYNC
-	unix.SYS_FSYNC:    Syncs, unix.SYS_FDATASYNC: Syncs,
+	unix.SYS_PWRITEV2: Writes | Syncs, unix.SYS_IO_SUBMIT: Writes | Syncs, // the log calls both with RWF_DSYNC
+	unix.SYS_FSYNC: Syncs, unix.SYS_FDATASYNC: Syncs,
 }
 
 // DiskFault is what happens to calls of some kinds: they wait for Delay, then fail with

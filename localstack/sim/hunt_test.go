@@ -27,6 +27,7 @@ var hunts = []hunt{
 	{"shard.ServeBeforeOwnEntry", func(o *Options) { o.Shard.ServeBeforeOwnEntry = true }, "apply-agrees", 23},
 	{"around.AckAtLocalSync", func(o *Options) { o.Around.AckAtLocalSync = true }, "acked-is-there", 1},
 	{"shard.AcknowledgeUncommitted", func(o *Options) { o.Shard.AcknowledgeUncommitted = true }, "durable-majority", 1},
+	{"shard.CountOwnCopyEarly", func(o *Options) { o.Shard.CountOwnCopyEarly = true }, "durable-majority", 1},
 	{"shard.HWFromOwnLog", func(o *Options) { o.Shard.HWFromOwnLog = true }, "hw-monotone", 1},
 	{"shard.LatestBeforeOwnEntry", func(o *Options) { o.tune = deposing; o.Shard.LatestBeforeOwnEntry = true }, "client-hw-monotone", 57},
 	{"around.DuplicateBeforeFate", func(o *Options) { o.Around.DuplicateBeforeFate = true }, "acked-is-there", 35},

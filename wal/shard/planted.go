@@ -61,6 +61,8 @@ type Bugs struct {
 	WaitForRecord bool
 	// ReceiptsOfAMajority answers AcksMemory although one voter has not accepted the entry.
 	ReceiptsOfAMajority bool
+	// CountOwnCopyEarly lets the fast path count a leader's copy towards the majority before it is durable.
+	CountOwnCopyEarly bool
 	// ElectWhileBehind votes and stands for election whatever others know to be committed.
 	ElectWhileBehind bool
 	// KeepLeaderAfterRollback only drops the heartbeats of a leader that counts on forgotten entries.
@@ -245,6 +247,8 @@ func (p *Planted) leadWrongly() {
 		p.at.firstOwn = min(p.at.firstOwn, p.at.applied)
 	case p.bugs.AcknowledgeUncommitted:
 		p.at.hw = p.at.end
+	case p.bugs.CountOwnCopyEarly && p.rn.fast:
+		p.rn.steady.acknowledged(uint64(p.o.ID), p.at.end)
 	case p.bugs.HWFromOwnLog && !p.led:
 		p.at.hw = p.st.trimmed
 	case p.bugs.LatestBeforeOwnEntry:

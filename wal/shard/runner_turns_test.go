@@ -101,7 +101,7 @@ func TestCostOfAnEntry(t *testing.T) {
 		}
 		synctest.Wait()
 		frames.Store(0)
-		const entries, allocationsMax = 200, 260
+		const entries, allocationsMax = 200, 110
 		allocations := testing.AllocsPerRun(entries-1, one)
 		synctest.Wait()
 		if frames.Load() != 4*entries || allocations > allocationsMax {

@@ -15,8 +15,6 @@ const (
 	directBlock = 4096
 	// gatherBytes is the most of one direct write: enough to keep a device's queue filled.
 	gatherBytes = 4 << 20
-	// polledBytes is the largest write that is waited for in the poller: a larger one takes long to submit.
-	polledBytes = 256 << 10
 	// gathersKept is for a log's groups and for the file that is written ahead of them.
 	gathersKept = 2
 	// readWindow is the unit in which the neighbours of a small read are fetched.
@@ -33,12 +31,10 @@ const (
 type direct struct {
 	gathers gathers
 	f       *os.File // the file once more; opened at the first write
-	fd      uintptr  // of f
 	refused bool     // by the file system
 	// separate: the kernel or the file system knows no write that also syncs.
 	separate bool
-	piece    unix.Iovec
-	quick    quickCalls
+	synced   syncedWriter
 	// end is where the last direct write ended. Readers look at it.
 	end atomic.Int64
 }
@@ -88,11 +84,7 @@ func (d *direct) write(fd uintptr, bufs [][]byte, off int64, sync bool) (written
 // that can write through its cache (FUA) needs no flush. What it cannot do so, it writes unsynced.
 func (d *direct) writeAndSync(b []byte, off int64) (n int, synced bool, err error) {
 	if !d.separate {
-		done, errno := d.writePolled(b, off)
-		if errno == unix.EAGAIN || errno == unix.EOPNOTSUPP {
-			d.piece = unix.Iovec{Base: &b[0], Len: uint64(len(b))}
-			done, errno = blockingSyscall(unix.SYS_PWRITEV2, d.fd, uintptr(unsafe.Pointer(&d.piece)), 1, uintptr(off), 0, unix.RWF_DSYNC)
-		}
+		done, errno := d.synced.write(d.f.Fd(), b, off)
 		switch errno {
 		case 0:
 			if n = int(done); n == len(b) {
@@ -109,24 +101,6 @@ func (d *direct) writeAndSync(b []byte, off int64) (n int, synced bool, err erro
 	return n + rest, false, err
 }
 
-// writePolled waits in the network poller for a small synced write. EAGAIN leaves it to be made in another way.
-func (d *direct) writePolled(b []byte, off int64) (n uintptr, errno unix.Errno) {
-	began, quick := d.quick.begin()
-	if !quick || len(b) > polledBytes {
-		return 0, unix.EAGAIN
-	}
-	w := takeAsyncWriter()
-	if w == nil {
-		return 0, unix.EAGAIN
-	}
-	defer w.release()
-	submitted := w.submit(d.fd, b, off)
-	if d.quick.end(began); !submitted {
-		return 0, unix.EAGAIN
-	}
-	return w.await()
-}
-
 // open tells whether direct writes are to be had. It goes by the descriptor, since the file
 // may have been renamed.
 func (d *direct) open(fd uintptr) bool {
@@ -135,7 +109,7 @@ func (d *direct) open(fd uintptr) bool {
 		if flags, err := unix.FcntlInt(fd, unix.F_GETFL, 0); err == nil {
 			d.f, _ = os.OpenFile(fmt.Sprint("/proc/self/fd/", fd), flags&unix.O_ACCMODE|unix.O_DIRECT, 0)
 		}
-		d.refused, d.separate, d.fd = d.f == nil, !honorsDSync(fd), d.f.Fd()
+		d.refused, d.separate = d.f == nil, !honorsDSync(fd)
 	}
 	return !d.refused
 }

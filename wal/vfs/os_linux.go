@@ -32,7 +32,6 @@ type osFile struct {
 	syncNext, clean bool
 	// synced: the last write was durable by itself, so Sync has nothing to do.
 	synced bool
-	local  *bool // nil until isLocal has looked
 }
 
 func (o osFS) open(name string, flag int) (File, error) {
@@ -138,7 +137,9 @@ func (o *osFile) write(fd uintptr) {
 // call itself since unix.Pwritev builds a new iovec list for each call.
 func (o *osFile) pwritev(fd uintptr, iov []unix.Iovec) {
 	for len(iov) > 0 {
-		n, errno := o.pwritevOnce(fd, iov[:min(len(iov), maxPieces)])
+		n, _, errno := unix.Syscall6(unix.SYS_PWRITEV, fd,
+			uintptr(unsafe.Pointer(&iov[0])), uintptr(min(len(iov), maxPieces)),
+			uintptr(o.off), 0, 0)
 		switch {
 		case errno == unix.EINTR:
 			continue
@@ -153,25 +154,6 @@ func (o *osFile) pwritev(fd uintptr, iov []unix.Iovec) {
 		o.off += int64(n)
 		iov = advance(iov, uint64(n))
 	}
-}
-
-// pwritevOnce does not tell the runtime of a write of less than a block, such as the log makes after each group.
-func (o *osFile) pwritevOnce(fd uintptr, iov []unix.Iovec) (n uintptr, errno unix.Errno) {
-	if began, quick := o.direct.quick.begin(); quick && len(iov) == 1 && iov[0].Len < directBlock && o.isLocal(fd) {
-		defer o.direct.quick.end(began)
-		n, _, errno = unix.RawSyscall6(unix.SYS_PWRITEV, fd, uintptr(unsafe.Pointer(&iov[0])), 1, uintptr(o.off), 0, 0)
-		return n, errno
-	}
-	n, _, errno = unix.Syscall6(unix.SYS_PWRITEV, fd, uintptr(unsafe.Pointer(&iov[0])), uintptr(len(iov)), uintptr(o.off), 0, 0)
-	return n, errno
-}
-
-// isLocal tells a file system whose buffered writes wait for no other process or machine.
-func (o *osFile) isLocal(fd uintptr) bool {
-	if o.local == nil {
-		o.local = new(honorsDSync(fd))
-	}
-	return *o.local
 }
 
 // advance drops the first n bytes of iov.

@@ -1,0 +1,45 @@
+package vfs
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A file system declines some submissions, such as those that make a file grow. They all arrive.
+func TestSubmittedWritesArrive(t *testing.T) {
+	dir := t.TempDir()
+	f := must(OS(dir).Create("log"))(t).(*osFile)
+	defer func() { ok(t, f.Close()) }()
+	const blocks = 16
+	want := make([]byte, blocks*directBlock)
+	for round := range 3 {
+		for i := range blocks {
+			block := want[i*directBlock:][:directBlock]
+			copy(block, bytes.Repeat([]byte{byte(round), byte(i)}, directBlock/2))
+			f.direct.synced.quickUntil = time.Now().Add(time.Hour)
+			if n := must(WriteBeforeSync(f, [][]byte{block}, int64(i*directBlock)))(t); n != directBlock {
+				t.Fatalf("round %d: %d bytes of block %d were written", round, n, i)
+			}
+			ok(t, f.Sync())
+		}
+		if round > 0 && !bytes.Equal(must(os.ReadFile(filepath.Join(dir, "log")))(t), want) {
+			t.Fatalf("round %d: the file has other bytes than were written", round)
+		}
+	}
+}
+
+func TestAFailedSubmissionIsNoSuccess(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "log")
+	ok(t, os.WriteFile(name, nil, 0o600))
+	f := must(os.Open(name))(t)
+	defer func() { ok(t, f.Close()) }()
+	w := syncedWriter{quickUntil: time.Now().Add(time.Hour)}
+	if _, errno := w.write(f.Fd(), make([]byte, directBlock), 0); errno != unix.EBADF {
+		t.Errorf("a write to a file that is open for reading: expected EBADF, found %v", errno)
+	}
+}
