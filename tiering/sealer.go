@@ -181,10 +181,18 @@ func (s *Sealer) run(ctx context.Context) {
 		case r := <-s.rolls:
 			s.begin(r)
 		case <-ticker.C:
-			ticker.Reset(sleep.UntilNext(s.o.Tick))
+			ticker.Reset(sleep.UntilNext(s.tick()))
 		}
 		s.work(ctx)
 	}
+}
+
+// tick is longer while nothing waits, for the sake of an idle broker.
+func (s *Sealer) tick() time.Duration {
+	if _, waits := s.o.Source.Pending(); !waits {
+		return s.o.Tick * 5 / 2
+	}
+	return s.o.Tick
 }
 
 // work seals as long as a trigger or a roll asks for it. Under load that never

@@ -51,6 +51,9 @@ type Options struct {
 	// of need, in bytes: an fdatasync of a file that was written before takes
 	// about half of one that grows. 0: never.
 	FillPerSecond int64
+	// Linger is the longest time from one group to the next for which a busy Writer waits, so that
+	// more appends share a sync (linger.go). 0: it never waits.
+	Linger time.Duration
 	// Headroom is how many bytes of the volume the Writer leaves free, and keeps in a
 	// file beside that, so that a full volume refuses payloads (Usage.VolumeFull, then
 	// ErrFull) and does not take the log out of service. 0: it is not looked at.

@@ -12,8 +12,10 @@ import (
 const (
 	// ballastName is a file of zeroes that keeps room for when the volume is full.
 	ballastName = "ballast"
-	// lookAtVolume is the longest time between two looks at the volume's free space.
-	lookAtVolume = 100 * time.Millisecond
+	// lookAtVolume is the longest time between two looks at the volume's free space, and
+	// lookWhileIdle that of a log that writes nothing.
+	lookAtVolume  = 100 * time.Millisecond
+	lookWhileIdle = 250 * time.Millisecond
 )
 
 // volume keeps the log from the end of its volume, where a write would fail and take it

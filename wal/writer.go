@@ -54,6 +54,7 @@ type Writer struct {
 	ahead  *filler
 	change *changer
 	rate   rate
+	linger linger
 }
 
 // NewWriter starts the goroutine that owns l from now on. Close stops it.
@@ -68,6 +69,7 @@ func NewWriter(l *Log) *Writer {
 		mends:  make(chan func(), 1),
 		done:   make(chan struct{}),
 		failed: make(chan struct{}),
+		linger: linger{most: l.o.Linger},
 	}
 	beside := func(work func()) {
 		go func() { // ends with the job: both are waited for before the log is closed
@@ -211,6 +213,8 @@ func (w *Writer) Close() error {
 func (w *Writer) run() {
 	defer close(w.done)
 	defer w.wake.Close()
+	var pause sleep.Exact
+	defer pause.Close()
 	idle := time.Now().Add(closeAfter)
 	for {
 		w.log.recycler.watchVolume()
@@ -221,6 +225,7 @@ func (w *Writer) run() {
 		default:
 		}
 		_, _ = w.ahead.step(), w.change.step() // as below
+		pause.For(w.linger.delay(w.log.o.Clock(), w.queued()))
 		group, stopping := w.take()
 		if len(group) == 0 {
 			if stopping {
@@ -247,7 +252,12 @@ func (w *Writer) run() {
 // to its Done, a failure into the log's Err.
 func (w *Writer) commit(group []*Append) {
 	l := w.log
+	began, withEntries := l.o.Clock(), 0
+	for _, a := range group {
+		withEntries += min(len(a.Entries), 1)
+	}
 	_ = l.Commit(group)
+	w.linger.wrote(began, l.o.Clock(), withEntries)
 	w.rate.add(l.o.Clock(), w.writing)
 	l.outruns = l.o.FillPerSecond > 0 && w.rate.perSecond > l.o.FillPerSecond/2
 	_, _ = l.Maintain(copyStep)
@@ -268,6 +278,12 @@ func (r *rate) add(now time.Duration, bytes int64) {
 	if d := now - r.window; d >= rateWindow {
 		r.perSecond, r.window, r.bytes = int64(float64(r.bytes)/d.Seconds()), now, 0
 	}
+}
+
+func (w *Writer) queued() (bytes int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.bytes
 }
 
 // take moves the front of the queue, at most one group's worth, to the goroutine.
@@ -314,7 +330,7 @@ func (w *Writer) rest(idle *time.Time) bool {
 		return false
 	}
 	if *idle = (time.Time{}); w.log.o.Headroom > 0 {
-		*idle = time.Now().Add(sleep.UntilNext(lookAtVolume))
+		*idle = time.Now().Add(sleep.UntilNext(lookWhileIdle))
 	}
 	return true
 }

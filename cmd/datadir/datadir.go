@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"time"
 
 	"thermocline/metadata"
 	"thermocline/wal"
@@ -33,6 +34,8 @@ type Options struct {
 	// volume's size.
 	FileBytes, MaxBytes int64
 	Logger              *slog.Logger
+	// Linger is wal.Options.Linger.
+	Linger time.Duration
 }
 
 // Dir is an open data directory. Its methods are for the broker's start, one after the
@@ -116,7 +119,7 @@ func (d *Dir) openLog() error {
 	}
 	volume, _, _ := d.o.FS.Space(LogDir) // one that does not tell its size is not watched
 	d.headroom = Headroom(volume)
-	log, recovered, err := wal.Open(d.o.FS, LogDir, wal.Options{FileBytes: d.o.FileBytes, MaxBytes: budget, FillPerSecond: wal.DefaultFillPerSecond, Headroom: d.headroom, Logger: d.o.Logger})
+	log, recovered, err := wal.Open(d.o.FS, LogDir, wal.Options{FileBytes: d.o.FileBytes, MaxBytes: budget, FillPerSecond: wal.DefaultFillPerSecond, Linger: d.o.Linger, Headroom: d.headroom, Logger: d.o.Logger})
 	if err != nil {
 		return fmt.Errorf("opening the log in %s: %w", filepath.Join(d.o.Path, LogDir), err)
 	}

@@ -5,7 +5,8 @@
 // clock, the broker's log and the transport. Raft sees 56 bytes per entry,
 // since it clones every proposal and reads entries synchronously; payloads live
 // in a table by reference count, which is the tail cache, and travel in WAL
-// records and peer frames next to their descriptors.
+// records and peer frames next to their descriptors. While one leader appends to logs
+// that match its own, a fast path stands in for the library (node, steady).
 //
 // # Entry descriptor, version 1 (little-endian)
 //

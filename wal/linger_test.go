@@ -1,0 +1,35 @@
+package wal
+
+import (
+	"testing"
+	"time"
+)
+
+func TestLinger(t *testing.T) {
+	const quick, most = 300 * time.Microsecond, 2 * time.Millisecond
+	for name, c := range map[string]struct {
+		most, took time.Duration
+		appends    int
+		bytes      int64
+		least, max time.Duration
+	}{
+		"many writers":            {most, quick, 3, 1000, 3 * quick, 4 * quick},
+		"a disk of a millisecond": {most, time.Millisecond, 3, 1000, time.Millisecond, time.Millisecond},
+		"one writer":              {most, quick, 1, 1000, 0, 0},
+		"a large group":           {most, quick, 3, lingerBytes, 0, 0},
+		"nothing to write":        {most, quick, 3, 0, 0, 0},
+		"a slow disk":             {most, 3 * time.Millisecond, 30, 1000, 0, 0},
+		"turned off":              {0, quick, 3, 1000, 0, 0},
+	} {
+		g, now := linger{most: c.most}, time.Duration(0)
+		for ; now < time.Second; now += c.took {
+			g.wrote(now, now+c.took, c.appends)
+		}
+		if d := g.delay(now, c.bytes); d < c.least || d > c.max {
+			t.Errorf("%s: expected a delay of %v to %v, found %v", name, c.least, c.max, d)
+		}
+		if d := g.delay(now+most, c.bytes); d != 0 {
+			t.Errorf("%s: a delay of %v after a pause", name, d)
+		}
+	}
+}
