@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"fmt"
 	"runtime"
 	"sync"
 	"syscall"
@@ -22,9 +23,9 @@ const (
 // syncedWriter makes writes with RWF_DSYNC. While they are small, frequent and quick, it submits
 // them as asynchronous I/O and waits in the poller (poll_linux.go). Any other is a blocking call.
 //
-// The runtime is not told of a submission, which RWF_NOWAIT keeps from waiting for the disk. It does
-// wait for a frozen file system, and a garbage collection then stops the process until the thaw. That
-// is why nothing is submitted unless a blocking write has just been quick.
+// The runtime is not told of a submission, which RWF_NOWAIT keeps from most waits. It does wait for a
+// frozen file system and for room in the device's queue, and a garbage collection then stops the process
+// for as long. That is why nothing is submitted unless a blocking write has just been quick.
 type syncedWriter struct {
 	quickUntil time.Time
 	piece      unix.Iovec
@@ -120,6 +121,10 @@ func takeAsyncWriter() *asyncWriter {
 		return nil
 	}
 	all.made++
+	var system unix.Utsname
+	if unix.Uname(&system) != nil || !submitsSafely(unix.ByteSliceToString(system.Release[:])) {
+		return nil
+	}
 	e, ok := newEvent()
 	if !ok {
 		return nil
@@ -131,6 +136,14 @@ func takeAsyncWriter() *asyncWriter {
 	}
 	w.list[0], w.done = &w.request, w.reap
 	return w
+}
+
+// submitsSafely tells whether a release of Linux is 5.5 or later. Before that, ext4 passes RWF_NOWAIT on to
+// the device, and reports the refusal of LVM, dm-crypt or software RAID as EIO, which would fail the log.
+func submitsSafely(release string) bool {
+	var major, minor int
+	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
+	return err == nil && (major > 5 || major == 5 && minor >= 5)
 }
 
 func (w *asyncWriter) release() {

@@ -43,3 +43,14 @@ func TestAFailedSubmissionIsNoSuccess(t *testing.T) {
 		t.Errorf("a write to a file that is open for reading: expected EBADF, found %v", errno)
 	}
 }
+
+func TestOldKernelsGetNoSubmissions(t *testing.T) {
+	for release, want := range map[string]bool{
+		"4.18.0-553.el8_10.x86_64": false, "5.4.0-216-generic": false, "": false, "6": false,
+		"5.5.0": true, "5.10.0-35-arm64": true, "6.1.0": true, "10.0-rc1": true,
+	} {
+		if got := submitsSafely(release); got != want {
+			t.Errorf("Linux %q: expected %v, found %v", release, want, got)
+		}
+	}
+}
