@@ -37,6 +37,8 @@ const (
 	fade, busy = 0.6, 2
 	// stopped is so many recent requests that a look without any is no chance.
 	stopped = 20
+	// steady is so many looks in a row with requests that they are no burst, which the next one would follow.
+	steady = 8
 	// settle is how many looks it takes until what was before has faded away.
 	settle = 4
 	// trust is for how many looks a calm is good.
@@ -56,6 +58,7 @@ type Seen struct {
 // each Every.
 type Controller struct {
 	produces, waited float64 // recent requests and microseconds, older ones counting less
+	flowing          int     // looks in a row that were not idle
 
 	calm   float64 // microseconds; 0: not known
 	age    int     // looks since calm was learned
@@ -104,8 +107,11 @@ func (c *Controller) Look(s Seen) int64 {
 
 // delay is what a producer's request has taken lately; false when there are too few.
 func (c *Controller) delay(s *Seen) (micros float64, known bool) {
-	if s.Idle && c.produces > stopped { // A steady flow has ended, and need not fade away.
+	if s.Idle && c.produces > stopped && c.flowing >= steady { // The flow has ended, and need not fade away.
 		c.produces, c.waited = 0, 0
+	}
+	if c.flowing++; s.Idle {
+		c.flowing = 0
 	}
 	c.produces = fade*c.produces + float64(s.Produces)
 	c.waited = fade*c.waited + float64(s.Delay.Microseconds())

@@ -26,7 +26,8 @@ func (m *machine) look() (cold, micros float64) {
 	}
 	load := cold / m.bears
 	micros = m.micros * (1 + load*load)
-	m.rate = m.c.Look(Seen{Produces: int64(m.each), Delay: time.Duration(micros) * time.Microsecond * time.Duration(m.each), Cold: int64(cold * Every.Seconds())})
+	delay := time.Duration(micros) * time.Microsecond * time.Duration(m.each)
+	m.rate = m.c.Look(Seen{Produces: int64(m.each), Delay: delay, Cold: int64(cold * Every.Seconds()), Idle: m.each == 0})
 	return cold, micros
 }
 
@@ -127,5 +128,30 @@ func TestProducersReturn(t *testing.T) {
 	m.each = each
 	if m.look(); m.rate == 0 || m.rate > begin {
 		t.Errorf("expected at most %d bytes a second after the first look, found %d", begin, m.rate)
+	}
+}
+
+// Producers that send in bursts have not stopped in between: the next burst must not meet replays at full speed.
+func TestProducersInBursts(t *testing.T) {
+	for _, looks := range []int{2, 4} {
+		m := newMachine()
+		wants := m.wants
+		m.wants = 0
+		m.over(5)
+		m.wants = wants
+		const bursts = 60
+		var mean float64
+		for range bursts {
+			m.each = 50
+			_, micros := m.look()
+			mean += micros / bursts
+			m.each = 0
+			for range looks - 1 {
+				m.look()
+			}
+		}
+		if mean > 1.5*m.micros {
+			t.Errorf("with a burst every %v, producers wait %.2f times as long", time.Duration(looks)*Every, mean/m.micros)
+		}
 	}
 }
