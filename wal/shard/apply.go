@@ -42,6 +42,7 @@ func (q *committed) next(applied uint64) (e *raftpb.Entry, responses []*raftpb.M
 		}
 	}
 	q.queue, q.pos = slices.Delete(q.queue, 0, 1), 0
+	m.Entries = nil // They are part of the storage's array, which m's slab would keep in memory after a trim.
 	return nil, m.GetResponses(), true
 }
 

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
+	"weak"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -137,5 +139,29 @@ func TestAReplayThatDisagreesPanics(t *testing.T) {
 	leader.core.rn.steady.commit++
 	if err := contained(func() error { leader.core.Tick(); return nil }); err == nil {
 		t.Error("a commit index that the library does not arrive at went unnoticed")
+	}
+}
+
+// A shard that has fallen idle must not keep what it has trimmed, which may be millions of entries.
+func TestTrimmedEntriesAreFreed(t *testing.T) {
+	for _, n := range []int{1, 3} {
+		c := ledCluster(t, n)
+		for key := range 4 * unreplayedMax {
+			c.put(c.replicas[1], AcksAll, put(key))
+			c.settle()
+		}
+		early := map[ReplicaID]weak.Pointer[raftpb.Entry]{}
+		for id, r := range c.replicas {
+			early[id] = weak.Make(r.core.st.entry(unreplayedMax / 2))
+			r.sm.tiered = r.core.at.applied
+			r.core.RequestSnapshot()
+		}
+		c.settle()
+		runtime.GC()
+		for id, r := range c.replicas {
+			if kept := early[id].Value() != nil; kept || len(r.core.st.entries) > 0 {
+				t.Errorf("replica %d of %d: its log has %d entries, and a trimmed one is in memory: %v", id, n, len(r.core.st.entries), kept)
+			}
+		}
 	}
 }
