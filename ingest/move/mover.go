@@ -127,7 +127,7 @@ func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription, release
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	beside.Go(func() {
-		for sleep.For(ctx, lookEvery) {
+		for sleep.For(ctx, sleep.UntilNext(lookEvery)) {
 			m.remind(ctx)
 		}
 	})
@@ -139,7 +139,7 @@ func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription, release
 		}
 	})
 	rows := m.rows()
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTimer(sleep.UntilNext(lookEvery))
 	defer tick.Stop()
 	for unseen := true; ; {
 		var err error
@@ -153,6 +153,7 @@ func (m *Mover) Run(ctx context.Context, changes *metadata.Subscription, release
 				rows, err = now, m.Step(ctx)
 			}
 		case <-tick.C:
+			tick.Reset(sleep.UntilNext(lookEvery))
 			if err = m.Step(ctx); err == nil && unseen {
 				unseen, err = m.Look(ctx)
 			}
