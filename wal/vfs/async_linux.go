@@ -89,7 +89,7 @@ const (
 
 // asyncWriter is a context of the kernel's asynchronous I/O, for one write at a time.
 type asyncWriter struct {
-	event
+	*event
 	context uintptr
 	request iocb
 	list    [1]*iocb
@@ -125,13 +125,13 @@ func takeAsyncWriter() *asyncWriter {
 	if unix.Uname(&system) != nil || !submitsSafely(unix.ByteSliceToString(system.Release[:])) {
 		return nil
 	}
-	e, ok := newEvent()
-	if !ok {
+	e := newEvent()
+	if e == nil {
 		return nil
 	}
 	w := &asyncWriter{event: e}
 	if _, _, errno := syscall.Syscall(unix.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&w.context)), 0); errno != 0 {
-		_ = e.f.Close()
+		e.close()
 		return nil
 	}
 	w.list[0], w.done = &w.request, w.reap

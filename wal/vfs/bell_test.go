@@ -39,3 +39,20 @@ func TestBell(t *testing.T) {
 		})
 	}
 }
+
+func TestBellLeavesAPollerThatIsLate(t *testing.T) {
+	b := NewBell(OS(t.TempDir()))
+	defer b.Close()
+	polled := b.event != nil
+	b.heard = func(uintptr) bool { // The ring comes, and is seen a minute later.
+		b.awaitInPoller(0)
+		b.made = b.made.Add(-time.Minute)
+		b.Ring()
+		b.made = b.made.Add(-time.Minute)
+		return true
+	}
+	b.Wait(time.Now().Add(time.Millisecond))
+	if left := b.pollFrom > 0; left != polled {
+		t.Errorf("waited in the poller: %v, left it: %v", polled, left)
+	}
+}

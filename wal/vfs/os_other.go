@@ -36,13 +36,13 @@ func (o osFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
 	return o.WriteAt(bytes.Join(bufs, nil), off)
 }
 
-// polledBell needs an eventfd, which only Linux has.
-type polledBell struct{}
+// event would be an eventfd, which only Linux has.
+type event struct{}
 
-func newPolledBell() *polledBell { return nil }
+func newEvent() *event { return nil }
 
-func (*polledBell) ring() {}
+func (*event) signal() {}
 
-func (*polledBell) wait(time.Time) bool { return false }
+func (*event) await(time.Time, func(uintptr) bool) {}
 
-func (*polledBell) close() {}
+func (*event) close() {}

@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"os"
-	"sync/atomic"
 	"syscall"
 	"time"
 	"unsafe"
@@ -22,67 +21,32 @@ type event struct {
 	fd  int
 }
 
-func newEvent() (e event, ok bool) {
+// newEvent returns nil if the system has none.
+func newEvent() *event {
 	fd, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
 	if err != nil {
-		return e, false
-	}
-	e.f, e.fd = os.NewFile(uintptr(fd), "eventfd"), fd
-	if e.raw, err = e.f.SyscallConn(); err != nil || e.f.SetReadDeadline(time.Time{}) != nil { // The poller has not taken it.
-		_ = e.f.Close()
-		return e, false
-	}
-	return e, true
-}
-
-// The states of a polledBell.
-const (
-	bellSilent int32 = iota
-	bellRung
-	bellAwaited
-)
-
-type polledBell struct {
-	event
-	state atomic.Int32
-	// heard is the bound form of isRung, so that a wait allocates nothing.
-	heard func(fd uintptr) bool
-}
-
-// newPolledBell returns nil if the system has none.
-func newPolledBell() *polledBell {
-	e, ok := newEvent()
-	if !ok {
 		return nil
 	}
-	b := &polledBell{event: e}
-	b.heard = b.isRung
-	return b
-}
-
-func (b *polledBell) ring() {
-	if b.state.Swap(bellRung) == bellAwaited {
-		_ = b.raw.Control(signalEvent) // It fails only after close.
+	e := &event{f: os.NewFile(uintptr(fd), "eventfd"), fd: fd}
+	if e.raw, err = e.f.SyscallConn(); err != nil || e.f.SetReadDeadline(time.Time{}) != nil { // The poller has not taken it.
+		e.close()
+		return nil
 	}
+	return e
 }
 
-func signalEvent(fd uintptr) {
+// signal does nothing after close.
+func (e *event) signal() { _ = e.raw.Control(addOne) }
+
+func addOne(fd uintptr) {
 	one := uint64(1)
 	_, _, _ = syscall.RawSyscall(unix.SYS_WRITE, fd, uintptr(unsafe.Pointer(&one)), unsafe.Sizeof(one)) // The counter cannot overflow.
 }
 
-func (b *polledBell) isRung(uintptr) bool {
-	b.state.CompareAndSwap(bellSilent, bellAwaited)
-	return b.state.Load() == bellRung
+// await calls done at once and after each signal, until that returns true or the deadline has passed.
+func (e *event) await(deadline time.Time, done func(fd uintptr) bool) {
+	_ = e.f.SetReadDeadline(deadline)
+	_ = e.raw.Read(done)
 }
 
-func (b *polledBell) wait(deadline time.Time) bool {
-	if b.state.Load() != bellRung {
-		// Both fail at the deadline, and the state tells that too.
-		_ = b.f.SetReadDeadline(deadline)
-		_ = b.raw.Read(b.heard)
-	}
-	return b.state.Swap(bellSilent) == bellRung
-}
-
-func (b *polledBell) close() { _ = b.f.Close() }
+func (e *event) close() { _ = e.f.Close() }
