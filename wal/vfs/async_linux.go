@@ -64,20 +64,20 @@ func writePolled(fd uintptr, b []byte, off int64) (n uintptr, errno unix.Errno) 
 
 // iocb and ioEvent are the kernel's (linux/aio_abi.h).
 type iocb struct {
-	data uint64
+	_ uint64
 	// rwFlags has the flags twice. The kernel overwrites one of them with a key, and which depends on the byte order.
 	rwFlags       [2]uint32
-	opcode, prio  uint16
+	opcode, _     uint16
 	fd            uint32
 	buf, bytes    uint64
 	offset        int64
-	reserved      uint64
+	_             uint64
 	flags, notify uint32
 }
 
 type ioEvent struct {
-	data, iocb uint64
-	result, _  int64
+	_, _      uint64
+	result, _ int64
 }
 
 const (
