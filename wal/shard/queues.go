@@ -26,8 +26,7 @@ const (
 	msgAppsMax     = 1024
 	msgAppBytesMax = 32 << 20
 	// inlineBytes is the most data that may wait for a pass on another goroutine than the shard's.
-	// A full payload is among it: whoever has just read one still has it in the processor's cache.
-	inlineBytes = PayloadMaxBytes + 64<<10
+	inlineBytes = 256 << 10
 )
 
 // queues are what waits for a shard's goroutine. Anybody may put something in; what

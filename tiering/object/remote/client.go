@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -145,7 +146,7 @@ func Transport(o object.Options) *Connections {
 	o = o.WithDefaults()
 	return &Connections{heard: time.Now(), Transport: &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            dial,
+		DialContext:            (&net.Dialer{Timeout: dialTimeout, KeepAlive: keepAlive}).DialContext,
 		TLSHandshakeTimeout:    tlsTimeout,
 		MaxConnsPerHost:        o.MaxConns,
 		MaxIdleConns:           o.MaxConns,
