@@ -2,7 +2,9 @@ package main
 
 import (
 	"os"
+	"os/signal"
 	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -48,6 +50,7 @@ Without it everything stays on loopback. Machines are noisy: compare columns of 
 		cmd.MarkFlagsMutuallyExclusive("bootstrap-server", local)
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		signal.Ignore(syscall.SIGPIPE) // topics and directories are deleted after "| head" too
 		if remote.Bootstrap != "" {
 			return benchRemote(cmd, &remote, o)
 		}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -14,6 +15,24 @@ import (
 
 // yours is the column of a cluster that the bench has not started.
 const yours = "your cluster"
+
+// longestRemote bounds Options.Duration. Every delay is kept, which takes 170 MB for each minute.
+const longestRemote = 10 * time.Minute
+
+// checkRemote refuses a run that cannot succeed, before it has created a topic.
+func checkRemote(r *runner) error {
+	if r.o.Duration > longestRemote {
+		return fmt.Errorf("--duration is %v: write 10m or less, since the delay of every record is kept in memory", r.o.Duration)
+	}
+	rows := []string{rowProduce, rowCatchUp, rowFranz, rowShareRate, rowShareDelay}
+	for _, l := range rates {
+		rows = append(rows, l.row)
+	}
+	if !r.wantedAny(rows...) {
+		return fmt.Errorf("--only %q matches no load; write a part of one of these:\n  %s", r.o.Only, strings.Join(rows, "\n  "))
+	}
+	return nil
+}
 
 // measureRemote runs the loads that need nothing but a client against Options.Bootstrap, in a topic of
 // its own, which it deletes.

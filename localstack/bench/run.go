@@ -66,8 +66,38 @@ type target struct {
 // joinClose closes a cluster and joins the errors.
 func joinClose(err error, t *target) error { return errors.Join(err, t.close()) }
 
+// output ends the run when a write fails.
+type output struct {
+	to   io.Writer
+	stop context.CancelCauseFunc
+}
+
+var errOutput = errors.New("stopped, since the output cannot be written")
+
+func (o output) Write(b []byte) (int, error) {
+	n, err := o.to.Write(b)
+	if err != nil {
+		o.stop(fmt.Errorf("%w: %w", errOutput, err))
+	}
+	return n, err
+}
+
 // Run measures everything asked for and prints the table.
 func Run(ctx context.Context, o Options) error {
+	if o.Duration < 0 {
+		return fmt.Errorf("--duration is %v: write a positive one, such as 5s", o.Duration)
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	o.Out = output{o.Out, stop}
+	err := run(ctx, o)
+	if cause := context.Cause(ctx); errors.Is(cause, errOutput) {
+		return errors.Join(cause, err)
+	}
+	return err
+}
+
+func run(ctx context.Context, o Options) error {
 	if o.Duration == 0 {
 		o.Duration = 20 * time.Second
 		if o.Quick {
@@ -76,6 +106,9 @@ func Run(ctx context.Context, o Options) error {
 	}
 	if len(o.Bootstrap) > 0 {
 		r := &runner{o: o, rows: map[string]*Row{}}
+		if err := checkRemote(r); err != nil {
+			return err
+		}
 		err := measureRemote(ctx, r)
 		r.print()
 		return err
@@ -132,6 +165,9 @@ func (r *runner) put(column, name, unit string, v float64, higher bool) {
 }
 
 func (r *runner) all(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	if err := r.machine(ctx); err != nil {
 		return err
 	}
