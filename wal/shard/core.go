@@ -279,6 +279,7 @@ func (c *Core) handle(rd raft.Ready) {
 		switch m.GetTo() {
 		case raft.LocalAppendThread:
 			ia := &inflightAppend{entries: rd.Entries, responses: m.GetResponses()}
+			m.Responses = nil // They may lie in the block before that of m, so each block would keep all earlier ones in memory.
 			var pointer *wal.SnapshotPointer
 			if !raft.IsEmptySnap(rd.Snapshot) {
 				var err error

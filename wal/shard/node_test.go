@@ -165,3 +165,27 @@ func TestTrimmedEntriesAreFreed(t *testing.T) {
 		}
 	}
 }
+
+// A message that pointed to one of an earlier block would keep every block in memory, back to the first.
+func TestRepeatedAppendsKeepNoMemory(t *testing.T) {
+	for heartbeats := range 2 { // Each shifts the messages within their blocks.
+		c := ledCluster(t, 3)
+		c.putOnFastPath(1)
+		at := &c.replicas[2].core.at
+		for range heartbeats {
+			c.exchange(1, 2, at.term, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum()})
+		}
+		repeat := func() *raftpb.Message {
+			return c.exchange(1, 2, at.term, &raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(at.end), LogTerm: new(at.term)})[0]
+		}
+		first := weak.Make(repeat())
+		for range 8 * slabLen {
+			repeat()
+		}
+		runtime.GC()
+		if first.Value() != nil {
+			t.Errorf("after %d heartbeats, the first response is still in memory", heartbeats)
+		}
+		runtime.KeepAlive(c)
+	}
+}
