@@ -150,6 +150,10 @@ func (n *inbound) checkSender(m *raftpb.Message) error {
 
 // checkClaims refuses what no replica of this shard can have to say.
 func (n *inbound) checkClaims(m *raftpb.Message) error {
+	// Raft takes a message without a term for a local one, and believes it in any term.
+	if kind := m.GetType(); m.GetTerm() == 0 && (kind == raftpb.MsgHeartbeat || kind == raftpb.MsgApp || kind == raftpb.MsgAppResp) {
+		return fmt.Errorf("%v: expected a term, found none", kind)
+	}
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:
 		// A leader tells of no more than this replica has acknowledged to it.
