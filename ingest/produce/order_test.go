@@ -294,6 +294,40 @@ func TestRefusedWhileTheNextWaits(t *testing.T) {
 	}
 }
 
+// TestRefusedWhileTheNextIsQueued: the shard refuses a batch, and finds the next one in its queue
+// out of order. For that error librdkafka begins a new epoch, and writes batches twice.
+func TestRefusedWhileTheNextIsQueued(t *testing.T) {
+	s, row, _ := twoShards(t)
+	r := s.Cluster.Replicas[1]
+	w := dial(t, s.Addr)
+	if _, err := writeSequence(w, row, 0, 0, 5000); err != nil {
+		t.Fatal(err)
+	}
+	r.Change(func() { r.Stall = true })
+	w = dial(t, s.Addr)
+	sent := []*kmsg.ProduceRequest{ingesttest.SequenceRequest(row, 0, 1, 60_000), ingesttest.SequenceRequest(row, 0, 2, 60_000)}
+	for _, req := range sent {
+		w.Send(req)
+	}
+	eventually(t, "both are in the queue", func() bool { r.Mu.Lock(); defer r.Mu.Unlock(); return len(r.Stalled) == 2 })
+	r.Change(func() { r.Stall = false })
+	r.Stalled[0].Refuse(shard.ErrNotLeader)
+	r.Apply(r.Stalled[1])
+	for i, req := range sent {
+		if c := firstError(w.Receive(req, int32(i+1))); c != kerr.NotLeaderForPartition.Code {
+			t.Errorf("sequence %d: expected NOT_LEADER_OR_FOLLOWER, found %v", i+1, kerr.ErrorForCode(c))
+		}
+	}
+	for seq := int32(1); seq <= 2; seq++ {
+		if at, err := writeSequence(w, row, 0, seq, 5000); err != nil || at != int64(seq) {
+			t.Errorf("sequence %d again: offset %d, %v", seq, at, err)
+		}
+	}
+	if _, err := writeSequence(w, row, 0, 4, 5000); err != kerr.OutOfOrderSequenceNumber {
+		t.Errorf("a gap without a refusal: expected OUT_OF_ORDER_SEQUENCE_NUMBER, found %v", err)
+	}
+}
+
 // TestRefusedBatchComesByAnotherWay: what another broker has written, while it led,
 // is not waited for when the producer comes back.
 func TestRefusedBatchComesByAnotherWay(t *testing.T) {

@@ -132,6 +132,10 @@ func (p *proposal) done(outcomes []shard.Outcome) {
 			if err != nil && outOfOrder(outcomes[i]) {
 				outcomes[i].Err = err
 			}
+			if at := p.results[i]; at != noResult && errors.Is(outcomes[i].Err, partition.ErrOutOfOrderSequence) {
+				// The batch before it may have been refused while both were in the shard's queue.
+				outcomes[i].Err = cmp.Or(p.req.conn.refusals.cause(p.req.results.sequence(at)), outcomes[i].Err)
+			}
 		}
 		p.report(outcomes)
 	})

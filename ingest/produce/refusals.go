@@ -112,9 +112,23 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	case !ok, old.epoch == s.epoch && before(s.number, old.number):
 		return nil
 	case old.covers(s) && s.number != old.number && !old.written(state, k):
-		return fmt.Errorf("sequence %d of producer %d comes after sequence %d, which was refused: %w", s.number, s.producer, old.number, old.err)
+		return old.errorFor(s)
 	}
 	delete(r.first, s.producerKey)
 	r.count.Store(int32(len(r.first)))
 	return nil
+}
+
+// cause returns an error if s follows a refused batch, which explains why a shard found it out of order.
+func (r *refusals) cause(s sequence) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if old, ok := r.first[s.producerKey]; ok && old.covers(s) && s.number != old.number {
+		return old.errorFor(s)
+	}
+	return nil
+}
+
+func (r *refusal) errorFor(s sequence) error {
+	return fmt.Errorf("sequence %d of producer %d comes after sequence %d, which was refused: %w", s.number, s.producer, r.number, r.err)
 }
