@@ -37,7 +37,7 @@ var Own = Table{
 	truth("store.create.bucket", "false", "Make the bucket of store.url if it does not exist."),
 	long("wal.max.bytes", "0", 0, "Budget of the write-ahead log. 0: a tenth of the volume, within 1 GiB and 32 GiB. Size it as ingest rate × the store outage to be survived."),
 	long("wal.file.bytes", "0", 0, "Size of one log file. Files are recycled. 0: 64 MiB, or less where the budget is small."),
-	long("wal.linger.ms", "2", 0, "While many small writes are under way, the log waits up to this long from one sync to the next, so that more of them share one. It shortens the slowest acknowledgements and lengthens the usual ones. 0: sync as often as the disk can.").upTo(20),
+	long("wal.linger.ms", "2", 0, "While many small writes are under way, the log waits up to this long from one sync to the next, so that more of them share one. It shortens the slowest acknowledgements and lengthens the usual ones. Less than 1: sync as often as the disk can.").upTo(20),
 	long("tiering.segment.bytes", "64MiB", 64<<10, "A shard's log is sealed into a segment at this size …").upTo(1 << 30),
 	long("tiering.segment.ms", "30s", 100, "… or when its oldest record has waited this long."),
 	long("tiering.delete.delay.ms", "1h", 0, "How long an object stays in the store once nothing refers to it: longer than any read takes, and than a replica may lag."),
