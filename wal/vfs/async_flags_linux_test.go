@@ -8,7 +8,7 @@ import (
 
 // Only a power cut would show a submission that does not sync, so this looks at the request itself.
 func TestASubmissionSyncsAndDoesNotWait(t *testing.T) {
-	var w asyncWriter
+	w := asyncWriter{event: &event{}}
 	if w.submit(0, make([]byte, directBlock), 0) {
 		t.Fatal("a write without a context has begun")
 	}
