@@ -51,7 +51,10 @@ func TestBellLeavesAPollerThatIsLate(t *testing.T) {
 		b.made = b.made.Add(-time.Minute)
 		return true
 	}
-	b.Wait(time.Now().Add(time.Millisecond))
+	if !polled {
+		b.Ring()
+	}
+	b.Wait(time.Time{})
 	if left := b.pollFrom > 0; left != polled {
 		t.Errorf("waited in the poller: %v, left it: %v", polled, left)
 	}
