@@ -181,6 +181,7 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 	erased.AddOffset("ledger", 2, 101, -1)
 	deleted, err := kadm.NewClient(cl).DeleteRecords(s.ctx, erased)
 	must(t, errors.Join(err, deleted.Error()))
+	deletedAt := time.Now()
 	maps.DeleteFunc(s.ledger, func(p place, _ int) bool { return p.partition == 2 && p.offset < 101 })
 	complete := func() []string {
 		return []string{s.await("ledger", len(s.ledger)).Metadata.Location, s.await("typed.v1", len(s.typed)).Metadata.Location, s.await("empty", 0).Metadata.Location}
@@ -192,6 +193,7 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 	must(t, reader.Stop())
 	s.run("scrub", "--verify", "--http", strings.TrimPrefix(s.HTTP(0), "http://"))
 	s.run("topic", "roll", "ledger", "--wait", "-b", s.Bootstrap()[0])
+	s.awaitCheckpoint(deletedAt) // An older one would bring the deleted records back.
 
 	for i, b := range s.Brokers {
 		must(t, errors.Join(b.Kill(), os.RemoveAll(s.DataDir(i))))
@@ -222,4 +224,16 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 	if _, err := (job{Engine: "duckdb", Catalog: s.HTTP(2) + "/iceberg", Tables: names}).run(s.ctx, s.engines); err == nil {
 		t.Error("a cluster with users lets anybody read its tables")
 	}
+}
+
+// awaitCheckpoint waits until the newest checkpoint has every shard's state of that moment.
+func (s *site) awaitCheckpoint(of time.Time) {
+	const unnoticed = 8 * time.Second // A leader looks for changes every 5 s.
+	must(s.T, faults.Until(s.ctx, "a checkpoint has the shards' state", func() error {
+		ages, err := processes.Metric("thermocline_restore_state_age_seconds", s.HTTP(0), s.HTTP(1), s.HTTP(2))
+		if err == nil && time.Since(of).Seconds() < unnoticed.Seconds()+ages {
+			err = fmt.Errorf("they are %.0f s old together", ages)
+		}
+		return err
+	}))
 }
