@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -11,6 +12,7 @@ import (
 	"sync"
 
 	"go.etcd.io/bbolt"
+	"go.etcd.io/etcd/server/v3/embed"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.etcd.io/etcd/server/v3/storage/wal/walpb"
@@ -21,12 +23,13 @@ import (
 // in its database. A member that has moved tells the others, who then reach it; but when all have
 // moved, none reaches any. So one that has moved takes the others to have moved as well, where its
 // settings say so and they are not found where they were.
-func (c *Config) newAddresses(ctx context.Context, m *memory) map[string]string {
+// hasMoved: the database has this member's new address from an earlier call.
+func (c *Config) newAddresses(ctx context.Context, m *memory, hasMoved bool) map[string]string {
 	if !m.log {
 		return nil
 	}
-	stored := storedAddresses(c.DataDir)
-	if was := stored[c.Name]; was == "" || was == c.InitialCluster[c.Name] || len(stored) == 1 {
+	stored := voters(readMembers(c.DataDir))
+	if was := stored[c.Name]; was == "" || was == c.InitialCluster[c.Name] && !hasMoved || len(stored) == 1 {
 		return nil
 	}
 	configured := slices.Collect(maps.Values(c.InitialCluster))
@@ -54,8 +57,30 @@ func (c *Config) newAddresses(ctx context.Context, m *memory) map[string]string 
 	return moved
 }
 
-// storedAddresses maps names to host:port, as the database of a member that does not run has them.
-func storedAddresses(dir string) map[string]string {
+// errFormerURLs: the log has given a member a URL that changeURLs has not seen, and there is no leader.
+var errFormerURLs = errors.New("the log names a member by a former URL")
+
+// storedMembers are those in etcd's database. That follows the log, so after a crash it may lack
+// the last changes of members. A stop writes them there.
+type storedMembers []remoteMember
+
+// lackFormerURL reports whether e has learned a URL since its start that is not the configured one.
+func (stored storedMembers) lackFormerURL(c *Config, e *embed.Etcd) bool {
+	for _, m := range e.Server.Cluster().Members() {
+		for _, u := range m.PeerURLs {
+			seen := slices.ContainsFunc(stored, func(o remoteMember) bool {
+				return o.Name == m.Name && o.Learner == m.IsLearner && slices.Contains(o.PeerURLs, u)
+			})
+			if !seen && u != c.TLS.url(cmp.Or(c.InitialCluster[m.Name], u)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// readMembers reads the database of a member that does not run.
+func readMembers(dir string) storedMembers {
 	var members []remoteMember
 	whole := readDatabase(dir, func(tx *bbolt.Tx) error {
 		bucket := tx.Bucket(schema.Members.Name())
@@ -70,7 +95,7 @@ func storedAddresses(dir string) map[string]string {
 	if !whole {
 		return nil
 	}
-	return voters(members)
+	return members
 }
 
 // skipFormerURLs has a member that does not run begin after the changes of members that its

@@ -110,6 +110,9 @@ type Server struct {
 	memory *memory
 	added  uint64 // the id under which the others took this member in; it has not begun
 
+	hasMoved bool           // for newAddresses
+	stored   *storedMembers // at the last start of etcd; nil if that had no log
+
 	stop  context.CancelFunc
 	ready chan struct{} // closed once the member serves
 	done  chan struct{} // closed when its life is over

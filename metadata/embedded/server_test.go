@@ -263,6 +263,7 @@ func TestThreeMembersOneAfterTheOther(t *testing.T) {
 type trio struct {
 	dir   string
 	addrs []string
+	tls   embedded.TLS
 }
 
 func newTrio(t *testing.T) *trio { return &trio{dir: t.TempDir(), addrs: freePorts(t, 6)} }
@@ -270,7 +271,7 @@ func newTrio(t *testing.T) *trio { return &trio{dir: t.TempDir(), addrs: freePor
 func (c *trio) member(i int) embedded.Config {
 	return embedded.Config{
 		Name: fmt.Sprintf("m%d", i+1), DataDir: filepath.Join(c.dir, fmt.Sprint(i)), PeerAddr: c.addrs[i], ClientAddr: c.addrs[3+i],
-		InitialCluster: map[string]string{"m1": c.addrs[0], "m2": c.addrs[1], "m3": c.addrs[2]},
+		InitialCluster: map[string]string{"m1": c.addrs[0], "m2": c.addrs[1], "m3": c.addrs[2]}, TLS: c.tls,
 	}
 }
 

@@ -47,7 +47,7 @@ func (s *Server) live(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil || err == nil:
 			return err
-		case errors.Is(err, errRemoved) && !s.served():
+		case errors.Is(err, errRemoved) && !s.served(), errors.Is(err, errFormerURLs):
 		case s.memory.log || lasting(err):
 			return err
 		}
@@ -214,6 +214,10 @@ func (s *Server) run(ctx context.Context, ec *embed.Config) error {
 	if err := s.changeURLs(ctx); err != nil {
 		return err
 	}
+	if s.stored = nil; s.memory.log {
+		members := readMembers(s.c.DataDir)
+		s.stored = &members
+	}
 	ports, err := openFront(&s.c.TLS, ec)
 	if err != nil {
 		return fmt.Errorf("etcd: the ports of member %s: %w", s.c.Name, err)
@@ -269,6 +273,9 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 			ready = nil
 		case <-tick.C:
 			if ready != nil {
+				if s.stored != nil && e.Server.Leader() == 0 && s.stored.lackFormerURL(&s.c, e) {
+					return errFormerURLs
+				}
 				s.waitForLeader(ctx, e)
 				continue
 			}

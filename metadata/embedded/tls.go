@@ -76,7 +76,8 @@ func (s *Server) changeURLs(ctx context.Context) error {
 	if !m.log {
 		m.Scheme = t.scheme()
 	}
-	moved := s.c.newAddresses(ctx, m)
+	moved := s.c.newAddresses(ctx, m, s.hasMoved)
+	s.hasMoved = s.hasMoved || len(moved) > 0
 	if len(moved) == 0 && (m.Scheme == t.scheme() || m.Scheme == "" && t.Client == nil) {
 		return nil
 	}
