@@ -63,10 +63,7 @@ func (t *fileTable) zero(f freeFile, perSecond int64, stop <-chan struct{}) erro
 	if err != nil {
 		return err
 	}
-	pieces := make([][]byte, fillStep/blockSize)
-	for i := range pieces {
-		pieces[i] = zeroes[:]
-	}
+	step := make([]byte, fillStep) // A buffer of this size is aligned, and so is written without a copy.
 	least := time.Duration(float64(fillStep) / float64(perSecond) * float64(time.Second))
 	pause := time.NewTimer(0)
 	defer pause.Stop()
@@ -81,7 +78,7 @@ func (t *fileTable) zero(f freeFile, perSecond int64, stop <-chan struct{}) erro
 		case <-pause.C:
 		}
 		n, before := min(fillStep, f.size-off), t.o.Clock()
-		_, err = vfs.WriteBeforeSync(file, pieces[:n/blockSize], off)
+		_, err = vfs.WriteBeforeSync(file, [][]byte{step[:n]}, off)
 		if err == nil {
 			err = file.Sync()
 		}

@@ -114,8 +114,11 @@ func (w *writer) write() error {
 	c := w.conn
 	if !w.encoded {
 		w.encode()
+		if w.direct != nil && w.size > 0 && w.size <= writeStep { // which mostly spares the deadline, and a switch of threads
+			_, w.unsent = w.direct.TryWrite(w.unsent)
+		}
 	}
-	if w.size > 0 {
+	if w.size > 0 && len(w.unsent) > 0 {
 		now := time.Now()
 		c.writing.Store(now.UnixNano())
 		err := c.nc.SetWriteDeadline(now.Add(writeWait + time.Duration(w.size/writeRate)*time.Second))

@@ -2,7 +2,9 @@ package sleep
 
 import (
 	"os"
+	"syscall"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -11,9 +13,9 @@ import (
 // whole one in an idle process. It waits for a timerfd(2), and so holds no thread. Its zero
 // value is ready, for one goroutine.
 type Exact struct {
-	timer   *os.File
-	fd      int
-	expired [8]byte
+	timer *os.File
+	raw   syscall.RawConn
+	fd    int
 }
 
 // For pauses for d. If the kernel has no timer to give, the runtime's will do.
@@ -30,12 +32,22 @@ func (e *Exact) wait(d time.Duration) error {
 			return err
 		}
 		e.timer, e.fd = os.NewFile(uintptr(fd), "timer"), fd
+		if e.raw, err = e.timer.SyscallConn(); err != nil {
+			e.Close()
+			return err
+		}
 	}
 	if err := unix.TimerfdSettime(e.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil); err != nil {
 		return err
 	}
-	_, err := e.timer.Read(e.expired[:])
-	return err
+	return e.raw.Read(expired)
+}
+
+// expired reads the timer. That never blocks, so the runtime is not told, which would wake its monitor.
+func expired(fd uintptr) bool {
+	var count uint64
+	_, _, errno := unix.RawSyscall(unix.SYS_READ, fd, uintptr(unsafe.Pointer(&count)), unsafe.Sizeof(count))
+	return errno != unix.EAGAIN
 }
 
 // Close gives the kernel's timer back.

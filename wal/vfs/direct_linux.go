@@ -39,7 +39,7 @@ type direct struct {
 	end atomic.Int64
 }
 
-// write copies bufs into an aligned buffer, writes that into the file that has descriptor fd, and
+// write copies bufs into an aligned buffer unless they are one, writes that into the file that has descriptor fd, and
 // returns how many bytes it has written. What it leaves without an error is to be written by pwritev.
 // With sync it tries to make them durable by the same system call, and tells whether it has.
 func (d *direct) write(fd uintptr, bufs [][]byte, off int64, sync bool) (written int, synced bool, err error) {
@@ -50,11 +50,15 @@ func (d *direct) write(fd uintptr, bufs [][]byte, off int64, sync bool) (written
 	if total == 0 || total%directBlock != 0 || off%directBlock != 0 || !d.open(fd) {
 		return 0, false, nil
 	}
-	buf := d.gathers.get()
-	defer d.gathers.put(buf)
+	buf := bufs[0]
+	inPlace := len(buf) == total && total <= gatherBytes && uintptr(unsafe.Pointer(&buf[0]))%directBlock == 0
+	if !inPlace {
+		buf = d.gathers.get()
+		defer d.gathers.put(buf)
+	}
 	for piece, at := 0, 0; written < total && err == nil; {
 		size := min(total-written, len(buf))
-		for filled := 0; filled < size; {
+		for filled := 0; filled < size && !inPlace; {
 			n := copy(buf[filled:size], bufs[piece][at:])
 			if filled, at = filled+n, at+n; at == len(bufs[piece]) {
 				piece, at = piece+1, 0
