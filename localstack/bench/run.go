@@ -187,7 +187,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{floorRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure} {
+	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure} {
 		if ctx.Err() != nil {
 			break
 		}

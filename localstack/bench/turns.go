@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"thermocline/localstack/ports"
@@ -121,8 +120,7 @@ func (r floorRows) medianRatio(load, against func() (Delays, error)) (float64, e
 		r.say("turn %d: p50 %.2f and p99 %.2f ms against %.2f and %.2f", turn+1, ms(delays.At(0.5)), ms(delays.At(0.99)), ms(base.At(0.5)), ms(base.At(0.99)))
 		ratios = append(ratios, ms(delays.At(0.99))/ms(base.At(0.99)))
 	}
-	slices.Sort(ratios)
-	return ratios[turns/2], nil
+	return median(ratios), nil
 }
 
 // measure holds brokers whose store costs next to nothing against the bare nodes, and
