@@ -94,7 +94,7 @@ func (a *readAhead) fetch() bool {
 // getSize is the size of GETs for a window: several at a time while there are more
 // connections than readers.
 func (a *readAhead) getSize(window int64) int64 {
-	size := a.link.speed.getSize()
+	size := a.data.getSize()
 	if parallel := min(int64(a.o.Connections)/a.streams.activeNow(), getsMost); parallel > 1 {
 		return min(max(window/parallel, firstReadAhead), size)
 	}

@@ -160,6 +160,8 @@ const (
 	// that no remainder is left for a small one.
 	getUsual = 4 << 20
 	getMax   = getUsual * 3 / 2
+	// pacedGetsPerSecond is into how many GETs the bytes of one second are split under a Pace.
+	pacedGetsPerSecond = 32
 	// chargeMin is the least that a span counts for, so that tiny ones are
 	// bounded in number as well.
 	chargeMin = 16 << 10

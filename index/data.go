@@ -297,13 +297,22 @@ func (c *dataCache) demand(s *span) {
 	c.mu.Lock()
 	if s.open {
 		s.open = false
-		s = cmp.Or(c.merge(part{s.pieces, s}, near, c.link.speed.getSize()), s)
+		s = cmp.Or(c.merge(part{s.pieces, s}, near, c.getSize()), s)
 	}
 	wanted := c.loading[s]
 	c.mu.Unlock()
 	if wanted {
 		c.load(s, conn)
 	}
+}
+
+// getSize is the size of a replay's GETs. Under a Pace they are small, so that the work for one delays no producer for long.
+func (c *dataCache) getSize() int64 {
+	size := c.link.speed.getSize()
+	if rate := c.fetching.Pace.Load(); rate > 0 {
+		return min(size, max(rate/pacedGetsPerSecond, firstReadAhead))
+	}
+	return size
 }
 
 func newSpan(group []piece, why purpose) *span {

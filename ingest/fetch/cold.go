@@ -25,6 +25,7 @@ type coldReads struct {
 	mu      sync.Mutex
 	byKey   map[coldKey]*coldRead
 	running int
+	paidAt  time.Time // when the throttle's debt ends
 }
 
 // coldKey says where a read starts, and whether it ends at the last stable offset.
@@ -64,7 +65,7 @@ func (c *coldReads) join(holder signal, key coldKey, loc *location, req index.Re
 		r.holders = append(r.holders, holder)
 		return r
 	}
-	size := c.admitLocked(int64(max(req.MaxBytes, 1)))
+	size := c.admitLocked(int64(max(req.MaxBytes, 1)), now)
 	if size == 0 {
 		return nil
 	}
@@ -95,12 +96,13 @@ func (c *coldReads) join(holder signal, key coldKey, loc *location, req index.Re
 
 // admitLocked finds a slot and takes memory for a new read of up to want bytes. It returns the
 // size of the read, or 0 if there is no room or the throttle is in debt.
-func (c *coldReads) admitLocked(want int64) int64 {
+func (c *coldReads) admitLocked(want int64, now time.Time) int64 {
 	if c.throttle.Due() > 0 {
 		return 0
 	}
 	if rate := c.throttle.Pace.Load(); rate > 0 {
-		want = min(want, max(rate/coldReadsPerSecond, minColdBytes))
+		span := minThrottledRead + min(max(now.Sub(c.paidAt), 0), maxThrottledRead-minThrottledRead)
+		want = min(want, max(int64(float64(rate)*span.Seconds()), minColdBytes))
 	}
 	for {
 		if c.running < maxColdReads {
@@ -154,6 +156,9 @@ func (c *coldReads) result(r *coldRead) (data *index.Data, done bool, err error)
 // what it has brought. Bytes that are never sent cost nothing in the end.
 func (c *coldReads) chargeLocked(r *coldRead, bytes int64) {
 	c.throttle.Spend(bytes - r.charged)
+	if due := c.throttle.Due(); due > 0 {
+		c.paidAt = time.Now().Add(due)
+	}
 	r.charged = bytes
 }
 
@@ -243,7 +248,10 @@ func (c *coldReads) forgetFailuresLocked() {
 
 // retryPause returns how long a fetch sleeps whose read could not start.
 func (c *coldReads) retryPause() time.Duration {
-	return min(max(c.throttle.Due(), minColdRetry), maxColdRetry) + rand.N(minColdRetry)
+	if due := min(c.throttle.Due(), maxColdRetry); due > 0 {
+		return due + rand.N(minThrottledRead/4)
+	}
+	return minColdRetry + rand.N(minColdRetry)
 }
 
 // count returns how many reads are running.

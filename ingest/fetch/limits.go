@@ -59,14 +59,17 @@ const (
 	maxColdReads = 256
 	// minColdBytes is the least memory that a cold read starts with.
 	minColdBytes = 64 << 10
-	// coldReadsPerSecond is into how many reads the bytes of one second are split under a throttle.
-	coldReadsPerSecond = 16
+	// Under a throttle a read takes the bytes of minThrottledRead, so that it delays no producer for long. It
+	// also takes what has gone unused since the last one, as while a consumer is far away, up to maxThrottledRead.
+	minThrottledRead = time.Second / 32
+	maxThrottledRead = time.Second / 16
 	// coldTimeout bounds one read. Whoever wants the same records waits for it, and a new read
 	// may fare better.
 	coldTimeout = 10 * time.Second
 	// coldFailureKept is how long a failed read is returned to others before the store is tried again.
 	coldFailureKept = time.Second
-	// minColdRetry and maxColdRetry bound the pause of a fetch whose cold read could not start.
+	// minColdRetry is the least pause of a fetch that found no room for its cold read, and maxColdRetry
+	// the longest of one that is throttled.
 	minColdRetry = 20 * time.Millisecond
 	maxColdRetry = 200 * time.Millisecond
 	// coldStartWait is how long such a fetch waits even if max_wait_ms is shorter, because the

@@ -100,7 +100,7 @@ func (c *Controller) Look(s Seen) int64 {
 		}
 		c.rate = max(fall*min(c.rate, used), Least)
 	default:
-		c.rate = max(min(rise*c.rate, spare*used), begin)
+		c.rate = c.raised(used)
 	}
 	return int64(c.rate)
 }
@@ -116,4 +116,12 @@ func (c *Controller) delay(s *Seen) (micros float64, known bool) {
 	c.produces = fade*c.produces + float64(s.Produces)
 	c.waited = fade*c.waited + float64(s.Delay.Microseconds())
 	return c.waited / max(c.produces, 1), c.produces >= busy
+}
+
+// raised is the next rate while producers are well. One that has just fallen does not jump back to begin.
+func (c *Controller) raised(used float64) float64 {
+	if c.rate == 0 {
+		return begin
+	}
+	return min(rise*c.rate, max(spare*used, begin))
 }

@@ -155,3 +155,12 @@ func TestProducersInBursts(t *testing.T) {
 		}
 	}
 }
+
+// A rate that has just fallen rises step by step: a jump would delay the producers again at once.
+func TestAFallenRateRisesSlowly(t *testing.T) {
+	c := Controller{calm: 1000, rate: 1.5 * Least}
+	rate := c.Look(Seen{Produces: 100, Delay: 100 * time.Millisecond, Cold: begin})
+	if rate <= 1.5*Least || rate > 2*Least {
+		t.Errorf("expected a little more than %d bytes a second, found %d", int(1.5*Least), rate)
+	}
+}

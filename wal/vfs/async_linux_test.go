@@ -54,3 +54,21 @@ func TestOldKernelsGetNoSubmissions(t *testing.T) {
 		}
 	}
 }
+
+func TestOneBriefWriteFollowsASubmission(t *testing.T) {
+	var b briefWrites
+	now := time.Now()
+	if b.take(now) {
+		t.Error("a brief write is allowed without a submission")
+	}
+	if b.allow(); !b.take(now) || b.take(now) {
+		t.Error("expected one brief write after a submission")
+	}
+	b.took(now.Add(-briefStall), now)
+	if b.allow(); b.take(now.Add(briefPause / 2)) {
+		t.Error("a brief write is allowed soon after one has stalled")
+	}
+	if b.allow(); !b.take(now.Add(2 * briefPause)) {
+		t.Error("brief writes do not resume after the pause")
+	}
+}
