@@ -60,6 +60,10 @@ func (c *Config) newAddresses(ctx context.Context, m *memory, hasMoved bool) map
 // errFormerURLs: the log has given a member a URL that changeURLs has not seen, and there is no leader.
 var errFormerURLs = errors.New("the log names a member by a former URL")
 
+// restartsMax bounds the restarts for errFormerURLs, which leave no time for an election. Some URLs
+// return at every start and never reach the database: etcd replays even a change that it has refused.
+const restartsMax = 3
+
 // storedMembers are those in etcd's database. That follows the log, so after a crash it may lack
 // the last changes of members. A stop writes them there.
 type storedMembers []remoteMember

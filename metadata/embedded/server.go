@@ -112,6 +112,7 @@ type Server struct {
 
 	hasMoved bool           // for newAddresses
 	stored   *storedMembers // at the last start of etcd; nil if that had no log
+	restarts int            // for errFormerURLs
 
 	stop  context.CancelFunc
 	ready chan struct{} // closed once the member serves

@@ -273,7 +273,8 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 			ready = nil
 		case <-tick.C:
 			if ready != nil {
-				if s.stored != nil && e.Server.Leader() == 0 && s.stored.lackFormerURL(&s.c, e) {
+				if s.stored != nil && s.restarts < restartsMax && e.Server.Leader() == 0 && s.stored.lackFormerURL(&s.c, e) {
+					s.restarts++
 					return errFormerURLs
 				}
 				s.waitForLeader(ctx, e)

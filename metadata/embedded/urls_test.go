@@ -1,11 +1,15 @@
 package embedded_test
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
@@ -61,4 +65,21 @@ func TestURLsChangeWhileTheDatabasesLackMembers(t *testing.T) {
 			serves(ctx, t, c.startAll(ctx, t)...)
 		})
 	}
+}
+
+// etcd keeps a refused change in its log, and at each start takes the URL from it without storing it.
+func TestMembersElectAfterARefusedURL(t *testing.T) {
+	t.Parallel()
+	ctx, c := bounded(t), newTrio(t)
+	all := c.startAll(ctx, t)
+	known := members(ctx, t, all[0])
+	answered(ctx, t, func(ctx context.Context) (refused bool, _ error) {
+		_, err := all[0].Client().MemberUpdate(ctx, known[0].ID, known[1].PeerURLs)
+		if errors.Is(err, rpctypes.ErrPeerURLExist) {
+			return true, nil
+		}
+		return false, fmt.Errorf("expected a refusal of another member's URL, found %w", err)
+	})
+	serves(ctx, t, all...)
+	serves(ctx, t, c.startAll(ctx, t)...)
 }
