@@ -32,13 +32,18 @@ func (d *durable) GetObject(ctx context.Context, in *s3.GetObjectInput) (*s3.Get
 		return out, nil
 	}
 	unused := whole.Body
-	if f, ok := whole.Body.(*os.File); ok && aws.ToString(whole.ETag) == *out.ETag {
+	if f, ok := whole.Body.(*os.File); ok && sameObject(out, whole) {
 		if _, err := f.Seek(from, io.SeekStart); err == nil {
 			unused, out.Body = out.Body, fileRange{&io.LimitedReader{R: f, N: *out.ContentLength}, f}
 		}
 	}
 	_ = unused.Close() // It was not read.
 	return out, nil
+}
+
+// sameObject also compares the times, since the library reads the ETag before it opens the file.
+func sameObject(a, b *s3.GetObjectOutput) bool {
+	return aws.ToString(a.ETag) == aws.ToString(b.ETag) && aws.ToTime(a.LastModified).Equal(aws.ToTime(b.LastModified))
 }
 
 // fileRange is a part of a file, in the form that package net knows sendfile for.

@@ -275,6 +275,7 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 			if ready != nil {
 				if s.stored != nil && s.restarts < restartsMax && e.Server.Leader() == 0 && s.stored.lackFormerURL(&s.c, e) {
 					s.restarts++
+					s.c.Logger.Info("etcd: restarting the member, since its log has members' URLs that its database lacks", "member", s.c.Name)
 					return errFormerURLs
 				}
 				s.waitForLeader(ctx, e)

@@ -38,7 +38,7 @@ func (s *syncedWriter) write(fd uintptr, b []byte, off int64) (n uintptr, errno 
 	if len(b) <= polledBytes && began.Before(s.quickUntil) {
 		// After these two nothing has failed: the file system only cannot begin without waiting.
 		if n, errno = writePolled(fd, b, off); errno != unix.EAGAIN && errno != unix.EOPNOTSUPP {
-			s.brief.allow()
+			s.brief.allow(time.Now())
 			return n, errno
 		}
 	}

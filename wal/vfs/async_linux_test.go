@@ -61,14 +61,17 @@ func TestOneBriefWriteFollowsASubmission(t *testing.T) {
 	if b.take(now) {
 		t.Error("a brief write is allowed without a submission")
 	}
-	if b.allow(); !b.take(now) || b.take(now) {
+	if b.allow(now); !b.take(now) || b.take(now) {
 		t.Error("expected one brief write after a submission")
 	}
+	if b.allow(now); b.take(now.Add(time.Second)) {
+		t.Error("a brief write is allowed long after a submission")
+	}
 	b.took(now.Add(-briefStall), now)
-	if b.allow(); b.take(now.Add(briefPause / 2)) {
+	if b.allow(now.Add(briefPause / 2)); b.take(now.Add(briefPause / 2)) {
 		t.Error("a brief write is allowed soon after one has stalled")
 	}
-	if b.allow(); !b.take(now.Add(2 * briefPause)) {
+	if b.allow(now.Add(2 * briefPause)); !b.take(now.Add(2 * briefPause)) {
 		t.Error("brief writes do not resume after the pause")
 	}
 }

@@ -23,16 +23,16 @@ const (
 // Such a write has the risk of a submission, and it also waits while the kernel throttles writers.
 // A nil briefWrites allows none.
 type briefWrites struct {
-	mu          sync.Mutex
-	allowed     bool
-	pausedUntil time.Time
+	mu                        sync.Mutex
+	allowedUntil, pausedUntil time.Time
 }
 
-func (b *briefWrites) allow() {
+// allow follows a submitted write. It holds only for a moment, since the disk may hang later.
+func (b *briefWrites) allow(now time.Time) {
 	if b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.allowed = true
+		b.allowedUntil = now.Add(quickWrite)
 	}
 }
 
@@ -43,8 +43,8 @@ func (b *briefWrites) take(now time.Time) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	allowed := b.allowed && now.After(b.pausedUntil)
-	b.allowed = false
+	allowed := now.Before(b.allowedUntil) && now.After(b.pausedUntil)
+	b.allowedUntil = time.Time{}
 	return allowed
 }
 
