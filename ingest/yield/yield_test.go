@@ -164,3 +164,18 @@ func TestAFallenRateRisesSlowly(t *testing.T) {
 		t.Errorf("expected a little more than %d bytes a second, found %d", int(1.5*Least), rate)
 	}
 }
+
+// While producers are well, the rate stays near what is used and never becomes 0, which means no limit.
+func TestARaisedRateIsBounded(t *testing.T) {
+	for name, x := range map[string]struct{ rate, used, want float64 }{
+		"no limit before":   {0, 10 * begin, begin},
+		"little of it used": {10 * begin, begin, spare * begin},
+		"none of it used":   {10 * begin, 0, begin},
+	} {
+		c := Controller{calm: 1000, rate: x.rate}
+		rate := c.Look(Seen{Produces: 100, Delay: 100 * time.Millisecond, Cold: int64(x.used * Every.Seconds())})
+		if rate != int64(x.want) {
+			t.Errorf("%s: expected %.0f bytes a second, found %d", name, x.want, rate)
+		}
+	}
+}
