@@ -207,7 +207,7 @@ const demandAhead = 8
 // demandBytes is the size of a GET that a read waits for. All readers' together
 // stay within the cache, so that nothing is dropped before it is read.
 func (r *Reader) demandBytes(wanted, window int64) int64 {
-	return min(max(wanted, demandAhead*window), r.link.speed.getSize(), r.o.aheadBytes()/r.streams.activeNow())
+	return min(max(wanted, demandAhead*window), r.data.getSize(), r.o.aheadBytes()/r.streams.activeNow())
 }
 
 // group extends a piece, up to size, by those that lie right behind it and are not known. An
