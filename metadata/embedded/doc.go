@@ -40,7 +40,8 @@
 //
 // Config.InitialCluster says where members are, also later: one that the cluster has
 // under another address (localhost, while it was alone) tells it the new one. When all
-// have moved, each first changes the others' addresses in its own database.
+// have moved, each first changes the others' addresses in its own database. That can fail if a
+// join was cut short: start the members once at their former addresses.
 //
 // Nobody takes a place that is in use: neither while somebody answers at the
 // member's own address, nor against the word of Config.Vacant. Waiting says what a
