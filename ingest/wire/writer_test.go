@@ -42,7 +42,7 @@ func TestAConnectionWithoutADescriptorGetsResponses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go s.Serve(opaqueListener{l}, Listener{})
+	go func() { _ = s.Serve(opaqueListener{l}, Listener{}) }() // It ends with the server.
 	if resp := wiretest.Ask[*kmsg.MetadataResponse](wiretest.Dial(t, l.Addr().String()), metadataOf(1)); len(*resp.ClusterID) != topicBytes {
 		t.Errorf("expected %d bytes, found %d", topicBytes, len(*resp.ClusterID))
 	}
