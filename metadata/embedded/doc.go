@@ -33,6 +33,9 @@
 //	all are there, one has had    waits, and says whose data are to be put back
 //	a vote or belongs to a cluster
 //
+// etcd takes a joiner's id from the first member that lists the others, and one that is catching up
+// lists those of the past. So a member that has yet to serve joins anew whenever a majority does not know its id.
+//
 // A log may be from an older copy of the directory. A member whose log ends before what the store
 // (Config.Committed) or a running member knows to be committed, or that is known to be a copy,
 // starts only after one that is neither, and never together with another that is held back. If the leader counts on entries that it lacks,

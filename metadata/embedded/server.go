@@ -392,9 +392,9 @@ func (s *Server) wait(format string, args ...any) {
 }
 
 // waitForLeader says who is missing for an election.
-func (s *Server) waitForLeader(ctx context.Context, e *embed.Etcd) {
+func (s *Server) waitForLeader(found []peer, e *embed.Etcd) {
 	var away []string
-	for _, p := range s.c.look(ctx) {
+	for _, p := range found {
 		if len(p.members) == 0 {
 			away = append(away, p.String())
 		}

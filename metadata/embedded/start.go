@@ -278,7 +278,11 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 					s.c.Logger.Info("etcd: restarting the member, since its log has members' URLs that its database lacks", "member", s.c.Name)
 					return errFormerURLs
 				}
-				s.waitForLeader(ctx, e)
+				found := s.c.look(ctx)
+				if s.removed(ctx, found) { // nobody tells a member whose id the cluster has never had
+					return errRemoved
+				}
+				s.waitForLeader(found, e)
 				continue
 			}
 		}

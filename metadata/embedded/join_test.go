@@ -1,0 +1,69 @@
+package embedded_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// etcd takes a new member's id from the first peer that lists the members. One that is catching up
+// lists those of the past, and so gives it an id that the cluster does not have.
+func TestAJoinerThatIsToldAWrongIDJoinsAgain(t *testing.T) {
+	t.Parallel()
+	ctx, c := bounded(t), newTrio(t)
+	alone := c.member(2)
+	alone.InitialCluster = map[string]string{"m3": c.addrs[2]}
+	serves(ctx, t, start(ctx, t, alone))
+	leader := start(ctx, t, c.member(2))
+	if err := leader.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
+	cluster := answered(ctx, t, func(ctx context.Context) (*clientv3.MemberAddResponse, error) {
+		return leader.Client().MemberAddAsLearner(ctx, []string{"http://" + c.addrs[0]})
+	}).Header.ClusterId
+
+	joiner := start(ctx, t, c.member(1)) // which first lets the learner have its turn
+	var withheld atomic.Uint64
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /members", func(w http.ResponseWriter, r *http.Request) {
+		now, err := leader.Client().MemberList(r.Context())
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		var list []map[string]any
+		for _, m := range now.Members {
+			id := m.ID
+			if slices.Contains(m.PeerURLs, "http://"+c.addrs[1]) && joiner.MemberID() == "" {
+				withheld.Store(id)
+				id++
+			}
+			list = append(list, map[string]any{"id": id, "peerURLs": m.PeerURLs, "isLearner": m.IsLearner})
+		}
+		w.Header().Set("X-Etcd-Cluster-Id", fmt.Sprintf("%x", cluster))
+		_ = json.NewEncoder(w).Encode(list) // or the member asks again
+	})
+	l, err := net.Listen("tcp", c.addrs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	behind := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
+	go func() { _ = behind.Serve(l) }() // until it is closed
+	defer func() { _ = behind.Close() }()
+
+	if err := joiner.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
+	if first := withheld.Load(); first == 0 || joiner.MemberID() == fmt.Sprintf("%x", first) {
+		t.Errorf("expected the member to be misled, and to join under a second id, found %x and %s", first, joiner.MemberID())
+	}
+	serves(ctx, t, joiner, leader)
+}
