@@ -33,3 +33,27 @@ func TestLinger(t *testing.T) {
 		}
 	}
 }
+
+// Waiting makes appends share groups, which must not be taken as the reason to go on waiting.
+func TestLingerEndsWithTheBurst(t *testing.T) {
+	const took = 300 * time.Microsecond
+	for every, lingers := range map[time.Duration]bool{time.Millisecond: false, 400 * time.Microsecond: true} {
+		g, now := linger{most: 2 * time.Millisecond}, time.Duration(0)
+		for ; now < time.Second; now += took {
+			g.wrote(now, now+took, 3)
+		}
+		var delayed time.Duration // when the last group was
+		for next := now; now < 3*time.Second; now += took {
+			now = max(now, next)
+			if d := g.delay(now, 1000); d > 0 {
+				now, delayed = now+d, now
+			}
+			appends := 1 + (now-next)/every
+			next += appends * every
+			g.wrote(now, now+took, int(appends))
+		}
+		if (delayed > 2*time.Second) != lingers {
+			t.Errorf("an append every %v after a burst that ends at 1s: a group was delayed at %v", every, delayed)
+		}
+	}
+}
