@@ -22,8 +22,10 @@ const Every = 250 * time.Millisecond
 const (
 	// Least is what replays always get.
 	Least = 8 << 20
+	// hardly is so little cold work that the delay beside it counts as the calm.
+	hardly = Least * 3 / 2
 	// begin is the rate after a calm: it takes three seconds to ten times as much.
-	begin = 32 << 20
+	begin = 16 << 20
 	rise  = 1.2
 	fall  = 0.7
 	// spare is how many times what is used the rate may rise to: a rate that is far
@@ -71,7 +73,7 @@ type Controller struct {
 func (c *Controller) Look(s Seen) int64 {
 	used := float64(s.Cold) / Every.Seconds()
 	c.age++
-	if c.quiet++; used > spare*Least {
+	if c.quiet++; used > hardly {
 		c.quiet = 0
 	}
 	delay, known := c.delay(&s)
