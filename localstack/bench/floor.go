@@ -26,6 +26,7 @@ const (
 	floorFile    = 256 << 20 // each process writes around in a file of this size, written once before
 	floorQueue   = 64        // frames waiting for the disk
 	floorMaxSize = 1 << 20
+	floorFrames  = 1000 // a second, at a fixed rate of bytes
 )
 
 // frame is a length, a sequence number and bytes.
@@ -263,7 +264,7 @@ func floorFlood(ctx context.Context, conn net.Conn, size, window int, d time.Dur
 // delay. Like a Kafka producer it goes on taking frames while none is acknowledged. If it
 // waited, a stall would delay a few frames and not all of its time, and miss the p99.
 func floorPaced(ctx context.Context, conn net.Conn, rate float64, d time.Duration) (Delays, error) {
-	const every = time.Millisecond
+	const every = time.Second / floorFrames
 	frames := int(d / every)
 	return floorClient(conn, int(rate*every.Seconds()), frames, func(offer func()) { pace(ctx, frames, 1/every.Seconds(), offer) })
 }

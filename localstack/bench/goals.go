@@ -130,6 +130,9 @@ const (
 // judged is what the row's goal looks at, and whether there is all that it takes.
 func (row *Row) judged(g goal) (v float64, ok bool) {
 	ours, ok := row.Values[Ours]
+	if !ok {
+		ours, ok = row.Values[yours]
+	}
 	if !ok || g.of == itself {
 		return ours, ok
 	}

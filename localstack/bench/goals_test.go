@@ -17,6 +17,7 @@ func TestVerdicts(t *testing.T) {
 		{"absolute, reached", row(false, map[string]float64{Ours: 2.9}), goal{itself, 10, 3}, "aim"},
 		{"absolute, must", row(false, map[string]float64{Ours: 9}), goal{itself, 10, 3}, "must"},
 		{"absolute, below", row(false, map[string]float64{Ours: 11}), goal{itself, 10, 3}, "below"},
+		{"a running cluster", row(false, map[string]float64{yours: 9}), goal{itself, 10, 3}, "must"},
 		{"nothing at all", row(false, map[string]float64{Ours: 0}), goal{itself, 0, 0}, "aim"},
 		{"the better of two", row(true, map[string]float64{Ours: 150, KafkaPlain: 100, KafkaFsync: 200}), goal{kafka, 0.7, 1}, "must"},
 		{"the smaller of two", row(false, map[string]float64{Ours: 6, KafkaPlain: 10, KafkaFsync: 7}), goal{kafkaDefault, 0.7, 0.4}, "must"},

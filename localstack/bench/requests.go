@@ -181,14 +181,20 @@ func pace(ctx context.Context, n int, perSecond float64, do func()) {
 	}
 }
 
-// sendRequests sends n requests of one batch each, to the partitions in turn.
+// sendRequests sends n of the requests that are counted.
 func sendRequests(ctx context.Context, seeds []string, n int) error {
+	_, err := timeRequests(ctx, seeds, n, requestsPerSecond, requestRecords)
+	return err
+}
+
+// timeRequests sends n requests of one batch of so many records, to the partitions in turn, and returns their delays.
+func timeRequests(ctx context.Context, seeds []string, n int, perSecond float64, perBatch int) (Delays, error) {
 	leaders, addrs, err := partitionLeaders(ctx, seeds, settledTopic)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	builder := batch.NewBuilder(batch.BuilderOptions{})
-	for range requestRecords {
+	for range perBatch {
 		builder.Add(time.Now().UnixMilli(), nil, make([]byte, requestRecord))
 	}
 	records := builder.Build()
@@ -196,6 +202,8 @@ func sendRequests(ctx context.Context, seeds []string, n int) error {
 	var reading sync.WaitGroup
 	failures := make(chan error, len(leaders))
 	var connections []chan time.Time
+	var mu sync.Mutex
+	var all Delays
 	for broker, led := range leaders {
 		conn, err := net.Dial("tcp", addrs[broker])
 		if err != nil {
@@ -213,12 +221,15 @@ func sendRequests(ctx context.Context, seeds []string, n int) error {
 			}
 		}
 		reading.Go(func() {
-			_, _, err := readAnswers(conn, sent)
+			_, delays, err := readAnswers(conn, sent)
 			failures <- errors.Join(err, conn.Close())
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, delays...)
 		})
 	}
 	next := 0
-	pace(ctx, n, requestsPerSecond, func() { sends[next%partitions](); next++ })
+	pace(ctx, n, perSecond, func() { sends[next%partitions](); next++ })
 	for _, sent := range connections {
 		close(sent)
 	}
@@ -226,5 +237,5 @@ func sendRequests(ctx context.Context, seeds []string, n int) error {
 	for range leaders {
 		err = errors.Join(err, <-failures)
 	}
-	return cmp.Or(err, ctx.Err())
+	return all, cmp.Or(err, ctx.Err())
 }

@@ -21,6 +21,8 @@ const (
 
 	rowTurns10  = "ack p99 at 10 MB/s in turns, cheap store, times the floor's"
 	rowTurns82  = "ack p99 at 82 MB/s in turns, cheap store, times the floor's"
+	rowSame10   = "ack p99 at 10 MB/s in turns, the floor's requests, times the floor's"
+	rowSame82   = "ack p99 at 82 MB/s in turns, the floor's requests, times the floor's"
 	rowUploaded = "ack p99 at 82 MB/s in turns, with uploads, times without"
 )
 
@@ -126,7 +128,7 @@ func (r floorRows) medianRatio(load, against func() (Delays, error)) (float64, e
 // measure holds brokers whose store costs next to nothing against the bare nodes, and
 // against brokers that upload nothing.
 func (r floorRows) measure(ctx context.Context) (err error) {
-	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowUploaded) {
+	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowSame10, rowSame82, rowUploaded) {
 		return nil
 	}
 	floor, err := startBareNodes(ctx, &r.o)
@@ -148,7 +150,17 @@ func (r floorRows) measure(ctx context.Context) (err error) {
 	brokers := func(t *target, mbps float64) func() (Delays, error) {
 		return func() (Delays, error) { return paced(ctx, t.seeds, settledTopic, mbps*1e6, turn) }
 	}
-	err = errors.Join(r.requestCosts(ctx, cheap, floor), r.inTurns(rowTurns10, brokers(cheap, 10), bare(10)), r.inTurns(rowTurns82, brokers(cheap, 82), bare(82)))
+	// franz-go makes two or three requests of what the floor gets in one.
+	same := func(mbps int) func() (Delays, error) {
+		return func() (Delays, error) {
+			return timeRequests(ctx, cheap.seeds, int(turn.Seconds()*floorFrames), floorFrames, mbps*1e6/floorFrames/requestRecord)
+		}
+	}
+	err = errors.Join(r.requestCosts(ctx, cheap, floor), r.inTurns(rowTurns10, brokers(cheap, 10), bare(10)), r.inTurns(rowSame10, same(10), bare(10)))
+	if err != nil || !r.wantedAny(rowTurns82, rowSame82, rowUploaded) {
+		return err
+	}
+	err = errors.Join(r.warm(ctx, cheap), r.inTurns(rowTurns82, brokers(cheap, 82), bare(82)), r.inTurns(rowSame82, same(82), bare(82)))
 	if err != nil || !r.wanted(rowUploaded) {
 		return err
 	}
@@ -156,7 +168,16 @@ func (r floorRows) measure(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return joinClose(r.inTurns(rowUploaded, brokers(cheap, 82), brokers(off, 82)), off)
+	return joinClose(errors.Join(r.warm(ctx, off), r.inTurns(rowUploaded, brokers(cheap, 82), brokers(off, 82))), off)
+}
+
+// warm loads new brokers until they use their memory and their log's files a second time, as the floor does from its start.
+func (r floorRows) warm(ctx context.Context, t *target) error {
+	_, err := Produce(ctx, t.seeds, Load{Topic: settledTopic, RecordBytes: 1024, Duration: 2 * r.o.turn(), BatchBytes: 1 << 20}, nil)
+	if err != nil {
+		return err
+	}
+	return Roll(ctx, t.seeds, settledTopic)
 }
 
 // paced writes so many bytes a second in records of 1 KiB, and returns the delays of one turn.
