@@ -15,9 +15,11 @@ type Pace struct{ atomic.Int64 }
 // and what would come next waits until it is.
 type Meter struct {
 	Pace *Pace
+	// MaxCredit is how many bytes of a rate that went unused are kept for later work.
+	MaxCredit int64
 
 	mu   sync.Mutex
-	owed int64
+	owed int64     // a credit is negative
 	at   time.Time // when owed was true
 }
 
@@ -26,7 +28,7 @@ func (m *Meter) Spend(n int64) {
 	if rate := m.Pace.Load(); rate > 0 {
 		m.mu.Lock()
 		m.settle(rate)
-		m.owed = max(m.owed+n, 0)
+		m.owed = max(m.owed+n, -m.MaxCredit)
 		m.mu.Unlock()
 	}
 }
@@ -40,13 +42,21 @@ func (m *Meter) Due() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.settle(rate)
-	return time.Duration(float64(m.owed) / float64(rate) * float64(time.Second))
+	return time.Duration(float64(max(m.owed, 0)) / float64(rate) * float64(time.Second))
+}
+
+// Credit returns how many bytes could be spent without a wait afterwards.
+func (m *Meter) Credit() int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.settle(m.Pace.Load())
+	return max(-m.owed, 0)
 }
 
 func (m *Meter) settle(rate int64) {
 	now := time.Now()
 	if paid := int64(min(now.Sub(m.at), time.Minute).Seconds() * float64(rate)); paid > 0 {
-		m.owed, m.at = max(m.owed-paid, 0), now
+		m.owed, m.at = max(m.owed-paid, -m.MaxCredit), now
 	}
 }
 

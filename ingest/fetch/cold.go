@@ -25,7 +25,6 @@ type coldReads struct {
 	mu      sync.Mutex
 	byKey   map[coldKey]*coldRead
 	running int
-	paidAt  time.Time // when the throttle's debt ends
 }
 
 // coldKey says where a read starts, and whether it ends at the last stable offset.
@@ -52,7 +51,7 @@ type coldRead struct {
 }
 
 func newColdReads(o *Options) *coldReads {
-	return &coldReads{o: o, memory: newResponseMemory(o.ColdMemory), throttle: index.Meter{Pace: o.ColdPace}, byKey: map[coldKey]*coldRead{}}
+	return &coldReads{o: o, memory: newResponseMemory(o.ColdMemory), throttle: index.Meter{Pace: o.ColdPace, MaxCredit: maxThrottleCredit}, byKey: map[coldKey]*coldRead{}}
 }
 
 // join returns the read with this key, and starts it if there is none. The caller holds it until
@@ -65,7 +64,7 @@ func (c *coldReads) join(holder signal, key coldKey, loc *location, req index.Re
 		r.holders = append(r.holders, holder)
 		return r
 	}
-	size := c.admitLocked(int64(max(req.MaxBytes, 1)), now)
+	size := c.admitLocked(int64(max(req.MaxBytes, 1)))
 	if size == 0 {
 		return nil
 	}
@@ -96,13 +95,12 @@ func (c *coldReads) join(holder signal, key coldKey, loc *location, req index.Re
 
 // admitLocked finds a slot and takes memory for a new read of up to want bytes. It returns the
 // size of the read, or 0 if there is no room or the throttle is in debt.
-func (c *coldReads) admitLocked(want int64, now time.Time) int64 {
+func (c *coldReads) admitLocked(want int64) int64 {
 	if c.throttle.Due() > 0 {
 		return 0
 	}
 	if rate := c.throttle.Pace.Load(); rate > 0 {
-		span := minThrottledRead + min(max(now.Sub(c.paidAt), 0), maxThrottledRead-minThrottledRead)
-		want = min(want, max(int64(float64(rate)*span.Seconds()), minColdBytes))
+		want = min(want, max(int64(float64(rate)*minThrottledRead.Seconds())+c.throttle.Credit(), minColdBytes))
 	}
 	for {
 		if c.running < maxColdReads {
@@ -156,9 +154,6 @@ func (c *coldReads) result(r *coldRead) (data *index.Data, done bool, err error)
 // what it has brought. Bytes that are never sent cost nothing in the end.
 func (c *coldReads) chargeLocked(r *coldRead, bytes int64) {
 	c.throttle.Spend(bytes - r.charged)
-	if due := c.throttle.Due(); due > 0 {
-		c.paidAt = time.Now().Add(due)
-	}
 	r.charged = bytes
 }
 

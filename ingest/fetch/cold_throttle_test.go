@@ -21,16 +21,39 @@ func TestSizeOfThrottledReads(t *testing.T) {
 	for unused, span := range map[time.Duration]time.Duration{
 		0:                    minThrottledRead,
 		minThrottledRead / 2: minThrottledRead * 3 / 2,
-		time.Hour:            maxThrottledRead,
+		time.Hour:            minThrottledRead + maxThrottleCredit*time.Second/throttledRate,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := throttledReads()
-			c.chargeLocked(&coldRead{}, throttledRate)
+			c.chargeLocked(&coldRead{}, c.throttle.Credit()+throttledRate)
 			<-time.After(time.Second + unused)
-			if size, want := c.admitLocked(throttledRate, time.Now()), int64(throttledRate*span.Seconds()); size != want {
+			if size, want := c.admitLocked(throttledRate), int64(throttledRate*span.Seconds()); size != want {
 				t.Errorf("after %v unused: expected a read of %d bytes, found %d", unused, want, size)
 			}
 		})
+	}
+}
+
+// A consumer gets the least rate, and no more, however its round trips and its limit for a partition divide it.
+func TestDistantConsumersGetTheRate(t *testing.T) {
+	const rate, seconds, partitions = 8 << 20, 20, 12
+	for _, trip := range []time.Duration{time.Millisecond, 40 * time.Millisecond, 100 * time.Millisecond, 125 * time.Millisecond} {
+		for _, limit := range []int64{256 << 10, 1 << 20, 8 << 20} {
+			synctest.Test(t, func(t *testing.T) {
+				c, got := throttledReads(), int64(0)
+				c.o.ColdPace.Store(rate)
+				for began := time.Now(); time.Since(began) < seconds*time.Second; <-time.After(trip + c.throttle.Due()) {
+					for range partitions {
+						size := c.admitLocked(limit)
+						c.chargeLocked(&coldRead{}, size)
+						got += size
+					}
+				}
+				if share := float64(got) / rate / seconds; share < 0.98 || share > 1.02 {
+					t.Errorf("round trips of %v, %d bytes for a partition: expected the rate, found %.2f of it", trip, limit, share)
+				}
+			})
+		}
 	}
 }
 

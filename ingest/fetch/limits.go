@@ -59,10 +59,10 @@ const (
 	maxColdReads = 256
 	// minColdBytes is the least memory that a cold read starts with.
 	minColdBytes = 64 << 10
-	// Under a throttle a read takes the bytes of minThrottledRead, so that it delays no producer for long. It
-	// also takes what has gone unused since the last one, as while a consumer is far away, up to maxThrottledRead.
-	minThrottledRead = time.Second / 32
-	maxThrottledRead = time.Second / 16
+	// Under a throttle a read takes the bytes of minThrottledRead, so that it delays no producer for long. It also
+	// takes up to maxThrottleCredit bytes that have gone unused, or a distant consumer would get only a part of the rate.
+	minThrottledRead  = time.Second / 32
+	maxThrottleCredit = 1 << 20
 	// coldTimeout bounds one read. Whoever wants the same records waits for it, and a new read
 	// may fare better.
 	coldTimeout = 10 * time.Second
