@@ -11,3 +11,16 @@ func TestSparseProducersStayProtected(t *testing.T) {
 		t.Error("one look without requests has lifted the limit")
 	}
 }
+
+// The long delays of a bulk load say nothing about what the producers after it can bear.
+func TestAnOutdatedDelayIsNoAllowance(t *testing.T) {
+	m := newMachine()
+	wants, micros := m.wants, m.micros
+	m.wants, m.micros = 0, 50*micros
+	m.over(5)
+	m.wants, m.micros = wants, micros
+	m.over(3)
+	if cold, found := m.over(15); found > 1.6*micros || cold < 50*mb {
+		t.Errorf("producers wait %.2f times as long beside %.0f MB/s", found/micros, cold/mb)
+	}
+}

@@ -43,6 +43,8 @@ const (
 	steady = 8
 	// settle is how many looks it takes until what was before has faded away.
 	settle = 4
+	// outdated times the delay is a calm that was learned under a heavier load: cold work speeds nobody up.
+	outdated = 1.5
 	// trust is for how many looks a calm is good.
 	trust = 80
 )
@@ -91,7 +93,7 @@ func (c *Controller) Look(s Seen) int64 {
 		c.age, c.rate = 0, max(begin, fall*c.before)
 	case c.rate == Least && c.quiet > 0:
 		// Soon it shows whose fault the delay is.
-	case c.calm == 0 || c.age > trust:
+	case c.calm == 0 || c.age > trust || c.produces > stopped && c.calm > outdated*delay:
 		if c.rate > Least {
 			c.before = c.rate
 		}
