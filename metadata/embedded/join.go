@@ -77,7 +77,10 @@ func (s *Server) removed(ctx context.Context, found []peer) bool {
 	within, cancel := context.WithTimeout(ctx, askMajority)
 	defer cancel()
 	now, err := client.MemberList(within)
-	return err == nil && !slices.ContainsFunc(now.Members, func(m *pb.Member) bool { return fmt.Sprintf("%x", m.ID) == s.memory.Member })
+	if err != nil || fmt.Sprintf("%x", now.Header.ClusterId) != s.memory.Cluster { // another cluster may have a member's address
+		return false
+	}
+	return !slices.ContainsFunc(now.Members, func(m *pb.Member) bool { return fmt.Sprintf("%x", m.ID) == s.memory.Member })
 }
 
 // address is where the others are to find this member, as etcd has it.

@@ -67,3 +67,53 @@ func TestAJoinerThatIsToldAWrongIDJoinsAgain(t *testing.T) {
 	}
 	serves(ctx, t, joiner, leader)
 }
+
+// One peer is behind and does not list the member yet, and another cluster has the other peer's address.
+func TestAnotherClusterCannotRemoveAMember(t *testing.T) {
+	t.Parallel()
+	ctx, c := bounded(t), newTrio(t)
+	all := c.startAll(ctx, t)
+	own := answered(ctx, t, func(ctx context.Context) (*clientv3.MemberListResponse, error) {
+		return all[0].Client().MemberList(ctx)
+	}).Header
+	for _, s := range all {
+		closeServer(t, s)
+	}
+	alone := c.member(2)
+	alone.DataDir, alone.InitialCluster = t.TempDir(), map[string]string{"m3": c.addrs[2]}
+	stranger := start(ctx, t, alone)
+	defer closeServer(t, stranger)
+	if err := stranger.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
+
+	var looks atomic.Int64
+	enough := make(chan struct{})
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /members", func(w http.ResponseWriter, _ *http.Request) {
+		if looks.Add(1) == 5 {
+			close(enough)
+		}
+		w.Header().Set("X-Etcd-Cluster-Id", fmt.Sprintf("%x", own.ClusterId))
+		_ = json.NewEncoder(w).Encode([]map[string]any{{"id": 3, "name": "m3", "clientURLs": []string{"http://" + c.addrs[5]}}}) // or the member asks again
+	})
+	l, err := net.Listen("tcp", c.addrs[1])
+	if err != nil {
+		t.Fatal(err)
+	}
+	behind := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
+	go func() { _ = behind.Serve(l) }() // until it is closed
+	defer func() { _ = behind.Close() }()
+
+	member := start(ctx, t, c.member(0))
+	select {
+	case <-enough:
+	case <-member.Ready():
+	case <-ctx.Done():
+		t.Error(ctx.Err())
+	}
+	closeServer(t, member)
+	if found := member.MemberID(); found != fmt.Sprintf("%x", own.MemberId) {
+		t.Errorf("expected the member to keep its data and the id %x, found the id %q", own.MemberId, found)
+	}
+}
