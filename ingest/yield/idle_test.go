@@ -1,6 +1,9 @@
 package yield
 
-import "testing"
+import (
+	"testing"
+	"time"
+)
 
 // A look between two bursts of a slow producer does not mean that it has stopped.
 func TestSparseProducersStayProtected(t *testing.T) {
@@ -22,5 +25,16 @@ func TestAnOutdatedDelayIsNoAllowance(t *testing.T) {
 	m.over(3)
 	if cold, found := m.over(15); found > 1.6*micros || cold < 50*mb {
 		t.Errorf("producers wait %.2f times as long beside %.0f MB/s", found/micros, cold/mb)
+	}
+}
+
+// Replays and tables each keep to the rate, so together they use twice the least one while the calm is learned.
+func TestTwoKindsOfColdWorkLeaveTheLeastRate(t *testing.T) {
+	c, rate := Controller{rate: Least}, int64(Least)
+	for range 2 * settle {
+		rate = c.Look(Seen{Produces: 100, Delay: 100 * time.Millisecond, Cold: int64(2 * float64(rate) * Every.Seconds())})
+	}
+	if rate <= Least {
+		t.Errorf("expected more than %d bytes a second while producers are well, found %d", Least, rate)
 	}
 }

@@ -75,7 +75,8 @@ type Controller struct {
 func (c *Controller) Look(s Seen) int64 {
 	used := float64(s.Cold) / Every.Seconds()
 	c.age++
-	if c.quiet++; used > hardly {
+	// At Least it gets no quieter, although tables beside replays, or large batches, use more than that.
+	if c.quiet++; used > hardly && c.rate != Least {
 		c.quiet = 0
 	}
 	delay, known := c.delay(&s)
