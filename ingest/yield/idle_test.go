@@ -38,3 +38,13 @@ func TestTwoKindsOfColdWorkLeaveTheLeastRate(t *testing.T) {
 		t.Errorf("expected more than %d bytes a second while producers are well, found %d", Least, rate)
 	}
 }
+
+// A delay that is short for a moment does not send replays back to the least rate.
+func TestABriefDipKeepsTheRate(t *testing.T) {
+	c := Controller{calm: 4000, rate: 10 * begin}
+	for _, micros := range []time.Duration{2000, 2000, 4000, 4000} {
+		if rate := c.Look(Seen{Produces: 100, Delay: 100 * micros * time.Microsecond, Cold: 10 * begin}); rate < 10*begin {
+			t.Fatalf("expected at least %d bytes a second, found %d", 10*begin, rate)
+		}
+	}
+}

@@ -67,6 +67,7 @@ type Controller struct {
 	calm   float64 // microseconds; 0: not known
 	age    int     // looks since calm was learned
 	quiet  int     // looks in a row with hardly any cold work
+	faster int     // looks in a row at which calm seemed outdated; a few are chance
 	rate   float64 // 0: any
 	before float64 // the rate before cold work was held back to learn
 }
@@ -80,6 +81,9 @@ func (c *Controller) Look(s Seen) int64 {
 		c.quiet = 0
 	}
 	delay, known := c.delay(&s)
+	if c.faster++; c.produces <= stopped || c.calm <= outdated*delay {
+		c.faster = 0
+	}
 	switch {
 	case !known:
 		c.rate = 0
@@ -94,7 +98,7 @@ func (c *Controller) Look(s Seen) int64 {
 		c.age, c.rate = 0, max(begin, fall*c.before)
 	case c.rate == Least && c.quiet > 0:
 		// Soon it shows whose fault the delay is.
-	case c.calm == 0 || c.age > trust || c.produces > stopped && c.calm > outdated*delay:
+	case c.calm == 0 || c.age > trust || c.faster >= settle:
 		if c.rate > Least {
 			c.before = c.rate
 		}
