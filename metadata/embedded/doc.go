@@ -35,6 +35,8 @@
 //
 // etcd takes a joiner's id from the first member that lists the others, and one that is catching up
 // lists those of the past. So a member that has yet to serve joins anew whenever a majority does not know its id.
+// etcd also stops as removed at any 403 from a peer's address. Data go only when a majority of the
+// member's own cluster confirms the removal; otherwise a Node restarts the member.
 //
 // A log may be from an older copy of the directory. A member whose log ends before what the store
 // (Config.Committed) or a running member knows to be committed, or that is known to be a copy,

@@ -24,7 +24,7 @@ const (
 	learnersMax = membersMax - 1
 )
 
-// errRemoved: the others have taken this member out of the cluster.
+// errRemoved: etcd has stopped as a removed member does. Only Server.removed proves that it is one.
 var errRemoved = errors.New("the other members have taken this one out of the cluster")
 
 // errFull: there is no place for this member.

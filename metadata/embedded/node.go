@@ -166,7 +166,7 @@ func (n *Node) run(ctx context.Context) error {
 	tick := time.NewTicker(surveyEvery)
 	defer tick.Stop()
 	for {
-		if err := n.reap(); err != nil {
+		if err := n.reap(ctx); err != nil {
 			return err
 		}
 		server := n.member()
@@ -193,7 +193,7 @@ func (n *Node) run(ctx context.Context) error {
 }
 
 // reap lets go of a member that has ended. An error ends the broker.
-func (n *Node) reap() error {
+func (n *Node) reap(ctx context.Context) error {
 	server := n.member()
 	select {
 	case <-server.Done():
@@ -207,11 +207,42 @@ func (n *Node) reap() error {
 		n.abandonJoin(err)
 	case !removed:
 		return err
+	case server.served() && !n.confirmRemoval(ctx, server):
+		return n.restart(ctx, server)
 	default:
 		n.c.Member.Logger.Info("etcd: this broker is no longer a member of the embedded etcd, and uses the other members")
 		n.closeMember(true)
 	}
 	return nil
+}
+
+// confirmRemoval asks a majority. etcd also takes itself for removed when any server at a peer's
+// address responds with 403, which must not cost a member its data.
+func (n *Node) confirmRemoval(ctx context.Context, server *Server) bool {
+	ctx, cancel := context.WithTimeout(ctx, askMajority)
+	defer cancel()
+	for {
+		found, _ := n.roster.survey(ctx, n.c.Member.InitialCluster, &n.c.Member.TLS) // none may run
+		if server.removed(ctx, []peer{found}) {
+			return true
+		}
+		if pause(ctx) != nil {
+			return false
+		}
+	}
+}
+
+// restart starts a member again that has stopped without being removed.
+func (n *Node) restart(ctx context.Context, server *Server) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	n.c.Member.Logger.Warn("etcd: this member was told that it is removed, but no majority confirms that: it keeps its data and restarts. "+
+		"Check that no proxy or other server responds at a member's address", "members", n.roster.Members)
+	n.closeMember(false)
+	// The broker's registration shows that it has no twin, and a log that was just in use is no older copy.
+	n.c.Member.Known, n.c.Member.Vacant, n.c.Member.Committed, n.c.Member.Copied = true, nil, nil, nil
+	return n.resumeAgain(ctx, server)
 }
 
 // closeMember goes on without a member.

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -271,5 +273,37 @@ func TestAllAddressesChange(t *testing.T) {
 		s.start(1, 2, 4)
 		s.start(3)
 		s.await(1, 2, 3)
+	}
+}
+
+// etcd stops when a peer's address responds with 403, as a proxy may for a broker that is down.
+func TestAnotherServerAtAMembersAddressRemovesNobody(t *testing.T) {
+	s := newSite(t, 3)
+	s.start(1, 2, 3)
+	s.stop(3)
+	s.write(1, 2)
+	_, before, _ := s.nodes[1].Committed()
+	l, err := net.Listen("tcp", s.addrs[2])
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	_ = proxy.Listener.Close() // it has accepted nothing
+	proxy.Listener = l
+	proxy.Start()
+	defer proxy.Close()
+	answered(s.ctx, t, func(context.Context) (any, error) {
+		_, one, _ := s.nodes[1].Committed()
+		if _, two, _ := s.nodes[2].Committed(); one != "" && two != "" {
+			return nil, errors.New("expected a member to stop")
+		}
+		return nil, nil
+	})
+	proxy.Close()
+	s.write(1, 2)
+	s.start(3)
+	s.await(1, 2, 3)
+	if _, after, _ := s.nodes[1].Committed(); after != before {
+		t.Errorf("expected broker 1 to keep its member %s, found %q", before, after)
 	}
 }
