@@ -15,8 +15,8 @@ type Pace struct{ atomic.Int64 }
 // and what would come next waits until it is.
 type Meter struct {
 	Pace *Pace
-	// MaxCredit is how many bytes of a rate that went unused are kept for later work.
-	MaxCredit int64
+	// MaxCredit, unless nil, is how many bytes of a rate that went unused are kept for later work.
+	MaxCredit func(rate int64) int64
 
 	mu   sync.Mutex
 	owed int64     // a credit is negative
@@ -28,7 +28,7 @@ func (m *Meter) Spend(n int64) {
 	if rate := m.Pace.Load(); rate > 0 {
 		m.mu.Lock()
 		m.settle(rate)
-		m.owed = max(m.owed+n, -m.MaxCredit)
+		m.add(n, rate)
 		m.mu.Unlock()
 	}
 }
@@ -56,8 +56,17 @@ func (m *Meter) Credit() int64 {
 func (m *Meter) settle(rate int64) {
 	now := time.Now()
 	if paid := int64(min(now.Sub(m.at), time.Minute).Seconds() * float64(rate)); paid > 0 {
-		m.owed, m.at = max(m.owed-paid, -m.MaxCredit), now
+		m.add(-paid, rate)
+		m.at = now
 	}
+}
+
+func (m *Meter) add(n, rate int64) {
+	var least int64
+	if m.MaxCredit != nil {
+		least = -m.MaxCredit(rate)
+	}
+	m.owed = max(m.owed+n, least)
 }
 
 // dueLook is how often one who waits sees whether the pace has changed.

@@ -51,8 +51,12 @@ type coldRead struct {
 }
 
 func newColdReads(o *Options) *coldReads {
-	return &coldReads{o: o, memory: newResponseMemory(o.ColdMemory), throttle: index.Meter{Pace: o.ColdPace, MaxCredit: maxThrottleCredit}, byKey: map[coldKey]*coldRead{}}
+	return &coldReads{o: o, memory: newResponseMemory(o.ColdMemory), throttle: index.Meter{Pace: o.ColdPace, MaxCredit: maxCredit}, byKey: map[coldKey]*coldRead{}}
 }
+
+func throttledRead(rate int64) int64 { return int64(float64(rate) * minThrottledRead.Seconds()) }
+
+func maxCredit(rate int64) int64 { return max(throttledRead(rate), distantCredit) }
 
 // join returns the read with this key, and starts it if there is none. The caller holds it until
 // it calls leave. It returns nil if there is no room for a new read now.
@@ -100,7 +104,7 @@ func (c *coldReads) admitLocked(want int64) int64 {
 		return 0
 	}
 	if rate := c.throttle.Pace.Load(); rate > 0 {
-		want = min(want, max(int64(float64(rate)*minThrottledRead.Seconds())+c.throttle.Credit(), minColdBytes))
+		want = min(want, max(throttledRead(rate)+c.throttle.Credit(), minColdBytes))
 	}
 	for {
 		if c.running < maxColdReads {

@@ -8,7 +8,7 @@ import (
 	"thermocline/index"
 )
 
-const throttledRate = 32 << 20
+const throttledRate = 64 << 20
 
 func throttledReads() *coldReads {
 	c := newColdReads(&Options{ColdMemory: 1 << 30, ColdPace: new(index.Pace)})
@@ -21,7 +21,7 @@ func TestSizeOfThrottledReads(t *testing.T) {
 	for unused, span := range map[time.Duration]time.Duration{
 		0:                    minThrottledRead,
 		minThrottledRead / 2: minThrottledRead * 3 / 2,
-		time.Hour:            minThrottledRead + maxThrottleCredit*time.Second/throttledRate,
+		time.Hour:            2 * minThrottledRead,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := throttledReads()

@@ -60,9 +60,9 @@ const (
 	// minColdBytes is the least memory that a cold read starts with.
 	minColdBytes = 64 << 10
 	// Under a throttle a read takes the bytes of minThrottledRead, so that it delays no producer for long. It also
-	// takes up to maxThrottleCredit bytes that have gone unused, or a distant consumer would get only a part of the rate.
-	minThrottledRead  = time.Second / 32
-	maxThrottleCredit = 1 << 20
+	// takes what has gone unused, up to as much again or distantCredit, or a distant consumer would get only a part of the rate.
+	minThrottledRead = time.Second / 32
+	distantCredit    = 1 << 20
 	// coldTimeout bounds one read. Whoever wants the same records waits for it, and a new read
 	// may fare better.
 	coldTimeout = 10 * time.Second
