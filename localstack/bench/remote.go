@@ -92,6 +92,9 @@ func measureRemote(ctx context.Context, r *runner) (err error) {
 			if err != nil {
 				return err
 			}
+			if p.MBps() < 0.9*l.mbps {
+				r.say("only %.0f of %g MB/s were written: this client or the cluster is at its limit", p.MBps(), l.mbps)
+			}
 			r.putDelays(yours, l.row, p.Delays[len(p.Delays)/3:])
 		}
 	}

@@ -45,7 +45,7 @@ func (r *runner) print() {
 // judgement is the last four columns of a row.
 func (row *Row) judgement() string {
 	g, ok := goals[strings.TrimSuffix(row.Name, throughReaders)]
-	if !ok {
+	if _, remote := row.Values[yours]; !ok || remote && g.of != itself { // a running cluster has nothing beside it
 		return "\t-\t-\t-\t-"
 	}
 	ratio, reached := "-", "-"
