@@ -57,3 +57,19 @@ func TestLingerEndsWithTheBurst(t *testing.T) {
 		}
 	}
 }
+
+// A load that would share enough groups if it waited begins to wait, although it shares fewer before.
+func TestLingerBeginsWithoutABurst(t *testing.T) {
+	const took, every = 300 * time.Microsecond, 260 * time.Microsecond // about 500 sharers a second without waiting
+	g := linger{most: 2 * time.Millisecond}
+	for now, next := time.Duration(0), time.Duration(0); now < 2*time.Second; now += took {
+		d := g.delay(now, 1000)
+		if d == 0 && now > time.Second {
+			t.Fatalf("expected each group to be delayed, found one at %v that was not", now)
+		}
+		now += d
+		appends := 1 + (now-next)/every
+		next += appends * every
+		g.wrote(now, now+took, int(appends))
+	}
+}

@@ -67,3 +67,27 @@ func TestThrottledFetchesRetrySoon(t *testing.T) {
 		}
 	})
 }
+
+// A throttle never makes a read larger than the consumer has asked for.
+func TestThrottledReadsKeepToTheirLimit(t *testing.T) {
+	const limit = 1000
+	if size := throttledReads().admitLocked(limit); size != limit {
+		t.Errorf("expected a read of %d bytes, found %d", limit, size)
+	}
+}
+
+// Bytes that were charged and never sent are given back, but not as a credit beyond the bound.
+func TestRefundsOfThrottledReads(t *testing.T) {
+	for waited, want := range map[time.Duration]int64{0: 0, time.Second: throttledRate / 32} {
+		synctest.Test(t, func(t *testing.T) {
+			c, r := throttledReads(), &coldRead{}
+			c.chargeLocked(&coldRead{}, c.throttle.Credit())
+			c.chargeLocked(r, throttledRate)
+			<-time.After(waited)
+			c.refundLocked(r)
+			if due, credit := c.throttle.Due(), c.throttle.Credit(); due != 0 || credit != want {
+				t.Errorf("a refund after %v: expected no wait and a credit of %d bytes, found %v and %d", waited, want, due, credit)
+			}
+		})
+	}
+}

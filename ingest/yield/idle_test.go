@@ -48,3 +48,39 @@ func TestABriefDipKeepsTheRate(t *testing.T) {
 		}
 	}
 }
+
+// Only many requests that are much quicker than the calm show that it is outdated. Anything less is
+// chance, and must not cost replays their rate.
+func TestWhenACalmIsOutdated(t *testing.T) {
+	const calm = 4 * time.Millisecond
+	for name, x := range map[string]struct {
+		produces int64
+		delay    time.Duration
+		relearns bool
+	}{
+		"many, twice as quick":   {100, calm / 2, true},
+		"many, a little quicker": {100, calm * 4 / 5, false},
+		"few, twice as quick":    {3, calm / 2, false},
+	} {
+		c := Controller{calm: float64(calm.Microseconds()), rate: 10 * begin}
+		var rate int64
+		for range settle {
+			rate = c.Look(Seen{Produces: x.produces, Delay: time.Duration(x.produces) * x.delay, Cold: int64(10 * begin * Every.Seconds())})
+		}
+		if (rate == Least) != x.relearns {
+			t.Errorf("%s: expected the least rate: %v, found %d bytes a second", name, x.relearns, rate)
+		}
+	}
+}
+
+// The first rate of a replay is set before its harm is known, so even a small machine has to bear it.
+func TestAReplayBeginsGently(t *testing.T) {
+	m := newMachine()
+	wants := m.wants
+	m.wants, m.bears = 0, 60*mb
+	m.over(5)
+	m.wants = wants
+	if cold, micros := m.look(); micros > slow*m.micros {
+		t.Errorf("producers wait %.2f times as long beside the first %.0f MB/s", micros/m.micros, cold/mb)
+	}
+}
