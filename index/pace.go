@@ -15,8 +15,9 @@ type Pace struct{ atomic.Int64 }
 // and what would come next waits until it is.
 type Meter struct {
 	Pace *Pace
-	// MaxCredit, unless nil, is how many bytes of a rate that went unused are kept for later work.
-	MaxCredit func(rate int64) int64
+	// Of a rate that went unused, the bytes of CreditTime are kept for later work, or CreditBytes if that is more.
+	CreditTime  time.Duration
+	CreditBytes int64
 
 	mu   sync.Mutex
 	owed int64     // a credit is negative
@@ -62,11 +63,8 @@ func (m *Meter) settle(rate int64) {
 }
 
 func (m *Meter) add(n, rate int64) {
-	var least int64
-	if m.MaxCredit != nil {
-		least = -m.MaxCredit(rate)
-	}
-	m.owed = max(m.owed+n, least)
+	maxCredit := max(int64(float64(rate)*m.CreditTime.Seconds()), m.CreditBytes)
+	m.owed = max(m.owed+n, -maxCredit)
 }
 
 // dueLook is how often one who waits sees whether the pace has changed.

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"reflect"
 	"testing"
 
 	"thermocline/tiering/object/memory"
@@ -19,5 +20,12 @@ func TestSizeOfGetsUnderAPace(t *testing.T) {
 		if size := r.ahead.getSize(1 << 30); size != want {
 			t.Errorf("at %d bytes a second: expected GETs of %d bytes, found %d", rate, want, size)
 		}
+	}
+}
+
+// Programs may compare a Meter, or a struct that holds one.
+func TestMeterIsComparable(t *testing.T) {
+	if !reflect.ValueOf(new(Meter)).Elem().Comparable() {
+		t.Error("expected a comparable Meter, found a field that is a function, a slice or a map")
 	}
 }

@@ -51,12 +51,13 @@ type coldRead struct {
 }
 
 func newColdReads(o *Options) *coldReads {
-	return &coldReads{o: o, memory: newResponseMemory(o.ColdMemory), throttle: index.Meter{Pace: o.ColdPace, MaxCredit: maxCredit}, byKey: map[coldKey]*coldRead{}}
+	return &coldReads{
+		o: o, memory: newResponseMemory(o.ColdMemory), byKey: map[coldKey]*coldRead{},
+		throttle: index.Meter{Pace: o.ColdPace, CreditTime: minThrottledRead, CreditBytes: distantCredit},
+	}
 }
 
 func throttledRead(rate int64) int64 { return int64(float64(rate) * minThrottledRead.Seconds()) }
-
-func maxCredit(rate int64) int64 { return max(throttledRead(rate), distantCredit) }
 
 // join returns the read with this key, and starts it if there is none. The caller holds it until
 // it calls leave. It returns nil if there is no room for a new read now.
