@@ -219,6 +219,7 @@ func (n *Node) reap(ctx context.Context) error {
 // confirmRemoval asks a majority. etcd also takes itself for removed when any server at a peer's
 // address responds with 403, which must not cost a member its data.
 func (n *Node) confirmRemoval(ctx context.Context, server *Server) bool {
+	n.useOthers() // the member's client is closed, and the broker's lease must outlast the wait
 	ctx, cancel := context.WithTimeout(ctx, askMajority)
 	defer cancel()
 	for {
@@ -250,12 +251,19 @@ func (n *Node) closeMember(removed bool) {
 	n.mu.Lock()
 	server := n.server
 	n.server = nil
-	endpoints := n.endpoints()
 	n.mu.Unlock()
-	n.c.Use(nil, endpoints)
+	n.useOthers()
 	if err := errors.Join(server.Close(), n.discard(removed)); err != nil {
 		n.c.Member.Logger.Warn("etcd: removing the former member's data failed", "dir", n.c.Member.DataDir, "error", err)
 	}
+}
+
+// useOthers has the broker reach etcd through the other members.
+func (n *Node) useOthers() {
+	n.mu.Lock()
+	endpoints := n.endpoints()
+	n.mu.Unlock()
+	n.c.Use(nil, endpoints)
 }
 
 // follow finds out who the members are, and acts on it.
