@@ -238,8 +238,8 @@ func (n *Node) restart(ctx context.Context, server *Server) error {
 	if ctx.Err() != nil {
 		return nil
 	}
-	n.c.Member.Logger.Warn("etcd: this member was told that it is removed, but no majority confirms that: it keeps its data and restarts. "+
-		"Check that no proxy or other server responds at a member's address", "members", n.roster.Members)
+	n.c.Member.Logger.Warn("etcd: this member was told that it is removed, but no majority confirms that: it keeps its data and restarts",
+		"cause", cmp.Or(forbidding(server.c.look(ctx)), "unknown: check that no other server responds at a member's address"))
 	n.closeMember(false)
 	// The broker's registration shows that it has no twin, and a log that was just in use is no older copy.
 	n.c.Member.Known, n.c.Member.Vacant, n.c.Member.Committed, n.c.Member.Copied = true, nil, nil, nil

@@ -293,9 +293,8 @@ func TestAnotherServerAtAMembersAddressRemovesNobody(t *testing.T) {
 	proxy.Start()
 	defer proxy.Close()
 	answered(s.ctx, t, func(context.Context) (any, error) {
-		_, one, _ := s.nodes[1].Committed()
-		if _, two, _ := s.nodes[2].Committed(); one != "" && two != "" {
-			return nil, errors.New("expected a member to stop")
+		if found := s.nodes[1].Waiting() + s.nodes[2].Waiting(); !strings.Contains(found, "403 Forbidden at etcd3="+s.addrs[2]) {
+			return nil, fmt.Errorf("expected a member to restart and name the cause, found %q", found)
 		}
 		return nil, nil
 	})
@@ -303,7 +302,10 @@ func TestAnotherServerAtAMembersAddressRemovesNobody(t *testing.T) {
 	s.write(1, 2)
 	s.start(3)
 	s.await(1, 2, 3)
-	if _, after, _ := s.nodes[1].Committed(); after != before {
-		t.Errorf("expected broker 1 to keep its member %s, found %q", before, after)
-	}
+	answered(s.ctx, t, func(context.Context) (any, error) {
+		if _, after, _ := s.nodes[1].Committed(); after != before {
+			return nil, fmt.Errorf("expected broker 1 to keep its member %s, found %q", before, after)
+		}
+		return nil, nil
+	})
 }

@@ -106,6 +106,19 @@ func (p *peer) ask(ctx context.Context, t *TLS) {
 // errStatus: there is a server, which does not know the path.
 var errStatus = errors.New("expected 200")
 
+// errForbidden is a response that no member gives, and that stops etcd as if it were removed.
+var errForbidden = errors.New("403 Forbidden")
+
+// forbidding says at which peer's address errForbidden was found, and what to do; it is empty if at none.
+func forbidding(found []peer) string {
+	for i := range found {
+		if p := &found[i]; errors.Is(p.err, errForbidden) {
+			return fmt.Sprintf("a proxy or another server responds with %v at %s, which stops etcd: take it off that address", errForbidden, p)
+		}
+	}
+	return ""
+}
+
 // get decodes an answer; cluster is etcd's id of it, if it is one of etcd.
 func get(ctx context.Context, client *http.Client, url string, into any) (cluster string, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -117,6 +130,9 @@ func get(ctx context.Context, client *http.Client, url string, into any) (cluste
 		return "", err
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
+	if resp.StatusCode == http.StatusForbidden {
+		return "", fmt.Errorf("GET %s: %w", url, errForbidden)
+	}
 	if resp.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("GET %s: %w, found %s", url, errStatus, resp.Status)
 	}

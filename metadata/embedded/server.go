@@ -393,6 +393,10 @@ func (s *Server) wait(format string, args ...any) {
 
 // waitForLeader says who is missing for an election.
 func (s *Server) waitForLeader(found []peer, e *embed.Etcd) {
+	if cause := forbidding(found); cause != "" {
+		s.wait("%s", cause)
+		return
+	}
 	var away []string
 	for _, p := range found {
 		if len(p.members) == 0 {

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -51,7 +52,7 @@ func (s *Server) live(ctx context.Context) error {
 		case s.memory.log || lasting(err):
 			return err
 		}
-		s.wait("restarting: %v", err)
+		s.wait("restarting: %s", cmp.Or(forbidding(s.c.look(ctx)), err.Error()))
 		if err := pause(ctx); err != nil {
 			return err
 		}
