@@ -63,7 +63,8 @@ func (s *Server) keepRoom(ctx context.Context, e *embed.Etcd) {
 // closed itself for writes, opens it again.
 func (s *Server) makeRoom(ctx context.Context, e *embed.Etcd, full bool) error {
 	before, bound := s.Space()
-	if _, err := s.client.Compact(ctx, e.Server.KV().Rev(), clientv3.WithCompactPhysical()); err != nil {
+	revision := e.Server.KV().Rev()
+	if _, err := s.client.Compact(ctx, revision, clientv3.WithCompactPhysical()); err != nil {
 		s.c.Logger.Debug("etcd: nothing to compact", "error", err)
 	}
 	for _, m := range e.Server.Cluster().Members() {
@@ -71,7 +72,7 @@ func (s *Server) makeRoom(ctx context.Context, e *embed.Etcd, full bool) error {
 		if m.ID == e.Server.MemberID() || len(other.endpoints()) == 0 {
 			continue
 		}
-		if err := s.rewrite(ctx, other.endpoints()[0]); err != nil {
+		if err := s.rewrite(ctx, other.endpoints()[0], revision); err != nil {
 			s.c.Logger.Warn("etcd: defragmenting a member's database failed", "member", m.Name, "error", err)
 		}
 	}
@@ -91,8 +92,8 @@ func (s *Server) makeRoom(ctx context.Context, e *embed.Etcd, full bool) error {
 	return nil
 }
 
-// rewrite makes another member rewrite its database.
-func (s *Server) rewrite(ctx context.Context, endpoint string) error {
+// rewrite makes another member rewrite its database, without the history before revision.
+func (s *Server) rewrite(ctx context.Context, endpoint string, revision int64) error {
 	client, err := s.c.TLS.dial(endpoint)
 	if err != nil {
 		return err
@@ -100,6 +101,8 @@ func (s *Server) rewrite(ctx context.Context, endpoint string) error {
 	defer func() { _ = client.Close() }() // what it was for is done, or has failed
 	ctx, cancel := context.WithTimeout(ctx, defragment)
 	defer cancel()
+	// A compaction waits only for the member that is asked. This one may be behind, and would rewrite all its history.
+	_, _ = client.Compact(ctx, revision, clientv3.WithCompactPhysical()) // it waits, and then says that this is done already
 	_, err = client.Defragment(ctx, endpoint)
 	return err
 }
