@@ -51,13 +51,7 @@ func TestAJoinerThatIsToldAWrongIDJoinsAgain(t *testing.T) {
 		w.Header().Set("X-Etcd-Cluster-Id", fmt.Sprintf("%x", cluster))
 		_ = json.NewEncoder(w).Encode(list) // or the member asks again
 	})
-	l, err := net.Listen("tcp", c.addrs[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	behind := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	go func() { _ = behind.Serve(l) }() // until it is closed
-	defer func() { _ = behind.Close() }()
+	defer serveAt(t, c.addrs[0], mux)()
 
 	if err := joiner.WaitReady(ctx); err != nil {
 		t.Fatal(err)
@@ -97,13 +91,7 @@ func TestAnotherClusterCannotRemoveAMember(t *testing.T) {
 		w.Header().Set("X-Etcd-Cluster-Id", fmt.Sprintf("%x", own.ClusterId))
 		_ = json.NewEncoder(w).Encode([]map[string]any{{"id": 3, "name": "m3", "clientURLs": []string{"http://" + c.addrs[5]}}}) // or the member asks again
 	})
-	l, err := net.Listen("tcp", c.addrs[1])
-	if err != nil {
-		t.Fatal(err)
-	}
-	behind := &http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}
-	go func() { _ = behind.Serve(l) }() // until it is closed
-	defer func() { _ = behind.Close() }()
+	defer serveAt(t, c.addrs[1], mux)()
 
 	member := start(ctx, t, c.member(0))
 	select {
@@ -116,4 +104,16 @@ func TestAnotherClusterCannotRemoveAMember(t *testing.T) {
 	if found := member.MemberID(); found != fmt.Sprintf("%x", own.MemberId) {
 		t.Errorf("expected the member to keep its data and the id %x, found the id %q", own.MemberId, found)
 	}
+}
+
+// serveAt puts a server that is no member at a member's address.
+func serveAt(t *testing.T, addr string, handler http.Handler) (stop func()) {
+	t.Helper()
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
+	go func() { _ = server.Serve(l) }() // until it is closed
+	return func() { _ = server.Close() }
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -283,22 +282,15 @@ func TestAnotherServerAtAMembersAddressRemovesNobody(t *testing.T) {
 	s.stop(3)
 	s.write(1, 2)
 	_, before, _ := s.nodes[1].Committed()
-	l, err := net.Listen("tcp", s.addrs[2])
-	if err != nil {
-		t.Fatal(err)
-	}
-	proxy := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
-	_ = proxy.Listener.Close() // it has accepted nothing
-	proxy.Listener = l
-	proxy.Start()
-	defer proxy.Close()
+	stopProxy := serveAt(t, s.addrs[2], http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
+	defer stopProxy()
 	answered(s.ctx, t, func(context.Context) (any, error) {
 		if found := s.nodes[1].Waiting() + s.nodes[2].Waiting(); !strings.Contains(found, "403 Forbidden at etcd3="+s.addrs[2]) {
 			return nil, fmt.Errorf("expected a member to restart and name the cause, found %q", found)
 		}
 		return nil, nil
 	})
-	proxy.Close()
+	stopProxy()
 	s.write(1, 2)
 	s.start(3)
 	s.await(1, 2, 3)
