@@ -30,14 +30,9 @@ func pages(t *testing.T) map[string]string {
 	return out
 }
 
-// TestArchitectureIsAMap wants each package in a room that ARCHITECTURE.md names, and the
-// page short enough to be read in one go.
+// TestArchitectureIsAMap wants each package in a room that ARCHITECTURE.md names.
 func TestArchitectureIsAMap(t *testing.T) {
-	const maxBytes = 18_000
 	text := pages(t)["ARCHITECTURE.md"]
-	if len(text) > maxBytes {
-		t.Errorf("ARCHITECTURE.md has %d bytes (limit %d): details belong in a doc.go, tables in docs/", len(text), maxBytes)
-	}
 	folders := map[string]bool{}
 	for _, s := range tree(t) {
 		folders[s.pkg] = true

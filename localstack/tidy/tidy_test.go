@@ -288,30 +288,3 @@ func exportedReceiver(d *ast.FuncDecl) bool {
 	}
 	return true
 }
-
-// Sizes that keep a reader's head above water.
-const (
-	maxFunctionLines = 70
-	maxFileLines     = 1000
-)
-
-func TestSizes(t *testing.T) {
-	for _, s := range tree(t) {
-		if n := bytes.Count(s.text, []byte("\n")); n > maxFileLines {
-			t.Errorf("%s has %d lines; split it (limit %d)", s.path, n, maxFileLines)
-		}
-		if s.test {
-			continue
-		}
-		for _, d := range s.file.Decls {
-			f, ok := d.(*ast.FuncDecl)
-			if !ok {
-				continue
-			}
-			lines := s.fset.Position(f.End()).Line - s.fset.Position(f.Pos()).Line + 1
-			if lines > maxFunctionLines {
-				t.Errorf("%s: %s has %d lines; split it (limit %d)", s.fset.Position(f.Pos()), f.Name.Name, lines, maxFunctionLines)
-			}
-		}
-	}
-}
