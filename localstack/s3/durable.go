@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/versity/versitygw/backend/posix"
@@ -25,15 +27,32 @@ type durable struct {
 	*posix.Posix
 	root string
 	sync func(*os.File) error
+	// folders keeps deletions from removing the folders that an upload makes.
+	folders sync.RWMutex
 }
 
 // PutObject implements the library's backend.
 func (d *durable) PutObject(ctx context.Context, in s3response.PutObjectInput) (s3response.PutObjectOutput, error) {
-	out, err := d.PutObjectWithPostFunc(ctx, in, d.sync)
+	folders := &folderLock{folders: &d.folders}
+	body := in.Body
+	if in.Key != nil && strings.HasSuffix(*in.Key, "/") {
+		folders.lock() // the library makes such a folder without reading the body
+	} else {
+		in.Body = lockingBody{body, folders}
+	}
+
+	out, err := d.PutObjectWithPostFunc(ctx, in, func(f *os.File) error {
+		folders.unlock()
+		defer folders.lock()
+
+		return d.sync(f)
+	})
+	folders.unlock()
 	if err != nil {
-		drain(in.Body)
+		drain(body)
 		return out, err
 	}
+
 	return out, d.named(in.Bucket, in.Key)
 }
 
@@ -56,10 +75,18 @@ func drain(body io.Reader) {
 
 // CompleteMultipartUpload implements the library's backend.
 func (d *durable) CompleteMultipartUpload(ctx context.Context, in *s3.CompleteMultipartUploadInput) (s3response.CompleteMultipartUploadResult, string, error) {
-	out, version, err := d.CompleteMultipartUploadWithCopy(ctx, in, d.copyPart)
+	folders := &folderLock{folders: &d.folders}
+	out, version, err := d.CompleteMultipartUploadWithCopy(ctx, in, func(from, to *os.File) (bool, error) {
+		folders.unlock()
+		defer folders.lock()
+
+		return d.copyPart(from, to)
+	})
+	folders.unlock()
 	if err != nil {
 		return out, version, err
 	}
+
 	return out, version, d.named(in.Bucket, in.Key)
 }
 

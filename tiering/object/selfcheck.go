@@ -7,8 +7,11 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
+
+	"thermocline/wal/sleep"
 )
 
 // SelfCheckPrefix is where SelfCheck writes; what a crash leaves there may be
@@ -17,6 +20,12 @@ const SelfCheckPrefix = "thermocline-selfcheck/"
 
 // cleanUpWithin bounds what a failed check adds to the start.
 const cleanUpWithin = 5 * time.Second
+
+// A check in which the store only refused requests runs up to checkAttempts times, checkPause apart.
+const (
+	checkAttempts = 3
+	checkPause    = 200 * time.Millisecond
+)
 
 // Probe is what an adapter offers beyond Store so that SelfCheck can try pages
 // and parts without thousands of keys or megabytes.
@@ -30,8 +39,50 @@ type Probe interface {
 // SelfCheck tries what a broker relies on and returns what is wrong, in plain
 // words; none means that the store will do. It takes a dozen requests and
 // some 6 MiB, below a prefix of its own, and cleans up. When the store cannot
-// be used at all, only that is reported.
+// be used at all, only that is reported. A refusal counts only if the store repeats it.
 func SelfCheck(ctx context.Context, s Store) []error {
+	problems := checkOnce(ctx, s)
+	for attempt := 1; attempt < checkAttempts && mayPass(problems); attempt++ {
+		if !sleep.For(ctx, checkPause) {
+			break
+		}
+		problems = checkOnce(ctx, s)
+	}
+
+	return problems
+}
+
+// mayPass reports whether there are problems, and each is a request that failed and may work next time.
+// A wrong result never passes: a store that overwrites only now and then must not get a second chance.
+// Nor does ErrUnavailable count here, since the adapters have repeated such a request already.
+func mayPass(problems []error) bool {
+	for _, err := range problems {
+		if !errors.Is(err, ErrRefused) && !errors.Is(err, ErrCorrupt) {
+			return false
+		}
+	}
+
+	return len(problems) > 0
+}
+
+var checksumWords = regexp.MustCompile(`(?i)checksum|crc|md5|digest|sha256|trailer|NotImplemented`)
+
+// aboutChecksums reports whether the store refused a request because of its checksum, or of a
+// header that it does not know. Only the store's own words count, not those of the key.
+func aboutChecksums(err error) bool {
+	if errors.Is(err, ErrCorrupt) {
+		return true
+	}
+
+	var failed *Error
+	if !errors.Is(err, ErrRefused) || !errors.As(err, &failed) || failed.Cause == nil {
+		return false
+	}
+
+	return checksumWords.MatchString(failed.Cause.Error())
+}
+
+func checkOnce(ctx context.Context, s Store) []error {
 	var all []error
 	for _, f := range Try(ctx, s) {
 		for _, err := range f.Wrong {
@@ -140,7 +191,7 @@ func (c *check) basic() {
 			c.report(err, "nothing can be written")
 		case errors.Is(err, ErrUnavailable):
 			c.report(err, "the store cannot be reached: check the address and that it runs")
-		case errors.Is(err, ErrCorrupt), errors.Is(err, ErrRefused):
+		case aboutChecksums(err):
 			c.report(err, "a PUT is refused, with a CRC32C and with Content-MD5: if the store's message is about checksums, add checksum=none to the URL")
 		default:
 			c.report(err, "writing an object failed")
@@ -186,17 +237,24 @@ func (c *check) createOnly() {
 		c.report(err, "a create-only PUT (If-None-Match: *) of a free key failed")
 		return
 	}
-	if err := c.put("create-only", []byte("second"), true); !errors.Is(err, ErrExists) {
-		c.report(err, "a create-only PUT (If-None-Match: *) overwrites what is there: use a store that honours conditional writes")
+	switch err := c.put("create-only", []byte("second"), true); {
+	case err == nil:
+		c.report(nil, "a create-only PUT (If-None-Match: *) overwrites what is there: use a store that honours conditional writes")
+	case !errors.Is(err, ErrExists):
+		c.report(err, "a create-only PUT (If-None-Match: *) of a taken key failed without saying that the key is taken")
 	}
 }
 
 func (c *check) wrongChecksum() {
-	key := c.prefix + "wrong-checksum"
+	key := c.prefix + "damaged"
 	c.keys = append(c.keys, key)
 	err := c.s.Put(c.ctx, key, bytes.NewReader(checkBody), PutOptions{CRC32C: CRC32C(checkBody) ^ 1})
-	if !errors.Is(err, ErrCorrupt) {
+	switch {
+	case errors.Is(err, ErrCorrupt):
+	case err == nil || aboutChecksums(err):
 		c.report(err, "an upload with a wrong checksum is not refused as such: damage on the way would not be noticed (checksum=none accepts that)")
+	default:
+		c.report(err, "writing an object failed")
 	}
 }
 
@@ -248,8 +306,11 @@ func (c *check) parts() {
 		c.report(err, "a multipart upload reads back as other bytes than were written")
 	}
 	other := bytes.Repeat([]byte("trap"), PartBytesMin/4+100)
-	if err := probe.PutInParts(c.ctx, key, bytes.NewReader(other), PutOptions{CRC32C: CRC32C(other), IfAbsent: true}); !errors.Is(err, ErrExists) {
-		c.report(err, "a create-only multipart upload (If-None-Match: * at its completion) overwrites")
+	switch err := probe.PutInParts(c.ctx, key, bytes.NewReader(other), PutOptions{CRC32C: CRC32C(other), IfAbsent: true}); {
+	case err == nil:
+		c.report(nil, "a create-only multipart upload (If-None-Match: * at its completion) overwrites")
+	case !errors.Is(err, ErrExists):
+		c.report(err, "a create-only multipart upload (If-None-Match: * at its completion) of a taken key failed without saying that the key is taken")
 	}
 }
 

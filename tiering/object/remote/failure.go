@@ -60,6 +60,8 @@ var codes = map[string]error{
 	"IncompleteBody":             object.ErrUnavailable,
 	"Throttling":                 object.ErrUnavailable,
 	"NotImplemented":             object.ErrRefused,
+	// versitygw also responds so when a deletion has removed the folder that the upload was making.
+	"ExistingObjectIsDirectory": object.ErrUnavailable,
 }
 
 // kind maps an answer to the sentinel that callers know.
