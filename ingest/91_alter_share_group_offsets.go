@@ -39,16 +39,12 @@ func (s *shareHandler) alterOffsets(ctx context.Context, r *wire.Request, req *k
 	if err := s.admit(r, acl.Read, req.GroupID, entries); err != nil {
 		return err
 	}
-	checked, err := askCoordinator(ctx, s.coordinators, req.GroupID, &kmsg.AlterShareGroupOffsetsRequest{GroupID: req.GroupID})
-	if err == nil {
-		err = kerr.ErrorForCode(checked.(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
-	}
-	if err != nil {
-		return err
-	}
+
+	valid := &kmsg.AlterShareGroupOffsetsRequest{GroupID: req.GroupID}
 	starts := map[partition.Key]int64{} // A partition that is named again is still written once.
 	for _, t := range req.Topics {
 		to := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic}
+		granted := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.Topic}
 		row, missing := s.TopicFor(r, acl.Read, t.Topic, metadata.TopicID{}, false)
 		for _, p := range t.Partitions {
 			err := missing
@@ -61,11 +57,24 @@ func (s *shareHandler) alterOffsets(ctx context.Context, r *wire.Request, req *k
 			}
 			if err == nil {
 				starts[partition.Key{Topic: row.ID, Partition: p.Partition}] = p.StartOffset
+				granted.Partitions = append(granted.Partitions, p)
 			}
 			to.Partitions = append(to.Partitions, kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition, ErrorCode: code(err), ErrorMessage: kafkaerr.Message(err)})
 		}
 		resp.Topics = append(resp.Topics, to)
+		if len(granted.Partitions) > 0 {
+			valid.Topics = append(valid.Topics, granted)
+		}
 	}
+
+	checked, err := askCoordinator(ctx, s.coordinators, req.GroupID, valid)
+	if err == nil {
+		err = kerr.ErrorForCode(checked.(*kmsg.AlterShareGroupOffsetsResponse).ErrorCode)
+	}
+	if err != nil {
+		return err
+	}
+
 	_, err = s.askLeaders(ctx, resetShares, req.GroupID, func() map[metadata.ShardID][]shareOffset {
 		shards := map[metadata.ShardID][]shareOffset{}
 		for key, start := range starts {

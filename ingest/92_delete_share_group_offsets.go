@@ -36,21 +36,26 @@ func (s *shareHandler) deleteTopicOffsets(ctx context.Context, r *wire.Request, 
 	if err := s.admit(r, acl.Delete, req.GroupID, len(req.Topics)); err != nil {
 		return err
 	}
-	if err := checkEmpty(ctx, s.coordinators, req.GroupID); err != nil {
-		return err
-	}
+
+	var valid []kmsg.DeleteShareGroupOffsetsRequestTopic
 	ids := map[metadata.TopicID]bool{}
 	for _, t := range req.Topics {
 		row, err := s.TopicFor(r, acl.Read, t.Topic, metadata.TopicID{}, false)
 		to := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic, ErrorCode: code(err), ErrorMessage: kafkaerr.Message(err)}
 		if err == nil {
 			to.TopicID, ids[row.ID] = row.ID, true
+			valid = append(valid, t)
 		}
 		resp.Topics = append(resp.Topics, to)
+	}
+
+	if err := checkEmpty(ctx, s.coordinators, req.GroupID, valid...); err != nil {
+		return err
 	}
 	if len(ids) == 0 {
 		return nil
 	}
+
 	deleted, err := s.deleteOffsets(ctx, req.GroupID, slices.Collect(maps.Keys(ids)))
 	had := map[metadata.TopicID]bool{}
 	for _, o := range deleted {

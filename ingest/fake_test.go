@@ -51,7 +51,7 @@ func (c *fakeCluster) Replica(id metadata.ShardID) (Replica, bool) { return c.Cl
 func (c *fakeCluster) StateVersion() int {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
-	return cmp.Or(c.version, shareState)
+	return cmp.Or(c.version, partition.Version)
 }
 
 func (c *fakeCluster) CoordinatorSlots() []metadata.ShardID { return []metadata.ShardID{1} }

@@ -27,6 +27,7 @@ type fakeCoordinators struct {
 
 func newFakeCoordinators(c *fakeCluster) *fakeCoordinators {
 	o := group.OptionsOf(nil)
+	o.FeatureLevel = c.StateVersion
 	ids := 0
 	o.NewID = func() string { ids++; return fmt.Sprintf("id-%d", ids) }
 	o.InitialRebalanceDelay = 0

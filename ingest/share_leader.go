@@ -5,10 +5,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/group"
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/varint"
@@ -20,6 +23,7 @@ import (
 // shareLeaderRequest is what a broker asks a shard's leader about one share group:
 //
 //	request   u8 transport.KindShare   u8 operation   varint shard   varint length, group   varint length, offsets
+//	          and for claimLastAttempt:   varint length, member   varint lock duration in ms
 //	response  i16 Kafka's error code   offsets
 //	offset    16 B topic id   i32 partition   i32 leader epoch   i64 start offset   i64 lag
 //
@@ -29,6 +33,9 @@ type shareLeaderRequest struct {
 	shard   metadata.ShardID
 	group   string
 	offsets []shareOffset
+
+	member     string
+	lockMillis int64
 }
 
 type shareOp uint8
@@ -42,6 +49,10 @@ const (
 	deleteShares
 	// findShareGroup asks the coordinator, whose slot is in the shard, whether the group exists.
 	findShareGroup
+	// isAddedPartition and claimLastAttempt put a group.IsAddedPartition or a group.LastAttempt to the
+	// coordinator. They have one offset, which the response repeats for a yes.
+	isAddedPartition
+	claimLastAttempt
 )
 
 type shareOffset struct {
@@ -73,17 +84,38 @@ func decodeShareOffsets(b []byte) ([]shareOffset, error) {
 func (q *shareLeaderRequest) encode() []byte {
 	b := binary.AppendUvarint([]byte{transport.KindShare, byte(q.op)}, uint64(q.shard))
 	b = append(binary.AppendUvarint(b, uint64(len(q.group))), q.group...)
-	return appendShareOffsets(binary.AppendUvarint(b, uint64(len(q.offsets)*shareOffsetBytes)), q.offsets)
+	b = appendShareOffsets(binary.AppendUvarint(b, uint64(len(q.offsets)*shareOffsetBytes)), q.offsets)
+	if q.op == claimLastAttempt {
+		b = append(binary.AppendUvarint(b, uint64(len(q.member))), q.member...)
+		b = binary.AppendUvarint(b, uint64(q.lockMillis))
+	}
+	return b
+}
+
+// decodeShareLeaderRequest returns nil for a request that is malformed.
+func decodeShareLeaderRequest(request []byte) *shareLeaderRequest {
+	d := varint.Decode(request[1:])
+	q := &shareLeaderRequest{op: shareOp(d.Byte()), shard: metadata.ShardID(d.Number(partition.MaxShard)), group: d.Text()}
+	offsets, err := decodeShareOffsets(d.Take(d.Count(1)))
+	q.offsets = offsets
+	if q.op == claimLastAttempt {
+		q.member = d.Text()
+		q.lockMillis = int64(d.Number(math.MaxInt32))
+	}
+
+	known := q.op >= describeShares && q.op <= claimLastAttempt
+	if err != nil || !d.Done() || !known || q.op >= isAddedPartition && len(offsets) != 1 {
+		return nil
+	}
+	return q
 }
 
 // ShareOffsetsRoute serves other brokers' requests for the offsets of share groups in the shards that
 // are led here. It runs each on a goroutine of its own, for a few seconds at most.
 func ShareOffsetsRoute(ctx context.Context, replicas Replicas, coordinators Coordinators) transport.Route {
 	return transport.Route{Kind: transport.KindShare, Talk: func(_ uint64, request []byte, respond func([]byte)) bool {
-		d := varint.Decode(request[1:])
-		q := shareLeaderRequest{op: shareOp(d.Byte()), shard: metadata.ShardID(d.Number(partition.MaxShard)), group: d.Text()}
-		var err error
-		if q.offsets, err = decodeShareOffsets(d.Take(d.Count(1))); err != nil || !d.Done() || q.op < describeShares || q.op > findShareGroup {
+		q := decodeShareLeaderRequest(request)
+		if q == nil {
 			return false
 		}
 		go func() {
@@ -103,6 +135,8 @@ func (q *shareLeaderRequest) serve(ctx context.Context, replicas backend.Replica
 		if err = checkEmpty(ctx, coordinators, q.group); errors.Is(err, kerr.NonEmptyGroup) {
 			err = nil
 		}
+	} else if q.op >= isAddedPartition {
+		offsets, err = q.askVerdict(ctx, coordinators)
 	} else if replica, ok := replicas.Replica(q.shard); ok {
 		offsets, err = q.carryOut(ctx, replica)
 	}
@@ -110,6 +144,26 @@ func (q *shareLeaderRequest) serve(ctx context.Context, replicas backend.Replica
 		offsets, err = nil, errSharesFull
 	}
 	return appendShareOffsets(binary.BigEndian.AppendUint16(nil, uint16(code(err))), offsets)
+}
+
+// askVerdict returns the request's offset if the coordinator says yes.
+func (q *shareLeaderRequest) askVerdict(ctx context.Context, coordinators Coordinators) ([]shareOffset, error) {
+	who := kmsg.ShareGroupHeartbeatRequest{GroupID: q.group, MemberID: q.member}
+	o := q.offsets[0]
+	var question kmsg.Request = &group.IsAddedPartition{ShareGroupHeartbeatRequest: who, Topic: o.Topic, Partition: o.Partition}
+	if q.op == claimLastAttempt {
+		question = &group.LastAttempt{ShareGroupHeartbeatRequest: who, Topic: o.Topic, Partition: o.Partition, Offset: o.Start, LockMillis: q.lockMillis}
+	}
+
+	resp, err := askCoordinator(ctx, coordinators, q.group, question)
+	if err != nil {
+		return nil, err
+	}
+	verdict := resp.(*group.Verdict)
+	if !verdict.Yes {
+		return nil, kerr.ErrorForCode(verdict.ErrorCode)
+	}
+	return q.offsets, nil
 }
 
 func (q *shareLeaderRequest) carryOut(ctx context.Context, replica backend.Replica) ([]shareOffset, error) {

@@ -36,7 +36,9 @@ const (
 // offsets lie with the partitions, so it asks the leaders of the shards.
 type shareHandler struct {
 	*groupHandler
-	ask func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error)
+	// hasShareTopics tells whether all brokers know the operations that came with group.ShareTopicsLevel.
+	hasShareTopics func() bool
+	ask            func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error)
 }
 
 // askCoordinator hands a request to a group's coordinator, and waits for the response.
@@ -53,9 +55,10 @@ func askCoordinator(ctx context.Context, coordinators Coordinators, id string, r
 	}
 }
 
-// checkEmpty returns nil if a share group exists and has no members.
-func checkEmpty(ctx context.Context, coordinators Coordinators, id string) error {
-	resp, err := askCoordinator(ctx, coordinators, id, &kmsg.DeleteShareGroupOffsetsRequest{GroupID: id})
+// checkEmpty returns nil if a share group exists and has no members. The group then forgets that it
+// has read the given topics.
+func checkEmpty(ctx context.Context, coordinators Coordinators, id string, forget ...kmsg.DeleteShareGroupOffsetsRequestTopic) error {
+	resp, err := askCoordinator(ctx, coordinators, id, &kmsg.DeleteShareGroupOffsetsRequest{GroupID: id, Topics: forget})
 	if err != nil {
 		return err
 	}
@@ -74,21 +77,6 @@ func (s *shareHandler) admit(r *wire.Request, op acl.Operation, id string, entri
 		return kafkaerr.New(kerr.InvalidGroupID, fmt.Sprintf("no group has an id of %d bytes", len(id)))
 	case entries > maxShareEntries:
 		return kafkaerr.New(kerr.InvalidRequest, tooMany("topics and partitions of the request", entries, maxShareEntries).Error())
-	}
-	return nil
-}
-
-// findGroup returns nil if a share group exists. Its errors are those that share consumers retry.
-func (s *shareHandler) findGroup(ctx context.Context, id string) error {
-	err := error(kerr.CoordinatorNotAvailable)
-	if slots := s.cluster.CoordinatorSlots(); len(slots) > 0 {
-		_, err = s.askLeader(ctx, &shareLeaderRequest{op: findShareGroup, shard: slots[metadata.CoordinatorSlot(id, len(slots))], group: id})
-	}
-	if errors.Is(err, kerr.GroupIDNotFound) {
-		return kafkaerr.New(kerr.UnknownServerError, "there is no such share group: join it before fetching")
-	}
-	if err != nil {
-		return kafkaerr.New(kerr.KafkaStorageError, "a share group begins to read a partition when its coordinator responds: "+err.Error())
 	}
 	return nil
 }
@@ -116,7 +104,7 @@ func (s *shareHandler) askLeaders(ctx context.Context, op shareOp, id string, ro
 		shards := route()
 		for _, shard := range slices.Sorted(maps.Keys(shards)) {
 			all.Go(func() error {
-				offsets, err := s.askLeader(ctx, &shareLeaderRequest{op, shard, id, shards[shard]})
+				offsets, err := s.askLeader(ctx, &shareLeaderRequest{op: op, shard: shard, group: id, offsets: shards[shard]})
 				mu.Lock()
 				defer mu.Unlock()
 				found = append(found, offsets...)

@@ -403,3 +403,14 @@ groups:
             A new table is behind until it has the topic's history. Retention does not wait for it.
           remedy: >-
             thermocline status names a failure. Raise the topic's retention until the table has caught up.
+
+      - alert: ThermoclineShareRecordsGivenUp
+        expr: sum by (job) (increase(thermocline_share_records_total{event="exhausted"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A share group of {{ $labels.job }} has given up records without processing them."
+          cause: >-
+            Each was released, or lost its lock, in as many deliveries as share.delivery.count.limit allows.
+            They are still in their topics, but no longer count as lag.
+          remedy: >-
+            The brokers' logs name group, topic, partition and offset. Read the record with thermocline consume.

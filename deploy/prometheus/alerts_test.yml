@@ -307,3 +307,13 @@ tests:
     promql_expr_test:
       - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
       - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineTableBehind",alertstate="firing"})', exp_samples: [{value: 1}]}
+
+  - name: ThermoclineShareRecordsGivenUp
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_share_records_total{job="thermocline",event="released"}', values: 0+9x260}
+      - {series: 'thermocline_share_records_total{job="thermocline",event="exhausted"}', values: 0+0x60 1+0x200}
+    alert_rule_test: [{eval_time: 80m, alertname: ThermoclineShareRecordsGivenUp}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 62m, expr: 'count(ALERTS{alertname="ThermoclineShareRecordsGivenUp",alertstate="firing"})', exp_samples: [{value: 1}]}

@@ -117,6 +117,7 @@ func (s *groupSettings) now() group.Options {
 	v := s.brokers.Values()
 	o := group.OptionsOf(v)
 	o.NewID = newMemberID
+	o.FeatureLevel = func() int { return s.view.Cluster().FeatureLevel() }
 	o.Groups, o.ShareGroups, o.StreamsGroups = map[string]settings.Group{}, map[string]settings.Group{}, map[string]settings.Streams{}
 	for _, own := range s.view.Configs(metadata.GroupConfig) {
 		o.Groups[own.Name] = v.Group(own.Config)

@@ -31,6 +31,7 @@ func (s *Shares) handleFetch(r *wire.Request, msg *kmsg.ShareFetchRequest) {
 	r.Go(func() {
 		r.Forget()
 		req.awaitWrites()
+		req.settleLastAttempt()
 		var held loaded
 		if f != nil {
 			held = f.run()
@@ -68,6 +69,7 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 	if err != nil {
 		return nil, err
 	}
+	r.session = session
 	r.acknowledge(acks, msg.IsRenewAck)
 	switch msg.ShareSessionEpoch {
 	case closeEpoch:
@@ -80,16 +82,24 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 	if msg.IsRenewAck || len(keys) == 0 {
 		return nil, nil
 	}
+	return r.newFetch(msg, keys), nil
+}
+
+func (r *shareRequest) newFetch(msg *kmsg.ShareFetchRequest, keys []partition.Key) *shareFetch {
+	want := delivery.Want{Member: r.member, Records: int(msg.MaxRecords), Exact: msg.ShareAcquireMode == recordLimitMode}
+	wait := min(max(time.Duration(msg.MaxWaitMillis)*time.Millisecond, 0), maxWait)
+	if msg.MaxRecords <= 0 || msg.MaxBytes <= 0 {
+		// It asks for nothing, but still makes the group begin in its partitions.
+		want.Records, wait = 0, 0
+	}
+
 	now := time.Now()
 	req := &request{
 		wire: r.wire, ctx: r.wire.Context(), conn: r.h.o.Conn(r.wire), version: zstdVersion, committed: r.settings.ReadCommitted,
-		minBytes: int(msg.MinBytes), began: now, deadline: now.Add(min(max(time.Duration(msg.MaxWaitMillis)*time.Millisecond, 0), maxWait)),
+		minBytes: int(msg.MinBytes), began: now, deadline: now.Add(wait),
 	}
 	req.maxBytes, req.minOne = r.wire.Allowance(quota.Fetch, min(max(int(msg.MaxBytes), 0), r.h.o.MaxBytes))
-	return &shareFetch{
-		shareRequest: r, req: req, session: session, keys: keys, work: r.h.newBackground(req),
-		want: delivery.Want{Member: r.member, Records: int(msg.MaxRecords), Exact: msg.ShareAcquireMode == recordLimitMode},
-	}, nil
+	return &shareFetch{shareRequest: r, req: req, keys: keys, want: want, work: r.h.newBackground(req)}
 }
 
 func sharePartitionsOf(msg *kmsg.ShareFetchRequest) (named, forgotten []partition.Key, acks []partitionAcks) {

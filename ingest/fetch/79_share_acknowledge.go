@@ -25,9 +25,8 @@ func (s *Shares) AcknowledgeAPI() wire.API {
 // order. Only the wait for the writes has a goroutine.
 func (s *Shares) handleAcknowledge(r *wire.Request, msg *kmsg.ShareAcknowledgeRequest) {
 	req, err := s.begin(r, msg.GroupID, msg.MemberID)
-	var session *shareSession
 	if err == nil {
-		session, err = s.sessions.resume(req.shareMember, msg.ShareSessionEpoch)
+		req.session, err = s.sessions.resume(req.shareMember, msg.ShareSessionEpoch)
 	}
 	if req.response.err = err; err == nil {
 		var all []partitionAcks
@@ -38,11 +37,12 @@ func (s *Shares) handleAcknowledge(r *wire.Request, msg *kmsg.ShareAcknowledgeRe
 		}
 		req.acknowledge(all, msg.IsRenewAck)
 		if msg.ShareSessionEpoch == closeEpoch {
-			s.closeSession(req.shareMember, session)
+			s.closeSession(req.shareMember, req.session)
 		}
 	}
 	r.Go(func() {
 		req.awaitWrites()
+		req.settleLastAttempt()
 		r.Finish(req.acknowledgeResponse())
 	})
 }
@@ -117,7 +117,8 @@ func (r *shareRequest) acknowledgeIn(target *backend.Target, batches []ackBatch,
 	if counts.ByType[delivery.Renew] > 0 {
 		p.arm(r.now() + p.limits.LockMillis)
 	}
-	if r.count(counts); durable {
+	p.count(counts)
+	if durable {
 		r.unanswered[to] = true
 		writes := r.writes
 		p.store(func(err error) { writes <- shareWritten{to, err} })

@@ -26,6 +26,12 @@ type ShareOptions struct {
 	// FindGroup returns nil if the group's coordinator knows it. State that began without that
 	// could be neither listed nor deleted.
 	FindGroup func(ctx context.Context, group string) error
+	// IsAdded tells whether a partition was added to a topic that the group was already reading. It
+	// may be nil.
+	IsAdded func(ctx context.Context, group string, key partition.Key) (bool, error)
+	// ClaimLastAttempt returns false while the member has another record for its last delivery, from
+	// any broker. A claim lasts for lockMillis, so 0 ends it. It may be nil.
+	ClaimLastAttempt func(ctx context.Context, attempt LastAttempt, lockMillis int64) bool
 	// OffsetForTime returns the first offset below upTo with that timestamp or a later one, or -1.
 	OffsetForTime func(ctx context.Context, t *backend.Target, timestamp, upTo int64) (int64, error)
 }
@@ -37,6 +43,8 @@ type Shares struct {
 	began      time.Time
 	sessions   shareSessions
 	partitions sharePartitions
+	// exhaustedLog limits the lines about records that were given up.
+	exhaustedLog failureLog
 
 	acquired, expired, exhausted atomic.Int64
 	acknowledged                 [delivery.Renew + 1]atomic.Int64
@@ -72,12 +80,15 @@ func (s *Shares) Stats() ShareStats {
 	}
 }
 
-func (s *Shares) count(c delivery.Counts) {
+// count adds the outcomes of the partition's records to the broker's counters.
+func (p *sharePartition) count(c delivery.Counts) {
+	s := p.shares
 	for t, n := range c.ByType {
 		s.acknowledged[t].Add(n)
 	}
 	s.expired.Add(c.Expired)
 	s.exhausted.Add(c.Exhausted)
+	p.logExhausted(c)
 }
 
 // now is the clock of locks, which no change of the wall clock moves.
@@ -89,6 +100,7 @@ type shareRequest struct {
 	shareMember
 	wire     *wire.Request
 	settings settings.Share
+	session  *shareSession // nil if the request has none
 	response shareResponse
 	// writes gets the outcome of each of the request's unanswered writes.
 	writes     chan shareWritten

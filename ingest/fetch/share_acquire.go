@@ -16,13 +16,9 @@ import (
 // acquire loads what was planned, acquires of it what is still available, and puts that into the
 // response. It returns false if that is nothing.
 func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
-	results, want := planned.results, f.want
+	results := planned.results
 	held = f.h.loadTail(f.req, results)
-	acquired := make([][]delivery.Acquired, len(results))
-	for i := range results {
-		acquired[i] = f.acquireIn(&results[i], planned.sources[i], want)
-		want.Records -= int(countAcquired(acquired[i]))
-	}
+	acquired := f.acquireAll(planned)
 	confirmed := confirmLeaders(f.req.ctx, results, acquired)
 	for i := range results {
 		res := &results[i]
@@ -46,6 +42,44 @@ func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 	return held, some
 }
 
+// acquireAll returns what it has acquired for each planned result. A record for its last attempt
+// comes alone, in place of all others.
+func (f *shareFetch) acquireAll(planned *sharePlan) [][]delivery.Acquired {
+	acquired := make([][]delivery.Acquired, len(planned.results))
+	want := f.want
+	for i := range planned.results {
+		res := &planned.results[i]
+		got := f.acquireIn(res, planned.sources[i], want)
+
+		switch {
+		case !f.isLastAttempt(got):
+			acquired[i] = got
+			want.Records -= int(countAcquired(got))
+		case f.claimLastAttempt(res.target.Key, got[0].First):
+			for earlier := range i {
+				f.giveBack(planned.sources[earlier], acquired[earlier])
+			}
+			clear(acquired)
+			acquired[i] = got
+			return acquired
+		default:
+			f.giveBack(planned.sources[i], got)
+		}
+	}
+	return acquired
+}
+
+// giveBack returns records that will not be sent. They lose no attempt.
+func (f *shareFetch) giveBack(from shareSource, got []delivery.Acquired) {
+	p := from.entry
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.machine == from.machine {
+		p.change(func(m *delivery.Machine) { m.Return(f.member, got) })
+	}
+}
+
 func countAcquired(all []delivery.Acquired) (n int64) {
 	for _, a := range all {
 		n += a.Last - a.First + 1
@@ -61,7 +95,9 @@ func (f *shareFetch) acquireIn(res *result, from shareSource, want delivery.Want
 		return nil
 	}
 	now, skipped := f.now(), false
-	p.change(func(m *delivery.Machine) { got, skipped = m.Acquire(now, p.limits, want, res.request.offset, batches) })
+	p.change(func(m *delivery.Machine) {
+		got, skipped = m.Acquire(now, f.limits(), want, res.request.offset, batches)
+	})
 	if len(got) > 0 {
 		p.arm(now + p.limits.LockMillis)
 	}

@@ -130,3 +130,18 @@ func TestShareFencedAfterAcquiringSendsNothing(t *testing.T) {
 	}))
 	w.expect(1, "NOT_LEADER_FOR_PARTITION")
 }
+
+func TestShareFetchOfNothingRespondsAtOnce(t *testing.T) {
+	s := startShares(t, wire.Guard{})
+	s.produce(1, 2)
+	w := s.worker("a")
+
+	for _, limits := range [][2]int32{{0, 1 << 20}, {-1, 1 << 20}, {10, 0}, {10, -1}} {
+		req := w.request(limits[0], forEver)
+		req.MaxBytes = limits[1]
+		if got := w.send(req); got != "" {
+			t.Errorf("max_records and max_bytes of %d: expected nothing, found %s", limits, got)
+		}
+	}
+	w.expect(1, "0-1x1 @0")
+}

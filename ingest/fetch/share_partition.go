@@ -40,6 +40,7 @@ type sharePlace struct {
 type sharePartition struct {
 	shares *Shares
 	group  string
+	topic  string
 	place  sharePlace
 	// unsaved is set while the last write has failed. The next fetch repeats it.
 	unsaved atomic.Bool
@@ -78,7 +79,7 @@ func (r *shareRequest) lockPartition(target *backend.Target, add bool) *sharePar
 			if t.byGroup[r.group] == nil {
 				t.byGroup[r.group] = map[sharePlace]*sharePartition{}
 			}
-			p = &sharePartition{shares: r.Shares, group: r.group, place: place, waiters: map[*partition.Waiter]struct{}{}}
+			p = &sharePartition{shares: r.Shares, group: r.group, topic: target.Topic.Name, place: place, waiters: map[*partition.Waiter]struct{}{}}
 			t.byGroup[r.group][place] = p
 			t.count++
 		}
@@ -239,33 +240,51 @@ func (s *Shares) logFull(t *backend.Target, group string, err error) {
 	}
 }
 
-// openShare fences earlier leaders of a share, or creates it where share.auto.offset.reset says.
+// startOffset returns where a group begins in a partition in which it has no share yet.
+func (s *Shares) startOffset(ctx context.Context, t *backend.Target, v *partition.View, group string, reset int64) (int64, error) {
+	if err := s.o.FindGroup(ctx, group); err != nil {
+		return 0, err
+	}
+	if reset == settings.ResetEarliest {
+		return v.LogStart, nil
+	}
+
+	if s.o.IsAdded != nil {
+		added, err := s.o.IsAdded(ctx, group, t.Key)
+		if err != nil || added {
+			return v.LogStart, err
+		}
+	}
+
+	if !v.LatestKnown {
+		return 0, kerr.OffsetNotAvailable
+	}
+	if reset == settings.ResetLatest {
+		return v.HW, nil
+	}
+
+	found, err := s.o.OffsetForTime(ctx, t, s.h.o.Now().UnixMilli()-reset, v.HW)
+	if found < 0 {
+		return v.HW, err
+	}
+	return found, err
+}
+
+// openShare fences earlier leaders of a share, or creates it.
 func (s *Shares) openShare(ctx context.Context, t *backend.Target, group string, reset int64) (*partition.Share, error) {
 	v, ok := t.Replica.State().View(t.Key)
-	start := v.HW
-	switch {
-	case !ok:
+	if !ok {
 		return nil, t.Missing()
-	case v.Share(group) != nil:
-		start = -1
-	case reset == settings.ResetEarliest:
-		start = v.LogStart
-	case !v.LatestKnown:
-		return nil, kerr.OffsetNotAvailable
-	case reset != settings.ResetLatest:
-		found, err := s.o.OffsetForTime(ctx, t, s.h.o.Now().UnixMilli()-reset, v.HW)
-		if err != nil {
-			return nil, err
-		}
-		if found >= 0 {
-			start = found
-		}
 	}
-	if start >= 0 {
-		if err := s.o.FindGroup(ctx, group); err != nil {
+
+	start := int64(-1)
+	if v.Share(group) == nil {
+		var err error
+		if start, err = s.startOffset(ctx, t, &v, group, reset); err != nil {
 			return nil, err
 		}
 	}
+
 	open := &partition.ShareWrite{Key: t.Key, Op: partition.OpenShare, Share: partition.Share{Group: group, Start: start}}
 	opened, err := shard.DoOne(ctx, t.Replica, shard.ClassControl, backend.CommandBytes+len(group), open)
 	if err != nil {
@@ -320,7 +339,7 @@ func (p *sharePartition) leave(member string) {
 func (p *sharePartition) release(fn func(*delivery.Machine) delivery.Counts) {
 	var counts delivery.Counts
 	if p.change(func(m *delivery.Machine) { counts = fn(m) }); counts != (delivery.Counts{}) {
-		p.shares.count(counts)
+		p.count(counts)
 		p.store(nil)
 	}
 }

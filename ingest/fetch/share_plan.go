@@ -17,14 +17,15 @@ import (
 // partition's first available offset, and then acquires what is still available of that.
 type shareFetch struct {
 	*shareRequest
-	req     *request
-	session *shareSession
-	keys    []partition.Key
-	want    delivery.Want
-	work    background
+	req  *request
+	keys []partition.Key
+	want delivery.Want
+	work background
 	// first is the position in keys at which each pass begins. It is random, so that none starves.
 	first    int
 	graceEnd time.Time
+	// heldBack are the partitions whose next record is a last attempt that the member may not have now.
+	heldBack map[partition.Key]bool
 
 	// waiter is nil until a pass has found nothing. It is registered with the entries in waitingAt.
 	waiter    *partition.Waiter
@@ -54,54 +55,76 @@ type shareFailure struct {
 }
 
 // run fills the response, and returns what holds its records.
-func (f *shareFetch) run() (held loaded) {
+func (f *shareFetch) run() loaded {
 	if f.session.fetching.Swap(true) {
-		return held
+		return loaded{}
 	}
 	defer f.session.fetching.Store(false)
 	defer f.stopWaiting()
-	for _, p := range f.response.byKey {
-		if p.ackErr != nil { // The client must learn of it now.
-			f.req.deadline = f.req.began
-		}
+
+	if f.response.hasFailedAck() { // The client must learn of it now.
+		f.req.deadline = f.req.began
 	}
 	f.first = rand.IntN(len(f.keys))
+
 	for {
 		planned := f.plan()
 		f.work.keepReads(planned.coldKeys)
-		now := time.Now()
-		over := f.req.ctx.Err() != nil || f.session.closed.Load()
-		// Errors wait a little, because the client retries at once.
-		due := f.req.deadline
-		if len(planned.failed) > 0 {
-			due = f.req.began.Add(storageErrorPause)
-		}
-		if planned.bytes == 0 && planned.holdUntil.After(due) {
-			due = planned.holdUntil
-		}
-		expired := !now.Before(due)
-		if !over && planned.bytes > 0 && (expired || planned.full || planned.bytes >= f.req.minBytes) {
-			if planned.pending && f.awaitRead(now) {
-				continue
-			}
-			var acquired bool
-			if held, acquired = f.acquire(&planned); !acquired {
-				// Others were quicker, or there were only markers and aborted records.
-				f.h.release(held)
-				held, expired = loaded{}, expired && f.req.until(checkWait).IsZero()
-				if !expired && len(planned.failed) == 0 {
-					continue
-				}
-			}
-			expired = true
-		}
-		if over || expired || !f.wait(&planned, earliest(due, now.Add(f.h.replanInterval))) {
-			for _, failure := range planned.failed {
-				to := f.response.partition(failure.key)
-				to.topic, to.err = failure.target.Topic, failure.err
-			}
+
+		held, finished := f.follow(&planned)
+		if finished {
+			f.reportFailures(planned.failed)
 			return held
 		}
+	}
+}
+
+// follow acquires what was planned, or waits for more. It returns false if another plan is needed.
+func (f *shareFetch) follow(planned *sharePlan) (held loaded, finished bool) {
+	if f.req.ctx.Err() != nil || f.session.closed.Load() {
+		return loaded{}, true
+	}
+
+	now, due := time.Now(), f.due(planned)
+	expired := !now.Before(due)
+	enough := planned.full || planned.bytes >= f.req.minBytes
+	if planned.bytes == 0 || !enough && !expired {
+		waited := !expired && f.wait(planned, earliest(due, now.Add(f.h.replanInterval)))
+		return loaded{}, !waited
+	}
+
+	if planned.pending && f.awaitRead(now) {
+		return loaded{}, false
+	}
+	held, acquired := f.acquire(planned)
+	if acquired {
+		return held, true
+	}
+
+	// Others were quicker, or there were only markers and aborted records. Records may lie behind
+	// those, so even an expired fetch goes on for a moment.
+	f.h.release(held)
+	outOfTime := expired && f.req.until(checkWait).IsZero()
+	return loaded{}, outOfTime || len(planned.failed) > 0
+}
+
+// due returns when the fetch responds with whatever it has.
+func (f *shareFetch) due(planned *sharePlan) time.Time {
+	due := f.req.deadline
+	if len(planned.failed) > 0 {
+		// Errors wait a little, because the client retries at once.
+		due = f.req.began.Add(storageErrorPause)
+	}
+	if planned.bytes == 0 && planned.holdUntil.After(due) {
+		due = planned.holdUntil
+	}
+	return due
+}
+
+func (f *shareFetch) reportFailures(failed []shareFailure) {
+	for _, failure := range failed {
+		to := f.response.partition(failure.key)
+		to.topic, to.err = failure.target.Topic, failure.err
 	}
 }
 
@@ -132,6 +155,10 @@ func (f *shareFetch) plan() (out sharePlan) {
 	records := int64(f.want.Records)
 	for i := range f.keys {
 		key := f.keys[(f.first+i)%len(f.keys)]
+		if f.heldBack[key] {
+			continue
+		}
+
 		loc := location{request: &partitionRequest{maxBytes: math.MaxInt32}}
 		var source shareSource
 		var err error

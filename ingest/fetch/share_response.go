@@ -49,6 +49,15 @@ func (r *shareResponse) partition(key partition.Key) *sharePartitionResponse {
 	return p
 }
 
+func (r *shareResponse) hasFailedAck() bool {
+	for _, p := range r.byKey {
+		if p.ackErr != nil {
+			return true
+		}
+	}
+	return false
+}
+
 // failAck keeps the first error.
 func (p *sharePartitionResponse) failAck(err error) { p.ackErr = cmp.Or(p.ackErr, err) }
 

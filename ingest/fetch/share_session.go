@@ -31,6 +31,8 @@ type shareSession struct {
 	// fetching is set while a request fetches. Another one at the same time only acknowledges, so
 	// that the bound on the sessions' partitions holds for their fetches too.
 	fetching atomic.Bool
+	// lastAttempt is the record that was claimed for the member in this session, if any.
+	lastAttempt atomic.Pointer[LastAttempt]
 
 	// The table's lock guards the rest. The list is replaced or appended to, so a fetch may keep it.
 	epoch int32

@@ -18,7 +18,8 @@ type Call struct {
 	// group), DeleteGroups (exactly one), ListGroups, ConsumerGroupHeartbeat,
 	// ConsumerGroupDescribe (exactly one), TxnOffsetCommit, *EndTransaction,
 	// ShareGroupHeartbeat, ShareGroupDescribe (exactly one), AlterShareGroupOffsets and
-	// DeleteShareGroupOffsets (of these two only GroupID counts), StreamsGroupHeartbeat
+	// DeleteShareGroupOffsets (for these two the coordinator only notes which topics the
+	// group reads), *IsAddedPartition, *LastAttempt, StreamsGroupHeartbeat
 	// (whose response may be a *MissingTopics), StreamsGroupDescribe (exactly one). Its
 	// version decides what the answer may say; topics that were named by id come
 	// with Topic and TopicID both set.
@@ -98,6 +99,9 @@ type Options struct {
 	// NewID returns an unused id for a member that brings none. Random in
 	// brokers, counted in tests.
 	NewID func() string
+	// FeatureLevel returns the newest partition.Version that all brokers know. Without it, only
+	// records that brokers of version 7 can load are written.
+	FeatureLevel func() int
 	// Authorizes: a regular expression finds only what is in a member's Sight.
 	Authorizes bool
 

@@ -15,7 +15,8 @@ func (c Call) ReadsOnly() bool {
 	switch c.Request.(type) {
 	case *kmsg.OffsetFetchRequest, *kmsg.DescribeGroupsRequest, *kmsg.ListGroupsRequest,
 		*kmsg.ConsumerGroupDescribeRequest, *kmsg.DeleteGroupsRequest, *kmsg.ShareGroupDescribeRequest,
-		*kmsg.AlterShareGroupOffsetsRequest, *kmsg.DeleteShareGroupOffsetsRequest, *kmsg.StreamsGroupDescribeRequest:
+		*kmsg.AlterShareGroupOffsetsRequest, *kmsg.DeleteShareGroupOffsetsRequest, *kmsg.StreamsGroupDescribeRequest,
+		*IsAddedPartition:
 		return true
 	}
 	return false

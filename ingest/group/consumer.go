@@ -60,6 +60,9 @@ type consumerGroup struct {
 	bytes       int      // of all members' profiles as stored
 	// streams is set for a Streams group.
 	streams *streamsGroup
+	// Only a share group has these. The last attempts are by member id.
+	shareTopics  shareTopics
+	lastAttempts map[string]lastAttempt
 }
 
 // partition names a partition of a topic.

@@ -192,6 +192,9 @@ func (g *consumerGroup) tombstones(group string) []Record {
 	if g.streams != nil {
 		out = append(out, Record{Key: key(group, kindTopology, "")})
 	}
+	if len(g.shareTopics) > 0 {
+		out = append(out, Record{Key: key(group, kindShareTopics, "")})
+	}
 	for _, id := range g.ids() {
 		out = append(out, g.memberTombstones(group, id)...)
 	}
@@ -237,6 +240,9 @@ func (c *consumers) loadConsumer(g *groupState, k recordKey, value []byte) error
 	}
 	if k.kind == kindTopology {
 		return cg.loadTopology(k, value)
+	}
+	if k.kind == kindShareTopics {
+		return cg.loadShareTopics(k, value)
 	}
 	m := cg.members[k.rest]
 	switch {

@@ -157,9 +157,13 @@ func (c *Coordinator) Handle(now int64, call Call) {
 	case *kmsg.ShareGroupDescribeRequest:
 		shares{c.consumers}.describe(&call, r)
 	case *kmsg.AlterShareGroupOffsetsRequest:
-		shares{c.consumers}.checkEmpty(now, &call, r.GroupID, true)
+		shares{c.consumers}.alterOffsets(now, &call, r)
 	case *kmsg.DeleteShareGroupOffsetsRequest:
-		shares{c.consumers}.checkEmpty(now, &call, r.GroupID, false)
+		shares{c.consumers}.deleteOffsets(now, &call, r)
+	case *IsAddedPartition:
+		shares{c.consumers}.isAddedPartition(&call, r)
+	case *LastAttempt:
+		shares{c.consumers}.lastAttempt(now, &call, r)
 	case *kmsg.StreamsGroupHeartbeatRequest:
 		streams{c.consumers}.heartbeat(now, &call, r)
 	case *kmsg.StreamsGroupDescribeRequest:

@@ -103,7 +103,7 @@
 // # Share groups and Streams groups
 //
 // Both are a consumerGroup of another groupKind, and so have its epochs, sessions and steps
-// towards the target. Of a share group only the members are known here (share.go). A Streams
+// towards the target. Of a share group only the members and topics are known here (share.go). A Streams
 // group is assigned tasks (streams.go): an active task has one owner, and no process holds a task
 // twice (TestRandomStreams, TestPlantedStreamsBugs).
 //
@@ -124,6 +124,7 @@
 //	kind   18  member's target      rest: the member's id
 //	kind   19  member's standing    rest: the member's id
 //	kind   32 to 35  the same four of a share group
+//	kind   36  its topics           rest: empty
 //	kind   48 to 51  the same four of a Streams group
 //	kind   52  its topology         rest: empty
 //
@@ -203,6 +204,12 @@
 //
 // A share group (KIP-932) has the same records under its own kinds. Its members have no
 // instance id, expression or classic part, and several of them may have a partition.
+// From feature level 8 on it has one more:
+//
+//	topics of a share group, version 1
+//	u8 version   u32 n   n × ( 16 bytes topic id   u32 partitions )
+//
+//	  partitions  how many the topic had when the group began to read it
 //
 // So has a Streams group (KIP-1071), with tasks in place of partitions: the 16 bytes of a topic
 // id are u8 role (1 active, 2 standby), 11 zeros and u32 index of the subtopology. Several

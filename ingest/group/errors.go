@@ -66,6 +66,8 @@ func errorResponse(req kmsg.Request, err *kerr.Error) kmsg.Response {
 		return resp
 	case *kmsg.ShareGroupHeartbeatRequest:
 		return &kmsg.ShareGroupHeartbeatResponse{ErrorCode: err.Code}
+	case *IsAddedPartition, *LastAttempt:
+		return &Verdict{ShareGroupHeartbeatResponse: kmsg.ShareGroupHeartbeatResponse{ErrorCode: err.Code}}
 	case *kmsg.StreamsGroupHeartbeatRequest:
 		return streamsError(err, nil)
 	case *kmsg.AlterShareGroupOffsetsRequest, *kmsg.DeleteShareGroupOffsetsRequest:

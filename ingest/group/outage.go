@@ -155,6 +155,10 @@ func groupOf(req kmsg.Request) (string, bool) {
 		return only(r.Groups)
 	case *kmsg.ShareGroupHeartbeatRequest:
 		return r.GroupID, true
+	case *IsAddedPartition:
+		return r.GroupID, true
+	case *LastAttempt:
+		return r.GroupID, true
 	case *kmsg.ShareGroupDescribeRequest:
 		return only(r.GroupIDs)
 	case *kmsg.StreamsGroupHeartbeatRequest:

@@ -71,6 +71,7 @@ type rig struct {
 func newRig(t testing.TB) *rig {
 	r := &rig{t: t, o: OptionsOf(nil), topics: topicsOf("a", "b", "c"), store: map[string][]byte{}, now: 1_000_000, host: "/10.0.0.1"}
 	r.o.NewID = func() string { r.ids++; return fmt.Sprintf("%d", r.ids) }
+	r.o.FeatureLevel = func() int { return ShareTopicsLevel }
 	r.start()
 	return r
 }

@@ -84,6 +84,8 @@ func (c shares) beat(now int64, call *Call, r *kmsg.ShareGroupHeartbeatRequest, 
 	// A member that names another epoch than its own has missed the last response.
 	missed := r.MemberEpoch != m.epoch
 	c.updateMember(now, ch, m, &before, ch.resubscribe(m, r.SubscribedTopicNames, nil), ownsNothing)
+	c.topics.resolve(m.sub)
+	c.beginTopics(ch, m.sub.topics)
 	c.extendSession(now, r.GroupID, m)
 	ch.write(c.core)
 
@@ -133,13 +135,30 @@ func (c shares) open(name string, create bool) (*change, *refusal) {
 	return &change{g: g, cg: g.consumer}, nil
 }
 
-// checkEmpty handles the coordinator's part of AlterShareGroupOffsets and DeleteShareGroupOffsets:
-// the group must be a share group without members. The first also creates it.
-func (c shares) checkEmpty(now int64, call *Call, name string, create bool) {
+// alterOffsets handles the coordinator's part of AlterShareGroupOffsets.
+func (c shares) alterOffsets(now int64, call *Call, r *kmsg.AlterShareGroupOffsetsRequest) {
+	if ch := c.checkEmpty(now, call, r.GroupID, true); ch != nil {
+		c.alterTopics(ch, r.Topics)
+		ch.write(c.core)
+	}
+}
+
+// deleteOffsets handles the coordinator's part of DeleteShareGroupOffsets.
+func (c shares) deleteOffsets(now int64, call *Call, r *kmsg.DeleteShareGroupOffsetsRequest) {
+	if ch := c.checkEmpty(now, call, r.GroupID, false); ch != nil {
+		c.forgetTopics(ch, r.Topics)
+		ch.write(c.core)
+	}
+}
+
+// checkEmpty responds to a call that needs a share group without members. It returns nil if it has
+// refused the call.
+func (c shares) checkEmpty(now int64, call *Call, name string, create bool) *change {
 	if err := checkName(name); err != nil {
 		c.fail(call, err)
-		return
+		return nil
 	}
+
 	ch, no := c.open(name, create)
 	switch {
 	case no != nil:
@@ -150,13 +169,15 @@ func (c shares) checkEmpty(now int64, call *Call, name string, create bool) {
 		no = refuse(kerr.GroupMaxSizeReached, "%s", noRoom)
 	default:
 		c.commitOpen(now, ch)
-		c.write(ch.cg.groupRecord(name))
+		ch.add(ch.cg.groupRecord(name))
 	}
 	if no != nil {
 		c.reply(call, shareOffsetsError(call.Request, no.err, &no.text))
-		return
+		return nil
 	}
+
 	c.reply(call, call.Request.ResponseKind())
+	return ch
 }
 
 // shareOffsetsError refuses AlterShareGroupOffsets or DeleteShareGroupOffsets as a whole.

@@ -89,6 +89,8 @@ func TestAShareMemberLosesTheTopicsThatItUnsubscribes(t *testing.T) {
 
 func TestShareRecordsOfVersion1(t *testing.T) {
 	r := newRig(t)
+	r.o.FeatureLevel = nil
+	r.reload()
 	r.share(shareReq("s", "m1", 0, "a", "no such topic"), nil)
 	c := golden(t, "testdata/share-v1.txt", r.store)
 	if g := c.group("s"); !g.is(shareKind) || len(g.consumer.members["m1"].assigned) != 8 {

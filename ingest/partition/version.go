@@ -12,12 +12,12 @@ import (
 // MarkCleaned, and CommitRun with Garbage or a run that tells its Bytes. Version 3 has
 // transactions: BeginTransaction and EndTransaction. Version 4 has Copy, and the commands
 // of moves. Version 5 has SetProducerExpiry, and version 6 DropSegments. Version 7 has
-// share groups and Streams groups.
+// share groups and Streams groups, and version 8 the coordinators' record of a share group's topics.
 //
 // A replica stops at an item that it does not know, and an older binary knows no
 // newer ones. So brokers register with this number, and a leader proposes what is
 // new only once every replica's broker knows it (Options.Known).
-const Version = 7
+const Version = 8
 
 // ImageVersion is the newest format of snapshots that this binary reads.
 const ImageVersion = imageVersion

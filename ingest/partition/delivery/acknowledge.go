@@ -25,6 +25,8 @@ type Counts struct {
 	ByType [Renew + 1]int64
 	// Expired lost their lock, and Exhausted were archived at the delivery limit.
 	Expired, Exhausted int64
+	// ExhaustedOffset is the offset of the last that was exhausted.
+	ExhaustedOffset int64
 }
 
 // Acknowledge carries out ascending acknowledgements: all of them, or none. Those below the start
@@ -50,7 +52,8 @@ func (m *Machine) Acknowledge(now int64, l Limits, member string, acks []Ack) (c
 			counts.ByType[a.Type] += run.last - run.first + 1
 			switch a.Type {
 			case Renew:
-				return state{run.deliveries, member, now + l.LockMillis}
+				run.deadline = now + l.LockMillis
+				return run.state
 			case Release:
 				return released(run, l, &counts)
 			}
@@ -88,9 +91,12 @@ func (m *Machine) releaseWhere(l Limits, is func(state) bool) (counts Counts, n 
 	return counts, n
 }
 
+// released gives a record up only if it has failed alone. Others are at the limit only if that was
+// lowered after they had been acquired, and they get one more attempt.
 func released(run span, l Limits, counts *Counts) state {
-	if int(run.deliveries) >= l.Deliveries {
+	if run.alone && int(run.deliveries) >= l.Deliveries {
 		counts.Exhausted += run.last - run.first + 1
+		counts.ExhaustedOffset = run.last
 		return finished
 	}
 	return state{deliveries: run.deliveries}

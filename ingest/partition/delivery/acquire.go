@@ -115,7 +115,7 @@ func (a *acquisition) room(b Batch, run span, begun bool) int64 {
 	}
 	// A record that ends its consumer fails all that came with it. So those that have used half of
 	// their attempts come in ever smaller parts, and for the last attempt alone.
-	suspect := max((a.limits.Deliveries+1)/2, 2)
+	suspect := min(max((a.limits.Deliveries+1)/2, 2), a.limits.Deliveries-1)
 	switch failed := int(run.deliveries); {
 	case a.isolating, failed >= suspect && a.count > 0:
 		return 0
@@ -132,7 +132,8 @@ func (a *acquisition) room(b Batch, run span, begun bool) int64 {
 
 func (a *acquisition) lock(run span) {
 	deliveries := run.deliveries + 1
-	a.set(run.first, run.last, state{deliveries, a.want.Member, a.deadline})
+	alone := int(deliveries) >= a.limits.Deliveries
+	a.set(run.first, run.last, state{deliveries, a.want.Member, a.deadline, alone})
 	a.count += run.last - run.first + 1
 	if n := len(a.got); n > 0 && a.got[n-1].Last+1 == run.first && a.got[n-1].Deliveries == deliveries {
 		a.got[n-1].Last = run.last

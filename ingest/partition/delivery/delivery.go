@@ -9,13 +9,14 @@
 //
 // The partition's leader opens the group's share (partition.OpenShare), and makes a Machine of the
 // result. Locks exist only there. Everything else is stored whole, by proposing what Store returns.
-// The driver keeps three rules:
+// The driver keeps four rules:
 //
 //   - It proposes each write before it calls the machine again. A write then contains all earlier
 //     ones, so a failed write needs no undo.
 //   - An acknowledgement is answered when a write that followed it has been acknowledged.
 //   - Acquired records are sent when a quorum has confirmed the leader after they were acquired,
 //     and Serves holds after that.
+//   - A record that is acquired for its last attempt is sent without records of other partitions.
 //
 // So a record whose acceptance was answered is finished in every machine that can still deliver.
 package delivery
@@ -67,6 +68,8 @@ type state struct {
 	deliveries int16
 	member     string // empty unless acquired
 	deadline   int64
+	// alone is set if it was acquired for its last attempt, and so without other records.
+	alone bool
 }
 
 var finished = state{deliveries: partition.ShareFinished}
@@ -119,6 +122,9 @@ func (m *Machine) Deadline() (at int64, ok bool) {
 	}
 	return at, ok
 }
+
+// Holder returns the member that has a record's lock, or else "".
+func (m *Machine) Holder(offset int64) string { return m.at(offset).member }
 
 // Trim finishes what retention or DeleteRecords has removed.
 func (m *Machine) Trim(logStart int64) {

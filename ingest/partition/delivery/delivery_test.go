@@ -81,6 +81,24 @@ func TestFailingRecordsAreSingledOut(t *testing.T) {
 	}
 }
 
+func TestRecordsAtALoweredLimitGetAnAttemptAlone(t *testing.T) {
+	m, log := fresh(), batchesOf(1, 3)
+	take(m, limits, Want{"a", 500, false}, log)
+	m.Leave(limits, "a")
+	take(m, limits, Want{"a", 500, false}, log)
+
+	lowered := limits
+	lowered.Deliveries = 2
+	if counts := m.Leave(lowered, "a"); counts.Exhausted != 0 {
+		t.Fatalf("%d records that failed together were given up", counts.Exhausted)
+	}
+
+	_, got := take(m, lowered, Want{"a", 500, false}, log)
+	if counts := m.Leave(lowered, "a"); got != "0-0x3 " || counts.Exhausted != 1 {
+		t.Errorf("expected the first record alone, and to be given up; found %q and %+v", got, counts)
+	}
+}
+
 // A batch of a million records, answered in the worst pattern, needs no more spans than can be stored.
 func TestSpansAreBounded(t *testing.T) {
 	m := fresh()
@@ -174,10 +192,15 @@ func (mo *model) acquire(m *Machine, member string) {
 			if s := mo.records[offset]; !s.available() || mo.absent[offset] || a.Deliveries != s.deliveries+1 {
 				mo.Fatalf("offset %d in state %+v is acquired as %+v", offset, s, a)
 			}
-			mo.records[offset] = state{a.Deliveries, member, mo.now + mo.limits.LockMillis}
+			mo.records[offset] = state{a.Deliveries, member, mo.now + mo.limits.LockMillis, int(a.Deliveries) >= mo.limits.Deliveries}
 			if n++; want.Exact && (n > want.Records || a.Deliveries == 1 && offset >= max(start, m.start)+int64(mo.limits.Window)) {
 				mo.Fatalf("%+v from start %d is more than %+v in a window of %d", got, m.start, want, mo.limits.Window)
 			}
+		}
+	}
+	for _, a := range got {
+		if int(a.Deliveries) >= mo.limits.Deliveries && n > 1 {
+			mo.Fatalf("a last attempt of %d comes with others: %+v", mo.limits.Deliveries, got)
 		}
 	}
 }
