@@ -36,7 +36,7 @@ func (c *call) config(has func(schema.Config) bool, missing schema.Code, what st
 		return s.Config(c.subject, true), nil
 	})
 	if err == nil && !set {
-		err = schema.Errorf(missing, "Subject '%.300s' does not have subject-level %s configured.", c.subject, what)
+		err = schema.Errorf(missing, "subject '%.300s' has no %s of its own: add defaultToGlobal=true for the one in force", c.subject, what)
 	}
 	return config, err
 }
@@ -52,7 +52,7 @@ func (c *call) configure(change func(*schema.Config)) error {
 }
 
 func getConfig(c *call) (any, error) {
-	config, err := c.config(hasLevel, schema.LevelNotSet, "compatibility")
+	config, err := c.config(hasLevel, schema.LevelNotSet, "compatibility level")
 	return shownConfig{config.Level, config.Normalize}, err
 }
 

@@ -169,7 +169,7 @@ func (c *call) checkParameters() error {
 	if text := c.r.PathValue("version"); text != "" {
 		n, err := strconv.ParseInt(strings.Replace(strings.ToLower(text), "latest", "-1", 1), 10, 32)
 		if c.version = int32(n); err != nil || n <= 0 && n != schema.Latest {
-			return schema.Errorf(schema.InvalidVersion, `Invalid version: expected a number from 1 to 2147483647 or "latest", found %.40q`, text)
+			return schema.Errorf(schema.InvalidVersion, `the version: expected a number from 1 to 2147483647 or "latest", found %.40q`, text)
 		}
 	}
 	for _, name := range []string{"deleted", "deletedOnly", "permanent", "normalize", "verbose", "force", "defaultToGlobal", "latestOnly"} {

@@ -22,7 +22,7 @@ func ParseLevel(text string) (Level, error) {
 	if l := Level(strings.ToUpper(text)); slices.Contains(levels, l) {
 		return l, nil
 	}
-	return "", Errorf(InvalidLevel, "Invalid compatibility level: expected one of %v, found %.40q", levels, text)
+	return "", Errorf(InvalidLevel, "the compatibility level: expected one of %v, found %.40q", levels, text)
 }
 
 // concerns returns the versions that a new one is compared with.
@@ -51,7 +51,7 @@ func ParseMode(text string) (Mode, error) {
 	if m := Mode(strings.ToUpper(text)); slices.Contains(modes, m) {
 		return m, nil
 	}
-	return "", Errorf(InvalidMode, "Invalid mode: expected one of %v, found %.40q", modes, text)
+	return "", Errorf(InvalidMode, "the mode: expected one of %v, found %.40q", modes, text)
 }
 
 // Config is what is set for a subject or for the registry. Zero values are not set.
@@ -101,7 +101,7 @@ func (s *State) Configure(subject string, force bool, change func(*Config)) (*Pr
 	case c.Mode == was.Mode && inForce.Mode != ReadWrite && inForce.Mode != Import:
 		return nil, inForce.refusal(subject)
 	case c.Mode == Import && inForce.Mode != Import && !force && (len(live) > 0 || subject == "" && len(s.Subjects(false)) > 0):
-		return nil, Errorf(NotPermitted, "Cannot import since found existing subjects: set force=true to import beside them")
+		return nil, Errorf(NotPermitted, "the mode IMPORT expects no schemas, and there are some: add force=true to import beside them")
 	}
 	p.Config = &c
 	return p, nil

@@ -40,11 +40,11 @@ func (s *State) toDelete(at Place, permanent bool) ([]Version, error) {
 	live, _ := s.Versions(at.Subject, false) // there may be none
 	switch {
 	case at.Version == 0 && permanent && len(live) > 0:
-		return nil, Errorf(SubjectNotSoftDeleted, "Subject '%s' was not deleted first before being permanently deleted.", at.Subject)
+		return nil, Errorf(SubjectNotSoftDeleted, "subject '%s' has versions in use: a permanent deletion takes two steps, so send the request without permanent=true first", at.Subject)
 	case at.Version == 0 && permanent:
 		return all, nil
 	case at.Version == 0 && len(live) == 0:
-		return nil, Errorf(SubjectSoftDeleted, "Subject '%s' was soft deleted. Set permanent=true to delete it permanently.", at.Subject)
+		return nil, Errorf(SubjectSoftDeleted, "all versions of subject '%s' are soft-deleted already: add permanent=true to remove them for good", at.Subject)
 	case at.Version == 0:
 		return live, nil
 	}
@@ -53,9 +53,9 @@ func (s *State) toDelete(at Place, permanent bool) ([]Version, error) {
 	case err != nil:
 		return nil, err
 	case permanent && !v.Deleted:
-		return nil, Errorf(VersionNotSoftDeleted, "Subject '%s' Version %d was not deleted first before being permanently deleted.", at.Subject, v.Version)
+		return nil, Errorf(VersionNotSoftDeleted, "version %d of subject '%s' is in use: a permanent deletion takes two steps, so send the request without permanent=true first", v.Version, at.Subject)
 	case !permanent && v.Deleted:
-		return nil, Errorf(VersionSoftDeleted, "Subject '%s' Version %d was soft deleted. Set permanent=true to delete it permanently.", at.Subject, v.Version)
+		return nil, Errorf(VersionSoftDeleted, "version %d of subject '%s' is soft-deleted already: add permanent=true to remove it for good", v.Version, at.Subject)
 	}
 	return []Version{v}, nil
 }

@@ -160,7 +160,7 @@ func (s *State) Lookup(r Request, deleted bool) (Version, error) {
 			return v, nil
 		}
 	}
-	return Version{}, Errorf(SchemaNotFound, "Schema not found under subject '%s'.", r.Subject)
+	return Version{}, Errorf(SchemaNotFound, "this schema was not found among the versions of subject '%s'", r.Subject)
 }
 
 // propose begins a decision about a subject.
@@ -250,7 +250,7 @@ func (s *State) admit(subject string, c *candidate, level Level, live []Version)
 	}
 	reasons, err := s.compare(c.parsed, level, level.concerns(live))
 	if len(reasons) > 0 {
-		return Errorf(Incompatible, "Schema being registered is incompatible with an earlier schema for subject '%s', whose level is %s: %s",
+		return Errorf(Incompatible, "the new schema is incompatible with subject '%s', whose level is %s: %s",
 			subject, level, strings.Join(reasons, "; "))
 	}
 	return err
