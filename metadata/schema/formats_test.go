@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"thermocline/metadata/schema/internal/protobuf"
+	"thermocline/metadata/schema/internal/source"
 )
 
 func record(fields string) Schema {
@@ -45,7 +46,7 @@ func noReferences(Reference) (Schema, error) { return Schema{}, errors.New("ther
 
 func mustParse(t testing.TB, s Schema) *Parsed {
 	t.Helper()
-	p, err := parse(s, noReferences, false)
+	p, err := parse(s, noReferences, source.Strict)
 	if err != nil {
 		t.Fatalf("%s: %v", s.Text, err)
 	}
@@ -82,6 +83,13 @@ var changes = []struct {
 	{message(`int32 a = 1;`), message(`oneof o { int32 a = 1; int32 b = 2; }`), ""},
 	{message(`oneof o { int32 a = 1; } int32 b = 2;`), message(`oneof o { int32 a = 1; int32 b = 2; }`), "field p.M.b: the writer may set both"},
 	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(`oneof o { int32 a = 1; }`), "field p.M.b: the reader's oneof o lacks"},
+	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(`oneof renamed { int32 a = 1; }`), "field p.M.b: the reader's oneof renamed lacks"},
+	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(`oneof renamed { int32 a = 1; int32 b = 2; }`), ""},
+	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(`oneof o { int32 a = 1; } int32 b = 2;`), ""},
+	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(`oneof o { int32 a = 1; } oneof own { int32 b = 2; }`), ""},
+	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(`oneof o { int32 a = 1; } string b = 2;`), "field p.M.b: number 2 is of the type string"},
+	{message(`oneof o { int32 a = 1; int32 b = 2; } oneof q { int32 c = 3; }`), message(`oneof o { int32 a = 1; } oneof q { int32 c = 3; int32 b = 2; }`), "the writer may set both"},
+	{message(`oneof o { int32 a = 1; int32 b = 2; }`), message(``), ""},
 	{message(`optional int32 a = 1;`), message(`int32 a = 1;`), ""},
 	{Schema{Type: Protobuf, Text: `message M {}`}, Schema{Type: Protobuf, Text: `message M { required int32 a = 1; }`}, "field M.a: the reader requires"},
 	{Schema{Type: Protobuf, Text: `message M { required int32 a = 1; }`}, Schema{Type: Protobuf, Text: `message M {}`}, "field M.a: the writer requires"},
@@ -164,7 +172,7 @@ func TestRefusals(t *testing.T) {
 		"subschemas to one value": jsonSchema(`{"$ref":"#/definitions/d60","definitions":{"d0":{},` + doubling(60, `"d%d":{"allOf":[{"$ref":"#/definitions/d%[2]d"},{"$ref":"#/definitions/d%[2]d"}]}`) + `}}`),
 		"subschemas, more than":   jsonSchema(`{"anyOf":[` + strings.Repeat("true,", 20_000) + `true]}`),
 	} {
-		if _, err := parse(s, noReferences, false); CodeOf(err).Status() != 422 || !strings.Contains(err.Error(), want) {
+		if _, err := parse(s, noReferences, source.Strict); CodeOf(err).Status() != 422 || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.100s: expected a refusal with %q, found %.300v", s.Text, want, err)
 		}
 	}
@@ -335,7 +343,7 @@ func FuzzSchemas(f *testing.F) {
 		f.Add(string(c.reader.Type), c.reader.Text, c.writer.Text)
 	}
 	f.Fuzz(func(t *testing.T, of, text, other string) {
-		p, err := parse(Schema{Type: Type(of), Text: text}, noReferences, false)
+		p, err := parse(Schema{Type: Type(of), Text: text}, noReferences, source.Strict)
 		if err != nil {
 			return
 		}

@@ -34,6 +34,8 @@ type Request struct {
 	// ID, Version and GUID are for an import. Zero values are left to the registry.
 	ID, Version int32
 	GUID        uuid.UUID
+	// Lax accepts a new schema with the mistakes that Confluent's registry lets pass. An import is always lax.
+	Lax bool
 }
 
 // CheckSubject refuses a name that no subject may have.
@@ -62,7 +64,7 @@ func digest(parts ...any) uuid.UUID {
 	return uuid.NewHash(sha256.New(), uuid.Nil, text, 8)
 }
 
-func (s *State) prepare(r Request, lenient bool) (*candidate, error) {
+func (s *State) prepare(r Request, strictness source.Strictness) (*candidate, error) {
 	c := &candidate{Definition: Definition{Schema: r.Schema}, normalize: r.Normalize || s.Config(r.Subject, true).normalizes()}
 	c.Type, c.References = cmp.Or(c.Type, Avro), slices.Clone(c.References)
 	if len(c.References) > maxReferences {
@@ -79,7 +81,7 @@ func (s *State) prepare(r Request, lenient bool) (*candidate, error) {
 		c.References[i].Version, c.referenced = v.Version, append(c.referenced, v.Sum)
 	}
 	var err error
-	if c.parsed, err = parse(c.Schema, s.Resolve, lenient); err != nil {
+	if c.parsed, err = parse(c.Schema, s.Resolve, strictness); err != nil {
 		return nil, err
 	}
 	exact, normal, err := c.parsed.format.Forms()
@@ -96,7 +98,7 @@ func (s *State) prepare(r Request, lenient bool) (*candidate, error) {
 	if file, ok := c.parsed.format.(*protobuf.Schema); ok {
 		c.Descriptor = file.Given()
 	}
-	if c.normalize && !lenient { // an import keeps its text
+	if c.normalize && strictness != source.Stored { // an import keeps its text
 		c.Text, exact = normal, normal
 	}
 	// The order of references says nothing.
@@ -107,6 +109,14 @@ func (s *State) prepare(r Request, lenient bool) (*candidate, error) {
 		return nil, Errorf(TooLarge, "the schema has %d bytes as it would be stored, and %d are allowed", size, MaxBytes)
 	}
 	return c, nil
+}
+
+// prepareNew is prepare for a schema that no registry has accepted yet.
+func (s *State) prepareNew(r Request) (*candidate, error) {
+	if r.Lax {
+		return s.prepare(r, source.Lax)
+	}
+	return s.prepare(r, source.Strict)
 }
 
 // normalJSON brings an object into a fixed form, in which nothing is the same as null.
@@ -147,7 +157,7 @@ func (s *State) Lookup(r Request, deleted bool) (Version, error) {
 	if err != nil {
 		return Version{}, err
 	}
-	c, err := s.prepare(r, true)
+	c, err := s.prepare(r, source.Stored)
 	if err != nil {
 		return Version{}, err
 	}
@@ -181,7 +191,7 @@ func (s *State) Register(r Request) (Version, *Proposal, error) {
 	if config.Mode == Import && r.ID > 0 {
 		return s.registerImport(r, p, all)
 	}
-	c, err := s.prepare(r, false)
+	c, err := s.prepareNew(r)
 	if err != nil || config.Mode != ReadWrite { // an import may have brought what is refused otherwise, or is in another order
 		if v, missing := s.Lookup(r, false); missing == nil && r.ID <= 0 {
 			return v, nil, nil
@@ -258,7 +268,7 @@ func (s *State) admit(subject string, c *candidate, level Level, live []Version)
 
 // registerImport compares nothing: the versions were accepted elsewhere.
 func (s *State) registerImport(r Request, p *Proposal, all []Version) (Version, *Proposal, error) {
-	c, err := s.prepare(r, true)
+	c, err := s.prepare(r, source.Stored)
 	if err != nil {
 		return Version{}, nil, err
 	}
@@ -293,7 +303,7 @@ func (s *State) Check(r Request, version int32) ([]string, error) {
 		}
 		against = []Version{v}
 	}
-	c, err := s.prepare(r, false)
+	c, err := s.prepareNew(r)
 	if err != nil {
 		return nil, err
 	}

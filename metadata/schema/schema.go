@@ -60,10 +60,10 @@ type format interface {
 // Parsed is a valid schema with all that it refers to. Any goroutine may use it.
 type Parsed struct{ format format }
 
-// Parse reads a schema that a registry has accepted. Errors are those of resolve, or an Error.
-func Parse(s Schema, resolve Resolver) (*Parsed, error) { return parse(s, resolve, true) }
+// Parse reads a schema that a registry has accepted, however lax that was. Errors are those of resolve, or an Error.
+func Parse(s Schema, resolve Resolver) (*Parsed, error) { return parse(s, resolve, source.Stored) }
 
-func parse(s Schema, resolve Resolver, lenient bool) (*Parsed, error) {
+func parse(s Schema, resolve Resolver, strictness source.Strictness) (*Parsed, error) {
 	if size := s.size(); size > MaxBytes {
 		return nil, Errorf(TooLarge, "the schema has %d bytes, and %d are allowed: split it into schemas that refer to each other", size, MaxBytes)
 	}
@@ -81,11 +81,11 @@ func parse(s Schema, resolve Resolver, lenient bool) (*Parsed, error) {
 	p := &Parsed{}
 	switch c.of {
 	case Avro:
-		p.format, err = avro.Parse(s.Text, c.files, lenient)
+		p.format, err = avro.Parse(s.Text, c.files, strictness)
 	case Protobuf:
-		p.format, err = protobuf.Parse(s.Text, c.files)
+		p.format, err = protobuf.Parse(s.Text, c.files, strictness)
 	case JSON:
-		p.format, err = jsonschema.Parse(s.Text, c.files)
+		p.format, err = jsonschema.Parse(s.Text, c.files, strictness)
 	}
 	if err != nil {
 		return nil, Errorf(InvalidSchema, "invalid %s schema: %.2000v", c.of, err)

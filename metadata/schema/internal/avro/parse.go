@@ -67,23 +67,27 @@ type Schema struct {
 }
 
 type parser struct {
-	lenient bool
-	names   map[string]*node
+	strictness source.Strictness
+	names      map[string]*node
 	// defined and defaults are those of the file that is being read.
 	defined  map[string]bool
 	defaults []*field
 }
 
-// Parse reads a schema after the files that define the names it uses. With lenient, it accepts invalid
-// names and defaults, which older libraries let pass.
-func Parse(text string, files []source.File, lenient bool) (*Schema, error) {
-	p := &parser{lenient: true, names: map[string]*node{}}
+// Parse reads a schema after the files that define the names it uses. Lax accepts comments, and defaults
+// that do not fit their field. Stored also accepts invalid names, which older libraries let pass.
+func Parse(text string, files []source.File, strictness source.Strictness) (*Schema, error) {
+	if strictness != source.Strict {
+		text = withoutComments(text)
+	}
+
+	p := &parser{strictness: source.Stored, names: map[string]*node{}}
 	for _, f := range files {
-		if _, _, err := p.file(f.Text); err != nil {
+		if _, _, err := p.file(withoutComments(f.Text)); err != nil {
 			return nil, fmt.Errorf("the reference %s: %w", f.Name, err)
 		}
 	}
-	p.lenient = lenient
+	p.strictness = strictness
 	root, normal, err := p.file(text)
 	if err != nil {
 		return nil, err
@@ -91,7 +95,7 @@ func Parse(text string, files []source.File, lenient bool) (*Schema, error) {
 	return &Schema{root, source.Compact(text), string(source.AppendJSON(nil, normal))}, nil
 }
 
-// Text is the schema as it was written, without spaces.
+// Text is the schema as it was written, without spaces and comments.
 func (s *Schema) Text() string { return s.text }
 
 // Forms returns the same text twice: neither the order of keys nor the way to write a name tells Avro
@@ -105,7 +109,7 @@ func (p *parser) file(text string) (*node, any, error) {
 	}
 	p.defined, p.defaults = map[string]bool{}, nil
 	root, normal, err := p.parse(v, "")
-	if err != nil || p.lenient {
+	if err != nil || p.strictness != source.Strict {
 		return root, normal, err
 	}
 	e := &encoder{}
@@ -208,7 +212,7 @@ const maxNameBytes = 1024
 func (p *parser) checkName(name string) error {
 	valid := name != "" && len(name) <= maxNameBytes
 	for i, r := range name {
-		valid = valid && (p.lenient || r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r))
+		valid = valid && (p.strictness == source.Stored || r == '_' || unicode.IsLetter(r) || i > 0 && unicode.IsDigit(r))
 	}
 	if !valid {
 		return fmt.Errorf("expected a name of letters, digits and underscores that begins with no digit, found %.200q", name)
@@ -286,7 +290,7 @@ func (p *parser) enum(n *node, o map[string]any) (err error) {
 		n.index[symbol] = i
 	}
 	symbol, _ := o["default"].(string)
-	if _, n.defaultSymbol = n.index[symbol]; !n.defaultSymbol && o["default"] != nil && !p.lenient {
+	if _, n.defaultSymbol = n.index[symbol]; !n.defaultSymbol && o["default"] != nil && p.strictness != source.Stored {
 		return fmt.Errorf("the default of %s: expected one of its symbols, found %s", n, source.Show(o["default"]))
 	}
 	return nil
@@ -325,6 +329,16 @@ func (p *parser) field(f *field, o map[string]any, namespace string) (err error)
 	if f.value, f.hasDefault = o["default"]; f.hasDefault {
 		p.defaults = append(p.defaults, f)
 	}
-	f.of, o["type"], err = p.parse(o["type"], namespace)
-	return err
+	if f.of, o["type"], err = p.parse(o["type"], namespace); err != nil {
+		return err
+	}
+
+	// Java reads the default "0.5" of a float or a double as the number.
+	text, quoted := f.value.(string)
+	if quoted && p.strictness != source.Strict && (f.of.kind == "float" || f.of.kind == "double") {
+		if _, err := strconv.ParseFloat(text, 64); err == nil {
+			f.value = json.Number(text)
+		}
+	}
+	return nil
 }

@@ -38,7 +38,16 @@ type Schema struct {
 
 // Parse compiles a schema, by draft 7 unless it names another. A $ref leads into the schema itself, or
 // to one of the files.
-func Parse(text string, files []source.File) (*Schema, error) {
+func Parse(text string, files []source.File, strictness source.Strictness) (*Schema, error) {
+	// A valid schema is never repaired, so that its meaning does not depend on a setting.
+	s, err := parse(text, files, false)
+	if err != nil && strictness != source.Strict {
+		return parse(text, files, true)
+	}
+	return s, err
+}
+
+func parse(text string, files []source.File, lax bool) (*Schema, error) {
 	doc, err := source.DecodeJSON([]byte(text))
 	if err != nil {
 		return nil, err
@@ -58,8 +67,19 @@ func Parse(text string, files []source.File) (*Schema, error) {
 	c.UseLoader(docs)
 	c.UseRegexpEngine(parsePattern)
 	s := &Schema{text: source.Compact(text), normal: string(source.AppendJSON(nil, doc))}
+
+	if lax {
+		repairDocument(doc)
+		for _, referenced := range docs {
+			repairDocument(referenced)
+		}
+	}
+
 	if err = c.AddResource(rootURL, doc); err == nil {
 		s.root, err = c.Compile(rootURL)
+	}
+	if err == nil && lax {
+		untieInheritance(s.root)
 	}
 	if err == nil {
 		err = checkExpansion(s.root)
@@ -175,6 +195,13 @@ func inPlace(s *lib.Schema) []*lib.Schema {
 	return present(slices.Concat(always(s), s.AnyOf, s.OneOf, []*lib.Schema{s.Not, s.If, s.Then, s.Else}, slices.Collect(maps.Values(dependent))))
 }
 
+// within lists the subschemas that are applied to a value's items and properties.
+func within(s *lib.Schema) []*lib.Schema {
+	prefix, rest := items(s)
+	others := []*lib.Schema{rest, asSchema(s.AdditionalProperties), s.PropertyNames, s.Contains, s.UnevaluatedItems, s.UnevaluatedProperties}
+	return present(slices.Concat(prefix, slices.Collect(maps.Values(s.Properties)), slices.Collect(maps.Values(s.PatternProperties)), others))
+}
+
 func present(list []*lib.Schema) []*lib.Schema {
 	return slices.DeleteFunc(list, func(s *lib.Schema) bool { return s == nil })
 }
@@ -189,9 +216,7 @@ func checkExpansion(root *lib.Schema) error {
 			return size
 		}
 		sizes[s] = open
-		prefix, rest := items(s)
-		pending = append(pending, present(slices.Concat(prefix, slices.Collect(maps.Values(s.Properties)), slices.Collect(maps.Values(s.PatternProperties)),
-			[]*lib.Schema{rest, asSchema(s.AdditionalProperties), s.PropertyNames, s.Contains, s.UnevaluatedItems, s.UnevaluatedProperties}))...)
+		pending = append(pending, within(s)...)
 		total := 1
 		for _, sub := range inPlace(s) {
 			size := measure(sub)

@@ -80,16 +80,37 @@ func byNumber(m protoreflect.MessageDescriptor) map[protoreflect.FieldNumber]pro
 	return fields
 }
 
+// keptOneofs maps the writer's oneofs to those that the reader still has, under whatever name. If such
+// a oneof lacks a field, the reader cannot tell a record with that field from one in which none is set.
+func keptOneofs(reader, writer protoreflect.MessageDescriptor) map[protoreflect.Name]protoreflect.Name {
+	readers := byNumber(reader)
+	kept := map[protoreflect.Name]protoreflect.Name{}
+
+	for i := range writer.Fields().Len() {
+		w := writer.Fields().Get(i)
+		r := readers[w.Number()]
+		switch name := oneof(w); {
+		case name == "" || kept[name] != "":
+		case reader.Oneofs().ByName(name) != nil:
+			kept[name] = name
+		case r != nil:
+			kept[name] = oneof(r)
+		}
+	}
+	return kept
+}
+
 func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) (found source.Problems) {
 	readers, writers := byNumber(reader), byNumber(writer)
+	kept := keptOneofs(reader, writer)
 	for i := range writer.Fields().Len() {
 		var here source.Problems
 		w := writer.Fields().Get(i)
 		switch r := readers[w.Number()]; {
 		case r == nil && w.Cardinality() == protoreflect.Required:
 			here.Addf("the writer requires this field, and the reader lacks it")
-		case oneof(w) != "" && reader.Oneofs().ByName(oneof(w)) != nil && (r == nil || oneof(r) != oneof(w)):
-			here.Addf("the reader's oneof %s lacks this field of the writer's", oneof(w))
+		case r == nil && kept[oneof(w)] != "":
+			here.Addf("the reader's oneof %s lacks this field of the writer's", kept[oneof(w)])
 		case r != nil:
 			here = c.field(r, w)
 		}

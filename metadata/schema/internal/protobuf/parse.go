@@ -3,9 +3,7 @@
 package protobuf
 
 import (
-	"bytes"
 	"cmp"
-	"context"
 	"embed"
 	"encoding/base64"
 	"errors"
@@ -19,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"thermocline/metadata/schema/internal/source"
@@ -45,12 +44,23 @@ type Schema struct {
 	text  string
 	// serialized is the schema as it came, if that was as a descriptor.
 	serialized string
+	// lax is set if the file breaks rules of protoc that Confluent's parser lacks.
+	lax bool
 }
 
 // Parse compiles a file, given as text or as a FileDescriptorProto in base64. Nothing but the given
 // files and the built-in ones can be imported.
-func Parse(text string, files []source.File) (*Schema, error) {
-	s := &Schema{files: map[string]string{}, text: text}
+func Parse(text string, files []source.File, strictness source.Strictness) (*Schema, error) {
+	// A valid file is always compiled strictly, so that its forms do not depend on a setting.
+	s, err := parse(text, files, false)
+	if err != nil && strictness != source.Strict {
+		return parse(text, files, true)
+	}
+	return s, err
+}
+
+func parse(text string, files []source.File, lax bool) (*Schema, error) {
+	s := &Schema{files: map[string]string{}, text: text, lax: lax}
 	for _, f := range files {
 		s.files[f.Name] = f.Text
 	}
@@ -81,7 +91,9 @@ func load(text string) (protocompile.SearchResult, error) {
 		return loadText(text)
 	}
 	file := &descriptorpb.FileDescriptorProto{}
-	if err := (proto.UnmarshalOptions{RecursionLimit: source.MaxDepth}).Unmarshal(raw, file); err != nil || len(raw) == 0 {
+	// The default resolver would take custom options for those of this program's libraries, such as etcd's.
+	reader := proto.UnmarshalOptions{RecursionLimit: source.MaxDepth, Resolver: &protoregistry.Types{}}
+	if err := reader.Unmarshal(raw, file); err != nil || len(raw) == 0 {
 		return protocompile.SearchResult{}, errors.New("expected the text of a .proto file, or its descriptor in base64")
 	}
 	if countMessages(file.ProtoReflect()) > 2*maxDeclarations {
@@ -184,36 +196,6 @@ func skipString(rest string, quote byte) string {
 	return ""
 }
 
-func (s *Schema) compile(root protocompile.SearchResult) (linker.File, error) {
-	find := func(name string) (found protocompile.SearchResult, err error) {
-		text, given := s.files[name]
-		builtIn, missing := imports.ReadFile("imports/" + name)
-		switch {
-		case name == rootName:
-			found = root
-		case given && !strings.HasPrefix(name, "google/protobuf/"):
-			found, err = load(text)
-		case missing == nil:
-			found.Source = bytes.NewReader(builtIn)
-		default:
-			err = fmt.Errorf("the import %q is neither built in nor among the references", name)
-		}
-		if found.Proto != nil {
-			found.Proto.Name = &name
-		}
-		return found, err
-	}
-	c := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(find)), MaxParallelism: 1}
-	files, err := c.Compile(context.Background(), rootName)
-	if _, panicked := errors.AsType[protocompile.PanicError](err); panicked {
-		return nil, errors.New("the descriptor is malformed")
-	}
-	if err != nil {
-		return nil, errors.New(strings.NewReplacer(rootName+": ", "", rootName+":", "line ").Replace(err.Error()))
-	}
-	return files[0], nil
-}
-
 func printFile(file protoreflect.FileDescriptor) (_ string, err error) {
 	defer func() {
 		if recover() != nil { // the printer trusts descriptors to be what a compiler writes
@@ -236,6 +218,11 @@ func (s *Schema) Given() string { return s.serialized }
 func (s *Schema) Serialized() (string, error) {
 	file := protodesc.ToFileDescriptorProto(s.file)
 	file.Name = new("default")
+	if s.lax {
+		dropUnknownOptions(file.ProtoReflect())
+		s.dropMissingImports(file)
+	}
+
 	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(file)
 	return base64.StdEncoding.EncodeToString(raw), err
 }
