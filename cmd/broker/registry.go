@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"net"
 	"path/filepath"
+	"strings"
 
 	"thermocline/cmd/admin"
 	"thermocline/cmd/admin/gate"
@@ -43,10 +44,24 @@ func (a *Admin) ServeRegistry(addr string, secure *tls.Config) (*admin.Port, err
 		r.Names = append(r.Names, host)
 		return r
 	}
-	return admin.Listen(addr, secure, registryConnections, registry.New(gate.New(rules), func() *schemalog.Log {
+	log := func() *schemalog.Log {
 		if b := a.speaker(); b != nil && b.ctx.Err() == nil {
 			return b.station.Schemas()
 		}
 		return nil
-	}))
+	}
+
+	return admin.Listen(addr, secure, registryConnections, registry.NewWithOptions(gate.New(rules), log, a.registryOptions))
+}
+
+func (a *Admin) registryOptions() registry.Options {
+	b := a.speaker()
+	if b == nil {
+		return registry.Options{}
+	}
+
+	return registry.Options{
+		Lax:            b.cfg.Get("schema.registry.validation") == "lax",
+		OldJavaClients: strings.EqualFold(b.cfg.Get("schema.registry.old.java.clients"), "true"),
+	}
 }

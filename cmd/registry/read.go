@@ -15,7 +15,7 @@ type described struct {
 	Subject string `json:"subject,omitempty"`
 	Version int32  `json:"version,omitempty"`
 	ID      int32  `json:"id"`
-	GUID    string `json:"guid"`
+	GUID    string `json:"guid,omitempty"`
 	schema.Schema
 	Deleted bool `json:"deleted,omitempty"`
 }

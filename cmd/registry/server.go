@@ -79,18 +79,35 @@ type server struct {
 	parses, large *gate.Places
 }
 
-// New returns the API. log returns that of a broker in service, or nil.
+// Options say which clients and schemas the API makes allowances for.
+type Options struct {
+	// Lax accepts new schemas with the mistakes that Confluent's registry lets pass.
+	Lax bool
+	// OldJavaClients sends to what may be Confluent's Java client before 6.2 only the members that it knows.
+	OldJavaClients bool
+}
+
+// New returns the API without any Options.
 func New(g *gate.Gate, log func() *schemalog.Log) http.Handler {
+	return NewWithOptions(g, log, func() Options { return Options{} })
+}
+
+// NewWithOptions returns the API. log returns that of a broker in service, or nil.
+func NewWithOptions(g *gate.Gate, log func() *schemalog.Log, options func() Options) http.Handler {
 	s, mux := &server{g, log, gate.NewPlaces(parsesAtOnce, ownParsesAtOnce), gate.NewPlaces(largeAtOnce, ownLargeAtOnce)}, http.NewServeMux()
 	for pattern, serve := range routes {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			c := &call{r: r, log: s.log(), parses: s.parses, query: r.URL.Query(), subject: strings.TrimPrefix(r.PathValue("subject"), ":.:")}
+			o := options()
+			c := &call{r: r, log: s.log(), parses: s.parses, lax: o.Lax, query: r.URL.Query(), subject: strings.TrimPrefix(r.PathValue("subject"), ":.:")}
 			defer func() {
 				if c.releaseLarge != nil {
 					c.releaseLarge()
 				}
 			}()
 			out, err := s.serve(w, c, serve)
+			if err == nil && o.OldJavaClients && mayBeOldJavaClient(r) {
+				out = forOldJavaClient(pattern, out)
+			}
 			respond(w, out, err)
 		})
 	}
@@ -114,6 +131,7 @@ type call struct {
 	r       *http.Request
 	log     *schemalog.Log
 	parses  *gate.Places
+	lax     bool
 	query   url.Values
 	subject string
 	// version is 0 if the path has none.

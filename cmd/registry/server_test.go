@@ -25,10 +25,12 @@ import (
 var quiet = slog.New(slog.DiscardHandler)
 
 // serve runs a registry of its own until the test ends.
-func serve(t *testing.T, rules *gate.Rules) *httptest.Server {
+func serve(t *testing.T, rules *gate.Rules) *httptest.Server { return serveWith(t, rules, Options{}) }
+
+func serveWith(t *testing.T, rules *gate.Rules, o Options) *httptest.Server {
 	log := schemalog.New(schemalog.Options{Store: memory.New(memory.Options{}), Cluster: "c", Logger: quiet})
 	go log.Run(t.Context())
-	s := httptest.NewServer(New(gate.New(func() *gate.Rules { return rules }), func() *schemalog.Log { return log }))
+	s := httptest.NewServer(NewWithOptions(gate.New(func() *gate.Rules { return rules }), func() *schemalog.Log { return log }, func() Options { return o }))
 	t.Cleanup(s.Close)
 	return s
 }
@@ -125,6 +127,17 @@ func TestSubjectsAndLevels(t *testing.T) {
 		DELETE /subjects/t-value?permanent=yes => 400`)
 }
 
+func TestLaxRegistry(t *testing.T) {
+	body := "{" + quote(`{"type":"record","name":"R","fields":[{"name":"a","type":"string","default":null}]}`) + "}"
+	play(t, serve(t, &gate.Rules{}), `
+		POST /compatibility/subjects/s/versions `+body+` => 422 42201
+		POST /subjects/s/versions `+body+` => 422 42201`)
+	play(t, serveWith(t, &gate.Rules{}, Options{Lax: true}), `
+		POST /compatibility/subjects/s/versions `+body+` => 200 true
+		POST /subjects/s/versions `+body+` => 200 "id":1,
+		POST /subjects/x/versions {$sloppy} => 422 42201 a-b`)
+}
+
 func TestDeletion(t *testing.T) {
 	play(t, serve(t, &gate.Rules{}), `
 		POST /subjects/outer/versions {$outer} => 422 42201 in/ner
@@ -170,7 +183,8 @@ func TestModes(t *testing.T) {
 		GET /subjects/b/versions => 200 [2,5]
 		PUT /mode {"mode":"READWRITE"} => 200
 		POST /subjects/b/versions {$sloppy} => 200 "id":100,
-		POST /subjects/c/versions {$three} => 200 "id":101,
+		POST /subjects/c/versions {$three} => 200
+		GET /schemas/ids/101 => 404 40403
 		GET /mode/c => 404 40409
 		PUT /mode/c {"mode":"READONLY"} => 200
 		DELETE /subjects/c => 422 42205

@@ -21,7 +21,7 @@ func (c *call) request(op acl.Operation) (r schema.Request, err error) {
 	if err = c.need(op, c.subject); err == nil {
 		err = c.readBody(&body)
 	}
-	r = schema.Request{Subject: c.subject, Schema: body.Schema, Normalize: c.flag("normalize"), ID: body.ID, Version: body.Version}
+	r = schema.Request{Subject: c.subject, Schema: body.Schema, Normalize: c.flag("normalize"), ID: body.ID, Version: body.Version, Lax: c.lax}
 	if err == nil && body.GUID != "" {
 		if r.GUID, err = uuid.Parse(body.GUID); err != nil {
 			err = schema.Errorf(schema.InvalidSchema, "guid: expected a UUID, found %.60q", body.GUID)

@@ -89,7 +89,8 @@ func TestSchemasFromRegistrationToMovingOut(t *testing.T) {
 	to.expect("", "consume other -e -q --decode", `{"n":-1}`)
 	to.expect("", "schema list gone --deleted", "1 (deleted)")
 	to.expect("", "schema config orders-value", "level FULL, mode READWRITE")
-	to.expect(`"int"`, "schema register new", "id 6")
+	to.expect(`"int"`, "schema register new", "version 1")
+	to.expect("", "schema get --id 6", "error: not found")
 
 	from.expect(`"double"`, "schema register new", "id 6")
 	from.expect("x", "produce third", "")

@@ -11,7 +11,8 @@
 // An id never means two schemas. The state remembers each id's digest for ever, also after a permanent
 // deletion, and the digest covers the schemas that are referred to. A restored cluster may have a bucket
 // that lacks the last entries, such as a copy, so its first new id is at least a million above all that
-// are known (see State.Next).
+// are known (see State.Next). So is the first after an import: records may carry ids that the other
+// registry has deleted permanently, or has not shown.
 //
 // # An entry
 //

@@ -129,6 +129,7 @@ var ErrStale = errors.New("the registry has changed meanwhile")
 //
 // life names a restored cluster, and is empty for one that never was. Its first id leaps by an amount that
 // follows from the name, so that two clusters which were restored from one copy leap differently.
+// The first id after an import leaps too.
 func (s *State) Next(proposals []*Proposal, writer, life string) (*Entry, []error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -136,6 +137,7 @@ func (s *State) Next(proposals []*Proposal, writer, life string) (*Entry, []erro
 	errs, size := make([]error, len(proposals)), 0
 	// taken has the subjects, digests and ids of the entry's changes.
 	taken := map[any]bool{}
+	foreignIDs := s.foreignIDs
 	for i, p := range proposals {
 		alone := len(e.Changes) > 0 && (p.Op != opAdd || e.Changes[0].Op != opAdd)
 		if alone || size > maxEntryBytes || taken[p.Subject] || !s.valid(p) {
@@ -145,7 +147,7 @@ func (s *State) Next(proposals []*Proposal, writer, life string) (*Entry, []erro
 		change := p.Change
 		if p.Op == opAdd {
 			change.Definition = new(*p.Definition)
-			if errs[i] = s.giveID(e, change.Definition, taken, life); errs[i] != nil {
+			if errs[i] = s.giveID(e, change.Definition, taken, life, &foreignIDs); errs[i] != nil {
 				continue
 			}
 			size += p.Definition.size()
@@ -158,7 +160,16 @@ func (s *State) Next(proposals []*Proposal, writer, life string) (*Entry, []erro
 	return e, errs
 }
 
-func (s *State) giveID(e *Entry, d *Definition, taken map[any]bool, life string) error {
+// leap is how many ids are left out. It follows from a name.
+func leap(name string) int64 {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(name)) // never fails
+	return minLeap + int64(h.Sum32()%leapSpread)
+}
+
+// giveID completes a definition for an entry. foreignIDs is State.foreignIDs with the entry's changes so far.
+func (s *State) giveID(e *Entry, d *Definition, taken map[any]bool, life string, foreignIDs *bool) error {
+	imported := d.ID != 0
 	if taken[d.Sum] || taken[d.GUID] || taken[d.ID] {
 		return ErrStale
 	}
@@ -178,9 +189,9 @@ func (s *State) giveID(e *Entry, d *Definition, taken map[any]bool, life string)
 	case d.ID == 0:
 		id := e.NextID
 		if life != "" && !s.lives[life] && e.Life == "" {
-			h := fnv.New32a()
-			_, _ = h.Write([]byte(life)) // never fails
-			id += minLeap + int64(h.Sum32()%leapSpread)
+			id += leap(life)
+		} else if *foreignIDs {
+			id += leap(e.Writer)
 		}
 		if id > math.MaxInt32 {
 			return Errorf(NotPermitted, "the registry has given out its highest id: import further schemas with ids that are free")
@@ -189,7 +200,10 @@ func (s *State) giveID(e *Entry, d *Definition, taken map[any]bool, life string)
 			e.Life = life
 		}
 	}
-	e.NextID = max(e.NextID, int64(d.ID)+1)
+	if int64(d.ID) >= e.NextID {
+		e.NextID = int64(d.ID) + 1
+		*foreignIDs = imported
+	}
 	taken[d.Sum], taken[d.GUID], taken[d.ID] = true, true, true
 	return nil
 }

@@ -46,8 +46,60 @@ func TestALowImportDoesNotLowerTheNextID(t *testing.T) {
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
-	if id := e.Changes[2].Definition.ID; id != 8 || e.NextID != 9 {
-		t.Errorf("expected the id 8 and then 9, found %d and %d", id, e.NextID)
+	if id := e.Changes[2].Definition.ID; int64(id) != 8+leap("") || e.NextID != int64(id)+1 {
+		t.Errorf("expected a leap from the id 8, and then the next one; found %d and %d", id, e.NextID)
+	}
+}
+
+func setMode(t *testing.T, s *State, subject string, mode Mode) {
+	t.Helper()
+	p, err := s.Configure(subject, true, func(c *Config) { c.Mode = mode })
+	if err != nil {
+		t.Fatal(err)
+	}
+	store(t, s, "", p)
+}
+
+// newID registers a schema of its own under a subject.
+func newID(t *testing.T, s *State, subject string) int32 {
+	t.Helper()
+	store(t, s, "", registration(t, s, subject, enum(subject)))
+	v, err := s.Version(Place{subject, Latest}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return v.ID
+}
+
+func TestIDsLeapOnceAfterAnImport(t *testing.T) {
+	for name, migrate := range map[string]func(*State){
+		"of the whole registry": func(s *State) {
+			setMode(t, s, "", Import)
+			store(t, s, "", imported(t, s, "a", 7, enum("A")))
+			setMode(t, s, "", ReadWrite)
+		},
+		"of nothing": func(s *State) {
+			setMode(t, s, "", Import)
+			setMode(t, s, "", ReadWrite)
+		},
+		"of one subject": func(s *State) {
+			setMode(t, s, "a", Import)
+			store(t, s, "", imported(t, s, "a", 7, enum("A")))
+		},
+	} {
+		s := NewState()
+		migrate(s)
+
+		first := newID(t, s, "first")
+		if first <= minLeap {
+			t.Errorf("an import %s: expected an id above %d, found %d", name, minLeap, first)
+		}
+
+		setMode(t, s, "late", Import)
+		store(t, s, "", imported(t, s, "late", 8, enum("L")))
+		if second := newID(t, s, "second"); second != first+1 {
+			t.Errorf("an import %s: expected the id after %d, found %d", name, first, second)
+		}
 	}
 }
 

@@ -48,9 +48,12 @@ type State struct {
 	// referrers has the ids of the schemas that refer to a place.
 	referrers map[Place][]int32
 	nextID    int64
-	lives     map[string]bool
-	bytes     int
-	lost      int
+	// foreignIDs is set from an import until this registry gives out an id. The other registry may have
+	// used ids above those that came from it.
+	foreignIDs bool
+	lives      map[string]bool
+	bytes      int
+	lost       int
 }
 
 type subject struct {
@@ -85,6 +88,7 @@ func (s *State) Number() uint64 {
 func (s *State) Apply(e *Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.noteImports(e)
 	s.number, s.nextID, s.lives[e.Life] = e.Number, max(s.nextID, e.NextID), true
 	for _, c := range e.Changes {
 		if c.Op != opAdd {
@@ -99,6 +103,22 @@ func (s *State) Apply(e *Entry) {
 			}
 		default:
 			s.remove(c)
+		}
+	}
+}
+
+// noteImports keeps foreignIDs up to date, before an entry is applied. It follows from the modes, so that
+// it also holds for a log of 0.2.0. An import below the highest id does not count: where imports and
+// registrations take turns, a leap each time would use the ids up.
+func (s *State) noteImports(e *Entry) {
+	next := s.nextID
+	for _, c := range e.Changes {
+		switch {
+		case c.Op == opConfigure && c.Subject == "" && c.Config.Mode == Import && s.configs[""].Mode != Import:
+			s.foreignIDs = true // also if the other registry has nothing left to import
+		case c.Op == opAdd && int64(c.Definition.ID) >= next:
+			s.foreignIDs = cmp.Or(s.configs[c.Subject].Mode, s.configs[""].Mode) == Import
+			next = int64(c.Definition.ID) + 1
 		}
 	}
 }

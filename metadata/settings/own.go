@@ -16,6 +16,8 @@ var Own = Table{
 	text("http.listener", "127.0.0.1:9644", "The console, its API (/api/v1), metrics, health and profiles; with TLS once the broker has certificates. Users and ACLs are those of Kafka clients. While there are none, other machines may read everything, records too, and change nothing."),
 	text("http.names", "", "Further DNS names of the HTTP port, with commas between them. A cluster without users shows its console only under these, its addresses and its advertised names, so that no web page can give it a name of its own."),
 	text("schema.registry.listener", "", "host:port of the schema registry's REST API, by habit on port 8081; with TLS once the broker has certificates. Users and ACLs are those of Kafka clients. Empty: this broker does not serve it."),
+	text("schema.registry.validation", "lax", "Which new schemas the registry accepts. lax: also those with the mistakes that Confluent's registry lets pass, such as an Avro default of the wrong type. strict: only what the format's specification allows. Imported and stored schemas are read laxly with either.").oneOf("lax", "strict"),
+	truth("schema.registry.old.java.clients", "true", "Confluent's Java clients before 6.2 fail on members of a response that they do not know, such as guid. true: a request that may be theirs gets none of those. false: every request gets all."),
 	integer("cluster.brokers", "3", 0, "How many brokers must be there before shards are placed the first time: 1, 3 or more."),
 	integer("shards.per.broker", "2", 1, "Shards created for each broker. More shards use more cores, fewer make larger writes.").upTo(64),
 	integer("shard.replicas", "3", 0, "Replicas of each shard: 1, 3 or 5, at most cluster.brokers."),

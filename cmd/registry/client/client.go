@@ -103,7 +103,7 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 			op, _ := errors.AsType[*net.OpError](err)
 			status := schema.CodeOf(err).Status()
 			// A deletion that may have been carried out is not repeated: "latest" would take another version.
-			unclear := errors.Is(err, errNoResponse) || status >= http.StatusInternalServerError
+			unclear := errors.Is(err, ErrNoResponse) || status >= http.StatusInternalServerError
 			if (op == nil || op.Op != "dial") && status != http.StatusTooManyRequests && (!unclear || method == http.MethodDelete) {
 				return err
 			}
@@ -114,7 +114,8 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 	}
 }
 
-var errNoResponse = errors.New("no schema registry responds")
+// ErrNoResponse means that a request has got no HTTP response.
+var ErrNoResponse = errors.New("no schema registry responds")
 
 func (c *Client) send(ctx context.Context, method, base, path string, body []byte, out any) error {
 	r, err := http.NewRequestWithContext(ctx, method, base+path, bytes.NewReader(body))
@@ -135,7 +136,7 @@ func (c *Client) send(ctx context.Context, method, base, path string, body []byt
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("the certificate of %s is not trusted; give its authority's file: %w", base, errors.Unwrap(err))
 	case err != nil:
-		return fmt.Errorf("%w at %s (brokers serve it where schema.registry.listener is set; %s names another address): %w", errNoResponse, base, c.flag, cmp.Or(errors.Unwrap(err), err))
+		return fmt.Errorf("%w at %s (brokers serve it where schema.registry.listener is set; %s names another address): %w", ErrNoResponse, base, c.flag, cmp.Or(errors.Unwrap(err), err))
 	case response.StatusCode == http.StatusOK && (out == nil || json.Unmarshal(body, out) == nil):
 		return nil
 	case json.Unmarshal(body, refusal) == nil && refusal.Code != 0:
