@@ -32,8 +32,9 @@ Until its cut-over a topic can be read here, refuses producers, and keeps what t
 source keeps. A group can move earlier: stop it, run --once, start it here. With
 --topics, one application moves after the other. Nothing is changed in the source.
 
-With --from-registry in each step, the schemas come too, with their ids, versions and
-levels. The registry here takes no new schema until a cut-over of all topics.
+With --from-registry in each step, the schemas come too, with their ids, versions,
+configs and modes; --subjects and --exclude-subjects choose among them. The registry
+here takes no new schema until a cut-over of all topics.
 
 The source's user needs Read and DescribeConfigs on the topics, Describe on the groups
 and on the cluster; the one here should be a super user. Users, passwords, quotas,
@@ -49,6 +50,7 @@ type options struct {
 	megabytes                    float64
 
 	fromRegistry, registry client.Address
+	subjects               subjectChoice
 	// registryLogin has the credentials for the source's registry, which are seldom Kafka's.
 	registryLogin cli.Cluster
 }
@@ -56,7 +58,7 @@ type options struct {
 // Command returns `thermocline mirror`.
 func Command() *cobra.Command {
 	all := pattern{".*", regexp.MustCompile("")}
-	o := &options{choice: choice{Topics: all, Groups: all}}
+	o := &options{choice: choice{Topics: all, Groups: all}, subjects: subjectChoice{only: all}}
 	cmd := &cobra.Command{
 		Use:   "mirror --from HOST:PORT",
 		Short: "Migrate from Kafka: the same records at the same offsets, groups and ACLs",
@@ -79,6 +81,8 @@ func Command() *cobra.Command {
 	o.registry.AddOwnFlag(f)
 	f.Var(&o.Topics, "topics", "topics whose whole name matches; internal ones never do")
 	f.Var(&o.Exclude, "exclude", "but not these topics")
+	f.Var(&o.subjects.only, "subjects", "with --from-registry: subjects whose whole name matches")
+	f.Var(&o.subjects.exclude, "exclude-subjects", "but not these subjects")
 	f.Var(&o.Groups, "groups", "groups whose offsets are copied")
 	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
 	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
@@ -97,6 +101,8 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 		return errors.New("--force goes with --cut-over")
 	case o.from.Bootstrap == "" && !o.force:
 		return errors.New("name the cluster to copy from, as in: thermocline mirror --from kafka:9092")
+	case o.fromRegistry.URLs == "" && (o.subjects.only.text != ".*" || o.subjects.exclude.text != ""):
+		return errors.New("--subjects and --exclude-subjects go with --from-registry")
 	case !(o.megabytes >= 0):
 		return errors.New("--max-rate: write megabytes a second, or 0 for no limit")
 	}
@@ -117,7 +123,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 		}
 		defer from.Close()
 		defer to.Close()
-		m.schemas = newSchemas(from, to, &m.say, o.verify)
+		m.schemas = newSchemas(from, to, o.subjects, &m.say, o.verify)
 	}
 	if o.force {
 		return m.abandonSource(ctx)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +25,7 @@ const subjectsAtOnce = 8
 // cut-over, so that it gives out no id that the source may give out too.
 type schemas struct {
 	source, target *client.Client
+	subjects       subjectChoice
 	say            *voice
 	// dryRun reports what is missing, and changes nothing.
 	dryRun bool
@@ -33,14 +33,28 @@ type schemas struct {
 	importing bool
 	// copied has the versions that the target is known to have, and whether they are deleted there.
 	copied map[schema.Place]bool
-	// levels has those that the target is known to have, by subject.
-	levels map[string]string
+	// settings has those that the target is known to have, by subject.
+	settings map[string]subjectSettings
 	// next is when a mirror that follows looks again.
 	next time.Time
+
+	// telling guards told, and say during a survey.
+	telling sync.Mutex
+	told    map[string]bool
 }
 
-func newSchemas(source, target *client.Client, say *voice, dryRun bool) *schemas {
-	return &schemas{source: source, target: target, say: say, dryRun: dryRun, copied: map[schema.Place]bool{}, levels: map[string]string{}}
+// subjectChoice says which subjects are copied.
+type subjectChoice struct{ only, exclude pattern }
+
+func (c *subjectChoice) has(subject string) bool {
+	return c.only.matches(subject) && !c.exclude.matches(subject)
+}
+
+func newSchemas(source, target *client.Client, subjects subjectChoice, say *voice, dryRun bool) *schemas {
+	return &schemas{
+		source: source, target: target, subjects: subjects, say: say, dryRun: dryRun,
+		copied: map[schema.Place]bool{}, settings: map[string]subjectSettings{}, told: map[string]bool{},
+	}
 }
 
 var errSchemaMissing = errors.New("not copied yet")
@@ -59,7 +73,7 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	if follow && began.Before(s.next) {
 		return nil
 	}
-	versions, levels, err := s.survey(ctx)
+	versions, settings, err := s.survey(ctx)
 	if err != nil {
 		return fmt.Errorf("the source: %w", judged(err))
 	}
@@ -80,8 +94,8 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 			list.add(judged(s.deleteVersion(ctx, v)), "the deletion of version %d of subject %s", v.Version, v.Subject)
 		}
 	}
-	for subject, level := range levels {
-		list.add(judged(s.copyLevel(ctx, subject, level)), "the level %s of %s", level, cmp.Or(subject, "the registry"))
+	for _, subject := range slices.Sorted(maps.Keys(settings)) { // the registry's come first
+		list.add(judged(s.copySettings(ctx, subject, settings[subject])), "the config or the mode of %s", describeSubject(subject))
 	}
 	if len(list.first()) == 0 {
 		s.next = time.Now().Add(surveyShare * time.Since(began))
@@ -105,44 +119,78 @@ func orNone(err error) error {
 	return err
 }
 
-func levelOf(ctx context.Context, c *client.Client, subject string) (string, error) {
-	var config struct{ CompatibilityLevel string }
-	err := c.Do(ctx, http.MethodGet, strings.TrimSuffix("/config/"+url.PathEscape(subject), "/"), nil, &config)
-	return config.CompatibilityLevel, orNone(err)
+// tell says something once in a run, however far apart the surveys are. Their goroutines may call it.
+func (s *schemas) tell(format string, args ...any) {
+	s.telling.Lock()
+	defer s.telling.Unlock()
+
+	text := fmt.Sprintf(format, args...)
+	if !s.told[text] {
+		s.told[text] = true
+		s.say.line("%s", text)
+	}
 }
 
-// survey returns the versions that are new or newly deleted, and all levels. It uses only requests that
-// every registry has.
-func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, map[string]string, error) {
-	var subjects []string
-	if err := s.source.Do(ctx, http.MethodGet, "/subjects?deleted=true", nil, &subjects); err != nil {
+// chosenSubjects lists those of the source that are to be copied, and tells of the others.
+func (s *schemas) chosenSubjects(ctx context.Context) ([]string, error) {
+	var all []string
+	if err := s.source.Do(ctx, http.MethodGet, "/subjects?deleted=true", nil, &all); err != nil {
+		return nil, err
+	}
+
+	var chosen, leftOut []string
+	for _, subject := range all {
+		err := schema.CheckSubject(subject)
+		switch {
+		case !s.subjects.has(subject):
+			leftOut = append(leftOut, subject)
+		case err != nil:
+			s.tell("not copied, so records that use it cannot be decoded here: %v", err)
+		default:
+			chosen = append(chosen, subject)
+		}
+	}
+
+	if len(leftOut) > 0 {
+		s.tell("%s left out, whose records cannot be decoded here: %.300s", count(len(leftOut), "subject"), strings.Join(leftOut, ", "))
+	}
+	return chosen, nil
+}
+
+// survey returns the versions that are new or newly deleted, and all settings by subject.
+func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, map[string]subjectSettings, error) {
+	subjects, err := s.chosenSubjects(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
-	versions, levels := map[schema.Place]client.Version{}, map[string]string{}
+	registry, err := s.sourceSettings(ctx, "", subjectSettings{})
+	if err != nil {
+		return nil, nil, err
+	}
+
+	versions := map[schema.Place]client.Version{}
+	settings := map[string]subjectSettings{"": registry}
 	var mu sync.Mutex
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(subjectsAtOnce)
-	for _, subject := range append(subjects, "") {
-		if err := schema.CheckSubject(subject); err != nil && subject != "" {
-			s.say.once("not copied, so records that use it cannot be decoded here: %v", err)
-			continue
-		}
+	for _, subject := range subjects {
 		g.Go(func() error {
-			level, err := levelOf(ctx, s.source, subject)
-			var found []client.Version
-			if err == nil && subject != "" {
-				found, err = s.news(ctx, subject)
+			own, err := s.sourceSettings(ctx, subject, registry)
+			if err != nil {
+				return err
 			}
+			found, err := s.news(ctx, subject)
+
 			mu.Lock()
 			defer mu.Unlock()
 			for _, v := range found {
 				versions[placeOf(v)] = v
 			}
-			levels[subject] = level
+			settings[subject] = own
 			return err
 		})
 	}
-	return versions, levels, g.Wait()
+	return versions, settings, g.Wait()
 }
 
 func (s *schemas) news(ctx context.Context, subject string) (found []client.Version, _ error) {
@@ -193,18 +241,40 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 	case s.dryRun:
 		err = errSchemaMissing
 	default:
-		body := v
-		body.Deleted = false
-		err = s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), body, nil)
+		err = s.importVersion(ctx, v)
 		if v.Deleted && schema.CodeOf(err) == schema.InvalidSchema { // what it referred to may be gone in the source
 			s.say.once("the deleted version %d of subject %s is not copied: %v", v.Version, v.Subject, err)
 			return nil
 		}
+		err = s.withAdvice(err, v)
 	}
 	if err == nil {
 		s.copied[placeOf(v)] = ours.Deleted
 	}
 	return err
+}
+
+func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
+	if err := s.unlock(ctx, v.Subject); err != nil {
+		return err
+	}
+
+	v.Deleted = false
+	return s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), v, nil)
+}
+
+// withAdvice adds how to go on if the target cannot read a schema.
+func (s *schemas) withAdvice(err error, v client.Version) error {
+	if code := schema.CodeOf(err); code != schema.InvalidSchema && code != schema.TooLarge {
+		return err
+	}
+
+	for _, r := range v.References {
+		if !s.subjects.has(r.Subject) {
+			return fmt.Errorf("%w; it refers to the subject %s, which is left out: copy both or neither", err, r.Subject)
+		}
+	}
+	return fmt.Errorf("%w; to go on without this subject, name it in --exclude-subjects", err)
 }
 
 // same checks a version that both have. Two registries that each began at 1 may agree in all but the schema.
@@ -228,28 +298,11 @@ func (s *schemas) deleteVersion(ctx context.Context, v client.Version) error {
 	if s.dryRun {
 		return errSchemaMissing
 	}
+	if err := s.unlock(ctx, v.Subject); err != nil {
+		return err
+	}
 	err := orNone(s.target.Do(ctx, http.MethodDelete, versionPath(placeOf(v)), nil, nil))
 	s.copied[placeOf(v)] = err == nil
-	return err
-}
-
-func (s *schemas) copyLevel(ctx context.Context, subject, level string) error {
-	if known, ok := s.levels[subject]; ok && known == level {
-		return nil
-	}
-	ours, err := levelOf(ctx, s.target, subject)
-	switch path := strings.TrimSuffix("/config/"+url.PathEscape(subject), "/"); {
-	case err != nil || ours == level || level == "" && subject == "":
-	case s.dryRun:
-		err = errSchemaMissing
-	case level == "":
-		err = s.target.Do(ctx, http.MethodDelete, path, nil, nil)
-	default:
-		err = s.target.Do(ctx, http.MethodPut, path, map[string]string{"compatibility": level}, nil)
-	}
-	if err == nil {
-		s.levels[subject] = level
-	}
 	return err
 }
 
