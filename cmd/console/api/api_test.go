@@ -124,7 +124,8 @@ func (r *rig) hotAndCold(t *testing.T) {
 		})
 		for query, want := range map[string]int{
 			"from=start&limit=333": flights, "from=2001-03-01&limit=500": inMarch, "from=2002-01-01": 0,
-			"from=start&key=ORD": fromORD, "from=start&key=OR": 0, `from=start&text="origin":"ORD"`: fromORD,
+			"from=1000&limit=500": flights,
+			"from=start&key=ORD":  fromORD, "from=start&key=OR": 0, `from=start&text="origin":"ORD"`: fromORD,
 			`from=start&text="origin":"ord"`: 0, `from=start&find="Origin":"ord"`: fromORD, "from=start&field=origin=ORD": fromORD, "from=start&field=origin=OR": 0,
 			"from=start&key=ORD&field=delay": fromORD, "from=start&key=ORD&header=source": fromORD, "from=start&key=ORD&header=source=x": 0, "from=start&header=none": 0,
 		} {
@@ -255,7 +256,7 @@ func (r *rig) mistakes(t *testing.T) {
 			"GET /topics?skip=-1", "GET /topics?sort=colour", "POST /scrub?dry_run=true", "POST /topics", "POST /acls/delete", "GET /groups/analysts/reset",
 			"GET /topics/flights/export?format=xml", "GET /topics/flights/messages?from=soon", "GET /topics/flights/messages?partition=6",
 			"GET /topics/flights/messages?cursor=9.0", "GET /topics/flights/messages?cursor=0.0-0.0", "GET /topics/flights/messages?cursor=-1.0",
-			"GET /topics/flights/messages?from=1000", "GET /topics/flights/messages?before=end&from=start", "GET /topics/flights/messages?before=x", "GET /topics/flights/export?partition=6",
+			"GET /topics/flights/messages?from=1000.5", "GET /topics/flights/messages?before=end&from=start", "GET /topics/flights/messages?before=x", "GET /topics/flights/export?partition=6",
 		},
 		http.StatusNotFound: {"GET /topics/none", "DELETE /topics/none", "GET /topics/none/configs", "POST /topics/none/messages", "GET /groups/new", "DELETE /users/none", "GET /none"},
 	} {

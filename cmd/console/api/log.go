@@ -81,7 +81,7 @@ func (c *call) locate(places []survey.Place, position string) (func(int32) int64
 	case isOffset && err == nil:
 		return func(int32) int64 { return offset }, nil
 	}
-	at, err := times.Moment(position, time.Now())
+	at, err := timeOf(position)
 	if err != nil {
 		return nil, invalid("%.50q is not a position: write start, end, offset:N, or a time (%v)", position, err)
 	}
@@ -92,6 +92,23 @@ func (c *call) locate(places []survey.Place, position string) (func(int32) int64
 		}
 		return found[p]
 	}, err
+}
+
+// timeOf reads a position that is a time. The command line refuses an integer that may be an offset or
+// a date. Programs have always sent those to the API as seconds since 1970, or as milliseconds if large.
+func timeOf(position string) (time.Time, error) {
+	const secondsBelow = 1e11 // the year 5138
+
+	at, err := times.Moment(position, time.Now())
+	count, notInteger := strconv.ParseInt(position, 10, 64)
+	switch {
+	case err == nil || notInteger != nil:
+		return at, err
+	case count < secondsBelow:
+		return time.Unix(max(count, 0), 0), nil
+	}
+
+	return time.UnixMilli(count), nil
 }
 
 func (c *call) listOffsets(places []survey.Place, timestamp int64) (map[int32]int64, error) {
