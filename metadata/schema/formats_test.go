@@ -385,6 +385,9 @@ func FuzzRecords(f *testing.F) {
 		raw, _ := hex.DecodeString(r.bytes)
 		f.Add(string(r.of.Type), r.of.Text, raw, []byte(r.in))
 	}
+	for _, c := range laxSchemas {
+		f.Add(string(c.schema.Type), c.schema.Text, []byte{0, 8, 1}, []byte(c.record))
+	}
 	f.Fuzz(func(t *testing.T, of, text string, raw, in []byte) {
 		p, err := Parse(Schema{Type: Type(of), Text: text}, noReferences)
 		if err != nil {

@@ -44,22 +44,25 @@ var laxSchemas = map[string]struct {
 	"comments":                  {Schema{Text: "/* \" */ // }\n" + record(`{"name":"a","type":"string","doc":"\"// /*"}`).Text + " // end"}, textInA},
 	"null for a string":         {record(`{"name":"a","type":"string","default":null}`), textInA},
 	"quoted null":               {record(`{"name":"a","type":["null","int"],"default":"null"}`), `{"a":1}`},
+	"number for an enum":        {record(`{"name":"a","type":{"type":"enum","name":"E","symbols":["x"],"default":0}}`), textInA},
 	"quoted double":             {record(`{"name":"a","type":"double","default":"0.5"}`), `{"a":1.5}`},
 	"short default for a fixed": {record(`{"name":"a","type":{"type":"fixed","name":"F","size":2},"default":"\u0000"}`), `{"a":"xy"}`},
 
-	"empty required":         {object(`"$schema":"` + draft4 + `","required":[],"dependencies":{"a":[]}`), textInA},
-	"repeated required":      {object(`"required":["a","a"]`), textInA},
-	"empty allOf":            {object(`"allOf":[]`), textInA},
-	"unknown draft":          {object(`"$schema":"urn:ours"`), textInA},
-	"misspelt draft":         {object(`"$schema":"http://json-schema.org/draft-2019-09/schema#"`), textInA},
-	"note among definitions": {object(`"definitions":{"note":"none yet"}`), textInA},
-	"repeated id":            {object(`"definitions":{"b":{"$id":"urn:same"},"c":{"$id":"urn:same"}}`), textInA},
-	"unescaped $ref":         {object(`"allOf":[{"$ref":"#/definitions/100% <A>"}],"definitions":{"100% <A>":{}}`), textInA},
-	"examples as text":       {property(draft7, `"examples":"x","description":null,"title":7`), textInA},
-	"repeated enum value":    {property(draft7, `"enum":["x","x"]`), textInA},
-	"pointer as id":          {property(draft2019, `"$id":"#/properties/a"`), textInA},
-	"anchor as id":           {property(draft2019, `"$id":"#a"`), textInA},
-	"parent lists children":  {inheritance, textInA},
+	"empty required":          {object(`"$schema":"` + draft4 + `","required":[],"dependencies":{"a":[]}`), textInA},
+	"repeated required":       {object(`"required":["a","a"]`), textInA},
+	"empty allOf":             {object(`"allOf":[]`), textInA},
+	"unknown draft":           {object(`"$schema":"urn:ours"`), textInA},
+	"misspelt draft":          {object(`"$schema":"http://json-schema.org/draft-2019-09/schema#"`), textInA},
+	"note among definitions":  {object(`"definitions":{"note":"none yet"}`), textInA},
+	"repeated id":             {object(`"definitions":{"b":{"$id":"urn:same"},"c":{"$id":"urn:same"}}`), textInA},
+	"unescaped $ref":          {object(`"allOf":[{"$ref":"#/definitions/100% <A>"}],"definitions":{"100% <A>":{}}`), textInA},
+	"examples as text":        {property(draft7, `"examples":"x","$comment":7`), textInA},
+	"negative length":         {property(draft7, `"maxLength":-1`), textInA},
+	"exclusive without bound": {property(draft4, `"exclusiveMinimum":true`), textInA},
+	"repeated enum value":     {property(draft7, `"enum":["x","x"]`), textInA},
+	"pointer as id":           {property(draft2019, `"$id":"#/properties/a"`), textInA},
+	"anchor as id":            {property(draft2019, `"$id":"#a"`), textInA},
+	"parent lists children":   {inheritance, textInA},
 
 	"unknown option":          {message(`string a = 1 [(rules.text).least = 1, (more) = { list: [1, 2] text: "}" }];`), textInA},
 	"missing import":          {proto3(`import "rules.proto"; option (rules.all) = true; message M { string a = 1; }`), textInA},
@@ -159,6 +162,8 @@ func TestWhatLaxStillRefuses(t *testing.T) {
 		"line 2, column 4":        {Text: "/* a\n*/ x"},
 		"more after byte 6":       {Text: `"int" /* open`},
 		"at '/type'":              jsonSchema(`{"type":"text"}`),
+		"at '/title'":             jsonSchema(`{"title":7}`),
+		"one of its symbols":      avroType(`{"type":"enum","name":"E","symbols":["A"],"default":"B"}`),
 		"refers to itself":        jsonSchema(`{"allOf":[{"$ref":"#"}]}`),
 		"never read":              jsonSchema(`{"$ref":"other.json"}`),
 		"both have the same tag":  message(`int32 a = 1; int32 b = 1;`),
@@ -196,6 +201,23 @@ func TestRepairedSchemasKeepTheirRules(t *testing.T) {
 		if _, err := encoder.Encode([]byte(c.invalid)); err == nil {
 			t.Errorf("%s accepts %s", c.schema.Text, c.invalid)
 		}
+	}
+}
+
+func TestAQuotedDefaultOfADoubleIsFilledIn(t *testing.T) {
+	p, err := Parse(laxSchemas["quoted double"].schema, noReferences)
+	if err != nil {
+		t.Fatal(err)
+	}
+	encoder, _ := p.Encoder(1, "")
+
+	encoded, err := encoder.Encode([]byte(`{}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := Split(nil, encoded)
+	if decoded, err := p.Decode(rest); string(decoded) != `{"a":0.5}` {
+		t.Errorf("found %s, %v", decoded, err)
 	}
 }
 
@@ -248,6 +270,8 @@ func TestConnectsOptionsNeedNoImport(t *testing.T) {
 	outer.References = []Reference{{Name: "row.proto", Subject: "row", Version: 1}}
 	store(t, s, "", registration(t, s, "outer", outer))
 	useSchema(t, outer, s.Resolve, `{"a":{"a":7}}`)
+
+	store(t, s, "", registration(t, s, "theirs", Schema{Type: Protobuf, Text: `syntax = "proto3"; package io.confluent.rows; message M { ` + small + ` }`}))
 
 	explicit := proto3(`import "confluent/meta.proto"; message M { ` + small + ` }`)
 	if _, err := s.Lookup(Request{Subject: "row", Schema: explicit}, false); err != nil {

@@ -289,8 +289,12 @@ func (p *parser) enum(n *node, o map[string]any) (err error) {
 		}
 		n.index[symbol] = i
 	}
-	symbol, _ := o["default"].(string)
-	if _, n.defaultSymbol = n.index[symbol]; !n.defaultSymbol && o["default"] != nil && p.strictness != source.Stored {
+	symbol, isText := o["default"].(string)
+	_, n.defaultSymbol = n.index[symbol]
+
+	// Java ignores a default that is no string.
+	ignored := p.strictness == source.Stored || p.strictness == source.Lax && !isText
+	if !n.defaultSymbol && o["default"] != nil && !ignored {
 		return fmt.Errorf("the default of %s: expected one of its symbols, found %s", n, source.Show(o["default"]))
 	}
 	return nil

@@ -1,6 +1,7 @@
 package jsonschema
 
 import (
+	"encoding/json"
 	"maps"
 	"net/url"
 	"slices"
@@ -20,12 +21,11 @@ var (
 	namedSubschemaKeywords = []string{"properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"}
 )
 
-// annotations say nothing about which values are valid. Each is listed with the type that it should have.
-var annotations = map[string]types{
-	"title": stringType, "description": stringType, "$comment": stringType, "format": stringType,
-	"contentEncoding": stringType, "contentMediaType": stringType, "examples": arrayType,
-	"deprecated": booleanType, "readOnly": booleanType, "writeOnly": booleanType,
-	"definitions": objectType, "$defs": objectType,
+// unread are the keywords that Java's validator does not look at, each with the type that it should have.
+// A mistake in another, such as title, stays refused: Java's deserializers could not load the schema.
+var unread = map[string]types{
+	"$comment": stringType, "contentEncoding": stringType, "contentMediaType": stringType, "examples": arrayType,
+	"deprecated": booleanType, "definitions": objectType, "$defs": objectType,
 }
 
 // drafts has each draft by the part of its address that survives the usual misspellings.
@@ -72,7 +72,7 @@ func (r *repair) schema(v any) {
 		return
 	}
 
-	dropMeaningless(s)
+	r.dropMeaningless(s)
 	repairLists(s)
 	r.identifier(s)
 	if ref, ok := s["$ref"].(string); ok {
@@ -90,13 +90,26 @@ func (r *repair) schema(v any) {
 	}
 }
 
-// dropMeaningless removes what no validator looks at.
-func dropMeaningless(s map[string]any) {
+// dropMeaningless removes what is invalid and restricts no value.
+func (r *repair) dropMeaningless(s map[string]any) {
 	delete(s, "$schema")
 
-	for keyword, value := range s {
-		expected, isAnnotation := annotations[keyword]
-		if isAnnotation && typeOf(value) != expected || value == nil && keyword != "const" && keyword != "default" {
+	for keyword, expected := range unread {
+		if typeOf(s[keyword]) != expected {
+			delete(s, keyword)
+		}
+	}
+
+	// Some generators write -1 for no limit.
+	for _, keyword := range []string{"minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"} {
+		if limit, _ := s[keyword].(json.Number); strings.HasPrefix(string(limit), "-") {
+			delete(s, keyword)
+		}
+	}
+
+	// In draft 4 these only qualify a bound.
+	for keyword, bound := range map[string]string{"exclusiveMinimum": "minimum", "exclusiveMaximum": "maximum"} {
+		if r.draft == lib.Draft4 && typeOf(s[keyword]) == booleanType && s[bound] == nil {
 			delete(s, keyword)
 		}
 	}
@@ -161,7 +174,10 @@ func (r *repair) identifier(s map[string]any) {
 	if r.draft == lib.Draft4 {
 		keyword = "id"
 	}
-	id, _ := s[keyword].(string)
+	id, ok := s[keyword].(string)
+	if !ok {
+		return
+	}
 	delete(s, keyword)
 
 	address, anchor, _ := strings.Cut(id, "#")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -20,14 +21,16 @@ import (
 // metaFile defines the options with which Confluent's converters mark decimals, small integers and tags.
 const metaFile = "confluent/meta.proto"
 
+var metaOption = regexp.MustCompile(`^\.?confluent\.(file|message|field|enum|enum_value)_meta$`)
+
 var errNoImport = errors.New("is neither built in nor among the references")
 
 // compilation links one file with all that it imports. It takes the library's steps one by one, since
 // the library's Compiler can neither add an import nor go on after a mistake.
 type compilation struct {
+	allowances
 	// given has the texts of the references, by name.
 	given   map[string]string
-	lax     bool
 	symbols linker.Symbols
 	// linked has the imports so far. The value is nil for one that is still being linked.
 	linked map[string]linker.File
@@ -40,7 +43,7 @@ func (s *Schema) compile(root protocompile.SearchResult) (file linker.File, err 
 		}
 	}()
 
-	c := &compilation{given: s.files, lax: s.lax, linked: map[string]linker.File{}}
+	c := &compilation{given: s.files, allowances: s.allowances, linked: map[string]linker.File{}}
 	file, err = c.link(rootName, root)
 	if err != nil {
 		return nil, errors.New(strings.NewReplacer(rootName+": ", "", rootName+":", "line ").Replace(err.Error()))
@@ -118,7 +121,16 @@ func (c *compilation) importsOf(file *descriptorpb.FileDescriptorProto) (linker.
 		imported = append(imported, dependency)
 	}
 
-	if !usesMeta(file.ProtoReflect()) || file.GetPackage() == "confluent" || slices.ContainsFunc(imported, offersMeta) {
+	if !c.implicitMeta || file.GetPackage() == "confluent" {
+		return imported, nil
+	}
+
+	names := metaOptions(file.ProtoReflect())
+	for _, name := range names {
+		// Without the dot, a file of the package io.confluent would look for io.confluent.field_meta.
+		name.NamePart = new("." + strings.TrimPrefix(name.GetNamePart(), "."))
+	}
+	if len(names) == 0 || slices.ContainsFunc(imported, offersMeta) {
 		return imported, nil
 	}
 
@@ -145,14 +157,18 @@ func offersMeta(file linker.File) bool {
 	return false
 }
 
-// usesMeta tells whether a part of a descriptor has an option such as (confluent.field_meta).
-func usesMeta(part protoreflect.Message) bool {
-	if name, ok := part.Interface().(*descriptorpb.UninterpretedOption_NamePart); ok {
-		option, inPackage := strings.CutPrefix(strings.TrimPrefix(name.GetNamePart(), "."), "confluent.")
-		return name.GetIsExtension() && inPackage && strings.HasSuffix(option, "_meta")
+// metaOptions lists the names of options such as (confluent.field_meta) in a part of a descriptor.
+func metaOptions(part protoreflect.Message) []*descriptorpb.UninterpretedOption_NamePart {
+	var found []*descriptorpb.UninterpretedOption_NamePart
+	name, _ := part.Interface().(*descriptorpb.UninterpretedOption_NamePart)
+	if name.GetIsExtension() && metaOption.MatchString(name.GetNamePart()) {
+		found = append(found, name)
 	}
 
-	return slices.ContainsFunc(partsOf(part), usesMeta)
+	for _, inner := range partsOf(part) {
+		found = append(found, metaOptions(inner)...)
+	}
+	return found
 }
 
 // partsOf lists the messages directly within a part of a descriptor, without the values of custom options.

@@ -44,23 +44,33 @@ type Schema struct {
 	text  string
 	// serialized is the schema as it came, if that was as a descriptor.
 	serialized string
-	// lax is set if the file breaks rules of protoc that Confluent's parser lacks.
+	allowances
+}
+
+// allowances say in which ways a file departs from what protoc accepts.
+type allowances struct {
+	// implicitMeta lets it use the options of metaFile without importing that.
+	implicitMeta bool
+	// lax lets it break the rules that Confluent's parser lacks.
 	lax bool
 }
 
 // Parse compiles a file, given as text or as a FileDescriptorProto in base64. Nothing but the given
 // files and the built-in ones can be imported.
 func Parse(text string, files []source.File, strictness source.Strictness) (*Schema, error) {
-	// A valid file is always compiled strictly, so that its forms do not depend on a setting.
-	s, err := parse(text, files, false)
+	// A file gets only the allowances that it needs, so that its forms do not depend on a setting.
+	s, err := parse(text, files, allowances{})
+	if err != nil {
+		s, err = parse(text, files, allowances{implicitMeta: true})
+	}
 	if err != nil && strictness != source.Strict {
-		return parse(text, files, true)
+		s, err = parse(text, files, allowances{implicitMeta: true, lax: true})
 	}
 	return s, err
 }
 
-func parse(text string, files []source.File, lax bool) (*Schema, error) {
-	s := &Schema{files: map[string]string{}, text: text, lax: lax}
+func parse(text string, files []source.File, a allowances) (*Schema, error) {
+	s := &Schema{files: map[string]string{}, text: text, allowances: a}
 	for _, f := range files {
 		s.files[f.Name] = f.Text
 	}
