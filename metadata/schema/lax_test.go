@@ -121,8 +121,9 @@ func TestLaxSchemas(t *testing.T) {
 	for name, c := range laxSchemas {
 		t.Run(name, func(t *testing.T) {
 			s := NewState()
-			if _, _, err := s.Register(Request{Subject: "s", Schema: c.schema}); CodeOf(err) != InvalidSchema {
-				t.Errorf("strict: expected a refusal, found %v", err)
+			_, _, err := s.Register(Request{Subject: "s", Schema: c.schema})
+			if CodeOf(err) != InvalidSchema || !strings.Contains(err.Error(), "schema.registry.validation") {
+				t.Errorf("strict: expected a refusal that names the setting, found %v", err)
 			}
 			imported(t, importing(t, "s"), "s", 7, c.schema)
 

@@ -116,7 +116,15 @@ func (s *State) prepareNew(r Request) (*candidate, error) {
 	if r.Lax {
 		return s.prepare(r, source.Lax)
 	}
-	return s.prepare(r, source.Strict)
+
+	c, err := s.prepare(r, source.Strict)
+	if CodeOf(err) != InvalidSchema {
+		return c, err
+	}
+	if _, laxErr := s.prepare(r, source.Lax); laxErr == nil {
+		return nil, Errorf(InvalidSchema, "%v; correct that, or give the brokers schema.registry.validation: lax", err)
+	}
+	return nil, err
 }
 
 // normalJSON brings an object into a fixed form, in which nothing is the same as null.
