@@ -2,6 +2,7 @@ package offsetlog
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"thermocline/ingest/group"
@@ -10,7 +11,7 @@ import (
 	"thermocline/wal/shard"
 )
 
-// feed fills one partition within one term. Its goroutine owns all but the inbox.
+// feed fills one partition within one term. Its goroutine owns all but the inbox, and others may read start.
 type feed struct {
 	l       *Log
 	replica Replica
@@ -25,8 +26,12 @@ type feed struct {
 	pending *batch.Builder
 	// number is that of the slot's last write that the partition has.
 	number uint64
-	// whole is where the slot was last appended whole, and start where the log is to begin.
-	whole, start int64
+	// whole is where the slot was last appended whole, and start where new readers begin.
+	whole int64
+	start atomic.Int64
+	// trimTo is what start was at trimmedAt.
+	trimTo    int64
+	trimmedAt time.Time
 	// wholeBytes is what that took, and bytes what has been appended from there on.
 	wholeBytes, bytes int
 }
@@ -67,22 +72,22 @@ func (f *feed) run() error {
 	if err := f.appendSlot(); err != nil {
 		return err
 	}
-	f.start = f.whole
-	tick := time.NewTicker(trimEvery)
+	f.start.Store(f.whole)
+	f.trimTo, f.trimmedAt = f.whole, f.l.now()
+
+	tick := time.NewTicker(idleLook)
 	defer tick.Stop()
 	for {
-		ticked := false
 		select {
 		case <-f.ctx.Done():
 			return f.ctx.Err()
 		case <-f.wake:
 		case <-tick.C:
-			ticked = true
 		}
 		in := f.take()
 		idle := f.l.now().Sub(in.read) > idleAfter
 		err := f.appendWrites(&in)
-		if err == nil && (ticked || idle || in.caughtUp != nil) {
+		if err == nil && (idle || f.l.now().Sub(f.trimmedAt) >= trimEvery) {
 			err = f.trim(idle)
 		}
 		if in.caughtUp != nil {
@@ -145,11 +150,11 @@ func (f *feed) appendWrites(in *inbox) error {
 	err := f.flush()
 	switch {
 	case err != nil:
-	case in.newest > f.number: // A deletion may be missing, so nothing older may stay.
+	case in.newest > f.number: // A deletion may be missing, so all that is older is out of date.
 		err = f.appendSlot()
-		f.start = f.whole
+		f.start.Store(f.whole)
 	case f.bytes > renewBytes+renewFactor*f.wholeBytes:
-		f.start = f.whole
+		f.start.Store(f.whole)
 		err = f.appendSlot()
 	}
 	return err
@@ -177,16 +182,19 @@ func (f *feed) flush() error {
 	return f.propose(shard.ClassClient, &partition.Produce{Key: f.key, Batch: b, Info: info})
 }
 
-// trim deletes what lies before start, or all.
+// trim deletes what was out of date at the last trim, or all.
 func (f *feed) trim(all bool) error {
 	v, err := f.view()
+	end := f.trimTo
 	if all {
-		f.start = v.HW
+		end = v.HW
 	}
-	if err != nil || v.LogStart >= f.start {
+	f.trimTo, f.trimmedAt = f.start.Load(), f.l.now()
+
+	if err != nil || v.LogStart >= end {
 		return err
 	}
-	return f.propose(shard.ClassControl, &partition.DeleteRecords{Key: f.key, Offset: f.start})
+	return f.propose(shard.ClassControl, &partition.DeleteRecords{Key: f.key, Offset: end})
 }
 
 func (f *feed) propose(class shard.Class, command any) error {

@@ -6,8 +6,10 @@
 // of the coordinator. These are ordinary batches, so offsets, epochs and fetches need nothing special.
 //
 // A feed ends with the leadership, at any failure, and when nobody has read for a while. The next
-// request starts another. What an earlier feed has written may lack changes, and is deleted.
-// So is the older part of a long feed, after the slot has been appended whole again.
+// request starts another. What an earlier feed has written may lack changes, and is out of date.
+// So is the older part of a long feed, after the slot has been appended whole again. New readers
+// begin behind such records (Earliest). They are deleted some minutes later, because a reader that
+// still wants them would get OFFSET_OUT_OF_RANGE, which ends sarama's for good.
 package offsetlog
 
 import (
@@ -25,8 +27,11 @@ import (
 const (
 	// idleAfter is how long a feed goes on without a reader.
 	idleAfter = 10 * time.Minute
-	// trimEvery is how often a feed deletes what it has written anew, which gives readers time to finish that.
-	trimEvery = time.Minute
+	// trimEvery is how often a feed deletes what was out of date the time before, which gives readers
+	// at least so long to finish that.
+	trimEvery = 5 * time.Minute
+	// idleLook is how often a feed checks that it has readers.
+	idleLook = time.Minute
 	// restartPause follows a feed's failure.
 	restartPause = time.Second
 	// queueBytes bounds the writes that wait for a feed, but for the last.
@@ -91,7 +96,8 @@ func (l *Log) Read(r Replica, k partition.Key) {
 }
 
 // CatchUp is Read for a client that asks where to begin or to end. The channel is closed once the
-// partition has all that was acknowledged before the call and nothing out of date, or cannot get it.
+// partition has all that was acknowledged before the call, and from Earliest on nothing out of date, or
+// cannot get it.
 func (l *Log) CatchUp(r Replica, k partition.Key) <-chan struct{} {
 	if l != nil {
 		l.mu.Lock()
@@ -107,6 +113,21 @@ func (l *Log) CatchUp(r Replica, k partition.Key) <-chan struct{} {
 	none := make(chan struct{})
 	close(none)
 	return none
+}
+
+// Earliest returns the offset at which a new reader of a partition begins, unless the log begins later.
+func (l *Log) Earliest(r Replica, k partition.Key) int64 {
+	if l == nil {
+		return 0
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	f := l.feeds[uint32(k.Partition)]
+	if f == nil || f.replica.State() != r.State() {
+		return 0
+	}
+	return f.start.Load()
 }
 
 // feed finds or starts a partition's feed; nil if it is not led here. The caller holds mu.

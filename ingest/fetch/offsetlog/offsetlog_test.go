@@ -62,10 +62,10 @@ func (r *rig) commit(group string, offset int64, metadata string, told bool) {
 	synctest.Wait()
 }
 
-// records lists what the partition has, as group=offset.
-func (r *rig) records() (list []string) {
+// records lists what the partition has from an offset on, as group=offset.
+func (r *rig) records(from int64) (list []string) {
 	v, _ := r.replica.State().View(r.key)
-	for _, ref := range v.Tail(v.LogStart, 1<<30, true, v.HW, nil) {
+	for _, ref := range v.Tail(max(from, v.LogStart), 1<<30, true, v.HW, nil) {
 		payload, err := r.replica.Payload(ref.Index, ref.Term)
 		if err != nil {
 			r.Fatal(err)
@@ -89,8 +89,17 @@ func (r *rig) records() (list []string) {
 func (r *rig) expect(what, want string) {
 	r.Helper()
 	synctest.Wait()
-	if found := strings.Join(r.records(), " "); found != want {
-		r.Errorf("%s: expected %q, found %q", what, want, found)
+	if found := strings.Join(r.records(r.log.Earliest(r.replica, r.key)), " "); found != want {
+		r.Errorf("%s: expected %q for a new reader, found %q", what, want, found)
+	}
+}
+
+// expectKept is expect for a reader that is behind.
+func (r *rig) expectKept(what, want string) {
+	r.Helper()
+	synctest.Wait()
+	if found := strings.Join(r.records(0), " "); found != want {
+		r.Errorf("%s: expected %q to be kept, found %q", what, want, found)
 	}
 }
 
@@ -111,13 +120,16 @@ func TestALifeOfFeeds(t *testing.T) {
 		r.expect("after a write that was missed", "c=1")
 
 		r.replica.Change(func() { r.replica.Lead.Term++ })
-		r.log.Read(r.replica, r.key)
-		r.expect("in a new term, for a reader that is behind", "c=1 c=1")
+		<-r.log.CatchUp(r.replica, r.key)
+		r.expect("in a new term", "c=1")
+		<-time.After(4 * time.Minute)
+		<-r.log.CatchUp(r.replica, r.key)
+		r.expectKept("some minutes into that term", "a=2 b=1 a=3 b=-1 c=1 c=1")
 		<-time.After(2 * time.Minute)
-		r.expect("a little later", "c=1")
+		r.expectKept("a little later", "c=1")
 		<-time.After(10 * time.Minute)
 		r.commit("c", 2, "", true)
-		r.expect("long after the last reader", "")
+		r.expectKept("long after the last reader", "")
 
 		r.replica.Change(func() { r.replica.Full = true })
 		<-r.log.CatchUp(r.replica, r.key)
@@ -136,8 +148,11 @@ func TestALongFeedStaysShort(t *testing.T) {
 		for offset := range int64(commits) {
 			r.commit("busy", offset, strings.Repeat("m", 30_000), true)
 		}
-		<-r.log.CatchUp(r.replica, r.key)
-		if list := r.records(); len(list) > commits*2/3 || !strings.Contains(fmt.Sprint(list), "quiet=7") || list[len(list)-1] != fmt.Sprint("busy=", commits-1) {
+		for range 11 {
+			<-time.After(time.Minute)
+			<-r.log.CatchUp(r.replica, r.key)
+		}
+		if list := r.records(0); len(list) > commits*2/3 || !strings.Contains(fmt.Sprint(list), "quiet=7") || list[len(list)-1] != fmt.Sprint("busy=", commits-1) {
 			r.Errorf("%d records, from %s to %s", len(list), list[0], list[len(list)-1])
 		}
 	})
