@@ -44,17 +44,17 @@ func checkHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) *
 	invalid := func(format string, args ...any) *refusal { return refuse(kerr.InvalidRequest, format, args...) }
 	switch {
 	case r.MemberID == "" && (r.Version >= 1 || r.MemberEpoch != epochJoin):
-		return invalid("MemberId can't be empty.")
+		return invalid("The heartbeat has no member id.")
 	case r.Group == "":
-		return invalid("GroupId can't be empty.")
+		return invalid("The heartbeat names no group: set group.id.")
 	case r.InstanceID != nil && *r.InstanceID == "":
-		return invalid("InstanceId can't be empty.")
+		return invalid("The instance id is an empty string: give group.instance.id a value, or leave it out.")
 	case r.RackID != nil && *r.RackID == "":
-		return invalid("RackId can't be empty.")
+		return invalid("The rack is an empty string: give client.rack a value, or leave it out.")
 	case r.MemberEpoch < epochLeaveStatic:
-		return invalid("MemberEpoch is invalid.")
+		return invalid("The member epoch is below -2.")
 	case r.MemberEpoch == epochLeaveStatic && r.InstanceID == nil:
-		return invalid("InstanceId can't be null.")
+		return invalid("Epoch -2 is for a static member that leaves, and the heartbeat has no instance id.")
 	case len(r.Group) > groupNameMax:
 		return refuse(kerr.InvalidGroupID, "a group's name has at most %d bytes, this one has %d", groupNameMax, len(r.Group))
 	case len(r.MemberID) > memberIDMax || r.InstanceID != nil && len(*r.InstanceID) > instanceMax || r.RackID != nil && len(*r.RackID) > instanceMax:
@@ -63,15 +63,15 @@ func checkHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, assignors []string) *
 	if r.MemberEpoch == epochJoin {
 		switch {
 		case r.RebalanceTimeoutMillis == -1:
-			return invalid("RebalanceTimeoutMs must be provided in first request.")
+			return invalid("A member that joins has to state its rebalance timeout.")
 		case r.Topics == nil || len(r.Topics) > 0:
-			return invalid("TopicPartitions must be empty when (re-)joining.")
+			return invalid("A member that joins has to send an empty list of owned partitions.")
 		case r.SubscribedTopicNames == nil && r.SubscribedTopicRegex == nil:
-			return invalid("Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.")
+			return invalid("A member that joins has to subscribe to topics, by name or by a pattern.")
 		}
 	}
 	if r.ServerAssignor != nil && !slices.Contains(assignors, *r.ServerAssignor) {
-		return refuse(kerr.UnsupportedAssignor, "ServerAssignor %s is not supported. Supported assignors: %s.", *r.ServerAssignor, strings.Join(assignors, ", "))
+		return refuse(kerr.UnsupportedAssignor, "The brokers have no assignor %s: set group.remote.assignor to one of %s.", *r.ServerAssignor, strings.Join(assignors, ", "))
 	}
 	if size := namesSize(r.SubscribedTopicNames); size > profileMax {
 		return invalid("the names of %d subscribed topics have %d bytes, at most %d are kept; subscribe by a regular expression", len(r.SubscribedTopicNames), size, profileMax)
@@ -97,7 +97,7 @@ func checkRegex(regex *string) *refusal {
 		return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex has %d bytes, at most %d are taken", len(*regex), regexMax)
 	}
 	if _, _, err := CompileRegex(*regex); err != nil {
-		return refuse(kerr.InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %v.", *regex, err)
+		return refuse(kerr.InvalidRegularExpression, "The subscription's pattern `%s` does not compile: %v.", *regex, err)
 	}
 	return nil
 }
@@ -211,17 +211,17 @@ func (c *consumers) openGroup(now int64, name string, join bool) (*change, *refu
 	g := c.group(name)
 	switch {
 	case g == nil && !join:
-		return nil, refuse(kerr.GroupIDNotFound, "Group %s not found.", name)
+		return nil, refuse(kerr.GroupIDNotFound, groupNotFound, name)
 	case g == nil:
 		return &change{g: &groupState{name: name}, cg: newConsumerGroup()}, nil
 	case g.is(consumerKind):
 		return &change{g: g, cg: g.consumer}, nil
 	case g.consumer != nil:
-		return nil, refuse(kerr.GroupIDNotFound, "Group %s is not a consumer group.", name)
+		return nil, refuse(kerr.GroupIDNotFound, "Group %s exists, but its type is not consumer.", name)
 	case !join:
 		// It became another after this member was fenced. Kafka says
 		// GROUP_ID_NOT_FOUND, which ends its clients; this way they join again.
-		return nil, refuse(kerr.UnknownMemberID, "Group %s is not a consumer group.", name)
+		return nil, refuse(kerr.UnknownMemberID, "Group %s exists, but its type is not consumer.", name)
 	case g.classic == nil || len(g.classic.members) == 0:
 		return &change{g: g, cg: newConsumerGroup()}, nil
 	}
@@ -272,7 +272,7 @@ func (c *consumers) beatingStatic(ch *change, r *kmsg.ConsumerGroupHeartbeatRequ
 	switch {
 	case r.MemberEpoch != epochJoin:
 		if old == nil {
-			return nil, refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", instance)
+			return nil, refuse(kerr.UnknownMemberID, "No member of the group has the instance id %s.", instance)
 		}
 		if old.id != id {
 			return nil, fencedInstance(old, id)
@@ -292,7 +292,7 @@ func (c *consumers) beatingStatic(ch *change, r *kmsg.ConsumerGroupHeartbeatRequ
 		return ch.newMember(id, instance), nil
 	case old.classic == nil && old.id != id && old.epoch != epochLeaveStatic:
 		// One with the same id is the same process, whose first answer was lost.
-		return nil, refuse(kerr.UnreleasedInstanceID, "Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.", id, instance, old.id)
+		return nil, refuse(kerr.UnreleasedInstanceID, "Member %s wants the instance id %s, which member %s still has: give each instance its own group.instance.id.", id, instance, old.id)
 	}
 	if other := cg.members[id]; other != nil && other != old {
 		return nil, refuse(kerr.InvalidRequest, "Member %s is in the group without the instance id %s.", id, instance)
@@ -301,7 +301,7 @@ func (c *consumers) beatingStatic(ch *change, r *kmsg.ConsumerGroupHeartbeatRequ
 }
 
 func fencedInstance(old *consumerMember, id string) *refusal {
-	return refuse(kerr.FencedInstanceID, "Static member %s with instance id %s was fenced by member %s.", id, old.instance, old.id)
+	return refuse(kerr.FencedInstanceID, "Member %s has lost the instance id %s to member %s.", id, old.instance, old.id)
 }
 
 // memberOverhead is about what a member's records take beside what it says.
@@ -322,7 +322,7 @@ func (c *consumers) checkSize(group string, cg *consumerGroup, id string, size i
 		return refuse(kerr.GroupMaxSizeReached, "The subscriptions of the group's members have more than %d bytes.", profilesMax)
 	}
 	if m == nil && (len(cg.members) >= c.o.maxSize(cg.kind) || tooManyKeys(group, len(cg.members)+1)) {
-		return refuse(kerr.GroupMaxSizeReached, "The %s group has reached its maximum capacity of %d members.", cg.kind, min(c.o.maxSize(cg.kind), len(cg.members)))
+		return refuse(kerr.GroupMaxSizeReached, "The %s group is full: it may have %d members.", cg.kind, min(c.o.maxSize(cg.kind), len(cg.members)))
 	}
 	if m == nil && !c.room.grow(size+memberOverhead+3*(len(group)+len(id)), c.group(group).isKnown()) || m != nil && !c.room.goOn(size) {
 		return refuse(kerr.GroupMaxSizeReached, "%s", noRoom)
@@ -379,11 +379,11 @@ func checkEpoch(m *consumerMember, epoch int32, owned ownedSet) *refusal {
 	case epoch == epochJoin || epoch == m.epoch:
 		return nil
 	case epoch > m.epoch:
-		return refuse(kerr.FencedMemberEpoch, "The %s group member has a greater member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", m.kind, epoch, m.epoch)
+		return refuse(kerr.FencedMemberEpoch, "The heartbeat has epoch %d, which is ahead of the member's epoch %d: give up the assignment and join again.", epoch, m.epoch)
 	case epoch == m.previous && owned.within(m.assigned):
 		return nil
 	}
-	return refuse(kerr.FencedMemberEpoch, "The %s group member has a smaller member epoch (%d) than the one known by the group coordinator (%d). The member must abandon all its partitions and rejoin.", m.kind, epoch, m.epoch)
+	return refuse(kerr.FencedMemberEpoch, "The heartbeat has epoch %d, which is behind the member's epoch %d: give up the assignment and join again.", epoch, m.epoch)
 }
 
 // resubscribe gives a member its new subscription, where nil leaves a part of

@@ -17,7 +17,7 @@ func (c *consumers) memberLeaves(now int64, call *Call, r *kmsg.ConsumerGroupHea
 	if r.InstanceID != nil {
 		m = cg.members[cg.static[*r.InstanceID]]
 		if m == nil {
-			return refuse(kerr.UnknownMemberID, "Instance id %s is unknown.", *r.InstanceID)
+			return refuse(kerr.UnknownMemberID, "No member of the group has the instance id %s.", *r.InstanceID)
 		}
 		if m.id != r.MemberID {
 			return fencedInstance(m, r.MemberID)

@@ -34,9 +34,9 @@ func (c *Coordinator) describeGroups(call *Call, r *kmsg.DescribeGroupsRequest) 
 		case g == nil || g.consumer != nil:
 			if r.Version >= 6 {
 				out.ErrorCode = kerr.GroupIDNotFound.Code
-				text := fmt.Sprintf("Group %s not found.", name)
+				text := fmt.Sprintf(groupNotFound, name)
 				if g != nil {
-					text = fmt.Sprintf("Group %s is not a classic group.", name)
+					text = fmt.Sprintf("Group %s exists, but its type is not classic.", name)
 				}
 				out.ErrorMessage = &text
 			}

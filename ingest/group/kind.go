@@ -82,14 +82,18 @@ func (o *Options) maxSize(k groupKind) int {
 	return o.ConsumerMaxSize
 }
 
+// groupNotFound keeps Kafka's phrase, and no other message of GROUP_ID_NOT_FOUND may have it.
+// `thermocline group` looks for "not found" to tell a missing group from one of another type.
+const groupNotFound = "Group %s not found."
+
 // groupOfKind finds a group that must be of a kind.
 func (c *core) groupOfKind(k groupKind, name string) (*groupState, *refusal) {
 	g := c.group(name)
 	switch {
 	case g == nil:
-		return nil, refuse(kerr.GroupIDNotFound, "Group %s not found.", name)
+		return nil, refuse(kerr.GroupIDNotFound, groupNotFound, name)
 	case !g.is(k):
-		return nil, refuse(kerr.GroupIDNotFound, "Group %s is not a %s group.", name, k)
+		return nil, refuse(kerr.GroupIDNotFound, "Group %s exists, but its type is not %s.", name, k)
 	}
 	return g, nil
 }
@@ -145,11 +149,11 @@ func (o *Options) nextHeartbeat(now int64, group string, cg *consumerGroup, m *c
 func checkSender(group, member string, rack *string) *refusal {
 	switch {
 	case member == "":
-		return refuse(kerr.InvalidRequest, "MemberId can't be empty.")
+		return refuse(kerr.InvalidRequest, "The heartbeat has no member id.")
 	case group == "":
-		return refuse(kerr.InvalidRequest, "GroupId can't be empty.")
+		return refuse(kerr.InvalidRequest, "The heartbeat names no group: set group.id.")
 	case rack != nil && *rack == "":
-		return refuse(kerr.InvalidRequest, "RackId can't be empty.")
+		return refuse(kerr.InvalidRequest, "The rack is an empty string: give client.rack a value, or leave it out.")
 	case len(group) > groupNameMax:
 		return refuse(kerr.InvalidGroupID, "a group's name has at most %d bytes, this one has %d", groupNameMax, len(group))
 	case len(member) > memberIDMax || rack != nil && len(*rack) > instanceMax:
@@ -170,7 +174,7 @@ func (ch *change) dynamicMember(id string, epoch int32, owned ownedSet) (*consum
 }
 
 func unknownMember(id, group string) *refusal {
-	return refuse(kerr.UnknownMemberID, "Member %s is not a member of group %s.", id, group)
+	return refuse(kerr.UnknownMemberID, "Group %s has no member %s.", group, id)
 }
 
 // leavingMember finds the member of a share or Streams group that wants to leave.

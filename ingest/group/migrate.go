@@ -44,15 +44,15 @@ type migration struct {
 func (c *migration) upgraded(g *groupState) (*consumerGroup, *refusal) {
 	cg := g.classic
 	cannot := func(why string) (*consumerGroup, *refusal) {
-		return nil, refuse(kerr.GroupIDNotFound, "Cannot upgrade classic group %s to consumer group because %s.", g.name, why)
+		return nil, refuse(kerr.GroupIDNotFound, "Group %s stays with the classic protocol while it has members: %s.", g.name, why)
 	}
 	switch {
 	case !c.o.mayUpgrade():
-		return cannot("online upgrade is disabled")
+		return cannot("group.consumer.migration.policy allows no upgrade")
 	case cg.protocolType != consumerProtocolType:
-		return cannot("the group does not use the consumer embedded protocol")
+		return cannot("they are not consumers")
 	case len(cg.members) > c.o.ConsumerMaxSize, tooManyKeys(g.name, len(cg.members)+1):
-		return cannot("the group size exceeds the consumer group maximum size")
+		return cannot("there are too many of them for a consumer group")
 	}
 	out := newConsumerGroup()
 	out.epoch, out.targetEpoch = cg.generation, cg.generation
@@ -101,8 +101,8 @@ func (c claims) claim(topic string, indexes []int32) (free []int32) {
 }
 
 var (
-	errMalformed = errors.New("the embedded consumer protocol is malformed")
-	errUserData  = errors.New("an unsupported custom assignor is in use; switch to a default assignor before re-attempting the upgrade")
+	errMalformed = errors.New("a member's subscription or assignment cannot be decoded")
+	errUserData  = errors.New("their assignor keeps data of its own; move them to a built-in assignor first")
 )
 
 // upgradedMember is a member of the consumer group that a classic group becomes.

@@ -43,7 +43,7 @@ func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest) *refusal {
 	}
 	switch size := namesSize(r.SubscribedTopicNames); {
 	case r.MemberEpoch < epochLeave:
-		return refuse(kerr.InvalidRequest, "MemberEpoch is invalid.")
+		return refuse(kerr.InvalidRequest, "The member epoch is below -1.")
 	case r.MemberEpoch == epochJoin && len(r.SubscribedTopicNames) == 0:
 		return refuse(kerr.InvalidRequest, "A member that joins has to subscribe to a topic.")
 	case size > profileMax:

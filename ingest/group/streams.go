@@ -191,6 +191,7 @@ func (s *streamsGroup) planHas(t assign.Task) bool {
 func (g *consumerGroup) assignTasks(ids []string) []assign.Assignment {
 	s := g.streams
 	s.assignedTopics = s.topics.topics
+	s.endpoints = nil
 	subtopologies := make([]assign.Subtopology, len(s.plan.Tasks))
 	for i, n := range s.plan.Tasks {
 		subtopologies[i] = assign.Subtopology{Tasks: n, Stateful: len(s.topology.Subtopologies[i].StateChangelogTopics) > 0}

@@ -70,9 +70,9 @@ func checkStreamsHeartbeat(r *kmsg.StreamsGroupHeartbeatRequest) *refusal {
 	case r.InstanceID != nil:
 		why = "Streams groups have no static members: leave out group.instance.id, or set group.protocol=classic."
 	case r.MemberEpoch < epochLeave:
-		why = "MemberEpoch is invalid."
+		why = "The member epoch is below -1."
 	case joins && r.RebalanceTimeoutMillis == -1:
-		why = "RebalanceTimeoutMs must be provided in first request."
+		why = "A member that joins has to state its rebalance timeout."
 	case joins && (r.ActiveTasks == nil || len(r.ActiveTasks)+len(r.StandbyTasks) > 0):
 		why = "A member that joins can have no active or standby tasks yet."
 	case joins != (r.Topology != nil):

@@ -293,6 +293,7 @@ func TestStreamsEndpoints(t *testing.T) {
 				if last[id] = resp; id == members[0] && resp.PartitionsByUserEndpoint != nil {
 					known = resp.PartitionsByUserEndpoint
 				}
+				checkEachPartitionIsListedOnce(t, resp.PartitionsByUserEndpoint)
 			}
 		}
 		text := ""
@@ -308,10 +309,37 @@ func TestStreamsEndpoints(t *testing.T) {
 	if known = nil; round("x1", "x2", "y1", "y2") != "" {
 		t.Errorf("nothing has changed but the coordinator, and the endpoints are sent again: %+v", known)
 	}
+	r.o.Streams.AssignmentInterval = 1000 // For so long the tasks of the second to leave have no new owner.
+	r.reload()
 	r.streams(streamsReq("g", "y1", -1), nil)
+	round("x1", "x2")
 	r.streams(streamsReq("g", "y2", -1), nil)
+	between := r.streams(streamsReq("g", "x1", last["x1"].MemberEpoch), nil, statusAssignmentDelayed).PartitionsByUserEndpoint
+	if len(between) != 1 {
+		t.Errorf("expected the endpoint that is left, found %+v", between)
+	}
+	checkEachPartitionIsListedOnce(t, between)
+	r.pass(1000)
 	if found := round("x1", "x2"); found != "x 8 0; " {
 		t.Errorf("one has left: %s %+v", found, known)
+	}
+}
+
+// Clients hash keys by the number of listed partitions, also in the middle of a rebalance.
+func checkEachPartitionIsListedOnce(t *testing.T, list []kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpoint) {
+	t.Helper()
+	byTopic := map[string][]int32{}
+	for _, e := range list {
+		for _, active := range e.ActivePartitions {
+			byTopic[active.Topic] = append(byTopic[active.Topic], active.Partitions...)
+		}
+	}
+
+	for topic, partitions := range byTopic {
+		slices.Sort(partitions)
+		if !slices.Equal(partitions, []int32{0, 1, 2, 3, 4, 5, 6, 7}) {
+			t.Errorf("the endpoints have the partitions %v of %s", partitions, topic)
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ func (t *Topology) Plan(existing func(topic string) int32) *Plan {
 		}
 	}
 	if len(absent) > 0 {
-		return &Plan{Problem: MissingSourceTopics, Detail: "Source topics " + some(absent) + " are missing."}
+		return &Plan{Problem: MissingSourceTopics, Detail: "These source topics do not exist: " + some(absent)}
 	}
 	p := planner{existing: existing, wanted: t.repartitionSizes(existing)}
 	p.keepSizes(t)
@@ -59,7 +59,7 @@ func some(names []string) string {
 	if len(names) <= shown {
 		return strings.Join(names, ", ")
 	}
-	return fmt.Sprintf("%s and %d additional topics", strings.Join(names[:shown], ", "), len(names)-shown)
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 }
 
 // repartitionSizes gives each repartition topic its fixed size, or else that of the largest source
@@ -157,7 +157,7 @@ func (p *planner) plan(t *Topology) (*Plan, error) {
 		}
 	}
 	if len(names) > 0 {
-		plan.Problem, plan.Detail, plan.Tasks = MissingInternalTopics, "Internal topics are missing: "+some(names), nil
+		plan.Problem, plan.Detail, plan.Tasks = MissingInternalTopics, "These internal topics do not exist yet: "+some(names), nil
 	}
 	return plan, nil
 }
