@@ -21,7 +21,7 @@ import (
 // answer comes from one view of its partition; only the leader answers. The
 // latest offset is told after leadership was confirmed (ReadIndex), never by lease.
 func listOffsetsAPI(s *logHandler) wire.API {
-	return wire.Handle(wire.API{Key: 2, Name: "ListOffsets", Min: 1, Max: 11}, kmsg.NewPtrListOffsetsRequest, s.handleListOffsets)
+	return wire.Handle(wire.API{Key: 2, Name: "ListOffsets", Min: 1, Max: 11, EntryBytes: 1024}, kmsg.NewPtrListOffsetsRequest, s.handleListOffsets)
 }
 
 // logHandler answers requests about partitions' logs: offsets by time and epoch, where
@@ -216,7 +216,11 @@ func (op *listOp) special(t *backend.Target, v *partition.View, timestamp, upTo 
 		}
 		return listed{upTo, -1, v.Epoch}, nil
 	case earliestOffset:
-		return listed{v.LogStart, -1, epochAt(v, v.LogStart)}, nil
+		start := v.LogStart
+		if t.Topic.HasSlots() {
+			start = max(start, min(op.srv.Offsets.Earliest(t.Replica, t.Key), v.HW))
+		}
+		return listed{start, -1, epochAt(v, start)}, nil
 	case earliestLocalOffset, earliestPendingOffset:
 		// The log is trimmed as soon as it is tiered: what is local is what
 		// waits for its upload.

@@ -17,7 +17,7 @@ import (
 // acknowledgement bound. v10 names topics by id. Topics and partitions that do
 // not exist are refused one by one, the others committed, as Kafka does.
 func offsetCommitAPI(s *groupHandler) wire.API {
-	return wire.Handle(wire.API{Key: 8, Name: "OffsetCommit", Min: 2, Max: 10}, kmsg.NewPtrOffsetCommitRequest, s.handleOffsetCommit)
+	return wire.Handle(wire.API{Key: 8, Name: "OffsetCommit", Min: 2, Max: 10, EntryBytes: 1024}, kmsg.NewPtrOffsetCommitRequest, s.handleOffsetCommit)
 }
 
 func (s *groupHandler) handleOffsetCommit(r *wire.Request, req *kmsg.OffsetCommitRequest) {

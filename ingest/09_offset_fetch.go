@@ -21,7 +21,7 @@ import (
 // A group that is named several times is answered once, each of its partitions
 // too, and the whole answer is bounded (maxGroupsAnswer).
 func offsetFetchAPI(s *groupHandler) wire.API {
-	return wire.Handle(wire.API{Key: 9, Name: "OffsetFetch", Min: 1, Max: 10}, kmsg.NewPtrOffsetFetchRequest, s.handleOffsetFetch)
+	return wire.Handle(wire.API{Key: 9, Name: "OffsetFetch", Min: 1, Max: 10, EntryBytes: 1024}, kmsg.NewPtrOffsetFetchRequest, s.handleOffsetFetch)
 }
 
 func (s *groupHandler) handleOffsetFetch(r *wire.Request, req *kmsg.OffsetFetchRequest) {

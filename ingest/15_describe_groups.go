@@ -11,7 +11,7 @@ import (
 // DescribeGroups v0-6. A group that is not known is Dead without an error up
 // to v5, and GROUP_ID_NOT_FOUND from v6 on (KIP-1043).
 func describeGroupsAPI(s *groupHandler) wire.API {
-	return wire.Handle(wire.API{Key: 15, Name: "DescribeGroups", Max: 6}, kmsg.NewPtrDescribeGroupsRequest, s.handleDescribeGroups)
+	return wire.Handle(wire.API{Key: 15, Name: "DescribeGroups", Max: 6, EntryBytes: 1536}, kmsg.NewPtrDescribeGroupsRequest, s.handleDescribeGroups)
 }
 
 // sizeOfMembers is about what a group takes in the answer.

@@ -22,7 +22,7 @@ var errNotHosted = refuse(kerr.UnknownTopicOrPartition, kerr.UnknownTopicOrParti
 //
 // v5 adds error messages and THROTTLING_QUOTA_EXCEEDED, v6 deletes by name or by id.
 func deleteTopicsAPI(s *topicHandler) wire.API {
-	return wire.Handle(wire.API{Key: 20, Name: "DeleteTopics", Min: 1, Max: 6}, kmsg.NewPtrDeleteTopicsRequest, s.handleDeleteTopics)
+	return wire.Handle(wire.API{Key: 20, Name: "DeleteTopics", Min: 1, Max: 6, EntryBytes: 1536}, kmsg.NewPtrDeleteTopicsRequest, s.handleDeleteTopics)
 }
 
 func (s *topicHandler) handleDeleteTopics(r *wire.Request, req *kmsg.DeleteTopicsRequest) {

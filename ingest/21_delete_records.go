@@ -19,7 +19,7 @@ import (
 // Moves the log start, as a command in the shard's log; -1 means the high
 // watermark. The answer's low watermark is the new log start.
 func deleteRecordsAPI(s *logHandler) wire.API {
-	return wire.Handle(wire.API{Key: 21, Name: "DeleteRecords", Max: 2}, kmsg.NewPtrDeleteRecordsRequest, s.handleDeleteRecords)
+	return wire.Handle(wire.API{Key: 21, Name: "DeleteRecords", Max: 2, EntryBytes: 1536}, kmsg.NewPtrDeleteRecordsRequest, s.handleDeleteRecords)
 }
 
 func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecordsRequest) {

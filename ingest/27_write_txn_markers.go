@@ -20,7 +20,7 @@ import (
 // producer has open there, whichever it is. Coordinators here have a way of their own. v2
 // tells the version of the transaction, by which Kafka judges the epoch (KIP-1228).
 func writeTxnMarkersAPI(s *transactionHandler) wire.API {
-	return wire.Handle(wire.API{Key: 27, Name: "WriteTxnMarkers", Min: 1, Max: 2}, kmsg.NewPtrWriteTxnMarkersRequest, s.handleWriteTxnMarkers)
+	return wire.Handle(wire.API{Key: 27, Name: "WriteTxnMarkers", Min: 1, Max: 2, EntryBytes: 1280}, kmsg.NewPtrWriteTxnMarkersRequest, s.handleWriteTxnMarkers)
 }
 
 func (s *transactionHandler) handleWriteTxnMarkers(r *wire.Request, req *kmsg.WriteTxnMarkersRequest) {

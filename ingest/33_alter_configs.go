@@ -11,7 +11,7 @@ import (
 // The old way: what a request lists replaces all that was set. Topics, brokers,
 // groups and client metrics; log levels can be altered incrementally only.
 func alterConfigsAPI(s *configHandler) wire.API {
-	return wire.Handle(wire.API{Key: 33, Name: "AlterConfigs", Max: 2}, kmsg.NewPtrAlterConfigsRequest, s.handleAlterConfigs)
+	return wire.Handle(wire.API{Key: 33, Name: "AlterConfigs", Max: 2, EntryBytes: 1024}, kmsg.NewPtrAlterConfigsRequest, s.handleAlterConfigs)
 }
 
 func (s *configHandler) handleAlterConfigs(r *wire.Request, req *kmsg.AlterConfigsRequest) {

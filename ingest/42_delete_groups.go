@@ -11,7 +11,7 @@ import (
 
 // DeleteGroups v0-2. Only a group without members goes (NON_EMPTY_GROUP).
 func deleteGroupsAPI(s *shareHandler) wire.API {
-	return wire.Handle(wire.API{Key: 42, Name: "DeleteGroups", Max: 2}, kmsg.NewPtrDeleteGroupsRequest, s.handleDeleteGroups)
+	return wire.Handle(wire.API{Key: 42, Name: "DeleteGroups", Max: 2, EntryBytes: 3072}, kmsg.NewPtrDeleteGroupsRequest, s.handleDeleteGroups)
 }
 
 func (s *shareHandler) handleDeleteGroups(r *wire.Request, req *kmsg.DeleteGroupsRequest) {

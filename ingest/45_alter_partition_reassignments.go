@@ -96,7 +96,7 @@ func filledUp(place *backend.Placement, shards []metadata.ShardID, own metadata.
 func (s *topicHandler) destination(ctx context.Context, place *backend.Placement, row *metadata.Topic, p int32, replicas []int32) (metadata.ShardID, error) {
 	switch {
 	case row.ShardOf(p) == 0:
-		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("topic %s has no partition %d", row.Name, p))
+		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("the topic has no partition %d", p))
 	case replicas == nil && row.Wanted[p] == 0:
 		return 0, refuse(kerr.NoReassignmentInProgress, "no reassignment is in progress")
 	case replicas == nil || slices.Equal(replicas, place.Of(row.Shards[p]).Replicas):

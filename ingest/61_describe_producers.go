@@ -9,15 +9,17 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 )
 
-// DescribeProducers v0: what a partition's leader remembers of its producers. Each
+// DescribeProducers v0: what a replica remembers of a partition's producers. A follower may be a
+// moment behind; kafka-transactions find-hanging --broker-id asks for all replicas of a broker. Each
 // partition is answered once, however often it is listed, and no more of them than
 // a cluster has; those that come after maxDescribedProducers are refused.
 func describeProducersAPI(s *logHandler) wire.API {
-	return wire.Handle(wire.API{Key: 61, Name: "DescribeProducers"}, kmsg.NewPtrDescribeProducersRequest, s.handleDescribeProducers)
+	return wire.Handle(wire.API{Key: 61, Name: "DescribeProducers", EntryBytes: 1024}, kmsg.NewPtrDescribeProducersRequest, s.handleDescribeProducers)
 }
 
 func (s *logHandler) handleDescribeProducers(r *wire.Request, req *kmsg.DescribeProducersRequest) {
@@ -51,6 +53,14 @@ func (s *logHandler) handleDescribeProducers(r *wire.Request, req *kmsg.Describe
 	r.Finish(resp)
 }
 
+// checkReplica returns nil if this broker leads the partition, or follows it and has its state.
+func checkReplica(t *backend.Target) error {
+	if _, has := t.Replica.State().View(t.Key); has && t.Replica.Failed() == nil {
+		return nil
+	}
+	return t.Leads()
+}
+
 func (s *logHandler) producers(topic string, p int32, most int) ([]kmsg.DescribeProducersResponseTopicPartitionActiveProducer, error) {
 	row, ok := s.cluster.TopicByName(topic)
 	if !ok {
@@ -58,7 +68,7 @@ func (s *logHandler) producers(topic string, p int32, most int) ([]kmsg.Describe
 	}
 	t, err := s.Locate(row, p)
 	if err == nil {
-		err = t.Leads()
+		err = checkReplica(&t)
 	}
 	if err != nil {
 		return nil, err

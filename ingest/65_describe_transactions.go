@@ -14,7 +14,7 @@ import (
 // DescribeTransactions v0. Each transactional id is described by its own coordinator; one
 // that is not here says NOT_COORDINATOR, and clients ask the one that is.
 func describeTransactionsAPI(s *transactionHandler) wire.API {
-	return wire.Handle(wire.API{Key: 65, Name: "DescribeTransactions"}, kmsg.NewPtrDescribeTransactionsRequest, s.handleDescribeTransactions)
+	return wire.Handle(wire.API{Key: 65, Name: "DescribeTransactions", EntryBytes: 1024}, kmsg.NewPtrDescribeTransactionsRequest, s.handleDescribeTransactions)
 }
 
 func (s *transactionHandler) handleDescribeTransactions(r *wire.Request, req *kmsg.DescribeTransactionsRequest) {

@@ -13,7 +13,7 @@ import (
 // ConsumerGroupDescribe v0-1 (KIP-848): members with their current and target
 // assignments. A classic group is GROUP_ID_NOT_FOUND here, as in Kafka.
 func consumerGroupDescribeAPI(s *groupHandler) wire.API {
-	return wire.Handle(wire.API{Key: 69, Name: "ConsumerGroupDescribe", Max: 1}, kmsg.NewPtrConsumerGroupDescribeRequest, s.handleConsumerGroupDescribe)
+	return wire.Handle(wire.API{Key: 69, Name: "ConsumerGroupDescribe", Max: 1, EntryBytes: 1536}, kmsg.NewPtrConsumerGroupDescribeRequest, s.handleConsumerGroupDescribe)
 }
 
 // sizeOfConsumers is about what a group takes in the answer.

@@ -11,7 +11,7 @@ import (
 // ShareGroupDescribe v1 (KIP-932): members with their partitions. A group of another type is
 // GROUP_ID_NOT_FOUND here, as in Kafka.
 func shareGroupDescribeAPI(s *groupHandler) wire.API {
-	return wire.Handle(wire.API{Key: 77, Name: "ShareGroupDescribe", Min: 1, Max: 1}, kmsg.NewPtrShareGroupDescribeRequest, s.handleShareGroupDescribe)
+	return wire.Handle(wire.API{Key: 77, Name: "ShareGroupDescribe", Min: 1, Max: 1, EntryBytes: 1536}, kmsg.NewPtrShareGroupDescribeRequest, s.handleShareGroupDescribe)
 }
 
 func (s *groupHandler) handleShareGroupDescribe(r *wire.Request, req *kmsg.ShareGroupDescribeRequest) {

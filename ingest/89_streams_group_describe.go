@@ -14,7 +14,7 @@ import (
 // StreamsGroupDescribe v0 (KIP-1071): the topology, and members with their current and target
 // tasks. A group of another type is GROUP_ID_NOT_FOUND here, as in Kafka.
 func streamsGroupDescribeAPI(s *groupHandler) wire.API {
-	return wire.Handle(wire.API{Key: 89, Name: "StreamsGroupDescribe"}, kmsg.NewPtrStreamsGroupDescribeRequest, s.handleStreamsGroupDescribe)
+	return wire.Handle(wire.API{Key: 89, Name: "StreamsGroupDescribe", EntryBytes: 1536}, kmsg.NewPtrStreamsGroupDescribeRequest, s.handleStreamsGroupDescribe)
 }
 
 func (s *groupHandler) handleStreamsGroupDescribe(r *wire.Request, req *kmsg.StreamsGroupDescribeRequest) {

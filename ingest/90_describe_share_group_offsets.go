@@ -18,7 +18,7 @@ import (
 // DescribeShareGroupOffsets v0-1. v1 adds the lag. As in Kafka, a partition that the group has not
 // read has the start offset -1, also if the group or the topic does not exist.
 func describeShareGroupOffsetsAPI(s *shareHandler) wire.API {
-	return wire.Handle(wire.API{Key: 90, Name: "DescribeShareGroupOffsets", Max: 1}, kmsg.NewPtrDescribeShareGroupOffsetsRequest, s.handleDescribeOffsets)
+	return wire.Handle(wire.API{Key: 90, Name: "DescribeShareGroupOffsets", Max: 1, EntryBytes: 1536}, kmsg.NewPtrDescribeShareGroupOffsetsRequest, s.handleDescribeOffsets)
 }
 
 func (s *shareHandler) handleDescribeOffsets(r *wire.Request, req *kmsg.DescribeShareGroupOffsetsRequest) {

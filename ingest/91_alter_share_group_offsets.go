@@ -18,7 +18,7 @@ import (
 // AlterShareGroupOffsets v0. The group must have no members, and is created if it does not exist. A
 // partition forgets its delivery counts and finished records; -1 has it follow share.auto.offset.reset again.
 func alterShareGroupOffsetsAPI(s *shareHandler) wire.API {
-	return wire.Handle(wire.API{Key: 91, Name: "AlterShareGroupOffsets"}, kmsg.NewPtrAlterShareGroupOffsetsRequest, s.handleAlterOffsets)
+	return wire.Handle(wire.API{Key: 91, Name: "AlterShareGroupOffsets", EntryBytes: 2048}, kmsg.NewPtrAlterShareGroupOffsetsRequest, s.handleAlterOffsets)
 }
 
 func (s *shareHandler) handleAlterOffsets(r *wire.Request, req *kmsg.AlterShareGroupOffsetsRequest) {

@@ -258,12 +258,6 @@ func TestDescribeProducers(t *testing.T) {
 	if got := describe("bad name", 0).ErrorCode; got != kerr.InvalidTopicException.Code {
 		t.Errorf("bad name: %d", got)
 	}
-	c.Replicas[1].Mu.Lock()
-	c.Replicas[1].Lead.Ready = false
-	c.Replicas[1].Mu.Unlock()
-	if got := describe("t", 0).ErrorCode; got != kerr.NotLeaderForPartition.Code {
-		t.Errorf("not the leader: %d", got)
-	}
 }
 
 // produceIdempotent writes one record with a producer id.

@@ -179,7 +179,11 @@ func (d *configDescriber) dynamic(kind metadata.ConfigKind, table settings.Table
 	}
 	set := d.srv.cluster.DynamicConfig(kind, name)
 	return d.list(table, only, func(s *settings.Setting) []configSynonym {
-		return own(set.Config, source, s, d.values.Chain(s.Inherits))
+		inherited := d.values.Chain(s.Inherits)
+		if s.Inherits == "" && kind == metadata.GroupConfig {
+			inherited = []settings.Synonym{{Name: s.Name, Value: s.Default, Source: settings.FromDefault}}
+		}
+		return own(set.Config, source, s, inherited)
 	}), nil
 }
 

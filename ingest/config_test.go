@@ -384,3 +384,15 @@ func TestFractionsAreShownAsKafkaShowsThem(t *testing.T) {
 		}
 	}
 }
+
+func TestAGroupConfigWithoutABrokerSettingHasItsDefaultAsASynonym(t *testing.T) {
+	const name = "share.auto.offset.reset"
+	w := dial(t, startServer(t, newFakeCluster(1), nil).addr)
+	alterIncrementally(w, ofGroup, "g", false, change{name, opSet, "earliest"})
+
+	configs, _ := describe(w, ofGroup, "g", name)
+	chain := configs[name].ConfigSynonyms
+	if len(chain) != 2 || *chain[0].Value != "earliest" || *chain[1].Value != "latest" || chain[1].Source != kmsg.ConfigSourceDefaultConfig {
+		t.Errorf("expected the group's value and then the default, found %+v", chain)
+	}
+}

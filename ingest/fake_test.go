@@ -225,7 +225,7 @@ type testServer struct {
 
 func testConfig() Config {
 	cfg := NewConfig(nil)
-	cfg.QueuedMaxBytes = 256 << 20
+	cfg.QueuedMaxBytes = 2 << 30 // so that requests meet the bounds of their handlers
 	cfg.MaxRequestBytes = 16 << 20
 	cfg.AutoCreateTopics = true
 	cfg.ShardReplicas = 1

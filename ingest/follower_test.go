@@ -132,3 +132,28 @@ func TestWhoComesBackFromAFollowerIsServed(t *testing.T) {
 		}
 	}
 }
+
+func TestAFollowerDescribesProducers(t *testing.T) {
+	s := startServer(t, newFakeCluster(1), nil)
+	create(t, s, "t", 1, nil)
+	row, w := topicOf(t, s, "t"), dial(t, s.addr)
+	b := batch.NewBuilder(batch.BuilderOptions{Producer: &batch.Producer{ID: 9}}).Add(1, nil, nil).Build()
+	ask[kmsg.Response](w, produceRequest(9, row, 0, -1, b))
+
+	replica := s.cluster.Replicas[row.Shards[0]]
+	replica.Change(func() { replica.Lead.Ready = false })
+	req := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0}}}}
+	describe := func() kmsg.DescribeProducersResponseTopicPartition {
+		return ask[*kmsg.DescribeProducersResponse](w, req).Topics[0].Partitions[0]
+	}
+	if p := describe(); p.ErrorCode != 0 || len(p.ActiveProducers) != 1 || p.ActiveProducers[0].ProducerID != 9 {
+		t.Errorf("expected producer 9, found %+v", p)
+	}
+
+	replica.Change(func() { replica.Lead.Ready = true })
+	replica.Command(&partition.DeletePartition{Key: partition.Key{Topic: row.ID}})
+	replica.Change(func() { replica.Lead.Ready = false })
+	if p := describe(); p.ErrorCode != kerr.NotLeaderForPartition.Code {
+		t.Errorf("a follower without the partition: expected a refusal, found %+v", p)
+	}
+}

@@ -21,13 +21,14 @@ type partitions struct {
 }
 
 // shardOf finds the shard of a partition that an administrator names.
+// Its errors do not repeat the name, which a response would then have once for each partition.
 func (s *partitions) shardOf(topic string, p int32) (metadata.ShardID, error) {
 	row, ok := s.cluster.TopicByName(topic)
 	if !ok {
-		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("topic %q does not exist", topic))
+		return 0, refuse(kerr.UnknownTopicOrPartition, "the topic does not exist")
 	}
 	if p < 0 || int(p) >= len(row.Shards) {
-		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("topic %s has no partition %d", topic, p))
+		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("the topic has no partition %d", p))
 	}
 	return row.Shards[p], nil
 }

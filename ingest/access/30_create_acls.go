@@ -13,7 +13,7 @@ import (
 // CreateAcls v1-3. Answered once they are in force on this broker; the others follow as fast
 // as their views. To create what is there succeeds.
 func createACLsAPI(c *Control) wire.API {
-	return wire.Handle(wire.API{Key: 30, Name: "CreateAcls", Min: 1, Max: 3}, kmsg.NewPtrCreateACLsRequest, c.handleCreateACLs)
+	return wire.Handle(wire.API{Key: 30, Name: "CreateAcls", Min: 1, Max: 3, EntryBytes: 1536}, kmsg.NewPtrCreateACLsRequest, c.handleCreateACLs)
 }
 
 func (c *Control) handleCreateACLs(r *wire.Request, req *kmsg.CreateACLsRequest) {

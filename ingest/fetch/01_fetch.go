@@ -27,7 +27,7 @@ const (
 
 // API returns the handler's row for the table of API keys.
 func (h *Handler) API() wire.API {
-	return wire.Handle(wire.API{Key: 1, Name: "Fetch", Min: minVersion, Max: maxVersion, Shape: wire.FetchShape}, kmsg.NewPtrFetchRequest, h.handle)
+	return wire.Handle(wire.API{Key: 1, Name: "Fetch", Min: minVersion, Max: maxVersion, Shape: wire.FetchShape, EntryBytes: 576}, kmsg.NewPtrFetchRequest, h.handle)
 }
 
 // handle runs on the connection's reader, which must not wait, so the fetch gets a goroutine.
@@ -41,7 +41,9 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.FetchRequest) {
 	r.Go(func() {
 		selected, err := h.sessions.selectPartitions(req, msg, h.o.Now())
 		msg = nil // It may be large, and the fetch may wait for minutes.
-		r.Forget()
+		if selected.session != nil || len(selected.partitions) <= fewPartitions {
+			r.Forget() // Any other stays charged as a request until poll.charge takes over.
+		}
 		if err == nil {
 			h.serve(req, selected)
 			return

@@ -17,7 +17,7 @@ const recordLimitMode = 1
 // FetchAPI returns the row of ShareFetch for the table of API keys. Version 2 adds renewals and the
 // acquire mode.
 func (s *Shares) FetchAPI() wire.API {
-	return wire.Handle(wire.API{Key: 78, Name: "ShareFetch", Min: 1, Max: 2}, kmsg.NewPtrShareFetchRequest, s.handleFetch)
+	return wire.Handle(wire.API{Key: 78, Name: "ShareFetch", Min: 1, Max: 2, EntryBytes: 1664}, kmsg.NewPtrShareFetchRequest, s.handleFetch)
 }
 
 func (s *Shares) handleFetch(r *wire.Request, msg *kmsg.ShareFetchRequest) {
@@ -29,7 +29,11 @@ func (s *Shares) handleFetch(r *wire.Request, msg *kmsg.ShareFetchRequest) {
 	}
 	req.response.err = err
 	r.Go(func() {
-		r.Forget()
+		// The partitions of the session are bounded, but not those that acknowledgements make up. With
+		// such a one the request does not wait for records, and stays charged.
+		if !req.response.hasFailedAck() {
+			r.Forget()
+		}
 		req.awaitWrites()
 		req.settleLastAttempt()
 		var held loaded
@@ -64,7 +68,7 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 	}
 	var keys []partition.Key
 	if err == nil && msg.ShareSessionEpoch != closeEpoch {
-		keys, err = r.sessions.update(session, named, forgotten)
+		keys, err = r.updateSession(session, named, forgotten)
 	}
 	if err != nil {
 		return nil, err
@@ -73,7 +77,7 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 	r.acknowledge(acks, msg.IsRenewAck)
 	switch msg.ShareSessionEpoch {
 	case closeEpoch:
-		r.closeSession(r.shareMember, session)
+		r.closeSession(session)
 	case openEpoch:
 		for _, key := range keys {
 			r.response.partition(key)

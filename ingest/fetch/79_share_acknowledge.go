@@ -37,7 +37,7 @@ func (s *Shares) handleAcknowledge(r *wire.Request, msg *kmsg.ShareAcknowledgeRe
 		}
 		req.acknowledge(all, msg.IsRenewAck)
 		if msg.ShareSessionEpoch == closeEpoch {
-			s.closeSession(req.shareMember, req.session)
+			s.closeSession(req.session)
 		}
 	}
 	r.Go(func() {

@@ -32,6 +32,8 @@ const (
 	// When it is used up, fetches get their responses at once.
 	maxPollMemory         = 256 << 20
 	pollBytesPerPartition = 512
+	// fewPartitions is how many a fetch without a session plans for without being charged.
+	fewPartitions = 256
 	// creationWait is how long a fetch waits for a partition that is being created or moved.
 	// It is short, because the other partitions wait too.
 	creationWait = 200 * time.Millisecond

@@ -305,3 +305,34 @@ func TestUnreadablePayload(t *testing.T) {
 }
 
 func (m *responseMemory) held() int64 { m.mu.Lock(); defer m.mu.Unlock(); return m.used }
+
+// gatedReplicas holds up every fetch until open is closed.
+type gatedReplicas struct {
+	backend.Replicas
+	reached func()
+	open    chan struct{}
+}
+
+func (g gatedReplicas) Replica(id metadata.ShardID) (backend.Replica, bool) {
+	g.reached()
+	<-g.open
+	return g.Replicas.Replica(id)
+}
+
+func TestALargeFetchIsChargedWhileItPlans(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("wide", fewPartitions+1, nil)
+	reached := make(chan struct{})
+	gate := gatedReplicas{s.Partitions.Replicas, sync.OnceFunc(func() { close(reached) }), make(chan struct{})}
+	s.Partitions.Replicas = gate // before the first connection
+	defer close(gate.open)
+
+	w := dial(t, s.Addr)
+	w.Send(fetchRequest(12, row, make([]int64, fewPartitions+1)...))
+	<-reached
+	w.Write(make([]byte, 8)) // The reader ends at it, so only the fetch can hold the request.
+	eventually(t, "the reader has ended", func() bool { return s.Wire.Stats().ClosedOnError == 1 })
+	if s.Wire.Idle() {
+		t.Error("nothing is charged for a fetch that is being planned")
+	}
+}

@@ -65,7 +65,7 @@ func (c *sessionCache) selectPartitions(req *request, msg *kmsg.FetchRequest, no
 	}
 	selected := selection{partitions: named}
 	if epoch == 0 {
-		if s := c.open(key.owner, named, req.version >= topicIDVersion, now); s != nil {
+		if s := c.open(ownerOf(req.wire), named, req.version >= topicIDVersion, now); s != nil {
 			selected = selection{partitions: s.order, session: s}
 		}
 	}
@@ -98,7 +98,8 @@ func (c *sessionCache) finish(selected selection, sent *plan) {
 // only news.
 type session struct {
 	sessionKey
-	byID bool
+	openedBy sessionOwner
+	byID     bool
 	// locked has an element while a fetch uses the session. It guards the next two groups of fields.
 	locked chan struct{}
 

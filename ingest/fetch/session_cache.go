@@ -25,9 +25,9 @@ type sessionKey struct {
 type sessionCache struct {
 	slots int
 
-	mu         sync.Mutex
-	byKey      map[sessionKey]*session
-	partitions int
+	mu    sync.Mutex
+	byKey map[sessionKey]*session
+	held  holdings[*session]
 }
 
 func newSessionCache(slots int) *sessionCache {
@@ -48,20 +48,20 @@ func fitsSession(size int, partitions []*partitionRequest) bool {
 }
 
 // open returns a new, locked session, or nil if there is no room for it.
-func (c *sessionCache) open(owner wire.Principal, partitions []*partitionRequest, byID bool, now time.Time) *session {
+func (c *sessionCache) open(owner sessionOwner, partitions []*partitionRequest, byID bool, now time.Time) *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(partitions) == 0 || !fitsSession(len(partitions), partitions) {
 		return nil
 	}
-	for len(c.byKey) >= c.slots || c.partitions+len(partitions) > maxSessionPartitions {
-		if !c.evictLocked(now, len(partitions)) {
+	for len(c.byKey) >= c.slots || c.held.partitions+len(partitions) > maxSessionPartitions {
+		if !c.evictLocked(now, len(partitions)) && !c.yieldLocked(owner, len(partitions)) {
 			return nil
 		}
 	}
-	s := &session{locked: make(chan struct{}, 1), byID: byID, epoch: 1, partitions: map[partitionKey]*partitionRequest{}, created: now, used: now}
+	s := &session{openedBy: owner, locked: make(chan struct{}, 1), byID: byID, epoch: 1, partitions: map[partitionKey]*partitionRequest{}, created: now, used: now}
 	for s.id == 0 || c.byKey[s.sessionKey] != nil {
-		s.sessionKey = sessionKey{owner, rand.Int32()}
+		s.sessionKey = sessionKey{wire.Principal{Name: owner[0]}, rand.Int32()}
 	}
 	for _, p := range partitions {
 		s.put(p)
@@ -69,7 +69,7 @@ func (c *sessionCache) open(owner wire.Principal, partitions []*partitionRequest
 	s.size = len(s.order)
 	s.locked <- struct{}{}
 	c.byKey[s.sessionKey] = s
-	c.partitions += s.size
+	c.held.set(owner, s, s.size)
 	return s
 }
 
@@ -97,9 +97,24 @@ func (c *sessionCache) evictLocked(now time.Time, size int) bool {
 	return true
 }
 
+// yieldLocked makes room for a session of the given size at the cost of an owner who has more.
+func (c *sessionCache) yieldLocked(to sessionOwner, size int) bool {
+	var loser *session
+	if len(c.byKey) >= c.slots {
+		loser, _ = c.held.yieldSession(to)
+	} else {
+		loser, _ = c.held.yieldPartitions(to, size)
+	}
+
+	if loser != nil {
+		c.removeLocked(loser)
+	}
+	return loser != nil
+}
+
 func (c *sessionCache) removeLocked(s *session) {
 	delete(c.byKey, s.sessionKey)
-	c.partitions -= s.size
+	c.held.remove(s.openedBy, s)
 	s.closed = true
 	select {
 	case s.locked <- struct{}{}:
@@ -160,9 +175,11 @@ func (c *sessionCache) resize(s *session, added []*partitionRequest) error {
 	if s.closed {
 		return nil
 	}
-	c.partitions += len(s.order) - s.size
-	s.size = len(s.order)
-	if c.partitions > maxSessionPartitions || !fitsSession(s.size, added) {
+	if s.size != len(s.order) {
+		s.size = len(s.order)
+		c.held.set(s.openedBy, s, s.size)
+	}
+	if c.held.partitions > maxSessionPartitions || !fitsSession(s.size, added) {
 		c.removeLocked(s)
 		return kerr.FetchSessionIDNotFound
 	}

@@ -85,21 +85,21 @@ func TestFetchSessionCacheIsBounded(t *testing.T) {
 	c := newSessionCache(2)
 	now := time.Unix(1000, 0)
 	parts := func() []*partitionRequest { return []*partitionRequest{{}} }
-	first := c.open(wire.Anonymous, parts(), false, now)
-	if first == nil || c.open(wire.Anonymous, parts(), false, now.Add(time.Second)) == nil {
+	first := c.open(sessionOwner{}, parts(), false, now)
+	if first == nil || c.open(sessionOwner{}, parts(), false, now.Add(time.Second)) == nil {
 		t.Fatal("no room in an empty cache")
 	}
-	if c.open(wire.Anonymous, parts(), false, now.Add(2*time.Second)) != nil {
+	if c.open(sessionOwner{}, parts(), false, now.Add(2*time.Second)) != nil {
 		t.Error("a third session in two slots, although both are in use")
 	}
-	if c.open(wire.Anonymous, parts(), false, now.Add(sessionIdle)) == nil {
+	if c.open(sessionOwner{}, parts(), false, now.Add(sessionIdle)) == nil {
 		t.Error("the idle session was not evicted")
 	}
 	if _, err := c.lock(t.Context(), first.sessionKey, now); err != kerr.FetchSessionIDNotFound {
 		t.Errorf("evicted session: %v", err)
 	}
-	if c.len() != 2 || c.partitions != 2 {
-		t.Errorf("expected 2 sessions and 2 partitions, found %d and %d", c.len(), c.partitions)
+	if c.len() != 2 || c.held.partitions != 2 {
+		t.Errorf("expected 2 sessions and 2 partitions, found %d and %d", c.len(), c.held.partitions)
 	}
 	// One that was made long ago, though in use, goes for a larger one only.
 	later := now.Add(3 * sessionIdle)
@@ -112,26 +112,26 @@ func TestFetchSessionCacheIsBounded(t *testing.T) {
 	}
 	big := newSessionCache(2)
 	for _, n := range []int{3, 5} {
-		s := big.open(wire.Anonymous, many(n), false, now)
+		s := big.open(sessionOwner{}, many(n), false, now)
 		big.unlock(s)
 		if _, err := big.lock(t.Context(), s.sessionKey, later); err != nil {
 			t.Fatal(err)
 		}
 		big.unlock(s)
 	}
-	if big.open(wire.Anonymous, many(3), false, later) != nil {
+	if big.open(sessionOwner{}, many(3), false, later) != nil {
 		t.Error("a session of the same size has evicted one in use")
 	}
-	if big.open(wire.Anonymous, many(4), false, later) == nil || big.len() != 2 || big.partitions != 9 {
-		t.Errorf("a larger session: %d sessions with %d partitions", big.len(), big.partitions)
+	if big.open(sessionOwner{}, many(4), false, later) == nil || big.len() != 2 || big.held.partitions != 9 {
+		t.Errorf("a larger session: %d sessions with %d partitions", big.len(), big.held.partitions)
 	}
-	if big.open(wire.Anonymous, many(9), false, later) == nil || big.partitions != 13 {
-		t.Errorf("a larger session in place of one that had its time: %d partitions", big.partitions)
+	if big.open(sessionOwner{}, many(9), false, later) == nil || big.held.partitions != 13 {
+		t.Errorf("a larger session in place of one that had its time: %d partitions", big.held.partitions)
 	}
-	if big.open(wire.Anonymous, many(99), false, later) != nil {
+	if big.open(sessionOwner{}, many(99), false, later) != nil {
 		t.Error("sessions made just now were evicted")
 	}
-	if c.open(wire.Anonymous, make([]*partitionRequest, maxPartitionsPerSession+1), false, now) != nil {
+	if c.open(sessionOwner{}, make([]*partitionRequest, maxPartitionsPerSession+1), false, now) != nil {
 		t.Error("a session beyond the limit of partitions")
 	}
 }
@@ -230,7 +230,7 @@ func TestSessionsDoNotOutgrowTheirBounds(t *testing.T) {
 	endsBy("a long name", long, 1)
 	endsBy("too many for one", "more", maxPartitionsPerSession)
 	cache.mu.Lock()
-	cache.partitions += maxSessionPartitions - 5
+	cache.held.partitions += maxSessionPartitions - 5
 	cache.mu.Unlock()
 	endsBy("too many for all", "more", 5)
 }
@@ -242,7 +242,7 @@ func TestSessionsKeepOnlyWhatIsCounted(t *testing.T) {
 		parts = append(parts, &partitionRequest{partitionKey: partitionKey{partition: i}})
 		keys = append(keys, parts[i].partitionKey)
 	}
-	s := newSessionCache(1).open(wire.Anonymous, parts, false, time.Now())
+	s := newSessionCache(1).open(sessionOwner{}, parts, false, time.Now())
 	s.forget(keys[1:])
 	if slices.Contains(parts, s.order[0]) {
 		t.Error("one partition keeps the list of its request alive")

@@ -43,8 +43,8 @@ type Shares struct {
 	began      time.Time
 	sessions   shareSessions
 	partitions sharePartitions
-	// exhaustedLog limits the lines about records that were given up.
-	exhaustedLog failureLog
+	// These limit the lines about records that were given up, and about sessions without room.
+	exhaustedLog, sessionLog failureLog
 
 	acquired, expired, exhausted atomic.Int64
 	acknowledged                 [delivery.Renew + 1]atomic.Int64

@@ -29,7 +29,7 @@ func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 			err = kerr.KafkaStorageError // The leader's copy of the log is damaged.
 		}
 		if err != nil {
-			planned.failed, acquired[i] = append(planned.failed, shareFailure{res.target.Key, res.target, err}), nil
+			planned.failed, acquired[i] = append(planned.failed, shareFailure{res.target.Key, res.target.Topic, err}), nil
 		}
 		if res.keepAcquired(acquired[i]); res.bytes > 0 {
 			to := f.response.partition(res.target.Key)

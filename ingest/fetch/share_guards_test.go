@@ -47,8 +47,8 @@ func TestPartitionsOfShareSessionsAreBounded(t *testing.T) {
 		keys[i].Partition = int32(i)
 	}
 	for others, add := range map[int][]partition.Key{0: keys, maxSessionPartitions - 1: keys[:2]} {
-		table := shareSessions{partitions: others}
-		if _, err := table.update(&shareSession{has: map[partition.Key]bool{}}, add, nil); shareCode(err) != kerr.ShareSessionLimitReached.Code {
+		table := shareSessions{held: holdings[*shareSession]{partitions: others}}
+		if _, _, err := table.update(&shareSession{has: map[partition.Key]bool{}}, add, nil); shareCode(err) != kerr.ShareSessionLimitReached.Code {
 			t.Errorf("%d partitions beside %d: found %v", len(add), others, err)
 		}
 	}

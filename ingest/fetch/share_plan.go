@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/partition/delivery"
+	"thermocline/metadata"
 )
 
 // shareFetch is the part of a ShareFetch that fetches. It plans and loads as a Fetch does, from each
@@ -49,9 +49,9 @@ type shareSource struct {
 }
 
 type shareFailure struct {
-	key    partition.Key
-	target backend.Target
-	err    error
+	key   partition.Key
+	topic *metadata.Topic
+	err   error
 }
 
 // run fills the response, and returns what holds its records.
@@ -67,8 +67,9 @@ func (f *shareFetch) run() loaded {
 	}
 	f.first = rand.IntN(len(f.keys))
 
+	var planned sharePlan
 	for {
-		planned := f.plan()
+		planned = f.plan(planned.failed[:0])
 		f.work.keepReads(planned.coldKeys)
 
 		held, finished := f.follow(&planned)
@@ -124,7 +125,7 @@ func (f *shareFetch) due(planned *sharePlan) time.Time {
 func (f *shareFetch) reportFailures(failed []shareFailure) {
 	for _, failure := range failed {
 		to := f.response.partition(failure.key)
-		to.topic, to.err = failure.target.Topic, failure.err
+		to.topic, to.err = failure.topic, failure.err
 	}
 }
 
@@ -147,9 +148,11 @@ func (f *shareFetch) awaitRead(now time.Time) bool {
 	}
 }
 
-// plan looks at each partition once.
-func (f *shareFetch) plan() (out sharePlan) {
+// plan looks at each partition once. It appends the failures to an empty list of an earlier plan.
+func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 	defer f.wire.Worked(f.wire.Working())
+
+	out.failed = failed
 	rules := rules{partitions: f.h.o.Partitions, req: f.req}
 	room := budget{total: f.req.maxBytes, free: f.req.maxBytes, minOne: f.req.minOne}
 	records := int64(f.want.Records)
@@ -175,7 +178,7 @@ func (f *shareFetch) plan() (out sharePlan) {
 			}
 		}
 		if err != nil {
-			out.failed = append(out.failed, shareFailure{key, loc.Target, err})
+			out.failed = append(out.failed, shareFailure{key, loc.Topic, err})
 		}
 	}
 	out.bytes, out.full = room.spent, out.full || records <= 0

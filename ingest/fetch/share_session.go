@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -25,6 +26,8 @@ type shareMember struct{ group, member string }
 // shareSession remembers which partitions a member fetches from this broker. It ends with the
 // connection that opened it.
 type shareSession struct {
+	member shareMember
+	owner  sessionOwner
 	conn   context.Context
 	stop   func() bool
 	closed atomic.Bool
@@ -42,9 +45,9 @@ type shareSession struct {
 
 // shareSessions is the table of a broker's share sessions.
 type shareSessions struct {
-	mu         sync.Mutex
-	byMember   map[shareMember]*shareSession
-	partitions int
+	mu       sync.Mutex
+	byMember map[shareMember]*shareSession
+	held     holdings[*shareSession]
 }
 
 func (t *shareSessions) len() int {
@@ -56,23 +59,69 @@ func (t *shareSessions) len() int {
 // openSession replaces the member's session by an empty one. Records that it acquired over another
 // connection are released, since it may never have got them.
 func (r *shareRequest) openSession() (*shareSession, error) {
-	t, shares, who := &r.sessions, r.Shares, r.shareMember
-	s := &shareSession{conn: r.wire.Context(), epoch: 1, has: map[partition.Key]bool{}}
-	most := r.o.MaxSessions()
-	t.mu.Lock()
-	old := t.byMember[who]
-	if old == nil && len(t.byMember) >= most {
-		t.mu.Unlock()
-		return nil, kafkaerr.New(kerr.ShareSessionLimitReached, fmt.Sprintf("the broker has %d share sessions: raise group.share.max.share.sessions", most))
-	}
-	t.removeLocked(who, old)
-	t.byMember[who] = s
-	s.stop = context.AfterFunc(s.conn, func() { shares.closeSession(who, s) })
-	t.mu.Unlock()
+	shares := r.Shares
+	s := &shareSession{member: r.shareMember, owner: ownerOf(r.wire), conn: r.wire.Context(), epoch: 1, has: map[partition.Key]bool{}}
+	old, loser, err := r.sessions.add(s, r.o.MaxSessions(), func() { shares.closeSession(s) })
+
 	if old != nil && old.conn != s.conn {
-		r.endSession(who)
+		r.endSession(s.member)
 	}
-	return s, nil
+	if loser != nil {
+		r.endYielded(loser)
+	}
+	return s, r.logNoRoom(err)
+}
+
+// updateSession adds and forgets partitions, and returns all that the session has then.
+func (r *shareRequest) updateSession(s *shareSession, add, forget []partition.Key) ([]partition.Key, error) {
+	keys, losers, err := r.sessions.update(s, add, forget)
+	for _, loser := range losers {
+		r.endYielded(loser)
+	}
+	return keys, r.logNoRoom(err)
+}
+
+// endYielded releases the records of a session that had to make room.
+func (s *Shares) endYielded(loser *shareSession) {
+	s.endSession(loser.member)
+	if _, ok := s.sessionLog.admit("ended "+loser.owner[0], s.h.o.Now()); ok {
+		s.h.o.Logger.Warn("a share session was ended to make room for a client that has fewer; see group.share.max.share.sessions",
+			"principal", loser.owner[0], "remote", loser.owner[2], "group", loser.member.group)
+	}
+}
+
+// logNoRoom tells the operator of a client that is refused a session. It returns its argument.
+func (r *shareRequest) logNoRoom(err error) error {
+	if !errors.Is(err, kerr.ShareSessionLimitReached) {
+		return err
+	}
+
+	if _, ok := r.sessionLog.admit("refused "+r.wire.Principal.Name, r.h.o.Now()); ok {
+		r.h.o.Logger.Warn("a share session is refused", "principal", r.wire.Principal.Name, "remote", r.wire.Remote(), "group", r.group, "error", err)
+	}
+	return err
+}
+
+// add enters a session in place of its member's old one, or if the table is full in place of one
+// whose owner has more. closed is called when the session's connection ends.
+func (t *shareSessions) add(s *shareSession, most int, closed func()) (old, loser *shareSession, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	old = t.byMember[s.member]
+	if old == nil && len(t.byMember) >= most {
+		loser, _ = t.held.yieldSession(s.owner)
+		if loser == nil {
+			return nil, nil, kafkaerr.New(kerr.ShareSessionLimitReached, fmt.Sprintf("the broker has %d share sessions: raise group.share.max.share.sessions", most))
+		}
+	}
+	t.removeLocked(old)
+	t.removeLocked(loser)
+
+	t.byMember[s.member] = s
+	t.held.set(s.owner, s, 0)
+	s.stop = context.AfterFunc(s.conn, closed)
+	return old, loser, nil
 }
 
 // resume returns the member's session, and checks and advances its epoch.
@@ -94,52 +143,91 @@ func (t *shareSessions) resume(who shareMember, epoch int32) (*shareSession, err
 	return s, nil
 }
 
-// update adds and forgets partitions, and returns all that the session has then.
-func (t *shareSessions) update(s *shareSession, add, forget []partition.Key) ([]partition.Key, error) {
+// update adds and forgets partitions. It returns all that the session has then, and the sessions
+// that it has removed to make room.
+func (t *shareSessions) update(s *shareSession, add, forget []partition.Key) (keys []partition.Key, losers []*shareSession, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s.closed.Load() {
-		return nil, kerr.ShareSessionNotFound
+		return nil, nil, kerr.ShareSessionNotFound
 	}
+
+	before := len(s.list)
 	for _, key := range add {
-		if s.has[key] {
-			continue
+		if !s.has[key] && len(s.list) <= maxPartitionsPerSession {
+			s.has[key], s.list = true, append(s.list, key)
 		}
-		if len(s.list) >= maxPartitionsPerSession || t.partitions >= maxSessionPartitions {
-			return nil, kafkaerr.New(kerr.ShareSessionLimitReached, fmt.Sprintf(
-				"a share session may have %d partitions, and all of a broker %d", maxPartitionsPerSession, maxSessionPartitions))
-		}
-		s.has[key], s.list = true, append(s.list, key)
-		t.partitions++
 	}
+
+	if growth := len(s.list) - before; growth > 0 {
+		losers, err = t.makeRoomLocked(s, growth)
+	}
+	if err != nil {
+		s.keepFirst(before)
+		return nil, losers, err
+	}
+
 	for _, key := range forget {
 		delete(s.has, key)
 	}
-	if gone := len(s.list) - len(s.has); gone > 0 {
+	if len(s.list) > len(s.has) {
 		s.list = slices.DeleteFunc(slices.Clone(s.list), func(key partition.Key) bool { return !s.has[key] })
-		t.partitions -= gone
+		s.keepFirst(len(s.list))
 	}
-	return s.list, nil
+
+	if len(s.list) != before {
+		t.held.set(s.owner, s, len(s.list))
+	}
+	return s.list, losers, nil
+}
+
+// keepFirst cuts the session down to n partitions. It copies them, since neither a slice nor a map
+// shrinks by itself.
+func (s *shareSession) keepFirst(n int) {
+	s.list = slices.Clone(s.list[:n])
+	s.has = make(map[partition.Key]bool, n)
+	for _, key := range s.list {
+		s.has[key] = true
+	}
+}
+
+// makeRoomLocked removes sessions of owners who have more, until the partitions fit that a session
+// has just got.
+func (t *shareSessions) makeRoomLocked(s *shareSession, growth int) (losers []*shareSession, err error) {
+	fits := len(s.list) <= maxPartitionsPerSession
+	for fits && t.held.partitions+growth > maxSessionPartitions {
+		var loser *shareSession
+		if loser, fits = t.held.yieldPartitions(s.owner, growth); fits {
+			t.removeLocked(loser)
+			losers = append(losers, loser)
+		}
+	}
+
+	if !fits {
+		err = kafkaerr.New(kerr.ShareSessionLimitReached, fmt.Sprintf(
+			"a share session may have %d partitions, and all of a broker %d", maxPartitionsPerSession, maxSessionPartitions))
+	}
+	return losers, err
 }
 
 // removeLocked takes a session out of the table, and returns false if it was not there.
-func (t *shareSessions) removeLocked(who shareMember, s *shareSession) bool {
-	if s == nil || t.byMember[who] != s {
+func (t *shareSessions) removeLocked(s *shareSession) bool {
+	if s == nil || t.byMember[s.member] != s {
 		return false
 	}
 	s.stop()
 	s.closed.Store(true)
-	delete(t.byMember, who)
-	t.partitions -= len(s.list)
+	delete(t.byMember, s.member)
+	t.held.remove(s.owner, s)
 	return true
 }
 
 // closeSession ends a session and releases its member's records, unless it has been replaced.
-func (s *Shares) closeSession(who shareMember, session *shareSession) {
+func (s *Shares) closeSession(session *shareSession) {
 	s.sessions.mu.Lock()
-	removed := s.sessions.removeLocked(who, session)
+	removed := s.sessions.removeLocked(session)
 	s.sessions.mu.Unlock()
 	if removed {
-		s.endSession(who)
+		s.endSession(session.member)
 	}
 }

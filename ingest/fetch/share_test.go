@@ -77,7 +77,7 @@ func startShares(t *testing.T, guard wire.Guard) *shareServer {
 	s.replica = s.Cluster.Replicas[s.row.Shards[0]]
 	t.Cleanup(func() {
 		eventually(t, "the sessions have ended with their connections", func() bool { return s.shares.Stats().Sessions == 0 })
-		if s.shares.Close(); s.shares.partitions.spans.Load() != 0 || s.shares.partitions.count != 0 || s.shares.sessions.partitions != 0 {
+		if s.shares.Close(); s.shares.partitions.spans.Load() != 0 || s.shares.partitions.count != 0 || s.shares.sessions.held.partitions != 0 {
 			t.Errorf("spans, open partitions or those of sessions are still counted: %+v", s.shares)
 		}
 	})

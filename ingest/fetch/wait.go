@@ -182,6 +182,7 @@ func (p *poll) charge() bool {
 		return false
 	}
 	p.charged = n
+	p.req.wire.Forget()
 	return true
 }
 

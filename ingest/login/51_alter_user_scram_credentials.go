@@ -21,7 +21,7 @@ import (
 // Each user has a result of its own, and one change at most, as in Kafka with KRaft. A
 // change counts for logins from then on; sessions that have begun go on.
 func alterUserScramCredentialsAPI(u users) wire.API {
-	return wire.Handle(wire.API{Key: 51, Name: "AlterUserScramCredentials"}, kmsg.NewPtrAlterUserSCRAMCredentialsRequest, u.handleAlter)
+	return wire.Handle(wire.API{Key: 51, Name: "AlterUserScramCredentials", EntryBytes: 2048}, kmsg.NewPtrAlterUserSCRAMCredentialsRequest, u.handleAlter)
 }
 
 // alterWait bounds a request, which has no time-out of its own: less than clients wait.

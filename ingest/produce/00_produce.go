@@ -24,7 +24,7 @@ const (
 // old librdkafka takes that for the sign that a broker knows the codecs. A request below
 // minVersion closes the connection.
 func (h *Handler) API() wire.API {
-	api := wire.API{Key: 0, Name: "Produce", Min: 0, Served: minVersion, Max: maxVersion, Records: true, Shape: wire.ProduceShape}
+	api := wire.API{Key: 0, Name: "Produce", Min: 0, Served: minVersion, Max: maxVersion, Records: true, Shape: wire.ProduceShape, EntryBytes: handledEntryBytes}
 	return wire.Handle(api, kmsg.NewPtrProduceRequest, h.handle)
 }
 
@@ -54,6 +54,7 @@ func (h *Handler) produce(req *request) error {
 	}
 	v := h.newValidator(req)
 	batches := v.validate()
+	req.wire.Shrink(req.wire.Keeps) // From here on it may wait for shards, and other requests need the rest.
 	h.startTimeout(req)
 	h.propose(req, batches.ready)
 	h.propose(req, h.join(req, batches.joining))

@@ -10,6 +10,8 @@ const (
 	// entryBytes is the memory that a topic or partition of a request takes until the response
 	// has been sent.
 	entryBytes = 200
+	// handledEntryBytes is what it may take while the handler runs, garbage included.
+	handledEntryBytes = 1792
 	// maxBadRecords is how many records a response names before further batches name only their
 	// first. Each takes badRecordBytes, and may be a single byte of a compressed batch.
 	maxBadRecords  = 8192

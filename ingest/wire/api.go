@@ -1,6 +1,11 @@
 package wire
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"cmp"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
 
 // maxKey is the largest API key that may be registered.
 const maxKey = 92
@@ -18,6 +23,9 @@ type API struct {
 	Records bool
 	// Shape, if set, judges a request's body before it is decoded.
 	Shape func(body []byte, version int16) error
+	// EntryBytes is what the handler may allocate for each element of the request's arrays, with
+	// its part of the response. 0 is a default that suits most.
+	EntryBytes int
 	// Hidden: answered, but not advertised.
 	Hidden bool
 	// New returns an empty request to decode into.
@@ -25,6 +33,25 @@ type API struct {
 	// Handle answers the request, now or later, exactly once. It runs on the
 	// connection's reader.
 	Handle func(r *Request)
+
+	// layouts has one for each version. It is learned when that version first comes.
+	layouts []func() *layout
+}
+
+// withDefaults returns the API as a server's table has it.
+func (a API) withDefaults() *API {
+	a.Served = max(a.Served, a.Min)
+	a.EntryBytes = cmp.Or(a.EntryBytes, defaultEntryBytes)
+
+	a.layouts = nil
+	for version := range a.Max + 1 {
+		a.layouts = append(a.layouts, sync.OnceValue(func() *layout {
+			empty := a.New()
+			empty.SetVersion(version)
+			return layoutOf(empty)
+		}))
+	}
+	return &a
 }
 
 // Handle completes a with the handler of a typed request.

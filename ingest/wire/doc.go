@@ -10,8 +10,8 @@
 //	login     TLS, then SASL, as the listener has it. Until both are passed the connection
 //	          is a stranger: it is answered ApiVersions and SASL alone, has little time,
 //	          and takes nothing that others could wait for (login.go, strangers.go)
-//	reader    size → key and version → memory for the body → body → memory for what
-//	          decoding makes of it → header → shape → kmsg decode (reader.go)
+//	reader    size → key and version → memory for the body → body → header → shape →
+//	          memory for what decoding and handling make of it → kmsg decode (reader.go)
 //	quotas    a connection whose client is beyond one is not read for a time (throttle.go)
 //	handler   its place in the connection's FIFO is taken; it runs on the reader, or
 //	          waits on a goroutine of its own (Request.Go)
@@ -22,7 +22,7 @@
 //
 // The order matters: whatever a step costs has been bounded by the ones before it. A
 // body is not read before its bytes are granted, and nothing is allocated for a list
-// before its length has been compared with a bound (shape.go), since a frame of
+// before the whole request has been measured and charged (footprint.go), since a frame of
 // 100 MiB can announce 30 million topics.
 //
 // What clients can hold of the broker's memory:

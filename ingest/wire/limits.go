@@ -2,7 +2,7 @@ package wire
 
 import "time"
 
-// LeastRequestMemory is room for one request without records, whatever it says.
+// LeastRequestMemory is room for the largest frame without records.
 const LeastRequestMemory = maxSmallFrame * decodeFactor
 
 // Every bound of this package, in one place, with its reason.
@@ -10,15 +10,26 @@ const (
 	// maxSmallFrame bounds a request that carries no records, unless there is memory to decode a larger one. A fetch of
 	// 100,000 partitions takes 3.3 MB.
 	maxSmallFrame = 8 << 20
-	// decodeFactor is charged to the byte budget for each byte of a request
-	// without records: decoding makes Go values of several times its size.
+	// decodeFactor is charged for each byte of a request's strings, with the body: handlers copy
+	// them into keys, messages and the response.
 	decodeFactor = 16
+	// defaultEntryBytes is API.EntryBytes unless that is set.
+	defaultEntryBytes = 768
+	// stringBytes is what a decoded string takes beside its bytes, if it is nullable.
+	stringBytes = 16
+	// tagsBytes is the map that the decoder makes for a structure's tagged fields. tagFactor is
+	// charged for each of their bytes, since a field that is known may hold further ones.
+	tagsBytes = 400
+	tagFactor = 64
+	// smallListing is what decoding and handling may take of a request with records that is not
+	// charged for them. Most produce requests stay below it, and so save the budget's lock.
+	smallListing = 16 << 10
 	// smallRequest is the largest request that may use the reserve for small ones.
 	smallRequest = 64 << 10
 	// minFrame is the smallest request: key, version, correlation id, null client id.
 	minFrame = 10
-	// maxTags bounds the tagged fields of a request header and of each entry
-	// of a produce request. No client sends more than two.
+	// maxTags bounds the tagged fields of a request header and of each structure
+	// in a request. No client sends more than two.
 	maxTags = 64
 	// maxClientID bounds what a client may name itself; it appears in logs.
 	maxClientID = 1 << 10

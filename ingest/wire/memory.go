@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"golang.org/x/sync/semaphore"
@@ -42,12 +43,15 @@ func (b *budget) give(n int64) {
 }
 
 // requestMemory is queued.max.request.bytes in parts. A request takes its body's
-// bytes before they are read, and what decoding makes of them once they are all
+// bytes before they are read, and what decoding and handling make of them once they are all
 // there: two parts, so that nobody who holds one waits for somebody who waits for
 // the other. Each has a reserve for small requests alone, which pass when large
 // ones have used up the rest: heartbeats decide who is alive.
 type requestMemory struct {
 	bodies, decoded memoryPart
+	// listings stands in for decoded for requests with records. They may wait long for a shard,
+	// and must neither hold up the others nor wait for them.
+	listings *budget
 }
 
 type memoryPart struct{ all, small *budget }
@@ -55,9 +59,43 @@ type memoryPart struct{ all, small *budget }
 func newRequestMemory(total int64) requestMemory {
 	share := total / 64
 	return requestMemory{
-		bodies:  memoryPart{newBudget(40 * share), newBudget(share)},
-		decoded: memoryPart{newBudget(16 * share), newBudget(7 * share)},
+		bodies:   memoryPart{newBudget(40 * share), newBudget(share)},
+		decoded:  memoryPart{newBudget(16 * share), newBudget(4 * share)},
+		listings: newBudget(3 * share),
 	}
+}
+
+// chargeDecoding waits for n bytes for decoding and handling a request of the given size.
+//
+// One that needs more than its whole part takes that, and borrows the rest from the bodies' part.
+// It cannot wait there, since others who hold bodies wait for what it has.
+func (f *frame) chargeDecoding(ctx context.Context, a *API, size int, n int64) (err error) {
+	m := &f.srv.requests
+	part := m.decoded
+	if a.Records {
+		if n <= smallListing {
+			return nil
+		}
+		part = memoryPart{all: m.listings}
+	}
+
+	lender := m.bodies.all
+	if most := part.all.total + lender.total*3/4; n > most {
+		return fmt.Errorf("its entries would take %d MiB of memory, expected at most %d: split the request, or raise queued.max.request.bytes", n>>20, most>>20)
+	}
+
+	small := !a.Records && size <= smallRequest && n <= part.small.total/2
+	f.decoded, err = part.take(ctx, small, n)
+	lacking := n - f.decoded.n
+	if err != nil || lacking == 0 {
+		return err
+	}
+
+	if !lender.sem.TryAcquire(lacking) {
+		return fmt.Errorf("its entries would take %d MiB of memory, which other requests hold: try again, or raise queued.max.request.bytes", n>>20)
+	}
+	f.borrowed = charge{lender, lacking}
+	return nil
 }
 
 // charge is what a request has taken of a budget.
@@ -76,11 +114,10 @@ func (c *charge) keep(n int64) {
 	}
 }
 
-// take charges n bytes for a request of the given size, to the reserve when the
-// part is used up and the request is small.
-func (p *memoryPart) take(ctx context.Context, size int, n int64) (charge, error) {
+// take charges n bytes, to the reserve when the part is used up and the request is small.
+func (p *memoryPart) take(ctx context.Context, small bool, n int64) (charge, error) {
 	from := p.all
-	if size <= smallRequest {
+	if small {
 		if n = min(n, from.total); from.sem.TryAcquire(n) {
 			return charge{from, n}, nil
 		}
@@ -99,8 +136,8 @@ func (b *budget) whole() bool {
 	return true
 }
 
-func (m *requestMemory) budgets() [4]*budget {
-	return [4]*budget{m.bodies.all, m.bodies.small, m.decoded.all, m.decoded.small}
+func (m *requestMemory) budgets() []*budget {
+	return []*budget{m.bodies.all, m.bodies.small, m.decoded.all, m.decoded.small, m.listings}
 }
 
 // whole tells whether no request holds memory.

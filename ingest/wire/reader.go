@@ -79,10 +79,9 @@ func (c *reader) next() (*Request, error) {
 	if most := max(maxSmallFrame, c.srv.o.RequestMemory/4/decodeFactor); !a.Records && int64(size) > most {
 		return nil, fmt.Errorf("request: %s of %d bytes, expected at most %d (a 64th of queued.max.request.bytes)", a.Name, size, most)
 	}
-	if r.frame, err = c.readBody(size, key, version, a.Records); err != nil {
+	if r.frame, err = c.readBody(size, key, version); err != nil {
 		return nil, err
 	}
-	r.received, r.handling = c.srv.o.Now(), r.Working()
 	if err := r.parse(); err != nil {
 		r.frame.release()
 		return nil, fmt.Errorf("request: %s version %d: %w", a.Name, version, err)
@@ -175,6 +174,7 @@ type frame struct {
 	srv           *Server
 	buf           *[]byte
 	body, decoded charge
+	borrowed      charge // what decoding takes beyond its part
 	refs          atomic.Int32
 }
 
@@ -190,6 +190,7 @@ func (f *frame) release() {
 	if n := f.refs.Add(-1); n == 0 {
 		f.srv.Buffers.Put(f.buf)
 		f.body.release()
+		f.borrowed.release()
 		f.decoded.release()
 		f.buf = nil
 	}
@@ -198,7 +199,7 @@ func (f *frame) release() {
 // readBody reads the frame into a pooled buffer, which begins with key and
 // version as the frame does. Nothing is charged for a request that does not
 // come: its first bytes wait in the connection's own buffer.
-func (c *reader) readBody(size int, key, version int16, records bool) (*frame, error) {
+func (c *reader) readBody(size int, key, version int16) (*frame, error) {
 	if c.login.stranger() {
 		return c.readUncharged(size, byte(key>>8), byte(key), byte(version>>8), byte(version))
 	}
@@ -211,7 +212,7 @@ func (c *reader) readBody(size int, key, version int16, records bool) (*frame, e
 			return nil, fmt.Errorf("request body of %d bytes: %w", size, err)
 		}
 	}
-	body, err := memory.bodies.take(c.ctx, size, int64(size))
+	body, err := memory.bodies.take(c.ctx, size <= smallRequest, int64(size))
 	if err != nil {
 		return nil, err
 	}
@@ -220,10 +221,7 @@ func (c *reader) readBody(size int, key, version int16, records bool) (*frame, e
 	b := *f.buf
 	binary.BigEndian.PutUint16(b, uint16(key))
 	binary.BigEndian.PutUint16(b[2:], uint16(version))
-	if err = c.fill(b[4:], body.from); err == nil && !records {
-		f.decoded, err = memory.decoded.take(c.ctx, size, int64(size)*(decodeFactor-1))
-	}
-	if err != nil {
+	if err := c.fill(b[4:], body.from); err != nil {
 		f.release()
 		return nil, fmt.Errorf("request body of %d bytes: %w", size, err)
 	}

@@ -29,7 +29,7 @@ type Request struct {
 	// before they answer.
 	Failed bool
 	// Keeps is how many bytes of the request an answer keeps that FinishLater has given. It begins
-	// as all that decoding may have made; handlers of requests with records set it.
+	// as all that decoding may have made; handlers of requests with records add to it.
 	Keeps int
 	// Span is nil unless Trace has chosen this request.
 	Span *trace.Span
@@ -65,7 +65,7 @@ type answer struct {
 	gone     func() // see Gone
 }
 
-// parse fills the request from its frame.
+// parse fills the request from its frame, once there is memory for that.
 func (r *Request) parse() error {
 	r.Message = r.api.New()
 	r.Message.SetVersion(r.Version)
@@ -73,19 +73,46 @@ func (r *Request) parse() error {
 	if err != nil {
 		return err
 	}
-	if r.Version > r.api.Max || r.Version < r.api.Min {
-		return nil // ApiVersions only: the body's layout is not known
+
+	known := r.Version >= r.api.Min && r.Version <= r.api.Max // Only ApiVersions comes in others.
+	if known {
+		err = r.reserve(body)
 	}
+
+	// The wait for memory counts neither as latency nor against a quota.
+	r.received, r.handling = r.conn.srv.o.Now(), r.Working()
+	if err != nil || !known {
+		return err
+	}
+	return r.decode(body)
+}
+
+// reserve checks the body's shape, and waits for the memory that decoding and handling it may take.
+func (r *Request) reserve(body []byte) error {
 	if r.api.Shape != nil {
 		if err := r.api.Shape(body, r.Version); err != nil {
 			return err
 		}
 	}
-	if !r.api.Records {
-		r.Keeps = r.Size * decodeFactor
+
+	found, err := r.api.layouts[r.Version]().measure(body, r.Message.IsFlexible())
+	if err != nil {
+		return err
 	}
-	return r.decode(body)
+	r.Keeps = int(found.values)
+	if !r.api.Records {
+		r.Keeps += r.Size * decodeFactor
+	}
+
+	if r.conn.login.stranger() {
+		return nil // Its frames are small, and nobody may have to wait for it.
+	}
+	return r.frame.chargeDecoding(r.conn.ctx, r.api, r.Size, found.charge(r.api))
 }
+
+// Charged is how many bytes of queued.max.request.bytes the request holds. It is for the handler,
+// before it returns.
+func (r *Request) Charged() int64 { return r.frame.body.n + r.frame.decoded.n + r.frame.borrowed.n }
 
 // parseHeader reads the request header that follows the frame's size, and returns
 // the body.
@@ -186,7 +213,10 @@ func (r *Request) Release() { r.frame.release() }
 
 // Shrink says that decoding has made no more than so many bytes of the request. It is
 // for those that may wait for others, which need room as well.
-func (r *Request) Shrink(bytes int) { r.frame.decoded.keep(int64(bytes)) }
+func (r *Request) Shrink(bytes int) {
+	r.frame.borrowed.keep(max(int64(bytes)-r.frame.decoded.n, 0))
+	r.frame.decoded.keep(int64(bytes))
+}
 
 // Gone has fn called when the answer has left, or will never leave. It is called once
 // for a request, by its handler before it answers.

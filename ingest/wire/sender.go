@@ -21,6 +21,9 @@ type Sender struct {
 // ClientHost is the client's address, without its port.
 func (s *Sender) ClientHost() string { return hostOf(s.conn.remote) }
 
+// Remote is the client's address with its port, which tells its connections apart.
+func (s *Sender) Remote() string { return s.conn.remote }
+
 // Software is the name that the client's software has given itself (KIP-511); empty if
 // none.
 func (s *Sender) Software() string {

@@ -77,8 +77,7 @@ func New(o Options) *Server {
 // Register adds APIs, before the first Serve.
 func (s *Server) Register(apis []API) {
 	for _, a := range apis {
-		a.Served = max(a.Served, a.Min)
-		s.table[a.Key] = &a
+		s.table[a.Key] = a.withDefaults()
 	}
 }
 

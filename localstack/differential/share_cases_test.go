@@ -15,7 +15,7 @@ import (
 var shareCases = map[string]func(*script){
 	"sessions": sessions, "session-partitions": sessionPartitions, "odd-fetches": oddFetches, "closing": closing,
 	"types": ackTypes, "malformed": malformed, "owners": owners, "renewing": renewing, "expiry": expiry,
-	"modes": modes, "failing": failing, "window": window, "latest": latest, "lag": lag,
+	"modes": modes, "failing": failing, "window": window, "latest": latest, "added": added, "lag": lag,
 	"committed": func(s *script) { isolation(s, "read_committed") }, "uncommitted": func(s *script) { isolation(s, "read_uncommitted") },
 	"log-start": logStart, "heartbeats": heartbeats, "altering": altering, "deleting": deleting, "other-kinds": otherKinds,
 }
@@ -309,6 +309,27 @@ func latest(s *script) {
 	s.produce(1, 5)
 	s.set("auto.offset.reset=by_duration:P10000D")
 	a.fetch("by a duration that covers all", from(1))
+}
+
+func added(s *script) {
+	s.begin("auto.offset.reset=latest")
+	grow := &kmsg.CreatePartitionsRequest{TimeoutMillis: 9000, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: s.name, Count: 4}}}
+	s.note("adding a partition", "%d", ask[*kmsg.CreatePartitionsResponse](s, s.side, grow).Topics[0].ErrorCode)
+
+	idle := s.worker("idle")
+	s.until("the partition is assigned", func() error {
+		resp := idle.heartbeat(idle.memberEpoch, []string{s.name})
+		if a := resp.Assignment; a == nil || len(a.TopicPartitions) == 0 || len(a.TopicPartitions[0].Partitions) < 4 {
+			return fmt.Errorf("error code %d, assignment %v", resp.ErrorCode, a)
+		}
+		return nil
+	})
+
+	s.produce(2, 5)
+	s.produce(3, 5)
+	a := s.worker("a")
+	a.fetch("of a partition that was there", from(2))
+	a.fetch("of the added partition", from(3))
 }
 
 func lag(s *script) {

@@ -41,8 +41,10 @@ type script struct {
 	name    string
 	lines   []observation
 	workers map[string]*worker
-	ends    [3]int64 // of the partitions
-	markers []int64  // of transactions, in partition 0
+	ends    [4]int64 // of the partitions; the last is for one that is added
+	// deliveryLimit, if set, has drain end each record that comes for its last attempt.
+	deliveryLimit int16
+	markers       []int64 // of transactions, in partition 0
 }
 
 // observation is what one response means. Its label is the same on both sides.
@@ -366,8 +368,22 @@ func (w *worker) drain(label string, options ...fetchOption) {
 				}
 			}
 		}
+		w.endLastAttempts()
 	}
 	w.note("drain "+label, "%s", cmp.Or(strings.TrimSpace(ranges(all)+failures), "nothing"))
+}
+
+// endLastAttempts accepts or releases the records that are at the delivery limit. We give a member
+// only one of them at a time, so a drain would otherwise stop at the first.
+func (w *worker) endLastAttempts() {
+	for _, offset := range slices.Sorted(maps.Keys(w.held)) {
+		if w.deliveryLimit == 0 || w.held[offset] < w.deliveryLimit {
+			continue
+		}
+		delete(w.held, offset)
+		outcome := []int8{accept, release}[offset%2]
+		w.unnoted(func() { w.ack("a last attempt", span(offset, offset, outcome)) })
+	}
 }
 
 // ack notes the response to a ShareAcknowledge for partition 0.

@@ -52,10 +52,10 @@ var shareRules = map[string]map[string]string{
 		"deleting: drain after deleting the offsets":               "0-4x1",
 		"deleting: acknowledge closing after deleting the offsets": "0: ok",
 	},
-	"deleted records are not delivered, though their batch is": {"log-start: drain from the middle of a batch": "15-39x1"},
-	"a lag is never negative":                                  {"altering: offsets beyond the end": "@/0 start 50 lag 0"},
-	"a member id may be longer than a UUID":                    {"odd-fetches: fetch with a long member id": "0: 35-39x1"},
-	"the first batch comes whatever its size, as in Fetch":     {"odd-fetches: fetch of no bytes": "0: 65-69x1"},
+	"deleted records are not delivered, though their batch is":                 {"log-start: drain from the middle of a batch": "15-39x1"},
+	"a lag is never negative":                                                  {"altering: offsets beyond the end": "@/0 start 50 lag 0"},
+	"a member id may be longer than a UUID":                                    {"odd-fetches: fetch with a long member id": "0: 35-39x1"},
+	"an added partition is read from its start, as in Kafka 4.4 (KAFKA-20742)": {"added: fetch of the added partition": "3: 0-4x1"},
 }
 
 // TestDifferentialShares runs the written cases and random ones on both sides, and compares
@@ -138,7 +138,8 @@ const randomSteps = 50
 // both sides have the same state after each step, however they cut their responses.
 func randomCase(s *script, rng *rand.Rand) {
 	g := &generator{rng: rng}
-	settings := []string{fmt.Sprint("delivery.count.limit=", pick(g, 2, 3, 5)), "record.lock.duration.ms=60000", "isolation.level=" + pick(g, "read_committed", "read_uncommitted")}
+	s.deliveryLimit = pick[int16](g, 2, 3, 5)
+	settings := []string{fmt.Sprint("delivery.count.limit=", s.deliveryLimit), "record.lock.duration.ms=60000", "isolation.level=" + pick(g, "read_committed", "read_uncommitted")}
 	s.note("settings", "%v", settings)
 	s.begin(settings...)
 	s.produce(0, 1)

@@ -30,7 +30,7 @@ func NewServer(cluster *Cluster, o wire.Options) *Server {
 	s := &Server{Cluster: cluster, Cold: NewCold(), Logs: &wiretest.Log{}}
 	s.Partitions = &backend.Partitions{Cluster: cluster, Replicas: cluster, Cold: s.Cold}
 	s.Logger = slog.New(slog.NewTextHandler(s.Logs, nil))
-	o.MaxRequestBytes, o.RequestMemory, o.MaxIdle = 16<<20, cmp.Or(o.RequestMemory, 256<<20), 10*time.Minute
+	o.MaxRequestBytes, o.RequestMemory, o.MaxIdle = 16<<20, cmp.Or(o.RequestMemory, 512<<20), 10*time.Minute
 	o.Logger, o.Now = s.Logger, time.Now
 	o.Limits = func(string, string) wire.Limits {
 		return wire.Limits{All: wire.NoLimit, OnListener: wire.NoLimit, FromHost: wire.NoLimit, Rate: wire.NoLimit, RateOnListener: wire.NoLimit}
