@@ -8,12 +8,12 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 
 	"github.com/youmark/pkcs8"
 
+	"thermocline/cmd/text"
 	"thermocline/wal/vfs"
 )
 
@@ -73,7 +73,7 @@ func (s Source) read() (c contents, err error) {
 		err = cmp.Or(err, failed)
 		return string(b)
 	}
-	c = contents{get(s.Key, vfs.ReadSecret), get(s.Chain, os.ReadFile), get(s.Authorities, os.ReadFile)}
+	c = contents{get(s.Key, vfs.ReadSecret), get(s.Chain, text.ReadFile), get(s.Authorities, text.ReadFile)}
 	return c, err
 }
 

@@ -115,7 +115,7 @@ var (
 
 // loadProperties reads a file as Java does: of two values for one key, the last counts.
 func loadProperties(path string) (map[string]string, error) {
-	raw, err := os.ReadFile(path)
+	raw, err := text.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,7 @@ var (
 
 // readFile returns a file's settings by their dotted names. It is YAML, or Java's properties.
 func readFile(path string) (map[string]string, error) {
-	raw, err := os.ReadFile(path)
+	raw, err := text.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}

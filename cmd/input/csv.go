@@ -25,6 +25,7 @@ type table struct {
 	isNumber  []bool
 	key, time int // columns, or -1
 	object    []byte
+	cells     []Cell
 }
 
 // readCSV makes a JSON object of each row. Cells stay text unless their column is named in
@@ -52,7 +53,7 @@ func (in *reading) readCSV(r io.Reader) error {
 			continue
 		}
 		if guess := text.Guess(rows.buffer); guess != "" {
-			return notUTF8(at.String(), guess)
+			return text.NotUTF8(at.String(), guess)
 		}
 		if t.names == nil {
 			if err := t.header(cells, line, d.titled); err != nil {
@@ -91,7 +92,7 @@ func (in *reading) openRows(lines *text.Lines) (*rows, dialect, error) {
 	}
 	if len(sample) > 0 {
 		if guess := text.Guess(sample[0]); guess != "" {
-			return nil, dialect{}, notUTF8("line 1", guess)
+			return nil, dialect{}, text.NotUTF8("line 1", guess)
 		}
 	}
 	d, err := in.sniff(sample)
@@ -118,6 +119,42 @@ func (in *reading) openRows(lines *text.Lines) (*rows, dialect, error) {
 // dataCell matches numbers and dates, which are seldom the names of columns.
 var dataCell = regexp.MustCompile(`^[+-]?\d[\d.,:/TZ +-]*$`)
 
+// valuesAmong returns the cells of a row that are numbers or dates.
+func valuesAmong(cells [][]byte) (values []string) {
+	for _, cell := range cells {
+		if cell = bytes.TrimSpace(cell); dataCell.Match(cell) {
+			values = append(values, string(cell))
+		}
+	}
+
+	return values
+}
+
+// areYears reports whether values are three years or more that follow each other, up or down, as the
+// columns of statistics do. Two might be the beginning and the end of something.
+func areYears(values []string) bool {
+	var years []int
+	for _, value := range values {
+		year, err := strconv.Atoi(value)
+		if err != nil || year < 1900 || year > 2100 {
+			return false
+		}
+		years = append(years, year)
+	}
+	if len(years) < 3 {
+		return false
+	}
+
+	step := years[1] - years[0]
+	for i := 1; i < len(years); i++ {
+		if years[i]-years[i-1] != step {
+			return false
+		}
+	}
+
+	return step == 1 || step == -1
+}
+
 func (t *table) header(cells [][]byte, line int, titled bool) error {
 	t.headerLine = line
 	if t.Columns != nil {
@@ -125,11 +162,13 @@ func (t *table) header(cells [][]byte, line int, titled bool) error {
 	}
 	var names []string
 	for _, cell := range cells[:filled(cells)] {
-		name := strings.TrimSpace(string(cell))
-		if t.HeaderLine == 0 && dataCell.MatchString(name) {
-			return fmt.Errorf("expected the names of the columns, found the value %q. If there is no header, name the columns with --columns; if this is the header, give --header-line %d", name, line)
+		names = append(names, strings.TrimSpace(string(cell)))
+	}
+	if values := valuesAmong(cells); t.HeaderLine == 0 && values != nil {
+		if !areYears(values) {
+			return fmt.Errorf("expected the names of the columns, found the value %q. If there is no header, name the columns with --columns; if this is the header, give --header-line %d", values[0], line)
 		}
-		names = append(names, name)
+		t.warn(fmt.Sprintf("line %d is taken as the header, with years as names. If there is no header, name the columns with --columns.", line))
 	}
 	if names[0] == "" { // pandas and R write their index so
 		names[0] = "column1"
@@ -188,6 +227,7 @@ func (t *table) record(cells [][]byte) (r Record, err error) {
 		return r, fmt.Errorf("expected %d cells, found %d. Complete or remove the row, quote cells that contain the delimiter, or correct --delimiter or --header-line", len(t.names), len(cells))
 	}
 	object := append(t.object[:0], '{')
+	t.cells = t.cells[:0]
 	for i, cell := range cells[:len(t.names)] {
 		if t.names[i] == "" {
 			if len(bytes.TrimSpace(cell)) > 0 {
@@ -198,7 +238,9 @@ func (t *table) record(cells [][]byte) (r Record, err error) {
 		if len(object) > 1 {
 			object = append(object, ',')
 		}
-		switch object = append(object, t.prefixes[i]...); {
+		object = append(object, t.prefixes[i]...)
+		start := len(object)
+		switch {
 		case t.isNull(cell):
 			object = append(object, "null"...)
 		case t.isNumber[i]:
@@ -208,14 +250,18 @@ func (t *table) record(cells [][]byte) (r Record, err error) {
 		default:
 			object = appendString(object, cell)
 		}
+		if t.EncodesValues {
+			t.cells = append(t.cells, Cell{Column: t.names[i], Text: cell, JSON: object[start:]})
+		}
 	}
 	t.object = append(object, '}')
-	r.Key, r.Value = t.Key, bytes.Clone(t.object)
+	r.Key, r.Value, r.Cells = t.Key, bytes.Clone(t.object), t.cells
 	if t.key >= 0 && len(cells[t.key]) > 0 && !t.isNull(cells[t.key]) {
 		r.Key = bytes.Clone(cells[t.key])
 	}
 	if t.time >= 0 {
-		r.Timestamp, err = t.timestamp(string(cells[t.time]))
+		r.TimestampText = string(cells[t.time])
+		r.Timestamp, err = t.timestamp(r.TimestampText)
 	}
 	return r, err
 }

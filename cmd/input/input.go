@@ -21,6 +21,17 @@ type Record struct {
 	Key, Value []byte
 	Timestamp  time.Time // zero: now
 	At         Position
+	// TimestampText is what Timestamp was read from.
+	TimestampText string
+	// Cells are those of a row of CSV, with Format.EncodesValues. They are valid until emit returns.
+	Cells []Cell
+}
+
+// Cell is one cell of a row.
+type Cell struct {
+	Column string
+	// Text is the cell as it is written, and JSON the same as it stands in the record's Value.
+	Text, JSON []byte
 }
 
 // Position is where a record begins.
@@ -67,6 +78,10 @@ type Format struct {
 	Columns, NumberColumns []string
 	DecimalComma           bool
 
+	// EncodesValues and EncodesKeys say that a schema will encode them. It has times of its own, and
+	// refuses what is not text.
+	EncodesValues, EncodesKeys bool
+
 	// Limit bounds the bytes of input that are held for one record.
 	Limit int
 }
@@ -91,18 +106,21 @@ func (f *Format) Check() error {
 		return errors.New("--header-line is 1 or more")
 	case f.DecimalComma && f.NumberColumns == nil:
 		return errors.New("--decimal-comma needs --number-columns: other cells stay text, as they are written")
-	case f.Timezone != "" && f.TimestampField == "":
-		return errors.New("--timezone needs --timestamp-field")
+	case f.Timezone != "" && f.TimestampField == "" && !f.encodes():
+		return errors.New("--timezone needs --timestamp-field or --encode")
 	}
 	if err := text.CheckEncoding(f.Encoding); err != nil {
 		return fmt.Errorf("--encoding: %w", err)
 	}
-	_, zoneErr := f.zone()
+	_, zoneErr := f.Zone()
 	_, delimiterErr := f.delimiter()
 	return errors.Join(zoneErr, delimiterErr)
 }
 
-func (f *Format) zone() (*time.Location, error) {
+func (f *Format) encodes() bool { return f.EncodesValues || f.EncodesKeys }
+
+// Zone returns that of Timezone, and nil if there is none.
+func (f *Format) Zone() (*time.Location, error) {
 	if f.Timezone == "" {
 		return nil, nil
 	}
@@ -120,10 +138,12 @@ func (f *Format) zone() (*time.Location, error) {
 // reading is the state of one input.
 type reading struct {
 	*Format
-	emit   func(Record) error
-	warn   func(string)
-	times  times.Parser
-	warned bool // of the encoding
+	emit  func(Record) error
+	warn  func(string)
+	times times.Parser
+	// plainTimes reads what does not fit TimestampFormat, which may be meant for a field of the schema.
+	plainTimes times.Parser
+	warned     bool // of the encoding
 }
 
 // Read calls emit for each record of r, which may keep the record's bytes, and warn with a
@@ -139,7 +159,7 @@ func (f *Format) Read(r io.Reader, emit func(Record) error, warn func(string)) e
 		}
 		return emit(Record{Key: f.Key, Value: b})
 	}
-	zone, err := f.zone()
+	zone, err := f.Zone()
 	if err != nil {
 		return err
 	}
@@ -147,6 +167,7 @@ func (f *Format) Read(r io.Reader, emit func(Record) error, warn func(string)) e
 		return err
 	}
 	in := &reading{Format: f, emit: emit, warn: warn, times: times.Parser{Format: f.TimestampFormat, Zone: zone}}
+	in.plainTimes.Zone = zone
 	switch f.Kind {
 	case "json":
 		return in.readJSON(r)
@@ -202,7 +223,7 @@ func (in *reading) isNull(b []byte) bool { return in.NullValue != nil && string(
 
 // doubtEncoding warns once of bytes that are passed on although they are not UTF-8.
 func (in *reading) doubtEncoding(at Position, b []byte) {
-	if in.warned || in.Encoding == text.Raw {
+	if in.warned || in.Encoding == text.Raw || in.EncodesValues {
 		return
 	}
 	if guess := text.Guess(b); guess != "" {
@@ -211,33 +232,39 @@ func (in *reading) doubtEncoding(at Position, b []byte) {
 	}
 }
 
-// notUTF8 is the error of bytes that have to be text.
-func notUTF8(what, guess string) error {
-	return fmt.Errorf("%s is not UTF-8: name the file's encoding, such as --encoding %s", what, guess)
-}
-
 // latest is the last year whose times Kafka clients in Go can send.
 const latest = 2261
 
 // timestamp reads the value of --timestamp-field.
 func (in *reading) timestamp(s string) (time.Time, error) {
 	t, err := in.times.Parse(s)
+	if err != nil && in.TimestampFormat != "" && in.encodes() {
+		if plain, plainErr := in.plainTimes.Parse(s); plainErr == nil {
+			t, err = plain, nil
+		}
+	}
 	if err == nil {
 		if t.Unix() < 0 || t.Year() > latest {
 			err = fmt.Errorf("timestamp %q is in the year %d: a record's time cannot be before 1970 or after %d", s, t.Year(), latest)
 		}
 		return t, err
 	}
+	if s == "" || s == "null" {
+		return t, fmt.Errorf("%q has no value: with --timestamp-field, every record needs a time", in.TimestampField)
+	}
+	return t, in.AdviseOnTime(err)
+}
+
+// AdviseOnTime adds the flag that settles it to the error of a times.Parser.
+func (f *Format) AdviseOnTime(err error) error {
 	ambiguous, _ := errors.AsType[*times.AmbiguousError](err)
 	switch {
-	case s == "" || s == "null":
-		err = fmt.Errorf("%q has no value: with --timestamp-field, every record needs a time", in.TimestampField)
 	case ambiguous != nil && ambiguous.Formats == nil:
-		err = fmt.Errorf("%w: name the region that uses it, as in --timezone America/Los_Angeles", err)
+		return fmt.Errorf("%w: name the region that uses it, as in --timezone America/Los_Angeles", err)
 	case ambiguous != nil:
-		err = fmt.Errorf("%w: give --timestamp-format '%s'", err, strings.Join(ambiguous.Formats, "' or '"))
-	case in.TimestampFormat == "":
-		err = fmt.Errorf("%w (or give --timestamp-format)", err)
+		return fmt.Errorf("%w: give --timestamp-format '%s'", err, strings.Join(ambiguous.Formats, "' or '"))
+	case f.TimestampFormat == "":
+		return fmt.Errorf("%w (or give --timestamp-format)", err)
 	}
-	return t, err
+	return err
 }

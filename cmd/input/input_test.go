@@ -206,6 +206,40 @@ func TestCSV(t *testing.T) {
 	check(t, Format{Kind: "csv", NumberColumns: []string{"n"}, DecimalComma: true}, example{"k;n\na;1,5\nb;1.234", `{"k":"a","n":1.5}|`, "error: line 3…decimal comma"})
 }
 
+func TestLinesAboveATable(t *testing.T) {
+	const (
+		table = "Date;Text;Amount\n04.03.2026;Rent;-800,00\n05.03.2026;Pay;2000,00\n"
+		rows  = `{"Date":"04.03.2026","Text":"Rent","Amount":"-800,00"}|{"Date":"05.03.2026","Text":"Pay","Amount":"2000,00"}|`
+	)
+	check(t, Format{Kind: "csv"},
+		example{"Account;DE12 3456\nPeriod;March\n\n" + table, rows, "warning: line 4 is taken as the header"},
+		example{"Account;DE12 3456;\nPeriod;March;\n;;\n" + table, rows, "warning: line 4 is taken as the header"},
+		example{"Statement\n" + strings.Repeat("Label;Value\n", 6) + "\n" + table, rows, "warning: line 9 is taken as the header"},
+		example{"Account;DE12 3456\nPeriod;March\n" + table, "", "error: …line 1 and the wider line 3…--header-line"},
+		example{"a,b,c\n1,2,3\n\nw,x,y,z\n4,5,6,7\n", "", "error: …line 1 and the wider line 4"},
+	)
+	check(t, Format{Kind: "csv", HeaderLine: 3}, example{"Account;DE12 3456\nPeriod;March\n" + table, rows, ""})
+}
+
+func TestYearsAsNames(t *testing.T) {
+	check(t, Format{Kind: "csv"},
+		example{"country,2019,2020,2021\nDE,1,2,3", `{"country":"DE","2019":"1","2020":"2","2021":"3"}|`, "warning: line 1…years as names"},
+		example{"Ada,2019,2020\nBob,2001,2007", "", "error: line 1…--header-line 1"},
+		example{"Ada,2019,2020,2024\nBob,2001,2007,2008", "", "error: line 1…--header-line 1"},
+	)
+}
+
+func TestEncodingsOfEastAsia(t *testing.T) {
+	// The second byte of 表 in Shift-JIS is a backslash.
+	check(t, Format{Kind: "csv", Encoding: "Shift_JIS"},
+		example{"a,b\n\x93\x8c\x8b\x9e,\x95\x5c\n", `{"a":"東京","b":"表"}|`, ""},
+		example{"a,b\n1,\x93", "", "error: line 2…no character of Shift_JIS"},
+	)
+	for encoding, text := range map[string]string{"cp932": "\x92\x86", "euc-jp": "\xc3\xe6", "gbk": "\xd6\xd0", "big5": "\xa4\xa4", "euc-kr": "\xf1\xe9"} {
+		check(t, Format{Kind: "lines", Encoding: encoding}, example{text, "中|", ""})
+	}
+}
+
 // endless repeats a text, and fails once far more than a limit has been read.
 type endless struct {
 	text string

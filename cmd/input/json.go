@@ -166,7 +166,7 @@ func (in *reading) readJSON(r io.Reader) error {
 	buffered := bufio.NewReader(r)
 	if start, _ := buffered.Peek(2); bytes.IndexByte(start, 0) >= 0 {
 		start, _ = buffered.Peek(4)
-		return notUTF8("line 1", cmp.Or(text.Guess(start), "utf-16le"))
+		return text.NotUTF8("line 1", cmp.Or(text.Guess(start), "utf-16le"))
 	}
 	tokens := &jsonTokens{nextLine: 1, opens: true, limit: in.Limit}
 	scanner := bufio.NewScanner(buffered)
@@ -237,7 +237,7 @@ func (in *reading) completeJSON(r *Record) error {
 			return missing(r.Value, in.KeyField, "--key-field")
 		}
 		if !utf8.Valid(key) && in.Encoding != text.Raw {
-			return notUTF8("the key", "windows-1252")
+			return text.NotUTF8("the key", "windows-1252")
 		}
 		if string(key) != "null" {
 			if r.Key, err = unquoted(key); err != nil {
@@ -250,7 +250,8 @@ func (in *reading) completeJSON(r *Record) error {
 			return missing(r.Value, in.TimestampField, "--timestamp-field")
 		}
 		if stamp, err = unquoted(stamp); err == nil {
-			r.Timestamp, err = in.timestamp(string(stamp))
+			r.TimestampText = string(stamp)
+			r.Timestamp, err = in.timestamp(r.TimestampText)
 		}
 		if err != nil {
 			return err

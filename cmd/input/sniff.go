@@ -23,6 +23,8 @@ type dialect struct {
 	headerLine int
 	// titled says that text stands above it.
 	titled bool
+	// widerLine, if not 0, looks like the header of a wider table than that of headerLine.
+	widerLine int
 	// width is the most frequent number of cells, and agree the number of rows that have it.
 	width, agree int
 }
@@ -68,7 +70,48 @@ func (in *reading) sniff(sample [][]byte) (dialect, error) {
 	if rival != 0 {
 		return best, fmt.Errorf("line %d: both %q and %q may separate the cells: name one with --delimiter", best.headerLine, best.delimiter, rival)
 	}
+	if best.widerLine != 0 {
+		return best, fmt.Errorf("expected one header, found that line %d and the wider line %d may both be it: name one with --header-line", best.headerLine, best.widerLine)
+	}
 	return best, nil
+}
+
+// sampleRow is what tells a header from the rows around it.
+type sampleRow struct {
+	line          int
+	cells, filled int
+	// names says that the row could be a header: it has no numbers or dates.
+	names bool
+	// apart says that an empty row precedes it.
+	apart bool
+}
+
+// widerHeader finds a table below the supposed header that has more columns than it, and returns the
+// index of that table's header, or -1. So it is with exports that begin with lines of "label;value".
+func widerHeader(all []sampleRow, header int) int {
+	widest := header
+	for i := header; i < len(all); i++ {
+		if all[i].filled > all[widest].filled {
+			widest = i
+		}
+	}
+
+	below, fitting := all[widest+1:], 0
+	for _, row := range below {
+		if row.cells >= all[widest].filled {
+			fitting++
+		}
+	}
+	if widest == header || !all[widest].names || fitting == 0 || fitting*2 < len(below) {
+		return -1
+	}
+
+	return widest
+}
+
+// areLabels reports whether each row is at most a label and its value.
+func areLabels(rows []sampleRow) bool {
+	return !slices.ContainsFunc(rows, func(r sampleRow) bool { return r.filled > 2 })
 }
 
 // tryDialect reads the sample with one delimiter.
@@ -81,15 +124,19 @@ func (in *reading) tryDialect(sample [][]byte, delimiter byte) dialect {
 		}
 		return sample[r.number], nil
 	}
-	type row struct{ line, filled int }
-	var all []row
-	widths, used := map[int]int{}, 0
+	var all []sampleRow
+	widths, used, apart := map[int]int{}, 0, false
 	for r.number = d.headerLine - 1; r.number < len(sample); {
-		if cells, line, err := r.read(); err == nil && filled(cells) > 0 {
-			all = append(all, row{line, filled(cells)})
-			widths[len(cells)]++
-			used = max(used, filled(cells))
+		cells, line, err := r.read()
+		if err != nil || filled(cells) == 0 {
+			apart = err == nil
+			continue
 		}
+
+		values := valuesAmong(cells)
+		all = append(all, sampleRow{line: line, cells: len(cells), filled: filled(cells), names: values == nil || areYears(values), apart: apart})
+		widths[len(cells)]++
+		used, apart = max(used, filled(cells)), false
 	}
 	for width, n := range widths {
 		if width > 1 && (n > d.agree || n == d.agree && width > d.width) {
@@ -101,11 +148,18 @@ func (in *reading) tryDialect(sample [][]byte, delimiter byte) dialect {
 	}
 	// A title has one cell, or far fewer than the table. So has every row of a single column,
 	// in which a delimiter now and then is text.
-	header := slices.IndexFunc(all, func(r row) bool { return r.filled > 1 && r.filled*2 > min(used, d.width) })
+	header := slices.IndexFunc(all, func(r sampleRow) bool { return r.filled > 1 && r.filled*2 > min(used, d.width) })
 	if header < 0 || header > 0 && (d.agree < 2 || d.agree*2 <= len(all)-header) {
 		header, d.width = 0, min(d.width, all[0].filled)
 	}
 	if in.HeaderLine == 0 && in.Columns == nil {
+		switch wider := widerHeader(all, header); {
+		case wider < 0:
+		case all[wider].apart && areLabels(all[:wider]):
+			header, d.width = wider, all[wider].filled
+		default:
+			d.widerLine = all[wider].line
+		}
 		d.headerLine, d.titled = all[header].line, header > 0
 	}
 	line := sample[all[header].line-1]

@@ -2,6 +2,8 @@ package text
 
 import (
 	"fmt"
+	"io"
+	"os"
 	"strings"
 	"unicode/utf8"
 
@@ -19,6 +21,25 @@ type File struct {
 	Text string
 	// Guessed says that it was not Unicode and has been read as Windows-1252.
 	Guessed bool
+}
+
+// maxFileBytes is far more than settings or certificates take. It ends the reading of a wrong or endless file.
+const maxFileBytes = 16 << 20
+
+// ReadFile is os.ReadFile for a file of settings or certificates that a user has named.
+func ReadFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // it is only read
+
+	raw, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if len(raw) > maxFileBytes {
+		return nil, fmt.Errorf("%s: expected at most %d MiB, found more: is it the right file?", path, maxFileBytes>>20)
+	}
+
+	return raw, err
 }
 
 // NewFile decodes a configuration file.

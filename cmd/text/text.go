@@ -35,14 +35,22 @@ var marks = []struct{ bytes, encoding string }{
 
 // CheckEncoding reports whether NewReader knows an encoding.
 func CheckEncoding(name string) error {
+	if multiByte[plainName(name)] != nil {
+		return nil
+	}
+
 	_, err := decoderOf(name)
 	return err
 }
 
+var nameNoise = strings.NewReplacer("-", "", "_", "", " ", "", "cp", "windows", "latin1", "iso88591")
+
+// plainName is the same for all spellings of an encoding's name.
+func plainName(name string) string { return nameNoise.Replace(strings.ToLower(name)) }
+
 // decoderOf returns nil for the encodings whose bytes need no conversion.
 func decoderOf(name string) (decoder, error) {
-	plain := strings.NewReplacer("-", "", "_", "", " ", "", "cp", "windows", "latin1", "iso88591")
-	wanted := plain.Replace(strings.ToLower(name))
+	wanted := plainName(name)
 	switch wanted {
 	case Auto, Raw, "utf8":
 		return nil, nil
@@ -56,11 +64,11 @@ func decoderOf(name string) (decoder, error) {
 		return utf32Of(binary.BigEndian), nil
 	}
 	for _, e := range charmap.All {
-		if page, ok := e.(*charmap.Charmap); ok && plain.Replace(strings.ToLower(page.String())) == wanted {
+		if page, ok := e.(*charmap.Charmap); ok && plainName(page.String()) == wanted {
 			return codePage(page), nil
 		}
 	}
-	return nil, fmt.Errorf("%q is not a known encoding: write auto, raw, utf-8, utf-16le, utf-16be, or a code page such as windows-1252 or iso-8859-15", name)
+	return nil, fmt.Errorf("%q is not a known encoding: write auto, raw, utf-8, utf-16le, utf-16be, or a code page such as windows-1252, iso-8859-15 or shift-jis", name)
 }
 
 func utf16Of(order binary.ByteOrder) decoder {
@@ -132,6 +140,9 @@ func NewReader(r io.Reader, encoding string) (io.Reader, error) {
 			encoding = mark.encoding
 			break
 		}
+	}
+	if charset := multiByte[plainName(encoding)]; charset != nil {
+		return fromMultiByte(br, charset, encoding), nil
 	}
 	decode, err := decoderOf(encoding)
 	if decode == nil {
@@ -206,6 +217,34 @@ func Decode(raw []byte) (string, error) {
 		encoding = guess
 	}
 	return convert(raw, encoding)
+}
+
+// DecodeAs converts a small file from an encoding, as Decode does for Auto. The result is UTF-8: a byte
+// that is not is an error.
+func DecodeAs(raw []byte, encoding string) (string, error) {
+	if guess := Guess(raw); encoding == Auto && strings.HasPrefix(guess, "utf-16") {
+		encoding = guess
+	}
+
+	s, err := convert(raw, encoding)
+	if err != nil {
+		return "", fmt.Errorf("line %d: %w", 1+strings.Count(s, "\n"), err)
+	}
+
+	number := 0
+	for line := range strings.Lines(s) {
+		number++
+		if !utf8.ValidString(line) {
+			return "", NotUTF8(fmt.Sprint("line ", number), Guess([]byte(line)))
+		}
+	}
+
+	return s, nil
+}
+
+// NotUTF8 is the error of bytes that have to be text. guess is what Guess has returned for them.
+func NotUTF8(what, guess string) error {
+	return fmt.Errorf("%s is not UTF-8: name the file's encoding, such as --encoding %s", what, guess)
 }
 
 func convert(raw []byte, encoding string) (string, error) {

@@ -13,11 +13,13 @@ import (
 	"time"
 )
 
+// zones are the ways to write a zone behind a time of day.
+var zones = []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " MST", " -0700 MST"}
+
 // layouts are the notations that need no format. None of them reads a text differently from
 // another, so their order does not matter.
 var layouts = sync.OnceValue(func() []string {
 	all := []string{time.RFC3339, "2/Jan/2006:15:04:05 -0700", time.ANSIC, time.UnixDate, time.RubyDate}
-	zones := []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700", " Z07", " MST", " -0700 MST"}
 	add := func(date string, clocks ...string) {
 		all = append(all, date)
 		for _, clock := range clocks {
@@ -45,7 +47,8 @@ var epochUnits = map[string]time.Duration{
 var (
 	decimal   = regexp.MustCompile(`^[+-]?\d{1,25}(\.\d{1,25})?([eE]\+?\d{1,2})?$`)
 	slashDate = regexp.MustCompile(`^\d\d?([/-])\d\d?[/-](\d{4}|\d\d)\b`)
-	clockPart = regexp.MustCompile(`^[ T]\d\d?:\d\d(:\d\d)?`)
+	// clockPart has what precedes a time of day, its seconds, and its AM or PM with the space before that.
+	clockPart = regexp.MustCompile(`^([\s\p{Z},T]+)\d\d?:\d\d(:\d\d)?(?:[.,]\d+)?(?:([\s\p{Z}]*)([AP]M|[ap]m))?`)
 )
 
 // AmbiguousError is a text that may mean several times.
@@ -59,7 +62,7 @@ type AmbiguousError struct {
 // Error implements error.
 func (e *AmbiguousError) Error() string { return e.reason }
 
-// Parser reads the timestamps of a file. It remembers the notation of the last one, so it is
+// Parser reads the timestamps of a file. It remembers the notations that it has met, so it is
 // for one goroutine.
 type Parser struct {
 	// Format is one of Go's layouts, or epoch-s, epoch-ms, epoch-us or epoch-ns. Without it,
@@ -68,7 +71,8 @@ type Parser struct {
 	// Zone is that of times which name none, and gives abbreviations their meaning. Nil is UTC.
 	Zone *time.Location
 
-	last string
+	// recent has the latest layout first. Each column of a file may have its own.
+	recent [8]string
 }
 
 // Parse reads a date with an optional time and zone, or a number since 1970 whose size tells
@@ -100,12 +104,15 @@ func (p *Parser) Parse(s string) (time.Time, error) {
 	if isDigits(s) {
 		return number(s)
 	}
-	if p.last != "" {
-		if t, err := p.inLayout(p.last, s); err == nil {
+	for _, layout := range p.recent {
+		if layout == "" {
+			break
+		}
+		if t, err := p.inLayout(layout, s); err == nil {
 			return t, nil
 		}
 	}
-	if s = strings.TrimSpace(s); isNumber(s) {
+	if s = strings.TrimSpace(s); IsNumber(s) {
 		return number(s)
 	}
 	written := strings.ToUpper(strings.Join(strings.Fields(s), " "))
@@ -114,23 +121,64 @@ func (p *Parser) Parse(s string) (time.Time, error) {
 	}
 	for _, layout := range layouts() {
 		if t, err := p.inLayout(layout, written); !errors.As(err, new(*time.ParseError)) {
-			p.last = layout
+			p.remember(layout)
 			return t, err
 		}
 	}
-	if m := slashDate.FindStringSubmatch(s); m != nil {
-		rest := m[1] + "2006"[4-len(m[2]):]
-		if clock := clockPart.FindStringSubmatch(s[len(m[0]):]); clock != nil {
-			rest += clock[0][:1] + "15:04" + ":05"[:len(clock[1])]
-		}
-		return time.Time{}, &AmbiguousError{fmt.Sprintf("timestamp %.60q may have the month or the day first", s), []string{"1" + m[1] + "2" + rest, "2" + m[1] + "1" + rest}}
+	if formats := slashFormats(s); formats != nil {
+		return time.Time{}, &AmbiguousError{fmt.Sprintf("timestamp %.60q may have the month or the day first", s), formats}
 	}
 	return time.Time{}, fmt.Errorf("timestamp %.60q: write 2001-02-03, 2001-02-03 04:05:06, RFC 3339 or milliseconds since 1970", s)
+}
+
+func (p *Parser) remember(layout string) {
+	if !slices.Contains(p.recent[:], layout) {
+		copy(p.recent[1:], p.recent[:])
+		p.recent[0] = layout
+	}
+}
+
+// slashFormats returns the layouts that read a time such as 3/4/2026 6:55 PM: with the month first,
+// and with the day first.
+func slashFormats(s string) (formats []string) {
+	date := slashDate.FindStringSubmatch(s)
+	if date == nil {
+		return nil
+	}
+
+	slash := date[1]
+	rest := slash + "2006"[4-len(date[2]):]
+	if clock := clockPart.FindStringSubmatch(s[len(date[0]):]); clock != nil {
+		before, seconds, space, noon := clock[1], ":05"[:len(clock[2])], clock[3], clock[4]
+		switch noon {
+		case "AM", "PM":
+			rest += before + "3:04" + seconds + space + "PM"
+		case "am", "pm":
+			rest += before + "3:04" + seconds + space + "pm"
+		default:
+			rest += before + "15:04" + seconds
+		}
+	}
+
+	for _, order := range []string{"1" + slash + "2", "2" + slash + "1"} {
+		for _, zone := range zones {
+			if _, err := time.Parse(order+rest+zone, s); err == nil {
+				formats = append(formats, order+rest+zone)
+				break
+			}
+		}
+	}
+
+	return formats
 }
 
 // inLayout is time.Parse, except that it refuses a zone that Go would take for UTC because it
 // does not know the abbreviation.
 func (p *Parser) inLayout(layout, s string) (time.Time, error) {
+	if layout == compactMillis && len(s) == len(compactMillis) { // Go reads no fraction without a point
+		layout, s = layout[:14], s[:14]+"."+s[14:]
+	}
+
 	t, err := time.ParseInLocation(layout, s, cmp.Or(p.Zone, time.UTC))
 	if err != nil || !strings.Contains(layout, "MST") || strings.Contains(layout, "07") {
 		return t, err
@@ -149,17 +197,38 @@ func isDigits(s string) bool {
 	return s != "" && !strings.ContainsFunc(s, func(c rune) bool { return c < '0' || c > '9' })
 }
 
-func isNumber(s string) bool { return isDigits(s) || decimal.MatchString(s) }
+// IsNumber reports whether a text is a number, which a Parser reads as a count since 1970.
+func IsNumber(s string) bool { return isDigits(s) || decimal.MatchString(s) }
+
+// compactMillis is the layout of a time in digits alone that ends with milliseconds.
+const compactMillis = "20060102150405000"
 
 // compactDates are the dates that are written in digits alone, by their length.
-var compactDates = map[int]string{8: "20060102", 12: "200601021504", 14: "20060102150405", 17: "20060102150405"}
+var compactDates = map[int]string{8: "20060102", 12: "200601021504", 14: "20060102150405", 17: compactMillis}
+
+// CompactLayout returns the layout that reads digits such as 20260304 as a date from 1900 to 2099, or "".
+func CompactLayout(digits string) string {
+	layout, ok := compactDates[len(digits)]
+	if !ok || digits < "19" || digits >= "21" || !isDigits(digits) {
+		return ""
+	}
+	if _, err := new(Parser).inLayout(layout, digits); err != nil {
+		return ""
+	}
+
+	return layout
+}
 
 // number reads a time since 1970. From March 1973 to the year 5138, its size tells the unit.
 func number(s string) (time.Time, error) {
-	if layout, ok := compactDates[len(s)]; ok && s >= "19" && s < "21" {
-		if _, err := time.Parse(layout, s[:len(layout)]); err == nil {
-			return time.Time{}, &AmbiguousError{s + " may be a date or a count since 1970", []string{layout, "epoch-s", "epoch-ms"}}
+	if layout := CompactLayout(s); layout != "" {
+		formats := []string{layout}
+		for _, format := range []string{"epoch-s", "epoch-ms", "epoch-us"} {
+			if _, err := epoch(s, epochUnits[format]); err == nil && len(formats) < 3 {
+				formats = append(formats, format)
+			}
 		}
+		return time.Time{}, &AmbiguousError{s + " may be a date or a count since 1970", formats}
 	}
 	size, _ := strconv.ParseFloat(s, 64)
 	switch {
@@ -208,7 +277,7 @@ func Moment(s string, now time.Time) (time.Time, error) {
 	if seconds, ok := strings.CutPrefix(s, "@"); ok {
 		return epoch(seconds, time.Second)
 	}
-	if span := strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(s, "now"), "-"), " ago"); !isNumber(span) {
+	if span := strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(s, "now"), "-"), " ago"); !IsNumber(span) {
 		if d, err := time.ParseDuration(span); err == nil && d >= 0 {
 			return now.Add(-d), nil
 		}
@@ -218,7 +287,7 @@ func Moment(s string, now time.Time) (time.Time, error) {
 	}
 	t, err := Parse(s, "")
 	switch ambiguous := errors.As(err, new(*AmbiguousError)); {
-	case ambiguous && isNumber(s):
+	case ambiguous && IsNumber(s):
 		err = fmt.Errorf("%w: write a date as 2001-02-15, or seconds since 1970 as @%s", err, s)
 	case ambiguous:
 		err = fmt.Errorf("%w: write it as 2001-02-15 08:00-08:00", err)

@@ -1,6 +1,7 @@
 package times
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -54,6 +55,34 @@ func TestWhatIsNotGuessed(t *testing.T) {
 		}
 		if !strings.Contains(got, tc.want) {
 			t.Errorf("%q as %q: expected %q, found %q", tc.text, tc.format, tc.want, got)
+		}
+	}
+}
+
+func TestSuggestedFormatsReadTheTime(t *testing.T) {
+	for text, want := range map[string]string{
+		"3/4/2026":                   "2026-03-04T00:00:00Z",
+		"3/4/2026 6:55:00 PM":        "2026-03-04T18:55:00Z",
+		"3/4/2026, 6:55:00\u202fPM":  "2026-03-04T18:55:00Z",
+		"3/4/26 6:55pm":              "2026-03-04T18:55:00Z",
+		"03-04-2026 18:55:00.25":     "2026-03-04T18:55:00.25Z",
+		"3/4/2026 7:55:00 PM +01:00": "2026-03-04T18:55:00Z",
+		"13/4/2026 18:55":            "2026-04-13T18:55:00Z",
+		"20260304185500":             "2026-03-04T18:55:00Z",
+		"20260304185500250":          "2026-03-04T18:55:00.25Z",
+	} {
+		_, err := Parse(text, "")
+		ambiguous, ok := errors.AsType[*AmbiguousError](err)
+		if !ok || len(ambiguous.Formats) == 0 {
+			t.Errorf("%q: expected formats, found %v", text, err)
+			continue
+		}
+
+		for i, format := range ambiguous.Formats {
+			at, err := Parse(text, format)
+			if err != nil || i == 0 && at.UTC().Format(time.RFC3339Nano) != want {
+				t.Errorf("%q as %q: found %v, %v", text, format, at, err)
+			}
 		}
 	}
 }

@@ -28,6 +28,7 @@ func subjectAndFile(cmd *cobra.Command, args []string) error {
 // fileFlags say how a schema's file is sent.
 type fileFlags struct {
 	kind       string
+	encoding   string
 	references []string
 	normalize  bool
 }
@@ -35,6 +36,7 @@ type fileFlags struct {
 func addFileFlags(cmd *cobra.Command) *fileFlags {
 	f := &fileFlags{}
 	cmd.Flags().StringVar(&f.kind, "type", "", "avro, protobuf or json (default: as the file's name or content says)")
+	cmd.Flags().StringVar(&f.encoding, "encoding", text.Auto, "the file's: auto (UTF-8 or UTF-16, or what a byte-order mark says), windows-1252 or another code page")
 	cmd.Flags().StringArrayVar(&f.references, "reference", nil, "`NAME=SUBJECT[:VERSION]`: where an Avro type, a Protobuf import or a $ref is registered; may be repeated")
 	cmd.Flags().BoolVar(&f.normalize, "normalize", false, "count schemas as equal that differ only in the order of keys, imports or Protobuf fields")
 	cli.CompleteValues(cmd, map[string][]string{"type": {"avro", "protobuf", "json"}})
@@ -43,6 +45,10 @@ func addFileFlags(cmd *cobra.Command) *fileFlags {
 
 // read reads the file that is named, or else standard input.
 func (f *fileFlags) read(cmd *cobra.Command, files []string) (s schema.Schema, err error) {
+	if err := text.CheckEncoding(f.encoding); err != nil {
+		return s, fmt.Errorf("--encoding: %w", err)
+	}
+
 	name, from := "standard input", cmd.InOrStdin()
 	if len(files) > 0 && files[0] != "-" {
 		file, err := os.Open(files[0])
@@ -58,7 +64,7 @@ func (f *fileFlags) read(cmd *cobra.Command, files []string) (s schema.Schema, e
 		return s, fmt.Errorf("%s is larger than a schema may be, which is %d bytes", name, schema.MaxBytes)
 	}
 	if err == nil {
-		s.Text, err = text.Decode(raw)
+		s.Text, err = text.DecodeAs(raw, f.encoding)
 	}
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", name, err)

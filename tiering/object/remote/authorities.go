@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 )
 
@@ -16,7 +17,7 @@ func (c *Connections) Trust(file string) error {
 	if file == "" {
 		return nil
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := readAuthorities(file)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrAuthorities, err)
 	}
@@ -29,4 +30,22 @@ func (c *Connections) Trust(file string) error {
 	}
 	c.TLSClientConfig = &tls.Config{RootCAs: pool}
 	return nil
+}
+
+// readAuthorities stops far beyond the size of any bundle, since the file may be a wrong or endless one.
+func readAuthorities(file string) ([]byte, error) {
+	const bytesMax = 16 << 20
+
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // it is only read
+
+	pem, err := io.ReadAll(io.LimitReader(f, bytesMax+1))
+	if len(pem) > bytesMax {
+		return nil, fmt.Errorf("%s: expected at most %d MiB, found more: is it the right file?", file, bytesMax>>20)
+	}
+
+	return pem, err
 }
