@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	decodeUsage = "print keys and values that name a schema of the registry as JSON; others stay as they are"
+	decodeUsage = "print keys and values that name a schema of the registry as JSON; others stay as they are, and such a value draws a warning"
 	// decodeWarnings is how many values that cannot be decoded are named.
 	decodeWarnings = 10
 )
@@ -32,6 +32,8 @@ type decoding struct {
 
 	mu     sync.Mutex
 	warned int
+	// plain has the topics in which a value without a schema has been named.
+	plain map[string]bool
 }
 
 // record returns a record's key and value as JSON; nil for one that stays as it is. A registry that cannot
@@ -43,6 +45,9 @@ func (d *decoding) record(r *kgo.Record) (key, value []byte, err error) {
 		value, _, err = d.Decode(cli.Header(r, schema.ValueHeader), r.Value)
 	}
 	if err == nil {
+		if value == nil && r.Value != nil {
+			d.warnOfPlain(r)
+		}
 		return key, value, nil
 	}
 	at := fmt.Sprintf("%s/%d offset %d", cli.Shown(r.Topic), r.Partition, r.Offset)
@@ -56,6 +61,23 @@ func (d *decoding) record(r *kgo.Record) (key, value []byte, err error) {
 		_, _ = fmt.Fprintf(d.warnings, "warning: %s: the value is printed as it is, since %v%s\n", at, err, last)
 	}
 	return key, nil, nil
+}
+
+// warnOfPlain names the first value of each topic that has no schema. It may look just like a decoded one.
+func (d *decoding) warnOfPlain(r *kgo.Record) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if d.plain[r.Topic] {
+		return
+	}
+	if d.plain == nil {
+		d.plain = map[string]bool{}
+	}
+	d.plain[r.Topic] = true
+
+	_, _ = fmt.Fprintf(d.warnings, "warning: %s/%d offset %d: the value names no schema, and is printed as it is. "+
+		"Consumers that use the registry cannot read it (further such values of this topic are not named)\n", cli.Shown(r.Topic), r.Partition, r.Offset)
 }
 
 func orElse(decoded, raw []byte) []byte {

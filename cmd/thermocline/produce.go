@@ -108,6 +108,7 @@ where a program that writes into a pipe has failed.`,
 }
 
 func (o *produceOptions) run(cmd *cobra.Command, c *cli.Cluster, topic string, files []string) error {
+	o.input.EncodesValues, o.input.EncodesKeys = o.encode.values(), o.encode.key
 	if err := o.input.Check(); err != nil {
 		return err
 	}
@@ -119,7 +120,7 @@ func (o *produceOptions) run(cmd *cobra.Command, c *cli.Cluster, topic string, f
 	if err != nil {
 		return err
 	}
-	encode, err := o.encode.open(cmd.Context(), c, topic, o.input.Kind)
+	encode, err := o.encode.open(cmd.Context(), c, topic, &o.input, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}

@@ -1,21 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"net/url"
-	"regexp"
-	"strconv"
-	"strings"
 
 	"github.com/spf13/pflag"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/input"
+	"thermocline/cmd/internal/encode"
 	"thermocline/cmd/registry/client"
 	"thermocline/metadata/schema"
 )
@@ -36,15 +32,14 @@ func (o *encodeOptions) addFlags(f *pflag.FlagSet) {
 	o.registry.AddOwnFlag(f)
 }
 
-// encoders are nil for what is published as it is.
-type encoders struct {
-	key, value *schema.Encoder
-	csv        bool
-}
+// values reports whether the flags ask for values to be encoded.
+func (o *encodeOptions) values() bool { return o.value || o.subject+o.version+o.message != "" }
 
-func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic, inputKind string) (e encoders, _ error) {
-	values := o.value || o.subject+o.version+o.message != ""
-	if !values && !o.key {
+// encoders are nil for what is published as it is.
+type encoders struct{ key, value *encode.Encoder }
+
+func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic string, format *input.Format, warnings io.Writer) (e encoders, _ error) {
+	if !o.values() && !o.key {
 		return e, nil
 	}
 	registry, err := o.registry.Open(c)
@@ -52,7 +47,8 @@ func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic, inputKi
 		return e, err
 	}
 	defer registry.Close()
-	load := func(subject, version, message string) (*schema.Encoder, error) {
+	warn := func(s string) { _, _ = fmt.Fprintln(warnings, "warning:", s) }
+	load := func(subject, version, message string) (*encode.Encoder, error) {
 		v, err := registry.Get(ctx, client.Path(subject, "/versions/"+url.PathEscape(cmp.Or(version, "latest"))+"?format=serialized"))
 		if schema.CodeOf(err) == schema.SubjectNotFound {
 			return nil, fmt.Errorf("the registry has no subject %s: add its schema with `thermocline schema register %[1]s FILE`", cli.Shown(subject))
@@ -64,9 +60,13 @@ func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic, inputKi
 		if err != nil {
 			return nil, err
 		}
-		return parsed.Encoder(v.ID, message)
+		to, err := parsed.Encoder(v.ID, message)
+		if err != nil {
+			return nil, err
+		}
+		return encode.New(to, format, warn)
 	}
-	if e.csv = inputKind == "csv"; values {
+	if o.values() {
 		e.value, err = load(cmp.Or(o.subject, topic+"-value"), o.version, o.message)
 	}
 	if o.key && err == nil {
@@ -75,83 +75,19 @@ func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic, inputKi
 	return e, err
 }
 
-// decimalComma finds a cell that is still text, although some spreadsheets mean a number by it.
-var decimalComma = regexp.MustCompile(`"[-+]?\d+,\d+"`)
-
 // before encodes records on their way to publish. Null keys and values stay null.
 func (e encoders) before(publish func(input.Record) error) func(input.Record) error {
 	return func(r input.Record) (err error) {
 		if e.value != nil && r.Value != nil {
-			if e.csv {
-				r.Value, err = typedRow(r.Value, e.value)
-			}
-			row := r.Value
-			if err == nil {
-				r.Value, err = e.value.Encode(row)
-			}
-			if err != nil && e.csv && decimalComma.Match(row) {
-				err = fmt.Errorf("%w. For numbers such as 1234,5 give --decimal-comma, and name their columns with --number-columns", err)
-			}
-			if err != nil {
-				return fmt.Errorf("%v: the value does not fit the schema: %w", r.At, err)
+			if r.Value, err = e.value.Value(r); err != nil {
+				return fmt.Errorf("%v: %w", r.At, err)
 			}
 		}
 		if e.key != nil && r.Key != nil {
-			if r.Key, err = encodeKey(r.Key, e.key); err != nil {
-				return fmt.Errorf("%v: the key does not fit the schema: %w", r.At, err)
+			if r.Key, err = e.key.Key(r); err != nil {
+				return fmt.Errorf("%v: %w", r.At, err)
 			}
 		}
 		return publish(r)
 	}
-}
-
-// encodeKey takes a key as JSON, and else as a string: keys come without quotes.
-func encodeKey(key []byte, e *schema.Encoder) ([]byte, error) {
-	encoded, err := e.Encode(key)
-	if err != nil {
-		quoted, _ := json.Marshal(string(key)) // a string
-		if encoded, asString := e.Encode(quoted); asString == nil || !json.Valid(key) {
-			return encoded, asString
-		}
-	}
-	return encoded, err
-}
-
-// typedRow gives the cells of a row, which are strings, the types of their fields. Where a field holds no
-// text, a cell is read as JSON if it can be, and an empty one is left out.
-func typedRow(row []byte, e *schema.Encoder) ([]byte, error) {
-	d := json.NewDecoder(bytes.NewReader(row))
-	_, err := d.Token() // the brace
-	typed := []byte{'{'}
-	for err == nil && d.More() {
-		var cell json.RawMessage
-		var text string
-		name, tokenErr := d.Token()
-		if err = errors.Join(tokenErr, d.Decode(&cell)); err == nil && cell[0] == '"' && !e.TakesString(fmt.Sprint(name)) {
-			if err = json.Unmarshal(cell, &text); strings.TrimSpace(text) == "" {
-				continue
-			}
-			cell = typedCell(strings.TrimSpace(text), cell)
-		}
-		if len(typed) > 1 {
-			typed = append(typed, ',')
-		}
-		quoted, _ := json.Marshal(name) // a string
-		typed = append(append(append(typed, quoted...), ':'), cell...)
-	}
-	return append(typed, '}'), err
-}
-
-func typedCell(text string, asString []byte) []byte {
-	number := strings.TrimPrefix(text, "+")
-	if strings.EqualFold(text, "true") || strings.EqualFold(text, "false") { // spreadsheets write TRUE
-		return []byte(strings.ToLower(text))
-	}
-	if json.Valid([]byte(number)) {
-		return []byte(number)
-	}
-	if f, err := strconv.ParseFloat(number, 64); err == nil && len(number) < 16 && strings.Trim(number, "-.0123456789") == "" { // .5 and 007
-		return strconv.AppendFloat(nil, f, 'f', -1, 64)
-	}
-	return asString
 }

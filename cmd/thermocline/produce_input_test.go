@@ -2,13 +2,19 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"thermocline/cmd/registry/client"
+	"thermocline/metadata/schema"
 )
 
 // produced runs produce and returns what it wrote to standard error.
@@ -99,10 +105,28 @@ func TestAnEmptiedTopicGoesOn(t *testing.T) {
 // BenchmarkProduce publishes events of 100 bytes with key and timestamp. The cluster runs in the
 // same process, and takes its share of the processors.
 func BenchmarkProduce(b *testing.B) {
-	const records = 300_000
-	for kind, form := range map[string]struct{ header, row string }{
-		"json": {"", `{"date":"2001-02-03 04:05:%02d","delay":%d,"distance":1452,"origin":"A%d","destination":"SEA"}` + "\n"},
-		"csv":  {"date,delay,distance,origin,destination\n", "2001-02-03 04:05:%02d,%d,1452,A%d,SEA\n"},
+	const (
+		records = 300_000
+		header  = "date,delay,distance,origin,destination\n"
+		row     = "2001-02-03 04:05:%02d,%d,1452,A%d,SEA\n"
+		object  = `{"date":"2001-02-03 04:05:%02d","delay":%d,"distance":1452,"origin":"A%d","destination":"SEA"}` + "\n"
+	)
+	registry := registryOf(b, map[string]schema.Schema{
+		"avro": {Text: `{"type":"record","name":"Flight","fields":[{"name":"date","type":{"type":"long","logicalType":"timestamp-millis"}},
+			{"name":"delay","type":["null","int"]},{"name":"distance","type":"int"},{"name":"origin","type":"string"},{"name":"destination","type":"string"}]}`},
+		"protobuf": {Type: schema.Protobuf, Text: `syntax = "proto3";
+			message Flight { string date = 1; sint32 delay = 2; int32 distance = 3; string origin = 4; string destination = 5; }`},
+		"jsonschema": {Type: schema.JSON, Text: `{"type":"object","properties":{"date":{"type":"string"},"delay":{"type":"integer"},
+			"distance":{"type":"integer"},"origin":{"type":"string"},"destination":{"type":"string"}}}`},
+	})
+
+	for kind, form := range map[string]struct{ header, row, flags string }{
+		"json":           {"", object, "--input json"},
+		"json-avro":      {"", object, "--input json --subject avro"},
+		"csv":            {header, row, "--input csv"},
+		"csv-avro":       {header, row, "--input csv --subject avro"},
+		"csv-protobuf":   {header, row, "--input csv --subject protobuf"},
+		"csv-jsonschema": {header, row, "--input csv --subject jsonschema"},
 	} {
 		file := []byte(form.header)
 		for i := range records {
@@ -117,7 +141,7 @@ func BenchmarkProduce(b *testing.B) {
 				cmd := root()
 				cmd.SetIn(bytes.NewReader(file))
 				cmd.SetErr(io.Discard)
-				cmd.SetArgs(strings.Fields("produce flights --key-field origin --timestamp-field date --input " + kind + " -b " + c.ListenAddrs()[0]))
+				cmd.SetArgs(strings.Fields("produce flights --key-field origin --timestamp-field date " + form.flags + " --registry " + registry + " -b " + c.ListenAddrs()[0]))
 				err = cmd.ExecuteContext(b.Context())
 				if c.Close(); err != nil {
 					b.Fatal(err)
@@ -126,4 +150,21 @@ func BenchmarkProduce(b *testing.B) {
 			b.ReportMetric(float64(b.N*records)/b.Elapsed().Seconds(), "records/s")
 		})
 	}
+}
+
+// registryOf serves one version of each subject, all with the id 1, and returns its URL.
+func registryOf(t testing.TB, subjects map[string]schema.Schema) string {
+	routes := http.NewServeMux()
+	for subject, s := range subjects {
+		routes.HandleFunc("/subjects/"+subject+"/versions/latest", func(w http.ResponseWriter, _ *http.Request) {
+			if err := json.NewEncoder(w).Encode(client.Version{ID: 1, Schema: s}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+
+	server := httptest.NewServer(routes)
+	t.Cleanup(server.Close)
+
+	return server.URL
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -35,6 +36,20 @@ func (s *schemaStack) expect(stdin, command, want string) {
 	}
 }
 
+// expectWarning runs a command that must succeed, and write want to standard error.
+func (s *schemaStack) expectWarning(command, want string) {
+	s.t.Helper()
+	var said strings.Builder
+	cmd := root()
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(&said)
+	cmd.SetArgs(append(strings.Fields(command), "-b", s.kafka, "--registry", s.registry))
+
+	if err := cmd.ExecuteContext(s.t.Context()); err != nil || !strings.Contains(said.String(), want) {
+		s.t.Errorf("%s: expected the warning %q, found %q, %v", command, want, said.String(), err)
+	}
+}
+
 const (
 	placeSchema = `{"type":"enum","name":"Place","symbols":["AMS","SFO"]}`
 	orderSchema = `{"type":"record","name":"Order","fields":[{"name":"zip","type":"string"},{"name":"count","type":["null","int"]},
@@ -50,6 +65,9 @@ func TestSchemasFromRegistrationToMovingOut(t *testing.T) {
 	from.expect(`"string"`, "schema register orders-key", "id 3")
 	from.expect(`{"type":"string"}`, "schema register orders-key", "error: --type")
 	from.expect(strings.Replace(orderSchema, `"string"`, `"int"`, 1), "schema check orders-value --reference Place=place:1", "error: field zip")
+	const western = "{\"type\":\"record\",\"name\":\"P\",\n\"fields\":[{\"name\":\"n\",\"type\":\"string\",\"default\":\"M\xfcller\"}]}"
+	from.expect(western, "schema register person", "error: line 2 is not UTF-8: name the file's encoding, such as --encoding windows-1252")
+	from.expect(western, "schema check place --encoding windows-1252", "error: record P")
 	from.expect("", "schema get --id 1", `"name": "Place"`)
 	from.expect(`syntax = "proto3"; message A {} message B { sint32 n = 1; }`, "schema register gone", "id 4")
 	from.expect(`{"n":-1}`, "produce other --subject gone --message B", "")
@@ -64,6 +82,7 @@ func TestSchemasFromRegistrationToMovingOut(t *testing.T) {
 	const decoded = orders + "plain\n\x00\x00\x00\x00\x09?\n"
 	from.expect("", "consume orders -e -q", "\x00\x00\x00\x00\x02\x0a01234\x02\x0e\x01\x00\n")
 	from.expect("", "consume orders -e -q --decode", orders)
+	from.expectWarning("consume orders -e -q --decode", "orders/0 offset 2: the value names no schema")
 	from.expect("", "consume orders -e -q --decode -f json", `"key":"AMS","value":{"zip":"01234",`)
 
 	mustCLI(t, "", "topic", "roll", "orders", "--wait", "-b", from.kafka)

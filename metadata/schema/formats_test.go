@@ -234,6 +234,8 @@ func TestRecordsThatDoNotFit(t *testing.T) {
 		"1 of them after the point":                  {avroType(`{"type":"bytes","logicalType":"decimal","precision":5,"scale":1}`), `{"f":1.25}`},
 		"expected a date such as":                    {avroType(`{"type":"int","logicalType":"date"}`), `{"f":"04.03.2026"}`},
 		"expected a time such as":                    {avroType(`["null",{"type":"long","logicalType":"timestamp-millis"}]`), `{"f":"04.03.2026 06:55"}`},
+		"half of a character":                        {avroType(`"string"`), `{"f":"\\ud83c \ud83c\udf0a \ud83c"}`},
+		"expected UTF-8":                             {avroType(`"string"`), "{\"f\":\"M\xfcller\"}"},
 		`unknown field "b"`:                          {message(`int32 a = 1;`), `{"b":1}`},
 		"at '/a'":                                    {jsonSchema(`{"properties":{"a":{"type":"string"}}}`), `{"a":1}`},
 	} {

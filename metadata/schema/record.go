@@ -4,10 +4,12 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
 	"thermocline/metadata/schema/internal/protobuf"
+	"thermocline/metadata/schema/internal/source"
 )
 
 // The headers that may name the schema of a record's key and value.
@@ -49,6 +51,16 @@ func Split(header, data []byte) (_ Tag, rest []byte, ok bool) {
 // Decode returns what follows a record's tag as one line of JSON.
 func (p *Parsed) Decode(rest []byte) ([]byte, error) { return p.format.Decode(rest) }
 
+// Message returns the name with which Encoder writes a record like this one. It is empty unless the
+// record is of a Protobuf message that is not the first of its file. rest is as for Decode.
+func (p *Parsed) Message(rest []byte) string {
+	if file, ok := p.format.(*protobuf.Schema); ok {
+		return file.MessageOf(rest)
+	}
+
+	return ""
+}
+
 // Encoder makes keys or values of JSON.
 type Encoder struct {
 	id int32
@@ -56,9 +68,17 @@ type Encoder struct {
 }
 
 type encoding interface {
-	Encode(dst, text []byte) ([]byte, error)
+	Encode(dst, text []byte, readTime source.ReadTime) ([]byte, error)
+	FieldNames() []string
 	TakesString(field string) bool
+	IsBoolean(field string) bool
 }
+
+// TimeValue is what a record's JSON has for a field that holds a date or a time.
+type TimeValue = source.TimeValue
+
+// ErrAsWritten is how a reader of times says that a value is in the format's own notation.
+var ErrAsWritten = source.ErrAsWritten
 
 // Encoder returns one for the schema that has an id. message names a Protobuf message; the empty name is
 // the file's first.
@@ -74,9 +94,24 @@ func (p *Parsed) Encoder(id int32, message string) (*Encoder, error) {
 }
 
 // Encode returns a key or a value with its tag. An error names the field that does not fit.
+// Dates and timestamps are numbers, or written as in RFC 3339.
 func (e *Encoder) Encode(text []byte) ([]byte, error) {
-	return e.to.Encode(binary.BigEndian.AppendUint32(append(make([]byte, 0, 5+len(text)), 0), uint32(e.id)), text)
+	return e.EncodeWithTimes(text, source.ReadRFC3339)
 }
+
+// EncodeWithTimes is Encode for JSON that people have written: readTime says what each date and timestamp means.
+func (e *Encoder) EncodeWithTimes(text []byte, readTime func(TimeValue) (time.Time, error)) ([]byte, error) {
+	tag := make([]byte, 5, 5+len(text))
+	binary.BigEndian.PutUint32(tag[1:], uint32(e.id))
+
+	return e.to.Encode(tag, text, readTime)
+}
+
+// FieldNames returns the names of the top-level fields. A name may come twice.
+func (e *Encoder) FieldNames() []string { return e.to.FieldNames() }
+
+// IsBoolean tells whether a top-level field holds nothing but true, false or null.
+func (e *Encoder) IsBoolean(field string) bool { return e.to.IsBoolean(field) }
 
 // TakesString tells whether a top-level field holds text. Formats without types, such as CSV, need to know.
 func (e *Encoder) TakesString(field string) bool { return e.to.TakesString(field) }

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"thermocline/metadata/schema/internal/source"
 )
@@ -24,28 +23,66 @@ type encoder struct {
 	values, depth int
 	// inDefault is set within a field's default, which is in Avro's own JSON encoding.
 	inDefault bool
+	readTime  source.ReadTime
 }
 
 // Encode is the reverse of Decode. It also takes a union's value wrapped in the name of its branch, and
-// dates and timestamps as in RFC 3339. A field that is left out gets its default, or null.
-func (s *Schema) Encode(dst, text []byte) ([]byte, error) {
+// the dates and timestamps that readTime reads. A field that is left out gets its default, or null.
+func (s *Schema) Encode(dst, text []byte, readTime source.ReadTime) ([]byte, error) {
 	v, err := source.DecodeJSON(text)
 	if err != nil {
 		return nil, err
 	}
-	e := &encoder{out: dst}
+	if err := source.CheckUnicode(text); err != nil {
+		return nil, err
+	}
+
+	e := &encoder{out: dst, readTime: readTime}
 	err = e.encode(s.root, v)
 	return e.out, err
 }
 
-// TakesString tells whether a field of the record holds text.
-func (s *Schema) TakesString(name string) bool {
+// FieldNames returns those of the record.
+func (s *Schema) FieldNames() []string {
+	var names []string
+	for _, f := range s.root.fields {
+		names = append(names, f.name)
+	}
+
+	return names
+}
+
+// typesOf returns the type of a field of the record, or the branches if that is a union.
+func (s *Schema) typesOf(name string) []*node {
 	i, ok := s.root.index[name]
 	if !ok || s.root.kind != "record" {
-		return false
+		return nil
 	}
+
 	of := s.root.fields[i].of
-	return slices.ContainsFunc(append([]*node{of}, of.branches...), func(n *node) bool {
+	if of.kind == "union" {
+		return of.branches
+	}
+
+	return []*node{of}
+}
+
+// IsBoolean tells whether a field of the record holds nothing but true, false or null.
+func (s *Schema) IsBoolean(name string) bool {
+	boolean := false
+	for _, n := range s.typesOf(name) {
+		if n.kind != "boolean" && n.kind != "null" {
+			return false
+		}
+		boolean = boolean || n.kind == "boolean"
+	}
+
+	return boolean
+}
+
+// TakesString tells whether a field of the record holds text.
+func (s *Schema) TakesString(name string) bool {
+	return slices.ContainsFunc(s.typesOf(name), func(n *node) bool {
 		return n.kind == "string" || (n.kind == "bytes" || n.kind == "fixed") && !n.isDecimal()
 	})
 }
@@ -94,8 +131,14 @@ func (e *encoder) try(n *node, v any) error {
 			return nil
 		}
 	case json.Number:
+		if n.countedSince1970() != 0 && !e.inDefault {
+			return e.time(n, string(v), true)
+		}
 		return e.number(n, string(v))
 	case string:
+		if n.countedSince1970() != 0 && !e.inDefault {
+			return e.time(n, v, false)
+		}
 		return e.text(n, v)
 	case []any:
 		if n.kind == "array" {
@@ -224,43 +267,8 @@ func (e *encoder) text(n *node, s string) error {
 		if s == "NaN" || s == "Infinity" || s == "-Infinity" {
 			return e.number(n, s)
 		}
-	case "int", "long":
-		if count, ok := sinceEpoch(n.logical, s); ok && !e.inDefault {
-			return e.number(n, strconv.FormatInt(count, 10))
-		}
-		if n.logical == "date" && !e.inDefault {
-			return fmt.Errorf("expected a date such as 2026-03-04, or days since 1970; found %.60q", s)
-		}
-		if strings.Contains(n.logical, "timestamp-") && !e.inDefault {
-			return fmt.Errorf("expected a time such as 2026-03-04 06:55:00 or 2026-03-04T06:55:00+01:00, or a number (%s); found %.60q", n.logical, s)
-		}
 	}
 	return errMismatch
-}
-
-// sinceEpoch converts a date or a time to the unit of a logical type. A time without a zone is in UTC.
-func sinceEpoch(logical, s string) (int64, bool) {
-	for _, layout := range []string{time.DateOnly, time.RFC3339, "2006-01-02T15:04:05", time.DateTime} {
-		t, err := time.Parse(layout, s)
-		if err != nil {
-			continue
-		}
-		if strings.HasPrefix(logical, "local-") {
-			_, offset := t.Zone()
-			t = t.Add(time.Duration(offset) * time.Second)
-		}
-		switch strings.TrimPrefix(logical, "local-") {
-		case "date":
-			return t.Unix() / (24 * 60 * 60), layout == time.DateOnly
-		case "timestamp-millis":
-			return t.UnixMilli(), true
-		case "timestamp-micros":
-			return t.UnixMicro(), true
-		case "timestamp-nanos":
-			return t.UnixNano(), time.Unix(0, t.UnixNano()).Equal(t)
-		}
-	}
-	return 0, false
 }
 
 // block writes the items of an array, or with keys those of a map.

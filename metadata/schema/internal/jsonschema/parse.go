@@ -243,8 +243,8 @@ func (s *Schema) Decode(record []byte) ([]byte, error) {
 	return []byte(source.Compact(string(record))), nil
 }
 
-// Encode appends a record that the schema accepts.
-func (s *Schema) Encode(dst, text []byte) ([]byte, error) {
+// Encode appends a record that the schema accepts. Its times are strings, and stay as they are written.
+func (s *Schema) Encode(dst, text []byte, _ source.ReadTime) ([]byte, error) {
 	v, err := source.DecodeJSON(text)
 	if err != nil {
 		return nil, err
@@ -256,14 +256,4 @@ func (s *Schema) Encode(dst, text []byte) ([]byte, error) {
 		return nil, plain(invalid)
 	}
 	return append(dst, text...), nil
-}
-
-// TakesString tells whether a property of the object may hold text.
-func (s *Schema) TakesString(name string) bool {
-	c := newComparison()
-	var of []*lib.Schema
-	for _, part := range flatten(s.root) {
-		of = append(of, c.property(part, name, true)...)
-	}
-	return possibleTypes(flatten(of...))&stringType != 0
 }

@@ -79,6 +79,7 @@ type Message struct {
 	of       protoreflect.MessageDescriptor
 	types    linker.Resolver
 	position []byte
+	hasTimes bool
 }
 
 // Message finds a message by its name, with or without the package. The empty name is the file's first.
@@ -86,6 +87,7 @@ func (s *Schema) Message(name string) (*Message, error) {
 	m := &Message{types: linker.ResolverFromFile(s.file), position: []byte{0}}
 	if name == "" && s.file.Messages().Len() > 0 {
 		m.of = s.file.Messages().Get(0)
+		m.hasTimes = holdsTimes(m.of, map[protoreflect.FullName]bool{})
 		return m, nil
 	}
 	var indexes []int64
@@ -96,6 +98,7 @@ func (s *Schema) Message(name string) (*Message, error) {
 		}
 		indexes, within = append(indexes, int64(m.of.Index())), m.of.Messages()
 	}
+	m.hasTimes = holdsTimes(m.of, map[protoreflect.FullName]bool{})
 	if !slices.Equal(indexes, []int64{0}) {
 		m.position = binary.AppendVarint(nil, int64(len(indexes)))
 		for _, index := range indexes {
@@ -105,8 +108,14 @@ func (s *Schema) Message(name string) (*Message, error) {
 	return m, nil
 }
 
-// Encode is the reverse of Decode.
-func (m *Message) Encode(dst, text []byte) ([]byte, error) {
+// Encode is the reverse of Decode. It also takes the dates and timestamps that readTime reads.
+func (m *Message) Encode(dst, text []byte, readTime source.ReadTime) (_ []byte, err error) {
+	if m.hasTimes {
+		if text, err = rewriteTimes(m.of, text, readTime); err != nil {
+			return nil, err
+		}
+	}
+
 	message := dynamicpb.NewMessage(m.of)
 	if err := (protojson.UnmarshalOptions{Resolver: m.types, RecursionLimit: source.MaxDepth}).Unmarshal(text, message); err != nil {
 		return nil, fmt.Errorf("expected a %s: %w", m.of.FullName(), err)
@@ -114,11 +123,43 @@ func (m *Message) Encode(dst, text []byte) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(append(dst, m.position...), message)
 }
 
+// FieldNames returns those of the message, as they are declared and as JSON spells them.
+func (m *Message) FieldNames() []string {
+	var names []string
+	for i := range m.of.Fields().Len() {
+		f := m.of.Fields().Get(i)
+		names = append(names, string(f.Name()), f.JSONName())
+	}
+
+	return names
+}
+
+func fieldNamed(of protoreflect.MessageDescriptor, name string) protoreflect.FieldDescriptor {
+	if f := of.Fields().ByName(protoreflect.Name(name)); f != nil {
+		return f
+	}
+
+	return of.Fields().ByJSONName(name)
+}
+
 // TakesString tells whether a field of the message holds text.
 func (m *Message) TakesString(name string) bool {
-	f := m.of.Fields().ByName(protoreflect.Name(name))
-	if f == nil {
-		f = m.of.Fields().ByJSONName(name)
-	}
+	f := fieldNamed(m.of, name)
 	return f != nil && !f.IsList() && (encoding(f) == protoreflect.BytesKind || typeName(f) == "google.protobuf.StringValue")
+}
+
+// IsBoolean tells whether a field of the message holds true or false.
+func (m *Message) IsBoolean(name string) bool {
+	f := fieldNamed(m.of, name)
+	return f != nil && !f.IsList() && (f.Kind() == protoreflect.BoolKind || typeName(f) == "google.protobuf.BoolValue")
+}
+
+// MessageOf returns the full name of a record's message, if that is not the first of the file.
+func (s *Schema) MessageOf(record []byte) string {
+	of, _, err := s.readPosition(record)
+	if err != nil || of == s.file.Messages().Get(0) {
+		return ""
+	}
+
+	return string(of.FullName())
 }

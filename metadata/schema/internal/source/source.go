@@ -51,21 +51,23 @@ func checkLimits(v any, depth int) error {
 	if depth > MaxDepth {
 		return fmt.Errorf("the JSON is nested more than %d levels deep", MaxDepth)
 	}
-	var children []any
 	switch v := v.(type) {
 	case map[string]any:
-		children = slices.Collect(maps.Values(v))
+		for _, child := range v {
+			if err := checkLimits(child, depth+1); err != nil {
+				return err
+			}
+		}
 	case []any:
-		children = v
+		for _, child := range v {
+			if err := checkLimits(child, depth+1); err != nil {
+				return err
+			}
+		}
 	case json.Number:
 		_, exponent, _ := strings.Cut(strings.ToLower(string(v)), "e")
 		if n, err := strconv.Atoi(cmp.Or(exponent, "0")); err != nil || n > maxExponent || n < -maxExponent || len(v) > maxNumberBytes {
 			return fmt.Errorf("the number %.40s has more than %d digits, or an exponent beyond %d", v, maxNumberBytes, maxExponent)
-		}
-	}
-	for _, child := range children {
-		if err := checkLimits(child, depth+1); err != nil {
-			return err
 		}
 	}
 	return nil
