@@ -36,5 +36,41 @@ func (s scene) schemas() {
 	s.click(".message summary", `\{"item":"tea","count":2\}`)
 	s.click(".opened a", "orders-value, version 1")
 	s.find("main", "Version 1")
+	s.publishesBySchema()
 	s.paste("thermocline topic delete orders -b " + s.cluster.Bootstrap()[0])
+}
+
+func (s scene) publishesBySchema() {
+	s.visit("messages/orders")
+	s.click(".message summary", "tea")
+	s.click(".opened button", "Publish again")
+	s.find("dialog select", "By orders-value, version 1")
+	if offered := s.eval(`() => document.querySelector('dialog textarea').value`); offered != `{"item":"tea","count":2}` {
+		s.Errorf("expected the decoded value in the dialog, found %q", offered)
+	}
+	s.fill("Value", `{"item":"tea","count":3}`)
+	s.paste(s.command())
+	s.confirm("Published")
+	s.find(".messages", `(\{"item":"tea","count":3\}.*){2}`)
+
+	s.click("button", "^Produce")
+	s.find("dialog select", "By orders-value, version 2")
+	s.fill("Value", `{"item":"sugar"}`)
+	s.click("dialog .end :last-child", "Publish")
+	s.find("dialog .problem", "field count: it is missing")
+	s.examine("produce")
+	s.fill("Value", `{"item":"sugar","count":1}`)
+	s.confirm("Published")
+	s.find(".messages", `\{"item":"sugar","count":1,"gift":false\}`)
+
+	s.click("button", "^Produce")
+	s.fill("Value", `{"item":"salt","count":1}`)
+	s.fill("Value encoding", "raw")
+	s.confirm("Published")
+	s.click(".message summary", `No schema\s+\{"item":"salt"`)
+	s.find(".opened", "cannot read this value")
+	if marked := s.eval(`() => document.querySelectorAll('.message .badge').length`); marked != "1" {
+		s.Errorf("expected one record without a schema, found %s", marked)
+	}
+	s.examine("no-schema")
 }

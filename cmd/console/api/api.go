@@ -48,6 +48,7 @@ var operations = []operation{
 	op("PATCH /topics/{topic}/configs", gate.Change, query, alterTopicConfigs, "Change a topic's settings"),
 	op("GET /topics/{topic}/messages", gate.Look, read, getMessages, "Read or search records, one bounded page at a time"),
 	op("POST /topics/{topic}/messages", gate.Change, query, produce, "Publish one record"),
+	op("GET /topics/{topic}/schemas", gate.Look, query, getTopicSchemas, "The subjects of a topic's keys and values"),
 	op("GET /topics/{topic}/table", gate.Look, query, getTable, "The size and freshness of a topic's Iceberg table"),
 	op("GET /topics/{topic}/replay", gate.Look, read, getReplay, "What reading a range of time takes"),
 	op("GET /topics/{topic}/export", gate.Look, download, export, "A range of time as a file"),

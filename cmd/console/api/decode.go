@@ -16,6 +16,8 @@ type Decoded struct {
 	// Subject and Version are those of one place of its schema that the caller may read.
 	Subject string `json:"subject,omitempty"`
 	Version int32  `json:"version,omitempty"`
+	// Message is set for a Protobuf message that is not the first of its schema.
+	Message string `json:"message,omitempty"`
 	// Error says why it could not be decoded. Binary data may only seem to name a schema.
 	Error string `json:"error,omitempty"`
 }
@@ -92,6 +94,7 @@ func (d *recordDecoder) part(r *batch.Record, header string, data *[]byte) (*Dec
 	at, _ := found.(schema.Place)
 	out := &Decoded{JSON: text, Subject: at.Subject, Version: at.Version}
 	if err == nil {
+		out.Message = d.message(prefix, *data)
 		*data = text
 		return out, nil
 	}
@@ -99,6 +102,17 @@ func (d *recordDecoder) part(r *batch.Record, header string, data *[]byte) (*Dec
 		err = nil
 	}
 	return out, err
+}
+
+// message returns the name of the Protobuf message of a key or a value that has been decoded.
+func (d *recordDecoder) message(header, data []byte) string {
+	tag, rest, _ := schema.Split(header, data)
+	parsed, err := d.Parsed(tag)
+	if err != nil {
+		return ""
+	}
+
+	return parsed.Message(rest)
 }
 
 // size is what decoding has produced.

@@ -337,12 +337,19 @@ type newMessage struct {
 	// Partition is chosen by the key as Kafka's Java client does, unless given.
 	Partition *int32 `json:"partition,omitempty"`
 	Content
+	// EncodeKey and EncodeValue, even if empty, have a schema encode the key or the value, which is JSON.
+	// Without them the bytes are published as they are.
+	EncodeKey   *Encoding `json:"encode_key,omitempty"`
+	EncodeValue *Encoding `json:"encode_value,omitempty"`
 }
 
 // Published is where a record was put, with acks=all.
 type Published struct {
 	Partition int32 `json:"partition"`
 	Offset    int64 `json:"offset"`
+	// Warning tells of a value without a schema in a topic that has one, or of a number that was encoded
+	// as it is although it looks like another time.
+	Warning string `json:"warning,omitempty"`
 }
 
 func produce(c *call, in newMessage) (Published, error) {
@@ -350,7 +357,11 @@ func produce(c *call, in newMessage) (Published, error) {
 	if err != nil {
 		return Published{}, err
 	}
-	r := &kgo.Record{Topic: row.Name, Key: in.Key, Value: in.Value}
+	content, warning, err := c.encoded(row.Name, in)
+	if err != nil {
+		return Published{}, err
+	}
+	r := &kgo.Record{Topic: row.Name, Key: content.Key, Value: content.Value}
 	for _, h := range in.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader(h))
 	}
@@ -363,7 +374,7 @@ func produce(c *call, in newMessage) (Published, error) {
 	c.kafka().Produce(c.ctx, r, func(_ *kgo.Record, err error) { done <- err })
 	select {
 	case err := <-done:
-		return Published{r.Partition, r.Offset}, err
+		return Published{r.Partition, r.Offset, warning}, err
 	case <-c.ctx.Done():
 		return Published{}, explained(c.ctx.Err(), "the acknowledgement timed out: the record may or may not be in the topic")
 	}

@@ -1,7 +1,9 @@
 package api_test
 
 import (
+	"cmp"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"net/http"
 	"strings"
@@ -50,4 +52,39 @@ func (r *rig) schemas(t *testing.T) {
 	must(t, expect(strings.Contains(one.Shown.Text, `"type": "long"`) && one.Against.Version == 1, "found %+v", one))
 	r.answers(t, http.StatusForbidden, "typist", "GET /schemas/secret", "")
 	r.answers(t, http.StatusNotFound, "admin", "GET /schemas/secret?version=2", "")
+
+	status, answer := registry.send(t, "admin", "POST /subjects/account/versions",
+		`{"schemaType": "PROTOBUF", "schema": "syntax = 'proto3'; message Deposited { int32 n = 1; } message Withdrawn { int32 n = 1; }"}`)
+	must(t, expect(status == http.StatusOK, "found %s", answer))
+	r.publishesBySchema(t)
+}
+
+func (r *rig) publishesBySchema(t *testing.T) {
+	const publish = "POST /topics/typed/messages"
+	body := func(value, more string) string {
+		return fmt.Sprintf(`{"value": %q, %s}`, base64.StdEncoding.EncodeToString([]byte(value)), more)
+	}
+
+	subjects := get[api.TopicSchemas](t, r, "typist", "/topics/typed/schemas")
+	must(t, expect(subjects.Key == nil && subjects.Value.Latest.Version == 2, "found %+v", subjects))
+
+	r.do(t, publish, body(`{"n":1}`, `"encode_value": {}`))
+	r.do(t, publish, body(`{"n":1}`, `"encode_value": {"version": 1}`))
+	r.do(t, publish, body(`{"n":1}`, `"encode_value": {"subject": "account", "message": "Withdrawn"}`))
+	status, answer := r.call(t, "admin", publish, body(`{"n":1}`, `"headers": []`))
+	must(t, expect(status == http.StatusOK && strings.Contains(string(answer), "names no schema"), "a raw value: found %s", answer))
+	r.do(t, publish, `{"encode_value": {}}`)
+
+	r.answers(t, http.StatusBadRequest, "admin", publish, body(`{"m":1}`, `"encode_value": {}`))
+	r.answers(t, http.StatusBadRequest, "admin", publish, body("{\"n\":\"\xfc\"}", `"encode_value": {}`))
+	r.answers(t, http.StatusBadRequest, "admin", publish, body(`{"n":1}`, `"encode_value": {}, "headers": [{"key": "__value_schema_id"}]`))
+	r.answers(t, http.StatusNotFound, "admin", publish, body(`{"n":1}`, `"key": "YQ==", "encode_key": {}`))
+	r.answers(t, http.StatusForbidden, "typist", publish, body(`{"n":1}`, `"encode_value": {"subject": "secret"}`))
+
+	var shown []string
+	for _, m := range get[api.Messages](t, r, "admin", "/topics/typed/messages?from=offset:3").Messages {
+		shown = append(shown, fmt.Sprintf("%x%s", m.Value, cmp.Or(m.DecodedValue, &api.Decoded{}).Message))
+	}
+	got := strings.Join(shown, "; ")
+	must(t, expect(got == "000000000202; 000000000102; 000000000402020801Withdrawn; 7b226e223a317d; ", "found %s", got))
 }

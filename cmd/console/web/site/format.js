@@ -97,3 +97,13 @@ export function quote(word) {
 
 /** Reads lines of key=value. */
 export const pairs = (lines) => lines.split('\n').filter((l) => l.trim()).map((l) => l.match(/([^=]*)=?(.*)/).slice(1).map((s) => s.trim()));
+
+/** The text of some bytes, or null if they are binary. */
+export function exactText(base64 = '') {
+  const raw = fromBase64(base64);
+  try {
+    return raw.includes(0) ? null : new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(raw);
+  } catch {
+    return null;
+  }
+}

@@ -1,9 +1,10 @@
 // A topic's records: read, searched, followed, and one published.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { Action, Command, Copy, Dialog, useCommands } from '../actions.js';
-import { bytes, count, fromBase64, hex, hexDump, isText, jsonTokens, moment, pairs, plural, quote, text, toBase64, wallClock, zoneName } from '../format.js';
-import { Card, Choice, Empty, Field, html, PositionFields, Problem, Title, useForm } from '../parts.js';
+import { Action, Command, Copy, useCommands } from '../actions.js';
+import { bytes, count, exactText, fromBase64, hex, hexDump, isText, jsonTokens, moment, plural, quote, text, toBase64, wallClock, zoneName } from '../format.js';
+import { Badge, Card, Choice, Empty, Field, html, PositionFields, Problem, Title, useForm } from '../parts.js';
 import { api, apiURL, go, link, path, pause, setParams, useEvents, withQuery } from '../state.js';
+import { Produce, readable, useTopicSchemas } from './produce.js';
 import { subjectLink } from './schemas.js';
 
 const PAGE = 50;
@@ -61,20 +62,13 @@ function glimpse(base64, most = 400) {
   return isText(raw) ? text(raw) : hex(raw);
 }
 
-/** The text of some bytes, or null if they are binary. */
-function exactText(base64 = '') {
-  const raw = fromBase64(base64);
-  try {
-    return raw.includes(0) ? null : new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(raw);
-  } catch {
-    return null;
-  }
+/** Says why consumers that use the registry cannot read a value, if the topic's values have a schema. */
+function flaw(m, hasSchema) {
+  if (!hasSchema || m.value == null || m.decoded_value?.json != null) return null;
+  return m.decoded_value ? 'Not decoded' : 'No schema';
 }
 
-/** A key or a value for people: as JSON, if a schema has decoded it. */
-const readable = (m, part) => m[`decoded_${part}`]?.json ?? m[part];
-
-function Opened({ topic, message }) {
+function Opened({ topic, message, hasSchema }) {
   const [{ m, error }, setWhole] = useState({ m: message });
   const raw = useMemo(() => fromBase64(m.value ?? ''), [m]);
   const value = readable(m, 'value');
@@ -100,17 +94,19 @@ function Opened({ topic, message }) {
     <dl class="headers">
       <dt>Key</dt><dd><code>${glimpse(readable(m, 'key'), Infinity)}</code></dd>
       ${m.decoded_value && html`<dt>Schema</dt><dd>${m.decoded_value.subject && subjectLink(m.decoded_value.subject, m.decoded_value.version)} <small>${m.decoded_value.error}</small></dd>`}
+      ${!m.decoded_value && flaw(m, hasSchema) && html`<dt>Schema</dt><dd>None. Consumers that use the schema registry cannot read this value.</dd>`}
       ${m.headers?.map((header) => html`<dt>Header <code>${glimpse(toBase64(header.key))}</code></dt><dd><code>${glimpse(header.value, Infinity)}</code></dd>`)}
     </dl>
   </div>`;
 }
 
-function Message({ topic, message: m }) {
+function Message({ topic, message: m, hasSchema }) {
+  const mark = flaw(m, hasSchema);
   const [open, setOpen] = useState(false);
   return useMemo(() => html`<details class="message" onToggle=${(e) => setOpen(e.target.open)}>
-    <summary><time>${moment(m.timestamp_ms)}</time><span>${m.partition} · ${m.offset}</span><code>${glimpse(readable(m, 'key'))}</code><code>${glimpse(readable(m, 'value'))}</code></summary>
-    ${open && html`<${Opened} topic=${topic} message=${m} />`}
-  </details>`, [m, open]);
+    <summary><time>${moment(m.timestamp_ms)}</time><span>${m.partition} · ${m.offset}</span><code>${glimpse(readable(m, 'key'))}</code><code>${mark && html`<${Badge} level="warning">${mark}<//> `}${glimpse(readable(m, 'value'))}</code></summary>
+    ${open && html`<${Opened} topic=${topic} message=${m} hasSchema=${hasSchema} />`}
+  </details>`, [m, open, hasSchema]);
 }
 
 const filters = (query) => Boolean(query.key || query.text || query.find || query.header || query.field);
@@ -158,6 +154,8 @@ export function Messages({ name, params }) {
   const newest = from === 'newest';
   const searches = filters(query);
   const decodes = messages.some((m) => m.decoded_key || m.decoded_value?.json);
+  // Subjects may be named after records, so decoded values also show that the topic has schemas.
+  const hasSchema = Boolean(useTopicSchemas(name).data?.value) || messages.some((m) => m.decoded_value?.json);
   const stale = newest && !older; // what a live tail has left
   const progress = live ? `Live: up to ${KEPT} records a second`
     : [plural(messages.length, 'message'), newest && 'the newest first', searches && `${count(scanned)} searched`, left > 0 && !stale && `${count(left)} ${newest ? 'older' : 'further on'}`].filter(Boolean).join(' · ');
@@ -178,42 +176,10 @@ export function Messages({ name, params }) {
       <${Problem} error=${error} />
       ${messages.length > 0 ? html`<div class="messages">
         <div class="heading wide" aria-hidden="true"><span>Time (${zoneName()})</span><span>Partition · offset</span><span>Key</span><span>Value</span></div>
-        ${(newest ? messages.toReversed() : messages).map((m) => html`<${Message} key="${m.partition}/${m.offset}" topic=${name} message=${m} />`)}
+        ${(newest ? messages.toReversed() : messages).map((m) => html`<${Message} key="${m.partition}/${m.offset}" topic=${name} message=${m} hasSchema=${hasSchema} />`)}
       </div>` : !error && html`<${Empty}>${live ? 'Waiting for records…' : busy ? 'Reading…' : left ? 'Nothing so far.' : searches ? 'No record matches.' : 'No records here.'}<//>`}
       ${!live && (stale ? !busy && html`<button onClick=${again}>Show the newest</button>`
         : left > 0 && html`<button disabled=${busy} onClick=${more}>${newest ? 'Older messages' : searches ? 'Search on' : 'Read on'}</button>`)}
       <${Command}>${command}<//>
     <//>`;
-}
-
-/** Publishes a new record, or an `original` again. What is not edited keeps its bytes, also if they are binary or null. */
-function Produce({ topic, original, close }) {
-  const initial = {
-    key: exactText(original?.key) ?? '',
-    value: exactText(original?.value) ?? '',
-    headers: original?.headers?.map((h) => `${h.key}=${exactText(h.value) ?? ''}`).join('\n') ?? '',
-    partition: String(original?.partition ?? ''),
-  };
-  const [form, bind] = useForm(initial);
-  const { key, value, headers, partition } = form;
-  const kept = (name) => original && form[name] === initial[name];
-  const body = {
-    key: kept('key') ? original.key : key ? toBase64(key) : undefined,
-    value: kept('value') ? original.value : toBase64(value),
-    partition: partition ? +partition : undefined,
-    headers: kept('headers') ? original.headers : pairs(headers).map(([k, v]) => ({ key: k, value: toBase64(v) })),
-  };
-  const unshown = (base64) => (base64 == null ? 'null, unless you type here' : exactText(base64) == null ? 'Binary, and kept unless you type here' : null);
-  const input = body.value == null ? 'echo' : exactText(body.value) == null ? `echo ${body.value} | base64 -d` : `printf %s ${quote(value)}`;
-  const command = useCommands().kafka('produce', topic, body.value == null ? '--null-value=' : ['--input', 'file'], body.key != null && `--key=${exactText(body.key) ?? 'BINARY_KEY'}`,
-    partition && ['--partition', partition], body.headers?.map((h) => ['--header', `${h.key}=${exactText(h.value) ?? 'BINARY_VALUE'}`]));
-  return html`<${Dialog} title="Produce to ${topic}" verb="Publish" done=${(at) => `Published to partition ${at.partition} at offset ${at.offset}.`} close=${close}
-      command="${input} | ${command}" run=${() => api('POST', path`topics/${topic}/messages`, { body })}>
-    <div class="fields">
-      <${Field} label="Key" placeholder=${unshown(body.key)} ...${bind('key')} />
-      <${Field} label="Partition" type="number" min="0" placeholder="By the key" ...${bind('partition')} />
-    </div>
-    <${Field} label="Value" rows="5" placeholder=${unshown(body.value)} ...${bind('value')} />
-    <${Field} label="Headers" rows="2" hint="One key=value to a line." ...${bind('headers')} />
-  <//>`;
 }
