@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"thermocline/cmd/admin/gate"
 	"thermocline/ingest/acl"
@@ -26,10 +25,7 @@ const (
 	// Namespace has all tables.
 	Namespace = "topics"
 
-	// What tickets and keys are signed for.
-	forCatalog, forAccessKey, forSecretKey = "catalog", "s3 access key", "s3 secret key"
-	region                                 = "us-east-1"
-	maxFormBytes                           = 64 << 10
+	maxFormBytes = 64 << 10
 )
 
 // Source is what a broker in service gives the catalog.
@@ -79,7 +75,7 @@ func New(g *gate.Gate, source func() *Source) *Catalog {
 	c.route("GET "+Path+"/v1/config", func(call) (object, error) {
 		return object{"defaults": object{}, "overrides": object{}, "endpoints": endpoints}, nil
 	})
-	c.route("POST "+Path+"/v1/oauth/tokens", issueToken)
+	c.route(tokenRoute, issueToken)
 	c.route(Path+"/", func(c call) (object, error) {
 		if c.Method == http.MethodGet || c.Method == http.MethodHead {
 			return nil, &failure{http.StatusNotFound, "NotFoundException", "the catalog has no such route"}
@@ -116,8 +112,8 @@ func (c *Catalog) route(pattern string, respond func(call) (object, error)) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		var body object
 		in, err := c.admit(r)
-		if namespace := r.PathValue("namespace"); err == nil && namespace != "" && namespace != Namespace {
-			err = &failure{http.StatusNotFound, "NoSuchNamespaceException", fmt.Sprintf("there is no namespace %.100q: all tables are in %q", namespace, Namespace)}
+		if err == nil {
+			err = checkNamespace(r.PathValue("namespace"), r.PathValue("table"))
 		}
 		if err == nil {
 			body, err = respond(in)
@@ -129,9 +125,25 @@ func (c *Catalog) route(pattern string, respond func(call) (object, error)) {
 			status = http.StatusNoContent
 		}
 		w.Header().Set("Content-Type", "application/json")
+		w.Header().Set("Cache-Control", "no-store") // Responses have tokens and keys.
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(body) // The client went away, or wants no body.
 	})
+}
+
+// checkNamespace refuses a namespace that does not exist. Either name is empty if the request has none.
+func checkNamespace(namespace, table string) error {
+	if namespace == "" || namespace == Namespace {
+		return nil
+	}
+
+	// Iceberg's Java library first takes topics.t.snapshots for a table of the namespace topics.t.
+	// It turns to the metadata tables of t only after NoSuchTableException.
+	name := "NoSuchNamespaceException"
+	if table != "" {
+		name = "NoSuchTableException"
+	}
+	return &failure{http.StatusNotFound, name, fmt.Sprintf("there is no namespace %.100q: all tables are in %q", namespace, Namespace)}
 }
 
 func errorBody(r *http.Request, err error) (int, object) {
@@ -140,40 +152,20 @@ func errorBody(r *http.Request, err error) (int, object) {
 		f.status, f.name = refused.Status, "NotAuthorizedException"
 	}
 	errors.As(err, &f)
-	if strings.HasSuffix(r.Pattern, "/oauth/tokens") && f.status == http.StatusUnauthorized {
+
+	// OAuth has its own form of errors.
+	switch {
+	case r.Pattern == tokenRoute && f.status == http.StatusUnauthorized:
 		return f.status, object{"error": "invalid_client", "error_description": f.message}
+	case r.Pattern == tokenRoute && f.status == http.StatusBadRequest:
+		return f.status, object{"error": f.name, "error_description": f.message}
 	}
 	return f.status, object{"error": object{"message": f.message, "type": f.name, "code": f.status}}
 }
 
-// admit takes the catalog's own tokens, a user's name and password as OAuth's client credentials,
-// and whatever else the port takes.
-func (c *Catalog) admit(r *http.Request) (in call, err error) {
-	if in = (call{Request: r, Source: c.source()}); in.Source == nil {
-		return in, errStarting
-	}
-	if secret := r.PostFormValue("client_secret"); secret != "" {
-		r.SetBasicAuth(r.PostFormValue("client_id"), secret)
-	}
-	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok && strings.HasPrefix(token, gate.TicketPrefix) {
-		in.caller, _, err = c.gate.AdmitTicket(r, token, forCatalog, in.Secrets)
-	} else {
-		in.caller, err = c.gate.Admit(r, gate.Look)
-	}
-	return in, err
-}
-
-func issueToken(c call) (object, error) {
-	token, ends := c.caller.Ticket(c.Secrets[0], forCatalog)
-	return object{
-		"access_token": token, "token_type": "bearer", "expires_in": int(time.Until(ends).Seconds()),
-		"issued_token_type": "urn:ietf:params:oauth:token-type:access_token",
-	}, nil
-}
-
 func listNamespaces(c call) (object, error) {
-	if c.URL.Query().Get("parent") != "" {
-		return object{"namespaces": []string{}}, nil
+	if parent := c.URL.Query().Get("parent"); parent != "" {
+		return object{"namespaces": []string{}}, checkNamespace(parent, "")
 	}
 	return object{"namespaces": [][]string{{Namespace}}}, nil
 }
@@ -217,23 +209,5 @@ func loadTable(c call) (object, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	return object{"metadata-location": v.URL, "metadata": json.RawMessage(v.File), "config": c.storeConfig()}, nil
-}
-
-func loadCredentials(c call) (object, error) {
-	_, err := c.topic(c.PathValue("table"))
-	return object{"storage-credentials": []object{{"prefix": "s3://", "config": c.storeConfig()}}}, err
-}
-
-// storeConfig leads an engine to this port under the name that it has used.
-func (c call) storeConfig() object {
-	scheme := "http"
-	if c.TLS != nil || c.Header.Get("X-Forwarded-Proto") == "https" {
-		scheme = "https"
-	}
-	access, _ := c.caller.Ticket(c.Secrets[0], forAccessKey)
-	return object{
-		"s3.endpoint": scheme + "://" + c.Host, "s3.path-style-access": "true", "s3.region": region, "client.region": region,
-		"s3.access-key-id": access, "s3.secret-access-key": gate.Sign(c.Secrets[0], forSecretKey, access),
-	}
+	return object{"metadata-location": v.URL, "metadata": json.RawMessage(v.File), "config": c.storeConfig(t)}, nil
 }

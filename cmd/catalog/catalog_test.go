@@ -42,8 +42,12 @@ func (u users) Password(_ context.Context, _, user, password string) (wire.Princ
 	return wire.User(user), nil
 }
 
-func (users) Token(context.Context, string, string) (wire.Principal, time.Time, error) {
-	return wire.Principal{}, time.Time{}, errors.New("wrong")
+// Token takes "ann's token", which is good for an hour.
+func (users) Token(_ context.Context, _, token string) (wire.Principal, time.Time, error) {
+	if token != "ann's token" {
+		return wire.Principal{}, time.Time{}, errors.New("wrong")
+	}
+	return wire.User("ann"), time.Now().Add(time.Hour), nil
 }
 
 type topics []*metadata.Topic

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"thermocline/cmd/admin/gate"
@@ -61,9 +62,8 @@ func (c *Catalog) find(r *http.Request, source *Source) (key string, _ *gate.Cal
 	if err != nil {
 		return "", nil, err
 	}
-	parts, query := filePath.FindStringSubmatch(r.URL.Path), r.URL.Query()
-	query.Del("x-id") // Some SDKs name the operation so.
-	if r.Method != http.MethodGet && r.Method != http.MethodHead || len(query) > 0 || parts == nil {
+	parts := filePath.FindStringSubmatch(r.URL.Path)
+	if !readsObject(r) || parts == nil {
 		return "", nil, &failure{http.StatusForbidden, "AccessDenied", "this endpoint only serves GET and HEAD of the files of tables"}
 	}
 	t, err := call{r, source, caller}.topic(parts[1])
@@ -74,6 +74,17 @@ func (c *Catalog) find(r *http.Request, source *Source) (key string, _ *gate.Cal
 		return "", nil, errNoFile
 	}
 	return source.Prefix(t) + parts[3], caller, nil
+}
+
+// readsObject tells GetObject and HeadObject from S3's other operations, which a parameter of the query selects.
+func readsObject(r *http.Request) bool {
+	for name := range r.URL.Query() {
+		// Some SDKs name the operation in x-id, and a presigned URL has its headers in the query.
+		if name != "x-id" && !strings.HasPrefix(strings.ToLower(name), "x-amz-") {
+			return false
+		}
+	}
+	return r.Method == http.MethodGet || r.Method == http.MethodHead
 }
 
 // sendFile returns an error only before the response has begun.

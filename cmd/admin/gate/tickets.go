@@ -33,6 +33,17 @@ func Sign(secret []byte, purpose, text string) string {
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil))
 }
 
+// Renewed returns the caller as if they had just logged in, if their login can be checked again without them.
+// That holds for a password, whose stamp each ticket carries, and for the anonymous user of an open cluster.
+// A token or a certificate may have been withdrawn since, so a ticket that came from one keeps its end.
+func (c *Caller) Renewed() *Caller {
+	renewed := *c
+	if c.session.user != "" || !c.rules.Locked && c.Principal == wire.Anonymous.Name {
+		renewed.session.ends = time.Now().Add(sessionLasts)
+	}
+	return &renewed
+}
+
 // Ticket returns a ticket for the caller, and when it ends. That is never after the proof that the caller gave.
 func (c *Caller) Ticket(secret []byte, purpose string) (string, time.Time) {
 	s := c.session
