@@ -86,7 +86,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	s.topics = &topicHandler{p, s.settings, cluster}
 	s.quorum = &quorumHandler{p, cluster.Report, cfg.Now}
 	s.groups = &groupHandler{p, coordinators, reached(cluster, shareState)}
-	s.offsets = &shareHandler{groupHandler: s.groups, hasShareTopics: reached(cluster, group.ShareTopicsLevel)}
+	s.offsets = &shareHandler{groupHandler: s.groups}
 	s.shares = fetch.NewShares(s.fetch, s.shareOptions())
 	s.transactions = &transactionHandler{partitions: p, coordinators: transactions, groups: coordinators, ids: cluster, now: cfg.Now}
 	s.configs = &configHandler{p, s.settings, cluster}
@@ -97,9 +97,10 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 
 func (s *Server) shareOptions() fetch.ShareOptions {
 	cluster := s.partitions.cluster
+	ask := shareQuestions{leaders: s.offsets, allKnow: reached(cluster, group.ShareTopicsLevel)}
 	return fetch.ShareOptions{
-		Enabled: s.groups.hasShareState, FindGroup: s.offsets.findGroup,
-		IsAdded: s.offsets.isAdded, ClaimLastAttempt: s.offsets.claimLastAttempt,
+		Enabled: s.groups.hasShareState, FindGroup: ask.findGroup,
+		IsAdded: ask.isAdded, ClaimLastAttempt: ask.claimLastAttempt,
 		Settings: func(group string) settings.Share {
 			return s.settings.settings().Share(cluster.DynamicConfig(metadata.GroupConfig, group).Config)
 		},

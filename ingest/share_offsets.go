@@ -36,9 +36,7 @@ const (
 // offsets lie with the partitions, so it asks the leaders of the shards.
 type shareHandler struct {
 	*groupHandler
-	// hasShareTopics tells whether all brokers know the operations that came with group.ShareTopicsLevel.
-	hasShareTopics func() bool
-	ask            func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error)
+	ask func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error)
 }
 
 // askCoordinator hands a request to a group's coordinator, and waits for the response.

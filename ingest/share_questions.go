@@ -12,17 +12,23 @@ import (
 	"thermocline/metadata"
 )
 
-// What a partition's leader asks the coordinator of a share group, which may be on another broker.
+// shareQuestions are what a partition's leader asks the coordinator of a share group, which may be
+// on another broker.
+type shareQuestions struct {
+	leaders *shareHandler
+	// allKnow tells whether all brokers know the questions that came with group.ShareTopicsLevel.
+	allKnow func() bool
+}
 
 // findGroup returns nil if a share group exists. Its errors are those that share consumers retry.
-func (s *shareHandler) findGroup(ctx context.Context, id string) error {
+func (s shareQuestions) findGroup(ctx context.Context, id string) error {
 	_, err := s.askGroup(ctx, &shareLeaderRequest{op: findShareGroup, group: id})
 	return forShareConsumer(err)
 }
 
 // isAdded tells whether a partition was added to a topic that the group was already reading.
-func (s *shareHandler) isAdded(ctx context.Context, id string, key partition.Key) (bool, error) {
-	if !s.hasShareTopics() {
+func (s shareQuestions) isAdded(ctx context.Context, id string, key partition.Key) (bool, error) {
+	if !s.allKnow() {
 		return false, nil
 	}
 
@@ -33,8 +39,8 @@ func (s *shareHandler) isAdded(ctx context.Context, id string, key partition.Key
 
 // claimLastAttempt is fetch.ShareOptions.ClaimLastAttempt. While the coordinator does not respond,
 // the record waits.
-func (s *shareHandler) claimLastAttempt(ctx context.Context, a fetch.LastAttempt, lockMillis int64) bool {
-	if !s.hasShareTopics() {
+func (s shareQuestions) claimLastAttempt(ctx context.Context, a fetch.LastAttempt, lockMillis int64) bool {
+	if !s.allKnow() {
 		return true
 	}
 
@@ -44,14 +50,14 @@ func (s *shareHandler) claimLastAttempt(ctx context.Context, a fetch.LastAttempt
 }
 
 // askGroup sends a request to the broker that has the group's coordinator, and returns its yes or no.
-func (s *shareHandler) askGroup(ctx context.Context, req *shareLeaderRequest) (bool, error) {
-	slots := s.cluster.CoordinatorSlots()
+func (s shareQuestions) askGroup(ctx context.Context, req *shareLeaderRequest) (bool, error) {
+	slots := s.leaders.cluster.CoordinatorSlots()
 	if len(slots) == 0 {
 		return false, kerr.CoordinatorNotAvailable
 	}
 
 	req.shard = slots[metadata.CoordinatorSlot(req.group, len(slots))]
-	confirmed, err := s.askLeader(ctx, req)
+	confirmed, err := s.leaders.askLeader(ctx, req)
 	return len(confirmed) > 0, err
 }
 
