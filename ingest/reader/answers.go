@@ -86,6 +86,9 @@ func (a *Answers) shard(asked byte, q *shardQuestion) *shardAnswer {
 				exists: true, gaps: v.MayHaveGaps(),
 				ref: v.Ref, logStart: v.LogStart, tieredEnd: v.TieredEnd, hw: v.HW, lso: v.LSO, epoch: v.Epoch, loans: v.Loans,
 			}
+			if asked >= cleanedVersion {
+				answer.bounds[i].cleanedTo = v.CleanedTo
+			}
 			if p.from >= 0 {
 				answer.bounds[i].aborted = v.Aborted(p.from, min(v.LSO, v.TieredEnd))
 			}

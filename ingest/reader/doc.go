@@ -14,7 +14,7 @@
 // # Questions
 //
 // They go over a transport.Line, which proves who asks. An empty question is a sign of
-// life and has an empty answer. Others begin with two bytes: version (1 or 2) and kind.
+// life and has an empty answer. Others begin with two bytes: version (1 to 3) and kind.
 // Numbers are unsigned varints but where a size is given.
 //
 //	kind 1, bounds: number of shards, then for each:
@@ -39,9 +39,10 @@
 //	       length, and the manifest as package tiering/format writes it
 //	     then for each partition:
 //	   1   bit 0: it exists, else nothing more; bit 1: compaction may have left gaps;
-//	       bit 2: aborted transactions follow; bit 3: loans do
+//	       bit 2: aborted transactions follow; bit 3: loans do;
+//	       bit 4, from version 3 on: compaction has finished up to some offset
 //	       number inside the shard, log start, tiered end, high watermark, last stable
-//	       offset, leader epoch
+//	       offset; with bit 4 that offset; leader epoch
 //	       with bit 3: number of loans, then shard, number there, end and tiered index of each
 //	       with bit 2: number of transactions, then producer id, first offset and marker's
 //	         offset of each: those that the leader's state knows of, not the store

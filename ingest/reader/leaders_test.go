@@ -191,7 +191,7 @@ func TestLook(t *testing.T) {
 	first, second := w.brokers[0], w.brokers[1]
 	first.put(here, partition.View{Ref: 7, LogStart: 5, TieredEnd: 50, HW: 60, LSO: 59, Epoch: 4, Config: map[string]string{"cleanup.policy": "compact"}})
 	views := w.look(here, missing, here)
-	if v := views[0]; v.Key != here || v.Ref != 7 || v.LogStart != 5 || v.TieredEnd != 50 || v.HW != 60 || v.LSO != 59 || v.Epoch != 4 || v.CleanedTo != 50 || v.Manifest.TieredIndex != 1 {
+	if v := views[0]; v.Key != here || v.Ref != 7 || v.LogStart != 5 || v.TieredEnd != 50 || v.HW != 60 || v.LSO != 59 || v.Epoch != 4 || !v.MayHaveGaps() || v.Manifest.TieredIndex != 1 {
 		t.Errorf("found %+v", v)
 	}
 	if v := views[1]; v == nil || v.TieredEnd != 0 || v.Manifest != nil {

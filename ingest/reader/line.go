@@ -14,6 +14,9 @@ import (
 	"thermocline/wal/transport"
 )
 
+// upgradeCheckEvery is how often an older broker is asked in the newest version again.
+const upgradeCheckEvery = time.Minute
+
 // ask is what one fetch wants to know of one broker. Its results may be read once done
 // is closed.
 type ask struct {
@@ -43,6 +46,8 @@ type line struct {
 	up bool // the last question was answered; under Leaders.mu
 	// speaks is the version of questions that the broker knows; run's.
 	speaks byte
+	// olderAt is when the broker last refused a newer version.
+	olderAt time.Time
 
 	mu     sync.Mutex
 	queue  []*ask
@@ -181,6 +186,9 @@ func (n *line) send(ctx context.Context, conn *transport.Line, request []byte) (
 // bounds asks for shards' bounds, in the newest version that the broker knows. One that
 // knows the first alone has no transactions.
 func (n *line) bounds(ctx context.Context, conn *transport.Line, shards []shardQuestion) ([]shardAnswer, error) {
+	if n.speaks < version && time.Since(n.olderAt) > upgradeCheckEvery {
+		n.speaks = version // An upgrade between two questions fails neither.
+	}
 	for {
 		b, err := n.send(ctx, conn, appendQuestion(nil, n.speaks, shards))
 		if err != nil {
@@ -193,7 +201,7 @@ func (n *line) bounds(ctx context.Context, conn *transport.Line, shards []shardQ
 			}
 			return answers, err
 		}
-		n.speaks = firstVersion
+		n.speaks, n.olderAt = b[0], time.Now()
 	}
 }
 
@@ -238,7 +246,7 @@ func (n *line) views(q *shardQuestion, a *shardAnswer) ([]*partition.View, error
 		v.Loans = p.loans
 		v.SetAborted(p.aborted)
 		if p.gaps {
-			v.CleanedTo = p.tieredEnd
+			v.CleanedTo = max(p.cleanedTo, 1) // The first offset is always clean, and 0 would deny the gaps.
 		}
 	}
 	return views, nil

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// version of questions and answers; the first one knows no transactions.
-	version      = 2
+	// version of questions and answers; the first one knows no transactions, the second no compaction's progress.
+	version      = 3
 	firstVersion = 1
 	// Kinds of questions.
 	askBounds = 1
@@ -30,6 +30,9 @@ const (
 	flagAborted = 4
 	// flagLoans: loans follow. Partitions move once all readers know of it.
 	flagLoans = 8
+	// flagCleaned, from cleanedVersion on: the offset up to which compaction has finished follows.
+	flagCleaned    = 16
+	cleanedVersion = 3
 )
 
 var (
@@ -68,6 +71,7 @@ type bounds struct {
 	exists, gaps                 bool
 	ref                          format.PartitionRef
 	logStart, tieredEnd, hw, lso int64
+	cleanedTo                    int64
 	epoch                        int32
 	loans                        []format.Loan
 	aborted                      []format.AbortedTransaction // their LastStableOffset is not told
@@ -131,12 +135,18 @@ func appendShardAnswer(dst []byte, a *shardAnswer) []byte {
 		if len(p.loans) > 0 {
 			flags |= flagLoans
 		}
+		if p.cleanedTo > 0 {
+			flags |= flagCleaned
+		}
 		if len(p.aborted) > 0 { // asked for: the question was of version 2
 			flags |= flagAborted
 		}
 		dst = binary.AppendUvarint(append(dst, flags), uint64(p.ref))
 		for _, offset := range [...]int64{p.logStart, p.tieredEnd, p.hw, p.lso} {
 			dst = binary.AppendUvarint(dst, uint64(offset))
+		}
+		if p.cleanedTo > 0 {
+			dst = binary.AppendUvarint(dst, uint64(p.cleanedTo))
 		}
 		dst = appendLoans(binary.AppendUvarint(dst, uint64(p.epoch)), p.loans)
 		if len(p.aborted) > 0 {
@@ -198,6 +208,9 @@ func decodeBounds(d *varint.Decoder, p *bounds) {
 	p.ref = format.PartitionRef(d.Number(math.MaxUint32))
 	for _, offset := range [...]*int64{&p.logStart, &p.tieredEnd, &p.hw, &p.lso} {
 		*offset = int64(d.Number(math.MaxInt64))
+	}
+	if flags&flagCleaned != 0 {
+		p.cleanedTo = int64(d.Number(math.MaxInt64))
 	}
 	p.epoch = int32(d.Number(math.MaxInt32))
 	if flags&flagLoans != 0 {
