@@ -198,7 +198,8 @@ func (d *dirty) extent(ctx context.Context, x *index.Extent) error {
 func (d *dirty) filter(ctx context.Context, s *stretch, t *settings.Topic) *compact.Filter {
 	r := compact.Round{
 		Newest: d.newest, DeleteRetention: t.DeleteRetentionMs, Aborted: d.aborted,
-		Now: func() int64 { return d.w.o.Now().UnixMilli() },
+		KeepTombstones: t.HasTable,
+		Now:            func() int64 { return d.w.o.Now().UnixMilli() },
 	}
 	if r.Older, r.OlderCleanTo = d.w.older(ctx, d.view, s.Ref); s.borrower != nil {
 		r.End = s.TieredEnd

@@ -34,6 +34,8 @@ type Topic struct {
 	RetentionMs, RetentionBytes int64
 	// Compacted: of the records of a key only the newest is kept in the end.
 	Compacted bool
+	// HasTable tells that thermocline.table is not off.
+	HasTable bool
 	// MinDirtyRatio is the share of uncompacted data from which a partition is
 	// compacted, from 0 to 1.
 	MinDirtyRatio float64
@@ -70,6 +72,7 @@ func (v *Values) Topic(config map[string]string) Topic {
 		RetentionMs:        c.whole("retention.ms"),
 		RetentionBytes:     c.whole("retention.bytes"),
 		Compacted:          slices.Contains(policy, "compact"),
+		HasTable:           !strings.EqualFold(c.text("thermocline.table"), "off"),
 		MinCompactionLagMs: c.whole("min.compaction.lag.ms"),
 		MaxCompactionLagMs: c.whole("max.compaction.lag.ms"),
 		SegmentMs:          c.whole("segment.ms"),

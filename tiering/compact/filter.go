@@ -16,6 +16,9 @@ type Round struct {
 	Newest *Map
 	// DeleteRetention is delete.retention.ms.
 	DeleteRetention int64
+	// KeepTombstones lets a tombstone stay for DeleteRetention even if its key has a newer record. The topic's
+	// table would otherwise miss it, and keep what it erases.
+	KeepTombstones bool
 	// Now is the time in milliseconds since 1970.
 	Now func() int64
 	// Aborted are the partition's aborted transactions below Newest.End.
@@ -125,7 +128,8 @@ func (f *Filter) judge(b batch.Batch, due bool) (verdict, error) {
 		if b.IsControl() {
 			deletes = !lives
 		} else if keep {
-			keep = f.newest(b.BaseOffset()+int64(r.OffsetDelta), r.Key)
+			spared := deletes && r.Key != nil && f.r.KeepTombstones
+			keep = spared || f.newest(b.BaseOffset()+int64(r.OffsetDelta), r.Key)
 		}
 		if keep = keep && !(deletes && due); keep {
 			v.kept++

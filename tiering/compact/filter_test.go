@@ -28,3 +28,25 @@ func TestOverdueTombstonesWaitForTheMap(t *testing.T) {
 		t.Errorf("the Map knows %d of %d tombstones, and %d are left: %v", m.End(), keys, out.Count(), err)
 	}
 }
+
+func TestASupersededTombstoneStaysForATable(t *testing.T) {
+	bl := batch.NewBuilder(batch.BuilderOptions{})
+	for _, value := range [][]byte{[]byte("old"), nil, []byte("new")} {
+		bl.Add(1, []byte("k"), value)
+	}
+	b, m := bl.Build(), NewMap(0, 1<<20, nil)
+	if _, err := m.Add(b); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, step := range []struct {
+		now  int64
+		left int
+	}{{100, 2}, {109, 2}, {110, 1}} {
+		var err error
+		b, err = NewFilter(Round{Newest: m, KeepTombstones: true, DeleteRetention: 10, Now: func() int64 { return step.now }}).Batch(b)
+		if err != nil || b.Count() != step.left {
+			t.Fatalf("at %d: expected %d records, found %d: %v", step.now, step.left, b.Count(), err)
+		}
+	}
+}
