@@ -38,7 +38,8 @@ func openTables(b *Broker) {
 			return ok && r.Leadership().Ready
 		},
 		MemoryBytes: values.Int("table.memory.bytes"), TempDir: filepath.Join(b.cfg.DataDir, "upload"), Pace: b.reader.Pace(),
-		SegmentAge: b.cfg.SegmentMaxAge, Logger: b.log,
+		SegmentAge: b.cfg.SegmentMaxAge, ErasureDeadline: b.upkeep.ErasureDeadline, DeleteDelay: b.cfg.DeleteDelay,
+		Logger: b.log,
 	})
 }
 
@@ -78,7 +79,7 @@ func (l *tableLog) Look(ctx context.Context, t *metadata.Topic, from []int64) []
 	for i, v := range l.leaders.Look(ctx, places) {
 		if v != nil && v.Key == places[i].Key {
 			stored := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans}
-			bounds[i] = &tables.Bounds{Stored: stored, Stable: v.LSO, End: v.HW, Aborted: v.Aborted}
+			bounds[i] = &tables.Bounds{Stored: stored, Stable: v.LSO, End: v.HW, CleanedTo: v.CleanedTo, Aborted: v.Aborted}
 		}
 	}
 	return bounds

@@ -383,7 +383,7 @@ var tieringMetrics = []metric{
 			emit(float64(s.b.Store.Upkeep.Damaged(s.shards[i].shard)), s.shards[i].id)
 		}
 	}},
-	{name: "thermocline.erasure.oldest.age", unit: "s", kind: gauge, attrs: byShard, about: "Time since the oldest record that may still be in the store was deleted, expired or was compacted away; 0 if all such records have left it", read: func(s *figures, emit emitter) {
+	{name: "thermocline.erasure.oldest.age", unit: "s", kind: gauge, attrs: byShard, about: "Time since the oldest record that may still be in the store was deleted, expired or was compacted away; 0 if all such records have left it. A table counts for the shard of its topic's first partition", read: func(s *figures, emit emitter) {
 		for i := range s.shards {
 			if s.shards[i].sealer != nil {
 				emit(s.b.Store.Upkeep.ErasureAge(s.shards[i].shard).Seconds(), s.shards[i].id)

@@ -13,6 +13,16 @@ var tableMetrics = []metric{
 			emit(t.Behind.Seconds(), t.Topic.Name)
 		}
 	}},
+	{name: "thermocline.table.undecoded.rows", unit: "{row}", kind: gauge, attrs: []string{"topic"}, about: "Rows of a topic's table whose value could not be decoded, and that have a kafka_error; on the broker that writes the table", read: func(s *figures, emit emitter) {
+		for _, t := range s.b.Store.Tables.Status() {
+			emit(float64(t.Undecoded), t.Topic.Name)
+		}
+	}},
+	{name: "thermocline.table.outdated", unit: "By", kind: gauge, attrs: []string{"topic"}, about: "Bytes of a topic's table that version 0.2.0 wrote and that are still to be repaired; on the broker that writes the table", read: func(s *figures, emit emitter) {
+		for _, t := range s.b.Store.Tables.Status() {
+			emit(float64(t.OutdatedBytes), t.Topic.Name)
+		}
+	}},
 	{name: "thermocline.table.rows", unit: "{row}", about: "Rows added to tables", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Rows.Load()) })},
 	{name: "thermocline.table.processed", unit: "By", about: "Bytes that were encoded, uploaded or read back for tables", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Bytes.Load()) })},
 	{name: "thermocline.table.missed", unit: "{offset}", about: "Offsets that were removed from a topic before its table had them", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Missed.Load()) })},

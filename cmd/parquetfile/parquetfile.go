@@ -16,6 +16,7 @@ import (
 	"github.com/parquet-go/parquet-go/compress/zstd"
 
 	"thermocline/ingest/replay"
+	"thermocline/tiering/iceberg"
 	"thermocline/wal/batch"
 )
 
@@ -53,20 +54,22 @@ const (
 // Writer writes one file, for several partitions at once.
 type Writer struct {
 	mu          sync.Mutex // guards what follows
-	w           *parquet.GenericWriter[Row]
+	w           *iceberg.ParquetWriter[Row]
 	rows, bytes int
 }
 
 // New begins a file.
 func New(out io.Writer) *Writer {
-	options := []parquet.WriterOption{parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest})}
 	// The smallest and the largest of users' bytes would be copied whole into the footer, for each row group.
+	var unbounded [][]string
 	for _, column := range parquet.SchemaOf(Row{}).Columns() {
 		if !slices.Contains([]string{"partition", "offset", "timestamp"}, column[0]) {
-			options = append(options, parquet.SkipPageBounds(column...), parquet.SkipPageStatistics(column...))
+			unbounded = append(unbounded, column)
 		}
 	}
-	return &Writer{w: parquet.NewGenericWriter[Row](out, options...)}
+
+	compression := parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest})
+	return &Writer{w: iceberg.NewParquetWriter[Row](out, unbounded, compression)}
 }
 
 // Sink takes the records of one partition; end says that they have all come.

@@ -252,9 +252,9 @@ groups:
           summary: "Records of shard {{ $labels.shard }} that were deleted {{ $value | humanizeDuration }} ago are still in the store."
           cause: >-
             The store refuses writes or deletes, no checkpoint is written, or more has to be rewritten than
-            tiering.erasure.deadline.ms leaves time for.
+            tiering.erasure.deadline.ms leaves time for. Or a table of version 0.2.0 waits for its owner's choice.
           remedy: >-
-            The log of the shard's leader names what failed. thermocline scrub --reclaim tries it now.
+            thermocline status names such a table, and the log of the shard's leader what failed. thermocline scrub --reclaim tries it now.
 
       - alert: ThermoclineRestorePointOld
         expr: max by (job) (thermocline_restore_state_age_seconds) > 900

@@ -48,11 +48,13 @@ func (u *Upkeep) ErasureDeadline() time.Duration {
 }
 
 // ErasureAge is for how long the oldest removed record of a shard that is led here has waited to leave the store.
+// A table counts for the shard of its topic's first partition.
 func (u *Upkeep) ErasureAge(id metadata.ShardID) time.Duration {
+	age := u.Tables.ErasureAge(id)
 	if e, ok := u.eraser(id); ok {
-		return e.Age()
+		age = max(age, e.Age())
 	}
-	return 0
+	return age
 }
 
 func (u *Upkeep) eraser(id metadata.ShardID) (*erasure.Eraser, bool) {
@@ -67,7 +69,11 @@ func (u *Upkeep) reclaim(ctx context.Context, id metadata.ShardID) error {
 	if !ok {
 		return fmt.Errorf("shard %d has changed its leader, or cannot use the store yet; try again: %w", id, tiering.ErrNotLeader)
 	}
-	return e.Reclaim(ctx)
+
+	if err := e.Reclaim(ctx); err != nil || u.Tables == nil {
+		return err
+	}
+	return u.Tables.Reclaim(ctx, id)
 }
 
 // erased is a shard as erasure sees it.

@@ -5,14 +5,20 @@ import (
 	"thermocline/metadata/schema/internal/protobuf"
 )
 
-// Columns returns what finds the decoder for the bytes behind a record's tag, and the bytes to give it. Equal
-// types get the same decoder. It and they are for one goroutine.
+// Columns is ColumnsOf the first revision.
 func (p *Parsed) Columns() func(rest []byte) (*columns.Decoder, []byte, error) {
+	return p.ColumnsOf(columns.FirstRevision)
+}
+
+// ColumnsOf returns what finds the decoder for the bytes behind a record's tag, and the bytes to give it. Equal
+// types get the same decoder. It and they are for one goroutine.
+func (p *Parsed) ColumnsOf(revision columns.Revision) func(rest []byte) (*columns.Decoder, []byte, error) {
 	if file, ok := p.format.(*protobuf.Schema); ok {
-		return file.Columns()
+		return file.Columns(revision)
 	}
+
 	d, err := p.format.(interface {
-		Columns() (*columns.Decoder, error)
-	}).Columns()
+		Columns(columns.Revision) (*columns.Decoder, error)
+	}).Columns(revision)
 	return func(rest []byte) (*columns.Decoder, []byte, error) { return d, rest, err }
 }

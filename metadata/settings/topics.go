@@ -74,6 +74,7 @@ var OfTopics = atRunTime(
 	text(MirrorOf, "", "The topic of another cluster that thermocline mirror copies into this one. Until it is deleted, which is the cut-over, producers are refused, and retention and compaction rest. Specific to Thermocline.").state(),
 	long(Roll, "0", 0, "A change of this number makes the brokers seal, upload and trim the topic at once (thermocline topic roll). Specific to Thermocline.").state(),
 	text("thermocline.table", "off", "Keeps a copy of the topic as an Iceberg table in the bucket. bytes: values stay as they are; text: they are strings; schema: they are decoded into columns by the schema registry. off removes the table. Not one of Kafka's.").oneOf("off", "bytes", "text", "schema").foreign(),
+	text("thermocline.table.erase", "auto", "Whether the topic's table gives up the rows that compaction has removed behind a tombstone. true: they leave within tiering.erasure.deadline.ms; false: they stay; auto: as true, but a table that version 0.2.0 created keeps them, and status says so. Not one of Kafka's.").oneOf("auto", "true", "false").foreign(),
 	truth("unclean.leader.election.enable", "false", "Whether a replica that misses acked records may become leader.").inherits("unclean.leader.election.enable").stored("leaders are elected by Raft, never uncleanly"),
 )
 

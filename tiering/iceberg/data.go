@@ -3,7 +3,6 @@ package iceberg
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -44,6 +43,8 @@ type Row struct {
 	// Decoder, unless nil, decodes Value from Skip on. The table must have evolved to its type.
 	Decoder *columns.Decoder
 	Skip    int
+	// SchemaID is that of the value's schema in the registry, or 0.
+	SchemaID int32
 	// Err is why a value has no Decoder although it should.
 	Err error
 }
@@ -51,13 +52,18 @@ type Row struct {
 // Writer writes one data file.
 type Writer struct {
 	shredder
-	out      *parquet.GenericWriter[any]
-	schema   Schema
-	nodes    []node
-	bindings map[*columns.Decoder]*binding
-	arena    columns.Arena
-	file     File
-	group    struct {
+	out    *ParquetWriter[any]
+	schema Schema
+	nodes  []node
+	leaves []leaf
+	// typedNodes are those that records' values fill, and recordNodes the record columns, if the schema has them.
+	typedNodes  []int
+	recordNodes []node
+	bindings    map[*columns.Decoder]*binding
+	lastName    []byte
+	arena       columns.Arena
+	file        File
+	group       struct {
 		rows, bytes int
 		times       Range
 	}
@@ -67,23 +73,38 @@ type Writer struct {
 
 // NewWriter begins a file.
 func NewWriter(out io.Writer, schema Schema, progress func(bytes int) error) *Writer {
-	var leaves []leaf
-	nodes, root := layout(schema.Fields, nil, 0, &leaves)
-	options := []parquet.WriterOption{
-		parquet.NewSchema("table", root), parquet.Compression(compression), parquet.DataPageVersion(1), parquet.DataPageStatistics(false),
-		parquet.PageBufferSize(min(maxPageBytes, pageMemory/len(leaves))),
-	}
-	for _, l := range leaves {
-		// Bounds would copy users' bytes whole into the footer, and engines differ on those of NaN.
-		if slices.Contains([]columns.Kind{columns.String, columns.Binary, columns.Float, columns.Double}, l.kind) {
-			options = append(options, parquet.SkipPageBounds(l.path...))
-		}
-	}
 	w := &Writer{
-		shredder: shredder{pending: make([][]parquet.Value, len(leaves))}, out: parquet.NewGenericWriter[any](out, options...), schema: schema, nodes: nodes,
-		bindings: map[*columns.Decoder]*binding{}, file: File{SchemaID: schema.ID, Offsets: map[int32]Range{}, Times: emptyRange}, progress: progress,
+		schema:     schema,
+		typedNodes: schema.typedColumns(),
+		bindings:   map[*columns.Decoder]*binding{},
+		file:       File{SchemaID: schema.ID, Offsets: map[int32]Range{}, Times: emptyRange},
+		progress:   progress,
 	}
 	w.group.times = emptyRange
+
+	var root parquet.Group
+	w.nodes, root = layout(schema.Fields, nil, 0, &w.leaves)
+	w.pending = make([][]parquet.Value, len(w.leaves))
+	if at := schema.recordColumnsAt(); at >= 0 {
+		w.recordNodes = w.nodes[at : at+recordColumns]
+		w.file.Format = fileFormat
+	}
+
+	// Bounds would copy users' bytes whole into the footer, and engines differ on those of NaN.
+	var unbounded [][]string
+	for _, l := range w.leaves {
+		if slices.Contains([]columns.Kind{columns.String, columns.Binary, columns.Float, columns.Double}, l.kind) {
+			unbounded = append(unbounded, l.path)
+		}
+	}
+
+	w.out = NewParquetWriter[any](out, unbounded,
+		parquet.NewSchema("table", root),
+		parquet.Compression(compression),
+		parquet.DataPageVersion(1),
+		parquet.DataPageStatistics(false),
+		parquet.PageBufferSize(min(maxPageBytes, pageMemory/len(w.leaves))),
+	)
 	return w
 }
 
@@ -108,46 +129,83 @@ func (w *Writer) Write(rows []Row) error {
 
 func (w *Writer) write(r *Row) error {
 	w.arena.Reset()
+	keepValue, err := w.decode(r)
+
 	own := [kafkaColumns]columns.Value{
-		partitionColumn: columns.OfInt(int64(r.Partition)), offsetColumn: columns.OfInt(r.Offset), keyColumn: columns.OfBytes(r.Key),
-		headersColumn: headers(r.Headers), valueColumn: columns.OfBytes(r.Value),
+		partitionColumn: columns.OfInt(int64(r.Partition)),
+		offsetColumn:    columns.OfInt(r.Offset),
+		keyColumn:       columns.OfBytes(r.Key),
+		headersColumn:   headers(r.Headers),
 	}
 	if r.Timestamp != -1 { // Kafka's word for none
 		own[timestampColumn], _ = columns.OfMillis(r.Timestamp) // null beyond 292,000 years
 	}
-	var fields []columns.Value
-	var bound *binding
-	err := r.Err
-	if r.Decoder != nil {
-		var decoded columns.Value
-		var partial bool
-		if decoded, partial, err = r.Decoder.Decode(r.Value[r.Skip:], &w.arena); err == nil {
-			if fields, bound = decoded.Items, w.bind(r.Decoder); r.Decoder.Type.Kind != columns.Struct {
-				fields = []columns.Value{decoded}
-			}
-			// A decoded null has no column that would tell it from a tombstone.
-			own[valueColumn].Set = partial || !decoded.Set
-		}
-	}
-	if !w.typed(bound, fields) {
-		err, own[valueColumn].Set = errTooManyNulls, true
-		w.typed(nil, nil)
+	if keepValue {
+		own[valueColumn] = columns.OfBytes(r.Value)
 	}
 	if err != nil {
 		own[errorColumn] = columns.OfBytes(bytes.ToValidUTF8(fmt.Appendf(nil, "%.*s", maxErrorBytes, err), []byte("\uFFFD")))
+		w.file.Undecoded++
 	}
+
+	record := [recordColumns]columns.Value{
+		schemaIDColumn:  {Set: r.SchemaID != 0, Int: int64(r.SchemaID)},
+		tombstoneColumn: columns.OfBool(r.Value == nil),
+	}
+	if r.Decoder != nil && r.Decoder.Name != "" {
+		record[recordTypeColumn] = columns.OfBytes(w.nameOf(r.Decoder))
+	}
+	if r.Value == nil {
+		w.file.Tombstones++
+	}
+
 	w.nullsLeft = math.MaxInt
-	for i := range kafkaColumns {
+	for i := range own {
 		w.field(&w.nodes[i], i, nil, own[:], 0, 0)
 	}
+	for i := range w.recordNodes {
+		w.field(&w.recordNodes[i], i, nil, record[:], 0, 0)
+	}
 	return w.added(r.Partition, r.Offset, own[timestampColumn])
+}
+
+// nameOf spares a copy of the name for each row of a run of equal types.
+func (w *Writer) nameOf(d *columns.Decoder) []byte {
+	if string(w.lastName) != d.Name {
+		w.lastName = []byte(d.Name)
+	}
+	return w.lastName
+}
+
+// decode begins a row with its typed columns. It tells whether they lack a part of the value, and why they have none of it.
+func (w *Writer) decode(r *Row) (incomplete bool, err error) {
+	if r.Decoder == nil {
+		w.typed(nil, nil)
+		return true, r.Err
+	}
+
+	decoded, partial, err := r.Decoder.Decode(r.Value[r.Skip:], &w.arena)
+	if err != nil {
+		w.typed(nil, nil)
+		return true, err
+	}
+
+	fields := decoded.Items
+	if r.Decoder.Type.Kind != columns.Struct {
+		fields = []columns.Value{decoded}
+	}
+	if !w.typed(w.bind(r.Decoder), fields) {
+		w.typed(nil, nil)
+		return true, errTooManyNulls
+	}
+	return partial || !decoded.Set, nil
 }
 
 // typed begins a row with its typed columns, or adds nothing and returns false if they have too many nulls.
 func (w *Writer) typed(bound *binding, fields []columns.Value) bool {
 	size := w.size
 	w.nullsLeft = maxNulls
-	for i := kafkaColumns; i < len(w.nodes); i++ {
+	for _, i := range w.typedNodes {
 		w.field(&w.nodes[i], i, bound, fields, 0, 0)
 	}
 	if w.nullsLeft < 0 {
@@ -170,14 +228,18 @@ func headers(all []batch.Header) columns.Value {
 	return columns.OfItems(items[:len(all)])
 }
 
+// bind returns what Table.Bind has chosen for a decoder, or else what it would choose now.
 func (w *Writer) bind(d *columns.Decoder) *binding {
-	b := w.bindings[d]
-	if b == nil {
-		b = &binding{}
-		_, b.fields = new(evolution).fields(w.schema.Fields, topLevel(d.Type), kafkaColumns, metadataColumns)
-		w.bindings[d] = b
+	if b := w.bindings[d]; b != nil {
+		return b
 	}
-	return b
+
+	if m := w.schema.mapping; m != nil && m.bindings[d] != nil {
+		w.bindings[d] = m.bindings[d]
+	} else {
+		_, w.bindings[d] = newEvolution(w.schema, columns.MaxFields+recordColumns).record(w.schema, d.Type)
+	}
+	return w.bindings[d]
 }
 
 // added counts the row that was just shredded, and ends the row group if it is time.
@@ -221,72 +283,6 @@ func (w *Writer) flush() error {
 	size := w.size
 	w.group.bytes, w.size = w.group.bytes+size, 0
 	return w.progress(size)
-}
-
-// Copy adds the rows of a file of the same schema, but for those below their partition's start.
-func (w *Writer) Copy(from io.ReaderAt, size int64, start func(partition int32) int64) error {
-	file, err := parquet.OpenFile(from, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
-	if err != nil {
-		return err
-	}
-	for _, group := range file.RowGroups() {
-		rows := group.Rows()
-		if err := errors.Join(w.copyRows(rows, rowsPerRead(group), start), rows.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// rowsPerRead is fewer for rows of many values, each of which takes 24 bytes in memory.
-func rowsPerRead(group parquet.RowGroup) int64 {
-	const mostRows, mostValues = 256, 256 << 10
-	values := int64(1)
-	for _, column := range group.ColumnChunks() {
-		values += column.NumValues()
-	}
-	return max(1, min(mostRows, mostValues*group.NumRows()/values))
-}
-
-func (w *Writer) copyRows(rows parquet.RowReader, perRead int64, start func(partition int32) int64) error {
-	buf := make([]parquet.Row, perRead)
-	for {
-		n, readErr := rows.ReadRows(buf)
-		for _, row := range buf[:n] {
-			var partition int32
-			var offset int64
-			var timestamp columns.Value
-			for _, v := range row {
-				switch v.Column() {
-				case w.nodes[partitionColumn].from:
-					partition = v.Int32()
-				case w.nodes[offsetColumn].from:
-					offset = v.Int64()
-				case w.nodes[timestampColumn].from:
-					timestamp = columns.Value{Set: !v.IsNull(), Int: v.Int64()}
-				}
-			}
-			if offset < start(partition) {
-				continue
-			}
-			for _, v := range row {
-				w.pending[v.Column()] = append(w.pending[v.Column()], v)
-				if w.size += 4; v.Kind() == parquet.ByteArray {
-					w.size += len(v.ByteArray())
-				}
-			}
-			if err := w.added(partition, offset, timestamp); err != nil {
-				return err
-			}
-		}
-		// The next read reuses the bytes of these rows.
-		if err := w.flush(); err != nil || readErr == io.EOF {
-			return err
-		}
-		if readErr != nil {
-			return readErr
-		}
-	}
 }
 
 // Close ends the file, and returns all of its description but the Object.

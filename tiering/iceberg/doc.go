@@ -20,5 +20,7 @@
 // Manifests and manifest lists are Avro container files with one uncompressed block. Their header has
 // one more key, "thermocline", which other readers ignore: base64 of gzip of a JSON array of File or
 // Manifest. That has what the entries say, and also checksums and each partition's offsets. Only this
-// key is read back.
+// key is read back. It lacks the entries of deleted files.
+//
+// The table's property "thermocline.columns" is the JSON of a mapping: which fields of records fill which column.
 package iceberg

@@ -45,24 +45,24 @@ func TestEvolution(t *testing.T) {
 		want    string
 		schemas int
 	}{
-		{[]columns.Field{of("a", columns.Int), list(of("x", columns.Float))}, "12:a:int 13:l:list<14:element:struct<15:x:float>>", 2},
-		{[]columns.Field{of("a", columns.Long), list(of("y", columns.Date), of("x", columns.Double))}, "12:a:long 13:l:list<14:element:struct<15:x:double 16:y:date>>", 3},
-		{[]columns.Field{of("a", columns.Int)}, "12:a:long 13:l:list<14:element:struct<15:x:double 16:y:date>>", 3},
+		{[]columns.Field{of("a", columns.Int), list(of("x", columns.Float))}, "15:a:int 16:l:list<17:element:struct<18:x:float>>", 2},
+		{[]columns.Field{of("a", columns.Long), list(of("y", columns.Date), of("x", columns.Double))}, "15:a:long 16:l:list<17:element:struct<18:x:double 19:y:date>>", 3},
+		{[]columns.Field{of("a", columns.Int)}, "15:a:long 16:l:list<17:element:struct<18:x:double 19:y:date>>", 3},
 		{[]columns.Field{of("a", columns.String), of("A", columns.Long), of("kafka_error", columns.String), of("_file", columns.Int), of("a.b", columns.Int)},
-			"12:a:long 13:l:list<14:element:struct<15:x:double 16:y:date>> 17:a__2:string 18:A__3:long 19:kafka_error__2:string 20:_file__2:int 21:a_b:int", 4},
+			"15:a:long 16:l:list<17:element:struct<18:x:double 19:y:date>> 20:a__2:string 21:A__3:long 22:kafka_error__2:string 23:_file__2:int 24:a_b:int", 4},
 		{[]columns.Field{of("A", columns.Int), of("a", columns.String)},
-			"12:a:long 13:l:list<14:element:struct<15:x:double 16:y:date>> 17:a__2:string 18:A__3:long 19:kafka_error__2:string 20:_file__2:int 21:a_b:int", 4},
+			"15:a:long 16:l:list<17:element:struct<18:x:double 19:y:date>> 20:a__2:string 21:A__3:long 22:kafka_error__2:string 23:_file__2:int 24:a_b:int", 4},
 	} {
 		must(t, table.Evolve(columns.Type{Kind: columns.Struct, Fields: step.fields}))
 		file, err := table.Encode()
 		must(t, err)
 		read, err := ParseTable(file)
 		must(t, err)
-		if found := describe(read.Schema().Fields[kafkaColumns:]); found != step.want || len(read.Schemas) != step.schemas || !reflect.DeepEqual(read, table) {
+		if found := describe(read.Schema().Fields[kafkaColumns+recordColumns:]); found != step.want || len(read.Schemas) != step.schemas || !reflect.DeepEqual(read, table) {
 			t.Fatalf("expected %s in schema %d, found %s in %d", step.want, step.schemas, found, len(read.Schemas))
 		}
 	}
-	if first := describe(table.Schemas[1].Fields[kafkaColumns:]); !strings.Contains(first, "x:float") {
+	if first := describe(table.Schemas[1].Fields[kafkaColumns+recordColumns:]); !strings.Contains(first, "x:float") {
 		t.Errorf("an older schema has changed: %s", first)
 	}
 }
@@ -70,7 +70,7 @@ func TestEvolution(t *testing.T) {
 // What a release has written must stay readable.
 func TestOwnRecordsOfVersionOne(t *testing.T) {
 	const record = `[{"name":"data/1-x.parquet","size":9,"crc32c":8,"version":1,"schema":2,"rows":3,"offsets":{"4":[5,7]},"times":[-1,6],"untimed":1}]`
-	want := []File{{Object{"data/1-x.parquet", 9, 8, 1}, 2, 3, map[int32]Range{4: {5, 7}}, Range{-1, 6}, 1}}
+	want := []File{{Object: Object{"data/1-x.parquet", 9, 8, 1}, SchemaID: 2, Rows: 3, Offsets: map[int32]Range{4: {5, 7}}, Times: Range{-1, 6}, Untimed: 1}}
 	text, err := json.Marshal(want)
 	must(t, err)
 	data, _, err := NewTable("").EncodeManifest(want)

@@ -36,7 +36,18 @@ type File struct {
 	// Times is the range of the timestamps, and Untimed how many rows have none.
 	Times   Range `json:"times"`
 	Untimed int64 `json:"untimed,omitempty"`
+	// Format is 0 for a file that version 0.2.0 wrote or listed. The counts below are unknown then.
+	Format int `json:"format,omitempty"`
+	// Tombstones counts the rows that are or may be one, and Undecoded those with a kafka_error.
+	Tombstones int64 `json:"tombstones,omitempty"`
+	Undecoded  int64 `json:"undecoded,omitempty"`
 }
+
+// fileFormat is that of the files that are written now.
+const fileFormat = 1
+
+// Outdated tells whether the file may have a false page index, and lack the record columns.
+func (f *File) Outdated() bool { return f.Format < fileFormat }
 
 // Range is the least and the greatest of some numbers.
 type Range [2]int64
@@ -55,6 +66,14 @@ type Manifest struct {
 	AddedFiles    int64 `json:"added_files"`
 	AddedRows     int64 `json:"added_rows"`
 	OldestVersion int64 `json:"oldest_version"`
+	AddedBytes    int64 `json:"added_bytes,omitempty"`
+	// DeletedFiles are those that its version has removed from the table. Files and Rows do not count them.
+	DeletedFiles int64 `json:"deleted_files,omitempty"`
+	DeletedRows  int64 `json:"deleted_rows,omitempty"`
+	DeletedBytes int64 `json:"deleted_bytes,omitempty"`
+	// CurrentBytes are those of DataBytes that are not in outdated files.
+	CurrentBytes int64 `json:"current_bytes,omitempty"`
+	Undecoded    int64 `json:"undecoded,omitempty"`
 }
 
 const manifestSchema = `{"type":"record","name":"manifest_entry","fields":[
@@ -70,6 +89,7 @@ const manifestSchema = `{"type":"record","name":"manifest_entry","fields":[
 {"name":"record_count","type":"long","field-id":103},
 {"name":"file_size_in_bytes","type":"long","field-id":104},
 {"name":"column_sizes","default":null,"field-id":108,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k117_v118","fields":[{"name":"key","type":"int","field-id":117},{"name":"value","type":"long","field-id":118}]}}]},
+{"name":"value_counts","default":null,"field-id":109,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k119_v120","fields":[{"name":"key","type":"int","field-id":119},{"name":"value","type":"long","field-id":120}]}}]},
 {"name":"null_value_counts","default":null,"field-id":110,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k121_v122","fields":[{"name":"key","type":"int","field-id":121},{"name":"value","type":"long","field-id":122}]}}]},
 {"name":"lower_bounds","default":null,"field-id":125,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k126_v127","fields":[{"name":"key","type":"int","field-id":126},{"name":"value","type":"bytes","field-id":127}]}}]},
 {"name":"upper_bounds","default":null,"field-id":128,"type":["null",{"type":"array","logicalType":"map","items":{"type":"record","name":"k129_v130","fields":[{"name":"key","type":"int","field-id":129},{"name":"value","type":"bytes","field-id":130}]}}]}]}}]}`
@@ -89,32 +109,95 @@ const listSchema = `{"type":"record","name":"manifest_file","fields":[
 {"name":"existing_rows_count","type":"long","field-id":513},
 {"name":"deleted_rows_count","type":"long","field-id":514}]}`
 
+// The status of a manifest's entry.
+const (
+	statusExisting = 0
+	statusAdded    = 1
+	statusDeleted  = 2
+)
+
 // EncodeManifest returns a manifest of the table's Version, and all of its description but the Object.
 func (t *Table) EncodeManifest(files []File) (data []byte, m Manifest, err error) {
-	const present = 1 // the branch of a union that is not null
+	return t.EncodeManifestWithDeleted(files, nil)
+}
+
+// EncodeManifestWithDeleted is EncodeManifest for a version that removes files. Readers of changes need their entries.
+func (t *Table) EncodeManifestWithDeleted(files, deleted []File) (data []byte, m Manifest, err error) {
+	var entries avro
 	m.OldestVersion = t.Version
-	var block avro
+
 	for _, f := range files {
-		status := int64(0) // existing
+		m.count(&f)
 		if f.Version == t.Version {
-			status, m.AddedFiles, m.AddedRows = 1, m.AddedFiles+1, m.AddedRows+f.Rows
+			m.AddedFiles++
+			m.AddedRows += f.Rows
+			m.AddedBytes += f.Size
+			entries = t.appendEntry(entries, statusAdded, f.Version, &f)
+		} else {
+			entries = t.appendEntry(entries, statusExisting, f.Version, &f)
 		}
-		m.Files, m.Rows, m.DataBytes, m.OldestVersion = m.Files+1, m.Rows+f.Rows, m.DataBytes+f.Size, min(m.OldestVersion, f.Version)
-		block = block.longs(status, present, f.Version, present, f.Version, present, f.Version, 0)
-		block = block.text(t.Location+"/"+f.Name).text("PARQUET").longs(f.Rows, f.Size)
-		block = block.longs(present, 0) // The column sizes are optional, but pyiceberg lists no entries without the map.
-		block = block.longs(present, 3, partitionColumn+1, 0, offsetColumn+1, 0, timestampColumn+1, f.Untimed, 0)
-		block = f.bounds(f.bounds(block.longs(present), 0).longs(present), 1)
 	}
+
+	for _, f := range deleted {
+		m.DeletedFiles++
+		m.DeletedRows += f.Rows
+		m.DeletedBytes += f.Size
+		entries = t.appendEntry(entries, statusDeleted, t.Version, &f)
+	}
+
 	schema, err := json.Marshal(t.Schema())
 	if err != nil {
 		return nil, m, err
 	}
-	data, err = container(block, files, map[string]string{
+	data, err = container(entries, len(files)+len(deleted), files, map[string]string{
 		"avro.schema": manifestSchema, "schema": string(schema), "schema-id": fmt.Sprint(t.Schema().ID),
 		"partition-spec": "[]", "partition-spec-id": "0", "content": "data",
 	})
 	return data, m, err
+}
+
+func (m *Manifest) count(f *File) {
+	m.Files++
+	m.Rows += f.Rows
+	m.DataBytes += f.Size
+	m.Undecoded += f.Undecoded
+	m.OldestVersion = min(m.OldestVersion, f.Version)
+	if !f.Outdated() {
+		m.CurrentBytes += f.Size
+	}
+}
+
+// appendEntry writes the fields of manifestSchema in their order.
+func (t *Table) appendEntry(entry avro, status, snapshot int64, f *File) avro {
+	const (
+		present     = 1 // the branch of a union that is not null
+		dataContent = 0
+		endOfMap    = 0
+	)
+	// countsOf writes a map from the field ids of partition, offset and timestamp.
+	countsOf := func(counts ...int64) {
+		entry = entry.longs(present, int64(len(counts)))
+		for column, n := range counts {
+			entry = entry.longs(int64(column)+1, n)
+		}
+		entry = entry.longs(endOfMap)
+	}
+
+	entry = entry.longs(status)
+	entry = entry.longs(present, snapshot)
+	entry = entry.longs(present, f.Version) // sequence_number
+	entry = entry.longs(present, f.Version) // file_sequence_number
+
+	entry = entry.longs(dataContent)
+	entry = entry.text(t.Location + "/" + f.Name)
+	entry = entry.text("PARQUET")
+	entry = entry.longs(f.Rows, f.Size)
+
+	entry = entry.longs(present, endOfMap) // The column sizes are optional, but pyiceberg lists no entries without the map.
+	countsOf(f.Rows, f.Rows, f.Rows)       // value_counts
+	countsOf(0, 0, f.Untimed)              // null_value_counts
+	entry = f.bounds(entry.longs(present), 0)
+	return f.bounds(entry.longs(present), 1)
 }
 
 // bounds appends the lower (0) or the upper (1) bounds of partition, offset and timestamp.
@@ -142,9 +225,10 @@ func (t *Table) EncodeList(manifests []Manifest) ([]byte, error) {
 	var block avro
 	for _, m := range manifests {
 		block = block.text(t.Location+"/"+m.Name).longs(m.Size, 0, 0, m.Version, m.OldestVersion, m.Version)
-		block = block.longs(m.AddedFiles, m.Files-m.AddedFiles, 0, m.AddedRows, m.Rows-m.AddedRows, 0)
+		block = block.longs(m.AddedFiles, m.Files-m.AddedFiles, m.DeletedFiles)
+		block = block.longs(m.AddedRows, m.Rows-m.AddedRows, m.DeletedRows)
 	}
-	return container(block, manifests, map[string]string{
+	return container(block, len(manifests), manifests, map[string]string{
 		"avro.schema": listSchema, "snapshot-id": fmt.Sprint(t.Version), "sequence-number": fmt.Sprint(t.Version),
 	})
 }
@@ -172,8 +256,8 @@ const (
 // compressors take a megabyte each.
 var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 
-// container returns an Avro container file whose one block has an entry for each of own.
-func container[T File | Manifest](block avro, own []T, header map[string]string) ([]byte, error) {
+// container returns an Avro container file whose one block has so many entries, and whose header has own.
+func container[T File | Manifest](block avro, entries int, own []T, header map[string]string) ([]byte, error) {
 	var packed bytes.Buffer
 	z := compressors.Get().(*gzip.Writer)
 	defer compressors.Put(z)
@@ -187,8 +271,8 @@ func container[T File | Manifest](block avro, own []T, header map[string]string)
 		out = out.text(key).text(header[key])
 	}
 	out = append(out.longs(0), syncMarker...)
-	if len(own) > 0 {
-		out = append(out.longs(int64(len(own))).text(string(block)), syncMarker...)
+	if entries > 0 {
+		out = append(out.longs(int64(entries)).text(string(block)), syncMarker...)
 	}
 	return out, nil
 }

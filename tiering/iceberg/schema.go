@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
-	"unicode"
 
 	"thermocline/metadata/schema/columns"
 )
@@ -22,10 +20,42 @@ const (
 	kafkaColumns
 )
 
+// The columns that say what a record is. They lie side by side, behind the columns that the table had when it got them.
+const (
+	schemaIDColumn = iota
+	recordTypeColumn
+	tombstoneColumn
+	recordColumns
+)
+
+var recordFields = [recordColumns]columns.Field{
+	schemaIDColumn:   {Name: "kafka_schema_id", Type: columns.Type{Kind: columns.Int}},
+	recordTypeColumn: {Name: "kafka_record_type", Type: columns.Type{Kind: columns.String}},
+	tombstoneColumn:  {Name: "kafka_tombstone", Type: columns.Type{Kind: columns.Boolean}},
+}
+
 // Schema is one version of a table's columns.
 type Schema struct {
 	ID     int
 	Fields []columns.Field
+	// mapping is shared by all schemas of a table.
+	mapping *mapping
+}
+
+// recordColumnsAt returns the position of the first record column, or -1 for a schema that version 0.2.0 wrote.
+func (s Schema) recordColumnsAt() int {
+	return slices.IndexFunc(s.Fields, func(f columns.Field) bool { return s.mapping != nil && f.ID == s.mapping.RecordColumns })
+}
+
+// typedColumns returns the positions of the columns that records' values fill.
+func (s Schema) typedColumns() (positions []int) {
+	record := s.recordColumnsAt()
+	for i := kafkaColumns; i < len(s.Fields); i++ {
+		if record < 0 || i < record || i >= record+recordColumns {
+			positions = append(positions, i)
+		}
+	}
+	return positions
 }
 
 func firstSchema() (s Schema, lastID int) {
@@ -42,124 +72,6 @@ func firstSchema() (s Schema, lastID int) {
 	s.Fields[partitionColumn].Required, s.Fields[offsetColumn].Required = true, true
 	s.Fields[headersColumn].Fields = []columns.Field{header}
 	return s, 11
-}
-
-// metadataColumns are names that Iceberg's Java library keeps for itself.
-var metadataColumns = []string{"_file", "_pos", "_deleted", "_spec_id", "_partition", "_row_id", "_last_updated_sequence_number"}
-
-// binding says for each field of a table's type which field of a record's type fills it.
-type binding struct {
-	source int // among the parent's fields; -1: none
-	fields []binding
-}
-
-// at returns the binding of a field. One that was added later has no source.
-func (b *binding) at(i int) *binding {
-	if i >= len(b.fields) {
-		return &binding{source: -1}
-	}
-	return &b.fields[i]
-}
-
-// evolution adapts a table's fields to a record's type. It never changes a slice that it is given.
-type evolution struct {
-	lastID  int
-	changed bool
-}
-
-// topLevel returns the columns of a record: its fields, or one called value.
-func topLevel(t columns.Type) []columns.Field {
-	if t.Kind == columns.Struct {
-		return t.Fields
-	}
-	return []columns.Field{{Name: "value", Type: t}}
-}
-
-// fields gives each wanted field a column: the one of its name if the types fit, or else a further one,
-// called name__2, name__3 and so on. The first kept fields and the reserved names are not to be had.
-func (e *evolution) fields(have, want []columns.Field, kept int, reserved []string) ([]columns.Field, []binding) {
-	have = slices.Clone(have)
-	bound := slices.Repeat([]binding{{source: -1}}, len(have))
-	// Query engines ignore the case of names.
-	byName := make(map[string]int, len(have))
-	for i := range have {
-		byName[strings.ToLower(have[i].Name)] = i
-	}
-	for source, w := range want {
-		base := columnName(w.Name)
-		for n, name := 1, base; ; n, name = n+1, fmt.Sprint(base, "__", n+1) {
-			at, exists := byName[strings.ToLower(name)]
-			if !exists && !slices.Contains(reserved, strings.ToLower(name)) {
-				at, byName[strings.ToLower(name)] = len(have), len(have)
-				have, bound = append(have, e.add(name, w)), append(bound, binding{})
-			} else if !exists || at < kept || have[at].Name != name || bound[at].source >= 0 || !fits(have[at].Type, w.Type) {
-				continue
-			}
-			bound[at].source = source
-			have[at].Type, bound[at].fields = e.adapt(have[at].Type, w.Type)
-			break
-		}
-	}
-	return have, bound
-}
-
-// add returns a new field. A struct's own fields follow by adapt.
-func (e *evolution) add(name string, want columns.Field) columns.Field {
-	e.lastID, e.changed = e.lastID+1, true
-	f := columns.Field{Name: name, ID: e.lastID, Required: want.Required, Type: want.Type}
-	f.Fields = nil
-	if want.Kind != columns.Struct {
-		for _, inner := range want.Fields {
-			f.Fields = append(f.Fields, e.add(inner.Name, inner))
-		}
-	}
-	return f
-}
-
-// adapt widens a type that fits.
-func (e *evolution) adapt(have, want columns.Type) (columns.Type, []binding) {
-	var bound []binding
-	switch {
-	case have.Kind == columns.Struct:
-		have.Fields, bound = e.fields(have.Fields, want.Fields, 0, nil)
-	case len(have.Fields) > 0:
-		have.Fields, bound = slices.Clone(have.Fields), make([]binding, len(have.Fields))
-		for i := range have.Fields {
-			bound[i].source = i
-			have.Fields[i].Type, bound[i].fields = e.adapt(have.Fields[i].Type, want.Fields[i].Type)
-		}
-	case wider[have.Kind] == want.Kind, have.Precision < want.Precision:
-		have, e.changed = want, true
-	}
-	return have, bound
-}
-
-var wider = map[columns.Kind]columns.Kind{columns.Int: columns.Long, columns.Float: columns.Double}
-
-// fits tells whether a column can hold values of a type, if need be after a promotion that Iceberg allows.
-func fits(have, want columns.Type) bool {
-	switch {
-	case have.Kind != want.Kind:
-		return wider[have.Kind] == want.Kind || wider[want.Kind] == have.Kind
-	case have.Kind == columns.List:
-		return fits(have.Fields[0].Type, want.Fields[0].Type)
-	case have.Kind == columns.Map:
-		return have.Fields[0].Kind == want.Fields[0].Kind && fits(have.Fields[1].Type, want.Fields[1].Type)
-	}
-	return have.Scale == want.Scale
-}
-
-// columnName replaces what some engine would take for syntax, such as the dot of a nested name.
-func columnName(name string) string {
-	if name == "" {
-		return "_"
-	}
-	return strings.Map(func(r rune) rune {
-		if unicode.IsLetter(r) || unicode.IsDigit(r) {
-			return r
-		}
-		return '_'
-	}, fmt.Sprintf("%.128s", name))
 }
 
 // MarshalJSON implements json.Marshaler.

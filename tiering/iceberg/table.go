@@ -52,6 +52,13 @@ const (
 // NewTable returns a table without a snapshot.
 func NewTable(uuid string) *Table {
 	schema, lastID := firstSchema()
+	schema.mapping = &mapping{Revision: columns.PlainValues, RecordColumns: lastID + 1}
+	for _, f := range recordFields {
+		lastID++
+		f.ID = lastID
+		schema.Fields = append(schema.Fields, f)
+	}
+
 	return &Table{UUID: uuid, LastColumnID: lastID, Schemas: []Schema{schema}, Properties: map[string]string{}, Snapshots: []Snapshot{}}
 }
 
@@ -64,8 +71,21 @@ func ParseTable(data []byte) (*Table, error) {
 	if len(t.Schemas) == 0 || t.Properties == nil {
 		return nil, fmt.Errorf("expected schemas and properties, found %.100s", data)
 	}
+
+	m := &mapping{}
+	if text, has := t.Properties[mappingProperty]; has {
+		if err := json.Unmarshal([]byte(text), m); err != nil {
+			return nil, fmt.Errorf("the property %s: %w", mappingProperty, err)
+		}
+	}
+	for i := range t.Schemas {
+		t.Schemas[i].mapping = m
+	}
 	return t, nil
 }
+
+// Revision is the one by which the table's records are decoded.
+func (t *Table) Revision() columns.Revision { return t.Schema().mapping.Revision }
 
 // Schema returns the current schema. A schema's id is its position.
 func (t *Table) Schema() Schema { return t.Schemas[len(t.Schemas)-1] }
@@ -78,32 +98,11 @@ func (t *Table) Current() *Snapshot {
 	return &t.Snapshots[len(t.Snapshots)-1]
 }
 
-// Evolve makes the current schema hold records of a type. New fields add columns, numbers widen, any other
-// change of type starts a further column, and no column is ever dropped.
-func (t *Table) Evolve(record columns.Type) error {
-	e := evolution{lastID: t.LastColumnID}
-	fields, _ := e.fields(t.Schema().Fields, topLevel(record), kafkaColumns, metadataColumns)
-	if e.lastID > columns.MaxFields {
-		return fmt.Errorf("with this schema the table would have more than %d fields", columns.MaxFields)
-	}
-	if e.changed {
-		t.Schemas, t.LastColumnID = append(t.Schemas, Schema{ID: len(t.Schemas), Fields: fields}), e.lastID
-	}
-	return nil
-}
-
 // AddSnapshot makes these manifests the table's content as of its Version and UpdatedMilli.
 func (t *Table) AddSnapshot(op Operation, list string, manifests []Manifest) {
-	var files, rows, bytes int64
-	for _, m := range manifests {
-		files, rows, bytes = files+m.Files, rows+m.Rows, bytes+m.DataBytes
-	}
 	s := Snapshot{
 		ID: t.Version, Sequence: t.Version, AtMilli: t.UpdatedMilli, ManifestList: t.Location + "/" + list, SchemaID: t.Schema().ID,
-		Summary: map[string]string{
-			"operation": string(op), "total-data-files": fmt.Sprint(files), "total-records": fmt.Sprint(rows), "total-files-size": fmt.Sprint(bytes),
-			"total-delete-files": "0",
-		},
+		Summary: t.summary(op, manifests),
 	}
 	if parent := t.Current(); parent != nil {
 		s.ParentID = parent.ID
@@ -111,22 +110,70 @@ func (t *Table) AddSnapshot(op Operation, list string, manifests []Manifest) {
 	t.Snapshots = append(t.Snapshots, s)
 }
 
+// undecodedTotal is our own member of a snapshot's summary.
+const undecodedTotal = "thermocline.undecoded-records"
+
+// summary has the members that the specification names for a snapshot without row-level deletes.
+func (t *Table) summary(op Operation, manifests []Manifest) map[string]string {
+	counts := map[string]int64{
+		"total-data-files": 0, "total-records": 0, "total-files-size": 0,
+		"total-delete-files": 0, "total-position-deletes": 0, "total-equality-deletes": 0,
+		"added-data-files": 0, "added-records": 0, "added-files-size": 0,
+	}
+	for _, m := range manifests {
+		counts["total-data-files"] += m.Files
+		counts["total-records"] += m.Rows
+		counts["total-files-size"] += m.DataBytes
+		counts[undecodedTotal] += m.Undecoded
+
+		if m.Version == t.Version {
+			counts["added-data-files"] += m.AddedFiles
+			counts["added-records"] += m.AddedRows
+			counts["added-files-size"] += m.AddedBytes
+			counts["deleted-data-files"] += m.DeletedFiles
+			counts["deleted-records"] += m.DeletedRows
+			counts["removed-files-size"] += m.DeletedBytes
+		}
+	}
+
+	summary := map[string]string{"operation": string(op)}
+	for name, n := range counts {
+		summary[name] = strconv.FormatInt(n, 10)
+	}
+	return summary
+}
+
+// total returns a number of the current snapshot's summary, or 0.
+func (t *Table) total(name string) int64 {
+	if t.Current() == nil {
+		return 0
+	}
+	n, _ := strconv.ParseInt(t.Current().Summary[name], 10, 64) // AddSnapshot has written it, or nobody.
+	return n
+}
+
 // Totals returns the size of the current snapshot.
 func (t *Table) Totals() (files, rows, bytes int64) {
-	total := func(name string) int64 {
-		n, _ := strconv.ParseInt(t.Current().Summary[name], 10, 64) // AddSnapshot has written them
-		return n
-	}
-	if t.Current() == nil {
-		return 0, 0, 0
-	}
-	return total("total-data-files"), total("total-records"), total("total-files-size")
+	return t.total("total-data-files"), t.total("total-records"), t.total("total-files-size")
 }
+
+// Undecoded counts the rows of the current snapshot that have a kafka_error, but for those in outdated files.
+func (t *Table) Undecoded() int64 { return t.total(undecodedTotal) }
 
 // Expire forgets the snapshots that were replaced before a time, and tells whether there were any.
 func (t *Table) Expire(before time.Time) bool {
 	n := 0
 	for n+1 < len(t.Snapshots) && t.Snapshots[n+1].AtMilli < before.UnixMilli() {
+		n++
+	}
+	t.Snapshots = slices.Delete(t.Snapshots, 0, n)
+	return n > 0
+}
+
+// ExpireBefore forgets the snapshots of lower versions, but for the current one, and tells whether there were any.
+func (t *Table) ExpireBefore(version int64) bool {
+	n := 0
+	for n+1 < len(t.Snapshots) && t.Snapshots[n].ID < version {
 		n++
 	}
 	t.Snapshots = slices.Delete(t.Snapshots, 0, n)
@@ -143,6 +190,12 @@ func (t *Table) Backdate(now time.Time) {
 
 // Encode returns the metadata file.
 func (t *Table) Encode() ([]byte, error) {
+	mapping, err := json.Marshal(t.Schema().mapping)
+	if err != nil {
+		return nil, err
+	}
+	t.Properties[mappingProperty] = string(mapping)
+
 	type object = map[string]any
 	file := struct {
 		Format int `json:"format-version"`

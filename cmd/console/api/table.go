@@ -18,6 +18,8 @@ type Table struct {
 	Rows     int64  `json:"rows"`
 	Files    int64  `json:"files"`
 	Bytes    int64  `json:"bytes"`
+	// Undecoded counts the rows with a kafka_error.
+	Undecoded int64 `json:"undecoded_rows"`
 	// Updated is the time of its current snapshot.
 	Updated int64 `json:"updated_ms,omitempty"`
 	// Behind counts the topic's offsets that it has not reached; absent if a partition did not respond.
@@ -40,6 +42,7 @@ func getTable(c *call, in ofTopic) (out Table, _ error) {
 	}
 	out.Location, out.Updated = v.Location, v.Current().AtMilli
 	out.Files, out.Rows, out.Bytes = v.Totals()
+	out.Undecoded = v.Undecoded()
 	if ends, err := c.admin().ListEndOffsets(c.ctx, topic.Name); err == nil && ends.Error() == nil {
 		out.Behind = new(int64)
 		ends.Each(func(end kadm.ListedOffset) { *out.Behind += max(0, end.Offset-v.NextOffset(end.Partition)) })

@@ -13,7 +13,6 @@ import (
 	"thermocline/index"
 	"thermocline/metadata/schema"
 	"thermocline/metadata/schema/columns"
-	"thermocline/tiering/format"
 	"thermocline/tiering/iceberg"
 	"thermocline/wal/batch"
 )
@@ -47,7 +46,7 @@ func (h *cursors) Pop() any          { *h = (*h)[:len(*h)-1]; return nil }
 
 // appender reads a topic's new records into rows.
 type appender struct {
-	*change
+	change   *change
 	mode     string
 	decoders decoders
 	evolved  map[*columns.Decoder]error
@@ -59,11 +58,19 @@ type appender struct {
 	failed error
 }
 
+func (c *change) newAppender(mode string) *appender {
+	return &appender{
+		change:   c,
+		mode:     mode,
+		evolved:  map[*columns.Decoder]error{},
+		decoders: decoders{registry: c.registry, revision: c.table.Revision(), known: map[schema.Tag]compiled{}},
+	}
+}
+
 // append adds the records from the next offsets up to the bounds, or as many as there is time for. It
 // returns how many rows that were, and why a partition could not be read.
 func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (rows int64, unread, err error) {
-	a := &appender{change: c, mode: mode, evolved: map[*columns.Decoder]error{}}
-	a.decoders = decoders{registry: c.registry, known: map[schema.Tag]func([]byte) (*columns.Decoder, []byte, error){}}
+	a := c.newAppender(mode)
 	for p, b := range bounds {
 		if b != nil && c.offsets.Next[p] < b.available() {
 			a.open = append(a.open, cursor{int32(p), b, math.MinInt64})
@@ -71,7 +78,7 @@ func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (row
 	}
 	if mode == modeText {
 		// Queries name the column before the first value arrives. If there is no room for it, each row says so.
-		a.evolved[textDecoder] = c.table.Evolve(textDecoder.Type)
+		a.evolved[textDecoder] = c.table.Bind(textDecoder)
 	}
 	before := slices.Clone(c.offsets.Next)
 	added, err := a.write(ctx)
@@ -84,7 +91,7 @@ func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (row
 	if len(added) > 0 {
 		at, files, err := c.newestFiles(ctx)
 		if err == nil {
-			err = c.setFiles(ctx, at, append(files, added...))
+			err = c.setFiles(ctx, at, append(files, added...), nil)
 		}
 		if err != nil {
 			return 0, nil, err
@@ -97,7 +104,7 @@ func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (row
 func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) {
 	var f *dataFile
 	defer func() { f.discard() }()
-	for began := a.now(); len(a.open) > 0 && a.now().Sub(began) < appendTime && (f == nil || f.size < a.fileBytes) && len(a.decoders.known) < maxSchemas; {
+	for began := a.change.now(); len(a.open) > 0 && a.change.now().Sub(began) < appendTime && (f == nil || f.size < a.change.fileBytes) && len(a.decoders.known) < maxSchemas; {
 		earlier := len(a.rows)
 		if err := a.fill(ctx); err != nil {
 			return nil, err
@@ -106,13 +113,13 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 			a.holdBack(nil)
 			continue
 		}
-		if f == nil || f.SchemaID() != a.table.Schema().ID {
+		if f == nil || f.SchemaID() != a.change.table.Schema().ID {
 			// A file has all rows up to some offsets, so those that were held back are still the old one's.
 			if files, err = a.finish(ctx, f, a.rows[:earlier], files); err != nil {
 				return nil, err
 			}
 			a.rows = slices.Delete(a.rows, 0, earlier)
-			if f, err = a.newDataFile(ctx, a.table.Schema()); err != nil {
+			if f, err = a.change.newDataFile(ctx, a.change.table.Schema()); err != nil {
 				return nil, err
 			}
 		}
@@ -132,35 +139,34 @@ func (a *appender) finish(ctx context.Context, f *dataFile, last []iceberg.Row, 
 	if err := f.Write(last); err != nil {
 		return nil, err
 	}
-	return a.upload(ctx, f, files)
+	return a.change.upload(ctx, f, files)
 }
 
 // full tells whether the rows are to be written.
-func (a *appender) full() bool { return a.held >= a.sortBytes || len(a.decoders.known) >= maxSchemas }
+func (a *appender) full() bool {
+	return a.held >= a.change.sortBytes || len(a.decoders.known) >= maxSchemas
+}
 
 // fill adds the next rows.
 func (a *appender) fill(ctx context.Context) error {
 	for len(a.open) > 0 && !a.full() {
 		at := &a.open[0]
-		next := a.offsets.Next[at.partition]
-		data, err := a.log.Read(ctx, index.ReadRequest{
-			Partition: at.Stored, Offset: next, UpTo: at.available(), MaxBytes: readBytes, MinOne: true, Committed: true,
-		})
+		next := a.change.offsets.Next[at.partition]
+		data, err := a.change.readCommitted(ctx, at.Bounds, next)
 		if err == nil {
-			data.AddAborted(at.Aborted(next, data.NextOffset))
 			err = a.take(ctx, at, data)
 			data.Release()
 			if err != nil { // A batch may be half taken.
 				return fmt.Errorf("partition %d, offset %d: %w", at.partition, next, err)
 			}
-			if a.offsets.Next[at.partition] == next {
-				err = errors.New("the store has no record there")
+			if a.change.offsets.Next[at.partition] == next {
+				err = errNoRecord
 			}
 		}
 		if err != nil {
 			a.failed = fmt.Errorf("partition %d, offset %d: %w", at.partition, next, err)
 		}
-		if err != nil || a.offsets.Next[at.partition] >= at.available() {
+		if err != nil || a.change.offsets.Next[at.partition] >= at.available() {
 			heap.Pop(&a.open)
 		} else {
 			heap.Fix(&a.open, 0)
@@ -172,17 +178,19 @@ func (a *appender) fill(ctx context.Context) error {
 // take adds the committed records of a read until the rows are full. That may be within a batch, which can
 // have millions of them.
 func (a *appender) take(ctx context.Context, at *cursor, data *index.Data) error {
-	next := &a.offsets.Next[at.partition]
+	next := &a.change.offsets.Next[at.partition]
 	for _, piece := range data.Pieces {
 		for len(piece) > 0 {
 			b, rest, err := batch.Next(piece)
 			if err != nil {
 				return err
 			}
+			a.noteGap(at.partition, b.BaseOffset())
 			if !b.IsControl() && !aborted(b, data.Aborted) {
 				var failed error
 				err := batch.Iterate(b, func(r batch.Record) bool {
 					if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= *next {
+						a.noteGap(at.partition, offset)
 						at.timestamp, failed, *next = r.Timestamp, a.add(ctx, at.partition, offset, &r), offset+1
 					}
 					return failed == nil && !a.full()
@@ -190,6 +198,7 @@ func (a *appender) take(ctx context.Context, at *cursor, data *index.Data) error
 				if err = errors.Join(err, failed); err != nil || a.full() {
 					return err
 				}
+				a.noteGap(at.partition, b.LastOffset()+1)
 			}
 			// What is skipped counts too, so that a long run of it does not outlast the append's time.
 			if *next, piece, a.held = b.LastOffset()+1, rest, a.held+rowBytes; a.full() {
@@ -197,14 +206,17 @@ func (a *appender) take(ctx context.Context, at *cursor, data *index.Data) error
 			}
 		}
 	}
+	a.noteGap(at.partition, data.NextOffset)
 	*next = max(*next, data.NextOffset)
 	return nil
 }
 
-func aborted(b batch.Batch, all []format.AbortedTransaction) bool {
-	return b.IsTransactional() && slices.ContainsFunc(all, func(t format.AbortedTransaction) bool {
-		return t.ProducerID == b.ProducerID() && t.FirstOffset <= b.BaseOffset() && b.BaseOffset() <= t.LastOffset
-	})
+// noteGap is told the next offset that a partition has. If compaction has removed others before the table
+// reached them, there may have been a tombstone among them.
+func (a *appender) noteGap(partition int32, offset int64) {
+	if offset > max(a.change.offsets.Next[partition], a.change.erasure.Cleaned[partition]) {
+		a.change.erasure.Missed = a.change.table.Version
+	}
 }
 
 var textDecoder = &columns.Decoder{
@@ -222,20 +234,27 @@ func (a *appender) add(ctx context.Context, partition int32, offset int64, r *ba
 	case a.mode == modeText:
 		row.Decoder = textDecoder
 	case a.mode == modeSchema:
-		if row.Decoder, row.Skip, row.Err = a.decoders.find(ctx, r); errors.Is(row.Err, errRegistry) {
+		row.Err = a.decoders.find(ctx, &row)
+		if errors.Is(row.Err, errRegistry) {
 			return row.Err
 		}
 	}
+
 	if row.Decoder != nil {
-		err, known := a.evolved[row.Decoder]
-		if !known {
-			err = a.table.Evolve(row.Decoder.Type)
-			a.evolved[row.Decoder] = err
-		}
-		if err != nil {
+		if err := a.bind(row.Decoder); err != nil {
 			row.Decoder, row.Err = nil, err
 		}
 	}
 	a.keepRow(row)
 	return nil
+}
+
+// bind gives the table the columns of a decoder, once.
+func (a *appender) bind(d *columns.Decoder) error {
+	err, known := a.evolved[d]
+	if !known {
+		err = a.change.table.Bind(d)
+		a.evolved[d] = err
+	}
+	return err
 }

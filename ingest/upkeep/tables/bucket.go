@@ -68,6 +68,14 @@ type Version struct {
 	File []byte
 	URL  string
 	offsets
+	erasure erasure
+}
+
+func (v *Version) property(name string) (text string, has bool) {
+	if v.Table != nil {
+		text, has = v.Properties[name]
+	}
+	return text, has
 }
 
 // NextOffset is the first offset of a partition that the table has not reached.
@@ -124,6 +132,9 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 	}
 	if v.Table, err = iceberg.ParseTable(v.File); err == nil {
 		err = json.Unmarshal([]byte(v.Properties[offsetsProperty]), &v.offsets)
+	}
+	if text, has := v.property(erasureProperty); err == nil && has {
+		err = json.Unmarshal([]byte(text), &v.erasure)
 	}
 	if err == nil && (v.Version != version || len(v.Start) != len(v.Next)) {
 		err = fmt.Errorf("expected version %d and as many start offsets as next ones, found version %d with %d and %d", version, v.Version, len(v.Start), len(v.Next))

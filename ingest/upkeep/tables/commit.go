@@ -36,16 +36,19 @@ type change struct {
 	// table has the number of the version to come.
 	table   *iceberg.Table
 	offsets offsets
+	erasure erasure
 	list    []iceberg.Manifest
 	// known is how many partitions the table has had. The others have lost nothing by beginning late.
 	known int
+	// typed tells that the topic's records are decoded by their schemas.
+	typed bool
 }
 
 // begin starts the version after v.
 func (w *writer) begin(prefix string, v *Version) *change {
 	v.Version++
 	v.Location = w.URL + "/" + prefix[:len(prefix)-1]
-	return &change{writer: w, prefix: prefix, table: v.Table, offsets: v.offsets}
+	return &change{writer: w, prefix: prefix, table: v.Table, offsets: v.offsets, erasure: v.erasure}
 }
 
 // put stores an object of this version under a name that is never used again.
@@ -59,22 +62,26 @@ func (c *change) put(ctx context.Context, folder, suffix string, body object.Bod
 }
 
 // setFiles replaces the manifest at a position, which may be the end of the list, by as many as the files need.
-func (c *change) setFiles(ctx context.Context, at int, files []iceberg.File) error {
+// The first also lists the files that this version deletes.
+func (c *change) setFiles(ctx context.Context, at int, files, deleted []iceberg.File) error {
 	var written []iceberg.Manifest
-	for len(files) > 0 {
+	for len(files) > 0 || len(deleted) > 0 {
 		n := len(files)
 		if n >= 2*manifestFiles { // The newest files stay together, since they are merged.
 			n = manifestFiles
 		}
-		data, m, err := c.table.EncodeManifest(files[:n])
+
+		data, m, err := c.table.EncodeManifestWithDeleted(files[:n], deleted)
 		if err == nil {
 			m.Object, err = c.put(ctx, "metadata", ".avro", bytes.NewReader(data))
 		}
 		if err != nil {
 			return err
 		}
-		written, files = append(written, m), files[n:]
+		written = append(written, m)
+		files, deleted = files[n:], nil
 	}
+
 	c.list = slices.Replace(c.list, at, min(at+1, len(c.list)), written...)
 	return nil
 }
@@ -93,6 +100,9 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 	t, now := c.table, c.now()
 	t.UpdatedMilli = max(now.UnixMilli(), t.UpdatedMilli+1) // Readers refuse a history that goes back.
 	if op != "" {
+		// A manifest with nothing but deleted files matters only to its own snapshot.
+		c.list = slices.DeleteFunc(c.list, func(m iceberg.Manifest) bool { return m.Files == 0 && m.Version < t.Version })
+
 		data, err := t.EncodeList(c.list)
 		if err != nil {
 			return err
@@ -104,11 +114,15 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 		t.AddSnapshot(op, list.Name, c.list)
 	}
 	t.Expire(now.Add(-snapshotsKept))
-	property, err := json.Marshal(c.offsets)
-	if err != nil {
-		return err
+
+	for name, value := range map[string]any{offsetsProperty: c.offsets, erasureProperty: c.erasure} {
+		text, err := json.Marshal(value)
+		if err != nil {
+			return err
+		}
+		t.Properties[name] = string(text)
 	}
-	t.Properties[offsetsProperty] = string(property)
+
 	data, err := t.Encode()
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package tables
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
@@ -58,32 +57,60 @@ func (c *change) upload(ctx context.Context, f *dataFile, files []iceberg.File) 
 	return append(files, file), err
 }
 
-// rewrite appends to files one that has the rows of others of one schema, from each partition's start on.
-func (c *change) rewrite(ctx context.Context, sources []iceberg.File, start []int64, files []iceberg.File) ([]iceberg.File, error) {
-	id := sources[0].SchemaID
-	if id < 0 || id >= len(c.table.Schemas) {
-		return nil, damaged(c.prefix+sources[0].Name, fmt.Errorf("the table has no schema %d", id))
+// rewrite returns a file with the rows that stay of some files of one schema, or none if no row does.
+// A nil keep keeps all.
+func (c *change) rewrite(ctx context.Context, sources []iceberg.File, keep func(iceberg.RowKey) bool) ([]iceberg.File, error) {
+	schema, err := c.schemaOf(sources[0])
+	if err != nil {
+		return nil, err
 	}
-	f, err := c.newDataFile(ctx, c.table.Schemas[id])
+	f, err := c.newDataFile(ctx, schema)
 	if err != nil {
 		return nil, err
 	}
 	defer f.discard()
+
 	for _, source := range sources {
-		temp, err := c.tempFile()
+		err := c.download(ctx, source, func(content io.ReaderAt) error {
+			return f.CopyRows(content, source.Size, iceberg.CopyOptions{Keep: keep, Typed: c.typed})
+		})
 		if err != nil {
 			return nil, err
 		}
-		err = c.read(ctx, c.prefix, source.Object, func(p []byte) error {
-			_, err := temp.Write(p)
-			return errors.Join(err, c.pace(ctx, len(p)))
-		})
-		if err == nil {
-			err = f.Copy(temp, source.Size, func(p int32) int64 { return start[p] })
-		}
-		if err = errors.Join(err, temp.Close()); err != nil {
-			return nil, err
-		}
 	}
-	return c.upload(ctx, f, files)
+	return c.upload(ctx, f, nil)
+}
+
+// readKeys calls fn for each row of a file.
+func (c *change) readKeys(ctx context.Context, f iceberg.File, fn func(iceberg.RowKey)) error {
+	schema, err := c.schemaOf(f)
+	if err != nil {
+		return err
+	}
+	return c.download(ctx, f, func(content io.ReaderAt) error { return iceberg.ReadKeys(content, f.Size, schema, fn) })
+}
+
+func (c *change) schemaOf(f iceberg.File) (iceberg.Schema, error) {
+	schema, err := c.table.RewriteSchema(f)
+	if err != nil {
+		return schema, damaged(c.prefix+f.Name, err)
+	}
+	return schema, nil
+}
+
+// download copies a file to the local disk, checks it, and lends it to use.
+func (c *change) download(ctx context.Context, f iceberg.File, use func(io.ReaderAt) error) error {
+	temp, err := c.tempFile()
+	if err != nil {
+		return err
+	}
+
+	err = c.read(ctx, c.prefix, f.Object, func(p []byte) error {
+		_, err := temp.Write(p)
+		return errors.Join(err, c.pace(ctx, len(p)))
+	})
+	if err == nil {
+		err = use(temp)
+	}
+	return errors.Join(err, temp.Close())
 }

@@ -21,5 +21,27 @@
 // # Restores
 //
 // A restore may take records back, bring deleted ones back, and abort transactions that had committed.
-// So a table that was written before it starts again from the beginning of the topic.
+// So a table that was written before it starts again from the beginning of the topic, with another UUID.
+//
+// # Erasure
+//
+// A table keeps a compacted topic's changelog, but not what compaction has removed behind a tombstone. Compaction tells
+// nobody what it removes, so once it has gone on, a pass compares the table with the topic, key by key:
+//
+//	the topic's oldest record of the key    rows that go
+//	none                                    all
+//	a tombstone                             those before it
+//	a value                                 those up to the table's last tombstone before it
+//
+// The keys are those of the table's tombstones. If compaction was ever ahead of the table, a tombstone may have
+// come and gone unseen, and the next pass takes all keys.
+//
+// The property thermocline.erasure has the stages: since when a pass is pending, and which snapshots still show
+// removed rows. So a new leader keeps the deadline, and the metric says 0 only after the sweep.
+//
+// # Tables of version 0.2.0
+//
+// Their files have a false page index and lack the record columns. upgrade adds the columns, and repair rewrites the
+// files one commit after the other. That version may still write during a rolling upgrade. It keeps properties and
+// columns that it does not know, and drops File.Format, which only makes a file be repaired once more.
 package tables

@@ -7,7 +7,7 @@ import (
 
 	"thermocline/metadata/schema"
 	"thermocline/metadata/schema/columns"
-	"thermocline/wal/batch"
+	"thermocline/tiering/iceberg"
 )
 
 // Registry calls read with the schema registry as it is now; schemalog.Log.Read is one.
@@ -27,40 +27,64 @@ type decoders struct {
 	// current is the registry as last seen. If complete, it has the schema of every record that has one.
 	current  *schema.State
 	complete bool
-	known    map[schema.Tag]func([]byte) (*columns.Decoder, []byte, error)
+	revision columns.Revision
+	known    map[schema.Tag]compiled
 }
 
-// find returns the decoder of a record's value, and how many bytes precede the encoded value.
-// Any error but errRegistry belongs to the record.
-func (d *decoders) find(ctx context.Context, r *batch.Record) (_ *columns.Decoder, skip int, err error) {
+// compiled is a schema of the registry.
+type compiled struct {
+	id   int32
+	find func(rest []byte) (*columns.Decoder, []byte, error)
+}
+
+// find sets the schema and the decoder of a row that has a value. Any error but errRegistry belongs to the record.
+func (d *decoders) find(ctx context.Context, row *iceberg.Row) error {
 	var header []byte
-	for _, h := range r.Headers {
+	for _, h := range row.Headers {
 		if string(h.Key) == schema.ValueHeader {
 			header = h.Value
 		}
 	}
-	tag, rest, ok := schema.Split(header, r.Value)
+	tag, rest, ok := schema.Split(header, row.Value)
 	if !ok {
-		return nil, 0, errNoTag
+		return errNoTag
 	}
-	find := d.known[tag]
-	if find == nil {
-		definition, err := d.definition(ctx, tag)
-		if err != nil {
-			return nil, 0, err
-		}
-		if parsed, err := schema.Parse(definition.AsWritten(), d.current.Resolve); err != nil {
-			find = func([]byte) (*columns.Decoder, []byte, error) { return nil, nil, err }
-		} else {
-			find = parsed.Columns()
-		}
-		d.known[tag] = find
+
+	s, err := d.compile(ctx, tag)
+	if err != nil {
+		return err
 	}
-	decoder, encoded, err := find(rest)
-	if err == nil && len(encoded) > len(r.Value) {
-		return nil, 0, fmt.Errorf("the header %s has more than the id of a schema", schema.ValueHeader)
+	row.SchemaID = s.id
+
+	decoder, encoded, err := s.find(rest)
+	if err != nil {
+		return err
 	}
-	return decoder, len(r.Value) - len(encoded), err
+	if len(encoded) > len(row.Value) {
+		return fmt.Errorf("the header %s has more than the id of a schema", schema.ValueHeader)
+	}
+	row.Decoder, row.Skip = decoder, len(row.Value)-len(encoded)
+	return nil
+}
+
+func (d *decoders) compile(ctx context.Context, tag schema.Tag) (compiled, error) {
+	if s, known := d.known[tag]; known {
+		return s, nil
+	}
+	definition, err := d.definition(ctx, tag)
+	if err != nil {
+		return compiled{}, err
+	}
+
+	s := compiled{id: definition.ID}
+	parsed, err := schema.Parse(definition.AsWritten(), d.current.Resolve)
+	if err != nil {
+		s.find = func([]byte) (*columns.Decoder, []byte, error) { return nil, nil, err }
+	} else {
+		s.find = parsed.ColumnsOf(d.revision)
+	}
+	d.known[tag] = s
+	return s, nil
 }
 
 // definition asks the registry until that has said once that it lacks a schema: a topic of other data must not

@@ -1,8 +1,10 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"thermocline/tiering/iceberg"
 )
@@ -38,61 +40,162 @@ func (c *change) merge(ctx context.Context) (bool, error) {
 	if err != nil || from == to {
 		return false, err
 	}
-	merged, err := c.rewrite(ctx, files[from:to], make([]int64, len(c.offsets.Next)), nil)
-	if err == nil {
-		err = c.setFiles(ctx, at, slices.Replace(files, from, to, merged...))
-	}
+
+	merged, err := c.rewrite(ctx, files[from:to], nil)
 	if err != nil {
+		return false, err
+	}
+	if err := c.setFiles(ctx, at, slices.Concat(files[:from], merged, files[to:]), files[from:to]); err != nil {
 		return false, err
 	}
 	return true, c.commit(ctx, iceberg.Replace)
 }
 
+// budget ends a step of long work after about one full file or appendTime, so that appends and other tables get their turn.
+type budget struct {
+	*writer
+	began time.Time
+	bytes int64
+}
+
+func (w *writer) newBudget() *budget { return &budget{writer: w, began: w.now()} }
+
+func (b *budget) spent() bool { return b.bytes >= b.fileBytes || b.now().Sub(b.began) >= appendTime }
+
+// An edit goes through a table's files in their order, and replaces some.
+type edit struct {
+	// skip, unless nil, tells that a manifest need not be read.
+	skip func(iceberg.Manifest) bool
+	// replace returns what takes the place of a file, if that changes.
+	replace func(iceberg.File) (with []iceberg.File, changed bool, err error)
+	// stop is asked before each file.
+	stop func() bool
+	// relist writes each manifest again that is read, even if none of its files changes.
+	relist bool
+}
+
+// apply writes the manifests of an edit, without a commit. It tells whether any has changed, and whether the edit has reached the end.
+func (c *change) apply(ctx context.Context, e edit) (changed, finished bool, err error) {
+	finished = true
+	for at := 0; at < len(c.list) && finished; at++ {
+		if e.skip != nil && e.skip(c.list[at]) {
+			continue
+		}
+		if e.stop() {
+			return changed, false, nil
+		}
+		files, err := c.files(ctx, c.prefix, c.list[at])
+		if err != nil {
+			return false, false, err
+		}
+
+		var kept, deleted []iceberg.File
+		for i, f := range files {
+			if i > 0 && e.stop() {
+				kept = append(kept, files[i:]...)
+				finished = false
+				break
+			}
+
+			with, replaced, err := e.replace(f)
+			switch {
+			case err != nil:
+				return false, false, err
+			case replaced:
+				kept = append(kept, with...)
+				deleted = append(deleted, f)
+			default:
+				kept = append(kept, f)
+			}
+		}
+
+		if len(deleted) > 0 || e.relist {
+			before := len(c.list)
+			if err := c.setFiles(ctx, at, kept, deleted); err != nil {
+				return false, false, err
+			}
+			at += len(c.list) - before
+			changed = true
+		}
+	}
+	return changed, finished, nil
+}
+
 // trim removes the rows below the partitions' log starts, and returns how many bytes it has rewritten for
 // that. It stops after about one full file, and then leaves the table's start offsets as they are.
-func (c *change) trim(ctx context.Context, start []int64) (rewritten int64, err error) {
+// noticed is when the log starts were first seen to have moved.
+func (c *change) trim(ctx context.Context, start []int64, noticed time.Time) (rewritten int64, err error) {
 	left := map[int32]bool{} // partitions that may have such rows in the files to come
 	for p := range start {
 		if start[p] > c.offsets.Start[p] {
 			left[int32(p)] = true
 		}
 	}
-	for at := 0; at < len(c.list) && len(left) > 0 && rewritten < c.fileBytes; at++ {
-		files, err := c.files(ctx, c.prefix, c.list[at])
-		if err != nil {
-			return 0, err
-		}
-		var kept []iceberg.File
-		changed := false
-		for i, f := range files {
-			if rewritten >= c.fileBytes {
-				kept = append(kept, files[i:]...)
-				break
-			}
-			var dead, live bool
-			for p, r := range f.Offsets {
-				if dead, live = dead || r[0] < start[p], live || r[1] >= start[p]; r[1]+1 >= start[p] {
-					delete(left, p)
-				}
-			}
-			if changed = changed || dead; !dead {
-				kept = append(kept, f)
-			} else if live {
-				rewritten += f.Size
-				if kept, err = c.rewrite(ctx, files[i:i+1], start, kept); err != nil {
-					return 0, err
-				}
+
+	trimFile := func(f iceberg.File) ([]iceberg.File, bool, error) {
+		var dead, live bool
+		for p, r := range f.Offsets {
+			dead = dead || r[0] < start[p]
+			live = live || r[1] >= start[p]
+			if r[1]+1 >= start[p] {
+				delete(left, p)
 			}
 		}
-		if before := len(c.list); changed {
-			if err := c.setFiles(ctx, at, kept); err != nil {
-				return 0, err
-			}
-			at += len(c.list) - before
+		if !dead || !live {
+			return nil, dead, nil
 		}
+
+		rewritten += f.Size
+		with, err := c.rewrite(ctx, []iceberg.File{f}, func(r iceberg.RowKey) bool { return r.Offset >= start[r.Partition] })
+		return with, true, err
 	}
-	if rewritten < c.fileBytes || len(left) == 0 {
+	changed, finished, err := c.apply(ctx, edit{replace: trimFile, stop: func() bool { return len(left) == 0 || rewritten >= c.fileBytes }})
+	if err != nil {
+		return 0, err
+	}
+
+	if finished || len(left) == 0 {
 		c.offsets.Start = start
 	}
-	return rewritten, c.commit(ctx, iceberg.Overwrite)
+	if !changed {
+		return 0, c.commit(ctx, "")
+	}
+	if c.erasure.Held != 0 {
+		c.erasure.Pending = cmp.Or(c.erasure.Pending, c.now().UnixMilli()) // The rows that it holds may just have gone.
+	}
+	return rewritten, c.commitRemoval(ctx, noticed.UnixMilli(), false)
+}
+
+// outdatedBytes are those of the files that version 0.2.0 has written.
+func (c *change) outdatedBytes() (bytes int64) {
+	for _, m := range c.list {
+		bytes += m.DataBytes - m.CurrentBytes
+	}
+	return bytes
+}
+
+// repair commits one step of writing outdated files again, with the same rows.
+func (c *change) repair(ctx context.Context) error {
+	b := c.newBudget()
+	repairFile := func(f iceberg.File) ([]iceberg.File, bool, error) {
+		if !f.Outdated() {
+			return nil, false, nil
+		}
+		b.bytes += f.Size
+		with, err := c.rewrite(ctx, []iceberg.File{f}, nil)
+		return with, true, err
+	}
+
+	_, _, err := c.apply(ctx, edit{
+		skip:    func(m iceberg.Manifest) bool { return m.CurrentBytes == m.DataBytes },
+		replace: repairFile,
+		stop:    b.spent,
+		relist:  true, // A list that version 0.2.0 has written lacks CurrentBytes, whatever its files are.
+	})
+	if err != nil {
+		return err
+	}
+
+	c.erasure.Missed = c.table.Version // That version did not note what compaction took first.
+	return c.commit(ctx, iceberg.Replace)
 }

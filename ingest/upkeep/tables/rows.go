@@ -10,7 +10,7 @@ import (
 // split sets those rows apart whose time some partition has not reached yet, up to half of the memory. Written
 // now, they would make row groups that span a long time with few rows.
 func (a *appender) split() (now, later []iceberg.Row) {
-	at, room := len(a.rows), a.sortBytes/2
+	at, room := len(a.rows), a.change.sortBytes/2
 	for i := at - 1; i >= 0 && len(a.open) > 0; i-- {
 		if r := a.rows[i]; r.Timestamp > a.open[0].timestamp {
 			if room -= size(&r); room < 0 {

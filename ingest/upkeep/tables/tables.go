@@ -46,7 +46,11 @@ type Options struct {
 	Pace *index.Pace
 	// SegmentAge is how long a record may wait for its upload.
 	SegmentAge time.Duration
-	Logger     *slog.Logger
+	// ErasureDeadline is the time within which removed records must leave the store. If nil, tables erase at once.
+	ErasureDeadline func() time.Duration
+	// DeleteDelay is how long a segment stays once nothing refers to it.
+	DeleteDelay time.Duration
+	Logger      *slog.Logger
 }
 
 // Stats count since the start.
@@ -66,6 +70,8 @@ type Tables struct {
 
 	mu     sync.Mutex
 	tables map[metadata.TopicID]*table
+	// enabled are the topics with a table, whoever maintains it; nil before the first look at them.
+	enabled []*metadata.Topic
 }
 
 // table is one that this broker maintains, or is to remove.
@@ -80,6 +86,11 @@ type table struct {
 	err    error
 	// again tells that the visit before has failed too. Every change of leader may fail one.
 	again bool
+	// report is what the last visit has left; nil before the first.
+	report *report
+	// reclaims counts the requests to erase at once. serving is the last one that progress.reclaim is set for, and served
+	// the last one that is done.
+	reclaims, serving, served int
 }
 
 // New maintains nothing before Run.
@@ -88,7 +99,8 @@ func New(o Options) *Tables {
 	meter := &index.Meter{Pace: o.Pace}
 	t.writer = writer{
 		Bucket: o.Bucket, log: o.Log, registry: o.Registry, restore: o.View.Cluster().Info.Restored.Cut, tempDir: o.TempDir, now: time.Now,
-		stats: &t.Stats, sortBytes: sortBytes, fileBytes: fileBytes,
+		stats: &t.Stats, sortBytes: sortBytes, fileBytes: fileBytes, maxPassKeys: maxPassKeys,
+		deadline: o.ErasureDeadline, deleteDelay: o.DeleteDelay,
 		pace: func(ctx context.Context, bytes int) error {
 			t.Stats.Bytes.Add(int64(bytes))
 			meter.Spend(int64(bytes))
@@ -116,7 +128,7 @@ func (t *Tables) Run(ctx context.Context) {
 	var enabled []*metadata.Topic
 	for revision := int64(-1); sleep.For(ctx, scheduleEvery); {
 		if now := t.o.View.Revision(); now != revision {
-			revision, enabled = now, nil
+			revision, enabled = now, []*metadata.Topic{}
 			for _, topic := range t.o.View.Topics() {
 				if Enabled(topic) {
 					enabled = append(enabled, topic)
@@ -141,6 +153,8 @@ func (t *Tables) Run(ctx context.Context) {
 func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
+	t.enabled = enabled
 	for _, topic := range enabled {
 		if t.tables[topic.ID] == nil && t.o.Leads(topic.ShardOf(0)) {
 			t.tables[topic.ID] = &table{topic: topic}
@@ -152,7 +166,11 @@ func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 		switch {
 		case one.busy:
 		case Enabled(topic) && !t.o.Leads(topic.ShardOf(0)):
+			t.writer.endPass(&one.progress)
 			delete(t.tables, id)
+		case one.reclaims > one.served && !one.progress.reclaim:
+			one.serving, one.progress.reclaim = one.reclaims, true
+			one.busy, due = true, append(due, one)
 		case !now.Before(one.due):
 			one.busy, due = true, append(due, one)
 		}
@@ -168,6 +186,7 @@ func (t *Tables) visit(ctx context.Context, one *table) {
 	if Enabled(topic) {
 		rest, err = t.writer.visit(ctx, topic, &one.progress)
 	} else {
+		t.writer.endPass(&one.progress)
 		one.progress, err = progress{}, t.remove(ctx, t.o.Prefix(one.topic), topic)
 	}
 	t.mu.Lock()
@@ -186,9 +205,16 @@ func (t *Tables) visit(ctx context.Context, one *table) {
 	case one.err != nil:
 		log.Info("recovered: a topic's table is updated again")
 	}
-	one.again = err != nil && one.err != nil
-	if one.busy, one.due, one.behind, one.err = false, time.Now().Add(rest), one.progress.lag.since(), err; topic != nil {
+
+	one.busy, one.due = false, time.Now().Add(rest)
+	one.again, one.err = err != nil && one.err != nil, err
+	one.behind = one.progress.lag.since()
+	if topic != nil {
 		one.topic = topic
+	}
+	one.report = one.progress.report(one.topic)
+	if err == nil && !one.progress.reclaim {
+		one.served = one.serving
 	}
 }
 
@@ -234,6 +260,46 @@ func (t *Tables) removeStrays(ctx context.Context) error {
 	}
 }
 
+// Reclaim returns once the tables whose first partition is in a shard have given up all that they may.
+// Their old snapshots then stay no longer than old segments do.
+func (t *Tables) Reclaim(ctx context.Context, shard metadata.ShardID) error {
+	asked := map[*table]int{}
+	t.mu.Lock()
+	for _, one := range t.tables {
+		if one.topic.ShardOf(0) == shard {
+			one.reclaims++
+			asked[one] = one.reclaims
+		}
+	}
+	t.mu.Unlock()
+
+	for sleep.For(ctx, scheduleEvery/10) {
+		if done, err := t.reclaimed(asked); done || err != nil {
+			return err
+		}
+		if !t.o.Leads(shard) {
+			return fmt.Errorf("shard %d has changed its leader; try again: %w", shard, tiering.ErrNotLeader)
+		}
+	}
+	return ctx.Err()
+}
+
+// reclaimed takes the tables out of asked that have served their request, and tells whether none is left.
+func (t *Tables) reclaimed(asked map[*table]int) (bool, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	for one, request := range asked {
+		removed := t.tables[one.topic.ID] != one && !Enabled(t.o.View.TopicByID(one.topic.ID))
+		if one.served >= request || removed {
+			delete(asked, one)
+		} else if one.again {
+			return false, fmt.Errorf("the table of %s: %w", one.topic.Name, one.err)
+		}
+	}
+	return len(asked) == 0, nil
+}
+
 // Scrub adds the tables whose first partition is in a shard to its report.
 func (t *Tables) Scrub(ctx context.Context, shard metadata.ShardID, dryRun, verify bool, report *tiering.ScrubReport) error {
 	for _, topic := range t.o.View.Topics() {
@@ -244,55 +310,4 @@ func (t *Tables) Scrub(ctx context.Context, shard metadata.ShardID, dryRun, veri
 		}
 	}
 	return nil
-}
-
-// Status is how a table is doing.
-type Status struct {
-	Topic *metadata.Topic
-	// Behind is for how long the oldest record that it lacks has been in the topic, at least.
-	Behind time.Duration
-	// Err is set if the last two updates have failed.
-	Err error
-}
-
-// Status describes the tables that this broker maintains, the one that is furthest behind first.
-func (t *Tables) Status() (all []Status) {
-	if t == nil {
-		return nil
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, one := range t.tables {
-		s := Status{Topic: one.topic}
-		if one.again {
-			s.Err = one.err
-		}
-		if !one.behind.IsZero() {
-			s.Behind = time.Since(one.behind)
-		}
-		all = append(all, s)
-	}
-	slices.SortFunc(all, func(a, b Status) int { return int(b.Behind - a.Behind) })
-	return all
-}
-
-// Warnings names the tables that fail, or that are further behind than uploads and commits explain or than
-// half of their topic's retention.
-func (t *Tables) Warnings(retention func(*metadata.Topic) time.Duration) (warnings []string) {
-	const most = 10
-	for _, s := range t.Status() {
-		limit, kept, until := t.o.SegmentAge+4*commitEvery, retention(s.Topic), ""
-		if kept >= 0 {
-			limit, until = min(limit, kept/2), fmt.Sprintf(", and retention removes records after %v", kept)
-		}
-		switch behind := s.Behind.Round(time.Second); {
-		case len(warnings) == most:
-			return append(warnings, "more tables are behind")
-		case s.Err != nil:
-			warnings = append(warnings, fmt.Sprintf("the table of %s failed to update and is %v behind%s: %v", s.Topic.Name, behind, until, s.Err))
-		case s.Behind > limit:
-			warnings = append(warnings, fmt.Sprintf("the table of %s is %v behind%s: it waits for an open transaction, an upload or its turn (see table.memory.bytes), or is still reading the topic's history", s.Topic.Name, behind, until))
-		}
-	}
-	return warnings
 }

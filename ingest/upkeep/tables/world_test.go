@@ -3,8 +3,11 @@ package tables
 import (
 	"bytes"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -24,10 +27,11 @@ type fakeLog struct {
 	batches [][]batch.Batch
 	aborted [][]format.AbortedTransaction
 	start   []int64
+	cleaned []int64
 }
 
 func newLog(partitions int) *fakeLog {
-	return &fakeLog{make([][]batch.Batch, partitions), make([][]format.AbortedTransaction, partitions), make([]int64, partitions)}
+	return &fakeLog{make([][]batch.Batch, partitions), make([][]format.AbortedTransaction, partitions), make([]int64, partitions), make([]int64, partitions)}
 }
 
 func (l *fakeLog) end(p int) int64 {
@@ -43,11 +47,59 @@ func (l *fakeLog) add(p int, b batch.Batch) {
 	l.batches[p] = append(l.batches[p], b)
 }
 
+// retain removes a partition's records for which keep is false. Of the batches that become empty only the last stays.
+func (l *fakeLog) retain(t testing.TB, p int, keep func(offset int64) bool) {
+	var left []batch.Batch
+	for i, b := range l.batches[p] {
+		kept, err := batch.Retain(b, batch.KeepHorizon, func(r batch.Record) bool { return b.IsControl() || keep(b.BaseOffset()+int64(r.OffsetDelta)) })
+		must(t, err)
+		if kept.Count() > 0 || i == len(l.batches[p])-1 {
+			left = append(left, kept)
+		}
+	}
+	l.batches[p] = left
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// olderTable commits a table as version 0.2.0 did: without the record columns, a mapping or a note of erasure.
+func olderTable(t testing.TB, w *writer, topic *metadata.Topic) {
+	table := newTable()
+	table.Schemas[0].Fields, table.LastColumnID = table.Schemas[0].Fields[:7], 11
+	asOlder := func(table *iceberg.Table) []byte {
+		file, err := table.Encode()
+		must(t, err)
+		var members map[string]any
+		must(t, json.Unmarshal(file, &members))
+		maps.DeleteFunc(members["properties"].(map[string]any), func(name string, _ any) bool { return name != offsetsProperty })
+		file, err = json.Marshal(members)
+		must(t, err)
+		return file
+	}
+	table, err := iceberg.ParseTable(asOlder(table))
+	must(t, err)
+
+	c := w.begin(w.Prefix(topic), &Version{Table: table})
+	zeros := func() []int64 { return make([]int64, len(topic.Shards)) }
+	c.offsets.Start, c.offsets.Next, c.erasure.Cleaned = zeros(), zeros(), zeros()
+	_, unread, err := c.append(t.Context(), mode(topic), w.log.Look(t.Context(), topic, nil))
+	must(t, errors.Join(unread, err))
+
+	c.table.Version--
+	file := asOlder(c.table)
+	must(t, w.Store.Put(t.Context(), c.prefix+metadataName(1), bytes.NewReader(file), object.PutOptions{CRC32C: object.CRC32C(file)}))
+}
+
 func (l *fakeLog) Look(context.Context, *metadata.Topic, []int64) (all []*Bounds) {
 	for p := range l.batches {
 		aborted := slices.Clone(l.aborted[p])
 		all = append(all, &Bounds{
-			Stored: index.Partition{Ref: format.PartitionRef(p), LogStart: l.start[p], TieredEnd: l.end(p)}, Stable: l.end(p), End: l.end(p),
+			Stored: index.Partition{Ref: format.PartitionRef(p), LogStart: l.start[p], TieredEnd: l.end(p)}, Stable: l.end(p), End: l.end(p), CleanedTo: l.cleaned[p],
 			Aborted: func(from, _ int64) []format.AbortedTransaction {
 				return slices.DeleteFunc(slices.Clone(aborted), func(a format.AbortedTransaction) bool { return a.LastOffset < from })
 			},
@@ -72,7 +124,7 @@ func newTopic(partitions int, mode string) *metadata.Topic {
 func newWriter(t testing.TB, store object.Store, log Log, now *time.Time) *writer {
 	return &writer{
 		Bucket: Bucket{Store: store, Cluster: "c", URL: "s3://b"}, log: log, tempDir: t.TempDir(), now: func() time.Time { return *now },
-		pace: func(context.Context, int) error { return nil }, stats: &Stats{}, sortBytes: sortBytes, fileBytes: fileBytes,
+		pace: func(context.Context, int) error { return nil }, stats: &Stats{}, sortBytes: sortBytes, fileBytes: fileBytes, maxPassKeys: maxPassKeys,
 	}
 }
 
@@ -95,6 +147,9 @@ type place struct {
 	partition int32
 	offset    int64
 }
+
+// tombstone is the value of a row that has none.
+const tombstone = "tombstone"
 
 type textRow struct {
 	Partition int32   `parquet:"kafka_partition"`
@@ -125,7 +180,10 @@ func rowsOf(ctx context.Context, b Bucket, prefix string, s *iceberg.Snapshot, c
 			if _, twice := rows[place{r.Partition, r.Offset}]; twice {
 				return fmt.Errorf("offset %d of partition %d is there twice", r.Offset, r.Partition)
 			}
-			rows[place{r.Partition, r.Offset}] = *r.Value
+			rows[place{r.Partition, r.Offset}] = tombstone
+			if r.Value != nil {
+				rows[place{r.Partition, r.Offset}] = *r.Value
+			}
 		}
 		return nil
 	})

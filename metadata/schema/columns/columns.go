@@ -50,15 +50,69 @@ var ErrTooWide = fmt.Errorf("the schema has more than %d fields", MaxFields)
 type Type struct {
 	Kind             Kind
 	Precision, Scale int
+	// Unit is set for a number that counts time.
+	Unit Unit
 	// Fields are those of a struct, which has at least one; the element of a list; or the key and
 	// the value of a map.
 	Fields []Field
 }
 
+// Unit is what a number counts. Numbers of different units never share a column.
+type Unit string
+
+// The units of time.
+const (
+	Days   Unit = "days"
+	Millis Unit = "milliseconds"
+	Micros Unit = "microseconds"
+	Nanos  Unit = "nanoseconds"
+)
+
+// units has Avro's logical types, and the names that Kafka Connect and Debezium give their types.
+var units = map[string]Unit{
+	"time-millis":           Millis,
+	"time-micros":           Micros,
+	"timestamp-nanos":       Nanos,
+	"local-timestamp-nanos": Nanos,
+
+	"org.apache.kafka.connect.data.Date":      Days,
+	"org.apache.kafka.connect.data.Time":      Millis,
+	"org.apache.kafka.connect.data.Timestamp": Millis,
+
+	"io.debezium.time.Date":           Days,
+	"io.debezium.time.Time":           Millis,
+	"io.debezium.time.Timestamp":      Millis,
+	"io.debezium.time.MicroTime":      Micros,
+	"io.debezium.time.MicroTimestamp": Micros,
+	"io.debezium.time.MicroDuration":  Micros,
+	"io.debezium.time.NanoTime":       Nanos,
+	"io.debezium.time.NanoTimestamp":  Nanos,
+	"io.debezium.time.NanoDuration":   Nanos,
+}
+
+// UnitOf returns the unit of a logical type, or the empty one.
+func UnitOf(logicalType string) Unit { return units[logicalType] }
+
+// Revision chooses how types become columns. A table keeps the one that it began with, so that no column changes its meaning.
+type Revision int
+
+const (
+	// FirstRevision is that of tables which version 0.2.0 created.
+	FirstRevision Revision = iota
+	// PlainValues gives JSON Schema's constants and choices of one type that type, instead of JSON text. It also
+	// unwraps Protobuf's wrappers, and makes JSON text of google.protobuf.Struct, Value and ListValue.
+	PlainValues
+)
+
 // Field is a column, or a part of one.
 type Field struct {
 	Name string
 	Type
+	// Aliases are the earlier names of an Avro field.
+	Aliases []string
+	// Message and Number are set for a Protobuf field, which keeps them when it is renamed.
+	Message string
+	Number  int32
 	// ID and Required are set only in a table's schema.
 	ID       int
 	Required bool
@@ -152,6 +206,8 @@ func OfDecimal(unscaled *big.Int, precision int) (Value, error) {
 
 // Decoder turns the records of one schema into values.
 type Decoder struct {
+	// Name is the full name of the Avro record or the Protobuf message, or the title of the JSON Schema. It may be empty.
+	Name string
 	Type Type
 	// Decode returns a value that may point into record and arena. Its Bytes outlive the arena.
 	// With partial, the record has more than Type describes.

@@ -1,8 +1,10 @@
 package avro
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
 	"math/big"
 	"slices"
@@ -22,14 +24,14 @@ type readColumn func(*columnDecoder) columns.Value
 
 // Columns returns a decoder for one goroutine. A union of null and one type is that type; any other becomes a struct
 // with a field for each branch. A record within itself stays in Avro's encoding.
-func (s *Schema) Columns() (*columns.Decoder, error) {
+func (s *Schema) Columns(columns.Revision) (*columns.Decoder, error) {
 	var c compiler
 	t, read := c.compile(s.root)
 	if c.fields > columns.MaxFields {
 		return nil, columns.ErrTooWide
 	}
 	d := &columnDecoder{}
-	return &columns.Decoder{Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
+	return &columns.Decoder{Name: s.root.name, Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
 		*d = columnDecoder{decoder{in: record, limit: min(source.MaxRecordBytes, 1<<20+maxExpansion*min(len(record), 1<<20))}, arena}
 		v := read(d)
 		if len(d.in) > 0 {
@@ -98,7 +100,7 @@ func (c *compiler) record(n *node) (columns.Type, readColumn) {
 	t, reads := kind(columns.Struct), make([]readColumn, len(n.fields))
 	t.Fields = make([]columns.Field, len(n.fields))
 	for i, f := range n.fields {
-		t.Fields[i].Name = f.name
+		t.Fields[i].Name, t.Fields[i].Aliases = f.name, f.aliases
 		t.Fields[i].Type, reads[i] = c.compile(f.of)
 	}
 	return t, func(d *columnDecoder) columns.Value {
@@ -117,7 +119,7 @@ func (c *compiler) union(n *node) (columns.Type, readColumn) {
 	t, reads, position := kind(columns.Struct), make([]readColumn, len(n.branches)), make([]int, len(n.branches))
 	for i, branch := range n.branches {
 		if branch.kind != "null" {
-			f := columns.Field{Name: branch.tag()[strings.LastIndex(branch.tag(), ".")+1:]}
+			f := branchField(branch)
 			f.Type, reads[i] = c.compile(branch)
 			position[i], t.Fields = len(t.Fields), append(t.Fields, f)
 		}
@@ -143,6 +145,17 @@ func (c *compiler) union(n *node) (columns.Type, readColumn) {
 		}
 		return columns.OfItems(items)
 	}
+}
+
+// branchField is called as the branch's type is, without the namespace.
+func branchField(branch *node) columns.Field {
+	short := func(name string) string { return name[strings.LastIndex(name, ".")+1:] }
+
+	f := columns.Field{Name: short(branch.tag())}
+	for _, alias := range slices.Sorted(maps.Keys(branch.aliases)) {
+		f.Aliases = append(f.Aliases, short(alias))
+	}
+	return f
 }
 
 func (c *compiler) blocks(n *node) (columns.Type, readColumn) {
@@ -218,10 +231,12 @@ func primitiveColumn(n *node) (columns.Type, readColumn) {
 
 // numberColumn keeps times of day and nanoseconds as numbers: not every engine has a type for them.
 func numberColumn(n *node) (columns.Type, readColumn) {
+	unit := cmp.Or(columns.UnitOf(n.logical), columns.UnitOf(n.connectName))
+
 	if n.kind == "int" {
-		t := kind(columns.Int)
+		t := columns.Type{Kind: columns.Int, Unit: unit}
 		if n.logical == "date" {
-			t.Kind = columns.Date
+			t = kind(columns.Date)
 		}
 		return t, func(d *columnDecoder) columns.Value {
 			v := d.long()
@@ -231,12 +246,13 @@ func numberColumn(n *node) (columns.Type, readColumn) {
 			return columns.OfInt(v)
 		}
 	}
-	t := kind(columns.Long)
+
+	t := columns.Type{Kind: columns.Long, Unit: unit}
 	switch n.logical {
 	case "timestamp-millis", "timestamp-micros":
-		t.Kind = columns.TimestampTZ
+		t = kind(columns.TimestampTZ)
 	case "local-timestamp-millis", "local-timestamp-micros":
-		t.Kind = columns.Timestamp
+		t = kind(columns.Timestamp)
 	}
 	if strings.HasSuffix(n.logical, "timestamp-millis") && t.Kind != columns.Long {
 		return t, func(d *columnDecoder) columns.Value { return d.checked(columns.OfMillis(d.long())) }

@@ -31,6 +31,8 @@ type node struct {
 	defaultSymbol bool
 	size          int
 
+	// connectName is Kafka Connect's name of a logical type.
+	connectName      string
 	logical          string
 	precision, scale int
 }
@@ -180,6 +182,7 @@ func (p *parser) object(o map[string]any, namespace string) (_ *node, _ any, err
 	}
 	n := &node{kind: kind}
 	n.logical, _ = o["logicalType"].(string)
+	n.connectName, _ = o["connect.name"].(string)
 	n.precision, n.scale = wholeNumber(o["precision"], 0), wholeNumber(o["scale"], 0)
 	switch kind {
 	case "record", "error", "enum", "fixed":

@@ -1,6 +1,7 @@
 package jsonschema
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 	"unsafe"
 
@@ -21,7 +23,7 @@ import (
 // reading is the state of one record.
 type reading struct {
 	arena   *columns.Arena
-	partial bool // it has properties that the schema does not name
+	partial bool // it has properties that the schema does not name, or digits that a double cannot hold
 }
 
 // readColumn is never given a null.
@@ -29,14 +31,14 @@ type readColumn func(*reading, *jsonlite.Value) (columns.Value, error)
 
 // Columns returns a decoder for one goroutine. A value that may be of several types, or that lies within itself,
 // stays JSON text. Records are held only to the types, not to the schema's other rules.
-func (s *Schema) Columns() (*columns.Decoder, error) {
-	var c compiler
+func (s *Schema) Columns(revision columns.Revision) (*columns.Decoder, error) {
+	c := compiler{revision: revision}
 	t, read := c.compile(s.root)
 	if c.fields > columns.MaxFields {
 		return nil, columns.ErrTooWide
 	}
 	r := &reading{}
-	return &columns.Decoder{Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
+	return &columns.Decoder{Name: title(s.root), Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
 		if !json.Valid(record) || !utf8.Valid(record) { // The faster parser lets some mistakes pass.
 			return columns.Value{}, false, errors.New("the record is not JSON")
 		}
@@ -50,6 +52,14 @@ func (s *Schema) Columns() (*columns.Decoder, error) {
 	}}, nil
 }
 
+// title is that of a schema, or of the one that it only refers to.
+func title(s *lib.Schema) string {
+	if s.Title == "" && s.Ref != nil {
+		return s.Ref.Title
+	}
+	return s.Title
+}
+
 func (r *reading) value(read readColumn, v *jsonlite.Value) (columns.Value, error) {
 	if v.Kind() == jsonlite.Null {
 		return columns.Value{}, nil
@@ -59,6 +69,8 @@ func (r *reading) value(read readColumn, v *jsonlite.Value) (columns.Value, erro
 
 // shape is what a schema and those that it is made of say about a value's type.
 type shape struct {
+	revision columns.Revision
+	unit     columns.Unit
 	// types leaves out null. It is empty if the schema names none.
 	types      []string
 	properties map[string]*lib.Schema
@@ -75,7 +87,11 @@ func (h *shape) add(s *lib.Schema, depth int) {
 		h.types = append(h.types, s.Types.ToStrings()...)
 	} else if s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, func(v any) bool { _, text := v.(string); return !text && v != nil }) {
 		h.types = append(h.types, "string")
+	} else if h.revision >= columns.PlainValues {
+		h.types = append(h.types, typesOfConstants(s)...)
 	}
+	h.unit = cmp.Or(h.unit, columns.UnitOf(s.Title)) // Kafka Connect's converter names logical types there.
+
 	maps.Copy(h.properties, s.Properties)
 	if items, all := s.Items.(*lib.Schema); all {
 		h.items = items
@@ -91,15 +107,58 @@ func (h *shape) add(s *lib.Schema, depth int) {
 	})
 	if len(choices) == 1 {
 		parts = append(parts, choices[0])
+	} else if h.revision >= columns.PlainValues {
+		h.types = append(h.types, scalarTypesOf(choices, depth+1)...)
 	}
 	for _, part := range parts {
 		h.add(part, depth+1)
 	}
 }
 
-func shapeOf(s *lib.Schema) shape {
-	h := shape{properties: map[string]*lib.Schema{}}
-	h.add(s, 0)
+// typesOfConstants returns the types of a schema's const or enum, unless one is an object or an array.
+func typesOfConstants(s *lib.Schema) (types []string) {
+	var values []any
+	if s.Const != nil {
+		values = []any{*s.Const}
+	} else if s.Enum != nil {
+		values = s.Enum.Values
+	}
+
+	for _, v := range values {
+		switch v := v.(type) {
+		case nil:
+		case string:
+			types = append(types, "string")
+		case bool:
+			types = append(types, "boolean")
+		case json.Number:
+			if _, err := v.Int64(); err == nil {
+				types = append(types, "integer")
+			} else {
+				types = append(types, "number")
+			}
+		default:
+			return nil
+		}
+	}
+	return types
+}
+
+// scalarTypesOf returns the types of some choices, unless one may be an object or an array.
+func scalarTypesOf(choices []*lib.Schema, depth int) (types []string) {
+	for _, choice := range choices {
+		h := shapeOf(choice, columns.PlainValues, depth)
+		if len(h.types) == 0 || slices.Contains(h.types, "object") || slices.Contains(h.types, "array") {
+			return nil
+		}
+		types = append(types, h.types...)
+	}
+	return types
+}
+
+func shapeOf(s *lib.Schema, revision columns.Revision, depth int) shape {
+	h := shape{revision: revision, properties: map[string]*lib.Schema{}}
+	h.add(s, depth)
 	h.types = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(h.types))), func(t string) bool { return t == "null" })
 	if len(h.types) == 0 && len(h.properties) > 0 {
 		h.types = []string{"object"}
@@ -108,8 +167,9 @@ func shapeOf(s *lib.Schema) shape {
 }
 
 type compiler struct {
-	within []*lib.Schema
-	fields int
+	revision columns.Revision
+	within   []*lib.Schema
+	fields   int
 }
 
 func expected(what string, v *jsonlite.Value) (columns.Value, error) {
@@ -124,7 +184,7 @@ func text(s string) (columns.Value, error) {
 func (c *compiler) compile(s *lib.Schema) (columns.Type, readColumn) {
 	var h shape
 	if c.fields++; s != nil && !slices.Contains(c.within, s) && len(c.within) < columns.MaxDepth && c.fields <= columns.MaxFields {
-		h = shapeOf(s)
+		h = shapeOf(s, c.revision, 0)
 	}
 	c.within = append(c.within, s)
 	defer func() { c.within = c.within[:len(c.within)-1] }()
@@ -136,14 +196,9 @@ func (c *compiler) compile(s *lib.Schema) (columns.Type, readColumn) {
 	case types == "[array]":
 		return c.array(h.items)
 	case types == "[integer]":
-		return columns.Type{Kind: columns.Long}, readInteger
+		return columns.Type{Kind: columns.Long, Unit: h.unit}, readInteger
 	case types == "[number]", types == "[integer number]":
-		return columns.Type{Kind: columns.Double}, func(_ *reading, v *jsonlite.Value) (columns.Value, error) {
-			if f, err := strconv.ParseFloat(v.JSON(), 64); err == nil {
-				return columns.OfFloat(f), nil
-			}
-			return expected("a number", v)
-		}
+		return columns.Type{Kind: columns.Double}, readNumber
 	case types == "[boolean]":
 		return columns.Type{Kind: columns.Boolean}, func(_ *reading, v *jsonlite.Value) (columns.Value, error) {
 			if v.Kind() != jsonlite.True && v.Kind() != jsonlite.False {
@@ -163,7 +218,32 @@ func (c *compiler) compile(s *lib.Schema) (columns.Type, readColumn) {
 			return text(s)
 		}
 	}
-	return columns.Type{Kind: columns.String}, func(_ *reading, v *jsonlite.Value) (columns.Value, error) { return text(v.JSON()) }
+	return columns.Type{Kind: columns.String}, func(_ *reading, v *jsonlite.Value) (columns.Value, error) {
+		return text(strings.TrimSpace(v.JSON()))
+	}
+}
+
+func readNumber(r *reading, v *jsonlite.Value) (columns.Value, error) {
+	literal := v.JSON()
+	f, err := strconv.ParseFloat(literal, 64)
+	if err != nil {
+		return expected("a number", v)
+	}
+
+	// A double gives any number of up to 15 digits back as it was written.
+	const exactDigits = 15
+	if len(literal) > exactDigits || f == 0 {
+		rounded := significantDigits(literal) != significantDigits(strconv.FormatFloat(f, 'e', -1, 64))
+		r.partial = r.partial || rounded
+	}
+	return columns.OfFloat(f), nil
+}
+
+func significantDigits(number string) string {
+	if exponent := strings.IndexAny(number, "eE"); exponent >= 0 {
+		number = number[:exponent]
+	}
+	return strings.Trim(strings.Replace(number, ".", "", 1), "-0")
 }
 
 func readInteger(_ *reading, v *jsonlite.Value) (columns.Value, error) {

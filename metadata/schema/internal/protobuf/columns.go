@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"thermocline/metadata/schema/columns"
@@ -16,7 +17,7 @@ import (
 
 // Columns returns what finds the decoder of a record's message, and the bytes behind its position. It is for one
 // goroutine. The wire format is read directly, which is several times as fast as dynamic messages.
-func (s *Schema) Columns() func(record []byte) (*columns.Decoder, []byte, error) {
+func (s *Schema) Columns(revision columns.Revision) func(record []byte) (*columns.Decoder, []byte, error) {
 	decoders := map[protoreflect.MessageDescriptor]*columns.Decoder{}
 	return func(record []byte) (*columns.Decoder, []byte, error) {
 		of, rest, err := s.readPosition(record)
@@ -25,7 +26,7 @@ func (s *Schema) Columns() func(record []byte) (*columns.Decoder, []byte, error)
 		}
 		d, known := decoders[of]
 		if !known {
-			d = newDecoder(of)
+			d = newDecoder(of, revision)
 			decoders[of] = d
 		}
 		if d == nil {
@@ -35,14 +36,14 @@ func (s *Schema) Columns() func(record []byte) (*columns.Decoder, []byte, error)
 	}
 }
 
-func newDecoder(of protoreflect.MessageDescriptor) *columns.Decoder {
-	var c compiler
+func newDecoder(of protoreflect.MessageDescriptor, revision columns.Revision) *columns.Decoder {
+	c := compiler{revision: revision}
 	t, m := c.message(of)
 	if c.fields > columns.MaxFields {
 		return nil
 	}
 	r := &reading{}
-	return &columns.Decoder{Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
+	return &columns.Decoder{Name: string(of.FullName()), Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
 		*r = reading{arena: arena}
 		v, err := m.read(r, columns.Value{}, record)
 		return v, r.partial, err
@@ -61,6 +62,10 @@ type message struct {
 	// zero are the values of fields that a record leaves out.
 	zero      []columns.Value
 	timestamp bool
+	// wrapper tells that the message stands for its only field.
+	wrapper bool
+	// json, unless nil, is the message that the bytes are read into to get their JSON text.
+	json proto.Message
 }
 
 type field struct {
@@ -75,11 +80,17 @@ type field struct {
 }
 
 type compiler struct {
-	within []protoreflect.FullName
-	fields int
+	revision columns.Revision
+	within   []protoreflect.FullName
+	fields   int
 }
 
 func (c *compiler) message(of protoreflect.MessageDescriptor) (columns.Type, *message) {
+	plain := c.revision >= columns.PlainValues
+	if json := jsonMessages[of.FullName()]; plain && json != nil {
+		return columns.Type{Kind: columns.String}, &message{json: json}
+	}
+
 	c.within = append(c.within, of.FullName())
 	defer func() { c.within = c.within[:len(c.within)-1] }()
 	t, m := columns.Type{Kind: columns.Struct}, &message{byNumber: map[protowire.Number]int{}}
@@ -93,13 +104,16 @@ func (c *compiler) message(of protoreflect.MessageDescriptor) (columns.Type, *me
 			zero, _ = f.scalar(0, []byte{}) // Zeros are valid.
 		}
 		m.byNumber[f.Number()], m.fields, m.zero = i, append(m.fields, f), append(m.zero, zero)
-		t.Fields = append(t.Fields, columns.Field{Name: string(f.Name()), Type: column})
+		t.Fields = append(t.Fields, columns.Field{Name: string(f.Name()), Type: column, Message: string(of.FullName()), Number: int32(f.Number())})
 	}
+
 	switch {
 	case len(t.Fields) == 0: // All that it can say is that it is there.
 		t = columns.Type{Kind: columns.Boolean}
 	case of.FullName() == "google.protobuf.Timestamp" && len(t.Fields) == 2:
 		t, m.timestamp = columns.Type{Kind: columns.TimestampTZ}, true
+	case plain && slices.Contains(wrappers, of.FullName()) && len(t.Fields) == 1:
+		t, m.wrapper = t.Fields[0].Type, true
 	}
 	return t, m
 }
@@ -151,6 +165,11 @@ func (c *compiler) field(d protoreflect.FieldDescriptor) (field, columns.Type) {
 
 // read merges an encoded message into v.
 func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value, err error) {
+	if m.json != nil {
+		r.partial = r.partial || v.Set // It was to be merged with an earlier part.
+		return jsonText(m.json, in)
+	}
+
 	items := v.Items
 	if items == nil {
 		if items, err = r.arena.Items(len(m.fields)); err != nil {
@@ -182,6 +201,10 @@ func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value,
 	switch {
 	case len(m.fields) == 0:
 		return columns.OfBool(true), nil
+	case m.wrapper:
+		wrapped := items[0]
+		wrapped.Items = items // A later part of the message is merged into them.
+		return wrapped, nil
 	case m.timestamp:
 		seconds, nanos := items[0].Int, items[1].Int
 		if limit := int64(math.MaxInt64 / 2_000_000); seconds > limit || seconds < -limit {

@@ -33,7 +33,8 @@ export function IcebergTable({ name }) {
       ${t.mode !== 'off' && !t.location && html`<${Empty}>The table is being created.<//>`}
       ${t.location && html`<${Figures} of=${[
         ['Rows', count(t.rows)],
-        ['Size', bytes(t.bytes), `in ${count(t.files)} Parquet files`],
+        ['Not decoded', count(t.undecoded_rows), 'rows with a kafka_error'],
+        ['Size', bytes(t.bytes), `in ${count(t.files)} Parquet ${t.files === 1 ? 'file' : 'files'}`],
         ['Last commit', moment(t.updated_ms), zoneName()],
         ['Records behind', count(t.behind), 'each arrives within a minute'],
         ['Values as', t.mode],

@@ -1,0 +1,286 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"thermocline/metadata"
+	"thermocline/tiering/iceberg"
+)
+
+// EraseSetting is the topic setting that says whether a table gives up what compaction has removed behind a tombstone.
+const EraseSetting = "thermocline.table.erase"
+
+const (
+	erasureProperty = "thermocline.erasure"
+	// maxRemovals bounds the commits whose old files are followed one by one.
+	maxRemovals = 64
+	// maxPassFailures in a row end a pass, so that it does not hold up those of other tables.
+	maxPassFailures = 8
+	// undecidedWait is how soon a table whose owner has not chosen yet is checked, so that status can tell.
+	undecidedWait = time.Minute
+)
+
+// erasure is a table's property that says which removed records it may still have. Times are Unix milliseconds.
+type erasure struct {
+	// ByDefault is false for a table that version 0.2.0 created. That one erases only when its owner says so.
+	ByDefault bool `json:"by_default,omitempty"`
+	// Cleaned is how far compaction had come in each partition when the last finished pass began.
+	Cleaned []int64 `json:"cleaned"`
+	// Pending is when compaction was first seen to have gone on from there, or 0.
+	Pending int64 `json:"pending,omitempty"`
+	// Missed is the last version since then that found records removed before the table reached them, or 0.
+	Missed int64 `json:"missed,omitempty"`
+	// Held is since when the table is known to hold erased rows that it may not remove, or 0.
+	Held int64 `json:"held,omitempty"`
+	// Removals are the commits that have removed rows which older snapshots still show.
+	Removals []removal `json:"removals,omitempty"`
+}
+
+// removal stands for the commits up to a version. The snapshots before that go at Expires.
+type removal struct {
+	Since   int64 `json:"since"`
+	Version int64 `json:"version"`
+	Expires int64 `json:"expires"`
+}
+
+// policy is what a table does with erased rows.
+type policy int
+
+const (
+	// undecided keeps them, and says so.
+	undecided policy = iota
+	erase
+	keep
+)
+
+func (e *erasure) policy(t *metadata.Topic) policy {
+	setting := strings.ToLower(strings.TrimSpace(t.Config[EraseSetting]))
+	switch {
+	case setting == "false":
+		return keep
+	case setting == "true", e.ByDefault:
+		return erase
+	}
+	return undecided
+}
+
+// cleanedTo is how far compaction has come. Nothing lies before the first offset, so up to there it has removed nothing.
+func (b *Bounds) cleanedTo() int64 {
+	if b == nil || b.CleanedTo <= 1 {
+		return 0
+	}
+	return b.CleanedTo
+}
+
+// compacted tells whether compaction has gone on since the last pass began.
+func (e *erasure) compacted(bounds []*Bounds) bool {
+	for p, b := range bounds {
+		if b.cleanedTo() > 0 && (p >= len(e.Cleaned) || b.cleanedTo() != e.Cleaned[p]) {
+			return true
+		}
+	}
+	return false
+}
+
+// timing shares the erasure deadline out. Half of it is left for the work.
+type timing struct {
+	// wait is how long a pass is put off, so that one serves many tombstones.
+	wait time.Duration
+	// kept is how long the snapshots stay that show removed rows.
+	kept time.Duration
+}
+
+func (w *writer) timing() timing {
+	if w.deadline == nil {
+		return timing{kept: snapshotsKept}
+	}
+
+	deadline := w.deadline()
+	kept := min(snapshotsKept, deadline/4)
+	return timing{wait: deadline/2 - kept, kept: kept}
+}
+
+// passDue tells whether it is time to look for erased rows.
+func (w *writer) passDue(t *metadata.Topic, e *erasure, reclaim bool) bool {
+	policy := e.policy(t)
+	if policy == erase && e.Held != 0 {
+		return true // The owner has just chosen.
+	}
+	if policy == keep || e.Pending == 0 {
+		return false
+	}
+
+	wait := w.timing().wait
+	if policy == undecided && e.Held == 0 {
+		wait = min(wait, undecidedWait)
+	}
+	waited := w.now().Sub(time.UnixMilli(e.Pending))
+	return reclaim || waited >= wait || waited < 0 // A wrong clock must not put it off.
+}
+
+// erasureDue tells whether a visit has work for a pass, by what the last one has seen.
+func (w *writer) erasureDue(t *metadata.Topic, p *progress, bounds []*Bounds) bool {
+	mayBegin := w.passing.Load() == nil && w.passDue(t, &p.erasure, false)
+	return p.pass != nil || p.reclaim || mayBegin || p.erasure.unnoticed(t, bounds)
+}
+
+// unnoticed tells whether compaction has gone on without the table's having noted it.
+func (e *erasure) unnoticed(t *metadata.Topic, bounds []*Bounds) bool {
+	return e.policy(t) != keep && e.Pending == 0 && e.compacted(bounds)
+}
+
+// erase notes that compaction has gone on, and takes one step of a pass if one is due.
+func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) error {
+	hastened := p.reclaim && c.hastenRemovals()
+	unnoticed := c.erasure.unnoticed(t, bounds)
+	if unnoticed {
+		c.erasure.Pending = c.now().UnixMilli()
+	}
+	if hastened || unnoticed {
+		if err := c.commit(ctx, ""); err != nil {
+			return err
+		}
+	}
+
+	if s := p.pass; s != nil && (s.uuid != c.table.UUID || s.policy != c.erasure.policy(t) || s.failures >= maxPassFailures) {
+		c.endPass(p)
+		return nil // Another table may be waiting for its turn.
+	}
+	if p.pass == nil && !c.passDue(t, &c.erasure, p.reclaim) {
+		p.reclaim = p.reclaim && !p.trimNoticed.IsZero()
+		return nil
+	}
+	if c.outdatedBytes() > 0 {
+		return nil // Those files do not say which rows are tombstones.
+	}
+	if p.pass == nil {
+		if !c.passing.CompareAndSwap(nil, p) {
+			return nil
+		}
+		p.pass = newPass(c, t, bounds, p.reclaim)
+	}
+
+	finished, err := p.pass.advance(ctx, c, t)
+	if err != nil || !finished {
+		return err
+	}
+	return c.finishPass(ctx, p, bounds)
+}
+
+// finishPass commits what a pass has found.
+func (c *change) finishPass(ctx context.Context, p *progress, bounds []*Bounds) error {
+	s, e := p.pass, &c.erasure
+	defer c.endPass(p)
+
+	e.Cleaned = slices.Concat(s.cleaned, e.Cleaned[len(s.cleaned):])
+	e.Pending, e.Held = 0, 0
+	if e.compacted(bounds) {
+		e.Pending = s.began
+	}
+	if s.found && s.policy != erase {
+		e.Held = s.since
+	}
+	if e.Missed == s.missed {
+		e.Missed = 0
+	}
+
+	if err := c.commit(ctx, ""); err != nil {
+		return err
+	}
+	if s.reclaim && p.trimNoticed.IsZero() {
+		p.reclaim = false
+	}
+	return nil
+}
+
+// endPass frees a table's pass, if it has one, so that another table can begin its own.
+func (w *writer) endPass(p *progress) {
+	p.pass = nil
+	w.passing.CompareAndSwap(p, nil)
+}
+
+func (e *erasure) expiryDue(now time.Time) bool {
+	return slices.ContainsFunc(e.Removals, func(r removal) bool { return r.expired(now) })
+}
+
+// expired is also true of a time from a clock that was far ahead.
+func (r removal) expired(now time.Time) bool {
+	return r.Expires <= now.UnixMilli() || r.Expires > now.Add(2*snapshotsKept).UnixMilli()
+}
+
+// commitRemoval commits a snapshot that lacks rows, which have been waiting for that since a time.
+func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) error {
+	kept := c.timing().kept
+	if reclaim {
+		kept = min(kept, c.deleteDelay)
+	}
+	r := removal{Since: since, Version: c.table.Version, Expires: c.now().Add(kept).UnixMilli()}
+
+	// Retention removes rows at every commit. Those that begin at about the same time share one sweep.
+	all := slices.Clone(c.erasure.Removals)
+	if n := len(all); n == maxRemovals || n > 0 && since-all[n-1].Since < kept.Milliseconds()/4 {
+		r.Since = min(since, all[n-1].Since)
+		all = all[:n-1]
+	}
+	c.erasure.Removals = append(all, r)
+	return c.commit(ctx, iceberg.Overwrite)
+}
+
+// hastenRemovals lets old snapshots stay no longer than old segments do, and tells whether that changes anything.
+func (c *change) hastenRemovals() (changed bool) {
+	latest := c.now().Add(c.deleteDelay).UnixMilli()
+	c.erasure.Removals = slices.Clone(c.erasure.Removals)
+	for i, r := range c.erasure.Removals {
+		if r.Expires > latest {
+			c.erasure.Removals[i].Expires = latest
+			changed = true
+		}
+	}
+	return changed
+}
+
+// expireRemovals forgets the snapshots whose removed rows have had their time, and tells whether there were any.
+func (c *change) expireRemovals() (changed bool) {
+	for _, r := range c.erasure.Removals {
+		if r.expired(c.now()) && c.table.ExpireBefore(r.Version) {
+			changed = true
+		}
+	}
+	return changed
+}
+
+// forgetRemovals commits that a sweep has deleted all that only snapshots before a version had.
+func (c *change) forgetRemovals(ctx context.Context, oldestSnapshot int64) error {
+	left := slices.DeleteFunc(slices.Clone(c.erasure.Removals), func(r removal) bool { return r.Version <= oldestSnapshot })
+	if len(left) == len(c.erasure.Removals) {
+		return nil
+	}
+
+	c.erasure.Removals = left
+	return c.commit(ctx, "")
+}
+
+// waitingSince returns when the oldest removal was noticed whose records the table's files may still have, or the zero time.
+func (p *progress) waitingSince(t *metadata.Topic) (since time.Time) {
+	e := &p.erasure
+	note := func(at time.Time) {
+		if since.IsZero() || at.Before(since) {
+			since = at
+		}
+	}
+
+	if !p.trimNoticed.IsZero() {
+		note(p.trimNoticed)
+	}
+	for _, r := range e.Removals {
+		note(time.UnixMilli(r.Since))
+	}
+	if at := cmp.Or(e.Held, e.Pending); at != 0 && e.policy(t) != keep {
+		note(time.UnixMilli(at))
+	}
+	return since
+}

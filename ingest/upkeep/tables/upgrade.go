@@ -1,0 +1,75 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"thermocline/metadata"
+	"thermocline/metadata/schema/columns"
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+	"thermocline/wal/batch"
+)
+
+// sampledOffsets of each partition tell which fields have filled an older table's columns.
+const sampledOffsets = 100
+
+// upgrade commits what a table of version 0.2.0 lacks in its metadata. Its files follow by repair.
+func (c *change) upgrade(ctx context.Context, t *metadata.Topic) error {
+	c.table.AddRecordColumns()
+
+	if c.typed {
+		decoders, err := c.newestDecoders(ctx, c.log.Look(ctx, t, make([]int64, len(t.Shards))))
+		if err != nil {
+			return err
+		}
+		for _, d := range decoders {
+			_ = c.table.Bind(d) // A type that is too wide has never filled a column.
+		}
+	}
+	return c.commit(ctx, iceberg.Replace)
+}
+
+// newestDecoders returns those of the records that the table has taken last, the newest first. Such a table does
+// not say what unit or Protobuf number a column has, and the next record may be the first with another.
+func (c *change) newestDecoders(ctx context.Context, bounds []*Bounds) ([]*columns.Decoder, error) {
+	a := c.newAppender(modeSchema)
+	newest := map[*columns.Decoder]iceberg.Row{}
+	var registryErr error
+
+	for p, b := range bounds[:min(len(bounds), c.known)] {
+		if b == nil {
+			continue
+		}
+		end := min(c.offsets.Next[p], b.available())
+		sample := func(offset int64, r *batch.Record) {
+			row := iceberg.Row{Offset: offset, Timestamp: r.Timestamp, Value: r.Value, Headers: r.Headers}
+			if offset >= end || registryErr != nil || len(a.decoders.known) >= maxSchemas {
+				return
+			}
+			if err := a.decoders.find(ctx, &row); errors.Is(err, errRegistry) {
+				registryErr = err
+			} else if err == nil {
+				newest[row.Decoder] = iceberg.Row{Offset: offset, Timestamp: r.Timestamp}
+			}
+		}
+
+		for offset := max(end-sampledOffsets, b.Stored.LogStart); offset < end; {
+			var err error
+			offset, err = c.scanRecords(ctx, b, offset, sample)
+			if errors.Is(err, object.ErrUnavailable) {
+				return nil, err
+			}
+			if err != nil {
+				break // Lost or damaged records must not keep the table from its repair.
+			}
+		}
+	}
+
+	return slices.SortedFunc(maps.Keys(newest), func(x, y *columns.Decoder) int {
+		return cmp.Or(cmp.Compare(newest[y].Timestamp, newest[x].Timestamp), cmp.Compare(newest[y].Offset, newest[x].Offset))
+	}), registryErr
+}

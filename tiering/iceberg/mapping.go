@@ -1,0 +1,91 @@
+package iceberg
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"slices"
+
+	"thermocline/metadata/schema/columns"
+)
+
+// mappingProperty holds a table's mapping. It is a property because version 0.2.0 keeps those that it does not know.
+const mappingProperty = "thermocline.columns"
+
+// mapping says which fields of records fill which columns. A column's name cannot: fields are renamed, and
+// different names can become equal.
+type mapping struct {
+	Revision columns.Revision `json:"revision"`
+	// RecordColumns is the field id of the first record column, or 0 while the table lacks them.
+	RecordColumns int `json:"record_columns"`
+	// Origins are by field id. A column that version 0.2.0 added has none until a field has filled it again.
+	Origins map[int]origin `json:"origins"`
+
+	// bindings are those that Bind has found. They stay right, since columns only grow.
+	bindings map[*columns.Decoder]*binding
+}
+
+// origin describes the fields that have filled a column. Its slice and its map are replaced, never changed.
+type origin struct {
+	// Names has the name of the first such field, and then its other names.
+	Names []string `json:"names,omitempty"`
+	// Numbers has its number in each Protobuf message.
+	Numbers map[string]int32 `json:"numbers,omitempty"`
+	Unit    columns.Unit     `json:"unit,omitempty"`
+}
+
+// maxOrigins bounds the names and the numbers of one column. Beyond it, a renamed field starts a column of its own.
+const maxOrigins = 256
+
+// withNames returns the origin with the names of a field.
+func (o origin) withNames(f columns.Field) origin {
+	for _, name := range append([]string{f.Name}, f.Aliases...) {
+		name = boundedName(name)
+		if len(o.Names) < maxOrigins && !slices.Contains(o.Names, name) {
+			o.Names = append(slices.Clip(o.Names), name)
+		}
+	}
+	return o
+}
+
+// withNumber returns the origin with its number in a message, or without one for 0.
+func (o origin) withNumber(message string, number int32) origin {
+	message = boundedName(message)
+	old := o.Numbers[message]
+	if old == number || old == 0 && len(o.Numbers) >= maxOrigins {
+		return o
+	}
+
+	numbers := map[string]int32{message: number}
+	for other, n := range o.Numbers {
+		if other != message {
+			numbers[other] = n
+		}
+	}
+	maps.DeleteFunc(numbers, func(_ string, n int32) bool { return n == 0 })
+	o.Numbers = numbers
+	return o
+}
+
+// boundedName keeps names of any length out of the metadata file.
+func boundedName(name string) string {
+	const maxBytes = 200
+	if len(name) <= maxBytes {
+		return name
+	}
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(name)))
+}
+
+// binding says for each field of a table's type which field of a record's type fills it.
+type binding struct {
+	source int // among the parent's fields; -1: none
+	fields []binding
+}
+
+// at returns the binding of a field. One that was added later has no source.
+func (b *binding) at(i int) *binding {
+	if i >= len(b.fields) {
+		return &binding{source: -1}
+	}
+	return &b.fields[i]
+}
