@@ -217,7 +217,7 @@ func (op *listOp) special(t *backend.Target, v *partition.View, timestamp, upTo 
 		return listed{upTo, -1, v.Epoch}, nil
 	case earliestOffset:
 		start := v.LogStart
-		if t.Topic.HasSlots() {
+		if t.Topic.Name == metadata.OffsetsTopic {
 			start = max(start, min(op.srv.Offsets.Earliest(t.Replica, t.Key), v.HW))
 		}
 		return listed{start, -1, epochAt(v, start)}, nil
