@@ -25,13 +25,13 @@ function schemaOf(part, original, subjects) {
  * What is sent for a key or a value: `data` in base64, and `encode` if the broker is to encode it.
  * `typed` is the text that a schema makes the same bytes of, for the command line.
  */
-function contentOf(part, { original, text, edited, schema }) {
+function contentOf(part, { original, text, edited, offered, schema }) {
   const decoded = original?.[`decoded_${part}`]?.json != null;
   const unshown = original && (original[part] == null || (!decoded && exactText(original[part]) == null));
-  const sameEncoding = decoded === Boolean(schema);
+  const sameEncoding = !offered || decoded === Boolean(schema);
 
   if (original && !edited && (unshown || sameEncoding)) {
-    return { data: original[part], typed: decoded ? text : null };
+    return { data: original[part], typed: decoded && offered ? text : null };
   }
   if (part === 'key' && text === '') return {};
 
@@ -83,7 +83,7 @@ export function Produce({ topic, original, close }) {
   const [key, value] = ['key', 'value'].map((part) => {
     const offered = schemaOf(part, original, subjects.data);
     const schema = form[`${part}Encoding`] === 'schema' ? offered : undefined;
-    return { offered, ...contentOf(part, { original, text: form[part], edited: form[part] !== initial[part], schema }) };
+    return { offered, ...contentOf(part, { original, text: form[part], edited: form[part] !== initial[part], offered, schema }) };
   });
 
   // What is encoded anew names its schema in its first bytes, and no longer in a header.
