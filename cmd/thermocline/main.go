@@ -145,6 +145,7 @@ func root() *cobra.Command {
 		shardCommand(),
 		console.StatusCommand(),
 		storeCommand(),
+		tableCommand(),
 		topicCommand(),
 		txnCommand(),
 		user.Command(),

@@ -1,0 +1,94 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"strings"
+
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+)
+
+// Export copies the current snapshot of a topic's table into a directory, as plain files. It needs no broker.
+// The version hint is written last, so no engine takes an unfinished copy for a table.
+func (b Bucket) Export(ctx context.Context, topic string, to *os.Root) (*Version, error) {
+	prefix, v, err := b.findByName(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(to.Mkdir("data", 0o777), to.Mkdir("metadata", 0o777)); err != nil {
+		return nil, err
+	}
+
+	copyObject := func(o iceberg.Object) error { return b.exportObject(ctx, prefix, o, to) }
+	if err := b.eachObject(ctx, prefix, v.Current(), copyObject); err != nil {
+		return nil, err
+	}
+
+	listName := v.Current().List()
+	info, err := b.Store.Head(ctx, prefix+listName)
+	if err != nil {
+		return nil, err
+	}
+	list, err := b.get(ctx, prefix+listName, info.Size)
+	if err != nil {
+		return nil, err
+	}
+
+	v.Snapshots = v.Snapshots[len(v.Snapshots)-1:]
+	metadata, err := v.Encode()
+	if err != nil {
+		return nil, err
+	}
+
+	if err := errors.Join(to.WriteFile(listName, list, 0o666), to.WriteFile(metadataName(v.Version), metadata, 0o666)); err != nil {
+		return nil, err
+	}
+	return v, to.WriteFile(hintName, fmt.Append(nil, v.Version), 0o666)
+}
+
+// findByName returns a topic's table and its prefix, or ErrNoTable. The table of a deleted topic of the same name
+// may still be there, so it takes the one that was written last.
+func (b Bucket) findByName(ctx context.Context, topic string) (prefix string, newest *Version, err error) {
+	prefixes := map[string]bool{}
+	err = b.Store.List(ctx, b.root()+topic+"/", "", func(i object.Info) bool {
+		if strings.HasSuffix(i.Key, ".metadata.json") {
+			prefixes[path.Dir(path.Dir(i.Key))+"/"] = true
+		}
+		return true
+	})
+	if err != nil {
+		return "", nil, err
+	}
+
+	for candidate := range prefixes {
+		v, err := b.load(ctx, candidate)
+		if err != nil {
+			return "", nil, err
+		}
+		if newest == nil || v.UpdatedMilli > newest.UpdatedMilli {
+			prefix, newest = candidate, v
+		}
+	}
+
+	if newest == nil || newest.Current() == nil {
+		return "", nil, ErrNoTable
+	}
+	return prefix, newest, nil
+}
+
+func (b Bucket) exportObject(ctx context.Context, prefix string, o iceberg.Object, to *os.Root) error {
+	f, err := to.Create(o.Name)
+	if err != nil {
+		return err
+	}
+
+	err = b.read(ctx, prefix, o, func(piece []byte) error {
+		_, err := f.Write(piece)
+		return err
+	})
+	return errors.Join(err, f.Close())
+}
