@@ -43,6 +43,7 @@ var releases = []release{
 	{commit: "f4d1283", changed: map[string]string{
 		"field of thermocline topic describe compacted [].configs.thermocline.roll": "`thermocline.roll`",
 	}},
+	{commit: "df245784"},
 }
 
 // root is that of this tree, and binary is built from it.

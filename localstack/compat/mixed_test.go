@@ -20,9 +20,9 @@ import (
 	"thermocline/localstack/ports"
 )
 
-// What this tree adds is used while one broker still has the last release, and then all go back to that.
+// Tables and schemas are used while one broker still has the last release without them, and then all go back to that.
 func TestGoingBackFromNewFeatures(t *testing.T) {
-	r := releases[len(releases)-1]
+	r := releases[1]
 	d := newSite(t, r, false).storeData(r, false)
 	port, err := ports.Take(1)
 	must(t, err)
