@@ -141,7 +141,7 @@ func (t *Topology) check() error {
 	for i := range t.Subtopologies {
 		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
 			if sizes[topic.Topic] == 0 {
-				return fmt.Errorf("the number of partitions of repartition topic %.250q cannot be computed: nothing writes it, or only a loop does", topic.Topic)
+				return fmt.Errorf("the size of repartition topic %.250q cannot be computed: nothing writes it, or only a loop does", topic.Topic)
 			}
 		}
 	}
