@@ -30,7 +30,7 @@
 //
 //	the topic's oldest record of the key    rows that go
 //	none                                    all
-//	a tombstone                             those before it
+//	a tombstone                             those before the last tombstone that compaction has applied
 //	a value                                 those up to the table's last tombstone before it
 //
 // The keys are those of the table's tombstones. If compaction was ever ahead of the table, a tombstone may have

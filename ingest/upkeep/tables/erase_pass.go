@@ -45,13 +45,15 @@ type pass struct {
 	reclaim      bool
 	// limit and cleaned are the table's next offsets and compaction's progress when it began. Later rows are the next pass's.
 	limit, cleaned []int64
+	// settled is the part of cleaned that calls for no further pass.
+	settled []int64
 	// missed is erasure.Missed as it was then. With allKeys the pass looks for more than the table's own tombstones.
 	missed  int64
 	allKeys bool
 	// start and end are the highest log starts and ends that the topic has been seen with.
 	start, end []int64
-	// failures counts the steps that have failed in a row.
-	failures int
+	// stalled counts the visits since the last step that succeeded.
+	stalled int
 	// found tells that the table has erased rows.
 	found bool
 
@@ -61,6 +63,8 @@ type pass struct {
 	stage       stage
 	// next is how far the stage has come in each partition. Files are merged meanwhile, but offsets stay.
 	next []int64
+	// passed has the names of the manifests that the stage is through with, so that each step begins behind them.
+	passed map[string]bool
 }
 
 type keyHash [2]uint64
@@ -84,6 +88,7 @@ func newPass(c *change, t *metadata.Topic, bounds []*Bounds, reclaim bool) *pass
 		reclaim: reclaim,
 		limit:   slices.Clone(c.offsets.Next),
 		cleaned: slices.Clone(e.Cleaned),
+		settled: slices.Clone(e.Cleaned),
 		missed:  e.Missed,
 		allKeys: e.Missed != 0 || e.Held != 0,
 		start:   slices.Clone(c.offsets.Start),
@@ -92,6 +97,12 @@ func newPass(c *change, t *metadata.Topic, bounds []*Bounds, reclaim bool) *pass
 	for p, b := range bounds {
 		s.cleaned[p] = cmp.Or(b.cleanedTo(), s.cleaned[p])
 		s.allKeys = s.allKeys || s.cleaned[p] > s.limit[p]
+
+		// A lender compacts later than the owner, so the rows that the table has yet to take may still have erased values.
+		s.settled[p] = s.cleaned[p]
+		if b != nil && len(b.Stored.Loans) > 0 {
+			s.settled[p] = min(s.cleaned[p], s.limit[p])
+		}
 	}
 
 	s.beginRound(0)
@@ -106,6 +117,7 @@ func (s *pass) beginRound(first uint64) {
 
 func (s *pass) begin(next stage) {
 	s.stage = next
+	s.passed = map[string]bool{}
 	if next != scanTopicEnd {
 		s.next = make([]int64, len(s.limit))
 	}
@@ -156,13 +168,15 @@ func (s *pass) collectKey(r iceberg.RowKey, maxKeys int) {
 func (s *pass) noteRecord(partition int32, offset int64, r *batch.Record) {
 	h := hashOf(partition, r.Key)
 	k, wanted := s.keys[h]
-	if !wanted || r.Key == nil || k.oldest != noRecord {
+	if !wanted || r.Key == nil {
 		return
 	}
 
-	k.oldest = offset
-	if r.Value == nil {
-		k.erased = offset
+	// The topic may have several tombstones of a key, and the table may not have reached the last one yet.
+	k.oldest = min(k.oldest, offset)
+	applied := offset == k.oldest || offset < s.cleaned[partition]
+	if r.Value == nil && applied {
+		k.erased = max(k.erased, offset)
 	}
 	s.keys[h] = k
 }
@@ -212,10 +226,9 @@ func (s *pass) advance(ctx context.Context, c *change, t *metadata.Topic) (finis
 		complete, err := s.runStage(ctx, c, t, b)
 		if err != nil {
 			s.next = before // Any stage may see a row twice.
-			s.failures++
 			return false, err
 		}
-		s.failures = 0
+		s.stalled = 0
 		if !complete {
 			return false, nil
 		}
@@ -266,11 +279,26 @@ func (s *pass) scanFiles(ctx context.Context, c *change, b *budget, wanted func(
 		b.bytes += f.Size
 		return nil, false, c.readKeys(ctx, f, fn)
 	}
-	_, complete, err = c.apply(ctx, edit{replace: scan, stop: b.spent})
+	_, complete, err = c.apply(ctx, s.resume(scan, b))
 	return complete, err
 }
 
+// resume returns an edit that goes on where the stage's last step has stopped. Reading the manifests of a large
+// table from their beginning would take all of a step's time.
+func (s *pass) resume(replace func(iceberg.File) ([]iceberg.File, bool, error), b *budget) edit {
+	return edit{
+		skip:      func(m iceberg.Manifest) bool { return s.passed[m.Name] },
+		replace:   replace,
+		stop:      b.spent,
+		unchanged: func(m iceberg.Manifest) { s.passed[m.Name] = true },
+	}
+}
+
 func (s *pass) scanTopic(ctx context.Context, c *change, t *metadata.Topic, b *budget) (complete bool, err error) {
+	if len(t.Shards) < len(s.next) {
+		return false, fmt.Errorf("the table has %d partitions, and this broker knows only %d yet", len(s.next), len(t.Shards))
+	}
+
 	from := make([]int64, len(t.Shards))
 	copy(from, s.next)
 
@@ -312,7 +340,7 @@ func (s *pass) removeRows(ctx context.Context, c *change, b *budget) (complete b
 		return with, true, err
 	}
 
-	changed, complete, err := c.apply(ctx, edit{replace: remove, stop: b.spent})
+	changed, complete, err := c.apply(ctx, s.resume(remove, b))
 	if err != nil || !changed {
 		return complete, err
 	}

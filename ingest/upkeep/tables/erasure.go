@@ -18,8 +18,8 @@ const (
 	erasureProperty = "thermocline.erasure"
 	// maxRemovals bounds the commits whose old files are followed one by one.
 	maxRemovals = 64
-	// maxPassFailures in a row end a pass, so that it does not hold up those of other tables.
-	maxPassFailures = 8
+	// maxStalledVisits in a row end a pass, so that it does not hold up those of other tables.
+	maxStalledVisits = 8
 	// undecidedWait is how soon a table whose owner has not chosen yet is checked, so that status can tell.
 	undecidedWait = time.Minute
 )
@@ -146,7 +146,7 @@ func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, boun
 		}
 	}
 
-	if s := p.pass; s != nil && (s.uuid != c.table.UUID || s.policy != c.erasure.policy(t) || s.failures >= maxPassFailures) {
+	if s := p.pass; s != nil && (s.uuid != c.table.UUID || s.policy != c.erasure.policy(t)) {
 		c.endPass(p)
 		return nil // Another table may be waiting for its turn.
 	}
@@ -158,7 +158,7 @@ func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, boun
 		return nil // Those files do not say which rows are tombstones.
 	}
 	if p.pass == nil {
-		if !c.passing.CompareAndSwap(nil, p) {
+		if p.yielding || !c.passing.CompareAndSwap(nil, p) {
 			return nil
 		}
 		p.pass = newPass(c, t, bounds, p.reclaim)
@@ -176,7 +176,7 @@ func (c *change) finishPass(ctx context.Context, p *progress, bounds []*Bounds) 
 	s, e := p.pass, &c.erasure
 	defer c.endPass(p)
 
-	e.Cleaned = slices.Concat(s.cleaned, e.Cleaned[len(s.cleaned):])
+	e.Cleaned = slices.Concat(s.settled, e.Cleaned[len(s.settled):])
 	e.Pending, e.Held = 0, 0
 	if e.compacted(bounds) {
 		e.Pending = s.began
@@ -195,6 +195,16 @@ func (c *change) finishPass(ctx context.Context, p *progress, bounds []*Bounds) 
 		p.reclaim = false
 	}
 	return nil
+}
+
+// endStalledPass is called as a visit begins. It counts visits, not steps, since a table may fail before it gets to its pass.
+func (p *progress) endStalledPass(w *writer) {
+	p.yielding = p.pass != nil && p.pass.stalled >= maxStalledVisits
+	if p.yielding {
+		w.endPass(p)
+	} else if p.pass != nil {
+		p.pass.stalled++
+	}
 }
 
 // endPass frees a table's pass, if it has one, so that another table can begin its own.

@@ -72,6 +72,8 @@ type edit struct {
 	stop func() bool
 	// relist writes each manifest again that is read, even if none of its files changes.
 	relist bool
+	// unchanged, unless nil, is told of each manifest that stays as it is after all its files were seen.
+	unchanged func(iceberg.Manifest)
 }
 
 // apply writes the manifests of an edit, without a commit. It tells whether any has changed, and whether the edit has reached the end.
@@ -116,6 +118,8 @@ func (c *change) apply(ctx context.Context, e edit) (changed, finished bool, err
 			}
 			at += len(c.list) - before
 			changed = true
+		} else if finished && e.unchanged != nil {
+			e.unchanged(c.list[at])
 		}
 	}
 	return changed, finished, nil
@@ -195,7 +199,5 @@ func (c *change) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-
-	c.erasure.Missed = c.table.Version // That version did not note what compaction took first.
 	return c.commit(ctx, iceberg.Replace)
 }

@@ -88,6 +88,8 @@ type progress struct {
 	// expireAt puts the sweep for erasure off after one has failed.
 	expireAt time.Time
 	pass     *pass
+	// yielding tells that this visit has ended a pass and begins none, since another table may be waiting for its turn.
+	yielding bool
 	// reclaim tells that somebody waits for all that can be erased now.
 	reclaim bool
 	lag     lag
@@ -95,6 +97,8 @@ type progress struct {
 
 // visit does what is due for a table, and returns how long it can rest.
 func (w *writer) visit(ctx context.Context, t *metadata.Topic, p *progress) (rest time.Duration, err error) {
+	p.endStalledPass(w)
+
 	bounds := w.log.Look(ctx, t, nil)
 	p.lag.note(w.now(), bounds)
 	defer func() { p.lag.settle(p.offsets.Next) }()
@@ -220,6 +224,9 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 		c.list, err = w.manifests(ctx, prefix, v.Current())
 	}
 	c.known = len(c.offsets.Next)
+	if c.outdatedBytes() > 0 {
+		c.erasure.Missed = c.table.Version // Version 0.2.0 did not note what compaction took first.
+	}
 	if err == nil && !c.table.HasRecordColumns() {
 		err = c.upgrade(ctx, t)
 	}
