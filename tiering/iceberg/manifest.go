@@ -107,7 +107,12 @@ const listSchema = `{"type":"record","name":"manifest_file","fields":[
 {"name":"deleted_files_count","type":"int","field-id":506},
 {"name":"added_rows_count","type":"long","field-id":512},
 {"name":"existing_rows_count","type":"long","field-id":513},
-{"name":"deleted_rows_count","type":"long","field-id":514}]}`
+{"name":"deleted_rows_count","type":"long","field-id":514},
+{"name":"partitions","default":null,"field-id":507,"type":["null",{"type":"array","element-id":508,"items":{"type":"record","name":"r508","fields":[
+{"name":"contains_null","type":"boolean","field-id":509},
+{"name":"contains_nan","type":["null","boolean"],"default":null,"field-id":518},
+{"name":"lower_bound","type":["null","bytes"],"default":null,"field-id":510},
+{"name":"upper_bound","type":["null","bytes"],"default":null,"field-id":511}]}}]}]}`
 
 // The status of a manifest's entry.
 const (
@@ -227,6 +232,7 @@ func (t *Table) EncodeList(manifests []Manifest) ([]byte, error) {
 		block = block.text(t.Location+"/"+m.Name).longs(m.Size, 0, 0, m.Version, m.OldestVersion, m.Version)
 		block = block.longs(m.AddedFiles, m.Files-m.AddedFiles, m.DeletedFiles)
 		block = block.longs(m.AddedRows, m.Rows-m.AddedRows, m.DeletedRows)
+		block = block.longs(1, 0) // The partitions are an empty list. They are optional, but Spark's table of manifests fails on null.
 	}
 	return container(block, len(manifests), manifests, map[string]string{
 		"avro.schema": listSchema, "snapshot-id": fmt.Sprint(t.Version), "sequence-number": fmt.Sprint(t.Version),

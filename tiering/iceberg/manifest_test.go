@@ -60,6 +60,9 @@ func TestASnapshotSaysWhatItAddsAndDeletes(t *testing.T) {
 			t.Errorf("expected %v as %s, found %v", n, name, listed[name])
 		}
 	}
+	if partitions, isList := listed["partitions"].([]any); !isList || len(partitions) > 0 {
+		t.Errorf("expected an empty list of partitions, found %v", listed["partitions"])
+	}
 
 	table.AddSnapshot(Overwrite, "list", []Manifest{m})
 	table.Version++
