@@ -1,2 +1,9 @@
-// Package tables has the tests in which real query engines read the topics' tables from real brokers on MinIO (make tables).
+// Package tables has the tests in which real query engines read the topics' tables from real brokers (make tables).
+//
+// The Go tests run the clusters, and the Python scripts beside them run the engines (engines_test.py).
+//
+//   - generated_test.go produces what topics_test.py generates from a seed. answers_test.py generates the same topics
+//     again, and compares an engine's answers with their rows.
+//   - life_test.go reads tables after faults and a restore, with query_test.py.
+//   - spark_test.go writes a table whose history and stream history_test.py reads.
 package tables

@@ -3,6 +3,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -38,24 +40,29 @@ type site struct {
 	typed    []row
 }
 
-func start(t *testing.T) *site {
+// start runs a cluster whose first broker has the registry. Records reach the store within a second.
+func start(t *testing.T, o processes.Options) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	t.Cleanup(cancel)
-	s, dir := &site{T: t, ctx: ctx, engines: install(t), ledger: map[place]int{}}, t.TempDir()
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(strings.Join(processes.LogEnds(dir), "\n"))
-		}
-	})
-	minio, err := stores.Find(ctx, "minio")
+	engines, err := install()
 	must(t, err)
 	port, err := ports.Take(1)
 	must(t, err)
-	s.registry = fmt.Sprint("127.0.0.1:", port)
-	s.Cluster, err = processes.Start(ctx, processes.Options{
-		Binary: binary, Dir: dir, StoreServer: minio, Settings: map[string]string{"tiering.segment.ms": "1s", "restore.age.ms": "1s"},
-		Of: []map[string]string{{"schema.registry.listener": s.registry}},
+	s := &site{T: t, ctx: ctx, engines: engines, registry: fmt.Sprint("127.0.0.1:", port), ledger: map[place]int{}}
+
+	o.Binary = cmp.Or(o.Binary, binary)
+	o.Dir = t.TempDir()
+	o.Of = []map[string]string{{"schema.registry.listener": s.registry}}
+	settings := map[string]string{"tiering.segment.ms": "1s", "restore.age.ms": "1s"}
+	maps.Copy(settings, o.Settings)
+	o.Settings = settings
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(strings.Join(processes.LogEnds(o.Dir), "\n"))
+		}
 	})
+
+	s.Cluster, err = processes.Start(ctx, o)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close()) })
 	must(t, faults.ReadyAll(ctx, s.Cluster))
@@ -107,12 +114,19 @@ type described struct {
 }
 
 // await waits until a table's metadata has so many rows.
-func (s *site) await(table string, rows int) (d described) {
+func (s *site) await(table string, rows int) described {
 	s.Helper()
+	d, err := s.reach(table, rows)
+	must(s.T, err)
+	return d
+}
+
+// reach is await for a test that can go on if the rows do not come.
+func (s *site) reach(table string, rows int) (d described, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, 3*time.Minute)
 	defer cancel()
-	must(s.T, faults.Until(ctx, table+" is complete", func() error {
-		_, body, err := faults.Get(s.HTTP(1) + "/iceberg/v1/namespaces/topics/tables/" + table)
+	err = faults.Until(ctx, table+" is complete", func() error {
+		_, body, err := faults.Get(s.HTTP(len(s.Brokers)/2) + "/iceberg/v1/namespaces/topics/tables/" + table)
 		if err = errors.Join(err, json.Unmarshal([]byte(body), &d)); err != nil || len(d.Metadata.Snapshots) == 0 {
 			return fmt.Errorf("%.200s: %w", body, err)
 		}
@@ -121,8 +135,17 @@ func (s *site) await(table string, rows int) (d described) {
 			return fmt.Errorf("expected %d rows, found %s up to %s", rows, found, at)
 		}
 		return nil
-	}))
-	return d
+	})
+	return d, err
+}
+
+// addUser locks the HTTP ports, and returns the login of a job.
+func (s *site) addUser(cl *kgo.Client) (user, password string) {
+	user, password = "analyst", "a long password"
+	login := kadm.UpsertSCRAM{User: user, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: password}
+	users, err := kadm.NewClient(cl).AlterUserSCRAMs(s.ctx, nil, []kadm.UpsertSCRAM{login})
+	must(s.T, errors.Join(err, users.Error()))
+	return user, password
 }
 
 func (s *site) query(j job, engines ...string) {
@@ -166,7 +189,13 @@ func (s *site) hurt(cl *kgo.Client, typed []*kgo.Record) {
 }
 
 func TestEnginesReadWhatWasCommitted(t *testing.T) {
-	s := start(t)
+	t.Parallel()
+	minio, err := stores.Find(t.Context(), "minio")
+	must(t, err)
+	s := start(t, processes.Options{StoreServer: minio})
+	// ClickHouse cannot name a table with a dot, and DataFusion does not read through the catalog.
+	engines := slices.DeleteFunc(slices.Clone(engines), func(name string) bool { return name == "clickhouse" || name == "datafusion" })
+
 	must(t, faults.CreateTopic(s.ctx, s.Cluster, "ledger", 6, nil))
 	must(t, faults.CreateTopic(s.ctx, s.Cluster, "typed.v1", 1, map[string]string{"thermocline.table": "schema", "retention.ms": "-1"}))
 	must(t, faults.CreateTopic(s.ctx, s.Cluster, "empty", 2, map[string]string{"thermocline.table": "bytes"}))
@@ -218,9 +247,8 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 		return nil
 	}))
 	complete()
-	users, err := kadm.NewClient(cl).AlterUserSCRAMs(s.ctx, nil, []kadm.UpsertSCRAM{{User: "analyst", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "a long password"}})
-	must(t, errors.Join(err, users.Error()))
-	s.query(job{Catalog: s.HTTP(2) + "/iceberg", User: "analyst", Password: "a long password", Tables: names}, engines...)
+	user, password := s.addUser(cl)
+	s.query(job{Catalog: s.HTTP(2) + "/iceberg", User: user, Password: password, Tables: names}, engines...)
 	if _, err := (job{Engine: "duckdb", Catalog: s.HTTP(2) + "/iceberg", Tables: names}).run(s.ctx, s.engines); err == nil {
 		t.Error("a cluster with users lets anybody read its tables")
 	}
