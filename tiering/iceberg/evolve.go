@@ -20,14 +20,14 @@ var metadataColumns = []string{
 // Evolve makes the current schema hold records of a type. New fields add columns, a renamed field keeps its column,
 // numbers widen, any other change of type starts a further column, and no column is ever dropped.
 func (t *Table) Evolve(record columns.Type) error {
-	_, err := t.evolve(record)
+	_, err := t.evolve(record, 0)
 	return err
 }
 
 // Bind is Evolve for a decoder's type. Writers then put its values into the columns that were chosen now,
 // whatever types come later.
 func (t *Table) Bind(d *columns.Decoder) error {
-	bound, err := t.evolve(d.Type)
+	bound, err := t.evolve(d.Type, d.SchemaID)
 	if err != nil {
 		return err
 	}
@@ -40,9 +40,10 @@ func (t *Table) Bind(d *columns.Decoder) error {
 	return nil
 }
 
-func (t *Table) evolve(record columns.Type) (*binding, error) {
+func (t *Table) evolve(record columns.Type, schemaID int32) (*binding, error) {
 	current := t.Schema()
 	e := newEvolution(current, t.LastColumnID)
+	e.schemaID = schemaID
 	fields, bound := e.record(current, record)
 	if e.lastID > columns.MaxFields+recordColumns {
 		return nil, fmt.Errorf("with this schema the table would have more than %d fields", columns.MaxFields)
@@ -102,6 +103,8 @@ type evolution struct {
 	lastID  int
 	origins map[int]origin
 	changed bool
+	// schemaID is the registry's id of the record's schema.
+	schemaID int32
 }
 
 func newEvolution(s Schema, lastID int) *evolution {
@@ -238,9 +241,11 @@ func (e *evolution) index(l *level) originIndex {
 			}
 			x.byName[name] = append(x.byName[name], at)
 		}
-		for message, number := range o.Numbers {
-			key := fieldNumber{message, number}
-			x.byNumber[key] = append(x.byNumber[key], at)
+		for message, n := range o.Numbers {
+			if n.Number != 0 {
+				key := fieldNumber{message, n.Number}
+				x.byNumber[key] = append(x.byNumber[key], at)
+			}
 		}
 	}
 	return x
@@ -315,7 +320,7 @@ func (e *evolution) noteNumbers(l *level, want []columns.Field) {
 			number = want[source].Number
 		}
 		if o, known := e.origins[column.ID]; known {
-			e.origins[column.ID] = o.withNumber(want[0].Message, number)
+			e.origins[column.ID] = o.withNumber(want[0].Message, numbering{number, e.schemaID})
 		}
 	}
 }

@@ -30,8 +30,14 @@ type origin struct {
 	// Names has the name of the first such field, and then its other names.
 	Names []string `json:"names,omitempty"`
 	// Numbers has its number in each Protobuf message.
-	Numbers map[string]int32 `json:"numbers,omitempty"`
-	Unit    columns.Unit     `json:"unit,omitempty"`
+	Numbers map[string]numbering `json:"numbers,omitempty"`
+	Unit    columns.Unit         `json:"unit,omitempty"`
+}
+
+// numbering is a field's number by the newest schema that has given or dropped it. A dropped one is 0.
+type numbering struct {
+	Number   int32 `json:"number"`
+	SchemaID int32 `json:"schema"`
 }
 
 // maxOrigins bounds the names and the numbers of one column. Beyond it, a renamed field starts a column of its own.
@@ -48,21 +54,18 @@ func (o origin) withNames(f columns.Field) origin {
 	return o
 }
 
-// withNumber returns the origin with its number in a message, or without one for 0.
-func (o origin) withNumber(message string, number int32) origin {
+// withNumber returns the origin with its number in a message. Producers of older schemas write beside those of
+// newer ones, so a schema with a lower id changes nothing.
+func (o origin) withNumber(message string, n numbering) origin {
 	message = boundedName(message)
-	old := o.Numbers[message]
-	if old == number || old == 0 && len(o.Numbers) >= maxOrigins {
+	old, known := o.Numbers[message]
+	if old == n || n.SchemaID < old.SchemaID || !known && (n.Number == 0 || len(o.Numbers) >= maxOrigins) {
 		return o
 	}
 
-	numbers := map[string]int32{message: number}
-	for other, n := range o.Numbers {
-		if other != message {
-			numbers[other] = n
-		}
-	}
-	maps.DeleteFunc(numbers, func(_ string, n int32) bool { return n == 0 })
+	numbers := map[string]numbering{}
+	maps.Copy(numbers, o.Numbers)
+	numbers[message] = n
 	o.Numbers = numbers
 	return o
 }

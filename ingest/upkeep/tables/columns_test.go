@@ -113,6 +113,8 @@ func TestFieldsFindTheirColumns(t *testing.T) {
 		return avroRecord("R", `{"name":"t","type":{"type":"long","`+attribute+`":"`+name+`"}}`, `{"t":9}`)
 	}
 	constants := jsonRecord(`"kind":{"const":"order"},"id":{"anyOf":[{"type":"string","format":"uuid"},{"type":"string","format":"email"}]}`, `{"kind":"order","id":"a@b"}`)
+	withA := protoRecord(`int32 a = 1;`, `{}`)
+	withAB := protoRecord(`int32 a = 1; int32 b = 2;`, `{"b":2}`)
 	wrapped := protoRecord(`google.protobuf.Int32Value n = 1; google.protobuf.Int32Value absent = 2;`, `{"n":0}`)
 
 	for name, c := range map[string]struct {
@@ -136,6 +138,14 @@ func TestFieldsFindTheirColumns(t *testing.T) {
 		"a number that was dropped": {
 			records: []record{protoRecord(`int32 a = 1; int32 b = 2;`, `{"b":2}`), protoRecord(`int32 a = 1;`, `{}`), protoRecord(`int32 a = 1; int32 c = 2;`, `{"c":3}`)},
 			want:    "a=0 b=2 | a=0 | a=0 c=3",
+		},
+		"a rename while an older schema is still in use": {
+			records: []record{withA, withAB, withA, protoRecord(`int32 a = 1; int32 c = 2;`, `{"c":3}`)},
+			want:    "a=0 | a=0 b=2 | a=0 | a=0 b=3",
+		},
+		"a dropped number while an older schema is still in use": {
+			records: []record{withAB, withA, withAB, protoRecord(`int32 a = 1; int32 c = 2;`, `{"c":3}`)},
+			want:    "a=0 b=2 | a=0 | a=0 b=2 | a=0 c=3",
 		},
 		"Avro's units": {
 			records: []record{avroRecord("R", `{"name":"t","type":{"type":"int","logicalType":"time-millis"}}`, `{"t":9}`), counting("logicalType", "time-micros")},

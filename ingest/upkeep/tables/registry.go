@@ -63,6 +63,7 @@ func (d *decoders) find(ctx context.Context, row *iceberg.Row) error {
 	if len(encoded) > len(row.Value) {
 		return fmt.Errorf("the header %s has more than the id of a schema", schema.ValueHeader)
 	}
+	decoder.SchemaID = s.id
 	row.Decoder, row.Skip = decoder, len(row.Value)-len(encoded)
 	return nil
 }

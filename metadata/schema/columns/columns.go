@@ -212,6 +212,8 @@ type Decoder struct {
 	// Decode returns a value that may point into record and arena. Its Bytes outlive the arena.
 	// With partial, the record has more than Type describes.
 	Decode func(record []byte, arena *Arena) (v Value, partial bool, err error)
+	// SchemaID is the id of its schema in the registry, if its user has set that.
+	SchemaID int32
 }
 
 // Arena holds the Items of one record at a time.
