@@ -184,8 +184,8 @@ func (l *level) freeName(field string, others map[string]bool) string {
 func (e *evolution) fields(l *level, want []columns.Field) ([]columns.Field, []binding) {
 	known := e.index(l)
 	rules := []func(columns.Field) []int{
-		func(f columns.Field) []int { return known.byFirstName[boundedName(f.Name)] },
-		func(f columns.Field) []int { return known.byName[boundedName(f.Name)] },
+		func(f columns.Field) []int { return known.byFirstName[identity(f)] },
+		func(f columns.Field) []int { return known.byName[identity(f)] },
 		func(f columns.Field) []int { return e.withoutOrigin(l, f.Name) },
 		func(f columns.Field) []int { return known.byNumber[fieldNumber{boundedName(f.Message), f.Number}] },
 		func(f columns.Field) (positions []int) {

@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -45,7 +46,7 @@ const maxOrigins = 256
 
 // withNames returns the origin with the names of a field.
 func (o origin) withNames(f columns.Field) origin {
-	for _, name := range append([]string{f.Name}, f.Aliases...) {
+	for _, name := range append([]string{identity(f)}, f.Aliases...) {
 		name = boundedName(name)
 		if len(o.Names) < maxOrigins && !slices.Contains(o.Names, name) {
 			o.Names = append(slices.Clip(o.Names), name)
@@ -69,6 +70,9 @@ func (o origin) withNumber(message string, n numbering) origin {
 	o.Numbers = numbers
 	return o
 }
+
+// identity is the name that tells a field from the others of its record.
+func identity(f columns.Field) string { return boundedName(cmp.Or(f.FullName, f.Name)) }
 
 // boundedName keeps names of any length out of the metadata file.
 func boundedName(name string) string {

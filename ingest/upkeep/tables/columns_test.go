@@ -112,6 +112,12 @@ func TestFieldsFindTheirColumns(t *testing.T) {
 	counting := func(attribute, name string) record {
 		return avroRecord("R", `{"name":"t","type":{"type":"long","`+attribute+`":"`+name+`"}}`, `{"t":9}`)
 	}
+	union := func(first, second string) record {
+		event := func(name string) string {
+			return `{"type":"record","name":"` + name + `","fields":[{"name":"n","type":"int"}]}`
+		}
+		return avroRecord("R", `{"name":"u","type":[`+event(first)+`,`+event(second)+`]}`, `{"u":{"a.Event":{"n":1}}}`)
+	}
 	constants := jsonRecord(`"kind":{"const":"order"},"id":{"anyOf":[{"type":"string","format":"uuid"},{"type":"string","format":"email"}]}`, `{"kind":"order","id":"a@b"}`)
 	withA := protoRecord(`int32 a = 1;`, `{}`)
 	withAB := protoRecord(`int32 a = 1; int32 b = 2;`, `{"b":2}`)
@@ -158,6 +164,10 @@ func TestFieldsFindTheirColumns(t *testing.T) {
 		"names that become equal": {
 			records: []record{jsonRecord(`"_id":{"type":"string"}`, `{"_id":"a"}`), jsonRecord(`"_id":{"type":"string"},"@id":{"type":"string"}`, `{"_id":"b","@id":"c"}`)},
 			want:    "_id=a | _id=b _id__2=c",
+		},
+		"branches that differ in their namespace": {
+			records: []record{union("a.Event", "b.Event"), union("b.Event", "a.Event")},
+			want:    "u.Event.n=1 | u.Event.n=1",
 		},
 		"reserved names":  {records: []record{{}, jsonRecord(`"_change_type":{"type":"string"}`, `{"_change_type":"a"}`)}, want: " | _change_type__2=a"},
 		"combining marks": {records: []record{{}, jsonRecord(`"ชื่อ":{"type":"string"}`, `{"ชื่อ":"a"}`)}, want: " | ชื่อ=a"},

@@ -193,6 +193,7 @@ func (s *pass) noteTombstone(r iceberg.RowKey) {
 		return
 	case r.Offset < k.oldest: // The tombstone is gone too.
 		k.erased = max(k.erased, r.Offset+1)
+	case r.Offset == k.oldest: // The topic has said what it is. An older table's row of nulls may be a value.
 	case r.Offset < s.cleaned[r.Partition]: // A shard that has lent older records may compact them later.
 		k.erased = max(k.erased, r.Offset)
 	}

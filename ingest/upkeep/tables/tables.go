@@ -263,6 +263,10 @@ func (t *Tables) removeStrays(ctx context.Context) error {
 // Reclaim returns once the tables whose first partition is in a shard have given up all that they may.
 // Their old snapshots then stay no longer than old segments do.
 func (t *Tables) Reclaim(ctx context.Context, shard metadata.ShardID) error {
+	if err := t.removeStrays(ctx); err != nil {
+		return fmt.Errorf("looking for the tables of deleted topics: %w", err)
+	}
+
 	asked := map[*table]int{}
 	t.mu.Lock()
 	for _, one := range t.tables {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -69,6 +70,9 @@ func (c *change) newestDecoders(ctx context.Context, bounds []*Bounds) ([]*colum
 		}
 	}
 
+	if at := slices.Index(bounds, nil); at >= 0 && len(newest) == 0 {
+		return nil, fmt.Errorf("partition %d has no leader that responds", at)
+	}
 	return slices.SortedFunc(maps.Keys(newest), func(x, y *columns.Decoder) int {
 		return cmp.Or(cmp.Compare(newest[y].Timestamp, newest[x].Timestamp), cmp.Compare(newest[y].Offset, newest[x].Offset))
 	}), registryErr

@@ -108,6 +108,8 @@ const (
 type Field struct {
 	Name string
 	Type
+	// FullName is set for a branch of an Avro union, whose Name lacks the namespace.
+	FullName string
 	// Aliases are the earlier names of an Avro field.
 	Aliases []string
 	// Message and Number are set for a Protobuf field, which keeps them when it is renamed.

@@ -151,7 +151,8 @@ func (c *compiler) union(n *node) (columns.Type, readColumn) {
 func branchField(branch *node) columns.Field {
 	short := func(name string) string { return name[strings.LastIndex(name, ".")+1:] }
 
-	f := columns.Field{Name: short(branch.tag())}
+	// The short name is an alias, so that a type which moves to another namespace keeps its column.
+	f := columns.Field{Name: short(branch.tag()), FullName: branch.tag(), Aliases: []string{short(branch.tag())}}
 	for _, alias := range slices.Sorted(maps.Keys(branch.aliases)) {
 		f.Aliases = append(f.Aliases, short(alias))
 	}
