@@ -77,7 +77,7 @@ func compareTables(ctx context.Context, t *testing.T, broker string, want map[st
 	job, err := json.Marshal(map[string]any{"Engine": "duckdb", "Catalog": broker + "/iceberg", "Tables": tabled, "Store": "", "User": "", "Password": ""})
 	must(t, err)
 	var said strings.Builder
-	cmd := exec.CommandContext(ctx, enginesPython(t), "../tables/query_test.py", string(job))
+	cmd := exec.CommandContext(ctx, enginesPython(t), "-B", "../tables/query_test.py", string(job))
 	cmd.Stderr, cmd.Env = &said, append(os.Environ(), "AWS_EC2_METADATA_DISABLED=true")
 	out, err := cmd.Output()
 	if err != nil {
