@@ -16,8 +16,13 @@ func withoutComments(text string) string {
 			inString = !inString
 		case !inString && text[i] == '/':
 			length := commentLength(text[i:])
+			if length == 0 {
+				// The JSON parser stops here. Going on would search the whole rest again at each "/*".
+				return string(out)
+			}
+
 			blank(out[i : i+length])
-			i += max(length-1, 0)
+			i += length - 1
 		}
 	}
 
