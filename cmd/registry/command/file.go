@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,14 +88,20 @@ func (f *fileFlags) read(cmd *cobra.Command, files []string) (s schema.Schema, e
 	return s, nil
 }
 
+// leadingComments matches what stands before a schema, such as a licence. Avro and Protobuf write it alike.
+var leadingComments = regexp.MustCompile(`^(\s|//[^\r\n]*|(?s:/\*.*?\*/))*`)
+
 // typeOf returns nothing where both Avro and JSON Schema would take the text, as {"type": "string"}.
 func typeOf(name, content string) schema.Type {
 	if t := map[string]schema.Type{".avsc": schema.Avro, ".proto": schema.Protobuf}[strings.ToLower(filepath.Ext(name))]; t != "" {
 		return t
 	}
-	if content = strings.TrimSpace(content); content != "" && !strings.ContainsAny(content[:1], `{["`) {
+
+	content = leadingComments.ReplaceAllString(strings.TrimSpace(content), "")
+	if content != "" && !strings.ContainsAny(content[:1], `{["`) {
 		return schema.Protobuf
 	}
+
 	var top map[string]any
 	switch err := json.Unmarshal([]byte(content), &top); {
 	case top["$schema"] != nil, top["type"] == "object", top["properties"] != nil && top["fields"] == nil:
