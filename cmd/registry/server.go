@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"thermocline/cmd/admin/gate"
 	"thermocline/ingest/acl"
@@ -236,6 +237,9 @@ func (c *call) readBody(into any) error {
 	body, err := io.ReadAll(c.r.Body)
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		return schema.Errorf(schema.TooLarge, "the request has more than %d bytes, and a schema may have %d", maxBody, schema.MaxBytes)
+	}
+	if err == nil && !utf8.Valid(body) { // The JSON decoder would put U+FFFD in place of its letters.
+		return schema.Errorf(http.StatusBadRequest, "expected UTF-8 in the request's body, found other bytes: convert it, or use `thermocline schema register --encoding`")
 	}
 	if err == nil {
 		err = json.Unmarshal(body, into)

@@ -271,3 +271,12 @@ func TestRights(t *testing.T) {
 }
 
 func noCertificate(*tls.ConnectionState) (string, bool) { return "", false }
+
+func TestBodyThatIsNotUTF8(t *testing.T) {
+	const latin1 = `{"schema":"{\"type\":\"string\",\"doc\":\"Gr` + "\xf6\xdf" + `e\"}"}`
+
+	play(t, serve(t, &gate.Rules{}), `
+		POST /subjects/t-value/versions `+latin1+` => 400 UTF-8
+		GET /subjects => 200 []
+		POST /subjects/t-value/versions {"schema":"{\"type\":\"string\",\"doc\":\"Größe\"}"} => 200 "id":1,`)
+}

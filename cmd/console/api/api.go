@@ -7,14 +7,17 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	_ "embed"
 	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 	"reflect"
 	"strconv"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -221,12 +224,27 @@ func invalid(format string, args ...any) error {
 	return gate.Refuse(http.StatusBadRequest, format, args...)
 }
 
+func bindBody(c *call, in any) error {
+	body, err := io.ReadAll(http.MaxBytesReader(c.w, c.r.Body, maxBody))
+	if err != nil {
+		return invalid("the body is not what this operation takes: %.200v", err)
+	}
+	if !utf8.Valid(body) { // The JSON decoder would put U+FFFD in place of its letters.
+		return invalid("expected UTF-8 in the body, found other bytes: convert it")
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	if err := decoder.Decode(in); err != nil {
+		return invalid("the body is not what this operation takes: %.200v", err)
+	}
+	return nil
+}
+
 func bind(c *call, in any) error {
 	if c.r.ContentLength != 0 {
-		body := json.NewDecoder(http.MaxBytesReader(c.w, c.r.Body, maxBody))
-		body.DisallowUnknownFields()
-		if err := body.Decode(in); err != nil {
-			return invalid("the body is not what this operation takes: %.200v", err)
+		if err := bindBody(c, in); err != nil {
+			return err
 		}
 	}
 	v, query := reflect.ValueOf(in).Elem(), c.r.URL.Query()
