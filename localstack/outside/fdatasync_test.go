@@ -38,7 +38,7 @@ const (
 // inject attaches strace to a process that runs and returns what detaches it.
 func inject(t *testing.T, ctx context.Context, pid int, what string) (detach func()) {
 	t.Helper()
-	cmd := exec.Command("strace", "-f", "-qq", "-p", strconv.Itoa(pid), "-e", "trace=fdatasync,pwritev2,io_submit", "-e", "inject=fdatasync,pwritev2,io_submit:"+what, "-o", filepath.Join(t.TempDir(), "strace"))
+	cmd := exec.Command("strace", "-f", "-qq", "-p", strconv.Itoa(pid), "-e", "trace=fdatasync,pwritev2", "-e", "inject=fdatasync,pwritev2:"+what, "-o", filepath.Join(t.TempDir(), "strace"))
 	var said strings.Builder
 	cmd.Stderr = &said
 	must(t, cmd.Start())

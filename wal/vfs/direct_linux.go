@@ -34,7 +34,7 @@ type direct struct {
 	refused bool     // by the file system
 	// separate: the kernel or the file system knows no write that also syncs.
 	separate bool
-	synced   syncedWriter
+	piece    unix.Iovec // of the synced write under way
 	// end is where the last direct write ended. Readers look at it.
 	end atomic.Int64
 }
@@ -88,7 +88,8 @@ func (d *direct) write(fd uintptr, bufs [][]byte, off int64, sync bool) (written
 // that can write through its cache (FUA) needs no flush. What it cannot do so, it writes unsynced.
 func (d *direct) writeAndSync(b []byte, off int64) (n int, synced bool, err error) {
 	if !d.separate {
-		done, errno := d.synced.write(d.f.Fd(), b, off)
+		d.piece = unix.Iovec{Base: &b[0], Len: uint64(len(b))}
+		done, errno := blockingSyscall(unix.SYS_PWRITEV2, d.f.Fd(), uintptr(unsafe.Pointer(&d.piece)), 1, uintptr(off), 0, unix.RWF_DSYNC)
 		switch errno {
 		case 0:
 			if n = int(done); n == len(b) {

@@ -14,7 +14,7 @@ import (
 // OS returns the file system below root, which need not exist yet. Names given
 // to it are relative to root.
 func OS(root string) FS {
-	return osFS{root: root, access: os.O_RDWR, gathers: make(gathers, gathersKept), brief: new(briefWrites)}
+	return osFS{root: root, access: os.O_RDWR, gathers: make(gathers, gathersKept)}
 }
 
 // ReadOnly is OS for who only looks: Open opens for reading alone, which a read-only
@@ -25,7 +25,6 @@ type osFS struct {
 	root    string
 	access  int
 	gathers gathers
-	brief   *briefWrites // nil for a file system that is only read
 }
 
 func (o osFS) path(name string) string {

@@ -43,7 +43,7 @@ func (o osFS) open(name string, flag int) (File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	file := &osFile{f: f, raw: raw, direct: direct{gathers: o.gathers, synced: syncedWriter{brief: o.brief}}}
+	file := &osFile{f: f, raw: raw, direct: direct{gathers: o.gathers}}
 	file.doWrite, file.doSync = file.write, file.fdatasync
 	return file, nil
 }
@@ -137,7 +137,7 @@ func (o *osFile) write(fd uintptr) {
 // call itself since unix.Pwritev builds a new iovec list for each call.
 func (o *osFile) pwritev(fd uintptr, iov []unix.Iovec) {
 	for len(iov) > 0 {
-		n, errno := o.direct.synced.brief.pwritev(fd, iov[:min(len(iov), maxPieces)], o.off)
+		n, _, errno := unix.Syscall6(unix.SYS_PWRITEV, fd, uintptr(unsafe.Pointer(&iov[0])), uintptr(min(len(iov), maxPieces)), uintptr(o.off), 0, 0)
 		switch {
 		case errno == unix.EINTR:
 			continue

@@ -13,9 +13,6 @@ type gathers chan []byte
 
 const gathersKept = 0
 
-// briefWrites would follow submitted writes, which only Linux has.
-type briefWrites struct{}
-
 // osFile writes through the page cache. On macOS its Sync is F_FULLFSYNC.
 type osFile struct{ *os.File }
 

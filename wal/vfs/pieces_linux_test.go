@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"testing"
-	"time"
 )
 
 // Only a single aligned buffer is written without a copy, and it stays the caller's.
@@ -35,21 +34,5 @@ func TestWritesOfAnyLayoutArrive(t *testing.T) {
 				t.Error("a later write has changed the caller's buffer")
 			}
 		})
-	}
-}
-
-func TestBriefWritesAreSmallAndArrive(t *testing.T) {
-	f := must(OS(t.TempDir()).Create("outline"))(t).(*osFile)
-	defer func() { ok(t, f.Close()) }()
-	brief, large := f.direct.synced.brief, string(make([]byte, briefBytes+1))
-	brief.allow(time.Now().Add(time.Hour))
-	if put(t, f, 0, large); brief.allowedUntil.IsZero() {
-		t.Errorf("a write of %d bytes was brief", len(large))
-	}
-	if put(t, f, int64(len(large)), "small"); !brief.allowedUntil.IsZero() {
-		t.Error("a small write was not brief")
-	}
-	if content(t, f) != large+"small" {
-		t.Error("the file is not what was written")
 	}
 }

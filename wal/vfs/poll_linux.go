@@ -12,7 +12,8 @@ import (
 // A goroutine that is woken by a channel, or that waits in a system call, costs its process several
 // switches between threads: the runtime starts one to look for work, and its monitor wakes every 20 µs.
 // A goroutine that waits in the network poller costs none, since the thread that has served the socket
-// runs it next. So the log's writer waits there, both for work and for the disk.
+// runs it next. So the log's writer waits there for work. Every call that may wait for a disk is one that
+// the runtime knows of: otherwise a frozen file system would stop the whole process at the next collection.
 
 // event is an eventfd in the poller. That reports each write to it, so it is never read.
 type event struct {
