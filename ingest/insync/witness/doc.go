@@ -19,7 +19,8 @@
 //     for 3 s only, unless ack.policy is strict or the store shows that the directory has gone back.
 //
 // It votes again once it has caught up with a leader, or has heard where the log ends of all other
-// replicas, or of one member of the set that is no copy. A clean stop leaves one token in the
+// replicas, or of one member of the set that is no copy. No log that ends before those gets
+// its vote: after a mere crash for 10 s, else until it restarts. A clean stop leaves one token in the
 // directory and in the store, and the next start withdraws it: where both have it, there is no doubt.
 //
 // # Progress objects

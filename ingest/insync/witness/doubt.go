@@ -18,7 +18,7 @@ import (
 // stopDeadline bounds what noting a clean stop adds to it.
 const stopDeadline = time.Second
 
-// endsWait is for how long after a start a replica that has no doubt helps to elect no log that ends before a
+// endsWait is for how long after a start, or after it has abstained, a replica helps to elect no log that ends before a
 // peer's. A follower learns last that an entry is committed, so its end may be all that tells of an acknowledged
 // one. That must not last: the entry may be uncommitted, and the peer may die with it.
 const endsWait = 10 * time.Second
@@ -57,6 +57,8 @@ type doubts struct {
 	wentBack bool
 	shards   map[metadata.ShardID]shard.Doubt
 	records  map[metadata.ShardID]insync.Record
+	// endsExpire is when a replica that has abstained after a mere crash forgets the ends that it has heard.
+	endsExpire map[metadata.ShardID]time.Time
 }
 
 // abstaining tells whether any replica does.
@@ -123,6 +125,9 @@ func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 	defer w.mu.Unlock()
 	doubt, row := w.doubts.shards[id], w.o.View.Cluster().Shard(id)
 	if !doubt.Abstain {
+		if expires, ok := w.doubts.endsExpire[id]; ok && time.Now().After(expires) {
+			doubt.End = shard.Position{}
+		}
 		if time.Since(w.started) < endsWait {
 			for _, said := range w.told {
 				doubt.End = later(doubt.End, said.Ends[id])
@@ -140,9 +145,14 @@ func (w *Witness) Doubt(id metadata.ShardID) shard.Doubt {
 		}
 	}
 	// A majority that lives is to serve, unless ack.policy is strict.
-	waited := !w.doubts.copied && !w.doubts.wentBack && closed(w.checked) && !w.started.IsZero() &&
-		time.Since(w.started) > crashWait && w.o.View.Cluster().AcksLeased(id)
+	merelyCrashed := !w.doubts.copied && !w.doubts.wentBack && w.o.View.Cluster().AcksLeased(id)
+	waited := merelyCrashed && closed(w.checked) && !w.started.IsZero() && time.Since(w.started) > crashWait
 	doubt.Abstain = !all && !vouched && !waited
+	if merelyCrashed {
+		w.doubts.endsExpire[id] = time.Now().Add(endsWait)
+	} else {
+		delete(w.doubts.endsExpire, id)
+	}
 	w.doubts.shards[id] = doubt
 	return doubt
 }

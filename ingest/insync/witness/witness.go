@@ -95,6 +95,7 @@ type Witness struct {
 func New(o Options) *Witness {
 	w := &Witness{o: o, checked: make(chan struct{}), own: positions{}, ends: positions{}, told: map[uint64]progress{}}
 	w.doubts = doubts{copied: o.Directory != nil && o.Directory.Copied(), shards: map[metadata.ShardID]shard.Doubt{}, records: map[metadata.ShardID]insync.Record{}}
+	w.doubts.endsExpire = map[metadata.ShardID]time.Time{}
 	if o.Directory != nil {
 		w.stopToken = o.Directory.StopToken()
 	}
