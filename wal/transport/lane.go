@@ -58,6 +58,9 @@ type lane struct {
 	ctx     context.Context
 	timeout time.Duration
 	wake    chan struct{}
+	// newest is the last connection that was made. failure is why none could be made since, or nil.
+	newest  atomic.Pointer[net.Conn]
+	failure atomic.Pointer[string]
 
 	mu          sync.Mutex
 	queue       []*Message // waiting, in order
@@ -310,7 +313,13 @@ func (l *lane) connect() error {
 	conn, err := l.t.o.dial(l.ctx, l.p.replica, l.kind)
 	if err != nil {
 		l.p.count.failures.Add(1)
+		l.failure.Store(new(err.Error()))
 		return err
+	}
+	l.failure.Store(nil)
+	l.newest.Store(&conn)
+	if l.kind == laneUrgent {
+		l.p.lanes[laneBulk].closeUnlessAt(conn.RemoteAddr())
 	}
 	l.p.count.connects.Add(1)
 	l.reason = ""
@@ -328,6 +337,14 @@ func (l *lane) connect() error {
 		conn.Close()
 	})
 	return nil
+}
+
+// closeUnlessAt closes a connection to an address that the peer has left. Nothing there would refuse a write, so
+// the lane would wait for its whole time-out.
+func (l *lane) closeUnlessAt(addr net.Addr) {
+	if conn := l.newest.Load(); conn != nil && (*conn).RemoteAddr().String() != addr.String() {
+		(*conn).Close()
+	}
 }
 
 // disconnect closes a broken connection; its watcher ends by that.

@@ -108,3 +108,46 @@ func TestHalfAFrameEndsItsConnection(t *testing.T) {
 		t.Fatalf("expected a second connection, found %+v; frames refused: %d", s, b.Stats().BadFrames)
 	}
 }
+
+// A host that vanishes refuses nothing, so only the lane for heartbeats notices soon.
+func TestEntriesFollowAPeerToItsNewAddress(t *testing.T) {
+	w := newWorld(t)
+	a, former := w.add(1, nil), w.add(2, nil)
+	a.Send(app(1, 1, 2, 1, "before"))
+	a.Send(heartbeat(1, 1, 2, 1))
+	next(t, former.rec.in)
+	next(t, former.rec.in)
+
+	w.mu.Lock()
+	delete(w.addrs, 2)
+	w.mu.Unlock()
+	moved := w.add(2, nil)
+	(*a.peer(2, false).lanes[laneUrgent].newest.Load()).Close()
+
+	eventually(t, "entries arrive at the new address", func() bool {
+		a.Send(heartbeat(1, 1, 2, 2))
+		a.Send(app(1, 1, 2, 2, "after"))
+		for len(former.rec.in) > 0 {
+			<-former.rec.in
+		}
+		for len(a.rec.unreachable) > 0 {
+			<-a.rec.unreachable
+		}
+		for len(moved.rec.in) > 0 {
+			if len((<-moved.rec.in).Payloads) > 0 {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func TestAFailureToConnectIsTold(t *testing.T) {
+	w := newWorld(t)
+	a, b := w.add(1, nil), w.add(2, nil)
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	a.Send(heartbeat(1, 1, 2, 1))
+	eventually(t, "the refusal is told", func() bool { return strings.Contains(a.peerStats(2).Failure, "refused") })
+}

@@ -15,6 +15,8 @@ type PeerStats struct {
 	Connects, ConnectFailures   uint64 // of ours to the peer
 	Accepts                     uint64 // of the peer's to us
 	QueuedBytes, QueuedMessages int64  // now, both lanes
+	// Failure is why the last attempt to connect for heartbeats and votes has failed, or empty.
+	Failure string
 }
 
 // Stats is a snapshot of the transport's counters; peers are in order of replica.
@@ -59,6 +61,9 @@ func (t *Transport) Stats() Stats {
 			Replica: p.replica, BytesOut: c.bytesOut.Load(), BytesIn: c.bytesIn.Load(),
 			FramesOut: c.framesOut.Load(), FramesIn: c.framesIn.Load(), Drops: c.drops.Load(),
 			Connects: c.connects.Load(), ConnectFailures: c.failures.Load(), Accepts: c.accepts.Load(),
+		}
+		if failure := p.lanes[laneUrgent].failure.Load(); failure != nil {
+			ps.Failure = *failure
 		}
 		for _, l := range p.lanes {
 			messages, bytes := l.queued()
