@@ -97,6 +97,9 @@ func (u *Upkeep) ScrubNowAndThen(ctx context.Context, r *replica.Replica, _ uint
 		return
 	}
 	s := u.scrubbed(r.ID)
+	if u.o.StoreMoved {
+		s.due.CompareAndSwap(nil, new(time.Now())) // before the former store is given up
+	}
 	// The first look is not far off, nor at once.
 	s.due.CompareAndSwap(nil, new(time.Now().Add(every/48+rand.N(every/48+1))))
 	for {

@@ -45,6 +45,8 @@ type Options struct {
 	Snapshot func(context.Context, metadata.ShardID) (*partition.Set, error)
 	// Full tells whether the bucket is full; nil: it never is.
 	Full func() bool
+	// StoreMoved makes each shard's first scrub due at once.
+	StoreMoved bool
 	// DeleteDelay is how long what nothing refers to is kept all the same.
 	DeleteDelay time.Duration
 	// Window is how far back a restore may go (restore.window.ms).

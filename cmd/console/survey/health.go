@@ -172,7 +172,7 @@ func (c *Cluster) judgeStore() {
 		}
 	}
 	if damaged > 0 {
-		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged), "Put them back from the store's backup, then scrub again: `thermocline scrub --dry-run` names them.")
+		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged), "Put them back from the store's backup, or from the former store if store.url was changed, then scrub again: `thermocline scrub --dry-run` names them.")
 	}
 	full := slices.ContainsFunc(c.Brokers, func(b Broker) bool { return slices.ContainsFunc(b.Remarks, saysFull) })
 	if len(c.Store.FailsFor) == 0 && !full {
