@@ -43,6 +43,8 @@ type Config struct {
 	NoChecksum bool
 	// AccessKey and SecretKey must be set.
 	AccessKey, SecretKey string
+	// SessionToken belongs to temporary keys.
+	SessionToken string
 	// KeysFile, if set, has the keys instead (remote.ReadKeys).
 	KeysFile   string
 	Encryption remote.Encryption
@@ -65,7 +67,7 @@ func Open(c Config, o object.Options) (*remote.Store, error) {
 	if c.Region == "" {
 		c.Region = defaultRegion
 	}
-	keys := credentials.NewStaticV4(c.AccessKey, c.SecretKey, "")
+	keys := credentials.NewStaticV4(c.AccessKey, c.SecretKey, c.SessionToken)
 	if c.KeysFile != "" {
 		if _, err := remote.ReadKeys(c.KeysFile); err != nil {
 			return nil, err

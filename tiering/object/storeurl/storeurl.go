@@ -133,6 +133,9 @@ func minioCredentials(c *minio.Config, getenv func(string) string) error {
 			return nil
 		}
 		c.AccessKey, c.SecretKey = getenv(names[0]), getenv(names[1])
+		if c.AccessKey != "" && names[0] == "AWS_ACCESS_KEY_ID" {
+			c.SessionToken = getenv("AWS_SESSION_TOKEN")
+		}
 		if c.AccessKey != "" && c.SecretKey == "" {
 			return fmt.Errorf("store URL: %s is set, but %s is not", names[0], names[1])
 		}

@@ -101,7 +101,7 @@ func TestRedact(t *testing.T) {
 }
 
 func TestMinIOCredentials(t *testing.T) {
-	env := map[string]string{}
+	env := map[string]string{"AWS_SESSION_TOKEN": "token"}
 	get := func(name string) string { return env[name] }
 	var c minio.Config
 	if err := minioCredentials(&c, get); err == nil || !strings.Contains(err.Error(), "MINIO_ACCESS_KEY") {
@@ -117,6 +117,9 @@ func TestMinIOCredentials(t *testing.T) {
 		c = minio.Config{}
 		if err := minioCredentials(&c, get); err != nil || c.AccessKey != names[0] || c.SecretKey != names[1] {
 			t.Errorf("%s must go before the earlier ones: got %q, %v", names[0], c.AccessKey, err)
+		}
+		if (c.SessionToken == "token") != strings.HasPrefix(names[0], "AWS") {
+			t.Errorf("%s: got the session token %q", names[0], c.SessionToken)
 		}
 	}
 	c = minio.Config{AccessKey: "mine", SecretKey: "x"}
