@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -69,7 +70,17 @@ func deleteRecords(ctx context.Context, t *backend.Target, offset int64) (int64,
 	if offset < -1 {
 		return -1, kerr.OffsetOutOfRange
 	}
-	result, err := shard.DoOne(ctx, t.Replica, shard.ClassControl, backend.CommandBytes, &partition.DeleteRecords{Key: t.Key, Offset: offset})
+	propose := func() (any, error) {
+		return shard.DoOne(ctx, t.Replica, shard.ClassControl, backend.CommandBytes, &partition.DeleteRecords{Key: t.Key, Offset: offset})
+	}
+
+	result, err := propose()
+	if errors.Is(err, partition.ErrOffsetOutOfRange) {
+		// A record may be acknowledged before the high watermark has passed it. A confirmation waits for that.
+		if err = backend.ConfirmLeader(ctx, t.Replica); err == nil {
+			result, err = propose()
+		}
+	}
 	if low, ok := result.(int64); ok && err == nil {
 		return low, nil
 	}

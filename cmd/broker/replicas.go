@@ -84,7 +84,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	b.upkeep = upkeep.New(upkeep.Options{
 		View: b.view, Settings: b.settings, Store: b.uploads, Reader: b.reader, Ready: b.witness.Wait, Sealer: b.sealing.Sealer,
 		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, Snapshot: b.newest.State, Full: b.uploads.Full, DeleteDelay: b.cfg.DeleteDelay,
-		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, Logger: b.log,
+		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, StoreMoved: b.marker.Moved(), Logger: b.log,
 	})
 	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.witness.Wait, View: b.view, Rebuilt: b.fail})
 	b.replicas = replica.New(replica.Options{
@@ -97,7 +97,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 			}
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},
-		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes),
+		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes), NoFastPath: !b.settings.Values().Bool("raft.fast.path.enable"),
 		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(), keepRecords), Logger: b.log,
 	})
 	b.replacer = replacement.New(replacement.Options{

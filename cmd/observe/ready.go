@@ -15,7 +15,7 @@ import (
 	"thermocline/tiering/object"
 )
 
-// Ready tells whether every shard that should be here runs and has a leader; the
+// Ready tells whether every shard that should be here runs, has a leader and has caught up; the
 // error names each reason why not, one a line.
 func (b *Broker) Ready() error {
 	if b.Leaders != nil {
@@ -50,10 +50,27 @@ func (b *Broker) Ready() error {
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader, and this broker cannot be one: %w", b.ID, row.ID, behind))
 		case o.Leadership().Leader == 0:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader", b.ID, row.ID))
+		case !o.CaughtUp() && row.Has(b.Replica):
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is catching up, and has not been in sync since the start", b.ID, row.ID))
 		}
+	}
+	if len(reasons) > 0 {
+		reasons = append(reasons, b.unreachable()...)
 	}
 	damage, _ := b.diskTroubles()
 	return errors.Join(append(damage, reasons...)...)
+}
+
+// unreachable names the brokers that this one cannot connect to, and why.
+func (b *Broker) unreachable() (reasons []error) {
+	for _, peer := range b.Peers.Stats().Peers {
+		for _, other := range b.View.Cluster().Brokers {
+			if peer.Failure != "" && uint64(other.Replica) == peer.Replica {
+				reasons = append(reasons, fmt.Errorf("broker %d: it cannot connect to broker %d: %s", b.ID, other.ID, peer.Failure))
+			}
+		}
+	}
+	return reasons
 }
 
 // gains tells that a shard's replica is moving here, or that it is to get one more while this broker

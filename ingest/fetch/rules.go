@@ -127,6 +127,11 @@ func (r *rules) confirmOutOfRange(loc *location, work *background) (outlook, err
 	case confirmed.err != nil:
 		return outlook{}, kerr.OffsetNotAvailable
 	}
+
+	// The confirmation waits for records that were acknowledged before their commit, and may have ended since loc was taken.
+	if now, ok := replica.State().View(loc.Key); ok && loc.request.offset <= now.LogEnd {
+		return r.checkPending(), kerr.OffsetNotAvailable
+	}
 	return outlook{}, kerr.OffsetOutOfRange
 }
 

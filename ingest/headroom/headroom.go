@@ -110,7 +110,7 @@ func (w *Watch) warn(log *slog.Logger, now time.Time, u wal.Usage, blocked time.
 	f := w.Forecast()
 	if blocked <= patience && f.TimeToFull > 0 {
 		if u.Used < w.usedThen { // else its shards may just have other leaders
-			log.Info("recovered from a full log: uploads to the object store have resumed", "used", u.Used, "max", u.Max)
+			log.Info("recovered: uploads to the object store have resumed", "used", u.Used, "max", u.Max)
 			w.warned, w.usedThen = time.Time{}, 0
 		}
 		return

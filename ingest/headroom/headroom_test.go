@@ -55,7 +55,7 @@ func TestAnOutageIsToldNowAndThen(t *testing.T) {
 	h.pass(10, 1e6, 5e8, 0) // its shards have moved
 	h.pass(30, 0, 1e9, time.Minute)
 	h.pass(100, 1e6, 0, 0)
-	for text, want := range map[string]int{"time_to_full=10m0s": 3, "the log is full": 1, "recovered from a full log": 1, "\n": 5} {
+	for text, want := range map[string]int{"time_to_full=10m0s": 3, "the log is full": 1, "recovered: uploads": 1, "\n": 5} {
 		if got := strings.Count(h.said.String(), text); got != want {
 			t.Errorf("expected %q %d times, found it %d times in:\n%s", text, want, got, &h.said)
 		}

@@ -45,6 +45,8 @@ type Options struct {
 	Doubt func(metadata.ShardID) shard.Doubt
 	// CacheBytes bounds the tail caches of all replicas together.
 	CacheBytes int
+	// NoFastPath is shard.Options.NoFastPath.
+	NoFastPath bool
 	// InSync is nil under ack.policy quorum.
 	InSync *InSyncPolicy
 
@@ -180,7 +182,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 		Core: shard.Options{
 			Shard: wal.ShardID(row.ID), ID: shard.ReplicaID(s.o.Replica), Home: homeOf(row),
 			CacheBytes: s.cacheShare(row.ID), InSync: s.o.InSync.options(s.o.View, row.ID),
-			StateMachine: set, CheckPayload: partition.CheckPayload,
+			StateMachine: set, CheckPayload: partition.CheckPayload, NoFastPath: s.o.NoFastPath,
 			Buffers: s.o.Buffers, Recovered: recovered, Logger: log,
 			Stats: s.o.Stats, Planned: func(id shard.ReplicaID) bool { return s.planned(row.ID, id) },
 		},

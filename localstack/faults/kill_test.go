@@ -1,6 +1,7 @@
 package faults_test
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -15,9 +16,17 @@ var smallSegments = map[string]string{"tiering.segment.bytes": "4MiB", "tiering.
 
 // TestKilledLeaders: the busiest leader dies ten times under load, then all
 // brokers at once, and every acknowledged record is where it was acknowledged.
-func TestKilledLeaders(t *testing.T) {
+func TestKilledLeaders(t *testing.T) { killLeaders(t, smallSegments) }
+
+func TestKilledLeadersWithoutTheFastPath(t *testing.T) {
+	settings := maps.Clone(smallSegments)
+	settings["raft.fast.path.enable"] = "false"
+	killLeaders(t, settings)
+}
+
+func killLeaders(t *testing.T, settings map[string]string) {
 	t.Parallel()
-	c, ctx := cluster(t, smallSegments)
+	c, ctx := cluster(t, settings)
 	must(t, faults.CreateTopic(ctx, c, "killed", partitions, nil))
 	r := history.NewRecorder()
 	run := load(t, c, r, history.Load{Topic: "killed", Partitions: partitions, Producers: 3, ValueBytes: 200, Rate: 3000, Skip: history.NoSkip})

@@ -198,7 +198,7 @@ func (n *node) startReplica(s int, rec *wal.RecoveredShard) {
 	o := shard.Options{
 		Shard: wal.ShardID(s), ID: n.id(), StateMachine: r.sm, Buffers: n.bufs, Recovered: rec,
 		CacheBytes: p.cacheBytes, PayloadBytes: p.payloadBytes, RaftUncommittedBytes: p.raftBytes,
-		SnapshotMinBytes: p.snapshotMin, SnapshotFreesFactor: 1, UncommittedEntries: 64,
+		SnapshotMinBytes: p.snapshotMin, SnapshotFreesFactor: 1, UncommittedEntries: 64, NoFastPath: n.w.o.NoFastPath,
 		CheckPayload: checkPayload, LogBytes: n.log.Usage().Max, InSync: n.w.inSync.options(r),
 		Planned: func(id shard.ReplicaID) bool { return n.w.planned(s, id) },
 		ReadPayload: func(index, term uint64) ([]byte, error) {

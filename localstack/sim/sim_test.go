@@ -72,7 +72,7 @@ func runSeeds(t *testing.T, first uint64, n int, step uint64) {
 	events := 0
 	for i := range uint64(n) {
 		seed := first + i*step
-		res, err := Run(Options{Seed: seed, InSync: seed%5 < 2, Survivor: seed%5 == 0, Leases: seed%10 == 1, Memory: seed%7 == 3})
+		res, err := Run(Options{Seed: seed, InSync: seed%5 < 2, Survivor: seed%5 == 0, Leases: seed%10 == 1, Memory: seed%7 == 3, NoFastPath: seed%11 == 4})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -42,6 +42,7 @@ var Own = Table{
 	long("wal.linger.ms", "2", 0, "While many small writes are under way, the log waits up to this long from one sync to the next, so that more of them share one. It shortens the slowest acknowledgements and lengthens the usual ones. Less than 1: sync as often as the disk can.").upTo(20),
 	long("tiering.segment.bytes", "64MiB", 64<<10, "A shard's log is sealed into a segment at this size …").upTo(1 << 30),
 	long("tiering.segment.ms", "30s", 100, "… or when its oldest record has waited this long."),
+	truth("raft.fast.path.enable", "true", "Whether replication's normal case bypasses the Raft library, which saves processor time. false rules that code out as the cause of a fault. Brokers may differ in it."),
 	long("tiering.delete.delay.ms", "1h", 0, "How long an object stays in the store once nothing refers to it: longer than any read takes, and than a replica may lag."),
 	long("tiering.erasure.deadline.ms", "24h", 1000, "Within this time a record that was deleted, has expired or was compacted away has left the store. What shares an object with it is written again, up to twice in this time. The old objects stay for tiering.delete.delay.ms or restore.window.ms, plus restore.age.ms and 30 s: if that is more than half of this, the deadline is that and half of this."),
 	long("tiering.scrub.interval.ms", "24h", 0, "How often what is in the store is compared with what should be there: orphans are deleted, damage is reported. 0: only by thermocline scrub."),

@@ -81,6 +81,7 @@ type Core struct {
 	room      logRoom
 	guard     rollbackGuard
 	receipts  receipts
+	links     links
 	out       Outbox
 }
 
@@ -119,13 +120,15 @@ func NewCore(o Options) (*Core, error) {
 	c := &Core{o: o, at: standing{tick: 1}, st: &storage{}}
 	c.table = newPayloadTable(o.Buffers, o.CacheBytes, o.ReadPayload)
 	c.room = logRoom{o: &c.o, at: &c.at}
-	c.inbound = inbound{o: &c.o, at: &c.at, members: &c.members, room: &c.room, payloads: map[uint64][]byte{}}
+	c.inbound = inbound{o: &c.o, at: &c.at, members: &c.members, room: &c.room, links: &c.links, payloads: map[uint64][]byte{}}
 	c.proposals = newProposals(&c.o, &c.at, &c.room)
 	c.appends = appends{o: &c.o, at: &c.at, table: c.table, generation: 1}
 	c.members.conf = &raftpb.ConfState{}
 	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
 	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard, receipts: &c.receipts}
+	c.outbound.links, c.outbound.set, c.outbound.appends = &c.links, &c.inSync, &c.appends
+	c.links = links{o: &c.o, at: &c.at, room: &c.room}
 	c.receipts = receipts{at: &c.at, room: &c.room, members: &c.members, set: &c.inSync}
 	c.guard = rollbackGuard{o: &c.o, at: &c.at, st: c.st}
 	c.restorer = restorer{o: &c.o, at: &c.at, st: c.st, snapshots: &c.snapshots, members: &c.members, published: &c.published}
@@ -193,6 +196,11 @@ func (c *Core) Tick() {
 	if c.at.leads() && c.at.straggling.behind && !c.outbound.transfer.asked {
 		c.o.Logger.Warn("this broker's disk is slower than those of its followers: it transfers the shard's leadership", "shard", c.o.Shard)
 		c.TransferLeader(0)
+	}
+	if c.at.steps() && c.links.tick(c.rn, c.clock.late) {
+		c.o.Logger.Warn("the shard's followers get this broker's heartbeats, but not its entries: it leaves the leadership to them. "+
+			"Check the MTU and the speed of its links to the other brokers", "shard", c.o.Shard)
+		c.restartRaft()
 	}
 }
 
@@ -299,7 +307,7 @@ func (c *Core) handle(rd raft.Ready) {
 		}
 	}
 	for _, rs := range rd.ReadStates {
-		c.reads.confirmed(rs.RequestCtx, rs.Index)
+		c.reads.confirmed(rs.RequestCtx, max(rs.Index, c.at.answeredEarly))
 		c.reads.ask(c.rn, c.o.Stats)
 	}
 }
@@ -315,7 +323,7 @@ func (c *Core) changeRole(role raft.StateType, lead uint64) {
 	if led == (role == raft.StateLeader) {
 		return
 	}
-	c.at.firstOwn = 0
+	c.at.firstOwn, c.at.answeredEarly = 0, 0
 	if led {
 		c.outbound.transfer, c.members.change = transfer{}, change{}
 		c.proposals.draining = false

@@ -27,6 +27,7 @@ type inbound struct {
 	at      *standing
 	members *membership
 	room    *logRoom
+	links   *links
 	// payloads are those of the message being stepped, by index, until their entries
 	// are part of the log.
 	payloads map[uint64][]byte
@@ -61,6 +62,9 @@ func (c *Core) Step(in *transport.Inbound) {
 	c.receipts.asked = false
 	if !known && c.at.hear(in.Raft, in.HW) { // the first that is heard of this leader
 		c.settle()
+	}
+	if known {
+		c.links.hearLeader(in.Raft, in.HW)
 	}
 	c.inbound.done()
 }
@@ -117,8 +121,11 @@ func (n *inbound) check(in *transport.Inbound) error {
 	if err := n.checkClaims(in.Raft); err != nil {
 		return err
 	}
-	if in.Raft.GetType() == raftpb.MsgHeartbeatResp && !n.room.hear(in) {
-		return fmt.Errorf("heartbeat response with a context of %d bytes", len(in.Raft.GetContext()))
+	if in.Raft.GetType() == raftpb.MsgHeartbeatResp {
+		n.links.hearFollower(in.Raft)
+		if !n.room.hear(in) {
+			return fmt.Errorf("heartbeat response with a context of %d bytes", len(in.Raft.GetContext()))
+		}
 	}
 	return n.checkPayloads(in)
 }

@@ -258,7 +258,7 @@ func (c *Core) Approach(target []ReplicaID) ChangeProgress {
 			pr, _ := progress(c.rn, mv.learner)
 			p.Learner, p.Match = mv.learner, pr.Match
 		case StepHandingOver:
-			if to := heir(c.rn, target, c.at.hw, c.room.volumeFull); to != 0 {
+			if to := heir(c.rn, target, c.at.hw, c.links.unfit); to != 0 {
 				c.TransferLeader(to)
 			} else {
 				p.Step = StepIdle

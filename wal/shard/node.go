@@ -60,6 +60,10 @@ func newNode(c *Core, config *raft.Config) (n *node, err error) {
 // begin enters the fast path, if the core has carried out all that the library wants, and the case is normal.
 func (n *node) begin() bool {
 	c, s := n.c, &n.steady
+	if c.o.NoFastPath {
+		return false
+	}
+
 	at := &c.at
 	if term, _ := c.st.Term(c.st.last()); term != at.term || at.stateless || c.snapshots.received != nil ||
 		len(c.committed.queue) > 0 || n.change > at.applied || s.hasOutput() || n.raw.HasReady() {

@@ -2,7 +2,6 @@ package shard
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -60,7 +59,7 @@ func TestFastPathAgreesWithTheLibrary(t *testing.T) {
 		fast, plain := ledCluster(t, n), ledCluster(t, n)
 		for _, r := range plain.replicas {
 			r.core.rn.library()
-			r.core.rn.change = math.MaxUint64 // It never begins.
+			r.core.o.NoFastPath = true
 		}
 		one, other, used := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 1)), 0
 		const steps = 600

@@ -54,6 +54,8 @@ type Options struct {
 	// RaftUncommittedBytes bounds the uncommitted descriptors inside Raft
 	// (no limit by default); tests make it small, so that proposals are dropped.
 	RaftUncommittedBytes uint64
+	// NoFastPath gives every entry to the Raft library at once (node).
+	NoFastPath bool
 
 	StateMachine StateMachine
 	// CheckPayload, if not nil, checks what is inside a follower's payload

@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -21,6 +23,9 @@ type outbound struct {
 	room      *logRoom
 	guard     *rollbackGuard
 	receipts  *receipts
+	links     *links
+	set       *inSync
+	appends   *appends
 
 	transfer transfer
 	messages []*transport.Message
@@ -36,7 +41,7 @@ type outboundMessage struct {
 // send hands a message to the transport, with the payloads that its entries
 // name and our high watermark beside it.
 func (ob *outbound) send(rn *node, m *raftpb.Message) {
-	if ob.at.failed != nil || ob.at.withholds(m, true) || ob.guard.withholds(m) {
+	if ob.at.failed != nil || ob.at.withholds(m, true) || ob.guard.withholds(m) || ob.links.withholds(m) {
 		return
 	}
 	ob.guard.sending(m)
@@ -56,7 +61,12 @@ func (ob *outbound) send(rn *node, m *raftpb.Message) {
 		ob.o.Stats.StreamsSent.Add(1)
 	case raftpb.MsgApp:
 		ob.receipts.ask(m)
+	case raftpb.MsgHeartbeat:
+		if !ob.at.latestKnown() || ob.set.kept() && !slices.Contains(ob.set.wanted, ReplicaID(out.To)) {
+			m.Reject = new(true)
+		}
 	case raftpb.MsgHeartbeatResp:
+		ob.links.tellLeader(m, len(ob.appends.inflight) > 0)
 		out.Raft = ob.room.tell(m)
 	case raftpb.MsgTimeoutNow:
 		if ob.transfer.message != m {
@@ -138,9 +148,9 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 		return false
 	}
 	if to == 0 {
-		to = successor(c.rn, func(id ReplicaID) bool { return id != c.o.ID && !c.room.volumeFull(id) })
+		to = successor(c.rn, func(id ReplicaID) bool { return id != c.o.ID && !c.links.unfit(id) })
 	}
-	if to != 0 && !c.room.volumeFull(to) {
+	if to != 0 && !c.links.unfit(to) {
 		c.rn.library().TransferLeader(uint64(to))
 		c.outbound.transfer.asked = c.rn.library().BasicStatus().LeadTransferee != 0
 		c.advance()

@@ -19,7 +19,7 @@ func TestHandOverWaitsForWhatIsUnderWay(t *testing.T) {
 		{"the disk hangs", standing{end: 9, commit: 9, hw: 8, straggling: straggling{behind: true}}, false, true},
 		{"out of service", standing{end: 9, commit: 9, hw: 9, failed: ErrStopped}, false, false},
 	} {
-		ob := outbound{o: &Options{}, at: &c.at}
+		ob := outbound{o: &Options{}, at: &c.at, links: &links{o: &Options{}, at: &c.at}, set: &inSync{}}
 		takeOver := &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum()}
 		ob.send(nil, takeOver)
 		for range 2 { // it is sent once

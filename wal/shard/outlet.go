@@ -17,10 +17,12 @@ const busyFrom = 2
 // be expected: the next entries' message tells it as well. Each costs a frame,
 // and an answer, for each follower: as many as the messages with entries do.
 // Nobody's ack waits for them; a follower's own readers wait until the next
-// message, at most two ticks.
+// message, at most two ticks. That bound also lets Raft's probe through, which looks the same: with a
+// full window it is the only message that asks a follower where it stands.
 type outlet struct {
 	pass      func(*transport.Message)
 	postponed []*transport.Message // at most one for each peer
+	overdue   []uint64             // the peers that have had one postponed since the last tick
 	rounds    int                  // of proposals in this tick
 	busy      bool                 // the last tick's were many
 }
@@ -35,6 +37,7 @@ func (o *outlet) send(ms []*transport.Message, underWay bool) {
 				o.postponed = append(o.postponed, m)
 				continue
 			}
+			o.overdue = slices.DeleteFunc(o.overdue, func(peer uint64) bool { return peer == m.To })
 		}
 		o.pass(m)
 	}
@@ -45,8 +48,12 @@ func (o *outlet) send(ms []*transport.Message, underWay bool) {
 
 // tick ends a tick. After a quiet one nothing waits any longer.
 func (o *outlet) tick() {
-	if o.busy, o.rounds = o.rounds >= busyFrom, 0; !o.busy {
+	o.busy, o.rounds = o.rounds >= busyFrom, 0
+	if !o.busy || len(o.overdue) > 0 {
 		o.flush()
+	}
+	for _, m := range o.postponed {
+		o.overdue = append(o.overdue, m.To)
 	}
 }
 
@@ -55,5 +62,5 @@ func (o *outlet) flush() {
 		o.pass(m)
 	}
 	clear(o.postponed)
-	o.postponed = o.postponed[:0]
+	o.postponed, o.overdue = o.postponed[:0], o.overdue[:0]
 }

@@ -59,3 +59,24 @@ func TestCommitOnlyMessagesWait(t *testing.T) {
 	o.send([]*transport.Message{commitTo2}, false)
 	expect("none are to be expected", commitTo2)
 }
+
+// With a full window an append without entries is Raft's probe, and the only message that the follower will get.
+func TestAProbeLeavesABusyShard(t *testing.T) {
+	probes := 0
+	o := outlet{busy: true, pass: func(m *transport.Message) {
+		if m.To == 2 {
+			probes++
+		}
+	}}
+
+	for range 2 {
+		probe := &transport.Message{To: 2, Raft: &raftpb.Message{Type: raftpb.MsgApp.Enum()}}
+		entries := &transport.Message{To: 3, Raft: &raftpb.Message{Type: raftpb.MsgApp.Enum(), Entries: []*raftpb.Entry{{}}}}
+		o.send([]*transport.Message{probe, entries}, true)
+		o.rounds = busyFrom
+		o.tick()
+	}
+	if probes != 1 {
+		t.Errorf("expected one probe within two ticks, found %d", probes)
+	}
+}

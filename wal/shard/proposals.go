@@ -298,6 +298,9 @@ func (p *proposals) overwritten(from uint64) {
 func (p *proposals) synced(index, term uint64) {
 	if e := p.find(index, term); e != nil {
 		e.synced = true
+		if e.awaits(AcksLeader) {
+			p.at.answeredEarly = max(p.at.answeredEarly, index)
+		}
 		for i := range e.items {
 			e.answer(i, AcksLeader)
 		}

@@ -55,7 +55,7 @@ func (r *receipts) follow() {
 // expect takes an entry that Raft has been given, if anybody waits for its receipts. One that was
 // prepared in another term will be refused when it is applied, however many have accepted it.
 func (r *receipts) expect(e *pending) {
-	if r.follow(); e.term == r.term && e.awaitsReceipts() {
+	if r.follow(); e.term == r.term && e.awaits(AcksMemory) {
 		r.waiting = append(r.waiting, e)
 	}
 }
@@ -106,6 +106,9 @@ func (r *receipts) acknowledge(self uint64) {
 			return
 		}
 		r.pop()
+		if !e.resolved {
+			r.at.answeredEarly = max(r.at.answeredEarly, e.index)
+		}
 		for i := 0; i < len(e.items) && !e.resolved; i++ {
 			e.answer(i, AcksMemory)
 		}
@@ -121,10 +124,11 @@ func (r *receipts) prune() {
 
 func (r *receipts) pop() { r.waiting[0], r.waiting = nil, r.waiting[1:] }
 
-func (e *pending) awaitsReceipts() bool {
+// awaits tells whether an entry has a waiter with these acks.
+func (e *pending) awaits(acks Acks) bool {
 	for i := range e.items {
 		for _, ref := range e.items[i].refs {
-			if ref.w.p.Acks == AcksMemory {
+			if ref.w.p.Acks == acks {
 				return true
 			}
 		}

@@ -32,11 +32,20 @@ var ErrBehind = errors.New("its log lacks entries that were committed")
 // errAbstains tells of a replica with Doubt.Abstain.
 var errAbstains = errors.New("it was started after a crash or from a copy, and no broker that runs can confirm that it has all that was acknowledged")
 
+// errShorter tells of a replica whose log ends before Doubt.End. Those entries may never have been committed.
+var errShorter = errors.New("another broker's log was seen to end later, and may have acknowledged entries")
+
 // ErrDiverged tells of a replica whose committed entries are not those of the others.
 var ErrDiverged = errors.New("its log has diverged from what was committed elsewhere")
 
 // RollbackRemedy tells an operator what to do when no broker that runs has all that was committed.
 const RollbackRemedy = "Start the brokers that are down: one of them may have it. If none has, as when data directories were put back from older copies, " +
+	"stop all brokers, run `thermocline shard recover --accept-loss` on the one with the newest directory, start it, and then the others: " +
+	"all that the object store has comes back"
+
+// behindRemedy is for a replica that cannot tell whether the others are lost or out of its reach.
+const behindRemedy = "Another broker may have them: start those that are down, and see that this one can connect to each; /readyz names those that it cannot. " +
+	"Only if all of them respond and the shard still has no leader, as when data directories were put back from older copies, " +
 	"stop all brokers, run `thermocline shard recover --accept-loss` on the one with the newest directory, start it, and then the others: " +
 	"all that the object store has comes back"
 
@@ -200,11 +209,11 @@ func (g *rollbackGuard) err() error {
 	case g.doubt.Abstain:
 		return fmt.Errorf("%w. %s", errAbstains, abstainRemedy)
 	case g.behind():
-		expected = g.doubt.End
+		return fmt.Errorf("%w (index %d and term %d; this one has %d and %d). %s", errShorter, g.doubt.End.Index, g.doubt.End.Term, end.Index, end.Term, abstainRemedy)
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w (expected index %d and term %d, found %d and %d). %s", ErrBehind, expected.Index, expected.Term, end.Index, end.Term, RollbackRemedy)
+	return fmt.Errorf("%w (expected index %d and term %d, found %d and %d). %s", ErrBehind, expected.Index, expected.Term, end.Index, end.Term, behindRemedy)
 }
 
 func (g *rollbackGuard) tick() {
@@ -301,7 +310,8 @@ func (g *rollbackGuard) inspect(rn *node, in *inbound, m *raftpb.Message) (drop 
 		"last", g.at.end, "acknowledged", m.GetCommit())
 	g.require(Position{Index: m.GetCommit(), Term: m.GetTerm()})
 	// Raft enters the next term, and its response to the next heartbeat makes the leader step down.
-	_ = rn.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: m.From, Term: new(m.GetTerm() + 1), Reject: new(true)})
+	// The message must be no response: Raft drops those of a leader that this replica's configuration lacks.
+	_ = rn.Step(&raftpb.Message{Type: raftpb.MsgForgetLeader.Enum(), From: m.From, Term: new(m.GetTerm() + 1)})
 	return true, nil
 }
 

@@ -200,3 +200,33 @@ func TestRemainsAreCheckedAgainstWhatWasAcknowledged(t *testing.T) {
 		}
 	}
 }
+
+// The copy's configuration lacks the leader: because that has joined since, or because the replica itself has.
+func TestARolledBackReplicaFollowsALeaderThatItDoesNotKnow(t *testing.T) {
+	const joiner = 9
+	for _, leaderJoins := range []bool{true, false} {
+		c := newTestCluster(t, 3, nil)
+		leader, copied, leaving := c.trio()
+		staying := copied.id
+		c.start(c.add(joiner))
+		if !leaderJoins {
+			copied = c.replicas[joiner]
+		}
+		rollBack := c.copyOf(copied)
+
+		c.approach(leader.id, staying, joiner)
+		leaving.cut = true
+		if leaderJoins {
+			leader.core.TransferLeader(joiner)
+			c.tick(3)
+			leader = c.replicas[joiner]
+		}
+		c.acknowledged(leader, 1)
+
+		rollBack(leader.core.Committed())
+		c.tick(200)
+		if len(copied.sm.log) != 1 {
+			t.Errorf("the leader has joined: %v; the replica has applied up to %d of %d", leaderJoins, copied.core.at.applied, leader.core.at.applied)
+		}
+	}
+}

@@ -80,6 +80,7 @@ type Runner struct {
 	fail      atomic.Pointer[error]
 	behind    atomic.Pointer[error]
 	stateless atomic.Bool
+	caughtUp  atomic.Bool
 
 	queues      *queues
 	turn        turn
@@ -229,6 +230,7 @@ func (r *Runner) ticked() {
 	r.admission.tick(int(r.core.room.worst()), r.core.room.tooManyFull(), len(r.core.proposals.applied)+len(r.core.proposals.repeats))
 	r.outlet.tick()
 	r.core.Tick()
+	r.caughtUp.Store(r.core.links.caughtUp)
 	r.drain()
 }
 

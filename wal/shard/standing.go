@@ -19,6 +19,8 @@ type standing struct {
 	firstOwn uint64
 	applied  uint64
 	hw       uint64
+	// answeredEarly is the last entry of this leadership whose producer was answered before its commit. Reads wait for it.
+	answeredEarly uint64
 	// failed is why the replica is out of service for good, or nil.
 	failed error
 	// suspended: the log had no room for an append, or the state was substituted. Raft hears of

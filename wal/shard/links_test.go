@@ -1,0 +1,119 @@
+package shard
+
+import (
+	"slices"
+	"testing"
+
+	"thermocline/wal/transport"
+)
+
+// tickLosing is tick, while the network loses some messages.
+func (c *testCluster) tickLosing(ticks int, lost func(*transport.Message) bool) {
+	for range ticks {
+		for _, id := range c.order {
+			c.replicas[id].core.Tick()
+		}
+		for busy := true; busy; {
+			busy = false
+			for _, id := range c.order {
+				busy = c.flush(c.replicas[id]) || busy
+			}
+			messages := c.messages
+			c.messages = nil
+			for _, m := range messages {
+				busy = true
+				if lost(m) {
+					releaseMessage(m)
+				} else {
+					c.deliver(m)
+				}
+			}
+		}
+	}
+}
+
+func entriesFrom(r *testReplica) func(*transport.Message) bool {
+	return func(m *transport.Message) bool { return m.From == uint64(r.id) && len(m.Raft.GetEntries()) > 0 }
+}
+
+func (c *testCluster) leading() *testReplica {
+	at := slices.IndexFunc(c.order, func(id ReplicaID) bool { return c.replicas[id].core.at.ready() })
+	if at < 0 {
+		c.t.Fatal("nobody leads")
+	}
+	return c.replicas[c.order[at]]
+}
+
+func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	old, _, _ := c.trio()
+	timeout := old.core.o.ElectionTicks
+	c.put(old, AcksAll, put(1))
+	c.tickLosing((stuckTimeouts+4)*timeout, entriesFrom(old))
+
+	next := c.leading()
+	outcome := c.put(next, AcksAll, put(2))
+	c.tickLosing(3, entriesFrom(old))
+	outcome.wantErr(t, nil)
+	if next == old || next.core.TransferLeader(old.id) {
+		t.Fatal("the replica that has given way leads again")
+	}
+
+	c.tick(declineTimeouts * timeout)
+	if !next.core.TransferLeader(old.id) {
+		t.Error("it never leads again")
+	}
+}
+
+func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
+	for name, hinder := range map[string]func(f, g *testReplica) (entriesLost bool){
+		"the followers' disks are slow": func(f, g *testReplica) bool { f.slow, g.slow = true, true; return false },
+		"the other two are no majority": func(_, g *testReplica) bool { g.cut = true; return true },
+	} {
+		c := newTestCluster(t, 3, nil)
+		l, f, g := c.trio()
+		term, entriesLost := l.core.at.term, hinder(f, g)
+		c.put(l, AcksAll, put(1))
+		c.tickLosing(4*stuckTimeouts*l.core.o.ElectionTicks, func(m *transport.Message) bool { return entriesLost && entriesFrom(l)(m) })
+		if !l.core.at.leads() || l.core.at.term != term {
+			t.Errorf("%s: the leader has given way", name)
+		}
+	}
+}
+
+func TestAReplicaThatHasGivenWayLeadsIfNoOtherCan(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	l, _, g := c.trio()
+	c.put(l, AcksAll, put(1))
+	for l.core.at.leads() {
+		c.tickLosing(1, entriesFrom(l))
+	}
+
+	g.cut = true // The third one's log is shorter, so it gets no majority.
+	c.tick((lastResortTimeouts + 5) * l.core.o.ElectionTicks)
+	if c.leading() != l {
+		t.Error("another replica leads")
+	}
+}
+
+func TestAReplicaHasCaughtUpOnceItIsInSync(t *testing.T) {
+	for _, set := range []*InSyncOptions{nil, {}} {
+		c := newTestCluster(t, 3, func(o *Options) { o.InSync = set })
+		l, f, _ := c.trio()
+		f.cut = true
+		c.tick(60)
+		c.acknowledged(l, 1)
+
+		c.start(f)
+		f.cut = false
+		c.tickLosing(20, func(m *transport.Message) bool { return m.To == uint64(f.id) && len(m.Raft.GetEntries()) > 0 })
+		if f.core.at.lead != uint64(l.id) || f.core.links.caughtUp {
+			t.Fatalf("with a set: %v; a replica that knows its leader and lacks an entry has caught up: %v", set != nil, f.core.links.caughtUp)
+		}
+
+		c.tick(60)
+		if !f.core.links.caughtUp || !l.core.links.caughtUp {
+			t.Errorf("with a set: %v; the follower has caught up: %v, and the leader: %v", set != nil, f.core.links.caughtUp, l.core.links.caughtUp)
+		}
+	}
+}
