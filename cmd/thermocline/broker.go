@@ -16,6 +16,7 @@ import (
 	"thermocline/cmd/certs"
 	"thermocline/cmd/clustercmd"
 	"thermocline/cmd/config"
+	"thermocline/cmd/console"
 	"thermocline/cmd/datadir"
 	"thermocline/cmd/memory"
 	"thermocline/metadata"
@@ -48,7 +49,7 @@ A broker stops cleanly on SIGTERM and SIGINT: it hands its leadership over first
 	}
 	cmd.Flags().StringVar(&file, "config", "", "configuration file (YAML)")
 	overrides := settingFlags(cmd.Flags())
-	cmd.AddCommand(clustercmd.Drain())
+	cmd.AddCommand(clustercmd.Drain(), console.OKToStopCommand())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := config.Load(file, os.LookupEnv, overrides())
 		log := newLogger(cmd.ErrOrStderr(), c.LogLevel, c.LogFormat)

@@ -338,7 +338,16 @@ func (r *rig) brokerGoes(t *testing.T) {
 		var result api.ScrubResult
 		return expect(err == nil && json.Unmarshal([]byte(out), &result) == nil && result.DryRun && len(result.Shards) == 3, "scrub: %v\n%s", err, out)
 	})
+	out, err := r.command(t, console.OKToStopCommand(), "3", "--wait")
+	must(t, expect(err == nil && strings.Contains(out, "Broker 3 can be stopped"), "ok-to-stop: %v\n%s", err, out))
+	r.do(t, "GET /brokers/3/ok-to-stop", "")
+	r.answers(t, http.StatusNotFound, "admin", "GET /brokers/9/ok-to-stop", "")
+
 	must(t, r.stop[2]())
+	until(t, func() error {
+		out, err := r.command(t, console.OKToStopCommand(), "2")
+		return expect(strings.Contains(fmt.Sprint(err), "do not stop broker 2 now: broker 3 is down"), "ok-to-stop: %v\n%s", err, out)
+	})
 	until(t, func() error {
 		out, err := r.command(t, console.StatusCommand())
 		return expect(strings.HasPrefix(fmt.Sprint(err), "Broker 3 is down") && strings.Contains(out, "Start it again") && strings.Count(out, "2 of 3") == 3, "status: %v\n%s", err, out)

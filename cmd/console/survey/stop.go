@@ -1,0 +1,56 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+
+	"thermocline/metadata"
+)
+
+// StopVerdict says whether a broker may be stopped now.
+type StopVerdict struct {
+	OK bool `json:"ok"`
+	// Reasons say what speaks against it.
+	Reasons List[string] `json:"reasons"`
+}
+
+// MayStop judges a broker's stop. It returns false if the cluster has no such broker.
+func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
+	at := slices.IndexFunc(c.Brokers, func(b Broker) bool { return b.ID == id })
+	if at < 0 {
+		return StopVerdict{}, false
+	}
+	if c.Brokers[at].Reader {
+		return StopVerdict{OK: true}, true
+	}
+
+	// One broker at a time also keeps the majority of an embedded etcd.
+	var reasons []string
+	for _, b := range c.Brokers {
+		if b.ID != id && !b.Reader && b.State != Ready {
+			reasons = append(reasons, fmt.Sprintf("broker %d is %s", b.ID, stateInWords[b.State]))
+		}
+	}
+
+	needed := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && !s.unbegun && !s.spares(id) })
+	if len(needed) > 0 {
+		reasons = append(reasons, fmt.Sprintf("no majority of replicas is in sync without it in %s", named("shard", needed)))
+	}
+	if len(c.Store.FailsFor) > 0 {
+		reasons = append(reasons, "the object store is failing, so acks=all would pause")
+	}
+	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+}
+
+var stateInWords = map[string]string{NotReady: "not ready", Silent: "not responding", Away: "down", Older: "too old to be asked"}
+
+// spares tells whether the shard's other replicas that keep up are a majority.
+func (s *Shard) spares(broker metadata.BrokerID) bool {
+	others := 0
+	for _, r := range s.Replicas {
+		if r.Broker != broker && r.Follows {
+			others++
+		}
+	}
+	return others > len(s.Replicas)/2
+}

@@ -1,0 +1,36 @@
+package survey
+
+import (
+	"strings"
+	"testing"
+
+	"thermocline/metadata"
+)
+
+func TestMayStop(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Cluster)
+		broker metadata.BrokerID
+		reason string
+	}{
+		"all is well":                  {func(*Cluster) {}, 1, ""},
+		"another is out of sync":       {func(c *Cluster) { c.Shards[0].Replicas[1].Follows = false }, 1, "in sync without it in shard 7"},
+		"it is out of sync itself":     {func(c *Cluster) { c.Shards[0].Replicas[1].Follows, c.Brokers[1].State = false, NotReady }, 2, ""},
+		"one without replicas is down": {func(c *Cluster) { c.Brokers = append(c.Brokers, Broker{ID: 4, State: Away}) }, 1, "broker 4 is down"},
+		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "shard 7"},
+		"the store fails":              {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
+		"a reader":                     {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
+	} {
+		cluster := Cluster{Shards: []Shard{{ID: 7}}}
+		for id := metadata.BrokerID(1); id <= 3; id++ {
+			cluster.Brokers = append(cluster.Brokers, Broker{ID: id, State: Ready})
+			cluster.Shards[0].Replicas = append(cluster.Shards[0].Replicas, Replica{Broker: id, Follows: true})
+		}
+		c.change(&cluster)
+
+		verdict, known := cluster.MayStop(c.broker)
+		if !known || verdict.OK != (c.reason == "") || !strings.Contains(strings.Join(verdict.Reasons, "; "), c.reason) {
+			t.Errorf("%s: expected the reason %q, found %+v", name, c.reason, verdict)
+		}
+	}
+}
