@@ -30,7 +30,9 @@ func New(to *schema.Encoder, flags *input.Format, warn func(string)) (*Encoder, 
 		return nil, err
 	}
 
-	return &Encoder{schema: to, flags: flags, times: times, rows: rowWriter{schema: to}}, nil
+	rows := rowWriter{schema: to, decimalComma: flags != nil && flags.DecimalComma}
+
+	return &Encoder{schema: to, flags: flags, times: times, rows: rows}, nil
 }
 
 // decimalComma finds a cell that is still text, although some spreadsheets mean a number by it.

@@ -207,3 +207,26 @@ func TestCellsAndHeadersAsTheyAreExported(t *testing.T) {
 	check(t, avro(`a:"int"`, `A:["boolean","int"]`), example{plain, "A,a\n1,2", `{"a":2,"A":1}`, ""})
 	check(t, schema.Schema{Type: schema.JSON, Text: `{"properties":{"note":{"type":"integer"}}}`}, example{plain, "Note\n1", `{"Note":"1"}`, ""})
 }
+
+func TestPointsBetweenThousandsAreNotTakenForDecimalPoints(t *testing.T) {
+	german := input.Format{DecimalComma: true, NumberColumns: []string{"price"}}
+	const refused = `error: column "count"…separators of thousands`
+
+	for _, of := range []schema.Schema{
+		avro(`name:"string"`, `price:"double"`, `count:"int"`),
+		protobuf(`string name = 1; double price = 2; int32 count = 3;`),
+		{Type: schema.JSON, Text: `{"properties":{"name":{"type":"string"},"price":{"type":"number"},"count":{"type":"integer"}}}`},
+	} {
+		check(t, of,
+			example{german, "name;price;count\na;1,5;2.000", "", refused},
+			example{german, "name;price;count\na;1,5; -120.000", "", refused},
+			example{german, "name;price;count\n2.000;1,5;2000", `{"name":"2.000","price":1.5,"count":2000}`, ""},
+		)
+	}
+
+	check(t, avro(`price:"double"`, `count:"double"`),
+		example{german, "price;count\n1,5;+1.250", "", refused},
+		example{german, "price;count\n1,5;0.125\n1,5;1.25", `{"price":1.5,"count":0.125}{"price":1.5,"count":1.25}`, ""},
+		example{plain, "price;count\n1.5;1.250", `{"price":1.5,"count":1.25}`, ""},
+	)
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,8 @@ import (
 // rowWriter gives the cells of CSV, which are all text, the types of their fields.
 type rowWriter struct {
 	schema *schema.Encoder
+	// decimalComma says that the file writes its numbers as 1234,5.
+	decimalComma bool
 	// columns are those of the last row. Asking the schema for each cell would be slow.
 	columns []column
 	object  []byte
@@ -27,6 +30,9 @@ type column struct {
 	prefix          []byte
 	text, isBoolean bool
 }
+
+// thousands matches 2.000, which is two thousand in a file with decimal commas, and two in JSON.
+var thousands = regexp.MustCompile(`^\s*[-+]?[1-9]\d{0,2}(\.\d{3})+\s*$`)
 
 // typed returns a row as JSON, which is valid until the next call. Where a field holds no text, an empty
 // cell is left out.
@@ -43,6 +49,9 @@ func (w *rowWriter) typed(cells []input.Cell) ([]byte, error) {
 		c := &w.columns[i]
 		value := cell.JSON
 		if value[0] == '"' && !c.text {
+			if w.decimalComma && thousands.Match(cell.Text) {
+				return nil, fmt.Errorf("column %q: expected a number with a decimal comma and without separators of thousands, found %.40q", cell.Column, cell.Text)
+			}
 			value = c.typed(cell)
 		}
 		if value == nil {

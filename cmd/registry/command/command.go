@@ -173,11 +173,21 @@ func (o *options) check() *cobra.Command {
 			return err
 		}
 		if verdict.Compatible {
+			warnOfMissingSubject(cmd, c, args[0])
 			return o.say(cmd, verdict, "compatible with %s", cli.Shown(args[0]))
 		}
 		return errors.Join(o.say(cmd, verdict, "%s", strings.Join(verdict.Messages, "\n")), fmt.Errorf("the schema is not compatible with %s", cli.Shown(args[0])))
 	})
 	return cmd
+}
+
+// warnOfMissingSubject keeps a misspelt subject from passing a check silently. It is no error, since a new
+// subject does take every schema. The verdict stands also if the look-up fails.
+func warnOfMissingSubject(cmd *cobra.Command, c *client.Client, subject string) {
+	err := c.Do(cmd.Context(), http.MethodGet, client.Path(subject, "/versions"), nil, nil)
+	if schema.CodeOf(err) == schema.SubjectNotFound {
+		cmd.PrintErrf("warning: there is no subject %s, so nothing was compared: thermocline schema list shows the subjects\n", cli.Shown(subject))
+	}
 }
 
 func (o *options) delete() *cobra.Command {

@@ -70,6 +70,12 @@ func (f *fileFlags) read(cmd *cobra.Command, files []string) (s schema.Schema, e
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", name, err)
 	}
+
+	// Parsers end a comment only at LF. Where lines end with CR alone, it would swallow the whole schema.
+	if !strings.Contains(s.Text, "\n") && strings.Contains(s.Text, "//") {
+		s.Text = strings.ReplaceAll(s.Text, "\r", "\n")
+	}
+
 	if s.Type = cmp.Or(schema.Type(strings.ToUpper(f.kind)), typeOf(name, s.Text)); !slices.Contains([]schema.Type{schema.Avro, schema.Protobuf, schema.JSON}, s.Type) {
 		return s, fmt.Errorf("say with --type whether %s is avro, protobuf or json", name)
 	}
