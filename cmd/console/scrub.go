@@ -119,7 +119,8 @@ func (s *scrubResult) erasure() string {
 		return "Deleted records may stay in the shards or objects that have failed: run this again once they are back."
 	}
 	return "Deleted records stay in the store until the replaced objects are deleted, an hour from now by default.\n" +
-		"They have left it when thermocline_erasure_oldest_age_seconds is 0 on all brokers."
+		"They have left it when thermocline_erasure_oldest_age_seconds is 0 on all brokers.\n" +
+		"A value behind a tombstone counts as deleted only once compaction has removed it, which max.compaction.lag.ms bounds."
 }
 
 func recordsText(list []tiering.DamagedRecords) string {
