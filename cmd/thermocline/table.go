@@ -6,10 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/console/survey"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
@@ -52,8 +55,7 @@ The copy does not follow the topic: records that are deleted later stay in it.
 				return err
 			}
 
-			_, rows, _ := v.Totals()
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Copied %d rows. In DuckDB: FROM iceberg_scan('%s', allow_moved_paths = true)\n", rows, dir)
+			_, err = fmt.Fprint(cmd.OutOrStdout(), exportSummary(v, dir, time.Now()))
 			return err
 		},
 	}
@@ -61,6 +63,25 @@ The copy does not follow the topic: records that are deleted later stay in it.
 	from.addFlags(cmd)
 	cmd.Flags().StringVarP(&dir, "output", "o", "", "directory to create")
 	return cmd
+}
+
+// exportSummary says what has been copied, and how to query it. The snapshot's age tells
+// whether the topic's latest records can be in the copy.
+func exportSummary(v *tables.Version, dir string, now time.Time) string {
+	_, rows, _ := v.Totals()
+	written := time.UnixMilli(v.Current().AtMilli).UTC()
+	age := max(now.Sub(written), 0) // The broker's clock may be ahead of this one.
+	inSQL := strings.ReplaceAll(dir, "'", "''")
+
+	return fmt.Sprintf("Copied %d rows, from the snapshot of %s (%s old).\nIn DuckDB: FROM iceberg_scan('%s', allow_moved_paths = true)\n",
+		rows, written.Format(time.RFC3339), survey.Span(age.Seconds()), inSQL)
+}
+
+// noTable explains both causes, since the store's tables do not tell whether a topic has the setting.
+func noTable(store object.Store, topic string) error {
+	return fmt.Errorf("%s has no snapshot of a table of the topic %q. "+
+		"If the topic has the setting %s, a running broker writes the first one about a minute after the first record: try again then. "+
+		"If not, it has no table. `thermocline replay` reads any topic", store, topic, tables.Setting)
 }
 
 // exportTable creates dir, and removes it again if the copy fails.
@@ -88,7 +109,7 @@ func exportTable(ctx context.Context, from bucket, topic, dir string) (*tables.V
 
 	v, err := tables.Bucket{Store: store, Cluster: from.cluster}.Export(ctx, topic, root)
 	if errors.Is(err, tables.ErrNoTable) {
-		err = fmt.Errorf("%s has no table of the topic %q: a topic has one with the setting %s, and `thermocline replay` reads any topic", store, topic, tables.Setting)
+		err = noTable(store, topic)
 	}
 	if err = errors.Join(err, root.Close()); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))

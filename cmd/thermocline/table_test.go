@@ -1,0 +1,50 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/file"
+)
+
+func TestAnExportSaysItsAgeAndValidSQL(t *testing.T) {
+	written := time.Date(2026, 3, 4, 6, 55, 0, 0, time.UTC)
+	snapshot := iceberg.Snapshot{ID: 1, AtMilli: written.UnixMilli()}
+	v := &tables.Version{Table: &iceberg.Table{Snapshots: []iceberg.Snapshot{snapshot}}}
+
+	for _, c := range []struct {
+		later time.Duration
+		want  string
+	}{
+		{3 * time.Hour, "the snapshot of 2026-03-04T06:55:00Z (3 h old)"},
+		{-time.Minute, "(0 s old)"},
+		{0, "iceberg_scan('ann''s flights', "},
+	} {
+		found := exportSummary(v, "ann's flights", written.Add(c.later))
+		if !strings.Contains(found, c.want) {
+			t.Errorf("expected %q in %q", c.want, found)
+		}
+	}
+}
+
+func TestAnExportBeforeTheFirstSnapshotAdvisesToWait(t *testing.T) {
+	dir := t.TempDir()
+	store, err := file.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := object.Close(store); err != nil {
+		t.Fatal(err)
+	}
+	output := filepath.Join(t.TempDir(), "flights")
+
+	_, err = execute(t, "", "table", "export", "flights", "--store", "file://"+dir, "--cluster", "c", "--output", output)
+	if err == nil || !strings.Contains(err.Error(), "try again then") {
+		t.Errorf("expected the advice to wait, found %v", err)
+	}
+}
