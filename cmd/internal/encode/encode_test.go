@@ -230,3 +230,24 @@ func TestPointsBetweenThousandsAreNotTakenForDecimalPoints(t *testing.T) {
 		example{plain, "price;count\n1.5;1.250", `{"price":1.5,"count":1.25}`, ""},
 	)
 }
+
+func TestTextStaysTextInAUnionWithATime(t *testing.T) {
+	of := schema.Schema{Text: `{"type":"record","name":"R","fields":[
+		{"name":"v","type":["null",{"type":"long","logicalType":"timestamp-millis"},"string"]}]}`}
+
+	check(t, of,
+		example{asJSON, `{"v":"01234"}`, `{"v":"01234"}`, ""},
+		example{asJSON, `{"v":"46085"}`, `{"v":"46085"}`, ""},
+		example{asJSON, `{"v":"4 March 2026"}`, `{"v":"4 March 2026"}`, ""},
+		example{plain, "v\n12345\n", `{"v":"12345"}`, ""},
+		example{asJSON, `{"v":12345}`, `{"v":12345}`, ""},
+		example{asJSON, `{"v":"2026-03-04T06:55:00Z"}`, `{"v":1772607300000}`, ""},
+		example{asJSON, `{"v":{"long":"4 March 2026"}}`, `{"v":1772582400000}`, ""},
+	)
+
+	of = schema.Schema{Text: `[{"type":"int","logicalType":"date"},"string"]`}
+	check(t, of,
+		example{asJSON, `"2026-03-04"`, `20516`, ""},
+		example{asJSON, `"2026-03-04T00:00:00+09:00"`, `"2026-03-04T00:00:00+09:00"`, ""},
+	)
+}

@@ -162,6 +162,8 @@ func (e *encoder) union(n *node, v any) error {
 				if value, named = wrapper[branch.tag()]; !named || len(wrapper) != 1 || e.inDefault {
 					continue
 				}
+			} else if n.keepsAsText(branch, v) {
+				continue
 			}
 			e.out = binary.AppendVarint(e.out[:begin], int64(i))
 			switch err := e.try(branch, value); {

@@ -3,6 +3,7 @@ package avro
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -28,6 +29,25 @@ func (n *node) countedSince1970() time.Duration {
 	}
 
 	return 0
+}
+
+// keepsAsText tells whether a union passes over its branch for times, because it also holds text.
+// Only ISO 8601 is surely a time there: "01234" may be a postal code, which would become a moment of 1970.
+func (n *node) keepsAsText(branch *node, v any) bool {
+	text, isText := v.(string)
+	unit := branch.countedSince1970()
+	if !isText || unit == 0 {
+		return false
+	}
+
+	holdsText := func(b *node) bool { return b.kind == "string" || b.kind == "bytes" && !b.isDecimal() }
+	if !slices.ContainsFunc(n.branches, holdsText) {
+		return false
+	}
+
+	_, err := source.ReadRFC3339(source.TimeValue{Text: text, Unit: unit})
+	losesTimeOfDay := unit == source.Day && len(text) > len(time.DateOnly)
+	return err != nil || losesTimeOfDay
 }
 
 // time writes a date or a timestamp.
