@@ -173,3 +173,20 @@ func TestAValueIsKeptIfItsColumnsLackAPart(t *testing.T) {
 		}
 	}
 }
+
+// Decimals are stored without their point, so 1.5 would read as 0.15 in a column with two places.
+func TestADecimalOfAnotherScaleGetsAnotherColumn(t *testing.T) {
+	table := NewTable("")
+	for _, scale := range []int{2, 1, 3, 2} {
+		price := columns.Field{Name: "price", Type: columns.Type{Kind: columns.Decimal, Precision: 9, Scale: scale}}
+		must(t, table.Evolve(columns.Type{Kind: columns.Struct, Fields: []columns.Field{price}}))
+	}
+
+	var scales []int
+	for _, f := range table.Schema().Fields[kafkaColumns+recordColumns:] {
+		scales = append(scales, f.Scale)
+	}
+	if want := []int{2, 1, 3}; !reflect.DeepEqual(scales, want) {
+		t.Errorf("expected columns of the scales %v, found %v", want, scales)
+	}
+}

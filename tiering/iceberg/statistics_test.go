@@ -294,3 +294,17 @@ func TestTheLibrarysFalseIndexIsFound(t *testing.T) {
 		t.Error("SkipPageBounds writes no false index any more, or the check misses it")
 	}
 }
+
+func TestEveryRowGroupLosesItsFalseIndex(t *testing.T) {
+	type row struct{ Country string }
+	var file bytes.Buffer
+	w := iceberg.NewParquetWriter[row](&file, [][]string{{"Country"}}, parquet.MaxRowsPerRowGroup(1))
+	_, err := w.Write([]row{{"DE"}, {"FR"}, {"IT"}})
+	if err := errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := checkFile(file.Bytes()); err != nil {
+		t.Error(err)
+	}
+}

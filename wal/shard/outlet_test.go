@@ -80,3 +80,25 @@ func TestAProbeLeavesABusyShard(t *testing.T) {
 		t.Errorf("expected one probe within two ticks, found %d", probes)
 	}
 }
+
+func TestMessagesWaitAgainOnceAnOverdueOneHasLeft(t *testing.T) {
+	passed := 0
+	o := outlet{busy: true, pass: func(*transport.Message) { passed++ }}
+	busyTick := func() {
+		o.rounds = busyFrom
+		o.tick()
+	}
+
+	for round := range 2 {
+		o.send([]*transport.Message{{To: 2, Raft: &raftpb.Message{Type: raftpb.MsgApp.Enum()}}}, true)
+		busyTick()
+		if passed != round {
+			t.Fatalf("message %d has left at its first tick", round)
+		}
+
+		busyTick()
+		if passed != round+1 {
+			t.Fatalf("message %d has not left at its second tick", round)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	_ "time/tzdata" // for machines without a database of zones
 
 	"thermocline/cmd/input"
 	"thermocline/metadata/schema"
@@ -249,5 +250,20 @@ func TestTextStaysTextInAUnionWithATime(t *testing.T) {
 	check(t, of,
 		example{asJSON, `"2026-03-04"`, `20516`, ""},
 		example{asJSON, `"2026-03-04T00:00:00+09:00"`, `"2026-03-04T00:00:00+09:00"`, ""},
+	)
+}
+
+// JSON has no leading zeros, so such a cell goes through a float64, which would round a longer one.
+func TestPaddedNumbersLoseNoDigits(t *testing.T) {
+	check(t, avro(`id:"long"`),
+		example{plain, "id\n007\n099999999999999", `{"id":7}{"id":99999999999999}`, ""},
+		example{plain, "id\n09007199254740993", "", "error: …field id"},
+	)
+}
+
+func TestALocalTimeMayBeOneThatTheZoneSkips(t *testing.T) {
+	berlin := input.Format{Timezone: "Europe/Berlin"}
+	check(t, avro("local:local-timestamp-millis"),
+		example{berlin, "local\n2026-03-29 02:30", `{"local":1774751400000}`, ""},
 	)
 }

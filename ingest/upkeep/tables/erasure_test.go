@@ -188,3 +188,19 @@ func TestARestoredTableHasNoAncestors(t *testing.T) {
 		t.Errorf("the table %s has become %s, which begins with %+v and has %s", before.UUID, after.UUID, first, p.values())
 	}
 }
+
+func TestAClockThatWasAheadPutsNoErasureOff(t *testing.T) {
+	const deadline, ahead = time.Hour, 365 * 24 * time.Hour
+	p := newPeople(t, deadline)
+	p.live(time.Minute)
+	p.compact()
+
+	p.clock = p.clock.Add(ahead)
+	p.live(time.Minute)
+	p.clock = p.clock.Add(-ahead)
+
+	p.live(deadline)
+	if p.inBucket() || p.values() != "first second tombstone" {
+		t.Errorf("the table has %s, and the bucket %v", p.values(), p.store.Keys())
+	}
+}
