@@ -64,7 +64,6 @@ type twins struct {
 	history  []string
 	step     int
 	key      uint64
-	calm     bool
 	seen     map[string]int
 }
 
