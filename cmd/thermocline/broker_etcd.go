@@ -112,7 +112,7 @@ func awaitEtcd(ctx context.Context, node *embedded.Node, id int32, log *slog.Log
 		case !errors.Is(err, context.DeadlineExceeded):
 			return err
 		}
-		if err := behind(node); err != nil && next == waitingEvery {
+		if err := node.Behind(); err != nil && next == waitingEvery {
 			log.Error("this broker failed to start", "error", err)
 		} else {
 			log.Info("waiting for the embedded etcd", "for", node.Waiting())

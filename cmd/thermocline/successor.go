@@ -14,7 +14,6 @@ import (
 	"thermocline/cmd/broker"
 	"thermocline/cmd/observe"
 	"thermocline/metadata/embedded"
-	"thermocline/wal/shard"
 )
 
 // anewAfter is the pause before a new process goes on. The broker closes meanwhile,
@@ -57,7 +56,7 @@ func (s *successor) status(node int32) observe.Status {
 // starting is why there is no broker yet.
 func (s *successor) starting() error {
 	if member := s.member.Load(); member != nil {
-		if err := behind(member); err != nil {
+		if err := member.Behind(); err != nil {
 			return err
 		}
 		select {
@@ -67,14 +66,6 @@ func (s *successor) starting() error {
 		}
 	}
 	return errors.New("starting")
-}
-
-// behind is Server.Behind, with what to do.
-func behind(member *embedded.Node) error {
-	if err := member.Behind(); err != nil {
-		return fmt.Errorf("%w. %s", err, shard.RollbackRemedy)
-	}
-	return nil
 }
 
 // await keeps a process that is about to be replaced from ending by itself.
@@ -101,7 +92,7 @@ func (s *successor) outlast(err *error) {
 func (s *successor) takeOver(cause error) {
 	s.once.Do(func() {
 		again, after := broker.OfTheDisk(cause), anewAfter
-		if errors.Is(cause, embedded.ErrRolledBack) { // waiting mends nothing
+		if errors.Is(cause, embedded.ErrRolledBack) || errors.Is(cause, embedded.ErrDiverged) { // waiting mends nothing
 			again, after = true, time.Second
 		}
 		why := fmt.Errorf("%w: this broker reopens in %v, and retries until it succeeds", cause, after)

@@ -152,7 +152,7 @@ func TestSurvivorThatWasBehind(t *testing.T) {
 	for i := range 2 { // among themselves they are a majority of everything
 		must(t, c.RestartBroker(i))
 	}
-	(&rollbacks{t: t, ctx: ctx, c: c}).waits("thermocline shard recover --accept-loss", 0, 1)
+	(&rollbacks{t: t, ctx: ctx, c: c}).waits("on another broker, which must run first. This broker cannot reach etcd", 0, 1)
 	for i := range 2 {
 		must(t, c.Brokers[i].Kill())
 	}

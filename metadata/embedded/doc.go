@@ -42,6 +42,8 @@
 // (Config.Committed) or a running member knows to be committed, or that is known to be a copy,
 // starts only after one that is neither, and never together with another that is held back. If the leader counts on entries that it lacks,
 // etcd gives up (ErrRolledBack); the file rolled-back has the next start join as a new member.
+// If the others have gone on without entries that a member has committed (ErrDiverged), its data move
+// to member.diverged, and it joins as a new member too.
 //
 // Config.InitialCluster says where members are, also later: one that the cluster has
 // under another address (localhost, while it was alone) tells it the new one. When all

@@ -23,9 +23,9 @@ const (
 )
 
 // front holds the ports of a member with TLS. etcd itself takes any number of strangers, until
-// the process can open no file, and after one failed accept its port for members is deaf for
-// good. It takes no listener of ours either. So it listens on loopback, with TLS all the same,
-// and brokers are handed on to there. Without TLS, a front has no ports and does nothing.
+// the process can open no file, and it takes no listener of ours. So for clients it listens on
+// loopback, with TLS all the same, and brokers are handed on to there. The port for members is
+// served here (peerport.go). Without TLS, a front has no ports and does nothing.
 type front struct {
 	tls            *TLS
 	peers, clients net.Listener // or nil
@@ -40,7 +40,7 @@ type front struct {
 func openFront(t *TLS, ec *embed.Config) (_ *front, err error) {
 	f := &front{tls: t}
 	f.ctx, f.stop = context.WithCancel(context.Background())
-	if f.peers, err = f.take(&ec.ListenPeerUrls); err == nil {
+	if f.peers, err = f.takePeers(ec); err == nil {
 		f.clients, err = f.take(&ec.ListenClientUrls)
 	}
 	if err != nil {
@@ -62,7 +62,7 @@ func (f *front) take(urls *[]url.URL) (net.Listener, error) {
 // serve begins to hand brokers on to e, and returns where its clients connect; empty if nowhere.
 func (f *front) serve(e *embed.Etcd) (endpoint string) {
 	if f.peers != nil {
-		f.running.Go(func() { f.accept(f.peers, e.Peers[0].Addr()) })
+		f.servePeers(e)
 	}
 	switch {
 	case len(e.Clients) == 0:
@@ -70,12 +70,13 @@ func (f *front) serve(e *embed.Etcd) (endpoint string) {
 	case f.clients == nil:
 		return e.Clients[0].Addr().String()
 	}
-	f.running.Go(func() { f.accept(f.clients, e.Clients[0].Addr()) })
+	relay := func(outer *tlsconn.Conn) { f.relay(outer, e.Clients[0].Addr()) }
+	f.running.Go(func() { f.accept(f.clients, withHTTP2(f.tls.Server), relay) })
 	return f.clients.Addr().String()
 }
 
-func (f *front) accept(l net.Listener, etcd net.Addr) {
-	config := withHTTP2(f.tls.Server)
+// accept gives serve each connection that proves to be a broker's. serve must close it.
+func (f *front) accept(l net.Listener, config *tls.Config, serve func(*tlsconn.Conn)) {
 	for f.ctx.Err() == nil {
 		socket, err := l.Accept()
 		if err != nil {
@@ -84,8 +85,25 @@ func (f *front) accept(l net.Listener, etcd net.Addr) {
 		}
 		outer := tlsconn.Server(socket, config)
 		f.door.Enter(outer, strangersMax)
-		f.running.Go(func() { f.relay(outer, etcd) })
+		f.running.Go(func() {
+			if f.admit(outer) {
+				serve(outer)
+			}
+		})
 	}
+}
+
+// admit makes the handshake, and closes a connection that fails it.
+func (f *front) admit(outer *tlsconn.Conn) bool {
+	ctx, cancel := context.WithTimeout(f.ctx, handshakeWait)
+	defer cancel()
+
+	err := outer.HandshakeContext(ctx)
+	f.door.Leave(outer)
+	if err != nil {
+		_ = outer.Close() // a stranger has had his alert, and a broker tries again
+	}
+	return err == nil
 }
 
 // withHTTP2 also offers what gRPC insists on.
@@ -107,7 +125,7 @@ func (f *front) relay(outer *tlsconn.Conn, etcd net.Addr) {
 	defer outer.Close()
 	inner, err := f.introduce(outer, etcd)
 	if err != nil {
-		return // a stranger has had his alert, and a broker tries again
+		return // the broker tries again
 	}
 	defer inner.Close()
 	ctx, ended := context.WithCancel(f.ctx)
@@ -121,14 +139,10 @@ func (f *front) relay(outer *tlsconn.Conn, etcd net.Addr) {
 	<-ctx.Done()
 }
 
-// introduce connects to etcd for who proves to be a broker, in the protocol that he has chosen.
+// introduce connects to etcd for a broker, in the protocol that he has chosen.
 func (f *front) introduce(outer *tlsconn.Conn, etcd net.Addr) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(f.ctx, handshakeWait)
 	defer cancel()
-	err := outer.HandshakeContext(ctx)
-	if f.door.Leave(outer); err != nil {
-		return nil, err
-	}
 	socket, err := new(net.Dialer).DialContext(ctx, "tcp", etcd.String())
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -57,15 +58,35 @@ type peer struct {
 	err error
 }
 
-// String names the peer, and what is wrong where it takes connections and cannot be spoken
-// to: its certificates, most likely.
+// String names the peer, and why it cannot be reached, if so.
 func (p *peer) String() string {
-	var failed *url.Error
-	var op *net.OpError
-	if errors.As(p.err, &failed) && !failed.Timeout() && (!errors.As(failed, &op) || op.Op != "dial") {
-		return fmt.Sprintf("%s=%s (%v: all brokers need certificates of one authority, or none)", p.name, p.addr, failed.Err)
+	if why := unreachable(p.err); why != "" {
+		return fmt.Sprintf("%s=%s (%s)", p.name, p.addr, why)
 	}
 	return p.name + "=" + p.addr
+}
+
+// unreachable says why a request got no response; it is empty if there was one.
+func unreachable(err error) string {
+	var failed *url.Error
+	if !errors.As(err, &failed) {
+		return ""
+	}
+
+	var lookup *net.DNSError
+	var op *net.OpError
+	switch {
+	case errors.As(failed, &lookup):
+		return "its name does not resolve: " + lookup.Err
+	case errors.Is(failed, syscall.ECONNREFUSED):
+		return "connection refused: its broker is down, or listens elsewhere"
+	case failed.Timeout():
+		return fmt.Sprintf("no response within %v: check its machine, firewalls, DNS and the MTU", askPeer)
+	case errors.As(failed, &op) && op.Op == "dial":
+		return op.Err.Error()
+	}
+	// It takes connections and cannot be spoken to: its certificates, most likely.
+	return fmt.Sprintf("%v: all brokers need certificates of one authority, or none", failed.Err)
 }
 
 // answers tells that somebody uses the address.

@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/bbolt"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap"
@@ -58,8 +60,8 @@ func (s *Server) MemberID() string {
 	return s.etcd.Server.MemberID().String()
 }
 
-// Behind says why the member does not start, while it lacks committed entries
-// and no member that has them runs; else it is nil.
+// Behind says why the member does not start and what to do, while it lacks committed entries
+// and reaches no member that has them; else it is nil.
 func (s *Server) Behind() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -218,18 +220,27 @@ func (s *Server) committed(ctx context.Context) (index uint64) {
 		return index
 	}
 	defer func() { _ = client.Close() }() // what it was for is done
-	ctx, cancel := context.WithTimeout(ctx, statusDeadline)
-	defer cancel()
 	for _, p := range running {
 		for _, m := range p.members {
 			if at := m.endpoints(); m.Name == p.name && len(at) > 0 {
-				if status, err := client.Status(ctx, at[0]); err == nil {
-					index = max(index, status.RaftIndex)
-				}
+				index = max(index, committedAt(ctx, client, at[0]))
 			}
 		}
 	}
 	return index
+}
+
+// committedAt is the index that the member at an endpoint has committed, or 0. Each member has a
+// deadline of its own: one that has yet to elect must not use up the time of one that serves.
+func committedAt(ctx context.Context, client *clientv3.Client, endpoint string) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, statusDeadline)
+	defer cancel()
+
+	status, err := client.Status(ctx, endpoint)
+	if err != nil {
+		return 0
+	}
+	return status.RaftIndex
 }
 
 // awaitComplete holds back a member whose log ends before what is committed, as after any time
@@ -249,12 +260,6 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 		defer func() { _ = present.Close() }() // etcd takes the port
 	}
 	defer s.setBehind(nil)
-	alone := fmt.Errorf("the embedded etcd's log lacks entries that were committed (expected index %d, found %d), and no member that has them runs", committed, own)
-	if committed == Superseded {
-		alone = errors.New("the embedded etcd was formed again by `thermocline shard recover` on another broker, which does not run")
-	} else if own >= committed {
-		alone = errors.New("the embedded etcd's log is in a copy of the data directory, and no member that runs can confirm that it is complete")
-	}
 	for since, count := time.Now(), 0; ; {
 		found := s.c.look(ctx)
 		if n := len(s.running(found)); n != count {
@@ -267,7 +272,7 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 		case own >= committed && !slices.ContainsFunc(found, func(p peer) bool { return p.present == nil || p.present.Index > own }):
 			return false, nil // all are there, and none has more
 		case count == 0:
-			s.setBehind(alone)
+			s.setBehind(heldBack(own, committed, found))
 		case waited > giveWay, count == 1 && !yields && waited > steadyFor, s.othersAgree(ctx, found):
 			return true, nil
 		}
@@ -275,4 +280,39 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 			return true, err
 		}
 	}
+}
+
+// heldBack says why a member whose log ends at own does not start, and what to do. found are the other
+// members, of which none runs its cluster. A loss is only advised when all of them have answered.
+func heldBack(own, committed uint64, found []peer) error {
+	why := fmt.Sprintf("the embedded etcd's log lacks entries that were committed (expected index %d, found %d)", committed, own)
+	switch {
+	case committed == Superseded:
+		why = "the embedded etcd was formed again by `thermocline shard recover` on another broker, which must run first"
+	case own >= committed:
+		why = "the embedded etcd's log is in a copy of the data directory, and no member has confirmed that it is complete"
+	}
+
+	var silent []string
+	holder := ""
+	for _, p := range found {
+		switch {
+		case len(p.members) > 0:
+			silent = append(silent, p.String()+" (a member of another cluster responds there)")
+		case p.present == nil:
+			silent = append(silent, p.String())
+		case p.present.Index >= committed:
+			holder = p.name
+		}
+	}
+
+	switch {
+	case len(silent) > 0:
+		return fmt.Errorf("%s. This broker cannot reach %s. Start those brokers, or repair the connection to them: it then catches up by itself. "+
+			"Only if their data is lost for good, see `thermocline shard recover --help`", why, strings.Join(silent, ", "))
+	case holder != "":
+		return fmt.Errorf("%s. It starts after %s, which has the entries", why, holder)
+	}
+	return fmt.Errorf("%s. No other member has the entries, as when data directories were put back from older copies. Stop all brokers, "+
+		"run `thermocline shard recover --accept-loss` on the one with the newest directory, start it, and then the others: all that the object store has comes back", why)
 }

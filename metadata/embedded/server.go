@@ -113,6 +113,8 @@ type Server struct {
 	hasMoved bool           // for newAddresses
 	stored   *storedMembers // at the last start of etcd; nil if that had no log
 	restarts int            // for errFormerURLs
+	// diverged is closed when the etcd that runs is found to have another history than its leader.
+	diverged <-chan struct{}
 
 	stop  context.CancelFunc
 	ready chan struct{} // closed once the member serves
@@ -413,7 +415,12 @@ func (s *Server) waitForLeader(found []peer, e *embed.Etcd) {
 			return
 		}
 	}
-	s.wait("the members elect a leader: all of them can be reached")
+	if leader := e.Server.Cluster().Member(e.Server.Leader()); leader != nil {
+		s.wait("this member catches up with the leader %s, and has committed index %d. If that does not grow, check the link to it for a wrong MTU", leader.Name, e.Server.CommittedIndex())
+		return
+	}
+	s.wait("the members elect a leader: etcd responds at each member's address, and this member has heard of no leader. If that lasts, check on every broker that "+
+		"the names in etcd.initial.cluster resolve to the right machines, that %s can be reached, and that all trust the same certificate authorities", s.c.InitialCluster[s.c.Name])
 }
 
 // Client reaches the member without a socket, once it is ready. It belongs to the

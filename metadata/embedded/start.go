@@ -48,8 +48,12 @@ func (s *Server) live(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil || err == nil:
 			return err
+		case errors.Is(err, ErrDiverged) && !s.served():
+		case errors.Is(err, ErrDiverged) && s.c.GaveUp != nil:
+			s.c.GaveUp(err) // the broker has read rows of the other history
+			return err
 		case errors.Is(err, errRemoved) && !s.served(), errors.Is(err, errFormerURLs):
-		case s.memory.log || lasting(err):
+		case s.memory.log || lasting(err) || s.served():
 			return err
 		}
 		s.wait("restarting: %s", cmp.Or(forbidding(s.c.look(ctx)), err.Error()))
@@ -224,10 +228,13 @@ func (s *Server) run(ctx context.Context, ec *embed.Config) error {
 		return fmt.Errorf("etcd: the ports of member %s: %w", s.c.Name, err)
 	}
 	defer ports.close()
+	watch := s.c.watchDivergence(ec)
 	e, err := s.begin(ctx, ec)
 	if err != nil {
 		return fmt.Errorf("etcd: start member %s in %s: %w", s.c.Name, s.c.DataDir, err)
 	}
+	watch.etcd.Store(e)
+	s.diverged = watch.found
 	s.added, s.memory.log = 0, true
 	s.mu.Lock()
 	s.etcd, s.endpoint, s.client = e, ports.serve(e), v3client.New(e.Server)
@@ -249,6 +256,9 @@ func (s *Server) run(ctx context.Context, ec *embed.Config) error {
 		room.Wait()
 	}
 	s.closing = errors.Join(s.closing, s.shut(e))
+	if errors.Is(err, ErrDiverged) {
+		return cmp.Or(s.setAside(), err)
+	}
 	return err
 }
 
@@ -263,6 +273,8 @@ func (s *Server) settle(ctx context.Context, e *embed.Etcd) error {
 			return ctx.Err()
 		case <-e.Server.StopNotify():
 			return errRemoved
+		case <-s.diverged:
+			return ErrDiverged
 		case err := <-e.Err():
 			select {
 			case <-e.Server.StoppingNotify(): // its listeners fail before it has stopped
@@ -342,6 +354,8 @@ func (s *Server) ended(ctx context.Context, e *embed.Etcd) error {
 	select {
 	case <-ctx.Done():
 		return nil
+	case <-s.diverged:
+		return ErrDiverged
 	case err := <-e.Err():
 		if !closed(e.Server.StoppingNotify()) { // its listeners fail before it has stopped
 			return fmt.Errorf("etcd: member %s: %w", s.c.Name, err)

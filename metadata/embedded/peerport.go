@@ -1,0 +1,68 @@
+package embedded
+
+import (
+	"io"
+	"log"
+	"net"
+	"net/http"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.etcd.io/etcd/server/v3/embed"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/etcdhttp"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
+
+	"thermocline/wal/tlsconn"
+)
+
+// takePeers takes the port for members, and leaves etcd without one: its own TLS listener never
+// recovers from a failed accept, as when the process is out of files, and then cannot be closed.
+func (f *front) takePeers(ec *embed.Config) (net.Listener, error) {
+	if f.tls.Server == nil {
+		return nil, nil
+	}
+	public := ec.ListenPeerUrls[0].Host
+	ec.ListenPeerUrls = nil
+
+	// With etcd's own time-outs, a stream to a member that has vanished ends within seconds.
+	timeouts := transport.WithTimeout(rafthttp.ConnReadTimeout, rafthttp.ConnWriteTimeout)
+	return transport.NewListenerWithOpts(public, "http", timeouts)
+}
+
+// servePeers answers the other members with etcd's handler, until the front closes.
+func (f *front) servePeers(e *embed.Etcd) {
+	admitted := &admittedPeers{Listener: f.peers, conns: make(chan net.Conn), closed: f.ctx.Done()}
+	f.running.Go(func() {
+		f.accept(f.peers, f.tls.Server, admitted.add)
+	})
+
+	server := &http.Server{Handler: etcdhttp.NewPeerHandler(e.GetLogger(), e.Server), ErrorLog: log.New(io.Discard, "", 0)}
+	f.running.Go(func() {
+		_ = server.Serve(admitted) // it only ends with the front
+		_ = server.Close()         // which ends the connections
+	})
+}
+
+// admittedPeers is a listener whose connections have shown a broker's certificate.
+type admittedPeers struct {
+	net.Listener
+	conns  chan net.Conn
+	closed <-chan struct{}
+}
+
+func (l *admittedPeers) add(conn *tlsconn.Conn) {
+	select {
+	case l.conns <- conn:
+	case <-l.closed:
+		_ = conn.Close() // nothing was read from it
+	}
+}
+
+// Accept implements net.Listener.
+func (l *admittedPeers) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
