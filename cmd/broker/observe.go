@@ -45,7 +45,8 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 			first := b.listeners.First()
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
 		},
-		ServeKafka: func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
+		ServeKafka:  func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
+		EtcdMembers: b.etcd.members,
 	}
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas

@@ -44,6 +44,7 @@ macOS needs them first: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
 	}
 	f := cmd.Flags()
 	f.StringSliceVar(&p.hosts, "hosts", nil, "the brokers' machines, as clients and they themselves reach them")
+	f.StringSliceVar(&p.racks, "racks", nil, "the rack or zone of each host, in the same order; with three or more, any one may fail")
 	f.StringVar(&p.store, "store", "", "the object store: "+storeForms)
 	f.StringVar(&p.dataDir, "data-dir", defaultDataDir, "where each broker keeps its log")
 	f.BoolVar(&p.plaintext, "plaintext", false, "no TLS, no users: for a network on which everybody is trusted")
@@ -118,7 +119,7 @@ Open 9092 to clients; 9095, 2379 and 2380 between the brokers. When all have sta
 	fmt.Fprintf(out, ` --command-config %s
 
 The console is at https://%s; that file has the password of its user admin.
-Keep %s safe: it has the key that signs certificates. They last two years
-(thermocline certs renew --dir %[3]s).
+Keep %s safe: it has the key that signs certificates. They last two years: then run
+thermocline certs renew --dir %[3]s, and copy each broker.pem to its machine again.
 `, filepath.Join(p.dir, certs.AdminFile), net.JoinHostPort(p.hosts[0], "9644"), p.dir)
 }

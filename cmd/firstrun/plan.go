@@ -33,6 +33,7 @@ const keysFile = "store.keys"
 type plan struct {
 	dir            string
 	hosts          []string
+	racks          []string // of the hosts; may be empty
 	store, dataDir string
 	keys           remote.Keys // of the store; may be empty
 	plaintext      bool
@@ -78,6 +79,9 @@ func (p *plan) validate() error {
 	if err := checkHosts(p.hosts); err != nil {
 		return fmt.Errorf("--hosts: %w", err)
 	}
+	if err := p.checkRacks(); err != nil {
+		return err
+	}
 	entries, _ := os.ReadDir(p.dir) // what keeps it from being read will keep it from being written
 	store, err := storeurl.Parse(p.store)
 	switch {
@@ -113,8 +117,8 @@ type setting struct{ name, value string }
 func (p *plan) settings(i int, dir string) []setting {
 	replicas := min(len(p.hosts), 3)
 	var members []string
-	for n, h := range p.hosts[:replicas] {
-		members = append(members, fmt.Sprintf("%d=http://%s", n+1, net.JoinHostPort(h, "2380")))
+	for _, n := range p.etcdMembers(replicas) {
+		members = append(members, fmt.Sprintf("%d=http://%s", n+1, net.JoinHostPort(p.hosts[n], "2380")))
 	}
 	protocol, secured := "SASL_SSL", []setting{{"certs.dir", dir}, {"super.users", "User:admin"}, {"http.listener", "0.0.0.0:9644"}}
 	if p.plaintext {
@@ -134,6 +138,9 @@ func (p *plan) settings(i int, dir string) []setting {
 		{"shard.replicas", strconv.Itoa(replicas)},
 		{"etcd.initial.cluster", strings.Join(members, ",")},
 	}, secured...)
+	if len(p.racks) > 0 {
+		all = append(all, setting{"broker.rack", p.racks[i]})
+	}
 	if onOneMachine(p.hosts) {
 		return p.trialSettings(i, protocol, all)
 	}

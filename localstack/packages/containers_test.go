@@ -82,7 +82,7 @@ func TestChartSchemas(t *testing.T) {
 	chart, rendered := made(t, "*.tgz"), filepath.Join(t.TempDir(), "all.yaml")
 	for version, values := range map[string]string{
 		"1.33": "spreadBy=,networkPolicy=false",
-		"1.36": "brokers=5,certsSecret=c,store.secret=s,volume.storageClass=fast,podAnnotations.a=b,tolerations[0].key=k,image.pullSecrets[0].name=p",
+		"1.36": "brokers=5,rackLabel=topology.kubernetes.io/zone,certsSecret=c,store.secret=s,volume.storageClass=fast,podAnnotations.a=b,tolerations[0].key=k,image.pullSecrets[0].name=p",
 	} {
 		set := "--set=store.url=" + storeURL + "," + values
 		run(t, "helm", "lint", "--strict", chart, set)

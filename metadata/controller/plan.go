@@ -68,8 +68,8 @@ type Step struct {
 type Goal struct {
 	// Leaving are the brokers that are to have nothing, each with the reason.
 	Leaving map[metadata.BrokerID]string
-	// Even asks for ShardsPerBroker shards for each of the other brokers, and for equal shares
-	// of replicas and load.
+	// Even asks for ShardsPerBroker shards for each of the other brokers, for each shard to be
+	// spread over the racks, and for equal shares of replicas and load.
 	Even            bool
 	ShardsPerBroker int
 }
@@ -96,7 +96,7 @@ func Plan(c *metadata.Cluster, g Goal) ([]Step, []*metadata.Shard) {
 	}
 	if g.Even && len(c.Shards) > 0 && len(p.active) >= c.FewestReplicas() {
 		p.addShards()
-		for p.evenReplicas() || p.evenLeaders() {
+		for p.spreadOverRacks() || p.evenReplicas() || p.evenLeaders() {
 		}
 	}
 	return p.steps, p.shards

@@ -4,10 +4,11 @@
 // Three brokers that are not drained make three members. With fewer, one member is kept rather
 // than two, which would stop with either; but three never become two. A member that runs is
 // removed only after its replacement has a vote. One that is away is removed first, since a fourth
-// vote would raise the majority to three.
+// vote would raise the majority to three. Where brokers have racks, members are kept in different ones.
 package membership
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -97,24 +98,26 @@ func (s State) next() Step {
 	switch {
 	case len(leaving) > 0 && (len(s.Members) > target || wanted && !s.Cluster.Alive(leaving[0].Broker)):
 		return s.remove(leaving[0])
-	case len(s.Members) > Size: // a drain was cancelled, or two have joined at once
+	case len(s.Members) > Size: // one has joined for its rack, a drain was cancelled, or two have joined at once
 		return s.remove(s.filter(func(Member) bool { return true })[0])
 	case wanted:
 		return Step{Join: candidates}
 	case len(leaving) > 0:
 		return Step{Blocked: "no other broker can take its place: start one more, which does so by itself"}
+	case len(s.Members) == Size:
+		return Step{Join: s.inUnusedRacks(candidates)}
 	}
 	return Step{}
 }
 
 // filter returns the members that match, in the order in which they would be removed: those that
-// are away first, then from the highest broker id down.
+// are away first, then those that share a rack, then from the highest broker id down.
 func (s State) filter(match func(Member) bool) []Member {
 	list := slices.DeleteFunc(slices.Clone(s.Members), func(m Member) bool { return !match(m) })
 	slices.SortFunc(list, func(a, b Member) int {
 		switch aliveA, aliveB := s.Cluster.Alive(a.Broker), s.Cluster.Alive(b.Broker); {
 		case aliveA == aliveB:
-			return int(b.Broker) - int(a.Broker)
+			return cmp.Or(s.inRackOf(b.Broker)-s.inRackOf(a.Broker), int(b.Broker)-int(a.Broker))
 		case aliveA:
 			return 1
 		}
@@ -132,8 +135,8 @@ func (s State) remove(member Member) Step {
 	return Step{Remove: &member}
 }
 
-// candidates are the brokers that could become members. Brokers on one host may have been given
-// the same port, of which only one can make use.
+// candidates are the brokers that could become members, those in racks with the fewest members first.
+// Brokers on one host may have been given the same port, of which only one can make use.
 func (s State) candidates() (ids []metadata.BrokerID) {
 	var taken []string
 	for _, m := range s.Members {
@@ -147,6 +150,7 @@ func (s State) candidates() (ids []metadata.BrokerID) {
 			ids, taken = append(ids, b.ID), append(taken, b.EtcdAddr)
 		}
 	}
+	slices.SortStableFunc(ids, func(a, b metadata.BrokerID) int { return s.inRackOf(a) - s.inRackOf(b) })
 	return ids
 }
 

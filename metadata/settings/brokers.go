@@ -79,7 +79,7 @@ const (
 var ofBrokersAlone = []Setting{
 	integer("broker.id", "-1", -1, "The broker's number; the same as node.id.").derived(),
 	integer("node.id", "-1", -1, "This broker's number, unique in the cluster: 0 or more. Required."),
-	text("broker.rack", "", "The broker's rack or zone; consumers with the same client.rack read from it.").null(),
+	text("broker.rack", "", "The broker's rack or zone. Replicas and members of the embedded etcd are spread over racks; consumers with the same client.rack read from it.").null(),
 	list("process.roles", "broker,controller", "What the process does: every broker may become controller.").derived(),
 	list("listeners", "PLAINTEXT://:9092", "Where Kafka clients connect: NAME://host:port, comma-separated. A name is PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL, or one of listener.security.protocol.map.").here("PLAINTEXT://0.0.0.0:9092"),
 	list("advertised.listeners", "", "What the clients of each listener are told to connect to. For one that is left out: its own address, with this machine's host name in place of 0.0.0.0.").null(),

@@ -9,6 +9,7 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
+	"thermocline/metadata/membership"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -35,6 +36,8 @@ type Cluster struct {
 	Transfers  List[Transfer] `json:"transfers"`
 	Store      Store          `json:"store"`
 	Restore    Restore        `json:"restore"`
+
+	etcdMembers []membership.Member // none where etcd is the operator's
 }
 
 // The states of a broker.
@@ -216,6 +219,9 @@ func (s *Station) Cluster() *Cluster {
 		c.countPartitions(s.o.View.Topics())
 		if s.o.Kept != nil {
 			c.judgeKept(s.o.Kept())
+		}
+		if s.o.EtcdMembers != nil {
+			c.etcdMembers = s.o.EtcdMembers()
 		}
 		c.judge(s.o.ShardReplicas)
 		c.Asked, c.At = s.o.Self, time.Now().UnixMilli()

@@ -59,6 +59,7 @@ func (c *Cluster) judge(copies int) {
 	for i := range c.Brokers {
 		c.judgeBroker(&c.Brokers[i])
 	}
+	c.judgeRacks()
 	c.judgeMoves()
 	order := []string{Critical, Warning, Notice}
 	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return slices.Index(order, a.Level) - slices.Index(order, b.Level) })

@@ -13,6 +13,7 @@ import (
 	"thermocline/ingest/upkeep"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
+	"thermocline/metadata/membership"
 	"thermocline/tiering/object"
 	"thermocline/tiering/schemalog"
 	"thermocline/wal/transport"
@@ -43,6 +44,8 @@ type Options struct {
 	Retired func(metadata.BrokerID) bool
 	// Kept, if set, names the topics from before retention that keep all their records; empty if there are none.
 	Kept func() string
+	// EtcdMembers, if set, lists the members of the embedded etcd.
+	EtcdMembers func() []membership.Member
 	// ShardReplicas is how many replicas a shard should have; 0 on a reader, which cannot know.
 	ShardReplicas int
 	// Dir keeps the history of lags over a restart; empty: nothing does.

@@ -5,7 +5,7 @@ image:
   tag: ""
   pullSecrets: []
 
-# The first three hold the metadata. Before you lower this number, empty the brokers
+# Three of them hold the metadata. Before you lower this number, empty the brokers
 # that go: thermocline broker drain.
 brokers: 3
 
@@ -42,6 +42,11 @@ resources:
 # No two brokers get nodes with the same value of this label. Empty, for trials: they may,
 # and one failure may take all replicas.
 spreadBy: kubernetes.io/hostname
+
+# A label of nodes that Kubernetes also puts on their pods, such as topology.kubernetes.io/zone from
+# Kubernetes 1.35 on. Brokers are spread evenly over its values, and each has its value as broker.rack.
+# Empty: no racks.
+rackLabel: ""
 
 # Keeps everybody but the brokers away from replication and etcd.
 networkPolicy: true

@@ -33,6 +33,14 @@ spec:
               labelSelector:
                 matchLabels: {{ include "thermocline.labels" $ }}
       {{- end }}
+      {{- with .Values.rackLabel }}
+      topologySpreadConstraints:
+        - topologyKey: {{ quote . }}
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {{ include "thermocline.labels" $ }}
+      {{- end }}
       securityContext:
         runAsNonRoot: true
         fsGroup: 10001
@@ -52,6 +60,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NUMBER
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            {{- with .Values.rackLabel }}
+            - name: THERMOCLINE_BROKER_RACK
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}
+            {{- end }}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
