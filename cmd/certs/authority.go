@@ -19,6 +19,8 @@ const (
 	authorityValidity = 20 * 365 * 24 * time.Hour
 	// clocksDiffer is how long before its making a certificate begins.
 	clocksDiffer = 24 * time.Hour
+	// authorityName begins the common name of every Authority.
+	authorityName = "Thermocline authority "
 )
 
 // Authority is a private certificate authority, for one cluster. Its keys are ECDSA P-256,
@@ -33,7 +35,7 @@ func NewAuthority() (*Authority, error) {
 	a := &Authority{}
 	var err error
 	a.certificate, a.key, err = a.sign(&x509.Certificate{
-		Subject: pkix.Name{CommonName: "Thermocline authority " + rand.Text()[:8]},
+		Subject: pkix.Name{CommonName: authorityName + rand.Text()[:8]},
 		IsCA:    true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}, authorityValidity)
 	return a, err

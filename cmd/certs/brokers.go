@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -24,6 +25,9 @@ type brokerIdentity struct {
 	rules rules
 	// pair and roots have the material in use, for etcd, which reads files alone.
 	pair, roots memoryFile
+	// atStart has the authorities that an embedded etcd has read. It is nil where etcd is the
+	// operator's, and for a lone broker, which nobody can lock out.
+	atStart *material
 }
 
 func (k *Keeper) openBroker(c *config.Config) (err error) {
@@ -40,12 +44,16 @@ func (k *Keeper) openBroker(c *config.Config) (err error) {
 		if len(b.names) == 0 { // at the start
 			b.names = defaultNames(c, m.pair.Leaf)
 		}
-		return b.take(m)
+		return b.take(c, m)
 	})
 	if err != nil {
 		return fmt.Errorf("the broker's certificate (ssl.keystore.*, ssl.truststore.*): %w", err)
 	}
-	return checkMember(c, b.now.Load().pair.Leaf)
+	alone := len(memberHosts(c)) <= 1 && c.ClusterBrokers == 1
+	if len(c.EtcdEndpoints) == 0 && !alone {
+		b.atStart = b.now.Load()
+	}
+	return nil
 }
 
 // memberHosts are the hosts of the embedded etcd's members, by node.id.
@@ -99,12 +107,15 @@ func (m *material) brokerRoots() []*x509.Certificate {
 
 // take refuses material with which the others would refuse this broker, and hands the rest to
 // etcd.
-func (b *brokerIdentity) take(m *material) error {
+func (b *brokerIdentity) take(c *config.Config, m *material) error {
 	for _, as := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		if err := b.verify(m, m.own, as); err != nil {
 			return fmt.Errorf("other brokers would refuse it: %w. It must be of a trusted authority, for serverAuth and clientAuth; "+
 				"a certificate for clients only goes under listener.name.NAME.ssl.keystore.location", err)
 		}
+	}
+	if err := cmp.Or(checkMember(c, m.pair.Leaf), b.checkAuthority(m)); err != nil {
+		return err
 	}
 	key, err := keyPEM(m.pair.PrivateKey)
 	if err != nil {

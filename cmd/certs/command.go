@@ -26,7 +26,7 @@ All is kept in one directory; its ca.key signs, and belongs on no broker.`,
 		}
 		return nil
 	}
-	cmd.AddCommand(o.initCommand(), &cobra.Command{
+	cmd.AddCommand(o.initCommand(), o.authorityCommand(), &cobra.Command{
 		Use: "broker HOST…", Short: "Make the directory of another broker, or one with other names",
 		Example: "  thermocline certs broker b4.example+10.0.0.4",
 		RunE:    o.each("host", (*Directory).AddBroker),
@@ -35,7 +35,7 @@ All is kept in one directory; its ca.key signs, and belongs on no broker.`,
 		Example: "  thermocline certs client billing\n  thermocline topic list --tls-ca certs/ca.pem --tls-cert certs/clients/billing.pem",
 		RunE:    o.each("client", (*Directory).AddClient),
 	}, &cobra.Command{
-		Use: "renew", Short: "Renew all certificates; brokers reload theirs without a restart",
+		Use: "renew", Short: "Renew all certificates; copy them to the brokers, which reload them without a restart",
 		Args: cobra.NoArgs, RunE: o.renew,
 	})
 	return cmd

@@ -2,6 +2,7 @@ package certs
 
 import (
 	"crypto/rand"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,8 +16,9 @@ import (
 
 // Directory keeps an Authority, and what it has signed:
 //
-//	ca.pem            the authority's certificate, for everybody
+//	ca.pem            the authority's certificate, for everybody; two while it changes
 //	ca.key            its key, for no broker and no client
+//	ca.next.key       while the authority changes, the key of the one that does not sign yet
 //	admin.properties  how the first administrator connects, in the form of Kafka's clients
 //	brokers/HOST/     one broker's certs.dir: broker.pem, ca.pem, and for the first
 //	                  brokers admin.password
@@ -26,6 +28,8 @@ type Directory struct {
 	// Validity is that of the certificates that are made.
 	Validity  time.Duration
 	authority *Authority
+	// other is the next or the former authority while that changes, else nil. It is trusted too.
+	other *x509.Certificate
 }
 
 const (
@@ -52,7 +56,7 @@ func Init(path string, validity time.Duration, hosts ...string) (*Directory, err
 	if err != nil {
 		return nil, err
 	}
-	d, password := &Directory{path, validity, a}, rand.Text()
+	d, password := &Directory{Path: path, Validity: validity, authority: a}, rand.Text()
 	for _, host := range hosts {
 		dir, err := d.AddBroker(host)
 		if err == nil {
@@ -62,7 +66,7 @@ func Init(path string, validity time.Duration, hosts ...string) (*Directory, err
 			return nil, err
 		}
 	}
-	admin := fmt.Appendf(nil, adminProperties, password, strings.ReplaceAll(strings.TrimSpace(string(a.Certificate())), "\n", "\\n\\\n  "))
+	admin := fmt.Appendf(nil, adminProperties, password, asProperty(a.Certificate()))
 	return d, errors.Join(
 		write(filepath.Join(path, AdminFile), admin, secret),
 		write(filepath.Join(path, authorityKeyFile), key, secret),
@@ -80,11 +84,43 @@ ssl.truststore.certificates=%s
 
 // OpenDirectory goes on with what Init has made.
 func OpenDirectory(path string, validity time.Duration) (*Directory, error) {
-	m, err := Source{Key: filepath.Join(path, authorityKeyFile), Chain: filepath.Join(path, config.AuthorityFile)}.load()
-	if err != nil {
+	d := &Directory{Path: path, Validity: validity}
+	if err := d.readAuthorities(); err != nil {
 		return nil, fmt.Errorf("expected the authority that thermocline init or certs init has made (name its directory with --dir): %w", err)
 	}
-	return &Directory{path, validity, &Authority{m.pair.Leaf, m.pair.PrivateKey}}, nil
+	return d, nil
+}
+
+// readAuthorities finds the certificate in ca.pem that ca.key belongs to, and the other one of a change.
+func (d *Directory) readAuthorities() error {
+	source := Source{Key: filepath.Join(d.Path, authorityKeyFile), Chain: filepath.Join(d.Path, config.AuthorityFile)}
+	files, err := source.read()
+	if err != nil {
+		return err
+	}
+
+	m, err := source.parse(files)
+	if all, _ := certificates(files.chain); err != nil && len(all) == 2 { // after a switch the second one signs
+		files.chain = string(certificatesPEM(all[1], all[0]))
+		m, err = source.parse(files)
+	}
+	if err != nil {
+		return err
+	}
+
+	d.authority = &Authority{m.pair.Leaf, m.pair.PrivateKey}
+	if len(m.own) == 2 && madeHere(m.own[1]) {
+		d.other = m.own[1]
+	}
+	return nil
+}
+
+// trusted are the authorities that brokers and clients are to trust.
+func (d *Directory) trusted() []*x509.Certificate {
+	if d.other == nil {
+		return []*x509.Certificate{d.authority.certificate}
+	}
+	return []*x509.Certificate{d.authority.certificate, d.other}
 }
 
 // BrokerDir is the certs.dir of a host's broker.
@@ -101,7 +137,7 @@ func (d *Directory) AddBroker(host string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return dir, errors.Join(write(filepath.Join(dir, config.AuthorityFile), d.authority.Certificate(), public), write(filepath.Join(dir, config.BrokerFile), pair, secret))
+	return dir, errors.Join(write(filepath.Join(dir, config.AuthorityFile), certificatesPEM(d.trusted()...), public), write(filepath.Join(dir, config.BrokerFile), pair, secret))
 }
 
 // AddClient makes a client's file, and returns it.
@@ -120,17 +156,24 @@ func (d *Directory) AddClient(name string) (string, error) {
 // Renew gives each broker and client a new key and certificate with the names of the old
 // one, and returns their files.
 func (d *Directory) Renew() (files []string, _ error) {
+	for _, file := range d.issued() {
+		if err := d.renew(file); err != nil {
+			return files, err
+		}
+		files = append(files, file)
+	}
+	return files, nil
+}
+
+// issued lists the files of the brokers' and clients' certificates.
+func (d *Directory) issued() (files []string) {
 	for _, pattern := range []string{"brokers/*/" + config.BrokerFile, "clients/*.pem"} {
 		found, _ := fs.Glob(os.DirFS(d.Path), pattern) // which is well formed
 		for _, name := range found {
-			file := filepath.Join(d.Path, name)
-			if err := d.renew(file); err != nil {
-				return files, err
-			}
-			files = append(files, file)
+			files = append(files, filepath.Join(d.Path, name))
 		}
 	}
-	return files, nil
+	return files
 }
 
 func (d *Directory) renew(file string) error {
@@ -138,7 +181,8 @@ func (d *Directory) renew(file string) error {
 	if err != nil {
 		return err
 	}
-	if err := old.pair.Leaf.CheckSignatureFrom(d.authority.certificate); err != nil {
+	ofOther := d.other != nil && old.pair.Leaf.CheckSignatureFrom(d.other) == nil
+	if err := old.pair.Leaf.CheckSignatureFrom(d.authority.certificate); err != nil && !ofOther {
 		return fmt.Errorf("%s was not issued by this authority: move it away: %w", file, err)
 	}
 	pair, err := d.authority.issue(old.pair.Leaf, d.Validity)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -45,7 +46,7 @@ type followed struct {
 	adopt  func(*material) error // if set, has the last word on new material
 	now    atomic.Pointer[material]
 	// trouble is why what the files have now is not in use.
-	trouble atomic.Pointer[string]
+	trouble atomic.Pointer[error]
 }
 
 // Open reads all certificates that a broker's settings name, and checks that they are fit for
@@ -152,7 +153,7 @@ func (k *Keeper) look() {
 	for _, f := range k.all {
 		changed, err := f.reload()
 		if err != nil {
-			f.trouble.Store(new(err.Error()))
+			f.trouble.Store(&err)
 			continue
 		}
 		if f.trouble.Store(nil); changed {
@@ -205,9 +206,16 @@ func (k *Keeper) Remarks() (all []string) {
 		}
 	}
 	for _, f := range k.all {
-		if why := f.trouble.Load(); why != nil {
-			all = append(all, fmt.Sprintf("the previous certificates (%s) stay in use, and the next start would fail: %s", f.use, *why))
+		switch why := f.trouble.Load(); {
+		case why == nil:
+		case errors.Is(*why, errNeedsRestart):
+			all = append(all, fmt.Sprintf("the previous certificates (%s) stay in use: %v", f.use, *why))
+		default:
+			all = append(all, fmt.Sprintf("the previous certificates (%s) stay in use, and the next start would fail: %v", f.use, *why))
 		}
+	}
+	if k.broker != nil && k.broker.awaitsRestart() {
+		all = append(all, "a new certificate authority is trusted, and the embedded etcd reads it only at the start: restart this broker, while all others run, before the certificates are switched")
 	}
 	return all
 }
