@@ -3,6 +3,7 @@ package embedded
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -74,19 +75,19 @@ func (d *divergence) Sync() error { return nil }
 
 // setAside moves the data of a diverged member that has stopped out of the way, so that it joins as
 // a new one. They are kept, since no other member has their last changes.
-func (s *Server) setAside() error {
-	kept := filepath.Join(s.c.DataDir, divergedDir)
+func (m *memory) setAside(log *slog.Logger) error {
+	kept := filepath.Join(m.dir, divergedDir)
 	if err := os.RemoveAll(kept); err != nil {
 		return fmt.Errorf("etcd: %w", err)
 	}
-	if err := os.Rename(filepath.Join(s.c.DataDir, dataDir), kept); err != nil {
+	if err := os.Rename(filepath.Join(m.dir, dataDir), kept); err != nil {
 		return fmt.Errorf("etcd: %w", err)
 	}
-	if err := s.memory.forget(); err != nil {
+	if err := m.forget(); err != nil {
 		return fmt.Errorf("etcd: %w", err)
 	}
 
-	s.c.Logger.Error("etcd: this member rejoins as a new one. Check the latest changes of topics, users and settings, and repeat those that are missing",
+	log.Error("etcd: this member rejoins as a new one. Check the latest changes of topics, users and settings, and repeat those that are missing",
 		"cause", ErrDiverged, "former_data", kept)
 	return nil
 }

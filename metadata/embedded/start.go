@@ -257,7 +257,7 @@ func (s *Server) run(ctx context.Context, ec *embed.Config) error {
 	}
 	s.closing = errors.Join(s.closing, s.shut(e))
 	if errors.Is(err, ErrDiverged) {
-		return cmp.Or(s.setAside(), err)
+		return cmp.Or(s.memory.setAside(s.c.Logger), err)
 	}
 	return err
 }
