@@ -3,8 +3,8 @@ package tables
 import (
 	"context"
 	"log/slog"
+	"runtime"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"thermocline/metadata"
@@ -25,44 +25,53 @@ func (p *people) maintained() *Tables {
 		Bucket: p.Bucket, Log: p.log, View: view, TempDir: p.tempDir, ErasureDeadline: p.deadline,
 		Leads: func(metadata.ShardID) bool { return true }, Logger: slog.New(slog.DiscardHandler),
 	})
-	all.writer.pace = p.pace
+	all.writer.pace, all.writer.now = p.pace, p.now
 	return all
 }
 
-// visitDue makes the visits that Run would, a few times over. It needs the clock of synctest.
+// visitDue makes the visits that Run would, a few times over. It cannot use synctest: the compressor's
+// pool would carry its channels from one test into the next.
 func (p *people) visitDue(all *Tables) {
 	for range 3 {
 		for _, one := range all.due([]*metadata.Topic{p.topic}) {
 			all.visit(p.Context(), one)
+
+			all.mu.Lock()
+			one.due = time.Time{}
+			all.mu.Unlock()
 		}
-		<-time.After(commitEvery)
-		synctest.Wait()
+		p.clock = p.clock.Add(commitEvery)
 	}
 }
 
 func TestReclaimWaitsWhileAnotherTableHasItsTurn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newPeople(t, 24*time.Hour)
-		all := p.maintained()
-		p.visitDue(all)
-		p.compact()
+	p := newPeople(t, 24*time.Hour)
+	all := p.maintained()
+	p.visitDue(all)
+	p.compact()
 
-		other := &progress{}
-		all.writer.passing.Store(other)
-		returned := make(chan error, 1)
-		go func() { returned <- all.Reclaim(t.Context(), 1) }()
-		p.visitDue(all)
-		if len(returned) > 0 {
-			t.Fatalf("Reclaim has returned %v while the table has %s", <-returned, p.values())
-		}
+	other := &progress{}
+	all.writer.passing.Store(other)
+	one := all.tables[p.topic.ID]
+	returned := make(chan error, 1)
+	go func() { returned <- all.Reclaim(t.Context(), 1) }()
+	for asked := false; !asked && len(returned) == 0; runtime.Gosched() {
+		all.mu.Lock()
+		asked = one.reclaims > 0
+		all.mu.Unlock()
+	}
 
-		all.writer.endPass(other)
-		p.visitDue(all)
-		if len(returned) == 0 || p.values() != "first second tombstone" {
-			t.Fatalf("Reclaim has returned: %v; the table has %s", len(returned) > 0, p.values())
-		}
-		must(t, <-returned)
-	})
+	p.visitDue(all)
+	if done, err := all.reclaimed(map[*table]int{one: 1}); done || err != nil || len(returned) > 0 {
+		t.Fatalf("the request is served (%v) while the table has %s", err, p.values())
+	}
+
+	all.writer.endPass(other)
+	p.visitDue(all)
+	if p.values() != "first second tombstone" {
+		t.Fatalf("the table has %s", p.values())
+	}
+	must(t, <-returned)
 }
 
 // leaderlessLog is a log whose one partition has no leader that responds.
@@ -71,30 +80,28 @@ type leaderlessLog struct{ Log }
 func (leaderlessLog) Look(context.Context, *metadata.Topic, []int64) []*Bounds { return []*Bounds{nil} }
 
 func TestTheErasureAgeIsZeroOnlyIfAllIsKnownToBeErased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := newPeople(t, 24*time.Hour)
-		all := p.maintained()
-		expect := func(when string, zero bool) {
-			t.Helper()
-			if age := all.ErasureAge(1); (age == 0) != zero {
-				t.Errorf("%s the age is %v", when, age)
-			}
+	p := newPeople(t, 24*time.Hour)
+	all := p.maintained()
+	expect := func(when string, zero bool) {
+		t.Helper()
+		if age := all.ErasureAge(1); (age == 0) != zero {
+			t.Errorf("%s the age is %v", when, age)
 		}
+	}
 
-		expect("before the first visit", false)
-		p.visitDue(all)
-		expect("with nothing to erase", true)
+	expect("before the first visit", false)
+	p.visitDue(all)
+	expect("with nothing to erase", true)
 
-		all.writer.log = leaderlessLog{p.log}
-		p.compact()
-		p.visitDue(all)
-		expect("while visits fail", false)
+	all.writer.log = leaderlessLog{p.log}
+	p.compact()
+	p.visitDue(all)
+	expect("while visits fail", false)
 
-		all.writer.log = p.log
-		p.visitDue(all)
-		expect("while an erased value waits", false)
-		if age := all.ErasureAge(2); age != 0 {
-			t.Errorf("the age of another shard is %v", age)
-		}
-	})
+	all.writer.log = p.log
+	p.visitDue(all)
+	expect("while an erased value waits", false)
+	if age := all.ErasureAge(2); age != 0 {
+		t.Errorf("the age of another shard is %v", age)
+	}
 }
