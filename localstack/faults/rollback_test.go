@@ -157,6 +157,9 @@ func TestRolledBackDirectories(t *testing.T) {
 			x.unmarked = false
 			x.snapshot(0, 1)
 			x.produce()
+			// Else the two could still commit a change of leader, which no log would have afterwards.
+			must(t, c.Brokers[0].Pause())
+			must(t, c.Brokers[1].Pause())
 			x.kill(2)
 			x.rollBack(0, 1)
 			x.waits("thermocline shard recover", 0, 1)
