@@ -116,6 +116,8 @@ type Options struct {
 	Cluster string
 	// Lender returns a manifest of a shard that partitions have left, all of whose objects are there.
 	Lender func(ctx context.Context, shard uint32) (*format.Manifest, error)
+	// Missing, if set, is told the key of an object that was not found, without the cluster's prefix. It must not block.
+	Missing func(key string)
 	// DataBytes bounds the data cache with everything under way
 	// (cold.cache.bytes), BlockBytes the index blocks, DirectoryBytes the
 	// level-0 directories.

@@ -2,6 +2,7 @@ package index
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"golang.org/x/sync/semaphore"
@@ -43,6 +44,9 @@ func (s *scope) spawn(fn func()) bool {
 }
 
 func (s *scope) fail(key string, at int64, p []byte, err error) error {
+	if s.o.Missing != nil && errors.Is(err, object.ErrNotFound) {
+		s.o.Missing(key)
+	}
 	return &ObjectError{Key: format.ObjectKey(s.o.Cluster, key), At: at, Bytes: len(p), Err: err}
 }
 

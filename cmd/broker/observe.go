@@ -46,7 +46,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
 		},
 		ServeKafka:  func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
-		EtcdMembers: b.etcd.members,
+		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(),
 	}
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas

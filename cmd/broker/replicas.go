@@ -32,7 +32,7 @@ import (
 
 // duties are what runs while a shard is led here, anew in each term.
 func (b *Broker) duties() []replica.Duty {
-	return []replica.Duty{
+	duties := []replica.Duty{
 		b.reconcile,
 		replica.Hint(b.view, b.store, b.id),
 		replica.TellLoad(b.view, b.store),
@@ -46,6 +46,10 @@ func (b *Broker) duties() []replica.Duty {
 		b.upkeep.Collect,
 		b.upkeep.ScrubNowAndThen,
 	}
+	if b.ownStore() { // it lacks what other leaders have uploaded
+		return duties
+	}
+	return append(duties, b.upkeep.WatchStore)
 }
 
 // reconcile brings a shard's state in line with the topic rows and the settings.
@@ -65,6 +69,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 	b.reader = index.NewReader(b.cold, index.Options{
 		Cluster: clusterID, DataBytes: int64(b.cfg.ColdCacheBytes), ReadAheadMax: int64(b.cfg.ColdReadAhead),
 		Connections: b.cfg.ColdConns, Lender: b.newest.Manifest, Logger: b.log,
+		Missing: func(key string) { b.upkeep.NoteMissing(key) },
 	})
 	var disk vfs.FS // a reader has none
 	var recovered map[wal.ShardID]*wal.RecoveredShard

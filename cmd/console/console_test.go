@@ -22,7 +22,7 @@ func TestCommandsSayWhatIsWrong(t *testing.T) {
 	}{
 		{ScrubCommand, 200, scrubbed, []string{"lost.seg"}, []string{"1 damaged object found", "shard 7 was not checked completely: nobody leads it"}},
 		{ScrubCommand, 403, `{"error": "for administrators"}`, nil, []string{"for administrators"}},
-		{StatusCommand, 200, cluster, []string{"checkpoint 31, written 90 s ago", "b2:9092", "away", "4711 bytes, 12 s"}, []string{"Nobody leads shard 7"}},
+		{StatusCommand, 200, cluster, []string{"checkpoint 31, written 90 s ago", "b2:9092", "down", "4711 bytes, 12 s"}, []string{"Nobody leads shard 7"}},
 		{StatusCommand, 401, `{}`, nil, []string{"--user"}},
 		{StatusCommand, 400, "Client sent an HTTP request to an HTTPS server.", nil, []string{"--tls-ca"}},
 		{StatusCommand, 404, "not found", nil, []string{"unlike a broker of this version", "no broker responds at 127.0.0.1:1"}},

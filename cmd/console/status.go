@@ -82,7 +82,11 @@ func printBrokers(out io.Writer, c *survey.Cluster) error {
 		if b.Log != nil {
 			figures = fmt.Sprintf("%s/s\t%s/s\t%s\t%d %% full", megabytes(b.Flow.In), megabytes(b.Flow.Out), p99(b.Flow), 100*b.Log.Used/max(b.Log.Max, 1))
 		}
-		fmt.Fprintf(t, "%d\t%s\t%s\t%s\n", b.ID, b.Address, b.State, figures)
+		state := b.State
+		if state == survey.Away { // the findings' word; JSON keeps its value
+			state = "down"
+		}
+		fmt.Fprintf(t, "%d\t%s\t%s\t%s\n", b.ID, b.Address, state, figures)
 	}
 	return t.Flush()
 }

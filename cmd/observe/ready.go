@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -63,14 +64,28 @@ func (b *Broker) Ready() error {
 
 // unreachable names the brokers that this one cannot connect to, and why.
 func (b *Broker) unreachable() (reasons []error) {
+	failures := b.linkFailures()
+	for _, other := range slices.Sorted(maps.Keys(failures)) {
+		reasons = append(reasons, fmt.Errorf("broker %d: it cannot connect to broker %d: %s", b.ID, other, failures[other]))
+	}
+	return reasons
+}
+
+// linkFailures says, by broker, why the last attempt to connect has failed.
+func (b *Broker) linkFailures() map[metadata.BrokerID]string {
+	if b.Peers == nil {
+		return nil
+	}
+
+	failures := map[metadata.BrokerID]string{}
 	for _, peer := range b.Peers.Stats().Peers {
 		for _, other := range b.View.Cluster().Brokers {
 			if peer.Failure != "" && uint64(other.Replica) == peer.Replica {
-				reasons = append(reasons, fmt.Errorf("broker %d: it cannot connect to broker %d: %s", b.ID, other.ID, peer.Failure))
+				failures[other.ID] = peer.Failure
 			}
 		}
 	}
-	return reasons
+	return failures
 }
 
 // gains tells that a shard's replica is moving here, or that it is to get one more while this broker
@@ -154,8 +169,12 @@ func (b *Broker) Remarks() []string {
 		}
 	}
 	if longest := b.Store.Sealing.Blocked(); longest > sayWithout {
-		out = append(out, fmt.Sprintf("broker %d: nothing has been uploaded to the object store for %v: records are kept in the log, until it is full (time to full: %v)",
-			b.ID, longest.Round(time.Second), b.Disk.Headroom.Forecast().TimeToFull.Round(time.Second)))
+		remark := fmt.Sprintf("broker %d: nothing has been uploaded to the object store for %v: records are kept in the log, until it is full (time to full: %v)",
+			b.ID, longest.Round(time.Second), b.Disk.Headroom.Forecast().TimeToFull.Round(time.Second))
+		if why := b.Store.Uploads.Failure(); why != nil {
+			remark += "; the last upload: " + strings.ReplaceAll(why.Error(), "\n", "; ")
+		}
+		out = append(out, remark)
 	}
 	if age := b.View.Health().Stale(time.Now()); age > 0 {
 		out = append(out, fmt.Sprintf("broker %d: the metadata store has not responded for %v: no topic can be created or changed", b.ID, age))

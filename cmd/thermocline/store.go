@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/config"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 	"thermocline/tiering/object/trial"
@@ -29,8 +30,9 @@ func storeCommand() *cobra.Command {
 func storeCheck() *cobra.Command {
 	var o cli.Output
 	var within, each time.Duration
+	var file string
 	cmd := &cobra.Command{
-		Use:   "check URL",
+		Use:   "check [URL]",
 		Short: "Try everything that Thermocline needs of an object store, and measure it",
 		Long: `Try everything that Thermocline needs of an object store: ranged GETs, LIST in
 pages, DELETE of many objects, multipart uploads, checksums, create-only PUTs,
@@ -39,7 +41,8 @@ second go up and down. What is missing is named, with what it means for you,
 and so are the bucket's versioning, object lock, lifecycle rules and quota.
 
 URL is what a broker's store.url will be; credentials come from the environment,
-as a broker's do. The check writes up to 300 MB below a prefix of its own and
+as a broker's do. With --config it checks the store of that broker, with its keys.
+The check writes up to 300 MB below a prefix of its own and
 deletes them: it can be run beside a cluster that uses the store, and then takes
 speed from it.
 
@@ -47,7 +50,15 @@ The exit code is 0 if Thermocline can use the store.`,
 		Example: `  thermocline store check 's3://events/prod?region=eu-west-1'
   thermocline store check minio://minio.example:9000/thermocline
   thermocline store check 's3://events?endpoint=https://s3.example:8333' -o json`,
-		Args: cli.NameOf("store URL", "minio://host:port/bucket"),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if file == "" {
+				return cli.NameOf("store URL", "minio://host:port/bucket")(cmd, args)
+			}
+			if len(args) > 0 {
+				return errors.New("--config names the store: leave out either it or the URL")
+			}
+			return nil
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := o.Check(); err != nil {
 				return err
@@ -55,6 +66,14 @@ The exit code is 0 if Thermocline can use the store.`,
 			if within <= 0 || each <= 0 {
 				return errors.New("--within and --each are more than 0, for example 2m and 4s")
 			}
+			if file != "" {
+				c, err := config.Load(file, os.LookupEnv, nil)
+				if err != nil {
+					return err
+				}
+				args = []string{c.Store()}
+			}
+
 			r, err := tryStore(cmd.Context(), args[0], within, trial.Options{Each: each})
 			if err != nil {
 				return err
@@ -66,6 +85,7 @@ The exit code is 0 if Thermocline can use the store.`,
 		},
 	}
 	o.AddFlag(cmd)
+	cmd.Flags().StringVar(&file, "config", "", "a broker's configuration file (YAML), instead of URL")
 	cmd.Flags().DurationVar(&within, "within", 2*time.Minute, "stop after this time, whatever is left to try")
 	cmd.Flags().DurationVar(&each, "each", 4*time.Second, "how long one measurement takes at most")
 	return cmd

@@ -91,12 +91,13 @@ type term struct {
 	due time.Time
 	// content is what the newest cut says, but for its time; put is when it was written,
 	// and wrote its number.
-	content [sha256.Size]byte
-	put     time.Time
-	wrote   uint64
-	swept   time.Time
-	lost    map[metadata.ShardID]format.Name // snapshots that are named and not there
-	told    *metadata.Cuts
+	content  [sha256.Size]byte
+	put      time.Time
+	wrote    uint64
+	swept    time.Time
+	verified time.Time
+	lost     map[metadata.ShardID]format.Name // snapshots that are named and not there
+	told     *metadata.Cuts
 	// completed: the numbers that the listing lacks were probed.
 	completed bool
 	// full: the bucket had no room for the last one.
@@ -221,6 +222,7 @@ func (c *Cutter) step(ctx context.Context) error {
 			"object", format.CutKey(c.o.View.Cluster().Info.ID, c.known[len(c.known)-1].Number), "owner", by)
 		return c.tell(ctx)
 	}
+	c.verify(ctx)
 	err := c.write(ctx)
 	if errors.Is(err, object.ErrExists) {
 		c.stepped = time.Time{} // somebody else was first: the next turn looks who
@@ -525,7 +527,7 @@ func (c *Cutter) sweep(ctx context.Context) error {
 		clear(lost)
 	}
 	for id, name := range lost {
-		c.o.Logger.Error("a shard's snapshot is missing from the store, and is uploaded again", "shard", id, "object", name.Key())
+		c.o.Logger.Error("a shard's snapshot is missing from the store, and is uploaded again; `thermocline status` says whether records are missing too", "shard", id, "object", name.Key())
 	}
 	c.lost, c.swept = lost, c.now()
 	gone, err := c.remove(ctx, old)

@@ -33,6 +33,15 @@ type Guarded struct {
 	Marker *marker.Marker
 
 	refused atomic.Pointer[refusal]
+	failure atomic.Pointer[error]
+}
+
+// Failure is why the last PUT has failed, or nil.
+func (g *Guarded) Failure() error {
+	if why := g.failure.Load(); why != nil {
+		return *why
+	}
+	return nil
 }
 
 // refusal is the last PUT for which the bucket had no room.
@@ -91,6 +100,10 @@ func (g *Guarded) Put(ctx context.Context, key string, body object.Body, o objec
 		return object.NewError("put", key, object.ErrUnavailable, err)
 	}
 	err := g.Store.Put(ctx, key, body, o)
+	if !errors.Is(err, object.ErrExists) && !errors.Is(err, context.Canceled) {
+		g.failure.Store(&err)
+	}
+
 	// A quota that is nearly reached takes small objects still.
 	switch last := g.refused.Load(); {
 	case errors.Is(err, object.ErrFull):

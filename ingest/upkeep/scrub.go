@@ -75,10 +75,11 @@ type scrubs struct {
 	sightings tiering.Sightings // of who holds Upkeep.scrubbing
 	due       atomic.Pointer[time.Time]
 	soon      chan struct{}
+	suspected chan struct{} // a read has not found an object
 }
 
 func (u *Upkeep) scrubbed(id metadata.ShardID) *scrubs {
-	s, _ := u.scrubs.LoadOrStore(id, &scrubs{soon: make(chan struct{}, 1)})
+	s, _ := u.scrubs.LoadOrStore(id, &scrubs{soon: make(chan struct{}, 1), suspected: make(chan struct{}, 1)})
 	return s.(*scrubs)
 }
 

@@ -10,7 +10,6 @@ import (
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/membership"
-	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -37,7 +36,8 @@ type Cluster struct {
 	Store      Store          `json:"store"`
 	Restore    Restore        `json:"restore"`
 
-	etcdMembers []membership.Member // none where etcd is the operator's
+	etcdMembers   []membership.Member // none where etcd is the operator's
+	lostSnapshots []metadata.ShardID  // of the newest checkpoint
 }
 
 // The states of a broker.
@@ -74,6 +74,12 @@ type Broker struct {
 	Log     *Log         `json:"log,omitempty"`
 
 	level int // metadata.Broker.StateVersion
+
+	// These are from its vitals.
+	storeURL    string
+	probe       probe
+	stuck       []metadata.ShardID
+	unreachable map[metadata.BrokerID]string
 }
 
 // Log is a broker's write-ahead log.
@@ -179,6 +185,8 @@ type Report struct {
 	Bucket []object.Notice `json:"bucket,omitempty"`
 	// Led are the shards that it leads.
 	Led []Shard `json:"led"`
+	// Unreachable says why its last attempt to connect to each of these brokers has failed.
+	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
 }
 
 // vitals are a report, and what the station adds.
@@ -186,26 +194,17 @@ type vitals struct {
 	Report
 	Traffic traffic    `json:"traffic"`
 	Scrubs  []Scrubbed `json:"scrubs"`
+	Probe   probe      `json:"probe"`
+	// Stuck are the shards that it leads, and that have entries and commit none.
+	Stuck []metadata.ShardID `json:"stuck,omitempty"`
 }
 
 var askVitals = newQuestion("vitals", slow, func(s *Station, _ context.Context, _ struct{}) vitals {
-	away := s.storeAway.get(probeEvery, s.probeStore)
-	v := vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs()}
-	v.Traffic.StoreFailing = v.Traffic.StoreFailing || away
+	probed := s.probed.get(probeEvery, s.probeStore)
+	v := vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs(), probed, s.commits.stuck(time.Now())}
+	v.Traffic.StoreFailing = v.Traffic.StoreFailing || probed.Failure != ""
 	return v
 })
-
-// probeEvery is the least time between two probes of the store.
-const probeEvery = 5 * time.Second
-
-// probeStore tells whether the store is away. Counters do not, of one that hangs or has
-// nothing to do.
-func (s *Station) probeStore() bool {
-	ctx, cancel := context.WithTimeout(s.ctx, lookUpFor)
-	defer cancel()
-	_, err := s.o.Store.Head(ctx, format.MarkerKey)
-	return err != nil && !object.Expected(err)
-}
 
 // Cluster asks all brokers how they are. The answer is shared, and a second old at most.
 func (s *Station) Cluster() *Cluster {
@@ -245,7 +244,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			if b.Reasons, b.Remarks, b.Flow, b.Log = v.Reasons, v.Remarks, v.Traffic.Now, &v.Log; len(b.Reasons) > 0 {
 				b.State = NotReady
 			}
-			b.Drained = v.Drained
+			b.Drained, b.storeURL, b.probe, b.stuck, b.unreachable = v.Drained, v.Store, v.Probe, v.Stuck, v.Unreachable
 			c.count(row.ID, &v)
 		case row.Reader:
 		case silent[row.ID] == nil:
@@ -270,6 +269,9 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 		}
 		r.LostBytes, r.LostRecords, r.LostState = r.LostBytes+s.PendingBytes, max(r.LostRecords, s.PendingAge), max(r.LostState, s.StateAge)
 		c.Shards = append(c.Shards, s)
+		if cuts.Shards[row.ID].Lost {
+			c.lostSnapshots = append(c.lostSnapshots, row.ID)
+		}
 	}
 	return c
 }

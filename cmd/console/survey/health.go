@@ -52,8 +52,11 @@ func (f Finding) Grave() bool { return f.Level == Critical || f.Level == Warning
 // copies is how many replicas a shard should have.
 func (c *Cluster) judge(copies int) {
 	c.judgeLeaders()
+	c.judgeCommits()
 	c.judgePresence()
 	c.judgeCopies(copies)
+	c.judgeSpares(copies)
+	c.judgeCheckpoint()
 	c.judgeStore()
 	c.judgeBucket()
 	for i := range c.Brokers {
@@ -80,12 +83,12 @@ func (c *Cluster) missing(id metadata.BrokerID) bool {
 
 func (c *Cluster) judgeLeaders() {
 	var unled []metadata.ShardID
-	var needed []metadata.BrokerID
+	var needed, members []metadata.BrokerID
 	for _, s := range c.Shards {
 		if s.Leader != metadata.NoBroker || s.unbegun && s.Partitions == 0 { // its brokers remark on that one
 			continue
 		}
-		unled = append(unled, s.ID)
+		unled, members = append(unled, s.ID), append(members, brokersOf(s)...)
 		for _, r := range s.Replicas {
 			if c.missing(r.Broker) {
 				needed = append(needed, r.Broker)
@@ -97,9 +100,9 @@ func (c *Cluster) judgeLeaders() {
 	}
 	do := "An election takes seconds. If this persists, check why brokers are not ready, and whether they reach each other."
 	if len(needed) > 0 {
-		do = fmt.Sprintf("Bring back %s: a shard needs a majority of its replicas. If they are lost for good: `thermocline shard recover --help`.", named("broker", needed))
+		do = fmt.Sprintf("Bring back %s: a shard needs a majority of its replicas. One that runs says on its /readyz what it waits for. Only if their data is lost for good: `thermocline shard recover --help`.", named("broker", needed))
 	}
-	c.find(Critical, "brokers", fmt.Sprintf("there is no leader for %s: partitions there can be neither written nor read", named("shard", unled)), do)
+	c.find(Critical, "brokers", fmt.Sprintf("there is no leader for %s: partitions there can be neither written nor read", named("shard", unled)), do+c.linkCauses(members...))
 }
 
 func (c *Cluster) judgePresence() {
@@ -112,7 +115,8 @@ func (c *Cluster) judgePresence() {
 		}
 		switch b.State {
 		case Away:
-			c.find(level, "brokers", fmt.Sprintf("broker %d is down: %s", b.ID, cost), fmt.Sprintf("Start it again (%s), %s.", b.Address, then))
+			c.find(level, "brokers", fmt.Sprintf("broker %d is down: %s", b.ID, cost),
+				fmt.Sprintf("Start it again (%s), %s. If it runs, its /readyz says whom it cannot reach.%s", b.Address, then, c.linkCauses(b.ID)))
 		case Silent:
 			c.find(level, "brokers", fmt.Sprintf("broker %d does not respond", b.ID), fmt.Sprintf("Check whether it runs, and whether its peer port can be reached (%s).", b.Reasons[0]))
 		case Older:
@@ -128,10 +132,29 @@ func (c *Cluster) judgeCopies(copies int) {
 		c.find(Warning, "brokers", fmt.Sprintf("new records in %s have fewer than %d copies", named("shard", few), copies),
 			fmt.Sprintf("Make sure that %d brokers run (`shard.replicas`): they get their replicas by themselves.%s", copies, c.upgradeAdvice()))
 	}
+}
+
+// judgeSpares finds where the loss of one broker would stop something although all run. These are
+// notices, since the cluster was set up so. One of a single broker is well.
+func (c *Cluster) judgeSpares(copies int) {
+	const tolerant = 3 // the smallest Raft group that outlasts a member
+
 	serving := slices.DeleteFunc(slices.Clone(c.Brokers), func(b Broker) bool { return b.State != Ready || b.Reader || b.Drained })
-	if copies == 1 && len(serving) >= 3 {
+	pairs := c.shardsWith(func(s *Shard, _ Replica) bool { return len(s.Replicas) == 2 })
+	if copies == 2 && len(pairs) > 0 {
+		c.find(Notice, "brokers", fmt.Sprintf("the loss of one broker would stop %s: two replicas need each other", named("shard", pairs)),
+			"Run three brokers or more, write `shard.replicas: 3` into every broker's file, and restart them one after the other.")
+	}
+
+	voters := votersOf(c.etcdMembers)
+	if copies >= tolerant && len(serving) >= tolerant && len(voters) > 0 && len(voters) < tolerant {
+		c.find(Notice, "brokers", fmt.Sprintf("the embedded etcd runs only on %s: the loss of one broker could stop all changes of topics", named("broker", voters)),
+			"Other brokers become members by themselves if they have no `etcd.endpoints`, and etcd ports of their own.")
+	}
+
+	if copies == 1 && len(serving) >= 2 {
 		c.find(Notice, "brokers", "new records have one copy: the loss of any broker stops its partitions, and may lose records",
-			"Write `shard.replicas: 3` and `cluster.brokers: 3` into every broker's file, and restart them one after the other.")
+			"With three brokers or more, write `shard.replicas: 3` and `cluster.brokers: 3` into every broker's file, and restart them one after the other.")
 	}
 }
 
@@ -173,7 +196,8 @@ func (c *Cluster) judgeStore() {
 		}
 	}
 	if damaged > 0 {
-		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged), "Put them back from the store's backup, or from the former store if store.url was changed, then scrub again: `thermocline scrub --dry-run` names them.")
+		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged),
+			"`thermocline scrub --dry-run` names them. Put damaged ones back from the store's backup. If the store was moved or replaced, "+mirrorRemedy)
 	}
 	full := slices.ContainsFunc(c.Brokers, func(b Broker) bool { return slices.ContainsFunc(b.Remarks, saysFull) })
 	if len(c.Store.FailsFor) == 0 && !full {
@@ -194,7 +218,7 @@ func (c *Cluster) judgeStore() {
 		return
 	}
 	c.find(level, "store", fmt.Sprintf("the object store is failing for %s: %s", named("broker", c.Store.FailsFor), room),
-		"Bring it back: `thermocline store check` says what is wrong.")
+		"Bring it back: `thermocline store check --config FILE` on such a broker's machine says what is wrong."+c.storeCause())
 }
 
 // bucketFull begins a broker's remark on a full bucket, and the one finding that stands for all of those.
@@ -229,7 +253,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		return r.Broker == b.ID && !r.Follows && s.Term > 0 && (s.Move == nil || s.Move.To != b.ID)
 	})
 	if len(behind) > 0 {
-		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine.")
+		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.linkCauses(b.ID))
 	}
 	if b.Flow.AckP99 > slowAcks.Seconds() {
 		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "If this persists, measure the brokers' disks with `thermocline doctor`.")

@@ -9,16 +9,23 @@ import (
 	"thermocline/metadata/membership"
 )
 
-// judgeRacks names each rack whose loss would stop a shard or the embedded etcd. It is silent where
-// the brokers that run allow nothing better.
+// judgeRacks names each rack whose loss would stop a shard or the embedded etcd. Where the
+// brokers that run allow nothing better, that is a notice. A single rack counts as none.
 func (c *Cluster) judgeRacks() {
 	racks := c.racks()
 	for _, rack := range slices.Sorted(maps.Keys(racks.running)) {
-		var shards []metadata.ShardID
+		var shards, unavoidable []metadata.ShardID
 		for _, s := range c.Shards {
-			if racks.dependsOn(rack, brokersOf(s)) {
+			switch group := brokersOf(s); {
+			case racks.dependsOn(rack, group):
 				shards = append(shards, s.ID)
+			case len(racks.running) > 1 && len(group) > 2 && racks.holdsTooMany(rack, group):
+				unavoidable = append(unavoidable, s.ID)
 			}
+		}
+		if len(unavoidable) > 0 {
+			c.find(Notice, "brokers", fmt.Sprintf("the loss of rack %s would leave %s without a majority, and the other racks have too few brokers to change that", rack, named("shard", unavoidable)),
+				"Run brokers in at least three racks (`broker.rack`): replicas then move by themselves.")
 		}
 		if len(shards) > 0 {
 			c.find(Warning, "brokers", fmt.Sprintf("the loss of rack %s would leave %s without a majority", rack, named("shard", shards)),
@@ -64,14 +71,18 @@ func (r racks) dependsOn(rack string, group []metadata.BrokerID) bool {
 	for _, brokers := range r.running {
 		places += min(brokers, mayFail)
 	}
+	return r.holdsTooMany(rack, group) && places >= len(group)
+}
 
+// holdsTooMany tells whether a Raft group on these brokers loses its majority with a rack.
+func (r racks) holdsTooMany(rack string, group []metadata.BrokerID) bool {
 	inRack := 0
 	for _, id := range group {
 		if r.of[id] == rack {
 			inRack++
 		}
 	}
-	return inRack > mayFail && places >= len(group)
+	return inRack > (len(group)-1)/2
 }
 
 func brokersOf(s Shard) (ids []metadata.BrokerID) {

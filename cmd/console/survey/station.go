@@ -26,8 +26,10 @@ type Options struct {
 	Replicas *replica.Replicas
 	Cold     *index.Reader
 	// Store is asked for a sign of life while somebody looks.
-	Store  object.Store
-	Upkeep *upkeep.Upkeep
+	Store object.Store
+	// OwnStore tells that the store is in this process, and lacks what other brokers write.
+	OwnStore bool
+	Upkeep   *upkeep.Upkeep
 	// Schemas is the schema registry.
 	Schemas *schemalog.Log
 	// Tables is where the topics' tables are read.
@@ -59,14 +61,15 @@ type Station struct {
 	ctx     context.Context // the broker's
 	running chan struct{}   // closed by Run
 
-	pulse     pulse
-	lags      lagKeeper
-	growth    growth
-	stamps    stamps
-	storeAway recent[bool]
-	cluster   recent[*Cluster]
-	sizes     recent[map[string]Size]
-	behind    recent[[]Lag]
+	pulse   pulse
+	lags    lagKeeper
+	growth  growth
+	stamps  stamps
+	commits commits
+	probed  recent[probe]
+	cluster recent[*Cluster]
+	sizes   recent[map[string]Size]
+	behind  recent[[]Lag]
 }
 
 // New makes a station that works until ctx ends.
@@ -88,6 +91,7 @@ func (s *Station) Run() {
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(s.keepLags)
+	work.Go(s.watchCommits)
 	for s.pause(beat) {
 		s.pulse.take(time.Now(), s.o.Counters())
 	}

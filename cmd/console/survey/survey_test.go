@@ -9,6 +9,9 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
 )
 
 // world is three brokers, of which the first leads the one shard.
@@ -66,11 +69,38 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		{Critical, "full in 5 min", func(w *world) { w.led.Blocked, w.told[2].Log.TimeToFull = 60, 300; delete(w.told, 3) }},
 		{Critical, "Bring back brokers 1 and 2", func(w *world) { delete(w.told, 1); w.silent[2] = refused }},
 		{Critical, "Nothing is acknowledged", func(w *world) { w.led.Stalled = true; delete(w.told, 3) }},
+		{Critical, "committed for 10 s in shard 7, led by broker 1", func(w *world) { w.told[1].Stuck = []metadata.ShardID{7} }},
+		{OK, "All is well", func(w *world) { w.told[2].Stuck = []metadata.ShardID{7} }}, // deposed
+		{OK, "All is well", func(w *world) { w.told[1].Store, w.told[2].Store = "s3://a", "s3://a?endpoint=proxy" }},
+		{Warning, "Checkpoint 9 is missing", func(w *world) { w.told[1].Probe.Lacks, w.told[2].Probe.Has = 9, 8 }},
+		{Critical, "not in that of broker 2 (s3://copy)", func(w *world) { w.told[1].Probe.Has, w.told[2].Probe.Lacks, w.told[2].Store = 9, 9, "s3://copy" }},
+		{Warning, "Broker 2 gets: ExpiredToken", func(w *world) { w.led.Blocked, w.told[2].Probe.Failure = 60, "ExpiredToken" }},
+		{OK, "All is well", func(w *world) { w.told[1].Unreachable = map[metadata.BrokerID]string{3: "long ago"} }},
+		{Warning, "Broker 1 cannot connect to broker 3: no such host", func(w *world) {
+			delete(w.told, 3)
+			w.told[1].Unreachable = map[metadata.BrokerID]string{3: "no such host"}
+		}},
+		{Notice, "The loss of rack a", func(w *world) { w.brokers[0].Rack, w.brokers[1].Rack, w.brokers[2].Rack = "a", "a", "b" }},
+		{OK, "All is well", func(w *world) { w.brokers[0].Rack, w.brokers[1].Rack, w.brokers[2].Rack = "a", "a", "a" }},
 		{Critical, "damaged (2)", func(w *world) { w.told[3].Scrubs = damaged }},
 	} {
 		if f := health(tc.change); f.Level != tc.level || !strings.Contains(f.What+" "+f.Do, tc.says) {
 			t.Errorf("expected %s, %q, found %+v", tc.level, tc.says, f)
 		}
+	}
+}
+
+func TestOnlyEntriesThatWaitAreStuck(t *testing.T) {
+	var c commits
+	var start time.Time
+	c.note(start, map[metadata.ShardID]uint64{1: 5, 2: 5, 3: 5})
+
+	// Shard 2 commits and has more; shard 3 has become idle.
+	later := start.Add(stuckAfter)
+	c.note(later, map[metadata.ShardID]uint64{1: 5, 2: 6})
+
+	if stuck := c.stuck(later); len(stuck) != 1 || stuck[0] != 1 {
+		t.Errorf("expected shard 1, found %v", stuck)
 	}
 }
 
@@ -104,6 +134,19 @@ func TestRatesAreOfGrowthAlone(t *testing.T) {
 		}
 		if got != step.rate {
 			t.Errorf("%+v: found %v", step, got)
+		}
+	}
+}
+
+func TestAnExpiredCheckpointIsNotMissed(t *testing.T) {
+	store := memory.New(memory.Options{})
+	if err := store.Put(t.Context(), format.CutKey("c", 5), strings.NewReader("x"), object.PutOptions{CRC32C: object.CRC32C([]byte("x"))}); err != nil {
+		t.Fatal(err)
+	}
+
+	for newest, want := range map[uint64]probe{0: {}, 4: {}, 5: {Has: 5}, 6: {Lacks: 6}} {
+		if found := probeFor(t.Context(), store, "c", newest); found != want {
+			t.Errorf("checkpoint %d: expected %+v, found %+v", newest, want, found)
 		}
 	}
 }
