@@ -10,7 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log"
+	"log/slog"
 	"net/http"
 	"net/http/pprof"
 	"strings"
@@ -83,10 +83,10 @@ func Start(addr string, o Options) (*Server, error) {
 type ownErrors struct{}
 
 func (ownErrors) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("TLS handshake error")) {
-		return len(line), nil
+	if !bytes.Contains(line, []byte("TLS handshake error")) {
+		slog.Warn("the HTTP server reports an error", "error", string(bytes.TrimSpace(line)))
 	}
-	return log.Writer().Write(line)
+	return len(line), nil
 }
 
 // serve tells browsers to keep, run and frame nothing; the console's page allows itself more.

@@ -31,7 +31,7 @@ func Listen(addr string, secure *tls.Config, connections int, handler http.Handl
 	p.server = &http.Server{
 		Handler: handler, BaseContext: func(net.Listener) context.Context { return requests }, ConnState: newConnections(connections).changed,
 		ReadTimeout: httpRead, WriteTimeout: httpWrite, IdleTimeout: httpIdle, MaxHeaderBytes: httpHeaderBytes,
-		ErrorLog: log.New(ownErrors{}, "", log.LstdFlags),
+		ErrorLog: log.New(ownErrors{}, "", 0),
 	}
 	p.server.RegisterOnShutdown(cancel) // exports and scrubs would go on for hours
 	go func() {

@@ -13,9 +13,9 @@ import (
 )
 
 // uploadSegment publishes a record, and returns the key of the segment that has it.
-func uploadSegment(t *testing.T, b *Broker) (key string) {
+func uploadSegment(t *testing.T, brokers ...*Broker) (key string) {
 	t.Helper()
-	cl, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(brokers[0].KafkaAddr()), kgo.AllowAutoTopicCreation(), kgo.DefaultProduceTopic("t"), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,10 +25,12 @@ func uploadSegment(t *testing.T, b *Broker) (key string) {
 	}
 
 	until(t, func() error {
-		for _, m := range b.observed.Tiering().Shards {
-			for _, r := range m.Manifest.Segments {
-				key = r.Key
-				return nil
+		for _, b := range brokers {
+			for _, m := range b.observed.Tiering().Shards {
+				if len(m.Manifest.Segments) > 0 {
+					key = m.Manifest.Segments[0].Key
+					return nil
+				}
 			}
 		}
 		return fmt.Errorf("nothing is in the store")

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"net"
 
 	"thermocline/cmd/config"
@@ -47,6 +48,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 		},
 		ServeKafka:  func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
 		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(),
+		Files: func(ctx context.Context) []survey.File { return observe.Files(ctx, &b.observed, b.log) },
 	}
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas

@@ -108,7 +108,7 @@ func (b *Broker) member(replica uint64) (transport.Member, bool) {
 	c := b.view.Cluster()
 	for _, r := range slices.Concat(c.Brokers, c.Readers) {
 		if uint64(r.Replica) == replica {
-			return transport.Member{Addr: r.PeerAddr, Unproven: r.Alive && r.PeerVersion < transport.Version}, true
+			return transport.Member{Addr: r.PeerAddr, Unproven: r.Alive && r.PeerVersion < transport.Version, Name: fmt.Sprintf("broker-%d", r.ID)}, true
 		}
 	}
 	return transport.Member{}, len(c.Replicas(metadata.ReplicaID(replica))) > 0

@@ -55,6 +55,7 @@ func Certificates(c *config.Config) (found []Finding) {
 // Brokers asks the HTTP port at base how its brokers and their cluster are; do sends a
 // request with the caller's credentials. An error says that nobody has answered.
 func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Response, error)) ([]Finding, error) {
+	unbounded := ctx
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/status", nil)
@@ -85,7 +86,13 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 	if theirs, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		found = append(found, skew(at, theirs, asked)...)
 	}
-	return slices.Concat(found, ofCluster(&all[0]), ofNotices(all[0].Bucket), unreachable(ctx, &all[0])), nil
+	found = slices.Concat(found, ofNotices(all[0].Bucket), unreachable(ctx, &all[0]))
+
+	cluster, ok := diagnosis(unbounded, base, do, found)
+	if !ok {
+		cluster = ofCluster(&all[0])
+	}
+	return append(found, cluster...), nil
 }
 
 // ofBroker passes on what a broker says of itself, remedies included.
@@ -114,7 +121,7 @@ func ofCluster(s *observe.Status) (found []Finding) {
 		}
 	}
 	if len(s.Unled) > 0 {
-		found = append(found, Found("cluster", Problem, "shards %v have no leader", s.Unled).Do("start a majority of their brokers; if these are lost: `thermocline shard recover --help`"))
+		found = append(found, Found("cluster", Problem, "shards %v have no leader", s.Unled).Do("start a majority of their brokers; only if their data is lost for good: `thermocline shard recover --help`"))
 	}
 	if len(found) == 0 && len(s.Brokers) > 0 && !s.MetadataStale {
 		found = append(found, Found("cluster", OK, "every broker of %d is alive, and every shard has a leader", len(s.Brokers)))

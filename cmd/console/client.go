@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ const (
 type client struct {
 	hosts    []string
 	security cli.Security
+	// own is a broker's certificate, which is used unless the flags name TLS settings.
+	own *tls.Config
 }
 
 func (c *client) addFlags(cmd *cobra.Command) {
@@ -40,6 +43,9 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	secure, err := c.security.TLS()
 	if err != nil {
 		return err
+	}
+	if secure == nil {
+		secure = c.own
 	}
 	var body []byte
 	if in != nil {
@@ -95,4 +101,12 @@ func exchange(web *http.Client, req *http.Request, out any) error {
 		return fmt.Errorf("%s: %s", host, refused.Error)
 	}
 	return nil
+}
+
+// Reachable is where this machine reaches a listener of its own.
+func Reachable(listener string) string {
+	if host, port, err := net.SplitHostPort(listener); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		return net.JoinHostPort("localhost", port)
+	}
+	return listener
 }

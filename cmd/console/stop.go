@@ -4,14 +4,18 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/config"
 	"thermocline/cmd/console/survey"
 	"thermocline/wal/sleep"
 )
@@ -24,26 +28,57 @@ func OKToStopCommand() *cobra.Command {
 	var o cli.Output
 	var broker client
 	var wait bool
+	var file string
+	var timeout time.Duration
 	cmd := &cobra.Command{
-		Use:   "ok-to-stop ID",
+		Use:   "ok-to-stop [ID]",
 		Short: "Say whether a broker can be stopped now without stopping any partition",
 		Long: `Say whether a broker can be stopped now. It can if every other broker is ready, each of
 its shards has a majority in sync without it, and the object store responds.
 
 The exit code is 0 if it can. A topic whose min.insync.replicas is as high as
-shard.replicas refuses acks=all while any of its brokers is stopped.`,
+shard.replicas refuses acks=all while any of its brokers is stopped.
+
+On a broker's machine, --config gives the ID, the address and the certificate.`,
 		Example: `  thermocline broker ok-to-stop 2
-  thermocline broker ok-to-stop 2 --wait && systemctl restart thermocline`,
-		Args:    cli.NameOf("node.id", "2"),
+  thermocline broker ok-to-stop --config /etc/thermocline/broker.yaml --wait && systemctl restart thermocline`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if file != "" && len(args) == 0 {
+				return nil
+			}
+			return cli.NameOf("node.id", "2")(cmd, args)
+		},
 		PreRunE: func(*cobra.Command, []string) error { return o.Check() },
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it can, and say what for")
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "with --wait, say no after this time (default: never)")
+	cmd.Flags().StringVar(&file, "config", "", "the configuration file (YAML) of the broker on this machine")
 	o.AddFlag(cmd)
 	broker.addFlags(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if file != "" {
+			c, err := config.Load(file, os.LookupEnv, nil)
+			if err != nil {
+				return err
+			}
+			keeper, err := certs.Open(&c, slog.New(slog.DiscardHandler))
+			if err != nil {
+				return err
+			}
+			defer keeper.Close()
+
+			broker.own = keeper.ToBrokers()
+			args = append(args, fmt.Sprint(c.NodeID)) // an ID that was given stays the first
+			if !cmd.Flags().Changed("http") {
+				broker.hosts = []string{Reachable(c.HTTPListener)}
+			}
+		}
+
+		began := time.Now()
+		patient := func() bool { return wait && (timeout <= 0 || time.Since(began) < timeout) }
 		id := cli.Shown(args[0])
-		verdict, err := broker.mayStop(cmd.Context(), args[0], wait, cmd.ErrOrStderr())
+		verdict, err := broker.mayStop(cmd.Context(), args[0], patient, cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
@@ -62,12 +97,12 @@ shard.replicas refuses acks=all while any of its brokers is stopped.`,
 	return cmd
 }
 
-// mayStop asks once, or with wait until the verdict is yes. It tells progress of each new set of reasons.
-func (c *client) mayStop(ctx context.Context, id string, wait bool, progress io.Writer) (survey.StopVerdict, error) {
+// mayStop asks once, and while patient until the verdict is yes. It tells progress of each new set of reasons.
+func (c *client) mayStop(ctx context.Context, id string, patient func() bool, progress io.Writer) (survey.StopVerdict, error) {
 	for told := ""; ; {
 		var verdict survey.StopVerdict
 		err := c.call(ctx, http.MethodGet, "/brokers/"+url.PathEscape(id)+"/ok-to-stop", nil, &verdict)
-		if err != nil || verdict.OK || !wait {
+		if err != nil || verdict.OK || !patient() {
 			return verdict, err
 		}
 

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -24,6 +23,7 @@ import (
 	"thermocline/cmd/checkup"
 	"thermocline/cmd/cli"
 	"thermocline/cmd/config"
+	"thermocline/cmd/console"
 	"thermocline/cmd/datadir"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
@@ -36,6 +36,9 @@ type visit struct {
 	security cli.Security
 	output   cli.Output
 	found    []checkup.Finding
+
+	bundle     bool
+	bundleFile string
 }
 
 // Command is thermocline doctor. settingFlags adds the flags of thermocline broker, and
@@ -53,16 +56,23 @@ only these. It tries whether a client on this machine reaches every broker.
 
 It is safe beside a running broker: it writes one small file and a few objects of
 its own, and deletes them. The exit status is 1 if there is a problem; warnings
-leave it at 0.`,
+leave it at 0.
+
+With --bundle it checks nothing. It gathers the status, settings, recent log and
+profiles of all brokers into one ZIP archive, without secrets or records, and names
+the brokers that are not in it. That takes an administrator's rights.`,
 		Example: `  thermocline doctor --config broker.yaml
   thermocline doctor /var/lib/thermocline
-  thermocline doctor --http broker1:9644,broker2:9644 -o json`,
+  thermocline doctor --http broker1:9644,broker2:9644 -o json
+  thermocline doctor --bundle --http broker1:9644 --command-config admin.properties`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	overrides := settingFlags(cmd.Flags())
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	cmd.Flags().StringVar(&v.file, "config", "", "the broker's configuration file (YAML)")
 	cmd.Flags().StringSliceVar(&v.ports, "http", nil, "HTTP ports of running brokers, as host:port")
+	cmd.Flags().BoolVar(&v.bundle, "bundle", false, "gather what all brokers know into an archive, for somebody who helps")
+	cmd.Flags().StringVar(&v.bundleFile, "bundle-file", "", "the new file for --bundle (default thermocline-TIME.zip)")
 	v.security.AddFlags(cmd.Flags(), "")
 	v.output.AddFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -70,6 +80,13 @@ leave it at 0.`,
 			return err
 		}
 		settings := overrides()
+		if v.bundle || v.bundleFile != "" {
+			hosts, err := v.bundleHosts(args, settings)
+			if err != nil {
+				return err
+			}
+			return v.writeBundle(cmd.Context(), cmd.OutOrStdout(), hosts)
+		}
 		if len(args) > 0 {
 			settings["data.dir"] = args[0]
 		}
@@ -89,6 +106,21 @@ leave it at 0.`,
 	return cmd
 }
 
+// bundleHosts are the HTTP ports that are asked for a bundle.
+func (v *visit) bundleHosts(args []string, settings map[string]string) ([]string, error) {
+	switch {
+	case len(args) > 0:
+		return nil, errors.New("--bundle takes no argument: name the archive with --bundle-file, and a broker with --http")
+	case len(v.ports) > 0:
+		return v.ports, nil
+	case v.file == "":
+		return []string{console.Reachable(config.Defaults().HTTPListener)}, nil
+	}
+
+	c, err := config.Load(v.file, os.LookupEnv, settings)
+	return []string{console.Reachable(c.HTTPListener)}, err
+}
+
 // note keeps findings; what several brokers say of their cluster, once.
 func (v *visit) note(found ...checkup.Finding) {
 	for _, f := range found {
@@ -106,7 +138,7 @@ func (v *visit) look(ctx context.Context, settings map[string]string) {
 	case hasDir:
 		v.directory(ctx, dir, checkup.AnyNode)
 	case len(v.ports) == 0:
-		v.ports = []string{reachable(config.Defaults().HTTPListener)}
+		v.ports = []string{console.Reachable(config.Defaults().HTTPListener)}
 	}
 	for _, addr := range v.ports {
 		if err := v.ask(ctx, addr, nil); err != nil {
@@ -141,7 +173,7 @@ func (v *visit) configured(ctx context.Context, settings map[string]string) {
 	}
 	keeper, _ := certs.Open(&c, slog.New(slog.DiscardHandler)) // what is wrong with them was said
 	defer keeper.Close()
-	switch err := v.ask(ctx, reachable(c.HTTPListener), keeper.ToBrokers()); {
+	switch err := v.ask(ctx, console.Reachable(c.HTTPListener), keeper.ToBrokers()); {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		v.note(checkup.Found("broker", checkup.Warning, "it does not run: nothing listens at %s", c.HTTPListener).Do("start it with `thermocline broker`; if it has exited, its log says why"))
 		v.note(checkup.Ports(listens(&c)...)...)
@@ -192,14 +224,6 @@ func (v *visit) ask(ctx context.Context, addr string, own *tls.Config) error {
 	})
 	v.note(found...)
 	return err
-}
-
-// reachable is where this machine reaches a listener of its own.
-func reachable(listener string) string {
-	if host, port, err := net.SplitHostPort(listener); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
-		return net.JoinHostPort("localhost", port)
-	}
-	return listener
 }
 
 // listens are the addresses that a broker with valid settings binds.

@@ -15,7 +15,7 @@ import (
 func (s *Set) HTTPRules(v *settings.Values, guard wire.Guard) *gate.Rules {
 	r := &gate.Rules{
 		Locked: s.certs.ForHTTP() != nil || s.logins.AnyUser() || s.logins.TakesTokens(),
-		Logins: s.logins, Certified: s.certified(v), Authorizer: guard.Authorizer, Audit: guard.Audit,
+		Logins: s.logins, Certified: s.certified(v), IsBroker: s.certs.IsBroker, Authorizer: guard.Authorizer, Audit: guard.Audit,
 	}
 	bound, _, _ := net.SplitHostPort(s.cfg.HTTPListener) // checked when it was loaded
 	r.Names = slices.Concat([]string{bound, Hostname()}, v.List("http.names"))

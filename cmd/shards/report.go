@@ -126,7 +126,7 @@ func (r *report) table(out io.Writer) error {
 
 // remedy says how to go on without a proof.
 func (r *report) remedy() string {
-	const accept = "Bring one of the other brokers back if there is any way; else run this again with --accept-loss"
+	const accept = "Bring one of the other brokers back if there is any way: one that only cannot be reached still has its records. If their data is lost for good, run this again with --accept-loss"
 	var earliest time.Time
 	for _, s := range r.Shards {
 		switch {

@@ -56,6 +56,7 @@ A broker stops cleanly on SIGTERM and SIGINT: it hands its leadership over first
 		if err != nil && c.LogFormat != "json" {
 			return err // a list, for who is at the terminal
 		}
+		slog.SetDefault(log) // for the HTTP servers
 		var keeper *certs.Keeper
 		if err == nil {
 			err = bypassProxy(&c, log)

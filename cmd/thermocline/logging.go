@@ -13,10 +13,13 @@ func newLogger(w io.Writer, level, form string) *slog.Logger {
 	l := new(slog.LevelVar)
 	_ = l.UnmarshalText([]byte(level)) // validated with the settings; else info
 	o := &slog.HandlerOptions{Level: l}
+
+	recent := &recentLog{}
+	w = io.MultiWriter(recent, w)
 	if form == "json" {
-		return slog.New(leveled{once{Handler: slog.NewJSONHandler(w, o)}, l})
+		return slog.New(leveled{once{Handler: slog.NewJSONHandler(w, o)}, l, recent})
 	}
-	return slog.New(leveled{once{Handler: slog.NewTextHandler(w, o)}, l})
+	return slog.New(leveled{once{Handler: slog.NewTextHandler(w, o)}, l, recent})
 }
 
 // once leaves out of a record what the logger says of every record: a part that
@@ -62,20 +65,21 @@ func (h once) WithAttrs(list []slog.Attr) slog.Handler {
 // WithGroup implements slog.Handler. In a group the same key is another one.
 func (h once) WithGroup(name string) slog.Handler { return once{Handler: h.Handler.WithGroup(name)} }
 
-// leveled is a handler that knows its level (broker.Leveled).
+// leveled is a handler that knows its level (broker.Leveled) and its last lines.
 type leveled struct {
 	slog.Handler
 	level *slog.LevelVar
+	*recentLog
 }
 
 // LevelVar is where the level can be changed.
 func (h leveled) LevelVar() *slog.LevelVar { return h.level }
 
 func (h leveled) WithAttrs(a []slog.Attr) slog.Handler {
-	return leveled{h.Handler.WithAttrs(a), h.level}
+	return leveled{h.Handler.WithAttrs(a), h.level, h.recentLog}
 }
 func (h leveled) WithGroup(name string) slog.Handler {
-	return leveled{h.Handler.WithGroup(name), h.level}
+	return leveled{h.Handler.WithGroup(name), h.level, h.recentLog}
 }
 
 // onlyErrors silences what a part says below the level of errors: the embedded

@@ -81,6 +81,8 @@ type Member struct {
 	// Unproven: that broker runs, with a binary that knows no proof yet. It is
 	// taken at its word until it has been upgraded.
 	Unproven bool
+	// Name is what the log calls it; empty: its replica id.
+	Name string
 }
 
 // Members tells what is known of a replica. ok is false for one that neither a

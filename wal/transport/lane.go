@@ -201,7 +201,7 @@ func (l *lane) rest() bool {
 
 // refuse drops a message that cannot be framed.
 func (l *lane) refuse(m *Message, err error) {
-	l.t.log.Error("sending a message to another broker failed", "peer", l.p.replica, "shard", m.Shard, "type", m.Raft.GetType().String(), "reason", err)
+	l.t.log.Error("sending a message to another broker failed", "peer", l.t.nameOf(l.p.replica), "shard", m.Shard, "type", m.Raft.GetType().String(), "reason", err)
 	l.drop(m)
 }
 
@@ -323,7 +323,7 @@ func (l *lane) connect() error {
 	}
 	l.p.count.connects.Add(1)
 	l.reason = ""
-	l.t.log.Info("connected", "peer", l.p.replica, "lane", l.kind.String(), "address", conn.RemoteAddr().String())
+	l.t.log.Info("connected", "peer", l.t.nameOf(l.p.replica), "lane", l.kind.String(), "address", conn.RemoteAddr().String())
 	dead := new(atomic.Bool)
 	l.conn, l.dead, l.direct = conn, dead, nonblock.NewWriter(conn)
 	// Nothing ever comes back on a lane, so a read ends only when the
@@ -355,7 +355,7 @@ func (l *lane) disconnect(err error) {
 	l.conn.Close()
 	l.conn, l.direct = nil, nil
 	if l.ctx.Err() == nil {
-		l.t.log.Warn("connection lost", "peer", l.p.replica, "lane", l.kind.String(), "reason", err)
+		l.t.log.Warn("connection lost", "peer", l.t.nameOf(l.p.replica), "lane", l.kind.String(), "reason", err)
 	}
 }
 
@@ -367,7 +367,7 @@ func (l *lane) backOff(err error, d time.Duration) bool {
 	}
 	if reason := err.Error(); reason != l.reason {
 		l.reason = reason
-		l.t.log.Warn("connecting to another broker failed", "peer", l.p.replica, "lane", l.kind.String(), "reason", reason)
+		l.t.log.Warn("connecting to another broker failed", "peer", l.t.nameOf(l.p.replica), "lane", l.kind.String(), "reason", reason)
 	}
 	l.setDown(true)
 	l.flush()

@@ -149,7 +149,7 @@ func (t *Transport) closing(h hello, err error) {
 	switch {
 	case err == nil, err == io.EOF, t.ctx.Err() != nil, errors.Is(err, net.ErrClosed):
 	default:
-		t.log.Warn("incoming connection closed", "peer", h.from, "lane", h.lane.String(), "reason", err)
+		t.log.Warn("incoming connection closed", "peer", t.nameOf(h.from), "lane", h.lane.String(), "reason", err)
 	}
 }
 
@@ -263,7 +263,7 @@ func (t *Transport) refuse(c *inbound, h hello, p *proof, st status, err error) 
 		if st == statusBusy && h.lane == laneSnapshot {
 			level = slog.LevelDebug // a new replica gets its shards' snapshots one after the other
 		}
-		t.log.Log(t.ctx, level, "peer refused", "address", c.conn.RemoteAddr().String(), "peer", h.from, "lane", h.lane.String(), "reason", err)
+		t.log.Log(t.ctx, level, "peer refused", "address", c.conn.RemoteAddr().String(), "peer", t.nameOf(h.from), "lane", h.lane.String(), "reason", err)
 	}
 	a := answer{version: protocolVersion, status: st}
 	if p != nil {

@@ -58,7 +58,7 @@ func (t *Transport) snapshotDone(m *Message, err error) {
 	} else {
 		t.count.snapsOutFailed.Add(1)
 		if t.ctx.Err() == nil {
-			t.log.Warn("sending a snapshot failed", "peer", m.To, "shard", m.Shard, "reason", err)
+			t.log.Warn("sending a snapshot failed", "peer", t.nameOf(m.To), "shard", m.Shard, "reason", err)
 		}
 	}
 	t.notify.snapshotSent(m.Shard, m.To, err)

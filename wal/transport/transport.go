@@ -239,7 +239,7 @@ func (t *Transport) ForgetGone() {
 		}
 		delete(t.peers, id)
 		p.stop()
-		t.log.Info("removed a peer whose replica is permanently gone", "peer", id)
+		t.log.Info("removed a peer whose replica is permanently gone", "peer", replicaName(id))
 	}
 	for c := range t.inbound {
 		if _, known := t.o.Members(c.from); !known && c.from != 0 {

@@ -41,7 +41,9 @@ type Rules struct {
 	Locked bool
 	Logins Logins
 	// Certified names the owner of a connection's client certificate; the state may be nil.
-	Certified  func(*tls.ConnectionState) (principal string, ok bool)
+	Certified func(*tls.ConnectionState) (principal string, ok bool)
+	// IsBroker, if set, tells that a connection's client certificate is a broker's.
+	IsBroker   func(*tls.ConnectionState) bool
 	Authorizer *acl.Authorizer
 	Audit      *audit.Log
 	// Names are those by which this machine is rightly called.
@@ -91,6 +93,8 @@ type Caller struct {
 
 	rules   *Rules
 	session session // of a password, a token, a cookie or a ticket
+	// broker may watch without an ACL: its certificate opens the peer port, which tells more.
+	broker bool
 }
 
 // May asks the authorizer.
@@ -103,7 +107,7 @@ func (c *Caller) Lacks(need Need) error {
 	switch {
 	case c.ReadOnly && (need == Change || need == Administer):
 		return Refuse(http.StatusForbidden, "this cluster has no users, so it is read-only from other machines: connect to 127.0.0.1 on the broker's machine, or add a user with `thermocline user add`")
-	case (need == Watch || need == Scrape) && !c.May(acl.Describe, acl.Cluster):
+	case (need == Watch || need == Scrape) && !c.broker && !c.May(acl.Describe, acl.Cluster):
 		return Refuse(http.StatusForbidden, "%s needs an ACL that allows Describe on the cluster", c.Principal)
 	case need == Administer && !c.May(acl.Alter, acl.Cluster):
 		return Refuse(http.StatusForbidden, "this is for administrators: %s needs an ACL that allows Alter on the cluster", c.Principal)
@@ -177,7 +181,7 @@ func (g *Gate) identify(r *http.Request, rules *Rules, need Need) (*Caller, erro
 		return c, nil
 	}
 	if name, ok := rules.Certified(r.TLS); ok {
-		c.Principal = name
+		c.Principal, c.broker = name, rules.IsBroker != nil && rules.IsBroker(r.TLS)
 		return c, nil
 	}
 	return nil, Refuse(http.StatusUnauthorized, "log in as a user of the cluster: by password (Basic), token (Bearer) or client certificate")

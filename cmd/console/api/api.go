@@ -39,6 +39,7 @@ var operations = []operation{
 	op("GET /cluster", gate.Watch, glance, getCluster, "Health, traffic, brokers, shards, the store, and what a restore would lose"),
 	op("GET /brokers/{broker}/ok-to-stop", gate.Watch, glance, okToStop, "Whether every partition stays writable if a broker stops now"),
 	op("POST /scrub", gate.Administer, job, scrub, "Compare the store with what should be in it"),
+	op("POST /bundle", gate.Administer, read, getBundle, "Status, settings, logs and profiles of all brokers"),
 	op("GET /configs", gate.Look, query, getBrokerConfigs, "The effective settings of this broker"),
 	op("PATCH /configs", gate.Change, query, alterBrokerConfigs, "Change dynamic settings of all brokers"),
 	op("GET /topics", gate.Look, query, listTopics, "Topics with sizes, rates and the groups that read them"),

@@ -341,6 +341,7 @@ func (r *rig) brokerGoes(t *testing.T) {
 	out, err := r.command(t, console.OKToStopCommand(), "3", "--wait")
 	must(t, expect(err == nil && strings.Contains(out, "Broker 3 can be stopped"), "ok-to-stop: %v\n%s", err, out))
 	r.do(t, "GET /brokers/3/ok-to-stop", "")
+	r.do(t, "POST /bundle", "")
 	r.answers(t, http.StatusNotFound, "admin", "GET /brokers/9/ok-to-stop", "")
 
 	must(t, r.stop[2]())

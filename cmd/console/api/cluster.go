@@ -40,6 +40,8 @@ func logOut(c *call, _ Nothing) (Nothing, error) {
 
 func getCluster(c *call, _ Nothing) (*survey.Cluster, error) { return c.station.Cluster(), nil }
 
+func getBundle(c *call, _ Nothing) (survey.Bundle, error) { return c.station.Bundle(c.ctx), nil }
+
 // ScrubWish says how to scrub.
 type ScrubWish struct {
 	// DryRun deletes no orphans.

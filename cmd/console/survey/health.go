@@ -55,7 +55,6 @@ func (c *Cluster) judge(copies int) {
 	c.judgeCommits()
 	c.judgePresence()
 	c.judgeCopies(copies)
-	c.judgeSpares(copies)
 	c.judgeCheckpoint()
 	c.judgeStore()
 	c.judgeBucket()
@@ -132,6 +131,7 @@ func (c *Cluster) judgeCopies(copies int) {
 		c.find(Warning, "brokers", fmt.Sprintf("new records in %s have fewer than %d copies", named("shard", few), copies),
 			fmt.Sprintf("Make sure that %d brokers run (`shard.replicas`): they get their replicas by themselves.%s", copies, c.upgradeAdvice()))
 	}
+	c.judgeSpares(copies)
 }
 
 // judgeSpares finds where the loss of one broker would stop something although all run. These are
@@ -152,9 +152,9 @@ func (c *Cluster) judgeSpares(copies int) {
 			"Other brokers become members by themselves if they have no `etcd.endpoints`, and etcd ports of their own.")
 	}
 
-	if copies == 1 && len(serving) >= 2 {
+	if copies == 1 && len(serving) >= tolerant {
 		c.find(Notice, "brokers", "new records have one copy: the loss of any broker stops its partitions, and may lose records",
-			"With three brokers or more, write `shard.replicas: 3` and `cluster.brokers: 3` into every broker's file, and restart them one after the other.")
+			"Write `shard.replicas: 3` and `cluster.brokers: 3` into every broker's file, and restart them one after the other.")
 	}
 }
 

@@ -42,6 +42,8 @@ type Options struct {
 	Report     func() Report
 	Counters   func() Counters
 	ServeKafka func(conn net.Conn, principal string)
+	// Files, if set, makes the broker's part of a support bundle.
+	Files func(context.Context) []File
 	// Retired tells that a broker has left for good: it is not shown, and not missed.
 	Retired func(metadata.BrokerID) bool
 	// Kept, if set, names the topics from before retention that keep all their records; empty if there are none.

@@ -60,6 +60,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NUMBER
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - {name: THERMOCLINE_NODE_ID, value: $(NUMBER)} # for preStop, which gets no arguments
+            - {name: THERMOCLINE_PEER_ADVERTISED, value: "{{ $host }}:9095"}
+            - {name: THERMOCLINE_ADVERTISED_LISTENERS, value: "{{ ternary "SASL_SSL" "PLAINTEXT" $secure }}://{{ $host }}:9092"}
             {{- with .Values.rackLabel }}
             - name: THERMOCLINE_BROKER_RACK
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}
@@ -74,6 +77,11 @@ spec:
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: http, containerPort: 9644}
+          # A hook cannot forbid a stop. It delays it for half of the grace period at most.
+          lifecycle:
+            preStop:
+              exec:
+                command: [/usr/bin/thermocline, broker, ok-to-stop, --config=/etc/thermocline/broker.yaml, --wait, --timeout=60s]
           readinessProbe:
             httpGet: {path: /readyz, port: 9644, scheme: {{ ternary "HTTPS" "HTTP" $secure }}}
             periodSeconds: 5

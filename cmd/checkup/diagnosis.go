@@ -1,0 +1,49 @@
+package checkup
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"thermocline/cmd/console/api"
+	"thermocline/cmd/console/survey"
+)
+
+// surveyWithin is longer than a broker waits for the others.
+const surveyWithin = 10 * time.Second
+
+var surveyLevels = map[string]Level{survey.Critical: Problem, survey.Warning: Warning}
+
+// diagnosis is what `thermocline status` finds, but for what has been said. ok is false if there is
+// no such finding, or the broker gives none.
+func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.Response, error), said []Finding) (found []Finding, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, surveyWithin)
+	defer cancel()
+
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+api.Prefix+"/cluster", nil)
+	if err != nil {
+		return nil, false
+	}
+	resp, err := do(req)
+	if err != nil {
+		return nil, false
+	}
+	defer resp.Body.Close()
+
+	var cluster survey.Cluster
+	if json.NewDecoder(io.LimitReader(resp.Body, statusMax)).Decode(&cluster) != nil {
+		return nil, false
+	}
+
+	for _, f := range cluster.Findings {
+		repeats := func(s Finding) bool { return strings.Contains(strings.ToLower(f.What), strings.ToLower(s.Found)) }
+		if !slices.ContainsFunc(said, repeats) {
+			found = append(found, Found("cluster", surveyLevels[f.Level], "%s", f.What).Do(f.Do))
+		}
+	}
+	return found, len(found) > 0
+}
