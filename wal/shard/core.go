@@ -202,6 +202,9 @@ func (c *Core) Tick() {
 			"Check the MTU and the speed of its links to the other brokers", "shard", c.o.Shard)
 		c.restartRaft()
 	}
+	for _, m := range c.links.probe(c.members.conf.GetVoters()) {
+		c.outbound.send(c.rn, m)
+	}
 }
 
 // Propose takes proposals in order, packs their commands into payloads, and

@@ -121,6 +121,9 @@ func (n *inbound) check(in *transport.Inbound) error {
 	if err := n.checkClaims(in.Raft); err != nil {
 		return err
 	}
+	if in.Raft.GetType() == raftpb.MsgAppResp {
+		n.links.hearProbed(in.From)
+	}
 	if in.Raft.GetType() == raftpb.MsgHeartbeatResp {
 		n.links.hearFollower(in.Raft)
 		if !n.room.hear(in) {

@@ -16,17 +16,18 @@ import (
 const (
 	// stuckTimeouts is for how many election time-outs a leader's entries may reach no majority (3 s).
 	stuckTimeouts = 5
-	// declineTimeouts is for how long it then takes no leadership that is handed to it (one minute).
-	declineTimeouts = 100
-	// lastResortTimeouts is for how long a shard must have had no leader before it stands for election meanwhile.
+	// lastResortTimeouts is for how long a shard must have had no leader before one that has given way stands for election.
 	lastResortTimeouts = 5
-	// doublingsMax bounds how often the first two are doubled, once for each time that it has given way.
+	// doublingsMax bounds how often stuckTimeouts and probesNeeded are doubled, once for each time that it has given way.
 	doublingsMax = 4
+	// forgetTimeouts is for how long it must not have declined before the doublings are undone (16 minutes).
+	forgetTimeouts = 1600
 )
 
 // links is what heartbeats tell of the ways between the replicas. Only availability rests on it.
 //
-// A leader whose entries do not arrive gives way, if the others are a majority without it. Where all links
+// A leader whose entries do not arrive gives way, if the others are a majority without it. It declines to lead
+// until its large messages arrive again (probes). Where all links
 // are merely slow, each leader does so in turn and is more patient the next time, so one stays in the end.
 type links struct {
 	o    *Options
@@ -39,8 +40,10 @@ type links struct {
 	stuckAt    uint64
 
 	doublings int
-	// declineUntil is the tick up to which this replica leaves leading to others.
-	declineUntil uint64
+	// declining tells that this replica leaves leading to others, and declinedAt is the last tick at which it did.
+	declining  bool
+	declinedAt uint64
+	probes     probes
 	// ledAt is the last tick at which a leader was known.
 	ledAt uint64
 	// caughtUp tells that this replica has been in sync, or has led, since it started.
@@ -55,8 +58,6 @@ type peerLink struct {
 	declines bool
 	tick     uint64
 }
-
-func (l *links) declining() bool { return l.at.tick < l.declineUntil }
 
 // heard returns what a peer has said within the last election time-out.
 func (l *links) heard(peer uint64) (peerLink, bool) {
@@ -73,7 +74,7 @@ func (l *links) unfit(peer ReplicaID) bool {
 // withholds tells a message by which a replica that has given way would lead again too soon.
 func (l *links) withholds(m *raftpb.Message) bool {
 	lastResort := l.at.tick > l.ledAt+uint64(lastResortTimeouts*l.o.ElectionTicks)
-	return m.GetType() == raftpb.MsgPreVote && l.declining() && !lastResort
+	return m.GetType() == raftpb.MsgPreVote && l.declining && !lastResort
 }
 
 // tellLeader completes a response to a heartbeat.
@@ -81,7 +82,7 @@ func (l *links) tellLeader(response *raftpb.Message, diskBusy bool) {
 	if !diskBusy {
 		response.Index = new(l.at.end + 1)
 	}
-	if l.declining() {
+	if l.declining {
 		response.Reject = new(true)
 	}
 }
@@ -118,7 +119,10 @@ func (l *links) tick(rn *node, late int) (giveWay bool) {
 	if l.at.latestKnown() {
 		l.caughtUp = true
 	}
-	if l.at.tick > l.declineUntil+uint64(declineTimeouts*timeout<<doublingsMax) {
+	if l.declining {
+		l.declinedAt = l.at.tick
+	}
+	if l.at.tick > l.declinedAt+uint64(forgetTimeouts*timeout) {
 		l.doublings = 0
 	}
 
@@ -131,7 +135,8 @@ func (l *links) tick(rn *node, late int) (giveWay bool) {
 		return false
 	}
 
-	l.declineUntil = l.at.tick + uint64(declineTimeouts*timeout<<l.doublings)
+	l.declining, l.declinedAt = true, l.at.tick
+	l.probes = probes{sentAt: l.at.tick, needed: probesNeeded << l.doublings}
 	l.doublings = min(l.doublings+1, doublingsMax)
 	l.stuckTicks = 0
 	return true

@@ -32,8 +32,12 @@ func (c *testCluster) tickLosing(ticks int, lost func(*transport.Message) bool) 
 	}
 }
 
+// entriesFrom is a link that passes only what fits one packet, and no entries.
 func entriesFrom(r *testReplica) func(*transport.Message) bool {
-	return func(m *transport.Message) bool { return m.From == uint64(r.id) && len(m.Raft.GetEntries()) > 0 }
+	const packet = 1500
+	return func(m *transport.Message) bool {
+		return m.From == uint64(r.id) && (len(m.Raft.GetEntries()) > 0 || len(m.Raft.GetContext()) > packet)
+	}
 }
 
 func (c *testCluster) leading() *testReplica {
@@ -59,9 +63,26 @@ func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
 		t.Fatal("the replica that has given way leads again")
 	}
 
-	c.tick(declineTimeouts * timeout)
+	c.tickLosing(forgetTimeouts*timeout, entriesFrom(old))
+	if next.core.TransferLeader(old.id) {
+		t.Fatal("it leads again while its links are as bad as before")
+	}
+
+	round, term := probeTimeouts*timeout, next.core.at.term
+	for range 2 * probesNeeded {
+		c.tick(round)
+		c.tickLosing(round, entriesFrom(old))
+	}
+	if next.core.TransferLeader(old.id) {
+		t.Fatal("it leads again while only every other large message arrives")
+	}
+
+	c.tick((probesNeeded + 2) * round)
+	if next.core.at.term != term || !next.core.at.leads() {
+		t.Fatal("the probes have disturbed the leader")
+	}
 	if !next.core.TransferLeader(old.id) {
-		t.Error("it never leads again")
+		t.Error("it does not lead again, though its links are mended")
 	}
 }
 
