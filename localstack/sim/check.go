@@ -21,7 +21,7 @@ func (mo *model) checkHeld(index, term uint64, what string) {
 			held++
 		}
 	}
-	for _, ghost := range mo.w.placed[mo.shard].ghosts {
+	for _, ghost := range mo.w.placed[mo.shard].formerLogs() {
 		inLog, inSnapshot := ghost.holds(index, term)
 		if inLog || inSnapshot && mo.covered(index) {
 			held++
@@ -121,6 +121,7 @@ func (w *world) checkLeader(r *replica, l shard.Leadership) {
 	if l.Leader != r.node.id() {
 		return
 	}
+	w.rollbacks.checkElected(r, l.Term)
 	if was, ok := mo.leaders[l.Term]; ok && was != l.Leader {
 		w.violate("one-leader-per-term", "shard %d term %d: replicas %d and %d", r.shard, l.Term, was, l.Leader)
 	} else if !ok {
@@ -171,7 +172,7 @@ func (w *world) checkBound(m *machine) {
 			held++
 		}
 	}
-	for _, ghost := range w.placed[m.r.shard].ghosts {
+	for _, ghost := range w.placed[m.r.shard].formerLogs() {
 		if ghost.last() >= m.hw {
 			held++
 		}

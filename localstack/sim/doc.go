@@ -38,7 +38,9 @@
 // With Options.Shares workers acquire and acknowledge records at leaders that run delivery.Machine. No
 // accepted record may come again, none may be skipped, and in the end all are finished (shares.go).
 //
-// With Options.Rollback one or two disks at a time go back to earlier copies (rollback.go).
+// With Options.Rollback one or two disks at a time go back to earlier copies (rollback.go), and each node
+// runs a witness.Machine (witness.go). No log may be elected that lacks what was acknowledged (promise.go),
+// and a living majority that has it all must write (majority.go).
 //
 // # Fault atlas
 //

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"slices"
 	"testing"
 )
 
@@ -54,8 +55,6 @@ var hunts = []hunt{
 	{"shard.GrowAfterRecord", func(o *Options) { o.InSync, o.Shard.GrowAfterRecord = true, true }, "recorded-has-acked", 1},
 	{"shard.ForgetUnclear", func(o *Options) { o.InSync, o.Shard.ForgetUnclear = true, true }, "recorded-has-acked", 8},
 	{"shard.RemoveWhileRecorded", func(o *Options) { o.InSync, o.Shard.RemoveWhileRecorded = true, true }, "recorded-has-acked", 4},
-	{"shard.ElectWhileBehind", func(o *Options) { o.Rollback, o.Shard.ElectWhileBehind = true, true }, "committed-agrees", 20},
-	{"shard.KeepLeaderAfterRollback", func(o *Options) { o.Rollback, o.Shard.KeepLeaderAfterRollback = true, true }, "liveness", 12},
 	{"shard.IgnoreLease", func(o *Options) { o.InSync, o.Leases, o.Shard.IgnoreLease = true, true, true }, "recorded-has-acked", 1},
 	{"shard.WaitForRecord", func(o *Options) { o.InSync, o.Leases, o.Shard.WaitForRecord = true, true, true }, "quorum-writes", 1},
 	{"credulous.SilenceIsDeath", func(o *Options) { o.InSync, o.Leases, o.Credulous.SilenceIsDeath = true, true, true }, "recorded-has-acked", 7},
@@ -248,7 +247,7 @@ func requireAll(t *testing.T, seen map[string]int) {
 }
 
 func TestPlantedBugs(t *testing.T) {
-	for _, h := range hunts {
+	for _, h := range slices.Concat(hunts, electionHunts) {
 		t.Run(h.name, func(t *testing.T) {
 			other := map[string]int{}
 			for i := range uint64(huntSeeds) {

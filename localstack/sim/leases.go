@@ -106,22 +106,23 @@ func (l *leases) outage() {
 	w.inSync.awayUntil = math.MaxInt64
 	gone.crash(true)
 	gone.gen++ // no restart
-	l.demandProgress("without a node and the store")
+	demandProgress(w, &w.inSync.acknowledged, "without a node and the store")
 	w.nodes[(first+1)%nodes].crash(true)
-	l.demandProgress("after a restart without a node and the store")
+	demandProgress(w, &w.inSync.acknowledged, "after a restart without a node and the store")
 	w.inSync.awayUntil = 0
 	gone.restart()
 }
 
-func (l *leases) demandProgress(when string) {
-	w, before := l.w, l.w.inSync.acknowledged
+// demandProgress runs until each shard has acknowledged something new.
+func demandProgress(w *world, acknowledged *[shards]uint64, when string) {
+	before := *acknowledged
 	ends := [shards]uint64{}
 	for s := range shards {
 		ends[s] = max(before[s], w.model[s].last)
 	}
 	progress := func() bool {
 		for s := range shards {
-			if w.inSync.acknowledged[s] <= ends[s] {
+			if acknowledged[s] <= ends[s] {
 				return false
 			}
 		}

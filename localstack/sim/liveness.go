@@ -49,6 +49,10 @@ func (w *world) liveness() {
 		w.inSync.leases.outage()
 		end = w.now + livenessMax
 	}
+	if w.rollbacks != nil {
+		w.rollbacks.finale()
+		end = w.now + livenessMax
+	}
 	w.quiet = true
 	if w.life != nil {
 		w.life.finish()
@@ -83,7 +87,9 @@ func (w *world) tierOn() {
 	if w.quiet {
 		return
 	}
-	w.sealSomething()
+	if w.rollbacks == nil || !w.rollbacks.noUploads {
+		w.sealSomething()
+	}
 	w.after(calmSeal, w.tierOn)
 }
 

@@ -38,6 +38,8 @@ type node struct {
 	log   *wal.Log
 	bufs  *shard.Buffers
 	reps  [shards]*replica
+	// witness is that of the last start; nil without Options.Rollback.
+	witness *nodeWitness
 
 	clockOff  int64 // of this node's clock
 	tickEvery int64
@@ -125,7 +127,7 @@ func (w *world) start() {
 		w.moves = newMoves(w)
 	}
 	w.place()
-	if w.o.Rollback {
+	if w.o.Rollback.On {
 		w.rollbacks = newRollbacks(w)
 	}
 	if w.o.InSync {
@@ -139,6 +141,7 @@ func (w *world) start() {
 		}
 		w.nodes[i] = n
 		n.open()
+		w.rollbacks.firstStart(n)
 		for s := range shards {
 			n.reps[s] = &replica{node: n, shard: s}
 			n.first(s)
@@ -219,8 +222,8 @@ func (n *node) startReplica(s int, rec *wal.RecoveredShard) {
 	if err != nil {
 		n.w.violate("log-recovers", "node %d shard %d: start: %v", n.index, s, err)
 	}
-	core.RequireAtStart(n.w.rollbacks.committed(s)...)
 	r.core = core
+	n.witness.startReplica(r)
 	n.w.checkCover(r, n.gen)
 	n.w.drain(r)
 }
@@ -298,8 +301,16 @@ func b2u(b bool) uint64 {
 	return 0
 }
 
-// restart starts the node from its disk.
+// restart starts the node, which first asks its witnesses if disks may be rolled back.
 func (n *node) restart() {
+	if n.w.rollbacks == nil {
+		n.startFromDisk()
+		return
+	}
+	n.w.rollbacks.start(n)
+}
+
+func (n *node) startFromDisk() {
 	n.w.log("restart", uint64(n.index))
 	n.w.rot.harm(n)
 	rec := n.open()

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"math/rand/v2"
 	"slices"
 
@@ -24,6 +25,8 @@ type placement struct {
 	// configuration: what they held was acknowledged with them, and must be on
 	// a majority again before they leave it.
 	ghosts map[shard.ReplicaID]*durable
+	// forgotten are the logs that rollbacks have replaced.
+	forgotten []*durable
 	// conf is the newest configuration that any replica has applied.
 	conf *raftpb.ConfState
 }
@@ -50,6 +53,11 @@ func (w *world) planned(s int, id shard.ReplicaID) bool {
 	}
 	named := func(m metadata.Replica) bool { return shard.ReplicaID(m.ID) == id }
 	return slices.ContainsFunc(row.Replicas, named) || slices.ContainsFunc(row.Target(), named)
+}
+
+// formerLogs count for what they once had.
+func (p *placement) formerLogs() []*durable {
+	return slices.AppendSeq(slices.Clone(p.forgotten), maps.Values(p.ghosts))
 }
 
 func idOf(index, disk int) shard.ReplicaID { return shard.ReplicaID(disk*nodes + index + 1) }
@@ -101,7 +109,7 @@ func (w *world) startReplacing() {
 	if w.plan.loseEvery == 0 {
 		return
 	}
-	w.repeat(w.plan.loseEvery, w.loseDisk)
+	w.repeat(w.plan.loseEvery, func() { w.nodes[w.rng.IntN(nodes)].loseDisk() })
 	w.control()
 	w.approach()
 }
@@ -125,9 +133,9 @@ func (w *world) whole() bool {
 }
 
 // loseDisk takes everything from a node: it comes back as another replica.
-func (w *world) loseDisk() {
-	n := w.nodes[w.rng.IntN(nodes)]
-	if !w.whole() || !n.up {
+func (n *node) loseDisk() {
+	w := n.w
+	if !w.whole() || !n.up || !w.rollbacks.healed() {
 		return
 	}
 	w.counts.DisksLost++
@@ -135,6 +143,7 @@ func (w *world) loseDisk() {
 	old := n.id()
 	n.crash(true)
 	n.mem = vfs.NewMem(w.rng.Uint64())
+	w.rollbacks.loseDisk(n)
 	if !w.o.KeepReplicaID {
 		n.disk++
 	}

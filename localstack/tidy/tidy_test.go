@@ -133,6 +133,7 @@ func TestPureCore(t *testing.T) {
 		"ingest/group":              nil,
 		"ingest/group/assign":       nil,
 		"ingest/group/topology":     nil,
+		"ingest/insync/witness":     {"witness.go", "doubt.go", "peers.go"},
 		"ingest/journal":            nil,
 		"ingest/partition":          nil,
 		"ingest/partition/delivery": nil,

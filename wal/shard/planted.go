@@ -67,6 +67,8 @@ type Bugs struct {
 	ElectWhileBehind bool
 	// KeepLeaderAfterRollback only drops the heartbeats of a leader that counts on forgotten entries.
 	KeepLeaderAfterRollback bool
+	// ForceByResponse forces that election with a response, which Raft drops if it does not know the leader.
+	ForceByResponse bool
 }
 
 // Planted is a Core for the simulator: with mistakes, or with entries that reach Raft
@@ -152,9 +154,18 @@ func (p *Planted) release() {
 	p.advance()
 }
 
+// CaughtUp is what Runner.CaughtUp tells in a broker.
+func (p *Planted) CaughtUp() bool { return p.links.caughtUp }
+
 // Step implements Core's.
 func (p *Planted) Step(in *transport.Inbound) {
 	if p.bugs.KeepLeaderAfterRollback && p.guard.forgot(in.Raft) {
+		return
+	}
+	if m := in.Raft; p.bugs.ForceByResponse && p.guard.forgot(m) {
+		p.guard.require(Position{Index: m.GetCommit(), Term: m.GetTerm()})
+		_ = p.rn.Step(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), From: m.From, Term: new(m.GetTerm() + 1), Reject: new(true)})
+		p.advance()
 		return
 	}
 	if !p.bugs.WaiterByIndex {

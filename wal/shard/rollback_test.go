@@ -230,3 +230,27 @@ func TestARolledBackReplicaFollowsALeaderThatItDoesNotKnow(t *testing.T) {
 		}
 	}
 }
+
+// Two have elected a leader without the third, and have forgotten it. All that is known of that term is a lower
+// bound, so the third cannot tell that it had no records. It is for `shard recover` to prove that, by the in-sync record.
+func TestAForgottenTermElectsNobody(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	l, f, g := c.trio()
+	c.acknowledged(l, 1)
+	rollBacks := []func(...Position){c.copyOf(l), c.copyOf(f)}
+
+	g.cut = true
+	l.core.TransferLeader(f.id)
+	c.tick(3)
+	forgotten := f.core.Committed()
+	if forgotten.Term <= g.core.at.term {
+		t.Fatalf("expected an entry of a later term than %d, found %+v", g.core.at.term, forgotten)
+	}
+
+	for _, rollBack := range rollBacks {
+		rollBack(forgotten)
+	}
+	g.cut = false
+	g.core.Require(forgotten)
+	c.wantNoLeader(l, f, g)
+}

@@ -9,19 +9,10 @@
 //   - The object store has each shard's newest segment, the record of its in-sync set, and the
 //     brokers' progress objects. Until it has been read, this broker uploads and deletes nothing.
 //
-// # Doubt
+// Machine decides what follows from their answers, and Witness does its I/O. docs/elections.md has the rules.
 //
-// The store is told a moment late, and nothing while it is away. So a replica abstains from
-// elections where that moment could cost a record:
-//
-//   - in a directory that is known to be a copy;
-//   - after a crash, if the in-sync set lacks enough replicas to make a majority with it. That lasts
-//     for 3 s only, unless ack.policy is strict or the store shows that the directory has gone back.
-//
-// It votes again once it has caught up with a leader, or has heard where the log ends of all other
-// replicas, or of one member of the set that is no copy. No log that ends before those gets
-// its vote: after a mere crash for 10 s, else until it restarts. A clean stop leaves one token in the
-// directory and in the store, and the next start withdraws it: where both have it, there is no doubt.
+// A clean stop leaves one token in the directory and in the store, and the next start withdraws it.
+// Where both have it, the directory lacks nothing.
 //
 // # Progress objects
 //

@@ -2,8 +2,10 @@ package witness
 
 import (
 	"testing"
-	"testing/synctest"
-	"time"
+
+	"thermocline/ingest/insync"
+	"thermocline/metadata"
+	"thermocline/wal"
 )
 
 // Two are rolled back beside a follower that has an acknowledged entry, and has not heard of its commit.
@@ -16,29 +18,52 @@ func TestAPeersEndCountsAfterEveryStart(t *testing.T) {
 	if doubt := w.Doubt(1); doubt.Abstain || doubt.End.Index != 7 {
 		t.Errorf("expected a vote for logs that reach index 7, found %+v", doubt)
 	}
-	w.started = time.Now().Add(-endsWait)
+	w.tick(t.Context(), endsWait)
 	if doubt := w.Doubt(1); doubt.End.Index != 0 {
 		t.Errorf("expected that the peer's end counts no more, found %+v", doubt)
 	}
 }
 
-// The peer's last entries may be uncommitted, and it may die with them. The other two are a majority then.
-func TestAnEndThatWasHeardAfterACrashExpires(t *testing.T) {
-	for _, copied := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1, 2)
-			w := c.start(1, &directory{copied: copied}, 5)
-			if _, ok := w.Respond(t.Context(), 2, c.start(2, &directory{}, 7).message(t.Context())); !ok {
-				t.Fatal("the request is not understood")
-			}
-			if doubt := w.Doubt(1); doubt.Abstain || doubt.End.Index != 7 {
-				t.Fatalf("expected a vote for logs that reach index 7, found %+v", doubt)
-			}
-
-			<-time.After(endsWait + time.Second)
-			if doubt := w.Doubt(1); (doubt.End.Index == 7) != copied {
-				t.Errorf("a copy: %v; expected that only a copy holds on to the end, found %+v", copied, doubt)
-			}
+// Replica 3 lags and replica 1 starts. Replica 2 responds later, with entries that may be uncommitted, and may die with them.
+func TestOnlyASuspectAbstainsAndKeepsAnEnd(t *testing.T) {
+	for name, x := range map[string]struct {
+		told                    uint64
+		copied, strict, suspect bool
+	}{
+		"nothing is amiss":              {told: 5},
+		"it had told the store of more": {told: 9, suspect: true},
+		"it is a copy":                  {told: 5, copied: true, suspect: true},
+		"the policy is strict":          {told: 5, strict: true, suspect: true},
+	} {
+		layout := func(metadata.ShardID) ([]metadata.ReplicaID, bool) { return []metadata.ReplicaID{1, 2, 3}, x.strict }
+		m := NewMachine(1, map[wal.ShardID]*wal.RecoveredShard{1: logTo(5)}, x.copied, layout)
+		m.HearStore(Reading{
+			Own:     positions{1: {Index: x.told, Term: 2}},
+			Records: map[metadata.ShardID]insync.Record{1: {Members: []metadata.ReplicaID{1, 2}, Binding: true}},
 		})
+
+		m.Tick(endsWait)
+		if m.Abstains() != x.suspect {
+			t.Errorf("%s: it abstains: %v", name, m.Abstains())
+		}
+
+		m.HearPeer(2, Report{Ends: positions{1: {Index: 11, Term: 2}}})
+		m.Tick(endsWait)
+		if doubt := m.Doubt(1); doubt.Abstain || (doubt.End.Index == 11) != x.suspect {
+			t.Errorf("%s: after its peer has responded, its doubt is %+v", name, doubt)
+		}
+	}
+}
+
+// The store may have been read after the start, and the directory marked as a copy by a move.
+func TestALateCleanStopEndsTheDoubt(t *testing.T) {
+	layout := func(metadata.ShardID) ([]metadata.ReplicaID, bool) { return []metadata.ReplicaID{1, 2, 3}, true }
+	m := NewMachine(1, map[wal.ShardID]*wal.RecoveredShard{1: logTo(5)}, true, layout)
+	m.Tick(endsWait)
+	before := m.Abstains()
+
+	m.HearStore(Reading{Clean: true})
+	if !before || m.Abstains() || m.Report().Copied {
+		t.Errorf("it abstains before: %v, and afterwards: %v", before, m.Abstains())
 	}
 }

@@ -53,10 +53,8 @@ func (w *Witness) Respond(ctx context.Context, from uint64, request []byte) (res
 }
 
 func (w *Witness) message(ctx context.Context) []byte {
-	p := progress{Broker: w.o.Broker, Shards: w.poll(ctx)}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	p.Ends, p.Copied = w.ends, w.doubts.copied
+	own := w.poll(ctx)
+	p := progress{Broker: w.o.Broker, Shards: own.Committed, Ends: own.Ends, Copied: own.Copied}
 	return append([]byte{requestKind}, p.encode()...)
 }
 
@@ -74,5 +72,5 @@ func (w *Witness) hear(from uint64, message []byte) bool {
 func (w *Witness) note(from uint64, p progress) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.told[from] = p
+	w.machine.HearPeer(metadata.ReplicaID(from), Report{Committed: p.Shards, Ends: p.Ends, Copied: p.Copied})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -65,8 +66,6 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-type positions = map[metadata.ShardID]shard.Position
-
 // Witness is one broker's part. Call Start before the replicas start, and Run afterwards.
 type Witness struct {
 	o Options
@@ -76,37 +75,26 @@ type Witness struct {
 	// stopToken is what the directory had at the start.
 	stopToken string
 
-	mu sync.Mutex
-	// stored is what the store had when it was read, nil before, and generation its highest.
-	stored     map[metadata.ShardID][]shard.Position
+	mu      sync.Mutex
+	machine *Machine
+	// generation is the highest that the store had when it was read.
 	generation uint64
-	// own is what the replicas here have committed, written what the broker's progress object
-	// was last seen to have, and told what each peer has said.
-	own, written positions
-	told         map[uint64]progress
-	// ends are those of the logs here.
-	ends   positions
-	doubts doubts
-	// started is when the peers had been asked at the start.
-	started time.Time
+	// written is what the broker's progress object was last seen to have.
+	written positions
+	// adopted tells that the directory was marked as the original.
+	adopted bool
 }
 
 // New makes a Witness that knows the broker's own log.
 func New(o Options) *Witness {
-	w := &Witness{o: o, checked: make(chan struct{}), own: positions{}, ends: positions{}, told: map[uint64]progress{}}
-	w.doubts = doubts{copied: o.Directory != nil && o.Directory.Copied(), shards: map[metadata.ShardID]shard.Doubt{}, records: map[metadata.ShardID]insync.Record{}}
-	w.doubts.endsExpire = map[metadata.ShardID]time.Time{}
+	w := &Witness{o: o, checked: make(chan struct{})}
+
+	copied := false
 	if o.Directory != nil {
-		w.stopToken = o.Directory.StopToken()
+		copied, w.stopToken = o.Directory.Copied(), o.Directory.StopToken()
 	}
-	for shardID, log := range o.Recovered {
-		id := metadata.ShardID(shardID)
-		index, term := (&shard.Remains{RecoveredShard: *log}).End()
-		w.own[id], w.ends[id] = shard.CommittedIn(log), shard.Position{Index: index, Term: term}
-		if w.doubts.copied {
-			w.doubts.shards[id] = shard.Doubt{Abstain: true}
-		}
-	}
+	w.machine = NewMachine(o.Replica, o.Recovered, copied, w.layout)
+
 	return w
 }
 
@@ -114,14 +102,7 @@ func New(o Options) *Witness {
 func (w *Witness) Committed(id metadata.ShardID) []shard.Position {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	list := append(slices.Clone(w.stored[id]), w.written[id])
-	for _, peer := range w.told {
-		// A peer that has diverged must not take the others out of service.
-		p := peer.Shards[id]
-		p.Checksum = 0
-		list = append(list, p)
-	}
-	return list
+	return append(w.machine.Committed(id), w.written[id])
 }
 
 // Wait waits until the store is known to be the cluster's, and the replicas have been held against
@@ -138,104 +119,108 @@ func (w *Witness) Wait(ctx context.Context) bool {
 // Start asks the store, unless that is away, and the peers. It takes a bounded time.
 func (w *Witness) Start(ctx context.Context, peers transport.Options) {
 	var wg sync.WaitGroup
-	defer func() {
-		wg.Wait()
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.started = time.Now()
-	}()
+	defer wg.Wait()
+
 	w.peers = peers
 	wg.Go(func() { w.askPeers(ctx) })
 	select {
 	case <-w.o.StoreKnown:
-		clean, err := w.readStore(ctx, storeDeadline)
-		if !clean {
-			w.doubtAfterCrash()
-		}
-		if err != nil {
+		if err := w.readStore(ctx, storeDeadline); err != nil {
 			w.o.Logger.Warn("checking the log against the object store failed: nothing is uploaded or deleted until it succeeds", "error", err)
 		}
 	default:
 	}
 }
 
-// readStore learns all that the store knows, and tells the replicas. clean: the directory is as
-// the broker's last run left it.
-func (w *Witness) readStore(ctx context.Context, deadline time.Duration) (clean bool, _ error) {
+// readStore learns all that the store knows, and tells the replicas.
+func (w *Witness) readStore(ctx context.Context, deadline time.Duration) error {
 	bounded, cancel := context.WithTimeout(ctx, deadline)
 	defer cancel()
-	found := map[metadata.ShardID][]shard.Position{}
-	var mu sync.Mutex
-	add := func(id metadata.ShardID, p shard.Position) {
-		mu.Lock()
-		defer mu.Unlock()
-		found[id] = append(found[id], p)
-	}
+
+	found := Reading{Committed: map[metadata.ShardID][]shard.Position{}, Records: map[metadata.ShardID]insync.Record{}}
+	var mu sync.Mutex // guards found
 	var g errgroup.Group
 	g.SetLimit(requests)
+
 	var generation uint64
-	var wentBack bool
 	g.Go(func() error {
 		stored, err := Read(bounded, w.o.Store, w.o.Cluster, w.o.Broker)
 		if err != nil {
 			return err
 		}
-		generation, clean = stored.generation, stored.StoppedWith(w.o.Broker, w.stopToken)
-		wentBack = w.lacksOwnProgress(stored)
+
+		mu.Lock()
+		defer mu.Unlock()
+		generation, found.Clean = stored.generation, stored.StoppedWith(w.o.Broker, w.stopToken)
 		for _, p := range stored.objects {
+			if p.Broker == w.o.Broker && p.Shards != nil {
+				found.Own = p.Shards
+			}
 			for id, at := range p.Shards {
-				add(id, at)
+				found.Committed[id] = append(found.Committed[id], at)
 			}
 		}
 		return nil
 	})
-	w.readRecords(bounded, g.Go)
-	for id, log := range w.o.Recovered {
+
+	for shardID, log := range w.o.Recovered {
+		id := metadata.ShardID(shardID)
+		g.Go(func() error {
+			record, err := insync.Ledger{Store: w.o.Store, Cluster: w.o.Cluster, Shard: id}.InForceBefore(bounded, math.MaxUint64)
+			if err != nil && !errors.Is(err, insync.ErrDamaged) {
+				return err
+			}
+
+			mu.Lock()
+			defer mu.Unlock()
+			found.Records[id] = record
+			return nil
+		})
+
 		if log.Snapshot.Index == 0 {
 			continue // it has no vote
 		}
 		g.Go(func() error {
-			p, err := Uploaded(bounded, w.o.Store, w.o.Cluster, metadata.ShardID(id), log)
-			add(metadata.ShardID(id), p)
+			at, err := Uploaded(bounded, w.o.Store, w.o.Cluster, id, log)
+
+			mu.Lock()
+			defer mu.Unlock()
+			found.Committed[id] = append(found.Committed[id], at)
 			return err
 		})
 	}
 	err := g.Wait()
+
 	w.mu.Lock()
-	for id, record := range w.doubts.records {
-		found[id] = append(found[id], shard.Position{Term: record.Term, Election: record.Term})
-	}
-	w.stored, w.generation = found, generation // a part is better than nothing
-	w.doubts.wentBack = wentBack
-	if clean {
-		w.doubts.copied = false
-		clear(w.doubts.shards)
-	}
+	w.machine.HearStore(found) // a part is better than nothing
+	w.generation = generation
 	w.mu.Unlock()
-	if w.poll(ctx); err == nil {
+
+	w.poll(ctx)
+	if err == nil {
 		close(w.checked)
 	}
-	return clean, err
+	return err
 }
 
-// poll tells the replicas what is known, and returns what they have committed.
-func (w *Witness) poll(ctx context.Context) positions {
-	now, ends := positions{}, positions{}
+// poll tells the replicas what the Machine has decided, and the Machine how they stand.
+func (w *Witness) poll(ctx context.Context) Report {
 	for _, r := range w.o.Replicas() {
-		ends[r.ID], _ = r.SetDoubt(ctx, w.Doubt(r.ID)) // nobody is to wait for one that has stopped
+		end, _ := r.SetDoubt(ctx, w.Doubt(r.ID)) // nobody is to wait for one that has stopped
 		at, err := r.Require(ctx, w.Committed(r.ID))
-		if err == nil || errors.Is(r.Failed(), shard.ErrDiverged) { // which takes its word back
-			now[r.ID] = at
+		seen := Observation{Committed: at, End: end, Term: r.Leadership().Term, CaughtUp: err == nil && r.CaughtUp()}
+
+		w.mu.Lock()
+		if err != nil && !errors.Is(r.Failed(), shard.ErrDiverged) { // only that takes its word back
+			seen.Committed = w.machine.own.Committed[r.ID]
 		}
-		if l := r.Leadership(); l.Leader != 0 && l.Term == at.Term {
-			w.caughtUp(r.ID)
-		}
+		w.machine.Observe(r.ID, seen)
+		w.mu.Unlock()
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	maps.Copy(w.own, now)
-	maps.Copy(w.ends, ends)
-	return maps.Clone(w.own)
+	return w.machine.Report()
 }
 
 // Run keeps the replicas told and the broker's progress object current, until ctx ends.
@@ -246,14 +231,18 @@ func (w *Witness) Run(ctx context.Context) {
 	if w.o.Directory != nil {
 		_ = w.o.Directory.SetStopToken("") // the first write voids it in any case
 	}
+	ticked := time.Now()
 	for sleep.For(ctx, sleep.UntilNext(w.pause())) {
-		w.settleDoubts(ctx)
-		now := progress{Shards: w.poll(ctx), Etcd: w.etcd()}
+		elapsed := time.Since(ticked)
+		ticked = ticked.Add(elapsed)
+		w.tick(ctx, elapsed)
+
+		now := progress{Shards: w.poll(ctx).Committed, Etcd: w.etcd()}
 		var err error
 		switch {
 		case !closed(w.o.StoreKnown):
 		case !closed(w.checked):
-			_, err = w.readStore(ctx, lateDeadline)
+			err = w.readStore(ctx, lateDeadline)
 		case last.Shards != nil && now.Etcd == last.Etcd && maps.Equal(now.Shards, last.Shards):
 		case pace.allows(time.Now(), w.degraded()):
 			if err = w.write(ctx, ""); err == nil {
@@ -310,7 +299,7 @@ func (w *Witness) write(ctx context.Context, stopToken string) error {
 	if before.Generation > next.Generation {
 		next.Generation, next.Etcd = before.Generation, before.Etcd
 	}
-	next.Shards = w.poll(ctx)
+	next.Shards = w.poll(ctx).Committed
 	for id, was := range before.Shards {
 		if is := next.Shards[id]; cmp.Or(cmp.Compare(was.Term, is.Term), cmp.Compare(was.Index, is.Index), cmp.Compare(was.Acknowledged, is.Acknowledged)) > 0 {
 			next.Shards[id] = was

@@ -38,7 +38,7 @@ func (d *directory) Adopt() error                    { d.copied = false; return 
 func (d *directory) StopToken() string               { return d.token }
 func (d *directory) SetStopToken(token string) error { d.token = token; return nil }
 
-// cluster is one shard on the replicas 1, 2 and 3, none of which can reach another.
+// cluster is one shard on the replicas 1, 2 and 3, none of which can reach another. Its policy counts as strict.
 type cluster struct {
 	t     *testing.T
 	view  *metadata.View
@@ -72,6 +72,10 @@ func (c *cluster) start(id int, dir *directory, end uint64) *Witness {
 		Directory: dir, Recovered: map[wal.ShardID]*wal.RecoveredShard{1: logTo(end)}, Replicas: func() []*replica.Replica { return nil },
 		Logger: slog.New(slog.DiscardHandler),
 	})
+	w.machine.layout = func(id metadata.ShardID) ([]metadata.ReplicaID, bool) {
+		replicas, _ := w.layout(id)
+		return replicas, true
+	}
 	w.Start(c.t.Context(), transport.Options{Replica: uint64(id), Members: func(uint64) (transport.Member, bool) { return transport.Member{}, false }})
 	return w
 }
@@ -103,8 +107,8 @@ func TestWhoAbstainsAndWhoVouches(t *testing.T) {
 			c, dir := newCluster(t, x.inSync...), &directory{}
 			if x.stopped {
 				before := c.start(1, dir, 5)
-				before.caughtUp(1)
-				before.settleDoubts(t.Context())
+				before.machine.Observe(1, Observation{CaughtUp: true})
+				before.tick(t.Context(), 0)
 				before.Close()
 			}
 			if dir.copied = x.copied; x.away {
@@ -121,31 +125,16 @@ func TestWhoAbstainsAndWhoVouches(t *testing.T) {
 			if doubt.Abstain != x.held || len(x.heard) > 0 && doubt.End.Index != 7 {
 				t.Errorf("expected it to abstain: %v, and to know its peer's end; found %+v", x.held, doubt)
 			}
-			if w.settleDoubts(t.Context()); dir.copied != (x.copied && x.held) {
-				t.Errorf("the directory is still a copy: %v", dir.copied)
-			}
-		})
-	}
-}
 
-// After a crash a majority serves again, unless something shows that the directory has gone back.
-func TestAbstentionAfterACrashEnds(t *testing.T) {
-	for name, x := range map[string]struct {
-		told         uint64
-		copied, held bool
-	}{
-		"nothing is amiss":              {told: 5},
-		"it had told the store of more": {told: 9, held: true},
-		"it is a copy":                  {told: 5, copied: true, held: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 1, 2)
-			must(t, c.start(1, &directory{}, x.told).write(t.Context(), ""))
-			w := c.start(1, &directory{copied: x.copied}, 5)
-			early := w.Doubt(1).Abstain
-			w.started = w.started.Add(-2 * crashWait)
-			if late := w.Doubt(1).Abstain; !early || late != x.held {
-				t.Errorf("it abstains at first: %v; later: %v", early, late)
+			w.tick(t.Context(), 0)
+			if dir.copied != (x.copied && !x.stopped) {
+				t.Errorf("before it has caught up, the directory is a copy: %v", dir.copied)
+			}
+
+			w.machine.Observe(1, Observation{CaughtUp: true})
+			w.tick(t.Context(), 0)
+			if dir.copied || w.Doubt(1).Abstain {
+				t.Errorf("after it has caught up, the directory is a copy: %v, and its doubt is %+v", dir.copied, w.Doubt(1))
 			}
 		})
 	}
@@ -155,7 +144,7 @@ func TestAbstentionAfterACrashEnds(t *testing.T) {
 func TestARunVoidsTheStopToken(t *testing.T) {
 	c, dir := newCluster(t, 1, 2, 3), &directory{}
 	w := c.start(1, dir, 5)
-	w.settleDoubts(t.Context())
+	w.tick(t.Context(), 0)
 	w.Close()
 	older := &directory{copied: true, token: dir.token}
 	must(t, c.start(1, dir, 5).write(t.Context(), ""))
@@ -267,7 +256,7 @@ func TestFailedReadOfTheStoreDoesNotCount(t *testing.T) {
 func TestRestartDoesNotEndTheDoubtOfACopy(t *testing.T) {
 	c, dir := newCluster(t, 1, 2, 3), &directory{copied: true}
 	w := c.start(1, dir, 5)
-	w.settleDoubts(t.Context())
+	w.tick(t.Context(), 0)
 	w.Close()
 	if !c.start(1, dir, 5).Doubt(1).Abstain {
 		t.Error("the copy votes after a restart, though no peer has vouched for it")
