@@ -53,6 +53,9 @@ func (c *Core) Step(in *transport.Inbound) {
 		c.receipts.hear(in.Raft)
 		return
 	}
+	if in.Raft.GetType() == raftpb.MsgAppResp {
+		c.outbound.resends.hear(in.Raft)
+	}
 	known := c.at.hear(in.Raft, in.HW)
 	c.inSync.pace.hear(in.Raft, &c.at)
 	// An error means that raft does not know the sender: no harm, no effect.

@@ -10,23 +10,32 @@ import (
 // tickLosing is tick, while the network loses some messages.
 func (c *testCluster) tickLosing(ticks int, lost func(*transport.Message) bool) {
 	for range ticks {
-		for _, id := range c.order {
-			c.replicas[id].core.Tick()
-		}
-		for busy := true; busy; {
-			busy = false
-			for _, id := range c.order {
-				busy = c.flush(c.replicas[id]) || busy
+		c.tickHolding(func(m *transport.Message) bool {
+			if !lost(m) {
+				return false
 			}
-			messages := c.messages
-			c.messages = nil
-			for _, m := range messages {
-				busy = true
-				if lost(m) {
-					releaseMessage(m)
-				} else {
-					c.deliver(m)
-				}
+			releaseMessage(m)
+			return true
+		})
+	}
+}
+
+// tickHolding is one tick, in which the messages that take accepts are not delivered.
+func (c *testCluster) tickHolding(take func(*transport.Message) bool) {
+	for _, id := range c.order {
+		c.replicas[id].core.Tick()
+	}
+	for busy := true; busy; {
+		busy = false
+		for _, id := range c.order {
+			busy = c.flush(c.replicas[id]) || busy
+		}
+		messages := c.messages
+		c.messages = nil
+		for _, m := range messages {
+			busy = true
+			if !take(m) {
+				c.deliver(m)
 			}
 		}
 	}

@@ -28,6 +28,7 @@ type outbound struct {
 	appends   *appends
 
 	transfer transfer
+	resends  resends
 	messages []*transport.Message
 	slab     slab[outboundMessage]
 }
@@ -43,6 +44,9 @@ type outboundMessage struct {
 func (ob *outbound) send(rn *node, m *raftpb.Message) {
 	if ob.at.failed != nil || ob.at.withholds(m, true) || ob.guard.withholds(m) || ob.links.withholds(m) {
 		return
+	}
+	if m.GetType() == raftpb.MsgApp {
+		m = ob.resends.filter(m)
 	}
 	ob.guard.sending(m)
 	memory := ob.slab.new()
