@@ -166,6 +166,15 @@ func (s *Shard) Has(id ReplicaID) bool {
 	return slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.ID == id })
 }
 
+// Members are the replicas that may lead: the shard's, and the one that is joining. While the metadata
+// store is away, the row stays as it was in the middle of a change.
+func (s *Shard) Members() []Replica {
+	if s.Replacing == nil {
+		return s.Replicas
+	}
+	return append(slices.Clip(s.Replicas), s.Replacing.New)
+}
+
 // On returns the shard's replica on a broker.
 func (s *Shard) On(b BrokerID) (Replica, bool) {
 	for _, r := range s.Replicas {

@@ -94,6 +94,26 @@ func TestJoinFollowsTheCoordinator(t *testing.T) {
 	})
 }
 
+// The metadata store went away in the middle of a change: the row still names a replica that Raft has removed, and
+// the one that it shows as joining has become the leader.
+func TestLeaderIsFoundWhenRaftHasOvertakenTheRow(t *testing.T) {
+	bubble(t, func(t *testing.T, w *world) {
+		const at, removed, formerLeader, joining = 2, 1, 2, 3
+		row := *w.view.Cluster().Shard(at)
+		plan := metadata.Replacement{Old: row.Replicas[removed-1], New: row.Replicas[joining-1]}
+		row.Replicas = row.Replicas[:joining-1]
+		w.must(metadata.PlanReplacement(t.Context(), w.meta, w.fence, &row, plan))
+		synctest.Wait()
+
+		w.shards[at-1].removed = map[metadata.ReplicaID]metadata.ReplicaID{removed: formerLeader}
+		w.lead(at, joining)
+
+		w.nodes[removed-1].joinedIn(t, idIn(at))
+		end := txn.End{TransactionalID: "t", ProducerID: 5, Number: 3, Partitions: everywhere("a")}
+		w.nodes[removed-1].tell(end).await(t)
+	})
+}
+
 // TestJoinGivesUp: when the caller's time is over, and not before.
 func TestJoinGivesUp(t *testing.T) {
 	bubble(t, func(t *testing.T, w *world) {

@@ -36,7 +36,7 @@ type leader struct {
 
 func (l *leaders) of(shard metadata.ShardID) leader {
 	if r, ok := l.replica(shard); ok {
-		if now := r.Leadership(); now.Leader != 0 {
+		if now := r.Leadership(); now.Leader != 0 && !now.Stale {
 			return leader{metadata.ReplicaID(now.Leader), true}
 		}
 	}
@@ -59,7 +59,8 @@ func (l *leaders) whom(shard metadata.ShardID, known leader, try int) metadata.R
 	if row == nil || len(row.Replicas) == 0 {
 		return known.replica
 	}
-	return row.Replicas[try/2%len(row.Replicas)].ID
+	members := row.Members()
+	return members[try/2%len(members)].ID
 }
 
 // while returns a context that ends with ctx, or once something else than before is known

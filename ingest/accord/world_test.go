@@ -38,6 +38,7 @@ const (
 type world struct {
 	t      *testing.T
 	meta   *memory.Store
+	fence  metadata.Guard
 	view   *metadata.View
 	shards []*fakeShard // from shard 1 on
 	nodes  []*node      // from replica 1 on
@@ -101,6 +102,7 @@ func (w *world) found(ctx context.Context) {
 	w.must(err)
 	fence, err := metadata.Campaign(ctx, w.meta, 1, lease.ID)
 	w.must(err)
+	w.fence = fence
 	var rows []metadata.Shard
 	var ids []metadata.ShardID
 	for i := range shards {
@@ -233,6 +235,8 @@ type fakeShard struct {
 	refuse    error // the outcome of markers where there is a partition
 	stuck     bool
 	held      []func()
+	// removed has the replicas that Raft has let go, each with the last leader that it knew.
+	removed map[metadata.ReplicaID]metadata.ReplicaID
 }
 
 func (s *fakeShard) lead(to metadata.ReplicaID) {
@@ -265,6 +269,9 @@ func (r *fakeReplica) State() *partition.Set { return noPartitions }
 func (r *fakeReplica) Leadership() shard.Leadership {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if last, removed := r.removed[r.self]; removed {
+		return shard.Leadership{Leader: shard.ReplicaID(last), Stale: true}
+	}
 	return shard.Leadership{Leader: shard.ReplicaID(r.leader), Ready: r.leader == r.self}
 }
 

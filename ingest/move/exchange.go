@@ -43,7 +43,11 @@ func (e *Exchange) Ask(ctx context.Context, to metadata.ShardID, q Question) (An
 	row := c.Shard(to)
 	hint, _ := c.Leader(to)
 	for _, b := range c.Brokers {
-		if b.ID == hint.Broker || row != nil && row.Has(b.Replica) && q.Size <= pieceMax {
+		member := false
+		if row != nil {
+			_, member = row.BrokerOf(b.Replica)
+		}
+		if b.ID == hint.Broker || member && q.Size <= pieceMax {
 			brokers = append(brokers, b)
 		}
 	}

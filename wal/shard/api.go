@@ -148,6 +148,9 @@ type Leadership struct {
 	// Behind: this replica follows, and has for seconds lacked something that its leader has
 	// acknowledged. Subscribers are not told of a change of this alone.
 	Behind bool
+	// Stale: Leader has sent nothing for seconds, so another may lead by now. A voter forgets such a
+	// leader, but a replica that was removed would name it for ever. Subscribers are not told of this alone.
+	Stale bool
 }
 
 // PayloadView is a payload held for reading; Release it when the last byte has

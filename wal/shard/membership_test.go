@@ -78,6 +78,22 @@ func TestReplaceLostReplica(t *testing.T) {
 	}
 }
 
+// Nobody tells a replica that was removed of later leaders.
+func TestARemovedReplicaStopsVouchingForItsLeader(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	leader, stays, goes := c.trio()
+	c.approach(leader.id, stays.id)
+	leader.core.TransferLeader(stays.id)
+	c.tick(staleTicks + 1)
+
+	if known := goes.core.Leadership(); known.Leader != leader.id || !known.Stale {
+		t.Errorf("expected the former leader, as stale, found %+v", known)
+	}
+	if known := leader.core.Leadership(); known.Leader != stays.id || known.Stale {
+		t.Errorf("expected the follower to be sure of %d, found %+v", stays.id, known)
+	}
+}
+
 // The leader itself may be the one to go, and learners of an earlier plan go
 // first.
 func TestReplaceLeaderAndForeignLearner(t *testing.T) {

@@ -28,6 +28,8 @@ type standing struct {
 	// what is durable.
 	suspended  bool
 	straggling straggling
+	// trustedUntil is the tick after which the leader counts as stale, unless it is heard again.
+	trustedUntil uint64
 	impairment
 }
 
@@ -57,7 +59,12 @@ func (s *standing) latestKnown() bool { return s.ready() && s.hw >= s.firstOwn }
 func (s *standing) steps() bool { return s.failed == nil && !s.suspended }
 
 func (s *standing) leadership() Leadership {
-	return Leadership{Leader: ReplicaID(s.lead), Term: s.term, Ready: s.ready(), Behind: s.straggling.behind && !s.leads()}
+	follows := !s.leads()
+	return Leadership{
+		Leader: ReplicaID(s.lead), Term: s.term, Ready: s.ready(),
+		Behind: follows && s.straggling.behind,
+		Stale:  follows && s.lead != 0 && s.tick > s.trustedUntil,
+	}
 }
 
 // refusal is why this replica takes no request now, or nil.
@@ -82,12 +89,16 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 	if s.failed != nil || m.GetFrom() != s.lead || m.GetTerm() != s.term {
 		return false
 	}
+	s.trustedUntil = s.tick + staleTicks
 	if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat {
 		s.hw = max(s.hw, min(hw, m.GetCommit()))
 		s.straggling.leaderHW = hw
 	}
 	return true
 }
+
+// staleTicks is how long a leader may be silent before it counts as stale (2 s).
+const staleTicks = 40
 
 // straggleTimeouts is for how many election time-outs a replica may stay behind (3 s).
 const straggleTimeouts = 5
