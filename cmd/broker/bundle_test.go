@@ -45,7 +45,7 @@ func unpack(t *testing.T, archive string) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer z.Close()
+	defer func() { _ = z.Close() }()
 
 	files := map[string]string{}
 	for _, f := range z.File {
@@ -82,7 +82,7 @@ func TestBundle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer admin.Close(context.Background())
+	defer func() { _ = admin.Close(context.Background()) }()
 	admin.Export(b)
 
 	if err := brokers[2].Close(); err != nil {
@@ -133,7 +133,7 @@ func TestABrokersCertificateMayWatchAndNoMore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer admin.Close(context.Background())
+	defer func() { _ = admin.Close(context.Background()) }()
 	admin.Export(b)
 
 	file := filepath.Join(t.TempDir(), "broker.yaml")

@@ -96,7 +96,7 @@ func TestAChangedStoreURLStartsAScrub(t *testing.T) {
 	if b, err = Start(t.Context(), o); err != nil {
 		t.Fatal(err)
 	}
-	defer b.Close()
+	defer func() { _ = b.Close() }()
 
 	// Nothing is missing, so nothing else starts one for half an hour.
 	until(t, func() error {

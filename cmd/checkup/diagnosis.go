@@ -32,7 +32,7 @@ func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.R
 	if err != nil {
 		return nil, false
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 
 	var cluster survey.Cluster
 	if json.NewDecoder(io.LimitReader(resp.Body, statusMax)).Decode(&cluster) != nil {
