@@ -94,6 +94,7 @@ func (s *Station) Run() {
 	defer work.Wait()
 	work.Go(s.keepLags)
 	work.Go(s.watchCommits)
+	work.Go(s.logHealth)
 	for s.pause(beat) {
 		s.pulse.take(time.Now(), s.o.Counters())
 	}
