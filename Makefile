@@ -160,7 +160,7 @@ chaos: ## a seeded schedule of all faults against real clients, histories checke
 availability: ## etcd away, then the store away until the log is full; brokers that half work (needs kcat): make availability [FOR=10m] [SEED=n]
 	$(CHAOS) -run TestAvailable -args -for=$(or $(FOR),10m) $(if $(SEED),-seed=$(SEED))
 
-disks: ## brokers on volumes that are full, read-only or fail, and what thermocline doctor says of them
+disks: ## brokers on volumes that are full, read-only, frozen or fail, and what thermocline doctor says of them
 	$(CHAOS) -run TestDisks
 
 upgrade: ## rolling upgrade and rolling restart without an error for clients (needs git and kcat): make upgrade FROM=revision [SEED=n]

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	seed   = flag.Uint64("seed", rand.Uint64N(1e9), "decides the schedule; with an even one etcd is a process of its own; with a multiple of 3 the cluster does not grow")
+	seed   = flag.Uint64("seed", rand.Uint64N(1e9), "decides the schedule and the shape of the cluster (see shape); with a multiple of 3 it does not grow")
 	long   = flag.Duration("for", 5*time.Minute, "how long faults are made")
 	only   = flag.String("faults", "", "the faults to draw from, comma-separated (default: all)")
 	folder = flag.String("results", "../../chaos-results", "where runs leave their folders")
@@ -98,6 +98,22 @@ func TestChaos(t *testing.T) {
 	}
 }
 
+// shape is the cluster of a seed.
+func shape(seed uint64) processes.Options {
+	o := processes.Options{OwnEtcd: seed%2 == 0, Settings: restless}
+	switch seed % 4 {
+	case 0: // the third rack comes when the cluster grows
+		for _, rack := range []string{"a", "a", "b", "c", "c"} {
+			o.Of = append(o.Of, map[string]string{"broker.rack": rack})
+		}
+	case 2, 3:
+		if !*withTables { // DuckDB is given no certificate
+			o.Domain = domain
+		}
+	}
+	return o
+}
+
 // hurt is one round.
 func hurt(t *testing.T, seed uint64, long time.Duration) {
 	chosen, err := Named(strings.FieldsFunc(*only, func(r rune) bool { return r == ',' })...)
@@ -105,8 +121,20 @@ func hurt(t *testing.T, seed uint64, long time.Duration) {
 	if *only == "" && seed%3 == 0 { // else a cluster has three brokers for its first minutes alone
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f Fault) bool { return f.Grows })
 	}
+	o := shape(seed)
+	needsTLS := func(f Fault) bool { return f.Secure }
+	switch {
+	case *only != "" && slices.ContainsFunc(chosen, needsTLS):
+		o.Domain = domain
+	case o.Domain == "":
+		chosen = slices.DeleteFunc(slices.Clone(chosen), needsTLS)
+	}
+	if *withTables { // Iceberg's files name each other by their full paths
+		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f Fault) bool { return f.Name == "store-older-copy" })
+	}
 	t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s STORE=%s", seed, long, *only, os.Getenv("STORE"))
-	w, c := start(t, seed, processes.Options{OwnEtcd: seed%2 == 0, Settings: restless})
+	w, c := start(t, seed, o)
+	must(t, w.Hire(t.Context()))
 	if *withTables {
 		beginTables(t, w)
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
 )
 
@@ -137,5 +136,9 @@ func (in *injury) destroyTwo() error {
 		return errors.Join(fmt.Errorf("shard recover on broker %d:\n%s", left+1, said), err, in.RestartBroker(left))
 	}
 	in.say("their disks are lost, and broker %d is recovered", left+1)
-	return errors.Join(os.RemoveAll(in.DataDir(in.order[0])), os.RemoveAll(in.DataDir(in.order[1])), faults.Restart(ctx, in.Cluster, left))
+	err = errors.Join(os.RemoveAll(in.DataDir(in.order[0])), os.RemoveAll(in.DataDir(in.order[1])), in.RestartBroker(left))
+	if err != nil {
+		return err
+	}
+	return in.awaitReady(ctx, left)
 }

@@ -16,6 +16,21 @@
 // that the cluster is to bear, and a new one can make and use a topic; after any fault the
 // cluster becomes whole by itself; no process ends or panics. In the end, every move is over.
 //
+// An operator holds the cluster to its word, during each fault and after it (operator.go):
+//   - While `thermocline status` asks nobody to act, each partition of a probe topic takes a record
+//     and gives its oldest one. So it does without a broker that `broker ok-to-stop` lets go, and
+//     without a rack that status does not warn of.
+//   - A broker that is ready after a start has all that was committed before (pages.go).
+//   - Advice is carried out by its wording (advice.go), and the cluster must then be well. Advice that
+//     the operator does not know fails the run, and so does advice to accept a loss.
+//
+// The seed's remainder by 4 decides the cluster's shape:
+//
+//	0  etcd of its own; two of the first three brokers share a rack
+//	1  embedded etcd
+//	2  etcd of its own; TLS and host names
+//	3  embedded etcd; TLS and host names
+//
 // The seed decides the schedule, not how the processes interleave: it makes a failure
 // likely again, not certain. So a run leaves in its folder timeline.log, the processes'
 // and clients' logs, history.json with every call, the bucket and, if it has failed, the brokers'

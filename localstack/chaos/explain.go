@@ -13,8 +13,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"thermocline/localstack/faults"
 )
 
 // A run that fails says in its output what it takes to find the cause: its folder may be
@@ -62,7 +60,7 @@ func (w *World) quote(file, pattern string) {
 // explainBroker shows a broker's last warnings, and what it tells clients.
 func (w *World) explainBroker(b int) {
 	w.quote(w.Brokers[b].LogFile, "level=(WARN|ERROR)")
-	s, err := faults.Status(w.Cluster, b)
+	s, err := w.status(context.Background(), b)
 	if err != nil {
 		return // Preserve tells
 	}

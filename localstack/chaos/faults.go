@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"thermocline/cmd/console/survey"
 	"thermocline/localstack/hosts"
 	"thermocline/localstack/processes"
 )
@@ -25,7 +26,13 @@ type Fault struct {
 	// OfEtcd: no topic can be made while it lasts. Otherwise newcomers are spared if anybody is.
 	OfEtcd bool
 	// Grows: it adds a broker, which stays.
-	Grows  bool
+	Grows bool
+	// Secure: it needs a cluster with TLS and host names.
+	Secure bool
+	// Unseen: it lies between clients and brokers, so no broker can know of it.
+	Unseen bool
+	// Latent: it shows only at a later restart, so the operator stops a broker afterwards.
+	Latent bool
 	inject func(*injury) error
 }
 
@@ -43,8 +50,16 @@ var Faults = []Fault{
 	{Name: "mute", Spared: Everybody, Ambient: true, inject: (*injury).mute},
 	{Name: "deaf", Spared: Everybody, Ambient: true, inject: (*injury).deaf},
 	{Name: "unreachable", Spared: Everybody, Ambient: true, inject: (*injury).unreachable},
-	{Name: "lost-answers", Ambient: true, inject: (*injury).loseAnswers},
+	{Name: "lost-answers", Ambient: true, Unseen: true, inject: (*injury).loseAnswers},
 	{Name: "slow-network", Spared: Everybody, Ambient: true, inject: (*injury).slowNetwork},
+	{Name: "small-packets", Spared: Everybody, Ambient: true, inject: (*injury).smallPackets},
+	{Name: "small-packets-at-start", Spared: Everybody, inject: atStart((*injury).smallPackets)},
+	{Name: "slow-link-at-start", Spared: Everybody, inject: atStart((*injury).slowLink)},
+	{Name: "isolated-at-start", Spared: Everybody, inject: atStart((*injury).isolate)},
+	{Name: "late-dns", Spared: Everybody, Secure: true, inject: atStart((*injury).forgetNames)},
+	{Name: "new-authority", Spared: Everybody, Secure: true, Latent: true, inject: (*injury).changeAuthority},
+	{Name: "no-files", Latent: true, inject: (*injury).denyFiles},
+	{Name: "rack-lost", Spared: Everybody, Grows: true, inject: (*injury).loseRack},
 	{Name: "slow-disk", Spared: Everybody, inject: disk("takes 200 ms for a sync", hosts.DiskFault{Of: hosts.Syncs, Delay: 200 * time.Millisecond})},
 	{Name: "stalled-disk", Spared: Everybody, inject: disk("answers no sync", hosts.DiskFault{Of: hosts.Syncs, Delay: time.Hour})},
 	{Name: "failed-sync", Spared: Everybody, inject: disk("fails syncs", hosts.DiskFault{Of: hosts.Syncs, Err: unix.EIO})},
@@ -66,6 +81,7 @@ var Faults = []Fault{
 	{Name: "store-slow", Spared: Everybody, Ambient: true, inject: (*injury).slowStore},
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
+	{Name: "store-older-copy", inject: (*injury).moveToOlderCopy},
 	{Name: "store-and-broker-killed", Spared: Hot, inject: both((*injury).killStore, kill(1))},
 	{Name: "store-and-broker-unplugged", Spared: Hot, inject: both((*injury).cutStore, (*injury).unplug)},
 	{Name: "store-and-broker-killed-restart", Spared: Hot, inject: both((*injury).killStore, killAndRestartAnother)},
@@ -100,6 +116,7 @@ func (w *World) Inject(ctx context.Context, name string, seed uint64) (heal func
 		in.order[0], in.order[first] = in.order[first], in.order[0]
 	}
 	in.victim = in.order[0]
+	w.lastVictim = in.victim
 	f, err := Named(name)
 	if err != nil {
 		return in.heal, err
@@ -150,8 +167,14 @@ func (in *injury) end(broker int, how string, end func(*processes.Process) error
 		return fmt.Errorf("broker %d has ended by itself", broker+1)
 	}
 	in.say("broker %d gets %s", broker+1, how)
-	in.cure(func() error { return in.RestartBroker(broker) })
-	return end(in.Brokers[broker])
+	process := in.Brokers[broker]
+	in.cure(func() error {
+		if in.Brokers[broker] != process { // it has been started since
+			return nil
+		}
+		return in.RestartBroker(broker)
+	})
+	return end(process)
 }
 
 func kill(n int) func(*injury) error {
@@ -164,6 +187,74 @@ func kill(n int) func(*injury) error {
 }
 
 func (in *injury) stop() error { return in.end(in.victim, "SIGTERM", (*processes.Process).Stop) }
+
+// startNoticed is how long a broker that cannot start may take to say why, and what to do.
+const startNoticed = 8 * time.Second
+
+// atStart has a broker that was stopped in good order, and has missed records, meet a fault when it starts.
+func atStart(inject func(*injury) error) func(*injury) error {
+	return func(in *injury) error {
+		if err := in.stop(); err != nil {
+			return err
+		}
+		if err := in.operator.writeBacklog(in.ctx); err != nil {
+			return err
+		}
+		if err := inject(in); err != nil {
+			return err
+		}
+
+		in.say("broker %d is started", in.victim+1)
+		if err := in.RestartBroker(in.victim); err != nil {
+			return err
+		}
+		for began := time.Now(); time.Since(began) < startNoticed && in.ctx.Err() == nil; pass(in.ctx, lookEvery) {
+			if err := in.checkStarted(in.ctx); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// loseRack kills the brokers of the victim's rack, if the cluster says that it can do without any.
+func (in *injury) loseRack() error {
+	for len(in.racks()) < founders {
+		if err := in.grow(); err != nil {
+			return err
+		}
+	}
+	if err := in.AwaitSettled(in.ctx); err != nil {
+		return err
+	}
+
+	said, err := in.operator.askStatus(in.ctx, in.victim)
+	moving := slices.ContainsFunc(said.Shards, func(s survey.Shard) bool { return s.Move != nil })
+	if err != nil || said.Health.Grave() || moving {
+		in.say("no rack is said to be dispensable: %s; error: %v", said.Health.What, err)
+		return nil
+	}
+
+	name := in.settings[in.victim]["broker.rack"]
+	in.say("rack %s is lost, after status has said %q", name, said.Health.What)
+	for _, b := range in.racks()[name] {
+		err = errors.Join(err, in.end(b, "SIGKILL", (*processes.Process).Kill))
+	}
+	if err != nil {
+		return err
+	}
+	return in.operator.expectService(in.ctx, fmt.Sprintf("status has said %q, and without rack %s", said.Health.What, name))
+}
+
+// racks has the cluster's brokers by their racks.
+func (w *World) racks() map[string][]int {
+	racks := map[string][]int{}
+	for _, b := range w.members {
+		name := w.settings[b]["broker.rack"]
+		racks[name] = append(racks[name], b)
+	}
+	return racks
+}
 
 func pause(n int) func(*injury) error {
 	return func(in *injury) (err error) {
@@ -287,6 +378,22 @@ func (in *injury) slowNetwork() error {
 	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Delay: delay, Jitter: delay / 4, Loss: 0.02})
 }
 
+// smallPackets is jumbo frames, and one switch port without them. It spares etcd, whose leader
+// would keep its place by heartbeats alone.
+func (in *injury) smallPackets() error {
+	const ethernetMTU = 1500
+	in.say("replication between broker %d and the others passes no packet above %d bytes", in.victim+1, ethernetMTU)
+	etcd := in.EtcdPorts()
+	replication := func(port int) bool { return listening(port) && !slices.Contains(etcd, port) }
+	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Port: replication, MaxSize: ethernetMTU})
+}
+
+func (in *injury) slowLink() error {
+	rate := (500 + in.rng.IntN(1000)) * 1000
+	in.say("the link to broker %d carries %d kB a second", in.victim+1, rate/1000)
+	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: in.hostsOf(in.victim), Rate: rate})
+}
+
 func (in *injury) slowStore() error {
 	delay := time.Duration(200+in.rng.IntN(600)) * time.Millisecond
 	in.say("packets to the store take %v", delay)
@@ -355,7 +462,7 @@ func clock(unit time.Duration) func(*injury) error {
 		if err := hosts.ShiftClock(pid, by); err != nil {
 			return err
 		}
-		resp, err := (&http.Client{Timeout: patience}).Head(in.HTTP(in.victim) + "/healthz")
+		resp, err := (&http.Client{Timeout: patience, Transport: in.client.Transport}).Head(in.HTTP(in.victim) + "/healthz")
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ func Schedule(seed uint64, faults []Fault) iter.Seq[Step] {
 	}
 }
 
-// Take carries out a step while the clients work.
+// Take carries out a step while the clients work. The World must have an operator (Hire).
 func (w *World) Take(ctx context.Context, s Step, c *Clients) error {
 	began := c.records.Now()
 	if err := w.endure(ctx, s, c); err != nil {
@@ -50,6 +50,9 @@ func (w *World) Take(ctx context.Context, s Step, c *Clients) error {
 	}
 	healed := time.Now()
 	w.Say("  the cause is gone")
+	if err := w.operator.recover(ctx, s); err != nil {
+		return fmt.Errorf("after %s: %w", s.Faults[0].Name, err)
+	}
 	if err := errors.Join(w.AwaitWhole(ctx), c.AwaitProgress(ctx, Everybody)); err != nil {
 		return fmt.Errorf("after %s: %w", s.Faults[0].Name, err)
 	}
@@ -58,14 +61,28 @@ func (w *World) Take(ctx context.Context, s Step, c *Clients) error {
 }
 
 func (w *World) endure(ctx context.Context, s Step, c *Clients) (err error) {
+	var heals []func() error
+	mend := func() (err error) {
+		for _, heal := range slices.Backward(heals) {
+			err = errors.Join(err, heal())
+		}
+		return err
+	}
+	defer func() { err = errors.Join(err, mend()) }()
+
 	for i, f := range s.Faults {
 		heal, failed := w.Inject(ctx, f.Name, s.Seed+uint64(i))
-		defer func() { err = errors.Join(err, heal()) }()
+		heals = append(heals, heal)
 		if failed != nil {
 			return fmt.Errorf("%s: %w", f.Name, failed)
 		}
 	}
+	injected := time.Now()
 	pass(ctx, s.Hold)
+
+	if err := w.operator.inspect(ctx, s); err != nil {
+		return fmt.Errorf("during %s: %w", s.Faults[0].Name, err)
+	}
 	if f := s.Faults[0]; len(s.Faults) == 1 && f.Spared != Nobody {
 		if err = c.AwaitProgress(ctx, f.Spared); err == nil && !f.OfEtcd {
 			err = w.AwaitNewcomer(ctx)
@@ -73,6 +90,9 @@ func (w *World) endure(ctx context.Context, s Step, c *Clients) (err error) {
 		if err != nil {
 			return fmt.Errorf("during %s: %w", f.Name, err)
 		}
+	}
+	if err := w.operator.respond(ctx, s, injected, mend); err != nil {
+		return fmt.Errorf("during %s: %w", s.Faults[0].Name, err)
 	}
 	return nil
 }

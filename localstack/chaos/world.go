@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -49,19 +50,35 @@ type World struct {
 	began       time.Time
 	timeline    io.Writer
 	// members are the brokers that belong to the cluster now, by their index in Brokers.
-	members   []int
-	injuries  int // that last and are not ambient: a broker may not answer
-	preserved bool
-	closers   []func() error
+	members    []int
+	injuries   int // that last and are not ambient: a broker may not answer
+	lastVictim int
+	preserved  bool
+	closers    []func() error
+
+	// settings are those of each broker alone, by its index.
+	settings []map[string]string
+	// client is for the brokers' pages.
+	client *http.Client
+	// authorities counts those that were made. It is 0 in a cluster without TLS and host names.
+	authorities int
+	// owed has, for each broker that has yet to be ready after a start, what was committed before.
+	owed map[int]commits
+	// operator is nil until Hire.
+	operator *operator
 }
 
 // Start starts a cluster in o.Dir, which must not exist, and returns once it is whole.
-// The timeline is written to out too. Close the World also after an error.
+// With o.Domain its brokers have host names and certificates. The timeline is written to out too. Close the World also after an error.
 func Start(ctx context.Context, o processes.Options, out io.Writer) (*World, error) {
-	w := &World{binary: o.Binary, dir: o.Dir, began: time.Now(), members: []int{0, 1, 2}}
+	w := &World{binary: o.Binary, dir: o.Dir, began: time.Now(), members: []int{0, 1, 2}, owed: map[int]commits{}}
+	w.client = &http.Client{Timeout: pageWithin}
 	names := []string{"s3", "etcd"}
 	for i := range maxBrokers {
-		names, o.Of = append(names, processes.BrokerName(i)), append(o.Of, map[string]string{"broker.rack": rack(i)})
+		names = append(names, processes.BrokerName(i))
+		if i == len(o.Of) {
+			o.Of = append(o.Of, map[string]string{"broker.rack": rack(i)})
+		}
 		if err := w.volume(i).Mount(); err != nil {
 			return w, err
 		}
@@ -76,6 +93,13 @@ func Start(ctx context.Context, o processes.Options, out io.Writer) (*World, err
 		return w, err
 	}
 	w.closers = append(w.closers, w.Net.Close)
+	w.settings = o.Of
+	if o.Domain != "" {
+		if err := w.secure(ctx); err != nil {
+			return w, err
+		}
+	}
+	o.HTTPHost = "0.0.0.0" // Without users, only requests to 127.0.0.1 may change anything.
 	settings := maps.Clone(busySettings)
 	maps.Copy(settings, o.Settings)
 	o.Settings, o.Machine = settings, func(name string) processes.Machine { return w.Net.Host(name) }
@@ -126,7 +150,7 @@ func (w *World) CLI(ctx context.Context, args ...string) error {
 
 // Metric adds up a broker's samples that have this name and all of these labels.
 func (w *World) Metric(broker int, name string, labels ...string) (sum float64, err error) {
-	_, page, err := faults.Get(w.HTTP(broker) + "/metrics")
+	page, err := w.page(context.Background(), broker, "/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -141,17 +165,24 @@ func (w *World) Metric(broker int, name string, labels ...string) (sum float64, 
 	return sum, err
 }
 
-// await waits for a condition, for as long as patience lasts.
+// verdict is an error of a condition that no waiting mends.
+type verdict struct{ error }
+
+// await waits for a condition, for as long as patience lasts, or until it returns a verdict.
 func await(ctx context.Context, what string, cond func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return faults.Until(ctx, what, func() error {
+
+	var final verdict
+	err := faults.Until(ctx, what, func() error {
 		err := cond()
-		if err != nil {
-			pass(ctx, lookEvery)
+		if err == nil || errors.As(err, &final) {
+			return nil
 		}
+		pass(ctx, lookEvery)
 		return err
 	})
+	return errors.Join(err, final.error)
 }
 
 // pass lets time go by.
@@ -165,6 +196,9 @@ func pass(ctx context.Context, d time.Duration) {
 // AwaitWhole waits until the cluster could bear the next fault.
 func (w *World) AwaitWhole(ctx context.Context) error {
 	return await(ctx, "the cluster is whole", func() error {
+		if err := w.checkStarted(ctx); err != nil {
+			return verdict{err}
+		}
 		for _, b := range w.members {
 			if err := w.whole(b); err != nil {
 				return fmt.Errorf("broker %d: %w", b+1, err)
@@ -178,7 +212,7 @@ func (w *World) whole(broker int) error {
 	if w.ended(broker) {
 		return errors.New("it has ended by itself")
 	}
-	s, err := faults.Status(w.Cluster, broker)
+	s, err := w.status(context.Background(), broker)
 	if err != nil {
 		return err
 	}
@@ -243,7 +277,7 @@ func (w *World) Preserve() {
 		base := string(w.volume(b))
 		err := os.CopyFS(base+".wal", os.DirFS(filepath.Join(w.DataDir(b), "wal")))
 		for suffix, page := range map[string]string{".status": "/status", ".metrics": "/metrics"} {
-			_, body, unanswered := faults.Get(w.HTTP(b) + page)
+			body, unanswered := w.page(context.Background(), b, page)
 			err = errors.Join(err, unanswered, os.WriteFile(base+suffix, []byte(body), 0o644))
 		}
 		if err != nil {

@@ -6,10 +6,12 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +42,10 @@ func guest(dir string) {
 			patience, _ := time.ParseDuration(words[2])
 			_, err := net.DialTimeout("tcp", words[1], patience)
 			fmt.Println(err)
+		case "send":
+			fmt.Println(send(words[1], words[2], words[3]))
+		case "resolve":
+			fmt.Println(net.LookupHost(words[1]))
 		case "write":
 			f, err := os.Create(filepath.Join(dir, words[1]))
 			if err == nil {
@@ -48,6 +54,34 @@ func guest(dir string) {
 			}
 			fmt.Println(err)
 		}
+	}
+}
+
+// send sends so many bytes, and waits until the other side has closed the connection.
+func send(addr, bytes, patience string) error {
+	size, _ := strconv.Atoi(bytes)
+	within, _ := time.ParseDuration(patience)
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	err = conn.SetDeadline(time.Now().Add(within))
+	_, unsent := conn.Write(append(make([]byte, size), '\n'))
+	_, unread := io.ReadAll(conn)
+	return errors.Join(err, unsent, unread)
+}
+
+// takeLines closes each connection once it has sent a line.
+func takeLines(l net.Listener) {
+	for {
+		conn, err := l.Accept()
+		if err != nil {
+			return
+		}
+		_, _ = bufio.NewReader(conn).ReadBytes('\n') // the sender tells
+		_ = conn.Close()
 	}
 }
 
@@ -66,6 +100,10 @@ func TestFaultsAreFelt(t *testing.T) {
 	h, volume := n.Host("guest"), Volume(t.TempDir())
 	must(t, volume.Mount())
 	defer volume.Unmount()
+	names := Names(t.TempDir())
+	must(t, names.Mount())
+	defer names.Unmount()
+	must(t, names.Set(map[string]*Host{"guest.test": h}))
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = []string{guestEnv + "=" + string(volume)}
 	in, err := cmd.StdinPipe()
@@ -95,6 +133,23 @@ func TestFaultsAreFelt(t *testing.T) {
 	undo := n.Apply(Rule{From: there, To: here, Port: seven, Loss: 1})
 	expect(dial+" 300ms", "timeout", 0)
 	undo()
+
+	sink, err := net.Listen("tcp", n.Self.IP()+":9")
+	must(t, err)
+	defer sink.Close()
+	go takeLines(sink)
+	sending := "send " + sink.Addr().String()
+	undo = n.Apply(Rule{From: there, To: here, MaxSize: 1500})
+	expect(sending+" 1000 1m", fine, 0)
+	expect(sending+" 2000 300ms", "timeout", 0)
+	undo()
+	undo = n.Apply(Rule{From: there, To: here, Rate: 1_000_000})
+	expect(sending+" 300000 1m", fine, late)
+	undo()
+
+	expect("resolve guest.test", h.IP(), 0)
+	expect("resolve other.test", "refused", 0)
+
 	n.Apply(Rule{From: here, To: there, Port: seven, Loss: 1}) // connections in the other direction
 	n.Apply(Rule{From: here, To: there, Delay: late})
 	expect(dial+" 1m", fine, late)

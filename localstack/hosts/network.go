@@ -27,7 +27,7 @@ type Network struct {
 	work    sync.WaitGroup
 
 	mu    sync.Mutex
-	rules []*Rule
+	rules []*link
 }
 
 // Rule says what happens to packets in one direction.
@@ -39,6 +39,37 @@ type Rule struct {
 	Loss float64
 	// The others are late by Delay and up to Jitter more, and may overtake each other.
 	Delay, Jitter time.Duration
+	// MaxSize drops the packets that have more bytes, as a wrong MTU does; 0: none.
+	MaxSize int
+	// Rate is the bytes a second that all these packets share; 0: no limit.
+	Rate int
+}
+
+// link is a rule in force.
+type link struct {
+	Rule
+	// idleAt is when the packets that wait for its Rate will have passed.
+	idleAt time.Time
+}
+
+// maxQueueing is the longest wait for a link's Rate. Packets beyond are dropped, which slows TCP down.
+const maxQueueing = 250 * time.Millisecond
+
+// queue tells how long a packet waits for the link's Rate, or that it finds no room.
+func (l *link) queue(size int) (wait time.Duration, dropped bool) {
+	if l.Rate == 0 {
+		return 0, false
+	}
+
+	now := time.Now()
+	wait = max(l.idleAt.Sub(now), 0)
+	if wait > maxQueueing {
+		return 0, true
+	}
+
+	wait += time.Duration(size) * time.Second / time.Duration(l.Rate)
+	l.idleAt = now.Add(wait)
+	return wait, false
 }
 
 // maxDelayed bounds the bytes of packets that wait; beyond, they are dropped.
@@ -79,11 +110,12 @@ func (n *Network) Host(name string) *Host { return n.named[name] }
 func (n *Network) Apply(r Rule) (undo func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.rules = append(n.rules, &r)
+	l := &link{Rule: r}
+	n.rules = append(n.rules, l)
 	return func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.rules = slices.DeleteFunc(n.rules, func(other *Rule) bool { return other == &r })
+		n.rules = slices.DeleteFunc(n.rules, func(other *link) bool { return other == l })
 	}
 }
 
@@ -97,7 +129,7 @@ func (n *Network) carry(from *Host) {
 		}
 		target := destination(buf[:size])
 		to := n.hosts[target.Addr()]
-		switch delay, lost := n.fate(from, to, int(target.Port())); {
+		switch delay, lost := n.fate(from, to, int(target.Port()), size); {
 		case to == nil || lost:
 		case delay == 0:
 			_, _ = to.device.Write(buf[:size])
@@ -124,13 +156,15 @@ func destination(packet []byte) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(packet[16:20])), port)
 }
 
-func (n *Network) fate(from, to *Host, port int) (delay time.Duration, lost bool) {
+func (n *Network) fate(from, to *Host, port, size int) (delay time.Duration, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, r := range n.rules {
 		if slices.Contains(r.From, from) && slices.Contains(r.To, to) && (r.Port == nil || r.Port(port)) {
-			lost = lost || rand.Float64() < r.Loss
-			delay += r.Delay + rand.N(r.Jitter+1)
+			wait, dropped := r.queue(size)
+			tooLarge := r.MaxSize > 0 && size > r.MaxSize
+			lost = lost || dropped || tooLarge || rand.Float64() < r.Loss
+			delay += wait + r.Delay + rand.N(r.Jitter+1)
 		}
 	}
 	return delay, lost

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -50,6 +51,10 @@ type Options struct {
 	Env []string
 	// Machine tells where a process runs, by its name: broker1, s3, etcd. Nil: here.
 	Machine func(name string) Machine
+	// Domain, if set, makes brokers reach each other by names, as in broker1.DOMAIN, which must resolve.
+	Domain string
+	// HTTPHost is the address that brokers serve HTTP at (default: their machine's).
+	HTTPHost string
 }
 
 // Credentials of the local S3 process.
@@ -220,11 +225,17 @@ func (c *Cluster) settings(i int) map[string]string {
 	} else {
 		var members []string
 		for m := range c.options.Brokers {
-			members = append(members, fmt.Sprintf("%d=http://%s", m+1, c.brokerAddr(m, c.etcd[2*m+1])))
+			members = append(members, fmt.Sprintf("%d=http://%s", m+1, c.calledAt(m, c.etcd[2*m+1])))
 		}
 		s["etcd.initial.cluster"] = strings.Join(members, ",")
 		s["etcd.listen.client"] = "http://" + c.brokerAddr(i, c.etcd[2*i])
 		s["etcd.listen.peer"] = "http://" + c.brokerAddr(i, c.etcd[2*i+1])
+	}
+	if c.options.Domain != "" {
+		s["peer.advertised"] = c.calledAt(i, c.peers[i])
+	}
+	if c.options.HTTPHost != "" {
+		s["http.listener"] = net.JoinHostPort(c.options.HTTPHost, strconv.Itoa(c.http[i]))
 	}
 	if i == 0 && c.options.Listener != "" {
 		s["listeners"] += "," + c.options.Listener
@@ -246,6 +257,9 @@ func (c *Cluster) StoreURL() string {
 	}
 	return fmt.Sprintf("s3://%s/cluster?region=us-east-1&endpoint=http://%s", bucket, c.addr("s3", c.s3))
 }
+
+// SetStoreURL changes store.url for the brokers that are started from now on.
+func (c *Cluster) SetStoreURL(url string) { c.options.StoreURL = url }
 
 // DataDir is broker i's data directory.
 func (c *Cluster) DataDir(i int) string {

@@ -39,3 +39,11 @@ func (c *Cluster) addr(name string, port int) string {
 }
 
 func (c *Cluster) brokerAddr(i, port int) string { return c.addr(BrokerName(i), port) }
+
+// calledAt is the address by which the other brokers reach a port of broker i.
+func (c *Cluster) calledAt(i, port int) string {
+	if c.options.Domain == "" {
+		return c.brokerAddr(i, port)
+	}
+	return net.JoinHostPort(BrokerName(i)+"."+c.options.Domain, strconv.Itoa(port))
+}
