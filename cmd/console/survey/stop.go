@@ -3,6 +3,7 @@ package survey
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"thermocline/metadata"
 )
@@ -39,7 +40,15 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	if len(c.Store.FailsFor) > 0 {
 		reasons = append(reasons, "the object store is failing, so acks=all would pause")
 	}
+	if slices.ContainsFunc(c.Brokers[at].Remarks, saysCertificatesRefused) {
+		reasons = append(reasons, "it has refused the certificates in its files, and would not come back with them: `thermocline status` says what to do")
+	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+}
+
+// saysCertificatesRefused finds the remark of certs.Keeper on files that a running broker has not taken.
+func saysCertificatesRefused(remark string) bool {
+	return strings.HasPrefix(remark, "the previous certificates")
 }
 
 var stateInWords = map[string]string{NotReady: "not ready", Silent: "not responding", Away: "down", Older: "too old to be asked"}

@@ -19,6 +19,7 @@ func TestMayStop(t *testing.T) {
 		"one without replicas is down": {func(c *Cluster) { c.Brokers = append(c.Brokers, Broker{ID: 4, State: Away}) }, 1, "broker 4 is down"},
 		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "shard 7"},
 		"the store fails":              {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
+		"it has refused a certificate": {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
 		"a reader":                     {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
 	} {
 		cluster := Cluster{Shards: []Shard{{ID: 7}}}
