@@ -31,13 +31,14 @@ var remedies = []remedy{
 
 	{`Put the previous certificate back, have all brokers trust both`, (*operator).redoAuthority},
 	{`restart this broker, while all others run`, (*operator).restartNamed},
-	{`Put them back from .*the former store.*then scrub again`, (*operator).restoreObjects},
+	{`If the store was replaced, copy the objects that it lacks`, (*operator).restoreIfReplaced},
+	{`copy the objects that it lacks|Put them back from .*the former store`, (*operator).restoreObjects},
 	{`Start it again|Bring back brokers? \d`, (*operator).startNamed},
 	{`Check whether it runs|Bring it back|Bring back either|bring (either|both) back|repair the connection`, (*operator).mendCause},
-	{`Check the device|free \S+ there|check the store`, (*operator).mendCause},
+	{`Check the device|Check the MTU|free \S+ there|check the store`, (*operator).mendCause},
 
 	{`An election takes seconds|catches up by itself|get their replicas by themselves|Stop no other broker`, nil},
-	{`Balancing moves replicas|becomes a member by itself|logs say why`, nil},
+	{`Balancing moves replicas|becomes a member by itself|uploaded again by itself|logs say why`, nil},
 }
 
 // follow does what the brokers' logs have advised since the last call, and then what these findings advise.
@@ -205,6 +206,13 @@ func (o *operator) redoAuthority(ctx context.Context, _ string) error {
 
 	pass(ctx, reloaded)
 	return errOutdated
+}
+
+func (o *operator) restoreIfReplaced(ctx context.Context, message string) error {
+	if o.putBack == nil {
+		return nil
+	}
+	return o.restoreObjects(ctx, message)
 }
 
 func (o *operator) restoreObjects(ctx context.Context, message string) error {

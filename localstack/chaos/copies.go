@@ -9,6 +9,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/localstack/processes"
 )
@@ -52,7 +53,10 @@ func (in *injury) moveToOlderCopy() error {
 	return in.AwaitWhole(in.ctx)
 }
 
-const scrubSetting = "tiering.scrub.interval.ms"
+const (
+	scrubSetting = "tiering.scrub.interval.ms"
+	copiesAtOnce = 16
+)
 
 // copyMissing copies the objects that one prefix of a bucket lacks from another, as `mc mirror` does.
 func copyMissing(ctx context.Context, from, to *url.URL) error {
@@ -73,16 +77,21 @@ func copyMissing(ctx context.Context, from, to *url.URL) error {
 		return err
 	}
 
+	var copies errgroup.Group
+	copies.SetLimit(copiesAtOnce)
 	for name := range wanted {
 		if present[name] {
 			continue
 		}
-		err := copyObject(ctx, client, bucket, source+name, target+name)
-		if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchKey { // brokers delete meanwhile
-			return fmt.Errorf("copying %s: %w", source+name, err)
-		}
+		copies.Go(func() error {
+			err := copyObject(ctx, client, bucket, source+name, target+name)
+			if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchKey { // brokers delete meanwhile
+				return fmt.Errorf("copying %s: %w", source+name, err)
+			}
+			return nil
+		})
 	}
-	return nil
+	return copies.Wait()
 }
 
 // copyObject reads an object whole, since brokers replace some several times a second.

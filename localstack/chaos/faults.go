@@ -230,7 +230,7 @@ func (in *injury) loseRack() error {
 
 	said, err := in.operator.askStatus(in.ctx, in.victim)
 	moving := slices.ContainsFunc(said.Shards, func(s survey.Shard) bool { return s.Move != nil })
-	if err != nil || said.Health.Grave() || moving {
+	if err != nil || said.Health.Grave() || moving || slices.ContainsFunc(said.Findings, aboutRacks) {
 		in.say("no rack is said to be dispensable: %s; error: %v", said.Health.What, err)
 		return nil
 	}

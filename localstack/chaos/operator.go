@@ -205,13 +205,20 @@ func (o *operator) stopBesideFault(ctx context.Context, broker int, injected tim
 			return nil
 		}
 		if noticed {
-			return o.tryWithout(ctx, broker)
+			break
 		}
 		pass(ctx, time.Second)
 	}
+
+	if err := o.probe(ctx); err != nil {
+		o.Say("  a stop would prove nothing: %v", err)
+		return nil
+	}
+	return o.tryWithout(ctx, broker)
 }
 
-// tryWithout stops a broker that is said to be dispensable, expects service, and starts it again.
+// tryWithout stops a broker that is said to be dispensable, and expects service. Then it ends the
+// step's faults, and expects the broker to come back.
 func (o *operator) tryWithout(ctx context.Context, broker int) error {
 	o.Say("  the operator stops broker %d, which is said to be dispensable", broker+1)
 	if err := o.Brokers[broker].Stop(); err != nil {
@@ -219,7 +226,14 @@ func (o *operator) tryWithout(ctx context.Context, broker int) error {
 	}
 
 	err := o.expectService(ctx, fmt.Sprintf("broker %d was said to be dispensable, and without it", broker+1))
-	return errors.Join(err, o.RestartBroker(broker))
+	if err := errors.Join(err, o.mend(), o.RestartBroker(broker)); err != nil {
+		return err
+	}
+
+	if err := o.awaitReady(ctx, broker); err != nil {
+		return fmt.Errorf("broker %d was said to be dispensable, and does not come back: %w", broker+1, err)
+	}
+	return nil
 }
 
 // restart restarts a broker as the manual says. Another fault on top would make it wait for ever.
@@ -231,14 +245,7 @@ func (o *operator) restart(ctx context.Context, broker int) error {
 	if err != nil {
 		return err
 	}
-	if err := o.tryWithout(ctx, broker); err != nil {
-		return err
-	}
-
-	if err := o.awaitReady(ctx, broker); err != nil {
-		return fmt.Errorf("broker %d was said to be dispensable, and does not come back: %w", broker+1, err)
-	}
-	return nil
+	return o.tryWithout(ctx, broker)
 }
 
 // recover does what the cluster says, once the cause of a step's faults is gone, until it is well.
@@ -271,10 +278,12 @@ func (o *operator) awaitWell(ctx context.Context) error {
 		}
 
 		for _, f := range said.Findings {
-			if f.Grave() && !strings.HasPrefix(f.What, "The loss of rack") {
+			if f.Grave() && !aboutRacks(f) {
 				return fmt.Errorf("%s %s", f.What, f.Do)
 			}
 		}
 		return nil
 	})
 }
+
+func aboutRacks(f survey.Finding) bool { return strings.HasPrefix(f.What, "The loss of rack") }
