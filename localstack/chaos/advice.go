@@ -42,6 +42,7 @@ var remedies = []remedy{
 }
 
 // follow does what the brokers' logs have advised since the last call, and then what these findings advise.
+// It returns errOutdated after a long remedy.
 func (o *operator) follow(ctx context.Context, findings []survey.Finding) error {
 	logged, err := o.readLogs()
 	if err != nil {
@@ -59,8 +60,6 @@ func (o *operator) follow(ctx context.Context, findings []survey.Finding) error 
 		}
 		understood, err := o.carryOut(ctx, strings.TrimSpace(f.What+" "+f.Do))
 		switch {
-		case errors.Is(err, errOutdated):
-			return nil
 		case err != nil:
 			return err
 		case !understood && f.Do != "":
@@ -110,7 +109,7 @@ func readFrom(name string, offset int64) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer f.Close()
+	defer func() { _ = f.Close() }()
 
 	if _, err := f.Seek(offset, io.SeekStart); err != nil {
 		return "", err

@@ -100,7 +100,7 @@ func copyObject(ctx context.Context, client *minio.Client, bucket, from, to stri
 	if err != nil {
 		return err
 	}
-	defer body.Close()
+	defer func() { _ = body.Close() }()
 
 	_, err = client.PutObject(ctx, bucket, to, body, info.Size, minio.PutObjectOptions{UserMetadata: info.UserMetadata, DisableMultipart: true})
 	return err

@@ -27,6 +27,8 @@ const (
 	probeAttempts = 3
 	// stopEvery is how many steps, on average, have one in which the operator stops a broker.
 	stopEvery = 3
+	// maxLongRemedies is how often the wait for a cluster to be well may begin anew: a restart of each broker.
+	maxLongRemedies = maxBrokers
 )
 
 type operator struct {
@@ -193,7 +195,10 @@ func (o *operator) respond(ctx context.Context, s Step, injected time.Time, mend
 	}
 
 	said, _ := o.askStatus(ctx, o.desk) // a broker that is hurt may say nothing
-	return o.follow(ctx, said.Findings)
+	if err := o.follow(ctx, said.Findings); !errors.Is(err, errOutdated) {
+		return err
+	}
+	return nil // recover asks again
 }
 
 // stopBesideFault stops a broker that is still said to be dispensable when the fault has had time to show.
@@ -263,27 +268,50 @@ func (o *operator) recover(ctx context.Context, s Step) error {
 	return nil
 }
 
-// awaitWell follows advice until none is left, or only such as is about the spread over racks: balancing may take minutes.
+// awaitWell follows advice until none is left. A long remedy, such as a rolling restart, is the
+// operator's work and no outage, so the wait begins anew after it.
 func (o *operator) awaitWell(ctx context.Context) error {
-	return await(ctx, "status asks for nothing more", func() error {
-		if err := o.checkStarted(ctx); err != nil {
-			return verdict{err}
-		}
-		said, err := o.askStatus(ctx, o.desk)
-		if err != nil {
+	for remedied := 0; ; remedied++ {
+		anew := false
+		err := await(ctx, "status asks for nothing more", func() error {
+			err := o.followStatus(ctx)
+			anew = errors.Is(err, errOutdated) && remedied < maxLongRemedies
+			if anew {
+				return nil
+			}
+			return err
+		})
+		if !anew {
 			return err
 		}
-		if err := o.follow(ctx, said.Findings); err != nil {
-			return verdict{err}
-		}
+	}
+}
 
-		for _, f := range said.Findings {
-			if f.Grave() && !aboutRacks(f) {
-				return fmt.Errorf("%s %s", f.What, f.Do)
-			}
+// followStatus does what status says. It is nil if status asks for nothing, or only for a better
+// spread over racks: balancing may take minutes.
+func (o *operator) followStatus(ctx context.Context) error {
+	if err := o.checkStarted(ctx); err != nil {
+		return verdict{err}
+	}
+	said, err := o.askStatus(ctx, o.desk)
+	if err != nil {
+		return err
+	}
+
+	err = o.follow(ctx, said.Findings)
+	if errors.Is(err, errOutdated) {
+		return fmt.Errorf("%s %s: %w", said.Health.What, said.Health.Do, err)
+	}
+	if err != nil {
+		return verdict{err}
+	}
+
+	for _, f := range said.Findings {
+		if f.Grave() && !aboutRacks(f) {
+			return fmt.Errorf("%s %s", f.What, f.Do)
 		}
-		return nil
-	})
+	}
+	return nil
 }
 
 func aboutRacks(f survey.Finding) bool { return strings.HasPrefix(f.What, "The loss of rack") }
