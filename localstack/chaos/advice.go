@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"thermocline/cmd/console/survey"
 )
 
 // remedy is what the operator does when a message has some words.
@@ -43,7 +41,7 @@ var remedies = []remedy{
 
 // follow does what the brokers' logs have advised since the last call, and then what these findings advise.
 // It returns errOutdated after a long remedy.
-func (o *operator) follow(ctx context.Context, findings []survey.Finding) error {
+func (o *operator) follow(ctx context.Context, findings []finding) error {
 	logged, err := o.readLogs()
 	if err != nil {
 		return err
@@ -55,7 +53,7 @@ func (o *operator) follow(ctx context.Context, findings []survey.Finding) error 
 	}
 
 	for _, f := range findings {
-		if !f.Grave() {
+		if !f.grave() {
 			continue
 		}
 		understood, err := o.carryOut(ctx, strings.TrimSpace(f.What+" "+f.Do))
@@ -80,15 +78,15 @@ func (o *operator) carryOut(ctx context.Context, message string) (understood boo
 
 	if !o.told[remedies[at].words] {
 		o.told[remedies[at].words] = true
-		o.Say("  the operator follows %.300q", message)
+		o.w.Say("  the operator follows %.300q", message)
 	}
 	return true, remedies[at].do(o, ctx, message)
 }
 
 // readLogs returns the new lines that speak of accepting a loss, each after its broker's name. Other advice is in status too.
 func (o *operator) readLogs() (lines []string, _ error) {
-	for _, b := range o.members {
-		text, err := readFrom(o.Brokers[b].LogFile, o.logRead[b])
+	for _, b := range o.w.members {
+		text, err := readFrom(o.w.Brokers[b].LogFile, o.logRead[b])
 		if err != nil {
 			return nil, err
 		}
@@ -127,7 +125,7 @@ var (
 func (o *operator) named(message string) (brokers []int, _ error) {
 	for _, word := range number.FindAllString(brokerList.FindString(message), -1) {
 		id, err := strconv.Atoi(word)
-		if err != nil || !slices.Contains(o.members, id-1) {
+		if err != nil || !slices.Contains(o.w.members, id-1) {
 			return nil, fmt.Errorf("the cluster has no broker %s: %s", word, message)
 		}
 		brokers = append(brokers, id-1)
@@ -151,20 +149,20 @@ func (o *operator) startNamed(_ context.Context, message string) error {
 }
 
 func (o *operator) start(broker int) error {
-	if !o.ended(broker) {
+	if !o.w.ended(broker) {
 		return nil
 	}
-	if err := o.Brokers[broker].Stop(); err != nil { // it has ended by itself
+	if err := o.w.Brokers[broker].Stop(); err != nil { // it has ended by itself
 		return err
 	}
-	return o.RestartBroker(broker)
+	return o.w.RestartBroker(broker)
 }
 
 func (o *operator) startOrRefuse(ctx context.Context, message string) (err error) {
-	if !slices.ContainsFunc(o.members, o.ended) {
+	if !slices.ContainsFunc(o.w.members, o.w.ended) {
 		return o.refuse(ctx, message)
 	}
-	for _, b := range o.members {
+	for _, b := range o.w.members {
 		err = errors.Join(err, o.start(b))
 	}
 	return err
@@ -191,15 +189,15 @@ func (o *operator) restartNamed(ctx context.Context, message string) error {
 
 // redoAuthority does each part in turn. All brokers trust both authorities already.
 func (o *operator) redoAuthority(ctx context.Context, _ string) error {
-	if err := o.installCertificates(o.authorities - 1); err != nil {
+	if err := o.w.certs.installCertificates(o.w.certs.authorities - 1); err != nil {
 		return err
 	}
-	for _, b := range o.members {
+	for _, b := range o.w.members {
 		if err := o.restart(ctx, b); err != nil {
 			return err
 		}
 	}
-	if err := o.installCertificates(o.authorities); err != nil {
+	if err := o.w.certs.installCertificates(o.w.certs.authorities); err != nil {
 		return err
 	}
 
@@ -223,7 +221,7 @@ func (o *operator) restoreObjects(ctx context.Context, message string) error {
 	}
 
 	if _, err := o.run(ctx, o.desk, "scrub", "--dry-run"); err != nil {
-		o.Say("  %v", err) // status goes on asking for it
+		o.w.Say("  %v", err) // status goes on asking for it
 	}
 	return errOutdated
 }

@@ -72,7 +72,7 @@ func TestAvailableWithoutEtcd(t *testing.T) {
 	w, c := start(t, *seed, processes.Options{OwnEtcd: *seed%2 == 0})
 	back := inject(t, w, "etcd-away", 0)
 	served(t, c, Everybody, *long/2)
-	must(t, await(ctx, "brokers miss etcd", func() error { return w.expect(0, 0, "thermocline_metadata_healthy") }))
+	must(t, await(ctx, "brokers miss etcd", func() error { return w.pages.expect(0, 0, "thermocline_metadata_healthy") }))
 	for i, fault := range []string{"pause", "isolate", "kill"} {
 		heal := inject(t, w, fault, *seed+uint64(i))
 		served(t, c, Everybody, *long/12)
@@ -147,7 +147,7 @@ func TestAvailableWhereOneBrokerLacksTheStore(t *testing.T) {
 		must(t, err)
 		w.Say("  all is in the store")
 	}
-	must(t, await(t.Context(), "it has left the office", func() error { return w.expect(victim, 0, "thermocline_metadata_controller") }))
+	must(t, await(t.Context(), "it has left the office", func() error { return w.pages.expect(victim, 0, "thermocline_metadata_controller") }))
 	back()
 	must(t, c.Verify(t.Context()))
 }
@@ -220,7 +220,7 @@ func officer(t *testing.T, w *World) (broker int) {
 	t.Helper()
 	must(t, await(t.Context(), "there is a controller", func() error {
 		broker = (broker + 1) % founders
-		return w.expect(broker, 1, "thermocline_metadata_controller")
+		return w.pages.expect(broker, 1, "thermocline_metadata_controller")
 	}))
 	return broker
 }

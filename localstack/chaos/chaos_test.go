@@ -134,7 +134,6 @@ func hurt(t *testing.T, seed uint64, long time.Duration) {
 	}
 	t.Logf("the same schedule: make chaos SEED=%d FOR=%v FAULTS=%s STORE=%s", seed, long, *only, os.Getenv("STORE"))
 	w, c := start(t, seed, o)
-	must(t, w.Hire(t.Context()))
 	if *withTables {
 		beginTables(t, w)
 	}

@@ -1,22 +1,22 @@
 package chaos
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"strings"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/localstack/processes"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/s3"
 )
 
 // moveToOlderCopy copies the bucket while the cluster runs, and later has all brokers use the copy.
 // Nothing cures it but what the operator is told to do.
-func (in *injury) moveToOlderCopy() error {
+func moveToOlderCopy(in *injury) error {
 	former, err := url.Parse(in.StoreURL())
 	if err != nil {
 		return err
@@ -58,62 +58,72 @@ const (
 	copiesAtOnce = 16
 )
 
-// copyMissing copies the objects that one prefix of a bucket lacks from another, as `mc mirror` does.
-func copyMissing(ctx context.Context, from, to *url.URL) error {
-	access, secret := processes.Credentials()
-	endpoint := strings.TrimPrefix(from.Query().Get("endpoint"), "http://")
-	client, err := minio.New(endpoint, &minio.Options{Creds: credentials.NewStaticV4(access, secret, ""), Region: from.Query().Get("region")})
+// copyMissing copies the objects that one store lacks from another, as `mc mirror` does.
+func copyMissing(ctx context.Context, from, to *url.URL) (err error) {
+	source, err := openStore(ctx, from)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, object.Close(source)) }()
 
-	bucket, source, target := from.Host, from.Path[1:]+"/", to.Path[1:]+"/"
-	wanted, err := listNames(ctx, client, bucket, source)
+	target, err := openStore(ctx, to)
 	if err != nil {
 		return err
 	}
-	present, err := listNames(ctx, client, bucket, target)
+	defer func() { err = errors.Join(err, object.Close(target)) }()
+
+	wanted, err := listSizes(ctx, source)
+	if err != nil {
+		return err
+	}
+	present, err := listSizes(ctx, target)
 	if err != nil {
 		return err
 	}
 
 	var copies errgroup.Group
 	copies.SetLimit(copiesAtOnce)
-	for name := range wanted {
-		if present[name] {
-			continue
+	for key, size := range wanted {
+		if _, has := present[key]; !has {
+			copies.Go(func() error { return copyObject(ctx, source, target, key, size) })
 		}
-		copies.Go(func() error {
-			err := copyObject(ctx, client, bucket, source+name, target+name)
-			if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchKey { // brokers delete meanwhile
-				return fmt.Errorf("copying %s: %w", source+name, err)
-			}
-			return nil
-		})
 	}
 	return copies.Wait()
 }
 
-// copyObject reads an object whole, since brokers replace some several times a second.
-func copyObject(ctx context.Context, client *minio.Client, bucket, from, to string) error {
-	body, info, _, err := minio.Core{Client: client}.GetObject(ctx, bucket, from, minio.GetObjectOptions{})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = body.Close() }()
+func openStore(ctx context.Context, at *url.URL) (object.Store, error) {
+	c := s3.Config{Bucket: at.Host, Prefix: at.Path[1:], Region: at.Query().Get("region"), Endpoint: at.Query().Get("endpoint"), PathStyle: true}
+	c.AccessKey, c.SecretKey = processes.Credentials()
+	return s3.Open(ctx, c, object.Options{})
+}
 
-	_, err = client.PutObject(ctx, bucket, to, body, info.Size, minio.PutObjectOptions{UserMetadata: info.UserMetadata, DisableMultipart: true})
+// copyObject reads an object in one request, since brokers replace some several times a second.
+// It leaves alone what brokers delete from the source or write to the target meanwhile.
+func copyObject(ctx context.Context, from, to object.Store, key string, listed int64) error {
+	room := make([]byte, listed+1)
+	n, err := from.GetRange(ctx, key, 0, room)
+	switch {
+	case errors.Is(err, object.ErrNotFound):
+		return nil
+	case err != nil:
+		return err
+	case n == len(room): // it has grown
+		return copyObject(ctx, from, to, key, 2*int64(n))
+	}
+
+	err = to.Put(ctx, key, bytes.NewReader(room[:n]), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(room[:n])})
+	if errors.Is(err, object.ErrExists) {
+		return nil
+	}
 	return err
 }
 
-// listNames has the keys below a prefix, without it.
-func listNames(ctx context.Context, client *minio.Client, bucket, prefix string) (map[string]bool, error) {
-	names := map[string]bool{}
-	for object := range client.ListObjectsIter(ctx, bucket, minio.ListObjectsOptions{Prefix: prefix, Recursive: true}) {
-		if object.Err != nil {
-			return nil, fmt.Errorf("listing %s: %w", prefix, object.Err)
-		}
-		names[strings.TrimPrefix(object.Key, prefix)] = true
-	}
-	return names, nil
+// listSizes has the sizes of all objects by their keys.
+func listSizes(ctx context.Context, store object.Store) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	err := store.List(ctx, "", "", func(o object.Info) bool {
+		sizes[o.Key] = o.Size
+		return true
+	})
+	return sizes, err
 }

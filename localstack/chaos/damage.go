@@ -140,5 +140,5 @@ func (in *injury) destroyTwo() error {
 	if err != nil {
 		return err
 	}
-	return in.awaitReady(ctx, left)
+	return in.pages.awaitReady(ctx, left)
 }

@@ -60,7 +60,7 @@ func (w *World) quote(file, pattern string) {
 // explainBroker shows a broker's last warnings, and what it tells clients.
 func (w *World) explainBroker(b int) {
 	w.quote(w.Brokers[b].LogFile, "level=(WARN|ERROR)")
-	s, err := w.status(context.Background(), b)
+	s, err := w.pages.status(context.Background(), b)
 	if err != nil {
 		return // Preserve tells
 	}

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"thermocline/cmd/console/survey"
 	"thermocline/localstack/hosts"
 	"thermocline/localstack/processes"
 )
@@ -52,14 +51,14 @@ var Faults = []Fault{
 	{Name: "unreachable", Spared: Everybody, Ambient: true, inject: (*injury).unreachable},
 	{Name: "lost-answers", Ambient: true, Unseen: true, inject: (*injury).loseAnswers},
 	{Name: "slow-network", Spared: Everybody, Ambient: true, inject: (*injury).slowNetwork},
-	{Name: "small-packets", Spared: Everybody, Ambient: true, inject: (*injury).smallPackets},
-	{Name: "small-packets-at-start", Spared: Everybody, inject: atStart((*injury).smallPackets)},
-	{Name: "slow-link-at-start", Spared: Everybody, inject: atStart((*injury).slowLink)},
+	{Name: "small-packets", Spared: Everybody, Ambient: true, inject: smallPackets},
+	{Name: "small-packets-at-start", Spared: Everybody, inject: atStart(smallPackets)},
+	{Name: "slow-link-at-start", Spared: Everybody, inject: atStart(slowLink)},
 	{Name: "isolated-at-start", Spared: Everybody, inject: atStart((*injury).isolate)},
-	{Name: "late-dns", Spared: Everybody, Secure: true, inject: atStart((*injury).forgetNames)},
-	{Name: "new-authority", Spared: Everybody, Secure: true, Latent: true, inject: (*injury).changeAuthority},
-	{Name: "no-files", Latent: true, inject: (*injury).denyFiles},
-	{Name: "rack-lost", Spared: Everybody, Grows: true, inject: (*injury).loseRack},
+	{Name: "late-dns", Spared: Everybody, Secure: true, inject: atStart(forgetNames)},
+	{Name: "new-authority", Spared: Everybody, Secure: true, Latent: true, inject: changeAuthority},
+	{Name: "no-files", Latent: true, inject: denyFiles},
+	{Name: "rack-lost", Spared: Everybody, Grows: true, inject: loseRack},
 	{Name: "slow-disk", Spared: Everybody, inject: disk("takes 200 ms for a sync", hosts.DiskFault{Of: hosts.Syncs, Delay: 200 * time.Millisecond})},
 	{Name: "stalled-disk", Spared: Everybody, inject: disk("answers no sync", hosts.DiskFault{Of: hosts.Syncs, Delay: time.Hour})},
 	{Name: "failed-sync", Spared: Everybody, inject: disk("fails syncs", hosts.DiskFault{Of: hosts.Syncs, Err: unix.EIO})},
@@ -81,7 +80,7 @@ var Faults = []Fault{
 	{Name: "store-slow", Spared: Everybody, Ambient: true, inject: (*injury).slowStore},
 	{Name: "store-away", Spared: Hot, Ambient: true, inject: (*injury).cutStore},
 	{Name: "store-away-for-one", Spared: Hot, Ambient: true, inject: (*injury).cutStoreForOne},
-	{Name: "store-older-copy", inject: (*injury).moveToOlderCopy},
+	{Name: "store-older-copy", inject: moveToOlderCopy},
 	{Name: "store-and-broker-killed", Spared: Hot, inject: both((*injury).killStore, kill(1))},
 	{Name: "store-and-broker-unplugged", Spared: Hot, inject: both((*injury).cutStore, (*injury).unplug)},
 	{Name: "store-and-broker-killed-restart", Spared: Hot, inject: both((*injury).killStore, killAndRestartAnother)},
@@ -108,11 +107,12 @@ type injury struct {
 
 // Inject begins the fault of that name; the seed decides whom it hits, and how hard. heal
 // takes the cause away and repairs nothing. Call it also after an error.
+// Some faults need the operator, who comes with the first Take.
 func (w *World) Inject(ctx context.Context, name string, seed uint64) (heal func() error, err error) {
 	in := &injury{World: w, ctx: ctx, name: name, rng: rand.New(rand.NewPCG(seed, 0)), order: slices.Clone(w.members)}
 	in.rng.Shuffle(len(in.order), func(a, b int) { in.order[a], in.order[b] = in.order[b], in.order[a] })
 	if w.injuries == 0 { // leaders are not home yet after the fault before: one without any is hardly missed
-		first := max(0, slices.IndexFunc(in.order, w.leads))
+		first := max(0, slices.IndexFunc(in.order, w.pages.leads))
 		in.order[0], in.order[first] = in.order[first], in.order[0]
 	}
 	in.victim = in.order[0]
@@ -209,7 +209,7 @@ func atStart(inject func(*injury) error) func(*injury) error {
 			return err
 		}
 		for began := time.Now(); time.Since(began) < startNoticed && in.ctx.Err() == nil; pass(in.ctx, lookEvery) {
-			if err := in.checkStarted(in.ctx); err != nil {
+			if err := in.pages.checkStarted(in.ctx); err != nil {
 				return err
 			}
 		}
@@ -218,8 +218,8 @@ func atStart(inject func(*injury) error) func(*injury) error {
 }
 
 // loseRack kills the brokers of the victim's rack, if the cluster says that it can do without any.
-func (in *injury) loseRack() error {
-	for len(in.racks()) < founders {
+func loseRack(in *injury) error {
+	for len(racks(in.World)) < founders {
 		if err := in.grow(); err != nil {
 			return err
 		}
@@ -229,15 +229,14 @@ func (in *injury) loseRack() error {
 	}
 
 	said, err := in.operator.askStatus(in.ctx, in.victim)
-	moving := slices.ContainsFunc(said.Shards, func(s survey.Shard) bool { return s.Move != nil })
-	if err != nil || said.Health.Grave() || moving || slices.ContainsFunc(said.Findings, aboutRacks) {
+	if err != nil || said.Health.grave() || said.moving() || slices.ContainsFunc(said.Findings, aboutRacks) {
 		in.say("no rack is said to be dispensable: %s; error: %v", said.Health.What, err)
 		return nil
 	}
 
 	name := in.settings[in.victim]["broker.rack"]
 	in.say("rack %s is lost, after status has said %q", name, said.Health.What)
-	for _, b := range in.racks()[name] {
+	for _, b := range racks(in.World)[name] {
 		err = errors.Join(err, in.end(b, "SIGKILL", (*processes.Process).Kill))
 	}
 	if err != nil {
@@ -247,13 +246,13 @@ func (in *injury) loseRack() error {
 }
 
 // racks has the cluster's brokers by their racks.
-func (w *World) racks() map[string][]int {
-	racks := map[string][]int{}
+func racks(w *World) map[string][]int {
+	brokers := map[string][]int{}
 	for _, b := range w.members {
 		name := w.settings[b]["broker.rack"]
-		racks[name] = append(racks[name], b)
+		brokers[name] = append(brokers[name], b)
 	}
-	return racks
+	return brokers
 }
 
 func pause(n int) func(*injury) error {
@@ -380,7 +379,7 @@ func (in *injury) slowNetwork() error {
 
 // smallPackets is jumbo frames, and one switch port without them. It spares etcd, whose leader
 // would keep its place by heartbeats alone.
-func (in *injury) smallPackets() error {
+func smallPackets(in *injury) error {
 	const ethernetMTU = 1500
 	in.say("replication between broker %d and the others passes no packet above %d bytes", in.victim+1, ethernetMTU)
 	etcd := in.EtcdPorts()
@@ -388,7 +387,7 @@ func (in *injury) smallPackets() error {
 	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order...), Port: replication, MaxSize: ethernetMTU})
 }
 
-func (in *injury) slowLink() error {
+func slowLink(in *injury) error {
 	rate := (500 + in.rng.IntN(1000)) * 1000
 	in.say("the link to broker %d carries %d kB a second", in.victim+1, rate/1000)
 	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: in.hostsOf(in.victim), Rate: rate})
@@ -462,7 +461,7 @@ func clock(unit time.Duration) func(*injury) error {
 		if err := hosts.ShiftClock(pid, by); err != nil {
 			return err
 		}
-		resp, err := (&http.Client{Timeout: patience, Transport: in.client.Transport}).Head(in.HTTP(in.victim) + "/healthz")
+		resp, err := (&http.Client{Timeout: patience, Transport: in.pages.client.Transport}).Head(in.HTTP(in.victim) + "/healthz")
 		if err != nil {
 			return err
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // denyFiles lets a broker run out of file descriptors. It keeps those that it has.
-func (in *injury) denyFiles() error {
+func denyFiles(in *injury) error {
 	in.say("broker %d runs out of file descriptors", in.victim+1)
 	pid := in.Brokers[in.victim].PID()
 
@@ -26,7 +26,7 @@ func (in *injury) denyFiles() error {
 
 	// With its last few, a broker fails in the middle of taking a connection.
 	for _, left := range []int{3, 2, 2, 1, 1} {
-		if err := errors.Join(limit(limitLeaving(pid, left)), in.visitEtcd()); err != nil {
+		if err := errors.Join(limit(limitLeaving(pid, left)), visitEtcd(in)); err != nil {
 			return err
 		}
 	}
@@ -44,15 +44,15 @@ func limitLeaving(pid, left int) (limit uint64) {
 }
 
 // visitEtcd connects to the victim's embedded etcd, if it has one, as another member does.
-func (in *injury) visitEtcd() (err error) {
+func visitEtcd(in *injury) (err error) {
 	if in.Etcd != nil || in.victim >= founders {
 		return nil
 	}
 
 	client, scheme := &http.Client{Transport: &http.Transport{}}, "http://"
-	if in.authorities > 0 {
+	if in.certs.authorities > 0 {
 		scheme = "https://"
-		client, err = in.clientWith(in.settings[in.order[1]]["ssl.keystore.location"])
+		client, err = in.certs.clientWith(in.settings[in.order[1]]["ssl.keystore.location"])
 	}
 	if err != nil {
 		return err

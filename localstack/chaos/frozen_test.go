@@ -22,7 +22,7 @@ func TestDisksThatFreeze(t *testing.T) {
 	w, _ := start(t, *seed, processes.Options{Env: []string{"GOGC=10"}})
 	const frozen = 0
 	must(t, await(t.Context(), "the broker leads a shard", func() error {
-		if !w.leads(frozen) {
+		if !w.pages.leads(frozen) {
 			return errors.New("it leads none")
 		}
 		return nil
@@ -33,7 +33,7 @@ func TestDisksThatFreeze(t *testing.T) {
 	defer disk.Set(hosts.DiskFault{})
 
 	must(t, await(t.Context(), "the broker says that its disk hangs", func() error {
-		if err := w.ready(t.Context(), frozen); err == nil || !strings.Contains(err.Error(), "hangs") {
+		if err := w.pages.ready(t.Context(), frozen); err == nil || !strings.Contains(err.Error(), "hangs") {
 			return fmt.Errorf("/readyz: %w", err)
 		}
 		return nil
@@ -47,7 +47,7 @@ func TestDisksThatFreeze(t *testing.T) {
 
 // answers is nil if a broker answers /healthz, and a Metadata request on a new connection.
 func answers(ctx context.Context, w *World, broker int) error {
-	if _, err := w.page(ctx, broker, "/healthz"); err != nil {
+	if _, err := w.pages.page(ctx, broker, "/healthz"); err != nil {
 		return err
 	}
 

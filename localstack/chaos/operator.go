@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"thermocline/cmd/console/survey"
 	"thermocline/localstack/processes"
 )
 
@@ -32,7 +31,7 @@ const (
 )
 
 type operator struct {
-	*World
+	w *World
 	// knowsOKToStop is false for a release without that command. Its word is that all is well and ready.
 	knowsOKToStop bool
 	// topic is the one that is probed.
@@ -52,31 +51,35 @@ type operator struct {
 	told map[string]bool
 }
 
-// Hire gives the cluster an operator.
-func (w *World) Hire(ctx context.Context) error {
+// hire gives a cluster an operator, unless it has one.
+func hire(ctx context.Context, w *World) error {
+	if w.operator != nil {
+		return nil
+	}
+
 	help, err := processes.Command(ctx, w.binary, "broker", "--help")
 	if err != nil {
 		return err
 	}
 
-	w.operator = &operator{World: w, knowsOKToStop: strings.Contains(help, "ok-to-stop"), logRead: map[int]int64{}}
+	w.operator = &operator{w: w, knowsOKToStop: strings.Contains(help, "ok-to-stop"), logRead: map[int]int64{}}
 	return w.operator.renewProbe(ctx)
 }
 
 // run runs a command of the binary on a broker's machine, against that broker, and returns its standard output.
 func (o *operator) run(ctx context.Context, broker int, args ...string) ([]byte, error) {
-	address, err := url.Parse(o.HTTP(broker))
+	address, err := url.Parse(o.w.HTTP(broker))
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.CommandContext(ctx, o.binary, append(args, "--http", "127.0.0.1:"+address.Port())...)
-	if o.authorities > 0 {
-		cmd.Args = append(cmd.Args, "--tls-ca", o.trusted(), "--tls-cert", o.operatorKey())
+	cmd := exec.CommandContext(ctx, o.w.binary, append(args, "--http", "127.0.0.1:"+address.Port())...)
+	if o.w.certs.authorities > 0 {
+		cmd.Args = append(cmd.Args, "--tls-ca", o.w.certs.trusted(), "--tls-cert", o.w.certs.operatorKey())
 	}
 
 	var out, complaint strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &complaint
-	err = o.host(broker).Start(cmd)
+	err = o.w.host(broker).Start(cmd)
 	if err == nil {
 		err = cmd.Wait()
 	}
@@ -98,8 +101,8 @@ func (o *operator) ask(ctx context.Context, broker int, answer any, args ...stri
 	return json.Unmarshal(out, answer)
 }
 
-func (o *operator) askStatus(ctx context.Context, broker int) (survey.Cluster, error) {
-	var said survey.Cluster
+func (o *operator) askStatus(ctx context.Context, broker int) (report, error) {
+	var said report
 	err := o.ask(ctx, broker, &said, "status")
 	return said, err
 }
@@ -107,7 +110,7 @@ func (o *operator) askStatus(ctx context.Context, broker int) (survey.Cluster, e
 // saysWell is nil if status asks nobody to act.
 func (o *operator) saysWell(ctx context.Context) (word string, _ error) {
 	said, err := o.askStatus(ctx, o.desk)
-	if err == nil && said.Health.Grave() {
+	if err == nil && said.Health.grave() {
 		err = errors.New(said.Health.What)
 	}
 	return said.Health.What, err
@@ -117,13 +120,13 @@ func (o *operator) saysWell(ctx context.Context) (word string, _ error) {
 func (o *operator) mayStop(ctx context.Context, broker int) error {
 	if !o.knowsOKToStop {
 		_, err := o.saysWell(ctx)
-		for _, b := range o.members {
-			err = errors.Join(err, o.ready(ctx, b))
+		for _, b := range o.w.members {
+			err = errors.Join(err, o.w.pages.ready(ctx, b))
 		}
 		return err
 	}
 
-	var said survey.StopVerdict
+	var said stopVerdict
 	err := o.ask(ctx, broker, &said, "broker", "ok-to-stop", fmt.Sprint(broker+1))
 	if err == nil && !said.OK {
 		err = errors.New(strings.Join(said.Reasons, "; "))
@@ -148,9 +151,9 @@ func (s Step) unseen() bool {
 
 // drawRunning draws a broker that runs, if there is any. It may be the one that is hurt.
 func (o *operator) drawRunning() int {
-	first := o.rng.IntN(len(o.members))
-	order := slices.Concat(o.members[first:], o.members[:first])
-	running := slices.IndexFunc(order, func(b int) bool { return !o.ended(b) })
+	first := o.rng.IntN(len(o.w.members))
+	order := slices.Concat(o.w.members[first:], o.w.members[:first])
+	running := slices.IndexFunc(order, func(b int) bool { return !o.w.ended(b) })
 	return order[max(running, 0)]
 }
 
@@ -188,7 +191,7 @@ func (o *operator) respond(ctx context.Context, s Step, injected time.Time, mend
 
 	// Two faults may well cost a stop more time than a probe has.
 	if o.rng.IntN(stopEvery) == 0 && len(s.Faults) == 1 && !s.unseen() {
-		sound := slices.DeleteFunc(slices.Clone(o.members), func(b int) bool { return b == o.lastVictim })
+		sound := slices.DeleteFunc(slices.Clone(o.w.members), func(b int) bool { return b == o.w.lastVictim })
 		if err := o.stopBesideFault(ctx, sound[o.rng.IntN(len(sound))], injected); err != nil {
 			return err
 		}
@@ -206,7 +209,7 @@ func (o *operator) stopBesideFault(ctx context.Context, broker int, injected tim
 	for {
 		noticed := time.Since(injected) > noticeWithin
 		if err := o.mayStop(ctx, broker); err != nil {
-			o.Say("  the operator may not stop broker %d: %.200v", broker+1, err)
+			o.w.Say("  the operator may not stop broker %d: %.200v", broker+1, err)
 			return nil
 		}
 		if noticed {
@@ -216,7 +219,7 @@ func (o *operator) stopBesideFault(ctx context.Context, broker int, injected tim
 	}
 
 	if err := o.probe(ctx); err != nil {
-		o.Say("  a stop would prove nothing: %v", err)
+		o.w.Say("  a stop would prove nothing: %v", err)
 		return nil
 	}
 	return o.tryWithout(ctx, broker)
@@ -225,17 +228,17 @@ func (o *operator) stopBesideFault(ctx context.Context, broker int, injected tim
 // tryWithout stops a broker that is said to be dispensable, and expects service. Then it ends the
 // step's faults, and expects the broker to come back.
 func (o *operator) tryWithout(ctx context.Context, broker int) error {
-	o.Say("  the operator stops broker %d, which is said to be dispensable", broker+1)
-	if err := o.Brokers[broker].Stop(); err != nil {
+	o.w.Say("  the operator stops broker %d, which is said to be dispensable", broker+1)
+	if err := o.w.Brokers[broker].Stop(); err != nil {
 		return err
 	}
 
 	err := o.expectService(ctx, fmt.Sprintf("broker %d was said to be dispensable, and without it", broker+1))
-	if err := errors.Join(err, o.mend(), o.RestartBroker(broker)); err != nil {
+	if err := errors.Join(err, o.mend(), o.w.RestartBroker(broker)); err != nil {
 		return err
 	}
 
-	if err := o.awaitReady(ctx, broker); err != nil {
+	if err := o.w.pages.awaitReady(ctx, broker); err != nil {
 		return fmt.Errorf("broker %d was said to be dispensable, and does not come back: %w", broker+1, err)
 	}
 	return nil
@@ -290,7 +293,7 @@ func (o *operator) awaitWell(ctx context.Context) error {
 // followStatus does what status says. It is nil if status asks for nothing, or only for a better
 // spread over racks: balancing may take minutes.
 func (o *operator) followStatus(ctx context.Context) error {
-	if err := o.checkStarted(ctx); err != nil {
+	if err := o.w.pages.checkStarted(ctx); err != nil {
 		return verdict{err}
 	}
 	said, err := o.askStatus(ctx, o.desk)
@@ -307,11 +310,11 @@ func (o *operator) followStatus(ctx context.Context) error {
 	}
 
 	for _, f := range said.Findings {
-		if f.Grave() && !aboutRacks(f) {
+		if f.grave() && !aboutRacks(f) {
 			return fmt.Errorf("%s %s", f.What, f.Do)
 		}
 	}
 	return nil
 }
 
-func aboutRacks(f survey.Finding) bool { return strings.HasPrefix(f.What, "The loss of rack") }
+func aboutRacks(f finding) bool { return strings.HasPrefix(f.What, "The loss of rack") }

@@ -26,14 +26,14 @@ func (o *operator) renewProbe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
-	o.topic = fmt.Sprint("probe-", time.Since(o.began).Milliseconds())
-	if err := faults.CreateTopic(ctx, o.Cluster, o.topic, everyShard, map[string]string{futureSetting: anyFuture}); err != nil {
+	o.topic = fmt.Sprint("probe-", time.Since(o.w.began).Milliseconds())
+	if err := faults.CreateTopic(ctx, o.w.Cluster, o.topic, everyShard, map[string]string{futureSetting: anyFuture}); err != nil {
 		return err
 	}
 	if err := o.write(ctx, probeBytes); err != nil {
 		return err
 	}
-	return o.CLI(ctx, "topic", "roll", o.topic, "--wait", "--timeout", patience.String())
+	return o.w.CLI(ctx, "topic", "roll", o.topic, "--wait", "--timeout", patience.String())
 }
 
 // probe writes to each partition, and reads its oldest record.
@@ -57,8 +57,8 @@ func (o *operator) writeBacklog(ctx context.Context) error {
 // write adds a record of that size to each partition.
 func (o *operator) write(ctx context.Context, size int) error {
 	// A producer id may need etcd, and a partition's writes do not.
-	cl, err := o.connect(kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
-		kgo.WithContext(ctx), o.logAs("operator"))
+	cl, err := o.w.connect(kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
+		kgo.WithContext(ctx), o.w.logAs("operator"))
 	if err != nil {
 		return err
 	}
@@ -89,8 +89,8 @@ func (o *operator) readOldest(ctx context.Context) error {
 	for p := range int32(everyShard) {
 		oldest[p] = kgo.NewOffset().At(0)
 	}
-	cl, err := o.connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{o.topic: oldest}), kgo.FetchMaxPartitionBytes(probeBytes),
-		kgo.WithContext(ctx), o.logAs("operator"))
+	cl, err := o.w.connect(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{o.topic: oldest}), kgo.FetchMaxPartitionBytes(probeBytes),
+		kgo.WithContext(ctx), o.w.logAs("operator"))
 	if err != nil {
 		return err
 	}

@@ -42,8 +42,12 @@ func Schedule(seed uint64, faults []Fault) iter.Seq[Step] {
 	}
 }
 
-// Take carries out a step while the clients work. The World must have an operator (Hire).
+// Take carries out a step while the clients work. An operator checks what the cluster says meanwhile.
 func (w *World) Take(ctx context.Context, s Step, c *Clients) error {
+	if err := hire(ctx, w); err != nil {
+		return err
+	}
+
 	began := c.records.Now()
 	if err := w.endure(ctx, s, c); err != nil {
 		return err

@@ -27,80 +27,87 @@ const (
 
 func hostName(broker int) string { return processes.BrokerName(broker) + "." + domain }
 
-// certs is a path in the folder of all keys and certificates.
-func (w *World) certs(path ...string) string {
-	return filepath.Join(append([]string{w.dir, "certs"}, path...)...)
+// certificates are those of a World.
+type certificates struct {
+	w *World
+	// authorities counts those that were made. It is 0 in a cluster without TLS and host names.
+	authorities int
+}
+
+// path is a name in the folder of all keys and certificates.
+func (c *certificates) path(path ...string) string {
+	return filepath.Join(append([]string{c.w.dir, "certs"}, path...)...)
 }
 
 // trusted is the file of all authorities, operatorKey that of the key and certificate that the HTTP ports are shown.
-func (w *World) trusted() string     { return w.certs("trusted.pem") }
-func (w *World) operatorKey() string { return w.certs("authority1", "clients", "operator.pem") }
+func (c *certificates) trusted() string     { return c.path("trusted.pem") }
+func (c *certificates) operatorKey() string { return c.path("authority1", "clients", "operator.pem") }
 
 // secure gives names and certificates to brokers that have yet to start.
-func (w *World) secure(ctx context.Context) error {
-	names := hosts.Names(w.dir)
+func (c *certificates) secure(ctx context.Context) error {
+	names := hosts.Names(c.w.dir)
 	if err := names.Mount(); err != nil {
 		return err
 	}
-	w.closers = append(w.closers, names.Unmount)
+	c.w.closers = append(c.w.closers, names.Unmount)
 
-	for b, settings := range w.settings {
-		settings["ssl.truststore.location"] = w.trusted()
-		settings["ssl.keystore.location"] = w.certs(hostName(b) + ".pem")
+	for b, settings := range c.w.settings {
+		settings["ssl.truststore.location"] = c.trusted()
+		settings["ssl.keystore.location"] = c.path(hostName(b) + ".pem")
 	}
-	if err := w.trustNewAuthority(ctx); err != nil {
+	if err := c.trustNewAuthority(ctx); err != nil {
 		return err
 	}
-	return errors.Join(w.installCertificates(w.authorities), w.publishNames())
+	return errors.Join(c.installCertificates(c.authorities), c.publishNames())
 }
 
-func (w *World) publishNames() error {
+func (c *certificates) publishNames() error {
 	named := map[string]*hosts.Host{}
 	for b := range maxBrokers {
-		named[hostName(b)] = w.host(b)
+		named[hostName(b)] = c.w.host(b)
 	}
-	return hosts.Names(w.dir).Set(named)
+	return hosts.Names(c.w.dir).Set(named)
 }
 
 // trustNewAuthority makes an authority with certificates for all, and has everybody trust it beside the others.
-func (w *World) trustNewAuthority(ctx context.Context) error {
-	w.authorities++
-	dir := w.certs(fmt.Sprint("authority", w.authorities))
+func (c *certificates) trustNewAuthority(ctx context.Context) error {
+	c.authorities++
+	dir := c.path(fmt.Sprint("authority", c.authorities))
 
 	var names []string
 	for b := range maxBrokers {
-		names = append(names, hostName(b)+"+127.0.0.1+"+w.host(b).IP())
+		names = append(names, hostName(b)+"+127.0.0.1+"+c.w.host(b).IP())
 	}
 	for _, command := range [][]string{{"init", "--hosts", strings.Join(names, ",")}, {"client", "operator"}} {
-		if _, err := processes.Command(ctx, w.binary, append([]string{"certs", "--dir", dir}, command...)...); err != nil {
+		if _, err := processes.Command(ctx, c.w.binary, append([]string{"certs", "--dir", dir}, command...)...); err != nil {
 			return err
 		}
 	}
 
 	var all []byte
-	for n := range w.authorities {
-		one, err := os.ReadFile(w.certs(fmt.Sprint("authority", n+1), "ca.pem"))
+	for n := range c.authorities {
+		one, err := os.ReadFile(c.path(fmt.Sprint("authority", n+1), "ca.pem"))
 		if err != nil {
 			return err
 		}
 		all = append(all, one...)
 	}
-	if err := replaceFile(w.trusted(), all); err != nil {
+	if err := replaceFile(c.trusted(), all); err != nil {
 		return err
 	}
 
 	var err error
-	w.client, err = w.clientWith(w.operatorKey())
+	c.w.pages.client, err = c.clientWith(c.operatorKey())
 	return err
 }
 
 // clientWith trusts all authorities, and shows the certificate in a file.
-func (w *World) clientWith(file string) (*http.Client, error) {
+func (c *certificates) clientWith(file string) (*http.Client, error) {
 	pair, err := tls.LoadX509KeyPair(file, file)
 	if err != nil {
 		return nil, err
 	}
-	authorities, err := os.ReadFile(w.trusted())
+	authorities, err := os.ReadFile(c.trusted())
 	if err != nil {
 		return nil, err
 	}
@@ -111,11 +118,11 @@ func (w *World) clientWith(file string) (*http.Client, error) {
 }
 
 // installCertificates gives each broker its certificate of the n-th authority.
-func (w *World) installCertificates(n int) error {
+func (c *certificates) installCertificates(n int) error {
 	for b := range maxBrokers {
-		pair, err := os.ReadFile(w.certs(fmt.Sprint("authority", n), "brokers", hostName(b), "broker.pem"))
+		pair, err := os.ReadFile(c.path(fmt.Sprint("authority", n), "brokers", hostName(b), "broker.pem"))
 		if err == nil {
-			err = replaceFile(w.settings[b]["ssl.keystore.location"], pair)
+			err = replaceFile(c.w.settings[b]["ssl.keystore.location"], pair)
 		}
 		if err != nil {
 			return err
@@ -132,21 +139,21 @@ func replaceFile(name string, content []byte) error {
 	return os.Rename(name+".new", name)
 }
 
-func (in *injury) forgetNames() error {
+func forgetNames(in *injury) error {
 	in.say("no host name resolves")
-	in.cure(in.publishNames)
+	in.cure(in.certs.publishNames)
 	return hosts.Names(in.dir).Set(nil)
 }
 
 // changeAuthority does as certificate agents do: it changes the files, and restarts nothing.
-func (in *injury) changeAuthority() error {
+func changeAuthority(in *injury) error {
 	in.say("all brokers trust a new authority too, and then get its certificates")
-	if err := in.trustNewAuthority(in.ctx); err != nil {
+	if err := in.certs.trustNewAuthority(in.ctx); err != nil {
 		return err
 	}
 	pass(in.ctx, reloaded)
 
-	err := in.installCertificates(in.authorities)
+	err := in.certs.installCertificates(in.certs.authorities)
 	pass(in.ctx, reloaded)
 	return err
 }

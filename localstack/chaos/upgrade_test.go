@@ -64,7 +64,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 	must(t, w.AwaitWhole(ctx))
-	must(t, w.expect(0, partition.Version, "thermocline_feature_level", `of="cluster"`))
+	must(t, w.pages.expect(0, partition.Version, "thermocline_feature_level", `of="cluster"`))
 	w.Say("feature level: %v beside older brokers, %d now", mixed, partition.Version)
 	if mixed[0] != mixed[1] {
 		t.Error("the feature level has risen while an older broker ran")

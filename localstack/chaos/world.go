@@ -58,21 +58,18 @@ type World struct {
 
 	// settings are those of each broker alone, by its index.
 	settings []map[string]string
-	// client is for the brokers' pages.
-	client *http.Client
-	// authorities counts those that were made. It is 0 in a cluster without TLS and host names.
-	authorities int
-	// owed has, for each broker that has yet to be ready after a start, what was committed before.
-	owed map[int]commits
-	// operator is nil until Hire.
+	pages    *pages
+	certs    *certificates
+	// operator is nil until the first step is taken.
 	operator *operator
 }
 
 // Start starts a cluster in o.Dir, which must not exist, and returns once it is whole.
 // With o.Domain its brokers have host names and certificates. The timeline is written to out too. Close the World also after an error.
 func Start(ctx context.Context, o processes.Options, out io.Writer) (*World, error) {
-	w := &World{binary: o.Binary, dir: o.Dir, began: time.Now(), members: []int{0, 1, 2}, owed: map[int]commits{}}
-	w.client = &http.Client{Timeout: pageWithin}
+	w := &World{binary: o.Binary, dir: o.Dir, began: time.Now(), members: []int{0, 1, 2}}
+	w.pages = &pages{w: w, client: &http.Client{Timeout: pageWithin}, owed: map[int]commits{}}
+	w.certs = &certificates{w: w}
 	names := []string{"s3", "etcd"}
 	for i := range maxBrokers {
 		names = append(names, processes.BrokerName(i))
@@ -95,7 +92,7 @@ func Start(ctx context.Context, o processes.Options, out io.Writer) (*World, err
 	w.closers = append(w.closers, w.Net.Close)
 	w.settings = o.Of
 	if o.Domain != "" {
-		if err := w.secure(ctx); err != nil {
+		if err := w.certs.secure(ctx); err != nil {
 			return w, err
 		}
 	}
@@ -150,7 +147,7 @@ func (w *World) CLI(ctx context.Context, args ...string) error {
 
 // Metric adds up a broker's samples that have this name and all of these labels.
 func (w *World) Metric(broker int, name string, labels ...string) (sum float64, err error) {
-	page, err := w.page(context.Background(), broker, "/metrics")
+	page, err := w.pages.page(context.Background(), broker, "/metrics")
 	if err != nil {
 		return 0, err
 	}
@@ -196,50 +193,16 @@ func pass(ctx context.Context, d time.Duration) {
 // AwaitWhole waits until the cluster could bear the next fault.
 func (w *World) AwaitWhole(ctx context.Context) error {
 	return await(ctx, "the cluster is whole", func() error {
-		if err := w.checkStarted(ctx); err != nil {
+		if err := w.pages.checkStarted(ctx); err != nil {
 			return verdict{err}
 		}
 		for _, b := range w.members {
-			if err := w.whole(b); err != nil {
+			if err := w.pages.whole(b); err != nil {
 				return fmt.Errorf("broker %d: %w", b+1, err)
 			}
 		}
 		return nil
 	})
-}
-
-func (w *World) whole(broker int) error {
-	if w.ended(broker) {
-		return errors.New("it has ended by itself")
-	}
-	s, err := w.status(context.Background(), broker)
-	if err != nil {
-		return err
-	}
-	if s.Ready != "yes" {
-		return errors.New(s.Ready)
-	}
-	for _, shard := range s.Shards {
-		if shard.Replacing != nil && len(w.members) == founders { // among more, replicas move for balance
-			return fmt.Errorf("the replicas of shard %d are changing: %+v", shard.Shard, *shard.Replacing)
-		}
-	}
-	return errors.Join(w.expect(broker, 0, "thermocline_partitions_underreplicated"), w.expect(broker, 1, "thermocline_metadata_healthy"))
-}
-
-// expect is nil if a broker's Metric has that value.
-func (w *World) expect(broker int, want float64, name string, labels ...string) error {
-	got, err := w.Metric(broker, name, labels...)
-	if err == nil && got != want {
-		err = fmt.Errorf("%s%v: expected %v, found %v", name, labels, want, got)
-	}
-	return err
-}
-
-// leads tells whether a broker says that it leads a shard.
-func (w *World) leads(broker int) bool {
-	n, _ := w.Metric(broker, "thermocline_shard_leader")
-	return n > 0
 }
 
 func (w *World) ended(broker int) bool {
@@ -277,7 +240,7 @@ func (w *World) Preserve() {
 		base := string(w.volume(b))
 		err := os.CopyFS(base+".wal", os.DirFS(filepath.Join(w.DataDir(b), "wal")))
 		for suffix, page := range map[string]string{".status": "/status", ".metrics": "/metrics"} {
-			body, unanswered := w.page(context.Background(), b, page)
+			body, unanswered := w.pages.page(context.Background(), b, page)
 			err = errors.Join(err, unanswered, os.WriteFile(base+suffix, []byte(body), 0o644))
 		}
 		if err != nil {
