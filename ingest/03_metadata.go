@@ -38,7 +38,16 @@ func (s *topicHandler) handleMetadata(r *wire.Request, req *kmsg.MetadataRequest
 	all := req.Topics == nil || r.Version == 0 && len(req.Topics) == 0
 	missing := s.toCreate(r, req)
 	if len(missing) == 0 {
-		s.answerMetadata(r, req, all, nil)
+		elections := electionsFor(s.partitions, req, all)
+		if !elections.pending() {
+			s.answerMetadata(r, req, all, nil)
+			return
+		}
+
+		r.GoFor(electionWait, func(ctx context.Context) {
+			elections.await(ctx)
+			s.answerMetadata(r, req, all, nil)
+		})
 		return
 	}
 	r.GoFor(autoCreateWait, func(ctx context.Context) {
@@ -126,12 +135,7 @@ func (s *topicHandler) answerMetadata(r *wire.Request, req *kmsg.MetadataRequest
 		}
 	}
 	for i := range req.Topics {
-		t := &req.Topics[i]
-		found, ok := s.cluster.TopicByID(t.TopicID)
-		if t.Topic != nil && t.TopicID == [16]byte{} {
-			found, ok = s.cluster.TopicByName(*t.Topic)
-		}
-		if ok {
+		if found, ok := s.requestedTopic(&req.Topics[i]); ok {
 			partitions += len(found.Shards)
 		}
 	}
@@ -140,6 +144,13 @@ func (s *topicHandler) answerMetadata(r *wire.Request, req *kmsg.MetadataRequest
 		return
 	}
 	r.Finish(s.metadataAnswer(r, req, all, failed))
+}
+
+func (s *partitions) requestedTopic(t *kmsg.MetadataRequestTopic) (*metadata.Topic, bool) {
+	if t.Topic != nil && t.TopicID == [16]byte{} {
+		return s.cluster.TopicByName(*t.Topic)
+	}
+	return s.cluster.TopicByID(t.TopicID)
 }
 
 // metadataPartition is about what a partition takes while an answer is made.

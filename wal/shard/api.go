@@ -151,6 +151,9 @@ type Leadership struct {
 	// Stale: Leader has sent nothing for seconds, so another may lead by now. A voter forgets such a
 	// leader, but a replica that was removed would name it for ever. Subscribers are not told of this alone.
 	Stale bool
+	// Electing: the leader has missed a heartbeat or stepped down within the last two seconds, so
+	// another is to be expected soon. Subscribers are not told of this alone.
+	Electing bool
 }
 
 // PayloadView is a payload held for reading; Release it when the last byte has

@@ -173,6 +173,9 @@ func (c *Core) Tick() {
 		return
 	}
 	c.at.tick++
+	if c.at.leads() {
+		c.at.ledAt = c.at.tick
+	}
 	if c.at.suspended {
 		return
 	}

@@ -147,3 +147,27 @@ func TestAReplicaHasCaughtUpOnceItIsInSync(t *testing.T) {
 		}
 	}
 }
+
+// Metadata responses wait while a replica expects a leader, so it must not expect one for long.
+func TestAReplicaExpectsALeaderForAWhile(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	leader, follower, _ := c.trio()
+	everything := func(*transport.Message) bool { return true }
+
+	for range staleTicks {
+		c.tick(1)
+		if leader.core.Leadership().Electing || follower.core.Leadership().Electing {
+			t.Fatal("expected no election while heartbeats arrive")
+		}
+	}
+
+	c.tickLosing(missedTicks+1, everything)
+	if !follower.core.Leadership().Electing {
+		t.Error("expected an election after a missed heartbeat")
+	}
+
+	c.tickLosing(staleTicks, everything)
+	if follower.core.Leadership().Electing {
+		t.Error("expected the follower to have given up waiting")
+	}
+}

@@ -28,8 +28,8 @@ type standing struct {
 	// what is durable.
 	suspended  bool
 	straggling straggling
-	// trustedUntil is the tick after which the leader counts as stale, unless it is heard again.
-	trustedUntil uint64
+	// ledAt is the last tick at which this replica has led, or has heard its leader.
+	ledAt uint64
 	impairment
 }
 
@@ -60,10 +60,14 @@ func (s *standing) steps() bool { return s.failed == nil && !s.suspended }
 
 func (s *standing) leadership() Leadership {
 	follows := !s.leads()
+	silence := s.tick - s.ledAt
+	unled := s.lead == 0 || silence > missedTicks
+
 	return Leadership{
 		Leader: ReplicaID(s.lead), Term: s.term, Ready: s.ready(),
-		Behind: follows && s.straggling.behind,
-		Stale:  follows && s.lead != 0 && s.tick > s.trustedUntil,
+		Behind:   follows && s.straggling.behind,
+		Stale:    follows && s.lead != 0 && silence > staleTicks,
+		Electing: follows && s.failed == nil && unled && silence <= staleTicks,
 	}
 }
 
@@ -89,7 +93,7 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 	if s.failed != nil || m.GetFrom() != s.lead || m.GetTerm() != s.term {
 		return false
 	}
-	s.trustedUntil = s.tick + staleTicks
+	s.ledAt = s.tick
 	if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat {
 		s.hw = max(s.hw, min(hw, m.GetCommit()))
 		s.straggling.leaderHW = hw
@@ -97,8 +101,12 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 	return true
 }
 
-// staleTicks is how long a leader may be silent before it counts as stale (2 s).
-const staleTicks = 40
+// A leader that is silent for longer than missedTicks (150 ms) has missed a heartbeat. After staleTicks (2 s) an
+// election should have been over.
+const (
+	missedTicks = 3
+	staleTicks  = 40
+)
 
 // straggleTimeouts is for how many election time-outs a replica may stay behind (3 s).
 const straggleTimeouts = 5

@@ -1,0 +1,69 @@
+package ingest
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/internal/backend"
+	"thermocline/metadata"
+	"thermocline/wal/sleep"
+)
+
+// A client that has lost a leader asks for metadata at once. If the response names the dead broker, or nobody,
+// the client leaves a pause of its own before it asks again: 5 s with franz-go, where an election takes one.
+// So the response waits for an election that concerns it.
+const (
+	electionWait = 1500 * time.Millisecond
+	electionPoll = 10 * time.Millisecond
+)
+
+// elections are shards whose replicas on this broker expect a new leader soon.
+type elections struct {
+	replicas backend.Replicas
+	shards   []metadata.ShardID
+}
+
+// electionsFor finds the elections in the shards of the requested topics.
+func electionsFor(s *partitions, req *kmsg.MetadataRequest, all bool) elections {
+	e := elections{replicas: s.Replicas, shards: s.knownShards()}
+	e.dropSettled()
+	if all || !e.pending() {
+		return e
+	}
+
+	requested := map[metadata.ShardID]bool{}
+	seen := map[metadata.TopicID]bool{}
+	for i := range req.Topics {
+		topic, found := s.requestedTopic(&req.Topics[i])
+		if !found || seen[topic.ID] {
+			continue
+		}
+
+		seen[topic.ID] = true
+		for _, id := range topic.Shards {
+			requested[id] = true
+		}
+	}
+
+	e.shards = slices.DeleteFunc(e.shards, func(id metadata.ShardID) bool { return !requested[id] })
+	return e
+}
+
+func (e *elections) pending() bool { return len(e.shards) > 0 }
+
+func (e *elections) dropSettled() {
+	e.shards = slices.DeleteFunc(e.shards, func(id metadata.ShardID) bool {
+		replica, here := e.replicas.Replica(id)
+		return !here || !replica.Leadership().Electing
+	})
+}
+
+// await returns once the shards have leaders, or no longer expect any, or ctx has ended.
+func (e *elections) await(ctx context.Context) {
+	for e.pending() && sleep.For(ctx, electionPoll) {
+		e.dropSettled()
+	}
+}
