@@ -124,7 +124,7 @@ func NewCore(o Options) (*Core, error) {
 	c.proposals = newProposals(&c.o, &c.at, &c.room)
 	c.appends = appends{o: &c.o, at: &c.at, table: c.table, generation: 1}
 	c.members.conf = &raftpb.ConfState{}
-	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: pace{o: o.InSync}}
+	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, links: &c.links, pace: pace{o: o.InSync}}
 	c.snapshots.files.shard = o.Shard
 	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard, receipts: &c.receipts}
 	c.outbound.links, c.outbound.set, c.outbound.appends = &c.links, &c.inSync, &c.appends

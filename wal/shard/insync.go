@@ -83,6 +83,7 @@ type inSync struct {
 	at      *standing
 	members *membership
 	room    *logRoom
+	links   *links
 	pace    pace
 	inSyncTerm
 }
@@ -180,7 +181,9 @@ func (s *inSync) tick(rn *node, late int) (changed bool) {
 	voters := s.members.voters()
 	s.pace.measure(rn, voters, s.at)
 	unfit := func(id ReplicaID) bool {
-		return id != s.o.ID && !s.pace.keepsUp(id, slices.Contains(s.wanted, id), s.at.tick, late)
+		// Writers have waited once for a replica that has given way, so it gets no more time than one that joins.
+		member := slices.Contains(s.wanted, id) && !s.links.declines(id)
+		return id != s.o.ID && !s.pace.keepsUp(id, member, s.at.tick, late)
 	}
 	if !slices.Equal(voters, s.wanted) || slices.ContainsFunc(voters, unfit) || slices.ContainsFunc(voters, s.leaves) {
 		s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)

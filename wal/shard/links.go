@@ -65,11 +65,14 @@ func (l *links) heard(peer uint64) (peerLink, bool) {
 	return p, known && p.tick+uint64(l.o.ElectionTicks) >= l.at.tick
 }
 
-// unfit tells a peer that leadership is not handed to.
-func (l *links) unfit(peer ReplicaID) bool {
+// declines tells a peer that has given way, and does not want to lead yet.
+func (l *links) declines(peer ReplicaID) bool {
 	p, heard := l.heard(uint64(peer))
-	return heard && p.declines || l.room.volumeFull(peer)
+	return heard && p.declines
 }
+
+// unfit tells a peer that leadership is not handed to.
+func (l *links) unfit(peer ReplicaID) bool { return l.declines(peer) || l.room.volumeFull(peer) }
 
 // withholds tells a message by which a replica that has given way would lead again too soon.
 func (l *links) withholds(m *raftpb.Message) bool {

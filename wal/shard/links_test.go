@@ -171,3 +171,21 @@ func TestAReplicaExpectsALeaderForAWhile(t *testing.T) {
 		t.Error("expected the follower to have given up waiting")
 	}
 }
+
+// Writers have waited for the leader to give way. They need not wait as long again for it to leave the in-sync set.
+func TestAReplicaThatHasGivenWayIsNotWaitedForLong(t *testing.T) {
+	c, old := inSyncCluster(t, InSyncOptions{})
+	bothWays := func(m *transport.Message) bool {
+		return entriesFrom(old)(m) || m.To == uint64(old.id) && len(m.Raft.GetEntries()) > 0
+	}
+
+	c.put(old, AcksAll, put(1))
+	for !c.replicas[2].core.at.ready() && !c.replicas[3].core.at.ready() {
+		c.tickLosing(1, bothWays)
+	}
+
+	outcome := c.put(c.leading(), AcksAll, put(2))
+	c.tickLosing(old.core.o.InSync.LagTicks/4, bothWays)
+	outcome.wantErr(t, nil)
+	c.wantRecord(2, 3)
+}
