@@ -108,6 +108,11 @@ var goals = map[string]goal{
 	rowTLSRate:      {itself, 0.6, 0.8},
 	rowStart:        {itself, 5, 2},
 	rowIdle:         {itself, 500, 200},
+
+	rowPauseRestart + franz: {itself, 0.5, 0.1},
+	rowPauseKill + franz:    {itself, 2.5, 0.5},
+	rowPauseTakeOver:        {itself, 5, 2},
+	rowCheap + rowElections: {itself, 0, 0},
 }
 
 // Row is one line of the table.

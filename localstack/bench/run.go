@@ -57,6 +57,8 @@ type target struct {
 	close   func() error
 	// ours are the processes; nil for a peer.
 	ours *processes.Cluster
+	// theirs are a peer's processes.
+	theirs *apache.Cluster
 	// rack is that of replaying consumers: readers, or none.
 	rack string
 	// further are its listeners beside that of seeds.
@@ -187,7 +189,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure} {
+	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure} {
 		if ctx.Err() != nil {
 			break
 		}
@@ -289,7 +291,7 @@ func (r *runner) kafkaCluster(ctx context.Context, column string, o apache.Optio
 		return nil, err
 	}
 	stop := func() error { return errors.Join(k.Close(), os.RemoveAll(o.Dir)) }
-	return &target{column: column, seeds: k.Bootstrap(), further: k.Listeners, pids: k.PIDs(), close: stop}, nil
+	return &target{column: column, seeds: k.Bootstrap(), further: k.Listeners, pids: k.PIDs(), theirs: k, close: stop}, nil
 }
 
 // started measures from the start of the first process to the first ack, and

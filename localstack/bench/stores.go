@@ -14,6 +14,9 @@ const (
 	rowCheapCPU = "produce 1 KiB, cheap store, broker CPU"
 	rowMinIO    = "produce 1 KiB, MinIO"
 	rowMinIOCPU = "produce 1 KiB, MinIO, broker CPU"
+
+	// rowElections follows the name of such a row. A machine that is merely busy must have none.
+	rowElections = ", elections"
 )
 
 // cheapStore is the path of the binary, which runs package discard as a process of its own.
@@ -63,12 +66,26 @@ func (r storeRows) fullSpeed(ctx context.Context, store processes.StoreServer, s
 	if err != nil {
 		return err
 	}
-	p, err := r.steady(ctx, t, "kib")
-	if err == nil {
-		r.put(Ours, row, "MB/s", p.MBps(), true)
-		r.put(Ours, cpuRow, "s/GB", p.CPUPerGB(), false)
+
+	// Each election raises the term of a shard, and each of the three brokers has every shard.
+	const term = "thermocline_shard_term"
+	before, err := processes.Metric(term, t.ours.HTTP(0))
+	if err != nil {
+		return joinClose(err, t)
 	}
-	return joinClose(err, t)
+	p, err := r.steady(ctx, t, "kib")
+	if err != nil {
+		return joinClose(err, t)
+	}
+	after, err := processes.Metric(term, t.ours.HTTP(0))
+	if err != nil {
+		return joinClose(err, t)
+	}
+
+	r.put(Ours, row, "MB/s", p.MBps(), true)
+	r.put(Ours, cpuRow, "s/GB", p.CPUPerGB(), false)
+	r.put(Ours, row+rowElections, "", after-before, false)
+	return t.close()
 }
 
 // discarding is a store that every broker has for itself and that keeps only

@@ -206,6 +206,17 @@ func (c *Cluster) launch(i int) error {
 
 // Restart ends a broker, counted from 0, at once or in good order, and starts it again.
 func (c *Cluster) Restart(ctx context.Context, i int, kill bool) error {
+	if err := c.Stop(i, kill); err != nil {
+		return err
+	}
+	return c.StartAgain(ctx, i)
+}
+
+// Freeze stops a broker's process, and leaves its connections open.
+func (c *Cluster) Freeze(i int) error { return system.Pause(c.nodes[i].Process) }
+
+// Stop ends a broker, at once or in good order.
+func (c *Cluster) Stop(i int, kill bool) error {
 	signal := syscall.SIGTERM
 	if kill {
 		signal = syscall.SIGKILL
@@ -215,6 +226,11 @@ func (c *Cluster) Restart(ctx context.Context, i int, kill bool) error {
 	}
 	_ = c.nodes[i].Wait() // ended by a signal
 	c.nodes[i] = nil
+	return nil
+}
+
+// StartAgain starts a broker that was stopped, and returns once the cluster lists it.
+func (c *Cluster) StartAgain(ctx context.Context, i int) error {
 	if err := c.launch(i); err != nil {
 		return err
 	}
