@@ -114,10 +114,18 @@ func (c *slogCore) Write(e zapcore.Entry, fields []zapcore.Field) error {
 // Sync implements zapcore.Core.
 func (c *slogCore) Sync() error { return nil }
 
+// wholeRequests are the fields in which etcd prints a request with its values. Among those are the
+// cluster's secret and the users' keys, which belong in no log.
+var wholeRequests = map[string]bool{"raftReq": true, "raft-request": true}
+
 func attrs(fields []zapcore.Field) []slog.Attr {
 	m := zapcore.NewMapObjectEncoder()
 	out := make([]slog.Attr, 0, len(fields))
 	for i := range fields {
+		if wholeRequests[fields[i].Key] {
+			continue
+		}
+
 		fields[i].AddTo(m)
 		if v, ok := m.Fields[fields[i].Key]; ok {
 			out = append(out, slog.Any(fields[i].Key, v))
