@@ -89,6 +89,7 @@ func TestProblemsSayWhatToWriteInstead(t *testing.T) {
 		{"store.url", "s3:///prefix", "the bucket is missing"},
 		{"advertised.listeners", "PLAINTEXT://0.0.0.0:9092", "nobody can connect to 0.0.0.0"},
 		{"peer.advertised", "[::]:9095", "nobody can connect to ::"},
+		{"tracing.endpoint", "collector:4317", "write http://host:4317"},
 		{"ack.policy", "all", "write insync, strict or quorum"},
 		{"queued.max.request.bytes", "1MiB", "one request must fit"},
 		{"log.level", "chatty", "debug, info"},

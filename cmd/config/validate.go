@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"thermocline/cmd/tracing"
 	"thermocline/tiering/object/storeurl"
 )
 
@@ -45,6 +46,9 @@ func (c *Config) Validate() []error {
 	}
 	if c.DataDir == "" && c.Role != Reader {
 		p.add("data.dir is empty: name a directory on a local disk")
+	}
+	if err := tracing.CheckEndpoint(c.Get("tracing.endpoint")); err != nil {
+		p.add("%v", err)
 	}
 	c.validateCluster(&p)
 	c.validateSizes(&p)

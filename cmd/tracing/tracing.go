@@ -33,6 +33,19 @@ const (
 	flushWithin = 2 * time.Second
 )
 
+// CheckEndpoint refuses a value of tracing.endpoint that names no collector. An empty one turns tracing off.
+func CheckEndpoint(endpoint string) error {
+	if endpoint == "" {
+		return nil
+	}
+
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || u.User != nil {
+		return errors.New("tracing.endpoint: write http://host:4317, or https:// for TLS; credentials go into OTEL_EXPORTER_OTLP_HEADERS")
+	}
+	return nil
+}
+
 // Start returns the tracer that the settings ask for, nil if none, and what stops it once
 // the broker has stopped. It does not wait for the collector.
 func Start(v *settings.Values, version string, log *slog.Logger) (tracer *trace.Tracer, stop func(), err error) {
@@ -40,8 +53,8 @@ func Start(v *settings.Values, version string, log *slog.Logger) (tracer *trace.
 	if endpoint == "" {
 		return nil, func() {}, nil
 	}
-	if u, err := url.Parse(endpoint); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || u.User != nil {
-		return nil, nil, errors.New("tracing.endpoint: write http://host:4317, or https:// for TLS; credentials go into OTEL_EXPORTER_OTLP_HEADERS")
+	if err := CheckEndpoint(endpoint); err != nil {
+		return nil, nil, err
 	}
 	exporter, err := otlptracegrpc.New(context.Background(), otlptracegrpc.WithEndpointURL(endpoint))
 	if err != nil {
