@@ -144,6 +144,9 @@ func TestABrokersCertificateMayWatchAndNoMore(t *testing.T) {
 	if out, err := runCommand(t, console.OKToStopCommand(), "--config", file, "--wait", "--timeout=1m"); err != nil || !strings.Contains(out, "Broker 1 can be stopped") {
 		t.Errorf("ok-to-stop: %v: %s", err, out)
 	}
+	if out, err := runCommand(t, console.StatusCommand(), "--config", file); !strings.Contains(out, "IN SYNC") {
+		t.Errorf("status: %v: %s", err, out)
+	}
 
 	_, err = runCommand(t, doctorCommand(), "--bundle", "--bundle-file", file+".zip", "--http", admin.Addr(),
 		"--tls-ca", filepath.Join(dir.Path, config.AuthorityFile), "--tls-cert", filepath.Join(own, "broker.pem"))

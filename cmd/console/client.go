@@ -8,13 +8,17 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/config"
 	"thermocline/cmd/console/api"
 )
 
@@ -31,6 +35,31 @@ type client struct {
 	security cli.Security
 	// own is a broker's certificate, which is used unless the flags name TLS settings.
 	own *tls.Config
+	// local tells that hosts has only the broker whose file was given.
+	local bool
+}
+
+// unavailableError is the refusal of a broker that is starting or stopping.
+type unavailableError struct{ error }
+
+// useConfig takes the certificate from a broker's file, and the address unless --http names one.
+// The certificate can be used until done is called.
+func (c *client) useConfig(cmd *cobra.Command, file string) (id int32, done func(), err error) {
+	settings, err := config.Load(file, os.LookupEnv, nil)
+	if err != nil {
+		return 0, nil, err
+	}
+	keeper, err := certs.Open(&settings, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return 0, nil, err
+	}
+
+	c.own = keeper.ToBrokers()
+	c.local = !cmd.Flags().Changed("http")
+	if c.local {
+		c.hosts = []string{Reachable(settings.HTTPListener)}
+	}
+	return settings.NodeID, keeper.Close, nil
 }
 
 func (c *client) addFlags(cmd *cobra.Command) {
@@ -97,6 +126,8 @@ func exchange(web *http.Client, req *http.Request, out any) error {
 		return fmt.Errorf("%s responds with %s, unlike a broker of this version: %w", host, resp.Status, err)
 	case resp.StatusCode == http.StatusUnauthorized && req.Header.Get("Authorization") == "":
 		return fmt.Errorf("%s asks for a login: use --user, --token-file, --tls-cert or --command-config", host)
+	case resp.StatusCode == http.StatusServiceUnavailable:
+		return unavailableError{fmt.Errorf("%s: %s", host, refused.Error)}
 	case resp.StatusCode != http.StatusOK:
 		return fmt.Errorf("%s: %s", host, refused.Error)
 	}

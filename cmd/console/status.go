@@ -21,6 +21,7 @@ import (
 func StatusCommand() *cobra.Command {
 	var o cli.Output
 	var broker client
+	var file string
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether all is well, and what to do if it is not",
@@ -30,10 +31,19 @@ brokers and shards, and what would be missing if all brokers were lost now.
 Any broker reports on the whole cluster. The exit code is 1 if somebody should act.
 The same, and more, is in a browser at the same address.`,
 		Example: `  thermocline status
+  thermocline status --config /etc/thermocline/broker.yaml
   thermocline status --http b1:9644,b2:9644 --command-config certs/admin.properties`,
 		Args:    cobra.NoArgs,
 		PreRunE: func(*cobra.Command, []string) error { return o.Check() },
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if file != "" {
+				_, done, err := broker.useConfig(cmd, file)
+				if err != nil {
+					return err
+				}
+				defer done()
+			}
+
 			var c survey.Cluster
 			if err := broker.call(cmd.Context(), http.MethodGet, "/cluster", nil, &c); err != nil {
 				return err
@@ -44,6 +54,7 @@ The same, and more, is in a browser at the same address.`,
 			return errors.New(c.Health.What)
 		},
 	}
+	cmd.Flags().StringVar(&file, "config", "", "the configuration file (YAML) of the broker on this machine, for its address and certificate")
 	o.AddFlag(cmd)
 	broker.addFlags(cmd)
 	return cmd

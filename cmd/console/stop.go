@@ -2,20 +2,18 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
-	"thermocline/cmd/config"
 	"thermocline/cmd/console/survey"
 	"thermocline/wal/sleep"
 )
@@ -37,8 +35,8 @@ func OKToStopCommand() *cobra.Command {
 its shards has a majority in sync without it, and the object store responds. It cannot while it
 refuses the certificates in its files, since it would not come back with them.
 
-The exit code is 0 if it can. A topic whose min.insync.replicas is as high as
-shard.replicas refuses acks=all while any of its brokers is stopped.
+The exit code is 0 if it can. A topic whose min.insync.replicas is as high as shard.replicas refuses
+acks=all while any of its brokers is stopped.
 
 On a broker's machine, --config gives the ID, the address and the certificate.`,
 		Example: `  thermocline broker ok-to-stop 2
@@ -59,21 +57,13 @@ On a broker's machine, --config gives the ID, the address and the certificate.`,
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if file != "" {
-			c, err := config.Load(file, os.LookupEnv, nil)
+			own, done, err := broker.useConfig(cmd, file)
 			if err != nil {
 				return err
 			}
-			keeper, err := certs.Open(&c, slog.New(slog.DiscardHandler))
-			if err != nil {
-				return err
-			}
-			defer keeper.Close()
+			defer done()
 
-			broker.own = keeper.ToBrokers()
-			args = append(args, fmt.Sprint(c.NodeID)) // an ID that was given stays the first
-			if !cmd.Flags().Changed("http") {
-				broker.hosts = []string{Reachable(c.HTTPListener)}
-			}
+			args = append(args, fmt.Sprint(own)) // an ID that was given stays the first
 		}
 
 		began := time.Now()
@@ -103,11 +93,16 @@ func (c *client) mayStop(ctx context.Context, id string, patient func() bool, pr
 	for told := ""; ; {
 		var verdict survey.StopVerdict
 		err := c.call(ctx, http.MethodGet, "/brokers/"+url.PathEscape(id)+"/ok-to-stop", nil, &verdict)
-		if err != nil || verdict.OK || !patient() {
+		final := verdict.OK || verdict.Lasting || err != nil && !c.mayBeRestarting(err)
+		if final || !patient() {
 			return verdict, err
 		}
 
-		if reasons := strings.Join(verdict.Reasons, "; "); reasons != told {
+		reasons := strings.Join(verdict.Reasons, "; ")
+		if err != nil {
+			reasons = err.Error()
+		}
+		if reasons != told {
 			told = reasons
 			_, _ = fmt.Fprintf(progress, "Waiting: %s.\n", reasons) // The verdict does not depend on it.
 		}
@@ -115,4 +110,11 @@ func (c *client) mayStop(ctx context.Context, id string, patient func() bool, pr
 			return verdict, ctx.Err()
 		}
 	}
+}
+
+// mayBeRestarting tells the errors of a broker that a rolling restart has just stopped or started.
+// The broker of this machine is not waited for: it may need the very restart that is held back.
+func (c *client) mayBeRestarting(err error) bool {
+	_, unavailable := errors.AsType[unavailableError](err)
+	return !c.local && (unavailable || errors.Is(err, syscall.ECONNREFUSED))
 }

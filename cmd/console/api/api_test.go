@@ -344,7 +344,10 @@ func (r *rig) brokerGoes(t *testing.T) {
 	r.do(t, "POST /bundle", "")
 	r.answers(t, http.StatusNotFound, "admin", "GET /brokers/9/ok-to-stop", "")
 
+	r.do(t, "GET /cluster", "") // This survey is recent, and must not decide.
 	must(t, r.stop[2]())
+	out, err = r.command(t, console.OKToStopCommand(), "2")
+	must(t, expect(strings.Contains(fmt.Sprint(err), "do not stop broker 2 now"), "ok-to-stop right after another stop: %v\n%s", err, out))
 	until(t, func() error {
 		out, err := r.command(t, console.OKToStopCommand(), "2")
 		return expect(strings.Contains(fmt.Sprint(err), "do not stop broker 2 now: broker 3 is down"), "ok-to-stop: %v\n%s", err, out)

@@ -15,7 +15,7 @@ type ofBroker struct {
 
 func okToStop(c *call, in ofBroker) (survey.StopVerdict, error) {
 	id, err := strconv.ParseInt(in.Broker, 10, 32)
-	verdict, known := c.station.Cluster().MayStop(metadata.BrokerID(id))
+	verdict, known := c.station.MayStop(metadata.BrokerID(id))
 	if err != nil || !known {
 		return survey.StopVerdict{}, gate.Refuse(http.StatusNotFound, "there is no broker with this node.id: `thermocline status` lists them")
 	}

@@ -38,6 +38,7 @@ type Cluster struct {
 
 	etcdMembers   []membership.Member // none where etcd is the operator's
 	lostSnapshots []metadata.ShardID  // of the newest checkpoint
+	metadataStale bool                // etcd does not respond to the broker that was asked
 }
 
 // The states of a broker.
@@ -207,25 +208,26 @@ var askVitals = newQuestion("vitals", slow, func(s *Station, _ context.Context, 
 })
 
 // Cluster asks all brokers how they are. The answer is shared, and a second old at most.
-func (s *Station) Cluster() *Cluster {
-	return s.cluster.get(recentFor, func() *Cluster {
-		told, silent := askVitals.askAll(s.ctx, s, struct{}{})
-		c := assemble(s.o.View.Cluster(), s.o.View.Cuts(), told, silent)
-		for _, f := range controller.Moving(s.o.View.Cluster(), s.o.View.Topics()) {
-			c.Transfers = append(c.Transfers, Transfer{f.From, f.To, f.Partitions, f.Slots, f.Phase})
-		}
-		c.Brokers = slices.DeleteFunc(c.Brokers, func(b Broker) bool { return s.o.Retired(b.ID) })
-		c.countPartitions(s.o.View.Topics())
-		if s.o.Kept != nil {
-			c.judgeKept(s.o.Kept())
-		}
-		if s.o.EtcdMembers != nil {
-			c.etcdMembers = s.o.EtcdMembers()
-		}
-		c.judge(s.o.ShardReplicas)
-		c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
-		return c
-	})
+func (s *Station) Cluster() *Cluster { return s.cluster.get(recentFor, s.survey) }
+
+func (s *Station) survey() *Cluster {
+	told, silent := askVitals.askAll(s.ctx, s, struct{}{})
+	c := assemble(s.o.View.Cluster(), s.o.View.Cuts(), told, silent)
+	for _, f := range controller.Moving(s.o.View.Cluster(), s.o.View.Topics()) {
+		c.Transfers = append(c.Transfers, Transfer{f.From, f.To, f.Partitions, f.Slots, f.Phase})
+	}
+	c.Brokers = slices.DeleteFunc(c.Brokers, func(b Broker) bool { return s.o.Retired(b.ID) })
+	c.countPartitions(s.o.View.Topics())
+	if s.o.Kept != nil {
+		c.judgeKept(s.o.Kept())
+	}
+	if s.o.EtcdMembers != nil {
+		c.etcdMembers = s.o.EtcdMembers()
+	}
+	c.metadataStale = s.o.View.Health().Stale(time.Now()) > 0
+	c.judge(s.o.ShardReplicas)
+	c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
+	return c
 }
 
 // assemble makes one picture of what should be and what the brokers have told.

@@ -143,7 +143,8 @@ const recentFor = time.Second
 // It is shared, and must not be changed.
 type recent[T any] struct {
 	mu    sync.Mutex
-	at    time.Time
+	began time.Time
+	at    time.Time // when it was complete
 	value T
 }
 
@@ -151,10 +152,27 @@ func (r *recent[T]) get(keep time.Duration, anew func() T) T {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if time.Since(r.at) > keep {
-		r.value = anew()
-		r.at = time.Now()
+		r.renew(anew)
 	}
 	return r.value
+}
+
+// fresh returns an answer that was begun after the call. Callers that wait together share one.
+func (r *recent[T]) fresh(anew func() T) T {
+	called := time.Now()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.began.After(called) {
+		r.renew(anew)
+	}
+	return r.value
+}
+
+func (r *recent[T]) renew(anew func() T) {
+	r.began = time.Now()
+	r.value = anew()
+	r.at = time.Now()
 }
 
 // List is a slice that is never null in JSON.

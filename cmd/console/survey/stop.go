@@ -13,6 +13,14 @@ type StopVerdict struct {
 	OK bool `json:"ok"`
 	// Reasons say what speaks against it.
 	Reasons List[string] `json:"reasons"`
+	// Lasting tells that waiting will not change it: the broker has a shard's only replica.
+	Lasting bool `json:"lasting,omitempty"`
+}
+
+// MayStop judges a broker's stop by a new survey, since another broker may have stopped a moment ago.
+// It returns false if the cluster has no such broker.
+func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
+	return s.cluster.fresh(s.survey).MayStop(id)
 }
 
 // MayStop judges a broker's stop. It returns false if the cluster has no such broker.
@@ -23,6 +31,12 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	}
 	if c.Brokers[at].Reader {
 		return StopVerdict{OK: true}, true
+	}
+
+	only := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && len(s.Replicas) == 1 && s.Move == nil })
+	if len(only) > 0 {
+		reason := fmt.Sprintf("it has the only replica of %s, so partitions there pause whenever it stops: choose a time that suits your clients", named("shard", only))
+		return StopVerdict{Reasons: []string{reason}, Lasting: true}, true
 	}
 
 	// One broker at a time also keeps the majority of an embedded etcd.
@@ -42,6 +56,9 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	}
 	if slices.ContainsFunc(c.Brokers[at].Remarks, saysCertificatesRefused) {
 		reasons = append(reasons, "it has refused the certificates in its files, and would not come back with them: `thermocline status` says what to do")
+	}
+	if c.metadataStale {
+		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
 }

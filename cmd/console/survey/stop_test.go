@@ -3,6 +3,7 @@ package survey
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"thermocline/metadata"
 )
@@ -17,7 +18,8 @@ func TestMayStop(t *testing.T) {
 		"another is out of sync":       {func(c *Cluster) { c.Shards[0].Replicas[1].Follows = false }, 1, "in sync without it in shard 7"},
 		"it is out of sync itself":     {func(c *Cluster) { c.Shards[0].Replicas[1].Follows, c.Brokers[1].State = false, NotReady }, 2, ""},
 		"one without replicas is down": {func(c *Cluster) { c.Brokers = append(c.Brokers, Broker{ID: 4, State: Away}) }, 1, "broker 4 is down"},
-		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "shard 7"},
+		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
+		"etcd is away":                 {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
 		"the store fails":              {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
 		"it has refused a certificate": {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
 		"a reader":                     {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
@@ -33,5 +35,24 @@ func TestMayStop(t *testing.T) {
 		if !known || verdict.OK != (c.reason == "") || !strings.Contains(strings.Join(verdict.Reasons, "; "), c.reason) {
 			t.Errorf("%s: expected the reason %q, found %+v", name, c.reason, verdict)
 		}
+		if verdict.Lasting != strings.Contains(c.reason, "only replica") {
+			t.Errorf("%s: expected only a shard's sole replica to make the verdict last, found %+v", name, verdict)
+		}
+	}
+}
+
+func TestAFreshAnswerIsNotAnEarlierOne(t *testing.T) {
+	var surveys recent[int]
+	made := 0
+	survey := func() int {
+		made++
+		return made
+	}
+
+	first := surveys.get(time.Hour, survey)
+	fresh := surveys.fresh(survey)
+	shared := surveys.get(time.Hour, survey)
+	if first != 1 || fresh != 2 || shared != 2 {
+		t.Errorf("expected the surveys 1, 2 and 2, found %d, %d and %d", first, fresh, shared)
 	}
 }
