@@ -8,12 +8,9 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/config"
@@ -42,6 +39,8 @@ type restoring struct {
 	output         cli.Output
 	topics         []string // into a cluster that runs
 	cluster        cli.Cluster
+
+	ignoreUnidentified bool
 }
 
 func restoreCommand() *cobra.Command {
@@ -62,7 +61,8 @@ the restore already go on by themselves.
 Records that were uploaded and do not return, because objects are missing or damaged, are
 printed as gaps. All else is restored, and the exit code is 1, with --dry-run too.
 
-It may be run again after an interruption. A cluster that still runs is refused.
+It may be run again after an interruption. A cluster that still runs is refused: one
+that writes into the bucket, or whose brokers respond at their listeners.
 
 With --topic it is the other way round: single topics return into the cluster that
 runs, for example one that was deleted by mistake. Their records are published again
@@ -89,6 +89,7 @@ A deleted topic can return as long as restore.window.ms says.`,
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: show what would be restored, and what is missing")
 	cmd.Flags().BoolVar(&r.each, "partitions", false, "name each partition, not only the topics")
 	cmd.Flags().DurationVar(&r.quiet, "quiet", restore.Quiet, "how long the bucket must have been idle")
+	cmd.Flags().BoolVar(&r.ignoreUnidentified, "ignore-unidentified", false, "go on although a broker that wants a login responds at an address of the lost cluster")
 	return cmd
 }
 
@@ -136,7 +137,9 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return report.incomplete("would be restored", "put them back first")
 	}
 	if !done {
-		if err := knock(ctx, plan); err != nil {
+		knocking, cancel := context.WithTimeout(ctx, knockWithin)
+		defer cancel()
+		if err := r.knock(knocking, plan); err != nil {
 			return err
 		}
 		if err := plan.Carry(ctx, o, r.quiet); err != nil {
@@ -178,47 +181,25 @@ func (r *restoring) open(ctx context.Context) (object.Store, error) {
 	return store, nil
 }
 
-// knock asks the brokers of the lost cluster whether they are there.
-func knock(ctx context.Context, plan *restore.Plan) error {
-	ctx, cancel := context.WithTimeout(ctx, knockWithin)
-	defer cancel()
-	var wg sync.WaitGroup
-	alive := make([]error, len(plan.Brokers))
-	for i, b := range plan.Brokers {
-		addr := fmt.Sprintf("%s:%d", b.KafkaHost, b.KafkaPort)
-		wg.Go(func() {
-			cl, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.RequestRetries(0), kgo.DialTimeout(knockWithin))
-			if err != nil {
-				return
-			}
-			defer cl.Close()
-			if m, err := kadm.NewClient(cl).BrokerMetadata(ctx); err == nil && m.Cluster == plan.Cluster {
-				alive[i] = fmt.Errorf("broker %d of cluster %s responds at %s: stop all brokers first: %w", b.ID, plan.Cluster, addr, restore.ErrLives)
-			}
-		})
-	}
-	wg.Wait()
-	return errors.Join(alive...)
-}
-
 // returning is what the command prints.
 type returning struct {
 	Cluster string `json:"cluster"`
-	// AsOfUnixMilli is when topics, settings and groups were written down, and
-	// UploadedUnixMilli when the newest records came into the bucket.
-	AsOfUnixMilli     int64               `json:"as_of_unix_milli"`
-	UploadedUnixMilli int64               `json:"uploaded_unix_milli"`
-	Partitions        []restore.Returning `json:"partitions"`
-	Offsets           []group.CutOffset   `json:"offsets_cut_back,omitempty"`
-	Gaps              []restore.Gap       `json:"gaps,omitempty"`
-	Seconds           float64             `json:"seconds"`
+	// AsOfUnixMilli is when topics and settings were written down. restore.Plan explains the other times.
+	AsOfUnixMilli          int64               `json:"as_of_unix_milli"`
+	GroupsAsOfUnixMilli    int64               `json:"groups_as_of_unix_milli"`
+	CompleteUntilUnixMilli int64               `json:"complete_until_unix_milli"`
+	UploadedUnixMilli      int64               `json:"uploaded_unix_milli"`
+	Partitions             []restore.Returning `json:"partitions"`
+	Offsets                []group.CutOffset   `json:"offsets_cut_back,omitempty"`
+	Gaps                   []restore.Gap       `json:"gaps,omitempty"`
+	Seconds                float64             `json:"seconds"`
 }
 
 func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (*returning, error) {
 	list, err := plan.Partitions(ctx, store)
 	return &returning{
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
-		Gaps: plan.Gaps,
+		Gaps: plan.Gaps, GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(), CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(),
 	}, err
 }
 
@@ -233,11 +214,17 @@ func (r *returning) incomplete(done, remedy string) error {
 
 func (r *returning) table(out io.Writer, all bool) error {
 	cli.Field(out, "cluster", r.Cluster)
-	cli.Field(out, "topics, groups", "as of "+clock(time.UnixMilli(r.AsOfUnixMilli)))
+	cli.Field(out, "topics", "as of "+clock(time.UnixMilli(r.AsOfUnixMilli)))
+	cli.Field(out, "groups", "as of "+clock(time.UnixMilli(r.GroupsAsOfUnixMilli))+"; later commits may be lost")
 	if r.UploadedUnixMilli > 0 {
-		cli.Field(out, "records", "uploaded until "+clock(time.UnixMilli(r.UploadedUnixMilli))+"; what was written later is lost")
+		complete := "complete until " + clock(time.UnixMilli(r.CompleteUntilUnixMilli))
+		if len(r.Gaps) > 0 {
+			complete += ", but for the gaps"
+		}
+		cli.Field(out, "records", complete+"; later ones may be lost")
+		cli.Field(out, "uploads", "known until "+clock(time.UnixMilli(r.UploadedUnixMilli)))
 	} else {
-		cli.Field(out, "records", "none were uploaded yet")
+		cli.Field(out, "records", "none are in the bucket")
 	}
 	each := all || len(r.Partitions) <= fewPartitions
 	gaps := map[string][]restore.Gap{}

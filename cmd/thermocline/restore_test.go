@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object/memory"
 )
 
 // A gap is printed and fails the command. Records that were never uploaded are only counted.
@@ -80,5 +82,28 @@ func restoreExpired(t *testing.T, bucket, b string) {
 	retain("-1")
 	if said := mustCLI(t, "", "restore", "--config", file, "--topic", "old", "--to", then); !strings.Contains(said, "each is 1 more") {
 		t.Errorf("of offsets it was said: %s", said)
+	}
+}
+
+func TestRestoreDatesGroupsAndRecordsApartFromTopics(t *testing.T) {
+	plan := &restore.Plan{
+		Cut:        &format.Cut{UnixMilli: 40_000},
+		GroupsAsOf: time.Unix(20, 0), CompleteUntil: time.Unix(10, 0), Uploaded: time.Unix(30, 0),
+	}
+	report, err := newReturning(t.Context(), plan, memory.New(memory.Options{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var out strings.Builder
+	if err := report.table(&out, false); err != nil {
+		t.Fatal(err)
+	}
+
+	said := strings.Join(strings.Fields(strings.ReplaceAll(out.String(), "1970-01-01 00:00", "")), " ")
+	for _, want := range []string{"topics as of :40", "groups as of :20", "records complete until :10", "uploads known until :30"} {
+		if !strings.Contains(said, want) {
+			t.Errorf("expected %q in %q", want, said)
+		}
 	}
 }

@@ -12,6 +12,8 @@ const (
 	paceBytes = 128 << 10
 	// paceMax is the longest that this makes anything wait.
 	paceMax = 10 * time.Minute
+	// SnapshotPauseMax is the longest pause between two snapshots of a shard that changes.
+	SnapshotPauseMax = paceMax
 	// thinner makes a cut superfluous if those beside it are closer to each other than
 	// this part of its age.
 	thinner = 16

@@ -76,9 +76,11 @@ func (f *former) loseSnapshot(id uint32) {
 }
 
 // copied is a copy of the bucket, made a day later.
-func (f *former) copied() object.Store {
+func (f *former) copied() object.Store { return f.copiedAfter(24 * time.Hour) }
+
+func (f *former) copiedAfter(delay time.Duration) object.Store {
 	f.t.Helper()
-	pass(24 * time.Hour)
+	pass(delay)
 	ctx, to := f.t.Context(), memory.New(memory.Options{})
 	var list []object.Info
 	f.must(archive.ListAll(ctx, f.store, "", "", func(i object.Info) { list = append(list, i) }))

@@ -57,8 +57,12 @@ type Plan struct {
 	// Ready is when an earlier restore has made the bucket ready; zero if no cluster
 	// waits there to be founded.
 	Ready time.Time
-	// Uploaded is when the newest records came into the bucket.
+	// Uploaded is how far the uploads of the most recent shard are known to reach.
 	Uploaded time.Time
+	// CompleteUntil is the time up to which the records of all shards return, but for Gaps.
+	CompleteUntil time.Time
+	// GroupsAsOf is the time up to which the commits of all groups return.
+	GroupsAsOf time.Time
 	// Brokers are those of the lost cluster.
 	Brokers []*metadata.Broker
 
@@ -72,6 +76,8 @@ type Plan struct {
 	found, deleted []*metadata.Topic
 	// undone is where the transactions begin that were committed, and do not return.
 	undone map[partition.Key]int64
+	// rewoundTo has the times of the older states that groups were taken back to, in Unix ms.
+	rewoundTo []int64
 
 	history *archive.History
 	// dropped are the partitions of which a shard's records were left out, because they came
@@ -148,15 +154,8 @@ func (p *Plan) signs(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
-	for _, i := range last[1:] {
-		if at := time.UnixMilli(i.ModifiedUnixMilli); at.After(p.Uploaded) {
-			p.Uploaded = at
-		}
-	}
-	// A copy of the bucket has the times of the copying, and a past moment lacks the later segments.
-	copied := time.Duration(last[0].ModifiedUnixMilli-p.newest.UnixMilli)*time.Millisecond > transactionsLook
-	if at := time.UnixMilli(p.Cut.UnixMilli); (copied || !o.To.IsZero()) && p.Uploaded.After(at) {
-		p.Uploaded = at
+	if err := p.date(o, last[1:]); err != nil {
+		return err
 	}
 	if p.Brokers, err = metadata.CutBrokers(cutRows(p.Cut)); err != nil {
 		return err

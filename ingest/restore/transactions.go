@@ -319,6 +319,7 @@ func (w *rewinding) back(at slotAt, then *partition.Set) {
 	})
 	told := slotTold(records)
 	w.slots[at] = told
+	w.p.rewoundTo = append(w.p.rewoundTo, partition.StoredOf(then).LastEntryUnixMilli())
 	for n, f := range w.h.fates {
 		if !f.aborted && f.groups > 0 && before.has(n) && !told.has(n) {
 			w.h.giveUp(n)
