@@ -15,6 +15,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"syscall"
 
@@ -89,6 +90,13 @@ func nextBlock() error {
 
 // busy returns the last of n ports on which somebody listens, or -1.
 func busy(first, n int) int {
+	// A child that is forked now would keep the port until its exec. Elsewhere net.Listen takes this lock itself,
+	// and it must not be taken twice.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+
 	for p := first + n - 1; p >= first; p-- {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", p))
 		if err != nil || l.Close() != nil {

@@ -94,3 +94,36 @@ func TestNobodyIsGivenTheSame(t *testing.T) {
 		}
 	}
 }
+
+// A child has copies of all sockets between fork and exec, also of the one that has tried a port.
+func TestAPortIsFreeWhileChildrenStart(t *testing.T) {
+	done := make(chan error)
+	go func() {
+		var err error
+		for i := 0; i < 50 && err == nil; i++ {
+			err = exec.Command(os.Args[0], "-test.run=^$").Run()
+		}
+		done <- err
+	}()
+
+	port, err := Take(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for {
+		select {
+		case err := <-done:
+			if err != nil {
+				t.Fatal(err)
+			}
+			return
+		default:
+		}
+
+		if busy(port, 1) >= 0 {
+			t.Errorf("port %d is still in use after it was tried", port)
+			<-done
+			return
+		}
+	}
+}
