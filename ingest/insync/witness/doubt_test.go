@@ -67,3 +67,16 @@ func TestALateCleanStopEndsTheDoubt(t *testing.T) {
 		t.Errorf("it abstains before: %v, and afterwards: %v", before, m.Abstains())
 	}
 }
+
+// A read that fails in part is repeated, and the next one may get less.
+func TestAFailedReadDoesNotEndTheDoubt(t *testing.T) {
+	layout := func(metadata.ShardID) ([]metadata.ReplicaID, bool) { return []metadata.ReplicaID{1, 2, 3}, true }
+	m := NewMachine(1, map[wal.ShardID]*wal.RecoveredShard{1: logTo(5)}, false, layout)
+	m.HearStore(Reading{Records: map[metadata.ShardID]insync.Record{1: {Members: []metadata.ReplicaID{1, 2}, Binding: true}}})
+	before := m.Abstains()
+
+	m.HearStore(Reading{})
+	if !before || !m.Abstains() {
+		t.Errorf("it abstains before: %v, and afterwards: %v", before, m.Abstains())
+	}
+}

@@ -127,7 +127,12 @@ func (m *Machine) HearPeer(from metadata.ReplicaID, r Report) { m.told[from] = r
 
 // HearStore takes what the store has, or the part that could be read.
 func (m *Machine) HearStore(r Reading) {
+	// A read that has failed says nothing of the in-sync sets that an earlier one has found.
+	records := map[metadata.ShardID]insync.Record{}
+	maps.Copy(records, m.stored.Records)
+	maps.Copy(records, r.Records)
 	m.stored = r
+	m.stored.Records = records
 
 	if r.Clean && !m.Bugs.SuspectCleanStop {
 		m.own.Copied = false
