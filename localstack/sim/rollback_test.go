@@ -36,7 +36,7 @@ func onlyLosing(p *plan) {
 	losing(p)
 }
 
-// electionHunts are the planted bugs of docs/elections.md.
+// electionHunts are the planted bugs of docs/internals/elections.md.
 var electionHunts = []hunt{
 	{"shard.ElectWhileBehind", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Shard.ElectWhileBehind = true }, "elected-has-acked", 7},
 	{"VoteAgain", func(o *Options) { playing(o, "quorum", forgetAVote); o.Rollback.VoteAgain = true }, "one-leader-per-term", 2},

@@ -15,12 +15,17 @@ var repository = os.DirFS("../..")
 // pages returns the text of the documentation, by path from the module's root.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
-	names, err := fs.Glob(repository, "docs/*.md")
-	if err != nil {
-		t.Fatal(err)
+	names := []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "deploy/README.md"}
+	for _, pattern := range []string{"docs/*.md", "docs/internals/*.md"} {
+		matches, err := fs.Glob(repository, pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		names = append(names, matches...)
 	}
+
 	out := map[string]string{}
-	for _, name := range append(names, "README.md", "ARCHITECTURE.md", "CHANGELOG.md") {
+	for _, name := range names {
 		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			t.Fatal(err)

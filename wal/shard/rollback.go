@@ -14,7 +14,7 @@ import (
 
 // Raft trusts a replica to remember its votes and entries. One whose data directory was put
 // back from an older copy does not, and cannot tell by itself. So it is told what others know
-// to be committed (Require), and keeps these rules (docs/elections.md):
+// to be committed (Require), and keeps these rules (docs/internals/elections.md):
 //
 //   - It neither stands for election nor votes with a log that ends before that. Every
 //     rightful leader has all that is committed, so this never refuses one of those, and it

@@ -9,7 +9,7 @@
 //   - The object store has each shard's newest segment, the record of its in-sync set, and the
 //     brokers' progress objects. Until it has been read, this broker uploads and deletes nothing.
 //
-// Machine decides what follows from their answers, and Witness does its I/O. docs/elections.md has the rules.
+// Machine decides what follows from their answers, and Witness does its I/O. docs/internals/elections.md has the rules.
 //
 // A clean stop leaves one token in the directory and in the store, and the next start withdraws it.
 // Where both have it, the directory lacks nothing.

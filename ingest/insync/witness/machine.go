@@ -71,7 +71,7 @@ type Bugs struct {
 }
 
 // Machine decides whom one broker's replicas may help to elect, from its start to its stop.
-// docs/elections.md has the rules. Committed and Doubt are its outputs, which shard.Core enforces.
+// docs/internals/elections.md has the rules. Committed and Doubt are its outputs, which shard.Core enforces.
 //
 // It has no clock, I/O or randomness: Witness drives it in a broker, and so does the simulator.
 type Machine struct {
