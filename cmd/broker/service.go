@@ -195,8 +195,9 @@ func (s *Service) reopen(b *Broker) error {
 	return nil
 }
 
-// OfTheDisk tells errors that a later try may not meet.
+// OfTheDisk tells errors that a later try may not meet. A lack of file descriptors is among them.
 func OfTheDisk(err error) bool {
 	return errors.Is(err, wal.ErrFailed) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
-		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS) || errors.Is(err, datadir.ErrKept)
+		errors.Is(err, syscall.EIO) || errors.Is(err, syscall.EROFS) || errors.Is(err, datadir.ErrKept) ||
+		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }

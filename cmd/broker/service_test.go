@@ -57,6 +57,7 @@ func TestServiceOutlivesItsLog(t *testing.T) {
 		says string
 	}{
 		{"sick disk", syscall.EIO, "the broker reopens in "},
+		{"no file descriptors", syscall.EMFILE, "the broker reopens in 2s"}, // so its first try has failed too
 		{"full disk", syscall.ENOSPC, "the broker reopens once 4MiB are free"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

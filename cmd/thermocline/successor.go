@@ -83,6 +83,10 @@ func (s *successor) etcdGaveUp(cause error) {
 // outlast keeps a process whose start has failed for its disk's sake: ended, it would be
 // started again and again, and /readyz would tell nobody why.
 func (s *successor) outlast(err *error) {
+	if errors.Is(*err, syscall.EMFILE) { // the limit is too low even for a new process
+		return
+	}
+
 	if s.running.Load() == nil && s.ctx.Err() == nil && broker.OfTheDisk(*err) {
 		s.takeOver(*err)
 	}
@@ -96,11 +100,12 @@ func (s *successor) takeOver(cause error) {
 			again, after = true, time.Second
 		}
 		why := fmt.Errorf("%w: this broker reopens in %v, and retries until it succeeds", cause, after)
+		message := "this broker closes after an error, and will restart"
 		if !again {
-			why = cause
+			why, message = cause, "the broker exits after an error"
 		}
 		s.why.Store(&why)
-		s.log.Error("this broker closes after an error, and will restart", "error", why)
+		s.log.Error(message, "error", why)
 		closed := make(chan struct{})
 		go func() {
 			defer close(closed)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"syscall"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -27,26 +28,36 @@ type fatal func(error)
 
 // OnWrite implements zapcore.CheckWriteHook.
 func (f fatal) OnWrite(e *zapcore.CheckedEntry, fields []zapcore.Field) {
+	f(errorOf(e, fields))
+	select {} // etcd relies on it that nothing follows
+}
+
+// errorOf is a line of etcd's log as an error that wraps its cause.
+func errorOf(e *zapcore.CheckedEntry, fields []zapcore.Field) error {
 	err := errors.New(e.Message)
 	for i := range fields {
 		if cause, ok := fields[i].Interface.(error); ok {
 			err = fmt.Errorf("%s: %w", e.Message, cause)
 		}
 	}
-	f(err)
-	select {} // etcd relies on it that nothing follows
+	return err
 }
 
 // forgetful is what follows a line that etcd would panic with. One of them is an operator's
 // doing, and would come again at each start: the leader counts on entries that the log lacks.
+// Nor is a lack of file descriptors a bug, though etcd panics when a snapshot meets it.
 type forgetful func(error)
 
 // OnWrite implements zapcore.CheckWriteHook.
 func (f forgetful) OnWrite(e *zapcore.CheckedEntry, fields []zapcore.Field) {
-	if !strings.HasPrefix(e.Message, "tocommit(") {
+	switch err := errorOf(e, fields); {
+	case strings.HasPrefix(e.Message, "tocommit("):
+		f(ErrRolledBack)
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		f(err)
+	default:
 		zapcore.WriteThenPanic.OnWrite(e, fields)
 	}
-	f(ErrRolledBack)
 	select {} // etcd relies on it that nothing follows
 }
 

@@ -38,6 +38,11 @@ func TestEtcdGivesUp(t *testing.T) {
 	if err := <-gaveUp; !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "failed to commit tx") {
 		t.Errorf("found %v", err)
 	}
+
+	go log.Panic("failed to save snapshot", zap.Error(syscall.EMFILE))
+	if err := <-gaveUp; !errors.Is(err, syscall.EMFILE) {
+		t.Errorf("expected a lack of file descriptors, found %v", err)
+	}
 }
 
 // A member whose data were put back from an older copy hears of entries that it has
