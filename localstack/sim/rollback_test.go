@@ -38,7 +38,7 @@ func onlyLosing(p *plan) {
 
 // electionHunts are the planted bugs of docs/internals/elections.md.
 var electionHunts = []hunt{
-	{"shard.ElectWhileBehind", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Shard.ElectWhileBehind = true }, "elected-has-acked", 7},
+	{"shard.ElectWhileBehind", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Shard.ElectWhileBehind = true }, "elected-has-acked", 2},
 	{"VoteAgain", func(o *Options) { playing(o, "quorum", forgetAVote); o.Rollback.VoteAgain = true }, "one-leader-per-term", 2},
 	{"shard.KeepLeaderAfterRollback", func(o *Options) { playing(o, "insync", oldCopyBesideTwo); o.Shard.KeepLeaderAfterRollback = true }, "all-catch-up", 1},
 	{"shard.ForceByResponse", func(o *Options) {
@@ -46,7 +46,7 @@ var electionHunts = []hunt{
 		o.tune = onlyLosing
 		o.Shard.ForceByResponse = true
 	}, "all-catch-up", 1},
-	{"witness.IgnoreStore", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Rollback.Bugs.IgnoreStore = true }, "elected-has-acked", 7},
+	{"witness.IgnoreStore", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Rollback.Bugs.IgnoreStore = true }, "elected-has-acked", 2},
 	{"witness.IgnoreEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollback.Bugs.IgnoreEnds = true }, "elected-has-acked", 1},
 	{"witness.KeepEnds", func(o *Options) { playing(o, "insync", witnessDies); o.Rollback.Bugs.KeepEnds = true }, "quorum-writes", 3},
 	{"witness.SuspectForgetsEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollback.Bugs.SuspectForgetsEnds = true }, "elected-has-acked", 1},
