@@ -17,3 +17,35 @@ func TestASmallContainerIsNamed(t *testing.T) {
 		}
 	}
 }
+
+// The figures are those of docs/sizing.md.
+func TestTheWarningCountsTablesAndTheRegistry(t *testing.T) {
+	for _, test := range []struct {
+		setting, value string
+		neededMiB      int64
+	}{
+		{"role", "broker", 1524},
+		{"role", "reader", 1364},
+		{"table.memory.bytes", "1GiB", 2420},
+		{"schema.registry.listener", "127.0.0.1:8081", 2036},
+	} {
+		c := config.Defaults()
+		if err := c.Set(test.setting, test.value); err != nil {
+			t.Fatal(err)
+		}
+
+		var said strings.Builder
+		log := slog.New(slog.NewTextHandler(&said, nil))
+		needed := test.neededMiB << 20
+
+		warnOf(needed, log, []config.Config{c})
+		if said.Len() > 0 {
+			t.Errorf("%s=%s: expected that %d MiB are enough, found %q", test.setting, test.value, test.neededMiB, said.String())
+		}
+
+		warnOf(needed-1, log, []config.Config{c})
+		if said.Len() == 0 {
+			t.Errorf("%s=%s: expected a warning below %d MiB", test.setting, test.value, test.neededMiB)
+		}
+	}
+}
