@@ -103,3 +103,30 @@ func TestLinks(t *testing.T) {
 		}
 	}
 }
+
+// TestUsersPagesNameNoTestOrCommit keeps what only developers can use in docs/internals. The
+// changelog may name commits, because two releases have the same version number.
+func TestUsersPagesNameNoTestOrCommit(t *testing.T) {
+	tests := regexp.MustCompile(`\b(Test|Fuzz|Benchmark)[A-Z]\w+|\bgo test\b`)
+	hexWords := regexp.MustCompile(`\b[0-9a-f]{7,40}\b`)
+
+	for page, text := range pages(t) {
+		if page == "ARCHITECTURE.md" || path.Dir(page) == "docs/internals" {
+			continue
+		}
+
+		for _, name := range tests.FindAllString(text, -1) {
+			t.Errorf("%s is for users and names %q: move that to docs/internals", page, name)
+		}
+		if page == "CHANGELOG.md" {
+			continue
+		}
+
+		for _, word := range hexWords.FindAllString(text, -1) {
+			// Digits alone are a number, and letters alone a word.
+			if strings.ContainsAny(word, "0123456789") && strings.ContainsAny(word, "abcdef") {
+				t.Errorf("%s is for users and names the commit %s: name the version instead", page, word)
+			}
+		}
+	}
+}
