@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/internal/profile"
 )
 
 // completeWithin is how long a shell waits for a cluster that does not answer.
@@ -47,7 +49,7 @@ func (c *Cluster) CompleteNames(cmd *cobra.Command) {
 	for flag, list := range map[string]lister{"topic": listers["topic"], "group": listers["group"], "share-group": listShareGroups} {
 		// It fails for a command without that flag.
 		_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
-			return c.offer(cmd.Context(), list, nil, typed)
+			return c.offer(cmd, list, nil, typed)
 		})
 	}
 	_, usage, _ := strings.Cut(cmd.Use, " ")
@@ -60,7 +62,7 @@ func (c *Cluster) CompleteNames(cmd *cobra.Command) {
 		if len(args) > 0 && !strings.Contains(first, "…") {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
-		return c.offer(cmd.Context(), list, args, typed)
+		return c.offer(cmd, list, args, typed)
 	}
 }
 
@@ -75,8 +77,12 @@ func CompleteValues(cmd *cobra.Command, words map[string][]string) {
 
 // offer gives the names that begin with what is typed, and are not named yet. Errors are left
 // for the command itself to tell.
-func (c *Cluster) offer(ctx context.Context, list lister, named []string, typed string) ([]string, cobra.ShellCompDirective) {
-	ctx, cancel := context.WithTimeout(ctx, completeWithin)
+func (c *Cluster) offer(cmd *cobra.Command, list lister, named []string, typed string) ([]string, cobra.ShellCompDirective) {
+	if profile.Apply(cmd) != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+
+	ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
 	defer cancel()
 	cl, err := c.Client(ctx, kgo.WithContext(ctx))
 	if err != nil {

@@ -20,7 +20,7 @@ func benchCommand() *cobra.Command {
 	var settings []string
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure three local brokers beside the machine's own limits",
+		Short: "Measure throughput and latency, of local brokers or of a running cluster",
 		Long: `Start three broker processes on this machine, load them, and print a table with
 the machine's own limits beside: syncs, loopback, and three minimal processes that
 only copy, sync and acknowledge, and what each row must reach and aims at. With --peer kafka the same loads run against

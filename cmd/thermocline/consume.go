@@ -95,7 +95,7 @@ func consumeCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.from, "from", "start", "start (earliest), end (latest), offset:N, -N (the last N of each partition), or a time: 2001-01-10, 2001-01-10 08:00+01:00, yesterday, 7d (ago), or milliseconds since 1970")
 	f.StringVar(&o.to, "to", "", "stop before this offset, or before the first record at or after this time, in each partition; written like --from, and implies --until-end")
-	f.Int32SliceVar(&o.partitions, "partition", nil, "only these partitions")
+	f.Int32SliceVarP(&o.partitions, "partition", "p", nil, "only these partitions")
 	f.Int64VarP(&o.count, "count", "n", 0, "stop after this many records (0: no limit)")
 	f.BoolVarP(&o.untilEnd, "until-end", "e", false, "stop at the end of the log as it was at the start")
 	f.StringVarP(&o.format, "format", "f", "value", `value, key-value, json, csv, or a pattern of %t topic %p partition %o offset %k key %v value %S its size (-1: null) %T milliseconds %h headers \n \t`)

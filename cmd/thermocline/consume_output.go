@@ -55,7 +55,7 @@ func (s *recordSink) flush() error { return s.out.Flush() }
 
 func (s *recordSink) summary() string {
 	secs := max(time.Since(s.start).Seconds(), 1e-9)
-	return fmt.Sprintf("read %d records, %.1f MB, %.1f MB/s", s.n, float64(s.bytes)/1e6, float64(s.bytes)/1e6/secs)
+	return fmt.Sprintf("read %s, %.1f MB, %.1f MB/s", counted(s.n, "record"), float64(s.bytes)/1e6, float64(s.bytes)/1e6/secs)
 }
 
 // readerWentAway takes the end of the output's reader for a good end.

@@ -431,6 +431,9 @@ func (s *devStack) welcome(out io.Writer, took time.Duration) {
 	if s.o.kafkaPort != devKafkaPort { // Otherwise the commands would go to whatever has the usual port.
 		elsewhere = "\n  export THERMOCLINE_BOOTSTRAP_SERVER=" + addrs[0]
 	}
+	if !strings.HasSuffix(s.registry.URL(), "//"+usualRegistry) {
+		elsewhere += "\n  export THERMOCLINE_REGISTRY=" + s.registry.URL()
+	}
 	fmt.Fprintf(out, `Thermocline is ready (%[1]v).
 
   console   %[5]s

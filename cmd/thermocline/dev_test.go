@@ -152,6 +152,13 @@ func TestDevKeepsEverythingOverCtrlCAndKill(t *testing.T) {
 	if !strings.Contains(s.output(), "export THERMOCLINE_BOOTSTRAP_SERVER="+b) {
 		t.Fatalf("the commands to try would not reach %s:\n%s", b, s.output())
 	}
+	if !strings.Contains(s.output(), "export THERMOCLINE_REGISTRY=http://127.0.0.1:") {
+		t.Fatalf("the commands would not reach the registry:\n%s", s.output())
+	}
+	t.Run("group settings", func(t *testing.T) {
+		t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", b)
+		groupSettings(t)
+	})
 	mustCLI(t, "", "topic", "create", "kept", "-p", "1", "-b", b)
 	mustCLI(t, numbers(1, 100), "produce", "kept", "-q", "-b", b)
 	secondStackFails(t, dir)

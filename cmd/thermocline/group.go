@@ -55,7 +55,7 @@ func groupCommand() *cobra.Command {
 	o := &groupOptions{}
 	cmd := &cobra.Command{
 		Use:   "group",
-		Short: "List, describe, reset and delete consumer, share and Streams groups",
+		Short: "List, describe, reset, configure and delete consumer, share and Streams groups",
 		Long: `List, describe, reset and delete groups, of any Kafka cluster.
 
 Consumers that name the same group share a topic's partitions, and the cluster
@@ -80,12 +80,13 @@ would go on from where it is and commit over what was set.`,
   thermocline group lag audit --watch 5s           the same for one group, again and again
   thermocline group reset-offsets audit --topic flights --to-earliest --dry-run
   thermocline group reset-offsets audit --all-topics --by-duration 36h
+  thermocline group config workers --set share.delivery.count.limit=3
   thermocline group delete audit billing`,
 		PersistentPreRunE: func(*cobra.Command, []string) error { return o.output.Check() },
 	}
 	o.Cluster.AddFlag(cmd)
 	o.output.AddFlag(cmd)
-	cmd.AddCommand(groupList(o), groupDescribe(o), groupLag(o), groupReset(o), groupDelete(o), groupDeleteOffsets(o))
+	cmd.AddCommand(groupList(o), groupDescribe(o), groupLag(o), groupReset(o), groupConfig(o), groupDelete(o), groupDeleteOffsets(o))
 	o.Cluster.CompleteNames(cmd)
 	return cmd
 }

@@ -84,30 +84,6 @@ func untilStopped(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-const overview = `Thermocline is a durable message queue and event stream. Kafka clients use it
-unchanged. Records are fsynced on all in-sync replicas before they are
-acknowledged, and move to S3-compatible storage, from where they can be read
-for as long as retention says.
-
-  thermocline dev                       try it: everything in one process
-  thermocline init                      set up a cluster of your machines
-  thermocline broker --config b.yaml    run one broker of a cluster
-  thermocline topic create flights      work with topics, on any Kafka cluster
-  thermocline produce flights < file    publish lines
-  thermocline consume flights           read them
-  thermocline replay flights            read them from the object store, without a broker
-  thermocline schema list               Avro, Protobuf and JSON schemas
-  thermocline group lag                 how far consumer groups are behind
-  thermocline txn list                  transactions, and how to end one
-  thermocline certs init                TLS and a first administrator, without internet
-  thermocline user add alice            who may log in
-  thermocline status                    the health of brokers and shards
-  thermocline cluster status            placement and reassignments
-  thermocline mirror --from kafka:9092  migrate from Kafka
-  thermocline doctor --config b.yaml    what is wrong, and what to do
-  thermocline restore                   when all brokers are lost: from the bucket
-  thermocline inspect …                 look into every file and object written`
-
 func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:           "thermocline",
@@ -137,6 +113,7 @@ func root() *cobra.Command {
 		manual.Command(),
 		mirror.Command(),
 		produceCommand(),
+		profileCommand(),
 		replayCommand(),
 		restoreCommand(),
 		untilStopped(s3Command()),
@@ -153,6 +130,8 @@ func root() *cobra.Command {
 	)
 	cmd.SetVersionTemplate(thisBuild().String())
 	cmd.SetFlagErrorFunc(plainFlagError)
+	groupByTask(cmd)
+	acceptProfiles(cmd)
 	refuseUnknown(cmd)
 	suggestConfig(cmd)
 	acceptDays(cmd)

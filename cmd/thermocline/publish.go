@@ -187,7 +187,7 @@ func (p *publisher) progress(w io.Writer, quiet bool) (stop func()) {
 				return ""
 			}
 		}
-		return fmt.Sprintf("%s %d records, %.1f MB, %.0f records/s, %.1f MB/s", verb, n, b/1e6, float64(n)/secs, b/1e6/secs)
+		return fmt.Sprintf("%s %s, %.1f MB, %.0f records/s, %.1f MB/s", verb, counted(n, "record"), b/1e6, float64(n)/secs, b/1e6/secs)
 	})
 }
 

@@ -240,7 +240,7 @@ func (r *replaying) open(cmd *cobra.Command, topic string) (out replayOutput, fi
 func replayProgress(run *replay.Replay, began time.Time) func(bool) string {
 	return func(final bool) string {
 		p, took := run.Progress(), time.Since(began)
-		line := fmt.Sprintf("read %d records, %.1f MB, %.1f MB/s", p.Records, float64(p.Bytes)/1e6, float64(p.Bytes)/1e6/max(took.Seconds(), 1e-9))
+		line := fmt.Sprintf("read %s, %.1f MB, %.1f MB/s", counted(p.Records, "record"), float64(p.Bytes)/1e6, float64(p.Bytes)/1e6/max(took.Seconds(), 1e-9))
 		if final || p.Share <= 0 {
 			return line
 		}

@@ -73,8 +73,8 @@ func exportSummary(v *tables.Version, dir string, now time.Time) string {
 	age := max(now.Sub(written), 0) // The broker's clock may be ahead of this one.
 	inSQL := strings.ReplaceAll(dir, "'", "''")
 
-	return fmt.Sprintf("Copied %d rows, from the snapshot of %s (%s old).\nIn DuckDB: FROM iceberg_scan('%s', allow_moved_paths = true)\n",
-		rows, written.Format(time.RFC3339), survey.Span(age.Seconds()), inSQL)
+	return fmt.Sprintf("Copied %s, from the snapshot of %s (%s old).\nIn DuckDB: FROM iceberg_scan('%s', allow_moved_paths = true)\n",
+		counted(rows, "row"), written.Format(time.RFC3339), survey.Span(age.Seconds()), inSQL)
 }
 
 // noTable explains both causes, since the store's tables do not tell whether a topic has the setting.

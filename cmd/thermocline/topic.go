@@ -28,12 +28,12 @@ func topicCommand() *cobra.Command {
 	var o cli.Output
 	cmd := &cobra.Command{
 		Use:               "topic",
-		Short:             "Create, list, describe, alter, roll, empty and delete topics",
+		Short:             "Create, list, describe, alter, roll, trim, empty and delete topics",
 		PersistentPreRunE: func(*cobra.Command, []string) error { return o.Check() },
 	}
 	c.AddFlag(cmd)
 	o.AddFlag(cmd)
-	cmd.AddCommand(topicCreate(c), topicList(c, &o), topicDescribe(c, &o), topicAlter(c), topicDelete(c), topicEmpty(c), topicRoll(c))
+	cmd.AddCommand(topicCreate(c), topicList(c, &o), topicDescribe(c, &o), topicAlter(c), topicDelete(c), topicTrim(c, &o), topicEmpty(c, &o), topicRoll(c))
 	c.CompleteNames(cmd)
 	return cmd
 }
@@ -78,39 +78,6 @@ func topicCreate(c *cli.Cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists already")
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // the name is a new one
 	return cmd
-}
-
-func topicList(c *cli.Cluster, o *cli.Output) *cobra.Command {
-	return &cobra.Command{
-		Use:   "list",
-		Short: "List topics with their partitions",
-		Args:  cobra.NoArgs,
-		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
-			topics, err := adm.ListTopics(cmd.Context())
-			if err != nil {
-				return err
-			}
-			list := []listedTopic{}
-			for _, t := range topics.Sorted() {
-				list = append(list, listedTopic{t.Topic, len(t.Partitions), t.Partitions.NumReplicas(), t.ID.String()})
-			}
-			return o.Print(cmd, list, func(out io.Writer) error {
-				w := cli.Table(out, "TOPIC", "PARTITIONS", "REPLICAS", "ID")
-				for _, t := range list {
-					fmt.Fprintf(w, "%s\t%d\t%d\t%s\n", t.Topic, t.Partitions, t.Replicas, t.ID)
-				}
-				return w.Flush()
-			})
-		}),
-	}
-}
-
-// listedTopic is one line of the list.
-type listedTopic struct {
-	Topic      string `json:"topic"`
-	Partitions int    `json:"partitions"`
-	Replicas   int    `json:"replicas"`
-	ID         string `json:"id"`
 }
 
 func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
@@ -184,7 +151,8 @@ func lacksReplica(p kadm.PartitionDetail) bool { return p.Leader < 0 || len(p.IS
 type describedTopic struct {
 	Topic      string               `json:"topic"`
 	ID         string               `json:"id"`
-	Configs    map[string]string    `json:"configs"` // those that were set for it
+	KafkaID    string               `json:"kafka_id"` // the same id, as Kafka's tools write it
+	Configs    map[string]string    `json:"configs"`  // those that were set for it
 	Partitions []describedPartition `json:"partitions"`
 	total      int                  // of partitions, shown or not
 }
@@ -200,7 +168,7 @@ type describedPartition struct {
 }
 
 func describeTopic(t kadm.TopicDetail, starts, ends kadm.ListedOffsets, configs kadm.ResourceConfigs) describedTopic {
-	d := describedTopic{Topic: t.Topic, ID: t.ID.String(), Configs: map[string]string{}, total: len(t.Partitions)}
+	d := describedTopic{Topic: t.Topic, ID: t.ID.String(), KafkaID: kafkaID(t.ID), Configs: map[string]string{}, total: len(t.Partitions)}
 	for _, rc := range configs {
 		for _, kv := range rc.Configs {
 			if rc.Name == t.Topic && kv.Source.String() == "DYNAMIC_TOPIC_CONFIG" && kv.Value != nil && kv.Key != settings.EpochBase {
@@ -216,7 +184,7 @@ func describeTopic(t kadm.TopicDetail, starts, ends kadm.ListedOffsets, configs 
 }
 
 func (d *describedTopic) print(out io.Writer) error {
-	fmt.Fprintf(out, "%s  id %s  %d partitions\n", d.Topic, d.ID, d.total)
+	fmt.Fprintf(out, "%s  id %s  %s\n", d.Topic, d.KafkaID, counted(d.total, "partition"))
 	for _, k := range slices.Sorted(maps.Keys(d.Configs)) {
 		fmt.Fprintf(out, "  %s=%s\n", k, d.Configs[k])
 	}

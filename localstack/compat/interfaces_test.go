@@ -138,10 +138,16 @@ func (d *data) addCommand(s surface, binary string, path []string) {
 			s.add("flag %s for %s of %s", m[1], m[2], name)
 		}
 	}
-	_, list, _ := strings.Cut(usage, "Available Commands:\n")
-	list, _, _ = strings.Cut(list, "\n\n")
-	for _, m := range subcommand.FindAllStringSubmatch(list, -1) {
-		d.addCommand(s, binary, append(slices.Clone(path), m[1]))
+
+	// The commands stand under one heading or several, between the examples and the flags.
+	lists, _, _ := strings.Cut(usage, "\nFlags:\n")
+	for _, list := range strings.Split(lists, "\n\n")[1:] {
+		if strings.HasPrefix(list, "Aliases:") || strings.HasPrefix(list, "Examples:") || strings.HasPrefix(list, " ") {
+			continue
+		}
+		for _, m := range subcommand.FindAllStringSubmatch(list, -1) {
+			d.addCommand(s, binary, append(slices.Clone(path), m[1]))
+		}
 	}
 }
 

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/internal/profile"
+)
+
+const overview = `Thermocline is a durable message queue and event stream. Kafka clients use it
+unchanged. Records are fsynced on all in-sync replicas before they are
+acknowledged, and move to S3-compatible storage, from where they can be read
+for as long as retention says.
+
+To try it, run "thermocline dev --demo" and open the console that it names.`
+
+// tasks are the headings of the help, each with its commands.
+var tasks = []struct {
+	title    string
+	commands []string
+}{
+	{"Try it:", []string{"dev", "bench", "etcd", "s3"}},
+	{"Work with topics and records:", []string{"topic", "produce", "consume", "group", "schema", "txn", "profile"}},
+	{"Set up a cluster:", []string{"init", "broker", "config", "store", "mirror"}},
+	{"Control access:", []string{"certs", "user", "acl", "quota"}},
+	{"Watch and maintain:", []string{"status", "cluster", "doctor", "scrub", "inspect"}},
+	{"Read and recover from the bucket:", []string{"replay", "table", "restore", "shard"}},
+	{"About this program:", []string{"version"}},
+}
+
+// groupByTask puts the commands of root under the headings of tasks.
+func groupByTask(root *cobra.Command) {
+	for _, task := range tasks {
+		root.AddGroup(&cobra.Group{ID: task.title, Title: task.title})
+
+		for _, cmd := range root.Commands() {
+			if slices.Contains(task.commands, cmd.Name()) {
+				cmd.GroupID = task.title
+			}
+		}
+	}
+
+	last := tasks[len(tasks)-1].title
+	root.SetHelpCommandGroupID(last)
+	root.SetCompletionCommandGroupID(last)
+}
+
+// acceptProfiles gives --profile to the commands that connect to a cluster.
+func acceptProfiles(root *cobra.Command) {
+	for _, cmd := range root.Commands() {
+		// A variable in the shell must not make bench load a cluster.
+		if cmd.Name() != "bench" && cmd.Name() != "profile" {
+			profile.AddFlag(cmd)
+		}
+	}
+}

@@ -1,0 +1,190 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/cli"
+)
+
+const trimHelp = `Delete a topic's oldest records, for good. --before says where each partition is
+to begin afterwards:
+
+  offset:N    at this offset. Name the partitions too, unless there is only one
+  a time      at the first record at or after it: 2026-11-29, 2026-11-29 08:00+01:00,
+              yesterday, 7d (ago), or milliseconds since 1970
+  -N          with its last N offsets
+
+The other records keep their offsets. A group that had not read the deleted ones
+never will. The topic's cleanup.policy must include delete.`
+
+// trimReport says what trimming a topic deletes.
+type trimReport struct {
+	Topic  string `json:"topic"`
+	DryRun bool   `json:"dry_run"`
+	// Deleted counts offsets. Compaction and transactions leave some without a record.
+	Deleted    int64              `json:"deleted"`
+	Partitions []trimmedPartition `json:"partitions"`
+}
+
+type trimmedPartition struct {
+	Partition int32 `json:"partition"`
+	Start     int64 `json:"start"`
+	NewStart  int64 `json:"new_start"`
+	End       int64 `json:"end"`
+}
+
+func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
+	var before string
+	var partitions []int32
+	var dryRun bool
+
+	cmd := &cobra.Command{
+		Use:   "trim TOPIC",
+		Short: "Delete a topic's records before an offset or a time",
+		Long:  trimHelp,
+		Example: `  thermocline topic trim flights --before 2001-02-01 --dry-run
+  thermocline topic trim flights --before 30d
+  thermocline topic trim flights --before offset:1000 --partition 3`,
+		Args: cli.NameOf("topic", "flights --before 30d"),
+	}
+	cmd.Flags().StringVar(&before, "before", "", "the first record to keep: offset:N, a time, or -N (the last N of each partition)")
+	cmd.Flags().Int32SliceVarP(&partitions, "partition", "p", nil, "only these partitions")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
+
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if before == "" {
+			return errors.New("say with --before which record is the first to keep: offset:N, or a time such as 2026-11-29 or 30d")
+		}
+		return nil
+	}
+
+	cmd.RunE = c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		return each("topic", args, func(topic string) error {
+			report, err := planTrim(cmd.Context(), adm, topic, before, partitions)
+			if err != nil {
+				return err
+			}
+
+			report.DryRun = dryRun
+			if err := report.carryOut(cmd.Context(), adm); err != nil {
+				return err
+			}
+			return o.Print(cmd, report, report.print)
+		})
+	})
+	return cmd
+}
+
+// planTrim finds where the chosen partitions are to begin. If none is chosen, all are.
+func planTrim(ctx context.Context, adm *kadm.Client, topic, before string, chosen []int32) (*trimReport, error) {
+	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, topic) })
+	if err != nil {
+		return nil, cli.Refused(err, "")
+	}
+	ends, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, topic) })
+	if err != nil {
+		return nil, cli.Refused(err, "")
+	}
+
+	targets, err := resolve(ctx, adm, "--before", before, topic, starts, ends)
+	if err != nil {
+		return nil, err
+	}
+
+	isOffset := strings.HasPrefix(before, "offset:")
+	if len(chosen) == 0 {
+		chosen = slices.Collect(maps.Keys(ends[topic]))
+		if isOffset && len(chosen) > 1 {
+			return nil, fmt.Errorf("each of its %d partitions has offsets of its own: say with --partition which are meant", len(chosen))
+		}
+	}
+	slices.Sort(chosen)
+
+	report := &trimReport{Topic: topic}
+	for _, id := range slices.Compact(chosen) {
+		end, ok := ends.Lookup(topic, id)
+		if !ok {
+			return nil, fmt.Errorf("there is no partition %d: the last is %d", id, len(ends[topic])-1)
+		}
+
+		// An offset with a digit too many would otherwise delete everything.
+		if isOffset && targets[id] > end.Offset {
+			return nil, fmt.Errorf("partition %d ends at offset %d, before %d: nothing was deleted", id, end.Offset, targets[id])
+		}
+
+		p := trimmedPartition{Partition: id, Start: starts[topic][id].Offset, End: end.Offset}
+		p.NewStart = max(p.Start, min(targets[id], p.End))
+		report.Partitions = append(report.Partitions, p)
+		report.Deleted += p.NewStart - p.Start
+	}
+	return report, nil
+}
+
+// carryOut deletes the records. A dry run only checks that the topic allows it.
+func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client) error {
+	const policyHint = "records can be deleted only if cleanup.policy includes delete"
+
+	if r.DryRun {
+		if onlyCompacts(ctx, adm, r.Topic) {
+			return errors.New(policyHint)
+		}
+		return nil
+	}
+
+	var starts kadm.Offsets
+	for _, p := range r.Partitions {
+		starts.AddOffset(r.Topic, p.Partition, p.NewStart, -1)
+	}
+
+	deleted, err := adm.DeleteRecords(ctx, starts)
+	err = errors.Join(err, deleted.Error())
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, kerr.PolicyViolation):
+		return fmt.Errorf("%w (%s)", cli.Refused(err, ""), policyHint)
+	case leaderMoving(err):
+		return fmt.Errorf("%w; some partitions may be done: run the command again", cli.Refused(err, ""))
+	}
+	return cli.Refused(err, "")
+}
+
+// onlyCompacts tells whether a topic's cleanup.policy is known to lack delete.
+func onlyCompacts(ctx context.Context, adm *kadm.Client, topic string) bool {
+	described, _ := adm.DescribeTopicConfigs(ctx, topic) // A user may delete records without the right to read settings.
+	for _, resource := range described {
+		for _, config := range resource.Configs {
+			if config.Key == "cleanup.policy" {
+				return config.MaybeValue() == "compact"
+			}
+		}
+	}
+	return false
+}
+
+func (r *trimReport) print(out io.Writer) error {
+	table := cli.Table(out, "PARTITION", "START", "NEW START", "END", "DELETED")
+	for _, p := range r.Partitions {
+		_, _ = fmt.Fprintf(table, "%d\t%d\t%d\t%d\t%d\n", p.Partition, p.Start, p.NewStart, p.End, p.NewStart-p.Start) // Flush has the error.
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+
+	summary := "deleted %s of %s\n"
+	if r.DryRun {
+		summary = "would delete %s of %s; nothing was changed\n"
+	}
+	_, err := fmt.Fprintf(out, summary, counted(r.Deleted, "offset"), cli.Shown(r.Topic))
+	return err
+}

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestTrimDeletesOnlyWhatItSays(t *testing.T) {
+	bootstrap := fakeCluster(t)
+	t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", bootstrap)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cl.Close()
+
+	// Partitions 0 and 1 get a record on each of the first five days of 2001.
+	for day := 1; day <= 5; day++ {
+		for partition := range int32(2) {
+			record := &kgo.Record{Topic: "seeded", Partition: partition, Timestamp: time.Date(2001, 1, day, 12, 0, 0, 0, time.UTC)}
+			if err := cl.ProduceSync(t.Context(), record).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	expectLeft := func(partition, want string) {
+		t.Helper()
+		if got := mustCLI(t, "", "consume", "seeded", "-e", "-p", partition, "-f", "%o"); strings.Join(strings.Fields(got), "") != want {
+			t.Fatalf("partition %s: expected the offsets %s, found %q", partition, want, got)
+		}
+	}
+
+	expectPrinted(t, "topic trim seeded --before 2001-01-03 --dry-run", "would delete 4 offsets")
+	expectPrinted(t, "topic empty seeded --dry-run -o json", `"deleted": 10`)
+	expectError(t, "topic trim seeded", "say with --before")
+	expectError(t, "topic trim seeded --before offset:2", "--partition")
+	expectError(t, "topic trim seeded --before offset:2 -p 0,2", "partition 2 ends at offset 0")
+	expectError(t, "topic trim seeded --before offset:2 -p 0,7", "no partition 7")
+	expectError(t, "topic trim seeded --before 3", "offset:3")
+	expectError(t, "topic trim nosuch --before 1d", "does not exist")
+	expectLeft("0", "01234")
+
+	expectPrinted(t, "topic trim seeded --before 2001-01-03", "deleted 4 offsets")
+	expectPrinted(t, "topic trim seeded --before offset:3 -p 1", "deleted 1 offset of")
+	expectPrinted(t, "topic trim seeded --before=-100", "deleted 0 offsets")
+	expectLeft("0", "234")
+	expectLeft("1", "34")
+
+	expectPrinted(t, "topic empty seeded", "emptied seeded")
+	expectLeft("0", "")
+
+	mustCLI(t, "", "topic", "create", "latest", "-c", "cleanup.policy=compact")
+	expectError(t, "topic empty latest --dry-run", "cleanup.policy")
+}
+
+func TestTopicListHasSizesAndKafkasIDs(t *testing.T) {
+	t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", fakeCluster(t))
+	mustCLI(t, "one", "produce", "seeded")
+
+	var list []listedTopic
+	if err := json.Unmarshal([]byte(mustCLI(t, "", "topic", "list", "-o", "json")), &list); err != nil {
+		t.Fatal(err)
+	}
+	topic := list[0]
+	id, err := base64.StdEncoding.DecodeString(topic.ID)
+	if err != nil || topic.KafkaID != base64.RawURLEncoding.EncodeToString(id) || topic.Size == nil || *topic.Size == 0 {
+		t.Fatalf("found %+v, %v", topic, err)
+	}
+	expectPrinted(t, "topic list", topic.KafkaID+"  "+byteSize(*topic.Size))
+
+	unled := kadm.TopicDetail{Topic: "unled", Partitions: kadm.PartitionDetails{0: {Leader: -1}}}
+	if size := topicSize(unled, nil); size != nil {
+		t.Errorf("a topic without a leader has the size %d", *size)
+	}
+}
