@@ -182,7 +182,7 @@ func (s surface) addJSON(t *testing.T, source, text string) {
 }
 
 // passing are fields that are there only while something is wrong or under way. addSources has their names.
-var passing = []string{"remarks", "reasons", "given_up", "move", "transfers", "health", "findings"}
+var passing = []string{"remarks", "reasons", "given_up", "move", "transfers", "health", "findings", "waits"}
 
 func (s surface) addValue(path string, value any) {
 	switch v := value.(type) {
