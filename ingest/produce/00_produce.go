@@ -24,7 +24,16 @@ const (
 // old librdkafka takes that for the sign that a broker knows the codecs. A request below
 // minVersion closes the connection.
 func (h *Handler) API() wire.API {
-	api := wire.API{Key: 0, Name: "Produce", Min: 0, Served: minVersion, Max: maxVersion, Records: true, Shape: wire.ProduceShape, EntryBytes: handledEntryBytes}
+	api := wire.API{
+		Key:        0,
+		Name:       "Produce",
+		Min:        0,
+		Served:     minVersion,
+		Max:        maxVersion,
+		Records:    true,
+		Shape:      wire.ProduceShape,
+		EntryBytes: handledEntryBytes,
+	}
 	return wire.Handle(api, kmsg.NewPtrProduceRequest, h.handle)
 }
 
@@ -32,6 +41,7 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.ProduceRequest) {
 	r.Trace(h.o.Tracer)
 	req := h.newRequest(r, msg)
 	defer forgetRecords(msg)
+
 	var err error
 	if mirrored.Marked(msg) {
 		err = h.mirror(req)
@@ -41,6 +51,7 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.ProduceRequest) {
 	if err != nil {
 		req.results.failAll(err)
 	}
+
 	if req.results.handlerDone() {
 		h.respond(req)
 	}
@@ -52,13 +63,17 @@ func (h *Handler) produce(req *request) error {
 	if err := cmp.Or(req.checkTransactionalID(), req.checkAcks()); err != nil {
 		return err
 	}
+
 	v := h.newValidator(req)
 	batches := v.validate()
-	req.wire.Shrink(req.wire.Keeps) // From here on it may wait for shards, and other requests need the rest.
+
+	// From here on the request may wait for shards, and other requests need the rest of its memory.
+	req.wire.Shrink(req.wire.Keeps)
 	h.startTimeout(req)
 	h.propose(req, batches.ready)
 	h.propose(req, h.join(req, batches.joining))
 
+	// Late batches come last, so that the wait for their partitions delays no other batch.
 	if len(batches.late) > 0 {
 		batches = v.validateLate(batches.late)
 		h.propose(req, batches.ready)

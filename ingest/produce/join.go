@@ -34,30 +34,37 @@ func (h *Handler) join(req *request, joining []joiningBatch) (proposals []propos
 	if len(joining) == 0 {
 		return nil
 	}
+
 	first := joining[0].command.Batch
 	join := txn.Join{
-		TransactionalID: *req.msg.TransactionID, ProducerID: first.ProducerID(), Epoch: first.ProducerEpoch(),
-		Add: req.msg.Version >= implicitJoinVersion,
+		TransactionalID: *req.msg.TransactionID,
+		ProducerID:      first.ProducerID(),
+		Epoch:           first.ProducerEpoch(),
+		Add:             req.msg.Version >= implicitJoinVersion,
 	}
 	for _, j := range joining {
-		if b := j.command.Batch; b.ProducerID() != join.ProducerID || b.ProducerEpoch() != join.Epoch {
+		b := j.command.Batch
+		if b.ProducerID() != join.ProducerID || b.ProducerEpoch() != join.Epoch {
 			req.refuse(joining, kafkaerr.New(kerr.InvalidProducerIDMapping, "the request's transactional batches are of more than one producer"))
 			return nil
 		}
 		join.Partitions = append(join.Partitions, txn.Partition{Topic: j.target.Topic.ID, Name: j.target.Topic.Name, Partition: j.target.Key.Partition})
 	}
+
 	ctx, cancel := context.WithTimeout(req.wire.Context(), max(req.timeout(backend.JoinWait), queuePoll))
 	joined := h.o.Transactions.Join(ctx, join)
 	cancel()
+
 	for i, j := range joining {
-		k := joined.Err
-		if k == nil {
-			k = joined.Partitions[i]
+		refused := joined.Err
+		if refused == nil {
+			refused = joined.Partitions[i]
 		}
-		if k != nil {
-			req.refuse(joining[i:i+1], joinError(k, req.msg.Version))
+		if refused != nil {
+			req.refuse(joining[i:i+1], joinError(refused, req.msg.Version))
 			continue
 		}
+
 		begin := &partition.BeginTransaction{Key: j.target.Key, ProducerID: join.ProducerID, Epoch: join.Epoch, Number: joined.Number}
 		proposals = addCommand(proposals, &j.target, begin, backend.CommandBytes, noResult)
 		proposals = addCommand(proposals, &j.target, j.command, len(j.command.Batch), j.result)
@@ -69,9 +76,11 @@ func (h *Handler) join(req *request, joining []joiningBatch) (proposals []propos
 // error becomes NOT_ENOUGH_REPLICAS, after which all clients retry at the same broker.
 func joinError(k *kerr.Error, version int16) error {
 	switch k.Code {
-	case kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code, kerr.CoordinatorLoadInProgress.Code, kerr.ConcurrentTransactions.Code, kerr.RequestTimedOut.Code:
+	case kerr.NotCoordinator.Code, kerr.CoordinatorNotAvailable.Code, kerr.CoordinatorLoadInProgress.Code,
+		kerr.ConcurrentTransactions.Code, kerr.RequestTimedOut.Code:
 		return kafkaerr.New(kerr.NotEnoughReplicas, "the transaction's coordinator has not confirmed the partition yet: "+k.Message)
 	}
+
 	known := kafkaerr.KnownSince{Fenced: maxVersion + 1, Abortable: abortableVersion} // No version knows PRODUCER_FENCED.
 	return kafkaerr.New(kerr.TypedErrorForCode(known.Code(k, version)), "the transaction's coordinator refuses: "+k.Message)
 }

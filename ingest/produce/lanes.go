@@ -21,7 +21,9 @@ type lanes struct {
 
 // submit offers a proposal to its shard, or queues it. It blocks only while maxQueued are queued.
 func (l *lanes) submit(p *proposal) {
-	server, ctx := p.h.o.Wire, p.req.wire.Context()
+	server := p.h.o.Wire
+	ctx := p.req.wire.Context()
+
 	for {
 		l.mu.Lock()
 		lane, busy := l.byShard[p.replica]
@@ -29,6 +31,7 @@ func (l *lanes) submit(p *proposal) {
 			l.mu.Unlock()
 			return
 		}
+
 		if l.queued < maxQueued {
 			if l.byShard == nil {
 				l.byShard = map[backend.Replica][]*proposal{}
@@ -36,16 +39,20 @@ func (l *lanes) submit(p *proposal) {
 			l.byShard[p.replica] = append(lane, p)
 			l.queued++
 			l.mu.Unlock()
+
 			if !busy {
 				server.Go(func() { l.drain(server.Cut(), p.replica) })
 			}
 			return
 		}
+
+		// The lanes are full: the connection waits until a proposal leaves one.
 		if l.room == nil {
 			l.room = make(chan struct{})
 		}
 		room := l.room
 		l.mu.Unlock()
+
 		select {
 		case <-room:
 		case <-ctx.Done():
@@ -59,6 +66,7 @@ func (l *lanes) submit(p *proposal) {
 func (l *lanes) drain(ctx context.Context, r backend.Replica) {
 	tick := time.NewTicker(queuePoll)
 	defer tick.Stop()
+
 	for !l.advance(ctx, r) {
 		select {
 		case <-tick.C:
@@ -73,20 +81,25 @@ func (l *lanes) drain(ctx context.Context, r backend.Replica) {
 func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	lane := l.byShard[r]
 	n := 0
 	for n < len(lane) && lane[n].offer() {
 		n++
 	}
+
 	if n < len(lane) && (ctx.Err() != nil || !time.Now().Before(lane[n].deadline)) {
 		for ; n < len(lane); n++ {
 			lane[n].fail(shard.ErrBusy)
 		}
 	}
-	if l.queued -= n; n > 0 && l.room != nil {
+
+	l.queued -= n
+	if n > 0 && l.room != nil {
 		close(l.room)
 		l.room = nil
 	}
+
 	if n == len(lane) {
 		delete(l.byShard, r)
 		return true

@@ -36,18 +36,21 @@ type overdueMove struct {
 
 // awaitPartition waits for a partition that is being created or moved.
 func (w *failedWaits) awaitPartition(ctx context.Context, partitions *backend.Partitions, target *backend.Target, wait *backend.Wait) (partition.View, error) {
-	id, moves := target.Shard, partition.MovesOf(target.Replica.State())
-	last, count := w.moves[id], moves.Count()
+	id := target.Shard
+	moves := partition.MovesOf(target.Replica.State())
+	last := w.moves[id]
+	count := moves.Count()
 	overdue := last.count == count
 	if overdue && time.Since(last.since) >= stuckAfter && moves.Moving(target.Key) {
 		return partition.View{}, errStuck
 	}
+
 	v, err := partitions.AwaitView(ctx, target, wait)
 	if !overdue && errors.Is(err, partition.ErrMoving) {
 		if w.moves == nil {
 			w.moves = map[metadata.ShardID]overdueMove{}
 		}
-		w.moves[id] = overdueMove{count, time.Now()}
+		w.moves[id] = overdueMove{count: count, since: time.Now()}
 	}
 	return v, err
 }

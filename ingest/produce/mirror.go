@@ -26,6 +26,7 @@ func (h *Handler) mirror(req *request) error {
 	if err := req.checkAcks(); err != nil {
 		return err
 	}
+
 	proposals := h.validateCopies(req)
 	h.startTimeout(req)
 	h.propose(req, proposals)
@@ -40,6 +41,7 @@ func (h *Handler) validateCopies(req *request) (proposals []proposal) {
 		for _, p := range t.Partitions {
 			// The offsets keep copies in order, so no producer's sequence is tracked.
 			res := newResult(sequence{producerKey: producerKey{partition: p.Partition, producer: batch.NoProducer}})
+
 			var copies []batch.Batch
 			target, err := h.locateMirror(req, t, p.Partition)
 			if err == nil {
@@ -51,8 +53,12 @@ func (h *Handler) validateCopies(req *request) (proposals []proposal) {
 			if err == nil && !h.before1970() {
 				copies, err = since1970(copies)
 			}
-			res.done, res.err, res.topic = err != nil, err, target.Topic
+
+			res.done = err != nil
+			res.err = err
+			res.topic = target.Topic
 			req.results.set(n, &res)
+
 			for j, b := range copies {
 				result := noResult
 				if j == len(copies)-1 { // The last copy is appended only if all before it were.
@@ -67,14 +73,22 @@ func (h *Handler) validateCopies(req *request) (proposals []proposal) {
 	return proposals
 }
 
+// noTimestamp is the only negative timestamp that older brokers read.
+const noTimestamp = -1
+
 // since1970 returns copies unless one has a record that older brokers could not read.
 func since1970(copies []batch.Batch) ([]batch.Batch, error) {
 	for _, b := range copies {
 		var timestamp int64
-		if err := batch.Iterate(b, func(r batch.Record) bool { timestamp = r.Timestamp; return timestamp >= -1 }); err != nil {
+		err := batch.Iterate(b, func(r batch.Record) bool {
+			timestamp = r.Timestamp
+			return timestamp >= noTimestamp
+		})
+		if err != nil {
 			return nil, err
 		}
-		if timestamp < -1 {
+
+		if timestamp < noTimestamp {
 			return nil, kafkaerr.New(kerr.InvalidTimestamp, fmt.Sprintf("the batch at offset %d has a record dated before 1970: upgrade all brokers first", b.BaseOffset()))
 		}
 	}

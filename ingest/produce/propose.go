@@ -39,8 +39,10 @@ func addCommand(proposals []proposal, target *backend.Target, command any, bytes
 	if i == len(proposals) {
 		proposals = append(proposals, proposal{replica: target.Replica, shardID: target.Shard})
 	}
+
 	p := &proposals[i]
-	p.Commands, p.results = append(p.Commands, command), append(p.results, result)
+	p.Commands = append(p.Commands, command)
+	p.results = append(p.results, result)
 	p.Bytes += bytes
 	return proposals
 }
@@ -51,14 +53,21 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 	if len(proposals) == 0 {
 		return
 	}
+
 	req.results.expect(len(proposals))
 	deadline := time.Now().Add(max(req.timeout(queueWait), queuePoll))
+
 	for i := range proposals {
 		p := &proposals[i]
-		p.h, p.req, p.deadline = h, req, deadline
+		p.h = h
+		p.req = req
+		p.deadline = deadline
 		req.wire.Hold()
-		p.Acks, p.Copied, p.Done = p.acks(), req.wire.Release, p.done
+		p.Acks = p.acks()
+		p.Copied = req.wire.Release
+		p.Done = p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.
+
 		req.conn.lanes.submit(p)
 	}
 }
@@ -79,6 +88,7 @@ func (p *proposal) offer() bool {
 		p.fail(err)
 		return true
 	}
+
 	err := p.replica.Propose(&p.Proposal)
 	if errors.Is(err, shard.ErrBusy) {
 		return false
@@ -95,11 +105,14 @@ func (p *proposal) checkOrder() error {
 	if refusals.empty() {
 		return nil
 	}
+
 	for i, command := range p.Commands {
-		if c, hasSequence := command.(*partition.Produce); hasSequence {
-			if err := refusals.check(p.req.results.sequence(p.results[i]), p.replica.State(), c.Key); err != nil {
-				return err
-			}
+		produce, hasSequence := command.(*partition.Produce)
+		if !hasSequence {
+			continue
+		}
+		if err := refusals.check(p.req.results.sequence(p.results[i]), p.replica.State(), produce.Key); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -118,15 +131,19 @@ func (p *proposal) done(outcomes []shard.Outcome) {
 	if span := p.req.wire.Span; span != nil {
 		span.Branch("shard", slog.Int("thermocline.shard", int(p.shardID)), slog.Int("thermocline.bytes", p.Bytes))
 	}
-	for i, at := range p.results { // The connection's next batches do not wait for the quorum.
+
+	// Refusals are noted at once, because the connection's next batches do not wait for the quorum.
+	for i, at := range p.results {
 		if err := p.errorOf(outcomes, i); err != nil && at != noResult {
 			p.req.conn.refusals.note(p.req.results.sequence(at), err)
 		}
 	}
+
 	if !slices.ContainsFunc(outcomes, outOfOrder) {
 		p.report(outcomes)
 		return
 	}
+
 	p.replica.ReadIndex(func(err error) {
 		for i := range outcomes {
 			if err != nil && outOfOrder(outcomes[i]) {
@@ -137,6 +154,7 @@ func (p *proposal) done(outcomes []shard.Outcome) {
 				outcomes[i].Err = cmp.Or(p.req.conn.refusals.cause(p.req.results.sequence(at)), outcomes[i].Err)
 			}
 		}
+
 		p.report(outcomes)
 	})
 }
@@ -162,6 +180,7 @@ func (p *proposal) errorOf(outcomes []shard.Outcome, i int) error {
 	if err == nil || p.results[i] == noResult {
 		return err
 	}
+
 	for ; i > 0 && p.results[i-1] == noResult; i-- {
 		err = cmp.Or(outcomes[i-1].Err, err)
 	}

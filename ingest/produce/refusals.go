@@ -49,18 +49,22 @@ type refusal struct {
 
 // sequenceOf reads the sequence from a batch that may not have been validated yet.
 func sequenceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartition) sequence {
-	s := sequence{producerKey: producerKey{t.Topic, t.TopicID, p.Partition, batch.NoProducer}}
+	s := sequence{producerKey: producerKey{topic: t.Topic, topicID: t.TopicID, partition: p.Partition, producer: batch.NoProducer}}
 	if len(p.Records) >= batch.HeaderLen {
 		b := batch.Batch(p.Records)
-		s.producer, s.epoch, s.number = b.ProducerID(), b.ProducerEpoch(), b.BaseSequence()
+		s.producer = b.ProducerID()
+		s.epoch = b.ProducerEpoch()
+		s.number = b.BaseSequence()
 	}
 	return s
 }
 
 // before compares sequence numbers, which wrap from the largest int32 to 0.
 func before(a, b int32) bool {
-	d := (b - a) & math.MaxInt32
-	return d != 0 && d < 1<<30
+	const halfOfAll = 1 << 30
+
+	distance := (b - a) & math.MaxInt32
+	return distance != 0 && distance < halfOfAll
 }
 
 // covers tells whether the refusal is recent, and s is the refused batch or follows it in its epoch.
@@ -88,15 +92,18 @@ func (r *refusals) note(s sequence, err error) {
 	if s.producer < 0 || len(s.topic) > metadata.TopicNameMax || !kafkaerr.Of(err).Retriable {
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if old, ok := r.first[s.producerKey]; ok && old.covers(s) {
 		return
 	}
 	if r.first == nil || len(r.first) >= maxRefusals {
 		r.first = map[producerKey]refusal{}
 	}
-	r.first[s.producerKey] = refusal{s, err, time.Now()}
+
+	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now()}
 	r.count.Store(int32(len(r.first)))
 }
 
@@ -105,8 +112,10 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	if r.empty() {
 		return nil
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	old, ok := r.first[s.producerKey]
 	switch {
 	case !ok, old.epoch == s.epoch && before(s.number, old.number):
@@ -114,6 +123,8 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	case old.covers(s) && s.number != old.number && !old.written(state, k):
 		return old.errorFor(s)
 	}
+
+	// The refused batch has come again, or its refusal no longer holds.
 	delete(r.first, s.producerKey)
 	r.count.Store(int32(len(r.first)))
 	return nil
@@ -123,6 +134,7 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 func (r *refusals) cause(s sequence) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if old, ok := r.first[s.producerKey]; ok && old.covers(s) && s.number != old.number {
 		return old.errorFor(s)
 	}

@@ -32,9 +32,13 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.ProduceRequest) *request
 		n += len(t.Partitions)
 		r.Keeps += len(t.Topic) + (1+len(t.Partitions))*entryBytes
 	}
+
 	return &request{
-		wire: r, msg: msg, conn: h.o.Conn(r), overQuota: !r.Afford(quota.Produce, float64(r.Size)),
-		results: results{all: make([]result, n), outstanding: 1},
+		wire:      r,
+		msg:       msg,
+		conn:      h.o.Conn(r),
+		overQuota: !r.Afford(quota.Produce, float64(r.Size)),
+		results:   results{all: make([]result, n), outstanding: 1},
 	}
 }
 
@@ -84,12 +88,14 @@ func (h *Handler) writableTopic(req *request, t *kmsg.ProduceRequestTopic) (*met
 // forgetRecords removes from a request what its response does not need. That may wait for long,
 // and must not keep the frame alive.
 func forgetRecords(msg *kmsg.ProduceRequest) {
-	msg.TransactionID, msg.UnknownTags = nil, kmsg.Tags{}
+	msg.TransactionID = nil
+	msg.UnknownTags = kmsg.Tags{}
 	for i := range msg.Topics {
 		t := &msg.Topics[i]
 		t.UnknownTags = kmsg.Tags{}
 		for j := range t.Partitions {
-			t.Partitions[j].Records, t.Partitions[j].UnknownTags = nil, kmsg.Tags{}
+			t.Partitions[j].Records = nil
+			t.Partitions[j].UnknownTags = kmsg.Tags{}
 		}
 	}
 }

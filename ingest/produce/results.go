@@ -76,9 +76,14 @@ func (r *results) sequence(i int) sequence { return r.all[i].sequence }
 func (r *results) fail(i int, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if res := &r.all[i]; !r.final {
-		res.done, res.err, res.logStart = true, err, -1
+
+	if r.final {
+		return
 	}
+	res := &r.all[i]
+	res.done = true
+	res.err = err
+	res.logStart = -1
 }
 
 func (r *results) failAll(err error) {
@@ -103,21 +108,28 @@ func (r *results) handlerDone() (last bool) {
 func (r *results) complete(p *proposal, outcomes []shard.Outcome) (last bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.final {
 		return false
 	}
+
 	for i, at := range p.results {
 		if at == noResult {
 			continue
 		}
+
 		res := &r.all[at]
-		res.done, res.err = true, p.errorOf(outcomes, i)
+		res.done = true
+		res.err = p.errorOf(outcomes, i)
 		res.bounced = kafkaerr.Code(res.err) == kerr.NotLeaderForPartition.Code
+
 		if appended, ok := outcomes[i].Result.(partition.ProduceResult); ok && res.err == nil {
-			res.base, res.logStart = appended.BaseOffset, appended.LogStart
+			res.base = appended.BaseOffset
+			res.logStart = appended.LogStart
 			res.err = res.checkReplicas(p.replica, kerr.NotEnoughReplicasAfterAppend)
 		}
 	}
+
 	return r.countDownLocked()
 }
 
@@ -141,9 +153,11 @@ func (r *results) after(d time.Duration, fn func()) {
 func (r *results) expire() (last bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.final {
 		return false
 	}
+
 	r.final = true
 	for i := range r.all {
 		if !r.all[i].done {

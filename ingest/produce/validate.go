@@ -51,12 +51,13 @@ func (v *validator) validate() validated {
 	v.now = v.h.o.Now().UnixMilli()
 	topics := v.req.msg.Topics
 	out := validated{commands: make([]partition.Produce, 0, len(v.req.results.all))}
+
 	n := 0
 	for i := range topics {
 		t := &topics[i]
 		topic, err := v.topic(t)
 		for j := range t.Partitions {
-			v.add(&out, entry{t, &t.Partitions[j], n}, topic, err)
+			v.add(&out, entry{topic: t, partition: &t.Partitions[j], result: n}, topic, err)
 			n++
 		}
 	}
@@ -65,8 +66,10 @@ func (v *validator) validate() validated {
 
 // validateLate checks the batches that were late, and waits for their partitions.
 func (v *validator) validateLate(late []entry) validated {
-	v.now, v.wait = v.h.o.Now().UnixMilli(), &backend.Wait{Max: backend.CreationWait, Writes: true}
+	v.now = v.h.o.Now().UnixMilli()
+	v.wait = &backend.Wait{Max: backend.CreationWait, Writes: true}
 	out := validated{commands: make([]partition.Produce, 0, len(late))}
+
 	for _, e := range late {
 		topic, err := v.topic(e.topic)
 		v.add(&out, e, topic, err)
@@ -80,6 +83,7 @@ func (v *validator) topic(t *kmsg.ProduceRequestTopic) (*metadata.Topic, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	if len(v.req.msg.Topics) == 1 {
 		v.req.wire.Span.Set(slog.String("messaging.destination.name", topic.Name))
 	}
@@ -102,6 +106,7 @@ func (v *validator) add(out *validated, e entry, topic *metadata.Topic, err erro
 	if err == nil {
 		command, err = v.check(&target, logStart, e.partition.Records, &res)
 	}
+
 	switch {
 	case err == nil:
 		out.commands = append(out.commands, command)
@@ -112,12 +117,13 @@ func (v *validator) add(out *validated, e entry, topic *metadata.Topic, err erro
 		res.done, res.err = true, err
 		v.req.conn.refusals.note(res.sequence, err)
 	}
+
 	v.req.results.set(e.result, &res)
 }
 
 func (out *validated) accept(command *partition.Produce, target *backend.Target, result int) {
 	if command.Batch.IsTransactional() && !transactionIsOpen(target, command.Batch) {
-		out.joining = append(out.joining, joiningBatch{command, *target, result})
+		out.joining = append(out.joining, joiningBatch{command: command, target: *target, result: result})
 	} else {
 		out.ready = addCommand(out.ready, target, command, len(command.Batch), result)
 	}
@@ -126,10 +132,15 @@ func (out *validated) accept(command *partition.Produce, target *backend.Target,
 // locate finds a partition that this broker leads, and its log start. It returns errLate in place
 // of a wait in the first round.
 func (v *validator) locate(topic *metadata.Topic, p int32) (target backend.Target, logStart int64, err error) {
-	partitions, waits, ctx := v.h.o.Partitions, &v.req.conn.waits, v.req.wire.Context()
+	partitions := v.h.o.Partitions
+	waits := &v.req.conn.waits
+	ctx := v.req.wire.Context()
+
 	if target, err = partitions.Locate(topic, p); err != nil {
 		return target, -1, err
 	}
+
+	// A shard that is between two leaders may be this broker's in a moment.
 	if err = target.Leads(); err != nil && waits.expectsLeader(partitions, target.Shard) {
 		if v.wait == nil {
 			return target, -1, errLate
@@ -139,6 +150,8 @@ func (v *validator) locate(topic *metadata.Topic, p int32) (target backend.Targe
 	if err != nil {
 		return target, -1, err
 	}
+
+	// A partition that is being created or moved may take batches in a moment, too.
 	view, found := target.Replica.State().View(target.Key)
 	if !found || view.Frozen {
 		if v.wait == nil {
@@ -153,7 +166,8 @@ func (v *validator) locate(topic *metadata.Topic, p int32) (target backend.Targe
 
 // check makes the command that appends a partition's records.
 func (v *validator) check(target *backend.Target, logStart int64, records []byte, res *result) (partition.Produce, error) {
-	msg, config := v.req.msg, v.h.o.Settings(target.Topic)
+	msg := v.req.msg
+	config := v.h.o.Settings(target.Topic)
 	b, err := onlyBatch(records, msg)
 	if err == nil {
 		err = v.req.conn.refusals.check(res.sequence, target.Replica.State(), target.Key)
@@ -164,16 +178,19 @@ func (v *validator) check(target *backend.Target, logStart int64, records []byte
 	if err != nil {
 		return partition.Produce{}, err
 	}
+
 	res.logStart = logStart
 	b, info, err := v.checkRecords(b, &config)
 	if err != nil {
 		return partition.Produce{}, err
 	}
+
 	if config.LogAppendTime {
 		res.appendTime = v.now
 	}
 	res.fromMemory = config.AcksFromMemory && !b.IsTransactional()
 	v.h.count(b)
+
 	newEpoch := b.IsTransactional() && msg.Version >= implicitJoinVersion
 	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch}, nil
 }
@@ -183,6 +200,7 @@ func onlyBatch(records []byte, msg *kmsg.ProduceRequest) (batch.Batch, error) {
 	if len(records) == 0 {
 		return nil, kafkaerr.New(kerr.InvalidRecord, "expected one record batch, found none")
 	}
+
 	b, rest, err := batch.Next(records)
 	switch {
 	case errors.Is(err, batch.ErrTruncated): // Kafka does not call this corrupt either.
@@ -208,17 +226,25 @@ func (v *validator) checkRecords(b batch.Batch, config *settings.Topic) (batch.B
 	if err := v.req.wire.Context().Err(); err != nil {
 		return nil, batch.Info{}, err // The server is closing, and the client retries.
 	}
+
 	room := v.req.maxDecompressed() - v.decompressed
 	if room <= 0 {
 		return nil, batch.Info{}, kafkaerr.New(kerr.MessageTooLarge, "the request's batches are too large in all when decompressed")
 	}
+
 	b, info, err := batch.Gate(b, &batch.GateOptions{
-		MaxBytes: config.MaxMessageBytes, MaxUncompressed: min(v.h.o.MaxUncompressed, room),
-		LogAppendTime: config.LogAppendTime, NowUnixMilli: v.now,
-		TimestampBeforeMax: config.TimestampBeforeMax, TimestampAfterMax: config.TimestampAfterMax,
-		Codec: config.Codec, CompressionLevel: config.Level, KeysRequired: config.Compacted,
-		Before1970: v.h.before1970(),
+		MaxBytes:           config.MaxMessageBytes,
+		MaxUncompressed:    min(v.h.o.MaxUncompressed, room),
+		LogAppendTime:      config.LogAppendTime,
+		NowUnixMilli:       v.now,
+		TimestampBeforeMax: config.TimestampBeforeMax,
+		TimestampAfterMax:  config.TimestampAfterMax,
+		Codec:              config.Codec,
+		CompressionLevel:   config.Level,
+		KeysRequired:       config.Compacted,
+		Before1970:         v.h.before1970(),
 	})
+
 	v.decompressed += info.Uncompressed
 	if bad, ok := errors.AsType[*batch.RecordsError](err); ok {
 		v.limitBadRecords(bad)
@@ -232,6 +258,7 @@ func (v *validator) limitBadRecords(bad *batch.RecordsError) {
 	if v.badRecords >= maxBadRecords && len(bad.Records) > 1 {
 		bad.Records = []batch.RecordError{bad.Records[0]}
 	}
+
 	v.badRecords += len(bad.Records)
 	v.req.wire.Announce(len(bad.Records) * badRecordBytes)
 }
