@@ -25,9 +25,16 @@ const (
 	maxVersion      = 18
 )
 
+// What one partition of a request costs in memory while the request is handled.
+const (
+	fetchEntryBytes      = 576
+	shareFetchEntryBytes = 1664
+)
+
 // API returns the handler's row for the table of API keys.
 func (h *Handler) API() wire.API {
-	return wire.Handle(wire.API{Key: 1, Name: "Fetch", Min: minVersion, Max: maxVersion, Shape: wire.FetchShape, EntryBytes: 576}, kmsg.NewPtrFetchRequest, h.handle)
+	api := wire.API{Key: 1, Name: "Fetch", Min: minVersion, Max: maxVersion, Shape: wire.FetchShape, EntryBytes: fetchEntryBytes}
+	return wire.Handle(api, kmsg.NewPtrFetchRequest, h.handle)
 }
 
 // handle runs on the connection's reader, which must not wait, so the fetch gets a goroutine.
@@ -36,6 +43,7 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.FetchRequest) {
 		r.Abort(fmt.Errorf("client.rack: expected at most %d bytes, found %d", maxRack, len(msg.Rack)))
 		return
 	}
+
 	r.Trace(h.o.Tracer)
 	req := h.newRequest(r, msg)
 	r.Go(func() {
@@ -44,10 +52,12 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.FetchRequest) {
 		if selected.session != nil || len(selected.partitions) <= fewPartitions {
 			r.Forget() // Any other stays charged as a request until poll.charge takes over.
 		}
+
 		if err == nil {
 			h.serve(req, selected)
 			return
 		}
+
 		r.Span.Fail(err)
 		r.Failed = true
 		out := h.encode(req, &response{err: kafkaerr.Code(err)})
@@ -97,6 +107,7 @@ func traceLoad(span *trace.Span, selected selection, results []result) {
 		return
 	}
 	span.Step("load")
+
 	hot, cold := 0, 0
 	for i := range results {
 		res := &results[i]
@@ -107,5 +118,10 @@ func traceLoad(span *trace.Span, selected selection, results []result) {
 		}
 		span.Fail(kerr.ErrorForCode(res.err))
 	}
-	span.Set(slog.Int("thermocline.partitions", len(selected.partitions)), slog.Int("thermocline.bytes.hot", hot), slog.Int("thermocline.bytes.cold", cold))
+
+	span.Set(
+		slog.Int("thermocline.partitions", len(selected.partitions)),
+		slog.Int("thermocline.bytes.hot", hot),
+		slog.Int("thermocline.bytes.cold", cold),
+	)
 }

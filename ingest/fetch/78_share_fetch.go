@@ -17,29 +17,35 @@ const recordLimitMode = 1
 // FetchAPI returns the row of ShareFetch for the table of API keys. Version 2 adds renewals and the
 // acquire mode.
 func (s *Shares) FetchAPI() wire.API {
-	return wire.Handle(wire.API{Key: 78, Name: "ShareFetch", Min: 1, Max: 2, EntryBytes: 1664}, kmsg.NewPtrShareFetchRequest, s.handleFetch)
+	api := wire.API{Key: 78, Name: "ShareFetch", Min: 1, Max: 2, EntryBytes: shareFetchEntryBytes}
+	return wire.Handle(api, kmsg.NewPtrShareFetchRequest, s.handleFetch)
 }
 
 func (s *Shares) handleFetch(r *wire.Request, msg *kmsg.ShareFetchRequest) {
 	r.Trace(s.h.o.Tracer)
+
 	req, err := s.begin(r, msg.GroupID, msg.MemberID)
 	var f *shareFetch
 	if err == nil {
 		f, err = req.startFetch(msg)
 	}
 	req.response.err = err
+
 	r.Go(func() {
 		// The partitions of the session are bounded, but not those that acknowledgements make up. With
 		// such a one the request does not wait for records, and stays charged.
 		if !req.response.hasFailedAck() {
 			r.Forget()
 		}
+
 		req.awaitWrites()
 		req.settleLastAttempt()
+
 		var held loaded
 		if f != nil {
 			held = f.run()
 		}
+
 		e := encoder{flexible: true}
 		begun := s.h.beginEncoding(r, &e)
 		req.encodeFetch(&e)
@@ -52,6 +58,7 @@ func (s *Shares) handleFetch(r *wire.Request, msg *kmsg.ShareFetchRequest) {
 // nothing is to be fetched.
 func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, error) {
 	named, forgotten, acks := sharePartitionsOf(msg)
+
 	var session *shareSession
 	var err error
 	switch epoch := msg.ShareSessionEpoch; {
@@ -66,6 +73,7 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 	default:
 		session, err = r.openSession()
 	}
+
 	var keys []partition.Key
 	if err == nil && msg.ShareSessionEpoch != closeEpoch {
 		keys, err = r.updateSession(session, named, forgotten)
@@ -73,8 +81,10 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 	if err != nil {
 		return nil, err
 	}
+
 	r.session = session
 	r.acknowledge(acks, msg.IsRenewAck)
+
 	switch msg.ShareSessionEpoch {
 	case closeEpoch:
 		r.closeSession(session)
@@ -83,6 +93,7 @@ func (r *shareRequest) startFetch(msg *kmsg.ShareFetchRequest) (*shareFetch, err
 			r.response.partition(key)
 		}
 	}
+
 	if msg.IsRenewAck || len(keys) == 0 {
 		return nil, nil
 	}
@@ -99,27 +110,38 @@ func (r *shareRequest) newFetch(msg *kmsg.ShareFetchRequest, keys []partition.Ke
 
 	now := time.Now()
 	req := &request{
-		wire: r.wire, ctx: r.wire.Context(), conn: r.h.o.Conn(r.wire), version: zstdVersion, committed: r.settings.ReadCommitted,
-		minBytes: int(msg.MinBytes), began: now, deadline: now.Add(wait),
+		wire:      r.wire,
+		ctx:       r.wire.Context(),
+		conn:      r.h.o.Conn(r.wire),
+		version:   zstdVersion,
+		committed: r.settings.ReadCommitted,
+		minBytes:  int(msg.MinBytes),
+		began:     now,
+		deadline:  now.Add(wait),
 	}
 	req.maxBytes, req.minOne = r.wire.Allowance(quota.Fetch, min(max(int(msg.MaxBytes), 0), r.h.o.MaxBytes))
-	return &shareFetch{shareRequest: r, req: req, keys: keys, want: want, work: r.h.newBackground(req)}
+
+	work := r.h.newBackground(req)
+	return &shareFetch{shareRequest: r, sleeper: sleeper{req: req, finished: work.done}, keys: keys, want: want, work: work}
 }
 
 func sharePartitionsOf(msg *kmsg.ShareFetchRequest) (named, forgotten []partition.Key, acks []partitionAcks) {
 	for _, t := range msg.Topics {
 		for _, p := range t.Partitions {
 			key := partition.Key{Topic: t.TopicID, Partition: p.Partition}
-			if named = append(named, key); len(p.AcknowledgementBatches) == 0 {
+			named = append(named, key)
+			if len(p.AcknowledgementBatches) == 0 {
 				continue
 			}
+
 			batches := make([]ackBatch, len(p.AcknowledgementBatches))
 			for i, b := range p.AcknowledgementBatches {
 				batches[i] = ackBatch(b)
 			}
-			acks = append(acks, partitionAcks{key, batches})
+			acks = append(acks, partitionAcks{key: key, batches: batches})
 		}
 	}
+
 	for _, t := range msg.ForgottenTopicsData {
 		for _, p := range t.Partitions {
 			forgotten = append(forgotten, partition.Key{Topic: t.TopicID, Partition: p})

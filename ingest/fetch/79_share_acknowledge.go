@@ -18,7 +18,8 @@ import (
 
 // AcknowledgeAPI returns the row of ShareAcknowledge for the table of API keys. Version 2 adds renewals.
 func (s *Shares) AcknowledgeAPI() wire.API {
-	return wire.Handle(wire.API{Key: 79, Name: "ShareAcknowledge", Min: 1, Max: 2}, kmsg.NewPtrShareAcknowledgeRequest, s.handleAcknowledge)
+	api := wire.API{Key: 79, Name: "ShareAcknowledge", Min: 1, Max: 2}
+	return wire.Handle(api, kmsg.NewPtrShareAcknowledgeRequest, s.handleAcknowledge)
 }
 
 // handleAcknowledge changes the machines on the connection's reader, so that requests count in their
@@ -28,23 +29,30 @@ func (s *Shares) handleAcknowledge(r *wire.Request, msg *kmsg.ShareAcknowledgeRe
 	if err == nil {
 		req.session, err = s.sessions.resume(req.shareMember, msg.ShareSessionEpoch)
 	}
-	if req.response.err = err; err == nil {
-		var all []partitionAcks
-		for _, t := range msg.Topics {
-			for _, p := range t.Partitions {
-				all = append(all, partitionAcks{partition.Key{Topic: t.TopicID, Partition: p.Partition}, p.AcknowledgementBatches})
-			}
-		}
-		req.acknowledge(all, msg.IsRenewAck)
+	req.response.err = err
+
+	if err == nil {
+		req.acknowledge(acknowledgementsOf(msg), msg.IsRenewAck)
 		if msg.ShareSessionEpoch == closeEpoch {
 			s.closeSession(req.session)
 		}
 	}
+
 	r.Go(func() {
 		req.awaitWrites()
 		req.settleLastAttempt()
 		r.Finish(req.acknowledgeResponse())
 	})
+}
+
+func acknowledgementsOf(msg *kmsg.ShareAcknowledgeRequest) (all []partitionAcks) {
+	for _, t := range msg.Topics {
+		for _, p := range t.Partitions {
+			key := partition.Key{Topic: t.TopicID, Partition: p.Partition}
+			all = append(all, partitionAcks{key: key, batches: p.AcknowledgementBatches})
+		}
+	}
+	return all
 }
 
 type ackBatch = kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch
@@ -64,11 +72,14 @@ type shareWritten struct {
 // acknowledge carries out acknowledgements, and proposes the results.
 func (r *shareRequest) acknowledge(all []partitionAcks, renewing bool) {
 	all = oncePerPartition(all)
-	r.writes, r.unanswered = make(chan shareWritten, len(all)), map[*sharePartitionResponse]bool{}
+	r.writes = make(chan shareWritten, len(all))
+	r.unanswered = map[*sharePartitionResponse]bool{}
+
 	for _, p := range all {
 		to := r.response.partition(p.key)
 		target, err := r.locate(p.key)
-		if to.topic = target.Topic; err == nil {
+		to.topic = target.Topic
+		if err == nil {
 			err = r.acknowledgeIn(&target, p.batches, renewing, to)
 		}
 		to.failAck(err)
@@ -83,7 +94,8 @@ func oncePerPartition(all []partitionAcks) (joined []partitionAcks) {
 		if i, seen := at[p.key]; seen {
 			joined[i].batches = append(joined[i].batches, p.batches...)
 		} else if len(p.batches) > 0 {
-			at[p.key], joined = len(joined), append(joined, p)
+			at[p.key] = len(joined)
+			joined = append(joined, p)
 		}
 	}
 	return joined
@@ -94,6 +106,7 @@ func (r *shareRequest) acknowledgeIn(target *backend.Target, batches []ackBatch,
 	if err != nil {
 		return err
 	}
+
 	p := r.lockPartition(target, false)
 	if p == nil {
 		if v, ok := target.Replica.State().View(target.Key); ok && v.Share(r.group) == nil {
@@ -102,6 +115,7 @@ func (r *shareRequest) acknowledgeIn(target *backend.Target, batches []ackBatch,
 		return delivery.ErrNotAcquired
 	}
 	defer p.mu.Unlock()
+
 	switch v, err := p.view(target); {
 	case err != nil:
 		return err
@@ -110,18 +124,22 @@ func (r *shareRequest) acknowledgeIn(target *backend.Target, batches []ackBatch,
 	case p.machine == nil:
 		return delivery.ErrNotAcquired
 	}
+
 	var counts delivery.Counts
-	if p.change(func(m *delivery.Machine) { counts, err = m.Acknowledge(r.now(), p.limits, r.member, acks) }); err != nil {
+	p.change(func(m *delivery.Machine) { counts, err = m.Acknowledge(r.now(), p.limits, r.member, acks) })
+	if err != nil {
 		return err
 	}
+
 	if counts.ByType[delivery.Renew] > 0 {
 		p.arm(r.now() + p.limits.LockMillis)
 	}
 	p.count(counts)
+
 	if durable {
 		r.unanswered[to] = true
 		writes := r.writes
-		p.store(func(err error) { writes <- shareWritten{to, err} })
+		p.store(func(err error) { writes <- shareWritten{to: to, err: err} })
 	}
 	return nil
 }
@@ -141,11 +159,13 @@ func (r *shareRequest) parseAcks(batches []ackBatch, renewing bool) (acks []deli
 		if types != 1 && types != b.LastOffset-b.FirstOffset+1 {
 			return nil, false, invalidShareRequest("expected one acknowledgement type, or one for each offset from %d to %d, found %d", b.FirstOffset, b.LastOffset, types)
 		}
+
 		for i, code := range b.AcknowledgeTypes {
 			ack := delivery.Ack{First: b.FirstOffset + int64(i), Last: b.FirstOffset + int64(i), Type: delivery.Type(code)}
 			if types == 1 {
 				ack.Last = b.LastOffset
 			}
+
 			switch n := len(acks); {
 			case ack.Type < delivery.Gap || ack.Type > delivery.Renew || ack.Type == delivery.Renew && !renewing:
 				return nil, false, invalidShareRequest("offset %d: expected an acknowledgement type from 0 to 3, or 4 in a request that renews, found %d", ack.First, code)
@@ -160,6 +180,7 @@ func (r *shareRequest) parseAcks(batches []ackBatch, renewing bool) (acks []deli
 			}
 			durable = durable || ack.Type != delivery.Renew
 		}
+
 		next = b.LastOffset + 1
 	}
 	return acks, durable, nil
@@ -170,8 +191,10 @@ func (r *shareRequest) awaitWrites() {
 	if len(r.unanswered) == 0 {
 		return
 	}
+
 	timeout := time.NewTimer(shareWriteWait)
 	defer timeout.Stop()
+
 	for len(r.unanswered) > 0 {
 		select {
 		case w := <-r.writes:
@@ -181,6 +204,8 @@ func (r *shareRequest) awaitWrites() {
 		case <-timeout.C:
 		case <-r.h.o.Wire.Closing().Done():
 		}
+
+		// The time is up, or the broker stops.
 		for to := range r.unanswered {
 			to.failAck(context.DeadlineExceeded)
 		}

@@ -57,7 +57,8 @@ func (b *background) startRead(key coldKey, loc *location, req index.ReadRequest
 
 // readResult returns what a read has brought. A failed read is let go, to make room for others.
 func (b *background) readResult(read *coldRead) (data *index.Data, done bool, err error) {
-	if data, done, err = b.table.result(read); err != nil {
+	data, done, err = b.table.result(read)
+	if err != nil {
 		b.reads = slices.DeleteFunc(b.reads, func(r *coldRead) bool { return r == read })
 		b.table.leave(b.done, read)
 	}
@@ -128,11 +129,13 @@ func (b *background) check(key checkKey, run func(context.Context) checkResult) 
 	if b.checks == nil {
 		b.checks = &checks{all: map[checkKey]*check{}}
 	}
+
 	c := b.checks.all[key]
 	if c == nil && b.checks.running.Load() < maxColdPerFetch {
 		c = b.startCheck(run)
 		b.checks.all[key] = c
 	}
+
 	if c == nil || !c.done.Load() {
 		return checkResult{}, false
 	}
@@ -140,8 +143,10 @@ func (b *background) check(key checkKey, run func(context.Context) checkResult) 
 }
 
 func (b *background) startCheck(run func(context.Context) checkResult) *check {
-	c, checks, ctx, done := &check{}, b.checks, b.ctx, b.done
+	c := &check{}
+	checks, ctx, done := b.checks, b.ctx, b.done // The goroutine must not use b.
 	checks.running.Add(1)
+
 	b.wire.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 		defer cancel()

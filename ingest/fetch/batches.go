@@ -19,27 +19,46 @@ type batchHead struct {
 // eachBatch calls fn with each whole batch in pieces, which may cut batches anywhere,
 // until it returns false.
 func eachBatch(pieces [][]byte, fn func(batchHead) bool) {
-	const lengthAt = 8
+	// The length follows the base offset, and counts the bytes behind itself.
+	const lengthAt, lengthEnd = 8, 12
+
 	var head [batch.HeaderLen]byte
 	first, all := 0, 0 // where pieces[0] starts, and where the last one ends
 	for _, p := range pieces {
 		all += len(p)
 	}
+
 	for at := 0; at+len(head) <= all; {
 		for first+len(pieces[0]) <= at {
 			first += len(pieces[0])
 			pieces = pieces[1:]
 		}
+
+		// A header may lie in several pieces.
 		n := copy(head[:], pieces[0][at-first:])
 		for i := 1; n < len(head); i++ {
 			n += copy(head[n:], pieces[i])
 		}
-		size := 12 + int(binary.BigEndian.Uint32(head[lengthAt:]))
-		b := batch.Batch(head[:])
-		if at+size > all || !fn(batchHead{at, size, b.Codec(), b.BaseOffset(), b.LastOffset(), b.ProducerID(), b.IsControl(), b.IsTransactional(), b.Count() == 0}) {
+
+		size := lengthEnd + int(binary.BigEndian.Uint32(head[lengthAt:]))
+		if at+size > all || !fn(headOf(head[:], at, size)) {
 			return
 		}
 		at += size
+	}
+}
+
+func headOf(b batch.Batch, at, size int) batchHead {
+	return batchHead{
+		at:            at,
+		size:          size,
+		codec:         b.Codec(),
+		first:         b.BaseOffset(),
+		last:          b.LastOffset(),
+		producer:      b.ProducerID(),
+		control:       b.IsControl(),
+		transactional: b.IsTransactional(),
+		empty:         b.Count() == 0,
 	}
 }
 
@@ -48,12 +67,14 @@ func eachBatch(pieces [][]byte, fn func(batchHead) bool) {
 func cutBatches(pieces [][]byte, maxBytes int, minOne bool) ([][]byte, int) {
 	end := 0
 	eachBatch(pieces, func(b batchHead) bool {
-		if forced := minOne && b.at == 0; !forced && b.at+b.size > maxBytes {
+		forced := minOne && b.at == 0
+		if !forced && b.at+b.size > maxBytes {
 			return false
 		}
 		end = b.at + b.size
 		return true
 	})
+
 	return slicePieces(pieces, [][2]int{{0, end}})
 }
 
@@ -61,17 +82,21 @@ func cutBatches(pieces [][]byte, maxBytes int, minOne bool) ([][]byte, int) {
 func slicePieces(pieces [][]byte, ranges [][2]int) (out [][]byte, size int) {
 	first := 0 // where pieces[0] starts
 	for i := 0; i < len(ranges); i++ {
+		// Adjacent ranges are taken as one, so that pieces stay whole.
 		from := ranges[i][0]
 		for i+1 < len(ranges) && ranges[i+1][0] == ranges[i][1] {
 			i++
 		}
+
 		size += ranges[i][1] - from
 		for to := ranges[i][1]; from < to; {
 			for first+len(pieces[0]) <= from {
-				first, pieces = first+len(pieces[0]), pieces[1:]
+				first = first + len(pieces[0])
+				pieces = pieces[1:]
 			}
 			p := pieces[0][from-first : min(len(pieces[0]), to-first)]
-			out, from = append(out, p), from+len(p)
+			out = append(out, p)
+			from = from + len(p)
 		}
 	}
 	return out, size

@@ -52,7 +52,9 @@ type coldRead struct {
 
 func newColdReads(o *Options) *coldReads {
 	return &coldReads{
-		o: o, memory: newResponseMemory(o.ColdMemory), byKey: map[coldKey]*coldRead{},
+		o:        o,
+		memory:   newResponseMemory(o.ColdMemory),
+		byKey:    map[coldKey]*coldRead{},
 		throttle: index.Meter{Pace: o.ColdPace, CreditTime: minThrottledRead, CreditBytes: distantCredit},
 	}
 }
@@ -65,14 +67,17 @@ func (c *coldReads) join(holder signal, key coldKey, loc *location, req index.Re
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if r := c.byKey[key]; r != nil && (r.err == nil || now.Before(r.retryAt)) {
 		r.holders = append(r.holders, holder)
 		return r
 	}
+
 	size := c.admitLocked(int64(max(req.MaxBytes, 1)))
 	if size == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(c.o.Wire.Closing(), coldTimeout)
 	r := &coldRead{key: key, began: now, cancel: cancel, memory: size, holders: []signal{holder}}
 	c.byKey[key] = r
@@ -85,6 +90,7 @@ func (c *coldReads) join(holder signal, key coldKey, loc *location, req index.Re
 	if req.Committed {
 		abortedInTail = loc.view.Aborted(req.Offset, req.UpTo)
 	}
+
 	c.o.Wire.Go(func() {
 		data, err := c.o.Partitions.Cold.Read(ctx, req)
 		cancel()
@@ -107,6 +113,7 @@ func (c *coldReads) admitLocked(want int64) int64 {
 	if rate := c.throttle.Pace.Load(); rate > 0 {
 		want = min(want, max(throttledRead(rate)+c.throttle.Credit(), minColdBytes))
 	}
+
 	for {
 		if c.running < maxColdReads {
 			if size := c.memory.try(want, min(want, minColdBytes)); size > 0 {
@@ -123,13 +130,17 @@ func (c *coldReads) admitLocked(want int64) int64 {
 func (c *coldReads) finish(r *coldRead, data *index.Data, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.done, r.data, r.err = true, data, err
+
+	r.done = true
+	r.data = data
+	r.err = err
 	if c.byKey[r.key] != r { // It was cancelled, and has given back its slot and memory.
 		if data != nil {
 			data.Release()
 		}
 		return
 	}
+
 	c.running--
 	if err == nil {
 		size := int64(data.Bytes)
@@ -142,6 +153,7 @@ func (c *coldReads) finish(r *coldRead, data *index.Data, err error) {
 		r.retryAt = time.Now().Add(coldFailureKept)
 		c.forgetFailuresLocked()
 	}
+
 	for _, holder := range r.holders {
 		holder.wake()
 	}
@@ -166,9 +178,14 @@ func (c *coldReads) chargeLocked(r *coldRead, bytes int64) {
 func (c *coldReads) noteSent(r *coldRead, pieces [][]byte, n int) {
 	next := r.data.NextOffset
 	if n < r.data.Bytes {
-		eachBatch(pieces, func(b batchHead) bool { next = b.last + 1; return true })
+		eachBatch(pieces, func(b batchHead) bool {
+			next = b.last + 1
+			return true
+		})
 	}
+
 	r.data.Sent(n, next)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.chargeLocked(r, int64(n))
@@ -192,9 +209,11 @@ func (c *coldReads) freeIfUnusedLocked(r *coldRead) {
 		c.refundLocked(r)
 		return
 	}
+
 	if !r.done || len(r.holders) > 0 {
 		return
 	}
+
 	c.refundLocked(r)
 	if r.data != nil {
 		r.data.Release()
@@ -223,9 +242,11 @@ func (c *coldReads) cancelOldestLocked() bool {
 			oldest = r
 		}
 	}
+
 	if oldest == nil {
 		return false
 	}
+
 	oldest.cancel()
 	delete(c.byKey, oldest.key)
 	c.running--
@@ -238,6 +259,7 @@ func (c *coldReads) forgetFailuresLocked() {
 	if len(c.byKey) <= 4*maxColdReads {
 		return
 	}
+
 	now := time.Now()
 	for key, r := range c.byKey {
 		if r.err != nil && !now.Before(r.retryAt) {

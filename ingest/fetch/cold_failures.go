@@ -17,17 +17,21 @@ func (c *coldReads) logFailure(topic string, key coldKey, err error) {
 	if stopping || errors.Is(err, index.ErrOffset) { // The latter means that the log's start has moved on.
 		return
 	}
+
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no response within %v: %w", coldTimeout, err)
 	}
+
 	partition, object := key.partition.Partition, ""
 	if named, ok := errors.AsType[*index.ObjectError](err); ok {
 		object = named.Key
 	}
+
 	suppressed, ok := c.failures.admit(cmp.Or(object, fmt.Sprintf("%s-%d", topic, partition)), c.o.Now())
 	if !ok {
 		return
 	}
+
 	args := []any{"topic", topic, "partition", partition, "offset", key.offset, "object", object, "error", err}
 	if suppressed > 0 {
 		args = append(args, "suppressed", suppressed)
@@ -47,15 +51,18 @@ type failureLog struct {
 func (l *failureLog) admit(name string, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for other, at := range l.logged {
 		if now.Sub(at) >= coldFailureInterval {
 			delete(l.logged, other)
 		}
 	}
+
 	if _, recent := l.logged[name]; recent || len(l.logged) >= maxColdFailures {
 		l.suppressed++
 		return 0, false
 	}
+
 	if l.logged == nil {
 		l.logged = map[string]time.Time{}
 	}

@@ -34,9 +34,12 @@ type encoding struct {
 }
 
 func (h *Handler) beginEncoding(r *wire.Request, e *encoder) encoding {
-	since, head := r.Working(), h.o.Wire.Buffers.Get(4<<10)
+	const headBytes = 4 << 10
+
+	since := r.Working()
+	head := h.o.Wire.Buffers.Get(headBytes)
 	e.dst = r.AppendHeader((*head)[:0], e.flexible)
-	return encoding{head, since, len(e.dst)}
+	return encoding{head: head, since: since, throttleAt: len(e.dst)}
 }
 
 func (h *Handler) endEncoding(r *wire.Request, e *encoder, begun encoding) encoded {
@@ -73,6 +76,9 @@ func (e *encoder) uvarint(v int) {
 	e.dst = binary.AppendUvarint(e.dst, uint64(v))
 }
 
+// noTags ends a struct of a flexible version with an empty tag section.
+func (e *encoder) noTags() { e.uvarint(0) }
+
 func (e *encoder) length(n int) {
 	if e.flexible {
 		e.uvarint(n + 1)
@@ -105,6 +111,7 @@ func (e *encoder) response(resp *response) {
 		e.i16(resp.err)
 		e.i32(resp.sessionID)
 	}
+
 	e.length(len(resp.topics))
 	for i := range resp.topics {
 		t := &resp.topics[i]
@@ -113,14 +120,16 @@ func (e *encoder) response(resp *response) {
 		} else {
 			e.string(t.name)
 		}
+
 		e.length(len(t.partitions))
 		for _, p := range t.partitions {
 			e.partition(p)
 		}
 		if e.flexible {
-			e.uvarint(0)
+			e.noTags()
 		}
 	}
+
 	if e.flexible {
 		e.endpoints(resp.brokers)
 	}
@@ -134,6 +143,7 @@ func (e *encoder) partition(p *partitionResponse) {
 	if e.version >= logStartVersion {
 		e.i64(p.logStart)
 	}
+
 	if p.committed {
 		e.aborted(p.aborted)
 	} else {
@@ -142,6 +152,7 @@ func (e *encoder) partition(p *partitionResponse) {
 	if e.version >= followerVersion {
 		e.i32(p.preferred)
 	}
+
 	e.records(p.pieces, p.bytes)
 	if e.flexible {
 		e.tags(p)
@@ -162,13 +173,23 @@ func (e *encoder) aborted(list []format.AbortedTransaction) {
 		e.i64(list[i].ProducerID)
 		e.i64(list[i].FirstOffset)
 		if e.flexible {
-			e.uvarint(0)
+			e.noTags()
 		}
 	}
 }
 
-// tags writes a partition's tags: 0 is the diverging epoch, and 1 the current leader. Each is a
-// struct with an empty tag section of its own.
+// The tags of a partition, with the sizes of their structs, each of which has an empty tag section
+// of its own, and the tag of a response.
+const (
+	divergingEpochTag   = 0
+	divergingEpochBytes = 4 + 8 + 1
+	currentLeaderTag    = 1
+	currentLeaderBytes  = 4 + 4 + 1
+
+	nodeEndpointsTag = 0
+)
+
+// tags writes a partition's tags.
 func (e *encoder) tags(p *partitionResponse) {
 	diverging := p.diverging != noDivergence
 	leader := p.leader != noLeader
@@ -180,30 +201,34 @@ func (e *encoder) tags(p *partitionResponse) {
 		n++
 	}
 	e.uvarint(n)
+
 	if diverging {
-		e.uvarint(0)
-		e.uvarint(4 + 8 + 1)
+		e.uvarint(divergingEpochTag)
+		e.uvarint(divergingEpochBytes)
 		e.i32(p.diverging.epoch)
 		e.i64(p.diverging.end)
-		e.uvarint(0)
+		e.noTags()
 	}
+
 	if leader {
-		e.uvarint(1)
-		e.uvarint(4 + 4 + 1)
+		e.uvarint(currentLeaderTag)
+		e.uvarint(currentLeaderBytes)
 		e.i32(p.leader.id)
 		e.i32(p.leader.epoch)
-		e.uvarint(0)
+		e.noTags()
 	}
 }
 
-// endpoints writes the response's tags: 0 has the addresses of the current leaders.
+// endpoints writes the response's only tag, which has the addresses of the current leaders.
 func (e *encoder) endpoints(brokers []metadata.Broker) {
 	if len(brokers) == 0 {
-		e.uvarint(0)
+		e.noTags()
 		return
 	}
-	e.uvarint(1)
-	e.uvarint(0)
+
+	e.uvarint(1) // the number of tags
+	e.uvarint(nodeEndpointsTag)
+
 	in := encoder{version: e.version, flexible: true}
 	in.brokers(brokers)
 	e.uvarint(len(in.dst))
@@ -217,11 +242,11 @@ func (e *encoder) brokers(brokers []metadata.Broker) {
 		e.string(b.KafkaHost)
 		e.i32(b.KafkaPort)
 		if b.Rack == "" {
-			e.uvarint(0)
+			e.null()
 		} else {
 			e.string(b.Rack)
 		}
-		e.uvarint(0)
+		e.noTags()
 	}
 }
 
@@ -230,14 +255,17 @@ func (e *encoder) buffers() (head []byte, rest net.Buffers, restSize int) {
 	if len(e.splices) == 0 {
 		return e.dst, nil, 0
 	}
+
 	n := len(e.splices)
 	for i := range e.splices {
 		n += len(e.splices[i].pieces)
 	}
+
 	rest = make(net.Buffers, 0, n)
 	head = e.dst[:e.splices[0].at]
 	for i := range e.splices {
 		rest = append(rest, e.splices[i].pieces...)
+
 		end := len(e.dst)
 		if i+1 < len(e.splices) {
 			end = e.splices[i+1].at

@@ -38,7 +38,9 @@ func (h *Handler) load(req *request, results []result, work *background) loaded 
 			res.trimAborted()
 		}
 	}
-	held.reads, held.holder = work.takeReads(results), work.done
+
+	held.reads = work.takeReads(results)
+	held.holder = work.done
 	return held
 }
 
@@ -68,12 +70,14 @@ func (h *Handler) loadTail(req *request, results []result) (held loaded) {
 	if batches == 0 {
 		return held
 	}
+
 	var err error
 	held.hotBytes, err = h.hotMemory.take(req.ctx, int64(planned), int64(firstBatch))
 	room := int(held.hotBytes)
 	if err == nil {
 		room = max(room, firstBatch) // One batch may be larger than all the memory.
 	}
+
 	damaged := false
 	for parts := partsByEntry(results, room, batches); len(parts) > 0; {
 		n := 1
@@ -82,15 +86,19 @@ func (h *Handler) loadTail(req *request, results []result) (held loaded) {
 		}
 		entry := parts[:n]
 		parts = parts[n:]
+
 		if h.loadEntry(entry, &held) == nil {
 			continue
 		}
+
 		for _, part := range entry {
 			damaged = h.unreadable(req, part.res) || damaged
 		}
 		// Batches that follow a gap cannot be sent.
 		parts = slices.DeleteFunc(parts, func(p entryPart) bool { return p.res.tail == nil })
 	}
+
+	// The client would retry at once, so the error waits a little.
 	if damaged {
 		select {
 		case <-time.After(time.Until(req.began.Add(storageErrorPause))):
@@ -115,25 +123,32 @@ func tailSize(results []result) (bytes, firstBatch, batches int) {
 // partsByEntry lists the planned batches that fit into room, sorted by entry. It empties their
 // results, which fill up again as the entries are loaded.
 func partsByEntry(results []result, room, batches int) []entryPart {
-	parts := make([]entryPart, 0, min(batches, 256))
+	const usualParts = 256
+
+	parts := make([]entryPart, 0, min(batches, usualParts))
 	for i := range results {
 		res := &results[i]
 		if len(res.tail) == 0 {
 			continue
 		}
-		res.bytes, res.pieces = 0, make([][]byte, 0, len(res.tail))
+		res.bytes = 0
+		res.pieces = make([][]byte, 0, len(res.tail))
+
 		fit := 0
 		for ; fit < len(res.tail) && int(res.tail[fit].Len) <= room; fit++ {
 			room -= int(res.tail[fit].Len)
 		}
+
 		for refs := res.tail[:fit]; len(refs) > 0; {
 			n := 1
 			for n < len(refs) && refs[n].Index == refs[0].Index {
 				n++
 			}
-			parts, refs = append(parts, entryPart{res, refs[:n]}), refs[n:]
+			parts = append(parts, entryPart{res: res, refs: refs[:n]})
+			refs = refs[n:]
 		}
 	}
+
 	if len(results) > 1 {
 		slices.SortStableFunc(parts, func(a, b entryPart) int {
 			return cmp.Or(cmp.Compare(a.res.target.Shard, b.res.target.Shard), cmp.Compare(a.refs[0].Index, b.refs[0].Index))
@@ -146,19 +161,23 @@ func partsByEntry(results []result, room, batches int) []entryPart {
 // response uses a good part of it and there is memory for the rest, and else copies the batches.
 func (h *Handler) loadEntry(parts []entryPart, held *loaded) error {
 	const pinFraction = 8
+
 	first := &parts[0].refs[0]
 	payload, err := parts[0].res.target.Replica.Payload(first.Index, first.Term)
 	if err != nil {
 		return err
 	}
+
 	size, used := len(payload.Bytes()), 0
 	for _, part := range parts {
 		for i := range part.refs {
 			used += int(part.refs[i].Len)
 		}
 	}
+
 	var copied []byte
-	if rest := int64(size - used); used*pinFraction >= size && h.hotMemory.tryExactly(rest) {
+	rest := int64(size - used)
+	if used*pinFraction >= size && h.hotMemory.tryExactly(rest) {
 		held.hotBytes += rest
 		held.payloads = append(held.payloads, payload)
 	} else {
@@ -167,6 +186,7 @@ func (h *Handler) loadEntry(parts []entryPart, held *loaded) error {
 		held.copies = append(held.copies, buf)
 		copied = (*buf)[:0]
 	}
+
 	for _, part := range parts {
 		for i := range part.refs {
 			b, err := backend.BatchAt(payload, &part.refs[i])
@@ -192,10 +212,13 @@ func (h *Handler) unreadable(req *request, res *result) (damaged bool) {
 	if len(res.pieces) > 0 {
 		return false
 	}
+
 	if v, ok := res.target.Replica.State().View(res.target.Key); !ok || res.request.offset < v.TieredEnd {
 		return false
 	}
-	if res.preferred = anyFollower(h.o.Partitions, req, &res.target); res.preferred < 0 {
+
+	res.preferred = anyFollower(h.o.Partitions, req, &res.target)
+	if res.preferred < 0 {
 		res.err = kerr.KafkaStorageError.Code
 	}
 	return true
@@ -204,7 +227,10 @@ func (h *Handler) unreadable(req *request, res *result) (damaged bool) {
 // trimAborted leaves out the aborted transactions that begin after the loaded records.
 func (p *partitionResponse) trimAborted() {
 	last := int64(-1)
-	eachBatch(p.pieces, func(b batchHead) bool { last = b.last; return true })
+	eachBatch(p.pieces, func(b batchHead) bool {
+		last = b.last
+		return true
+	})
 	p.aborted = slices.DeleteFunc(slices.Clone(p.aborted), func(a format.AbortedTransaction) bool { return a.FirstOffset > last })
 }
 
@@ -215,7 +241,8 @@ func (p *partitionResponse) cutAtZstd() {
 		if b.codec != batch.Zstd {
 			return true
 		}
-		if p.pieces, p.bytes = cutBatches(p.pieces, b.at, false); b.at == 0 {
+		p.pieces, p.bytes = cutBatches(p.pieces, b.at, false)
+		if b.at == 0 {
 			p.err = kerr.UnsupportedCompressionType.Code
 		}
 		return false
@@ -225,13 +252,15 @@ func (p *partitionResponse) cutAtZstd() {
 // holdUntilSent registers a response with the memory that it holds, so that a slow consumer can
 // be disconnected. It returns the function that releases the records.
 func (h *Handler) holdUntilSent(r *wire.Request, held loaded) (release func()) {
-	hot, cold := held.hotBytes > 0, len(held.reads) > 0
+	hot := held.hotBytes > 0
+	cold := len(held.reads) > 0
 	if hot {
 		h.hotMemory.startSending(r)
 	}
 	if cold {
 		h.coldReads.memory.startSending(r)
 	}
+
 	return func() {
 		if hot {
 			h.hotMemory.stopSending(r)

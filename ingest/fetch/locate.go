@@ -45,17 +45,22 @@ func (l *locations) next(loc *location) bool {
 	if l.yielded == len(l.partitions) {
 		return false
 	}
+
 	at := (l.first + l.yielded) % len(l.partitions)
 	l.yielded++
 	p := l.partitions[at]
-	loc.Target, loc.request, loc.position, loc.resubscribe = backend.Target{}, p, at, false
+	loc.Target = backend.Target{}
+	loc.request = p
+	loc.position = at
+	loc.resubscribe = false
 
 	topic, err := l.topics.find(p.topic)
 	if err != nil {
 		loc.err = err
 		return true
 	}
-	loc.resubscribe = p.subscribed != subscription{topic.ID, topic.ShardOf(p.partition)}
+
+	loc.resubscribe = p.subscribed != subscription{topic: topic.ID, shard: topic.ShardOf(p.partition)}
 	if l.report.views != nil {
 		loc.err = l.report.locate(topic, l.topics.req.version, loc)
 	} else {
@@ -92,9 +97,11 @@ func locateReplica(partitions *backend.Partitions, topic *metadata.Topic, versio
 	if loc.Target, err = partitions.Locate(topic, loc.request.partition); err != nil {
 		return err
 	}
+
 	if !mayServe(partitions.Cluster, &loc.Target, version) {
 		return kerr.NotLeaderForPartition
 	}
+
 	var found bool
 	if loc.view, found = loc.Replica.State().View(loc.Key); !found {
 		// Only a leader knows that the partition does not exist. A follower may be behind.
@@ -115,6 +122,7 @@ func mayServe(cluster backend.Cluster, t *backend.Target, version int16) bool {
 	case t.Replica.Failed() != nil:
 		return false
 	}
+
 	leader, _, known := cluster.Leader(t.Shard)
 	return known && leader == cluster.Self()
 }
@@ -138,10 +146,12 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 	if h.o.Leaders == nil {
 		return leaderReport{}
 	}
+
 	report := leaderReport{views: make(map[*partitionRequest]*partition.View, len(selected.partitions)), asked: time.Now()}
 	topics := topicFinder{partitions: h.o.Partitions, req: req}
 	var asked []*partitionRequest
 	var places []reader.Place
+
 	for _, p := range selected.partitions {
 		topic, err := topics.find(p.topic)
 		if err != nil {
@@ -151,12 +161,15 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		if err != nil {
 			continue
 		}
+
 		place := reader.Place{Shard: t.Shard, Key: t.Key, EpochBase: topic.EpochBase(p.partition), From: -1}
 		if req.committed {
 			place.From = max(p.offset, 0)
 		}
-		asked, places = append(asked, p), append(places, place)
+		asked = append(asked, p)
+		places = append(places, place)
 	}
+
 	for i, v := range h.o.Leaders.Look(req.ctx, places) {
 		report.views[asked[i]] = v
 	}
@@ -170,6 +183,7 @@ func (r leaderReport) locate(topic *metadata.Topic, version int16, loc *location
 	if loc.Target, err = backend.TargetOf(topic, loc.request.partition); err != nil {
 		return err
 	}
+
 	v := r.views[loc.request]
 	if v == nil || v.Key != loc.Key || version < followerVersion {
 		return kerr.NotLeaderForPartition

@@ -54,9 +54,11 @@ func (m *responseMemory) take(ctx context.Context, want, least int64) (int64, er
 		}
 		freed := m.freed
 		m.mu.Unlock()
+
 		if n > 0 {
 			return n, nil
 		}
+
 		again := time.NewTimer(time.Second) // A consumer may have become slow by then.
 		select {
 		case <-freed:

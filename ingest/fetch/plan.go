@@ -85,10 +85,12 @@ const (
 // It overwrites reuse, the results of that pass.
 func (h *Handler) plan(req *request, located locations, work *background, policy pendingPolicy, reuse []result) plan {
 	defer req.wire.Worked(req.wire.Working())
+
 	out := plan{results: reuse[:0]}
 	if reuse == nil && !located.incremental {
 		out.results = make([]result, 0, len(located.partitions))
 	}
+
 	rules := h.newRules(req)
 	room := budget{total: req.maxBytes, free: req.maxBytes, minOne: req.minOne}
 	turn := rotation{served: -1}
@@ -100,10 +102,12 @@ func (h *Handler) plan(req *request, located locations, work *background, policy
 		if errors.Is(err, partition.ErrMoving) {
 			out.moving = loc.Target
 		}
+
 		if ahead.pending && policy == reserveForPending {
 			room.reserve(loc.request)
 		}
 		room.spend(res.bytes)
+
 		turn.note(loc.position, &res, ahead.pending)
 		out.add(&ahead)
 		out.resubscribe = out.resubscribe || loc.resubscribe
@@ -111,7 +115,9 @@ func (h *Handler) plan(req *request, located locations, work *background, policy
 			out.results = append(out.results, res)
 		}
 	}
-	out.bytes, out.served = room.spent, turn.served
+
+	out.bytes = room.spent
+	out.served = turn.served
 	return out
 }
 
@@ -146,12 +152,15 @@ func (b *budget) limitUnreserved(p *partitionRequest) int {
 }
 
 func (b *budget) reserve(p *partitionRequest) {
-	b.free, b.minOne = max(b.free-int(p.maxBytes), 0), false
+	b.free = max(b.free-int(p.maxBytes), 0)
+	b.minOne = false
 }
 
 func (b *budget) spend(bytes int) {
 	if bytes > 0 {
-		b.free, b.spent, b.minOne = max(b.free-bytes, 0), b.spent+bytes, false
+		b.free = max(b.free-bytes, 0)
+		b.spent = b.spent + bytes
+		b.minOne = false
 	}
 }
 

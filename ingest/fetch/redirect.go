@@ -32,16 +32,19 @@ func (r *router) redirect(loc *location, cold, leads bool) int32 {
 	if r.live == nil || loc.Topic.HasSlots() { // The leader fills __consumer_offsets only while it sees a reader.
 		return -1
 	}
+
 	history := &r.req.conn.redirects
 	reader, hasReader := metadata.BrokerID(0), false
 	if cold {
 		reader, hasReader = r.readerOf(loc)
 	}
+
 	if hasReader && r.cluster.SendsTo(reader) {
 		if history.allow(loc.Key, loc.request.offset, int32(reader), r.req.began, redirectRepeat) {
 			return int32(reader)
 		}
 	}
+
 	if !leads {
 		return -1
 	}
@@ -63,6 +66,7 @@ func (r *router) followerInRack(loc *location) int32 {
 	if !alive || self.Rack == r.req.rack {
 		return -1
 	}
+
 	shard, _ := r.cluster.Shard(loc.Shard)
 	for _, replica := range shard.Replicas {
 		b, alive := backend.FindBroker(r.live, replica.Broker)
@@ -79,6 +83,7 @@ func anyFollower(partitions *backend.Partitions, req *request, t *backend.Target
 	if !ok || req.version < followerVersion {
 		return -1
 	}
+
 	for _, replica := range shard.Replicas {
 		b, alive := partitions.Broker(int32(replica.Broker), req.wire.Listener())
 		if alive && b.ID != partitions.Cluster.Self() && t.Replica.Follows(replica.ID) {
@@ -97,12 +102,15 @@ func (r *router) handsOver(loc *location) bool {
 
 // readerOf returns the partition's reader in the consumer's rack, if that has any.
 func (r *router) readerOf(loc *location) (metadata.BrokerID, bool) {
-	ids := make([]metadata.BrokerID, 0, 32) // on the stack
+	const usualReaders = 32 // So many fit on the stack.
+
+	ids := make([]metadata.BrokerID, 0, usualReaders)
 	for i := range r.live {
 		if b := &r.live[i]; b.Reader && r.inRack(b) {
 			ids = append(ids, b.ID)
 		}
 	}
+
 	if len(ids) == 0 {
 		return 0, false
 	}
@@ -127,6 +135,9 @@ type redirects struct {
 	swept time.Time // when old entries were last removed
 }
 
+// stayGrowth is how many times longer each stay is than the one before.
+const stayGrowth = 4
+
 // redirect is the last decision about one partition.
 type redirect struct {
 	offset  int64
@@ -141,8 +152,10 @@ type redirect struct {
 func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.Time, repeat time.Duration) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	last, known := r.last[key]
 	next := redirect{offset: offset, to: to, at: began}
+
 	switch since := began.Sub(last.at); {
 	case known && since == 0: // The same fetch plans again.
 		return !last.staying
@@ -155,7 +168,8 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 	case since < repeat && last.stay == 0:
 		return true
 	case since < redirectMemory:
-		next.staying, next.stay = true, min(max(4*last.stay, firstStay), redirectMemory)
+		next.staying = true
+		next.stay = min(max(stayGrowth*last.stay, firstStay), redirectMemory)
 	}
 	return r.note(key, next) && !next.staying
 }
@@ -167,8 +181,10 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 func (r *redirects) handOver(key partition.Key, offset int64, self, owner int32, began time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	last, known := r.last[key]
 	next := redirect{offset: offset, to: owner, at: began, staying: true, stay: firstStay}
+
 	switch since := began.Sub(last.at); {
 	case !known:
 	case since == 0: // The same fetch plans again.
@@ -177,7 +193,7 @@ func (r *redirects) handOver(key partition.Key, offset int64, self, owner int32,
 		next.offset = -1
 	case owner != last.to:
 	case !last.staying:
-		next.stay = min(4*last.stay, redirectMemory)
+		next.stay = min(stayGrowth*last.stay, redirectMemory)
 	case owner == self, since < last.stay, offset == last.offset:
 		return false
 	default:
@@ -191,6 +207,7 @@ func (r *redirects) note(key partition.Key, next redirect) bool {
 	if _, known := r.last[key]; !known && !r.makeRoom(next.at) {
 		return false
 	}
+
 	if r.last == nil {
 		r.last = map[partition.Key]redirect{}
 	}

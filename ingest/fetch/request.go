@@ -34,12 +34,20 @@ type request struct {
 func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 	now := time.Now()
 	claimsBroker := msg.ReplicaID >= 0 || msg.ReplicaState.ID >= 0
+	wait := min(max(time.Duration(msg.MaxWaitMillis)*time.Millisecond, 0), maxWait)
+
 	req := &request{
-		wire: r, ctx: r.Context(), conn: h.o.Conn(r),
-		version: msg.Version, flexible: msg.IsFlexible(), committed: msg.IsolationLevel == 1, rack: msg.Rack,
-		impostor: claimsBroker && !r.May(acl.ClusterAction, acl.Cluster),
-		minBytes: int(msg.MinBytes),
-		began:    now, deadline: now.Add(min(max(time.Duration(msg.MaxWaitMillis)*time.Millisecond, 0), maxWait)),
+		wire:      r,
+		ctx:       r.Context(),
+		conn:      h.o.Conn(r),
+		version:   msg.Version,
+		flexible:  msg.IsFlexible(),
+		committed: msg.IsolationLevel == 1,
+		rack:      msg.Rack,
+		impostor:  claimsBroker && !r.May(acl.ClusterAction, acl.Cluster),
+		minBytes:  int(msg.MinBytes),
+		began:     now,
+		deadline:  now.Add(wait),
 	}
 	req.maxBytes, req.minOne = r.Allowance(quota.Fetch, min(max(int(msg.MaxBytes), 0), h.o.MaxBytes))
 	return req
@@ -88,7 +96,7 @@ type subscription struct {
 // bounds are the offsets that a response reports for a partition.
 type bounds struct{ hw, lso, logStart int64 }
 
-var noBounds = bounds{-1, -1, -1}
+var noBounds = bounds{hw: -1, lso: -1, logStart: -1}
 
 // partitionsOf lists the partitions that a request names.
 func partitionsOf(msg *kmsg.FetchRequest) []*partitionRequest {
@@ -96,6 +104,7 @@ func partitionsOf(msg *kmsg.FetchRequest) []*partitionRequest {
 	for i := range msg.Topics {
 		n += len(msg.Topics[i].Partitions)
 	}
+
 	all := make([]partitionRequest, 0, n)
 	out := make([]*partitionRequest, 0, n)
 	for i := range msg.Topics {
@@ -103,9 +112,11 @@ func partitionsOf(msg *kmsg.FetchRequest) []*partitionRequest {
 		for j := range t.Partitions {
 			p := &t.Partitions[j]
 			all = append(all, partitionRequest{
-				partitionKey: partitionKey{topicKey{t.Topic, t.TopicID}, p.Partition},
-				offset:       p.FetchOffset, maxBytes: max(p.PartitionMaxBytes, 0),
-				leaderEpoch: p.CurrentLeaderEpoch, lastEpoch: p.LastFetchedEpoch,
+				partitionKey: partitionKey{topic: topicKey{name: t.Topic, id: t.TopicID}, partition: p.Partition},
+				offset:       p.FetchOffset,
+				maxBytes:     max(p.PartitionMaxBytes, 0),
+				leaderEpoch:  p.CurrentLeaderEpoch,
+				lastEpoch:    p.LastFetchedEpoch,
 			})
 			out = append(out, &all[len(all)-1])
 		}

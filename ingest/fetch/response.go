@@ -43,8 +43,8 @@ type epochEnd struct {
 type currentLeader struct{ id, epoch int32 }
 
 var (
-	noDivergence = epochEnd{-1, -1}
-	noLeader     = currentLeader{-1, -1}
+	noDivergence = epochEnd{epoch: -1, end: -1}
+	noLeader     = currentLeader{id: -1, epoch: -1}
 )
 
 func emptyResponse(partition int32) partitionResponse {
@@ -69,6 +69,7 @@ func (h *Handler) respond(req *request, sessionID int32, results []result) respo
 			resp.topics = append(resp.topics, topicResponse{topicKey: res.request.topic})
 		}
 		resp.topics[at].partitions = append(resp.topics[at].partitions, &res.partitionResponse)
+
 		if res.err != 0 {
 			req.wire.Failed = true
 		}

@@ -37,6 +37,7 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	default:
 		ahead, err = r.checkOnReplica(loc, res, work)
 	}
+
 	switch {
 	case err != nil, res.needsAction(), !res.hasUnread():
 	case loc.request.offset < loc.view.TieredEnd:
@@ -44,6 +45,7 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	default:
 		ahead = r.fromTail(loc, res, room)
 	}
+
 	if err != nil {
 		r.fail(res, err)
 	}
@@ -61,10 +63,12 @@ func (r *rules) checkOnReplica(loc *location, res *result, work *background) (ou
 	if err := backend.CheckEpoch(want.leaderEpoch, v); err != nil {
 		return outlook{}, err
 	}
+
 	leads := loc.Replica.Leadership().Ready
 	if loc.Topic.HasSlots() {
 		r.partitions.Offsets.Read(loc.Replica, loc.Key)
 	}
+
 	switch {
 	case want.offset < v.LogStart:
 		return outlook{}, kerr.OffsetOutOfRange
@@ -74,6 +78,7 @@ func (r *rules) checkOnReplica(loc *location, res *result, work *background) (ou
 	default:
 		return outlook{}, kerr.OffsetNotAvailable
 	}
+
 	r.setBounds(res, v)
 	res.preferred = r.router.redirect(loc, inStore(loc, res), leads)
 	if want.lastEpoch < 0 || res.preferred >= 0 {
@@ -89,10 +94,12 @@ func (r *rules) checkOnReader(loc *location, res *result) error {
 	if v.Manifest != nil {
 		r.setBounds(res, v)
 	}
+
 	valid := backend.CheckEpoch(want.leaderEpoch, v) == nil && want.offset >= v.LogStart
 	if valid && inStore(loc, res) && !r.router.handsOver(loc) {
 		return nil
 	}
+
 	leader, _, known := r.partitions.Cluster.Leader(loc.Shard)
 	if !known {
 		return kerr.NotLeaderForPartition
@@ -102,7 +109,9 @@ func (r *rules) checkOnReader(loc *location, res *result) error {
 }
 
 func (r *rules) setBounds(res *result, v *partition.View) {
-	res.bounds, res.committed, res.end = bounds{v.HW, v.LSO, v.LogStart}, r.req.committed, v.HW
+	res.bounds = bounds{hw: v.HW, lso: v.LSO, logStart: v.LogStart}
+	res.committed = r.req.committed
+	res.end = v.HW
 	if res.committed {
 		res.end = v.LSO
 	}
@@ -118,9 +127,11 @@ func inStore(loc *location, res *result) bool {
 // an offset that the new leader has.
 func (r *rules) confirmOutOfRange(loc *location, work *background) (outlook, error) {
 	replica := loc.Replica
+
 	confirmed, done := work.check(checkKey{shard: loc.Shard}, func(ctx context.Context) checkResult {
 		return checkResult{err: backend.ConfirmLeader(ctx, replica)}
 	})
+
 	switch {
 	case !done:
 		return r.checkPending(), kerr.OffsetNotAvailable
@@ -154,11 +165,12 @@ func (r *rules) checkDivergence(loc *location, res *result, work *background) (o
 		}
 		epoch, end = stored.epoch, stored.end
 	}
+
 	// The store forgets an epoch with its last record, so after compaction an older one proves nothing.
 	mayBeCompacted := !inView && loc.view.MayHaveGaps()
 	unknownEpoch := epoch < lastEpoch && !mayBeCompacted
 	if unknownEpoch || end < loc.request.offset {
-		res.diverging = epochEnd{epoch, end}
+		res.diverging = epochEnd{epoch: epoch, end: end}
 	}
 	return outlook{}, nil
 }
@@ -171,11 +183,13 @@ func (r *rules) checkPending() outlook {
 func (r *rules) fromTail(loc *location, res *result, room budget) outlook {
 	offset := loc.request.offset
 	res.tail = loc.view.Served(offset, room.limit(loc.request), room.minOne, res.end)
+
 	next := offset
 	for i := range res.tail {
 		res.bytes += int(res.tail[i].Len)
 		next = res.tail[i].Last + 1
 	}
+
 	if res.committed {
 		res.aborted = loc.view.Aborted(offset, next)
 	}
@@ -184,7 +198,7 @@ func (r *rules) fromTail(loc *location, res *result, room budget) outlook {
 
 // fromStore uses the partition's cold read if that has finished, and starts one if there is none.
 func (r *rules) fromStore(loc *location, res *result, room budget, work *background) (outlook, error) {
-	key := coldKey{loc.Key, loc.request.offset, r.req.committed}
+	key := coldKey{partition: loc.Key, offset: loc.request.offset, committed: r.req.committed}
 	read := work.findRead(key)
 	if read == nil {
 		size, ok := r.coldReadSize(loc, room, len(work.reads))
@@ -192,20 +206,29 @@ func (r *rules) fromStore(loc *location, res *result, room budget, work *backgro
 			return outlook{full: room.limit(loc.request) == 0 && room.spent > 0}, nil
 		}
 		read = work.startRead(key, loc, index.ReadRequest{
-			Partition: backend.ColdPart(&loc.view), Offset: key.offset, Committed: key.committed,
-			MaxBytes: size, MinOne: true, Tentative: true, UpTo: min(res.end, loc.view.TieredEnd),
-			HideGaps: metadata.FirstEpochBase(loc.Topic.Config) > 0,
+			Partition: backend.ColdPart(&loc.view),
+			Offset:    key.offset,
+			Committed: key.committed,
+			MaxBytes:  size,
+			MinOne:    true,
+			Tentative: true,
+			UpTo:      min(res.end, loc.view.TieredEnd),
+			HideGaps:  metadata.FirstEpochBase(loc.Topic.Config) > 0,
 		})
 		if read == nil {
 			return outlook{throttled: true, holdUntil: r.req.until(coldStartWait)}, nil
 		}
 	}
+
 	data, done, err := work.readResult(read)
 	if !done || err != nil {
 		return outlook{pending: !done}, err
 	}
+
 	res.cold = read
-	res.pieces, res.bytes, res.aborted = data.Pieces, data.Bytes, data.Aborted
+	res.pieces = data.Pieces
+	res.bytes = data.Bytes
+	res.aborted = data.Aborted
 	if limit := room.limit(loc.request); data.Bytes > limit {
 		res.pieces, res.bytes = cutBatches(data.Pieces, limit, room.minOne)
 	}
@@ -217,9 +240,11 @@ func (r *rules) fromStore(loc *location, res *result, room budget, work *backgro
 // waiting behind those, they would be evicted unread.
 func (r *rules) coldReadSize(loc *location, room budget, reads int) (int, bool) {
 	size := room.limit(loc.request)
-	if fits := size > 0 || room.minOne; fits && reads < maxColdPerFetch {
+	fits := size > 0 || room.minOne
+	if fits && reads < maxColdPerFetch {
 		return size, true
 	}
+
 	size = room.limitUnreserved(loc.request)
 	if size <= 0 || reads >= maxColdPerFetch+maxCachedPerFetch {
 		return 0, false
@@ -229,7 +254,8 @@ func (r *rules) coldReadSize(loc *location, room budget, reads int) (int, bool) 
 
 // fail puts an error into a result, with the current leader where the client needs one (KIP-951).
 func (r *rules) fail(res *result, err error) {
-	res.err, res.bounds = kafkaerr.Code(err), noBounds
+	res.err = kafkaerr.Code(err)
+	res.bounds = noBounds
 	switch res.err {
 	case kerr.RequestTimedOut.Code:
 		// Java's consumer stops at this code, and retries after a storage error.
@@ -238,11 +264,12 @@ func (r *rules) fail(res *result, err error) {
 		if r.req.version < leaderVersion || errors.Is(err, partition.ErrMoving) {
 			return
 		}
+
 		if r.placement == nil {
 			r.placement = backend.NewPlacement(r.partitions.On(r.req.wire.Listener()))
 		}
 		if id, epoch, ok := r.partitions.LeaderHint(r.placement, res.target.Topic, res.partition); ok {
-			res.leader = currentLeader{id, epoch}
+			res.leader = currentLeader{id: id, epoch: epoch}
 		}
 	}
 }

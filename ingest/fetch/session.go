@@ -39,15 +39,19 @@ func (s selection) sessionID() int32 {
 //	(N, >0)  an incremental fetch, whose epoch is one above the last one's, or 1 after the largest
 func (c *sessionCache) selectPartitions(req *request, msg *kmsg.FetchRequest, now time.Time) (selection, error) {
 	named := partitionsOf(msg)
-	key, epoch := sessionKey{req.wire.Principal, msg.SessionID}, msg.SessionEpoch
+	key := sessionKey{owner: req.wire.Principal, id: msg.SessionID}
+	epoch := msg.SessionEpoch
 	if req.version < sessionVersion {
-		key.id, epoch = 0, -1
+		key.id = 0
+		epoch = -1
 	}
+
 	if epoch > 0 {
 		s, err := c.lock(req.ctx, key, now)
 		if err != nil {
 			return selection{}, err
 		}
+
 		if err = s.update(msg, named); err == nil {
 			err = c.resize(s, named)
 		}
@@ -57,18 +61,21 @@ func (c *sessionCache) selectPartitions(req *request, msg *kmsg.FetchRequest, no
 		}
 		return selection{partitions: s.order, first: s.first, session: s, incremental: true}, nil
 	}
+
 	if key.id != 0 {
 		c.close(key)
 	}
 	if epoch < -1 {
 		return selection{}, kerr.InvalidFetchSessionEpoch
 	}
+
 	selected := selection{partitions: named}
 	if epoch == 0 {
 		if s := c.open(ownerOf(req.wire), named, req.version >= topicIDVersion, now); s != nil {
 			selected = selection{partitions: s.order, session: s}
 		}
 	}
+
 	if n := len(selected.partitions); n > 1 && req.conn.orders.repeats(selected.partitions) {
 		selected.first = rand.IntN(n)
 	}
@@ -81,10 +88,13 @@ func (c *sessionCache) finish(selected selection, sent *plan) {
 	if s == nil {
 		return
 	}
+
 	for i := range sent.results {
 		res := &sent.results[i]
-		res.request.hasSent, res.request.sent = res.err == 0, res.bounds
+		res.request.hasSent = res.err == 0
+		res.request.sent = res.bounds
 	}
+
 	switch {
 	case sent.bytes > 0:
 		s.first = sent.served + 1
@@ -127,17 +137,21 @@ func (s *session) update(msg *kmsg.FetchRequest, named []*partitionRequest) erro
 	if byID := msg.Version >= topicIDVersion; byID != s.byID {
 		return kerr.FetchSessionTopicIDError
 	}
-	if s.epoch++; s.epoch <= 0 {
+
+	s.epoch++
+	if s.epoch <= 0 {
 		s.epoch = 1
 	}
+
 	var forgotten []partitionKey
 	for i := range msg.ForgottenTopics {
 		t := &msg.ForgottenTopics[i]
 		for _, p := range t.Partitions {
-			forgotten = append(forgotten, partitionKey{topicKey{t.Topic, t.TopicID}, p})
+			forgotten = append(forgotten, partitionKey{topic: topicKey{name: t.Topic, id: t.TopicID}, partition: p})
 		}
 	}
 	s.forget(forgotten)
+
 	for _, p := range named {
 		s.put(p)
 	}
@@ -148,9 +162,13 @@ func (s *session) update(msg *kmsg.FetchRequest, named []*partitionRequest) erro
 func (s *session) put(p *partitionRequest) {
 	s.idle = false
 	if old := s.partitions[p.partitionKey]; old != nil {
-		old.offset, old.maxBytes, old.leaderEpoch, old.lastEpoch = p.offset, p.maxBytes, p.leaderEpoch, p.lastEpoch
+		old.offset = p.offset
+		old.maxBytes = p.maxBytes
+		old.leaderEpoch = p.leaderEpoch
+		old.lastEpoch = p.lastEpoch
 		return
 	}
+
 	p = new(*p) // The original would keep all partitions of its request alive.
 	s.subscribed = false
 	s.partitions[p.partitionKey] = p
@@ -166,13 +184,17 @@ func (s *session) forget(keys []partitionKey) {
 			delete(s.partitions, k)
 		}
 	}
+
 	if len(gone) == 0 {
 		return
 	}
-	s.subscribed, s.idle = false, false
+
+	s.subscribed = false
+	s.idle = false
 	s.order = slices.DeleteFunc(s.order, func(p *partitionRequest) bool { return gone[p] })
 	if len(s.order) < cap(s.order)/4 { // Neither a slice nor a map shrinks by itself.
-		s.order, s.partitions = slices.Clone(s.order), make(map[partitionKey]*partitionRequest, len(s.order))
+		s.order = slices.Clone(s.order)
+		s.partitions = make(map[partitionKey]*partitionRequest, len(s.order))
 		for _, p := range s.order {
 			s.partitions[p.partitionKey] = p
 		}
@@ -185,10 +207,13 @@ func (s *session) subscribe(all func(*partition.Waiter) (missing int, ok bool)) 
 	if s.subscribed {
 		return s.waiter
 	}
+
 	s.unsubscribe()
 	s.waiter = partition.NewWaiter()
 	missing, ok := all(s.waiter)
-	if s.subscribed = ok && missing == 0; !s.subscribed {
+
+	s.subscribed = ok && missing == 0
+	if !s.subscribed {
 		s.unsubscribe()
 	}
 	return s.waiter
@@ -198,11 +223,14 @@ func (s *session) unsubscribe() {
 	if s.waiter != nil {
 		s.waiter.Close()
 	}
-	s.waiter, s.subscribed, s.idle = nil, false, false
+	s.waiter = nil
+	s.subscribed = false
+	s.idle = false
 }
 
 func (s *session) notePlan(p *plan) {
-	s.idle, s.planned = p.idle(), time.Now()
+	s.idle = p.idle()
+	s.planned = time.Now()
 	if p.resubscribe {
 		s.subscribed = false
 	}
@@ -215,6 +243,7 @@ func (s *session) idleUntil(interval time.Duration) (due time.Time, idle bool) {
 	if !s.idle || !time.Now().Before(due) {
 		return due, false
 	}
+
 	select {
 	case <-s.waiter.C():
 		return due, false
@@ -235,10 +264,12 @@ type orders struct {
 
 // repeats tells whether the last fetch of these partitions started with the same one.
 func (o *orders) repeats(partitions []*partitionRequest) bool {
-	set, first := uint64(0), maphash.Comparable(orderSeed, partitions[0].partitionKey)
+	set := uint64(0)
+	first := maphash.Comparable(orderSeed, partitions[0].partitionKey)
 	for _, p := range partitions {
 		set += maphash.Comparable(orderSeed, p.partitionKey)
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	before, known := o.first[set]

@@ -51,6 +51,7 @@ func fitsSession(size int, partitions []*partitionRequest) bool {
 func (c *sessionCache) open(owner sessionOwner, partitions []*partitionRequest, byID bool, now time.Time) *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if len(partitions) == 0 || !fitsSession(len(partitions), partitions) {
 		return nil
 	}
@@ -59,14 +60,25 @@ func (c *sessionCache) open(owner sessionOwner, partitions []*partitionRequest, 
 			return nil
 		}
 	}
-	s := &session{openedBy: owner, locked: make(chan struct{}, 1), byID: byID, epoch: 1, partitions: map[partitionKey]*partitionRequest{}, created: now, used: now}
-	for s.id == 0 || c.byKey[s.sessionKey] != nil {
-		s.sessionKey = sessionKey{wire.Principal{Name: owner[0]}, rand.Int32()}
+
+	s := &session{
+		openedBy:   owner,
+		locked:     make(chan struct{}, 1),
+		byID:       byID,
+		epoch:      1,
+		partitions: map[partitionKey]*partitionRequest{},
+		created:    now,
+		used:       now,
 	}
+	for s.id == 0 || c.byKey[s.sessionKey] != nil {
+		s.sessionKey = sessionKey{owner: wire.Principal{Name: owner[0]}, id: rand.Int32()}
+	}
+
 	for _, p := range partitions {
 		s.put(p)
 	}
 	s.size = len(s.order)
+
 	s.locked <- struct{}{}
 	c.byKey[s.sessionKey] = s
 	c.held.set(owner, s, s.size)
@@ -86,6 +98,7 @@ func (c *sessionCache) evictLocked(now time.Time, size int) bool {
 			smallest = s
 		}
 	}
+
 	switch {
 	case oldest != nil && now.Sub(oldest.used) >= sessionIdle:
 		c.removeLocked(oldest)
@@ -116,6 +129,7 @@ func (c *sessionCache) removeLocked(s *session) {
 	delete(c.byKey, s.sessionKey)
 	c.held.remove(s.openedBy, s)
 	s.closed = true
+
 	select {
 	case s.locked <- struct{}{}:
 		s.unsubscribe()
@@ -132,9 +146,11 @@ func (c *sessionCache) lock(ctx context.Context, key sessionKey, now time.Time) 
 		s.used = now
 	}
 	c.mu.Unlock()
+
 	if s == nil {
 		return nil, kerr.FetchSessionIDNotFound
 	}
+
 	select {
 	case s.locked <- struct{}{}:
 	default:
@@ -148,6 +164,7 @@ func (c *sessionCache) lock(ctx context.Context, key sessionKey, now time.Time) 
 			return nil, kerr.InvalidFetchSessionEpoch
 		}
 	}
+
 	c.mu.Lock()
 	closed := s.closed
 	c.mu.Unlock()
@@ -172,6 +189,7 @@ func (c *sessionCache) unlock(s *session) {
 func (c *sessionCache) resize(s *session, added []*partitionRequest) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if s.closed {
 		return nil
 	}
@@ -179,6 +197,7 @@ func (c *sessionCache) resize(s *session, added []*partitionRequest) error {
 		s.size = len(s.order)
 		c.held.set(s.openedBy, s, s.size)
 	}
+
 	if c.held.partitions > maxSessionPartitions || !fitsSession(s.size, added) {
 		c.removeLocked(s)
 		return kerr.FetchSessionIDNotFound

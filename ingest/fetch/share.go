@@ -53,7 +53,9 @@ type Shares struct {
 // NewShares returns the handler of share consumers.
 func NewShares(h *Handler, o ShareOptions) *Shares {
 	return &Shares{
-		h: h, o: o, began: time.Now(),
+		h:          h,
+		o:          o,
+		began:      time.Now(),
 		sessions:   shareSessions{byMember: map[shareMember]*shareSession{}},
 		partitions: sharePartitions{byGroup: map[string]map[sharePlace]*sharePartition{}},
 	}
@@ -75,8 +77,14 @@ type ShareStats struct {
 func (s *Shares) Stats() ShareStats {
 	of := func(t delivery.Type) int64 { return s.acknowledged[t].Load() }
 	return ShareStats{
-		Sessions: s.sessions.len(), Acquired: s.acquired.Load(), Expired: s.expired.Load(), Exhausted: s.exhausted.Load(),
-		Accepted: of(delivery.Accept), Released: of(delivery.Release), Rejected: of(delivery.Reject), Renewed: of(delivery.Renew),
+		Sessions:  s.sessions.len(),
+		Acquired:  s.acquired.Load(),
+		Expired:   s.expired.Load(),
+		Exhausted: s.exhausted.Load(),
+		Accepted:  of(delivery.Accept),
+		Released:  of(delivery.Release),
+		Rejected:  of(delivery.Reject),
+		Renewed:   of(delivery.Renew),
 	}
 }
 
@@ -113,16 +121,20 @@ func (s *Shares) begin(r *wire.Request, group, member *string) (*shareRequest, e
 	if !s.o.Enabled() {
 		return req, kafkaerr.New(kerr.UnsupportedVersion, "share groups begin when every broker knows them: finish the upgrade first")
 	}
+
 	if group == nil || *group == "" || len(*group) > partition.MaxShareGroupName {
 		return req, invalidShareRequest("expected a group id of 1 to %d bytes", partition.MaxShareGroupName)
 	}
 	if k := r.Denied(acl.Read, acl.Group(*group)); k != nil {
 		return req, k
 	}
+
 	if member == nil || *member == "" || len(*member) > maxShareMemberID {
 		return req, invalidShareRequest("expected a member id of 1 to %d bytes", maxShareMemberID)
 	}
-	req.shareMember, req.settings = shareMember{*group, *member}, s.o.Settings(*group)
+
+	req.shareMember = shareMember{group: *group, member: *member}
+	req.settings = s.o.Settings(*group)
 	return req, nil
 }
 

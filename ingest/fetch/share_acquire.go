@@ -20,6 +20,7 @@ func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 	held = f.h.loadTail(f.req, results)
 	acquired := f.acquireAll(planned)
 	confirmed := confirmLeaders(f.req.ctx, results, acquired)
+
 	for i := range results {
 		res := &results[i]
 		var err error
@@ -28,17 +29,26 @@ func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 		} else if res.needsAction() {
 			err = kerr.KafkaStorageError // The leader's copy of the log is damaged.
 		}
+
 		if err != nil {
-			planned.failed, acquired[i] = append(planned.failed, shareFailure{res.target.Key, res.target.Topic, err}), nil
+			planned.failed = append(planned.failed, shareFailure{key: res.target.Key, topic: res.target.Topic, err: err})
+			acquired[i] = nil
 		}
-		if res.keepAcquired(acquired[i]); res.bytes > 0 {
+
+		res.keepAcquired(acquired[i])
+		if res.bytes > 0 {
 			to := f.response.partition(res.target.Key)
-			to.acquired, to.pieces, to.bytes, some = acquired[i], res.pieces, res.bytes, true
+			to.acquired = acquired[i]
+			to.pieces = res.pieces
+			to.bytes = res.bytes
+			some = true
 			f.acquired.Add(countAcquired(acquired[i]))
 			f.h.countLoaded(res)
 		}
 	}
-	held.reads, held.holder = f.work.takeReads(results), f.work.done
+
+	held.reads = f.work.takeReads(results)
+	held.holder = f.work.done
 	return held, some
 }
 
@@ -88,16 +98,21 @@ func countAcquired(all []delivery.Acquired) (n int64) {
 }
 
 func (f *shareFetch) acquireIn(res *result, from shareSource, want delivery.Want) (got []delivery.Acquired) {
-	batches, p := res.deliveryBatches(), from.entry
+	batches := res.deliveryBatches()
+	p := from.entry
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.machine != from.machine {
 		return nil
 	}
-	now, skipped := f.now(), false
+
+	now := f.now()
+	skipped := false
 	p.change(func(m *delivery.Machine) {
 		got, skipped = m.Acquire(now, f.limits(), want, res.request.offset, batches)
 	})
+
 	if len(got) > 0 {
 		p.arm(now + p.limits.LockMillis)
 	}
@@ -113,12 +128,15 @@ func (res *result) deliveryBatches() (batches []delivery.Batch) {
 	for _, a := range res.aborted {
 		aborted[a.ProducerID] = append(aborted[a.ProducerID], [2]int64{a.FirstOffset, a.LastOffset})
 	}
+
 	eachBatch(res.pieces, func(b batchHead) bool {
 		if b.first >= res.end {
 			return false
 		}
-		hidden := b.control || b.empty || res.committed && b.transactional &&
-			slices.ContainsFunc(aborted[b.producer], func(a [2]int64) bool { return a[0] <= b.first && b.first <= a[1] })
+
+		inAborted := func(a [2]int64) bool { return a[0] <= b.first && b.first <= a[1] }
+		isAborted := res.committed && b.transactional && slices.ContainsFunc(aborted[b.producer], inAborted)
+		hidden := b.control || b.empty || isAborted
 		batches = append(batches, delivery.Batch{First: b.first, Last: b.last, Hidden: hidden})
 		return true
 	})
@@ -137,6 +155,7 @@ func (res *result) keepAcquired(acquired []delivery.Acquired) {
 		}
 		return len(acquired) > 0
 	})
+
 	res.pieces, res.bytes = slicePieces(res.pieces, ranges)
 }
 
@@ -157,11 +176,14 @@ func (f *shareFetch) confirm(res *result, from shareSource, acquired []delivery.
 	p := from.entry
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	_, err := p.view(&res.target)
 	if p.machine != from.machine {
 		return partition.ErrShareFenced
 	}
-	if err = cmp.Or(deposed, err, f.req.ctx.Err()); err == nil && f.session.closed.Load() {
+
+	err = cmp.Or(deposed, err, f.req.ctx.Err())
+	if err == nil && f.session.closed.Load() {
 		err = kerr.NotLeaderForPartition
 	}
 	if err != nil {

@@ -71,7 +71,9 @@ func (t *sharePartitions) of(group string) []*sharePartition {
 // lockPartition returns a partition's entry with its lock held. It returns nil if there is none, and
 // none may be added.
 func (r *shareRequest) lockPartition(target *backend.Target, add bool) *sharePartition {
-	t, place := &r.partitions, sharePlace{target.Key, target.Shard}
+	t := &r.partitions
+	place := sharePlace{key: target.Key, shard: target.Shard}
+
 	for {
 		t.mu.Lock()
 		p := t.byGroup[r.group][place]
@@ -79,16 +81,28 @@ func (r *shareRequest) lockPartition(target *backend.Target, add bool) *sharePar
 			if t.byGroup[r.group] == nil {
 				t.byGroup[r.group] = map[sharePlace]*sharePartition{}
 			}
-			p = &sharePartition{shares: r.Shares, group: r.group, topic: target.Topic.Name, place: place, waiters: map[*partition.Waiter]struct{}{}}
+			p = &sharePartition{
+				shares:  r.Shares,
+				group:   r.group,
+				topic:   target.Topic.Name,
+				place:   place,
+				waiters: map[*partition.Waiter]struct{}{},
+			}
 			t.byGroup[r.group][place] = p
 			t.count++
 		}
 		t.mu.Unlock()
+
 		if p == nil {
 			return nil
 		}
-		if p.mu.Lock(); !p.removed {
-			p.replica, p.limits, p.used = target.Replica, r.limits(), r.now()
+
+		// The entry may have been removed before its lock was taken. The next round adds another.
+		p.mu.Lock()
+		if !p.removed {
+			p.replica = target.Replica
+			p.limits = r.limits()
+			p.used = r.now()
 			p.arm(p.used + shareIdle.Milliseconds())
 			return p
 		}
@@ -100,6 +114,7 @@ func (t *sharePartitions) closeAll() {
 	t.mu.Lock()
 	groups := slices.Collect(maps.Keys(t.byGroup))
 	t.mu.Unlock()
+
 	for _, group := range groups {
 		for _, p := range t.of(group) {
 			p.mu.Lock()
@@ -113,13 +128,16 @@ func (p *sharePartition) remove() {
 	if p.removed {
 		return
 	}
+
 	p.removed = true
 	p.timer.Stop()
 	p.use(nil)
+
 	t := &p.shares.partitions
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if delete(t.byGroup[p.group], p.place); len(t.byGroup[p.group]) == 0 {
+	delete(t.byGroup[p.group], p.place)
+	if len(t.byGroup[p.group]) == 0 {
 		delete(t.byGroup, p.group)
 	}
 	t.count--
@@ -172,10 +190,14 @@ func (p *sharePartition) change(fn func(*delivery.Machine)) {
 	if !open {
 		blocker = p.machine.Blocker(p.limits)
 	}
+
 	fn(p.machine)
 	p.account()
+
 	next, ok := p.machine.Next(p.limits)
-	if ok && (!open || next < before) || !ok && !open && p.machine.Blocker(p.limits) != blocker {
+	moreToAcquire := ok && (!open || next < before)
+	otherBlocker := !ok && !open && p.machine.Blocker(p.limits) != blocker
+	if moreToAcquire || otherBlocker {
 		p.wake()
 	}
 }
@@ -183,14 +205,20 @@ func (p *sharePartition) change(fn func(*delivery.Machine)) {
 // store proposes the machine's state. done may be nil, and must not block.
 func (p *sharePartition) store(done func(error)) {
 	finish := func(err error) {
-		if p.unsaved.Store(err != nil); done != nil {
+		p.unsaved.Store(err != nil)
+		if done != nil {
 			done(err)
 		}
 	}
+
+	const spanBytes = 8
 	w := p.machine.Store()
 	err := p.replica.Propose(&shard.Proposal{
-		Commands: []any{w}, Bytes: backend.CommandBytes + len(w.Group) + 8*len(w.Spans), Acks: shard.AcksAll, Class: shard.ClassControl,
-		Done: func(outcomes []shard.Outcome) { finish(outcomes[0].Err) },
+		Commands: []any{w},
+		Bytes:    backend.CommandBytes + len(w.Group) + spanBytes*len(w.Spans),
+		Acks:     shard.AcksAll,
+		Class:    shard.ClassControl,
+		Done:     func(outcomes []shard.Outcome) { finish(outcomes[0].Err) },
 	})
 	if err != nil {
 		finish(err)
@@ -207,25 +235,32 @@ func (p *sharePartition) open(t backend.Target, reset int64) (bool, error) {
 	if p.failure != nil && s.now() < p.retryAt {
 		return false, p.failure
 	}
+
 	if s.partitions.opening.Add(1) > maxShareOpenings {
 		s.partitions.opening.Add(-1)
 		return false, nil
 	}
+
 	p.opening = true
 	s.h.o.Wire.Go(func() {
 		defer s.partitions.opening.Add(-1)
 		ctx, cancel := context.WithTimeout(s.h.o.Wire.Closing(), shareWriteWait)
 		defer cancel()
 		opened, err := s.openShare(ctx, &t, p.group, reset)
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.opening, p.failure, p.retryAt = false, err, s.now()+storageErrorPause.Milliseconds()
+		p.opening = false
+		p.failure = err
+		p.retryAt = s.now() + storageErrorPause.Milliseconds()
 		if err == nil && !p.removed {
 			p.use(delivery.New(t.Key, opened))
 		} else if !p.removed {
 			p.arm(s.now() + shareFailedIdle.Milliseconds())
 		}
-		if p.wake(); errors.Is(err, partition.ErrSharesFull) {
+
+		p.wake()
+		if errors.Is(err, partition.ErrSharesFull) {
 			s.logFull(&t, p.group, err)
 		}
 	})
@@ -298,8 +333,10 @@ func (p *sharePartition) arm(at int64) {
 	if p.timerAt != 0 && p.timerAt <= at {
 		return
 	}
+
 	p.timerAt = at
-	if wait := time.Duration(at-p.shares.now()) * time.Millisecond; p.timer == nil {
+	wait := time.Duration(at-p.shares.now()) * time.Millisecond
+	if p.timer == nil {
 		p.timer = time.AfterFunc(wait, p.tick)
 	} else {
 		p.timer.Reset(wait)
@@ -309,8 +346,12 @@ func (p *sharePartition) arm(at int64) {
 func (p *sharePartition) tick() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now, next, locked := p.shares.now(), p.used+shareIdle.Milliseconds(), false
-	if p.timerAt = 0; p.machine != nil {
+	now := p.shares.now()
+	next := p.used + shareIdle.Milliseconds()
+	locked := false
+
+	p.timerAt = 0
+	if p.machine != nil {
 		p.release(func(m *delivery.Machine) delivery.Counts { return m.Expire(now, p.limits) })
 		var deadline int64
 		if deadline, locked = p.machine.Deadline(); locked {
@@ -319,6 +360,7 @@ func (p *sharePartition) tick() {
 	} else if p.failure != nil && !p.opening {
 		next = max(p.used, p.retryAt) + shareFailedIdle.Milliseconds()
 	}
+
 	if p.removed || !locked && next <= now {
 		p.remove()
 		return
@@ -338,7 +380,8 @@ func (p *sharePartition) leave(member string) {
 // release stores the failed deliveries that fn has counted, if there are any.
 func (p *sharePartition) release(fn func(*delivery.Machine) delivery.Counts) {
 	var counts delivery.Counts
-	if p.change(func(m *delivery.Machine) { counts = fn(m) }); counts != (delivery.Counts{}) {
+	p.change(func(m *delivery.Machine) { counts = fn(m) })
+	if counts != (delivery.Counts{}) {
 		p.count(counts)
 		p.store(nil)
 	}

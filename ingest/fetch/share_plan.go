@@ -17,13 +17,12 @@ import (
 // partition's first available offset, and then acquires what is still available of that.
 type shareFetch struct {
 	*shareRequest
-	req  *request
+	sleeper
 	keys []partition.Key
 	want delivery.Want
 	work background
 	// first is the position in keys at which each pass begins. It is random, so that none starves.
-	first    int
-	graceEnd time.Time
+	first int
 	// heldBack are the partitions whose next record is a last attempt that the member may not have now.
 	heldBack map[partition.Key]bool
 
@@ -86,7 +85,8 @@ func (f *shareFetch) follow(planned *sharePlan) (held loaded, finished bool) {
 		return loaded{}, true
 	}
 
-	now, due := time.Now(), f.due(planned)
+	now := time.Now()
+	due := f.due(planned)
 	expired := !now.Before(due)
 	enough := planned.full || planned.bytes >= f.req.minBytes
 	if planned.bytes == 0 || !enough && !expired {
@@ -97,6 +97,7 @@ func (f *shareFetch) follow(planned *sharePlan) (held loaded, finished bool) {
 	if planned.pending && f.awaitRead(now) {
 		return loaded{}, false
 	}
+
 	held, acquired := f.acquire(planned)
 	if acquired {
 		return held, true
@@ -132,20 +133,8 @@ func (f *shareFetch) reportFailures(failed []shareFailure) {
 // awaitRead returns true if a read of the store finishes within the grace period. A read is of use
 // only to a fetch that waits for it, so without this a busy partition would starve all cold ones.
 func (f *shareFetch) awaitRead(now time.Time) bool {
-	if f.graceEnd.IsZero() {
-		f.graceEnd = now.Add(backgroundGrace)
-	}
-	if !now.Before(f.graceEnd) {
-		return false
-	}
-	timer := time.NewTimer(f.graceEnd.Sub(now))
-	defer timer.Stop()
-	select {
-	case <-f.work.done:
-		return true
-	case <-timer.C:
-		return false
-	}
+	end, over := f.grace(now)
+	return !over && f.sleep(nil, end)
 }
 
 // plan looks at each partition once. It appends the failures to an empty list of an earlier plan.
@@ -156,6 +145,7 @@ func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 	rules := rules{partitions: f.h.o.Partitions, req: f.req}
 	room := budget{total: f.req.maxBytes, free: f.req.maxBytes, minOne: f.req.minOne}
 	records := int64(f.want.Records)
+
 	for i := range f.keys {
 		key := f.keys[(f.first+i)%len(f.keys)]
 		if f.heldBack[key] {
@@ -165,23 +155,30 @@ func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 		loc := location{request: &partitionRequest{maxBytes: math.MaxInt32}}
 		var source shareSource
 		var err error
-		if loc.Target, err = f.locate(key); err == nil {
+		loc.Target, err = f.locate(key)
+		if err == nil {
 			source, err = f.look(&loc, &out.outlook)
 		}
+
 		if err == nil && source.machine != nil && records > 0 {
 			res := newResult(&loc)
 			wanted := min(records, int64(f.settings.MaxRecordLocks))
-			if err = f.planRecords(&rules, &loc, &res, room, wanted, &out); res.bytes > 0 {
-				out.results, out.sources = append(out.results, res), append(out.sources, source)
+			err = f.planRecords(&rules, &loc, &res, room, wanted, &out)
+			if res.bytes > 0 {
+				out.results = append(out.results, res)
+				out.sources = append(out.sources, source)
 				records -= min(wanted, res.end-loc.request.offset)
 				room.spend(res.bytes)
 			}
 		}
+
 		if err != nil {
-			out.failed = append(out.failed, shareFailure{key, loc.Topic, err})
+			out.failed = append(out.failed, shareFailure{key: key, topic: loc.Topic, err: err})
 		}
 	}
-	out.bytes, out.full = room.spent, out.full || records <= 0
+
+	out.bytes = room.spent
+	out.full = out.full || records <= 0
 	return out
 }
 
@@ -193,18 +190,24 @@ func (f *shareFetch) look(loc *location, ahead *outlook) (source shareSource, er
 		return source, kerr.KafkaStorageError
 	}
 	defer p.mu.Unlock()
+
 	if loc.view, err = p.view(&loc.Target); err != nil {
 		return source, err
 	}
+
 	if f.waiter != nil {
-		p.waiters[f.waiter], f.waitingAt[p] = struct{}{}, true
+		p.waiters[f.waiter] = struct{}{}
+		f.waitingAt[p] = true
 	}
 	if loc.Topic.HasSlots() {
 		f.h.o.Partitions.Offsets.Read(loc.Replica, loc.Key)
 	}
+
+	// A write that has failed is repeated with the next fetch.
 	if p.machine != nil && !loc.view.Frozen && p.unsaved.Swap(false) {
 		p.store(nil)
 	}
+
 	switch {
 	case loc.view.Frozen: // The decision about the move wakes the fetch.
 	case p.machine == nil:
@@ -215,7 +218,8 @@ func (f *shareFetch) look(loc *location, ahead *outlook) (source shareSource, er
 		return source, err
 	case f.partitions.spans.Load() < maxShareSpans || p.spans == 0:
 		if next, ok := p.machine.Next(p.limits); ok {
-			loc.request.offset, source = next, shareSource{p, p.machine}
+			loc.request.offset = next
+			source = shareSource{entry: p, machine: p.machine}
 		} else if p.machine.Blocker(p.limits) == f.member {
 			f.req.deadline = earliest(f.req.deadline, f.req.began.Add(blockerWait))
 		}
@@ -226,9 +230,11 @@ func (f *shareFetch) look(loc *location, ahead *outlook) (source shareSource, er
 // planRecords picks the batches that hold about the wanted number of records.
 func (f *shareFetch) planRecords(rules *rules, loc *location, res *result, room budget, wanted int64, out *sharePlan) error {
 	v, offset := &loc.view, loc.request.offset
-	if rules.setBounds(res, v); !res.hasUnread() {
+	rules.setBounds(res, v)
+	if !res.hasUnread() {
 		return nil
 	}
+
 	var ahead outlook
 	var err error
 	if offset >= v.TieredEnd {
@@ -239,11 +245,13 @@ func (f *shareFetch) planRecords(rules *rules, loc *location, res *result, room 
 		// A read of the store is bounded in bytes, since compaction may have left few of the offsets.
 		perRecord := v.ColdBytes/(v.TieredEnd-v.LogStart) + 1
 		loc.request.maxBytes = int32(min(max(2*wanted*perRecord, minColdBytes), math.MaxInt32))
-		out.coldKeys = append(out.coldKeys, coldKey{loc.Key, offset, f.req.committed})
-		if ahead, err = rules.fromStore(loc, res, room, &f.work); ahead.pending {
+		out.coldKeys = append(out.coldKeys, coldKey{partition: loc.Key, offset: offset, committed: f.req.committed})
+		ahead, err = rules.fromStore(loc, res, room, &f.work)
+		if ahead.pending {
 			ahead.holdUntil = f.req.until(coldStartWait)
 		}
 	}
+
 	out.add(&ahead)
 	return err
 }
@@ -252,23 +260,18 @@ func (f *shareFetch) planRecords(rules *rules, loc *location, res *result, room 
 func (f *shareFetch) wait(planned *sharePlan, until time.Time) bool {
 	if f.waiter == nil {
 		// What happened before the subscription wakes nobody, so a plan must follow it.
-		f.waiter, f.waitingAt = partition.NewWaiter(), map[*sharePartition]bool{}
+		f.waiter = partition.NewWaiter()
+		f.waitingAt = map[*sharePartition]bool{}
 		return !slices.ContainsFunc(f.keys, func(key partition.Key) bool {
 			t, err := f.locate(key)
 			return err == nil && !t.Replica.State().Subscribe(f.waiter, key)
 		})
 	}
+
 	if planned.throttled {
 		until = earliest(until, time.Now().Add(f.h.coldReads.retryPause()))
 	}
-	timer := time.NewTimer(time.Until(until))
-	defer timer.Stop()
-	select {
-	case <-f.waiter.C():
-	case <-f.work.done:
-	case <-timer.C:
-	case <-f.req.ctx.Done():
-	}
+	f.sleep(f.waiter.C(), until)
 	f.waiter.Rearm()
 	return true
 }
@@ -278,6 +281,7 @@ func (f *shareFetch) stopWaiting() {
 	if f.waiter == nil {
 		return
 	}
+
 	f.waiter.Close()
 	for p := range f.waitingAt {
 		p.mu.Lock()

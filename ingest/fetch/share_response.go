@@ -38,14 +38,18 @@ func (r *shareResponse) partition(key partition.Key) *sharePartitionResponse {
 	if p != nil {
 		return p
 	}
+
 	if r.byKey == nil {
-		r.byKey, r.byTopic = map[partition.Key]*sharePartitionResponse{}, map[metadata.TopicID][]*sharePartitionResponse{}
+		r.byKey = map[partition.Key]*sharePartitionResponse{}
+		r.byTopic = map[metadata.TopicID][]*sharePartitionResponse{}
 	}
 	if r.byTopic[key.Topic] == nil {
 		r.topics = append(r.topics, key.Topic)
 	}
+
 	p = &sharePartitionResponse{partition: key.Partition, leader: noLeader}
-	r.byKey[key], r.byTopic[key.Topic] = p, append(r.byTopic[key.Topic], p)
+	r.byKey[key] = p
+	r.byTopic[key.Topic] = append(r.byTopic[key.Topic], p)
 	return p
 }
 
@@ -77,6 +81,7 @@ func (r *shareRequest) nameLeaders() (brokers []metadata.Broker) {
 	partitions, listener := r.h.o.Partitions, r.wire.Listener()
 	var placement *backend.Placement
 	r.wire.Failed = r.response.err != nil
+
 	for _, topic := range r.response.topics {
 		for _, p := range r.response.byTopic[topic] {
 			err := cmp.Or(p.err, p.ackErr)
@@ -84,11 +89,13 @@ func (r *shareRequest) nameLeaders() (brokers []metadata.Broker) {
 			if shareCode(err) != kerr.NotLeaderForPartition.Code || errors.Is(err, partition.ErrMoving) {
 				continue
 			}
+
 			if placement == nil {
 				placement = backend.NewPlacement(partitions.On(listener))
 			}
 			if id, epoch, ok := partitions.LeaderHint(placement, p.topic, p.partition); ok {
-				p.leader, brokers = currentLeader{id, epoch}, r.h.withEndpoint(brokers, id, listener)
+				p.leader = currentLeader{id: id, epoch: epoch}
+				brokers = r.h.withEndpoint(brokers, id, listener)
 			}
 		}
 	}
@@ -97,16 +104,26 @@ func (r *shareRequest) nameLeaders() (brokers []metadata.Broker) {
 
 func (r *shareRequest) acknowledgeResponse() *kmsg.ShareAcknowledgeResponse {
 	resp := kmsg.NewPtrShareAcknowledgeResponse()
-	resp.ErrorCode, resp.ErrorMessage = kafkaerr.Code(r.response.err), kafkaerr.Message(r.response.err)
+	resp.ErrorCode = kafkaerr.Code(r.response.err)
+	resp.ErrorMessage = kafkaerr.Message(r.response.err)
 	resp.AcquisitionLockTimeoutMillis = int32(r.settings.RecordLockDuration)
+
 	for _, b := range r.nameLeaders() {
-		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{NodeID: int32(b.ID), Host: b.KafkaHost, Port: b.KafkaPort, Rack: backend.RackOf(b)})
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareAcknowledgeResponseNodeEndpoint{
+			NodeID: int32(b.ID),
+			Host:   b.KafkaHost,
+			Port:   b.KafkaPort,
+			Rack:   backend.RackOf(b),
+		})
 	}
+
 	for _, id := range r.response.topics {
 		topic := kmsg.ShareAcknowledgeResponseTopic{TopicID: id}
 		for _, p := range r.response.byTopic[id] {
 			topic.Partitions = append(topic.Partitions, kmsg.ShareAcknowledgeResponseTopicPartition{
-				Partition: p.partition, ErrorCode: shareCode(p.ackErr), ErrorMessage: kafkaerr.Message(p.ackErr),
+				Partition:     p.partition,
+				ErrorCode:     shareCode(p.ackErr),
+				ErrorMessage:  kafkaerr.Message(p.ackErr),
 				CurrentLeader: kmsg.ShareAcknowledgeResponseTopicPartitionCurrentLeader{LeaderID: p.leader.id, LeaderEpoch: p.leader.epoch},
 			})
 		}
@@ -121,6 +138,7 @@ func (r *shareRequest) encodeFetch(e *encoder) {
 	e.i32(0) // the throttle time
 	e.failure(kafkaerr.Code(r.response.err), r.response.err)
 	e.i32(int32(r.settings.RecordLockDuration))
+
 	e.length(len(r.response.topics))
 	for _, id := range r.response.topics {
 		e.dst = append(e.dst, id[:]...)
@@ -128,33 +146,38 @@ func (r *shareRequest) encodeFetch(e *encoder) {
 		for _, p := range r.response.byTopic[id] {
 			e.sharePartition(p)
 		}
-		e.uvarint(0)
+		e.noTags()
 	}
+
 	e.brokers(brokers)
-	e.uvarint(0)
+	e.noTags()
 }
 
 func (e *encoder) sharePartition(p *sharePartitionResponse) {
 	e.i32(p.partition)
 	e.failure(shareCode(p.err), p.err)
 	e.failure(shareCode(p.ackErr), p.ackErr)
+
 	e.i32(p.leader.id)
 	e.i32(p.leader.epoch)
-	e.uvarint(0)
+	e.noTags()
+
 	e.records(p.pieces, p.bytes)
+
 	e.length(len(p.acquired))
 	for _, a := range p.acquired {
 		e.i64(a.First)
 		e.i64(a.Last)
 		e.i16(a.Deliveries)
-		e.uvarint(0)
+		e.noTags()
 	}
-	e.uvarint(0)
+	e.noTags()
 }
 
 // failure writes an error code and its message.
 func (e *encoder) failure(code int16, err error) {
-	if e.i16(code); err == nil {
+	e.i16(code)
+	if err == nil {
 		e.null()
 	} else {
 		e.string(err.Error())

@@ -7,24 +7,58 @@ import (
 	"thermocline/ingest/partition"
 )
 
+// sleeper is the wait between two plans, of a Fetch or of a ShareFetch.
+type sleeper struct {
+	req      *request
+	finished signal      // of the fetch's reads and checks
+	timer    *time.Timer // nil until the first sleep, which most fetches never need
+	graceEnd time.Time
+}
+
+// sleep returns true if changed fires, or a read or check finishes, before the given time.
+func (s *sleeper) sleep(changed <-chan struct{}, until time.Time) (woken bool) {
+	if s.timer == nil {
+		s.timer = time.NewTimer(time.Until(until))
+	} else {
+		s.timer.Reset(time.Until(until))
+	}
+	defer s.timer.Stop()
+
+	select {
+	case <-changed:
+		return true
+	case <-s.finished:
+		return true
+	case <-s.timer.C:
+	case <-s.req.ctx.Done():
+	}
+	return false
+}
+
+// grace returns until when a fetch that could respond still waits for its reads and checks.
+// The first call starts that period.
+func (s *sleeper) grace(now time.Time) (end time.Time, over bool) {
+	if s.graceEnd.IsZero() {
+		s.graceEnd = now.Add(backgroundGrace)
+	}
+	return s.graceEnd, !now.Before(s.graceEnd)
+}
+
 // poll decides when a fetch plans again and when it responds, and sleeps in between.
 type poll struct {
+	sleeper
 	h        *Handler
-	req      *request
 	selected selection
-	finished signal // of the fetch's reads and checks
 
 	// waiter is subscribed to the partitions, or nil. It is the session's unless ownsWaiter is set.
 	waiter     *partition.Waiter
 	ownsWaiter bool
-	timer      *time.Timer // nil until the first sleep, which most fetches never need
-	graceEnd   time.Time
 	moves      backend.Wait
 	charged    int64 // of Handler.pollMemory
 }
 
 func (h *Handler) newPoll(req *request, selected selection, finished signal) poll {
-	return poll{h: h, req: req, selected: selected, finished: finished, moves: backend.Wait{Max: creationWait}}
+	return poll{sleeper: sleeper{req: req, finished: finished}, h: h, selected: selected, moves: backend.Wait{Max: creationWait}}
 }
 
 // start returns whether the fetch needs a plan at all. If its session was idle a moment ago, it
@@ -34,18 +68,22 @@ func (p *poll) start() bool {
 	if s == nil || !p.charge() {
 		return true
 	}
-	if p.waiter = s.subscribe(p.subscribe); p.waiter == nil {
+
+	p.waiter = s.subscribe(p.subscribe)
+	if p.waiter == nil {
 		return true
 	}
+
 	if replanAt, idle := s.idleUntil(p.h.replanInterval); idle {
 		if p.expired() {
 			return false
 		}
-		woken := p.sleep(earliest(replanAt, p.req.deadline))
+		woken := p.sleep(p.waiter.C(), earliest(replanAt, p.req.deadline))
 		if !woken && (p.expired() || p.req.ctx.Err() != nil) {
 			return false
 		}
 	}
+
 	p.waiter.Rearm()
 	return true
 }
@@ -56,10 +94,12 @@ func (p *poll) wait(planned *plan) (again bool) {
 	if s := p.selected.session; s != nil {
 		s.notePlan(planned)
 	}
+
 	if p.awaitMove(planned.moving) {
 		p.unsubscribe() // The partition may be in another shard of this broker.
 		return true
 	}
+
 	at, respond := p.nextPlan(planned, time.Now())
 	switch {
 	case respond:
@@ -67,9 +107,10 @@ func (p *poll) wait(planned *plan) (again bool) {
 	case p.waiter == nil:
 		// Records that came before the subscription wake nobody, so a plan must follow it.
 		return p.charge() && p.subscribeOwn()
-	case !p.sleep(at) && p.req.ctx.Err() != nil:
+	case !p.sleep(p.waiter.C(), at) && p.req.ctx.Err() != nil:
 		return false
 	}
+
 	p.waiter.Rearm()
 	return true
 }
@@ -77,15 +118,14 @@ func (p *poll) wait(planned *plan) (again bool) {
 // nextPlan returns whether to respond now, and if not, when to plan again at the latest.
 func (p *poll) nextPlan(planned *plan, now time.Time) (at time.Time, respond bool) {
 	expired := !now.Before(p.req.deadline)
-	if timedOut := expired && planned.holdUntil.IsZero(); timedOut || p.enough(planned) {
+	timedOut := expired && planned.holdUntil.IsZero()
+	if timedOut || p.enough(planned) {
 		if !planned.pending {
 			return now, true
 		}
-		if p.graceEnd.IsZero() {
-			p.graceEnd = now.Add(backgroundGrace)
-		}
-		return p.graceEnd, !now.Before(p.graceEnd)
+		return p.grace(now)
 	}
+
 	at = earliest(now.Add(p.h.replanInterval), planned.holdUntil)
 	if planned.throttled {
 		at = now.Add(p.h.coldReads.retryPause())
@@ -115,25 +155,6 @@ func (p *poll) awaitMove(moving backend.Target) bool {
 	return partitions.Await(p.req.ctx, moving, &p.moves, func(t backend.Target) bool { return partitions.Settled(t, false) })
 }
 
-// sleep returns true if something has happened before the given time.
-func (p *poll) sleep(until time.Time) (woken bool) {
-	if p.timer == nil {
-		p.timer = time.NewTimer(time.Until(until))
-	} else {
-		p.timer.Reset(time.Until(until))
-	}
-	defer p.timer.Stop()
-	select {
-	case <-p.waiter.C():
-		return true
-	case <-p.finished:
-		return true
-	case <-p.timer.C:
-	case <-p.req.ctx.Done():
-	}
-	return false
-}
-
 // subscribe asks the replicas to wake w when a partition changes. It returns how many partitions
 // have no replica to ask, and false if a replica has no room for more subscriptions.
 func (p *poll) subscribe(w *partition.Waiter) (missing int, ok bool) {
@@ -144,20 +165,22 @@ func (p *poll) subscribe(w *partition.Waiter) (missing int, ok bool) {
 			missing++
 			continue
 		}
+
 		t, err := p.h.o.Partitions.Locate(topic, part.partition)
 		if err != nil {
 			missing++
 		} else if !t.Replica.State().Subscribe(w, t.Key) {
 			return missing, false
 		}
-		part.subscribed = subscription{topic.ID, t.Shard}
+		part.subscribed = subscription{topic: topic.ID, shard: t.Shard}
 	}
 	return missing, true
 }
 
 // subscribeOwn gives the fetch a waiter that ends with it.
 func (p *poll) subscribeOwn() bool {
-	p.waiter, p.ownsWaiter = partition.NewWaiter(), true
+	p.waiter = partition.NewWaiter()
+	p.ownsWaiter = true
 	_, ok := p.subscribe(p.waiter)
 	p.waiter.Rearm()
 	return ok
@@ -177,10 +200,12 @@ func (p *poll) charge() bool {
 	if p.selected.incremental || p.charged > 0 {
 		return true
 	}
+
 	n := int64(len(p.selected.partitions)) * pollBytesPerPartition
 	if !p.h.pollMemory.TryAcquire(n) {
 		return false
 	}
+
 	p.charged = n
 	p.req.wire.Forget()
 	return true

@@ -72,8 +72,10 @@ func (f *feed) run() error {
 	if err := f.appendSlot(); err != nil {
 		return err
 	}
+
 	f.start.Store(f.whole)
-	f.trimTo, f.trimmedAt = f.whole, f.l.now()
+	f.trimTo = f.whole
+	f.trimmedAt = f.l.now()
 
 	tick := time.NewTicker(idleLook)
 	defer tick.Stop()
@@ -84,12 +86,14 @@ func (f *feed) run() error {
 		case <-f.wake:
 		case <-tick.C:
 		}
+
 		in := f.take()
 		idle := f.l.now().Sub(in.read) > idleAfter
 		err := f.appendWrites(&in)
 		if err == nil && (idle || f.l.now().Sub(f.trimmedAt) >= trimEvery) {
 			err = f.trim(idle)
 		}
+
 		if in.caughtUp != nil {
 			close(in.caughtUp)
 		}
@@ -102,7 +106,8 @@ func (f *feed) run() error {
 // view is the partition, while it and its slot are led here.
 func (f *feed) view() (partition.View, error) {
 	v, ok := f.replica.State().View(f.key)
-	if lead := f.replica.Leadership(); !ok || v.Frozen || !lead.Ready || lead.Term != f.term {
+	lead := f.replica.Leadership()
+	if !ok || v.Frozen || !lead.Ready || lead.Term != f.term {
 		return v, shard.ErrNotLeader
 	}
 	return v, nil
@@ -118,15 +123,21 @@ func (f *feed) appendSlot() error {
 	if slot.Moving {
 		return partition.ErrMoving
 	}
-	f.export, f.number, f.whole, f.bytes = group.NewExport(), slot.Number, v.HW, 0
+
+	f.export = group.NewExport()
+	f.number = slot.Number
+	f.whole = v.HW
+	f.bytes = 0
 	for key, value := range slot.All() {
 		if err := f.add(f.export.Put(key, value)); err != nil {
 			return err
 		}
 	}
+
 	if err := f.add(f.export.Groups()); err != nil {
 		return err
 	}
+
 	err = f.flush()
 	f.wholeBytes = f.bytes
 	return err
@@ -137,6 +148,7 @@ func (f *feed) appendWrites(in *inbox) error {
 		if w.number != f.number+1 {
 			continue // the partition has it, or lacks the one before
 		}
+
 		for _, r := range w.records {
 			if err := f.add(f.export.Put(r.Key, r.Value)); err != nil {
 				return err
@@ -147,6 +159,7 @@ func (f *feed) appendWrites(in *inbox) error {
 		}
 		f.number++
 	}
+
 	err := f.flush()
 	switch {
 	case err != nil:
@@ -162,7 +175,8 @@ func (f *feed) appendWrites(in *inbox) error {
 
 func (f *feed) add(records []group.Exported) error {
 	for _, r := range records {
-		if f.pending.Add(f.l.now().UnixMilli(), r.Key, r.Value).Size() < batchBytes {
+		f.pending.Add(f.l.now().UnixMilli(), r.Key, r.Value)
+		if f.pending.Size() < batchBytes {
 			continue
 		}
 		if err := f.flush(); err != nil {
@@ -177,6 +191,7 @@ func (f *feed) flush() error {
 	if b == nil {
 		return nil
 	}
+
 	f.bytes += len(b)
 	info := batch.Info{Records: b.Count(), MaxTimestamp: b.MaxTimestamp(), Uncompressed: len(b.Records())}
 	return f.propose(shard.ClassClient, &partition.Produce{Key: f.key, Batch: b, Info: info})
@@ -189,7 +204,8 @@ func (f *feed) trim(all bool) error {
 	if all {
 		end = v.HW
 	}
-	f.trimTo, f.trimmedAt = f.start.Load(), f.l.now()
+	f.trimTo = f.start.Load()
+	f.trimmedAt = f.l.now()
 
 	if err != nil || v.LogStart >= end {
 		return err

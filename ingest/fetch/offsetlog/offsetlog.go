@@ -110,6 +110,7 @@ func (l *Log) CatchUp(r Replica, k partition.Key) <-chan struct{} {
 			return f.in.caughtUp
 		}
 	}
+
 	none := make(chan struct{})
 	close(none)
 	return none
@@ -132,10 +133,12 @@ func (l *Log) Earliest(r Replica, k partition.Key) int64 {
 
 // feed finds or starts a partition's feed; nil if it is not led here. The caller holds mu.
 func (l *Log) feed(r Replica, k partition.Key) *feed {
-	slot, lead := uint32(k.Partition), r.Leadership()
+	slot := uint32(k.Partition)
+	lead := r.Leadership()
 	if !lead.Ready || l.ctx.Err() != nil {
 		return nil
 	}
+
 	f := l.feeds[slot]
 	if f == nil || f.replica.State() != r.State() || f.term != lead.Term {
 		if f != nil {
@@ -146,6 +149,7 @@ func (l *Log) feed(r Replica, k partition.Key) *feed {
 		l.feeds[slot] = f
 		l.work.Go(func() { l.run(slot, f) })
 	}
+
 	f.in.read = l.now()
 	return f
 }
@@ -153,16 +157,19 @@ func (l *Log) feed(r Replica, k partition.Key) *feed {
 func (l *Log) run(slot uint32, f *feed) {
 	defer f.stop()
 	err := f.run()
+
 	l.mu.Lock()
 	if f.in.caughtUp != nil {
 		close(f.in.caughtUp)
 	}
 	f.in = inbox{ended: true}
 	l.mu.Unlock()
+
 	if err != nil && !errors.Is(err, context.Canceled) {
 		l.log.Debug("__consumer_offsets is not kept up to date until it is read again", "partition", slot, "error", err)
 		sleep.For(f.ctx, restartPause)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.feeds[slot] == f {
@@ -174,13 +181,17 @@ func (l *Log) run(slot uint32, f *feed) {
 func (l *Log) written(slot uint32, number uint64, records []partition.CoordinatorRecord) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	f := l.feeds[slot]
 	if f == nil || f.in.ended {
 		return
 	}
-	if f.in.newest = number; f.in.bytes < queueBytes {
+
+	f.in.newest = number
+	if f.in.bytes < queueBytes {
 		const overhead = 64
-		f.in.writes, f.in.bytes = append(f.in.writes, write{number, records}), f.in.bytes+overhead
+		f.in.writes = append(f.in.writes, write{number: number, records: records})
+		f.in.bytes += overhead
 		for _, r := range records {
 			f.in.bytes += overhead + len(r.Key) + len(r.Value)
 		}
