@@ -23,8 +23,10 @@ type leases struct {
 func (s *inSync) tickLeases(rn *node) {
 	l, o := &s.leases, s.o.InSync
 	l.expired = nil
+
 	unwanted := func(id ReplicaID) bool { return slices.Contains(s.promised, id) && !slices.Contains(s.wanted, id) }
 	maps.DeleteFunc(l.unwantedSince, func(id ReplicaID, _ uint64) bool { return !unwanted(id) })
+
 	for _, id := range s.promised {
 		switch since, known := l.unwantedSince[id]; {
 		case !unwanted(id):
@@ -37,12 +39,14 @@ func (s *inSync) tickLeases(rn *node) {
 			l.expired = append(l.expired, id)
 		}
 	}
+
 	// With this term's first entry it has all that earlier leaders have acknowledged.
 	lacks := func(id ReplicaID) bool {
 		pr, _ := progress(rn, id)
 		return pr.Match < max(s.at.firstOwn, s.at.hw)
 	}
-	if l.complete = s.wanted; slices.ContainsFunc(s.wanted, lacks) {
+	l.complete = s.wanted
+	if slices.ContainsFunc(s.wanted, lacks) {
 		l.complete = slices.DeleteFunc(slices.Clone(s.wanted), lacks)
 	}
 }

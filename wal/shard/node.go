@@ -51,42 +51,72 @@ func (s nodeStorage) LastIndex() (uint64, error) {
 
 func newNode(c *Core, config *raft.Config) (n *node, err error) {
 	n = &node{c: c, steady: steady{self: config.ID, st: c.st}}
-	n.proposal.Type, n.proposal.From = raftpb.MsgProp.Enum(), &n.steady.self
-	config.Storage = nodeStorage{c.st, n}
+	n.proposal.Type = raftpb.MsgProp.Enum()
+	n.proposal.From = &n.steady.self
+
+	config.Storage = nodeStorage{storage: c.st, n: n}
 	n.raw, err = raft.NewRawNode(config)
 	return n, err
 }
 
 // begin enters the fast path, if the core has carried out all that the library wants, and the case is normal.
 func (n *node) begin() bool {
-	c, s := n.c, &n.steady
-	if c.o.NoFastPath {
+	c, s, at := n.c, &n.steady, &n.c.at
+	if c.o.NoFastPath || !n.settled() {
 		return false
 	}
 
-	at := &c.at
-	if term, _ := c.st.Term(c.st.last()); term != at.term || at.stateless || c.snapshots.received != nil ||
-		len(c.committed.queue) > 0 || n.change > at.applied || s.hasOutput() || n.raw.HasReady() {
-		return false
-	}
-	s.lead, s.term, s.voters, s.ticks = at.lead, at.term, s.voters[:0], 0
-	s.base, s.entries, s.given = at.end, s.entries[len(s.entries):], 0
-	s.commit, s.told, s.applying = at.commit, at.commit, at.applied
+	s.lead = at.lead
+	s.term = at.term
+	s.voters = s.voters[:0]
+	s.ticks = 0
+
+	// The log goes on from the library's end. Earlier entries may still be in messages, and are not overwritten.
+	s.base = at.end
+	s.entries = s.entries[len(s.entries):]
+	s.given = 0
+	s.commit = at.commit
+	s.told = at.commit
+	s.applying = at.applied
+
 	if at.leads() && !n.allFollow() {
 		return false
 	}
-	n.fast, n.end, n.commit, n.applied, n.durable = true, at.end, at.commit, at.applied, c.st.last()
+
+	n.fast = true
+	n.end = at.end
+	n.commit = at.commit
+	n.applied = at.applied
+	n.durable = c.st.last()
 	return true
+}
+
+// settled tells whether the log ends in this term, and neither the library nor the core has work left.
+func (n *node) settled() bool {
+	c, at := n.c, &n.c.at
+	if lastTerm, _ := c.st.Term(c.st.last()); lastTerm != at.term {
+		return false
+	}
+	if at.stateless || c.snapshots.received != nil {
+		return false
+	}
+	if len(c.committed.queue) > 0 || n.change > at.applied {
+		return false
+	}
+	return !n.steady.hasOutput() && !n.raw.HasReady()
 }
 
 // allFollow lists a leader's voters, and tells whether each has been sent the whole log and nothing is about to change.
 func (n *node) allFollow() bool {
 	c, s := n.c, &n.steady
 	normal := c.at.ready() && len(c.members.conf.GetVotersOutgoing()) == 0 && !c.outbound.transfer.asked
+
 	n.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
-		normal = normal && kind == raft.ProgressTypePeer && (id == s.self || pr.State == tracker.StateReplicate && pr.Next == s.base+1)
+		sentAll := id == s.self || pr.State == tracker.StateReplicate && pr.Next == s.base+1
+		normal = normal && kind == raft.ProgressTypePeer && sentAll
 		s.voters = append(s.voters, steadyVoter{id: id, match: pr.Match})
 	})
+
 	return normal && !s.full() && slices.ContainsFunc(s.voters, func(v steadyVoter) bool { return v.id == s.self })
 }
 
@@ -102,6 +132,7 @@ func (n *node) library() *raft.RawNode {
 func (n *node) replay() {
 	s := &n.steady
 	n.fast = false
+
 	if s.leads() {
 		for entries := range slices.Chunk(s.entries, entriesPerMessage) { // The library sends one message for each proposal.
 			n.must(n.offer(len(entries), func(i int) []byte { return entries[i].GetData() }))
@@ -117,12 +148,15 @@ func (n *node) replay() {
 			n.raw.Tick()
 		}
 	}
+
+	// The library may now see the whole log, and hears how much of it is durable.
 	n.end = 0
 	last, commit := n.discard(s.base, n.commit)
 	if durable := n.c.st.last(); durable > n.durable {
 		n.must(n.raw.Step(s.durable(durable)))
 		last, commit = n.discard(last, commit)
 	}
+
 	if last != s.last() || commit != s.commit {
 		n.must(fmt.Errorf("expected entries up to %d and commit index %d, found %d and %d", s.last(), s.commit, last, commit))
 	}
@@ -135,10 +169,12 @@ func (n *node) discard(last, commit uint64) (uint64, uint64) {
 		if rd.SoftState != nil {
 			n.must(fmt.Errorf("expected no change of leader, found %v under %d", rd.RaftState, rd.Lead))
 		}
+
 		if len(rd.Entries) > 0 {
 			last = rd.Entries[len(rd.Entries)-1].GetIndex()
 		}
 		commit = max(commit, rd.GetCommit())
+
 		for _, m := range rd.Messages {
 			switch entries := m.GetEntries(); m.GetType() {
 			case raftpb.MsgApp, raftpb.MsgStorageAppend:
@@ -178,6 +214,7 @@ func (n *node) Propose(data []byte) error {
 	s, limit := &n.steady, n.c.o.RaftUncommittedBytes
 	// The library must not drop in a replay what has been sent already.
 	fits := func() bool { return limit == 0 || (s.last()+1-n.applied)*DescriptorLen <= limit }
+
 	if n.fast && s.given < len(s.entries) { // The entries of one Ready all take the same path.
 		if !fits() {
 			return raft.ErrProposalDropped
@@ -191,6 +228,7 @@ func (n *node) Propose(data []byte) error {
 			return n.offer(1, func(int) []byte { return data })
 		}
 	}
+
 	s.propose(data)
 	return nil
 }
@@ -201,7 +239,9 @@ func (n *node) Step(m *raftpb.Message) error {
 	if n.fast && !s.leads() && s.full() {
 		n.replay()
 	}
-	if (n.fast || at.role == raft.StateFollower && continues(m, at.lead, at.term, at.end) && n.begin()) && s.step(m) {
+
+	fast := n.fast || at.role == raft.StateFollower && continues(m, at.lead, at.term, at.end) && n.begin()
+	if fast && s.step(m) {
 		return nil
 	}
 	return n.library().Step(m)
@@ -230,6 +270,7 @@ func (n *node) Ready() raft.Ready {
 	if n.fast || n.steady.hasOutput() {
 		return n.steady.ready(n.c.at.vote, n.fast)
 	}
+
 	rd := n.raw.Ready()
 	for _, e := range rd.Entries {
 		if isChange(e) {
@@ -245,7 +286,9 @@ func (n *node) WithProgress(visit func(id uint64, kind raft.ProgressType, pr tra
 	n.raw.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		for _, v := range s.voters {
 			if n.fast && v.id == id {
-				pr.Match, pr.Next, pr.RecentActive = v.match, s.last()+1, pr.RecentActive || v.heard
+				pr.Match = v.match
+				pr.Next = s.last() + 1
+				pr.RecentActive = pr.RecentActive || v.heard
 			}
 		}
 		visit(id, kind, pr)

@@ -47,7 +47,8 @@ func (r *receipts) roomy() bool { return r.room.own < throttleFrom && !r.room.ow
 // follow forgets an earlier term.
 func (r *receipts) follow() {
 	if r.term != r.at.term || !r.at.leads() {
-		r.term, r.waiting = r.at.term, nil
+		r.term = r.at.term
+		r.waiting = nil
 		clear(r.accepted)
 	}
 }
@@ -55,7 +56,8 @@ func (r *receipts) follow() {
 // expect takes an entry that Raft has been given, if anybody waits for its receipts. One that was
 // prepared in another term will be refused when it is applied, however many have accepted it.
 func (r *receipts) expect(e *pending) {
-	if r.follow(); e.term == r.term && e.awaits(AcksMemory) {
+	r.follow()
+	if e.term == r.term && e.awaits(AcksMemory) {
 		r.waiting = append(r.waiting, e)
 	}
 }
@@ -69,7 +71,9 @@ func (r *receipts) ask(m *raftpb.Message) {
 
 // receiptFor returns the receipt that anticipates one of Raft's responses to an append, or nil.
 func (r *receipts) receiptFor(response *raftpb.Message) *raftpb.Message {
-	if !r.asked || response.GetType() != raftpb.MsgAppResp || response.GetReject() || response.GetTo() != r.at.lead || r.at.leads() || !r.roomy() {
+	accepted := response.GetType() == raftpb.MsgAppResp && !response.GetReject()
+	toLeader := response.GetTo() == r.at.lead && !r.at.leads()
+	if !r.asked || !accepted || !toLeader || !r.roomy() {
 		return nil
 	}
 	return &raftpb.Message{Type: msgReceipt.Enum(), From: response.From, To: response.To, Term: response.Term, Index: response.Index}
@@ -77,9 +81,11 @@ func (r *receipts) receiptFor(response *raftpb.Message) *raftpb.Message {
 
 // hear takes a follower's receipt.
 func (r *receipts) hear(m *raftpb.Message) {
-	if r.follow(); !r.at.leads() || m.GetTerm() != r.at.term {
+	r.follow()
+	if !r.at.leads() || m.GetTerm() != r.at.term {
 		return
 	}
+
 	if r.accepted == nil {
 		r.accepted = map[uint64]uint64{}
 	}
@@ -92,11 +98,14 @@ func (r *receipts) acknowledge(self uint64) {
 	conf := r.members.conf
 	voters := conf.GetVoters()
 	inSync := !r.set.kept() || len(r.set.wanted) == len(voters) && len(r.set.Members) == len(voters)
-	if len(voters) < receiptVotersMin || !inSync || len(conf.GetLearners())+len(conf.GetVotersOutgoing()) > 0 || !r.roomy() || r.at.suspended {
+	changing := len(conf.GetLearners())+len(conf.GetVotersOutgoing()) > 0
+	if len(voters) < receiptVotersMin || !inSync || changing || !r.roomy() || r.at.suspended {
 		return
 	}
+
 	for len(r.waiting) > 0 {
-		e, lacking := r.waiting[0], 0
+		e := r.waiting[0]
+		lacking := 0
 		for _, id := range voters {
 			if id != self && r.accepted[id] < e.index {
 				lacking++
@@ -105,6 +114,7 @@ func (r *receipts) acknowledge(self uint64) {
 		if !e.resolved && (e.index == 0 || lacking > r.excused) {
 			return
 		}
+
 		r.pop()
 		if !e.resolved {
 			r.at.answeredEarly = max(r.at.answeredEarly, e.index)
@@ -122,7 +132,10 @@ func (r *receipts) prune() {
 	}
 }
 
-func (r *receipts) pop() { r.waiting[0], r.waiting = nil, r.waiting[1:] }
+func (r *receipts) pop() {
+	r.waiting[0] = nil // The array must not keep the entry alive.
+	r.waiting = r.waiting[1:]
+}
 
 // awaits tells whether an entry has a waiter with these acks.
 func (e *pending) awaits(acks Acks) bool {

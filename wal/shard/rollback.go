@@ -147,7 +147,8 @@ func storageOf(log *wal.RecoveredShard) (s *storage, hw uint64) {
 func CommittedIn(log *wal.RecoveredShard) Position {
 	s, hw := storageOf(log)
 	p := s.position(max(log.Hard.Commit, log.Snapshot.Index))
-	p.Acknowledged, p.Election = hw, log.Hard.Term
+	p.Acknowledged = hw
+	p.Election = log.Hard.Term
 	return p
 }
 
@@ -159,6 +160,7 @@ func (r *Remains) Check(committed []Position) (err error) {
 		if s.contradicts(p, max(r.Hard.Commit, r.Snapshot.Index)) {
 			return ErrDiverged
 		}
+
 		replaced := p.Acknowledged >= p.Index && s.contradicts(p, index)
 		if replaced || p.Acknowledged > index && SameIncarnation(p.Term, term) {
 			err = ErrBehind
@@ -186,6 +188,7 @@ func (g *rollbackGuard) require(p Position) {
 	if !SameIncarnation(p.Term, g.at.term) {
 		return
 	}
+
 	if !SameIncarnation(g.required.Term, g.at.term) {
 		g.required = Position{}
 	}
@@ -203,7 +206,8 @@ func (g *rollbackGuard) behind() bool {
 
 // err is why the replica cannot lead, and what to do; or nil.
 func (g *rollbackGuard) err() error {
-	end, expected := g.st.position(g.st.last()), g.required
+	end := g.st.position(g.st.last())
+	expected := g.required
 	switch {
 	case expected.exceeds(end.Index, end.Term):
 	case g.doubt.Abstain:
@@ -213,13 +217,16 @@ func (g *rollbackGuard) err() error {
 	default:
 		return nil
 	}
+
 	return fmt.Errorf("%w (expected index %d and term %d, found %d and %d). %s", ErrBehind, expected.Index, expected.Term, end.Index, end.Term, behindRemedy)
 }
 
 func (g *rollbackGuard) tick() {
-	if g.waiting++; g.at.lead != 0 || !g.behind() {
+	g.waiting++
+	if g.at.lead != 0 || !g.behind() {
 		g.waiting = 0
 	}
+
 	if g.waiting == behindTimeouts*g.o.ElectionTicks {
 		g.o.Logger.Error("the shard has no leader, and this replica cannot be one", "reason", g.err())
 	}
@@ -241,7 +248,8 @@ func (g *rollbackGuard) withholds(m *raftpb.Message) bool {
 func (g *rollbackGuard) sending(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgAppResp:
-		if !m.GetReject() && (m.GetTerm() > g.matched.Term || m.GetTerm() == g.matched.Term && m.GetIndex() > g.matched.Index) {
+		later := m.GetTerm() > g.matched.Term || m.GetTerm() == g.matched.Term && m.GetIndex() > g.matched.Index
+		if !m.GetReject() && later {
 			g.matched = Position{Index: m.GetIndex(), Term: m.GetTerm()}
 		}
 	case raftpb.MsgApp:
@@ -261,7 +269,10 @@ func (g *rollbackGuard) forgot(m *raftpb.Message) bool {
 	case commit > g.at.end:
 		return commit-g.at.end < forgottenMax
 	}
-	return g.st.position(commit).Term < term && g.st.position(g.st.last()).Term < term && (g.matched.Term != term || g.matched.Index < commit)
+
+	endsEarlier := g.st.position(commit).Term < term && g.st.position(g.st.last()).Term < term
+	acknowledged := g.matched.Term == term && g.matched.Index >= commit
+	return endsEarlier && !acknowledged
 }
 
 // conflict is the index at which a leader's log differs from this one in a way that Raft
@@ -270,6 +281,7 @@ func (g *rollbackGuard) conflict(m *raftpb.Message) uint64 {
 	if m.GetType() != raftpb.MsgApp || m.GetTerm() < g.at.term {
 		return 0
 	}
+
 	differs := func(index, term uint64, data []byte) bool {
 		own := g.st.entry(index)
 		if own.GetTerm() != term {
@@ -277,6 +289,7 @@ func (g *rollbackGuard) conflict(m *raftpb.Message) uint64 {
 		}
 		return own != nil && len(data) > 0 && checksumOf(data) != checksumOf(own.GetData())
 	}
+
 	if differs(m.GetIndex(), m.GetLogTerm(), m.GetContext()) {
 		return m.GetIndex()
 	}
@@ -299,16 +312,20 @@ func (g *rollbackGuard) inspect(rn *node, in *inbound, m *raftpb.Message) (drop 
 	if g.withholds(m) {
 		return true, nil
 	}
-	index, forgot := g.conflict(m), g.forgot(m)
+
+	index := g.conflict(m)
+	forgot := g.forgot(m)
 	if index == 0 && !forgot || in.checkSender(m) != nil {
 		return false, nil
 	}
 	if !forgot {
 		return true, diverged(index)
 	}
+
 	g.o.Logger.Warn("this replica lacks entries that it has acknowledged, as after a start from an older copy of its data directory: it catches up before it can lead",
 		"last", g.at.end, "acknowledged", m.GetCommit())
 	g.require(Position{Index: m.GetCommit(), Term: m.GetTerm()})
+
 	// Raft enters the next term, and its response to the next heartbeat makes the leader step down.
 	// The message must be no response: Raft drops those of a leader that this replica's configuration lacks.
 	_ = rn.Step(&raftpb.Message{Type: raftpb.MsgForgetLeader.Enum(), From: m.From, Term: new(m.GetTerm() + 1)})
@@ -327,8 +344,15 @@ func (c *Core) Require(committed ...Position) {
 		}
 		g.require(p)
 	}
+
+	if !c.at.steps() {
+		return
+	}
+
 	// A leader's own disk may be the last to have an entry.
-	if c.at.steps() && (c.at.leads() && g.required.exceeds(c.at.end, c.at.term) || c.at.role == raft.StateCandidate && g.behind()) {
+	leadsBehind := c.at.leads() && g.required.exceeds(c.at.end, c.at.term)
+	standsBehind := c.at.role == raft.StateCandidate && g.behind()
+	if leadsBehind || standsBehind {
 		c.restartRaft()
 	}
 }
@@ -337,13 +361,16 @@ func (c *Core) Require(committed ...Position) {
 // replica spends its vote on itself: it may have given it already.
 func (c *Core) RequireAtStart(committed ...Position) {
 	c.Require(committed...)
+
 	seen := uint64(0)
 	for _, p := range committed {
 		if SameIncarnation(p.Election, c.at.term) {
 			seen = max(seen, p.Election)
 		}
 	}
-	if c.at.steps() && c.at.end > 0 && (seen > c.at.term || seen == c.at.term && c.at.vote == 0) {
+
+	mayHaveVoted := seen > c.at.term || seen == c.at.term && c.at.vote == 0
+	if c.at.steps() && c.at.end > 0 && mayHaveVoted {
 		self := uint64(c.o.ID)
 		_ = c.rn.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: &self, Term: &seen, LogTerm: &seen, Index: new(c.at.end)})
 	}
@@ -352,7 +379,8 @@ func (c *Core) RequireAtStart(committed ...Position) {
 // SetDoubt replaces the replica's Doubt, and returns the end of its log: zero if it could not lead
 // with it, so that nobody waits for that.
 func (c *Core) SetDoubt(d Doubt) (end Position) {
-	if c.guard.doubt = d; c.at.failed != nil || c.at.stateless || c.at.damaged > c.at.applied {
+	c.guard.doubt = d
+	if c.at.failed != nil || c.at.stateless || c.at.damaged > c.at.applied {
 		return Position{}
 	}
 	return c.st.position(c.st.last())
@@ -361,7 +389,8 @@ func (c *Core) SetDoubt(d Doubt) (end Position) {
 // Committed is how far this replica knows its shard to have come.
 func (c *Core) Committed() Position {
 	p := c.st.position(min(c.at.commit, c.st.hard.Commit))
-	p.Acknowledged, p.Election = c.at.hw, c.st.hard.Term
+	p.Acknowledged = c.at.hw
+	p.Election = c.st.hard.Term
 	return p
 }
 

@@ -20,8 +20,10 @@ type ticker struct {
 func newTicker(now time.Time, every time.Duration, id ReplicaID) *ticker {
 	t := &ticker{every: every, next: now.Add(untilTick(now, 2*every, id)), due: 1}
 	if t.next.Sub(now) > every {
-		t.next, t.odd = t.next.Add(-every), true
+		t.next = t.next.Add(-every)
+		t.odd = true
 	}
+
 	t.timer = time.NewTimer(t.next.Sub(now))
 	return t
 }
@@ -32,8 +34,10 @@ func (t *ticker) schedule(now time.Time, idle bool) {
 	if idle && !t.odd {
 		t.due = 2
 	}
+
 	steps := max(t.due, int(now.Sub(t.next)/t.every)+1)
-	t.next, t.odd = t.next.Add(time.Duration(steps)*t.every), t.odd != (steps%2 == 1)
+	t.next = t.next.Add(time.Duration(steps) * t.every)
+	t.odd = t.odd != (steps%2 == 1)
 	t.timer.Reset(t.next.Sub(now))
 }
 
@@ -45,8 +49,10 @@ func (t *ticker) deliver(r *Runner) {
 	for range t.due {
 		r.guard(r.ticked)
 	}
+
 	at := &r.core.at
-	t.schedule(time.Now(), at.lead != 0 && at.end == t.end && at.hw >= at.end)
+	idle := at.lead != 0 && at.end == t.end && at.hw >= at.end
+	t.schedule(time.Now(), idle)
 	t.end = at.end
 }
 

@@ -58,6 +58,7 @@ func (t *turn) giveBack() {
 	for t.r.pass() && passes < borrowedPasses {
 		passes++
 	}
+
 	t.borrowed = false
 	t.r.queues.giveBack(passes == borrowedPasses)
 	t.r.queues.signal()
@@ -69,6 +70,7 @@ func askPromptly[T any](ctx context.Context, r *Runner, fn func() T) (response T
 		return ask(ctx, r.queues, fn)
 	}
 	defer r.turn.giveBack()
+
 	r.guard(func() {
 		response = fn()
 		r.drain()
@@ -80,10 +82,11 @@ func askPromptly[T any](ctx context.Context, r *Runner, fn func() T) (response T
 func (t *turn) submit(s SubmitAppend) {
 	id, snapshot := s.ID, s.Append.Snapshot != nil
 	s.Append.Done = func(err error) {
-		if t.r.queues.appended(appendDone{id, err}, snapshot) {
+		if t.r.queues.appended(appendDone{id: id, err: err}, snapshot) {
 			t.work(err == nil)
 		}
 	}
+
 	if t.borrowed {
 		t.log.Enqueue(s.Append)
 	} else {

@@ -73,8 +73,11 @@ func (s *steady) full() bool {
 // message is of this term, and names the entry at index.
 func (s *steady) message(kind raftpb.MessageType, from, to, index uint64) *steadyMessage {
 	m := s.messageSlab.new()
-	m.kind, m.from, m.to, m.term, m.index = kind, from, to, s.term, index
-	m.Type, m.From, m.To, m.Term, m.Index = &m.kind, &m.from, &m.to, &m.term, &m.index
+	m.kind, m.Type = kind, &m.kind
+	m.from, m.From = from, &m.from
+	m.to, m.To = to, &m.to
+	m.term, m.Term = s.term, &m.term
+	m.index, m.Index = index, &m.index
 	return m
 }
 
@@ -85,8 +88,9 @@ func (s *steady) acknowledgement(from, index uint64) *raftpb.Message {
 // appendAfter is the leader's message with the entries that follow index, and the commit index.
 func (s *steady) appendAfter(to, index uint64, entries []*raftpb.Entry) *raftpb.Message {
 	m := s.message(raftpb.MsgApp, s.lead, to, index)
-	m.logTerm, m.commit = s.term, s.commit
-	m.LogTerm, m.Commit, m.Entries = &m.logTerm, &m.commit, entries
+	m.logTerm, m.LogTerm = s.term, &m.logTerm
+	m.commit, m.Commit = s.commit, &m.commit
+	m.Entries = entries
 	return &m.Message
 }
 
@@ -116,8 +120,10 @@ func (s *steady) broadcast(after uint64, entries []*raftpb.Entry) {
 // propose appends an entry on the leader. Its own copy counts once that is durable, as a follower's does.
 func (s *steady) propose(data []byte) {
 	e := s.entrySlab.new()
-	e.term, e.index = s.term, s.last()+1
-	e.Term, e.Index, e.Data = &e.term, &e.index, data
+	e.term, e.Term = s.term, &e.term
+	e.index, e.Index = s.last()+1, &e.index
+	e.Data = data
+
 	s.add(&e.Entry)
 	s.broadcast(e.index-1, slices.Clip(s.entries[len(s.entries)-1:]))
 	s.respond(s.acknowledgement(s.self, e.index))
@@ -143,13 +149,16 @@ func (s *steady) step(m *raftpb.Message) bool {
 		return false
 	case kind == raftpb.MsgHeartbeat:
 		response := s.message(raftpb.MsgHeartbeatResp, s.self, s.lead, 0)
-		response.Index, response.Context = nil, m.GetContext()
+		response.Index = nil
+		response.Context = m.GetContext()
 		s.messages = append(s.messages, &response.Message)
 	default:
 		s.add(m.GetEntries()...)
 		s.respond(s.acknowledgement(s.self, s.last()))
 	}
-	s.commit, s.ticks = max(s.commit, min(m.GetCommit(), s.last())), 0
+
+	s.commit = max(s.commit, min(m.GetCommit(), s.last()))
+	s.ticks = 0
 	return true
 }
 
@@ -172,7 +181,11 @@ func (s *steady) acknowledged(from, index uint64) bool {
 	if i < 0 || index > s.last() {
 		return false
 	}
-	s.voters[i].match, s.voters[i].heard = max(s.voters[i].match, index), true
+
+	s.voters[i].match = max(s.voters[i].match, index)
+	s.voters[i].heard = true
+
+	// An index is committed once a majority have at least that much.
 	before := s.commit
 	for _, candidate := range s.voters {
 		copies := 0
@@ -185,6 +198,7 @@ func (s *steady) acknowledged(from, index uint64) bool {
 			s.commit = max(s.commit, candidate.match)
 		}
 	}
+
 	if s.commit > before {
 		s.broadcast(s.last(), nil)
 	}
@@ -202,25 +216,36 @@ func (s *steady) hasOutput() bool {
 // ready is valid until the next call, but for its entries and the messages' contents.
 func (s *steady) ready(vote uint64, apply bool) raft.Ready {
 	rd := raft.Ready{Entries: slices.Clip(s.entries[s.given:])}
+
 	if s.commit > s.told {
 		v := &s.hardValues
 		*v = [...]uint64{s.term, vote, s.commit}
-		s.hard.Term, s.hard.Vote, s.hard.Commit, rd.HardState = &v[0], &v[1], &v[2], &s.hard
+		s.hard.Term, s.hard.Vote, s.hard.Commit = &v[0], &v[1], &v[2]
+		rd.HardState = &s.hard
 	}
+
 	if len(s.responses) > 0 {
 		m := s.message(raftpb.MsgStorageAppend, s.self, raft.LocalAppendThread, 0)
-		if m.Responses = s.responses; len(rd.Entries) > 0 {
+		m.Responses = s.responses
+		if len(rd.Entries) > 0 {
 			m.Responses = append(m.Responses, s.durable(s.last()))
 		}
 		s.messages = append(s.messages, &m.Message)
 	}
+
 	if to := s.appliable(); apply && to > s.applying {
 		m := s.message(raftpb.MsgStorageApply, s.self, raft.LocalApplyThread, 0)
-		m.Entries, s.applying = slices.Clip(s.st.entries[s.applying-s.st.trimmed:to-s.st.trimmed]), to
+		m.Entries = slices.Clip(s.st.entries[s.applying-s.st.trimmed : to-s.st.trimmed])
+		s.applying = to
 		s.messages = append(s.messages, &m.Message)
 	}
+
+	// The two lists of messages take turns, so that neither is allocated again.
 	clear(s.out)
-	s.out, s.messages, s.responses, s.given, s.told = s.messages, s.out[:0], nil, len(s.entries), s.commit
+	s.out, s.messages = s.messages, s.out[:0]
+	s.responses = nil
+	s.given = len(s.entries)
+	s.told = s.commit
 	rd.Messages = s.out
 	return rd
 }
