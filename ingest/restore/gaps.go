@@ -36,6 +36,9 @@ type Gap struct {
 	Shard uint32 `json:"shard,omitempty"`
 }
 
+// anyPartition is the Partition of a gap that may concern all of them.
+const anyPartition = -1
+
 // String describes the gap in one line.
 func (g Gap) String() string {
 	switch {
@@ -58,34 +61,43 @@ type extent struct {
 // findStranded looks for segments beyond the last one that a shard returns with. Each segment begins
 // where the one before it ends, so such a one proves that the bucket has lost one.
 func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later []partition.Uploaded, upTo uint64) error {
-	s.uploaded, s.stamps = map[partition.Key]extent{}, map[metadata.TopicID]int64{}
+	s.uploaded = map[partition.Key]extent{}
+	s.stamps = map[metadata.TopicID]int64{}
 	term := s.State.Status().Term
 	for _, u := range later {
 		for _, w := range u.Partitions {
 			s.stamps[w.Key.Topic] = max(s.stamps[w.Key.Topic], w.MaxTimestamp)
 		}
 	}
-	if named, _ := p.Cut.Snapshot(s.ID); named.Object.Number>>lifeBits > s.Stored>>lifeBits {
+
+	named, _ := p.Cut.Snapshot(s.ID)
+	if named.Object.Number>>lifeBits > s.Stored>>lifeBits {
 		s.broken = fmt.Sprintf("no snapshot of shard %d since its last restore or recovery can be read: it returns as it was before that", s.ID)
 	}
 	if s.Stored >= upTo {
 		return nil
 	}
+
 	stranded := s.segments.where(func(n format.Name) bool {
-		return n.Number > s.Stored && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || n.Number>>lifeBits == s.Stored>>lifeBits)
+		sameLife := n.Number>>lifeBits == s.Stored>>lifeBits
+		return n.Number > s.Stored && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || sameLife)
 	})
 	if len(stranded) == 0 {
 		if uploaded, err := p.uploadedLater(ctx, o, s); err != nil || !uploaded {
 			return err
 		}
 	}
+
 	s.broken = cmp.Or(s.broken, fmt.Sprintf("the segment of shard %d that begins at Raft index %d is missing or damaged", s.ID, s.Stored+1))
+
+	// The segments beyond the gap tell how far each partition had come.
+	stranded = slices.DeleteFunc(stranded, func(x segment) bool { return x.first > upTo })
 	var mu sync.Mutex
-	return eachSegment(ctx, o.Store, slices.DeleteFunc(stranded, func(x segment) bool { return x.first > upTo }), func(_ *segment, u *partition.Uploaded) {
+	return eachSegment(ctx, o.Store, stranded, func(_ *segment, u *partition.Uploaded) {
 		mu.Lock()
 		defer mu.Unlock()
 		for _, w := range u.Partitions {
-			s.uploaded[w.Key] = extent{w.Topic, max(s.uploaded[w.Key].end, w.LastOffset+1)}
+			s.uploaded[w.Key] = extent{topic: w.Topic, end: max(s.uploaded[w.Key].end, w.LastOffset+1)}
 		}
 	})
 }
@@ -103,6 +115,7 @@ func (p *moment) uploadedLater(ctx context.Context, o *Options, s *Shard) (bool,
 	if n := named.Object.Number; n <= s.State.Status().Index || n>>lifeBits != s.Stored>>lifeBits || recoveredSince(o, s, named.Object) {
 		return false, nil
 	}
+
 	m, err := archive.LoadManifest(ctx, o.Store, p.Cluster, named.Object)
 	if damaged(err) {
 		return false, nil
@@ -119,10 +132,10 @@ func (p *moment) knownEnds() map[partition.Key]extent {
 			last[h.Key] = h
 		}
 		for k, h := range last {
-			known[k] = extent{h.Topic, max(known[k].end, h.LogEnd)}
+			known[k] = extent{topic: h.Topic, end: max(known[k].end, h.LogEnd)}
 		}
 		for k, x := range s.uploaded {
-			known[k] = extent{x.topic, max(known[k].end, x.end)}
+			known[k] = extent{topic: x.topic, end: max(known[k].end, x.end)}
 		}
 	}
 	return known
@@ -130,7 +143,8 @@ func (p *moment) knownEnds() map[partition.Key]extent {
 
 // checkEnds holds the end of each partition that returns against what any snapshot or segment knows of it.
 func (p *moment) checkEnds(o *Options, known map[partition.Key]extent) {
-	shards, lost := map[metadata.ShardID]*Shard{}, map[partition.Key]partition.Lost{}
+	shards := map[metadata.ShardID]*Shard{}
+	lost := map[partition.Key]partition.Lost{}
 	for _, s := range p.Shards {
 		shards[metadata.ShardID(s.ID)] = s
 		for _, l := range s.Lost {
@@ -138,37 +152,51 @@ func (p *moment) checkEnds(o *Options, known map[partition.Key]extent) {
 				lost[l.Key] = l
 			}
 		}
-		if s.Lost = nil; s.broken != "" {
-			p.Gaps = append(p.Gaps, Gap{Partition: -1, Reason: s.broken, Shard: s.ID})
+
+		s.Lost = nil
+		if s.broken != "" {
+			p.Gaps = append(p.Gaps, Gap{Partition: anyPartition, Reason: s.broken, Shard: s.ID})
 		}
 	}
+
 	for _, t := range p.Topics {
 		for n, id := range t.Shards {
-			k, s := partition.Key{Topic: t.ID, Partition: int32(n)}, cmp.Or(shards[id], p.Shards[0])
+			k := partition.Key{Topic: t.ID, Partition: int32(n)}
+			s := cmp.Or(shards[id], p.Shards[0])
 			v, _ := s.State.View(k)
 			l, ok := lost[k]
 			if !ok {
 				l = partition.Lost{Key: k, Topic: t.Name, SinceUnixMilli: s.lastEntry, WrittenUnixMilli: s.lastEntry}
 			}
-			if l.From, l.To = v.LogEnd, max(l.To, known[k].end, v.LogEnd); l.To > l.From {
+
+			l.From = v.LogEnd
+			l.To = max(l.To, known[k].end, v.LogEnd)
+			if l.To > l.From {
 				s.Lost = append(s.Lost, l)
 			}
+
 			// A past moment ends where its snapshot does; only the latest has an end that nobody knows.
-			if open := o.To.IsZero() || s.ago > 0; known[k].end > v.LogEnd || s.broken != "" && (open || l.To > l.From) {
-				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: l.From, To: l.To, Reason: cmp.Or(s.broken, "they follow records that the bucket has lost")})
+			open := o.To.IsZero() || s.ago > 0
+			if known[k].end > v.LogEnd || s.broken != "" && (open || l.To > l.From) {
+				reason := cmp.Or(s.broken, "they follow records that the bucket has lost")
+				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: l.From, To: l.To, Reason: reason})
 			}
+
 			if was, ok := s.starts[k]; ok && was < v.LogStart && !o.To.IsZero() {
-				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: was, To: v.LogStart,
-					Reason: "they were deleted, and without the checkpoint's snapshot nothing tells whether before that time"})
+				const reason = "they were deleted, and without the checkpoint's snapshot nothing tells whether before that time"
+				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: was, To: v.LogStart, Reason: reason})
 			}
+
 			delete(known, k)
 		}
 	}
+
 	for k, x := range known { // made after the checkpoint, and only in segments beyond a gap
 		if p.latest(o) && !p.had[k.Topic] && !slices.ContainsFunc(p.deleted, func(t *metadata.Topic) bool { return t.ID == k.Topic }) {
 			p.Gaps = append(p.Gaps, Gap{Topic: x.topic, Partition: k.Partition, To: x.end, Reason: "they follow a segment that is missing or damaged"})
 		}
 	}
+
 	p.sortGaps()
 }
 
@@ -181,22 +209,32 @@ func (p *Plan) sortGaps() {
 // checkObjects finds the gaps within partitions: it holds all that the shards refer to against the
 // bucket. It reads directories, and records only beside a gap.
 func (p *Plan) checkObjects(ctx context.Context, o *Options) error {
-	c := checker{missing: map[string]bool{}, damaged: map[uint32]bool{}, states: map[uint32]*partition.Set{}, lenders: map[uint32]*format.Manifest{}}
+	c := checker{
+		missing: map[string]bool{},
+		damaged: map[uint32]bool{},
+		states:  map[uint32]*partition.Set{},
+		lenders: map[uint32]*format.Manifest{},
+	}
 	err := p.eachShard(ctx, func(ctx context.Context, s *Shard) error {
 		keys, runLost, err := tiering.Missing(ctx, o.Store, p.Cluster, s.State.Manifest(), s.segments.sizes)
+
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, key := range keys {
 			c.missing[key] = true
 		}
-		c.damaged[s.ID], c.states[s.ID], c.lenders[s.ID] = runLost || len(keys) > 0, s.State, s.State.Manifest()
+		c.damaged[s.ID] = runLost || len(keys) > 0
+		c.states[s.ID] = s.State
+		c.lenders[s.ID] = s.State.Manifest()
 		return err
 	})
 	if err != nil {
 		return err
 	}
+
 	c.reader = index.NewReader(o.Store, index.Options{Cluster: p.Cluster})
 	defer c.reader.Close()
+
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(lookups)
 	for _, t := range p.Topics {
@@ -208,6 +246,7 @@ func (p *Plan) checkObjects(ctx context.Context, o *Options) error {
 			}
 		}
 	}
+
 	err = g.Wait()
 	p.Gaps = append(p.Gaps, c.gaps...)
 	p.sortGaps()
@@ -236,11 +275,14 @@ func (c *checker) partition(ctx context.Context, v *partition.View) error {
 			gaps = append(gaps, Gap{Topic: v.Topic, Partition: v.Key.Partition, From: from, To: to, Reason: reason})
 		}
 	}
+
 	from := v.LogStart
-	for _, l := range append(slices.Clip(v.Loans), format.Loan{Shard: v.Manifest.Shard, Ref: v.Ref, End: v.TieredEnd}) {
+	own := format.Loan{Shard: v.Manifest.Shard, Ref: v.Ref, End: v.TieredEnd}
+	for _, l := range append(slices.Clip(v.Loans), own) {
 		if l.End <= from {
 			continue
 		}
+
 		var has partition.Bounds
 		if set := c.states[l.Shard]; set != nil {
 			has = set.Bounds([]format.PartitionRef{l.Ref}, nil)[0]
@@ -252,9 +294,11 @@ func (c *checker) partition(ctx context.Context, v *partition.View) error {
 				return err
 			}
 		}
+
 		add(to, l.End, fmt.Sprintf("shard %d lent them, and no longer has them", l.Shard))
 		from = l.End
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.gaps = append(c.gaps, gaps...)
@@ -265,14 +309,23 @@ func (c *checker) partition(ctx context.Context, v *partition.View) error {
 func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from, to int64, reason string)) error {
 	var last *index.Extent // the last one that is there
 	var failed error
-	from, reason, found := p.LogStart, "", false
+	from := p.LogStart
+	reason := ""
+	found := false
+
 	closeGap := func(to int64) {
 		if last != nil { // the directory does not tell where an extent ends
-			failed = cmp.Or(failed, c.reader.EachBatch(ctx, last, func(b batch.Batch) bool { from = max(from, b.LastOffset()+1); return true }))
+			err := c.reader.EachBatch(ctx, last, func(b batch.Batch) bool {
+				from = max(from, b.LastOffset()+1)
+				return true
+			})
+			failed = cmp.Or(failed, err)
 		}
 		add(from, to, reason)
-		reason, found = "", found || from < to
+		reason = ""
+		found = found || from < to
 	}
+
 	const directoryLost = "an object that lists them is missing or damaged"
 	err := c.reader.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
 		switch {
@@ -280,27 +333,35 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 			reason = cmp.Or(reason, directoryLost)
 		case c.missing[x.Key()]:
 			if reason == "" {
-				last, from, reason = nil, max(x.FirstOffset, p.LogStart), x.Key()+" is missing or damaged"
+				last = nil
+				from = max(x.FirstOffset, p.LogStart)
+				reason = x.Key() + " is missing or damaged"
 			}
 		default:
 			if reason != "" {
 				closeGap(x.FirstOffset)
 			}
-			last, from = x, max(x.FirstOffset, p.LogStart)
+			last = x
+			from = max(x.FirstOffset, p.LogStart)
 		}
 		return failed == nil
 	})
+
 	if unreadable(err) {
-		reason, err = cmp.Or(reason, directoryLost), nil
+		reason = cmp.Or(reason, directoryLost)
+		err = nil
 	}
 	if reason != "" {
 		closeGap(p.TieredEnd)
 	}
-	if err = cmp.Or(err, failed); err != nil || found {
+	err = cmp.Or(err, failed)
+	if err != nil || found {
 		return err
 	}
+
 	// Extents do not tell of a segment that was lost before its run was made.
-	if err = c.reader.Listed(ctx, p); unreadable(err) {
+	err = c.reader.Listed(ctx, p)
+	if unreadable(err) {
 		add(p.LogStart, p.TieredEnd, fmt.Sprintf("some of them cannot be read: %v", err))
 	} else if index.Retriable(err) || ctx.Err() != nil {
 		return err

@@ -51,6 +51,7 @@ func (p *moment) open(ctx context.Context, o *Options) (err error) {
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
+
 	p.Cluster, p.unmarked, err = marker.Cluster(ctx, o.Store)
 	if errors.Is(err, object.ErrNotFound) {
 		return fmt.Errorf("%s has no %s and no objects of a cluster: is store.url right? %w", o.Store, format.MarkerKey, ErrNothing)
@@ -61,9 +62,12 @@ func (p *moment) open(ctx context.Context, o *Options) (err error) {
 	if p.unmarked {
 		o.Say("%s is missing or damaged; the bucket's other objects belong to cluster %s", format.MarkerKey, p.Cluster)
 	}
+
 	err = p.choose(ctx, o)
 	if errors.Is(err, ErrNothing) && p.readOnly && o.To.IsZero() { // the first release wrote no checkpoints
-		p.Cut, p.newest, err = &format.Cut{Cluster: p.Cluster}, &format.Cut{}, nil
+		p.Cut = &format.Cut{Cluster: p.Cluster}
+		p.newest = &format.Cut{}
+		err = nil
 	}
 	return err
 }
@@ -76,7 +80,10 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 	if len(p.history.Cuts) == 0 {
 		return fmt.Errorf("%s belongs to cluster %s, which has not written yet what a restore needs: %w", o.Store, p.Cluster, ErrNothing)
 	}
+
 	p.next = p.history.Cuts[0].Number + 1
+
+	// read tells whether a checkpoint can be read. One that is damaged is reported once, and passed over.
 	unreadable := map[uint64]error{}
 	read := func(number uint64, into **format.Cut) (bool, error) {
 		if unreadable[number] != nil {
@@ -85,28 +92,35 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 		c, err := archive.ReadCut(ctx, o.Store, p.Cluster, number)
 		if damaged(err) {
 			o.Say("checkpoint %d cannot be read, the one before it is taken: %v", number, err)
-			unreadable[number], err = err, nil
+			unreadable[number] = err
+			err = nil
 		} else if err == nil {
 			*into = c
 		}
 		return c != nil, err
 	}
+
 	at, err := p.history.Find(ctx, func(n uint64) (bool, error) { return read(n, &p.newest) })
 	if err != nil || at < 0 {
 		return cmp.Or(err, unreadable[p.next-1])
 	}
-	if p.Cut = p.newest; p.fixed != 0 || !o.To.IsZero() {
+	p.Cut = p.newest
+
+	// The checkpoint of a past moment is the newest one that is not later.
+	if p.fixed != 0 || !o.To.IsZero() {
 		oldest := p.newest.UnixMilli
 		at, err = p.history.Find(ctx, func(n uint64) (bool, error) {
 			if p.fixed != 0 && n != p.fixed {
 				return false, nil
 			}
+
 			head, err := p.history.Head(ctx, n)
 			if head == nil {
 				unreadable[n] = archive.ErrNoCut
 				return false, err
 			}
-			if oldest = head.UnixMilli; p.fixed == 0 && head.UnixMilli > o.To.UnixMilli() {
+			oldest = head.UnixMilli
+			if p.fixed == 0 && head.UnixMilli > o.To.UnixMilli() {
 				return false, nil
 			}
 			return read(n, &p.Cut)
@@ -114,10 +128,13 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 		if err != nil || at < 0 {
 			return cmp.Or(err, p.beforeOldest(oldest))
 		}
+
 		if at > 0 && p.fixed == 0 && unreadable[p.history.Cuts[at-1].Number] != nil {
-			p.Gaps = append(p.Gaps, Gap{Partition: -1, Reason: fmt.Sprintf("checkpoint %d cannot be read: what was written after %s is left out", p.history.Cuts[at-1].Number, rfc3339(p.Cut.UnixMilli))})
+			reason := fmt.Sprintf("checkpoint %d cannot be read: what was written after %s is left out", p.history.Cuts[at-1].Number, rfc3339(p.Cut.UnixMilli))
+			p.Gaps = append(p.Gaps, Gap{Partition: anyPartition, Reason: reason})
 		}
 	}
+
 	p.older = slices.Clone(p.history.Cuts[at+1:])
 	return nil
 }
@@ -140,6 +157,7 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
+
 	if p.Cut.Number == 0 {
 		p.Cut = withSnapshots(p.Cut, newer)
 	}
@@ -147,16 +165,19 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
+
 	o.Say("cluster %s as of %s: reading %d shards", p.Cluster, rfc3339(p.Cut.UnixMilli), len(ids))
 	if err := p.load(ctx, o, ids, newer); err != nil {
 		return err
 	}
+
 	p.had = map[metadata.TopicID]bool{}
 	for _, s := range p.Shards {
 		for id := range s.Revisions {
 			p.had[id] = p.Cut.Number != 0
 		}
 	}
+
 	// All shards go on together: compaction and moves keep the newest snapshots consistent, and no mixture.
 	if p.latest(o) && slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.outdated }) {
 		o.Say("the checkpoint lacks objects, or is from before a recovery: the shards' newest snapshots are taken")
@@ -166,9 +187,11 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 			return err
 		}
 	}
+
 	if err := p.dropLater(o); err != nil {
 		return err
 	}
+
 	known := p.knownEnds()
 	partition.Reunite(p.states())
 	if err := p.arrange(ctx, o); err != nil {
@@ -187,11 +210,14 @@ func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]for
 			names = append(names, s.Object)
 		}
 	}
+
 	slices.SortFunc(names, func(a, b format.Name) int { return cmp.Compare(b.Number, a.Number) })
+
 	newer := map[uint32]format.Name{}
 	p.snapshots = map[uint32][]format.Name{}
 	for _, n := range names {
-		if named, _ := p.newest.Snapshot(n.Shard); n.Number > named.Object.Number {
+		named, _ := p.newest.Snapshot(n.Shard)
+		if n.Number > named.Object.Number {
 			if ofRestore(n) {
 				continue
 			}
@@ -209,10 +235,14 @@ func ofRestore(n format.Name) bool { return n.Number%(1<<lifeBits) == 0 }
 // withSnapshots is a copy of a checkpoint that names other snapshots for some shards.
 func withSnapshots(c *format.Cut, others map[uint32]format.Name) *format.Cut {
 	next := *c
-	next.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s format.CutSnapshot) bool { _, ok := others[s.Object.Shard]; return ok })
+	next.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s format.CutSnapshot) bool {
+		_, replaced := others[s.Object.Shard]
+		return replaced
+	})
 	for _, n := range others {
 		next.Snapshots = append(next.Snapshots, format.CutSnapshot{Object: n, Term: n.Term})
 	}
+
 	slices.SortFunc(next.Snapshots, func(a, b format.CutSnapshot) int { return cmp.Compare(a.Object.Shard, b.Object.Shard) })
 	return &next
 }
@@ -224,14 +254,20 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 	if err != nil {
 		return nil, err
 	}
+
 	if p.Cut.Number == 0 {
 		if len(newer) == 0 {
 			return nil, fmt.Errorf("%s has no snapshot of a shard yet: brokers write the first some minutes after they began", o.Store)
 		}
-		if i := slices.IndexFunc(ids, func(id uint32) bool { _, ok := newer[id]; return !ok }); i >= 0 {
+		lacksSnapshot := func(id uint32) bool {
+			_, ok := newer[id]
+			return !ok
+		}
+		if i := slices.IndexFunc(ids, lacksSnapshot); i >= 0 {
 			return nil, fmt.Errorf("%s has records of shard %d, but no snapshot yet: try again in a minute", o.Store, ids[i])
 		}
 	}
+
 	for _, c := range []*format.Cut{p.Cut, p.newest} {
 		rows, err := metadata.CutShards(cutRows(c))
 		if err != nil {
@@ -244,9 +280,12 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 			ids = append(ids, s.Object.Shard)
 		}
 	}
-	if ids = slices.AppendSeq(ids, maps.Keys(newer)); len(ids) == 0 {
+
+	ids = slices.AppendSeq(ids, maps.Keys(newer))
+	if len(ids) == 0 {
 		return nil, fmt.Errorf("cluster %s had no shards yet: %w", p.Cluster, ErrNothing)
 	}
+
 	slices.Sort(ids)
 	return slices.Compact(ids), nil
 }
@@ -267,9 +306,11 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 	for i, id := range ids {
 		p.Shards[i] = &Shard{ID: id}
 	}
+
 	if err := p.loadSnapshots(ctx, o, newer); err != nil {
 		return err
 	}
+
 	recorded := map[metadata.ShardID]uint64{}
 	if !p.readOnly { // a shard that was rebuilt lately is in terms that no snapshot knows of
 		var err error
@@ -277,6 +318,7 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 			return err
 		}
 	}
+
 	reach := p.reach(o)
 	return p.eachShard(ctx, func(ctx context.Context, s *Shard) error {
 		next, ok := newer[s.ID]
@@ -289,8 +331,10 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 				return err
 			}
 		}
+
 		rebuilt := ok && p.latest(o) && shard.LaterIncarnation(next.Term, s.State.Status().Term)
-		err := p.revive(ctx, o, s, reach[s.ID], next, func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(s.ID)]) + Above })
+		newTerm := func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(s.ID)]) + Above }
+		err := p.revive(ctx, o, s, reach[s.ID], next, newTerm)
 		s.outdated = rebuilt || tiered > 0 && (tiered > s.Stored || s.ago > 0)
 		return err
 	})
@@ -319,12 +363,15 @@ func (p *moment) loadSnapshots(ctx context.Context, o *Options, newer map[uint32
 		if err != nil {
 			return err
 		}
+
 		again = false
 		for _, old := range p.Shards {
 			for _, s := range p.Shards {
-				if old.State != nil && s.State != nil && s.ago < old.ago && old.ago <= len(p.older) && entangled(old, s) {
+				if old.State != nil && s.State != nil && s.ago < old.ago && old.ago <= len(p.older) && dependsOnNewer(old, s) {
 					o.Say("shard %d: an older snapshot is taken, to match that of shard %d", s.ID, old.ID)
-					s.State, s.ago, again = nil, old.ago, true
+					s.State = nil
+					s.ago = old.ago
+					again = true
 				}
 			}
 		}
@@ -332,8 +379,8 @@ func (p *moment) loadSnapshots(ctx context.Context, o *Options, newer map[uint32
 	return nil
 }
 
-// entangled tells whether a shard's snapshot relies on more than the older one of another shard has.
-func entangled(old, s *Shard) bool {
+// dependsOnNewer tells whether a shard's snapshot relies on more than the older one of another shard has.
+func dependsOnNewer(old, s *Shard) bool {
 	return partition.StoredOf(old.State).MissesMoveFrom(partition.StoredOf(s.State)) || borrowsCompacted(s, old)
 }
 
@@ -358,6 +405,7 @@ func (p *Plan) snapshotFrom(ctx context.Context, o *Options, id uint32, ago int)
 		if err != nil {
 			return nil, 0, err
 		}
+
 		named, ok := cut.Snapshot(id)
 		if !ok {
 			return partition.NewSet(partition.Options{Shard: id}), ago, nil
@@ -365,12 +413,15 @@ func (p *Plan) snapshotFrom(ctx context.Context, o *Options, id uint32, ago int)
 		if named.Object == tried {
 			continue
 		}
+
 		set, err := archive.Load(ctx, o.Store, p.Cluster, named.Object)
 		if !damaged(err) {
 			return set, ago, err
 		}
+
 		o.Say("shard %d: its snapshot cannot be read, one before it is taken, without the offsets that groups have committed since: %v", id, err)
-		tried, failed = named.Object, cmp.Or(failed, err)
+		tried = named.Object
+		failed = cmp.Or(failed, err)
 	}
 	return nil, 0, fmt.Errorf("shard %d has no snapshot that can be read: %w", id, failed)
 }
@@ -390,11 +441,13 @@ func (p *moment) reach(o *Options) map[uint32]uint64 {
 	for _, s := range p.Shards {
 		stored := partition.StoredOf(s.State)
 		own := stored.LastUnsealed()
-		if named, _ := p.Cut.Snapshot(s.ID); o.To.IsZero() {
+		named, _ := p.Cut.Snapshot(s.ID)
+		if o.To.IsZero() {
 			own = all
 		} else if s.ago > 0 {
 			own = named.Object.Number
 		}
+
 		reach[s.ID] = max(reach[s.ID], own)
 		for _, h := range stored.Held() {
 			for _, l := range h.Loans {
@@ -412,11 +465,13 @@ func (p *moment) dropLater(o *Options) error {
 	if o.To.IsZero() {
 		return nil
 	}
+
 	topics, err := metadata.CutTopics(cutRows(p.Cut))
 	byID := map[metadata.TopicID]*metadata.Topic{}
 	for _, t := range topics {
 		byID[t.ID] = t
 	}
+
 	for _, s := range p.Shards {
 		// A partition may have left a shard of which only an older snapshot is there.
 		later := func(k partition.Key) bool {
@@ -442,11 +497,13 @@ func (p *moment) lends(s *Shard, k partition.Key) bool {
 // index. next is its newest snapshot if no checkpoint names that. The new term is what begin makes
 // of the highest one that the bucket knows.
 func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, next format.Name, begin func(known uint64) uint64) (err error) {
-	set, now := s.State, s.State.Status()
+	set := s.State
+	now := s.State.Status()
 	s.describe()
 	if s.segments, err = listSegments(ctx, o.Store, p.Cluster, s.ID); err != nil {
 		return err
 	}
+
 	later, err := s.segments.follow(ctx, set.Manifest(), now.Term, upTo)
 	if !o.To.IsZero() {
 		later = p.beforeRecovery(s, later)
@@ -457,29 +514,43 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	if err != nil {
 		return err
 	}
+
 	if err := damageIn(later); err != nil {
 		o.Say("shard %d: not all of its records will be readable: %v", s.ID, err)
 	}
-	s.Later, s.Stored = len(later), storedWith(set, later)
+
+	s.Later = len(later)
+	s.Stored = storedWith(set, later)
 	s.active = len(later) > 0 || partition.StoredOf(set).LastUnsealed() > 0
 	if err := p.findStranded(ctx, o, s, later, upTo); err != nil {
 		return err
 	}
-	named, _ := p.newest.Snapshot(s.ID) // of a later life, where an older checkpoint is chosen
+
+	// The new life begins above every index and term that the bucket knows. The newest checkpoint is
+	// of a later life where an older one was chosen.
+	named, _ := p.newest.Snapshot(s.ID)
 	s.Known = max(now.Index, s.Stored, named.Object.Number)
-	index, term := max(s.Known, next.Number), max(now.Term, named.Object.Term, named.Term, next.Term)
+	index := max(s.Known, next.Number)
+	term := max(now.Term, named.Object.Term, named.Term, next.Term)
 	for n := range s.segments.sizes {
-		index, term = max(index, n.Number), max(term, n.Term)
+		index = max(index, n.Number)
+		term = max(term, n.Term)
 	}
-	s.at = partition.Beginning{Index: (index>>lifeBits + 1) << lifeBits, Term: begin(term), Past: !o.To.IsZero() && s.ago == 0}
+	s.at = partition.Beginning{
+		Index: (index>>lifeBits + 1) << lifeBits,
+		Term:  begin(term),
+		Past:  !o.To.IsZero() && s.ago == 0,
+	}
 	if p.rebuilt { // so that its first snapshot is not taken for a restore's
 		s.at.Index++
 	}
+
 	if p.readOnly {
 		s.segments = nil
 	} else if s.at.ProducerIDs, err = p.producerIDsToSkip(ctx, o, s); err != nil {
 		return err
 	}
+
 	if s.Lost, err = set.Revive(later, s.at); err != nil {
 		return fmt.Errorf("shard %d: %w", s.ID, err)
 	}
@@ -495,6 +566,7 @@ func (p *moment) beforeRecovery(s *Shard, later []partition.Uploaded) []partitio
 		v, ok := s.State.View(w.Key)
 		return ok && slices.ContainsFunc(w.Epochs, func(e format.EpochStart) bool { return e.FirstOffset < v.LogEnd && e.Epoch > v.Epoch })
 	}
+
 	for i, u := range later {
 		name, _ := format.ParseName(u.Row.Key)
 		if shard.LaterIncarnation(name.Term, named.Object.Term) && (s.ago > 0 || slices.ContainsFunc(u.Partitions, replaced)) {
@@ -507,14 +579,19 @@ func (p *moment) beforeRecovery(s *Shard, later []partition.Uploaded) []partitio
 // describe notes what a revival makes the state forget.
 func (s *Shard) describe() {
 	stored := partition.StoredOf(s.State)
-	s.Revisions, s.compacted, s.lastEntry = map[metadata.TopicID]int64{}, s.State.Compacted(), stored.LastEntryUnixMilli()
+	s.Revisions = map[metadata.TopicID]int64{}
+	s.compacted = s.State.Compacted()
+	s.lastEntry = stored.LastEntryUnixMilli()
 	for _, t := range s.State.Topics() {
 		s.Revisions[t.ID] = t.Revision
 	}
-	s.index, s.borrows = s.State.Status().Index, map[partition.Key][]uint32{}
+
+	s.index = s.State.Status().Index
+	s.borrows = map[partition.Key][]uint32{}
 	stored.EachUnsealedEnd(func(k partition.Key, t format.SharedTransaction) {
 		s.unsealed = append(s.unsealed, end{SharedTransaction: t, shard: s, key: k, index: s.index})
 	})
+
 	s.starts = map[partition.Key]int64{}
 	for _, h := range stored.Held() {
 		if s.ago > 0 && !h.Departed {
@@ -530,8 +607,10 @@ func (s *Shard) describe() {
 // snapshot that can be read tells how many were given out. Each life raises its term by at least as
 // much as it skips ids, so the terms account for the lives after that one.
 func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard) (int64, error) {
-	own, now := partition.StoredOf(s.State).ProducerIDs(), s.State.Status()
+	own := partition.StoredOf(s.State).ProducerIDs()
+	now := s.State.Status()
 	since := func(term uint64) int64 { return max(Above, int64(s.at.Term)-int64(term)) }
+
 	for _, name := range p.snapshots[s.ID] {
 		if name.Number <= now.Index {
 			break

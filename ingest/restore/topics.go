@@ -12,8 +12,8 @@ import (
 	"thermocline/metadata"
 )
 
-// deletionsLook bounds the older checkpoints that are asked whether a topic is newer than the chosen one.
-const deletionsLook = 32
+// deletionSearchDepth bounds the older checkpoints that are asked whether a topic is newer than the chosen one.
+const deletionSearchDepth = 32
 
 // arrange brings the checkpoint's topics together with what the shards have.
 //
@@ -24,15 +24,20 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
+
 	byID := map[metadata.TopicID]*metadata.Topic{}
 	placed := map[metadata.TopicID]int{} // how many partitions have their shard from the rows
 	for _, t := range topics {
-		byID[t.ID], placed[t.ID] = t, len(t.Shards)
+		byID[t.ID] = t
+		placed[t.ID] = len(t.Shards)
 	}
+
 	if err := p.noteDeletions(ctx, o, byID); err != nil {
 		return err
 	}
-	changed, gone := map[metadata.TopicID]*metadata.Topic{}, map[metadata.TopicID]*metadata.Topic{}
+
+	changed := map[metadata.TopicID]*metadata.Topic{}
+	gone := map[metadata.TopicID]*metadata.Topic{}
 	for _, s := range p.Shards {
 		for _, b := range s.State.Partitions(0, s.State.Status().Partitions, nil) {
 			t := byID[b.Key.Topic]
@@ -47,8 +52,10 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 				continue
 			case t == nil:
 				t = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, Config: b.Config, Created: time.UnixMilli(p.Cut.UnixMilli), ReplicationFactor: -1}
-				byID[t.ID], topics = t, append(topics, t)
+				byID[t.ID] = t
+				topics = append(topics, t)
 			}
+
 			for n := len(t.Shards); n <= int(b.Key.Partition); n++ { // one without records may be anywhere
 				t.Shards = append(t.Shards, metadata.ShardID(p.Shards[n%len(p.Shards)].ID))
 			}
@@ -56,6 +63,7 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 			changed[t.ID] = t
 		}
 	}
+
 	p.deleted = byName(gone)
 	for _, t := range p.deleted {
 		o.Say("topic %s (id %s) was deleted before the checkpoint, and does not return", t.Name, t.ID)
@@ -64,6 +72,7 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 		delete(changed, t.ID)
 		p.deleted = append(p.deleted, t)
 	}
+
 	p.found = byName(changed)
 	for _, t := range p.found {
 		if _, ok := placed[t.ID]; !ok {
@@ -79,7 +88,8 @@ func (p *moment) noteDeletions(ctx context.Context, o *Options, rows map[metadat
 	unknown := func(s *Shard) bool {
 		return slices.ContainsFunc(s.State.Topics(), func(t partition.Topic) bool { return rows[t.ID] == nil && !p.had[t.ID] })
 	}
-	for ago := 0; ago <= min(len(p.older), deletionsLook) && slices.ContainsFunc(p.Shards, unknown); ago++ {
+
+	for ago := 0; ago <= min(len(p.older), deletionSearchDepth) && slices.ContainsFunc(p.Shards, unknown); ago++ {
 		cut, err := p.cutAgo(ctx, o, ago)
 		if damaged(err) {
 			continue
@@ -87,6 +97,7 @@ func (p *moment) noteDeletions(ctx context.Context, o *Options, rows map[metadat
 		if err != nil {
 			return err
 		}
+
 		living, err := metadata.CutTopics(cutRows(cut))
 		if err != nil {
 			return err
@@ -95,6 +106,7 @@ func (p *moment) noteDeletions(ctx context.Context, o *Options, rows map[metadat
 		if err != nil {
 			return err
 		}
+
 		for _, t := range slices.Concat(living, deleted) {
 			p.had[t.ID] = true
 		}
@@ -112,9 +124,11 @@ func (p *moment) keepLastOfEachName(o *Options, topics []*metadata.Topic, placed
 			last[t.Name] = t
 			continue
 		}
+
 		later, proven := p.cameAfter(t.ID, other.ID)
 		if _, own := placed[other.ID]; own && p.fixed != 0 { // that checkpoint's topic is what is wanted
-			later, proven = false, true
+			later = false
+			proven = true
 		}
 		if !proven { // records' timestamps are their producers', and only a hint
 			since := p.stamped(other.ID)
@@ -123,16 +137,19 @@ func (p *moment) keepLastOfEachName(o *Options, topics []*metadata.Topic, placed
 			}
 			later = p.stamped(t.ID) >= since
 		}
+
 		if later {
-			last[t.Name], t = t, other
+			last[t.Name] = t
+			t = other
 		}
 		replaced = append(replaced, t)
 		o.Say("topic %s was deleted and made again: the one with id %s does not return", t.Name, t.ID)
 		if !proven && p.hasRecords(t.ID) {
-			p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: -1, Reason: fmt.Sprintf(
-				"the bucket does not tell which of two topics of this name is the later one: the records of that with id %s are left out", t.ID)})
+			reason := fmt.Sprintf("the bucket does not tell which of two topics of this name is the later one: the records of that with id %s are left out", t.ID)
+			p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: anyPartition, Reason: reason})
 		}
 	}
+
 	p.Topics = slices.SortedFunc(maps.Values(last), func(a, b *metadata.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return replaced
 }
