@@ -198,16 +198,18 @@ func (c *copier) copyRow(row parquet.Row) error {
 			continue
 		}
 		c.pending[at] = append(c.pending[at], v.Level(v.RepetitionLevel(), v.DefinitionLevel(), at))
-		c.size += 4
+		c.size += valueOverhead
 		if v.Kind() == parquet.ByteArray {
 			c.size += len(v.ByteArray())
 		}
 	}
+
 	for _, at := range c.missing {
 		if at != c.tombstoneLeaf {
 			c.pending[at] = append(c.pending[at], parquet.Value{}.Level(0, 0, at))
 		}
 	}
+
 	if c.tombstoneLeaf >= 0 {
 		c.nullsLeft = 1
 		c.field(&c.recordNodes[tombstoneColumn], 0, nil, []columns.Value{r.tombstone}, 0, 0)

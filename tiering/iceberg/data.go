@@ -116,9 +116,10 @@ func (w *Writer) Write(rows []Row) error {
 	type key struct{ timestamp, row int64 }
 	order := make([]key, len(rows))
 	for i := range rows {
-		order[i] = key{rows[i].Timestamp, int64(i)}
+		order[i] = key{timestamp: rows[i].Timestamp, row: int64(i)}
 	}
 	slices.SortFunc(order, func(a, b key) int { return cmp.Or(cmp.Compare(a.timestamp, b.timestamp), cmp.Compare(a.row, b.row)) })
+
 	for _, k := range order {
 		if err := w.write(&rows[k.row]); err != nil {
 			return err
@@ -216,12 +217,19 @@ func (w *Writer) typed(bound *binding, fields []columns.Value) bool {
 }
 
 func headers(all []batch.Header) columns.Value {
-	items := make([]columns.Value, 4*len(all))
+	// One allocation holds the headers, and behind them the key, value and key_bytes of each.
+	const fieldsEach = 3
+	items := make([]columns.Value, (1+fieldsEach)*len(all))
+
 	for i, h := range all {
-		fields := items[len(all)+3*i:][:3]
-		fields[0], fields[1] = columns.Value{Set: true, Bytes: h.Key}, columns.OfBytes(h.Value)
+		fields := items[len(all)+fieldsEach*i:][:fieldsEach]
+		key, value, keyBytes := &fields[0], &fields[1], &fields[2]
+
+		*key = columns.Value{Set: true, Bytes: h.Key}
+		*value = columns.OfBytes(h.Value)
 		if !utf8.Valid(h.Key) {
-			fields[0].Bytes, fields[2] = bytes.ToValidUTF8(h.Key, []byte("\uFFFD")), columns.OfBytes(h.Key)
+			key.Bytes = bytes.ToValidUTF8(h.Key, []byte("\uFFFD"))
+			*keyBytes = columns.OfBytes(h.Key)
 		}
 		items[i] = columns.OfItems(fields)
 	}
@@ -249,20 +257,30 @@ func (w *Writer) added(partition int32, offset int64, timestamp columns.Value) e
 	if !known {
 		offsets = emptyRange
 	}
-	f.Offsets[partition], f.Rows, g.rows = offsets.with(offset), f.Rows+1, g.rows+1
+
+	f.Offsets[partition] = offsets.with(offset)
+	f.Rows++
+	g.rows++
 	if timestamp.Set {
-		f.Times, g.times = f.Times.with(timestamp.Int), g.times.with(timestamp.Int)
+		f.Times = f.Times.with(timestamp.Int)
+		g.times = g.times.with(timestamp.Int)
 	} else {
 		f.Untimed++
 	}
-	full := g.bytes >= groupBytes || g.rows >= groupRows && float64(g.times[1])-float64(g.times[0]) >= float64(groupTime.Microseconds())
+
+	span := float64(g.times[upper]) - float64(g.times[lower])
+	full := g.bytes >= groupBytes || g.rows >= groupRows && span >= float64(groupTime.Microseconds())
 	if !full && w.size < pendingBytes {
 		return nil
 	}
+
 	if err := w.flush(); err != nil || !full {
 		return err
 	}
-	g.rows, g.bytes, g.times = 0, 0, emptyRange
+
+	g.rows = 0
+	g.bytes = 0
+	g.times = emptyRange
 	return w.out.Flush()
 }
 
@@ -275,13 +293,17 @@ func (w *Writer) flush() error {
 		if _, err := column.WriteRowValues(w.pending[i]); err != nil {
 			return err
 		}
+
 		clear(w.pending[i])
-		if w.pending[i] = w.pending[i][:0]; w.size > 2*pendingBytes {
+		w.pending[i] = w.pending[i][:0]
+		if w.size > 2*pendingBytes {
 			w.pending[i] = nil // Otherwise each column would keep the memory of its largest row.
 		}
 	}
+
 	size := w.size
-	w.group.bytes, w.size = w.group.bytes+size, 0
+	w.group.bytes += size
+	w.size = 0
 	return w.progress(size)
 }
 

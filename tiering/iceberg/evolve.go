@@ -187,7 +187,9 @@ func (e *evolution) fields(l *level, want []columns.Field) ([]columns.Field, []b
 		func(f columns.Field) []int { return known.byFirstName[identity(f)] },
 		func(f columns.Field) []int { return known.byName[identity(f)] },
 		func(f columns.Field) []int { return e.withoutOrigin(l, f.Name) },
-		func(f columns.Field) []int { return known.byNumber[fieldNumber{boundedName(f.Message), f.Number}] },
+		func(f columns.Field) []int {
+			return known.byNumber[fieldNumber{message: boundedName(f.Message), number: f.Number}]
+		},
 		func(f columns.Field) (positions []int) {
 			for _, alias := range f.Aliases {
 				positions = slices.Concat(positions, known.byName[boundedName(alias)], e.withoutOrigin(l, alias))
@@ -232,7 +234,7 @@ type originIndex struct {
 }
 
 func (e *evolution) index(l *level) originIndex {
-	x := originIndex{map[string][]int{}, map[string][]int{}, map[fieldNumber][]int{}}
+	x := originIndex{byFirstName: map[string][]int{}, byName: map[string][]int{}, byNumber: map[fieldNumber][]int{}}
 	for at, column := range l.columns {
 		o := e.origins[column.ID]
 		for i, name := range o.Names {
@@ -243,7 +245,7 @@ func (e *evolution) index(l *level) originIndex {
 		}
 		for message, n := range o.Numbers {
 			if n.Number != 0 {
-				key := fieldNumber{message, n.Number}
+				key := fieldNumber{message: message, number: n.Number}
 				x.byNumber[key] = append(x.byNumber[key], at)
 			}
 		}

@@ -155,8 +155,12 @@ func (t *Table) EncodeManifestWithDeleted(files, deleted []File) (data []byte, m
 		return nil, m, err
 	}
 	data, err = container(entries, len(files)+len(deleted), files, map[string]string{
-		"avro.schema": manifestSchema, "schema": string(schema), "schema-id": fmt.Sprint(t.Schema().ID),
-		"partition-spec": "[]", "partition-spec-id": "0", "content": "data",
+		"avro.schema":       manifestSchema,
+		"schema":            string(schema),
+		"schema-id":         fmt.Sprint(t.Schema().ID),
+		"partition-spec":    "[]",
+		"partition-spec-id": "0",
+		"content":           "data",
 	})
 	return data, m, err
 }
@@ -172,13 +176,20 @@ func (m *Manifest) count(f *File) {
 	}
 }
 
+// The parts of Avro's encoding that are written as numbers.
+const (
+	present  = 1 // the branch of a union that is not null
+	endOfMap = 0 // and of an array
+)
+
+// dataContent marks a file or a manifest that has rows, and no deletes.
+const dataContent = 0
+
+// The two ends of a Range.
+const lower, upper = 0, 1
+
 // appendEntry writes the fields of manifestSchema in their order.
 func (t *Table) appendEntry(entry avro, status, snapshot int64, f *File) avro {
-	const (
-		present     = 1 // the branch of a union that is not null
-		dataContent = 0
-		endOfMap    = 0
-	)
 	// countsOf writes a map from the field ids of partition, offset and timestamp.
 	countsOf := func(counts ...int64) {
 		entry = entry.longs(present, int64(len(counts)))
@@ -201,16 +212,19 @@ func (t *Table) appendEntry(entry avro, status, snapshot int64, f *File) avro {
 	entry = entry.longs(present, endOfMap) // The column sizes are optional, but pyiceberg lists no entries without the map.
 	countsOf(f.Rows, f.Rows, f.Rows)       // value_counts
 	countsOf(0, 0, f.Untimed)              // null_value_counts
-	entry = f.bounds(entry.longs(present), 0)
-	return f.bounds(entry.longs(present), 1)
+
+	entry = f.bounds(entry.longs(present), lower)
+	return f.bounds(entry.longs(present), upper)
 }
 
-// bounds appends the lower (0) or the upper (1) bounds of partition, offset and timestamp.
+// bounds appends the lower or the upper bounds of partition, offset and timestamp.
 func (f *File) bounds(block avro, side int) avro {
 	partitions, offsets := emptyRange, emptyRange
 	for p, r := range f.Offsets {
-		partitions, offsets = partitions.with(int64(p)), offsets.with(r[0]).with(r[1])
+		partitions = partitions.with(int64(p))
+		offsets = offsets.with(r[0]).with(r[1])
 	}
+
 	bounds := [][]byte{
 		partitionColumn: binary.LittleEndian.AppendUint32(nil, uint32(partitions[side])),
 		offsetColumn:    binary.LittleEndian.AppendUint64(nil, uint64(offsets[side])),
@@ -218,24 +232,37 @@ func (f *File) bounds(block avro, side int) avro {
 	if f.Untimed < f.Rows {
 		bounds = append(bounds, binary.LittleEndian.AppendUint64(nil, uint64(f.Times[side])))
 	}
+
 	block = block.longs(int64(len(bounds)))
 	for column, bound := range bounds {
 		block = block.longs(int64(column) + 1).text(string(bound))
 	}
-	return block.longs(0)
+	return block.longs(endOfMap)
 }
 
 // EncodeList returns the manifest list of a snapshot of the table's Version.
 func (t *Table) EncodeList(manifests []Manifest) ([]byte, error) {
+	const partitionSpec = 0
+
 	var block avro
 	for _, m := range manifests {
-		block = block.text(t.Location+"/"+m.Name).longs(m.Size, 0, 0, m.Version, m.OldestVersion, m.Version)
+		block = block.text(t.Location + "/" + m.Name)
+		block = block.longs(m.Size, partitionSpec, dataContent)
+		block = block.longs(m.Version, m.OldestVersion) // sequence_number, min_sequence_number
+		block = block.longs(m.Version)                  // added_snapshot_id
+
+		// Files and rows are each counted as added, existing and deleted.
 		block = block.longs(m.AddedFiles, m.Files-m.AddedFiles, m.DeletedFiles)
 		block = block.longs(m.AddedRows, m.Rows-m.AddedRows, m.DeletedRows)
-		block = block.longs(1, 0) // The partitions are an empty list. They are optional, but Spark's table of manifests fails on null.
+
+		// The partitions are an empty list. They are optional, but Spark's table of manifests fails on null.
+		block = block.longs(present, endOfMap)
 	}
+
 	return container(block, len(manifests), manifests, map[string]string{
-		"avro.schema": listSchema, "snapshot-id": fmt.Sprint(t.Version), "sequence-number": fmt.Sprint(t.Version),
+		"avro.schema":     listSchema,
+		"snapshot-id":     fmt.Sprint(t.Version),
+		"sequence-number": fmt.Sprint(t.Version),
 	})
 }
 
@@ -271,12 +298,17 @@ func container[T File | Manifest](block avro, entries int, own []T, header map[s
 	if err := errors.Join(json.NewEncoder(z).Encode(own), z.Close()); err != nil {
 		return nil, err
 	}
-	header["avro.codec"], header["format-version"], header[ownKey] = "null", "2", base64.StdEncoding.EncodeToString(packed.Bytes())
+
+	header["avro.codec"] = "null"
+	header["format-version"] = "2"
+	header[ownKey] = base64.StdEncoding.EncodeToString(packed.Bytes())
+
 	out := avro(avroMagic).longs(int64(len(header)))
 	for _, key := range slices.Sorted(maps.Keys(header)) {
 		out = out.text(key).text(header[key])
 	}
-	out = append(out.longs(0), syncMarker...)
+	out = append(out.longs(endOfMap), syncMarker...)
+
 	if entries > 0 {
 		out = append(out.longs(int64(entries)).text(string(block)), syncMarker...)
 	}
@@ -286,22 +318,29 @@ func container[T File | Manifest](block avro, entries int, own []T, header map[s
 // Decode reads the files of a manifest, or the manifests of a manifest list.
 func Decode[T File | Manifest](data []byte) (own []T, err error) {
 	rest, ok := bytes.CutPrefix(data, []byte(avroMagic))
+	// text takes the next string of the header, or clears ok.
 	text := func() []byte {
 		size, n := binary.Varint(rest)
-		if ok = ok && n > 0 && size >= 0 && size <= int64(len(rest)-n); !ok {
+		ok = ok && n > 0 && size >= 0 && size <= int64(len(rest)-n)
+		if !ok {
 			return nil
 		}
 		b := rest[n:][:size]
 		rest = rest[n+len(b):]
 		return b
 	}
+
 	count, n := binary.Varint(rest)
-	for rest = rest[max(n, 0):]; ok && count > 0; count-- {
-		if key, value := text(), text(); string(key) == ownKey {
+	rest = rest[max(n, 0):]
+	for ; ok && count > 0; count-- {
+		key := text()
+		value := text()
+		if string(key) == ownKey {
 			z, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(value)))
 			if err != nil {
 				return nil, err
 			}
+
 			plain, err := io.ReadAll(io.LimitReader(z, maxOwnBytes))
 			if err != nil {
 				return nil, err

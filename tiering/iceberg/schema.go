@@ -62,16 +62,27 @@ func firstSchema() (s Schema, lastID int) {
 	field := func(id int, name string, kind columns.Kind) columns.Field {
 		return columns.Field{ID: id, Name: name, Type: columns.Type{Kind: kind}}
 	}
+
 	header := field(8, "element", columns.Struct)
-	header.Fields = []columns.Field{field(9, "key", columns.String), field(10, "value", columns.Binary), field(11, "key_bytes", columns.Binary)}
+	header.Fields = []columns.Field{
+		field(9, "key", columns.String),
+		field(10, "value", columns.Binary),
+		field(11, "key_bytes", columns.Binary),
+	}
+
 	s.Fields = []columns.Field{
-		field(1, "kafka_partition", columns.Int), field(2, "kafka_offset", columns.Long), field(3, "kafka_timestamp", columns.TimestampTZ),
-		field(4, "kafka_key", columns.Binary), field(5, "kafka_headers", columns.List), field(6, "kafka_value", columns.Binary),
+		field(1, "kafka_partition", columns.Int),
+		field(2, "kafka_offset", columns.Long),
+		field(3, "kafka_timestamp", columns.TimestampTZ),
+		field(4, "kafka_key", columns.Binary),
+		field(5, "kafka_headers", columns.List),
+		field(6, "kafka_value", columns.Binary),
 		field(7, "kafka_error", columns.String),
 	}
-	s.Fields[partitionColumn].Required, s.Fields[offsetColumn].Required = true, true
+	s.Fields[partitionColumn].Required = true
+	s.Fields[offsetColumn].Required = true
 	s.Fields[headersColumn].Fields = []columns.Field{header}
-	return s, 11
+	return s, header.Fields[len(header.Fields)-1].ID
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -90,7 +101,9 @@ func (s *Schema) UnmarshalJSON(data []byte) error {
 	if t.SchemaID == nil || len(t.Fields) < kafkaColumns {
 		return fmt.Errorf("expected a schema with an id and at least %d fields, found %.100s", kafkaColumns, data)
 	}
-	s.ID, s.Fields = *t.SchemaID, t.columns().Fields
+
+	s.ID = *t.SchemaID
+	s.Fields = t.columns().Fields
 	return nil
 }
 
@@ -138,13 +151,18 @@ func toJSON(t columns.Type) *jsonType {
 	case columns.Decimal:
 		j.Type = fmt.Sprintf("decimal(%d, %d)", t.Precision, t.Scale)
 	case columns.List:
-		j.ElementID, j.Element, j.ElementRequired = t.Fields[0].ID, toJSON(t.Fields[0].Type), new(false)
+		j.ElementID = t.Fields[0].ID
+		j.Element = toJSON(t.Fields[0].Type)
+		j.ElementRequired = new(false)
 	case columns.Map:
-		j.KeyID, j.Key = t.Fields[0].ID, toJSON(t.Fields[0].Type)
-		j.ValueID, j.Value, j.ValueRequired = t.Fields[1].ID, toJSON(t.Fields[1].Type), new(false)
+		j.KeyID = t.Fields[0].ID
+		j.Key = toJSON(t.Fields[0].Type)
+		j.ValueID = t.Fields[1].ID
+		j.Value = toJSON(t.Fields[1].Type)
+		j.ValueRequired = new(false)
 	default:
 		for _, f := range t.Fields {
-			j.Fields = append(j.Fields, jsonField{f.ID, f.Name, f.Required, toJSON(f.Type)})
+			j.Fields = append(j.Fields, jsonField{ID: f.ID, Name: f.Name, Required: f.Required, Type: toJSON(f.Type)})
 		}
 	}
 	return j

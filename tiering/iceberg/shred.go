@@ -36,12 +36,15 @@ func layout(fields []columns.Field, path []string, repetition int, leaves *[]lea
 	for i := range order {
 		order[i] = i
 	}
+
 	// The library sorts the fields of a group by name.
 	slices.SortFunc(order, func(a, b int) int { return strings.Compare(fields[a].Name, fields[b].Name) })
+
 	for _, i := range order {
 		f, n := &fields[i], &nodes[i]
 		*n = node{Field: f, from: len(*leaves), repetition: repetition + 1}
 		here := append(slices.Clip(path), f.Name)
+
 		var inner parquet.Group
 		var written parquet.Node
 		switch f.Kind {
@@ -55,25 +58,40 @@ func layout(fields []columns.Field, path []string, repetition int, leaves *[]lea
 			n.children, inner = layout(f.Fields, append(here, "key_value"), repetition+1, leaves)
 			written = parquet.Map(inner["key"], inner["value"])
 		default:
-			*leaves, written = append(*leaves, leaf{here, f.Kind}), parquet.Encoded(primitive(f.Type), &parquet.Plain)
+			*leaves = append(*leaves, leaf{path: here, kind: f.Kind})
+			written = parquet.Encoded(primitive(f.Type), &parquet.Plain)
 		}
+
 		if !f.Required {
 			written = parquet.Optional(written)
 		}
-		n.to, group[f.Name] = len(*leaves), parquet.FieldID(written, f.ID)
+		n.to = len(*leaves)
+		group[f.Name] = parquet.FieldID(written, f.ID)
 	}
 	return nodes, group
 }
 
 var primitives = map[columns.Kind]parquet.Node{
-	columns.Boolean: parquet.Leaf(parquet.BooleanType), columns.Int: parquet.Leaf(parquet.Int32Type), columns.Long: parquet.Leaf(parquet.Int64Type),
-	columns.Float: parquet.Leaf(parquet.FloatType), columns.Double: parquet.Leaf(parquet.DoubleType), columns.Date: parquet.Date(),
-	columns.Timestamp: parquet.TimestampAdjusted(parquet.Microsecond, false), columns.TimestampTZ: parquet.Timestamp(parquet.Microsecond),
-	columns.String: parquet.String(), columns.Binary: parquet.Leaf(parquet.ByteArrayType),
+	columns.Boolean:     parquet.Leaf(parquet.BooleanType),
+	columns.Int:         parquet.Leaf(parquet.Int32Type),
+	columns.Long:        parquet.Leaf(parquet.Int64Type),
+	columns.Float:       parquet.Leaf(parquet.FloatType),
+	columns.Double:      parquet.Leaf(parquet.DoubleType),
+	columns.Date:        parquet.Date(),
+	columns.Timestamp:   parquet.TimestampAdjusted(parquet.Microsecond, false),
+	columns.TimestampTZ: parquet.Timestamp(parquet.Microsecond),
+	columns.String:      parquet.String(),
+	columns.Binary:      parquet.Leaf(parquet.ByteArrayType),
 }
 
 // Iceberg stores decimals of up to so many digits as numbers of 32 and 64 bits.
 const maxInt32Digits, maxInt64Digits = 9, 18
+
+// decimalValueBytes is the size of a decimal in a columns.Value: 128 bits, big-endian.
+const decimalValueBytes = 16
+
+// valueOverhead is about what a value takes in a file, beside its bytes.
+const valueOverhead = 4
 
 // decimalBytes is the least number of bytes for the others.
 func decimalBytes(precision int) int {
@@ -105,14 +123,14 @@ func (n *node) primitive(v *columns.Value) parquet.Value {
 	case columns.Boolean:
 		return parquet.BooleanValue(v.Int != 0)
 	case columns.Decimal:
-		low := int64(binary.BigEndian.Uint64(v.Bytes[8:]))
+		low := int64(binary.BigEndian.Uint64(v.Bytes[decimalValueBytes/2:]))
 		switch {
 		case n.Precision <= maxInt32Digits:
 			return parquet.Int32Value(int32(low))
 		case n.Precision <= maxInt64Digits:
 			return parquet.Int64Value(low)
 		}
-		return parquet.FixedLenByteArrayValue(v.Bytes[16-decimalBytes(n.Precision):])
+		return parquet.FixedLenByteArrayValue(v.Bytes[decimalValueBytes-decimalBytes(n.Precision):])
 	}
 	return parquet.Int64Value(v.Int)
 }
@@ -138,6 +156,7 @@ func (s *shredder) field(n *node, i int, b *binding, items []columns.Value, repe
 	if i >= 0 && i < len(items) {
 		v = &items[i]
 	}
+
 	if !v.Set {
 		s.nulls(n, repetition, definition)
 		return
@@ -145,10 +164,11 @@ func (s *shredder) field(n *node, i int, b *binding, items []columns.Value, repe
 	if !n.Required {
 		definition++
 	}
+
 	switch {
 	case n.children == nil:
 		s.pending[n.from] = append(s.pending[n.from], n.primitive(v).Level(repetition, definition, n.from))
-		s.size += 4 + len(v.Bytes)
+		s.size += valueOverhead + len(v.Bytes)
 	case n.Kind == columns.Struct:
 		for i := range n.children {
 			s.field(&n.children[i], i, b, v.Items, repetition, definition)
@@ -156,18 +176,22 @@ func (s *shredder) field(n *node, i int, b *binding, items []columns.Value, repe
 	case len(v.Items) == 0:
 		s.nulls(n, repetition, definition)
 	default:
-		for items := v.Items; len(items) > 0; items, repetition = items[len(n.children):], n.repetition {
+		// Only the first item of a list or a map has the repetition level of what is around it.
+		for items := v.Items; len(items) > 0; items = items[len(n.children):] {
 			for i := range n.children {
 				s.field(&n.children[i], i, b, items, repetition, definition+1)
 			}
+			repetition = n.repetition
 		}
 	}
 }
 
 func (s *shredder) nulls(n *node, repetition, definition int) {
-	if s.nullsLeft -= n.to - n.from; s.nullsLeft < 0 {
+	s.nullsLeft -= n.to - n.from
+	if s.nullsLeft < 0 {
 		return
 	}
+
 	for column := n.from; column < n.to; column++ {
 		s.pending[column] = append(s.pending[column], parquet.Value{}.Level(repetition, definition, column))
 	}

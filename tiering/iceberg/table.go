@@ -101,9 +101,14 @@ func (t *Table) Current() *Snapshot {
 // AddSnapshot makes these manifests the table's content as of its Version and UpdatedMilli.
 func (t *Table) AddSnapshot(op Operation, list string, manifests []Manifest) {
 	s := Snapshot{
-		ID: t.Version, Sequence: t.Version, AtMilli: t.UpdatedMilli, ManifestList: t.Location + "/" + list, SchemaID: t.Schema().ID,
-		Summary: t.summary(op, manifests),
+		ID:           t.Version,
+		Sequence:     t.Version,
+		AtMilli:      t.UpdatedMilli,
+		ManifestList: t.Location + "/" + list,
+		SchemaID:     t.Schema().ID,
+		Summary:      t.summary(op, manifests),
 	}
+
 	if parent := t.Current(); parent != nil {
 		s.ParentID = parent.ID
 	}
@@ -188,6 +193,14 @@ func (t *Table) Backdate(now time.Time) {
 	}
 }
 
+// Values that the specification prescribes.
+const (
+	formatVersion = 2
+	noSnapshot    = -1
+	// noPartitionFields is one below the first id of a partition field.
+	noPartitionFields = 999
+)
+
 // Encode returns the metadata file.
 func (t *Table) Encode() ([]byte, error) {
 	mapping, err := json.Marshal(t.Schema().mapping)
@@ -210,11 +223,20 @@ func (t *Table) Encode() ([]byte, error) {
 		Refs          object   `json:"refs"`
 		Log           []object `json:"snapshot-log"`
 	}{
-		Format: 2, Table: t, SchemaID: t.Schema().ID, LastPartition: 999, SnapshotID: -1, Refs: object{}, Log: []object{},
-		Specs: []object{{"spec-id": 0, "fields": []object{}}}, Orders: []object{{"order-id": 0, "fields": []object{}}},
+		Format:        formatVersion,
+		Table:         t,
+		SchemaID:      t.Schema().ID,
+		LastPartition: noPartitionFields,
+		SnapshotID:    noSnapshot,
+		Refs:          object{},
+		Log:           []object{},
+		Specs:         []object{{"spec-id": 0, "fields": []object{}}},
+		Orders:        []object{{"order-id": 0, "fields": []object{}}},
 	}
+
 	for _, s := range t.Snapshots {
-		file.SnapshotID, file.Refs["main"] = s.ID, object{"snapshot-id": s.ID, "type": "branch"}
+		file.SnapshotID = s.ID
+		file.Refs["main"] = object{"snapshot-id": s.ID, "type": "branch"}
 		file.Log = append(file.Log, object{"snapshot-id": s.ID, "timestamp-ms": s.AtMilli})
 	}
 	return json.Marshal(file)
