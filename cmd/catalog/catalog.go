@@ -63,18 +63,26 @@ type object = map[string]any
 // New makes a catalog. source returns nil while no broker is in service.
 func New(g *gate.Gate, source func() *Source) *Catalog {
 	c := &Catalog{gate: g, source: source, buffers: gate.NewPlaces(maxDownloads, maxOwnDownloads)}
+
 	const namespace, table = "/namespaces/{namespace}", "/namespaces/{namespace}/tables/{table}"
-	endpoints := []string{"HEAD /v1/{prefix}" + namespace, "HEAD /v1/{prefix}" + table}
-	for path, respond := range map[string]func(call) (object, error){
-		"/namespaces": listNamespaces, namespace: describeNamespace, namespace + "/tables": listTables, table: loadTable,
+	routes := map[string]func(call) (object, error){
+		"/namespaces":          listNamespaces,
+		namespace:              describeNamespace,
+		namespace + "/tables":  listTables,
+		table:                  loadTable,
 		table + "/credentials": loadCredentials,
-	} {
+	}
+
+	// Clients learn from the configuration which endpoints there are.
+	endpoints := []string{"HEAD /v1/{prefix}" + namespace, "HEAD /v1/{prefix}" + table}
+	for path, respond := range routes {
 		endpoints = append(endpoints, "GET /v1/{prefix}"+path)
 		c.route("GET "+Path+"/v1"+path, respond)
 	}
 	c.route("GET "+Path+"/v1/config", func(call) (object, error) {
 		return object{"defaults": object{}, "overrides": object{}, "endpoints": endpoints}, nil
 	})
+
 	c.route(tokenRoute, issueToken)
 	c.route(Path+"/", func(c call) (object, error) {
 		if c.Method == http.MethodGet || c.Method == http.MethodHead {
@@ -110,6 +118,7 @@ var errStarting = gate.Refuse(http.StatusServiceUnavailable, "this broker is sta
 func (c *Catalog) route(pattern string, respond func(call) (object, error)) {
 	c.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+
 		var body object
 		in, err := c.admit(r)
 		if err == nil {
@@ -118,12 +127,14 @@ func (c *Catalog) route(pattern string, respond func(call) (object, error)) {
 		if err == nil {
 			body, err = respond(in)
 		}
+
 		status := http.StatusOK
 		if err != nil {
 			status, body = errorBody(r, err)
 		} else if r.Method == http.MethodHead {
 			status = http.StatusNoContent
 		}
+
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Cache-Control", "no-store") // Responses have tokens and keys.
 		w.WriteHeader(status)
@@ -149,7 +160,8 @@ func checkNamespace(namespace, table string) error {
 func errorBody(r *http.Request, err error) (int, object) {
 	f := &failure{http.StatusServiceUnavailable, "ServiceUnavailableException", err.Error()}
 	if refused, ok := errors.AsType[*gate.Refusal](err); ok && refused.Status != f.status {
-		f.status, f.name = refused.Status, "NotAuthorizedException"
+		f.status = refused.Status
+		f.name = "NotAuthorizedException"
 	}
 	errors.As(err, &f)
 
@@ -191,6 +203,7 @@ func (c call) topic(name string) (*metadata.Topic, error) {
 		c.caller.Record(audit.Event{Action: "read table", Resource: fmt.Sprintf("%.249s", name), Outcome: audit.Denied})
 		return nil, &failure{http.StatusForbidden, "ForbiddenException", fmt.Sprintf("%s needs an ACL that allows Read on the topic %.249q", c.caller.Principal, name)}
 	}
+
 	t := c.Topics.Topic(name)
 	if !tables.Enabled(t) {
 		return nil, &failure{http.StatusNotFound, "NoSuchTableException", fmt.Sprintf("there is no table %.249q: a topic has one with the setting %s", name, tables.Setting)}
@@ -203,6 +216,7 @@ func loadTable(c call) (object, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	v, err := c.Load(c.Context(), t)
 	if errors.Is(err, tables.ErrNoTable) {
 		return nil, &failure{http.StatusNotFound, "NoSuchTableException", fmt.Sprintf("the table of %s is being created: try again in some seconds", t.Name)}

@@ -37,13 +37,16 @@ func (c *Catalog) serveFile(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		return
 	}
+
 	f := &failure{http.StatusServiceUnavailable, "ServiceUnavailable", err.Error()}
 	if refused, ok := errors.AsType[*gate.Refusal](err); ok && refused.Status != f.status {
-		f.status, f.name = http.StatusForbidden, "InvalidAccessKeyId"
+		f.status = http.StatusForbidden
+		f.name = "InvalidAccessKeyId"
 	} else if errors.Is(err, stored.ErrNotFound) {
 		f = errNoFile
 	}
 	errors.As(err, &f)
+
 	w.Header().Set("Content-Type", "application/xml")
 	w.WriteHeader(f.status)
 	_ = xml.NewEncoder(w).Encode(struct { // The client went away, or wants no body.
@@ -62,14 +65,17 @@ func (c *Catalog) find(r *http.Request, source *Source) (key string, _ *gate.Cal
 	if err != nil {
 		return "", nil, err
 	}
+
 	parts := filePath.FindStringSubmatch(r.URL.Path)
 	if !readsObject(r) || parts == nil {
 		return "", nil, &failure{http.StatusForbidden, "AccessDenied", "this endpoint only serves GET and HEAD of the files of tables"}
 	}
-	t, err := call{r, source, caller}.topic(parts[1])
+
+	t, err := call{Request: r, Source: source, caller: caller}.topic(parts[1])
 	if f, ok := errors.AsType[*failure](err); ok && f.status == http.StatusForbidden {
 		return "", nil, &failure{f.status, "AccessDenied", f.message}
 	}
+
 	if err != nil || fmt.Sprintf("%x", t.ID[:]) != parts[2] { // It may be of an earlier topic of that name.
 		return "", nil, errNoFile
 	}
@@ -93,10 +99,12 @@ func (c *Catalog) sendFile(w http.ResponseWriter, r *http.Request) error {
 	if source == nil {
 		return errStarting
 	}
+
 	key, caller, err := c.find(r, source)
 	if err != nil {
 		return err
 	}
+
 	info, err := source.Store.Head(r.Context(), key)
 	if err != nil {
 		return err
@@ -105,46 +113,81 @@ func (c *Catalog) sendFile(w http.ResponseWriter, r *http.Request) error {
 	if from >= to {
 		return &failure{http.StatusRequestedRangeNotSatisfiable, "InvalidRange", fmt.Sprintf("the file has %d bytes", info.Size)}
 	}
-	begin := func() {
-		h := w.Header()
-		h.Set("Content-Type", "application/octet-stream")
-		h.Set("Accept-Ranges", "bytes")
-		h.Set("ETag", fmt.Sprintf(`"%x-%x"`, info.Size, info.ModifiedUnixMilli))
-		h.Set("Last-Modified", time.UnixMilli(info.ModifiedUnixMilli).UTC().Format(http.TimeFormat))
-		if h.Set("Content-Length", fmt.Sprint(to-from)); partial {
-			h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, to-1, info.Size))
-			w.WriteHeader(http.StatusPartialContent)
-		}
-	}
+
+	d := download{w: w, store: source.Store, key: key, info: info, from: from, to: to, partial: partial}
 	if r.Method == http.MethodHead {
-		begin()
+		d.writeHeader()
 		return nil
 	}
-	turn, cancel := context.WithTimeout(r.Context(), beginWithin)
+	return c.sendPieces(r.Context(), caller, &d)
+}
+
+// download is the part of a file that one request asks for.
+type download struct {
+	w        http.ResponseWriter
+	store    stored.Store
+	key      string
+	info     stored.Info
+	from, to int64
+	partial  bool
+}
+
+// sendPieces holds one of the buffers for each piece, so that a slow client keeps none for long.
+func (c *Catalog) sendPieces(ctx context.Context, caller *gate.Caller, d *download) error {
+	// Only the first piece can still be refused, so only its wait has a deadline.
+	waitCtx, cancel := context.WithTimeout(ctx, beginWithin)
 	defer cancel()
-	for at := from; at < to; at, turn = at+pieceBytes, r.Context() {
-		release, err := c.buffers.Take(turn, caller)
-		if err != nil && at == from {
-			return &failure{http.StatusServiceUnavailable, "SlowDown", fmt.Sprintf("a broker sends %d files at a time to one user, and %d in all: try again", maxOwnDownloads, maxDownloads)}
-		} else if err != nil {
+
+	for at := d.from; at < d.to; at += pieceBytes {
+		release, err := c.buffers.Take(waitCtx, caller)
+		if err != nil && at == d.from {
+			message := fmt.Sprintf("a broker sends %d files at a time to one user, and %d in all: try again", maxOwnDownloads, maxDownloads)
+			return &failure{http.StatusServiceUnavailable, "SlowDown", message}
+		}
+		if err != nil {
 			panic(http.ErrAbortHandler) // Anything else could pass for the whole file.
 		}
-		piece := make([]byte, min(pieceBytes, to-at))
-		n, err := source.Store.GetRange(r.Context(), key, at, piece)
-		if err != nil && at == from {
-			release()
+		waitCtx = ctx
+
+		whole, err := d.sendPiece(ctx, at)
+		release()
+		if !whole {
 			return err
-		}
-		if at == from {
-			begin()
-		}
-		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pieceWithin)) // Else the port's own holds.
-		_, writeErr := w.Write(piece[:n])
-		if release(); err != nil || writeErr != nil || n < len(piece) {
-			return nil // The client sees that the body is short.
 		}
 	}
 	return nil
+}
+
+// sendPiece returns an error only before the response has begun. After that, a client sees a failure
+// by a body that is short.
+func (d *download) sendPiece(ctx context.Context, at int64) (whole bool, _ error) {
+	piece := make([]byte, min(pieceBytes, d.to-at))
+	n, readErr := d.store.GetRange(ctx, d.key, at, piece)
+
+	if at == d.from {
+		if readErr != nil {
+			return false, readErr
+		}
+		d.writeHeader()
+	}
+
+	_ = http.NewResponseController(d.w).SetWriteDeadline(time.Now().Add(pieceWithin)) // Else the port's own holds.
+	_, writeErr := d.w.Write(piece[:n])
+	return readErr == nil && writeErr == nil && n == len(piece), nil
+}
+
+func (d *download) writeHeader() {
+	h := d.w.Header()
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("Content-Length", fmt.Sprint(d.to-d.from))
+	h.Set("Accept-Ranges", "bytes")
+	h.Set("ETag", fmt.Sprintf(`"%x-%x"`, d.info.Size, d.info.ModifiedUnixMilli))
+	h.Set("Last-Modified", time.UnixMilli(d.info.ModifiedUnixMilli).UTC().Format(http.TimeFormat))
+
+	if d.partial {
+		h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", d.from, d.to-1, d.info.Size))
+		d.w.WriteHeader(http.StatusPartialContent)
+	}
 }
 
 var oneRange = regexp.MustCompile(`^bytes=(\d*)-(\d*)$`)
@@ -155,9 +198,11 @@ func byteRange(header string, size int64) (from, to int64, partial bool) {
 	if m == nil || m[1]+m[2] == "" {
 		return 0, size, false
 	}
+
 	// What is too large becomes the largest number.
 	first, _ := strconv.ParseInt(m[1], 10, 64)
 	last, _ := strconv.ParseInt(m[2], 10, 64)
+
 	switch {
 	case m[1] == "":
 		return max(size-last, 0), size, true
