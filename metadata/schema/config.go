@@ -75,14 +75,22 @@ func (c Config) refusal(subject string) error {
 func (s *State) Config(subject string, inForce bool) Config {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	c, all := s.configs[subject], s.configs[""]
+
+	c := s.configs[subject]
+	all := s.configs[""]
 	if !inForce {
 		return c
 	}
+
 	if all.Mode == readOnlyOverride {
 		c.Mode = all.Mode
 	}
-	return Config{cmp.Or(c.Level, all.Level, Backward), cmp.Or(c.Normalize, all.Normalize), cmp.Or(c.Mode, all.Mode, ReadWrite)}
+
+	return Config{
+		Level:     cmp.Or(c.Level, all.Level, Backward),
+		Normalize: cmp.Or(c.Normalize, all.Normalize),
+		Mode:      cmp.Or(c.Mode, all.Mode, ReadWrite),
+	}
 }
 
 // Configure decides a change of a subject's config, or for the empty name of the registry's. The proposal is
@@ -91,18 +99,24 @@ func (s *State) Configure(subject string, force bool, change func(*Config)) (*Pr
 	if err := CheckSubject(subject); err != nil && subject != "" {
 		return nil, err
 	}
-	p, was, inForce := s.propose(opConfigure, subject), s.Config(subject, false), s.Config(subject, true)
+
+	p := s.propose(opConfigure, subject)
+	was := s.Config(subject, false)
+	inForce := s.Config(subject, true)
 	c := was
 	change(&c)
+
 	live, _ := s.Versions(subject, false) // there may be none
+	sameNormalize := (c.Normalize == nil) == (was.Normalize == nil) && c.normalizes() == was.normalizes()
 	switch {
-	case c.Mode == was.Mode && c.Level == was.Level && (c.Normalize == nil) == (was.Normalize == nil) && c.normalizes() == was.normalizes():
+	case c.Mode == was.Mode && c.Level == was.Level && sameNormalize:
 		return nil, nil
 	case c.Mode == was.Mode && inForce.Mode != ReadWrite && inForce.Mode != Import:
 		return nil, inForce.refusal(subject)
 	case c.Mode == Import && inForce.Mode != Import && !force && (len(live) > 0 || subject == "" && len(s.Subjects(false)) > 0):
 		return nil, Errorf(NotPermitted, "the mode IMPORT expects no schemas, and there are some: add force=true to import beside them")
 	}
+
 	p.Config = &c
 	return p, nil
 }

@@ -32,19 +32,22 @@ type loaded struct {
 func (d *Decoder) Parsed(t Tag) (*Parsed, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if known, ok := d.parsed[t]; ok {
 		return known.Parsed, known.err
 	}
+
 	p, err := d.Load(t)
 	if code := CodeOf(err); code == SchemaNotFound || code.Status() == InvalidSchema.Status() {
 		err = fmt.Errorf("%w: %w", ErrUndecodable, err)
 	} else if err != nil {
 		return nil, err
 	}
+
 	if d.parsed == nil || len(d.parsed) >= maxParsed {
 		d.parsed = map[Tag]loaded{}
 	}
-	d.parsed[t] = loaded{p, err}
+	d.parsed[t] = loaded{Parsed: p, err: err}
 	return p, err
 }
 
@@ -54,10 +57,12 @@ func (d *Decoder) Decode(header, data []byte) (text []byte, _ Tag, _ error) {
 	if !ok {
 		return nil, Tag{}, nil
 	}
+
 	p, err := d.Parsed(t)
 	if err != nil {
 		return nil, t, err
 	}
+
 	if text, err = p.Decode(rest); err != nil {
 		return nil, t, fmt.Errorf("%w with %v: %w", ErrUndecodable, t, err)
 	}

@@ -10,22 +10,27 @@ func (s *State) Delete(at Place, permanent bool) (*Proposal, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if config := s.Config(at.Subject, true); config.Mode != ReadWrite && config.Mode != Import {
 		return nil, config.refusal(at.Subject)
 	}
+
 	for _, v := range versions {
 		p.Versions = append(p.Versions, v.Version)
 	}
+
 	// A soft-deleted schema still resolves by its id, so what it refers to must stay until it is purged.
 	for _, v := range versions {
 		for _, id := range s.Referrers(v.Place) {
 			for _, by := range s.Uses(id) {
-				if (permanent || !by.Deleted) && (by.Subject != at.Subject || !slices.Contains(p.Versions, by.Version)) {
+				goesToo := by.Subject == at.Subject && slices.Contains(p.Versions, by.Version)
+				if (permanent || !by.Deleted) && !goesToo {
 					return nil, Errorf(StillReferenced, "version %d of subject '%s' is referred to by schema %d: delete that first", v.Version, v.Subject, id)
 				}
 			}
 		}
 	}
+
 	if permanent {
 		p.Op = opPurge
 	}
@@ -37,6 +42,7 @@ func (s *State) toDelete(at Place, permanent bool) ([]Version, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	live, _ := s.Versions(at.Subject, false) // there may be none
 	switch {
 	case at.Version == 0 && permanent && len(live) > 0:
@@ -48,6 +54,7 @@ func (s *State) toDelete(at Place, permanent bool) ([]Version, error) {
 	case at.Version == 0:
 		return live, nil
 	}
+
 	v, err := s.Version(at, permanent || at.Version != Latest)
 	switch {
 	case err != nil:

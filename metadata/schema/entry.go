@@ -86,19 +86,34 @@ func DecodeEntry(line []byte) (*Entry, error) {
 	if !whole || !bytes.Equal(sum, checksum(text)) {
 		return nil, fmt.Errorf("%w: its checksum is wrong", ErrDamaged)
 	}
+
 	e := &Entry{}
 	err := json.Unmarshal(text, e)
 	if e.Version > entryVersion {
 		return nil, fmt.Errorf("entry %d has version %d of the format, and this broker knows %d: upgrade it", e.Number, e.Version, entryVersion)
 	}
+
 	valid := err == nil && e.Version == entryVersion
 	for _, c := range e.Changes {
-		valid = valid && (c.Op == opDelete || c.Op == opPurge || c.Op == opConfigure && c.Config != nil || c.Op == opAdd && c.Definition != nil && len(c.Versions) == 1)
+		valid = valid && c.complete()
 	}
 	if !valid {
 		return nil, fmt.Errorf("%w: it lacks a part", ErrDamaged)
 	}
 	return e, nil
+}
+
+// complete tells whether the change has all that its operation needs.
+func (c *Change) complete() bool {
+	switch c.Op {
+	case opDelete, opPurge:
+		return true
+	case opConfigure:
+		return c.Config != nil
+	case opAdd:
+		return c.Definition != nil && len(c.Versions) == 1
+	}
+	return false
 }
 
 // Proposal is a change that was decided on the state as it was then.
@@ -133,17 +148,22 @@ var ErrStale = errors.New("the registry has changed meanwhile")
 func (s *State) Next(proposals []*Proposal, writer, life string) (*Entry, []error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	e := &Entry{Version: entryVersion, Number: s.number + 1, Writer: writer, NextID: s.nextID}
-	errs, size := make([]error, len(proposals)), 0
+	errs := make([]error, len(proposals))
+	size := 0
 	// taken has the subjects, digests and ids of the entry's changes.
 	taken := map[any]bool{}
 	foreignIDs := s.foreignIDs
+
 	for i, p := range proposals {
+		// Only additions share an entry.
 		alone := len(e.Changes) > 0 && (p.Op != opAdd || e.Changes[0].Op != opAdd)
 		if alone || size > maxEntryBytes || taken[p.Subject] || !s.valid(p) {
 			errs[i] = ErrStale
 			continue
 		}
+
 		change := p.Change
 		if p.Op == opAdd {
 			change.Definition = new(*p.Definition)
@@ -152,8 +172,10 @@ func (s *State) Next(proposals []*Proposal, writer, life string) (*Entry, []erro
 			}
 			size += p.Definition.size()
 		}
-		e.Changes, taken[p.Subject] = append(e.Changes, change), true
+		e.Changes = append(e.Changes, change)
+		taken[p.Subject] = true
 	}
+
 	if len(e.Changes) == 0 {
 		return nil, errs
 	}
@@ -173,9 +195,11 @@ func (s *State) giveID(e *Entry, d *Definition, taken map[any]bool, life string,
 	if taken[d.Sum] || taken[d.GUID] || taken[d.ID] {
 		return ErrStale
 	}
+
 	if d.ID == 0 {
 		d.ID = s.bySum[d.Sum]
 	}
+
 	known, used := s.ids[d.ID]
 	switch other, guidUsed := s.byGUID[d.GUID]; {
 	case used && known.sum != d.Sum:
@@ -196,14 +220,18 @@ func (s *State) giveID(e *Entry, d *Definition, taken map[any]bool, life string,
 		if id > math.MaxInt32 {
 			return Errorf(NotPermitted, "the registry has given out its highest id: import further schemas with ids that are free")
 		}
-		if d.ID = int32(id); !s.lives[life] {
+		d.ID = int32(id)
+		if !s.lives[life] {
 			e.Life = life
 		}
 	}
+
 	if int64(d.ID) >= e.NextID {
 		e.NextID = int64(d.ID) + 1
 		*foreignIDs = imported
 	}
-	taken[d.Sum], taken[d.GUID], taken[d.ID] = true, true, true
+	taken[d.Sum] = true
+	taken[d.GUID] = true
+	taken[d.ID] = true
 	return nil
 }

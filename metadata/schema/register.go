@@ -41,12 +41,20 @@ type Request struct {
 // CheckSubject refuses a name that no subject may have.
 func CheckSubject(name string) error {
 	switch {
-	case name == "" || name == "." || name == ".." || len(name) > maxSubjectBytes || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
+	case !wellFormed(name):
 		return Errorf(InvalidSubject, "expected a subject of 1 to %d bytes of UTF-8 without control characters, found %.100q", maxSubjectBytes, name)
 	case strings.HasPrefix(name, ":.") || name == ":*:":
 		return Errorf(InvalidSubject, "the subject %q names a context, and this registry has only the default one", name)
 	}
 	return nil
+}
+
+func wellFormed(subject string) bool {
+	// Dots alone would not survive in the path of a URL.
+	if subject == "" || subject == "." || subject == ".." {
+		return false
+	}
+	return len(subject) <= maxSubjectBytes && utf8.ValidString(subject) && !strings.ContainsFunc(subject, unicode.IsControl)
 }
 
 // candidate is a request's schema, parsed and with its digests.
@@ -66,10 +74,12 @@ func digest(parts ...any) uuid.UUID {
 
 func (s *State) prepare(r Request, strictness source.Strictness) (*candidate, error) {
 	c := &candidate{Definition: Definition{Schema: r.Schema}, normalize: r.Normalize || s.Config(r.Subject, true).normalizes()}
-	c.Type, c.References = cmp.Or(c.Type, Avro), slices.Clone(c.References)
+	c.Type = cmp.Or(c.Type, Avro)
+	c.References = slices.Clone(c.References)
 	if len(c.References) > maxReferences {
 		return nil, Errorf(TooLarge, "the schema has %d references, and %d are allowed", len(c.References), maxReferences)
 	}
+
 	for i, ref := range c.References {
 		v, err := s.Version(Place{ref.Subject, ref.Version}, true)
 		if ref.Version == Latest {
@@ -78,12 +88,15 @@ func (s *State) prepare(r Request, strictness source.Strictness) (*candidate, er
 		if err != nil {
 			return nil, unresolved(ref, err)
 		}
-		c.References[i].Version, c.referenced = v.Version, append(c.referenced, v.Sum)
+		c.References[i].Version = v.Version
+		c.referenced = append(c.referenced, v.Sum)
 	}
+
 	var err error
 	if c.parsed, err = parse(c.Schema, s.Resolve, strictness); err != nil {
 		return nil, err
 	}
+
 	exact, normal, err := c.parsed.format.Forms()
 	if err == nil {
 		c.Metadata, err = normalJSON("metadata", c.Metadata)
@@ -94,17 +107,22 @@ func (s *State) prepare(r Request, strictness source.Strictness) (*candidate, er
 	if err != nil {
 		return nil, Errorf(InvalidSchema, "invalid %s schema: %.2000v", c.Type, err)
 	}
+
 	c.Text = c.parsed.format.Text()
 	if file, ok := c.parsed.format.(*protobuf.Schema); ok {
 		c.Descriptor = file.Given()
 	}
 	if c.normalize && strictness != source.Stored { // an import keeps its text
-		c.Text, exact = normal, normal
+		c.Text = normal
+		exact = normal
 	}
+
 	// The order of references says nothing.
 	references := slices.SortedFunc(slices.Values(c.References), func(a, b Reference) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortFunc(c.referenced, func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
-	c.Exact, c.Normal = digest(c.Type, exact, references), digest(c.Type, normal, references)
+	c.Exact = digest(c.Type, exact, references)
+	c.Normal = digest(c.Type, normal, references)
+
 	if size := c.size(); size > MaxBytes {
 		return nil, Errorf(TooLarge, "the schema has %d bytes as it would be stored, and %d are allowed", size, MaxBytes)
 	}
@@ -132,11 +150,13 @@ func normalJSON(name string, raw json.RawMessage) (json.RawMessage, error) {
 	if len(raw) == 0 {
 		return nil, nil
 	}
+
 	v, err := source.DecodeJSON(raw)
 	object, ok := v.(map[string]any)
 	if err != nil || !ok && v != nil {
 		return nil, fmt.Errorf("%s: expected an object within the limits of a schema, found %.60s", name, raw)
 	}
+
 	for key, member := range object {
 		if member == nil {
 			delete(object, key)
@@ -151,8 +171,10 @@ func normalJSON(name string, raw json.RawMessage) (json.RawMessage, error) {
 // find returns the latest of some versions that has the candidate. Metadata and rules count where it has any.
 func (c *candidate) find(versions []Version) (Version, bool) {
 	for _, v := range slices.Backward(versions) {
-		if (v.Exact == c.Exact || c.normalize && v.Normal == c.Normal) &&
-			(c.Metadata == nil || bytes.Equal(c.Metadata, v.Metadata)) && (c.RuleSet == nil || bytes.Equal(c.RuleSet, v.RuleSet)) {
+		sameText := v.Exact == c.Exact || c.normalize && v.Normal == c.Normal
+		sameMetadata := c.Metadata == nil || bytes.Equal(c.Metadata, v.Metadata)
+		sameRules := c.RuleSet == nil || bytes.Equal(c.RuleSet, v.RuleSet)
+		if sameText && sameMetadata && sameRules {
 			return v, true
 		}
 	}
@@ -165,6 +187,7 @@ func (s *State) Lookup(r Request, deleted bool) (Version, error) {
 	if err != nil {
 		return Version{}, err
 	}
+
 	c, err := s.prepare(r, source.Stored)
 	if err != nil {
 		return Version{}, err
@@ -172,8 +195,10 @@ func (s *State) Lookup(r Request, deleted bool) (Version, error) {
 	if v, ok := c.find(versions); ok {
 		return v, nil
 	}
+
 	// Another registry's text of a Protobuf schema may have the fields in another order than the client's.
-	if c.normalize = c.Type == Protobuf; c.normalize {
+	c.normalize = c.Type == Protobuf
+	if c.normalize {
 		if v, ok := c.find(versions); ok {
 			return v, nil
 		}
@@ -185,7 +210,13 @@ func (s *State) Lookup(r Request, deleted bool) (Version, error) {
 func (s *State) propose(op, subject string) *Proposal {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return &Proposal{Change{Op: op, Subject: subject}, s.subjects[subject].revision, s.epoch, s.number}
+
+	return &Proposal{
+		Change:   Change{Op: op, Subject: subject},
+		revision: s.subjects[subject].revision,
+		epoch:    s.epoch,
+		number:   s.number,
+	}
 }
 
 // Register decides a request. It returns the version that has the schema already, or else a proposal.
@@ -193,12 +224,15 @@ func (s *State) Register(r Request) (Version, *Proposal, error) {
 	if err := CheckSubject(r.Subject); err != nil {
 		return Version{}, nil, err
 	}
-	p, config := s.propose(opAdd, r.Subject), s.Config(r.Subject, true)
+	p := s.propose(opAdd, r.Subject)
+	config := s.Config(r.Subject, true)
 	all, _ := s.Versions(r.Subject, true) // a new subject has none
 	live, _ := s.Versions(r.Subject, false)
+
 	if config.Mode == Import && r.ID > 0 {
 		return s.registerImport(r, p, all)
 	}
+
 	c, err := s.prepareNew(r)
 	if err != nil || config.Mode != ReadWrite { // an import may have brought what is refused otherwise, or is in another order
 		if v, missing := s.Lookup(r, false); missing == nil && r.ID <= 0 {
@@ -208,9 +242,11 @@ func (s *State) Register(r Request) (Version, *Proposal, error) {
 	if err != nil {
 		return Version{}, nil, err
 	}
+
 	if v, ok := c.find(live); ok && (r.ID <= 0 || r.ID == v.ID) {
 		return v, nil, nil
 	}
+
 	next, err := nextVersion(all)
 	switch {
 	case err != nil:
@@ -226,11 +262,15 @@ func (s *State) Register(r Request) (Version, *Proposal, error) {
 	if err != nil {
 		return Version{}, nil, err
 	}
+
 	if len(live) > 0 { // rules, such as those that encrypt a field, must not end because a client knows of none
 		latest := live[len(live)-1]
-		c.Metadata, c.RuleSet = firstOf(c.Metadata, latest.Metadata), firstOf(c.RuleSet, latest.RuleSet)
+		c.Metadata = firstOf(c.Metadata, latest.Metadata)
+		c.RuleSet = firstOf(c.RuleSet, latest.RuleSet)
 	}
-	p.Versions, p.Definition = []int32{next}, c.define(0, uuid.Nil)
+
+	p.Versions = []int32{next}
+	p.Definition = c.define(0, uuid.Nil)
 	return Version{}, p, nil
 }
 
@@ -245,6 +285,7 @@ func nextVersion(all []Version) (int32, error) {
 	if len(all) == 0 {
 		return 1, nil
 	}
+
 	last := all[len(all)-1]
 	if last.Version == math.MaxInt32 {
 		return 0, Errorf(NotPermitted, "subject '%s' has the highest version that there can be", last.Subject)
@@ -255,7 +296,8 @@ func nextVersion(all []Version) (int32, error) {
 func (c *candidate) define(id int32, guid uuid.UUID) *Definition {
 	d := c.Definition
 	d.Sum = digest(d.Exact, d.Metadata, d.RuleSet, c.referenced)
-	d.ID, d.GUID = id, cmp.Or(guid, d.Sum)
+	d.ID = id
+	d.GUID = cmp.Or(guid, d.Sum)
 	return &d
 }
 
@@ -266,6 +308,7 @@ func (s *State) admit(subject string, c *candidate, level Level, live []Version)
 			return unresolved(ref, err)
 		}
 	}
+
 	reasons, err := s.compare(c.parsed, level, level.concerns(live))
 	if len(reasons) > 0 {
 		return Errorf(Incompatible, "the new schema is incompatible with subject '%s', whose level is %s: %s",
@@ -280,6 +323,7 @@ func (s *State) registerImport(r Request, p *Proposal, all []Version) (Version, 
 	if err != nil {
 		return Version{}, nil, err
 	}
+
 	p.Definition = c.define(r.ID, r.GUID)
 	for _, v := range all {
 		switch same := v.ID == r.ID && v.Sum == p.Definition.Sum; {
@@ -289,6 +333,7 @@ func (s *State) registerImport(r Request, p *Proposal, all []Version) (Version, 
 			return Version{}, nil, Errorf(NotPermitted, "version %d of subject '%s' is another schema here, with the id %d", v.Version, r.Subject, v.ID)
 		}
 	}
+
 	if r.Version <= 0 {
 		if r.Version, err = nextVersion(all); err != nil {
 			return Version{}, nil, err
@@ -304,6 +349,7 @@ func (s *State) Check(r Request, version int32) ([]string, error) {
 	level := s.Config(r.Subject, true).Level
 	live, _ := s.Versions(r.Subject, false) // anything may be a subject's first version
 	against := level.concerns(live)
+
 	if version != 0 && (version != Latest || len(live) > 0) {
 		v, err := s.Version(Place{r.Subject, version}, false)
 		if err != nil {
@@ -311,6 +357,7 @@ func (s *State) Check(r Request, version int32) ([]string, error) {
 		}
 		against = []Version{v}
 	}
+
 	c, err := s.prepareNew(r)
 	if err != nil {
 		return nil, err
@@ -318,6 +365,7 @@ func (s *State) Check(r Request, version int32) ([]string, error) {
 	if _, there := c.find(live); there && version == 0 {
 		return nil, nil
 	}
+
 	against = slices.DeleteFunc(slices.Clone(against), func(v Version) bool { return v.Normal == c.Normal })
 	return s.compare(c.parsed, level, against)
 }
@@ -327,10 +375,12 @@ func (s *State) compare(next *Parsed, level Level, against []Version) (reasons [
 		if level == None || len(reasons) >= maxReasons {
 			break
 		}
+
 		old, err := Parse(v.Schema, s.Resolve)
 		if err != nil {
 			return nil, fmt.Errorf("version %d of subject '%s': %w", v.Version, v.Subject, err)
 		}
+
 		if !strings.HasPrefix(string(level), "FORWARD") {
 			for _, why := range next.Reads(old) {
 				reasons = append(reasons, fmt.Sprintf("%s (reader: the new schema, writer: version %d)", why, v.Version))

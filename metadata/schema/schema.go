@@ -67,6 +67,7 @@ func parse(s Schema, resolve Resolver, strictness source.Strictness) (*Parsed, e
 	if size := s.size(); size > MaxBytes {
 		return nil, Errorf(TooLarge, "the schema has %d bytes, and %d are allowed: split it into schemas that refer to each other", size, MaxBytes)
 	}
+
 	c := closure{of: cmp.Or(s.Type, Avro), resolve: resolve, seen: map[Reference]bool{}}
 	if !slices.Contains([]Type{Avro, Protobuf, JSON}, c.of) {
 		return nil, Errorf(InvalidSchema, "schemaType: expected AVRO, PROTOBUF or JSON, found %.40q", s.Type)
@@ -74,10 +75,12 @@ func parse(s Schema, resolve Resolver, strictness source.Strictness) (*Parsed, e
 	if s.Text == "" {
 		return nil, Errorf(InvalidSchema, `the schema is empty: expected its text in "schema"`)
 	}
+
 	err := c.add(s.References)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Parsed{}
 	switch c.of {
 	case Avro:
@@ -116,16 +119,20 @@ func (c *closure) add(references []Reference) error {
 			continue
 		}
 		c.seen[r] = true
+
 		s, err := c.resolve(r)
 		if err != nil {
 			return err
 		}
-		switch c.bytes += len(s.Text); {
+
+		c.bytes += len(s.Text)
+		switch {
 		case cmp.Or(s.Type, Avro) != c.of:
 			return Errorf(InvalidSchema, "the reference %.200q: expected a schema of the type %s, found %s", r.Name, c.of, cmp.Or(s.Type, Avro))
 		case len(c.seen) > maxReferences || c.bytes > maxReferencedBytes:
 			return Errorf(TooLarge, "the schema refers, directly or not, to more than %d schemas or %d MiB of them", maxReferences, maxReferencedBytes>>20)
 		}
+
 		if err := c.add(s.References); err != nil {
 			return err
 		}
@@ -151,6 +158,7 @@ func (p *Parsed) Reads(writer *Parsed) (reasons []string) {
 			problems = r.Reads(w)
 		}
 	}
+
 	for _, problem := range problems {
 		if problem.Path != "" {
 			problem.Why = "field " + problem.Path + ": " + problem.Why

@@ -72,8 +72,14 @@ type meaning struct {
 // NewState returns an empty registry.
 func NewState() *State {
 	return &State{
-		subjects: map[string]subject{}, configs: map[string]Config{}, ids: map[int32]meaning{}, bySum: map[uuid.UUID]int32{},
-		byGUID: map[uuid.UUID]int32{}, referrers: map[Place][]int32{}, nextID: 1, lives: map[string]bool{},
+		subjects:  map[string]subject{},
+		configs:   map[string]Config{},
+		ids:       map[int32]meaning{},
+		bySum:     map[uuid.UUID]int32{},
+		byGUID:    map[uuid.UUID]int32{},
+		referrers: map[Place][]int32{},
+		nextID:    1,
+		lives:     map[string]bool{},
 	}
 }
 
@@ -88,8 +94,12 @@ func (s *State) Number() uint64 {
 func (s *State) Apply(e *Entry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.noteImports(e)
-	s.number, s.nextID, s.lives[e.Life] = e.Number, max(s.nextID, e.NextID), true
+	s.number = e.Number
+	s.nextID = max(s.nextID, e.NextID)
+	s.lives[e.Life] = true
+
 	for _, c := range e.Changes {
 		if c.Op != opAdd {
 			s.epoch++
@@ -98,7 +108,8 @@ func (s *State) Apply(e *Entry) {
 		case opAdd:
 			s.add(Place{c.Subject, c.Versions[0]}, c.Definition)
 		case opConfigure:
-			if s.configs[c.Subject] = *c.Config; *c.Config == (Config{}) {
+			s.configs[c.Subject] = *c.Config
+			if *c.Config == (Config{}) {
 				delete(s.configs, c.Subject)
 			}
 		default:
@@ -128,8 +139,10 @@ func (s *State) noteImports(e *Entry) {
 func (s *State) Skip(number uint64, last bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.lost += int(number - s.number)
-	if s.number = number; last {
+	s.number = number
+	if last {
 		s.nextID += minLeap
 	}
 }
@@ -149,17 +162,22 @@ func (s *State) add(at Place, d *Definition) {
 	if _, there := position(s.subjects[at.Subject].versions, at.Version); there { // the entry that purged it is lost
 		s.remove(Change{Op: opPurge, Subject: at.Subject, Versions: []int32{at.Version}})
 	}
+
 	m, used := s.ids[d.ID]
 	if !used {
-		m.sum, m.guid, s.bytes = d.Sum, d.GUID, s.bytes+idBytes
+		m.sum = d.Sum
+		m.guid = d.GUID
+		s.bytes += idBytes
 	}
 	if m.definition == nil {
-		m.definition, s.bytes = d, s.bytes+d.size()+len(d.Descriptor)
+		m.definition = d
+		s.bytes += d.size() + len(d.Descriptor)
 		for _, r := range d.References {
 			to := Place{r.Subject, r.Version}
 			s.referrers[to] = append(s.referrers[to], d.ID)
 		}
 	}
+
 	// An import may give one schema several ids. Digests lead to one that is in use.
 	if s.ids[s.bySum[d.Sum]].definition == nil {
 		s.bySum[d.Sum] = d.ID
@@ -167,27 +185,35 @@ func (s *State) add(at Place, d *Definition) {
 	if s.ids[s.byGUID[d.GUID]].definition == nil {
 		s.byGUID[d.GUID] = d.ID
 	}
+
 	m.places = append(m.places, at)
-	s.ids[d.ID], s.bytes = m, s.bytes+versionBytes
+	s.ids[d.ID] = m
+	s.bytes += versionBytes
+
+	// Readers may hold the list, so a version in its middle goes into a copy.
 	versions := s.subjects[at.Subject].versions
 	i, _ := position(versions, at.Version)
 	if i < len(versions) {
 		versions = slices.Clone(versions)
 	}
-	s.subjects[at.Subject] = subject{slices.Insert(versions, i, Version{Place: at, Definition: m.definition}), s.number}
+	versions = slices.Insert(versions, i, Version{Place: at, Definition: m.definition})
+	s.subjects[at.Subject] = subject{versions: versions, revision: s.number}
 }
 
 func (s *State) remove(c Change) {
 	var kept []Version
 	for _, v := range s.subjects[c.Subject].versions {
 		_, named := slices.BinarySearch(c.Versions, v.Version)
-		if v.Deleted = v.Deleted || named; named && c.Op == opPurge {
+		v.Deleted = v.Deleted || named
+		if named && c.Op == opPurge {
 			s.release(v)
 		} else {
 			kept = append(kept, v)
 		}
 	}
-	if s.subjects[c.Subject] = (subject{kept, s.number}); len(kept) == 0 {
+
+	s.subjects[c.Subject] = subject{versions: kept, revision: s.number}
+	if len(kept) == 0 {
 		delete(s.subjects, c.Subject)
 		if c.Subject != "" {
 			delete(s.configs, c.Subject)
@@ -197,12 +223,16 @@ func (s *State) remove(c Change) {
 
 func (s *State) release(v Version) {
 	m := s.ids[v.ID]
-	m.places, s.bytes = slices.DeleteFunc(m.places, func(p Place) bool { return p == v.Place }), s.bytes-versionBytes
+	m.places = slices.DeleteFunc(m.places, func(p Place) bool { return p == v.Place })
+	s.bytes -= versionBytes
+
 	if len(m.places) == 0 {
-		m.definition, s.bytes = nil, s.bytes-v.size()-len(v.Descriptor)
+		m.definition = nil
+		s.bytes -= v.size() + len(v.Descriptor)
 		for _, r := range v.References {
 			to := Place{r.Subject, r.Version}
-			if s.referrers[to] = slices.DeleteFunc(s.referrers[to], func(id int32) bool { return id == v.ID }); len(s.referrers[to]) == 0 {
+			s.referrers[to] = slices.DeleteFunc(s.referrers[to], func(id int32) bool { return id == v.ID })
+			if len(s.referrers[to]) == 0 {
 				delete(s.referrers, to)
 			}
 		}
@@ -234,7 +264,9 @@ func (s *State) Versions(name string, deleted bool) ([]Version, error) {
 	s.mu.RLock()
 	versions := s.subjects[name].versions
 	s.mu.RUnlock()
-	if isDeleted := func(v Version) bool { return v.Deleted }; !deleted && slices.ContainsFunc(versions, isDeleted) {
+
+	isDeleted := func(v Version) bool { return v.Deleted }
+	if !deleted && slices.ContainsFunc(versions, isDeleted) {
 		versions = slices.DeleteFunc(slices.Clone(versions), isDeleted)
 	}
 	if len(versions) == 0 {
@@ -249,6 +281,7 @@ func (s *State) Version(at Place, deleted bool) (Version, error) {
 	if err != nil {
 		return Version{}, err
 	}
+
 	if at.Version == Latest {
 		return versions[len(versions)-1], nil
 	}
@@ -263,6 +296,7 @@ func (s *State) Version(at Place, deleted bool) (Version, error) {
 func (s *State) Find(t Tag) (*Definition, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	if guid, err := uuid.Parse(t.GUID); err == nil {
 		t.ID = s.byGUID[guid]
 	}
@@ -300,6 +334,7 @@ func (s *State) Referrers(at Place) []int32 {
 func (s *State) Visible(id int32, mayRead func(subject string) bool) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	seen := map[int32]bool{}
 	for pending := []int32{id}; len(pending) > 0; pending = pending[1:] {
 		if seen[pending[0]] {

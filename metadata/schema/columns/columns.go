@@ -163,17 +163,21 @@ func OfMap(items []Value) Value {
 	if len(items) <= 2 {
 		return OfItems(items)
 	}
+
 	type key struct {
 		number int64
 		text   string
 	}
-	at, unique := make(map[key]int, len(items)/2), items[:0]
+
+	at := make(map[key]int, len(items)/2)
+	unique := items[:0]
 	for ; len(items) > 0; items = items[2:] {
 		k := key{items[0].Int, string(items[0].Bytes)}
 		if i, seen := at[k]; seen {
 			unique[i+1] = items[1]
 		} else {
-			at[k], unique = len(unique), append(unique, items[:2]...)
+			at[k] = len(unique)
+			unique = append(unique, items[:2]...)
 		}
 	}
 	return OfItems(unique)
@@ -200,6 +204,7 @@ func OfDecimal(unscaled *big.Int, precision int) (Value, error) {
 	if unscaled.BitLen() > 127 || len(new(big.Int).Abs(unscaled).String()) > precision {
 		return Value{}, fmt.Errorf("a decimal has more than %d digits", precision)
 	}
+
 	if unscaled.Sign() < 0 {
 		unscaled = new(big.Int).Add(unscaled, new(big.Int).Lsh(big.NewInt(1), 128))
 	}
@@ -227,17 +232,21 @@ type Arena struct {
 // Reset ends the life of all Items.
 func (a *Arena) Reset() {
 	clear(a.values)
-	a.values, a.count = a.values[:0], 0
+	a.values = a.values[:0]
+	a.count = 0
 }
 
 // Items returns n nulls.
 func (a *Arena) Items(n int) ([]Value, error) {
-	if a.count += n; n < 0 || n > maxValues || a.count > maxValues {
+	a.count += n
+	if n < 0 || n > maxValues || a.count > maxValues {
 		return nil, fmt.Errorf("the record has more than %d values", maxValues)
 	}
+
 	if n > cap(a.values)-len(a.values) {
 		a.values = make([]Value, 0, max(2*a.count, 64))
 	}
+
 	from := len(a.values)
 	a.values = a.values[:from+n]
 	return a.values[from : from+n : from+n], nil

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"math/big"
 	"slices"
 	"strings"
 
@@ -30,15 +29,17 @@ func (s *Schema) Columns(columns.Revision) (*columns.Decoder, error) {
 	if c.fields > columns.MaxFields {
 		return nil, columns.ErrTooWide
 	}
+
 	d := &columnDecoder{}
-	return &columns.Decoder{Name: s.root.name, Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
-		*d = columnDecoder{decoder{in: record, limit: min(source.MaxRecordBytes, 1<<20+maxExpansion*min(len(record), 1<<20))}, arena}
+	decode := func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
+		*d = columnDecoder{decoder: newDecoder(record), arena: arena}
 		v := read(d)
 		if len(d.in) > 0 {
 			d.fail(fmt.Errorf("%d bytes follow the end of the record", len(d.in)))
 		}
 		return v, false, d.err
-	}}, nil
+	}
+	return &columns.Decoder{Name: s.root.name, Type: t, Decode: decode}, nil
 }
 
 func (d *columnDecoder) checked(v columns.Value, err error) columns.Value {
@@ -75,6 +76,7 @@ func (c *compiler) compile(n *node) (columns.Type, readColumn) {
 	if !slices.Contains([]string{"record", "union", "array", "map"}, n.kind) {
 		return primitiveColumn(n)
 	}
+
 	if slices.Contains(c.within, n) || len(c.within) >= columns.MaxDepth || c.fields > columns.MaxFields {
 		return kind(columns.Binary), func(d *columnDecoder) columns.Value {
 			before := d.in
@@ -82,8 +84,10 @@ func (c *compiler) compile(n *node) (columns.Type, readColumn) {
 			return columns.Value{Set: true, Bytes: before[:len(before)-len(d.in)]}
 		}
 	}
+
 	c.within = append(c.within, n)
 	defer func() { c.within = c.within[:len(c.within)-1] }()
+
 	switch n.kind {
 	case "record":
 		return c.record(n)
@@ -97,16 +101,21 @@ func (c *compiler) record(n *node) (columns.Type, readColumn) {
 	if len(n.fields) == 0 { // All that it can say is that it is there.
 		return kind(columns.Boolean), func(*columnDecoder) columns.Value { return columns.OfBool(true) }
 	}
-	t, reads := kind(columns.Struct), make([]readColumn, len(n.fields))
+
+	t := kind(columns.Struct)
+	reads := make([]readColumn, len(n.fields))
 	t.Fields = make([]columns.Field, len(n.fields))
 	for i, f := range n.fields {
-		t.Fields[i].Name, t.Fields[i].Aliases = f.name, f.aliases
+		t.Fields[i].Name = f.name
+		t.Fields[i].Aliases = f.aliases
 		t.Fields[i].Type, reads[i] = c.compile(f.of)
 	}
+
 	return t, func(d *columnDecoder) columns.Value {
 		items := d.items(int64(len(reads)))
 		for i := range items {
-			if items[i] = reads[i](d); d.err != nil {
+			items[i] = reads[i](d)
+			if d.err != nil {
 				d.err = source.In(n.fields[i].name, d.err)
 				break
 			}
@@ -116,14 +125,18 @@ func (c *compiler) record(n *node) (columns.Type, readColumn) {
 }
 
 func (c *compiler) union(n *node) (columns.Type, readColumn) {
-	t, reads, position := kind(columns.Struct), make([]readColumn, len(n.branches)), make([]int, len(n.branches))
+	t := kind(columns.Struct)
+	reads := make([]readColumn, len(n.branches))
+	position := make([]int, len(n.branches))
 	for i, branch := range n.branches {
 		if branch.kind != "null" {
 			f := branchField(branch)
 			f.Type, reads[i] = c.compile(branch)
-			position[i], t.Fields = len(t.Fields), append(t.Fields, f)
+			position[i] = len(t.Fields)
+			t.Fields = append(t.Fields, f)
 		}
 	}
+
 	choices := len(t.Fields)
 	switch choices {
 	case 0:
@@ -131,6 +144,7 @@ func (c *compiler) union(n *node) (columns.Type, readColumn) {
 	case 1:
 		t = t.Fields[0].Type
 	}
+
 	return t, func(d *columnDecoder) columns.Value {
 		i, ok := d.choice(n, len(reads))
 		if !ok || reads[i] == nil {
@@ -139,6 +153,7 @@ func (c *compiler) union(n *node) (columns.Type, readColumn) {
 		if choices == 1 {
 			return reads[i](d)
 		}
+
 		items := d.items(int64(choices))
 		if d.err == nil {
 			items[position[i]] = reads[i](d)
@@ -161,11 +176,16 @@ func branchField(branch *node) columns.Field {
 
 func (c *compiler) blocks(n *node) (columns.Type, readColumn) {
 	inner, read := c.compile(n.items)
-	t, reads, done := columns.ListOf(inner), []readColumn{read}, columns.OfItems
+	t := columns.ListOf(inner)
+	reads := []readColumn{read}
+	done := columns.OfItems
 	if n.kind == "map" {
 		key, readKey := primitiveColumn(&node{kind: "string"})
-		t, reads, done = columns.MapOf(key, inner), []readColumn{readKey, read}, columns.OfMap
+		t = columns.MapOf(key, inner)
+		reads = []readColumn{readKey, read}
+		done = columns.OfMap
 	}
+
 	return t, func(d *columnDecoder) columns.Value {
 		var all []columns.Value
 		for count := d.long(); count != 0; count = d.long() {
@@ -173,6 +193,7 @@ func (c *compiler) blocks(n *node) (columns.Type, readColumn) {
 				count = -max(count, -math.MaxInt32)
 				d.long()
 			}
+
 			items := d.items(min(count, math.MaxInt32) * int64(len(reads)))
 			for i := 0; i < len(items) && d.err == nil; i++ {
 				items[i] = reads[i%len(reads)](d)
@@ -217,16 +238,12 @@ func primitiveColumn(n *node) (columns.Type, readColumn) {
 			return columns.Value{}
 		}
 	}
+
 	if !n.isDecimal() || n.precision > columns.MaxPrecision {
 		return kind(columns.Binary), func(d *columnDecoder) columns.Value { return columns.Value{Set: true, Bytes: d.sized(n)} }
 	}
 	return columns.Type{Kind: columns.Decimal, Precision: n.precision, Scale: n.scale}, func(d *columnDecoder) columns.Value {
-		b := d.sized(n)
-		unscaled := new(big.Int).SetBytes(b)
-		if len(b) > 0 && b[0] >= 0x80 {
-			unscaled.Sub(unscaled, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-		}
-		return d.checked(columns.OfDecimal(unscaled, n.precision))
+		return d.checked(columns.OfDecimal(twosComplement(d.sized(n)), n.precision))
 	}
 }
 

@@ -9,7 +9,11 @@ import (
 
 // promotions lists, for a reader's type, the other types that it reads.
 var promotions = map[string][]string{
-	"long": {"int"}, "float": {"int", "long"}, "double": {"int", "long", "float"}, "bytes": {"string"}, "string": {"bytes"},
+	"long":   {"int"},
+	"float":  {"int", "long"},
+	"double": {"int", "long", "float"},
+	"bytes":  {"string"},
+	"string": {"bytes"},
 }
 
 type comparison struct {
@@ -29,6 +33,7 @@ func (c *comparison) reads(r, w *node) (found source.Problems) {
 	if !c.Enter(1) {
 		return nil
 	}
+
 	switch {
 	case w.kind == "union":
 		for _, branch := range w.branches {
@@ -47,6 +52,7 @@ func (c *comparison) reads(r, w *node) (found source.Problems) {
 		if known, ok := c.results[pair]; ok {
 			return known
 		}
+
 		c.results[pair] = nil
 		found = c.namedReads(r, w)
 		c.results[pair] = found
@@ -64,6 +70,7 @@ func (c *comparison) unionReads(r, w *node) (found source.Problems) {
 			return nil
 		}
 	}
+
 	if found == nil {
 		found.Addf("the reader's union has no branch for the writer's %s", w)
 	}
@@ -79,16 +86,22 @@ func sameName(r, w *node) bool {
 
 func (c *comparison) namedReads(r, w *node) (found source.Problems) {
 	c.Spend(10 + len(r.fields) + len(w.symbols))
+
 	if !sameName(r, w) {
 		found.Addf("the reader's %s has another name than the writer's %s, and no alias for it", r, w.name)
 	}
 	if r.size != w.size {
 		found.Addf("the reader's %s has %d bytes, the writer's %d", r, r.size, w.size)
 	}
-	lacking := slices.DeleteFunc(slices.Clone(w.symbols), func(s string) bool { _, ok := r.index[s]; return ok })
+
+	lacking := slices.DeleteFunc(slices.Clone(w.symbols), func(symbol string) bool {
+		_, known := r.index[symbol]
+		return known
+	})
 	if len(lacking) > 0 && !r.defaultSymbol {
 		found.Addf("the reader's %s lacks the symbols %.200s, and has no default", r, strings.Join(lacking, ", "))
 	}
+
 	for _, f := range r.fields {
 		found.Below(f.name, c.fieldReads(f, w))
 	}
@@ -108,6 +121,7 @@ func (c *comparison) fieldReads(f *field, w *node) (found source.Problems) {
 			match = w.fields[i]
 		}
 	}
+
 	if match != nil {
 		return c.reads(f.of, match.of)
 	}

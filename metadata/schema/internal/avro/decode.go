@@ -40,13 +40,31 @@ type decoder struct {
 	err     error
 }
 
+func newDecoder(record []byte) decoder {
+	const mib = 1 << 20
+	return decoder{in: record, limit: min(source.MaxRecordBytes, mib+maxExpansion*min(len(record), mib))}
+}
+
+// twosComplement reads a decimal's unscaled value, which is big-endian.
+func twosComplement(b []byte) *big.Int {
+	const signBit = 0x80
+
+	n := new(big.Int).SetBytes(b)
+	if len(b) > 0 && b[0] >= signBit {
+		n.Sub(n, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
+	}
+	return n
+}
+
 // Decode returns a record as JSON. It is Avro's JSON encoding, except that a union's value is not
 // wrapped in the name of its branch, and that decimals are numbers.
 func (s *Schema) Decode(record []byte) ([]byte, error) {
-	d := &decoder{in: record, limit: min(source.MaxRecordBytes, 1<<20+maxExpansion*min(len(record), 1<<20))}
-	if d.value(s.root, 1); d.err == nil && len(d.in) > 0 {
+	d := newDecoder(record)
+	d.value(s.root, 1)
+	if d.err == nil && len(d.in) > 0 {
 		d.err = fmt.Errorf("%d bytes follow the end of the record", len(d.in))
 	}
+
 	if d.err != nil {
 		return nil, d.err
 	}
@@ -55,7 +73,8 @@ func (s *Schema) Decode(record []byte) ([]byte, error) {
 
 func (d *decoder) fail(err error) {
 	if d.err == nil {
-		d.err, d.in = err, nil
+		d.err = err
+		d.in = nil
 	}
 }
 
@@ -95,6 +114,7 @@ func (d *decoder) value(n *node, depth int) {
 	if d.err != nil {
 		return
 	}
+
 	switch n.kind {
 	case "null":
 		d.out = append(d.out, "null"...)
@@ -124,7 +144,8 @@ func (d *decoder) value(n *node, depth int) {
 		d.out = append(d.out, '{')
 		for i, f := range n.fields {
 			d.out = append(source.AppendString(source.Comma(d.out, i), f.name), ':')
-			if d.value(f.of, depth+1); d.err != nil {
+			d.value(f.of, depth+1)
+			if d.err != nil {
 				d.err = source.In(f.name, d.err)
 				return
 			}
@@ -140,14 +161,17 @@ func (d *decoder) blocks(n *node, depth int) {
 	if n.kind == "map" {
 		brackets = "{}"
 	}
+
 	d.out = append(d.out, brackets[0])
 	for i, count := 0, d.long(); count != 0; count = d.long() {
 		if count < 0 { // the block's size follows
 			count = -count
 			d.long()
 		}
+
 		for ; count > 0 && d.err == nil; count, i = count-1, i+1 {
-			if d.out = source.Comma(d.out, i); n.kind == "map" {
+			d.out = source.Comma(d.out, i)
+			if n.kind == "map" {
 				d.out = append(source.AppendString(d.out, string(d.take(d.long()))), ':')
 			}
 			d.value(n.items, depth+1)
@@ -173,13 +197,12 @@ func (d *decoder) float(f float64, bits int) {
 
 func (d *decoder) bytes(n *node, b []byte) {
 	if n.isDecimal() && len(b) > 0 && len(b) <= maxDecimalDigits {
-		unscaled := new(big.Int).SetBytes(b)
-		if b[0] >= 0x80 {
-			unscaled.Sub(unscaled, new(big.Int).Lsh(big.NewInt(1), uint(8*len(b))))
-		}
-		d.out = append(d.out, new(big.Rat).SetFrac(unscaled, n.decimalUnit()).FloatString(n.scale)...)
+		value := new(big.Rat).SetFrac(twosComplement(b), n.decimalUnit())
+		d.out = append(d.out, value.FloatString(n.scale)...)
 		return
 	}
+
+	// In Avro's JSON, each byte is the character with its number.
 	runes := make([]rune, len(b))
 	for i, c := range b {
 		runes[i] = rune(c)

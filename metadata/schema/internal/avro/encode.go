@@ -113,10 +113,13 @@ func (e *encoder) encode(n *node, v any) error {
 func (e *encoder) try(n *node, v any) error {
 	e.depth++
 	defer func() { e.depth-- }()
-	if e.values++; e.values > maxValues || e.depth > 2*source.MaxDepth || len(e.out) > source.MaxRecordBytes {
+
+	e.values++
+	if e.values > maxValues || e.depth > 2*source.MaxDepth || len(e.out) > source.MaxRecordBytes {
 		e.values = maxValues
 		return errTooLarge
 	}
+
 	if n.kind == "union" {
 		return e.union(n, v)
 	}
@@ -152,7 +155,9 @@ func (e *encoder) try(n *node, v any) error {
 
 func (e *encoder) union(n *node, v any) error {
 	wrapper, _ := v.(map[string]any)
-	begin, closest := len(e.out), error(nil)
+	begin := len(e.out)
+	closest := error(nil)
+
 	// A wrapped value comes first: a map would take the wrapper for its content.
 	for _, wrapped := range []bool{true, false} {
 		for i, branch := range n.branches {
@@ -165,6 +170,7 @@ func (e *encoder) union(n *node, v any) error {
 			} else if n.keepsAsText(branch, v) {
 				continue
 			}
+
 			e.out = binary.AppendVarint(e.out[:begin], int64(i))
 			switch err := e.try(branch, value); {
 			case err == nil || e.values >= maxValues:
@@ -174,6 +180,7 @@ func (e *encoder) union(n *node, v any) error {
 			}
 		}
 	}
+
 	if closest != nil {
 		return closest
 	}
@@ -217,13 +224,19 @@ func (e *encoder) number(n *node, text string) error {
 
 func (e *encoder) decimal(n *node, text string) error {
 	v, ok := new(big.Rat).SetString(text)
-	if !ok || !v.Mul(v, new(big.Rat).SetInt(n.decimalUnit())).IsInt() || len(new(big.Int).Abs(v.Num()).String()) > n.precision {
+
+	fits := ok && v.Mul(v, new(big.Rat).SetInt(n.decimalUnit())).IsInt()
+	if !fits || len(new(big.Int).Abs(v.Num()).String()) > n.precision {
 		return fmt.Errorf("expected a decimal of at most %d digits, %d of them after the point; found %s", n.precision, n.scale, text)
 	}
-	unscaled, magnitude := new(big.Int).Set(v.Num()), v.Num()
+
+	// The number is written in two's complement, in as few bytes as leave room for its sign.
+	unscaled := new(big.Int).Set(v.Num())
+	magnitude := v.Num()
 	if unscaled.Sign() < 0 {
 		magnitude = new(big.Int).Not(unscaled)
 	}
+
 	size := max(magnitude.BitLen()/8+1, n.size)
 	if unscaled.Sign() < 0 {
 		unscaled.Add(unscaled, new(big.Int).Lsh(big.NewInt(1), uint(8*size)))
@@ -257,6 +270,7 @@ func (e *encoder) text(n *node, s string) error {
 		if n.isDecimal() && !e.inDefault { // "1.5" would become three bytes, and a wrong number
 			return fmt.Errorf("expected a decimal as a JSON number, found the string %.60q", s)
 		}
+
 		var b []byte
 		for _, r := range s {
 			if r > 0xff {
@@ -297,19 +311,23 @@ func (e *encoder) object(n *node, o map[string]any) error {
 	if n.kind != "map" && n.kind != "record" {
 		return errMismatch
 	}
+
 	e.values += len(o)
 	if n.kind == "map" {
-		keys, items := slices.Sorted(maps.Keys(o)), make([]any, len(o))
+		keys := slices.Sorted(maps.Keys(o))
+		items := make([]any, len(o))
 		for i, key := range keys {
 			items[i] = o[key]
 		}
 		return e.block(n, keys, items)
 	}
+
 	for key := range o {
 		if _, ok := n.index[key]; !ok && !e.inDefault { // its value would be lost
 			return source.In(key, fmt.Errorf("the %s has no such field", n))
 		}
 	}
+
 	for _, f := range n.fields {
 		var err error
 		switch v, given := o[f.name]; {

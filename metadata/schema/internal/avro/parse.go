@@ -89,12 +89,13 @@ func Parse(text string, files []source.File, strictness source.Strictness) (*Sch
 			return nil, fmt.Errorf("the reference %s: %w", f.Name, err)
 		}
 	}
+
 	p.strictness = strictness
 	root, normal, err := p.file(text)
 	if err != nil {
 		return nil, err
 	}
-	return &Schema{root, source.Compact(text), string(source.AppendJSON(nil, normal))}, nil
+	return &Schema{root: root, text: source.Compact(text), normal: string(source.AppendJSON(nil, normal))}, nil
 }
 
 // Text is the schema as it was written, without spaces and comments.
@@ -109,11 +110,14 @@ func (p *parser) file(text string) (*node, any, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	p.defined, p.defaults = map[string]bool{}, nil
+
+	p.defined = map[string]bool{}
+	p.defaults = nil
 	root, normal, err := p.parse(v, "")
 	if err != nil || p.strictness != source.Strict {
 		return root, normal, err
 	}
+
 	e := &encoder{}
 	for _, f := range p.defaults { // last, since a default may be of a record that was still being read
 		if err := e.encodeDefault(f); err != nil {
@@ -157,7 +161,9 @@ func split(full string) (namespace, name string) {
 }
 
 func (p *parser) union(list []any, namespace string) (*node, any, error) {
-	n, normal, seen := &node{kind: "union"}, []any{}, map[string]bool{}
+	n := &node{kind: "union"}
+	normal := []any{}
+	seen := map[string]bool{}
 	for _, v := range list {
 		branch, form, err := p.parse(v, namespace)
 		switch {
@@ -168,8 +174,10 @@ func (p *parser) union(list []any, namespace string) (*node, any, error) {
 		case seen[branch.tag()]:
 			return nil, nil, fmt.Errorf("a union has %s twice", branch)
 		}
+
 		seen[branch.tag()] = true
-		n.branches, normal = append(n.branches, branch), append(normal, form)
+		n.branches = append(n.branches, branch)
+		normal = append(normal, form)
 	}
 	return n, normal, nil
 }
@@ -180,10 +188,13 @@ func (p *parser) object(o map[string]any, namespace string) (_ *node, _ any, err
 	if !ok {
 		return nil, nil, fmt.Errorf(`expected an object whose "type" is a name, found %s`, source.Show(o))
 	}
+
 	n := &node{kind: kind}
 	n.logical, _ = o["logicalType"].(string)
 	n.connectName, _ = o["connect.name"].(string)
-	n.precision, n.scale = wholeNumber(o["precision"], 0), wholeNumber(o["scale"], 0)
+	n.precision = wholeNumber(o["precision"], 0)
+	n.scale = wholeNumber(o["scale"], 0)
+
 	switch kind {
 	case "record", "error", "enum", "fixed":
 		err = p.named(n, o, namespace)
@@ -229,6 +240,7 @@ func (p *parser) named(n *node, o map[string]any, enclosing string) error {
 	if !given {
 		namespace = enclosing
 	}
+
 	n.name = qualify(written, namespace)
 	namespace, short := split(n.name)
 	switch err := p.checkName(short); {
@@ -239,18 +251,25 @@ func (p *parser) named(n *node, o map[string]any, enclosing string) error {
 	case p.defined[n.name] || slices.Contains(primitives, n.name):
 		return fmt.Errorf("the type %s is defined twice: refer to it by its name the second time", n.name)
 	}
-	p.names[n.name], p.defined[n.name] = n, true
-	if o["name"], o["namespace"] = short, namespace; namespace == "" && enclosing == "" {
+
+	p.names[n.name] = n
+	p.defined[n.name] = true
+	o["name"] = short
+	o["namespace"] = namespace
+	if namespace == "" && enclosing == "" {
 		delete(o, "namespace")
 	}
+
 	aliases, err := stringList(o, "aliases")
 	if err != nil {
 		return err
 	}
-	n.aliases, n.index = map[string]bool{}, map[string]int{}
+	n.aliases = map[string]bool{}
+	n.index = map[string]int{}
 	for _, alias := range aliases {
 		n.aliases[qualify(alias, namespace)] = true
 	}
+
 	switch n.kind {
 	case "enum":
 		return p.enum(n, o)
@@ -268,7 +287,8 @@ func stringList(o map[string]any, key string) (out []string, _ error) {
 	list, ok := o[key].([]any)
 	for _, v := range list {
 		s, isString := v.(string)
-		out, ok = append(out, s), ok && isString
+		out = append(out, s)
+		ok = ok && isString
 	}
 	if !ok && o[key] != nil {
 		return nil, fmt.Errorf("%q: expected a list of strings, found %s", key, source.Show(o[key]))
@@ -283,6 +303,7 @@ func (p *parser) enum(n *node, o map[string]any) (err error) {
 	if o["symbols"] == nil {
 		return fmt.Errorf(`the %s lacks "symbols"`, n)
 	}
+
 	for i, symbol := range n.symbols {
 		if err := p.checkName(symbol); err != nil {
 			return fmt.Errorf("the symbols of %s: %w", n, err)
@@ -292,6 +313,7 @@ func (p *parser) enum(n *node, o map[string]any) (err error) {
 		}
 		n.index[symbol] = i
 	}
+
 	symbol, isText := o["default"].(string)
 	_, n.defaultSymbol = n.index[symbol]
 
@@ -308,6 +330,7 @@ func (p *parser) record(n *node, o map[string]any, namespace string) error {
 	if !ok {
 		return fmt.Errorf(`the %s lacks a list of "fields"`, n)
 	}
+
 	for i, v := range list {
 		fo, _ := v.(map[string]any)
 		f := &field{}
@@ -318,10 +341,12 @@ func (p *parser) record(n *node, o map[string]any, namespace string) error {
 		if _, twice := n.index[f.name]; twice {
 			return fmt.Errorf("the %s has the field %s twice", n, f.name)
 		}
+
 		if err := p.field(f, fo, namespace); err != nil {
 			return source.In(f.name, err)
 		}
-		n.fields, n.index[f.name] = append(n.fields, f), i
+		n.fields = append(n.fields, f)
+		n.index[f.name] = i
 	}
 	return nil
 }
@@ -333,6 +358,7 @@ func (p *parser) field(f *field, o map[string]any, namespace string) (err error)
 	if order, given := o["order"]; given && !slices.Contains([]string{"ascending", "descending", "ignore"}, strings.ToLower(fmt.Sprint(order))) {
 		return fmt.Errorf(`"order": expected ascending, descending or ignore, found %s`, source.Show(order))
 	}
+
 	if f.value, f.hasDefault = o["default"]; f.hasDefault {
 		p.defaults = append(p.defaults, f)
 	}

@@ -37,8 +37,9 @@ func (s *Schema) Columns(revision columns.Revision) (*columns.Decoder, error) {
 	if c.fields > columns.MaxFields {
 		return nil, columns.ErrTooWide
 	}
+
 	r := &reading{}
-	return &columns.Decoder{Name: title(s.root), Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
+	decode := func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
 		if !json.Valid(record) || !utf8.Valid(record) { // The faster parser lets some mistakes pass.
 			return columns.Value{}, false, errors.New("the record is not JSON")
 		}
@@ -46,10 +47,12 @@ func (s *Schema) Columns(revision columns.Revision) (*columns.Decoder, error) {
 		if err != nil {
 			return columns.Value{}, false, err
 		}
+
 		*r = reading{arena: arena}
 		v, err := r.value(read, tree)
 		return v, r.partial, err
-	}}, nil
+	}
+	return &columns.Decoder{Name: title(s.root), Type: t, Decode: decode}, nil
 }
 
 // title is that of a schema, or of the one that it only refers to.
@@ -83,9 +86,10 @@ func (h *shape) add(s *lib.Schema, depth int) {
 	if s == nil || depth > columns.MaxDepth {
 		return
 	}
+
 	if s.Types != nil {
 		h.types = append(h.types, s.Types.ToStrings()...)
-	} else if s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, func(v any) bool { _, text := v.(string); return !text && v != nil }) {
+	} else if s.Enum != nil && !slices.ContainsFunc(s.Enum.Values, neitherTextNorNull) {
 		h.types = append(h.types, "string")
 	} else if h.revision >= columns.PlainValues {
 		h.types = append(h.types, typesOfConstants(s)...)
@@ -101,6 +105,7 @@ func (h *shape) add(s *lib.Schema, depth int) {
 	if others, ok := s.AdditionalProperties.(*lib.Schema); ok && s.PatternProperties == nil {
 		h.others = others
 	}
+
 	parts := append(slices.Clone(s.AllOf), s.Ref)
 	choices := slices.DeleteFunc(slices.Concat(s.AnyOf, s.OneOf), func(c *lib.Schema) bool {
 		return c.Types != nil && slices.Equal(c.Types.ToStrings(), []string{"null"})
@@ -110,9 +115,15 @@ func (h *shape) add(s *lib.Schema, depth int) {
 	} else if h.revision >= columns.PlainValues {
 		h.types = append(h.types, scalarTypesOf(choices, depth+1)...)
 	}
+
 	for _, part := range parts {
 		h.add(part, depth+1)
 	}
+}
+
+func neitherTextNorNull(v any) bool {
+	_, isText := v.(string)
+	return !isText && v != nil
 }
 
 // typesOfConstants returns the types of a schema's const or enum, unless one is an object or an array.
@@ -183,11 +194,14 @@ func text(s string) (columns.Value, error) {
 
 func (c *compiler) compile(s *lib.Schema) (columns.Type, readColumn) {
 	var h shape
-	if c.fields++; s != nil && !slices.Contains(c.within, s) && len(c.within) < columns.MaxDepth && c.fields <= columns.MaxFields {
+	c.fields++
+	if s != nil && !slices.Contains(c.within, s) && len(c.within) < columns.MaxDepth && c.fields <= columns.MaxFields {
 		h = shapeOf(s, c.revision, 0)
 	}
+
 	c.within = append(c.within, s)
 	defer func() { c.within = c.within[:len(c.within)-1] }()
+
 	switch types := fmt.Sprint(h.types); {
 	case types == "[object]" && len(h.properties) > 0:
 		return c.object(h.properties)
@@ -250,26 +264,36 @@ func readInteger(_ *reading, v *jsonlite.Value) (columns.Value, error) {
 	if n, err := strconv.ParseInt(v.JSON(), 10, 64); err == nil {
 		return columns.OfInt(n), nil
 	}
-	if f, err := strconv.ParseFloat(v.JSON(), 64); err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53 { // as in 1.0 or 1e3
+
+	// An integer may be written as 1.0 or 1e3, as long as a double holds it exactly.
+	const exactBelow = 1 << 53
+	if f, err := strconv.ParseFloat(v.JSON(), 64); err == nil && f == math.Trunc(f) && math.Abs(f) < exactBelow {
 		return columns.OfInt(int64(f)), nil
 	}
 	return expected("an integer of at most 64 bits", v)
 }
 
 func (c *compiler) object(properties map[string]*lib.Schema) (columns.Type, readColumn) {
-	t, position, reads := columns.Type{Kind: columns.Struct}, map[string]int{}, []readColumn{}
+	t := columns.Type{Kind: columns.Struct}
+	position := map[string]int{}
+	reads := []readColumn{}
 	for i, name := range slices.Sorted(maps.Keys(properties)) {
 		column, read := c.compile(properties[name])
-		position[name], t.Fields, reads = i, append(t.Fields, columns.Field{Name: name, Type: column}), append(reads, read)
+		position[name] = i
+		t.Fields = append(t.Fields, columns.Field{Name: name, Type: column})
+		reads = append(reads, read)
 	}
+
 	return t, func(r *reading, v *jsonlite.Value) (columns.Value, error) {
 		if v.Kind() != jsonlite.Object {
 			return expected("an object", v)
 		}
+
 		items, err := r.arena.Items(len(reads))
 		if err != nil {
 			return columns.Value{}, err
 		}
+
 		for name, property := range v.Object {
 			if i, named := position[name]; !named {
 				r.partial = true
@@ -287,10 +311,12 @@ func (c *compiler) dictionary(values *lib.Schema) (columns.Type, readColumn) {
 		if v.Kind() != jsonlite.Object {
 			return expected("an object", v)
 		}
+
 		items, err := r.arena.Items(2 * v.Len())
 		if err != nil {
 			return columns.Value{}, err
 		}
+
 		items = items[:0]
 		for name, property := range v.Object {
 			key, keyErr := text(name)
@@ -310,6 +336,7 @@ func (c *compiler) array(elements *lib.Schema) (columns.Type, readColumn) {
 		if v.Kind() != jsonlite.Array {
 			return expected("an array", v)
 		}
+
 		items, err := r.arena.Items(v.Len())
 		for i := 0; i < len(items) && err == nil; i++ {
 			items[i], err = r.value(read, v.Index(i))

@@ -46,6 +46,7 @@ func ownTypes(s *lib.Schema) (t types) {
 	if s.Types == nil {
 		return allTypes
 	}
+
 	for _, name := range s.Types.ToStrings() {
 		t |= 1 << slices.Index(typeNames, name)
 	}
@@ -97,6 +98,7 @@ func possibleTypes(all []*lib.Schema) types {
 			}
 			t &= some
 		}
+
 		for _, branches := range [][]*lib.Schema{s.AnyOf, s.OneOf} {
 			var some types
 			for _, branch := range branches {
@@ -115,7 +117,9 @@ func flatten(schemas ...*lib.Schema) (all []*lib.Schema) {
 	seen := map[*lib.Schema]bool{nil: true}
 	for pending := slices.Clone(schemas); len(pending) > 0; pending = pending[1:] {
 		if s := pending[0]; !seen[s] {
-			seen[s], all, pending = true, append(all, s), append(pending, always(s)...)
+			seen[s] = true
+			all = append(all, s)
+			pending = append(pending, always(s)...)
 		}
 	}
 	return all
@@ -173,20 +177,25 @@ func (c *comparison) compare(r *lib.Schema, w written) (found source.Problems) {
 	if !c.Enter(10+len(w.all)) || r == nil {
 		return nil
 	}
+
 	for _, s := range w.all {
 		w.types &= ownTypes(s)
 	}
+
 	key := c.key(r, w)
 	if known, ok := c.results[key]; ok || w.types == 0 {
 		return known
 	}
+
 	mark := len(c.assumed)
-	c.results[key], c.assumed = nil, append(c.assumed, key)
+	c.results[key] = nil
+	c.assumed = append(c.assumed, key)
 	if found = c.byCases(r, w); found != nil {
 		for _, proof := range c.assumed[mark:] {
 			delete(c.results, proof)
 		}
-		c.results[key], c.assumed = found, c.assumed[:mark]
+		c.results[key] = found
+		c.assumed = c.assumed[:mark]
 	}
 	return found
 }
@@ -196,11 +205,15 @@ func (c *comparison) byCases(r *lib.Schema, w written) (found source.Problems) {
 	if found = c.keywords(r, w); found == nil {
 		return nil
 	}
+
 	for _, s := range w.all {
-		if values, ok := listed(s); ok && c.Spend(len(values)) && !slices.ContainsFunc(values, func(v any) bool { return typeOf(v) >= arrayType }) {
+		values, ok := listed(s)
+		isComposite := func(v any) bool { return typeOf(v) >= arrayType }
+		if ok && c.Spend(len(values)) && !slices.ContainsFunc(values, isComposite) {
 			return c.values(r, w, values)
 		}
 	}
+
 	for _, s := range w.all {
 		for _, branches := range [][]*lib.Schema{s.AnyOf, s.OneOf} {
 			if len(branches) == 0 || slices.ContainsFunc(branches, func(b *lib.Schema) bool { return slices.Contains(w.all, b) }) {
@@ -252,13 +265,16 @@ func (c *comparison) keywords(r *lib.Schema, w written) (found source.Problems) 
 		}
 		return found
 	}
+
 	for _, part := range always(r) {
 		found.Below("", c.compare(part, w))
 	}
+
 	found.Below("", c.enums(r, w))
 	found.Below("", c.choice(r.AnyOf, w))
 	found.Below("", c.choice(r.OneOf, w))
 	found.Below("", c.conditions(r, w))
+
 	if w.types&(integerType|fractionType) != 0 {
 		found.Below("", numbers(r, w))
 	}
@@ -281,16 +297,21 @@ func (c *comparison) enums(r *lib.Schema, w written) (found source.Problems) {
 		if !restricted {
 			continue
 		}
+
 		known := map[string]bool{}
 		for _, v := range allowed {
 			known[string(source.AppendJSON(nil, v))] = true
 		}
+
 		within := func(values []any, ok bool) bool {
 			return ok && c.Spend(len(allowed)+len(values)) && !slices.ContainsFunc(values, func(v any) bool {
 				return typeOf(v)&w.types != 0 && !known[string(source.AppendJSON(nil, v))]
 			})
 		}
-		if !within([]any{nil, true, false}, w.types < integerType) && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool { return within(listed(s)) }) {
+
+		// A writer of nothing but null and booleans has listed its values, in effect.
+		byTypes := within([]any{nil, true, false}, w.types < integerType)
+		if !byTypes && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool { return within(listed(s)) }) {
 			found.Addf("the reader allows only %s, and the writer more", source.Show(allowed))
 		}
 	}
@@ -303,16 +324,25 @@ func (c *comparison) choice(branches []*lib.Schema, w written) (found source.Pro
 		if w.types&t == 0 {
 			continue
 		}
+
 		closest := source.Problems{{Why: "the writer allows " + t.String() + ", and no branch of the reader does"}}
-		for tried, first, step := false, c.matched[branches[0]], 0; step < len(branches) && closest != nil; step++ {
+		excludesType := func(s *lib.Schema) bool { return !c.Spend(1) || ownTypes(s)&t == 0 }
+		first := c.matched[branches[0]]
+		tried := false
+
+		for step := 0; step < len(branches) && closest != nil; step++ {
 			i := (first + step) % len(branches)
-			if !slices.ContainsFunc(flatten(branches[i]), func(s *lib.Schema) bool { return !c.Spend(1) || ownTypes(s)&t == 0 }) {
-				if problems := c.compare(branches[i], written{w.all, t}); !tried || len(problems) < len(closest) {
-					closest, tried = problems, true
-				}
-				if closest == nil {
-					c.matched[branches[0]] = i
-				}
+			if slices.ContainsFunc(flatten(branches[i]), excludesType) {
+				continue
+			}
+
+			problems := c.compare(branches[i], written{all: w.all, types: t})
+			if !tried || len(problems) < len(closest) {
+				closest = problems
+				tried = true
+			}
+			if closest == nil {
+				c.matched[branches[0]] = i
 			}
 		}
 		found.Below("", closest)
@@ -334,15 +364,20 @@ func (c *comparison) conditions(r *lib.Schema, w written) (found source.Problems
 	if r.Not != nil && ownTypes(r.Not)&w.types != 0 && !slices.ContainsFunc(w.all, excludes) {
 		found.Addf(`the reader's "not" excludes values that the writer may allow`)
 	}
+
 	if r.If == nil {
 		return found
 	}
-	then, otherwise := w.and(r.If), w
+
+	then := w.and(r.If)
+	otherwise := w
 	for _, s := range w.all {
 		if c.equivalent(s.If, r.If) {
-			then, otherwise = then.and(s.Then), otherwise.and(s.Else)
+			then = then.and(s.Then)
+			otherwise = otherwise.and(s.Else)
 		}
 	}
+
 	found.Below("", c.compare(r.Then, then))
 	found.Below("", c.compare(r.Else, otherwise))
 	return found

@@ -25,10 +25,19 @@ func asSchema(v any) *lib.Schema {
 // counts compares a lower and an upper limit, such as minLength and maxLength.
 func counts(name string, r *lib.Schema, w []*lib.Schema, limits func(*lib.Schema) (least, most *int)) (found source.Problems) {
 	least, most := limits(r)
-	if least != nil && *least > 0 && !slices.ContainsFunc(w, func(s *lib.Schema) bool { n, _ := limits(s); return n != nil && *n >= *least }) {
+	asHigh := func(s *lib.Schema) bool {
+		n, _ := limits(s)
+		return n != nil && *n >= *least
+	}
+	asLow := func(s *lib.Schema) bool {
+		_, n := limits(s)
+		return n != nil && *n <= *most
+	}
+
+	if least != nil && *least > 0 && !slices.ContainsFunc(w, asHigh) {
 		found.Addf("the reader's min%s is %d, and the writer allows less", name, *least)
 	}
-	if most != nil && !slices.ContainsFunc(w, func(s *lib.Schema) bool { _, n := limits(s); return n != nil && *n <= *most }) {
+	if most != nil && !slices.ContainsFunc(w, asLow) {
 		found.Addf("the reader's max%s is %d, and the writer allows more", name, *most)
 	}
 	return found
@@ -36,7 +45,9 @@ func counts(name string, r *lib.Schema, w []*lib.Schema, limits func(*lib.Schema
 
 func texts(r *lib.Schema, w written) source.Problems {
 	found := counts("Length", r, w.all, func(s *lib.Schema) (_, _ *int) { return s.MinLength, s.MaxLength })
-	if r.Pattern != nil && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool { return s.Pattern != nil && s.Pattern.String() == r.Pattern.String() }) {
+
+	samePattern := func(s *lib.Schema) bool { return s.Pattern != nil && s.Pattern.String() == r.Pattern.String() }
+	if r.Pattern != nil && !slices.ContainsFunc(w.all, samePattern) {
 		found.Addf("the reader has the pattern %.100q, and the writer does not", r.Pattern)
 	}
 	return found
@@ -45,23 +56,27 @@ func texts(r *lib.Schema, w written) source.Problems {
 func numbers(r *lib.Schema, w written) (found source.Problems) {
 	// bound checks one side. The sign is that of a stricter limit's difference.
 	bound := func(name string, limit *big.Rat, exclusive bool, sign int, of func(*lib.Schema) (inclusive, exclusive *big.Rat)) {
-		if limit != nil && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool {
+		asStrict := func(s *lib.Schema) bool {
 			in, ex := of(s)
 			return ex != nil && ex.Cmp(limit) != -sign || in != nil && (in.Cmp(limit) == sign || in.Cmp(limit) == 0 && !exclusive)
-		}) {
+		}
+		if limit != nil && !slices.ContainsFunc(w.all, asStrict) {
 			value, _ := limit.Float64()
 			found.Addf("the reader's %s is %v, and the writer allows numbers beyond it", name, value)
 		}
 	}
+
 	lower := func(s *lib.Schema) (_, _ *big.Rat) { return s.Minimum, s.ExclusiveMinimum }
 	upper := func(s *lib.Schema) (_, _ *big.Rat) { return s.Maximum, s.ExclusiveMaximum }
 	bound("minimum", r.Minimum, false, 1, lower)
 	bound("exclusiveMinimum", r.ExclusiveMinimum, true, 1, lower)
 	bound("maximum", r.Maximum, false, -1, upper)
 	bound("exclusiveMaximum", r.ExclusiveMaximum, true, -1, upper)
+
 	if r.MultipleOf == nil || r.MultipleOf.Sign() == 0 {
 		return found
 	}
+
 	multiple := func(n *big.Rat) bool { return n != nil && new(big.Rat).Quo(n, r.MultipleOf).IsInt() }
 	if (w.types&fractionType != 0 || !multiple(big.NewRat(1, 1))) && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool { return multiple(s.MultipleOf) }) {
 		value, _ := r.MultipleOf.Float64()
@@ -99,6 +114,7 @@ func (c *comparison) arrays(r *lib.Schema, w written) source.Problems {
 	if r.UniqueItems && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool { return s.UniqueItems }) {
 		found.Addf("the reader has uniqueItems, and the writer does not")
 	}
+
 	longest := 0
 	for _, s := range append([]*lib.Schema{r}, w.all...) {
 		prefix, _ := items(s)
@@ -107,26 +123,30 @@ func (c *comparison) arrays(r *lib.Schema, w written) source.Problems {
 	for i := 0; i <= longest && c.Spend(len(w.all)); i++ {
 		var writers []*lib.Schema
 		for _, s := range w.all {
-			if writers = append(writers, item(s, i, true)); s.MaxItems != nil && *s.MaxItems <= i {
+			writers = append(writers, item(s, i, true))
+			if s.MaxItems != nil && *s.MaxItems <= i {
 				writers = append(writers, nothing)
 			}
 		}
+
 		step := "[]"
 		if i < longest {
 			step = fmt.Sprintf("[%d]", i)
 		}
 		found.Below(step, c.accepts(item(r, i, false), writers...))
 	}
+
 	matches := func(s *lib.Schema) (_, _ *int) {
 		if s.MinContains == nil {
 			return new(1), s.MaxContains
 		}
 		return s.MinContains, s.MaxContains
 	}
-	if r.Contains != nil && !slices.ContainsFunc(w.all, func(s *lib.Schema) bool {
+	promises := func(s *lib.Schema) bool {
 		return s.Contains != nil && c.accepts(r.Contains, s.Contains) == nil && counts("", r, []*lib.Schema{s}, matches) == nil &&
 			(r.MaxContains == nil || c.accepts(s.Contains, r.Contains) == nil)
-	}) {
+	}
+	if r.Contains != nil && !slices.ContainsFunc(w.all, promises) {
 		found.Addf(`the reader's "contains" wants items that the writer does not promise`)
 	}
 	return found
@@ -151,10 +171,12 @@ func (c *comparison) undeclared(s *lib.Schema, writer bool, evaluates func(*lib.
 	if s.AdditionalProperties != nil || s.UnevaluatedProperties == nil {
 		return asSchema(s.AdditionalProperties)
 	}
+
 	parts := always
 	if writer {
 		parts = inPlace
 	}
+
 	for pending := parts(s); len(pending) > 0 && c.Spend(1); pending = append(pending[1:], parts(pending[0])...) {
 		if sub := pending[0]; sub.AdditionalProperties != nil || sub.UnevaluatedProperties != nil || evaluates(sub) {
 			return nil
@@ -181,7 +203,9 @@ func (c *comparison) writtenProperty(w written, name string) (list []*lib.Schema
 
 func (c *comparison) objects(r *lib.Schema, w written) source.Problems {
 	found := counts("Properties", r, w.all, func(s *lib.Schema) (_, _ *int) { return s.MinProperties, s.MaxProperties })
-	required, names := map[string]bool{}, map[string]bool{}
+
+	required := map[string]bool{}
+	names := map[string]bool{}
 	var nameSchemas []*lib.Schema
 	for _, s := range w.all {
 		c.Spend(len(s.Required) + len(s.Properties))
@@ -196,11 +220,13 @@ func (c *comparison) objects(r *lib.Schema, w written) source.Problems {
 	for name := range r.Properties {
 		names[name] = true
 	}
+
 	for _, name := range r.Required {
 		if c.Spend(1) && !required[name] {
 			found.Below(name, source.Problems{{Why: "the reader requires it, and the writer does not"}})
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		writers := c.writtenProperty(w, name)
 		for _, reader := range c.property(r, name, false) {
@@ -211,6 +237,7 @@ func (c *comparison) objects(r *lib.Schema, w written) source.Problems {
 			found.Below(name, problems)
 		}
 	}
+
 	found.Below("(names)", c.compare(r.PropertyNames, written{flatten(nameSchemas...), stringType}))
 	found.Below("", c.otherProperties(r, w))
 	found.Below("", c.dependents(r, w, required))
@@ -228,6 +255,7 @@ func patterns(s *lib.Schema) map[string]*lib.Schema {
 // otherProperties compares those that neither side has in "properties". Patterns are compared by their text.
 func (c *comparison) otherProperties(r *lib.Schema, w written) (found source.Problems) {
 	readers := patterns(r)
+
 	// check passes if one of the writer's schemas alone keeps the properties within what the reader accepts.
 	check := func(step string, reader *lib.Schema, candidates func(s *lib.Schema) []*lib.Schema) {
 		problems := c.accepts(reader)
@@ -239,6 +267,7 @@ func (c *comparison) otherProperties(r *lib.Schema, w written) (found source.Pro
 		}
 		found.Below(step, problems)
 	}
+
 	// unmatched are the writer's schemas for a name that matches none of some patterns.
 	unmatched := func(s *lib.Schema, known map[string]*lib.Schema) []*lib.Schema {
 		list := []*lib.Schema{c.undeclared(s, true, func(sub *lib.Schema) bool {
@@ -252,6 +281,7 @@ func (c *comparison) otherProperties(r *lib.Schema, w written) (found source.Pro
 		}
 		return list
 	}
+
 	for _, text := range slices.Sorted(maps.Keys(readers)) {
 		check("/"+text+"/", readers[text], func(s *lib.Schema) []*lib.Schema {
 			if same := patterns(s)[text]; c.Spend(len(s.PatternProperties)) && same != nil {
@@ -260,6 +290,7 @@ func (c *comparison) otherProperties(r *lib.Schema, w written) (found source.Pro
 			return unmatched(s, nil)
 		})
 	}
+
 	if other := c.undeclared(r, false, func(*lib.Schema) bool { return false }); other != nil {
 		check("*", other, func(s *lib.Schema) []*lib.Schema { return unmatched(s, readers) })
 	}
@@ -271,9 +302,12 @@ func dependencies(s *lib.Schema) (names map[string][]string, schemas map[string]
 	if len(s.Dependencies) == 0 {
 		return s.DependentRequired, s.DependentSchemas
 	}
-	names, schemas = map[string][]string{}, map[string]*lib.Schema{}
+
+	names = map[string][]string{}
+	schemas = map[string]*lib.Schema{}
 	maps.Copy(names, s.DependentRequired)
 	maps.Copy(schemas, s.DependentSchemas)
+
 	for name, v := range s.Dependencies {
 		if list, ok := v.([]string); ok {
 			names[name] = slices.Concat(names[name], list)
@@ -286,11 +320,16 @@ func dependencies(s *lib.Schema) (names map[string][]string, schemas map[string]
 
 func (c *comparison) dependents(r *lib.Schema, w written, required map[string]bool) (found source.Problems) {
 	names, schemas := dependencies(r)
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(names)), maps.Keys(schemas))))) {
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(names)), maps.Keys(schemas))
+	slices.Sort(keys)
+
+	for _, name := range slices.Compact(keys) {
 		if !c.Spend(0) || c.accepts(nothing, c.writtenProperty(w, name)...) == nil {
 			continue
 		}
-		with, promised := written{w.all, objectType}, map[string]bool{name: true}
+
+		with := written{w.all, objectType}
+		promised := map[string]bool{name: true}
 		for _, s := range w.all {
 			theirNames, theirSchemas := dependencies(s)
 			c.Spend(len(theirNames) + len(theirSchemas) + len(theirNames[name]))
@@ -299,6 +338,7 @@ func (c *comparison) dependents(r *lib.Schema, w written, required map[string]bo
 				promised[other] = true
 			}
 		}
+
 		for _, other := range names[name] {
 			if !required[other] && !promised[other] {
 				found.Below(other, source.Problems{{Why: "the reader requires it beside " + name + ", and the writer does not"}})

@@ -52,7 +52,9 @@ func parse(text string, files []source.File, lax bool) (*Schema, error) {
 	if err != nil {
 		return nil, err
 	}
-	docs, size := loader{}, countSubschemas(doc)
+
+	docs := loader{}
+	size := countSubschemas(doc)
 	for _, f := range files {
 		if docs[f.Name], err = source.DecodeJSON([]byte(f.Text)); err != nil {
 			return nil, fmt.Errorf("the reference %s: %w", f.Name, err)
@@ -62,6 +64,7 @@ func parse(text string, files []source.File, lax bool) (*Schema, error) {
 	if size > maxSubschemas {
 		return nil, fmt.Errorf("the schema and its references have %d subschemas, more than %d", size, maxSubschemas)
 	}
+
 	c := lib.NewCompiler()
 	c.DefaultDraft(lib.Draft7)
 	c.UseLoader(docs)
@@ -126,6 +129,7 @@ func (l loader) Load(url string) (any, error) {
 			best = name
 		}
 	}
+
 	if best == "" {
 		return nil, errors.New("it is not among the references, and files and the network are never read")
 	}
@@ -143,17 +147,20 @@ func parsePattern(text string) (lib.Regexp, error) {
 	if len(text) > maxPatternBytes {
 		return nil, fmt.Errorf("the pattern has more than %d bytes", maxPatternBytes)
 	}
+
 	_, err := syntax.Parse(text, syntax.Perl)
 	malformed := []syntax.ErrorCode{syntax.ErrMissingBracket, syntax.ErrMissingParen, syntax.ErrUnexpectedParen, syntax.ErrTrailingBackslash, syntax.ErrMissingRepeatArgument}
 	if e, ok := errors.AsType[*syntax.Error](err); ok && slices.Contains(malformed, e.Code) {
 		return nil, err
 	}
-	return &pattern{text, sync.OnceValues(func() (*regexp.Regexp, error) {
+
+	compile := func() (*regexp.Regexp, error) {
 		if size := expandedSize(text); size > 10*maxPatternBytes {
 			return nil, fmt.Errorf("the pattern expands to %d steps", size)
 		}
 		return regexp.Compile(text)
-	})}, nil
+	}
+	return &pattern{text: text, compiled: sync.OnceValues(compile)}, nil
 }
 
 // expandedSize estimates the program of a pattern, in which counted repetitions are written out.
@@ -166,6 +173,7 @@ func expandedSize(text string) int {
 		}
 		return total * max(r.Min, r.Max, 1)
 	}
+
 	r, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		return 0
@@ -209,24 +217,29 @@ func present(list []*lib.Schema) []*lib.Schema {
 // checkExpansion refuses references that make the validation of a single value endless, or exponential.
 func checkExpansion(root *lib.Schema) error {
 	const open = -1
-	sizes, pending := map[*lib.Schema]int{}, []*lib.Schema{root}
+	sizes := map[*lib.Schema]int{}
+	pending := []*lib.Schema{root}
+
 	var measure func(*lib.Schema) int
 	measure = func(s *lib.Schema) int {
 		if size, known := sizes[s]; known {
 			return size
 		}
+
 		sizes[s] = open
 		pending = append(pending, within(s)...)
 		total := 1
 		for _, sub := range inPlace(s) {
 			size := measure(sub)
-			if total += size; size == open || total > maxSubschemas {
+			total += size
+			if size == open || total > maxSubschemas {
 				return open
 			}
 		}
 		sizes[s] = total
 		return total
 	}
+
 	for i := 0; i < len(pending); i++ {
 		if measure(pending[i]) == open {
 			return fmt.Errorf("%q refers to itself, or applies more than %d subschemas to one value", pending[i].Location, maxSubschemas)
@@ -249,6 +262,7 @@ func (s *Schema) Encode(dst, text []byte, _ source.ReadTime) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if invalid, ok := errors.AsType[*lib.ValidationError](s.root.Validate(v)); ok {
 		for len(invalid.Causes) == 1 {
 			invalid = invalid.Causes[0]

@@ -24,6 +24,7 @@ func (s *Schema) Columns(revision columns.Revision) func(record []byte) (*column
 		if err != nil {
 			return nil, nil, err
 		}
+
 		d, known := decoders[of]
 		if !known {
 			d = newDecoder(of, revision)
@@ -42,12 +43,14 @@ func newDecoder(of protoreflect.MessageDescriptor, revision columns.Revision) *c
 	if c.fields > columns.MaxFields {
 		return nil
 	}
+
 	r := &reading{}
-	return &columns.Decoder{Name: string(of.FullName()), Type: t, Decode: func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
+	decode := func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
 		*r = reading{arena: arena}
 		v, err := m.read(r, columns.Value{}, record)
 		return v, r.partial, err
-	}}
+	}
+	return &columns.Decoder{Name: string(of.FullName()), Type: t, Decode: decode}
 }
 
 // reading is the state of one record.
@@ -93,9 +96,12 @@ func (c *compiler) message(of protoreflect.MessageDescriptor) (columns.Type, *me
 
 	c.within = append(c.within, of.FullName())
 	defer func() { c.within = c.within[:len(c.within)-1] }()
-	t, m := columns.Type{Kind: columns.Struct}, &message{byNumber: map[protowire.Number]int{}}
+
+	t := columns.Type{Kind: columns.Struct}
+	m := &message{byNumber: map[protowire.Number]int{}}
 	for i := range of.Fields().Len() {
 		f, column := c.field(of.Fields().Get(i))
+
 		var zero columns.Value
 		switch {
 		case f.repeated:
@@ -103,17 +109,27 @@ func (c *compiler) message(of protoreflect.MessageDescriptor) (columns.Type, *me
 		case f.Message() == nil && (!f.HasPresence() || of.IsMapEntry()):
 			zero, _ = f.scalar(0, []byte{}) // Zeros are valid.
 		}
-		m.byNumber[f.Number()], m.fields, m.zero = i, append(m.fields, f), append(m.zero, zero)
-		t.Fields = append(t.Fields, columns.Field{Name: string(f.Name()), Type: column, Message: string(of.FullName()), Number: int32(f.Number())})
+
+		m.byNumber[f.Number()] = i
+		m.fields = append(m.fields, f)
+		m.zero = append(m.zero, zero)
+		t.Fields = append(t.Fields, columns.Field{
+			Name:    string(f.Name()),
+			Type:    column,
+			Message: string(of.FullName()),
+			Number:  int32(f.Number()),
+		})
 	}
 
 	switch {
 	case len(t.Fields) == 0: // All that it can say is that it is there.
 		t = columns.Type{Kind: columns.Boolean}
 	case of.FullName() == "google.protobuf.Timestamp" && len(t.Fields) == 2:
-		t, m.timestamp = columns.Type{Kind: columns.TimestampTZ}, true
+		t = columns.Type{Kind: columns.TimestampTZ}
+		m.timestamp = true
 	case plain && slices.Contains(wrappers, of.FullName()) && len(t.Fields) == 1:
-		t, m.wrapper = t.Fields[0].Type, true
+		t = t.Fields[0].Type
+		m.wrapper = true
 	}
 	return t, m
 }
@@ -122,21 +138,31 @@ var scalars = map[protoreflect.Kind]struct {
 	column columns.Kind
 	wire   protowire.Type
 }{
-	protoreflect.BoolKind: {columns.Boolean, protowire.VarintType}, protoreflect.EnumKind: {columns.String, protowire.VarintType},
-	protoreflect.Int32Kind: {columns.Int, protowire.VarintType}, protoreflect.Sint32Kind: {columns.Int, protowire.VarintType},
-	protoreflect.Int64Kind: {columns.Long, protowire.VarintType}, protoreflect.Sint64Kind: {columns.Long, protowire.VarintType},
-	protoreflect.Uint32Kind: {columns.Long, protowire.VarintType}, protoreflect.Uint64Kind: {columns.Decimal, protowire.VarintType},
-	protoreflect.Sfixed32Kind: {columns.Int, protowire.Fixed32Type}, protoreflect.Fixed32Kind: {columns.Long, protowire.Fixed32Type},
-	protoreflect.Sfixed64Kind: {columns.Long, protowire.Fixed64Type}, protoreflect.Fixed64Kind: {columns.Decimal, protowire.Fixed64Type},
-	protoreflect.FloatKind: {columns.Float, protowire.Fixed32Type}, protoreflect.DoubleKind: {columns.Double, protowire.Fixed64Type},
-	protoreflect.StringKind: {columns.String, protowire.BytesType}, protoreflect.BytesKind: {columns.Binary, protowire.BytesType},
-	protoreflect.MessageKind: {columns.Binary, protowire.BytesType}, protoreflect.GroupKind: {columns.Binary, protowire.StartGroupType},
+	protoreflect.BoolKind:     {columns.Boolean, protowire.VarintType},
+	protoreflect.EnumKind:     {columns.String, protowire.VarintType},
+	protoreflect.Int32Kind:    {columns.Int, protowire.VarintType},
+	protoreflect.Sint32Kind:   {columns.Int, protowire.VarintType},
+	protoreflect.Int64Kind:    {columns.Long, protowire.VarintType},
+	protoreflect.Sint64Kind:   {columns.Long, protowire.VarintType},
+	protoreflect.Uint32Kind:   {columns.Long, protowire.VarintType},
+	protoreflect.Uint64Kind:   {columns.Decimal, protowire.VarintType},
+	protoreflect.Sfixed32Kind: {columns.Int, protowire.Fixed32Type},
+	protoreflect.Fixed32Kind:  {columns.Long, protowire.Fixed32Type},
+	protoreflect.Sfixed64Kind: {columns.Long, protowire.Fixed64Type},
+	protoreflect.Fixed64Kind:  {columns.Decimal, protowire.Fixed64Type},
+	protoreflect.FloatKind:    {columns.Float, protowire.Fixed32Type},
+	protoreflect.DoubleKind:   {columns.Double, protowire.Fixed64Type},
+	protoreflect.StringKind:   {columns.String, protowire.BytesType},
+	protoreflect.BytesKind:    {columns.Binary, protowire.BytesType},
+	protoreflect.MessageKind:  {columns.Binary, protowire.BytesType},
+	protoreflect.GroupKind:    {columns.Binary, protowire.StartGroupType},
 }
 
 func (c *compiler) field(d protoreflect.FieldDescriptor) (field, columns.Type) {
 	c.fields++
 	f := field{FieldDescriptor: d, kind: d.Kind(), wire: scalars[d.Kind()].wire, repeated: d.Cardinality() == protoreflect.Repeated}
 	t := columns.Type{Kind: scalars[f.kind].column}
+
 	switch {
 	case t.Kind == columns.Decimal:
 		t.Precision = 20 // the digits of an unsigned number of 64 bits
@@ -148,6 +174,7 @@ func (c *compiler) field(d protoreflect.FieldDescriptor) (field, columns.Type) {
 	case d.IsMap(), d.Message() != nil && !slices.Contains(c.within, d.Message().FullName()) && len(c.within) < columns.MaxDepth && c.fields <= columns.MaxFields:
 		t, f.message = c.message(d.Message())
 	}
+
 	if oneof := d.ContainingOneof(); oneof != nil && c.fields <= columns.MaxFields {
 		for i := range oneof.Fields().Len() {
 			if other := oneof.Fields().Get(i).Index(); other != d.Index() {
@@ -155,6 +182,7 @@ func (c *compiler) field(d protoreflect.FieldDescriptor) (field, columns.Type) {
 			}
 		}
 	}
+
 	if d.IsMap() {
 		return f, columns.MapOf(t.Fields[0].Type, t.Fields[1].Type)
 	} else if f.repeated {
@@ -177,15 +205,18 @@ func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value,
 		}
 		copy(items, m.zero)
 	}
+
 	for len(in) > 0 {
 		number, wire, n := protowire.ConsumeTag(in)
 		if n < 0 {
 			return v, protowire.ParseError(n)
 		}
 		in = in[n:]
+
 		if n = protowire.ConsumeFieldValue(number, wire, in); n < 0 {
 			return v, protowire.ParseError(n)
 		}
+
 		if i, known := m.byNumber[number]; !known {
 			r.partial = true
 		} else if err := m.fields[i].read(r, items, i, wire, in[:n]); err != nil {
@@ -193,11 +224,13 @@ func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value,
 		}
 		in = in[n:]
 	}
+
 	for i := range m.fields {
 		if len(items[i].Items) > 2 && m.fields[i].IsMap() {
 			items[i] = columns.OfMap(items[i].Items)
 		}
 	}
+
 	switch {
 	case len(m.fields) == 0:
 		return columns.OfBool(true), nil
@@ -206,11 +239,14 @@ func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value,
 		wrapped.Items = items // A later part of the message is merged into them.
 		return wrapped, nil
 	case m.timestamp:
-		seconds, nanos := items[0].Int, items[1].Int
-		if limit := int64(math.MaxInt64 / 2_000_000); seconds > limit || seconds < -limit {
+		seconds := items[0].Int
+		nanos := items[1].Int
+		const microsPerSecond, nanosPerMicro = 1_000_000, 1000
+		const limit = math.MaxInt64 / (2 * microsPerSecond)
+		if seconds > limit || seconds < -limit {
 			return v, fmt.Errorf("a timestamp of %d seconds is out of range", seconds)
 		}
-		return columns.Value{Set: true, Int: seconds*1_000_000 + nanos/1000, Items: items}, nil
+		return columns.Value{Set: true, Int: seconds*microsPerSecond + nanos/nanosPerMicro, Items: items}, nil
 	}
 	return columns.OfItems(items), nil
 }
@@ -220,23 +256,29 @@ func (f *field) read(r *reading, items []columns.Value, at int, wire protowire.T
 	if wire == protowire.BytesType {
 		in, _ = protowire.ConsumeBytes(in) // The caller has checked the length.
 	}
-	if packed := f.repeated && wire == protowire.BytesType && f.wire != protowire.StartGroupType; wire != f.wire && !packed {
+	packed := f.repeated && wire == protowire.BytesType && f.wire != protowire.StartGroupType
+	if wire != f.wire && !packed {
 		r.partial = true
 		return nil
 	}
+
 	for _, other := range f.oneof {
 		items[other] = columns.Value{}
 	}
+
+	// A packed list has several values in one occurrence.
 	for once := wire == f.wire; once || len(in) > 0; once = false {
 		var before columns.Value
 		if !f.repeated {
 			before = items[at]
 		}
+
 		v, n, err := f.value(r, before, in)
 		if err == nil && f.repeated {
 			_, err = r.arena.Items(1) // for its bound
 		}
-		switch in = in[n:]; {
+		in = in[n:]
+		switch {
 		case err != nil:
 			return err
 		case !f.repeated:
@@ -253,7 +295,8 @@ func (f *field) read(r *reading, items []columns.Value, at int, wire protowire.T
 // value reads one value, and returns how many bytes that took.
 func (f *field) value(r *reading, before columns.Value, in []byte) (v columns.Value, n int, err error) {
 	var bits uint64
-	switch n = len(in); f.wire {
+	n = len(in)
+	switch f.wire {
 	case protowire.VarintType:
 		bits, n = protowire.ConsumeVarint(in)
 	case protowire.Fixed64Type:
@@ -265,6 +308,7 @@ func (f *field) value(r *reading, before columns.Value, in []byte) (v columns.Va
 	case protowire.StartGroupType:
 		in, _ = protowire.ConsumeGroup(f.Number(), in) // The caller has checked it.
 	}
+
 	switch {
 	case n < 0:
 		return v, 0, protowire.ParseError(n)

@@ -8,11 +8,15 @@ import (
 
 // encodings maps the types that read each other's bytes to one of them.
 var encodings = map[protoreflect.Kind]protoreflect.Kind{
-	protoreflect.Int32Kind: protoreflect.Int64Kind, protoreflect.Uint32Kind: protoreflect.Int64Kind, protoreflect.Uint64Kind: protoreflect.Int64Kind,
-	protoreflect.BoolKind: protoreflect.Int64Kind, protoreflect.EnumKind: protoreflect.Int64Kind,
+	protoreflect.Int32Kind:    protoreflect.Int64Kind,
+	protoreflect.Uint32Kind:   protoreflect.Int64Kind,
+	protoreflect.Uint64Kind:   protoreflect.Int64Kind,
+	protoreflect.BoolKind:     protoreflect.Int64Kind,
+	protoreflect.EnumKind:     protoreflect.Int64Kind,
 	protoreflect.Sint32Kind:   protoreflect.Sint64Kind,
-	protoreflect.Sfixed32Kind: protoreflect.Fixed32Kind, protoreflect.Sfixed64Kind: protoreflect.Fixed64Kind,
-	protoreflect.StringKind: protoreflect.BytesKind,
+	protoreflect.Sfixed32Kind: protoreflect.Fixed32Kind,
+	protoreflect.Sfixed64Kind: protoreflect.Fixed64Kind,
+	protoreflect.StringKind:   protoreflect.BytesKind,
 }
 
 func encoding(f protoreflect.FieldDescriptor) protoreflect.Kind {
@@ -36,6 +40,7 @@ func (s *Schema) Reads(writer *Schema) source.Problems {
 		c.found.Addf("the reader's package is %q, the writer's %q", r, w)
 		return c.found
 	}
+
 	c.declarations(s.file.Messages(), writer.file.Messages())
 	for i := 0; i < len(c.pending); i++ {
 		r, w := c.pending[i][0], c.pending[i][1]
@@ -46,7 +51,8 @@ func (s *Schema) Reads(writer *Schema) source.Problems {
 
 func (c *comparison) add(r, w protoreflect.MessageDescriptor) {
 	if pair := [2]protoreflect.MessageDescriptor{r, w}; !c.seen[pair] {
-		c.seen[pair], c.pending = true, append(c.pending, pair)
+		c.seen[pair] = true
+		c.pending = append(c.pending, pair)
 	}
 }
 
@@ -103,6 +109,7 @@ func keptOneofs(reader, writer protoreflect.MessageDescriptor) map[protoreflect.
 func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) (found source.Problems) {
 	readers, writers := byNumber(reader), byNumber(writer)
 	kept := keptOneofs(reader, writer)
+
 	for i := range writer.Fields().Len() {
 		var here source.Problems
 		w := writer.Fields().Get(i)
@@ -116,6 +123,7 @@ func (c *comparison) message(reader, writer protoreflect.MessageDescriptor) (fou
 		}
 		found.Below(string(w.Name()), here)
 	}
+
 	first := map[protoreflect.Name]protoreflect.FieldDescriptor{} // of the writer, in each of the reader's oneofs
 	for i := range reader.Fields().Len() {
 		var here source.Problems

@@ -16,11 +16,13 @@ func withMapEntries(text string) *descriptorpb.FileDescriptorProto {
 	if !strings.Contains(text, "map_entry") {
 		return nil
 	}
+
 	errs := reporter.NewHandler(nil)
 	tree, err := parser.Parse(rootName, strings.NewReader(text), errs)
 	if err != nil { // the compiler reports it
 		return nil
 	}
+
 	parsed, err := parser.ResultFromAST(tree, false, errs)
 	if err != nil || !markMapEntries(parsed.FileDescriptorProto().MessageType) {
 		return nil
@@ -34,7 +36,8 @@ func markMapEntries(messages []*descriptorpb.DescriptorProto) (found bool) {
 			return len(o.Name) == 1 && o.Name[0].GetNamePart() == "map_entry" && !o.Name[0].GetIsExtension() && o.GetIdentifierValue() == "true"
 		})
 		if i >= 0 {
-			m.Options.UninterpretedOption, m.Options.MapEntry = slices.Delete(m.Options.UninterpretedOption, i, i+1), new(true)
+			m.Options.UninterpretedOption = slices.Delete(m.Options.UninterpretedOption, i, i+1)
+			m.Options.MapEntry = new(true)
 		}
 		found = markMapEntries(m.NestedType) || found || i >= 0
 	}

@@ -74,6 +74,7 @@ func parse(text string, files []source.File, a allowances) (*Schema, error) {
 	for _, f := range files {
 		s.files[f.Name] = f.Text
 	}
+
 	root, err := load(text)
 	if err == nil {
 		s.file, err = s.compile(root)
@@ -81,11 +82,14 @@ func parse(text string, files []source.File, a allowances) (*Schema, error) {
 	if err != nil || root.Proto == nil {
 		return s, err
 	}
+
 	// The compiler checks text more closely than a descriptor, and other clients will get this text.
 	printed, err := printFile(s.file)
 	if !strings.Contains(text, ";") { // base64 has none
-		s.text, s.serialized = printed, strings.TrimSpace(text)
+		s.text = printed
+		s.serialized = strings.TrimSpace(text)
 	}
+
 	if err == nil {
 		root, err = loadText(printed)
 	}
@@ -100,15 +104,18 @@ func load(text string) (protocompile.SearchResult, error) {
 	if err != nil {
 		return loadText(text)
 	}
+
 	file := &descriptorpb.FileDescriptorProto{}
 	// The default resolver would take custom options for those of this program's libraries, such as etcd's.
 	reader := proto.UnmarshalOptions{RecursionLimit: source.MaxDepth, Resolver: &protoregistry.Types{}}
 	if err := reader.Unmarshal(raw, file); err != nil || len(raw) == 0 {
 		return protocompile.SearchResult{}, errors.New("expected the text of a .proto file, or its descriptor in base64")
 	}
+
 	if countMessages(file.ProtoReflect()) > 2*maxDeclarations {
 		return protocompile.SearchResult{}, errTooMany
 	}
+
 	file.SourceCodeInfo = nil
 	return protocompile.SearchResult{Proto: file}, prepareMessages(file.MessageType)
 }
@@ -120,10 +127,12 @@ func prepareMessages(messages []*descriptorpb.DescriptorProto) error {
 		if len(m.OneofDecl) > maxOneofs {
 			return errOneofs
 		}
+
 		for _, f := range m.Field {
 			if f.JsonName != nil {
 				continue
 			}
+
 			words := strings.Split(f.GetName(), "_")
 			for i, word := range words {
 				if i > 0 && word != "" {
@@ -132,6 +141,7 @@ func prepareMessages(messages []*descriptorpb.DescriptorProto) error {
 			}
 			f.JsonName = new(strings.Join(words, ""))
 		}
+
 		if err := prepareMessages(m.NestedType); err != nil {
 			return err
 		}
@@ -161,9 +171,11 @@ func countMessages(m protoreflect.Message) int {
 func loadText(text string) (none protocompile.SearchResult, _ error) {
 	depth, declarations := 0, 0
 	var oneofs [source.MaxDepth + 2]int // of the blocks that are open
+
 	for rest := text; rest != ""; {
 		c := rest[0]
-		switch rest = rest[1:]; {
+		rest = rest[1:]
+		switch {
 		case c == '/' && strings.HasPrefix(rest, "/"):
 			_, rest, _ = strings.Cut(rest, "\n")
 		case c == '/' && strings.HasPrefix(rest, "*"):
@@ -171,9 +183,12 @@ func loadText(text string) (none protocompile.SearchResult, _ error) {
 		case c == '"' || c == '\'':
 			rest = skipString(rest, c)
 		case c == '{' || c == '[' || c == '<':
-			depth, declarations, oneofs[depth+1] = depth+1, declarations+1, 0
+			depth++
+			declarations++
+			oneofs[depth] = 0
 		case c == 'o' && (strings.HasPrefix(rest, "ptional") || strings.HasPrefix(rest, "neof")):
-			if oneofs[depth]++; oneofs[depth] > maxOneofs {
+			oneofs[depth]++
+			if oneofs[depth] > maxOneofs {
 				return none, errOneofs
 			}
 		case c == '}' || c == ']' || c == '>':
@@ -185,9 +200,11 @@ func loadText(text string) (none protocompile.SearchResult, _ error) {
 			return none, fmt.Errorf("the file is nested more than %d levels deep", source.MaxDepth)
 		}
 	}
+
 	if declarations > maxDeclarations {
 		return none, errTooMany
 	}
+
 	if file := withMapEntries(text); file != nil {
 		return protocompile.SearchResult{Proto: file}, nil
 	}
@@ -212,6 +229,7 @@ func printFile(file protoreflect.FileDescriptor) (_ string, err error) {
 			err = errors.New("the descriptor is malformed")
 		}
 	}()
+
 	var text strings.Builder
 	err = (&protoprint.Printer{Compact: true, ForceFullyQualifiedNames: true}).PrintProtoFile(file, &text)
 	return text.String(), err
@@ -243,11 +261,13 @@ func (s *Schema) Forms() (exact, normal string, err error) {
 	if exact, err = printFile(s.file); err != nil {
 		return "", "", err
 	}
+
 	file := protodesc.ToFileDescriptorProto(s.file)
 	if len(file.PublicDependency)+len(file.WeakDependency) == 0 { // those are positions in the list
 		slices.Sort(file.Dependency)
 	}
 	sortFields(file.MessageType)
+
 	sorted, err := s.compile(protocompile.SearchResult{Proto: file})
 	if err == nil {
 		normal, err = printFile(sorted)
@@ -264,12 +284,14 @@ func sortFields(messages []*descriptorpb.DescriptorProto) {
 				lowest[f.GetOneofIndex()] = f.GetNumber()
 			}
 		}
+
 		group := func(f *descriptorpb.FieldDescriptorProto) int32 {
 			if f.OneofIndex != nil {
 				return lowest[f.GetOneofIndex()]
 			}
 			return f.GetNumber()
 		}
+
 		slices.SortFunc(m.Field, func(a, b *descriptorpb.FieldDescriptorProto) int {
 			return cmp.Or(cmp.Compare(group(a), group(b)), cmp.Compare(a.GetNumber(), b.GetNumber()))
 		})

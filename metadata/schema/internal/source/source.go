@@ -32,15 +32,20 @@ type File struct{ Name, Text string }
 func DecodeJSON(text []byte) (any, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
+
 	var v any
 	err := d.Decode(&v)
+
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		before := text[:min(max(int(syntax.Offset)-1, 0), len(text))]
-		return nil, fmt.Errorf("line %d, column %d: expected JSON, found an %w", 1+bytes.Count(before, []byte("\n")), len(before)-bytes.LastIndexByte(before, '\n'), err)
+		line := 1 + bytes.Count(before, []byte("\n"))
+		column := len(before) - bytes.LastIndexByte(before, '\n')
+		return nil, fmt.Errorf("line %d, column %d: expected JSON, found an %w", line, column, err)
 	}
 	if err != nil {
 		return nil, errors.New("expected JSON, found the end of the text")
 	}
+
 	if _, err := d.Token(); err != io.EOF {
 		return nil, fmt.Errorf("expected one JSON value, found more after byte %d", d.InputOffset())
 	}
@@ -80,9 +85,13 @@ var leading = map[string]int{"$schema": -5, "$id": -4, "name": -3, "namespace": 
 func AppendJSON(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case map[string]any:
+		keys := slices.SortedFunc(maps.Keys(v), func(a, b string) int { return cmp.Or(leading[a]-leading[b], cmp.Compare(a, b)) })
+
 		dst = append(dst, '{')
-		for i, key := range slices.SortedFunc(maps.Keys(v), func(a, b string) int { return cmp.Or(leading[a]-leading[b], cmp.Compare(a, b)) }) {
-			dst = AppendJSON(append(AppendString(Comma(dst, i), key), ':'), v[key])
+		for i, key := range keys {
+			dst = AppendString(Comma(dst, i), key)
+			dst = append(dst, ':')
+			dst = AppendJSON(dst, v[key])
 		}
 		return append(dst, '}')
 	case []any:
@@ -160,7 +169,8 @@ func (p *Problems) Addf(format string, args ...any) {
 // Below adds the problems of a field, or with the step "[]" those of a list's items.
 func (p *Problems) Below(step string, inner Problems) {
 	for _, q := range inner {
-		if q.Path = Join(step, q.Path); len(*p) < maxProblems && !slices.Contains(*p, q) {
+		q.Path = Join(step, q.Path)
+		if len(*p) < maxProblems && !slices.Contains(*p, q) {
 			*p = append(*p, q)
 		}
 	}
@@ -192,9 +202,9 @@ func In(step string, err error) error {
 		return nil
 	}
 	if inner, ok := err.(*FieldError); ok {
-		return &FieldError{Join(step, inner.path), inner.err}
+		return &FieldError{path: Join(step, inner.path), err: inner.err}
 	}
-	return &FieldError{step, err}
+	return &FieldError{path: step, err: err}
 }
 
 // Budget bounds the work of comparing two schemas, which can grow faster than their size.
@@ -213,7 +223,8 @@ func (b *Budget) Spend(steps int) bool {
 
 // Enter begins the comparison of two parts, which Leave ends. It tells whether that is within the budget.
 func (b *Budget) Enter(steps int) bool {
-	if b.depth++; b.depth > maxCompareDepth {
+	b.depth++
+	if b.depth > maxCompareDepth {
 		b.steps += maxSteps
 	}
 	return b.Spend(steps)
