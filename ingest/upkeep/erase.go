@@ -18,12 +18,20 @@ func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
 	if !u.o.Ready(ctx) {
 		return
 	}
+
 	e := erasure.New(erasure.Options{
-		Cluster: u.o.View.Cluster().Info.ID, ID: uint32(r.ID), Shard: erased{r, u.o.Sealer}, Store: u.o.Store,
-		Deadline: u.configuredDeadline(), Held: u.held(), Logger: r.Log, Now: u.calendar.now,
+		Cluster:  u.o.View.Cluster().Info.ID,
+		ID:       uint32(r.ID),
+		Shard:    erased{r: r, sealer: u.o.Sealer},
+		Store:    u.o.Store,
+		Deadline: u.configuredDeadline(),
+		Held:     u.held(),
+		Logger:   r.Log,
+		Now:      u.calendar.now,
 		// Uploads that were cut off may hold the same records.
 		Purging: func() { u.scrubbed(r.ID).hasten() },
 	})
+
 	u.erasers.Store(r.ID, e)
 	defer u.erasers.CompareAndDelete(r.ID, e)
 	e.Run(ctx)

@@ -50,18 +50,26 @@ type freer struct {
 
 // freeWhenFull works until ctx ends.
 func (u *Upkeep) freeWhenFull(ctx context.Context, r *replica.Replica) {
-	f := freer{u: u, r: r, finder: tiering.DeadFinder{Cluster: u.o.View.Cluster().Info.ID, Store: u.o.Store, Bounds: boundsOf(r)}}
-	for failures := 0; sleep.For(ctx, fullCheckEvery<<min(failures, 5)); {
+	finder := tiering.DeadFinder{Cluster: u.o.View.Cluster().Info.ID, Store: u.o.Store, Bounds: boundsOf(r)}
+	f := freer{u: u, r: r, finder: finder}
+
+	const maxDoublings = 5
+	for failures := 0; sleep.For(ctx, fullCheckEvery<<min(failures, maxDoublings)); {
 		if !u.o.Full() || !mayFree(u.o.View.Cluster()) {
 			if p, _ := u.o.View.SnapshotPointer(r.ID); p.Index < f.wanted {
 				u.o.AskSnapshot(r.ID, f.wanted)
 			}
 			continue
 		}
+
 		err := f.round(ctx)
-		if failures++; err == nil {
+		if err == nil {
 			failures = 0
-		} else if failures == 2 && ctx.Err() == nil { // the first may come with the end of the leadership
+			continue
+		}
+
+		failures++
+		if failures == 2 && ctx.Err() == nil { // the first may come with the end of the leadership
 			r.Log.Warn("the bucket is full, and deleting segments that hold only removed records has failed; will retry", "error", err)
 		}
 	}
@@ -83,30 +91,37 @@ func (f *freer) round(ctx context.Context) error {
 	if removals == f.settled {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, freeWithin)
 	defer cancel()
 	segments, err := f.finder.Find(ctx, f.u.Stored(f.r))
 	if err != nil {
 		return err
 	}
+
 	since := map[format.Name]time.Time{}
 	for _, s := range segments {
 		if s.Dead {
-			if since[s.Name] = f.since[s.Name]; since[s.Name].IsZero() {
+			since[s.Name] = f.since[s.Name]
+			if since[s.Name].IsZero() {
 				since[s.Name] = time.Now()
 			}
 		}
 	}
-	if f.since = since; len(since) == 0 {
+	f.since = since
+	if len(since) == 0 {
 		f.settled = removals
 		return nil
 	}
+
 	covered, err := checkpointed(ctx, f.u.o.Store, f.finder.Cluster, f.u.o.View.Cuts().Newest, f.r.ID)
 	if err != nil {
 		return err
 	}
+
 	delay := max(f.u.o.Window, min(f.u.o.DeleteDelay, fullDelay))
-	return f.delete(ctx, dueSegments(segments, covered, func(n format.Name) time.Duration { return time.Since(since[n]) - delay }))
+	overdue := func(n format.Name) time.Duration { return time.Since(since[n]) - delay }
+	return f.delete(ctx, dueSegments(segments, covered, overdue))
 }
 
 // dueSegments picks the dead segments that may go; overdue is for how long the delay of one has been over.
@@ -134,6 +149,7 @@ func checkpointed(ctx context.Context, store object.Store, cluster string, newes
 	if newest == 0 {
 		return 0, nil
 	}
+
 	cut, err := archive.ReadCut(ctx, store, cluster, newest)
 	if err != nil {
 		return 0, unlessLost(err)
@@ -142,6 +158,7 @@ func checkpointed(ctx context.Context, store object.Store, cluster string, newes
 	if !ok {
 		return 0, nil
 	}
+
 	m, err := archive.LoadManifest(ctx, store, cluster, snapshot.Object)
 	if err != nil {
 		return 0, unlessLost(err)
@@ -172,11 +189,14 @@ func (f *freer) delete(ctx context.Context, due []tiering.StoredSegment) error {
 				return err
 			}
 		}
+
 		var keys []string
 		var bytes int64
 		for _, s := range part {
-			keys, bytes = append(keys, format.ObjectKey(f.finder.Cluster, s.Name.Key())), bytes+s.Size
+			keys = append(keys, format.ObjectKey(f.finder.Cluster, s.Name.Key()))
+			bytes += s.Size
 		}
+
 		f.wanted = f.r.State().Status().Index
 		failed, err := f.u.o.Store.Delete(ctx, keys)
 		if err != nil {
@@ -186,6 +206,7 @@ func (f *freer) delete(ctx context.Context, due []tiering.StoredSegment) error {
 		for key, why := range failed {
 			return fmt.Errorf("%s: %w", key, why)
 		}
+
 		f.r.Log.Warn("the bucket is full: segments that hold only removed records are deleted early, and a restore from the present checkpoints may report a gap", "segments", len(keys), "bytes", bytes)
 	}
 	return nil

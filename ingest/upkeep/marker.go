@@ -19,10 +19,12 @@ func (u *Upkeep) checkMarker(ctx context.Context, id metadata.ShardID, found *ti
 	if len(c.Shards) == 0 || c.Shards[0].ID != id || newest == 0 {
 		return nil
 	}
+
 	_, why := marker.Read(ctx, u.o.Store)
 	if !marker.Unreadable(why) {
 		return why
 	}
+
 	cut, err := archive.ReadCut(ctx, u.o.Store, c.Info.ID, newest)
 	if err != nil {
 		return fmt.Errorf("%s is missing or damaged, and so is the checkpoint that says what it had: %w", format.MarkerKey, err)
@@ -31,10 +33,12 @@ func (u *Upkeep) checkMarker(ctx context.Context, id metadata.ShardID, found *ti
 	if err != nil || mark == "" { // a store in memory has none
 		return err
 	}
+
 	line := bytes.TrimSpace(format.Marker{Cluster: c.Info.ID, ID: mark}.Encode())
 	found.Damaged++
 	found.Damage = append(found.Damage, tiering.Damage{
-		Object: format.MarkerKey, Problem: fmt.Sprintf("missing or damaged, and a broker that starts without it uploads nothing: put it back as this one line, %s", line),
+		Object:  format.MarkerKey,
+		Problem: fmt.Sprintf("missing or damaged, and a broker that starts without it uploads nothing: put it back as this one line, %s", line),
 	})
 	return nil
 }

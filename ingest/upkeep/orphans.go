@@ -26,6 +26,7 @@ func CompareOrphan(ctx context.Context, reader *index.Reader, state *partition.S
 	case x.LastBatch == nil:
 		return tiering.Redundant
 	}
+
 	theirs, err := x.LastBatch()
 	if err != nil {
 		return tiering.Undecided
@@ -33,16 +34,19 @@ func CompareOrphan(ctx context.Context, reader *index.Reader, state *partition.S
 	if theirs == nil {
 		return tiering.Redundant
 	}
+
 	cold := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans}
 	data, err := reader.Read(ctx, index.ReadRequest{Partition: cold, Offset: x.LastOffset, MaxBytes: 1, MinOne: true, Tentative: true})
 	if err != nil { // the orphan may be the copy that is still good
 		return tiering.Undecided
 	}
 	defer data.Release()
+
 	var header []byte
 	for _, piece := range data.Pieces {
 		header = append(header, piece[:min(len(piece), batch.HeaderLen-len(header))]...)
 	}
+
 	rewritten := x.Merged || theirs.BaseOffset() < v.GapsBelow()
 	if differs(batch.Batch(header), theirs, rewritten) {
 		return tiering.Diverged

@@ -33,7 +33,7 @@ func buildHurried(t *testing.T) string {
 	replaced := map[string]string{}
 	for _, edit := range []struct{ file, from, to string }{
 		{"cmd/admin/gate/sessions.go", "sessionLasts = 12 * time.Hour", "sessionLasts = 20 * time.Second"},
-		{"ingest/upkeep/tables/visit.go", "commitEvery = 15 * time.Second", "commitEvery = 2 * time.Second"},
+		{"ingest/upkeep/tables/maintain.go", "commitEvery = 15 * time.Second", "commitEvery = 2 * time.Second"},
 	} {
 		path, err := filepath.Abs("../../" + edit.file)
 		must(t, err)

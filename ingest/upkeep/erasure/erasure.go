@@ -27,6 +27,8 @@ const (
 	progressBytesMax = 16 << 10
 	// requestTimeout is longer than the store's client tries.
 	requestTimeout = 2 * time.Minute
+	// failuresToWarn leaves out the first failure, which may come with the end of the leadership.
+	failuresToWarn = 2
 )
 
 // Shard is a shard that is led here.
@@ -106,15 +108,17 @@ func (e *Eraser) Run(ctx context.Context) {
 		case ctx.Err() != nil:
 			return
 		case err != nil:
-			if failures++; failures == 2 { // the first may come with the end of the leadership
+			failures++
+			if failures == failuresToWarn {
 				e.o.Logger.Warn("erasing deleted records from the store failed: they stay there, and this is tried again", "error", err)
 			}
 		default:
-			if failures >= 2 {
+			if failures >= failuresToWarn {
 				e.o.Logger.Info("erasing deleted records from the store has recovered")
 			}
 			failures = 0
 		}
+
 		if !sleep.For(ctx, min(checkMax, e.o.Deadline/checksPerDeadline)) {
 			return
 		}
@@ -130,10 +134,12 @@ func (e *Eraser) Age() time.Duration {
 	if p == nil {
 		p = &progress{}
 	}
+
 	since := cmp.Or(p.Purging, p.Pending)
 	if len(p.Deleting) > 0 {
 		since = p.Deleting[0].Since
 	}
+
 	if since == 0 && e.o.Shard.Removals() == p.Digest {
 		return 0
 	}
@@ -163,6 +169,7 @@ func (e *Eraser) step(ctx context.Context, asked bool) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	if e.progress.Load() == nil {
 		if e.o.Shard.Removals() == 0 && !asked {
 			return nil
@@ -171,15 +178,22 @@ func (e *Eraser) step(ctx context.Context, asked bool) error {
 			return err
 		}
 	}
+
 	p := *e.progress.Load()
 	digest, now := e.notice(&p)
+
+	// A purge is put off for half of the time that there is, so that it takes many removals at once.
 	wait := (Deadline(e.o.Deadline, e.o.Held) - e.o.Held) / 2
 	if asked || p.Purging == 0 && p.Pending != 0 && now-p.Pending >= wait.Milliseconds() {
-		p.Digest, p.Pending, p.Purging, p.After = digest, 0, cmp.Or(p.Purging, p.Pending, now), 0
+		p.Digest = digest
+		p.Purging = cmp.Or(p.Purging, p.Pending, now)
+		p.Pending = 0
+		p.After = 0
 		if !asked {
 			e.o.Purging()
 		}
 	}
+
 	// A store that does not take the progress is no reason not to try the rest.
 	unsaved := e.save(ctx, p)
 	for p.Purging != 0 {
@@ -187,7 +201,9 @@ func (e *Eraser) step(ctx context.Context, asked bool) error {
 		if err != nil {
 			return err
 		}
-		if p.After = last; !more {
+
+		p.After = last
+		if !more {
 			e.finish(&p)
 		}
 		e.notice(&p)
@@ -198,11 +214,14 @@ func (e *Eraser) step(ctx context.Context, asked bool) error {
 
 // notice brings p up to date with the shard.
 func (e *Eraser) notice(p *progress) (digest uint64, now int64) {
-	digest, now = e.o.Shard.Removals(), e.o.Now().UnixMilli()
+	digest = e.o.Shard.Removals()
+	now = e.o.Now().UnixMilli()
+
 	// A time that is ahead comes from a wrong clock, and must not put the purge off.
 	if p.Pending == 0 && digest != p.Digest || p.Pending > now {
 		p.Pending = now
 	}
+
 	first, _ := e.o.Shard.Garbage()
 	for len(p.Deleting) > 0 && (first == 0 || first > p.Deleting[0].Index) {
 		p.Deleting = p.Deleting[1:]
@@ -213,11 +232,16 @@ func (e *Eraser) notice(p *progress) (digest uint64, now int64) {
 // finish ends a purge: all that it has removed is among the shard's garbage now.
 func (e *Eraser) finish(p *progress) {
 	_, last := e.o.Shard.Garbage()
-	d, list := deleting{Since: p.Purging, Index: last, Purged: e.o.Now().UnixMilli()}, p.Deleting
+	d := deleting{Since: p.Purging, Index: last, Purged: e.o.Now().UnixMilli()}
+	list := p.Deleting
 	if len(list) == deletingMax {
-		d.Since, list = list[deletingMax-1].Since, list[:deletingMax-1]
+		d.Since = list[deletingMax-1].Since
+		list = list[:deletingMax-1]
 	}
-	p.Purging, p.After, p.Deleting = 0, 0, append(slices.Clip(list), d)
+
+	p.Purging = 0
+	p.After = 0
+	p.Deleting = append(slices.Clip(list), d)
 }
 
 func (e *Eraser) key() string {
@@ -228,6 +252,7 @@ func (e *Eraser) key() string {
 func (e *Eraser) load(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	var p progress
 	body := make([]byte, progressBytesMax)
 	n, err := e.o.Store.GetRange(ctx, e.key(), 0, body)
@@ -238,7 +263,8 @@ func (e *Eraser) load(ctx context.Context) error {
 	default:
 		e.stored = body[:n]
 		err := json.Unmarshal(e.stored, &p)
-		if sum := p.checksum(); err == nil && sum != p.CRC32C {
+		sum := p.checksum()
+		if err == nil && sum != p.CRC32C {
 			err = fmt.Errorf("checksum: expected %08x, found %08x", p.CRC32C, sum)
 		}
 		if err != nil || len(p.Deleting) > deletingMax {
@@ -246,13 +272,16 @@ func (e *Eraser) load(ctx context.Context) error {
 			p = progress{Digest: e.o.Shard.Removals(), Purging: e.o.Now().UnixMilli()}
 		}
 	}
+
 	// A recovery may have taken the log back. Garbage that is yet to come must not get the age of an old purge.
 	_, last := e.o.Shard.Garbage()
 	for i := range p.Deleting {
 		if d := &p.Deleting[i]; d.Index > last {
-			d.Index, d.Purged = last, e.o.Now().UnixMilli()
+			d.Index = last
+			d.Purged = e.o.Now().UnixMilli()
 		}
 	}
+
 	e.progress.Store(&p)
 	return nil
 }
@@ -261,10 +290,12 @@ func (e *Eraser) load(ctx context.Context) error {
 func (e *Eraser) save(ctx context.Context, p progress) error {
 	p.CRC32C = p.checksum()
 	e.progress.Store(&p)
+
 	body, err := json.Marshal(p)
 	if err != nil || bytes.Equal(body, e.stored) {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if err := e.o.Store.Put(ctx, e.key(), bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}); err != nil {

@@ -42,7 +42,12 @@ func (h cursors) Len() int           { return len(h) }
 func (h cursors) Less(i, j int) bool { return h[i].timestamp < h[j].timestamp }
 func (h cursors) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
 func (h *cursors) Push(x any)        { *h = append(*h, x.(cursor)) }
-func (h *cursors) Pop() any          { *h = (*h)[:len(*h)-1]; return nil }
+
+// Pop implements heap.Interface. Nobody needs what it removes.
+func (h *cursors) Pop() any {
+	*h = (*h)[:len(*h)-1]
+	return nil
+}
 
 // appender reads a topic's new records into rows.
 type appender struct {
@@ -73,21 +78,25 @@ func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (row
 	a := c.newAppender(mode)
 	for p, b := range bounds {
 		if b != nil && c.offsets.Next[p] < b.available() {
-			a.open = append(a.open, cursor{int32(p), b, math.MinInt64})
+			a.open = append(a.open, cursor{partition: int32(p), Bounds: b, timestamp: math.MinInt64})
 		}
 	}
+
 	if mode == modeText {
 		// Queries name the column before the first value arrives. If there is no room for it, each row says so.
 		a.evolved[textDecoder] = c.table.Bind(textDecoder)
 	}
+
 	before := slices.Clone(c.offsets.Next)
 	added, err := a.write(ctx)
 	if err != nil || a.failed != nil && slices.Equal(before, c.offsets.Next) {
 		return 0, nil, cmp.Or(err, a.failed)
 	}
+
 	for _, f := range added {
 		rows += f.Rows
 	}
+
 	if len(added) > 0 {
 		at, files, err := c.newestFiles(ctx)
 		if err == nil {
@@ -97,6 +106,7 @@ func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (row
 			return 0, nil, err
 		}
 	}
+
 	return rows, a.failed, c.commit(ctx, iceberg.Append)
 }
 
@@ -104,7 +114,9 @@ func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (row
 func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) {
 	var f *dataFile
 	defer func() { f.discard() }()
-	for began := a.change.now(); len(a.open) > 0 && a.change.now().Sub(began) < appendTime && (f == nil || f.size < a.change.fileBytes) && len(a.decoders.known) < maxSchemas; {
+
+	began := a.change.now()
+	for a.goesOn(began, f) {
 		earlier := len(a.rows)
 		if err := a.fill(ctx); err != nil {
 			return nil, err
@@ -113,6 +125,7 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 			a.holdBack(nil)
 			continue
 		}
+
 		if f == nil || f.SchemaID() != a.change.table.Schema().ID {
 			// A file has all rows up to some offsets, so those that were held back are still the old one's.
 			if files, err = a.finish(ctx, f, a.rows[:earlier], files); err != nil {
@@ -123,6 +136,7 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 				return nil, err
 			}
 		}
+
 		now, later := a.split()
 		if err := f.Write(now); err != nil {
 			return nil, err
@@ -130,6 +144,13 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 		a.holdBack(later)
 	}
 	return a.finish(ctx, f, a.rows, files)
+}
+
+// goesOn tells whether there is more to read, and the append has not used up its time, its file or its schemas.
+func (a *appender) goesOn(began time.Time, f *dataFile) bool {
+	inTime := a.change.now().Sub(began) < appendTime
+	fileHasRoom := f == nil || f.size < a.change.fileBytes
+	return len(a.open) > 0 && inTime && fileHasRoom && len(a.decoders.known) < maxSchemas
 }
 
 func (a *appender) finish(ctx context.Context, f *dataFile, last []iceberg.Row, files []iceberg.File) ([]iceberg.File, error) {
@@ -152,6 +173,7 @@ func (a *appender) fill(ctx context.Context) error {
 	for len(a.open) > 0 && !a.full() {
 		at := &a.open[0]
 		next := a.change.offsets.Next[at.partition]
+
 		data, err := a.change.readCommitted(ctx, at.Bounds, next)
 		if err == nil {
 			err = a.take(ctx, at, data)
@@ -163,9 +185,11 @@ func (a *appender) fill(ctx context.Context) error {
 				err = errNoRecord
 			}
 		}
+
 		if err != nil {
 			a.failed = fmt.Errorf("partition %d, offset %d: %w", at.partition, next, err)
 		}
+
 		if err != nil || a.change.offsets.Next[at.partition] >= at.available() {
 			heap.Pop(&a.open)
 		} else {
@@ -185,30 +209,46 @@ func (a *appender) take(ctx context.Context, at *cursor, data *index.Data) error
 			if err != nil {
 				return err
 			}
+
 			a.noteGap(at.partition, b.BaseOffset())
 			if !b.IsControl() && !aborted(b, data.Aborted) {
-				var failed error
-				err := batch.Iterate(b, func(r batch.Record) bool {
-					if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= *next {
-						a.noteGap(at.partition, offset)
-						at.timestamp, failed, *next = r.Timestamp, a.add(ctx, at.partition, offset, &r), offset+1
-					}
-					return failed == nil && !a.full()
-				})
-				if err = errors.Join(err, failed); err != nil || a.full() {
+				if err := a.takeBatch(ctx, at, b); err != nil || a.full() {
 					return err
 				}
 				a.noteGap(at.partition, b.LastOffset()+1)
 			}
+
+			*next = b.LastOffset() + 1
+			piece = rest
+
 			// What is skipped counts too, so that a long run of it does not outlast the append's time.
-			if *next, piece, a.held = b.LastOffset()+1, rest, a.held+rowBytes; a.full() {
+			a.held += rowBytes
+			if a.full() {
 				return nil
 			}
 		}
 	}
+
 	a.noteGap(at.partition, data.NextOffset)
 	*next = max(*next, data.NextOffset)
 	return nil
+}
+
+// takeBatch adds a batch's records from the partition's next offset on, until the rows are full.
+func (a *appender) takeBatch(ctx context.Context, at *cursor, b batch.Batch) error {
+	next := &a.change.offsets.Next[at.partition]
+
+	var failed error
+	err := batch.Iterate(b, func(r batch.Record) bool {
+		if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= *next {
+			a.noteGap(at.partition, offset)
+			failed = a.add(ctx, at.partition, offset, &r)
+			at.timestamp = r.Timestamp
+			*next = offset + 1
+		}
+		return failed == nil && !a.full()
+	})
+	return errors.Join(err, failed)
 }
 
 // noteGap is told the next offset that a partition has. If compaction has removed others before the table
@@ -242,9 +282,11 @@ func (a *appender) add(ctx context.Context, partition int32, offset int64, r *ba
 
 	if row.Decoder != nil {
 		if err := a.bind(row.Decoder); err != nil {
-			row.Decoder, row.Err = nil, err
+			row.Decoder = nil
+			row.Err = err
 		}
 	}
+
 	a.keepRow(row)
 	return nil
 }

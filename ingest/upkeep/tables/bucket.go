@@ -126,10 +126,12 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 	if version == 0 {
 		return &Version{Table: newTable()}, nil
 	}
+
 	v := &Version{URL: b.URL + "/" + file.Key}
 	if v.File, err = b.get(ctx, file.Key, file.Size); err != nil {
 		return nil, err
 	}
+
 	if v.Table, err = iceberg.ParseTable(v.File); err == nil {
 		err = json.Unmarshal([]byte(v.Properties[offsetsProperty]), &v.offsets)
 	}
@@ -139,6 +141,7 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 	if err == nil && (v.Version != version || len(v.Start) != len(v.Next)) {
 		err = fmt.Errorf("expected version %d and as many start offsets as next ones, found version %d with %d and %d", version, v.Version, len(v.Start), len(v.Next))
 	}
+
 	if err != nil {
 		return nil, damaged(file.Key, err)
 	}
@@ -151,7 +154,7 @@ type damage struct {
 	err error
 }
 
-func damaged(key string, err error) error { return &damage{key, err} }
+func damaged(key string, err error) error { return &damage{key: key, err: err} }
 
 const rebuildAdvice = "to write the table again from the topic, set " + Setting + " to off for a minute"
 
@@ -163,6 +166,7 @@ func (b Bucket) get(ctx context.Context, key string, size int64) ([]byte, error)
 	if size <= 0 || size > maxMetadataBytes {
 		return nil, damaged(key, fmt.Errorf("expected 1 to %d bytes, found %d", maxMetadataBytes, size))
 	}
+
 	data := make([]byte, size)
 	n, err := b.Store.GetRange(ctx, key, 0, data)
 	return data[:n], err
@@ -170,7 +174,10 @@ func (b Bucket) get(ctx context.Context, key string, size int64) ([]byte, error)
 
 // read passes an object on in pieces, and then checks its checksum.
 func (b Bucket) read(ctx context.Context, prefix string, o iceberg.Object, take func([]byte) error) error {
-	buf, crc := make([]byte, min(o.Size, 4<<20)), uint32(0)
+	const pieceBytes = 4 << 20
+	buf := make([]byte, min(o.Size, pieceBytes))
+
+	var crc uint32
 	for at := int64(0); at < o.Size; at += int64(len(buf)) {
 		piece := buf[:min(int64(len(buf)), o.Size-at)]
 		n, err := b.Store.GetRange(ctx, prefix+o.Name, at, piece)
@@ -178,12 +185,14 @@ func (b Bucket) read(ctx context.Context, prefix string, o iceberg.Object, take 
 			return damaged(prefix+o.Name, err)
 		}
 		if err == nil {
-			crc, err = object.UpdateCRC32C(crc, piece[:n]), take(piece[:n])
+			crc = object.UpdateCRC32C(crc, piece[:n])
+			err = take(piece[:n])
 		}
 		if err != nil {
 			return err
 		}
 	}
+
 	if crc != o.CRC32C {
 		return damaged(prefix+o.Name, fmt.Errorf("expected the checksum %08x, found %08x", o.CRC32C, crc))
 	}
@@ -195,6 +204,7 @@ func (b Bucket) manifests(ctx context.Context, prefix string, s *iceberg.Snapsho
 	if s == nil {
 		return nil, nil
 	}
+
 	key := prefix + s.List()
 	info, err := b.Store.Head(ctx, key)
 	if errors.Is(err, object.ErrNotFound) {
@@ -202,6 +212,7 @@ func (b Bucket) manifests(ctx context.Context, prefix string, s *iceberg.Snapsho
 	} else if err != nil {
 		return nil, err
 	}
+
 	data, err := b.get(ctx, key, info.Size)
 	if err != nil {
 		return nil, err
@@ -216,7 +227,11 @@ func (b Bucket) manifests(ctx context.Context, prefix string, s *iceberg.Snapsho
 // files reads a manifest.
 func (b Bucket) files(ctx context.Context, prefix string, m iceberg.Manifest) ([]iceberg.File, error) {
 	var data []byte
-	if err := b.read(ctx, prefix, m.Object, func(p []byte) error { data = append(data, p...); return nil }); err != nil {
+	err := b.read(ctx, prefix, m.Object, func(piece []byte) error {
+		data = append(data, piece...)
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
 	return iceberg.Decode[iceberg.File](data)

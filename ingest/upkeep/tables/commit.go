@@ -22,9 +22,11 @@ const (
 	snapshotsKept = time.Hour
 	// manifestFiles is how many files a manifest gets that no append rewrites any more.
 	manifestFiles = 100
+	// randomLetters keep the names apart that two brokers choose for one version.
+	randomLetters = 16
 )
 
-// errConflict means that another broker has committed first. The next visit goes on from there.
+// errConflict means that another broker has committed first. The next round goes on from there.
 var errConflict = errors.New("another broker has changed the table")
 
 func newTable() *iceberg.Table { return iceberg.NewTable(uuid.NewString()) }
@@ -53,7 +55,9 @@ func (w *writer) begin(prefix string, v *Version) *change {
 
 // put stores an object of this version under a name that is never used again.
 func (c *change) put(ctx context.Context, folder, suffix string, body object.Body) (iceberg.Object, error) {
-	o := iceberg.Object{Name: fmt.Sprintf("%s/%010d-%s%s", folder, c.table.Version, rand.Text()[:16], suffix), Size: body.Size(), Version: c.table.Version}
+	name := fmt.Sprintf("%s/%010d-%s%s", folder, c.table.Version, rand.Text()[:randomLetters], suffix)
+	o := iceberg.Object{Name: name, Size: body.Size(), Version: c.table.Version}
+
 	var err error
 	if o.CRC32C, err = object.Checksum(body); err != nil {
 		return o, err
@@ -99,6 +103,7 @@ func (c *change) newestFiles(ctx context.Context) (at int, files []iceberg.File,
 func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 	t, now := c.table, c.now()
 	t.UpdatedMilli = max(now.UnixMilli(), t.UpdatedMilli+1) // Readers refuse a history that goes back.
+
 	if op != "" {
 		// A manifest with nothing but deleted files matters only to its own snapshot.
 		c.list = slices.DeleteFunc(c.list, func(m iceberg.Manifest) bool { return m.Files == 0 && m.Version < t.Version })
@@ -127,12 +132,15 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 	if err != nil {
 		return err
 	}
+
+	// This is the commit: the store refuses a version that exists.
 	err = c.Store.Put(ctx, c.prefix+metadataName(t.Version), bytes.NewReader(data), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(data)})
 	if errors.Is(err, object.ErrExists) {
 		return errConflict
 	} else if err != nil {
 		return err
 	}
+
 	t.Version++
 	return c.hint(ctx, t, t.Version-1)
 }

@@ -21,6 +21,7 @@ func (c *change) newDataFile(ctx context.Context, schema iceberg.Schema) (*dataF
 	if err != nil {
 		return nil, err
 	}
+
 	f := &dataFile{temp: temp}
 	f.Writer = iceberg.NewWriter(counter{temp, &f.size}, schema, func(n int) error { return c.pace(ctx, n) })
 	return f, nil
@@ -49,6 +50,7 @@ func (c *change) upload(ctx context.Context, f *dataFile, files []iceberg.File) 
 		return files, nil
 	}
 	defer f.discard()
+
 	file, err := f.Close()
 	if err != nil || file.Rows == 0 {
 		return files, err

@@ -11,7 +11,7 @@
 // if it exists. So rows and offsets change together, and the loser's files are never referred to.
 //
 // A writer that was paused for long may create a version again that has been deleted. That is never
-// the highest, and every visit begins by listing the versions.
+// the highest, and every round begins by listing the versions.
 //
 // # Deleting
 //

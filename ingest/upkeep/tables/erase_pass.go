@@ -34,7 +34,7 @@ const (
 	removeRows
 )
 
-// pass is one comparison of a table with its compacted topic. It takes many visits, and is only in memory:
+// pass is one comparison of a table with its compacted topic. It takes many rounds, and is only in memory:
 // a new leader begins again.
 type pass struct {
 	policy policy
@@ -52,7 +52,7 @@ type pass struct {
 	allKeys bool
 	// start and end are the highest log starts and ends that the topic has been seen with.
 	start, end []int64
-	// stalled counts the visits since the last step that succeeded.
+	// stalled counts the rounds since the last step that succeeded.
 	stalled int
 	// found tells that the table has erased rows.
 	found bool

@@ -93,7 +93,7 @@ func TestAPassOnABrokerThatDoesNotKnowANewPartitionYet(t *testing.T) {
 
 	p.compact()
 	p.progress.reclaim = true
-	if _, err := p.visit(t.Context(), p.topic, &p.progress); err == nil {
+	if _, err := p.maintain(t.Context(), p.topic, &p.progress); err == nil {
 		t.Error("the pass has judged a partition that it could not read")
 	}
 
@@ -134,9 +134,9 @@ func TestADamagedTableLetsOthersErase(t *testing.T) {
 	p.live(time.Minute)
 	p.compact()
 
-	// Its pass takes several visits, and after the first it loses its manifest list.
+	// Its pass takes several rounds, and after the first it loses its manifest list.
 	p.fileBytes, damagedProgress.reclaim = 1, true
-	_, err := p.visit(t.Context(), damagedTopic, damagedProgress)
+	_, err := p.maintain(t.Context(), damagedTopic, damagedProgress)
 	must(t, err)
 	p.fileBytes = fileBytes
 	v, err := p.Load(t.Context(), damagedTopic)
@@ -145,7 +145,7 @@ func TestADamagedTableLetsOthersErase(t *testing.T) {
 	must(t, err)
 
 	for range 60 {
-		if _, err := p.visit(t.Context(), damagedTopic, damagedProgress); err == nil {
+		if _, err := p.maintain(t.Context(), damagedTopic, damagedProgress); err == nil {
 			t.Fatal("the damage has gone unnoticed")
 		}
 		p.live(time.Minute)

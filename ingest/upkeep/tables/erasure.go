@@ -18,8 +18,8 @@ const (
 	erasureProperty = "thermocline.erasure"
 	// maxRemovals bounds the commits whose old files are followed one by one.
 	maxRemovals = 64
-	// maxStalledVisits in a row end a pass, so that it does not hold up those of other tables.
-	maxStalledVisits = 8
+	// maxStalledRounds in a row end a pass, so that it does not hold up those of other tables.
+	maxStalledRounds = 8
 	// undecidedWait is how soon a table whose owner has not chosen yet is checked, so that status can tell.
 	undecidedWait = time.Minute
 )
@@ -122,7 +122,7 @@ func (w *writer) passDue(t *metadata.Topic, e *erasure, reclaim bool) bool {
 	return reclaim || waited >= wait || waited < 0 // A wrong clock must not put it off.
 }
 
-// erasureDue tells whether a visit has work for a pass, by what the last one has seen.
+// erasureDue tells whether a round has work for a pass, by what the last one has seen.
 func (w *writer) erasureDue(t *metadata.Topic, p *progress, bounds []*Bounds) bool {
 	mayBegin := w.passing.Load() == nil && w.passDue(t, &p.erasure, false)
 	return p.pass != nil || p.reclaim || mayBegin || p.erasure.unnoticed(t, bounds)
@@ -197,9 +197,9 @@ func (c *change) finishPass(ctx context.Context, p *progress, bounds []*Bounds) 
 	return nil
 }
 
-// endStalledPass is called as a visit begins. It counts visits, not steps, since a table may fail before it gets to its pass.
+// endStalledPass is called as a round begins. It counts rounds, not steps, since a table may fail before it gets to its pass.
 func (p *progress) endStalledPass(w *writer) {
-	p.yielding = p.pass != nil && p.pass.stalled >= maxStalledVisits
+	p.yielding = p.pass != nil && p.pass.stalled >= maxStalledRounds
 	if p.yielding {
 		w.endPass(p)
 	} else if p.pass != nil {

@@ -73,7 +73,7 @@ func TestDeletedRecordsLeaveATableThatCannotAppend(t *testing.T) {
 	f.produce(10)
 	f.lost, f.start[0] = true, 12
 	for range 3 {
-		if _, err := f.w.visit(f.Context(), faultyTopic, &f.p); !errors.Is(err, object.ErrNotFound) {
+		if _, err := f.w.maintain(f.Context(), faultyTopic, &f.p); !errors.Is(err, object.ErrNotFound) {
 			t.Fatalf("expected the failure of the read, found %v", err)
 		}
 		f.now = f.now.Add(2 * snapshotsKept)

@@ -22,13 +22,15 @@ func (l *lag) note(now time.Time, bounds []*Bounds) {
 	if n := len(l.marks); n > 0 && now.Sub(l.marks[n-1].at) < max(commitEvery, now.Sub(l.marks[0].at)/maxMarks) {
 		return
 	}
+
 	if len(l.marks) == maxMarks {
 		for i := range maxMarks / 2 {
 			l.marks[i] = l.marks[2*i]
 		}
 		l.marks = slices.Delete(l.marks, maxMarks/2, maxMarks)
 	}
-	m := mark{now, make([]int64, len(bounds))}
+
+	m := mark{at: now, ends: make([]int64, len(bounds))}
 	for p, b := range bounds {
 		if b != nil {
 			m.ends[p] = b.End

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// lookEvery is the pause between visits of a table that had nothing to do, commitEvery after one that had.
+	// lookEvery is the pause between rounds of a table that had nothing to do, commitEvery after one that had.
 	// With the age of a segment they bound how late a record is.
 	lookEvery   = 5 * time.Second
 	commitEvery = 15 * time.Second
@@ -26,6 +26,8 @@ const (
 	// sweepEvery is the pause between sweeps, which grows by sweepPerManifest.
 	sweepEvery       = 15 * time.Minute
 	sweepPerManifest = 5 * time.Second
+	// sweepSoon is the pause before a leader's first sweep, and after one that has failed.
+	sweepSoon = time.Minute
 )
 
 // Bounds is what a partition's leader says of it.
@@ -50,7 +52,7 @@ type Log interface {
 	Read(ctx context.Context, req index.ReadRequest) (*index.Data, error)
 }
 
-// writer is what all tables of a broker are written with. It has no state of any table, so visits can run side by side.
+// writer is what all tables of a broker are written with. It has no state of any table, so rounds can run side by side.
 type writer struct {
 	Bucket
 	log      Log
@@ -71,15 +73,15 @@ type writer struct {
 	fileBytes   int64
 }
 
-// progress is what a broker remembers of a table between visits, to know when there is work and to report.
+// progress is what a broker remembers of a table between rounds, to know when there is work and to report.
 type progress struct {
-	// offsets and erasure are those of the last visit; Next is nil before one has succeeded.
+	// offsets and erasure are those of the last round; Next is nil before one has succeeded.
 	offsets offsets
 	erasure erasure
 	// bytes is the table's size, and outdated the part of it that waits for its repair.
 	bytes, outdated int64
 	undecoded       int64
-	// merging tells that the last visit has merged files, and there may be more.
+	// merging tells that the last round has merged files, and there may be more.
 	merging bool
 	// trimNoticed is since when the table has had rows below a log start, or zero.
 	trimNoticed time.Time
@@ -88,15 +90,15 @@ type progress struct {
 	// expireAt puts the sweep for erasure off after one has failed.
 	expireAt time.Time
 	pass     *pass
-	// yielding tells that this visit has ended a pass and begins none, since another table may be waiting for its turn.
+	// yielding tells that this round has ended a pass and begins none, since another table may be waiting for its turn.
 	yielding bool
 	// reclaim tells that somebody waits for all that can be erased now.
 	reclaim bool
 	lag     lag
 }
 
-// visit does what is due for a table, and returns how long it can rest.
-func (w *writer) visit(ctx context.Context, t *metadata.Topic, p *progress) (rest time.Duration, err error) {
+// maintain does what is due for a table, and returns how long it can rest.
+func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (rest time.Duration, err error) {
 	p.endStalledPass(w)
 
 	bounds := w.log.Look(ctx, t, nil)
@@ -114,14 +116,16 @@ func (w *writer) visit(ctx context.Context, t *metadata.Topic, p *progress) (res
 			return lookEvery, nil
 		}
 	}
+
 	if p.sweepAt.IsZero() {
-		p.sweepAt = w.now().Add(sweepEvery / 15) // Soon, in case leaders change often.
+		p.sweepAt = w.now().Add(sweepSoon) // in case leaders change often
 	}
 
 	c, err := w.open(ctx, t)
 	if err != nil {
 		return commitEvery, err
 	}
+
 	bounds = w.log.Look(ctx, t, c.offsets.Next)
 	unread, err := c.catchUp(ctx, t, bounds)
 	if err != nil {
@@ -207,9 +211,11 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if v.Restore > w.restore {
 		return nil, errors.New("a cluster that was restored from this bucket has taken the table over")
 	}
+
 	if v.Current() == nil {
 		number := v.Version
 		v = &Version{Table: newTable(), offsets: offsets{Restore: w.restore}, erasure: erasure{ByDefault: true}}
@@ -223,6 +229,7 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 	} else {
 		c.list, err = w.manifests(ctx, prefix, v.Current())
 	}
+
 	c.known = len(c.offsets.Next)
 	if c.outdatedBytes() > 0 {
 		c.erasure.Missed = c.table.Version // Version 0.2.0 did not note what compaction took first.
@@ -257,6 +264,7 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, bounds []*Bound
 	if c.known >= len(bounds) && !hasNews(&c.offsets, bounds) {
 		return nil, nil
 	}
+
 	missed := int64(0)
 	for p, b := range bounds {
 		if b != nil && p >= c.known && len(b.Stored.Loans) == 0 {
@@ -265,6 +273,7 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, bounds []*Bound
 		if b == nil || b.Stored.LogStart <= c.offsets.Next[p] {
 			continue
 		}
+
 		if p < c.known {
 			missed += b.Stored.LogStart - c.offsets.Next[p]
 		} else {
@@ -272,6 +281,7 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, bounds []*Bound
 		}
 		c.offsets.Next[p] = b.Stored.LogStart
 	}
+
 	rows, unread, err := c.append(ctx, mode(t), bounds)
 	if err == nil {
 		c.stats.Rows.Add(rows)
@@ -288,7 +298,7 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 	if sweep {
 		p.sweepAt = c.now().Add(sweepEvery + time.Duration(len(c.list))*sweepPerManifest)
 		if oldestSnapshot, err = c.expire(ctx); err != nil {
-			p.expireAt = c.now().Add(sweepEvery / 15)
+			p.expireAt = c.now().Add(sweepSoon)
 			return err
 		}
 	}
@@ -297,11 +307,13 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 	if err := c.forgetRemovals(ctx, oldestSnapshot); err != nil {
 		return err
 	}
+
 	if p.trimDue(c.now()) {
 		rewritten, err := c.trim(ctx, logStarts(&c.offsets, bounds), p.trimNoticed)
 		if err != nil {
 			return err
 		}
+
 		p.remember(c, bounds)
 		if p.trimNoticed.IsZero() {
 			pause := time.Duration(rewritten/trimRate) * time.Second
@@ -312,11 +324,13 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 	if err := c.erase(ctx, t, p, bounds); err != nil {
 		return err
 	}
+
 	if c.outdatedBytes() > 0 {
 		if err := c.repair(ctx); err != nil {
 			return err
 		}
 	}
+
 	p.merging, err = c.merge(ctx)
 
 	if sweep && err == nil && len(c.table.Snapshots) == 1 && c.table.Version == version {
@@ -332,6 +346,7 @@ func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 	if ahead {
 		c.table.Backdate(c.now())
 	}
+
 	old := c.table.Expire(c.now().Add(-snapshotsKept))
 	erased := c.expireRemovals()
 	if ahead || old || erased {
@@ -344,6 +359,7 @@ func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	if err := c.hint(ctx, v.Table, v.Version); err != nil { // A writer may have failed before it, or been late with it.
 		return 0, err
 	}

@@ -29,12 +29,12 @@ func (p *people) maintained() *Tables {
 	return all
 }
 
-// visitDue makes the visits that Run would, a few times over. It cannot use synctest: the compressor's
+// maintainDue makes the rounds that Run would, a few times over. It cannot use synctest: the compressor's
 // pool would carry its channels from one test into the next.
-func (p *people) visitDue(all *Tables) {
+func (p *people) maintainDue(all *Tables) {
 	for range 3 {
 		for _, one := range all.due([]*metadata.Topic{p.topic}) {
-			all.visit(p.Context(), one)
+			all.maintain(p.Context(), one)
 
 			all.mu.Lock()
 			one.due = time.Time{}
@@ -47,7 +47,7 @@ func (p *people) visitDue(all *Tables) {
 func TestReclaimWaitsWhileAnotherTableHasItsTurn(t *testing.T) {
 	p := newPeople(t, 24*time.Hour)
 	all := p.maintained()
-	p.visitDue(all)
+	p.maintainDue(all)
 	p.compact()
 
 	other := &progress{}
@@ -61,13 +61,13 @@ func TestReclaimWaitsWhileAnotherTableHasItsTurn(t *testing.T) {
 		all.mu.Unlock()
 	}
 
-	p.visitDue(all)
+	p.maintainDue(all)
 	if done, err := all.reclaimed(map[*table]int{one: 1}); done || err != nil || len(returned) > 0 {
 		t.Fatalf("the request is served (%v) while the table has %s", err, p.values())
 	}
 
 	all.writer.endPass(other)
-	p.visitDue(all)
+	p.maintainDue(all)
 	if p.values() != "first second tombstone" {
 		t.Fatalf("the table has %s", p.values())
 	}
@@ -89,17 +89,17 @@ func TestTheErasureAgeIsZeroOnlyIfAllIsKnownToBeErased(t *testing.T) {
 		}
 	}
 
-	expect("before the first visit", false)
-	p.visitDue(all)
+	expect("before the first round", false)
+	p.maintainDue(all)
 	expect("with nothing to erase", true)
 
 	all.writer.log = leaderlessLog{p.log}
 	p.compact()
-	p.visitDue(all)
-	expect("while visits fail", false)
+	p.maintainDue(all)
+	expect("while rounds fail", false)
 
 	all.writer.log = p.log
-	p.visitDue(all)
+	p.maintainDue(all)
 	expect("while an erased value waits", false)
 	if age := all.ErasureAge(2); age != 0 {
 		t.Errorf("the age of another shard is %v", age)

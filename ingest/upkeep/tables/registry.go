@@ -45,6 +45,7 @@ func (d *decoders) find(ctx context.Context, row *iceberg.Row) error {
 			header = h.Value
 		}
 	}
+
 	tag, rest, ok := schema.Split(header, row.Value)
 	if !ok {
 		return errNoTag
@@ -63,8 +64,10 @@ func (d *decoders) find(ctx context.Context, row *iceberg.Row) error {
 	if len(encoded) > len(row.Value) {
 		return fmt.Errorf("the header %s has more than the id of a schema", schema.ValueHeader)
 	}
+
 	decoder.SchemaID = s.id
-	row.Decoder, row.Skip = decoder, len(row.Value)-len(encoded)
+	row.Decoder = decoder
+	row.Skip = len(row.Value) - len(encoded)
 	return nil
 }
 
@@ -94,12 +97,14 @@ func (d *decoders) definition(ctx context.Context, tag schema.Tag) (found *schem
 	if d.complete {
 		return d.current.Find(tag)
 	}
+
 	err = d.registry(ctx, func(s *schema.State) (err error) {
 		d.current = s
 		found, err = s.Find(tag)
 		return err
 	})
-	if d.complete = schema.CodeOf(err) == schema.SchemaNotFound; err != nil && !d.complete {
+	d.complete = schema.CodeOf(err) == schema.SchemaNotFound
+	if err != nil && !d.complete {
 		return nil, fmt.Errorf("%w: %w", errRegistry, err)
 	}
 	return found, err

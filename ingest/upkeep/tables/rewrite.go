@@ -23,8 +23,11 @@ func mergeable(files []iceberg.File, target int64) (from, to int) {
 	for i := range files {
 		var total, largest int64
 		for j := i; j < len(files) && files[j].SchemaID == files[i].SchemaID && total+files[j].Size <= target; j++ {
-			total, largest = total+files[j].Size, max(largest, files[j].Size)
-			many, nearlyFull := j+1-i >= mergeFiles && 4*largest <= total, 2*total >= target && 3*largest <= 2*total
+			total += files[j].Size
+			largest = max(largest, files[j].Size)
+
+			many := j+1-i >= mergeFiles && 4*largest <= total
+			nearlyFull := 2*total >= target && 3*largest <= 2*total
 			if (many || nearlyFull) && j+1-i > to-from {
 				from, to = i, j+1
 			}
@@ -153,6 +156,7 @@ func (c *change) trim(ctx context.Context, start []int64, noticed time.Time) (re
 		with, err := c.rewrite(ctx, []iceberg.File{f}, func(r iceberg.RowKey) bool { return r.Offset >= start[r.Partition] })
 		return with, true, err
 	}
+
 	changed, finished, err := c.apply(ctx, edit{replace: trimFile, stop: func() bool { return len(left) == 0 || rewritten >= c.fileBytes }})
 	if err != nil {
 		return 0, err

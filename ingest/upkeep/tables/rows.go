@@ -10,10 +10,12 @@ import (
 // split sets those rows apart whose time some partition has not reached yet, up to half of the memory. Written
 // now, they would make row groups that span a long time with few rows.
 func (a *appender) split() (now, later []iceberg.Row) {
-	at, room := len(a.rows), a.change.sortBytes/2
+	at := len(a.rows)
+	room := a.change.sortBytes / 2
 	for i := at - 1; i >= 0 && len(a.open) > 0; i-- {
 		if r := a.rows[i]; r.Timestamp > a.open[0].timestamp {
-			if room -= size(&r); room < 0 {
+			room -= size(&r)
+			if room < 0 {
 				break
 			}
 			at--
@@ -25,7 +27,9 @@ func (a *appender) split() (now, later []iceberg.Row) {
 
 // holdBack makes these the only rows.
 func (a *appender) holdBack(rows []iceberg.Row) {
-	a.rows, a.bytes, a.held = a.rows[:0], nil, 0
+	a.rows = a.rows[:0]
+	a.bytes = nil
+	a.held = 0
 	for _, r := range rows {
 		a.keepRow(r)
 	}
@@ -41,11 +45,15 @@ func size(r *iceberg.Row) int {
 
 // keepRow adds a row with copies of its bytes.
 func (a *appender) keepRow(r iceberg.Row) {
-	r.Key, r.Value, r.Headers = a.keep(r.Key), a.keep(r.Value), slices.Clone(r.Headers)
+	r.Key = a.keep(r.Key)
+	r.Value = a.keep(r.Value)
+	r.Headers = slices.Clone(r.Headers)
 	for i, h := range r.Headers {
 		r.Headers[i] = batch.Header{Key: a.keep(h.Key), Value: a.keep(h.Value)}
 	}
-	a.rows, a.held = append(a.rows, r), a.held+size(&r)
+
+	a.rows = append(a.rows, r)
+	a.held = a.held + size(&r)
 }
 
 // keep returns a copy. Nil stays nil.
@@ -53,6 +61,7 @@ func (a *appender) keep(b []byte) []byte {
 	if len(b) == 0 || len(b) > readBytes/8 {
 		return slices.Clone(b)
 	}
+
 	if len(b) > cap(a.bytes)-len(a.bytes) {
 		a.bytes = make([]byte, 0, readBytes)
 	}

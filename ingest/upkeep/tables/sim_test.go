@@ -204,7 +204,7 @@ func (s *simulation) step() {
 		if s.idle = s.idle[1:]; n == 99 {
 			_ = b.drop(s.t.Context(), b.Prefix(s.topic)) // Failures are part of the history.
 		} else {
-			_, _ = b.visit(s.t.Context(), s.topic, &b.progress)
+			_, _ = b.maintain(s.t.Context(), s.topic, &b.progress)
 		}
 		if s.rng.IntN(10) == 0 || b.restore != uint64(len(s.lives)-1) {
 			b = s.newBroker()
@@ -338,7 +338,7 @@ func (s *simulation) finish() error {
 	for range 5 {
 		for rest := time.Duration(0); rest == 0; {
 			var err error
-			if rest, err = b.visit(s.t.Context(), s.topic, &b.progress); err != nil {
+			if rest, err = b.maintain(s.t.Context(), s.topic, &b.progress); err != nil {
 				return err
 			}
 		}

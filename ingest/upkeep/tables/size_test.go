@@ -132,7 +132,7 @@ func TestScrubNamesDamageAndARewriteRefusesIt(t *testing.T) {
 		t.Errorf("a flipped bit: %+v", r)
 	}
 	log.start[0] = 5
-	if _, err := w.visit(t.Context(), topic, p); !errors.As(err, new(*damage)) {
+	if _, err := w.maintain(t.Context(), topic, p); !errors.As(err, new(*damage)) {
 		t.Errorf("expected the damage, found %v", err)
 	}
 	if _, err := store.Delete(t.Context(), []string{data}); err != nil || scrub(false).Damaged != 1 {

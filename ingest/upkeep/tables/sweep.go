@@ -31,6 +31,7 @@ func (b Bucket) eachObject(ctx context.Context, prefix string, s *iceberg.Snapsh
 	if err != nil {
 		return err
 	}
+
 	for _, m := range list {
 		files, err := b.files(ctx, prefix, m)
 		if err == nil {
@@ -53,17 +54,30 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 	if v.Version == 0 {
 		return 0, nil
 	}
-	live, settled, oldestKept := map[string]bool{}, v.Version, v.Version
+
+	// Objects that were written for versions up to settled are in the oldest snapshot, or in none.
+	live := map[string]bool{}
+	settled := v.Version
+	oldestKept := v.Version
 	if len(v.Snapshots) > 1 {
 		settled = v.Snapshots[1].ID - 1
 	}
+
 	if len(v.Snapshots) > 0 {
 		oldest := &v.Snapshots[0]
-		live[hintName], live[oldest.List()], oldestKept = true, true, v.Version-versionsKept+1
-		if err := b.eachObject(ctx, prefix, oldest, func(o iceberg.Object) error { live[o.Name] = true; return nil }); err != nil {
+		live[hintName] = true
+		live[oldest.List()] = true
+		oldestKept = v.Version - versionsKept + 1
+
+		err := b.eachObject(ctx, prefix, oldest, func(o iceberg.Object) error {
+			live[o.Name] = true
+			return nil
+		})
+		if err != nil {
 			return 0, err
 		}
 	}
+
 	return b.deleteWhere(ctx, prefix, func(name string) bool {
 		if n := metadataVersion(name); n > 0 {
 			return n < oldestKept
@@ -78,7 +92,8 @@ func (b Bucket) deleteWhere(ctx context.Context, prefix string, dead func(name s
 		var keys []string
 		more = false
 		err := b.Store.List(ctx, prefix, after, func(i object.Info) bool {
-			if after = i.Key; dead(strings.TrimPrefix(i.Key, prefix)) {
+			after = i.Key
+			if dead(strings.TrimPrefix(i.Key, prefix)) {
 				keys = append(keys, i.Key)
 			}
 			more = len(keys) == object.BatchKeysMax
@@ -87,6 +102,7 @@ func (b Bucket) deleteWhere(ctx context.Context, prefix string, dead func(name s
 		if err != nil || len(keys) == 0 {
 			return removed, err
 		}
+
 		failed, err := b.Store.Delete(ctx, keys)
 		if err = errors.Join(append(slices.Collect(maps.Values(failed)), err)...); err != nil {
 			return removed, err
@@ -103,12 +119,14 @@ func (w *writer) drop(ctx context.Context, prefix string) error {
 	if err != nil || version == 0 {
 		return err
 	}
+
 	v, err := w.load(ctx, prefix)
 	if _, isDamage := errors.AsType[*damage](err); isDamage || err == nil && v.Current() != nil {
 		if err = w.commitEmpty(ctx, prefix, version); err == nil {
 			v, err = w.load(ctx, prefix)
 		}
 	}
+
 	if err == nil && v.Current() != nil {
 		return errConflict
 	}
@@ -126,10 +144,16 @@ func (w *writer) commitEmpty(ctx context.Context, prefix string, after int64) er
 		empty.Version = after
 		return w.begin(prefix, empty).commit(ctx, "")
 	}
+
 	if err := commit(); !errors.Is(err, object.ErrFull) {
 		return err
 	}
-	if _, err := w.deleteWhere(ctx, prefix, func(name string) bool { n := writtenFor(name); return n > 0 && n <= after }); err != nil {
+
+	written := func(name string) bool {
+		version := writtenFor(name)
+		return version > 0 && version <= after
+	}
+	if _, err := w.deleteWhere(ctx, prefix, written); err != nil {
 		return err
 	}
 	return commit()
@@ -142,22 +166,32 @@ func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, 
 		if !isDamage {
 			return err
 		}
-		if report.Damaged++; len(report.Damage) < object.BatchKeysMax {
-			report.Damage = append(report.Damage, tiering.Damage{Object: strings.TrimPrefix(d.key, w.Cluster+"/"), Problem: fmt.Sprintf("%v; %s", d.err, rebuildAdvice)})
+		report.Damaged++
+		if len(report.Damage) < object.BatchKeysMax {
+			report.Damage = append(report.Damage, tiering.Damage{
+				Object:  strings.TrimPrefix(d.key, w.Cluster+"/"),
+				Problem: fmt.Sprintf("%v; %s", d.err, rebuildAdvice),
+			})
 		}
 		return nil
 	}
+
 	v, err := w.load(ctx, prefix)
 	if err != nil || v.Current() == nil {
 		return note(err)
 	}
+
 	sizes := map[string]int64{}
-	if err := w.Store.List(ctx, prefix, "", func(i object.Info) bool {
-		sizes[strings.TrimPrefix(i.Key, prefix)], report.Objects, report.Bytes = i.Size, report.Objects+1, report.Bytes+i.Size
+	err = w.Store.List(ctx, prefix, "", func(i object.Info) bool {
+		sizes[strings.TrimPrefix(i.Key, prefix)] = i.Size
+		report.Objects++
+		report.Bytes += i.Size
 		return true
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
+
 	damagedBefore := report.Damaged
 	err = w.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
 		if size := sizes[o.Name]; size != o.Size {
@@ -166,16 +200,20 @@ func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, 
 		if !verify {
 			return nil
 		}
+
 		err := w.read(ctx, prefix, o, func(p []byte) error { return w.pace(ctx, len(p)) })
 		if err == nil {
-			report.Verified, report.VerifiedBytes = report.Verified+1, report.VerifiedBytes+o.Size
+			report.Verified++
+			report.VerifiedBytes += o.Size
 		}
 		return note(err)
 	})
 	if err != nil || dryRun || report.Damaged > damagedBefore {
 		return note(err)
 	}
+
 	removed, err := w.sweep(ctx, prefix, v)
-	report.Orphans, report.Removed = report.Orphans+removed, report.Removed+removed
+	report.Orphans += removed
+	report.Removed += removed
 	return note(err)
 }

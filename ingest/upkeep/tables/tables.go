@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// workerBytes is about what one visit takes: sorted rows, a row group and its pages.
+	// workerBytes is about what one round takes: sorted rows, a row group and its pages.
 	workerBytes = 64 << 20
 	// scheduleEvery is how often the tables that are due are handed out.
 	scheduleEvery = time.Second
@@ -76,7 +76,7 @@ type Tables struct {
 
 // table is one that this broker maintains, or is to remove.
 type table struct {
-	// progress belongs to the visit, and the rest to Tables.mu.
+	// progress belongs to the round, and the rest to Tables.mu.
 	progress progress
 
 	topic  *metadata.Topic
@@ -84,9 +84,9 @@ type table struct {
 	busy   bool
 	behind time.Time
 	err    error
-	// again tells that the visit before has failed too. Every change of leader may fail one.
+	// again tells that the round before has failed too. Every change of leader may fail one.
 	again bool
-	// report is what the last visit has left; nil before the first.
+	// report is what the last round has left; nil before the first.
 	report *report
 	// reclaims counts the requests to erase at once. serving is the last one that progress.reclaim is set for, and served
 	// the last one that is done.
@@ -98,9 +98,18 @@ func New(o Options) *Tables {
 	t := &Tables{o: o, tables: map[metadata.TopicID]*table{}}
 	meter := &index.Meter{Pace: o.Pace}
 	t.writer = writer{
-		Bucket: o.Bucket, log: o.Log, registry: o.Registry, restore: o.View.Cluster().Info.Restored.Cut, tempDir: o.TempDir, now: time.Now,
-		stats: &t.Stats, sortBytes: sortBytes, fileBytes: fileBytes, maxPassKeys: maxPassKeys,
-		deadline: o.ErasureDeadline, deleteDelay: o.DeleteDelay,
+		Bucket:      o.Bucket,
+		log:         o.Log,
+		registry:    o.Registry,
+		restore:     o.View.Cluster().Info.Restored.Cut,
+		tempDir:     o.TempDir,
+		now:         time.Now,
+		stats:       &t.Stats,
+		sortBytes:   sortBytes,
+		fileBytes:   fileBytes,
+		maxPassKeys: maxPassKeys,
+		deadline:    o.ErasureDeadline,
+		deleteDelay: o.DeleteDelay,
 		pace: func(ctx context.Context, bytes int) error {
 			t.Stats.Bytes.Add(int64(bytes))
 			meter.Spend(int64(bytes))
@@ -117,6 +126,7 @@ func New(o Options) *Tables {
 func (t *Tables) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
+
 	work.Go(func() {
 		for pause := strayAge; sleep.For(ctx, pause); pause = strayEvery {
 			if err := t.removeStrays(ctx); err != nil && ctx.Err() == nil {
@@ -124,17 +134,20 @@ func (t *Tables) Run(ctx context.Context) {
 			}
 		}
 	})
+
 	workers := make(chan struct{}, max(1, t.o.MemoryBytes/workerBytes))
 	var enabled []*metadata.Topic
 	for revision := int64(-1); sleep.For(ctx, scheduleEvery); {
 		if now := t.o.View.Revision(); now != revision {
-			revision, enabled = now, []*metadata.Topic{}
+			revision = now
+			enabled = []*metadata.Topic{}
 			for _, topic := range t.o.View.Topics() {
 				if Enabled(topic) {
 					enabled = append(enabled, topic)
 				}
 			}
 		}
+
 		for _, due := range t.due(enabled) {
 			select {
 			case workers <- struct{}{}:
@@ -143,13 +156,13 @@ func (t *Tables) Run(ctx context.Context) {
 			}
 			work.Go(func() {
 				defer func() { <-workers }()
-				t.visit(ctx, due)
+				t.maintain(ctx, due)
 			})
 		}
 	}
 }
 
-// due follows the topics and the leadership, and marks the tables whose visit is due as busy.
+// due follows the topics and the leadership, and marks the tables whose round is due as busy.
 func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -160,6 +173,7 @@ func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 			t.tables[topic.ID] = &table{topic: topic}
 		}
 	}
+
 	now := time.Now()
 	for id, one := range t.tables {
 		topic := t.o.View.TopicByID(id)
@@ -169,34 +183,42 @@ func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 			t.writer.endPass(&one.progress)
 			delete(t.tables, id)
 		case one.reclaims > one.served && !one.progress.reclaim:
-			one.serving, one.progress.reclaim = one.reclaims, true
-			one.busy, due = true, append(due, one)
+			one.serving = one.reclaims
+			one.progress.reclaim = true
+			one.busy = true
+			due = append(due, one)
 		case !now.Before(one.due):
-			one.busy, due = true, append(due, one)
+			one.busy = true
+			due = append(due, one)
 		}
 	}
+
 	slices.SortFunc(due, func(a, b *table) int { return a.due.Compare(b.due) })
 	return due
 }
 
-func (t *Tables) visit(ctx context.Context, one *table) {
+func (t *Tables) maintain(ctx context.Context, one *table) {
 	rest := commitEvery
 	topic := t.o.View.TopicByID(one.topic.ID)
 	var err error
 	if Enabled(topic) {
-		rest, err = t.writer.visit(ctx, topic, &one.progress)
+		rest, err = t.writer.maintain(ctx, topic, &one.progress)
 	} else {
 		t.writer.endPass(&one.progress)
-		one.progress, err = progress{}, t.remove(ctx, t.o.Prefix(one.topic), topic)
+		one.progress = progress{}
+		err = t.remove(ctx, t.o.Prefix(one.topic), topic)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch log := t.o.Logger.With("topic", one.topic.Name); {
 	case ctx.Err() != nil:
 	case errors.Is(err, errConflict):
-		err, rest = nil, lookEvery
+		err = nil
+		rest = lookEvery
 	case err != nil:
-		if t.Stats.Failures.Add(1); one.err == nil {
+		t.Stats.Failures.Add(1)
+		if one.err == nil {
 			log.Warn("failed to update a topic's table, which falls behind; this is tried again", "error", err)
 		}
 	case !Enabled(topic):
@@ -206,9 +228,12 @@ func (t *Tables) visit(ctx context.Context, one *table) {
 		log.Info("recovered: a topic's table is updated again")
 	}
 
-	one.busy, one.due = false, time.Now().Add(rest)
-	one.again, one.err = err != nil && one.err != nil, err
+	one.busy = false
+	one.due = time.Now().Add(rest)
+	one.again = err != nil && one.err != nil
+	one.err = err
 	one.behind = one.progress.lag.since()
+
 	if topic != nil {
 		one.topic = topic
 	}
@@ -233,23 +258,35 @@ func (t *Tables) removeStrays(ctx context.Context) error {
 	if len(shards) == 0 || !t.o.Leads(shards[0].ID) || !t.o.View.Health().Healthy {
 		return nil
 	}
+
 	for after := ""; ; {
 		var first object.Info
-		if err := t.o.Store.List(ctx, t.o.root(), after, func(i object.Info) bool { first = i; return false }); err != nil || first.Key == "" {
+		err := t.o.Store.List(ctx, t.o.root(), after, func(i object.Info) bool {
+			first = i
+			return false
+		})
+		if err != nil || first.Key == "" {
 			return err
 		}
+
 		after = first.Key
+
+		// A key of ours goes on with <topic>/<topic id>/<name>.
 		parts := strings.SplitN(strings.TrimPrefix(first.Key, t.o.root()), "/", 3)
 		id, err := hex.DecodeString(parts[min(1, len(parts)-1)])
 		if len(parts) < 3 || err != nil || len(id) != len(metadata.TopicID{}) {
 			continue // It is not ours.
 		}
+
 		prefix := strings.TrimSuffix(first.Key, parts[2])
+
+		// No name sorts after "~", so the next listing begins with the next table.
 		after = max(after, prefix+"~")
 		topic := t.o.View.TopicByID(metadata.TopicID(id))
 		if Enabled(topic) {
 			continue
 		}
+
 		_, newest, err := t.o.newest(ctx, prefix)
 		if err == nil && time.Since(time.UnixMilli(max(first.ModifiedUnixMilli, newest.ModifiedUnixMilli))) >= strayAge {
 			err = t.remove(ctx, prefix, topic)

@@ -128,11 +128,11 @@ func newWriter(t testing.TB, store object.Store, log Log, now *time.Time) *write
 	}
 }
 
-// settle visits a table until nothing is due at once.
+// settle rounds a table until nothing is due at once.
 func settle(t testing.TB, w *writer, topic *metadata.Topic, p *progress) {
 	t.Helper()
 	for range 1000 {
-		rest, err := w.visit(t.Context(), topic, p)
+		rest, err := w.maintain(t.Context(), topic, p)
 		if err != nil {
 			t.Fatal(err)
 		}
