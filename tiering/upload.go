@@ -141,6 +141,11 @@ func Upload(ctx context.Context, store object.Store, key string, body object.Bod
 	return verify(ctx, bounded{store, defaultAttempt}, key, body, crc)
 }
 
+// VerifyUpload checks that a store has a body under a key: by the store's checksum, or else by reading it back.
+func VerifyUpload(ctx context.Context, store object.Store, key string, body object.Body, crc uint32) error {
+	return verify(ctx, store, key, body, crc)
+}
+
 var errStalled = errors.New("the upload has stalled")
 
 // putMoving sends a body until a window has passed in which less than least of

@@ -14,6 +14,11 @@ func EachSegment(ctx context.Context, store object.Store, cluster string, run *f
 	return eachRow(ctx, store, cluster, run, fn, func(below *format.RunRow) error { return EachSegment(ctx, store, cluster, below, fn) })
 }
 
+// EachRow calls segment or below with each row that a run holds itself.
+func EachRow(ctx context.Context, store object.Store, cluster string, run *format.RunRow, segment func(*format.SegmentRow) error, below func(*format.RunRow) error) error {
+	return eachRow(ctx, store, cluster, run, segment, below)
+}
+
 // eachRow calls segment or below with each row that a run holds, reading the
 // run's object a piece at a time.
 func eachRow(ctx context.Context, store object.Store, cluster string, run *format.RunRow, segment func(*format.SegmentRow) error, below func(*format.RunRow) error) error {

@@ -22,8 +22,8 @@ import (
 
 // storeCommand works on an object store without a cluster.
 func storeCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "store", Short: "Check whether an object store is suitable"}
-	cmd.AddCommand(storeCheck())
+	cmd := &cobra.Command{Use: "store", Short: "Check an object store, or copy a cluster's"}
+	cmd.AddCommand(storeCheck(), storeCopy())
 	return cmd
 }
 

@@ -64,6 +64,11 @@ func listCuts(ctx context.Context, store object.Store, cluster, after string) (c
 	return cuts, nil
 }
 
+// ReadHead reads a checkpoint without its rows.
+func ReadHead(ctx context.Context, store object.Store, cluster string, number uint64) (*format.Cut, error) {
+	return readHead(ctx, store, cluster, CutInfo{Number: number})
+}
+
 // readHead reads a cut without its rows.
 func readHead(ctx context.Context, store object.Store, cluster string, info CutInfo) (*format.Cut, error) {
 	key := format.CutKey(cluster, info.Number)

@@ -27,6 +27,11 @@ func paced(wanted time.Duration, size int64) time.Duration {
 	return max(wanted, min(paceMax, time.Duration(size/paceBytes)*time.Second))
 }
 
+// Expired picks the checkpoints whose time is over when the newest is written. See expired.
+func Expired(unixMilli []int64, window, exact time.Duration) (over []int) {
+	return expired(unixMilli, 0, window, exact)
+}
+
 // expired picks the cuts whose time is over, of those stored at these times (Unix
 // milliseconds, by the store's clock, the oldest first), since when the newest is there.
 // A cut stands for the time until the next one, so it stays while that is in the window.

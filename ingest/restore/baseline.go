@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -273,8 +274,22 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 		})
 		w.o.Say("%d committed transactions may lack a part, such as number %d of producer %d: a marker is in no segment. "+
 			"It may have been deleted or merged away, so they return", len(excused), first.number, first.producer)
+		w.name(excused)
 	}
 	return nil
+}
+
+// name lists the transactions that return although they may lack a part, so that their owners can look.
+func (w *rewinding) name(doubtful []name) {
+	numbers := map[int64][]uint64{}
+	for _, n := range doubtful {
+		numbers[n.producer] = append(numbers[n.producer], n.number)
+	}
+
+	for _, producer := range slices.Sorted(maps.Keys(numbers)) {
+		slices.Sort(numbers[producer])
+		w.o.Say("producer %d: these of its transactions may lack a part: %v", producer, numbers[producer])
+	}
 }
 
 // remembered is, by slot and producer, the last transaction that the slot knew of at some time since

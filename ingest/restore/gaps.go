@@ -111,6 +111,10 @@ func recoveredSince(o *Options, s *Shard, n format.Name) bool {
 // uploadedLater tells whether the newest checkpoint's snapshot knows of a segment that follows those
 // which a shard returns with.
 func (p *moment) uploadedLater(ctx context.Context, o *Options, s *Shard) (bool, error) {
+	if p.Copy != nil && p.Copy.Checkpoint < p.newest.Number { // the copier was away, and never had them
+		return false, nil
+	}
+
 	named, _ := p.newest.Snapshot(s.ID)
 	if n := named.Object.Number; n <= s.State.Status().Index || n>>lifeBits != s.Stored>>lifeBits || recoveredSince(o, s, named.Object) {
 		return false, nil

@@ -15,6 +15,7 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
+	"thermocline/internal/storecopy"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
@@ -39,7 +40,7 @@ func Later(ctx context.Context, store object.Store, cluster string, m *format.Ma
 	if m.TieredIndex >= upTo {
 		return nil, nil
 	}
-	list, err := listSegments(ctx, store, cluster, m.Shard)
+	list, err := listSegments(ctx, store, cluster, m.Shard, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -56,10 +57,13 @@ type segmentList struct {
 	cluster string
 	shard   uint32
 	sizes   map[format.Name]int64
+	// limit is how far a copy is whole, or nil. unfinished has the highest term and index of the segments beyond it.
+	limit      *storecopy.Point
+	unfinished format.Name
 }
 
-func listSegments(ctx context.Context, store object.Store, cluster string, shard uint32) (*segmentList, error) {
-	l := &segmentList{store: store, cluster: cluster, shard: shard, sizes: map[format.Name]int64{}}
+func listSegments(ctx context.Context, store object.Store, cluster string, shard uint32, limit *storecopy.Point) (*segmentList, error) {
+	l := &segmentList{store: store, cluster: cluster, shard: shard, limit: limit, sizes: map[format.Name]int64{}}
 	_, err := l.list(ctx, "")
 	return l, err
 }
@@ -68,6 +72,10 @@ func listSegments(ctx context.Context, store object.Store, cluster string, shard
 func (l *segmentList) list(ctx context.Context, prefix string) (added []format.Name, err error) {
 	err = archive.ListAll(ctx, l.store, fmt.Sprintf("%s%d/%s", format.Prefix(l.cluster, format.KindSegment), l.shard, prefix), "", func(i object.Info) {
 		n, err := format.ParseName(strings.TrimPrefix(i.Key, l.cluster+"/"))
+		if err == nil && !l.limit.Has(n) {
+			l.unfinished = highest(l.unfinished, n)
+			return
+		}
 		if _, known := l.sizes[n]; err == nil && !known {
 			l.sizes[n], added = i.Size, append(added, n)
 		}

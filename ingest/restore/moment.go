@@ -14,6 +14,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/insync"
 	"thermocline/ingest/partition"
+	"thermocline/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -33,6 +34,8 @@ type moment struct {
 	had map[metadata.TopicID]bool
 	// snapshots are each shard's, the newest first, but for those of restores that were given up.
 	snapshots map[uint32][]format.Name
+	// unfinished has, by shard, the highest term and index of the snapshots that a copier has not finished with.
+	unfinished map[uint32]format.Name
 }
 
 // Read returns what the bucket has as of o.To, for a caller that only reads records: the states,
@@ -136,7 +139,13 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 	}
 
 	p.older = slices.Clone(p.history.Cuts[at+1:])
-	return nil
+
+	p.Copy, err = storecopy.ReadLimit(ctx, o.Store, p.Cut)
+	if damaged(err) || errors.Is(err, object.ErrRange) {
+		o.Say("the store is a copy, and nothing says how far it is whole: %v", err)
+		return nil
+	}
+	return err
 }
 
 func (p *moment) beforeOldest(oldestUnixMilli int64) error {
@@ -215,10 +224,16 @@ func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]for
 
 	newer := map[uint32]format.Name{}
 	p.snapshots = map[uint32][]format.Name{}
+	p.unfinished = map[uint32]format.Name{}
 	for _, n := range names {
 		named, _ := p.newest.Snapshot(n.Shard)
 		if n.Number > named.Object.Number {
 			if ofRestore(n) {
+				continue
+			}
+			if p.Copy != nil { // what it refers to may not have come
+				p.unfinished[n.Shard] = highest(p.unfinished[n.Shard], n)
+				p.snapshots[n.Shard] = append(p.snapshots[n.Shard], n)
 				continue
 			}
 			newer[n.Shard] = cmp.Or(newer[n.Shard], n)
@@ -226,6 +241,11 @@ func (p *moment) newerSnapshots(ctx context.Context, o *Options) (map[uint32]for
 		p.snapshots[n.Shard] = append(p.snapshots[n.Shard], n)
 	}
 	return newer, err
+}
+
+// highest has the higher term and the higher index of two names.
+func highest(a, b format.Name) format.Name {
+	return format.Name{Term: max(a.Term, b.Term), Number: max(a.Number, b.Number)}
 }
 
 // ofRestore tells a snapshot that a restore has written. It counts only if a checkpoint names it: the
@@ -253,6 +273,10 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 	ids, err := shardsWithSegments(ctx, o.Store, p.Cluster)
 	if err != nil {
 		return nil, err
+	}
+
+	if p.Copy != nil {
+		ids = slices.Collect(maps.Keys(p.Copy.Shards))
 	}
 
 	if p.Cut.Number == 0 {
@@ -500,7 +524,7 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	set := s.State
 	now := s.State.Status()
 	s.describe()
-	if s.segments, err = listSegments(ctx, o.Store, p.Cluster, s.ID); err != nil {
+	if s.segments, err = listSegments(ctx, o.Store, p.Cluster, s.ID, p.Copy); err != nil {
 		return err
 	}
 
@@ -530,8 +554,9 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	// of a later life where an older one was chosen.
 	named, _ := p.newest.Snapshot(s.ID)
 	s.Known = max(now.Index, s.Stored, named.Object.Number)
-	index := max(s.Known, next.Number)
-	term := max(now.Term, named.Object.Term, named.Term, next.Term)
+	unfinished := highest(p.unfinished[s.ID], s.segments.unfinished)
+	index := max(s.Known, next.Number, unfinished.Number)
+	term := max(now.Term, named.Object.Term, named.Term, next.Term, unfinished.Term)
 	for n := range s.segments.sizes {
 		index = max(index, n.Number)
 		term = max(term, n.Term)

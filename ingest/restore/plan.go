@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
+	"thermocline/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -65,6 +66,8 @@ type Plan struct {
 	GroupsAsOf time.Time
 	// Brokers are those of the lost cluster.
 	Brokers []*metadata.Broker
+	// Copy is how far the store is whole if `store copy` has written the checkpoint, else nil.
+	Copy *storecopy.Point
 
 	// newest is the newest cut of all, older are those before Cut, and next is the
 	// number of the one that takes the bucket over.

@@ -39,6 +39,10 @@ func (p *Plan) date(o *Options, newestSegments []object.Info) error {
 		uploaded = min(uploaded, checkpoint)
 	}
 
+	if p.Copy != nil { // the copier knows when it read the source
+		uploaded = min(uploaded, p.Copy.AsOf.UnixMilli())
+	}
+
 	// Nothing can be missing from before the cluster existed.
 	created := min(cluster.Created.UnixMilli(), checkpoint)
 	p.GroupsAsOf = time.UnixMilli(max(groups, created))

@@ -1,8 +1,11 @@
 package lives
 
 import (
+	"fmt"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -195,9 +198,41 @@ func (a *audit) offsets(h *history, got *cluster, covered func(entry) bool) {
 	}
 }
 
-// warnings are what a restore has said that it cannot tell: whether transactions lack a part, and
+// warnings are what a restore has said that it cannot tell: which transactions may lack a part, and
 // whether groups are ahead of them or behind them.
-type warnings struct{ partial, ahead, behind bool }
+type warnings struct {
+	partial       func(*transaction) bool
+	ahead, behind bool
+}
+
+var (
+	doubtedByNumber = regexp.MustCompile(`^producer (\d+): these of its transactions may lack a part: \[(.*)\]`)
+	doubtedByTime   = regexp.MustCompile(`^transactions that ended shortly before (\S+) may lack a part`)
+)
+
+// doubts tells whether a restore has named a transaction as one that may lack a part: by its
+// producer and number, or by the time at which it ended.
+func (o *output) doubts(x *transaction) bool {
+	const shortly = 5 * time.Minute
+
+	for _, line := range o.lines {
+		if m := doubtedByNumber.FindStringSubmatch(line); m != nil && m[1] == fmt.Sprint(x.producer.id) && slices.Contains(strings.Fields(m[2]), fmt.Sprint(x.number)) {
+			return true
+		}
+
+		m := doubtedByTime.FindStringSubmatch(line)
+		if m == nil {
+			continue
+		}
+		named, _ := time.Parse(time.RFC3339, m[1]) // the zero time excuses nothing
+		for _, marker := range x.markers {
+			if ago := named.Sub(marker.at); ago > -time.Second && ago < shortly {
+				return true
+			}
+		}
+	}
+	return false
+}
 
 // whole checks that each transaction is visible everywhere or nowhere, its group's offset included,
 // unless the tool has warned.
@@ -206,7 +241,7 @@ func (a *audit) whole(h *history, got *cluster, warned warnings) {
 	for _, x := range h.transactions {
 		seen, unseen := a.seen[x], a.unseen[x]
 		if seen != nil && unseen != nil {
-			if warned.partial {
+			if warned.partial(x) {
 				continue
 			}
 			a.failf("%s: half a transaction: %v is visible in %v, and not in %v", a.what, x, seen, unseen)

@@ -6,6 +6,9 @@
 // restores, replays and recovers. Every result is compared with a plain list of what was
 // acknowledged (history_test.go). The rules are in check_test.go.
 //
+// In the lives of TestCopies a copier keeps a second store. It is cut off and held up at random
+// requests, and a restore from the copy is checked after each of its writes (copy_test.go).
+//
 // # What is real
 //
 // The shards' state machines, the log files, the group coordinator, reconciling, sealing, merging,

@@ -34,6 +34,7 @@ func (l *life) erase() {
 	l.pass(max(l.window, deleteDelay) + 10*time.Minute)
 	each((*leader).scrub)
 	l.checkErased(values)
+	l.backup.checkErased(values)
 }
 
 // valuePattern finds the part of a value that no other record has.

@@ -55,6 +55,8 @@ type life struct {
 	copies   []*machine // of the broker's machine, since the last restore or recovery
 	history  *history
 	registry *registry
+	// backup is nil in a life without a copier.
+	backup *backup
 	clients
 }
 
@@ -110,7 +112,9 @@ var actions = []struct {
 	{(*life).restore, 3, false},
 }
 
-func live(t *testing.T, seed uint64, pages *pagedServer) {
+func live(t *testing.T, seed uint64, pages *pagedServer) { newLife(t, seed, pages).run() }
+
+func newLife(t *testing.T, seed uint64, pages *pagedServer) *life {
 	l := &life{t: t, ctx: t.Context(), seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), began: time.Now(), pages: pages, history: &history{}, registry: newRegistry(seed)}
 	sometimes := func(p float64) float64 { return pick(l, []float64{0, p}) }
 	l.options = options{
@@ -124,6 +128,10 @@ func live(t *testing.T, seed uint64, pages *pagedServer) {
 		l.lostSegments = rand.New(rand.NewPCG(seed, 1))
 	}
 	l.note("%d shards, restore.age.ms %v, restore.window.ms %v", l.shards, l.age, l.window)
+	return l
+}
+
+func (l *life) run() {
 	var deck []func(*life)
 	for _, a := range actions {
 		if a.always || l.chance(0.6) {
@@ -142,7 +150,9 @@ func live(t *testing.T, seed uint64, pages *pagedServer) {
 			return
 		}
 		l.useRegistry(false)
+		l.backup.step()
 	}
+	l.backup.finish()
 	l.checkRunning()
 	l.replay()
 	l.restore()
@@ -150,6 +160,7 @@ func live(t *testing.T, seed uint64, pages *pagedServer) {
 
 // end stops all goroutines, and lists the steps of a life that has failed.
 func (l *life) end() {
+	l.backup.stop()
 	if l.broker != nil {
 		l.stop()
 	}
@@ -168,6 +179,9 @@ func (l *life) clock(at time.Time) string { return at.Sub(l.began).Truncate(time
 
 func (l *life) failf(format string, args ...any) {
 	l.t.Helper()
+	if l.backup != nil && l.backup.bug != noBug {
+		panic(caught(fmt.Sprintf(format, args...)))
+	}
 	l.t.Fatalf("seed %d: %s", l.seed, fmt.Sprintf(format, args...))
 }
 

@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 	"thermocline/tiering/tieringtest"
 	"thermocline/wal"
 	"thermocline/wal/batch"
@@ -159,10 +160,10 @@ func (s *leader) read(v *partition.View) *reading {
 }
 
 // readPlan reads the cluster that a restore would bring back, and compares that with its report.
-func (l *life) readPlan(plan *restore.Plan) *cluster {
-	reader := index.NewReader(l.bucket, index.Options{Cluster: clusterID})
+func (l *life) readPlan(plan *restore.Plan, store object.Store) *cluster {
+	reader := index.NewReader(store, index.Options{Cluster: clusterID})
 	defer reader.Close()
-	report, err := plan.Partitions(l.ctx, l.bucket)
+	report, err := plan.Partitions(l.ctx, store)
 	l.must(err)
 	lenders := map[uint32]*format.Manifest{}
 	for _, s := range plan.Shards {

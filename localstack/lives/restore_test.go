@@ -54,6 +54,8 @@ type run struct {
 	snapshotLost, segmentLost bool
 	// repairs undo what was taken away for this run.
 	repairs []func()
+	// copied is set for a run on a copy: the offsets up to which that owes each partition's records.
+	copied map[*partitionLog]int64
 }
 
 // prepare picks the time that a tool goes back to, and what the bucket lacks.
@@ -161,7 +163,7 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 	}
 	h := l.historyOf(r)
 	l.checkGaps(r, h, plan.Gaps)
-	got := l.readPlan(plan)
+	got := l.readPlan(plan, l.bucket)
 	a := l.checkPlan(r, h, got, plan.Gaps, said)
 	if a.mixed || slices.ContainsFunc(plan.Gaps, func(g restore.Gap) bool { return r.damaged() || g.Topic == "" || g.Partition >= 0 }) {
 		return nil, nil
@@ -209,7 +211,7 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 		deletedBefore = time.Time{} // the operator is told that it may have been deleted
 	}
 	a.topics(h, got, deletedBefore, func(t *topic) bool {
-		if !r.to.IsZero() {
+		if !r.to.IsZero() || r.copied != nil {
 			return t.existsAt(c.at)
 		}
 		return t.deleted.IsZero() && (t.existsAt(c.at) || t.hasDue(nothing, time.Time{}) && !names(gaps, t.name, -1))
@@ -232,6 +234,9 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 			if names(gaps, t.name, p.number) && len(got.of(p).gaps) == 0 {
 				w.to = w.from
 			}
+			if r.copied != nil {
+				w.to = min(w.to, r.copied[p])
+			}
 			a.mixed = h.recovered && got.of(p).dropSequel(p, w.known) || a.mixed
 			wants[p], returned = w, append(returned, p)
 		}
@@ -250,7 +255,7 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 		return a
 	}
 	a.whole(h, got, warnings{
-		partial: said.has("may lack a part"),
+		partial: said.doubts,
 		ahead:   said.has("may have committed offsets of transactions that do not return"),
 		behind:  r.snapshotLost && said.has("without the offsets that groups have committed since"),
 	})

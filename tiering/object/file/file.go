@@ -61,6 +61,18 @@ func Open(dir string) (*Store, error) {
 	return s, s.removeStale()
 }
 
+// OpenExisting uses a directory that exists. Opening writes nothing, so read access is enough.
+func OpenExisting(dir string) (*Store, error) {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		return nil, fmt.Errorf("object directory %q: %w", dir, err)
+	}
+	if _, err := os.Stat(dir); err != nil {
+		return nil, fmt.Errorf("object directory: %w", err)
+	}
+	return &Store{dir: dir, sync: (*os.File).Sync, durable: map[string]bool{dir: true}}, nil
+}
+
 func (s *Store) removeStale() error {
 	left, err := os.ReadDir(filepath.Join(s.dir, uploads))
 	if err != nil {

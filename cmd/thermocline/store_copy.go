@@ -1,0 +1,252 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
+	"thermocline/internal/storecopy"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// copyProgressEvery is the pause between two lines of progress in a log. A terminal gets one each second.
+	copyProgressEvery = 30 * time.Second
+	// copyFreshWithin is how old a single copy may be when it ends. After a longer round another one follows.
+	copyFreshWithin = time.Minute
+	// copyRoundsMax bounds these rounds, for a link that is slower than the producers.
+	copyRoundsMax = 5
+	// copyParallelMax bounds --parallel.
+	copyParallelMax = 256
+)
+
+// copying is one run of `store copy`.
+type copying struct {
+	from, to, bandwidth string
+	follow, verify      bool
+	options             storecopy.Options
+	output              cli.Output
+}
+
+func storeCopy() *cobra.Command {
+	var c copying
+	cmd := &cobra.Command{
+		Use:   "copy --from URL --to URL",
+		Short: "Back up a cluster's store to another store or a directory",
+		Long: `Copy a cluster's store to another store or a directory, while the cluster runs.
+Every checkpoint in the copy restores without a gap, wherever this command is
+stopped. Run it again, and it goes on from there. It only reads the source.
+
+No deletion is copied. The copy keeps each checkpoint, with its records, for --keep
+after the next one was written. Tables are left out: a restore writes them again.
+
+Each URL names its own keys and authority, with credentials=FILE and ca=FILE.
+Without those the keys come from the environment.
+
+It refuses a destination that belongs to another cluster, was promoted, or has
+checkpoints that it has not written. Run one copier for each destination.`,
+		Example: `  thermocline store copy --from minio://minio.example:9000/events --to file:///backup/events
+  thermocline store copy --follow --keep 72h --bandwidth 50MB \
+    --from 'minio://a.example:9000/events?secure=true&credentials=/etc/a.keys' \
+    --to 's3://backup/events?region=eu-west-1&credentials=/etc/b.keys'`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd) },
+	}
+
+	flags := cmd.Flags()
+	flags.StringVar(&c.from, "from", "", "the cluster's store.url; read access is enough")
+	flags.StringVar(&c.to, "to", "", "the URL of the copy: empty, or an earlier copy of the same cluster")
+	flags.BoolVar(&c.follow, "follow", false, "go on copying what is new, until stopped")
+	flags.DurationVar(&c.options.Keep, "keep", storecopy.DefaultKeep, "how long the copy keeps what the cluster has deleted; it adds to the erasure deadline")
+	flags.StringVar(&c.bandwidth, "bandwidth", "", "the most to read in a second, for example 50MB (default: no limit)")
+	flags.DurationVar(&c.options.Interval, "interval", storecopy.DefaultInterval, "with --follow, the pause between two rounds; four times as long while the cluster is idle")
+	flags.IntVar(&c.options.Parallel, "parallel", storecopy.DefaultParallel, "how many objects are copied at the same time")
+	flags.BoolVar(&c.verify, "verify", false, "instead of copying, read the copy back, and repair what is missing or damaged")
+	flags.BoolVar(&c.options.AcceptLoss, "accept-loss", false, "go on although the source has lost objects; the copy then has the same gaps")
+	c.output.AddFlag(cmd)
+	return cmd
+}
+
+func (c *copying) check() error {
+	switch {
+	case c.from == "" || c.to == "":
+		return errors.New("name both stores: --from with the cluster's store.url, and --to with the URL of the copy")
+	case c.options.Keep <= 0 || c.options.Interval <= 0:
+		return errors.New("--keep and --interval are more than 0, for example 24h and 5s")
+	case c.options.Parallel < 1 || c.options.Parallel > copyParallelMax:
+		return fmt.Errorf("--parallel: expected 1 to %d, found %d", copyParallelMax, c.options.Parallel)
+	case c.follow && c.verify:
+		return errors.New("--verify ends by itself: run it beside the copier that has --follow")
+	}
+
+	if c.bandwidth != "" {
+		limit, err := settings.ParseBytes(c.bandwidth)
+		if err != nil || limit <= 0 {
+			return fmt.Errorf("--bandwidth: expected bytes a second, such as 50MB, found %q", c.bandwidth)
+		}
+		c.options.BytesPerSecond = int64(limit)
+	}
+	return c.output.Check()
+}
+
+func (c *copying) run(cmd *cobra.Command) (err error) {
+	if err := c.check(); err != nil {
+		return err
+	}
+
+	ctx, o := cmd.Context(), c.options
+	connections := object.Options{MaxConns: 2 * o.Parallel} // listings go on beside the objects
+	if o.From, err = storecopy.OpenReadOnly(ctx, c.from, connections); err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+	defer func() { err = errors.Join(err, object.Close(o.From)) }()
+
+	if o.To, err = storeurl.Open(ctx, c.to, connections); err != nil {
+		return fmt.Errorf("--to: %w", err)
+	}
+	defer func() { err = errors.Join(err, object.Close(o.To)) }()
+
+	log := &copyLog{out: cmd.ErrOrStderr()}
+	o.Say = log.say
+	copier := storecopy.New(o)
+	if c.verify {
+		return c.runVerify(cmd, copier)
+	}
+
+	stop := log.showProgress(ctx, copier)
+	defer stop()
+	if c.follow {
+		return followCopy(ctx, copier, log)
+	}
+
+	point, err := copyUntilFresh(ctx, copier)
+	stop()
+	if ctx.Err() != nil {
+		return cli.Interrupted{Cause: errors.New("the copy was interrupted: the same command goes on from here")}
+	}
+	if err != nil {
+		return err
+	}
+	return c.print(cmd, o.To, point, copier.Progress())
+}
+
+func copyUntilFresh(ctx context.Context, copier *storecopy.Copier) (point storecopy.Point, err error) {
+	for range copyRoundsMax {
+		began := time.Now()
+		point, err = copier.Round(ctx)
+		if err != nil || time.Since(began) < copyFreshWithin {
+			break
+		}
+	}
+	return point, err
+}
+
+func followCopy(ctx context.Context, copier *storecopy.Copier, log *copyLog) error {
+	var first sync.Once
+	err := copier.Follow(ctx, func(p storecopy.Point) {
+		first.Do(func() {
+			log.say("the copy has checkpoint %d and the segments since; following the source", p.Checkpoint)
+		})
+	})
+	if ctx.Err() != nil {
+		return nil // being stopped is how it ends
+	}
+	return err
+}
+
+func (c *copying) print(cmd *cobra.Command, to object.Store, point storecopy.Point, progress storecopy.Progress) error {
+	result := struct {
+		Store        string    `json:"store"`
+		Checkpoint   uint64    `json:"checkpoint"`
+		CheckpointAt time.Time `json:"checkpoint_at"`
+		AsOf         time.Time `json:"as_of"`
+		Objects      int64     `json:"objects"`
+		Bytes        int64     `json:"bytes"`
+	}{to.String(), point.Checkpoint, point.CheckpointAt, point.AsOf, progress.Objects, progress.Bytes}
+
+	return c.output.Print(cmd, result, func(out io.Writer) error {
+		cli.Field(out, "copy", result.Store)
+		cli.Field(out, "copied", fmt.Sprintf("%s, %s", counted(result.Objects, "object"), byteSize(result.Bytes)))
+		cli.Field(out, "checkpoint", fmt.Sprintf("%d, of %s", result.Checkpoint, result.CheckpointAt.Format(time.RFC3339)))
+		cli.Field(out, "as of", result.AsOf.Format(time.RFC3339))
+		return nil
+	})
+}
+
+func (c *copying) runVerify(cmd *cobra.Command, copier *storecopy.Copier) error {
+	found, err := copier.Verify(cmd.Context())
+	if err != nil {
+		return err
+	}
+
+	err = c.output.Print(cmd, found, func(out io.Writer) error {
+		cli.Field(out, "checkpoint", found.Checkpoint)
+		cli.Field(out, "verified", counted(found.Objects, "object"))
+		cli.Field(out, "repaired", counted(found.Repaired, "object"))
+		return nil
+	})
+	if err == nil && found.Lost > 0 {
+		err = fmt.Errorf("neither store has %s intact: `thermocline restore --from` with the copy's URL and --dry-run names the records", counted(found.Lost, "object"))
+	}
+	return err
+}
+
+// copyLog writes a copier's messages and its progress.
+type copyLog struct {
+	mu  sync.Mutex
+	out io.Writer
+}
+
+// clearLine takes a terminal's cursor to the start of an empty line.
+const clearLine = "\r\033[K"
+
+func (l *copyLog) say(format string, args ...any) { l.write(fmt.Sprintf(format, args...) + "\n") }
+
+func (l *copyLog) write(text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if cli.IsTerminal(l.out) {
+		text = clearLine + text
+	}
+	fmt.Fprint(l.out, text)
+}
+
+// showProgress reports on rounds that take long, until stop is called.
+func (l *copyLog) showProgress(ctx context.Context, copier *storecopy.Copier) (stop func()) {
+	pause, end := copyProgressEvery, "\n"
+	if cli.IsTerminal(l.out) {
+		pause, end = time.Second, ""
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var shown sync.WaitGroup
+	shown.Go(func() {
+		for sleep.For(ctx, pause) {
+			if p := copier.Progress(); p.Left >= time.Second {
+				l.write(copyProgressLine(p) + end)
+			} else {
+				l.write("")
+			}
+		}
+		l.write("")
+	})
+
+	return func() {
+		cancel()
+		shown.Wait()
+	}
+}
+
+func copyProgressLine(p storecopy.Progress) string {
+	const percent = 100
+	return fmt.Sprintf("copied %s of about %s (%d%%), %v left", byteSize(p.Done), byteSize(p.Total), percent*p.Done/p.Total, p.Left.Round(time.Second))
+}

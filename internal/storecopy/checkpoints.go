@@ -1,0 +1,298 @@
+package storecopy
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/wal/shard"
+)
+
+const (
+	// checkpointsBytes bounds the checkpoints of one round, which wait in memory. Older ones are left out.
+	checkpointsBytes = 64 << 20
+	// claimSuffix ends the key of the object that says that a restored cluster was founded from a checkpoint.
+	claimSuffix = ".founded"
+)
+
+// checkpoint is one of the source's, on its way into the copy.
+type checkpoint struct {
+	*format.Cut // without its rows
+	body        []byte
+	shards      []metadata.ShardID
+	// restored is the number of the checkpoint with which its life of the cluster began.
+	restored uint64
+	// manifests are those of its snapshots.
+	manifests map[format.Name]*format.Manifest
+}
+
+// checksumOf tells checkpoints of one number apart. The CRC of a whole object that ends with its own CRC is a constant.
+func checksumOf(body []byte) uint32 {
+	return binary.LittleEndian.Uint32(body[len(body)-crcBytes:])
+}
+
+const crcBytes = 4
+
+// tiered is the last Raft index of a shard that the checkpoint's snapshot has a segment of.
+func (c *checkpoint) tiered(id uint32) uint64 {
+	s, ok := c.Snapshot(id)
+	if !ok {
+		return partition.BootstrapIndex
+	}
+	return max(c.manifests[s.Object].TieredIndex, partition.BootstrapIndex)
+}
+
+func (r *round) newest() *checkpoint { return r.fresh[len(r.fresh)-1] }
+
+// readCheckpoints reads the checkpoints that the copy lacks, as far as they are of the newest one's life.
+func (r *round) readCheckpoints(ctx context.Context) error {
+	listed, err := r.listCheckpoints(ctx)
+	if err != nil {
+		return err
+	}
+
+	left := int64(checkpointsBytes)
+	for _, info := range slices.Backward(listed) {
+		if left -= info.Size; left < 0 && len(r.fresh) > 0 {
+			break
+		}
+
+		c, err := r.readCheckpoint(ctx, info)
+		if lost(err) && len(r.fresh) > 0 {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+		if len(r.fresh) > 0 && c.Owner != r.fresh[0].Owner {
+			break
+		}
+		r.fresh = append(r.fresh, c)
+	}
+	slices.Reverse(r.fresh)
+
+	if r.last != nil && len(r.fresh) > 0 && r.newest().Owner != r.last.Owner && r.newest().restored <= r.last.Checkpoint {
+		return fmt.Errorf("the source %s was restored from an earlier state than the copy has, so their histories differ. Keep this copy, and begin another in an empty place: %w",
+			r.o.From, ErrRefused)
+	}
+	return nil
+}
+
+// listCheckpoints lists the source's checkpoints after the copy's newest, and copies the claims among them.
+func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err error) {
+	var have uint64
+	if r.last != nil {
+		have = r.last.Checkpoint
+	}
+
+	var highest uint64
+	var claims []object.Info
+	err = r.o.From.List(ctx, format.CutPrefix(r.cluster), r.before(have), func(i object.Info) bool {
+		if strings.HasSuffix(i.Key, claimSuffix) && i.Key > r.claim {
+			claims = append(claims, i)
+		}
+
+		number, err := format.ParseCutKey(r.cluster, i.Key)
+		if err == nil && number > have {
+			listed = append(listed, i)
+		}
+		highest = max(highest, number)
+		return true
+	})
+
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("the source %s: %w", r.o.From, err)
+	case highest == 0 && have == 0:
+		return nil, fmt.Errorf("the source %s has no checkpoint: brokers write the first within a minute of their start", r.o.From)
+	case highest < have:
+		return nil, fmt.Errorf("the source %s lacks checkpoint %d and all later ones: it was emptied, or is older than the copy. The copy stays as it is", r.o.From, have)
+	}
+
+	// Without the claim, brokers that are pointed at the copy would found the restored cluster once more.
+	for _, claim := range claims {
+		if err := r.transfer.copy(ctx, item{key: claim.Key, size: claim.Size}); err != nil {
+			return nil, err
+		}
+		r.claim = claim.Key
+	}
+	return listed, nil
+}
+
+func (r *round) readCheckpoint(ctx context.Context, info object.Info) (*checkpoint, error) {
+	body := make([]byte, info.Size)
+	if err := r.transfer.read(ctx, info.Key, 0, body); err != nil {
+		return nil, err
+	}
+
+	cut, err := format.ParseCut(body)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", info.Key, err)
+	}
+	if format.CutKey(cut.Cluster, cut.Number) != info.Key {
+		return nil, fmt.Errorf("%s: found checkpoint %d of cluster %s: %w", info.Key, cut.Number, cut.Cluster, format.ErrCorrupt)
+	}
+
+	rows := archive.Rows(cut)
+	cluster, err := metadata.CutCluster(rows)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", info.Key, err)
+	}
+	shards, err := metadata.CutShards(rows)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", info.Key, err)
+	}
+
+	cut.Rows = nil
+	return &checkpoint{Cut: cut, body: body, shards: shards, restored: cluster.Restored.Cut}, nil
+}
+
+// copySnapshots copies those of the fresh checkpoints, and leaves out the older checkpoints that lack one.
+func (r *round) copySnapshots(ctx context.Context) error {
+	var mu sync.Mutex
+	manifests := map[format.Name]*format.Manifest{}
+	losses := map[format.Name]error{}
+
+	g, within := errgroup.WithContext(ctx)
+	g.SetLimit(r.o.Parallel)
+	begun := map[format.Name]bool{}
+	for _, c := range slices.Backward(r.fresh) {
+		for _, s := range c.Snapshots {
+			if begun[s.Object] {
+				continue
+			}
+			begun[s.Object] = true
+
+			g.Go(func() error {
+				m, err := r.copySnapshot(within, s.Object)
+
+				mu.Lock()
+				defer mu.Unlock()
+				manifests[s.Object] = m
+				if errors.Is(err, ErrLoss) {
+					losses[s.Object], err = err, nil
+				}
+				return err
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+
+	var whole []*checkpoint
+	for _, c := range r.fresh {
+		var loss error
+		c.manifests = map[format.Name]*format.Manifest{}
+		for _, s := range c.Snapshots {
+			c.manifests[s.Object] = manifests[s.Object]
+			loss = errors.Join(loss, losses[s.Object])
+		}
+
+		if loss == nil {
+			whole = append(whole, c)
+		} else if c == r.newest() {
+			return r.explain(ctx, loss)
+		}
+	}
+	r.fresh = whole
+	return nil
+}
+
+// copySnapshot copies a snapshot unless the copy has it, and returns its manifest.
+func (r *round) copySnapshot(ctx context.Context, name format.Name) (*format.Manifest, error) {
+	if m := r.manifests[name]; m != nil {
+		return m, nil
+	}
+	if !r.transfer.empty {
+		m, err := archive.LoadManifest(ctx, r.o.To, r.cluster, name)
+		if err == nil || errors.Is(err, object.ErrUnavailable) {
+			return m, err
+		}
+	}
+
+	var m *format.Manifest
+	check := func(body object.Body, _ uint32) (err error) {
+		m, err = checkSnapshot(body, name)
+		return err
+	}
+	err := r.transfer.copy(ctx, item{key: r.key(name.Key()), size: unknownSize, check: check})
+	return m, err
+}
+
+// checkSnapshot verifies all of a snapshot, and returns its manifest.
+func checkSnapshot(body io.ReaderAt, name format.Name) (*format.Manifest, error) {
+	_, image, err := shard.ReadSnapshot(body, name.Key())
+	if err != nil {
+		return nil, err
+	}
+	m, err := partition.ReadManifest(name.Shard, image)
+	if err != nil {
+		return nil, err
+	}
+
+	_, err = io.Copy(io.Discard, image)
+	return m, err
+}
+
+// explain says why the newest checkpoint lacks an object. While the source has the checkpoint, it deletes nothing of it.
+func (r *round) explain(ctx context.Context, loss error) error {
+	_, err := r.o.From.Head(ctx, format.CutKey(r.cluster, r.newest().Number))
+	if errors.Is(err, object.ErrNotFound) {
+		return errExpired
+	}
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	return fmt.Errorf("checkpoint %d is not copied, since it would restore with a gap: %w", r.newest().Number, loss)
+}
+
+// plan sets the round's point, with each shard as far as the copy has it.
+func (r *round) plan(began time.Time) {
+	shards := map[uint32]Reach{}
+	if r.last != nil {
+		r.next = *r.last
+		for id, reach := range r.last.Shards {
+			shards[id] = reach
+		}
+	}
+	r.next.AsOf, r.next.Shards = began.UTC(), shards
+	if len(r.fresh) == 0 {
+		return
+	}
+
+	newest := r.newest()
+	r.next.Checkpoint, r.next.Owner = newest.Number, newest.Owner
+	r.next.CheckpointAt = time.UnixMilli(newest.UnixMilli).UTC()
+	r.apart = r.last == nil || r.last.Owner != newest.Owner
+
+	add := func(id uint32) {
+		if _, known := shards[id]; !known {
+			shards[id] = Reach{Index: partition.BootstrapIndex}
+		}
+	}
+	for _, id := range newest.shards {
+		add(uint32(id))
+	}
+	for _, s := range newest.Snapshots {
+		add(s.Object.Shard)
+	}
+}
+
+func (r *round) hasNewSnapshots() bool {
+	isNew := func(s format.CutSnapshot) bool { return r.manifests[s.Object] == nil }
+	return len(r.fresh) > 0 && slices.ContainsFunc(r.newest().Snapshots, isNew)
+}

@@ -1,0 +1,123 @@
+package storecopy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// commit makes the round count: all that its point needs is in the copy.
+func (r *round) commit(ctx context.Context) error {
+	if err := r.checkOwn(ctx); err != nil {
+		return err
+	}
+
+	if len(r.fresh) > 0 {
+		if err := r.writeCheckpoints(ctx); err != nil {
+			return err
+		}
+		r.manifests = r.newest().manifests
+	}
+
+	points := slices.Clone(r.state.Points)
+	if !r.apart {
+		points = points[:len(points)-1]
+	}
+	r.state = &State{Points: append(points, r.next)}
+	return r.publish(ctx, r.state)
+}
+
+func (r *round) writeCheckpoints(ctx context.Context) error {
+	intent := &State{Points: r.state.Points, Coming: &r.next, Continues: !r.apart, Announced: map[uint64]uint32{}}
+	for _, c := range r.fresh {
+		intent.Announced[c.Number] = checksumOf(c.body)
+	}
+	if err := r.publish(ctx, intent); err != nil {
+		return err
+	}
+
+	for i, c := range r.fresh {
+		if i > 0 {
+			if err := r.checkFence(ctx); err != nil {
+				return err
+			}
+		}
+		if err := r.writeCheckpoint(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *round) writeCheckpoint(ctx context.Context, c *checkpoint) error {
+	key := format.CutKey(r.cluster, c.Number)
+	o := object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(c.body), Unhurried: true}
+	err := r.o.To.Put(ctx, key, bytes.NewReader(c.body), o)
+
+	// A store without create-only PUTs can hold a copy, since no cluster can run on it.
+	if errors.Is(err, object.ErrRefused) {
+		o.IfAbsent = false
+		err = r.o.To.Put(ctx, key, bytes.NewReader(c.body), o)
+	}
+
+	// The next round finds out who has written one that exists.
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", r.o.To, err)
+	}
+	r.transfer.objects.Add(1)
+	r.sweeper.heads[c.Number] = c.Cut
+	return nil
+}
+
+// publish writes the state, and then looks for a promotion.
+func (c *Copier) publish(ctx context.Context, state *State) error {
+	if err := writeState(ctx, c.o.To, c.cluster, state); err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	return c.checkFence(ctx)
+}
+
+// checkOwn checks that the copy's newest checkpoint is still the one that this copier has written last.
+func (c *Copier) checkOwn(ctx context.Context) error {
+	var own uint64
+	if last := c.state.Newest(); last != nil {
+		own = last.Checkpoint
+	}
+
+	numbers, err := c.copiedCheckpoints(ctx, own)
+	switch {
+	case err != nil:
+		return err
+	case len(numbers) > 0 && numbers[len(numbers)-1] > own:
+		if err := c.checkFence(ctx); err != nil {
+			return err
+		}
+		return c.foreign(numbers[len(numbers)-1])
+	case len(numbers) == 0 && own > 0:
+		return fmt.Errorf("the destination %s has lost checkpoint %d: the next round copies what it lacks", c.o.To, own)
+	}
+	return nil
+}
+
+// removeOwn deletes objects of the copy, unless that has become a cluster's store.
+func (c *Copier) removeOwn(ctx context.Context, keys []string) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := c.checkFence(ctx); err != nil {
+		return err
+	}
+	if err := c.checkOwn(ctx); err != nil {
+		return err
+	}
+
+	if err := remove(ctx, c.o.To, keys); err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	return nil
+}

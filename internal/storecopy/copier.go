@@ -1,0 +1,168 @@
+package storecopy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// The defaults of Options.
+const (
+	DefaultKeep     = 24 * time.Hour
+	DefaultInterval = 5 * time.Second
+	DefaultParallel = 16
+)
+
+var (
+	// ErrRefused is wrapped by the errors that no later round overcomes.
+	ErrRefused = errors.New("nothing more is copied")
+	// ErrPromoted means that the copy has become the cluster's store. It wraps ErrRefused.
+	ErrPromoted = fmt.Errorf("the copy was promoted: %w", ErrRefused)
+	// ErrLoss means that the source lacks an object, or has it damaged.
+	ErrLoss = errors.New("the source has lost an object")
+
+	// errExpired means that the source has let go of the checkpoint that was being copied.
+	errExpired = errors.New("the checkpoint has expired in the source")
+)
+
+// Options say what is copied, and how. Zero values mean the defaults.
+type Options struct {
+	From, To object.Store
+	// Keep is how long the copy keeps a checkpoint after the next one was written.
+	Keep time.Duration
+	// Interval is the pause between two rounds of Follow while the cluster is busy.
+	Interval time.Duration
+	// BytesPerSecond limits what is read from the source. 0 is no limit.
+	BytesPerSecond int64
+	// Parallel is how many objects are copied at the same time.
+	Parallel int
+	// Everything adds what only a running cluster needs: tables, records of moves and erasure, and objects
+	// that no checkpoint names yet. These are whole after a round during which nobody wrote to the source.
+	// Each round then lists both stores, and nothing expires.
+	Everything bool
+	// AcceptLoss copies a checkpoint although the source has lost some of its objects.
+	AcceptLoss bool
+	// Say is told what an operator should know. Any goroutine may call it.
+	Say func(format string, args ...any)
+}
+
+// Copier copies one cluster's store. One goroutine uses it, but any may call Progress.
+type Copier struct {
+	o        Options
+	transfer *transfer
+
+	// The rest is what the stores have said. It is read again after a round has failed.
+	cluster string
+	state   *State
+	// manifests are those of the snapshots of the copy's newest checkpoint.
+	manifests map[format.Name]*format.Manifest
+	// schemasAfter is the key of the last entry of the schema log that is known to be in the copy.
+	schemasAfter string
+	// claim is the key of the last founding claim that was copied.
+	claim string
+
+	sweeper sweeper
+}
+
+// New returns a Copier. It sends no request.
+func New(o Options) *Copier {
+	o.Keep = cmp.Or(o.Keep, DefaultKeep)
+	o.Interval = cmp.Or(o.Interval, DefaultInterval)
+	o.Parallel = cmp.Or(o.Parallel, DefaultParallel)
+	if o.Say == nil {
+		o.Say = func(string, ...any) {}
+	}
+	return &Copier{o: o, transfer: newTransfer(o), sweeper: sweeper{heads: map[uint64]*format.Cut{}}}
+}
+
+// Round copies all that the source has now, and returns how far the copy is then. After an error the
+// copy is as good as before, and the next round goes on where this one has stopped.
+func (c *Copier) Round(ctx context.Context) (Point, error) {
+	if _, err := c.round(ctx, true); err != nil {
+		return Point{}, err
+	}
+	return *c.state.Newest(), nil
+}
+
+// round tells whether any shard has gone on. Unless the cluster is busy, it looks for segments only
+// if a new checkpoint has new snapshots.
+func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
+	for {
+		news, err = c.attempt(ctx, busy)
+		if err != nil {
+			c.state, c.manifests, c.schemasAfter = nil, nil, ""
+		}
+		if !errors.Is(err, errExpired) {
+			return news, err
+		}
+		c.o.Say("the source has let go of the checkpoint that was being copied: going on with a newer one")
+	}
+}
+
+func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) {
+	began := time.Now()
+	c.transfer.begin()
+
+	opened := c.state == nil
+	if opened {
+		if err := c.open(ctx); err != nil {
+			return false, err
+		}
+	}
+
+	r := &round{Copier: c, last: c.state.Newest()}
+	if err := r.readCheckpoints(ctx); err != nil {
+		return false, err
+	}
+	if err := r.copySnapshots(ctx); err != nil {
+		return false, err
+	}
+
+	r.plan(began)
+	changed := r.hasNewSnapshots()
+	if busy || changed {
+		if err := r.copySegments(ctx); err != nil {
+			return false, err
+		}
+	}
+
+	news = changed || r.hasNewSegments()
+	if !news && !opened && len(r.fresh) == 0 && !c.o.Everything {
+		return false, nil
+	}
+
+	if err := r.copyReferences(ctx); err != nil {
+		return false, err
+	}
+	if err := r.copyRest(ctx, opened || changed); err != nil {
+		return false, err
+	}
+	if err := r.commit(ctx); err != nil {
+		return false, err
+	}
+
+	if len(r.fresh) == 0 || c.o.Everything {
+		return news, nil
+	}
+	return news, c.sweep(ctx)
+}
+
+// round is one attempt to bring the copy to a new point.
+type round struct {
+	*Copier
+	// last is the copy's point before the round, or nil. next is the one that the round leads to.
+	last *Point
+	next Point
+	// fresh are the checkpoints to be copied, the oldest first.
+	fresh []*checkpoint
+	// apart tells that segments are missing between last and next.
+	apart bool
+}
+
+// key is the whole key of an object whose name a row has.
+func (c *Copier) key(name string) string { return format.ObjectKey(c.cluster, name) }

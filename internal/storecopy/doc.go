@@ -1,0 +1,54 @@
+// Package storecopy keeps a second store from which a cluster can be restored. It only reads the
+// source, and it is the only writer of the copy.
+//
+// Every checkpoint in the copy restores without a gap, wherever the copier is cut off.
+//
+// # A round
+//
+//  1. Read the source's new checkpoints, and copy their snapshots (checkpoints.go).
+//  2. Copy each shard's new segments as they were uploaded, and check that none is missing (segments.go).
+//  3. Copy what the snapshots refer to (references.go). A run is written after all that it leads
+//     to, so a run that is in the copy needs no second walk.
+//  4. Copy the schema log and the in-sync records (mirror.go). They are read after the segments
+//     were listed, so no record arrives before its schema.
+//  5. Announce the checkpoints in copy.json, write them, and write copy.json again (commit.go).
+//
+// Steps 1 to 4 write in any order, since nothing counts before step 5: a restore leaves out the
+// segments and snapshots that lie beyond the Point of its checkpoint (ReadLimit).
+//
+// If the copier was away for longer than the source keeps its past, segments are missing between
+// two checkpoints. The earlier one then keeps its Point for good, and the later one gets a new one.
+//
+// # Deleting
+//
+// No deletion is copied. After a round that has brought a checkpoint, the copy lets go of those that
+// were replaced more than Options.Keep before it, and of what only they refer to (sweep.go). So a
+// source that is dead or empty deletes nothing.
+//
+// # Ending
+//
+// A promotion creates the object promoted, and then reads the copy. The copier writes, and then looks
+// for that object, so one of the two sees the other. The copier also refuses a store with a checkpoint
+// that it has not announced: a cluster has written that one.
+//
+// # Objects in the copy
+//
+// The source's objects have the same keys and bytes. These two are never copied:
+//
+//	<cluster>/promoted    any content; it ends the copier for good
+//	<cluster>/copy.json   one line of JSON, replaced in each round that has news
+//
+//	{"v":1,
+//	 "points":[{                        the oldest first; the last one is the copy's newest state
+//	   "checkpoint":412,                the last checkpoint of this point
+//	   "owner":"…",                     the life of the cluster that has written it
+//	   "checkpoint_at":"…",             its time, by the source's clock
+//	   "as_of":"…",                     when the copier began to read the source, by the copier's clock
+//	   "shards":{"1":{
+//	     "index":90210,                 the last Raft index up to which no segment is missing
+//	     "listed":"segments/1/….seg"}}  the last name that the source has listed
+//	 }],
+//	 "coming":{…},                      a point whose checkpoints are being written
+//	 "announced":{"413":2914085163},    these checkpoints, by number, with the checksums that end their objects
+//	 "continues":true}                  it takes the place of the last point
+package storecopy

@@ -1,0 +1,114 @@
+package storecopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"thermocline/ingest/insync/witness"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
+	"thermocline/wal/shard"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// idleIntervals is how many intervals lie between two rounds while the cluster is idle. By default
+	// that is less than a record waits for its upload, so the first one after a pause is not late.
+	idleIntervals = 4
+	// busyFor is how long a cluster counts as busy after a change: until a checkpoint has that.
+	busyFor = 3 * time.Minute
+	// sayAgain is the pause before a lasting failure is reported again.
+	sayAgain = 10 * time.Minute
+)
+
+// Follow runs rounds until ctx ends, or one fails with ErrRefused. It reports other failures to
+// Options.Say, and tries again. done, if set, is called after each round that has succeeded.
+func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
+	var activity activity
+	var failing bool
+	var said time.Time
+
+	for {
+		began := time.Now()
+		busy := c.state == nil || activity.busy(ctx, c)
+		news, err := c.round(ctx, busy)
+		if news {
+			activity.changed = began
+		}
+
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case errors.Is(err, ErrRefused):
+			return err
+		case err != nil && (!failing || time.Since(said) >= sayAgain):
+			failing, said = true, time.Now()
+			c.o.Say("copying failed; will retry: %v", err)
+		case err == nil && failing:
+			failing = false
+			c.o.Say("copying has recovered")
+		}
+		if err == nil && done != nil {
+			done(*c.state.Newest())
+		}
+
+		pause := c.o.Interval
+		if !busy {
+			pause *= idleIntervals
+		}
+		if !sleep.For(ctx, pause) {
+			return ctx.Err()
+		}
+	}
+}
+
+// activity tells a busy cluster from an idle one by the brokers' progress objects, which costs one
+// request where a look for new segments costs one for each shard.
+type activity struct {
+	listed    []object.Info
+	positions map[uint32][]shard.Position
+	changed   time.Time
+}
+
+// busy tells whether a shard has changed lately, or that cannot be known.
+func (a *activity) busy(ctx context.Context, c *Copier) bool {
+	var listed []object.Info
+	for info, err := range listing(ctx, c.o.From, c.key("progress/")) {
+		if err != nil {
+			return true
+		}
+		listed = append(listed, info)
+	}
+	if len(listed) == 0 {
+		return true
+	}
+
+	// The objects also change with each checkpoint of an idle cluster.
+	if !slices.Equal(listed, a.listed) {
+		if err := a.read(ctx, c); err != nil {
+			return true
+		}
+		a.listed = listed
+	}
+	return time.Since(a.changed) < busyFor
+}
+
+func (a *activity) read(ctx context.Context, c *Copier) error {
+	stored, err := witness.Read(ctx, c.o.From, c.cluster)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+
+	positions := map[uint32][]shard.Position{}
+	for id := range c.state.Newest().Shards {
+		positions[id] = stored.Shard(metadata.ShardID(id))
+		if !slices.Equal(positions[id], a.positions[id]) {
+			a.changed = time.Now()
+		}
+	}
+	a.positions = positions
+	return nil
+}

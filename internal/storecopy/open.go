@@ -1,0 +1,162 @@
+package storecopy
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/file"
+	"thermocline/tiering/object/storeurl"
+)
+
+// OpenReadOnly opens a store that is only read. It creates and cleans no directory, as storeurl.Open does.
+func OpenReadOnly(ctx context.Context, url string, o object.Options) (object.Store, error) {
+	target, err := storeurl.Parse(url)
+	if err != nil {
+		return nil, err
+	}
+	if target.File != "" {
+		return file.OpenExisting(target.File)
+	}
+	return target.Open(ctx, o)
+}
+
+// open checks that the destination is empty or a copy of the source's cluster, and reads how far it is.
+func (c *Copier) open(ctx context.Context) error {
+	// The fence comes first where the cluster is known, since the source may be lost by now.
+	there, unmarked, err := marker.Cluster(ctx, c.o.To)
+	if err != nil && !errors.Is(err, object.ErrNotFound) {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	if there != "" {
+		c.cluster = there
+		if err := c.checkFence(ctx); err != nil {
+			return err
+		}
+	}
+
+	mark, err := marker.Read(ctx, c.o.From)
+	if errors.Is(err, object.ErrNotFound) {
+		return fmt.Errorf("the source %s has no %s: expected the store.url of a cluster; the destination stays as it is", c.o.From, format.MarkerKey)
+	}
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	if there != "" && there != mark.Cluster {
+		return fmt.Errorf("the destination %s belongs to cluster %s, and the source to cluster %s: give each copy a bucket, prefix or directory of its own: %w",
+			c.o.To, there, mark.Cluster, ErrRefused)
+	}
+	c.cluster = mark.Cluster
+
+	state, err := ReadState(ctx, c.o.To, c.cluster)
+	if errors.Is(err, object.ErrNotFound) {
+		state, err = &State{}, nil
+	}
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	if err := c.resume(ctx, state); err != nil {
+		return err
+	}
+
+	if unmarked {
+		body := mark.Encode()
+		err := c.o.To.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+		if err != nil {
+			return fmt.Errorf("the destination %s: %w", c.o.To, err)
+		}
+	}
+
+	c.state = state
+	c.transfer.empty = there == ""
+	return nil
+}
+
+// resume makes a state agree with the checkpoints that the copy has.
+func (c *Copier) resume(ctx context.Context, state *State) error {
+	numbers, err := c.copiedCheckpoints(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if len(numbers) == 0 {
+		*state = State{}
+		return nil
+	}
+
+	newest := numbers[len(numbers)-1]
+	cut, err := archive.ReadCut(ctx, c.o.To, c.cluster, newest)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	point := state.pointOf(cut)
+	if point == nil {
+		return c.foreign(newest)
+	}
+
+	// A cluster that runs on the copy may have taken a number that was announced.
+	if point == state.Coming {
+		body, err := format.AppendCut(nil, cut)
+		if err != nil {
+			return err
+		}
+		if sum, ok := state.Announced[newest]; !ok || sum != checksumOf(body) {
+			return c.foreign(newest)
+		}
+	}
+
+	resumed := *point
+	resumed.Checkpoint, resumed.CheckpointAt = newest, time.UnixMilli(cut.UnixMilli).UTC()
+	earlier := slices.DeleteFunc(state.Points, func(p Point) bool { return p.Checkpoint >= newest })
+	if point == state.Coming && state.Continues {
+		earlier = earlier[:max(len(earlier)-1, 0)]
+	}
+	*state = State{Points: append(earlier, resumed)}
+	return nil
+}
+
+// copiedCheckpoints lists the numbers of the copy's checkpoints from one on.
+func (c *Copier) copiedCheckpoints(ctx context.Context, from uint64) (numbers []uint64, err error) {
+	err = c.o.To.List(ctx, format.CutPrefix(c.cluster), c.before(from), func(i object.Info) bool {
+		if n, err := format.ParseCutKey(c.cluster, i.Key); err == nil && n >= from {
+			numbers = append(numbers, n)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	return numbers, nil
+}
+
+// before is the key after which a listing begins with the checkpoint of a number.
+func (c *Copier) before(number uint64) string {
+	if number == 0 {
+		return ""
+	}
+	return format.CutKey(c.cluster, number-1)
+}
+
+func (c *Copier) foreign(number uint64) error {
+	return fmt.Errorf("the destination %s has checkpoint %d, which `store copy` has not written: a cluster runs on it or was restored in it, or another tool has filled it. "+
+		"Copy to an empty bucket, prefix or directory: %w", c.o.To, number, ErrRefused)
+}
+
+// checkFence fails once the copy is promoted.
+func (c *Copier) checkFence(ctx context.Context) error {
+	promoted, err := Promoted(ctx, c.o.To, c.cluster)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	if promoted {
+		return fmt.Errorf("the destination %s has %s, so it is the store of cluster %s now. Do not start this copier again: %w",
+			c.o.To, PromotedKey(c.cluster), c.cluster, ErrPromoted)
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+package storecopy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// listingsMax bounds how often one round lists the shards' new segments.
+const listingsMax = 3
+
+// tail is the segments of a shard that follow what the copy has.
+type tail struct {
+	shard uint32
+	// floor is the Raft index that they should follow.
+	floor uint64
+	// skips tells that what lies between the copy's last segment and floor is left out.
+	skips    bool
+	listed   string
+	segments []*segment
+}
+
+type segment struct {
+	name format.Name
+	size int64
+	// last is its last Raft index once it is in the copy. It stays 0 for one that is merged, gone or damaged.
+	last uint64
+}
+
+// copySegments copies the segments that were uploaded since the last round, and advances the round's point.
+func (r *round) copySegments(ctx context.Context) error {
+	tails := r.tails()
+	if err := r.listTails(ctx, tails); err != nil {
+		return err
+	}
+
+	for _, t := range tails {
+		for _, s := range t.segments {
+			r.transfer.expect(s.size)
+		}
+	}
+	r.expectReferences(tails)
+
+	g, within := errgroup.WithContext(ctx)
+	g.SetLimit(r.o.Parallel)
+	for _, t := range tails {
+		for _, s := range t.segments {
+			g.Go(func() error { return r.copySegment(within, s) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+
+	for _, t := range tails {
+		if err := r.advance(ctx, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tails says where each shard's segments are wanted from. After a long absence that is the oldest fresh
+// checkpoint: the source has merged earlier ones, and what is left of them comes with the snapshots' references.
+func (r *round) tails() (tails []*tail) {
+	follows := len(r.fresh) == 0 || !r.apart && r.fresh[0].Number == r.last.Checkpoint+1
+
+	for _, id := range slices.Sorted(maps.Keys(r.next.Shards)) {
+		reach := r.next.Shards[id]
+		t := &tail{shard: id, floor: reach.Index, listed: reach.Listed}
+		if !follows && r.fresh[0].tiered(id) > t.floor {
+			t.floor, t.skips = r.fresh[0].tiered(id), true
+		}
+		tails = append(tails, t)
+	}
+	return tails
+}
+
+// listTails lists until nothing new comes. A partition may have moved between the listings of two
+// shards, and the later one's records are of no use without the earlier one's.
+func (r *round) listTails(ctx context.Context, tails []*tail) error {
+	// A source that is a copy itself may have been cut off.
+	at := &format.Cut{Cluster: r.cluster, Owner: r.next.Owner, Number: r.next.Checkpoint}
+	limit, err := ReadLimit(ctx, r.o.From, at)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	if limit != nil {
+		r.next.AsOf = limit.AsOf
+	}
+
+	count := func() (n int) {
+		for _, t := range tails {
+			n += len(t.segments)
+		}
+		return n
+	}
+
+	for range listingsMax {
+		before := count()
+
+		g, within := errgroup.WithContext(ctx)
+		g.SetLimit(r.o.Parallel)
+		for _, t := range tails {
+			g.Go(func() error { return r.listTail(within, t, limit) })
+		}
+		if err := g.Wait(); err != nil {
+			return fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+
+		if count() == before {
+			break
+		}
+	}
+	return nil
+}
+
+// listTail adds the segments after the last one listed. An upload that is repeated differs only in the
+// random end of its name, and may sort before the first attempt, so the listing begins without that end.
+func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
+	prefix := fmt.Sprintf("%s%d/", format.Prefix(r.cluster, format.KindSegment), t.shard)
+	after, before := "", t.listed
+	if before != "" {
+		after = r.key(before[:strings.LastIndexByte(before, '-')+1])
+	}
+
+	known := map[format.Name]bool{}
+	for _, s := range t.segments {
+		known[s.name] = true
+	}
+
+	return r.o.From.List(ctx, prefix, after, func(i object.Info) bool {
+		key := strings.TrimPrefix(i.Key, r.cluster+"/")
+		name, err := format.ParseName(key)
+		if err != nil || key == before || known[name] || !limit.Has(name) {
+			return true
+		}
+
+		t.listed = max(t.listed, key)
+		if !t.skips || name.Number > t.floor {
+			t.segments = append(t.segments, &segment{name: name, size: i.Size})
+		}
+		return true
+	})
+}
+
+// copySegment copies a segment unless it is a merged one, which comes if a snapshot refers to it.
+func (r *round) copySegment(ctx context.Context, s *segment) error {
+	key := r.key(s.name.Key())
+	it := item{key: key, size: s.size}
+
+	var info format.SegmentInfo
+	it.check = func(body object.Body, crc uint32) (err error) {
+		info, err = checkSegment(body, crc)
+		if err == nil && info.Merged {
+			return errUnwanted
+		}
+		return err
+	}
+
+	there, err := r.transfer.has(ctx, it)
+	switch {
+	case err != nil:
+		return err
+	case there:
+		info, err = r.readFooter(ctx, it)
+		r.transfer.skip(s.size)
+	default:
+		err = r.transfer.copy(ctx, it)
+	}
+
+	// Whether a lost one is needed shows when the shard's segments are put in a row.
+	if errors.Is(err, ErrLoss) || errors.Is(err, errUnwanted) || err == nil && info.Merged {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	s.last = info.LastIndex
+	r.transfer.remember(key)
+	return nil
+}
+
+// readFooter reads the footer of a segment in the copy.
+func (r *round) readFooter(ctx context.Context, it item) (format.SegmentInfo, error) {
+	footer := make([]byte, format.FooterFixedLen)
+	if _, err := r.o.To.GetRange(ctx, it.key, it.size-format.FooterFixedLen, footer); err != nil {
+		return format.SegmentInfo{}, fmt.Errorf("the destination %s: %w", r.o.To, err)
+	}
+
+	info, _, err := format.SegmentEnd(footer)
+	if err != nil {
+		return info, fmt.Errorf("the destination %s: %s: delete this object, and it is copied again: %w", r.o.To, it.key, err)
+	}
+	return info, nil
+}
+
+// checkSegment verifies a segment that no row names against the checksums in its footer. crc is that of the body.
+func checkSegment(body object.Body, crc uint32) (format.SegmentInfo, error) {
+	size := body.Size()
+	footer := make([]byte, format.FooterFixedLen)
+	if _, err := body.ReadAt(footer, size-format.FooterFixedLen); err != nil {
+		return format.SegmentInfo{}, err
+	}
+	info, dataBytes, err := format.SegmentEnd(footer)
+	if err != nil {
+		return info, err
+	}
+
+	dataEnd := format.SegmentHeaderLen + dataBytes
+	if dataEnd > size {
+		return info, fmt.Errorf("expected %d bytes of data, found %d in all", dataBytes, size)
+	}
+	rest := make([]byte, size-dataEnd)
+	if _, err := body.ReadAt(rest, dataEnd); err != nil {
+		return info, err
+	}
+
+	row, _, err := format.ReadRowless("", rest, size)
+	if err == nil && row.CRC32C != crc {
+		err = fmt.Errorf("expected CRC32C %08x, found %08x", row.CRC32C, crc)
+	}
+	return info, err
+}
+
+// advance puts a shard's copied segments in a row, and moves the round's point to its end. It leaves
+// out the checkpoints from before a hole.
+func (r *round) advance(ctx context.Context, t *tail) error {
+	slices.SortFunc(t.segments, func(a, b *segment) int { return cmp.Compare(a.name.Number, b.name.Number) })
+
+	// No segment is missing between the indexes since and end.
+	since, end := t.floor, t.floor
+	for _, s := range t.segments {
+		if s.last > 0 && s.name.Number > end+1 {
+			since = s.name.Number - 1
+		}
+		end = max(end, s.last)
+	}
+
+	// The newest checkpoint's references have all up to tiered.
+	tiered := t.floor
+	if len(r.fresh) > 0 {
+		tiered = max(tiered, r.newest().tiered(t.shard))
+	}
+	if end < tiered {
+		since, end = tiered, tiered
+	}
+
+	if since > tiered {
+		if err := r.hole(ctx, t.shard, since); err != nil {
+			return err
+		}
+		since = tiered
+	}
+
+	if since > r.next.Shards[t.shard].Index {
+		r.apart = true
+		newest := r.newest()
+		r.fresh = slices.DeleteFunc(r.fresh, func(c *checkpoint) bool { return c != newest && c.tiered(t.shard) < since })
+	}
+	r.next.Shards[t.shard] = Reach{Index: end, Listed: t.listed}
+	return nil
+}
+
+// hole deals with a missing segment after the newest checkpoint. It also appears for a minute when a shard was recovered.
+func (r *round) hole(ctx context.Context, shard uint32, last uint64) error {
+	loss := fmt.Errorf("%w: the segment of shard %d that ends at Raft index %d is missing or damaged", ErrLoss, shard, last)
+	if len(r.fresh) > 0 {
+		loss = r.explain(ctx, loss)
+	}
+	return r.accept(loss)
+}
+
+func (r *round) hasNewSegments() bool {
+	return r.last == nil || !maps.Equal(r.last.Shards, r.next.Shards)
+}

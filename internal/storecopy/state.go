@@ -1,0 +1,141 @@
+package storecopy
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+const (
+	stateVersion = 1
+	// stateBytes is enough for most states, and stateBytesMax for any.
+	stateBytes, stateBytesMax = 64 << 10, 64 << 20
+)
+
+// StateKey is the key of the object that says how far a copy is.
+func StateKey(cluster string) string { return cluster + "/copy.json" }
+
+// PromotedKey is the key of the object that ends a copier for good.
+func PromotedKey(cluster string) string { return cluster + "/promoted" }
+
+// Point is how far a copy is whole.
+type Point struct {
+	// Checkpoint is the last one of this point, and Owner the life of the cluster that has written it.
+	Checkpoint uint64 `json:"checkpoint"`
+	Owner      string `json:"owner"`
+	// CheckpointAt is its time, by the source's clock.
+	CheckpointAt time.Time `json:"checkpoint_at"`
+	// AsOf is a time, by the copier's clock, of which the copy has all that the source had.
+	AsOf   time.Time        `json:"as_of"`
+	Shards map[uint32]Reach `json:"shards"`
+}
+
+// Reach is how far the copy has a shard's segments.
+type Reach struct {
+	// Index is the last Raft index up to which none is missing.
+	Index uint64 `json:"index"`
+	// Listed is the last name that the source has listed.
+	Listed string `json:"listed,omitempty"`
+}
+
+// Has tells whether a segment belongs to the point. Without a point all do.
+func (p *Point) Has(segment format.Name) bool {
+	return p == nil || segment.Number <= p.Shards[segment.Shard].Index
+}
+
+// State is the content of copy.json.
+type State struct {
+	V int `json:"v"`
+	// Points are the oldest first. Segments are missing between each and the next.
+	Points []Point `json:"points"`
+	// Coming is a point whose checkpoints are being written. Announced has their checksums, by number.
+	Coming    *Point            `json:"coming,omitempty"`
+	Announced map[uint64]uint32 `json:"announced,omitempty"`
+	// Continues tells that Coming takes the place of the last point, since no segment is missing between them.
+	Continues bool `json:"continues,omitempty"`
+}
+
+// Newest is the copy's last point, or nil while the first copy is under way.
+func (s *State) Newest() *Point {
+	if len(s.Points) == 0 {
+		return nil
+	}
+	return &s.Points[len(s.Points)-1]
+}
+
+// pointOf returns the point of a checkpoint, or nil if no copier has written that.
+func (s *State) pointOf(c *format.Cut) *Point {
+	covers := func(p Point) bool { return p.Owner == c.Owner && p.Checkpoint >= c.Number }
+	if i := slices.IndexFunc(s.Points, covers); i >= 0 {
+		return &s.Points[i]
+	}
+	if s.Coming != nil && covers(*s.Coming) {
+		return s.Coming
+	}
+	return nil
+}
+
+// ReadState reads how far a copy is. The error wraps object.ErrNotFound if the store is no copy of the cluster.
+func ReadState(ctx context.Context, store object.Store, cluster string) (*State, error) {
+	key := StateKey(cluster)
+
+	var body []byte
+	for size := stateBytes; len(body) == cap(body) && size <= stateBytesMax; size *= 4 {
+		body = make([]byte, size)
+		n, err := store.GetRange(ctx, key, 0, body)
+		if err != nil {
+			return nil, err
+		}
+		body = body[:n]
+	}
+
+	state := &State{}
+	err := json.Unmarshal(body, state)
+	switch {
+	case state.V > stateVersion:
+		return nil, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", key, state.V, stateVersion, format.ErrVersion)
+	case err != nil || state.V < 1:
+		return nil, fmt.Errorf("%s: expected JSON with a version, found %.40q: %w", key, body, format.ErrCorrupt)
+	}
+	return state, nil
+}
+
+// ReadLimit returns the point beyond which a restore from a checkpoint must not look, since the copier
+// may have been cut off there. It is nil if the store is no copy, or a cluster has written the checkpoint into it.
+func ReadLimit(ctx context.Context, store object.Store, c *format.Cut) (*Point, error) {
+	state, err := ReadState(ctx, store, c.Cluster)
+	if errors.Is(err, object.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return state.pointOf(c), nil
+}
+
+// Promoted tells whether a store has the object that ends the cluster's copier.
+func Promoted(ctx context.Context, store object.Store, cluster string) (bool, error) {
+	_, err := store.Head(ctx, PromotedKey(cluster))
+	if errors.Is(err, object.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+func writeState(ctx context.Context, store object.Store, cluster string, state *State) error {
+	state.V = stateVersion
+	body, err := json.Marshal(state)
+	if err != nil {
+		return err
+	}
+
+	body = append(body, '\n')
+	return store.Put(ctx, StateKey(cluster), bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+}

@@ -1,0 +1,240 @@
+package storecopy
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+const (
+	// sweepEvery is the longest pause between two sweeps. A short Options.Keep is swept sweepsPerKeep times.
+	sweepEvery    = 15 * time.Minute
+	sweepsPerKeep = 4
+	// exactFor is how long all checkpoints stay. A restore judges transactions by those of the last hour.
+	exactFor = time.Hour
+)
+
+// sweeper is what one sweep leaves to the next.
+type sweeper struct {
+	last time.Time
+	// heads are the copy's checkpoints without their rows, by number.
+	heads map[uint64]*format.Cut
+	// snapshots are those that the checkpoints named when the last sweep of objects ended.
+	snapshots map[format.Name]bool
+}
+
+// sweep deletes the checkpoints whose time is over, and then what only they refer to.
+func (c *Copier) sweep(ctx context.Context) error {
+	if time.Since(c.sweeper.last) < min(sweepEvery, c.o.Keep/sweepsPerKeep) {
+		return nil
+	}
+	c.sweeper.last = time.Now()
+
+	cuts, err := c.readHeads(ctx)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	kept, err := c.expire(ctx, cuts)
+	if err != nil {
+		return err
+	}
+
+	snapshots := map[format.Name]bool{}
+	for _, cut := range kept {
+		for _, s := range cut.Snapshots {
+			snapshots[s.Object] = true
+		}
+	}
+	if maps.Equal(snapshots, c.sweeper.snapshots) {
+		return nil
+	}
+
+	// One shard at a time, so that only its names are in memory.
+	for _, id := range slices.Sorted(maps.Keys(c.state.Newest().Shards)) {
+		if err := c.sweepShard(ctx, id, kept); err != nil {
+			return fmt.Errorf("deleting what has expired of shard %d in the destination: %w", id, err)
+		}
+	}
+	c.sweeper.snapshots = snapshots
+	return nil
+}
+
+// readHeads returns the copy's checkpoints, the oldest first.
+func (c *Copier) readHeads(ctx context.Context) (cuts []*format.Cut, err error) {
+	numbers, err := c.copiedCheckpoints(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+
+	heads := map[uint64]*format.Cut{}
+	for _, number := range numbers {
+		head := c.sweeper.heads[number]
+		if head == nil {
+			if head, err = archive.ReadHead(ctx, c.o.To, c.cluster, number); err != nil {
+				return nil, fmt.Errorf("nothing expires while a checkpoint cannot be read; delete it if it is damaged: %w", err)
+			}
+		}
+		heads[number] = head
+		cuts = append(cuts, head)
+	}
+
+	c.sweeper.heads = heads
+	return cuts, nil
+}
+
+// expire deletes the checkpoints that were replaced more than Keep before the newest, and thins out
+// the older ones as a cluster does. It returns the rest.
+func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format.Cut, err error) {
+	// A source whose clock runs ahead must not expire everything.
+	now := time.Now().UnixMilli()
+	times := make([]int64, len(cuts))
+	for i, cut := range cuts {
+		times[i] = min(cut.UnixMilli, now)
+	}
+	over := archive.Expired(times, c.o.Keep, exactFor)
+
+	var keys []string
+	for i, cut := range cuts {
+		// The last checkpoint before a hole is the only way to the segments that followed it.
+		endsPoint := slices.ContainsFunc(c.state.Points, func(p Point) bool { return p.Checkpoint == cut.Number })
+		thinned := len(kept) > 0
+
+		if slices.Contains(over, i) && (!endsPoint || !thinned) {
+			keys = append(keys, format.CutKey(c.cluster, cut.Number))
+		} else {
+			kept = append(kept, cut)
+		}
+	}
+
+	for batch := range slices.Chunk(keys, object.BatchKeysMax) {
+		if err := c.removeOwn(ctx, batch); err != nil {
+			return nil, err
+		}
+	}
+
+	// The next round writes the shorter list.
+	c.state.Points = slices.DeleteFunc(c.state.Points, func(p Point) bool { return p.Checkpoint < kept[0].Number })
+	return kept, nil
+}
+
+// sweepShard deletes a shard's objects that no kept checkpoint needs.
+func (c *Copier) sweepShard(ctx context.Context, id uint32, kept []*format.Cut) error {
+	needed := &names{}
+	walked := map[string]bool{}
+
+	// Restores follow the segments as they were uploaded, from the oldest checkpoint on.
+	var floor uint64
+	for i, cut := range kept {
+		s, ok := cut.Snapshot(id)
+		if !ok || walked[s.Object.Key()] {
+			continue
+		}
+		walked[s.Object.Key()] = true
+
+		m, err := archive.LoadManifest(ctx, c.o.To, c.cluster, s.Object)
+		if err != nil {
+			return err
+		}
+		if i == 0 {
+			floor = m.TieredIndex
+		}
+
+		needed.add(s.Object.Key())
+		if err := c.markManifest(ctx, m, needed, walked); err != nil {
+			return err
+		}
+	}
+	needed.sort()
+
+	// Runs go before their segments: a run that is in the copy stands for all that it leads to.
+	for _, kind := range []format.Kind{format.KindSnapshot, format.KindRun, format.KindFence, format.KindSegment} {
+		unneeded := func(n format.Name) bool { return !needed.has(n) && (kind != format.KindSegment || n.Number <= floor) }
+		if err := c.sweepFolder(ctx, fmt.Sprintf("%s%d/", format.Prefix(c.cluster, kind), id), unneeded); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Copier) markManifest(ctx context.Context, m *format.Manifest, needed *names, walked map[string]bool) error {
+	segment := func(s *format.SegmentRow) error {
+		needed.add(s.Key)
+		return nil
+	}
+
+	var run func(*format.RunRow) error
+	run = func(r *format.RunRow) error {
+		if walked[r.Key] {
+			return nil
+		}
+		walked[r.Key] = true
+
+		needed.add(r.Key)
+		return tiering.EachRow(ctx, c.o.To, c.cluster, r, segment, run)
+	}
+
+	needed.add(m.Fence.Key)
+	for _, s := range m.Segments {
+		needed.add(s.Key)
+	}
+	for i := range m.Runs {
+		if err := run(&m.Runs[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Copier) sweepFolder(ctx context.Context, prefix string, unneeded func(format.Name) bool) error {
+	var keys []string
+	for info, err := range listing(ctx, c.o.To, prefix) {
+		if err != nil {
+			return err
+		}
+
+		name, err := format.ParseName(strings.TrimPrefix(info.Key, c.cluster+"/"))
+		if err == nil && unneeded(name) {
+			keys = append(keys, info.Key)
+		}
+
+		if len(keys) == object.BatchKeysMax {
+			if err := c.removeOwn(ctx, keys); err != nil {
+				return err
+			}
+			keys = nil
+		}
+	}
+	return c.removeOwn(ctx, keys)
+}
+
+// names is a set of objects at 8 bytes each. It keeps only the random part of a name, so in the worst
+// case an object stays too long.
+type names struct{ random []uint64 }
+
+// add takes a key as rows have it. A run stands for its second copy too.
+func (s *names) add(key string) {
+	name, err := format.ParseName(key)
+	if err != nil {
+		return // a row without an object
+	}
+
+	s.random = append(s.random, name.Random)
+	if name.Kind == format.KindRun {
+		s.random = append(s.random, name.Twin().Random)
+	}
+}
+
+func (s *names) sort() { slices.Sort(s.random) }
+
+func (s *names) has(n format.Name) bool {
+	_, found := slices.BinarySearch(s.random, n.Random)
+	return found
+}
