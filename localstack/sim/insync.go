@@ -56,7 +56,7 @@ func newInSync(w *world) *inSync {
 	}
 	w.repeat(2500, func() { s.awayUntil = w.now + w.between(0, longest) })
 	w.repeat(700, func() { s.absent = shard.ReplicaID(w.rng.IntN(3 * nodes)) })
-	if w.plan.loseEvery == 0 && !w.o.Rot.On && !w.o.Rollback.On { // a voter fewer and a disk fewer is more than is promised
+	if w.plan.loseEvery == 0 && !w.o.Rot.On && !w.o.Rollback { // a voter fewer and a disk fewer is more than is promised
 		w.repeat(1200, func() { s.without[w.rng.IntN(shards)] = shard.ReplicaID(w.rng.IntN(2 * nodes)) })
 		s.drain()
 	}

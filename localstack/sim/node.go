@@ -127,7 +127,7 @@ func (w *world) start() {
 		w.moves = newMoves(w)
 	}
 	w.place()
-	if w.o.Rollback.On {
+	if w.o.Rollback {
 		w.rollbacks = newRollbacks(w)
 	}
 	if w.o.InSync {

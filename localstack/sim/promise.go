@@ -40,7 +40,7 @@ func (b *rollbacks) judgeStart(v *nodeWitness) {
 			reaches := func(p shard.Position) bool { return p.Index >= need }
 			wentBack := v.stored.Own[rowID(s)].Index > r.durable.last() && !r.durable.blank()
 			setKnown := len(b.pending) == 1 && v.stored.Records[rowID(s)].Binding && !r.durable.blank()
-			if slices.ContainsFunc(v.stored.Committed[rowID(s)], reaches) || setKnown && (w.o.Rollback.Strict || wentBack) {
+			if slices.ContainsFunc(v.stored.Committed[rowID(s)], reaches) || setKnown && (w.o.Rollbacks.Strict || wentBack) {
 				continue
 			}
 		}

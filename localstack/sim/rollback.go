@@ -12,9 +12,8 @@ import (
 // rollbackDowntime is longer than any message is under way, as a machine's start is.
 const rollbackDowntime = 1500 * milli
 
-// RollbackOptions choose a run in which disks go back.
+// RollbackOptions say more of a run with Options.Rollback.
 type RollbackOptions struct {
-	On bool
 	// Strict is ack.policy strict, and needs Options.InSync.
 	Strict bool
 	Bugs   witness.Bugs
@@ -72,7 +71,7 @@ type diskCopy struct {
 func newRollbacks(w *world) *rollbacks {
 	b := &rollbacks{w: w, elected: map[election]bool{}, pollsPerWrite: 1 + w.rng.IntN(20)}
 	b.begin(false)
-	if w.o.Rollback.Strict {
+	if w.o.Rollbacks.Strict {
 		w.plan.loseEvery = 0 // After a crash, that policy would wait for the lost disk, or for `thermocline shard recover`.
 	}
 

@@ -14,7 +14,7 @@ var rollbackSeeds = flag.Uint64("sim.rollback", 30, "number of seeds in which di
 // rollingBack draws the policy from the seed: quorum, insync or strict. Every fourth run asks for lost disks.
 func rollingBack(o *Options) {
 	o.InSync = o.Seed%3 > 0
-	o.Rollback.On, o.Rollback.Strict = true, o.Seed%3 == 2
+	o.Rollback, o.Rollbacks.Strict = true, o.Seed%3 == 2
 	if o.Seed%4 == 0 {
 		o.tune = losing
 	}
@@ -23,7 +23,8 @@ func rollingBack(o *Options) {
 // playing asks for an ack.policy and a scene, and for no other faults than rollbacks.
 func playing(o *Options, policy string, s scene) {
 	o.InSync = policy != "quorum"
-	o.Rollback = RollbackOptions{On: true, Strict: policy == "strict", scene: s}
+	o.Rollback = true
+	o.Rollbacks = RollbackOptions{Strict: policy == "strict", scene: s}
 	o.tune = faultless
 }
 
@@ -39,34 +40,34 @@ func onlyLosing(p *plan) {
 // electionHunts are the planted bugs of docs/internals/elections.md.
 var electionHunts = []hunt{
 	{"shard.ElectWhileBehind", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Shard.ElectWhileBehind = true }, "elected-has-acked", 2},
-	{"VoteAgain", func(o *Options) { playing(o, "quorum", forgetAVote); o.Rollback.VoteAgain = true }, "one-leader-per-term", 2},
+	{"VoteAgain", func(o *Options) { playing(o, "quorum", forgetAVote); o.Rollbacks.VoteAgain = true }, "one-leader-per-term", 2},
 	{"shard.KeepLeaderAfterRollback", func(o *Options) { playing(o, "insync", oldCopyBesideTwo); o.Shard.KeepLeaderAfterRollback = true }, "all-catch-up", 1},
 	{"shard.ForceByResponse", func(o *Options) {
 		playing(o, "insync", oldCopyBesideTwo)
 		o.tune = onlyLosing
 		o.Shard.ForceByResponse = true
 	}, "all-catch-up", 1},
-	{"witness.IgnoreStore", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Rollback.Bugs.IgnoreStore = true }, "elected-has-acked", 2},
-	{"witness.IgnoreEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollback.Bugs.IgnoreEnds = true }, "elected-has-acked", 1},
-	{"witness.KeepEnds", func(o *Options) { playing(o, "insync", witnessDies); o.Rollback.Bugs.KeepEnds = true }, "quorum-writes", 3},
-	{"witness.SuspectForgetsEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollback.Bugs.SuspectForgetsEnds = true }, "elected-has-acked", 1},
-	{"witness.TrustCopy", func(o *Options) { playing(o, "insync", rollBackBesideOneThatLags); o.Rollback.Bugs.TrustCopy = true }, "elected-has-acked", 4},
-	{"witness.TrustCrash", func(o *Options) { playing(o, "strict", rollBackBesideOneThatLags); o.Rollback.Bugs.TrustCrash = true }, "elected-has-acked", 1},
+	{"witness.IgnoreStore", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Rollbacks.Bugs.IgnoreStore = true }, "elected-has-acked", 2},
+	{"witness.IgnoreEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollbacks.Bugs.IgnoreEnds = true }, "elected-has-acked", 1},
+	{"witness.KeepEnds", func(o *Options) { playing(o, "insync", witnessDies); o.Rollbacks.Bugs.KeepEnds = true }, "quorum-writes", 3},
+	{"witness.SuspectForgetsEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollbacks.Bugs.SuspectForgetsEnds = true }, "elected-has-acked", 1},
+	{"witness.TrustCopy", func(o *Options) { playing(o, "insync", rollBackBesideOneThatLags); o.Rollbacks.Bugs.TrustCopy = true }, "elected-has-acked", 4},
+	{"witness.TrustCrash", func(o *Options) { playing(o, "strict", rollBackBesideOneThatLags); o.Rollbacks.Bugs.TrustCrash = true }, "elected-has-acked", 1},
 	{"witness.TrustWentBack", func(o *Options) {
 		playing(o, "insync", rollBackBesideOneThatLags)
-		o.Rollback.Bugs.TrustWentBack = true
+		o.Rollbacks.Bugs.TrustWentBack = true
 	}, "elected-has-acked", 5},
 	{"witness.AnyoneVouches", func(o *Options) {
 		playing(o, "strict", rollBackBesideOneThatLags)
-		o.Rollback.Bugs.AnyoneVouches = true
+		o.Rollbacks.Bugs.AnyoneVouches = true
 	}, "elected-has-acked", 1},
 	{"witness.SuspectCleanStop", func(o *Options) {
 		playing(o, "strict", cleanStopBesideOneThatLags)
-		o.Rollback.Bugs.SuspectCleanStop = true
+		o.Rollbacks.Bugs.SuspectCleanStop = true
 	}, "quorum-writes", 1},
-	{"witness.SuspectForEver", func(o *Options) { playing(o, "quorum", copyThatHasCaughtUp); o.Rollback.Bugs.SuspectForEver = true }, "quorum-writes", 2},
-	{"witness.WaitForAll", func(o *Options) { playing(o, "insync", copyBesideOneMember); o.Rollback.Bugs.WaitForAll = true }, "quorum-writes", 1},
-	{"witness.WaitForMember", func(o *Options) { playing(o, "quorum", forgetTheLastEntry); o.Rollback.Bugs.WaitForMember = true }, "all-catch-up", 1},
+	{"witness.SuspectForEver", func(o *Options) { playing(o, "quorum", copyThatHasCaughtUp); o.Rollbacks.Bugs.SuspectForEver = true }, "quorum-writes", 2},
+	{"witness.WaitForAll", func(o *Options) { playing(o, "insync", copyBesideOneMember); o.Rollbacks.Bugs.WaitForAll = true }, "quorum-writes", 1},
+	{"witness.WaitForMember", func(o *Options) { playing(o, "quorum", forgetTheLastEntry); o.Rollbacks.Bugs.WaitForMember = true }, "all-catch-up", 1},
 }
 
 // TestScenesWithoutTheirBugs shows that it is the planted bug which makes each of those runs fail.
@@ -74,7 +75,7 @@ func TestScenesWithoutTheirBugs(t *testing.T) {
 	for _, h := range electionHunts {
 		o := Options{Seed: h.seed}
 		h.plant(&o)
-		o.Shard, o.Rollback.Bugs, o.Rollback.VoteAgain = shard.Bugs{}, witness.Bugs{}, false
+		o.Shard, o.Rollbacks.Bugs, o.Rollbacks.VoteAgain = shard.Bugs{}, witness.Bugs{}, false
 
 		if _, err := Run(o); err != nil {
 			t.Errorf("without %s: %v", h.name, err)

@@ -24,7 +24,7 @@ func (b *rollbacks) finale() {
 	b.awaitWhole()
 	b.promoteLearners()
 
-	play := w.o.Rollback.scene
+	play := w.o.Rollbacks.scene
 	if play == nil {
 		play = scenes[w.rng.IntN(len(scenes))]
 	}
@@ -85,7 +85,7 @@ func (b *rollbacks) demandProgress(when string) { demandProgress(b.w, &b.acknowl
 
 // witnessDies has a node tell of entries that are not committed, and die with them.
 func witnessDies(b *rollbacks, dying, crashing, lagging *node) {
-	if b.w.o.Rollback.Strict {
+	if b.w.o.Rollbacks.Strict {
 		return // That policy waits for the dead one.
 	}
 
@@ -125,7 +125,7 @@ func copyBesideOneMember(b *rollbacks, dying, copied, _ *node) {
 
 // copyThatHasCaughtUp starts a copy beside two that run. From then on it is a directory like any other.
 func copyThatHasCaughtUp(b *rollbacks, dying, copied, _ *node) {
-	if b.w.o.Rollback.Strict {
+	if b.w.o.Rollbacks.Strict {
 		return // After a crash beside a dead node, that policy may wait.
 	}
 

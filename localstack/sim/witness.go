@@ -46,12 +46,12 @@ func (b *rollbacks) newWitness(n *node, logs map[wal.ShardID]*wal.RecoveredShard
 		for _, r := range b.w.placed[shardAt(uint32(id))].row().Replicas {
 			replicas = append(replicas, r.ID)
 		}
-		return replicas, b.w.o.Rollback.Strict
+		return replicas, b.w.o.Rollbacks.Strict
 	}
 
 	dir := &b.directories[n.index]
 	machine := witness.NewMachine(metadata.ReplicaID(n.id()), logs, dir.copied, layout)
-	machine.Bugs = b.w.o.Rollback.Bugs
+	machine.Bugs = b.w.o.Rollbacks.Bugs
 	n.witness = &nodeWitness{n: n, gen: n.gen, machine: machine, token: dir.token}
 
 	return n.witness
@@ -95,7 +95,7 @@ func (v *nodeWitness) startReplica(r *replica) {
 	}
 
 	require := r.core.RequireAtStart
-	if v.n.w.o.Rollback.VoteAgain {
+	if v.n.w.o.Rollbacks.VoteAgain {
 		require = r.core.Require
 	}
 	r.core.SetDoubt(v.machine.Doubt(rowID(r.shard)))
