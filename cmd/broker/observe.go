@@ -52,6 +52,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 	}
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas
+		o.TryWrite = func(ctx context.Context) error { return tryWrite(ctx, b.uploads) }
 	}
 	if b.dir != nil {
 		o.Dir = b.cfg.DataDir

@@ -76,6 +76,19 @@ func (p *pulse) take(at time.Time, c Counters) {
 	p.readings = slices.Insert(p.readings[:min(len(p.readings), beatsKept)], 0, reading{at, c})
 }
 
+// wroteLately tells whether the store has taken a PUT, and refused none, within about probeEvery.
+func (p *pulse) wroteLately() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	const beats = int(probeEvery / beat)
+	if len(p.readings) <= beats {
+		return false
+	}
+	is, was := p.readings[0].Store[object.OpPut], p.readings[beats].Store[object.OpPut]
+	return is.Calls > was.Calls && is.Failures == was.Failures
+}
+
 func (p *pulse) traffic() (t traffic) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

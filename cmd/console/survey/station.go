@@ -27,6 +27,8 @@ type Options struct {
 	Cold     *index.Reader
 	// Store is asked for a sign of life while somebody looks.
 	Store object.Store
+	// TryWrite, if set, tells why the store takes no write.
+	TryWrite func(context.Context) error
 	// OwnStore tells that the store is in this process, and lacks what other brokers write.
 	OwnStore bool
 	Upkeep   *upkeep.Upkeep

@@ -26,7 +26,7 @@ const (
 // nothing to do. URLs do not say whether two stores are one, but the newest checkpoint does: it is
 // written to one store only.
 type probe struct {
-	// Failure is why the store has not responded.
+	// Failure is why the store has not responded, or has refused a write.
 	Failure string `json:"failure,omitempty"`
 	// Has or Lacks is the number of the newest checkpoint; both are 0 if nothing is known.
 	Has   uint64 `json:"has,omitempty"`
@@ -37,11 +37,32 @@ func (s *Station) probeStore() probe {
 	ctx, cancel := context.WithTimeout(s.ctx, lookUpFor)
 	defer cancel()
 
+	refused := make(chan error, 1)
+	go func() { refused <- s.probeWrite(ctx) }()
+
 	newest := s.o.View.Cuts().Newest
 	if s.o.OwnStore {
 		newest = 0
 	}
-	return probeFor(ctx, s.o.Store, s.o.View.Cluster().Info.ID, newest)
+	found := probeFor(ctx, s.o.Store, s.o.View.Cluster().Info.ID, newest)
+
+	if err := <-refused; err != nil && found.Failure == "" {
+		found.Failure = err.Error()
+	}
+	return found
+}
+
+// probeWrite finds a store that serves reads alone. Stores charge for writes, so a broker that has just made one makes none.
+func (s *Station) probeWrite(ctx context.Context) error {
+	if s.o.TryWrite == nil || s.pulse.wroteLately() || s.o.View.Cuts().TakenBy != "" {
+		return nil
+	}
+
+	err := s.o.TryWrite(ctx)
+	if errors.Is(err, object.ErrFull) { // that has a finding of its own
+		return nil
+	}
+	return err
 }
 
 func probeFor(ctx context.Context, store object.Store, cluster string, newest uint64) probe {
