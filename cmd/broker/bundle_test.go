@@ -4,6 +4,8 @@ import (
 	"archive/zip"
 	"compress/gzip"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -152,5 +154,33 @@ func TestABrokersCertificateMayWatchAndNoMore(t *testing.T) {
 		"--tls-ca", filepath.Join(dir.Path, config.AuthorityFile), "--tls-cert", filepath.Join(own, "broker.pem"))
 	if !strings.Contains(fmt.Sprint(err), "for administrators") {
 		t.Errorf("expected the bundle to be refused, found %v", err)
+	}
+}
+
+// A broker that is starting knows no users yet, so it gives nobody its log. It says what it waits for.
+func TestBundleOfABrokerThatIsStarting(t *testing.T) {
+	t.Parallel()
+	const waiting = "starting: waiting for the embedded etcd"
+	admin, err := StartAdmin("127.0.0.1:0", nil, func() error { return errors.New(waiting) }, func() any { return nil })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = admin.Close(context.Background()) }()
+
+	archive := filepath.Join(t.TempDir(), "bundle.zip")
+	out, err := runCommand(t, doctorCommand(), "--bundle", "--bundle-file", archive, "--http", admin.Addr(), "-o", "json")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var said struct {
+		File    string
+		Missing []string
+	}
+	if err := json.Unmarshal([]byte(out), &said); err != nil || said.File != archive || !strings.Contains(fmt.Sprint(said.Missing), "is starting") {
+		t.Errorf("expected JSON that names the archive and what it lacks, found %v: %s", err, out)
+	}
+	if files := unpack(t, archive); !strings.Contains(files["not-ready.txt"], waiting) {
+		t.Errorf("expected what the broker waits for, found %q", files)
 	}
 }

@@ -53,7 +53,7 @@ func Certificates(c *config.Config) (found []Finding) {
 }
 
 // Brokers asks the HTTP port at base how its brokers and their cluster are; do sends a
-// request with the caller's credentials. An error says that nobody has answered.
+// request after it has added the caller's credentials. An error says that nobody has answered.
 func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Response, error)) ([]Finding, error) {
 	unbounded := ctx
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
@@ -68,6 +68,9 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 		return nil, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusUnauthorized && req.Header.Get("Authorization") != "" {
+		return []Finding{Found("broker", Problem, "%s has refused the login, so nothing of the cluster was checked", at).Do("correct the user and password, or the token")}, nil
+	}
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
 		return []Finding{Found("broker", Warning, "%s did not report its status: %s", at, resp.Status).Do("log in as a user who may describe the cluster: --command-config, or --user and --password-file")}, nil
 	}

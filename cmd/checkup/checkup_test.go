@@ -138,3 +138,20 @@ func TestWhatAnswersAtAPort(t *testing.T) {
 		server.Close()
 	}
 }
+
+// Without a login, the other checks on a broker's machine are still worth their exit status.
+func TestARefusedLoginIsAProblem(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
+	defer server.Close()
+
+	found, err := Brokers(t.Context(), server.URL, server.Client().Do)
+	must(t, err)
+	want(t, found, Warning, "log in")
+
+	found, err = Brokers(t.Context(), server.URL, func(r *http.Request) (*http.Response, error) {
+		r.SetBasicAuth("alice", "wrong")
+		return server.Client().Do(r)
+	})
+	must(t, err)
+	want(t, found, Problem, "has refused the login")
+}

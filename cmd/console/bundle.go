@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"time"
 
@@ -21,3 +22,6 @@ func FetchBundle(ctx context.Context, hosts []string, security *cli.Security) (*
 	broker := client{hosts: hosts, security: *security}
 	return &bundle, broker.call(ctx, http.MethodPost, "/bundle", nil, &bundle)
 }
+
+// Unavailable tells whether an error has the refusal of a broker that is starting or stopping.
+func Unavailable(err error) bool { return errors.As(err, new(unavailableError)) }

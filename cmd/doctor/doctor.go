@@ -85,7 +85,7 @@ the brokers that are not in it. That takes an administrator's rights.`,
 			if err != nil {
 				return err
 			}
-			return v.writeBundle(cmd.Context(), cmd.OutOrStdout(), hosts)
+			return v.writeBundle(cmd, hosts)
 		}
 		if len(args) > 0 {
 			settings["data.dir"] = args[0]
@@ -215,15 +215,20 @@ func (v *visit) ask(ctx context.Context, addr string, own *tls.Config) error {
 	if secure == nil {
 		secure = own
 	}
+	found, err := checkup.Brokers(ctx, cli.BaseURL(addr, secure != nil), v.sender(secure))
+	v.note(found...)
+	return err
+}
+
+// sender sends requests with the login that the flags name.
+func (v *visit) sender(secure *tls.Config) func(*http.Request) (*http.Response, error) {
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
-	found, err := checkup.Brokers(ctx, cli.BaseURL(addr, secure != nil), func(r *http.Request) (*http.Response, error) {
+	return func(r *http.Request) (*http.Response, error) {
 		if err := v.security.Authorize(r); err != nil {
 			return nil, err
 		}
 		return client.Do(r)
-	})
-	v.note(found...)
-	return err
+	}
 }
 
 // listens are the addresses that a broker with valid settings binds.
