@@ -80,3 +80,49 @@ func TestAFailedReadDoesNotEndTheDoubt(t *testing.T) {
 		t.Errorf("it abstains before: %v, and afterwards: %v", before, m.Abstains())
 	}
 }
+
+// suspectOf starts replica 1 after a crash, with a log that ends at 5. It shares its in-sync set with replica 2.
+func suspectOf(replicas *[]metadata.ReplicaID) *Machine {
+	layout := func(metadata.ShardID) ([]metadata.ReplicaID, bool) { return *replicas, true }
+	m := NewMachine(1, map[wal.ShardID]*wal.RecoveredShard{1: logTo(5)}, false, layout)
+	m.HearStore(Reading{Records: map[metadata.ShardID]insync.Record{1: {Members: []metadata.ReplicaID{1, 2}, Binding: true}}})
+	m.Tick(endsWait)
+	return m
+}
+
+// A replica that is out of service tells no end. Its log may have an acknowledged entry beyond what it knows to be committed.
+func TestAMemberDoesNotVouchWithoutItsEnd(t *testing.T) {
+	at5, at6 := positions{1: {Index: 5, Term: 2}}, positions{1: {Index: 6, Term: 2}}
+	for name, x := range map[string]struct {
+		member           Report
+		alone, withOther bool
+	}{
+		"it tells its end":             {Report{Committed: at5, Ends: at6}, true, true},
+		"its log is out of service":    {Report{Committed: at5, Ends: positions{1: {}}}, false, false},
+		"it has no log of this shard":  {Report{Committed: positions{2: {Index: 9}}, Ends: positions{2: {Index: 9}}}, false, true},
+		"its release tells of nothing": {Report{}, true, true},
+	} {
+		m := suspectOf(&[]metadata.ReplicaID{1, 2, 3})
+		m.HearPeer(2, x.member)
+		alone := !m.Abstains()
+
+		m.HearPeer(3, Report{Committed: at5, Ends: at5})
+		if withOther := !m.Abstains(); alone != x.alone || withOther != x.withOther {
+			t.Errorf("%s: the suspect votes after its report: %v, and after both: %v", name, alone, withOther)
+		}
+	}
+}
+
+// Replica 3 has told of uncommitted entries, and is then replaced. No log will ever have them.
+func TestTheEndOfARemovedPeerBlocksNoVote(t *testing.T) {
+	replicas := []metadata.ReplicaID{1, 2, 3}
+	m := suspectOf(&replicas)
+	m.HearPeer(2, Report{Ends: positions{1: {Index: 6, Term: 2}}})
+	m.HearPeer(3, Report{Ends: positions{1: {Index: 9, Term: 2}}})
+	before := m.Doubt(1).End.Index
+
+	replicas = []metadata.ReplicaID{1, 2, 4}
+	if after := m.Doubt(1).End.Index; before != 9 || after != 6 {
+		t.Errorf("expected to demand index 9 and then 6, found %d and %d", before, after)
+	}
+}

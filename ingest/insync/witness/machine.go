@@ -27,6 +27,12 @@ type Report struct {
 	Copied bool
 }
 
+// tellsEnd is false for a replica that could not lead with its log. A release that knows no reports tells
+// nothing at all, and is taken at its word.
+func (r Report) tellsEnd(id metadata.ShardID) bool {
+	return r.Ends[id].Index > 0 || len(r.Committed) == 0 && len(r.Ends) == 0
+}
+
 // Reading is what a broker has found in the object store.
 type Reading struct {
 	// Committed is what progress objects and segments show.
@@ -196,8 +202,12 @@ func (m *Machine) Doubt(id metadata.ShardID) (d shard.Doubt) {
 		return d
 	}
 
-	for _, peer := range m.told {
-		d.End = later(d.End, peer.Ends[id])
+	// At first the layout may lack a peer that has just joined. Later, one that has left must not block a suspect's vote for ever.
+	replicas, _ := m.layout(id)
+	for peer, said := range m.told {
+		if m.age < endsWait || slices.Contains(replicas, peer) {
+			d.End = later(d.End, said.Ends[id])
+		}
 	}
 	return d
 }
@@ -234,10 +244,13 @@ func (m *Machine) vouched(id metadata.ShardID) bool {
 	for _, peer := range replicas {
 		said, heard := m.told[peer]
 		complete := !said.Copied && record.Proves(peer) || m.Bugs.AnyoneVouches
-		if heard && complete && !m.Bugs.WaitForAll {
+		if heard && complete && said.tellsEnd(id) && !m.Bugs.WaitForAll {
 			return true
 		}
-		all = all && (heard || peer == m.self)
+
+		// A complete log that is out of service is as good as away. A peer without a log has nothing to wait for.
+		awaited := complete && said.Committed[id].Index > 0 && !said.tellsEnd(id)
+		all = all && (heard && !awaited || peer == m.self)
 	}
 	return all && !m.Bugs.WaitForMember
 }
