@@ -19,7 +19,9 @@ import (
 // TestDisksThatFreeze: a disk call that hangs holds up its own thread, and not the process.
 func TestDisksThatFreeze(t *testing.T) {
 	// A call that bypasses Go's runtime would stop everything at the next garbage collection. So those are frequent.
-	w, _ := start(t, *seed, processes.Options{Env: []string{"GOGC=10"}})
+	// The fault holds up every pread, also that with which Go's monitor thread follows the CPU limit in
+	// /sys/fs/cgroup. No frozen disk does that, so the thread is told not to look.
+	w, _ := start(t, *seed, processes.Options{Env: []string{"GOGC=10", "GODEBUG=updatemaxprocs=0"}})
 	const frozen = 0
 	must(t, await(t.Context(), "the broker leads a shard", func() error {
 		if !w.pages.leads(frozen) {
