@@ -91,6 +91,13 @@ func (c *Config) validateCluster(p *problems) {
 	} else if _, err := storeurl.Parse(c.Store()); err != nil { // whose text holds nothing secret
 		p.add("store.url: %s", strings.TrimPrefix(err.Error(), "store URL: "))
 	}
+	if copyURL := c.Get("store.copy.url"); copyURL != "" {
+		if _, err := storeurl.Parse(copyURL); err != nil {
+			p.add("store.copy.url: %s", strings.TrimPrefix(err.Error(), "store URL: "))
+		} else if copyURL == c.StoreURL {
+			p.add("store.copy.url is the same as store.url: name the destination of `thermocline store copy`")
+		}
+	}
 }
 
 // nobody tells addresses that say where to listen, and that nobody can connect to.

@@ -82,6 +82,9 @@ func printStatus(out io.Writer, c *survey.Cluster) error {
 		cli.Field(out, "store outage", "the first log would be full in "+survey.Span(*c.TimeToFull))
 	}
 	cli.Field(out, "restorable", restorable(&c.Restore, c.At))
+	if c.Restore.Copy != nil {
+		cli.Field(out, "copy", c.Restore.Copy.Summary())
+	}
 	return errors.Join(printBrokers(out, c), printShards(out, c))
 }
 

@@ -410,6 +410,11 @@ var tieringMetrics = []metric{
 			}
 		}
 	}},
+	{name: "thermocline.store.copy.age", unit: "s", kind: gauge, about: "Time since the copy at store.copy.url had all that the store had; under two minutes while all is well. Until a checkpoint is seen there, the time since the broker's start. Absent without the setting", read: func(s *figures, emit emitter) {
+		if seen := s.b.Store.Copy.Sighting(); seen != nil {
+			emit(seen.Age.Seconds())
+		}
+	}},
 	{name: "thermocline.restore.cuts", unit: "{cut}", about: "Checkpoints written by the controller", read: ofCutter(func(c archive.CutterStats) int64 { return c.Written })},
 	{name: "thermocline.restore.removed", unit: "{object}", about: "Checkpoints and shard snapshots removed from the store since restore.window.ms no longer keeps them", read: ofCutter(func(c archive.CutterStats) int64 { return c.Removed })},
 	{name: "thermocline.restore.failures", unit: "{attempt}", about: "Checkpoint writes that failed, and are retried", read: ofCutter(func(c archive.CutterStats) int64 { return c.Failures })},

@@ -24,6 +24,7 @@ import (
 	"thermocline/ingest/sealing"
 	"thermocline/ingest/upkeep"
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/membership"
@@ -82,6 +83,7 @@ type Store struct {
 	Moves    *move.Stats
 	Tables   *tables.Tables
 	Schemas  *schemalog.Log
+	Copy     *storecopy.Watcher // nil without store.copy.url
 }
 
 // Clients is the parts that serve Kafka clients.

@@ -3,6 +3,7 @@ package observe
 import (
 	"time"
 
+	"thermocline/cmd/console/survey"
 	"thermocline/metadata"
 )
 
@@ -15,6 +16,8 @@ type Restorable struct {
 	Oldest  *time.Time `json:"oldest,omitempty"`
 	// TakenBy: another cluster was restored out of the store and goes on there.
 	TakenBy string `json:"taken_by,omitempty"`
+	// Copy is the store of store.copy.url.
+	Copy *survey.Copy `json:"copy,omitempty"`
 }
 
 // ShardRestorable is what the store lacks of a shard that is led here.
@@ -33,6 +36,20 @@ func restorable(c *metadata.Cuts) Restorable {
 		r.Written, r.Oldest = &c.Written, &c.Oldest
 	}
 	return r
+}
+
+// storeCopy is nil without store.copy.url.
+func (b *Broker) storeCopy() *survey.Copy {
+	seen := b.Store.Copy.Sighting()
+	if seen == nil {
+		return nil
+	}
+
+	c := &survey.Copy{URL: seen.URL, Age: seen.Age.Seconds(), Failure: seen.Failure}
+	if seen.Point != nil {
+		c.Checkpoint = seen.Point.Checkpoint
+	}
+	return c
 }
 
 // lacking tells what the store lacks of a shard; nil if it is not led here.

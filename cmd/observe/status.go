@@ -161,6 +161,7 @@ func (b *Broker) Status() Status {
 		s.Shards = append(s.Shards, one)
 	}
 	s.Unled, s.Restorable = b.unled(s.Shards), restorable(b.View.Cuts())
+	s.Restorable.Copy = b.storeCopy()
 	return s
 }
 

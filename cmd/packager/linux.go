@@ -43,16 +43,17 @@ func (r *release) sharedFiles(native *binary) (tree, error) {
 		t[to], err = plain(script), errors.Join(err, failed)
 	}
 	for from, to := range map[string]string{
-		"README.md":                        "usr/share/doc/thermocline/README.md",
-		"ARCHITECTURE.md":                  "usr/share/doc/thermocline/ARCHITECTURE.md",
-		"docs":                             "usr/share/doc/thermocline/docs",
-		"CHANGELOG.md":                     "usr/share/doc/thermocline/CHANGELOG.md",
-		"deploy/README.md":                 "usr/share/doc/thermocline/deploy/README.md",
-		"deploy/linux/copyright":           "usr/share/doc/thermocline/copyright",
-		"deploy/linux/broker.yaml":         "usr/share/thermocline/broker.yaml",
-		"deploy/linux/thermocline.service": "usr/lib/systemd/system/thermocline.service",
-		"deploy/prometheus":                "usr/share/thermocline/prometheus",
-		"deploy/grafana":                   "usr/share/thermocline/grafana",
+		"README.md":                             "usr/share/doc/thermocline/README.md",
+		"ARCHITECTURE.md":                       "usr/share/doc/thermocline/ARCHITECTURE.md",
+		"docs":                                  "usr/share/doc/thermocline/docs",
+		"CHANGELOG.md":                          "usr/share/doc/thermocline/CHANGELOG.md",
+		"deploy/README.md":                      "usr/share/doc/thermocline/deploy/README.md",
+		"deploy/linux/copyright":                "usr/share/doc/thermocline/copyright",
+		"deploy/linux/broker.yaml":              "usr/share/thermocline/broker.yaml",
+		"deploy/linux/thermocline.service":      "usr/lib/systemd/system/thermocline.service",
+		"deploy/linux/thermocline-copy.service": "usr/lib/systemd/system/thermocline-copy.service",
+		"deploy/prometheus":                     "usr/share/thermocline/prometheus",
+		"deploy/grafana":                        "usr/share/thermocline/grafana",
 	} {
 		err = errors.Join(err, t.copy(to, r.source(from)))
 	}

@@ -5,7 +5,7 @@ set -e
 case "$1" in
 remove | 0) # as dpkg and rpm say that this is no upgrade
     if [ -d /run/systemd/system ]; then
-        systemctl disable --now thermocline.service >/dev/null || true
+        systemctl disable --now thermocline.service thermocline-copy.service >/dev/null || true
     fi
     ;;
 esac

@@ -267,6 +267,18 @@ groups:
           remedy: >-
             Bring back what thermocline status names.
 
+      - alert: ThermoclineCopyOld
+        expr: min by (job) (thermocline_store_copy_age_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of the bucket is {{ $value | humanizeDuration }} old."
+          cause: >-
+            thermocline store copy has stopped, fails, or is slower than the producers. Or no broker can read store.copy.url.
+            Nothing new is backed up, and nothing in the copy is erased.
+          remedy: >-
+            thermocline status says what the brokers see, and the copier's log what fails.
+
       - alert: ThermoclineBucketTakenOver
         expr: max by (job) (thermocline_restore_taken) == 1
         for: 1m

@@ -195,6 +195,16 @@ tests:
       - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
       - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineErasureOverdue",alertstate="firing"})', exp_samples: [{value: 1}]}
 
+  - name: ThermoclineCopyOld
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_store_copy_age_seconds{job="thermocline",instance="a"}', values: 90+0x60 700+0x200}
+      - {series: 'thermocline_store_copy_age_seconds{job="thermocline",instance="b"}', values: 700+0x260}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineCopyOld}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 72m, expr: 'count(ALERTS{alertname="ThermoclineCopyOld",alertstate="firing"})', exp_samples: [{value: 1}]}
+
   - name: ThermoclineRestorePointOld
     interval: 1m
     input_series:

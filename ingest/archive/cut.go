@@ -26,6 +26,8 @@ const (
 	headShards = 1000
 	// readAtOnce is how much of an object one request brings.
 	readAtOnce = 4 << 20
+	// readFirst is that for a snapshot's first request. Most are smaller.
+	readFirst = 128 << 10
 )
 
 // ErrNoCut: the bucket has no cut of the cluster, or not that one.
@@ -251,6 +253,8 @@ func (f *objectFile) ReadAt(p []byte, at int64) (n int, err error) {
 			continue
 		}
 		if f.room == nil {
+			f.room = make([]byte, readFirst)
+		} else if len(f.have) == readFirst {
 			f.room = make([]byte, readAtOnce)
 		}
 		f.at, f.have = at+int64(n), nil

@@ -74,6 +74,9 @@ func (r *round) readCheckpoints(ctx context.Context) error {
 		if lost(err) && len(r.fresh) > 0 {
 			continue
 		}
+		if errors.Is(err, object.ErrNotFound) {
+			return errExpired
+		}
 		if err != nil {
 			return fmt.Errorf("the source %s: %w", r.o.From, err)
 		}

@@ -18,6 +18,9 @@ const (
 	DefaultParallel = 16
 )
 
+// attemptsMax bounds how often a round goes on with a newer checkpoint.
+const attemptsMax = 100
+
 var (
 	// ErrRefused is wrapped by the errors that no later round overcomes.
 	ErrRefused = errors.New("nothing more is copied")
@@ -92,12 +95,12 @@ func (c *Copier) Round(ctx context.Context) (Point, error) {
 // round tells whether any shard has gone on. Unless the cluster is busy, it looks for segments only
 // if a new checkpoint has new snapshots.
 func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
-	for {
+	for left := attemptsMax; ; left-- {
 		news, err = c.attempt(ctx, busy)
 		if err != nil {
 			c.state, c.manifests, c.schemasAfter = nil, nil, ""
 		}
-		if !errors.Is(err, errExpired) {
+		if !errors.Is(err, errExpired) || left == 0 {
 			return news, err
 		}
 		c.o.Say("the source has let go of the checkpoint that was being copied: going on with a newer one")

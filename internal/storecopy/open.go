@@ -22,10 +22,15 @@ func OpenReadOnly(ctx context.Context, url string, o object.Options) (object.Sto
 	if err != nil {
 		return nil, err
 	}
-	if target.File != "" {
-		return file.OpenExisting(target.File)
+	if target.File == "" {
+		return target.Open(ctx, o)
 	}
-	return target.Open(ctx, o)
+
+	store, err := file.OpenExisting(target.File)
+	if err != nil {
+		return nil, err
+	}
+	return store, nil
 }
 
 // open checks that the destination is empty or a copy of the source's cluster, and reads how far it is.

@@ -173,6 +173,7 @@ func (b *backup) begin(requests int) {
 	go func() {
 		_, err := b.copier.Round(ctx)
 		r.ended <- err
+		close(r.ended)
 	}()
 
 	synctest.Wait()

@@ -211,8 +211,11 @@ func (l *life) checkPlan(r *run, h *history, got *cluster, gaps []restore.Gap, s
 		deletedBefore = time.Time{} // the operator is told that it may have been deleted
 	}
 	a.topics(h, got, deletedBefore, func(t *topic) bool {
-		if !r.to.IsZero() || r.copied != nil {
+		if !r.to.IsZero() {
 			return t.existsAt(c.at)
+		}
+		if r.copied != nil { // a deletion since has not reached the copy, but a new topic of the name may have
+			return t.existsAt(c.at) && (t.deleted.IsZero() || !said.has(fmt.Sprintf("the one with id %x does not return", t.id[:])))
 		}
 		return t.deleted.IsZero() && (t.existsAt(c.at) || t.hasDue(nothing, time.Time{}) && !names(gaps, t.name, -1))
 	})

@@ -16,10 +16,13 @@ func TestLintian(t *testing.T) {
 // installed is what either package must leave. Many containers have dpkg leave man pages out.
 const (
 	unit      = "/usr/lib/systemd/system/thermocline.service"
+	copyUnit  = "/usr/lib/systemd/system/thermocline-copy.service"
 	dpkg      = "dpkg --path-include='*' -i /thermocline.deb"
 	installed = `
 		test "$(stat -c '%U:%G %a' /var/lib/thermocline /etc/thermocline | xargs)" = "thermocline:thermocline 750 root:thermocline 750"
 		test -z "$(systemd-analyze verify ` + unit + ` 2>&1 | grep thermocline | tee /proc/$$/fd/2)"
+		test -z "$(systemd-analyze verify ` + copyUnit + ` 2>&1 | grep thermocline | tee /proc/$$/fd/2)"
+		systemd-analyze security --offline=true --threshold=25 ` + copyUnit + ` >/dev/null
 		systemd-analyze security --offline=true --threshold=25 ` + unit + ` >/dev/null
 		man thermocline-mirror | grep -e --cut-over
 		man thermocline.yaml | grep store.url

@@ -173,6 +173,8 @@ type Restore struct {
 	LostState float64 `json:"lost_state_seconds"`
 	// Untold counts the shards that are not in these figures: no leader has answered.
 	Untold int `json:"untold_shards"`
+	// Copy is the second store, if store.copy.url names one.
+	Copy *Copy `json:"copy,omitempty"`
 }
 
 // Report is what a broker says of itself.
@@ -188,6 +190,8 @@ type Report struct {
 	Led []Shard `json:"led"`
 	// Unreachable says why its last attempt to connect to each of these brokers has failed.
 	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
+	// Copy is the second store, if store.copy.url names one.
+	Copy *Copy `json:"copy,omitempty"`
 }
 
 // vitals are a report, and what the station adds.
@@ -248,6 +252,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			}
 			b.Drained, b.storeURL, b.probe, b.stuck, b.unreachable = v.Drained, v.Store, v.Probe, v.Stuck, v.Unreachable
 			c.count(row.ID, &v)
+			c.Restore.Copy = newerCopy(c.Restore.Copy, v.Copy)
 		case row.Reader:
 		case silent[row.ID] == nil:
 			b.State = Away

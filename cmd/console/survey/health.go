@@ -183,6 +183,7 @@ func (c *Cluster) shardsWith(is func(*Shard, Replica) bool) (ids []metadata.Shar
 }
 
 func (c *Cluster) judgeStore() {
+	c.judgeCopy()
 	if c.Restore.TakenBy != "" {
 		c.find(Critical, "store", "another cluster was restored from this one's store: nothing is uploaded any more", "Move the clients there, and stop this one.")
 	}

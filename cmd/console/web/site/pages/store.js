@@ -42,6 +42,7 @@ const Rehearsal = ({ restore: r, at_ms: now }) => html`<${Card} title="Disaster 
     ['Offsets go back', span(Math.ceil(r.lost_state_seconds)), 'groups would read that again'],
     ['Latest checkpoint', r.cut ? ago(r.written_ms, now) : NONE, 'topics, settings, users'],
     ['Oldest restore point', r.cut ? ago(r.oldest_ms, now) : NONE, 'restore.window.ms'],
+    ['Age of the copy', r.copy?.checkpoint ? span(Math.ceil(r.copy.age_seconds)) : NONE, r.copy ? r.copy.failure || 'in the second store' : 'store.copy.url is not set'],
   ]} />
   <${Command}>thermocline restore --config broker.yaml --dry-run<//>
 <//>`;

@@ -1,0 +1,54 @@
+package survey
+
+import (
+	"fmt"
+	"time"
+)
+
+// staleCopy is the age from which a copy is a finding. An idle cluster's is a minute or two old.
+const staleCopy = 10 * time.Minute
+
+// Copy is the second store that `thermocline store copy` keeps, as brokers see it through store.copy.url.
+type Copy struct {
+	URL string `json:"url"`
+	// Checkpoint is the number of its newest one; 0: none was seen.
+	Checkpoint uint64 `json:"checkpoint"`
+	// Age is how long ago it had all that the cluster's store had. Without a checkpoint it is how long a broker has looked for one.
+	Age float64 `json:"age_seconds"`
+	// Failure is why the last look has failed.
+	Failure string `json:"failure,omitempty"`
+}
+
+// newerCopy picks the more recent of two brokers' views. Either may be nil.
+func newerCopy(a, b *Copy) *Copy {
+	switch {
+	case a == nil:
+		return b
+	case b == nil, a.Checkpoint > b.Checkpoint:
+		return a
+	case a.Checkpoint == b.Checkpoint && (a.Age <= b.Age) == (a.Checkpoint > 0):
+		return a
+	}
+	return b
+}
+
+// Summary says in one line how far the copy is.
+func (c *Copy) Summary() string {
+	text := fmt.Sprintf("%s old, with checkpoint %d", Span(c.Age), c.Checkpoint)
+	switch {
+	case c.Checkpoint == 0:
+		text = c.Failure
+	case c.Failure != "":
+		text += "; it cannot be read now: " + c.Failure
+	}
+	return c.URL + ": " + text
+}
+
+func (c *Cluster) judgeCopy() {
+	seen := c.Restore.Copy
+	if seen == nil || seen.Age < staleCopy.Seconds() {
+		return
+	}
+	c.find(Warning, "store", "the store's copy is out of date: "+seen.Summary(),
+		"See that `thermocline store copy --follow` runs, and read its log. While it does not, nothing new is backed up, and nothing in the copy is erased.")
+}

@@ -1,0 +1,32 @@
+package survey
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestAnOldCopyIsAFinding(t *testing.T) {
+	fresh, old := &Copy{URL: "u", Checkpoint: 9, Age: 70}, &Copy{URL: "u", Checkpoint: 9, Age: 700, Failure: "denied"}
+	never, restarted := &Copy{URL: "u", Age: 700, Failure: "it has no checkpoint"}, &Copy{URL: "u", Age: 1, Failure: "not read yet"}
+
+	for _, c := range []struct {
+		a, b *Copy
+		want string
+	}{
+		{nil, nil, ""},
+		{old, fresh, ""},
+		{fresh, never, ""},
+		{restarted, old, "it cannot be read now: denied"},
+		{restarted, never, "it has no checkpoint"},
+	} {
+		for _, seen := range []*Copy{newerCopy(c.a, c.b), newerCopy(c.b, c.a)} {
+			cluster := &Cluster{Restore: Restore{Copy: seen}}
+			cluster.judgeCopy()
+
+			found := len(cluster.Findings) > 0
+			if found != (c.want != "") || found && !strings.Contains(seen.Summary(), c.want) {
+				t.Errorf("%+v and %+v: expected a finding with %q, found %+v", c.a, c.b, c.want, cluster.Findings)
+			}
+		}
+	}
+}
