@@ -3,7 +3,6 @@ package storecopy
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -55,15 +54,8 @@ func (r *round) writeCheckpoints(ctx context.Context) error {
 }
 
 func (r *round) writeCheckpoint(ctx context.Context, c *checkpoint) error {
-	key := format.CutKey(r.cluster, c.Number)
-	o := object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(c.body), Unhurried: true}
-	err := r.o.To.Put(ctx, key, bytes.NewReader(c.body), o)
-
-	// A store without create-only PUTs can hold a copy, since no cluster can run on it.
-	if errors.Is(err, object.ErrRefused) {
-		o.IfAbsent = false
-		err = r.o.To.Put(ctx, key, bytes.NewReader(c.body), o)
-	}
+	body := bytes.NewReader(c.body)
+	err := put(ctx, r.o.To, format.CutKey(r.cluster, c.Number), body, object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(c.body)})
 
 	// The next round finds out who has written one that exists.
 	if err != nil {
@@ -104,15 +96,20 @@ func (c *Copier) checkOwn(ctx context.Context) error {
 	return nil
 }
 
+// guard comes before a write that could harm a cluster which has taken the copy for its store.
+func (c *Copier) guard(ctx context.Context) error {
+	if err := c.checkFence(ctx); err != nil {
+		return err
+	}
+	return c.checkOwn(ctx)
+}
+
 // removeOwn deletes objects of the copy, unless that has become a cluster's store.
 func (c *Copier) removeOwn(ctx context.Context, keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	if err := c.checkFence(ctx); err != nil {
-		return err
-	}
-	if err := c.checkOwn(ctx); err != nil {
+	if err := c.guard(ctx); err != nil {
 		return err
 	}
 

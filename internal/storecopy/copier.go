@@ -149,10 +149,10 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return false, err
 	}
 
-	if len(r.fresh) == 0 || c.o.Everything {
+	if r.last == nil || c.o.Everything {
 		return news, nil
 	}
-	return news, c.sweep(ctx)
+	return news, c.sweep(ctx, len(r.fresh) > 0)
 }
 
 // round is one attempt to bring the copy to a new point.

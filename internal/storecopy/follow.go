@@ -27,6 +27,9 @@ const (
 // Follow runs rounds until ctx ends, or one fails with ErrRefused. It reports other failures to
 // Options.Say, and tries again. done, if set, is called after each round that has succeeded.
 func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
+	c.sweeper.yields = true
+	defer func() { c.sweeper.yields = false }()
+
 	var activity activity
 	var failing bool
 	var said time.Time

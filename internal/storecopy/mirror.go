@@ -60,13 +60,16 @@ func (r *round) copySchemas(ctx context.Context) error {
 	}
 
 	if len(fresh) > 0 || r.apart {
+		if err := r.guard(ctx); err != nil {
+			return err
+		}
 		if err := r.checkSchemasAgree(ctx, prefix); err != nil {
 			return err
 		}
 	}
 
 	for _, entry := range fresh {
-		if err := r.copyListed(ctx, entry); err != nil {
+		if err := r.transfer.copy(ctx, item{key: entry.Key, size: unknownSize, createOnly: true}); err != nil {
 			return err
 		}
 		r.schemasAfter = entry.Key
@@ -117,7 +120,7 @@ func (r *round) copyListed(ctx context.Context, listed object.Info) error {
 		if err != nil {
 			return r.transfer.sourceError(listed.Key, err)
 		}
-		return r.transfer.write(ctx, listed.Key, bytes.NewReader(body), object.CRC32C(body))
+		return r.transfer.write(ctx, listed.Key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
 	}
 
 	return r.transfer.copy(ctx, item{key: listed.Key, size: unknownSize})
@@ -131,8 +134,12 @@ func replaced(key string) bool {
 
 // copyEverything copies all objects of the cluster but those that say what is whole.
 func (r *round) copyEverything(ctx context.Context) error {
+	if err := r.guard(ctx); err != nil {
+		return err
+	}
+
 	records := []string{insync.Prefix(r.cluster), r.key("moves/")}
-	others := append([]string{format.CutPrefix(r.cluster), StateKey(r.cluster), PromotedKey(r.cluster)}, records...)
+	others := append([]string{format.CutPrefix(r.cluster), r.key("schemas/entries/"), StateKey(r.cluster), PromotedKey(r.cluster)}, records...)
 	leftOut := func(key string) bool {
 		return slices.ContainsFunc(others, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 	}

@@ -20,6 +20,8 @@ const (
 	sweepsPerKeep = 4
 	// exactFor is how long all checkpoints stay. A restore judges transactions by those of the last hour.
 	exactFor = time.Hour
+	// sweepFor is the time after which a round of Follow sweeps no further shard.
+	sweepFor = 2 * time.Second
 )
 
 // sweeper is what one sweep leaves to the next.
@@ -27,44 +29,63 @@ type sweeper struct {
 	last time.Time
 	// heads are the copy's checkpoints without their rows, by number.
 	heads map[uint64]*format.Cut
-	// snapshots are those that the checkpoints named when the last sweep of objects ended.
+	// snapshots are those that the checkpoints named when the last sweep began.
 	snapshots map[format.Name]bool
+	// left are the shards that the sweep has not come to.
+	left []uint32
+	// yields tells that a sweep leaves shards to the next rounds, so that new records do not wait.
+	yields bool
 }
 
-// sweep deletes the checkpoints whose time is over, and then what only they refer to.
-func (c *Copier) sweep(ctx context.Context) error {
-	if time.Since(c.sweeper.last) < min(sweepEvery, c.o.Keep/sweepsPerKeep) {
+// sweep deletes the checkpoints whose time is over, and then what only they refer to. It is called
+// after a commit, when the copy has nothing that waits for its checkpoint.
+func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
+	began := time.Now()
+	due := newCheckpoint && began.Sub(c.sweeper.last) >= min(sweepEvery, c.o.Keep/sweepsPerKeep)
+	if !due && len(c.sweeper.left) == 0 {
 		return nil
 	}
-	c.sweeper.last = time.Now()
 
-	cuts, err := c.readHeads(ctx)
+	kept, err := c.readHeads(ctx)
 	if err != nil {
 		return fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
-	kept, err := c.expire(ctx, cuts)
-	if err != nil {
-		return err
-	}
-
-	snapshots := map[format.Name]bool{}
-	for _, cut := range kept {
-		for _, s := range cut.Snapshots {
-			snapshots[s.Object] = true
+	if len(c.sweeper.left) == 0 {
+		c.sweeper.last = began
+		if kept, err = c.expire(ctx, kept); err != nil {
+			return err
 		}
-	}
-	if maps.Equal(snapshots, c.sweeper.snapshots) {
-		return nil
+		c.sweeper.plan(kept, c.state.Newest())
 	}
 
 	// One shard at a time, so that only its names are in memory.
-	for _, id := range slices.Sorted(maps.Keys(c.state.Newest().Shards)) {
+	for len(c.sweeper.left) > 0 {
+		id := c.sweeper.left[0]
+		c.sweeper.left = c.sweeper.left[1:]
 		if err := c.sweepShard(ctx, id, kept); err != nil {
+			c.sweeper.snapshots = nil
 			return fmt.Errorf("deleting what has expired of shard %d in the destination: %w", id, err)
 		}
+
+		if c.sweeper.yields && time.Since(began) >= sweepFor {
+			break
+		}
 	}
-	c.sweeper.snapshots = snapshots
 	return nil
+}
+
+// plan has all shards swept, unless the kept checkpoints name the same snapshots as at the last sweep.
+func (s *sweeper) plan(kept []*format.Cut, point *Point) {
+	snapshots := map[format.Name]bool{}
+	for _, cut := range kept {
+		for _, named := range cut.Snapshots {
+			snapshots[named.Object] = true
+		}
+	}
+
+	if !maps.Equal(snapshots, s.snapshots) {
+		s.snapshots, s.left = snapshots, slices.Sorted(maps.Keys(point.Shards))
+	}
 }
 
 // readHeads returns the copy's checkpoints, the oldest first.

@@ -46,6 +46,8 @@ type item struct {
 	check func(body object.Body, crc uint32) error
 	// as are the keys that it is written under, in this order. Without them it is key.
 	as []string
+	// createOnly: a cluster that runs on the copy could choose the same key.
+	createOnly bool
 }
 
 // lossError names an object that the source lacks, or has damaged.
@@ -182,7 +184,7 @@ func (t *transfer) copy(ctx context.Context, it item) error {
 		it.as = []string{it.key}
 	}
 	for _, key := range it.as {
-		if err := t.write(ctx, key, body, crc); err != nil {
+		if err := t.write(ctx, key, body, object.PutOptions{CRC32C: crc, IfAbsent: it.createOnly}); err != nil {
 			return fmt.Errorf("the destination %s: %w", t.to, err)
 		}
 		t.objects.Add(1)
@@ -190,12 +192,23 @@ func (t *transfer) copy(ctx context.Context, it item) error {
 	return nil
 }
 
-func (t *transfer) write(ctx context.Context, key string, body object.Body, crc uint32) error {
-	if err := t.to.Put(ctx, key, body, object.PutOptions{CRC32C: crc, Unhurried: true}); err != nil {
+// put writes an object. A store without create-only PUTs can hold a copy too, since no cluster can run on it.
+func put(ctx context.Context, store object.Store, key string, body object.Body, o object.PutOptions) error {
+	o.Unhurried = true // many objects are under way at once
+	err := store.Put(ctx, key, body, o)
+	if o.IfAbsent && errors.Is(err, object.ErrRefused) {
+		o.IfAbsent = false
+		err = store.Put(ctx, key, body, o)
+	}
+	return err
+}
+
+func (t *transfer) write(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if err := put(ctx, t.to, key, body, o); err != nil {
 		return err
 	}
 
-	err := tiering.VerifyUpload(ctx, t.to, key, body, crc)
+	err := tiering.VerifyUpload(ctx, t.to, key, body, o.CRC32C)
 	if errors.Is(err, object.ErrCorrupt) { // the next round must not take it for copied
 		err = errors.Join(err, remove(ctx, t.to, []string{key}))
 	}

@@ -1,0 +1,137 @@
+package storecopy
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
+)
+
+var manySegments = flag.Int("storecopy.segments", 40_000, "how many segments the test of memory copies")
+
+const cluster = "many"
+
+var segmentBody = []byte("a segment")
+
+// generated has runs in memory, and makes up each segment that is asked for.
+type generated struct{ object.Store }
+
+// GetRange implements object.Store.
+func (g generated) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	if strings.HasSuffix(key, ".seg") {
+		return copy(p, segmentBody[offset:]), nil
+	}
+	return g.Store.GetRange(ctx, key, offset, p)
+}
+
+// forgetful counts the objects that it is given, and knows each only until it is verified.
+type forgetful struct {
+	object.Store
+	unverified sync.Map
+	segments   atomic.Int64
+	// after is called with the number of segments so far.
+	after func(int64)
+}
+
+// Put implements object.Store.
+func (f *forgetful) Put(_ context.Context, key string, body object.Body, o object.PutOptions) error {
+	f.unverified.Store(key, object.Info{Size: body.Size(), CRC32C: o.CRC32C, HasCRC: true})
+	if strings.HasSuffix(key, ".seg") {
+		f.after(f.segments.Add(1))
+	}
+	return nil
+}
+
+// Head implements object.Store.
+func (f *forgetful) Head(_ context.Context, key string) (object.Info, error) {
+	if info, ok := f.unverified.LoadAndDelete(key); ok {
+		return info.(object.Info), nil
+	}
+	return object.Info{}, object.ErrNotFound
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// putRun writes a run with the rows of so many segments.
+func putRun(t *testing.T, store object.Store, segments int) format.RunRow {
+	var body bytes.Buffer
+	w, err := format.NewRunWriter(&body, func(format.Fence) error { return nil }, format.RunInfo{Cluster: cluster, Shard: 1, ID: 1, Level: 1, First: 1, Last: format.SegmentID(segments)})
+	must(t, err)
+
+	name := format.Name{Kind: format.KindSegment, Shard: 1, Term: 1}
+	must(t, w.Add(format.Extent{Partition: 1, Segment: 1, Length: 1}, 0, format.SegmentRef{Name: name}))
+	for i := range segments {
+		name.Number, name.Random = uint64(i), uint64(i)
+		row := format.SegmentRow{ID: format.SegmentID(i + 1), Key: name.Key(), Size: int64(len(segmentBody)), CRC32C: object.CRC32C(segmentBody)}
+		must(t, w.AddSegment(&row))
+	}
+
+	run, err := w.Finish()
+	must(t, err)
+	run.Key = format.Name{Kind: format.KindRun, Shard: 1, Term: 1, Number: 1}.Key()
+	must(t, store.Put(t.Context(), format.ObjectKey(cluster, run.Key), bytes.NewReader(body.Bytes()), object.PutOptions{CRC32C: run.CRC32C}))
+	return run
+}
+
+func heapObjects() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapObjects)
+}
+
+func TestMemoryDoesNotGrowWithTheObjects(t *testing.T) {
+	count := int64(*manySegments)
+	source := memory.New(memory.Options{})
+	run := putRun(t, source, *manySegments)
+
+	var early, late atomic.Int64
+	destination := &forgetful{after: func(n int64) {
+		switch n {
+		case count / 10:
+			early.Store(heapObjects())
+		case count:
+			late.Store(heapObjects())
+		}
+	}}
+
+	c := New(Options{From: generated{source}, To: destination})
+	c.cluster = cluster
+	w := walk{round: &round{Copier: c}, mustBeWhole: true, slots: make(chan struct{}, DefaultParallel)}
+	must(t, w.run(t.Context(), &run))
+
+	grown := late.Load() - early.Load()
+	t.Logf("%d segments were copied, while the heap went from %d to %d objects", destination.segments.Load(), early.Load(), late.Load())
+	if destination.segments.Load() != count || grown > count/10 {
+		t.Errorf("expected %d segments and a heap that does not grow with them", count)
+	}
+}
+
+func TestLargeObjectsGoThroughAFile(t *testing.T) {
+	body := bytes.Repeat([]byte("0123456"), pieceBytes/6)
+	source := memory.New(memory.Options{})
+	must(t, source.Put(t.Context(), "large", bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
+
+	spooled, crc, release, err := newTransfer(Options{From: source}).spool(t.Context(), item{key: "large", size: int64(len(body))})
+	defer release()
+	must(t, err)
+
+	found, err := object.Checksum(spooled)
+	must(t, err)
+	if want := object.CRC32C(body); crc != want || found != want {
+		t.Errorf("expected CRC32C %08x, found %08x, and %08x in the file", want, crc, found)
+	}
+}

@@ -1,0 +1,58 @@
+package storecopy
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
+)
+
+// stateV1 must stay readable: copies outlive the binary that has written them.
+const stateV1 = `{"v":1,"points":[` +
+	`{"checkpoint":5,"owner":"a","checkpoint_at":"2026-01-01T00:00:00Z","as_of":"2026-01-01T00:00:05Z","shards":{"1":{"index":50}}},` +
+	`{"checkpoint":90,"owner":"a","checkpoint_at":"2026-01-02T00:00:00Z","as_of":"2026-01-02T00:00:05Z","shards":{"1":{"index":900,"listed":"x"}}}],` +
+	`"coming":{"checkpoint":92,"owner":"a","checkpoint_at":"2026-01-02T00:02:00Z","as_of":"2026-01-02T00:02:05Z","shards":{"1":{"index":920}}},` +
+	`"announced":{"91":1,"92":2},"continues":true}` + "\n"
+
+func storeWithState(t *testing.T, text string) object.Store {
+	store := memory.New(memory.Options{})
+	must(t, store.Put(t.Context(), StateKey(cluster), bytes.NewReader([]byte(text)), object.PutOptions{CRC32C: object.CRC32C([]byte(text))}))
+	return store
+}
+
+func TestStateFormat(t *testing.T) {
+	store := storeWithState(t, stateV1)
+	state, err := ReadState(t.Context(), store, cluster)
+	must(t, err)
+	must(t, writeState(t.Context(), store, cluster, state))
+
+	written, err := readSmall(t.Context(), store, StateKey(cluster))
+	must(t, err)
+	if string(written) != stateV1 {
+		t.Errorf("expected %s, found %s", stateV1, written)
+	}
+
+	for text, want := range map[string]error{`{"v":2}`: format.ErrVersion, `{"v":1,`: format.ErrCorrupt, `{}`: format.ErrCorrupt} {
+		if _, err := ReadState(t.Context(), storeWithState(t, text), cluster); !errors.Is(err, want) {
+			t.Errorf("%s: expected %v, found %v", text, want, err)
+		}
+	}
+}
+
+func TestEachCheckpointHasItsLimit(t *testing.T) {
+	store := storeWithState(t, stateV1)
+	for _, c := range []struct {
+		owner         string
+		number, index uint64
+	}{{"a", 3, 50}, {"a", 5, 50}, {"a", 80, 900}, {"a", 91, 920}, {"a", 93, 0}, {"restored", 91, 0}} {
+		limit, err := ReadLimit(t.Context(), store, &format.Cut{Cluster: cluster, Owner: c.owner, Number: c.number})
+		must(t, err)
+
+		if (limit == nil) != (c.index == 0) || limit != nil && limit.Shards[1].Index != c.index {
+			t.Errorf("checkpoint %d of %s: expected the index %d, found %+v", c.number, c.owner, c.index, limit)
+		}
+	}
+}

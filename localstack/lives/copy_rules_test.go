@@ -1,0 +1,353 @@
+package lives
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore"
+	"thermocline/internal/storecopy"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
+)
+
+// This file has the copier's rules that need no random life.
+
+// scene is a cluster with some merged segments, and an empty store.
+type scene struct {
+	*life
+	to *bucket
+}
+
+func inScene(t *testing.T, play func(scene)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := newLife(t, 1, nil)
+		l.options = options{shards: 2, age: 2 * time.Minute}
+		defer l.end()
+
+		l.found()
+		l.createTopic()
+		s := scene{l, &bucket{Store: memory.New(memory.Options{}), life: l}}
+		s.grow(20)
+		play(s)
+	})
+}
+
+// grow uploads segments, and writes a checkpoint.
+func (s scene) grow(segments int) {
+	p := s.history.partitions()[0]
+	for range segments {
+		s.write(p, nil)
+		s.writable(p.key()).upload()
+	}
+	s.checkpoint()
+}
+
+func (s scene) copier(o storecopy.Options) *storecopy.Copier {
+	if o.From == nil {
+		o.From = s.bucket.Store
+	}
+	if o.To == nil {
+		o.To = s.to.Store
+	}
+	return storecopy.New(o)
+}
+
+func (s scene) round(o storecopy.Options) error {
+	_, err := s.copier(o).Round(s.ctx)
+	return err
+}
+
+func (s scene) expect(err, want error, words string) {
+	s.t.Helper()
+	if err == nil || want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), words) {
+		s.failf("expected an error with %q (%v), found %v", words, want, err)
+	}
+}
+
+// plan is that of a restore from a store, which must have no gap.
+func (s scene) plan(store object.Store) *restore.Plan {
+	s.t.Helper()
+	plan, err := restore.Look(s.ctx, restore.Options{Store: store})
+	s.must(err)
+	if len(plan.Gaps) > 0 {
+		s.failf("a restore has gaps: %v", plan.Gaps)
+	}
+	return plan
+}
+
+func keysIn(b *bucket, folder string) []string {
+	return slices.DeleteFunc(slices.Clone(b.Keys()), func(key string) bool { return !strings.HasPrefix(key, clusterID+"/"+folder) })
+}
+
+func (b *bucket) flipByte(key string) {
+	body := b.read(key)
+	body[format.SegmentHeaderLen] ^= 1
+	b.write(key, body)
+}
+
+func TestAnEmptiedSourceDeletesNothing(t *testing.T) {
+	inScene(t, func(s scene) {
+		running := s.copier(storecopy.Options{Keep: time.Minute})
+		_, err := running.Round(s.ctx)
+		s.must(err)
+		before := slices.Clone(s.to.Keys())
+
+		s.stop()
+		_, err = s.bucket.Delete(s.ctx, slices.Clone(s.bucket.Keys()))
+		s.must(err)
+		s.sleep(time.Hour)
+
+		_, err = running.Round(s.ctx)
+		s.expect(err, nil, "it was emptied")
+		s.expect(s.round(storecopy.Options{Keep: time.Minute}), nil, "has no cluster.json")
+
+		s.bucket.write(format.MarkerKey, format.Marker{Cluster: "new", ID: "new"}.Encode())
+		s.expect(s.round(storecopy.Options{}), storecopy.ErrRefused, "belongs to cluster lives, and the source to cluster new")
+		if !slices.Equal(s.to.Keys(), before) {
+			s.failf("the copy has changed: %v", s.to.Keys())
+		}
+	})
+}
+
+func TestACopyIsDatedByTheSource(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		original := s.plan(s.bucket)
+
+		s.sleep(time.Hour)
+		s.must(s.round(storecopy.Options{}))
+		copied := s.plan(s.to)
+		if !copied.Uploaded.Equal(original.Uploaded) && copied.Uploaded.After(time.UnixMilli(original.Cut.UnixMilli)) ||
+			!copied.CompleteUntil.Equal(original.CompleteUntil) || !copied.GroupsAsOf.Equal(original.GroupsAsOf) {
+			s.failf("expected %v, %v and %v, found %v, %v and %v", original.Uploaded, original.CompleteUntil, original.GroupsAsOf,
+				copied.Uploaded, copied.CompleteUntil, copied.GroupsAsOf)
+		}
+	})
+}
+
+// promoting is a copy that is promoted just before one of its writes.
+type promoting struct {
+	*bucket
+	left, checkpointsAfter int
+}
+
+// Put implements object.Store.
+func (p *promoting) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if p.left--; p.left == 0 {
+		p.write(storecopy.PromotedKey(clusterID), []byte("x"))
+	}
+	if p.left <= 0 && strings.HasPrefix(key, format.CutPrefix(clusterID)) {
+		p.checkpointsAfter++
+	}
+	return p.Store.Put(ctx, key, body, o)
+}
+
+func TestAPromotionEndsTheCopierAtAnyWrite(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.grow(1)
+		for writes := 1; ; writes++ {
+			to := &promoting{bucket: &bucket{Store: memory.New(memory.Options{}), life: s.life}, left: writes}
+			err := s.round(storecopy.Options{To: to, Parallel: 1})
+			if to.left > 0 {
+				s.must(err)
+				return
+			}
+
+			// Only a checkpoint that was on its way may still arrive.
+			s.expect(err, storecopy.ErrPromoted, "Do not start this copier again")
+			if to.checkpointsAfter > 1 {
+				s.failf("%d checkpoints were written after the promotion", to.checkpointsAfter)
+			}
+
+			// It also ends without a source.
+			gone := storecopy.Options{From: memory.New(memory.Options{}), To: to}
+			s.expect(s.copier(gone).Follow(s.ctx, nil), storecopy.ErrPromoted, "")
+		}
+	})
+}
+
+func TestAClustersStoreIsNoDestination(t *testing.T) {
+	inScene(t, func(s scene) {
+		const refusal = "which `store copy` has not written"
+		s.expect(s.round(storecopy.Options{To: s.bucket.Store}), storecopy.ErrRefused, refusal)
+
+		running := s.copier(storecopy.Options{})
+		point, err := running.Round(s.ctx)
+		s.must(err)
+
+		// Brokers that are pointed at the copy write the next checkpoint, as the same owner.
+		next, err := archive.ReadCut(s.ctx, s.to, clusterID, point.Checkpoint)
+		s.must(err)
+		next.Number++
+		_, err = archive.WriteCut(s.ctx, s.to.Store, next)
+		s.must(err)
+
+		s.grow(1)
+		_, err = running.Round(s.ctx)
+		s.expect(err, storecopy.ErrRefused, refusal)
+		s.expect(s.round(storecopy.Options{}), storecopy.ErrRefused, refusal)
+
+		s.to.take(format.CutKey(clusterID, next.Number))
+		s.must(s.round(storecopy.Options{}))
+		s.must(s.plan(s.to).Carry(s.ctx, restore.Options{Store: s.to.Store, Say: (&output{}).say}, 0))
+		s.expect(s.round(storecopy.Options{}), storecopy.ErrRefused, refusal)
+	})
+}
+
+func TestDamageInTheSourceIsNotCopied(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(storecopy.Options{}))
+		s.grow(3)
+
+		segments := keysIn(s.bucket, "segments/")
+		damaged := segments[len(segments)-2]
+		s.bucket.flipByte(damaged)
+		s.expect(s.round(storecopy.Options{}), storecopy.ErrLoss, damaged)
+		s.plan(s.to)
+
+		said := &output{}
+		s.must(s.round(storecopy.Options{AcceptLoss: true, Say: said.say}))
+		if !said.has(damaged) || slices.Contains(s.to.Keys(), damaged) {
+			s.failf("expected %s to be named and left out, found %v", damaged, said.lines)
+		}
+	})
+}
+
+func TestVerifyRepairsTheCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(storecopy.Options{}))
+		verify := func(repaired, lost int64) {
+			t.Helper()
+			found, err := s.copier(storecopy.Options{}).Verify(s.ctx)
+			if s.must(err); found.Repaired != repaired || found.Lost != lost {
+				s.failf("expected %d repaired and %d lost objects, found %+v", repaired, lost, found)
+			}
+		}
+
+		segments, runs := keysIn(s.to, "segments/"), keysIn(s.to, "runs/")
+		s.to.flipByte(segments[0])
+		s.to.take(segments[1])
+		s.to.take(runs[len(runs)-1])
+		verify(3, 0)
+		verify(0, 0)
+		s.plan(s.to)
+
+		s.to.flipByte(segments[0])
+		s.bucket.take(segments[0])
+		verify(0, 1)
+	})
+}
+
+func TestBandwidthIsLimited(t *testing.T) {
+	inScene(t, func(s scene) {
+		const perSecond = 16 << 10
+		s.stop()
+
+		copier, began := s.copier(storecopy.Options{BytesPerSecond: perSecond}), time.Now()
+		_, err := copier.Round(s.ctx)
+		s.must(err)
+
+		const burst = 64 << 10
+		p, took := copier.Progress(), time.Since(began)
+		if least := time.Duration(p.Bytes-burst) * time.Second / perSecond; took < least || least < time.Second {
+			s.failf("%d bytes took %v, expected at least %v", p.Bytes, took, least)
+		}
+
+		// The next round finds all there.
+		again := s.copier(storecopy.Options{})
+		_, err = again.Round(s.ctx)
+		if s.must(err); again.Progress().Objects > 0 {
+			s.failf("a second run has copied %+v", again.Progress())
+		}
+	})
+}
+
+func TestEverythingIsWhatTheClusterHas(t *testing.T) {
+	inScene(t, func(s scene) {
+		hint, claim := clusterID+"/tables/a/1/metadata/version-hint.text", clusterID+"/insync/1/withdrawn"
+		s.bucket.write(hint, []byte("1"))
+		s.bucket.write(claim, []byte("x"))
+		s.bucket.write(clusterID+"/insync/1/stays", []byte("x"))
+		s.bucket.write(storecopy.PromotedKey(clusterID), []byte("x"))
+
+		s.must(s.round(storecopy.Options{}))
+		if len(keysIn(s.to, "tables/")) > 0 {
+			s.failf("a backup has tables")
+		}
+		s.must(s.round(storecopy.Options{Everything: true}))
+
+		s.grow(9)
+		s.stop()
+		s.bucket.write(hint, []byte("2"))
+		s.bucket.take(claim)
+		s.must(s.round(storecopy.Options{Everything: true}))
+
+		for _, key := range s.bucket.Keys() {
+			if key != storecopy.PromotedKey(clusterID) && !bytes.Equal(s.to.read(key), s.bucket.read(key)) {
+				s.failf("%s differs", key)
+			}
+		}
+		if slices.Contains(s.to.Keys(), claim) {
+			s.failf("the copy has a record that was withdrawn")
+		}
+	})
+}
+
+func TestAnIdleCopierAsksLittle(t *testing.T) {
+	inScene(t, func(s scene) {
+		const minutes, perMinuteMax = 30, 20
+
+		// As a broker's, it changes with each checkpoint, and with each entry of a shard.
+		writeProgress := func(index int) {
+			inner := fmt.Sprintf(`{"v":1,"shards":{"1":{"index":%d}},"broker":1}`, index)
+			s.bucket.write(clusterID+"/progress/1.json", fmt.Appendf(nil, `{"crc32c":%d,"progress":%s}`, object.CRC32C([]byte(inner)), inner))
+		}
+		idle := func(minutes int) {
+			for range minutes {
+				writeProgress(1)
+				s.sleep(time.Minute)
+			}
+		}
+
+		from, to := object.NewCounted(s.bucket.Store), object.NewCounted(s.to.Store)
+		requests := func() (n int64) {
+			for _, op := range object.Ops {
+				n += from.Stats()[op].Calls + to.Stats()[op].Calls
+			}
+			return n
+		}
+
+		ctx, stop := context.WithCancel(s.ctx)
+		defer stop()
+		go func() { _ = s.copier(storecopy.Options{From: from, To: to}).Follow(ctx, nil) }()
+
+		idle(5)
+		before := requests()
+		idle(minutes)
+		if perMinute := (requests() - before) / minutes; perMinute > perMinuteMax {
+			s.failf("an idle copier sends %d requests a minute, expected at most %d", perMinute, perMinuteMax)
+		}
+
+		// The first record after the pause is in the copy as soon as any.
+		p := s.history.partitions()[0]
+		s.write(p, nil)
+		writeProgress(2)
+		s.sleep(segmentAge)
+		s.writable(p.key()).upload()
+		s.sleep(storecopy.DefaultInterval)
+
+		if got := s.readPlan(s.plan(s.to), s.to).of(p); got.end != p.end {
+			s.failf("the copy ends at %d, expected %d", got.end, p.end)
+		}
+	})
+}
