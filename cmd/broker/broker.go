@@ -30,7 +30,6 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/ingest/sealing"
 	"thermocline/ingest/upkeep"
-	"thermocline/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/settings"
@@ -138,8 +137,6 @@ type storage struct {
 	archiver *archive.Archiver
 	upkeep   *upkeep.Upkeep
 	movers   movers
-	// backup is nil without store.copy.url.
-	backup *storecopy.Watcher
 }
 
 // diskLog is a broker's log; that of a reader, which has none, never fails.
@@ -206,7 +203,6 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		return err
 	}
 	b.replica, b.writer.Writer = b.dir.Replica(), b.dir.Log()
-	b.backup = storecopy.NewWatcher(b.cfg.Get("store.copy.url"), clusterID)
 	b.witness = witness.New(witness.Options{
 		Cluster: clusterID, Broker: b.id, Replica: b.replica, View: b.view, Store: b.uploads, StoreKnown: b.marker.Known(),
 		Directory: datadir.Origin(b.cfg.DataDir), Recovered: b.dir.Recovered(),
@@ -248,7 +244,6 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		}
 	})
 	b.work.Go(b.watchParts)
-	b.work.Go(func() { b.backup.Run(b.ctx) })
 	b.work.Go(func() { observe.LogChanges(b.ctx, b.id, b.view, b.replicas, b.log) })
 	if err := b.serveKafka(ctx); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"thermocline/cmd/observe"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/ingest/wire"
+	"thermocline/internal/storecopy"
 	"thermocline/wal/transport"
 )
 
@@ -27,13 +28,20 @@ func (b *Broker) observeParts() {
 		Disk: observe.Disk{Dir: b.dir, Log: b.writer.Writer, Headroom: &b.writer.headroom, Repairer: b.writer.repairer},
 		Store: observe.Store{
 			Uploads: b.uploads, Cold: b.cold, Marker: b.marker, Sealing: b.sealing, Reader: b.reader, Archiver: b.archiver, Upkeep: b.upkeep,
-			Moves: &b.movers.stats, Tables: b.upkeep.Tables, Schemas: b.station.Schemas(), Copy: b.backup,
+			Moves: &b.movers.stats, Tables: b.upkeep.Tables, Schemas: b.station.Schemas(), Copy: b.watchCopy(),
 		},
 		Clients: observe.Clients{
 			Addr: b.KafkaAddr(), Server: b.server, Logins: b.listeners.Logins(),
 			Groups: b.groups, Transactions: b.transactions.Transactions, Accord: b.transactions.Accord,
 		},
 	}
+}
+
+// watchCopy begins to look at the store's copy. It returns nil without store.copy.url.
+func (b *Broker) watchCopy() *storecopy.Watcher {
+	w := storecopy.NewWatcher(b.cfg.Get("store.copy.url"), b.view.Cluster().Info.ID)
+	b.work.Go(func() { w.Run(b.ctx) })
+	return w
 }
 
 // newStation makes a broker's part in what consoles show. Other brokers are asked over lines.

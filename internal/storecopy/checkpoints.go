@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +25,7 @@ import (
 const (
 	// checkpointsBytes bounds the checkpoints of one round, which wait in memory. Older ones are left out.
 	checkpointsBytes = 64 << 20
+	crcBytes         = 4
 	// claimSuffix ends the key of the object that says that a restored cluster was founded from a checkpoint.
 	claimSuffix = ".founded"
 )
@@ -43,8 +45,6 @@ type checkpoint struct {
 func checksumOf(body []byte) uint32 {
 	return binary.LittleEndian.Uint32(body[len(body)-crcBytes:])
 }
-
-const crcBytes = 4
 
 // tiered is the last Raft index of a shard that the checkpoint's snapshot has a segment of.
 func (c *checkpoint) tiered(id uint32) uint64 {
@@ -268,9 +268,7 @@ func (r *round) plan(began time.Time) {
 	shards := map[uint32]Reach{}
 	if r.last != nil {
 		r.next = *r.last
-		for id, reach := range r.last.Shards {
-			shards[id] = reach
-		}
+		maps.Copy(shards, r.last.Shards)
 	}
 	r.next.AsOf, r.next.Shards = began.UTC(), shards
 	if len(r.fresh) == 0 {

@@ -23,11 +23,15 @@ func (r *round) copyReferences(ctx context.Context) error {
 	}
 
 	for i, c := range slices.Backward(r.fresh) {
-		w := walk{round: r, mustBeWhole: c != r.newest(), slots: make(chan struct{}, r.o.Parallel)}
+		w := walk{Copier: r.Copier, slots: make(chan struct{}, r.o.Parallel)}
+		if c == r.newest() {
+			w.explain = r.explain
+		}
+
 		err := w.checkpoint(ctx, c)
 		r.transfer.empty = false // older checkpoints share most objects with this one
 
-		if errors.Is(err, ErrLoss) && w.mustBeWhole {
+		if errors.Is(err, ErrLoss) && c != r.newest() {
 			r.fresh = r.fresh[i+1:]
 			return nil
 		}
@@ -39,13 +43,13 @@ func (r *round) copyReferences(ctx context.Context) error {
 }
 
 // rememberAll notes that the copy has what a manifest names itself.
-func (r *round) rememberAll(m *format.Manifest) {
-	r.transfer.remember(r.key(m.Fence.Key))
+func (c *Copier) rememberAll(m *format.Manifest) {
+	c.transfer.remember(c.key(m.Fence.Key))
 	for _, s := range m.Segments {
-		r.transfer.remember(r.key(s.Key))
+		c.transfer.remember(c.key(s.Key))
 	}
 	for _, run := range m.Runs {
-		r.transfer.remember(r.key(run.Key))
+		c.transfer.remember(c.key(run.Key))
 	}
 }
 
@@ -81,9 +85,9 @@ func (c *Copier) accept(err error) error {
 // walk copies the references of one checkpoint. It keeps no name but those that manifests have, so its
 // memory does not grow with the store.
 type walk struct {
-	*round
-	// mustBeWhole: no loss is accepted or explained.
-	mustBeWhole bool
+	*Copier
+	// explain says why an object is lost. Without it no loss is accepted.
+	explain func(context.Context, error) error
 	// slots bound the objects that are under way.
 	slots chan struct{}
 }
@@ -190,7 +194,7 @@ func (w *walk) start(ctx context.Context, g *errgroup.Group, it item) {
 
 // judge decides whether the walk goes on without an object.
 func (w *walk) judge(ctx context.Context, err error) error {
-	if !errors.Is(err, ErrLoss) || w.mustBeWhole {
+	if !errors.Is(err, ErrLoss) || w.explain == nil {
 		return err
 	}
 	return w.accept(w.explain(ctx, err))

@@ -110,7 +110,7 @@ func TestMemoryDoesNotGrowWithTheObjects(t *testing.T) {
 
 	c := New(Options{From: generated{source}, To: destination})
 	c.cluster = cluster
-	w := walk{round: &round{Copier: c}, mustBeWhole: true, slots: make(chan struct{}, DefaultParallel)}
+	w := walk{Copier: c, slots: make(chan struct{}, DefaultParallel)}
 	must(t, w.run(t.Context(), &run))
 
 	grown := late.Load() - early.Load()

@@ -94,11 +94,8 @@ func TestCopy(t *testing.T) {
 	must(t, contains(run(t, append(copyArgs, "--verify")...), "0 objects"))
 
 	run(t, "restore", "--from", s.writeSecond, "--quiet", "1s")
-	c.SetStoreURL(s.writeSecond)
-	for i := range c.Brokers {
-		must(t, c.RestartBroker(i))
-	}
-	must(t, errors.Join(c.WaitReady(within(t)), faults.ReadyAll(within(t), c)))
+	restored := startCluster(t, 3, map[string]string{"store.url": s.writeSecond})
+	servers = "--bootstrap-server=" + strings.Join(restored.Bootstrap(), ",")
 	same(t, "restored", written, run(t, "consume", "kept", "--until-end", "--quiet", "--format", recordFormat, servers))
 
 	copyArgs[3] = third
