@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"thermocline/ingest/fetch"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 )
 
@@ -23,4 +24,9 @@ func (s *Server) Stats() Stats {
 		RecordBytesOut: out.Bytes, HotBytesOut: out.HotBytes, ColdBytesOut: out.ColdBytes,
 		FetchSessions: int64(out.Sessions), Shares: s.shares.Stats(),
 	}
+}
+
+// ShareReport returns what this broker has in memory of a share group's records.
+func (s *Server) ShareReport(group string) map[partition.Key]fetch.ShareReport {
+	return s.shares.Report(group)
 }

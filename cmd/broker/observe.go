@@ -7,6 +7,8 @@ import (
 	"thermocline/cmd/config"
 	"thermocline/cmd/console/survey"
 	"thermocline/cmd/observe"
+	"thermocline/ingest/fetch"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/ingest/wire"
 	"thermocline/wal/transport"
@@ -50,6 +52,8 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(),
 		Files: func(ctx context.Context) []survey.File { return observe.Files(ctx, &b.observed, b.log) },
 	}
+	o.LaxSchemas = b.laxSchemas()
+	o.ShareReport = func(group string) map[partition.Key]fetch.ShareReport { return b.server.ShareReport(group) }
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas
 		o.TryWrite = func(ctx context.Context) error { return tryWrite(ctx, b.uploads) }

@@ -61,7 +61,9 @@ func (a *Admin) registryOptions() registry.Options {
 	}
 
 	return registry.Options{
-		Lax:            b.cfg.Get("schema.registry.validation") == "lax",
+		Lax:            b.laxSchemas(),
 		OldJavaClients: strings.EqualFold(b.cfg.Get("schema.registry.old.java.clients"), "true"),
 	}
 }
+
+func (b *Broker) laxSchemas() bool { return b.cfg.Get("schema.registry.validation") == "lax" }

@@ -58,6 +58,21 @@ func register(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	v, err := c.addVersion(r)
+	if err != nil {
+		return nil, err
+	}
+
+	if v.Type == schema.Protobuf && r.Text != v.Text { // a client may keep this in place of the descriptor that it sent
+		v.Definition = new(*v.Definition)
+		v.Text = r.Text
+	}
+	return c.describe(c.log.Cached(), v)
+}
+
+// addVersion returns the version that has a request's schema, which it stores unless the subject has it.
+func (c *call) addVersion(r schema.Request) (schema.Version, error) {
 	var v schema.Version
 	stored, err := c.change(func(s *schema.State) (p *schema.Proposal, _ error) {
 		err := c.decide(s, r, func() (err error) { v, p, err = s.Register(r); return err })
@@ -66,16 +81,13 @@ func register(c *call) (any, error) {
 		return fmt.Sprintf("version %d, id %d", ch.Versions[0], ch.Definition.ID)
 	})
 	if err != nil {
-		return nil, err
+		return schema.Version{}, err
 	}
+
 	if stored.Definition != nil {
 		v = schema.Version{Place: schema.Place{Subject: c.subject, Version: stored.Versions[0]}, Definition: stored.Definition}
 	}
-	if v.Type == schema.Protobuf && r.Text != v.Text { // a client may keep this in place of the descriptor that it sent
-		v.Definition = new(*v.Definition)
-		v.Text = r.Text
-	}
-	return c.describe(c.log.Cached(), v)
+	return v, nil
 }
 
 func lookUp(c *call) (any, error) {
@@ -97,28 +109,48 @@ func check(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return read(c, func(s *schema.State) (map[string]any, error) {
-		var reasons []string
-		err := c.decide(s, r, func() (err error) { reasons, err = s.Check(r, c.version); return err })
-		out := map[string]any{"is_compatible": len(reasons) == 0}
-		if c.flag("verbose") {
-			out["messages"] = append([]string{}, reasons...)
-		}
-		return out, err
+
+	reasons, err := c.incompatibilities(r)
+	if err != nil {
+		return nil, err
+	}
+
+	out := map[string]any{"is_compatible": len(reasons) == 0}
+	if c.flag("verbose") {
+		out["messages"] = append([]string{}, reasons...)
+	}
+	return out, nil
+}
+
+// incompatibilities returns why the subject's level would refuse a request's schema.
+func (c *call) incompatibilities(r schema.Request) ([]string, error) {
+	return read(c, func(s *schema.State) (reasons []string, _ error) {
+		err := c.decide(s, r, func() (err error) {
+			reasons, err = s.Check(r, c.version)
+			return err
+		})
+		return reasons, err
 	})
 }
 
 func remove(c *call) (any, error) {
+	versions, err := c.deleteVersions(c.version)
+	if err != nil || c.version == 0 {
+		return versions, err
+	}
+	return versions[0], nil
+}
+
+// deleteVersions deletes one version of the subject, or all if version is 0.
+func (c *call) deleteVersions(version int32) ([]int32, error) {
 	if err := c.need(acl.Delete, c.subject); err != nil {
 		return nil, err
 	}
+
 	stored, err := c.change(func(s *schema.State) (*schema.Proposal, error) {
-		return s.Delete(schema.Place{Subject: c.subject, Version: c.version}, c.flag("permanent"))
+		return s.Delete(schema.Place{Subject: c.subject, Version: version}, c.flag("permanent"))
 	}, func(ch schema.Change) string {
 		return fmt.Sprintf("versions %v, permanent %t", ch.Versions, c.flag("permanent"))
 	})
-	if err != nil || c.version == 0 {
-		return stored.Versions, err
-	}
-	return stored.Versions[0], nil
+	return stored.Versions, err
 }

@@ -63,7 +63,7 @@ next start on the same directory finds everything as it was, also after a crash.
 	f.StringVar(&o.dir, "data-dir", "./data", "where everything is kept")
 	f.IntVar(&o.brokers, "brokers", 3, "number of brokers: 1, or 3 and more")
 	f.BoolVar(&o.fresh, "fresh", false, "remove what an earlier run left in the data directory first")
-	f.BoolVar(&o.demo, "demo", false, "load real flights and earthquakes, and keep a producer and two groups busy")
+	f.BoolVar(&o.demo, "demo", false, "load real flights and earthquakes, and keep producers, groups, a share group and transactions busy")
 	f.IntVar(&o.kafkaPort, "port", devKafkaPort, "Kafka port of the first broker; the others follow")
 	f.StringVar(&o.httpAddr, "http", "127.0.0.1:9644", "the console, and metrics, health and profiles of all brokers")
 	f.StringVar(&o.registryAddr, "registry", "", "the schema registry (default "+usualRegistry+"; a free port if that is taken, or with another --port)")
@@ -323,12 +323,19 @@ func (s *devStack) playDemo(ctx context.Context) (stop func(), _ error) {
 	if err := demo.Load(ctx, cluster); err != nil {
 		return nil, err
 	}
+	delays, err := demo.LoadDelays(ctx, s.registry.URL(), cluster)
+	if err != nil {
+		return nil, err
+	}
+
 	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan error, 1)
+	ended := make(chan error, 2)
 	go func() { ended <- demo.Play(ctx, cluster) }()
+	go func() { ended <- delays.Play(ctx) }()
+
 	return func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := errors.Join(<-ended, <-ended); err != nil {
 			s.log.Warn("the demo's clients failed", "error", err)
 		}
 	}, nil

@@ -107,6 +107,8 @@ const (
 	// shareIdle is how long one stays open without a lock or a request.
 	maxSharePartitions = 200_000
 	shareIdle          = time.Minute
+	// maxGivenUpCounts bounds the pairs of group and partition whose given-up records a broker counts.
+	maxGivenUpCounts = 4096
 	// shareFailedIdle takes the place of shareIdle after a failure to open, so that fetches for groups
 	// which do not exist leave room for the others.
 	shareFailedIdle = 500 * time.Millisecond

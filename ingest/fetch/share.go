@@ -43,6 +43,7 @@ type Shares struct {
 	began      time.Time
 	sessions   shareSessions
 	partitions sharePartitions
+	givenUp    givenUpCounts
 	// These limit the lines about records that were given up, and about sessions without room.
 	exhaustedLog, sessionLog failureLog
 
@@ -58,6 +59,7 @@ func NewShares(h *Handler, o ShareOptions) *Shares {
 		began:      time.Now(),
 		sessions:   shareSessions{byMember: map[shareMember]*shareSession{}},
 		partitions: sharePartitions{byGroup: map[string]map[sharePlace]*sharePartition{}},
+		givenUp:    givenUpCounts{counts: map[groupPartition]ShareReport{}},
 	}
 }
 
@@ -97,6 +99,10 @@ func (p *sharePartition) count(c delivery.Counts) {
 	s.expired.Add(c.Expired)
 	s.exhausted.Add(c.Exhausted)
 	p.logExhausted(c)
+
+	if c.Exhausted > 0 {
+		s.givenUp.add(groupPartition{group: p.group, key: p.place.key}, c, s.h.o.Now())
+	}
 }
 
 // now is the clock of locks, which no change of the wall clock moves.

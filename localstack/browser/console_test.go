@@ -4,6 +4,7 @@ package browser
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -45,7 +46,7 @@ func TestConsole(t *testing.T) {
 	must(t, err)
 	t.Cleanup(func() { must(t, cluster.Close()) })
 	must(t, faults.ReadyAll(t.Context(), cluster))
-	seeds, played := kgo.SeedBrokers(cluster.Bootstrap()...), make(chan error, 1)
+	seeds, played := kgo.SeedBrokers(cluster.Bootstrap()...), make(chan error, 2)
 	must(t, demo.Load(t.Context(), seeds))
 	playing, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -66,13 +67,20 @@ func TestConsole(t *testing.T) {
 	play("messages", scene.messages)
 	play("hostile records", scene.hostileRecords)
 	play("schemas", scene.schemas)
+	// The rest of the demo begins once the page without schemas has been seen.
+	delays, err := demo.LoadDelays(t.Context(), "http://"+os.Getenv("THERMOCLINE_REGISTRY"), seeds)
+	must(t, err)
+	go func() { played <- delays.Play(playing) }()
+	play("changes of schemas", scene.changesSchemas)
+	play("trim", scene.trim)
+	play("menu", scene.menu)
 	play("group reset", scene.groupReset)
 	play("share group", scene.shareGroup)
 	play("Streams group", scene.streamsGroup)
 	play("users", scene.users)
 	play("pages", scene.pages)
 	stop()
-	must(t, <-played)
+	must(t, errors.Join(<-played, <-played))
 	if !testing.Short() {
 		play("many topics", scene.manyTopics)
 	}
@@ -225,6 +233,56 @@ func (s scene) hostileRecords() {
 	s.confirm("hostile is deleted")
 }
 
+func (s scene) trim() {
+	s.run("topic create trimmed --partitions 1")
+	s.paste("seq 10 | thermocline produce trimmed -b " + s.cluster.Bootstrap()[0])
+
+	s.visit("topics/trimmed?view=settings")
+	s.click("button", "Trim topic")
+	s.fill("Delete before", "offset")
+	s.fill("Offset", "70")
+	s.find("dialog .problem", "ends at offset 10")
+	s.fill("Offset", "7")
+	s.find("dialog:has(.danger:disabled)", `Offsets deleted\s+7\s`)
+	if out := s.paste(s.command() + " --dry-run"); !strings.Contains(out, "would delete 7 offsets") {
+		s.Errorf("the command that is shown says:\n%s", out)
+	}
+	s.examine("trim")
+
+	s.fill("Type its name to confirm", "trimmed")
+	s.confirm("trimmed is trimmed")
+	s.find(".figures", `Records\s+3\s`)
+	s.run("topic delete trimmed")
+}
+
+func (s scene) menu() {
+	expectLinks := func(want string) {
+		s.Helper()
+		if shown := s.eval(`() => document.querySelector('nav .pages').checkVisibility()`); shown != want {
+			s.Errorf("the menu's links are visible: expected %s, found %s", want, shown)
+		}
+	}
+
+	s.find("nav", "Topics")
+	expectLinks("true")
+	s.wear(phone)
+	expectLinks("false")
+
+	s.click("nav button", "Menu")
+	s.find(`nav [aria-expanded="true"]`, "")
+	expectLinks("true")
+	if found := s.barriers(); found != "" {
+		s.Errorf("the open menu:\n%s", found)
+	}
+	if *pictures != "" {
+		s.picture(filepath.Join(*pictures, "menu-phone.webp"))
+	}
+
+	s.click("nav a", "Groups")
+	s.find(`body:has(nav [aria-expanded="false"]) h1`, "Groups")
+	expectLinks("false")
+}
+
 func (s scene) groupReset() {
 	lag := func(want int64) {
 		s.Helper()
@@ -338,12 +396,15 @@ func (s scene) pages() {
 		{name: "overview", at: "overview", says: "billing"},
 		{name: "topics", at: "topics", says: "dashboard"},
 		{name: "topic", at: "topics/departures", says: "High watermark"},
-		{name: "table", at: "topics/flights?view=table", says: "Records behind.*kafka.topics"},
+		{name: "table-of-text", at: "topics/flights?view=table", says: "Records behind.*kafka_offset.*kafka.topics"},
+		{name: "table", at: "topics/flight-delays?view=table", says: `Not decoded\s+0\s.*miles\s+int`},
+		{name: "schema", at: "schemas/flight-delays-value", says: "Topic.*flight-delays.*miles"},
+		{name: "share-group", at: "groups/rebooking", says: `In flight\s+[1-9].*rebooker`},
 		{name: "messages", at: "messages/flights?from=2001-02-15T00:00:00Z", says: "50 messages", click: ".message:nth-of-type(3) summary", opens: ".opened"},
 		{name: "groups", at: "groups", says: "analysts"},
 		{name: "group", at: "groups/billing", says: "UTC"},
 		{name: "reset", at: "groups/analysts", says: "flights / 0", click: "button.primary", opens: "dialog table"},
-		{name: "transactions", at: "transactions", says: "nightly-import.*Ongoing.*earthquakes"},
+		{name: "transactions", at: "transactions", says: "(?=.*delay-reporter).*nightly-import.*Ongoing.*earthquakes"},
 		{name: "replay", at: "replay/flights?from=2001-02-01T00:00:00Z&to=2001-03-01T00:00:00Z", says: "2001-01-01.*Takes"},
 		{name: "brokers", at: "brokers", says: "leader"},
 		{name: "store", at: "store", says: "intact"},

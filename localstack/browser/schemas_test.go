@@ -31,7 +31,7 @@ func (s scene) schemas() {
 	s.click("a", "orders-value")
 	s.find(".schema del", `"type": "int"`)
 	s.find(".schema ins", `"name": "gift"`)
-	s.examine("schema")
+	s.examine("schema-changes")
 	s.visit("messages/orders")
 	s.click(".message summary", `\{"item":"tea","count":2\}`)
 	s.click(".opened a", "orders-value, version 1")
@@ -73,4 +73,50 @@ func (s scene) publishesBySchema() {
 		s.Errorf("expected one record without a schema, found %s", marked)
 	}
 	s.examine("no-schema")
+}
+
+// changesSchemas uses a subject and a field whose names would be markup.
+func (s scene) changesSchemas() {
+	const subject = `<img src=x> a/b`
+	withType := func(name string) string {
+		return `{"type":"object","properties":{"<img src=x>":{"type":"` + name + `"}}}`
+	}
+
+	s.visit("topics/flight-delays")
+	s.click(`[aria-label="Schemas"] a`, "flight-delays-value")
+	s.click(".figures a", "^flight-delays$")
+	s.click("button", "Add key schema")
+	s.fill("Subject", subject)
+	s.fill("Format", "JSON")
+	s.fill("Schema", withType("integer"))
+	s.confirm("is version 1 of <img")
+
+	s.click("button", "New version")
+	s.fill("Schema", withType("string"))
+	s.click("dialog button", "Check")
+	s.find("dialog .reasons", "<img")
+	s.examine("register")
+	if s.eval(`() => Boolean(document.querySelector('main img'))`) != "false" {
+		s.Error("a schema has changed the page")
+	}
+
+	s.fill("Schema", withType("number"))
+	s.find("dialog:not(:has(.reasons))", "")
+	s.click("dialog button", "Check")
+	s.find("dialog .finding.ok", "")
+	s.confirm("is version 2")
+
+	s.find("h2", "Version 2")
+	s.click("button", "Delete version")
+	s.confirm("version is deleted")
+	s.find(".badge", "Deleted")
+
+	s.click("button", "Compatibility")
+	s.fill("Level", "FULL")
+	s.confirm("level is saved")
+	s.find(".figures", "FULL")
+
+	s.click("button", "Delete subject")
+	s.confirm("subject is deleted")
+	s.find("main", `\b2 subjects`)
 }

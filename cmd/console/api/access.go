@@ -168,7 +168,7 @@ func deleteACL(c *call, a ACL) (Nothing, error) {
 	return Nothing{}, coded(r.MatchingACLs[0].ErrorCode, r.MatchingACLs[0].ErrorMessage)
 }
 
-// Kafka's names for a speed limit.
+// Kafka's names for a fetch quota.
 const (
 	limitEntity = "client-id"
 	limitQuota  = "consumer_byte_rate"

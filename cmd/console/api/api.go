@@ -49,6 +49,8 @@ var operations = []operation{
 	op("DELETE /topics/{topic}", gate.Change, query, deleteTopic, "Delete a topic"),
 	op("POST /topics/{topic}/roll", gate.Change, query, rollTopic, "Upload a topic's hot records now"),
 	op("POST /topics/{topic}/empty", gate.Change, query, emptyTopic, "Delete all records of a topic, and keep its settings"),
+	op("GET /topics/{topic}/trim", gate.Look, read, previewTrim, "What trimming a topic would delete"),
+	op("POST /topics/{topic}/trim", gate.Change, read, trimTopic, "Delete a topic's records before an offset or a time"),
 	op("GET /topics/{topic}/configs", gate.Look, query, getTopicConfigs, "A topic's settings"),
 	op("PATCH /topics/{topic}/configs", gate.Change, query, alterTopicConfigs, "Change a topic's settings"),
 	op("GET /topics/{topic}/messages", gate.Look, read, getMessages, "Read or search records, one bounded page at a time"),
@@ -59,9 +61,16 @@ var operations = []operation{
 	op("GET /topics/{topic}/export", gate.Look, download, export, "A range of time as a file"),
 	op("GET /schemas", gate.Look, query, listSubjects, "The schema registry's subjects"),
 	op("GET /schemas/{subject}", gate.Look, query, getSubject, "A subject's versions, and the text of two of them"),
+	op("DELETE /schemas/{subject}", gate.Change, query, deleteSubject, "Soft-delete all versions of a subject"),
+	op("POST /schemas/{subject}/versions", gate.Change, parse, registerSchema, "Add a schema as a subject's next version, unless the subject has it"),
+	op("DELETE /schemas/{subject}/versions/{version}", gate.Change, query, deleteSchemaVersion, "Soft-delete one version"),
+	op("POST /schemas/{subject}/check", gate.Change, parse, checkSchema, "Whether a subject's compatibility level allows a schema"),
+	op("PUT /schemas/{subject}/level", gate.Change, query, setSchemaLevel, "Set a subject's compatibility level"),
 	op("GET /groups", gate.Look, query, listGroups, "Groups with their lag"),
 	op("GET /groups/{group}", gate.Look, query, getGroup, "A group's members, offsets and last 24 hours"),
 	op("DELETE /groups/{group}", gate.Change, query, deleteGroup, "Delete a group without members"),
+	op("GET /groups/{group}/configs", gate.Look, query, getGroupConfigs, "A group's settings"),
+	op("PATCH /groups/{group}/configs", gate.Change, query, alterGroupConfigs, "Change a group's settings"),
 	op("GET /groups/{group}/reset", gate.Look, read, previewReset, "What a reset would do"),
 	op("POST /groups/{group}/reset", gate.Change, read, reset, "Reset the offsets of a group without members"),
 	op("GET /transactions", gate.Look, query, listTransactions, "Transactional ids, and their open transactions"),
@@ -71,8 +80,8 @@ var operations = []operation{
 	op("GET /acls", gate.Look, query, listACLs, "ACLs"),
 	op("POST /acls", gate.Change, query, createACL, "Add an ACL"),
 	op("POST /acls/delete", gate.Change, query, deleteACL, "Delete exactly this ACL"),
-	op("GET /limits", gate.Look, query, listLimits, "How fast client ids may read"),
-	op("POST /limits", gate.Change, query, setLimit, "Set or lift the speed limit of a client id"),
+	op("GET /limits", gate.Look, query, listLimits, "The fetch quotas of client ids"),
+	op("POST /limits", gate.Change, query, setLimit, "Set or remove the fetch quota of a client id"),
 }
 
 // anybody is the need of what is served before a login.
@@ -91,6 +100,7 @@ var (
 	entry    = weight{"logins", 32, 20 * time.Second}
 	query    = weight{"requests", 12, 20 * time.Second}
 	read     = weight{"reads", 3, 30 * time.Second}
+	parse    = weight{"schema comparisons", 1, 25 * time.Second}
 	download = weight{"exports", 2, 7 * 24 * time.Hour}
 	job      = weight{"scrubs", 1, 30 * 24 * time.Hour}
 )

@@ -45,7 +45,8 @@ func TestAPI(t *testing.T) {
 	}{
 		{"strangers", r.strangers}, {"hot and cold", r.hotAndCold}, {"topics", r.topics}, {"odd records", r.oddRecords}, {"replay", r.replay},
 		{"groups", r.groups}, {"share group", r.shareGroup}, {"Streams group", r.streamsGroup},
-		{"mistakes", r.mistakes}, {"rights", r.rights}, {"schemas", r.schemas}, {"table", r.table}, {"a broker goes", r.brokerGoes},
+		{"mistakes", r.mistakes}, {"rights", r.rights}, {"schemas", r.schemas},
+		{"changes of schemas", r.changesSchemas}, {"trim", r.trims}, {"records given up", r.givesUp}, {"table", r.table}, {"a broker goes", r.brokerGoes},
 	} {
 		if !t.Run(part.name, part.run) {
 			return
@@ -108,6 +109,16 @@ func (r *rig) readBack(t *testing.T, path string) (n int) {
 func (r *rig) table(t *testing.T) {
 	found := await(t, r, "/topics/flights/table", func(v api.Table) bool { return v.Behind != nil && *v.Behind == 0 })
 	must(t, expect(found.Mode == "text" && found.Rows == flights && found.Files > 0 && found.Location != "", "the table: %+v", found))
+
+	offset := api.Column{Name: "kafka_offset", Type: "long", Required: true}
+	headers := api.Column{Name: "kafka_headers", Type: "list<struct<key: string, value: binary, key_bytes: binary>>"}
+	must(t, expect(slices.Contains(*found.Columns, offset) && slices.Contains(*found.Columns, headers), "its columns: %+v", *found.Columns))
+
+	r.do(t, "POST /acls", `{"principal": "User:typist", "host": "*", "permission": "ALLOW", "operation": "DESCRIBE", "resource": "TOPIC", "pattern": "LITERAL", "name": "flights"}`)
+	until(t, func() error {
+		status, answer := r.call(t, "typist", "GET /topics/flights/table", "")
+		return expect(status == http.StatusOK && !bytes.Contains(answer, []byte("columns")), "without the right to read: %s", answer)
+	})
 }
 
 func (r *rig) hotAndCold(t *testing.T) {

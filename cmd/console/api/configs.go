@@ -37,6 +37,19 @@ type topicConfigChange struct {
 	configChange
 }
 
+type groupConfigChange struct {
+	ofGroup
+	configChange
+}
+
+func getGroupConfigs(c *call, in ofGroup) (Configs, error) {
+	return c.configs(kmsg.ConfigResourceTypeGroupConfig, in.Group)
+}
+
+func alterGroupConfigs(c *call, in groupConfigChange) (Nothing, error) {
+	return Nothing{}, c.alter(kmsg.ConfigResourceTypeGroupConfig, in.Group, in.Configs)
+}
+
 func getTopicConfigs(c *call, in ofTopic) (Configs, error) {
 	return c.configs(kmsg.ConfigResourceTypeTopic, in.Topic)
 }

@@ -86,6 +86,8 @@ type GroupDetail struct {
 	History survey.List[survey.List[lag.Point]] `json:"history"`
 	// Subtopologies are a Streams group's.
 	Subtopologies survey.List[Subtopology] `json:"subtopologies,omitempty"`
+	// Share is absent unless it is a share group.
+	Share *ShareRecords `json:"share,omitempty"`
 }
 
 // Subtopology is a part of a Streams application, with a task for each partition that it reads.
@@ -129,6 +131,8 @@ type Offset struct {
 	Member *Member `json:"member,omitempty"`
 	// Sharers stands for Member in a share group, and counts those that the partition is assigned to.
 	Sharers int `json:"sharers,omitempty"`
+	// Deliveries are absent unless it is a share group.
+	Deliveries *survey.Deliveries `json:"deliveries,omitempty"`
 }
 
 type ofGroup struct {
@@ -148,6 +152,9 @@ func getGroup(c *call, in groupPage) (out GroupDetail, err error) {
 	offsets, err := c.committed(out.Group)
 	if err != nil {
 		return out, err
+	}
+	if out.Type == groups.Share {
+		out.Share = c.addDeliveries(in.Group, offsets)
 	}
 	out.Members, out.TotalMembers = page(members, paging{Limit: maxPageSize}), len(members)
 	out.Offsets, out.TotalOffsets = page(offsets, in.paging), len(offsets)

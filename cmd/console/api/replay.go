@@ -34,7 +34,7 @@ type timeRange struct {
 	From string `query:"from" json:"-"`
 	// To is end (the default), or a time: each partition ends before its first record that is as new.
 	To string `query:"to" json:"-"`
-	// Rate is the speed limit in bytes a second, as stored: 10 MB unless given, 100 MB at most.
+	// Rate is the limit in bytes a second, as stored: 10 MB unless given, 100 MB at most.
 	Rate int64 `query:"rate" json:"-"`
 }
 
@@ -49,7 +49,7 @@ type Replay struct {
 	// Records counts offsets: compaction and transactions leave fewer records.
 	Records int64 `json:"records"`
 	survey.Cost
-	// Seconds is the time at the speed limit; a slow store or reader needs more.
+	// Seconds is the time at that rate; a slow store or reader needs more.
 	Seconds float64 `json:"seconds"`
 }
 

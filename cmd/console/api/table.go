@@ -3,10 +3,15 @@ package api
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"thermocline/cmd/console/survey"
+	"thermocline/ingest/acl"
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata/schema/columns"
 )
 
 // Table is a topic's Iceberg table. All but Mode is absent until its first commit.
@@ -24,6 +29,43 @@ type Table struct {
 	Updated int64 `json:"updated_ms,omitempty"`
 	// Behind counts the topic's offsets that it has not reached; absent if a partition did not respond.
 	Behind *int64 `json:"behind,omitempty"`
+	// Columns are absent unless the caller may read the topic, as in the catalog.
+	Columns *survey.List[Column] `json:"columns,omitempty"`
+}
+
+// Column is one of a table.
+type Column struct {
+	Name string `json:"name"`
+	// Type is Iceberg's, such as long or list<string>.
+	Type     string `json:"type"`
+	Required bool   `json:"required"`
+}
+
+func columnsOf(fields []columns.Field) *survey.List[Column] {
+	var list survey.List[Column]
+	for _, f := range fields {
+		list = append(list, Column{Name: f.Name, Type: typeName(f.Type), Required: f.Required})
+	}
+	return &list
+}
+
+func typeName(t columns.Type) string {
+	if t.Kind == columns.Decimal {
+		return fmt.Sprintf("decimal(%d, %d)", t.Precision, t.Scale)
+	}
+	if len(t.Fields) == 0 {
+		return string(t.Kind)
+	}
+
+	var parts []string
+	for _, f := range t.Fields {
+		part := typeName(f.Type)
+		if t.Kind == columns.Struct {
+			part = f.Name + ": " + part
+		}
+		parts = append(parts, part)
+	}
+	return fmt.Sprintf("%s<%s>", t.Kind, strings.Join(parts, ", "))
 }
 
 func getTable(c *call, in ofTopic) (out Table, _ error) {
@@ -43,6 +85,9 @@ func getTable(c *call, in ofTopic) (out Table, _ error) {
 	out.Location, out.Updated = v.Location, v.Current().AtMilli
 	out.Files, out.Rows, out.Bytes = v.Totals()
 	out.Undecoded = v.Undecoded()
+	if c.May(acl.Read, acl.Topic(topic.Name)) {
+		out.Columns = columnsOf(v.Schema().Fields)
+	}
 	if ends, err := c.admin().ListEndOffsets(c.ctx, topic.Name); err == nil && ends.Error() == nil {
 		out.Behind = new(int64)
 		ends.Each(func(end kadm.ListedOffset) { *out.Behind += max(0, end.Offset-v.NextOffset(end.Partition)) })

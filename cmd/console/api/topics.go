@@ -3,13 +3,11 @@ package api
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/acl"
@@ -242,11 +240,7 @@ func emptyTopic(c *call, in ofTopic) (Nothing, error) {
 	for _, p := range places {
 		ends.AddOffset(p.Topic, p.Partition, p.End, -1)
 	}
-	deleted, err := c.admin().DeleteRecords(c.ctx, ends)
-	if err = cmp.Or(err, deleted.Error()); errors.Is(err, kerr.PolicyViolation) {
-		err = invalid("records can be deleted only if the topic's cleanup.policy includes delete")
-	}
-	return Nothing{}, err
+	return Nothing{}, c.deleteRecords(ends)
 }
 
 func deleteTopic(c *call, in ofTopic) (Nothing, error) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"thermocline/index"
+	"thermocline/ingest/fetch"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/replica"
 	"thermocline/ingest/upkeep"
 	"thermocline/ingest/upkeep/tables"
@@ -34,6 +36,10 @@ type Options struct {
 	Upkeep   *upkeep.Upkeep
 	// Schemas is the schema registry.
 	Schemas *schemalog.Log
+	// LaxSchemas is set if the registry accepts the mistakes that Confluent's lets pass.
+	LaxSchemas bool
+	// ShareReport, if set, returns what the broker has of a share group. It is not called before Run.
+	ShareReport func(group string) map[partition.Key]fetch.ShareReport
 	// Tables is where the topics' tables are read.
 	Tables tables.Bucket
 	// Lines are how other brokers are dialled.
@@ -83,6 +89,9 @@ func New(ctx context.Context, o Options) *Station {
 
 // Schemas is the schema registry.
 func (s *Station) Schemas() *schemalog.Log { return s.o.Schemas }
+
+// LaxSchemas is that of the Options.
+func (s *Station) LaxSchemas() bool { return s.o.LaxSchemas }
 
 // Tables is where the topics' tables are.
 func (s *Station) Tables() tables.Bucket { return s.o.Tables }

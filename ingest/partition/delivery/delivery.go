@@ -123,6 +123,16 @@ func (m *Machine) Deadline() (at int64, ok bool) {
 	return at, ok
 }
 
+// InFlight counts the records that members have acquired.
+func (m *Machine) InFlight() (records int64) {
+	for _, s := range m.spans {
+		if s.member != "" {
+			records += s.last - s.first + 1
+		}
+	}
+	return records
+}
+
 // Holder returns the member that has a record's lock, or else "".
 func (m *Machine) Holder(offset int64) string { return m.at(offset).member }
 

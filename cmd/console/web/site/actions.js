@@ -64,8 +64,8 @@ export function useSubmit(work) {
   return { ...state, submit };
 }
 
-/** A form over the page. `run` makes the change, and `done` says that it is made. */
-export function Dialog({ title, verb, danger, ready = true, command, run, done, close, children }) {
+/** A form over the page. `run` makes the change, and `done` says that it is made. `beside` is a further button. */
+export function Dialog({ title, verb, danger, ready = true, command, run, done, close, beside, children }) {
   const id = useId();
   const dialog = useRef();
   const { announce } = useShared();
@@ -82,6 +82,7 @@ export function Dialog({ title, verb, danger, ready = true, command, run, done, 
     <${Problem} error=${error} />
     <div class="row end">
       <button type="button" onClick=${() => dialog.current.close()}>${busy ? 'Close' : 'Cancel'}</button>
+      ${beside}
       <button class=${danger ? 'danger' : 'primary'} disabled=${busy || !ready}>${busy ? 'Working…' : verb}</button>
     </div>
   </form></dialog>`;

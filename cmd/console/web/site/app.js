@@ -118,18 +118,21 @@ function Console({ session, dark, toggleTheme }) {
   const page = id ? pages.find((p) => p.id === id) : pages[0];
   const main = useRef();
   const [local, setLocal] = useState(isLocal);
+  const [menuOpen, setMenuOpen] = useState(false); // Only a narrow screen folds it.
   const toggleZone = () => {
     localStorage.zone = local ? '' : 'local';
     setLocal(!local);
   };
   useLayoutEffect(() => {
+    setMenuOpen(false);
     main.current.focus();
     scrollTo(0, 0);
   }, [at]);
   return html`<${Shared.Provider} value=${{ session, cluster: { data: cluster.data }, dark, announce }}><div class="frame">
-    <nav aria-label="Pages">
+    <nav aria-label="Pages" class=${menuOpen ? 'open' : null} onKeyDown=${(e) => e.key === 'Escape' && setMenuOpen(false)}>
       <${Brand} />
-      <div class="pages">${pages.map((p) => html`<a href=${link(p.id)} aria-current=${p === page ? 'page' : null}>
+      <button class="menu" aria-expanded=${menuOpen} onClick=${() => setMenuOpen(!menuOpen)}><${Icon} name="menu" />Menu</button>
+      <div class="pages" onClick=${() => setMenuOpen(false)}>${pages.map((p) => html`<a href=${link(p.id)} aria-current=${p === page ? 'page' : null}>
         <${Icon} name=${p.id} />${p.name}<kbd aria-hidden="true">g ${p.key}</kbd>
       </a>`)}</div>
       <div class="who">

@@ -19,6 +19,7 @@ const ICONS = {
   store: 'M4 6c0-4 16-4 16 0s-16 4-16 0l2 13c1 2.5 11 2.5 12 0l2-13',
   access: 'M5 11h14v9H5zM8 11V8c0-5.5 8-5.5 8 0v3M12 15v1',
   settings: 'M4 7h16M4 17h16M9 4v6M15 14v6',
+  menu: 'M4 7h16M4 12h16M4 17h16',
   theme: 'M4 12a8 8 0 1 0 16 0 8 8 0 1 0-16 0M12 4v16M12 9h7M12 15h7M12 12h8',
   ok: 'M6 12.5l4 4 8-9',
   notice: 'M12 11v7M12 6v.5',

@@ -96,15 +96,17 @@ export const useLimitCommand = ({ client_id, bytes_per_second: rate }) =>
 
 function Lift({ client, close }) {
   const body = { client_id: client, bytes_per_second: 0 };
-  return html`<${Dialog} title="Lift the limit of ${client}" verb="Lift" done="The limit is lifted." close=${close}
+  return html`<${Dialog} title="Remove the fetch quota of ${client}" verb="Remove" done="The quota is removed." close=${close}
     command=${useLimitCommand(body)} run=${() => api('POST', 'limits', { body })} />`;
 }
 
-const Limits = () => html`<${Card} title="Speed limits"><${Loaded} from=${useAPI('limits', SELDOM)}>${({ limits }) => html`
-  <${Table} label="Speed limits" rows=${limits} id=${(l) => l.client_id} empty="No client id has a limit of its own. The replay desk can set one." columns=${[
+const NO_QUOTAS = html`No client id has a fetch quota. <code>thermocline quota set</code> sets one, and so does rewinding a group under Replay.`;
+
+const Limits = () => html`<${Card} title="Fetch quotas"><${Loaded} from=${useAPI('limits', SELDOM)}>${({ limits }) => html`
+  <${Table} label="Fetch quotas" rows=${limits} id=${(l) => l.client_id} empty=${NO_QUOTAS} columns=${[
     ['Client id', (l) => html`<span class="name">${l.client_id}</span>`],
     ['Reads from each broker', (l) => speed(l.bytes_per_second)],
-    ['', (l) => html`<${Action} label="Lift" kind="quiet" dialog=${Lift} client=${l.client_id} />`, 'number'],
+    ['', (l) => html`<${Action} label="Remove" kind="quiet" dialog=${Lift} client=${l.client_id} />`, 'number'],
   ]} />`}
 <//><//>`;
 

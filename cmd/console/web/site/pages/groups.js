@@ -6,6 +6,7 @@ import {
   Badge, Bar, behind, Card, Choice, Empty, Figures, Find, Finding, groupLink, html, Loaded, NameField, Pager, PositionFields, Problem, Table, Title, topicLink, useForm,
 } from '../parts.js';
 import { api, go, link, path, setParams, useAPI, withQuery } from '../state.js';
+import { Configs } from './settings.js';
 
 const state = (g) => html`<${Badge} level=${{ Stable: 'ok', Empty: '' }[g.state] ?? 'notice'}>${g.state}<//>`;
 
@@ -61,41 +62,95 @@ const ABOUT = {
   streams: 'A Kafka Streams application. Task 0_3 is partition 3 of subtopology 0.',
 };
 
+const messagesAt = (o, offset) => link(path`messages/${o.topic}`, { partition: o.partition, from: `offset:${offset}` });
+
+function givenUp(o) {
+  const { given_up, last_given_up } = o.deliveries;
+  if (!given_up) return '0';
+  return html`${count(given_up)}<small class="about"><a href=${messagesAt(o, last_given_up)}>last: offset ${count(last_given_up)}</a></small>`;
+}
+
+function Summary({ group: g }) {
+  const oldest = g.lags.map((l) => l.seconds).sort((a, b) => b - a)[0];
+  const figures = [
+    ['State', g.state],
+    ['Type', g.type],
+    ['Members', count(g.total_members)],
+    ['Lag in records', count(g.lags.length ? g.records : null)],
+    ['Lag in time', span(oldest)],
+  ];
+  if (g.share) {
+    figures.push(['In flight', count(g.share.in_flight), 'held by members'], ['Given up', count(g.share.given_up), 'since the brokers started']);
+  }
+
+  return html`<${Card}>
+    <${Figures} of=${figures} />
+    ${g.share?.partial && html`<${Finding} of=${{ level: 'warning', what: 'A broker did not report its records in flight and given up.' }} />`}
+  <//>`;
+}
+
+function Offsets({ group: g, params }) {
+  const partition = ['Partition', (o) => html`${topicLink(o.topic)} / ${o.partition}`];
+  const position = (o) => html`<a href=${messagesAt(o, o.committed)}>${count(o.committed)}</a>`;
+  const end = ['End', (o) => count(o.bounds?.high_watermark), 'number wide'];
+  const lag = [['Lag', (o) => count(o.lag?.records), 'number'], ['In time', (o) => span(o.lag?.seconds), 'number wide']];
+
+  const ofConsumers = [partition, ['Read', progress, 'wide third'], ['Consumer', consumer, 'wide'], ['Committed', position, 'number'], end, ...lag];
+  const ofSharers = [
+    partition,
+    ['Members', (o) => count(o.sharers ?? 0), 'number wide'],
+    ['Start offset', position, 'number wide'],
+    end,
+    ['In flight', (o) => count(o.deliveries.in_flight), 'number'],
+    ['Given up', givenUp, 'number'],
+    ...lag,
+  ];
+
+  return html`<${Card} title="Offsets">
+    <${Table} label="Offsets" rows=${g.offsets} empty=${g.share ? 'It has read no partition yet.' : 'It has committed none.'} columns=${g.share ? ofSharers : ofConsumers} />
+    <${Pager} total=${g.total_offsets} params=${params} />
+  <//>`;
+}
+
+function Progress({ group: g, params }) {
+  const { minutes = '1440' } = params;
+  return html`
+    <${Card} title="Lag" aside=${html`<${Choice} label="Of the last" options=${{ 30: '30 min', 360: '6 h', 1440: '24 h' }} value=${minutes} set=${(m) => setParams({ minutes: m })} />`}>
+      <${History} group=${g} minutes=${minutes} />
+    <//>
+    <${Offsets} group=${g} params=${params} />
+    <${Card} title="Members"><${Table} label="Members" rows=${g.members} empty="No consumer is in the group now." columns=${[
+      ['Client', (m) => html`<span class="name">${m.client_id}</span>`],
+      ['Host', host],
+      ['Member', (m) => html`<code>${m.id}</code>`, 'wide'],
+      ...(g.type === 'streams' ? [['Active tasks', tasks('active')], ['Standby tasks', tasks('standby'), 'wide']] : []),
+      ['Partitions', (m) => count(m.partitions), 'number'],
+    ]} /><//>
+    ${g.subtopologies && html`<${Topology} of=${g.subtopologies} />`}`;
+}
+
+/** The names of a group's settings begin with its type. */
+function GroupSettings({ group: { name, type }, params }) {
+  const { kafka } = useCommands();
+  const command = (key, value) => kafka('group', 'config', name, value == null ? ['--reset', key] : ['--set', `${key}=${value}`]);
+  return html`<${Configs} of=${path`groups/${name}/configs`} own="GROUP_CONFIG" prefix="${type}." command=${command} params=${params} />`;
+}
+
 export function Group({ name, params }) {
   const group = useAPI(withQuery(path`groups/${name}`, { skip: params.skip }));
-  const { minutes = '1440' } = params;
-  const oldest = (g) => g.lags.map((l) => l.seconds).sort((a, b) => b - a)[0];
   const type = group.data?.type;
+  const hasSettings = type && type !== 'classic'; // The members of a classic group bring their own.
+  const view = hasSettings && params.view === 'settings' ? 'settings' : '';
+
   return html`
     <${Title} under="Groups" name=${name} about=${ABOUT[type]}>
+      ${hasSettings && html`<${Choice} label="View" options=${{ '': 'Progress', settings: 'Settings' }} value=${view} set=${(v) => setParams({ view: v })} />`}
       <${Action} label="Delete" kind="risky" dialog=${Delete} group=${name} type=${type} disabled=${!group.data} />
       <${Action} label="Reset offsets" kind="primary" dialog=${Reset} group=${name} topic=${group.data?.lags[0]?.topic} disabled=${!group.data} />
     <//>
     <${Loaded} from=${group}>${(g) => html`
-      <${Card}><${Figures} of=${[['State', g.state], ['Type', g.type], ['Members', count(g.total_members)], ['Lag in records', count(g.lags.length ? g.records : null)], ['Lag in time', span(oldest(g))]]} /><//>
-      <${Card} title="Lag" aside=${html`<${Choice} label="Of the last" options=${{ 30: '30 min', 360: '6 h', 1440: '24 h' }} value=${minutes} set=${(m) => setParams({ minutes: m })} />`}>
-        <${History} group=${g} minutes=${minutes} />
-      <//>
-      <${Card} title="Offsets">
-        <${Table} label="Offsets" rows=${g.offsets} empty=${type === 'share' ? 'It has read no partition yet.' : 'It has committed none.'} columns=${[
-          ['Partition', (o) => html`${topicLink(o.topic)} / ${o.partition}`],
-          ['Read', progress, 'wide third'],
-          type === 'share' ? ['Members', (o) => count(o.sharers ?? 0), 'number wide'] : ['Consumer', consumer, 'wide'],
-          [type === 'share' ? 'Start offset' : 'Committed', (o) => html`<a href=${link(path`messages/${o.topic}`, { partition: o.partition, from: `offset:${o.committed}` })}>${count(o.committed)}</a>`, 'number'],
-          ['End', (o) => count(o.bounds?.high_watermark), 'number wide'],
-          ['Lag', (o) => count(o.lag?.records), 'number'],
-          ['In time', (o) => span(o.lag?.seconds), 'number wide'],
-        ]} />
-        <${Pager} total=${g.total_offsets} params=${params} />
-      <//>
-      <${Card} title="Members"><${Table} label="Members" rows=${g.members} empty="No consumer is in the group now." columns=${[
-        ['Client', (m) => html`<span class="name">${m.client_id}</span>`],
-        ['Host', host],
-        ['Member', (m) => html`<code>${m.id}</code>`, 'wide'],
-        ...(type === 'streams' ? [['Active tasks', tasks('active')], ['Standby tasks', tasks('standby'), 'wide']] : []),
-        ['Partitions', (m) => count(m.partitions), 'number'],
-      ]} /><//>
-      ${g.subtopologies && html`<${Topology} of=${g.subtopologies} />`}`}
+      <${Summary} group=${g} />
+      <${view ? GroupSettings : Progress} group=${g} params=${params} />`}
     <//>`;
 }
 

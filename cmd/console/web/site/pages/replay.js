@@ -60,7 +60,7 @@ function Rewind({ topic, range, close }) {
   return html`<${Dialog} title="Rewind a group in ${topic}" verb="Rewind" done="The group is rewound: start its consumers." close=${close}
       ready=${ready} run=${rewind} command=${client ? `${limitCommand} &&\n${command}` : command}>
     <${NameField} kind="groups" label="Group" hint="An existing group, or a new name." ...${bind('group')} />
-    <${Field} label="Its consumers’ client.id" placeholder="Leave empty for no speed limit" hint="They are held to ${speed(range.rate)} until you lift that under Access." ...${bind('client')} />
+    <${Field} label="Its consumers’ client.id" placeholder="Leave empty for no quota" hint="They get a quota of ${speed(range.rate)} until you remove it under Access." ...${bind('client')} />
     ${preview}
   <//>`;
 }
@@ -78,7 +78,7 @@ export function Replay({ name, params }) {
       <div class="fields">
         <${TimeField} label="From" ...${bind('from')} />
         <${TimeField} label="Up to" ...${bind('to')} />
-        <${Field} label="Speed limit" options=${RATES} ...${bind('rate')} />
+        <${Field} label="Read rate" options=${RATES} ...${bind('rate')} />
       </div>
       <hr />
       <${Loaded} from=${cost}>${(c) => html`<${Figures} of=${[

@@ -1,11 +1,10 @@
 // The schema registry: subjects, their versions, and how two of them differ.
 import { useMemo } from 'preact/hooks';
-import { Command, Copy, useCommands } from '../actions.js';
-import { plural } from '../format.js';
+import { Action, Command, Copy, useCommands } from '../actions.js';
+import { NONE, plural } from '../format.js';
 import { Badge, Card, Field, Figures, Find, html, Loaded, Pager, Table, Title, topicLink } from '../parts.js';
 import { link, path, setParams, useAPI, withQuery } from '../state.js';
-
-const TYPES = { AVRO: 'Avro', PROTOBUF: 'Protobuf', JSON: 'JSON Schema' };
+import { DeleteSchema, Level, Register, TYPES } from './schema-changes.js';
 
 export const subjectLink = (name, version) => html`<a class="name" href=${link(path`schemas/${name}`, { version })}>${name}${version ? `, version ${version}` : ''}</a>`;
 
@@ -14,7 +13,7 @@ export function Schemas({ params }) {
   const empty = params.find ? 'No subject has that in its name.'
     : html`No schemas yet. Serializers register theirs where <code>schema.registry.listener</code> is set, and so does <code>thermocline schema register orders-value order.avsc</code>.`;
   return html`
-    <${Title} name="Schemas" />
+    <${Title} name="Schemas"><${Action} label="New schema" kind="primary" dialog=${Register} /><//>
     <${Card} aside=${html`<${Find} what="a subject" params=${params} /><small>${list.data && plural(list.data.total, 'subject')}</small>`}>
       <${Loaded} from=${list}>${({ subjects, total }) => html`
         <${Table} label="Subjects" rows=${subjects} id=${(s) => s.name} empty=${empty} columns=${[
@@ -28,6 +27,22 @@ export function Schemas({ params }) {
         <${Pager} total=${total} params=${params} />`}
       <//>
     <//>`;
+}
+
+/** The subjects of a topic's values and keys. */
+export function TopicSchemas({ topic }) {
+  const subjects = useAPI(path`topics/${topic}/schemas`, { every: 15_000 });
+  const missing = subjects.data && ['value', 'key'].find((part) => !subjects.data[part]);
+  const add = missing && html`<${Action} label="Add ${missing} schema" kind="quiet" dialog=${Register} suggested="${topic}-${missing}" />`;
+
+  return html`<${Card} title="Schemas" aside=${add}><${Loaded} from=${subjects}>${({ value, key }) => html`
+    <${Table} label="Schemas" rows=${[value, key].filter(Boolean)} empty="No subject is named after this topic." columns=${[
+      ['Subject', (s) => subjectLink(s.name)],
+      ['Format', (s) => TYPES[s.latest.type]],
+      ['Compatibility', (s) => s.level, 'wide'],
+      ['Version', (s) => s.latest.version, 'number'],
+    ]} />`}
+  <//><//>`;
 }
 
 /** Beyond so many pairs of lines, all between the common beginning and end counts as changed. */
@@ -69,12 +84,29 @@ export function Subject({ name, params }) {
   return html`
     <${Title} under="Schemas" name=${name}>
       ${subject.data?.topic && html`<a class="button" href=${link(path`messages/${subject.data.topic}`)}>Messages</a>`}
+      <${Action} label="Delete subject" kind="risky" dialog=${DeleteSchema} subject=${name} disabled=${!subject.data || subject.data.latest.deleted} />
+      <${Action} label="Compatibility" dialog=${Level} subject=${name} level=${subject.data?.level} disabled=${!subject.data} />
+      <${Action} label="New version" kind="primary" dialog=${Register} subject=${name} from=${subject.data?.shown} disabled=${!subject.data} />
     <//>
-    <${Loaded} from=${subject}>${({ versions, shown, against, level, mode }) => {
+    <${Loaded} from=${subject}>${({ versions, shown, against, level, mode, topic }) => {
       const options = Object.fromEntries(versions.map((v) => [v.version, `${v.version} (id ${v.id}${v.deleted ? ', deleted' : ''})`]));
+      const figures = [
+        ['Format', TYPES[shown.type]],
+        ['Topic', topic ? topicLink(topic) : NONE],
+        ['Versions', versions.filter((v) => !v.deleted).length],
+        ['Compatibility', level.replace('_', ' ')],
+        ['Mode', mode],
+      ];
+      const actions = html`<div class="row">
+        ${shown.deleted
+          ? html`<${Badge} level="warning">Deleted<//>`
+          : html`<${Action} label="Delete version" kind="quiet" dialog=${DeleteSchema} subject=${name} version=${shown.version} />`}
+        <${Copy} label="Copy schema" text=${shown.text} />
+      </div>`;
+
       return html`
-        <${Card}><${Figures} of=${[['Format', TYPES[shown.type]], ['Versions', versions.length], ['Compatibility', level], ['Mode', mode]]} /><//>
-        <${Card} title="Version ${shown.version}" aside=${html`${shown.deleted && html`<${Badge} level="warning">Deleted<//>`}<${Copy} label="Copy schema" text=${shown.text} />`}>
+        <${Card}><${Figures} of=${figures} /><//>
+        <${Card} title="Version ${shown.version}" aside=${actions}>
           ${versions.length > 1 && html`<div class="fields">
             <${Field} label="Version" options=${options} value=${String(shown.version)} set=${(version) => setParams({ version, against: null })} />
             <${Field} label="Changes since" options=${options} value=${String((against ?? shown).version)} set=${(v) => setParams({ against: v })} />

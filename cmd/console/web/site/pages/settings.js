@@ -6,6 +6,7 @@ import { api, useAPI } from '../state.js';
 
 const SOURCES = {
   DYNAMIC_TOPIC_CONFIG: 'this topic',
+  GROUP_CONFIG: 'this group',
   DYNAMIC_BROKER_CONFIG: 'this broker',
   DYNAMIC_DEFAULT_BROKER_CONFIG: 'all brokers',
   STATIC_BROKER_CONFIG: 'file or flag',
@@ -28,10 +29,10 @@ function Change({ config, of, command, reset, close }) {
   <//>`;
 }
 
-/** The settings at the path `of`, those that are set first. `own` is the source that a change gets. */
-export function Configs({ of, own, command, params }) {
+/** The settings at the path `of`, those that are set first. `own` is the source that a change gets; `prefix` leaves out the names without it. */
+export function Configs({ of, own, command, params, prefix = '' }) {
   const rank = (c) => (c.source === own ? 0 : SOURCES[c.source] ? 1 : 2);
-  const chosen = (all) => all.filter((c) => c.name.includes(params.find ?? '')).sort((a, b) => rank(a) - rank(b));
+  const chosen = (all) => all.filter((c) => c.name.startsWith(prefix) && c.name.includes(params.find ?? '')).sort((a, b) => rank(a) - rank(b));
   const change = (config, label, reset) => html`<${Action} kind="quiet" dialog=${Change} ...${{ label, config, of, command, reset }} />`;
   return html`<${Card} aside=${html`<${Find} what="a setting" params=${params} />`}>
     <${Loaded} from=${useAPI(of, { every: 15_000 })}>${({ configs }) => html`

@@ -1,7 +1,7 @@
 // A topic's Iceberg table: how fresh it is, and how to query it.
 import { Action, Copy, Dialog, useCommands } from '../actions.js';
-import { bytes, count, moment, zoneName } from '../format.js';
-import { Card, Empty, Field, Figures, html, Loaded, useForm } from '../parts.js';
+import { ago, bytes, count, moment, plural, zoneName } from '../format.js';
+import { Card, Empty, Field, Figures, html, Loaded, Table, useForm } from '../parts.js';
 import { api, path, useAPI, useShared } from '../state.js';
 
 const SETTING = 'thermocline.table';
@@ -24,6 +24,25 @@ function lines(name, { logged_in, principal }) {
   };
 }
 
+function behindCaption(records) {
+  if (records == null) return 'a partition did not respond';
+  return records ? 'not in the table yet' : 'the table is up to date';
+}
+
+const Columns = ({ of }) => html`<${Card} title="Columns"><${Table} label="Columns" rows=${of} columns=${[
+  ['Column', (c) => html`<span class="name">${c.name}</span>`],
+  ['Type', (c) => html`<code>${c.type}</code>`],
+  ['May be null', (c) => (c.required ? 'no' : 'yes'), 'number wide'],
+]} /><//>`;
+
+function Undecoded({ name, rows }) {
+  const query = `SELECT kafka_partition, kafka_offset, kafka_error FROM kafka.topics."${name}" WHERE kafka_error IS NOT NULL;`;
+  return html`<${Card} title="${plural(rows, 'row')} not decoded">
+    <p class="soft">Such a row keeps the record’s bytes in <code>kafka_value</code>, and the reason in <code>kafka_error</code>. In DuckDB, this lists them:</p>
+    <div class="command unprompted"><code>${query}</code><${Copy} label="Copy" text=${query} /></div>
+  <//>`;
+}
+
 export function IcebergTable({ name }) {
   const table = useAPI(path`topics/${name}/table`);
   const { session } = useShared();
@@ -34,12 +53,14 @@ export function IcebergTable({ name }) {
       ${t.location && html`<${Figures} of=${[
         ['Rows', count(t.rows)],
         ['Not decoded', count(t.undecoded_rows), 'rows with a kafka_error'],
-        ['Size', bytes(t.bytes), `in ${count(t.files)} Parquet ${t.files === 1 ? 'file' : 'files'}`],
-        ['Last commit', moment(t.updated_ms), zoneName()],
-        ['Records behind', count(t.behind), 'each arrives within a minute'],
+        ['Size', bytes(t.bytes), `in ${plural(t.files, 'Parquet file')}`],
+        ['Last commit', ago(t.updated_ms, Date.now()), `${moment(t.updated_ms)} ${zoneName()}`],
+        ['Records behind', count(t.behind), behindCaption(t.behind)],
         ['Values as', t.mode],
       ]} /><small class="name">${t.location}</small>`}
     <//>
+    ${t.undecoded_rows > 0 && html`<${Undecoded} name=${name} rows=${t.undecoded_rows} />`}
+    ${t.columns && html`<${Columns} of=${t.columns} />`}
     ${t.mode !== 'off' && Object.entries(lines(name, session)).map(([engine, text]) => html`
       <${Card} title=${engine}><div class="command unprompted"><code>${text}</code><${Copy} label="Copy" text=${text} /></div><//>`)}`}
   <//>`;

@@ -4,8 +4,10 @@ import { bytes, compact, count, NONE, pairs, plural, span } from '../format.js';
 import { Badge, behind, Card, Choice, Field, Figures, Find, groupLink, html, Layers, Loaded, Pager, Table, Title, useForm } from '../parts.js';
 import { api, go, link, path, setParams, useAPI, withQuery } from '../state.js';
 import { Waterlines } from '../waterline.js';
+import { TopicSchemas } from './schemas.js';
 import { Configs } from './settings.js';
 import { IcebergTable } from './table.js';
+import { Trim } from './trim.js';
 
 function retention(p) {
   if (!p) return NONE;
@@ -62,11 +64,13 @@ export function Topic({ name, params }) {
       ['Group', (l) => groupLink(l.group)],
       ['Lag in records', (l) => count(l.records), 'number'],
       ['Lag in time', (l) => span(l.seconds), 'number'],
-    ]} /><//>`;
+    ]} /><//>
+    <${TopicSchemas} topic=${name} />`;
   const settings = (t) => html`
     <div class="row">
       <${Action} label="Add partitions" dialog=${Grow} topic=${t} />
       <${Action} label="Upload now" dialog=${Roll} topic=${t} />
+      <${Action} label="Trim topic" kind="risky" dialog=${Trim} topic=${t} />
       <${Action} label="Empty topic" kind="risky" dialog=${EmptyTopic} topic=${t} />
       <${Action} label="Delete topic" kind="risky" dialog=${Delete} topic=${t} />
     </div>
