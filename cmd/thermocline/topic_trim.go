@@ -8,12 +8,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/times"
 )
 
 const trimHelp = `Delete a topic's oldest records, for good. --before says where each partition is
@@ -64,6 +66,12 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if before == "" {
 			return errors.New("say with --before which record is the first to keep: offset:N, or a time such as 2026-11-29 or 30d")
+		}
+
+		// A mistyped year would otherwise delete everything.
+		now := time.Now()
+		if at, err := times.Moment(before, now); err == nil && at.After(now) {
+			return fmt.Errorf("--before %s is in the future: thermocline topic empty deletes all records", before)
 		}
 		return nil
 	}

@@ -43,6 +43,7 @@ func TestTrimDeletesOnlyWhatItSays(t *testing.T) {
 	expectError(t, "topic trim seeded --before offset:2 -p 0,2", "partition 2 ends at offset 0")
 	expectError(t, "topic trim seeded --before offset:2 -p 0,7", "no partition 7")
 	expectError(t, "topic trim seeded --before 3", "offset:3")
+	expectError(t, "topic trim seeded --before 2201-01-03", "in the future")
 	expectError(t, "topic trim nosuch --before 1d", "does not exist")
 	expectLeft("0", "01234")
 

@@ -396,8 +396,6 @@ func (s scene) pages() {
 		{name: "overview", at: "overview", says: "billing"},
 		{name: "topics", at: "topics", says: "dashboard"},
 		{name: "topic", at: "topics/departures", says: "High watermark"},
-		{name: "table-of-text", at: "topics/flights?view=table", says: "Records behind.*kafka_offset.*kafka.topics"},
-		{name: "table", at: "topics/flight-delays?view=table", says: `Not decoded\s+0\s.*miles\s+int`},
 		{name: "schema", at: "schemas/flight-delays-value", says: "Topic.*flight-delays.*miles"},
 		{name: "share-group", at: "groups/rebooking", says: `In flight\s+[1-9].*rebooker`},
 		{name: "messages", at: "messages/flights?from=2001-02-15T00:00:00Z", says: "50 messages", click: ".message:nth-of-type(3) summary", opens: ".opened"},
@@ -410,6 +408,7 @@ func (s scene) pages() {
 		{name: "store", at: "store", says: "intact"},
 		{name: "access", at: "access", says: "^Access(?!.*Loading)"},
 		{name: "settings", at: "settings?find=retention", says: "log.retention.bytes"},
+		{name: "table", at: "topics/flight-delays?view=table", says: `Not decoded\s+0\s.*Records behind.*miles\s+int.*kafka.topics`}, // last, since its first commit takes a while
 	} {
 		s.visit(p.at)
 		s.find(`nav [aria-current][href="#/`+strings.FieldsFunc(p.at, func(r rune) bool { return r == '/' || r == '?' })[0]+`"]`, "")

@@ -91,7 +91,7 @@ func (r *rig) trims(t *testing.T) {
 	preview := get[api.Trim](t, r, "admin", "/topics/flights/trim?before=2001-03-01")
 	must(t, expect(preview.Kept == inMarch && preview.Deleted == flights-inMarch && len(preview.Changes) == 6, "found %+v", preview))
 
-	for _, query := range []string{"", "before=offset:5", "before=offset:5000&partition=0", "before=offset:1&partition=6", "before=500", "before=end"} {
+	for _, query := range []string{"", "before=offset:5", "before=offset:5000&partition=0", "before=offset:1&partition=6", "before=500", "before=end", "before=2201-01-01"} {
 		r.answers(t, http.StatusBadRequest, "admin", "POST /topics/flights/trim?"+query, "")
 	}
 	r.answers(t, http.StatusForbidden, "typist", "POST /topics/typed/trim?before=offset:5", "")

@@ -70,12 +70,17 @@ func previewTrim(c *call, in trimRequest) (out Trim, _ error) {
 }
 
 // checkTrimPosition refuses what would delete more than was meant: a number that may be an offset or a
-// time, one offset for several partitions, and an offset beyond the end.
+// time, a time in the future, one offset for several partitions, and an offset beyond the end.
 func checkTrimPosition(position string, places []survey.Place) error {
 	number, isOffset := strings.CutPrefix(position, "offset:")
 	if !isOffset {
-		if _, err := times.Moment(position, time.Now()); err != nil {
+		now := time.Now()
+		at, err := times.Moment(position, now)
+		if err != nil {
 			return invalid("before is offset:N or a time: %v", err)
+		}
+		if at.After(now) {
+			return invalid("that time is in the future: to delete all records, empty the topic")
 		}
 		return nil
 	}
