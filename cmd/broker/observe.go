@@ -52,7 +52,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(),
 		Files: func(ctx context.Context) []survey.File { return observe.Files(ctx, &b.observed, b.log) },
 	}
-	o.LaxSchemas = b.laxSchemas()
+	o.LaxSchemas = laxSchemas(&b.cfg)
 	o.ShareReport = func(group string) map[partition.Key]fetch.ShareReport { return b.server.ShareReport(group) }
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas

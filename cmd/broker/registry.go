@@ -61,9 +61,9 @@ func (a *Admin) registryOptions() registry.Options {
 	}
 
 	return registry.Options{
-		Lax:            b.laxSchemas(),
+		Lax:            laxSchemas(&b.cfg),
 		OldJavaClients: strings.EqualFold(b.cfg.Get("schema.registry.old.java.clients"), "true"),
 	}
 }
 
-func (b *Broker) laxSchemas() bool { return b.cfg.Get("schema.registry.validation") == "lax" }
+func laxSchemas(c *config.Config) bool { return c.Get("schema.registry.validation") == "lax" }

@@ -82,7 +82,7 @@ func (r *rig) refusesOtherOrigins(t *testing.T, request, body string) {
 
 	resp, err := http.DefaultClient.Do(req)
 	must(t, err)
-	defer resp.Body.Close()
+	must(t, resp.Body.Close())
 	must(t, expect(resp.StatusCode == http.StatusForbidden, "%s from another site: found %s", request, resp.Status))
 }
 
