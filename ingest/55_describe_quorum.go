@@ -39,10 +39,12 @@ type revised interface{ Revision() int64 }
 func (s *quorumHandler) handleDescribeQuorum(r *wire.Request, req *kmsg.DescribeQuorumRequest) {
 	resp := kmsg.NewPtrDescribeQuorumResponse()
 	if err := denied(r, acl.Describe, acl.Cluster); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = code(err), message(err)
+		resp.ErrorCode = code(err)
+		resp.ErrorMessage = message(err)
 		r.Finish(resp)
 		return
 	}
+
 	whole := len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1
 	for _, t := range req.Topics {
 		to := kmsg.DescribeQuorumResponseTopic{Topic: t.Topic}
@@ -66,13 +68,18 @@ func (s *quorumHandler) quorum(listener string) kmsg.DescribeQuorumResponseTopic
 	if c, ok := s.cluster.(revised); ok {
 		q.HighWatermark = c.Revision()
 	}
-	brokers, now := s.registered(), s.now().UnixMilli()
+
+	brokers := s.registered()
+	now := s.now().UnixMilli()
 	embedded := slices.ContainsFunc(brokers, func(b controller.BrokerReport) bool { return b.EtcdMember })
 	for _, b := range brokers {
 		one := quorumReplica{ReplicaID: int32(b.ID), LogEndOffset: -1, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
 		if b.Alive {
-			one.LogEndOffset, one.LastFetchTimestamp, one.LastCaughtUpTimestamp = q.HighWatermark, now, now
+			one.LogEndOffset = q.HighWatermark
+			one.LastFetchTimestamp = now
+			one.LastCaughtUpTimestamp = now
 		}
+
 		switch {
 		case b.EtcdMember || !embedded || one.ReplicaID == q.LeaderID: // Kafka's tool looks for the leader among the voters
 			q.CurrentVoters = append(q.CurrentVoters, one)

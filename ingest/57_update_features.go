@@ -21,9 +21,12 @@ func updateFeaturesAPI(s *quorumHandler) wire.API {
 
 func (s *quorumHandler) handleUpdateFeatures(r *wire.Request, req *kmsg.UpdateFeaturesRequest) {
 	resp := kmsg.NewPtrUpdateFeaturesResponse()
-	err, inForce := denied(r, acl.Alter, acl.Cluster), features(s.cluster)
+	err := denied(r, acl.Alter, acl.Cluster)
+	inForce := features(s.cluster)
+
 	for i := 0; i < len(req.FeatureUpdates) && err == nil; i++ {
-		u, level := &req.FeatureUpdates[i], int16(0)
+		u := &req.FeatureUpdates[i]
+		level := int16(0)
 		if at := slices.IndexFunc(inForce, func(f wire.Feature) bool { return f.Name == u.Feature }); at >= 0 {
 			level = inForce[at].Level
 		}
@@ -32,8 +35,11 @@ func (s *quorumHandler) handleUpdateFeatures(r *wire.Request, req *kmsg.UpdateFe
 		}
 		resp.Results = append(resp.Results, kmsg.UpdateFeaturesResponseResult{Feature: u.Feature})
 	}
+
 	if err != nil {
-		resp.ErrorCode, resp.ErrorMessage, resp.Results = code(err), message(err), nil
+		resp.ErrorCode = code(err)
+		resp.ErrorMessage = message(err)
+		resp.Results = nil
 	}
 	r.Finish(resp)
 }

@@ -25,6 +25,7 @@ func (s *quorumHandler) handleUnregisterBroker(r *wire.Request, req *kmsg.Unregi
 	if err == nil {
 		err = s.hasLeft(metadata.BrokerID(req.BrokerID))
 	}
+
 	resp.ErrorCode, resp.ErrorMessage = code(err), message(err)
 	r.Finish(resp)
 }

@@ -18,6 +18,7 @@ func (s *groupHandler) handleShareGroupDescribe(r *wire.Request, req *kmsg.Share
 	if !takeTurn(r) {
 		return
 	}
+
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
 	each := eachGroup[kmsg.ShareGroupDescribeResponseGroup]{
 		ask: func(one []string) kmsg.Request { return &kmsg.ShareGroupDescribeRequest{GroupIDs: one} },
@@ -39,7 +40,9 @@ func (s *groupHandler) handleShareGroupDescribe(r *wire.Request, req *kmsg.Share
 
 func refusedShareGroup(group string, k *kerr.Error) kmsg.ShareGroupDescribeResponseGroup {
 	g := kmsg.NewShareGroupDescribeResponseGroup()
-	g.GroupID, g.ErrorCode, g.ErrorMessage = group, k.Code, whyNotDescribed(k)
+	g.GroupID = group
+	g.ErrorCode = k.Code
+	g.ErrorMessage = whyNotDescribed(k)
 	return g
 }
 
@@ -67,15 +70,18 @@ func sharesHiddenTopic(r *wire.Request, g *kmsg.ShareGroupDescribeResponseGroup)
 
 // sizeOfShareGroup is about what a group takes in the response.
 func sizeOfShareGroup(g *kmsg.ShareGroupDescribeResponseGroup) int {
+	// These cover the lengths and the fields of fixed size.
+	const memberBytes, nameBytes, topicBytes, partitionBytes = 128, 4, 32, 4
+
 	n := 0
 	for i := range g.Members {
 		m := &g.Members[i]
-		n += 128 + len(m.MemberID) + len(m.ClientID)
+		n += memberBytes + len(m.MemberID) + len(m.ClientID)
 		for _, t := range m.SubscribedTopicNames {
-			n += 4 + len(t)
+			n += nameBytes + len(t)
 		}
 		for _, t := range m.Assignment.TopicPartitions {
-			n += 32 + len(t.Topic) + 4*len(t.Partitions)
+			n += topicBytes + len(t.Topic) + partitionBytes*len(t.Partitions)
 		}
 	}
 	return n

@@ -36,6 +36,7 @@ func (s streamsHandler) handleHeartbeat(r *wire.Request, req *kmsg.StreamsGroupH
 		r.Finish(&kmsg.StreamsGroupHeartbeatResponse{ErrorCode: code(err), ErrorMessage: message(err)})
 		return
 	}
+
 	answered := make(chan kmsg.Response, 1)
 	s.groups.callGroup(r, req.Group, req, func(resp kmsg.Response, k *kerr.Error) {
 		if k != nil {
@@ -43,6 +44,7 @@ func (s streamsHandler) handleHeartbeat(r *wire.Request, req *kmsg.StreamsGroupH
 		}
 		answered <- resp
 	})
+
 	r.Go(func() { // a coordinator's goroutine must not wait for topics
 		select {
 		case <-r.Context().Done():
@@ -64,6 +66,7 @@ func (s streamsHandler) admit(r *wire.Request, req *kmsg.StreamsGroupHeartbeatRe
 	if req.Topology == nil || !r.Could(acl.Read, acl.Group(req.Group)) { // the group is refused first
 		return nil
 	}
+
 	names := topology.Topics(req.Topology.Subtopologies)
 	for _, name := range names {
 		if err := metadata.CheckTopicName(name); err != nil {
@@ -81,16 +84,21 @@ func (s streamsHandler) admit(r *wire.Request, req *kmsg.StreamsGroupHeartbeatRe
 func (s streamsHandler) createInternal(r *wire.Request, missing *group.MissingTopics) kmsg.Response {
 	ctx, cancel := context.WithTimeout(r.Context(), autoCreateWait)
 	defer cancel()
+
 	var writes bulk
-	failures, started := make([]error, len(missing.Topics)), 0
+	failures := make([]error, len(missing.Topics))
+	started := 0
 	for i, t := range missing.Topics {
 		if _, exists := s.topics.cluster.TopicByName(t.Topic); exists || started == maxAutoCreate {
 			continue
 		}
+
 		nt, err := s.admitInternal(r, t)
-		if failures[i] = err; err != nil {
+		failures[i] = err
+		if err != nil {
 			continue
 		}
+
 		started++
 		writes.do(func() {
 			if _, err := s.topics.changes.CreateTopic(ctx, nt); err == nil {
@@ -102,6 +110,7 @@ func (s streamsHandler) createInternal(r *wire.Request, missing *group.MissingTo
 		})
 	}
 	writes.wait()
+
 	resp := missing.StreamsGroupHeartbeatResponse
 	if i := slices.IndexFunc(failures, func(err error) bool { return err != nil }); i >= 0 {
 		resp.Status[len(resp.Status)-1].StatusDetail += fmt.Sprintf("; %s cannot be created: %v", missing.Topics[i].Topic, failures[i])
@@ -114,6 +123,7 @@ func (s streamsHandler) admitInternal(r *wire.Request, t kmsg.TopicInfo) (NewTop
 	if !mayOnTopic(r, acl.Create, t.Topic) {
 		return NewTopic{}, kerr.TopicAuthorizationFailed
 	}
+
 	asked := kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: t.NumPartitions, ReplicationFactor: t.ReplicationFactor}
 	if asked.ReplicationFactor == 0 {
 		asked.ReplicationFactor = -1
@@ -121,6 +131,7 @@ func (s streamsHandler) admitInternal(r *wire.Request, t kmsg.TopicInfo) (NewTop
 	for _, c := range t.Configs {
 		asked.Configs = append(asked.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: c.Key, Value: &c.Value})
 	}
+
 	nt, err := s.topics.newTopic(r, &asked)
 	if err == nil {
 		err = r.Mutate(nt.Partitions, true)

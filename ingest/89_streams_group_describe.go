@@ -21,6 +21,7 @@ func (s *groupHandler) handleStreamsGroupDescribe(r *wire.Request, req *kmsg.Str
 	if !takeTurn(r) {
 		return
 	}
+
 	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
 	each := eachGroup[kmsg.StreamsGroupDescribeResponseGroup]{
 		ask: func(one []string) kmsg.Request { return &kmsg.StreamsGroupDescribeRequest{Groups: one} },

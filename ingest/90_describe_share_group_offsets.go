@@ -29,21 +29,32 @@ func (s *shareHandler) handleDescribeOffsets(r *wire.Request, req *kmsg.Describe
 	if !takeTurn(r) {
 		return
 	}
+
 	r.GoFor(shareOffsetsWait, func(ctx context.Context) {
-		resp, size := kmsg.NewPtrDescribeShareGroupOffsetsResponse(), answerSize{to: r}
+		resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+		size := answerSize{to: r}
 		entries := 0
+
 		for _, g := range req.Groups {
 			for _, t := range g.Topics {
 				entries += 1 + len(t.Partitions)
 			}
+
 			topics, err := s.describeOffsets(ctx, r, &g, entries)
 			for i := 0; i < len(topics) && err == nil; i++ {
 				if !size.add(len(topics[i].Topic) + 64*len(topics[i].Partitions)) {
-					topics, err = nil, kafkaerr.New(kerr.InvalidRequest, "the response would be too large: ask for fewer groups at a time")
+					topics = nil
+					err = kafkaerr.New(kerr.InvalidRequest, "the response would be too large: ask for fewer groups at a time")
 				}
 			}
+
 			r.Failed = r.Failed || err != nil
-			resp.Groups = append(resp.Groups, kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID, Topics: topics, ErrorCode: code(err), ErrorMessage: kafkaerr.Message(err)})
+			resp.Groups = append(resp.Groups, kmsg.DescribeShareGroupOffsetsResponseGroup{
+				GroupID:      g.GroupID,
+				Topics:       topics,
+				ErrorCode:    code(err),
+				ErrorMessage: kafkaerr.Message(err),
+			})
 		}
 		r.Finish(resp)
 	})
@@ -56,33 +67,44 @@ func (s *shareHandler) describeOffsets(ctx context.Context, r *wire.Request, g *
 	if ctx.Err() != nil { // The request's earlier groups have used up its time.
 		return nil, kerr.CoordinatorNotAvailable
 	}
+
 	found, err := s.askLeaders(ctx, describeShares, g.GroupID, func() map[metadata.ShardID][]shareOffset {
 		return inShards(s.topicsAskedFor(g), nil)
 	})
 	if err != nil {
 		return nil, err
 	}
-	offsets, read := map[partition.Key]shareOffset{}, map[metadata.TopicID]bool{}
+
+	offsets := map[partition.Key]shareOffset{}
+	read := map[metadata.TopicID]bool{}
 	for _, o := range found {
-		offsets[o.key()], read[o.Topic] = o, true
+		offsets[o.key()] = o
+		read[o.Topic] = true
 	}
 	asked := g.Topics
 	if asked == nil {
 		asked = s.wholeTopics(r, read)
 	}
+
 	for _, t := range asked {
 		to := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Topic}
 		no := denied(r, acl.Describe, acl.Topic(t.Topic))
 		if row, ok := s.cluster.TopicByName(t.Topic); ok && no == nil {
 			to.TopicID = row.ID
 		}
+
 		for _, p := range t.Partitions {
 			o, ok := offsets[partition.Key{Topic: to.TopicID, Partition: p}]
 			if !ok {
 				o = shareOffset{Start: -1, Lag: -1}
 			}
 			to.Partitions = append(to.Partitions, kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{
-				Partition: p, StartOffset: o.Start, LeaderEpoch: o.LeaderEpoch, Lag: o.Lag, ErrorCode: code(no), ErrorMessage: kafkaerr.Message(no),
+				Partition:    p,
+				StartOffset:  o.Start,
+				LeaderEpoch:  o.LeaderEpoch,
+				Lag:          o.Lag,
+				ErrorCode:    code(no),
+				ErrorMessage: kafkaerr.Message(no),
 			})
 		}
 		out = append(out, to)
@@ -94,10 +116,12 @@ func (s *shareHandler) topicsAskedFor(g *kmsg.DescribeShareGroupOffsetsRequestGr
 	if g.Topics == nil {
 		return s.cluster.Topics()
 	}
+
 	seen := map[string]bool{}
 	for _, t := range g.Topics {
 		if row, ok := s.cluster.TopicByName(t.Topic); ok && !seen[t.Topic] {
-			rows, seen[t.Topic] = append(rows, row), true
+			rows = append(rows, row)
+			seen[t.Topic] = true
 		}
 	}
 	return rows
@@ -114,6 +138,7 @@ func (s *shareHandler) wholeTopics(r *wire.Request, ids map[metadata.TopicID]boo
 			topics = append(topics, t)
 		}
 	}
+
 	slices.SortFunc(topics, func(a, b kmsg.DescribeShareGroupOffsetsRequestGroupTopic) int {
 		return strings.Compare(a.Topic, b.Topic)
 	})

@@ -43,6 +43,7 @@ func keepState(now, next map[string]string, ops []alterOp) error {
 		if !s.State {
 			continue
 		}
+
 		old, had := now[s.Name]
 		value, has := next[s.Name]
 		deleted := slices.ContainsFunc(ops, func(op alterOp) bool { return op.Name == s.Name && op.Op == kmsg.IncrementalAlterConfigOpDelete })

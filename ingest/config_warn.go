@@ -23,6 +23,7 @@ func (w *warned) first(name string) bool {
 	if w.names[name] || len(w.names) >= maxWarned {
 		return false
 	}
+
 	if w.names == nil {
 		w.names = map[string]bool{}
 	}
@@ -33,7 +34,10 @@ func (w *warned) first(name string) bool {
 // kafkasOf returns those settings of a broker's file that Kafka has too.
 func kafkasOf(file map[string]string) map[string]string {
 	file = maps.Clone(file)
-	maps.DeleteFunc(file, func(name, _ string) bool { _, kafkas := settings.OfBrokers.Lookup(name); return !kafkas })
+	maps.DeleteFunc(file, func(name, _ string) bool {
+		_, kafkas := settings.OfBrokers.Lookup(name)
+		return !kafkas
+	})
 	return file
 }
 

@@ -82,11 +82,16 @@ func decodeShareOffsets(b []byte) ([]shareOffset, error) {
 }
 
 func (q *shareLeaderRequest) encode() []byte {
-	b := binary.AppendUvarint([]byte{transport.KindShare, byte(q.op)}, uint64(q.shard))
-	b = append(binary.AppendUvarint(b, uint64(len(q.group))), q.group...)
-	b = appendShareOffsets(binary.AppendUvarint(b, uint64(len(q.offsets)*shareOffsetBytes)), q.offsets)
+	appendText := func(b []byte, s string) []byte { return append(binary.AppendUvarint(b, uint64(len(s))), s...) }
+
+	b := []byte{transport.KindShare, byte(q.op)}
+	b = binary.AppendUvarint(b, uint64(q.shard))
+	b = appendText(b, q.group)
+	b = binary.AppendUvarint(b, uint64(len(q.offsets)*shareOffsetBytes))
+	b = appendShareOffsets(b, q.offsets)
+
 	if q.op == claimLastAttempt {
-		b = append(binary.AppendUvarint(b, uint64(len(q.member))), q.member...)
+		b = appendText(b, q.member)
 		b = binary.AppendUvarint(b, uint64(q.lockMillis))
 	}
 	return b
@@ -95,7 +100,11 @@ func (q *shareLeaderRequest) encode() []byte {
 // decodeShareLeaderRequest returns nil for a request that is malformed.
 func decodeShareLeaderRequest(request []byte) *shareLeaderRequest {
 	d := varint.Decode(request[1:])
-	q := &shareLeaderRequest{op: shareOp(d.Byte()), shard: metadata.ShardID(d.Number(partition.MaxShard)), group: d.Text()}
+	q := &shareLeaderRequest{
+		op:    shareOp(d.Byte()),
+		shard: metadata.ShardID(d.Number(partition.MaxShard)),
+		group: d.Text(),
+	}
 	offsets, err := decodeShareOffsets(d.Take(d.Count(1)))
 	q.offsets = offsets
 	if q.op == claimLastAttempt {
@@ -118,6 +127,7 @@ func ShareOffsetsRoute(ctx context.Context, replicas Replicas, coordinators Coor
 		if q == nil {
 			return false
 		}
+
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, shareLeaderWait)
 			defer cancel()
@@ -140,8 +150,10 @@ func (q *shareLeaderRequest) serve(ctx context.Context, replicas backend.Replica
 	} else if replica, ok := replicas.Replica(q.shard); ok {
 		offsets, err = q.carryOut(ctx, replica)
 	}
+
 	if errors.Is(err, partition.ErrSharesFull) || 2+len(offsets)*shareOffsetBytes > transport.MaxTalk {
-		offsets, err = nil, errSharesFull
+		offsets = nil
+		err = errSharesFull
 	}
 	return appendShareOffsets(binary.BigEndian.AppendUint16(nil, uint16(code(err))), offsets)
 }
@@ -170,6 +182,7 @@ func (q *shareLeaderRequest) carryOut(ctx context.Context, replica backend.Repli
 	if q.op == resetShares {
 		return nil, q.write(ctx, replica, q.offsets)
 	}
+
 	if err := backend.ConfirmLeader(ctx, replica); err != nil {
 		return nil, err
 	}
@@ -177,24 +190,29 @@ func (q *shareLeaderRequest) carryOut(ctx context.Context, replica backend.Repli
 	if err != nil {
 		return nil, err
 	}
+
 	only := map[metadata.TopicID]bool{}
 	for _, o := range q.offsets {
 		only[o.Topic] = true
 	}
+
 	var found []shareOffset
 	for _, key := range keys {
 		v, ok := replica.State().View(key)
 		if !ok {
 			return nil, partition.ErrMoving
 		}
-		o, share := shareOffset{key.Topic, key.Partition, v.Epoch, -1, -1}, v.Share(q.group)
+		o := shareOffset{Topic: key.Topic, Partition: key.Partition, LeaderEpoch: v.Epoch, Start: -1, Lag: -1}
+		share := v.Share(q.group)
 		if share != nil && q.op == describeShares {
-			o.Start, o.Lag = max(share.Start, v.LogStart), share.Lag(v.LogStart, v.HW)
+			o.Start = max(share.Start, v.LogStart)
+			o.Lag = share.Lag(v.LogStart, v.HW)
 		}
 		if len(only) == 0 || only[key.Topic] {
 			found = append(found, o)
 		}
 	}
+
 	if q.op == deleteShares {
 		err = q.write(ctx, replica, found)
 	}
@@ -203,15 +221,19 @@ func (q *shareLeaderRequest) carryOut(ctx context.Context, replica backend.Repli
 
 // write resets shares to their start offsets, and deletes those whose offset is -1.
 func (q *shareLeaderRequest) write(ctx context.Context, replica backend.Replica, offsets []shareOffset) error {
-	for some := range slices.Chunk(offsets, 256) {
+	const writesPerProposal = 256
+
+	for some := range slices.Chunk(offsets, writesPerProposal) {
 		p := &shard.Proposal{Bytes: len(some) * (backend.CommandBytes + len(q.group)), Acks: shard.AcksAll, Class: shard.ClassControl}
 		for _, o := range some {
 			w := &partition.ShareWrite{Key: o.key(), Op: partition.ResetShare, Share: partition.Share{Group: q.group, Start: o.Start}}
 			if o.Start < 0 {
-				w.Op, w.Start = partition.DeleteShare, 0
+				w.Op = partition.DeleteShare
+				w.Start = 0
 			}
 			p.Commands = append(p.Commands, w)
 		}
+
 		outcomes, err := shard.Do(ctx, replica, p)
 		for _, o := range outcomes {
 			err = errors.Join(err, o.Err)

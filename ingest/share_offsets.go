@@ -42,9 +42,11 @@ type shareHandler struct {
 // askCoordinator hands a request to a group's coordinator, and waits for the response.
 func askCoordinator(ctx context.Context, coordinators Coordinators, id string, req kmsg.Request) (kmsg.Response, error) {
 	done := make(chan kmsg.Response, 1)
-	if k := coordinators.Submit(id, group.Call{Request: req, Done: ctx.Done(), Reply: func(resp kmsg.Response) { done <- resp }}); k != nil {
+	call := group.Call{Request: req, Done: ctx.Done(), Reply: func(resp kmsg.Response) { done <- resp }}
+	if k := coordinators.Submit(id, call); k != nil {
 		return nil, k
 	}
+
 	select {
 	case resp := <-done:
 		return resp, nil
@@ -99,6 +101,7 @@ func (s *shareHandler) askLeaders(ctx context.Context, op shareOp, id string, ro
 		var found []shareOffset
 		var all errgroup.Group
 		all.SetLimit(shareLeadersAtOnce)
+
 		shards := route()
 		for _, shard := range slices.Sorted(maps.Keys(shards)) {
 			all.Go(func() error {
@@ -109,13 +112,16 @@ func (s *shareHandler) askLeaders(ctx context.Context, op shareOp, id string, ro
 				return err
 			})
 		}
+
 		err := all.Wait()
-		if found = append(found, changed...); op == deleteShares {
+		found = append(found, changed...)
+		if op == deleteShares {
 			changed = found // The next attempt will not find them.
 		}
 		if err == nil || errors.Is(err, errSharesFull) {
 			return found, err
 		}
+
 		if !sleep.For(ctx, sleep.Backoff{Min: 20 * time.Millisecond, Max: time.Second}.Pause(attempt)) {
 			return nil, kafkaerr.New(kerr.CoordinatorNotAvailable, "the offsets of a share group lie with its partitions: "+err.Error())
 		}
@@ -127,15 +133,18 @@ var errSharesFull = kafkaerr.New(kerr.PolicyViolation, "a partition or its shard
 func (s *shareHandler) askLeader(ctx context.Context, req *shareLeaderRequest) (offsets []shareOffset, err error) {
 	ctx, cancel := context.WithTimeout(ctx, shareLeaderWait)
 	defer cancel()
+
 	var response []byte
 	leader, _, known := s.cluster.Leader(req.shard)
-	if b, alive := backend.FindBroker(s.cluster.Brokers(), leader); known && leader == s.cluster.Self() {
+	b, alive := backend.FindBroker(s.cluster.Brokers(), leader)
+	if known && leader == s.cluster.Self() {
 		response = req.serve(ctx, s.Replicas, s.coordinators)
 	} else if !known || !alive || s.ask == nil {
 		return nil, fmt.Errorf("shard %d has no leader", req.shard)
 	} else if response, err = s.ask(ctx, b.Replica, req.encode()); err != nil {
 		return nil, fmt.Errorf("the leader of shard %d does not respond: %w", req.shard, err)
 	}
+
 	if len(response) < 2 {
 		return nil, fmt.Errorf("the leader of shard %d does not know share groups", req.shard)
 	}
@@ -157,6 +166,7 @@ func (s *shareHandler) deleteOffsets(ctx context.Context, id string, topics []me
 	for _, topic := range topics {
 		only = append(only, shareOffset{Topic: topic})
 	}
+
 	for range 2 {
 		found, err := s.askLeaders(ctx, deleteShares, id, func() map[metadata.ShardID][]shareOffset { return inShards(s.cluster.Topics(), only) })
 		if err != nil {

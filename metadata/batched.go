@@ -30,6 +30,7 @@ type queuedTxn struct {
 
 func (b *batched) Commit(ctx context.Context, t Txn) (int64, error) {
 	q := &queuedTxn{Txn: t, ctx: ctx, done: make(chan struct{})}
+
 	b.mu.Lock()
 	b.queue = append(b.queue, q)
 	if !b.writing {
@@ -37,6 +38,7 @@ func (b *batched) Commit(ctx context.Context, t Txn) (int64, error) {
 		go b.drain()
 	}
 	b.mu.Unlock()
+
 	select {
 	case <-q.done:
 		return q.revision, q.err
@@ -51,6 +53,7 @@ func (b *batched) drain() {
 		if len(parts) == 0 {
 			return
 		}
+
 		if len(parts) > 1 {
 			// No caller's end may fail the others. The store's own timeout bounds the call.
 			revision, err := b.Store.Commit(context.WithoutCancel(parts[0].ctx), joined)
@@ -61,6 +64,7 @@ func (b *batched) drain() {
 				continue
 			}
 		}
+
 		var alone sync.WaitGroup
 		for _, q := range parts {
 			alone.Go(func() { q.finish(b.Store.Commit(q.ctx, q.Txn)) })
@@ -75,7 +79,8 @@ func refusedWhole(err error) bool {
 }
 
 func (q *queuedTxn) finish(revision int64, err error) {
-	q.revision, q.err = revision, err
+	q.revision = revision
+	q.err = err
 	close(q.done)
 }
 
@@ -83,30 +88,40 @@ func (q *queuedTxn) finish(revision int64, err error) {
 func (b *batched) take() (parts []*queuedTxn, joined Txn) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	taken, bytes := map[string]bool{}, 0
+
+	taken := map[string]bool{}
+	bytes := 0
 	for ; len(b.queue) > 0; b.queue = b.queue[1:] {
 		q := b.queue[0]
 		if q.ctx.Err() != nil {
 			continue
 		}
-		keys, shared := q.keys(), false
+
+		keys := q.keys()
+		shared := false
 		for _, key := range keys {
 			shared = shared || taken[key]
 		}
 		for _, w := range q.Writes {
 			bytes += len(w.Value)
 		}
+
 		full := max(len(joined.Guards)+len(q.Guards), len(joined.Writes)+len(q.Writes)) > TxnOpsMax || bytes > TxnBytesMax
 		if len(parts) > 0 && (shared || full) {
 			break
 		}
+
 		for _, key := range keys {
 			taken[key] = true
 		}
-		parts, joined = append(parts, q), Txn{append(joined.Guards, q.Guards...), append(joined.Writes, q.Writes...)}
+		parts = append(parts, q)
+		joined.Guards = append(joined.Guards, q.Guards...)
+		joined.Writes = append(joined.Writes, q.Writes...)
 	}
+
 	if len(parts) == 0 {
-		b.queue, b.writing = nil, false
+		b.queue = nil
+		b.writing = false
 	}
 	return parts, joined
 }

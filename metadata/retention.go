@@ -30,6 +30,7 @@ func MarkRetention(ctx context.Context, s Store, c *Cluster) (done bool, err err
 	if !c.Info.unmarked() && c.Info.RetentionFrom != retentionUndecided {
 		return true, nil
 	}
+
 	for range updateAttempts {
 		if done, err = markRetention(ctx, s, c.FeatureLevel() >= retentionLevel); !errors.Is(err, ErrFenced) {
 			break
@@ -46,6 +47,7 @@ func markRetention(ctx context.Context, s Store, upgraded bool) (done bool, _ er
 	if err != nil {
 		return false, err
 	}
+
 	info, err := decodeCluster(row)
 	undecided := info.RetentionFrom == retentionUndecided
 	switch {
@@ -65,8 +67,12 @@ func markRetention(ctx context.Context, s Store, upgraded bool) (done bool, _ er
 			info.RetentionFrom, err = createdBy(ctx, s, secret.Modified)
 		}
 	}
+
 	if err == nil {
-		_, err = s.Commit(ctx, Txn{Guards: []Guard{{Key: keyCluster, Revision: row.Modified}}, Writes: []Write{{Key: keyCluster, Value: encodeCluster(info)}}})
+		_, err = s.Commit(ctx, Txn{
+			Guards: []Guard{{Key: keyCluster, Revision: row.Modified}},
+			Writes: []Write{{Key: keyCluster, Value: encodeCluster(info)}},
+		})
 	}
 	return upgraded, err
 }
@@ -78,6 +84,7 @@ func createdBy(ctx context.Context, s Store, revision int64) (unixMilli int64, _
 	if err != nil {
 		return 0, err
 	}
+
 	for _, r := range topics.Rows {
 		t, err := decodeTopic(r)
 		if err != nil {

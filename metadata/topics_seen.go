@@ -16,9 +16,14 @@ func ConfirmSeen(ctx context.Context, s Store, t *Topic) error {
 
 // ConfigureSeen is UpdateTopic for a change of the config.
 func ConfigureSeen(ctx context.Context, s Store, seen *Topic, config map[string]string) (_ *Topic, err error) {
-	t, key := seen.Stored().Clone(), topicKey(seen.Name)
+	t := seen.Stored().Clone()
+	key := topicKey(seen.Name)
 	t.Config = config
-	t.Revision, err = s.Commit(ctx, Txn{Guards: []Guard{{Key: key, Revision: t.Revision}}, Writes: []Write{{Key: key, Value: encodeTopic(t)}}})
+
+	t.Revision, err = s.Commit(ctx, Txn{
+		Guards: []Guard{{Key: key, Revision: t.Revision}},
+		Writes: []Write{{Key: key, Value: encodeTopic(t)}},
+	})
 	return t, err
 }
 
@@ -33,11 +38,14 @@ func DeleteSeen(ctx context.Context, s Store, seen *Topic) (revision int64, _ er
 
 // ReleaseSeen is ReleaseDeleted for a row of View.Deleted.
 func ReleaseSeen(ctx context.Context, s Store, seen *Topic, shard ShardID) error {
-	t, key := seen.Clone(), deletedKey(seen.ID)
+	t := seen.Clone()
+	key := deletedKey(seen.ID)
 	w := Write{Key: key, Delete: true}
-	if t.Shards = slices.DeleteFunc(t.Shards, func(id ShardID) bool { return id == shard }); len(t.Shards) > 0 {
+	t.Shards = slices.DeleteFunc(t.Shards, func(id ShardID) bool { return id == shard })
+	if len(t.Shards) > 0 {
 		w = Write{Key: key, Value: encodeTopic(t)}
 	}
+
 	_, err := s.Commit(ctx, Txn{Guards: []Guard{{Key: key, Revision: seen.Revision}}, Writes: []Write{w}})
 	return err
 }

@@ -52,6 +52,7 @@ func (f *DeadFinder) Find(ctx context.Context, state ScrubState) ([]StoredSegmen
 	if err != nil {
 		return nil, err
 	}
+
 	var mu sync.Mutex
 	found := make(map[format.Name]verdict, len(sizes))
 	g, ctx := errgroup.WithContext(ctx)
@@ -64,6 +65,7 @@ func (f *DeadFinder) Find(ctx context.Context, state ScrubState) ([]StoredSegmen
 					return unlessLost(err)
 				}
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			found[name] = v
@@ -72,6 +74,7 @@ func (f *DeadFinder) Find(ctx context.Context, state ScrubState) ([]StoredSegmen
 	}
 	err = g.Wait()
 	f.known = found
+
 	var list []StoredSegment
 	for v := range maps.Values(found) {
 		list = append(list, v.StoredSegment)
@@ -83,11 +86,17 @@ func (f *DeadFinder) Find(ctx context.Context, state ScrubState) ([]StoredSegmen
 // present returns the sizes of the state's segments that the store has.
 func (f *DeadFinder) present(ctx context.Context, state *ScrubState) (map[format.Name]int64, error) {
 	own := map[format.Name]bool{}
-	if _, err := eachReference(ctx, f.Store, f.Cluster, state.Manifest, func(r reference) error { own[r.name] = true; return nil }); err != nil {
+	_, err := eachReference(ctx, f.Store, f.Cluster, state.Manifest, func(r reference) error {
+		own[r.name] = true
+		return nil
+	})
+	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range state.Garbage {
-		if own[name] = true; name.Kind != format.KindList {
+		own[name] = true
+		if name.Kind != format.KindList {
 			continue
 		}
 		listed, err := readList(ctx, f.Store, f.Cluster, name)
@@ -98,6 +107,7 @@ func (f *DeadFinder) present(ctx context.Context, state *ScrubState) (map[format
 			own[n] = true
 		}
 	}
+
 	sizes := map[format.Name]int64{}
 	prefix := fmt.Sprintf("%s%d/", format.Prefix(f.Cluster, format.KindSegment), state.Manifest.Shard)
 	return sizes, f.Store.List(ctx, prefix, "", func(i object.Info) bool {
@@ -120,30 +130,39 @@ func (f *DeadFinder) judge(ctx context.Context, name format.Name, size int64) (v
 	if err != nil {
 		return verdict{}, err
 	}
+
 	v := verdict{StoredSegment: StoredSegment{Name: name, Size: size, Merged: seg.Info.Merged}}
 	var doubtful []format.PartitionRef // the directory does not tell where their last extents end
 	for _, ref := range seg.Refs() {
 		if lo, hi := seg.Directory.Of(ref); lo < hi && f.needed(ref, seg.Directory.Extents[hi-1].FirstOffset) {
-			v.ref, v.offset = ref, seg.Directory.Extents[hi-1].FirstOffset
+			v.ref = ref
+			v.offset = seg.Directory.Extents[hi-1].FirstOffset
 			return v, nil
 		}
 		if f.Bounds(ref).Exists {
 			doubtful = append(doubtful, ref)
 		}
 	}
+
 	if len(doubtful) == 0 {
 		v.Dead = true
 		return v, nil
 	}
-	from, to := size, int64(0)
+
+	// The indexes of those partitions are read with one request.
+	from := size
+	to := int64(0)
 	for _, ref := range doubtful {
 		at, n, _ := seg.Index(ref)
-		from, to = min(from, at), max(to, at+int64(n))
+		from = min(from, at)
+		to = max(to, at+int64(n))
 	}
+
 	indexes := make([]byte, to-from)
 	if err := readFull(ctx, f.Store, key, from, indexes); err != nil {
 		return v, err
 	}
+
 	for _, ref := range doubtful {
 		at, n, _ := seg.Index(ref)
 		x, err := format.ParsePartitionIndex(indexes[at-from:][:n])
@@ -151,10 +170,12 @@ func (f *DeadFinder) judge(ctx context.Context, name format.Name, size int64) (v
 			return v, err
 		}
 		if f.needed(ref, x.LastOffset) {
-			v.ref, v.offset = ref, x.LastOffset
+			v.ref = ref
+			v.offset = x.LastOffset
 			return v, nil
 		}
 	}
+
 	v.Dead = true
 	return v, nil
 }
@@ -164,10 +185,12 @@ func (f *DeadFinder) open(ctx context.Context, key string, size int64) (*format.
 	if err := readFull(ctx, f.Store, key, size-int64(len(tail)), tail); err != nil {
 		return nil, err
 	}
+
 	n, err := format.FooterLen(tail)
 	if err != nil || int64(n) > size {
 		return nil, errors.Join(err, format.ErrCorrupt)
 	}
+
 	tail = make([]byte, n)
 	if err := readFull(ctx, f.Store, key, size-int64(n), tail); err != nil {
 		return nil, err
@@ -179,7 +202,9 @@ func (f *DeadFinder) open(ctx context.Context, key string, size int64) (*format.
 // its partition's next one begins, and the last one at the tiered end at the latest.
 func neededSegments(ctx context.Context, store object.Store, cluster string, run *format.RunRow, bounds func(format.PartitionRef) Bounds) (map[format.SegmentID]bool, error) {
 	needed := map[format.SegmentID]bool{}
+
 	var last *format.Extent
+
 	end := func(next *format.Extent) {
 		b := bounds(last.Partition)
 		if next != nil && next.Partition == last.Partition {
@@ -187,6 +212,7 @@ func neededSegments(ctx context.Context, store object.Store, cluster string, run
 		}
 		needed[last.Segment] = needed[last.Segment] || last.Partition == format.LostSegments || b.Exists && b.TieredEnd > b.From
 	}
+
 	p := make([]byte, format.PageLen)
 	for n := range run.Pages {
 		if err := readFull(ctx, store, format.ObjectKey(cluster, run.Key), int64(n)*format.PageLen, p); err != nil {
@@ -203,6 +229,7 @@ func neededSegments(ctx context.Context, store object.Store, cluster string, run
 			last = &e
 		}
 	}
+
 	if last != nil {
 		end(nil)
 	}

@@ -30,6 +30,7 @@ func (s *Sealer) Purge(ctx context.Context, after format.SegmentID) (last format
 			return after, false, err
 		}
 	}
+
 	next := make(chan format.SegmentID, 1) // the work may outlast this call
 	err = s.do(ctx, func(ctx context.Context) error {
 		last, err := s.gather.purge(ctx, after)
@@ -50,10 +51,12 @@ func (g *gatherer) purge(ctx context.Context, after format.SegmentID) (format.Se
 			return after, err
 		}
 	}
+
 	for {
 		runs := g.o.Source.Manifest().Runs
 		g.whole.keep(runs)
 		i := slices.IndexFunc(runs, func(r format.RunRow) bool { return r.Last > after })
+
 		var err error
 		switch {
 		case i < 0: // runs that cannot be read go once all of them is dead
@@ -61,6 +64,7 @@ func (g *gatherer) purge(ctx context.Context, after format.SegmentID) (format.Se
 		case runs[i].Key != "":
 			err = g.gatherAll(ctx, &runs[i], true)
 		}
+
 		switch {
 		case errors.Is(err, errChanged): // runs were merged meanwhile
 		case i < 0 || err != nil && !errors.Is(err, errLost): // the scrubber names what is lost
@@ -82,6 +86,7 @@ func (g *gatherer) findErased(ctx context.Context, s *survey) error {
 			sources = append(sources, x)
 		}
 	}
+
 	lengths := make([]int64, len(sources))
 	for i, x := range sources {
 		ask.Go(func() (err error) {
@@ -94,9 +99,11 @@ func (g *gatherer) findErased(ctx context.Context, s *survey) error {
 			ask.Go(func() error { return unlessLost(g.findBelowStart(ctx, h)) })
 		}
 	}
+
 	if err := ask.Wait(); err != nil {
 		return err
 	}
+
 	for i, x := range sources {
 		x.erase = lengths[i] > x.needed
 	}
@@ -124,12 +131,14 @@ func unlessLost(err error) error {
 func (g *gatherer) findBelowStart(ctx context.Context, h *held) error {
 	e := h.head
 	data := make([]byte, e.Length)
-	if err := g.readData(ctx, e.ref.Name.Key(), int64(e.Position), data, func(p []byte) error {
+	err := g.readData(ctx, e.ref.Name.Key(), int64(e.Position), data, func(p []byte) error {
 		_, _, err := format.VerifyExtent(&e.Extent, e.epoch, p)
 		return err
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
+
 	for len(data) > 0 && !h.trim {
 		b, rest, err := batch.Next(data)
 		if err == nil && h.hasBelowStart(b) {

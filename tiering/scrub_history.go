@@ -51,15 +51,18 @@ func (s *scrub) withoutDiverged(ctx context.Context, state *ScrubState, due map[
 		if n.Kind != format.KindSegment || s.divergedTerms[n.Term] || n.Number>>lifeBits < state.Index>>lifeBits {
 			continue
 		}
+
 		verdict, err := s.judge(ctx, state, n, size)
 		if err != nil && !final(err) { // nobody can read a damaged one
 			return nil, err
 		}
-		if verdicts[n] = verdict; verdict == Diverged {
+		verdicts[n] = verdict
+		if verdict == Diverged {
 			s.divergedTerms[n.Term] = true
 		}
 		s.undecided = s.undecided || verdict == Undecided
 	}
+
 	for n := range due {
 		switch {
 		case s.divergedTerms[n.Term] || n.Kind != format.KindSegment && len(s.divergedTerms) > 0:
@@ -78,12 +81,16 @@ func (s *scrub) judge(ctx context.Context, state *ScrubState, n format.Name, siz
 	if size < format.FooterFixedLen {
 		return Redundant, nil
 	}
-	key, footer := format.ObjectKey(s.Cluster, n.Key()), make([]byte, format.FooterFixedLen)
+
+	key := format.ObjectKey(s.Cluster, n.Key())
+	footer := make([]byte, format.FooterFixedLen)
 	if err := readFull(ctx, s.Store, key, size-format.FooterFixedLen, footer); err != nil {
 		return Redundant, err
 	}
+
 	info, data, err := format.SegmentEnd(footer)
-	switch data += format.SegmentHeaderLen; {
+	data += format.SegmentHeaderLen
+	switch {
 	case err != nil || data > size:
 		return Redundant, err
 	case info.LastIndex > state.Index: // an earlier term uploads nothing that a later leader lacks
@@ -93,12 +100,15 @@ func (s *scrub) judge(ctx context.Context, state *ScrubState, n format.Name, siz
 	case s.Compare == nil:
 		return Redundant, nil
 	}
+
 	rest := make([]byte, size-data)
 	if err := readFull(ctx, s.Store, key, data, rest); err != nil {
 		return Redundant, err
 	}
+
 	_, parts, err := format.ReadRowless(n.Key(), rest, size)
-	verdict, reads := Redundant, 0
+	verdict := Redundant
+	reads := 0
 	for i := 0; i < len(parts) && verdict != Diverged; i++ {
 		part := OrphanPart{PartitionIndex: parts[i], Merged: info.Merged}
 		if reads < comparedParts {
@@ -118,6 +128,7 @@ func (s *scrub) lastBatch(ctx context.Context, key string, x *format.PartitionIn
 	if err := readFull(ctx, s.Store, key, from, p); err != nil {
 		return nil, err
 	}
+
 	for len(p) > 0 && err == nil {
 		last, p, err = batch.Next(p)
 	}

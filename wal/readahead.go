@@ -33,14 +33,17 @@ func (l *Log) readAhead(id ShardID, index uint64) {
 func (l *Log) rangesAfter(id ShardID, index uint64) (ranges []fileRange) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	s := l.shards[id]
 	if s == nil {
 		return nil
 	}
+
 	this, next := s.log.get(index), s.log.get(index+1)
 	if this == nil || next == nil || this.file == next.file && this.off/readAheadStep == next.off/readAheadStep {
 		return nil
 	}
+
 	left := int64(readAheadBytes)
 	for i := index + 1; left > 0 && i <= index+readAheadEntries; i++ {
 		at := s.log.get(i)

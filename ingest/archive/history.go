@@ -45,6 +45,7 @@ func probe(ctx context.Context, store object.Store, cluster string, first, last 
 	if first > last {
 		return nil, nil
 	}
+
 	found := make([]CutInfo, last-first+1)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(requestsAtOnce)
@@ -60,6 +61,7 @@ func probe(ctx context.Context, store object.Store, cluster string, first, last 
 			return nil
 		})
 	}
+
 	err := g.Wait()
 	return slices.DeleteFunc(found, func(c CutInfo) bool { return c.Number == 0 }), err
 }
@@ -68,14 +70,17 @@ func probe(ctx context.Context, store object.Store, cluster string, first, last 
 // ones are thinned out, so the spacing at the listing's end says how far the next may be.
 func probeNewer(ctx context.Context, store object.Store, cluster string, cuts []CutInfo) ([]CutInfo, error) {
 	for {
-		last, reach := uint64(0), uint64(probesAlone)
+		last := uint64(0)
+		reach := uint64(probesAlone)
 		if n := len(cuts); n > 0 {
-			if last = cuts[n-1].Number; n > 1 {
+			last = cuts[n-1].Number
+			if n > 1 {
 				reach = 2 * (last - cuts[n-2].Number)
 			} else if last == 1 {
 				reach = probesMin
 			}
 		}
+
 		more, err := probe(ctx, store, cluster, last+1, last+min(max(reach, probesMin), probesMax))
 		if err != nil || len(more) == 0 {
 			return cuts, err
@@ -112,6 +117,7 @@ func (h *History) Head(ctx context.Context, number uint64) (*format.Cut, error) 
 	if head, ok := h.heads[number]; ok {
 		return head, nil
 	}
+
 	at, _ := slices.BinarySearchFunc(h.Cuts, number, func(c CutInfo, n uint64) int { return cmp.Compare(n, c.Number) })
 	batch := h.Cuts[at:min(at+requestsAtOnce, len(h.Cuts))]
 	heads := make([]*format.Cut, len(batch))
@@ -127,9 +133,11 @@ func (h *History) Head(ctx context.Context, number uint64) (*format.Cut, error) 
 			return nil
 		})
 	}
+
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+
 	for i, c := range batch {
 		h.heads[c.Number] = heads[i]
 	}
@@ -149,7 +157,10 @@ func (h *History) Find(ctx context.Context, match func(number uint64) (bool, err
 				at = i
 			}
 		}
-		first, last, known := max(at-1, 0), at-1, len(h.Cuts)
+
+		first := max(at-1, 0)
+		last := at - 1
+		known := len(h.Cuts)
 		if at < 0 {
 			last = known - 1
 		}
@@ -158,6 +169,7 @@ func (h *History) Find(ctx context.Context, match func(number uint64) (bool, err
 				return -1, err
 			}
 		}
+
 		if len(h.Cuts) == known {
 			return at, nil
 		}
@@ -170,14 +182,17 @@ func (h *History) probeBelow(ctx context.Context, i int) error {
 	if h.probed[number] || number == 0 {
 		return nil
 	}
+
 	first := number - min(number-1, probesAlone)
 	if i+1 < len(h.Cuts) {
 		first = max(h.Cuts[i+1].Number+1, number-min(number, probesMax))
 	}
+
 	found, err := probe(ctx, h.store, h.cluster, first, number-1)
 	if err != nil {
 		return err
 	}
+
 	h.probed[number] = true
 	slices.Reverse(found)
 	h.Cuts = slices.Insert(h.Cuts, i+1, found...)

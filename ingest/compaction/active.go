@@ -37,15 +37,20 @@ func overdue(t *settings.Topic, at, now int64) bool { return at > 0 && at < now-
 // first returns the index of the first run that the active segment could begin in; len(runs) if there
 // is none. A run without a time counts as written with the next one that has one.
 func (a active) first(runs []run) int {
-	first, after := len(runs), int64(0)
-	at, newest := int64(-1), int64(-1)
+	first := len(runs)
+	after := int64(0)
+	at := int64(-1)
+	newest := int64(-1)
+
 	for i, r := range slices.Backward(runs) {
 		if after >= a.bytes {
 			break
 		}
 		if r.time >= 0 {
-			at, newest = r.time, max(newest, r.time)
+			at = r.time
+			newest = max(newest, r.time)
 		}
+
 		if newest-at <= a.ms && at > a.rolled {
 			first = i
 		}

@@ -41,13 +41,16 @@ func (d *dirty) look(ctx context.Context, t *settings.Topic) (due bool, err erro
 			return false, err
 		}
 	}
+
 	now := d.w.o.Now().UnixMilli()
 	l := looked{topic: *t, from: d.from, decided: d.end, end: d.view.LogEnd, oldest: -1}
+
 	var last newest
 	extents := 0
 	var unread error
 	err = d.w.o.Store.EachExtent(ctx, d.part, d.from, func(x *index.Extent) bool {
-		if extents++; extents == 1 {
+		extents++
+		if extents == 1 {
 			l.oldest, unread = d.oldest(ctx, x)
 		}
 		d.count(x, now)
@@ -57,16 +60,21 @@ func (d *dirty) look(ctx context.Context, t *settings.Topic) (due bool, err erro
 	if err = cmp.Or(err, unread); err != nil {
 		return false, err
 	}
+
 	if l.oldest > 0 && (d.log.Oldest <= 0 || l.oldest < d.log.Oldest) {
 		d.log.Oldest = l.oldest
 	}
+
 	if d.end > d.from && d.policy.Due(d.log, now) {
 		if err := d.spare(ctx, activeOf(t, d.log.Oldest, now), &last, l.oldest); err != nil {
 			return false, err
 		}
 	}
-	if due = d.end > d.from && d.policy.Due(d.log, now); !due {
-		if l.until = d.ripe; d.log.Oldest > 0 && d.policy.LagMax < math.MaxInt64-d.log.Oldest {
+
+	due = d.end > d.from && d.policy.Due(d.log, now)
+	if !due {
+		l.until = d.ripe
+		if d.log.Oldest > 0 && d.policy.LagMax < math.MaxInt64-d.log.Oldest {
 			l.until = min(l.until, d.log.Oldest+d.policy.LagMax+1)
 		}
 		if d.lost {
@@ -74,6 +82,7 @@ func (d *dirty) look(ctx context.Context, t *settings.Topic) (due bool, err erro
 		}
 		d.w.later[d.part.Ref] = min(l.until, now+min(lookAgain, time.Duration(extents)*lookPause).Milliseconds())
 	}
+
 	d.w.looked[d.part.Ref] = l
 	return due, nil
 }
@@ -84,7 +93,8 @@ func (d *dirty) count(x *index.Extent, now int64) {
 	switch {
 	case x.FirstOffset >= d.end:
 	case !d.policy.Ripe(x.MaxTimestamp, now):
-		d.end, d.ripe = max(x.FirstOffset, d.from), x.MaxTimestamp+d.policy.LagMin
+		d.end = max(x.FirstOffset, d.from)
+		d.ripe = x.MaxTimestamp + d.policy.LagMin
 	default:
 		d.log.Dirty += x.Bytes
 		if x.MaxTimestamp > 0 && (d.log.Oldest <= 0 || x.MaxTimestamp < d.log.Oldest) {
@@ -97,9 +107,11 @@ func (n *newest) add(x *index.Extent, most int64) {
 	if x.Lost {
 		return
 	}
-	n.extents, n.bytes = append(n.extents, x), n.bytes+x.Bytes
+	n.extents = append(n.extents, x)
+	n.bytes += x.Bytes
 	for len(n.extents) > 0 && n.bytes-n.extents[0].Bytes >= most {
-		n.extents, n.bytes = n.extents[1:], n.bytes-n.extents[0].Bytes
+		n.bytes -= n.extents[0].Bytes
+		n.extents = n.extents[1:]
 	}
 }
 
@@ -108,6 +120,7 @@ func (d *dirty) oldest(ctx context.Context, x *index.Extent) (int64, error) {
 	if before, ok := d.w.looked[d.part.Ref]; ok && before.from == d.from && before.oldest >= 0 {
 		return before.oldest, nil
 	}
+
 	batches, err := d.batches(ctx, x)
 	if i := slices.IndexFunc(batches, func(r run) bool { return r.time >= 0 }); i >= 0 {
 		return batches[i].time, err
@@ -121,7 +134,7 @@ func (d *dirty) batches(ctx context.Context, x *index.Extent) (runs []run, err e
 		return nil, nil
 	}
 	err = d.w.o.Store.EachBatch(ctx, x, func(b batch.Batch) bool {
-		r := run{b.BaseOffset(), b.MaxTimestamp(), int64(len(b))}
+		r := run{offset: b.BaseOffset(), time: b.MaxTimestamp(), bytes: int64(len(b))}
 		if b.IsControl() {
 			r.time = -1
 		}
@@ -138,29 +151,35 @@ func (d *dirty) batches(ctx context.Context, x *index.Extent) (runs []run, err e
 func (d *dirty) spare(ctx context.Context, a active, last *newest, oldest int64) error {
 	runs := make([]run, 0, len(last.extents)+1)
 	for _, x := range last.extents {
-		runs = append(runs, run{x.FirstOffset, x.MaxTimestamp, x.Bytes})
+		runs = append(runs, run{offset: x.FirstOffset, time: x.MaxTimestamp, bytes: x.Bytes})
 	}
 	if v := d.view; v.HotBytes > 0 {
-		runs = append(runs, run{v.TieredEnd, v.MaxTimestampTail, v.HotBytes})
+		runs = append(runs, run{offset: v.TieredEnd, time: v.MaxTimestampTail, bytes: v.HotBytes})
 	}
+
 	i := a.first(runs)
 	if i >= len(last.extents) {
 		return nil
 	}
+
 	if runs[0].offset <= d.from && a.first(slices.Insert(slices.Clone(runs), 0, run{time: oldest})) == 0 {
 		d.end = d.from
 		return nil
 	}
+
 	batches, err := d.batches(ctx, last.extents[i])
 	if err != nil {
 		return err
 	}
+
 	for _, r := range runs[i:len(last.extents)] {
 		if r.offset < d.end {
 			d.log.Dirty -= r.bytes
 		}
 	}
-	end, rest := runs[i].offset, slices.Concat(batches, runs[i+1:])
+
+	end := runs[i].offset
+	rest := slices.Concat(batches, runs[i+1:])
 	if len(batches) > 0 { // else the extent is lost
 		first := min(a.first(rest), len(batches))
 		for _, b := range batches[:first] {
@@ -168,10 +187,13 @@ func (d *dirty) spare(ctx context.Context, a active, last *newest, oldest int64)
 				d.log.Dirty += b.bytes
 			}
 		}
-		if end = math.MaxInt64; first < len(rest) {
+		end = math.MaxInt64
+		if first < len(rest) {
 			end = rest[first].offset
 		}
 	}
-	d.end, d.spared = min(d.end, max(end, d.from)), end < d.end
+
+	d.spared = end < d.end
+	d.end = min(d.end, max(end, d.from))
 	return nil
 }

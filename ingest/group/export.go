@@ -40,7 +40,8 @@ func (e *Export) Put(key string, value []byte) []Exported {
 		if e.classic[k.group] == nil {
 			e.classic[k.group] = map[string][]byte{}
 		}
-		if e.classic[k.group][k.rest] = value; value == nil {
+		e.classic[k.group][k.rest] = value
+		if value == nil {
 			delete(e.classic[k.group], k.rest)
 		}
 		e.changed[k.group] = true
@@ -59,6 +60,7 @@ func (e *Export) Groups() (out []Exported) {
 		}
 		out = append(out, r)
 	}
+
 	clear(e.changed)
 	return out
 }
@@ -69,13 +71,20 @@ func exportOffset(k recordKey, value []byte) []Exported {
 	if err != nil {
 		return nil
 	}
+
 	r := Exported{Key: (&kmsg.OffsetCommitKey{Version: 1, Group: k.group, Topic: topic, Partition: partition}).AppendTo(nil)}
 	if value != nil {
 		o, err := parseOffset(value)
 		if err != nil {
 			return nil
 		}
-		v := kmsg.OffsetCommitValue{Version: 3, Offset: o.offset, LeaderEpoch: o.leaderEpoch, Metadata: shortString(o.metadata), CommitTimestamp: o.at}
+		v := kmsg.OffsetCommitValue{
+			Version:         3,
+			Offset:          o.offset,
+			LeaderEpoch:     o.leaderEpoch,
+			Metadata:        shortString(o.metadata),
+			CommitTimestamp: o.at,
+		}
 		r.Value = v.AppendTo(nil)
 	}
 	return []Exported{r}
@@ -87,24 +96,36 @@ func exportClassic(records map[string][]byte) []byte {
 	if err != nil {
 		return nil
 	}
+
 	v := kmsg.GroupMetadataValue{
-		Version: 3, ProtocolType: shortString(g.protocolType), Generation: g.generation,
-		Protocol: nilIfEmpty(shortString(g.protocol)), Leader: nilIfEmpty(g.leader), CurrentStateTimestamp: g.since,
+		Version:               3,
+		ProtocolType:          shortString(g.protocolType),
+		Generation:            g.generation,
+		Protocol:              nilIfEmpty(shortString(g.protocol)),
+		Leader:                nilIfEmpty(g.leader),
+		CurrentStateTimestamp: g.since,
 	}
+
 	for id, value := range records {
 		m, err := parseMember(id, value)
 		if id == "" || err != nil {
 			continue
 		}
 		one := kmsg.GroupMetadataValueMember{
-			MemberID: id, InstanceID: m.instance, ClientID: m.clientID, ClientHost: m.clientHost,
-			RebalanceTimeoutMillis: m.rebalanceTimeout, SessionTimeoutMillis: m.sessionTimeout, Assignment: m.assignment,
+			MemberID:               id,
+			InstanceID:             m.instance,
+			ClientID:               m.clientID,
+			ClientHost:             m.clientHost,
+			RebalanceTimeoutMillis: m.rebalanceTimeout,
+			SessionTimeoutMillis:   m.sessionTimeout,
+			Assignment:             m.assignment,
 		}
 		if i := slices.IndexFunc(m.protocols, func(p protocol) bool { return p.name == g.protocol }); i >= 0 {
 			one.Subscription = m.protocols[i].metadata
 		}
 		v.Members = append(v.Members, one)
 	}
+
 	slices.SortFunc(v.Members, func(a, b kmsg.GroupMetadataValueMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
 	return v.AppendTo(nil)
 }

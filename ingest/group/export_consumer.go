@@ -29,12 +29,15 @@ func exportConsumer(k recordKey, value []byte) []Exported {
 		}
 		out = append(out, r)
 	}
+
 	var err error
 	switch k.kind {
 	case kindConsumerGroup:
 		d := journal.Decode(value)
 		d.Version(1)
-		epoch, target, _ := d.I32(), d.I32(), d.U64()
+		epoch := d.I32()
+		target := d.I32()
+		d.U64() // Kafka's records do not have this field.
 		add(kafkaGroup, kbin.AppendInt32(nil, epoch))
 		add(kafkaTargetEpoch, kbin.AppendInt32(nil, target))
 		err = d.Done()
@@ -49,9 +52,15 @@ func exportConsumer(k recordKey, value []byte) []Exported {
 	case kindConsumerHas:
 		var s standing
 		s, _, err = parseStanding(value)
-		fields := kbin.AppendInt8(kbin.AppendInt32(kbin.AppendInt32(nil, s.epoch), s.previous), int8(s.state-memberStable))
-		add(kafkaMemberHas, appendHoldings(appendHoldings(fields, s.assigned), s.revoking))
+
+		fields := kbin.AppendInt32(nil, s.epoch)
+		fields = kbin.AppendInt32(fields, s.previous)
+		fields = kbin.AppendInt8(fields, int8(s.state-memberStable))
+		fields = appendHoldings(fields, s.assigned)
+		fields = appendHoldings(fields, s.revoking)
+		add(kafkaMemberHas, fields)
 	}
+
 	if err != nil && value != nil {
 		return nil
 	}
@@ -63,15 +72,20 @@ func exportProfile(value []byte) ([]byte, error) {
 	if err := g.loadProfile("", value); err != nil {
 		return nil, err
 	}
+
 	m := g.members[""]
 	b := kbin.AppendCompactNullableString(nil, nilIfEmpty(m.instance))
 	b = kbin.AppendCompactNullableString(b, nilIfEmpty(m.rack))
-	b = kbin.AppendCompactString(kbin.AppendCompactString(b, m.clientID), m.clientHost)
+	b = kbin.AppendCompactString(b, m.clientID)
+	b = kbin.AppendCompactString(b, m.clientHost)
+
 	b = kbin.AppendCompactArrayLen(b, len(m.sub.names))
 	for _, name := range m.sub.names {
 		b = kbin.AppendCompactString(b, name)
 	}
-	b = kbin.AppendInt32(kbin.AppendCompactString(b, m.sub.regexText()), m.rebalanceTimeout)
+	b = kbin.AppendCompactString(b, m.sub.regexText())
+
+	b = kbin.AppendInt32(b, m.rebalanceTimeout)
 	return kbin.AppendCompactNullableString(b, nilIfEmpty(m.assignor)), nil
 }
 
@@ -80,7 +94,8 @@ func appendHoldings(b []byte, list []holding) []byte { return appendAssignment(b
 func appendAssignment(b []byte, a assign.Assignment) []byte {
 	b = kbin.AppendCompactArrayLen(b, len(a))
 	for _, p := range a {
-		b = kbin.AppendCompactArrayLen(kbin.AppendUuid(b, p.Topic), len(p.Indexes))
+		b = kbin.AppendUuid(b, p.Topic)
+		b = kbin.AppendCompactArrayLen(b, len(p.Indexes))
 		for _, i := range p.Indexes {
 			b = kbin.AppendInt32(b, i)
 		}

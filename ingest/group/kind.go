@@ -103,9 +103,10 @@ func (c *core) describedGroup(k groupKind, name string) (_ *consumerGroup, code 
 	if err := checkName(name); err != nil {
 		return nil, err.Code, nil
 	}
-	g, no := c.groupOfKind(k, name)
-	if no != nil {
-		return nil, no.err.Code, &no.text
+
+	g, refused := c.groupOfKind(k, name)
+	if refused != nil {
+		return nil, refused.err.Code, &refused.text
 	}
 	return g.consumer, 0, nil
 }
@@ -114,7 +115,9 @@ func (c *core) describedGroup(k groupKind, name string) (_ *consumerGroup, code 
 // before the first target has an epoch that is not epochJoin.
 func newGroupOf(k groupKind) *consumerGroup {
 	cg := newConsumerGroup()
-	cg.kind, cg.epoch, cg.targetEpoch = k, firstEpoch-1, firstEpoch-1
+	cg.kind = k
+	cg.epoch = firstEpoch - 1
+	cg.targetEpoch = firstEpoch - 1
 	if k == streamsKind {
 		cg.streams = &streamsGroup{delayedUntil: never}
 		cg.setTopology(&topology.Topology{})
@@ -136,6 +139,7 @@ func (o *Options) nextHeartbeat(now int64, group string, cg *consumerGroup, m *c
 		}
 		due = max(due, s.delayedUntil)
 	}
+
 	switch {
 	case cg.targetEpoch != cg.epoch && due > now:
 		return int32(min(timing.HeartbeatInterval, due-now))
@@ -179,10 +183,11 @@ func unknownMember(id, group string) *refusal {
 
 // leavingMember finds the member of a share or Streams group that wants to leave.
 func (c *core) leavingMember(k groupKind, group, id string) (*groupState, *consumerMember, *refusal) {
-	g, no := c.groupOfKind(k, group)
-	if no != nil {
-		return nil, nil, no
+	g, refused := c.groupOfKind(k, group)
+	if refused != nil {
+		return nil, nil, refused
 	}
+
 	m := g.consumer.members[id]
 	if m == nil {
 		return nil, nil, unknownMember(id, group)

@@ -23,24 +23,27 @@ var ownsNothing = ownedSet{said: true}
 // heartbeat handles ShareGroupHeartbeat.
 func (c shares) heartbeat(now int64, call *Call, r *kmsg.ShareGroupHeartbeatRequest) {
 	resp := kmsg.NewPtrShareGroupHeartbeatResponse()
-	no := checkShareHeartbeat(r)
+	refused := checkShareHeartbeat(r)
 	switch {
-	case no != nil:
+	case refused != nil:
 	case r.MemberEpoch == epochLeave:
-		no = c.leave(now, r, resp)
+		refused = c.leave(now, r, resp)
 	default:
-		no = c.beat(now, call, r, resp)
+		refused = c.beat(now, call, r, resp)
 	}
-	if no != nil {
-		resp.ErrorCode, resp.ErrorMessage = no.err.Code, &no.text
+
+	if refused != nil {
+		resp.ErrorCode = refused.err.Code
+		resp.ErrorMessage = &refused.text
 	}
 	c.reply(call, resp)
 }
 
 func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest) *refusal {
-	if no := checkSender(r.GroupID, r.MemberID, r.RackID); no != nil {
-		return no
+	if refused := checkSender(r.GroupID, r.MemberID, r.RackID); refused != nil {
+		return refused
 	}
+
 	switch size := namesSize(r.SubscribedTopicNames); {
 	case r.MemberEpoch < epochLeave:
 		return refuse(kerr.InvalidRequest, "The member epoch is below -1.")
@@ -53,34 +56,41 @@ func checkShareHeartbeat(r *kmsg.ShareGroupHeartbeatRequest) *refusal {
 }
 
 func (c shares) leave(now int64, r *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) *refusal {
-	g, m, no := c.leavingMember(shareKind, r.GroupID, r.MemberID)
-	if no != nil {
-		return no
+	g, m, refused := c.leavingMember(shareKind, r.GroupID, r.MemberID)
+	if refused != nil {
+		return refused
 	}
+
 	c.removeMembers(now, g, []*consumerMember{m})
-	resp.MemberID, resp.MemberEpoch = new(m.id), epochLeave
+	resp.MemberID = new(m.id)
+	resp.MemberEpoch = epochLeave
 	return nil
 }
 
 // beat handles a heartbeat that joins or stays.
 func (c shares) beat(now int64, call *Call, r *kmsg.ShareGroupHeartbeatRequest, resp *kmsg.ShareGroupHeartbeatResponse) *refusal {
-	ch, no := c.open(r.GroupID, r.MemberEpoch == epochJoin)
-	if no != nil {
-		return no
+	ch, refused := c.open(r.GroupID, r.MemberEpoch == epochJoin)
+	if refused != nil {
+		return refused
 	}
-	if no = c.checkSize(r.GroupID, ch.cg, r.MemberID, namesSize(r.SubscribedTopicNames)); no != nil {
-		return no
+	if refused = c.checkSize(r.GroupID, ch.cg, r.MemberID, namesSize(r.SubscribedTopicNames)); refused != nil {
+		return refused
 	}
-	m, no := ch.dynamicMember(r.MemberID, r.MemberEpoch, ownsNothing)
-	if no != nil {
-		return no
+
+	m, refused := ch.dynamicMember(r.MemberID, r.MemberEpoch, ownsNothing)
+	if refused != nil {
+		return refused
 	}
+
 	c.commitOpen(now, ch)
-	before, had := m.profile, m.assigned
+	before := m.profile
+	had := m.assigned
 	if r.RackID != nil {
 		m.rack = *r.RackID
 	}
-	m.clientID, m.clientHost = call.ClientID, call.ClientHost
+	m.clientID = call.ClientID
+	m.clientHost = call.ClientHost
+
 	// A member that names another epoch than its own has missed the last response.
 	missed := r.MemberEpoch != m.epoch
 	c.updateMember(now, ch, m, &before, ch.resubscribe(m, r.SubscribedTopicNames, nil), ownsNothing)
@@ -89,7 +99,8 @@ func (c shares) beat(now int64, call *Call, r *kmsg.ShareGroupHeartbeatRequest, 
 	c.extendSession(now, r.GroupID, m)
 	ch.write(c.core)
 
-	resp.MemberID, resp.MemberEpoch = new(m.id), m.epoch
+	resp.MemberID = new(m.id)
+	resp.MemberEpoch = m.epoch
 	resp.HeartbeatIntervalMillis = c.o.nextHeartbeat(now, r.GroupID, ch.cg, m)
 	if missed || r.SubscribedTopicNames != nil || !samePartitions(had, m.assigned) {
 		resp.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
@@ -103,15 +114,18 @@ func (c shares) beat(now int64, call *Call, r *kmsg.ShareGroupHeartbeatRequest, 
 
 // keepUncovered gives a member of a share group back what it had and nobody else has yet.
 func (v view) keepUncovered(cg *consumerGroup, m *consumerMember, had []holding) {
-	subscribed, uncovered := v.subscribedTo(m.sub), map[partition]bool{}
+	subscribed := v.subscribedTo(m.sub)
+	uncovered := map[partition]bool{}
 	for _, h := range had {
 		if _, kept := find(m.assigned, h.partition); !kept && subscribed(h.topic) && !v.missing(h.topic) {
 			uncovered[h.partition] = true
 		}
 	}
+
 	if len(uncovered) == 0 || len(m.assigned)+len(uncovered) > partitionsMax {
 		return
 	}
+
 	for _, other := range cg.members {
 		for _, h := range other.assigned {
 			delete(uncovered, h.partition)
@@ -119,7 +133,8 @@ func (v view) keepUncovered(cg *consumerGroup, m *consumerMember, had []holding)
 	}
 	if len(uncovered) > 0 {
 		keep := slices.DeleteFunc(slices.Clone(had), func(h holding) bool { return !uncovered[h.partition] })
-		m.state, m.assigned = memberUnreleased, union(m.assigned, keep)
+		m.state = memberUnreleased
+		m.assigned = union(m.assigned, keep)
 	}
 }
 
@@ -128,9 +143,10 @@ func (c shares) open(name string, create bool) (*change, *refusal) {
 	if create && c.group(name) == nil {
 		return &change{g: &groupState{name: name}, cg: newGroupOf(shareKind)}, nil
 	}
-	g, no := c.groupOfKind(shareKind, name)
-	if no != nil {
-		return nil, no
+
+	g, refused := c.groupOfKind(shareKind, name)
+	if refused != nil {
+		return nil, refused
 	}
 	return &change{g: g, cg: g.consumer}, nil
 }
@@ -159,20 +175,20 @@ func (c shares) checkEmpty(now int64, call *Call, name string, create bool) *cha
 		return nil
 	}
 
-	ch, no := c.open(name, create)
+	ch, refused := c.open(name, create)
 	switch {
-	case no != nil:
+	case refused != nil:
 	case !ch.cg.isEmpty():
-		no = refuse(kerr.NonEmptyGroup, "Share group %s has members: stop them first.", name)
+		refused = refuse(kerr.NonEmptyGroup, "Share group %s has members: stop them first.", name)
 	case ch.g.consumer != nil:
 	case !c.room.grow(memberOverhead+len(name), false):
-		no = refuse(kerr.GroupMaxSizeReached, "%s", noRoom)
+		refused = refuse(kerr.GroupMaxSizeReached, "%s", noRoom)
 	default:
 		c.commitOpen(now, ch)
 		ch.add(ch.cg.groupRecord(name))
 	}
-	if no != nil {
-		c.reply(call, shareOffsetsError(call.Request, no.err, &no.text))
+	if refused != nil {
+		c.reply(call, shareOffsetsError(call.Request, refused.err, &refused.text))
 		return nil
 	}
 
@@ -194,9 +210,14 @@ func (c shares) describe(call *Call, r *kmsg.ShareGroupDescribeRequest) {
 	for _, name := range r.GroupIDs {
 		out := kmsg.NewShareGroupDescribeResponseGroup()
 		out.GroupID = name
+
 		var cg *consumerGroup
-		if cg, out.ErrorCode, out.ErrorMessage = c.describedGroup(shareKind, name); cg != nil {
-			out.GroupState, out.GroupEpoch, out.AssignmentEpoch, out.Assignor = cg.stateName(), cg.epoch, cg.targetEpoch, shareAssignor
+		cg, out.ErrorCode, out.ErrorMessage = c.describedGroup(shareKind, name)
+		if cg != nil {
+			out.GroupState = cg.stateName()
+			out.GroupEpoch = cg.epoch
+			out.AssignmentEpoch = cg.targetEpoch
+			out.Assignor = shareAssignor
 			for _, id := range cg.ids() {
 				out.Members = append(out.Members, c.topics.describeShareMember(cg.members[id]))
 			}
@@ -208,9 +229,14 @@ func (c shares) describe(call *Call, r *kmsg.ShareGroupDescribeRequest) {
 
 func (v view) describeShareMember(m *consumerMember) kmsg.ShareGroupDescribeResponseGroupMember {
 	out := kmsg.ShareGroupDescribeResponseGroupMember{
-		MemberID: m.id, RackID: nilIfEmpty(m.rack), MemberEpoch: m.epoch,
-		ClientID: m.clientID, ClientHost: m.clientHost, SubscribedTopicNames: m.sub.names,
+		MemberID:             m.id,
+		RackID:               nilIfEmpty(m.rack),
+		MemberEpoch:          m.epoch,
+		ClientID:             m.clientID,
+		ClientHost:           m.clientHost,
+		SubscribedTopicNames: m.sub.names,
 	}
+
 	for _, p := range assignmentOf(m.assigned) {
 		if t, ok := v.TopicByID(p.Topic); ok {
 			out.Assignment.TopicPartitions = append(out.Assignment.TopicPartitions,

@@ -67,7 +67,8 @@ func (g *consumerGroup) setTopology(t *topology.Topology) {
 	if g.streams.topics != nil {
 		g.unsubscribe(g.streams.topics)
 	}
-	g.streams.topology, g.streams.plan = t, nil
+	g.streams.topology = t
+	g.streams.plan = nil
 	g.streams.topics = g.subscribe(sortedNames(topology.Topics(t.Subtopologies)), "")
 }
 
@@ -126,6 +127,7 @@ func (g *consumerGroup) heldInProcess(m *consumerMember) map[partition]bool {
 	if g.streams == nil {
 		return nil
 	}
+
 	held := map[partition]bool{}
 	for _, other := range g.members {
 		if other == m || other.streams.process != m.streams.process {
@@ -133,7 +135,8 @@ func (g *consumerGroup) heldInProcess(m *consumerMember) map[partition]bool {
 		}
 		for _, h := range slices.Concat(other.assigned, other.revoking) {
 			_, t := h.task()
-			held[taskPartition(roleActive, t)], held[taskPartition(roleStandby, t)] = true, true
+			held[taskPartition(roleActive, t)] = true
+			held[taskPartition(roleStandby, t)] = true
 		}
 	}
 	return held
@@ -153,9 +156,14 @@ func (v view) replan(cg *consumerGroup) {
 	if s == nil {
 		return
 	}
+
 	if hash := v.hashTopics(cg); s.plan == nil || hash != s.planHash {
-		s.planHash, s.endpoints = hash, nil
-		s.plan = s.topology.Plan(func(name string) int32 { t, _ := v.Topic(name); return t.Partitions })
+		s.planHash = hash
+		s.endpoints = nil
+		s.plan = s.topology.Plan(func(name string) int32 {
+			t, _ := v.Topic(name)
+			return t.Partitions
+		})
 	}
 	if s.assignedTopics == nil {
 		s.assignedTopics = s.topics.topics
@@ -172,9 +180,11 @@ func (v view) tasksMiss(cg *consumerGroup) bool {
 	if s.plan.Problem != topology.None {
 		return s.plan.Problem != topology.IncorrectlyPartitioned
 	}
+
 	for _, a := range cg.target {
 		for _, p := range a {
-			if _, t := (partition{p.Topic, p.Indexes[len(p.Indexes)-1]}).task(); !s.planHas(t) {
+			last := partition{topic: p.Topic, index: p.Indexes[len(p.Indexes)-1]}
+			if _, t := last.task(); !s.planHas(t) {
 				return true
 			}
 		}
@@ -192,16 +202,19 @@ func (g *consumerGroup) assignTasks(ids []string) []assign.Assignment {
 	s := g.streams
 	s.assignedTopics = s.topics.topics
 	s.endpoints = nil
+
 	subtopologies := make([]assign.Subtopology, len(s.plan.Tasks))
 	for i, n := range s.plan.Tasks {
 		subtopologies[i] = assign.Subtopology{Tasks: n, Stateful: len(s.topology.Subtopologies[i].StateChangelogTopics) > 0}
 	}
+
 	threads := make([]assign.Thread, len(ids))
 	for i, id := range ids {
 		threads[i].Process = g.members[id].streams.process
 		for _, p := range g.target[id] {
 			for _, index := range p.Indexes {
-				if r, t := (partition{p.Topic, index}).task(); r == roleActive {
+				r, t := partition{topic: p.Topic, index: index}.task()
+				if r == roleActive {
 					threads[i].Active = append(threads[i].Active, t)
 				} else {
 					threads[i].Standby = append(threads[i].Standby, t)
@@ -209,6 +222,7 @@ func (g *consumerGroup) assignTasks(ids []string) []assign.Assignment {
 			}
 		}
 	}
+
 	out := make([]assign.Assignment, len(ids))
 	for i, thread := range assign.Tasks(threads, subtopologies, int(s.standbys)) {
 		var list []holding

@@ -14,9 +14,13 @@ func (c streams) describe(call *Call, r *kmsg.StreamsGroupDescribeRequest) {
 	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
 	for _, name := range r.Groups {
 		out := describedStreams(name)
+
 		var cg *consumerGroup
-		if cg, out.ErrorCode, out.ErrorMessage = c.describedGroup(streamsKind, name); cg != nil {
-			out.State, out.Epoch, out.AssignmentEpoch = cg.stateName(), cg.epoch, cg.targetEpoch
+		cg, out.ErrorCode, out.ErrorMessage = c.describedGroup(streamsKind, name)
+		if cg != nil {
+			out.State = cg.stateName()
+			out.Epoch = cg.epoch
+			out.AssignmentEpoch = cg.targetEpoch
 			out.Topology = c.topics.describeTopology(cg.streams)
 			for _, id := range cg.ids() {
 				out.Members = append(out.Members, cg.streams.describeMember(cg.members[id], cg.target[id]))
@@ -30,7 +34,8 @@ func (c streams) describe(call *Call, r *kmsg.StreamsGroupDescribeRequest) {
 // describedStreams begins the description of a group, without a topology.
 func describedStreams(name string) kmsg.StreamsGroupDescribeResponseGroup {
 	out := kmsg.NewStreamsGroupDescribeResponseGroup()
-	out.Group, out.Topology = name, nil
+	out.Group = name
+	out.Topology = nil
 	return out
 }
 
@@ -40,6 +45,7 @@ func (v view) describeTopology(s *streamsGroup) *kmsg.StreamsGroupDescribeRespon
 		if s.plan.Problem != topology.None {
 			return topics
 		}
+
 		topics = slices.Clone(topics)
 		for i := range topics {
 			t, _ := v.Topic(topics[i].Topic)
@@ -47,12 +53,19 @@ func (v view) describeTopology(s *streamsGroup) *kmsg.StreamsGroupDescribeRespon
 		}
 		return topics
 	}
-	out := &kmsg.StreamsGroupDescribeResponseGroupTopology{Epoch: s.topology.Epoch, Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{}}
+
+	out := &kmsg.StreamsGroupDescribeResponseGroupTopology{
+		Epoch:         s.topology.Epoch,
+		Subtopologies: []kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{},
+	}
 	for i := range s.topology.Subtopologies {
 		sub := &s.topology.Subtopologies[i]
 		out.Subtopologies = append(out.Subtopologies, kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology{
-			SubtopologyID: sub.SubtopologyID, SourceTopics: sub.SourceTopics, RepartitionSinkTopics: sub.RepartitionSinkTopics,
-			StateChangelogTopics: sized(sub.StateChangelogTopics), RepartitionSourceTopics: sized(sub.RepartitionSourceTopics),
+			SubtopologyID:           sub.SubtopologyID,
+			SourceTopics:            sub.SourceTopics,
+			RepartitionSinkTopics:   sub.RepartitionSinkTopics,
+			StateChangelogTopics:    sized(sub.StateChangelogTopics),
+			RepartitionSourceTopics: sized(sub.RepartitionSourceTopics),
 		})
 	}
 	return out
@@ -62,11 +75,19 @@ func (s *streamsGroup) describeMember(m *consumerMember, target assign.Assignmen
 	tasks := func(a assign.Assignment) kmsg.StreamsAssignment {
 		return kmsg.StreamsAssignment{ActiveTasks: s.taskIDs(a, roleActive), StandbyTasks: s.taskIDs(a, roleStandby)}
 	}
+
 	out := kmsg.StreamsGroupDescribeResponseGroupMember{
-		MemberID: m.id, MemberEpoch: m.epoch, RackID: nilIfEmpty(m.rack), ClientID: m.clientID, ClientHost: m.clientHost,
-		TopologyEpoch: m.streams.topologyEpoch, ProcessID: m.streams.process,
-		Assignment: tasks(assignmentOf(m.assigned)), TargetAssignment: tasks(target),
+		MemberID:         m.id,
+		MemberEpoch:      m.epoch,
+		RackID:           nilIfEmpty(m.rack),
+		ClientID:         m.clientID,
+		ClientHost:       m.clientHost,
+		TopologyEpoch:    m.streams.topologyEpoch,
+		ProcessID:        m.streams.process,
+		Assignment:       tasks(assignmentOf(m.assigned)),
+		TargetAssignment: tasks(target),
 	}
+
 	if e := m.streams.endpoint; e != nil {
 		out.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.host, Port: e.port}
 	}

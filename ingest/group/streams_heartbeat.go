@@ -39,32 +39,36 @@ const streamsProfileMax = 16 << 10
 // heartbeat handles StreamsGroupHeartbeat.
 func (c streams) heartbeat(now int64, call *Call, r *kmsg.StreamsGroupHeartbeatRequest) {
 	var resp kmsg.Response
-	no := checkStreamsHeartbeat(r)
+	refused := checkStreamsHeartbeat(r)
 	switch {
-	case no != nil:
+	case refused != nil:
 	case r.MemberEpoch == epochLeave:
-		resp, no = c.leave(now, r)
+		resp, refused = c.leave(now, r)
 	default:
-		resp, no = c.beat(now, call, r)
+		resp, refused = c.beat(now, call, r)
 	}
-	if no != nil {
-		resp = streamsError(no.err, &no.text)
+
+	if refused != nil {
+		resp = streamsError(refused.err, &refused.text)
 	}
 	c.reply(call, resp)
 }
 
 func streamsError(err *kerr.Error, message *string) kmsg.Response {
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
-	resp.ErrorCode, resp.ErrorMessage = err.Code, message
+	resp.ErrorCode = err.Code
+	resp.ErrorMessage = message
 	return resp
 }
 
 // checkStreamsHeartbeat checks what needs no state. It refuses what Kafka 4.3 lacks, as that does.
 func checkStreamsHeartbeat(r *kmsg.StreamsGroupHeartbeatRequest) *refusal {
-	if no := checkSender(r.Group, r.MemberID, r.RackID); no != nil {
-		return no
+	if refused := checkSender(r.Group, r.MemberID, r.RackID); refused != nil {
+		return refused
 	}
-	joins, hasRegex := r.MemberEpoch == epochJoin, func(s topology.Subtopology) bool { return len(s.SourceTopicRegex) > 0 }
+
+	joins := r.MemberEpoch == epochJoin
+	hasRegex := func(s topology.Subtopology) bool { return len(s.SourceTopicRegex) > 0 }
 	var why string
 	switch {
 	case r.InstanceID != nil:
@@ -92,39 +96,48 @@ func checkStreamsHeartbeat(r *kmsg.StreamsGroupHeartbeatRequest) *refusal {
 }
 
 func (c streams) leave(now int64, r *kmsg.StreamsGroupHeartbeatRequest) (kmsg.Response, *refusal) {
-	g, m, no := c.leavingMember(streamsKind, r.Group, r.MemberID)
-	if no != nil {
-		return nil, no
+	g, m, refused := c.leavingMember(streamsKind, r.Group, r.MemberID)
+	if refused != nil {
+		return nil, refused
 	}
-	if s := g.consumer.streams; r.ShutdownApplication {
+
+	s := g.consumer.streams
+	if r.ShutdownApplication {
 		s.shutdownBy = cmp.Or(s.shutdownBy, m.id)
 	}
 	c.removeMembers(now, g, []*consumerMember{m})
+
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch, resp.Status = m.id, epochLeave, []kmsg.StreamsGroupHeartbeatResponseStatus{}
+	resp.MemberID = m.id
+	resp.MemberEpoch = epochLeave
+	resp.Status = []kmsg.StreamsGroupHeartbeatResponseStatus{}
 	return resp, nil
 }
 
 // beat handles a heartbeat that joins or stays. Nothing changes before commitOpen.
 func (c streams) beat(now int64, call *Call, r *kmsg.StreamsGroupHeartbeatRequest) (kmsg.Response, *refusal) {
-	ch, no := c.open(r)
-	if no != nil {
-		return nil, no
+	ch, refused := c.open(r)
+	if refused != nil {
+		return nil, refused
 	}
+
 	cg, s := ch.cg, ch.cg.streams
-	owned, no := s.ownedTasks(r)
-	if no != nil {
-		return nil, no
+	owned, refused := s.ownedTasks(r)
+	if refused != nil {
+		return nil, refused
 	}
-	said, no := c.admit(ch, r)
-	if no != nil {
-		return nil, no
+
+	said, refused := c.admit(ch, r)
+	if refused != nil {
+		return nil, refused
 	}
+
 	wasEmpty := cg.isEmpty()
-	m, no := ch.dynamicMember(r.MemberID, r.MemberEpoch, owned)
-	if no != nil {
-		return nil, no
+	m, refused := ch.dynamicMember(r.MemberID, r.MemberEpoch, owned)
+	if refused != nil {
+		return nil, refused
 	}
+
 	if ch.g.consumer != cg {
 		ch.add(s.topologyRecord(r.Group))
 	}
@@ -132,7 +145,9 @@ func (c streams) beat(now int64, call *Call, r *kmsg.StreamsGroupHeartbeatReques
 	if wasEmpty {
 		s.delayedUntil = now + c.o.streams(r.Group).InitialRebalanceDelay
 	}
-	had, missed := m.assigned, r.MemberEpoch != m.epoch
+
+	had := m.assigned
+	missed := r.MemberEpoch != m.epoch
 	c.update(now, ch, m, call, r, said)
 	c.targets.retarget(now, ch)
 	c.reconcile(now, ch, m, false, owned)
@@ -140,19 +155,27 @@ func (c streams) beat(now int64, call *Call, r *kmsg.StreamsGroupHeartbeatReques
 	ch.write(c.core)
 
 	resp := kmsg.NewPtrStreamsGroupHeartbeatResponse()
-	resp.MemberID, resp.MemberEpoch = m.id, m.epoch
+	resp.MemberID = m.id
+	resp.MemberEpoch = m.epoch
 	resp.HeartbeatIntervalMillis = c.o.nextHeartbeat(now, r.Group, cg, m)
+
 	changed := !samePartitions(had, m.assigned)
 	if changed {
 		s.endpoints = nil
 	}
+
 	// A member that names another epoch or other tasks than its own may have missed a response.
-	if changed || missed || r.MemberEpoch == epochJoin || owned.said && (len(owned.all) != len(m.assigned) || !owned.within(m.assigned)) {
+	namesOtherTasks := owned.said && (len(owned.all) != len(m.assigned) || !owned.within(m.assigned))
+	if changed || missed || r.MemberEpoch == epochJoin || namesOtherTasks {
 		a := assignmentOf(m.assigned)
-		resp.ActiveTasks, resp.StandbyTasks, resp.WarmupTasks = s.taskIDs(a, roleActive), s.taskIDs(a, roleStandby), []kmsg.TaskIDs{}
+		resp.ActiveTasks = s.taskIDs(a, roleActive)
+		resp.StandbyTasks = s.taskIDs(a, roleStandby)
+		resp.WarmupTasks = []kmsg.TaskIDs{}
 	}
+
 	all := c.topics.endpointsOf(cg)
-	if resp.EndpointInformationEpoch = all.epoch; all.epoch != r.EndpointInformationEpoch {
+	resp.EndpointInformationEpoch = all.epoch
+	if all.epoch != r.EndpointInformationEpoch {
 		resp.PartitionsByUserEndpoint = all.list
 	}
 	return c.withStatus(now, ch.g, m, resp), nil
@@ -175,9 +198,10 @@ func (c streams) open(r *kmsg.StreamsGroupHeartbeatRequest) (*change, *refusal) 
 			return &change{g: g, cg: cg}, nil
 		}
 	}
-	g, no := c.groupOfKind(streamsKind, r.Group)
-	if no != nil {
-		return nil, no
+
+	g, refused := c.groupOfKind(streamsKind, r.Group)
+	if refused != nil {
+		return nil, refused
 	}
 	if has := g.consumer.streams.topology; brought != nil && brought.Epoch >= has.Epoch && !bytes.Equal(brought.Bytes(), has.Bytes()) {
 		return nil, refuse(kerr.InvalidRequest, "The topology differs from that of group %s, which cannot be changed: delete the group, or use another application.id.", r.Group)
@@ -191,6 +215,7 @@ func (s *streamsGroup) ownedTasks(r *kmsg.StreamsGroupHeartbeatRequest) (ownedSe
 	if r.ActiveTasks == nil {
 		return ownedSet{}, nil
 	}
+
 	owned := ownedSet{said: true, all: map[partition]bool{}}
 	for i, list := range [2][]kmsg.TaskIDs{r.ActiveTasks, r.StandbyTasks} {
 		for _, ids := range list {
@@ -218,6 +243,7 @@ func (c streams) admit(ch *change, r *kmsg.StreamsGroupHeartbeatRequest) (*strea
 	if m := ch.cg.members[r.MemberID]; m != nil {
 		p = *m.streams
 	}
+
 	if r.ProcessID != nil {
 		p.process = *r.ProcessID
 	}
@@ -225,15 +251,16 @@ func (c streams) admit(ch *change, r *kmsg.StreamsGroupHeartbeatRequest) (*strea
 		p.topologyEpoch = r.Topology.Epoch
 	}
 	if e := r.UserEndpoint; e != nil {
-		p.endpoint = &endpoint{e.Host, e.Port}
+		p.endpoint = &endpoint{host: e.Host, port: e.Port}
 	}
 	if r.ClientTags != nil {
 		p.tags = nil
 		for _, t := range r.ClientTags {
-			p.tags = append(p.tags, tag{t.Key, t.Value})
+			p.tags = append(p.tags, tag{key: t.Key, value: t.Value})
 		}
 		slices.SortStableFunc(p.tags, func(a, b tag) int { return cmp.Compare(a.key, b.key) })
 	}
+
 	var encoded journal.Encoder
 	p.encode(&encoded)
 	size := len(encoded)
@@ -256,17 +283,23 @@ func (c streams) update(now int64, ch *change, m *consumerMember, call *Call, r 
 	if r.RebalanceTimeoutMillis != -1 {
 		m.rebalanceTimeout = r.RebalanceTimeoutMillis
 	}
-	m.clientID, m.clientHost, m.streams = call.ClientID, call.ClientHost, said
+	m.clientID = call.ClientID
+	m.clientHost = call.ClientHost
+	m.streams = said
+
 	changed := !m.profile.equal(&before)
 	if changed {
 		ch.storeProfile(m)
 		s.endpoints = nil
 	}
+
 	if r.ShutdownApplication && s.shutdownBy == "" {
 		s.shutdownBy = m.id
 		ch.add(ch.cg.groupRecord(r.Group))
 	}
-	if standbys := int32(c.o.streams(r.Group).StandbyReplicas); changed || standbys != s.standbys {
+
+	standbys := int32(c.o.streams(r.Group).StandbyReplicas)
+	if changed || standbys != s.standbys {
 		s.standbys = standbys
 		c.targets.bump(now, ch)
 	}
@@ -279,6 +312,7 @@ func (c streams) withStatus(now int64, g *groupState, m *consumerMember, resp *k
 	add := func(code int8, format string, args ...any) {
 		resp.Status = append(resp.Status, kmsg.StreamsGroupHeartbeatResponseStatus{StatusCode: code, StatusDetail: fmt.Sprintf(format, args...)})
 	}
+
 	if m.streams.topologyEpoch < s.topology.Epoch {
 		add(statusStaleTopology, "The member's topology has epoch %d, and the group's has %d.", m.streams.topologyEpoch, s.topology.Epoch)
 	}
@@ -290,13 +324,14 @@ func (c streams) withStatus(now int64, g *groupState, m *consumerMember, resp *k
 	if s.shutdownBy != "" {
 		add(statusShutdown, "Member %s has asked the whole application to shut down.", s.shutdownBy)
 	}
+
 	// Clients end when they hear of missing source topics, which this broker may just not know yet.
 	if s.plan.Problem == topology.None || c.targets.blind(now, g) {
 		return resp
 	}
 	add(int8(s.plan.Problem), "%s", s.plan.Detail)
 	if len(s.plan.Missing) > 0 {
-		return &MissingTopics{resp, s.plan.Missing}
+		return &MissingTopics{StreamsGroupHeartbeatResponse: resp, Topics: s.plan.Missing}
 	}
 	return resp
 }

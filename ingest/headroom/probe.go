@@ -20,16 +20,19 @@ const (
 func (w *Watch) Probe(ctx context.Context, l Log, fs vfs.FS, dir string) {
 	tick := time.NewTicker(probeEvery)
 	defer tick.Stop()
+
 	for groups := l.Stats().Groups; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
+
 		if now := l.Stats().Groups; now != groups {
 			groups = now
 			continue
 		}
+
 		done := make(chan struct{})
 		w.stall.probing.Store(true)
 		go func() {
@@ -38,6 +41,7 @@ func (w *Watch) Probe(ctx context.Context, l Log, fs vfs.FS, dir string) {
 			w.stall.probes.Add(1)
 			w.stall.probing.Store(false)
 		}()
+
 		select {
 		case <-done:
 		case <-ctx.Done():
@@ -58,6 +62,7 @@ func touch(fs vfs.FS, name string) error {
 	if err != nil {
 		return err
 	}
+
 	if _, err = f.WriteAtv([][]byte{[]byte("written while the log is idle, to notice a disk that hangs\n")}, 0); err == nil {
 		err = f.Sync()
 	}

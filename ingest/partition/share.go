@@ -83,7 +83,9 @@ func (s *Share) bytes() int64 {
 	if s == nil {
 		return 0
 	}
-	return int64(96 + len(s.Group) + 24*len(s.Spans))
+
+	const shareBytes, spanBytes = 96, 24
+	return int64(shareBytes + len(s.Group) + spanBytes*len(s.Spans))
 }
 
 // Lag counts the unfinished offsets in [logStart, end).
@@ -123,7 +125,7 @@ func (l shares) carried(end int64) (out shares) {
 		next := &Share{Group: s.Group, Start: min(s.Start, end)}
 		for _, span := range s.Spans {
 			if span.First < end {
-				next.Spans = append(next.Spans, ShareSpan{span.First, min(span.Last, end-1), span.Deliveries})
+				next.Spans = append(next.Spans, ShareSpan{First: span.First, Last: min(span.Last, end-1), Deliveries: span.Deliveries})
 			}
 		}
 		out = append(out, next)
@@ -138,8 +140,10 @@ func (t *table) setShares(p *part, l shares) {
 }
 
 func checkShareWrite(c *ShareWrite) error {
-	sound := c.Op >= OpenShare && c.Op <= DeleteShare && (c.Start >= 0 || c.Op == OpenShare) && (len(c.Spans) == 0 || c.Op == StoreShare)
-	if !sound || !c.sound() {
+	knownOp := c.Op >= OpenShare && c.Op <= DeleteShare
+	hasStart := c.Start >= 0 || c.Op == OpenShare
+	spansAllowed := len(c.Spans) == 0 || c.Op == StoreShare
+	if !knownOp || !hasStart || !spansAllowed || !c.sound() {
 		return fmt.Errorf("share write %d of a group name of %d bytes, from offset %d with %d spans: %w", c.Op, len(c.Group), c.Start, len(c.Spans), ErrInvalidCommand)
 	}
 	return nil
@@ -161,6 +165,7 @@ func (s *stateMachine) applyShare(p *part, c *ShareWrite, epoch ShareEpoch) (any
 	t, list := &s.applied.parts, p.state.shares
 	at, old := list.find(c.Group)
 	next := &Share{Group: c.Group, Start: c.Start}
+
 	switch {
 	case c.Op == DeleteShare:
 		t.setShares(p, slices.DeleteFunc(slices.Clone(list), func(s *Share) bool { return s == old }))
@@ -174,20 +179,27 @@ func (s *stateMachine) applyShare(p *part, c *ShareWrite, epoch ShareEpoch) (any
 		if (old.Epoch != c.Epoch || c.Epoch == ShareEpoch{}) && s.let(ErrShareFenced) != nil {
 			return nil, ErrShareFenced
 		}
-		next.Epoch, next.Spans = old.Epoch, c.Spans
+		next.Epoch = old.Epoch
+		next.Spans = c.Spans
 	case old != nil:
-		next.Epoch, next.Start, next.Spans = epoch, old.Start, old.Spans
+		next.Epoch = epoch
+		next.Start = old.Start
+		next.Spans = old.Spans
 	default:
 		next.Epoch = epoch
 	}
+
 	if err := t.roomForShare(list, old, next); err != nil {
 		return nil, err
 	}
-	if list = slices.Clone(list); old == nil {
+
+	list = slices.Clone(list)
+	if old == nil {
 		list = slices.Insert(list, at, next)
 	}
 	list[at] = next
 	t.setShares(p, list)
+
 	if c.Op == OpenShare {
 		return next, nil
 	}
@@ -198,6 +210,7 @@ func (t *table) roomForShare(list shares, old, next *Share) error {
 	if old == nil && len(list) >= maxPartitionShares {
 		return fmt.Errorf("the partition has %d share groups already; delete those that are not used: %w", len(list), ErrSharesFull)
 	}
+
 	// New shares get half of the room, so that those which exist can go on storing their spans.
 	most := int64(maxShareBytes)
 	if old == nil {
@@ -220,6 +233,7 @@ func (v *View) Share(group string) *Share {
 func SharesOf(s *Set, group string) (keys []Key, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
+
 	for _, p := range s.applied.parts.list {
 		if _, found := p.state.shares.find(group); found == nil || p.gone {
 			continue

@@ -9,11 +9,16 @@ import (
 )
 
 func (s *Share) appendTo(b []byte) []byte {
-	b = binary.AppendUvarint(binary.AppendUvarint(appendString(b, s.Group), s.Epoch.index), uint64(s.Epoch.item))
-	b = binary.AppendUvarint(binary.AppendVarint(b, s.Start), uint64(len(s.Spans)))
+	b = appendString(b, s.Group)
+	b = binary.AppendUvarint(b, s.Epoch.index)
+	b = binary.AppendUvarint(b, uint64(s.Epoch.item))
+	b = binary.AppendVarint(b, s.Start)
+
+	b = binary.AppendUvarint(b, uint64(len(s.Spans)))
 	next := s.Start
 	for _, span := range s.Spans {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(span.First-next)), uint64(span.Last-span.First))
+		b = binary.AppendUvarint(b, uint64(span.First-next))
+		b = binary.AppendUvarint(b, uint64(span.Last-span.First))
 		b = binary.AppendVarint(b, int64(span.Deliveries))
 		next = span.Last + 1
 	}
@@ -21,13 +26,18 @@ func (s *Share) appendTo(b []byte) []byte {
 }
 
 func (d *decoder) share() Share {
-	s := Share{Group: d.string(MaxShareGroupName, "share group"), Epoch: ShareEpoch{d.uvarint(), d.u32("share epoch")}, Start: d.varint()}
+	s := Share{Group: d.string(MaxShareGroupName, "share group")}
+	s.Epoch.index = d.uvarint()
+	s.Epoch.item = d.u32("share epoch")
+	s.Start = d.varint()
+
 	next := s.Start
 	for n := d.upTo(MaxShareSpans, "spans"); n > 0 && d.err == nil; n-- {
 		span := ShareSpan{First: next + int64(d.upTo(math.MaxInt64, "gap before a span"))}
 		span.Last = span.First + int64(d.upTo(math.MaxInt64, "length of a span"))
 		span.Deliveries = d.int16("deliveries")
-		s.Spans, next = append(s.Spans, span), span.Last+1
+		s.Spans = append(s.Spans, span)
+		next = span.Last + 1
 	}
 	return s
 }
@@ -37,6 +47,7 @@ func hasShares(f frozen) bool { return len(f.state.shares) > 0 }
 func encodeShares(w *imageWriter, states []frozen) {
 	states = slices.DeleteFunc(slices.Clone(states), func(f frozen) bool { return !hasShares(f) })
 	w.uvarint(uint64(len(states)))
+
 	last := format.PartitionRef(0)
 	for _, f := range states {
 		w.uvarint(uint64(f.state.ref - last))
@@ -54,6 +65,7 @@ func (t *table) decodeShares(d *decoder) {
 	ref := uint32(0)
 	for n := d.u32("partitions with shares"); n > 0 && d.err == nil; n-- {
 		ref = d.above(ref, "partition with shares")
+
 		var list shares
 		for n := d.upTo(maxPartitionShares, "shares"); n > 0 && d.err == nil; n-- {
 			s := d.share()
@@ -62,6 +74,7 @@ func (t *table) decodeShares(d *decoder) {
 			}
 			list = append(list, &s)
 		}
+
 		if p := t.byRef[format.PartitionRef(ref)]; p != nil {
 			t.setShares(p, list)
 		} else {

@@ -23,20 +23,24 @@ func (t *Topic) AwaitUploads(ctx context.Context, again func(context.Context) (*
 	began := time.Now()
 	var deadline time.Time
 	for _, l := range t.Lost {
-		if due := time.UnixMilli(min(l.WrittenUnixMilli, began.UnixMilli())).Add(uploadWithin); t.unsent(l) && due.After(deadline) {
+		due := time.UnixMilli(min(l.WrittenUnixMilli, began.UnixMilli())).Add(uploadWithin)
+		if t.unsent(l) && due.After(deadline) {
 			deadline = due
 		}
 	}
+
 	for first := true; slices.ContainsFunc(t.Lost, t.unsent); first = false {
 		// The first check is made however old they are: the replay may have taken long.
 		now, err := again(ctx)
 		if err != nil {
 			return err
 		}
+
 		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return t.unsent(l) && now.has(l) })
 		if !slices.ContainsFunc(t.Lost, t.unsent) || time.Now().After(deadline) {
 			break
 		}
+
 		if first {
 			waiting()
 		}

@@ -20,38 +20,46 @@ const checkpointsRead = 64
 // have seen them deleted, and has them deleted again. A missing row proves nothing. It takes a checkpoint
 // that has the topic, and that these metadata have lived to see written.
 func (p *Plan) deleteAgain(ctx context.Context) error {
-	o, unknown := &p.o, p.topics()
+	o := &p.o
+	unknown := p.topics()
 	maps.DeleteFunc(unknown, func(id metadata.TopicID, t *metadata.Topic) bool {
 		return len(t.Shards) == 0 || o.View.TopicByID(id) != nil || o.Reformed && p.deleted(t)
 	})
 	if len(unknown) == 0 {
 		return nil
 	}
-	cluster, seen := o.View.Cluster().Info.ID, o.View.Cuts().Newest
+
+	cluster := o.View.Cluster().Info.ID
+	seen := o.View.Cuts().Newest
 	checkpoints, err := archive.Cuts(ctx, o.Store, cluster)
 	if err != nil {
 		return err
 	}
 	checkpoints = slices.DeleteFunc(checkpoints, func(c archive.CutInfo) bool { return c.Number > seen })
+
 	for _, c := range checkpoints[:min(len(checkpoints), checkpointsRead)] { // the newest first
 		had, err := topicsOf(ctx, o.Store, cluster, c.Number)
 		if err != nil {
 			return err
 		}
+
 		for _, row := range had {
 			t := unknown[row.ID]
-			if delete(unknown, row.ID); t == nil {
+			delete(unknown, row.ID)
+			if t == nil {
 				continue
 			}
 			if o.Reformed { // mendMetadata goes through all topics
 				p.former[t.ID] = true
 				continue
 			}
+
 			o.Say("topic %s (%s) was deleted after what its shards have, and stays deleted", t.Name, t.ID)
 			if err := metadata.MarkDeleted(ctx, o.Metadata, t); err != nil {
 				return fmt.Errorf("topic %s: %w", t.Name, err)
 			}
 		}
+
 		if len(unknown) == 0 {
 			break
 		}
@@ -68,6 +76,7 @@ func topicsOf(ctx context.Context, store object.Store, cluster string, number ui
 	if err != nil {
 		return nil, err
 	}
+
 	living, err := metadata.CutTopics(archive.Rows(checkpoint))
 	if err != nil {
 		return nil, err

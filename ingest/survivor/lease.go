@@ -14,19 +14,23 @@ import (
 // time when the store could not record that.
 func (s *Shard) checkLease(p *Plan) {
 	o, row := &p.o, s.Row
+
 	// A replica that is joining may have its vote before the row says so.
 	joining := slices.DeleteFunc(row.Target(), func(r metadata.Replica) bool { return row.Has(r.ID) })
 	voters := slices.Concat(row.Replicas, joining)
 	others := slices.DeleteFunc(slices.Clone(voters), func(r metadata.Replica) bool { return r.ID == o.Self.ID })
+
 	c := o.View.Cluster()
 	holdsLeases := c.Broker(o.Self.Broker) != nil || len(o.Leases) > 0
 	if !holdsLeases || !c.AcksLeased(row.ID) || len(others) <= len(voters)/2 {
 		return
 	}
+
 	held := o.Leases[row.ID]
 	until := time.UnixMilli(held.Until).UTC().Format(time.RFC3339)
 	// Brokers that were all stopped in good order are likely to have been started again.
 	crashed := slices.ContainsFunc(others, func(r metadata.Replica) bool { return !p.progress.StoppedCleanly(r.Broker) })
+
 	switch {
 	case held.Until == 0:
 		s.unleased = "this broker has no lease for it, so the others may have gone on without it while the object store was unavailable"
@@ -48,7 +52,8 @@ func (p *Plan) Leases() (table lease.Table, changed bool) {
 	for id, held := range p.o.Leases {
 		planned := slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.Row.ID == id })
 		if planned && !held.Lost && held.Holds(p.o.Now.UnixMilli(), lease.Duration) {
-			held.Lost, changed = true, true
+			held.Lost = true
+			changed = true
 		}
 		table[id] = held
 	}

@@ -24,17 +24,20 @@ func (p *Plan) lowerOffsets() {
 // warnOfOffsets names such groups in the shards that are not rebuilt here, by their newest snapshots.
 // Only those shards' leaders can change their offsets.
 func (p *Plan) warnOfOffsets(ctx context.Context) {
-	c, ends := p.o.View.Cluster(), p.ends()
+	c := p.o.View.Cluster()
+	ends := p.ends()
 	for _, row := range c.Shards {
 		if p.rebuilds(row.ID) {
 			continue
 		}
+
 		part := restore.Part{Cluster: c.Info.ID, Shard: uint32(row.ID)}
 		state, err := part.Snapshot(ctx, restore.Options{Store: p.o.Store, Say: func(string, ...any) {}})
 		if err != nil {
 			p.o.Say("shard %d: its groups may have committed offsets that are lost, and its snapshot cannot be read: %v", row.ID, err)
 			continue
 		}
+
 		for _, o := range restore.CutBack([]*partition.Set{state}, ends) {
 			p.o.Say("group %s has committed offset %d of %s/%d, which now ends at %d, in a shard that is not rebuilt here: "+
 				"set it back with `thermocline group reset-offsets`, or it may skip new records", o.Group, o.From, o.Topic, o.Partition, o.To)
@@ -49,14 +52,17 @@ func (p *Plan) rebuilds(id metadata.ShardID) bool {
 // ends tells where the partitions of the rebuilt shards end. It does not know of one that may go on
 // in another shard.
 func (p *Plan) ends() func(topic string, number int32) (int64, bool) {
-	ends, leaving := map[partition.Key]int64{}, map[partition.Key]bool{}
+	ends := map[partition.Key]int64{}
+	leaving := map[partition.Key]bool{}
 	named := map[string]metadata.TopicID{}
 	for _, s := range p.Shards {
 		for _, h := range partition.StoredOf(s.State).Held() {
 			if !h.Departed {
-				ends[h.Key], named[h.Topic] = max(ends[h.Key], h.LogEnd), h.Key.Topic
+				ends[h.Key] = max(ends[h.Key], h.LogEnd)
+				named[h.Topic] = h.Key.Topic
 			}
 		}
+
 		moves := partition.MovesOf(s.State)
 		if out, _ := moves.Pending(); !p.rebuilds(metadata.ShardID(out.Shard)) {
 			for _, k := range moves.Frozen() {
@@ -64,6 +70,7 @@ func (p *Plan) ends() func(topic string, number int32) (int64, bool) {
 			}
 		}
 	}
+
 	return func(topic string, number int32) (int64, bool) {
 		t := p.o.View.Topic(topic)
 		if t == nil { // the view may not show yet what mendMetadata has written
@@ -71,6 +78,7 @@ func (p *Plan) ends() func(topic string, number int32) (int64, bool) {
 			end, here := ends[k]
 			return end, here && !leaving[k]
 		}
+
 		k := partition.Key{Topic: t.ID, Partition: number}
 		end, here := ends[k]
 		// One that no shard has is made again, empty, unless it has moved.

@@ -40,7 +40,8 @@ func (p *Plan) readProgress(ctx context.Context) (err error) {
 
 // checkRollback sets rolledBack if the store knows of acknowledged entries that the log lacks.
 func (s *Shard) checkRollback(ctx context.Context, p *Plan) error {
-	o, cluster := &p.o, s.ledger.Cluster
+	o := &p.o
+	cluster := s.ledger.Cluster
 	end, term := s.remains.End()
 	known := p.progress.Shard(s.Row.ID)
 	for _, at := range known {
@@ -48,10 +49,12 @@ func (s *Shard) checkRollback(ctx context.Context, p *Plan) error {
 			return errRebuiltElsewhere
 		}
 	}
+
 	uploaded, err := witness.Uploaded(ctx, o.Store, cluster, s.Row.ID, &s.remains.RecoveredShard)
 	if err != nil {
 		return err
 	}
+
 	snapshots, err := archive.Snapshots(ctx, o.Store, cluster, uint32(s.Row.ID))
 	if err != nil {
 		return err
@@ -61,8 +64,10 @@ func (s *Shard) checkRollback(ctx context.Context, p *Plan) error {
 			known = append(known, shard.Position{Term: n.Term, Acknowledged: n.Number})
 		}
 	}
+
 	s.copied = o.Directory != nil && o.Directory.Copied() && !p.progress.StoppedWith(o.Self.Broker, o.Directory.StopToken())
-	s.uploaded, s.rolledBack = uploaded.Index, s.remains.Check(append(known, uploaded))
+	s.uploaded = uploaded.Index
+	s.rolledBack = s.remains.Check(append(known, uploaded))
 	return nil
 }
 
@@ -77,6 +82,7 @@ func (s *Shard) unusable(ctx context.Context, o *Options, stored *restore.Shard,
 	if !superseded {
 		return false, nil
 	}
+
 	err := tiering.Revertible(ctx, o.Store, s.ledger.Cluster, stored.State.Manifest(), s.State.Manifest())
 	if errors.Is(err, object.ErrNotFound) {
 		o.Say("shard %d: its log refers to objects that have been replaced and deleted since: what only the log has is given up", s.Row.ID)

@@ -36,6 +36,7 @@ func signal(c chan struct{}) {
 // push adds a request once there is room; false if ctx ends first.
 func (c *conn) push(ctx context.Context, r *Request) bool {
 	p := &c.pipeline
+
 	p.mu.Lock()
 	for len(p.requests) > maxPipelined {
 		p.mu.Unlock()
@@ -46,6 +47,7 @@ func (c *conn) push(ctx context.Context, r *Request) bool {
 		}
 		p.mu.Lock()
 	}
+
 	p.requests = append(p.requests, r)
 	c.awaited.Store(p.requests[0])
 	if p.cut {
@@ -66,22 +68,28 @@ func (p *pipeline) close() {
 // finish makes a request's response ready to leave. With prompt, the caller may write it.
 func (r *Request) finish(prompt bool) {
 	c, p := r.conn, &r.conn.pipeline
+
 	p.mu.Lock()
 	r.ready = true
 	if p.writing || len(p.requests) == 0 || p.requests[0] != r {
 		p.mu.Unlock()
 		return
 	}
+
 	if !prompt || c.writer.direct == nil || len(p.requests) > promptMax {
 		p.mu.Unlock()
 		signal(p.wake)
 		return
 	}
+
+	// The response is first in its line, and the writer is idle: this goroutine tries to write it.
 	c.take(1)
 	p.mu.Unlock()
 	written := c.writer.tryWrite()
+
 	p.mu.Lock()
-	p.writing, p.handedOver = !written, !written
+	p.writing = !written
+	p.handedOver = !written
 	if !written || p.closed || p.cut || len(p.requests) > 0 && p.requests[0].ready {
 		signal(p.wake)
 	}
@@ -90,12 +98,16 @@ func (r *Request) finish(prompt bool) {
 
 // take begins a write of the finished requests at the front, up to most. The pipeline is locked.
 func (c *conn) take(most int) {
-	p, n := &c.pipeline, 0
+	p := &c.pipeline
+	n := 0
 	for n < min(most, len(p.requests)) && p.requests[n].ready {
 		n++
 	}
-	c.writer.taken, p.writing = append(c.writer.taken, p.requests[:n]...), true
+
+	c.writer.taken = append(c.writer.taken, p.requests[:n]...)
+	p.writing = true
 	p.requests = slices.Delete(p.requests, 0, n)
+
 	if len(p.requests) > 0 {
 		c.awaited.Store(p.requests[0])
 	} else {
@@ -127,13 +139,16 @@ func (c *conn) awaitResponses() bool {
 		case len(p.requests) > 0 && p.cut:
 			unanswered = p.requests[0]
 		}
+
 		if p.cut {
 			cut = nil
 		}
 		p.mu.Unlock()
+
 		if unanswered != nil {
 			unanswered.Abort(ErrServerClosed)
 		}
+
 		select {
 		case <-p.wake:
 		case <-cut:

@@ -40,20 +40,28 @@ func (c *changes) joining() bool { return !c.joinBy.IsZero() }
 // due returns for how long a step has been the next one.
 func (c *changes) due(step membership.Step) time.Duration {
 	if now := fmt.Sprint(step.Join, step.Remove); now != c.step {
-		c.step, c.since = now, time.Now()
+		c.step = now
+		c.since = time.Now()
 	}
 	return time.Since(c.since)
+}
+
+// mayJoin tells whether it is the turn of the candidate at a position of a step that has been due for so long.
+func (c *changes) mayJoin(turn int, due time.Duration) bool {
+	return turn >= 0 && due >= dueFor+time.Duration(turn)*turnAfter && time.Now().After(c.notBefore)
 }
 
 // change does this broker's part of the next step: a candidate joins by itself, and etcd's leader
 // removes. serving is the broker's member, if it serves.
 func (n *Node) change(ctx context.Context, state membership.State, serving *Server) {
 	step := state.Next()
-	due, turn := n.changes.due(step), slices.Index(step.Join, n.c.Broker)
+	due := n.changes.due(step)
+	turn := slices.Index(step.Join, n.c.Broker)
 	votes := slices.ContainsFunc(state.Members, func(m membership.Member) bool { return m.Broker == n.c.Broker && !m.Learner })
 	if votes {
 		turn = 0 // the others count on a member that this broker did not know of at its start
 	}
+
 	switch {
 	case serving != nil && n.changes.joining():
 		n.changes.joinBy = time.Time{}
@@ -69,7 +77,7 @@ func (n *Node) change(ctx context.Context, state membership.State, serving *Serv
 		if late := time.Now().After(n.changes.joinBy); !votes && (late || turn < 0 && due >= dueFor) {
 			n.abandonJoin(errors.New(n.member().Waiting()))
 		}
-	case n.member() == nil && n.c.Addr != "" && turn >= 0 && due >= dueFor+time.Duration(turn)*turnAfter && time.Now().After(n.changes.notBefore):
+	case n.member() == nil && n.c.Addr != "" && n.changes.mayJoin(turn, due):
 		if err := n.join(ctx); err != nil {
 			n.failedToJoin(err, turnAfter)
 		}
@@ -79,14 +87,19 @@ func (n *Node) change(ctx context.Context, state membership.State, serving *Serv
 // join starts a member beside a broker that runs.
 func (n *Node) join(ctx context.Context) error {
 	c := n.c.Member
-	c.Known, c.Vacant, c.replaces = true, nil, true // the broker's registration shows that it has no twin
+	// the broker's registration shows that it has no twin
+	c.Known = true
+	c.Vacant = nil
+	c.replaces = true
 	if err := c.checkPorts(ctx, n.c.Addr); err != nil {
 		return err
 	}
+
 	server, err := n.start(ctx, c, n.roster.with(nil))
 	if err != nil {
 		return err
 	}
+
 	n.changes.joinBy = time.Now().Add(joinWithin)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -101,11 +114,13 @@ func (c *Config) checkPorts(ctx context.Context, addr string) error {
 		return fmt.Errorf("etcd.listen.client: %w", err)
 	}
 	defer func() { _ = clients.Close() }() // it has accepted nothing
+
 	members, err := net.Listen("tcp", c.PeerAddr)
 	if err != nil {
 		return fmt.Errorf("etcd.listen.peer: %w", err)
 	}
 	defer func() { _ = members.Close() }() // it has accepted nothing
+
 	// Only a refusal counts: behind NAT a machine may not reach itself as the others do.
 	switch conn, err := (&net.Dialer{Timeout: askPeer}).DialContext(ctx, "tcp", addr); {
 	case err == nil:
@@ -113,6 +128,7 @@ func (c *Config) checkPorts(ctx context.Context, addr string) error {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("etcd.listen.peer is %s, which the others would not reach: %w", c.PeerAddr, err)
 	}
+
 	if c.TLS.Client == nil {
 		return nil
 	}
@@ -131,7 +147,8 @@ func (n *Node) abandonJoin(cause error) {
 }
 
 func (n *Node) failedToJoin(cause error, pause time.Duration) {
-	n.changes.joinBy, n.changes.notBefore = time.Time{}, time.Now().Add(pause)
+	n.changes.joinBy = time.Time{}
+	n.changes.notBefore = time.Now().Add(pause)
 	n.setJoinFailure(cause)
 	n.c.Member.Logger.Warn("etcd: this broker could not join the embedded etcd. "+joinRemedy, "at", n.c.Addr, "error", cause)
 }
@@ -147,10 +164,17 @@ func (s *Server) members() (p peer) {
 	if s == nil || !s.served() || closed(s.done) {
 		return p
 	}
+
 	cluster := s.etcd.Server.Cluster() // which does not change once it serves
 	p.cluster = cluster.ID().String()
 	for _, m := range cluster.Members() {
-		p.members = append(p.members, remoteMember{ID: uint64(m.ID), PeerURLs: m.PeerURLs, Name: m.Name, ClientURLs: m.ClientURLs, Learner: m.IsLearner})
+		p.members = append(p.members, remoteMember{
+			ID:         uint64(m.ID),
+			PeerURLs:   m.PeerURLs,
+			Name:       m.Name,
+			ClientURLs: m.ClientURLs,
+			Learner:    m.IsLearner,
+		})
 	}
 	return p
 }
@@ -164,6 +188,7 @@ func removeMember(ctx context.Context, s *Server, decided membership.State, memb
 	if member.ID == uint64(etcd.MemberID()) {
 		return etcd.TryTransferLeadershipOnShutdown() // the next leader does it, without an election
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, askMajority)
 	defer cancel()
 	if _, err := s.client.MemberList(ctx); err != nil { // after which all changes are applied here
@@ -172,6 +197,7 @@ func removeMember(ctx context.Context, s *Server, decided membership.State, memb
 	if !slices.EqualFunc(s.members().members, decided.Members, func(a remoteMember, b membership.Member) bool { return a.member() == b }) {
 		return nil
 	}
+
 	_, err := etcd.RemoveMember(ctx, member.ID)
 	if err == nil {
 		s.c.Logger.Info("etcd: a member was removed from the embedded etcd", "of_broker", member.Broker, "at", member.Addr)

@@ -63,11 +63,17 @@ func StartNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	if len(m.InitialCluster) > membersMax {
 		return nil, tooMany(len(m.InitialCluster))
 	}
+
+	m.Name = MemberName(c.Broker)
+	m.DataDir = filepath.Join(c.Dir, "etcd")
+
 	// A lone member may get company while it runs.
-	m.Name, m.DataDir, m.Tick, m.Election = MemberName(c.Broker), filepath.Join(c.Dir, "etcd"), tickShared, electionShared
+	m.Tick = tickShared
+	m.Election = electionShared
 	if m.Logger == nil {
 		m.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	n := &Node{c: c, ready: make(chan struct{}), done: make(chan struct{})}
 	var err error
 	if n.roster, err = readRoster(c.Dir); err != nil {
@@ -78,6 +84,7 @@ func StartNode(ctx context.Context, c NodeConfig) (*Node, error) {
 			return nil, err
 		}
 	}
+
 	life, stop := context.WithCancel(context.Background())
 	n.stop = stop
 	go func() {
@@ -94,6 +101,7 @@ func (n *Node) resume(ctx context.Context) (*Server, error) {
 	if now := n.newerMembers(ctx, members); now != nil {
 		members = now
 	}
+
 	if members[c.Name] == "" {
 		if err := n.discard(false); err != nil {
 			return nil, err
@@ -125,9 +133,11 @@ func (n *Node) resumeAgain(ctx context.Context, server *Server) error {
 	n.mu.Lock()
 	n.server = nil
 	n.mu.Unlock()
+
 	if err := server.Close(); err != nil {
 		return err
 	}
+
 	server, err := n.resume(ctx)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -136,7 +146,8 @@ func (n *Node) resumeAgain(ctx context.Context, server *Server) error {
 }
 
 func (n *Node) start(ctx context.Context, c Config, members map[string]string) (*Server, error) {
-	c.InitialCluster, c.managed = members, true
+	c.InitialCluster = members
+	c.managed = true
 	members[c.Name] = n.c.Addr
 	return Start(ctx, c)
 }
@@ -148,10 +159,12 @@ func (n *Node) discard(removed bool) error {
 	if _, err := os.Stat(dir); err != nil {
 		return nil
 	}
+
 	lock, err := lockDir(dir)
 	if err != nil {
 		return err
 	}
+
 	m, err := recall(dir)
 	if err != nil || !removed && m.log && m.Step != joining {
 		return errors.Join(err, lock.Close())
@@ -165,15 +178,18 @@ func (n *Node) discard(removed bool) error {
 func (n *Node) run(ctx context.Context) error {
 	tick := time.NewTicker(surveyEvery)
 	defer tick.Stop()
+
 	for {
 		if err := n.reap(ctx); err != nil {
 			return err
 		}
+
 		server := n.member()
 		var serves <-chan struct{}
 		if server != nil && !server.served() {
 			serves = server.Ready()
 		}
+
 		if serves == nil || n.changes.joining() { // else the broker's start waits for its member
 			n.follow(ctx, server)
 		} else if server.Behind() != nil && n.newerMembers(ctx, server.c.InitialCluster) != nil {
@@ -182,6 +198,7 @@ func (n *Node) run(ctx context.Context) error {
 			}
 			continue
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil
@@ -200,6 +217,7 @@ func (n *Node) reap(ctx context.Context) error {
 	default:
 		return nil
 	}
+
 	err := server.Err()
 	removed := errors.Is(err, errRemoved) || errors.Is(err, errFull)
 	switch {
@@ -222,6 +240,7 @@ func (n *Node) confirmRemoval(ctx context.Context, server *Server) bool {
 	n.useOthers() // the member's client is closed, and the broker's lease must outlast the wait
 	ctx, cancel := context.WithTimeout(ctx, askMajority)
 	defer cancel()
+
 	for {
 		found, _ := n.roster.survey(ctx, n.c.Member.InitialCluster, &n.c.Member.TLS) // none may run
 		if server.removed(ctx, []peer{found}) {
@@ -238,11 +257,16 @@ func (n *Node) restart(ctx context.Context, server *Server) error {
 	if ctx.Err() != nil {
 		return nil
 	}
+
 	n.c.Member.Logger.Warn("etcd: this member was told that it is removed, but no majority confirms that: it keeps its data and restarts",
 		"cause", cmp.Or(forbidding(server.c.look(ctx)), "unknown: check that no other server responds at a member's address"))
 	n.closeMember(false)
+
 	// The broker's registration shows that it has no twin, and a log that was just in use is no older copy.
-	n.c.Member.Known, n.c.Member.Vacant, n.c.Member.Committed, n.c.Member.Copied = true, nil, nil, nil
+	n.c.Member.Known = true
+	n.c.Member.Vacant = nil
+	n.c.Member.Committed = nil
+	n.c.Member.Copied = nil
 	return n.resumeAgain(ctx, server)
 }
 
@@ -252,6 +276,7 @@ func (n *Node) closeMember(removed bool) {
 	server := n.server
 	n.server = nil
 	n.mu.Unlock()
+
 	n.useOthers()
 	if err := errors.Join(server.Close(), n.discard(removed)); err != nil {
 		n.c.Member.Logger.Warn("etcd: removing the former member's data failed", "dir", n.c.Member.DataDir, "error", err)
@@ -268,19 +293,25 @@ func (n *Node) useOthers() {
 
 // follow finds out who the members are, and acts on it.
 func (n *Node) follow(ctx context.Context, server *Server) {
-	found, err := server.members(), error(nil)
+	found := server.members()
+	var err error
 	if found.members == nil {
 		server = nil
 		found, err = n.roster.survey(ctx, n.c.Member.InitialCluster, &n.c.Member.TLS)
 	}
+
 	n.mu.Lock()
-	if n.failure = err; err == nil {
+	n.failure = err
+	if err == nil {
 		n.surveyed = found
 	}
-	endpoints, hangs := n.endpoints(), n.diskHangs != nil && n.diskHangs()
+	endpoints := n.endpoints()
+	hangs := n.diskHangs != nil && n.diskHangs()
 	n.mu.Unlock()
+
 	state := n.State()
-	switch avoid := (hangs || slices.Contains(state.Drained, n.c.Broker)) && len(endpoints) > 0; {
+	avoid := (hangs || slices.Contains(state.Drained, n.c.Broker)) && len(endpoints) > 0
+	switch {
 	case server != nil && !avoid: // one that leaves turns to the others in good time
 		n.c.Use(server.Client(), endpoints)
 	case len(endpoints) > 0:
@@ -288,6 +319,7 @@ func (n *Node) follow(ctx context.Context, server *Server) {
 	default:
 		return
 	}
+
 	if !closed(n.ready) {
 		close(n.ready)
 	}
@@ -298,7 +330,12 @@ func (n *Node) follow(ctx context.Context, server *Server) {
 
 // remember reports whether the roster is up to date, and on the disk.
 func (n *Node) remember(found peer) bool {
-	now := roster{Version: rosterVersion, Cluster: found.cluster, Members: voters(found.members), Configured: n.c.Member.InitialCluster}
+	now := roster{
+		Version:    rosterVersion,
+		Cluster:    found.cluster,
+		Members:    voters(found.members),
+		Configured: n.c.Member.InitialCluster,
+	}
 	if n.c.Dir != "" && !now.equal(n.roster) {
 		if err := now.write(n.c.Dir); err != nil {
 			n.c.Member.Logger.Debug("etcd: the list of members is not saved yet", "error", err) // the log reports a disk that fails
@@ -308,6 +345,7 @@ func (n *Node) remember(found peer) bool {
 			n.c.Member.Logger.Info("etcd: the members have changed, and this broker remembers them; readers and brokers with an empty data.dir need them in etcd.initial.cluster", "members", now.Members)
 		}
 	}
+
 	n.roster = now
 	return true
 }
@@ -334,14 +372,18 @@ func (n *Node) member() *Server {
 func (n *Node) Follow(cluster func() (*metadata.Cluster, []metadata.BrokerID), diskHangs func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cluster, n.diskHangs = cluster, diskHangs
+	n.cluster = cluster
+	n.diskHangs = diskHangs
 }
 
 // State is the members as last seen, with what Follow tells.
 func (n *Node) State() (s membership.State) {
 	n.mu.Lock()
-	server, found, cluster := n.server, n.surveyed, n.cluster
+	server := n.server
+	found := n.surveyed
+	cluster := n.cluster
 	n.mu.Unlock()
+
 	if now := server.members(); now.members != nil {
 		found = now
 	}
@@ -364,6 +406,7 @@ func (n *Node) Warnings() (warnings []string) {
 		return nil
 	}
 	warnings = state.Warnings()
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.joinFailure != nil && slices.Contains(state.Next().Join, n.c.Broker) {

@@ -28,28 +28,34 @@ func (c *Config) newAddresses(ctx context.Context, m *memory, hasMoved bool) map
 	if !m.log {
 		return nil
 	}
+
 	stored := voters(readMembers(c.DataDir))
 	if was := stored[c.Name]; was == "" || was == c.InitialCluster[c.Name] && !hasMoved || len(stored) == 1 {
 		return nil
 	}
+
 	configured := slices.Collect(maps.Values(c.InitialCluster))
 	var former []*peer
 	var wg sync.WaitGroup
 	for name, was := range stored {
 		if now := c.InitialCluster[name]; name != c.Name && now != "" && now != was {
 			p := &peer{name: name, addr: was}
-			if former = append(former, p); !slices.Contains(configured, was) { // else another member has it now
+			// else another member has it now
+			former = append(former, p)
+			if !slices.Contains(configured, was) {
 				wg.Go(func() { p.ask(ctx, &c.TLS) })
 			}
 		}
 	}
 	wg.Wait()
+
 	moved := map[string]string{}
 	for _, p := range former {
 		if p.cluster != m.Cluster || len(p.members) == 0 {
 			moved[p.name] = c.InitialCluster[p.name]
 		}
 	}
+
 	if len(moved) > 0 {
 		moved[c.Name] = c.InitialCluster[c.Name]
 		c.Logger.Warn("etcd: several members have new addresses, which are taken from etcd.initial.cluster", "before", stored, "now", moved)
@@ -114,23 +120,28 @@ func skipFormerURLs(dir string) (err error) {
 		applied = binary.BigEndian.Uint64(meta.Get(schema.MetaConsistentIndexKeyName))
 		return json.Unmarshal(meta.Get(schema.MetaConfStateName), &record.ConfState)
 	})
+
 	dir = filepath.Join(dir, dataDir, "wal")
 	snapshots, err := wal.ValidSnapshotEntries(zap.NewNop(), dir)
 	if !whole || err != nil || len(snapshots) == 0 {
 		return nil
 	}
+
 	log, err := wal.Open(zap.NewNop(), dir, snapshots[len(snapshots)-1])
 	if err != nil {
 		return nil
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
+
 	_, state, entries, err := log.ReadAll()
 	if err != nil {
 		return nil
 	}
+
 	for _, e := range slices.Backward(entries) {
 		if e.GetType().String() == "EntryConfChange" && e.GetIndex() <= min(applied, state.GetCommit()) {
-			record.Index, record.Term = e.Index, e.Term
+			record.Index = e.Index
+			record.Term = e.Term
 			return log.SaveSnapshot(&record)
 		}
 	}

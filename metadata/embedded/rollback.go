@@ -71,7 +71,8 @@ func (s *Server) Behind() error {
 func (s *Server) setBehind(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.behind = err; err != nil {
+	s.behind = err
+	if err != nil {
 		s.waiting = err.Error()
 	}
 }
@@ -108,6 +109,7 @@ func readDatabase(dir string, read func(*bbolt.Tx) error) (whole bool) {
 	// The database of a copy may be torn, at which bbolt panics.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() { _ = recover() }()
+
 	db, err := bbolt.Open(filepath.Join(dir, dataDir, "snap", "db"), 0o600, &bbolt.Options{ReadOnly: true, Timeout: askMajority})
 	if err != nil {
 		return false
@@ -120,17 +122,20 @@ func readDatabase(dir string, read func(*bbolt.Tx) error) (whole bool) {
 // etcd, which says why: it counts as complete.
 func lastIndex(dir string) uint64 {
 	const complete = ^uint64(0)
+
 	dir = filepath.Join(dir, dataDir, "wal")
 	snapshots, err := wal.ValidSnapshotEntries(zap.NewNop(), dir)
 	if err != nil || len(snapshots) == 0 {
 		return complete
 	}
+
 	from := snapshots[len(snapshots)-1]
 	log, err := wal.OpenForRead(zap.NewNop(), dir, from)
 	if err != nil {
 		return complete
 	}
 	defer func() { _ = log.Close() }() // it was only read
+
 	_, _, entries, err := log.ReadAll()
 	switch {
 	case err != nil:
@@ -162,9 +167,11 @@ func (s *Server) guardRollback(ctx context.Context) (behind bool, _ error) {
 		committed = s.committed(ctx)
 		copied = s.c.Copied != nil && s.c.Copied() && len(s.c.InitialCluster) > 1
 	}
+
 	if err := s.dropRolledBack(ctx, copied); err != nil {
 		return false, fmt.Errorf("etcd: %w", err)
 	}
+
 	if !s.memory.log || s.memory.Step != voting {
 		return false, nil
 	}
@@ -179,6 +186,7 @@ func (s *Server) dropRolledBack(ctx context.Context, copied bool) error {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && !copied {
 		return nil
 	}
+
 	if s.othersAgree(ctx, s.c.look(ctx)) {
 		s.c.Logger.Warn("etcd: this member's data is from an older copy, and is restored from the other members", "dir", s.c.DataDir)
 		if err := s.memory.forget(); err != nil {
@@ -193,11 +201,13 @@ func (s *Server) othersAgree(ctx context.Context, found []peer) bool {
 	if len(s.running(found)) <= len(s.c.InitialCluster)/2 {
 		return false
 	}
+
 	client, err := s.c.others(found)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = client.Close() }() // what it was for is done
+
 	ctx, cancel := context.WithTimeout(ctx, askMajority)
 	defer cancel()
 	_, err = client.MemberList(ctx)
@@ -214,12 +224,14 @@ func (s *Server) committed(ctx context.Context) (index uint64) {
 	if s.c.Committed != nil {
 		index = s.c.Committed(ctx, s.memory.Cluster, removedMembers(s.c.DataDir))
 	}
+
 	running := s.running(s.c.look(ctx))
 	client, err := s.c.others(running)
 	if err != nil {
 		return index
 	}
 	defer func() { _ = client.Close() }() // what it was for is done
+
 	for _, p := range running {
 		for _, m := range p.members {
 			if at := m.endpoints(); m.Name == p.name && len(at) > 0 {
@@ -252,6 +264,7 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 	if own >= committed && !copied {
 		return false, nil
 	}
+
 	if len(s.c.InitialCluster) > 1 {
 		present, err := s.c.present(false, own)
 		if err != nil {
@@ -260,13 +273,16 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 		defer func() { _ = present.Close() }() // etcd takes the port
 	}
 	defer s.setBehind(nil)
+
 	for since, count := time.Now(), 0; ; {
 		found := s.c.look(ctx)
 		if n := len(s.running(found)); n != count {
-			since, count = time.Now(), n
+			since = time.Now()
+			count = n
 			s.setBehind(nil)
 			s.wait("this member is behind, and starts after the others")
 		}
+
 		yields := slices.ContainsFunc(found, func(p peer) bool { return p.present != nil && p.name < s.c.Name })
 		switch waited := time.Since(since); {
 		case own >= committed && !slices.ContainsFunc(found, func(p peer) bool { return p.present == nil || p.present.Index > own }):
@@ -276,6 +292,7 @@ func (s *Server) awaitComplete(ctx context.Context, committed uint64, copied boo
 		case waited > giveWay, count == 1 && !yields && waited > steadyFor, s.othersAgree(ctx, found):
 			return true, nil
 		}
+
 		if err := pause(ctx); err != nil {
 			return true, err
 		}

@@ -44,6 +44,7 @@ func readRoster(dir string) (r roster, _ error) {
 	if dir == "" {
 		return r, nil
 	}
+
 	path := filepath.Join(dir, rosterFile)
 	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -52,6 +53,7 @@ func readRoster(dir string) (r roster, _ error) {
 	if err != nil {
 		return r, fmt.Errorf("etcd: %w", err)
 	}
+
 	if err := json.Unmarshal(raw, &r); err != nil || r.Version != rosterVersion {
 		return roster{}, fmt.Errorf("etcd: %s is damaged or of a newer release: remove it, and write the present members in etcd.initial.cluster", path)
 	}
@@ -115,28 +117,39 @@ func (m *remoteMember) member() membership.Member {
 // most of them give. Another cluster may have taken over an address that is only remembered.
 func (r roster) survey(ctx context.Context, configured map[string]string, t *TLS) (peer, error) {
 	inSettings := slices.Collect(maps.Values(configured))
-	addrs := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(inSettings), maps.Values(r.Members)))))
-	peers, client := make([]peer, len(addrs)), t.httpClient()
+	addrs := slices.AppendSeq(slices.Clone(inSettings), maps.Values(r.Members))
+	slices.Sort(addrs)
+	addrs = slices.Compact(addrs)
+
+	peers := make([]peer, len(addrs))
+	client := t.httpClient()
 	client.Timeout = askPeer
+
 	var wg sync.WaitGroup
 	for i, addr := range addrs {
 		p := &peers[i]
 		wg.Go(func() { p.cluster, p.err = get(ctx, client, t.url(addr)+"/members", &p.members) })
 	}
 	wg.Wait()
+
 	var best peer
 	var errs []error
-	votes, most := map[string]int{}, 0
+	votes := map[string]int{}
+	most := 0
 	for i, p := range peers {
 		if p.err != nil || len(p.members) == 0 || p.cluster != r.Cluster && !slices.Contains(inSettings, addrs[i]) {
 			errs = append(errs, cmp.Or(p.err, fmt.Errorf("%s has no members of this cluster", addrs[i])))
 			continue
 		}
+
 		list := fmt.Sprint(p.members)
-		if votes[list]++; votes[list] > most {
-			best, most = p, votes[list]
+		votes[list]++
+		if votes[list] > most {
+			best = p
+			most = votes[list]
 		}
 	}
+
 	if most == 0 {
 		return peer{}, errors.Join(errs...)
 	}

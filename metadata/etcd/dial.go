@@ -40,6 +40,7 @@ func dial(life context.Context, c Config, endpoint string) (*clientv3.Client, er
 		// Every error is returned; the client's own log adds nothing.
 		Logger: zap.NewNop(),
 	})
+
 	switch {
 	case err == nil:
 		return client, nil
@@ -48,6 +49,7 @@ func dial(life context.Context, c Config, endpoint string) (*clientv3.Client, er
 	case !temporary(err):
 		return nil, fmt.Errorf("user %s %w at %s: %w: check etcd.username and etcd.password.file", c.Username, errLogin, endpoint, err)
 	}
+
 	if err := checkTLS(life, c.TLS, endpoint); err != nil {
 		return nil, fmt.Errorf("user %s %w at %s: %w: check the scheme in etcd.endpoints, and etcd.ssl.truststore.location", c.Username, errLogin, endpoint, err)
 	}
@@ -57,7 +59,8 @@ func dial(life context.Context, c Config, endpoint string) (*clientv3.Client, er
 // temporary tells the errors of an etcd that is away, busy or electing.
 func temporary(err error) bool {
 	code := status.Code(err)
-	if known := (rpctypes.EtcdError{}); errors.As(err, &known) {
+	var known rpctypes.EtcdError
+	if errors.As(err, &known) {
 		code = known.Code()
 	}
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || code == codes.ResourceExhausted || code == codes.Canceled ||
@@ -71,11 +74,13 @@ func checkTLS(ctx context.Context, config *tls.Config, endpoint string) error {
 	if !secure {
 		return nil
 	}
+
 	d := tls.Dialer{NetDialer: &net.Dialer{Timeout: defaultDialTimeout}, Config: config}
 	conn, err := d.DialContext(ctx, "tcp", strings.TrimSuffix(addr, "/"))
 	if err == nil {
 		_ = conn.Close() // nothing was sent
 	}
+
 	if errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) {
 		return err
 	}

@@ -59,6 +59,7 @@ func (f *failover) use(client *clientv3.Client) {
 		}
 		f.route.cancel()
 	}
+
 	f.route = &route{client: client}
 	f.route.ctx, f.route.cancel = context.WithCancel(context.Background())
 }
@@ -120,13 +121,17 @@ type probed struct {
 // choose probes all endpoints at once, and uses the first that responds.
 func (f *failover) choose(life context.Context) error {
 	f.mu.Lock()
-	endpoints, pinned, inUse := f.endpoints, f.pinned, f.route.client
+	endpoints := f.endpoints
+	pinned := f.pinned
+	inUse := f.route.client
 	f.mu.Unlock()
 	if pinned {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(life, f.config.CallTimeout)
 	defer cancel()
+
 	results := make(chan probed, len(endpoints))
 	for _, endpoint := range endpoints {
 		p := probed{endpoint: endpoint, client: f.clients[endpoint]}
@@ -140,6 +145,7 @@ func (f *failover) choose(life context.Context) error {
 			results <- p
 		}()
 	}
+
 	var chosen *clientv3.Client
 	var errs []error
 	stays := make(chan struct{})
@@ -158,10 +164,15 @@ func (f *failover) choose(life context.Context) error {
 			cancel()
 		case chosen == nil:
 			chosen = p.client
-			switching.Go(func() { f.switchTo(p.client, inUse != nil, stays); cancel() })
+			switching.Go(func() {
+				f.switchTo(p.client, inUse != nil, stays)
+				cancel()
+			})
 		}
 	}
-	if switching.Wait(); chosen == nil {
+
+	switching.Wait()
+	if chosen == nil {
 		return errors.Join(errs...)
 	}
 	return f.closeClients(endpoints)
@@ -176,6 +187,7 @@ func (f *failover) switchTo(client *clientv3.Client, wait bool, stays <-chan str
 		case <-time.After(switchAfter):
 		}
 	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.pinned {
@@ -212,8 +224,11 @@ type call func(context.Context, *clientv3.Client) error
 func (f *failover) try(ctx context.Context, r *route, c call) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
+	// The call ends with its route, and the endpoints are probed once it is slow.
 	defer context.AfterFunc(r.ctx, cancel)()
 	defer time.AfterFunc(slowAfter, f.probeSoon).Stop()
+
 	if r.client == nil {
 		f.probeSoon()
 		<-ctx.Done()
@@ -242,11 +257,13 @@ func (s *Store) repeatable(parent context.Context, c call) error {
 func (s *Store) once(parent context.Context, c call) error {
 	ctx, cancel := s.bound(parent)
 	defer cancel()
+
 	if r, alternatives := s.failover.current(); alternatives || r.client == nil {
 		if err := s.repeatable(ctx, s.failover.probe); err != nil {
 			return err
 		}
 	}
+
 	r, _ := s.failover.current()
 	return s.failover.try(ctx, r, c)
 }

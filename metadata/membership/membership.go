@@ -68,10 +68,12 @@ func (s State) Next() Step {
 	if len(s.Members) == 0 { // etcd is the operator's
 		return Step{}
 	}
+
 	step := s.next()
 	if step.String() == "" {
 		return step
 	}
+
 	for _, b := range s.Cluster.Brokers {
 		// One that is away may only be restarting, unless it is drained.
 		if b.EtcdAddr == "" && (b.Alive || !slices.Contains(s.Drained, b.ID)) {
@@ -85,15 +87,18 @@ func (s State) next() Step {
 	candidates := s.candidates()
 	for _, m := range s.Members {
 		if m.Learner { // whose broker begins again, if it has crashed meanwhile
-			return Step{Remove: &m, Join: slices.DeleteFunc(candidates, func(id metadata.BrokerID) bool { return s.Cluster.Broker(id).EtcdAddr != m.Addr })}
+			elsewhere := func(id metadata.BrokerID) bool { return s.Cluster.Broker(id).EtcdAddr != m.Addr }
+			return Step{Remove: &m, Join: slices.DeleteFunc(candidates, elsewhere)}
 		}
 	}
+
 	leaving := s.filter(func(m Member) bool { return slices.Contains(s.Drained, m.Broker) })
 	staying := len(s.Members) - len(leaving)
 	target := max(staying, 1)
 	if eligible := staying + len(candidates); eligible >= Size || eligible == 2 && len(s.Members) >= Size {
 		target = Size
 	}
+
 	wanted := staying < target && len(candidates) > 0
 	switch {
 	case len(leaving) > 0 && (len(s.Members) > target || wanted && !s.Cluster.Alive(leaving[0].Broker)):
@@ -144,12 +149,15 @@ func (s State) candidates() (ids []metadata.BrokerID) {
 			taken = append(taken, m.Addr)
 		}
 	}
+
 	for _, b := range s.Cluster.Brokers {
 		votes := slices.ContainsFunc(s.Members, func(m Member) bool { return m.Broker == b.ID && !m.Learner })
 		if b.Alive && !votes && !slices.Contains(s.Drained, b.ID) && (b.EtcdAddr == "" || !slices.Contains(taken, b.EtcdAddr)) {
-			ids, taken = append(ids, b.ID), append(taken, b.EtcdAddr)
+			ids = append(ids, b.ID)
+			taken = append(taken, b.EtcdAddr)
 		}
 	}
+
 	slices.SortStableFunc(ids, func(a, b metadata.BrokerID) int { return s.inRackOf(a) - s.inRackOf(b) })
 	return ids
 }
@@ -158,6 +166,7 @@ func (s State) candidates() (ids []metadata.BrokerID) {
 func (s State) Warnings() (warnings []string) {
 	voters := s.filter(func(m Member) bool { return !m.Learner })
 	step := s.Next()
+
 	for _, m := range voters {
 		if s.Cluster.Alive(m.Broker) {
 			continue
@@ -168,6 +177,7 @@ func (s State) Warnings() (warnings []string) {
 		}
 		warnings = append(warnings, fmt.Sprintf("broker %d is down and is one of the embedded etcd's %d members, so that the next loss may stop it: %s", m.Broker, len(voters), remedy))
 	}
+
 	others := slices.ContainsFunc(s.Cluster.Brokers, func(b *metadata.Broker) bool { return b.Alive && !s.Has(b.ID) && !slices.Contains(s.Drained, b.ID) })
 	if len(voters) == 2 || len(voters) == 1 && others {
 		remedy := step.String() + step.Blocked

@@ -61,6 +61,7 @@ type Share struct {
 // Share returns what is in force for a share group with this config, which may be nil.
 func (v *Values) Share(config map[string]string) Share {
 	own := func(name string) string { return strings.TrimSpace(config[name]) }
+
 	// Earlier releases stored durations without parsing them. A bad one counts as the default.
 	reset, _ := parseOffsetReset(own("share.auto.offset.reset"))
 	return Share{
@@ -85,10 +86,13 @@ func parseOffsetReset(text string) (int64, error) {
 	case "earliest":
 		return ResetEarliest, nil
 	}
+
 	parts := byDuration.FindStringSubmatch(text)
 	if parts == nil || strings.ContainsAny(text[len(text)-1:], "PpTt") {
 		return ResetLatest, errors.New("write latest, earliest, or days, hours, minutes and seconds as in by_duration:P1DT2H30M")
 	}
+
+	// Of the fraction, the milliseconds count.
 	total := number((parts[5] + "000")[:3])
 	for i, unit := range []int64{86_400_000, 3_600_000, 60_000, 1000} {
 		n, err := strconv.ParseInt("0"+parts[i+1], 10, 64)

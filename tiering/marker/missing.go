@@ -27,6 +27,7 @@ func Cluster(ctx context.Context, store object.Store) (id string, unmarked bool,
 	if !Unreadable(missing) {
 		return m.Cluster, false, missing
 	}
+
 	ids, err := clustersIn(ctx, store)
 	switch {
 	case err != nil:
@@ -54,6 +55,7 @@ func clustersIn(ctx context.Context, store object.Store) (ids []string, err erro
 		if err != nil || folder == "" {
 			return ids, err
 		}
+
 		found := false
 		for _, prefix := range []string{format.CutPrefix(folder), format.Prefix(folder, format.KindSegment)} {
 			err := store.List(ctx, prefix, "", func(i object.Info) bool {
@@ -66,7 +68,10 @@ func clustersIn(ctx context.Context, store object.Store) (ids []string, err erro
 				return nil, err
 			}
 		}
-		if after = folder + "/~"; found { // behind all names in it
+
+		// behind all names in it
+		after = folder + "/~"
+		if found {
 			ids = append(ids, folder)
 		}
 	}

@@ -45,6 +45,7 @@ func (b bucket) create(ctx context.Context, key string, body []byte) error {
 func (b bucket) read(ctx context.Context, key string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestWithin)
 	defer cancel()
+
 	body := make([]byte, firstRead)
 	n, err := b.store.GetRange(ctx, key, 0, body)
 	if err == nil && n == len(body) {
@@ -55,6 +56,7 @@ func (b bucket) read(ctx context.Context, key string) ([]byte, error) {
 		body = make([]byte, info.Size)
 		n, err = b.store.GetRange(ctx, key, 0, body)
 	}
+
 	if errors.Is(err, object.ErrRange) {
 		return nil, nil
 	}
@@ -85,27 +87,32 @@ func (b bucket) readEntry(ctx context.Context, number uint64) (line []byte, err 
 func (b bucket) highest(ctx context.Context, known uint64) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestWithin)
 	defer cancel()
+
 	listed := 0
 	err := b.store.List(ctx, b.entries(), b.entryKey(known), func(i object.Info) bool {
 		if n, err := strconv.ParseUint(strings.TrimPrefix(i.Key, b.entries()), 10, 32); err == nil && i.Key == b.entryKey(n) {
-			known, listed = max(known, n), listed+1
+			known = max(known, n)
+			listed = listed + 1
 		}
 		return listed < packEntries
 	})
 	if err != nil {
 		return 0, err
 	}
+
 	var there [window]bool
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range there {
 		g.Go(func() error {
 			_, err := b.store.Head(ctx, b.entryKey(known+1+uint64(i)))
-			if there[i] = err == nil; errors.Is(err, object.ErrNotFound) {
+			there[i] = err == nil
+			if errors.Is(err, object.ErrNotFound) {
 				return nil
 			}
 			return err
 		})
 	}
+
 	err = g.Wait()
 	highest := known
 	for i := range there {

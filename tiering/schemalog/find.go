@@ -23,6 +23,7 @@ func (l *Log) Find(ctx context.Context, t schema.Tag) (d *schema.Definition, s *
 			return d, s, nil
 		}
 	}
+
 	err = l.Read(ctx, func(now *schema.State) (err error) {
 		s = now
 		d, err = s.Find(t)

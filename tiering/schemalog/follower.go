@@ -59,9 +59,12 @@ func (f *follower) apply(line []byte) error {
 	if err != nil {
 		return err
 	}
+
 	f.state.Apply(e)
 	f.local.append(line)
-	if f.last = bytes.Clone(line); e.Number%packEntries == 1 {
+
+	f.last = bytes.Clone(line)
+	if e.Number%packEntries == 1 {
 		f.pack = []byte{}
 	}
 	if f.pack != nil && len(f.pack)+len(line) <= maxPackBytes {
@@ -81,6 +84,7 @@ func (f *follower) append(ctx context.Context, e *schema.Entry) error {
 	if err == nil {
 		err = f.apply(line)
 	}
+
 	if err == nil && e.Number%packEntries == 0 && f.pack != nil {
 		if err := f.create(ctx, f.packKey(e.Number), f.pack); err != nil {
 			f.o.Logger.Warn("a pack of the schema registry's log could not be written: new brokers read its entries one by one", "error", err)
@@ -99,10 +103,12 @@ func (f *follower) catchUp(ctx context.Context) error {
 		if err == nil {
 			err = f.apply(line)
 		}
-		if f.verified = err == nil; err != nil && !errors.Is(err, schema.ErrDamaged) {
+		f.verified = err == nil
+		if err != nil && !errors.Is(err, schema.ErrDamaged) {
 			return err
 		}
 	}
+
 	err := f.checkLast(ctx)
 	if err == nil {
 		err = f.load(ctx)
@@ -116,18 +122,22 @@ func (f *follower) checkLast(ctx context.Context) error {
 	if f.last == nil {
 		return nil
 	}
+
 	number := f.state.Number()
 	err := f.compare(ctx, number, f.last)
 	if errors.Is(err, object.ErrNotFound) && !f.o.ReadOnly {
 		f.o.Logger.Error("the bucket has lost entries of the schema registry's log: this broker puts back those that it has", "entry", f.entryKey(number))
 		err = f.putBack(ctx)
 	}
+
 	switch {
 	case errors.Is(err, errOtherHistory):
 		f.o.Logger.Error("the bucket has another history of the schema registry than this broker: the bucket's counts, and the local copy is set aside",
 			"file", f.o.File+asideSuffix)
 		f.local.setAside()
-		f.state, f.last, f.pack = schema.NewState(), nil, []byte{}
+		f.state = schema.NewState()
+		f.last = nil
+		f.pack = []byte{}
 	case !errors.Is(err, object.ErrNotFound):
 		return err
 	}
@@ -152,17 +162,20 @@ func (f *follower) compare(ctx context.Context, number uint64, line []byte) erro
 // again if it is interrupted.
 func (f *follower) putBack(ctx context.Context) (err error) {
 	ensure := func(number uint64, line []byte) bool {
-		if err = f.create(ctx, f.entryKey(number), line); errors.Is(err, object.ErrExists) {
+		err = f.create(ctx, f.entryKey(number), line)
+		if errors.Is(err, object.ErrExists) {
 			err = f.compare(ctx, number, line)
 		}
 		return err == nil
 	}
+
 	number := uint64(0)
 	f.local.each(func(line []byte) bool {
 		number++
 		_, damaged := decode(line, number)
 		return damaged == nil && ensure(number, line)
 	})
+
 	if err == nil {
 		ensure(f.state.Number(), f.last)
 	}
@@ -174,10 +187,12 @@ func (f *follower) load(ctx context.Context) error {
 	for highest, tried := uint64(0), uint64(0); ; {
 		number := f.state.Number()
 		end := number - number%packEntries + packEntries
+
 		var err error
 		switch {
 		case end != tried:
-			tried, err = end, f.loadPack(ctx, end)
+			tried = end
+			err = f.loadPack(ctx, end)
 		case number < highest:
 			err = f.loadEntries(ctx, min(number+window, end, highest), highest)
 		default:
@@ -185,6 +200,7 @@ func (f *follower) load(ctx context.Context) error {
 				return nil
 			}
 		}
+
 		if err != nil {
 			return err
 		}
@@ -195,10 +211,12 @@ func (f *follower) loadPack(ctx context.Context, end uint64) error {
 	pack, err := f.read(ctx, f.packKey(end))
 	number := end - packEntries
 	for line := range bytes.Lines(pack) {
-		if number++; number > f.state.Number() && err == nil {
+		number++
+		if number > f.state.Number() && err == nil {
 			err = f.apply(line)
 		}
 	}
+
 	if errors.Is(err, object.ErrNotFound) || errors.Is(err, schema.ErrDamaged) {
 		return nil
 	}
@@ -208,10 +226,12 @@ func (f *follower) loadPack(ctx context.Context, end uint64) error {
 func (f *follower) loadEntries(ctx context.Context, to, highest uint64) error {
 	first := f.state.Number() + 1
 	lines := make([][]byte, to-first+1)
+
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range lines {
 		g.Go(func() (err error) {
-			if lines[i], err = f.readEntry(ctx, first+uint64(i)); errors.Is(err, object.ErrNotFound) || errors.Is(err, schema.ErrDamaged) {
+			lines[i], err = f.readEntry(ctx, first+uint64(i))
+			if errors.Is(err, object.ErrNotFound) || errors.Is(err, schema.ErrDamaged) {
 				return nil
 			}
 			return err
@@ -220,12 +240,14 @@ func (f *follower) loadEntries(ctx context.Context, to, highest uint64) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
 	for i, line := range lines {
 		if number := first + uint64(i); line == nil {
 			f.o.Logger.Error("an entry of the schema registry's log is missing or damaged, and what it held is not served: put it back from a backup, and restart this broker",
 				"entry", f.entryKey(number))
 			f.state.Skip(number, number == highest)
-			f.last, f.pack = nil, nil
+			f.last = nil
+			f.pack = nil
 			f.local.close() // so that the next start asks for the entry again
 		} else if err := f.apply(line); err != nil {
 			return err

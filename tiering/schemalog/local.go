@@ -23,6 +23,7 @@ func openLocalCopy(path string, log *slog.Logger, apply func(line []byte) bool) 
 	if path == "" {
 		return c
 	}
+
 	var err error
 	if c.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
 		err = c.file.Truncate(c.each(apply))
@@ -57,6 +58,7 @@ func (c *localCopy) setAside() {
 	if c.file == nil {
 		return
 	}
+
 	path := c.file.Name()
 	c.close()
 	c.check(os.Rename(path, path+asideSuffix))

@@ -81,6 +81,7 @@ func New(o Options) *Log {
 // Run serves until ctx ends. A log that is not eager sends no request to the store before it is used.
 func (l *Log) Run(ctx context.Context) {
 	defer close(l.ended)
+
 	var batch []*request
 	if !l.o.Eager {
 		select {
@@ -90,11 +91,13 @@ func (l *Log) Run(ctx context.Context) {
 			batch = append(batch, r)
 		}
 	}
+
 	l.follower = newFollower(l.o)
 	defer l.follower.local.close()
 	if l.follower.state.Number() > 0 {
 		l.state.Store(l.follower.state)
 	}
+
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
@@ -102,6 +105,7 @@ func (l *Log) Run(ctx context.Context) {
 			batch = append(batch, <-l.requests)
 		}
 		l.serve(ctx, batch)
+
 		select {
 		case <-ctx.Done():
 			return
@@ -118,13 +122,17 @@ func (l *Log) serve(ctx context.Context, batch []*request) {
 	if err == nil {
 		l.state.Store(l.follower.state)
 	}
-	if failedBefore := l.Err() != nil; err == nil && failedBefore {
+
+	failedBefore := l.Err() != nil
+	if err == nil && failedBefore {
 		l.o.Logger.Info("reading the schema registry's log has recovered")
 	} else if err != nil && !failedBefore && ctx.Err() == nil {
 		l.o.Logger.Warn("reading the schema registry's log failed: known schemas are served, and changes refused; will retry", "error", err)
 	}
+
 	l.failure.Store(&err)
 	l.slow.Store(err != nil)
+
 	var writes []*request
 	for _, r := range batch {
 		if r.proposal == nil || err != nil {
@@ -144,6 +152,7 @@ func (l *Log) write(ctx context.Context, writes []*request) {
 	for i, r := range writes {
 		proposals[i] = r.proposal
 	}
+
 	entry, errs := l.follower.state.Next(proposals, rand.Text(), l.o.Life)
 	var err error
 	if entry != nil {
@@ -152,10 +161,12 @@ func (l *Log) write(ctx context.Context, writes []*request) {
 	if errors.Is(err, object.ErrExists) {
 		err = schema.ErrStale
 	}
+
 	next := 0
 	for i, r := range writes {
 		if errs[i] == nil {
-			r.stored, next = entry.Changes[next], next+1
+			r.stored = entry.Changes[next]
+			next++
 		}
 		r.done <- cmp.Or(errs[i], err)
 	}
@@ -183,6 +194,7 @@ var errStopping = errors.New("this broker is stopping")
 func (l *Log) submit(ctx context.Context, r *request, within time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
+
 	r.done = make(chan error, 1)
 	for queue := l.requests; ; {
 		select {
@@ -210,10 +222,12 @@ func (l *Log) Read(ctx context.Context, read func(*schema.State) error) error {
 			l.slow.Store(true)
 		}
 	}
+
 	known := l.Cached()
 	if known != nil && read(known) == nil {
 		return nil
 	}
+
 	if err := l.submit(ctx, &request{}, syncWithin); err != nil {
 		if s := l.Cached(); known == nil && s != nil && read(s) == nil { // the first request has had the local copy read
 			return nil
@@ -229,15 +243,21 @@ func (l *Log) Read(ctx context.Context, read func(*schema.State) error) error {
 func (l *Log) Change(ctx context.Context, decide func(*schema.State) (*schema.Proposal, error)) (schema.Change, error) {
 	ctx, cancel := context.WithTimeout(ctx, changeWithin)
 	defer cancel()
+
 	for {
 		r := &request{}
-		err := l.Read(ctx, func(s *schema.State) (err error) { r.proposal, err = decide(s); return err })
+		err := l.Read(ctx, func(s *schema.State) (err error) {
+			r.proposal, err = decide(s)
+			return err
+		})
 		if err != nil || r.proposal == nil {
 			return schema.Change{}, err
 		}
+
 		if l.o.ReadOnly {
 			return schema.Change{}, schema.Errorf(schema.NotPermitted, "this broker is a reader, and changes nothing: send the request to another")
 		}
+
 		switch err := l.submit(ctx, r, changeWithin); {
 		case err == nil:
 			return r.stored, nil

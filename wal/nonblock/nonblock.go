@@ -39,6 +39,7 @@ func NewReader(nc net.Conn) io.Reader {
 	if r.raw == nil {
 		return nc
 	}
+
 	r.try = func(fd uintptr) bool {
 		for r.fail = syscall.EINTR; r.fail == syscall.EINTR; {
 			r.n, r.fail = read(fd, r.buf)
@@ -52,9 +53,11 @@ func (r *reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
+
 	r.buf = p
 	err := r.raw.Read(r.try)
 	r.buf = nil
+
 	switch {
 	case err != nil:
 		return 0, err
@@ -91,9 +94,11 @@ func (w *Writer) TryWrite(bufs [][]byte) (n int, rest [][]byte) {
 	w.vector.set(bufs)
 	_ = w.raw.Control(w.try)
 	w.vector.set(nil)
+
 	left := w.n
 	for len(bufs) > 0 && left >= len(bufs[0]) {
-		left, bufs = left-len(bufs[0]), bufs[1:]
+		left = left - len(bufs[0])
+		bufs = bufs[1:]
 	}
 	if left > 0 {
 		bufs[0] = bufs[0][left:]

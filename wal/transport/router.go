@@ -59,9 +59,11 @@ func NewRouter(routes []Route) (*Router, error) {
 		case (route.Line == nil) == (route.Talk == nil):
 			return nil, fmt.Errorf("transport: the route of kind 0x%02x needs a handler either for a Line or for a Talk", kind)
 		case route.Line != nil:
-			taken, r.line[kind] = r.line[kind] != nil, route.Line
+			taken = r.line[kind] != nil
+			r.line[kind] = route.Line
 		default:
-			taken, r.talk[kind] = r.talk[kind] != nil, route.Talk
+			taken = r.talk[kind] != nil
+			r.talk[kind] = route.Talk
 		}
 		if taken {
 			return nil, fmt.Errorf("transport: requests of kind 0x%02x have two handlers: give the new one a kind of its own", route.Kind)

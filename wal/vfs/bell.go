@@ -40,7 +40,8 @@ type Bell struct {
 func NewBell(fs FS) *Bell {
 	b := &Bell{rung: make(chan struct{}, 1), timer: time.NewTimer(0), made: time.Now()}
 	if _, onDisk := fs.(osFS); onDisk {
-		b.event, b.heard = newEvent(), b.awaitInPoller
+		b.event = newEvent()
+		b.heard = b.awaitInPoller
 	}
 	return b
 }
@@ -65,7 +66,10 @@ func (b *Bell) Wait(deadline time.Time) bool {
 	case b.state.Load() == bellRung:
 	case b.event != nil && began >= b.pollFrom:
 		b.event.await(deadline, b.heard)
-		if now, rungAt := time.Since(b.made), time.Duration(b.rungAt.Load()); rungAt > began && now-rungAt > lateWake {
+
+		now := time.Since(b.made)
+		rungAt := time.Duration(b.rungAt.Load())
+		if rungAt > began && now-rungAt > lateWake {
 			b.pollFrom = now + channelFor
 		}
 	case b.state.CompareAndSwap(bellSilent, bellAwaitedOnChannel):
@@ -81,7 +85,8 @@ func (b *Bell) awaitInPoller(uintptr) bool {
 }
 
 func (b *Bell) awaitOnChannel(deadline time.Time) {
-	if b.timer.Stop(); !deadline.IsZero() {
+	b.timer.Stop()
+	if !deadline.IsZero() {
 		b.timer.Reset(time.Until(deadline))
 	}
 	for b.state.Load() != bellRung { // The channel may hold a ring that an earlier wait has reported.

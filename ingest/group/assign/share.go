@@ -16,6 +16,7 @@ func Share(members []Member, counts map[TopicID]int32) []Assignment {
 	for t, class := range p.class {
 		classes[class] = append(classes[class], int32(t))
 	}
+
 	got := make([][]place, len(members))
 	total := 0
 	for _, topics := range classes {
@@ -23,6 +24,7 @@ func Share(members []Member, counts map[TopicID]int32) []Assignment {
 			total += p.shareClass(topics, got, total < sharedMax)
 		}
 	}
+
 	out := make([]Assignment, len(members))
 	for m, places := range got {
 		slices.SortFunc(places, func(a, b place) int { return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.index, b.index)) })
@@ -53,18 +55,22 @@ func (p *problem) shareClass(topics []int32, got [][]place, several bool) int {
 			all = append(all, place{t, i})
 		}
 	}
+
 	// Who has least of other topics is first to get one more.
 	members := slices.Clone(p.subs[topics[0]])
 	slices.SortStableFunc(members, func(a, b int32) int { return len(got[a]) - len(got[b]) })
+
 	each := 1
 	if several {
 		each = (len(members) + len(all) - 1) / len(all)
 	}
 	total := each * len(all)
-	least, extra := total/len(members), total%len(members)
+	least := total / len(members)
+	extra := total % len(members)
 
 	holders := make(map[place]int, len(all))
 	mine := make([][]place, len(members))
+
 	// fill gives member i partitions of a list until it has so many, and returns the rest of the list.
 	fill := func(i int, from []place, most int) []place {
 		for ; len(from) > 0 && len(mine[i]) < most; from = from[1:] {
@@ -76,6 +82,7 @@ func (p *problem) shareClass(topics []int32, got [][]place, several bool) int {
 		}
 		return from
 	}
+
 	// oneMore is fill for the partitions that are left over when all have equally many.
 	oneMore := func(i int, from []place) {
 		if extra > 0 && len(mine[i]) == least {
@@ -83,6 +90,8 @@ func (p *problem) shareClass(topics []int32, got [][]place, several bool) int {
 			extra -= len(mine[i]) - least
 		}
 	}
+
+	// Members first keep what they had, as far as the balance allows.
 	had := make([][]place, len(members))
 	for i, m := range members {
 		had[i] = p.current(m, topics)
@@ -91,6 +100,8 @@ func (p *problem) shareClass(topics []int32, got [][]place, several bool) int {
 	for i := range members {
 		oneMore(i, had[i])
 	}
+
+	// The partitions that still lack members go to those who have too few.
 	open := func() []place {
 		for len(all) > 0 && holders[all[0]] == each {
 			all = all[1:]
@@ -104,6 +115,7 @@ func (p *problem) shareClass(topics []int32, got [][]place, several bool) int {
 		oneMore(i, open())
 		got[m] = append(got[m], mine[i]...)
 	}
+
 	return total
 }
 

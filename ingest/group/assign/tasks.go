@@ -36,6 +36,7 @@ func Tasks(threads []Thread, subtopologies []Subtopology, standbys int) []Thread
 	if len(threads) == 0 {
 		return nil
 	}
+
 	var stateful, stateless []Task
 	for i, s := range subtopologies {
 		for p := range s.Tasks {
@@ -46,8 +47,11 @@ func Tasks(threads []Thread, subtopologies []Subtopology, standbys int) []Thread
 			}
 		}
 	}
+
+	// Tasks are spread over the processes first, and then over the threads of each.
 	a := newTaskProblem(threads)
-	wasActive, wasStandby := a.inProcesses(a.wasActive), a.inProcesses(a.wasStandby)
+	wasActive := a.inProcesses(a.wasActive)
+	wasStandby := a.inProcesses(a.wasStandby)
 	processes := &bins{weights: a.weights(), loads: make([]int, len(a.processes))}
 	withState := processes.spread(stateful, wasActive, wasStandby)
 	without := processes.spread(stateless, wasActive)
@@ -56,10 +60,14 @@ func Tasks(threads []Thread, subtopologies []Subtopology, standbys int) []Thread
 	out := make([]Thread, len(threads))
 	for p, members := range a.processes {
 		within := &bins{weights: slices.Repeat([]int{1}, len(members)), loads: make([]int, len(members))}
-		active, standby := a.inThreads(p, a.wasActive), a.inThreads(p, a.wasStandby)
-		first, second, third := within.spread(withState[p], active, standby), within.spread(without[p], active), within.spread(copies[p], standby, active)
+		active := a.inThreads(p, a.wasActive)
+		standby := a.inThreads(p, a.wasStandby)
+		first := within.spread(withState[p], active, standby)
+		second := within.spread(without[p], active)
+		third := within.spread(copies[p], standby, active)
+
 		for i, m := range members {
-			out[m] = Thread{threads[m].Process, slices.Concat(first[i], second[i]), third[i]}
+			out[m] = Thread{Process: threads[m].Process, Active: slices.Concat(first[i], second[i]), Standby: third[i]}
 			slices.SortFunc(out[m].Active, Task.Compare)
 		}
 	}
@@ -79,10 +87,13 @@ func newTaskProblem(threads []Thread) *taskProblem {
 	for m, t := range threads {
 		p, known := numbers[t.Process]
 		if !known {
-			p, numbers[t.Process] = len(a.processes), len(a.processes)
+			p = len(a.processes)
+			numbers[t.Process] = p
 			a.processes = append(a.processes, nil)
 		}
-		a.process, a.rank = append(a.process, p), append(a.rank, len(a.processes[p]))
+
+		a.process = append(a.process, p)
+		a.rank = append(a.rank, len(a.processes[p]))
 		a.processes[p] = append(a.processes[p], m)
 		for _, task := range t.Active {
 			a.wasActive[task] = append(a.wasActive[task], m)
@@ -144,12 +155,14 @@ type bins struct{ weights, loads []int }
 // spread adds tasks, so that each bin has its share of all, rounded down or up. It returns the
 // tasks that each bin has got, sorted. Earlier preferences count more than later ones.
 func (b *bins) spread(tasks []Task, preferences ...preference) [][]Task {
-	total, weight := len(tasks)+sum(b.loads), sum(b.weights)
+	total := len(tasks) + sum(b.loads)
+	weight := sum(b.weights)
 	share := func(i int) int { return total * b.weights[i] / weight }
 	extra := total // how many shares may still be rounded up
 	for i, load := range b.loads {
 		extra -= max(load, share(i))
 	}
+
 	out := make([][]Task, len(b.loads))
 	take := func(i int, t Task, roundUp bool) bool {
 		if b.loads[i] >= share(i) {
@@ -162,6 +175,7 @@ func (b *bins) spread(tasks []Task, preferences ...preference) [][]Task {
 		out[i] = append(out[i], t)
 		return true
 	}
+
 	left := slices.SortedFunc(slices.Values(tasks), byPartition)
 	for _, prefers := range preferences {
 		for _, roundUp := range [2]bool{false, true} {
@@ -181,6 +195,7 @@ func (b *bins) spread(tasks []Task, preferences ...preference) [][]Task {
 			return false
 		})
 	}
+
 	for _, got := range out {
 		slices.SortFunc(got, Task.Compare)
 	}
@@ -198,20 +213,26 @@ func indexes(n int) []int {
 // placeStandbys gives each of the processes' active tasks so many standbys in other processes, and
 // returns those of each process. One gets more than its share only if no other can take a task.
 func placeStandbys(active [][]Task, weights []int, copies int, preferences ...preference) [][]Task {
-	out, holders := make([][]Task, len(active)), map[Task][]int{}
+	out := make([][]Task, len(active))
+	holders := map[Task][]int{}
 	var tasks []Task
 	for p, list := range active {
 		for _, t := range list {
-			tasks, holders[t] = append(tasks, t), []int{p}
+			tasks = append(tasks, t)
+			holders[t] = []int{p}
 		}
 	}
-	total, weight := len(tasks)*copies, sum(weights)
+
+	total := len(tasks) * copies
+	weight := sum(weights)
 	full := func(p int) bool { return len(out[p])*weight >= total*weights[p] }
 	place := func(t Task, p int) {
 		if len(holders[t]) <= copies && !slices.Contains(holders[t], p) {
-			out[p], holders[t] = append(out[p], t), append(holders[t], p)
+			out[p] = append(out[p], t)
+			holders[t] = append(holders[t], p)
 		}
 	}
+
 	// keep follows the preferences, as far as processes have room or regardless of it.
 	keep := func(t Task, regardless bool) {
 		for _, prefers := range preferences {
@@ -222,20 +243,25 @@ func placeStandbys(active [][]Task, weights []int, copies int, preferences ...pr
 			}
 		}
 	}
+
 	for _, t := range slices.SortedFunc(slices.Values(tasks), byPartition) {
 		keep(t, false)
 	}
+
 	// The processes that may have room take turns. The tasks of one process come one after the
 	// other, so their standbys are spread, and all others can share its work when it fails.
-	queue, next := indexes(len(active)), 0
+	queue := indexes(len(active))
+	next := 0
 	for _, t := range tasks {
 		for n := len(queue); n > 0 && len(holders[t]) <= copies; n-- {
 			p := queue[0]
-			if queue = queue[1:]; !full(p) {
+			queue = queue[1:]
+			if !full(p) {
 				place(t, p)
 				queue = append(queue, p)
 			}
 		}
+
 		keep(t, true)
 		for ; len(holders[t]) <= copies; next++ {
 			place(t, next%len(active))

@@ -32,9 +32,14 @@ func encode(epoch int32, sorted []Subtopology) []byte {
 		e.String(t.Topic)
 		e.I32(t.NumPartitions)
 		e.U16(uint16(t.ReplicationFactor))
+
 		configs := slices.SortedStableFunc(slices.Values(t.Configs), func(a, b kmsg.TopicInfoConfig) int { return cmp.Compare(a.Key, b.Key) })
-		putList(e, configs, func(c kmsg.TopicInfoConfig) { e.String(c.Key); e.String(c.Value) })
+		putList(e, configs, func(c kmsg.TopicInfoConfig) {
+			e.String(c.Key)
+			e.String(c.Value)
+		})
 	}
+
 	e.I32(epoch)
 	putList(e, sorted, func(s Subtopology) {
 		e.String(s.SubtopologyID)
@@ -50,27 +55,46 @@ func encode(epoch int32, sorted []Subtopology) []byte {
 	return *e
 }
 
+// The fewest bytes that an element of each kind of list takes, which bounds the lists that damage can claim.
+const (
+	indexBytes       = 2
+	stringBytes      = 4
+	listBytes        = 4
+	configBytes      = 2 * stringBytes
+	copartitionBytes = 2 * listBytes
+	topicBytes       = stringBytes + 4 + 2 + listBytes
+	subtopologyBytes = stringBytes + 5*listBytes
+)
+
 // Decode reads and checks what Bytes returns.
 func Decode(b []byte) (*Topology, error) {
 	if len(b) > MaxBytes {
 		return nil, fmt.Errorf("expected at most %d bytes, found %d", MaxBytes, len(b))
 	}
+
 	d := journal.Decode(b)
 	index := func() int16 { return int16(d.U16()) }
 	config := func() kmsg.TopicInfoConfig { return kmsg.TopicInfoConfig{Key: d.String(), Value: d.String()} }
 	topic := func() kmsg.TopicInfo {
-		return kmsg.TopicInfo{Topic: d.String(), NumPartitions: d.I32(), ReplicationFactor: index(), Configs: takeList(d, 8, config)}
+		return kmsg.TopicInfo{Topic: d.String(), NumPartitions: d.I32(), ReplicationFactor: index(), Configs: takeList(d, configBytes, config)}
 	}
+
+	copartition := func() copartitionGroup {
+		return copartitionGroup{SourceTopics: takeList(d, indexBytes, index), RepartitionSourceTopics: takeList(d, indexBytes, index)}
+	}
+
 	t := &Topology{Epoch: d.I32(), encoded: slices.Clone(b)}
-	t.Subtopologies = takeList(d, 24, func() Subtopology {
+	t.Subtopologies = takeList(d, subtopologyBytes, func() Subtopology {
 		return Subtopology{
-			SubtopologyID: d.String(), SourceTopics: takeList(d, 4, d.String), RepartitionSinkTopics: takeList(d, 4, d.String),
-			RepartitionSourceTopics: takeList(d, 14, topic), StateChangelogTopics: takeList(d, 14, topic),
-			CopartitionGroups: takeList(d, 8, func() copartitionGroup {
-				return copartitionGroup{SourceTopics: takeList(d, 2, index), RepartitionSourceTopics: takeList(d, 2, index)}
-			}),
+			SubtopologyID:           d.String(),
+			SourceTopics:            takeList(d, stringBytes, d.String),
+			RepartitionSinkTopics:   takeList(d, stringBytes, d.String),
+			RepartitionSourceTopics: takeList(d, topicBytes, topic),
+			StateChangelogTopics:    takeList(d, topicBytes, topic),
+			CopartitionGroups:       takeList(d, copartitionBytes, copartition),
 		}
 	})
+
 	if err := d.Done(); err != nil {
 		return nil, err
 	}

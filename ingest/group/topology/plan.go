@@ -44,6 +44,7 @@ func (t *Topology) Plan(existing func(topic string) int32) *Plan {
 	if len(absent) > 0 {
 		return &Plan{Problem: MissingSourceTopics, Detail: "These source topics do not exist: " + some(absent)}
 	}
+
 	p := planner{existing: existing, wanted: t.repartitionSizes(existing)}
 	p.keepSizes(t)
 	plan, err := p.plan(t)
@@ -73,6 +74,8 @@ func (t *Topology) repartitionSizes(existing func(string) int32) map[string]int3
 			sizes[topic.Topic] = topic.NumPartitions
 		}
 	}
+
+	// A size passes from one subtopology to the next, so this is repeated until no more are found.
 	for before := -1; len(open) != before; {
 		before = len(open)
 		open = slices.DeleteFunc(open, func(s *Subtopology) bool {
@@ -83,6 +86,7 @@ func (t *Topology) repartitionSizes(existing func(string) int32) map[string]int3
 			for _, topic := range s.RepartitionSourceTopics {
 				largest = max(largest, sizes[topic.Topic])
 			}
+
 			for _, name := range s.RepartitionSinkTopics {
 				sizes[name] = cmp.Or(sizes[name], largest)
 			}
@@ -113,6 +117,7 @@ func (p *planner) keepSizes(t *Topology) {
 			given[topic.NumPartitions] = true
 		}
 	}
+
 	for i := range t.Subtopologies {
 		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
 			if found := p.existing(topic.Topic); topic.NumPartitions == 0 && found > 0 && given[found] {
@@ -123,7 +128,8 @@ func (p *planner) keepSizes(t *Topology) {
 }
 
 func (p *planner) plan(t *Topology) (*Plan, error) {
-	plan, total := &Plan{Tasks: make([]int32, len(t.Subtopologies))}, int64(0)
+	plan := &Plan{Tasks: make([]int32, len(t.Subtopologies))}
+	total := int64(0)
 	var internal []kmsg.TopicInfo
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
@@ -132,10 +138,12 @@ func (p *planner) plan(t *Topology) (*Plan, error) {
 				return nil, err
 			}
 		}
+
 		for _, name := range Sources(s) {
 			plan.Tasks[i] = max(plan.Tasks[i], p.size(name))
 		}
 		total += int64(plan.Tasks[i])
+
 		internal = append(internal, s.RepartitionSourceTopics...)
 		for _, topic := range s.StateChangelogTopics {
 			if _, read := t.readers[topic.Topic]; !read { // a table may have its source as its changelog
@@ -144,20 +152,26 @@ func (p *planner) plan(t *Topology) (*Plan, error) {
 			}
 		}
 	}
+
 	if total > MaxTasks {
 		return nil, fmt.Errorf("the topics have partitions for %d tasks, and a group has %d at most", total, MaxTasks)
 	}
+
 	var names []string
 	for _, topic := range internal {
 		topic.NumPartitions = p.wanted[topic.Topic]
 		if found := p.existing(topic.Topic); found == 0 {
-			plan.Missing, names = append(plan.Missing, topic), append(names, topic.Topic)
+			plan.Missing = append(plan.Missing, topic)
+			names = append(names, topic.Topic)
 		} else if found != topic.NumPartitions {
 			return nil, fmt.Errorf("internal topic %s: expected %d partitions, found %d; reset the application with kafka-streams-application-reset", topic.Topic, topic.NumPartitions, found)
 		}
 	}
+
 	if len(names) > 0 {
-		plan.Problem, plan.Detail, plan.Tasks = MissingInternalTopics, "These internal topics do not exist yet: "+some(names), nil
+		plan.Problem = MissingInternalTopics
+		plan.Detail = "These internal topics do not exist yet: " + some(names)
+		plan.Tasks = nil
 	}
 	return plan, nil
 }
@@ -175,6 +189,7 @@ func (p *planner) copartition(s *Subtopology, g copartitionGroup) error {
 		}
 		return nil
 	}
+
 	for _, i := range g.SourceTopics {
 		if err := agree(s.SourceTopics[i], p.existing(s.SourceTopics[i])); err != nil {
 			return err
@@ -188,6 +203,7 @@ func (p *planner) copartition(s *Subtopology, g copartitionGroup) error {
 			return err
 		}
 	}
+
 	for _, i := range g.RepartitionSourceTopics {
 		p.wanted[s.RepartitionSourceTopics[i].Topic] = cmp.Or(size, largest)
 	}

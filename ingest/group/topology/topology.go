@@ -93,6 +93,7 @@ func checkSize(all []Subtopology) error {
 	if len(all) > MaxSubtopologies {
 		return fmt.Errorf("expected at most %d subtopologies, found %d", MaxSubtopologies, len(all))
 	}
+
 	named := 0
 	for i := range all {
 		s := &all[i]
@@ -109,6 +110,7 @@ func checkSize(all []Subtopology) error {
 			named += len(g.SourceTopics) + len(g.RepartitionSourceTopics)
 		}
 	}
+
 	if named > MaxTopics {
 		return fmt.Errorf("expected topics to be named at most %d times, found %d", MaxTopics, named)
 	}
@@ -120,7 +122,9 @@ func (t *Topology) check() error {
 	if err := checkSize(t.Subtopologies); err != nil {
 		return err
 	}
-	t.byID, t.readers = map[string]int32{}, map[string]int32{}
+
+	t.byID = map[string]int32{}
+	t.readers = map[string]int32{}
 	for i := range t.Subtopologies {
 		s := &t.Subtopologies[i]
 		if i > 0 && compareIDs(t.Subtopologies[i-1], *s) >= 0 {
@@ -129,6 +133,7 @@ func (t *Topology) check() error {
 		if err := checkSubtopology(s); err != nil {
 			return fmt.Errorf("subtopology %.100q: %w", s.SubtopologyID, err)
 		}
+
 		t.byID[s.SubtopologyID] = int32(i)
 		for _, name := range Sources(s) {
 			if _, twice := t.readers[name]; twice {
@@ -137,6 +142,7 @@ func (t *Topology) check() error {
 			t.readers[name] = int32(i)
 		}
 	}
+
 	sizes := t.repartitionSizes(func(string) int32 { return 1 })
 	for i := range t.Subtopologies {
 		for _, topic := range t.Subtopologies[i].RepartitionSourceTopics {
@@ -155,6 +161,7 @@ func checkSubtopology(s *Subtopology) error {
 	case len(s.SourceTopics)+len(s.RepartitionSourceTopics) == 0:
 		return errors.New("it has no source topic")
 	}
+
 	for _, t := range s.StateChangelogTopics {
 		if t.NumPartitions != 0 {
 			return fmt.Errorf("changelog topic %.250q must leave its number of partitions open, and has %d", t.Topic, t.NumPartitions)
@@ -165,6 +172,7 @@ func checkSubtopology(s *Subtopology) error {
 			return fmt.Errorf("repartition topic %.250q has %d partitions", t.Topic, t.NumPartitions)
 		}
 	}
+
 	beyond := func(indexes []int16, n int) bool {
 		return slices.ContainsFunc(indexes, func(i int16) bool { return i < 0 || int(i) >= n })
 	}

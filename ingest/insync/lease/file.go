@@ -31,6 +31,7 @@ func Load(dir string) Table {
 	if err != nil || end < 1 || b[0] != fileVersion || object.CRC32C(b[:end]) != binary.LittleEndian.Uint32(b[end:]) {
 		return table
 	}
+
 	for _, row := range decodeRows[fileRow](b[1:end]) {
 		table[row.Shard] = row.Lease
 	}
@@ -43,12 +44,15 @@ func (t Table) Save(dir string, durable bool) error {
 	for _, id := range slices.Sorted(maps.Keys(t)) {
 		rows = append(rows, fileRow{id, t[id]})
 	}
+
 	b := encodeRows(fileVersion, rows)
 	b = binary.LittleEndian.AppendUint32(b, object.CRC32C(b))
+
 	f, err := os.OpenFile(filepath.Join(dir, fileName), os.O_WRONLY|os.O_CREATE, 0o644) // in place, so that a full volume takes it
 	if err != nil {
 		return err
 	}
+
 	if _, err = f.Write(b); err == nil {
 		err = f.Truncate(int64(len(b)))
 	}

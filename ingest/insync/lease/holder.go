@@ -64,7 +64,7 @@ func (h *Holder) Respond(from metadata.ReplicaID) []byte {
 		if grant == Complete && r.Leadership().Term != term {
 			grant = Waits
 		}
-		rows = append(rows, responseRow{r.ID, Response{term, grant}})
+		rows = append(rows, responseRow{Shard: r.ID, Response: Response{Term: term, Grant: grant}})
 	}
 	return encodeRows(Kind, rows)
 }
@@ -79,15 +79,19 @@ func (h *Holder) Wake() {
 
 // Run renews the leases and keeps them in the data directory, until ctx ends.
 func (h *Holder) Run(ctx context.Context) {
-	saved, failing := Load(h.o.Dir), false
+	saved := Load(h.o.Dir)
+	failing := false
 	changes := h.o.View.Subscribe()
 	defer changes.Close()
+
 	for table := saved; ctx.Err() == nil; {
 		start := time.Now()
 		var pause time.Duration
 		table, pause = h.renew(ctx, table)
+
 		if !maps.Equal(table, saved) {
-			err := table.Save(h.o.Dir, !maps.EqualFunc(table, saved, func(a, b Lease) bool { return a.Lost == b.Lost }))
+			lostChanged := !maps.EqualFunc(table, saved, func(a, b Lease) bool { return a.Lost == b.Lost })
+			err := table.Save(h.o.Dir, lostChanged)
 			if err == nil {
 				saved = table
 			} else if !failing {
@@ -95,6 +99,7 @@ func (h *Holder) Run(ctx context.Context) {
 			}
 			failing = err != nil
 		}
+
 		h.wait(ctx, changes, pause-time.Since(start))
 	}
 }
@@ -121,21 +126,27 @@ func (h *Holder) wait(ctx context.Context, changes *metadata.Subscription, pause
 func (h *Holder) renew(ctx context.Context, before Table) (after Table, pause time.Duration) {
 	c := h.o.View.Cluster()
 	rows := slices.DeleteFunc(slices.Clone(c.Replicas(h.o.Self)), func(row *metadata.Shard) bool { return !c.AcksLeased(row.ID) })
+
 	start := time.Now().UnixMilli()
 	peers := h.pollPeers(ctx, rows)
+
 	store := sync.OnceValue(func() bool {
 		ctx, cancel := context.WithTimeout(ctx, pollEvery)
 		defer cancel()
 		return h.o.Store(ctx) == nil
 	})
-	after, pause = Table{}, pollEvery
+
+	after = Table{}
+	pause = pollEvery
 	for _, row := range rows {
 		p := pollOf(row, peers)
 		majority := p.Voters/2 + 1
 		if p.Refused > 0 && !p.confirmed(majority) && before[row.ID].Holds(time.Now().UnixMilli(), Duration) {
 			p.Store = store()
 		}
-		p.Start, p.End = start, time.Now().UnixMilli()
+
+		p.Start = start
+		p.End = time.Now().UnixMilli()
 		after[row.ID] = before[row.ID].Next(p, Duration)
 		if !after[row.ID].Holds(p.End, Duration) && len(p.Responses) >= majority {
 			pause = pollSoon
@@ -158,9 +169,11 @@ func members(row *metadata.Shard) []metadata.Replica {
 func (h *Holder) pollPeers(ctx context.Context, rows []*metadata.Shard) map[metadata.ReplicaID]*outcome {
 	ctx, cancel := context.WithTimeout(ctx, pollEvery)
 	defer cancel()
+
 	peers := map[metadata.ReplicaID]*outcome{}
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	for _, row := range rows {
 		for _, r := range members(row) {
 			if peers[r.ID] == nil {
@@ -180,6 +193,7 @@ func (h *Holder) pollPeer(ctx context.Context, to metadata.Replica) outcome {
 	if b := h.o.View.Cluster().Broker(to.Broker); b == nil || b.Replica != to.ID {
 		return outcome{refused: true} // its broker was removed, or runs with another data directory
 	}
+
 	response, err := h.o.Send(ctx, to.ID, []byte{Kind})
 	if err != nil && ctx.Err() == nil && !errors.Is(err, syscall.ECONNREFUSED) { // a broken connection says less than a new one
 		response, err = h.o.Send(ctx, to.ID, []byte{Kind})

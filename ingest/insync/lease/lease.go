@@ -78,10 +78,12 @@ func (l Lease) Holds(now int64, length time.Duration) bool {
 // any later leader is elected after the poll's start, and waits in its turn. Without such a leader
 // it is extended while it holds, if every other replica either grants it or does not run.
 func (l Lease) Next(p Poll, length time.Duration) Lease {
-	majority, until := p.Voters/2+1, p.Start+length.Milliseconds()
+	majority := p.Voters/2 + 1
+	until := p.Start + length.Milliseconds()
 	if p.confirmed(majority) {
 		return Lease{Until: until}
 	}
+
 	noQuorum := len(p.Responses) < majority
 	denied := slices.ContainsFunc(p.Responses, func(r Response) bool { return r.Grant == Denied })
 	if l.Holds(p.End, length) && p.Silent == 0 && !denied && (p.Refused == 0 || p.Store) {
@@ -95,7 +97,9 @@ func (p *Poll) confirmed(majority int) bool {
 	for _, r := range p.Responses {
 		newest = max(newest, r.Term)
 	}
-	following, complete := 0, false
+
+	following := 0
+	complete := false
 	for _, r := range p.Responses {
 		if r.Term == newest {
 			following++

@@ -29,20 +29,25 @@ func (s *Partitions) Await(ctx context.Context, t Target, wait *Wait, holds func
 	if !time.Now().Before(wait.deadline) {
 		return false
 	}
+
 	ctx, cancel := context.WithDeadline(ctx, wait.deadline)
 	defer cancel()
+
 	w := partition.NewWaiter()
 	defer w.Close()
-	defer t.Replica.Subscribe(func(shard.Leadership) { w.Wake() })()
+	unsubscribe := t.Replica.Subscribe(func(shard.Leadership) { w.Wake() })
+	defer unsubscribe()
 	if !t.Replica.State().Subscribe(w, t.Key) {
 		return false
 	}
+
 	for {
 		w.Rearm()
 		changed := s.Cluster.Changed()
 		if holds(t) {
 			return true
 		}
+
 		select {
 		case <-w.C():
 		case <-changed:
@@ -60,13 +65,16 @@ func (s *Partitions) AwaitView(ctx context.Context, t *Target, wait *Wait) (part
 		if ok && usable(&v, wait.Writes) {
 			return v, nil
 		}
+
 		if !s.Await(ctx, *t, wait, func(t Target) bool { return s.Settled(t, wait.Writes) }) {
 			return v, t.Missing()
 		}
+
 		topic, ok := s.Cluster.TopicByID(t.Topic.ID)
 		if !ok {
 			return v, kerr.UnknownTopicOrPartition
 		}
+
 		var err error
 		if *t, err = s.LocateLeader(topic, t.Key.Partition); err != nil {
 			return v, err
@@ -96,6 +104,7 @@ func (s *Partitions) BetweenLeaders(id metadata.ShardID) bool {
 	if leader, _, known := s.Cluster.Leader(id); !known || leader != s.Cluster.Self() {
 		return false
 	}
+
 	r, ok := s.Replicas.Replica(id)
 	return ok && !r.Leadership().Ready && r.Failed() == nil
 }

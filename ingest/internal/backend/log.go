@@ -10,7 +10,14 @@ import (
 
 // ColdPart names the part of a partition that is in the object store, as of one view.
 func ColdPart(v *partition.View) index.Partition {
-	return index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans}
+	return index.Partition{
+		Manifest:  v.Manifest,
+		Ref:       v.Ref,
+		LogStart:  v.LogStart,
+		TieredEnd: v.TieredEnd,
+		Cleaned:   v.GapsBelow(),
+		Loans:     v.Loans,
+	}
 }
 
 // BatchAt returns the batch that ref names within its entry's payload.
@@ -28,17 +35,20 @@ func (s *Partitions) EpochEnd(ctx context.Context, t *Target, v *partition.View,
 	if epoch < 0 {
 		return -1, -1, nil
 	}
+
 	now, ok := t.Replica.State().View(t.Key)
 	if !ok {
 		return -1, -1, t.Missing()
 	}
 	*v = now
+
 	if found, end, ok := v.EpochEnd(epoch); ok {
 		return found, end, nil
 	}
 	if v.TieredEnd == v.LogStart {
 		return epoch, v.LogStart, nil
 	}
+
 	found, end, ok, err := s.Cold.EpochEnd(ctx, ColdPart(v), epoch)
 	if err != nil || ok {
 		return found, end, err

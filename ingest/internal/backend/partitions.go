@@ -41,6 +41,7 @@ func (s *Partitions) Topic(name string, id metadata.TopicID, byID bool) (*metada
 		}
 		return nil, kerr.UnknownTopicID
 	}
+
 	if topic, ok := s.Cluster.TopicByName(name); ok {
 		return topic, nil
 	}
@@ -54,6 +55,7 @@ func (s *Partitions) TopicFor(r *wire.Request, op acl.Operation, name string, id
 	if err == nil {
 		name = topic.Name
 	}
+
 	if (err == nil || !byID) && !r.May(op, acl.Topic(name)) {
 		return nil, kerr.TopicAuthorizationFailed
 	}
@@ -82,6 +84,7 @@ func (s *Partitions) Locate(topic *metadata.Topic, p int32) (Target, error) {
 	if err != nil {
 		return t, err
 	}
+
 	replica, ok := s.Replicas.Replica(t.Shard)
 	if !ok {
 		return t, kerr.NotLeaderForPartition
@@ -131,12 +134,14 @@ func ConfirmLeader(ctx context.Context, r Replica) error {
 func ConfirmLeaders(ctx context.Context, replicas map[metadata.ShardID]Replica) map[metadata.ShardID]error {
 	ctx, cancel := context.WithTimeout(ctx, confirmWait)
 	defer cancel()
+
 	pending := make(map[metadata.ShardID]chan error, len(replicas))
 	for id, r := range replicas {
 		done := make(chan error, 1)
 		pending[id] = done
 		r.ReadIndex(func(err error) { done <- err })
 	}
+
 	out := make(map[metadata.ShardID]error, len(replicas))
 	for id, done := range pending {
 		select {

@@ -37,8 +37,10 @@ func (p *Placement) Of(id metadata.ShardID) *Placed {
 	if at, ok := p.shards[id]; ok {
 		return at
 	}
+
 	at := &Placed{Leader: -1, Term: -1}
 	p.shards[id] = at
+
 	shard, ok := p.cluster.Shard(id)
 	if !ok {
 		return at
@@ -46,6 +48,7 @@ func (p *Placement) Of(id metadata.ShardID) *Placed {
 	for _, b := range shard.Brokers() {
 		at.Replicas = append(at.Replicas, int32(b))
 	}
+
 	set := p.cluster.InSync(id)
 	for _, b := range at.Replicas {
 		switch {
@@ -55,6 +58,7 @@ func (p *Placement) Of(id metadata.ShardID) *Placed {
 			at.InSync = append(at.InSync, b)
 		}
 	}
+
 	leader, term, ok := p.cluster.Leader(id)
 	if ok {
 		at.Term = int32(term)
@@ -83,12 +87,14 @@ func (s *Partitions) LeaderHint(place *Placement, topic *metadata.Topic, p int32
 	if newer, ok := s.Cluster.TopicByID(topic.ID); ok {
 		topic = newer // The partition may have moved since the request came.
 	}
+
 	id := topic.ShardOf(p)
 	at := place.Of(id)
 	epoch = place.Epoch(at, topic, p)
 	if at.Leader < 0 || epoch < 0 {
 		return -1, -1, false
 	}
+
 	if metadata.BrokerID(at.Leader) == s.Cluster.Self() {
 		if r, ok := s.Replicas.Replica(id); !ok || !r.Leadership().Ready {
 			return -1, -1, false

@@ -32,6 +32,7 @@ type Counts struct {
 // Acknowledge carries out ascending acknowledgements: all of them, or none. Those below the start
 // offset succeed, as in Kafka.
 func (m *Machine) Acknowledge(now int64, l Limits, member string, acks []Ack) (counts Counts, err error) {
+	// All are checked before any is carried out.
 	for _, a := range acks {
 		if n := len(m.spans); n > 0 && a.Last > m.spans[n-1].last {
 			return counts, fmt.Errorf("offset %d: %w", a.Last, ErrNeverAcquired)
@@ -44,11 +45,13 @@ func (m *Machine) Acknowledge(now int64, l Limits, member string, acks []Ack) (c
 			from = run.last + 1
 		}
 	}
+
 	for _, a := range acks {
 		m.change(max(a.First, m.start), a.Last, func(run span) state {
 			if run.member != member {
 				return run.state
 			}
+
 			counts.ByType[a.Type] += run.last - run.first + 1
 			switch a.Type {
 			case Renew:
@@ -81,6 +84,7 @@ func (m *Machine) releaseWhere(l Limits, is func(state) bool) (counts Counts, n 
 	if len(m.spans) == 0 {
 		return counts, 0
 	}
+
 	m.change(m.start, m.spans[len(m.spans)-1].last, func(run span) state {
 		if run.member == "" || !is(run.state) {
 			return run.state

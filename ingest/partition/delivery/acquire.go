@@ -50,11 +50,13 @@ func (m *Machine) Blocker(l Limits) string {
 // finished on the way: then skipped is set, and the machine should be stored.
 func (m *Machine) Acquire(now int64, l Limits, want Want, from int64, batches []Batch) (got []Acquired, skipped bool) {
 	a := acquisition{Machine: m, limits: l, want: want, deadline: now + l.LockMillis}
+
 	for _, b := range batches {
 		last := b.First - 1
 		if b.Hidden {
 			last = b.Last
 		}
+
 		m.change(from, last, func(run span) state {
 			if !run.available() {
 				return run.state
@@ -62,6 +64,7 @@ func (m *Machine) Acquire(now int64, l Limits, want Want, from int64, batches []
 			skipped = true
 			return finished
 		})
+
 		if !b.Hidden && !a.take(b, max(from, b.First)) {
 			break
 		}
@@ -93,7 +96,8 @@ func (a *acquisition) take(b Batch, from int64) bool {
 			if n <= 0 {
 				return false
 			}
-			run.last, begun = run.first+n-1, true
+			run.last = run.first + n - 1
+			begun = true
 			a.lock(run)
 		}
 		from = run.last + 1
@@ -103,16 +107,19 @@ func (a *acquisition) take(b Batch, from int64) bool {
 
 // room returns how many records of an available run may be acquired.
 func (a *acquisition) room(b Batch, run span, begun bool) int64 {
-	wanted, window := int64(a.want.Records)-a.count, a.start+int64(a.limits.Window)-run.first
+	wanted := int64(a.want.Records) - a.count
+	window := a.start + int64(a.limits.Window) - run.first
 	room := a.start + maxWindow - run.first
 	if run.deliveries > 0 {
 		window = room // It was within the window once, which may have been made smaller since.
 	}
+
 	if a.want.Exact {
 		room = min(room, wanted, window)
 	} else if !begun && (wanted <= 0 || window <= 0) {
 		return 0
 	}
+
 	// A record that ends its consumer fails all that came with it. So those that have used half of
 	// their attempts come in ever smaller parts, and for the last attempt alone.
 	suspect := min(max((a.limits.Deliveries+1)/2, 2), a.limits.Deliveries-1)
@@ -126,6 +133,7 @@ func (a *acquisition) room(b Batch, run span, begun bool) int64 {
 	default:
 		room = min(room, max((b.Last-b.First+1)>>(failed-suspect+1), 1))
 	}
+
 	a.isolating = true
 	return room
 }
@@ -133,12 +141,13 @@ func (a *acquisition) room(b Batch, run span, begun bool) int64 {
 func (a *acquisition) lock(run span) {
 	deliveries := run.deliveries + 1
 	alone := int(deliveries) >= a.limits.Deliveries
-	a.set(run.first, run.last, state{deliveries, a.want.Member, a.deadline, alone})
+	a.set(run.first, run.last, state{deliveries: deliveries, member: a.want.Member, deadline: a.deadline, alone: alone})
 	a.count += run.last - run.first + 1
+
 	if n := len(a.got); n > 0 && a.got[n-1].Last+1 == run.first && a.got[n-1].Deliveries == deliveries {
 		a.got[n-1].Last = run.last
 	} else {
-		a.got = append(a.got, Acquired{run.first, run.last, deliveries})
+		a.got = append(a.got, Acquired{First: run.first, Last: run.last, Deliveries: deliveries})
 	}
 }
 

@@ -80,7 +80,7 @@ func (s state) available() bool { return s.member == "" && s != finished }
 func New(key partition.Key, opened *partition.Share) *Machine {
 	m := &Machine{key: key, group: opened.Group, epoch: opened.Epoch, start: opened.Start}
 	for _, s := range opened.Spans {
-		m.spans = append(m.spans, span{s.First, s.Last, state{deliveries: s.Deliveries}})
+		m.spans = append(m.spans, span{first: s.First, last: s.Last, state: state{deliveries: s.Deliveries}})
 	}
 	return m
 }
@@ -95,10 +95,12 @@ func (m *Machine) Serves(v *partition.View) bool {
 // count, so that changes of leader do not use up a record's attempts.
 func (m *Machine) Store() *partition.ShareWrite {
 	w := &partition.ShareWrite{Key: m.key, Op: partition.StoreShare, Share: partition.Share{Group: m.group, Epoch: m.epoch, Start: m.start}}
+
 	for _, s := range m.spans {
 		if s.member != "" {
 			s.deliveries--
 		}
+
 		switch n := len(w.Spans); {
 		case s.deliveries == 0:
 		case n > 0 && w.Spans[n-1].Last+1 == s.first && w.Spans[n-1].Deliveries == s.deliveries:
@@ -146,15 +148,16 @@ func (m *Machine) Trim(logStart int64) {
 // at returns the run of equal offsets that begins at offset.
 func (m *Machine) at(offset int64) span {
 	if offset < m.start {
-		return span{offset, m.start - 1, finished}
+		return span{first: offset, last: m.start - 1, state: finished}
 	}
+
 	switch i := m.index(offset); {
 	case i == len(m.spans):
 		return span{first: offset, last: math.MaxInt64 - 1}
 	case m.spans[i].first > offset:
 		return span{first: offset, last: m.spans[i].first - 1}
 	default:
-		return span{offset, m.spans[i].last, m.spans[i].state}
+		return span{first: offset, last: m.spans[i].last, state: m.spans[i].state}
 	}
 }
 
@@ -182,21 +185,29 @@ func (m *Machine) set(first, last int64, to state) {
 	if until < len(m.spans) && m.spans[until].first <= last+1 {
 		until++
 	}
+
+	// These spans are replaced by up to three: what is left before the new one, that one, and what is left after it.
 	var buf [3]span
-	pieces, middle := buf[:0], span{first, last, to}
+	pieces := buf[:0]
+	middle := span{first: first, last: last, state: to}
 	if from < until && m.spans[from].first < first {
 		if before := m.spans[from]; before.state == to {
 			middle.first = before.first
 		} else {
-			pieces = append(pieces, span{before.first, first - 1, before.state})
+			pieces = append(pieces, span{first: before.first, last: first - 1, state: before.state})
 		}
 	}
+
 	after := span{last: -1}
 	if from < until && m.spans[until-1].last > last {
-		if after = (span{last + 1, m.spans[until-1].last, m.spans[until-1].state}); after.state == to {
-			middle.last, after.last = after.last, -1
+		after = m.spans[until-1]
+		after.first = last + 1
+		if after.state == to {
+			middle.last = after.last
+			after.last = -1
 		}
 	}
+
 	if to == finished && middle.first == m.start {
 		m.start = middle.last + 1
 	} else if to != (state{}) {
@@ -205,5 +216,6 @@ func (m *Machine) set(first, last int64, to state) {
 	if after.last >= 0 {
 		pieces = append(pieces, after)
 	}
+
 	m.spans = slices.Replace(m.spans, from, until, pieces...)
 }

@@ -52,8 +52,10 @@ var probes = []struct {
 	trait traits
 	run   func(*probe, context.Context, Dialect) (Dialect, string, error)
 }{
-	{traitChecksum, (*probe).checksum}, {traitCreate, (*probe).create},
-	{traitParts, (*probe).parts}, {traitCreateInParts, (*probe).createInParts},
+	{traitChecksum, (*probe).checksum},
+	{traitCreate, (*probe).create},
+	{traitParts, (*probe).parts},
+	{traitCreateInParts, (*probe).createInParts},
 }
 
 // learned is what a store was found to take.
@@ -92,6 +94,7 @@ func (s *Store) fallBack(what string) {
 	if what == "" || slices.Contains(s.learned.fallbacks, what) {
 		return
 	}
+
 	s.learned.fallbacks = append(s.learned.fallbacks, what)
 	if s.o.Logger != nil {
 		s.o.Logger.Info(what, slog.String("store", s.String()))
@@ -104,8 +107,10 @@ func (s *Store) in(d Dialect) *Store {
 	if !ok {
 		return s
 	}
+
 	other := *s
-	other.c, other.dialect = adaptable.In(d), d
+	other.c = adaptable.In(d)
+	other.dialect = d
 	return &other
 }
 
@@ -115,6 +120,7 @@ func (s *Store) write(ctx context.Context, key string, o object.PutOptions, inPa
 	if err := object.CheckKey(key); err != nil {
 		return object.NewError("put", key, object.ErrRefused, err)
 	}
+
 	need := traitChecksum
 	if o.IfAbsent {
 		need |= traitCreate
@@ -125,15 +131,19 @@ func (s *Store) write(ctx context.Context, key string, o object.PutOptions, inPa
 	if inParts && o.IfAbsent {
 		need |= traitCreateInParts
 	}
+
 	d, err := s.learn(ctx, key, need)
 	if err != nil {
 		return err
 	}
+
 	err = upload(s.in(d))
+
 	// The store may have been replaced by another release, in which If-Match fails on a free key.
 	if rejected(err) || errors.Is(err, object.ErrNotFound) || d.IfMatch && errors.Is(err, object.ErrExists) {
 		s.learned.set(0, Dialect{})
 	}
+
 	if err == nil && !o.IfAbsent {
 		purger{s}.overwritten(ctx, key)
 	}
@@ -145,18 +155,22 @@ func (s *Store) learn(ctx context.Context, key string, need traits) (_ Dialect, 
 	if _, adaptable := s.c.(Adaptable); !adaptable || known&need == need {
 		return d, nil
 	}
+
+	// One probe runs at a time. Whoever has waited for another may find that all is known.
 	select {
 	case s.learned.turn <- struct{}{}:
 	case <-ctx.Done():
 		return d, object.Ended(ctx, "put", key)
 	}
 	defer func() { <-s.learned.turn }()
+
 	p := &probe{s: s}
 	defer func() {
 		if len(p.keys) > 0 && !object.Retryable(err) {
 			_, _ = s.Delete(ctx, p.keys) // what stays is tiny, and may be deleted by anyone
 		}
 	}()
+
 	known, d = s.learned.get()
 	for _, step := range probes {
 		if need&^known&step.trait == 0 {
@@ -166,7 +180,9 @@ func (s *Store) learn(ctx context.Context, key string, need traits) (_ Dialect, 
 		if err != nil {
 			return d, err
 		}
-		known, d = known|step.trait, found
+
+		known |= step.trait
+		d = found
 		s.learned.set(known, d)
 		s.fallBack(fallback)
 	}
@@ -210,8 +226,10 @@ func (p *probe) checksum(ctx context.Context, d Dialect) (Dialect, string, error
 	if ok, err := p.compares(ctx, p.s.in(d)); ok || err != nil {
 		return d, "", err
 	}
+
 	other := d
-	other.MD5, other.PartsMD5 = true, true
+	other.MD5 = true
+	other.PartsMD5 = true
 	if ok, err := p.compares(ctx, p.s.in(other)); !ok {
 		return d, "", err
 	}
@@ -220,7 +238,8 @@ func (p *probe) checksum(ctx context.Context, d Dialect) (Dialect, string, error
 
 // compares tells whether the store takes an upload with the right checksum, and none with a wrong one.
 func (p *probe) compares(ctx context.Context, s *Store) (bool, error) {
-	key, body := p.newKey(), []byte("right")
+	key := p.newKey()
+	body := []byte("right")
 	sum := md5.Sum(body)
 	put := func(sent string) error {
 		return s.retry(ctx, "put", key, func(ctx context.Context, _ func(), _ int) error {
@@ -231,6 +250,7 @@ func (p *probe) compares(ctx context.Context, s *Store) (bool, error) {
 			return s.c.Put(ctx, s.prefix+key, part, false)
 		})
 	}
+
 	err := put("right")
 	if err == nil {
 		if err = put("wrong"); errors.Is(err, object.ErrCorrupt) {
@@ -251,6 +271,7 @@ func (p *probe) create(ctx context.Context, d Dialect) (Dialect, string, error) 
 	if ok, err := p.createsOnce(ctx, p.s.in(d), (*Store).putWhole); ok || err != nil {
 		return d, "", err
 	}
+
 	d.IfMatch = true
 	ok, err := p.createsOnce(ctx, p.s.in(d), (*Store).putWhole)
 	if ok {
@@ -272,6 +293,7 @@ func (p *probe) createsOnce(ctx context.Context, s *Store, send sender) (bool, e
 	if errors.Is(err, object.ErrExists) || s.dialect.IfMatch && errors.Is(err, object.ErrNotFound) {
 		return false, nil // as the standard has it, If-Match fails on a free key
 	}
+
 	if err == nil {
 		if err = send.unique(ctx, s, key, true); errors.Is(err, object.ErrExists) {
 			return true, nil
@@ -282,12 +304,17 @@ func (p *probe) createsOnce(ctx context.Context, s *Store, send sender) (bool, e
 
 // hasOneWinner tells whether exactly one of several simultaneous create-only PUTs succeeds.
 func (p *probe) hasOneWinner(ctx context.Context, s *Store) (bool, error) {
-	key, errs := p.newKey(), make([]error, 8)
+	const racers = 8
+
+	key := p.newKey()
+	errs := make([]error, racers)
+
 	var wg sync.WaitGroup
 	for i := range errs {
 		wg.Go(func() { errs[i] = sender((*Store).putWhole).unique(ctx, s, key, true) })
 	}
 	wg.Wait()
+
 	notLost := slices.DeleteFunc(errs, func(err error) bool { return errors.Is(err, object.ErrExists) })
 	err := errors.Join(notLost...)
 	return len(notLost) == 1 && err == nil, err
@@ -301,6 +328,7 @@ func (p *probe) parts(ctx context.Context, d Dialect) (Dialect, string, error) {
 	if err := sender(inOnePart).unique(ctx, p.s.in(d), p.newKey(), false); !rejected(err) {
 		return d, "", err
 	}
+
 	other := d
 	other.PartsMD5 = true
 	if err := sender(inOnePart).unique(ctx, p.s.in(other), p.newKey(), false); err != nil {
@@ -313,6 +341,7 @@ func (p *probe) createInParts(ctx context.Context, d Dialect) (Dialect, string, 
 	if ok, err := p.createsOnce(ctx, p.s.in(d), inOnePart); ok || err != nil {
 		return d, "", err
 	}
+
 	d.wholeCreates = true
 	return d, "the store has no create-only multipart upload: objects that two writers could create go in one PUT", nil
 }
@@ -320,12 +349,14 @@ func (p *probe) createInParts(ctx context.Context, d Dialect) (Dialect, string, 
 // contentMD5 returns the Content-MD5 of a section of a body. The same pass compares its CRC32C, which
 // the store is not told.
 func contentMD5(body object.Body, base, n int64, want uint32) (string, error) {
-	sum, crc := md5.New(), uint32(0)
+	sum := md5.New()
+	crc := uint32(0)
 	err := object.EachChunk(body, base, n, func(p []byte) error {
 		crc = object.UpdateCRC32C(crc, p)
 		_, err := sum.Write(p)
 		return err
 	})
+
 	if err == nil && crc != want {
 		err = fmt.Errorf("expected CRC32C %08x, found %08x", want, crc)
 	}

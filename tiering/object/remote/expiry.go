@@ -26,6 +26,7 @@ func (e *expiry) note(r *http.Request, resp *http.Response) {
 	if !named || resp.StatusCode/100 != 2 || r.Method == http.MethodDelete || r.URL.Query().Has("versionId") {
 		return
 	}
+
 	rule = strings.Trim(rule, `"`)
 	if strings.Contains(r.URL.Path, object.SelfCheckPrefix) {
 		e.check.Store(&rule)
@@ -39,11 +40,15 @@ func (s *Store) expiryNotices(ctx context.Context) ([]object.Notice, error) {
 	if s.http == nil {
 		return nil, nil
 	}
+
 	// An idle cluster may have sent no request since the last inspection.
 	if _, err := s.Head(ctx, markerKey); errors.Is(err, object.ErrUnavailable) {
 		return nil, err
 	}
-	switch cluster, check := s.http.expiry.cluster.Swap(nil), s.http.expiry.check.Swap(nil); {
+
+	cluster := s.http.expiry.cluster.Swap(nil)
+	check := s.http.expiry.check.Swap(nil)
+	switch {
 	case cluster != nil:
 		return []object.Notice{{Severity: object.Danger, Remedy: expiryRemedy,
 			Found: fmt.Sprintf("the bucket's lifecycle rule %q deletes this cluster's objects, so RECORDS WILL BE LOST", *cluster)}}, nil

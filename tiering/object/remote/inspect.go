@@ -81,6 +81,7 @@ func (r rule) reach(prefix string) (some, all bool) {
 		strings.HasPrefix(below, prefix+object.SelfCheckPrefix) {
 		return false, false
 	}
+
 	all = strings.HasPrefix(prefix, below)
 	return all || strings.HasPrefix(below, prefix), all && f.ObjectSizeGreaterThan <= 0 && f.ObjectSizeLessThan <= 0
 }
@@ -98,9 +99,12 @@ func (s *Store) Inspect(ctx context.Context) ([]object.Notice, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	prefix, _, _ := strings.Cut(s.prefix, object.SelfCheckPrefix) // a trial runs below the prefix that it is about
+
 	s.bucket.mu.Lock()
 	defer s.bucket.mu.Unlock()
+
 	notices := slices.Concat(c.lifecycleNotices(prefix), c.expiring, c.lockNotices())
 	if c.versioning.Status != "" || s.http.versioned() {
 		notices = append(notices, c.versioningNotice(prefix, s.bucket))
@@ -109,6 +113,7 @@ func (s *Store) Inspect(ctx context.Context) ([]object.Notice, error) {
 		notices = append(notices, object.Notice{Severity: object.Note, Found: fmt.Sprintf(
 			"the bucket has a quota of %.3g GB. When it is reached, uploads stop, and writes stop once the brokers' logs are full", float64(quota)/1e9)})
 	}
+
 	s.bucket.notices = notices
 	return slices.Clone(notices), nil
 }
@@ -120,6 +125,7 @@ func (s *Store) readConfiguration(ctx context.Context) (*configuration, error) {
 		if errors.Is(err, object.ErrUnavailable) {
 			return nil, err
 		}
+
 		if errors.Is(err, object.ErrDenied) && query == "lifecycle" {
 			if c.expiring, err = s.expiryNotices(ctx); err != nil {
 				return nil, err
@@ -129,6 +135,8 @@ func (s *Store) readConfiguration(ctx context.Context) (*configuration, error) {
 			s.http.neverVersioned.Store(c.versioning.Status == "")
 		}
 	}
+
+	// Only MinIO tells of a quota, through its admin API.
 	signer, ok := s.c.(Signer)
 	if !ok || s.http == nil || !s.http.minIO.Load() {
 		return &c, nil
@@ -138,7 +146,12 @@ func (s *Store) readConfiguration(ctx context.Context) (*configuration, error) {
 		return nil, err
 	}
 	name := cmp.Or(strings.Trim(u.Path, "/"), strings.Split(u.Host, ".")[0])
-	body, err := s.call(ctx, request{op: "get quota", method: http.MethodGet, path: "/minio/admin/v3/get-bucket-quota", query: url.Values{"bucket": {name}}})
+	body, err := s.call(ctx, request{
+		op:     "get quota",
+		method: http.MethodGet,
+		path:   "/minio/admin/v3/get-bucket-quota",
+		query:  url.Values{"bucket": {name}},
+	})
 	if err == nil { // a proxy may not pass the admin API on
 		_ = json.Unmarshal(body, &c.quota)
 	}
@@ -157,6 +170,7 @@ func (c *configuration) lifecycleNotices(prefix string) (notices []object.Notice
 				Remedy:   expiryRemedy,
 			})
 		}
+
 		for _, t := range r.Transition {
 			if t.StorageClass != "" {
 				notices = append(notices, object.Notice{
@@ -189,18 +203,23 @@ func (c *configuration) versioningNotice(prefix string, b *bucket) object.Notice
 	if c.versioning.Status == "Suspended" {
 		found = "the bucket's versioning is suspended, and earlier versions stay"
 	}
+
 	if b.versions == VersionsDelete && b.refusal == nil {
 		return object.Notice{Severity: object.Note, Found: found + ". Brokers delete old versions (versions=delete)"}
 	}
+
 	for _, r := range c.lifecycle.Rules {
-		if _, all := r.reach(prefix); all && r.NoncurrentVersionExpiration.NoncurrentDays > 0 && r.NoncurrentVersionExpiration.NewerNoncurrentVersions == 0 {
+		old := r.NoncurrentVersionExpiration
+		if _, all := r.reach(prefix); all && old.NoncurrentDays > 0 && old.NewerNoncurrentVersions == 0 {
 			return object.Notice{Severity: object.Note, Found: fmt.Sprintf("%s. The lifecycle rule %q deletes old versions, so retention and erasure free bytes %s later",
-				found, r.ID, days(r.NoncurrentVersionExpiration.NoncurrentDays))}
+				found, r.ID, days(old.NoncurrentDays))}
 		}
 	}
+
 	if b.versions == VersionsKeep {
 		return object.Notice{Severity: object.Note, Found: found + ". Deleted records stay in old versions (versions=keep)"}
 	}
+
 	n := object.Notice{Severity: object.Warning, Found: found + ". Retention and erasure free no bytes, since old versions are kept"}
 	n.Remedy = "add versions=delete to store.url, so that brokers delete them"
 	if b.versions == VersionsDelete {

@@ -45,19 +45,23 @@ func (s *Store) call(ctx context.Context, r request) (body []byte, err error) {
 	if !ok || s.http == nil {
 		return nil, object.NewError(r.op, "", object.ErrRefused, errors.ErrUnsupported)
 	}
+
 	err = s.retry(ctx, r.op, strings.TrimPrefix(r.key, s.prefix), func(ctx context.Context, _ func(), _ int) error {
 		signed, err := r.signed(ctx, signer)
 		if err != nil {
 			return err
 		}
+
 		resp, err := s.http.RoundTrip(signed)
 		if err != nil {
 			return err
 		}
 		defer func() { _ = resp.Body.Close() }()
+
 		if body, err = io.ReadAll(io.LimitReader(resp.Body, responseBytesMax)); err != nil || resp.StatusCode/100 == 2 {
 			return err
 		}
+
 		var said struct{ Code, Message string }
 		_ = xml.Unmarshal(body, &said) // the status does without
 		return &Failure{Status: resp.StatusCode, Code: said.Code, Err: errors.New(said.Message)}
@@ -82,17 +86,21 @@ func (r request) signed(ctx context.Context, signer Signer) (*http.Request, erro
 	if err != nil {
 		return nil, err
 	}
+
 	switch {
 	case r.path != "":
 		u.Path = r.path
 	case r.key != "" || u.Path == "":
 		u.Path += "/" + r.key
 	}
-	u.RawPath, u.RawQuery = "", strings.ReplaceAll(r.query.Encode(), "+", "%20")
+	u.RawPath = ""
+	u.RawQuery = strings.ReplaceAll(r.query.Encode(), "+", "%20")
+
 	out, err := http.NewRequestWithContext(ctx, r.method, u.String(), bytes.NewReader(r.body))
 	if err != nil {
 		return nil, err
 	}
+
 	hash := sha256.Sum256(r.body)
 	out.Header.Set("X-Amz-Content-Sha256", hex.EncodeToString(hash[:]))
 	if r.body != nil {

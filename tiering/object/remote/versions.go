@@ -63,10 +63,12 @@ func (s purger) overwritten(ctx context.Context, key string) {
 	if folder == "" {
 		return
 	}
+
 	s.bucket.mu.Lock()
 	s.bucket.overwrites[folder]++
 	due := s.bucket.overwrites[folder]%overwritesKept == 0
 	s.bucket.mu.Unlock()
+
 	if due {
 		// One page at a time: the writer waits, and a backlog of versions may be long.
 		_, _ = s.purge(ctx, folderOf(key), "", "")
@@ -84,6 +86,7 @@ func (s purger) deleted(ctx context.Context, keys []string) {
 		if s.bucket.versions != VersionsDelete && !s.disposable(key) || object.CheckKey(key) != nil || folderOf(key) == folder && key <= reached {
 			continue
 		}
+
 		var err error
 		folder = folderOf(key)
 		if reached, err = s.purge(ctx, folder, key[:len(key)-1], key); err != nil && !errors.Is(err, errVersionsKept) {
@@ -115,6 +118,7 @@ func (s purger) purge(ctx context.Context, folder, after, until string) (reached
 	if !s.http.versioned() && s.bucket.versions != VersionsDelete {
 		return afterAllKeys, nil
 	}
+
 	var refusal error
 	defer func() {
 		if err != nil && !errors.Is(err, object.ErrUnavailable) {
@@ -129,15 +133,19 @@ func (s purger) purge(ctx context.Context, folder, after, until string) (reached
 			err = fmt.Errorf("%w: %w", errVersionsKept, refusal)
 		}
 	}()
+
 	for before := (version{}); ; {
 		page, err := s.listVersions(ctx, folder, after)
 		if err != nil {
 			return after, err
 		}
+
 		kept, err := s.deleteOld(ctx, page)
-		if refusal = cmp.Or(refusal, kept); err != nil || !page.IsTruncated {
+		refusal = cmp.Or(refusal, kept)
+		if err != nil || !page.IsTruncated {
 			return afterAllKeys, err
 		}
+
 		var last version
 		if after, last = page.next(s.prefix, after, before); after >= until {
 			return after, nil
@@ -176,6 +184,7 @@ func (p *versionsPage) next(prefix, after string, before version) (string, versi
 	if len(all) == 0 {
 		return afterAllKeys, version{}
 	}
+
 	last := all[len(all)-1]
 	if last.Key == before.Key && last.ID == before.ID {
 		return strings.TrimPrefix(last.Key, prefix), last
@@ -191,12 +200,15 @@ func (s purger) listVersions(ctx context.Context, folder, after string) (*versio
 	if after > folder {
 		query.Set("key-marker", s.prefix+after)
 	}
+
 	var page versionsPage
 	if err := s.callXML(ctx, request{op: "list versions", method: http.MethodGet, query: query}, &page); err != nil {
 		return nil, err
 	}
+
 	foreign := func(v version) bool { return !strings.HasPrefix(v.Key, s.prefix+folder) }
-	page.Versions, page.Markers = slices.DeleteFunc(page.Versions, foreign), slices.DeleteFunc(page.Markers, foreign)
+	page.Versions = slices.DeleteFunc(page.Versions, foreign)
+	page.Markers = slices.DeleteFunc(page.Markers, foreign)
 	return &page, nil
 }
 
@@ -204,13 +216,16 @@ func (s purger) listVersions(ctx context.Context, folder, after string) (*versio
 // more: without its marker, a version that is left would be the object again.
 func (s purger) deleteOld(ctx context.Context, page *versionsPage) (refusal, err error) {
 	all := page.sorted()
-	failed, err := s.deleteVersions(ctx, slices.DeleteFunc(slices.Clone(all), func(v version) bool {
+	needed := func(v version) bool {
 		// While versioning is suspended each PUT gets the id "null", so of a key in use it may be the latest by now.
-		return !v.old() || cmp.Or(v.ID, nullVersion) == nullVersion && !slices.ContainsFunc(page.Markers, func(m version) bool { return m.Key == v.Key && !m.old() })
-	}))
+		isDeleted := func(m version) bool { return m.Key == v.Key && !m.old() }
+		return !v.old() || cmp.Or(v.ID, nullVersion) == nullVersion && !slices.ContainsFunc(page.Markers, isDeleted)
+	}
+	failed, err := s.deleteVersions(ctx, slices.DeleteFunc(slices.Clone(all), needed))
 	if err != nil {
 		return nil, err
 	}
+
 	kept := map[string]bool{}
 	for _, v := range page.Versions {
 		kept[v.Key] = kept[v.Key] || !v.old()
@@ -218,6 +233,7 @@ func (s purger) deleteOld(ctx context.Context, page *versionsPage) (refusal, err
 	bare := slices.DeleteFunc(slices.Clone(page.Markers), func(v version) bool {
 		return v.old() || kept[v.Key] || failed[v.Key] != nil || page.IsTruncated && v.Key == all[len(all)-1].Key
 	})
+
 	more, err := s.deleteVersions(ctx, bare)
 	for _, v := range all {
 		refusal = cmp.Or(refusal, failed[v.Key], more[v.Key])
@@ -231,8 +247,10 @@ func (s purger) deleteVersions(ctx context.Context, versions []version) (map[str
 	for batch := range slices.Chunk(versions, object.BatchKeysMax) {
 		for i := range batch {
 			// Without an id the request would delete the object. IsLatest is no part of it.
-			batch[i].ID, batch[i].IsLatest = cmp.Or(batch[i].ID, nullVersion), nil
+			batch[i].ID = cmp.Or(batch[i].ID, nullVersion)
+			batch[i].IsLatest = nil
 		}
+
 		body, err := xml.Marshal(struct {
 			XMLName xml.Name `xml:"Delete"`
 			Quiet   bool
@@ -241,6 +259,7 @@ func (s purger) deleteVersions(ctx context.Context, versions []version) (map[str
 		if err != nil {
 			return nil, err
 		}
+
 		var result struct {
 			XMLName xml.Name                              `xml:"DeleteResult"`
 			Errors  []struct{ Key, Code, Message string } `xml:"Error"`
@@ -248,6 +267,7 @@ func (s purger) deleteVersions(ctx context.Context, versions []version) (map[str
 		if err := s.callXML(ctx, request{op: "delete versions", method: http.MethodPost, query: url.Values{"delete": {""}}, body: body}, &result); err != nil {
 			return nil, err
 		}
+
 		for _, e := range result.Errors {
 			if e.Code != "NoSuchVersion" && e.Code != "NoSuchKey" { // another broker was first
 				failed[e.Key] = errors.New(e.Code + ": " + e.Message)
