@@ -38,6 +38,11 @@ func parseOlderKey(der []byte, password string) (any, error) {
 	if _, err := asn1.Unmarshal(der, &k); err != nil || k.Scheme.Parameters.Iterations > iterationsMax {
 		return nil, errOtherScheme
 	}
+
+	// What PKCS #12 derives bytes for, and the lengths of Triple DES's keys.
+	const forKey, forIV = 1, 2
+	const twoKeys, threeKeys = 16, 24
+
 	var key, iv []byte
 	switch k.Scheme.ID.String() {
 	case "1.2.840.113549.1.5.3": // PBE-MD5-DES
@@ -45,17 +50,19 @@ func parseOlderKey(der []byte, password string) (any, error) {
 	case "1.2.840.113549.1.5.10": // PBE-SHA1-DES
 		key, iv = k.pbkdf1(sha1.New(), password)
 	case "1.2.840.113549.1.12.1.3": // PBE-SHA1-3DES
-		key, iv = k.pkcs12(1, password, 24), k.pkcs12(2, password, des.BlockSize)
+		key, iv = k.pkcs12(forKey, password, threeKeys), k.pkcs12(forIV, password, des.BlockSize)
 	case "1.2.840.113549.1.12.1.4": // PBE-SHA1-2DES
-		key, iv = k.pkcs12(1, password, 16), k.pkcs12(2, password, des.BlockSize)
+		key, iv = k.pkcs12(forKey, password, twoKeys), k.pkcs12(forIV, password, des.BlockSize)
 	default:
 		return nil, errOtherScheme
 	}
+
 	// Triple DES with one key three times is DES, and with two keys it repeats the first.
-	block, err := des.NewTripleDESCipher(bytes.Repeat(key, 3)[:24])
+	block, err := des.NewTripleDESCipher(bytes.Repeat(key, 3)[:threeKeys])
 	if err != nil || len(k.Encrypted)%des.BlockSize != 0 {
 		return nil, errors.Join(errors.New("the key is truncated"), err)
 	}
+
 	plain := make([]byte, len(k.Encrypted))
 	cipher.NewCBCDecrypter(block, iv).CryptBlocks(plain, k.Encrypted)
 	return x509.ParsePKCS8PrivateKey(plain) // which ends before the padding
@@ -80,14 +87,17 @@ func (k *olderKey) pbkdf1(h hash.Hash, password string) (key, iv []byte) {
 func (k *olderKey) pkcs12(purpose byte, password string, n int) (derived []byte) {
 	const size = sha1.BlockSize
 	filled := func(b []byte) []byte { return bytes.Repeat(b, size)[:(len(b)+size-1)/size*size] }
+
 	var wide []byte
 	for _, unit := range utf16.Encode([]rune(password + "\x00")) {
 		wide = append(wide, byte(unit>>8), byte(unit))
 	}
 	input := slices.Concat(filled(k.Scheme.Parameters.Salt), filled(wide))
+
 	for len(derived) < n {
 		part := k.iterated(sha1.New(), slices.Concat(filled([]byte{purpose}), input))
 		derived = append(derived, part...)
+
 		step := filled(part)
 		for block := range slices.Chunk(input, size) { // each is a number, to which step and 1 are added
 			for i, carry := size-1, 1; i >= 0; i-- {

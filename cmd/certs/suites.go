@@ -13,6 +13,7 @@ func (k *Keeper) limitSuites(c *tls.Config, listener string, names []string) err
 	if len(names) == 0 {
 		return nil
 	}
+
 	var known, missing []string
 	of13 := 0
 	for _, s := range tls.CipherSuites() {
@@ -26,18 +27,23 @@ func (k *Keeper) limitSuites(c *tls.Config, listener string, names []string) err
 			missing = append(missing, s.Name)
 		}
 	}
-	speaks12, speaks13 := len(c.CipherSuites) > 0 && c.MinVersion != tls.VersionTLS13, len(missing) == 0 && c.MaxVersion != tls.VersionTLS12
+
+	speaks12 := len(c.CipherSuites) > 0 && c.MinVersion != tls.VersionTLS13
+	speaks13 := len(missing) == 0 && c.MaxVersion != tls.VersionTLS12
 	switch {
 	case !speaks12 && !speaks13:
 		return fmt.Errorf("ssl.cipher.suites and ssl.enabled.protocols leave nothing to speak: name all three suites of TLS 1.3, or one of TLS 1.2, out of %s", strings.Join(known, ", "))
 	case !speaks12:
 		c.MinVersion = tls.VersionTLS13
 	case !speaks13 && c.MaxVersion != tls.VersionTLS12:
-		if c.MaxVersion = tls.VersionTLS12; of13 > 0 {
+		c.MaxVersion = tls.VersionTLS12
+		if of13 > 0 {
 			k.log.Warn("TLS 1.3 is off, because ssl.cipher.suites names only some of its suites", "listener", listener, "missing", strings.Join(missing, ","))
 		}
 	}
-	if unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(known, name) }); len(unknown) > 0 {
+
+	unknown := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(known, name) })
+	if len(unknown) > 0 {
 		k.log.Warn("ssl.cipher.suites names suites that are unknown or insecure; they are not offered", "listener", listener, "suites", strings.Join(unknown, ","))
 	}
 	return nil

@@ -40,6 +40,7 @@ func readFile(path string) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
+
 	for key, value := range flat {
 		if s, ok := lookup(key); ok && s.holdsSecret(value) {
 			if _, err := vfs.ReadSecret(path); err != nil {
@@ -55,6 +56,7 @@ func parseFile(raw []byte) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	parse := parseYAML
 	if propertiesFile.MatchString(file.Text) {
 		parse = parseProperties
@@ -63,7 +65,9 @@ func parseFile(raw []byte) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	flat, lines := map[string]string{}, map[string]int{}
+
+	flat := map[string]string{}
+	lines := map[string]int{}
 	for _, e := range entries {
 		if before, ok := flat[e.Key]; ok && before != e.Value {
 			return nil, fmt.Errorf("%s is set twice with different values, on lines %d and %d: remove one", e.Key, lines[e.Key], e.Line)
@@ -71,7 +75,8 @@ func parseFile(raw []byte) (map[string]string, error) {
 		if file.Guessed && utf8.RuneCountInString(e.Value) != len(e.Value) {
 			return nil, fmt.Errorf("line %d: the value of %s is not UTF-8: save the file as UTF-8", e.Line, e.Key)
 		}
-		flat[e.Key], lines[e.Key] = e.Value, e.Line
+		flat[e.Key] = e.Value
+		lines[e.Key] = e.Line
 	}
 	return flat, nil
 }
@@ -96,6 +101,7 @@ func parseYAML(file text.File) (entries []text.Setting, _ error) {
 		} else if err != nil {
 			return nil, notYAML(file, err)
 		}
+
 		root := document.Content[0]
 		switch {
 		case root.ShortTag() == "!!null":
@@ -105,6 +111,7 @@ func parseYAML(file text.File) (entries []text.Setting, _ error) {
 		case !first && entries != nil:
 			return nil, fmt.Errorf("line %d begins a second YAML document, which would be ignored: remove the --- above it", root.Line)
 		}
+
 		if budget := maxNodes; !withinBudget(root, &budget) {
 			return nil, errors.New("it is too large, or an anchor contains itself")
 		}
@@ -158,7 +165,8 @@ func items(n *yaml.Node) []*yaml.Node {
 // flatten lets nested YAML (node: {id: 1}) name the same settings as dotted keys.
 func flatten(prefix string, mapping *yaml.Node) (out []text.Setting, _ error) {
 	for pair := range slices.Chunk(withMerged(mapping), 2) {
-		key, value := prefix+resolved(pair[0]).Value, resolved(pair[1])
+		key := prefix + resolved(pair[0]).Value
+		value := resolved(pair[1])
 		if value.Kind == yaml.MappingNode {
 			nested, err := flatten(key+".", value)
 			if err != nil {
@@ -167,6 +175,7 @@ func flatten(prefix string, mapping *yaml.Node) (out []text.Setting, _ error) {
 			out = append(out, nested...)
 			continue
 		}
+
 		var parts []string
 		for _, item := range items(value) {
 			part, err := scalar(key, resolved(item))
@@ -184,9 +193,11 @@ func flatten(prefix string, mapping *yaml.Node) (out []text.Setting, _ error) {
 func withMerged(mapping *yaml.Node) (own []*yaml.Node) {
 	var merged []*yaml.Node
 	has := map[string]bool{}
+
 	for pair := range slices.Chunk(mapping.Content, 2) {
 		if pair[0].ShortTag() != "!!merge" {
-			own, has[pair[0].Value] = append(own, pair...), true
+			own = append(own, pair...)
+			has[pair[0].Value] = true
 			continue
 		}
 		for _, other := range items(pair[1]) {
@@ -196,9 +207,11 @@ func withMerged(mapping *yaml.Node) (own []*yaml.Node) {
 			merged = append(merged, withMerged(resolved(other))...)
 		}
 	}
+
 	for pair := range slices.Chunk(merged, 2) {
 		if !has[pair[0].Value] {
-			own, has[pair[0].Value] = append(own, pair...), true
+			own = append(own, pair...)
+			has[pair[0].Value] = true
 		}
 	}
 	return own
@@ -216,6 +229,7 @@ func scalar(key string, n *yaml.Node) (string, error) {
 	case tag == "!!null":
 		return "", nil
 	}
+
 	s, known := lookup(key)
 	if tag != "!!binary" && (!known || s.isText()) {
 		return n.Value, nil
@@ -223,6 +237,7 @@ func scalar(key string, n *yaml.Node) (string, error) {
 	if leadingZeroes.MatchString(n.Value) {
 		return strings.ReplaceAll(n.Value, "_", ""), nil
 	}
+
 	var value any
 	err := n.Decode(&value)
 	if f, ok := value.(float64); ok {
@@ -250,6 +265,7 @@ func withHome(key, value string) (string, error) {
 	if _, err := os.Lstat("~/" + rest); err == nil {
 		return value, nil
 	}
+
 	home, err := os.UserHomeDir()
 	if err != nil {
 		return "", fmt.Errorf("%s begins with ~, and %w: write the whole path", key, err)

@@ -46,6 +46,7 @@ func (o Origin) Adopt() error {
 	if noted, err := os.ReadFile(path); err == nil && string(noted) == born(path) {
 		return nil
 	}
+
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644) // in place: a rename would bring another file
 	if err != nil {
 		return err

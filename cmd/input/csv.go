@@ -35,12 +35,14 @@ func (in *reading) readCSV(r io.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	t := &table{reading: in}
 	if in.Columns != nil && in.HeaderLine == 0 {
 		if err := t.name(in.Columns); err != nil {
 			return fmt.Errorf("--columns: %w", err)
 		}
 	}
+
 	for {
 		cells, line, err := rows.read()
 		at := Position{Line: line}
@@ -55,6 +57,7 @@ func (in *reading) readCSV(r io.Reader) error {
 		if guess := text.Guess(rows.buffer); guess != "" {
 			return text.NotUTF8(at.String(), guess)
 		}
+
 		if t.names == nil {
 			if err := t.header(cells, line, d.titled); err != nil {
 				return fmt.Errorf("%v: %w", at, err)
@@ -65,6 +68,7 @@ func (in *reading) readCSV(r io.Reader) error {
 			in.warn(fmt.Sprintf("%v repeats the header, and is skipped.", at))
 			continue
 		}
+
 		record, err := t.record(cells)
 		if err != nil {
 			return fmt.Errorf("%v: %w", at, err)
@@ -84,19 +88,24 @@ func (in *reading) openRows(lines *text.Lines) (*rows, dialect, error) {
 	if in.Delimiter != "" && (in.HeaderLine > 0 || in.Columns != nil) { // a slow pipe need not wait
 		wanted = max(in.HeaderLine, 1)
 	}
+
 	for size := 0; failed == nil && len(sample) < wanted && size < sampleBytes; {
 		var line []byte
 		if line, failed = lines.Next(); failed == nil {
-			sample, size = append(sample, bytes.Clone(line)), size+len(line)+1
+			sample = append(sample, bytes.Clone(line))
+			size += len(line) + 1
 		}
 	}
+
 	if len(sample) > 0 {
 		if guess := text.Guess(sample[0]); guess != "" {
 			return nil, dialect{}, text.NotUTF8("line 1", guess)
 		}
 	}
+
 	d, err := in.sniff(sample)
 	r := &rows{delimiter: d.delimiter, padded: d.padded, limit: in.Limit}
+
 	r.next = func() (line []byte, err error) {
 		if len(sample) > 0 {
 			line, sample = sample[0], sample[1:]
@@ -107,6 +116,8 @@ func (in *reading) openRows(lines *text.Lines) (*rows, dialect, error) {
 		}
 		return lines.Next()
 	}
+
+	// What stands above the header is passed over.
 	for ; err == nil && r.number < d.headerLine-1; r.number++ {
 		if _, err := r.next(); err != nil {
 			failed = err // the first row tells of it
@@ -160,16 +171,19 @@ func (t *table) header(cells [][]byte, line int, titled bool) error {
 	if t.Columns != nil {
 		return t.name(t.Columns)
 	}
+
 	var names []string
 	for _, cell := range cells[:filled(cells)] {
 		names = append(names, strings.TrimSpace(string(cell)))
 	}
+
 	if values := valuesAmong(cells); t.HeaderLine == 0 && values != nil {
 		if !areYears(values) {
 			return fmt.Errorf("expected the names of the columns, found the value %q. If there is no header, name the columns with --columns; if this is the header, give --header-line %d", values[0], line)
 		}
 		t.warn(fmt.Sprintf("line %d is taken as the header, with years as names. If there is no header, name the columns with --columns.", line))
 	}
+
 	if names[0] == "" { // pandas and R write their index so
 		names[0] = "column1"
 	}
@@ -181,7 +195,9 @@ func (t *table) header(cells [][]byte, line int, titled bool) error {
 
 // name sets the columns' names, and finds those that flags refer to.
 func (t *table) name(names []string) (err error) {
-	t.names, t.isNumber = names, make([]bool, len(names))
+	t.names = names
+	t.isNumber = make([]bool, len(names))
+
 	seen := map[string]bool{}
 	for _, name := range names {
 		if seen[name] && name != "" {
@@ -190,6 +206,8 @@ func (t *table) name(names []string) (err error) {
 		seen[name] = true
 		t.prefixes = append(t.prefixes, append(appendString(nil, []byte(name)), ':'))
 	}
+
+	// column finds a name as it is written, or else in any case if only one fits. It sets err if there is none.
 	column := func(flag, name string) int {
 		if name == "" {
 			return -1
@@ -197,7 +215,8 @@ func (t *table) name(names []string) (err error) {
 		i := slices.Index(names, name)
 		if i < 0 {
 			alike := func(other string) bool { return strings.EqualFold(other, name) }
-			if i = slices.IndexFunc(names, alike); slices.ContainsFunc(names[i+1:], alike) {
+			i = slices.IndexFunc(names, alike)
+			if slices.ContainsFunc(names[i+1:], alike) {
 				i = -1
 			}
 		}
@@ -206,7 +225,9 @@ func (t *table) name(names []string) (err error) {
 		}
 		return i
 	}
-	t.key, t.time = column("--key-field", t.KeyField), column("--timestamp-field", t.TimestampField)
+
+	t.key = column("--key-field", t.KeyField)
+	t.time = column("--timestamp-field", t.TimestampField)
 	for _, name := range t.NumberColumns {
 		if i := column("--number-columns", name); i >= 0 {
 			t.isNumber[i] = true
@@ -226,6 +247,7 @@ func (t *table) record(cells [][]byte) (r Record, err error) {
 	if len(cells) < len(t.names) || filled(cells) > len(t.names) {
 		return r, fmt.Errorf("expected %d cells, found %d. Complete or remove the row, quote cells that contain the delimiter, or correct --delimiter or --header-line", len(t.names), len(cells))
 	}
+
 	object := append(t.object[:0], '{')
 	t.cells = t.cells[:0]
 	for i, cell := range cells[:len(t.names)] {
@@ -235,11 +257,13 @@ func (t *table) record(cells [][]byte) (r Record, err error) {
 			}
 			continue
 		}
+
 		if len(object) > 1 {
 			object = append(object, ',')
 		}
 		object = append(object, t.prefixes[i]...)
 		start := len(object)
+
 		switch {
 		case t.isNull(cell):
 			object = append(object, "null"...)
@@ -250,12 +274,17 @@ func (t *table) record(cells [][]byte) (r Record, err error) {
 		default:
 			object = appendString(object, cell)
 		}
+
 		if t.EncodesValues {
 			t.cells = append(t.cells, Cell{Column: t.names[i], Text: cell, JSON: object[start:]})
 		}
 	}
+
 	t.object = append(object, '}')
-	r.Key, r.Value, r.Cells = t.Key, bytes.Clone(t.object), t.cells
+	r.Key = t.Key
+	r.Value = bytes.Clone(t.object)
+	r.Cells = t.cells
+
 	if t.key >= 0 && len(cells[t.key]) > 0 && !t.isNull(cells[t.key]) {
 		r.Key = bytes.Clone(cells[t.key])
 	}
@@ -271,6 +300,7 @@ func (t *table) appendNumber(object, cell []byte) ([]byte, error) {
 	if len(cell) == 0 {
 		return append(object, "null"...), nil
 	}
+
 	number := bytes.TrimPrefix(cell, []byte("+"))
 	if t.DecimalComma {
 		if bytes.IndexByte(number, '.') >= 0 {
@@ -278,6 +308,7 @@ func (t *table) appendNumber(object, cell []byte) ([]byte, error) {
 		}
 		number = bytes.Replace(number, []byte(","), []byte("."), 1)
 	}
+
 	if len(number) > 0 && (number[0] == '-' || '0' <= number[0] && number[0] <= '9') && json.Valid(number) {
 		return append(object, number...), nil
 	}

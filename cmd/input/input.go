@@ -109,6 +109,7 @@ func (f *Format) Check() error {
 	case f.Timezone != "" && f.TimestampField == "" && !f.encodes():
 		return errors.New("--timezone needs --timestamp-field or --encode")
 	}
+
 	if err := text.CheckEncoding(f.Encoding); err != nil {
 		return fmt.Errorf("--encoding: %w", err)
 	}
@@ -128,6 +129,7 @@ func (f *Format) Zone() (*time.Location, error) {
 		_, offset := t.Zone()
 		return time.FixedZone(f.Timezone, offset), nil
 	}
+
 	zone, err := time.LoadLocation(f.Timezone)
 	if err != nil {
 		return nil, fmt.Errorf("--timezone is Local, an offset such as +01:00, or a name that this machine knows, such as Europe/Berlin: %w", err)
@@ -159,6 +161,7 @@ func (f *Format) Read(r io.Reader, emit func(Record) error, warn func(string)) e
 		}
 		return emit(Record{Key: f.Key, Value: b})
 	}
+
 	zone, err := f.Zone()
 	if err != nil {
 		return err
@@ -166,8 +169,10 @@ func (f *Format) Read(r io.Reader, emit func(Record) error, warn func(string)) e
 	if r, err = text.NewReader(r, f.Encoding); err != nil {
 		return err
 	}
+
 	in := &reading{Format: f, emit: emit, warn: warn, times: times.Parser{Format: f.TimestampFormat, Zone: zone}}
 	in.plainTimes.Zone = zone
+
 	switch f.Kind {
 	case "json":
 		return in.readJSON(r)
@@ -194,12 +199,14 @@ func (in *reading) readLines(r io.Reader) error {
 		ends = text.LFOnly
 	}
 	lines := text.NewLines(r, ends, in.Limit)
+
 	for {
 		line, err := lines.Next()
 		record := Record{Key: in.Key, Value: bytes.Clone(line), At: Position{Line: lines.Number}}
 		if err != nil {
 			return in.failed(record.At, err)
 		}
+
 		in.doubtEncoding(record.At, line)
 		if in.KeySeparator != "" {
 			var found bool
@@ -210,6 +217,7 @@ func (in *reading) readLines(r io.Reader) error {
 				return fmt.Errorf("%v has no key separator %q (for a table with a header and quoted cells, use --input csv)", record.At, in.KeySeparator)
 			}
 		}
+
 		if in.isNull(record.Value) {
 			record.Value = nil
 		}
@@ -243,12 +251,14 @@ func (in *reading) timestamp(s string) (time.Time, error) {
 			t, err = plain, nil
 		}
 	}
+
 	if err == nil {
 		if t.Unix() < 0 || t.Year() > latest {
 			err = fmt.Errorf("timestamp %q is in the year %d: a record's time cannot be before 1970 or after %d", s, t.Year(), latest)
 		}
 		return t, err
 	}
+
 	if s == "" || s == "null" {
 		return t, fmt.Errorf("%q has no value: with --timestamp-field, every record needs a time", in.TimestampField)
 	}

@@ -44,15 +44,19 @@ func (t *jsonTokens) countLines(b []byte) {
 func (t *jsonTokens) split(data []byte, atEOF bool) (int, []byte, error) {
 	// Joined files have byte-order marks between values; RFC 7464 has record separators.
 	rest := skipSpace(data)
-	if len(rest) > 0 && (rest[0] == 0xef || rest[0] == 0x1e) {
-		rest, t.end = bytes.TrimLeft(rest, " \t\r\n\x1e\ufeff"), valueEnd{}
+	const startOfMark, recordSeparator = 0xef, 0x1e
+	if len(rest) > 0 && (rest[0] == startOfMark || rest[0] == recordSeparator) {
+		rest = bytes.TrimLeft(rest, " \t\r\n\x1e\ufeff")
+		t.end = valueEnd{}
 	}
+
 	skipped := len(data) - len(rest)
 	t.countLines(data[:skipped])
 	t.line = t.nextLine
 	if len(rest) == 0 {
 		return skipped, nil, nil
 	}
+
 	n := 1
 	if c := rest[0]; c != ',' && c != ']' && (c != '[' || !t.opens) {
 		n = t.end.find(rest)
@@ -65,7 +69,9 @@ func (t *jsonTokens) split(data []byte, atEOF bool) (int, []byte, error) {
 	case n < 0:
 		n = len(rest)
 	}
-	t.end, t.afterCR = valueEnd{}, false
+
+	t.end = valueEnd{}
+	t.afterCR = false
 	if bytes.IndexByte(rest[:n], '\n') >= 0 || bytes.IndexByte(rest[:n], '\r') >= 0 {
 		t.countLines(rest[:n])
 	}
@@ -101,7 +107,10 @@ func (v *valueEnd) find(b []byte) int {
 		v.at = len(b)
 		return -1
 	}
-	i, depth, inString := v.at, v.depth, v.inString
+
+	i := v.at
+	depth := v.depth
+	inString := v.inString
 	for ; i < len(b); i++ {
 		c := b[i]
 		if !structural[c] {
@@ -124,7 +133,8 @@ func (v *valueEnd) find(b []byte) int {
 			return i + 1
 		}
 	}
-	*v = valueEnd{i, depth, inString}
+
+	*v = valueEnd{at: i, depth: depth, inString: inString}
 	return -1
 }
 
@@ -139,11 +149,14 @@ type jsonLayout struct {
 
 // next takes a token, and reports whether it is a record.
 func (l *jsonLayout) next(token []byte, line int) (isRecord bool, err error) {
-	c, previous := token[0], l.previous
+	c := token[0]
+	previous := l.previous
 	l.previous = c
+
 	switch inArray := l.openedAt > 0; {
 	case c == '[' && !inArray && (l.arrays > 0 || previous == 0):
-		l.arrays, l.openedAt = l.arrays+1, line
+		l.arrays = l.arrays + 1
+		l.openedAt = line
 	case c == ']' && inArray && previous != ',':
 		l.openedAt = 0
 	case c == ',' && inArray && previous != ',' && previous != '[':
@@ -152,8 +165,11 @@ func (l *jsonLayout) next(token []byte, line int) (isRecord bool, err error) {
 	case inArray && previous != ',' && previous != '[':
 		return false, fmt.Errorf("line %d is not JSON: expected a comma or the end of the array, found %.20q", line, token)
 	default:
-		isRecord, l.previous, l.mixed = true, 'v', l.mixed || c != '{'
+		isRecord = true
+		l.previous = 'v'
+		l.mixed = l.mixed || c != '{'
 	}
+
 	if l.mixed && (l.arrays > 1 || l.arrays == 1 && isRecord && l.openedAt == 0) {
 		return false, fmt.Errorf("line %d: more follows the first array, whose elements were taken as records. To publish each line as one record, use --input lines", line)
 	}
@@ -168,10 +184,12 @@ func (in *reading) readJSON(r io.Reader) error {
 		start, _ = buffered.Peek(4)
 		return text.NotUTF8("line 1", cmp.Or(text.Guess(start), "utf-16le"))
 	}
+
 	tokens := &jsonTokens{nextLine: 1, opens: true, limit: in.Limit}
 	scanner := bufio.NewScanner(buffered)
 	scanner.Buffer(make([]byte, min(in.Limit, 64<<10)), in.Limit+1)
 	scanner.Split(tokens.split)
+
 	var layout jsonLayout
 	at := Position{Index: 1}
 	for scanner.Scan() {
@@ -180,15 +198,18 @@ func (in *reading) readJSON(r io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if tokens.opens = layout.arrays > 0 && layout.openedAt == 0; !isRecord {
+		tokens.opens = layout.arrays > 0 && layout.openedAt == 0
+		if !isRecord {
 			continue
 		}
+
 		if err := scanner.Err(); err != nil { // the value may be cut short
 			return in.failed(at, err)
 		}
 		if !json.Valid(scanner.Bytes()) {
 			return notJSON(at, scanner.Bytes())
 		}
+
 		record := Record{Key: in.Key, Value: bytes.Clone(scanner.Bytes()), At: at}
 		if err := in.completeJSON(&record); err != nil {
 			return fmt.Errorf("%v: %w", at, err)
@@ -198,6 +219,7 @@ func (in *reading) readJSON(r io.Reader) error {
 		}
 		at.Index++
 	}
+
 	at.Line = tokens.line
 	if long, ok := errors.AsType[errIncomplete](scanner.Err()); ok {
 		// One missing bracket makes all the rest look like a single value.
@@ -209,6 +231,7 @@ func (in *reading) readJSON(r io.Reader) error {
 	if err := scanner.Err(); err != nil {
 		return in.failed(at, err)
 	}
+
 	if layout.openedAt > 0 {
 		return fmt.Errorf("the array that begins on line %d is not closed: the input ends after %d records, and may be truncated", layout.openedAt, at.Index-1)
 	}
@@ -232,6 +255,7 @@ func (in *reading) completeJSON(r *Record) error {
 	if in.KeyField != "" || in.TimestampField != "" {
 		key, stamp = lookup(r.Value, in.KeyField, in.TimestampField)
 	}
+
 	if in.KeyField != "" {
 		if key == nil {
 			return missing(r.Value, in.KeyField, "--key-field")
@@ -245,6 +269,7 @@ func (in *reading) completeJSON(r *Record) error {
 			}
 		}
 	}
+
 	if in.TimestampField != "" {
 		if stamp == nil {
 			return missing(r.Value, in.TimestampField, "--timestamp-field")
@@ -257,7 +282,9 @@ func (in *reading) completeJSON(r *Record) error {
 			return err
 		}
 	}
-	if in.doubtEncoding(r.At, r.Value); in.isNull(r.Value) {
+
+	in.doubtEncoding(r.At, r.Value)
+	if in.isNull(r.Value) {
 		r.Value = nil
 	}
 	return nil
@@ -269,6 +296,7 @@ func Field(value []byte, path string) (_ []byte, ok bool) {
 	if !json.Valid(value) {
 		return nil, false
 	}
+
 	found, _ := lookup(bytes.TrimSpace(value), path, "")
 	if found == nil {
 		return nil, false
@@ -312,6 +340,7 @@ func members(value []byte, visit func(name, member []byte)) {
 		return
 	}
 	rest := skipSpace(value[1:])
+
 	take := func() []byte { // a value, and the colon or comma after it
 		token := rest[:new(valueEnd).find(rest)]
 		if rest = skipSpace(rest[len(token):]); len(rest) > 1 {
@@ -319,6 +348,7 @@ func members(value []byte, visit func(name, member []byte)) {
 		}
 		return token
 	}
+
 	for i := 0; len(rest) > 1; i++ {
 		if value[0] == '[' {
 			visit([]byte(strconv.Itoa(i)), take())
@@ -337,6 +367,7 @@ func unquoted(value []byte) ([]byte, error) {
 	if bytes.IndexByte(value, '\\') < 0 {
 		return value[1 : len(value)-1], nil
 	}
+
 	var s string
 	err := json.Unmarshal(value, &s)
 	written := bytes.Count(value, []byte("\ufffd")) + bytes.Count(bytes.ToLower(value), []byte(`\ufffd`))

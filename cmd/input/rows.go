@@ -30,7 +30,10 @@ type rows struct {
 func (r *rows) read() (cells [][]byte, first int, err error) {
 	line, err := r.next()
 	r.number++
-	first, r.buffer, r.ends = r.number, r.buffer[:0], r.ends[:0]
+	first = r.number
+	r.buffer = r.buffer[:0]
+	r.ends = r.ends[:0]
+
 	for more := true; more && err == nil; {
 		if r.padded {
 			line = bytes.TrimLeft(line, " ")
@@ -38,20 +41,27 @@ func (r *rows) read() (cells [][]byte, first int, err error) {
 		if len(line) > 0 && line[0] == '"' {
 			line, err = r.quoted(line[1:])
 		}
+
 		end := bytes.IndexByte(line, r.delimiter)
-		if more = end >= 0; more {
-			r.buffer, line = append(r.buffer, line[:end]...), line[end+1:]
+		more = end >= 0
+		if more {
+			r.buffer = append(r.buffer, line[:end]...)
+			line = line[end+1:]
 		} else {
 			r.buffer = append(r.buffer, line...)
 		}
-		if r.ends = append(r.ends, len(r.buffer)); len(r.ends) > maxColumns {
+
+		r.ends = append(r.ends, len(r.buffer))
+		if len(r.ends) > maxColumns {
 			err = fmt.Errorf("it has more than %d cells", maxColumns)
 		}
 	}
+
 	r.cells = r.cells[:0]
 	start := 0
 	for _, end := range r.ends {
-		r.cells, start = append(r.cells, r.buffer[start:end]), end
+		r.cells = append(r.cells, r.buffer[start:end])
+		start = end
 	}
 	return r.cells, first, err
 }
@@ -74,7 +84,8 @@ func (r *rows) quoted(line []byte) (rest []byte, err error) {
 				return nil, err
 			}
 		case len(after) > 0 && after[0] == '"':
-			r.buffer, line = append(r.buffer, '"'), after[1:]
+			r.buffer = append(r.buffer, '"')
+			line = after[1:]
 		default:
 			if after = bytes.TrimLeft(after, " "); len(after) > 0 && after[0] != r.delimiter {
 				return nil, fmt.Errorf(`expected %q after a quoted cell, found %.20q: a quote inside one is written ""`, r.delimiter, after)

@@ -50,23 +50,27 @@ func (in *reading) sniff(sample [][]byte) (dialect, error) {
 	candidates := []byte(",;\t|")
 	if len(sample) > 0 {
 		if m := excelHint.FindSubmatch(sample[0]); m != nil {
-			candidates, sample[0] = m[1][:1], nil
+			candidates = m[1][:1]
+			sample[0] = nil
 		}
 	}
 	if given, _ := in.delimiter(); given != 0 {
 		candidates = []byte{given}
 	}
+
 	best := in.tryDialect(sample, candidates[0])
 	var rival byte
 	for _, delimiter := range candidates[1:] {
 		switch d := in.tryDialect(sample, delimiter); {
 		case d.width == 1:
 		case best.width == 1 || d.agree > best.agree:
-			best, rival = d, 0
+			best = d
+			rival = 0
 		case d.agree == best.agree:
 			rival = delimiter
 		}
 	}
+
 	if rival != 0 {
 		return best, fmt.Errorf("line %d: both %q and %q may separate the cells: name one with --delimiter", best.headerLine, best.delimiter, rival)
 	}
@@ -124,8 +128,11 @@ func (in *reading) tryDialect(sample [][]byte, delimiter byte) dialect {
 		}
 		return sample[r.number], nil
 	}
+
 	var all []sampleRow
-	widths, used, apart := map[int]int{}, 0, false
+	widths := map[int]int{}
+	used := 0
+	apart := false
 	for r.number = d.headerLine - 1; r.number < len(sample); {
 		cells, line, err := r.read()
 		if err != nil || filled(cells) == 0 {
@@ -134,10 +141,18 @@ func (in *reading) tryDialect(sample [][]byte, delimiter byte) dialect {
 		}
 
 		values := valuesAmong(cells)
-		all = append(all, sampleRow{line: line, cells: len(cells), filled: filled(cells), names: values == nil || areYears(values), apart: apart})
+		all = append(all, sampleRow{
+			line:   line,
+			cells:  len(cells),
+			filled: filled(cells),
+			names:  values == nil || areYears(values),
+			apart:  apart,
+		})
 		widths[len(cells)]++
-		used, apart = max(used, filled(cells)), false
+		used = max(used, filled(cells))
+		apart = false
 	}
+
 	for width, n := range widths {
 		if width > 1 && (n > d.agree || n == d.agree && width > d.width) {
 			d.width, d.agree = width, n
@@ -146,22 +161,28 @@ func (in *reading) tryDialect(sample [][]byte, delimiter byte) dialect {
 	if len(all) == 0 {
 		return d
 	}
+
 	// A title has one cell, or far fewer than the table. So has every row of a single column,
 	// in which a delimiter now and then is text.
 	header := slices.IndexFunc(all, func(r sampleRow) bool { return r.filled > 1 && r.filled*2 > min(used, d.width) })
 	if header < 0 || header > 0 && (d.agree < 2 || d.agree*2 <= len(all)-header) {
-		header, d.width = 0, min(d.width, all[0].filled)
+		header = 0
+		d.width = min(d.width, all[0].filled)
 	}
+
 	if in.HeaderLine == 0 && in.Columns == nil {
 		switch wider := widerHeader(all, header); {
 		case wider < 0:
 		case all[wider].apart && areLabels(all[:wider]):
-			header, d.width = wider, all[wider].filled
+			header = wider
+			d.width = all[wider].filled
 		default:
 			d.widerLine = all[wider].line
 		}
-		d.headerLine, d.titled = all[header].line, header > 0
+		d.headerLine = all[header].line
+		d.titled = header > 0
 	}
+
 	line := sample[all[header].line-1]
 	d.padded = delimiter != ' ' && d.width > 1 && bytes.Count(line, []byte{delimiter, ' '}) >= max(all[header].filled-1, 1)
 	return d

@@ -52,8 +52,14 @@ func (c *subjectChoice) has(subject string) bool {
 
 func newSchemas(source, target *client.Client, subjects subjectChoice, say *voice, dryRun bool) *schemas {
 	return &schemas{
-		source: source, target: target, subjects: subjects, say: say, dryRun: dryRun,
-		copied: map[schema.Place]bool{}, settings: map[string]subjectSettings{}, told: map[string]bool{},
+		source:   source,
+		target:   target,
+		subjects: subjects,
+		say:      say,
+		dryRun:   dryRun,
+		copied:   map[schema.Place]bool{},
+		settings: map[string]subjectSettings{},
+		told:     map[string]bool{},
 	}
 }
 
@@ -73,30 +79,37 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	if follow && began.Before(s.next) {
 		return nil
 	}
+
 	versions, settings, err := s.survey(ctx)
 	if err != nil {
 		return fmt.Errorf("the source: %w", judged(err))
 	}
+
 	if !s.importing && !s.dryRun {
 		if err := s.setMode(ctx, schema.Import); err != nil {
 			return err
 		}
 		s.importing = true
 	}
+
 	// A schema's id is above those that it refers to, unless it was imported; copyVersion sees to that.
 	order := slices.SortedFunc(maps.Values(versions), func(a, b client.Version) int { return cmp.Compare(a.ID, b.ID) })
+
 	var list troubles
 	for _, v := range order {
 		list.add(judged(s.copyVersion(ctx, v, versions, 0)), "version %d of subject %s", v.Version, v.Subject)
 	}
+
 	for _, v := range slices.Backward(order) {
 		if deleted, there := s.copied[placeOf(v)]; there && v.Deleted && !deleted {
 			list.add(judged(s.deleteVersion(ctx, v)), "the deletion of version %d of subject %s", v.Version, v.Subject)
 		}
 	}
+
 	for _, subject := range slices.Sorted(maps.Keys(settings)) { // the registry's come first
 		list.add(judged(s.copySettings(ctx, subject, settings[subject])), "the config or the mode of %s", describeSubject(subject))
 	}
+
 	if len(list.first()) == 0 {
 		s.next = time.Now().Add(surveyShare * time.Since(began))
 	}
@@ -203,16 +216,22 @@ func (s *schemas) news(ctx context.Context, subject string) (found []client.Vers
 	if orNone(err) != nil {
 		return nil, err
 	}
+
 	for _, number := range all {
-		at, deleted := schema.Place{Subject: subject, Version: number}, !slices.Contains(live, number)
+		at := schema.Place{Subject: subject, Version: number}
+		deleted := !slices.Contains(live, number)
 		if was, there := s.copied[at]; there && (was || !deleted) {
 			continue
 		}
+
 		v, err := s.source.Get(ctx, versionPath(at)+"?deleted=true")
 		if orNone(err) != nil {
 			return nil, err
 		}
-		if v.Subject, v.Version, v.Deleted = subject, number, deleted; err == nil {
+		v.Subject = subject
+		v.Version = number
+		v.Deleted = deleted
+		if err == nil {
 			found = append(found, v)
 		}
 	}
@@ -226,6 +245,7 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 	if _, there := s.copied[placeOf(v)]; there || depth > maxReferenceDepth {
 		return nil
 	}
+
 	for _, r := range v.References {
 		if other, ok := others[schema.Place{Subject: r.Subject, Version: r.Version}]; ok {
 			if err := s.copyVersion(ctx, other, others, depth+1); err != nil {
@@ -233,6 +253,7 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 			}
 		}
 	}
+
 	ours, err := s.target.Get(ctx, versionPath(placeOf(v))+"?deleted=true")
 	switch {
 	case err == nil:
@@ -248,6 +269,7 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 		}
 		err = s.withAdvice(err, v)
 	}
+
 	if err == nil {
 		s.copied[placeOf(v)] = ours.Deleted
 	}
@@ -288,6 +310,7 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 		}
 		equal = found.ID == ours.ID
 	}
+
 	if !equal || ours.ID != theirs.ID {
 		return stuck(fmt.Sprintf("the target has another schema there, or another id (%d, and %d in the source): mirror into a registry that has none of its own", ours.ID, theirs.ID))
 	}
@@ -301,6 +324,7 @@ func (s *schemas) deleteVersion(ctx context.Context, v client.Version) error {
 	if err := s.unlock(ctx, v.Subject); err != nil {
 		return err
 	}
+
 	err := orNone(s.target.Do(ctx, http.MethodDelete, versionPath(placeOf(v)), nil, nil))
 	s.copied[placeOf(v)] = err == nil
 	return err

@@ -29,6 +29,7 @@ func (c *call) config(has func(schema.Config) bool, missing schema.Code, what st
 			return schema.Config{}, err
 		}
 	}
+
 	// That nothing is set is an answer which clients need while the store is unavailable, too.
 	set := false
 	config, err := read(c, func(s *schema.State) (schema.Config, error) {
@@ -60,10 +61,12 @@ func putConfig(c *call) (any, error) {
 	if err := c.need(acl.AlterConfigs, c.subject); err != nil {
 		return nil, err
 	}
+
 	var body map[string]any
 	if err := c.readBody(&body); err != nil {
 		return nil, err
 	}
+
 	var set schema.Config
 	for key, value := range body {
 		var err error
@@ -80,11 +83,13 @@ func putConfig(c *call) (any, error) {
 			return nil, err
 		}
 	}
+
 	if !hasLevel(set) {
 		return nil, schema.Errorf(schema.InvalidLevel, `expected "compatibility" or "normalize" in the request's body`)
 	}
 	return body, c.configure(func(config *schema.Config) {
-		config.Level, config.Normalize = cmp.Or(set.Level, config.Level), cmp.Or(set.Normalize, config.Normalize)
+		config.Level = cmp.Or(set.Level, config.Level)
+		config.Normalize = cmp.Or(set.Normalize, config.Normalize)
 	})
 }
 
@@ -92,8 +97,13 @@ func deleteConfig(c *call) (any, error) {
 	if err := c.need(acl.AlterConfigs, c.subject); err != nil {
 		return nil, err
 	}
+
 	var was schema.Config
-	err := c.configure(func(config *schema.Config) { was, config.Level, config.Normalize = *config, "", nil })
+	err := c.configure(func(config *schema.Config) {
+		was = *config
+		config.Level = ""
+		config.Normalize = nil
+	})
 	if err == nil && c.subject != "" && !hasLevel(was) {
 		err = schema.Errorf(schema.SubjectNotFound, "Subject '%s' has no compatibility configured.", c.subject)
 	}
@@ -125,8 +135,12 @@ func deleteMode(c *call) (any, error) {
 	if err := c.need(acl.AlterConfigs, ""); err != nil {
 		return nil, err
 	}
+
 	var was schema.Mode
-	err := c.configure(func(config *schema.Config) { was, config.Mode = config.Mode, "" })
+	err := c.configure(func(config *schema.Config) {
+		was = config.Mode
+		config.Mode = ""
+	})
 	if err == nil && c.subject != "" && was == "" {
 		err = schema.Errorf(schema.SubjectNotFound, "Subject '%s' has no mode configured.", c.subject)
 	}

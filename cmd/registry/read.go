@@ -21,23 +21,30 @@ type described struct {
 }
 
 func (c *call) describe(s *schema.State, v schema.Version) (out described, err error) {
-	out = described{v.Subject, v.Version, v.ID, v.GUID.String(), v.Schema, v.Deleted}
+	out = described{Subject: v.Subject, Version: v.Version, ID: v.ID, GUID: v.GUID.String(), Schema: v.Schema, Deleted: v.Deleted}
 	if out.Type == schema.Avro { // clients from before the other formats refuse the member
 		out.Type = ""
 	}
+
 	switch {
 	case c.query.Get("format") != "serialized" || v.Type != schema.Protobuf:
 	case v.Descriptor != "":
 		out.Text = v.Descriptor
 	default:
-		err = c.parsing(func() (err error) { out.Text, err = s.Serialized(v.Definition); return err })
+		err = c.parsing(func() (err error) {
+			out.Text, err = s.Serialized(v.Definition)
+			return err
+		})
 	}
 	return out, err
 }
 
 // read responds from the present state.
 func read[T any](c *call, from func(*schema.State) (T, error)) (out T, _ error) {
-	err := c.log.Read(c.ctx, func(s *schema.State) (err error) { out, err = from(s); return err })
+	err := c.log.Read(c.ctx, func(s *schema.State) (err error) {
+		out, err = from(s)
+		return err
+	})
 	return out, err
 }
 
@@ -56,14 +63,17 @@ func (c *call) find() (*schema.Definition, *schema.State, error) {
 	tag := schema.Tag{GUID: c.r.PathValue("guid")}
 	if tag.GUID == "" {
 		id, err := strconv.ParseInt(c.r.PathValue("id"), 10, 32)
-		if tag.ID = int32(id); err != nil {
+		tag.ID = int32(id)
+		if err != nil {
 			return nil, nil, schema.Errorf(schema.SchemaNotFound, "expected a schema's id, found %.40q", c.r.PathValue("id"))
 		}
 	}
+
 	d, s, err := c.log.Find(c.ctx, tag)
 	if err != nil || s.Visible(d.ID, c.mayRead) {
 		return d, s, err
 	}
+
 	// Another broker may just have added it to one of the caller's subjects.
 	visible, err := read(c, func(s *schema.State) (bool, error) { return s.Visible(d.ID, c.mayRead), nil })
 	if err == nil && !visible {
@@ -93,6 +103,7 @@ func (c *call) places() ([]schema.Place, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return read(c, func(s *schema.State) (places []schema.Place, _ error) {
 		if _, err := s.Find(schema.Tag{ID: d.ID}); err != nil {
 			return nil, err
@@ -147,6 +158,7 @@ func listSchemas(c *call) (any, error) {
 			}
 			all = append(all, versions...)
 		}
+
 		out := []described{}
 		for _, v := range page(c, all) {
 			d, err := c.describe(s, v)
@@ -163,6 +175,7 @@ func listVersions(c *call) (any, error) {
 	if err := c.need(acl.Describe, c.subject); err != nil {
 		return nil, err
 	}
+
 	return read(c, func(s *schema.State) (numbers []int32, _ error) {
 		versions, err := s.Versions(c.subject, c.withDeleted())
 		for _, v := range versions {
@@ -198,14 +211,17 @@ func getByMetadata(c *call) (any, error) {
 	if err := c.need(acl.Describe, c.subject); err != nil {
 		return nil, err
 	}
+
 	return read(c, func(s *schema.State) (described, error) {
 		versions, err := s.Versions(c.subject, c.flag("deleted"))
 		if err != nil {
 			return described{}, err
 		}
+
 		for _, v := range slices.Backward(versions) {
 			var metadata struct{ Properties map[string]string }
-			fits, values := json.Unmarshal(v.Metadata, &metadata) == nil, c.query["value"]
+			fits := json.Unmarshal(v.Metadata, &metadata) == nil
+			values := c.query["value"]
 			for i, key := range c.query["key"] {
 				fits = fits && i < len(values) && metadata.Properties[key] == values[i]
 			}
@@ -221,6 +237,7 @@ func listReferrers(c *call) (any, error) {
 	if err := c.need(acl.Describe, c.subject); err != nil {
 		return nil, err
 	}
+
 	return read(c, func(s *schema.State) ([]int32, error) {
 		v, err := s.Version(schema.Place{Subject: c.subject, Version: c.version}, true)
 		return page(c, slices.DeleteFunc(s.Referrers(v.Place), func(id int32) bool {

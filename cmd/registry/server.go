@@ -68,10 +68,19 @@ var routes = map[string]func(*call) (any, error){
 	"POST /compatibility/subjects/{subject}/versions":           check,
 	"POST /compatibility/subjects/{subject}/versions/{version}": check,
 
-	"GET /config": getConfig, "PUT /config": putConfig, "DELETE /config": deleteConfig,
-	"GET /config/{subject}": getConfig, "PUT /config/{subject}": putConfig, "DELETE /config/{subject}": deleteConfig,
-	"GET /mode": getMode, "PUT /mode": putMode, "DELETE /mode": deleteMode,
-	"GET /mode/{subject}": getMode, "PUT /mode/{subject}": putMode, "DELETE /mode/{subject}": deleteMode,
+	"GET /config":              getConfig,
+	"PUT /config":              putConfig,
+	"DELETE /config":           deleteConfig,
+	"GET /config/{subject}":    getConfig,
+	"PUT /config/{subject}":    putConfig,
+	"DELETE /config/{subject}": deleteConfig,
+
+	"GET /mode":              getMode,
+	"PUT /mode":              putMode,
+	"DELETE /mode":           deleteMode,
+	"GET /mode/{subject}":    getMode,
+	"PUT /mode/{subject}":    putMode,
+	"DELETE /mode/{subject}": deleteMode,
 }
 
 type server struct {
@@ -95,16 +104,31 @@ func New(g *gate.Gate, log func() *schemalog.Log) http.Handler {
 
 // NewWithOptions returns the API. log returns that of a broker in service, or nil.
 func NewWithOptions(g *gate.Gate, log func() *schemalog.Log, options func() Options) http.Handler {
-	s, mux := &server{g, log, gate.NewPlaces(parsesAtOnce, ownParsesAtOnce), gate.NewPlaces(largeAtOnce, ownLargeAtOnce)}, http.NewServeMux()
+	s := &server{
+		gate:   g,
+		log:    log,
+		parses: gate.NewPlaces(parsesAtOnce, ownParsesAtOnce),
+		large:  gate.NewPlaces(largeAtOnce, ownLargeAtOnce),
+	}
+
+	mux := http.NewServeMux()
 	for pattern, serve := range routes {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			o := options()
-			c := &call{r: r, log: s.log(), parses: s.parses, lax: o.Lax, query: r.URL.Query(), subject: strings.TrimPrefix(r.PathValue("subject"), ":.:")}
+			c := &call{
+				r:       r,
+				log:     s.log(),
+				parses:  s.parses,
+				lax:     o.Lax,
+				query:   r.URL.Query(),
+				subject: strings.TrimPrefix(r.PathValue("subject"), ":.:"),
+			}
 			defer func() {
 				if c.releaseLarge != nil {
 					c.releaseLarge()
 				}
 			}()
+
 			out, err := s.serve(w, c, serve)
 			if err == nil && o.OldJavaClients && mayBeOldJavaClient(r) {
 				out = forOldJavaClient(pattern, out)
@@ -112,14 +136,17 @@ func NewWithOptions(g *gate.Gate, log func() *schemalog.Log, options func() Opti
 			respond(w, out, err)
 		})
 	}
+
 	// Serializers ask for /associations first, and go on only after a 404.
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		respond(w, nil, schema.Errorf(http.StatusNotFound, "the schema registry has no %s %.200s", r.Method, r.URL.Path))
 	})
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if escaped := r.URL.EscapedPath(); len(escaped) > 1 && strings.HasSuffix(escaped, "/") { // as some clients write /config/
 			r = r.Clone(r.Context())
-			r.URL.Path, r.URL.RawPath = strings.TrimSuffix(r.URL.Path, "/"), strings.TrimSuffix(r.URL.RawPath, "/")
+			r.URL.Path = strings.TrimSuffix(r.URL.Path, "/")
+			r.URL.RawPath = strings.TrimSuffix(r.URL.RawPath, "/")
 		}
 		mux.ServeHTTP(w, r)
 	})
@@ -146,6 +173,7 @@ func (s *server) serve(w http.ResponseWriter, c *call, serve func(*call) (any, e
 	ctx, cancel := context.WithTimeout(r.Context(), requestWithin)
 	defer cancel()
 	c.ctx = ctx
+
 	// Look is enough for a change: where there are no users, anybody may create a topic too.
 	if c.Caller, err = s.gate.Admit(r, gate.Look); err != nil {
 		return nil, err
@@ -156,11 +184,13 @@ func (s *server) serve(w http.ResponseWriter, c *call, serve func(*call) (any, e
 	if err := c.checkParameters(); err != nil {
 		return nil, err
 	}
+
 	if r.ContentLength < 0 || r.ContentLength > smallBody || r.Pattern == "GET /schemas" || r.Pattern == "GET /subjects" {
 		if c.releaseLarge, err = c.take(s.large); err != nil {
 			return nil, err
 		}
 	}
+
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
 	out, err := serve(c)
 	if err == nil && c.releaseLarge == nil && isLarge(out) {
@@ -187,15 +217,18 @@ func isLarge(out any) bool {
 func (c *call) checkParameters() error {
 	if text := c.r.PathValue("version"); text != "" {
 		n, err := strconv.ParseInt(strings.Replace(strings.ToLower(text), "latest", "-1", 1), 10, 32)
-		if c.version = int32(n); err != nil || n <= 0 && n != schema.Latest {
+		c.version = int32(n)
+		if err != nil || n <= 0 && n != schema.Latest {
 			return schema.Errorf(schema.InvalidVersion, `the version: expected a number from 1 to 2147483647 or "latest", found %.40q`, text)
 		}
 	}
+
 	for _, name := range []string{"deleted", "deletedOnly", "permanent", "normalize", "verbose", "force", "defaultToGlobal", "latestOnly"} {
 		if text := c.query.Get(name); text != "" && !c.flag(name) && !strings.EqualFold(text, "false") {
 			return schema.Errorf(http.StatusBadRequest, "%s: expected true or false, found %.40q", name, text)
 		}
 	}
+
 	for _, name := range []string{"offset", "limit"} {
 		if _, err := strconv.Atoi(cmp.Or(c.query.Get(name), "0")); err != nil {
 			return schema.Errorf(http.StatusBadRequest, "%s: expected a whole number, found %.40q", name, c.query.Get(name))
@@ -210,7 +243,8 @@ func (c *call) flag(name string) bool { return strings.EqualFold(c.query.Get(nam
 func page[T any](c *call, all []T) []T {
 	offset, _ := strconv.Atoi(c.query.Get("offset")) // both were checked
 	limit, _ := strconv.Atoi(c.query.Get("limit"))
-	if all = all[min(max(offset, 0), len(all)):]; limit > 0 {
+	all = all[min(max(offset, 0), len(all)):]
+	if limit > 0 {
 		all = all[:min(limit, len(all))]
 	}
 	return append([]T{}, all...)
@@ -241,6 +275,7 @@ func (c *call) readBody(into any) error {
 	if err == nil && !utf8.Valid(body) { // The JSON decoder would put U+FFFD in place of its letters.
 		return schema.Errorf(http.StatusBadRequest, "expected UTF-8 in the request's body, found other bytes: convert it, or use `thermocline schema register --encoding`")
 	}
+
 	if err == nil {
 		err = json.Unmarshal(body, into)
 	}
@@ -295,6 +330,7 @@ type plainText string
 func respond(w http.ResponseWriter, out any, err error) {
 	w.Header().Set("Content-Type", contentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
+
 	if err != nil {
 		code := cmp.Or(schema.CodeOf(err), http.StatusInternalServerError)
 		if refused, ok := errors.AsType[*gate.Refusal](err); ok {
@@ -306,6 +342,7 @@ func respond(w http.ResponseWriter, out any, err error) {
 		w.WriteHeader(code.Status())
 		out = schema.Error{Code: code, Message: err.Error()}
 	}
+
 	// A write fails only when the caller has gone away.
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)

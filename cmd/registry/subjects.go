@@ -21,7 +21,15 @@ func (c *call) request(op acl.Operation) (r schema.Request, err error) {
 	if err = c.need(op, c.subject); err == nil {
 		err = c.readBody(&body)
 	}
-	r = schema.Request{Subject: c.subject, Schema: body.Schema, Normalize: c.flag("normalize"), ID: body.ID, Version: body.Version, Lax: c.lax}
+
+	r = schema.Request{
+		Subject:   c.subject,
+		Schema:    body.Schema,
+		Normalize: c.flag("normalize"),
+		ID:        body.ID,
+		Version:   body.Version,
+		Lax:       c.lax,
+	}
 	if err == nil && body.GUID != "" {
 		if r.GUID, err = uuid.Parse(body.GUID); err != nil {
 			err = schema.Errorf(schema.InvalidSchema, "guid: expected a UUID, found %.60q", body.GUID)
@@ -43,7 +51,11 @@ func (c *call) decide(s *schema.State, r schema.Request, work func() error) erro
 // change stores a change, and has it in the audit log before the response leaves.
 func (c *call) change(decide func(*schema.State) (*schema.Proposal, error), detail func(schema.Change) string) (schema.Change, error) {
 	var last *schema.Proposal
-	stored, err := c.log.Change(c.ctx, func(s *schema.State) (_ *schema.Proposal, err error) { last, err = decide(s); return last, err })
+	stored, err := c.log.Change(c.ctx, func(s *schema.State) (_ *schema.Proposal, err error) {
+		last, err = decide(s)
+		return last, err
+	})
+
 	switch {
 	case err == nil && stored.Op != "":
 		c.audit(audit.Done, detail(stored))
@@ -75,7 +87,10 @@ func register(c *call) (any, error) {
 func (c *call) addVersion(r schema.Request) (schema.Version, error) {
 	var v schema.Version
 	stored, err := c.change(func(s *schema.State) (p *schema.Proposal, _ error) {
-		err := c.decide(s, r, func() (err error) { v, p, err = s.Register(r); return err })
+		err := c.decide(s, r, func() (err error) {
+			v, p, err = s.Register(r)
+			return err
+		})
 		return p, err
 	}, func(ch schema.Change) string {
 		return fmt.Sprintf("version %d, id %d", ch.Versions[0], ch.Definition.ID)
@@ -95,9 +110,14 @@ func lookUp(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return read(c, func(s *schema.State) (described, error) {
 		var v schema.Version
-		if err := c.decide(s, r, func() (err error) { v, err = s.Lookup(r, c.flag("deleted")); return err }); err != nil {
+		err := c.decide(s, r, func() (err error) {
+			v, err = s.Lookup(r, c.flag("deleted"))
+			return err
+		})
+		if err != nil {
 			return described{}, err
 		}
 		return c.describe(s, v)

@@ -65,21 +65,25 @@ func (l *Lines) split(data []byte, atEOF bool) (int, []byte, error) {
 			l.ends = AnyEnd
 		}
 	}
+
 	// A Scanner treats a failed read like the end of the input, and would pass half a line for a whole one.
 	atEOF = atEOF && errors.Is(l.from.err, io.EOF)
 	if l.ends != AnyEnd {
 		return bufio.ScanLines(data, atEOF)
 	}
+
 	start := 0
 	if l.afterCR && len(data) > 0 && data[0] == '\n' {
 		start = 1
 	}
 	for i := max(start, l.searched); i < len(data); i++ {
 		if c := data[i]; c == '\n' || c == '\r' {
-			l.afterCR, l.searched = c == '\r', 0
+			l.afterCR = c == '\r'
+			l.searched = 0
 			return i + 1, data[start:i], nil
 		}
 	}
+
 	if atEOF && len(data) > start {
 		return len(data), data[start:], nil
 	}

@@ -30,7 +30,11 @@ type decoder func(*bufio.Reader) (rune, error)
 
 // marks are the byte-order marks. That of UTF-32LE begins with that of UTF-16LE, so it comes first.
 var marks = []struct{ bytes, encoding string }{
-	{"\xef\xbb\xbf", "utf-8"}, {"\xff\xfe\x00\x00", "utf-32le"}, {"\x00\x00\xfe\xff", "utf-32be"}, {"\xff\xfe", "utf-16le"}, {"\xfe\xff", "utf-16be"},
+	{"\xef\xbb\xbf", "utf-8"},
+	{"\xff\xfe\x00\x00", "utf-32le"},
+	{"\x00\x00\xfe\xff", "utf-32be"},
+	{"\xff\xfe", "utf-16le"},
+	{"\xfe\xff", "utf-16be"},
 }
 
 // CheckEncoding reports whether NewReader knows an encoding.
@@ -63,6 +67,7 @@ func decoderOf(name string) (decoder, error) {
 	case "utf32be":
 		return utf32Of(binary.BigEndian), nil
 	}
+
 	for _, e := range charmap.All {
 		if page, ok := e.(*charmap.Charmap); ok && plainName(page.String()) == wanted {
 			return codePage(page), nil
@@ -79,13 +84,16 @@ func utf16Of(order binary.ByteOrder) decoder {
 		}
 		return rune(order.Uint16(b)), nil
 	}
+
 	return func(r *bufio.Reader) (rune, error) {
 		c, err := unit(r)
 		if err != nil || !utf16.IsSurrogate(c) {
 			return c, err
 		}
+
 		low, err := unit(r)
-		if c = utf16.DecodeRune(c, low); err != nil || c == utf8.RuneError {
+		c = utf16.DecodeRune(c, low)
+		if err != nil || c == utf8.RuneError {
 			return 0, errors.New("it is not valid UTF-16")
 		}
 		return c, nil
@@ -134,6 +142,7 @@ func NewReader(r io.Reader, encoding string) (io.Reader, error) {
 	if encoding == Raw {
 		return br, nil
 	}
+
 	for _, mark := range marks {
 		if startsWith(br, mark.bytes) {
 			_, _ = br.Discard(len(mark.bytes)) // they are buffered
@@ -141,6 +150,7 @@ func NewReader(r io.Reader, encoding string) (io.Reader, error) {
 			break
 		}
 	}
+
 	if charset := multiByte[plainName(encoding)]; charset != nil {
 		return fromMultiByte(br, charset, encoding), nil
 	}
@@ -189,6 +199,7 @@ func (c *converter) Read(p []byte) (int, error) {
 			c.ready.WriteRune(char)
 		}
 	}
+
 	if c.ready.Len() == 0 {
 		return 0, c.err
 	}

@@ -95,6 +95,7 @@ func (p *Parser) Parse(s string) (time.Time, error) {
 		}
 		return t, err
 	}
+
 	if len(s) == len(time.DateTime) && s[10] == ' ' && p.Zone == nil {
 		// Go reads RFC 3339 several times faster than other layouts.
 		if t, err := time.Parse(time.RFC3339, s[:10]+"T"+s[11:]+"Z"); err == nil {
@@ -104,6 +105,7 @@ func (p *Parser) Parse(s string) (time.Time, error) {
 	if isDigits(s) {
 		return number(s)
 	}
+
 	for _, layout := range p.recent {
 		if layout == "" {
 			break
@@ -112,9 +114,12 @@ func (p *Parser) Parse(s string) (time.Time, error) {
 			return t, nil
 		}
 	}
-	if s = strings.TrimSpace(s); IsNumber(s) {
+
+	s = strings.TrimSpace(s)
+	if IsNumber(s) {
 		return number(s)
 	}
+
 	written := strings.ToUpper(strings.Join(strings.Fields(s), " "))
 	if i := strings.IndexByte(written, '['); i > 0 && strings.HasSuffix(written, "]") && strings.ContainsAny(written[max(0, i-6):i], "+-Z") {
 		written = written[:i] // Java writes the name of the zone after the offset
@@ -125,8 +130,9 @@ func (p *Parser) Parse(s string) (time.Time, error) {
 			return t, err
 		}
 	}
+
 	if formats := slashFormats(s); formats != nil {
-		return time.Time{}, &AmbiguousError{fmt.Sprintf("timestamp %.60q may have the month or the day first", s), formats}
+		return time.Time{}, &AmbiguousError{reason: fmt.Sprintf("timestamp %.60q may have the month or the day first", s), Formats: formats}
 	}
 	return time.Time{}, fmt.Errorf("timestamp %.60q: write 2001-02-03, 2001-02-03 04:05:06, RFC 3339 or milliseconds since 1970", s)
 }
@@ -183,11 +189,13 @@ func (p *Parser) inLayout(layout, s string) (time.Time, error) {
 	if err != nil || !strings.Contains(layout, "MST") || strings.Contains(layout, "07") {
 		return t, err
 	}
+
 	if p.Zone == nil && p.Format != "" { // this machine's own abbreviations
 		t, err = time.Parse(layout, s)
 	}
 	name, _ := t.Zone()
-	if known := t.Location() == p.Zone || t.Location() == time.Local || slices.Contains([]string{"UTC", "GMT", "WET"}, name); !known {
+	known := t.Location() == p.Zone || t.Location() == time.Local || slices.Contains([]string{"UTC", "GMT", "WET"}, name)
+	if !known {
 		return time.Time{}, &AmbiguousError{reason: fmt.Sprintf("timestamp %.60q has the zone %s, whose offset is not known", s, name)}
 	}
 	return t, err
@@ -228,12 +236,13 @@ func number(s string) (time.Time, error) {
 				formats = append(formats, format)
 			}
 		}
-		return time.Time{}, &AmbiguousError{s + " may be a date or a count since 1970", formats}
+		return time.Time{}, &AmbiguousError{reason: s + " may be a date or a count since 1970", Formats: formats}
 	}
+
 	size, _ := strconv.ParseFloat(s, 64)
 	switch {
 	case size != 0 && size < 1e8:
-		return time.Time{}, &AmbiguousError{s + " is too small to tell its unit as a time since 1970", []string{"epoch-s", "epoch-ms"}}
+		return time.Time{}, &AmbiguousError{reason: s + " is too small to tell its unit as a time since 1970", Formats: []string{"epoch-s", "epoch-ms"}}
 	case size < 1e11:
 		return epoch(s, time.Second)
 	case size < 1e14:
@@ -249,10 +258,12 @@ func epoch(s string, unit time.Duration) (time.Time, error) {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil && n/perSecond < 1e12 && n/perSecond > -1e12 {
 		return time.Unix(n/perSecond, n%perSecond*int64(unit)).UTC(), nil
 	}
+
 	if decimal.MatchString(s) {
 		exact, _ := new(big.Rat).SetString(s) // a float64 would turn .001 into .000999
 		nanos := new(big.Int).Mul(exact.Num(), big.NewInt(int64(unit)))
-		if nanos.Quo(nanos, exact.Denom()); nanos.IsInt64() {
+		nanos.Quo(nanos, exact.Denom())
+		if nanos.IsInt64() {
 			return time.Unix(0, nanos.Int64()).UTC(), nil
 		}
 		return time.Time{}, fmt.Errorf("timestamp %s is too far from 1970", s)
@@ -274,9 +285,11 @@ func Moment(s string, now time.Time) (time.Time, error) {
 	case "yesterday":
 		return now.UTC().Truncate(day).Add(-day), nil
 	}
+
 	if seconds, ok := strings.CutPrefix(s, "@"); ok {
 		return epoch(seconds, time.Second)
 	}
+
 	if span := strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(s, "now"), "-"), " ago"); !IsNumber(span) {
 		if d, err := time.ParseDuration(span); err == nil && d >= 0 {
 			return now.Add(-d), nil
@@ -285,6 +298,7 @@ func Moment(s string, now time.Time) (time.Time, error) {
 			return now.Add(-d), nil
 		}
 	}
+
 	t, err := Parse(s, "")
 	switch ambiguous := errors.As(err, new(*AmbiguousError)); {
 	case ambiguous && IsNumber(s):

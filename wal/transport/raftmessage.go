@@ -12,12 +12,34 @@ import (
 // some twenty times for an append. The messages of the data path are decoded here instead, into
 // one allocation and one for each entry. Any other goes to proto.Unmarshal.
 
+// The field numbers of raftpb.Message.
+const (
+	messageType       = 1
+	messageTo         = 2
+	messageFrom       = 3
+	messageTerm       = 4
+	messageLogTerm    = 5
+	messageIndex      = 6
+	messageEntries    = 7
+	messageCommit     = 8
+	messageRejectHint = 11
+	messageContext    = 12
+)
+
+// The field numbers of raftpb.Entry.
+const (
+	entryType  = 1
+	entryTerm  = 2
+	entryIndex = 3
+	entryData  = 4
+)
+
 // received is an Inbound with all that it points to, but entries and payloads.
 type received struct {
 	Inbound
 	message raftpb.Message
 	kind    raftpb.MessageType
-	numbers [12]uint64 // by field number
+	numbers [messageRejectHint + 1]uint64 // by field number
 	entry   [1]*raftpb.Entry
 	payload [1][]byte
 }
@@ -33,7 +55,8 @@ type receivedEntry struct {
 // decodeInbound decodes a Raft message. The result shares nothing with b.
 func decodeInbound(b []byte) (*Inbound, error) {
 	r := &received{}
-	r.Raft, r.Payloads = &r.message, r.payload[:0]
+	r.Raft = &r.message
+	r.Payloads = r.payload[:0]
 	if r.decode(b) {
 		return &r.Inbound, nil
 	}
@@ -42,19 +65,28 @@ func decodeInbound(b []byte) (*Inbound, error) {
 
 func (r *received) decode(b []byte) bool {
 	m := &r.message
-	pointers := [...]**uint64{2: &m.To, 3: &m.From, 4: &m.Term, 5: &m.LogTerm, 6: &m.Index, 8: &m.Commit, 11: &m.RejectHint}
+	pointers := [...]**uint64{
+		messageTo:         &m.To,
+		messageFrom:       &m.From,
+		messageTerm:       &m.Term,
+		messageLogTerm:    &m.LogTerm,
+		messageIndex:      &m.Index,
+		messageCommit:     &m.Commit,
+		messageRejectHint: &m.RejectHint,
+	}
+
 	for len(b) > 0 {
 		f, ok := nextField(&b)
 		switch {
 		case !ok:
 			return false
-		case f.is(1, protowire.VarintType):
+		case f.is(messageType, protowire.VarintType):
 			r.kind = raftpb.MessageType(f.value)
 			m.Type = &r.kind
 		case f.kind == protowire.VarintType && int(f.number) < len(pointers) && pointers[f.number] != nil:
 			r.numbers[f.number] = f.value
 			*pointers[f.number] = &r.numbers[f.number]
-		case f.is(7, protowire.BytesType):
+		case f.is(messageEntries, protowire.BytesType):
 			e := &receivedEntry{}
 			if !e.decode(f.bytes) {
 				return false
@@ -63,7 +95,7 @@ func (r *received) decode(b []byte) bool {
 				m.Entries = r.entry[:0]
 			}
 			m.Entries = append(m.Entries, &e.Entry)
-		case f.is(12, protowire.BytesType):
+		case f.is(messageContext, protowire.BytesType):
 			m.Context = bytes.Clone(f.bytes)
 		default:
 			return false
@@ -78,14 +110,14 @@ func (e *receivedEntry) decode(b []byte) bool {
 		switch {
 		case !ok:
 			return false
-		case f.is(1, protowire.VarintType):
+		case f.is(entryType, protowire.VarintType):
 			e.kind = raftpb.EntryType(f.value)
 			e.Type = &e.kind
-		case f.is(2, protowire.VarintType):
+		case f.is(entryTerm, protowire.VarintType):
 			e.term, e.Term = f.value, &e.term
-		case f.is(3, protowire.VarintType):
+		case f.is(entryIndex, protowire.VarintType):
 			e.index, e.Index = f.value, &e.index
-		case f.is(4, protowire.BytesType):
+		case f.is(entryData, protowire.BytesType):
 			e.Data = append(e.data[:0], f.bytes...)
 		default:
 			return false
@@ -112,6 +144,7 @@ func nextField(b *[]byte) (f field, ok bool) {
 	if f.number, f.kind, tag = protowire.ConsumeTag(*b); tag < 0 {
 		return f, false
 	}
+
 	switch f.kind {
 	case protowire.VarintType:
 		f.value, n = protowire.ConsumeVarint((*b)[tag:])
@@ -121,6 +154,7 @@ func nextField(b *[]byte) (f field, ok bool) {
 	if n <= 0 {
 		return f, false
 	}
+
 	*b = (*b)[tag+n:]
 	return f, true
 }
@@ -130,19 +164,29 @@ func appendMessage(b []byte, m *raftpb.Message) ([]byte, error) {
 	if m.Type == nil || m.Snapshot != nil || m.Reject != nil || m.Vote != nil || m.Responses != nil {
 		return proto.MarshalOptions{}.MarshalAppend(b, m)
 	}
-	b = appendNumber(b, 1, new(uint64(*m.Type)))
-	for i, n := range [...]*uint64{m.To, m.From, m.Term, m.LogTerm, m.Index} {
-		b = appendNumber(b, protowire.Number(2+i), n)
-	}
+
+	b = appendNumber(b, messageType, new(uint64(*m.Type)))
+	b = appendNumber(b, messageTo, m.To)
+	b = appendNumber(b, messageFrom, m.From)
+	b = appendNumber(b, messageTerm, m.Term)
+	b = appendNumber(b, messageLogTerm, m.LogTerm)
+	b = appendNumber(b, messageIndex, m.Index)
+
 	for _, e := range m.Entries {
-		var room [96]byte
+		var room [96]byte // on the stack, and enough for a descriptor
 		entry := room[:0]
 		if e.Type != nil {
-			entry = appendNumber(entry, 1, new(uint64(*e.Type)))
+			entry = appendNumber(entry, entryType, new(uint64(*e.Type)))
 		}
-		b = appendBytes(b, 7, appendBytes(appendNumber(appendNumber(entry, 2, e.Term), 3, e.Index), 4, e.Data))
+		entry = appendNumber(entry, entryTerm, e.Term)
+		entry = appendNumber(entry, entryIndex, e.Index)
+		entry = appendBytes(entry, entryData, e.Data)
+		b = appendBytes(b, messageEntries, entry)
 	}
-	return appendBytes(appendNumber(appendNumber(b, 8, m.Commit), 11, m.RejectHint), 12, m.Context), nil
+
+	b = appendNumber(b, messageCommit, m.Commit)
+	b = appendNumber(b, messageRejectHint, m.RejectHint)
+	return appendBytes(b, messageContext, m.Context), nil
 }
 
 func appendNumber(b []byte, field protowire.Number, n *uint64) []byte {

@@ -30,9 +30,13 @@ func (p *Places) Take(ctx context.Context, c *Caller) (release func(), err error
 	if err != nil {
 		return nil, err
 	}
+
 	select {
 	case p.all <- struct{}{}:
-		return func() { <-p.all; leave() }, nil
+		return func() {
+			<-p.all
+			leave()
+		}, nil
 	case <-ctx.Done():
 		leave()
 		return nil, ctx.Err()
@@ -62,16 +66,22 @@ func (s *shares) take(ctx context.Context, name string, most int) (release func(
 	}
 	own.requests++
 	s.mu.Unlock()
+
 	leave := func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if own.requests--; own.requests == 0 {
+		own.requests--
+		if own.requests == 0 {
 			delete(s.of, name)
 		}
 	}
+
 	select {
 	case own.held <- struct{}{}:
-		return func() { <-own.held; leave() }, nil
+		return func() {
+			<-own.held
+			leave()
+		}, nil
 	case <-ctx.Done():
 		leave()
 		return nil, ctx.Err()

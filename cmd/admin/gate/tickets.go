@@ -50,7 +50,8 @@ func (c *Caller) Ticket(secret []byte, purpose string) (string, time.Time) {
 	if s.ends.IsZero() {
 		s.ends = time.Now().Add(sessionLasts)
 	}
-	content, _ := json.Marshal(ticket{c.Principal, s.user, s.stamp, s.ends.Unix()}) // It has only strings and numbers.
+
+	content, _ := json.Marshal(ticket{Principal: c.Principal, User: s.user, Stamp: s.stamp, Ends: s.ends.Unix()}) // It has only strings and numbers.
 	text := TicketPrefix + base64.RawURLEncoding.EncodeToString(content)
 	return text + "." + Sign(secret, purpose, text), s.ends
 }
@@ -61,6 +62,7 @@ func (g *Gate) AdmitTicket(r *http.Request, text, purpose string, secrets [][]by
 	if err := g.screen(r, rules, Look); err != nil {
 		return nil, nil, err
 	}
+
 	text, mac, _ := strings.Cut(text, ".")
 	signer := slices.IndexFunc(secrets, func(secret []byte) bool { return hmac.Equal([]byte(mac), []byte(Sign(secret, purpose, text))) })
 	content, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(text, TicketPrefix))
@@ -68,8 +70,11 @@ func (g *Gate) AdmitTicket(r *http.Request, text, purpose string, secrets [][]by
 	if signer < 0 || err != nil || json.Unmarshal(content, &t) != nil {
 		return nil, nil, Refuse(http.StatusUnauthorized, "these credentials were not issued by this cluster")
 	}
+
 	s := session{principal: t.Principal, ends: time.Unix(t.Ends, 0), user: t.User, stamp: t.Stamp}
-	if time.Now().After(s.ends) || s.user != "" && rules.Logins.Stamp(s.user) != s.stamp || rules.Locked && s.principal == wire.Anonymous.Name {
+	passwordChanged := s.user != "" && rules.Logins.Stamp(s.user) != s.stamp
+	lockedOut := rules.Locked && s.principal == wire.Anonymous.Name
+	if time.Now().After(s.ends) || passwordChanged || lockedOut {
 		return nil, nil, Refuse(http.StatusUnauthorized, "these credentials have expired: log in again")
 	}
 	return &Caller{Principal: s.principal, Host: remote(r), ReadOnly: true, rules: rules, session: s}, secrets[signer], nil
