@@ -30,7 +30,7 @@ var sizeRules = []sizeRule{
 		"cmd/config.Config":                 {fields: 42},
 		"localstack/differential.generator": {methods: 48},
 		"localstack/sim.Counts":             {fields: 36},
-		"localstack/sim.Options":            {fields: 28},
+		"localstack/sim.Options":            {fields: 29},
 		"wal/shard.Options":                 {fields: 27},
 		"localstack/sim.plan":               {fields: 36},
 		"localstack/sim.world":              {methods: 100},
