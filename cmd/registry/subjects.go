@@ -21,7 +21,15 @@ func (c *call) request(op acl.Operation) (r schema.Request, err error) {
 	if err = c.need(op, c.subject); err == nil {
 		err = c.readBody(&body)
 	}
-	r = schema.Request{Subject: c.subject, Schema: body.Schema, Normalize: c.flag("normalize"), ID: body.ID, Version: body.Version, Lax: c.lax}
+
+	r = schema.Request{
+		Subject:   c.subject,
+		Schema:    body.Schema,
+		Normalize: c.flag("normalize"),
+		ID:        body.ID,
+		Version:   body.Version,
+		Lax:       c.lax,
+	}
 	if err == nil && body.GUID != "" {
 		if r.GUID, err = uuid.Parse(body.GUID); err != nil {
 			err = schema.Errorf(schema.InvalidSchema, "guid: expected a UUID, found %.60q", body.GUID)
@@ -43,7 +51,11 @@ func (c *call) decide(s *schema.State, r schema.Request, work func() error) erro
 // change stores a change, and has it in the audit log before the response leaves.
 func (c *call) change(decide func(*schema.State) (*schema.Proposal, error), detail func(schema.Change) string) (schema.Change, error) {
 	var last *schema.Proposal
-	stored, err := c.log.Change(c.ctx, func(s *schema.State) (_ *schema.Proposal, err error) { last, err = decide(s); return last, err })
+	stored, err := c.log.Change(c.ctx, func(s *schema.State) (_ *schema.Proposal, err error) {
+		last, err = decide(s)
+		return last, err
+	})
+
 	switch {
 	case err == nil && stored.Op != "":
 		c.audit(audit.Done, detail(stored))
@@ -58,19 +70,12 @@ func register(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	var v schema.Version
-	stored, err := c.change(func(s *schema.State) (p *schema.Proposal, _ error) {
-		err := c.decide(s, r, func() (err error) { v, p, err = s.Register(r); return err })
-		return p, err
-	}, func(ch schema.Change) string {
-		return fmt.Sprintf("version %d, id %d", ch.Versions[0], ch.Definition.ID)
-	})
+
+	v, err := c.addVersion(r)
 	if err != nil {
 		return nil, err
 	}
-	if stored.Definition != nil {
-		v = schema.Version{Place: schema.Place{Subject: c.subject, Version: stored.Versions[0]}, Definition: stored.Definition}
-	}
+
 	if v.Type == schema.Protobuf && r.Text != v.Text { // a client may keep this in place of the descriptor that it sent
 		v.Definition = new(*v.Definition)
 		v.Text = r.Text
@@ -78,14 +83,41 @@ func register(c *call) (any, error) {
 	return c.describe(c.log.Cached(), v)
 }
 
+// addVersion returns the version that has a request's schema, which it stores unless the subject has it.
+func (c *call) addVersion(r schema.Request) (schema.Version, error) {
+	var v schema.Version
+	stored, err := c.change(func(s *schema.State) (p *schema.Proposal, _ error) {
+		err := c.decide(s, r, func() (err error) {
+			v, p, err = s.Register(r)
+			return err
+		})
+		return p, err
+	}, func(ch schema.Change) string {
+		return fmt.Sprintf("version %d, id %d", ch.Versions[0], ch.Definition.ID)
+	})
+	if err != nil {
+		return schema.Version{}, err
+	}
+
+	if stored.Definition != nil {
+		v = schema.Version{Place: schema.Place{Subject: c.subject, Version: stored.Versions[0]}, Definition: stored.Definition}
+	}
+	return v, nil
+}
+
 func lookUp(c *call) (any, error) {
 	r, err := c.request(acl.Describe)
 	if err != nil {
 		return nil, err
 	}
+
 	return read(c, func(s *schema.State) (described, error) {
 		var v schema.Version
-		if err := c.decide(s, r, func() (err error) { v, err = s.Lookup(r, c.flag("deleted")); return err }); err != nil {
+		err := c.decide(s, r, func() (err error) {
+			v, err = s.Lookup(r, c.flag("deleted"))
+			return err
+		})
+		if err != nil {
 			return described{}, err
 		}
 		return c.describe(s, v)
@@ -97,28 +129,48 @@ func check(c *call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return read(c, func(s *schema.State) (map[string]any, error) {
-		var reasons []string
-		err := c.decide(s, r, func() (err error) { reasons, err = s.Check(r, c.version); return err })
-		out := map[string]any{"is_compatible": len(reasons) == 0}
-		if c.flag("verbose") {
-			out["messages"] = append([]string{}, reasons...)
-		}
-		return out, err
+
+	reasons, err := c.incompatibilities(r)
+	if err != nil {
+		return nil, err
+	}
+
+	out := map[string]any{"is_compatible": len(reasons) == 0}
+	if c.flag("verbose") {
+		out["messages"] = append([]string{}, reasons...)
+	}
+	return out, nil
+}
+
+// incompatibilities returns why the subject's level would refuse a request's schema.
+func (c *call) incompatibilities(r schema.Request) ([]string, error) {
+	return read(c, func(s *schema.State) (reasons []string, _ error) {
+		err := c.decide(s, r, func() (err error) {
+			reasons, err = s.Check(r, c.version)
+			return err
+		})
+		return reasons, err
 	})
 }
 
 func remove(c *call) (any, error) {
+	versions, err := c.deleteVersions(c.version)
+	if err != nil || c.version == 0 {
+		return versions, err
+	}
+	return versions[0], nil
+}
+
+// deleteVersions deletes one version of the subject, or all if version is 0.
+func (c *call) deleteVersions(version int32) ([]int32, error) {
 	if err := c.need(acl.Delete, c.subject); err != nil {
 		return nil, err
 	}
+
 	stored, err := c.change(func(s *schema.State) (*schema.Proposal, error) {
-		return s.Delete(schema.Place{Subject: c.subject, Version: c.version}, c.flag("permanent"))
+		return s.Delete(schema.Place{Subject: c.subject, Version: version}, c.flag("permanent"))
 	}, func(ch schema.Change) string {
 		return fmt.Sprintf("versions %v, permanent %t", ch.Versions, c.flag("permanent"))
 	})
-	if err != nil || c.version == 0 {
-		return stored.Versions, err
-	}
-	return stored.Versions[0], nil
+	return stored.Versions, err
 }
