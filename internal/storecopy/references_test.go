@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -118,6 +120,28 @@ func TestMemoryDoesNotGrowWithTheObjects(t *testing.T) {
 	if destination.segments.Load() != count || grown > count/10 {
 		t.Errorf("expected %d segments and a heap that does not grow with them", count)
 	}
+}
+
+func TestTimeLeftFollowsThePace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond, seconds = pieceBytesMin, 100
+		body := make([]byte, seconds*perSecond)
+		source := memory.New(memory.Options{})
+		must(t, source.Put(t.Context(), "slow", bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
+
+		c := New(Options{From: source, To: memory.New(memory.Options{}), BytesPerSecond: perSecond})
+		c.transfer.begin()
+		ended := make(chan error)
+		go func() { ended <- c.transfer.copy(t.Context(), item{key: "slow", size: unknownSize}) }()
+
+		<-time.After(seconds / 2 * time.Second)
+		halfway, since := c.Progress(), time.Now()
+		must(t, <-ended)
+
+		if took := time.Since(since); (halfway.Left-took).Abs() > took/10 || halfway.Total != int64(len(body)) {
+			t.Errorf("the second half took %v, and the progress was %+v", took, halfway)
+		}
+	})
 }
 
 func TestLargeObjectsGoThroughAFile(t *testing.T) {
