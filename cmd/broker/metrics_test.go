@@ -161,7 +161,8 @@ func sum(page, name, labels string) float64 {
 }
 
 func TestMetricsAreDocumentedAndExported(t *testing.T) {
-	brokers := startBrokers(t, 3, "listeners", "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", "listener.name.ssl.ssl.keystore.location", brokerCertificate(t))
+	brokers := startBrokers(t, 3, "listeners", "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0", "listener.name.ssl.ssl.keystore.location", brokerCertificate(t),
+		"store.copy.url", "file://"+t.TempDir())
 	admin, err := StartAdmin("127.0.0.1:0", nil, func() error { return nil }, func() any { return nil })
 	if err != nil {
 		t.Fatal(err)

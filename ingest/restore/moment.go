@@ -86,6 +86,14 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 
 	p.next = p.history.Cuts[0].Number + 1
 
+	// Damage to the copier's state is reported below.
+	if p.history.Cuts, err = storecopy.Finished(ctx, o.Store, p.Cluster, p.history.Cuts); err != nil && !unreadable(err) {
+		return err
+	}
+	if len(p.history.Cuts) == 0 {
+		return fmt.Errorf("%s is a copy whose first round has not ended: run `thermocline store copy` again: %w", o.Store, ErrNothing)
+	}
+
 	// read tells whether a checkpoint can be read. One that is damaged is reported once, and passed over.
 	unreadable := map[uint64]error{}
 	read := func(number uint64, into **format.Cut) (bool, error) {

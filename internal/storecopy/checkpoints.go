@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -103,6 +104,7 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 
 	var highest uint64
 	var claims []object.Info
+	var numbers []archive.CutInfo
 	err = r.o.From.List(ctx, format.CutPrefix(r.cluster), r.before(have), func(i object.Info) bool {
 		if strings.HasSuffix(i.Key, claimSuffix) && i.Key > r.claim {
 			claims = append(claims, i)
@@ -111,6 +113,7 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 		number, err := format.ParseCutKey(r.cluster, i.Key)
 		if err == nil && number > have {
 			listed = append(listed, i)
+			numbers = append(numbers, archive.CutInfo{Number: number})
 		}
 		highest = max(highest, number)
 		return true
@@ -123,6 +126,17 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 		return nil, fmt.Errorf("the source %s has no checkpoint: brokers write the first within a minute of their start", r.o.From)
 	case highest < have:
 		return nil, fmt.Errorf("the source %s lacks checkpoint %d and all later ones: it was emptied, or is older than the copy. The copy stays as it is", r.o.From, have)
+	}
+
+	// A source that is a copy itself may have been cut off.
+	if len(listed) > 0 {
+		slices.Reverse(numbers)
+		if numbers, err = Finished(ctx, r.o.From, r.cluster, numbers); err != nil {
+			return nil, fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+		if listed = listed[:len(numbers)]; len(listed) == 0 && have == 0 {
+			return nil, fmt.Errorf("the source %s is a copy whose first round has not ended", r.o.From)
+		}
 	}
 
 	// Without the claim, brokers that are pointed at the copy would found the restored cluster once more.
@@ -184,8 +198,9 @@ func (r *round) copySnapshots(ctx context.Context) error {
 
 				mu.Lock()
 				defer mu.Unlock()
-				manifests[s.Object] = m
-				if errors.Is(err, ErrLoss) {
+				if err == nil {
+					manifests[s.Object] = m
+				} else if errors.Is(err, ErrLoss) {
 					losses[s.Object], err = err, nil
 				}
 				return err
@@ -195,6 +210,8 @@ func (r *round) copySnapshots(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
+	r.arrived = manifests
 
 	var whole []*checkpoint
 	for _, c := range r.fresh {
@@ -217,7 +234,7 @@ func (r *round) copySnapshots(ctx context.Context) error {
 
 // copySnapshot copies a snapshot unless the copy has it, and returns its manifest.
 func (r *round) copySnapshot(ctx context.Context, name format.Name) (*format.Manifest, error) {
-	if m := r.manifests[name]; m != nil {
+	if m := cmp.Or(r.manifests[name], r.arrived[name]); m != nil {
 		return m, nil
 	}
 	if !r.transfer.empty {
@@ -290,6 +307,10 @@ func (r *round) plan(began time.Time) {
 	}
 	for _, s := range newest.Snapshots {
 		add(s.Object.Shard)
+
+		reach := shards[s.Object.Shard]
+		reach.Term = s.Term
+		shards[s.Object.Shard] = reach
 	}
 }
 

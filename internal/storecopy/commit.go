@@ -40,6 +40,7 @@ func (r *round) writeCheckpoints(ctx context.Context) error {
 		return err
 	}
 
+	// They count once the last is there.
 	for i, c := range r.fresh {
 		if i > 0 {
 			if err := r.checkFence(ctx); err != nil {

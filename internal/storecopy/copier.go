@@ -31,6 +31,8 @@ var (
 
 	// errExpired means that the source has let go of the checkpoint that was being copied.
 	errExpired = errors.New("the checkpoint has expired in the source")
+	// errOutdated means that the source has written a checkpoint while its segments were listed.
+	errOutdated = errors.New("the source writes checkpoints faster than its segments can be listed")
 )
 
 // Options say what is copied, and how. Zero values mean the defaults.
@@ -64,6 +66,8 @@ type Copier struct {
 	state   *State
 	// manifests are those of the snapshots of the copy's newest checkpoint.
 	manifests map[format.Name]*format.Manifest
+	// arrived are those of the snapshots that this round has copied or found, in any attempt.
+	arrived map[format.Name]*format.Manifest
 	// schemasAfter is the key of the last entry of the schema log that is known to be in the copy.
 	schemasAfter string
 	// claim is the key of the last founding claim that was copied.
@@ -95,8 +99,13 @@ func (c *Copier) Round(ctx context.Context) (Point, error) {
 // round tells whether any shard has gone on. Unless the cluster is busy, it looks for segments only
 // if a new checkpoint has new snapshots.
 func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
+	defer func() { c.arrived = nil }()
+
 	for left := attemptsMax; ; left-- {
 		news, err = c.attempt(ctx, busy)
+		if errors.Is(err, errOutdated) && left > 0 {
+			continue
+		}
 		if err != nil {
 			c.state, c.manifests, c.schemasAfter = nil, nil, ""
 		}

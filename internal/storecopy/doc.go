@@ -14,7 +14,11 @@
 //  5. Announce the checkpoints in copy.json, write them, and write copy.json again (commit.go).
 //
 // Steps 1 to 4 write in any order, since nothing counts before step 5: a restore leaves out the
-// segments and snapshots that lie beyond the Point of its checkpoint (ReadLimit).
+// segments and snapshots that lie beyond the Point of its checkpoint (ReadLimit). The checkpoints of
+// one round count together, once the last is there (Finished): a restore judges transactions by the earlier ones.
+//
+// A point is a state that the source has had: its segments were listed while its checkpoint was the
+// source's newest. A restore cannot follow an older checkpoint through later moves and recoveries.
 //
 // If the copier was away for longer than the source keeps its past, segments are missing between
 // two checkpoints. The earlier one then keeps its Point for good, and the later one gets a new one.
@@ -46,6 +50,7 @@
 //	   "as_of":"…",                     when the copier began to read the source, by the copier's clock
 //	   "shards":{"1":{
 //	     "index":90210,                 the last Raft index up to which no segment is missing
+//	     "term":7,                      the Raft term of the shard's snapshot in that checkpoint
 //	     "listed":"segments/1/….seg"}}  the last name that the source has listed
 //	 }],
 //	 "coming":{…},                      a point whose checkpoints are being written

@@ -114,6 +114,9 @@ func (c *Copier) resume(ctx context.Context, state *State) error {
 		if sum, ok := state.Announced[newest]; !ok || sum != checksumOf(body) {
 			return c.foreign(newest)
 		}
+		if newest < point.Checkpoint {
+			return c.takeBack(ctx, state, numbers)
+		}
 	}
 
 	resumed := *point
@@ -124,6 +127,22 @@ func (c *Copier) resume(ctx context.Context, state *State) error {
 	}
 	*state = State{Points: append(earlier, resumed)}
 	return nil
+}
+
+// takeBack deletes the checkpoints of a round that was cut off before its last one, and resumes without them.
+func (c *Copier) takeBack(ctx context.Context, state *State, numbers []uint64) error {
+	var keys []string
+	for _, number := range numbers {
+		if _, announced := state.Announced[number]; announced {
+			keys = append(keys, format.CutKey(c.cluster, number))
+		}
+	}
+	if err := remove(ctx, c.o.To, keys); err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+
+	state.Coming = nil
+	return c.resume(ctx, state)
 }
 
 // copiedCheckpoints lists the numbers of the copy's checkpoints from one on.

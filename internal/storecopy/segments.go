@@ -13,6 +13,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/wal/shard"
 )
 
 // listingsMax bounds how often one round lists the shards' new segments.
@@ -38,8 +39,21 @@ type segment struct {
 
 // copySegments copies the segments that were uploaded since the last round, and advances the round's point.
 func (r *round) copySegments(ctx context.Context) error {
+	// A source that is a copy itself may have been cut off.
+	at := &format.Cut{Cluster: r.cluster, Owner: r.next.Owner, Number: r.next.Checkpoint}
+	limit, err := ReadLimit(ctx, r.o.From, at)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	if limit != nil {
+		r.next.AsOf = limit.AsOf
+	}
+
 	tails := r.tails()
-	if err := r.listTails(ctx, tails); err != nil {
+	if err := r.listTails(ctx, tails, limit); err != nil {
+		return err
+	}
+	if err := r.checkTailsFit(ctx, tails, limit); err != nil {
 		return err
 	}
 
@@ -87,17 +101,7 @@ func (r *round) tails() (tails []*tail) {
 
 // listTails lists until nothing new comes. A partition may have moved between the listings of two
 // shards, and the later one's records are of no use without the earlier one's.
-func (r *round) listTails(ctx context.Context, tails []*tail) error {
-	// A source that is a copy itself may have been cut off.
-	at := &format.Cut{Cluster: r.cluster, Owner: r.next.Owner, Number: r.next.Checkpoint}
-	limit, err := ReadLimit(ctx, r.o.From, at)
-	if err != nil {
-		return fmt.Errorf("the source %s: %w", r.o.From, err)
-	}
-	if limit != nil {
-		r.next.AsOf = limit.AsOf
-	}
-
+func (r *round) listTails(ctx context.Context, tails []*tail, limit *Point) error {
 	count := func() (n int) {
 		for _, t := range tails {
 			n += len(t.segments)
@@ -151,6 +155,36 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 		}
 		return true
 	})
+}
+
+// checkTailsFit checks that the listed segments go with the round's checkpoint. Between two checkpoints
+// a partition moves at most once, and only snapshots tell what a recovery has changed.
+func (r *round) checkTailsFit(ctx context.Context, tails []*tail, limit *Point) error {
+	checked := limit != nil && limit.Checkpoint == r.next.Checkpoint // by the copier that has written the source
+	if checked || !slices.ContainsFunc(tails, func(t *tail) bool { return len(t.segments) > 0 }) {
+		return nil
+	}
+
+	newer := false
+	err := r.o.From.List(ctx, format.CutPrefix(r.cluster), format.CutKey(r.cluster, r.next.Checkpoint), func(i object.Info) bool {
+		_, err := format.ParseCutKey(r.cluster, i.Key)
+		newer = err == nil
+		return !newer
+	})
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	if newer {
+		return errOutdated
+	}
+
+	for _, t := range tails {
+		recovered := func(s *segment) bool { return shard.LaterIncarnation(s.name.Term, r.next.Shards[t.shard].Term) }
+		if slices.ContainsFunc(t.segments, recovered) {
+			return fmt.Errorf("shard %d was recovered, and no checkpoint of the source has that yet: try again in two minutes", t.shard)
+		}
+	}
+	return nil
 }
 
 // copySegment copies a segment unless it is a merged one, which comes if a snapshot refers to it.
@@ -268,13 +302,16 @@ func (r *round) advance(ctx context.Context, t *tail) error {
 		newest := r.newest()
 		r.fresh = slices.DeleteFunc(r.fresh, func(c *checkpoint) bool { return c != newest && c.tiered(t.shard) < since })
 	}
-	r.next.Shards[t.shard] = Reach{Index: end, Listed: t.listed}
+
+	reach := r.next.Shards[t.shard]
+	reach.Index, reach.Listed = end, t.listed
+	r.next.Shards[t.shard] = reach
 	return nil
 }
 
-// hole deals with a missing segment after the newest checkpoint. It also appears for a minute when a shard was recovered.
-func (r *round) hole(ctx context.Context, shard uint32, last uint64) error {
-	loss := fmt.Errorf("%w: the segment of shard %d that ends at Raft index %d is missing or damaged", ErrLoss, shard, last)
+// hole deals with a missing segment after the newest checkpoint.
+func (r *round) hole(ctx context.Context, id uint32, last uint64) error {
+	loss := fmt.Errorf("%w: the segment of shard %d that ends at Raft index %d is missing or damaged", ErrLoss, id, last)
 	if len(r.fresh) > 0 {
 		loss = r.explain(ctx, loss)
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -41,6 +42,8 @@ type Point struct {
 type Reach struct {
 	// Index is the last Raft index up to which none is missing.
 	Index uint64 `json:"index"`
+	// Term is the Raft term of the shard's snapshot in the point's checkpoint.
+	Term uint64 `json:"term,omitempty"`
 	// Listed is the last name that the source has listed.
 	Listed string `json:"listed,omitempty"`
 }
@@ -118,6 +121,28 @@ func ReadLimit(ctx context.Context, store object.Store, c *format.Cut) (*Point, 
 		return nil, err
 	}
 	return state.pointOf(c), nil
+}
+
+// Finished takes out of a store's checkpoints, the newest first, those of a round that was cut off before its last one.
+func Finished(ctx context.Context, store object.Store, cluster string, cuts []archive.CutInfo) ([]archive.CutInfo, error) {
+	state, err := ReadState(ctx, store, cluster)
+	if errors.Is(err, object.ErrNotFound) {
+		return cuts, nil
+	}
+	if err != nil || state.Coming == nil || len(cuts) == 0 || cuts[0].Number >= state.Coming.Checkpoint {
+		return cuts, err
+	}
+
+	// A cluster that was restored from the copy goes on with the same numbers.
+	newest, err := archive.ReadHead(ctx, store, cluster, cuts[0].Number)
+	if err != nil || newest.Owner != state.Coming.Owner {
+		return cuts, err
+	}
+
+	return slices.DeleteFunc(slices.Clone(cuts), func(c archive.CutInfo) bool {
+		_, announced := state.Announced[c.Number]
+		return announced
+	}), nil
 }
 
 // Promoted tells whether a store has the object that ends the cluster's copier.

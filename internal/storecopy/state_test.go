@@ -13,7 +13,7 @@ import (
 // stateV1 must stay readable: copies outlive the binary that has written them.
 const stateV1 = `{"v":1,"points":[` +
 	`{"checkpoint":5,"owner":"a","checkpoint_at":"2026-01-01T00:00:00Z","as_of":"2026-01-01T00:00:05Z","shards":{"1":{"index":50}}},` +
-	`{"checkpoint":90,"owner":"a","checkpoint_at":"2026-01-02T00:00:00Z","as_of":"2026-01-02T00:00:05Z","shards":{"1":{"index":900,"listed":"x"}}}],` +
+	`{"checkpoint":90,"owner":"a","checkpoint_at":"2026-01-02T00:00:00Z","as_of":"2026-01-02T00:00:05Z","shards":{"1":{"index":900,"term":3,"listed":"x"}}}],` +
 	`"coming":{"checkpoint":92,"owner":"a","checkpoint_at":"2026-01-02T00:02:00Z","as_of":"2026-01-02T00:02:05Z","shards":{"1":{"index":920}}},` +
 	`"announced":{"91":1,"92":2},"continues":true}` + "\n"
 

@@ -3,9 +3,11 @@ package lives
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -97,7 +99,10 @@ type backup struct {
 	owed   map[*partitionLog]int64
 	owedAt map[uint64]map[*partitionLog]int64
 	// arrived are the numbers of all checkpoints that the copy ever had.
-	arrived []uint64
+	// announced are those that count once the last of them is there.
+	arrived, announced []uint64
+	// latest is the last history of each life of the cluster, by its owner.
+	latest map[string]*history
 }
 
 // copyRound is a round under way.
@@ -122,7 +127,7 @@ type write struct {
 }
 
 func withBackup(l *life, planted bug) *life {
-	l.backup = &backup{life: l, bug: planted, random: rand.New(rand.NewPCG(l.seed, 3))}
+	l.backup = &backup{life: l, bug: planted, random: rand.New(rand.NewPCG(l.seed, 3)), latest: map[string]*history{}}
 	l.backup.empty()
 	return l
 }
@@ -131,7 +136,7 @@ func withBackup(l *life, planted bug) *life {
 func (b *backup) empty() {
 	b.store, b.shadow = memory.New(memory.Options{}), memory.New(memory.Options{})
 	b.copier, b.owed, b.arrived = nil, map[*partitionLog]int64{}, nil
-	b.owedAt = map[uint64]map[*partitionLog]int64{}
+	b.announced, b.owedAt = nil, map[uint64]map[*partitionLog]int64{}
 }
 
 // step comes between any two actions of the life. A round that is held sees the source change under it.
@@ -202,7 +207,7 @@ func (b *backup) complete() bool {
 	case errors.Is(err, storecopy.ErrRefused) && strings.Contains(err.Error(), "its schemas differ") && b.broker.sparesOrphans():
 		b.note("  a new copy is begun: %v", err)
 		b.empty()
-	case errors.Is(err, storecopy.ErrLoss) && (len(b.bucket.lost) > 0 || b.history.afterLoss || b.broker.view.Cluster().Info.Restored.Cut > 0):
+	case errors.Is(err, storecopy.ErrLoss) && len(b.bucket.lost) > 0, strings.Contains(err.Error(), "was recovered, and no checkpoint"):
 		b.note("  its round has failed: %v", err)
 	default:
 		b.failf("a round of the copier has failed: %v", err)
@@ -216,7 +221,7 @@ func (b *backup) stop() {
 		return
 	}
 	b.running.cancel()
-	<-b.running.ended
+	b.note("  its round has ended with: %v", <-b.running.ended)
 	b.running = nil
 }
 
@@ -239,7 +244,12 @@ func (b *backup) finish() {
 	}
 
 	b.checkpoint()
-	if !b.catchUp() && !b.catchUp() && len(b.bucket.lost) == 0 {
+	caughtUp := b.catchUp()
+	if !caughtUp { // a new copy may have been begun
+		caughtUp = b.catchUp()
+	}
+
+	if !caughtUp && len(b.bucket.lost) == 0 && len(b.broker.led()) == b.shards {
 		b.failf("the copier does not catch up")
 	}
 	b.checkPast(8)
@@ -269,6 +279,8 @@ func (b *backup) checkErased(values map[string]*partitionLog) {
 
 // checkWrites repeats the copier's latest writes in the shadow, with a check after each.
 func (b *backup) checkWrites() {
+	b.latest[b.broker.view.Cluster().Info.Owner] = b.history
+
 	r := b.running
 	writes := b.plant(r.writes)
 	r.writes = nil
@@ -282,8 +294,13 @@ func (b *backup) checkWrites() {
 		}
 
 		if number, err := format.ParseCutKey(clusterID, w.key); err == nil && w.body != nil {
-			b.arrived = append(b.arrived, number)
 			b.owedAt[number] = r.uploaded
+		}
+		if state := (storecopy.State{}); w.key == storecopy.StateKey(clusterID) && json.Unmarshal(w.body, &state) == nil && state.Coming != nil {
+			b.announced = slices.Sorted(maps.Keys(state.Announced))
+		}
+		if n := len(b.announced); n > 0 && w.key == format.CutKey(clusterID, b.announced[n-1]) {
+			b.arrived, b.announced = append(b.arrived, b.announced...), nil
 		}
 
 		// An idle cluster writes the same checkpoint each minute. Deletions go in requests of many.
@@ -340,7 +357,7 @@ func (b *backup) plant(writes []write) []write {
 func (b *backup) checkpointsIn(store *memory.Store) (list []*checkpoint) {
 	keys := store.Keys()
 	for _, c := range slices.Backward(b.bucket.written) {
-		if _, there := slices.BinarySearch(keys, format.CutKey(clusterID, c.Number)); there {
+		if _, there := slices.BinarySearch(keys, format.CutKey(clusterID, c.Number)); there && !slices.Contains(b.announced, c.Number) {
 			list = append(list, c)
 		}
 	}
@@ -360,7 +377,7 @@ func (b *backup) checkPast(count int) {
 func (b *backup) checkKept() {
 	list := b.checkpointsIn(b.shadow)
 	oldest, newest := list[len(list)-1], list[0]
-	if oldest.Number != b.arrived[0] && newest.at.Sub(oldest.at) < copyKeep {
+	if len(b.arrived) > 0 && oldest.Number != slices.Min(b.arrived) && newest.at.Sub(oldest.at) < copyKeep {
 		b.failf("the copy reaches back for %v, expected %v", newest.at.Sub(oldest.at), copyKeep)
 	}
 }
@@ -371,6 +388,9 @@ func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) {
 	if len(checkpoints) == 0 {
 		if len(b.arrived) > 0 {
 			b.failf("the copy has lost all its checkpoints")
+		}
+		if _, err := restore.Look(b.ctx, restore.Options{Store: b.shadow}); !errors.Is(err, restore.ErrNothing) {
+			b.failf("restore from the copy before its first round has ended: expected %v, found %v", restore.ErrNothing, err)
 		}
 		return
 	}
@@ -401,8 +421,14 @@ func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) {
 	lost := b.bucket.lost
 	b.bucket.lost = nil // the copy has all its snapshots
 
-	b.checkGaps(r, c.history, plan.Gaps)
-	b.checkPlan(r, c.history, b.readPlan(plan, b.shadow), plan.Gaps, said)
+	// The segments since the checkpoint lead into the history that a recovery has begun.
+	h := c.history
+	if to.IsZero() && b.latest[c.Owner] != nil {
+		h = b.latest[c.Owner]
+	}
+
+	b.checkGaps(r, h, plan.Gaps)
+	b.checkPlan(r, h, b.readPlan(plan, b.shadow), plan.Gaps, said)
 	b.steps, b.bucket.lost = b.steps[:steps], lost
 }
 
