@@ -121,7 +121,8 @@ func (l *segmentList) follow(ctx context.Context, m *format.Manifest, term, upTo
 			return nil, err
 		}
 		// A merged one has a part of what others have whole.
-		found = append(found, slices.DeleteFunc(fresh, func(s segment) bool { return s.data == 0 || s.info.Merged || s.info.Shard != m.Shard })...)
+		fresh = slices.DeleteFunc(fresh, func(s segment) bool { return s.data == 0 || s.info.Merged || s.info.Shard != m.Shard })
+		found = append(found, slices.DeleteFunc(fresh, l.endsBeyondLimit)...)
 		chain, end, from := longest(found, m.TieredIndex+1), m.TieredIndex, floor
 		if i := slices.IndexFunc(chain, func(s segment) bool { return s.info.LastIndex >= upTo }); i >= 0 {
 			chain = chain[:i+1]
@@ -145,6 +146,12 @@ func (l *segmentList) follow(ctx context.Context, m *format.Manifest, term, upTo
 		}
 		found = slices.DeleteFunc(found, func(s segment) bool { return s.key == bad.key }) // what it holds may lie in another one too
 	}
+}
+
+// endsBeyondLimit tells a segment of an unfinished round that begins within the copy's limit: a new
+// leader has uploaded the same entries again, with more.
+func (l *segmentList) endsBeyondLimit(s segment) bool {
+	return l.limit != nil && s.info.LastIndex > l.limit.Shards[l.shard].Index
 }
 
 // ask lists the segments that begin at an index, in the last terms from one on, and returns the new ones.

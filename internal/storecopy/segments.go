@@ -145,8 +145,11 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 	return r.o.From.List(ctx, prefix, after, func(i object.Info) bool {
 		key := strings.TrimPrefix(i.Key, r.cluster+"/")
 		name, err := format.ParseName(key)
-		if err != nil || key == before || known[name] || !limit.Has(name) {
+		if err != nil || key == before || known[name] {
 			return true
+		}
+		if limit != nil && key > limit.Shards[t.shard].Listed {
+			return false
 		}
 
 		t.listed = max(t.listed, key)

@@ -203,6 +203,8 @@ func (a *audit) offsets(h *history, got *cluster, covered func(entry) bool) {
 type warnings struct {
 	partial       func(*transaction) bool
 	ahead, behind bool
+	// ofCopy: the store lacks what its copier was away for, so a named transaction may be left with its offset alone.
+	ofCopy bool
 }
 
 var (
@@ -246,7 +248,7 @@ func (a *audit) whole(h *history, got *cluster, warned warnings) {
 			}
 			a.failf("%s: half a transaction: %v is visible in %v, and not in %v", a.what, x, seen, unseen)
 		}
-		if x.producer.slot == 0 || !x.committed {
+		if x.producer.slot == 0 || !x.committed || warned.ofCopy && warned.partial(x) {
 			continue
 		}
 		switch at := uint64(got.position(x.producer.group(), inputs, 0)); {

@@ -42,6 +42,15 @@ func TestCopies(t *testing.T) {
 	}
 }
 
+// These lives have found a checkpoint paired with segments from after a second move (224), a segment
+// that begins within the limit and ends beyond it (241), and a namesake after a recovery (248).
+func TestCopiesThatOnceFailed(t *testing.T) {
+	pages := startPagedServer(t)
+	for _, seed := range []uint64{224, 241, 248} {
+		synctest.Test(t, func(t *testing.T) { withBackup(newLife(t, seed, pages), noBug).run() })
+	}
+}
+
 // bug is a mistake that is planted in what the copier writes.
 type bug string
 
@@ -204,7 +213,7 @@ func (b *backup) complete() bool {
 		b.checkRestore(b.checkpointsIn(b.shadow), time.Time{})
 		b.checkPast(1)
 		b.checkKept()
-	case errors.Is(err, storecopy.ErrRefused) && strings.Contains(err.Error(), "its schemas differ") && b.broker.sparesOrphans():
+	case errors.Is(err, storecopy.ErrRefused) && strings.Contains(err.Error(), "its schemas differ") && b.broker.view.Cluster().Info.Restored.Cut > 0:
 		b.note("  a new copy is begun: %v", err)
 		b.empty()
 	case errors.Is(err, storecopy.ErrLoss) && len(b.bucket.lost) > 0, strings.Contains(err.Error(), "was recovered, and no checkpoint"):
