@@ -268,16 +268,25 @@ func checkSnapshot(body io.ReaderAt, name format.Name) (*format.Manifest, error)
 	return m, err
 }
 
-// explain says why the newest checkpoint lacks an object. While the source has the checkpoint, it deletes nothing of it.
+// explain says why the newest fresh checkpoint lacks an object.
 func (r *round) explain(ctx context.Context, loss error) error {
-	_, err := r.o.From.Head(ctx, format.CutKey(r.cluster, r.newest().Number))
+	number := r.newest().Number
+	if err := r.checkKept(ctx, number); err != nil {
+		return err
+	}
+	return fmt.Errorf("checkpoint %d is not copied, since it would restore with a gap: %w", number, loss)
+}
+
+// checkKept fails if the source has let go of a checkpoint. Until then it deletes nothing that a restore from it needs.
+func (c *Copier) checkKept(ctx context.Context, number uint64) error {
+	_, err := c.o.From.Head(ctx, format.CutKey(c.cluster, number))
 	if errors.Is(err, object.ErrNotFound) {
 		return errExpired
 	}
 	if err != nil {
-		return fmt.Errorf("the source %s: %w", r.o.From, err)
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
 	}
-	return fmt.Errorf("checkpoint %d is not copied, since it would restore with a gap: %w", r.newest().Number, loss)
+	return nil
 }
 
 // plan sets the round's point, with each shard as far as the copy has it.

@@ -215,8 +215,11 @@ func (r *round) copySegment(ctx context.Context, s *segment) error {
 		err = r.transfer.copy(ctx, it)
 	}
 
-	// Whether a lost one is needed shows when the shard's segments are put in a row.
-	if errors.Is(err, ErrLoss) || errors.Is(err, errUnwanted) || err == nil && info.Merged {
+	// A lost one may have been an orphan. That shows when the shard's segments are put in a row.
+	if errors.Is(err, ErrLoss) {
+		return r.checkKept(ctx, r.next.Checkpoint)
+	}
+	if errors.Is(err, errUnwanted) || err == nil && info.Merged {
 		return nil
 	}
 	if err != nil {
@@ -294,7 +297,12 @@ func (r *round) advance(ctx context.Context, t *tail) error {
 	}
 
 	if since > tiered {
-		if err := r.hole(ctx, t.shard, since); err != nil {
+		if err := r.checkKept(ctx, r.next.Checkpoint); err != nil {
+			return err
+		}
+
+		loss := fmt.Errorf("%w: the segment of shard %d that ends at Raft index %d is missing or damaged", ErrLoss, t.shard, since)
+		if err := r.accept(loss); err != nil {
 			return err
 		}
 		since = tiered
@@ -310,15 +318,6 @@ func (r *round) advance(ctx context.Context, t *tail) error {
 	reach.Index, reach.Listed = end, t.listed
 	r.next.Shards[t.shard] = reach
 	return nil
-}
-
-// hole deals with a missing segment after the newest checkpoint.
-func (r *round) hole(ctx context.Context, id uint32, last uint64) error {
-	loss := fmt.Errorf("%w: the segment of shard %d that ends at Raft index %d is missing or damaged", ErrLoss, id, last)
-	if len(r.fresh) > 0 {
-		loss = r.explain(ctx, loss)
-	}
-	return r.accept(loss)
 }
 
 func (r *round) hasNewSegments() bool {
