@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/localstack/demo"
-	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/processes"
 )
 
@@ -42,16 +42,18 @@ type scene struct {
 }
 
 func TestConsole(t *testing.T) {
-	cluster, err := processes.Start(t.Context(), processes.Options{Binary: binary, Dir: t.TempDir(), Settings: map[string]string{"super.users": "User:ANONYMOUS;User:admin"}, Of: withRegistry(t)})
-	must(t, err)
-	t.Cleanup(func() { must(t, cluster.Close()) })
-	must(t, faults.ReadyAll(t.Context(), cluster))
+	cluster, _ := clustertest.Start(t, 20*time.Minute, processes.Options{
+		Binary:   binary,
+		Settings: map[string]string{"store.url": clustertest.LocalS3, "super.users": "User:ANONYMOUS;User:admin"},
+		Of:       withRegistry(t),
+	})
 	seeds, played := kgo.SeedBrokers(cluster.Bootstrap()...), make(chan error, 2)
 	must(t, demo.Load(t.Context(), seeds))
 	playing, stop := context.WithCancel(t.Context())
 	defer stop()
 	go func() { played <- demo.Play(playing, seeds) }()
 	s := scene{tab: openTab(t, cluster.HTTP(0)), cluster: cluster}
+	var err error
 	s.kafka, err = kgo.NewClient(seeds)
 	must(t, err)
 	defer s.kafka.Close()

@@ -16,6 +16,7 @@ import (
 	"unicode/utf16"
 
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/ports"
 	"thermocline/localstack/processes"
 )
@@ -140,19 +141,8 @@ func startEncodingBroker(t *testing.T) encodingBroker {
 	}
 
 	registry := fmt.Sprint("127.0.0.1:", port)
-	options := processes.Options{Binary: executable, Dir: dir, Brokers: 1, Settings: map[string]string{"schema.registry.listener": registry}}
-	cluster, err := processes.Start(t.Context(), options)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := cluster.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := faults.ReadyAll(t.Context(), cluster); err != nil {
-		t.Fatal(err)
-	}
+	settings := map[string]string{"store.url": clustertest.LocalS3, "schema.registry.listener": registry}
+	cluster, _ := clustertest.Start(t, 10*time.Minute, processes.Options{Binary: executable, Dir: dir, Brokers: 1, Settings: settings})
 
 	return encodingBroker{executable, cluster.Bootstrap()[0], "http://" + registry}
 }

@@ -21,6 +21,7 @@ import (
 	"thermocline/cmd/cli"
 	registryclient "thermocline/cmd/registry/client"
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/ports"
 	"thermocline/localstack/processes"
 	"thermocline/metadata/schema"
@@ -98,7 +99,7 @@ func TestConformRegistry(t *testing.T) {
 		must(t, err)
 		commands[name] = how
 	}
-	cluster, urls := startRegistry(t, in.ctx)
+	cluster, urls := startRegistry(t)
 	var ready, done sync.WaitGroup
 	killing, samples := make(chan struct{}), make([][]sample, len(names))
 	for i, name := range names {
@@ -126,7 +127,7 @@ func TestConformRegistry(t *testing.T) {
 	}
 }
 
-func startRegistry(t *testing.T, ctx context.Context) (_ *processes.Cluster, urls []string) {
+func startRegistry(t *testing.T) (_ *processes.Cluster, urls []string) {
 	o := processes.Options{Dir: t.TempDir()}
 	first, err := ports.Take(3)
 	must(t, err)
@@ -136,10 +137,8 @@ func startRegistry(t *testing.T, ctx context.Context) (_ *processes.Cluster, url
 		o.Of = append(o.Of, map[string]string{"schema.registry.listener": fmt.Sprint("127.0.0.1:", port)})
 		urls = append(urls, fmt.Sprint("http://127.0.0.1:", port))
 	}
-	cluster, err := processes.Start(ctx, o)
-	must(t, err)
-	t.Cleanup(func() { must(t, cluster.Close()) })
-	must(t, faults.ReadyAll(ctx, cluster))
+	o.Settings = map[string]string{"store.url": clustertest.LocalS3}
+	cluster, _ := clustertest.Start(t, 10*time.Minute, o)
 	return cluster, urls
 }
 

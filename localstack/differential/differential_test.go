@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/processes"
 )
 
@@ -75,18 +76,8 @@ func startThermocline(t *testing.T, g Guard) *Side {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
 	dir := t.TempDir()
-	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir, Brokers: 1, Settings: g.settings(), Listener: g.listener()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	})
+	c, _ := clustertest.Start(t, 2*time.Minute, processes.Options{Binary: binary, Dir: dir, Brokers: 1, Settings: g.settings(), Listener: g.listener()})
 	s := NewSide("Thermocline", c.Bootstrap()[0])
 	s.logs, s.guard = dir, g
 	return s

@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/processes"
 )
 
@@ -45,18 +45,11 @@ func TestMain(m *testing.M) {
 // cluster starts three brokers with settings (name, value, …).
 func cluster(t *testing.T, settings ...string) (*processes.Cluster, context.Context) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-	t.Cleanup(cancel)
-	dir := t.TempDir()
-	all := map[string]string{"store.url": "file://" + filepath.Join(dir, "bucket")}
+	all := map[string]string{}
 	for pair := range slices.Chunk(settings, 2) {
 		all[pair[0]] = pair[1]
 	}
-	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir, Settings: all})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
-	must(t, faults.ReadyAll(ctx, c))
-	return c, ctx
+	return clustertest.Start(t, 10*time.Minute, processes.Options{Binary: binary, Settings: all})
 }
 
 func must(t *testing.T, err error) {

@@ -24,10 +24,12 @@ func startServer(ctx context.Context, on Machine, s StoreServer, logDir, dataDir
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := start(on, "s3", command[0], logDir, env, command[1:]...)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := waitTCP(ctx, p, addr); err != nil {
 		return nil, errors.Join(err, p.Kill())
 	}

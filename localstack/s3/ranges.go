@@ -21,16 +21,20 @@ func (d *durable) GetObject(ctx context.Context, in *s3.GetObjectInput) (*s3.Get
 	if err != nil || out.Body == nil || aws.ToInt64(out.ContentLength) < sendfileBytes || aws.ToString(out.ETag) == "" {
 		return out, err
 	}
+
 	var from int64
 	if _, err := fmt.Sscanf(aws.ToString(out.ContentRange), "bytes %d-", &from); err != nil {
 		return out, nil
 	}
+
 	all := *in
-	all.Range, all.PartNumber = aws.String(""), nil
+	all.Range = aws.String("")
+	all.PartNumber = nil
 	whole, err := d.Posix.GetObject(ctx, &all)
 	if err != nil || whole.Body == nil {
 		return out, nil
 	}
+
 	unused := whole.Body
 	if f, ok := whole.Body.(*os.File); ok && sameObject(out, whole) {
 		if _, err := f.Seek(from, io.SeekStart); err == nil {

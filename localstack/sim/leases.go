@@ -36,6 +36,7 @@ func newLeases(w *world) *leases {
 	for s := range shards {
 		l.held[s] = map[shard.ReplicaID]lease.Lease{}
 	}
+
 	for i := range nodes {
 		w.repeat(120, func() {
 			for s := range shards {
@@ -43,6 +44,8 @@ func newLeases(w *world) *leases {
 			}
 		})
 	}
+
+	// Now and then two nodes crash together, and the third's lease is all that is left.
 	w.repeat(5000, func() {
 		left := w.rng.IntN(nodes)
 		w.nodes[(left+1)%nodes].crash(false)
@@ -57,8 +60,11 @@ func (l *leases) expired(s int, id shard.ReplicaID) bool {
 }
 
 func (l *leases) poll(n *node, s int) {
-	w, gen, self := l.w, n.gen, n.id()
+	w := l.w
+	gen := n.gen
+	self := n.id()
 	p := lease.Poll{Start: w.now, Voters: nodes, Store: true}
+
 	for _, peer := range w.nodes {
 		w.after(w.between(0, 40), func() {
 			switch {
@@ -72,6 +78,7 @@ func (l *leases) poll(n *node, s int) {
 			}
 		})
 	}
+
 	w.after(w.between(41, 80), func() {
 		if n.up && n.gen == gen {
 			p.End = w.now
@@ -81,15 +88,19 @@ func (l *leases) poll(n *node, s int) {
 }
 
 func (l *leases) renew(s int, id shard.ReplicaID, p lease.Poll) {
-	w, before := l.w, l.held[s][id]
+	w := l.w
+	before := l.held[s][id]
 	switch bugs := w.o.Credulous; {
 	case bugs.SilenceIsDeath:
-		p.Refused, p.Silent = p.Refused+p.Silent, 0
+		p.Refused += p.Silent
+		p.Silent = 0
 	case bugs.AcrossGaps:
 		before.Until = max(before.Until, p.End)
 	}
+
 	after := before.Next(p, leaseLength)
-	if l.held[s][id] = after; after.Lost && !before.Lost {
+	l.held[s][id] = after
+	if after.Lost && !before.Lost {
 		w.inSync.counts.SeenLost++
 	}
 	w.inSync.check(s, 0)
@@ -101,14 +112,17 @@ func (l *leases) outage() {
 	w := l.w
 	end := w.now + livenessMax
 	w.runUntil(func() bool { return w.whole() && w.inSync.whole() || w.now > end })
+
 	first := w.rng.IntN(nodes)
 	gone := w.nodes[first]
 	w.inSync.awayUntil = math.MaxInt64
 	gone.crash(true)
 	gone.gen++ // no restart
+
 	demandProgress(w, &w.inSync.acknowledged, "without a node and the store")
 	w.nodes[(first+1)%nodes].crash(true)
 	demandProgress(w, &w.inSync.acknowledged, "after a restart without a node and the store")
+
 	w.inSync.awayUntil = 0
 	gone.restart()
 }
@@ -120,6 +134,7 @@ func demandProgress(w *world, acknowledged *[shards]uint64, when string) {
 	for s := range shards {
 		ends[s] = max(before[s], w.model[s].last)
 	}
+
 	progress := func() bool {
 		for s := range shards {
 			if acknowledged[s] <= ends[s] {
@@ -128,8 +143,10 @@ func demandProgress(w *world, acknowledged *[shards]uint64, when string) {
 		}
 		return true
 	}
+
 	end := w.now + outageMax
-	if w.runUntil(func() bool { return progress() || w.now > end }); !progress() {
+	w.runUntil(func() bool { return progress() || w.now > end })
+	if !progress() {
 		w.violate("quorum-writes", "nothing is acknowledged within %d s %s: %s", outageMax/second, when, w.stuck())
 	}
 }

@@ -63,10 +63,20 @@ func startShares(w *world) (all shares) {
 	counts := new(ShareCounts)
 	for s := range shards {
 		p := &sharePartition{
-			w: w, key: topicKey(s, 0), counts: counts, drivers: map[*replica]*shareDriver{}, worked: map[int64]bool{}, sent: map[int64]int{},
-			limits: delivery.Limits{LockMillis: w.between(200, 1500), Deliveries: 2 + w.rng.IntN(3), Window: 20 + w.rng.IntN(100)},
+			w:       w,
+			key:     topicKey(s, 0),
+			counts:  counts,
+			drivers: map[*replica]*shareDriver{},
+			worked:  map[int64]bool{},
+			sent:    map[int64]int{},
+			limits: delivery.Limits{
+				LockMillis: w.between(200, 1500),
+				Deliveries: 2 + w.rng.IntN(3),
+				Window:     20 + w.rng.IntN(100),
+			},
 		}
 		all = append(all, p)
+
 		for i := range shareWorkers {
 			w.after(w.between(800, 1500), func() { p.fetch(fmt.Sprint("worker-", i)) })
 		}
@@ -81,10 +91,12 @@ func (p *sharePartition) driver(r *replica) (*shareDriver, partition.View) {
 		d = &shareDriver{r: r, gen: r.node.gen}
 		p.drivers[r] = d
 	}
+
 	v, ok := r.set.View(p.key)
 	if !ok || v.Frozen || !r.core.Leadership().Ready || d.opening {
 		return nil, v
 	}
+
 	if d.machine != nil && !d.machine.Serves(&v) && p.w.chance(0.5) {
 		p.propose(r, d.machine.Store(), func(shard.Outcome) {}) // A timer was quicker than the first request.
 	}
@@ -92,9 +104,12 @@ func (p *sharePartition) driver(r *replica) (*shareDriver, partition.View) {
 		d.machine.Trim(v.LogStart)
 		return d, v
 	}
-	d.machine, d.opening = nil, true
+
+	d.machine = nil
+	d.opening = true
 	p.propose(r, &partition.ShareWrite{Key: p.key, Op: partition.OpenShare, Share: partition.Share{Group: shareGroup}}, func(o shard.Outcome) {
-		if d.opening = false; o.Err == nil {
+		d.opening = false
+		if o.Err == nil {
 			d.machine = delivery.New(p.key, o.Result.(*partition.Share))
 			p.counts.Opened++
 		}
@@ -115,6 +130,7 @@ func (p *sharePartition) propose(r *replica, write *partition.ShareWrite, done f
 func (p *sharePartition) fetch(member string) {
 	w := p.w
 	w.after(w.between(15, 70), func() { p.fetch(member) })
+
 	r := w.leaderOf(w.moves.route(p.key))
 	if r == nil {
 		return
@@ -123,6 +139,7 @@ func (p *sharePartition) fetch(member string) {
 	if d == nil {
 		return
 	}
+
 	m := d.machine
 	from, open := m.Next(p.limits)
 	if !open || from >= v.HW {
@@ -131,6 +148,7 @@ func (p *sharePartition) fetch(member string) {
 		}
 		return
 	}
+
 	want := delivery.Want{Member: member, Records: 1 + w.rng.IntN(8), Exact: w.rng.IntN(2) == 0}
 	got, skipped := m.Acquire(w.now, p.limits, want, from, p.batches(r, from, v.HW))
 	if skipped {
@@ -139,12 +157,14 @@ func (p *sharePartition) fetch(member string) {
 	if len(got) == 0 {
 		return
 	}
+
 	w.after(p.limits.LockMillis, func() { p.expire(d, m) })
 	before := len(p.accepted)
 	confirm := w.readIndex
 	if w.o.Shares.Unconfirmed {
 		confirm = func(_ *replica, done func(error)) { done(nil) }
 	}
+
 	answered := false
 	answer := func(err error) {
 		if answered {
@@ -154,10 +174,15 @@ func (p *sharePartition) fetch(member string) {
 		now, ok := r.set.View(p.key)
 		if err == nil && ok && r.alive(d.gen) && (m.Serves(&now) || w.o.Shares.KeepMachine) {
 			p.deliver(r, member, got, p.accepted[:before], &now)
-		} else if p.counts.Returned++; !w.o.Shares.CountUnsent {
+			return
+		}
+
+		p.counts.Returned++
+		if !w.o.Shares.CountUnsent {
 			m.Return(member, got)
 		}
 	}
+
 	w.after(p.limits.LockMillis/2, func() { answer(context.DeadlineExceeded) })
 	confirm(r, answer)
 	w.drain(r)
@@ -166,7 +191,8 @@ func (p *sharePartition) fetch(member string) {
 func (p *sharePartition) batches(r *replica, from, end int64) (list []delivery.Batch) {
 	for log := p.w.model[r.shard].logs[p.key]; from < end && len(list) < 10; {
 		b := log.at(from)
-		list, from = append(list, delivery.Batch{First: b.first, Last: b.last, Hidden: batch.Batch(b.bytes).IsControl()}), b.last+1
+		list = append(list, delivery.Batch{First: b.first, Last: b.last, Hidden: batch.Batch(b.bytes).IsControl()})
+		from = b.last + 1
 	}
 	return list
 }
@@ -192,9 +218,11 @@ func (p *sharePartition) deliver(r *replica, member string, got []delivery.Acqui
 			if slices.Contains(accepted, offset) {
 				w.violate("accepted-stays", "node %d shard %d: offset %d is delivered to a fetch that began after it was accepted", r.node.index, r.shard, offset)
 			}
-			if p.sent[offset]++; p.sent[offset] > 1 {
+			p.sent[offset]++
+			if p.sent[offset] > 1 {
 				p.counts.Redelivered++
 			}
+
 			ack := delivery.Ack{First: offset, Last: offset, Type: delivery.Accept}
 			if w.chance(0.15) {
 				ack.Type = delivery.Release
@@ -202,6 +230,7 @@ func (p *sharePartition) deliver(r *replica, member string, got []delivery.Acqui
 			acks = append(acks, ack)
 		}
 	}
+
 	p.check(r, v, accepted)
 	if w.chance(0.05) {
 		return // The worker has crashed.
@@ -221,6 +250,7 @@ func (p *sharePartition) acknowledge(r *replica, member string, acks []delivery.
 	if _, err := d.machine.Acknowledge(p.w.now, p.limits, member, acks); err != nil {
 		return
 	}
+
 	acks = slices.DeleteFunc(acks, func(a delivery.Ack) bool { return a.Type != delivery.Accept })
 	answer := func(o shard.Outcome) {
 		p.w.log("share-ack", uint64(r.node.index), uint64(r.shard), uint64(len(acks)), b2u(o.Err == nil))
@@ -229,6 +259,7 @@ func (p *sharePartition) acknowledge(r *replica, member string, acks []delivery.
 			p.counts.Accepted++
 		}
 	}
+
 	for _, a := range acks {
 		p.worked[a.First] = true
 	}
@@ -241,13 +272,16 @@ func (p *sharePartition) acknowledge(r *replica, member string, acks []delivery.
 // check holds the share that a replica has stored against the truth: all that was accepted is
 // finished, and all that is finished was worked on, has used up its attempts, or is no record.
 func (p *sharePartition) check(r *replica, v *partition.View, accepted []int64) {
-	s, log := v.Share(shareGroup), p.w.model[r.shard].logs[p.key]
+	s := v.Share(shareGroup)
+	log := p.w.model[r.shard].logs[p.key]
 	finished := func(offset int64) bool { return offset < v.LogStart || s != nil && s.Lag(offset, offset+1) == 0 }
+
 	for _, offset := range accepted[max(len(accepted)-64, 0):] {
 		if !finished(offset) {
 			p.w.violate("accepted-stays", "node %d shard %d: offset %d was accepted, and the share %+v does not have it", r.node.index, r.shard, offset, s)
 		}
 	}
+
 	for offset := v.LogStart; offset < v.LogEnd; offset++ {
 		if finished(offset) && !p.worked[offset] && p.sent[offset] < p.limits.Deliveries && !batch.Batch(log.at(offset).bytes).IsControl() {
 			p.w.violate("none-skipped", "node %d shard %d: offset %d is finished after %d deliveries and no acceptance", r.node.index, r.shard, offset, p.sent[offset])

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/processes"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/objecttest"
@@ -25,16 +26,7 @@ import (
 
 func startCluster(t *testing.T, brokers int, settings map[string]string) *processes.Cluster {
 	t.Helper()
-	dir, ctx := t.TempDir(), within(t)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(strings.Join(processes.LogEnds(dir), "\n"))
-		}
-	})
-	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir, Brokers: brokers, Settings: settings})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
-	must(t, faults.ReadyAll(ctx, c))
+	c, _ := clustertest.Start(t, 3*time.Minute, processes.Options{Binary: binary, Brokers: brokers, Settings: settings})
 	return c
 }
 

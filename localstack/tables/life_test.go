@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/ports"
 	"thermocline/localstack/processes"
 	"thermocline/localstack/stores"
@@ -42,30 +43,19 @@ type site struct {
 
 // start runs a cluster whose first broker has the registry. Records reach the store within a second.
 func start(t *testing.T, o processes.Options) *site {
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
-	t.Cleanup(cancel)
 	engines, err := install()
 	must(t, err)
 	port, err := ports.Take(1)
 	must(t, err)
-	s := &site{T: t, ctx: ctx, engines: engines, registry: fmt.Sprint("127.0.0.1:", port), ledger: map[place]int{}}
+	s := &site{T: t, engines: engines, registry: fmt.Sprint("127.0.0.1:", port), ledger: map[place]int{}}
 
 	o.Binary = cmp.Or(o.Binary, binary)
-	o.Dir = t.TempDir()
 	o.Of = []map[string]string{{"schema.registry.listener": s.registry}}
-	settings := map[string]string{"tiering.segment.ms": "1s", "restore.age.ms": "1s"}
+	settings := map[string]string{"store.url": clustertest.LocalS3, "tiering.segment.ms": "1s", "restore.age.ms": "1s"}
 	maps.Copy(settings, o.Settings)
 	o.Settings = settings
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(strings.Join(processes.LogEnds(o.Dir), "\n"))
-		}
-	})
 
-	s.Cluster, err = processes.Start(ctx, o)
-	must(t, err)
-	t.Cleanup(func() { must(t, s.Close()) })
-	must(t, faults.ReadyAll(ctx, s.Cluster))
+	s.Cluster, s.ctx = clustertest.Start(t, 20*time.Minute, o)
 	return s
 }
 

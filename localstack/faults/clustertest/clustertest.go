@@ -11,6 +11,9 @@ import (
 	"thermocline/localstack/processes"
 )
 
+// LocalS3, as store.url, gives a cluster an S3 server of its own.
+const LocalS3 = ""
+
 // Start starts a cluster that ends with the test, and returns once every broker
 // is ready. What o leaves open is a folder of the test's and a bucket in it,
 // without a server between. The context ends after patience at the latest. A
@@ -26,7 +29,7 @@ func Start(t *testing.T, patience time.Duration, o processes.Options) (*processe
 	for k, v := range o.Settings {
 		settings[k] = v
 	}
-	if settings["store.url"] == "" { // asks for the local S3 process
+	if settings["store.url"] == LocalS3 {
 		delete(settings, "store.url")
 	}
 	o.Settings = settings
