@@ -22,22 +22,26 @@ func (r peerRows) measure(ctx context.Context) (err error) {
 	if r.o.Peer != "kafka" || !r.wantedAny(rowPeerRate, rowPeerCPU, rowPeerCatchUp) {
 		return nil
 	}
+
 	theirs, err := r.kafka(ctx, false)
 	if err != nil {
 		return err
 	}
 	defer func() { err = joinClose(err, theirs) }()
+
 	if err := r.settled(ctx, theirs.seeds); err != nil {
 		return err
 	}
 	if _, err := paced(ctx, theirs.seeds, settledTopic, 20e6, peerWarmUp); err != nil {
 		return err
 	}
+
 	ours, err := r.settledCluster(ctx, "turns", nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = joinClose(err, ours) }()
+
 	both := [2]*target{ours, theirs}
 	records, err := r.produce(ctx, both)
 	if err != nil || !r.wanted(rowPeerCatchUp) {
@@ -51,6 +55,7 @@ func (r peerRows) produce(ctx context.Context, both [2]*target) (int64, error) {
 	if err := errors.Join(CreateTopic(ctx, both[0].seeds, "kib", partitions), CreateTopic(ctx, both[1].seeds, "kib", partitions)); err != nil {
 		return 0, err
 	}
+
 	var rates, costs []float64
 	var records [2]int64
 	for turn := range turns + 1 {
@@ -60,17 +65,21 @@ func (r peerRows) produce(ctx context.Context, both [2]*target) (int64, error) {
 			if out, err := exec.CommandContext(ctx, "sync", "-f", r.o.Dir).CombinedOutput(); err != nil {
 				return 0, fmt.Errorf("bench: sync: %w: %s", err, out)
 			}
+
 			var err error
 			if p[i], err = Produce(ctx, t.seeds, Load{Topic: "kib", RecordBytes: 1024, Duration: r.o.turn(), BatchBytes: 1 << 20}, t.pids); err != nil {
 				return 0, err
 			}
 			records[i] += p[i].Records
 		}
+
 		if turn > 0 {
 			r.say("turn %d: %.0f MB/s at %.2f s/GB against %.0f at %.2f", turn, p[0].MBps(), p[0].CPUPerGB(), p[1].MBps(), p[1].CPUPerGB())
-			rates, costs = append(rates, p[0].MBps()/p[1].MBps()), append(costs, p[0].CPUPerGB()/p[1].CPUPerGB())
+			rates = append(rates, p[0].MBps()/p[1].MBps())
+			costs = append(costs, p[0].CPUPerGB()/p[1].CPUPerGB())
 		}
 	}
+
 	r.put(Ours, rowPeerRate, "times", median(rates), true)
 	r.put(Ours, rowPeerCPU, "times", median(costs), false)
 	return min(records[0], records[1]), nil
@@ -87,9 +96,11 @@ func (r peerRows) consume(ctx context.Context, both [2]*target, records int64) e
 				return err
 			}
 		}
+
 		r.say("turn %d: %.1f GB at %.0f MB/s against %.0f", turn+1, float64(c[0].Bytes)/1e9, c[0].MBps(), c[1].MBps())
 		ratios = append(ratios, c[0].MBps()/c[1].MBps())
 	}
+
 	r.put(Ours, rowPeerCatchUp, "times", median(ratios), true)
 	return nil
 }

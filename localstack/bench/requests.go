@@ -63,6 +63,7 @@ func kernelCounts(pids []int) (counts, error) {
 			return nil, err
 		}
 		c[rowCalls] += sumOf(calls, `sysc[rw]: (\d+)`)
+
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid)) // the pattern is well formed
 		for _, thread := range threads {
 			status, err := os.ReadFile(filepath.Join(thread, "status"))
@@ -70,6 +71,7 @@ func kernelCounts(pids []int) (counts, error) {
 			if err = cmp.Or(err, err2); err != nil {
 				return nil, err
 			}
+
 			c[rowSwitches] += sumOf(status, `\nvoluntary_ctxt_switches:\s+(\d+)`)
 			c[rowPreemptions] += sumOf(status, `nonvoluntary_ctxt_switches:\s+(\d+)`)
 			c[rowRequestCPU] += sumOf(ran, `^(\d+)`) / 1e3
@@ -86,15 +88,18 @@ func brokerCounts(ctx context.Context, cluster *processes.Cluster) (counts, erro
 		if err != nil {
 			return nil, err
 		}
+
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			return nil, err
 		}
+
 		heap, err := io.ReadAll(resp.Body)
 		frames, err2 := processes.Metric("thermocline_peer_frames_sent_total", cluster.HTTP(i))
 		if err = errors.Join(err, err2, resp.Body.Close()); err != nil {
 			return nil, err
 		}
+
 		c[rowAllocations] += sumOf(heap, `# Mallocs = (\d+)`)
 		c[rowFrames] += frames
 	}
@@ -110,6 +115,7 @@ func during(read func() (counts, error), load func() error) (counts, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	after, err := read()
 	for row := range after {
 		after[row] -= before[row]
@@ -132,6 +138,7 @@ func (r floorRows) requestCosts(ctx context.Context, t *target, floor *bareNodes
 	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU) {
 		return nil
 	}
+
 	requests := int(r.o.Duration.Seconds() * requestsPerSecond)
 	c, err := during(func() (counts, error) { return kernelCounts(floor.pids()) }, func() error {
 		_, err := floor.send(requestRecords*requestRecord, requests, func(offer func()) { pace(ctx, requests, requestsPerSecond, offer) })
@@ -145,12 +152,14 @@ func (r floorRows) requestCosts(ctx context.Context, t *target, floor *bareNodes
 	if err := sendRequests(ctx, t.seeds, int(warmUp.Seconds()*requestsPerSecond)); err != nil {
 		return err
 	}
+
 	kernel := func() (counts, error) { return kernelCounts(t.pids) }
 	own := func() (counts, error) { return brokerCounts(ctx, t.ours) }
 	reading, err := during(own, func() error { return nil }) // a look at them allocates too
 	if err != nil {
 		return err
 	}
+
 	counted, err := during(own, func() (err error) {
 		c, err = during(kernel, func() error { return sendRequests(ctx, t.seeds, requests) })
 		return err
@@ -158,14 +167,20 @@ func (r floorRows) requestCosts(ctx context.Context, t *target, floor *bareNodes
 	if err != nil {
 		return err
 	}
-	c[rowAllocations], c[rowFrames] = counted[rowAllocations]-reading[rowAllocations], counted[rowFrames]
+
+	c[rowAllocations] = counted[rowAllocations] - reading[rowAllocations]
+	c[rowFrames] = counted[rowFrames]
 	r.putCounts(Ours, c, requests)
 
 	if err := Roll(ctx, t.seeds, settledTopic); err != nil { // else the last upload counts as idling
 		return err
 	}
 	sleep.For(ctx, warmUp)
-	if c, err = during(kernel, func() error { sleep.For(ctx, r.o.Duration); return ctx.Err() }); err != nil {
+	idle := func() error {
+		sleep.For(ctx, r.o.Duration)
+		return ctx.Err()
+	}
+	if c, err = during(kernel, idle); err != nil {
 		return err
 	}
 	r.put(Ours, rowIdleCPU, "%", 100*c[rowRequestCPU]/float64(r.o.Duration.Microseconds())/float64(len(t.pids)), false)
@@ -193,17 +208,20 @@ func timeRequests(ctx context.Context, seeds []string, n int, perSecond float64,
 	if err != nil {
 		return nil, err
 	}
+
 	builder := batch.NewBuilder(batch.BuilderOptions{})
 	for range perBatch {
 		builder.Add(time.Now().UnixMilli(), nil, make([]byte, requestRecord))
 	}
 	records := builder.Build()
+
 	var sends [partitions]func()
 	var reading sync.WaitGroup
 	failures := make(chan error, len(leaders))
 	var connections []chan time.Time
 	var mu sync.Mutex
 	var all Delays
+
 	for broker, led := range leaders {
 		conn, err := net.Dial("tcp", addrs[broker])
 		if err != nil {
@@ -211,6 +229,7 @@ func timeRequests(ctx context.Context, seeds []string, n int, perSecond float64,
 			n = 0
 			continue
 		}
+
 		sent := make(chan time.Time, n)
 		connections = append(connections, sent)
 		for _, p := range led {
@@ -220,6 +239,7 @@ func timeRequests(ctx context.Context, seeds []string, n int, perSecond float64,
 				_, _ = conn.Write(frame) // the reader tells of a broken connection
 			}
 		}
+
 		reading.Go(func() {
 			_, delays, err := readAnswers(conn, sent)
 			failures <- errors.Join(err, conn.Close())
@@ -228,12 +248,17 @@ func timeRequests(ctx context.Context, seeds []string, n int, perSecond float64,
 			all = append(all, delays...)
 		})
 	}
+
 	next := 0
-	pace(ctx, n, perSecond, func() { sends[next%partitions](); next++ })
+	pace(ctx, n, perSecond, func() {
+		sends[next%partitions]()
+		next++
+	})
 	for _, sent := range connections {
 		close(sent)
 	}
 	reading.Wait()
+
 	for range leaders {
 		err = errors.Join(err, <-failures)
 	}

@@ -34,6 +34,7 @@ func (r schemaRows) measure(ctx context.Context) error {
 	if !r.wantedAny(rowSchemaRegister, rowSchemaLookup, rowSchemaMemory, rowSchemaLoad) {
 		return nil
 	}
+
 	t, err := r.settledCluster(ctx, "schemas", nil)
 	if err != nil {
 		return err
@@ -46,12 +47,14 @@ func (r schemaRows) measureOn(ctx context.Context, t *target) error {
 	if r.o.Quick {
 		count = 10_000
 	}
+
 	client := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: schemaClients}, Timeout: time.Minute}
 	defer client.CloseIdleConnections()
 	first, err := serveRegistry(ctx, t, client, 0)
 	if err != nil {
 		return err
 	}
+
 	began := time.Now()
 	if err := registerSchemas(ctx, client, first, count); err != nil {
 		return err
@@ -62,12 +65,14 @@ func (r schemaRows) measureOn(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
+
 	began = time.Now()
 	second, err := serveRegistry(ctx, t, client, 1)
 	if err != nil {
 		return err
 	}
 	r.put(t.column, rowSchemaLoad, "s", time.Since(began).Seconds(), false)
+
 	took := make([]time.Duration, schemaLookups)
 	for i := range took {
 		began := time.Now()
@@ -78,6 +83,7 @@ func (r schemaRows) measureOn(ctx context.Context, t *target) error {
 	}
 	slices.Sort(took)
 	r.put(t.column, rowSchemaLookup, "ms", took[len(took)*99/100].Seconds()*1e3, false)
+
 	after, err := ResidentBytes(t.ours.Brokers[1].PID())
 	r.put(t.column, rowSchemaMemory, "MiB", float64(after-before)/(1<<20), false)
 	return err
@@ -92,12 +98,14 @@ func serveRegistry(ctx context.Context, t *target, client *http.Client, broker i
 	if err != nil {
 		return "", err
 	}
+
 	addr := fmt.Sprint("127.0.0.1:", port)
 	p, err := t.ours.Mistaken(fmt.Sprint("registry", broker), broker, map[string]string{"schema.registry.listener": addr})
 	if err != nil {
 		return "", err
 	}
 	t.ours.Brokers[broker] = p
+
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	for registryRequest(ctx, client, http.MethodGet, "http://"+addr+"/config", "") != nil {
@@ -113,6 +121,7 @@ func registerSchemas(ctx context.Context, client *http.Client, url string, count
 	for i := range 12 {
 		fields = append(fields, fmt.Sprintf(`{"name":"field_%d","type":["null","string"],"default":null}`, i))
 	}
+
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(schemaClients)
 	for n := 0; n < count && ctx.Err() == nil; n++ {
@@ -131,11 +140,13 @@ func registryRequest(ctx context.Context, client *http.Client, method, url, body
 	if err != nil {
 		return err
 	}
+
 	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = response.Body.Close() }() // it is only read
+
 	text, err := io.ReadAll(response.Body)
 	if response.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s %s: %s: %s", method, url, response.Status, text)

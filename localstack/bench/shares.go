@@ -46,6 +46,7 @@ func (r shareRows) remote(ctx context.Context, admin *kadm.Client, topic string,
 	if !r.wantedAny(rowShareRate, rowShareDelay) {
 		return nil
 	}
+
 	versions, err := admin.ApiVersions(ctx)
 	if err != nil {
 		return err
@@ -56,6 +57,7 @@ func (r shareRows) remote(ctx context.Context, admin *kadm.Client, topic string,
 			return v.Err
 		}
 	}
+
 	if _, err := admin.CreateTopic(ctx, sharePartitions, replicas, nil, topic); err != nil {
 		return fmt.Errorf("creating the topic %s: %w", topic, err)
 	}
@@ -69,6 +71,7 @@ func (r shareRows) remote(ctx context.Context, admin *kadm.Client, topic string,
 			err = errors.Join(err, fmt.Errorf("the topic %s is left, delete it yourself: %w", topic, failed))
 		}
 	}()
+
 	err = r.measure(ctx, &target{column: yours, seeds: r.o.Bootstrap}, topic)
 	if refused(err) {
 		r.say("the rows of share groups are left out: %v", err)
@@ -85,11 +88,13 @@ func refused(err error) bool {
 func (r shareRows) measure(ctx context.Context, t *target, topic string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+4*r.o.Duration)
 	defer cancel()
+
 	q, err := openQueue(ctx, topic, append([]kgo.Opt{kgo.SeedBrokers(t.seeds...)}, r.o.Client...))
 	if err != nil {
 		return err
 	}
 	defer q.close()
+
 	warmUp := r.o.Duration / 2
 	if t.column == KafkaPlain || t.column == KafkaFsync {
 		warmUp = peerWarmUp
@@ -97,6 +102,7 @@ func (r shareRows) measure(ctx context.Context, t *target, topic string) error {
 	if _, _, err := q.rounds(ctx, shareBacklog, warmUp, nil); err != nil {
 		return err
 	}
+
 	rate, cpu, err := q.rounds(ctx, shareBacklog, r.o.Duration, t.pids)
 	if err != nil {
 		return err
@@ -105,6 +111,7 @@ func (r shareRows) measure(ctx context.Context, t *target, topic string) error {
 	if t.pids != nil {
 		r.put(t.column, rowShareCPU, "us/record", cpu*1e6, false)
 	}
+
 	if !r.wanted(rowShareDelay) {
 		return nil
 	}
@@ -135,12 +142,17 @@ func openQueue(ctx context.Context, topic string, client []kgo.Opt) (_ *queue, e
 	q := &queue{}
 	// The batches are those of Java's producer: a batch is the least that a fetch acquires.
 	q.writer, err = kgo.NewClient(append([]kgo.Opt{
-		kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(16 << 10), kgo.MaxBufferedRecords(100_000),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
+		kgo.DefaultProduceTopic(topic),
+		kgo.ProducerLinger(0),
+		kgo.ProducerBatchMaxBytes(16 << 10),
+		kgo.MaxBufferedRecords(100_000),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()),
 	}, client...)...)
 	if err != nil {
 		return nil, err
 	}
+
 	q.ctx, q.cancel = context.WithCancelCause(ctx)
 	err = q.await(func() (bool, error) {
 		err := startAtZero(ctx, q.writer, topic)
@@ -149,6 +161,7 @@ func openQueue(ctx context.Context, topic string, client []kgo.Opt) (_ *queue, e
 		}
 		return true, err
 	})
+
 	for i := 0; i < shareWorkers && err == nil; i++ {
 		var cl *kgo.Client
 		// As in Java's consumer, only a poll makes a fetch: acknowledgements would wait behind one that is made ahead.
@@ -159,6 +172,7 @@ func openQueue(ctx context.Context, topic string, client []kgo.Opt) (_ *queue, e
 			q.work.Go(func() { q.serve(cl) })
 		}
 	}
+
 	if err != nil {
 		q.close()
 		return nil, fmt.Errorf("starting the share group %s: %w", topic, err)
@@ -172,10 +186,12 @@ func startAtZero(ctx context.Context, cl *kgo.Client, topic string) error {
 	for p := range int32(sharePartitions) {
 		t.Partitions = append(t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
 	}
+
 	resp, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: topic, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{t}}).RequestWith(ctx, cl)
 	if err != nil {
 		return err
 	}
+
 	code := resp.ErrorCode
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -199,11 +215,13 @@ func (q *queue) serve(cl *kgo.Client) {
 		if err := fetches.Err(); err != nil {
 			q.cancel(err)
 		}
+
 		fresh := q.take(fetches)
 		cl.MarkAcks(kgo.AckAccept)
 		if err := cl.FlushAcks(q.ctx); err != nil {
 			q.cancel(err)
 		}
+
 		q.gate.RLock()
 		q.received.Add(fresh)
 		q.gate.RUnlock()
@@ -215,6 +233,7 @@ func (q *queue) take(fetches kgo.Fetches) (fresh int64) {
 	now := time.Now().UnixNano()
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for r := range fetches.RecordsAll() {
 		seen := &q.seen[r.Partition]
 		for int64(len(*seen)) <= r.Offset {
@@ -223,6 +242,7 @@ func (q *queue) take(fetches kgo.Fetches) (fresh int64) {
 		if (*seen)[r.Offset] {
 			continue
 		}
+
 		(*seen)[r.Offset] = true
 		fresh++
 		if len(r.Value) == stampBytes {
@@ -239,6 +259,7 @@ func (q *queue) await(done func() (bool, error)) error {
 		if ok, err := done(); ok {
 			return err
 		}
+
 		select {
 		case <-q.ctx.Done():
 			return fmt.Errorf("bench: the workers have received %d of %d records: %w", q.received.Load(), q.sent, context.Cause(q.ctx))
@@ -256,21 +277,25 @@ func (q *queue) rounds(ctx context.Context, backlog int, d time.Duration, pids [
 	var took time.Duration
 	for began := time.Now(); records == 0 || time.Since(began) < d; records += backlog {
 		q.gate.Lock()
-		written, value := kgo.AbortingFirstErrPromise(q.writer), make([]byte, 100)
+		written := kgo.AbortingFirstErrPromise(q.writer)
+		value := make([]byte, 100)
 		for range backlog {
 			q.writer.Produce(ctx, &kgo.Record{Value: value}, written.Promise())
 		}
 		q.sent += int64(backlog)
 		unwritten := written.Err()
+
 		before, unread := CPUSeconds(pids...)
 		start := time.Now()
 		q.gate.Unlock()
+
 		if err := cmp.Or(unwritten, unread); err != nil {
 			return 0, 0, err
 		}
 		if err := q.await(q.drained); err != nil {
 			return 0, 0, err
 		}
+
 		took += time.Since(start)
 		after, err := CPUSeconds(pids...)
 		if err != nil {
@@ -288,6 +313,7 @@ func (q *queue) paced(ctx context.Context, rate int, d time.Duration) (Delays, e
 	if err := sendStamped(ctx, q.writer, n, rate); err != nil {
 		return nil, err
 	}
+
 	err := q.await(q.drained)
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -28,15 +28,18 @@ func (r tableRows) measure(ctx context.Context) error {
 	if !r.wantedAny(rowTableAck, rowTableFresh) {
 		return nil
 	}
+
 	t, err := r.settledCluster(ctx, "tables", nil)
 	if err != nil {
 		return err
 	}
+
 	cl, err := kgo.NewClient(kgo.SeedBrokers(t.seeds...))
 	if err != nil {
 		return joinClose(err, t)
 	}
 	defer cl.Close()
+
 	if r.wanted(rowTableFresh) {
 		err = r.freshness(ctx, t, cl)
 	}
@@ -61,11 +64,13 @@ func (r tableRows) freshness(ctx context.Context, t *target, cl *kgo.Client) err
 	if err := errors.Join(makeTable(ctx, cl, settledTopic), cl.ProduceSync(ctx, &kgo.Record{Topic: settledTopic}).FirstErr()); err != nil {
 		return err
 	}
+
 	for began := time.Now(); sleep.For(ctx, 250*time.Millisecond); {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, t.ours.HTTP(0)+"/iceberg/v1/namespaces/topics/tables/"+settledTopic, nil)
 		if err != nil {
 			return err
 		}
+
 		resp, err := http.DefaultClient.Do(req)
 		if err != nil {
 			return err
@@ -74,6 +79,7 @@ func (r tableRows) freshness(ctx context.Context, t *target, cl *kgo.Client) err
 		if err = errors.Join(err, resp.Body.Close()); err != nil {
 			return err
 		}
+
 		if strings.Contains(string(body), `"total-records":"1"`) {
 			r.put(Ours, rowTableFresh, "s", time.Since(began).Seconds(), false)
 			return nil
@@ -93,6 +99,7 @@ func (r tableRows) besideHistory(ctx context.Context, t *target, cl *kgo.Client)
 	if err = errors.Join(err, Roll(ctx, t.seeds, topic)); err != nil {
 		return err
 	}
+
 	turn := func() (Delays, error) { return paced(ctx, t.seeds, settledTopic, replayAckMBps*1e6, r.o.turn()) }
 	without := make(chan Delays, turns)
 	for range turns {
@@ -102,6 +109,7 @@ func (r tableRows) besideHistory(ctx context.Context, t *target, cl *kgo.Client)
 		}
 		without <- delays
 	}
+
 	if err := makeTable(ctx, cl, topic); err != nil {
 		return err
 	}
@@ -111,6 +119,7 @@ func (r tableRows) besideHistory(ctx context.Context, t *target, cl *kgo.Client)
 	if err = errors.Join(err, unread); err != nil {
 		return err
 	}
+
 	r.say("of %d MB of history the table has processed %.0f MB in %.0f s", history.Bytes/1e6, processed/1e6, time.Since(began).Seconds())
 	r.put(Ours, rowTableAck, "times", ratio, false)
 	return nil

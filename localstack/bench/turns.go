@@ -43,14 +43,17 @@ func startBareNodes(ctx context.Context, o *Options) (*bareNodes, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	addr := func(i int) string { return fmt.Sprintf("127.0.0.1:%d", first+i) }
 	b := &bareNodes{addr: addr(0)}
+
 	for i := 2; i >= 0; i-- {
 		dir := filepath.Join(o.Dir, fmt.Sprint("bare", i))
 		args := []string{"bare-node", "--listen", addr(i), "--dir", dir}
 		if i == 0 {
 			args = append(args, "--follower", addr(1), "--follower", addr(2))
 		}
+
 		var node *processes.Process
 		if err = os.MkdirAll(dir, 0o755); err == nil {
 			node, err = processes.Run(ctx, fmt.Sprint("bare", i), o.Binary, o.Dir, addr(i), args...)
@@ -60,6 +63,7 @@ func startBareNodes(ctx context.Context, o *Options) (*bareNodes, error) {
 		}
 		b.nodes = append(b.nodes, node)
 	}
+
 	// Nodes respond once they have written their files.
 	if _, err := b.send(1, 1, func(offer func()) { offer() }); err != nil {
 		return nil, errors.Join(err, b.close())
@@ -119,6 +123,7 @@ func (r floorRows) medianRatio(load, against func() (Delays, error)) (float64, e
 		if err != nil {
 			return 0, err
 		}
+
 		r.say("turn %d: p50 %.2f and p99 %.2f ms against %.2f and %.2f", turn+1, ms(delays.At(0.5)), ms(delays.At(0.99)), ms(base.At(0.5)), ms(base.At(0.99)))
 		ratios = append(ratios, ms(delays.At(0.99))/ms(base.At(0.99)))
 	}
@@ -131,39 +136,47 @@ func (r floorRows) measure(ctx context.Context) (err error) {
 	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowSame10, rowSame82, rowUploaded) {
 		return nil
 	}
+
 	floor, err := startBareNodes(ctx, &r.o)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, floor.close()) }()
+
 	cheap, err := storeRows(r).settledOn(ctx, cheapStore(r.o.Binary), "cheap", nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = joinClose(err, cheap) }()
+
 	turn := r.o.turn()
 	bare := func(mbps float64) func() (Delays, error) {
 		return func() (Delays, error) {
 			return floor.with(func(conn net.Conn) (Delays, error) { return floorPaced(ctx, conn, mbps*1e6, turn) })
 		}
 	}
+
 	brokers := func(t *target, mbps float64) func() (Delays, error) {
 		return func() (Delays, error) { return paced(ctx, t.seeds, settledTopic, mbps*1e6, turn) }
 	}
+
 	// franz-go makes two or three requests of what the floor gets in one.
 	same := func(mbps int) func() (Delays, error) {
 		return func() (Delays, error) {
 			return timeRequests(ctx, cheap.seeds, int(turn.Seconds()*floorFrames), floorFrames, mbps*1e6/floorFrames/requestRecord)
 		}
 	}
+
 	err = errors.Join(r.requestCosts(ctx, cheap, floor), r.inTurns(rowTurns10, brokers(cheap, 10), bare(10)), r.inTurns(rowSame10, same(10), bare(10)))
 	if err != nil || !r.wantedAny(rowTurns82, rowSame82, rowUploaded) {
 		return err
 	}
+
 	err = errors.Join(r.warm(ctx, cheap), r.inTurns(rowTurns82, brokers(cheap, 82), bare(82)), r.inTurns(rowSame82, same(82), bare(82)))
 	if err != nil || !r.wanted(rowUploaded) {
 		return err
 	}
+
 	off, err := r.settledCluster(ctx, "off", map[string]string{"store.url": discarding})
 	if err != nil {
 		return err

@@ -73,10 +73,12 @@ const maxFindings = 20
 func Check(h History, logs map[int32][]history.Entry) (unproven int, err error) {
 	confirmed, perhaps := h.finished()
 	var found []error
+
 	highest := map[position]int16{}
 	for _, d := range h.Deliveries {
 		at := position{d.Partition, d.Offset}
 		highest[at] = max(highest[at], d.Count)
+
 		ack, finished := confirmed[at]
 		switch log := logs[d.Partition]; {
 		case d.Offset < 0 || d.Offset >= int64(len(log)) || log[d.Offset] != d.Entry:
@@ -87,6 +89,7 @@ func Check(h History, logs map[int32][]history.Entry) (unproven int, err error) 
 			found = append(found, fmt.Errorf("delivered again: %s; worker %d's acknowledgement was confirmed at %v", describe(d), ack.Worker, ack.Return))
 		}
 	}
+
 	for partition, log := range logs {
 		for _, e := range log {
 			at := position{partition, e.Offset}
@@ -100,6 +103,7 @@ func Check(h History, logs map[int32][]history.Entry) (unproven int, err error) 
 			found = append(found, fmt.Errorf("skipped: partition %d, offset %d, after %d deliveries", partition, e.Offset, highest[at]))
 		}
 	}
+
 	if len(found) > maxFindings {
 		found = append(found[:maxFindings], fmt.Errorf("and %d more", len(found)-maxFindings))
 	}
@@ -113,7 +117,8 @@ func describe(d Delivery) string {
 // finished gives each record's first confirmed accept or reject, and the records with one
 // whose outcome is unknown.
 func (h *History) finished() (confirmed map[position]Ack, perhaps map[position]bool) {
-	confirmed, perhaps = map[position]Ack{}, map[position]bool{}
+	confirmed = map[position]Ack{}
+	perhaps = map[position]bool{}
 	for _, a := range h.Acks {
 		at := position{a.Partition, a.Offset}
 		switch first, again := confirmed[at]; {
@@ -135,6 +140,7 @@ const lateness = 10 * time.Second
 func (h *History) lostFetches(partition int32, e history.Entry) (n int) {
 	created := time.UnixMilli(e.UnixMilli).Sub(h.Began)
 	passed := slices.IndexFunc(h.Starts, func(s Start) bool { return s.Partition == partition && s.Offset > e.Offset })
+
 	for _, r := range h.Lost {
 		if r.Partition == partition && r.Return+lateness >= created && (passed < 0 || r.Call < h.Starts[passed].Return) {
 			n++

@@ -54,26 +54,44 @@ func Run(ctx context.Context, o Options) (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Group{o: o, admin: admin, history: History{Began: time.Now()}, progress: map[string]int64{}, errors: map[string]int{}}
+
+	g := &Group{
+		o:        o,
+		admin:    admin,
+		history:  History{Began: time.Now()},
+		progress: map[string]int64{},
+		errors:   map[string]int{},
+	}
 	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	g.cancel = cancel
+
 	if err := g.create(ctx); err != nil {
 		g.Close()
 		return nil, fmt.Errorf("creating the share group %s: %w", o.Group, err)
 	}
+
 	for i := range o.Workers {
 		cl, err := kgo.NewClient(o.Client...)
 		if err != nil {
 			g.Close()
 			return nil, err
 		}
-		w := &worker{Group: g, cl: cl, index: i, id: fmt.Sprint("worker-", i), sessions: map[int32]*session{}, rng: rand.New(rand.NewPCG(o.Seed, uint64(i)))}
+
+		w := &worker{
+			Group:    g,
+			cl:       cl,
+			index:    i,
+			id:       fmt.Sprint("worker-", i),
+			sessions: map[int32]*session{},
+			rng:      rand.New(rand.NewPCG(o.Seed, uint64(i))),
+		}
 		g.work.Go(func() { every(running, 10*o.Pause, w.heartbeat) })
 		g.work.Go(func() {
 			defer cl.Close()
 			every(running, o.Pause, w.round)
 		})
 	}
+
 	g.work.Go(func() { every(running, 10*o.Pause, g.watch) })
 	return g, nil
 }
@@ -94,18 +112,22 @@ func (g *Group) create(ctx context.Context) error {
 	for name, value := range map[string]string{"share.delivery.count.limit": fmt.Sprint(deliveryLimit), "share.record.lock.duration.ms": "15000"} {
 		settings.Configs = append(settings.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
 	}
+
 	set, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{settings}}).RequestWith(ctx, g.admin)
 	if err != nil {
 		return err
 	}
+
 	topic := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: g.o.Topic}
 	for p := range g.o.Partitions {
 		topic.Partitions = append(topic.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
 	}
+
 	altered, err := (&kmsg.AlterShareGroupOffsetsRequest{GroupID: g.o.Group, Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{topic}}).RequestWith(ctx, g.admin)
 	if err != nil {
 		return err
 	}
+
 	code := cmp.Or(set.Resources[0].ErrorCode, altered.ErrorCode)
 	for _, t := range altered.Topics {
 		for _, p := range t.Partitions {
@@ -126,6 +148,7 @@ func (g *Group) Close() {
 func (g *Group) coordinator(ctx context.Context, cl *kgo.Client, req kmsg.Request) (kmsg.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	found, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: g.o.Group}).RequestWith(ctx, cl)
 	if err != nil {
 		return nil, err
@@ -133,6 +156,7 @@ func (g *Group) coordinator(ctx context.Context, cl *kgo.Client, req kmsg.Reques
 	if err := kerr.ErrorForCode(found.ErrorCode); err != nil {
 		return nil, err
 	}
+
 	return cl.Broker(int(found.NodeID)).Request(ctx, req)
 }
 
@@ -143,6 +167,7 @@ func (g *Group) watch(ctx context.Context) {
 	if g.failed("offsets", err) {
 		return
 	}
+
 	for _, group := range resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups {
 		g.failed("offsets", kerr.ErrorForCode(group.ErrorCode))
 		for _, t := range group.Topics {
@@ -161,10 +186,12 @@ func (g *Group) watch(ctx context.Context) {
 func (g *Group) Behind(ends map[int32]int64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	starts := map[int32]int64{}
 	for _, s := range g.history.Starts {
 		starts[s.Partition] = s.Offset
 	}
+
 	for p, end := range ends {
 		if starts[p] != end {
 			return fmt.Errorf("partition %d has the start offset %d and ends at %d; errors: %v", p, starts[p], end, g.errors)
@@ -193,8 +220,12 @@ func (g *Group) failed(what string, err error) bool {
 func (g *Group) History() (History, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	h := g.history
-	h.Deliveries, h.Acks, h.Lost, h.Starts = slices.Clip(h.Deliveries), slices.Clip(h.Acks), slices.Clip(h.Lost), slices.Clip(h.Starts)
+	h.Deliveries = slices.Clip(h.Deliveries)
+	h.Acks = slices.Clip(h.Acks)
+	h.Lost = slices.Clip(h.Lost)
+	h.Starts = slices.Clip(h.Starts)
 	return h, g.damage
 }
 
@@ -203,6 +234,7 @@ func (g *Group) History() (History, error) {
 func (g *Group) Progress() map[string]int64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	out := map[string]int64{"heartbeats": 0}
 	for p := range g.o.Partitions {
 		out[fmt.Sprint(p)] = 0

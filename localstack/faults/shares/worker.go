@@ -45,15 +45,18 @@ func (w *worker) heartbeat(ctx context.Context) {
 	if w.memberEpoch == 0 {
 		req.SubscribedTopicNames = []string{w.o.Topic}
 	}
+
 	w.memberEpoch = 0
 	raw, err := w.coordinator(ctx, w.cl, req)
 	if w.failed("heartbeat", err) {
 		return
 	}
+
 	resp := raw.(*kmsg.ShareGroupHeartbeatResponse)
 	if w.failed("heartbeat", kerr.ErrorForCode(resp.ErrorCode)) {
 		return
 	}
+
 	w.memberEpoch = resp.MemberEpoch
 	w.note(func(*History) { w.progress["heartbeats"]++ })
 	if resp.Assignment != nil {
@@ -70,14 +73,17 @@ func (w *worker) heartbeat(ctx context.Context) {
 func (w *worker) findLeaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	w.learned = time.Now()
 	resp, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: &w.o.Topic}}}).RequestWith(ctx, w.cl)
 	if err != nil {
 		return err
 	}
+
 	t := resp.Topics[0]
 	if t.ErrorCode == 0 {
-		w.topicID, w.leaders = t.TopicID, map[int32]int32{}
+		w.topicID = t.TopicID
+		w.leaders = map[int32]int32{}
 		for _, p := range t.Partitions {
 			w.leaders[p.Partition] = p.Leader
 		}
@@ -91,10 +97,12 @@ func (w *worker) round(ctx context.Context) {
 	if time.Since(w.learned) > 10*w.o.Pause {
 		w.failed("metadata", w.findLeaders(ctx))
 	}
+
 	assigned := w.assigned.Load()
 	if assigned == nil {
 		return
 	}
+
 	wanted := map[int32][]int32{}
 	for _, p := range *assigned {
 		if leader, ok := w.leaders[p]; ok && leader >= 0 {
@@ -104,6 +112,7 @@ func (w *worker) round(ctx context.Context) {
 			}
 		}
 	}
+
 	var wg sync.WaitGroup
 	for broker, s := range w.sessions {
 		wg.Go(func() { s.step(ctx, wanted[broker]) })
@@ -128,7 +137,9 @@ func (s *session) step(ctx context.Context, wanted []int32) {
 		s.partitions = wanted
 		s.fetch(ctx)
 	case !slices.Equal(wanted, s.partitions) || s.rng.IntN(200) == 0:
-		s.held, s.epoch = s.held[:len(s.held)/2], -1 // the broker releases the others
+		// the broker releases the others
+		s.held = s.held[:len(s.held)/2]
+		s.epoch = -1
 		s.acknowledge(ctx, false)
 	case len(s.held) > 0 && s.rng.IntN(10) == 0:
 		s.acknowledge(ctx, s.rng.IntN(2) == 0)
@@ -151,6 +162,7 @@ func (s *session) decide(renewing bool) (acks []Ack) {
 		}
 		acks = append(acks, a)
 	}
+
 	if !renewing {
 		s.held = nil
 	}
@@ -166,8 +178,10 @@ func batches(acks []Ack, partition int32) (out []kmsg.ShareAcknowledgeRequestTop
 		if len(out) == 0 || out[len(out)-1].LastOffset != a.Offset-1 {
 			out = append(out, kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{FirstOffset: a.Offset})
 		}
+
 		b := &out[len(out)-1]
-		b.LastOffset, b.AcknowledgeTypes = a.Offset, append(b.AcknowledgeTypes, a.Type)
+		b.LastOffset = a.Offset
+		b.AcknowledgeTypes = append(b.AcknowledgeTypes, a.Type)
 	}
 	return out
 }
@@ -183,12 +197,17 @@ func (s *session) send(ctx context.Context, req kmsg.Request) (kmsg.Response, Re
 // settle notes what came of acknowledgements, and goes on to the next epoch, or to a new session
 // after an error. Only a refusal for the records' state is taken to have had no effect.
 func (s *session) settle(r Request, acks []Ack, codes map[int32]int16, err error) {
-	if s.epoch++; s.failed("session", err) {
-		s.epoch, s.held, codes = 0, nil, nil
+	s.epoch++
+	if s.failed("session", err) {
+		s.epoch = 0
+		s.held = nil
+		codes = nil
 	}
+
 	for _, code := range codes {
 		s.failed("acknowledgement", kerr.ErrorForCode(code))
 	}
+
 	s.note(func(h *History) {
 		for _, a := range acks {
 			r.Partition = a.Partition
@@ -205,15 +224,22 @@ func (s *session) settle(r Request, acks []Ack, codes map[int32]int16, err error
 }
 
 func (s *session) acknowledge(ctx context.Context, renewing bool) {
-	acks, topic := s.decide(renewing), kmsg.ShareAcknowledgeRequestTopic{TopicID: s.topicID}
+	acks := s.decide(renewing)
+	topic := kmsg.ShareAcknowledgeRequestTopic{TopicID: s.topicID}
 	for _, p := range s.partitions {
 		if b := batches(acks, p); b != nil {
 			topic.Partitions = append(topic.Partitions, kmsg.ShareAcknowledgeRequestTopicPartition{Partition: p, AcknowledgementBatches: b})
 		}
 	}
+
 	raw, r, err := s.send(ctx, &kmsg.ShareAcknowledgeRequest{
-		GroupID: &s.o.Group, MemberID: &s.id, ShareSessionEpoch: s.epoch, IsRenewAck: renewing, Topics: []kmsg.ShareAcknowledgeRequestTopic{topic},
+		GroupID:           &s.o.Group,
+		MemberID:          &s.id,
+		ShareSessionEpoch: s.epoch,
+		IsRenewAck:        renewing,
+		Topics:            []kmsg.ShareAcknowledgeRequestTopic{topic},
 	})
+
 	codes := map[int32]int16{}
 	if err == nil {
 		resp := raw.(*kmsg.ShareAcknowledgeResponse)
@@ -228,7 +254,8 @@ func (s *session) acknowledge(ctx context.Context, renewing bool) {
 }
 
 func (s *session) fetch(ctx context.Context) {
-	acks, topic := s.decide(false), kmsg.ShareFetchRequestTopic{TopicID: s.topicID}
+	acks := s.decide(false)
+	topic := kmsg.ShareFetchRequestTopic{TopicID: s.topicID}
 	for _, p := range s.partitions {
 		one := kmsg.ShareFetchRequestTopicPartition{Partition: p}
 		for _, b := range batches(acks, p) {
@@ -236,18 +263,28 @@ func (s *session) fetch(ctx context.Context) {
 		}
 		topic.Partitions = append(topic.Partitions, one)
 	}
+
 	raw, r, err := s.send(ctx, &kmsg.ShareFetchRequest{
-		GroupID: &s.o.Group, MemberID: &s.id, ShareSessionEpoch: s.epoch, Topics: []kmsg.ShareFetchRequestTopic{topic},
-		MaxWaitMillis: int32(s.o.Pause.Milliseconds()), MinBytes: 1, MaxBytes: 1 << 20, BatchSize: 100,
-		MaxRecords: []int32{5, 500, 500}[s.rng.IntN(3)], ShareAcquireMode: int8(s.rng.IntN(2)),
+		GroupID:           &s.o.Group,
+		MemberID:          &s.id,
+		ShareSessionEpoch: s.epoch,
+		Topics:            []kmsg.ShareFetchRequestTopic{topic},
+		MaxWaitMillis:     int32(s.o.Pause.Milliseconds()),
+		MinBytes:          1,
+		MaxBytes:          1 << 20,
+		BatchSize:         100,
+		MaxRecords:        []int32{5, 500, 500}[s.rng.IntN(3)],
+		ShareAcquireMode:  int8(s.rng.IntN(2)),
 	})
+
 	codes := map[int32]int16{}
 	if err == nil {
 		resp := raw.(*kmsg.ShareFetchResponse)
 		err = kerr.ErrorForCode(resp.ErrorCode)
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				r.Partition, codes[p.Partition] = p.Partition, p.AcknowledgeErrorCode
+				r.Partition = p.Partition
+				codes[p.Partition] = p.AcknowledgeErrorCode
 				s.failed("fetch", kerr.ErrorForCode(p.ErrorCode))
 				s.take(r, &p)
 			}
@@ -259,6 +296,7 @@ func (s *session) fetch(ctx context.Context) {
 			}
 		})
 	}
+
 	s.settle(r, acks, codes, err)
 }
 
@@ -266,7 +304,9 @@ func (s *session) fetch(ctx context.Context) {
 func (s *session) take(r Request, p *kmsg.ShareFetchResponseTopicPartition) {
 	read, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: s.o.Topic, Partition: p.Partition},
 		&kmsg.FetchResponseTopicPartition{Partition: p.Partition, RecordBatches: p.Records}, kgo.DefaultDecompressor(), nil)
-	damage, first := read.Err, len(s.held)
+
+	damage := read.Err
+	first := len(s.held)
 	for _, acquired := range p.AcquiredRecords {
 		for offset := acquired.FirstOffset; offset <= acquired.LastOffset; offset++ {
 			i, ok := slices.BinarySearchFunc(read.Records, offset, func(r *kgo.Record, offset int64) int { return cmp.Compare(r.Offset, offset) })
@@ -275,10 +315,13 @@ func (s *session) take(r Request, p *kmsg.ShareFetchResponseTopicPartition) {
 				break
 			}
 			e, err := history.EntryOf(read.Records[i])
-			s.held, damage = append(s.held, Delivery{r, e, acquired.DeliveryCount}), cmp.Or(damage, err)
+			s.held = append(s.held, Delivery{Request: r, Entry: e, Count: acquired.DeliveryCount})
+			damage = cmp.Or(damage, err)
 		}
 	}
+
 	s.note(func(h *History) {
-		h.Deliveries, s.damage = append(h.Deliveries, s.held[first:]...), cmp.Or(s.damage, damage)
+		h.Deliveries = append(h.Deliveries, s.held[first:]...)
+		s.damage = cmp.Or(s.damage, damage)
 	})
 }
