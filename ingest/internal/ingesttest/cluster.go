@@ -44,15 +44,26 @@ func NewCluster(shards int, racks ...string) *Cluster {
 	if len(racks) == 0 {
 		racks = []string{""}
 	}
+
 	c := &Cluster{
-		Replicas: map[metadata.ShardID]*Replica{}, Leaders: map[metadata.ShardID]metadata.BrokerID{},
-		Rows: map[metadata.TopicID]*metadata.Topic{}, Changes: make(chan struct{}),
+		Replicas: map[metadata.ShardID]*Replica{},
+		Leaders:  map[metadata.ShardID]metadata.BrokerID{},
+		Rows:     map[metadata.TopicID]*metadata.Topic{},
+		Changes:  make(chan struct{}),
 	}
+
 	var members []metadata.Replica
 	for i, rack := range racks {
-		c.Live = append(c.Live, metadata.Broker{ID: metadata.BrokerID(i + 1), Replica: metadata.ReplicaID(i + 100), Rack: rack, KafkaHost: "127.0.0.1", KafkaPort: int32(9092 + i)})
+		c.Live = append(c.Live, metadata.Broker{
+			ID:        metadata.BrokerID(i + 1),
+			Replica:   metadata.ReplicaID(i + 100),
+			Rack:      rack,
+			KafkaHost: "127.0.0.1",
+			KafkaPort: int32(9092 + i),
+		})
 		members = append(members, metadata.Replica{ID: metadata.ReplicaID(i + 100), Broker: metadata.BrokerID(i + 1)})
 	}
+
 	for i := range shards {
 		id := metadata.ShardID(i + 1)
 		c.Shards = append(c.Shards, metadata.Shard{ID: id, Replicas: members, Home: 1})
@@ -71,6 +82,7 @@ func (c *Cluster) AddReader(id metadata.BrokerID, rack string) {
 func (c *Cluster) AddTopic(name string, partitions int, config map[string]string) *metadata.Topic {
 	c.Mu.Lock()
 	defer c.Mu.Unlock()
+
 	c.Revision++
 	t := &metadata.Topic{Name: name, ID: metadata.TopicID(uuid.New()), Config: config, Revision: c.Revision, ReplicationFactor: 1}
 	c.GrowLocked(t, partitions)
@@ -82,6 +94,7 @@ func (c *Cluster) GrowLocked(t *metadata.Topic, total int) {
 	for p := len(t.Shards); p < total; p++ {
 		id := metadata.ShardID(p%len(c.Shards) + 1)
 		t.Shards = append(t.Shards, id)
+
 		create := func() {
 			c.Replicas[id].Command(&partition.CreatePartition{Key: partition.Key{Topic: t.ID, Partition: int32(p)}, Name: t.Name, Config: t.Config})
 		}
@@ -91,6 +104,7 @@ func (c *Cluster) GrowLocked(t *metadata.Topic, total int) {
 			create()
 		}
 	}
+
 	c.Rows[t.ID] = t
 }
 
@@ -98,8 +112,10 @@ func (c *Cluster) GrowLocked(t *metadata.Topic, total int) {
 func (c *Cluster) Settle() {
 	c.Mu.Lock()
 	held := c.held
-	c.held, c.HoldBack = nil, false
+	c.held = nil
+	c.HoldBack = false
 	c.Mu.Unlock()
+
 	for _, create := range held {
 		create()
 	}
@@ -113,6 +129,7 @@ func (c *Cluster) RemoveTopic(id metadata.TopicID) error {
 	if !ok {
 		return metadata.ErrNotFound
 	}
+
 	delete(c.Rows, id)
 	for p, s := range t.Shards {
 		c.Replicas[s].Command(&partition.DeletePartition{Key: partition.Key{Topic: id, Partition: int32(p)}})

@@ -52,6 +52,7 @@ func (c *Cold) ask(ctx context.Context) error {
 	gate, err := c.Gate, c.Err
 	c.Reads++
 	c.Mu.Unlock()
+
 	if gate != nil {
 		select {
 		case <-gate:
@@ -70,6 +71,7 @@ func (c *Cold) Read(ctx context.Context, r index.ReadRequest) (*index.Data, erro
 	if err := c.ask(ctx); err != nil {
 		return nil, err
 	}
+
 	d := &index.Data{}
 	minOne := r.MinOne
 	for _, cb := range c.of(r.Partition) {
@@ -79,6 +81,7 @@ func (c *Cold) Read(ctx context.Context, r index.ReadRequest) (*index.Data, erro
 		if cb.ref.First >= r.UpTo || d.Bytes+len(cb.b) > r.MaxBytes && !minOne {
 			break
 		}
+
 		minOne = false
 		half := len(cb.b) / 2 // batches may lie across blocks
 		d.Pieces = append(d.Pieces, cb.b[:half], cb.b[half:])
@@ -116,6 +119,7 @@ func (c *Cold) OffsetForTime(ctx context.Context, p index.Partition, from, ts in
 	if err := c.ask(ctx); err != nil {
 		return index.Found{}, false, err
 	}
+
 	var f index.Found
 	ok := false
 	c.each(p, from, func(offset, at int64, epoch int32) bool {
@@ -132,6 +136,7 @@ func (c *Cold) MaxTimestamp(ctx context.Context, p index.Partition, from int64) 
 	if err := c.ask(ctx); err != nil {
 		return index.Found{}, false, err
 	}
+
 	var f index.Found
 	ok := false
 	c.each(p, from, func(offset, at int64, epoch int32) bool {
@@ -148,6 +153,7 @@ func (c *Cold) EpochEnd(ctx context.Context, p index.Partition, epoch int32) (in
 	if err := c.ask(ctx); err != nil {
 		return -1, -1, false, err
 	}
+
 	found, end, ok := int32(-1), int64(-1), false
 	c.each(p, 0, func(offset, _ int64, e int32) bool {
 		if e <= epoch {

@@ -50,9 +50,13 @@ type Replica struct {
 // NewReplica returns the leading replica of an empty shard.
 func NewReplica(id uint32) *Replica {
 	r := &Replica{
-		Set: partition.NewSet(partition.Options{Shard: id}), Index: partition.BootstrapIndex,
-		Lead: shard.Leadership{Leader: 100, Term: Term, Ready: true}, Payloads: map[uint64][]byte{}, Term: Term,
+		Set:      partition.NewSet(partition.Options{Shard: id}),
+		Index:    partition.BootstrapIndex,
+		Lead:     shard.Leadership{Leader: 100, Term: Term, Ready: true},
+		Payloads: map[uint64][]byte{},
+		Term:     Term,
 	}
+
 	r.Index++
 	r.Set.SkipEntry(r.Index, Term)
 	r.Set.SetHW(r.Index, true)
@@ -60,7 +64,11 @@ func NewReplica(id uint32) *Replica {
 }
 
 // Leadership implements backend.Replica.
-func (r *Replica) Leadership() shard.Leadership { r.Mu.Lock(); defer r.Mu.Unlock(); return r.Lead }
+func (r *Replica) Leadership() shard.Leadership {
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	return r.Lead
+}
 
 // ReadIndex implements backend.Replica.
 func (r *Replica) ReadIndex(done func(error)) {
@@ -129,6 +137,7 @@ func (r *Replica) Propose(p *shard.Proposal) error {
 		r.Stalled = append(r.Stalled, p)
 	}
 	r.Mu.Unlock()
+
 	switch {
 	case full && !r.Leadership().Ready:
 		return shard.ErrNotLeader
@@ -141,6 +150,7 @@ func (r *Replica) Propose(p *shard.Proposal) error {
 		p.Done(lost())
 		return nil
 	}
+
 	r.Apply(p)
 	return nil
 }
@@ -158,6 +168,7 @@ func (r *Replica) Apply(p *shard.Proposal) {
 	if !r.Discard {
 		payload = nil
 	}
+
 	for i, cmd := range p.Commands {
 		var prep shard.Prepared
 		r.ticket++
@@ -167,9 +178,11 @@ func (r *Replica) Apply(p *shard.Proposal) {
 			waiters = append(waiters, i)
 		}
 	}
+
 	if p.Copied != nil {
 		p.Copied()
 	}
+
 	if len(payload) > 0 {
 		r.Index++
 		err := r.Set.Apply(shard.Applied{Index: r.Index, Term: r.Term, Kind: shard.KindItems, TimeUnixMilli: now, Payload: payload}, func(item int, result any, err error) {
@@ -178,6 +191,7 @@ func (r *Replica) Apply(p *shard.Proposal) {
 		if err != nil {
 			panic(err)
 		}
+
 		if r.Discard {
 			r.scratch = payload
 		} else {
@@ -185,6 +199,7 @@ func (r *Replica) Apply(p *shard.Proposal) {
 		}
 		r.Set.SetHW(r.Index, true)
 	}
+
 	r.Mu.Unlock()
 	p.Done(outcomes)
 }
@@ -208,11 +223,13 @@ func (r *Replica) Commit(t testing.TB, cold *Cold, rng *partition.SealRange) {
 			cold.Add(r.Set.Manifest().Shard, sp.Ref, b, ref)
 		}
 	}
+
 	row := format.SegmentRow{Key: fmt.Sprintf("s/%d", rng.First), FirstIndex: rng.First, LastIndex: rng.Last, Size: rng.Bytes, FooterLen: 64, Batches: 1, Records: 1}
 	if out := r.Command(&partition.TierSegment{Row: row}); out.Err != nil {
 		t.Errorf("tiering commit: %v", out.Err)
 		return
 	}
+
 	r.Mu.Lock()
 	defer r.Mu.Unlock()
 	for i := rng.First; i <= rng.Last; i++ {

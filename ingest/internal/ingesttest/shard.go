@@ -86,8 +86,10 @@ func StartShard(t testing.TB, n int, fileBytes int64) *RealShard {
 		if err != nil {
 			t.Fatal(err)
 		}
-		listeners, voters = append(listeners, l), append(voters, shard.ReplicaID(i+1))
+		listeners = append(listeners, l)
+		voters = append(voters, shard.ReplicaID(i+1))
 	}
+
 	members := func(replica uint64) (transport.Member, bool) {
 		return transport.Member{Addr: listeners[replica-1].Addr().String()}, true
 	}
@@ -95,10 +97,12 @@ func StartShard(t testing.TB, n int, fileBytes int64) *RealShard {
 		rs.All = append(rs.All, rs.open(l, members, voters[i], fileBytes))
 	}
 	rs.Filled(1)
+
 	for i, r := range rs.All {
 		rs.start(r, voters[i], voters)
 	}
 	t.Cleanup(rs.close)
+
 	wiretest.Eventually(t, "a replica leads", func() bool {
 		for _, r := range rs.All {
 			if r.Leadership().Ready {
@@ -119,14 +123,18 @@ func (rs *RealShard) Filled(n int64) {
 
 func (rs *RealShard) open(l net.Listener, members transport.Members, id shard.ReplicaID, fileBytes int64) *RealReplica {
 	r := &RealReplica{
-		fs: vfs.NewMem(uint64(id)), Set: partition.NewSet(partition.Options{Shard: 1}),
-		bufs: shard.NewBuffers(realTail+16<<20, false), ready: make(chan struct{}),
+		fs:    vfs.NewMem(uint64(id)),
+		Set:   partition.NewSet(partition.Options{Shard: 1}),
+		bufs:  shard.NewBuffers(realTail+16<<20, false),
+		ready: make(chan struct{}),
 	}
+
 	log, _, err := wal.Open(r.fs, "wal", wal.Options{FileBytes: fileBytes, MaxBytes: 16 * fileBytes, FillPerSecond: 1 << 40})
 	if err != nil {
 		rs.t.Fatal(err)
 	}
 	r.writer = wal.NewWriter(log)
+
 	r.peers, err = transport.New(transport.Options{ClusterID: "c", Replica: uint64(id), Listener: l, Members: members,
 		Secrets: [][]byte{[]byte("secret")}, Handler: r, Buffers: r.bufs})
 	if err != nil {
@@ -159,6 +167,7 @@ func (rs *RealShard) close() {
 			rs.t.Error(err)
 		}
 	}
+
 	for _, r := range rs.All {
 		if err := r.peers.Close(); err != nil {
 			rs.t.Error(err)
@@ -178,6 +187,7 @@ func (rs *RealShard) Level() {
 		}
 		return st.Applied
 	}
+
 	wiretest.Eventually(rs.t, "the replicas have caught up", func() bool {
 		for _, r := range rs.All {
 			if applied(r) != applied(rs.Leader) {

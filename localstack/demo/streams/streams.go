@@ -32,20 +32,31 @@ func counting(group, source string) *kmsg.StreamsGroupHeartbeatRequestTopology {
 func Join(ctx context.Context, cl *kgo.Client, group, source string) (leave func() error, _ error) {
 	member := rand.Text()
 	req := &kmsg.StreamsGroupHeartbeatRequest{
-		Group: group, MemberID: member, RebalanceTimeoutMillis: 60_000, ProcessID: &member, Topology: counting(group, source),
-		ActiveTasks: []kmsg.TaskIDs{}, StandbyTasks: []kmsg.TaskIDs{}, WarmupTasks: []kmsg.TaskIDs{},
+		Group:                  group,
+		MemberID:               member,
+		RebalanceTimeoutMillis: 60_000,
+		ProcessID:              &member,
+		Topology:               counting(group, source),
+		ActiveTasks:            []kmsg.TaskIDs{},
+		StandbyTasks:           []kmsg.TaskIDs{},
+		WarmupTasks:            []kmsg.TaskIDs{},
 	}
 	next := func(epoch int32) *kmsg.StreamsGroupHeartbeatRequest {
 		return &kmsg.StreamsGroupHeartbeatRequest{Group: group, MemberID: member, MemberEpoch: epoch, RebalanceTimeoutMillis: -1}
 	}
+
 	for {
 		resp, err := heartbeat(ctx, cl, req)
 		if err != nil {
 			return nil, err
 		}
 		if len(resp.ActiveTasks) > 0 {
-			return func() error { _, err := heartbeat(ctx, cl, next(-1)); return err }, nil
+			return func() error {
+				_, err := heartbeat(ctx, cl, next(-1))
+				return err
+			}, nil
 		}
+
 		req = next(resp.MemberEpoch)
 		sleep.For(ctx, pause)
 	}

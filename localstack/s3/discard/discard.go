@@ -28,7 +28,9 @@ const (
 	// keptBytes is how much of the end of a segment can be read again.
 	keptBytes = 1 << 20
 	// maxWholeBytes bounds the objects that are kept whole.
-	maxWholeBytes  = 1 << 30
+	maxWholeBytes = 1 << 30
+	// scratchBytes is the size of the reads that are discarded.
+	scratchBytes   = 256 << 10
 	checksumHeader = "X-Amz-Checksum-Crc32c"
 )
 
@@ -61,7 +63,11 @@ type Server struct {
 
 // New returns a server with an empty bucket.
 func New() *Server {
-	return &Server{objects: map[string]*stored{}, uploads: map[string]map[int]*stored{}, scratch: sync.Pool{New: func() any { return new([256 << 10]byte) }}}
+	return &Server{
+		objects: map[string]*stored{},
+		uploads: map[string]map[int]*stored{},
+		scratch: sync.Pool{New: func() any { return new([scratchBytes]byte) }},
+	}
 }
 
 // Serve runs a server at addr until ctx ends.
@@ -83,6 +89,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(f.status)
 		response = f
 	}
+
 	if response != nil {
 		_ = xml.NewEncoder(w).Encode(response) // the client notices a broken connection
 	}
@@ -92,6 +99,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) (response any, err error) {
 	bucket, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	query := r.URL.Query()
+
 	var body *stored
 	if r.Method == http.MethodPut {
 		if body, err = s.receive(r, key); err != nil {
@@ -101,6 +109,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) (response any, e
 	} else if key != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		return nil, s.read(w, r, key)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -153,13 +162,15 @@ func (s *Server) receive(r *http.Request, key string) (*stored, error) {
 	if o.size < 0 || o.size-skip > maxWholeBytes {
 		return nil, fail(http.StatusBadRequest, "EntityTooLarge")
 	}
-	scratch := s.scratch.Get().(*[256 << 10]byte)
+
+	scratch := s.scratch.Get().(*[scratchBytes]byte)
 	defer s.scratch.Put(scratch)
 	for left := skip; left > 0; left -= int64(len(scratch)) {
 		if _, err := io.ReadFull(r.Body, scratch[:min(left, int64(len(scratch)))]); err != nil {
 			return nil, err
 		}
 	}
+
 	o.tail = make([]byte, o.size-skip)
 	if _, err := io.ReadFull(r.Body, o.tail); err != nil {
 		return nil, err
@@ -185,19 +196,23 @@ func (s *Server) continueUpload(r *http.Request, key string, part *stored) (resp
 	if parts == nil {
 		return nil, fail(http.StatusNotFound, "NoSuchUpload")
 	}
+
 	if part != nil {
 		number, err := strconv.Atoi(r.URL.Query().Get("partNumber"))
 		parts[number] = part
 		return nil, err
 	}
+
 	delete(s.uploads, id)
 	if r.Method == http.MethodDelete {
 		return nil, nil
 	}
+
 	whole := &stored{checksum: r.Header.Get(checksumHeader), modified: time.Now().UTC()}
 	for _, number := range slices.Sorted(maps.Keys(parts)) {
 		p := parts[number]
-		if whole.size += p.size; int64(len(p.tail)) < p.size {
+		whole.size += p.size
+		if int64(len(p.tail)) < p.size {
 			whole.tail = p.tail
 		} else {
 			whole.tail = append(slices.Clip(whole.tail), p.tail...)
@@ -213,9 +228,11 @@ func (s *Server) list(bucket, prefix, after string, limit int) result {
 			page.Contents = append(page.Contents, listed{key, o.size, o.modified})
 		}
 	}
+
 	slices.SortFunc(page.Contents, func(a, b listed) int { return strings.Compare(a.Key, b.Key) })
 	if limit >= 0 && len(page.Contents) > limit {
-		page.Contents, page.IsTruncated = page.Contents[:limit], true
+		page.Contents = page.Contents[:limit]
+		page.IsTruncated = true
 	}
 	return page
 }
@@ -227,6 +244,7 @@ func (s *Server) read(w http.ResponseWriter, r *http.Request, key string) error 
 	if o == nil {
 		return fail(http.StatusNotFound, "NoSuchKey")
 	}
+
 	w.Header().Set("ETag", `"`+o.checksum+`"`)
 	w.Header().Set("Last-Modified", o.modified.Format(http.TimeFormat))
 	if r.Method == http.MethodHead {
@@ -234,14 +252,17 @@ func (s *Server) read(w http.ResponseWriter, r *http.Request, key string) error 
 		w.Header().Set("Content-Length", fmt.Sprint(o.size))
 		return nil
 	}
+
 	var first, last int64
 	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &first, &last); err != nil || first > last || first >= o.size {
 		return fail(http.StatusRequestedRangeNotSatisfiable, "InvalidRange")
 	}
-	discarded, last := o.size-int64(len(o.tail)), min(last, o.size-1)
+	last = min(last, o.size-1)
+	discarded := o.size - int64(len(o.tail))
 	if first < discarded {
 		return fail(http.StatusBadRequest, "DiscardedByTheBenchmark")
 	}
+
 	w.Header().Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", first, last, o.size))
 	w.Header().Set("Content-Length", fmt.Sprint(last-first+1))
 	w.WriteHeader(http.StatusPartialContent)

@@ -79,6 +79,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
+
 	h := p.habits.Load()
 	if h.Quota > 0 {
 		w.Header().Set("Server", "MinIO")
@@ -91,6 +92,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, text)
 		return
 	}
+
 	h.rewrite(r)
 	resp, err := p.forward(r, body)
 	if err != nil {
@@ -102,6 +104,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, http.StatusServiceUnavailable, "ServiceUnavailable")
 		return
 	}
+
 	resp.Header.Del("Server")
 	if h.AlwaysNamesVersion && r.Method == http.MethodPut {
 		resp.Header.Set("X-Amz-Version-Id", "1")
@@ -114,6 +117,7 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		body = bytes.ReplaceAll(body, []byte("<IsTruncated>false</IsTruncated>"), nil)
 		resp.Header.Del("Content-Length")
 	}
+
 	maps.Copy(w.Header(), resp.Header)
 	w.WriteHeader(resp.StatusCode)
 	_, _ = w.Write(body) // the client notices a short body
@@ -218,13 +222,16 @@ func (p *Proxy) forward(r *http.Request, body []byte) (*http.Response, error) {
 		sum := sha256.Sum256(body)
 		hash = hex.EncodeToString(sum[:])
 	}
+
 	out, err := http.NewRequestWithContext(r.Context(), r.Method, "http://"+p.server.Addr+r.URL.RequestURI(), bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
+
 	out.Header = r.Header.Clone()
 	out.Header.Del("Content-Length")
 	out.Header.Set("X-Amz-Content-Sha256", hash)
+
 	keys := aws.Credentials{AccessKeyID: p.server.AccessKey, SecretAccessKey: p.server.SecretKey}
 	if err := v4.NewSigner().SignHTTP(r.Context(), keys, out, hash, "s3", "us-east-1", time.Now()); err != nil {
 		return nil, err
