@@ -55,13 +55,17 @@ func findCoordinator(ctx context.Context, cl *kgo.Client, name string) (*coordin
 	if !ok || found.Err != nil {
 		return nil, cmp.Or[error](found.Err, kerr.CoordinatorNotAvailable)
 	}
+
 	c := &coordinator{Broker: cl.Broker(int(found.NodeID)), detail: kadm.BrokerDetail{NodeID: found.NodeID, Host: found.Host, Port: found.Port}}
+
 	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "thermocline", "1"
+	req.ClientSoftwareName = "thermocline"
+	req.ClientSoftwareVersion = "1"
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return nil, err
 	}
+
 	c.keys = resp.ApiKeys
 	return c, kerr.ErrorForCode(resp.ErrorCode)
 }
@@ -85,11 +89,13 @@ func Describe(ctx context.Context, cl *kgo.Client, name string) (*Group, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	if c.serves(kmsg.ShareGroupDescribe) {
 		if g, err := c.describeShare(ctx, name); !absent(err) {
 			return g, err
 		}
 	}
+
 	if c.serves(kmsg.StreamsGroupDescribe) {
 		if g, err := c.describeStreams(ctx, kadm.NewClient(cl), name); !absent(err) {
 			return g, err

@@ -17,10 +17,12 @@ func (c *coordinator) describeShare(ctx context.Context, name string) (*Group, e
 	if err != nil || len(resp.Groups) != 1 {
 		return nil, cmp.Or(err, errOmitted)
 	}
+
 	d := resp.Groups[0]
 	if err := kerr.ErrorForCode(d.ErrorCode); err != nil {
 		return nil, err
 	}
+
 	g := &Group{Type: Share, State: d.GroupState, Assignor: d.Assignor, Epoch: d.GroupEpoch, Coordinator: c.detail}
 	for _, m := range d.Members {
 		member := Member{ID: m.MemberID, Client: m.ClientID, Host: m.ClientHost, Topics: slices.Sorted(slices.Values(m.SubscribedTopicNames))}
@@ -29,6 +31,7 @@ func (c *coordinator) describeShare(ctx context.Context, name string) (*Group, e
 		}
 		g.Members = append(g.Members, member)
 	}
+
 	slices.SortFunc(g.Members, byID)
 	return g, nil
 }
@@ -48,6 +51,7 @@ func FetchOffsets(ctx context.Context, adm *kadm.Client, name, groupType string)
 		committed, err := adm.FetchOffsets(ctx, name)
 		return Offsets{OffsetResponses: committed}, err
 	}
+
 	all, err := adm.DescribeShareGroupOffsets(ctx, name)
 	d, ok := all[name]
 	if err != nil || !ok {

@@ -42,20 +42,30 @@ func (c *coordinator) describeStreams(ctx context.Context, adm *kadm.Client, nam
 	if err != nil || len(resp.Groups) != 1 {
 		return nil, cmp.Or(err, errOmitted)
 	}
+
 	d := resp.Groups[0]
 	if err := kerr.ErrorForCode(d.ErrorCode); err != nil {
 		return nil, err
 	}
+
 	g := &Group{Type: Streams, State: d.State, Epoch: d.Epoch, Coordinator: c.detail, Topology: topologyOf(d.Topology)}
 	inputs, err := g.Topology.inputs(ctx, adm)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, m := range d.Members {
-		member := Member{ID: m.MemberID, Instance: *cmp.Or(m.InstanceID, new("")), Client: m.ClientID, Host: m.ClientHost, Tasks: tasksOf(m.Assignment)}
+		member := Member{
+			ID:       m.MemberID,
+			Instance: *cmp.Or(m.InstanceID, new("")),
+			Client:   m.ClientID,
+			Host:     m.ClientHost,
+			Tasks:    tasksOf(m.Assignment),
+		}
 		if target := tasksOf(m.TargetAssignment); !reflect.DeepEqual(target, member.Tasks) {
 			member.Target = target
 		}
+
 		for _, tasks := range m.Assignment.ActiveTasks {
 			for _, p := range tasks.Partitions {
 				for _, t := range inputs[tasks.SubtopologyID] {
@@ -65,9 +75,11 @@ func (c *coordinator) describeStreams(ctx context.Context, adm *kadm.Client, nam
 				}
 			}
 		}
+
 		member.Topics = slices.Sorted(maps.Keys(member.Assigned))
 		g.Members = append(g.Members, member)
 	}
+
 	slices.SortFunc(g.Members, byID)
 	return g, nil
 }
@@ -77,6 +89,7 @@ func (t *Topology) inputs(ctx context.Context, adm *kadm.Client) (map[string][]k
 	if t == nil {
 		return nil, nil
 	}
+
 	var names []string
 	for _, s := range t.Subtopologies {
 		names = slices.Concat(names, s.Sources, s.RepartitionSources)
@@ -84,6 +97,7 @@ func (t *Topology) inputs(ctx context.Context, adm *kadm.Client) (map[string][]k
 	if len(names) == 0 { // which would list all topics
 		return nil, nil
 	}
+
 	topics, err := adm.ListTopics(ctx, names...)
 	inputs := map[string][]kadm.TopicDetail{}
 	for _, s := range t.Subtopologies {
@@ -98,13 +112,18 @@ func topologyOf(t *kmsg.StreamsGroupDescribeResponseGroupTopology) *Topology {
 	if t == nil {
 		return nil
 	}
+
 	out := &Topology{Epoch: t.Epoch, Subtopologies: []Subtopology{}}
 	for _, s := range t.Subtopologies {
 		out.Subtopologies = append(out.Subtopologies, Subtopology{
-			ID: s.SubtopologyID, Sources: sorted(s.SourceTopics), RepartitionSinks: sorted(s.RepartitionSinkTopics),
-			RepartitionSources: topicNames(s.RepartitionSourceTopics), Changelogs: topicNames(s.StateChangelogTopics),
+			ID:                 s.SubtopologyID,
+			Sources:            sorted(s.SourceTopics),
+			RepartitionSinks:   sorted(s.RepartitionSinkTopics),
+			RepartitionSources: topicNames(s.RepartitionSourceTopics),
+			Changelogs:         topicNames(s.StateChangelogTopics),
 		})
 	}
+
 	slices.SortFunc(out.Subtopologies, func(a, b Subtopology) int { return compareIDs(a.ID, b.ID) })
 	return out
 }
@@ -128,7 +147,7 @@ func topicNames(topics []kmsg.TopicInfo) []string {
 }
 
 func tasksOf(a kmsg.StreamsAssignment) *Tasks {
-	return &Tasks{taskNames(a.ActiveTasks), taskNames(a.StandbyTasks), taskNames(a.WarmupTasks)}
+	return &Tasks{Active: taskNames(a.ActiveTasks), Standby: taskNames(a.StandbyTasks), Warmup: taskNames(a.WarmupTasks)}
 }
 
 func taskNames(ids []kmsg.TaskIDs) []string {

@@ -67,15 +67,19 @@ func (a *Address) Open(c *cli.Cluster) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.TLSClientConfig, transport.MaxIdleConnsPerHost = secure, 16
+	transport.TLSClientConfig = secure
+	transport.MaxIdleConnsPerHost = 16
 	cl := &Client{flag: a.flag, security: &c.Security, http: &http.Client{Transport: transport, Timeout: requestWithin}}
+
 	for addr := range strings.SplitSeq(cmp.Or(a.URLs, c.Bootstrap), ",") {
 		addr = strings.TrimSpace(addr)
 		host, _, err := net.SplitHostPort(addr)
 		if !strings.Contains(addr, "://") && (err != nil || a.URLs == "") {
 			addr = net.JoinHostPort(cmp.Or(host, strings.Trim(addr, "[]")), usualPort)
 		}
+
 		base := cli.BaseURL(addr, secure != nil)
 		if u, err := url.Parse(base); err != nil || u.Hostname() == "" || u.User != nil || u.Scheme != "http" && u.Scheme != "https" {
 			return nil, fmt.Errorf("%s: expected URLs such as http://host:%s, without a password", a.flag, usualPort)
@@ -97,6 +101,7 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 			return err
 		}
 	}
+
 	for end := time.Now().Add(retryFor); ; {
 		for _, base := range c.urls {
 			err = c.send(ctx, method, base, path, body, out)
@@ -104,10 +109,12 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 			status := schema.CodeOf(err).Status()
 			// A deletion that may have been carried out is not repeated: "latest" would take another version.
 			unclear := errors.Is(err, ErrNoResponse) || status >= http.StatusInternalServerError
-			if (op == nil || op.Op != "dial") && status != http.StatusTooManyRequests && (!unclear || method == http.MethodDelete) {
+			unsent := op != nil && op.Op == "dial" || status == http.StatusTooManyRequests
+			if !unsent && (!unclear || method == http.MethodDelete) {
 				return err
 			}
 		}
+
 		if time.Now().After(end) || !sleep.For(ctx, retryPause) {
 			return err
 		}
@@ -126,11 +133,13 @@ func (c *Client) send(ctx context.Context, method, base, path string, body []byt
 	if err != nil {
 		return err
 	}
+
 	response, err := c.http.Do(r)
 	if err == nil {
 		body, err = io.ReadAll(io.LimitReader(response.Body, maxResponse))
 		_ = response.Body.Close() // it was only read
 	}
+
 	refusal := &schema.Error{}
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):

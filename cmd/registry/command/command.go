@@ -40,6 +40,7 @@ other. Clients look for a topic's schemas under the subjects TOPIC-value and TOP
   thermocline produce orders --encode --input csv orders.csv
   thermocline consume orders --decode`,
 	}
+
 	o.cluster.AddFlag(cmd)
 	o.registry.AddOwnFlag(cmd.PersistentFlags())
 	o.output.AddFlag(cmd)
@@ -55,6 +56,7 @@ func (o *options) run(do func(*cobra.Command, *client.Client, []string) error) f
 		if len(args) > 0 && args[0] == "" {
 			return errors.New("the subject is empty: name one, as in orders-value")
 		}
+
 		c, err := o.registry.Open(&o.cluster)
 		if err != nil {
 			return err
@@ -74,23 +76,31 @@ func (o *options) say(cmd *cobra.Command, v any, format string, args ...any) err
 
 func (o *options) list() *cobra.Command {
 	var deleted bool
-	cmd := &cobra.Command{Use: "list [SUBJECT]", Short: "List the subjects with their latest versions, or a subject's versions", Args: cobra.MaximumNArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "list [SUBJECT]",
+		Short: "List the subjects with their latest versions, or a subject's versions",
+		Args:  cobra.MaximumNArgs(1),
+	}
 	cmd.Flags().BoolVar(&deleted, "deleted", false, "also what is soft-deleted")
+
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		query := url.Values{"deleted": {strconv.FormatBool(deleted)}, "latestOnly": {strconv.FormatBool(len(args) == 0)}, "subjectPrefix": args}
 		var all []client.Version
 		if err := c.Do(cmd.Context(), http.MethodGet, "/schemas?"+query.Encode(), nil, &all); err != nil {
 			return err
 		}
+
 		versions := []client.Version{}
 		for _, v := range all {
-			if v.Type = cmp.Or(v.Type, schema.Avro); len(args) == 0 || v.Subject == args[0] {
+			v.Type = cmp.Or(v.Type, schema.Avro)
+			if len(args) == 0 || v.Subject == args[0] {
 				versions = append(versions, v)
 			}
 		}
 		if len(args) > 0 && len(versions) == 0 {
 			return fmt.Errorf("there is no subject %s: thermocline schema list shows them", cli.Shown(args[0]))
 		}
+
 		return o.output.Print(cmd, versions, func(w io.Writer) error {
 			table := cli.Table(w, "SUBJECT", "VERSION", "ID", "TYPE")
 			for _, v := range versions {
@@ -106,14 +116,20 @@ func (o *options) list() *cobra.Command {
 func (o *options) get() *cobra.Command {
 	var version string
 	var id int32
-	cmd := &cobra.Command{Use: "get [SUBJECT]", Short: "Print a schema: a subject's, or that of an id", Args: cobra.MaximumNArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "get [SUBJECT]",
+		Short: "Print a schema: a subject's, or that of an id",
+		Args:  cobra.MaximumNArgs(1),
+	}
 	cmd.Flags().StringVar(&version, "version", "latest", "the subject's version")
 	cmd.Flags().Int32Var(&id, "id", 0, "the id that records carry, in place of a subject")
 	cmd.MarkFlagsMutuallyExclusive("version", "id")
+
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		if cmd.Flags().Changed("id") == (len(args) == 1) {
 			return errors.New("name a subject, as in thermocline schema get orders-value, or give --id instead")
 		}
+
 		path := client.TagPath(schema.Tag{ID: id})
 		if len(args) == 1 {
 			path = client.Path(args[0], "/versions/"+url.PathEscape(cmp.Or(version, "latest")))
@@ -122,8 +138,10 @@ func (o *options) get() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		text := []byte(v.Text)
-		if indented := new(bytes.Buffer); json.Indent(indented, text, "", "  ") == nil {
+		var indented bytes.Buffer
+		if json.Indent(&indented, text, "", "  ") == nil {
 			text = indented.Bytes()
 		}
 		v.Type = cmp.Or(v.Type, schema.Avro)
@@ -133,21 +151,29 @@ func (o *options) get() *cobra.Command {
 }
 
 func (o *options) register() *cobra.Command {
-	cmd := &cobra.Command{Use: "register SUBJECT [FILE]", Short: "Add a schema as a subject's next version, unless the subject has it", Args: subjectAndFile}
+	cmd := &cobra.Command{
+		Use:   "register SUBJECT [FILE]",
+		Short: "Add a schema as a subject's next version, unless the subject has it",
+		Args:  subjectAndFile,
+	}
 	file := addFileFlags(cmd)
+
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		s, err := file.read(cmd, args[1:])
 		if err != nil {
 			return err
 		}
+
 		query := fmt.Sprint("?normalize=", file.normalize)
 		var v client.Version
-		if err = c.Do(cmd.Context(), http.MethodPost, client.Path(args[0], "/versions"+query), s, &v); err == nil && v.Version == 0 { // older registries return the id alone
+		err = c.Do(cmd.Context(), http.MethodPost, client.Path(args[0], "/versions"+query), s, &v)
+		if err == nil && v.Version == 0 { // older registries return the id alone
 			err = c.Do(cmd.Context(), http.MethodPost, client.Path(args[0], query), s, &v)
 		}
 		if err != nil {
 			return err
 		}
+
 		v.Type = s.Type
 		return o.say(cmd, v, "%s: version %d, id %d", cli.Shown(args[0]), v.Version, v.ID)
 	})
@@ -156,14 +182,20 @@ func (o *options) register() *cobra.Command {
 
 func (o *options) check() *cobra.Command {
 	var version string
-	cmd := &cobra.Command{Use: "check SUBJECT [FILE]", Short: "Tell whether a subject would take a schema; the exit code is 1 if not", Args: subjectAndFile}
+	cmd := &cobra.Command{
+		Use:   "check SUBJECT [FILE]",
+		Short: "Tell whether a subject would take a schema; the exit code is 1 if not",
+		Args:  subjectAndFile,
+	}
 	file := addFileFlags(cmd)
 	cmd.Flags().StringVar(&version, "version", "", "compare with this version alone (default: with those that the subject's level names)")
+
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		s, err := file.read(cmd, args[1:])
 		if err != nil {
 			return err
 		}
+
 		var verdict struct {
 			Compatible bool     `json:"is_compatible"`
 			Messages   []string `json:"messages"`
@@ -172,6 +204,7 @@ func (o *options) check() *cobra.Command {
 		if err := c.Do(cmd.Context(), http.MethodPost, fmt.Sprint(path, "?verbose=true&normalize=", file.normalize), s, &verdict); err != nil {
 			return err
 		}
+
 		if verdict.Compatible {
 			warnOfMissingSubject(cmd, c, args[0])
 			return o.say(cmd, verdict, "compatible with %s", cli.Shown(args[0]))
@@ -194,20 +227,26 @@ func (o *options) delete() *cobra.Command {
 	var version string
 	var permanent bool
 	cmd := &cobra.Command{
-		Use: "delete SUBJECT", Short: "Delete a subject or a version; records can still be decoded", Args: cli.NameOf("subject", "orders-value"),
+		Use:   "delete SUBJECT",
+		Short: "Delete a subject or a version; records can still be decoded",
+		Args:  cli.NameOf("subject", "orders-value"),
 		Long: `Delete a subject, or one of its versions. Its ids still resolve, so records can be decoded.
 A second deletion with --permanent ends that. An id is never given to another schema.`,
 	}
 	cmd.Flags().StringVar(&version, "version", "", "only this version: a number, or latest")
 	cmd.Flags().BoolVar(&permanent, "permanent", false, "remove what was deleted before; records that carry its id can no longer be decoded")
+
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
 		versions := []int32{0}
-		path, into := client.Path(args[0], "/versions/"+url.PathEscape(version)), any(&versions[0])
+		path := client.Path(args[0], "/versions/"+url.PathEscape(version))
+		into := any(&versions[0])
 		if !cmd.Flags().Changed("version") {
-			path, into = client.Path(args[0], ""), &versions
+			path = client.Path(args[0], "")
+			into = &versions
 		} else if version == "" {
 			return errors.New("--version is empty: write a number or latest, or leave it out to delete all versions")
 		}
+
 		if err := c.Do(cmd.Context(), http.MethodDelete, fmt.Sprint(path, "?permanent=", permanent), nil, into); err != nil {
 			return err
 		}
@@ -218,9 +257,14 @@ A second deletion with --permanent ends that. An id is never given to another sc
 
 func (o *options) config() *cobra.Command {
 	var level, mode string
-	cmd := &cobra.Command{Use: "config [SUBJECT]", Short: "Show or set the compatibility level and the mode of a subject, or of the registry", Args: cobra.MaximumNArgs(1)}
+	cmd := &cobra.Command{
+		Use:   "config [SUBJECT]",
+		Short: "Show or set the compatibility level and the mode of a subject, or of the registry",
+		Args:  cobra.MaximumNArgs(1),
+	}
 	cmd.Flags().StringVar(&level, "level", "", "BACKWARD, FORWARD or FULL, each also with _TRANSITIVE, or NONE")
 	cmd.Flags().StringVar(&mode, "mode", "", "READWRITE, READONLY or IMPORT")
+
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
 		of := ""
 		if len(args) > 0 {
@@ -230,12 +274,14 @@ func (o *options) config() *cobra.Command {
 			Level string `json:"compatibilityLevel"`
 			Mode  string `json:"mode"`
 		}
+
 		if level != "" {
 			err = c.Do(cmd.Context(), http.MethodPut, "/config"+of, map[string]string{"compatibility": strings.ToUpper(level)}, nil)
 		}
 		if mode != "" && err == nil {
 			err = c.Do(cmd.Context(), http.MethodPut, "/mode"+of+"?force=true", map[string]string{"mode": strings.ToUpper(mode)}, nil)
 		}
+
 		for _, path := range []string{"/config", "/mode"} {
 			if err == nil {
 				err = c.Do(cmd.Context(), http.MethodGet, path+of+"?defaultToGlobal=true", nil, &now)
