@@ -30,7 +30,7 @@ func (b *Broker) observeParts() {
 		Disk: observe.Disk{Dir: b.dir, Log: b.writer.Writer, Headroom: &b.writer.headroom, Repairer: b.writer.repairer},
 		Store: observe.Store{
 			Uploads: b.uploads, Cold: b.cold, Marker: b.marker, Sealing: b.sealing, Reader: b.reader, Archiver: b.archiver, Upkeep: b.upkeep,
-			Moves: &b.movers.stats, Tables: b.upkeep.Tables, Schemas: b.station.Schemas(), Copy: b.watchCopy(),
+			Moves: &b.movers.stats, Tables: b.upkeep.Tables, Schemas: b.station.Schemas(), Copy: watchCopy(b),
 		},
 		Clients: observe.Clients{
 			Addr: b.KafkaAddr(), Server: b.server, Logins: b.listeners.Logins(),
@@ -40,7 +40,7 @@ func (b *Broker) observeParts() {
 }
 
 // watchCopy begins to look at the store's copy. It returns nil without store.copy.url.
-func (b *Broker) watchCopy() *storecopy.Watcher {
+func watchCopy(b *Broker) *storecopy.Watcher {
 	w := storecopy.NewWatcher(b.cfg.Get("store.copy.url"), b.view.Cluster().Info.ID)
 	b.work.Go(func() { w.Run(b.ctx) })
 	return w
