@@ -127,6 +127,9 @@ func (n *inbound) check(in *transport.Inbound) error {
 	if in.Raft.GetType() == raftpb.MsgAppResp {
 		n.links.hearProbed(in.From)
 	}
+	if in.Raft.GetType() == raftpb.MsgPreVote {
+		n.links.hearAsker(in.From)
+	}
 	if in.Raft.GetType() == raftpb.MsgHeartbeatResp {
 		n.links.hearFollower(in.Raft)
 		if !n.room.hear(in) {

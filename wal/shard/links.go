@@ -7,17 +7,20 @@ import (
 )
 
 // Heartbeats are small and have a connection of their own, so Raft finds nothing wrong with a link that passes
-// them and no entries, as with a wrong MTU. They carry three more facts, in fields that Raft and older releases ignore there:
+// them and no entries, as with a wrong MTU. They carry four more facts, in fields that Raft and older releases ignore there:
 //
 //	heartbeat, Reject    the follower is not known to be in the in-sync set
 //	response, Index      one more than the follower's last entry; 0 while its own disk may be what holds entries up
 //	response, Reject     the follower does not want to lead
+//	response, RejectHint the replica that has lately asked the follower for a pre-vote: it lives, and hears no leader
 
 const (
 	// stuckTimeouts is for how many election time-outs a leader's entries may reach no majority (3 s).
 	stuckTimeouts = 5
 	// lastResortTimeouts is for how long a shard must have had no leader before one that has given way stands for election.
 	lastResortTimeouts = 5
+	// askerTimeouts is for how long a request for a pre-vote is told of. A replica without a leader asks again within two.
+	askerTimeouts = 3
 	// doublingsMax bounds how often stuckTimeouts and probesNeeded are doubled, once for each time that it has given way.
 	doublingsMax = 4
 	// forgetTimeouts is for how long it must not have declined before the doublings are undone (16 minutes).
@@ -35,6 +38,8 @@ type links struct {
 	room *logRoom
 
 	peers map[uint64]peerLink
+	// asker is the replica that has last asked this one for a pre-vote, at the tick askedAt.
+	asker, askedAt uint64
 	// stuckTicks counts since the commit index was last seen to be other than stuckAt, or able to move.
 	stuckTicks int
 	stuckAt    uint64
@@ -56,6 +61,7 @@ type peerLink struct {
 	// next is the Index of its last response.
 	next     uint64
 	declines bool
+	asker    uint64
 	tick     uint64
 }
 
@@ -88,6 +94,22 @@ func (l *links) tellLeader(response *raftpb.Message, diskBusy bool) {
 	if l.declining {
 		response.Reject = new(true)
 	}
+	if l.asker != 0 && l.at.tick <= l.askedAt+uint64(askerTimeouts*l.o.ElectionTicks) {
+		response.RejectHint = new(l.asker)
+	}
+}
+
+// hearAsker takes a request for a pre-vote.
+func (l *links) hearAsker(from uint64) { l.asker, l.askedAt = from, l.at.tick }
+
+// seeksLeader tells a peer that another has heard asking for a pre-vote. So those two reach each other.
+func (l *links) seeksLeader(peer uint64) bool {
+	for other := range l.peers {
+		if p, heard := l.heard(other); heard && p.asker == peer {
+			return true
+		}
+	}
+	return false
 }
 
 // hearFollower takes a response to a heartbeat.
@@ -95,7 +117,7 @@ func (l *links) hearFollower(response *raftpb.Message) {
 	if l.peers == nil {
 		l.peers = map[uint64]peerLink{}
 	}
-	l.peers[response.GetFrom()] = peerLink{next: response.GetIndex(), declines: response.GetReject(), tick: l.at.tick}
+	l.peers[response.GetFrom()] = peerLink{next: response.GetIndex(), declines: response.GetReject(), asker: response.GetRejectHint(), tick: l.at.tick}
 }
 
 // hearLeader takes a message of this term's leader, with its high watermark.
@@ -146,6 +168,7 @@ func (l *links) tick(rn *node, late int) (giveWay bool) {
 }
 
 // stuck tells whether a majority of voters respond and lack the next entry to be committed, with no fault of their own.
+// One that does not respond counts if it is known to seek a leader.
 func (l *links) stuck(rn *node) bool {
 	next := l.at.commit + 1
 	if !l.at.leads() || l.at.end < next || l.room.worst() >= throttleFrom {
@@ -159,7 +182,9 @@ func (l *links) stuck(rn *node) bool {
 		}
 		voters++
 		p, heard := l.heard(id)
-		if heard && p.next != 0 && p.next <= next && !l.room.volumeFull(ReplicaID(id)) {
+		lacks := heard && p.next != 0 && p.next <= next
+		cutOff := !heard && id != uint64(l.o.ID) && l.seeksLeader(id)
+		if (lacks || cutOff) && !l.room.volumeFull(ReplicaID(id)) {
 			lacking++
 		}
 	})

@@ -95,6 +95,23 @@ func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
 	}
 }
 
+// A wrong MTU may break the connection for heartbeats too, and no TLS handshake passes it. The two others still reach each other.
+func TestALeaderGivesWayThoughItHearsOnlyOneFollower(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	old, _, unheard := c.trio()
+	lost := func(m *transport.Message) bool {
+		between := []uint64{uint64(old.id), uint64(unheard.id)}
+		return entriesFrom(old)(m) || slices.Contains(between, m.From) && slices.Contains(between, m.To)
+	}
+
+	c.put(old, AcksAll, put(1))
+	c.tickLosing((stuckTimeouts+8)*old.core.o.ElectionTicks, lost)
+
+	outcome := c.put(c.leading(), AcksAll, put(2))
+	c.tickLosing(3, lost)
+	outcome.wantErr(t, nil)
+}
+
 func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
 	for name, hinder := range map[string]func(f, g *testReplica) (entriesLost bool){
 		"the followers' disks are slow": func(f, g *testReplica) bool { f.slow, g.slow = true, true; return false },
