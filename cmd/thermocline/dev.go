@@ -262,7 +262,8 @@ func (s *devStack) start(ctx context.Context) error {
 	if s.secret, err = devSecret(filepath.Join(s.o.dir, "s3-secret")); err != nil {
 		return err
 	}
-	if s.s3, err = s3.Start(ctx, s3.Config{Dir: filepath.Join(s.o.dir, "s3"), Addr: s.o.s3Addr, AccessKey: "thermocline", SecretKey: s.secret}); err != nil {
+	// The store must outlast Ctrl-C, since brokers use it while they stop. close ends it after them.
+	if s.s3, err = s3.Start(context.WithoutCancel(ctx), s3.Config{Dir: filepath.Join(s.o.dir, "s3"), Addr: s.o.s3Addr, AccessKey: "thermocline", SecretKey: s.secret}); err != nil {
 		return taken("--s3", "the S3 store", err)
 	}
 	for i := range s.o.brokers {

@@ -71,6 +71,9 @@ func TestProfileGivesWayToFlagsAndEnvironment(t *testing.T) {
 	expectError(t, "topic delete seeded --profile prod", "name two clusters")
 	t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", "")
 
+	// Without the profile, the command would go to the default brokers.
+	expectError(t, "consume payments --decode --registry http://127.0.0.1:1", "name the brokers with -b")
+
 	expectError(t, "topic list --user bob", "bob needs a password")
 	t.Setenv("THERMOCLINE_PASSWORD", "secret of bob")
 	expectPrinted(t, "topic list --user bob", "payments")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -26,8 +27,13 @@ to begin afterwards:
               yesterday, 7d (ago), or milliseconds since 1970
   -N          with its last N offsets
 
+A time without a zone is UTC, and days begin in UTC.
+
 The other records keep their offsets. A group that had not read the deleted ones
 never will. The topic's cleanup.policy must include delete.`
+
+// bareMinutes matches a length of time such as 6m, which people also write for months.
+var bareMinutes = regexp.MustCompile(`^(now)?-?\d+m( ago)?$`)
 
 // trimReport says what trimming a topic deletes.
 type trimReport struct {
@@ -66,6 +72,10 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if before == "" {
 			return errors.New("say with --before which record is the first to keep: offset:N, or a time such as 2026-11-29 or 30d")
+		}
+
+		if bareMinutes.MatchString(before) {
+			return fmt.Errorf("--before %s may mean minutes or months: write minutes as 0h6m, and months in days, as 180d", before)
 		}
 
 		// A mistyped year would otherwise delete everything.
@@ -173,7 +183,7 @@ func onlyCompacts(ctx context.Context, adm *kadm.Client, topic string) bool {
 	for _, resource := range described {
 		for _, config := range resource.Configs {
 			if config.Key == "cleanup.policy" {
-				return config.MaybeValue() == "compact"
+				return !strings.Contains(config.MaybeValue(), "delete")
 			}
 		}
 	}

@@ -44,12 +44,14 @@ func TestTrimDeletesOnlyWhatItSays(t *testing.T) {
 	expectError(t, "topic trim seeded --before offset:2 -p 0,7", "no partition 7")
 	expectError(t, "topic trim seeded --before 3", "offset:3")
 	expectError(t, "topic trim seeded --before 2201-01-03", "in the future")
+	expectError(t, "topic trim seeded --before 6m", "minutes or months")
 	expectError(t, "topic trim nosuch --before 1d", "does not exist")
 	expectLeft("0", "01234")
 
 	expectPrinted(t, "topic trim seeded --before 2001-01-03", "deleted 4 offsets")
 	expectPrinted(t, "topic trim seeded --before offset:3 -p 1", "deleted 1 offset of")
 	expectPrinted(t, "topic trim seeded --before=-100", "deleted 0 offsets")
+	expectPrinted(t, "topic trim seeded --before 0h6m --dry-run", "would delete")
 	expectLeft("0", "234")
 	expectLeft("1", "34")
 

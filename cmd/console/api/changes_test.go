@@ -106,6 +106,7 @@ func (r *rig) givesUp(t *testing.T) {
 	r.do(t, "POST /topics", `{"name": "poison", "partitions": 1}`)
 	r.do(t, "PATCH /groups/tasters/configs", `{"configs": {"`+limit+`": "2"}}`)
 	r.answers(t, http.StatusBadRequest, "admin", "PATCH /groups/tasters/configs", `{"configs": {"`+limit+`": "1000"}}`)
+	r.answers(t, http.StatusBadRequest, "admin", "PATCH /groups/tasters/configs", `{"configs": {"share.delivery.limit": null}}`)
 	r.answers(t, http.StatusForbidden, "typist", "PATCH /groups/tasters/configs", `{"configs": {"`+limit+`": "3"}}`)
 	await(t, r, "/groups/tasters/configs", func(all api.Configs) bool {
 		return slices.ContainsFunc(all.Configs, func(c api.Config) bool { return c.Name == limit && *c.Value == "2" && c.Source == "GROUP_CONFIG" })

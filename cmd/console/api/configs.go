@@ -47,6 +47,18 @@ func getGroupConfigs(c *call, in ofGroup) (Configs, error) {
 }
 
 func alterGroupConfigs(c *call, in groupConfigChange) (Nothing, error) {
+	// Brokers accept the deletion of any name, so a misspelt setting would stay in force.
+	known, err := getGroupConfigs(c, in.ofGroup)
+	if err != nil {
+		return Nothing{}, err
+	}
+
+	for name := range in.Configs {
+		if !slices.ContainsFunc(known.Configs, func(s Config) bool { return s.Name == name }) {
+			return Nothing{}, invalid("groups have no setting %.80q", name)
+		}
+	}
+
 	return Nothing{}, c.alter(kmsg.ConfigResourceTypeGroupConfig, in.Group, in.Configs)
 }
 

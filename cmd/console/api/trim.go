@@ -39,6 +39,12 @@ func previewTrim(c *call, in trimRequest) (out Trim, _ error) {
 		return out, err
 	}
 
+	topic := &Topic{Name: in.Topic}
+	c.addPolicies([]*Topic{topic})
+	if topic.Policy != nil && !strings.Contains(topic.Policy.Cleanup, "delete") && !row.Mirrored() {
+		return out, invalid("records can be deleted only if the topic's cleanup.policy includes delete")
+	}
+
 	places := partitionsOf(row)
 	if p := in.Partition; p != nil {
 		if int(*p) >= len(places) {

@@ -73,6 +73,15 @@ func Apply(cmd *cobra.Command) error {
 		}
 	}
 
+	// The profile's other addresses must not lead back to its cluster when a flag names another.
+	servers := cmd.Flag("bootstrap-server")
+	if servers != nil && servers.Changed && given(cmd, "bootstrap-server") != p["bootstrap-server"] {
+		replaced = append(replaced, "http", "registry")
+	}
+	if hasBrokerFile(cmd) {
+		replaced = append(replaced, "http")
+	}
+
 	for _, f := range Flags {
 		value := p.value(f.Name)
 		if value == "" || cmd.Flag(f.Name) == nil || given(cmd, f.Name) != "" || slices.Contains(replaced, f.Name) {
@@ -113,6 +122,10 @@ func choose(cmd *cobra.Command) (string, Profile, error) {
 
 	// A script that names its own cluster must not get the login of the shell that it runs in.
 	if other := p.otherCluster(cmd); other != "" {
+		if lacksBrokers(cmd) {
+			return "", nil, fmt.Errorf("$%s is %s, but %s names another address: add --profile %[2]s, or name the brokers with -b", envName, name, other)
+		}
+
 		cmd.PrintErrf("the profile %s of $%s is not used, since %s names the cluster\n", name, envName, other)
 		return "", nil, nil
 	}
@@ -139,8 +152,7 @@ func (p Profile) checkEnvironment(cmd *cobra.Command, name string) error {
 
 // otherCluster returns the flag or variable that names another cluster than the profile does, or "".
 func (p Profile) otherCluster(cmd *cobra.Command) string {
-	// A broker's file has its addresses. The --config of a topic is a list.
-	if file := cmd.Flag("config"); file != nil && file.Changed && file.Value.Type() == "string" {
+	if hasBrokerFile(cmd) {
 		return "--config"
 	}
 
@@ -148,14 +160,27 @@ func (p Profile) otherCluster(cmd *cobra.Command) string {
 		flag := cmd.Flag(address)
 		value := given(cmd, address)
 		switch {
-		case flag == nil || value == "" || value == p.value(address):
-		case flag.Changed:
+		case value == "" || value == p.value(address):
+		case flag == nil && address != "bootstrap-server": // The brokers' variable counts for status and scrub too.
+		case flag != nil && flag.Changed:
 			return "--" + address
 		default:
 			return "$" + config.EnvName(address)
 		}
 	}
 	return ""
+}
+
+// hasBrokerFile tells whether --config names a broker's file, which has its addresses. The --config of a topic is a list.
+func hasBrokerFile(cmd *cobra.Command) bool {
+	file := cmd.Flag("config")
+	return file != nil && file.Changed && file.Value.Type() == "string"
+}
+
+// lacksBrokers tells whether a command would go to the default brokers without a profile. The schema commands need none.
+func lacksBrokers(cmd *cobra.Command) bool {
+	needsBrokers := cmd.Flag("bootstrap-server") != nil && cmd.Parent().Name() != "schema"
+	return needsBrokers && given(cmd, "bootstrap-server") == "" && !hasBrokerFile(cmd)
 }
 
 // given returns what the command line or the environment has for a flag.
