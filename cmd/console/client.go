@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -126,6 +127,8 @@ func exchange(web *http.Client, req *http.Request, out any) error {
 		return fmt.Errorf("%s responds with %s, unlike a broker of this version: %w", host, resp.Status, err)
 	case resp.StatusCode == http.StatusUnauthorized && req.Header.Get("Authorization") == "":
 		return fmt.Errorf("%s asks for a login: use --user, --token-file, --tls-cert or --command-config", host)
+	case resp.StatusCode == http.StatusNotFound && strings.HasPrefix(refused.Error, "there is no such operation"):
+		return fmt.Errorf("the broker at %s is too old for this command: ask an upgraded one with --http, or go by `thermocline status` and /readyz", host)
 	case resp.StatusCode == http.StatusServiceUnavailable:
 		return unavailableError{fmt.Errorf("%s: %s", host, refused.Error)}
 	case resp.StatusCode != http.StatusOK:

@@ -23,6 +23,7 @@ func TestWaitWaitsOnlyForWhatPasses(t *testing.T) {
 		"the one that is asked starts": {http.StatusServiceUnavailable, `{"error": "starting"}`, false, ""},
 		"this machine's broker starts": {http.StatusServiceUnavailable, `{"error": "starting"}`, true, "starting"},
 		"it has the only replica":      {http.StatusOK, `{"reasons": ["the only replica"], "lasting": true}`, false, "the only replica"},
+		"the broker is of 0.2.0":       {http.StatusNotFound, `{"error": "there is no such operation"}`, false, "ask an upgraded one"},
 		"the user lacks rights":        {http.StatusForbidden, `{"error": "needs an ACL"}`, false, "needs an ACL"},
 	} {
 		t.Run(name, func(t *testing.T) {

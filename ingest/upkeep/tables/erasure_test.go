@@ -42,7 +42,7 @@ func (p *people) compact() {
 	p.log.cleaned[0] = 4
 }
 
-// live rounds the table for some time, as often as a broker would at least.
+// live runs rounds of the table for some time, as often as a broker would at least.
 func (p *people) live(d time.Duration) {
 	for end := p.clock.Add(d); p.clock.Before(end); p.clock = p.clock.Add(commitEvery) {
 		settle(p, p.writer, p.topic, &p.progress)

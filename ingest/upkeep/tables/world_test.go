@@ -128,7 +128,7 @@ func newWriter(t testing.TB, store object.Store, log Log, now *time.Time) *write
 	}
 }
 
-// settle rounds a table until nothing is due at once.
+// settle runs rounds of a table until nothing is due at once.
 func settle(t testing.TB, w *writer, topic *metadata.Topic, p *progress) {
 	t.Helper()
 	for range 1000 {
