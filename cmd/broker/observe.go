@@ -9,9 +9,9 @@ import (
 	"thermocline/cmd/observe"
 	"thermocline/ingest/fetch"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/ingest/wire"
-	"thermocline/internal/storecopy"
 	"thermocline/wal/transport"
 )
 
@@ -40,8 +40,8 @@ func (b *Broker) observeParts() {
 }
 
 // watchCopy begins to look at the store's copy. It returns nil without store.copy.url.
-func watchCopy(b *Broker) *storecopy.Watcher {
-	w := storecopy.NewWatcher(b.cfg.Get("store.copy.url"), b.view.Cluster().Info.ID)
+func watchCopy(b *Broker) *restore.CopyWatcher {
+	w := restore.NewCopyWatcher(b.cfg.Get("store.copy.url"), b.view.Cluster().Info.ID)
 	b.work.Go(func() { w.Run(b.ctx) })
 	return w
 }

@@ -21,10 +21,10 @@ import (
 	"thermocline/ingest/repair"
 	"thermocline/ingest/replacement"
 	"thermocline/ingest/replica"
+	"thermocline/ingest/restore"
 	"thermocline/ingest/sealing"
 	"thermocline/ingest/upkeep"
 	"thermocline/ingest/upkeep/tables"
-	"thermocline/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/membership"
@@ -83,7 +83,7 @@ type Store struct {
 	Moves    *move.Stats
 	Tables   *tables.Tables
 	Schemas  *schemalog.Log
-	Copy     *storecopy.Watcher // nil without store.copy.url
+	Copy     *restore.CopyWatcher // nil without store.copy.url
 }
 
 // Clients is the parts that serve Kafka clients.

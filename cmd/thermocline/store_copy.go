@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/cli"
-	"thermocline/internal/storecopy"
+	"thermocline/ingest/restore"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
@@ -33,7 +33,7 @@ const (
 type copying struct {
 	from, to, bandwidth string
 	follow, verify      bool
-	options             storecopy.Options
+	options             restore.CopyOptions
 	output              cli.Output
 }
 
@@ -66,10 +66,10 @@ checkpoints that it has not written. Run one copier for each destination.`,
 	flags.StringVar(&c.from, "from", "", "the cluster's store.url; read access is enough")
 	flags.StringVar(&c.to, "to", "", "the URL of the copy: empty, or an earlier copy of the same cluster")
 	flags.BoolVar(&c.follow, "follow", false, "go on copying what is new, until stopped")
-	flags.DurationVar(&c.options.Keep, "keep", storecopy.DefaultKeep, "how long the copy keeps what the cluster has deleted; it adds to the erasure deadline")
+	flags.DurationVar(&c.options.Keep, "keep", restore.DefaultCopyKeep, "how long the copy keeps what the cluster has deleted; it adds to the erasure deadline")
 	flags.StringVar(&c.bandwidth, "bandwidth", "", "the most to read in a second, for example 50MB (default: no limit)")
-	flags.DurationVar(&c.options.Interval, "interval", storecopy.DefaultInterval, "with --follow, the pause between two rounds; four times as long while the cluster is idle")
-	flags.IntVar(&c.options.Parallel, "parallel", storecopy.DefaultParallel, "how many objects are copied at the same time")
+	flags.DurationVar(&c.options.Interval, "interval", restore.DefaultCopyInterval, "with --follow, the pause between two rounds; four times as long while the cluster is idle")
+	flags.IntVar(&c.options.Parallel, "parallel", restore.DefaultCopyParallel, "how many objects are copied at the same time")
 	flags.BoolVar(&c.verify, "verify", false, "instead of copying, read the copy back, and repair what is missing or damaged")
 	flags.BoolVar(&c.options.AcceptLoss, "accept-loss", false, "go on although the source has lost objects; the copy then has the same gaps")
 	c.output.AddFlag(cmd)
@@ -105,7 +105,7 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 
 	ctx, o := cmd.Context(), c.options
 	connections := object.Options{MaxConns: 2 * o.Parallel} // listings go on beside the objects
-	if o.From, err = storecopy.OpenReadOnly(ctx, c.from, connections); err != nil {
+	if o.From, err = restore.OpenReadOnly(ctx, c.from, connections); err != nil {
 		return fmt.Errorf("--from: %w", err)
 	}
 	defer func() { err = errors.Join(err, object.Close(o.From)) }()
@@ -117,7 +117,7 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 
 	log := &copyLog{out: cmd.ErrOrStderr()}
 	o.Say = log.say
-	copier := storecopy.New(o)
+	copier := restore.NewCopier(o)
 	if c.verify {
 		return c.runVerify(cmd, copier)
 	}
@@ -139,7 +139,7 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 	return c.print(cmd, o.To, point, copier.Progress())
 }
 
-func copyUntilFresh(ctx context.Context, copier *storecopy.Copier) (point storecopy.Point, err error) {
+func copyUntilFresh(ctx context.Context, copier *restore.Copier) (point restore.CopyPoint, err error) {
 	for range copyRoundsMax {
 		began := time.Now()
 		point, err = copier.Round(ctx)
@@ -150,9 +150,9 @@ func copyUntilFresh(ctx context.Context, copier *storecopy.Copier) (point storec
 	return point, err
 }
 
-func followCopy(ctx context.Context, copier *storecopy.Copier, log *copyLog) error {
+func followCopy(ctx context.Context, copier *restore.Copier, log *copyLog) error {
 	var first sync.Once
-	err := copier.Follow(ctx, func(p storecopy.Point) {
+	err := copier.Follow(ctx, func(p restore.CopyPoint) {
 		first.Do(func() {
 			log.say("the copy has checkpoint %d and the segments since; following the source", p.Checkpoint)
 		})
@@ -163,7 +163,7 @@ func followCopy(ctx context.Context, copier *storecopy.Copier, log *copyLog) err
 	return err
 }
 
-func (c *copying) print(cmd *cobra.Command, to object.Store, point storecopy.Point, progress storecopy.Progress) error {
+func (c *copying) print(cmd *cobra.Command, to object.Store, point restore.CopyPoint, progress restore.CopyProgress) error {
 	result := struct {
 		Store        string    `json:"store"`
 		Checkpoint   uint64    `json:"checkpoint"`
@@ -182,7 +182,7 @@ func (c *copying) print(cmd *cobra.Command, to object.Store, point storecopy.Poi
 	})
 }
 
-func (c *copying) runVerify(cmd *cobra.Command, copier *storecopy.Copier) error {
+func (c *copying) runVerify(cmd *cobra.Command, copier *restore.Copier) error {
 	found, err := copier.Verify(cmd.Context())
 	if err != nil {
 		return err
@@ -221,7 +221,7 @@ func (l *copyLog) write(text string) {
 }
 
 // showProgress reports on rounds that take long, until stop is called.
-func (l *copyLog) showProgress(ctx context.Context, copier *storecopy.Copier) (stop func()) {
+func (l *copyLog) showProgress(ctx context.Context, copier *restore.Copier) (stop func()) {
 	pause, end := copyProgressEvery, "\n"
 	if cli.IsTerminal(l.out) {
 		pause, end = time.Second, ""
@@ -246,7 +246,7 @@ func (l *copyLog) showProgress(ctx context.Context, copier *storecopy.Copier) (s
 	}
 }
 
-func copyProgressLine(p storecopy.Progress) string {
+func copyProgressLine(p restore.CopyProgress) string {
 	const percent = 100
 	return fmt.Sprintf("copied %s of about %s (%d%%), %v left", byteSize(p.Done), byteSize(p.Total), percent*p.Done/p.Total, p.Left.Round(time.Second))
 }

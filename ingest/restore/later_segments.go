@@ -15,7 +15,7 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
-	"thermocline/internal/storecopy"
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"

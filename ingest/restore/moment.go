@@ -14,7 +14,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/insync"
 	"thermocline/ingest/partition"
-	"thermocline/internal/storecopy"
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"

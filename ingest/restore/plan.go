@@ -11,7 +11,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
-	"thermocline/internal/storecopy"
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"

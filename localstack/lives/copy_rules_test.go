@@ -13,7 +13,6 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/restore"
-	"thermocline/internal/storecopy"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
@@ -52,17 +51,17 @@ func (s scene) grow(segments int) {
 	s.checkpoint()
 }
 
-func (s scene) copier(o storecopy.Options) *storecopy.Copier {
+func (s scene) copier(o restore.CopyOptions) *restore.Copier {
 	if o.From == nil {
 		o.From = s.bucket.Store
 	}
 	if o.To == nil {
 		o.To = s.to.Store
 	}
-	return storecopy.New(o)
+	return restore.NewCopier(o)
 }
 
-func (s scene) round(o storecopy.Options) error {
+func (s scene) round(o restore.CopyOptions) error {
 	_, err := s.copier(o).Round(s.ctx)
 	return err
 }
@@ -97,7 +96,7 @@ func (b *bucket) flipByte(key string) {
 
 func TestAnEmptiedSourceDeletesNothing(t *testing.T) {
 	inScene(t, func(s scene) {
-		running := s.copier(storecopy.Options{Keep: time.Minute})
+		running := s.copier(restore.CopyOptions{Keep: time.Minute})
 		_, err := running.Round(s.ctx)
 		s.must(err)
 		before := slices.Clone(s.to.Keys())
@@ -109,10 +108,10 @@ func TestAnEmptiedSourceDeletesNothing(t *testing.T) {
 
 		_, err = running.Round(s.ctx)
 		s.expect(err, nil, "it was emptied")
-		s.expect(s.round(storecopy.Options{Keep: time.Minute}), nil, "has no cluster.json")
+		s.expect(s.round(restore.CopyOptions{Keep: time.Minute}), nil, "has no cluster.json")
 
 		s.bucket.write(format.MarkerKey, format.Marker{Cluster: "new", ID: "new"}.Encode())
-		s.expect(s.round(storecopy.Options{}), storecopy.ErrRefused, "belongs to cluster lives, and the source to cluster new")
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, "belongs to cluster lives, and the source to cluster new")
 		if !slices.Equal(s.to.Keys(), before) {
 			s.failf("the copy has changed: %v", s.to.Keys())
 		}
@@ -125,7 +124,7 @@ func TestACopyIsDatedByTheSource(t *testing.T) {
 		original := s.plan(s.bucket)
 
 		s.sleep(time.Hour)
-		s.must(s.round(storecopy.Options{}))
+		s.must(s.round(restore.CopyOptions{}))
 		copied := s.plan(s.to)
 		if !copied.Uploaded.Equal(original.Uploaded) && copied.Uploaded.After(time.UnixMilli(original.Cut.UnixMilli)) ||
 			!copied.CompleteUntil.Equal(original.CompleteUntil) || !copied.GroupsAsOf.Equal(original.GroupsAsOf) {
@@ -144,7 +143,7 @@ type promoting struct {
 // Put implements object.Store.
 func (p *promoting) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
 	if p.left--; p.left == 0 {
-		p.write(storecopy.PromotedKey(clusterID), []byte("x"))
+		p.write(restore.PromotedKey(clusterID), []byte("x"))
 	}
 	if p.left <= 0 && strings.HasPrefix(key, format.CutPrefix(clusterID)) {
 		p.checkpointsAfter++
@@ -157,21 +156,21 @@ func TestAPromotionEndsTheCopierAtAnyWrite(t *testing.T) {
 		s.grow(1)
 		for writes := 1; ; writes++ {
 			to := &promoting{bucket: &bucket{Store: memory.New(memory.Options{}), life: s.life}, left: writes}
-			err := s.round(storecopy.Options{To: to, Parallel: 1})
+			err := s.round(restore.CopyOptions{To: to, Parallel: 1})
 			if to.left > 0 {
 				s.must(err)
 				return
 			}
 
 			// Only a checkpoint that was on its way may still arrive.
-			s.expect(err, storecopy.ErrPromoted, "Do not start this copier again")
+			s.expect(err, restore.ErrCopyPromoted, "Do not start this copier again")
 			if to.checkpointsAfter > 1 {
 				s.failf("%d checkpoints were written after the promotion", to.checkpointsAfter)
 			}
 
 			// It also ends without a source.
-			gone := storecopy.Options{From: memory.New(memory.Options{}), To: to}
-			s.expect(s.copier(gone).Follow(s.ctx, nil), storecopy.ErrPromoted, "")
+			gone := restore.CopyOptions{From: memory.New(memory.Options{}), To: to}
+			s.expect(s.copier(gone).Follow(s.ctx, nil), restore.ErrCopyPromoted, "")
 		}
 	})
 }
@@ -179,9 +178,9 @@ func TestAPromotionEndsTheCopierAtAnyWrite(t *testing.T) {
 func TestAClustersStoreIsNoDestination(t *testing.T) {
 	inScene(t, func(s scene) {
 		const refusal = "which `store copy` has not written"
-		s.expect(s.round(storecopy.Options{To: s.bucket.Store}), storecopy.ErrRefused, refusal)
+		s.expect(s.round(restore.CopyOptions{To: s.bucket.Store}), restore.ErrCopyRefused, refusal)
 
-		running := s.copier(storecopy.Options{})
+		running := s.copier(restore.CopyOptions{})
 		point, err := running.Round(s.ctx)
 		s.must(err)
 
@@ -194,29 +193,29 @@ func TestAClustersStoreIsNoDestination(t *testing.T) {
 
 		s.grow(1)
 		_, err = running.Round(s.ctx)
-		s.expect(err, storecopy.ErrRefused, refusal)
-		s.expect(s.round(storecopy.Options{}), storecopy.ErrRefused, refusal)
+		s.expect(err, restore.ErrCopyRefused, refusal)
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, refusal)
 
 		s.to.take(format.CutKey(clusterID, next.Number))
-		s.must(s.round(storecopy.Options{}))
+		s.must(s.round(restore.CopyOptions{}))
 		s.must(s.plan(s.to).Carry(s.ctx, restore.Options{Store: s.to.Store, Say: (&output{}).say}, 0))
-		s.expect(s.round(storecopy.Options{}), storecopy.ErrRefused, refusal)
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, refusal)
 	})
 }
 
 func TestDamageInTheSourceIsNotCopied(t *testing.T) {
 	inScene(t, func(s scene) {
-		s.must(s.round(storecopy.Options{}))
+		s.must(s.round(restore.CopyOptions{}))
 		s.grow(3)
 
 		segments := keysIn(s.bucket, "segments/")
 		damaged := segments[len(segments)-2]
 		s.bucket.flipByte(damaged)
-		s.expect(s.round(storecopy.Options{}), storecopy.ErrLoss, damaged)
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, damaged)
 		s.plan(s.to)
 
 		said := &output{}
-		s.must(s.round(storecopy.Options{AcceptLoss: true, Say: said.say}))
+		s.must(s.round(restore.CopyOptions{AcceptLoss: true, Say: said.say}))
 		if !said.has(damaged) || slices.Contains(s.to.Keys(), damaged) {
 			s.failf("expected %s to be named and left out, found %v", damaged, said.lines)
 		}
@@ -225,10 +224,10 @@ func TestDamageInTheSourceIsNotCopied(t *testing.T) {
 
 func TestVerifyRepairsTheCopy(t *testing.T) {
 	inScene(t, func(s scene) {
-		s.must(s.round(storecopy.Options{}))
+		s.must(s.round(restore.CopyOptions{}))
 		verify := func(repaired, lost int64) {
 			t.Helper()
-			found, err := s.copier(storecopy.Options{}).Verify(s.ctx)
+			found, err := s.copier(restore.CopyOptions{}).Verify(s.ctx)
 			if s.must(err); found.Repaired != repaired || found.Lost != lost {
 				s.failf("expected %d repaired and %d lost objects, found %+v", repaired, lost, found)
 			}
@@ -253,7 +252,7 @@ func TestBandwidthIsLimited(t *testing.T) {
 		const perSecond = 16 << 10
 		s.stop()
 
-		copier, began := s.copier(storecopy.Options{BytesPerSecond: perSecond}), time.Now()
+		copier, began := s.copier(restore.CopyOptions{BytesPerSecond: perSecond}), time.Now()
 		_, err := copier.Round(s.ctx)
 		s.must(err)
 
@@ -264,7 +263,7 @@ func TestBandwidthIsLimited(t *testing.T) {
 		}
 
 		// The next round finds all there.
-		again := s.copier(storecopy.Options{})
+		again := s.copier(restore.CopyOptions{})
 		_, err = again.Round(s.ctx)
 		if s.must(err); again.Progress().Objects > 0 {
 			s.failf("a second run has copied %+v", again.Progress())
@@ -278,22 +277,22 @@ func TestEverythingIsWhatTheClusterHas(t *testing.T) {
 		s.bucket.write(hint, []byte("1"))
 		s.bucket.write(claim, []byte("x"))
 		s.bucket.write(clusterID+"/insync/1/stays", []byte("x"))
-		s.bucket.write(storecopy.PromotedKey(clusterID), []byte("x"))
+		s.bucket.write(restore.PromotedKey(clusterID), []byte("x"))
 
-		s.must(s.round(storecopy.Options{}))
+		s.must(s.round(restore.CopyOptions{}))
 		if len(keysIn(s.to, "tables/")) > 0 {
 			s.failf("a backup has tables")
 		}
-		s.must(s.round(storecopy.Options{Everything: true}))
+		s.must(s.round(restore.CopyOptions{Everything: true}))
 
 		s.grow(9)
 		s.stop()
 		s.bucket.write(hint, []byte("2"))
 		s.bucket.take(claim)
-		s.must(s.round(storecopy.Options{Everything: true}))
+		s.must(s.round(restore.CopyOptions{Everything: true}))
 
 		for _, key := range s.bucket.Keys() {
-			if key != storecopy.PromotedKey(clusterID) && !bytes.Equal(s.to.read(key), s.bucket.read(key)) {
+			if key != restore.PromotedKey(clusterID) && !bytes.Equal(s.to.read(key), s.bucket.read(key)) {
 				s.failf("%s differs", key)
 			}
 		}
@@ -329,7 +328,7 @@ func TestAnIdleCopierAsksLittle(t *testing.T) {
 
 		ctx, stop := context.WithCancel(s.ctx)
 		defer stop()
-		go func() { _ = s.copier(storecopy.Options{From: from, To: to}).Follow(ctx, nil) }()
+		go func() { _ = s.copier(restore.CopyOptions{From: from, To: to}).Follow(ctx, nil) }()
 
 		idle(5)
 		before := requests()
@@ -344,7 +343,7 @@ func TestAnIdleCopierAsksLittle(t *testing.T) {
 		writeProgress(2)
 		s.sleep(segmentAge)
 		s.writable(p.key()).upload()
-		s.sleep(storecopy.DefaultInterval)
+		s.sleep(restore.DefaultCopyInterval)
 
 		if got := s.readPlan(s.plan(s.to), s.to).of(p); got.end != p.end {
 			s.failf("the copy ends at %d, expected %d", got.end, p.end)

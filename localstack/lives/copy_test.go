@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"thermocline/ingest/restore"
-	"thermocline/internal/storecopy"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
@@ -99,7 +98,7 @@ type backup struct {
 	// random is a source of its own, so that a seed has the same life with and without a copier.
 	random *rand.Rand
 
-	copier        *storecopy.Copier
+	copier        *restore.Copier
 	store, shadow *memory.Store
 	running       *copyRound
 
@@ -169,7 +168,7 @@ func (b *backup) step() {
 // begin starts a round, and lets it send so many requests. A negative number is no limit.
 func (b *backup) begin(requests int) {
 	if b.copier == nil {
-		b.copier = storecopy.New(storecopy.Options{From: gated{b.bucket.Store, b, false}, To: gated{b.store, b, true}, Keep: copyKeep, Parallel: 1})
+		b.copier = restore.NewCopier(restore.CopyOptions{From: gated{b.bucket.Store, b, false}, To: gated{b.store, b, true}, Keep: copyKeep, Parallel: 1})
 	}
 
 	ctx, cancel := context.WithCancel(b.ctx)
@@ -213,10 +212,10 @@ func (b *backup) complete() bool {
 		b.checkRestore(b.checkpointsIn(b.shadow), time.Time{})
 		b.checkPast(1)
 		b.checkKept()
-	case errors.Is(err, storecopy.ErrRefused) && strings.Contains(err.Error(), "its schemas differ") && b.broker.view.Cluster().Info.Restored.Cut > 0:
+	case errors.Is(err, restore.ErrCopyRefused) && strings.Contains(err.Error(), "its schemas differ") && b.broker.view.Cluster().Info.Restored.Cut > 0:
 		b.note("  a new copy is begun: %v", err)
 		b.empty()
-	case errors.Is(err, storecopy.ErrLoss) && len(b.bucket.lost) > 0, strings.Contains(err.Error(), "was recovered, and no checkpoint"):
+	case errors.Is(err, restore.ErrCopyLoss) && len(b.bucket.lost) > 0, strings.Contains(err.Error(), "was recovered, and no checkpoint"):
 		b.note("  its round has failed: %v", err)
 	default:
 		b.failf("a round of the copier has failed: %v", err)
@@ -305,7 +304,7 @@ func (b *backup) checkWrites() {
 		if number, err := format.ParseCutKey(clusterID, w.key); err == nil && w.body != nil {
 			b.owedAt[number] = r.uploaded
 		}
-		if state := (storecopy.State{}); w.key == storecopy.StateKey(clusterID) && json.Unmarshal(w.body, &state) == nil && state.Coming != nil {
+		if state := (restore.CopyState{}); w.key == restore.CopyStateKey(clusterID) && json.Unmarshal(w.body, &state) == nil && state.Coming != nil {
 			b.announced = slices.Sorted(maps.Keys(state.Announced))
 		}
 		if n := len(b.announced); n > 0 && w.key == format.CutKey(clusterID, b.announced[n-1]) {
@@ -339,7 +338,7 @@ func (b *backup) plant(writes []write) []write {
 	case checkpointFirst:
 		var early, late []write
 		for _, w := range writes {
-			if isCheckpoint(w) || strings.Contains(w.key, "/snapshots/") || !strings.Contains(w.key, "/") || w.key == storecopy.StateKey(clusterID) {
+			if isCheckpoint(w) || strings.Contains(w.key, "/snapshots/") || !strings.Contains(w.key, "/") || w.key == restore.CopyStateKey(clusterID) {
 				early = append(early, w)
 			} else {
 				late = append(late, w)
@@ -350,13 +349,13 @@ func (b *backup) plant(writes []write) []write {
 	case copiedDeletion:
 		inSource := b.bucket.Keys()
 		for _, key := range b.shadow.Keys() {
-			if !slices.Contains(inSource, key) && key != storecopy.StateKey(clusterID) {
+			if !slices.Contains(inSource, key) && key != restore.CopyStateKey(clusterID) {
 				writes = append(writes, write{key: key})
 			}
 		}
 
 	case noLimit:
-		return slices.DeleteFunc(writes, func(w write) bool { return w.key == storecopy.StateKey(clusterID) })
+		return slices.DeleteFunc(writes, func(w write) bool { return w.key == restore.CopyStateKey(clusterID) })
 	case noBug:
 	}
 	return writes

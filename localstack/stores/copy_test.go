@@ -19,7 +19,6 @@ import (
 	"thermocline/ingest/group"
 	"thermocline/ingest/journal"
 	"thermocline/ingest/restore"
-	"thermocline/internal/storecopy"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
 	"thermocline/tiering/object"
@@ -155,10 +154,10 @@ func TestCopyKeepsUp(t *testing.T) {
 
 	first := make(chan struct{})
 	copied := sync.OnceFunc(func() { close(first) })
-	copier := storecopy.New(storecopy.Options{From: from, To: to, Say: t.Logf})
+	copier := restore.NewCopier(restore.CopyOptions{From: from, To: to, Say: t.Logf})
 	following.Go(func() {
 		defer copied()
-		if err := copier.Follow(ctx, func(storecopy.Point) { copied() }); ctx.Err() == nil {
+		if err := copier.Follow(ctx, func(restore.CopyPoint) { copied() }); ctx.Err() == nil {
 			t.Error(err)
 		}
 	})

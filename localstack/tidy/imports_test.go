@@ -49,7 +49,7 @@ var families = []family{
 	},
 	{
 		name:     "back from the bucket",
-		packages: append(inIngest("archive", "restore", "replay", "survivor"), "internal/storecopy"),
+		packages: inIngest("archive", "restore", "replay", "survivor"),
 		imports: []string{
 			"wal", "wal/batch", "wal/shard", "wal/sleep", "wal/vfs/...", "tiering/...", "index", "metadata", "metadata/settings",
 			"ingest/partition", "ingest/insync/...", "ingest/move", "ingest/group", "ingest/journal", "ingest/txn",
@@ -69,14 +69,14 @@ var families = []family{
 		name:     "the program",
 		packages: []string{"cmd/..."},
 		imports: []string{
-			"wal/...", "tiering/...", "index", "metadata/...", "ingest/...", "internal/...",
+			"wal/...", "tiering/...", "index", "metadata/...", "ingest/...",
 			"localstack/bench", "localstack/demo", "localstack/kafka", "localstack/s3", "localstack/s3/discard",
 		},
 	},
 	{
 		name:     "the test stack",
 		packages: []string{"localstack/...", "ingest/internal/ingesttest"},
-		imports:  []string{"wal/...", "tiering/...", "index", "metadata/...", "ingest/...", "internal/...", "cmd/certs", "cmd/clustercmd", "cmd/config", "cmd/observe"},
+		imports:  []string{"wal/...", "tiering/...", "index", "metadata/...", "ingest/...", "cmd/certs", "cmd/clustercmd", "cmd/config", "cmd/observe"},
 	},
 }
 

@@ -1,0 +1,48 @@
+package restore
+
+import (
+	"thermocline/ingest/restore/internal/storecopy"
+)
+
+// What the commands need to keep a second store, from which every checkpoint restores.
+type (
+	// Copier copies a cluster's store in rounds.
+	Copier = storecopy.Copier
+	// CopyOptions say what a Copier copies, and where to.
+	CopyOptions = storecopy.Options
+	// CopyProgress is how far a Copier has come.
+	CopyProgress = storecopy.Progress
+	// CopyState says how far a copy is whole.
+	CopyState = storecopy.State
+	// CopyPoint is a state of the source that a copy has whole.
+	CopyPoint = storecopy.Point
+	// CopyWatcher tells a cluster what has become of its copy.
+	CopyWatcher = storecopy.Watcher
+)
+
+// The defaults of CopyOptions.
+const (
+	DefaultCopyInterval = storecopy.DefaultInterval
+	DefaultCopyKeep     = storecopy.DefaultKeep
+	DefaultCopyParallel = storecopy.DefaultParallel
+)
+
+// The errors that end a Copier.
+var (
+	ErrCopyLoss     = storecopy.ErrLoss
+	ErrCopyPromoted = storecopy.ErrPromoted
+	ErrCopyRefused  = storecopy.ErrRefused
+)
+
+var (
+	// NewCopier returns a Copier that has not begun.
+	NewCopier = storecopy.New
+	// NewCopyWatcher returns a CopyWatcher that has not begun.
+	NewCopyWatcher = storecopy.NewWatcher
+	// OpenReadOnly opens a store without writing to it.
+	OpenReadOnly = storecopy.OpenReadOnly
+	// CopyStateKey is the key of a copy's CopyState.
+	CopyStateKey = storecopy.StateKey
+	// PromotedKey is the key of the object that ends a copier.
+	PromotedKey = storecopy.PromotedKey
+)
