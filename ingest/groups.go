@@ -51,6 +51,10 @@ func (s *groupHandler) callGroup(r *wire.Request, groupID string, req kmsg.Reque
 		answer(nil, k)
 		return
 	}
+	if groupOperation(req) != acl.Describe && s.Closed() != nil {
+		answer(nil, kerr.CoordinatorNotAvailable)
+		return
+	}
 	c := groupCall(r, req, func(resp kmsg.Response) { answer(resp, nil) })
 	if k := s.coordinators.Submit(groupID, c); k != nil {
 		r.Release()

@@ -59,7 +59,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: backendReplicas{replicas}, Cold: cold}, cluster: cluster}
+	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: backendReplicas{replicas}, Cold: cold, WhyClosed: cfg.Closed}, cluster: cluster}
 	if c, ok := coordinators.(offsetlog.Coordinators); ok {
 		p.Offsets = offsetlog.New(c, cfg.Logger, cfg.Now)
 	}

@@ -46,6 +46,10 @@ func (s *transactionHandler) call(r *wire.Request, transactionalID string, c txn
 		c.Fail(kerr.InvalidRequest)
 		return
 	}
+	if _, describes := c.Request.(*kmsg.DescribeTransactionsRequest); !describes && s.Closed() != nil {
+		c.Fail(kerr.CoordinatorNotAvailable)
+		return
+	}
 	if k := s.coordinators.Submit(transactionalID, held(r, c)); k != nil {
 		r.Release()
 		c.Fail(k)

@@ -78,6 +78,8 @@ type Options struct {
 
 	// disk replaces data.dir in tests.
 	disk vfs.FS
+	// drill leaves the store as it is: no retention, compaction, deletion or tables.
+	drill bool
 }
 
 // Broker is one running broker.
@@ -137,6 +139,8 @@ type storage struct {
 	archiver *archive.Archiver
 	upkeep   *upkeep.Upkeep
 	movers   movers
+	fence    *restore.Fence
+	drill    bool
 }
 
 // diskLog is a broker's log; that of a reader, which has none, never fails.
@@ -166,7 +170,7 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 	}
 	b := &Broker{
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
-		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
+		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold, drill: o.drill},
 		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer, etcd: embeddedEtcd{o.Etcd, o.DatabaseSize}},
 		buffers:     shard.NewBuffers(int(o.Config.TailCacheBytes)+idleBufferBytes, false),
 		failed:      make(chan error, 1),
@@ -196,6 +200,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	if err != nil {
 		return errors.Join(b.dir.Damage(), err)
 	}
+	raiseFence(b)
 	if err := b.checkStore(ctx, clusterID); err != nil {
 		return errors.Join(b.dir.Damage(), err)
 	}
@@ -238,13 +243,14 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		return err
 	}
 	b.work.Go(func() {
-		if b.witness.Wait(b.ctx) {
+		if b.witness.Wait(b.ctx) && !b.drill {
 			b.work.Go(func() { b.upkeep.Tables.Run(b.ctx) })
 			b.archiver.Run(b.ctx)
 		}
 	})
 	b.work.Go(b.watchParts)
 	b.work.Go(func() { observe.LogChanges(b.ctx, b.id, b.view, b.replicas, b.log) })
+	awaitFence(ctx, b)
 	if err := b.serveKafka(ctx); err != nil {
 		return err
 	}

@@ -24,14 +24,15 @@ func (b *Broker) KafkaAddr() string { return b.listeners.Addr() }
 
 // serveKafka begins to serve clients.
 func (b *Broker) serveKafka(ctx context.Context) error {
+	store := forClients{b.store, b.whyClosed}
 	topics, err := controller.NewTopics(controller.TopicsConfig{
-		Store: metadata.Batched(b.store), View: b.view, ShardReplicas: b.cfg.ShardReplicas, DefaultPartitions: b.cfg.NumPartitions,
+		Store: metadata.Batched(store), View: b.view, ShardReplicas: b.cfg.ShardReplicas, DefaultPartitions: b.cfg.NumPartitions,
 		NewID: func() (metadata.TopicID, error) { return metadata.NewTopicID(rand.Reader) },
 	})
 	if err != nil {
 		return err
 	}
-	o := cluster.Options{Self: b.id, View: b.view, Store: b.store, Topics: topics, Wishes: b.wishes, Replicas: b.replicas, Lines: b.lines}
+	o := cluster.Options{Self: b.id, View: b.view, Store: store, Topics: topics, Wishes: b.wishes, Replicas: b.replicas, Lines: b.lines}
 	if b.leaders != nil {
 		o.Leaders, o.Own = b.leaders, b.registration.Broker
 	} else {
@@ -81,7 +82,7 @@ func (b *Broker) ingestConfig() ingest.Config {
 	}
 	c.ReplicationFactor = int16(b.cfg.ReplicationFactor) // 0: as many as the shards have by then
 	c.ColdPace, c.OtherColdBytes = b.reader.Pace(), &b.upkeep.Tables.Stats.Bytes
-	c.StoreName = b.uploads.String()
+	c.StoreName, c.Closed = b.uploads.String(), b.whyClosed
 	c.Logger, c.Tracer = b.log, b.tracer
 	if h, ok := b.log.Handler().(Leveled); ok {
 		c.LogLevel = h.LevelVar()
@@ -119,5 +120,5 @@ func (b *Broker) openAccess() (*access.Control, error) {
 	} else if b.dir != nil {
 		log = audit.New(filepath.Join(b.cfg.DataDir, "audit.log"), b.log)
 	}
-	return access.New(access.Options{Store: b.store, View: b.view, Settings: values, Audit: log, Logger: b.log}), nil
+	return access.New(access.Options{Store: forClients{b.store, b.whyClosed}, View: b.view, Settings: values, Audit: log, Logger: b.log}), nil
 }

@@ -21,6 +21,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	raiseFence(b)
 	if err := b.checkStore(ctx, clusterID); err != nil {
 		return err
 	}

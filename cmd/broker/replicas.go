@@ -32,8 +32,12 @@ import (
 
 // duties are what runs while a shard is led here, anew in each term.
 func (b *Broker) duties() []replica.Duty {
+	if b.drill {
+		return []replica.Duty{b.reconcile, replica.Hint(b.view, b.store, b.id)}
+	}
 	duties := []replica.Duty{
 		b.reconcile,
+		b.handOver,
 		replica.Hint(b.view, b.store, b.id),
 		replica.TellLoad(b.view, b.store),
 		b.moves,
@@ -114,6 +118,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 		CutterOptions: archive.CutterOptions{
 			Store: b.uploads, Metadata: b.store, View: b.view, Office: func() bool { return b.office.Leading() }, GiveWay: func() { b.office.GiveWay() },
 			Age: values.Millis("restore.age.ms"), Window: values.Millis("restore.window.ms"), Delay: b.cfg.DeleteDelay, Alone: b.ownStore(), Logger: b.log,
+			Hurry: func() bool { return b.fence.Handover().Closes() && !b.fence.Handover().Final() },
 		},
 	})
 	return nil

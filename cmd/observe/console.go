@@ -44,7 +44,7 @@ func (b *Broker) Report() survey.Report {
 	r := survey.Report{
 		Drained: b.Office.Drained(b.ID), Remarks: unsigned(st.Remarks), Store: storeurl.Redact(b.Config.StoreURL), Bucket: st.Bucket,
 		Log: survey.Log{Used: st.Log.Used, Max: st.Log.Max, TimeToFull: float64(st.Log.TimeToFull)}, Unreachable: b.linkFailures(),
-		Copy: st.Restorable.Copy,
+		Copy: st.Restorable.Copy, Handover: st.Restorable.Handover,
 	}
 	if st.Ready != "yes" {
 		r.Reasons = unsigned(strings.Split(st.Ready, "\n"))

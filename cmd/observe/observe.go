@@ -84,6 +84,7 @@ type Store struct {
 	Tables   *tables.Tables
 	Schemas  *schemalog.Log
 	Copy     *restore.CopyWatcher // nil without store.copy.url
+	Fence    *restore.Fence
 }
 
 // Clients is the parts that serve Kafka clients.

@@ -18,6 +18,8 @@ type Restorable struct {
 	TakenBy string `json:"taken_by,omitempty"`
 	// Copy is the store of store.copy.url.
 	Copy *survey.Copy `json:"copy,omitempty"`
+	// Handover is set while a second site takes the place of this one.
+	Handover *survey.Handover `json:"handover,omitempty"`
 }
 
 // ShardRestorable is what the store lacks of a shard that is led here.
@@ -50,6 +52,15 @@ func (b *Broker) storeCopy() *survey.Copy {
 		c.Checkpoint = seen.Point.Checkpoint
 	}
 	return c
+}
+
+// handover is nil while the cluster takes writes.
+func (b *Broker) handover() *survey.Handover {
+	h := b.Store.Fence.Handover()
+	if !h.Closes() {
+		return nil
+	}
+	return &survey.Handover{Store: h.Store, Since: h.At.UnixMilli(), Promoted: h.Final()}
 }
 
 // lacking tells what the store lacks of a shard; nil if it is not led here.

@@ -161,7 +161,7 @@ func (b *Broker) Status() Status {
 		s.Shards = append(s.Shards, one)
 	}
 	s.Unled, s.Restorable = b.unled(s.Shards), restorable(b.View.Cuts())
-	s.Restorable.Copy = b.storeCopy()
+	s.Restorable.Copy, s.Restorable.Handover = b.storeCopy(), b.handover()
 	return s
 }
 

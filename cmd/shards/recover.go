@@ -15,6 +15,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/cmd/config"
 	"thermocline/cmd/datadir"
+	"thermocline/cmd/internal/skip"
 	"thermocline/cmd/times"
 	"thermocline/ingest/insync/lease"
 	"thermocline/ingest/survivor"
@@ -67,6 +68,7 @@ type recovery struct {
 	config             config.Config
 	dryRun, acceptLoss bool
 	lostBy             time.Time
+	skip               skip.Offsets
 	output             cli.Output
 }
 
@@ -107,6 +109,7 @@ If it is interrupted, run it again.`,
 	file := cmd.Flags().String("config", "", "the broker's configuration file (YAML)")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: say what would be rebuilt, and whether it is complete")
 	cmd.Flags().BoolVar(&r.acceptLoss, "accept-loss", false, "rebuild also the shards that may lack acknowledged records")
+	r.skip.AddFlag(cmd.Flags())
 	lostBy := cmd.Flags().String("lost-by", "", "a time since which the other brokers have not run, such as 2026-03-01T12:00:00Z")
 	r.output.AddFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -189,6 +192,11 @@ func (r *recovery) decide(cmd *cobra.Command, plan *survivor.Plan, dir *datadir.
 		return err
 	}
 	resumed := datadir.Recovering(r.config.DataDir)
+	if !plan.Proven() && r.skip == 0 {
+		cmd.PrintErrln(skip.Warning)
+	} else if !plan.Proven() {
+		cmd.PrintErrf("Each partition that may lack records skips %d offsets.\n", plan.SkipOffsets(int64(r.skip)))
+	}
 	switch {
 	case !plan.Proven() && !r.acceptLoss:
 		return fmt.Errorf("%w. Nothing was changed. %s", survivor.ErrUnproven, report.remedy())

@@ -25,7 +25,7 @@ var tasks = []struct {
 	{"Set up a cluster:", []string{"init", "broker", "config", "store", "mirror"}},
 	{"Control access:", []string{"certs", "user", "acl", "quota"}},
 	{"Watch and maintain:", []string{"status", "cluster", "doctor", "scrub", "inspect"}},
-	{"Read and recover from the bucket:", []string{"replay", "table", "restore", "shard"}},
+	{"Read and recover from the bucket:", []string{"replay", "table", "restore", "promote", "shard"}},
 	{"About this program:", []string{"version"}},
 }
 

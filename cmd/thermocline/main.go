@@ -116,6 +116,7 @@ func root() *cobra.Command {
 		profileCommand(),
 		replayCommand(),
 		restoreCommand(),
+		promoteCommand(),
 		untilStopped(s3Command()),
 		schemacommand.New(),
 		console.ScrubCommand(),

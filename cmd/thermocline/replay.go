@@ -25,6 +25,8 @@ import (
 	"thermocline/cmd/times"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/replay"
+	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
 )
@@ -47,6 +49,7 @@ type replaying struct {
 	output     string
 	quiet      bool
 	decode     bool
+	promoted   string
 }
 
 func replayCommand() *cobra.Command {
@@ -85,6 +88,8 @@ missing or damaged are left out and named, and the exit code is 1.
 	f.StringVarP(&r.output, "output", "o", "-", "file to write; it is renamed into place when complete")
 	f.StringVar(&r.isolation, "isolation", readUncommitted, "read-uncommitted, or read-committed to leave out records of transactions that were aborted or, in the store, have not ended")
 	f.BoolVar(&r.decode, "decode", false, decodeUsage+". The schemas are read from the bucket too")
+	f.StringVar(&r.promoted, "missing-from", "", "only the committed records that this promoted store lacks; --store is the site that it has replaced")
+	cmd.MarkFlagsMutuallyExclusive("missing-from", "as-of")
 	f.BoolVarP(&r.quiet, "quiet", "q", false, "no progress, no summary")
 	cli.CompleteValues(cmd, map[string][]string{"format": replayFormats, "isolation": {readUncommitted, readCommitted}})
 	return cmd
@@ -154,6 +159,12 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 	if err := r.choose(topic); err != nil {
 		return err
 	}
+	if r.promoted != "" {
+		if o.After, err = missingFrom(ctx, r.promoted, store, topic); err != nil {
+			return fmt.Errorf("--missing-from: %w", err)
+		}
+		o.ReadCommitted = o.ReadCommitted || !cmd.Flags().Changed("isolation")
+	}
 	if r.decode {
 		var stop func()
 		out, stop = r.decodeFromBucket(ctx, store, topic, out, cmd.ErrOrStderr())
@@ -187,6 +198,20 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	return tellLost(cmd.ErrOrStderr(), topic, run.Lost())
+}
+
+// missingFrom tells, for each partition of a replaced site's topic, what the promoted site lacks.
+func missingFrom(ctx context.Context, url string, replaced object.Store, t *replay.Topic) (_ func(int32) (int64, []format.AbortedTransaction), err error) {
+	promoted, err := restore.OpenReadOnly(ctx, url, object.Options{})
+	if err != nil {
+		return nil, err
+	}
+	defer closing(&err, func() error { return object.Close(promoted) })
+
+	ends, err := restore.ReadEnds(ctx, promoted, replaced)
+	return func(number int32) (int64, []format.AbortedTransaction) {
+		return ends.Of(partition.Key{Topic: t.ID, Partition: number})
+	}, err
 }
 
 // choose keeps the partitions that are wanted.

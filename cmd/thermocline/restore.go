@@ -14,6 +14,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/config"
+	"thermocline/cmd/internal/skip"
 	"thermocline/cmd/times"
 	"thermocline/ingest/group"
 	"thermocline/ingest/restore"
@@ -41,6 +42,7 @@ type restoring struct {
 	cluster        cli.Cluster
 
 	ignoreUnidentified bool
+	skip               skip.Offsets
 }
 
 func restoreCommand() *cobra.Command {
@@ -89,6 +91,8 @@ A deleted topic can return as long as restore.window.ms says.`,
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: show what would be restored, and what is missing")
 	cmd.Flags().BoolVar(&r.each, "partitions", false, "name each partition, not only the topics")
 	cmd.Flags().DurationVar(&r.quiet, "quiet", restore.Quiet, "how long the bucket must have been idle")
+	r.skip.AddFlag(cmd.Flags())
+	cmd.MarkFlagsMutuallyExclusive("skip-offsets", "topic")
 	cmd.Flags().BoolVar(&r.ignoreUnidentified, "ignore-unidentified", false, "go on although a broker that wants a login responds at an address of the lost cluster")
 	return cmd
 }
@@ -116,20 +120,25 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	done := !plan.Ready.IsZero() && !r.dryRun && r.to == ""
+	done := !plan.Ready.IsZero() && !r.dryRun && r.to == "" && r.skip == 0
 	if done {
 		o.Say("The bucket has been ready since %s: start the brokers now, with empty data directories.", clock(plan.Ready))
 		if len(plan.Gaps) == 0 { // else they are reported again: the first run's output may be lost
 			return nil
 		}
 	}
-	report, err := newReturning(ctx, plan, store)
+	report, err := r.report(ctx, plan, o, began)
 	if err != nil {
 		return err
 	}
-	report.Seconds = time.Since(began).Seconds()
 	if err := r.output.Print(cmd, report, func(out io.Writer) error { return report.table(out, r.each) }); err != nil {
 		return err
+	}
+	if r.skip == 0 && !done {
+		o.Say(skip.Warning)
+	}
+	if plan.Copy != nil {
+		o.Say("This store is a copy. `thermocline promote` also ends its copier, and keeps the old site from taking writes.")
 	}
 	if r.dryRun {
 		o.Say("Nothing was changed. Without --dry-run this takes about %v once nobody has written into the bucket for %v, and then the start of the brokers.",
@@ -193,14 +202,31 @@ type returning struct {
 	Offsets                []group.CutOffset   `json:"offsets_cut_back,omitempty"`
 	Gaps                   []restore.Gap       `json:"gaps,omitempty"`
 	Seconds                float64             `json:"seconds"`
+	// Skipped is how many offsets each partition skips. Lossless: the cluster had closed, and all of it returns.
+	Skipped  int64 `json:"skipped_offsets,omitempty"`
+	Lossless bool  `json:"lossless,omitempty"`
 }
 
-func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (*returning, error) {
-	list, err := plan.Partitions(ctx, store)
+// report has the plan skip offsets if that was asked for, and describes it.
+func (r *restoring) report(ctx context.Context, plan *restore.Plan, o restore.Options, began time.Time) (_ *returning, err error) {
+	var skipped int64
+	if r.skip != 0 {
+		if skipped, err = plan.SkipOffsets(ctx, o, int64(r.skip)); err != nil {
+			return nil, err
+		}
+	}
+	list, err := plan.Partitions(ctx, o.Store)
+	report := reportOf(plan, list, began)
+	report.Skipped = skipped
+	return report, err
+}
+
+func reportOf(plan *restore.Plan, list []restore.Returning, began time.Time) *returning {
 	return &returning{
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
 		Gaps: plan.Gaps, GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(), CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(),
-	}, err
+		Seconds: time.Since(began).Seconds(),
+	}
 }
 
 // incomplete fails if the bucket has lost something that it had.
@@ -214,6 +240,18 @@ func (r *returning) incomplete(done, remedy string) error {
 
 func (r *returning) table(out io.Writer, all bool) error {
 	cli.Field(out, "cluster", r.Cluster)
+	if r.Lossless {
+		cli.Field(out, "lost", "nothing that was acknowledged")
+	} else {
+		r.times(out)
+	}
+	if r.Skipped > 0 {
+		cli.Field(out, "offsets", fmt.Sprintf("each partition skips %d", r.Skipped))
+	}
+	return r.partitions(out, all)
+}
+
+func (r *returning) times(out io.Writer) {
 	cli.Field(out, "topics", "as of "+clock(time.UnixMilli(r.AsOfUnixMilli)))
 	cli.Field(out, "groups", "as of "+clock(time.UnixMilli(r.GroupsAsOfUnixMilli))+"; later commits may be lost")
 	if r.UploadedUnixMilli > 0 {
@@ -226,6 +264,9 @@ func (r *returning) table(out io.Writer, all bool) error {
 	} else {
 		cli.Field(out, "records", "none are in the bucket")
 	}
+}
+
+func (r *returning) partitions(out io.Writer, all bool) error {
 	each := all || len(r.Partitions) <= fewPartitions
 	gaps := map[string][]restore.Gap{}
 	for _, g := range r.Gaps {
@@ -266,6 +307,9 @@ func row(w io.Writer, of []restore.Returning, gaps map[string][]restore.Gap) {
 		}
 	}
 	number, next := fmt.Sprint(first.Partition), fmt.Sprint(first.End)
+	if first.SkipsTo > 0 {
+		next = fmt.Sprintf("%d, skipping from %d", first.SkipsTo, first.End)
+	}
 	if len(of) > 1 {
 		number, next = fmt.Sprintf("%d in all", len(of)), "(--partitions)"
 	}

@@ -33,6 +33,7 @@ const (
 type copying struct {
 	from, to, bandwidth string
 	follow, verify      bool
+	discard             bool
 	options             restore.CopyOptions
 	output              cli.Output
 }
@@ -53,7 +54,10 @@ Each URL names its own keys and authority, with credentials=FILE and ca=FILE.
 Without those the keys come from the environment.
 
 It refuses a destination that belongs to another cluster, was promoted, or has
-checkpoints that it has not written. Run one copier for each destination.`,
+checkpoints that it has not written. Run one copier for each destination.
+
+After a promotion, the destination may be the store of the site that was replaced.
+It becomes a copy, and only the difference is copied.`,
 		Example: `  thermocline store copy --from minio://minio.example:9000/events --to file:///backup/events
   thermocline store copy --follow --keep 72h --bandwidth 50MB \
     --from 'minio://a.example:9000/events?secure=true&credentials=/etc/a.keys' \
@@ -72,6 +76,7 @@ checkpoints that it has not written. Run one copier for each destination.`,
 	flags.IntVar(&c.options.Parallel, "parallel", restore.DefaultCopyParallel, "how many objects are copied at the same time")
 	flags.BoolVar(&c.verify, "verify", false, "instead of copying, read the copy back, and repair what is missing or damaged")
 	flags.BoolVar(&c.options.AcceptLoss, "accept-loss", false, "go on although the source has lost objects; the copy then has the same gaps")
+	flags.BoolVar(&c.discard, "discard-old-records", false, "if the destination is the store of a replaced site, delete the records that only it has")
 	c.output.AddFlag(cmd)
 	return cmd
 }
@@ -117,11 +122,30 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 
 	log := &copyLog{out: cmd.ErrOrStderr()}
 	o.Say = log.say
-	copier := restore.NewCopier(o)
 	if c.verify {
-		return c.runVerify(cmd, copier)
+		return c.runVerify(cmd, restore.NewCopier(o))
 	}
 
+	refusal := c.copy(cmd, o, log)
+	if !errors.Is(refusal, restore.ErrCopyRefused) {
+		return refusal
+	}
+
+	left, err := restore.Rejoin(ctx, o, c.discard)
+	switch {
+	case errors.Is(err, restore.ErrNotReplaced):
+		return refusal
+	case errors.Is(err, restore.ErrLeftBehind):
+		_ = leftBehind{Partitions: left}.table(cmd.ErrOrStderr()) // the error follows on the same stream
+		return fmt.Errorf("%w. Export them, and then add --discard-old-records; or copy to an empty place", err)
+	case err != nil:
+		return err
+	}
+	return c.copy(cmd, o, log)
+}
+
+func (c *copying) copy(cmd *cobra.Command, o restore.CopyOptions, log *copyLog) error {
+	ctx, copier := cmd.Context(), restore.NewCopier(o)
 	stop := log.showProgress(ctx, copier)
 	defer stop()
 	if c.follow {

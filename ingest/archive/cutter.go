@@ -51,6 +51,8 @@ type CutterOptions struct {
 	// Window is how far back cuts are kept, Delay how long at least: longer than it
 	// takes to read one with what it names.
 	Window, Delay time.Duration
+	// Hurry, if set, tells that somebody waits for each change to be in a checkpoint.
+	Hurry func() bool
 	// Alone: the store is this process's own, and lacks the snapshots of others.
 	Alone  bool
 	Logger *slog.Logger
@@ -192,7 +194,7 @@ func (c *Cutter) pause() time.Duration {
 	if c.soon || c.full {
 		wanted = min(wanted, cutSoon)
 	}
-	if c.awaited {
+	if c.awaited || c.o.Hurry != nil && c.o.Hurry() {
 		wanted = min(wanted, cutLook)
 	}
 	if n := len(c.known); n > 0 {
@@ -268,9 +270,35 @@ func (c *Cutter) look(ctx context.Context) error {
 		case err != nil:
 			return err
 		}
-		c.know(info, head)
+		if expelled, err := c.expel(ctx, head); err != nil {
+			return err
+		} else if !expelled {
+			c.know(info, head)
+		}
 	}
 	return nil
+}
+
+// expel deletes a checkpoint that the life before this one has written since it was replaced. A tool
+// that mirrors the former site's bucket brings such ones. They take nothing over, and would mislead a restore.
+func (c *Cutter) expel(ctx context.Context, head *format.Cut) (bool, error) {
+	own := c.o.View.Cluster().Info
+	if head == nil || head.Owner == own.Owner || own.Restored.Cut == 0 || head.Number < own.Restored.Cut {
+		return false, nil
+	}
+
+	cut, err := ReadCut(ctx, c.o.Store, own.ID, head.Number)
+	if err != nil {
+		return false, err
+	}
+	if theirs, err := metadata.CutCluster(Rows(cut)); err != nil || theirs.Restored.Cut >= own.Restored.Cut {
+		return false, err
+	}
+
+	key := format.CutKey(own.ID, head.Number)
+	c.say("something copies the former site's bucket into this cluster's, and may delete its records too: stop that now", "object", key)
+	_, err = c.remove(ctx, []string{key})
+	return true, err
 }
 
 // complete probes once in a term for the checkpoints that the listing has left out, before anything

@@ -41,7 +41,9 @@ func (s *stateMachine) applyEntry(e *shard.Applied) error {
 		}
 		pr, mine := s.proposed.pop(e.Term, it)
 		o := outcome{err: ErrMoving}
-		if !a.frozen(&it) {
+		if a.closed != 0 && it.kind.refusedWhenClosed() {
+			o.err = ErrClosed
+		} else if !a.frozen(&it) {
 			switch it.kind {
 			case itemProduce:
 				o, err = s.applyProduce(e, it, pr.result)
@@ -200,6 +202,8 @@ func (s *stateMachine) applyCommand(e *shard.Applied, it item) (o outcome, err e
 		o.result, o.err = result(a.ids.take(c.Count))
 	case *SetProducerExpiry:
 		a.expiry.set(int64(c.Milli))
+	case *Close:
+		a.closed = c.Token
 	case *TierSegment:
 		o.result, o.err = s.applyTier(&c.Row)
 	case *CommitRun:

@@ -52,6 +52,7 @@
 //	22 expiry         of producers: milliseconds z
 //	23 drop segments  count v, count x id v, as the difference from the one before
 //	24 share          operation u8 (1 open, 2 store, 3 reset, 4 delete), share
+//	25 close          token v; 0 opens the shard again
 //
 // A share is: group s, epoch (index v, position v), start offset z, spans count v: offsets
 // since the span before, or since the start v, last offset minus first v, deliveries z (-1 finished).
@@ -76,7 +77,7 @@
 // # The image of a Set
 //
 //	0  4 B  "TCPI"
-//	4  u8   version, 1 to 8
+//	4  u8   version, 1 to 9
 //	5  3 B  reserved, 0
 //	8  ...  shard v, index v, term v, next partition v, next segment v, next run v,
 //	        producer ids used z
@@ -123,9 +124,11 @@
 //	                    last moves given, then those adopted: count v, by shard: shard v, number v
 //	        shares      from version 8 on: count v, of partitions that have some, by number:
 //	                    number v as the difference from the one before, count v, shares by group
+//	        closed      from version 9 on: token v
 //	   u32  CRC32C of everything before
 //
-// An image is written in the lowest version that holds the state: version 8 while a share
+// An image is written in the lowest version that holds the state: version 9 while the shard is closed,
+// else version 8 while a share
 // group has state in the shard, else version 7 while
 // producers expire after another time than ProducerExpiryMilli, else version 6 once the shard
 // has taken part in a move, else version 5 once a

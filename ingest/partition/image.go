@@ -18,7 +18,7 @@ const (
 	imageMagic = "TCPI"
 	// imageVersion is the newest that is read. An image is written in the lowest
 	// version that holds it.
-	imageVersion = 8
+	imageVersion = 9
 )
 
 // image is a frozen Set. It holds the states themselves: the Set copies a
@@ -37,6 +37,7 @@ type image struct {
 	size        int
 	// transactional: as applied has it.
 	transactional bool
+	closed        uint64
 }
 
 type frozen struct {
@@ -55,7 +56,7 @@ func (a *applied) freeze() *image {
 	return &image{
 		index: a.index, term: a.term, clock: a.clock, ids: a.ids, nextRef: a.parts.nextRef, store: a.store,
 		states: a.parts.freeze(), entries: a.tails.freeze(), slots: a.slots.freeze(), size: a.sizeEstimate(),
-		transactional: a.transactional, moves: a.moves, expiry: a.expiry.after,
+		transactional: a.transactional, moves: a.moves, expiry: a.expiry.after, closed: a.closed,
 	}
 }
 
@@ -135,6 +136,10 @@ func (im *image) Encode(out io.Writer) error {
 	if withShares {
 		encodeShares(w, im.states)
 	}
+	if im.closed != 0 {
+		w.uvarint(im.closed)
+		w.flush()
+	}
 	w.b = binary.LittleEndian.AppendUint32(w.b, w.crc)
 	w.flush()
 	if w.err == nil {
@@ -149,6 +154,9 @@ func (im *image) Encode(out io.Writer) error {
 // version is the lowest that holds the image: so an older binary can read what holds
 // nothing new.
 func (im *image) version() byte {
+	if im.closed != 0 {
+		return 9
+	}
 	if slices.ContainsFunc(im.states, hasShares) {
 		return 8
 	}

@@ -38,6 +38,7 @@ const (
 	itemProducerExpiry
 	itemDropSegments
 	itemShare
+	itemClose
 	itemKinds // one more than the last
 )
 
@@ -176,6 +177,8 @@ func appendCommand(b []byte, cmd any) ([]byte, itemKind, error) {
 		return binary.AppendVarint(b, c.Count), itemProducerIDs, nil
 	case *SetProducerExpiry:
 		return binary.AppendVarint(b, int64(c.Milli)), itemProducerExpiry, nil
+	case *Close:
+		return binary.AppendUvarint(b, c.Token), itemClose, nil
 	case *TierSegment:
 		return format.AppendSegmentRow(b, &c.Row), itemTier, nil
 	case *CommitRun:
@@ -238,6 +241,8 @@ func decodeCommand(it item) (cmd any, err error) {
 		cmd = &AllocateProducerIDs{Count: d.varint()}
 	case itemProducerExpiry:
 		cmd = &SetProducerExpiry{Milli: d.int32("producer expiry")}
+	case itemClose:
+		cmd = &Close{Token: d.uvarint()}
 	case itemTier:
 		row, rest, err := format.DecodeSegmentRow(d.rest())
 		d.after(rest, err)

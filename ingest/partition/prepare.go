@@ -34,6 +34,9 @@ func (s *stateMachine) Size(cmd any) int {
 // Prepare implements shard.StateMachine.
 func (s *stateMachine) Prepare(cmd any, term, ticket uint64, nowUnixMilli int64, payload []byte) ([]byte, shard.Prepared) {
 	s.proposed.begin(term, nowUnixMilli)
+	if s.refusesAsClosed(cmd) {
+		return payload, shard.Prepared{Err: ErrClosed}
+	}
 	if c, ok := cmd.(*Produce); ok {
 		return s.prepareProduce(c, term, ticket, payload)
 	}

@@ -19,6 +19,7 @@ type proposed struct {
 	now       int64 // of the last Prepare, unix ms
 	queue     deque[proposal]
 	opening   int // how many of them begin a transaction
+	closing   int // how many of them are a Close
 	producers map[producerKey]runningProducer
 	// dropped holds, for each producer that lost batches in a reset or found no room, the first
 	// sequence that was lost. Where the applied state knows the producer, its
@@ -193,6 +194,9 @@ func (r *proposed) pushCommand(pr *proposal) {
 		}
 		r.slots[pr.slot] = run
 	}
+	if pr.kind == itemClose {
+		r.closing++
+	}
 	r.queue.push(*pr)
 }
 
@@ -223,6 +227,8 @@ func (r *proposed) pop(term uint64, it item) (pr proposal, mine bool) {
 		r.popSlot(pr.slot)
 	case itemBegin:
 		r.opening--
+	case itemClose:
+		r.closing--
 	case itemFreeze:
 		r.endFreeze()
 	}
@@ -293,7 +299,7 @@ func (r *proposed) reset() {
 		}
 	}
 	r.queue.clear()
-	r.opening = 0
+	r.opening, r.closing = 0, 0
 	r.endFreeze()
 	clear(r.producers)
 	clear(r.slots)

@@ -74,7 +74,7 @@ func (a *applied) decode(d *decoder) error {
 	if err != nil {
 		return err
 	}
-	withShares := version > 7
+	withShares, closed := version > 7, version > 8
 	if version > 6 {
 		a.expiry.after, version = int64(d.u32("producer expiry")), byte(d.upTo(6, "version of the body"))
 		if a.expiry.after == 0 || version < 3 {
@@ -99,6 +99,11 @@ func (a *applied) decode(d *decoder) error {
 	}
 	if withShares {
 		a.parts.decodeShares(d)
+	}
+	if closed {
+		if a.closed = d.uvarint(); a.closed == 0 {
+			d.fail("version 9 of a shard that is not closed")
+		}
 	}
 	if d.err != nil {
 		return d.err

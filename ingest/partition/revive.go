@@ -95,7 +95,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	for _, ref := range slices.Sorted(maps.Keys(severed)) {
 		a.renumber(a.parts.byRef[ref], severed[ref])
 	}
-	a.index, a.term = at.Index, at.Term
+	a.index, a.term, a.closed = at.Index, at.Term, 0
 	a.store.reach(at.Index)
 	return lost, s.Outlive(at.ProducerIDs)
 }

@@ -81,6 +81,8 @@ type applied struct {
 	revival     revival // not in an image
 	// transactional: a transaction has begun or ended here at some time.
 	transactional bool
+	// closed is the token of the Close in force, or 0.
+	closed uint64
 }
 
 type outcome struct {

@@ -12,7 +12,7 @@ import (
 // MarkCleaned, and CommitRun with Garbage or a run that tells its Bytes. Version 3 has
 // transactions: BeginTransaction and EndTransaction. Version 4 has Copy, and the commands
 // of moves. Version 5 has SetProducerExpiry, and version 6 DropSegments. Version 7 has
-// share groups and Streams groups, and version 8 the coordinators' record of a share group's topics.
+// share groups and Streams groups, and version 8 the coordinators' record of a share group's topics, and Close.
 //
 // A replica stops at an item that it does not know, and an older binary knows no
 // newer ones. So brokers register with this number, and a leader proposes what is
@@ -36,6 +36,8 @@ func recentRow(r *format.RunRow) bool { return r.Bytes != 0 || r.Scattered != 0 
 // commandVersion is the version that has a command.
 func commandVersion(cmd any) int {
 	switch c := cmd.(type) {
+	case *Close:
+		return 8
 	case *ShareWrite:
 		return 7
 	case *DropSegments:

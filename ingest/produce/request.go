@@ -82,6 +82,9 @@ func (h *Handler) writableTopic(req *request, t *kmsg.ProduceRequestTopic) (*met
 	if err == nil && req.overQuota { // Producers do not expect THROTTLING_QUOTA_EXCEEDED.
 		return nil, kafkaerr.New(kerr.RequestTimedOut, "far beyond producer_byte_rate, nothing is written: wait for the throttle time")
 	}
+	if err == nil {
+		err = h.o.Partitions.Closed()
+	}
 	return topic, err
 }
 

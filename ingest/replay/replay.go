@@ -41,6 +41,9 @@ type Options struct {
 	// ReadCommitted leaves out records of transactions that the bucket does not know to be
 	// committed.
 	ReadCommitted bool
+	// After, if set, leaves out what a promoted site has: it tells a partition's first offset that is missing
+	// there, and the transactions before it that were aborted there.
+	After func(partition int32) (end int64, aborted []format.AbortedTransaction)
 	// Again finds the topic once more, while its cluster lives; nil: it does not.
 	Again func(context.Context) (*Topic, error)
 	// Reader is tuned by these; Cluster is filled in.
@@ -118,6 +121,9 @@ func (r *Replay) Run(ctx context.Context, sink func(partition int32) (Sink, func
 	return r.each(ctx, func(ctx context.Context, i int) error {
 		put, end := sink(r.topic.Partitions[i].Number)
 		p := reading{r: r, p: &r.topic.Partitions[i], span: spans[i], put: put}
+		if r.o.After != nil {
+			p.promoted, p.undone = r.o.After(p.p.Number)
+		}
 		if err := p.run(ctx); err != nil {
 			return err
 		}
@@ -157,6 +163,13 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	if err == nil && r.o.To != Forever {
 		s.expected, err = at(r.o.To, p.TieredEnd)
 	}
+	if r.o.After != nil {
+		first, aborted := r.o.After(p.Number)
+		for _, a := range aborted {
+			first = min(first, a.FirstOffset)
+		}
+		s.from = max(s.from, first)
+	}
 	s.expected = max(s.expected, s.from)
 	return s, err
 }
@@ -186,6 +199,10 @@ type reading struct {
 	p *Partition
 	span
 	put Sink
+
+	// Below the offset promoted only the undone transactions are wanted.
+	promoted int64
+	undone   []format.AbortedTransaction
 
 	late int64 // bytes since the last record before To
 	err  error // of the sink
@@ -293,6 +310,9 @@ func (p *reading) take(from int64, data *index.Data) error {
 				p.late = 0
 			}
 			if b.IsControl() || p.r.o.ReadCommitted && b.IsTransactional() && (among(data.Aborted, b) || among(p.p.Unended, b)) {
+				continue
+			}
+			if b.BaseOffset() < p.promoted && (!b.IsTransactional() || !among(p.undone, b)) {
 				continue
 			}
 			if err := p.records(b, from); err != nil {

@@ -39,8 +39,20 @@ const (
 // is there nothing has changed, and all of it may be done again. quiet is for how long
 // nobody may have written into the bucket.
 func (p *Plan) Carry(ctx context.Context, o Options, quiet time.Duration) error {
+	return p.carry(ctx, o, &quiet)
+}
+
+// carry is Carry, which does not wait for silence if quiet is nil.
+func (p *Plan) carry(ctx context.Context, o Options, quiet *time.Duration) error {
 	if p.readOnly {
 		return errors.New("restore: expected a plan of Look, found one of Read")
+	}
+	if o.Say == nil {
+		o.Say = func(string, ...any) {}
+	}
+	gaps, err := p.addGaps()
+	if err != nil {
+		return err
 	}
 	dir, err := os.MkdirTemp("", "thermocline-restore-")
 	if err != nil {
@@ -64,8 +76,15 @@ func (p *Plan) Carry(ctx context.Context, o Options, quiet time.Duration) error 
 	if err != nil {
 		return err
 	}
-	if err := p.silence(ctx, &o, time.UnixMilli(now.ModifiedUnixMilli), quiet); err != nil {
-		return err
+	if quiet != nil {
+		if err := p.silence(ctx, &o, time.UnixMilli(now.ModifiedUnixMilli), *quiet); err != nil {
+			return err
+		}
+	}
+	for _, segment := range gaps { // after the silence, which they would break
+		if err := segment.upload(ctx, o.Store); err != nil {
+			return err
+		}
 	}
 	if err := p.mark(ctx, &o); err != nil {
 		return err

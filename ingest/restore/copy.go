@@ -18,6 +18,10 @@ type (
 	CopyPoint = storecopy.Point
 	// CopyWatcher tells a cluster what has become of its copy.
 	CopyWatcher = storecopy.Watcher
+	// Fence tells a broker that a second site takes its cluster's place.
+	Fence = storecopy.Fence
+	// FenceOptions say where a Fence looks.
+	FenceOptions = storecopy.FenceOptions
 )
 
 // The defaults of CopyOptions.
@@ -39,6 +43,8 @@ var (
 	NewCopier = storecopy.New
 	// NewCopyWatcher returns a CopyWatcher that has not begun.
 	NewCopyWatcher = storecopy.NewWatcher
+	// NewFence returns a Fence that has not begun.
+	NewFence = storecopy.NewFence
 	// OpenReadOnly opens a store without writing to it.
 	OpenReadOnly = storecopy.OpenReadOnly
 	// CopyStateKey is the key of a copy's CopyState.

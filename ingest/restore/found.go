@@ -11,6 +11,7 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -44,7 +45,9 @@ func Found(ctx context.Context, store object.Store, meta metadata.Store, propose
 			return info, err
 		}
 		if time.Since(said) >= sayAgain {
-			if lost {
+			if errors.Is(err, errStandby) {
+				log.Info("waiting for a promotion", "reason", err)
+			} else if lost {
 				log.Error("waiting for a restore", "error", err)
 			} else {
 				log.Warn("waiting for the object store: a new cluster is not created until the store shows that it holds none", "store", store.String(), "error", err)
@@ -81,6 +84,9 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if err != nil {
 		return info, err
 	}
+	if standsBy(ctx, store, cluster, c) {
+		return info, fmt.Errorf("store.url %s is a copy of cluster %s: this broker goes on by itself after `thermocline promote --config FILE`: %w", store, cluster, errStandby)
+	}
 	if c == nil || unmarked {
 		return info, fmt.Errorf("store.url %s belongs to cluster %s, and this broker's etcd knows of no cluster. "+
 			"If all data directories were lost, bring it back: run `thermocline restore --config FILE` on one machine (--dry-run shows what returns), and this broker goes on by itself. "+
@@ -91,6 +97,22 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	}
 	log.Info("bootstrapping the restored cluster", "cluster", c.Cluster, "cut", c.Number)
 	return metadata.FoundRestored(ctx, meta, cutRows(c), pointers(c))
+}
+
+// errStandby is why a broker at a second site waits.
+var errStandby = fmt.Errorf("%w, which has not been promoted", marker.ErrOtherStore)
+
+// standsBy tells a copy whose newest checkpoint a copier has written. ready is that one if it could found a cluster.
+func standsBy(ctx context.Context, store object.Store, cluster string, ready *format.Cut) bool {
+	newest := ready
+	if newest == nil {
+		newest, _ = newestHead(ctx, store, cluster) // without it the broker waits too
+	}
+	if newest == nil {
+		return false
+	}
+	limit, _ := storecopy.ReadLimit(ctx, store, newest)
+	return limit != nil
 }
 
 // ready returns the newest cut if a cluster is to be founded from it, else nil.
@@ -119,8 +141,10 @@ func pointers(c *format.Cut) (list []metadata.SnapshotPointer) {
 	return list
 }
 
+const claimSuffix = ".founded"
+
 // claimKey names the metadata store that a cut's cluster is founded in.
-func claimKey(c *format.Cut) string { return format.CutKey(c.Cluster, c.Number) + ".founded" }
+func claimKey(c *format.Cut) string { return format.CutKey(c.Cluster, c.Number) + claimSuffix }
 
 // claim sees to it that only one cluster is founded from a cut.
 func claim(ctx context.Context, store object.Store, meta metadata.Store, c *format.Cut) error {

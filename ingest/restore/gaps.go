@@ -80,7 +80,7 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 
 	stranded := s.segments.where(func(n format.Name) bool {
 		sameLife := n.Number>>lifeBits == s.Stored>>lifeBits
-		return n.Number > s.Stored && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || sameLife)
+		return n.Number > s.Stored && !ofRestore(n) && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || sameLife)
 	})
 	if len(stranded) == 0 {
 		if uploaded, err := p.uploadedLater(ctx, o, s); err != nil || !uploaded {

@@ -86,6 +86,14 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 
 	p.next = p.history.Cuts[0].Number + 1
 
+	// A copier that has just been ended may yet write the checkpoints that it has announced.
+	if state, err := storecopy.ReadState(ctx, o.Store, p.Cluster); err == nil && state.Coming != nil {
+		p.next = max(p.next, state.Coming.Checkpoint+1)
+	}
+	if p.history.Cuts, err = withoutIntruders(ctx, o, p.Cluster, p.history.Cuts); err != nil {
+		return err
+	}
+
 	// Damage to the copier's state is reported below.
 	if p.history.Cuts, err = storecopy.Finished(ctx, o.Store, p.Cluster, p.history.Cuts); err != nil && !unreadable(err) {
 		return err
@@ -256,7 +264,7 @@ func highest(a, b format.Name) format.Name {
 	return format.Name{Term: max(a.Term, b.Term), Number: max(a.Number, b.Number)}
 }
 
-// ofRestore tells a snapshot that a restore has written. It counts only if a checkpoint names it: the
+// ofRestore tells a snapshot or a segment that a restore has written. It counts only if a checkpoint names it: the
 // restore may have been given up.
 func ofRestore(n format.Name) bool { return n.Number%(1<<lifeBits) == 0 }
 
@@ -619,7 +627,7 @@ func (s *Shard) describe() {
 		s.Revisions[t.ID] = t.Revision
 	}
 
-	s.index = s.State.Status().Index
+	s.index, s.closedFor = s.State.Status().Index, partition.ClosedFor(s.State)
 	s.borrows = map[partition.Key][]uint32{}
 	stored.EachUnsealedEnd(func(k partition.Key, t format.SharedTransaction) {
 		s.unsealed = append(s.unsealed, end{SharedTransaction: t, shard: s, key: k, index: s.index})

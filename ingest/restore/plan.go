@@ -41,6 +41,9 @@ type Options struct {
 	To time.Time
 	// Say is told what is being done, in words; it may be called from any goroutine.
 	Say func(format string, args ...any)
+
+	// closedFor is the token of the request for which the cluster should have closed, or 0.
+	closedFor uint64
 }
 
 // Plan is a cluster as it will be.
@@ -82,6 +85,11 @@ type Plan struct {
 	// rewoundTo has the times of the older states that groups were taken back to, in Unix ms.
 	rewoundTo []int64
 
+	// resume has the offsets at which partitions go on if they skip some, until Carry has seen to that.
+	resume map[partition.Key]int64
+	// notClosed is nil if the cluster has closed, and all that it had acknowledged returns.
+	notClosed error
+
 	history *archive.History
 	// dropped are the partitions of which a shard's records were left out, because they came
 	// there after the moment.
@@ -106,6 +114,7 @@ type Shard struct {
 	Revisions map[metadata.TopicID]int64
 
 	at        partition.Beginning
+	closedFor uint64                     // by its snapshot
 	compacted map[partition.Key]int64    // by its snapshot
 	borrows   map[partition.Key][]uint32 // the lenders, by its snapshot
 	index     uint64                     // of its snapshot
@@ -137,7 +146,9 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err
 	}
-	if err := p.endTransactions(ctx, &o); err != nil {
+	if p.notClosed = p.checkClosed(o.closedFor); p.notClosed == nil {
+		p.endOpenTransactions()
+	} else if err := p.endTransactions(ctx, &o); err != nil {
 		return nil, err
 	}
 	if err := p.keepReplaced(ctx, &o); err != nil {

@@ -29,6 +29,8 @@ type Returning struct {
 	// first of them written at MissingUnixMilli. There may have been more.
 	Missing          int64 `json:"missing,omitempty"`
 	MissingUnixMilli int64 `json:"missing_since_unix_milli,omitempty"`
+	// SkipsTo is the offset of the next record in the place of End, if the partition skips some.
+	SkipsTo int64 `json:"skips_to,omitempty"`
 }
 
 // Partitions lists the partitions that return, by topic and number.
@@ -57,7 +59,7 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 		g.SetLimit(lookups)
 		for i, b := range bounds {
 			l := lost[b.Key]
-			of[i] = Returning{Topic: b.Topic, Partition: b.Key.Partition, Start: b.LogStart, End: b.LogEnd, NewestUnixMilli: -1, Missing: l.To - l.From, MissingUnixMilli: l.SinceUnixMilli}
+			of[i] = Returning{Topic: b.Topic, Partition: b.Key.Partition, Start: b.LogStart, End: b.LogEnd, NewestUnixMilli: -1, Missing: l.To - l.From, MissingUnixMilli: l.SinceUnixMilli, SkipsTo: p.resume[b.Key]}
 			if b.LogStart == b.LogEnd {
 				continue
 			}
@@ -105,8 +107,9 @@ func (p *Plan) unmade(listed []Returning) (empty []Returning) {
 	}
 	for _, t := range p.Topics {
 		for n := range int32(len(t.Shards)) {
-			if l := lost[partition.Key{Topic: t.ID, Partition: n}]; !has[place{t.Name, n}] {
-				empty = append(empty, Returning{Topic: t.Name, Partition: n, NewestUnixMilli: -1, Missing: l.To, MissingUnixMilli: l.SinceUnixMilli})
+			k := partition.Key{Topic: t.ID, Partition: n}
+			if l := lost[k]; !has[place{t.Name, n}] {
+				empty = append(empty, Returning{Topic: t.Name, Partition: n, NewestUnixMilli: -1, Missing: l.To, MissingUnixMilli: l.SinceUnixMilli, SkipsTo: p.resume[k]})
 			}
 		}
 	}

@@ -43,6 +43,9 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 		p.endTransactions()
 		p.lowerOffsets()
 		p.warnOfOffsets(ctx)
+		if err := p.planGaps(); err != nil {
+			return err
+		}
 	}
 	for _, s := range p.Shards {
 		index, err := s.rebuild(shard.ReplicaID(p.o.Self.ID))
@@ -88,7 +91,10 @@ func (p *Plan) claim(ctx context.Context) error {
 // rebuild returns the index of the snapshot with which the new incarnation begins.
 func (s *Shard) rebuild(self shard.ReplicaID) (uint64, error) {
 	if at := s.State.Status().Index; s.FromStore {
-		return at, s.remains.Replace(shard.First{State: s.State, Index: at, Term: s.term()}, self)
+		if err := s.remains.Replace(shard.First{State: s.State, Index: at, Term: s.term()}, self); err != nil {
+			return 0, err
+		}
+		return at, s.remains.AppendCommands(s.State, at, s.term(), time.Now().UnixMilli(), s.gaps)
 	}
 	// As in a restore, the terms account for the incarnations that this state knows nothing of.
 	if err := s.State.Outlive(max(restore.Above, int64(s.term())-int64(s.State.Status().Term))); err != nil {
@@ -98,7 +104,7 @@ func (s *Shard) rebuild(self shard.ReplicaID) (uint64, error) {
 		return 0, err
 	}
 	at := s.State.Status().Index
-	return at, s.remains.AppendCommands(s.State, at, s.term(), time.Now().UnixMilli(), s.markers)
+	return at, s.remains.AppendCommands(s.State, at, s.term(), time.Now().UnixMilli(), append(s.markers, s.gaps...))
 }
 
 // storeSnapshot brings the new incarnation's first snapshot into the bucket. After a loss its segments

@@ -62,6 +62,8 @@ type Plan struct {
 	// former are the topics that it had before it took the rows of a checkpoint.
 	former   map[metadata.TopicID]bool
 	progress *witness.Stored
+	// skip is how many offsets the partitions of shards without a proof skip.
+	skip int64
 }
 
 // Shard is one shard as it will be.
@@ -98,6 +100,8 @@ type Shard struct {
 	stored *restore.Shard
 	// markers end the transactions that a loss has left open. A state from the store has none.
 	markers []any
+	// gaps cover the offsets that its partitions skip.
+	gaps []any
 }
 
 func (s *Shard) term() uint64 { return shard.FirstTerm(s.incarnation) }

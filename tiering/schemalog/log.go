@@ -39,6 +39,8 @@ type Options struct {
 	Eager bool
 	// ReadOnly refuses changes.
 	ReadOnly bool
+	// Fence, if set, says why the cluster takes no changes for now.
+	Fence interface{ Refusal() error }
 	Logger   *slog.Logger
 }
 
@@ -256,6 +258,12 @@ func (l *Log) Change(ctx context.Context, decide func(*schema.State) (*schema.Pr
 
 		if l.o.ReadOnly {
 			return schema.Change{}, schema.Errorf(schema.NotPermitted, "this broker is a reader, and changes nothing: send the request to another")
+		}
+
+		if l.o.Fence != nil {
+			if why := l.o.Fence.Refusal(); why != nil {
+				return schema.Change{}, schema.Errorf(schema.StoreFailed, "%v", why)
+			}
 		}
 
 		switch err := l.submit(ctx, r, changeWithin); {

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -175,6 +176,8 @@ type Restore struct {
 	Untold int `json:"untold_shards"`
 	// Copy is the second store, if store.copy.url names one.
 	Copy *Copy `json:"copy,omitempty"`
+	// Handover is set while a second site takes the place of this one.
+	Handover *Handover `json:"handover,omitempty"`
 }
 
 // Report is what a broker says of itself.
@@ -192,6 +195,8 @@ type Report struct {
 	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
 	// Copy is the second store, if store.copy.url names one.
 	Copy *Copy `json:"copy,omitempty"`
+	// Handover is set while a second site takes the place of this one.
+	Handover *Handover `json:"handover,omitempty"`
 }
 
 // vitals are a report, and what the station adds.
@@ -253,6 +258,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			b.Drained, b.storeURL, b.probe, b.stuck, b.unreachable = v.Drained, v.Store, v.Probe, v.Stuck, v.Unreachable
 			c.count(row.ID, &v)
 			c.Restore.Copy = newerCopy(c.Restore.Copy, v.Copy)
+			c.Restore.Handover = cmp.Or(c.Restore.Handover, v.Handover)
 		case row.Reader:
 		case silent[row.ID] == nil:
 			b.State = Away

@@ -19,6 +19,31 @@ type Copy struct {
 	Failure string `json:"failure,omitempty"`
 }
 
+// Handover says that a second site takes the cluster's place, so that this one refuses writes.
+type Handover struct {
+	// Store is the URL of the copy.
+	Store string `json:"store"`
+	Since int64  `json:"since_unix_milli"`
+	// Promoted is false while a planned promotion is under way.
+	Promoted bool `json:"promoted"`
+}
+
+// judgeHandover tells whether the cluster was replaced. Nothing else about it matters then.
+func (c *Cluster) judgeHandover() (replaced bool) {
+	h := c.Restore.Handover
+	switch {
+	case h == nil:
+		return false
+	case h.Promoted:
+		c.find(Critical, "store", fmt.Sprintf("this site takes no writes: the copy %s was promoted, and is the cluster now", h.Store),
+			"Point the clients there. `thermocline promote --old-store URL`, run there, lists what only this site has. Then stop these brokers.")
+	default:
+		c.find(Critical, "store", fmt.Sprintf("this site takes no writes: a planned promotion of the copy %s is under way", h.Store),
+			"Wait for `thermocline promote` to end. If it was killed, run it again, or with --cancel.")
+	}
+	return h.Promoted
+}
+
 // newerCopy picks the more recent of two brokers' views. Either may be nil.
 func newerCopy(a, b *Copy) *Copy {
 	switch {

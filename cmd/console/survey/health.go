@@ -51,6 +51,11 @@ func (f Finding) Grave() bool { return f.Level == Critical || f.Level == Warning
 // judge sets Findings and Health. Within a level, causes come before what follows from them.
 // copies is how many replicas a shard should have.
 func (c *Cluster) judge(copies int) {
+	if replaced := c.judgeHandover(); replaced {
+		c.Health = c.Findings[0]
+		return
+	}
+
 	c.judgeLeaders()
 	c.judgeCommits()
 	c.judgePresence()
@@ -185,7 +190,7 @@ func (c *Cluster) shardsWith(is func(*Shard, Replica) bool) (ids []metadata.Shar
 func (c *Cluster) judgeStore() {
 	c.judgeCopy()
 	if c.Restore.TakenBy != "" {
-		c.find(Critical, "store", "another cluster was restored from this one's store: nothing is uploaded any more", "Move the clients there, and stop this one.")
+		c.find(Critical, "store", "another cluster was restored from this one's store: nothing is uploaded any more, and writes are refused", "Move the clients there, and stop this one.")
 	}
 	if stalled := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Stalled }); len(stalled) > 0 {
 		c.find(Critical, "store", fmt.Sprintf("nothing is acknowledged in %s: a replica is missing, and that cannot be recorded in the object store", named("shard", stalled)), "Bring back either of them.")

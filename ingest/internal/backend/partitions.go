@@ -23,6 +23,20 @@ type Partitions struct {
 	Cold     Cold
 	// Offsets fills __consumer_offsets; it may be nil.
 	Offsets *offsetlog.Log
+	// WhyClosed is what Closed calls; it may be nil.
+	WhyClosed func() error
+}
+
+// Closed says why the cluster takes no writes, or returns nil while it does. Clients try again, and
+// ask for leaders, so they go on at the site that takes this one's place.
+func (s *Partitions) Closed() error {
+	if s.WhyClosed == nil {
+		return nil
+	}
+	if why := s.WhyClosed(); why != nil {
+		return kafkaerr.New(kerr.NotLeaderForPartition, why.Error())
+	}
+	return nil
 }
 
 // Target is a located partition. Replica is nil if this broker has none of its shard.

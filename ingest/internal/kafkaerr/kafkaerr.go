@@ -41,6 +41,7 @@ var table = []struct {
 
 	{partition.ErrNotNextOffset, kerr.NotLeaderForPartition},
 	{partition.ErrMoving, kerr.NotLeaderForPartition},
+	{partition.ErrClosed, kerr.NotLeaderForPartition},
 	{partition.ErrUnknownPartition, kerr.UnknownTopicOrPartition},
 	{partition.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
 	{partition.ErrFencedProducer, kerr.InvalidProducerEpoch},

@@ -50,6 +50,8 @@ type Options struct {
 	// that no checkpoint names yet. These are whole after a round during which nobody wrote to the source.
 	// Each round then lists both stores, and nothing expires.
 	Everything bool
+	// Promoting is for the last rounds of a promotion, which has ended all other copiers. Nothing expires.
+	Promoting bool
 	// AcceptLoss copies a checkpoint although the source has lost some of its objects.
 	AcceptLoss bool
 	// Say is told what an operator should know. Any goroutine may call it.
@@ -158,7 +160,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return false, err
 	}
 
-	if r.last == nil || c.o.Everything {
+	if r.last == nil || c.o.Everything || c.o.Promoting {
 		return news, nil
 	}
 	return news, c.sweep(ctx, len(r.fresh) > 0)

@@ -174,6 +174,10 @@ func (c *Copier) foreign(number uint64) error {
 
 // checkFence fails once the copy is promoted.
 func (c *Copier) checkFence(ctx context.Context) error {
+	if c.o.Promoting {
+		return nil
+	}
+
 	promoted, err := Promoted(ctx, c.o.To, c.cluster)
 	if err != nil {
 		return fmt.Errorf("the destination %s: %w", c.o.To, err)

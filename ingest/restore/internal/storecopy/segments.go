@@ -145,7 +145,7 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 	return r.o.From.List(ctx, prefix, after, func(i object.Info) bool {
 		key := strings.TrimPrefix(i.Key, r.cluster+"/")
 		name, err := format.ParseName(key)
-		if err != nil || key == before || known[name] {
+		if err != nil || key == before || known[name] || ofRestore(name) {
 			return true
 		}
 		if limit != nil && key > limit.Shards[t.shard].Listed {
@@ -159,6 +159,10 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 		return true
 	})
 }
+
+// ofRestore tells the segment with which a restore skips offsets. Its Raft index is the first of a life. It
+// comes if a snapshot refers to it, since the restore may have been given up.
+func ofRestore(segment format.Name) bool { return uint32(segment.Number) == 0 }
 
 // checkTailsFit checks that the listed segments go with the round's checkpoint. Between two checkpoints
 // a partition moves at most once, and only snapshots tell what a recovery has changed.

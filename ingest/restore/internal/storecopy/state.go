@@ -1,7 +1,6 @@
 package storecopy
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -156,11 +155,5 @@ func Promoted(ctx context.Context, store object.Store, cluster string) (bool, er
 
 func writeState(ctx context.Context, store object.Store, cluster string, state *State) error {
 	state.V = stateVersion
-	body, err := json.Marshal(state)
-	if err != nil {
-		return err
-	}
-
-	body = append(body, '\n')
-	return store.Put(ctx, StateKey(cluster), bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+	return WriteJSON(ctx, store, StateKey(cluster), state)
 }

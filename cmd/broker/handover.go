@@ -1,0 +1,152 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"thermocline/cmd/config"
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/replica"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
+	"thermocline/wal/shard"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// fenceAtStart bounds how long a start waits to learn whether the cluster was replaced.
+	fenceAtStart = 3 * time.Second
+	// handOverEvery is the pause between two looks of a leader at what the fence knows.
+	handOverEvery = 250 * time.Millisecond
+	// transactionsEnd is how long committed transactions are given to reach their partitions.
+	transactionsEnd = time.Second
+	// handOverAgain is the pause after a failure.
+	handOverAgain = 5 * time.Second
+)
+
+// raiseFence begins to look for a second site that takes the cluster's place. Nothing may have written to the store yet.
+func raiseFence(b *Broker) {
+	info := b.view.Cluster().Info
+	o := restore.FenceOptions{Cluster: info.ID, Owner: info.Owner, Store: b.uploads.Store, ReadOnly: b.cfg.Role == config.Reader, Logger: b.log}
+	if url := b.cfg.Get("store.copy.url"); url != "" {
+		o.OpenCopy = func(ctx context.Context) (object.Store, error) {
+			return restore.OpenReadOnly(ctx, url, object.Options{MaxConns: 1})
+		}
+	}
+
+	b.fence = restore.NewFence(o)
+	b.uploads.Store = b.fence.Guard(b.uploads.Store)
+	b.work.Go(func() { b.fence.Run(b.ctx) })
+}
+
+// awaitFence keeps a site that returns from taking writes before it has looked. A store that is away does not stop a start.
+func awaitFence(ctx context.Context, b *Broker) {
+	if b.marker.Doubt() != nil && b.cfg.Get("store.copy.url") == "" {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, fenceAtStart)
+	defer cancel()
+
+	b.work.Go(func() {
+		b.fence.Looked()
+		cancel()
+	})
+	<-ctx.Done()
+}
+
+// whyClosed says why the cluster takes no writes, or returns nil.
+func (s *storage) whyClosed() error {
+	if err := s.fence.Refusal(); err != nil {
+		return err
+	}
+	if s.uploads.View.Cuts().TakenBy != "" {
+		return fmt.Errorf("this cluster takes no writes: %w", s.uploads.Err())
+	}
+	return nil
+}
+
+// forClients is the metadata store as clients' requests see it: it takes no changes while the cluster is closed.
+type forClients struct {
+	metadata.Store
+	whyClosed func() error
+}
+
+// Commit implements metadata.Store.
+func (s forClients) Commit(ctx context.Context, t metadata.Txn) (int64, error) {
+	if why := s.whyClosed(); why != nil {
+		return 0, closedError{why}
+	}
+	return s.Store.Commit(ctx, t)
+}
+
+// closedError has an error code on which administrators' tools show its text at once.
+type closedError struct{ error }
+
+func (closedError) Unwrap() error { return kerr.PolicyViolation }
+
+// handOver closes a shard while a second site takes the cluster's place, and brings all of it into the store.
+// If the promotion is cancelled, it opens the shard again.
+func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64) {
+	var uploaded uint64 // the token for which this term has done all
+
+	for pause := time.Duration(0); sleep.For(ctx, pause); {
+		pause = handOverEvery
+		closedFor := partition.ClosedFor(r.State())
+		wanted := s.fence.Stored().ClosesFor()
+
+		var err error
+		switch {
+		case closedFor != wanted:
+			err = s.closeShard(ctx, r)
+		case closedFor != 0 && closedFor != uploaded:
+			if err = s.uploadShard(ctx, r, term); err == nil {
+				uploaded = closedFor
+			}
+		}
+
+		if err != nil && ctx.Err() == nil {
+			r.Log.Warn("handing a shard over to the second site failed; will retry", "error", err)
+			pause = handOverAgain
+		}
+	}
+}
+
+// closeShard closes or opens a shard, as the store says now. What this broker knows may be older than what the last leader knew.
+func (s *storage) closeShard(ctx context.Context, r *replica.Replica) error {
+	h, err := s.fence.Read(ctx)
+	if err != nil || h.ClosesFor() == partition.ClosedFor(r.State()) {
+		return err
+	}
+
+	// By then no broker begins the end of a transaction any more, and those that were begun are over.
+	if h.Closes() {
+		if !sleep.For(ctx, s.fence.Every()+transactionsEnd) || s.fence.Stored().ClosesFor() != h.ClosesFor() {
+			return ctx.Err()
+		}
+	}
+
+	_, err = r.Do(ctx, shard.ClassSystem, &partition.Close{Token: h.ClosesFor()})
+	return err
+}
+
+// uploadShard uploads all records of a closed shard, and then its snapshot.
+func (s *storage) uploadShard(ctx context.Context, r *replica.Replica, term uint64) error {
+	for r.State().Status().Hot > 0 {
+		if sealer, ok := s.sealing.Sealer(r.ID); ok {
+			if err := sealer.Roll(ctx); err != nil {
+				return err
+			}
+		}
+		if !sleep.For(ctx, handOverEvery) {
+			return ctx.Err()
+		}
+	}
+
+	return s.archiver.Now(ctx, archive.Shard{ID: r.ID, Term: term, Applied: r.State().Status().Index, Hold: r.Snapshots.Pin})
+}

@@ -1,0 +1,313 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
+	"thermocline/cmd/internal/skip"
+	"thermocline/ingest/restore"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
+)
+
+// promoting is what `thermocline promote` was told.
+type promoting struct {
+	// restoring has the copy's URL, the output, and how the old brokers are asked whether they run.
+	restoring
+	oldStore                               string
+	planned, cancel, force, drill, sampled bool
+	timeout                                time.Duration
+}
+
+func promoteCommand() *cobra.Command {
+	var p promoting
+	cmd := &cobra.Command{
+		Use:   "promote",
+		Short: "Make a second site the cluster, from the copy of its store",
+		Long: `Make the brokers at a second site the cluster, with the same offsets, groups, schemas,
+users, ACLs and quotas. Their store.url is the copy that 'thermocline store copy' keeps.
+Start them with empty data directories, before or after this command.
+
+After the loss of the first site, it prints how far each partition goes. New records
+begin beyond all offsets that may have been given out, so no offset means two records.
+
+With --planned nothing is lost. The first site refuses writes and uploads all that it
+has, and the rest is copied. If that fails, it takes writes again.
+
+The first site refuses writes for good once it hears of the promotion: through its
+store.copy.url, or through its own store if --old-store may write there. Run this again
+with --old-store when that store is back. It then lists what only the old site has.
+
+--drill changes nothing. It starts a throw-away cluster on the copy, and reads it.`,
+		Example: `  thermocline promote --config broker.yaml --drill
+  thermocline promote --config broker.yaml --dry-run
+  thermocline promote --config broker.yaml
+  thermocline promote --config broker.yaml --planned --old-store 'minio://a.example:9000/events?credentials=/etc/a.keys'`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return p.run(cmd) },
+	}
+
+	flags := cmd.Flags()
+	flags.StringVar(&p.file, "config", "", "the configuration file of a broker at the second site: its store.url is the copy")
+	flags.StringVar(&p.from, "store", "", "the copy instead, as store.url names it")
+	flags.StringVar(&p.oldStore, "old-store", "", "the first site's store.url; --planned needs it")
+	flags.BoolVar(&p.planned, "planned", false, "the first site runs: have it hand everything over")
+	flags.DurationVar(&p.timeout, "timeout", 2*time.Minute, "with --planned, how long the first site may take to upload everything")
+	flags.BoolVar(&p.cancel, "cancel", false, "give up a promotion that has not ended: the first site takes writes again")
+	flags.BoolVar(&p.force, "force", false, "promote after a loss although a broker of the first site responds")
+	flags.BoolVar(&p.dryRun, "dry-run", false, "change nothing: show how far each partition would go")
+	flags.BoolVar(&p.drill, "drill", false, "change nothing: start a throw-away cluster on the copy, and read all records")
+	flags.BoolVar(&p.sampled, "sample", false, "with --drill, read only the oldest and the newest records of each partition")
+	flags.BoolVar(&p.each, "partitions", false, "name each partition, not only the topics")
+	p.skip = restore.SkipAuto
+	flags.Var(&p.skip, "skip-offsets", "how many offsets each partition skips after a loss; "+skip.Default)
+	p.output.AddFlag(cmd)
+	p.cluster.AddFlag(cmd)
+
+	cmd.MarkFlagsMutuallyExclusive("planned", "cancel", "drill", "force")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "planned")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "cancel")
+	cmd.MarkFlagsMutuallyExclusive("skip-offsets", "planned")
+	return cmd
+}
+
+func (p *promoting) check() error {
+	switch {
+	case p.file == "" && p.from == "" && os.Getenv("THERMOCLINE_STORE_URL") == "":
+		return errors.New("name the copy: --config with the file of a broker at the second site, or --store with its URL")
+	case p.planned && p.oldStore == "":
+		return errors.New("--planned copies the last records itself: name the first site's store.url with --old-store")
+	case p.sampled && !p.drill:
+		return errors.New("--sample goes with --drill")
+	case p.timeout <= 0:
+		return errors.New("--timeout is more than 0, for example 2m")
+	}
+	return p.output.Check()
+}
+
+func (p *promoting) run(cmd *cobra.Command) (err error) {
+	if err := p.check(); err != nil {
+		return err
+	}
+
+	ctx := cmd.Context()
+	store, err := p.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer closing(&err, func() error { return object.Close(store) })
+
+	say := func(format string, args ...any) { cmd.PrintErrf(format+"\n", args...) }
+	if p.drill {
+		return drill(cmd, restore.Options{Store: store, Say: say}, p.sampled, &p.output)
+	}
+
+	promotion := &restore.Promotion{Copy: store, Skip: int64(p.skip), Say: say}
+	if promotion.Old, err = p.openOld(ctx); err != nil {
+		return err
+	}
+	defer closing(&err, func() error { return object.Close(promotion.Old) })
+
+	done, err := promotion.Open(ctx)
+	switch {
+	case err != nil:
+		return err
+	case p.cancel:
+		return cancelPromotion(ctx, promotion)
+	case done:
+		return p.again(cmd, promotion)
+	case p.planned:
+		return p.runPlanned(cmd, promotion)
+	}
+	return p.runAfterLoss(cmd, promotion)
+}
+
+// openOld returns nil without --old-store. It creates no directory where the old one is gone.
+func (p *promoting) openOld(ctx context.Context) (object.Store, error) {
+	if p.oldStore == "" {
+		return nil, nil
+	}
+
+	target, err := storeurl.Parse(p.oldStore)
+	if err == nil && target.File != "" {
+		_, err = os.Stat(target.File)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--old-store: %w", err)
+	}
+
+	store, err := target.Open(ctx, object.Options{})
+	if err != nil {
+		return nil, fmt.Errorf("--old-store: %w", err)
+	}
+	return store, nil
+}
+
+func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
+	if err := promotion.Cancel(ctx); err != nil {
+		return err
+	}
+
+	promotion.Say("The promotion is cancelled. The first site takes writes again within seconds, if it has store.copy.url or --old-store may write. See that the copier runs.")
+	return nil
+}
+
+func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion) error {
+	began := time.Now()
+	plan, partitions, err := promotion.Planned(cmd.Context(), p.timeout)
+	if err != nil {
+		return err
+	}
+
+	report := reportOf(plan, partitions, began)
+	report.Lossless = true
+	if err := p.print(cmd, report); err != nil {
+		return err
+	}
+
+	promotion.Say("The copy is promoted, and nothing was lost. Start the brokers here, unless they wait already. Then point the clients here, and stop the old brokers.")
+	return report.incomplete("is promoted", "put them back under the same keys")
+}
+
+func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotion) error {
+	ctx, began := cmd.Context(), time.Now()
+	o := restore.Options{Store: promotion.Copy}
+	plan, err := restore.Look(ctx, o)
+	if err != nil {
+		return err
+	}
+	if p.dryRun {
+		return p.showDryRun(cmd, plan, o, began)
+	}
+
+	if err := p.checkLost(ctx, plan); err != nil {
+		return err
+	}
+	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
+	if err != nil {
+		return fmt.Errorf("%w. Run this again, or give it up with --cancel", err)
+	}
+
+	report := reportOf(plan, partitions, began)
+	report.Skipped = skipped
+	if err := p.print(cmd, report); err != nil {
+		return err
+	}
+
+	promotion.Say("The copy is promoted. Start the brokers here, unless they wait already, and point the clients here.")
+	if !promotion.OldFenced {
+		promotion.Say("The old site refuses writes only if its store.copy.url reaches this store. When its own store is back, and before its brokers start, run this again with --old-store.")
+	}
+	return report.incomplete("is promoted", "put them back under the same keys")
+}
+
+func (p *promoting) showDryRun(cmd *cobra.Command, plan *restore.Plan, o restore.Options, began time.Time) error {
+	skipped, err := plan.SkipOffsets(cmd.Context(), o, int64(p.skip))
+	if err != nil {
+		return err
+	}
+	partitions, err := plan.Partitions(cmd.Context(), o.Store)
+	if err != nil {
+		return err
+	}
+
+	report := reportOf(plan, partitions, began)
+	report.Skipped = skipped
+	if err := p.print(cmd, report); err != nil {
+		return err
+	}
+
+	cmd.PrintErrln("Nothing was changed.")
+	return report.incomplete("would be promoted", "put them back first")
+}
+
+// checkLost keeps a mistake from losing the newest records of a site that runs.
+func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan) error {
+	if p.force {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, knockWithin)
+	defer cancel()
+
+	if p.knock(ctx, plan) != nil {
+		return errors.New("a broker of the first site still responds. --planned loses nothing; --force goes on, and loses what the copy lacks. Nothing was changed")
+	}
+	return nil
+}
+
+func (p *promoting) print(cmd *cobra.Command, report *returning) error {
+	return p.output.Print(cmd, report, func(out io.Writer) error { return report.table(out, p.each) })
+}
+
+// again fences the old site of a promotion that has ended, and says what only that site has.
+func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) error {
+	ctx := cmd.Context()
+	promotion.Say("%s has been promoted already.", promotion.Copy)
+	if !p.dryRun {
+		if err := promotion.Fence(ctx); err != nil {
+			return err
+		}
+	}
+	if promotion.Old == nil {
+		return nil
+	}
+
+	ends, err := restore.ReadEnds(ctx, promotion.Copy, promotion.Old)
+	if err != nil {
+		return err
+	}
+	left, err := ends.LeftBehind(ctx, promotion.Old)
+	if err != nil {
+		return fmt.Errorf("--old-store: %w", err)
+	}
+
+	report := leftBehind{Fenced: promotion.OldFenced, Partitions: left}
+	if err := p.output.Print(cmd, report, report.table); err != nil {
+		return err
+	}
+
+	switch {
+	case p.dryRun:
+	case !promotion.OldFenced:
+		return errors.New("the old store has not taken the fence: give --old-store keys that may write, or see that the old brokers have store.copy.url")
+	case !ends.Lossless:
+		promotion.Say("The old site is fenced. Its brokers, once they run, upload what only their disks have: this list is complete a minute after their start.")
+	}
+	return nil
+}
+
+// leftBehind is what only a replaced site has.
+type leftBehind struct {
+	Fenced     bool                 `json:"fenced"`
+	Partitions []restore.LeftBehind `json:"left_behind"`
+}
+
+func (l leftBehind) table(out io.Writer) error {
+	if len(l.Partitions) == 0 {
+		_, err := fmt.Fprintln(out, "The old store has no record that the promoted site lacks.")
+		return err
+	}
+
+	w := cli.Table(out, "TOPIC", "PARTITION", "OFFSETS ONLY AT THE OLD SITE", "TRANSACTIONS ABORTED HERE", "NOT UPLOADED THERE")
+	for _, p := range l.Partitions {
+		offsets := "none"
+		if p.To > p.From {
+			offsets = fmt.Sprintf("%d to %d", p.From, p.To-1)
+		}
+		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%d\n", p.Topic, p.Partition, offsets, p.Transactions, p.NotUploaded)
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+
+	_, err := fmt.Fprintln(out, "Export each topic with: thermocline replay TOPIC --store OLD_URL --missing-from NEW_URL --format json")
+	return err
+}

@@ -1,0 +1,318 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/cmd/broker"
+	"thermocline/cmd/cli"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/metadata/schema"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/file"
+	"thermocline/tiering/schemalog"
+	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// drillStartWithin bounds the start of the throw-away cluster.
+	drillStartWithin = 2 * time.Minute
+	// drillReaders is how many partitions are read at the same time, each in responses of drillBytes.
+	drillReaders = 8
+	drillBytes   = 4 << 20
+	// drillPatience is how long a partition may bring nothing but errors.
+	drillPatience = 20 * time.Second
+	drillAgain    = 100 * time.Millisecond
+)
+
+// drilled is what a drill has found.
+type drilled struct {
+	Cluster                string `json:"cluster"`
+	CompleteUntilUnixMilli int64  `json:"complete_until_unix_milli"`
+	GroupsAsOfUnixMilli    int64  `json:"groups_as_of_unix_milli"`
+	// Sampled tells that only both ends of each partition were read.
+	Sampled    bool  `json:"sampled"`
+	Topics     int   `json:"topics"`
+	Partitions int   `json:"partitions"`
+	Records    int64 `json:"records"`
+	Bytes      int64 `json:"bytes"`
+	Groups     int   `json:"groups"`
+	Users      int   `json:"users"`
+	Subjects   int   `json:"subjects"`
+	// Problems are empty if the drill has passed.
+	Problems []string `json:"problems"`
+	// StartSeconds is the time until the cluster served, and Seconds that of the whole drill.
+	StartSeconds float64 `json:"start_seconds"`
+	Seconds      float64 `json:"seconds"`
+}
+
+// drill restores a cluster beside a store, which it only reads, and reads that cluster as a client would.
+func drill(cmd *cobra.Command, o restore.Options, sampled bool, output *cli.Output) (err error) {
+	ctx, began := cmd.Context(), time.Now()
+	dir, err := os.MkdirTemp("", "thermocline-drill-")
+	if err != nil {
+		return err
+	}
+	defer closing(&err, func() error { return os.RemoveAll(dir) })
+
+	scratch, err := file.Open(filepath.Join(dir, "store"))
+	if err != nil {
+		return err
+	}
+	plan, partitions, store, err := restore.Rehearse(ctx, o, scratch)
+	if err != nil {
+		return err
+	}
+
+	o.Say("starting a throw-away cluster in %s", dir)
+	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelError}))
+	client, stop, err := startDrill(ctx, store, filepath.Join(dir, "broker"), log)
+	if err != nil {
+		return fmt.Errorf("the throw-away cluster does not start: %w", err)
+	}
+	defer closing(&err, stop)
+
+	report := &drilled{
+		Cluster: plan.Cluster, CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(), GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(),
+		Sampled: sampled, Problems: []string{}, StartSeconds: time.Since(began).Seconds(),
+	}
+	for _, gap := range plan.Gaps {
+		report.Problems = append(report.Problems, gap.String())
+	}
+
+	report.readRecords(ctx, cmd.ErrOrStderr(), client, partitions)
+	report.readGroupsAndUsers(ctx, kadm.NewClient(client))
+	report.readSchemas(ctx, store, log)
+	if ctx.Err() != nil {
+		return cli.Interrupted{Cause: errors.New("the drill was interrupted")}
+	}
+
+	report.Seconds = time.Since(began).Seconds()
+	if err := output.Print(cmd, report, report.table); err != nil {
+		return err
+	}
+	if n := len(report.Problems); n > 0 {
+		return fmt.Errorf("the drill has found %d %s. `thermocline store copy --verify` copies again what is missing or damaged", n, cli.Plural(n, "problem", "problems"))
+	}
+	return nil
+}
+
+// startDrill returns a client of the throw-away cluster, once that is ready.
+func startDrill(ctx context.Context, store object.Store, dir string, log *slog.Logger) (_ *kgo.Client, stop func() error, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, drillStartWithin)
+	defer cancel()
+
+	b, dial, err := broker.StartDrill(ctx, store, dir, log)
+	if err != nil {
+		return nil, nil, err
+	}
+	for b.Ready() != nil {
+		if !sleep.For(ctx, drillAgain) {
+			return nil, nil, errors.Join(b.Ready(), ctx.Err(), b.Close())
+		}
+	}
+
+	// Fetch version 12 is the last that names topics, and not their ids.
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), 12)
+	dialer := func(context.Context, string, string) (net.Conn, error) { return dial(), nil }
+
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.Dialer(dialer), kgo.MaxVersions(versions))
+	if err != nil {
+		return nil, nil, errors.Join(err, b.Close())
+	}
+	return client, func() error {
+		client.Close()
+		return b.Close()
+	}, nil
+}
+
+// drillReader reads partitions, and counts what it has read.
+type drillReader struct {
+	broker               *kgo.Broker
+	records, bytes, done atomic.Int64
+}
+
+func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *kgo.Client, partitions []restore.Returning) {
+	partitions = slices.DeleteFunc(partitions, func(p restore.Returning) bool { return metadata.ReservedTopic(p.Topic) })
+	reader := &drillReader{broker: client.SeedBrokers()[0]}
+	stop := cli.ReportProgress(progress, func(final bool) string {
+		if final {
+			return ""
+		}
+		return fmt.Sprintf("%d of %d partitions read, %d records", reader.done.Load(), len(partitions), reader.records.Load())
+	})
+
+	failures := make([]error, len(partitions))
+	var g errgroup.Group
+	g.SetLimit(drillReaders)
+	for i, p := range partitions {
+		g.Go(func() error {
+			failures[i] = reader.read(ctx, p, d.Sampled)
+			reader.done.Add(1)
+			return nil
+		})
+	}
+	_ = g.Wait() // the failures are noted
+	stop()
+
+	for i, p := range partitions {
+		if i == 0 || p.Topic != partitions[i-1].Topic {
+			d.Topics++
+		}
+		if failures[i] != nil {
+			d.Problems = append(d.Problems, fmt.Sprintf("%s/%d: %v", p.Topic, p.Partition, failures[i]))
+		}
+	}
+	d.Partitions, d.Records, d.Bytes = len(partitions), reader.records.Load(), reader.bytes.Load()
+}
+
+// read reads a partition up to the end that the restore has promised.
+func (r *drillReader) read(ctx context.Context, p restore.Returning, sampled bool) error {
+	progressed := time.Now()
+	for at := p.Start; at < p.End; {
+		next, err := r.fetch(ctx, p, at)
+		if err != nil && time.Since(progressed) < drillPatience && sleep.For(ctx, drillAgain) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("offset %d cannot be read: %w", at, err)
+		}
+
+		at, progressed = next, time.Now()
+		if sampled && at < p.End {
+			at = p.End - 1
+		}
+	}
+	return nil
+}
+
+// fetch reads one response, checks each batch, and returns the offset after the last.
+func (r *drillReader) fetch(ctx context.Context, p restore.Returning, offset int64) (int64, error) {
+	wanted := kmsg.NewFetchRequestTopicPartition()
+	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.Partition, offset, drillBytes
+
+	req := kmsg.NewPtrFetchRequest()
+	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 5000, 1, drillBytes
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
+
+	resp, err := req.RequestWith(ctx, r.broker)
+	if err != nil {
+		return offset, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return offset, errors.Join(errors.New("the response has no partition"), kerr.ErrorForCode(resp.ErrorCode))
+	}
+
+	got := resp.Topics[0].Partitions[0]
+	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
+		return offset, err
+	}
+	if len(got.RecordBatches) == 0 {
+		return offset, errors.New("the response has no records")
+	}
+	return r.count(got.RecordBatches, offset)
+}
+
+// count decodes the records of whole batches from an offset on.
+func (r *drillReader) count(batches []byte, offset int64) (next int64, _ error) {
+	var records int64
+	for rest := batches; len(rest) > 0; {
+		b, after, err := batch.Next(rest)
+		if err == nil && !b.IsControl() {
+			err = batch.Iterate(b, func(record batch.Record) bool {
+				if b.BaseOffset()+int64(record.OffsetDelta) >= offset {
+					records++
+				}
+				return true
+			})
+		}
+		if err != nil {
+			return offset, err
+		}
+		next, rest = b.LastOffset()+1, after
+	}
+
+	r.records.Add(records)
+	r.bytes.Add(int64(len(batches)))
+	return next, nil
+}
+
+func (d *drilled) readGroupsAndUsers(ctx context.Context, admin *kadm.Client) {
+	groups, err := admin.ListGroups(ctx)
+	d.note("groups", err)
+	d.Groups = len(groups)
+
+	for name, g := range groups {
+		if g.ProtocolType != "share" {
+			_, err := admin.FetchOffsets(ctx, name)
+			d.note("the offsets of group "+name, err)
+		}
+	}
+
+	users, err := admin.DescribeUserSCRAMs(ctx)
+	d.note("users", err)
+	d.Users = len(users)
+}
+
+func (d *drilled) readSchemas(ctx context.Context, store object.Store, log *slog.Logger) {
+	registry := schemalog.New(schemalog.Options{Store: store, Cluster: d.Cluster, ReadOnly: true, Logger: log})
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go registry.Run(ctx)
+
+	d.note("schemas", registry.Read(ctx, func(s *schema.State) error {
+		d.Subjects = len(s.Subjects(false))
+		if lost := s.Lost(); lost > 0 {
+			return fmt.Errorf("%d entries of the registry's log are missing or damaged", lost)
+		}
+		return nil
+	}))
+}
+
+func (d *drilled) note(what string, err error) {
+	if err != nil {
+		d.Problems = append(d.Problems, fmt.Sprintf("%s: %v", what, err))
+	}
+}
+
+func (d *drilled) table(out io.Writer) error {
+	read := "all that it has"
+	if d.Sampled {
+		read = "only the oldest and the newest"
+	}
+
+	cli.Field(out, "cluster", fmt.Sprintf("%s, which served after %.1f s", d.Cluster, d.StartSeconds))
+	cli.Field(out, "records", fmt.Sprintf("complete until %s", clock(time.UnixMilli(d.CompleteUntilUnixMilli))))
+	cli.Field(out, "read", fmt.Sprintf("%d records of %d partitions in %d topics: %s", d.Records, d.Partitions, d.Topics, read))
+	cli.Field(out, "groups", fmt.Sprintf("%d, as of %s", d.Groups, clock(time.UnixMilli(d.GroupsAsOfUnixMilli))))
+	cli.Field(out, "users", fmt.Sprint(d.Users))
+	cli.Field(out, "subjects", fmt.Sprint(d.Subjects))
+
+	for _, problem := range d.Problems {
+		fmt.Fprintf(out, "PROBLEM  %s\n", problem)
+	}
+	if len(d.Problems) == 0 {
+		fmt.Fprintln(out, "The drill has passed. Nothing was changed.")
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package partition
+
+import (
+	"fmt"
+	"math"
+
+	"thermocline/tiering/format"
+	"thermocline/wal/batch"
+)
+
+// After a loss, a partition can leave out the offsets that the lost records may have had. Batches without
+// records cover them, as they cover the holes of a mirrored log, so no reader takes them for a loss.
+// The last offset has the marker of an empty transaction: some clients do not tell their applications
+// of an empty batch, which then wait for the log's end.
+
+// skipProducer is the producer of that marker. No shard gives this id out.
+const skipProducer = 1 << 62
+
+// Skip is a stretch of offsets that a partition leaves out.
+type Skip struct {
+	Key Key
+	// From is the first of them, and To the offset of the next record.
+	From, To     int64
+	LeaderEpoch  int32
+	NowUnixMilli int64
+}
+
+func (s Skip) gaps() (list []batch.Batch) {
+	for at := s.From; at < s.To-1; at += math.MaxInt32 {
+		list = append(list, batch.Gap(at, s.To-1, s.LeaderEpoch))
+	}
+	return list
+}
+
+// Batches are what a segment has of it.
+func (s Skip) Batches() []batch.Batch {
+	m := Marker{ProducerID: skipProducer, Number: uint64(s.NowUnixMilli), Partitions: 1}
+	marker := m.build(s.NowUnixMilli)
+	marker.Stamp(s.To-1, s.LeaderEpoch)
+	return append(s.gaps(), marker)
+}
+
+// Commands append it to a log, wherever that ends by then.
+func (s Skip) Commands() (list []any) {
+	for _, gap := range s.gaps() {
+		list = append(list, &Produce{Key: s.Key, Batch: gap})
+	}
+	return append(list, &EndTransaction{Key: s.Key, ProducerID: skipProducer, Number: uint64(s.NowUnixMilli), Partitions: 1})
+}
+
+// Create adds an empty partition to a state that is not in use, unless the shard has or has had it.
+func (s Stored) Create(c *CreatePartition) error {
+	if s.a.parts.absent(c) != nil {
+		return nil
+	}
+	_, err := s.a.parts.create(c)
+	return err
+}
+
+// AddGaps commits a segment of skipped offsets to a revived state. The segment has the Raft index at which the
+// new life begins, which no entry has.
+func (s Stored) AddGaps(u *Uploaded) error {
+	a := s.a
+	for _, w := range u.Partitions {
+		if p := a.parts.byRef[w.Ref]; p == nil || p.state.logEnd != w.FirstOffset {
+			return fmt.Errorf("gap of %s/%d: it begins at offset %d, which is not the log's end: %w", w.Topic, w.Key.Partition, w.FirstOffset, ErrNotNextOffset)
+		}
+	}
+
+	a.store.reach(a.index - 1)
+	return a.adopt(u, a.index, map[format.PartitionRef][]format.OpenTransaction{})
+}
+
+// Abandoned lists the transactions of a partition that a restore has aborted.
+func (s Stored) Abandoned(k Key) (list []format.AbortedTransaction) {
+	p := s.a.parts.byKey[k]
+	if p == nil || p.state.transactions == nil {
+		return nil
+	}
+
+	for _, t := range p.state.transactions.abandoned {
+		list = append(list, format.AbortedTransaction{ProducerID: t.producer, FirstOffset: t.first, LastOffset: t.marker})
+	}
+	return list
+}

@@ -1,0 +1,258 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
+)
+
+const endsVersion = 1
+
+var (
+	// ErrNotReplaced means that no promotion has put one store's cluster in the place of the other one's.
+	ErrNotReplaced = errors.New("it was not promoted in the place of that cluster")
+	// ErrLeftBehind refuses to discard records that only a replaced site has.
+	ErrLeftBehind = errors.New("the destination has records that the promoted site lacks")
+)
+
+// Ends says how far a promoted site has the records of the life that it has replaced.
+type Ends struct {
+	V int `json:"v"`
+	// Lossless tells that the replaced site had closed, and has nothing more.
+	Lossless bool `json:"lossless,omitempty"`
+	// Topics has the partitions of each topic, by its id.
+	Topics map[string][]End `json:"topics"`
+}
+
+// End is how far a promoted site has one partition.
+type End struct {
+	// Offset is the first one that it lacks.
+	Offset int64 `json:"end"`
+	// Aborted are the transactions below it that the promotion has aborted: producer id, first offset, last offset.
+	Aborted [][3]int64 `json:"aborted,omitempty"`
+}
+
+// Of returns the end of a partition, and its aborted transactions. Nothing is there of one that the copy did not know.
+func (e *Ends) Of(k partition.Key) (end int64, aborted []format.AbortedTransaction) {
+	list := e.Topics[k.Topic.String()]
+	if int(k.Partition) >= len(list) {
+		return 0, nil
+	}
+
+	for _, a := range list[k.Partition].Aborted {
+		aborted = append(aborted, format.AbortedTransaction{ProducerID: a[0], FirstOffset: a[1], LastOffset: a[2]})
+	}
+	return list[k.Partition].Offset, aborted
+}
+
+func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + ".ends" }
+
+func writeEnds(ctx context.Context, store object.Store, plan *Plan, lossless bool) error {
+	ends := &Ends{V: endsVersion, Lossless: lossless, Topics: map[string][]End{}}
+	for _, t := range plan.Topics {
+		if !t.HasSlots() {
+			ends.Topics[t.ID.String()] = make([]End, len(t.Shards))
+		}
+	}
+
+	for _, s := range plan.Shards {
+		for _, k := range s.State.Keys() {
+			v, served := s.State.View(k)
+			list := ends.Topics[k.Topic.String()]
+			if !served || int(k.Partition) >= len(list) {
+				continue
+			}
+
+			end := End{Offset: v.LogEnd}
+			for _, a := range partition.StoredOf(s.State).Abandoned(k) {
+				end.Aborted = append(end.Aborted, [3]int64{a.ProducerID, a.FirstOffset, a.LastOffset})
+			}
+			list[k.Partition] = end
+		}
+	}
+	return storecopy.WriteJSON(ctx, store, endsKey(plan.Cluster, plan.Cut.Owner), ends)
+}
+
+// ReadEnds reads from a promoted site's store how far it has the records of a replaced site's store.
+func ReadEnds(ctx context.Context, promoted, replaced object.Store) (*Ends, error) {
+	_, ends, err := readEnds(ctx, promoted, replaced)
+	return ends, err
+}
+
+// readEnds also returns the replaced site's newest checkpoint, without its rows.
+func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut, *Ends, error) {
+	notReplaced := fmt.Errorf("%s knows nothing of the cluster in %s: %w", promoted, replaced, ErrNotReplaced)
+
+	cluster, _, err := marker.Cluster(ctx, replaced)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", replaced, err)
+	}
+	last, err := newestHead(ctx, replaced, cluster)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", replaced, err)
+	}
+	present, err := newestHead(ctx, promoted, cluster)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", promoted, err)
+	}
+
+	// A promotion that has failed leaves the ends too.
+	if last == nil || present == nil || present.Owner == last.Owner {
+		return nil, nil, notReplaced
+	}
+
+	key := endsKey(cluster, last.Owner)
+	info, err := promoted.Head(ctx, key)
+	if errors.Is(err, object.ErrNotFound) {
+		return nil, nil, notReplaced
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", promoted, err)
+	}
+
+	body := make([]byte, info.Size)
+	if err := readFull(ctx, promoted, key, 0, body); err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", promoted, err)
+	}
+	ends := &Ends{}
+	if err := json.Unmarshal(body, ends); err != nil || ends.V != endsVersion {
+		return nil, nil, fmt.Errorf("%s: %s: expected JSON of version %d, found %.40q: %w", promoted, key, endsVersion, body, format.ErrCorrupt)
+	}
+	return last, ends, nil
+}
+
+// LeftBehind is what a replaced site has of a partition, and the promoted one lacks.
+type LeftBehind struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// The offsets from From on and below To are in the replaced site's store.
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+	// Transactions counts those before From that the promotion has aborted, and the replaced site may have committed.
+	Transactions int `json:"transactions,omitempty"`
+	// NotUploaded counts the offsets after To that only the replaced site's brokers have.
+	NotUploaded int64 `json:"not_uploaded,omitempty"`
+}
+
+// LeftBehind reads a replaced site's store, and lists the partitions of which it has more.
+func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []LeftBehind, _ error) {
+	if e.Lossless {
+		return nil, nil
+	}
+
+	plan, err := Read(ctx, Options{Store: replaced}, 0)
+	if err != nil {
+		return nil, err
+	}
+
+	known := plan.highestEnds()
+	for _, s := range plan.Shards {
+		for _, k := range s.State.Keys() {
+			v, served := s.State.View(k)
+			end, aborted := e.Of(k)
+			if !served {
+				continue
+			}
+
+			// Those that have never ended at the replaced site are no loss.
+			unended := partition.StoredOf(s.State).Abandoned(k)
+			aborted = slices.DeleteFunc(aborted, func(a format.AbortedTransaction) bool {
+				return slices.ContainsFunc(unended, func(u format.AbortedTransaction) bool {
+					return u.ProducerID == a.ProducerID && u.FirstOffset == a.FirstOffset
+				})
+			})
+
+			from := max(end, v.LogStart)
+			to := max(from, v.LogEnd)
+			left := LeftBehind{Topic: v.Topic, Partition: k.Partition, From: from, To: to, Transactions: len(aborted), NotUploaded: max(known[k]-to, 0)}
+			if to > from || left.Transactions > 0 || left.NotUploaded > 0 {
+				list = append(list, left)
+			}
+		}
+	}
+
+	slices.SortFunc(list, func(a, b LeftBehind) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+	})
+	return list, nil
+}
+
+// Rejoin makes the store of a replaced site, o.To, ready to be a copy of the promoted site's, o.From. Unless
+// discard is set, it fails with ErrLeftBehind if that loses records, and lists them.
+func Rejoin(ctx context.Context, o CopyOptions, discard bool) ([]LeftBehind, error) {
+	last, ends, err := readEnds(ctx, o.From, o.To)
+	if err != nil {
+		return nil, err
+	}
+	h, err := storecopy.ReadHandover(ctx, o.To, last.Cluster, last.Owner)
+	if err != nil {
+		return nil, fmt.Errorf("the destination %s: %w", o.To, err)
+	}
+
+	// Brokers that still run there must have heard of each step before the next.
+	tell := func(stage storecopy.Stage) error {
+		h = h.Next(stage, o.From.String())
+		if err := storecopy.WriteHandover(ctx, o.To, last.Cluster, last.Owner, h); err != nil {
+			return fmt.Errorf("the destination %s: %w", o.To, err)
+		}
+		return awaitHeard(ctx, o, last, stage)
+	}
+
+	if !h.Final() {
+		if err := tell(storecopy.Replaced); err != nil {
+			return nil, err
+		}
+	}
+
+	if !discard && h.Stage != storecopy.Discarded {
+		left, err := ends.LeftBehind(ctx, o.To)
+		if err != nil {
+			return nil, fmt.Errorf("the destination %s: %w", o.To, err)
+		}
+		if len(left) > 0 {
+			return left, ErrLeftBehind
+		}
+	}
+
+	o.Say("the destination is the store of the site that was replaced: it keeps the segments that both have, and becomes a copy")
+	if err := tell(storecopy.Discarded); err != nil {
+		return nil, err
+	}
+	return nil, storecopy.Discard(ctx, o.From, o.To, last.Cluster)
+}
+
+// awaitHeard gives the replaced site's brokers time to act on a handover, unless they have long been silent.
+func awaitHeard(ctx context.Context, o CopyOptions, last *format.Cut, stage storecopy.Stage) error {
+	// The store's own clock tells how long ago the last checkpoint was.
+	checkpoint, err := o.To.Head(ctx, format.CutKey(last.Cluster, last.Number))
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", o.To, err)
+	}
+	handover, err := o.To.Head(ctx, storecopy.HandoverKey(last.Cluster, last.Owner))
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", o.To, err)
+	}
+	if handover.ModifiedUnixMilli-checkpoint.ModifiedUnixMilli > Quiet.Milliseconds() {
+		return nil
+	}
+
+	// To close and upload takes two looks, and a little more.
+	wait := 2 * storecopy.FenceEvery
+	if stage == storecopy.Replaced {
+		wait *= 2
+	}
+
+	o.Say("brokers may still run on the destination: waiting %v for them to notice", wait)
+	sleep.For(ctx, wait)
+	return ctx.Err()
+}

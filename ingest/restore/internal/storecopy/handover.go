@@ -1,0 +1,120 @@
+package storecopy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+const handoverVersion = 1
+
+// Stage is how far a second site has taken a cluster's place.
+type Stage string
+
+// The stages of a Handover.
+const (
+	// Closing asks the cluster to refuse writes, and to upload all that it has.
+	Closing Stage = "closing"
+	// Cancelled lets it take writes again.
+	Cancelled Stage = "cancelled"
+	// Replaced says that the second site is the cluster. The first one deletes no records any more.
+	Replaced Stage = "replaced"
+	// Discarded says that the first site's store is a copy of the second one's. It writes nothing any more.
+	Discarded Stage = "discarded"
+)
+
+// Handover is what a promotion tells one life of a cluster.
+type Handover struct {
+	V     int   `json:"v"`
+	Stage Stage `json:"stage"`
+	// Token names a request to close. The shards keep it in their snapshots.
+	Token uint64 `json:"token"`
+	// At orders the handovers of one life.
+	At time.Time `json:"at"`
+	// Store is the URL of the promoted copy, without secrets.
+	Store string `json:"store"`
+}
+
+// Closes tells whether the cluster must refuse writes. h may be nil.
+func (h *Handover) Closes() bool { return h != nil && h.Stage != Cancelled }
+
+// ClosesFor returns the token for which shards must be closed, or 0. h may be nil.
+func (h *Handover) ClosesFor() uint64 {
+	if !h.Closes() {
+		return 0
+	}
+	return h.Token
+}
+
+// Final tells whether the second site has taken over. h may be nil.
+func (h *Handover) Final() bool { return h.Closes() && h.Stage != Closing }
+
+// after tells whether h takes the place of another handover. Either may be nil.
+func (h *Handover) after(other *Handover) bool {
+	return h != nil && (other == nil || h.At.After(other.At))
+}
+
+// HandoversPrefix begins the keys of what promotions have written about a cluster's lives.
+func HandoversPrefix(cluster string) string { return cluster + "/handovers/" }
+
+// HandoverKey is the key of the Handover for the life of an owner. Clusters of the first release have no owner.
+func HandoverKey(cluster, owner string) string {
+	return HandoversPrefix(cluster) + cmp.Or(owner, "first")
+}
+
+// ReadHandover returns what a store says to a life of a cluster, or nil.
+func ReadHandover(ctx context.Context, store object.Store, cluster, owner string) (*Handover, error) {
+	const bytesMax = 4 << 10
+
+	key, body := HandoverKey(cluster, owner), make([]byte, bytesMax)
+	n, err := store.GetRange(ctx, key, 0, body)
+	if errors.Is(err, object.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	h := &Handover{}
+	if err := json.Unmarshal(body[:n], h); err != nil || h.V < 1 || h.Token == 0 {
+		return nil, fmt.Errorf("%s: expected JSON with a version and a token, found %.40q: %w", key, body[:n], format.ErrCorrupt)
+	}
+	return h, nil
+}
+
+// Next returns the handover that follows h, which may be nil. A request to close keeps its token until it is cancelled.
+func (h *Handover) Next(stage Stage, store string) *Handover {
+	next := &Handover{V: handoverVersion, Stage: stage, At: time.Now().UTC(), Store: store}
+	if h != nil && !next.after(h) { // the clocks of two machines differ
+		next.At = h.At.Add(time.Millisecond)
+	}
+
+	next.Token = uint64(next.At.UnixMilli())
+	if h.Closes() {
+		next.Token = h.Token
+	}
+	return next
+}
+
+// WriteHandover replaces what a store says to a life of a cluster.
+func WriteHandover(ctx context.Context, store object.Store, cluster, owner string, h *Handover) error {
+	return WriteJSON(ctx, store, HandoverKey(cluster, owner), h)
+}
+
+// WriteJSON writes a value as one line.
+func WriteJSON(ctx context.Context, store object.Store, key string, value any) error {
+	body, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+
+	body = append(body, '\n')
+	return store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+}

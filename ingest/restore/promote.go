@@ -1,0 +1,228 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+)
+
+const (
+	// oldStoreWithin bounds a request to the old site's store, which may be gone.
+	oldStoreWithin = 3 * time.Second
+	// catchUpWithin bounds the last round of a promotion after a loss.
+	catchUpWithin = 15 * time.Second
+	// promoteAttempts bounds how often a promotion begins again, since a copier's last write came between.
+	promoteAttempts = 3
+)
+
+// ErrNoCopy means that no copier has written a store.
+var ErrNoCopy = errors.New("it is no copy")
+
+// Promotion makes a copy the cluster's store.
+type Promotion struct {
+	// Copy is the store that `store copy` has filled. Old is its source, or nil.
+	Copy, Old object.Store
+	// Skip is how many offsets each partition skips after a loss, or SkipAuto.
+	Skip int64
+	// Say is told what is being done, in words.
+	Say func(format string, args ...any)
+
+	// cluster and owner name the life that the copy is of.
+	cluster, owner string
+	asOf           time.Time
+	done           bool
+	// lossless tells that the old site has closed, and that the copy has all of it.
+	lossless bool
+	// OldFenced tells that Old says what the copy says to the old site.
+	OldFenced bool
+}
+
+// Open reads whose copy it is. done tells that it has been promoted or restored already.
+func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
+	if p.cluster, _, err = marker.Cluster(ctx, p.Copy); errors.Is(err, object.ErrNotFound) {
+		return false, fmt.Errorf("%s is empty: %w. Fill it with `thermocline store copy`", p.Copy, ErrNoCopy)
+	}
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", p.Copy, err)
+	}
+
+	state, err := storecopy.ReadState(ctx, p.Copy, p.cluster)
+	if errors.Is(err, object.ErrNotFound) {
+		return false, fmt.Errorf("%s belongs to cluster %s, and `thermocline store copy` has not written it: %w. "+
+			"To bring a cluster back from its own bucket, use `thermocline restore`", p.Copy, p.cluster, ErrNoCopy)
+	}
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", p.Copy, err)
+	}
+
+	point := state.Newest()
+	if state.Coming != nil {
+		point = state.Coming
+	}
+	newest, err := newestHead(ctx, p.Copy, p.cluster)
+	if err != nil {
+		return false, err
+	}
+	if point == nil || newest == nil {
+		return false, fmt.Errorf("%s is a copy whose first round has not ended: run `thermocline store copy` again: %w", p.Copy, ErrNothing)
+	}
+
+	limit, err := storecopy.ReadLimit(ctx, p.Copy, newest)
+	p.owner, p.asOf, p.done = point.Owner, point.AsOf, limit == nil && newest.Owner != point.Owner
+	return p.done, err
+}
+
+// newestHead reads a store's newest checkpoint without its rows. It is nil if there is none.
+func newestHead(ctx context.Context, store object.Store, cluster string) (*format.Cut, error) {
+	cuts, err := archive.Cuts(ctx, store, cluster)
+	if err != nil || len(cuts) == 0 {
+		return nil, err
+	}
+	return archive.ReadHead(ctx, store, cluster, cuts[0].Number)
+}
+
+// AfterLoss promotes the copy as it is, with what the old store can add at once. Each partition skips
+// offsets. It returns the plan that was carried out, its partitions as they were before that, and how many they skip.
+func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Returning, skipped int64, err error) {
+	if err := p.endCopier(ctx); err != nil {
+		return nil, nil, 0, err
+	}
+	if err := p.Fence(ctx); err != nil {
+		return nil, nil, 0, err
+	}
+
+	if p.checkOld(ctx) == nil {
+		within, cancel := context.WithTimeout(ctx, catchUpWithin)
+		if err := p.catchUp(within); err != nil {
+			p.Say("what the old store has beyond the copy is left out: %v", err)
+		}
+		cancel()
+	}
+
+	o := Options{Store: p.Copy, Say: p.Say}
+	for left := promoteAttempts; ; left-- {
+		if plan, err = Look(ctx, o); err != nil {
+			return nil, nil, 0, err
+		}
+		if skipped, err = plan.SkipOffsets(ctx, o, p.Skip); err != nil {
+			return nil, nil, 0, err
+		}
+
+		partitions, err = p.carry(ctx, plan)
+		if !errors.Is(err, ErrLives) || left == 1 {
+			return plan, partitions, skipped, err
+		}
+	}
+}
+
+// carry records how far each partition goes, and writes the checkpoint that the new site is founded from.
+func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) {
+	partitions, err := plan.Partitions(ctx, p.Copy)
+	if err != nil {
+		return nil, err
+	}
+	if err := writeEnds(ctx, p.Copy, plan, p.lossless); err != nil {
+		return nil, err
+	}
+
+	// The object that ends the copier takes the place of a wait for silence.
+	return partitions, plan.carry(ctx, Options{Store: p.Copy, Say: p.Say}, nil)
+}
+
+func (p *Promotion) endCopier(ctx context.Context) error {
+	err := storecopy.WriteJSON(ctx, p.Copy, storecopy.PromotedKey(p.cluster), time.Now().UTC())
+	if err != nil {
+		return fmt.Errorf("%s: %w", p.Copy, err)
+	}
+	return nil
+}
+
+// checkOld fails unless the old store responds, and is the same cluster's.
+func (p *Promotion) checkOld(ctx context.Context) error {
+	if p.Old == nil {
+		return errors.New("the old store was not named")
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, oldStoreWithin)
+	defer cancel()
+
+	mark, err := marker.Read(ctx, p.Old)
+	if err != nil {
+		return fmt.Errorf("the old store %s: %w", p.Old, err)
+	}
+	if mark.Cluster != p.cluster {
+		return fmt.Errorf("the old store %s belongs to cluster %s, and the copy to cluster %s", p.Old, mark.Cluster, p.cluster)
+	}
+	return nil
+}
+
+// catchUp is a round of a copier that the promotion does not end.
+func (p *Promotion) catchUp(ctx context.Context) error {
+	_, err := storecopy.New(storecopy.Options{From: p.Old, To: p.Copy, Promoting: true, Say: p.Say}).Round(ctx)
+	return err
+}
+
+// Fence tells the old site that it was replaced: through the copy, and through its own store if that takes it.
+func (p *Promotion) Fence(ctx context.Context) error {
+	_, err := p.tell(ctx, storecopy.Replaced)
+	return err
+}
+
+// tell writes the next handover. The old store may be gone or read-only, which is no failure.
+func (p *Promotion) tell(ctx context.Context, stage storecopy.Stage) (*storecopy.Handover, error) {
+	h, err := storecopy.ReadHandover(ctx, p.Copy, p.cluster, p.owner)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", p.Copy, err)
+	}
+
+	if h == nil || h.Stage != stage {
+		h = h.Next(stage, p.Copy.String())
+		if err := storecopy.WriteHandover(ctx, p.Copy, p.cluster, p.owner, h); err != nil {
+			return nil, fmt.Errorf("%s: %w", p.Copy, err)
+		}
+	}
+
+	if p.Old != nil {
+		err := p.tellOld(ctx, h)
+		if p.OldFenced = err == nil; err != nil {
+			p.Say("the old site is not told through its own store: %v", err)
+		}
+	}
+	return h, nil
+}
+
+func (p *Promotion) tellOld(ctx context.Context, h *storecopy.Handover) error {
+	if err := p.checkOld(ctx); err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, oldStoreWithin)
+	defer cancel()
+
+	there, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
+	if err != nil || there != nil && there.Stage == storecopy.Discarded {
+		return err
+	}
+	return storecopy.WriteHandover(ctx, p.Old, p.cluster, p.owner, h)
+}
+
+// Cancel gives up a promotion that has not ended. The old site takes writes again, and a copier may run again.
+func (p *Promotion) Cancel(ctx context.Context) error {
+	if p.done {
+		return fmt.Errorf("%s has been promoted: to go back, copy it to the old site and promote that", p.Copy)
+	}
+	if _, err := p.tell(ctx, storecopy.Cancelled); err != nil {
+		return err
+	}
+
+	key := storecopy.PromotedKey(p.cluster)
+	failed, err := p.Copy.Delete(ctx, []string{key})
+	return errors.Join(err, failed[key])
+}

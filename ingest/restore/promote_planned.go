@@ -1,0 +1,199 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"time"
+
+	"thermocline/ingest/group"
+	"thermocline/ingest/journal"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/ingest/txn"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// staleCopy is the age from which a planned promotion is refused: the cluster would be closed while the copy catches up.
+	staleCopy = 10 * time.Minute
+	// closedPoll is the pause between two looks for a new checkpoint of the old site.
+	closedPoll = 250 * time.Millisecond
+	// hearsWithin is how long the old site may take to close its first shard.
+	hearsWithin = 40 * time.Second
+	// cancelWithin bounds opening the old site again after a failure.
+	cancelWithin = 20 * time.Second
+)
+
+// errTelling means that a shard has closed before a committed transaction had reached it.
+var errTelling = errors.New("a transaction was being committed when the shards closed: run this again")
+
+// Planned has the old site refuse writes and upload all that it has, and promotes the copy once it has that
+// too. If the old site does not get so far within a time, it takes writes again.
+func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, []Returning, error) {
+	if err := p.checkPlanned(ctx); err != nil {
+		return nil, nil, err
+	}
+
+	h, err := p.tell(ctx, storecopy.Closing)
+	if err == nil {
+		p.Say("the old site is asked to refuse writes, and to upload all that it has")
+		err = p.awaitClosed(ctx, h.Token, within)
+	}
+	if err != nil {
+		return nil, nil, p.giveUp(ctx, err)
+	}
+
+	p.Say("the old site has uploaded everything: copying the rest")
+	plan, err := p.copyRest(ctx, h.Token)
+	if err != nil {
+		return nil, nil, p.giveUp(ctx, err)
+	}
+
+	p.lossless = true
+	var partitions []Returning
+	if err = p.Fence(ctx); err == nil {
+		partitions, err = p.carry(ctx, plan)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w. The old site takes no writes: run this again, or open it with `thermocline promote --cancel`", err)
+	}
+	return plan, partitions, nil
+}
+
+func (p *Promotion) checkPlanned(ctx context.Context) error {
+	if err := p.checkOld(ctx); err != nil {
+		return err
+	}
+
+	newest, err := newestHead(ctx, p.Old, p.cluster)
+	if err != nil {
+		return fmt.Errorf("the old store %s: %w", p.Old, err)
+	}
+	if newest == nil || newest.Owner != p.owner {
+		return fmt.Errorf("the old store %s was restored since it was copied, or is not the copy's source: run `thermocline store copy` first", p.Old)
+	}
+
+	h, err := storecopy.ReadHandover(ctx, p.Copy, p.cluster, p.owner)
+	if age := time.Since(p.asOf); err == nil && age > staleCopy && !h.Closes() {
+		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", age.Round(time.Minute))
+	}
+	return err
+}
+
+// giveUp opens the old site again.
+func (p *Promotion) giveUp(ctx context.Context, cause error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelWithin)
+	defer cancel()
+
+	if err := p.Cancel(ctx); err != nil {
+		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel`", cause, err)
+	}
+	return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes again; see that the copier runs", cause)
+}
+
+// awaitClosed waits until a checkpoint in the old store has all that the old site will ever acknowledge.
+func (p *Promotion) awaitClosed(ctx context.Context, token uint64, within time.Duration) error {
+	began := time.Now()
+	var seen uint64
+	var heard bool
+	why := errors.New("it has written no checkpoint")
+
+	for sleep.For(ctx, closedPoll) {
+		if newest, err := newestHead(ctx, p.Old, p.cluster); err != nil {
+			why = err
+		} else if newest != nil && newest.Number != seen {
+			plan, err := Look(ctx, Options{Store: p.Old, closedFor: token})
+			if why = err; err == nil {
+				seen, why, heard = newest.Number, plan.notClosed, plan.closedShards(token) > 0
+			}
+		}
+
+		switch waited := time.Since(began); {
+		case why == nil, errors.Is(why, errTelling):
+			return why
+		case !heard && waited > min(within, hearsWithin):
+			return fmt.Errorf("the old site has not closed within %v (%v). Its brokers must all run 0.3.0 or later, and have store.copy.url; "+
+				"without that setting --old-store needs keys that may write", waited.Round(time.Second), why)
+		case waited > within:
+			return fmt.Errorf("the old site has not uploaded everything within %v: %v. See `thermocline status` there, or raise --timeout", within, why)
+		}
+	}
+	return ctx.Err()
+}
+
+// copyRest ends the copier, and takes its place until the copy has all. The copier's last write may come between.
+func (p *Promotion) copyRest(ctx context.Context, token uint64) (*Plan, error) {
+	if err := p.endCopier(ctx); err != nil {
+		return nil, err
+	}
+
+	for left := promoteAttempts; ; left-- {
+		copying := p.catchUp(ctx)
+		plan, err := Look(ctx, Options{Store: p.Copy, Say: p.Say, closedFor: token})
+		if err == nil {
+			err = plan.notClosed
+		}
+
+		if err == nil {
+			return plan, nil
+		}
+		if left == 1 || !sleep.For(ctx, time.Second) {
+			return nil, fmt.Errorf("the copy lacks the old site's last state: %w", errors.Join(copying, err))
+		}
+	}
+}
+
+func (p *Plan) closedShards(token uint64) (count int) {
+	for _, s := range p.Shards {
+		if s.closedFor == token {
+			count++
+		}
+	}
+	return count
+}
+
+// checkClosed returns nil if the shards' snapshots prove that nothing acknowledged is missing.
+func (p *Plan) checkClosed(token uint64) error {
+	for _, s := range p.Shards {
+		if token == 0 || s.closedFor != token {
+			return fmt.Errorf("shard %d has not closed", s.ID)
+		}
+		if len(s.Lost) > 0 {
+			return fmt.Errorf("shard %d has records that are not uploaded", s.ID)
+		}
+	}
+
+	var telling bool
+	for _, s := range p.Shards {
+		s.State.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
+			if slot >= journal.FirstTransactions {
+				_, verdicts := txn.Retire(records)
+				for _, v := range verdicts {
+					telling = telling || v.Telling
+				}
+			}
+			return nil
+		})
+	}
+	if telling {
+		return errTelling
+	}
+	return nil
+}
+
+// endOpenTransactions is endTransactions for a cluster that has closed. Each committed transaction has
+// reached all that take part in it, so only those are aborted that were open.
+func (p *Plan) endOpenTransactions() {
+	committed := func(int64, uint64) bool { return false }
+
+	for _, s := range p.Shards {
+		s.State.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
+			if slot >= journal.FirstTransactions {
+				return restored(records)
+			}
+			return changes(group.Settle(records, committed))
+		})
+	}
+}

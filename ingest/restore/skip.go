@@ -1,0 +1,200 @@
+package restore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+const (
+	// SkipAuto, as the number of offsets to skip, stands for what OffsetsToSkip returns.
+	SkipAuto = -1
+	// SkipMax bounds that number. It is a million records a second for 11 days, in 28 kB for each partition.
+	SkipMax = 1_000_000_000_000
+
+	skipStep      = 1_000_000_000
+	skipPerSecond = 1_000_000
+	// skipMargin allows for a former site that takes writes until it hears of its successor.
+	skipMargin = 10 * time.Minute
+)
+
+// OffsetsToSkip is more offsets than a partition can have given out since a time, in whole billions.
+// Readers such as Spark walk through offsets in steps, so it is no larger than that.
+func OffsetsToSkip(since time.Time) int64 {
+	seconds := (max(time.Since(since), 0) + skipMargin).Seconds()
+	steps := int64(min(seconds*skipPerSecond, SkipMax-1))/skipStep + 1
+	return steps * skipStep
+}
+
+// SkipOffsets has each partition of a plan go on count offsets beyond the last one that the bucket knows of,
+// so that no offset means two records. Topics that are being mirrored keep their source's offsets. It
+// returns the count, and Carry carries it out.
+func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, error) {
+	if count == SkipAuto {
+		count = OffsetsToSkip(p.CompleteUntil)
+	}
+
+	known := p.highestEnds()
+	if !o.To.IsZero() { // the cluster went on after that time, and may have skipped offsets too
+		latest, err := Read(ctx, Options{Store: o.Store}, 0)
+		if err != nil {
+			return 0, err
+		}
+		for k, end := range latest.highestEnds() {
+			known[k] = max(known[k], end)
+		}
+	}
+
+	p.resume = map[partition.Key]int64{}
+	for _, t := range p.Topics {
+		for n := range int32(len(t.Shards)) {
+			if k := (partition.Key{Topic: t.ID, Partition: n}); !t.HasSlots() && !t.Mirrored() {
+				p.resume[k] = known[k] + count
+			}
+		}
+	}
+	return count, nil
+}
+
+// highestEnds are the ends that partitions are known to have had, whether their records return or not.
+func (p *Plan) highestEnds() map[partition.Key]int64 {
+	ends := map[partition.Key]int64{}
+	for _, s := range p.Shards {
+		for _, h := range partition.StoredOf(s.State).Held() {
+			ends[h.Key] = max(ends[h.Key], h.LogEnd)
+		}
+		for _, l := range s.Lost {
+			ends[l.Key] = max(ends[l.Key], l.To)
+		}
+		for k, beyond := range s.uploaded {
+			ends[k] = max(ends[k], beyond.end)
+		}
+	}
+	return ends
+}
+
+// gapSegment is a segment whose batches only cover the offsets that a shard's partitions skip.
+type gapSegment struct {
+	key  string
+	body []byte
+}
+
+// addGaps makes the segment of each shard, and has its state refer to it.
+func (p *Plan) addGaps() (segments []gapSegment, _ error) {
+	if p.resume == nil {
+		return nil, nil
+	}
+
+	topics := slices.Clone(p.Topics)
+	slices.SortFunc(topics, func(a, b *metadata.Topic) int { return cmp.Compare(a.Name, b.Name) })
+
+	for _, s := range p.Shards {
+		views, err := p.skipping(s, topics)
+		if err != nil {
+			return nil, fmt.Errorf("shard %d: %w", s.ID, err)
+		}
+		if len(views) == 0 {
+			continue
+		}
+
+		segment, err := p.addGapsTo(s, views)
+		if err != nil {
+			return nil, fmt.Errorf("shard %d: %w", s.ID, err)
+		}
+		segments = append(segments, segment)
+	}
+
+	p.resume = nil
+	return segments, nil
+}
+
+// skipping lists a shard's partitions that skip offsets. It creates those that are newer than its snapshot.
+func (p *Plan) skipping(s *Shard, topics []*metadata.Topic) (views []partition.View, _ error) {
+	for _, t := range topics {
+		for n, id := range t.Shards {
+			k := partition.Key{Topic: t.ID, Partition: int32(n)}
+			if uint32(id) != s.ID || p.resume[k] == 0 {
+				continue
+			}
+
+			err := partition.StoredOf(s.State).Create(&partition.CreatePartition{Key: k, Name: t.Name, EpochBase: t.EpochBase(k.Partition), Config: t.Config})
+			if err != nil {
+				return nil, err
+			}
+			v, ok := s.State.View(k)
+			if !ok {
+				return nil, fmt.Errorf("%s/%d cannot skip offsets, since no shard serves it", t.Name, n)
+			}
+			views = append(views, v)
+		}
+	}
+	return views, nil
+}
+
+func (p *Plan) addGapsTo(s *Shard, views []partition.View) (gapSegment, error) {
+	var body bytes.Buffer
+	w, err := format.NewWriter(&body, format.SegmentInfo{Cluster: p.Cluster, Shard: s.ID, Term: s.at.Term, FirstIndex: s.at.Index, LastIndex: s.at.Index})
+	if err != nil {
+		return gapSegment{}, err
+	}
+
+	for _, v := range views {
+		if err := w.BeginPartition(v.Ref, v.Key, v.Topic); err != nil {
+			return gapSegment{}, err
+		}
+
+		skip := partition.Skip{Key: v.Key, From: v.LogEnd, To: p.resume[v.Key], LeaderEpoch: v.Epoch, NowUnixMilli: time.Now().UnixMilli()}
+		for _, b := range skip.Batches() {
+			if err := w.Add(b); err != nil {
+				return gapSegment{}, err
+			}
+		}
+	}
+	if _, err := w.Finish(); err != nil {
+		return gapSegment{}, err
+	}
+
+	var random [8]byte
+	_, _ = rand.Read(random[:]) // never fails
+	name := format.Name{Kind: format.KindSegment, Shard: s.ID, Term: s.at.Term, Number: s.at.Index, Random: binary.LittleEndian.Uint64(random[:])}
+
+	uploaded, err := describeSegment(name.Key(), body.Bytes())
+	if err != nil {
+		return gapSegment{}, err
+	}
+	return gapSegment{format.ObjectKey(p.Cluster, name.Key()), body.Bytes()}, partition.StoredOf(s.State).AddGaps(uploaded)
+}
+
+// describeSegment reads the directory of a segment in memory.
+func describeSegment(key string, body []byte) (*partition.Uploaded, error) {
+	_, data, err := format.SegmentEnd(body[len(body)-format.FooterFixedLen:])
+	if err != nil {
+		return nil, err
+	}
+	row, parts, err := format.ReadRowless(key, body[format.SegmentHeaderLen+data:], int64(len(body)))
+	if err != nil {
+		return nil, err
+	}
+
+	u := &partition.Uploaded{Row: row}
+	for _, x := range parts {
+		x.Producers = nil // the marker's will never come back
+		u.Partitions = append(u.Partitions, partition.Written{PartitionIndex: x})
+	}
+	return u, nil
+}
+
+func (g gapSegment) upload(ctx context.Context, store object.Store) error {
+	return tiering.Upload(ctx, store, g.key, bytes.NewReader(g.body), object.CRC32C(g.body))
+}
