@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/cmd/internal/skip"
 	"thermocline/ingest/restore"
+	"thermocline/metadata"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 )
@@ -65,7 +67,6 @@ with --old-store when that store is back. It then lists what only the old site h
 	flags.BoolVar(&p.dryRun, "dry-run", false, "change nothing: show how far each partition would go")
 	flags.BoolVar(&p.drill, "drill", false, "change nothing: start a throw-away cluster on the copy, and read all records")
 	flags.BoolVar(&p.sampled, "sample", false, "with --drill, read only the oldest and the newest records of each partition")
-	flags.BoolVar(&p.each, "partitions", false, "name each partition, not only the topics")
 	p.skip = restore.SkipAuto
 	flags.Var(&p.skip, "skip-offsets", "how many offsets each partition skips after a loss; "+skip.Default)
 	p.output.AddFlag(cmd)
@@ -244,7 +245,9 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan) error {
 }
 
 func (p *promoting) print(cmd *cobra.Command, report *returning) error {
-	return p.output.Print(cmd, report, func(out io.Writer) error { return report.table(out, p.each) })
+	report.Partitions = slices.DeleteFunc(report.Partitions, func(r restore.Returning) bool { return metadata.ReservedTopic(r.Topic) })
+	report.counted = "OFFSETS" // an earlier promotion may have skipped some
+	return p.output.Print(cmd, report, func(out io.Writer) error { return report.table(out, true) })
 }
 
 // again fences the old site of a promotion that has ended, and says what only that site has.

@@ -190,11 +190,14 @@ func (c *Cutter) turn(ctx context.Context) {
 // pause is that between two cuts. Large ones are rarer, and who wants things deleted soon
 // needs newer ones.
 func (c *Cutter) pause() time.Duration {
+	if c.o.Hurry != nil && c.o.Hurry() {
+		return cutLook
+	}
 	wanted := min(c.o.Age/2, max(c.o.Delay, cutLook), Alive)
 	if c.soon || c.full {
 		wanted = min(wanted, cutSoon)
 	}
-	if c.awaited || c.o.Hurry != nil && c.o.Hurry() {
+	if c.awaited {
 		wanted = min(wanted, cutLook)
 	}
 	if n := len(c.known); n > 0 {

@@ -192,7 +192,7 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 func Rejoin(ctx context.Context, o CopyOptions, discard bool) ([]LeftBehind, error) {
 	last, ends, err := readEnds(ctx, o.From, o.To)
 	if err != nil {
-		return nil, err
+		return nil, errors.Join(ErrNotReplaced, err) // or nobody can tell
 	}
 	h, err := storecopy.ReadHandover(ctx, o.To, last.Cluster, last.Owner)
 	if err != nil {

@@ -44,6 +44,8 @@ type Options struct {
 
 	// closedFor is the token of the request for which the cluster should have closed, or 0.
 	closedFor uint64
+	// unknownLives is how many restores and recoveries may have happened of which the store knows nothing.
+	unknownLives uint64
 }
 
 // Plan is a cluster as it will be.

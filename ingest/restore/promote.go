@@ -20,6 +20,9 @@ const (
 	catchUpWithin = 15 * time.Second
 	// promoteAttempts bounds how often a promotion begins again, since a copier's last write came between.
 	promoteAttempts = 3
+	// livesSinceCopy allows for recoveries at the lost site that the copy has not heard of. Each has
+	// raised leader epochs and producer ids, and clients ignore a leader whose epoch is lower than one they know.
+	livesSinceCopy = 4
 )
 
 // ErrNoCopy means that no copier has written a store.
@@ -106,7 +109,7 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 		cancel()
 	}
 
-	o := Options{Store: p.Copy, Say: p.Say}
+	o := Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy}
 	for left := promoteAttempts; ; left-- {
 		if plan, err = Look(ctx, o); err != nil {
 			return nil, nil, 0, err

@@ -27,8 +27,8 @@ func Rehearse(ctx context.Context, o Options, scratch object.Store) (*Plan, []Re
 		return err == nil && number > plan.Cut.Number
 	}
 
-	o.Store = &overlay{Store: scratch, below: o.Store, hidden: later}
-	return plan, partitions, o.Store, plan.carry(ctx, o, nil)
+	store := &overlay{Store: scratch, below: o.Store, hidden: later}
+	return plan, partitions, store, plan.carry(ctx, Options{Store: store}, nil)
 }
 
 // overlay is a store that also shows the objects of another one, which it never changes.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/index"
@@ -37,6 +38,8 @@ type broker struct {
 	reader   *index.Reader
 	cancel   context.CancelFunc
 	work     sync.WaitGroup
+	// closing tells that a planned promotion waits for checkpoints.
+	closing atomic.Bool
 }
 
 // found begins the cluster.
@@ -93,7 +96,7 @@ func (l *life) start(m *machine) error {
 	b.reader = index.NewReader(l.bucket, index.Options{Cluster: clusterID, Lender: b.newest.Manifest})
 	b.archiver = archive.New(archive.Options{FS: b.scratch, Dir: ".", CutterOptions: archive.CutterOptions{
 		Store: l.bucket, Metadata: m.etcd, View: b.view, Office: func() bool { return true },
-		Age: l.age, Window: l.window, Delay: deleteDelay, Logger: quiet,
+		Age: l.age, Window: l.window, Delay: deleteDelay, Hurry: b.closing.Load, Logger: quiet,
 	}})
 	ctx, cancel := context.WithCancel(l.ctx)
 	b.cancel, l.broker = cancel, b

@@ -77,6 +77,8 @@ type audit struct {
 	abortsHalves bool
 	// mixed: the result goes on into the history that a recovery has begun.
 	mixed bool
+	// gaps: the tool has named some.
+	gaps bool
 }
 
 func (l *life) newAudit(what string) *audit {

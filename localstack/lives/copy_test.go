@@ -356,7 +356,7 @@ func (b *backup) plant(writes []write) []write {
 
 	case noLimit:
 		return slices.DeleteFunc(writes, func(w write) bool { return w.key == restore.CopyStateKey(clusterID) })
-	case noBug:
+	default:
 	}
 	return writes
 }
@@ -392,7 +392,7 @@ func (b *backup) checkKept() {
 
 // checkRestore checks a restore from the first of the copy's checkpoints: it is a prefix of what was
 // acknowledged, with whole transactions and without a gap.
-func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) {
+func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) (*cluster, *audit) {
 	if len(checkpoints) == 0 {
 		if len(b.arrived) > 0 {
 			b.failf("the copy has lost all its checkpoints")
@@ -400,7 +400,7 @@ func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) {
 		if _, err := restore.Look(b.ctx, restore.Options{Store: b.shadow}); !errors.Is(err, restore.ErrNothing) {
 			b.failf("restore from the copy before its first round has ended: expected %v, found %v", restore.ErrNothing, err)
 		}
-		return
+		return nil, nil
 	}
 
 	c := checkpoints[0]
@@ -436,8 +436,11 @@ func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) {
 	}
 
 	b.checkGaps(r, h, plan.Gaps)
-	b.checkPlan(r, h, b.readPlan(plan, b.shadow), plan.Gaps, said)
+	got := b.readPlan(plan, b.shadow)
+	a := b.checkPlan(r, h, got, plan.Gaps, said)
+	a.gaps = len(plan.Gaps) > 0
 	b.steps, b.bucket.lost = b.steps[:steps], lost
+	return got, a
 }
 
 func (b *backup) readFrom(store object.Store, key string) []byte {

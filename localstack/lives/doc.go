@@ -9,6 +9,9 @@
 // In the lives of TestCopies a copier keeps a second store. It is cut off and held up at random
 // requests, and a restore from the copy is checked after each of its writes (copy_test.go).
 //
+// In those of TestSites that copy is promoted, after a loss or as planned. The old site returns, its
+// records are exported, and its store becomes the next copy (sites_test.go).
+//
 // # What is real
 //
 // The shards' state machines, the log files, the group coordinator, reconciling, sealing, merging,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -57,6 +58,8 @@ type life struct {
 	registry *registry
 	// backup is nil in a life without a copier.
 	backup *backup
+	// promotes tells that the copy is promoted now and then.
+	promotes bool
 	clients
 }
 
@@ -139,6 +142,9 @@ func (l *life) run() {
 				deck = append(deck, a.do)
 			}
 		}
+	}
+	if l.promotes {
+		deck = append(deck, slices.Repeat([]func(*life){(*life).promote}, len(deck)/20)...)
 	}
 	defer l.end()
 	l.found()
