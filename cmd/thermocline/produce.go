@@ -140,6 +140,7 @@ func (o *produceOptions) run(cmd *cobra.Command, c *cli.Cluster, topic string, f
 	}
 	p := &publisher{client: cl, rules: rules, headers: headers, partition: o.partition, rate: o.rate, start: time.Now(), stop: cmd.Context()}
 	defer p.progress(cmd.ErrOrStderr(), o.quiet)()
+	defer p.watchClosed(cmd.ErrOrStderr(), topic)()
 	// Reading ends with the process when it waits for input that does not come.
 	read := make(chan error, 1)
 	go func() { read <- o.readAll(cmd, files, rules, encode.before(p.publish)) }()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,6 +39,8 @@ type publisher struct {
 	bytes  int64
 	failed []failedEvent
 	silent bool // no summary: the error says it
+	// closed is why the records that waited were given up.
+	closed error
 }
 
 type failedEvent struct {
@@ -63,7 +66,7 @@ func (p *publisher) publish(e input.Record) error {
 		defer p.mu.Unlock()
 		size := len(r.Key) + len(r.Value)
 		if err != nil {
-			p.failed = append(p.failed, failedEvent{at, size, err})
+			p.failed = append(p.failed, failedEvent{at, size, cmp.Or(p.closed, err)})
 			return
 		}
 		p.acked++

@@ -32,6 +32,14 @@
 // leader epochs and the names of objects, and producer ids 1,000,000 above the highest
 // known. A data directory of the former life is refused (metadata.ClusterInfo.Life).
 //
+// Partitions may skip offsets (skip.go). Each shard then gets one segment of empty batches, whose Raft
+// index is the new life's first. Like the new snapshots, it counts only once a checkpoint leads to it.
+//
+// # Promotion
+//
+// A Promotion is a restore in a copy, which also ends the copier and fences the old site (promote.go). A
+// planned one first has that site close (promote_planned.go). Rehearse restores beside a store, for a drill.
+//
 // # Transactions
 //
 // Each shard has come into the store up to a moment of its own, and a transaction ends in
@@ -46,4 +54,8 @@
 //	<cluster>/cuts/<number>.cut.founded   which metadata store the cluster of a cut is
 //	                                      founded in: its random name and a newline.
 //	                                      Created once, so that there is one such cluster
+//	<cluster>/handovers/<owner>.ends      how far a promotion has the life of that owner: one line
+//	                                      of JSON (Ends), with each topic's partitions in order
+//
+//	{"v":1,"lossless":false,"topics":{"<id>":[{"end":812,"aborted":[[<producer>,<first>,<last>]]}]}}
 package restore

@@ -35,6 +35,21 @@
 // for that object, so one of the two sees the other. The copier also refuses a store with a checkpoint
 // that it has not announced: a cluster has written that one.
 //
+// # Handing over
+//
+// A promotion writes a Handover into the copy, and into the source if it may. Brokers of the life that
+// it names look into both (fence.go), and pass what the copy says on into their own store. Only that
+// store closes and opens shards, so two leaders never disagree about it.
+//
+//	<cluster>/handovers/<owner>   one line of JSON, replaced at each stage
+//
+//	{"v":1,"stage":"closing","token":1798446016000,"at":"…","store":"minio://…"}
+//
+//	closing ──> replaced ──> discarded
+//	   └───────────┴───────> cancelled      while no checkpoint has taken the copy over
+//
+// To go back, the source becomes a copy of the promoted store (discard.go).
+//
 // # Objects in the copy
 //
 // The source's objects have the same keys and bytes. These two are never copied:
