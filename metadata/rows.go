@@ -48,6 +48,8 @@ type (
 		AcksInSync   bool       `json:"acks_insync,omitempty"`
 		AcksLeased   bool       `json:"acks_leased,omitempty"`
 		EtcdAddr     string     `json:"etcd_addr,omitempty"`
+
+		ReadsNextStore bool `json:"reads_next_store,omitempty"`
 	}
 	liveRow struct {
 		V       int    `json:"v"`
@@ -161,7 +163,7 @@ func encodeBroker(b *Broker) []byte {
 		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort, Listeners: b.Listeners,
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
 		AcksInSync: b.AcksInSync, AcksLeased: b.AcksLeased,
-		EtcdAddr: b.EtcdAddr,
+		EtcdAddr: b.EtcdAddr, ReadsNextStore: b.ReadsNextStore,
 	})
 }
 
@@ -180,7 +182,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		KafkaPort: row.KafkaPort, PeerAddr: row.PeerAddr, PeerVersion: row.PeerVersion, StateVersion: row.StateVersion,
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
 		AcksInSync: row.AcksInSync, AcksLeased: row.AcksLeased,
-		EtcdAddr: row.EtcdAddr,
+		EtcdAddr: row.EtcdAddr, ReadsNextStore: row.ReadsNextStore,
 	}, nil
 }
 

@@ -73,6 +73,8 @@ type Broker struct {
 	EtcdAddr string
 	// Reader: it has no log and no shards, and serves what is in the object store.
 	Reader bool
+	// ReadsNextStore is set for a reader that could read store.next.url when it started.
+	ReadsNextStore bool
 	// Epoch rises with each registration of this broker.
 	Epoch   int64
 	Version string

@@ -311,7 +311,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: at[0].Host, KafkaPort: at[0].Port, Listeners: at, PeerAddr: peerAddr,
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
 			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.leaders != nil,
-			EtcdAddr: b.etcd.addr(),
+			EtcdAddr: b.etcd.addr(), ReadsNextStore: b.leaders != nil && marker.FollowerOf(b.uploads).ReadsNext(ctx),
 		},
 		Logger: b.log,
 	})

@@ -25,13 +25,9 @@ var noticeLevels = map[object.Severity]slog.Level{object.Note: slog.LevelInfo, o
 // watchBucket reads the bucket's configuration until ctx ends, and logs each notice when it appears.
 // The broker's status has those of the last reading.
 func watchBucket(ctx context.Context, store object.Store, log *slog.Logger) {
-	bucket, ok := object.As[object.Inspector](store)
-	if !ok {
-		return
-	}
 	for {
-		before, pause := bucket.Notices(), inspectEvery
-		notices, err := bucket.Inspect(ctx)
+		before, pause := object.Notices(store), inspectEvery
+		notices, err := object.Inspect(ctx, store)
 		if err != nil { // the uploads report a store that is away
 			pause = inspectAgain
 		}
@@ -60,11 +56,14 @@ func tryWrite(ctx context.Context, store object.Store) error {
 // sweepVersions deletes the old versions that the deletion of their objects has left: those from before
 // versions=delete was set, those that were locked then, and those of a broker that crashed.
 func (s *storage) sweepVersions(ctx context.Context, clusterID string, log *slog.Logger) {
-	versions, ok := object.As[object.Versions](s.uploads)
-	if !ok || !s.marker.Wait(ctx) {
+	if !s.marker.Wait(ctx) {
 		return
 	}
 	for pause := time.Duration(0); sleep.For(ctx, pause) && s.uploads.Err() == nil; pause = sweepEvery {
+		versions, ok := object.As[object.Versions](s.uploads) // a move may have changed the store
+		if !ok {
+			continue
+		}
 		if err := versions.DeleteOldVersions(ctx, clusterID+"/"); err != nil && ctx.Err() == nil {
 			log.Warn("deleting old object versions failed; will retry", "error", err)
 		}

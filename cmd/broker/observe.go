@@ -51,7 +51,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 	o := survey.Options{
 		Self: b.id, View: b.view, Replicas: b.replicas, Cold: b.reader, Store: b.uploads, Upkeep: b.upkeep, Lines: lines, Logger: b.log,
 		Report: b.observed.Report, Counters: b.observed.Counters, Retired: b.observed.Retired, Kept: b.keptText, Schemas: openSchemas(b),
-		Tables: tables.Bucket{Store: b.cold, Cluster: lines.ClusterID, URL: storeRoot(b.cold.String())},
+		Tables: tables.Bucket{Store: b.cold, Cluster: lines.ClusterID},
 		Listener: func() survey.Listener {
 			first := b.listeners.First()
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}

@@ -65,9 +65,19 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	if err != nil {
 		return nil, errors.Join(c.StoreError(err), object.Close(uploads))
 	}
+	var follower *marker.Follower
+	if c.NextStore() != "" {
+		if uploads, cold, err = withNextStore(ctx, &c, uploads, cold, log); err != nil {
+			return nil, err
+		}
+		follower = marker.FollowerOf(uploads)
+	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
 	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: &stop}
 	s.Uploads = object.NewCounted(checked{uploads, s})
+	if follower != nil {
+		s.work.Go(func() { follower.Run(background) })
+	}
 	s.checkLater = new(sync.OnceFunc(func() {
 		if c.Role != config.Reader {
 			s.work.Go(func() { watchBucket(background, uploads, log) })
@@ -235,6 +245,7 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 	if c, ok := object.As[checked](b.uploads); ok && time.Since(c.of.silentAt) < silentFor {
 		b.marker.Hurry()
 	}
+	b.marker.Require(func(ctx context.Context) error { return checkCurrent(ctx, b.uploads.Store, b.view) })
 	if err := b.marker.Start(ctx); err != nil {
 		return err
 	}

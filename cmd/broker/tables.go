@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"thermocline/index"
@@ -41,20 +40,6 @@ func openTables(b *Broker) {
 		SegmentAge: b.cfg.SegmentMaxAge, ErasureDeadline: b.upkeep.ErasureDeadline, DeleteDelay: b.cfg.DeleteDelay,
 		Logger: b.log,
 	})
-}
-
-// storeRoot turns a store's name into the URL of its root for query engines. They reach a store that is
-// not S3 through the broker alone, so any bucket will do.
-func storeRoot(name string) string {
-	name, _, _ = strings.Cut(name, " at ")
-	if rest, ok := strings.CutPrefix(name, "minio://"); ok {
-		_, rest, _ = strings.Cut(rest, "/")
-		return "s3://" + rest
-	}
-	if strings.HasPrefix(name, "s3://") {
-		return name
-	}
-	return "s3://thermocline"
 }
 
 // tableLog reads topics as a reader broker does. It connects to the leaders only once there is a table.

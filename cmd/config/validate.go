@@ -91,6 +91,9 @@ func (c *Config) validateCluster(p *problems) {
 	} else if _, err := storeurl.Parse(c.Store()); err != nil { // whose text holds nothing secret
 		p.add("store.url: %s", strings.TrimPrefix(err.Error(), "store URL: "))
 	}
+	if err := c.checkNextStore(); err != nil {
+		p.add("store.next.url: %s", strings.TrimPrefix(err.Error(), "store URL: "))
+	}
 	if copyURL := c.Get("store.copy.url"); copyURL != "" {
 		if _, err := storeurl.Parse(copyURL); err != nil {
 			p.add("store.copy.url: %s", strings.TrimPrefix(err.Error(), "store URL: "))

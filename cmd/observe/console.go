@@ -10,6 +10,7 @@ import (
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
 )
@@ -44,7 +45,10 @@ func (b *Broker) Report() survey.Report {
 	r := survey.Report{
 		Drained: b.Office.Drained(b.ID), Remarks: unsigned(st.Remarks), Store: storeurl.Redact(b.Config.StoreURL), Bucket: st.Bucket,
 		Log: survey.Log{Used: st.Log.Used, Max: st.Log.Max, TimeToFull: float64(st.Log.TimeToFull)}, Unreachable: b.linkFailures(),
-		Copy: st.Restorable.Copy, Handover: st.Restorable.Handover,
+		Copy: st.Restorable.Copy, Handover: st.Restorable.Handover, StoreMove: marker.FollowerOf(b.Store.Uploads).Position(),
+	}
+	if r.StoreMove != nil && r.StoreMove.Arrived {
+		r.Store = storeurl.Redact(b.Config.NextStore())
 	}
 	if st.Ready != "yes" {
 		r.Reasons = unsigned(strings.Split(st.Ready, "\n"))

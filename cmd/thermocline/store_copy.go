@@ -87,20 +87,31 @@ func (c *copying) check() error {
 		return errors.New("name both stores: --from with the cluster's store.url, and --to with the URL of the copy")
 	case c.options.Keep <= 0 || c.options.Interval <= 0:
 		return errors.New("--keep and --interval are more than 0, for example 24h and 5s")
-	case c.options.Parallel < 1 || c.options.Parallel > copyParallelMax:
-		return fmt.Errorf("--parallel: expected 1 to %d, found %d", copyParallelMax, c.options.Parallel)
 	case c.follow && c.verify:
 		return errors.New("--verify ends by itself: run it beside the copier that has --follow")
 	}
 
-	if c.bandwidth != "" {
-		limit, err := settings.ParseBytes(c.bandwidth)
-		if err != nil || limit <= 0 {
-			return fmt.Errorf("--bandwidth: expected bytes a second, such as 50MB, found %q", c.bandwidth)
-		}
-		c.options.BytesPerSecond = int64(limit)
+	if err := checkTransfer(&c.options, c.bandwidth); err != nil {
+		return err
 	}
 	return c.output.Check()
+}
+
+// checkTransfer checks --parallel, and takes --bandwidth in.
+func checkTransfer(o *restore.CopyOptions, bandwidth string) error {
+	if o.Parallel < 1 || o.Parallel > copyParallelMax {
+		return fmt.Errorf("--parallel: expected 1 to %d, found %d", copyParallelMax, o.Parallel)
+	}
+	if bandwidth == "" {
+		return nil
+	}
+
+	limit, err := settings.ParseBytes(bandwidth)
+	if err != nil || limit <= 0 {
+		return fmt.Errorf("--bandwidth: expected bytes a second, such as 50MB, found %q", bandwidth)
+	}
+	o.BytesPerSecond = int64(limit)
+	return nil
 }
 
 func (c *copying) run(cmd *cobra.Command) (err error) {
@@ -146,7 +157,7 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 
 func (c *copying) copy(cmd *cobra.Command, o restore.CopyOptions, log *copyLog) error {
 	ctx, copier := cmd.Context(), restore.NewCopier(o)
-	stop := log.showProgress(ctx, copier)
+	stop := log.showProgress(ctx, copier.Progress)
 	defer stop()
 	if c.follow {
 		return followCopy(ctx, copier, log)
@@ -245,7 +256,7 @@ func (l *copyLog) write(text string) {
 }
 
 // showProgress reports on rounds that take long, until stop is called.
-func (l *copyLog) showProgress(ctx context.Context, copier *restore.Copier) (stop func()) {
+func (l *copyLog) showProgress(ctx context.Context, progress func() restore.CopyProgress) (stop func()) {
 	pause, end := copyProgressEvery, "\n"
 	if cli.IsTerminal(l.out) {
 		pause, end = time.Second, ""
@@ -255,7 +266,7 @@ func (l *copyLog) showProgress(ctx context.Context, copier *restore.Copier) (sto
 	var shown sync.WaitGroup
 	shown.Go(func() {
 		for sleep.For(ctx, pause) {
-			if p := copier.Progress(); p.Left >= time.Second {
+			if p := progress(); p.Left >= time.Second {
 				l.write(copyProgressLine(p) + end)
 			} else {
 				l.write("")

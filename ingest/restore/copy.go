@@ -22,6 +22,10 @@ type (
 	Fence = storecopy.Fence
 	// FenceOptions say where a Fence looks.
 	FenceOptions = storecopy.FenceOptions
+	// Mover moves a running cluster to another store.
+	Mover = storecopy.Mover
+	// MoveOptions say where a Mover takes a cluster.
+	MoveOptions = storecopy.MoveOptions
 )
 
 // The defaults of CopyOptions.
@@ -30,6 +34,9 @@ const (
 	DefaultCopyKeep     = storecopy.DefaultKeep
 	DefaultCopyParallel = storecopy.DefaultParallel
 )
+
+// DefaultPauseLimit is the default of MoveOptions.PauseLimit.
+const DefaultPauseLimit = storecopy.DefaultPauseLimit
 
 // The errors that end a Copier.
 var (
@@ -45,6 +52,10 @@ var (
 	NewCopyWatcher = storecopy.NewWatcher
 	// NewFence returns a Fence that has not begun.
 	NewFence = storecopy.NewFence
+	// NewMover returns a Mover that has not begun.
+	NewMover = storecopy.NewMover
+	// GiveUpMove ends the pause of a move whose command was cut off.
+	GiveUpMove = storecopy.GiveUp
 	// OpenReadOnly opens a store without writing to it.
 	OpenReadOnly = storecopy.OpenReadOnly
 	// CopyStateKey is the key of a copy's CopyState.

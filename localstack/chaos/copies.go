@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/localstack/processes"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/s3"
 )
@@ -25,7 +27,7 @@ func moveToOlderCopy(in *injury) error {
 	copied.Path = fmt.Sprint("/copy", in.rng.Uint32())
 
 	in.say("the store is copied to %s", copied.Path)
-	if err := copyMissing(in.ctx, former, &copied); err != nil {
+	if err := copyMissing(in.ctx, former, &copied, ""); err != nil {
 		return err
 	}
 	if err := in.operator.renewProbe(in.ctx); err != nil {
@@ -38,8 +40,13 @@ func moveToOlderCopy(in *injury) error {
 			return err
 		}
 	}
+
+	// Brokers refuse a copy without the newest checkpoint. A tool that copies by name may bring that before the rest.
+	if err := copyMissing(in.ctx, former, &copied, format.CutPrefix("")); err != nil {
+		return err
+	}
 	in.SetStoreURL(copied.String())
-	in.operator.putBack = func(ctx context.Context) error { return copyMissing(ctx, former, &copied) }
+	in.operator.putBack = func(ctx context.Context) error { return copyMissing(ctx, former, &copied, "") }
 
 	for _, b := range in.members {
 		// The scrubs of busySettings would find by chance what takes a day in production.
@@ -58,8 +65,8 @@ const (
 	copiesAtOnce = 16
 )
 
-// copyMissing copies the objects that one store lacks from another, as `mc mirror` does.
-func copyMissing(ctx context.Context, from, to *url.URL) (err error) {
+// copyMissing copies the objects that one store lacks from another, as `mc mirror` does, if their keys contain part.
+func copyMissing(ctx context.Context, from, to *url.URL, part string) (err error) {
 	source, err := openStore(ctx, from)
 	if err != nil {
 		return err
@@ -84,7 +91,7 @@ func copyMissing(ctx context.Context, from, to *url.URL) (err error) {
 	var copies errgroup.Group
 	copies.SetLimit(copiesAtOnce)
 	for key, size := range wanted {
-		if _, has := present[key]; !has {
+		if _, has := present[key]; !has && strings.Contains(key, part) {
 			copies.Go(func() error { return copyObject(ctx, source, target, key, size) })
 		}
 	}

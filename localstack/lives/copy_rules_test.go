@@ -271,37 +271,6 @@ func TestBandwidthIsLimited(t *testing.T) {
 	})
 }
 
-func TestEverythingIsWhatTheClusterHas(t *testing.T) {
-	inScene(t, func(s scene) {
-		hint, claim := clusterID+"/tables/a/1/metadata/version-hint.text", clusterID+"/insync/1/withdrawn"
-		s.bucket.write(hint, []byte("1"))
-		s.bucket.write(claim, []byte("x"))
-		s.bucket.write(clusterID+"/insync/1/stays", []byte("x"))
-		s.bucket.write(restore.PromotedKey(clusterID), []byte("x"))
-
-		s.must(s.round(restore.CopyOptions{}))
-		if len(keysIn(s.to, "tables/")) > 0 {
-			s.failf("a backup has tables")
-		}
-		s.must(s.round(restore.CopyOptions{Everything: true}))
-
-		s.grow(9)
-		s.stop()
-		s.bucket.write(hint, []byte("2"))
-		s.bucket.take(claim)
-		s.must(s.round(restore.CopyOptions{Everything: true}))
-
-		for _, key := range s.bucket.Keys() {
-			if key != restore.PromotedKey(clusterID) && !bytes.Equal(s.to.read(key), s.bucket.read(key)) {
-				s.failf("%s differs", key)
-			}
-		}
-		if slices.Contains(s.to.Keys(), claim) {
-			s.failf("the copy has a record that was withdrawn")
-		}
-	})
-}
-
 func TestAnIdleCopierAsksLittle(t *testing.T) {
 	inScene(t, func(s scene) {
 		const minutes, perMinuteMax = 30, 20

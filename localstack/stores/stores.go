@@ -1,4 +1,4 @@
-// Package stores runs the servers of real object stores for tests: MinIO and SeaweedFS. Its own tests
+// Package stores runs the servers of real object stores for tests: MinIO, SeaweedFS and Ceph. Its own tests
 // (make stores) try the store's contract and a cluster's whole life on them, over both S3 adapters.
 package stores
 
@@ -31,7 +31,8 @@ var (
 )
 
 // Find returns the server that a name stands for: minio or seaweedfs, either with a version as in
-// minio@2024.02.06. One without a version is taken from the PATH if it is there.
+// minio@2024.02.06. One without a version is taken from the PATH if it is there. The name ceph
+// stands for the programs on the PATH.
 func Find(ctx context.Context, name string) (processes.StoreServer, error) {
 	switch kind, version, _ := strings.Cut(name, "@"); kind {
 	case "minio":
@@ -40,8 +41,10 @@ func Find(ctx context.Context, name string) (processes.StoreServer, error) {
 	case "seaweedfs":
 		path, err := seaweedFS.find(ctx, version)
 		return weed(path), err
+	case "ceph":
+		return findCeph()
 	}
-	return nil, fmt.Errorf("expected the store minio, seaweedfs or one of them with a version, as in minio@2024.02.06; found %q", name)
+	return nil, fmt.Errorf("expected the store ceph, minio, seaweedfs or one of the last two with a version, as in minio@2024.02.06; found %q", name)
 }
 
 // find returns the program's path. What micromamba installs stays in the user's cache directory.

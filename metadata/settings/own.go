@@ -37,6 +37,7 @@ var Own = Table{
 	text("store.sse", "", "Ask the store to encrypt each object: AES256 (with keys of its own) or aws:kms. Empty: as the bucket is set.").oneOf("AES256", "aws:kms").null(),
 	text("store.sse.kms.key.id", "", "The key for store.sse: aws:kms. Empty: the store's default."),
 	text("store.copy.url", "", "The URL of the copy that thermocline store copy keeps, with credentials=FILE for keys that may only read it. Brokers then report the copy's age. Empty: there is none."),
+	text("store.next.url", "", "The URL of the store that thermocline store move is to take the cluster to, with credentials=FILE and ca=FILE of its own. The broker uses it once the move has ended. Empty: none is planned."),
 	truth("store.create.bucket", "false", "Make the bucket of store.url if it does not exist."),
 	long("wal.max.bytes", "0", 0, "Budget of the write-ahead log. 0: a tenth of the volume, within 1 GiB and 32 GiB. Size it as ingest rate × the store outage to be survived."),
 	long("wal.file.bytes", "0", 0, "Size of one log file. Files are recycled. 0: 64 MiB, or less where the budget is small."),

@@ -12,7 +12,8 @@ const MarkerKey = "cluster.json"
 // MarkerBytesMax bounds a marker.
 const MarkerBytesMax = 1024
 
-const markerVersion = 1
+// Version 2 is that of a store that the cluster has left, so that no older binary uses it.
+const markerVersion, markerMovedVersion = 1, 2
 
 // Marker is what the marker object says.
 type Marker struct {
@@ -22,17 +23,24 @@ type Marker struct {
 	// metadata names it too, so that of two stores with a marker of one cluster
 	// it is known which is the one.
 	ID string
+	// MovedTo names the store that the cluster has left this one for; else it is empty.
+	MovedTo string
 }
 
 type markerJSON struct {
 	V       int    `json:"v"`
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
+	MovedTo string `json:"moved_to,omitempty"`
 }
 
 // Encode returns the object's bytes.
 func (m Marker) Encode() []byte {
-	b, err := json.Marshal(markerJSON{V: markerVersion, Cluster: m.Cluster, ID: m.ID})
+	version := markerVersion
+	if m.MovedTo != "" {
+		version = markerMovedVersion
+	}
+	b, err := json.Marshal(markerJSON{V: version, Cluster: m.Cluster, ID: m.ID, MovedTo: m.MovedTo})
 	if err != nil {
 		panic(fmt.Sprintf("format: encoding a marker: %v", err)) // programmer error: strings and a number encode
 	}
@@ -47,8 +55,8 @@ func DecodeMarker(b []byte) (Marker, error) {
 	if err := json.Unmarshal(b, &v); err != nil {
 		return Marker{}, fmt.Errorf("%s: %v: %w", MarkerKey, err, ErrCorrupt)
 	}
-	if v.V > markerVersion {
-		return Marker{}, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", MarkerKey, v.V, markerVersion, ErrVersion)
+	if v.V > markerMovedVersion {
+		return Marker{}, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", MarkerKey, v.V, markerMovedVersion, ErrVersion)
 	}
 	var m markerJSON
 	if err := json.Unmarshal(b, &m); err != nil {
@@ -57,5 +65,5 @@ func DecodeMarker(b []byte) (Marker, error) {
 	if m.V < 1 || m.Cluster == "" || m.ID == "" {
 		return Marker{}, fmt.Errorf("%s: expected a version, a cluster and an id, found %q: %w", MarkerKey, b, ErrCorrupt)
 	}
-	return Marker{Cluster: m.Cluster, ID: m.ID}, nil
+	return Marker{Cluster: m.Cluster, ID: m.ID, MovedTo: m.MovedTo}, nil
 }

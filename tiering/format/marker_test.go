@@ -15,7 +15,7 @@ func TestMarker(t *testing.T) {
 	if got, err := DecodeMarker([]byte(golden)); err != nil || got != want {
 		t.Errorf("decoding: expected %+v, found %+v, %v", want, got, err)
 	}
-	if _, err := DecodeMarker([]byte(`{"v":2}`)); !errors.Is(err, ErrVersion) {
+	if _, err := DecodeMarker([]byte(`{"v":3}`)); !errors.Is(err, ErrVersion) {
 		t.Errorf("a newer version: expected ErrVersion, found %v", err)
 	}
 	for _, bad := range []string{"", "{", `{"v":0,"cluster":"a","id":"b"}`, `{"v":1,"id":"b"}`, `{"v":1,"cluster":"a"}`, golden + "x", golden[:30]} {

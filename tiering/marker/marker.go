@@ -47,6 +47,8 @@ type Marker struct {
 	resumed, sameURL bool
 	// hurried is set by Hurry.
 	hurried bool
+	// current is set by Require.
+	current *func(context.Context) error
 }
 
 // New knows nothing yet: Start looks.
@@ -69,6 +71,10 @@ func (m *Marker) Moved() bool { return m.resumed && !m.sameURL }
 // Hurry is called before Start where Responds has failed, so that a restart waits for the store once.
 func (m *Marker) Hurry() { m.hurried = true }
 
+// Require is called before Start. A store that the broker has not used at this URL must then pass
+// current too, whose error wraps ErrOtherStore if the store is an outdated copy of the cluster's.
+func (m *Marker) Require(current func(context.Context) error) { m.current = &current }
+
 // Responds tells whether a store gives any response in the time for which a restart waits.
 func Responds(ctx context.Context, store object.Store) bool {
 	ctx, cancel := context.WithTimeout(ctx, resumeWithin)
@@ -78,7 +84,9 @@ func Responds(ctx context.Context, store object.Store) bool {
 }
 
 // refuses tells whether an error of check ends the broker.
-func (m *Marker) refuses(err error) bool { return errors.Is(err, ErrOtherStore) && !m.sameURL }
+func (m *Marker) refuses(err error) bool {
+	return errors.Is(err, ErrOtherStore) && !m.sameURL || errors.Is(err, ErrMoved)
+}
 
 // Known is closed once the store is known to be the cluster's.
 func (m *Marker) Known() <-chan struct{} { return m.known }
@@ -187,6 +195,11 @@ func (m *Marker) once(ctx context.Context) error {
 		return err
 	}
 	found, err := m.read(ctx)
+	if err == nil || errors.Is(err, object.ErrNotFound) {
+		if err := checkSteps(ctx, m.store); err != nil {
+			return err
+		}
+	}
 	if errors.Is(err, object.ErrNotFound) && known == "" {
 		found, err = m.create(ctx)
 	}
@@ -207,19 +220,26 @@ func (m *Marker) once(ctx context.Context) error {
 	if found.ID != known {
 		return m.second(found, known)
 	}
+	if m.current != nil && !m.sameURL {
+		return (*m.current)(ctx)
+	}
 	return nil
 }
 
 func (m *Marker) read(ctx context.Context) (format.Marker, error) { return Read(ctx, m.store) }
 
-// Read returns what a store's marker says; object.ErrNotFound: it has none.
+// Read returns what a store's marker says; object.ErrNotFound: it has none. ErrMoved: the store is outdated.
 func Read(ctx context.Context, store object.Store) (format.Marker, error) {
 	b := make([]byte, format.MarkerBytesMax)
 	n, err := store.GetRange(ctx, format.MarkerKey, 0, b)
 	if err != nil {
 		return format.Marker{}, err
 	}
-	return format.DecodeMarker(b[:n])
+	found, err := format.DecodeMarker(b[:n])
+	if found.MovedTo != "" {
+		return format.Marker{}, movedError(store, found.MovedTo)
+	}
+	return found, err
 }
 
 // create makes the marker, unless another broker is first, and returns the one

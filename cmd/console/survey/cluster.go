@@ -11,6 +11,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/membership"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
@@ -74,6 +75,9 @@ type Broker struct {
 	Remarks List[string] `json:"remarks"`
 	Flow    Flow         `json:"flow"`
 	Log     *Log         `json:"log,omitempty"`
+	// StoreMove is where it stands in a move to another store. It is absent without store.next.url.
+	// A reader tells only that it could read that store when it started.
+	StoreMove *marker.Position `json:"store_move,omitempty"`
 
 	level int // metadata.Broker.StateVersion
 
@@ -197,6 +201,8 @@ type Report struct {
 	Copy *Copy `json:"copy,omitempty"`
 	// Handover is set while a second site takes the place of this one.
 	Handover *Handover `json:"handover,omitempty"`
+	// StoreMove is set if store.next.url is.
+	StoreMove *marker.Position `json:"store_move,omitempty"`
 }
 
 // vitals are a report, and what the station adds.
@@ -256,9 +262,12 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 				b.State = NotReady
 			}
 			b.Drained, b.storeURL, b.probe, b.stuck, b.unreachable = v.Drained, v.Store, v.Probe, v.Stuck, v.Unreachable
+			b.StoreMove = v.StoreMove
 			c.count(row.ID, &v)
 			c.Restore.Copy = newerCopy(c.Restore.Copy, v.Copy)
 			c.Restore.Handover = cmp.Or(c.Restore.Handover, v.Handover)
+		case row.Reader && row.ReadsNextStore:
+			b.StoreMove = &marker.Position{}
 		case row.Reader:
 		case silent[row.ID] == nil:
 			b.State = Away

@@ -10,6 +10,7 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
@@ -34,6 +35,11 @@ type probe struct {
 }
 
 func (s *Station) probeStore() probe {
+	// A write would wait for the end of the pause, which waits for this broker's response.
+	if marker.FollowerOf(s.o.Store).Pausing() {
+		return probe{}
+	}
+
 	ctx, cancel := context.WithTimeout(s.ctx, lookUpFor)
 	defer cancel()
 

@@ -78,6 +78,8 @@ type progress struct {
 	// offsets and erasure are those of the last round; Next is nil before one has succeeded.
 	offsets offsets
 	erasure erasure
+	// location is the one that its paths name.
+	location string
 	// bytes is the table's size, and outdated the part of it that waits for its repair.
 	bytes, outdated int64
 	undecoded       int64
@@ -112,7 +114,7 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 
 	if len(p.offsets.Next) == len(bounds) {
 		p.noteLogStarts(w.now(), bounds)
-		if !w.hasWork(p, bounds) && !p.sweepDue(w.now()) && !w.erasureDue(t, p, bounds) {
+		if !w.hasWork(p, bounds) && p.location == w.Location(t) && !p.sweepDue(w.now()) && !w.erasureDue(t, p, bounds) {
 			return lookEvery, nil
 		}
 	}
@@ -160,6 +162,7 @@ func (w *writer) hasWork(p *progress, bounds []*Bounds) bool {
 func (p *progress) remember(c *change, bounds []*Bounds) {
 	p.offsets = offsets{Start: slices.Clone(c.offsets.Start), Next: slices.Clone(c.offsets.Next)}
 	p.erasure = c.erasure
+	p.location = c.table.Location
 	_, _, p.bytes = c.table.Totals()
 	p.outdated = c.outdatedBytes()
 	p.undecoded = c.table.Undecoded()
@@ -222,6 +225,7 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 		v.Version = number
 	}
 
+	former := v.Location
 	c := w.begin(prefix, v)
 	c.typed = mode(t) == modeSchema
 	if v.Restore < w.restore {
@@ -233,6 +237,9 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 	c.known = len(c.offsets.Next)
 	if c.outdatedBytes() > 0 {
 		c.erasure.Missed = c.table.Version // Version 0.2.0 did not note what compaction took first.
+	}
+	if err == nil && len(c.list) > 0 && former != c.table.Location {
+		err = c.relocate(ctx)
 	}
 	if err == nil && !c.table.HasRecordColumns() {
 		err = c.upgrade(ctx, t)

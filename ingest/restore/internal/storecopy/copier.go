@@ -46,10 +46,6 @@ type Options struct {
 	BytesPerSecond int64
 	// Parallel is how many objects are copied at the same time.
 	Parallel int
-	// Everything adds what only a running cluster needs: tables, records of moves and erasure, and objects
-	// that no checkpoint names yet. These are whole after a round during which nobody wrote to the source.
-	// Each round then lists both stores, and nothing expires.
-	Everything bool
 	// Promoting is for the last rounds of a promotion, which has ended all other copiers. Nothing expires.
 	Promoting bool
 	// AcceptLoss copies a checkpoint although the source has lost some of its objects.
@@ -146,7 +142,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	}
 
 	news = changed || r.hasNewSegments()
-	if !news && !opened && len(r.fresh) == 0 && !c.o.Everything {
+	if !news && !opened && len(r.fresh) == 0 {
 		return false, nil
 	}
 
@@ -160,7 +156,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return false, err
 	}
 
-	if r.last == nil || c.o.Everything || c.o.Promoting {
+	if r.last == nil || c.o.Promoting {
 		return news, nil
 	}
 	return news, c.sweep(ctx, len(r.fresh) > 0)

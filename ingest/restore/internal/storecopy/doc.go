@@ -35,6 +35,11 @@
 // for that object, so one of the two sees the other. The copier also refuses a store with a checkpoint
 // that it has not announced: a cluster has written that one.
 //
+// # Moving
+//
+// A Mover needs no checkpoints, since the brokers pause for its last round: it makes the two stores
+// equal by their listings (equalize.go), and then has the cluster change over (move.go).
+//
 // # Objects in the copy
 //
 // The source's objects have the same keys and bytes. These two are never copied:

@@ -2,17 +2,18 @@ package storecopy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/ingest/insync"
-	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -28,9 +29,6 @@ func (r *round) copyRest(ctx context.Context, changed bool) error {
 		return err
 	}
 
-	if r.o.Everything {
-		return r.copyEverything(ctx)
-	}
 	if changed {
 		return r.mirrorRecords(ctx, insync.Prefix(r.cluster))
 	}
@@ -80,7 +78,7 @@ func (r *round) copySchemas(ctx context.Context) error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	_, err = r.mirror(ctx, r.key("schemas/packs/"), nil)
+	_, err = r.mirror(ctx, r.key("schemas/packs/"))
 	return err
 }
 
@@ -113,123 +111,101 @@ func readSmall(ctx context.Context, store object.Store, key string) ([]byte, err
 	return body[:n], err
 }
 
-// copyListed copies an object that no row names, and verifies it by the checksum that the source has of it.
-func (r *round) copyListed(ctx context.Context, listed object.Info) error {
-	if replaced(listed.Key) {
-		body, err := readSmall(ctx, r.o.From, listed.Key)
-		if err != nil {
-			return r.transfer.sourceError(listed.Key, err)
-		}
-		return r.transfer.write(ctx, listed.Key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
-	}
-
-	return r.transfer.copy(ctx, item{key: listed.Key, size: unknownSize})
-}
-
 // replaced tells the objects that change under their name.
 func replaced(key string) bool {
 	_, name, _ := strings.Cut(key, "/")
-	return strings.HasPrefix(name, "progress/") || strings.HasPrefix(name, "erasure/") || strings.HasSuffix(name, "/version-hint.text")
-}
-
-// copyEverything copies all objects of the cluster but those that say what is whole.
-func (r *round) copyEverything(ctx context.Context) error {
-	if err := r.guard(ctx); err != nil {
-		return err
-	}
-
-	records := []string{insync.Prefix(r.cluster), r.key("moves/")}
-	others := append([]string{format.CutPrefix(r.cluster), r.key("schemas/entries/"), StateKey(r.cluster), PromotedKey(r.cluster)}, records...)
-	leftOut := func(key string) bool {
-		return slices.ContainsFunc(others, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
-	}
-	if _, err := r.mirror(ctx, r.key(""), leftOut); err != nil {
-		return err
-	}
-
-	for _, prefix := range records {
-		if err := r.mirrorRecords(ctx, prefix); err != nil {
-			return err
-		}
-	}
-	return nil
+	folder, _, _ := strings.Cut(name, "/")
+	return slices.Contains([]string{"progress", "erasure", "moves"}, folder) || strings.HasSuffix(name, "/version-hint.text")
 }
 
 // mirrorRecords mirrors a small folder in which each new object takes the place of earlier ones.
 func (r *round) mirrorRecords(ctx context.Context, prefix string) error {
-	inSource := map[string]bool{}
-	note := func(key string) bool {
-		inSource[key] = true
-		return false
-	}
-	whole, err := r.mirror(ctx, prefix, note)
-	if err != nil || !whole || len(inSource) == 0 {
+	outdated, err := r.mirror(ctx, prefix)
+	if err != nil {
 		return err
-	}
-
-	var outdated []string
-	for info, err := range listing(ctx, r.o.To, prefix) {
-		if err != nil {
-			return err
-		}
-		if !inSource[info.Key] {
-			outdated = append(outdated, info.Key)
-		}
 	}
 	return r.removeOwn(ctx, outdated)
 }
 
-// mirror copies the objects below a prefix that the copy lacks, by reading both listings side by side.
-// leftOut, if set, is asked about each. whole tells that none has left the source meanwhile.
-func (r *round) mirror(ctx context.Context, prefix string, leftOut func(key string) bool) (whole bool, err error) {
+// mirror copies the objects of a small folder that the copy lacks. It returns those that only the copy has,
+// unless the source has none, or one has left it meanwhile.
+func (r *round) mirror(ctx context.Context, prefix string) (outdated []string, err error) {
 	g, within := errgroup.WithContext(ctx)
 	g.SetLimit(r.o.Parallel)
-	vanished := make(chan struct{}, 1)
+	var vanished atomic.Bool
+	empty := true
 
-	err = r.eachLacking(within, prefix, leftOut, func(info object.Info) {
-		g.Go(func() error {
-			err := r.copyListed(within, info)
+	err = r.compare(within, prefix, func(original, copied *object.Info) error {
+		if original == nil {
+			outdated = append(outdated, copied.Key)
+			return nil
+		}
 
-			var loss *lossError
-			if errors.As(err, &loss) && errors.Is(loss.cause, object.ErrNotFound) {
-				select {
-				case vanished <- struct{}{}:
-				default:
+		empty = false
+		if differs(original, copied) {
+			g.Go(func() error {
+				err := r.transfer.copy(within, item{key: original.Key, size: unknownSize})
+				if hasVanished(err) {
+					vanished.Store(true)
+					return nil
 				}
-				return nil
-			}
-			return r.accept(err)
-		})
+				return r.accept(err)
+			})
+		}
+		return nil
 	})
 
-	if failed := g.Wait(); failed != nil {
-		return false, failed
+	if err = cmp.Or(g.Wait(), err); err != nil || empty || vanished.Load() {
+		return nil, err
 	}
-	return len(vanished) == 0, err
+	return outdated, nil
 }
 
-func (r *round) eachLacking(ctx context.Context, prefix string, leftOut func(string) bool, fn func(object.Info)) error {
-	next, stop := iter.Pull2(listing(ctx, r.o.To, prefix))
-	defer stop()
+// hasVanished tells that the source has deleted an object which it had listed.
+func hasVanished(err error) bool {
+	var loss *lossError
+	return errors.As(err, &loss) && errors.Is(loss.cause, object.ErrNotFound)
+}
 
-	var copied object.Info
-	more := true
-	for info, err := range listing(ctx, r.o.From, prefix) {
-		for err == nil && more && copied.Key < info.Key {
-			copied, err, more = next()
+// differs tells whether an object of the source is to be copied.
+func differs(original, copied *object.Info) bool {
+	return copied == nil || copied.Size != original.Size || replaced(original.Key)
+}
+
+// compare reads the listings of both stores side by side, and calls fn for each key. It passes nil for the store that lacks it.
+func (c *Copier) compare(ctx context.Context, prefix string, fn func(original, copied *object.Info) error) error {
+	next, stop := iter.Pull2(listing(ctx, c.o.To, prefix))
+	defer stop()
+	ahead, failure, more := next()
+
+	// upTo passes the copy's keys on that sort before one of the source's, or all that are left.
+	upTo := func(original *object.Info) error {
+		for ; failure == nil && more && (original == nil || ahead.Key < original.Key); ahead, failure, more = next() {
+			if err := fn(nil, new(ahead)); err != nil {
+				return err
+			}
+		}
+		return failure
+	}
+
+	for original, err := range listing(ctx, c.o.From, prefix) {
+		if err == nil {
+			err = upTo(&original)
 		}
 		if err != nil {
 			return err
 		}
 
-		if leftOut != nil && leftOut(info.Key) {
-			continue
+		var copied *object.Info
+		if more && ahead.Key == original.Key {
+			copied = new(ahead)
+			ahead, failure, more = next()
 		}
-		if copied.Key != info.Key || copied.Size != info.Size || replaced(info.Key) {
-			fn(info)
+		if err := fn(&original, copied); err != nil {
+			return err
 		}
 	}
-	return nil
+	return upTo(nil)
 }
 
 // listing yields the objects below a prefix, and last an error if there is one.

@@ -82,6 +82,8 @@ type transfer struct {
 
 	began                                      atomic.Int64 // of the round, in Unix nanoseconds
 	objects, bytes, expected, skipped, atBegin atomic.Int64
+	// total is the size of the round where a listing has told it.
+	total atomic.Int64
 }
 
 func newTransfer(o Options) *transfer {
@@ -101,6 +103,7 @@ func (t *transfer) begin() {
 	t.atBegin.Store(t.bytes.Load())
 	t.expected.Store(0)
 	t.skipped.Store(0)
+	t.total.Store(0)
 }
 
 func (t *transfer) expect(size int64)   { t.expected.Add(size) }
@@ -213,6 +216,10 @@ func (t *transfer) write(ctx context.Context, key string, body object.Body, o ob
 		err = errors.Join(err, remove(ctx, t.to, []string{key}))
 	}
 	return err
+}
+
+func (t *transfer) writeSmall(ctx context.Context, key string, body []byte) error {
+	return t.write(ctx, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
 }
 
 // fetch reads a whole object into memory, or into a file if it is large.
@@ -341,7 +348,7 @@ func (c *Copier) Progress() Progress {
 
 	read := p.Bytes - t.atBegin.Load()
 	p.Done = read + t.skipped.Load()
-	p.Total = max(t.expected.Load(), p.Done)
+	p.Total = max(t.expected.Load(), t.total.Load(), p.Done)
 
 	if read > 0 {
 		elapsed := time.Since(time.Unix(0, t.began.Load()))

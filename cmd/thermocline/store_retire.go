@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"thermocline/cmd/console"
+	"thermocline/cmd/console/survey"
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
+)
+
+const (
+	// retireWithin bounds the wait for the tables, and for the brokers' health. Both take seconds.
+	retireWithin = 3 * time.Minute
+	// retireAskEvery is the pause between two looks at them.
+	retireAskEvery = time.Second
+)
+
+// retirement checks, after a move, that nothing needs the old store.
+type retirement struct {
+	brokers *console.Link
+	store   object.Store
+	cluster string
+	verify  bool
+	say     func(format string, args ...any)
+}
+
+// retired is what was found in the new store.
+type retired struct {
+	Store      string `json:"store"`
+	Checkpoint uint64 `json:"checkpoint"`
+	Objects    int64  `json:"objects"`
+	Tables     int64  `json:"tables"`
+}
+
+func (r retirement) check(ctx context.Context) (found retired, err error) {
+	found.Store = r.store.String()
+
+	err = r.await(ctx, func() (err error) {
+		found.Tables, err = r.checkTables(ctx)
+		return err
+	})
+	if err != nil {
+		return found, err
+	}
+
+	if found.Objects, err = r.brokers.Scrub(ctx, r.verify); err != nil {
+		return found, err
+	}
+
+	plan, err := restore.Look(ctx, restore.Options{Store: r.store})
+	if err != nil {
+		return found, err
+	}
+	if len(plan.Gaps) > 0 {
+		return found, errors.New("a restore from it would have gaps, which `thermocline restore --dry-run` names")
+	}
+	found.Checkpoint = plan.Cut.Number
+
+	return found, r.await(ctx, func() error { return r.checkHealth(ctx) })
+}
+
+// await repeats a check until it passes, for at most retireWithin.
+func (r retirement) await(ctx context.Context, check func() error) error {
+	const patience = 20 * time.Second
+	began, said := time.Now(), false
+
+	for {
+		err := check()
+		if err == nil || time.Since(began) > retireWithin || !sleep.For(ctx, retireAskEvery) {
+			return err
+		}
+		if !said && time.Since(began) > patience {
+			said = true
+			r.say("waiting: %v", err)
+		}
+	}
+}
+
+// checkTables fails while a table's paths name the old store. It returns how many tables there are.
+func (r retirement) checkTables(ctx context.Context) (n int64, err error) {
+	cuts, err := archive.Cuts(ctx, r.store, r.cluster)
+	if err != nil {
+		return 0, err
+	}
+	if len(cuts) == 0 {
+		return 0, errors.New("it has no checkpoint")
+	}
+
+	cut, err := archive.ReadCut(ctx, r.store, r.cluster, cuts[0].Number)
+	if err != nil {
+		return 0, err
+	}
+	topics, err := metadata.CutTopics(archive.Rows(cut))
+	if err != nil {
+		return 0, err
+	}
+
+	bucket := tables.Bucket{Store: r.store, Cluster: r.cluster}
+	for _, t := range topics {
+		if !tables.Enabled(t) {
+			continue
+		}
+
+		v, err := bucket.Load(ctx, t)
+		switch {
+		case errors.Is(err, tables.ErrNoTable):
+			continue
+		case err != nil:
+			return 0, fmt.Errorf("the table of %s: %w", t.Name, err)
+		case v.Location != bucket.Location(t):
+			return 0, fmt.Errorf("the table of %s still has paths below %s", t.Name, v.Location)
+		}
+		n++
+	}
+	return n, nil
+}
+
+// checkHealth fails while the brokers see a grave fault of the store, such as that they use different ones.
+func (r retirement) checkHealth(ctx context.Context) error {
+	c, err := r.brokers.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, f := range c.Findings {
+		if f.Level == survey.Critical && f.About == "store" {
+			return errors.New(f.What)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,131 @@
+package storecopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/tiering/object"
+)
+
+// checkClaimEvery bounds how long a run copies on after another has taken over.
+const checkClaimEvery = 10 * time.Second
+
+// equalize is one round of a move. It copies the cluster's objects that the new store lacks, and deletes
+// there what the old one has deleted, so that an erased record does not live on. It keeps no names.
+// If paused, the two stores are equal afterwards.
+func (m *Mover) equalize(ctx context.Context, paused bool) error {
+	m.copier.transfer.begin()
+	if err := m.checkClaim(ctx); err != nil {
+		return err
+	}
+
+	g, within := errgroup.WithContext(ctx)
+	g.SetLimit(m.o.Parallel)
+	var vanished atomic.Bool
+	var surplus []string
+
+	// A first round would else know its size only when it ends.
+	counting, stopCounting := context.WithCancel(within)
+	counted := make(chan struct{})
+	go func() {
+		defer close(counted)
+		if !paused {
+			m.expectAll(counting)
+		}
+	}()
+
+	err := m.copier.compare(within, m.cluster+"/", func(old, copied *object.Info) error {
+		switch {
+		case old == nil:
+			if surplus = append(surplus, copied.Key); len(surplus) < object.BatchKeysMax {
+				return nil
+			}
+			keys := surplus
+			surplus = nil
+			return m.removeSurplus(within, keys)
+		case m.leftOut(old.Key), replaced(old.Key) && !paused:
+			m.copier.transfer.skip(old.Size)
+		case differs(old, copied):
+			g.Go(func() error {
+				err := m.moveObject(within, old.Key)
+				if hasVanished(err) {
+					vanished.Store(true)
+					return nil
+				}
+				return m.copier.accept(err)
+			})
+		default:
+			m.copier.transfer.skip(old.Size)
+		}
+		return within.Err()
+	})
+
+	failed := g.Wait()
+	stopCounting()
+	<-counted
+
+	switch {
+	case failed != nil:
+		return failed
+	case err != nil:
+		return err
+	case paused && vanished.Load() && !m.o.AcceptLoss:
+		return errors.New("the old store has listed an object that it cannot find")
+	}
+	return m.removeSurplus(ctx, surplus)
+}
+
+// leftOut tells what a store has from its time as a copy. It says nothing true of the new one.
+func (m *Mover) leftOut(key string) bool {
+	return key == StateKey(m.cluster) || strings.HasPrefix(key, PromotedKey(m.cluster))
+}
+
+// expectAll adds up the old store's bytes, for Progress.
+func (m *Mover) expectAll(ctx context.Context) {
+	for info := range listing(ctx, m.o.From, m.cluster+"/") {
+		m.copier.transfer.total.Add(info.Size)
+	}
+}
+
+func (m *Mover) moveObject(ctx context.Context, key string) error {
+	for time.Since(*m.checked.Load()) > checkClaimEvery {
+		if err := m.checkClaim(ctx); err != nil {
+			return err
+		}
+	}
+
+	if !replaced(key) {
+		return m.copier.transfer.copy(ctx, item{key: key, size: unknownSize})
+	}
+
+	body, err := readSmall(ctx, m.o.From, key)
+	if err != nil {
+		return m.copier.transfer.sourceError(key, err)
+	}
+	if err := m.copier.transfer.writeSmall(ctx, key, body); err != nil {
+		return fmt.Errorf("the new store %s: %w", m.o.To, err)
+	}
+	return nil
+}
+
+// removeSurplus deletes objects that were listed in the new store and not in the old one. If this run
+// still has its claim after that listing, no broker and no later run has written them.
+func (m *Mover) removeSurplus(ctx context.Context, keys []string) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	if err := m.checkClaim(ctx); err != nil {
+		return err
+	}
+
+	if err := remove(ctx, m.o.To, keys); err != nil {
+		return fmt.Errorf("the new store %s: %w", m.o.To, err)
+	}
+	return nil
+}
