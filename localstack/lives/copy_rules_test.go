@@ -1,7 +1,6 @@
 package lives
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
