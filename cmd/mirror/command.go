@@ -90,7 +90,7 @@ func Command() *cobra.Command {
 	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets and ACLs; change nothing")
 	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be undone")
 	f.DurationVar(&o.quiet, "quiet-for", 5*time.Second, "with --cut-over: how long the topics must have been idle in the source")
-	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone")
+	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone; open transactions are aborted")
 	cmd.MarkFlagsMutuallyExclusive("once", "verify", "cut-over")
 	return cmd
 }

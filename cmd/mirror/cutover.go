@@ -118,7 +118,7 @@ func (m *mirror) awaitRelease(ctx context.Context, topic string) {
 	}
 }
 
-// abandonSource cuts the chosen mirrors over as they are.
+// abandonSource cuts the chosen mirrors over as they are, without their open transactions.
 func (m *mirror) abandonSource(ctx context.Context) error {
 	all, err := m.target.ListTopics(ctx)
 	if err != nil {
@@ -131,13 +131,19 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 			return err
 		}
 		for _, name := range some {
-			if c, err := configOf(configs, name); err != nil {
+			c, err := configOf(configs, name)
+			if err != nil {
 				return fmt.Errorf("settings of %s: %w", name, err)
-			} else if c.value(settings.MirrorOf) != "" {
-				mirrors = append(mirrors, name)
 			}
+			if c.value(settings.MirrorOf) == "" {
+				continue
+			}
+
+			if err := m.abortOpen(ctx, name, c); err != nil {
+				return err
+			}
+			mirrors = append(mirrors, name)
 		}
 	}
-	m.say.line("transactions that were open in the source stay open: thermocline txn --help tells how to find and abort hanging ones")
 	return m.release(ctx, mirrors)
 }

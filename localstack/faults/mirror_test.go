@@ -233,6 +233,39 @@ func TestMovingIn(t *testing.T) {
 	m.same("orders", "trimmed")
 }
 
+// TestForcedCutOver loses the source with a transaction open. Its job begins again in the target, with the same producer id.
+func TestForcedCutOver(t *testing.T) {
+	t.Parallel()
+	single := func(o *processes.Options) { o.Brokers = 1 }
+	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "shards.per.broker": "1"}
+	from, _ := cluster(t, alone, single)
+	to, ctx := cluster(t, alone, single)
+	m := newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
+	m.create("paid", 1)
+
+	lost := m.client(m.from, kgo.TransactionalID("job"), kgo.TransactionTimeout(10*time.Minute))
+	must(t, errors.Join(lost.BeginTransaction(), m.send(lost, "paid", 3)))
+	former, _, err := lost.ProducerID(ctx)
+	must(t, err)
+	m.mustMirror("--once")
+	must(t, from.Brokers[0].Kill())
+	m.mustMirror("--cut-over", "--force")
+
+	job := m.client(m.to, kgo.TransactionalID("job"))
+	must(t, errors.Join(job.BeginTransaction(), m.send(job, "paid", 2), job.EndTransaction(ctx, kgo.TryCommit)))
+	if id, _, err := job.ProducerID(ctx); err != nil || id != former {
+		t.Fatalf("expected the producer id %d again, found %d, %v", former, id, err)
+	}
+
+	// Three aborted records and their marker come first.
+	const firstCommitted = 4
+	fetches := m.client(m.to, kgo.ConsumeTopics("paid"), kgo.FetchIsolationLevel(kgo.ReadCommitted())).PollFetches(ctx)
+	must(t, fetches.Err())
+	if records := fetches.Records(); len(records) != 2 || records[0].Offset != firstCommitted {
+		t.Errorf("expected the two committed records from offset %d on, found %v", firstCommitted, records)
+	}
+}
+
 // TestMirrorsDoor knocks with what no mirror sends, and as who is no administrator.
 // What covers gaps comes in by it, and does not go out to consumers.
 func TestMirrorsDoor(t *testing.T) {
