@@ -163,6 +163,9 @@ func (f *Follower) look(ctx context.Context) error {
 	defer cancel()
 
 	step, err := LastStep(ctx, f.o.Old)
+	if errors.Is(err, object.ErrNoBucket) && !known && nextErr == nil && next.Number == 0 {
+		err = nil // no move has begun, and the broker may be about to create the bucket
+	}
 	if err == nil && step.Number == 0 && !known && nextErr != nil {
 		// A store that was emptied after the move has no steps either.
 		if _, unmarked := Read(ctx, f.o.Old); unmarked != nil {
