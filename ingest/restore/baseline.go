@@ -216,6 +216,10 @@ func (b *baseline) segments(ends []end, cut *format.Cut) {
 	}
 }
 
+// settles tells that the baseline trusts no transaction that had not ended by a checkpoint. Without a
+// checkpoint that is old enough, as in a copy that has let go of them, it trusts some by their time alone.
+func (b *baseline) settles(since *format.Cut) bool { return since == b.cut && since != nil }
+
 func (b *baseline) note(producer int64, number uint64) {
 	b.ended[producer] = max(b.ended[producer], number)
 }
@@ -235,7 +239,7 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 			short[n] = f.partitions - f.stored
 		}
 	}
-	if len(short) == 0 || since == base.cut {
+	if len(short) == 0 || base.settles(since) {
 		return nil
 	}
 	deleted, err := w.p.deletedSince(ctx, w.o, since)
@@ -339,7 +343,7 @@ func (w *rewinding) warn(ctx context.Context, base *baseline) error {
 			}
 		}
 	}
-	if base.far == base.cut {
+	if base.settles(base.far) {
 		return nil
 	}
 	var far *baseline

@@ -43,9 +43,10 @@ func TestCopies(t *testing.T) {
 
 // These lives have found a checkpoint paired with segments from after a second move (224), a segment
 // that begins within the limit and ends beyond it (241), and segments that expire between listing and copying (322, 335).
+// In 203 a transaction lacks a part, and the copy has no checkpoint from before it.
 func TestCopiesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{224, 241, 322, 335} {
+	for _, seed := range []uint64{203, 224, 241, 322, 335} {
 		synctest.Test(t, func(t *testing.T) { withBackup(newLife(t, seed, pages), noBug).run() })
 	}
 }
