@@ -115,7 +115,7 @@ func (r retirement) checkTables(ctx context.Context) (n int64, err error) {
 			continue
 		case err != nil:
 			return 0, fmt.Errorf("the table of %s: %w", t.Name, err)
-		case v.Location != bucket.Location(t):
+		case v.Location != tables.Location(bucket, t):
 			return 0, fmt.Errorf("the table of %s still has paths below %s", t.Name, v.Location)
 		}
 		n++

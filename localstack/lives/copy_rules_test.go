@@ -272,7 +272,7 @@ func TestBandwidthIsLimited(t *testing.T) {
 
 func TestAnIdleCopierAsksLittle(t *testing.T) {
 	inScene(t, func(s scene) {
-		const minutes, perMinuteMax = 30, 20
+		const minutes, perMinuteMax = 30, 15
 
 		// As a broker's, it changes with each checkpoint, and with each entry of a shard.
 		writeProgress := func(index int) {

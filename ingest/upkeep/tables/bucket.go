@@ -46,30 +46,6 @@ type Bucket struct {
 	URL string
 }
 
-// url is URL or its default. Engines reach a store that is not S3 through the broker alone, so any bucket will do.
-func (b Bucket) url() string {
-	if b.URL != "" {
-		return b.URL
-	}
-
-	name, _, _ := strings.Cut(b.Store.String(), " at ")
-	if rest, ok := strings.CutPrefix(name, "minio://"); ok {
-		_, rest, _ = strings.Cut(rest, "/")
-		return "s3://" + rest
-	}
-	if strings.HasPrefix(name, "s3://") {
-		return name
-	}
-	return "s3://thermocline"
-}
-
-// Location is how the paths in a topic's table begin, once they name this store.
-func (b Bucket) Location(t *metadata.Topic) string { return b.location(b.Prefix(t)) }
-
-func (b Bucket) location(prefix string) string {
-	return b.url() + "/" + strings.TrimSuffix(prefix, "/")
-}
-
 func (b Bucket) root() string { return b.Cluster + "/tables/" }
 
 // Prefix begins the keys of a topic's table.
@@ -152,7 +128,7 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 		return &Version{Table: newTable()}, nil
 	}
 
-	v := &Version{URL: b.url() + "/" + file.Key}
+	v := &Version{URL: rootURL(b) + "/" + file.Key}
 	if v.File, err = b.get(ctx, file.Key, file.Size); err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ type change struct {
 // begin starts the version after v.
 func (w *writer) begin(prefix string, v *Version) *change {
 	v.Version++
-	v.Location = w.location(prefix)
+	v.Location = rootURL(w.Bucket) + "/" + prefix[:len(prefix)-1]
 	return &change{writer: w, prefix: prefix, table: v.Table, offsets: v.offsets, erasure: v.erasure}
 }
 
@@ -88,21 +88,6 @@ func (c *change) setFiles(ctx context.Context, at int, files, deleted []iceberg.
 
 	c.list = slices.Replace(c.list, at, min(at+1, len(c.list)), written...)
 	return nil
-}
-
-// relocate commits the same files under the table's present location. Every path in a manifest is absolute,
-// so an engine that reads the bucket would else look for them in the store that the cluster has left.
-func (c *change) relocate(ctx context.Context) error {
-	for at := len(c.list) - 1; at >= 0; at-- {
-		files, err := c.files(ctx, c.prefix, c.list[at])
-		if err == nil {
-			err = c.setFiles(ctx, at, files, nil)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return c.commit(ctx, iceberg.Replace)
 }
 
 // newestFiles returns the files of the last manifest, and its position.

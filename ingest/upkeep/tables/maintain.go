@@ -114,7 +114,7 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 
 	if len(p.offsets.Next) == len(bounds) {
 		p.noteLogStarts(w.now(), bounds)
-		if !w.hasWork(p, bounds) && p.location == w.Location(t) && !p.sweepDue(w.now()) && !w.erasureDue(t, p, bounds) {
+		if !w.hasWork(p, bounds) && p.location == Location(w.Bucket, t) && !p.sweepDue(w.now()) && !w.erasureDue(t, p, bounds) {
 			return lookEvery, nil
 		}
 	}
@@ -225,7 +225,7 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 		v.Version = number
 	}
 
-	former := v.Location
+	moved := v.Current() != nil && v.Restore == w.restore && v.Location != Location(w.Bucket, t)
 	c := w.begin(prefix, v)
 	c.typed = mode(t) == modeSchema
 	if v.Restore < w.restore {
@@ -238,8 +238,8 @@ func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
 	if c.outdatedBytes() > 0 {
 		c.erasure.Missed = c.table.Version // Version 0.2.0 did not note what compaction took first.
 	}
-	if err == nil && len(c.list) > 0 && former != c.table.Location {
-		err = c.relocate(ctx)
+	if err == nil && moved {
+		err = relocate(ctx, c)
 	}
 	if err == nil && !c.table.HasRecordColumns() {
 		err = c.upgrade(ctx, t)

@@ -129,7 +129,7 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 	}
 
 	// A source that is a copy itself may have been cut off.
-	if len(listed) > 0 {
+	if len(listed) > 0 && !r.live {
 		slices.Reverse(numbers)
 		if numbers, err = Finished(ctx, r.o.From, r.cluster, numbers); err != nil {
 			return nil, fmt.Errorf("the source %s: %w", r.o.From, err)

@@ -71,6 +71,9 @@ type Copier struct {
 	// claim is the key of the last founding claim that was copied.
 	claim string
 
+	// live tells that brokers have just written to the source, so that it is no copy.
+	live bool
+
 	sweeper sweeper
 }
 

@@ -18,6 +18,8 @@ const (
 	// idleIntervals is how many intervals lie between two rounds while the cluster is idle. By default
 	// that is less than a record waits for its upload, so the first one after a pause is not late.
 	idleIntervals = 4
+	// idleRoundEvery is how often an idle cluster is asked for checkpoints while its progress objects stay the same.
+	idleRoundEvery = time.Minute
 	// busyFor is how long a cluster counts as busy after a change: until a checkpoint has that.
 	busyFor = 3 * time.Minute
 	// sayAgain is the pause before a lasting failure is reported again.
@@ -37,7 +39,16 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 	for {
 		began := time.Now()
 		busy := c.state == nil || activity.busy(ctx, c)
+		if !busy && !activity.stirred && began.Sub(activity.copied) < idleRoundEvery {
+			if !sleep.For(ctx, idleIntervals*c.o.Interval) {
+				return ctx.Err()
+			}
+			continue
+		}
+
+		activity.copied, c.live = began, activity.stirred
 		news, err := c.round(ctx, busy)
+		activity.stirred, c.live = false, false
 		if news {
 			activity.changed = began
 		}
@@ -73,7 +84,10 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 type activity struct {
 	listed    []object.Info
 	positions map[uint32][]shard.Position
-	changed   time.Time
+	// changed is when a shard was last seen to change, and copied when the last round began.
+	changed, copied time.Time
+	// stirred tells that brokers have written the objects since the look before.
+	stirred bool
 }
 
 // busy tells whether a shard has changed lately, or that cannot be known.
@@ -94,7 +108,7 @@ func (a *activity) busy(ctx context.Context, c *Copier) bool {
 		if err := a.read(ctx, c); err != nil {
 			return true
 		}
-		a.listed = listed
+		a.listed, a.stirred = listed, a.listed != nil
 	}
 	return time.Since(a.changed) < busyFor
 }

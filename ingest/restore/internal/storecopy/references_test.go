@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"flag"
+	"fmt"
 	"runtime"
 	"strings"
 	"sync"
@@ -157,5 +158,48 @@ func TestLargeObjectsGoThroughAFile(t *testing.T) {
 	must(t, err)
 	if want := object.CRC32C(body); crc != want || found != want {
 		t.Errorf("expected CRC32C %08x, found %08x, and %08x in the file", want, crc, found)
+	}
+}
+
+// listed makes up a listing of so many segments.
+type listed struct {
+	generated
+	count int
+}
+
+// List implements object.Store.
+func (l listed) List(_ context.Context, prefix, _ string, fn func(object.Info) bool) error {
+	for i := 0; i < l.count && prefix == cluster+"/"; i++ {
+		if !fn(object.Info{Key: fmt.Sprintf("%s%010d.seg", prefix, i), Size: int64(len(segmentBody))}) {
+			break
+		}
+	}
+	return nil
+}
+
+// Head implements object.Store.
+func (l listed) Head(context.Context, string) (object.Info, error) {
+	return object.Info{Size: int64(len(segmentBody))}, nil
+}
+
+func TestAMovesMemoryDoesNotGrowWithTheObjects(t *testing.T) {
+	count := int64(*manySegments)
+	var early, late atomic.Int64
+	destination := &forgetful{Store: memory.New(memory.Options{}), after: func(n int64) {
+		switch n {
+		case count / 10:
+			early.Store(heapObjects())
+		case count:
+			late.Store(heapObjects())
+		}
+	}}
+
+	m := NewMover(MoveOptions{Options: Options{From: listed{generated{memory.New(memory.Options{})}, *manySegments}, To: destination}})
+	m.cluster = cluster
+	must(t, m.equalize(t.Context(), false))
+
+	t.Logf("%d segments were moved, while the heap went from %d to %d objects", destination.segments.Load(), early.Load(), late.Load())
+	if destination.segments.Load() != count || late.Load()-early.Load() > count/10 {
+		t.Errorf("expected %d segments and a heap that does not grow with them", count)
 	}
 }
