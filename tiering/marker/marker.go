@@ -1,6 +1,8 @@
 // Package marker checks that an object store is the cluster's: by the object
 // format.MarkerKey, whose id is in the metadata too. Without it, a mistyped store.url
 // would be found only when records that other brokers have trimmed cannot be read.
+//
+// It also has the steps by which a cluster changes its store (move.go), and a broker's part in them (Follower).
 package marker
 
 import (
