@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -83,7 +82,7 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 
 // leftOut tells what a store has from its time as a copy. It says nothing true of the new one.
 func (m *Mover) leftOut(key string) bool {
-	return key == StateKey(m.cluster) || strings.HasPrefix(key, PromotedKey(m.cluster))
+	return key == StateKey(m.cluster) || key == PromotedKey(m.cluster)
 }
 
 // expectAll adds up the old store's bytes, for Progress.

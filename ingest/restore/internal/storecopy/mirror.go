@@ -115,7 +115,7 @@ func readSmall(ctx context.Context, store object.Store, key string) ([]byte, err
 func replaced(key string) bool {
 	_, name, _ := strings.Cut(key, "/")
 	folder, _, _ := strings.Cut(name, "/")
-	return slices.Contains([]string{"progress", "erasure", "moves"}, folder) || strings.HasSuffix(name, "/version-hint.text")
+	return slices.Contains([]string{"progress", "erasure", "moves", "handovers"}, folder) || strings.HasSuffix(name, "/version-hint.text")
 }
 
 // mirrorRecords mirrors a small folder in which each new object takes the place of earlier ones.
