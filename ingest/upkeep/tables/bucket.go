@@ -41,7 +41,8 @@ var ErrNoTable = errors.New("the table has no snapshot")
 type Bucket struct {
 	Store   object.Store
 	Cluster string
-	// URL is how query engines call the store's root, as in s3://bucket/prefix.
+	// URL is how query engines call the store's root, as in s3://bucket/prefix. If it is empty, the
+	// store's name tells, which changes when the cluster moves to another store.
 	URL string
 }
 
@@ -127,7 +128,7 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 		return &Version{Table: newTable()}, nil
 	}
 
-	v := &Version{URL: b.URL + "/" + file.Key}
+	v := &Version{URL: rootURL(b) + "/" + file.Key}
 	if v.File, err = b.get(ctx, file.Key, file.Size); err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ type change struct {
 // begin starts the version after v.
 func (w *writer) begin(prefix string, v *Version) *change {
 	v.Version++
-	v.Location = w.URL + "/" + prefix[:len(prefix)-1]
+	v.Location = rootURL(w.Bucket) + "/" + prefix[:len(prefix)-1]
 	return &change{writer: w, prefix: prefix, table: v.Table, offsets: v.offsets, erasure: v.erasure}
 }
 
