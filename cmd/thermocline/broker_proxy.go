@@ -24,31 +24,53 @@ func bypassProxy(c *config.Config, log *slog.Logger) error {
 	if cmp.Or(os.Getenv("HTTP_PROXY"), os.Getenv("http_proxy"), os.Getenv("HTTPS_PROXY"), os.Getenv("https_proxy")) == "" {
 		return nil
 	}
+
+	list := directHosts(c)
+	if err := errors.Join(os.Setenv("NO_PROXY", list), os.Setenv("no_proxy", list)); err != nil {
+		return err
+	}
+
+	warnOfProxied(c, log)
+	return nil
+}
+
+// directHosts is the environment's no_proxy with the hosts of the embedded etcd's members added.
+func directHosts(c *config.Config) string {
 	direct := []string{cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy"))}
+
 	configured := configuredMembers(c)
-	for _, members := range []map[string]string{configured, embedded.KnownMembers(c.DataDir, configured)} {
+	known := embedded.KnownMembers(c.DataDir, configured)
+	for _, members := range []map[string]string{configured, known} {
 		for _, name := range slices.Sorted(maps.Keys(members)) {
-			if host, _, err := net.SplitHostPort(members[name]); err == nil && !slices.Contains(direct, host) {
+			host, _, err := net.SplitHostPort(members[name])
+			if err == nil && !slices.Contains(direct, host) {
 				direct = append(direct, host)
 			}
 		}
 	}
-	list := strings.Trim(strings.Join(direct, ","), ",")
-	if err := errors.Join(os.Setenv("NO_PROXY", list), os.Setenv("no_proxy", list)); err != nil {
-		return err
-	}
+
+	return strings.Trim(strings.Join(direct, ","), ",")
+}
+
+// warnOfProxied names the hosts of the operator's etcd and of the store that are reached through a proxy.
+func warnOfProxied(c *config.Config, log *slog.Logger) {
 	say := func(what, scheme, host string) {
-		if proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: scheme, Host: host}}); proxy != nil {
-			log.Warn("requests to "+what+" go through the proxy that the environment names; if they fail or should not, add the host to no_proxy", "host", host, "proxy", proxy.Host)
+		proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: scheme, Host: host}})
+		if proxy != nil {
+			log.Warn("requests to "+what+" go through the proxy that the environment names; if they fail or should not, add the host to no_proxy",
+				"host", host, "proxy", proxy.Host)
 		}
 	}
+
 	for _, endpoint := range c.EtcdEndpoints {
 		if u, err := url.Parse(endpoint); err == nil {
 			say("etcd", "https", cmp.Or(u.Host, endpoint)) // gRPC goes by https_proxy alone
 		}
 	}
-	switch store, err := storeurl.Parse(c.Store()); {
-	case err != nil: // checkStore tells
+
+	store, err := storeurl.Parse(c.Store())
+	switch {
+	case err != nil: // checkStore reports it
 	case store.MinIO != nil && store.MinIO.Secure:
 		say("the store", "https", store.MinIO.Host)
 	case store.MinIO != nil:
@@ -57,5 +79,4 @@ func bypassProxy(c *config.Config, log *slog.Logger) error {
 		scheme, host, _ := strings.Cut(store.S3.Endpoint, "://")
 		say("the store", scheme, strings.TrimSuffix(host, "/"))
 	}
-	return nil
 }

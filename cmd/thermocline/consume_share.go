@@ -50,6 +50,7 @@ func (o *consumeOptions) checkShareGroup(given func(flag string) bool, topics []
 	if o.shareGroup == "" {
 		return errors.New("--share-group is empty: name the group, or leave it out to read without one")
 	}
+
 	for _, n := range notWithShareGroup {
 		if given(n.flag) {
 			return fmt.Errorf("--%s cannot be used with --share-group: %s", n.flag, o.withNames(n.why, topics[0]))
@@ -68,8 +69,11 @@ type shareReader struct {
 	topics *topicWatch
 	waits  troubles
 
-	starts, ends  map[partitionOf]int64 // as they were at the start
-	fromLatest    bool                  // the group begins at the end of partitions that it has not read
+	// starts and ends are the partitions' bounds when the command began.
+	starts, ends map[partitionOf]int64
+	// fromLatest tells that the group begins at the end of partitions that it has not read.
+	fromLatest bool
+	// began is when this member began to read, and looked when it last asked for the group's offsets.
 	began, looked time.Time
 
 	mu sync.Mutex
@@ -79,24 +83,42 @@ type shareReader struct {
 
 func (o *consumeOptions) runShareGroup(cmd *cobra.Command, c *cli.Cluster, adm groupClient, topics []string, sink *recordSink) (err error) {
 	ctx := cmd.Context()
-	s := &shareReader{o: o, adm: adm, sink: sink, notice: notices(cmd.ErrOrStderr(), o.quiet), waits: troubles{out: cmd.ErrOrStderr()}}
-	if s.topics, err = newTopicWatch(ctx, adm.Client, topics); err != nil {
+	s := &shareReader{
+		o:      o,
+		adm:    adm,
+		sink:   sink,
+		notice: notices(cmd.ErrOrStderr(), o.quiet),
+		waits:  troubles{out: cmd.ErrOrStderr()},
+	}
+
+	s.topics, err = newTopicWatch(ctx, adm.Client, topics)
+	if err != nil {
 		return err
 	}
-	if s.starts, s.ends, err = o.bounds(ctx, adm.Client, topics); err != nil {
+	s.starts, s.ends, err = o.bounds(ctx, adm.Client, topics)
+	if err != nil {
 		return err
 	}
 	if err := s.prepare(ctx, topics); err != nil {
 		return err
 	}
+
 	// Every fetch counts as a delivery, and a record is given up after a few. So nothing is
 	// fetched ahead, and never more than --count at a time.
-	s.cl, err = c.Open(kgo.ShareGroup(o.shareGroup), kgo.ConsumeTopics(topics...), kgo.ShareAckCallback(s.onAcknowledged),
-		kgo.ShareMaxRecords(int32(min(cmp.Or(o.count, shareRecords), shareRecords))), kgo.ShareMaxRecordsStrict(),
-		kgo.FetchMaxWait(shareWait), kgo.KeepRetryableFetchErrors())
+	atOnce := min(cmp.Or(o.count, shareRecords), shareRecords)
+	s.cl, err = c.Open(
+		kgo.ShareGroup(o.shareGroup),
+		kgo.ConsumeTopics(topics...),
+		kgo.ShareAckCallback(s.onAcknowledged),
+		kgo.ShareMaxRecords(int32(atOnce)),
+		kgo.ShareMaxRecordsStrict(),
+		kgo.FetchMaxWait(shareWait),
+		kgo.KeepRetryableFetchErrors(),
+	)
 	if err != nil {
 		return err
 	}
+
 	// A closed pipe is a good end, which must not hide that acknowledgements failed.
 	err = readerWentAway(s.loop(ctx))
 	return errors.Join(err, s.leave(ctx))
@@ -109,17 +131,20 @@ func (s *shareReader) prepare(ctx context.Context, topics []string) error {
 	if err != nil {
 		return err
 	}
+
 	s.fromLatest = s.beginsAtLatest(ctx)
-	started, skipped := (&groupScope{allTopics: true}).ofCommitted(g), map[string]int64{}
+	started := (&groupScope{allTopics: true}).ofCommitted(g)
+	skipped := map[string]int64{}
 	for id, end := range s.ends {
 		if s.fromLatest && !started.Lookup(id.topic, id.partition) {
 			skipped[id.topic] += end - s.starts[id]
 		}
 	}
+
 	for _, topic := range topics {
 		if n := skipped[topic]; n > 0 {
-			s.notice("group %s begins at the end of %s, after %d %s; to have them too, stop its members and run: %s",
-				cli.Shown(name), cli.Shown(topic), n, cli.Plural(int(min(n, 2)), "record", "records"), s.o.withNames(rewindShareGroup, topic))
+			s.notice("group %s begins at the end of %s, after %s; to have them too, stop its members and run: %s",
+				cli.Shown(name), cli.Shown(topic), counted(n, "record"), s.o.withNames(rewindShareGroup, topic))
 		}
 	}
 	return nil
@@ -128,12 +153,19 @@ func (s *shareReader) prepare(ctx context.Context, topics []string) error {
 // beginsAtLatest is false if the group's settings cannot be read.
 func (s *shareReader) beginsAtLatest(ctx context.Context) bool {
 	const setting = "share.auto.offset.reset"
+
 	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: s.o.shareGroup, ConfigNames: []string{setting}}}
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig,
+		ResourceName: s.o.shareGroup,
+		ConfigNames:  []string{setting},
+	}}
+
 	resp, err := req.RequestWith(ctx, s.adm.kafka)
 	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
 		return false
 	}
+
 	return !slices.ContainsFunc(resp.Resources[0].Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
 		return c.Name == setting && c.Value != nil && *c.Value != "latest"
 	})
@@ -145,20 +177,24 @@ func (s *shareReader) loop(ctx context.Context) error {
 		if err := s.takeFailure(); err != nil {
 			s.notice("%v", err)
 		}
+
 		if s.o.untilEnd {
 			if done, err := s.finished(ctx); done || err != nil {
 				return err
 			}
 		}
+
 		fetches := pollFor(ctx, s.cl, pollWait)
 		if err := s.write(fetches.Records()); err != nil {
 			return err
 		}
+
 		for _, e := range fetches.Errors() {
 			if err := judgeFetchError(e, s.o.shareGroup, s.notice, &s.waits); err != nil {
 				return s.topics.explain(ctx, s.adm.Client, err)
 			}
 		}
+
 		s.waits.pause(ctx, fetches)
 		if err := s.topics.look(ctx, s.adm.Client, time.Now()); err != nil {
 			return err
@@ -170,18 +206,24 @@ func (s *shareReader) loop(ctx context.Context) error {
 // write accepts the records that have reached the output, and releases the others. None may be
 // left unmarked, since the client accepts those at the next poll.
 func (s *shareReader) write(records []*kgo.Record) (err error) {
-	written, n, bytes := 0, s.sink.n, s.sink.bytes
+	recordsBefore, bytesBefore := s.sink.n, s.sink.bytes
+
+	written := 0
 	for ; written < len(records) && !s.sink.full(); written++ {
 		r := records[written]
 		s.waits.read(r.Topic, r.Partition)
-		if err = s.sink.put(r); err != nil {
+		err = s.sink.put(r)
+		if err != nil {
 			break
 		}
 	}
+
 	if failed := s.sink.flush(); failed != nil {
-		written, err = 0, failed // it is not known which of them got through
-		s.sink.n, s.sink.bytes = n, bytes
+		// It is not known which of them got through.
+		written, err = 0, failed
+		s.sink.n, s.sink.bytes = recordsBefore, bytesBefore
 	}
+
 	for i, r := range records {
 		if i < written {
 			r.Ack(kgo.AckAccept)
@@ -202,15 +244,19 @@ func (s *shareReader) onAcknowledged(_ *kgo.Client, results kgo.ShareAckResults)
 func (s *shareReader) takeFailure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	err := s.unacknowledged
-	if s.unacknowledged = nil; err == nil {
+	s.unacknowledged = nil
+	if err == nil {
 		return nil
 	}
+
 	hint := ""
 	if errors.Is(err, kerr.InvalidRecordState) {
 		hint = " (did the output block for longer than the group's share.record.lock.duration.ms?)"
 	}
-	return fmt.Errorf("group %s: acknowledging records failed, so some that were written may be delivered again%s: %w", cli.Shown(s.o.shareGroup), hint, cli.Refused(err, ""))
+	return fmt.Errorf("group %s: acknowledging records failed, so some that were written may be delivered again%s: %w",
+		cli.Shown(s.o.shareGroup), hint, cli.Refused(err, ""))
 }
 
 // finished tells whether the group, by whichever members, has finished every record that was there at the start.
@@ -219,11 +265,14 @@ func (s *shareReader) finished(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 	s.looked = time.Now()
+
 	for id, start := range s.topics.starts(ctx, s.adm.Client) {
 		s.starts[id] = start
 	}
+
 	look, cancel := context.WithTimeout(ctx, topicLook)
 	defer cancel()
+
 	offsets, err := groups.FetchOffsets(look, s.adm.Client, s.o.shareGroup, groups.Share)
 	switch {
 	case err == nil:
@@ -232,13 +281,16 @@ func (s *shareReader) finished(ctx context.Context) (bool, error) {
 	default:
 		return false, fmt.Errorf("group %s: fetching its offsets: %w", cli.Shown(s.o.shareGroup), cli.Refused(err, ""))
 	}
+
 	for id, end := range s.ends {
 		at, ok := offsets.Lookup(id.topic, id.partition)
+
 		// Apache Kafka's start offset trails by one acknowledgement, and its lag does not.
 		done := offsets.Lag(id.topic, id.partition, s.starts[id], end) == 0
 		if !ok || at.At < 0 {
 			done = (s.fromLatest || s.starts[id] >= end) && time.Since(s.began) > unstartedWait
 		}
+
 		if at.Err != nil || !done {
 			return false, nil
 		}
@@ -250,11 +302,14 @@ func (s *shareReader) finished(ctx context.Context) (bool, error) {
 func (s *shareReader) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goodbye)
 	defer cancel()
+
 	s.onAcknowledged(nil, kgo.ShareAckResults{{Err: s.cl.FlushAcks(ctx)}})
 	failed := s.takeFailure()
+
 	if err := s.cl.LeaveGroupContext(ctx); err != nil {
 		s.notice("group %s: leaving it: %v", cli.Shown(s.o.shareGroup), err)
 	}
+
 	closeWithin(ctx, s.cl)
 	return failed
 }

@@ -50,17 +50,31 @@ func (d *decoding) record(r *kgo.Record) (key, value []byte, err error) {
 		}
 		return key, value, nil
 	}
+
 	at := fmt.Sprintf("%s/%d offset %d", cli.Shown(r.Topic), r.Partition, r.Offset)
 	if !errors.Is(err, schema.ErrUndecodable) {
 		return nil, nil, fmt.Errorf("--decode: %s: %w", at, err)
 	}
+
+	d.warnOfUndecodable(at, err)
+	return key, nil, nil
+}
+
+// warnOfUndecodable names the first few values that cannot be decoded.
+func (d *decoding) warnOfUndecodable(at string, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.warned++; d.warned <= decodeWarnings {
-		last := map[bool]string{true: " (further such values are not named)"}[d.warned == decodeWarnings]
-		_, _ = fmt.Fprintf(d.warnings, "warning: %s: the value is printed as it is, since %v%s\n", at, err, last)
+
+	d.warned++
+	if d.warned > decodeWarnings {
+		return
 	}
-	return key, nil, nil
+
+	last := ""
+	if d.warned == decodeWarnings {
+		last = " (further such values are not named)"
+	}
+	_, _ = fmt.Fprintf(d.warnings, "warning: %s: the value is printed as it is, since %v%s\n", at, why, last)
 }
 
 // warnOfPlain names the first value of each topic that has no schema. It may look just like a decoded one.
@@ -97,8 +111,10 @@ func (d *decoding) writer(format string, write func(*bufio.Writer, *kgo.Record) 
 		case format == "json" || format == "ndjson":
 			return cli.WriteDecodedRecord(w, r, key, value)
 		}
+
 		decoded := *r
-		decoded.Key, decoded.Value = orElse(key, r.Key), orElse(value, r.Value)
+		decoded.Key = orElse(key, r.Key)
+		decoded.Value = orElse(value, r.Value)
 		return write(w, &decoded)
 	}
 }
@@ -108,32 +124,43 @@ func (o *consumeOptions) decodeFromRegistry(ctx context.Context, c *cli.Cluster,
 	if !o.decode {
 		return func() {}, nil
 	}
+
 	registry, err := o.registry.Open(c)
 	if err != nil {
 		return nil, err
 	}
-	sink.write = (&decoding{Decoder: registry.Decoder(ctx), warnings: warnings}).writer(format, sink.write)
+
+	d := &decoding{Decoder: registry.Decoder(ctx), warnings: warnings}
+	sink.write = d.writer(format, sink.write)
 	return registry.Close, nil
 }
 
 // decodeFromBucket has a replay's output decode, until stop, by the registry's log in the same bucket.
 func (r *replaying) decodeFromBucket(ctx context.Context, store object.Store, topic *replay.Topic, out replayOutput, warnings io.Writer) (_ replayOutput, stop func()) {
-	log := schemalog.New(schemalog.Options{Store: store, Cluster: topic.Cluster, ReadOnly: true, Logger: slog.New(slog.NewTextHandler(warnings, &slog.HandlerOptions{Level: slog.LevelError}))})
+	onlyErrors := slog.New(slog.NewTextHandler(warnings, &slog.HandlerOptions{Level: slog.LevelError}))
+	log := schemalog.New(schemalog.Options{Store: store, Cluster: topic.Cluster, ReadOnly: true, Logger: onlyErrors})
+
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { log.Run(ctx) })
-	stop = func() { cancel(); running.Wait() }
-	d := &decoding{Decoder: &schema.Decoder{Load: func(t schema.Tag) (*schema.Parsed, error) {
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+
+	load := func(t schema.Tag) (*schema.Parsed, error) {
 		if err := log.Open(ctx); err != nil {
 			return nil, err
 		}
 		return log.Parse(ctx, t)
-	}}, warnings: warnings}
+	}
+	d := &decoding{Decoder: &schema.Decoder{Load: load}, warnings: warnings}
+
 	if text, ok := out.(*textOutput); ok {
 		text.write = d.writer(r.format, text.write)
 		return text, stop
 	}
-	return decodedOutput{out, d, topic.Name}, stop
+	return decodedOutput{replayOutput: out, decoding: d, topic: topic.Name}, stop
 }
 
 // decodedOutput decodes for an output that takes the records of batches.
@@ -146,17 +173,22 @@ type decodedOutput struct {
 // Sink implements replayOutput.
 func (o decodedOutput) Sink(partition int32) (replay.Sink, func() error) {
 	put, end := o.replayOutput.Sink(partition)
-	return func(offset int64, b *batch.Record) error {
+
+	decodeAndPut := func(offset int64, b *batch.Record) error {
 		r := &kgo.Record{Topic: o.topic, Partition: partition, Offset: offset, Key: b.Key, Value: b.Value}
 		for _, h := range b.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h.Key), Value: h.Value})
 		}
+
 		key, value, err := o.decoding.record(r)
 		if err != nil {
 			return err
 		}
+
 		decoded := *b
-		decoded.Key, decoded.Value = orElse(key, b.Key), orElse(value, b.Value)
+		decoded.Key = orElse(key, b.Key)
+		decoded.Value = orElse(value, b.Value)
 		return put(offset, &decoded)
-	}, end
+	}
+	return decodeAndPut, end
 }

@@ -21,17 +21,21 @@ const (
 func addLags(ctx context.Context, adm *kadm.Client, listed []listedGroup) {
 	ctx, cancel := context.WithTimeout(ctx, listLagsWithin)
 	defer cancel()
-	offsets, topics := offsetsOfAll(ctx, adm, listed), kadm.TopicsSet{}
+
+	offsets := offsetsOfAll(ctx, adm, listed)
+	topics := kadm.TopicsSet{}
 	for _, o := range offsets {
 		topics.Merge(o.Partitions())
 	}
 	if len(topics) == 0 {
 		return
 	}
+
 	starts, ends, err := logBounds(ctx, adm, topics.Topics())
 	if err != nil {
 		return
 	}
+
 	for i, l := range listed {
 		listed[i].Lag = totalLag(offsets[l.Group], starts, ends)
 	}
@@ -47,6 +51,7 @@ func offsetsOfAll(ctx context.Context, adm *kadm.Client, listed []listedGroup) m
 			committing = append(committing, l.Group)
 		}
 	}
+
 	offsets := map[string]groups.Offsets{}
 	for some := range slices.Chunk(committing, groupsAtOnce) {
 		for name, r := range adm.FetchManyOffsets(ctx, some...) {
@@ -55,8 +60,9 @@ func offsetsOfAll(ctx context.Context, adm *kadm.Client, listed []listedGroup) m
 			}
 		}
 	}
+
 	for some := range slices.Chunk(sharing, groupsAtOnce) {
-		described, _ := adm.DescribeShareGroupOffsets(ctx, some...)
+		described, _ := adm.DescribeShareGroupOffsets(ctx, some...) // What has failed is left out.
 		for name, d := range described {
 			if d.Err == nil {
 				offsets[name] = groups.OfShareGroup(d.Offsets)
@@ -71,12 +77,14 @@ func totalLag(offsets groups.Offsets, starts, ends kadm.ListedOffsets) (total *i
 	var sum int64
 	for _, o := range offsets.Sorted() {
 		if o.Err == nil && o.At < 0 {
-			continue
+			continue // The group has no offset there.
 		}
+
 		start, end, problem := bounds(o.Topic, o.Partition, starts, ends)
 		if o.Err != nil || problem != "" {
 			return nil
 		}
+
 		sum += offsets.Lag(o.Topic, o.Partition, start, end)
 		total = &sum
 	}

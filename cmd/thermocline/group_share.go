@@ -13,6 +13,7 @@ import (
 // resetShareGroup sets start offsets, which also forgets what was acknowledged beyond them.
 func resetShareGroup(ctx context.Context, adm *kadm.Client, group string, offsets kadm.Offsets) (kadm.OffsetResponses, error) {
 	altered, err := adm.AlterShareGroupOffsets(ctx, group, offsets)
+
 	responses := kadm.OffsetResponses{}
 	for topic, partitions := range altered {
 		for p, err := range partitions {
@@ -36,12 +37,14 @@ func checkShareDeletion(g *groupState, s *groupScope) error {
 // deleteShareOffsets gives each chosen partition the result of its topic.
 func deleteShareOffsets(ctx context.Context, adm *kadm.Client, group string, chosen kadm.TopicsSet) (kadm.DeleteOffsetsResponses, error) {
 	deleted, err := adm.DeleteShareGroupOffsets(ctx, group, chosen.Topics()...)
+
 	responses := kadm.DeleteOffsetsResponses{}
 	for topic, partitions := range chosen {
 		failed, ok := deleted[topic]
 		if !ok {
 			failed = fmt.Errorf("the coordinator's response does not include topic %s", cli.Shown(topic))
 		}
+
 		responses[topic] = map[int32]error{}
 		for p := range partitions {
 			responses[topic][p] = failed

@@ -13,19 +13,23 @@ import (
 func (g *groupState) taskTable(out io.Writer) error {
 	w := cli.Table(out, "MEMBER", "CLIENT", "HOST", "ACTIVE", "STANDBY", "WARM-UP")
 	for _, m := range g.Members {
-		tasks := func(of func(*groups.Tasks) []string) string {
-			text := namesText(of(m.Tasks))
-			if m.TargetTasks != nil && namesText(of(m.TargetTasks)) != text {
-				text += " → " + namesText(of(m.TargetTasks))
-			}
-			return text
+		now, target := m.Tasks, m.TargetTasks
+		if target == nil {
+			target = now
 		}
+
 		_, _ = fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", m.columns(),
-			tasks(func(t *groups.Tasks) []string { return t.Active }),
-			tasks(func(t *groups.Tasks) []string { return t.Standby }),
-			tasks(func(t *groups.Tasks) []string { return t.Warmup }))
+			tasksText(now.Active, target.Active), tasksText(now.Standby, target.Standby), tasksText(now.Warmup, target.Warmup))
 	}
 	return w.Flush() // it has the errors of the writes
+}
+
+// tasksText names a member's tasks, and those that it is to have if they differ.
+func tasksText(now, target []string) string {
+	if namesText(now) == namesText(target) {
+		return namesText(now)
+	}
+	return namesText(now) + " → " + namesText(target)
 }
 
 func topologyTable(out io.Writer, t *groups.Topology) error {

@@ -42,20 +42,24 @@ func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic string, 
 	if !o.values() && !o.key {
 		return e, nil
 	}
+
 	registry, err := o.registry.Open(c)
 	if err != nil {
 		return e, err
 	}
 	defer registry.Close()
+
 	warn := func(s string) { _, _ = fmt.Fprintln(warnings, "warning:", s) }
 	load := func(subject, version, message string) (*encode.Encoder, error) {
-		v, err := registry.Get(ctx, client.Path(subject, "/versions/"+url.PathEscape(cmp.Or(version, "latest"))+"?format=serialized"))
+		version = url.PathEscape(cmp.Or(version, "latest"))
+		v, err := registry.Get(ctx, client.Path(subject, "/versions/"+version+"?format=serialized"))
 		if schema.CodeOf(err) == schema.SubjectNotFound {
 			return nil, fmt.Errorf("the registry has no subject %s: add its schema with `thermocline schema register %[1]s FILE`", cli.Shown(subject))
 		}
 		if err != nil {
 			return nil, err
 		}
+
 		parsed, err := registry.Parse(ctx, v.Schema)
 		if err != nil {
 			return nil, err
@@ -66,6 +70,7 @@ func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic string, 
 		}
 		return encode.New(to, format, warn)
 	}
+
 	if o.values() {
 		e.value, err = load(cmp.Or(o.subject, topic+"-value"), o.version, o.message)
 	}
@@ -79,15 +84,19 @@ func (o *encodeOptions) open(ctx context.Context, c *cli.Cluster, topic string, 
 func (e encoders) before(publish func(input.Record) error) func(input.Record) error {
 	return func(r input.Record) (err error) {
 		if e.value != nil && r.Value != nil {
-			if r.Value, err = e.value.Value(r); err != nil {
+			r.Value, err = e.value.Value(r)
+			if err != nil {
 				return fmt.Errorf("%v: %w", r.At, err)
 			}
 		}
+
 		if e.key != nil && r.Key != nil {
-			if r.Key, err = e.key.Key(r); err != nil {
+			r.Key, err = e.key.Key(r)
+			if err != nil {
 				return fmt.Errorf("%v: %w", r.At, err)
 			}
 		}
+
 		return publish(r)
 	}
 }

@@ -28,15 +28,18 @@ const readBeyondLimit = 8 << 20
 
 func (o *produceOptions) addInputFlags(f *pflag.FlagSet) {
 	in := &o.input
+
 	f.StringVar(&in.Kind, "input", "lines", "lines (a record each), json (values, or arrays of them), csv (a JSON object for each row) or file (each file is a record)")
 	f.StringVar(&in.Encoding, "encoding", text.Auto, "auto (UTF-8, or what a byte-order mark says), raw (convert nothing), utf-16le, windows-1252 or another code page")
 	f.Func("key", "the `key` of every record", func(key string) error { in.Key = []byte(key); return nil })
 	f.StringVar(&in.KeySeparator, "key-separator", "", "with lines: what separates the key from the value")
+
 	f.StringVar(&in.KeyField, "key-field", "", "with json or csv: the field that holds the key; a.b is a nested field")
 	f.StringVar(&in.TimestampField, "timestamp-field", "", "with json or csv: the field that holds the event's time")
 	f.StringVar(&in.TimestampFormat, "timestamp-format", "", "Go layout (2006-01-02 15:04), or epoch-s, epoch-ms, epoch-us, epoch-ns, of that field and of the times that --encode reads; needed only where they are ambiguous")
 	f.StringVar(&in.Timezone, "timezone", "", "zone of timestamps that have no offset, also of those that --encode reads: Europe/Berlin, +01:00 or Local (default UTC)")
 	f.StringVar(&o.nullValue, "null-value", "", "a value equal to this is published as null (a tombstone); with csv, such a cell becomes JSON's null")
+
 	f.StringVar(&in.Delimiter, "delimiter", "", "with csv: the character between cells, or tab (default: comma, semicolon, tab or |, as detected)")
 	f.IntVar(&in.HeaderLine, "header-line", 0, "with csv: the line that has the columns' names; lines above it are skipped (default: detected)")
 	f.StringSliceVar(&in.Columns, "columns", nil, "with csv: the columns' names, for a file without a header, or in place of those on --header-line")
@@ -50,28 +53,30 @@ func (o *produceOptions) readAll(cmd *cobra.Command, files []string, rules topic
 		files = []string{"-"}
 	}
 	o.input.Limit = rules.maxBytes + readBeyondLimit
-	expiry, warned := rules.expiry(time.Now()), false
-	for _, name := range files {
-		r := io.NopCloser(cmd.InOrStdin())
-		var err error
-		if name == "-" {
-			name = "standard input"
-		} else if r, err = os.Open(name); err != nil {
+
+	expiry := rules.expiry(time.Now())
+	warnedOfExpiry := false
+
+	for _, file := range files {
+		name, r, err := openRecords(file, cmd.InOrStdin())
+		if err != nil {
 			return err
 		}
+
 		warn := func(s string) { _, _ = fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s: %s\n", name, s) }
-		err = o.input.Read(r, func(record input.Record) error {
-			if !warned && !record.Timestamp.IsZero() && record.Timestamp.Before(expiry) {
-				warned = true
+		take := func(record input.Record) error {
+			if !warnedOfExpiry && !record.Timestamp.IsZero() && record.Timestamp.Before(expiry) {
+				warnedOfExpiry = true
 				warn(rules.expired(record))
 			}
+
 			if len(files) > 1 {
 				record.At.File = name
 			}
-			// Whatever the format, this is the one place where a record's text becomes the
-			// bytes that are published.
 			return publish(record)
-		}, warn)
+		}
+
+		err = o.input.Read(r, take, warn)
 		_ = r.Close() // it was only read
 		if errors.Is(err, input.ErrTooLarge) {
 			err = fmt.Errorf("%w, and %s", err, rules.sizeLimit())
@@ -81,6 +86,16 @@ func (o *produceOptions) readAll(cmd *cobra.Command, files []string, rules topic
 		}
 	}
 	return nil
+}
+
+// openRecords opens a file, or stdin for "-". name is what messages call it.
+func openRecords(file string, stdin io.Reader) (name string, _ io.ReadCloser, _ error) {
+	if file == "-" {
+		return "standard input", io.NopCloser(stdin), nil
+	}
+
+	f, err := os.Open(file)
+	return file, f, err
 }
 
 // topicRules are the settings of a topic that decide what becomes of a record.
@@ -98,12 +113,15 @@ func rulesOf(topic string, configs kadm.ResourceConfigs) topicRules {
 			values[c.Key] = c.MaybeValue()
 		}
 	}
+
 	rules := topicRules{topic: topic, maxBytes: defaultMaxMessage, retentionMs: -1}
 	if n, err := strconv.Atoi(values["max.message.bytes"]); err == nil && n > 0 {
 		rules.maxBytes = min(n, batch.MaxBatchBytes) // a topic may allow more than brokers take, or the client can send
 	}
+
 	deletes := strings.Contains(values["cleanup.policy"], "delete") && values["message.timestamp.type"] != "LogAppendTime"
-	if ms, err := strconv.ParseInt(values["retention.ms"], 10, 64); err == nil && deletes {
+	ms, err := strconv.ParseInt(values["retention.ms"], 10, 64)
+	if err == nil && deletes {
 		rules.retentionMs = ms
 	}
 	return rules

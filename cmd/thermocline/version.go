@@ -32,8 +32,13 @@ type build struct {
 
 func thisBuild() build {
 	return build{
-		Version: broker.Version, Commit: builtFrom(), LogFormat: wal.FormatVersion, StateFormat: partition.ImageVersion,
-		FeatureLevel: partition.Version, PeerProtocol: transport.Version, Go: runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
+		Version:      broker.Version,
+		Commit:       builtFrom(),
+		LogFormat:    wal.FormatVersion,
+		StateFormat:  partition.ImageVersion,
+		FeatureLevel: partition.Version,
+		PeerProtocol: transport.Version,
+		Go:           runtime.Version() + " " + runtime.GOOS + "/" + runtime.GOARCH,
 	}
 }
 
@@ -42,6 +47,7 @@ func builtFrom() string {
 	if commit != "" {
 		return commit
 	}
+
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
 			if s.Key == "vcs.revision" {
@@ -57,13 +63,15 @@ func (b build) String() string {
 	var out strings.Builder
 	out.WriteString("thermocline version " + b.Version + "\n")
 	cli.Field(&out, "commit", b.Commit)
-	cli.Field(&out, "formats", fmt.Sprintf("log format %d, state %d, feature level %d, peer protocol %d", b.LogFormat, b.StateFormat, b.FeatureLevel, b.PeerProtocol))
+	cli.Field(&out, "formats", fmt.Sprintf("log format %d, state %d, feature level %d, peer protocol %d",
+		b.LogFormat, b.StateFormat, b.FeatureLevel, b.PeerProtocol))
 	cli.Field(&out, "built with", b.Go)
 	return out.String()
 }
 
 func versionCommand() *cobra.Command {
 	var o cli.Output
+
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print this binary's version, its commit and the formats that it knows",
@@ -84,6 +92,7 @@ to know before an upgrade.`,
 			})
 		},
 	}
+
 	o.AddFlag(cmd)
 	return cmd
 }

@@ -25,15 +25,16 @@ type program struct {
 }
 
 var (
-	minioServer = program{"minio-server", "minio", "--version", "minio version"}
-	minioClient = program{"minio-client", "mc", "--version", "mc version"}
-	seaweedFS   = program{"seaweedfs", "weed", "version", "version"}
+	minioServer = program{pkg: "minio-server", name: "minio", versionArg: "--version", signature: "minio version"}
+	minioClient = program{pkg: "minio-client", name: "mc", versionArg: "--version", signature: "mc version"}
+	seaweedFS   = program{pkg: "seaweedfs", name: "weed", versionArg: "version", signature: "version"}
 )
 
 // Find returns the server that a name stands for: minio or seaweedfs, either with a version as in
 // minio@2024.02.06. One without a version is taken from the PATH if it is there.
 func Find(ctx context.Context, name string) (processes.StoreServer, error) {
-	switch kind, version, _ := strings.Cut(name, "@"); kind {
+	kind, version, _ := strings.Cut(name, "@")
+	switch kind {
 	case "minio":
 		path, err := minioServer.find(ctx, version)
 		return minIO(path), err
@@ -44,23 +45,35 @@ func Find(ctx context.Context, name string) (processes.StoreServer, error) {
 	return nil, fmt.Errorf("expected the store minio, seaweedfs or one of them with a version, as in minio@2024.02.06; found %q", name)
 }
 
-// find returns the program's path. What micromamba installs stays in the user's cache directory.
+// find returns the program's path.
 func (p program) find(ctx context.Context, version string) (string, error) {
-	if path, err := exec.LookPath(p.name); err == nil && version == "" {
-		if said, err := exec.CommandContext(ctx, path, p.versionArg).Output(); err == nil && strings.Contains(string(said), p.signature) {
-			return path, nil
-		}
+	path, err := exec.LookPath(p.name)
+	if err == nil && version == "" && p.isAt(ctx, path) {
+		return path, nil
 	}
-	spec := strings.TrimSuffix(p.pkg+"="+version, "=")
+	return p.install(ctx, version)
+}
+
+// isAt tells whether an executable is this program, and not another of the same name.
+func (p program) isAt(ctx context.Context, path string) bool {
+	said, err := exec.CommandContext(ctx, path, p.versionArg).Output()
+	return err == nil && strings.Contains(string(said), p.signature)
+}
+
+// install has micromamba fetch the program into the user's cache directory, unless it is there.
+func (p program) install(ctx context.Context, version string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
+
+	spec := strings.TrimSuffix(p.pkg+"="+version, "=")
 	dir := filepath.Join(cache, "thermocline-stores", strings.ReplaceAll(spec, "=", "-"))
 	path := filepath.Join(dir, "bin", p.name)
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
+
 	said, err := exec.CommandContext(ctx, "micromamba", "create", "--yes", "--quiet", "--prefix", dir, "--channel", "conda-forge", spec).CombinedOutput()
 	if errors.Is(err, exec.ErrNotFound) {
 		return "", fmt.Errorf("%s is missing: install micromamba, which fetches it from conda-forge, or put %s on the PATH and name the store without a version", spec, p.name)
@@ -76,8 +89,9 @@ type minIO string
 
 // Command implements processes.StoreServer.
 func (m minIO) Command(dir, addr, accessKey, secretKey string) (commandLine, env []string, err error) {
-	return []string{string(m), "server", "--quiet", "--address", addr, "--certs-dir", dir + "-certs", dir},
-		[]string{"MINIO_ROOT_USER=" + accessKey, "MINIO_ROOT_PASSWORD=" + secretKey, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CI_CD=on"}, nil
+	commandLine = []string{string(m), "server", "--quiet", "--address", addr, "--certs-dir", dir + "-certs", dir}
+	env = []string{"MINIO_ROOT_USER=" + accessKey, "MINIO_ROOT_PASSWORD=" + secretKey, "MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CI_CD=on"}
+	return commandLine, env, nil
 }
 
 // weed is the path of SeaweedFS's server.
@@ -89,11 +103,14 @@ func (w weed) Command(dir, addr, accessKey, secretKey string) (commandLine, env 
 	if err != nil {
 		return nil, nil, err
 	}
+
+	// The parts of the server talk to each other on ports of their own, whose defaults may be taken.
 	inner := []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"}
 	first, err := ports.Take(len(inner))
 	if err != nil {
 		return nil, nil, err
 	}
+
 	commandLine = []string{
 		string(w), "server", "-dir=" + dir, "-ip=" + host, "-ip.bind=" + host, "-s3", "-s3.port=" + port, "-s3.port.iceberg=0",
 		"-master.telemetry=false", "-master.volumeSizeLimitMB=256", "-volume.max=200", "-volume.preStopSeconds=0",
@@ -101,5 +118,7 @@ func (w weed) Command(dir, addr, accessKey, secretKey string) (commandLine, env 
 	for i, name := range inner {
 		commandLine = append(commandLine, "-"+name+"="+strconv.Itoa(first+i))
 	}
-	return commandLine, []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}, os.MkdirAll(dir, 0o755)
+
+	env = []string{"AWS_ACCESS_KEY_ID=" + accessKey, "AWS_SECRET_ACCESS_KEY=" + secretKey}
+	return commandLine, env, os.MkdirAll(dir, 0o755)
 }

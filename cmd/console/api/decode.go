@@ -30,36 +30,49 @@ type recordDecoder struct {
 }
 
 func (c *call) decoder(topic string) *recordDecoder {
-	d, log := &recordDecoder{}, c.station.Schemas()
+	d := &recordDecoder{}
+	log := c.station.Schemas()
+
 	// Binary data names any number of schemas that do not exist, so the store is asked once.
-	ask := sync.OnceValue(func() error { return log.Read(c.ctx, func(*schema.State) error { return nil }) })
-	find := func(t schema.Tag) (*schema.Definition, error) {
-		if s := log.Cached(); s != nil {
-			if found, err := s.Find(t); err == nil && s.Visible(found.ID, c.mayReadSubject) {
-				return found, nil
-			}
-		}
-		return nil, schema.Errorf(schema.SchemaNotFound, "the registry has no %v that you may read", t)
-	}
+	catchUp := sync.OnceValue(func() error {
+		return log.Read(c.ctx, func(*schema.State) error { return nil })
+	})
+
 	d.Load = func(t schema.Tag) (*schema.Parsed, error) {
-		found, err := find(t)
+		found, err := c.findSchema(log.Cached(), t)
 		if err != nil {
-			away := errors.Join(ask(), log.Err())
-			if found, err = find(t); err != nil && away != nil {
-				return nil, fmt.Errorf("%v is not known here, and the registry cannot be read: %w", t, away)
+			unreadable := errors.Join(catchUp(), log.Err())
+			found, err = c.findSchema(log.Cached(), t)
+			if err != nil && unreadable != nil {
+				return nil, fmt.Errorf("%v is not known here, and the registry cannot be read: %w", t, unreadable)
 			}
 		}
-		if err = errors.Join(err, c.ctx.Err()); err != nil {
+		if err := errors.Join(err, c.ctx.Err()); err != nil {
 			return nil, err
 		}
+
+		// Of the subjects that have the schema, the topic's own is shown if it is among them.
 		for _, v := range log.Cached().Uses(found.ID) {
-			if _, known := d.places.Load(t); c.mayReadSubject(v.Subject) && (!known || v.Subject == topic+"-value") {
+			_, known := d.places.Load(t)
+			if c.mayReadSubject(v.Subject) && (!known || v.Subject == topic+"-value") {
 				d.places.Store(t, v.Place)
 			}
 		}
+
 		return schema.Parse(found.AsWritten(), log.Cached().Resolve)
 	}
 	return d
+}
+
+// findSchema does not tell a schema that the caller may not read from one that does not exist. s may be nil.
+func (c *call) findSchema(s *schema.State, t schema.Tag) (*schema.Definition, error) {
+	if s != nil {
+		found, err := s.Find(t)
+		if err == nil && s.Visible(found.ID, c.mayReadSubject) {
+			return found, nil
+		}
+	}
+	return nil, schema.Errorf(schema.SchemaNotFound, "the registry has no %v that you may read", t)
 }
 
 // decodedRecord is a record with JSON in place of what could be decoded.
@@ -71,14 +84,18 @@ type decodedRecord struct {
 // record decodes what it can. An error means that the registry could not be asked.
 func (d *recordDecoder) record(r *batch.Record) (decodedRecord, error) {
 	out := decodedRecord{Record: *r}
+
 	var keyErr, valueErr error
-	if out.key, keyErr = d.part(r, schema.KeyHeader, &out.Key); out.key != nil && out.key.JSON == nil {
+	out.key, keyErr = d.part(r, schema.KeyHeader, &out.Key)
+	if out.key != nil && out.key.JSON == nil {
 		out.key = nil // binary keys often begin with a zero by chance
 	}
+
 	out.value, valueErr = d.part(r, schema.ValueHeader, &out.Value)
 	return out, errors.Join(keyErr, valueErr)
 }
 
+// part decodes a key or a value, and puts the JSON in its place. It returns nil if that names no schema.
 func (d *recordDecoder) part(r *batch.Record, header string, data *[]byte) (*Decoded, error) {
 	var prefix []byte
 	for _, h := range r.Headers {
@@ -86,10 +103,12 @@ func (d *recordDecoder) part(r *batch.Record, header string, data *[]byte) (*Dec
 			prefix = h.Value
 		}
 	}
+
 	text, tag, err := d.Decode(prefix, *data)
 	if text == nil && err == nil {
 		return nil, nil
 	}
+
 	found, _ := d.places.Load(tag)
 	at, _ := found.(schema.Place)
 	out := &Decoded{JSON: text, Subject: at.Subject, Version: at.Version}
@@ -98,8 +117,10 @@ func (d *recordDecoder) part(r *batch.Record, header string, data *[]byte) (*Dec
 		*data = text
 		return out, nil
 	}
-	if out.Error = fmt.Sprintf("%.300v", err); errors.Is(err, schema.ErrUndecodable) {
-		err = nil
+
+	out.Error = fmt.Sprintf("%.300v", err)
+	if errors.Is(err, schema.ErrUndecodable) {
+		return out, nil
 	}
 	return out, err
 }
@@ -129,10 +150,13 @@ func (r *decodedRecord) size() (n int) {
 func (r *decodedRecord) addTo(m Message, room int) Message {
 	keep := func(part *Decoded, most int) *Decoded {
 		if part != nil && len(part.JSON) > most {
-			part.JSON, m.Cut = append([]byte{}, part.JSON[:most]...), true
+			part.JSON = append([]byte{}, part.JSON[:most]...)
+			m.Cut = true
 		}
 		return part
 	}
-	m.DecodedKey, m.DecodedValue = keep(r.key, room/4), keep(r.value, room)
+
+	m.DecodedKey = keep(r.key, room/4)
+	m.DecodedValue = keep(r.value, room)
 	return m
 }

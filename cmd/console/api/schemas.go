@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -68,14 +69,14 @@ func (c *call) mayReadSubject(name string) bool { return c.May(acl.Describe, reg
 // readSchemas gives the registry's refusals their HTTP status.
 func (c *call) readSchemas(read func(*schema.State) error) error {
 	err := c.station.Schemas().Read(c.ctx, read)
-	if code := schema.CodeOf(err); code.Status() == http.StatusNotFound {
+	if schema.CodeOf(err).Status() == http.StatusNotFound {
 		return gate.Refuse(http.StatusNotFound, "%v", err)
 	}
 	return err
 }
 
 func versionOf(v schema.Version) SchemaVersion {
-	return SchemaVersion{v.Version, v.ID, string(v.Type), v.Deleted}
+	return SchemaVersion{Version: v.Version, ID: v.ID, Type: string(v.Type), Deleted: v.Deleted}
 }
 
 func (c *call) subjectOf(s *schema.State, versions []schema.Version) Subject {
@@ -85,8 +86,11 @@ func (c *call) subjectOf(s *schema.State, versions []schema.Version) Subject {
 			latest = v
 		}
 	}
+
 	config := s.Config(latest.Subject, true)
 	out := Subject{Name: latest.Subject, Level: string(config.Level), Mode: string(config.Mode), Latest: versionOf(latest)}
+
+	// ACLs name a topic's subjects by the topic, so the resource tells which topic is meant.
 	if name := registry.Resource(out.Name).Name; name != out.Name {
 		if _, err := c.topic(name); err == nil {
 			out.Topic = name
@@ -97,8 +101,10 @@ func (c *call) subjectOf(s *schema.State, versions []schema.Version) Subject {
 
 func listSubjects(c *call, in search) (out Subjects, _ error) {
 	err := c.readSchemas(func(s *schema.State) error {
-		names := slices.DeleteFunc(s.Subjects(false), func(name string) bool { return !in.finds(name) || !c.mayReadSubject(name) })
+		unlisted := func(name string) bool { return !in.finds(name) || !c.mayReadSubject(name) }
+		names := slices.DeleteFunc(s.Subjects(false), unlisted)
 		out = Subjects{Total: len(names)}
+
 		for _, name := range page(names, in.paging) {
 			if versions, err := s.Versions(name, false); err == nil {
 				out.Subjects = append(out.Subjects, c.subjectOf(s, versions))
@@ -121,24 +127,28 @@ func getSubject(c *call, in ofSubject) (out SubjectDetail, _ error) {
 	if !c.mayReadSubject(in.Subject) {
 		return out, gate.Refuse(http.StatusForbidden, "%s needs an ACL that allows Describe on %v", c.Principal, registry.Resource(in.Subject))
 	}
+
 	err := c.readSchemas(func(s *schema.State) error {
 		versions, err := s.Versions(in.Subject, true)
 		if err != nil {
 			return err
 		}
+
 		out = SubjectDetail{Subject: c.subjectOf(s, versions)}
-		shown, against := in.Version, in.Against
-		if shown == 0 {
-			shown = out.Latest.Version
-		}
+		shown := cmp.Or(in.Version, out.Latest.Version)
+		against := in.Against
 		for _, v := range versions {
-			if out.Versions = append(out.Versions, versionOf(v)); in.Against == 0 && v.Version < shown {
+			out.Versions = append(out.Versions, versionOf(v))
+			if in.Against == 0 && v.Version < shown {
 				against = v.Version
 			}
 		}
-		if out.Shown, err = schemaText(s, in.Subject, shown); err != nil || against == 0 {
+
+		out.Shown, err = schemaText(s, in.Subject, shown)
+		if err != nil || against == 0 {
 			return err
 		}
+
 		other, err := schemaText(s, in.Subject, against)
 		out.Against = &other
 		return err
@@ -151,13 +161,26 @@ func schemaText(s *schema.State, subject string, version int32) (SchemaText, err
 	if err != nil {
 		return SchemaText{}, err
 	}
-	out := SchemaText{SchemaVersion: versionOf(v), Text: v.Text}
-	// Deep nesting would multiply a large schema's size.
-	if indented := new(bytes.Buffer); len(v.Text) <= answerBytes/4 && json.Indent(indented, []byte(v.Text), "", "  ") == nil && indented.Len() <= 4*answerBytes {
-		out.Text = indented.String()
-	}
+
+	out := SchemaText{SchemaVersion: versionOf(v), Text: indented(v.Text)}
+
 	for _, r := range v.References {
 		out.References = append(out.References, SchemaReference(r))
 	}
 	return out, nil
+}
+
+// indented returns text as it is unless it is JSON of a moderate size: deep nesting would multiply that.
+func indented(text string) string {
+	const mostBefore, mostAfter = answerBytes / 4, 4 * answerBytes
+	if len(text) > mostBefore {
+		return text
+	}
+
+	var out bytes.Buffer
+	err := json.Indent(&out, []byte(text), "", "  ")
+	if err != nil || out.Len() > mostAfter {
+		return text
+	}
+	return out.String()
 }

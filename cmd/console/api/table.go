@@ -73,24 +73,34 @@ func getTable(c *call, in ofTopic) (out Table, _ error) {
 	if err != nil {
 		return out, err
 	}
-	if out.Mode = cmp.Or(topic.Config[tables.Setting], "off"); !tables.Enabled(topic) {
+
+	out.Mode = cmp.Or(topic.Config[tables.Setting], "off")
+	if !tables.Enabled(topic) {
 		return out, nil
 	}
+
 	v, err := c.station.Tables().Load(c.ctx, topic)
 	if errors.Is(err, tables.ErrNoTable) {
 		return out, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return out, err
 	}
-	out.Location, out.Updated = v.Location, v.Current().AtMilli
+
+	out.Location = v.Location
+	out.Updated = v.Current().AtMilli
 	out.Files, out.Rows, out.Bytes = v.Totals()
 	out.Undecoded = v.Undecoded()
+
 	if c.May(acl.Read, acl.Topic(topic.Name)) {
 		out.Columns = columnsOf(v.Schema().Fields)
 	}
-	if ends, err := c.admin().ListEndOffsets(c.ctx, topic.Name); err == nil && ends.Error() == nil {
-		out.Behind = new(int64)
-		ends.Each(func(end kadm.ListedOffset) { *out.Behind += max(0, end.Offset-v.NextOffset(end.Partition)) })
+
+	ends, err := c.admin().ListEndOffsets(c.ctx, topic.Name)
+	if err == nil && ends.Error() == nil {
+		var behind int64
+		ends.Each(func(end kadm.ListedOffset) { behind += max(0, end.Offset-v.NextOffset(end.Partition)) })
+		out.Behind = &behind
 	}
 	return out, nil
 }

@@ -30,33 +30,49 @@ func (c *call) addPolicies(topics []*Topic) {
 	var req kmsg.DescribeConfigsRequest
 	byName := map[string]*Topic{}
 	for _, t := range topics {
-		if c.May(acl.DescribeConfigs, acl.Topic(t.Name)) { // a refusal would go into the audit log at every refresh
-			byName[t.Name] = t
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name, ConfigNames: []string{"cleanup.policy", "retention.ms", "retention.bytes"},
-			})
+		// A refusal would go into the audit log at every refresh.
+		if !c.May(acl.DescribeConfigs, acl.Topic(t.Name)) {
+			continue
 		}
+
+		byName[t.Name] = t
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+			ResourceType: kmsg.ConfigResourceTypeTopic,
+			ResourceName: t.Name,
+			ConfigNames:  []string{"cleanup.policy", "retention.ms", "retention.bytes"},
+		})
 	}
 	if len(byName) == 0 {
 		return
 	}
+
 	resp, err := req.RequestWith(c.ctx, c.here())
 	if err != nil {
 		return
 	}
+
 	for _, r := range resp.Resources {
-		values := map[string]string{}
-		for _, one := range r.Configs {
-			if one.Value != nil {
-				values[one.Name] = *one.Value
-			}
-		}
-		ms, msErr := strconv.ParseInt(values["retention.ms"], 10, 64)
-		bytes, bytesErr := strconv.ParseInt(values["retention.bytes"], 10, 64)
-		if t := byName[r.ResourceName]; t != nil && msErr == nil && bytesErr == nil {
-			t.Policy = &Policy{values["cleanup.policy"], ms, bytes}
+		if t := byName[r.ResourceName]; t != nil {
+			t.Policy = policyOf(r.Configs)
 		}
 	}
+}
+
+// policyOf is nil if the settings are missing, as they are beside an error.
+func policyOf(configs []kmsg.DescribeConfigsResponseResourceConfig) *Policy {
+	values := map[string]string{}
+	for _, one := range configs {
+		if one.Value != nil {
+			values[one.Name] = *one.Value
+		}
+	}
+
+	ms, msErr := strconv.ParseInt(values["retention.ms"], 10, 64)
+	bytes, bytesErr := strconv.ParseInt(values["retention.bytes"], 10, 64)
+	if msErr != nil || bytesErr != nil {
+		return nil
+	}
+	return &Policy{Cleanup: values["cleanup.policy"], RetentionMs: ms, RetentionBytes: bytes}
 }
 
 func (c *call) addReplication(topics []*Topic) {
@@ -64,11 +80,13 @@ func (c *call) addReplication(topics []*Topic) {
 	for _, s := range c.station.Cluster().Shards {
 		shards[s.ID] = replicationOf(s)
 	}
+
 	for _, t := range topics {
 		row := c.station.View().Topic(t.Name)
 		if row == nil { // deleted meanwhile
 			continue
 		}
+
 		for _, id := range row.Shards {
 			if r, ok := shards[id]; ok && (t.Replication == nil || r.InSync < t.Replication.InSync) {
 				t.Replication = &r

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 
@@ -42,37 +41,59 @@ func listTransactions(c *call, in search) (out Transactions, _ error) {
 	if failedEverywhere(err) {
 		return out, err
 	}
-	var all []Transaction
-	for id, t := range listed {
-		if in.finds(id) {
-			all = append(all, Transaction{ID: id, Producer: t.ProducerID, State: t.State})
-			if t.State == ongoing {
-				out.Open++
-			}
+	out.Partial = err != nil
+
+	var open, others []Transaction
+	for _, t := range listed.Sorted() {
+		one := Transaction{ID: t.TxnID, Producer: t.ProducerID, State: t.State}
+		switch {
+		case !in.finds(one.ID):
+		case one.State == ongoing:
+			open = append(open, one)
+		default:
+			others = append(others, one)
 		}
 	}
-	rank := func(t Transaction) int { return map[string]int{ongoing: -1}[t.State] }
-	slices.SortFunc(all, func(a, b Transaction) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.ID, b.ID)) })
-	out.Total, out.Transactions, out.Partial = len(all), page(all, in.paging), err != nil
+
+	out.Open = len(open)
+	out.Total = len(open) + len(others)
+	out.Transactions = page(slices.Concat(open, others), in.paging)
+
+	if err := c.describeOpen(out.Transactions); err != nil {
+		out.Partial = true
+	}
+	return out, nil
+}
+
+// describeOpen adds the details of those transactions that are open, as far as their coordinators respond.
+func (c *call) describeOpen(list []Transaction) error {
 	var open []string
-	for _, t := range out.Transactions {
+	for _, t := range list {
 		if t.State == ongoing {
 			open = append(open, t.ID)
 		}
 	}
-	if len(open) == 0 { // an empty list would describe them all
-		return out, nil
+	if len(open) == 0 {
+		return nil // An empty list would describe them all.
 	}
+
 	described, err := c.admin().DescribeTransactions(c.ctx, open...)
-	out.Partial = out.Partial || err != nil
-	for i := range out.Transactions {
-		t := &out.Transactions[i]
-		if d, ok := described[t.ID]; ok && d.Err == nil && d.State == ongoing {
-			t.Started, t.Timeout, t.Topics = &d.StartTimestamp, &d.TimeoutMillis, page(slices.Sorted(slices.Values(d.Topics.Topics())), paging{})
-			d.Topics.Each(func(string, int32) { t.Partitions++ })
+	for i := range list {
+		t := &list[i]
+		d, ok := described[t.ID]
+		if !ok || d.Err != nil || d.State != ongoing {
+			continue
 		}
+
+		topics := d.Topics.Topics()
+		slices.Sort(topics)
+
+		t.Started = &d.StartTimestamp
+		t.Timeout = &d.TimeoutMillis
+		t.Topics = page(topics, paging{})
+		d.Topics.Each(func(string, int32) { t.Partitions++ })
 	}
-	return out, nil
+	return err
 }
 
 // failedEverywhere tells an error that leaves nothing to show from that of some brokers.

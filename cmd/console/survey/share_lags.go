@@ -24,7 +24,8 @@ type shareLag struct {
 }
 
 func (l *shareLag) add(other shareLag) {
-	if l.Records += other.Records; l.Group == "" || other.Most > l.Most {
+	l.Records += other.Records
+	if l.Group == "" || other.Most > l.Most {
 		l.Group, l.Most, l.Worst = other.Group, other.Most, other.Worst
 	}
 }
@@ -45,15 +46,19 @@ func (s *Station) shareLagsIn(r *replica.Replica) (lags []shareLag) {
 	for key, shares := range partition.SharesIn(r.State()) {
 		v, ok := r.State().View(key)
 		row := s.o.View.TopicByID(key.Topic)
+
 		// While a partition moves, two shards may have it.
 		if !ok || row == nil || row.ShardOf(key.Partition) != r.ID {
 			continue
 		}
+
 		for _, share := range shares {
 			behind := share.Lag(v.LogStart, v.HW)
-			sums.add(shareLag{share.Group, behind, Place{Topic: row.Name, Partition: key.Partition, Offset: share.Start}, behind})
+			start := Place{Topic: row.Name, Partition: key.Partition, Offset: share.Start}
+			sums.add(shareLag{Group: share.Group, Records: behind, Worst: start, Most: behind})
 		}
 	}
+
 	for _, l := range sums {
 		lags = append(lags, l)
 	}
@@ -71,13 +76,19 @@ var askShareLags = newQuestion("share lags", quick, func(s *Station, _ context.C
 // shareLags leaves out a topic of which a partition has no leader: the rest would look like progress.
 func (s *Station) shareLags() (lags []Lag) {
 	told, _ := askShareLags.askAll(s.ctx, s, struct{}{})
-	byShard, sums := union(told), shareSums{}
+	byShard := union(told)
+
+	sums := shareSums{}
 	for _, some := range byShard {
 		for _, l := range some {
 			sums.add(l)
 		}
 	}
-	missing := func(id metadata.ShardID) bool { _, ok := byShard[id]; return !ok }
+
+	missing := func(id metadata.ShardID) bool {
+		_, ok := byShard[id]
+		return !ok
+	}
 	for key, l := range sums {
 		if row := s.o.View.Topic(key.Topic); row != nil && !slices.ContainsFunc(row.Shards, missing) {
 			lags = append(lags, Lag{Group: l.Group, Records: l.Records, Worst: l.Worst, Measured: time.Now().UnixMilli()})

@@ -19,28 +19,37 @@ const (
 // askPeers exchanges positions with the brokers that share a shard with this one. One that does
 // not listen yet will do the same when it does.
 func (w *Witness) askPeers(ctx context.Context) {
-	peers := w.peers
 	ctx, cancel := context.WithTimeout(ctx, peerDeadline)
 	defer cancel()
+
 	request := w.message(ctx)
-	asked := map[uint64]bool{peers.Replica: true}
+	self := w.peers.Replica
+	asked := map[uint64]bool{self: true}
+
 	var wg sync.WaitGroup
-	defer wg.Wait()
-	for _, row := range w.o.View.Cluster().Replicas(metadata.ReplicaID(peers.Replica)) {
+	for _, row := range w.o.View.Cluster().Replicas(metadata.ReplicaID(self)) {
 		for _, r := range append(row.Target(), row.Replicas...) {
-			to := uint64(r.ID)
-			if asked[to] {
-				continue
+			if peer := uint64(r.ID); !asked[peer] {
+				asked[peer] = true
+				wg.Go(func() { w.askPeer(ctx, peer, request) })
 			}
-			asked[to] = true
-			wg.Go(func() {
-				line := transport.NewLine(peers, to)
-				defer line.Close()
-				if response, err := line.Ask(ctx, request); err == nil && !w.hear(to, response) {
-					w.note(to, progress{}) // an older broker, which counts as it always has
-				}
-			})
 		}
+	}
+	wg.Wait()
+}
+
+func (w *Witness) askPeer(ctx context.Context, peer uint64, request []byte) {
+	line := transport.NewLine(w.peers, peer)
+	defer line.Close()
+
+	response, err := line.Ask(ctx, request)
+	if err != nil {
+		return
+	}
+
+	understood := w.hear(peer, response)
+	if !understood {
+		w.note(peer, progress{}) // A broker of an older release knows no reports, and is taken at its word.
 	}
 }
 
@@ -58,15 +67,19 @@ func (w *Witness) message(ctx context.Context) []byte {
 	return append([]byte{requestKind}, p.encode()...)
 }
 
+// hear takes a peer's request or response, and tells whether it was a report.
 func (w *Witness) hear(from uint64, message []byte) bool {
 	if len(message) == 0 || message[0] != requestKind {
 		return false
 	}
+
 	p, err := decode(message[1:])
-	if err == nil {
-		w.note(from, p)
+	if err != nil {
+		return false
 	}
-	return err == nil
+
+	w.note(from, p)
+	return true
 }
 
 func (w *Witness) note(from uint64, p progress) {

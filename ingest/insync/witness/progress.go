@@ -18,8 +18,11 @@ import (
 
 const (
 	version = 1
-	// progressBytesMax has room for ten thousand shards.
+	// progressBytesMax has room for ten thousand shards. A read begins with firstReadBytes, and
+	// grows by readGrowth until the object fits.
 	progressBytesMax = 1 << 20
+	firstReadBytes   = 16 << 10
+	readGrowth       = 8
 	// requests is how many are sent to the store at a time.
 	requests = 8
 )
@@ -54,7 +57,7 @@ type envelope struct {
 func (p progress) encode() []byte {
 	p.V = version
 	raw, _ := json.Marshal(p) // numbers and strings cannot fail
-	b, _ := json.Marshal(envelope{object.CRC32C(raw), raw})
+	b, _ := json.Marshal(envelope{CRC32C: object.CRC32C(raw), Progress: raw})
 	return b
 }
 
@@ -66,7 +69,9 @@ func decode(b []byte) (p progress, _ error) {
 	if sum := object.CRC32C(e.Progress); sum != e.CRC32C {
 		return p, fmt.Errorf("%w: checksum: expected %08x, found %08x", errDamaged, e.CRC32C, sum)
 	}
-	if err := json.Unmarshal(e.Progress, &p); err != nil || p.V != version {
+
+	err := json.Unmarshal(e.Progress, &p)
+	if err != nil || p.V != version {
 		return progress{}, fmt.Errorf("%w: expected version %d, found %d (%v)", errDamaged, version, p.V, err)
 	}
 	return p, nil
@@ -81,12 +86,14 @@ func key(cluster string, broker metadata.BrokerID) string {
 // read returns an empty progress for an object that is missing or damaged: it tells nothing, and
 // its broker writes the next one over it.
 func read(ctx context.Context, store object.Store, key string) (progress, error) {
-	for size := 16 << 10; ; size *= 8 {
+	for size := firstReadBytes; ; size *= readGrowth {
 		b := make([]byte, size)
 		n, err := store.GetRange(ctx, key, 0, b)
-		if err != nil && !errors.Is(err, object.ErrNotFound) && !errors.Is(err, object.ErrRange) && !errors.Is(err, object.ErrCorrupt) {
+		unusable := errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrRange) || errors.Is(err, object.ErrCorrupt)
+		if err != nil && !unusable {
 			return progress{}, err
 		}
+
 		if n < size || size >= progressBytesMax {
 			p, _ := decode(b[:n])
 			return p, nil
@@ -112,6 +119,7 @@ func Read(ctx context.Context, store object.Store, cluster string, brokers ...me
 	for _, id := range brokers {
 		keys = append(keys, key(cluster, id))
 	}
+
 	err := store.List(ctx, prefix(cluster), "", func(i object.Info) bool {
 		if strings.HasSuffix(i.Key, ".json") && !slices.Contains(keys, i.Key) {
 			keys = append(keys, i.Key)
@@ -121,6 +129,7 @@ func Read(ctx context.Context, store object.Store, cluster string, brokers ...me
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Stored{objects: make([]progress, len(keys))}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(requests)
@@ -133,6 +142,7 @@ func Read(ctx context.Context, store object.Store, cluster string, brokers ...me
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+
 	for _, p := range s.objects {
 		s.generation = max(s.generation, p.Generation)
 	}
@@ -162,7 +172,8 @@ func (s *Stored) Etcd(cluster string, removed ...string) (index uint64) {
 
 // Reformed tells whether the embedded etcd was formed again on another broker since this one last ran.
 func (s *Stored) Reformed(broker metadata.BrokerID) bool {
-	return s.generation > 0 && !slices.ContainsFunc(s.objects, func(p progress) bool { return p.Broker == broker && p.Generation == s.generation })
+	current := func(p progress) bool { return p.Broker == broker && p.Generation == s.generation }
+	return s.generation > 0 && !slices.ContainsFunc(s.objects, current)
 }
 
 // ResetEtcd voids what has been said of the embedded etcd, which a broker is about to form again
@@ -172,6 +183,9 @@ func (s *Stored) ResetEtcd(ctx context.Context, store object.Store, cluster stri
 	if err != nil {
 		return err
 	}
-	own.Broker, own.Generation, own.Etcd = broker, s.generation+1, etcdPosition{}
+
+	own.Broker = broker
+	own.Generation = s.generation + 1
+	own.Etcd = etcdPosition{}
 	return write(ctx, store, key(cluster, broker), own)
 }

@@ -11,7 +11,10 @@ import (
 
 // The types of an acknowledgement, as the protocol numbers them.
 const (
-	accept, release, reject, renew int8 = 1, 2, 3, 4
+	accept  int8 = 1
+	release int8 = 2
+	reject  int8 = 3
+	renew   int8 = 4
 )
 
 // Delivery is a record that a share group has handed out for the Count-th time.
@@ -34,7 +37,15 @@ type sharer interface {
 	ShareWorker(group, topic string, limit int32) (ShareWorker, error)
 }
 
-const queuePartitions = 2
+const (
+	queuePartitions = 2
+	// anyNumber and fewRecords are limits of workers.
+	anyNumber  int32 = 0
+	fewRecords int32 = 7
+	// workRecords go to each partition in one round of work.
+	workRecords   = 100
+	sharePollWait = 100 * time.Millisecond
+)
 
 // queue is a topic, and what the workers of one share group did with its records.
 type queue struct {
@@ -58,26 +69,31 @@ func shareQueue(name string, kill bool) func(context.Context, *env) error {
 		if !ok {
 			return NotApplicable("the client has no share groups")
 		}
-		q := &queue{client: c, topic: e.topic(name), stop: func() {}, finished: map[string]bool{}, confirmed: map[string]time.Time{}, delivering: map[int32]bool{}}
+
+		q := &queue{
+			client:     c,
+			topic:      e.topic(name),
+			stop:       func() {},
+			finished:   map[string]bool{},
+			confirmed:  map[string]time.Time{},
+			delivering: map[int32]bool{},
+		}
+
 		if err := e.CreateTopic(ctx, q.topic, queuePartitions, nil); err != nil {
 			return err
 		}
-		if q.producer, err = e.Producer(ProducerOptions{Codec: "none", Idempotent: true}); err != nil {
+		q.producer, err = e.Producer(ProducerOptions{Codec: "none", Idempotent: true})
+		if err != nil {
 			return err
 		}
 		defer func() { err = cmp.Or(err, q.producer.Close()) }()
+
 		ctx, q.fail = context.WithCancelCause(ctx)
 		defer q.fail(nil)
-		work := func() error { return q.work(ctx) }
-		steps := []func() error{func() error { return q.start(ctx, 0, 0, 7) }, work, func() error { return q.start(ctx, 0) }, work}
-		if kill {
-			steps = append(steps[:2], func() error { return e.ask(question{Ask: "kill-leader", Topic: q.topic}) }, work,
-				func() error { return e.ask(question{Ask: "restore"}) }, work)
-		}
-		for i := 0; i < len(steps) && err == nil; i++ {
-			err = steps[i]()
-		}
+
+		err = q.run(ctx, e, kill)
 		q.stop()
+
 		if ctx.Err() == context.Canceled {
 			return context.Cause(ctx)
 		}
@@ -88,18 +104,47 @@ func shareQueue(name string, kill bool) func(context.Context, *env) error {
 	}
 }
 
+// run has three workers do a round. Then one worker does another, or, with kill, the three go on
+// while the leader is killed and comes back.
+func (q *queue) run(ctx context.Context, e *env, kill bool) error {
+	startThree := func() error { return q.start(ctx, anyNumber, anyNumber, fewRecords) }
+	startOne := func() error { return q.start(ctx, anyNumber) }
+	work := func() error { return q.work(ctx) }
+	killLeader := func() error { return e.ask(question{Ask: "kill-leader", Topic: q.topic}) }
+	restore := func() error { return e.ask(question{Ask: "restore"}) }
+
+	steps := []func() error{startThree, work, startOne, work}
+	if kill {
+		steps = []func() error{startThree, work, killLeader, work, restore, work}
+	}
+
+	for _, step := range steps {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // start replaces the workers by one for each limit. It sends records until all partitions
 // deliver, and all workers get some: a new group begins at the end.
 func (q *queue) start(ctx context.Context, limits ...int32) error {
 	q.stop()
+
 	var wg sync.WaitGroup
 	running, cancel := context.WithCancel(ctx)
-	q.served, q.stop = map[ShareWorker]bool{}, func() { cancel(); wg.Wait() }
+	q.served = map[ShareWorker]bool{}
+	q.stop = func() {
+		cancel()
+		wg.Wait()
+	}
+
 	for _, limit := range limits {
 		w, err := q.client.ShareWorker(q.topic+"-group", q.topic, limit)
 		if err != nil {
 			return err
 		}
+
 		wg.Go(func() {
 			defer w.Close()
 			for before := time.Now(); running.Err() == nil; {
@@ -111,8 +156,10 @@ func (q *queue) start(ctx context.Context, limits ...int32) error {
 			}
 		})
 	}
+
 	return waitFor(ctx, func() error {
 		_, err := q.send(ctx, 1)
+
 		q.mu.Lock()
 		defer q.mu.Unlock()
 		if len(q.delivering) < queuePartitions || len(q.served) < len(limits) {
@@ -133,14 +180,17 @@ func (q *queue) send(ctx context.Context, each int) (records []Record, err error
 }
 
 func (q *queue) work(ctx context.Context) error {
-	open, err := q.send(ctx, 100)
+	open, err := q.send(ctx, workRecords)
 	if err != nil {
 		return err
 	}
+
 	return waitFor(ctx, func() error {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		if open = slices.DeleteFunc(open, func(r Record) bool { return q.finished[string(r.Value)] }); len(open) > 0 {
+
+		open = slices.DeleteFunc(open, func(r Record) bool { return q.finished[string(r.Value)] })
+		if len(open) > 0 {
 			return fmt.Errorf("%d records are not finished, the first is %s", len(open), open[0].Value)
 		}
 		return nil
@@ -149,16 +199,20 @@ func (q *queue) work(ctx context.Context) error {
 
 // poll handles what one poll returns, which may have been fetched since the poll before it began.
 func (q *queue) poll(ctx context.Context, w ShareWorker, fetchedSince time.Time) error {
-	got, err := w.Poll(ctx, 100*time.Millisecond)
+	got, err := w.Poll(ctx, sharePollWait)
 	if err != nil || len(got) == 0 {
 		return err
 	}
+
+	// Of ten records one is rejected, one is released once, and one has its lock renewed first.
 	first, last := make([]int8, len(got)), make([]int8, len(got))
 	for i, d := range got {
 		if err := q.delivered(w, d, fetchedSince); err != nil {
 			return err
 		}
-		switch last[i] = accept; {
+
+		last[i] = accept
+		switch {
 		case d.Offset%10 == 3:
 			last[i] = reject
 		case d.Offset%10 == 5 && d.Count == 1:
@@ -167,27 +221,44 @@ func (q *queue) poll(ctx context.Context, w ShareWorker, fetchedSince time.Time)
 			first[i] = renew
 		}
 	}
+
 	if _, err := w.Acknowledge(ctx, first); err != nil {
 		return err
 	}
 	failed, err := w.Acknowledge(ctx, last)
+	if err != nil {
+		return err
+	}
+
+	q.acknowledged(got, last, failed)
+	return nil
+}
+
+// acknowledged notes the records that are finished, and which of those the broker has confirmed.
+func (q *queue) acknowledged(got []Delivery, types []int8, failed []int32) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for i, d := range got {
-		if id := string(d.Value); last[i] != release && err == nil {
-			q.finished[id] = true
-			if q.confirmed[id].IsZero() && !slices.Contains(failed, d.Partition) {
-				q.confirmed[id] = time.Now()
-			}
+		if types[i] == release {
+			continue
+		}
+
+		id := string(d.Value)
+		q.finished[id] = true
+		if q.confirmed[id].IsZero() && !slices.Contains(failed, d.Partition) {
+			q.confirmed[id] = time.Now()
 		}
 	}
-	return err
 }
 
 func (q *queue) delivered(w ShareWorker, d Delivery, fetchedSince time.Time) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.served[w], q.delivering[d.Partition] = true, true
+
+	q.served[w] = true
+	q.delivering[d.Partition] = true
+
 	id := fmt.Sprintf("%d:%d", d.Partition, d.Offset)
 	if string(d.Value) != id {
 		return fmt.Errorf("record %s has the value %q", id, d.Value)

@@ -27,6 +27,7 @@ func (c *client) ShareWorker(group, topic string, limit int32) (_ driver.ShareWo
 	if limit > 0 {
 		opts = append(opts, kgo.ShareMaxRecords(limit), kgo.ShareMaxRecordsStrict())
 	}
+
 	w.cl, err = kgo.NewClient(opts...)
 	return w, err
 }
@@ -45,13 +46,17 @@ func (w *shareWorker) Poll(ctx context.Context, wait time.Duration) (out []drive
 	w.mu.Lock()
 	w.failed = nil
 	w.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	fetches := w.cl.PollFetches(ctx)
 	w.polled = fetches.Records()
+
 	for _, r := range w.polled {
-		out = append(out, driver.Delivery{Record: driver.Record{Partition: r.Partition, Offset: r.Offset, Value: r.Value}, Count: int(r.DeliveryCount())})
+		record := driver.Record{Partition: r.Partition, Offset: r.Offset, Value: r.Value}
+		out = append(out, driver.Delivery{Record: record, Count: int(r.DeliveryCount())})
 	}
+
 	fetches.EachError(func(topic string, p int32, failed error) {
 		if !errors.Is(failed, ctx.Err()) {
 			err = fmt.Errorf("%s[%d]: %w", topic, p, failed)
@@ -65,6 +70,7 @@ func (w *shareWorker) Acknowledge(ctx context.Context, types []int8) ([]int32, e
 		r.Ack(kgo.AckStatus(types[i]))
 	}
 	err := w.cl.FlushAcks(ctx)
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.failed, err
