@@ -133,7 +133,7 @@ func (w *world) checkLeader(r *replica, l shard.Leadership) {
 
 // checkFailed: a replica goes out of service only when its disk failed.
 func (w *world) checkFailed(r *replica) {
-	if err := r.core.Failed(); err != nil && r.node.up && r.node.log.Err() == nil && !r.node.dying {
+	if err := r.core.Failed(); err != nil && r.node.up && r.node.log.Err() == nil && !r.node.dying && !r.failedByScene {
 		w.violate("stays-in-service", "node %d shard %d: %v", r.node.index, r.shard, err)
 	}
 }

@@ -98,6 +98,9 @@ type replica struct {
 	pollHW    int64
 	// A held payload: until when, and when the next may be.
 	holdUntil, holdNext int64
+
+	// failedByScene tells that a scene has taken it out of service, until its next start.
+	failedByScene bool
 }
 
 // shardID is what states, objects and rows call a shard: to them 0 is none. shardAt is its inverse.
@@ -223,6 +226,7 @@ func (n *node) startReplica(s int, rec *wal.RecoveredShard) {
 		n.w.violate("log-recovers", "node %d shard %d: start: %v", n.index, s, err)
 	}
 	r.core = core
+	r.failedByScene = false
 	n.witness.startReplica(r)
 	n.w.checkCover(r, n.gen)
 	n.w.drain(r)

@@ -61,6 +61,10 @@ var electionHunts = []hunt{
 		playing(o, "strict", rollBackBesideOneThatLags)
 		o.Rollbacks.Bugs.AnyoneVouches = true
 	}, "elected-has-acked", 1},
+	{"witness.VouchWithoutEnd", func(o *Options) {
+		playing(o, "insync", forgetBesideAFailedLog)
+		o.Rollbacks.Bugs.VouchWithoutEnd = true
+	}, "elected-has-acked", 1},
 	{"witness.SuspectCleanStop", func(o *Options) {
 		playing(o, "strict", cleanStopBesideOneThatLags)
 		o.Rollbacks.Bugs.SuspectCleanStop = true

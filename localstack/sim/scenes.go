@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"math"
 	"slices"
 )
@@ -207,19 +208,11 @@ func rollBackBesideOneThatLags(b *rollbacks, holder, copied, lagging *node) {
 
 // forgetTheLastEntry has two forget an entry of which the third does not know that it is committed.
 func forgetTheLastEntry(b *rollbacks, holder, one, other *node) {
-	w := b.w
-	b.frozen = true
-	b.copy(one)
-	b.copy(other)
-
-	forgotten := max(one.reps[0].durable.last(), other.reps[0].durable.last()) + 1
-	end := w.now + outageMax
-	w.runUntil(func() bool { return b.acknowledged[0] >= forgotten || w.now > end })
-	if !b.stopAllOnceComplete(holder) {
+	if !b.stopAllAfterOneEntry(holder, one, other) {
 		return
 	}
 
-	b.begin(w.rng.IntN(2) == 0)
+	b.begin(b.w.rng.IntN(2) == 0)
 	b.putBack(one)
 	b.putBack(other)
 	bringBack(holder)
@@ -232,6 +225,42 @@ func forgetTheLastEntry(b *rollbacks, holder, one, other *node) {
 	} else {
 		b.pass(endsPromised / 2)
 	}
+}
+
+// forgetBesideAFailedLog is forgetTheLastEntry with a holder that responds, but whose replicas are out of service.
+func forgetBesideAFailedLog(b *rollbacks, holder, one, other *node) {
+	if !b.stopAllAfterOneEntry(holder, one, other) {
+		return
+	}
+
+	b.begin(true)
+	b.putBack(one)
+	b.putBack(other)
+
+	bringBack(holder)
+	b.w.runUntil(func() bool { return holder.up })
+	for _, r := range holder.reps {
+		r.failedByScene = true
+		r.core.Fail(errors.New("the scene takes it out of service"))
+		b.w.drain(r)
+	}
+
+	b.pass(rollbackDowntime + temptation)
+	b.stop(holder, forGood)
+}
+
+// stopAllAfterOneEntry copies the disks of two nodes, and stops all three once an entry is acknowledged that
+// those copies lack; false if the holder never has it.
+func (b *rollbacks) stopAllAfterOneEntry(holder, one, other *node) bool {
+	w := b.w
+	b.frozen = true
+	b.copy(one)
+	b.copy(other)
+
+	forgotten := max(one.reps[0].durable.last(), other.reps[0].durable.last()) + 1
+	end := w.now + outageMax
+	w.runUntil(func() bool { return b.acknowledged[0] >= forgotten || w.now > end })
+	return b.stopAllOnceComplete(holder)
 }
 
 // forgetAVote has a node forget whom it has elected, while that one is away.

@@ -114,15 +114,19 @@ func TestAMemberDoesNotVouchWithoutItsEnd(t *testing.T) {
 }
 
 // Replica 3 has told of uncommitted entries, and is then replaced. No log will ever have them.
+// The simulator cannot find this rule's planted bug: there, a replica leaves only by an entry that lies beyond its end.
 func TestTheEndOfARemovedPeerBlocksNoVote(t *testing.T) {
-	replicas := []metadata.ReplicaID{1, 2, 3}
-	m := suspectOf(&replicas)
-	m.HearPeer(2, Report{Ends: positions{1: {Index: 6, Term: 2}}})
-	m.HearPeer(3, Report{Ends: positions{1: {Index: 9, Term: 2}}})
-	before := m.Doubt(1).End.Index
+	for bugs, want := range map[Bugs]uint64{{}: 6, {KeepRemovedEnds: true}: 9} {
+		replicas := []metadata.ReplicaID{1, 2, 3}
+		m := suspectOf(&replicas)
+		m.Bugs = bugs
+		m.HearPeer(2, Report{Ends: positions{1: {Index: 6, Term: 2}}})
+		m.HearPeer(3, Report{Ends: positions{1: {Index: 9, Term: 2}}})
+		before := m.Doubt(1).End.Index
 
-	replicas = []metadata.ReplicaID{1, 2, 4}
-	if after := m.Doubt(1).End.Index; before != 9 || after != 6 {
-		t.Errorf("expected to demand index 9 and then 6, found %d and %d", before, after)
+		replicas = []metadata.ReplicaID{1, 2, 4}
+		if after := m.Doubt(1).End.Index; before != 9 || after != want {
+			t.Errorf("with %+v: expected to demand index 9 and then %d, found %d and %d", bugs, want, before, after)
+		}
 	}
 }

@@ -48,7 +48,8 @@ type Reading struct {
 // Layout returns the replicas of a shard, and whether it waits for a dead broker rather than risk a record.
 type Layout func(metadata.ShardID) (replicas []metadata.ReplicaID, strict bool)
 
-// Bugs are known mistakes, one for each rule of the Machine. The simulator demands that each is found.
+// Bugs are known mistakes, one for each rule of the Machine. The simulator demands that each is found,
+// except for KeepRemovedEnds, which has a test here.
 type Bugs struct {
 	// IgnoreStore takes no position from the store.
 	IgnoreStore bool
@@ -74,6 +75,10 @@ type Bugs struct {
 	WaitForAll bool
 	// WaitForMember is not content with the responses of all peers.
 	WaitForMember bool
+	// VouchWithoutEnd believes a member whose log is out of service.
+	VouchWithoutEnd bool
+	// KeepRemovedEnds lets a suspect demand the end of a peer that has left the shard.
+	KeepRemovedEnds bool
 }
 
 // Machine decides whom one broker's replicas may help to elect, from its start to its stop.
@@ -81,7 +86,7 @@ type Bugs struct {
 //
 // It has no clock, I/O or randomness: Witness drives it in a broker, and so does the simulator.
 type Machine struct {
-	// Bugs are all off, except in the simulator.
+	// Bugs are all off, except in tests.
 	Bugs Bugs
 
 	self   metadata.ReplicaID
@@ -205,7 +210,7 @@ func (m *Machine) Doubt(id metadata.ShardID) (d shard.Doubt) {
 	// At first the layout may lack a peer that has just joined. Later, one that has left must not block a suspect's vote for ever.
 	replicas, _ := m.layout(id)
 	for peer, said := range m.told {
-		if m.age < endsWait || slices.Contains(replicas, peer) {
+		if m.age < endsWait || slices.Contains(replicas, peer) || m.Bugs.KeepRemovedEnds {
 			d.End = later(d.End, said.Ends[id])
 		}
 	}
@@ -244,12 +249,13 @@ func (m *Machine) vouched(id metadata.ShardID) bool {
 	for _, peer := range replicas {
 		said, heard := m.told[peer]
 		complete := !said.Copied && record.Proves(peer) || m.Bugs.AnyoneVouches
-		if heard && complete && said.tellsEnd(id) && !m.Bugs.WaitForAll {
+		tellsEnd := said.tellsEnd(id) || m.Bugs.VouchWithoutEnd
+		if heard && complete && tellsEnd && !m.Bugs.WaitForAll {
 			return true
 		}
 
 		// A complete log that is out of service is as good as away. A peer without a log has nothing to wait for.
-		awaited := complete && said.Committed[id].Index > 0 && !said.tellsEnd(id)
+		awaited := complete && said.Committed[id].Index > 0 && !tellsEnd
 		all = all && (heard && !awaited || peer == m.self)
 	}
 	return all && !m.Bugs.WaitForMember
