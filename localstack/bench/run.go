@@ -239,7 +239,7 @@ func (r storeRows) clusterOn(ctx context.Context, store processes.StoreServer, n
 	maps.Copy(settings, own)
 	maps.Copy(settings, r.o.Settings)
 	dir := filepath.Join(r.o.Dir, name)
-	c, err := processes.Start(ctx, processes.Options{
+	c, err := processes.StartReady(ctx, processes.Options{
 		Binary: r.o.Binary, Dir: dir, StoreDir: filepath.Join(r.o.BucketDir, name), StoreServer: store, Settings: settings, Listeners: listeners,
 	})
 	if err != nil {

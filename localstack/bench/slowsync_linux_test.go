@@ -44,7 +44,7 @@ func BenchmarkAcksFromMemory(b *testing.B) {
 	defer func() { must(floor.close()) }()
 	host, err := hosts.Local(ctx)
 	must(err)
-	cluster, err := processes.Start(ctx, processes.Options{
+	cluster, err := processes.StartReady(ctx, processes.Options{
 		Binary: binary, Dir: b.TempDir(), StoreServer: cheapStore(binary), Machine: func(string) processes.Machine { return host },
 	})
 	must(err)

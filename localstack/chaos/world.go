@@ -102,7 +102,7 @@ func Start(ctx context.Context, o processes.Options, out io.Writer) (*World, err
 	o.Settings, o.Machine = settings, func(name string) processes.Machine { return w.Net.Host(name) }
 	starting, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	if w.Cluster, err = processes.Start(starting, o); err != nil {
+	if w.Cluster, err = processes.StartReady(starting, o); err != nil {
 		return w, err
 	}
 	w.closers = append(w.closers, w.panics, w.Cluster.Close)

@@ -20,6 +20,7 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/ingest/login/logintest"
+	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/processes"
 )
 
@@ -108,24 +109,23 @@ func (s *suite) runLogins(t *testing.T, ctx context.Context, chosen []client, co
 	}
 	m := newLoginMatrix(t)
 	eachClient(t, chosen, func(name string) {
-		dir := t.TempDir()
-		c, err := processes.Start(ctx, processes.Options{
-			Binary: ours.binary, Dir: dir, Brokers: 1, Settings: m.settings, Listeners: []string{"SASL_PLAINTEXT", "SASL_SSL", "SSL", brief},
-			Env: []string{"THERMOCLINE_LISTENER_NAME_BRIEF_CONNECTIONS_MAX_REAUTH_MS=" + briefSession},
+		// A test of its own ends the client's broker as soon as the client is done.
+		t.Run("logins of "+name, func(t *testing.T) {
+			dir := t.TempDir()
+			c, _ := clustertest.Start(t, time.Minute, processes.Options{
+				Binary: ours.binary, Dir: dir, Brokers: 1, Settings: m.settings, Listeners: []string{"SASL_PLAINTEXT", "SASL_SSL", "SSL", brief},
+				Env: []string{"THERMOCLINE_LISTENER_NAME_BRIEF_CONNECTIONS_MAX_REAUTH_MS=" + briefSession},
+			})
+			var version string
+			results, err := m.run(ctx, c, dir, func(files []string) (results []Result) {
+				version, results = s.drive(t, ctx, name, commands[name], c.Bootstrap(), files)
+				return results
+			})
+			if err != nil {
+				t.Error(err)
+			}
+			s.note(name, version, results)
 		})
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		var version string
-		results, err := m.run(ctx, c, dir, func(files []string) (results []Result) {
-			version, results = s.drive(t, ctx, name, commands[name], c.Bootstrap(), files)
-			return results
-		})
-		if err = errors.Join(err, c.Close()); err != nil {
-			t.Errorf("logins of %s: %v", name, err)
-		}
-		s.note(name, version, results)
 	})
 }
 

@@ -51,12 +51,9 @@ type Thermocline struct {
 
 // StartThermocline starts a cluster of the binary below dir.
 func StartThermocline(ctx context.Context, binary, dir string) (*Thermocline, error) {
-	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir})
+	c, err := processes.StartReady(ctx, processes.Options{Binary: binary, Dir: dir})
 	if err != nil {
 		return nil, err
-	}
-	if err := faults.ReadyAll(ctx, c); err != nil {
-		return nil, errors.Join(err, c.Close())
 	}
 	return &Thermocline{c, binary}, nil
 }

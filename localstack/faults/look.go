@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -55,23 +54,7 @@ func Get(url string) (code int, body string, err error) {
 
 // Ready waits until broker i says that it is, or has ended.
 func Ready(ctx context.Context, c *processes.Cluster, i int) error {
-	p := c.Brokers[i]
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() {
-		select {
-		case <-p.Done():
-			cancel(fmt.Errorf("%s has ended (see %s)", p.Name, p.LogFile))
-		case <-ctx.Done():
-		}
-	}()
-	return Until(ctx, fmt.Sprintf("broker %d is ready", i+1), func() error {
-		code, body, err := Get(c.HTTP(i) + "/readyz")
-		if err == nil && code != http.StatusOK {
-			err = fmt.Errorf("/readyz: %d %s", code, strings.TrimSpace(body))
-		}
-		return err
-	})
+	return c.AwaitBroker(ctx, i)
 }
 
 // ReadyAll waits until every broker is ready.

@@ -212,6 +212,8 @@ func TestForbiddenCalls(t *testing.T) {
 				t.Errorf("%s sleeps: wait for the condition instead", s.fset.Position(c.Pos()))
 			case s.test && (name == "t.Skip" || name == "t.Skipf" || name == "t.SkipNow"):
 				t.Errorf("%s skips: a check that lacks something fails and says what to install", s.fset.Position(c.Pos()))
+			case name == "processes.Start":
+				t.Errorf("%s starts a cluster by itself: use clustertest.Start, or processes.StartReady without a testing.T", s.fset.Position(c.Pos()))
 			case !s.test && !under(s.pkg, "cmd") && (name == "os.Exit" || name == "log.Fatal" || name == "log.Fatalf"):
 				t.Errorf("%s ends the process: only cmd may", s.fset.Position(c.Pos()))
 			case !s.test && !under(s.pkg, "cmd") && (name == "fmt.Println" || name == "fmt.Printf"):

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
 )
 
@@ -33,9 +32,8 @@ func Start(t *testing.T, patience time.Duration, o processes.Options) (*processe
 		delete(settings, "store.url")
 	}
 	o.Settings = settings
-	c, err := processes.Start(ctx, o)
+	c, err := processes.StartReady(ctx, o)
 	if err != nil {
-		showLogs(t, o.Dir)
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -46,9 +44,6 @@ func Start(t *testing.T, patience time.Duration, o processes.Options) (*processe
 			showLogs(t, o.Dir)
 		}
 	})
-	if err := faults.ReadyAll(ctx, c); err != nil {
-		t.Fatal(err)
-	}
 	return c, ctx
 }
 

@@ -1,0 +1,85 @@
+package processes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+)
+
+const (
+	// readyPoll is the pause between two looks at /readyz, and readyLook bounds one: a broker may hang.
+	readyPoll = 50 * time.Millisecond
+	readyLook = 5 * time.Second
+	// readyBytes bounds what an error quotes of that page.
+	readyBytes = 64 << 10
+)
+
+// StartReady is how every harness starts a cluster; tests do so through clustertest.Start. It returns
+// once each broker says that it is ready. If one never does, it stops what it has started, and the
+// error has the end of each process's log.
+func StartReady(ctx context.Context, o Options) (*Cluster, error) {
+	withLogs := func(err error) error {
+		return fmt.Errorf("%w\n%s", err, strings.Join(LogEnds(o.Dir), "\n"))
+	}
+
+	c, err := Start(ctx, o)
+	if err != nil {
+		return nil, withLogs(err)
+	}
+
+	for i := range c.Brokers {
+		if err := c.AwaitBroker(ctx, i); err != nil {
+			err = withLogs(err) // Stopping would push the cause out of the logs' ends.
+			return nil, errors.Join(err, c.Close())
+		}
+	}
+	return c, nil
+}
+
+// AwaitBroker waits until broker i says that it is ready. It fails if that broker ends, or ctx does.
+func (c *Cluster) AwaitBroker(ctx context.Context, i int) error {
+	broker := c.Brokers[i]
+	tick := time.NewTicker(readyPoll)
+	defer tick.Stop()
+
+	for {
+		notReady := askReady(ctx, c.HTTP(i))
+		if notReady == nil {
+			return nil
+		}
+
+		select {
+		case <-tick.C:
+		case <-broker.Done():
+			return fmt.Errorf("processes: %s has ended before it was ready: %w", broker.Name, broker.failure())
+		case <-ctx.Done():
+			return fmt.Errorf("processes: waiting until %s is ready: %w (%w)", broker.Name, notReady, context.Cause(ctx))
+		}
+	}
+}
+
+// askReady returns why a broker is not ready. It outlasts ctx, so that the last look has the broker's own reason.
+func askReady(ctx context.Context, address string) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyLook)
+	defer cancel()
+
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/readyz", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+
+	reason, err := io.ReadAll(io.LimitReader(resp.Body, readyBytes))
+	if err == nil && resp.StatusCode != http.StatusOK {
+		err = fmt.Errorf("/readyz: %d %s", resp.StatusCode, strings.TrimSpace(string(reason)))
+	}
+	return err
+}
