@@ -45,7 +45,7 @@ func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecord
 					continue
 				}
 				t, _, err := s.leaderView(ctx, from.Topic, p.Partition, -1, &wait)
-				if err == nil && !s.effective(t.Topic).Deletes && !t.Topic.Mirrored() {
+				if err == nil && !s.settings().Trimmable(t.Topic.Config) {
 					err = kerr.PolicyViolation // as Kafka: what is compacted alone keeps its records
 				}
 				if err != nil {

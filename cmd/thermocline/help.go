@@ -46,6 +46,21 @@ func groupByTask(root *cobra.Command) {
 	root.SetCompletionCommandGroupID(last)
 }
 
+// refuseUnknownHelp makes `help nope` fail as `nope` does. The library prints the nearest help, and succeeds.
+func refuseUnknownHelp(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"}) // It has just been added.
+	root.RemoveCommand(help)                  // The library adds it again when it runs. Until then it would get a man page.
+
+	help.Args = func(_ *cobra.Command, path []string) error {
+		cmd, rest, err := root.Find(path)
+		if err != nil || !cmd.HasSubCommands() {
+			return err
+		}
+		return cmd.ValidateArgs(rest)
+	}
+}
+
 // acceptProfiles gives --profile to the commands that connect to a cluster.
 func acceptProfiles(root *cobra.Command) {
 	for _, cmd := range root.Commands() {

@@ -18,6 +18,16 @@ func TestHelpListsEachCommandOnceUnderATask(t *testing.T) {
 	}
 }
 
+func TestHelpRefusesUnknownCommands(t *testing.T) {
+	expectError(t, "help nope", `unknown command "nope"`)
+	expectError(t, "help topic trin", "did you mean trim")
+
+	expectPrinted(t, "help", "Try it:")
+	expectPrinted(t, "help topic", "trim")
+	expectPrinted(t, "help topic trim flights", "--before")
+	expectPrinted(t, "help completion", "bash")
+}
+
 func TestFigures(t *testing.T) {
 	got := strings.Join([]string{counted(0, "record"), counted(1, "record"), byteSize(999), byteSize(1500), byteSize(2_000_000_000)}, ", ")
 	if got != "0 records, 1 record, 999 B, 1.5 kB, 2.0 GB" {

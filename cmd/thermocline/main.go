@@ -133,6 +133,7 @@ func root() *cobra.Command {
 	groupByTask(cmd)
 	acceptProfiles(cmd)
 	refuseUnknown(cmd)
+	refuseUnknownHelp(cmd)
 	suggestConfig(cmd)
 	acceptDays(cmd)
 	return cmd

@@ -2,12 +2,20 @@ package main
 
 import (
 	"fmt"
+	"io"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"thermocline/cmd/cli"
 )
+
+// emptiedReport says what topic empty has deleted.
+type emptiedReport struct {
+	*trimReport
+	// Message is the text form. Version 0.2.0 printed that for JSON too, so scripts may look for it.
+	Message string `json:"message"`
+}
 
 func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	var dryRun bool
@@ -27,15 +35,19 @@ func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			}
 
 			report.DryRun = dryRun
-			if err := report.carryOut(cmd.Context(), adm); err != nil {
+			if err := report.carryOut(cmd.Context(), adm, cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 
 			if dryRun {
 				return o.Print(cmd, report, report.print)
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "emptied %s\n", topic)
-			return err
+
+			emptied := emptiedReport{trimReport: report, Message: "emptied " + topic}
+			return o.Print(cmd, emptied, func(out io.Writer) error {
+				_, err := fmt.Fprintln(out, emptied.Message)
+				return err
+			})
 		})
 	})
 	return cmd

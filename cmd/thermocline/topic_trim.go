@@ -17,6 +17,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/times"
+	"thermocline/metadata/settings"
 )
 
 const trimHelp = `Delete a topic's oldest records, for good. --before says where each partition is
@@ -24,7 +25,7 @@ to begin afterwards:
 
   offset:N    at this offset. Name the partitions too, unless there is only one
   a time      at the first record at or after it: 2026-11-29, 2026-11-29 08:00+01:00,
-              yesterday, 7d (ago), or milliseconds since 1970
+              yesterday, 7d (ago), or @ and seconds since 1970
   -N          with its last N offsets
 
 A time without a zone is UTC, and days begin in UTC.
@@ -35,10 +36,15 @@ never will. The topic's cleanup.policy must include delete.`
 // bareMinutes matches a length of time such as 6m, which people also write for months.
 var bareMinutes = regexp.MustCompile(`^(now)?-?\d+m( ago)?$`)
 
+// lastOffsets matches -N.
+var lastOffsets = regexp.MustCompile(`^-\d+$`)
+
 // trimReport says what trimming a topic deletes.
 type trimReport struct {
 	Topic  string `json:"topic"`
 	DryRun bool   `json:"dry_run"`
+	// Before is the time that was asked for, if it was one.
+	Before time.Time `json:"before,omitzero"`
 	// Deleted counts offsets. Compaction and transactions leave some without a record.
 	Deleted    int64              `json:"deleted"`
 	Partitions []trimmedPartition `json:"partitions"`
@@ -55,6 +61,7 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	var before string
 	var partitions []int32
 	var dryRun bool
+	var cutOff time.Time
 
 	cmd := &cobra.Command{
 		Use:   "trim TOPIC",
@@ -69,38 +76,53 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	cmd.Flags().Int32SliceVarP(&partitions, "partition", "p", nil, "only these partitions")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
 
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if before == "" {
-			return errors.New("say with --before which record is the first to keep: offset:N, or a time such as 2026-11-29 or 30d")
-		}
-
-		if bareMinutes.MatchString(before) {
-			return fmt.Errorf("--before %s may mean minutes or months: write minutes as 0h6m, and months in days, as 180d", before)
-		}
-
-		// A mistyped year would otherwise delete everything.
-		now := time.Now()
-		if at, err := times.Moment(before, now); err == nil && at.After(now) {
-			return fmt.Errorf("--before %s is in the future: thermocline topic empty deletes all records", before)
-		}
-		return nil
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		cutOff, err = trimTime(before, time.Now())
+		return err
 	}
 
 	cmd.RunE = c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		// The time that is printed is the one that is looked up, however long connecting has taken.
+		if !cutOff.IsZero() {
+			before = cutOff.Format(time.RFC3339Nano)
+		}
+
 		return each("topic", args, func(topic string) error {
 			report, err := planTrim(cmd.Context(), adm, topic, before, partitions)
 			if err != nil {
 				return err
 			}
 
+			report.Before = cutOff
 			report.DryRun = dryRun
-			if err := report.carryOut(cmd.Context(), adm); err != nil {
+			if err := report.carryOut(cmd.Context(), adm, cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 			return o.Print(cmd, report, report.print)
 		})
 	})
 	return cmd
+}
+
+// trimTime reads the value of --before if that is a time. For an offset it returns the zero time.
+func trimTime(before string, now time.Time) (time.Time, error) {
+	switch {
+	case before == "":
+		return time.Time{}, errors.New("say with --before which record is the first to keep: offset:N, or a time such as 2026-11-29 or 30d")
+	case isEarliest(before), isLatest(before), strings.HasPrefix(before, "offset:"), lastOffsets.MatchString(before):
+		return time.Time{}, nil
+	case bareMinutes.MatchString(before):
+		return time.Time{}, fmt.Errorf("--before %s may mean minutes or months: write minutes as 0h6m, and months in days, as 180d", before)
+	}
+
+	at, err := times.CutOff(before, now)
+	if errors.Is(err, times.ErrFuture) {
+		return time.Time{}, fmt.Errorf("--before %s is in the future: thermocline topic empty deletes all records", before)
+	}
+	if err != nil {
+		return time.Time{}, fmt.Errorf("--before is offset:N, -N or a time: %w", err)
+	}
+	return at.UTC().Truncate(time.Millisecond), nil
 }
 
 // planTrim finds where the chosen partitions are to begin. If none is chosen, all are.
@@ -149,14 +171,9 @@ func planTrim(ctx context.Context, adm *kadm.Client, topic, before string, chose
 }
 
 // carryOut deletes the records. A dry run only checks that the topic allows it.
-func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client) error {
-	const policyHint = "records can be deleted only if cleanup.policy includes delete"
-
+func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io.Writer) error {
 	if r.DryRun {
-		if onlyCompacts(ctx, adm, r.Topic) {
-			return errors.New(policyHint)
-		}
-		return nil
+		return checkTrimmable(ctx, adm, r.Topic, warnings)
 	}
 
 	var starts kadm.Offsets
@@ -170,24 +187,38 @@ func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.PolicyViolation):
-		return fmt.Errorf("%w (%s)", cli.Refused(err, ""), policyHint)
+		return fmt.Errorf("%w (%s)", cli.Refused(err, ""), settings.TrimRule)
 	case leaderMoving(err):
 		return fmt.Errorf("%w; some partitions may be done: run the command again", cli.Refused(err, ""))
 	}
 	return cli.Refused(err, "")
 }
 
-// onlyCompacts tells whether a topic's cleanup.policy is known to lack delete.
-func onlyCompacts(ctx context.Context, adm *kadm.Client, topic string) bool {
-	described, _ := adm.DescribeTopicConfigs(ctx, topic) // A user may delete records without the right to read settings.
-	for _, resource := range described {
-		for _, config := range resource.Configs {
-			if config.Key == "cleanup.policy" {
-				return !strings.Contains(config.MaybeValue(), "delete")
-			}
-		}
+// checkTrimmable fails if the brokers would refuse to delete a topic's records because of its settings.
+func checkTrimmable(ctx context.Context, adm *kadm.Client, topic string, warnings io.Writer) error {
+	var described kadm.ResourceConfig
+	all, err := adm.DescribeTopicConfigs(ctx, topic)
+	if err == nil {
+		described, err = all.On(topic, func(r *kadm.ResourceConfig) error { return r.Err })
 	}
-	return false
+
+	// A user may delete records without the right to read settings.
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		_, err = fmt.Fprintf(warnings, "warning: you may not read the settings of %s, so this was not checked: %s\n", cli.Shown(topic), settings.TrimRule)
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("reading its settings: %w", cli.Refused(err, ""))
+	}
+
+	values := map[string]string{}
+	for _, config := range described.Configs {
+		values[config.Key] = config.MaybeValue()
+	}
+	if !settings.Trimmable(values["cleanup.policy"], values[settings.MirrorOf]) {
+		return errors.New(settings.TrimRule)
+	}
+	return nil
 }
 
 func (r *trimReport) print(out io.Writer) error {
@@ -199,10 +230,15 @@ func (r *trimReport) print(out io.Writer) error {
 		return err
 	}
 
-	summary := "deleted %s of %s\n"
-	if r.DryRun {
-		summary = "would delete %s of %s; nothing was changed\n"
+	what := fmt.Sprintf("%s of %s", counted(r.Deleted, "offset"), cli.Shown(r.Topic))
+	if !r.Before.IsZero() {
+		what += " before " + r.Before.Format(time.RFC3339Nano)
 	}
-	_, err := fmt.Fprintf(out, summary, counted(r.Deleted, "offset"), cli.Shown(r.Topic))
+
+	summary := "deleted %s\n"
+	if r.DryRun {
+		summary = "would delete %s; nothing was changed\n"
+	}
+	_, err := fmt.Fprintf(out, summary, what)
 	return err
 }

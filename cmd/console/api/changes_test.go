@@ -37,7 +37,8 @@ func (r *rig) changesSchemas(t *testing.T) {
 	must(t, expect(!refused.Compatible && len(refused.Reasons) > 0, "found %+v", refused))
 	r.answers(t, http.StatusConflict, "admin", register, avroWith("string"))
 	r.answers(t, http.StatusUnprocessableEntity, "admin", register, avroWith("nothing"))
-	r.answers(t, http.StatusUnprocessableEntity, "admin", register, `{"type": "XML", "text": "<a/>"}`)
+	r.refusesWith(t, http.StatusUnprocessableEntity, register, `{"type": "XML", "text": "<a/>"}`, "type: expected AVRO")
+	r.refusesWith(t, http.StatusUnprocessableEntity, check, `{"type": "AVRO"}`, "text: expected the schema")
 	r.answers(t, http.StatusUnprocessableEntity, "admin", "PUT /schemas/typed-key/level", `{"level": "SOME"}`)
 	r.answers(t, http.StatusBadRequest, "admin", "DELETE /schemas/typed-key/versions/0", "")
 
@@ -60,7 +61,9 @@ func (r *rig) changesSchemas(t *testing.T) {
 	r.do(t, "PUT /schemas/typed-key/level", `{"level": "NONE"}`)
 	r.do(t, register, avroWith("string"))
 	one := r.do(t, "DELETE /schemas/typed-key/versions/1", "")
+	r.refusesWith(t, http.StatusNotFound, "DELETE /schemas/typed-key/versions/1", "", "it is soft-deleted already")
 	rest := r.do(t, "DELETE /schemas/typed-key", "")
+	r.refusesWith(t, http.StatusNotFound, "DELETE /schemas/typed-key", "", "it is soft-deleted already")
 	must(t, expect(strings.Contains(string(one), "[1]") && strings.Contains(string(rest), "[2]"), "deleted %s and %s", one, rest))
 	must(t, expect(get[api.TopicSchemas](t, r, "admin", "/topics/typed/schemas").Key == nil, "the topic still has the subject"))
 
@@ -69,6 +72,14 @@ func (r *rig) changesSchemas(t *testing.T) {
 		log, err := os.ReadFile(filepath.Join(r.dir, "1", "audit.log"))
 		return expect(audited.Match(log), "the audit log (%v):\n%s", err, log)
 	})
+}
+
+// refusesWith demands that the administrator gets an error which begins with these words.
+func (r *rig) refusesWith(t *testing.T, status int, request, body, words string) {
+	t.Helper()
+	var failure api.Failure
+	must(t, json.Unmarshal(r.answers(t, status, "admin", request, body), &failure))
+	must(t, expect(strings.HasPrefix(failure.Error, words), "%s: expected %q, found %q", request, words, failure.Error))
 }
 
 // refusesOtherOrigins sends a request as the administrator's browser would for another site's page.
@@ -91,7 +102,10 @@ func (r *rig) trims(t *testing.T) {
 	preview := get[api.Trim](t, r, "admin", "/topics/flights/trim?before=2001-03-01")
 	must(t, expect(preview.Kept == inMarch && preview.Deleted == flights-inMarch && len(preview.Changes) == 6, "found %+v", preview))
 
-	for _, query := range []string{"", "before=offset:5", "before=offset:5000&partition=0", "before=offset:1&partition=6", "before=500", "before=end", "before=2201-01-01"} {
+	for _, query := range []string{
+		"", "before=offset:5", "before=offset:5000&partition=0", "before=offset:1&partition=6",
+		"before=500", "before=1500000000&partition=0", "before=end", "before=2201-01-01", "before=2001-03-01&partition=",
+	} {
 		r.answers(t, http.StatusBadRequest, "admin", "POST /topics/flights/trim?"+query, "")
 	}
 	r.answers(t, http.StatusForbidden, "typist", "POST /topics/typed/trim?before=offset:5", "")

@@ -2,6 +2,7 @@ package api
 
 import (
 	"net/http"
+	"slices"
 	"strconv"
 
 	"thermocline/cmd/admin/gate"
@@ -22,12 +23,20 @@ type newSchema struct {
 	References []SchemaReference `json:"references,omitempty"`
 }
 
-func (n *newSchema) schema() schema.Schema {
+// schema refuses a wrong type and an empty text itself, since the registry has other names for those fields.
+func (n *newSchema) schema() (schema.Schema, error) {
 	s := schema.Schema{Type: schema.Type(n.Type), Text: n.Text}
 	for _, r := range n.References {
 		s.References = append(s.References, schema.Reference(r))
 	}
-	return s
+
+	if !slices.Contains([]schema.Type{"", schema.Avro, schema.Protobuf, schema.JSON}, s.Type) {
+		return s, schema.Errorf(schema.InvalidSchema, "type: expected AVRO, PROTOBUF or JSON, found %.40q", s.Type)
+	}
+	if s.Text == "" {
+		return s, schema.Errorf(schema.InvalidSchema, "text: expected the schema, found nothing")
+	}
+	return s, nil
 }
 
 // editSubject runs edit with the caller's rights, and gives the registry's refusals their HTTP status.
@@ -52,7 +61,12 @@ func (c *call) editSubject(subject string, edit func(*registry.Editor) error) er
 
 func registerSchema(c *call, in newSchema) (out SchemaVersion, _ error) {
 	err := c.editSubject(in.Subject, func(e *registry.Editor) error {
-		v, err := e.Register(in.schema())
+		s, err := in.schema()
+		if err != nil {
+			return err
+		}
+
+		v, err := e.Register(s)
 		if err == nil {
 			out = versionOf(v)
 		}
@@ -70,7 +84,12 @@ type Compatibility struct {
 
 func checkSchema(c *call, in newSchema) (out Compatibility, _ error) {
 	err := c.editSubject(in.Subject, func(e *registry.Editor) error {
-		reasons, err := e.Check(in.schema())
+		s, err := in.schema()
+		if err != nil {
+			return err
+		}
+
+		reasons, err := e.Check(s)
 		out = Compatibility{Compatible: len(reasons) == 0, Reasons: reasons}
 		return err
 	})
@@ -114,6 +133,11 @@ func deleteSchemaVersion(c *call, in subjectVersion) (DeletedVersions, error) {
 func (c *call) deleteVersions(subject string, version int32) (out DeletedVersions, _ error) {
 	err := c.editSubject(subject, func(e *registry.Editor) (err error) {
 		out.Versions, err = e.Delete(version)
+
+		// The registry would advise a parameter that these routes do not have.
+		if code := schema.CodeOf(err); code == schema.SubjectSoftDeleted || code == schema.VersionSoftDeleted {
+			return schema.Errorf(code, "it is soft-deleted already: to remove it for good, use `thermocline schema delete --permanent`")
+		}
 		return err
 	})
 	return out, err

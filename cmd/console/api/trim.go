@@ -12,6 +12,7 @@ import (
 
 	"thermocline/cmd/console/survey"
 	"thermocline/cmd/times"
+	"thermocline/metadata/settings"
 )
 
 type trimRequest struct {
@@ -41,8 +42,13 @@ func previewTrim(c *call, in trimRequest) (out Trim, _ error) {
 
 	topic := &Topic{Name: in.Topic}
 	c.addPolicies([]*Topic{topic})
-	if topic.Policy != nil && !strings.Contains(topic.Policy.Cleanup, "delete") && !row.Mirrored() {
-		return out, invalid("records can be deleted only if the topic's cleanup.policy includes delete")
+	if topic.Policy != nil && !settings.Trimmable(topic.Policy.Cleanup, row.Config[settings.MirrorOf]) {
+		return out, invalid(settings.TrimRule)
+	}
+
+	// A script whose variable is empty means one partition, and must not trim them all.
+	if in.Partition == nil && c.r.URL.Query().Has("partition") {
+		return out, invalid("partition is empty: give its number, or leave the parameter out to trim all partitions")
 	}
 
 	places := partitionsOf(row)
@@ -80,13 +86,12 @@ func previewTrim(c *call, in trimRequest) (out Trim, _ error) {
 func checkTrimPosition(position string, places []survey.Place) error {
 	number, isOffset := strings.CutPrefix(position, "offset:")
 	if !isOffset {
-		now := time.Now()
-		at, err := times.Moment(position, now)
+		_, err := times.CutOff(position, time.Now())
+		if errors.Is(err, times.ErrFuture) {
+			return invalid("%v: to delete all records, empty the topic", err)
+		}
 		if err != nil {
 			return invalid("before is offset:N or a time: %v", err)
-		}
-		if at.After(now) {
-			return invalid("that time is in the future: to delete all records, empty the topic")
 		}
 		return nil
 	}
@@ -116,7 +121,7 @@ func (c *call) deleteRecords(starts kadm.Offsets) error {
 	deleted, err := c.admin().DeleteRecords(c.ctx, starts)
 	err = cmp.Or(err, deleted.Error())
 	if errors.Is(err, kerr.PolicyViolation) {
-		return invalid("records can be deleted only if the topic's cleanup.policy includes delete")
+		return invalid(settings.TrimRule)
 	}
 	return err
 }
