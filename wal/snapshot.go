@@ -39,7 +39,7 @@ func WriteSnapshot(fs vfs.FS, dir, name string, write func(io.Writer) error) err
 	if err != nil {
 		return fmt.Errorf("wal: snapshot: %w", err)
 	}
-	w := &snapshotWriter{f: f, buf: make([]byte, chunkHeaderLen, chunkHeaderLen+snapshotChunk)}
+	w := &snapshotWriter{f: f, buf: make([]byte, chunkHeaderLen)} // Most snapshots are far smaller than a chunk.
 	if err = w.header(); err == nil {
 		err = write(w)
 	}
@@ -93,11 +93,12 @@ func (w *snapshotWriter) put(b []byte) error {
 
 // Write implements io.Writer.
 func (w *snapshotWriter) Write(p []byte) (int, error) {
+	const full = chunkHeaderLen + snapshotChunk
 	total := len(p)
 	for len(p) > 0 && w.err == nil {
-		n := min(len(p), cap(w.buf)-len(w.buf))
+		n := min(len(p), full-len(w.buf))
 		w.buf, p = append(w.buf, p[:n]...), p[n:]
-		if len(w.buf) == cap(w.buf) {
+		if len(w.buf) == full {
 			w.err = w.chunk()
 		}
 	}
@@ -229,8 +230,8 @@ func (r *snapshotReader) chunk() error {
 	if n > snapshotChunk {
 		return r.corrupt(fmt.Sprintf("a chunk of at most %d bytes", snapshotChunk), fmt.Sprint(n))
 	}
-	if r.buf == nil {
-		r.buf = make([]byte, snapshotChunk)
+	if len(r.buf) < int(n) {
+		r.buf = make([]byte, n)
 	}
 	data := r.buf[:n]
 	if n > 0 {

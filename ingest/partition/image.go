@@ -96,7 +96,7 @@ func (w *imageWriter) varint(v int64)   { w.b = binary.AppendVarint(w.b, v) }
 // Encode implements shard.Image; the package comment draws the format. Equal
 // states give equal bytes: everything is in order of some key.
 func (im *image) Encode(out io.Writer) error {
-	w := &imageWriter{w: bufio.NewWriterSize(out, 64<<10)}
+	w := &imageWriter{w: bufio.NewWriterSize(out, min(im.size, 64<<10))}
 	w.b = append(w.b, imageMagic...)
 	version := im.version()
 	w.b = append(w.b, version, 0, 0, 0)

@@ -98,21 +98,24 @@ func (c *crash) inode(from *inode) *inode {
 			continue
 		}
 		if end := ino.size - start; end < BlockSize {
+			content = slices.Clone(content)
 			clear(content[end:])
 		}
-		ino.blocks[i] = &memBlock{cur: content}
+		ino.blocks[i] = &memBlock{cur: content, curShared: true}
 		c.to.used += BlockSize
 	}
 	return ino
 }
 
-// block draws one block's content; nil is a hole.
+// block draws one block's content, which it may share with b; nil is a hole.
 func (c *crash) block(b *memBlock) []byte {
 	if !b.unsaved || c.rng.Float64() < c.keep {
-		return slices.Clone(b.cur)
+		b.curShared = true
+		return b.cur
 	}
 	if c.rng.IntN(4) != 0 {
-		return slices.Clone(b.old)
+		b.oldShared = true
+		return b.old
 	}
 	// Torn: the drive was writing this block.
 	out := make([]byte, BlockSize)

@@ -66,7 +66,12 @@ type memBlock struct {
 	cur, old []byte
 	unsaved  bool
 	dirty    bool
+	// curShared and oldShared tell content that other blocks may have too. It is never changed or used again.
+	curShared, oldShared bool
 }
+
+// zeroes is the shared content of blocks that were only written ahead. Most of those never get more.
+var zeroes = make([]byte, BlockSize)
 
 // NewMem returns an empty file system. seed is mixed into every Crash.
 func NewMem(seed uint64) *Mem {

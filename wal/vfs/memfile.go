@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"io"
 	"io/fs"
 	"syscall"
@@ -75,12 +76,24 @@ func (f *memFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
 			if b == nil {
 				return written, f.pathError("write", syscall.ENOSPC)
 			}
-			n := copy(b.cur[in:], p)
+			n := f.m.overwrite(b, in, p)
 			p, off, written = p[n:], off+int64(n), written+n
 			f.ino.size = max(f.ino.size, off)
 		}
 	}
 	return written, nil
+}
+
+// overwrite puts as much of p as fits into a dirty block, from an offset on.
+func (m *Mem) overwrite(b *memBlock, in int, p []byte) int {
+	p = p[:min(len(p), BlockSize-in)]
+	if b.curShared {
+		if bytes.Equal(b.cur[in:in+len(p)], p) {
+			return len(p)
+		}
+		b.cur, b.curShared = m.block(b.cur), false
+	}
+	return copy(b.cur[in:], p)
 }
 
 // dirtyBlock returns block i for writing, with its synced content kept, or nil
@@ -95,11 +108,14 @@ func (m *Mem) dirtyBlock(ino *inode, i int) *memBlock {
 			return nil
 		}
 		m.used += BlockSize
-		b = &memBlock{cur: m.block(nil), unsaved: true}
+		b = &memBlock{cur: zeroes, curShared: true, unsaved: true}
 		ino.blocks[i] = b
 	}
 	if !b.unsaved {
-		b.old, b.unsaved = m.block(b.cur), true
+		b.old, b.oldShared, b.unsaved = b.cur, b.curShared, true
+		if !b.curShared {
+			b.old = m.block(b.cur)
+		}
 	}
 	if !b.dirty {
 		b.dirty = true
@@ -108,19 +124,16 @@ func (m *Mem) dirtyBlock(ino *inode, i int) *memBlock {
 	return b
 }
 
-// block returns a block with from's content, or zeroes.
+// block returns a block with from's content.
 func (m *Mem) block(from []byte) []byte {
-	var b []byte
-	if n := len(m.spare); n > 0 {
-		b, m.spare = m.spare[n-1], m.spare[:n-1]
-	} else {
-		b = make([]byte, BlockSize)
+	n := len(m.spare)
+	if n == 0 {
+		return bytes.Clone(from)
 	}
-	if from == nil {
-		clear(b)
-	} else {
-		copy(b, from)
-	}
+
+	b := m.spare[n-1]
+	m.spare = m.spare[:n-1]
+	copy(b, from)
 	return b
 }
 
@@ -132,7 +145,7 @@ func (f *memFile) Sync() error {
 	}
 	for _, i := range f.ino.dirty {
 		b := f.ino.blocks[i]
-		if b.old != nil && len(f.m.spare) < maxSpare {
+		if b.old != nil && !b.oldShared && len(f.m.spare) < maxSpare {
 			f.m.spare = append(f.m.spare, b.old)
 		}
 		b.old, b.unsaved, b.dirty = nil, false, false
@@ -175,7 +188,7 @@ func (m *Mem) truncate(ino *inode, size int64) {
 			continue
 		}
 		in := max(0, size-int64(i)*BlockSize)
-		clear(m.dirtyBlock(ino, i).cur[in:])
+		m.overwrite(m.dirtyBlock(ino, i), int(in), zeroes)
 	}
 	ino.size = size
 }
