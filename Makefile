@@ -6,7 +6,7 @@ TIME    ?= 1m
 DATA    ?= ./data
 SOAK    ?= 15m
 PKG     ?= ./...
-JOBS    ?= 4
+JOBS    ?= 5
 COMMIT  ?= $(shell test -e .git && git describe --always --dirty --abbrev=12 --exclude "*" 2>/dev/null)
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 
@@ -17,7 +17,7 @@ CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 SERIAL_PACKAGES = ingest/group|ingest/txn
 SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperations|TestStateDoesNotGrowWithSegments|TestPlantedBugsAreFound|TestSimulatedCommits|TestAnHourOfAMonthIsASmallPart|TestMetadataStaysFlatOverAYear
 
-# These take longest, so they start first.
+# These take longest, so they start first. Most of the simulator runs at a low priority, in the time that the others leave.
 LONGEST = ./localstack/sim ./localstack/faults ./localstack/stranger ./metadata/embedded ./cmd/broker
 
 .DEFAULT_GOAL := help
@@ -76,7 +76,7 @@ lint: ## golangci-lint on the Go files that are newer than the release f4d1283; 
 # `build` has compiled, and its binary. GOGC spares the compiler and the tests most of their collections.
 test: export GOGC = 400
 test: export THERMOCLINE_BINARY ?= $(CURDIR)/bin/thermocline
-test: build ## all Go tests: units, formats, crash tests, simulator, brokers as real processes; JOBS=4 packages at a time
+test: build ## all Go tests: units, formats, crash tests, simulator, brokers as real processes; JOBS=5 packages at a time
 	$(GO) test -trimpath -vet=off -timeout 20m -p $(JOBS) -parallel 4 $(if $(filter ./...,$(PKG)),$(LONGEST)) $(PKG)
 
 race: ## the race detector on the packages without etcd and S3 (needs a C compiler)

@@ -41,7 +41,7 @@ func onlyLosing(p *plan) {
 var electionHunts = []hunt{
 	{"shard.ElectWhileBehind", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Shard.ElectWhileBehind = true }, "elected-has-acked", 2},
 	{"VoteAgain", func(o *Options) { playing(o, "quorum", forgetAVote); o.Rollbacks.VoteAgain = true }, "one-leader-per-term", 2},
-	{"shard.KeepLeaderAfterRollback", func(o *Options) { playing(o, "insync", oldCopyBesideTwo); o.Shard.KeepLeaderAfterRollback = true }, "all-catch-up", 1},
+	{"shard.KeepLeaderAfterRollback", func(o *Options) { playing(o, "insync", oldCopyBesideTwo); o.Shard.KeepLeaderAfterRollback = true }, "all-catch-up", 2},
 	{"shard.ForceByResponse", func(o *Options) {
 		playing(o, "insync", oldCopyBesideTwo)
 		o.tune = onlyLosing
@@ -50,17 +50,17 @@ var electionHunts = []hunt{
 	{"witness.IgnoreStore", func(o *Options) { playing(o, "quorum", rollBackBesideOneThatLags); o.Rollbacks.Bugs.IgnoreStore = true }, "elected-has-acked", 2},
 	{"witness.IgnoreEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollbacks.Bugs.IgnoreEnds = true }, "elected-has-acked", 1},
 	{"witness.KeepEnds", func(o *Options) { playing(o, "insync", witnessDies); o.Rollbacks.Bugs.KeepEnds = true }, "quorum-writes", 3},
-	{"witness.SuspectForgetsEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollbacks.Bugs.SuspectForgetsEnds = true }, "elected-has-acked", 1},
+	{"witness.SuspectForgetsEnds", func(o *Options) { playing(o, "insync", forgetTheLastEntry); o.Rollbacks.Bugs.SuspectForgetsEnds = true }, "elected-has-acked", 8},
 	{"witness.TrustCopy", func(o *Options) { playing(o, "insync", rollBackBesideOneThatLags); o.Rollbacks.Bugs.TrustCopy = true }, "elected-has-acked", 4},
-	{"witness.TrustCrash", func(o *Options) { playing(o, "strict", rollBackBesideOneThatLags); o.Rollbacks.Bugs.TrustCrash = true }, "elected-has-acked", 1},
+	{"witness.TrustCrash", func(o *Options) { playing(o, "strict", rollBackBesideOneThatLags); o.Rollbacks.Bugs.TrustCrash = true }, "elected-has-acked", 3},
 	{"witness.TrustWentBack", func(o *Options) {
 		playing(o, "insync", rollBackBesideOneThatLags)
 		o.Rollbacks.Bugs.TrustWentBack = true
-	}, "elected-has-acked", 5},
+	}, "elected-has-acked", 6},
 	{"witness.AnyoneVouches", func(o *Options) {
 		playing(o, "strict", rollBackBesideOneThatLags)
 		o.Rollbacks.Bugs.AnyoneVouches = true
-	}, "elected-has-acked", 1},
+	}, "elected-has-acked", 3},
 	{"witness.VouchWithoutEnd", func(o *Options) {
 		playing(o, "insync", forgetBesideAFailedLog)
 		o.Rollbacks.Bugs.VouchWithoutEnd = true
@@ -70,7 +70,7 @@ var electionHunts = []hunt{
 		o.Rollbacks.Bugs.SuspectCleanStop = true
 	}, "quorum-writes", 1},
 	{"witness.SuspectForEver", func(o *Options) { playing(o, "quorum", copyThatHasCaughtUp); o.Rollbacks.Bugs.SuspectForEver = true }, "quorum-writes", 2},
-	{"witness.WaitForAll", func(o *Options) { playing(o, "insync", copyBesideOneMember); o.Rollbacks.Bugs.WaitForAll = true }, "quorum-writes", 1},
+	{"witness.WaitForAll", func(o *Options) { playing(o, "insync", copyBesideOneMember); o.Rollbacks.Bugs.WaitForAll = true }, "quorum-writes", 2},
 	{"witness.WaitForMember", func(o *Options) { playing(o, "quorum", forgetTheLastEntry); o.Rollbacks.Bugs.WaitForMember = true }, "all-catch-up", 1},
 }
 

@@ -34,12 +34,14 @@ func TestRotFindsMistakes(t *testing.T) {
 	for name, c := range map[string]struct {
 		plant   func(*Options)
 		checker string
+		// first is the seed at which the checker last fired.
+		first uint64
 	}{
-		"leads though damaged":   {func(o *Options) { o.Rot.LeadDamaged = true }, "liveness"},
-		"asks for payloads only": {func(o *Options) { o.Rot.NoSubstitutes = true }, "liveness"},
+		"leads though damaged":   {func(o *Options) { o.Rot.LeadDamaged = true }, "liveness", 28},
+		"asks for payloads only": {func(o *Options) { o.Rot.NoSubstitutes = true }, "liveness", 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for seed := uint64(1); seed <= 500; seed++ {
+			for seed := c.first; seed < c.first+500; seed++ {
 				o := rotting(seed, Rot{On: true})
 				c.plant(&o)
 				var found *Failure

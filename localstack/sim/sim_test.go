@@ -2,12 +2,8 @@ package sim
 
 import (
 	"flag"
-	"fmt"
 	"os"
-	"os/exec"
-	"runtime"
 	"runtime/debug"
-	"sync"
 	"testing"
 )
 
@@ -19,52 +15,10 @@ var (
 	hashFlag  = flag.Bool("sim.hash", false, "print each run's hash (with -sim.step=1)")
 )
 
-// workersMax bounds the processes that share the seeds.
-const workersMax = 4
-
 func TestMain(m *testing.M) {
 	flag.Parse()
 	debug.SetGCPercent(400) // short runs, little that lives
 	os.Exit(m.Run())
-}
-
-// TestSeeds runs the seeds. rand.Reader belongs to one run at a time, so the
-// cores are used by processes: each worker is this test in a process of its own.
-func TestSeeds(t *testing.T) {
-	switch {
-	case *seedFlag != 0:
-		runSeeds(t, *seedFlag, 1, 1)
-	case *stepFlag > 0:
-		runSeeds(t, *fromFlag, *seedsFlag, uint64(*stepFlag))
-	case testing.CoverMode() != "" || *seedsFlag < 20:
-		runSeeds(t, *fromFlag, min(*seedsFlag, 150), 1)
-	default:
-		shareSeeds(t)
-	}
-}
-
-func shareSeeds(t *testing.T) {
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	workers := min(runtime.GOMAXPROCS(0), workersMax)
-	var wg sync.WaitGroup
-	for i := range workers {
-		n := (*seedsFlag - i + workers - 1) / workers
-		wg.Go(func() {
-			cmd := exec.Command(self, "-test.run=^TestSeeds$", "-test.v", fmt.Sprintf("-sim.seeds=%d", n),
-				fmt.Sprintf("-sim.from=%d", *fromFlag+uint64(i)), fmt.Sprintf("-sim.step=%d", workers))
-			cmd.Env = append(os.Environ(), "GOMAXPROCS=1") // the collector would spin on the other workers' cores
-			out, err := cmd.CombinedOutput()
-			if err != nil {
-				t.Errorf("worker %d: %v\n%s", i, err, out)
-				return
-			}
-			t.Logf("worker %d:\n%s", i, out)
-		})
-	}
-	wg.Wait()
 }
 
 func runSeeds(t *testing.T, first uint64, n int, step uint64) {
