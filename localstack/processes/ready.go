@@ -2,6 +2,7 @@ package processes
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -47,7 +48,7 @@ func (c *Cluster) AwaitBroker(ctx context.Context, i int) error {
 	defer tick.Stop()
 
 	for {
-		notReady := askReady(ctx, c.HTTP(i))
+		notReady := askReady(c.HTTP(i))
 		if notReady == nil {
 			return nil
 		}
@@ -62,24 +63,33 @@ func (c *Cluster) AwaitBroker(ctx context.Context, i int) error {
 	}
 }
 
-// askReady returns why a broker is not ready. It outlasts ctx, so that the last look has the broker's own reason.
-func askReady(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), readyLook)
-	defer cancel()
+// probe asks for /readyz. Like a Kubernetes probe, it checks no certificate: it sends nothing secret, and each
+// cluster has an authority of its own.
+var probe = &http.Client{
+	Timeout:   readyLook,
+	Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}},
+}
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/readyz", nil)
-	if err != nil {
-		return err
+// askReady returns why the broker at an http:// address is not ready.
+func askReady(address string) error {
+	status, reason, err := getPage(address + "/readyz")
+	if status == http.StatusBadRequest { // That is how a broker with certificates responds to plain HTTP.
+		status, reason, err = getPage(strings.Replace(address, "http://", "https://", 1) + "/readyz")
 	}
-	resp, err := http.DefaultClient.Do(req)
+
+	if err == nil && status != http.StatusOK {
+		err = fmt.Errorf("/readyz: %d %s", status, reason)
+	}
+	return err
+}
+
+func getPage(url string) (status int, text string, _ error) {
+	resp, err := probe.Get(url)
 	if err != nil {
-		return err
+		return 0, "", err
 	}
 	defer func() { _ = resp.Body.Close() }()
 
-	reason, err := io.ReadAll(io.LimitReader(resp.Body, readyBytes))
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("/readyz: %d %s", resp.StatusCode, strings.TrimSpace(string(reason)))
-	}
-	return err
+	body, err := io.ReadAll(io.LimitReader(resp.Body, readyBytes))
+	return resp.StatusCode, strings.TrimSpace(string(body)), err
 }
