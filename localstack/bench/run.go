@@ -241,6 +241,7 @@ func (r storeRows) clusterOn(ctx context.Context, store processes.StoreServer, n
 	dir := filepath.Join(r.o.Dir, name)
 	c, err := processes.StartReady(ctx, processes.Options{
 		Binary: r.o.Binary, Dir: dir, StoreDir: filepath.Join(r.o.BucketDir, name), StoreServer: store, Settings: settings, Listeners: listeners,
+		Early: true, // The time to the first acknowledgement must not include a wait for readiness.
 	})
 	if err != nil {
 		return nil, err

@@ -55,6 +55,8 @@ type Options struct {
 	Domain string
 	// HTTPHost is the address that brokers serve HTTP at (default: their machine's).
 	HTTPHost string
+	// Early has StartReady return once all brokers respond to clients, which is before they are ready.
+	Early bool
 }
 
 // Credentials of the local S3 process.

@@ -31,6 +31,9 @@ func StartReady(ctx context.Context, o Options) (*Cluster, error) {
 	if err != nil {
 		return nil, withLogs(err)
 	}
+	if o.Early {
+		return c, nil
+	}
 
 	for i := range c.Brokers {
 		if err := c.AwaitBroker(ctx, i); err != nil {
