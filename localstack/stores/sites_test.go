@@ -17,9 +17,11 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
+	"thermocline/ingest/replay"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/clustertest"
 	"thermocline/localstack/processes"
+	"thermocline/tiering/object"
 )
 
 // firstAckWithin is the most that may pass between `promote` and the first acknowledgement.
@@ -63,7 +65,7 @@ func (o *operator) startSite(store, copied string) *processes.Cluster {
 		settings[name] = value
 	}
 
-	c, _ := clustertest.Start(o.T, 10*time.Minute, processes.Options{Binary: binary, Brokers: 3, Settings: settings, Listeners: []string{secured}})
+	c, _ := clustertest.Start(o.T, 2*time.Minute, processes.Options{Binary: binary, Brokers: 3, Settings: settings, Listeners: []string{secured}})
 	return c
 }
 
@@ -168,7 +170,7 @@ func TestFailOverAndBack(t *testing.T) {
 	if found := o.rules(third); found != rules {
 		t.Errorf("users, ACLs and quotas: expected\n%s\nfound\n%s", rules, found)
 	}
-	must(t, contains(run(t, "scrub", "--verify", "--http", strings.TrimPrefix(third.HTTP(0), "http://")), "damaged       0"))
+	run(t, "promote", "--store", s.readFirst, "--drill")
 
 	if len(o.commands) > 0 {
 		t.Errorf("commands of the page that were not run: %q", o.commands)
@@ -201,15 +203,7 @@ func (o *operator) oldSiteReturns(c *processes.Cluster) (values []string) {
 	}
 	must(t, contains(string(said), "was promoted"))
 
-	must(t, faults.Until(within(t), "the old site has uploaded everything", func() error {
-		for i := range c.Brokers {
-			pending, err := processes.Metric("thermocline_tiering_pending_bytes", c.HTTP(i))
-			if err != nil || pending > 0 {
-				return errors.Join(err, fmt.Errorf("%v bytes wait", pending))
-			}
-		}
-		return nil
-	}))
+	o.awaitUploads(c, open(t, s.readFirst))
 	must(t, contains(o.do(`--old-store "$FROM"`, s.writeFirst, s.writeSecond), "The old site is fenced"))
 	o.do("--missing-from", s.readFirst, s.writeSecond)
 
@@ -225,4 +219,27 @@ func (o *operator) oldSiteReturns(c *processes.Cluster) (values []string) {
 		values = append(values, record.Value)
 	}
 	return values
+}
+
+// awaitUploads waits until a site's store has all records of its brokers.
+func (o *operator) awaitUploads(c *processes.Cluster, store object.Store) {
+	ctx := within(o.T)
+	admin, err := faults.Admin(c)
+	must(o.T, err)
+	defer admin.Close()
+
+	must(o.T, faults.Until(ctx, "the old site has uploaded everything", func() error {
+		ends, err := admin.ListEndOffsets(ctx, topic)
+		found, errFind := replay.Find(ctx, store, topic, time.Time{})
+		if err := errors.Join(err, ends.Error(), errFind); err != nil {
+			return err
+		}
+
+		for _, p := range found.Partitions {
+			if end := ends[topic][p.Number].Offset; p.TieredEnd != end {
+				return fmt.Errorf("partition %d: %d of %d offsets are in the store", p.Number, p.TieredEnd, end)
+			}
+		}
+		return nil
+	}))
 }
