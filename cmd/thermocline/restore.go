@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -206,7 +207,7 @@ type returning struct {
 	Skipped  int64 `json:"skipped_offsets,omitempty"`
 	Lossless bool  `json:"lossless,omitempty"`
 
-	// counted heads the column that says how long each partition is.
+	// counted heads the column that says how long each partition is, unless that is RECORDS.
 	counted string
 }
 
@@ -228,7 +229,7 @@ func reportOf(plan *restore.Plan, list []restore.Returning, began time.Time) *re
 	return &returning{
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
 		Gaps: plan.Gaps, GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(), CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(),
-		Seconds: time.Since(began).Seconds(), counted: "RECORDS",
+		Seconds: time.Since(began).Seconds(),
 	}
 }
 
@@ -275,7 +276,7 @@ func (r *returning) partitions(out io.Writer, all bool) error {
 	for _, g := range r.Gaps {
 		gaps[g.Topic] = append(gaps[g.Topic], g)
 	}
-	w := cli.Table(out, "TOPIC", "PARTITION", r.counted, "NEXT OFFSET", "NEWEST RECORD", "KNOWN TO BE MISSING")
+	w := cli.Table(out, "TOPIC", "PARTITION", cmp.Or(r.counted, "RECORDS"), "NEXT OFFSET", "NEWEST RECORD", "KNOWN TO BE MISSING")
 	for rest := r.Partitions; len(rest) > 0; {
 		n := 1
 		for !each && n < len(rest) && rest[n].Topic == rest[0].Topic {

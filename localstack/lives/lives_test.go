@@ -60,6 +60,8 @@ type life struct {
 	backup *backup
 	// promotes tells that the copy is promoted now and then.
 	promotes bool
+	// skipOffsets is --skip-offsets of a recovery.
+	skipOffsets int64
 	clients
 }
 

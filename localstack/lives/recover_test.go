@@ -135,6 +135,9 @@ func (l *life) rebuild(m *machine, embedded bool, said *output) (proven bool) {
 			l.failf("shard recover without --accept-loss: expected %v, found %v", survivor.ErrUnproven, err)
 		}
 	}
+	if l.skipOffsets != 0 {
+		plan.SkipOffsets(l.skipOffsets)
+	}
 	l.must(plan.Carry(l.ctx, !proven))
 	if _, err := metadata.Campaign(l.ctx, m.etcd, 1, 0); !errors.Is(err, metadata.ErrFenced) { // else it still is the controller
 		l.must(err)

@@ -60,7 +60,10 @@ func newOperator(t *testing.T) *operator {
 
 // startSite starts three brokers on a store. They are told of the other site's.
 func (o *operator) startSite(store, copied string) *processes.Cluster {
-	settings := map[string]string{"store.url": store, "store.copy.url": copied, "tiering.segment.ms": "2s", "restore.age.ms": "4s"}
+	settings := map[string]string{
+		"store.url": store, "store.copy.url": copied, "tiering.segment.ms": "2s", "restore.age.ms": "4s",
+		"super.users": "User:ANONYMOUS", // the operator, at the plain listener
+	}
 	for name, value := range o.tls {
 		settings[name] = value
 	}
@@ -120,7 +123,7 @@ func TestFailOverAndBack(t *testing.T) {
 	password := filepath.Join(o.dir, "password")
 	must(t, os.WriteFile(password, []byte(clientPassword), 0o600))
 	o.admin(first, "user", "add", clientUser, "--new-password-file", password)
-	o.admin(first, "acl", "allow", clientUser, "all", "--topic", topic)
+	o.admin(first, "acl", "allow", clientUser, "all", "--topic", topic, "--group", "*")
 	o.admin(first, "quota", "set", "user="+clientUser, "producer_byte_rate=10MiB")
 	o.admin(first, "topic", "create", topic, "--partitions", "6")
 	rules := o.rules(first)

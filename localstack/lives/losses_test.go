@@ -1,0 +1,167 @@
+package lives
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
+)
+
+// scripted runs steps in a life that has three topics with records, and no faults of its own.
+func scripted(t *testing.T, steps func(*life)) {
+	pages := startPagedServer(t)
+	for seed := uint64(2); seed <= 8; seed += 2 {
+		synctest.Test(t, func(t *testing.T) {
+			l := withBackup(newLife(t, seed, pages), noBug)
+			l.options = options{shards: l.shards, age: 2 * time.Minute, window: time.Hour}
+			defer l.end()
+
+			l.found()
+			for _, name := range []string{"a", "b", "c"} {
+				l.create(name)
+			}
+			l.writeEverywhere()
+			l.pass(3 * time.Minute)
+			steps(l)
+		})
+	}
+}
+
+func (l *life) writeEverywhere() {
+	for _, p := range l.history.partitions() {
+		l.produceTo(p)
+	}
+}
+
+// checkSkipped checks that the running cluster has its first record still, and gives out no offset again.
+// It then takes the partitions' ends into the history.
+func (l *life) checkSkipped() {
+	got := l.readRunning()
+	for _, p := range l.history.partitions() {
+		r := got.of(p)
+		if r.end < p.end || r.stable != r.end {
+			l.failf("%v ends at %d and is stable up to %d, and %d offsets were given out", p, r.end, r.stable, p.end)
+		}
+		if first := p.events[0]; p.topic.name != "late" && r.records[first.offset] != first.record {
+			l.failf("%v has lost its first record", p)
+		}
+		p.end = r.end
+	}
+}
+
+func TestARecoverySkipsOffsets(t *testing.T) {
+	for name, uploads := range map[string]bool{"from the survivor's log": false, "from the store": true} {
+		t.Run(name, func(t *testing.T) {
+			scripted(t, func(l *life) {
+				survivor := l.clone(l.broker.machine)
+				if l.writeEverywhere(); uploads {
+					l.pass(3 * time.Minute)
+				}
+				l.create("late")
+				l.writeEverywhere()
+
+				for _, s := range l.broker.leaders {
+					l.must(s.recordInSync(2, 2, 3))
+				}
+				survivor.etcd = l.stop().etcd
+
+				l.skipOffsets = restore.SkipAuto
+				l.rebuild(survivor, false, &output{})
+				l.must(l.start(survivor))
+				l.checkSkipped()
+
+				// The skipped offsets reach the store, and come back from it.
+				l.writeEverywhere()
+				l.pass(3 * time.Minute)
+				l.stop()
+				l.restoreSkipping(time.Time{})
+			})
+		})
+	}
+}
+
+// restoreSkipping is `restore --skip-offsets`, and the start of the brokers.
+func (l *life) restoreSkipping(to time.Time) {
+	l.sleep(restore.Quiet)
+	o := restore.Options{Store: l.bucket, To: to, Say: (&output{}).say}
+	plan, err := restore.Look(l.ctx, o)
+	if l.must(err); len(plan.Gaps) > 0 {
+		l.failf("gaps in a bucket that has lost nothing: %v", plan.Gaps)
+	}
+
+	_, err = plan.SkipOffsets(l.ctx, o, 1000)
+	l.must(errors.Join(err, plan.Carry(l.ctx, o, restore.Quiet)))
+	l.sleep(time.Second - time.Duration(time.Now().Nanosecond())%time.Millisecond)
+
+	l.must(l.start(l.join()))
+	l.checkSkipped()
+}
+
+func TestARestoreToATimeSkipsWhatLaterLivesGaveOut(t *testing.T) {
+	scripted(t, func(l *life) {
+		then := time.Now()
+		for _, to := range []time.Time{{}, then, then} {
+			l.writeEverywhere()
+			l.stop()
+			l.restoreSkipping(to)
+		}
+	})
+}
+
+// A restore that ends before its checkpoint leaves segments whose Raft index is far ahead.
+func TestARestoreThatWasGivenUpMisleadsNobody(t *testing.T) {
+	scripted(t, func(l *life) {
+		m := l.clone(l.stop())
+		l.sleep(restore.Quiet)
+
+		o := restore.Options{Store: forgetful{l.bucket, "/cuts/"}, Say: (&output{}).say}
+		plan, err := restore.Look(l.ctx, o)
+		l.must(err)
+		_, err = plan.SkipOffsets(l.ctx, o, 1000)
+		l.must(err)
+		if err := plan.Carry(l.ctx, o, restore.Quiet); err == nil {
+			l.failf("a restore without its checkpoint has succeeded")
+		}
+
+		l.sleep(time.Second - time.Duration(time.Now().Nanosecond())%time.Millisecond)
+		l.must(l.start(m))
+		for range 2 {
+			l.writeEverywhere()
+			l.pass(3 * time.Minute)
+			l.dryRun()
+			if !l.backup.catchUp() {
+				l.failf("the copier does not catch up")
+			}
+		}
+	})
+}
+
+// A tool that mirrors the old site's bucket brings checkpoints with higher numbers than the promoted site's.
+func TestTheOldSitesCheckpointsTakeNothingOver(t *testing.T) {
+	scripted(t, func(l *life) {
+		l.backup.catchUp()
+		l.pass(10 * time.Minute)
+		old := l.bucket
+		last := old.written[len(old.written)-1]
+		key := format.CutKey(clusterID, last.Number)
+		body := old.read(key)
+
+		l.promoteAfterLoss(last.Owner)
+		l.writeEverywhere()
+		l.checkpoint()
+		l.bucket.write(key, body)
+		l.dryRun()
+
+		l.pass(3 * time.Minute)
+		if by := l.broker.view.Cuts().TakenBy; by != "" {
+			l.failf("the promoted site counts as taken over by %s", by)
+		}
+		if strings.Contains(strings.Join(l.bucket.Keys(), " "), key) {
+			l.failf("the old site's checkpoint stays")
+		}
+	})
+}
