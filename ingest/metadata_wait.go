@@ -14,9 +14,9 @@ import (
 
 // A client that has lost a leader asks for metadata at once. If the response names the dead broker, or nobody,
 // the client leaves a pause of its own before it asks again: 5 s with franz-go, where an election takes one.
-// So the response waits for an election that concerns it.
+// So the response waits for an election that concerns it, and for a second one if the votes were split.
 const (
-	electionWait = 1500 * time.Millisecond
+	electionWait = 3 * time.Second
 	electionPoll = 10 * time.Millisecond
 )
 

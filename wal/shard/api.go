@@ -151,7 +151,7 @@ type Leadership struct {
 	// Stale: Leader has sent nothing for seconds, so another may lead by now. A voter forgets such a
 	// leader, but a replica that was removed would name it for ever. Subscribers are not told of this alone.
 	Stale bool
-	// Electing: the leader has missed a heartbeat or stepped down within the last two seconds, so
+	// Electing: the leader has missed a heartbeat or stepped down within the last three seconds, so
 	// another is to be expected soon. Subscribers are not told of this alone.
 	Electing bool
 }

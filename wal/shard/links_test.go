@@ -183,7 +183,7 @@ func TestAReplicaExpectsALeaderForAWhile(t *testing.T) {
 		t.Error("expected an election after a missed heartbeat")
 	}
 
-	c.tickLosing(staleTicks, everything)
+	c.tickLosing(electingTicks, everything)
 	if follower.core.Leadership().Electing {
 		t.Error("expected the follower to have given up waiting")
 	}

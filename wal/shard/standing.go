@@ -67,7 +67,7 @@ func (s *standing) leadership() Leadership {
 		Leader: ReplicaID(s.lead), Term: s.term, Ready: s.ready(),
 		Behind:   follows && s.straggling.behind,
 		Stale:    follows && s.lead != 0 && silence > staleTicks,
-		Electing: follows && s.failed == nil && unled && silence <= staleTicks,
+		Electing: follows && s.failed == nil && unled && silence <= electingTicks,
 	}
 }
 
@@ -106,6 +106,8 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 const (
 	missedTicks = 3
 	staleTicks  = 40
+	// electingTicks is long enough for a second election, after a split vote.
+	electingTicks = 60
 )
 
 // straggleTimeouts is for how many election time-outs a replica may stay behind (3 s).
