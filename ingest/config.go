@@ -53,8 +53,6 @@ type Config struct {
 	Volume func() (total, free int64)
 	// Access has the authorizer, the quotas and the audit log. It is needed.
 	Access *access.Control
-	// Closed, if set, says why the cluster takes no writes, or returns nil while it does.
-	Closed func() error
 	// Leaders is set on a broker without shards (role: reader).
 	Leaders Leaders
 	Logger  *slog.Logger

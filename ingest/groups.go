@@ -12,6 +12,7 @@ import (
 
 	"thermocline/ingest/acl"
 	"thermocline/ingest/group"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 )
 
@@ -51,7 +52,7 @@ func (s *groupHandler) callGroup(r *wire.Request, groupID string, req kmsg.Reque
 		answer(nil, k)
 		return
 	}
-	if groupOperation(req) != acl.Describe && s.Closed() != nil {
+	if groupOperation(req) != acl.Describe && backend.Closed(s.Partitions) != nil {
 		answer(nil, kerr.CoordinatorNotAvailable)
 		return
 	}

@@ -59,7 +59,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: backendReplicas{replicas}, Cold: cold, WhyClosed: cfg.Closed}, cluster: cluster}
+	p := &partitions{Partitions: &backend.Partitions{Cluster: cluster, Replicas: backendReplicas{replicas}, Cold: cold}, cluster: cluster}
 	if c, ok := coordinators.(offsetlog.Coordinators); ok {
 		p.Offsets = offsetlog.New(c, cfg.Logger, cfg.Now)
 	}
@@ -143,6 +143,9 @@ func (s *Server) Serve(l net.Listener, as wire.Listener) error { return s.wire.S
 func (s *Server) UsePeers(ask func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error)) {
 	s.offsets.ask = ask
 }
+
+// RefuseWrites has the server refuse clients' writes while why returns an error. It is called before Serve.
+func (s *Server) RefuseWrites(why func() error) { s.partitions.WhyClosed = why }
 
 // Guard is what requests are subject to.
 func (s *Server) Guard() wire.Guard { return s.access.Guard }

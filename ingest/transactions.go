@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/txn"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -46,7 +47,7 @@ func (s *transactionHandler) call(r *wire.Request, transactionalID string, c txn
 		c.Fail(kerr.InvalidRequest)
 		return
 	}
-	if _, describes := c.Request.(*kmsg.DescribeTransactionsRequest); !describes && s.Closed() != nil {
+	if _, describes := c.Request.(*kmsg.DescribeTransactionsRequest); !describes && backend.Closed(s.Partitions) != nil {
 		c.Fail(kerr.CoordinatorNotAvailable)
 		return
 	}

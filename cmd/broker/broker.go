@@ -139,8 +139,6 @@ type storage struct {
 	archiver *archive.Archiver
 	upkeep   *upkeep.Upkeep
 	movers   movers
-	fence    *restore.Fence
-	drill    bool
 }
 
 // diskLog is a broker's log; that of a reader, which has none, never fails.
@@ -170,7 +168,7 @@ func Start(ctx context.Context, o Options) (*Broker, error) {
 	}
 	b := &Broker{
 		cfg: o.Config, id: metadata.BrokerID(o.Config.NodeID), log: o.Logger.With("broker", o.Config.NodeID),
-		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold, drill: o.drill},
+		store: o.Metadata, certs: o.Certs, storage: storage{uploads: &archive.Guarded{Store: o.Uploads}, cold: o.Cold},
 		instruments: instruments{shardStats: &shard.Stats{}, tracer: tracer, stopTracer: stopTracer, etcd: embeddedEtcd{o.Etcd, o.DatabaseSize}},
 		buffers:     shard.NewBuffers(int(o.Config.TailCacheBytes)+idleBufferBytes, false),
 		failed:      make(chan error, 1),
@@ -213,7 +211,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		Directory: datadir.Origin(b.cfg.DataDir), Recovered: b.dir.Recovered(),
 		Replicas: func() []*replica.Replica { return b.replicas.All() }, Etcd: o.EtcdCommitted, EtcdMember: o.EtcdMember, EtcdNode: o.Etcd, Logger: b.log,
 	})
-	if err := b.makeReplicas(clusterID); err != nil {
+	if err := b.makeReplicas(clusterID, o.drill); err != nil {
 		return err
 	}
 	peerAddr, err := b.startPeers(ctx, clusterID)
@@ -243,7 +241,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 		return err
 	}
 	b.work.Go(func() {
-		if b.witness.Wait(b.ctx) && !b.drill {
+		if b.witness.Wait(b.ctx) && !o.drill {
 			b.work.Go(func() { b.upkeep.Tables.Run(b.ctx) })
 			b.archiver.Run(b.ctx)
 		}

@@ -39,10 +39,12 @@ func raiseFence(b *Broker) {
 		}
 	}
 
-	b.fence = restore.NewFence(o)
-	b.uploads.Store = b.fence.Guard(b.uploads.Store)
-	b.work.Go(func() { b.fence.Run(b.ctx) })
+	fence := restore.NewFence(o)
+	b.uploads.Store = fence.Guard(b.uploads.Store)
+	b.work.Go(func() { fence.Run(b.ctx) })
 }
+
+func (s *storage) fence() *restore.Fence { return restore.FenceOf(s.uploads) }
 
 // awaitFence keeps a site that returns from taking writes before it has looked. A store that is away does not stop a start.
 func awaitFence(ctx context.Context, b *Broker) {
@@ -54,21 +56,22 @@ func awaitFence(ctx context.Context, b *Broker) {
 	defer cancel()
 
 	b.work.Go(func() {
-		b.fence.Looked()
+		b.fence().Looked()
 		cancel()
 	})
 	<-ctx.Done()
 }
 
-// whyClosed says why the cluster takes no writes, or returns nil.
-func (s *storage) whyClosed() error {
-	if err := s.fence.Refusal(); err != nil {
-		return err
+// whyClosed returns what says why the cluster takes no writes, or nil while it does. Each produce request asks that.
+func (s *storage) whyClosed() func() error {
+	fence := s.fence()
+
+	return func() error {
+		if s.uploads.View.Cuts().TakenBy != "" && fence.Refusal() == nil {
+			return fmt.Errorf("this cluster takes no writes: %w", s.uploads.Err())
+		}
+		return fence.Refusal()
 	}
-	if s.uploads.View.Cuts().TakenBy != "" {
-		return fmt.Errorf("this cluster takes no writes: %w", s.uploads.Err())
-	}
-	return nil
 }
 
 // forClients is the metadata store as clients' requests see it: it takes no changes while the cluster is closed.
@@ -93,12 +96,13 @@ func (closedError) Unwrap() error { return kerr.PolicyViolation }
 // handOver closes a shard while a second site takes the cluster's place, and brings all of it into the store.
 // If the promotion is cancelled, it opens the shard again.
 func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64) {
+	fence := s.fence()
 	var uploaded uint64 // the token for which this term has done all
 
 	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		pause = handOverEvery
 		closedFor := partition.ClosedFor(r.State())
-		wanted := s.fence.Stored().ClosesFor()
+		wanted := fence.Stored().ClosesFor()
 
 		var err error
 		switch {
@@ -119,14 +123,15 @@ func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64)
 
 // closeShard closes or opens a shard, as the store says now. What this broker knows may be older than what the last leader knew.
 func (s *storage) closeShard(ctx context.Context, r *replica.Replica) error {
-	h, err := s.fence.Read(ctx)
+	fence := s.fence()
+	h, err := fence.Read(ctx)
 	if err != nil || h.ClosesFor() == partition.ClosedFor(r.State()) {
 		return err
 	}
 
 	// By then no broker begins the end of a transaction any more, and those that were begun are over.
 	if h.Closes() {
-		if !sleep.For(ctx, s.fence.Every()+transactionsEnd) || s.fence.Stored().ClosesFor() != h.ClosesFor() {
+		if !sleep.For(ctx, fence.Every()+transactionsEnd) || fence.Stored().ClosesFor() != h.ClosesFor() {
 			return ctx.Err()
 		}
 	}

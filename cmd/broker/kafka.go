@@ -24,7 +24,7 @@ func (b *Broker) KafkaAddr() string { return b.listeners.Addr() }
 
 // serveKafka begins to serve clients.
 func (b *Broker) serveKafka(ctx context.Context) error {
-	store := forClients{b.store, b.whyClosed}
+	store := forClients{b.store, b.whyClosed()}
 	topics, err := controller.NewTopics(controller.TopicsConfig{
 		Store: metadata.Batched(store), View: b.view, ShardReplicas: b.cfg.ShardReplicas, DefaultPartitions: b.cfg.NumPartitions,
 		NewID: func() (metadata.TopicID, error) { return metadata.NewTopicID(rand.Reader) },
@@ -50,6 +50,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	b.server.RefuseWrites(store.whyClosed)
 	if b.leaders == nil {
 		b.server.UsePeers(b.transactions.peers.Ask)
 	}
@@ -82,7 +83,7 @@ func (b *Broker) ingestConfig() ingest.Config {
 	}
 	c.ReplicationFactor = int16(b.cfg.ReplicationFactor) // 0: as many as the shards have by then
 	c.ColdPace, c.OtherColdBytes = b.reader.Pace(), &b.upkeep.Tables.Stats.Bytes
-	c.StoreName, c.Closed = b.uploads.String(), b.whyClosed
+	c.StoreName = b.uploads.String()
 	c.Logger, c.Tracer = b.log, b.tracer
 	if h, ok := b.log.Handler().(Leveled); ok {
 		c.LogLevel = h.LevelVar()
@@ -120,5 +121,5 @@ func (b *Broker) openAccess() (*access.Control, error) {
 	} else if b.dir != nil {
 		log = audit.New(filepath.Join(b.cfg.DataDir, "audit.log"), b.log)
 	}
-	return access.New(access.Options{Store: forClients{b.store, b.whyClosed}, View: b.view, Settings: values, Audit: log, Logger: b.log}), nil
+	return access.New(access.Options{Store: forClients{b.store, b.whyClosed()}, View: b.view, Settings: values, Audit: log, Logger: b.log}), nil
 }

@@ -30,7 +30,7 @@ func (b *Broker) observeParts() {
 		Disk: observe.Disk{Dir: b.dir, Log: b.writer.Writer, Headroom: &b.writer.headroom, Repairer: b.writer.repairer},
 		Store: observe.Store{
 			Uploads: b.uploads, Cold: b.cold, Marker: b.marker, Sealing: b.sealing, Reader: b.reader, Archiver: b.archiver, Upkeep: b.upkeep,
-			Moves: &b.movers.stats, Tables: b.upkeep.Tables, Schemas: b.station.Schemas(), Copy: watchCopy(b), Fence: b.fence,
+			Moves: &b.movers.stats, Tables: b.upkeep.Tables, Schemas: b.station.Schemas(), Copy: watchCopy(b), Fence: b.fence(),
 		},
 		Clients: observe.Clients{
 			Addr: b.KafkaAddr(), Server: b.server, Logins: b.listeners.Logins(),

@@ -26,7 +26,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 		return err
 	}
 	b.replica = newReplica()
-	if err := b.makeReplicas(clusterID); err != nil {
+	if err := b.makeReplicas(clusterID, false); err != nil {
 		return err
 	}
 	lines, err := b.peerOptions(ctx, clusterID)

@@ -22,7 +22,7 @@ func openSchemas(b *Broker) *schemalog.Log {
 	info := b.view.Cluster().Info
 	o := schemalog.Options{
 		Store: b.uploads, Cluster: info.ID, Life: schemalog.LifeOf(info),
-		Eager: b.cfg.RegistryListener() != "", ReadOnly: b.cfg.Role == config.Reader, Fence: b.fence, Logger: b.log,
+		Eager: b.cfg.RegistryListener() != "", ReadOnly: b.cfg.Role == config.Reader, Fence: b.fence(), Logger: b.log,
 	}
 	if b.dir != nil {
 		o.File = filepath.Join(b.cfg.DataDir, "schemas-"+info.ID+".log")

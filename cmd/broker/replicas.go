@@ -31,8 +31,8 @@ import (
 )
 
 // duties are what runs while a shard is led here, anew in each term.
-func (b *Broker) duties() []replica.Duty {
-	if b.drill {
+func (b *Broker) duties(drill bool) []replica.Duty {
+	if drill {
 		return []replica.Duty{b.reconcile, replica.Hint(b.view, b.store, b.id)}
 	}
 	duties := []replica.Duty{
@@ -66,7 +66,7 @@ func (b *Broker) reconcile(ctx context.Context, r *replica.Replica, _ uint64) {
 }
 
 // makeReplicas makes what holds this broker's replicas, and what works for them.
-func (b *Broker) makeReplicas(clusterID string) error {
+func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 	b.newest = &archive.Newest{Store: b.cold, View: b.view}
 	// Cold reads have a client, workers and memory of their own, so that they cannot
 	// slow a producer.
@@ -107,7 +107,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},
 		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes), NoFastPath: !b.settings.Values().Bool("raft.fast.path.enable"),
-		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(), keepRecords), Logger: b.log,
+		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(drill), keepRecords), Logger: b.log,
 	})
 	b.replacer = replacement.New(replacement.Options{
 		Replicas: b.replicas, View: b.view, Store: b.store, Replaced: func() { b.shardStats.Replacements.Add(1) }, Logger: b.log,
@@ -118,7 +118,7 @@ func (b *Broker) makeReplicas(clusterID string) error {
 		CutterOptions: archive.CutterOptions{
 			Store: b.uploads, Metadata: b.store, View: b.view, Office: func() bool { return b.office.Leading() }, GiveWay: func() { b.office.GiveWay() },
 			Age: values.Millis("restore.age.ms"), Window: values.Millis("restore.window.ms"), Delay: b.cfg.DeleteDelay, Alone: b.ownStore(), Logger: b.log,
-			Hurry: func() bool { return b.fence.Handover().Closes() && !b.fence.Handover().Final() },
+			Hurry: b.fence().Closing,
 		},
 	})
 	return nil

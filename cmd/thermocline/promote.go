@@ -210,17 +210,10 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 }
 
 func (p *promoting) showDryRun(cmd *cobra.Command, plan *restore.Plan, o restore.Options, began time.Time) error {
-	skipped, err := plan.SkipOffsets(cmd.Context(), o, int64(p.skip))
+	report, err := p.report(cmd.Context(), plan, o, began)
 	if err != nil {
 		return err
 	}
-	partitions, err := plan.Partitions(cmd.Context(), o.Store)
-	if err != nil {
-		return err
-	}
-
-	report := reportOf(plan, partitions, began)
-	report.Skipped = skipped
 	if err := p.print(cmd, report); err != nil {
 		return err
 	}

@@ -219,10 +219,14 @@ func (r *restoring) report(ctx context.Context, plan *restore.Plan, o restore.Op
 			return nil, err
 		}
 	}
-	list, err := plan.Partitions(ctx, o.Store)
-	report := reportOf(plan, list, began)
-	report.Skipped = skipped
+	report, err := newReturning(ctx, plan, o.Store)
+	report.Skipped, report.Seconds = skipped, time.Since(began).Seconds()
 	return report, err
+}
+
+func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (*returning, error) {
+	list, err := plan.Partitions(ctx, store)
+	return reportOf(plan, list, time.Now()), err
 }
 
 func reportOf(plan *restore.Plan, list []restore.Returning, began time.Time) *returning {

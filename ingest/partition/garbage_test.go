@@ -241,6 +241,7 @@ func TestItemsGolden(t *testing.T) {
 	d.must(&SetProducerExpiry{60_000})
 	d.must(&DropSegments{IDs: []uint64{2, 5}})
 	d.must(&ShareWrite{key(1, 0), ResetShare, Share{Group: "g", Start: 300}})
+	d.must(&Close{Token: 300})
 	for _, e := range d.log {
 		for pos := 0; pos < len(e.payload); {
 			it, next, err := nextItem(e.payload, pos)

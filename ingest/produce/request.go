@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
@@ -83,7 +84,7 @@ func (h *Handler) writableTopic(req *request, t *kmsg.ProduceRequestTopic) (*met
 		return nil, kafkaerr.New(kerr.RequestTimedOut, "far beyond producer_byte_rate, nothing is written: wait for the throttle time")
 	}
 	if err == nil {
-		err = h.o.Partitions.Closed()
+		err = backend.Closed(h.o.Partitions)
 	}
 	return topic, err
 }

@@ -39,18 +39,18 @@ const (
 // is there nothing has changed, and all of it may be done again. quiet is for how long
 // nobody may have written into the bucket.
 func (p *Plan) Carry(ctx context.Context, o Options, quiet time.Duration) error {
-	return p.carry(ctx, o, &quiet)
+	return carry(ctx, p, o, &quiet)
 }
 
 // carry is Carry, which does not wait for silence if quiet is nil.
-func (p *Plan) carry(ctx context.Context, o Options, quiet *time.Duration) error {
+func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error {
 	if p.readOnly {
 		return errors.New("restore: expected a plan of Look, found one of Read")
 	}
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
-	gaps, err := p.addGaps()
+	gaps, err := addGaps(p)
 	if err != nil {
 		return err
 	}

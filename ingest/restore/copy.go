@@ -56,6 +56,8 @@ var (
 	NewMover = storecopy.NewMover
 	// GiveUpMove ends the pause of a move whose command was cut off.
 	GiveUpMove = storecopy.GiveUp
+	// FenceOf returns the Fence that guards a store, or nil.
+	FenceOf = storecopy.FenceOf
 	// OpenReadOnly opens a store without writing to it.
 	OpenReadOnly = storecopy.OpenReadOnly
 	// CopyStateKey is the key of a copy's CopyState.

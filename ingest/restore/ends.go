@@ -155,7 +155,7 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 		return nil, err
 	}
 
-	known := plan.highestEnds()
+	known := highestEnds(plan)
 	for _, s := range plan.Shards {
 		for _, k := range s.State.Keys() {
 			v, served := s.State.View(k)

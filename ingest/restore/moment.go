@@ -373,7 +373,9 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 		}
 
 		rebuilt := ok && p.latest(o) && shard.LaterIncarnation(next.Term, s.State.Status().Term)
-		newTerm := func(known uint64) uint64 { return max(known, recorded[metadata.ShardID(s.ID)]) + Above*(1+o.unknownLives) }
+		newTerm := func(known uint64) uint64 {
+			return max(known, recorded[metadata.ShardID(s.ID)]) + Above*(1+o.unknownLives)
+		}
 		err := p.revive(ctx, o, s, reach[s.ID], next, newTerm)
 		s.outdated = rebuilt || tiered > 0 && (tiered > s.Stored || s.ago > 0)
 		return err

@@ -148,8 +148,8 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err
 	}
-	if p.notClosed = p.checkClosed(o.closedFor); p.notClosed == nil {
-		p.endOpenTransactions()
+	if p.notClosed = checkClosed(p, o.closedFor); p.notClosed == nil {
+		endOpenTransactions(p)
 	} else if err := p.endTransactions(ctx, &o); err != nil {
 		return nil, err
 	}

@@ -136,7 +136,7 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	}
 
 	// The object that ends the copier takes the place of a wait for silence.
-	return partitions, plan.carry(ctx, Options{Store: p.Copy, Say: p.Say}, nil)
+	return partitions, carry(ctx, plan, Options{Store: p.Copy, Say: p.Say}, nil)
 }
 
 func (p *Promotion) endCopier(ctx context.Context) error {

@@ -106,7 +106,7 @@ func (p *Promotion) awaitClosed(ctx context.Context, token uint64, within time.D
 		} else if newest != nil && newest.Number != seen {
 			plan, err := Look(ctx, Options{Store: p.Old, closedFor: token})
 			if why = err; err == nil {
-				seen, why, heard = newest.Number, plan.notClosed, plan.closedShards(token) > 0
+				seen, why, heard = newest.Number, plan.notClosed, closedShards(plan, token) > 0
 			}
 		}
 
@@ -145,7 +145,7 @@ func (p *Promotion) copyRest(ctx context.Context, token uint64) (*Plan, error) {
 	}
 }
 
-func (p *Plan) closedShards(token uint64) (count int) {
+func closedShards(p *Plan, token uint64) (count int) {
 	for _, s := range p.Shards {
 		if s.closedFor == token {
 			count++
@@ -155,7 +155,7 @@ func (p *Plan) closedShards(token uint64) (count int) {
 }
 
 // checkClosed returns nil if the shards' snapshots prove that nothing acknowledged is missing.
-func (p *Plan) checkClosed(token uint64) error {
+func checkClosed(p *Plan, token uint64) error {
 	for _, s := range p.Shards {
 		if token == 0 || s.closedFor != token {
 			return fmt.Errorf("shard %d has not closed", s.ID)
@@ -185,7 +185,7 @@ func (p *Plan) checkClosed(token uint64) error {
 
 // endOpenTransactions is endTransactions for a cluster that has closed. Each committed transaction has
 // reached all that take part in it, so only those are aborted that were open.
-func (p *Plan) endOpenTransactions() {
+func endOpenTransactions(p *Plan) {
 	committed := func(int64, uint64) bool { return false }
 
 	for _, s := range p.Shards {

@@ -28,7 +28,7 @@ func Rehearse(ctx context.Context, o Options, scratch object.Store) (*Plan, []Re
 	}
 
 	store := &overlay{Store: scratch, below: o.Store, hidden: later}
-	return plan, partitions, store, plan.carry(ctx, Options{Store: store}, nil)
+	return plan, partitions, store, carry(ctx, plan, Options{Store: store}, nil)
 }
 
 // overlay is a store that also shows the objects of another one, which it never changes.

@@ -45,13 +45,13 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 		count = OffsetsToSkip(p.CompleteUntil)
 	}
 
-	known := p.highestEnds()
+	known := highestEnds(p)
 	if !o.To.IsZero() { // the cluster went on after that time, and may have skipped offsets too
 		latest, err := Read(ctx, Options{Store: o.Store}, 0)
 		if err != nil {
 			return 0, err
 		}
-		for k, end := range latest.highestEnds() {
+		for k, end := range highestEnds(latest) {
 			known[k] = max(known[k], end)
 		}
 	}
@@ -68,7 +68,7 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 }
 
 // highestEnds are the ends that partitions are known to have had, whether their records return or not.
-func (p *Plan) highestEnds() map[partition.Key]int64 {
+func highestEnds(p *Plan) map[partition.Key]int64 {
 	ends := map[partition.Key]int64{}
 	for _, s := range p.Shards {
 		for _, h := range partition.StoredOf(s.State).Held() {
@@ -91,7 +91,7 @@ type gapSegment struct {
 }
 
 // addGaps makes the segment of each shard, and has its state refer to it.
-func (p *Plan) addGaps() (segments []gapSegment, _ error) {
+func addGaps(p *Plan) (segments []gapSegment, _ error) {
 	if p.resume == nil {
 		return nil, nil
 	}
@@ -100,7 +100,7 @@ func (p *Plan) addGaps() (segments []gapSegment, _ error) {
 	slices.SortFunc(topics, func(a, b *metadata.Topic) int { return cmp.Compare(a.Name, b.Name) })
 
 	for _, s := range p.Shards {
-		views, err := p.skipping(s, topics)
+		views, err := skipping(p, s, topics)
 		if err != nil {
 			return nil, fmt.Errorf("shard %d: %w", s.ID, err)
 		}
@@ -108,7 +108,7 @@ func (p *Plan) addGaps() (segments []gapSegment, _ error) {
 			continue
 		}
 
-		segment, err := p.addGapsTo(s, views)
+		segment, err := addGapsTo(p, s, views)
 		if err != nil {
 			return nil, fmt.Errorf("shard %d: %w", s.ID, err)
 		}
@@ -120,7 +120,7 @@ func (p *Plan) addGaps() (segments []gapSegment, _ error) {
 }
 
 // skipping lists a shard's partitions that skip offsets. It creates those that are newer than its snapshot.
-func (p *Plan) skipping(s *Shard, topics []*metadata.Topic) (views []partition.View, _ error) {
+func skipping(p *Plan, s *Shard, topics []*metadata.Topic) (views []partition.View, _ error) {
 	for _, t := range topics {
 		for n, id := range t.Shards {
 			k := partition.Key{Topic: t.ID, Partition: int32(n)}
@@ -142,7 +142,7 @@ func (p *Plan) skipping(s *Shard, topics []*metadata.Topic) (views []partition.V
 	return views, nil
 }
 
-func (p *Plan) addGapsTo(s *Shard, views []partition.View) (gapSegment, error) {
+func addGapsTo(p *Plan, s *Shard, views []partition.View) (gapSegment, error) {
 	var body bytes.Buffer
 	w, err := format.NewWriter(&body, format.SegmentInfo{Cluster: p.Cluster, Shard: s.ID, Term: s.at.Term, FirstIndex: s.at.Index, LastIndex: s.at.Index})
 	if err != nil {

@@ -40,8 +40,8 @@ type Options struct {
 	// ReadOnly refuses changes.
 	ReadOnly bool
 	// Fence, if set, says why the cluster takes no changes for now.
-	Fence interface{ Refusal() error }
-	Logger   *slog.Logger
+	Fence  interface{ Refusal() error }
+	Logger *slog.Logger
 }
 
 // LifeOf returns Options.Life for a cluster.

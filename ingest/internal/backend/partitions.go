@@ -29,7 +29,7 @@ type Partitions struct {
 
 // Closed says why the cluster takes no writes, or returns nil while it does. Clients try again, and
 // ask for leaders, so they go on at the site that takes this one's place.
-func (s *Partitions) Closed() error {
+func Closed(s *Partitions) error {
 	if s.WhyClosed == nil {
 		return nil
 	}

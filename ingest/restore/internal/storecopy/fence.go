@@ -167,6 +167,12 @@ func (f *Fence) Handover() *Handover {
 	return stored
 }
 
+// Closing tells whether a planned promotion waits for the cluster's checkpoints.
+func (f *Fence) Closing() bool {
+	h := f.Handover()
+	return h.Closes() && !h.Final()
+}
+
 // Refusal says why the cluster takes no writes, or returns nil.
 func (f *Fence) Refusal() error {
 	h := f.Handover()
@@ -193,6 +199,12 @@ func (f *Fence) report(before error) {
 // Guard returns a store that a replaced site cannot harm. That site keeps its records for an export,
 // and the promoted one may get its store back, with the objects that both have.
 func (f *Fence) Guard(store object.Store) object.Store { return fenced{store, f} }
+
+// FenceOf returns the Fence that guards a store, or nil.
+func FenceOf(store object.Store) *Fence {
+	guarded, _ := object.As[fenced](store)
+	return guarded.fence
+}
 
 type fenced struct {
 	object.Store
