@@ -33,6 +33,10 @@ func (at site) versions(t *testing.T) {
 	if n := at.countVersions(t, bucket, "check/"); n > 0 {
 		t.Errorf("store check has left %d versions", n)
 	}
+	if err != nil && at.isCeph { // Ceph 16 has no create-only PUT in a versioned bucket, and must be refused for that
+		must(t, contains(said, "the store has no create-only PUT"))
+		return
+	}
 	if err != nil && !at.isMinIO { // SeaweedFS 4.18 lists a versioned bucket out of order, and must be refused for that
 		must(t, contains(said, "some stores do so only with versioning"))
 		return

@@ -34,6 +34,10 @@ crash_dir = %[5]s
 admin_socket =
 log_to_file = false
 mon_cluster_log_to_file = false
+debug_ms = 0/0
+debug_osd = 0/0
+debug_rgw = 0/0
+rgw_override_bucket_index_max_shards = 1
 
 osd_pool_default_size = 1
 osd_pool_default_pg_num = 4

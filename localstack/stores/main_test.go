@@ -61,9 +61,9 @@ func TestStores(t *testing.T) {
 
 // site is a running server, and the adapter with which it is tried.
 type site struct {
-	addr, adapter string
-	isMinIO       bool
-	mcPath, dir   string
+	addr, adapter   string
+	isMinIO, isCeph bool
+	mcPath, dir     string
 }
 
 func start(t *testing.T, name string) site {
@@ -73,6 +73,7 @@ func start(t *testing.T, name string) site {
 	must(t, err)
 	at := site{addr: fmt.Sprintf("127.0.0.1:%d", port), dir: t.TempDir()}
 	_, at.isMinIO = server.(minIO)
+	_, at.isCeph = server.(ceph)
 	at.mcPath, err = minioClient.find(t.Context(), "")
 	must(t, err)
 	p, err := processes.RunStore(within(t), server, at.dir, at.addr)
