@@ -50,7 +50,7 @@ const (
 )
 
 // ErrMoved means that the cluster has moved out of the store. It wraps ErrOtherStore.
-var ErrMoved = fmt.Errorf("the cluster has left it: %w", ErrOtherStore)
+var ErrMoved = fmt.Errorf("%w any more", ErrOtherStore)
 
 // Step is one change of a store's state. The zero Step is that of a store that has had none.
 type Step struct {
