@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -188,12 +189,13 @@ func (o *consumeOptions) run(cmd *cobra.Command, c *cli.Cluster, topics []string
 	case o.group != "":
 		return readerWentAway(o.runGroup(cmd, c, adm.Client, topics, sink))
 	}
-	return o.runAlone(cmd, c, adm.Client, topics, sink)
+	return o.runAlone(cmd, c, adm.kafka, topics, sink)
 }
 
 // runAlone reads one topic without a group.
-func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, adm *kadm.Client, topics []string, sink *recordSink) error {
-	plan, err := o.plan(cmd.Context(), adm, topics[0])
+func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, asking *kgo.Client, topics []string, sink *recordSink) error {
+	adm := kadm.NewClient(asking)
+	plan, err := o.plan(cmd.Context(), asking, topics[0])
 	if err != nil {
 		return err
 	}
@@ -284,7 +286,8 @@ func (p *consumePlan) starts() map[int32]kgo.Offset {
 
 // plan resolves --from, --to and --until-end to offsets, so that what is read does
 // not depend on when the fetches happen.
-func (o *consumeOptions) plan(ctx context.Context, adm *kadm.Client, topic string) (*consumePlan, error) {
+func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string) (*consumePlan, error) {
+	adm := kadm.NewClient(cl)
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, topic) })
 	if err != nil {
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
@@ -293,11 +296,11 @@ func (o *consumeOptions) plan(ctx context.Context, adm *kadm.Client, topic strin
 	if err != nil {
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
-	from, err := resolve(ctx, adm, "--from", o.from, topic, starts, ends)
+	from, err := resolve(ctx, cl, "--from", o.from, topic, starts, ends)
 	if err != nil {
 		return nil, err
 	}
-	to, err := resolve(ctx, adm, "--to", cmp.Or(o.to, "end"), topic, starts, ends)
+	to, err := resolve(ctx, cl, "--to", cmp.Or(o.to, "end"), topic, starts, ends)
 	if err != nil {
 		return nil, err
 	}
@@ -388,7 +391,8 @@ func (o *consumeOptions) wants(id int32) bool {
 }
 
 // resolve turns the value of --from or --to into an offset for each partition.
-func resolve(ctx context.Context, adm *kadm.Client, flag, value, topic string, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
+func resolve(ctx context.Context, cl *kgo.Client, flag, value, topic string, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
+	adm := kadm.NewClient(cl)
 	out := map[int32]int64{}
 	set := func(at func(int32) int64) map[int32]int64 {
 		for id := range ends[topic] {
@@ -409,7 +413,7 @@ func resolve(ctx context.Context, adm *kadm.Client, flag, value, topic string, s
 		}
 		return set(func(int32) int64 { return n }), nil
 	case notNumber == nil && value[0] == '-':
-		return set(func(id int32) int64 { return ends[topic][id].Offset + number }), nil
+		return lastOffsetsOf(ctx, cl, topic, -max(number, -math.MaxInt64), starts, ends)
 	}
 	at, err := times.Moment(value, time.Now())
 	if err != nil && notNumber == nil {

@@ -25,7 +25,7 @@ type promoting struct {
 	restoring
 	oldStore                               string
 	planned, cancel, force, drill, sampled bool
-	timeout                                time.Duration
+	timeout, maxAge                        time.Duration
 }
 
 func promoteCommand() *cobra.Command {
@@ -67,6 +67,7 @@ with --old-store when that store is back. It then lists what only the old site h
 	flags.BoolVar(&p.dryRun, "dry-run", false, "change nothing: show how far each partition would go")
 	flags.BoolVar(&p.drill, "drill", false, "change nothing: start a throw-away cluster on the copy, and read all records")
 	flags.BoolVar(&p.sampled, "sample", false, "with --drill, read only the oldest and the newest records of each partition")
+	flags.DurationVar(&p.maxAge, "max-age", 25*time.Hour, "with --drill, the age of the copy from which the drill fails")
 	p.skip = restore.SkipAuto
 	flags.Var(&p.skip, "skip-offsets", "how many offsets each partition skips after a loss; "+skip.Default)
 	p.output.AddFlag(cmd)
@@ -99,20 +100,20 @@ func (p *promoting) run(cmd *cobra.Command) (err error) {
 	}
 
 	ctx := cmd.Context()
-	store, err := p.open(ctx)
+	url, err := p.storeURL()
 	if err != nil {
 		return err
+	}
+	store, err := openExisting(ctx, url)
+	if err != nil {
+		return fmt.Errorf("the copy: %w", err)
 	}
 	defer closing(&err, func() error { return object.Close(store) })
 
 	say := func(format string, args ...any) { cmd.PrintErrf(format+"\n", args...) }
-	if p.drill {
-		return drill(cmd, restore.Options{Store: store, Say: say}, p.sampled, &p.output)
-	}
-
 	promotion := &restore.Promotion{Copy: store, Skip: int64(p.skip), Say: say}
-	if promotion.Old, err = p.openOld(ctx); err != nil {
-		return err
+	if promotion.Old, err = openExisting(ctx, p.oldStore); err != nil {
+		return fmt.Errorf("--old-store: %w", err)
 	}
 	defer closing(&err, func() error { return object.Close(promotion.Old) })
 
@@ -120,6 +121,10 @@ func (p *promoting) run(cmd *cobra.Command) (err error) {
 	switch {
 	case err != nil:
 		return err
+	case p.drill && done:
+		return fmt.Errorf("%s has been promoted, so it is a cluster's store and no copy: name the copy", store)
+	case p.drill:
+		return p.runDrill(cmd, promotion)
 	case p.cancel:
 		return cancelPromotion(ctx, promotion)
 	case done:
@@ -130,25 +135,20 @@ func (p *promoting) run(cmd *cobra.Command) (err error) {
 	return p.runAfterLoss(cmd, promotion)
 }
 
-// openOld returns nil without --old-store. It creates no directory where the old one is gone.
-func (p *promoting) openOld(ctx context.Context) (object.Store, error) {
-	if p.oldStore == "" {
+// openExisting returns nil for an empty URL. It creates no directory where a name is wrong, or a store is gone.
+func openExisting(ctx context.Context, url string) (object.Store, error) {
+	if url == "" {
 		return nil, nil
 	}
 
-	target, err := storeurl.Parse(p.oldStore)
+	target, err := storeurl.Parse(url)
 	if err == nil && target.File != "" {
 		_, err = os.Stat(target.File)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("--old-store: %w", err)
+		return nil, err
 	}
-
-	store, err := target.Open(ctx, object.Options{})
-	if err != nil {
-		return nil, fmt.Errorf("--old-store: %w", err)
-	}
-	return store, nil
+	return target.Open(ctx, object.Options{})
 }
 
 func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
@@ -193,7 +193,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	}
 	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
 	if err != nil {
-		return fmt.Errorf("%w. Run this again, or give it up with --cancel", err)
+		return fmt.Errorf("%w. Run this again", err)
 	}
 
 	report := reportOf(plan, partitions, began)
@@ -260,12 +260,12 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	if err != nil {
 		return err
 	}
-	left, err := ends.LeftBehind(ctx, promotion.Old)
+	left, complete, err := ends.LeftBehind(ctx, promotion.Old)
 	if err != nil {
 		return fmt.Errorf("--old-store: %w", err)
 	}
 
-	report := leftBehind{Fenced: promotion.OldFenced, Partitions: left}
+	report := leftBehind{Fenced: promotion.OldFenced, Complete: complete, Partitions: left}
 	if err := p.output.Print(cmd, report, report.table); err != nil {
 		return err
 	}
@@ -274,22 +274,28 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	case p.dryRun:
 	case !promotion.OldFenced:
 		return errors.New("the old store has not taken the fence: give --old-store keys that may write, or see that the old brokers have store.copy.url")
-	case !ends.Lossless:
-		promotion.Say("The old site is fenced. Its brokers, once they run, upload what only their disks have: this list is complete a minute after their start.")
+	default:
+		promotion.Say("The old site is fenced.")
 	}
 	return nil
 }
 
 // leftBehind is what only a replaced site has.
 type leftBehind struct {
-	Fenced     bool                 `json:"fenced"`
+	Fenced bool `json:"fenced"`
+	// Complete tells that its brokers have closed and uploaded everything.
+	Complete   bool                 `json:"complete"`
 	Partitions []restore.LeftBehind `json:"left_behind"`
 }
 
 func (l leftBehind) table(out io.Writer) error {
+	if !l.Complete {
+		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
+	} else if len(l.Partitions) == 0 {
+		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
+	}
 	if len(l.Partitions) == 0 {
-		_, err := fmt.Fprintln(out, "The old store has no record that the promoted site lacks.")
-		return err
+		return nil
 	}
 
 	w := cli.Table(out, "TOPIC", "PARTITION", "OFFSETS ONLY AT THE OLD SITE", "TRANSACTIONS ABORTED HERE", "NOT UPLOADED THERE")
@@ -298,7 +304,7 @@ func (l leftBehind) table(out io.Writer) error {
 		if p.To > p.From {
 			offsets = fmt.Sprintf("%d to %d", p.From, p.To-1)
 		}
-		fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%d\n", p.Topic, p.Partition, offsets, p.Transactions, p.NotUploaded)
+		_, _ = fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%d\n", p.Topic, p.Partition, offsets, p.Transactions, p.NotUploaded)
 	}
 	if err := w.Flush(); err != nil {
 		return err

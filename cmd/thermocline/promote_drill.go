@@ -15,10 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/kversion"
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/cmd/broker"
@@ -46,9 +43,12 @@ const (
 
 // drilled is what a drill has found.
 type drilled struct {
-	Cluster                string `json:"cluster"`
-	CompleteUntilUnixMilli int64  `json:"complete_until_unix_milli"`
-	GroupsAsOfUnixMilli    int64  `json:"groups_as_of_unix_milli"`
+	Store string `json:"store"`
+	// AgeSeconds is how long ago the copy had all that its source had.
+	AgeSeconds             float64 `json:"age_seconds"`
+	Cluster                string  `json:"cluster"`
+	CompleteUntilUnixMilli int64   `json:"complete_until_unix_milli"`
+	GroupsAsOfUnixMilli    int64   `json:"groups_as_of_unix_milli"`
 	// Sampled tells that only both ends of each partition were read.
 	Sampled    bool  `json:"sampled"`
 	Topics     int   `json:"topics"`
@@ -65,9 +65,11 @@ type drilled struct {
 	Seconds      float64 `json:"seconds"`
 }
 
-// drill restores a cluster beside a store, which it only reads, and reads that cluster as a client would.
-func drill(cmd *cobra.Command, o restore.Options, sampled bool, output *cli.Output) (err error) {
+// runDrill restores a cluster beside a store, which it only reads, and reads that cluster as a client would.
+func (p *promoting) runDrill(cmd *cobra.Command, promotion *restore.Promotion) (err error) {
 	ctx, began := cmd.Context(), time.Now()
+	o := restore.Options{Store: promotion.Copy, Say: promotion.Say}
+
 	dir, err := os.MkdirTemp("", "thermocline-drill-")
 	if err != nil {
 		return err
@@ -93,7 +95,10 @@ func drill(cmd *cobra.Command, o restore.Options, sampled bool, output *cli.Outp
 
 	report := &drilled{
 		Cluster: plan.Cluster, CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(), GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(),
-		Sampled: sampled, Problems: []string{}, StartSeconds: time.Since(began).Seconds(),
+		Store: o.Store.String(), AgeSeconds: promotion.Age().Seconds(), Sampled: p.sampled, Problems: []string{}, StartSeconds: time.Since(began).Seconds(),
+	}
+	if age := promotion.Age(); age > p.maxAge {
+		report.note("the copy", fmt.Errorf("it is %v old, and --max-age is %v: see that the copier runs", age.Round(time.Second), p.maxAge))
 	}
 	for _, gap := range plan.Gaps {
 		report.Problems = append(report.Problems, gap.String())
@@ -107,7 +112,7 @@ func drill(cmd *cobra.Command, o restore.Options, sampled bool, output *cli.Outp
 	}
 
 	report.Seconds = time.Since(began).Seconds()
-	if err := output.Print(cmd, report, report.table); err != nil {
+	if err := p.output.Print(cmd, report, report.table); err != nil {
 		return err
 	}
 	if n := len(report.Problems); n > 0 {
@@ -131,12 +136,9 @@ func startDrill(ctx context.Context, store object.Store, dir string, log *slog.L
 		}
 	}
 
-	// Fetch version 12 is the last that names topics, and not their ids.
-	versions := kversion.Stable()
-	versions.SetMaxKeyVersion(kmsg.Fetch.Int16(), 12)
 	dialer := func(context.Context, string, string) (net.Conn, error) { return dial(), nil }
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.Dialer(dialer), kgo.MaxVersions(versions))
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr()), kgo.Dialer(dialer))
 	if err != nil {
 		return nil, nil, errors.Join(err, b.Close())
 	}
@@ -148,13 +150,13 @@ func startDrill(ctx context.Context, store object.Store, dir string, log *slog.L
 
 // drillReader reads partitions, and counts what it has read.
 type drillReader struct {
-	broker               *kgo.Broker
+	client               *kgo.Client
 	records, bytes, done atomic.Int64
 }
 
 func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *kgo.Client, partitions []restore.Returning) {
 	partitions = slices.DeleteFunc(partitions, func(p restore.Returning) bool { return metadata.ReservedTopic(p.Topic) })
-	reader := &drillReader{broker: client.SeedBrokers()[0]}
+	reader := &drillReader{client: client}
 	stop := cli.ReportProgress(progress, func(final bool) string {
 		if final {
 			return ""
@@ -208,29 +210,14 @@ func (r *drillReader) read(ctx context.Context, p restore.Returning, sampled boo
 
 // fetch reads one response, checks each batch, and returns the offset after the last.
 func (r *drillReader) fetch(ctx context.Context, p restore.Returning, offset int64) (int64, error) {
-	wanted := kmsg.NewFetchRequestTopicPartition()
-	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = p.Partition, offset, drillBytes
-
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 5000, 1, drillBytes
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: p.Topic, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
-
-	resp, err := req.RequestWith(ctx, r.broker)
+	batches, err := fetchFromLeader(ctx, r.client, p.Topic, p.Partition, offset, drillBytes)
 	if err != nil {
 		return offset, err
 	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return offset, errors.Join(errors.New("the response has no partition"), kerr.ErrorForCode(resp.ErrorCode))
-	}
-
-	got := resp.Topics[0].Partitions[0]
-	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
-		return offset, err
-	}
-	if len(got.RecordBatches) == 0 {
+	if len(batches) == 0 {
 		return offset, errors.New("the response has no records")
 	}
-	return r.count(got.RecordBatches, offset)
+	return r.count(batches, offset)
 }
 
 // count decodes the records of whole batches from an offset on.
@@ -301,6 +288,7 @@ func (d *drilled) table(out io.Writer) error {
 		read = "only the oldest and the newest"
 	}
 
+	cli.Field(out, "copy", fmt.Sprintf("%s, %v old", d.Store, time.Duration(d.AgeSeconds)*time.Second))
 	cli.Field(out, "cluster", fmt.Sprintf("%s, which served after %.1f s", d.Cluster, d.StartSeconds))
 	cli.Field(out, "records", fmt.Sprintf("complete until %s", clock(time.UnixMilli(d.CompleteUntilUnixMilli))))
 	cli.Field(out, "read", fmt.Sprintf("%d records of %d partitions in %d topics: %s", d.Records, d.Partitions, d.Topics, read))
@@ -309,10 +297,10 @@ func (d *drilled) table(out io.Writer) error {
 	cli.Field(out, "subjects", fmt.Sprint(d.Subjects))
 
 	for _, problem := range d.Problems {
-		fmt.Fprintf(out, "PROBLEM  %s\n", problem)
+		_, _ = fmt.Fprintf(out, "PROBLEM  %s\n", problem)
 	}
 	if len(d.Problems) == 0 {
-		fmt.Fprintln(out, "The drill has passed. Nothing was changed.")
+		_, _ = fmt.Fprintln(out, "The drill has passed. Nothing was changed.")
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ func TestPromoteRefusesWhatItCannotDo(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                                       "name the copy",
 		empty:                                    "thermocline store copy",
-		empty + " --drill":                       "nothing to restore",
+		empty + " --drill":                       "thermocline store copy",
 		empty + " --planned":                     "--old-store",
 		empty + " --sample":                      "--drill",
 		empty + " --skip-offsets 0":              "from 1 to",

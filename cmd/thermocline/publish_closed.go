@@ -38,7 +38,7 @@ func (p *publisher) watchClosed(out io.Writer, topic string) (stop func()) {
 				return
 			}
 			if why != "" && why != said {
-				fmt.Fprintln(out, "waiting:", why)
+				_, _ = fmt.Fprintln(out, "waiting:", why)
 			}
 			said = why
 		}

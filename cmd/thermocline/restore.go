@@ -43,6 +43,7 @@ type restoring struct {
 	cluster        cli.Cluster
 
 	ignoreUnidentified bool
+	ignorePromotion    bool
 	skip               skip.Offsets
 }
 
@@ -92,6 +93,7 @@ A deleted topic can return as long as restore.window.ms says.`,
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "change nothing: show what would be restored, and what is missing")
 	cmd.Flags().BoolVar(&r.each, "partitions", false, "name each partition, not only the topics")
 	cmd.Flags().DurationVar(&r.quiet, "quiet", restore.Quiet, "how long the bucket must have been idle")
+	cmd.Flags().BoolVar(&r.ignorePromotion, "ignore-promotion", false, "go on although another site was promoted in this one's place: that one is lost too")
 	r.skip.AddFlag(cmd.Flags())
 	cmd.MarkFlagsMutuallyExclusive("skip-offsets", "topic")
 	cmd.Flags().BoolVar(&r.ignoreUnidentified, "ignore-unidentified", false, "go on although a broker that wants a login responds at an address of the lost cluster")
@@ -120,6 +122,9 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	plan, err := restore.Look(ctx, o)
 	if err != nil {
 		return err
+	}
+	if plan.Replaced != nil && !r.ignorePromotion && !r.dryRun {
+		return plan.Replaced
 	}
 	done := !plan.Ready.IsZero() && !r.dryRun && r.to == "" && r.skip == 0
 	if done {
@@ -174,15 +179,23 @@ func (r *restoring) findCluster(cmd *cobra.Command) error {
 	return nil
 }
 
+// storeURL names the bucket.
+func (r *restoring) storeURL() (string, error) {
+	if r.from != "" {
+		return r.from, nil
+	}
+	c, err := config.Load(r.file, os.LookupEnv, nil)
+	if c.StoreURL == "" {
+		return "", errors.Join(errors.New("name the bucket: --config with a broker's file, or --from with the URL of its store"), err)
+	}
+	return c.Store(), nil
+}
+
 // open opens the bucket.
 func (r *restoring) open(ctx context.Context) (object.Store, error) {
-	url := r.from
-	if url == "" {
-		c, err := config.Load(r.file, os.LookupEnv, nil)
-		if c.StoreURL == "" {
-			return nil, errors.Join(errors.New("name the bucket: --config with a broker's file, or --from with the URL of its store"), err)
-		}
-		url = c.Store()
+	url, err := r.storeURL()
+	if err != nil {
+		return nil, err
 	}
 	store, err := storeurl.Open(ctx, url, object.Options{})
 	if err != nil {

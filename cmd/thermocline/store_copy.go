@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"time"
 
@@ -131,6 +132,10 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 	}
 	defer func() { err = errors.Join(err, object.Close(o.To)) }()
 
+	if err := checkApart(o.From, o.To); err != nil {
+		return err
+	}
+
 	log := &copyLog{out: cmd.ErrOrStderr()}
 	o.Say = log.say
 	if c.verify {
@@ -142,17 +147,32 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 		return refusal
 	}
 
-	left, err := restore.Rejoin(ctx, o, c.discard)
+	left, complete, err := restore.Rejoin(ctx, o, c.discard)
 	switch {
 	case errors.Is(err, restore.ErrNotReplaced):
 		return refusal
 	case errors.Is(err, restore.ErrLeftBehind):
-		_ = leftBehind{Partitions: left}.table(cmd.ErrOrStderr()) // the error follows on the same stream
+		_ = leftBehind{Partitions: left, Complete: complete}.table(cmd.ErrOrStderr()) // the error follows on the same stream
 		return fmt.Errorf("%w. Export them, and then add --discard-old-records; or copy to an empty place", err)
 	case err != nil:
 		return err
 	}
 	return c.copy(cmd, o, log)
+}
+
+// checkApart refuses a store within another one: whoever deletes the outer one loses both.
+func checkApart(from, to object.Store) error {
+	place := func(store object.Store) string {
+		url, _, _ := strings.Cut(store.String(), "?")
+		return strings.TrimSuffix(url, "/") + "/"
+	}
+
+	// The name of an s3:// store does not tell its server.
+	a, b := place(from), place(to)
+	if a != b && !strings.HasPrefix(a, "s3:") && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a)) {
+		return fmt.Errorf("%s and %s lie within each other, so deleting one deletes both: choose a place beside it", from, to)
+	}
+	return nil
 }
 
 func (c *copying) copy(cmd *cobra.Command, o restore.CopyOptions, log *copyLog) error {

@@ -122,6 +122,10 @@ func (m *moving) run(cmd *cobra.Command) (err error) {
 	}
 	defer func() { err = errors.Join(err, object.Close(o.To)) }()
 
+	if err := checkApart(o.From, o.To); err != nil {
+		return err
+	}
+
 	if m.file != "" {
 		done, err := m.brokers.UseConfig(cmd, m.file)
 		if err != nil {
@@ -166,7 +170,7 @@ func (m *moving) move(cmd *cobra.Command) error {
 		cli.Field(out, "store", checked.Store)
 		cli.Field(out, "checkpoint", checked.Checkpoint)
 		cli.Field(out, "found", fmt.Sprintf("%s, %s", counted(checked.Objects, "object"), counted(checked.Tables, "table")))
-		fmt.Fprintf(out, "\nThe old store %s may be retired.\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\n", o.From)
+		fmt.Fprintf(out, "\nThe old store %s may be retired.\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\nIf a copier runs, give it the new URL as --from.\n", o.From)
 		return nil
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/times"
@@ -81,26 +82,32 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 		return err
 	}
 
-	cmd.RunE = c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		cl, err := c.Client(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+
 		// The time that is printed is the one that is looked up, however long connecting has taken.
 		if !cutOff.IsZero() {
 			before = cutOff.Format(time.RFC3339Nano)
 		}
 
 		return each("topic", args, func(topic string) error {
-			report, err := planTrim(cmd.Context(), adm, topic, before, partitions)
+			report, err := planTrim(cmd.Context(), cl, topic, before, partitions)
 			if err != nil {
 				return err
 			}
 
 			report.Before = cutOff
 			report.DryRun = dryRun
-			if err := report.carryOut(cmd.Context(), adm, cmd.ErrOrStderr()); err != nil {
+			if err := report.carryOut(cmd.Context(), kadm.NewClient(cl), cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 			return o.Print(cmd, report, report.print)
 		})
-	})
+	}
 	return cmd
 }
 
@@ -126,7 +133,8 @@ func trimTime(before string, now time.Time) (time.Time, error) {
 }
 
 // planTrim finds where the chosen partitions are to begin. If none is chosen, all are.
-func planTrim(ctx context.Context, adm *kadm.Client, topic, before string, chosen []int32) (*trimReport, error) {
+func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen []int32) (*trimReport, error) {
+	adm := kadm.NewClient(cl)
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, topic) })
 	if err != nil {
 		return nil, cli.Refused(err, "")
@@ -136,7 +144,7 @@ func planTrim(ctx context.Context, adm *kadm.Client, topic, before string, chose
 		return nil, cli.Refused(err, "")
 	}
 
-	targets, err := resolve(ctx, adm, "--before", before, topic, starts, ends)
+	targets, err := resolve(ctx, cl, "--before", before, topic, starts, ends)
 	if err != nil {
 		return nil, err
 	}

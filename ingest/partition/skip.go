@@ -25,6 +25,18 @@ type Skip struct {
 	NowUnixMilli int64
 }
 
+// number is that of the marker's transaction. It rises from skip to skip, and tells readers where this one begins.
+func (s Skip) number() uint64 { return uint64(s.From) + 1 }
+
+// ReadSkip returns the offsets of the Skip that a batch ends, if it ends one.
+func ReadSkip(b batch.Batch) (Skip, bool) {
+	if !b.IsControl() || b.ProducerID() != skipProducer {
+		return Skip{}, false
+	}
+	m, err := ReadMarker(b)
+	return Skip{From: int64(m.Number) - 1, To: b.BaseOffset() + 1}, err == nil
+}
+
 func (s Skip) gaps() (list []batch.Batch) {
 	for at := s.From; at < s.To-1; at += math.MaxInt32 {
 		list = append(list, batch.Gap(at, s.To-1, s.LeaderEpoch))
@@ -34,7 +46,7 @@ func (s Skip) gaps() (list []batch.Batch) {
 
 // Batches are what a segment has of it.
 func (s Skip) Batches() []batch.Batch {
-	m := Marker{ProducerID: skipProducer, Number: uint64(s.NowUnixMilli), Partitions: 1}
+	m := Marker{ProducerID: skipProducer, Number: s.number(), Partitions: 1}
 	marker := m.build(s.NowUnixMilli)
 	marker.Stamp(s.To-1, s.LeaderEpoch)
 	return append(s.gaps(), marker)
@@ -45,7 +57,7 @@ func (s Skip) Commands() (list []any) {
 	for _, gap := range s.gaps() {
 		list = append(list, &Produce{Key: s.Key, Batch: gap})
 	}
-	return append(list, &EndTransaction{Key: s.Key, ProducerID: skipProducer, Number: uint64(s.NowUnixMilli), Partitions: 1})
+	return append(list, &EndTransaction{Key: s.Key, ProducerID: skipProducer, Number: s.number(), Partitions: 1})
 }
 
 // Create adds an empty partition to a state that is not in use, unless the shard has or has had it.

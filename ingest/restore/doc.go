@@ -57,5 +57,5 @@
 //	<cluster>/handovers/<owner>.ends      how far a promotion has the life of that owner: one line
 //	                                      of JSON (Ends), with each topic's partitions in order
 //
-//	{"v":1,"lossless":false,"topics":{"<id>":[{"end":812,"aborted":[[<producer>,<first>,<last>]]}]}}
+//	{"v":1,"topics":{"<id>":[{"end":812,"aborted":[[<producer>,<first>,<last>]]}]}}
 package restore

@@ -22,14 +22,12 @@ var (
 	// ErrNotReplaced means that no promotion has put one store's cluster in the place of the other one's.
 	ErrNotReplaced = errors.New("it was not promoted in the place of that cluster")
 	// ErrLeftBehind refuses to discard records that only a replaced site has.
-	ErrLeftBehind = errors.New("the destination has records that the promoted site lacks")
+	ErrLeftBehind = errors.New("the destination's site may have records that the promoted site lacks")
 )
 
 // Ends says how far a promoted site has the records of the life that it has replaced.
 type Ends struct {
 	V int `json:"v"`
-	// Lossless tells that the replaced site had closed, and has nothing more.
-	Lossless bool `json:"lossless,omitempty"`
 	// Topics has the partitions of each topic, by its id.
 	Topics map[string][]End `json:"topics"`
 }
@@ -57,8 +55,8 @@ func (e *Ends) Of(k partition.Key) (end int64, aborted []format.AbortedTransacti
 
 func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + ".ends" }
 
-func writeEnds(ctx context.Context, store object.Store, plan *Plan, lossless bool) error {
-	ends := &Ends{V: endsVersion, Lossless: lossless, Topics: map[string][]End{}}
+func writeEnds(ctx context.Context, store object.Store, plan *Plan) error {
+	ends := &Ends{V: endsVersion, Topics: map[string][]End{}}
 	for _, t := range plan.Topics {
 		if !t.HasSlots() {
 			ends.Topics[t.ID.String()] = make([]End, len(t.Shards))
@@ -144,16 +142,19 @@ type LeftBehind struct {
 	NotUploaded int64 `json:"not_uploaded,omitempty"`
 }
 
-// LeftBehind reads a replaced site's store, and lists the partitions of which it has more.
-func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []LeftBehind, _ error) {
-	if e.Lossless {
-		return nil, nil
-	}
-
+// LeftBehind reads a replaced site's store, and lists the partitions of which it has more. complete tells
+// that its shards have closed and uploaded everything. Else their disks may have yet more.
+func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []LeftBehind, complete bool, _ error) {
 	plan, err := Read(ctx, Options{Store: replaced}, 0)
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
+	h, err := storecopy.ReadHandover(ctx, replaced, plan.Cluster, plan.Cut.Owner)
+	if err != nil {
+		return nil, false, err
+	}
+	unsettled := checkClosed(plan, h.ClosesFor())
+	complete = unsettled == nil || errors.Is(unsettled, errTelling)
 
 	known := highestEnds(plan)
 	for _, s := range plan.Shards {
@@ -184,51 +185,50 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 	slices.SortFunc(list, func(a, b LeftBehind) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	return list, nil
+	return list, complete, nil
 }
 
 // Rejoin makes the store of a replaced site, o.To, ready to be a copy of the promoted site's, o.From. Unless
-// discard is set, it fails with ErrLeftBehind if that loses records, and lists them.
-func Rejoin(ctx context.Context, o CopyOptions, discard bool) ([]LeftBehind, error) {
+// discard is set, it fails with ErrLeftBehind if that may lose records, and returns what Ends.LeftBehind does.
+func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind, complete bool, _ error) {
 	last, ends, err := readEnds(ctx, o.From, o.To)
 	if err != nil {
-		return nil, errors.Join(ErrNotReplaced, err) // or nobody can tell
+		return nil, false, errors.Join(ErrNotReplaced, err) // or nobody can tell
 	}
 	h, err := storecopy.ReadHandover(ctx, o.To, last.Cluster, last.Owner)
 	if err != nil {
-		return nil, fmt.Errorf("the destination %s: %w", o.To, err)
-	}
-
-	// Brokers that still run there must have heard of each step before the next.
-	tell := func(stage storecopy.Stage) error {
-		h = h.Next(stage, o.From.String())
-		if err := storecopy.WriteHandover(ctx, o.To, last.Cluster, last.Owner, h); err != nil {
-			return fmt.Errorf("the destination %s: %w", o.To, err)
-		}
-		return awaitHeard(ctx, o, last, stage)
+		return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
 	}
 
 	if !h.Final() {
-		if err := tell(storecopy.Replaced); err != nil {
-			return nil, err
+		h = h.Next(storecopy.Replaced, o.From.String())
+		if err := tellReplaced(ctx, o, last, h); err != nil {
+			return nil, false, err
 		}
 	}
 
 	if !discard && h.Stage != storecopy.Discarded {
-		left, err := ends.LeftBehind(ctx, o.To)
-		if err != nil {
-			return nil, fmt.Errorf("the destination %s: %w", o.To, err)
+		if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
+			return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
 		}
-		if len(left) > 0 {
-			return left, ErrLeftBehind
+		if len(left) > 0 || !complete {
+			return left, complete, ErrLeftBehind
 		}
 	}
 
 	o.Say("the destination is the store of the site that was replaced: it keeps the segments that both have, and becomes a copy")
-	if err := tell(storecopy.Discarded); err != nil {
-		return nil, err
+	if err := tellReplaced(ctx, o, last, h.Next(storecopy.Discarded, o.From.String())); err != nil {
+		return nil, false, err
 	}
-	return nil, storecopy.Discard(ctx, o.From, o.To, last.Cluster)
+	return nil, true, storecopy.Discard(ctx, o.From, o.To, last.Cluster)
+}
+
+// tellReplaced writes a handover into a replaced site's store. Brokers that still run there must have acted on it before the next step.
+func tellReplaced(ctx context.Context, o CopyOptions, last *format.Cut, h *storecopy.Handover) error {
+	if err := storecopy.WriteHandover(ctx, o.To, last.Cluster, last.Owner, h); err != nil {
+		return fmt.Errorf("the destination %s: %w", o.To, err)
+	}
+	return awaitHeard(ctx, o, last, h.Stage)
 }
 
 // awaitHeard gives the replaced site's brokers time to act on a handover, unless they have long been silent.

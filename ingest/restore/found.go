@@ -87,6 +87,11 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if standsBy(ctx, store, cluster, c) {
 		return info, fmt.Errorf("store.url %s is a copy of cluster %s: this broker goes on by itself after `thermocline promote --config FILE`: %w", store, cluster, errStandby)
 	}
+	if newest, _ := newestHead(ctx, store, cluster); c == nil && newest != nil {
+		if why := checkNotReplaced(ctx, store, newest); errors.Is(why, ErrReplaced) {
+			return info, fmt.Errorf("store.url %w: %w", why, marker.ErrOtherStore)
+		}
+	}
 	if c == nil || unmarked {
 		return info, fmt.Errorf("store.url %s belongs to cluster %s, and this broker's etcd knows of no cluster. "+
 			"If all data directories were lost, bring it back: run `thermocline restore --config FILE` on one machine (--dry-run shows what returns), and this broker goes on by itself. "+

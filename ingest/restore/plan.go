@@ -73,6 +73,8 @@ type Plan struct {
 	Brokers []*metadata.Broker
 	// Copy is how far the store is whole if `store copy` has written the checkpoint, else nil.
 	Copy *storecopy.Point
+	// Replaced, unless nil, says that another site was promoted in the place of this store's cluster.
+	Replaced error
 
 	// newest is the newest cut of all, older are those before Cut, and next is the
 	// number of the one that takes the bucket over.
@@ -144,6 +146,11 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	m := &moment{Plan: p}
 	if err := m.open(ctx, &o); err != nil {
 		return nil, err
+	}
+	if p.Replaced = checkNotReplaced(ctx, o.Store, p.newest); errors.Is(p.Replaced, ErrReplaced) {
+		o.unknownLives += livesElsewhere
+	} else if p.Replaced != nil {
+		return nil, p.Replaced
 	}
 	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err

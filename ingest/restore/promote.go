@@ -23,10 +23,16 @@ const (
 	// livesSinceCopy allows for recoveries at the lost site that the copy has not heard of. Each has
 	// raised leader epochs and producer ids, and clients ignore a leader whose epoch is lower than one they know.
 	livesSinceCopy = 4
+	// livesElsewhere allows for a promotion of which a replaced site's store knows nothing, and as many recoveries after it.
+	livesElsewhere = 2*livesSinceCopy + 1
 )
 
-// ErrNoCopy means that no copier has written a store.
-var ErrNoCopy = errors.New("it is no copy")
+var (
+	// ErrNoCopy means that no copier has written a store.
+	ErrNoCopy = errors.New("it is no copy")
+	// ErrReplaced means that another site was promoted in the place of a store's cluster.
+	ErrReplaced = errors.New("this site was replaced")
+)
 
 // Promotion makes a copy the cluster's store.
 type Promotion struct {
@@ -41,8 +47,6 @@ type Promotion struct {
 	cluster, owner string
 	asOf           time.Time
 	done           bool
-	// lossless tells that the old site has closed, and that the copy has all of it.
-	lossless bool
 	// OldFenced tells that Old says what the copy says to the old site.
 	OldFenced bool
 }
@@ -54,6 +58,14 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	}
 	if err != nil {
 		return false, fmt.Errorf("%s: %w", p.Copy, err)
+	}
+
+	newest, err := newestHead(ctx, p.Copy, p.cluster)
+	if err == nil && newest != nil {
+		err = checkNotReplaced(ctx, p.Copy, newest)
+	}
+	if err != nil {
+		return false, err
 	}
 
 	state, err := storecopy.ReadState(ctx, p.Copy, p.cluster)
@@ -69,10 +81,6 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	if state.Coming != nil {
 		point = state.Coming
 	}
-	newest, err := newestHead(ctx, p.Copy, p.cluster)
-	if err != nil {
-		return false, err
-	}
 	if point == nil || newest == nil {
 		return false, fmt.Errorf("%s is a copy whose first round has not ended: run `thermocline store copy` again: %w", p.Copy, ErrNothing)
 	}
@@ -80,6 +88,25 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	limit, err := storecopy.ReadLimit(ctx, p.Copy, newest)
 	p.owner, p.asOf, p.done = point.Owner, point.AsOf, limit == nil && newest.Owner != point.Owner
 	return p.done, err
+}
+
+// Age is how long ago the copy had all that its source had.
+func (p *Promotion) Age() time.Duration { return max(time.Since(p.asOf), 0) }
+
+// checkNotReplaced fails with ErrReplaced if another site has taken the place of the life that has written a
+// store's newest checkpoint. In the copy itself, the same handover tells of a promotion that has not ended.
+func checkNotReplaced(ctx context.Context, store object.Store, newest *format.Cut) error {
+	h, err := storecopy.ReadHandover(ctx, store, newest.Cluster, newest.Owner)
+	if err != nil || !h.Final() {
+		return err
+	}
+	if limit, _ := storecopy.ReadLimit(ctx, store, newest); limit != nil {
+		return nil
+	}
+
+	return fmt.Errorf("%s: %w at %s, by the one with the store %s. To go back, copy that here with `thermocline store copy`, and run `thermocline promote --planned`. "+
+		"If that site is lost too, `thermocline restore --ignore-promotion --skip-offsets` brings this one back as it was then",
+		store, ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
 }
 
 // newestHead reads a store's newest checkpoint without its rows. It is nil if there is none.
@@ -97,9 +124,6 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 	if err := p.endCopier(ctx); err != nil {
 		return nil, nil, 0, err
 	}
-	if err := p.Fence(ctx); err != nil {
-		return nil, nil, 0, err
-	}
 
 	if p.checkOld(ctx) == nil {
 		within, cancel := context.WithTimeout(ctx, catchUpWithin)
@@ -107,6 +131,14 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 			p.Say("what the old store has beyond the copy is left out: %v", err)
 		}
 		cancel()
+	}
+
+	// That round may have brought a later life of the old site.
+	if _, err := p.Open(ctx); err != nil {
+		return nil, nil, 0, err
+	}
+	if err := p.Fence(ctx); err != nil {
+		return nil, nil, 0, err
 	}
 
 	o := Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy}
@@ -127,11 +159,15 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 
 // carry records how far each partition goes, and writes the checkpoint that the new site is founded from.
 func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) {
+	if plan.Cut.Owner != p.owner {
+		return nil, fmt.Errorf("%s was promoted by another command meanwhile", p.Copy)
+	}
+
 	partitions, err := plan.Partitions(ctx, p.Copy)
 	if err != nil {
 		return nil, err
 	}
-	if err := writeEnds(ctx, p.Copy, plan, p.lossless); err != nil {
+	if err := writeEnds(ctx, p.Copy, plan); err != nil {
 		return nil, err
 	}
 
@@ -174,57 +210,91 @@ func (p *Promotion) catchUp(ctx context.Context) error {
 
 // Fence tells the old site that it was replaced: through the copy, and through its own store if that takes it.
 func (p *Promotion) Fence(ctx context.Context) error {
-	_, err := p.tell(ctx, storecopy.Replaced)
-	return err
+	h, err := p.handover(ctx)
+	if err != nil {
+		return err
+	}
+	return p.decide(ctx, h, storecopy.Replaced)
 }
 
-// tell writes the next handover. The old store may be gone or read-only, which is no failure.
-func (p *Promotion) tell(ctx context.Context, stage storecopy.Stage) (*storecopy.Handover, error) {
+func (p *Promotion) handover(ctx context.Context) (*storecopy.Handover, error) {
 	h, err := storecopy.ReadHandover(ctx, p.Copy, p.cluster, p.owner)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.Copy, err)
 	}
-
-	if h == nil || h.Stage != stage {
-		h = h.Next(stage, p.Copy.String())
-		if err := storecopy.WriteHandover(ctx, p.Copy, p.cluster, p.owner, h); err != nil {
-			return nil, fmt.Errorf("%s: %w", p.Copy, err)
-		}
-	}
-
-	if p.Old != nil {
-		err := p.tellOld(ctx, h)
-		if p.OldFenced = err == nil; err != nil {
-			p.Say("the old site is not told through its own store: %v", err)
-		}
-	}
 	return h, nil
 }
 
-func (p *Promotion) tellOld(ctx context.Context, h *storecopy.Handover) error {
-	if err := p.checkOld(ctx); err != nil {
-		return err
+// decide carries out or cancels the promotion that h has begun, unless another command has decided otherwise.
+func (p *Promotion) decide(ctx context.Context, h *storecopy.Handover, stage storecopy.Stage) error {
+	if h == nil || h.Stage != stage {
+		h = h.Next(stage, p.Copy.String())
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, oldStoreWithin)
-	defer cancel()
+	won, err := h.Decide(ctx, p.Copy, p.cluster, p.owner)
+	if err != nil {
+		return fmt.Errorf("%s: %w", p.Copy, err)
+	}
 
-	there, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
-	if err != nil || there != nil && there.Stage == storecopy.Discarded {
+	// The other command may have been killed before it could tell anybody.
+	h.Stage = won
+	if err := p.tell(ctx, h); err != nil || won == stage {
 		return err
 	}
-	return storecopy.WriteHandover(ctx, p.Old, p.cluster, p.owner, h)
+	if won == storecopy.Cancelled {
+		return errCancelled
+	}
+	return errDecided
 }
 
-// Cancel gives up a promotion that has not ended. The old site takes writes again, and a copier may run again.
+var (
+	errCancelled = errors.New("the promotion was cancelled meanwhile, and the old site takes writes")
+	errDecided   = errors.New("the old site has been replaced for good: `thermocline promote` ends the promotion, if no other command has")
+)
+
+// tell writes a handover. The old store may be gone or read-only, which is no failure.
+func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
+	if err := h.WriteOver(ctx, p.Copy, p.cluster, p.owner); err != nil {
+		return fmt.Errorf("%s: %w", p.Copy, err)
+	}
+	if p.Old == nil {
+		return nil
+	}
+
+	err := p.checkOld(ctx)
+	if err == nil {
+		within, cancel := context.WithTimeout(ctx, oldStoreWithin)
+		defer cancel()
+		err = h.WriteOver(within, p.Old, p.cluster, p.owner)
+	}
+	if p.OldFenced = err == nil; err != nil {
+		p.Say("the old site is not told through its own store: %v", err)
+	}
+	return nil
+}
+
+// Cancel gives up a planned promotion that has not been decided. The old site takes writes again, and a copier may run again.
 func (p *Promotion) Cancel(ctx context.Context) error {
 	if p.done {
 		return fmt.Errorf("%s has been promoted: to go back, copy it to the old site and promote that", p.Copy)
 	}
-	if _, err := p.tell(ctx, storecopy.Cancelled); err != nil {
+
+	h, err := p.handover(ctx)
+	if err != nil {
+		return err
+	}
+	return p.cancel(ctx, h)
+}
+
+func (p *Promotion) cancel(ctx context.Context, h *storecopy.Handover) error {
+	if err := p.decide(ctx, h, storecopy.Cancelled); err != nil {
 		return err
 	}
 
+	// A later promotion needs the copier to stay away.
+	if now, err := p.handover(ctx); err != nil || now.Closes() {
+		return err
+	}
 	key := storecopy.PromotedKey(p.cluster)
 	failed, err := p.Copy.Delete(ctx, []string{key})
 	return errors.Join(err, failed[key])

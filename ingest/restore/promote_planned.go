@@ -36,30 +36,48 @@ func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, [
 		return nil, nil, err
 	}
 
-	h, err := p.tell(ctx, storecopy.Closing)
-	if err == nil {
-		p.Say("the old site is asked to refuse writes, and to upload all that it has")
-		err = p.awaitClosed(ctx, h.Token, within)
-	}
+	h, err := p.handover(ctx)
 	if err != nil {
-		return nil, nil, p.giveUp(ctx, err)
+		return nil, nil, err
+	}
+	if !h.Closes() { // else an earlier run has asked already
+		h = h.Next(storecopy.Closing, p.Copy.String())
 	}
 
-	p.Say("the old site has uploaded everything: copying the rest")
-	plan, err := p.copyRest(ctx, h.Token)
+	plan, err := p.takeAll(ctx, h, within)
 	if err != nil {
-		return nil, nil, p.giveUp(ctx, err)
+		return nil, nil, p.giveUp(ctx, h, err)
 	}
 
-	p.lossless = true
+	// Unless this request was cancelled, the shards are still as their snapshots have them.
+	err = p.decide(ctx, h, storecopy.Replaced)
+	if errors.Is(err, errCancelled) {
+		return nil, nil, p.giveUp(ctx, h, err)
+	}
+
 	var partitions []Returning
-	if err = p.Fence(ctx); err == nil {
+	if err == nil {
 		partitions, err = p.carry(ctx, plan)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("%w. The old site takes no writes: run this again, or open it with `thermocline promote --cancel`", err)
+		return nil, nil, fmt.Errorf("%w. The old site takes no writes: run this again", err)
 	}
 	return plan, partitions, nil
+}
+
+// takeAll has the old site close, and brings all that it has into the copy.
+func (p *Promotion) takeAll(ctx context.Context, h *storecopy.Handover, within time.Duration) (*Plan, error) {
+	if err := p.tell(ctx, h); err != nil {
+		return nil, err
+	}
+
+	p.Say("the old site is asked to refuse writes, and to upload all that it has")
+	if err := p.awaitClosed(ctx, h.Token, within); err != nil {
+		return nil, err
+	}
+
+	p.Say("the old site has uploaded everything: copying the rest")
+	return p.copyRest(ctx, h.Token)
 }
 
 func (p *Promotion) checkPlanned(ctx context.Context) error {
@@ -75,19 +93,25 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 		return fmt.Errorf("the old store %s was restored since it was copied, or is not the copy's source: run `thermocline store copy` first", p.Old)
 	}
 
-	h, err := storecopy.ReadHandover(ctx, p.Copy, p.cluster, p.owner)
-	if age := time.Since(p.asOf); err == nil && age > staleCopy && !h.Closes() {
-		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", age.Round(time.Minute))
+	h, err := p.handover(ctx)
+	if err != nil || h.Closes() {
+		return err
 	}
-	return err
+	if p.Age() > staleCopy {
+		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", p.Age().Round(time.Minute))
+	}
+	return checkNotReplaced(ctx, p.Old, newest) // by a third site
 }
 
 // giveUp opens the old site again.
-func (p *Promotion) giveUp(ctx context.Context, cause error) error {
+func (p *Promotion) giveUp(ctx context.Context, h *storecopy.Handover, cause error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelWithin)
 	defer cancel()
 
-	if err := p.Cancel(ctx); err != nil {
+	switch err := p.cancel(ctx, h); {
+	case errors.Is(err, errDecided):
+		return errors.Join(cause, err)
+	case err != nil:
 		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel`", cause, err)
 	}
 	return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes again; see that the copier runs", cause)

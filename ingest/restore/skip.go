@@ -43,6 +43,9 @@ func OffsetsToSkip(since time.Time) int64 {
 func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, error) {
 	if count == SkipAuto {
 		count = OffsetsToSkip(p.CompleteUntil)
+		if p.Replaced != nil { // the other site has skipped up to as many, and gone on
+			count *= 2
+		}
 	}
 
 	known := highestEnds(p)

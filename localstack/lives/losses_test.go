@@ -1,14 +1,17 @@
 package lives
 
 import (
+	"context"
 	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 )
 
 // scripted runs steps in a life that has three topics with records, and no faults of its own.
@@ -161,5 +164,83 @@ func TestTheOldSitesCheckpointsTakeNothingOver(t *testing.T) {
 		if strings.Contains(strings.Join(l.bucket.Keys(), " "), key) {
 			l.failf("the old site's checkpoint stays")
 		}
+	})
+}
+
+// heldAt is a store whose first PUT of a key with some part waits until goOn is closed.
+type heldAt struct {
+	object.Store
+	part    string
+	reached func()
+	goOn    chan struct{}
+}
+
+// Put implements object.Store.
+func (s heldAt) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if strings.Contains(key, s.part) {
+		s.reached()
+		<-s.goOn
+	}
+	return s.Store.Put(ctx, key, body, o)
+}
+
+// stallPlanned runs a planned promotion up to its decision. finish lets it go on, and returns its error.
+func (l *life) stallPlanned() (finish func() error) {
+	owner := l.broker.view.Cluster().Info.Owner
+	reached, goOn, ended := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	l.backup.catchUp()
+
+	p := l.promotion(l.bucket.Store)
+	p.Copy = heldAt{l.backup.store, "/handovers/" + owner + ".", sync.OnceFunc(func() { close(reached) }), goOn}
+	go func() {
+		_, _, err := p.Planned(l.ctx, time.Minute)
+		ended <- err
+	}()
+
+	l.sleep(time.Millisecond)
+	l.broker.closing.Store(true)
+	l.handOver(l.fence(owner, l.backup.store).Stored().Token)
+	<-reached
+
+	return func() error {
+		close(goOn)
+		return <-ended
+	}
+}
+
+func TestAPromotionIsCarriedOutOrCancelled(t *testing.T) {
+	refuses := func(l *life) bool {
+		return l.fence(l.broker.view.Cluster().Info.Owner, l.backup.store).Refusal() != nil
+	}
+
+	t.Run("cancelled first", func(t *testing.T) {
+		scripted(t, func(l *life) {
+			finish := l.stallPlanned()
+			l.must(l.promotion(l.bucket.Store).Cancel(l.ctx))
+
+			if err := finish(); err == nil || refuses(l) {
+				l.failf("a cancelled promotion has ended with %v, and the old site refuses writes: %v", err, refuses(l))
+			}
+			l.promotion(nil) // it is still a copy
+		})
+	})
+
+	t.Run("promoted first", func(t *testing.T) {
+		scripted(t, func(l *life) {
+			finish := l.stallPlanned()
+			late := l.promotion(l.bucket.Store)
+			_, _, err := l.promotion(l.bucket.Store).Planned(l.ctx, time.Minute)
+			l.must(err)
+
+			if finish() == nil || late.Cancel(l.ctx) == nil || !refuses(l) {
+				l.failf("a promotion that has ended was carried out again, or undone")
+			}
+
+			plan, err := restore.Look(l.ctx, restore.Options{Store: l.bucket})
+			l.must(err)
+			if _, err := (&restore.Promotion{Copy: l.bucket}).Open(l.ctx); !errors.Is(err, restore.ErrReplaced) || plan.Replaced == nil {
+				l.failf("restore and promote in the replaced site's store: found %v and %v", plan.Replaced, err)
+			}
+		})
 	})
 }

@@ -170,7 +170,8 @@ func (l *life) promoteAfterLoss(owner string) {
 	l.resumeOldCopier()
 
 	promoted := l.promotedBucket()
-	if l.chance(0.7) {
+	returns := l.chance(0.7)
+	if returns {
 		l.returnTo(old, promoted, got)
 	}
 
@@ -184,7 +185,7 @@ func (l *life) promoteAfterLoss(owner string) {
 	}
 
 	l.goOnAt(promoted, next)
-	l.failBackTo(old, false)
+	l.failBackTo(old, returns, false)
 }
 
 // skip adds the offsets that the partitions leave out to a history.
@@ -328,8 +329,10 @@ func (l *life) returnTo(old replacedSite, promoted *bucket, got *cluster) {
 func (l *life) checkExport(promoted *bucket, kept, old *cluster) {
 	ends, err := restore.ReadEnds(l.ctx, promoted, l.bucket)
 	l.must(err)
-	listed, err := ends.LeftBehind(l.ctx, l.bucket)
-	l.must(err)
+	listed, complete, err := ends.LeftBehind(l.ctx, l.bucket)
+	if l.must(err); !complete {
+		l.failf("the old site has closed and uploaded everything, and that is not seen")
+	}
 
 	for _, p := range l.history.partitions() {
 		if old.of(p) == nil {
@@ -372,17 +375,20 @@ func (l *life) export(p *partitionLog, ends *restore.Ends) map[int64]record {
 }
 
 // failBackTo makes the replaced site's store the copy.
-func (l *life) failBackTo(old replacedSite, lossless bool) {
+func (l *life) failBackTo(old replacedSite, handedOver, lossless bool) {
 	l.note("the replaced site's store becomes the copy")
 	o := restore.CopyOptions{From: l.bucket.Store, To: old.bucket.Store, Say: (&output{}).say}
 	if _, err := restore.NewCopier(o).Round(l.ctx); !errors.Is(err, restore.ErrCopyRefused) {
 		l.failf("a copy into the replaced site's store: expected %v, found %v", restore.ErrCopyRefused, err)
 	}
 
-	left, err := restore.Rejoin(l.ctx, o, false)
+	left, _, err := restore.Rejoin(l.ctx, o, false)
+	if err == nil && !handedOver {
+		l.failf("the store of a site that never returned is discarded unasked")
+	}
 	if errors.Is(err, restore.ErrLeftBehind) && !lossless {
 		l.note("  it has more: %+v", left)
-		_, err = restore.Rejoin(l.ctx, o, true)
+		_, _, err = restore.Rejoin(l.ctx, o, true)
 	}
 	l.must(err)
 	l.sleep(time.Millisecond - time.Duration(time.Now().Nanosecond())%time.Millisecond)
@@ -441,5 +447,5 @@ func (l *life) promoteAsPlanned(owner string) {
 
 	l.resumeOldCopier()
 	l.goOnAt(l.promotedBucket(), old.history.continued(got, func(e *event) (bool, bool) { return false, e.partial }))
-	l.failBackTo(old, true)
+	l.failBackTo(old, true, true)
 }

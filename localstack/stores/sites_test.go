@@ -173,7 +173,7 @@ func TestFailOverAndBack(t *testing.T) {
 	if found := o.rules(third); found != rules {
 		t.Errorf("users, ACLs and quotas: expected\n%s\nfound\n%s", rules, found)
 	}
-	run(t, "promote", "--store", s.readFirst, "--drill")
+	run(t, "restore", "--from", s.readFirst, "--dry-run")
 
 	if len(o.commands) > 0 {
 		t.Errorf("commands of the page that were not run: %q", o.commands)

@@ -31,7 +31,6 @@ func TestATableAnswersAtBothSites(t *testing.T) {
 	must(t, faults.CreateTopic(first.ctx, first.Cluster, "ledger", 3, map[string]string{"thermocline.table": "text"}))
 	rows := first.addRows(map[place]string{})
 	first.run("topic", "roll", "ledger", "--wait", "-b", first.Bootstrap()[0])
-	first.awaitCheckpoint(time.Now())
 	first.run("store", "copy", "--from", from, "--to", to)
 	must(t, first.Brokers[0].Kill())
 
@@ -39,7 +38,7 @@ func TestATableAnswersAtBothSites(t *testing.T) {
 	second := siteOn(to, from)
 	second.addRows(rows)
 
-	second.run("store", "copy", "--from", to, "--to", from)
+	second.run("store", "copy", "--from", to, "--to", from, "--discard-old-records")
 	second.run("promote", "--store", from, "--planned", "--old-store", to)
 	siteOn(from, to).addRows(rows)
 }

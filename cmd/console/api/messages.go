@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/cmd/console/survey"
+	"thermocline/cmd/internal/skip"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
 )
@@ -144,7 +145,7 @@ func getMessages(c *call, in messageSearch) (Messages, error) {
 	s := &scan{
 		log: &logReader{client: c.kafka(), topic: row, patience: retryFor}, matches: in.matcher(), filters: in.filter != filter{},
 		limit: in.Limit, newest: in.From == fromNewest, until: time.Now().Add(scanFor), unshown: map[int32]int64{},
-		back: in.Before != "", shownFrom: map[int32]int64{}, decoder: c.decoder(row.Name),
+		back: in.Before != "", shownFrom: map[int32]int64{}, decoder: c.decoder(row.Name), starts: starts,
 	}
 	out, err := s.run(c.ctx, places)
 	if s.back {
@@ -240,8 +241,9 @@ type scan struct {
 	matches func(*batch.Record) bool
 	filters bool // not all records match
 	limit   int
-	newest  bool // keep the last that are found, not the first
-	back    bool // read each partition that is begun to its end: the page must have no holes
+	newest  bool            // keep the last that are found, not the first
+	back    bool            // read each partition that is begun to its end: the page must have no holes
+	starts  map[int32]int64 // of the partitions
 	until   time.Time
 	spent   atomic.Int64 // bytes
 
@@ -279,6 +281,9 @@ func (s *scan) run(ctx context.Context, places []survey.Place) (out Messages, _ 
 
 // read goes through a partition for its share of the bytes, but through one fetch at least.
 func (s *scan) read(ctx context.Context, p *survey.Place, share int) error {
+	if err := s.reachBack(ctx, p); err != nil {
+		return err
+	}
 	var found []Message
 	first := p.Offset
 	size := int32(pageFetch)
@@ -303,6 +308,22 @@ func (s *scan) read(ctx context.Context, p *survey.Place, share int) error {
 	}
 	s.keep(p.Partition, first, found)
 	return nil
+}
+
+// reachBack has a page of the newest messages begin before the offsets that its partition has skipped after a loss.
+// That costs a fetch, so it is left out where the partition is too short for such a stretch to matter.
+func (s *scan) reachBack(ctx context.Context, p *survey.Place) (err error) {
+	const long = 1_000_000
+
+	start := s.starts[p.Partition]
+	if !s.newest || p.End-start < long {
+		return nil
+	}
+
+	p.Offset, err = skip.Back(start, p.End, p.End-p.Offset, func(offset int64) ([]byte, error) {
+		return s.log.fetch(ctx, &survey.Place{Partition: p.Partition, Offset: offset}, 1)
+	})
+	return err
 }
 
 // keep merges a partition's messages in by time. It does not sort, since timestamps may

@@ -51,7 +51,9 @@
 //	{"v":1,"stage":"closing","token":1798446016000,"at":"…","store":"minio://…"}
 //
 //	closing ──> replaced ──> discarded
-//	   └───────────┴───────> cancelled      while no checkpoint has taken the copy over
+//	   └──────> cancelled
+//
+//	<cluster>/handovers/<owner>.<token>   "replaced" or "cancelled"; create-only, so that only one of the two happens
 //
 // To go back, the source becomes a copy of the promoted store (discard.go).
 //

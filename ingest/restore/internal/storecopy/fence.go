@@ -167,11 +167,8 @@ func (f *Fence) Handover() *Handover {
 	return stored
 }
 
-// Closing tells whether a planned promotion waits for the cluster's checkpoints.
-func (f *Fence) Closing() bool {
-	h := f.Handover()
-	return h.Closes() && !h.Final()
-}
+// Closes tells whether the cluster must refuse writes.
+func (f *Fence) Closes() bool { return f.Handover().Closes() }
 
 // Refusal says why the cluster takes no writes, or returns nil.
 func (f *Fence) Refusal() error {

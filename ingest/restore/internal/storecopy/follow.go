@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/insync/witness"
 	"thermocline/metadata"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
 	"thermocline/wal/sleep"
@@ -49,6 +51,9 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 		activity.copied, c.live = began, activity.stirred
 		news, err := c.round(ctx, busy)
 		activity.stirred, c.live = false, false
+		if err == nil {
+			err = c.checkNotMoved(ctx)
+		}
 		if news {
 			activity.changed = began
 		}
@@ -77,6 +82,19 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// checkNotMoved asks why a source has written no checkpoint for long. If `store move` has taken the cluster
+// elsewhere, nothing new will ever come.
+func (c *Copier) checkNotMoved(ctx context.Context) error {
+	if time.Since(c.state.Newest().CheckpointAt) < 2*archive.Alive {
+		return nil
+	}
+
+	if _, err := marker.Read(ctx, c.o.From); errors.Is(err, marker.ErrMoved) {
+		return fmt.Errorf("the source %w. Give the new URL as --from: %w", err, ErrRefused)
+	}
+	return nil
 }
 
 // activity tells a busy cluster from an idle one by the brokers' progress objects, which costs one

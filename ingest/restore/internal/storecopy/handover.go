@@ -58,7 +58,34 @@ func (h *Handover) Final() bool { return h.Closes() && h.Stage != Closing }
 
 // after tells whether h takes the place of another handover. Either may be nil.
 func (h *Handover) after(other *Handover) bool {
-	return h != nil && (other == nil || h.At.After(other.At))
+	switch {
+	case h == nil || other == nil:
+		return h != nil
+	case h.Final() != other.Final(): // nothing undoes a promotion
+		return h.Final()
+	}
+	return h.At.After(other.At)
+}
+
+// WriteOver writes h into a store that others write too, unless that has a later handover.
+func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, owner string) error {
+	there, err := ReadHandover(ctx, store, cluster, owner)
+	if err != nil || !h.after(there) || there != nil && there.Stage == Discarded {
+		return err
+	}
+	return WriteHandover(ctx, store, cluster, owner, h)
+}
+
+// Decide settles for good whether the promotion with h's token is carried out or cancelled, whichever command
+// asks first. It returns the stage that has won.
+func (h *Handover) Decide(ctx context.Context, store object.Store, cluster, owner string) (Stage, error) {
+	key, body := fmt.Sprintf("%s.%d", HandoverKey(cluster, owner), h.Token), []byte(h.Stage)
+
+	err := store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(body)})
+	if errors.Is(err, object.ErrExists) {
+		body, err = readSmall(ctx, store, key)
+	}
+	return Stage(body), err
 }
 
 // HandoversPrefix begins the keys of what promotions have written about a cluster's lives.
@@ -92,7 +119,7 @@ func ReadHandover(ctx context.Context, store object.Store, cluster, owner string
 // Next returns the handover that follows h, which may be nil. A request to close keeps its token until it is cancelled.
 func (h *Handover) Next(stage Stage, store string) *Handover {
 	next := &Handover{V: handoverVersion, Stage: stage, At: time.Now().UTC(), Store: store}
-	if h != nil && !next.after(h) { // the clocks of two machines differ
+	if h != nil && !next.At.After(h.At) { // the clocks of two machines differ
 		next.At = h.At.Add(time.Millisecond)
 	}
 
