@@ -252,7 +252,7 @@ func (l *copyLog) write(text string) {
 	if cli.IsTerminal(l.out) {
 		text = clearLine + text
 	}
-	fmt.Fprint(l.out, text)
+	_, _ = fmt.Fprint(l.out, text) // a log that fails must not end a copy
 }
 
 // showProgress reports on rounds that take long, until stop is called.

@@ -166,8 +166,8 @@ func (m *moving) move(cmd *cobra.Command) error {
 		cli.Field(out, "store", checked.Store)
 		cli.Field(out, "checkpoint", checked.Checkpoint)
 		cli.Field(out, "found", fmt.Sprintf("%s, %s", counted(checked.Objects, "object"), counted(checked.Tables, "table")))
-		fmt.Fprintf(out, "\nThe old store %s may be retired.\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\n", o.From)
-		return nil
+		_, err := fmt.Fprintf(out, "\nThe old store %s may be retired.\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\n", o.From)
+		return err
 	})
 }
 

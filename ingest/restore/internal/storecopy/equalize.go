@@ -87,7 +87,10 @@ func (m *Mover) leftOut(key string) bool {
 
 // expectAll adds up the old store's bytes, for Progress.
 func (m *Mover) expectAll(ctx context.Context) {
-	for info := range listing(ctx, m.o.From, m.cluster+"/") {
+	for info, err := range listing(ctx, m.o.From, m.cluster+"/") {
+		if err != nil {
+			return // the round's own listing reports it
+		}
 		m.copier.transfer.total.Add(info.Size)
 	}
 }
