@@ -37,7 +37,7 @@ const (
 	drillReaders = 8
 	drillBytes   = 4 << 20
 	// drillPatience is how long a partition may bring nothing but errors.
-	drillPatience = 20 * time.Second
+	drillPatience = 10 * time.Second
 	drillAgain    = 100 * time.Millisecond
 )
 

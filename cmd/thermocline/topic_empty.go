@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
 )
@@ -27,15 +28,15 @@ func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
 
-	cmd.RunE = c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+	cmd.RunE = withClient(c, func(cmd *cobra.Command, cl *kgo.Client, args []string) error {
 		return each("topic", args, func(topic string) error {
-			report, err := planTrim(cmd.Context(), adm, topic, "end", nil)
+			report, err := planTrim(cmd.Context(), cl, topic, "end", nil)
 			if err != nil {
 				return err
 			}
 
 			report.DryRun = dryRun
-			if err := report.carryOut(cmd.Context(), adm, cmd.ErrOrStderr()); err != nil {
+			if err := report.carryOut(cmd.Context(), kadm.NewClient(cl), cmd.ErrOrStderr()); err != nil {
 				return err
 			}
 

@@ -82,13 +82,7 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 		return err
 	}
 
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		cl, err := c.Client(cmd.Context())
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
-
+	cmd.RunE = withClient(c, func(cmd *cobra.Command, cl *kgo.Client, args []string) error {
 		// The time that is printed is the one that is looked up, however long connecting has taken.
 		if !cutOff.IsZero() {
 			before = cutOff.Format(time.RFC3339Nano)
@@ -107,8 +101,21 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			}
 			return o.Print(cmd, report, report.print)
 		})
-	}
+	})
 	return cmd
+}
+
+// withClient is Cluster.Run for a command that also fetches.
+func withClient(c *cli.Cluster, do func(*cobra.Command, *kgo.Client, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		cl, err := c.Client(cmd.Context())
+		if err != nil {
+			return err
+		}
+		defer cl.Close()
+
+		return do(cmd, cl, args)
+	}
 }
 
 // trimTime reads the value of --before if that is a time. For an offset it returns the zero time.

@@ -4,9 +4,12 @@ package stores
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -81,6 +84,8 @@ func TestCopy(t *testing.T) {
 	run(t, "store", "copy", "--from", directory, "--to", third)
 	same(t, "replayed from a copy's copy", written, run(t, "replay", "kept", "--quiet", "--format", recordFormat, "--store", third))
 
+	drillFindsDamage(t, directory, len(written))
+
 	s.first.mc(t, "rm", "--recursive", "--force", "store/"+s.firstBucket)
 	refusal := func(words string) {
 		said, err := processes.Command(within(t), binary, copyArgs...)
@@ -99,6 +104,28 @@ func TestCopy(t *testing.T) {
 
 	copyArgs[3] = third
 	refusal("which `store copy` has not written")
+}
+
+// drillFindsDamage drills a copy in a directory, before and after one byte of each segment has changed.
+func drillFindsDamage(t *testing.T, directory string, records int) {
+	var passed struct{ Records int }
+	said, err := exec.CommandContext(within(t), binary, "promote", "--store", directory, "--drill", "-o", "json").Output()
+	must(t, errors.Join(err, json.Unmarshal(said, &passed)))
+	if passed.Records < records {
+		t.Errorf("the drill has read %d records, expected at least %d", passed.Records, records)
+	}
+
+	segments, err := filepath.Glob(strings.TrimPrefix(directory, "file://") + "/*/segments/*/*")
+	must(t, err)
+	for _, path := range segments {
+		body, err := os.ReadFile(path)
+		must(t, err)
+		body[len(body)/4] ^= 1
+		must(t, os.WriteFile(path, body, 0o600))
+	}
+
+	out, err := processes.Command(within(t), binary, "promote", "--store", directory, "--drill")
+	must(t, contains(fmt.Sprint(out, err), "PROBLEM", "the drill has found"))
 }
 
 // compareSpeed has `store copy` and `mc mirror` take turns at a first copy of the same bucket.
