@@ -102,7 +102,7 @@ check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the
 	$(GO) test -timeout 20m -count=1 -tags kcat -run Kcat ./ingest ./cmd/thermocline
 	$(GO) test -timeout 20m -count=1 -tags outside ./localstack/outside/...
 
-stores: ## the store's contract and a cluster's life on real stores (needs micromamba, or minio, mc and weed; for ceph its packages): make stores [STORES=minio,minio@2024.02.06,seaweedfs,ceph] [LONG=1]
+stores: ## the store's contract and a cluster's life on real stores (needs micromamba, or minio, mc and weed; Java 17, Maven and kcat; for ceph its packages): make stores [STORES=minio,minio@2024.02.06,seaweedfs,ceph] [LONG=1]
 	STORES="$(STORES)" $(GO) test -timeout 60m -count=1 -v -tags stores $(if $(LONG),,-skip TestCopyKeepsUp) ./localstack/stores
 
 tables: ## query engines answer generated filters on generated tables, and read tables after faults and a restore (needs Python; for Spark also Java 17 and Maven): make tables [SEED=n] [ENGINES=duckdb,pyiceberg,clickhouse,datafusion,spark] [MOVE_TO=seaweedfs]

@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/wal/shard"
 )
 
 // rules plan single partitions, for one pass.
@@ -175,6 +176,12 @@ func (r *rules) checkDivergence(loc *location, res *result, work *background) (o
 	return outlook{}, nil
 }
 
+// mayHaveGapBatches tells a partition that was mirrored, or may have skipped offsets after a loss. Each
+// restore and recovery raises the term, and so the leader epoch.
+func mayHaveGapBatches(loc *location) bool {
+	return metadata.FirstEpochBase(loc.Topic.Config) > 0 || int64(loc.view.Epoch) >= int64(shard.FirstTerm(1))
+}
+
 func (r *rules) checkPending() outlook {
 	return outlook{pending: true, holdUntil: r.req.until(checkWait)}
 }
@@ -213,7 +220,7 @@ func (r *rules) fromStore(loc *location, res *result, room budget, work *backgro
 			MinOne:    true,
 			Tentative: true,
 			UpTo:      min(res.end, loc.view.TieredEnd),
-			HideGaps:  metadata.FirstEpochBase(loc.Topic.Config) > 0,
+			HideGaps:  mayHaveGapBatches(loc),
 		})
 		if read == nil {
 			return outlook{throttled: true, holdUntil: r.req.until(coldStartWait)}, nil

@@ -24,9 +24,6 @@ import (
 	"thermocline/tiering/object"
 )
 
-// firstAckWithin is the most that may pass between `promote` and the first acknowledgement.
-const firstAckWithin = 30 * time.Second
-
 // operator runs the commands of the manual's page on two sites.
 type operator struct {
 	*testing.T
@@ -126,6 +123,7 @@ func TestFailOverAndBack(t *testing.T) {
 	o.admin(first, "acl", "allow", clientUser, "all", "--topic", topic, "--group", "*")
 	o.admin(first, "quota", "set", "user="+clientUser, "producer_byte_rate=10MiB")
 	o.admin(first, "topic", "create", topic, "--partitions", "6")
+	o.publish(first, "oldest", "--partition", "0")
 	rules := o.rules(first)
 
 	copier := o.command("--follow", s.readFirst, s.writeSecond)
@@ -148,7 +146,7 @@ func TestFailOverAndBack(t *testing.T) {
 	began := time.Now()
 	must(t, contains(o.do("promote --config broker.yaml\n", s.readFirst, s.writeSecond), "each partition skips 1000000000"))
 	second := o.startSite(s.writeSecond, s.readFirst)
-	o.checkFirstAck(second, began)
+	o.checkFirstWrite(second, began)
 
 	name.moveTo(second)
 	clients.awaitFlow()
@@ -180,12 +178,21 @@ func TestFailOverAndBack(t *testing.T) {
 	}
 }
 
-func (o *operator) checkFirstAck(c *processes.Cluster, promoted time.Time) {
-	produce := exec.CommandContext(within(o.T), binary, "produce", topic, "--bootstrap-server="+strings.Join(c.Bootstrap(), ","))
-	produce.Stdin = strings.NewReader("first\n")
+func (o *operator) publish(c *processes.Cluster, value string, args ...string) {
+	produce := exec.CommandContext(within(o.T), binary, append([]string{"produce", topic, "--bootstrap-server=" + strings.Join(c.Bootstrap(), ",")}, args...)...)
+	produce.Stdin = strings.NewReader(value + "\n")
 	must(o.T, produce.Run())
+}
 
-	o.Logf("from promote to the first acknowledgement, with the brokers' start: %v, of at most %v", time.Since(promoted), firstAckWithin)
+func (o *operator) checkFirstWrite(c *processes.Cluster, promoted time.Time) {
+	o.publish(c, "first")
+	o.Logf("from promote to the first acknowledgement, with the brokers' start: %v", time.Since(promoted))
+
+	// The last offsets reach back beyond those that were skipped.
+	last := o.admin(c, "consume", topic, "--from", "-1000000", "--until-end", "--quiet", "--partition", "0", "--format", `%o\n`)
+	if !strings.HasPrefix(last, "0\n") {
+		o.Errorf("the last million of a short partition: expected offset 0 first, found %.40q", last)
+	}
 }
 
 // oldSiteReturns starts the lost brokers, which must refuse writes, and returns the values that only they had.

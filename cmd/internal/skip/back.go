@@ -10,12 +10,15 @@ import (
 // fetch returns the first batches from an offset on.
 func Back(start, end, count int64, fetch func(offset int64) ([]byte, error)) (int64, error) {
 	for count > 0 && end-count > start {
-		batches, err := fetch(end - count)
+		b, err := firstWithContent(end-count, end, fetch)
 		if err != nil {
 			return 0, err
 		}
+		if b == nil {
+			break
+		}
 
-		skipped, found := firstSkip(batches)
+		skipped, found := partition.ReadSkip(b)
 		if !found || skipped.From > end-count {
 			break
 		}
@@ -25,16 +28,22 @@ func Back(start, end, count int64, fetch func(offset int64) ([]byte, error)) (in
 	return max(end-count, start), nil
 }
 
-// firstSkip tells whether the first batch that is not empty ends a stretch of skipped offsets.
-func firstSkip(batches []byte) (partition.Skip, bool) {
-	for {
-		b, rest, err := batch.Next(batches)
+// firstWithContent returns the first batch from an offset on that does not only cover offsets, or nil if none lies before end.
+func firstWithContent(offset, end int64, fetch func(int64) ([]byte, error)) (batch.Batch, error) {
+	for offset < end {
+		batches, err := fetch(offset)
 		if err != nil {
-			return partition.Skip{}, false
+			return nil, err
 		}
-		if !b.IsGap() {
-			return partition.ReadSkip(b)
+
+		b, _, err := batch.Next(batches)
+		switch {
+		case err != nil: // nothing came, or only a part of a batch with records
+			return nil, nil
+		case !b.IsGap():
+			return b, nil
 		}
-		batches = rest
+		offset = max(offset, b.LastOffset()) + 1
 	}
+	return nil, nil
 }
