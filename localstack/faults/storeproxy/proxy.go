@@ -179,8 +179,8 @@ type modeKey struct{}
 func (p *Proxy) take(r *http.Request) (Mode, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// Brokers note their progress all the time. Tests that wait for so many requests mean others.
-	if strings.Contains(r.URL.Path, "/progress/") {
+	// Brokers note their progress, and look for a promotion, all the time. Tests that wait for so many requests mean others.
+	if strings.Contains(r.URL.Path, "/progress/") || strings.Contains(r.URL.Path, "/handovers/") {
 		if p.mode == LoseAnswer || p.mode == CutBody {
 			return Pass, p.changed
 		}
