@@ -9,6 +9,7 @@ import (
 
 	"thermocline/ingest/internal/backend"
 	"thermocline/metadata"
+	"thermocline/wal/shard"
 	"thermocline/wal/sleep"
 )
 
@@ -18,17 +19,21 @@ import (
 const (
 	electionWait = 3 * time.Second
 	electionPoll = 10 * time.Millisecond
+	// hangUpCounts is how long a leader that has hung up counts as lost. Clients notice a killed broker
+	// within milliseconds, and its followers only once it has missed a heartbeat.
+	hangUpCounts = time.Second
 )
 
 // elections are shards whose replicas on this broker expect a new leader soon.
 type elections struct {
 	replicas backend.Replicas
+	hungUp   func(replica uint64, within time.Duration) bool // may be nil
 	shards   []metadata.ShardID
 }
 
 // electionsFor finds the elections in the shards of the requested topics.
 func electionsFor(s *partitions, req *kmsg.MetadataRequest, all bool) elections {
-	e := elections{replicas: s.Replicas, shards: s.knownShards()}
+	e := elections{replicas: s.Replicas, hungUp: s.hungUp, shards: s.knownShards()}
 	e.dropSettled()
 	if all || !e.pending() {
 		return e
@@ -57,8 +62,12 @@ func (e *elections) pending() bool { return len(e.shards) > 0 }
 func (e *elections) dropSettled() {
 	e.shards = slices.DeleteFunc(e.shards, func(id metadata.ShardID) bool {
 		replica, here := e.replicas.Replica(id)
-		return !here || !replica.Leadership().Electing
+		return !here || !e.expected(replica.Leadership())
 	})
+}
+
+func (e *elections) expected(l shard.Leadership) bool {
+	return l.Electing || e.hungUp != nil && e.hungUp(uint64(l.Leader), hangUpCounts)
 }
 
 // await returns once the shards have leaders, or no longer expect any, or ctx has ended.

@@ -53,6 +53,19 @@ func TestMetadataWaitsOnlyForItsOwnShards(t *testing.T) {
 	}
 }
 
+// A client asks within milliseconds of a broker's death, before any follower has missed a heartbeat.
+func TestMetadataWaitsForALeaderThatHasHungUp(t *testing.T) {
+	c := newFakeCluster(2)
+	setLeadership(c.Replicas[1], shard.Leadership{Leader: 7})
+	setLeadership(c.Replicas[2], shard.Leadership{Leader: 8})
+	hungUp := func(replica uint64, _ time.Duration) bool { return replica == 8 }
+	s := &partitions{Partitions: &backend.Partitions{Replicas: c.Cluster}, cluster: c, hungUp: hungUp}
+
+	if found := electionsFor(s, metadataRequestFor(), true).shards; !slices.Equal(found, []metadata.ShardID{2}) {
+		t.Errorf("expected a wait for shard 2, found %v", found)
+	}
+}
+
 func TestTheWaitEndsWithTheElection(t *testing.T) {
 	c := newFakeCluster(1)
 	setLeadership(c.Replicas[1], shard.Leadership{Electing: true})

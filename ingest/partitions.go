@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -18,6 +19,8 @@ import (
 type partitions struct {
 	*backend.Partitions
 	cluster View
+	// hungUp, if set, tells whether the connection to a replica's broker has ended within a time.
+	hungUp func(replica uint64, within time.Duration) bool
 }
 
 // shardOf finds the shard of a partition that an administrator names.

@@ -144,6 +144,11 @@ func (s *Server) UsePeers(ask func(ctx context.Context, to metadata.ReplicaID, r
 	s.offsets.ask = ask
 }
 
+// UseHangUps tells the server how to learn that another broker has just hung up. It is called before Serve.
+func (s *Server) UseHangUps(hungUp func(replica uint64, within time.Duration) bool) {
+	s.partitions.hungUp = hungUp
+}
+
 // RefuseWrites has the server refuse clients' writes while why returns an error. It is called before Serve.
 func (s *Server) RefuseWrites(why func() error) { s.partitions.WhyClosed = why }
 

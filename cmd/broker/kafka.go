@@ -53,6 +53,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	b.server.RefuseWrites(store.whyClosed)
 	if b.leaders == nil {
 		b.server.UsePeers(b.transactions.peers.Ask)
+		b.server.UseHangUps(b.peers.HungUp)
 	}
 	b.observeParts()
 	b.work.Go(func() { b.server.Yield(b.ctx) })

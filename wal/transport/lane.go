@@ -61,6 +61,8 @@ type lane struct {
 	// newest is the last connection that was made. failure is why none could be made since, or nil.
 	newest  atomic.Pointer[net.Conn]
 	failure atomic.Pointer[string]
+	// endedAt is when the last connection has ended, or nil while there is one.
+	endedAt atomic.Pointer[time.Time]
 
 	mu          sync.Mutex
 	queue       []*Message // waiting, in order
@@ -318,6 +320,7 @@ func (l *lane) connect() error {
 	}
 	l.failure.Store(nil)
 	l.newest.Store(&conn)
+	l.endedAt.Store(nil)
 	if l.kind == laneUrgent {
 		l.p.lanes[laneBulk].closeUnlessAt(conn.RemoteAddr())
 	}
@@ -333,6 +336,9 @@ func (l *lane) connect() error {
 		defer stop()
 		var b [1]byte
 		_, _ = conn.Read(b[:])
+		if l.newest.Load() == &conn {
+			l.endedAt.Store(new(time.Now()))
+		}
 		dead.Store(true)
 		conn.Close()
 	})

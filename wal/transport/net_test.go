@@ -339,6 +339,30 @@ func TestReconnectAfterRestart(t *testing.T) {
 	}
 }
 
+func TestAPeerThatHasHungUpIsKnownAtOnce(t *testing.T) {
+	w := newWorld(t)
+	a, b := w.add(1, nil), w.add(2, nil)
+	a.Send(heartbeat(1, 1, 2, 0))
+	<-b.rec.in
+	if a.HungUp(2, time.Hour) || a.HungUp(3, time.Hour) {
+		t.Fatal("a peer that is connected, or unknown, has hung up")
+	}
+
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the end is noticed without a message", func() bool { return a.HungUp(2, time.Hour) })
+	if a.HungUp(2, 0) {
+		t.Error("it counts for ever")
+	}
+
+	w.add(2, nil)
+	eventually(t, "a new connection ends that", func() bool {
+		a.Send(heartbeat(1, 1, 2, 0))
+		return !a.HungUp(2, time.Hour)
+	})
+}
+
 // TestLoadFailure: a payload that cannot be loaded costs its message, or the
 // connection when the frame has begun, and never the messages after it.
 func TestLoadFailure(t *testing.T) {

@@ -248,6 +248,17 @@ func (t *Transport) ForgetGone() {
 	}
 }
 
+// HungUp tells whether the connection to a replica's broker has ended within a time, and no new one was made.
+// That is the first sign of a broker that was killed, before any heartbeat is missed.
+func (t *Transport) HungUp(replica uint64, within time.Duration) bool {
+	p := t.peer(replica, false)
+	if p == nil {
+		return false
+	}
+	ended := p.lanes[laneUrgent].endedAt.Load()
+	return ended != nil && time.Since(*ended) < within
+}
+
 // peer returns the peer of that id, and with make begins one; nil after Close,
 // for ourselves, for whom the metadata does not know, and beyond maxPeers.
 func (t *Transport) peer(replica uint64, make bool) *peer {
