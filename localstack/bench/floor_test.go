@@ -2,27 +2,33 @@ package bench
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"thermocline/localstack/ports"
 )
 
-func freeAddr(t *testing.T) string {
+// freeAddrs are different ones. The system may give out a port twice that is closed in between.
+func freeAddrs(t *testing.T, count int) (addrs []string) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	first, err := ports.Take(count)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	for i := range count {
+		addrs = append(addrs, fmt.Sprint("127.0.0.1:", first+i))
+	}
+	return addrs
 }
 
 // TestFloorAcknowledgesEveryFrame runs the three nodes in this process: every
 // frame sent must be acknowledged once, in order.
 func TestFloorAcknowledgesEveryFrame(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	addrs := []string{freeAddr(t), freeAddr(t), freeAddr(t)}
+	addrs := freeAddrs(t, 3)
 	ended := make(chan error, len(addrs))
 	for i, a := range addrs {
 		var followers []string

@@ -22,6 +22,8 @@ const sectorSize = 512
 // soon as they are made. One mutex guards all of it: it serves tests and the
 // simulator, where calls do not compete.
 type Mem struct {
+	eager bool // see AllocateEagerly
+
 	mu       sync.Mutex
 	seed     uint64
 	dirs     map[string]*memDir
@@ -72,6 +74,13 @@ type memBlock struct {
 
 // zeroes is the shared content of blocks that were only written ahead. Most of those never get more.
 var zeroes = make([]byte, BlockSize)
+
+// AllocateEagerly gives each block its memory when it is written ahead, for tests that count what later
+// writes allocate. It returns m, and is called before m is used.
+func (m *Mem) AllocateEagerly() *Mem {
+	m.eager = true
+	return m
+}
 
 // NewMem returns an empty file system. seed is mixed into every Crash.
 func NewMem(seed uint64) *Mem {

@@ -88,7 +88,7 @@ func (f *memFile) WriteAtv(bufs [][]byte, off int64) (int, error) {
 func (m *Mem) overwrite(b *memBlock, in int, p []byte) int {
 	p = p[:min(len(p), BlockSize-in)]
 	if b.curShared {
-		if bytes.Equal(b.cur[in:in+len(p)], p) {
+		if !m.eager && bytes.Equal(b.cur[in:in+len(p)], p) {
 			return len(p)
 		}
 		b.cur, b.curShared = m.block(b.cur), false

@@ -123,7 +123,7 @@ func (rs *RealShard) Filled(n int64) {
 
 func (rs *RealShard) open(l net.Listener, members transport.Members, id shard.ReplicaID, fileBytes int64) *RealReplica {
 	r := &RealReplica{
-		fs:    vfs.NewMem(uint64(id)),
+		fs:    vfs.NewMem(uint64(id)).AllocateEagerly(),
 		Set:   partition.NewSet(partition.Options{Shard: 1}),
 		bufs:  shard.NewBuffers(realTail+16<<20, false),
 		ready: make(chan struct{}),
