@@ -62,7 +62,7 @@ func (n *bootstrapName) moveTo(c *processes.Cluster) { n.target.Store(&c.Bootstr
 
 // pass ends when either side closes its connection.
 func (n *bootstrapName) pass(client net.Conn) {
-	defer client.Close()
+	defer func() { _ = client.Close() }()
 	broker, err := net.Dial("tcp", *n.target.Load())
 	if err != nil {
 		return
