@@ -174,6 +174,18 @@ func TestAPromotionEndsTheCopierAtAnyWrite(t *testing.T) {
 	})
 }
 
+func TestAPromotionEndsACopierThatHasNothingToCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		to := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+		ctx, cancel := context.WithTimeout(s.ctx, 3*time.Minute)
+		defer cancel()
+
+		promote := func(restore.CopyPoint) { to.write(restore.PromotedKey(clusterID), []byte("x")) }
+		s.expect(s.copier(restore.CopyOptions{To: to}).Follow(ctx, promote), restore.ErrCopyPromoted, "Do not start this copier again")
+	})
+}
+
 func TestAClustersStoreIsNoDestination(t *testing.T) {
 	inScene(t, func(s scene) {
 		const refusal = "which `store copy` has not written"

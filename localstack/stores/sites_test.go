@@ -150,6 +150,7 @@ func TestFailOverAndBack(t *testing.T) {
 
 	name.moveTo(second)
 	clients.awaitFlow()
+	defer context.AfterFunc(within(t), func() { _ = copier.Process.Kill() })() // it may have ended just then
 	if err := copier.Wait(); copier.ProcessState.ExitCode() != 1 {
 		t.Errorf("the copier of a promoted copy: expected exit code 1, found %v", err)
 	}
