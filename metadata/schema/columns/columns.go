@@ -102,6 +102,9 @@ const (
 	// PlainValues gives JSON Schema's constants and choices of one type that type, instead of JSON text. It also
 	// unwraps Protobuf's wrappers, and makes JSON text of google.protobuf.Struct, Value and ListValue.
 	PlainValues
+	// ConnectTypes also makes dates, timestamps and decimals of the logical types of Kafka Connect and Debezium, and
+	// text of their times of day. A decimal that Iceberg cannot hold becomes its exact text.
+	ConnectTypes
 )
 
 // Field is a column, or a part of one.
