@@ -230,6 +230,8 @@ type Decoder struct {
 type Arena struct {
 	values []Value
 	count  int
+	// block is what Bytes cuts from. Its length is what has been given out.
+	block []byte
 }
 
 // Reset ends the life of all Items.
@@ -237,6 +239,23 @@ func (a *Arena) Reset() {
 	clear(a.values)
 	a.values = a.values[:0]
 	a.count = 0
+}
+
+// Bytes returns n zero bytes, which outlive Reset. Many small values share one allocation.
+func (a *Arena) Bytes(n int) []byte {
+	const minBlock, maxBlock = 64, 4096
+	if n > maxBlock/4 {
+		return make([]byte, n)
+	}
+
+	if n >= cap(a.block)-len(a.block) {
+		size := min(2*cap(a.block), maxBlock)
+		a.block = make([]byte, 0, max(size, n, minBlock))
+	}
+
+	from := len(a.block)
+	a.block = a.block[:from+n]
+	return a.block[from : from+n : from+n]
 }
 
 // Items returns n nulls.

@@ -7,24 +7,26 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"thermocline/metadata/schema/columns"
+	"thermocline/metadata/schema/internal/logical"
 	"thermocline/metadata/schema/internal/source"
 )
 
 // columnDecoder reads one record into values.
 type columnDecoder struct {
 	decoder
-	arena *columns.Arena
+	logical.Reading
 }
 
 type readColumn func(*columnDecoder) columns.Value
 
 // Columns returns a decoder for one goroutine. A union of null and one type is that type; any other becomes a struct
 // with a field for each branch. A record within itself stays in Avro's encoding.
-func (s *Schema) Columns(columns.Revision) (*columns.Decoder, error) {
-	var c compiler
+func (s *Schema) Columns(revision columns.Revision) (*columns.Decoder, error) {
+	c := compiler{revision: revision}
 	t, read := c.compile(s.root)
 	if c.fields > columns.MaxFields {
 		return nil, columns.ErrTooWide
@@ -32,12 +34,14 @@ func (s *Schema) Columns(columns.Revision) (*columns.Decoder, error) {
 
 	d := &columnDecoder{}
 	decode := func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
-		*d = columnDecoder{decoder: newDecoder(record), arena: arena}
+		d.decoder = newDecoder(record)
+		d.Begin(arena)
+
 		v := read(d)
 		if len(d.in) > 0 {
 			d.fail(fmt.Errorf("%d bytes follow the end of the record", len(d.in)))
 		}
-		return v, false, d.err
+		return v, d.Partial, d.err
 	}
 	return &columns.Decoder{Name: s.root.name, Type: t, Decode: decode}, nil
 }
@@ -50,7 +54,7 @@ func (d *columnDecoder) checked(v columns.Value, err error) columns.Value {
 }
 
 func (d *columnDecoder) items(n int64) []columns.Value {
-	items, err := d.arena.Items(int(n))
+	items, err := d.Arena.Items(int(n))
 	if err != nil {
 		d.fail(err)
 	}
@@ -65,13 +69,60 @@ func (d *columnDecoder) sized(n *node) []byte {
 }
 
 type compiler struct {
-	within []*node
-	fields int
+	revision columns.Revision
+	within   []*node
+	fields   int
 }
 
 func kind(k columns.Kind) columns.Type { return columns.Type{Kind: k} }
 
 func (c *compiler) compile(n *node) (columns.Type, readColumn) {
+	t, read := c.plain(n)
+	if c.revision < columns.ConnectTypes {
+		return t, read
+	}
+
+	// Connect's name counts before Avro's logical type, so the value is read as if it had none.
+	bare, readBare := t, read
+	if n.logical != "" && slices.Contains([]string{"int", "long", "bytes", "fixed"}, n.kind) {
+		bare, readBare = primitiveColumn(&node{kind: n.kind, size: n.size})
+	} else if n.kind == "record" && t.Kind != columns.Struct { // It stays encoded.
+		return t, read
+	}
+
+	name, parameters := n.connectType()
+	converted, convert := logical.Of(name, parameters, bare)
+	if convert == nil {
+		return t, read
+	}
+
+	return converted, func(d *columnDecoder) columns.Value {
+		v := readBare(d)
+		if d.err != nil || !v.Set {
+			return columns.Value{}
+		}
+		return convert(&d.Reading, v)
+	}
+}
+
+// connectType returns the name and the parameters that a type has in Kafka Connect. Avro's decimal is Connect's.
+func (n *node) connectType() (name string, parameters map[string]string) {
+	name = cmp.Or(n.connectName, n.name)
+	parameters = map[string]string{}
+	if n.logical == "decimal" && (n.kind == "bytes" || n.kind == "fixed") {
+		name = logical.Decimal
+		parameters[logical.Precision] = strconv.Itoa(n.precision)
+		parameters[logical.Scale] = strconv.Itoa(n.scale)
+	}
+
+	// Connect's parameters are the true ones: a converter makes up a precision where Avro demands one.
+	for key, value := range n.connectParameters {
+		parameters[key] = fmt.Sprint(value)
+	}
+	return name, parameters
+}
+
+func (c *compiler) plain(n *node) (columns.Type, readColumn) {
 	c.fields++
 	if !slices.Contains([]string{"record", "union", "array", "map"}, n.kind) {
 		return primitiveColumn(n)

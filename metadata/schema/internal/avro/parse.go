@@ -32,7 +32,10 @@ type node struct {
 	size          int
 
 	// connectName is Kafka Connect's name of a logical type.
-	connectName      string
+	connectName string
+	// connectParameters are the parameters of that type.
+	connectParameters map[string]any
+
 	logical          string
 	precision, scale int
 }
@@ -192,6 +195,7 @@ func (p *parser) object(o map[string]any, namespace string) (_ *node, _ any, err
 	n := &node{kind: kind}
 	n.logical, _ = o["logicalType"].(string)
 	n.connectName, _ = o["connect.name"].(string)
+	n.connectParameters, _ = o["connect.parameters"].(map[string]any)
 	n.precision = wholeNumber(o["precision"], 0)
 	n.scale = wholeNumber(o["scale"], 0)
 

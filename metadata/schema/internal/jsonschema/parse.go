@@ -34,6 +34,9 @@ const (
 type Schema struct {
 	root         *lib.Schema
 	text, normal string
+	// document and references are kept only if they have keywords of Kafka Connect.
+	document   any
+	references loader
 }
 
 // Parse compiles a schema, by draft 7 unless it names another. A $ref leads into the schema itself, or
@@ -70,6 +73,12 @@ func parse(text string, files []source.File, lax bool) (*Schema, error) {
 	c.UseLoader(docs)
 	c.UseRegexpEngine(parsePattern)
 	s := &Schema{text: source.Compact(text), normal: string(source.AppendJSON(nil, doc))}
+
+	hasConnectKeywords := func(f source.File) bool { return strings.Contains(f.Text, `"connect.`) }
+	if hasConnectKeywords(source.File{Text: text}) || slices.ContainsFunc(files, hasConnectKeywords) {
+		s.document = doc
+		s.references = docs
+	}
 
 	if lax {
 		repairDocument(doc)

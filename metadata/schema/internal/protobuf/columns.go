@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"thermocline/metadata/schema/columns"
+	"thermocline/metadata/schema/internal/logical"
 	"thermocline/metadata/schema/internal/source"
 )
 
@@ -44,19 +45,16 @@ func newDecoder(of protoreflect.MessageDescriptor, revision columns.Revision) *c
 		return nil
 	}
 
-	r := &reading{}
+	r := &logical.Reading{}
 	decode := func(record []byte, arena *columns.Arena) (columns.Value, bool, error) {
-		*r = reading{arena: arena}
+		r.Begin(arena)
 		v, err := m.read(r, columns.Value{}, record)
-		return v, r.partial, err
+		if err == nil {
+			m.convert(r, v)
+		}
+		return v, r.Partial, err
 	}
 	return &columns.Decoder{Name: string(of.FullName()), Type: t, Decode: decode}
-}
-
-// reading is the state of one record.
-type reading struct {
-	arena   *columns.Arena
-	partial bool // it has fields that the schema lacks
 }
 
 type message struct {
@@ -69,6 +67,8 @@ type message struct {
 	wrapper bool
 	// json, unless nil, is the message that the bytes are read into to get their JSON text.
 	json proto.Message
+	// converted has the positions of the fields that are of a logical type, or contain one.
+	converted []int
 }
 
 type field struct {
@@ -80,6 +80,8 @@ type field struct {
 	message *message
 	oneof   []int // the other fields of it
 	symbols map[uint64][]byte
+	// convert is nil unless the field is of a logical type.
+	convert logical.Convert
 }
 
 type compiler struct {
@@ -108,6 +110,10 @@ func (c *compiler) message(of protoreflect.MessageDescriptor) (columns.Type, *me
 			zero = columns.OfItems(nil)
 		case f.Message() == nil && (!f.HasPresence() || of.IsMapEntry()):
 			zero, _ = f.scalar(0, []byte{}) // Zeros are valid.
+		}
+
+		if f.convert != nil || f.message != nil && len(f.message.converted) > 0 {
+			m.converted = append(m.converted, i)
 		}
 
 		m.byNumber[f.Number()] = i
@@ -175,6 +181,12 @@ func (c *compiler) field(d protoreflect.FieldDescriptor) (field, columns.Type) {
 		t, f.message = c.message(d.Message())
 	}
 
+	// The keys of a map stay plain, since a converted value may be null.
+	isKey := d.ContainingMessage().IsMapEntry() && d.Index() == 0
+	if c.revision >= columns.ConnectTypes && !d.IsMap() && !isKey {
+		t, f.convert = logicalColumn(&f, t)
+	}
+
 	if oneof := d.ContainingOneof(); oneof != nil && c.fields <= columns.MaxFields {
 		for i := range oneof.Fields().Len() {
 			if other := oneof.Fields().Get(i).Index(); other != d.Index() {
@@ -192,15 +204,15 @@ func (c *compiler) field(d protoreflect.FieldDescriptor) (field, columns.Type) {
 }
 
 // read merges an encoded message into v.
-func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value, err error) {
+func (m *message) read(r *logical.Reading, v columns.Value, in []byte) (_ columns.Value, err error) {
 	if m.json != nil {
-		r.partial = r.partial || v.Set // It was to be merged with an earlier part.
+		r.Partial = r.Partial || v.Set // It was to be merged with an earlier part.
 		return jsonText(m.json, in)
 	}
 
 	items := v.Items
 	if items == nil {
-		if items, err = r.arena.Items(len(m.fields)); err != nil {
+		if items, err = r.Arena.Items(len(m.fields)); err != nil {
 			return v, err
 		}
 		copy(items, m.zero)
@@ -218,7 +230,7 @@ func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value,
 		}
 
 		if i, known := m.byNumber[number]; !known {
-			r.partial = true
+			r.Partial = true
 		} else if err := m.fields[i].read(r, items, i, wire, in[:n]); err != nil {
 			return v, source.In(string(m.fields[i].Name()), err)
 		}
@@ -252,13 +264,13 @@ func (m *message) read(r *reading, v columns.Value, in []byte) (_ columns.Value,
 }
 
 // read takes one occurrence of a field, which is the one at a position of items.
-func (f *field) read(r *reading, items []columns.Value, at int, wire protowire.Type, in []byte) error {
+func (f *field) read(r *logical.Reading, items []columns.Value, at int, wire protowire.Type, in []byte) error {
 	if wire == protowire.BytesType {
 		in, _ = protowire.ConsumeBytes(in) // The caller has checked the length.
 	}
 	packed := f.repeated && wire == protowire.BytesType && f.wire != protowire.StartGroupType
 	if wire != f.wire && !packed {
-		r.partial = true
+		r.Partial = true
 		return nil
 	}
 
@@ -275,7 +287,7 @@ func (f *field) read(r *reading, items []columns.Value, at int, wire protowire.T
 
 		v, n, err := f.value(r, before, in)
 		if err == nil && f.repeated {
-			_, err = r.arena.Items(1) // for its bound
+			_, err = r.Arena.Items(1) // for its bound
 		}
 		in = in[n:]
 		switch {
@@ -293,7 +305,7 @@ func (f *field) read(r *reading, items []columns.Value, at int, wire protowire.T
 }
 
 // value reads one value, and returns how many bytes that took.
-func (f *field) value(r *reading, before columns.Value, in []byte) (v columns.Value, n int, err error) {
+func (f *field) value(r *logical.Reading, before columns.Value, in []byte) (v columns.Value, n int, err error) {
 	var bits uint64
 	n = len(in)
 	switch f.wire {
@@ -315,7 +327,7 @@ func (f *field) value(r *reading, before columns.Value, in []byte) (v columns.Va
 	case f.message != nil:
 		v, err = f.message.read(r, before, in)
 	default:
-		r.partial = r.partial || before.Set && f.Message() != nil // It was to be merged with an earlier part.
+		r.Partial = r.Partial || before.Set && f.Message() != nil // It was to be merged with an earlier part.
 		v, err = f.scalar(bits, in)
 	}
 	return v, n, err
