@@ -29,6 +29,7 @@ func listOffsetsAPI(s *logHandler) wire.API {
 type logHandler struct {
 	*partitions
 	*brokerSettings
+	configs *configHandler
 }
 
 // The timestamps with a meaning of their own, and since when.

@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -153,7 +154,7 @@ func (s *topicHandler) newTopic(r *wire.Request, t *kmsg.CreateTopicsRequestTopi
 		nt.Config[c.Name] = *c.Value
 	}
 	settings.Normalize(nt.Config)
-	if err := settings.CheckTopic(nt.Config, s.configLimits()); err != nil {
+	if err := cmp.Or(settings.CheckTopic(nt.Config, s.configLimits()), settings.CheckTable(nt.Config)); err != nil {
 		return nt, err
 	}
 	if metadata.FirstEpochBase(nt.Config) > 0 && s.cluster.StateVersion() < mirrored.StateVersion {

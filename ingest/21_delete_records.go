@@ -61,6 +61,7 @@ func (s *logHandler) handleDeleteRecords(r *wire.Request, req *kmsg.DeleteRecord
 			}
 		}
 		wg.Wait()
+		s.noteDeletions(ctx, req, resp)
 		r.Finish(resp)
 	})
 }

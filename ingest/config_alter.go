@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (s *configHandler) alterResource(ctx context.Context, r *wire.Request, a *a
 		}
 		next, err := t.altered(from, res.Configs)
 		if err == nil && res.ResourceType == kmsg.ConfigResourceTypeTopic {
-			err = keepState(now, next, res.Configs)
+			err = cmp.Or(keepState(now, next, res.Configs), settings.CheckTable(next), settings.CheckTableChange(now, next))
 		}
 		return next, err
 	})
@@ -168,7 +169,7 @@ func (s *configHandler) alter(ctx context.Context, t *alterTarget, validateOnly 
 		config, err := change(now)
 		if err == nil {
 			settings.Normalize(config)
-			err = checkValues(config)
+			err = checkValues(changed(now, config))
 		}
 		if err == nil {
 			err = t.check(config, changed(now, config))

@@ -82,14 +82,14 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 		MaxBytes: cfg.FetchMaxBytes, Sessions: cfg.FetchSessions, HotMemory: cfg.FetchMemory, ColdMemory: cfg.ColdMemory, ColdPace: cfg.ColdPace,
 		Logger: cfg.Logger, Tracer: cfg.Tracer, Now: cfg.Now,
 	})
-	s.logs = &logHandler{p, s.settings}
+	s.configs = &configHandler{p, s.settings, cluster}
+	s.logs = &logHandler{p, s.settings, s.configs}
 	s.topics = &topicHandler{p, s.settings, cluster}
 	s.quorum = &quorumHandler{p, cluster.Report, cfg.Now}
 	s.groups = &groupHandler{p, coordinators, reached(cluster, shareState)}
 	s.offsets = &shareHandler{groupHandler: s.groups}
 	s.shares = fetch.NewShares(s.fetch, s.shareOptions())
 	s.transactions = &transactionHandler{partitions: p, coordinators: transactions, groups: coordinators, ids: cluster, now: cfg.Now}
-	s.configs = &configHandler{p, s.settings, cluster}
 	s.settings.warnOfIgnored(settings.OfBrokers, "this broker's file", kafkasOf(cfg.File))
 	s.wire.Register(s.apis())
 	return s, nil

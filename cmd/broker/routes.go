@@ -45,6 +45,7 @@ func (b *Broker) routes(leases *lease.Holder) []transport.Route {
 			respond(response)
 			return true
 		}},
+		{Kind: transport.KindTable, Talk: tableTasks{b}.serve},
 		ingest.ShareOffsetsRoute(b.ctx, served{b.replicas}, b.groups),
 		{Kind: transport.KindLease, Talk: func(from uint64, _ []byte, respond func([]byte)) bool {
 			respond(leases.Respond(metadata.ReplicaID(from)))

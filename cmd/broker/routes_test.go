@@ -69,6 +69,7 @@ func TestRequestsBetweenBrokers(t *testing.T) {
 		{"the offsets of a share group, cut short", talk.Ask, "S\x02\x01\x01g\x01\x00", "\x01"},
 		{"whether a share group's partition was added", talk.Ask, "S\x05\x01\x01g\x28" + strings.Repeat("\x00", 40), "\x00" + rest},
 		{"a share group's last attempt", talk.Ask, "S\x06\x01\x01g\x28" + strings.Repeat("\x00", 40) + "\x01m\x01", "\x00" + rest},
+		{"a table's task, without columns", talk.Ask, "T{}", `{"error":` + rest},
 		{"a lease", talk.Ask, "\x91", "\x91" + rest},
 		{"an empty request", talk.Ask, "", "\x01"},
 		{"a kind of the other connection", talk.Ask, "\x90", "\x01"},

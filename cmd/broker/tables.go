@@ -2,8 +2,10 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"thermocline/index"
@@ -38,8 +40,43 @@ func openTables(b *Broker) {
 		},
 		MemoryBytes: values.Int("table.memory.bytes"), TempDir: filepath.Join(b.cfg.DataDir, "upload"), Pace: b.reader.Pace(),
 		SegmentAge: b.cfg.SegmentMaxAge, ErasureDeadline: b.upkeep.ErasureDeadline, DeleteDelay: b.cfg.DeleteDelay,
-		Logger: b.log,
+		RestoreWindow: values.Millis("restore.window.ms"), Calendar: b.upkeep.Now,
+		Delegate: tableTasks{b}.delegate,
+		Logger:   b.log,
 	})
+}
+
+// tableTasks carries the work of busy tables between brokers.
+type tableTasks struct{ b *Broker }
+
+// delegate implements tables.Delegate.
+func (t tableTasks) delegate(ctx context.Context, shard metadata.ShardID, request []byte) ([]byte, error) {
+	b := t.b
+	cluster := b.view.Cluster()
+	hint, known := cluster.Leader(shard)
+	leader := cluster.Broker(hint.Broker)
+
+	switch {
+	case !known || leader == nil:
+		return nil, fmt.Errorf("shard %d has no leader", shard)
+	case leader.Replica == b.replica:
+		return b.upkeep.Tables.Serve(ctx, request), nil
+	}
+	return b.transactions.peers.Ask(ctx, leader.Replica, append([]byte{transport.KindTable}, request...))
+}
+
+// serve is a transport.TalkHandler. Serve refuses at once what the broker has no memory for.
+func (t tableTasks) serve(_ uint64, request []byte, respond func([]byte)) bool {
+	b := t.b
+	request = slices.Clone(request[1:])
+	b.work.Go(func() {
+		response := b.upkeep.Tables.Serve(b.ctx, request)
+		if len(response) > transport.MaxTalk { // It would end the connection that transactions use too.
+			response = nil
+		}
+		respond(response)
+	})
+	return true
 }
 
 // tableLog reads topics as a reader broker does. It connects to the leaders only once there is a table.

@@ -122,6 +122,7 @@ func (c *Catalog) route(pattern string, respond func(call) (object, error)) {
 		var body object
 		in, err := c.admit(r)
 		if err == nil {
+			in.joinDottedName()
 			err = checkNamespace(r.PathValue("namespace"), r.PathValue("table"))
 		}
 		if err == nil {
@@ -140,6 +141,23 @@ func (c *Catalog) route(pattern string, respond func(call) (object, error)) {
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(body) // The client went away, or wants no body.
 	})
+}
+
+// joinDottedName serves ClickHouse, which takes topics.a.b for the table b in the namespace topics.a. It may
+// separate the levels by dots or, as the specification has it, by the unit separator.
+func (c call) joinDottedName() {
+	namespace := strings.ReplaceAll(c.PathValue("namespace"), "\x1f", ".")
+	begin, nested := strings.CutPrefix(namespace, Namespace+".")
+	if !nested || c.PathValue("table") == "" {
+		return
+	}
+
+	// Any other name must stay one that does not exist, since it may mean a metadata table.
+	name := begin + "." + c.PathValue("table")
+	if tables.Enabled(c.Topics.Topic(name)) && c.caller.May(acl.Read, acl.Topic(name)) {
+		c.SetPathValue("namespace", Namespace)
+		c.SetPathValue("table", name)
+	}
 }
 
 // checkNamespace refuses a namespace that does not exist. Either name is empty if the request has none.

@@ -75,6 +75,9 @@ func (c *cluster) Revision() int64 { return c.view.Revision() }
 
 func (c *cluster) StateVersion() int { return c.view.Cluster().FeatureLevel() }
 
+// RestoredFrom returns the checkpoint that the cluster was restored from, or 0.
+func (c *cluster) RestoredFrom() uint64 { return c.view.Cluster().Info.Restored.Cut }
+
 func (c *cluster) CoordinatorSlots() []metadata.ShardID { return c.view.CoordinatorSlots() }
 
 // Brokers lists live brokers. Fetches ask, so the list is kept while nobody knows better

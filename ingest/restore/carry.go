@@ -50,6 +50,7 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
+	ends := tableEnds(p)
 	gaps, err := addGaps(p)
 	if err != nil {
 		return err
@@ -85,6 +86,9 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 		if err := segment.upload(ctx, o.Store); err != nil {
 			return err
 		}
+	}
+	if err := tellTables(ctx, p, &o, ends); err != nil {
+		return err
 	}
 	if err := p.mark(ctx, &o); err != nil {
 		return err

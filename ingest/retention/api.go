@@ -46,6 +46,8 @@ type Options struct {
 	Store Store
 	// Limits tells those of a topic; false if it is kept as it is.
 	Limits func(metadata.TopicID) (Limits, bool)
+	// Reached, unless nil, tells how far a topic's table has come in each partition. It returns nil if nothing waits for that.
+	Reached func(context.Context, metadata.TopicID) func(partition int32) int64
 	// Every is log.retention.check.interval.ms, asked before each pause.
 	Every func() time.Duration
 	// Changed has an element when the limits of topics may have changed.
@@ -66,6 +68,8 @@ type Stats struct {
 const (
 	// aheadMax is the most that a timestamp may be ahead of the clock and still count.
 	aheadMax = 24 * 60 * 60 * 1000
+	// waitMax is how long beyond its retention an extent waits for a table, in milliseconds.
+	waitMax = 7 * 24 * 60 * 60 * 1000
 	// share of its retention, by age and by size, is what goes of a busy partition
 	// at once: sixteen looks for all that it ever holds.
 	share = 16

@@ -26,6 +26,10 @@
 // What is lost, be it data or a part of the directory, may come back: it goes once
 // something behind it goes.
 //
+// A table that outlives its topic's records holds back the extents that it has not
+// finished, and the tail. That ends a week after their retention has, counted from when
+// they were last written in the store.
+//
 // # What it costs
 //
 // A pass goes over the partitions' bounds in memory and looks only at those that

@@ -24,6 +24,9 @@ type look struct {
 	// sure, until a move of the log start tells, be it to where it is.
 	measure, unmeasured bool
 
+	// reached, unless nil, tells a partition's first offset that waits for a table.
+	reached func(partition int32) int64
+
 	// start is where the log is to begin. From there on it has bytes, of which the
 	// next to go by size are next, and the next to go by age at due (Unix ms).
 	start, bytes, next, due int64
@@ -47,7 +50,11 @@ func (l *look) run(ctx context.Context) error {
 	}
 	if !kept {
 		l.start, l.freed = max(v.LogStart, v.TieredEnd), v.ColdBytes
-		l.tail()
+		if l.reached == nil {
+			l.tail()
+		} else {
+			l.due = l.now
+		}
 	}
 	if l.lost {
 		l.start, l.freed, l.due = v.LogStart, 0, min(l.due, l.now)
@@ -75,6 +82,10 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 		}
 	}
 	l.bytes += cold
+	held, err := l.held(ctx, p)
+	if err != nil {
+		return false, err
+	}
 	var inside error
 	err = l.store.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
 		if x.Lost {
@@ -82,7 +93,9 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 			return true
 		}
 		first := x.FirstOffset
-		if l.tooMuch(x.Bytes) {
+		if x.FirstOffset >= held {
+			kept, l.due = true, l.now
+		} else if l.tooMuch(x.Bytes) {
 			l.lost = false
 		} else {
 			first, kept, inside = l.inside(ctx, x)
@@ -97,6 +110,33 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	})
 	l.freed = v.ColdBytes - cold
 	return kept, errors.Join(err, inside)
+}
+
+// held returns where the first extent begins that stays for a table, or never.
+func (l *look) held(ctx context.Context, p index.Partition) (offset int64, _ error) {
+	offset = never
+	if l.reached == nil {
+		return offset, nil
+	}
+	from := max(p.LogStart, l.reached(l.view.Key.Partition))
+	if from >= p.TieredEnd {
+		return offset, nil
+	}
+
+	var failed error
+	err := l.store.EachExtent(ctx, p, from, func(x *index.Extent) bool {
+		if x.Lost {
+			return true
+		}
+
+		var stored int64
+		stored, failed = l.store.Stored(ctx, x)
+		if stored == 0 || l.now-stored-waitMax <= max(l.limits.Age, 0) {
+			offset = x.FirstOffset
+		}
+		return failed == nil && offset == never
+	})
+	return offset, errors.Join(err, failed)
 }
 
 // inside finds the first batch of an extent that stays; false if none does.

@@ -166,13 +166,21 @@ func (w *worker) limitsOf(id metadata.TopicID) Limits {
 
 // move looks at partitions and moves their log starts, in one entry.
 func (w *worker) move(ctx context.Context, due []partition.Bounds) error {
+	// A table is read once for all of its partitions.
+	tables := map[metadata.TopicID]func(int32) int64{}
+	for _, b := range due {
+		if _, known := tables[b.Key.Topic]; !known && w.o.Reached != nil {
+			tables[b.Key.Topic] = w.o.Reached(ctx, b.Key.Topic)
+		}
+	}
+
 	looks := make([]*look, len(due))
 	errs := make([]error, len(due))
 	var g errgroup.Group
 	g.SetLimit(looksAtOnce)
 	for i := range due {
 		g.Go(func() error {
-			looks[i], errs[i] = w.look(ctx, &due[i])
+			looks[i], errs[i] = w.look(ctx, &due[i], tables[due[i].Key.Topic])
 			return nil
 		})
 	}
@@ -214,7 +222,7 @@ func (w *worker) move(ctx context.Context, due []partition.Bounds) error {
 var errAway = errors.New("retention: the store did not respond in this pass")
 
 // look looks at one partition; nil if it is gone.
-func (w *worker) look(ctx context.Context, b *partition.Bounds) (*look, error) {
+func (w *worker) look(ctx context.Context, b *partition.Bounds, reached func(int32) int64) (*look, error) {
 	v, ok := w.o.Shard.View(b.Key)
 	if !ok || v.Ref != b.Ref || ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -222,7 +230,7 @@ func (w *worker) look(ctx context.Context, b *partition.Bounds) (*look, error) {
 	if v.LogStart < v.TieredEnd && w.away.Load() {
 		return nil, errAway
 	}
-	l := &look{store: w.o.Store, limits: w.limits[b.Key.Topic], now: w.o.Now().UnixMilli(), view: &v}
+	l := &look{store: w.o.Store, limits: w.limits[b.Key.Topic], now: w.o.Now().UnixMilli(), view: &v, reached: reached}
 	l.unmeasured = b.ColdFrom < v.LogStart && v.ColdBytes > 0
 	l.measure = l.limits.Bytes >= 0 || l.unmeasured
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)

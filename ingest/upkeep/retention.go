@@ -20,11 +20,14 @@ func (u *Upkeep) Retain(ctx context.Context, r *replica.Replica, _ uint64) {
 	changes := u.o.View.Subscribe()
 	defer changes.Close()
 	retention.Run(ctx, retention.Options{
-		Shard: retained{r.State(), r}, Store: u.o.Reader, Limits: u.keeps,
+		Shard: retained{r.State(), r}, Store: u.o.Reader, Limits: u.keeps, Reached: u.Tables.Reached,
 		Every:   func() time.Duration { return u.o.Settings.Values().Millis("log.retention.check.interval.ms") },
 		Changed: changes.C, Stats: &u.Stats.Retention, Logger: r.Log, Now: u.calendar.now,
 	})
 }
+
+// Now is the time by which records are too old: this machine's, unless that is ahead of the store's.
+func (u *Upkeep) Now() time.Time { return u.calendar.now() }
 
 // keeps tells how long a topic's records are kept; false if it keeps everything, or is
 // not known.

@@ -52,7 +52,7 @@ var families = []family{
 		packages: inIngest("archive", "restore", "replay", "survivor"),
 		imports: []string{
 			"wal", "wal/batch", "wal/shard", "wal/sleep", "wal/vfs/...", "tiering/...", "index", "metadata", "metadata/settings",
-			"ingest/partition", "ingest/insync/...", "ingest/move", "ingest/group", "ingest/journal", "ingest/txn",
+			"ingest/partition", "ingest/insync/...", "ingest/move", "ingest/group", "ingest/journal", "ingest/txn", "ingest/upkeep/tables",
 		},
 	},
 	{

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/parquet-go/parquet-go"
@@ -18,6 +19,12 @@ type RowKey struct {
 	Key       []byte
 	// Tombstone is also set for a row that version 0.2.0 wrote, and that may be one.
 	Tombstone bool
+	// Error is its kafka_error, or nil. Like Key, it is valid only during the call.
+	Error []byte
+	// Position counts the rows before it in its file.
+	Position int64
+	// Time is its kafka_timestamp in microseconds, or the greatest number if it has none. Only CopyRows sets it.
+	Time int64
 }
 
 // CopyOptions say how rows are copied.
@@ -72,6 +79,8 @@ func rowsPerRead(group parquet.RowGroup) int64 {
 type copier struct {
 	*Writer
 	keep func(RowKey) bool
+	// position is that of the next row.
+	position int64
 	// target has the writer's leaf for each leaf of the file.
 	target []int
 	// missing are the leaves of the record columns, if the file lacks them.
@@ -139,10 +148,11 @@ func (c *copier) copyGroup(rows parquet.RowReader, perRead int64) error {
 type rowFacts struct {
 	RowKey
 	timestamp, tombstone columns.Value
-	undecoded            bool
 }
 
 func (c *copier) inspect(row parquet.Row) (r rowFacts) {
+	r.Position, r.Time = c.position, math.MaxInt64
+
 	hasValue := false
 	for _, v := range row {
 		at := c.target[v.Column()]
@@ -157,11 +167,12 @@ func (c *copier) inspect(row parquet.Row) (r rowFacts) {
 		case c.nodes[offsetColumn].from:
 			r.Offset = v.Int64()
 		case c.nodes[timestampColumn].from:
-			r.timestamp = columns.OfInt(v.Int64())
+			r.Time = v.Int64()
+			r.timestamp = columns.OfInt(r.Time)
 		case c.nodes[keyColumn].from:
 			r.Key = keyOf(v)
 		case c.nodes[errorColumn].from:
-			r.undecoded = true
+			r.Error = keyOf(v)
 		case c.tombstoneLeaf:
 			r.tombstone = columns.OfBool(v.Boolean())
 		}
@@ -188,6 +199,7 @@ func keyOf(v parquet.Value) []byte {
 
 func (c *copier) copyRow(row parquet.Row) error {
 	r := c.inspect(row)
+	c.position++
 	if c.keep != nil && !c.keep(r.RowKey) {
 		return nil
 	}
@@ -218,8 +230,8 @@ func (c *copier) copyRow(row parquet.Row) error {
 	if r.Tombstone {
 		c.file.Tombstones++
 	}
-	if r.undecoded {
-		c.file.Undecoded++
+	if r.Error != nil {
+		c.file.CountError(r.Error)
 	}
 	return c.added(r.Partition, r.Offset, r.timestamp)
 }

@@ -3,6 +3,7 @@ package iceberg
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/compress/zstd"
+	"github.com/parquet-go/parquet-go/format"
 
 	"thermocline/metadata/schema/columns"
 	"thermocline/wal/batch"
@@ -47,7 +49,19 @@ type Row struct {
 	SchemaID int32
 	// Err is why a value has no Decoder although it should.
 	Err error
+	// KeyDecoder, unless nil, decodes Key from KeySkip on. Table.BindKey must have been given it.
+	KeyDecoder *columns.Decoder
+	KeySkip    int
 }
+
+// ErrDeleted is what a row's decoder returns for a value that stands for the deletion of its key. The row is a tombstone then.
+var ErrDeleted = errors.New("the value deletes its key")
+
+// Warning is what a row's decoder returns together with a value that fills the columns, but is not to be relied on.
+type Warning string
+
+// Error implements error.
+func (w Warning) Error() string { return string(w) }
 
 // Writer writes one data file.
 type Writer struct {
@@ -59,16 +73,30 @@ type Writer struct {
 	// typedNodes are those that records' values fill, and recordNodes the record columns, if the schema has them.
 	typedNodes  []int
 	recordNodes []node
-	bindings    map[*columns.Decoder]*binding
-	lastName    []byte
-	arena       columns.Arena
-	file        File
-	group       struct {
+	// keyNode is that of decoded keys, or nil.
+	keyNode  *node
+	bindings map[*columns.Decoder]*binding
+	lastName []byte
+	key      [1]columns.Value // spares an allocation for each row
+	arena    columns.Arena
+	file     File
+	group    struct {
 		rows, bytes int
 		times       Range
+		// extremes are by leaf, and nil for one whose bounds are the library's or that has none.
+		extremes []*extremes
 	}
+	// groupBounds has those of the row groups that have ended.
+	groupBounds []chunkBounds
+	groups      int
 	// progress is told of the bytes that were worked on, and may delay or end the work.
 	progress func(bytes int) error
+}
+
+// chunkBounds are the bounds of one column in one row group.
+type chunkBounds struct {
+	group, leaf int
+	least, most []byte
 }
 
 // NewWriter begins a file.
@@ -77,24 +105,32 @@ func NewWriter(out io.Writer, schema Schema, progress func(bytes int) error) *Wr
 		schema:     schema,
 		typedNodes: schema.typedColumns(),
 		bindings:   map[*columns.Decoder]*binding{},
-		file:       File{SchemaID: schema.ID, Offsets: map[int32]Range{}, Times: emptyRange},
+		file:       newFile(schema),
 		progress:   progress,
 	}
 	w.group.times = emptyRange
 
 	var root parquet.Group
-	w.nodes, root = layout(schema.Fields, nil, 0, &w.leaves)
+	w.nodes, root, w.leaves = schema.layout()
 	w.pending = make([][]parquet.Value, len(w.leaves))
 	if at := schema.recordColumnsAt(); at >= 0 {
 		w.recordNodes = w.nodes[at : at+recordColumns]
-		w.file.Format = fileFormat
+	}
+	if at := schema.keyFieldsAt(); at >= 0 {
+		w.keyNode = &w.nodes[at]
 	}
 
-	// Bounds would copy users' bytes whole into the footer, and engines differ on those of NaN.
+	// The library gives these columns no bounds. Close adds those of the typed strings and floats.
 	var unbounded [][]string
-	for _, l := range w.leaves {
-		if slices.Contains([]columns.Kind{columns.String, columns.Binary, columns.Float, columns.Double}, l.kind) {
-			unbounded = append(unbounded, l.path)
+	w.group.extremes = make([]*extremes, len(w.leaves))
+	for at, l := range w.leaves {
+		if !slices.Contains([]columns.Kind{columns.String, columns.Binary, columns.Float, columns.Double}, l.Kind) {
+			continue
+		}
+
+		unbounded = append(unbounded, l.path)
+		if l.typed && !l.repeated && l.Kind != columns.Binary {
+			w.group.extremes[at] = &extremes{}
 		}
 	}
 
@@ -132,6 +168,11 @@ func (w *Writer) write(r *Row) error {
 	w.arena.Reset()
 	keepValue, err := w.decode(r)
 
+	tombstone := r.Value == nil
+	if errors.Is(err, ErrDeleted) {
+		tombstone, keepValue, err = true, false, nil
+	}
+
 	own := [kafkaColumns]columns.Value{
 		partitionColumn: columns.OfInt(int64(r.Partition)),
 		offsetColumn:    columns.OfInt(r.Offset),
@@ -146,17 +187,17 @@ func (w *Writer) write(r *Row) error {
 	}
 	if err != nil {
 		own[errorColumn] = columns.OfBytes(bytes.ToValidUTF8(fmt.Appendf(nil, "%.*s", maxErrorBytes, err), []byte("\uFFFD")))
-		w.file.Undecoded++
+		w.file.CountError(own[errorColumn].Bytes)
 	}
 
 	record := [recordColumns]columns.Value{
 		schemaIDColumn:  {Set: r.SchemaID != 0, Int: int64(r.SchemaID)},
-		tombstoneColumn: columns.OfBool(r.Value == nil),
+		tombstoneColumn: columns.OfBool(tombstone),
 	}
 	if r.Decoder != nil && r.Decoder.Name != "" {
 		record[recordTypeColumn] = columns.OfBytes(w.nameOf(r.Decoder))
 	}
-	if r.Value == nil {
+	if tombstone {
 		w.file.Tombstones++
 	}
 
@@ -180,35 +221,68 @@ func (w *Writer) nameOf(d *columns.Decoder) []byte {
 
 // decode begins a row with its typed columns. It tells whether they lack a part of the value, and why they have none of it.
 func (w *Writer) decode(r *Row) (incomplete bool, err error) {
-	if r.Decoder == nil {
-		w.typed(nil, nil)
-		return true, r.Err
-	}
+	key := w.decodeKey(r)
+	value, incomplete, err := w.decodeValue(r)
 
-	decoded, partial, err := r.Decoder.Decode(r.Value[r.Skip:], &w.arena)
-	if err != nil {
-		w.typed(nil, nil)
-		return true, err
-	}
-
-	fields := decoded.Items
-	if r.Decoder.Type.Kind != columns.Struct {
-		fields = []columns.Value{decoded}
-	}
-	if !w.typed(w.bind(r.Decoder), fields) {
-		w.typed(nil, nil)
+	if !w.typed(key, value) {
+		w.typed(decoded{}, decoded{})
 		return true, errTooManyNulls
 	}
-	return partial || !decoded.Set, nil
+	return incomplete, err
+}
+
+// decoded is a key or a value, and the columns that its fields fill. The zero one leaves them null.
+type decoded struct {
+	bound  *binding
+	fields []columns.Value
+}
+
+func (w *Writer) decodeValue(r *Row) (_ decoded, incomplete bool, err error) {
+	if r.Decoder == nil {
+		return decoded{}, true, r.Err
+	}
+
+	value, partial, err := r.Decoder.Decode(r.Value[r.Skip:], &w.arena)
+	if _, usable := errors.AsType[Warning](err); err != nil && !usable {
+		return decoded{}, true, err
+	}
+	return decoded{w.bind(r.Decoder), itemsOf(r.Decoder, value)}, partial || !value.Set || err != nil, err
+}
+
+// decodeKey reports no error, since kafka_key always has the bytes, and many keys only look as if they had a schema.
+func (w *Writer) decodeKey(r *Row) decoded {
+	if r.KeyDecoder == nil || w.keyNode == nil {
+		return decoded{}
+	}
+
+	key, _, err := r.KeyDecoder.Decode(r.Key[r.KeySkip:], &w.arena)
+	if err != nil || !key.Set {
+		return decoded{}
+	}
+
+	w.key[0] = columns.OfItems(itemsOf(r.KeyDecoder, key))
+	return decoded{w.schema.mapping.keyBindings[r.KeyDecoder], w.key[:]}
+}
+
+// itemsOf returns the values of fieldsOf a decoder's type.
+func itemsOf(d *columns.Decoder, v columns.Value) []columns.Value {
+	if d.Type.Kind != columns.Struct {
+		return []columns.Value{v}
+	}
+	return v.Items
 }
 
 // typed begins a row with its typed columns, or adds nothing and returns false if they have too many nulls.
-func (w *Writer) typed(bound *binding, fields []columns.Value) bool {
+func (w *Writer) typed(key, value decoded) bool {
 	size := w.size
 	w.nullsLeft = maxNulls
 	for _, i := range w.typedNodes {
-		w.field(&w.nodes[i], i, bound, fields, 0, 0)
+		w.field(&w.nodes[i], i, value.bound, value.fields, 0, 0)
 	}
+	if w.keyNode != nil {
+		w.field(w.keyNode, 0, key.bound, key.fields, 0, 0)
+	}
+
 	if w.nullsLeft < 0 {
 		w.truncate(len(w.pending[w.nodes[partitionColumn].from]))
 		w.size = size
@@ -278,10 +352,29 @@ func (w *Writer) added(partition int32, offset int64, timestamp columns.Value) e
 		return err
 	}
 
+	w.endGroup()
+	return w.out.Flush()
+}
+
+// endGroup notes the bounds of the row group that ends, unless it has no rows.
+func (w *Writer) endGroup() {
+	g := &w.group
+	if g.rows == 0 {
+		return
+	}
+
+	for at, e := range g.extremes {
+		if e != nil {
+			least, most := e.bounds(w.leaves[at].Kind)
+			w.groupBounds = append(w.groupBounds, chunkBounds{group: w.groups, leaf: at, least: least, most: most})
+			e.seen, e.hasNaN = false, false
+		}
+	}
+
+	w.groups++
 	g.rows = 0
 	g.bytes = 0
 	g.times = emptyRange
-	return w.out.Flush()
 }
 
 // flush hands the pending values to the library, which copies them.
@@ -292,6 +385,9 @@ func (w *Writer) flush() error {
 		}
 		if _, err := column.WriteRowValues(w.pending[i]); err != nil {
 			return err
+		}
+		if e := w.group.extremes[i]; e != nil {
+			e.note(w.leaves[i].Kind, w.pending[i])
 		}
 
 		clear(w.pending[i])
@@ -308,4 +404,16 @@ func (w *Writer) flush() error {
 }
 
 // Close ends the file, and returns all of its description but the Object.
-func (w *Writer) Close() (File, error) { return w.file, w.out.Close() }
+func (w *Writer) Close() (File, error) {
+	w.endGroup()
+	w.out.amend = func(footer *format.FileMetaData) {
+		for _, b := range w.groupBounds {
+			statistics := &footer.RowGroups[b.group].Columns[b.leaf].MetaData.Statistics
+			statistics.MinValue, statistics.MaxValue = b.least, b.most
+		}
+		w.file.Columns = boundsOf(footer, w.leaves)
+	}
+
+	err := w.out.Close()
+	return w.file, err
+}

@@ -45,16 +45,48 @@ func (t *Table) evolve(record columns.Type, schemaID int32) (*binding, error) {
 	e := newEvolution(current, t.LastColumnID)
 	e.schemaID = schemaID
 	fields, bound := e.record(current, record)
-	if e.lastID > columns.MaxFields+recordColumns {
-		return nil, fmt.Errorf("with this schema the table would have more than %d fields", columns.MaxFields)
+	return bound, t.accept(e, fields)
+}
+
+// BindKey is Bind for the decoder of keys. Their fields lie in one struct, which evolves as any other does.
+func (t *Table) BindKey(d *columns.Decoder) error {
+	current, m := t.Schema(), t.Schema().mapping
+	e := newEvolution(current, t.LastColumnID)
+	e.schemaID = d.SchemaID
+	want := columns.Type{Kind: columns.Struct, Fields: fieldsOf(d.Type)}
+
+	l := newLevel(current.Fields, nil, nil)
+	at := current.keyFieldsAt()
+	if at < 0 {
+		at = e.addColumn(l, l.freeName(keyFieldsName, nil), columns.Field{Type: want})
 	}
 
-	current.mapping.Origins = e.origins
+	bound := &binding{}
+	l.columns[at].Type, bound.fields = e.adapt(l.columns[at], want)
+	if err := t.accept(e, l.columns); err != nil {
+		return err
+	}
+
+	m.KeyFields = l.columns[at].ID
+	if m.keyBindings == nil {
+		m.keyBindings = map[*columns.Decoder]*binding{}
+	}
+	m.keyBindings[d] = &binding{fields: []binding{*bound}}
+	return nil
+}
+
+// accept gives the table the fields that an evolution has led to, unless they are too many.
+func (t *Table) accept(e *evolution, fields []columns.Field) error {
+	if e.lastID > columns.MaxFields+recordColumns {
+		return fmt.Errorf("with this schema the table would have more than %d fields", columns.MaxFields)
+	}
+
+	t.Schema().mapping.Origins = e.origins
 	if e.changed {
 		t.LastColumnID = e.lastID
 		t.addSchema(fields)
 	}
-	return bound, nil
+	return nil
 }
 
 func (t *Table) addSchema(fields []columns.Field) {
@@ -115,15 +147,18 @@ func newEvolution(s Schema, lastID int) *evolution {
 	return e
 }
 
-// record binds the fields of a record, or the record itself to a column called value.
+// record binds the fields of a record.
 func (e *evolution) record(s Schema, record columns.Type) ([]columns.Field, *binding) {
-	want := record.Fields
-	if record.Kind != columns.Struct {
-		want = []columns.Field{{Name: "value", Type: record}}
-	}
-
-	fields, bound := e.fields(newLevel(s.Fields, s.typedColumns(), metadataColumns), want)
+	fields, bound := e.fields(newLevel(s.Fields, s.typedColumns(), metadataColumns), fieldsOf(record))
 	return fields, &binding{fields: bound}
+}
+
+// fieldsOf returns those of a struct. Any other type is one field called value.
+func fieldsOf(record columns.Type) []columns.Field {
+	if record.Kind != columns.Struct {
+		return []columns.Field{{Name: "value", Type: record}}
+	}
+	return record.Fields
 }
 
 // level is the columns of the table, or of one struct, while fields are bound to them.

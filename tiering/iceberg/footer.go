@@ -26,6 +26,8 @@ const (
 type ParquetWriter[T any] struct {
 	*parquet.GenericWriter[T]
 	out *tailKeeper
+	// amend, unless nil, sees the footer last.
+	amend func(*format.FileMetaData)
 }
 
 // tailKeeper passes bytes on until the end of the file begins, which it keeps.
@@ -65,31 +67,39 @@ func (w *ParquetWriter[T]) Close() error {
 	end := w.out.end.Bytes()
 	footerEnd := len(end) - trailerBytes
 	footerStart := footerEnd - int(binary.LittleEndian.Uint32(end[footerEnd:]))
-	footer, err := withoutIndexes(end[footerStart:footerEnd])
-	if err != nil {
+	footer := &format.FileMetaData{}
+	if err := thrift.Unmarshal(&thrift.CompactProtocol{}, end[footerStart:footerEnd], footer); err != nil {
 		return fmt.Errorf("rewriting the Parquet footer: %w", err)
 	}
 
-	end = append(end[:footerStart], footer...)
-	end = binary.LittleEndian.AppendUint32(end, uint32(len(footer)))
-	_, err = w.out.file.Write(append(end, parquetMagic...))
-	return err
-}
-
-// withoutIndexes returns a footer that does not refer to any ColumnIndex. Their few bytes stay where they are,
-// so that no other position changes.
-func withoutIndexes(footer []byte) ([]byte, error) {
-	protocol := &thrift.CompactProtocol{}
-	var file format.FileMetaData
-	if err := thrift.Unmarshal(protocol, footer, &file); err != nil {
-		return nil, err
+	dropIndexes(footer)
+	if w.amend != nil {
+		w.amend(footer)
 	}
 
-	for _, group := range file.RowGroups {
+	if _, err := w.out.file.Write(end[:footerStart]); err != nil {
+		return err
+	}
+	return writeFooter(w.out.file, footer)
+}
+
+// dropIndexes has a footer refer to no ColumnIndex. Their few bytes stay where they are, so that no other position changes.
+func dropIndexes(footer *format.FileMetaData) {
+	for _, group := range footer.RowGroups {
 		for i := range group.Columns {
 			group.Columns[i].ColumnIndexOffset = 0
 			group.Columns[i].ColumnIndexLength = 0
 		}
 	}
-	return thrift.Marshal(protocol, &file)
+}
+
+func writeFooter(out io.Writer, footer *format.FileMetaData) error {
+	end, err := thrift.Marshal(&thrift.CompactProtocol{}, footer)
+	if err != nil {
+		return err
+	}
+
+	end = binary.LittleEndian.AppendUint32(end, uint32(len(end)))
+	_, err = out.Write(append(end, parquetMagic...))
+	return err
 }

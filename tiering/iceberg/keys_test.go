@@ -67,7 +67,7 @@ func TestAnOlderRowWithoutAValueMayBeATombstone(t *testing.T) {
 	table.AddRecordColumns()
 
 	asked, read := copyAndReadKeys(t, file, table.Schema())
-	want := []RowKey{{Offset: 0, Key: key}, {Offset: 1, Key: key, Tombstone: true}}
+	want := []RowKey{{Offset: 0, Key: key}, {Offset: 1, Key: key, Tombstone: true, Position: 1}}
 	if !reflect.DeepEqual(asked, want) || !reflect.DeepEqual(read, want) {
 		t.Errorf("expected %v, found %v while copying and %v after it", want, asked, read)
 	}

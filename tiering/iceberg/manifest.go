@@ -1,80 +1,13 @@
 package iceberg
 
 import (
-	"bytes"
-	"encoding/base64"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"maps"
-	"math"
 	"slices"
-	"sync"
 
-	"github.com/klauspost/compress/gzip"
+	"thermocline/metadata/schema/columns"
 )
-
-// Object is a file of a table.
-type Object struct {
-	// Name is relative to the table's location.
-	Name   string `json:"name"`
-	Size   int64  `json:"size"`
-	CRC32C uint32 `json:"crc32c"`
-	// Version is that of the commit which added it.
-	Version int64 `json:"version"`
-}
-
-// File is a data file.
-type File struct {
-	Object
-	SchemaID int   `json:"schema"`
-	Rows     int64 `json:"rows"`
-	// Offsets has for each partition the range of its rows. It lacks those that have none.
-	Offsets map[int32]Range `json:"offsets"`
-	// Times is the range of the timestamps, and Untimed how many rows have none.
-	Times   Range `json:"times"`
-	Untimed int64 `json:"untimed,omitempty"`
-	// Format is 0 for a file that version 0.2.0 wrote or listed. The counts below are unknown then.
-	Format int `json:"format,omitempty"`
-	// Tombstones counts the rows that are or may be one, and Undecoded those with a kafka_error.
-	Tombstones int64 `json:"tombstones,omitempty"`
-	Undecoded  int64 `json:"undecoded,omitempty"`
-}
-
-// fileFormat is that of the files that are written now.
-const fileFormat = 1
-
-// Outdated tells whether the file may have a false page index, and lack the record columns.
-func (f *File) Outdated() bool { return f.Format < fileFormat }
-
-// Range is the least and the greatest of some numbers.
-type Range [2]int64
-
-var emptyRange = Range{math.MaxInt64, math.MinInt64}
-
-func (r Range) with(v int64) Range { return Range{min(r[0], v), max(r[1], v)} }
-
-// Manifest is a list of data files.
-type Manifest struct {
-	Object
-	Files     int64 `json:"files"`
-	Rows      int64 `json:"rows"`
-	DataBytes int64 `json:"data_bytes"`
-	// AddedFiles and AddedRows are those of the manifest's own version. OldestVersion is that of its oldest file.
-	AddedFiles    int64 `json:"added_files"`
-	AddedRows     int64 `json:"added_rows"`
-	OldestVersion int64 `json:"oldest_version"`
-	AddedBytes    int64 `json:"added_bytes,omitempty"`
-	// DeletedFiles are those that its version has removed from the table. Files and Rows do not count them.
-	DeletedFiles int64 `json:"deleted_files,omitempty"`
-	DeletedRows  int64 `json:"deleted_rows,omitempty"`
-	DeletedBytes int64 `json:"deleted_bytes,omitempty"`
-	// CurrentBytes are those of DataBytes that are not in outdated files.
-	CurrentBytes int64 `json:"current_bytes,omitempty"`
-	Undecoded    int64 `json:"undecoded,omitempty"`
-}
 
 const manifestSchema = `{"type":"record","name":"manifest_entry","fields":[
 {"name":"status","type":"int","field-id":0},
@@ -130,49 +63,92 @@ func (t *Table) EncodeManifest(files []File) (data []byte, m Manifest, err error
 func (t *Table) EncodeManifestWithDeleted(files, deleted []File) (data []byte, m Manifest, err error) {
 	var entries avro
 	m.OldestVersion = t.Version
+	kinds := kindsByID(t.Schema().Fields, map[int]columns.Kind{})
 
 	for _, f := range files {
-		m.count(&f)
-		if f.Version == t.Version {
-			m.AddedFiles++
-			m.AddedRows += f.Rows
-			m.AddedBytes += f.Size
-			entries = t.appendEntry(entries, statusAdded, f.Version, &f)
-		} else {
-			entries = t.appendEntry(entries, statusExisting, f.Version, &f)
-		}
+		m.describe(&f)
+		entries = t.appendEntry(entries, m.count(t.Version, f.Object, f.Rows), dataEntry(&f, kinds))
 	}
 
 	for _, f := range deleted {
 		m.DeletedFiles++
 		m.DeletedRows += f.Rows
 		m.DeletedBytes += f.Size
-		entries = t.appendEntry(entries, statusDeleted, t.Version, &f)
+
+		f.Columns = nil // They may have values that are being erased.
+		entries = t.appendEntry(entries, statusDeleted, dataEntry(&f, kinds))
 	}
 
+	data, err = t.manifest("data", entries, len(files)+len(deleted), files)
+	return data, m, err
+}
+
+// EncodeDeletesManifest returns the manifest of some files' Deletes, and all of its description but the Object.
+// It returns no data if they have none.
+func (t *Table) EncodeDeletesManifest(files []File) (data []byte, m Manifest, err error) {
+	var entries avro
+	m.OldestVersion = t.Version
+
+	for _, f := range files {
+		if f.Deletes == nil {
+			continue
+		}
+
+		// Equal bounds tell engines that it concerns this one data file.
+		path := []byte(t.pathOf(f.Object))
+		e := entry{Object: f.Deletes.Object, content: deletesContent, rows: f.Deletes.Rows}
+		e.columns = []ColumnBounds{{ID: filePathID, Lower: path, Upper: path}}
+		entries = t.appendEntry(entries, m.count(t.Version, e.Object, e.rows), e)
+	}
+
+	if m.Files > 0 {
+		data, err = t.manifest("deletes", entries, int(m.Files), nil)
+	}
+	return data, m, err
+}
+
+func (t *Table) manifest(content string, entries avro, count int, own []File) ([]byte, error) {
 	schema, err := json.Marshal(t.Schema())
 	if err != nil {
-		return nil, m, err
+		return nil, err
 	}
-	data, err = container(entries, len(files)+len(deleted), files, map[string]string{
+
+	return container(entries, count, own, map[string]string{
 		"avro.schema":       manifestSchema,
 		"schema":            string(schema),
 		"schema-id":         fmt.Sprint(t.Schema().ID),
 		"partition-spec":    "[]",
 		"partition-spec-id": "0",
-		"content":           "data",
+		"content":           content,
 	})
-	return data, m, err
 }
 
-func (m *Manifest) count(f *File) {
+// count adds a file to a manifest of a version, and returns the status of its entry.
+func (m *Manifest) count(version int64, o Object, rows int64) (status int64) {
 	m.Files++
-	m.Rows += f.Rows
-	m.DataBytes += f.Size
+	m.Rows += rows
+	m.DataBytes += o.Size
+	m.OldestVersion = min(m.OldestVersion, o.Version)
+	if o.Version != version {
+		return statusExisting
+	}
+
+	m.AddedFiles++
+	m.AddedRows += rows
+	m.AddedBytes += o.Size
+	return statusAdded
+}
+
+// describe adds what only a data file has.
+func (m *Manifest) describe(f *File) {
 	m.Undecoded += f.Undecoded
-	m.OldestVersion = min(m.OldestVersion, f.Version)
+	m.Errors = m.Errors.With(f.Errors)
 	if !f.Outdated() {
 		m.CurrentBytes += f.Size
+	}
+
+	if m.OldestTime == nil || f.Times[lower] < *m.OldestTime {
+		m.OldestTime = new(f.Times[lower])
 	}
 }
 
@@ -182,172 +158,123 @@ const (
 	endOfMap = 0 // and of an array
 )
 
-// dataContent marks a file or a manifest that has rows, and no deletes.
-const dataContent = 0
+// What a file or a manifest has: rows, or position deletes.
+const dataContent, deletesContent = 0, 1
 
-// The two ends of a Range.
-const lower, upper = 0, 1
-
-// appendEntry writes the fields of manifestSchema in their order.
-func (t *Table) appendEntry(entry avro, status, snapshot int64, f *File) avro {
-	// countsOf writes a map from the field ids of partition, offset and timestamp.
-	countsOf := func(counts ...int64) {
-		entry = entry.longs(present, int64(len(counts)))
-		for column, n := range counts {
-			entry = entry.longs(int64(column)+1, n)
-		}
-		entry = entry.longs(endOfMap)
-	}
-
-	entry = entry.longs(status)
-	entry = entry.longs(present, snapshot)
-	entry = entry.longs(present, f.Version) // sequence_number
-	entry = entry.longs(present, f.Version) // file_sequence_number
-
-	entry = entry.longs(dataContent)
-	entry = entry.text(t.Location + "/" + f.Name)
-	entry = entry.text("PARQUET")
-	entry = entry.longs(f.Rows, f.Size)
-
-	entry = entry.longs(present, endOfMap) // The column sizes are optional, but pyiceberg lists no entries without the map.
-	countsOf(f.Rows, f.Rows, f.Rows)       // value_counts
-	countsOf(0, 0, f.Untimed)              // null_value_counts
-
-	entry = f.bounds(entry.longs(present), lower)
-	return f.bounds(entry.longs(present), upper)
+// entry is a file as a manifest describes it to engines.
+type entry struct {
+	Object
+	content, rows int64
+	columns       []ColumnBounds
 }
 
-// bounds appends the lower or the upper bounds of partition, offset and timestamp.
-func (f *File) bounds(block avro, side int) avro {
+// dataEntry describes partition, offset and timestamp, and the typed columns in the kinds that they have now.
+func dataEntry(f *File, kinds map[int]columns.Kind) entry {
 	partitions, offsets := emptyRange, emptyRange
 	for p, r := range f.Offsets {
 		partitions = partitions.with(int64(p))
-		offsets = offsets.with(r[0]).with(r[1])
+		offsets = offsets.with(r[lower]).with(r[upper])
 	}
 
-	bounds := [][]byte{
-		partitionColumn: binary.LittleEndian.AppendUint32(nil, uint32(partitions[side])),
-		offsetColumn:    binary.LittleEndian.AppendUint64(nil, uint64(offsets[side])),
+	long := func(n int64) []byte { return binary.LittleEndian.AppendUint64(nil, uint64(n)) }
+	const intBytes = 4
+	all := []ColumnBounds{
+		{ID: partitionColumn + 1, Lower: long(partitions[lower])[:intBytes], Upper: long(partitions[upper])[:intBytes]},
+		{ID: offsetColumn + 1, Lower: long(offsets[lower]), Upper: long(offsets[upper])},
+		{ID: timestampColumn + 1, Nulls: f.Untimed},
 	}
 	if f.Untimed < f.Rows {
-		bounds = append(bounds, binary.LittleEndian.AppendUint64(nil, uint64(f.Times[side])))
+		all[timestampColumn].Lower = long(f.Times[lower])
+		all[timestampColumn].Upper = long(f.Times[upper])
 	}
 
-	block = block.longs(int64(len(bounds)))
-	for column, bound := range bounds {
-		block = block.longs(int64(column) + 1).text(string(bound))
+	for _, c := range f.Columns {
+		c.Lower = widened(kinds[c.ID], c.Lower)
+		c.Upper = widened(kinds[c.ID], c.Upper)
+		all = append(all, c)
 	}
-	return block.longs(endOfMap)
+	return entry{Object: f.Object, content: dataContent, rows: f.Rows, columns: all}
+}
+
+// appendEntry writes the fields of manifestSchema in their order.
+func (t *Table) appendEntry(out avro, status int64, e entry) avro {
+	snapshot := e.Version
+	if status == statusDeleted {
+		snapshot = t.Version
+	}
+
+	out = out.longs(status)
+	out = out.longs(present, snapshot)
+	out = out.longs(present, e.Version) // sequence_number
+	out = out.longs(present, e.Version) // file_sequence_number
+
+	out = out.longs(e.content)
+	out = out.text(t.pathOf(e.Object))
+	out = out.text("PARQUET")
+	out = out.longs(e.rows, e.Size)
+
+	// byID writes a map from field ids.
+	byID := func(of []ColumnBounds, value func(ColumnBounds) avro) {
+		out = out.longs(present, int64(len(of)))
+		for _, c := range of {
+			out = append(out.longs(int64(c.ID)), value(c)...)
+		}
+		out = out.longs(endOfMap)
+	}
+
+	out = out.longs(present, endOfMap) // The column sizes are optional, but pyiceberg lists no entries without the map.
+	byID(e.columns, func(ColumnBounds) avro { return avro{}.longs(e.rows) })
+	byID(e.columns, func(c ColumnBounds) avro { return avro{}.longs(c.Nulls) })
+
+	bounded := slices.DeleteFunc(slices.Clone(e.columns), func(c ColumnBounds) bool { return len(c.Upper) == 0 })
+	byID(bounded, func(c ColumnBounds) avro { return avro{}.text(string(c.Lower)) })
+	byID(bounded, func(c ColumnBounds) avro { return avro{}.text(string(c.Upper)) })
+	return out
 }
 
 // EncodeList returns the manifest list of a snapshot of the table's Version.
 func (t *Table) EncodeList(manifests []Manifest) ([]byte, error) {
-	const partitionSpec = 0
+	return t.EncodeListWithNote(manifests, "")
+}
 
+// EncodeListWithNote is EncodeList with a text that Note reads back. Each snapshot has its own list, so that
+// is the place for what would make the metadata file large.
+func (t *Table) EncodeListWithNote(manifests []Manifest, note string) ([]byte, error) {
 	var block avro
+	entries := 0
 	for _, m := range manifests {
-		block = block.text(t.Location + "/" + m.Name)
-		block = block.longs(m.Size, partitionSpec, dataContent)
-		block = block.longs(m.Version, m.OldestVersion) // sequence_number, min_sequence_number
-		block = block.longs(m.Version)                  // added_snapshot_id
+		block = t.appendManifest(block, &m, dataContent)
+		entries++
 
-		// Files and rows are each counted as added, existing and deleted.
-		block = block.longs(m.AddedFiles, m.Files-m.AddedFiles, m.DeletedFiles)
-		block = block.longs(m.AddedRows, m.Rows-m.AddedRows, m.DeletedRows)
-
-		// The partitions are an empty list. They are optional, but Spark's table of manifests fails on null.
-		block = block.longs(present, endOfMap)
+		if m.Deletes != nil {
+			block = t.appendManifest(block, m.Deletes, deletesContent)
+			entries++
+		}
 	}
 
-	return container(block, len(manifests), manifests, map[string]string{
+	return container(block, entries, manifests, map[string]string{
 		"avro.schema":     listSchema,
 		"snapshot-id":     fmt.Sprint(t.Version),
 		"sequence-number": fmt.Sprint(t.Version),
+		noteKey:           note,
 	})
 }
 
-// avro is data in Avro's binary encoding, in which ints and longs are alike, and so are strings and bytes.
-type avro []byte
+// appendManifest writes the fields of listSchema in their order.
+func (t *Table) appendManifest(out avro, m *Manifest, content int64) avro {
+	const partitionSpec = 0
 
-func (a avro) longs(values ...int64) avro {
-	for _, v := range values {
-		a = binary.AppendVarint(a, v)
-	}
-	return a
+	out = out.text(t.pathOf(m.Object))
+	out = out.longs(m.Size, partitionSpec, content)
+	out = out.longs(m.Version, m.OldestVersion) // sequence_number, min_sequence_number
+	out = out.longs(m.Version)                  // added_snapshot_id
+
+	// Files and rows are each counted as added, existing and deleted.
+	out = out.longs(m.AddedFiles, m.Files-m.AddedFiles, m.DeletedFiles)
+	out = out.longs(m.AddedRows, m.Rows-m.AddedRows, m.DeletedRows)
+
+	// The partitions are an empty list. They are optional, but Spark's table of manifests fails on null.
+	return out.longs(present, endOfMap)
 }
 
-func (a avro) text(s string) avro { return append(a.longs(int64(len(s))), s...) }
-
-const (
-	avroMagic  = "Obj\x01"
-	syncMarker = "thermocline-sync"
-	ownKey     = "thermocline"
-	// maxOwnBytes bounds our own records after decompression.
-	maxOwnBytes = 1 << 30
-)
-
-// compressors take a megabyte each.
-var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
-
-// container returns an Avro container file whose one block has so many entries, and whose header has own.
-func container[T File | Manifest](block avro, entries int, own []T, header map[string]string) ([]byte, error) {
-	var packed bytes.Buffer
-	z := compressors.Get().(*gzip.Writer)
-	defer compressors.Put(z)
-	z.Reset(&packed)
-	if err := errors.Join(json.NewEncoder(z).Encode(own), z.Close()); err != nil {
-		return nil, err
-	}
-
-	header["avro.codec"] = "null"
-	header["format-version"] = "2"
-	header[ownKey] = base64.StdEncoding.EncodeToString(packed.Bytes())
-
-	out := avro(avroMagic).longs(int64(len(header)))
-	for _, key := range slices.Sorted(maps.Keys(header)) {
-		out = out.text(key).text(header[key])
-	}
-	out = append(out.longs(endOfMap), syncMarker...)
-
-	if entries > 0 {
-		out = append(out.longs(int64(entries)).text(string(block)), syncMarker...)
-	}
-	return out, nil
-}
-
-// Decode reads the files of a manifest, or the manifests of a manifest list.
-func Decode[T File | Manifest](data []byte) (own []T, err error) {
-	rest, ok := bytes.CutPrefix(data, []byte(avroMagic))
-	// text takes the next string of the header, or clears ok.
-	text := func() []byte {
-		size, n := binary.Varint(rest)
-		ok = ok && n > 0 && size >= 0 && size <= int64(len(rest)-n)
-		if !ok {
-			return nil
-		}
-		b := rest[n:][:size]
-		rest = rest[n+len(b):]
-		return b
-	}
-
-	count, n := binary.Varint(rest)
-	rest = rest[max(n, 0):]
-	for ; ok && count > 0; count-- {
-		key := text()
-		value := text()
-		if string(key) == ownKey {
-			z, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(value)))
-			if err != nil {
-				return nil, err
-			}
-
-			plain, err := io.ReadAll(io.LimitReader(z, maxOwnBytes))
-			if err != nil {
-				return nil, err
-			}
-			err = json.Unmarshal(plain, &own)
-			return own, err
-		}
-	}
-	return nil, fmt.Errorf("expected an Avro file with the key %q in its header", ownKey)
-}
+func (t *Table) pathOf(o Object) string { return t.Location + "/" + o.Name }

@@ -19,11 +19,13 @@ type mapping struct {
 	Revision columns.Revision `json:"revision"`
 	// RecordColumns is the field id of the first record column, or 0 while the table lacks them.
 	RecordColumns int `json:"record_columns"`
+	// KeyFields is the field id of the column of decoded keys, or 0 while the table lacks it.
+	KeyFields int `json:"key_fields,omitempty"`
 	// Origins are by field id. A column that version 0.2.0 added has none until a field has filled it again.
 	Origins map[int]origin `json:"origins"`
 
-	// bindings are those that Bind has found. They stay right, since columns only grow.
-	bindings map[*columns.Decoder]*binding
+	// bindings and keyBindings are those that Bind and BindKey have found. They stay right, since columns only grow.
+	bindings, keyBindings map[*columns.Decoder]*binding
 }
 
 // origin describes the fields that have filled a column. Its slice and its map are replaced, never changed.

@@ -47,11 +47,20 @@ func (s Schema) recordColumnsAt() int {
 	return slices.IndexFunc(s.Fields, func(f columns.Field) bool { return s.mapping != nil && f.ID == s.mapping.RecordColumns })
 }
 
+// keyFieldsName is that of the struct with the fields of decoded keys. A table gets it with its first such key.
+const keyFieldsName = "kafka_key_fields"
+
+// keyFieldsAt returns the position of that column, or -1.
+func (s Schema) keyFieldsAt() int {
+	return slices.IndexFunc(s.Fields, func(f columns.Field) bool { return s.mapping != nil && f.ID == s.mapping.KeyFields })
+}
+
 // typedColumns returns the positions of the columns that records' values fill.
 func (s Schema) typedColumns() (positions []int) {
-	record := s.recordColumnsAt()
+	record, key := s.recordColumnsAt(), s.keyFieldsAt()
 	for i := kafkaColumns; i < len(s.Fields); i++ {
-		if record < 0 || i < record || i >= record+recordColumns {
+		isRecordColumn := record >= 0 && i >= record && i < record+recordColumns
+		if !isRecordColumn && i != key {
 			positions = append(positions, i)
 		}
 	}

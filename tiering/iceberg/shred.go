@@ -25,8 +25,26 @@ type node struct {
 
 // leaf is a column of the file.
 type leaf struct {
+	*columns.Field
 	path []string
-	kind columns.Kind
+	// repeated: it lies in a list or a map. typed: it has a part of a decoded key or value.
+	repeated, typed bool
+}
+
+// layout returns the nodes, the Parquet group and the leaves of a schema.
+func (s Schema) layout() (nodes []node, root parquet.Group, leaves []leaf) {
+	nodes, root = layout(s.Fields, nil, 0, &leaves)
+
+	typed := s.typedColumns()
+	if at := s.keyFieldsAt(); at >= 0 {
+		typed = append(typed, at)
+	}
+	for _, i := range typed {
+		for at := nodes[i].from; at < nodes[i].to; at++ {
+			leaves[at].typed = true
+		}
+	}
+	return nodes, root, leaves
 }
 
 // layout returns the nodes and the Parquet group of some fields, and appends their leaves in the file's order.
@@ -58,7 +76,7 @@ func layout(fields []columns.Field, path []string, repetition int, leaves *[]lea
 			n.children, inner = layout(f.Fields, append(here, "key_value"), repetition+1, leaves)
 			written = parquet.Map(inner["key"], inner["value"])
 		default:
-			*leaves = append(*leaves, leaf{path: here, kind: f.Kind})
+			*leaves = append(*leaves, leaf{Field: f, path: here, repeated: repetition > 0})
 			written = parquet.Encoded(primitive(f.Type), &parquet.Plain)
 		}
 

@@ -52,7 +52,7 @@ const (
 // NewTable returns a table without a snapshot.
 func NewTable(uuid string) *Table {
 	schema, lastID := firstSchema()
-	schema.mapping = &mapping{Revision: columns.PlainValues, RecordColumns: lastID + 1}
+	schema.mapping = &mapping{Revision: columns.ConnectTypes, RecordColumns: lastID + 1}
 	for _, f := range recordFields {
 		lastID++
 		f.ID = lastID
@@ -118,7 +118,7 @@ func (t *Table) AddSnapshot(op Operation, list string, manifests []Manifest) {
 // undecodedTotal is our own member of a snapshot's summary.
 const undecodedTotal = "thermocline.undecoded-records"
 
-// summary has the members that the specification names for a snapshot without row-level deletes.
+// summary has the members that the specification names.
 func (t *Table) summary(op Operation, manifests []Manifest) map[string]string {
 	counts := map[string]int64{
 		"total-data-files": 0, "total-records": 0, "total-files-size": 0,
@@ -130,6 +130,12 @@ func (t *Table) summary(op Operation, manifests []Manifest) map[string]string {
 		counts["total-records"] += m.Rows
 		counts["total-files-size"] += m.DataBytes
 		counts[undecodedTotal] += m.Undecoded
+
+		if d := m.Deletes; d != nil {
+			counts["total-delete-files"] += d.Files
+			counts["total-position-deletes"] += d.Rows
+			counts["total-files-size"] += d.DataBytes
+		}
 
 		if m.Version == t.Version {
 			counts["added-data-files"] += m.AddedFiles
@@ -157,9 +163,10 @@ func (t *Table) total(name string) int64 {
 	return n
 }
 
-// Totals returns the size of the current snapshot.
+// Totals returns the size of the current snapshot. Deleted rows count only for their bytes.
 func (t *Table) Totals() (files, rows, bytes int64) {
-	return t.total("total-data-files"), t.total("total-records"), t.total("total-files-size")
+	rows = t.total("total-records") - t.total("total-position-deletes")
+	return t.total("total-data-files"), rows, t.total("total-files-size")
 }
 
 // Undecoded counts the rows of the current snapshot that have a kafka_error, but for those in outdated files.
@@ -173,6 +180,53 @@ func (t *Table) Expire(before time.Time) bool {
 	}
 	t.Snapshots = slices.Delete(t.Snapshots, 0, n)
 	return n > 0
+}
+
+// Snapshots that were replaced long ago take less room. Their summary goes after briefAfter, and after
+// thinAfter only the last of each thinTo stays. A job that reads the changes of each day finds them all.
+const (
+	briefAfter = time.Hour
+	thinAfter  = 25 * time.Hour
+	thinTo     = time.Hour
+)
+
+// Thin keeps the metadata file small, however long snapshots are kept. The snapshots that stay keep the
+// ids of their parents, so that a reader of changes fails instead of missing some.
+func (t *Table) Thin(now time.Time) {
+	kept := t.Snapshots[:0]
+	for i, s := range t.Snapshots {
+		if i == len(t.Snapshots)-1 {
+			kept = append(kept, s)
+			break
+		}
+
+		replaced := t.Snapshots[i+1].AtMilli
+		age := now.Sub(time.UnixMilli(replaced))
+		if age > briefAfter && len(s.Summary) > 1 {
+			s.Summary = map[string]string{"operation": s.Summary["operation"]}
+		}
+
+		lastOfItsHour := s.AtMilli/thinTo.Milliseconds() != replaced/thinTo.Milliseconds()
+		if i == 0 || age <= thinAfter || lastOfItsHour {
+			kept = append(kept, s)
+		}
+	}
+	t.Snapshots = kept
+}
+
+// EncodeColumns returns a metadata file without snapshots, with which another writer can make the files of this version.
+func (t *Table) EncodeColumns() ([]byte, error) {
+	bare := Table{UUID: t.UUID, Version: t.Version, LastColumnID: t.LastColumnID, Schemas: t.Schemas, Properties: map[string]string{}}
+	return bare.Encode()
+}
+
+// AdoptColumns takes those of the result of EncodeColumns, which must have grown from the table's own.
+func (t *Table) AdoptColumns(encoded []byte) error {
+	other, err := ParseTable(encoded)
+	if err == nil {
+		t.Schemas, t.LastColumnID = other.Schemas, other.LastColumnID
+	}
+	return err
 }
 
 // ExpireBefore forgets the snapshots of lower versions, but for the current one, and tells whether there were any.

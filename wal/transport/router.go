@@ -17,6 +17,7 @@ const (
 	KindReach       = 'R'  // whether the peer still sees the sender's registration (ingest/reach)
 	KindBounds      = 'B'  // a reader's request, from a broker that writes tables (ingest/reader)
 	KindShare       = 'S'  // the offsets of a share group in one shard (ingest/share_leader.go)
+	KindTable       = 'T'  // the data files of some partitions, for the broker that commits a table (ingest/upkeep/tables)
 	KindLease       = 0x91 // a replica's lease on its in-sync sets (ingest/insync/lease)
 )
 

@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"thermocline/index"
-	"thermocline/metadata/schema"
-	"thermocline/metadata/schema/columns"
+	"thermocline/metadata"
 	"thermocline/tiering/iceberg"
 	"thermocline/wal/batch"
 )
@@ -49,65 +48,80 @@ func (h *cursors) Pop() any {
 	return nil
 }
 
-// appender reads a topic's new records into rows.
+// appender reads the new records of some partitions into rows.
 type appender struct {
-	change   *change
-	mode     string
-	decoders decoders
-	evolved  map[*columns.Decoder]error
-	open     cursors
-	rows     []iceberg.Row
-	held     int    // the memory of rows
-	bytes    []byte // what rows point into
+	change *change
+	binder *binder
+	open   cursors
+	rows   []iceberg.Row
+	held   int    // the memory of rows
+	bytes  []byte // what rows point into
+	// rowsLeft is how many more it may take.
+	rowsLeft int
 	// failed is why some partition could not be read. The others go on.
 	failed error
 }
 
-func (c *change) newAppender(mode string) *appender {
-	return &appender{
-		change:   c,
-		mode:     mode,
-		evolved:  map[*columns.Decoder]error{},
-		decoders: decoders{registry: c.registry, revision: c.table.Revision(), known: map[schema.Tag]compiled{}},
+func (c *change) newAppender(partitions []int32, bounds []*Bounds, maxRows int) *appender {
+	a := &appender{change: c, binder: c.newBinder(), rowsLeft: maxRows}
+	for _, p := range partitions {
+		if b := bounds[p]; b != nil && c.offsets.Next[p] < b.available() {
+			a.open = append(a.open, cursor{partition: p, Bounds: b, timestamp: math.MinInt64})
+		}
 	}
+	return a
 }
 
 // append adds the records from the next offsets up to the bounds, or as many as there is time for. It
 // returns how many rows that were, and why a partition could not be read.
-func (c *change) append(ctx context.Context, mode string, bounds []*Bounds) (rows int64, unread, err error) {
-	a := c.newAppender(mode)
-	for p, b := range bounds {
-		if b != nil && c.offsets.Next[p] < b.available() {
-			a.open = append(a.open, cursor{partition: int32(p), Bounds: b, timestamp: math.MinInt64})
-		}
-	}
-
-	if mode == modeText {
+func (c *change) append(ctx context.Context, t *metadata.Topic, s *spreading, bounds []*Bounds) (rows int64, unread, err error) {
+	schemaBefore := c.table.Schema().ID
+	if c.config.Values == modeText {
 		// Queries name the column before the first value arrives. If there is no room for it, each row says so.
-		a.evolved[textDecoder] = c.table.Bind(textDecoder)
+		_ = c.table.Bind(textDecoder)
 	}
 
 	before := slices.Clone(c.offsets.Next)
-	added, err := a.write(ctx)
-	if err != nil || a.failed != nil && slices.Equal(before, c.offsets.Next) {
-		return 0, nil, cmp.Or(err, a.failed)
+	added, unread, err := s.writeAll(ctx, c, t, bounds)
+	if err != nil || unread != nil && slices.Equal(before, c.offsets.Next) {
+		return 0, nil, cmp.Or(err, unread)
+	}
+
+	op, err := c.addFiles(ctx, added, schemaBefore)
+	if err != nil {
+		return 0, nil, err
 	}
 
 	for _, f := range added {
 		rows += f.Rows
 	}
+	return rows, unread, c.commit(ctx, op)
+}
 
-	if len(added) > 0 {
-		at, files, err := c.newestFiles(ctx)
-		if err == nil {
-			err = c.setFiles(ctx, at, append(files, added...), nil)
-		}
-		if err != nil {
-			return 0, nil, err
+// addFiles writes the manifests of an append, and returns what it is to engines.
+func (c *change) addFiles(ctx context.Context, added []iceberg.File, schemaBefore int) (iceberg.Operation, error) {
+	if c.table.WidenedSince(schemaBefore) { // Bounds must have the size of their column's type.
+		unchanged := func(iceberg.File) ([]iceberg.File, bool, error) { return nil, false, nil }
+		if _, _, err := c.apply(ctx, edit{replace: unchanged, relist: true}); err != nil {
+			return "", err
 		}
 	}
+	if len(added) == 0 {
+		return iceberg.Append, nil
+	}
 
-	return rows, a.failed, c.commit(ctx, iceberg.Append)
+	at, files, err := c.newestFiles(ctx)
+	if err == nil {
+		err = c.setFiles(ctx, at, append(files, added...), nil)
+	}
+	if err != nil || !c.config.Upserts() {
+		return iceberg.Append, err
+	}
+
+	if changed, err := c.supersede(ctx, added); changed || err != nil {
+		return iceberg.Overwrite, err
+	}
+	return iceberg.Append, nil
 }
 
 // write uploads the rows, in one file for each schema that the table has meanwhile.
@@ -115,7 +129,7 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 	var f *dataFile
 	defer func() { f.discard() }()
 
-	began := a.change.now()
+	began := a.change.w.now()
 	for a.goesOn(began, f) {
 		earlier := len(a.rows)
 		if err := a.fill(ctx); err != nil {
@@ -146,11 +160,11 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 	return a.finish(ctx, f, a.rows, files)
 }
 
-// goesOn tells whether there is more to read, and the append has not used up its time, its file or its schemas.
+// goesOn tells whether there is more to read, and the append has not used up its time, its file, its rows or its schemas.
 func (a *appender) goesOn(began time.Time, f *dataFile) bool {
-	inTime := a.change.now().Sub(began) < appendTime
-	fileHasRoom := f == nil || f.size < a.change.fileBytes
-	return len(a.open) > 0 && inTime && fileHasRoom && len(a.decoders.known) < maxSchemas
+	inTime := a.change.w.now().Sub(began) < appendTime
+	fileHasRoom := f == nil || f.size < a.change.w.fileBytes
+	return len(a.open) > 0 && inTime && fileHasRoom && a.rowsLeft > 0 && !a.binder.full()
 }
 
 func (a *appender) finish(ctx context.Context, f *dataFile, last []iceberg.Row, files []iceberg.File) ([]iceberg.File, error) {
@@ -165,7 +179,7 @@ func (a *appender) finish(ctx context.Context, f *dataFile, last []iceberg.Row, 
 
 // full tells whether the rows are to be written.
 func (a *appender) full() bool {
-	return a.held >= a.change.sortBytes || len(a.decoders.known) >= maxSchemas
+	return a.held >= a.change.w.sortBytes || a.rowsLeft <= 0 || a.binder.full()
 }
 
 // fill adds the next rows.
@@ -174,7 +188,7 @@ func (a *appender) fill(ctx context.Context) error {
 		at := &a.open[0]
 		next := a.change.offsets.Next[at.partition]
 
-		data, err := a.change.readCommitted(ctx, at.Bounds, next)
+		data, err := a.change.w.readCommitted(ctx, at.Bounds, next)
 		if err == nil {
 			err = a.take(ctx, at, data)
 			data.Release()
@@ -259,44 +273,13 @@ func (a *appender) noteGap(partition int32, offset int64) {
 	}
 }
 
-var textDecoder = &columns.Decoder{
-	Type: columns.Type{Kind: columns.String},
-	Decode: func(record []byte, _ *columns.Arena) (columns.Value, bool, error) {
-		v, err := columns.OfText(record)
-		return v, false, err
-	},
-}
-
 func (a *appender) add(ctx context.Context, partition int32, offset int64, r *batch.Record) error {
 	row := iceberg.Row{Partition: partition, Offset: offset, Timestamp: r.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers}
-	switch {
-	case r.Value == nil:
-	case a.mode == modeText:
-		row.Decoder = textDecoder
-	case a.mode == modeSchema:
-		row.Err = a.decoders.find(ctx, &row)
-		if errors.Is(row.Err, errRegistry) {
-			return row.Err
-		}
+	if err := a.binder.prepare(ctx, &row); err != nil {
+		return err
 	}
 
-	if row.Decoder != nil {
-		if err := a.bind(row.Decoder); err != nil {
-			row.Decoder = nil
-			row.Err = err
-		}
-	}
-
+	a.rowsLeft--
 	a.keepRow(row)
 	return nil
-}
-
-// bind gives the table the columns of a decoder, once.
-func (a *appender) bind(d *columns.Decoder) error {
-	err, known := a.evolved[d]
-	if !known {
-		err = a.change.table.Bind(d)
-		a.evolved[d] = err
-	}
-	return err
 }

@@ -1,15 +1,18 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
 )
@@ -30,6 +33,9 @@ func mode(t *metadata.Topic) string { return strings.ToLower(strings.TrimSpace(t
 const (
 	hintName        = "metadata/version-hint.text"
 	offsetsProperty = "thermocline.offsets"
+	// outlivingProperty takes its place in a table that outlives its topic. Version 0.2.0 would trim
+	// such a table to the log starts, and leaves one alone that lacks the other property.
+	outlivingProperty = "thermocline.outliving"
 	// maxMetadataBytes bounds the objects that are read whole.
 	maxMetadataBytes = 256 << 20
 )
@@ -60,6 +66,33 @@ type offsets struct {
 	// For each partition the rows are the committed records from Start up to Next.
 	Start []int64 `json:"start"`
 	Next  []int64 `json:"next"`
+	kind
+	// TopicRevision is that of the topic when the table got its kind.
+	TopicRevision int64 `json:"revision,omitempty"`
+	// Orphaned is when its topic was first seen to be deleted, in Unix milliseconds, or 0.
+	Orphaned int64 `json:"orphaned,omitempty"`
+}
+
+// kind is the part of a table's settings that says what its rows mean.
+type kind struct {
+	// Mode is empty for append.
+	Mode string `json:"mode,omitempty"`
+	// Outlives tells that it keeps rows below the log starts.
+	Outlives bool `json:"outlives,omitempty"`
+}
+
+func kindOf(config settings.TopicTable) kind {
+	if config.Upserts() {
+		return kind{Mode: config.Mode, Outlives: true}
+	}
+	return kind{Outlives: config.Outlives()}
+}
+
+func (o *offsets) next(partition int) int64 {
+	if partition >= len(o.Next) {
+		return 0
+	}
+	return o.Next[partition]
 }
 
 // Version is a table as one commit has left it.
@@ -80,11 +113,23 @@ func (v *Version) property(name string) (text string, has bool) {
 }
 
 // NextOffset is the first offset of a partition that the table has not reached.
-func (v *Version) NextOffset(partition int32) int64 {
-	if int(partition) >= len(v.Next) {
+func (v *Version) NextOffset(partition int32) int64 { return v.next(int(partition)) }
+
+// StartOffset is the first offset of a partition whose row the table may have.
+func (v *Version) StartOffset(partition int32) int64 {
+	if int(partition) >= len(v.Start) {
 		return 0
 	}
-	return v.Next[partition]
+	return v.Start[partition]
+}
+
+// Errors counts the undecoded rows of a topic's table by their most common reasons.
+func (b Bucket) Errors(ctx context.Context, t *metadata.Topic, v *Version) (all iceberg.Errors, err error) {
+	list, err := b.manifests(ctx, b.Prefix(t), v.Current())
+	for _, m := range slices.Backward(list) {
+		all = all.With(m.Errors)
+	}
+	return all, err
 }
 
 func metadataName(version int64) string { return fmt.Sprintf("metadata/v%d.metadata.json", version) }
@@ -127,14 +172,19 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 	if version == 0 {
 		return &Version{Table: newTable()}, nil
 	}
+	return b.loadVersion(ctx, prefix, version, file.Size)
+}
 
-	v := &Version{URL: rootURL(b) + "/" + file.Key}
-	if v.File, err = b.get(ctx, file.Key, file.Size); err != nil {
+func (b Bucket) loadVersion(ctx context.Context, prefix string, version, size int64) (_ *Version, err error) {
+	key := prefix + metadataName(version)
+	v := &Version{URL: rootURL(b) + "/" + key}
+	if v.File, err = b.get(ctx, key, size); err != nil {
 		return nil, err
 	}
 
 	if v.Table, err = iceberg.ParseTable(v.File); err == nil {
-		err = json.Unmarshal([]byte(v.Properties[offsetsProperty]), &v.offsets)
+		text := cmp.Or(v.Properties[outlivingProperty], v.Properties[offsetsProperty])
+		err = json.Unmarshal([]byte(text), &v.offsets)
 	}
 	if text, has := v.property(erasureProperty); err == nil && has {
 		err = json.Unmarshal([]byte(text), &v.erasure)
@@ -144,7 +194,7 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 	}
 
 	if err != nil {
-		return nil, damaged(file.Key, err)
+		return nil, damaged(key, err)
 	}
 	return v, nil
 }
@@ -157,7 +207,8 @@ type damage struct {
 
 func damaged(key string, err error) error { return &damage{key: key, err: err} }
 
-const rebuildAdvice = "to write the table again from the topic, set " + Setting + " to off for a minute"
+const rebuildAdvice = "put it back from a copy of the bucket. Or, to write the table again from the topic, set " + Setting +
+	" to off for a minute: that loses the rows which the topic no longer has"
 
 func (d *damage) Error() string {
 	return fmt.Sprintf("%s is damaged or missing (%v); %s", d.key, d.err, rebuildAdvice)
@@ -227,13 +278,18 @@ func (b Bucket) manifests(ctx context.Context, prefix string, s *iceberg.Snapsho
 
 // files reads a manifest.
 func (b Bucket) files(ctx context.Context, prefix string, m iceberg.Manifest) ([]iceberg.File, error) {
-	var data []byte
-	err := b.read(ctx, prefix, m.Object, func(piece []byte) error {
-		data = append(data, piece...)
-		return nil
-	})
+	data, err := b.readAll(ctx, prefix, m.Object)
 	if err != nil {
 		return nil, err
 	}
 	return iceberg.Decode[iceberg.File](data)
+}
+
+// readAll reads a small object.
+func (b Bucket) readAll(ctx context.Context, prefix string, o iceberg.Object) (data []byte, err error) {
+	err = b.read(ctx, prefix, o, func(piece []byte) error {
+		data = append(data, piece...)
+		return nil
+	})
+	return data, err
 }

@@ -159,7 +159,8 @@ func TestFieldsFindTheirColumns(t *testing.T) {
 		},
 		"Debezium's units": {
 			records: []record{counting("connect.name", "io.debezium.time.Timestamp"), counting("connect.name", "io.debezium.time.MicroTimestamp"), counting("connect.name", "io.debezium.time.Timestamp")},
-			want:    "t=9 | t__2=9 | t=9",
+			want:    "t=9000 | t=9 | t=9000",
+			older:   "t=9 | t__2=9 | t=9",
 		},
 		"names that become equal": {
 			records: []record{jsonRecord(`"_id":{"type":"string"}`, `{"_id":"a"}`), jsonRecord(`"_id":{"type":"string"},"@id":{"type":"string"}`, `{"_id":"b","@id":"c"}`)},

@@ -13,12 +13,13 @@ import (
 
 	"github.com/google/uuid"
 
+	"thermocline/metadata/settings"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
 )
 
 const (
-	// snapshotsKept is how long a snapshot stays after the next one, for the queries that have begun with it.
+	// snapshotsKept is how long a snapshot stays after the next one by default, for the queries that have begun with it.
 	snapshotsKept = time.Hour
 	// manifestFiles is how many files a manifest gets that no append rewrites any more.
 	manifestFiles = 100
@@ -29,11 +30,13 @@ const (
 // errConflict means that another broker has committed first. The next round goes on from there.
 var errConflict = errors.New("another broker has changed the table")
 
+var errTakenOver = errors.New("a cluster that was restored from this bucket has taken the table over")
+
 func newTable() *iceberg.Table { return iceberg.NewTable(uuid.NewString()) }
 
 // change is the next version of a table while it is being made. After a failure it must not be used again.
 type change struct {
-	*writer
+	w      *writer
 	prefix string
 	// table has the number of the version to come.
 	table   *iceberg.Table
@@ -42,15 +45,16 @@ type change struct {
 	list    []iceberg.Manifest
 	// known is how many partitions the table has had. The others have lost nothing by beginning late.
 	known int
-	// typed tells that the topic's records are decoded by their schemas.
-	typed bool
+	// config and policy are what the topic's settings say.
+	config settings.TopicTable
+	policy policy
 }
 
 // begin starts the version after v.
 func (w *writer) begin(prefix string, v *Version) *change {
 	v.Version++
 	v.Location = rootURL(w.Bucket) + "/" + prefix[:len(prefix)-1]
-	return &change{writer: w, prefix: prefix, table: v.Table, offsets: v.offsets, erasure: v.erasure}
+	return &change{w: w, prefix: prefix, table: v.Table, offsets: v.offsets, erasure: v.erasure}
 }
 
 // put stores an object of this version under a name that is never used again.
@@ -62,7 +66,7 @@ func (c *change) put(ctx context.Context, folder, suffix string, body object.Bod
 	if o.CRC32C, err = object.Checksum(body); err != nil {
 		return o, err
 	}
-	return o, c.Store.Put(ctx, c.prefix+o.Name, body, object.PutOptions{CRC32C: o.CRC32C, Pace: c.pace})
+	return o, c.w.Store.Put(ctx, c.prefix+o.Name, body, object.PutOptions{CRC32C: o.CRC32C, Pace: c.w.pace})
 }
 
 // setFiles replaces the manifest at a position, which may be the end of the list, by as many as the files need.
@@ -75,10 +79,7 @@ func (c *change) setFiles(ctx context.Context, at int, files, deleted []iceberg.
 			n = manifestFiles
 		}
 
-		data, m, err := c.table.EncodeManifestWithDeleted(files[:n], deleted)
-		if err == nil {
-			m.Object, err = c.put(ctx, "metadata", ".avro", bytes.NewReader(data))
-		}
+		m, err := c.putManifest(ctx, files[:n], deleted)
 		if err != nil {
 			return err
 		}
@@ -90,25 +91,70 @@ func (c *change) setFiles(ctx context.Context, at int, files, deleted []iceberg.
 	return nil
 }
 
+// putManifest stores a manifest, and that of its files' deletes if they have any.
+func (c *change) putManifest(ctx context.Context, files, deleted []iceberg.File) (iceberg.Manifest, error) {
+	data, m, err := c.table.EncodeManifestWithDeleted(files, deleted)
+	if err == nil {
+		m.Object, err = c.put(ctx, "metadata", ".avro", bytes.NewReader(data))
+	}
+	if err != nil {
+		return m, err
+	}
+
+	data, deletes, err := c.table.EncodeDeletesManifest(files)
+	if err != nil || data == nil {
+		return m, err
+	}
+	deletes.Object, err = c.put(ctx, "metadata", "-deletes.avro", bytes.NewReader(data))
+	m.Deletes = &deletes
+	return m, err
+}
+
+// snapshotAge is how long a snapshot stays after the next one. A restore may take a table that outlives its topic back to one.
+func (w *writer) snapshotAge(config settings.TopicTable) time.Duration {
+	if config.Outlives() {
+		return max(config.SnapshotAge, w.restoreWindow)
+	}
+	return config.SnapshotAge
+}
+
 // newestFiles returns the files of the last manifest, and its position.
 func (c *change) newestFiles(ctx context.Context) (at int, files []iceberg.File, err error) {
 	if at = len(c.list) - 1; at < 0 {
 		return 0, nil, nil
 	}
-	files, err = c.files(ctx, c.prefix, c.list[at])
+	files, err = c.w.files(ctx, c.prefix, c.list[at])
 	return at, files, err
 }
 
 // commit adds a snapshot of the list, unless op is empty, and creates the version. Then c is the one after it.
 func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
-	t, now := c.table, c.now()
+	t, now := c.table, c.w.now()
 	t.UpdatedMilli = max(now.UnixMilli(), t.UpdatedMilli+1) // Readers refuse a history that goes back.
+
+	offsetsText, err := json.Marshal(c.offsets)
+	if err != nil {
+		return err
+	}
+	erasureText, err := json.Marshal(c.erasure)
+	if err != nil {
+		return err
+	}
+
+	t.Properties[erasureProperty] = string(erasureText)
+	delete(t.Properties, offsetsProperty)
+	delete(t.Properties, outlivingProperty)
+	if c.offsets.Outlives {
+		t.Properties[outlivingProperty] = string(offsetsText)
+	} else {
+		t.Properties[offsetsProperty] = string(offsetsText)
+	}
 
 	if op != "" {
 		// A manifest with nothing but deleted files matters only to its own snapshot.
 		c.list = slices.DeleteFunc(c.list, func(m iceberg.Manifest) bool { return m.Files == 0 && m.Version < t.Version })
 
-		data, err := t.EncodeList(c.list)
+		data, err := t.EncodeListWithNote(c.list, t.Properties[outlivingProperty])
 		if err != nil {
 			return err
 		}
@@ -118,15 +164,8 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 		}
 		t.AddSnapshot(op, list.Name, c.list)
 	}
-	t.Expire(now.Add(-snapshotsKept))
-
-	for name, value := range map[string]any{offsetsProperty: c.offsets, erasureProperty: c.erasure} {
-		text, err := json.Marshal(value)
-		if err != nil {
-			return err
-		}
-		t.Properties[name] = string(text)
-	}
+	t.Expire(now.Add(-c.w.snapshotAge(c.config)))
+	t.Thin(now)
 
 	data, err := t.Encode()
 	if err != nil {
@@ -134,7 +173,7 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 	}
 
 	// This is the commit: the store refuses a version that exists.
-	err = c.Store.Put(ctx, c.prefix+metadataName(t.Version), bytes.NewReader(data), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(data)})
+	err = c.w.Store.Put(ctx, c.prefix+metadataName(t.Version), bytes.NewReader(data), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(data)})
 	if errors.Is(err, object.ErrExists) {
 		return errConflict
 	} else if err != nil {
@@ -151,7 +190,7 @@ func (c *change) hint(ctx context.Context, t *iceberg.Table, version int64) erro
 		return nil
 	}
 	text := fmt.Append(nil, version)
-	return c.Store.Put(ctx, c.prefix+hintName, bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
+	return c.w.Store.Put(ctx, c.prefix+hintName, bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
 }
 
 // tempFile returns a file without a name, so that no crash leaves it behind.

@@ -1,12 +1,15 @@
 package tables
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"os"
 
 	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
 )
 
 // dataFile is a Parquet file while it is written to the local disk.
@@ -17,13 +20,13 @@ type dataFile struct {
 }
 
 func (c *change) newDataFile(ctx context.Context, schema iceberg.Schema) (*dataFile, error) {
-	temp, err := c.tempFile()
+	temp, err := c.w.tempFile()
 	if err != nil {
 		return nil, err
 	}
 
 	f := &dataFile{temp: temp}
-	f.Writer = iceberg.NewWriter(counter{temp, &f.size}, schema, func(n int) error { return c.pace(ctx, n) })
+	f.Writer = iceberg.NewWriter(counter{temp, &f.size}, schema, func(n int) error { return c.w.pace(ctx, n) })
 	return f, nil
 }
 
@@ -62,6 +65,15 @@ func (c *change) upload(ctx context.Context, f *dataFile, files []iceberg.File) 
 // rewrite returns a file with the rows that stay of some files of one schema, or none if no row does.
 // A nil keep keeps all.
 func (c *change) rewrite(ctx context.Context, sources []iceberg.File, keep func(iceberg.RowKey) bool) ([]iceberg.File, error) {
+	f, err := c.copyRows(ctx, sources, keep)
+	if err != nil {
+		return nil, err
+	}
+	return c.upload(ctx, f, nil)
+}
+
+// copyRows is rewrite up to the local disk.
+func (c *change) copyRows(ctx context.Context, sources []iceberg.File, keep func(iceberg.RowKey) bool) (*dataFile, error) {
 	schema, err := c.schemaOf(sources[0])
 	if err != nil {
 		return nil, err
@@ -70,26 +82,83 @@ func (c *change) rewrite(ctx context.Context, sources []iceberg.File, keep func(
 	if err != nil {
 		return nil, err
 	}
-	defer f.discard()
 
 	for _, source := range sources {
-		err := c.download(ctx, source, func(content io.ReaderAt) error {
-			return f.CopyRows(content, source.Size, iceberg.CopyOptions{Keep: keep, Typed: c.typed})
-		})
-		if err != nil {
+		if err := c.copyFile(ctx, f, source, keep); err != nil {
+			f.discard()
 			return nil, err
 		}
 	}
-	return c.upload(ctx, f, nil)
+	return f, nil
 }
 
-// readKeys calls fn for each row of a file.
+func (c *change) copyFile(ctx context.Context, to *dataFile, source iceberg.File, keep func(iceberg.RowKey) bool) error {
+	dead, err := c.deletedRows(ctx, source)
+	if err != nil {
+		return err
+	}
+
+	o := iceberg.CopyOptions{Typed: c.config.Values == modeSchema}
+	o.Keep = func(r iceberg.RowKey) bool { return !dead.Has(r.Position) && (keep == nil || keep(r)) }
+	return c.download(ctx, source, func(content io.ReaderAt) error { return to.CopyRows(content, source.Size, o) })
+}
+
+// readKeys calls fn for each row of a file that is not deleted.
 func (c *change) readKeys(ctx context.Context, f iceberg.File, fn func(iceberg.RowKey)) error {
+	dead, err := c.deletedRows(ctx, f)
+	if err != nil {
+		return err
+	}
+
+	return c.scanKeys(ctx, f, iceberg.KeyColumns{Offset: true, Tombstone: true}, func(r iceberg.RowKey) {
+		if !dead.Has(r.Position) {
+			fn(r)
+		}
+	})
+}
+
+// scanKeys calls fn for each row of a file, deleted or not. Of a large file it reads only those columns, whose pages have checksums.
+func (c *change) scanKeys(ctx context.Context, f iceberg.File, want iceberg.KeyColumns, fn func(iceberg.RowKey)) error {
 	schema, err := c.schemaOf(f)
 	if err != nil {
 		return err
 	}
-	return c.download(ctx, f, func(content io.ReaderAt) error { return iceberg.ReadKeys(content, f.Size, schema, fn) })
+
+	if f.Size < c.w.largeBytes {
+		content, err := c.w.readAll(ctx, c.prefix, f.Object)
+		if err != nil {
+			return err
+		}
+		return errors.Join(iceberg.ScanKeys(bytes.NewReader(content), f.Size, schema, want, fn), c.w.pace(ctx, len(content)))
+	}
+
+	remote := &remoteFile{read: func(p []byte, at int64) (int, error) {
+		n, err := c.w.Store.GetRange(ctx, c.prefix+f.Name, at, p)
+		return n, cmp.Or(err, c.w.pace(ctx, n))
+	}}
+	err = iceberg.ScanKeys(remote, f.Size, schema, want, fn)
+
+	lost := errors.Is(remote.err, object.ErrNotFound) || errors.Is(remote.err, object.ErrRange)
+	if err != nil && (remote.err == nil || lost) {
+		return damaged(c.prefix+f.Name, err)
+	}
+	return remote.err
+}
+
+// remoteFile is an object as an io.ReaderAt. It remembers the store's error, to tell that from a damaged file.
+type remoteFile struct {
+	read func(p []byte, at int64) (int, error)
+	err  error
+}
+
+// ReadAt implements io.ReaderAt.
+func (r *remoteFile) ReadAt(p []byte, at int64) (int, error) {
+	n, err := r.read(p, at)
+	r.err = cmp.Or(r.err, err)
+	if err == nil && n < len(p) {
+		err = io.EOF
+	}
+	return n, err
 }
 
 func (c *change) schemaOf(f iceberg.File) (iceberg.Schema, error) {
@@ -102,14 +171,14 @@ func (c *change) schemaOf(f iceberg.File) (iceberg.Schema, error) {
 
 // download copies a file to the local disk, checks it, and lends it to use.
 func (c *change) download(ctx context.Context, f iceberg.File, use func(io.ReaderAt) error) error {
-	temp, err := c.tempFile()
+	temp, err := c.w.tempFile()
 	if err != nil {
 		return err
 	}
 
-	err = c.read(ctx, c.prefix, f.Object, func(p []byte) error {
+	err = c.w.read(ctx, c.prefix, f.Object, func(p []byte) error {
 		_, err := temp.Write(p)
-		return errors.Join(err, c.pace(ctx, len(p)))
+		return errors.Join(err, c.w.pace(ctx, len(p)))
 	})
 	if err == nil {
 		err = use(temp)

@@ -50,6 +50,8 @@ type pass struct {
 	// missed is erasure.Missed as it was then. With allKeys the pass looks for more than the table's own tombstones.
 	missed  int64
 	allKeys bool
+	// outlives tells that the table has rows below the log starts.
+	outlives bool
 	// start and end are the highest log starts and ends that the topic has been seen with.
 	start, end []int64
 	// stalled counts the rounds since the last step that succeeded.
@@ -74,6 +76,8 @@ type keyState struct {
 	oldest int64
 	// erased is the offset below which its rows go.
 	erased int64
+	// newest is the highest offset of the rows that were collected.
+	newest int64
 }
 
 const noRecord = math.MaxInt64
@@ -84,7 +88,7 @@ func newPass(c *change, t *metadata.Topic, bounds []*Bounds, reclaim bool) *pass
 		policy:  e.policy(t),
 		uuid:    c.table.UUID,
 		since:   cmp.Or(e.Held, e.Pending),
-		began:   c.now().UnixMilli(),
+		began:   c.w.now().UnixMilli(),
 		reclaim: reclaim,
 		limit:   slices.Clone(c.offsets.Next),
 		cleaned: slices.Clone(e.Cleaned),
@@ -93,6 +97,8 @@ func newPass(c *change, t *metadata.Topic, bounds []*Bounds, reclaim bool) *pass
 		allKeys: e.Missed != 0 || e.Held != 0,
 		start:   slices.Clone(c.offsets.Start),
 		end:     slices.Clone(c.offsets.Next),
+
+		outlives: c.offsets.Outlives,
 	}
 	for p, b := range bounds {
 		s.cleaned[p] = cmp.Or(b.cleanedTo(), s.cleaned[p])
@@ -134,7 +140,7 @@ func (s *pass) covers(r iceberg.RowKey) bool {
 	if r.Key == nil || int(r.Partition) >= len(s.limit) {
 		return false
 	}
-	return r.Offset >= s.start[r.Partition] && r.Offset < s.limit[r.Partition]
+	return (s.outlives || r.Offset >= s.start[r.Partition]) && r.Offset < s.limit[r.Partition]
 }
 
 // reach tells whether a file has rows that the stage has not seen, and counts them as seen.
@@ -157,7 +163,7 @@ func (s *pass) collectKey(r iceberg.RowKey, maxKeys int) {
 		return
 	}
 
-	s.keys[h] = keyState{oldest: noRecord}
+	s.keys[h] = keyState{oldest: noRecord, newest: max(s.keys[h].newest, r.Offset)}
 	if len(s.keys) > maxKeys { // The last quarter is left to the next round.
 		s.last -= (s.last - s.first) / 4
 		maps.DeleteFunc(s.keys, func(h keyHash, _ keyState) bool { return h[0] > s.last })
@@ -200,13 +206,14 @@ func (s *pass) noteTombstone(r iceberg.RowKey) {
 	s.keys[h] = k
 }
 
-// erases tells whether a row goes. Only a tombstone can have left a key without any record.
+// erases tells whether a row goes. Only a tombstone can have left a key without any record, unless retention has taken its last one.
 func (s *pass) erases(r iceberg.RowKey) bool {
 	if !s.covers(r) {
 		return false
 	}
 	k, wanted := s.keys[hashOf(r.Partition, r.Key)]
-	return wanted && (k.oldest == noRecord || r.Offset < k.erased)
+	deleted := k.oldest == noRecord && max(k.newest, r.Offset) >= s.start[r.Partition]
+	return wanted && (deleted || r.Offset < k.erased)
 }
 
 // erasesAny tells whether the round has a key with rows to remove.
@@ -221,7 +228,7 @@ func (s *pass) erasesAny() bool {
 
 // advance takes one step of a pass, and tells whether that was the last.
 func (s *pass) advance(ctx context.Context, c *change, t *metadata.Topic) (finished bool, err error) {
-	b := c.newBudget()
+	b := c.w.newBudget()
 	for !b.spent() {
 		before := slices.Clone(s.next)
 		complete, err := s.runStage(ctx, c, t, b)
@@ -255,7 +262,7 @@ func (s *pass) runStage(ctx context.Context, c *change, t *metadata.Topic, b *bu
 	switch s.stage {
 	case collectKeys:
 		wanted := func(f iceberg.File) bool { return s.allKeys || hasTombstones(f) }
-		return s.scanFiles(ctx, c, b, wanted, func(r iceberg.RowKey) { s.collectKey(r, c.maxPassKeys) })
+		return s.scanFiles(ctx, c, b, wanted, func(r iceberg.RowKey) { s.collectKey(r, c.w.maxPassKeys) })
 	case scanTopic, scanTopicEnd:
 		return s.scanTopic(ctx, c, t, b)
 	case findTombstones:
@@ -303,7 +310,7 @@ func (s *pass) scanTopic(ctx context.Context, c *change, t *metadata.Topic, b *b
 	from := make([]int64, len(t.Shards))
 	copy(from, s.next)
 
-	for p, bounds := range c.log.Look(ctx, t, from)[:len(s.next)] {
+	for p, bounds := range c.w.log.Look(ctx, t, from)[:len(s.next)] {
 		// Under the bounds of a deposed leader, keys would seem to have no record.
 		if bounds == nil || max(bounds.available(), bounds.Stored.LogStart) < s.end[p] {
 			return false, fmt.Errorf("partition %d has no leader that responds with offset %d", p, s.end[p])
@@ -317,7 +324,7 @@ func (s *pass) scanTopic(ctx context.Context, c *change, t *metadata.Topic, b *b
 			if b.spent() {
 				return false, nil
 			}
-			if s.next[p], err = c.scanRecords(ctx, bounds, s.next[p], note); err != nil {
+			if s.next[p], err = c.w.scanRecords(ctx, bounds, s.next[p], note); err != nil {
 				return false, fmt.Errorf("partition %d, %w", p, err)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/iceberg"
 )
 
@@ -38,6 +39,8 @@ type erasure struct {
 	Held int64 `json:"held,omitempty"`
 	// Removals are the commits that have removed rows which older snapshots still show.
 	Removals []removal `json:"removals,omitempty"`
+	// Purges are the deletions of an upsert table whose values its files still have. The second waits for the first.
+	Purges []purge `json:"purges,omitempty"`
 }
 
 // removal stands for the commits up to a version. The snapshots before that go at Expires.
@@ -45,6 +48,8 @@ type removal struct {
 	Since   int64 `json:"since"`
 	Version int64 `json:"version"`
 	Expires int64 `json:"expires"`
+	// Kept is how long after the commit that was, in milliseconds, if longer than snapshotsKept.
+	Kept int64 `json:"kept,omitempty"`
 }
 
 // policy is what a table does with erased rows.
@@ -94,14 +99,29 @@ type timing struct {
 	kept time.Duration
 }
 
-func (w *writer) timing() timing {
+func (w *writer) timing(config settings.TopicTable) timing {
 	if w.deadline == nil {
-		return timing{kept: snapshotsKept}
+		return timing{kept: w.snapshotAge(config)}
 	}
 
 	deadline := w.deadline()
-	kept := min(snapshotsKept, deadline/4)
-	return timing{wait: deadline/2 - kept, kept: kept}
+	kept := min(config.SnapshotAge, deadline/4)
+	if config.Outlives() {
+		kept = max(kept, w.restoreWindow) // as for the topic's own records
+	}
+	return timing{wait: max(deadline/2-kept, deadline/4), kept: kept}
+}
+
+// purgeDue tells whether it is time to write the files again that have the values of deleted keys.
+func (w *writer) purgeDue(t *metadata.Topic, p *progress, e *erasure) bool {
+	if len(e.Purges) == 0 || e.policy(t) != erase {
+		return false
+	}
+
+	first := e.Purges[0]
+	waited := w.now().Sub(time.UnixMilli(first.Since))
+	reclaimed := p.reclaim && first.Since <= p.reclaimBegan
+	return first.Begun || reclaimed || waited >= w.timing(settings.TableOf(t.Config)).wait || waited < 0
 }
 
 // passDue tells whether it is time to look for erased rows.
@@ -114,7 +134,7 @@ func (w *writer) passDue(t *metadata.Topic, e *erasure, reclaim bool) bool {
 		return false
 	}
 
-	wait := w.timing().wait
+	wait := w.timing(settings.TableOf(t.Config)).wait
 	if policy == undecided && e.Held == 0 {
 		wait = min(wait, undecidedWait)
 	}
@@ -125,7 +145,7 @@ func (w *writer) passDue(t *metadata.Topic, e *erasure, reclaim bool) bool {
 // erasureDue tells whether a round has work for a pass, by what the last one has seen.
 func (w *writer) erasureDue(t *metadata.Topic, p *progress, bounds []*Bounds) bool {
 	mayBegin := w.passing.Load() == nil && w.passDue(t, &p.erasure, false)
-	return p.pass != nil || p.reclaim || mayBegin || p.erasure.unnoticed(t, bounds)
+	return p.pass != nil || p.reclaim || mayBegin || p.erasure.unnoticed(t, bounds) || w.purgeDue(t, p, &p.erasure)
 }
 
 // unnoticed tells whether compaction has gone on without the table's having noted it.
@@ -138,7 +158,7 @@ func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, boun
 	hastened := p.reclaim && c.hastenRemovals()
 	unnoticed := c.erasure.unnoticed(t, bounds)
 	if unnoticed {
-		c.erasure.Pending = c.now().UnixMilli()
+		c.erasure.Pending = c.w.now().UnixMilli()
 	}
 	if hastened || unnoticed {
 		if err := c.commit(ctx, ""); err != nil {
@@ -146,11 +166,15 @@ func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, boun
 		}
 	}
 
-	if s := p.pass; s != nil && (s.uuid != c.table.UUID || s.policy != c.erasure.policy(t)) {
-		c.endPass(p)
+	if c.w.purgeDue(t, p, &c.erasure) {
+		return c.purge(ctx, p.reclaim)
+	}
+
+	if s := p.pass; s != nil && (s.uuid != c.table.UUID || s.policy != c.erasure.policy(t) || s.outlives != c.offsets.Outlives) {
+		c.w.endPass(p)
 		return nil // Another table may be waiting for its turn.
 	}
-	if p.pass == nil && !c.passDue(t, &c.erasure, p.reclaim) {
+	if p.pass == nil && !c.w.passDue(t, &c.erasure, p.reclaim) {
 		p.reclaim = p.reclaim && !p.trimNoticed.IsZero()
 		return nil
 	}
@@ -158,7 +182,7 @@ func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, boun
 		return nil // Those files do not say which rows are tombstones.
 	}
 	if p.pass == nil {
-		if p.yielding || !c.passing.CompareAndSwap(nil, p) {
+		if p.yielding || !c.w.passing.CompareAndSwap(nil, p) {
 			return nil
 		}
 		p.pass = newPass(c, t, bounds, p.reclaim)
@@ -174,7 +198,7 @@ func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, boun
 // finishPass commits what a pass has found.
 func (c *change) finishPass(ctx context.Context, p *progress, bounds []*Bounds) error {
 	s, e := p.pass, &c.erasure
-	defer c.endPass(p)
+	defer c.w.endPass(p)
 
 	e.Cleaned = slices.Concat(s.settled, e.Cleaned[len(s.settled):])
 	e.Pending, e.Held = 0, 0
@@ -219,16 +243,23 @@ func (e *erasure) expiryDue(now time.Time) bool {
 
 // expired is also true of a time from a clock that was far ahead.
 func (r removal) expired(now time.Time) bool {
-	return r.Expires <= now.UnixMilli() || r.Expires > now.Add(2*snapshotsKept).UnixMilli()
+	return r.Expires <= now.UnixMilli() || r.Expires > now.Add(2*snapshotsKept).UnixMilli()+r.Kept
 }
 
 // commitRemoval commits a snapshot that lacks rows, which have been waiting for that since a time.
 func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) error {
-	kept := c.timing().kept
-	if reclaim {
-		kept = min(kept, c.deleteDelay)
+	kept := c.w.timing(c.config).kept
+	if c.policy == keep {
+		kept = c.w.snapshotAge(c.config)
 	}
-	r := removal{Since: since, Version: c.table.Version, Expires: c.now().Add(kept).UnixMilli()}
+	if reclaim {
+		kept = min(kept, c.w.deleteDelay)
+	}
+
+	r := removal{Since: since, Version: c.table.Version, Expires: c.w.now().Add(kept).UnixMilli()}
+	if kept > snapshotsKept {
+		r.Kept = kept.Milliseconds()
+	}
 
 	// Retention removes rows at every commit. Those that begin at about the same time share one sweep.
 	all := slices.Clone(c.erasure.Removals)
@@ -242,7 +273,7 @@ func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) e
 
 // hastenRemovals lets old snapshots stay no longer than old segments do, and tells whether that changes anything.
 func (c *change) hastenRemovals() (changed bool) {
-	latest := c.now().Add(c.deleteDelay).UnixMilli()
+	latest := c.w.now().Add(c.w.deleteDelay).UnixMilli()
 	c.erasure.Removals = slices.Clone(c.erasure.Removals)
 	for i, r := range c.erasure.Removals {
 		if r.Expires > latest {
@@ -256,7 +287,7 @@ func (c *change) hastenRemovals() (changed bool) {
 // expireRemovals forgets the snapshots whose removed rows have had their time, and tells whether there were any.
 func (c *change) expireRemovals() (changed bool) {
 	for _, r := range c.erasure.Removals {
-		if r.expired(c.now()) && c.table.ExpireBefore(r.Version) {
+		if r.expired(c.w.now()) && c.table.ExpireBefore(r.Version) {
 			changed = true
 		}
 	}
@@ -288,6 +319,9 @@ func (p *progress) waitingSince(t *metadata.Topic) (since time.Time) {
 	}
 	for _, r := range e.Removals {
 		note(time.UnixMilli(r.Since))
+	}
+	if len(e.Purges) > 0 && e.policy(t) != keep {
+		note(time.UnixMilli(e.Purges[0].Since))
 	}
 	if at := cmp.Or(e.Held, e.Pending); at != 0 && e.policy(t) != keep {
 		note(time.UnixMilli(at))

@@ -161,7 +161,7 @@ func TestARepairSaysHowFarItIs(t *testing.T) {
 	olderTable(t, p.writer, p.topic)
 	c, err := p.open(t.Context(), p.topic)
 	must(t, err)
-	p.progress.remember(c, nil)
+	p.progress.remember(c, p.topic, nil)
 	if _, warnings := p.said(); !strings.Contains(warnings, "is being repaired, 0 % done with 1 MiB left") {
 		t.Errorf("before the repair the warnings are %q", warnings)
 	}

@@ -122,7 +122,7 @@ func TestALargeBatchIsTakenInParts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &appender{change: c, open: cursors{{Bounds: f.Look(f.Context(), nil, nil)[0]}}}
+	a := c.newAppender([]int32{0}, f.Look(f.Context(), nil, nil), 1000)
 	if err := a.fill(f.Context()); err != nil || len(a.rows) > 10 {
 		t.Errorf("expected at most 10 rows in memory, found %d: %v", len(a.rows), err)
 	}

@@ -33,14 +33,24 @@ func Location(b Bucket, t *metadata.Topic) string {
 // relocate commits the same files under the table's present location. Every path in a manifest is absolute,
 // so an engine that reads the bucket would else look for them in the store that the cluster has left.
 func relocate(ctx context.Context, c *change) error {
-	for at := len(c.list) - 1; at >= 0; at-- {
-		files, err := c.files(ctx, c.prefix, c.list[at])
-		if err == nil {
-			err = c.setFiles(ctx, at, files, nil)
-		}
-		if err != nil {
-			return err
-		}
+	if err := relocateFiles(ctx, c); err != nil {
+		return err
 	}
 	return c.commit(ctx, iceberg.Replace)
+}
+
+// relocateFiles writes all manifests again, and the delete files, which have the paths of their data files.
+func relocateFiles(ctx context.Context, c *change) error {
+	relocateDeletes := func(f iceberg.File) ([]iceberg.File, bool, error) {
+		dead, err := c.deletedRows(ctx, f)
+		if err != nil || dead == nil {
+			return nil, false, err
+		}
+
+		f.Deletes, err = c.putDeletes(ctx, &f, dead)
+		return []iceberg.File{f}, true, err
+	}
+
+	_, _, err := c.apply(ctx, edit{replace: relocateDeletes, relist: true})
+	return err
 }

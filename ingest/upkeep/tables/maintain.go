@@ -9,10 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-
 	"thermocline/index"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 )
 
@@ -65,12 +64,27 @@ type writer struct {
 	// deadline is that of erasure, and deleteDelay how long a segment stays once nothing refers to it.
 	deadline    func() time.Duration
 	deleteDelay time.Duration
+	// restoreWindow is how far back a restore can go.
+	restoreWindow time.Duration
+	// calendar tells the time by which rows are too old.
+	calendar func() time.Time
+	delegate Delegate
 	// passing is the one table whose erasure pass may take memory.
 	passing atomic.Pointer[progress]
-	// Tests make these small.
-	maxPassKeys int
-	sortBytes   int
-	fileBytes   int64
+	limits
+}
+
+// limits are constants of the same names, which tests make small.
+type limits struct {
+	maxPassKeys, maxNewKeys, sortBytes   int
+	fileBytes, largeBytes, spreadOffsets int64
+	// tasksInTurn has each task end before the next begins, so that a seed decides all that happens.
+	tasksInTurn bool
+}
+
+var defaultLimits = limits{
+	maxPassKeys: maxPassKeys, maxNewKeys: maxNewKeys, sortBytes: sortBytes,
+	fileBytes: fileBytes, largeBytes: largeBytes, spreadOffsets: spreadOffsets,
 }
 
 // progress is what a broker remembers of a table between rounds, to know when there is work and to report.
@@ -78,6 +92,10 @@ type progress struct {
 	// offsets and erasure are those of the last round; Next is nil before one has succeeded.
 	offsets offsets
 	erasure erasure
+	// config is what the last round has followed, and oldestTime the least timestamp of the rows.
+	config     settings.TopicTable
+	oldestTime int64
+	spreading  spreading
 	// location is the one that its paths name.
 	location string
 	// bytes is the table's size, and outdated the part of it that waits for its repair.
@@ -96,12 +114,14 @@ type progress struct {
 	yielding bool
 	// reclaim tells that somebody waits for all that can be erased now.
 	reclaim bool
-	lag     lag
+	// reclaimBegan is when, in Unix milliseconds, or 0.
+	reclaimBegan int64
+	lag          lag
 }
 
 // maintain does what is due for a table, and returns how long it can rest.
 func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (rest time.Duration, err error) {
-	p.endStalledPass(w)
+	p.beginRound(w)
 
 	bounds := w.log.Look(ctx, t, nil)
 	p.lag.note(w.now(), bounds)
@@ -112,8 +132,8 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		}()
 	}
 
-	if len(p.offsets.Next) == len(bounds) {
-		p.noteLogStarts(w.now(), bounds)
+	if len(p.offsets.Next) == len(bounds) && p.config == settings.TableOf(t.Config) {
+		p.noteStarts(w, t, bounds)
 		if !w.hasWork(p, bounds) && p.location == Location(w.Bucket, t) && !p.sweepDue(w.now()) && !w.erasureDue(t, p, bounds) {
 			return lookEvery, nil
 		}
@@ -129,7 +149,7 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 	}
 
 	bounds = w.log.Look(ctx, t, c.offsets.Next)
-	unread, err := c.catchUp(ctx, t, bounds)
+	unread, err := c.catchUp(ctx, t, &p.spreading, bounds)
 	if err != nil {
 		if c.known == 0 || errors.Is(err, errConflict) {
 			return commitEvery, err
@@ -141,39 +161,55 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		}
 	}
 
-	p.remember(c, bounds)
+	p.remember(c, t, bounds)
 	if err := c.tidy(ctx, t, p, bounds); err != nil {
 		return commitEvery, err
 	}
-	p.remember(c, bounds)
+	p.remember(c, t, bounds)
 
-	if unread == nil && (w.hasWork(p, bounds) || p.pass != nil) {
+	if unread == nil && (w.hasWork(p, bounds) || p.pass != nil || w.purgeDue(t, p, &p.erasure)) {
 		return 0, nil
 	}
 	return commitEvery, unread
 }
 
+func (p *progress) beginRound(w *writer) {
+	p.endStalledPass(w)
+	if p.spreading.refused == nil {
+		p.spreading.refused = map[metadata.ShardID]time.Time{}
+	}
+
+	if !p.reclaim {
+		p.reclaimBegan = 0
+	} else if p.reclaimBegan == 0 {
+		p.reclaimBegan = w.now().UnixMilli()
+	}
+}
+
 // hasWork tells whether there are rows to add, to remove or to write again.
 func (w *writer) hasWork(p *progress, bounds []*Bounds) bool {
-	return hasNews(&p.offsets, bounds) || p.merging || p.outdated > 0 || p.trimDue(w.now())
+	expired := p.oldestTime < w.expiry(p.config).overdue
+	return hasNews(&p.offsets, bounds) || p.merging || p.outdated > 0 || p.trimDue(w.now()) || expired
 }
 
 // remember takes note of a table as it is committed.
-func (p *progress) remember(c *change, bounds []*Bounds) {
-	p.offsets = offsets{Start: slices.Clone(c.offsets.Start), Next: slices.Clone(c.offsets.Next)}
+func (p *progress) remember(c *change, t *metadata.Topic, bounds []*Bounds) {
+	p.offsets = offsets{Start: slices.Clone(c.offsets.Start), Next: slices.Clone(c.offsets.Next), kind: c.offsets.kind}
 	p.erasure = c.erasure
+	p.config = c.config
+	p.oldestTime = oldestTime(c.list...)
 	p.location = c.table.Location
 	_, _, p.bytes = c.table.Totals()
 	p.outdated = c.outdatedBytes()
 	p.undecoded = c.table.Undecoded()
-	p.noteLogStarts(c.now(), bounds)
+	p.noteStarts(c.w, t, bounds)
 }
 
-func (p *progress) noteLogStarts(now time.Time, bounds []*Bounds) {
-	if slices.Equal(p.offsets.Start, logStarts(&p.offsets, bounds)) {
+func (p *progress) noteStarts(w *writer, t *metadata.Topic, bounds []*Bounds) {
+	if slices.Equal(p.offsets.Start, w.starts(t, &p.offsets, &p.erasure, bounds)) {
 		p.trimNoticed = time.Time{}
 	} else if p.trimNoticed.IsZero() {
-		p.trimNoticed = now
+		p.trimNoticed = w.now()
 	}
 }
 
@@ -191,14 +227,22 @@ func hasNews(o *offsets, bounds []*Bounds) bool {
 	return false
 }
 
-// logStarts returns where the table is to start. A leader that was deposed may know an older log start.
+// starts returns where the table is to start. A leader that was deposed may know an older log start.
 // It stays within what the table has reached, which matters while appends fail.
-func logStarts(o *offsets, bounds []*Bounds) []int64 {
+func (w *writer) starts(t *metadata.Topic, o *offsets, e *erasure, bounds []*Bounds) []int64 {
+	deleted := w.deletedBefore(t, e)
+
 	start := slices.Clone(o.Start)
 	for p, b := range bounds {
-		if b != nil {
-			start[p] = max(start[p], min(b.Stored.LogStart, o.Next[p]))
+		if b == nil {
+			continue
 		}
+
+		wanted := min(b.Stored.LogStart, o.Next[p])
+		if o.Outlives {
+			wanted = min(wanted, deleted[int32(p)])
+		}
+		start[p] = max(start[p], wanted)
 	}
 	return start
 }
@@ -207,67 +251,8 @@ func (p *progress) trimDue(now time.Time) bool {
 	return !p.trimNoticed.IsZero() && (p.reclaim || !now.Before(p.trimAt))
 }
 
-// open begins the next version of a topic's table. It first commits what a restore or an upgrade calls for.
-func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
-	prefix := w.Prefix(t)
-	v, err := w.load(ctx, prefix)
-	if err != nil {
-		return nil, err
-	}
-
-	if v.Restore > w.restore {
-		return nil, errors.New("a cluster that was restored from this bucket has taken the table over")
-	}
-
-	if v.Current() == nil {
-		number := v.Version
-		v = &Version{Table: newTable(), offsets: offsets{Restore: w.restore}, erasure: erasure{ByDefault: true}}
-		v.Version = number
-	}
-
-	moved := v.Current() != nil && v.Restore == w.restore && v.Location != Location(w.Bucket, t)
-	c := w.begin(prefix, v)
-	c.typed = mode(t) == modeSchema
-	if v.Restore < w.restore {
-		err = c.restart(ctx)
-	} else {
-		c.list, err = w.manifests(ctx, prefix, v.Current())
-	}
-
-	c.known = len(c.offsets.Next)
-	if c.outdatedBytes() > 0 {
-		c.erasure.Missed = c.table.Version // Version 0.2.0 did not note what compaction took first.
-	}
-	if err == nil && moved {
-		err = relocate(ctx, c)
-	}
-	if err == nil && !c.table.HasRecordColumns() {
-		err = c.upgrade(ctx, t)
-	}
-
-	c.offsets.Start = padded(c.offsets.Start, len(t.Shards))
-	c.offsets.Next = padded(c.offsets.Next, len(t.Shards))
-	c.erasure.Cleaned = padded(c.erasure.Cleaned, len(c.offsets.Next))
-	return c, err
-}
-
-// padded returns a copy with zeros for the partitions that are new.
-func padded(offsets []int64, partitions int) []int64 {
-	return slices.Concat(offsets, make([]int64, max(0, partitions-len(offsets))))
-}
-
-// restart commits an empty table in the place of one from before a restore. It has another UUID and no ancestors,
-// so that incremental readers stop instead of getting the whole topic again.
-func (c *change) restart(ctx context.Context) error {
-	c.table.UUID = uuid.NewString()
-	c.table.Snapshots = nil
-	c.offsets = offsets{Restore: c.restore}
-	c.erasure = erasure{ByDefault: c.erasure.ByDefault}
-	return c.commitRemoval(ctx, c.now().UnixMilli(), false)
-}
-
 // catchUp appends new records, and makes a table's first snapshot even without any.
-func (c *change) catchUp(ctx context.Context, t *metadata.Topic, bounds []*Bounds) (unread, err error) {
+func (c *change) catchUp(ctx context.Context, t *metadata.Topic, s *spreading, bounds []*Bounds) (unread, err error) {
 	if c.known >= len(bounds) && !hasNews(&c.offsets, bounds) {
 		return nil, nil
 	}
@@ -289,10 +274,10 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, bounds []*Bound
 		c.offsets.Next[p] = b.Stored.LogStart
 	}
 
-	rows, unread, err := c.append(ctx, mode(t), bounds)
+	rows, unread, err := c.append(ctx, t, s, bounds)
 	if err == nil {
-		c.stats.Rows.Add(rows)
-		c.stats.Missed.Add(missed)
+		c.w.stats.Rows.Add(rows)
+		c.w.stats.Missed.Add(missed)
 	}
 	return unread, err
 }
@@ -300,12 +285,12 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, bounds []*Bound
 // tidy takes one step of all that removes or rewrites rows. Deleted records leave first, so that nothing holds them up.
 func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) (err error) {
 	p.merging = false
-	sweep := p.sweepDue(c.now())
+	sweep := p.sweepDue(c.w.now())
 	var oldestSnapshot int64
 	if sweep {
-		p.sweepAt = c.now().Add(sweepEvery + time.Duration(len(c.list))*sweepPerManifest)
+		p.sweepAt = c.w.now().Add(sweepEvery + time.Duration(len(c.list))*sweepPerManifest)
 		if oldestSnapshot, err = c.expire(ctx); err != nil {
-			p.expireAt = c.now().Add(sweepSoon)
+			p.expireAt = c.w.now().Add(sweepSoon)
 			return err
 		}
 	}
@@ -315,16 +300,22 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 		return err
 	}
 
-	if p.trimDue(c.now()) {
-		rewritten, err := c.trim(ctx, logStarts(&c.offsets, bounds), p.trimNoticed)
+	if p.trimDue(c.w.now()) {
+		rewritten, err := c.trim(ctx, c.w.starts(t, &c.offsets, &c.erasure, bounds), p.trimNoticed)
 		if err != nil {
 			return err
 		}
 
-		p.remember(c, bounds)
+		p.remember(c, t, bounds)
 		if p.trimNoticed.IsZero() {
 			pause := time.Duration(rewritten/trimRate) * time.Second
-			p.trimAt = c.now().Add(min(pause, c.timing().kept))
+			p.trimAt = c.w.now().Add(min(pause, snapshotsKept, c.w.timing(c.config).kept))
+		}
+	}
+
+	if e := c.w.expiry(c.config); oldestTime(c.list...) < e.overdue {
+		if err := c.expireRows(ctx, e); err != nil {
+			return err
 		}
 	}
 
@@ -349,12 +340,12 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 // expire forgets old snapshots, and deletes what only they needed. It returns the oldest that is left.
 func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 	// Times from a clock that was far ahead would keep all later snapshots until then.
-	ahead := c.table.UpdatedMilli > c.now().Add(snapshotsKept).UnixMilli()
+	ahead := c.table.UpdatedMilli > c.w.now().Add(snapshotsKept).UnixMilli()
 	if ahead {
-		c.table.Backdate(c.now())
+		c.table.Backdate(c.w.now())
 	}
 
-	old := c.table.Expire(c.now().Add(-snapshotsKept))
+	old := c.table.Expire(c.w.now().Add(-c.w.snapshotAge(c.config)))
 	erased := c.expireRemovals()
 	if ahead || old || erased {
 		if err := c.commit(ctx, ""); err != nil {
@@ -362,7 +353,7 @@ func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 		}
 	}
 
-	v, err := c.load(ctx, c.prefix)
+	v, err := c.w.load(ctx, c.prefix)
 	if err != nil {
 		return 0, err
 	}
@@ -370,7 +361,7 @@ func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 	if err := c.hint(ctx, v.Table, v.Version); err != nil { // A writer may have failed before it, or been late with it.
 		return 0, err
 	}
-	if _, err := c.sweep(ctx, c.prefix, v); err != nil || v.Current() == nil {
+	if _, err := c.w.sweep(ctx, c.prefix, v); err != nil || v.Current() == nil {
 		return 0, err
 	}
 	return v.Snapshots[0].ID, nil

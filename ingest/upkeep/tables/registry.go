@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"thermocline/metadata/schema"
 	"thermocline/metadata/schema/columns"
-	"thermocline/tiering/iceberg"
+	"thermocline/metadata/settings"
+	"thermocline/wal/batch"
 )
 
 // Registry calls read with the schema registry as it is now; schemalog.Log.Read is one.
@@ -29,46 +31,141 @@ type decoders struct {
 	complete bool
 	revision columns.Revision
 	known    map[schema.Tag]compiled
+	embedded schema.Embedded
+	// keys and values say where the schemas of those are named.
+	keys, values side
 }
+
+// side is the keys of a topic, or its values.
+type side struct {
+	header string
+	// subject, unless empty, decodes what names none of its schemas. setting is the one that has it.
+	subject, setting string
+	// versions are the subject's, once they have been looked up.
+	versions []schema.Version
+}
+
+func newDecoders(registry Registry, revision columns.Revision, config settings.TopicTable) decoders {
+	return decoders{
+		registry: registry,
+		revision: revision,
+		known:    map[schema.Tag]compiled{},
+		keys:     side{header: schema.KeyHeader, subject: config.KeySubject, setting: settings.TableKeySubject},
+		values:   side{header: schema.ValueHeader, subject: config.ValueSubject, setting: settings.TableValueSubject},
+	}
+}
+
+// full tells that so many schemas are compiled that the append is to end.
+func (d *decoders) full() bool { return len(d.known)+d.embedded.Len() >= maxSchemas }
 
 // compiled is a schema of the registry.
 type compiled struct {
-	id   int32
-	find func(rest []byte) (*columns.Decoder, []byte, error)
+	id       int32
+	protobuf bool
+	find     func(rest []byte) (*columns.Decoder, []byte, error)
 }
 
-// find sets the schema and the decoder of a row that has a value. Any error but errRegistry belongs to the record.
-func (d *decoders) find(ctx context.Context, row *iceberg.Row) error {
+// decoding says how to decode a key or a value: with a decoder, from a position on.
+type decoding struct {
+	decoder *columns.Decoder
+	skip    int
+	// schemaID is the registry's, or 0. It may be known although there is no decoder.
+	schemaID int32
+}
+
+// find finds the decoder of a key or a value. Any error but errRegistry belongs to the record.
+func (d *decoders) find(ctx context.Context, s *side, data []byte, headers []batch.Header) (decoding, error) {
 	var header []byte
-	for _, h := range row.Headers {
-		if string(h.Key) == schema.ValueHeader {
+	for _, h := range headers {
+		if string(h.Key) == s.header {
 			header = h.Value
 		}
 	}
+	tag, rest, tagged := schema.Split(header, data)
 
-	tag, rest, ok := schema.Split(header, row.Value)
-	if !ok {
-		return errNoTag
+	if s.subject != "" {
+		if err := d.readSubject(ctx, s); err != nil {
+			return decoding{}, err
+		}
+
+		// Plain Avro often begins with a zero, as a tag does.
+		if !tagged || header == nil && !s.has(tag) {
+			return d.findLatest(ctx, s, data)
+		}
+	}
+	if !tagged {
+		return d.findEmbedded(data)
 	}
 
-	s, err := d.compile(ctx, tag)
+	found, err := d.compile(ctx, tag)
 	if err != nil {
-		return err
+		return decoding{}, err
 	}
-	row.SchemaID = s.id
-
-	decoder, encoded, err := s.find(rest)
+	decoder, encoded, err := found.find(rest)
+	if err == nil && len(encoded) > len(data) {
+		err = fmt.Errorf("the header %s has more than the id of a schema", s.header)
+	}
 	if err != nil {
-		return err
-	}
-	if len(encoded) > len(row.Value) {
-		return fmt.Errorf("the header %s has more than the id of a schema", schema.ValueHeader)
+		return decoding{schemaID: found.id}, err
 	}
 
-	decoder.SchemaID = s.id
-	row.Decoder = decoder
-	row.Skip = len(row.Value) - len(encoded)
+	decoder.SchemaID = found.id
+	return decoding{decoder: decoder, skip: len(data) - len(encoded), schemaID: found.id}, nil
+}
+
+func (s *side) has(tag schema.Tag) bool {
+	return slices.ContainsFunc(s.versions, func(v schema.Version) bool { return v.ID == tag.ID })
+}
+
+// readSubject fails while a subject is missing, since a row is decoded only once.
+func (d *decoders) readSubject(ctx context.Context, s *side) error {
+	if s.versions != nil {
+		return nil
+	}
+
+	err := d.registry(ctx, func(state *schema.State) (err error) {
+		s.versions, err = state.Versions(s.subject, false)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("%w for the subject %.200q: register it, or change %s: %w", errRegistry, s.subject, s.setting, err)
+	}
 	return nil
+}
+
+// findLatest takes the subject's latest version, and of a Protobuf file the first message.
+func (d *decoders) findLatest(ctx context.Context, s *side, data []byte) (decoding, error) {
+	found, err := d.compile(ctx, schema.Tag{ID: s.versions[len(s.versions)-1].ID})
+	if err != nil {
+		return decoding{}, err
+	}
+
+	if found.protobuf {
+		data = []byte{0}
+	}
+	decoder, _, err := found.find(data)
+	if err != nil {
+		return decoding{schemaID: found.id}, err
+	}
+
+	decoder.SchemaID = found.id
+	return decoding{decoder: decoder, schemaID: found.id}, nil
+}
+
+// findEmbedded knows the records of Kafka Connect's JsonConverter. Older tables leave them undecoded, as they always have.
+func (d *decoders) findEmbedded(data []byte) (decoding, error) {
+	if d.revision < columns.ConnectTypes {
+		return decoding{}, errNoTag
+	}
+
+	decoder, rest, ok, err := d.embedded.Find(data)
+	switch {
+	case !ok:
+		return decoding{}, errNoTag
+	case err != nil:
+		return decoding{}, err
+	}
+	return decoding{decoder: decoder, skip: len(data) - len(rest)}, nil
 }
 
 func (d *decoders) compile(ctx context.Context, tag schema.Tag) (compiled, error) {
@@ -80,8 +177,9 @@ func (d *decoders) compile(ctx context.Context, tag schema.Tag) (compiled, error
 		return compiled{}, err
 	}
 
-	s := compiled{id: definition.ID}
-	parsed, err := schema.Parse(definition.AsWritten(), d.current.Resolve)
+	written := definition.AsWritten()
+	s := compiled{id: definition.ID, protobuf: written.Type == schema.Protobuf}
+	parsed, err := schema.Parse(written, d.current.Resolve)
 	if err != nil {
 		s.find = func([]byte) (*columns.Decoder, []byte, error) { return nil, nil, err }
 	} else {

@@ -3,56 +3,10 @@ package tables
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"thermocline/tiering/iceberg"
 )
-
-const (
-	// fileBytes is the size that files are merged towards.
-	fileBytes = 128 << 20
-	// mergeFiles is how many small files are worth a merge.
-	mergeFiles = 8
-)
-
-// mergeable returns the longest run of files that is worth a merge. Each merge makes the largest of them
-// grow by a good factor, which bounds how often a row is rewritten. Only neighbours are merged, so a
-// partition's offsets rise from file to file.
-func mergeable(files []iceberg.File, target int64) (from, to int) {
-	for i := range files {
-		var total, largest int64
-		for j := i; j < len(files) && files[j].SchemaID == files[i].SchemaID && total+files[j].Size <= target; j++ {
-			total += files[j].Size
-			largest = max(largest, files[j].Size)
-
-			many := j+1-i >= mergeFiles && 4*largest <= total
-			nearlyFull := 2*total >= target && 3*largest <= 2*total
-			if (many || nearlyFull) && j+1-i > to-from {
-				from, to = i, j+1
-			}
-		}
-	}
-	return from, to
-}
-
-// merge commits one merge of the newest files, and tells whether there was one to make.
-func (c *change) merge(ctx context.Context) (bool, error) {
-	at, files, err := c.newestFiles(ctx)
-	from, to := mergeable(files, c.fileBytes)
-	if err != nil || from == to {
-		return false, err
-	}
-
-	merged, err := c.rewrite(ctx, files[from:to], nil)
-	if err != nil {
-		return false, err
-	}
-	if err := c.setFiles(ctx, at, slices.Concat(files[:from], merged, files[to:]), files[from:to]); err != nil {
-		return false, err
-	}
-	return true, c.commit(ctx, iceberg.Replace)
-}
 
 // budget ends a step of long work after about one full file or appendTime, so that appends and other tables get their turn.
 type budget struct {
@@ -69,9 +23,9 @@ func (b *budget) spent() bool { return b.bytes >= b.fileBytes || b.now().Sub(b.b
 type edit struct {
 	// skip, unless nil, tells that a manifest need not be read.
 	skip func(iceberg.Manifest) bool
-	// replace returns what takes the place of a file, if that changes.
+	// replace returns what takes the place of a file, if that changes. That may be the file itself, with other Deletes.
 	replace func(iceberg.File) (with []iceberg.File, changed bool, err error)
-	// stop is asked before each file.
+	// stop, unless nil, is asked before each file.
 	stop func() bool
 	// relist writes each manifest again that is read, even if none of its files changes.
 	relist bool
@@ -81,6 +35,10 @@ type edit struct {
 
 // apply writes the manifests of an edit, without a commit. It tells whether any has changed, and whether the edit has reached the end.
 func (c *change) apply(ctx context.Context, e edit) (changed, finished bool, err error) {
+	if e.stop == nil {
+		e.stop = func() bool { return false }
+	}
+
 	finished = true
 	for at := 0; at < len(c.list) && finished; at++ {
 		if e.skip != nil && e.skip(c.list[at]) {
@@ -89,12 +47,13 @@ func (c *change) apply(ctx context.Context, e edit) (changed, finished bool, err
 		if e.stop() {
 			return changed, false, nil
 		}
-		files, err := c.files(ctx, c.prefix, c.list[at])
+		files, err := c.w.files(ctx, c.prefix, c.list[at])
 		if err != nil {
 			return false, false, err
 		}
 
 		var kept, deleted []iceberg.File
+		relist := e.relist
 		for i, f := range files {
 			if i > 0 && e.stop() {
 				kept = append(kept, files[i:]...)
@@ -103,18 +62,25 @@ func (c *change) apply(ctx context.Context, e edit) (changed, finished bool, err
 			}
 
 			with, replaced, err := e.replace(f)
-			switch {
-			case err != nil:
+			if err != nil {
 				return false, false, err
-			case replaced:
-				kept = append(kept, with...)
-				deleted = append(deleted, f)
-			default:
+			}
+			if !replaced {
 				kept = append(kept, f)
+				continue
+			}
+
+			relist = true
+			kept = append(kept, with...)
+
+			// No snapshot has had a file of this version.
+			stays := len(with) == 1 && with[0].Name == f.Name
+			if !stays && f.Version < c.table.Version {
+				deleted = append(deleted, f)
 			}
 		}
 
-		if len(deleted) > 0 || e.relist {
+		if relist {
 			before := len(c.list)
 			if err := c.setFiles(ctx, at, kept, deleted); err != nil {
 				return false, false, err
@@ -157,7 +123,7 @@ func (c *change) trim(ctx context.Context, start []int64, noticed time.Time) (re
 		return with, true, err
 	}
 
-	changed, finished, err := c.apply(ctx, edit{replace: trimFile, stop: func() bool { return len(left) == 0 || rewritten >= c.fileBytes }})
+	changed, finished, err := c.apply(ctx, edit{replace: trimFile, stop: func() bool { return len(left) == 0 || rewritten >= c.w.fileBytes }})
 	if err != nil {
 		return 0, err
 	}
@@ -169,7 +135,7 @@ func (c *change) trim(ctx context.Context, start []int64, noticed time.Time) (re
 		return 0, c.commit(ctx, "")
 	}
 	if c.erasure.Held != 0 {
-		c.erasure.Pending = cmp.Or(c.erasure.Pending, c.now().UnixMilli()) // The rows that it holds may just have gone.
+		c.erasure.Pending = cmp.Or(c.erasure.Pending, c.w.now().UnixMilli()) // The rows that it holds may just have gone.
 	}
 	return rewritten, c.commitRemoval(ctx, noticed.UnixMilli(), false)
 }
@@ -184,7 +150,7 @@ func (c *change) outdatedBytes() (bytes int64) {
 
 // repair commits one step of writing outdated files again, with the same rows.
 func (c *change) repair(ctx context.Context) error {
-	b := c.newBudget()
+	b := c.w.newBudget()
 	repairFile := func(f iceberg.File) ([]iceberg.File, bool, error) {
 		if !f.Outdated() {
 			return nil, false, nil

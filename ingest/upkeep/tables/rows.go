@@ -11,7 +11,7 @@ import (
 // now, they would make row groups that span a long time with few rows.
 func (a *appender) split() (now, later []iceberg.Row) {
 	at := len(a.rows)
-	room := a.change.sortBytes / 2
+	room := a.change.w.sortBytes / 2
 	for i := at - 1; i >= 0 && len(a.open) > 0; i-- {
 		if r := a.rows[i]; r.Timestamp > a.open[0].timestamp {
 			room -= size(&r)

@@ -27,24 +27,62 @@ func writtenFor(name string) int64 {
 
 // eachObject calls fn with the manifests of a snapshot and their files.
 func (b Bucket) eachObject(ctx context.Context, prefix string, s *iceberg.Snapshot, fn func(iceberg.Object) error) error {
+	return b.eachObjectAfter(ctx, prefix, s, 0, fn)
+}
+
+// eachObjectAfter leaves out those that were added up to a version.
+func (b Bucket) eachObjectAfter(ctx context.Context, prefix string, s *iceberg.Snapshot, version int64, fn func(iceberg.Object) error) error {
 	list, err := b.manifests(ctx, prefix, s)
 	if err != nil {
 		return err
 	}
 
 	for _, m := range list {
+		if m.Version <= version {
+			continue
+		}
+		if err := fn(m.Object); err != nil {
+			return err
+		}
 		files, err := b.files(ctx, prefix, m)
-		if err == nil {
-			err = fn(m.Object)
-		}
-		for i := 0; i < len(files) && err == nil; i++ {
-			err = fn(files[i].Object)
-		}
 		if err != nil {
 			return err
 		}
+
+		for _, o := range objectsOf(m, files) {
+			if o.Version <= version {
+				continue
+			}
+			if err := fn(o); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
+}
+
+// objectsOf returns all that a manifest leads to.
+func objectsOf(m iceberg.Manifest, files []iceberg.File) (all []iceberg.Object) {
+	if m.Deletes != nil {
+		all = append(all, m.Deletes.Object)
+	}
+
+	for _, f := range files {
+		all = append(all, f.Object)
+		if f.Deletes != nil {
+			all = append(all, f.Deletes.Object)
+		}
+	}
+	return all
+}
+
+// markLive adds the names of all objects of a snapshot.
+func (b Bucket) markLive(ctx context.Context, prefix string, s *iceberg.Snapshot, live map[string]bool) error {
+	live[s.List()] = true
+	return b.eachObject(ctx, prefix, s, func(o iceberg.Object) error {
+		live[o.Name] = true
+		return nil
+	})
 }
 
 // sweep deletes what no snapshot of v refers to and none ever will, and returns how many objects that were. Later
@@ -60,20 +98,17 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 	settled := v.Version
 	oldestKept := v.Version
 	if len(v.Snapshots) > 1 {
-		settled = v.Snapshots[1].ID - 1
+		// The second snapshot may have the objects of others that were thinned out before it.
+		settled = v.Snapshots[0].ID
+		if v.Snapshots[1].ParentID == settled {
+			settled = v.Snapshots[1].ID - 1
+		}
 	}
 
 	if len(v.Snapshots) > 0 {
-		oldest := &v.Snapshots[0]
 		live[hintName] = true
-		live[oldest.List()] = true
 		oldestKept = v.Version - versionsKept + 1
-
-		err := b.eachObject(ctx, prefix, oldest, func(o iceberg.Object) error {
-			live[o.Name] = true
-			return nil
-		})
-		if err != nil {
+		if err := b.markLive(ctx, prefix, &v.Snapshots[0], live); err != nil {
 			return 0, err
 		}
 	}
@@ -82,6 +117,11 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 		if n := metadataVersion(name); n > 0 {
 			return n < oldestKept
 		}
+		if number, isNote := strings.CutPrefix(name, restoredPrefix); isNote {
+			restore, err := strconv.ParseUint(strings.TrimSuffix(number, ".json"), 10, 64)
+			return err == nil && (restore <= v.Restore || v.Current() == nil)
+		}
+
 		n := writtenFor(name)
 		return !live[name] && (name == hintName || n > 0 && n <= settled)
 	})
@@ -121,7 +161,7 @@ func (w *writer) drop(ctx context.Context, prefix string) error {
 	}
 
 	v, err := w.load(ctx, prefix)
-	if _, isDamage := errors.AsType[*damage](err); isDamage || err == nil && v.Current() != nil {
+	if Damaged(err) || err == nil && v.Current() != nil {
 		if err = w.commitEmpty(ctx, prefix, version); err == nil {
 			v, err = w.load(ctx, prefix)
 		}
@@ -161,11 +201,17 @@ func (w *writer) commitEmpty(ctx context.Context, prefix string, after int64) er
 
 // scrub adds a table to a report: whether the current snapshot's objects are there, and what sweep deletes.
 func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, report *tiering.ScrubReport) error {
+	var last string // A manifest fails its check, and then fails to be read.
 	note := func(err error) error {
 		d, isDamage := errors.AsType[*damage](err)
 		if !isDamage {
 			return err
 		}
+		if d.key == last {
+			return nil
+		}
+
+		last = d.key
 		report.Damaged++
 		if len(report.Damage) < object.BatchKeysMax {
 			report.Damage = append(report.Damage, tiering.Damage{
@@ -208,7 +254,9 @@ func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, 
 		}
 		return note(err)
 	})
-	if err != nil || dryRun || report.Damaged > damagedBefore {
+
+	// After a restore the table may yet go back to an older version.
+	if err != nil || dryRun || report.Damaged > damagedBefore || v.Outlives && v.Restore != w.restore {
 		return note(err)
 	}
 

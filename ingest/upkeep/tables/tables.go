@@ -2,12 +2,10 @@ package tables
 
 import (
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -50,7 +48,13 @@ type Options struct {
 	ErasureDeadline func() time.Duration
 	// DeleteDelay is how long a segment stays once nothing refers to it.
 	DeleteDelay time.Duration
-	Logger      *slog.Logger
+	// RestoreWindow is how far back a restore can go, if that is further.
+	RestoreWindow time.Duration
+	// Calendar, unless nil, tells the time by which rows are too old.
+	Calendar func() time.Time
+	// Delegate, unless nil, spreads the work of a busy table.
+	Delegate Delegate
+	Logger   *slog.Logger
 }
 
 // Stats count since the start.
@@ -67,6 +71,8 @@ type Tables struct {
 	o      Options
 	writer writer
 	Stats  Stats
+	// workers has an element for each round or task that takes memory.
+	workers chan struct{}
 
 	mu     sync.Mutex
 	tables map[metadata.TopicID]*table
@@ -96,20 +102,26 @@ type table struct {
 // New maintains nothing before Run.
 func New(o Options) *Tables {
 	t := &Tables{o: o, tables: map[metadata.TopicID]*table{}}
+	t.workers = make(chan struct{}, max(1, o.MemoryBytes/workerBytes))
+	if o.Calendar == nil {
+		o.Calendar = time.Now
+	}
+
 	meter := &index.Meter{Pace: o.Pace}
 	t.writer = writer{
-		Bucket:      o.Bucket,
-		log:         o.Log,
-		registry:    o.Registry,
-		restore:     o.View.Cluster().Info.Restored.Cut,
-		tempDir:     o.TempDir,
-		now:         time.Now,
-		stats:       &t.Stats,
-		sortBytes:   sortBytes,
-		fileBytes:   fileBytes,
-		maxPassKeys: maxPassKeys,
-		deadline:    o.ErasureDeadline,
-		deleteDelay: o.DeleteDelay,
+		Bucket:        o.Bucket,
+		log:           o.Log,
+		registry:      o.Registry,
+		restore:       o.View.Cluster().Info.Restored.Cut,
+		tempDir:       o.TempDir,
+		now:           time.Now,
+		stats:         &t.Stats,
+		limits:        defaultLimits,
+		calendar:      o.Calendar,
+		delegate:      o.Delegate,
+		restoreWindow: max(o.RestoreWindow, o.DeleteDelay),
+		deadline:      o.ErasureDeadline,
+		deleteDelay:   o.DeleteDelay,
 		pace: func(ctx context.Context, bytes int) error {
 			t.Stats.Bytes.Add(int64(bytes))
 			meter.Spend(int64(bytes))
@@ -135,7 +147,6 @@ func (t *Tables) Run(ctx context.Context) {
 		}
 	})
 
-	workers := make(chan struct{}, max(1, t.o.MemoryBytes/workerBytes))
 	var enabled []*metadata.Topic
 	for revision := int64(-1); sleep.For(ctx, scheduleEvery); {
 		if now := t.o.View.Revision(); now != revision {
@@ -150,12 +161,12 @@ func (t *Tables) Run(ctx context.Context) {
 
 		for _, due := range t.due(enabled) {
 			select {
-			case workers <- struct{}{}:
+			case t.workers <- struct{}{}:
 			case <-ctx.Done():
 				return
 			}
 			work.Go(func() {
-				defer func() { <-workers }()
+				defer func() { <-t.workers }()
 				t.maintain(ctx, due)
 			})
 		}
@@ -216,6 +227,9 @@ func (t *Tables) maintain(ctx context.Context, one *table) {
 	case errors.Is(err, errConflict):
 		err = nil
 		rest = lookEvery
+	case errors.Is(err, errKept):
+		err = nil
+		rest = sweepSoon
 	case err != nil:
 		t.Stats.Failures.Add(1)
 		if one.err == nil {
@@ -248,8 +262,7 @@ func (t *Tables) remove(ctx context.Context, prefix string, topic *metadata.Topi
 	if topic != nil {
 		return t.writer.drop(ctx, prefix)
 	}
-	_, err := t.o.deleteWhere(ctx, prefix, func(string) bool { return true })
-	return err
+	return t.writer.removeOrphaned(ctx, prefix)
 }
 
 // removeStrays lists one object of each table, on the leader of the first shard.
@@ -259,42 +272,21 @@ func (t *Tables) removeStrays(ctx context.Context) error {
 		return nil
 	}
 
-	for after := ""; ; {
-		var first object.Info
-		err := t.o.Store.List(ctx, t.o.root(), after, func(i object.Info) bool {
-			first = i
-			return false
-		})
-		if err != nil || first.Key == "" {
-			return err
-		}
-
-		after = first.Key
-
-		// A key of ours goes on with <topic>/<topic id>/<name>.
-		parts := strings.SplitN(strings.TrimPrefix(first.Key, t.o.root()), "/", 3)
-		id, err := hex.DecodeString(parts[min(1, len(parts)-1)])
-		if len(parts) < 3 || err != nil || len(id) != len(metadata.TopicID{}) {
-			continue // It is not ours.
-		}
-
-		prefix := strings.TrimSuffix(first.Key, parts[2])
-
-		// No name sorts after "~", so the next listing begins with the next table.
-		after = max(after, prefix+"~")
-		topic := t.o.View.TopicByID(metadata.TopicID(id))
+	return t.o.eachTable(ctx, func(prefix string, id metadata.TopicID, first object.Info) error {
+		topic := t.o.View.TopicByID(id)
 		if Enabled(topic) {
-			continue
+			return nil
 		}
 
 		_, newest, err := t.o.newest(ctx, prefix)
 		if err == nil && time.Since(time.UnixMilli(max(first.ModifiedUnixMilli, newest.ModifiedUnixMilli))) >= strayAge {
 			err = t.remove(ctx, prefix, topic)
 		}
-		if err != nil {
-			return err
+		if errors.Is(err, errKept) {
+			return nil
 		}
-	}
+		return err
+	})
 }
 
 // Reclaim returns once the tables whose first partition is in a shard have given up all that they may.
@@ -331,6 +323,7 @@ func (t *Tables) reclaimed(asked map[*table]int) (bool, error) {
 	defer t.mu.Unlock()
 
 	for one, request := range asked {
+		// The table of a deleted topic may stay as long as its segments do. Then its request counts as served.
 		removed := t.tables[one.topic.ID] != one && !Enabled(t.o.View.TopicByID(one.topic.ID))
 		if one.served >= request || removed {
 			delete(asked, one)

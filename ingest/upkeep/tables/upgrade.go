@@ -22,8 +22,8 @@ const sampledOffsets = 100
 func (c *change) upgrade(ctx context.Context, t *metadata.Topic) error {
 	c.table.AddRecordColumns()
 
-	if c.typed {
-		decoders, err := c.newestDecoders(ctx, c.log.Look(ctx, t, make([]int64, len(t.Shards))))
+	if c.config.Values == modeSchema {
+		decoders, err := c.newestDecoders(ctx, c.w.log.Look(ctx, t, make([]int64, len(t.Shards))))
 		if err != nil {
 			return err
 		}
@@ -37,7 +37,7 @@ func (c *change) upgrade(ctx context.Context, t *metadata.Topic) error {
 // newestDecoders returns those of the records that the table has taken last, the newest first. Such a table does
 // not say what unit or Protobuf number a column has, and the next record may be the first with another.
 func (c *change) newestDecoders(ctx context.Context, bounds []*Bounds) ([]*columns.Decoder, error) {
-	a := c.newAppender(modeSchema)
+	d := newDecoders(c.w.registry, c.table.Revision(), c.config)
 	newest := map[*columns.Decoder]iceberg.Row{}
 	var registryErr error
 
@@ -47,20 +47,19 @@ func (c *change) newestDecoders(ctx context.Context, bounds []*Bounds) ([]*colum
 		}
 		end := min(c.offsets.Next[p], b.available())
 		sample := func(offset int64, r *batch.Record) {
-			row := iceberg.Row{Offset: offset, Timestamp: r.Timestamp, Value: r.Value, Headers: r.Headers}
-			if offset >= end || registryErr != nil || len(a.decoders.known) >= maxSchemas {
+			if offset >= end || registryErr != nil || d.full() {
 				return
 			}
-			if err := a.decoders.find(ctx, &row); errors.Is(err, errRegistry) {
+			if found, err := d.find(ctx, &d.values, r.Value, r.Headers); errors.Is(err, errRegistry) {
 				registryErr = err
 			} else if err == nil {
-				newest[row.Decoder] = iceberg.Row{Offset: offset, Timestamp: r.Timestamp}
+				newest[found.decoder] = iceberg.Row{Offset: offset, Timestamp: r.Timestamp}
 			}
 		}
 
 		for offset := max(end-sampledOffsets, b.Stored.LogStart); offset < end; {
 			var err error
-			offset, err = c.scanRecords(ctx, b, offset, sample)
+			offset, err = c.w.scanRecords(ctx, b, offset, sample)
 			if errors.Is(err, object.ErrUnavailable) {
 				return nil, err
 			}

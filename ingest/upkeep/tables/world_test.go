@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -84,10 +85,10 @@ func olderTable(t testing.TB, w *writer, topic *metadata.Topic) {
 	table, err := iceberg.ParseTable(asOlder(table))
 	must(t, err)
 
-	c := w.begin(w.Prefix(topic), &Version{Table: table})
+	c := w.beginFor(topic, &Version{Table: table})
 	zeros := func() []int64 { return make([]int64, len(topic.Shards)) }
 	c.offsets.Start, c.offsets.Next, c.erasure.Cleaned = zeros(), zeros(), zeros()
-	_, unread, err := c.append(t.Context(), mode(topic), w.log.Look(t.Context(), topic, nil))
+	_, unread, err := c.append(t.Context(), topic, &spreading{}, w.log.Look(t.Context(), topic, nil))
 	must(t, errors.Join(unread, err))
 
 	c.table.Version--
@@ -124,7 +125,7 @@ func newTopic(partitions int, mode string) *metadata.Topic {
 func newWriter(t testing.TB, store object.Store, log Log, now *time.Time) *writer {
 	return &writer{
 		Bucket: Bucket{Store: store, Cluster: "c", URL: "s3://b"}, log: log, tempDir: t.TempDir(), now: func() time.Time { return *now },
-		pace: func(context.Context, int) error { return nil }, stats: &Stats{}, sortBytes: sortBytes, fileBytes: fileBytes, maxPassKeys: maxPassKeys,
+		pace: func(context.Context, int) error { return nil }, stats: &Stats{}, limits: defaultLimits, calendar: func() time.Time { return *now },
 	}
 }
 
@@ -163,29 +164,76 @@ func content(ctx context.Context, b Bucket, prefix string, o iceberg.Object) (*b
 	return bytes.NewReader(data), err
 }
 
+// deletedPositions reads a file's position deletes as an engine does: only those count that have its path.
+func deletedPositions(ctx context.Context, b Bucket, prefix, path string, f iceberg.File) (map[int]bool, error) {
+	type row struct {
+		Path     string `parquet:"file_path"`
+		Position int64  `parquet:"pos"`
+	}
+
+	deleted := map[int]bool{}
+	if f.Deletes == nil {
+		return deleted, nil
+	}
+	data, err := content(ctx, b, prefix, f.Deletes.Object)
+	if err != nil {
+		return nil, err
+	}
+
+	rows, err := parquet.Read[row](data, f.Deletes.Size)
+	for _, r := range rows {
+		deleted[int(r.Position)] = r.Path == path
+	}
+	return deleted, err
+}
+
 // rowsOf reads a snapshot of a table in text mode. Files never change, so cache keeps their rows.
 func rowsOf(ctx context.Context, b Bucket, prefix string, s *iceberg.Snapshot, cache map[string][]textRow) (map[place]string, error) {
-	rows := map[place]string{}
-	err := b.eachObject(ctx, prefix, s, func(o iceberg.Object) error {
-		data, err := content(ctx, b, prefix, o)
-		if err != nil || o.Name[:4] != "data" {
-			return err
+	list, err := b.manifests(ctx, prefix, s)
+	if err != nil {
+		return nil, err
+	}
+
+	var all []iceberg.File
+	for _, m := range list {
+		files, err := b.files(ctx, prefix, m)
+		if err == nil && m.Deletes != nil {
+			_, err = content(ctx, b, prefix, m.Deletes.Object)
 		}
-		if cache[o.Name] == nil {
-			if cache[o.Name], err = parquet.Read[textRow](data, o.Size); err != nil && err != io.EOF {
-				return err
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, files...)
+	}
+
+	rows := map[place]string{}
+	for _, f := range all {
+		data, err := content(ctx, b, prefix, f.Object)
+		if err != nil {
+			return nil, err
+		}
+		if cache[f.Name] == nil {
+			if cache[f.Name], err = parquet.Read[textRow](data, f.Size); err != nil && err != io.EOF {
+				return nil, err
 			}
 		}
-		for _, r := range cache[o.Name] {
+		deleted, err := deletedPositions(ctx, b, prefix, strings.TrimSuffix(s.ManifestList, s.List())+f.Name, f)
+		if err != nil {
+			return nil, err
+		}
+
+		for position, r := range cache[f.Name] {
+			if deleted[position] {
+				continue
+			}
 			if _, twice := rows[place{r.Partition, r.Offset}]; twice {
-				return fmt.Errorf("offset %d of partition %d is there twice", r.Offset, r.Partition)
+				return nil, fmt.Errorf("offset %d of partition %d is there twice", r.Offset, r.Partition)
 			}
 			rows[place{r.Partition, r.Offset}] = tombstone
 			if r.Value != nil {
 				rows[place{r.Partition, r.Offset}] = *r.Value
 			}
 		}
-		return nil
-	})
-	return rows, err
+	}
+	return rows, nil
 }

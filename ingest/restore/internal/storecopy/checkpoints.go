@@ -38,6 +38,8 @@ type checkpoint struct {
 	shards      []metadata.ShardID
 	// restored is the number of the checkpoint with which its life of the cluster began.
 	restored uint64
+	// tables are the prefixes of those that outlive their topics' records.
+	tables []string
 	// manifests are those of its snapshots.
 	manifests map[format.Name]*format.Manifest
 }
@@ -173,8 +175,13 @@ func (r *round) readCheckpoint(ctx context.Context, info object.Info) (*checkpoi
 		return nil, fmt.Errorf("%s: %w", info.Key, err)
 	}
 
+	tables, err := outlivingTables(cut)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", info.Key, err)
+	}
+
 	cut.Rows = nil
-	return &checkpoint{Cut: cut, body: body, shards: shards, restored: cluster.Restored.Cut}, nil
+	return &checkpoint{Cut: cut, body: body, shards: shards, restored: cluster.Restored.Cut, tables: tables}, nil
 }
 
 // copySnapshots copies those of the fresh checkpoints, and leaves out the older checkpoints that lack one.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -68,6 +69,8 @@ type Copier struct {
 	arrived map[format.Name]*format.Manifest
 	// schemasAfter is the key of the last entry of the schema log that is known to be in the copy.
 	schemasAfter string
+	// copiedTables has the last version of each table that is known to be in the copy, by its prefix.
+	copiedTables map[string]*tables.Backup
 	// claim is the key of the last founding claim that was copied.
 	claim string
 
@@ -108,7 +111,7 @@ func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
 			continue
 		}
 		if err != nil {
-			c.state, c.manifests, c.schemasAfter = nil, nil, ""
+			c.state, c.manifests, c.schemasAfter, c.copiedTables = nil, nil, "", nil
 		}
 		if !errors.Is(err, errExpired) || left == 0 {
 			return news, err
@@ -136,9 +139,13 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return false, err
 	}
 
+	if err := readTables(ctx, r); err != nil {
+		return false, err
+	}
+
 	r.plan(began)
 	changed := r.hasNewSnapshots()
-	if busy || changed {
+	if busy || changed || len(r.tables) > 0 {
 		if err := r.copySegments(ctx); err != nil {
 			return false, err
 		}
@@ -153,6 +160,9 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return false, err
 	}
 	if err := r.copyRest(ctx, opened || changed); err != nil {
+		return false, err
+	}
+	if err := copyTables(ctx, r); err != nil {
 		return false, err
 	}
 	if err := r.commit(ctx); err != nil {
@@ -173,6 +183,8 @@ type round struct {
 	next Point
 	// fresh are the checkpoints to be copied, the oldest first.
 	fresh []*checkpoint
+	// tables are the versions to be copied with them.
+	tables []*tables.Backup
 	// apart tells that segments are missing between last and next.
 	apart bool
 }

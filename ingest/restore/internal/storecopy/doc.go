@@ -10,7 +10,8 @@
 //  3. Copy what the snapshots refer to (references.go). A run is written after all that it leads
 //     to, so a run that is in the copy needs no second walk.
 //  4. Copy the schema log and the in-sync records (mirror.go). They are read after the segments
-//     were listed, so no record arrives before its schema.
+//     were listed, so no record arrives before its schema. With a new checkpoint, also copy the
+//     current snapshot of each table that outlives its topic's records (tables.go).
 //  5. Announce the checkpoints in copy.json, write them, and write copy.json again (commit.go).
 //
 // Steps 1 to 4 write in any order, since nothing counts before step 5: a restore leaves out the
@@ -59,7 +60,7 @@
 //
 // # Objects in the copy
 //
-// The source's objects have the same keys and bytes. These two are never copied:
+// The source's objects have the same keys and bytes, but a table's metadata file has only one snapshot. These two are never copied:
 //
 //	<cluster>/promoted    any content; it ends the copier for good
 //	<cluster>/copy.json   one line of JSON, replaced in each round that has news

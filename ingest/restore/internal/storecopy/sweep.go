@@ -56,6 +56,10 @@ func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 			return err
 		}
 		c.sweeper.plan(kept, c.state.Newest())
+
+		if err := c.sweepTables(ctx, kept); err != nil {
+			return fmt.Errorf("deleting what has expired of the tables in the destination: %w", err)
+		}
 	}
 
 	// One shard at a time, so that only its names are in memory.

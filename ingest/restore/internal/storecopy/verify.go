@@ -25,7 +25,7 @@ type Verified struct {
 	Lost     int64 `json:"lost"`
 }
 
-// Verify reads the snapshots, directories and segments of the copy's newest point, checks their
+// Verify reads the snapshots, directories, segments and tables of the copy's newest point, checks their
 // checksums, and copies again what is missing or damaged. It may run beside another Copier.
 func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	var err error
@@ -56,6 +56,9 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		if err = v.shard(within, cut, point, id); err != nil {
 			break
 		}
+	}
+	if err == nil {
+		err = v.tables(within, cut)
 	}
 	if failed := g.Wait(); failed != nil {
 		err = failed

@@ -1,0 +1,199 @@
+package storecopy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+)
+
+// This file copies the tables that outlive their topics' records. A restore writes the others again.
+
+// outlivingTables returns the prefixes of those in a checkpoint.
+func outlivingTables(cut *format.Cut) ([]string, error) {
+	topics, err := metadata.CutTopics(archive.Rows(cut))
+	return tables.Bucket{Cluster: cut.Cluster}.Outliving(topics), err
+}
+
+// readTables notes the tables' newest versions. After the checkpoint was read, they have all that lies below
+// its log starts. Before the segments are listed, they have nothing beyond those.
+func readTables(ctx context.Context, r *round) error {
+	if len(r.fresh) == 0 {
+		return nil
+	}
+
+	source := tables.Bucket{Store: r.o.From, Cluster: r.cluster}
+	for _, prefix := range r.newest().tables {
+		var copied int64
+		if earlier := r.copiedTables[prefix]; earlier != nil {
+			copied = earlier.Version()
+		}
+
+		backup, err := source.Backup(ctx, prefix, copied)
+		if err := r.accept(r.tableError(prefix, err)); err != nil {
+			return err
+		}
+		if backup != nil {
+			r.tables = append(r.tables, backup)
+		}
+	}
+	return nil
+}
+
+func (c *Copier) tableError(prefix string, err error) error {
+	if tables.Damaged(err) {
+		return &lossError{prefix, err}
+	}
+	return c.transfer.sourceError(prefix, err)
+}
+
+// copyTables copies what readTables has noted.
+func copyTables(ctx context.Context, r *round) error {
+	if len(r.fresh) == 0 {
+		return nil
+	}
+	r.transfer.empty = false
+
+	copied := map[string]*tables.Backup{}
+	for _, prefix := range r.newest().tables {
+		copied[prefix] = r.copiedTables[prefix]
+	}
+
+	for _, backup := range r.tables {
+		err := copyTable(ctx, r, backup)
+		if errors.Is(err, ErrLoss) {
+			err = explainTable(ctx, r, backup, err)
+		} else if err == nil {
+			copied[backup.Prefix()] = backup
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	r.copiedTables = copied
+	return nil
+}
+
+// copyTable writes the metadata file last, so each version in the copy is whole.
+func copyTable(ctx context.Context, r *round, backup *tables.Backup) error {
+	g, within := errgroup.WithContext(ctx)
+	g.SetLimit(r.o.Parallel)
+
+	err := backup.Each(within, r.copiedTables[backup.Prefix()], func(o iceberg.Object) error {
+		r.transfer.expect(o.Size)
+		g.Go(func() error { return r.accept(r.transfer.ensure(within, tableItem(backup, o))) })
+		return within.Err()
+	})
+	if err := cmp.Or(g.Wait(), r.tableError(backup.Prefix(), err)); err != nil {
+		return err
+	}
+	if err := r.transfer.copy(ctx, item{key: backup.ListKey(), size: unknownSize}); err != nil {
+		return err
+	}
+
+	if err := r.guard(ctx); err != nil {
+		return err
+	}
+	return backup.Commit(func(key string, body []byte, createOnly bool) error {
+		err := put(ctx, r.o.To, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: createOnly})
+		if err != nil && !errors.Is(err, object.ErrExists) { // An earlier run has written it.
+			return fmt.Errorf("the destination %s: %w", r.o.To, err)
+		}
+		return nil
+	})
+}
+
+func tableItem(backup *tables.Backup, o iceberg.Object) item {
+	return item{key: backup.Prefix() + o.Name, size: o.Size, crc: o.CRC32C, hasCRC: true}
+}
+
+// explainTable tells a snapshot that has expired meanwhile from one that has lost an object.
+func explainTable(ctx context.Context, r *round, backup *tables.Backup, loss error) error {
+	kept, err := backup.Kept(ctx)
+	switch {
+	case err != nil && !tables.Damaged(err):
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	case err == nil && !kept:
+		return errExpired
+	case r.o.AcceptLoss:
+		return r.accept(loss)
+	}
+	return loss
+}
+
+// sweepTables deletes the versions and the tables that no kept checkpoint needs.
+func (c *Copier) sweepTables(ctx context.Context, kept []*format.Cut) error {
+	var wanted []string
+	for _, head := range slices.Compact([]*format.Cut{kept[0], kept[len(kept)-1]}) {
+		cut, err := archive.ReadCut(ctx, c.o.To, c.cluster, head.Number)
+		if err != nil {
+			return err
+		}
+		prefixes, err := outlivingTables(cut)
+		if err != nil {
+			return err
+		}
+		wanted = append(wanted, prefixes...)
+	}
+
+	copied := tables.Bucket{Store: guarded{c.o.To, c}, Cluster: c.cluster}
+	return copied.SweepBackups(ctx, kept[0].UnixMilli, wanted)
+}
+
+// guarded is the copy, in which nothing is deleted once it has become a cluster's store.
+type guarded struct {
+	object.Store
+	copier *Copier
+}
+
+// Delete implements object.Store.
+func (g guarded) Delete(ctx context.Context, keys []string) (map[string]error, error) {
+	return nil, g.copier.removeOwn(ctx, keys)
+}
+
+// tables verifies the newest version of each table of a checkpoint.
+func (v *verifier) tables(ctx context.Context, cut *format.Cut) error {
+	prefixes, err := outlivingTables(cut)
+	if err != nil {
+		return err
+	}
+
+	for _, prefix := range prefixes {
+		backup, err := tables.Bucket{Store: v.o.To, Cluster: v.cluster}.Backup(ctx, prefix, 0)
+		if err == nil && backup != nil {
+			err = v.table(ctx, backup)
+		}
+
+		if tables.Damaged(err) {
+			v.lost.Add(1)
+			v.o.Say("a table cannot be read in the copy: %v", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *verifier) table(ctx context.Context, backup *tables.Backup) error {
+	if _, err := v.object(ctx, item{key: backup.ListKey(), size: unknownSize}); err != nil {
+		return err
+	}
+
+	// A manifest is repaired before its files are read from it.
+	return backup.Each(ctx, nil, func(o iceberg.Object) error {
+		_, err := v.object(ctx, tableItem(backup, o))
+		return err
+	})
+}

@@ -1,0 +1,75 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+
+	"thermocline/ingest/partition"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+)
+
+// tableEnds returns, for each topic whose table outlives its records, the offsets up to which the plan has the
+// same committed records as the former cluster. It must come before offsets are skipped.
+func tableEnds(p *Plan) map[*metadata.Topic][]int64 {
+	shards := map[metadata.ShardID]*partition.Set{}
+	for _, s := range p.Shards {
+		shards[metadata.ShardID(s.ID)] = s.State
+	}
+
+	all := map[*metadata.Topic][]int64{}
+	for _, t := range p.Topics {
+		if !settings.TableOf(t.Config).Outlives() {
+			continue
+		}
+
+		all[t] = make([]int64, len(t.Shards))
+		for n, id := range t.Shards {
+			if state := shards[id]; state != nil {
+				all[t][n] = sharedEnd(p, state, partition.Key{Topic: t.ID, Partition: int32(n)})
+			}
+		}
+	}
+	return all
+}
+
+func sharedEnd(p *Plan, state *partition.Set, k partition.Key) int64 {
+	v, served := state.View(k)
+	if !served {
+		return 0
+	}
+
+	end := v.LogEnd
+	if first, undone := p.undone[k]; undone {
+		end = min(end, first)
+	}
+	for _, a := range partition.StoredOf(state).Abandoned(k) {
+		end = min(end, a.FirstOffset)
+	}
+
+	// What lies below the log start could not be read again.
+	return max(end, v.LogStart)
+}
+
+// tellTables leaves word for those tables. It counts only once the plan's checkpoint is written.
+func tellTables(ctx context.Context, p *Plan, o *Options, ends map[*metadata.Topic][]int64) error {
+	was, err := metadata.CutCluster(cutRows(p.Cut))
+	if err != nil {
+		return err
+	}
+
+	restored := tables.Restored{From: was.Restored.Cut}
+	if !o.To.IsZero() {
+		restored.To = p.Cut.UnixMilli
+	}
+
+	bucket := tables.Bucket{Store: o.Store, Cluster: p.Cluster}
+	for t := range ends {
+		restored.Ends = ends[t]
+		if err := bucket.NoteRestore(ctx, t, p.next, restored); err != nil {
+			return fmt.Errorf("the table of %s: %w", t.Name, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package tables
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+)
+
+// This file is for a second store, which has the tables that outlive their topics. Each metadata file
+// there has only the snapshot that was current when it was copied.
+
+// Backup is a version of a table on its way into a second store.
+type Backup struct {
+	bucket Bucket
+	prefix string
+	v      *Version
+}
+
+// Outliving returns the prefixes of the tables that outlive their topics' records.
+func (b Bucket) Outliving(topics []*metadata.Topic) (prefixes []string) {
+	for _, t := range topics {
+		if settings.TableOf(t.Config).Outlives() {
+			prefixes = append(prefixes, b.Prefix(t))
+		}
+	}
+	return prefixes
+}
+
+// Backup returns a table as it is now. It returns nil if that has no snapshot, or no higher version than after.
+func (b Bucket) Backup(ctx context.Context, prefix string, after int64) (*Backup, error) {
+	number, file, err := b.newest(ctx, prefix)
+	if err != nil || number <= after {
+		return nil, err
+	}
+
+	v, err := b.loadVersion(ctx, prefix, number, file.Size)
+	if err != nil || v.Current() == nil {
+		return nil, err
+	}
+	v.Snapshots, v.File = []iceberg.Snapshot{*v.Current()}, nil
+	return &Backup{bucket: b, prefix: prefix, v: v}, nil
+}
+
+// Version is the number of its metadata file.
+func (b *Backup) Version() int64 { return b.v.Version }
+
+// Prefix begins the keys of its objects.
+func (b *Backup) Prefix() string { return b.prefix }
+
+// ListKey is that of the snapshot's manifest list.
+func (b *Backup) ListKey() string { return b.prefix + b.v.Current().List() }
+
+// Each calls fn with the manifests and their files, but for those that an earlier backup has. That may be nil.
+func (b *Backup) Each(ctx context.Context, earlier *Backup, fn func(iceberg.Object) error) error {
+	// After a restore a table has another UUID, and may have objects again that it had given up.
+	var copied int64
+	if earlier != nil && earlier.v.UUID == b.v.UUID {
+		copied = earlier.v.Current().ID
+	}
+	return b.bucket.eachObjectAfter(ctx, b.prefix, b.v.Current(), copied, fn)
+}
+
+// Kept tells whether the table still has the snapshot, and so must have its objects.
+func (b *Backup) Kept(ctx context.Context) (bool, error) {
+	now, err := b.bucket.load(ctx, b.prefix)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(now.Snapshots, func(s iceberg.Snapshot) bool { return s.ID == b.v.Current().ID }), nil
+}
+
+// Commit has put write the metadata file, which must be created only, and then the version hint.
+func (b *Backup) Commit(put func(key string, body []byte, createOnly bool) error) error {
+	file, err := b.v.Encode()
+	if err != nil {
+		return err
+	}
+
+	if err := put(b.prefix+metadataName(b.v.Version), file, true); err != nil {
+		return err
+	}
+	return put(b.prefix+hintName, fmt.Append(nil, b.v.Version), false)
+}
+
+// Damaged tells an error that says that an object of a table is missing, or is not what was written.
+func Damaged(err error) bool {
+	_, isDamage := errors.AsType[*damage](err)
+	return isDamage
+}
+
+// eachTable calls fn with the prefix of each table in the store, its topic's id, and its first object.
+func (b Bucket) eachTable(ctx context.Context, fn func(prefix string, id metadata.TopicID, first object.Info) error) error {
+	for after := ""; ; {
+		var first object.Info
+		err := b.Store.List(ctx, b.root(), after, func(i object.Info) bool {
+			first = i
+			return false
+		})
+		if err != nil || first.Key == "" {
+			return err
+		}
+		after = first.Key
+
+		// A key of ours goes on with <topic>/<topic id>/<name>.
+		parts := strings.SplitN(strings.TrimPrefix(first.Key, b.root()), "/", 3)
+		id, err := hex.DecodeString(parts[min(1, len(parts)-1)])
+		if len(parts) < 3 || err != nil || len(id) != len(metadata.TopicID{}) {
+			continue // It is not ours.
+		}
+
+		// No name sorts after "~", so the next listing begins with the next table.
+		prefix := strings.TrimSuffix(first.Key, parts[2])
+		after = max(after, prefix+"~")
+		if err := fn(prefix, metadata.TopicID(id), first); err != nil {
+			return err
+		}
+	}
+}
+
+// SweepBackups deletes what a restore to a time, in Unix milliseconds, or to a later one does not need.
+// wanted are the prefixes of the tables that there were at that time, or are now.
+func (b Bucket) SweepBackups(ctx context.Context, since int64, wanted []string) error {
+	return b.eachTable(ctx, func(prefix string, _ metadata.TopicID, _ object.Info) error {
+		versions, err := b.backups(ctx, prefix)
+		if err != nil {
+			return err
+		}
+
+		first, err := versions.firstNeeded(ctx, since)
+		if err != nil {
+			return err
+		}
+		if first == len(versions.files) && !slices.Contains(wanted, prefix) {
+			_, err := b.deleteWhere(ctx, prefix, func(string) bool { return true })
+			return err
+		}
+		return versions.sweep(ctx, max(first-1, 0))
+	})
+}
+
+// backups are the metadata files of one table, the oldest first.
+type backups struct {
+	Bucket
+	prefix string
+	files  []object.Info
+}
+
+func (b Bucket) backups(ctx context.Context, prefix string) (*backups, error) {
+	all := &backups{Bucket: b, prefix: prefix}
+	err := b.Store.List(ctx, prefix+"metadata/v", "", func(i object.Info) bool {
+		if all.number(i) > 0 {
+			all.files = append(all.files, i)
+		}
+		return true
+	})
+
+	slices.SortFunc(all.files, func(x, y object.Info) int { return int(all.number(x) - all.number(y)) })
+	return all, err
+}
+
+func (b *backups) number(file object.Info) int64 {
+	return metadataVersion(strings.TrimPrefix(file.Key, b.prefix))
+}
+
+func (b *backups) at(ctx context.Context, position int) (*Version, error) {
+	return b.loadVersion(ctx, b.prefix, b.number(b.files[position]), b.files[position].Size)
+}
+
+// firstNeeded returns the position of the first version that was committed after a time.
+func (b *backups) firstNeeded(ctx context.Context, since int64) (int, error) {
+	low, high := 0, len(b.files)
+	for low < high {
+		middle := (low + high) / 2
+		v, err := b.at(ctx, middle)
+		if err != nil {
+			return 0, err
+		}
+
+		if v.UpdatedMilli > since {
+			high = middle
+		} else {
+			low = middle + 1
+		}
+	}
+	return low, nil
+}
+
+// sweep deletes the versions before a position, and what only they refer to.
+func (b *backups) sweep(ctx context.Context, from int) error {
+	if from == 0 {
+		return nil
+	}
+
+	oldest, err := b.at(ctx, from)
+	if err != nil {
+		return err
+	}
+	newest, err := b.at(ctx, len(b.files)-1)
+	if err != nil {
+		return err
+	}
+
+	live := map[string]bool{}
+	if err := b.markLive(ctx, b.prefix, oldest.Current(), live); err != nil {
+		return err
+	}
+	if err := b.markRestarts(ctx, from, len(b.files)-1, oldest, newest, live); err != nil {
+		return err
+	}
+
+	// The metadata files go first, so that each one that is left is whole.
+	if _, err := b.deleteWhere(ctx, b.prefix, func(name string) bool {
+		n := metadataVersion(name)
+		return n > 0 && n < oldest.Version
+	}); err != nil {
+		return err
+	}
+
+	_, err = b.deleteWhere(ctx, b.prefix, func(name string) bool {
+		n := writtenFor(name)
+		return n > 0 && n <= oldest.Current().ID && !live[name]
+	})
+	return err
+}
+
+// markRestarts marks the objects of each version between two positions that has another UUID than the one before.
+func (b *backups) markRestarts(ctx context.Context, from, to int, first, last *Version, live map[string]bool) error {
+	if first.UUID == last.UUID {
+		return nil
+	}
+	if to == from+1 {
+		return b.markLive(ctx, b.prefix, last.Current(), live)
+	}
+
+	half := (from + to) / 2
+	middle, err := b.at(ctx, half)
+	if err != nil {
+		return err
+	}
+	if err := b.markRestarts(ctx, from, half, first, middle, live); err != nil {
+		return err
+	}
+	return b.markRestarts(ctx, half, to, middle, last, live)
+}

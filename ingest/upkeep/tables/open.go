@@ -1,0 +1,121 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/google/uuid"
+
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/iceberg"
+)
+
+var errStaleSettings = errors.New("the table was written with newer settings than this broker knows of")
+
+// open begins the next version of a topic's table. It first commits what a restore, an upgrade or new settings call for.
+func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
+	v, err := w.load(ctx, w.Prefix(t))
+	if err != nil {
+		return nil, err
+	}
+	if v.Restore > w.restore {
+		return nil, errTakenOver
+	}
+
+	c, err := w.resume(ctx, t, v)
+	if err != nil {
+		return nil, err
+	}
+
+	c.known = len(c.offsets.Next)
+	if c.outdatedBytes() > 0 {
+		c.erasure.Missed = c.table.Version // Version 0.2.0 did not note what compaction took first.
+	}
+	if !c.table.HasRecordColumns() {
+		err = c.upgrade(ctx, t)
+	}
+
+	c.offsets.Start = padded(c.offsets.Start, len(t.Shards))
+	c.offsets.Next = padded(c.offsets.Next, len(t.Shards))
+	c.erasure.Cleaned = padded(c.erasure.Cleaned, len(c.offsets.Next))
+	return c, err
+}
+
+// resume begins the version after v, with the rows that are still true.
+func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*change, error) {
+	config := settings.TableOf(t.Config)
+	wanted := kindOf(config)
+	restored := v.Restore < w.restore
+
+	switch {
+	case v.Current() == nil:
+		return w.beginEmpty(t, v), nil
+	case restored && wanted.Outlives:
+		if c, err := w.rollBack(ctx, t, v); c != nil || err != nil {
+			return c, err
+		}
+	case !restored && v.Outlives && v.kind != wanted && t.Revision < v.TopicRevision:
+		return nil, errStaleSettings // Following those would delete rows for good.
+	}
+
+	if v.Mode != wanted.Mode {
+		c := w.beginEmpty(t, v)
+		return c, c.commitRemoval(ctx, w.now().UnixMilli(), false)
+	}
+
+	moved := v.Location != Location(w.Bucket, t)
+	c := w.beginFor(t, v)
+	if restored {
+		return c, c.restart(ctx, t)
+	}
+
+	var err error
+	if c.list, err = w.manifests(ctx, c.prefix, v.Current()); err != nil {
+		return nil, err
+	}
+	if moved {
+		err = relocate(ctx, c)
+	}
+	if err == nil && (v.kind != wanted || v.Orphaned != 0) {
+		c.offsets.kind, c.offsets.TopicRevision, c.offsets.Orphaned = wanted, t.Revision, 0
+		err = c.commit(ctx, iceberg.Replace)
+	}
+	return c, err
+}
+
+// beginFor is begin with a topic's settings.
+func (w *writer) beginFor(t *metadata.Topic, v *Version) *change {
+	c := w.begin(w.Prefix(t), v)
+	c.config = settings.TableOf(t.Config)
+	c.policy = c.erasure.policy(t)
+	return c
+}
+
+// beginEmpty begins a new table as the version after v.
+func (w *writer) beginEmpty(t *metadata.Topic, v *Version) *change {
+	empty := &Version{Table: newTable(), offsets: w.noOffsets(t), erasure: erasure{ByDefault: true}}
+	empty.Version = v.Version
+	return w.beginFor(t, empty)
+}
+
+// noOffsets are those of a table without rows.
+func (w *writer) noOffsets(t *metadata.Topic) offsets {
+	return offsets{Restore: w.restore, kind: kindOf(settings.TableOf(t.Config)), TopicRevision: t.Revision}
+}
+
+// padded returns a copy with zeros for the partitions that are new.
+func padded(offsets []int64, partitions int) []int64 {
+	return slices.Concat(offsets, make([]int64, max(0, partitions-len(offsets))))
+}
+
+// restart commits an empty table in the place of one from before a restore. It has another UUID and no ancestors,
+// so that incremental readers stop instead of getting the whole topic again.
+func (c *change) restart(ctx context.Context, t *metadata.Topic) error {
+	c.table.UUID = uuid.NewString()
+	c.table.Snapshots = nil
+	c.offsets = c.w.noOffsets(t)
+	c.erasure = erasure{ByDefault: c.erasure.ByDefault}
+	return c.commitRemoval(ctx, c.w.now().UnixMilli(), false)
+}

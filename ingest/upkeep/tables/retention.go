@@ -1,0 +1,153 @@
+package tables
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/iceberg"
+)
+
+// Rows may outstay a table's own retention by one in overdueShare of it, and by overdueMost at most. So
+// a file is not written again for each row that expires.
+const (
+	overdueShare = 16
+	overdueMost  = 24 * time.Hour
+)
+
+// expiry is a table's own retention at some moment, in microseconds since 1970.
+type expiry struct {
+	// Rows with a timestamp below cutoff may go, and those below overdue must.
+	cutoff, overdue int64
+}
+
+func (w *writer) expiry(config settings.TopicTable) expiry {
+	now, age := w.calendar().UnixMilli(), config.RetentionMs
+	if age < 0 || age > now {
+		return expiry{cutoff: math.MinInt64, overdue: math.MinInt64}
+	}
+
+	slack := min(age/overdueShare, overdueMost.Milliseconds())
+	return expiry{cutoff: time.UnixMilli(now - age).UnixMicro(), overdue: time.UnixMilli(now - age - slack).UnixMicro()}
+}
+
+// oldestTime is the least timestamp of some manifests. One that does not say counts as ever so old.
+func oldestTime(list ...iceberg.Manifest) int64 {
+	oldest := int64(math.MaxInt64)
+	for _, m := range list {
+		if m.OldestTime != nil {
+			oldest = min(oldest, *m.OldestTime)
+		} else if m.Files > 0 {
+			return math.MinInt64
+		}
+	}
+	return oldest
+}
+
+// expireRows commits one step of removing the rows that are older than the table's own retention.
+func (c *change) expireRows(ctx context.Context, e expiry) error {
+	b := c.w.newBudget()
+	removed := false
+
+	expireFile := func(f iceberg.File) ([]iceberg.File, bool, error) {
+		oldest, newest := f.Times[0], f.Times[1]
+		if newest < e.cutoff && f.Untimed == 0 {
+			removed = true
+			return nil, true, nil
+		}
+		if oldest >= e.overdue {
+			return nil, false, nil
+		}
+
+		removed = true
+		b.bytes += f.Size
+		with, err := c.rewrite(ctx, []iceberg.File{f}, func(r iceberg.RowKey) bool { return r.Time >= e.cutoff })
+		return with, true, err
+	}
+
+	_, _, err := c.apply(ctx, edit{
+		skip:    func(m iceberg.Manifest) bool { return oldestTime(m) >= e.overdue },
+		replace: expireFile,
+		stop:    b.spent,
+		relist:  true, // An older manifest lacks OldestTime.
+	})
+	if err != nil {
+		return err
+	}
+
+	if !removed {
+		return c.commit(ctx, iceberg.Replace)
+	}
+	return c.commitRemoval(ctx, c.w.now().UnixMilli(), false)
+}
+
+// deletedBefore returns the offsets below which a table that outlives its topic has to give up its rows.
+func (w *writer) deletedBefore(t *metadata.Topic, e *erasure) map[int32]int64 {
+	d := settings.DeletionsOf(t.Config)
+	if d.Restore != w.restore || e.policy(t) == keep {
+		return nil
+	}
+	return d.Before
+}
+
+// Reached returns how far the table of a topic has come in each partition, for retention to wait. It returns nil
+// if the table does not outlive the topic's records. A table that cannot be read has reached nothing.
+func (t *Tables) Reached(ctx context.Context, id metadata.TopicID) func(partition int32) int64 {
+	if t == nil {
+		return nil
+	}
+
+	topic := t.o.View.TopicByID(id)
+	if topic == nil {
+		return nil
+	}
+	return t.writer.reached(ctx, topic)
+}
+
+func (w *writer) reached(ctx context.Context, t *metadata.Topic) func(partition int32) int64 {
+	config := settings.TableOf(t.Config)
+	if !config.Outlives() {
+		return nil
+	}
+
+	// A table that has yet to follow a restore or its settings may begin again, or give up rows.
+	v, err := w.Load(ctx, t)
+	if err != nil || v.Restore != w.restore || v.kind != kindOf(config) {
+		v = &Version{}
+	}
+	return v.NextOffset
+}
+
+// errKept means that the table of a deleted topic stays for now, since a restore may bring that back.
+var errKept = errors.New("the table stays while its topic can be restored")
+
+// removeOrphaned removes the table of a deleted topic. One that outlives its topic's records first stays as long as those do.
+func (w *writer) removeOrphaned(ctx context.Context, prefix string) error {
+	v, err := w.load(ctx, prefix)
+	if err != nil && !Damaged(err) {
+		return err
+	}
+
+	if err == nil && v.Outlives {
+		if v.Restore > w.restore {
+			return errTakenOver
+		}
+
+		if v.Orphaned == 0 {
+			c := w.begin(prefix, v)
+			c.config.SnapshotAge = math.MaxInt64
+			c.offsets.Orphaned = w.calendar().UnixMilli()
+			return cmp.Or(c.commit(ctx, ""), errKept)
+		}
+		if w.calendar().Sub(time.UnixMilli(v.Orphaned)) < w.restoreWindow {
+			return errKept
+		}
+	}
+
+	_, err = w.deleteWhere(ctx, prefix, func(string) bool { return true })
+	return err
+}

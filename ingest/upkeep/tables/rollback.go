@@ -1,0 +1,309 @@
+package tables
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+)
+
+// Restored is what a restore tells a table that outlives its topic.
+type Restored struct {
+	// From is the checkpoint that the former cluster was restored from itself, or 0.
+	From uint64 `json:"from"`
+	// To is the time that the restore goes back to, in Unix milliseconds, or 0 for the latest.
+	To int64 `json:"to,omitempty"`
+	// Ends has for each partition the offset up to which the two clusters have the same committed records.
+	Ends []int64 `json:"ends"`
+}
+
+const restoredPrefix = "metadata/restored-"
+
+func restoredName(checkpoint uint64) string {
+	return fmt.Sprintf("%s%d.json", restoredPrefix, checkpoint)
+}
+
+// NoteRestore stores that for the cluster which is founded from a checkpoint.
+func (b Bucket) NoteRestore(ctx context.Context, t *metadata.Topic, checkpoint uint64, r Restored) error {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return err
+	}
+	return b.Store.Put(ctx, b.Prefix(t)+restoredName(checkpoint), bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
+}
+
+// past is a snapshot from before a restore.
+type past struct {
+	// version is a metadata file that has it.
+	version  *Version
+	snapshot iceberg.Snapshot
+	offsets  offsets
+}
+
+// rollback takes a table that outlives its topic back to the records that a restore has kept.
+type rollback struct {
+	w      *writer
+	prefix string
+	kind   kind
+	// restored is nil if the restore has left no word.
+	restored  *Restored
+	logStarts []int64
+	// deletions are those that the restored topic knows of, unless the table is to ignore them.
+	deletions settings.Deletions
+	// sizes are those of the table's objects, by name, and versions the numbers of its metadata files.
+	sizes    map[string]int64
+	versions []int64
+}
+
+// rollBack commits what is left of a table after a restore. It returns nil if the table has never had such rows to keep.
+func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Version) (*change, error) {
+	config := settings.TableOf(t.Config)
+	r := &rollback{w: w, prefix: w.Prefix(t), kind: kindOf(config), sizes: map[string]int64{}}
+	if newest.erasure.policy(t) != keep {
+		r.deletions = settings.DeletionsOf(t.Config)
+	}
+	if err := r.look(ctx, t); err != nil {
+		return nil, err
+	}
+	chosen, err := r.choose(ctx)
+	if err != nil || chosen == nil {
+		return nil, err
+	}
+
+	v := chosen.version
+	v.Version, v.UpdatedMilli = newest.Version, newest.UpdatedMilli
+	v.UUID = uuid.NewString()
+	c := w.beginFor(t, v)
+	if c.list, err = w.manifests(ctx, r.prefix, &chosen.snapshot); err != nil {
+		return nil, err
+	}
+
+	c.offsets = r.offsetsLeft(t, &chosen.offsets)
+	if err := keepOffsets(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := relocateFiles(ctx, c); err != nil {
+		return nil, err
+	}
+
+	// Rows that were erased since that snapshot may be back.
+	now := w.now().UnixMilli()
+	c.erasure = erasure{ByDefault: c.erasure.ByDefault, Missed: c.table.Version}
+	if config.Upserts() {
+		c.noteDeletion()
+	}
+	return c, c.commitRemoval(ctx, now, false)
+}
+
+// look reads what the choice of a snapshot goes by.
+func (r *rollback) look(ctx context.Context, t *metadata.Topic) error {
+	for p, b := range r.w.log.Look(ctx, t, nil) {
+		if b == nil {
+			return fmt.Errorf("partition %d has no leader that responds", p)
+		}
+		r.logStarts = append(r.logStarts, b.Stored.LogStart)
+	}
+
+	err := r.w.Store.List(ctx, r.prefix, "", func(i object.Info) bool {
+		name := strings.TrimPrefix(i.Key, r.prefix)
+		r.sizes[name] = i.Size
+		if n := metadataVersion(name); n > 0 {
+			r.versions = append(r.versions, n)
+		}
+		return true
+	})
+	slices.Sort(r.versions)
+
+	name := restoredName(r.w.restore)
+	if err != nil || r.sizes[name] == 0 {
+		return err
+	}
+	text, err := r.w.get(ctx, r.prefix+name, r.sizes[name])
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, &r.restored)
+}
+
+// end is the offset up to which a snapshot's rows of a partition are still true. Without word of that, those are
+// the rows below the log start: retention waits for the table, so nothing that came after the restore lies there.
+func (r *rollback) end(o *offsets, p int) int64 {
+	switch {
+	case p >= len(r.logStarts):
+		return 0
+	case r.restored != nil && r.restored.From == o.Restore && p < len(r.restored.Ends):
+		return r.restored.Ends[p]
+	}
+	return r.logStarts[p]
+}
+
+// choose returns the newest snapshot that fits the restore, or else the oldest one from which the topic leads on.
+func (r *rollback) choose(ctx context.Context) (*past, error) {
+	var candidates []*past
+	for p, err := range r.snapshots(ctx) {
+		if err != nil {
+			return nil, err
+		}
+		if len(candidates) > 0 && r.leavesGap(p, candidates[0]) {
+			continue
+		}
+
+		candidates = append(candidates, p)
+		if !r.fits(p) {
+			continue
+		}
+		if whole, err := r.whole(ctx, p); whole || err != nil {
+			return p, err
+		}
+	}
+
+	for _, p := range slices.Backward(candidates) {
+		if whole, err := r.whole(ctx, p); whole || err != nil {
+			return p, err
+		}
+	}
+
+	// A damaged file must not cost the others.
+	if len(candidates) > 0 {
+		return candidates[0], nil
+	}
+	return nil, nil
+}
+
+// leavesGap tells that the topic no longer has records which the newest snapshot has, and another lacks.
+func (r *rollback) leavesGap(p, newest *past) bool {
+	for partition, start := range r.logStarts {
+		needed := max(p.offsets.next(partition), r.deletedBefore(&p.offsets, partition))
+		if needed < min(start, newest.offsets.next(partition)) {
+			return true
+		}
+	}
+	return false
+}
+
+// fits tells that a snapshot is not later than the restore's time. In an upsert table it must also
+// have no row that is lost, since that has taken the place of another.
+func (r *rollback) fits(p *past) bool {
+	if r.restored != nil && r.restored.To != 0 && p.snapshot.AtMilli > r.restored.To {
+		return false
+	}
+
+	for partition, next := range p.offsets.Next {
+		if r.kind.Mode != "" && partition < len(r.logStarts) && next > r.end(&p.offsets, partition) {
+			return false
+		}
+	}
+	return true
+}
+
+// whole tells that no object of a snapshot has been deleted.
+func (r *rollback) whole(ctx context.Context, p *past) (bool, error) {
+	whole := true
+	err := r.w.eachObject(ctx, r.prefix, &p.snapshot, func(o iceberg.Object) error {
+		whole = whole && r.sizes[o.Name] == o.Size
+		return nil
+	})
+	if Damaged(err) {
+		return false, nil
+	}
+	return whole, err
+}
+
+// snapshots yields those of the wanted kind, the newest first. A copy has each in a metadata file of its own.
+func (r *rollback) snapshots(ctx context.Context) func(yield func(*past, error) bool) {
+	return func(yield func(*past, error) bool) {
+		seen := int64(math.MaxInt64)
+		for _, number := range slices.Backward(r.versions) {
+			v, err := r.w.loadVersion(ctx, r.prefix, number, r.sizes[metadataName(number)])
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+
+			snapshots := v.Snapshots
+			v.Snapshots, v.File = nil, nil
+			for _, s := range slices.Backward(snapshots) {
+				if s.ID >= seen || r.sizes[s.List()] == 0 {
+					continue
+				}
+				seen = s.ID
+
+				p := &past{version: v, snapshot: s}
+				err := r.readNote(ctx, p)
+				if (err != nil || p.offsets.kind == r.kind) && !yield(p, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// readNote reads a snapshot's offsets. Only those of a table that outlives its topic have them.
+func (r *rollback) readNote(ctx context.Context, p *past) error {
+	name := p.snapshot.List()
+	list, err := r.w.get(ctx, r.prefix+name, r.sizes[name])
+	if note := iceberg.Note(list); err == nil && len(note) > 0 {
+		return json.Unmarshal(note, &p.offsets)
+	}
+	return err
+}
+
+// deletedBefore is the offset below which a snapshot's rows of a partition were deleted by the time of the restore.
+func (r *rollback) deletedBefore(o *offsets, p int) int64 {
+	if r.deletions.Restore != o.Restore {
+		return 0
+	}
+	return min(r.deletions.Before[int32(p)], r.logStarts[p])
+}
+
+// offsetsLeft returns what stays of a snapshot's offsets.
+func (r *rollback) offsetsLeft(t *metadata.Topic, was *offsets) offsets {
+	left := offsets{Restore: r.w.restore, kind: r.kind, TopicRevision: t.Revision}
+	for p, logStart := range r.logStarts[:min(len(r.logStarts), len(was.Next))] {
+		next := min(was.Next[p], r.end(was, p))
+		if next < was.Next[p] && r.kind.Mode != "" {
+			next = min(next, logStart) // The topic may still have the rows that the lost ones have replaced.
+		}
+
+		start := max(was.Start[p], r.deletedBefore(was, p))
+		left.Start = append(left.Start, min(start, logStart))
+		left.Next = append(left.Next, next)
+		if start > logStart { // The restore has brought back what was deleted since.
+			left.Next[p] = min(next, logStart)
+		}
+		left.Next[p] = max(left.Next[p], left.Start[p])
+	}
+	return left
+}
+
+// keepOffsets removes the rows that lie outside the table's offsets.
+func keepOffsets(ctx context.Context, c *change) error {
+	within := func(partition int32, offset int64) bool {
+		return offset < c.offsets.next(int(partition)) && offset >= c.offsets.Start[partition]
+	}
+
+	cut := func(f iceberg.File) ([]iceberg.File, bool, error) {
+		for p, r := range f.Offsets {
+			if within(p, r[0]) && within(p, r[1]) {
+				continue
+			}
+
+			with, err := c.rewrite(ctx, []iceberg.File{f}, func(r iceberg.RowKey) bool { return within(r.Partition, r.Offset) })
+			return with, true, err
+		}
+		return nil, false, nil
+	}
+
+	_, _, err := c.apply(ctx, edit{replace: cut})
+	return err
+}
