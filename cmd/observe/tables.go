@@ -25,6 +25,7 @@ var tableMetrics = []metric{
 	}},
 	{name: "thermocline.table.rows", unit: "{row}", about: "Rows added to tables", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Rows.Load()) })},
 	{name: "thermocline.table.processed", unit: "By", about: "Bytes that were encoded, uploaded or read back for tables", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Bytes.Load()) })},
+	{name: "thermocline.table.written", unit: "By", about: "Bytes that were uploaded for tables", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Written.Load()) })},
 	{name: "thermocline.table.missed", unit: "{offset}", about: "Offsets that were removed from a topic before its table had them", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Missed.Load()) })},
 	{name: "thermocline.table.failures", unit: "{update}", about: "Updates of tables that failed and are tried again", read: one(func(s *figures) float64 { return float64(s.b.Store.Tables.Stats.Failures.Load()) })},
 }

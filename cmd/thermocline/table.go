@@ -10,19 +10,48 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/console"
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
-// tableCommand works on topics' tables without a cluster.
+// tableCommand works on topics' tables.
 func tableCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "table", Short: "Copy a topic's Iceberg table out of the object store, without any broker"}
-	cmd.AddCommand(tableExport())
+	cmd := &cobra.Command{Use: "table", Short: "List and describe topics' Iceberg tables, or copy one out of the object store"}
+	cmd.AddCommand(console.TableListCommand(), console.TableDescribeCommand(), tableExport())
 	return cmd
+}
+
+// tableOutlives tells whether a topic's table keeps rows beyond its retention. It says no to somebody who may not read its settings.
+func tableOutlives(ctx context.Context, adm *kadm.Client, topic string) bool {
+	described, _ := adm.DescribeTopicConfigs(ctx, topic) // What fails here fails again in the request that matters.
+
+	config := map[string]string{}
+	for _, resource := range described {
+		for _, c := range resource.Configs {
+			config[c.Key] = c.MaybeValue()
+		}
+	}
+	return settings.TableOf(config).Outlives()
+}
+
+// checkNoTableIsLost says what would go with the first topic whose table outlives its records.
+func checkNoTableIsLost(ctx context.Context, adm *kadm.Client, topics []string) error {
+	for _, topic := range topics {
+		if !tableOutlives(ctx, adm, topic) {
+			continue
+		}
+
+		return fmt.Errorf("nothing was deleted: the table of %[1]s would go too, and it keeps rows that the topic no longer has. "+
+			"`thermocline table describe %[1]s` says how many, and `thermocline table export %[1]s` copies them. To go on, add --with-table", cli.Shown(topic))
+	}
+	return nil
 }
 
 func tableExport() *cobra.Command {

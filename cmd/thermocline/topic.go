@@ -288,11 +288,17 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, topic string, set map[s
 }
 
 func topicDelete(c *cli.Cluster) *cobra.Command {
-	return &cobra.Command{
+	var withTable bool
+	cmd := &cobra.Command{
 		Use:   "delete TOPIC…",
 		Short: "Delete topics and their data",
 		Args:  cli.NamesOf("topic", "flights"),
 		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+			if !withTable {
+				if err := checkNoTableIsLost(cmd.Context(), adm, args); err != nil {
+					return err
+				}
+			}
 			answers, err := adm.DeleteTopics(cmd.Context(), args...)
 			if err != nil {
 				return err
@@ -306,6 +312,8 @@ func topicDelete(c *cli.Cluster) *cobra.Command {
 			})
 		}),
 	}
+	cmd.Flags().BoolVar(&withTable, "with-table", false, "also delete a table that keeps rows beyond its topic's retention")
+	return cmd
 }
 
 func topicRoll(c *cli.Cluster) *cobra.Command {

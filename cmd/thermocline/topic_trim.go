@@ -18,6 +18,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/times"
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata/settings"
 )
 
@@ -56,6 +57,8 @@ type trimmedPartition struct {
 	Start     int64 `json:"start"`
 	NewStart  int64 `json:"new_start"`
 	End       int64 `json:"end"`
+	// before is the offset that is sent. A table that outlives its topic's records loses the rows below it, even if no record goes.
+	before int64
 }
 
 func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
@@ -179,6 +182,10 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 
 		p := trimmedPartition{Partition: id, Start: starts[topic][id].Offset, End: end.Offset}
 		p.NewStart = max(p.Start, min(targets[id], p.End))
+		if p.NewStart > p.Start || isOffset || isLatest(before) {
+			p.before = min(targets[id], p.End)
+		}
+
 		report.Partitions = append(report.Partitions, p)
 		report.Deleted += p.NewStart - p.Start
 	}
@@ -187,13 +194,17 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 
 // carryOut deletes the records. A dry run only checks that the topic allows it.
 func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io.Writer) error {
+	if tableOutlives(ctx, adm, r.Topic) {
+		note := "note: the table of %s keeps rows beyond the topic's retention. Those before the new start go too, unless %s=false\n"
+		_, _ = fmt.Fprintf(warnings, note, cli.Shown(r.Topic), tables.EraseSetting) // The deletion does not depend on it.
+	}
 	if r.DryRun {
 		return checkTrimmable(ctx, adm, r.Topic, warnings)
 	}
 
 	var starts kadm.Offsets
 	for _, p := range r.Partitions {
-		starts.AddOffset(r.Topic, p.Partition, p.NewStart, -1)
+		starts.AddOffset(r.Topic, p.Partition, p.before, -1)
 	}
 
 	deleted, err := adm.DeleteRecords(ctx, starts)

@@ -411,10 +411,25 @@ groups:
         annotations:
           summary: "The table of {{ $labels.topic }} lacks records that are more than 15 minutes old."
           cause: >-
-            Its updates fail, a transaction stays open, or the topic grows faster than one core writes the table.
-            A new table is behind until it has the topic's history. Retention does not wait for it.
+            Its updates fail, a transaction stays open, or the topic grows faster than the brokers write the table.
+            A new table is behind until it has the topic's history. Retention waits only for a table
+            that outlives its topic's records, and for a week at most.
           remedy: >-
             thermocline status names a failure. Raise the topic's retention until the table has caught up.
+
+      - alert: ThermoclineTableRowsUndecoded
+        expr: >-
+          max by (job, topic) (thermocline_table_undecoded_rows)
+          > (max by (job, topic) (max_over_time(thermocline_table_undecoded_rows[1h] offset 1h)) or 0 * max by (job, topic) (thermocline_table_undecoded_rows))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The table of {{ $labels.topic }} has new rows that could not be decoded."
+          cause: >-
+            A producer writes values without a schema, with one that the registry lacks, or that do not fit theirs.
+            Queries find null in those rows' columns.
+          remedy: >-
+            thermocline table describe gives the reasons. The rows keep their bytes in kafka_value.
 
       - alert: ThermoclineShareRecordsGivenUp
         expr: sum by (job) (increase(thermocline_share_records_total{event="exhausted"}[15m])) > 0

@@ -318,6 +318,15 @@ tests:
       - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
       - {eval_time: 77m, expr: 'count(ALERTS{alertname="ThermoclineTableBehind",alertstate="firing"})', exp_samples: [{value: 1}]}
 
+  - name: ThermoclineTableRowsUndecoded
+    interval: 1m
+    input_series:
+      - {series: 'thermocline_table_undecoded_rows{job="thermocline",topic="orders"}', values: 0+0x60 7+0x200}
+    alert_rule_test: [{eval_time: 61m, alertname: ThermoclineTableRowsUndecoded}, {eval_time: 200m, alertname: ThermoclineTableRowsUndecoded}]
+    promql_expr_test:
+      - {eval_time: 60m, expr: 'count_over_time(ALERTS[55m])'}
+      - {eval_time: 67m, expr: 'count(ALERTS{alertname="ThermoclineTableRowsUndecoded",alertstate="firing"})', exp_samples: [{value: 1}]}
+
   - name: ThermoclineShareRecordsGivenUp
     interval: 1m
     input_series:

@@ -66,7 +66,7 @@ func tellTables(ctx context.Context, p *Plan, o *Options, ends map[*metadata.Top
 
 	bucket := tables.Bucket{Store: o.Store, Cluster: p.Cluster}
 	for t := range ends {
-		restored.Ends = ends[t]
+		restored.Ends, restored.Deletions = ends[t], settings.DeletionsOf(t.Config)
 		if err := bucket.NoteRestore(ctx, t, p.next, restored); err != nil {
 			return fmt.Errorf("the table of %s: %w", t.Name, err)
 		}

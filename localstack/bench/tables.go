@@ -25,6 +25,10 @@ const (
 type tableRows struct{ *runner }
 
 func (r tableRows) measure(ctx context.Context) error {
+	return errors.Join(r.measureBytes(ctx), r.measureTyped(ctx))
+}
+
+func (r tableRows) measureBytes(ctx context.Context) error {
 	if !r.wantedAny(rowTableAck, rowTableFresh) {
 		return nil
 	}

@@ -128,8 +128,8 @@ func CheckTableChange(before, after map[string]string) error {
 // since the log start does not tell a deletion from retention. It is written as "0;3:1200,4:80".
 type Deletions struct {
 	// Restore is the checkpoint that the cluster was restored from at that time, or 0. A restore gives offsets out again.
-	Restore uint64
-	Before  map[int32]int64
+	Restore uint64          `json:"restore"`
+	Before  map[int32]int64 `json:"before"`
 }
 
 // DeletionsOf reads a topic's config. What does not parse deletes nothing.

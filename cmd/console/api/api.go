@@ -57,6 +57,7 @@ var operations = []operation{
 	op("POST /topics/{topic}/messages", gate.Change, query, produce, "Publish one record"),
 	op("GET /topics/{topic}/schemas", gate.Look, query, getTopicSchemas, "The subjects of a topic's keys and values"),
 	op("GET /topics/{topic}/table", gate.Look, query, getTable, "The size and freshness of a topic's Iceberg table"),
+	op("GET /tables", gate.Look, query, listTables, "The topics' Iceberg tables, without their columns"),
 	op("GET /topics/{topic}/replay", gate.Look, read, getReplay, "What reading a range of time takes"),
 	op("GET /topics/{topic}/export", gate.Look, download, export, "A range of time as a file"),
 	op("GET /schemas", gate.Look, query, listSubjects, "The schema registry's subjects"),

@@ -75,7 +75,12 @@ func previewTrim(c *call, in trimRequest) (out Trim, _ error) {
 		out.Deleted += start - p.Offset
 		out.Kept += p.End - start
 		out.Changes = append(out.Changes, OffsetChange{Partition: p.Partition, Before: &p.Offset, After: start})
-		out.starts.AddOffset(p.Topic, p.Partition, start, -1)
+
+		// A table that outlives its topic's records loses all rows below the offset that is sent, even if no record goes.
+		if start == p.Offset && !strings.HasPrefix(in.Before, "offset:") {
+			start = 0
+		}
+		out.starts.AddOffset(p.Topic, p.Partition, min(start, max(target(p.Partition), 0)), -1)
 	}
 	out.Changes = page(out.Changes, paging{Limit: maxPageSize})
 	return out, nil

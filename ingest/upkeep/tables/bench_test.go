@@ -69,8 +69,9 @@ func BenchmarkHistory(b *testing.B) {
 }
 
 func register(t testing.TB, registry *schemalog.Log, subject string, s schema.Schema) *schema.Encoder {
-	change, err := registry.Change(t.Context(), func(state *schema.State) (*schema.Proposal, error) {
-		_, proposal, err := state.Register(schema.Request{Subject: subject, Schema: s})
+	var version schema.Version
+	change, err := registry.Change(t.Context(), func(state *schema.State) (proposal *schema.Proposal, err error) {
+		version, proposal, err = state.Register(schema.Request{Subject: subject, Schema: s})
 		return proposal, err
 	})
 	if err != nil {
@@ -80,7 +81,10 @@ func register(t testing.TB, registry *schemalog.Log, subject string, s schema.Sc
 	if err != nil {
 		t.Fatal(err)
 	}
-	encoder, err := parsed.Encoder(change.Definition.ID, "")
+	if change.Definition != nil {
+		version.Definition = change.Definition
+	}
+	encoder, err := parsed.Encoder(version.ID, "")
 	if err != nil {
 		t.Fatal(err)
 	}

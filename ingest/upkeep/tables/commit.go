@@ -66,6 +66,7 @@ func (c *change) put(ctx context.Context, folder, suffix string, body object.Bod
 	if o.CRC32C, err = object.Checksum(body); err != nil {
 		return o, err
 	}
+	c.w.stats.Written.Add(o.Size)
 	return o, c.w.Store.Put(ctx, c.prefix+o.Name, body, object.PutOptions{CRC32C: o.CRC32C, Pace: c.w.pace})
 }
 
@@ -171,6 +172,8 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 	if err != nil {
 		return err
 	}
+
+	c.w.stats.Written.Add(int64(len(data)))
 
 	// This is the commit: the store refuses a version that exists.
 	err = c.w.Store.Put(ctx, c.prefix+metadataName(t.Version), bytes.NewReader(data), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(data)})

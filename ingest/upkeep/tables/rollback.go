@@ -25,6 +25,8 @@ type Restored struct {
 	To int64 `json:"to,omitempty"`
 	// Ends has for each partition the offset up to which the two clusters have the same committed records.
 	Ends []int64 `json:"ends"`
+	// Deletions are those of the checkpoint. The first DeleteRecords after the restore replaces them in the topic's config.
+	Deletions settings.Deletions `json:"deletions"`
 }
 
 const restoredPrefix = "metadata/restored-"
@@ -60,6 +62,8 @@ type rollback struct {
 	logStarts []int64
 	// deletions are those that the restored topic knows of, unless the table is to ignore them.
 	deletions settings.Deletions
+	// deletedSince are those after the restore.
+	deletedSince map[int32]int64
 	// sizes are those of the table's objects, by name, and versions the numbers of its metadata files.
 	sizes    map[string]int64
 	versions []int64
@@ -69,12 +73,14 @@ type rollback struct {
 func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Version) (*change, error) {
 	config := settings.TableOf(t.Config)
 	r := &rollback{w: w, prefix: w.Prefix(t), kind: kindOf(config), sizes: map[string]int64{}}
-	if newest.erasure.policy(t) != keep {
-		r.deletions = settings.DeletionsOf(t.Config)
-	}
 	if err := r.look(ctx, t); err != nil {
 		return nil, err
 	}
+	r.deletedSince = w.deletedBefore(t, &newest.erasure)
+	if r.restored != nil && newest.erasure.policy(t) != keep {
+		r.deletions = r.restored.Deletions
+	}
+
 	chosen, err := r.choose(ctx)
 	if err != nil || chosen == nil {
 		return nil, err
@@ -183,7 +189,7 @@ func (r *rollback) choose(ctx context.Context) (*past, error) {
 // leavesGap tells that the topic no longer has records which the newest snapshot has, and another lacks.
 func (r *rollback) leavesGap(p, newest *past) bool {
 	for partition, start := range r.logStarts {
-		needed := max(p.offsets.next(partition), r.deletedBefore(&p.offsets, partition))
+		needed := max(p.offsets.next(partition), r.deletedBefore(&p.offsets, partition), r.deletedSince[int32(partition)])
 		if needed < min(start, newest.offsets.next(partition)) {
 			return true
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 )
 
 // report is the part of a table's progress that others may read.
@@ -138,6 +139,9 @@ func (s *Status) lagWarning(limit, retention time.Duration) string {
 	if retention >= 0 {
 		limit = min(limit, retention/2)
 		until = fmt.Sprintf(", and retention removes records after %v", retention)
+		if settings.TableOf(s.Topic.Config).Outlives() {
+			until += " and a week of waiting for it"
+		}
 	}
 
 	behind := s.Behind.Round(time.Second)

@@ -62,7 +62,9 @@ type Stats struct {
 	// Rows were added. Missed offsets were removed from their topic before its table had them.
 	Rows, Missed atomic.Int64
 	// Bytes were encoded, uploaded or read back.
-	Bytes    atomic.Int64
+	Bytes atomic.Int64
+	// Written are the bytes that were uploaded.
+	Written  atomic.Int64
 	Failures atomic.Int64
 }
 

@@ -1,10 +1,27 @@
 // A topic's Iceberg table: how fresh it is, and how to query it.
 import { Action, Copy, Dialog, useCommands } from '../actions.js';
-import { ago, bytes, count, moment, plural, zoneName } from '../format.js';
+import { ago, bytes, count, moment, plural, span, zoneName } from '../format.js';
 import { Card, Empty, Field, Figures, html, Loaded, Table, useForm } from '../parts.js';
 import { api, path, useAPI, useShared } from '../state.js';
 
 const SETTING = 'thermocline.table';
+const MODE = `${SETTING}.mode`;
+const RETENTION = `${SETTING}.retention.ms`;
+const KINDS = { append: 'every record', upsert: 'latest of each key', debezium: 'Debezium’s source' };
+
+function keeps(t) {
+  if (!t.outlives_topic) return 'as the topic';
+  return t.retention_ms < 0 ? 'forever' : span(t.retention_ms / 1000);
+}
+
+const loss = (t) => html`<p><strong>Its table keeps rows that the topic no longer has, and that exist nowhere else.</strong>
+  ${' '}It has ${plural(t.rows, 'row')} in ${bytes(t.bytes)}${t.offsets_only_in_table > 0 && `, and is all that is left of ${plural(t.offsets_only_in_table, 'offset')}`}. What is deleted here leaves the table too.</p>`;
+
+/** Says what a deletion takes from a table that outlives its topic's records. */
+export function TableLoss({ name }) {
+  const { data } = useAPI(path`topics/${name}/table`);
+  return data?.outlives_topic ? loss(data) : null;
+}
 
 function lines(name, { logged_in, principal }) {
   const catalog = new URL('iceberg', location.href).href;
@@ -35,9 +52,10 @@ const Columns = ({ of }) => html`<${Card} title="Columns"><${Table} label="Colum
   ['May be null', (c) => (c.required ? 'no' : 'yes'), 'number wide'],
 ]} /><//>`;
 
-function Undecoded({ name, rows }) {
+function Undecoded({ name, rows, errors }) {
   const query = `SELECT kafka_partition, kafka_offset, kafka_error FROM kafka.topics."${name}" WHERE kafka_error IS NOT NULL;`;
   return html`<${Card} title="${plural(rows, 'row')} not decoded">
+    ${errors && html`<${Table} label="Reasons" rows=${errors} id=${(e) => e.reason} columns=${[['Reason', (e) => e.reason], ['Rows', (e) => count(e.rows), 'number']]} />`}
     <p class="soft">Such a row keeps the record’s bytes in <code>kafka_value</code>, and the reason in <code>kafka_error</code>. In DuckDB, this lists them:</p>
     <div class="command unprompted"><code>${query}</code><${Copy} label="Copy" text=${query} /></div>
   <//>`;
@@ -47,7 +65,7 @@ export function IcebergTable({ name }) {
   const table = useAPI(path`topics/${name}/table`);
   const { session } = useShared();
   return html`<${Loaded} from=${table}>${(t) => html`
-    <${Card} title="Iceberg table" aside=${html`<${Action} label=${t.mode === 'off' ? 'Create table' : 'Change'} dialog=${Change} name=${name} mode=${t.mode} />`}>
+    <${Card} title="Iceberg table" aside=${html`<${Action} label=${t.mode === 'off' ? 'Create table' : 'Change'} dialog=${Change} name=${name} table=${t} />`}>
       ${t.mode === 'off' && html`<${Empty}>This topic has no table. With one, DuckDB, Spark and other engines query all its records by SQL.<//>`}
       ${t.mode !== 'off' && !t.location && html`<${Empty}>The table is being created.<//>`}
       ${t.location && html`<${Figures} of=${[
@@ -57,21 +75,34 @@ export function IcebergTable({ name }) {
         ['Last commit', ago(t.updated_ms, Date.now()), `${moment(t.updated_ms)} ${zoneName()}`],
         ['Records behind', count(t.behind), behindCaption(t.behind)],
         ['Values as', t.mode],
+        ['Has', KINDS[t.table_mode], `kept ${keeps(t)}`],
       ]} /><small class="name">${t.location}</small>`}
     <//>
-    ${t.undecoded_rows > 0 && html`<${Undecoded} name=${name} rows=${t.undecoded_rows} />`}
+    ${t.undecoded_rows > 0 && html`<${Undecoded} name=${name} rows=${t.undecoded_rows} errors=${t.errors} />`}
     ${t.columns && html`<${Columns} of=${t.columns} />`}
     ${t.mode !== 'off' && Object.entries(lines(name, session)).map(([engine, text]) => html`
       <${Card} title=${engine}><div class="command unprompted"><code>${text}</code><${Copy} label="Copy" text=${text} /></div><//>`)}`}
   <//>`;
 }
 
-function Change({ name, mode: before, close }) {
-  const [{ mode }, bind] = useForm({ mode: before === 'off' ? 'text' : before });
-  return html`<${Dialog} title="Table of ${name}" verb=${mode === 'off' ? 'Remove table' : 'Save'} danger=${mode === 'off'} done="The setting is saved." close=${close}
-      command=${useCommands().kafka('topic', 'alter', name, '--config', `${SETTING}=${mode}`)}
-      run=${() => api('PATCH', path`topics/${name}/configs`, { body: { configs: { [SETTING]: mode } } })}>
+function Change({ name, table, close }) {
+  const [{ mode, kind, typed }, bind] = useForm({ mode: table.mode === 'off' ? 'text' : table.mode, kind: table.table_mode });
+  const off = mode === 'off';
+  const losesRows = off && table.outlives_topic;
+
+  // A null returns a setting to its default.
+  const configs = { [SETTING]: mode };
+  if (losesRows) Object.assign(configs, { [MODE]: null, [RETENTION]: null });
+  if (!off && kind !== table.table_mode) configs[MODE] = kind;
+  const flags = Object.entries(configs).map(([key, value]) => (value == null ? ['--delete-config', key] : ['--config', `${key}=${value}`]));
+
+  return html`<${Dialog} title="Table of ${name}" verb=${off ? 'Remove table' : 'Save'} danger=${off} ready=${!losesRows || typed === name} done="The setting is saved." close=${close}
+      command=${useCommands().kafka('topic', 'alter', name, flags)}
+      run=${() => api('PATCH', path`topics/${name}/configs`, { body: { configs } })}>
     <${Field} label="Values" hint="A new table takes in all that the topic has. A change applies to the records that follow." ...${bind('mode')}
       options=${{ text: 'text: one string column', schema: 'schema: typed columns from the schema registry', bytes: 'bytes: as they are', off: 'off: remove the table' }} />
+    ${!off && !table.outlives_topic && html`<${Field} label="Rows" hint="A change writes the table again from the topic. Debezium needs typed columns." ...${bind('kind')}
+      options=${{ append: 'append: one for each record', upsert: 'upsert: the latest of each key', debezium: 'debezium: those of the source’s table' }} />`}
+    ${losesRows && html`${loss(table)}<${Field} label="Type the topic’s name to confirm" ...${bind('typed')} />`}
   <//>`;
 }

@@ -3,6 +3,7 @@ import { Dialog, useCommands } from '../actions.js';
 import { count } from '../format.js';
 import { Field, Figures, html, PositionFields, Problem, Table, useForm } from '../parts.js';
 import { api, path, useAPI, withQuery } from '../state.js';
+import { TableLoss } from './table.js';
 
 const Preview = ({ of }) => html`
   <${Figures} of=${[['Offsets deleted', count(of.deleted)], ['Offsets kept', count(of.kept)]]} />
@@ -23,6 +24,7 @@ export function Trim({ topic, close }) {
   return html`<${Dialog} title="Trim ${topic.name}" verb="Trim" danger ready=${ready} done="${topic.name} is trimmed." close=${close}
       command=${command} run=${() => api('POST', url)}>
     <p>This deletes the oldest records for good. The others keep their offsets.</p>
+    <${TableLoss} name=${topic.name} />
     <div class="fields">
       <${PositionFields} label="Delete before" named=${{}} ...${bind('before')} />
       <${Field} label="Partition" type="number" min="0" max=${topic.partitions - 1} placeholder="All" ...${bind('partition')} />

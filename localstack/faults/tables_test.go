@@ -1,0 +1,96 @@
+package faults_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
+	"thermocline/localstack/processes"
+)
+
+// tableState is a part of what `table describe` says.
+type tableState struct {
+	Rows     int64  `json:"rows"`
+	Behind   *int64 `json:"behind"`
+	OnlyHere int64  `json:"offsets_only_in_table"`
+	Location string `json:"location"`
+}
+
+func awaitTable(ctx context.Context, c *processes.Cluster, rows, onlyHere int64) error {
+	return faults.Until(ctx, fmt.Sprintf("the table has %d rows, and is all that is left of %d offsets", rows, onlyHere), func() error {
+		said, err := faults.CLI(ctx, binary, "table", "describe", "state", "-o", "json", "--http", c.HTTP(0))
+		if err != nil {
+			return err
+		}
+
+		var found tableState
+		if err := json.Unmarshal([]byte(said), &found); err != nil {
+			return err
+		}
+		if found.Rows != rows || found.OnlyHere != onlyHere || found.Behind == nil || *found.Behind > 0 {
+			return fmt.Errorf("found %s", said)
+		}
+		return nil
+	})
+}
+
+// The topic keeps its records for a millisecond, so the table has them only because retention waits for it.
+func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	from, to := "file://"+filepath.Join(dir, "bucket"), "file://"+filepath.Join(dir, "copy")
+	quick := map[string]string{"tiering.segment.ms": "300ms", "restore.age.ms": "1s", "log.retention.check.interval.ms": "300"}
+
+	c, ctx := cluster(t, quick, func(o *processes.Options) { o.Dir, o.Brokers = dir, 1 })
+	run := func(args ...string) (string, error) {
+		return faults.CLI(ctx, binary, append(args, "-b", c.Bootstrap()[0])...)
+	}
+	must(t, faults.CreateTopic(ctx, c, "state", 1, map[string]string{"retention.ms": "1"}))
+	_, err := run("topic", "alter", "state", "-c", "thermocline.table=text", "-c", "thermocline.table.mode=upsert")
+	must(t, err)
+
+	// Keys 0 to 9 have their latest values at the offsets 90 to 99.
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Bootstrap()...), kgo.DefaultProduceTopic("state"))
+	must(t, err)
+	defer cl.Close()
+	var records []*kgo.Record
+	for i := range 100 {
+		records = append(records, kgo.KeyStringRecord(fmt.Sprint(i%10), fmt.Sprint(i)))
+	}
+	must(t, cl.ProduceSync(ctx, records...).FirstErr())
+	must(t, awaitTable(ctx, c, 10, 100))
+
+	for _, refused := range [][]string{{"topic", "delete", "state"}, {"topic", "alter", "state", "-c", "thermocline.table=off"}} {
+		if said, err := run(refused...); err == nil || !strings.Contains(fmt.Sprint(said, err), "the topic no longer has") {
+			t.Fatalf("%v: expected to be told what would go, found %v and %s", refused, err, said)
+		}
+	}
+
+	// No record is that old, so the first of them must not take any row.
+	for _, before := range []string{"30d", "offset:92"} {
+		_, err := run("topic", "trim", "state", "--before", before)
+		must(t, err)
+	}
+
+	store := bucket(t, dir)
+	for range 2 { // a snapshot that is under way now may lack the log start
+		must(t, cutSince(ctx, c, store, time.Now()))
+	}
+	for _, args := range [][]string{{"store", "copy", "--from", from, "--to", to}, {"store", "copy", "--from", from, "--to", to, "--verify"}} {
+		_, err := faults.CLI(ctx, binary, args...)
+		must(t, err)
+	}
+	must(t, c.Brokers[0].Kill())
+
+	_, err = faults.CLI(ctx, binary, "promote", "--store", to, "--old-store", from)
+	must(t, err)
+	promoted, ctx := cluster(t, map[string]string{"store.url": to, "tiering.segment.ms": "300ms"}, func(o *processes.Options) { o.Brokers = 1 })
+	must(t, awaitTable(ctx, promoted, 8, 8))
+}

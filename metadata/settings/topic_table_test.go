@@ -1,0 +1,55 @@
+package settings
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+func tableConfig(short string) map[string]string {
+	config := map[string]string{}
+	for pair := range strings.FieldsSeq(short) {
+		name, value, _ := strings.Cut(pair, "=")
+		config[TableValues+name] = value
+	}
+	return config
+}
+
+func TestChangesOfATableThatLoseRowsMustSaySo(t *testing.T) {
+	for _, c := range []struct{ before, after, refusal string }{
+		{"=text", "", ""},
+		{"=text", "=text .mode=upsert", ""},
+		{"=text .mode=upsert", "=schema .mode=upsert .retention.ms=1000", ""},
+		{"=text .mode=upsert", "=off", ""},
+		{"=text .retention.ms=-1", "=text .retention.ms=-2", ""},
+		{"=off .mode=upsert", "", ""},
+		{"=text .mode=upsert", "=off .mode=upsert", "switching this table off"},
+		{"=text .mode=upsert", "", "switching this table off"},
+		{"=text .retention.ms=-1", "=text", "removing"},
+		{"=text .retention.ms=-1", "=text .retention.ms=-1 .mode=upsert", "from append to upsert"},
+		{"=schema .mode=debezium", "=schema", "from debezium to append"},
+		{"", "=text .mode=debezium", "needs thermocline.table=schema"},
+		{"", "=bytes .value.subject=s", "needs thermocline.table=schema"},
+	} {
+		err := errors.Join(CheckTable(tableConfig(c.after)), CheckTableChange(tableConfig(c.before), tableConfig(c.after)))
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("from %q to %q: expected %q, found %v", c.before, c.after, c.refusal, err)
+		}
+	}
+}
+
+func TestDeletionsOnlyGrowUntilARestore(t *testing.T) {
+	config := map[string]string{}
+	for _, step := range []struct {
+		add  Deletions
+		want string
+	}{
+		{Deletions{0, map[int32]int64{3: 9, 1: 5}}, "0;1:5,3:9"},
+		{Deletions{0, map[int32]int64{3: 2, 2: 7}}, "0;1:5,2:7,3:9"},
+		{Deletions{12, map[int32]int64{3: 1}}, "12;3:1"},
+	} {
+		if config = step.add.AddTo(config); config[TableDeleted] != step.want {
+			t.Errorf("expected %s, found %s", step.want, config[TableDeleted])
+		}
+	}
+}
