@@ -49,7 +49,8 @@ Every checkpoint in the copy restores without a gap, wherever this command is
 stopped. Run it again, and it goes on from there. It only reads the source.
 
 No deletion is copied. The copy keeps each checkpoint, with its records, for --keep
-after the next one was written. Tables are left out: a restore writes them again.
+after the next one was written. Tables that outlive their topics' records are
+copied too. A restore writes the others again.
 
 Each URL names its own keys and authority, with credentials=FILE and ca=FILE.
 Without those the keys come from the environment.

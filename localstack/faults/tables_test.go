@@ -5,14 +5,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
 )
 
 // tableState is a part of what `table describe` says.
@@ -38,6 +43,25 @@ func awaitTable(ctx context.Context, c *processes.Cluster, rows, onlyHere int64)
 			return fmt.Errorf("found %s", said)
 		}
 		return nil
+	})
+}
+
+// awaitDeletionInCheckpoint also waits for the log start that retention has moved.
+func awaitDeletionInCheckpoint(ctx context.Context, store object.Store, before int64) error {
+	return faults.Until(ctx, "a checkpoint has the deletion", func() error {
+		plan, err := restore.Read(ctx, restore.Options{Store: store}, 0)
+		if err != nil {
+			return err
+		}
+
+		topic := plan.Topics[slices.IndexFunc(plan.Topics, func(t *metadata.Topic) bool { return t.Name == "state" })]
+		for _, s := range plan.Shards {
+			v, ok := s.State.View(partition.Key{Topic: topic.ID})
+			if ok && v.LogStart >= before && settings.DeletionsOf(topic.Config).Before[0] == before {
+				return nil
+			}
+		}
+		return fmt.Errorf("found %v", topic.Config)
 	})
 }
 
@@ -79,10 +103,7 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 		must(t, err)
 	}
 
-	store := bucket(t, dir)
-	for range 2 { // a snapshot that is under way now may lack the log start
-		must(t, cutSince(ctx, c, store, time.Now()))
-	}
+	must(t, awaitDeletionInCheckpoint(ctx, bucket(t, dir), 92))
 	for _, args := range [][]string{{"store", "copy", "--from", from, "--to", to}, {"store", "copy", "--from", from, "--to", to, "--verify"}} {
 		_, err := faults.CLI(ctx, binary, args...)
 		must(t, err)

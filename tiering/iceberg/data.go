@@ -113,6 +113,7 @@ func NewWriter(out io.Writer, schema Schema, progress func(bytes int) error) *Wr
 	var root parquet.Group
 	w.nodes, root, w.leaves = schema.layout()
 	w.pending = make([][]parquet.Value, len(w.leaves))
+	w.lastNull = make([]parquet.Value, len(w.leaves))
 	if at := schema.recordColumnsAt(); at >= 0 {
 		w.recordNodes = w.nodes[at : at+recordColumns]
 	}
@@ -154,7 +155,12 @@ func (w *Writer) Write(rows []Row) error {
 	for i := range rows {
 		order[i] = key{timestamp: rows[i].Timestamp, row: int64(i)}
 	}
-	slices.SortFunc(order, func(a, b key) int { return cmp.Or(cmp.Compare(a.timestamp, b.timestamp), cmp.Compare(a.row, b.row)) })
+	slices.SortFunc(order, func(a, b key) int {
+		if a.timestamp != b.timestamp {
+			return cmp.Compare(a.timestamp, b.timestamp)
+		}
+		return int(a.row - b.row)
+	})
 
 	for _, k := range order {
 		if err := w.write(&rows[k.row]); err != nil {

@@ -156,6 +156,8 @@ func (n *node) primitive(v *columns.Value) parquet.Value {
 // shredder splits values into the leaves of a file.
 type shredder struct {
 	pending [][]parquet.Value // by leaf
+	// lastNull is each leaf's. Giving a value its levels costs more than copying one that has them.
+	lastNull []parquet.Value
 	// size is about what they take in the file before compression.
 	size int
 	// nullsLeft is how many more the row may have. Once it is negative, none are added.
@@ -211,7 +213,11 @@ func (s *shredder) nulls(n *node, repetition, definition int) {
 	}
 
 	for column := n.from; column < n.to; column++ {
-		s.pending[column] = append(s.pending[column], parquet.Value{}.Level(repetition, definition, column))
+		null := &s.lastNull[column]
+		if null.Column() != column || null.RepetitionLevel() != repetition || null.DefinitionLevel() != definition {
+			*null = parquet.Value{}.Level(repetition, definition, column)
+		}
+		s.pending[column] = append(s.pending[column], *null)
 	}
 	s.size += n.to - n.from
 }

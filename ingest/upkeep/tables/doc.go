@@ -13,6 +13,16 @@
 // A writer that was paused for long may create a version again that has been deleted. That is never
 // the highest, and every round begins by listing the versions.
 //
+// # Tasks
+//
+// When a shard's partitions are far behind, its leader writes their data files for the next version, and responds
+// with their description (spread.go). A task changes nothing that is committed, so it may fail or run twice.
+//
+// # The latest row of each key
+//
+// An append to an upsert table writes its rows as any other does. Before the commit it reads the keys of all files,
+// and lists the rows that the new ones replace in position delete files (upsert.go). Only the new keys are in memory.
+//
 // # Deleting
 //
 // Every object's name has the version that it was written for. Once that version is committed, an
@@ -22,6 +32,14 @@
 //
 // A restore may take records back, bring deleted ones back, and abort transactions that had committed.
 // So a table that was written before it starts again from the beginning of the topic, with another UUID.
+//
+// A table that outlives its topic cannot, so it goes back to a snapshot (rollback.go). Each of its manifest lists has
+// that snapshot's offsets as a note, and the restore leaves word of the offsets that still hold:
+//
+//	metadata/restored-<checkpoint>.json   {"from":0,"to":1798446016000,"ends":[812,790],"deletions":{…}}
+//
+// The rows beyond those are removed, and the topic's are read from there. Retention waits for such a table, so
+// that the two always meet. A second store has one snapshot for each of its checkpoints (backup.go).
 //
 // # Erasure
 //
