@@ -130,6 +130,7 @@ func upperText(text []byte) []byte {
 }
 
 // boundsOf derives the bounds of a file's typed columns from those of its row groups. Lists and maps have none.
+// A column that has none in one row group loses them in the others.
 func boundsOf(footer *format.FileMetaData, leaves []leaf) (all []ColumnBounds) {
 	for at, l := range leaves {
 		if l.typed && !l.repeated && l.Kind != columns.Binary {
@@ -168,8 +169,17 @@ func boundsOfLeaf(footer *format.FileMetaData, at int, l leaf) ColumnBounds {
 
 	if !bounded {
 		b.Lower, b.Upper = nil, nil
+		dropBounds(footer, at)
 	}
 	return b
+}
+
+// dropBounds removes a column's bounds from all row groups. If only some had them, DataFusion would take theirs for the file's.
+func dropBounds(footer *format.FileMetaData, at int) {
+	for _, group := range footer.RowGroups {
+		statistics := &group.Columns[at].MetaData.Statistics
+		statistics.MinValue, statistics.MaxValue = nil, nil
+	}
 }
 
 // singleValue converts a bound of Parquet's into Iceberg's encoding, which differs only for decimals.
