@@ -190,7 +190,8 @@ func (a *appender) fill(ctx context.Context) error {
 
 		data, err := a.change.w.readCommitted(ctx, at.Bounds, next)
 		if err == nil {
-			err = a.take(ctx, at, data)
+			// Reading is about a quarter of the work. Unpaced, it would hold a processor until the rows are full.
+			err = cmp.Or(a.take(ctx, at, data), a.change.w.pace(ctx, data.Bytes/4))
 			data.Release()
 			if err != nil { // A batch may be half taken.
 				return fmt.Errorf("partition %d, offset %d: %w", at.partition, next, err)

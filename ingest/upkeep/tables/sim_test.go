@@ -403,7 +403,7 @@ func TestSimulatedCommits(t *testing.T) {
 func TestPlantedBugsAreFound(t *testing.T) {
 	t.Parallel()
 	// The search begins at a seed that finds the bug, and goes on if the histories have changed.
-	for bug, first := range map[string]int{commitOverwrites: 145, restoreUnnoticed: 2, abortsForgotten: 0, gapsUnnoticed: 42, cleanedTooFar: 0, choiceIgnored: 3} {
+	for bug, first := range map[string]int{commitOverwrites: 145, restoreUnnoticed: 2, abortsForgotten: 0, gapsUnnoticed: 584, cleanedTooFar: 0, choiceIgnored: 3} {
 		seed := first
 		for seed < first+300 && simulate(t, seed, bug) == nil {
 			seed++
