@@ -163,7 +163,7 @@ func (a *appender) write(ctx context.Context) (files []iceberg.File, err error) 
 // goesOn tells whether there is more to read, and the append has not used up its time, its file, its rows or its schemas.
 func (a *appender) goesOn(began time.Time, f *dataFile) bool {
 	inTime := a.change.w.now().Sub(began) < appendTime
-	fileHasRoom := f == nil || f.size < a.change.w.fileBytes
+	fileHasRoom := f == nil || f.size < targetBytes(a.change)
 	return len(a.open) > 0 && inTime && fileHasRoom && a.rowsLeft > 0 && !a.binder.full()
 }
 

@@ -17,6 +17,14 @@ const (
 	largeBytes = 1 << 20
 )
 
+// targetBytes is the size of a table's files. Those of an upsert table are smaller, since changes wait while one is written again.
+func targetBytes(c *change) int64 {
+	if c.config.Upserts() {
+		return c.w.fileBytes / 4
+	}
+	return c.w.fileBytes
+}
+
 // mergeable returns the longest run of files that is worth a merge. Each merge makes the largest of them
 // grow by a good factor, which bounds how often a row is rewritten. Only neighbours are merged, so a
 // partition's offsets rise from file to file.
@@ -45,7 +53,7 @@ func (c *change) merge(ctx context.Context) (bool, error) {
 			return false, err
 		}
 
-		if from, to := mergeable(files, c.w.fileBytes); from < to {
+		if from, to := mergeable(files, targetBytes(c)); from < to {
 			return true, mergeRun(ctx, c, at, files, from, to)
 		}
 		if !c.config.Upserts() {

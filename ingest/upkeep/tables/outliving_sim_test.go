@@ -118,7 +118,7 @@ func (s *outliving) bucket() Bucket {
 func (s *outliving) newWriter() *writer {
 	w := newWriter(s.t, fenced{s, len(s.lives) - 1}, s.life().fakeLog, &s.now)
 	w.URL, w.restore = s.bucket().URL, uint64(len(s.lives)-1)
-	w.limits = limits{maxPassKeys: 4, maxNewKeys: 12, sortBytes: 2000, fileBytes: 16_000, largeBytes: 3200, spreadOffsets: 3, tasksInTurn: true}
+	w.limits = limits{maxPassKeys: 4, maxNewKeys: 12, sortBytes: 2000, fileBytes: 64_000, largeBytes: 3200, spreadOffsets: 3, tasksInTurn: true}
 	w.deadline = func() time.Duration { return 3 * time.Hour }
 	if s.bug != windowIgnored {
 		w.restoreWindow = simWindow
@@ -212,7 +212,7 @@ func (s *outliving) checkpoint() {
 	}
 	copyObject := func(key string) error {
 		body := make([]byte, 1<<16)
-		n, err := s.Store.GetRange(ctx, key, 0, body)
+		n, err := s.GetRange(ctx, key, 0, body)
 		return errors.Join(err, put(key, body[:n], false))
 	}
 
@@ -356,7 +356,7 @@ func (s *outliving) finish() error {
 			continue
 		}
 		content := make([]byte, 1<<16)
-		n, err := s.Store.GetRange(s.t.Context(), key, 0, content)
+		n, err := s.GetRange(s.t.Context(), key, 0, content)
 		must(s.t, err)
 		rows, err := parquet.Read[textRow](bytes.NewReader(content[:n]), int64(n))
 		if err != nil && !errors.Is(err, io.EOF) {
@@ -414,7 +414,7 @@ func TestSimulatedTablesThatOutliveTheirTopic(t *testing.T) {
 func TestPlantedBugsOfOutlivingTablesAreFound(t *testing.T) {
 	t.Parallel()
 	// The search begins at a seed that finds the bug, and goes on if the histories have changed.
-	for bug, first := range map[string]int{retentionRunsAhead: 0, endsTooHigh: 2, windowIgnored: 0, taskLosesAFile: 0, deletionsOutlive: 4, copySweptEarly: 2} {
+	for bug, first := range map[string]int{retentionRunsAhead: 0, endsTooHigh: 2, windowIgnored: 12, taskLosesAFile: 0, deletionsOutlive: 6, copySweptEarly: 2} {
 		seed := first
 		for seed < first+100 && simulateOutliving(t, seed, bug) == nil {
 			seed++

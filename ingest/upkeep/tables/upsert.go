@@ -90,9 +90,10 @@ func (n *newest) concerns(f *iceberg.File) bool {
 
 // supersede deletes the rows that those of the added files replace, and their tombstones. It does not commit.
 func (c *change) supersede(ctx context.Context, added []iceberg.File) (changed bool, err error) {
-	var rows int64
+	var rows, size int64
 	for _, f := range added {
 		rows += f.Rows
+		size += f.Size
 	}
 
 	keys := newNewest(c.config, min(rows, maxNewKeys))
@@ -102,8 +103,8 @@ func (c *change) supersede(ctx context.Context, added []iceberg.File) (changed b
 		}
 	}
 
-	// Only about one file is written again in each commit, so that changes do not wait long.
-	var rewritten int64
+	// A commit writes one file again, or as many as keep up with the changes. More would only delay those.
+	rewriteBytes := max(deadShare*size, 1)
 	replace := func(f iceberg.File) ([]iceberg.File, bool, error) {
 		if !keys.concerns(&f) {
 			return nil, false, nil
@@ -118,8 +119,8 @@ func (c *change) supersede(ctx context.Context, added []iceberg.File) (changed b
 		var with []iceberg.File
 		switch count := dead.Count(); {
 		case count == f.Rows:
-		case count*deadShare >= f.Rows && rewritten < c.w.fileBytes:
-			rewritten += f.Size
+		case count*deadShare >= f.Rows && rewriteBytes > 0:
+			rewriteBytes -= f.Size
 			f.Deletes = nil
 			with, err = c.rewrite(ctx, []iceberg.File{f}, func(r iceberg.RowKey) bool { return !dead.Has(r.Position) })
 		case count > before:
