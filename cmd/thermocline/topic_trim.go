@@ -57,7 +57,7 @@ type trimmedPartition struct {
 	Start     int64 `json:"start"`
 	NewStart  int64 `json:"new_start"`
 	End       int64 `json:"end"`
-	// before is the offset that is sent. A table that outlives its topic's records loses the rows below it, even if no record goes.
+	// before is the offset that is sent, or 0 for none. A table that outlives its topic's records loses the rows below it, even if no record goes.
 	before int64
 }
 
@@ -194,17 +194,21 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 
 // carryOut deletes the records. A dry run only checks that the topic allows it.
 func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io.Writer) error {
-	if tableOutlives(ctx, adm, r.Topic) {
-		note := "note: the table of %s keeps rows beyond the topic's retention. Those before the new start go too, unless %s=false\n"
-		_, _ = fmt.Fprintf(warnings, note, cli.Shown(r.Topic), tables.EraseSetting) // The deletion does not depend on it.
-	}
-	if r.DryRun {
-		return checkTrimmable(ctx, adm, r.Topic, warnings)
-	}
-
 	var starts kadm.Offsets
 	for _, p := range r.Partitions {
-		starts.AddOffset(r.Topic, p.Partition, p.before, -1)
+		if p.before > 0 {
+			starts.AddOffset(r.Topic, p.Partition, p.before, -1)
+		}
+	}
+
+	defer func() {
+		if len(starts) > 0 && tableOutlives(ctx, adm, r.Topic) {
+			note := "note: the table of %s keeps rows beyond the topic's retention. A trim takes those before the new start too, unless %s=false\n"
+			_, _ = fmt.Fprintf(warnings, note, cli.Shown(r.Topic), tables.EraseSetting) // The deletion does not depend on it.
+		}
+	}()
+	if r.DryRun || len(starts) == 0 {
+		return checkTrimmable(ctx, adm, r.Topic, warnings)
 	}
 
 	deleted, err := adm.DeleteRecords(ctx, starts)

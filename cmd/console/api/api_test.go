@@ -110,6 +110,12 @@ func (r *rig) table(t *testing.T) {
 	found := await(t, r, "/topics/flights/table", func(v api.Table) bool { return v.Behind != nil && *v.Behind == 0 })
 	must(t, expect(found.Mode == "text" && found.Rows == flights && found.Files > 0 && found.Location != "", "the table: %+v", found))
 
+	listed := get[api.Tables](t, r, "admin", "/tables")
+	has := func(v api.Table) bool {
+		return v.Topic == "flights" && v.Rows == flights && v.Behind != nil && v.Columns == nil
+	}
+	must(t, expect(listed.Total == len(listed.Tables) && slices.ContainsFunc(listed.Tables, has), "the tables: %+v", listed))
+
 	offset := api.Column{Name: "kafka_offset", Type: "long", Required: true}
 	headers := api.Column{Name: "kafka_headers", Type: "list<struct<key: string, value: binary, key_bytes: binary>>"}
 	must(t, expect(slices.Contains(*found.Columns, offset) && slices.Contains(*found.Columns, headers), "its columns: %+v", *found.Columns))
