@@ -71,6 +71,9 @@ type ReadRequest struct {
 	// Tentative: the answer may never reach a consumer, or only its beginning. Nothing counts
 	// as read before Data.Sent.
 	Tentative bool
+	// FromStore passes over the cache on the local disk, for a caller that must know what the store
+	// has. Such a read takes one extent at a time, and begins no read-ahead.
+	FromStore bool
 }
 
 // Data is an answer: verbatim batches, in pieces of cached blocks. Release it
@@ -136,6 +139,8 @@ type Options struct {
 	// BackoffMin and BackoffMax bound the waits between retries.
 	BackoffMin, BackoffMax time.Duration
 	Logger                 *slog.Logger
+	// Disk is the cache on the local disk. There is none while its Bytes are 0.
+	Disk DiskOptions
 }
 
 // Defaults and limits.
@@ -235,6 +240,8 @@ type Stats struct {
 	Waiting int64
 	// Pace is what cold work is held to, bytes a second; 0: nothing.
 	Pace int64
+	// Disk is of the cache on the local disk.
+	Disk DiskStats
 }
 
 type counters struct {

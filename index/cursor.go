@@ -14,6 +14,8 @@ type piece struct {
 	epoch int32
 	seg   format.SegmentRef
 	key   string
+	// fromStore keeps the cache on the local disk from serving it.
+	fromStore bool
 }
 
 // cursor walks a partition's extents in offset order: those in runs by fence

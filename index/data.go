@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"thermocline/index/internal/disk"
 	"thermocline/tiering/format"
 )
 
@@ -27,6 +28,7 @@ import (
 type dataCache struct {
 	*scope
 	link    *link
+	disk    *disk.Cache // nil if there is none
 	streams *streams
 	max     int64
 	// work admits checksums: half of the processors stay free for others.
@@ -48,8 +50,9 @@ type dataCache struct {
 }
 
 type pieceKey struct {
-	object string
-	at     uint32
+	object    string
+	at        uint32
+	fromStore bool
 }
 
 // slot is where a piece is: part n of a span.
@@ -105,7 +108,7 @@ func (c *dataCache) waiting() int64 { c.mu.Lock(); defer c.mu.Unlock(); return i
 
 func (c *dataCache) held() int64 { c.mu.Lock(); defer c.mu.Unlock(); return c.used }
 
-func (p *piece) dataKey() pieceKey { return pieceKey{p.key, p.Position} }
+func (p *piece) dataKey() pieceKey { return pieceKey{p.key, p.Position, p.fromStore} }
 
 // known tells whether a piece is loaded or is being so.
 func (c *dataCache) known(p *piece) bool {
@@ -464,7 +467,7 @@ func (c *dataCache) load(s *span, conn *connection) {
 		defer c.work.Release(1)
 		return s.verify(buf)
 	}
-	c.finish(s, c.link.getOn(s.ctx, conn, first.key, int64(first.Position), s.buf, check))
+	c.finish(s, c.fill(s, conn, check))
 }
 
 // verify checks every batch of every piece.

@@ -29,6 +29,12 @@
 // Spans that a sequential reader has passed are dropped first, then the least
 // recently used, and read-ahead that nobody has come for last.
 //
+// # The local disk
+//
+// With Options.Disk, a span is read from files as far as they have it, and what a GET brings
+// is offered to them (disk.go). So is each segment that this broker seals (Reader.Keep). A span
+// is verified in the same way wherever it has come from.
+//
 // # GETs
 //
 // Equal requests share one: the first makes the cache entry, the others wait

@@ -55,9 +55,11 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 }
 
 // EachBatch calls fn with each batch of an extent until it returns false. An
-// extent that is lost has none.
+// extent that is lost has none. The cache on the local disk has no part in it, since
+// compaction must know what the store has lost.
 func (r *Reader) EachBatch(ctx context.Context, x *Extent, fn func(batch.Batch) bool) error {
-	err := r.each(ctx, &x.piece, x.FirstOffset, func(b batch.Batch) (bool, error) { return fn(b), nil })
+	stored := r.data.fromStore(x.piece)
+	err := r.each(ctx, &stored, x.FirstOffset, func(b batch.Batch) (bool, error) { return fn(b), nil })
 	if isLost(err) {
 		return nil
 	}

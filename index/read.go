@@ -92,7 +92,9 @@ func (t *taker) sent(bytes int, next int64) {
 			p.c.read(p, p.end() <= next)
 		}
 	}
-	t.r.ahead.follow(t.req, bytes, next)
+	if !t.req.FromStore {
+		t.r.ahead.follow(t.req, bytes, next)
+	}
 }
 
 func (t *taker) release() {
@@ -130,6 +132,9 @@ func (t *taker) run(ctx context.Context, c *cursor, window int64) error {
 		t.last = x.Segment
 		if x.FirstOffset >= t.req.UpTo {
 			return nil
+		}
+		if t.req.FromStore {
+			x = t.r.data.fromStore(x)
 		}
 		if t.data.Bytes > 0 {
 			p, ok := t.r.data.pinLoaded(&x)
@@ -185,6 +190,9 @@ func (t *taker) lookAgain(ctx context.Context, c *cursor, x *piece, ok bool) boo
 // far.
 func (t *taker) first(ctx context.Context, c *cursor, x piece, window int64) (pin, error) {
 	group := []piece{x}
+	if t.req.FromStore {
+		return t.r.data.pinSound(ctx, group, forRead)
+	}
 	if !t.r.data.known(&x) {
 		look := *c // a copy looks, since what follows is taken piece by piece
 		group = t.r.group(ctx, &look, x, t.r.demandBytes(int64(t.left), window))

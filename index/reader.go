@@ -58,6 +58,7 @@ func NewReader(store object.Store, o Options) *Reader {
 	r.link = &link{scope: s, store: store, conns: newTurns(int64(s.o.Connections))}
 	r.catalog = &catalog{scope: s, link: r.link, dirs: newCache(s, s.o.DirectoryBytes), blocks: newCache(s, s.o.BlockBytes)}
 	r.data = newDataCache(r.link, r.streams)
+	r.data.disk = openDisk(&s.o, store)
 	r.link.room = r.data
 	r.ahead = &readAhead{scope: s, link: r.link, catalog: r.catalog, streams: r.streams, data: r.data, tasks: semaphore.NewWeighted(aheadTasks), listed: make(chan struct{}, 1)}
 	s.spawn(r.ahead.run)
@@ -74,6 +75,9 @@ func (r *Reader) Close() {
 	r.cancel(ErrClosed)
 	r.spawning.Unlock()
 	r.wg.Wait()
+	if r.data.disk != nil {
+		r.data.disk.Close()
+	}
 }
 
 // Stats returns a snapshot of the counters.
@@ -84,7 +88,7 @@ func (r *Reader) Stats() Stats {
 		Hits: c.hits.Load(), Shared: c.shared.Load(), Misses: c.misses.Load(), Ahead: c.ahead.Load(), AheadUnused: c.aheadUnused.Load(),
 		IndexHits: c.indexHits.Load(), IndexMisses: c.indexMisses.Load(),
 		DataBytes: r.data.held(), BlockBytes: r.catalog.blocks.held(), DirectoryBytes: r.catalog.dirs.held(), Streams: int64(r.streams.len()), Waiting: r.data.waiting(),
-		Pace: r.Pace().Load(),
+		Pace: r.Pace().Load(), Disk: r.data.diskStats(),
 	}
 }
 

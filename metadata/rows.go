@@ -50,6 +50,8 @@ type (
 		EtcdAddr     string     `json:"etcd_addr,omitempty"`
 
 		ReadsNextStore bool `json:"reads_next_store,omitempty"`
+		// CacheLease is in milliseconds.
+		CacheLease int64 `json:"cache_lease_ms,omitempty"`
 	}
 	liveRow struct {
 		V       int    `json:"v"`
@@ -163,7 +165,7 @@ func encodeBroker(b *Broker) []byte {
 		V: jsonVersion, Replica: uint64(b.Replica), Rack: b.Rack, KafkaHost: b.KafkaHost, KafkaPort: b.KafkaPort, Listeners: b.Listeners,
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
 		AcksInSync: b.AcksInSync, AcksLeased: b.AcksLeased,
-		EtcdAddr: b.EtcdAddr, ReadsNextStore: b.ReadsNextStore,
+		EtcdAddr: b.EtcdAddr, ReadsNextStore: b.ReadsNextStore, CacheLease: b.CacheLease.Milliseconds(),
 	})
 }
 
@@ -182,7 +184,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		KafkaPort: row.KafkaPort, PeerAddr: row.PeerAddr, PeerVersion: row.PeerVersion, StateVersion: row.StateVersion,
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
 		AcksInSync: row.AcksInSync, AcksLeased: row.AcksLeased,
-		EtcdAddr: row.EtcdAddr, ReadsNextStore: row.ReadsNextStore,
+		EtcdAddr: row.EtcdAddr, ReadsNextStore: row.ReadsNextStore, CacheLease: time.Duration(row.CacheLease) * time.Millisecond,
 	}, nil
 }
 

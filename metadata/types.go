@@ -75,6 +75,9 @@ type Broker struct {
 	Reader bool
 	// ReadsNextStore is set for a reader that could read store.next.url when it started.
 	ReadsNextStore bool
+	// CacheLease is how long the cache on its disk may keep a segment that the store has deleted.
+	// It is 0 without such a cache.
+	CacheLease time.Duration
 	// Epoch rises with each registration of this broker.
 	Epoch   int64
 	Version string

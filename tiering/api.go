@@ -121,6 +121,10 @@ type Options struct {
 	// Committed, if set, is told of each committed segment and its last
 	// FooterLen bytes, which it may keep: the broker's index need not GET them.
 	Committed func(row format.SegmentRow, tail []byte)
+	// Keep, if set, is handed each committed segment, which the store had at the time stored.
+	// It must not wait, and must call release when it has done with the body. The body no longer
+	// counts against Memory, so Keep has to bound what it holds.
+	Keep func(row format.SegmentRow, body object.Body, stored time.Time, release func())
 	// Random draws the last part of a name; nil: crypto/rand.
 	Random func() uint64
 	// Tracer, if set, traces each segment.

@@ -331,6 +331,7 @@ func (s *Sealer) tier(ctx context.Context, r *format.SealRange) (err error) {
 	if row.Key, err = s.up.upload(ctx, name, sp, row.CRC32C, 0); err != nil {
 		return err
 	}
+	stored := time.Now() // A segment that is committed is not deleted before its commit.
 	if row.ID, err = s.commit(ctx, row); err != nil {
 		return err
 	}
@@ -347,6 +348,10 @@ func (s *Sealer) tier(ctx context.Context, r *format.SealRange) (err error) {
 		} else {
 			return fmt.Errorf("tiering: spool: %w", err)
 		}
+	}
+	if s.o.Keep != nil {
+		kept := sp.detach()
+		s.o.Keep(row, kept, stored, kept.close)
 	}
 	return nil
 }

@@ -122,6 +122,8 @@ type spool struct {
 	file   *os.File
 	size   int64
 	limit  int64 // of size; 0: none
+	// detached says that the chunks do not count against memory.
+	detached bool
 }
 
 // newSpool reserves memory for about n bytes, or makes a file in dir.
@@ -212,13 +214,26 @@ func (s *spool) inPlace(at, n int64) []byte {
 	return nil
 }
 
+// detach moves the contents to a new spool that does not count against the memory's bound, so
+// that holding it sends no other segment to a file. It leaves s empty.
+func (s *spool) detach() *spool {
+	s.memory.free(int64(len(s.chunks)) * chunkLen)
+
+	moved := *s
+	moved.detached = true
+	*s = spool{memory: s.memory}
+	return &moved
+}
+
 // close gives memory and file back.
 func (s *spool) close() {
 	if s.file != nil {
 		_ = s.file.Close() // it has no name: nothing is left
 		return
 	}
-	s.memory.free(int64(len(s.chunks)) * chunkLen)
+	if !s.detached {
+		s.memory.free(int64(len(s.chunks)) * chunkLen)
+	}
 	for _, c := range s.chunks {
 		s.memory.pool.Put(c)
 	}

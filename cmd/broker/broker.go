@@ -310,6 +310,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
 			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.leaders != nil,
 			EtcdAddr: b.etcd.addr(), ReadsNextStore: b.leaders != nil && marker.FollowerOf(b.uploads).ReadsNext(ctx),
+			CacheLease: cacheLease(&b.cfg),
 		},
 		Logger: b.log,
 	})

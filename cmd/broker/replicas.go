@@ -72,7 +72,7 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 	// slow a producer.
 	b.reader = index.NewReader(b.cold, index.Options{
 		Cluster: clusterID, DataBytes: int64(b.cfg.ColdCacheBytes), ReadAheadMax: int64(b.cfg.ColdReadAhead),
-		Connections: b.cfg.ColdConns, Lender: b.newest.Manifest, Logger: b.log,
+		Connections: b.cfg.ColdConns, Lender: b.newest.Manifest, Logger: b.log, Disk: diskCache(b),
 		Missing: func(key string) { b.upkeep.NoteMissing(key) },
 	})
 	var disk vfs.FS // a reader has none

@@ -47,6 +47,9 @@ func (c *Config) Validate() []error {
 	if c.DataDir == "" && c.Role != Reader {
 		p.add("data.dir is empty: name a directory on a local disk")
 	}
+	if c.ColdDiskBytes() > 0 && c.ColdDiskDir() == "" {
+		p.add("cold.disk.dir is empty: cold.disk.bytes needs a directory on a local disk")
+	}
 	if err := tracing.CheckEndpoint(c.Get("tracing.endpoint")); err != nil {
 		p.add("%v", err)
 	}

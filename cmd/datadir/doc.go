@@ -15,6 +15,7 @@
 //	leases.bin        until when no leader has gone on without it unrecorded (package lease)
 //	store-url         where the cluster's store was last found
 //	etcd-members.json the members of the embedded etcd, as last known (package embedded)
+//	cache/            copies of what is in the store, with cold.disk.bytes (package index)
 //	wal/              the log (package wal) and the shards' snapshots
 //	wal/probe         written while the log is idle (package headroom)
 //	wal/replica       whose log it is

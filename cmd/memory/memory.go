@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/index"
 	"thermocline/tiering"
 )
 
@@ -25,7 +26,11 @@ const (
 // promise is what a broker with these settings is to get along with, as the manual's
 // section on sizing says.
 func promise(c *config.Config) int64 {
-	return int64(c.TailCacheBytes+c.ColdCacheBytes+c.QueuedMaxBytes) + beside + tiering.MergeMemory
+	bytes := int64(c.TailCacheBytes+c.ColdCacheBytes+c.QueuedMaxBytes) + beside + tiering.MergeMemory
+	if c.ColdDiskBytes() > 0 {
+		bytes += index.DiskQueueBytes
+	}
+	return bytes
 }
 
 // Limit makes the garbage collector keep the process within what its

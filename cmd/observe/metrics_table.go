@@ -383,7 +383,10 @@ var tieringMetrics = []metric{
 			emit(float64(s.b.Store.Upkeep.Damaged(s.shards[i].shard)), s.shards[i].id)
 		}
 	}},
-	{name: "thermocline.erasure.oldest.age", unit: "s", kind: gauge, attrs: byShard, about: "Time since the oldest record that may still be in the store was deleted, expired or was compacted away; 0 if all such records have left it. A table counts for the shard of its topic's first partition", read: func(s *figures, emit emitter) {
+	{name: "thermocline.erasure.oldest.age", unit: "s", kind: gauge, attrs: byShard, about: "Time since the oldest record that may still be in the store was deleted, expired or was compacted away; 0 if all such records have left it. A table counts for the shard of its topic's first partition. The shard \"cache\" is this broker's cache on its disk, while that may have such records for longer than the leaders count", read: func(s *figures, emit emitter) {
+		if overdue, ok := s.b.Store.Reader.DiskOverdue(); ok {
+			emit(overdue.Seconds(), "cache")
+		}
 		for i := range s.shards {
 			if s.shards[i].sealer != nil {
 				emit(s.b.Store.Upkeep.ErasureAge(s.shards[i].shard).Seconds(), s.shards[i].id)
@@ -449,6 +452,13 @@ var coldMetrics = []metric{
 		emit(float64(s.index.BlockBytes), "blocks")
 		emit(float64(s.index.DirectoryBytes), "directories")
 	}},
+	{name: "thermocline.cold.disk.size", unit: "By", kind: gauge, about: "Bytes held by the cache on the local disk", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Bytes })},
+	{name: "thermocline.cold.disk.limit", unit: "By", kind: gauge, about: "Bytes that the cache on the local disk may hold: cold.disk.bytes, or less on a volume that is short of room", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Limit })},
+	{name: "thermocline.cold.disk.read", unit: "By", about: "Bytes that the cache on the local disk has returned; compare with thermocline.cold.fetched", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Read })},
+	{name: "thermocline.cold.disk.written", unit: "By", about: "Bytes that were put into the cache on the local disk", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Written })},
+	{name: "thermocline.cold.disk.skipped", unit: "By", about: "Bytes that the cache on the local disk has not taken, because its disk was too slow, full or failing", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Skipped })},
+	{name: "thermocline.cold.disk.damaged", unit: "{file}", about: "Files of the cache on the local disk that were found damaged, incomplete or missing; a crash may leave some", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Damaged })},
+	{name: "thermocline.cold.disk.failures", unit: "{operation}", about: "Operations of the cache on the local disk that failed or took too long", read: ofIndex(func(i *index.Stats) int64 { return i.Disk.Failures })},
 	{name: "thermocline.cold.streams", unit: "{stream}", kind: gauge, about: "Sequential readers that are known", read: ofIndex(func(i *index.Stats) int64 { return i.Streams })},
 	{name: "thermocline.cold.pace", unit: "By/s", kind: gauge, about: "Throttle on cold reads that protects producers' latency; 0: none", read: ofIndex(func(i *index.Stats) int64 { return i.Pace })},
 }

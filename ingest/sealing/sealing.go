@@ -143,7 +143,7 @@ func (s *Sealing) Seal(ctx context.Context, r *replica.Replica, term uint64) {
 		Cluster: s.o.Cluster, Shard: uint32(r.ID), Term: term,
 		Source: source{r, s}, Committer: committer{r, term}, Store: s.o.Store,
 		SegmentBytes: s.o.SegmentBytes, SegmentAge: s.o.SegmentAge,
-		Memory: s.memory, TempDir: s.o.TempDir, Committed: s.learned(r.Log), Tracer: s.o.Tracer, Logger: r.Log,
+		Memory: s.memory, TempDir: s.o.TempDir, Committed: s.learned(r.Log), Keep: s.o.Reader.Keep, Tracer: s.o.Tracer, Logger: r.Log,
 	})
 	if err != nil {
 		s.o.Fail(err)

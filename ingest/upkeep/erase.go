@@ -3,6 +3,7 @@ package upkeep
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -26,6 +27,7 @@ func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
 		Store:    u.o.Store,
 		Deadline: u.configuredDeadline(),
 		Held:     u.held(),
+		Cached:   u.cached,
 		Logger:   r.Log,
 		Now:      u.calendar.now,
 		// Uploads that were cut off may hold the same records.
@@ -46,8 +48,18 @@ const collectorLag = 30 * time.Second
 
 // held is how long garbage stays: for readers and restores, and until a newer checkpoint does without it.
 // Old checkpoints are a sixteenth of their age apart, and each stands for the time until the next.
+// Brokers' caches have it for a while longer.
 func (u *Upkeep) held() time.Duration {
-	return max(u.o.DeleteDelay, u.o.Window+u.o.Window/16) + u.o.Settings.Values().Millis("restore.age.ms") + collectorLag
+	return max(u.o.DeleteDelay, u.o.Window+u.o.Window/16) + u.o.Settings.Values().Millis("restore.age.ms") + collectorLag + u.cached()
+}
+
+// cached is how long the cache on the disk of any broker or reader may keep a segment that the store has deleted.
+func (u *Upkeep) cached() (longest time.Duration) {
+	cluster := u.o.View.Cluster()
+	for _, b := range slices.Concat(cluster.Brokers, cluster.Readers) {
+		longest = max(longest, b.CacheLease)
+	}
+	return longest
 }
 
 // ErasureDeadline is the time within which removed records leave the store.

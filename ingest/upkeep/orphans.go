@@ -36,7 +36,7 @@ func CompareOrphan(ctx context.Context, reader *index.Reader, state *partition.S
 	}
 
 	cold := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans}
-	data, err := reader.Read(ctx, index.ReadRequest{Partition: cold, Offset: x.LastOffset, MaxBytes: 1, MinOne: true, Tentative: true})
+	data, err := reader.Read(ctx, index.ReadRequest{Partition: cold, Offset: x.LastOffset, MaxBytes: 1, MinOne: true, Tentative: true, FromStore: true})
 	if err != nil { // the orphan may be the copy that is still good
 		return tiering.Undecided
 	}

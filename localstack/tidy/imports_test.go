@@ -107,7 +107,7 @@ var narrower = []struct {
 	{"tiering/object", []string{"wal/sleep", "wal/vfs"}},
 	{"tiering/format", []string{"wal/batch", "metadata"}},
 	{"tiering", []string{"wal/batch", "wal/sleep", "wal/trace", "metadata"}},
-	{"index", []string{"wal/batch", "wal/sleep", "metadata", "tiering/object", "tiering/format"}},
+	{"index", []string{"wal/batch", "wal/sleep", "wal/vfs", "metadata", "tiering/object", "tiering/format"}},
 	{"ingest/partition", []string{"wal", "metadata", "tiering/format"}},
 	{"ingest/wire", []string{"ingest/acl", "ingest/audit", "ingest/quota", "wal/nonblock", "wal/sleep", "wal/tlsconn", "wal/trace"}},
 	{"ingest/journal", nil},

@@ -6,15 +6,15 @@
 //
 //	pending    it was noticed, and waits for half of the time, so that one purge serves many
 //	purging    run after run, what is needed is moved out of the segments that hold removed records
-//	deleting   those segments wait as garbage, for readers and for restores
+//	deleting   those segments wait as garbage, for readers and for restores, and then for brokers' caches
 //
 // The stage is kept in the bucket, so a new leader goes on where the last one was:
 //
 //	<cluster>/erasure/<shard>.json
-//	{"digest":…,"pending":…,"purging":…,"after":…,"deleting":[{"since":…,"index":…,"purged":…}],"crc32c":…}
+//	{"digest":…,"pending":…,"purging":…,"after":…,"deleting":[{"since":…,"index":…,"purged":…,"deleted":…}],"crc32c":…}
 //
 // Times are Unix milliseconds, and crc32c is of the object without that member. The object is overwritten,
 // and nothing rests on it but the schedule and the metric: without it, whatever was ever removed counts as
 // pending from then on, and if it is damaged, that is purged at once. A shard in which nothing was ever
-// removed has none.
+// removed has none. The member deleted is there only while a broker has a cache on its disk.
 package erasure

@@ -49,6 +49,8 @@ type Options struct {
 	Store   object.Store
 	// Deadline is tiering.erasure.deadline.ms, Held how long garbage stays for readers and restores.
 	Deadline, Held time.Duration
+	// Cached is how long brokers' caches may keep an object that the store has deleted. It may be nil.
+	Cached func() time.Duration
 	// Purging is called when a purge begins that nobody has asked for.
 	Purging func()
 	Logger  *slog.Logger
@@ -86,6 +88,8 @@ type deleting struct {
 	Since  int64  `json:"since"`
 	Index  uint64 `json:"index"`
 	Purged int64  `json:"purged"`
+	// Deleted is when that garbage was found gone, if caches may still have it.
+	Deleted int64 `json:"deleted,omitempty"`
 }
 
 // Eraser is one term's work on a shard.
@@ -222,11 +226,35 @@ func (e *Eraser) notice(p *progress) (digest uint64, now int64) {
 		p.Pending = now
 	}
 
-	first, _ := e.o.Shard.Garbage()
-	for len(p.Deleting) > 0 && (first == 0 || first > p.Deleting[0].Index) {
-		p.Deleting = p.Deleting[1:]
-	}
+	p.Deleting = e.unfinished(p.Deleting)
 	return digest, now
+}
+
+// unfinished returns the purges whose garbage is still in the store, or may be in a broker's cache.
+func (e *Eraser) unfinished(purges []deleting) (left []deleting) {
+	var cached time.Duration
+	if e.o.Cached != nil {
+		cached = e.o.Cached()
+	}
+
+	first, _ := e.o.Shard.Garbage()
+	now := e.o.Now().UnixMilli()
+	for _, d := range purges {
+		if first != 0 && first <= d.Index {
+			d.Deleted = 0
+			left = append(left, d)
+			continue
+		}
+
+		// A time that is ahead comes from a wrong clock.
+		if d.Deleted == 0 || d.Deleted > now {
+			d.Deleted = now
+		}
+		if now-d.Deleted < cached.Milliseconds() {
+			left = append(left, d)
+		}
+	}
+	return left
 }
 
 // finish ends a purge: all that it has removed is among the shard's garbage now.

@@ -198,7 +198,7 @@ func TestWrongProgressNeitherStopsNorHastensErasure(t *testing.T) {
 		// As after a recovery that has taken the shard's log back.
 		"of a longer log": func(t *testing.T, e *Eraser) {
 			then := time.Now().Add(-2 * held).UnixMilli()
-			if err := eraser(&shard{}, e.o.Store).save(t.Context(), progress{Purging: then, Deleting: []deleting{{then, 1000, then}}}); err != nil {
+			if err := eraser(&shard{}, e.o.Store).save(t.Context(), progress{Purging: then, Deleting: []deleting{{Since: then, Index: 1000, Purged: then}}}); err != nil {
 				t.Fatal(err)
 			}
 		},

@@ -1,0 +1,115 @@
+package index
+
+import (
+	"bytes"
+	"context"
+	"time"
+
+	"thermocline/index/internal/disk"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/wal/vfs"
+)
+
+// DiskOptions say where the cache on the local disk is, and what it may take.
+type DiskOptions = disk.Options
+
+// DiskStats is a snapshot of the counters of the cache on the local disk.
+type DiskStats = disk.Stats
+
+// DiskQueueBytes is the memory of what waits to be written to the cache on the local disk.
+const DiskQueueBytes = disk.QueueBytes
+
+// DiscardDisk removes the files of a cache on the local disk that has been turned off.
+func DiscardDisk(fs vfs.FS, dir string) error { return disk.Discard(fs, dir) }
+
+// openDisk returns nil if the options give the cache no room.
+func openDisk(o *Options, store object.Store) *disk.Cache {
+	if o.Disk.Bytes <= 0 {
+		return nil
+	}
+
+	head := func(ctx context.Context, key string) error {
+		_, err := store.Head(ctx, format.ObjectKey(o.Cluster, key))
+		return err
+	}
+	return disk.Open(o.Disk, head, o.Logger)
+}
+
+// Keep offers a segment that this broker has just committed to the cache on the local disk. It does
+// not wait, and calls release when it has done with the body. The store had the segment at the time stored.
+func (r *Reader) Keep(row format.SegmentRow, body object.Body, stored time.Time, release func()) {
+	if r.data.disk == nil {
+		release()
+		return
+	}
+	r.data.disk.Offer(disk.Fill{Key: row.Key, Body: body, Release: release, Stored: stored, Sealed: true, CRC32C: row.CRC32C})
+}
+
+// DiskOverdue is for how long the cache on the local disk has had a file that may be of a deleted segment,
+// beyond what DiskOptions.Lease allows. It is 0 if there is none. It returns false without such a cache.
+func (r *Reader) DiskOverdue() (time.Duration, bool) {
+	if r.data.disk == nil {
+		return 0, false
+	}
+	return r.data.disk.Overdue(), true
+}
+
+func (c *dataCache) diskStats() DiskStats {
+	if c.disk == nil {
+		return DiskStats{}
+	}
+	return c.disk.Stats()
+}
+
+// fromStore marks a piece that must come from the store. Such a piece has a place of its own in
+// memory, so it never gets the bytes that a consumer's read has taken from the disk.
+func (c *dataCache) fromStore(x piece) piece {
+	x.fromStore = c.disk != nil
+	return x
+}
+
+// fill brings a span's bytes, from the disk as far as that has them. verify checks the whole buffer.
+func (c *dataCache) fill(s *span, conn *connection, verify func([]byte) error) error {
+	first := &s.pieces[0]
+	at := int64(first.Position)
+	if c.disk == nil || first.fromStore {
+		return c.link.getOn(s.ctx, conn, first.key, at, s.buf, verify)
+	}
+
+	from, to, err := c.disk.Read(first.key, at, s.buf)
+	if err != nil { // The read that was left behind keeps the buffer.
+		s.buf = c.buffers.get(int64(len(s.buf)))
+	}
+
+	err = c.fillRest(s, conn, from, to, verify)
+	if !damaged(err) || to-from == len(s.buf) {
+		return err
+	}
+
+	// Only bytes that have all come from the store may call an object damaged.
+	c.disk.Forget(first.key)
+	return c.fillRest(s, conn, 0, len(s.buf), verify)
+}
+
+// fillRest fetches what a span's buffer lacks, and offers that to the disk.
+func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify func([]byte) error) error {
+	if from == to {
+		conn.leave()
+		return verify(s.buf)
+	}
+
+	key := s.pieces[0].key
+	at := int64(s.pieces[0].Position) + int64(from)
+	asked := time.Now()
+	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify(s.buf) })
+	if err != nil {
+		return err
+	}
+
+	// The disk gets a copy, so that one that hangs holds none of the consumers' memory.
+	kept := c.buffers.get(int64(to - from))
+	copy(kept, s.buf[from:to])
+	c.disk.Offer(disk.Fill{Key: key, At: at, Body: bytes.NewReader(kept), Release: func() { c.buffers.put(kept) }, Stored: asked})
+	return nil
+}

@@ -1,0 +1,155 @@
+package disk
+
+import (
+	"context"
+	"log/slog"
+	"path"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"thermocline/tiering/format"
+	"thermocline/wal/vfs"
+)
+
+const (
+	// closeWithin is how long Close waits for a disk that hangs.
+	closeWithin = 5 * time.Second
+	// warnEvery keeps a broken disk from filling the log.
+	warnEvery = time.Minute
+)
+
+// Options say where a Cache is, and what it may take.
+type Options struct {
+	FS  vfs.FS
+	Dir string
+	// Bytes bounds the files.
+	Bytes int64
+	// Reserve is how many bytes must stay free on the volume. It may be nil.
+	Reserve func() int64
+	// BesideLog says that the log is on the same volume.
+	BesideLog bool
+	// Lease is how long a file stays after the store was last known to have its segment.
+	Lease time.Duration
+}
+
+// Stats is a snapshot of a Cache's counters.
+type Stats struct {
+	// Bytes is what the files count for, and Limit what they may. That is less than
+	// Options.Bytes on a volume that is short of room.
+	Bytes, Limit int64
+	// Read and Written are bytes of segments. Skipped ones were offered and not written.
+	Read, Written, Skipped int64
+	// Damaged counts files that were dropped for their contents, and Failures the disk's errors and late reads.
+	Damaged, Failures int64
+}
+
+// Cache is the files of one directory. All methods are safe for concurrent use.
+type Cache struct {
+	o Options
+	// head asks the store for a segment. Its error wraps object.ErrNotFound if that is gone.
+	head    func(ctx context.Context, key string) error
+	log     *slog.Logger
+	started time.Time
+
+	stop context.CancelFunc
+	work sync.WaitGroup
+
+	fills chan *Fill
+	// dropped tells the directory's owner that files are to be removed.
+	dropped chan struct{}
+	// reads has a token for each read under way, and late counts those that were left behind.
+	reads chan struct{}
+	late  atomic.Int64
+
+	mu      sync.Mutex
+	files   catalog
+	open    bool           // The directory has been listed, and fills are taken.
+	queued  [classes]int64 // bytes in fills
+	stats   Stats
+	warning time.Time // of the last one
+}
+
+// Open returns a cache at once, which is empty until it has read its directory. Close ends it.
+func Open(o Options, head func(ctx context.Context, key string) error, log *slog.Logger) *Cache {
+	ctx, stop := context.WithCancel(context.Background())
+	c := &Cache{
+		o: o, head: head, log: log, started: time.Now(), stop: stop,
+		fills: make(chan *Fill, fillsMax), dropped: make(chan struct{}, 1), reads: make(chan struct{}, readsMax),
+		files: catalog{bySegment: map[format.Name][]*file{}},
+	}
+
+	c.work.Go(func() { (&owner{Cache: c}).run(ctx) })
+	return c
+}
+
+// Close ends the goroutines, and keeps the files. No Read may be under way or follow.
+func (c *Cache) Close() {
+	c.stop()
+
+	ended := make(chan struct{})
+	go func() {
+		c.work.Wait()
+		close(ended)
+	}()
+
+	select {
+	case <-ended:
+	case <-time.After(closeWithin):
+		c.log.Warn("the disk of the cold cache does not respond: the broker stops without waiting for it")
+	}
+}
+
+// Stats returns a snapshot of the counters.
+func (c *Cache) Stats() Stats {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	stats := c.stats
+	stats.Bytes = c.files.held()
+	return stats
+}
+
+// Forget drops all files of a segment.
+func (c *Cache) Forget(key string) {
+	segment, err := format.ParseName(key)
+	if err != nil {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.files.dropSegment(segment)
+	c.wakeOwner()
+}
+
+func (c *Cache) wakeOwner() {
+	select {
+	case c.dropped <- struct{}{}:
+	default: // It has been told already.
+	}
+}
+
+func (c *Cache) path(name string) string { return path.Join(c.o.Dir, name) }
+
+// fail counts an error of the disk.
+func (c *Cache) fail(what string, err error) {
+	c.mu.Lock()
+	c.stats.Failures++
+	c.mu.Unlock()
+
+	c.warn(what, err)
+}
+
+func (c *Cache) warn(what string, err error) {
+	c.mu.Lock()
+	due := c.warning.IsZero() || time.Since(c.warning) >= warnEvery
+	if due {
+		c.warning = time.Now()
+	}
+	c.mu.Unlock()
+
+	if due {
+		c.log.Warn(what, "error", err)
+	}
+}

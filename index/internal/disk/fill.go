@@ -1,0 +1,193 @@
+package disk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
+	"thermocline/wal/vfs"
+)
+
+const (
+	// The queue has a bound for each class, so that a replay cannot crowd out what was sealed.
+	// An empty queue takes a fill of any size.
+	sealedQueueBytes  = 132 << 20
+	fetchedQueueBytes = 60 << 20
+	// QueueBytes is the memory of the fills that wait for the disk.
+	QueueBytes = sealedQueueBytes + fetchedQueueBytes
+	// fillsMax is as many as the queue can have, since each counts for chargeMin at least.
+	fillsMax = QueueBytes / chargeMin
+
+	// writeBytes is the most that a sync of the log finds ahead of it.
+	writeBytes = 512 << 10
+	// restFactor leaves the log three quarters of the disk's time.
+	restFactor = 3
+)
+
+var queueBytes = [classes]int64{fetched: fetchedQueueBytes, sealed: sealedQueueBytes}
+
+// A Fill is a range of a segment that is offered to the cache.
+type Fill struct {
+	// Key names the segment below the cluster's prefix, and Body has its bytes from At on.
+	Key  string
+	At   int64
+	Body object.Body
+	// Release is called once, when the cache has done with Body.
+	Release func()
+	// Stored is a time at which the segment had not been deleted yet.
+	Stored time.Time
+	// Sealed says that Body is a whole segment that was built here, which must have the
+	// checksum CRC32C. The caller has verified any other.
+	Sealed bool
+	CRC32C uint32
+}
+
+func (f *Fill) class() class {
+	if f.Sealed {
+		return sealed
+	}
+	return fetched
+}
+
+func (f *Fill) charge() int64 { return max(f.Body.Size(), chargeMin) }
+
+// Offer queues a fill, or releases it if there is no room. It never waits.
+func (c *Cache) Offer(fill Fill) {
+	c.mu.Lock()
+	queued := c.queued[fill.class()]
+	taken := c.open && (queued == 0 || queued+fill.charge() <= queueBytes[fill.class()])
+	if taken {
+		c.queued[fill.class()] += fill.charge()
+		c.fills <- &fill
+	} else {
+		c.stats.Skipped += fill.Body.Size()
+	}
+	c.mu.Unlock()
+
+	if !taken {
+		fill.Release()
+	}
+}
+
+// settle ends a fill that was queued.
+func (c *Cache) settle(fill *Fill, written bool) {
+	c.mu.Lock()
+	c.queued[fill.class()] -= fill.charge()
+	if written {
+		c.stats.Written += fill.Body.Size()
+	} else {
+		c.stats.Skipped += fill.Body.Size()
+	}
+	c.mu.Unlock()
+
+	fill.Release()
+}
+
+// keep makes a file of a fill, and tells whether it has.
+func (o *owner) keep(ctx context.Context, fill *Fill) bool {
+	segment, err := format.ParseName(fill.Key)
+	if err != nil || time.Since(fill.Stored) > o.o.Lease/2 {
+		return false
+	}
+
+	o.sequence++
+	f := newFile(o.sequence, fill.class(), segment, fill.At, fill.Body.Size())
+	f.leased = fill.Stored
+	if !o.admit(f) {
+		return false
+	}
+
+	err = o.write(ctx, f, fill)
+	if err != nil && ctx.Err() == nil {
+		o.fail("writing to the cold cache failed: these records will be read from the store", err)
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	f.complete = err == nil
+	if err != nil {
+		o.files.drop(f)
+	}
+	return err == nil
+}
+
+// admit makes room for a file. It enters the catalog before it exists, so that no crash of a
+// write leaves a file that nobody removes.
+func (o *owner) admit(f *file) bool {
+	limit := o.limit()
+	if f.charge() > limit/2 || !o.removeDropped() {
+		return false
+	}
+
+	o.mu.Lock()
+	o.files.add(f)
+	o.files.shrink(limit)
+	o.mu.Unlock()
+
+	removed := o.removeDropped()
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !removed {
+		o.files.drop(f)
+	}
+	return f.place != nil
+}
+
+func (o *owner) write(ctx context.Context, f *file, fill *Fill) (err error) {
+	// Somebody may have removed the directory to free the room.
+	if err := o.o.FS.MkdirAll(o.o.Dir); err != nil {
+		return err
+	}
+	out, err := o.o.FS.Create(o.path(f.name))
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.Close()) }()
+
+	var sums []byte
+	var whole uint32
+	for position := int64(0); position < f.length; position += writeBytes {
+		data := o.buf[:min(writeBytes, f.length-position)]
+		if err := readFull(fill.Body, data, position); err != nil {
+			return err
+		}
+
+		sums = f.appendChecksums(sums, position, data)
+		if fill.Sealed {
+			whole = format.UpdateChecksum(whole, data)
+		}
+
+		if err := o.writePages(ctx, out, position, data); err != nil {
+			return err
+		}
+	}
+
+	// Without its checksums, the file passes no read.
+	if fill.Sealed && whole != fill.CRC32C {
+		return fmt.Errorf("%s: expected checksum %08x, found %08x in memory", fill.Key, fill.CRC32C, whole)
+	}
+	return o.writePages(ctx, out, f.checksumsAt(), sums)
+}
+
+var zeroes [pageBytes]byte
+
+// writePages writes data and zeroes up to the end of a page, and then leaves the disk to the log for a while.
+func (o *owner) writePages(ctx context.Context, out vfs.File, position int64, data []byte) error {
+	padding := roundUp(int64(len(data)), pageBytes) - int64(len(data))
+	data = append(data, zeroes[:padding]...)
+
+	began := time.Now()
+	if _, err := out.WriteAtv([][]byte{data}, position); err != nil {
+		return err
+	}
+
+	if o.o.BesideLog {
+		sleep.For(ctx, min(restFactor*time.Since(began), lookEvery))
+	}
+	return ctx.Err()
+}
