@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -128,6 +129,14 @@ func hurt(t *testing.T, seed uint64, long time.Duration) {
 		o.Domain = domain
 	case o.Domain == "":
 		chosen = slices.DeleteFunc(slices.Clone(chosen), needsTLS)
+	}
+	needsCache := func(f Fault) bool { return f.Cached }
+	if *only == "" && seed%5 < 2 { // brokers have no cache by default
+		chosen = slices.DeleteFunc(slices.Clone(chosen), needsCache)
+	}
+	if slices.ContainsFunc(chosen, needsCache) {
+		o.Settings = maps.Clone(o.Settings)
+		o.Settings["cold.disk.bytes"] = "32MiB"
 	}
 	if *withTables { // Iceberg's files name each other by their full paths
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f Fault) bool { return f.Name == "store-older-copy" })

@@ -31,6 +31,8 @@
 //	2  etcd of its own; TLS and host names
 //	3  embedded etcd; TLS and host names
 //
+// Brokers have a cache on their disks if the seed's remainder by 5 is 2 or more. With a list of faults, they have one if it names cache-rot.
+//
 // The seed decides the schedule, not how the processes interleave: it makes a failure
 // likely again, not certain. So a run leaves in its folder timeline.log, the processes'
 // and clients' logs, history.json with every call, the bucket and, if it has failed, the brokers'

@@ -28,6 +28,8 @@ type Fault struct {
 	Grows bool
 	// Secure: it needs a cluster with TLS and host names.
 	Secure bool
+	// Cached: it needs brokers with a cache on their disks.
+	Cached bool
 	// Unseen: it lies between clients and brokers, so no broker can know of it.
 	Unseen bool
 	// Latent: it shows only at a later restart, so the operator stops a broker afterwards.
@@ -70,6 +72,7 @@ var Faults = []Fault{
 	{Name: "bit-rot-all", inject: rot(maxBrokers, logFiles)},
 	{Name: "bit-rot-snapshots", Spared: Everybody, inject: rot(1, snapshots)},
 	{Name: "bit-rot-running", Spared: Everybody, inject: (*injury).rotRunning},
+	{Name: "cache-rot", Spared: Everybody, Cached: true, inject: rotCaches},
 	{Name: "file-deleted", Spared: Everybody, inject: (*injury).deleteFile},
 	{Name: "directories-swapped", inject: (*injury).swapDirectories},
 	{Name: "destroy-two", Spared: Everybody, inject: (*injury).destroyTwo},

@@ -54,7 +54,7 @@ func (c *Clients) Verify(ctx context.Context) error {
 	if len(told) == 0 {
 		return errors.New("no broker has told a high watermark")
 	}
-	return errors.Join(history.Check(ops, logs), history.CheckEnds(told, ops, logs), c.verifyPolls(ctx, logs),
+	return errors.Join(history.Check(ops, logs), history.CheckEnds(told, ops, logs), c.verifyPolls(ctx, logs), verifyReplays(c.w, logs),
 		c.verifyGroups(ctx, adm, ends), c.verifyTransactions(ctx, adm, ends), c.verifyShareGroup(ctx, logs, ends))
 }
 
@@ -63,6 +63,10 @@ func (w *World) readCold(ctx context.Context, topic string, ops []history.Op) (m
 	if err := w.CLI(ctx, "topic", "roll", topic, "--wait", "--timeout", patience.String()); err != nil {
 		return nil, err
 	}
+	return readAll(ctx, w, topic, ops)
+}
+
+func readAll(ctx context.Context, w *World, topic string, ops []history.Op) (map[int32][]history.Entry, error) {
 	all := make([]int32, partitions)
 	for p := range all {
 		all[p] = int32(p)

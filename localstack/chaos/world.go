@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"thermocline/localstack/faults"
+	"thermocline/localstack/faults/history"
 	"thermocline/localstack/hosts"
 	"thermocline/localstack/processes"
 )
@@ -62,6 +63,8 @@ type World struct {
 	certs    *certificates
 	// operator is nil until the first step is taken.
 	operator *operator
+	// replays are what consumers of damaged caches were shown.
+	replays []map[int32][]history.Entry
 }
 
 // Start starts a cluster in o.Dir, which must not exist, and returns once it is whole.
