@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"log/slog"
 	"time"
 
 	"thermocline/cmd/config"
@@ -41,13 +42,8 @@ func diskCache(b *Broker) index.DiskOptions {
 		return o
 	}
 
-	// Two volumes of the same size pass for one, which only makes the cache more careful.
-	volume, _, err := o.FS.Space(o.Dir)
-	if b.dir != nil {
-		logVolume, _, logErr := b.dir.FS().Space(".")
-		o.BesideLog = err != nil || logErr != nil || volume == logVolume || b.cfg.Get("cold.disk.dir") == ""
-	}
-
+	o.BesideLog = cacheBesideLog(&b.cfg)
+	volume, _, _ := o.FS.Space(o.Dir) // The cache reports a volume that fails, and keeps nothing on it.
 	margin := int64(min(volume/10, cacheMarginMax)) + cacheHeadrooms*datadir.Headroom(volume)
 	o.Reserve = func() int64 {
 		if !o.BesideLog {
@@ -57,4 +53,33 @@ func diskCache(b *Broker) index.DiskOptions {
 		return margin + max(0, usage.Budget-usage.Disk)
 	}
 	return o
+}
+
+// cacheBesideLog tells whether the cache may share its volume with the log. Two volumes of the same
+// size pass for one, which only makes the cache more careful.
+func cacheBesideLog(c *config.Config) bool {
+	if c.Role == config.Reader {
+		return false
+	}
+
+	cacheVolume, _, cacheErr := vfs.OS(c.ColdDiskDir()).Space(".")
+	logVolume, _, logErr := vfs.OS(c.DataDir).Space(".")
+	return cacheErr != nil || logErr != nil || cacheVolume == logVolume
+}
+
+// MakeRoomForLog empties the cache on the disk of a broker that is not running, if the log's volume
+// is full. A cache that runs shrinks by itself, but a broker does not start without room.
+func MakeRoomForLog(c *config.Config, log *slog.Logger) {
+	makeRoomOn(vfs.OS(c.DataDir), c, log)
+}
+
+func makeRoomOn(dataDir vfs.FS, c *config.Config, log *slog.Logger) {
+	volume, free, err := dataDir.Space(".")
+	if err != nil || free >= uint64(cacheHeadrooms*datadir.Headroom(volume)) || !cacheBesideLog(c) {
+		return
+	}
+
+	if err := index.DiscardDisk(vfs.OS(c.ColdDiskDir()), "."); err != nil {
+		log.Warn("removing the files of the cold cache to make room for the log failed", "dir", c.ColdDiskDir(), "error", err)
+	}
 }

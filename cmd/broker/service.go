@@ -163,6 +163,9 @@ func (s *Service) wait(b *Broker, cause error, pause time.Duration) bool {
 		b.log.Info("waiting before reopening the write-ahead log", "pause", pause)
 		return sleep.For(s.ctx, pause)
 	}
+
+	makeRoomOn(b.dir.FS(), &b.cfg, b.log)
+
 	need := config.Bytes(b.dir.Headroom() / 4)
 	s.say(fmt.Errorf("broker %d: %w: the broker reopens once %v are free", b.id, cause, need))
 	b.log.Info("waiting for free disk space before reopening the write-ahead log", "dir", b.cfg.DataDir, "needed", need.String())

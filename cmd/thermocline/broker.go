@@ -115,6 +115,8 @@ func runBroker(ctx context.Context, c config.Config, keeper *certs.Keeper, log *
 	if err != nil {
 		return err
 	}
+	broker.MakeRoomForLog(&c, log)
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // when everything is closed, but for what openParts gives up
 	p, err := openParts(ctx, cancel, c, keeper, dir, next, log)
