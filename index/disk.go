@@ -103,7 +103,7 @@ func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify fun
 	at := int64(s.pieces[0].Position) + int64(from)
 	asked := time.Now()
 	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify(s.buf) })
-	if err != nil {
+	if err != nil || c.disk.SkipsFetched(int64(to-from)) {
 		return err
 	}
 

@@ -42,13 +42,15 @@ func diskCache(b *Broker) index.DiskOptions {
 		return o
 	}
 
-	o.BesideLog = cacheBesideLog(&b.cfg)
 	volume, _, _ := o.FS.Space(o.Dir) // The cache reports a volume that fails, and keeps nothing on it.
 	margin := int64(min(volume/10, cacheMarginMax)) + cacheHeadrooms*datadir.Headroom(volume)
+	if !cacheBesideLog(&b.cfg) {
+		o.Reserve = func() int64 { return margin }
+		return o
+	}
+
+	o.LogEnd = func() int64 { return int64(b.writer.End()) }
 	o.Reserve = func() int64 {
-		if !o.BesideLog {
-			return margin
-		}
 		usage := b.writer.Usage()
 		return margin + max(0, usage.Budget-usage.Disk)
 	}

@@ -55,6 +55,20 @@ func (o *osFile) ReadAt(p []byte, off int64) (int, error) {
 	return o.f.ReadAt(p, off)
 }
 
+func (o *osFile) readDirect(p []byte, off int64) (int, error) {
+	opened := false
+	_ = o.raw.Control(func(fd uintptr) { opened = o.direct.open(fd) }) // the read tells of a closed file
+	if !opened {
+		return o.f.ReadAt(p, off)
+	}
+
+	n, err := o.direct.f.ReadAt(p, off)
+	if errors.Is(err, unix.EINVAL) { // Something is not aligned.
+		return o.f.ReadAt(p, off)
+	}
+	return n, err
+}
+
 func (o *osFile) willRead(off, n int64) {
 	// The kernel cuts each piece of advice down to what the device takes at once.
 	const piece = 512 << 10

@@ -58,6 +58,17 @@ func WriteBeforeSync(f File, bufs [][]byte, off int64) (int, error) {
 	return f.WriteAtv(bufs, off)
 }
 
+// ReadDirect is ReadAt for the file's owner. It passes the page cache if the system allows that, and
+// if p's address, p's length and off are multiples of 4 KiB.
+func ReadDirect(f File, p []byte, off int64) (int, error) {
+	if direct, ok := f.(interface {
+		readDirect(p []byte, off int64) (int, error)
+	}); ok {
+		return direct.readDirect(p, off)
+	}
+	return f.ReadAt(p, off)
+}
+
 // WillRead advises a file that a range of it is going to be read. It does not wait, and may do nothing.
 func WillRead(f File, off, n int64) {
 	if advised, ok := f.(interface{ willRead(off, n int64) }); ok {

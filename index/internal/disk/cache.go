@@ -27,8 +27,8 @@ type Options struct {
 	Bytes int64
 	// Reserve is how many bytes must stay free on the volume. It may be nil.
 	Reserve func() int64
-	// BesideLog says that the log is on the same volume.
-	BesideLog bool
+	// LogEnd changes whenever the log is written. It is nil unless the log is on the same volume.
+	LogEnd func() int64
 	// Lease is how long a file stays after the store was last known to have its segment.
 	Lease time.Duration
 }
@@ -58,9 +58,9 @@ type Cache struct {
 	fills chan *Fill
 	// dropped tells the directory's owner that files are to be removed.
 	dropped chan struct{}
-	// reads has a token for each read under way, and late counts those that were left behind.
-	reads chan struct{}
-	late  atomic.Int64
+	// buffers has one for each read that may begin, and late counts the reads that were left behind.
+	buffers chan []byte
+	late    atomic.Int64
 
 	mu      sync.Mutex
 	files   catalog
@@ -75,8 +75,12 @@ func Open(o Options, head func(ctx context.Context, key string) error, log *slog
 	ctx, stop := context.WithCancel(context.Background())
 	c := &Cache{
 		o: o, head: head, log: log, started: time.Now(), stop: stop,
-		fills: make(chan *Fill, fillsMax), dropped: make(chan struct{}, 1), reads: make(chan struct{}, readsMax),
+		fills: make(chan *Fill, fillsMax), dropped: make(chan struct{}, 1), buffers: make(chan []byte, readsMax),
 		files: catalog{bySegment: map[format.Name][]*file{}},
+	}
+
+	for range readsMax {
+		c.buffers <- make([]byte, readBytes)
 	}
 
 	c.work.Go(func() { (&owner{Cache: c}).run(ctx) })

@@ -37,6 +37,7 @@ type world struct {
 	deleted    sync.Map // by key
 	away       atomic.Bool
 	reserve    atomic.Int64
+	logEnd     atomic.Int64
 	unreleased atomic.Int64
 }
 
@@ -53,7 +54,7 @@ func inWorld(t *testing.T, limit int64, test func(w *world)) {
 func (w *world) start(mem *vfs.Mem) {
 	w.mem = mem
 	w.fs = vfs.NewFaulty(mem, nil)
-	w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Reserve: w.reserve.Load, Lease: lease}, w.head, slog.New(slog.DiscardHandler))
+	w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Reserve: w.reserve.Load, LogEnd: w.logEnd.Load, Lease: lease}, w.head, slog.New(slog.DiscardHandler))
 	synctest.Wait()
 }
 
@@ -188,6 +189,19 @@ func TestTheEndsOfARangeAreServed(t *testing.T) {
 		} {
 			if served := w.read(1, c.at, c.n); served != c.served {
 				w.t.Errorf("%d bytes at %d: expected %d from the cache, found %d", c.n, c.at, c.served, served)
+			}
+		}
+	})
+}
+
+func TestARangeOfSeveralReads(t *testing.T) {
+	const size = readBytes + 3*blockBytes + 1
+	inWorld(t, 1<<30, func(w *world) {
+		w.put(fetched, 1, 7, size)
+
+		for _, at := range []int{7, 8, 7 + blockBytes, 6 + 4*blockBytes} {
+			if n := 7 + size - at; w.read(1, at, n) != n {
+				w.t.Errorf("at %d: expected all from the cache, found %+v", at, w.Stats())
 			}
 		}
 	})
@@ -342,6 +356,38 @@ func TestRoomGoesBackToTheLog(t *testing.T) {
 		w.put(sealed, 20, 0, size)
 		w.expectFiles("without room", 0)
 	})
+}
+
+func TestABusyLogHasThreeQuartersOfTheDisk(t *testing.T) {
+	const size, each = 3 * writeBytes, 10 * time.Millisecond
+	const writes = 4 // The checksums take one.
+
+	for logWrites, expected := range map[int64]time.Duration{0: writes * each, 1: 4 * writes * each} {
+		inWorld(t, 1<<30, func(w *world) {
+			w.fs.SetJudge(func(op vfs.Op) error {
+				if op.Kind == vfs.OpWrite {
+					sleep.For(w.t.Context(), each)
+					w.logEnd.Add(logWrites)
+				}
+				return nil
+			})
+
+			done := make(chan struct{})
+			fill := w.fill(sealed, 1, 0, size)
+			release := fill.Release
+			fill.Release = func() {
+				release()
+				close(done)
+			}
+
+			began := time.Now()
+			w.Offer(fill)
+			<-done
+			if took := time.Since(began); took != expected {
+				w.t.Errorf("beside %d writes of the log for each: expected the fill to take %v, found %v", logWrites, expected, took)
+			}
+		})
+	}
 }
 
 // The rule on which leaders rely: a lease after a segment's deletion, its files are gone or Overdue is above 0.

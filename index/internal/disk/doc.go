@@ -33,9 +33,9 @@
 //
 // # The log comes first
 //
-// The cache shrinks until Options.Reserve is free on its volume. It writes one piece at a time,
-// past the page cache where the system allows, so no sync finds a backlog of its pages. On the
-// log's volume it rests three times as long as each write has taken.
+// The cache shrinks until Options.Reserve is free on its volume. It reads and writes past the page
+// cache where the system allows, and writes one piece at a time, so no sync finds a backlog of its pages. While a
+// log on its volume is being written, it rests three times as long as each write has taken.
 //
 // # Files
 //

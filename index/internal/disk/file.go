@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/tiering/format"
+	"thermocline/wal/vfs"
 )
 
 const (
@@ -18,8 +19,10 @@ const (
 	// blockBytes is what one checksum covers, and so the least that a read takes from the disk.
 	blockBytes    = 16 << 10
 	checksumBytes = 4
-	// pageBytes is what writes must be multiples of to pass the page cache.
+	// pageBytes is what reads and writes must be multiples of to pass the page cache.
 	pageBytes = 4 << 10
+	// readBytes is the most that one read takes from the disk.
+	readBytes = 1 << 20
 	// segmentBytesMax is where positions in a segment end.
 	segmentBytesMax = 1 << 32
 	// chargeMin is the least that a file counts for, which bounds the number of files.
@@ -96,49 +99,46 @@ func (f *file) appendChecksums(sums []byte, position int64, data []byte) []byte 
 	return sums
 }
 
-// read fills p with checked bytes of the segment, from at on. The file must cover them.
-func (f *file) read(r io.ReaderAt, at int64, p []byte) error {
-	for position := at - f.at; len(p) > 0; {
-		var n int
-		var err error
-		if position%blockBytes == 0 && len(p) >= blockBytes {
-			n = len(p) / blockBytes * blockBytes
-			err = f.readBlocks(r, position, p[:n])
-		} else {
-			n, err = f.readPartOfBlock(r, position, p)
-		}
-		if err != nil {
+// read fills p with checked bytes of the segment, from at on. The file must cover them. They pass
+// through buf, which has readBytes, because the disk and the checksums deal in whole blocks.
+func (f *file) read(r vfs.File, at int64, p, buf []byte) error {
+	position := at - f.at
+	end := min(roundUp(position+int64(len(p)), blockBytes), f.length)
+
+	sums, err := f.readChecksums(r, position, end)
+	if err != nil {
+		return err
+	}
+
+	for start := position / blockBytes * blockBytes; start < end; start += readBytes {
+		blocks := buf[:min(readBytes, end-start)]
+		if err := readFull(uncached{r}, buf[:roundUp(int64(len(blocks)), pageBytes)], start); err != nil {
 			return err
 		}
+		if err := f.check(blocks, start, sums); err != nil {
+			return err
+		}
+		sums = sums[min(len(sums), readBytes/blockBytes*checksumBytes):]
 
+		n := copy(p, blocks[position-start:])
 		position += int64(n)
 		p = p[n:]
 	}
 	return nil
 }
 
-// readPartOfBlock fills p as far as the block goes that has the position. A checksum needs the whole block.
-func (f *file) readPartOfBlock(r io.ReaderAt, position int64, p []byte) (int, error) {
-	start := position / blockBytes * blockBytes
-	block := make([]byte, min(blockBytes, f.length-start))
+// readChecksums returns those of the blocks that have the bytes between two positions.
+func (f *file) readChecksums(r io.ReaderAt, from, to int64) ([]byte, error) {
+	first := from / blockBytes
+	blocks := roundUp(to, blockBytes)/blockBytes - first
 
-	if err := f.readBlocks(r, start, block); err != nil {
-		return 0, err
-	}
-	return copy(p, block[position-start:]), nil
+	sums := make([]byte, blocks*checksumBytes)
+	return sums, readFull(r, sums, f.checksumsAt()+first*checksumBytes)
 }
 
-// readBlocks fills p with whole blocks, and checks them.
-func (f *file) readBlocks(r io.ReaderAt, position int64, p []byte) error {
-	if err := readFull(r, p, position); err != nil {
-		return err
-	}
-	found := f.appendChecksums(nil, position, p)
-
-	expected := make([]byte, len(found))
-	if err := readFull(r, expected, f.checksumsAt()+position/blockBytes*checksumBytes); err != nil {
-		return err
-	}
+// check compares the blocks that begin at a position with the first of the expected checksums.
+func (f *file) check(blocks []byte, position int64, expected []byte) error {
+	found := f.appendChecksums(nil, position, blocks)
 
 	for i := 0; i < len(found); i += checksumBytes {
 		want := binary.LittleEndian.Uint32(expected[i:])
@@ -148,6 +148,13 @@ func (f *file) readBlocks(r io.ReaderAt, position int64, p []byte) error {
 		}
 	}
 	return nil
+}
+
+// uncached reads past the page cache. New pages there would cost more processor time than all the rest of a fetch.
+type uncached struct{ vfs.File }
+
+func (u uncached) ReadAt(p []byte, position int64) (int, error) {
+	return vfs.ReadDirect(u.File, p, position)
 }
 
 func readFull(r io.ReaderAt, p []byte, position int64) error {

@@ -26,6 +26,8 @@ const (
 	writeBytes = 512 << 10
 	// restFactor leaves the log three quarters of the disk's time.
 	restFactor = 3
+	// logIdleAfter is how long a log must have been left alone before the cache takes all of the disk's time.
+	logIdleAfter = 100 * time.Millisecond
 )
 
 var queueBytes = [classes]int64{fetched: fetchedQueueBytes, sealed: sealedQueueBytes}
@@ -58,19 +60,34 @@ func (f *Fill) charge() int64 { return max(f.Body.Size(), chargeMin) }
 // Offer queues a fill, or releases it if there is no room. It never waits.
 func (c *Cache) Offer(fill Fill) {
 	c.mu.Lock()
-	queued := c.queued[fill.class()]
-	taken := c.open && (queued == 0 || queued+fill.charge() <= queueBytes[fill.class()])
-	if taken {
+	skipped := c.skips(fill.class(), fill.Body.Size())
+	if !skipped {
 		c.queued[fill.class()] += fill.charge()
 		c.fills <- &fill
-	} else {
-		c.stats.Skipped += fill.Body.Size()
 	}
 	c.mu.Unlock()
 
-	if !taken {
+	if skipped {
 		fill.Release()
 	}
+}
+
+// SkipsFetched tells that there is no room now for so many fetched bytes, and counts them as skipped.
+// It spares the caller a copy that Offer would only release.
+func (c *Cache) SkipsFetched(bytes int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.skips(fetched, bytes)
+}
+
+func (c *Cache) skips(class class, bytes int64) bool {
+	queued := c.queued[class]
+	if c.open && (queued == 0 || queued+max(bytes, chargeMin) <= queueBytes[class]) {
+		return false
+	}
+
+	c.stats.Skipped += bytes
+	return true
 }
 
 // settle ends a fill that was queued.
@@ -186,8 +203,21 @@ func (o *owner) writePages(ctx context.Context, out vfs.File, position int64, da
 		return err
 	}
 
-	if o.o.BesideLog {
+	if o.logIsBusy() {
 		sleep.For(ctx, min(restFactor*time.Since(began), lookEvery))
 	}
 	return ctx.Err()
+}
+
+// logIsBusy tells whether a log on this volume has been written lately.
+func (o *owner) logIsBusy() bool {
+	if o.o.LogEnd == nil {
+		return false
+	}
+
+	if end := o.o.LogEnd(); end != o.logEnd {
+		o.logEnd = end
+		o.logWritten = time.Now()
+	}
+	return time.Since(o.logWritten) < logIdleAfter
 }

@@ -26,6 +26,10 @@ type owner struct {
 	*Cache
 	sequence uint64 // of the newest file
 	buf      []byte
+
+	// logEnd is where the log was last seen to end, and logWritten when that changed.
+	logEnd     int64
+	logWritten time.Time
 }
 
 func (o *owner) run(ctx context.Context) {

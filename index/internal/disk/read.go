@@ -40,9 +40,9 @@ func (c *Cache) Read(key string, at int64, p []byte) (from, to int, err error) {
 		return 0, len(p), nil
 	}
 
-	sound, err := c.inTime(func() bool {
+	sound, err := c.inTime(func(buf []byte) bool {
 		for _, x := range parts {
-			if !c.readFile(x.file, x.from, p[x.from-at:x.to-at]) {
+			if !c.readFile(x.file, x.from, p[x.from-at:x.to-at], buf) {
 				return false
 			}
 		}
@@ -63,12 +63,13 @@ func (c *Cache) Read(key string, at int64, p []byte) (from, to int, err error) {
 
 // inTime runs a read on a goroutine of its own, since nothing can interrupt a disk that hangs.
 // It returns what the read does, or false if that has had no turn or is late.
-func (c *Cache) inTime(read func() bool) (bool, error) {
+func (c *Cache) inTime(read func(buf []byte) bool) (bool, error) {
 	timer := time.NewTimer(readWithin)
 	defer timer.Stop()
 
+	var buf []byte
 	select {
-	case c.reads <- struct{}{}:
+	case buf = <-c.buffers:
 	case <-timer.C:
 		return false, nil
 	}
@@ -76,8 +77,8 @@ func (c *Cache) inTime(read func() bool) (bool, error) {
 	result := make(chan bool)
 	left := make(chan struct{})
 	c.work.Go(func() {
-		sound := read()
-		<-c.reads
+		sound := read(buf)
+		c.buffers <- buf
 
 		select {
 		case result <- sound:
@@ -100,10 +101,10 @@ func (c *Cache) inTime(read func() bool) (bool, error) {
 }
 
 // readFile fills p with checked bytes, or drops the file and returns false.
-func (c *Cache) readFile(f *file, at int64, p []byte) bool {
+func (c *Cache) readFile(f *file, at int64, p, buf []byte) bool {
 	opened, err := c.o.FS.Open(c.path(f.name))
 	if err == nil {
-		err = f.read(opened, at, p)
+		err = f.read(opened, at, p, buf)
 		err = errors.Join(err, opened.Close())
 	}
 	if err == nil {
@@ -130,14 +131,14 @@ func (c *Cache) readFile(f *file, at int64, p []byte) bool {
 
 // checkFiles reads all files, with a lease between two passes, until ctx ends.
 func (c *Cache) checkFiles(ctx context.Context) {
-	buf := make([]byte, checkBytes)
+	data, buf := make([]byte, checkBytes), make([]byte, readBytes)
 	for {
 		c.mu.Lock()
 		files := c.files.all()
 		c.mu.Unlock()
 
 		for _, f := range files {
-			c.checkFile(ctx, f, buf)
+			c.checkFile(ctx, f, data, buf)
 		}
 		if !sleep.For(ctx, c.o.Lease) {
 			return
@@ -145,12 +146,12 @@ func (c *Cache) checkFiles(ctx context.Context) {
 	}
 }
 
-func (c *Cache) checkFile(ctx context.Context, f *file, buf []byte) {
+func (c *Cache) checkFile(ctx context.Context, f *file, data, buf []byte) {
 	for at := f.at; at < f.end() && c.readable(f); at += checkBytes {
 		if !sleep.For(ctx, checkPause) {
 			return
 		}
-		c.readFile(f, at, buf[:min(checkBytes, f.end()-at)])
+		c.readFile(f, at, data[:min(checkBytes, f.end()-at)], buf)
 	}
 }
 
