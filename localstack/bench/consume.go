@@ -19,6 +19,8 @@ type Consumed struct {
 // MBps is megabytes of values per second.
 func (c Consumed) MBps() float64 { return float64(c.Bytes) / 1e6 / c.Took.Seconds() }
 
+func (c Consumed) cpuPerGB() float64 { return c.CPU / (float64(c.Bytes) / 1e9) }
+
 // ConsumeTail reads about the newest n records of a topic with one client.
 func ConsumeTail(ctx context.Context, seeds []string, topic string, n int64, pids []int) (Consumed, error) {
 	each := n / partitions

@@ -113,6 +113,12 @@ var goals = map[string]goal{
 	rowStart:        {itself, 5, 2},
 	rowIdle:         {itself, 500, 200},
 
+	rowFirstGroup:           {kafkaDefault, 0.9, 1.2},
+	rowFirstGroup + rowCPU:  {itself, 1, 0.4},
+	rowSecondGroup + rowCPU: {itself, 0.5, 0.3},
+	rowMinIOReplay:          {machine, 0.7, 0.9},
+	rowMinIOGroups:          {itself, 1.1, 1},
+
 	rowPauseRestart + franz: {itself, 0.5, 0.1},
 	rowPauseKill + franz:    {itself, 2.5, 0.5},
 	rowPauseTakeOver:        {itself, 5, 2},

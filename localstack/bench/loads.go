@@ -62,12 +62,12 @@ func (r *runner) produce1K(ctx context.Context, t *target) error {
 		return err
 	}
 	r.put(t.column, rowHot, "MB/s", c.MBps(), true)
-	r.put(t.column, "consume hot, broker CPU", "s/GB", c.CPU/(float64(c.Bytes)/1e9), false)
+	r.put(t.column, "consume hot, broker CPU", "s/GB", c.cpuPerGB(), false)
 	if c, err = ConsumeTail(ctx, t.seeds, "kib", min(p.Records, int64(catchUpBytes)/1024), t.pids); err != nil {
 		return err
 	}
 	r.put(t.column, rowCatchUp, "MB/s", c.MBps(), true)
-	r.put(t.column, "consume what was just written, broker CPU", "s/GB", c.CPU/(float64(c.Bytes)/1e9), false)
+	r.put(t.column, "consume what was just written, broker CPU", "s/GB", c.cpuPerGB(), false)
 	if t.column == Ours {
 		return r.cold(ctx, t, p.Records)
 	}
@@ -98,7 +98,7 @@ func (r *runner) cold(ctx context.Context, t *target, records int64) error {
 		return err
 	}
 	r.put(t.column, rowCold, "MB/s", c.MBps(), true)
-	r.put(t.column, "consume cold, broker CPU", "s/GB", c.CPU/(float64(c.Bytes)/1e9), false)
+	r.put(t.column, "consume cold, broker CPU", "s/GB", c.cpuPerGB(), false)
 	return nil
 }
 

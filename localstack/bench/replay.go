@@ -99,9 +99,6 @@ func (r *runner) replaysOn(ctx context.Context, t *target) (err error) {
 		}
 		records[one] = p.Records
 	}
-	for i := range t.seeds {
-		t.serving = append(t.serving, t.ours.HTTP(i))
-	}
 	if err := r.replayAll(ctx, t, records); err != nil {
 		return err
 	}
@@ -200,7 +197,15 @@ func sideBySide(n int, read func(i int) (int64, error)) (int64, error) {
 // rawGets reads objects with ranged GETs of replayGet bytes on so many
 // connections, and returns bytes per second.
 func rawGets(ctx context.Context, url string, connections int, d time.Duration) (float64, error) {
-	store, err := storeurl.Open(ctx, url, object.Options{MaxConns: connections})
+	address, err := storeurl.Parse(url)
+	if err != nil {
+		return 0, err
+	}
+	if address.S3 != nil { // a store server of the bench's own
+		address.S3.AccessKey, address.S3.SecretKey = processes.Credentials()
+	}
+
+	store, err := address.Open(ctx, object.Options{MaxConns: connections})
 	if err != nil {
 		return 0, err
 	}

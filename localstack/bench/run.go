@@ -189,7 +189,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure} {
+	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, catchUpRows{r}.measure, minioReplayRows{r}.measure, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure} {
 		if ctx.Err() != nil {
 			break
 		}
@@ -251,8 +251,9 @@ func (r storeRows) clusterOn(ctx context.Context, store processes.StoreServer, n
 		// What a cluster leaves would only take the next one's disk and memory.
 		return errors.Join(c.Close(), os.RemoveAll(dir), os.RemoveAll(filepath.Join(r.o.BucketDir, name)))
 	}
-	for _, p := range c.Brokers {
+	for i, p := range c.Brokers {
 		t.pids = append(t.pids, p.PID())
+		t.serving = append(t.serving, c.HTTP(i))
 	}
 	return t, nil
 }
