@@ -183,3 +183,32 @@ func Lag(ctx context.Context, admin *kadm.Client, group, topic string, ends map[
 	}
 	return nil
 }
+
+// AwaitCheckpoint waits until the newest checkpoint of three brokers has every shard's state of that moment.
+func AwaitCheckpoint(ctx context.Context, c *processes.Cluster, of time.Time) error {
+	const unnoticed = 8 * time.Second // A leader looks for changes every 5 s.
+	return Until(ctx, "a checkpoint has the shards' state", func() error {
+		ages, err := processes.Metric("thermocline_restore_state_age_seconds", c.HTTP(0), c.HTTP(1), c.HTTP(2))
+		if err == nil && time.Since(of).Seconds() < unnoticed.Seconds()+ages {
+			err = fmt.Errorf("they are %.0f s old together", ages)
+		}
+		return err
+	})
+}
+
+// AwaitEmpty waits until retention has taken all records of some topics.
+func AwaitEmpty(ctx context.Context, cl *kgo.Client, topics ...string) error {
+	admin := kadm.NewClient(cl)
+	return Until(ctx, "retention has taken all records", func() error {
+		starts, startErr := admin.ListStartOffsets(ctx, topics...)
+		ends, endErr := admin.ListEndOffsets(ctx, topics...)
+		err := errors.Join(startErr, endErr, starts.Error(), ends.Error())
+
+		ends.Each(func(end kadm.ListedOffset) {
+			if start, _ := starts.Lookup(end.Topic, end.Partition); start.Offset != end.Offset {
+				err = fmt.Errorf("partition %d of %s has the offsets %d to %d", end.Partition, end.Topic, start.Offset, end.Offset)
+			}
+		})
+		return err
+	})
+}

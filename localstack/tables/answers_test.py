@@ -2,6 +2,7 @@
 
 import collections
 import datetime
+import functools
 import json
 import random
 import sys
@@ -40,7 +41,7 @@ class Check:
         self.rows = {self.place(row): row for row in rows}
 
     def place(self, row):
-        return tuple(row[name] for name in self.place_columns)
+        return tuple(comparable(row[name], True) for name in self.place_columns)
 
     def wrong_places(self, want, found):
         places = sorted(self.place(row) for row in found)
@@ -51,8 +52,8 @@ class Check:
         surplus = sorted(set(places) - set(want))
         return f"expected {len(want)} rows, found {len(places)}; missing {missing[:3]}, surplus {surplus[:3]}"
 
-    def wrong_rows(self):
-        found = self.engine.select(self.source).to_pylist()
+    def wrong_rows(self, columns=None):
+        found = self.engine.select(self.source, columns).to_pylist()
         wrong = self.wrong_places(self.rows, found)
         if wrong:
             return wrong
@@ -65,19 +66,54 @@ class Check:
                     return f"{name} of row {self.place(row)}: expected {want.get(name)!r:.300}, found {have.get(name)!r:.300}"
         return None
 
+    def wrong_count(self):
+        found = self.engine.aggregate(self.source, ["count"])
+        return None if found == [len(self.rows)] else f"expected {len(self.rows)}, found {found}"
+
+    def wrong_summary(self, path, values):
+        """Engines can take these from the metadata, without reading a row."""
+        want = {"count": len(values)}
+        if not any(filters_test.is_nan(value) for value in values):
+            want |= {"min": min(values), "max": max(values)}
+
+        found = self.engine.aggregate(self.source, want, path)
+        # The two zeros are equal, so either may be the least.
+        if found == list(want.values()) or comparable(found, True) == comparable(list(want.values()), True):
+            return None
+        return f"expected {want!r:.300}, found {found!r:.300}"
+
     def wrong_filter(self, where):
         want = [place for place, row in self.rows.items() if where.matches(row, self.engine.nan_is_greatest)]
         found = self.engine.select(self.source, self.place_columns, where).to_pylist()
         return self.wrong_places(want, found)
 
 
-def ask(check, where):
-    """Judges the answer to a filter, or to a query without one, and says why. An error does not end the run."""
+def questions(job, name, check, commits):
+    """Yields a text for each question, and what says why its answer is wrong."""
+    yield "all rows", check.wrong_rows
+
+    filters = filters_test.generate(random.Random(f"{job['Seed']} {name}"), commits)
+    has_sql = isinstance(check.engine, engines_test.SQLEngine)
+    if not has_sql:
+        filters = [where for where in filters if not where.test.startswith("has")]
+    if job.get("Exports"):
+        filters = filters[:10]  # These are the files that the catalog serves.
+    for where in filters:
+        yield where, functools.partial(check.wrong_filter, where)
+
+    if has_sql and not job.get("Exports"):
+        yield "count", check.wrong_count
+        for path, values in filters_test.columns_of(check.rows.values()).items():
+            if len(path) == 1 and not isinstance(values[0], list):
+                yield f"summary of {path[0]}", functools.partial(check.wrong_summary, path, values)
+
+
+def ask(engine, question, why_wrong):
+    """Judges an answer, and says why. An error does not end the run."""
     try:
-        why = check.wrong_filter(where) if where else check.wrong_rows()
+        why = why_wrong()
     except Exception as error:  # noqa: BLE001 - each engine has its own
-        known = check.engine.known_error
-        is_known = where and known and known in str(error)
+        is_known = isinstance(question, filters_test.Filter) and engine.known_error and engine.known_error in str(error)
         return "refused" if is_known else "wrong", f"{type(error).__name__}: {error!s:.400}"
     return "wrong" if why else "right", why
 
@@ -85,28 +121,25 @@ def ask(check, where):
 def main(job):
     engine = engines_test.connect(job)
     topics = topics_test.generate(job["Seed"])
-    has_sql = isinstance(engine, engines_test.SQLEngine)
 
     checks = {}
     for topic in topics:
         if topic.name in job["Tables"]:
-            checks[topic.name] = Check(engine, engine.table(topic.name), topic.rows(), ["kafka_partition", "kafka_offset"])
-    if job.get("Replayed") and has_sql:
-        checks["replayed"] = Check(engine, engine.file(job["Replayed"]), topics[0].replayed_rows(), ["partition", "offset"])
+            records = topic.kept()
+            commits = [[record.row for record in records if record.round == number] for number in range(topic.rounds)]
+            check = Check(engine, engine.table(topic.name), [record.row for record in records], ["kafka_partition", "kafka_offset"])
+            checks[topic.name] = check, commits
+    if job.get("Replayed") and engine.reads_files:
+        rows = topics[0].replayed_rows()
+        checks["replayed"] = Check(engine, engine.file(job["Replayed"]), rows, ["partition", "offset"]), [rows]
 
     counts = collections.Counter(right=0, wrong=0)
-    for name, check in checks.items():
-        filters = filters_test.generate(random.Random(f"{job['Seed']} {name}"), check.rows.values())
-        if not has_sql:
-            filters = [where for where in filters if not where.test.startswith("has")]
-        if job.get("Exports"):
-            filters = filters[:10]  # These are the files that the catalog serves.
-
-        for where in [None, *filters]:
-            verdict, why = ask(check, where)
+    for name, (check, commits) in checks.items():
+        for question, why_wrong in questions(job, name, check, commits):
+            verdict, why = ask(engine, question, why_wrong)
             counts[verdict] += 1
             if verdict == "wrong":
-                print(f"{name}, {where or 'all rows'}: {why}", file=sys.stderr)
+                print(f"{name}, {question}: {why}", file=sys.stderr)
 
     summary = ", ".join(f"{count} {verdict}" for verdict, count in counts.items())
     print(f"answers: {summary}", file=sys.stderr if counts["wrong"] else sys.stdout)

@@ -6,4 +6,5 @@
 //     again, and compares an engine's answers with their rows.
 //   - life_test.go reads tables after faults and a restore, with query_test.py.
 //   - spark_test.go writes a table whose history and stream history_test.py reads.
+//   - postgres_test.py compares tables with their source in PostgreSQL, for package kafkatools.
 package tables

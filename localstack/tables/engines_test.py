@@ -3,17 +3,23 @@
 An engine's table(name) and file(path) return a source, and select(source, columns, where) returns an Arrow table.
 """
 
+import atexit
 import datetime
 import decimal
 import importlib.resources
+import os
 import pathlib
+import socket
+import subprocess
 import tempfile
+import time
 
 import pyarrow
+import pyarrow.parquet
 
 
 def connect(job):
-    engines = {"duckdb": DuckDB, "pyiceberg": PyIceberg, "clickhouse": ClickHouse, "datafusion": DataFusion, "spark": Spark}
+    engines = {"duckdb": DuckDB, "pyiceberg": PyIceberg, "clickhouse": ClickHouse, "datafusion": DataFusion, "spark": Spark, "trino": Trino}
     if job["Engine"] not in engines:
         raise SystemExit(f"expected ENGINES out of {', '.join(engines)}, found {job['Engine']!r}")
     return engines[job["Engine"]](job)
@@ -32,6 +38,7 @@ class SQLEngine:
     has_null_containers = True
     # A part of the message with which an engine refuses some right queries. The manual names each.
     known_error = None
+    reads_files = True
 
     quote = '"'
     is_nan = "isnan"
@@ -42,6 +49,11 @@ class SQLEngine:
         names = ", ".join(self.column((name,)) for name in columns) if columns else "*"
         condition = f" WHERE {self.condition(where)}" if where else ""
         return self.sql(f"SELECT {names} FROM {source}{condition}")
+
+    def aggregate(self, source, functions, path=None):
+        argument = self.column(path) if path else "*"
+        calls = ", ".join(f"{function}({argument}) AS the_{function}" for function in functions)
+        return list(self.sql(f"SELECT {calls} FROM {source}").to_pylist()[0].values())
 
     def column(self, path):
         return ".".join(self.quote + name + self.quote for name in path)
@@ -170,8 +182,20 @@ def with_small_lists(field):
     return field
 
 
+def deleted_rows(table, task, copy):
+    """Returns partition and offset of the rows that position delete files take from the copy of a data file."""
+    positions = []
+    for deletes in task.delete_files:
+        with table.io.new_input(deletes.file_path).open() as file:
+            entries = pyarrow.parquet.read_table(file).to_pylist()
+        positions += [entry["pos"] for entry in entries if entry["file_path"] == task.file.file_path]
+
+    rows = pyarrow.parquet.read_table(copy, columns=["kafka_partition", "kafka_offset"]).to_pylist()
+    return [rows[position] for position in positions]
+
+
 class DataFusion(SQLEngine):
-    """Knows nothing of Iceberg. It reads copies of a table's Parquet files, which pyiceberg finds."""
+    """Knows nothing of Iceberg. It reads copies of a table's Parquet files, which pyiceberg finds, and leaves out the deleted rows."""
 
     def __init__(self, job):
         import datafusion
@@ -184,13 +208,22 @@ class DataFusion(SQLEngine):
         table = self.iceberg.table(name)
         folder = pathlib.Path(self.copies.name, name)
         folder.mkdir()
+
+        deleted = []
         for number, task in enumerate(table.scan().plan_files()):
+            copy = folder / f"{number}.parquet"
             with table.io.new_input(task.file.file_path).open() as file:
-                (folder / f"{number}.parquet").write_bytes(file.read())
+                copy.write_bytes(file.read())
+            deleted += deleted_rows(table, task, copy)
 
         schema = pyarrow.schema([with_small_lists(field) for field in table.schema().as_arrow()])
         self.context.register_parquet(f'"{name}"', f"{folder}/", schema=schema)
-        return f'"{name}"'
+        if not deleted:
+            return f'"{name}"'
+
+        # The files stay as they are, so that DataFusion meets their statistics.
+        places = ", ".join(f"'{row['kafka_partition']} {row['kafka_offset']}'" for row in deleted)
+        return f"""(SELECT * FROM "{name}" WHERE concat(kafka_partition, ' ', kafka_offset) NOT IN ({places}))"""
 
     def file(self, path):
         self.context.register_parquet("replayed", path)
@@ -220,6 +253,7 @@ class Spark(SQLEngine):
             "spark.driver.host": "127.0.0.1",
             "spark.driver.bindAddress": "127.0.0.1",
             "spark.ui.enabled": "false",
+            "spark.ui.showConsoleProgress": "false",
             "spark.sql.session.timeZone": "UTC",
             "spark.sql.shuffle.partitions": "1",
         }
@@ -245,11 +279,104 @@ class Spark(SQLEngine):
         return f"{'TIMESTAMP' if value.tzinfo else 'TIMESTAMP_NTZ'} '{value}'"
 
 
+class Trino(SQLEngine):
+    """Starts a server with the Java of JAVA_HOME, which must be 24 or later. It reads no file that belongs to no table."""
+
+    nan_is_greatest = False
+    reads_files = False
+    is_nan = "is_nan"
+    contains = "contains"
+
+    def __init__(self, job):
+        import trino
+
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        self.folder = tempfile.TemporaryDirectory()
+        server = self.start(job, pathlib.Path(self.folder.name), port)
+        atexit.register(server.kill)
+
+        self.cursor = trino.dbapi.connect(host="127.0.0.1", port=port, user="analyst", timezone="UTC").cursor()
+        deadline = time.monotonic() + 180
+        while "SERVER STARTED" not in (log := pathlib.Path(self.folder.name, "log").read_text()):
+            assert server.poll() is None and time.monotonic() < deadline, f"Trino has not started: {log[-3000:]}"
+            time.sleep(1)
+
+    def start(self, job, folder, port):
+        home = pathlib.Path(job["Jars"]).parent / "trino"
+        catalog = {
+            "connector.name": "iceberg",
+            "iceberg.catalog.type": "rest",
+            "iceberg.rest-catalog.uri": job["Catalog"],
+            "iceberg.rest-catalog.vended-credentials-enabled": "true",
+            "fs.native-s3.enabled": "true",
+            # The files come from the same port. The keys that the catalog sends replace the two below.
+            "s3.endpoint": job["Catalog"].removesuffix("/iceberg"),
+            "s3.path-style-access": "true",
+            "s3.region": "us-east-1",
+            "s3.aws-access-key": "unused",
+            "s3.aws-secret-key": "unused",
+        }
+        if job.get("User"):
+            catalog["iceberg.rest-catalog.security"] = "OAUTH2"
+            catalog["iceberg.rest-catalog.oauth2.credential"] = login(job)["credential"]
+        server = {
+            "node.environment": "test",
+            "node.bind-ip": "127.0.0.1",
+            "node.internal-address": "127.0.0.1",
+            "http-server.http.port": port,
+            "discovery.uri": f"http://127.0.0.1:{port}",
+        }
+
+        (folder / "plugin").mkdir()
+        (folder / "plugin/iceberg").symlink_to(home / "plugin/iceberg")
+        (folder / "etc/catalog").mkdir(parents=True)
+        for name, settings in {"etc/catalog/kafka.properties": catalog, "etc/config.properties": server}.items():
+            (folder / name).write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
+
+        java = pathlib.Path(os.environ.get("JAVA_HOME", "/usr"), "bin/java")
+        options = ["-Xmx2g", "-XX:TieredStopAtLevel=1", "-Djdk.attach.allowAttachSelf=true", "-Dconfig=etc/config.properties"]
+        with open(folder / "log", "w") as log:
+            return subprocess.Popen([java, *options, "-cp", home / "lib/*", "io.trino.server.TrinoServer"], cwd=folder, stdout=log, stderr=log)
+
+    def table(self, name):
+        return f'kafka.topics."{name}"'
+
+    def sql(self, text):
+        rows = self.cursor.execute(text).fetchall()
+        # The public description has the types only as text.
+        schema = pyarrow.schema((column["name"], arrow_type(column["typeSignature"])) for column in self.cursor._query.columns)
+        return pyarrow.Table.from_pylist([dict(zip(schema.names, row)) for row in rows], schema)
+
+    def time_literal(self, value):
+        return f"TIMESTAMP '{value}'"
+
+
+def arrow_type(signature):
+    """Translates a type of Trino's."""
+    inner = [argument["value"] for argument in signature["arguments"]]
+    match signature["rawType"]:
+        case "row":
+            return pyarrow.struct((field["fieldName"]["name"], arrow_type(field["typeSignature"])) for field in inner)
+        case "array":
+            return pyarrow.list_(arrow_type(inner[0]))
+        case "map":
+            return pyarrow.map_(arrow_type(inner[0]), arrow_type(inner[1]))
+        case "decimal":
+            return pyarrow.decimal128(*inner)
+        case "timestamp" | "timestamp with time zone":
+            return pyarrow.timestamp("us", "UTC")
+
+    aliases = {"integer": "int32", "bigint": "int64", "real": "float", "varchar": "string", "varbinary": "binary", "date": "date32"}
+    return pyarrow.type_for_alias(aliases.get(signature["rawType"], signature["rawType"]))
+
+
 class PyIceberg:
     """Has no SQL, no filters on lists and maps, and no way to read a file that belongs to no table."""
 
     nan_is_greatest = False
     has_null_containers = False
+    reads_files = False
     # It cannot compare the files from before a decimal was widened with a value that needs the new digits.
     known_error = "does not fit into precision inferred"
 
@@ -267,8 +394,9 @@ class PyIceberg:
 
         rows = table.scan().to_arrow()
         entries = table.inspect.entries().to_pylist()
-        deleted = 2
-        listed = sum(entry["data_file"]["record_count"] for entry in entries if entry["status"] != deleted)
+        removed, data = 2, 0
+        files = [entry["data_file"] for entry in entries if entry["status"] != removed]
+        listed = sum(file["record_count"] if file["content"] == data else -file["record_count"] for file in files)
         assert listed == rows.num_rows, f"{table.name()}: the manifests list {listed} rows, and the files have {rows.num_rows}"
         return rows
 

@@ -57,21 +57,31 @@ def collect(columns, path, value):
         columns.setdefault(path, []).append(value)
 
 
-def generate(rng, rows):
+def columns_of(rows):
+    """Returns the values of each column, by its path and without the nulls."""
     columns = {}
     for row in rows:
         collect(columns, (), row)
+    return columns
+
+
+def generate(rng, commits):
+    """Takes the rows of each commit."""
+    parts = [columns_of(rows) for rows in commits]
 
     filters = []
-    for path, values in columns.items():
+    for path, values in columns_of(row for rows in commits for row in rows).items():
         if isinstance(values[0], list):
             filters += container_filters(rng, path, [item for value in values for item in value if item is not None])
         else:
-            filters += scalar_filters(rng, path, values)
+            filters += scalar_filters(rng, path, values, [part[path] for part in parts if path in part])
     return filters
 
 
 def container_filters(rng, path, items):
+    if not items:
+        return []
+
     item = rng.choice(items)
     if isinstance(item, tuple):
         return [Filter(path, "has key", item[0])]
@@ -80,15 +90,25 @@ def container_filters(rng, path, items):
     return [Filter(path, "has element", item)]
 
 
-def scalar_filters(rng, path, values):
-    ordered = sorted(value for value in values if not isinstance(value, float) or math.isfinite(value))
-    filters = [Filter(path, "=", rng.choice(ordered)), Filter(path, rng.choice(["is null", "is not null"]))]
+def in_order(values):
+    """Leaves out what not every engine has a literal for."""
+    return sorted(value for value in values if not isinstance(value, float) or math.isfinite(value))
+
+
+def scalar_filters(rng, path, values, commits):
+    filters = [Filter(path, rng.choice(["is null", "is not null"]))]
+    if any(is_nan(value) for value in values):
+        filters.append(Filter(path, "is nan"))
+
+    ordered = in_order(values) or [0.0]
+    filters.append(Filter(path, "=", rng.choice(ordered)))
     if isinstance(values[0], bool):
         return filters
 
-    # A wrong bound shows at the ends.
+    # A wrong bound shows at the ends: those of the table, and those of a commit, which has a file or a row group.
     filters.append(rng.choice([Filter(path, "<=", ordered[0]), Filter(path, ">=", ordered[-1])]))
+    filters.append(Filter(path, rng.choice(["=", "<="]), (in_order(rng.choice(commits)) or ordered)[0]))
+    filters.append(Filter(path, rng.choice(["=", ">="]), (in_order(rng.choice(commits)) or ordered)[-1]))
+
     filters.append(Filter(path, rng.choice(["!=", "<", ">"]), rng.choice(ordered)))
-    if any(is_nan(value) for value in values):
-        filters.append(Filter(path, "is nan"))
     return filters

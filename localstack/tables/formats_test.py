@@ -176,7 +176,7 @@ def proto_fields(record, value):
     out = b""
     for child in record.children:
         item = value[child.column]
-        is_default = not child.optional and child.kind != "wrapped_string" and item in (0, "", b"", SYMBOLS[0])
+        is_default = not child.optional and child.kind != "wrapped_string" and item in (0, "", b"", SYMBOLS[0]) and str(item) != "-0.0"
         if not is_default:
             out += proto_field(child.number, child, item)
     return out

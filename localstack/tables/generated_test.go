@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,21 +27,24 @@ import (
 
 // plan is a topic that topics_test.py has generated.
 type plan struct {
-	Name      string
-	Compacted bool
-	Schemas   []struct {
-		ID   int32
-		Type schema.Type
-		Text string
+	Name       string
+	Partitions int32
+	Config     map[string]*string
+	// Outlives tells that retention takes each record as soon as the table has it.
+	Compacted, Outlives bool
+	Schemas             []struct {
+		ID            int32
+		Type          schema.Type
+		Subject, Text string
 	}
-	// Rounds are the records of each commit.
-	Rounds [][]*kgo.Record
-	// Starts are the offsets up to which each partition's records are deleted in the end, and Rows how many are left.
+	// Rounds are the records of each commit, and Written the table's rows after each.
+	Rounds  [][]*kgo.Record
+	Written []int
+	// In the end the records before Starts are deleted, or the rows before Since expire. Rows is how many are left.
 	Starts []int64
+	Since  time.Time
 	Rows   int
 }
-
-func (p plan) recordsUpTo(round int) int { return len(slices.Concat(p.Rounds[:round+1]...)) }
 
 // generated is a cluster of one broker on a file:// store, with the topics of a seed.
 type generated struct {
@@ -63,11 +68,16 @@ func TestEnginesAnswerAsAPlainListDoes(t *testing.T) {
 	g.produce()
 	replayed := g.replay(g.plans[0])
 	g.deleteRecords()
+	g.expireRows()
 
 	var names []string
 	for _, p := range g.plans {
-		if _, err := g.reach(p.Name, p.Rows); err != nil {
+		d, err := g.reach(p.Name, p.Rows)
+		if err != nil {
 			t.Error(err) // The engines will say which rows are wrong.
+		}
+		if p.Config["thermocline.table.mode"] != nil {
+			g.checkUpsertHistory(d)
 		}
 		names = append(names, p.Name)
 	}
@@ -75,7 +85,7 @@ func TestEnginesAnswerAsAPlainListDoes(t *testing.T) {
 	user, password := g.addUser(g.client)
 	var queries sync.WaitGroup
 	for _, engine := range engines {
-		j := job{Engine: engine, Catalog: g.HTTP(0) + "/iceberg", User: user, Password: password, Tables: names, Replayed: replayed}
+		j := Job{Engine: engine, Catalog: g.HTTP(0) + "/iceberg", User: user, Password: password, Tables: names, Replayed: replayed}
 		queries.Go(func() { g.checkAnswers(j) })
 	}
 	queries.Wait()
@@ -85,12 +95,14 @@ func TestEnginesAnswerAsAPlainListDoes(t *testing.T) {
 	for _, name := range names {
 		g.run("table", "export", name, "--store", g.store, "--output", filepath.Join(exports, name))
 	}
-	g.checkAnswers(job{Engine: "duckdb", Exports: exports, Tables: names})
+	g.checkAnswers(Job{Engine: "duckdb", Exports: exports, Tables: names})
 }
 
 func startGenerated(t *testing.T, seed int64) *generated {
 	g := &generated{seed: seed, store: "file://" + t.TempDir()}
-	settings := map[string]string{"tiering.erasure.deadline.ms": "20s", "tiering.delete.delay.ms": "10s", "log.cleaner.backoff.ms": "1s"}
+	settings := map[string]string{
+		"tiering.erasure.deadline.ms": "20s", "tiering.delete.delay.ms": "10s", "log.cleaner.backoff.ms": "1s", "log.retention.check.interval.ms": "1s",
+	}
 	g.site = start(t, processes.Options{Brokers: 1, StoreURL: g.store, Settings: settings})
 
 	out, err := python(g.ctx, g.engines, "topics_test.py", fmt.Sprint(seed))
@@ -104,22 +116,28 @@ func startGenerated(t *testing.T, seed int64) *generated {
 }
 
 func (g *generated) createTopics() {
+	// Some changes of the schemas are not compatible.
+	g.run("schema", "config", "--level", "NONE", "--registry", "http://"+g.registry)
+
 	for _, p := range g.plans {
 		for _, s := range p.Schemas {
-			// Each version has its own subject, since some changes are not compatible.
-			id := register(g.T, "http://"+g.registry, fmt.Sprint(p.Name, s.ID), schema.Schema{Type: s.Type, Text: s.Text})
+			id := register(g.T, "http://"+g.registry, s.Subject, schema.Schema{Type: s.Type, Text: s.Text})
 			if id != s.ID {
 				g.Fatalf("expected the schema id %d, found %d", s.ID, id)
 			}
 		}
 
 		config := map[string]*string{"thermocline.table": new("schema"), "retention.ms": new("-1")}
+		maps.Copy(config, p.Config)
+		if p.Outlives {
+			config["retention.ms"] = new("1000") // Retention may be late by a sixteenth of this.
+		}
 		if p.Compacted {
 			// Compaction waits until the table has every record.
 			config["cleanup.policy"] = new("compact")
 			config["min.compaction.lag.ms"] = new("9000000000000")
 		}
-		_, err := kadm.NewClient(g.client).CreateTopic(g.ctx, int32(len(p.Starts)), 1, config, p.Name)
+		_, err := kadm.NewClient(g.client).CreateTopic(g.ctx, p.Partitions, 1, config, p.Name)
 		must(g.T, err)
 	}
 }
@@ -133,13 +151,13 @@ func (g *generated) produce() {
 		}
 
 		for _, p := range active {
-			g.await(p.Name, p.recordsUpTo(round))
+			g.await(p.Name, p.Written[round])
 			switch {
 			case round < len(p.Rounds)-1:
 			case p.Compacted:
 				g.run("topic", "alter", p.Name, "--config", "min.compaction.lag.ms=0", "--config", "max.compaction.lag.ms=1000", "-b", g.Bootstrap()[0])
 			default:
-				g.awaitMerge(p.Name, p.recordsUpTo(round))
+				g.awaitMerge(p.Name, p.Written[round])
 			}
 		}
 	}
@@ -158,7 +176,7 @@ func (g *generated) awaitMerge(table string, rows int) {
 
 // replay returns a Parquet file with all records of a topic.
 func (g *generated) replay(p plan) string {
-	want := p.recordsUpTo(len(p.Rounds) - 1)
+	want := len(slices.Concat(p.Rounds...))
 	must(g.T, faults.Until(g.ctx, "replay finds all records", func() error {
 		out, err := processes.Command(g.ctx, binary, "replay", p.Name, "--store", g.store, "--format", "ndjson", "--quiet")
 		if found := strings.Count(out, "\n"); err == nil && found != want {
@@ -186,9 +204,34 @@ func (g *generated) deleteRecords() {
 	must(g.T, errors.Join(err, deleted.Error()))
 }
 
-func (g *generated) checkAnswers(j job) {
+// expireRows waits until the tables that outlive their topics are alone with their rows, and then shortens their retention.
+func (g *generated) expireRows() {
+	for _, p := range g.plans {
+		if p.Outlives {
+			must(g.T, faults.AwaitEmpty(g.ctx, g.client, p.Name))
+		}
+		if !p.Since.IsZero() {
+			retention := fmt.Sprint("thermocline.table.retention.ms=", time.Since(p.Since).Milliseconds())
+			g.run("topic", "alter", p.Name, "--config", retention, "-b", g.Bootstrap()[0])
+		}
+	}
+}
+
+// checkUpsertHistory demands that the engines will meet all that such a table can have.
+func (g *generated) checkUpsertHistory(d described) {
+	rewritten := false
+	for _, s := range d.Metadata.Snapshots {
+		rewritten = rewritten || s.Summary["operation"] == "overwrite" && s.Summary["deleted-data-files"] == "1"
+	}
+
+	if !rewritten || d.total("total-delete-files") < 2 {
+		g.Errorf("expected a rewritten file and several delete files, found %v", d.Metadata.Snapshots)
+	}
+}
+
+func (g *generated) checkAnswers(j Job) {
 	j.Seed = g.seed
-	out, err := j.runScript(g.ctx, g.engines, "answers_test.py")
+	out, err := j.RunScript(g.ctx, g.engines, "answers_test.py")
 	if err != nil {
 		g.Error(err)
 		return

@@ -103,6 +103,12 @@ type described struct {
 	}
 }
 
+// total returns a figure of the current snapshot's summary, or 0.
+func (d described) total(name string) int {
+	n, _ := strconv.Atoi(d.Metadata.Snapshots[len(d.Metadata.Snapshots)-1].Summary[name])
+	return n
+}
+
 // await waits until a table's metadata has so many rows.
 func (s *site) await(table string, rows int) described {
 	s.Helper()
@@ -116,13 +122,14 @@ func (s *site) reach(table string, rows int) (d described, err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, 3*time.Minute)
 	defer cancel()
 	err = faults.Until(ctx, table+" is complete", func() error {
+		d = described{} // Unmarshal would keep what an earlier summary had.
 		_, body, err := faults.Get(s.HTTP(len(s.Brokers)/2) + "/iceberg/v1/namespaces/topics/tables/" + table)
 		if err = errors.Join(err, json.Unmarshal([]byte(body), &d)); err != nil || len(d.Metadata.Snapshots) == 0 {
 			return fmt.Errorf("%.200s: %w", body, err)
 		}
-		found, at := d.Metadata.Snapshots[len(d.Metadata.Snapshots)-1].Summary["total-records"], d.Metadata.Properties["thermocline.offsets"]
-		if found != fmt.Sprint(rows) {
-			return fmt.Errorf("expected %d rows, found %s up to %s", rows, found, at)
+		if found := d.total("total-records") - d.total("total-position-deletes"); found != rows {
+			at := cmp.Or(d.Metadata.Properties["thermocline.offsets"], d.Metadata.Properties["thermocline.outliving"])
+			return fmt.Errorf("expected %d rows, found %d up to %s", rows, found, at)
 		}
 		return nil
 	})
@@ -138,7 +145,7 @@ func (s *site) addUser(cl *kgo.Client) (user, password string) {
 	return user, password
 }
 
-func (s *site) query(j job, engines ...string) {
+func (s *site) query(j Job, engines ...string) {
 	s.Helper()
 	for _, j.Engine = range engines {
 		found, err := j.run(s.ctx, s.engines)
@@ -183,7 +190,7 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 	minio, err := stores.Find(t.Context(), "minio")
 	must(t, err)
 	s := start(t, processes.Options{StoreServer: minio})
-	// ClickHouse cannot name a table with a dot, and DataFusion does not read through the catalog.
+	// DataFusion does not read through the catalog, and ClickHouse returns strings as bytes. The generated topics are for them.
 	engines := slices.DeleteFunc(slices.Clone(engines), func(name string) bool { return name == "clickhouse" || name == "datafusion" })
 
 	must(t, faults.CreateTopic(s.ctx, s.Cluster, "ledger", 6, nil))
@@ -208,18 +215,18 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 	paths, names := complete(), []string{"ledger", "typed.v1", "empty"}
 	reader, err := s.StartReader(s.ctx, 11, "analysts", "schema.registry.listener", "")
 	must(t, err)
-	s.query(job{Catalog: reader.HTTP + "/iceberg", Tables: names}, engines...)
+	s.query(Job{Catalog: reader.HTTP + "/iceberg", Tables: names}, engines...)
 	must(t, reader.Stop())
-	s.run("scrub", "--verify", "--http", strings.TrimPrefix(s.HTTP(0), "http://"))
+	s.scrub()
 	s.run("topic", "roll", "ledger", "--wait", "-b", s.Bootstrap()[0])
-	s.awaitCheckpoint(deletedAt) // An older one would bring the deleted records back.
+	must(t, faults.AwaitCheckpoint(s.ctx, s.Cluster, deletedAt)) // An older one would bring the deleted records back.
 
 	for i, b := range s.Brokers {
 		must(t, errors.Join(b.Kill(), os.RemoveAll(s.DataDir(i))))
 	}
 	access, secret := processes.Credentials()
 	_, endpoint, _ := strings.Cut(s.StoreURL(), "endpoint=http://")
-	s.query(job{Store: endpoint, User: access, Password: secret, Tables: paths}, "duckdb")
+	s.query(Job{Store: endpoint, User: access, Password: secret, Tables: paths}, "duckdb")
 
 	keys := filepath.Join(t.TempDir(), "keys")
 	must(t, os.WriteFile(keys, fmt.Appendf(nil, "AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n", access, secret), 0o600))
@@ -238,20 +245,21 @@ func TestEnginesReadWhatWasCommitted(t *testing.T) {
 	}))
 	complete()
 	user, password := s.addUser(cl)
-	s.query(job{Catalog: s.HTTP(2) + "/iceberg", User: user, Password: password, Tables: names}, engines...)
-	if _, err := (job{Engine: "duckdb", Catalog: s.HTTP(2) + "/iceberg", Tables: names}).run(s.ctx, s.engines); err == nil {
+	s.query(Job{Catalog: s.HTTP(2) + "/iceberg", User: user, Password: password, Tables: names}, engines...)
+	if _, err := (Job{Engine: "duckdb", Catalog: s.HTTP(2) + "/iceberg", Tables: names}).run(s.ctx, s.engines); err == nil {
 		t.Error("a cluster with users lets anybody read its tables")
 	}
 }
 
-// awaitCheckpoint waits until the newest checkpoint has every shard's state of that moment.
-func (s *site) awaitCheckpoint(of time.Time) {
-	const unnoticed = 8 * time.Second // A leader looks for changes every 5 s.
-	must(s.T, faults.Until(s.ctx, "a checkpoint has the shards' state", func() error {
-		ages, err := processes.Metric("thermocline_restore_state_age_seconds", s.HTTP(0), s.HTTP(1), s.HTTP(2))
-		if err == nil && time.Since(of).Seconds() < unnoticed.Seconds()+ages {
-			err = fmt.Errorf("they are %.0f s old together", ages)
+// scrub verifies the bucket. It tries again if it meets a shard that is going home to a restarted broker.
+func (s *site) scrub() {
+	var err error
+	must(s.T, faults.Until(s.ctx, "each shard has a leader", func() error {
+		_, err = processes.Command(s.ctx, binary, "scrub", "--verify", "--http", strings.TrimPrefix(s.HTTP(0), "http://"))
+		if err != nil && strings.Contains(err.Error(), "it has no leader") {
+			return err
 		}
-		return err
+		return nil
 	}))
+	must(s.T, err)
 }

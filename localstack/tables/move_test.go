@@ -67,8 +67,8 @@ func TestTablesMoveToAnotherStore(t *testing.T) {
 		}
 	}
 
-	s.query(job{Catalog: s.HTTP(0) + "/iceberg", Tables: []string{"ledger", "typed.v1", "empty"}}, "duckdb")
-	s.query(job{Store: endpoint, User: access, Password: secret, Tables: paths}, "duckdb")
+	s.query(Job{Catalog: s.HTTP(0) + "/iceberg", Tables: []string{"ledger", "typed.v1", "empty"}}, "duckdb")
+	s.query(Job{Store: endpoint, User: access, Password: secret, Tables: paths}, "duckdb")
 }
 
 // runStore starts a store's server, and returns its address.

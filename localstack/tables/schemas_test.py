@@ -21,6 +21,9 @@ WIDER = {"int": "long", "float": "double", "decimal": "wider_decimal"}
 DIGITS = {"decimal": 7, "wider_decimal": 17, "large_decimal": 30}
 SCALE = 2
 
+# Bounds are cut to 32 bytes. That falls at or within a character, or after one whose successor is longer or does not exist.
+AROUND_THE_CUT = ["z" * 32, "z" * 33, "z" * 31 + "żz", "z" * 31 + "\x7fz", "z" * 29 + "\ud7ffz", "\U0010ffff" * 9]
+
 
 @dataclasses.dataclass
 class Field:
@@ -77,15 +80,14 @@ class Schemas:
         return record
 
     def evolved(self, record):
-        """Returns the next version, which has one change of each sort that the format allows."""
+        """Returns the next version, which has changes of each sort that the format allows."""
         record = copy.deepcopy(record)
         structs = [field for field in walk(record) if field.kind == "struct"]
         self.rng.choice(structs).children.append(self.scalar())
         record.children.append(self.scalar())
 
-        widened = [field for field in walk(record) if field.kind in WIDER]
-        if widened:
-            field = self.rng.choice(widened)
+        narrow = [field for field in walk(record) if field.kind in WIDER]
+        for field in self.rng.sample(narrow, (len(narrow) + 2) // 3):
             field.kind = WIDER[field.kind]
 
         unchanged = [field for field in record.children[:-2] if not field.children and field.name == field.column]
@@ -109,23 +111,43 @@ def walk(field):
         yield from walk(child)
 
 
-def draw(rng, field, drift, has_nan):
-    """Returns a value as a table must show it. Most lie near drift, so that files differ in their bounds."""
-    if field.optional and rng.random() < 0.2:
-        return None
+class Values:
+    """Draws the values of one commit as a table must show them. Its columns differ from other commits' in their bounds."""
 
-    match field.kind:
-        case "struct":
-            return {child.column: draw(rng, child, drift, has_nan) for child in field.children}
-        case "list":
-            return [draw(rng, field.children[0], drift, has_nan) for _ in range(rng.randrange(4))]
-        case "map":
-            keys = sorted(rng.sample(["", "a", "b", "é"], rng.randrange(4)))
-            return [(key, draw(rng, field.children[0], drift, has_nan)) for key in keys]
+    def __init__(self, rng, drift, has_nan):
+        self.rng = rng
+        self.drift = drift
+        self.has_nan = has_nan
+        self.habits = {}
 
-    if rng.random() < 0.05:
-        return rng.choice(extremes(field.kind, has_nan) or [scalar(field.kind, 0)])
-    return scalar(field.kind, drift + rng.randrange(-20, 20))
+    def habit(self, field):
+        """Returns a column's share of nulls, its share of extreme values, and those."""
+        key = field.number, field.kind
+        if key not in self.habits:
+            values = extremes(field.kind, self.has_nan)
+            few = self.rng.sample(values, min(len(values), self.rng.randint(1, 2)))
+            habits = [(0.2, 0.05, values), (0.2, 0, []), (0, 0, []), (0.2, 1, few), (0, 1, few), (1, 0, [])]
+            self.habits[key] = self.rng.choices(habits, weights=[3, 2, 1, 2, 1, 1])[0]
+        return self.habits[key]
+
+    def draw(self, field):
+        rng = self.rng
+        nulls, extreme_share, extreme_values = self.habit(field)
+        if field.optional and rng.random() < nulls:
+            return None
+
+        match field.kind:
+            case "struct":
+                return {child.column: self.draw(child) for child in field.children}
+            case "list":
+                return [self.draw(field.children[0]) for _ in range(rng.randrange(4))]
+            case "map":
+                keys = sorted(rng.sample(["", "a", "b", "é"], rng.randrange(4)))
+                return [(key, self.draw(field.children[0])) for key in keys]
+
+        if rng.random() < extreme_share:
+            return rng.choice(extreme_values or [scalar(field.kind, 0)])
+        return scalar(field.kind, self.drift + rng.randrange(-20, 20))
 
 
 def scalar(kind, n):
@@ -169,10 +191,9 @@ def extremes(kind, has_nan):
         case "long":
             return [0, -(2**63), 2**63 - 1]
         case "float" | "double":
-            return [0.0, math.nan, math.nan, math.inf, -math.inf] if has_nan else [0.0, 1e300, -1e-300]
+            return [0.0, -0.0, math.nan, math.nan, math.inf, -math.inf] if has_nan else [0.0, -0.0, 1e300, -1e-300]
         case "string" | "wrapped_string":
-            # The long ones differ only behind the length to which bounds are usually cut.
-            return ["", "it's", "żółć", "\U0001f600", "z" * 3000 + "a", "z" * 3000 + "b"]
+            return ["", "it's", "żółć", "\U0001f600", "z" * 3000 + "a", "z" * 3000 + "b", *AROUND_THE_CUT]
         case "bytes":
             return [b"", b"\x00", b"\xff" * 300, b"\xff" * 300 + b"\x01"]
         case "uint64":

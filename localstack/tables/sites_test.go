@@ -81,7 +81,7 @@ func (s *site) addRows(rows map[place]string) map[place]string {
 	}
 	s.await("ledger", len(rows))
 
-	found, err := job{Engine: "duckdb", Catalog: s.HTTP(0) + "/iceberg", Tables: []string{"ledger"}}.run(s.ctx, s.engines)
+	found, err := Job{Engine: "duckdb", Catalog: s.HTTP(0) + "/iceberg", Tables: []string{"ledger"}}.run(s.ctx, s.engines)
 	must(s.T, err)
 
 	answer := map[place]string{}

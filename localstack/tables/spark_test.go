@@ -98,9 +98,9 @@ func TestSparkFollowsATablesHistory(t *testing.T) {
 		ended <- err
 	}()
 
-	j := job{Engine: "spark", Catalog: s.HTTP(0) + "/iceberg"}
+	j := Job{Engine: "spark", Catalog: s.HTTP(0) + "/iceberg"}
 	j.User, j.Password = s.addUser(cl)
-	out, err := j.runScript(s.ctx, s.engines, "history_test.py")
+	out, err := j.RunScript(s.ctx, s.engines, "history_test.py")
 	stop()
 	must(t, errors.Join(err, <-ended))
 	t.Logf("%s", out)
