@@ -105,7 +105,7 @@ check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the
 stores: ## the store's contract and a cluster's life on real stores (needs micromamba, or minio, mc and weed; Java 17, Maven and kcat; for ceph its packages): make stores [STORES=minio,minio@2024.02.06,seaweedfs,ceph] [LONG=1]
 	STORES="$(STORES)" $(GO) test -timeout 60m -count=1 -v -tags stores $(if $(LONG),,-skip TestCopyKeepsUp) ./localstack/stores
 
-tables: ## query engines answer generated filters on generated tables, and read tables after faults and a restore (needs Python; for Spark also Java 17 and Maven): make tables [SEED=n] [ENGINES=duckdb,pyiceberg,clickhouse,datafusion,spark] [MOVE_TO=seaweedfs]
+tables: ## query engines answer generated filters on generated tables, and read tables after faults and a restore (needs Python; for Spark also Java 17 and Maven, for Trino Maven and Java 24 or later as JAVA_HOME): make tables [SEED=n] [ENGINES=duckdb,pyiceberg,clickhouse,datafusion,spark,trino] [MOVE_TO=seaweedfs]
 	SEED="$(SEED)" ENGINES="$(ENGINES)" MOVE_TO="$(MOVE_TO)" $(GO) test -timeout 30m -count=1 -v -tags stores $(if $(findstring spark,$(ENGINES)),,-skip TestSpark) ./localstack/tables
 
 compat: ## against every release, built from the git history: its data after an upgrade, going back, its commands, settings, routes, metrics and Go names
@@ -132,7 +132,7 @@ conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,k
 kafka-tools: ## Apache Kafka's command-line tools, Streams and Connect against three brokers (needs Java 17 and Maven)
 	$(GO) test -timeout 30m -count=1 -v -tags kafkatools -skip TestApps ./localstack/kafkatools
 
-apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed (needs Java 17, Maven and, for Debezium, PostgreSQL): make apps [APPS=mirrormaker,flink,spark,debezium]
+apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed; Debezium's tables against PostgreSQL's (needs Java 17, Maven and, for Debezium, PostgreSQL and Python): make apps [APPS=mirrormaker,flink,spark,debezium,debezium-tables]
 	APPS="$(APPS)" $(GO) test -timeout 40m -count=1 -v -tags kafkatools -run TestApps ./localstack/kafkatools
 
 exactly-once: ## Streams, Connect, a Java job and 64 sources with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]

@@ -22,29 +22,47 @@ import (
 	"thermocline/localstack/processes"
 )
 
-var apps = map[string]func(*app){"mirrormaker": mirrorMaker, "flink": flink, "spark": spark, "debezium": debezium}
+var apps = map[string]func(*testing.T){
+	"mirrormaker":     onCluster(mirrorMaker),
+	"flink":           onCluster(flink),
+	"spark":           onCluster(spark),
+	"debezium":        onCluster(debezium),
+	"debezium-tables": debeziumTables,
+}
 
-// TestApps runs the applications that APPS names, or all, each against a cluster of its own. That
-// seals and compacts within a second, and has Kafka's defaults otherwise.
+// TestApps runs the applications that APPS names, or all, each against a cluster of its own.
+// A name includes those that continue it with a hyphen.
 func TestApps(t *testing.T) {
 	names := slices.Sorted(maps.Keys(apps))
 	chosen := strings.FieldsFunc(os.Getenv("APPS"), func(r rune) bool { return r == ',' })
-	if len(chosen) == 0 {
-		chosen = names
-	}
 	for _, name := range chosen {
 		if apps[name] == nil {
 			t.Fatalf("APPS: expected some of %s, found %q", strings.Join(names, ","), name)
 		}
-		t.Run(name, func(t *testing.T) {
-			a := &app{T: t, dir: t.TempDir()}
-			a.c, a.ctx = clustertest.Start(t, 9*time.Minute, processes.Options{Binary: binary, Settings: map[string]string{
-				"tiering.segment.ms": "500ms", "log.cleaner.backoff.ms": "200", "group.initial.rebalance.delay.ms": "0",
-			}})
-			a.brokers, a.cl = strings.Join(a.c.Bootstrap(), ","), a.client(a.c.Bootstrap())
-			apps[name](a)
-		})
 	}
+
+	for _, name := range names {
+		family, _, _ := strings.Cut(name, "-")
+		if len(chosen) == 0 || slices.Contains(chosen, name) || slices.Contains(chosen, family) {
+			t.Run(name, apps[name])
+		}
+	}
+}
+
+func onCluster(run func(*app)) func(*testing.T) {
+	return func(t *testing.T) { run(startApp(t, 9*time.Minute, processes.Options{})) }
+}
+
+// startApp starts a cluster that seals and compacts within a second. Beyond that and o, it has Kafka's defaults.
+func startApp(t *testing.T, patience time.Duration, o processes.Options) *app {
+	settings := map[string]string{"tiering.segment.ms": "500ms", "log.cleaner.backoff.ms": "200", "group.initial.rebalance.delay.ms": "0"}
+	maps.Copy(settings, o.Settings)
+	o.Binary, o.Settings = binary, settings
+
+	a := &app{T: t, dir: t.TempDir()}
+	a.c, a.ctx = clustertest.Start(t, patience, o)
+	a.brokers, a.cl = strings.Join(a.c.Bootstrap(), ","), a.client(a.c.Bootstrap())
+	return a
 }
 
 // app is one application's run.

@@ -23,8 +23,8 @@ import (
 // debezium captures a PostgreSQL table into a compacted topic, exactly once, while that loses its leader.
 // A consumer that comes later finds every change, as it does in Kafka's active segment.
 func debezium(a *app) {
-	const version, rows, topic = "3.7.1.Final", 100, "shop.public.items"
-	libs := a.jars("debezium-"+version, "org.apache.kafka:connect-runtime:"+kafka.Version, "io.debezium:debezium-connector-postgres:"+version, "org.slf4j:slf4j-simple:1.7.36")
+	const rows, topic = 100, "shop.public.items"
+	libs := a.debeziumJars()
 	port, sql := a.postgres()
 	sql("create table items (id int primary key, price int)")
 	must(a.T, faults.CreateTopic(a.ctx, a.c, topic, 1, map[string]string{"cleanup.policy": "compact"}))
@@ -58,6 +58,11 @@ func debezium(a *app) {
 	a.roll(topic)
 	change("insert into items values (%d, 3)", "c") // whatever is written twice comes before these
 	a.changes(topic, want)
+}
+
+func (a *app) debeziumJars() string {
+	const version = "3.7.1.Final"
+	return a.jars("debezium-"+version, "org.apache.kafka:connect-runtime:"+kafka.Version, "io.debezium:debezium-connector-postgres:"+version, "org.slf4j:slf4j-simple:1.7.36")
 }
 
 // changes reads a topic of Debezium's from its start, and expects these operations and ids in order.

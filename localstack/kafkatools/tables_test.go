@@ -215,7 +215,7 @@ func TestConnectRemembers(t *testing.T) {
 }
 
 // connect starts a worker in distributed mode, and returns where it serves.
-func connect(t *testing.T, libs, dir string, c *processes.Cluster, more string) (worker *program, rest string) {
+func connect(t *testing.T, libs, dir string, c *processes.Cluster, more string, javaOptions ...string) (worker *program, rest string) {
 	t.Helper()
 	rest = fmt.Sprintf("127.0.0.1:%d", freePort(t))
 	config := filepath.Join(dir, "worker.properties")
@@ -234,7 +234,8 @@ plugin.discovery=service_load
 plugin.path=%s
 listeners=HTTP://%s
 %s`, strings.Join(c.Bootstrap(), ","), libs, rest, more)), 0o644))
-	return java(t, libs, filepath.Join(dir, "connect.log"), "org.apache.kafka.connect.cli.ConnectDistributed", config), rest
+	args := append(javaOptions, "org.apache.kafka.connect.cli.ConnectDistributed", config)
+	return java(t, libs, filepath.Join(dir, "connect.log"), args...), rest
 }
 
 // put makes a connector once the worker serves.
