@@ -26,9 +26,14 @@ the machine's own limits beside: syncs, loopback, and three minimal processes th
 only copy, sync and acknowledge, and what each row must reach and aims at. With --peer kafka the same loads run against
 three Apache Kafka brokers too (needs Java 17 and Maven).
 
+The first rows (--only events) are a realistic load: 100 producers of compressed JSON
+and three groups, with TLS and SCRAM. Two probes, a sleeping thread and a small synced
+write, tell which share of the late acknowledgements fell into stalls of the machine.
+
 With --bootstrap-server the loads that need only a client run against that cluster
 instead, Thermocline's or Kafka's. They write at full speed, into new topics that are
-deleted at the end: some gigabytes, which its other clients will feel.
+deleted at the end: some gigabytes, which its other clients will feel. Only the
+sleeping thread runs beside them, on this machine.
 
 Without it everything stays on loopback. Machines are noisy: compare columns of one run.`,
 		Args: cobra.NoArgs,

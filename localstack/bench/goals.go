@@ -73,7 +73,7 @@ var goals = map[string]goal{
 	rowSwitches:     {itself, 21, 21},
 	rowAllocations:  {itself, 100, 30},
 	rowRequestCPU:   {machine, 1.35, 1.1},
-	rowIdleCPU:      {itself, 2, 0.5},
+	rowIdleCPU:      {itself, 1.5, 0.5},
 	rowTurns10:      {itself, 1.5, 1.2},
 	rowTurns82:      {itself, 2.5, 1.2},
 	rowUploaded:     {itself, 1.5, 1.1},
@@ -118,6 +118,10 @@ var goals = map[string]goal{
 	rowSecondGroup + rowCPU: {itself, 0.5, 0.3},
 	rowMinIOReplay:          {machine, 0.7, 0.9},
 	rowMinIOGroups:          {itself, 1.1, 1},
+
+	rowEventsAck: {kafkaDefault, 1, 0.5},
+	rowEventsCPU: {kafkaDefault, 0.5, 0.25},
+	rowFanOutCPU: {kafkaDefault, 0.45, 0.25},
 
 	rowPauseRestart + franz: {itself, 0.5, 0.1},
 	rowPauseKill + franz:    {itself, 2.5, 0.5},

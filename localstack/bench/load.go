@@ -42,6 +42,31 @@ type Produced struct {
 	Took    time.Duration
 	Delays  Delays // produce to ack, a sample of at most 1 in 64 records when unlimited
 	CPU     float64
+
+	// late are the waits among Delays that were longer than lateAfter.
+	late []span
+}
+
+// sample notes the delay of a record that has just been acknowledged.
+func (p *Produced) sample(sent time.Time) {
+	wait := span{sent, time.Now()}
+	p.Delays = append(p.Delays, wait.length())
+	if wait.length() > lateAfter {
+		p.late = append(p.late, wait)
+	}
+}
+
+// warm leaves out the first third of one producer's delays: the client connects, and the brokers
+// still upload what the load before has left.
+func (p Produced) warm() Produced {
+	first := len(p.Delays) / 3
+	for _, d := range p.Delays[:first] {
+		if d > lateAfter {
+			p.late = p.late[1:]
+		}
+	}
+	p.Delays = p.Delays[first:]
+	return p
 }
 
 // MBps is megabytes of values per second.
@@ -148,6 +173,7 @@ func Produce(ctx context.Context, seeds []string, l Load, pids []int) (Produced,
 		total.Records += r.Records
 		total.Bytes += r.Bytes
 		total.Delays = append(total.Delays, r.Delays...)
+		total.late = append(total.late, r.late...)
 	}
 	after, err := CPUSeconds(pids...)
 	total.CPU = after - before
@@ -191,7 +217,7 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 	var failure atomic.Value
 	var mu sync.Mutex
 	// Made at once: acks would wait behind the copying of a list that grows.
-	delays := make(Delays, 0, int(float64(rate)*l.Duration.Seconds())+1)
+	p := Produced{Delays: make(Delays, 0, int(float64(rate)*l.Duration.Seconds())+1)}
 	ends := commits{cl: cl, every: l.Commit}
 	if err := ends.begin(); err != nil {
 		return Produced{}, err
@@ -226,7 +252,7 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 			records.Add(1)
 			if sample {
 				mu.Lock()
-				delays = append(delays, time.Since(sent))
+				p.sample(sent)
 				mu.Unlock()
 			}
 		})
@@ -237,8 +263,9 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 	if failed.Load() > 0 {
 		return Produced{}, fmt.Errorf("%d records failed, the last with: %w", failed.Load(), failure.Load().(error))
 	}
-	n := records.Load()
-	return Produced{Records: n, Bytes: n * int64(l.RecordBytes), Took: time.Since(start), Delays: delays}, nil
+	p.Records, p.Took = records.Load(), time.Since(start)
+	p.Bytes = p.Records * int64(l.RecordBytes)
+	return p, nil
 }
 
 // commits are the transactions of a producer, one after the other; none if every is 0.

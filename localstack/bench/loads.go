@@ -47,7 +47,6 @@ func (r *runner) produce1K(ctx context.Context, t *target) error {
 	}
 	r.put(t.column, rowProduce, "MB/s", p.MBps(), true)
 	r.put(t.column, rowProduceCPU, "s/GB", p.CPUPerGB(), false)
-	r.put(t.column, "produce 1 KiB, ack p99 at full speed", "ms", ms(p.Delays.At(0.99)), false)
 	if t.column != Ours { // ours with tiering off is a cluster of its own
 		r.put(t.column, rowOff, "MB/s", p.MBps(), true)
 		r.put(t.column, rowOffCPU, "s/GB", p.CPUPerGB(), false)
@@ -166,8 +165,7 @@ func (r *runner) putDelays(column, row string, d Delays) {
 	r.put(column, strings.Replace(row, "p99", "p50", 1), "ms", ms(d.At(0.5)), false)
 }
 
-// fixedRates measures the delay to the ack below saturation. Its beginning has a row of its
-// own: the client connects, and the brokers still upload what the load before has left.
+// fixedRates measures the delay to the ack below saturation.
 func (r *runner) fixedRates(ctx context.Context, t *target) error {
 	for _, l := range rates {
 		if !r.wanted(l.row) {
@@ -178,13 +176,17 @@ func (r *runner) fixedRates(ctx context.Context, t *target) error {
 			return err
 		}
 		load := Load{Topic: topic, RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration * 3 / 2}
-		p, err := Produce(ctx, t.seeds, load, t.pids)
+
+		var p Produced
+		var s stalls
+		err := s.watch(ctx, r.o.Dir, func() (err error) {
+			p, err = Produce(ctx, t.seeds, load, t.pids)
+			return err
+		})
 		if err != nil {
 			return err
 		}
-		first, steady := p.Delays[:len(p.Delays)/3], p.Delays[len(p.Delays)/3:]
-		r.putDelays(t.column, l.row, steady)
-		r.put(t.column, l.row+", warming up", "ms", ms(first.At(0.99)), false)
+		r.putAcks(t.column, l.row, p.warm(), &s)
 	}
 	return nil
 }

@@ -61,9 +61,8 @@ func (r peerRows) produce(ctx context.Context, both [2]*target) (int64, error) {
 	for turn := range turns + 1 {
 		var p [2]Produced
 		for i, t := range both {
-			// What Kafka has left in the page cache must not be written during the other's turn.
-			if out, err := exec.CommandContext(ctx, "sync", "-f", r.o.Dir).CombinedOutput(); err != nil {
-				return 0, fmt.Errorf("bench: sync: %w: %s", err, out)
+			if err := r.writeBack(ctx); err != nil {
+				return 0, err
 			}
 
 			var err error
@@ -83,6 +82,14 @@ func (r peerRows) produce(ctx context.Context, both [2]*target) (int64, error) {
 	r.put(Ours, rowPeerRate, "times", median(rates), true)
 	r.put(Ours, rowPeerCPU, "times", median(costs), false)
 	return min(records[0], records[1]), nil
+}
+
+// writeBack comes before a turn: what Kafka has left in the page cache must not be written during the other's.
+func (r *runner) writeBack(ctx context.Context) error {
+	if out, err := exec.CommandContext(ctx, "sync", "-f", r.o.Dir).CombinedOutput(); err != nil {
+		return fmt.Errorf("bench: sync: %w: %s", err, out)
+	}
+	return nil
 }
 
 // consume reads the same newest records in each turn.

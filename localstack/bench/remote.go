@@ -16,7 +16,7 @@ import (
 // yours is the column of a cluster that the bench has not started.
 const yours = "your cluster"
 
-// longestRemote bounds Options.Duration. Every delay is kept, which takes 170 MB for each minute.
+// longestRemote bounds Options.Duration. Every delay is kept, which takes 170 MB for each minute, and a late one takes seven times as much.
 const longestRemote = 10 * time.Minute
 
 // checkRemote refuses a run that cannot succeed, before it has created a topic.
@@ -100,7 +100,12 @@ func measureRemote(ctx context.Context, r *runner) (err error) {
 
 	for _, l := range rates {
 		if r.wanted(l.row) {
-			p, err := produce(Load{RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration * 3 / 2})
+			var p Produced
+			var s stalls
+			err := s.watch(ctx, "", func() (err error) { // The brokers' disks are out of reach.
+				p, err = produce(Load{RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration * 3 / 2})
+				return err
+			})
 			if err != nil {
 				return err
 			}
@@ -108,7 +113,7 @@ func measureRemote(ctx context.Context, r *runner) (err error) {
 			if p.MBps() < 0.9*l.mbps {
 				r.say("only %.0f of %g MB/s were written: this client or the cluster is at its limit", p.MBps(), l.mbps)
 			}
-			r.putDelays(yours, l.row, p.Delays[len(p.Delays)/3:])
+			r.putAcks(yours, l.row, p.warm(), &s)
 		}
 	}
 

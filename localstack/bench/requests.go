@@ -34,9 +34,7 @@ const (
 
 	rowRequest     = "a request of 13 KB at 800/s: "
 	rowSwitches    = rowRequest + "context switches"
-	rowPreemptions = rowRequest + "preemptions"
 	rowRequestCPU  = rowRequest + "processor time"
-	rowCalls       = rowRequest + "reads and writes"
 	rowAllocations = rowRequest + "allocations"
 	rowFrames      = rowRequest + "frames between brokers"
 	rowIdleCPU     = "an idle broker: share of a core"
@@ -58,12 +56,6 @@ func sumOf(text []byte, pattern string) (sum float64) {
 func kernelCounts(pids []int) (counts, error) {
 	c := counts{}
 	for _, pid := range pids {
-		calls, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-		if err != nil {
-			return nil, err
-		}
-		c[rowCalls] += sumOf(calls, `sysc[rw]: (\d+)`)
-
 		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid)) // the pattern is well formed
 		for _, thread := range threads {
 			status, err := os.ReadFile(filepath.Join(thread, "status"))
@@ -73,7 +65,6 @@ func kernelCounts(pids []int) (counts, error) {
 			}
 
 			c[rowSwitches] += sumOf(status, `\nvoluntary_ctxt_switches:\s+(\d+)`)
-			c[rowPreemptions] += sumOf(status, `nonvoluntary_ctxt_switches:\s+(\d+)`)
 			c[rowRequestCPU] += sumOf(ran, `^(\d+)`) / 1e3
 		}
 	}
@@ -135,7 +126,7 @@ func (r floorRows) putCounts(column string, c counts, requests int) {
 
 // requestCosts measures the floor and the brokers at the same rate of requests, and the brokers idle.
 func (r floorRows) requestCosts(ctx context.Context, t *target, floor *bareNodes) error {
-	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU) {
+	if !r.wantedAny(rowSwitches, rowRequestCPU, rowAllocations, rowFrames, rowIdleCPU) {
 		return nil
 	}
 

@@ -170,10 +170,10 @@ func (r *runner) all(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	errs := []error{tailRows{r}.measure(ctx)} // the headline is the table's first row
 	if err := r.machine(ctx); err != nil {
-		return err
+		return errors.Join(append(errs, err)...)
 	}
-	var errs []error
 	for _, open := range r.targets() {
 		t, err := open(ctx)
 		if err != nil {
@@ -189,7 +189,7 @@ func (r *runner) all(ctx context.Context) error {
 		}
 		errs = append(errs, err, t.close())
 	}
-	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, r.policies, secureRows{r}.measure, r.replays, catchUpRows{r}.measure, minioReplayRows{r}.measure, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure} {
+	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, secureRows{r}.measure, r.replays, catchUpRows{r}.measure, minioReplayRows{r}.measure, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure} {
 		if ctx.Err() != nil {
 			break
 		}
@@ -264,8 +264,7 @@ func (r *runner) settledCluster(ctx context.Context, name string, own map[string
 }
 
 func (r *runner) kafka(ctx context.Context, fsync bool) (*target, error) {
-	libs, err := apache.Jars(ctx, r.o.KafkaLibs)
-	if err != nil {
+	if _, err := apache.Jars(ctx, r.o.KafkaLibs); err != nil { // a download is no part of the start
 		return nil, err
 	}
 	column, dir := KafkaPlain, "kafka"
@@ -274,7 +273,7 @@ func (r *runner) kafka(ctx context.Context, fsync bool) (*target, error) {
 		column, dir, settings = KafkaFsync, "kafka-fsync", map[string]string{"log.flush.interval.messages": "1"}
 	}
 	start := time.Now()
-	t, err := r.kafkaCluster(ctx, column, apache.Options{Libs: libs, Dir: dir, Settings: settings})
+	t, err := r.kafkaCluster(ctx, column, apache.Options{Dir: dir, Settings: settings})
 	if err != nil {
 		return nil, err
 	}
@@ -284,7 +283,11 @@ func (r *runner) kafka(ctx context.Context, fsync bool) (*target, error) {
 }
 
 // kafkaCluster starts three brokers of Apache Kafka, in a directory below the run's.
-func (r *runner) kafkaCluster(ctx context.Context, column string, o apache.Options) (*target, error) {
+func (r *runner) kafkaCluster(ctx context.Context, column string, o apache.Options) (_ *target, err error) {
+	if o.Libs, err = apache.Jars(ctx, r.o.KafkaLibs); err != nil {
+		return nil, err
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	o.Dir, o.Nodes, o.Heap = filepath.Join(r.o.Dir, o.Dir), 3, "1g"

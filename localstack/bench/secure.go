@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -26,40 +27,54 @@ const secured = "SASL_SSL"
 type secureRows struct{ *runner }
 
 // measure finds out what TLS and SCRAM cost: clients speak both, and brokers mutual TLS with each
-// other, ours and Kafka's with the same certificate.
+// other, ours and Kafka's with the same kind of certificate.
 func (r secureRows) measure(ctx context.Context) error {
 	if !r.wantedAny(rowTLS, rowTLSCPU, rowTLSRate, rowLogin) {
 		return nil
 	}
-	d, err := certs.Init(filepath.Join(r.o.Dir, "certs"), certs.DefaultValidity, "localhost")
-	if err != nil {
-		return err
-	}
-	authority := filepath.Join(d.Path, config.AuthorityFile)
-	settings := map[string]string{
-		"ssl.keystore.type": "PEM", "ssl.keystore.location": filepath.Join(d.BrokerDir("localhost"), config.BrokerFile),
-		"ssl.truststore.type": "PEM", "ssl.truststore.location": authority, "sasl.enabled.mechanisms": "SCRAM-SHA-512",
-	}
 	if err := r.plainRate(ctx); err != nil {
 		return err
 	}
-	t, err := r.cluster(ctx, "tls", settings, secured)
+
+	t, authority, err := r.start(ctx, Ours)
 	if err != nil {
 		return err
 	}
 	if err := joinClose(r.encrypted(ctx, t, authority), t); err != nil || r.o.Peer != "kafka" {
 		return err
 	}
-	settings["inter.broker.listener.name"], settings["ssl.client.auth"] = "SSL", "required"
-	settings["listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config"] = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
-	libs, err := apache.Jars(ctx, r.o.KafkaLibs)
-	if err != nil {
-		return err
-	}
-	if t, err = r.kafkaCluster(ctx, KafkaPlain, apache.Options{Libs: libs, Dir: "kafka-tls", Settings: settings, Listeners: []string{secured, "SSL"}}); err != nil {
+
+	if t, authority, err = r.start(ctx, KafkaPlain); err != nil {
 		return err
 	}
 	return joinClose(r.encrypted(ctx, t, authority), t)
+}
+
+// start returns a cluster of a column that has the listener secured, and the file of its authority.
+func (r secureRows) start(ctx context.Context, column string) (t *target, authority string, err error) {
+	dir, err := os.MkdirTemp(r.o.Dir, "certs-")
+	if err != nil {
+		return nil, "", err
+	}
+	d, err := certs.Init(filepath.Join(dir, "certs"), certs.DefaultValidity, "localhost")
+	if err != nil {
+		return nil, "", err
+	}
+
+	authority = filepath.Join(d.Path, config.AuthorityFile)
+	settings := map[string]string{
+		"ssl.keystore.type": "PEM", "ssl.keystore.location": filepath.Join(d.BrokerDir("localhost"), config.BrokerFile),
+		"ssl.truststore.type": "PEM", "ssl.truststore.location": authority, "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+	}
+	if column == Ours {
+		t, err = r.cluster(ctx, "tls", settings, secured)
+		return t, authority, err
+	}
+
+	settings["inter.broker.listener.name"], settings["ssl.client.auth"] = "SSL", "required"
+	settings["listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config"] = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+	t, err = r.kafkaCluster(ctx, column, apache.Options{Dir: "kafka-tls", Settings: settings, Listeners: []string{secured, "SSL"}})
+	return t, authority, err
 }
 
 // plainRate measures what the encrypted rate is compared with, unless this run has.

@@ -133,7 +133,7 @@ func (r floorRows) medianRatio(load, against func() (Delays, error)) (float64, e
 // measure holds brokers whose store costs next to nothing against the bare nodes, and
 // against brokers that upload nothing.
 func (r floorRows) measure(ctx context.Context) (err error) {
-	if !r.wantedAny(rowSwitches, rowPreemptions, rowRequestCPU, rowCalls, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowSame10, rowSame82, rowUploaded) {
+	if !r.wantedAny(rowSwitches, rowRequestCPU, rowAllocations, rowFrames, rowIdleCPU, rowTurns10, rowTurns82, rowSame10, rowSame82, rowUploaded) {
 		return nil
 	}
 

@@ -1,0 +1,333 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	apache "thermocline/localstack/kafka"
+	"thermocline/wal/sleep"
+)
+
+// What people run: producers at a steady rate, and groups that read each record as it comes.
+const (
+	rowEvents     = "events in turns: "
+	rowEventsAck  = rowEvents + "ack p99"
+	rowEventsPoll = rowEvents + "produce to poll p99"
+	rowEventsCPU  = rowEvents + "brokers' CPU"
+	rowFanOutCPU  = "20 MB/s to eight groups at the tail, in turns: brokers' CPU"
+)
+
+// tailLoad is the shape of such a load.
+type tailLoad struct {
+	about             string
+	producers, groups int
+	// Each producer sends a burst of records at an interval.
+	burst  int
+	every  time.Duration
+	linger time.Duration
+	// codecs are given to the producers in turn.
+	codecs []kgo.CompressionCodec
+	values func(*rand.Rand) [][]byte
+	secure bool
+
+	// Only the load that has ackRow and pollRow reports its delays.
+	cpuRow, ackRow, pollRow string
+}
+
+var (
+	// events is the headline. Its linger is the default of Java's producer.
+	events = tailLoad{
+		about:     "100 producers send 20,000 JSON events a second in lz4 and zstd, and three groups read them, with TLS and SCRAM",
+		producers: 100, groups: 3, burst: 20, every: 100 * time.Millisecond, linger: 5 * time.Millisecond,
+		codecs: []kgo.CompressionCodec{kgo.Lz4Compression(), kgo.ZstdCompression()}, values: jsonEvents, secure: true,
+		cpuRow: rowEventsCPU, ackRow: rowEventsAck, pollRow: rowEventsPoll,
+	}
+	fanOut = tailLoad{
+		about:     "one producer sends 20 MB/s in records of 1,000 bytes, and eight groups read them",
+		producers: 1, groups: 8, burst: 20, every: time.Millisecond,
+		codecs: []kgo.CompressionCodec{kgo.NoCompression()}, values: func(rng *rand.Rand) [][]byte { return randomValues(rng, 1000) },
+		cpuRow: rowFanOutCPU,
+	}
+)
+
+// jsonEvents makes a pool of events of about 280 bytes. No batch has one twice, which would flatter compression.
+func jsonEvents(rng *rand.Rand) [][]byte {
+	const format = `{"event_id":"%016x%016x","time":%d,"type":%q,"user_id":%d,"session":"%016x","page":"/products/%d",` +
+		`"country":%q,"device":{"os":%q,"app_version":"4.%d.%d"},"price":%.2f,"currency":"EUR","quantity":%d}`
+	pick := func(of ...string) string { return of[rng.IntN(len(of))] }
+
+	values := make([][]byte, 4096)
+	for i := range values {
+		values[i] = fmt.Appendf(nil, format,
+			rng.Uint64(), rng.Uint64(), time.Now().UnixMilli()+int64(i), pick("page_view", "add_to_cart", "search", "purchase"),
+			rng.IntN(1e7), rng.Uint64(), rng.IntN(1e5), pick("DE", "FR", "US", "BR", "IN"),
+			pick("android", "ios", "windows"), rng.IntN(20), rng.IntN(5), 200*rng.Float64(), 1+rng.IntN(4))
+	}
+	return values
+}
+
+// tailRows measure the tail loads, with Kafka's turns between ours if it is the peer.
+type tailRows struct{ *runner }
+
+func (r tailRows) measure(ctx context.Context) (err error) {
+	if r.wantedAny(rowEventsAck, rowEventsPoll, rowEventsCPU) {
+		err = r.inTurns(ctx, events)
+	}
+	if r.wanted(rowFanOutCPU) && ctx.Err() == nil {
+		err = errors.Join(err, r.inTurns(ctx, fanOut))
+	}
+	return err
+}
+
+func (r tailRows) inTurns(ctx context.Context, l tailLoad) (err error) {
+	r.say("%s", l.about)
+	columns := []string{Ours}
+	if r.o.Peer == "kafka" {
+		columns = []string{KafkaPlain, Ours}
+	}
+
+	var sides []*application
+	for _, column := range columns {
+		t, client, failed := r.start(ctx, column, l.secure)
+		if failed != nil {
+			return failed
+		}
+		defer func() { err = joinClose(err, t) }()
+
+		a, failed := openApplication(ctx, t, l, client)
+		if failed != nil {
+			return failed
+		}
+		defer a.close()
+
+		warmUp := map[string]time.Duration{Ours: r.o.Duration, KafkaPlain: peerWarmUp}[column]
+		if err := a.run(ctx, warmUp); err != nil {
+			return err
+		}
+		a.forget()
+		sides = append(sides, a)
+	}
+
+	for turn := range turns {
+		r.say("turn %d", turn+1)
+		for _, a := range sides {
+			if err := r.writeBack(ctx); err != nil {
+				return err
+			}
+			if err := a.stalls.watch(ctx, r.o.Dir, func() error { return a.run(ctx, r.o.turn()) }); err != nil {
+				return err
+			}
+		}
+	}
+
+	for _, a := range sides {
+		r.report(a)
+	}
+	return nil
+}
+
+func (r tailRows) report(a *application) {
+	column, l := a.target.column, a.load
+	if l.ackRow != "" {
+		r.putAcks(column, l.ackRow, a.acked, &a.stalls)
+		r.putDelays(column, l.pollRow, a.polled)
+	}
+
+	r.put(column, l.cpuRow, "cores", a.acked.CPU/a.acked.Took.Seconds(), false)
+	r.say("%s: %.1f MB/s before compression", column, a.acked.MBps())
+}
+
+// start returns a settled cluster of a column, and the options of its clients.
+func (r tailRows) start(ctx context.Context, column string, secure bool) (t *target, client []kgo.Opt, err error) {
+	var authority string
+	switch {
+	case secure:
+		t, authority, err = secureRows(r).start(ctx, column)
+	case column == Ours:
+		t, err = r.cluster(ctx, "tail", nil)
+	default:
+		t, err = r.kafkaCluster(ctx, column, apache.Options{Dir: "kafka-tail"})
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+
+	client = []kgo.Opt{kgo.SeedBrokers(t.seeds...)}
+	err = r.settled(ctx, t.seeds)
+	if err == nil && secure {
+		client, err = newUser(ctx, t, authority)
+	}
+	if err != nil {
+		return nil, nil, joinClose(err, t)
+	}
+	return t, client, nil
+}
+
+// application is the clients of a tailLoad on one cluster. They stay connected between turns: logins
+// and rebalances are not what is measured.
+type application struct {
+	target               *target
+	load                 tailLoad
+	values               [][]byte
+	producers, consumers []*kgo.Client
+	reading              sync.WaitGroup
+	stalls               stalls
+
+	mu sync.Mutex
+	// acked and polled are the sums of all turns; polled has each record once for each group.
+	acked   Produced
+	polled  Delays
+	failure error
+}
+
+func openApplication(ctx context.Context, t *target, l tailLoad, client []kgo.Opt) (*application, error) {
+	a := &application{target: t, load: l, values: l.values(rand.New(rand.NewPCG(1, 1)))}
+	open := func(list *[]*kgo.Client, own ...kgo.Opt) error {
+		cl, err := kgo.NewClient(append(own, client...)...)
+		if err == nil {
+			*list = append(*list, cl)
+		}
+		return err
+	}
+
+	// Producers share their compressors, or the buffers of a hundred would make the client the limit.
+	var compressors []kgo.Compressor
+	for _, codec := range l.codecs {
+		compressor, err := kgo.DefaultCompressor(codec)
+		if err != nil {
+			return nil, err
+		}
+		compressors = append(compressors, compressor)
+	}
+
+	var err error
+	for i := range l.producers {
+		err = errors.Join(err, open(&a.producers, kgo.DefaultProduceTopic(settledTopic), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
+			kgo.ProducerBatchCompression(l.codecs[i%len(l.codecs)]), kgo.WithCompressor(compressors[i%len(l.codecs)]),
+			kgo.ProducerLinger(l.linger), kgo.RecordDeliveryTimeout(tailPatience)))
+	}
+	for i := range l.groups {
+		err = errors.Join(err, open(&a.consumers, kgo.ConsumeTopics(settledTopic), kgo.ConsumerGroup(fmt.Sprint("tail-", i))))
+	}
+	if err != nil {
+		a.close()
+		return nil, err
+	}
+
+	for _, cl := range a.consumers {
+		a.reading.Go(func() { a.read(ctx, cl) })
+	}
+	return a, nil
+}
+
+// tailPatience bounds the wait for a record's acknowledgement, and for the groups to get it.
+const tailPatience = 2 * time.Minute
+
+func (a *application) close() {
+	for _, cl := range append(a.producers, a.consumers...) {
+		cl.Close()
+	}
+	a.reading.Wait()
+}
+
+// forget drops what has been measured.
+func (a *application) forget() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.acked, a.polled = Produced{}, nil
+}
+
+// run produces for d, and returns once every group has every record.
+func (a *application) run(ctx context.Context, d time.Duration) error {
+	before, err := CPUSeconds(a.target.pids...)
+	if err != nil {
+		return err
+	}
+
+	began := time.Now()
+	var writing sync.WaitGroup
+	for i := range a.producers {
+		writing.Go(func() { a.write(ctx, i, d) })
+	}
+	writing.Wait()
+	if err := a.awaitGroups(ctx); err != nil {
+		return err
+	}
+
+	after, err := CPUSeconds(a.target.pids...)
+	a.acked.CPU += after - before
+	a.acked.Took += time.Since(began)
+	return err
+}
+
+// write is one producer's part of a turn.
+func (a *application) write(ctx context.Context, producer int, d time.Duration) {
+	l, cl := a.load, a.producers[producer]
+	next := rand.IntN(len(a.values))
+
+	// Producers do not know of each other, so their bursts do not come together.
+	sleep.For(ctx, l.every*time.Duration(producer)/time.Duration(l.producers))
+
+	pace(ctx, int(d/l.every), 1/l.every.Seconds(), func() {
+		for range l.burst {
+			next = (next + 1) % len(a.values)
+			sent := time.Now()
+			cl.Produce(ctx, &kgo.Record{Value: a.values[next]}, func(r *kgo.Record, err error) { a.acknowledge(r, sent, err) })
+		}
+	})
+	_ = cl.Flush(ctx) // It fails only with ctx, which awaitGroups reports.
+}
+
+func (a *application) acknowledge(r *kgo.Record, sent time.Time, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err != nil {
+		a.failure = cmp.Or(a.failure, err)
+		return
+	}
+
+	a.acked.Bytes += int64(len(r.Value))
+	a.acked.sample(sent)
+}
+
+// read polls until its client is closed. Timestamps are whole milliseconds, so a delay is up to 1 ms too long.
+func (a *application) read(ctx context.Context, cl *kgo.Client) {
+	for {
+		fetches := cl.PollFetches(ctx)
+		if fetches.IsClientClosed() || ctx.Err() != nil {
+			return
+		}
+
+		now := time.Now()
+		a.mu.Lock()
+		a.failure = cmp.Or(a.failure, fetches.Err())
+		fetches.EachRecord(func(r *kgo.Record) { a.polled = append(a.polled, now.Sub(r.Timestamp)) })
+		a.mu.Unlock()
+	}
+}
+
+func (a *application) awaitGroups(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, tailPatience)
+	defer cancel()
+
+	for {
+		a.mu.Lock()
+		missing, err := a.load.groups*len(a.acked.Delays)-len(a.polled), a.failure
+		a.mu.Unlock()
+
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return fmt.Errorf("%s, with %d records that groups have yet to read: %w", a.target.column, missing, err)
+		}
+		if missing <= 0 {
+			return nil
+		}
+		sleep.For(ctx, 5*time.Millisecond)
+	}
+}
