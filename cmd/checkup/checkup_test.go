@@ -62,8 +62,18 @@ func TestADiskThatIsSlowToWrite(t *testing.T) {
 			}
 			return nil
 		})
-		want(t, disk(t.Context(), slow, "data"), Warning, "takes 20ms", "on an SSD")
+		want(t, disk(t.Context(), slow, "data"), Warning, "takes 20ms", "on an SSD", "cannot keep an ack p99 of 10ms")
 	})
+}
+
+func TestStallsDecideTheLatency(t *testing.T) {
+	const ms = time.Millisecond
+	calm, stalled := []time.Duration{ms, 9 * ms}, []time.Duration{ms, 60 * ms}
+
+	want(t, []Finding{latency(calm, calm, time.Second)}, OK, "can keep")
+	want(t, []Finding{latency(stalled, calm, time.Minute)}, OK, "can keep", "took up to 60ms")
+	want(t, []Finding{latency(stalled, calm, time.Second)}, Warning, "5.0 % of the acks", "a faster disk")
+	want(t, []Finding{latency(calm, stalled, time.Second)}, Warning, "60ms late", "processors of its own")
 }
 
 func TestDirectories(t *testing.T) {

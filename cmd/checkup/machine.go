@@ -19,9 +19,12 @@ import (
 )
 
 const (
-	// syncs are timed, for syncsWithin at most.
-	syncs       = 100
+	// syncs are timed, for syncsWithin at most, each after a sleep of syncPause.
+	syncs       = 400
 	syncsWithin = 2 * time.Second
+	syncPause   = 2 * time.Millisecond
+	// ackGoal is what 99 of 100 acknowledgements should stay under.
+	ackGoal = 10 * time.Millisecond
 	// slowSync is what a spinning disk takes: each acknowledgement waits for one.
 	slowSync = 10 * time.Millisecond
 	// littleRoom is the least default budget of a log.
@@ -33,8 +36,8 @@ const (
 	keepTime = "run chrony or systemd-timesyncd on every machine: no record is lost by a wrong clock, but retention, certificates and the store's signatures depend on it"
 )
 
-// Disk looks at the volume on which dir is, or would be made: its kind, its room, and how
-// long an fdatasync takes.
+// Disk looks at the volume on which dir is, or would be made: its kind, its room, how
+// long an fdatasync takes, and whether the machine stalls.
 func Disk(ctx context.Context, dir string) []Finding {
 	for errors.Is(system.Writable(dir), fs.ErrNotExist) && filepath.Dir(dir) != dir {
 		dir = filepath.Dir(dir)
@@ -61,7 +64,8 @@ func disk(ctx context.Context, volume vfs.FS, dir string) []Finding {
 	case free < littleRoom:
 		room.Level, room.Remedy = Warning, "make room, or set wal.max.bytes to what the volume can hold"
 	}
-	times, err := timeSyncs(ctx, volume)
+	began := time.Now()
+	times, overslept, err := timeSyncs(ctx, volume)
 	if err != nil {
 		return []Finding{room, Found("disk", Problem, "%s cannot be written: %v", dir, err).Do(diskRemedy(err))}
 	}
@@ -70,32 +74,64 @@ func disk(ctx context.Context, volume vfs.FS, dir string) []Finding {
 	if median > slowSync {
 		speed.Level, speed.Remedy = Warning, "each acknowledgement waits for one: put data.dir on an SSD that nothing else keeps busy"
 	}
-	return []Finding{room, speed}
+	return []Finding{room, speed, latency(times, overslept, time.Since(began))}
 }
 
-// timeSyncs writes a block at a time, as an idle log does, and returns the times in order.
-func timeSyncs(ctx context.Context, volume vfs.FS) (times []time.Duration, err error) {
+// latency says whether any broker could keep ackGoal here. Both lists are in order.
+func latency(syncs, overslept []time.Duration, watched time.Duration) Finding {
+	// A record is late if it comes more than ackGoal before a stall ends.
+	percentLate := func(stalls []time.Duration) float64 {
+		var late time.Duration
+		for _, stall := range stalls {
+			late += max(stall-ackGoal, 0)
+		}
+		return 100 * late.Seconds() / watched.Seconds()
+	}
+	byDisk, bySleep := percentLate(syncs), percentLate(overslept)
+
+	seen := fmt.Sprintf("in %v, a sleeping thread woke up to %v late, and a synced write took up to %v",
+		watched.Round(100*time.Millisecond), overslept[len(overslept)-1], syncs[len(syncs)-1])
+	if byDisk+bySleep <= 1 {
+		return Found("latency", OK, "this machine can keep an ack p99 of %v: %s", ackGoal, seen)
+	}
+
+	remedy := "give the broker processors of its own: look for other busy processes, a container's CPU limit, and steal time"
+	if byDisk > bySleep {
+		remedy = "give data.dir a faster disk, or one that nothing else writes to"
+	}
+	return Found("latency", Warning, "this machine cannot keep an ack p99 of %v now: its stalls alone would make %.1f %% of the acks later\n%s", ackGoal, byDisk+bySleep, seen).Do(remedy)
+}
+
+// timeSyncs writes a block at a time, as an idle log does, and sleeps in between. It returns how long
+// the writes took and how late it woke up, each in order.
+func timeSyncs(ctx context.Context, volume vfs.FS) (times, overslept []time.Duration, err error) {
 	name := ".checkup-" + rand.Text()
 	f, err := volume.Create(name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close(), volume.Remove(name)) }()
 	ctx, cancel := context.WithTimeout(ctx, syncsWithin)
 	defer cancel()
 	block := [][]byte{make([]byte, 4096)}
 	for len(times) == 0 || len(times) < syncs && ctx.Err() == nil {
+		due := time.Now().Add(syncPause)
+		time.Sleep(syncPause)
+		overslept = append(overslept, time.Since(due).Round(time.Microsecond))
+
 		began := time.Now()
 		if _, err := f.WriteAtv(block, 0); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if err := f.Sync(); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		times = append(times, time.Since(began).Round(time.Microsecond))
 	}
+
 	slices.Sort(times)
-	return times, nil
+	slices.Sort(overslept)
+	return times, overslept, nil
 }
 
 func diskRemedy(err error) string {

@@ -52,7 +52,9 @@ func Command(settingFlags func(*pflag.FlagSet) func() map[string]string) *cobra.
 and environment of 'thermocline broker'), it checks them, the certificates, every
 checksum in the data directory, the disk, the clock, the object store, etcd, and
 the broker if it runs, else its ports. Given a directory or --http, it checks
-only these. It tries whether a client on this machine reaches every broker.
+only these. It tries whether a client on this machine reaches every broker. With
+the disk it watches for stalls, and says whether the machine can keep 99 of 100
+acknowledgements under 10 ms.
 
 It is safe beside a running broker: it writes one small file and a few objects of
 its own, and deletes them. The exit status is 1 if there is a problem; warnings
