@@ -140,8 +140,9 @@ func (r tailRows) report(a *application) {
 		r.putDelays(column, l.pollRow, a.polled)
 	}
 
-	r.put(column, l.cpuRow, "cores", a.acked.CPU/a.acked.Took.Seconds(), false)
-	r.say("%s: %.1f MB/s before compression", column, a.acked.MBps())
+	// In cores, a cluster that falls behind would look cheaper than it is.
+	r.put(column, l.cpuRow, "s/GB", a.acked.CPUPerGB(), false)
+	r.say("%s: %.1f MB/s before compression, on %.2f cores", column, a.acked.MBps(), a.acked.CPU/a.acked.Took.Seconds())
 }
 
 // start returns a settled cluster of a column, and the options of its clients.
