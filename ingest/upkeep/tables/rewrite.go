@@ -131,7 +131,9 @@ func (c *change) trim(ctx context.Context, start []int64, noticed time.Time) (re
 	if finished || len(left) == 0 {
 		c.offsets.Start = start
 	}
-	if !changed {
+
+	// Old snapshots of an upsert table may show such rows although no present file has them.
+	if !changed && !c.config.Upserts() {
 		return 0, c.commit(ctx, "")
 	}
 	if c.erasure.Held != 0 {

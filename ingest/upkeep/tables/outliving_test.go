@@ -1,0 +1,78 @@
+package tables
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/parquet-go/parquet-go"
+
+	"thermocline/metadata/settings"
+)
+
+// newUpserts is an upsert table of an empty topic, whose erasure deadline is an hour.
+func newUpserts(t *testing.T) *people {
+	p := newPeople(t, time.Hour)
+	*p.log = *newLog(1)
+	p.topic.Config[settings.TableMode] = settings.ModeUpsert
+	return p
+}
+
+// commitRecord adds a record to the first partition, and gives the table a minute for it.
+func (p *people) commitRecord(key, value string) {
+	p.log.put(0, p.clock.UnixMilli(), []byte(key), []byte(value))
+	p.live(time.Minute)
+}
+
+// deleteRecords does to the first partition what DeleteRecords does.
+func (p *people) deleteRecords(before int64) {
+	p.log.start[0] = max(p.log.start[0], before)
+	p.topic.Config = settings.Deletions{Restore: p.restore, Before: map[int32]int64{0: before}}.AddTo(p.topic.Config)
+}
+
+// stored tells whether any data file in the bucket has a value, be its row deleted or not.
+func (p *people) stored(value string) bool {
+	for _, key := range p.store.Keys() {
+		if !strings.HasSuffix(key, ".parquet") || strings.HasSuffix(key, "-deletes.parquet") {
+			continue
+		}
+
+		content := make([]byte, 1<<16)
+		n, err := p.store.GetRange(p.Context(), key, 0, content)
+		must(p, err)
+		rows, err := parquet.Read[textRow](strings.NewReader(string(content[:n])), int64(n))
+		must(p, err)
+
+		if slices.ContainsFunc(rows, func(r textRow) bool { return r.Value != nil && *r.Value == value }) {
+			return true
+		}
+	}
+	return false
+}
+
+// expectErased gives the table its deadline. The metric must count it for as long as a file has the value.
+func (p *people) expectErased(value string) {
+	p.Helper()
+	for range 12 {
+		p.live(p.deadline() / 12)
+		if counts, _ := p.said(); p.stored(value) && !counts {
+			p.Fatalf("the metric says 0, and the bucket has %q", value)
+		}
+	}
+
+	if counts, _ := p.said(); counts || p.stored(value) {
+		p.Errorf("after the deadline the bucket has %q: %v; the metric counts the table: %v", value, p.stored(value), counts)
+	}
+}
+
+func TestDeleteRecordsReachesAReplacedRowInOldSnapshots(t *testing.T) {
+	p := newUpserts(t)
+	p.topic.Config[settings.TableSnapshots] = fmt.Sprint((30 * 24 * time.Hour).Milliseconds())
+	p.commitRecord("ann", "private")
+	p.commitRecord("ann", "newer")
+
+	p.deleteRecords(1)
+	p.expectErased("private")
+}
