@@ -352,6 +352,10 @@ func (s *pass) removeRows(ctx context.Context, c *change, b *budget) (complete b
 	if err != nil || !changed {
 		return complete, err
 	}
+
 	s.found = true
+	if c.config.Upserts() {
+		c.noteDeletion() // Other files may have replaced rows of these keys, which a pass does not see.
+	}
 	return complete, c.commitRemoval(ctx, s.since, s.reclaim)
 }

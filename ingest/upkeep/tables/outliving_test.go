@@ -76,3 +76,18 @@ func TestDeleteRecordsReachesAReplacedRowInOldSnapshots(t *testing.T) {
 	p.deleteRecords(1)
 	p.expectErased("private")
 }
+
+func TestAMissedTombstoneErasesTheReplacedRowsOfItsKey(t *testing.T) {
+	p := newUpserts(t)
+	for i := range 10 {
+		p.log.put(0, 0, []byte{byte(i)}, []byte("v"))
+	}
+	p.commitRecord("ann", "private")
+	p.commitRecord("ann", "newer")
+
+	p.log.put(0, 0, []byte("ann"), nil)
+	p.log.put(0, 0, []byte("cy"), []byte("last"))
+	p.log.retain(t, 0, func(offset int64) bool { return offset < 10 || offset == 13 })
+	p.log.cleaned[0] = 14
+	p.expectErased("private")
+}
