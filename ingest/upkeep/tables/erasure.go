@@ -41,6 +41,9 @@ type erasure struct {
 	Removals []removal `json:"removals,omitempty"`
 	// Purges are the deletions of an upsert table whose values its files still have. The second waits for the first.
 	Purges []purge `json:"purges,omitempty"`
+	// RolledBack is the version that has followed a restore, or 0. All before it stays until the first of
+	// Removals expires, since another restore may choose another moment.
+	RolledBack int64 `json:"rolled_back,omitempty"`
 }
 
 // removal stands for the commits up to a version. The snapshots before that go at Expires.
@@ -287,9 +290,14 @@ func (c *change) hastenRemovals() (changed bool) {
 // expireRemovals forgets the snapshots whose removed rows have had their time, and tells whether there were any.
 func (c *change) expireRemovals() (changed bool) {
 	for _, r := range c.erasure.Removals {
-		if r.expired(c.w.now()) && c.table.ExpireBefore(r.Version) {
+		if !r.expired(c.w.now()) {
+			continue
+		}
+
+		if c.table.ExpireBefore(r.Version) || c.erasure.RolledBack != 0 {
 			changed = true
 		}
+		c.erasure.RolledBack = 0
 	}
 	return changed
 }

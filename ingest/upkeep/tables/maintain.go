@@ -337,7 +337,8 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 	return err
 }
 
-// expire forgets old snapshots, and deletes what only they needed. It returns the oldest that is left.
+// expire forgets old snapshots, and deletes what only they needed. It returns the oldest that is left,
+// or 0 while those from before a restore stay too.
 func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 	// Times from a clock that was far ahead would keep all later snapshots until then.
 	ahead := c.table.UpdatedMilli > c.w.now().Add(snapshotsKept).UnixMilli()
@@ -361,7 +362,7 @@ func (c *change) expire(ctx context.Context) (oldestSnapshot int64, err error) {
 	if err := c.hint(ctx, v.Table, v.Version); err != nil { // A writer may have failed before it, or been late with it.
 		return 0, err
 	}
-	if _, err := c.w.sweep(ctx, c.prefix, v); err != nil || v.Current() == nil {
+	if _, err := c.w.sweep(ctx, c.prefix, v); err != nil || v.Current() == nil || v.erasure.RolledBack != 0 {
 		return 0, err
 	}
 	return v.Snapshots[0].ID, nil

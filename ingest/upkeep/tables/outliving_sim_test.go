@@ -414,7 +414,7 @@ func TestSimulatedTablesThatOutliveTheirTopic(t *testing.T) {
 func TestPlantedBugsOfOutlivingTablesAreFound(t *testing.T) {
 	t.Parallel()
 	// The search begins at a seed that finds the bug, and goes on if the histories have changed.
-	for bug, first := range map[string]int{retentionRunsAhead: 0, endsTooHigh: 2, windowIgnored: 12, taskLosesAFile: 0, deletionsOutlive: 6, copySweptEarly: 2} {
+	for bug, first := range map[string]int{retentionRunsAhead: 0, endsTooHigh: 2, windowIgnored: 49, taskLosesAFile: 0, deletionsOutlive: 6, copySweptEarly: 2} {
 		seed := first
 		for seed < first+100 && simulateOutliving(t, seed, bug) == nil {
 			seed++

@@ -91,3 +91,34 @@ func TestAMissedTombstoneErasesTheReplacedRowsOfItsKey(t *testing.T) {
 	p.log.cleaned[0] = 14
 	p.expectErased("private")
 }
+
+// restoreTo founds a cluster from a checkpoint of the first one, which had so many records.
+func (p *people) restoreTo(at time.Time, start, end int64) {
+	p.restore++
+	p.progress = progress{}
+	delete(p.topic.Config, settings.TableDeleted)
+	p.log.batches[0], p.log.start[0] = p.log.batches[0][:end], start
+	must(p, p.NoteRestore(p.Context(), p.topic, p.restore, Restored{To: at.UnixMilli(), Ends: []int64{end}}))
+}
+
+func TestASecondRestoreGoesFurtherBackThanTheFirst(t *testing.T) {
+	p := newUpserts(t)
+	p.restoreWindow = 30 * time.Minute
+	p.commitRecord("ann", "years old")
+	p.commitRecord("bob", "recent")
+	beforeMistake := p.clock
+
+	p.live(time.Minute)
+	p.deleteRecords(2)
+	p.commitRecord("cy", "private")
+
+	p.restoreTo(p.clock, 2, 3)
+	if p.live(10 * time.Minute); p.values() != "private" {
+		t.Fatalf("after the first restore the table has %s", p.values())
+	}
+
+	p.restoreTo(beforeMistake, 1, 2)
+	if p.expectErased("private"); p.values() != "recent years old" {
+		t.Errorf("after the second restore the table has %s", p.values())
+	}
+}

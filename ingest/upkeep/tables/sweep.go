@@ -113,8 +113,9 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 		}
 	}
 
+	oldestSwept := max(1, v.erasure.RolledBack)
 	return b.deleteWhere(ctx, prefix, func(name string) bool {
-		if n := metadataVersion(name); n > 0 {
+		if n := metadataVersion(name); n >= oldestSwept {
 			return n < oldestKept
 		}
 		if number, isNote := strings.CutPrefix(name, restoredPrefix); isNote {
@@ -123,7 +124,7 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 		}
 
 		n := writtenFor(name)
-		return !live[name] && (name == hintName || n > 0 && n <= settled)
+		return !live[name] && (name == hintName || n >= oldestSwept && n <= settled)
 	})
 }
 
