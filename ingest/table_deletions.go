@@ -15,8 +15,9 @@ import (
 // fails if that does, so that the client tries again: else the rows would stay without a word.
 func (s *logHandler) noteDeletions(ctx context.Context, req *kmsg.DeleteRecordsRequest, resp *kmsg.DeleteRecordsResponse) {
 	for i, topic := range resp.Topics {
+		// A mirror follows its source's retention with these requests.
 		row, known := s.cluster.TopicByName(topic.Topic)
-		if !known || !settings.TableOf(row.Config).Outlives() {
+		if !known || row.Mirrored() || !settings.TableOf(row.Config).Outlives() {
 			continue
 		}
 
