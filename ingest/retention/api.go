@@ -47,7 +47,8 @@ type Options struct {
 	// Limits tells those of a topic; false if it is kept as it is.
 	Limits func(metadata.TopicID) (Limits, bool)
 	// Reached, unless nil, tells how far a topic's table has come in each partition. It returns nil if nothing waits for that.
-	Reached func(context.Context, metadata.TopicID) func(partition int32) int64
+	// since is when retention began to wait for it, in Unix milliseconds.
+	Reached func(context.Context, metadata.TopicID) (next func(partition int32) int64, since int64)
 	// Every is log.retention.check.interval.ms, asked before each pause.
 	Every func() time.Duration
 	// Changed has an element when the limits of topics may have changed.

@@ -28,7 +28,7 @@
 //
 // A table that outlives its topic's records holds back the extents that it has not
 // finished, and the tail. That ends a week after their retention has, counted from when
-// they were last written in the store.
+// they were last written in the store. However old they are, a new table gets a week.
 //
 // # What it costs
 //

@@ -14,6 +14,13 @@ import (
 // never is when a batch without a limit is too old.
 const never = math.MaxInt64
 
+// table is the result of Options.Reached.
+type table struct {
+	// reached, unless nil, tells a partition's first offset that waits for it.
+	reached func(partition int32) int64
+	since   int64
+}
+
 // look finds out where one partition's log is to begin.
 type look struct {
 	store  Store
@@ -23,9 +30,7 @@ type look struct {
 	// measure: sum up what the store has. unmeasured: the state does not know it for
 	// sure, until a move of the log start tells, be it to where it is.
 	measure, unmeasured bool
-
-	// reached, unless nil, tells a partition's first offset that waits for a table.
-	reached func(partition int32) int64
+	table
 
 	// start is where the log is to begin. From there on it has bytes, of which the
 	// next to go by size are next, and the next to go by age at due (Unix ms).
@@ -131,7 +136,7 @@ func (l *look) held(ctx context.Context, p index.Partition) (offset int64, _ err
 
 		var stored int64
 		stored, failed = l.store.Stored(ctx, x)
-		if stored == 0 || l.now-stored-waitMax <= max(l.limits.Age, 0) {
+		if stored == 0 || l.now-stored-waitMax <= max(l.limits.Age, 0) || l.now-waitMax <= l.since {
 			offset = x.FirstOffset
 		}
 		return failed == nil && offset == never

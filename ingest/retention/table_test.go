@@ -1,8 +1,13 @@
 package retention
 
 import (
+	"context"
+	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"thermocline/metadata"
 )
 
 func TestRetentionWaitsAWeekForATable(t *testing.T) {
@@ -22,11 +27,43 @@ func TestRetentionWaitsAWeekForATable(t *testing.T) {
 		}{{day, 0, 0}, {0, 3, 2}, {0, 4, 4}, {0, 6, 6}, {5 * day, 0, 0}, {2 * day, 0, 6}} {
 			w.pass(step.later)
 			v, _ := w.set.View(k)
-			l := look{store: w.reader, limits: limits, now: w.unix(), view: &v, measure: true, reached: func(int32) int64 { return step.reached }}
+			l := look{store: w.reader, limits: limits, now: w.unix(), view: &v, measure: true, table: table{reached: func(int32) int64 { return step.reached }}}
 
 			if err := l.run(t.Context()); err != nil || l.start != step.want {
 				t.Errorf("%+v, %+v: the log is to begin at %d: %v", limits, step, l.start, err)
 			}
 		}
 	}
+}
+
+// One request shortens the retention of a topic with a long history, and asks for a table that keeps it all.
+func TestANewTableGetsAWeekForOldRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, k := bubble(t, 1), key(1, 0)
+		w.create(k, Limits{Age: ms(7 * day), Bytes: -1, Ahead: -1})
+		w.write(k, 100, w.unix(), w.unix())
+		w.seal()
+		pass(100 * day)
+
+		since := w.unix()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go Run(ctx, Options{
+			Shard: w, Store: w.reader, Stats: &w.stats, Logger: slog.New(slog.DiscardHandler), Now: w.now,
+			Every: func() time.Duration { return time.Hour }, Limits: w.limitsOf,
+			Reached: func(context.Context, metadata.TopicID) (func(int32) int64, int64) {
+				return func(int32) int64 { return 0 }, since
+			},
+		})
+
+		for _, step := range []struct {
+			later time.Duration
+			want  int64
+		}{{6 * day, 0}, {2 * day, 2}} {
+			pass(step.later)
+			if v, _ := w.set.View(k); v.LogStart != step.want {
+				t.Errorf("expected the log to begin at %d, found %d", step.want, v.LogStart)
+			}
+		}
+	})
 }

@@ -167,10 +167,11 @@ func (w *worker) limitsOf(id metadata.TopicID) Limits {
 // move looks at partitions and moves their log starts, in one entry.
 func (w *worker) move(ctx context.Context, due []partition.Bounds) error {
 	// A table is read once for all of its partitions.
-	tables := map[metadata.TopicID]func(int32) int64{}
+	tables := map[metadata.TopicID]table{}
 	for _, b := range due {
 		if _, known := tables[b.Key.Topic]; !known && w.o.Reached != nil {
-			tables[b.Key.Topic] = w.o.Reached(ctx, b.Key.Topic)
+			reached, since := w.o.Reached(ctx, b.Key.Topic)
+			tables[b.Key.Topic] = table{reached, since}
 		}
 	}
 
@@ -222,7 +223,7 @@ func (w *worker) move(ctx context.Context, due []partition.Bounds) error {
 var errAway = errors.New("retention: the store did not respond in this pass")
 
 // look looks at one partition; nil if it is gone.
-func (w *worker) look(ctx context.Context, b *partition.Bounds, reached func(int32) int64) (*look, error) {
+func (w *worker) look(ctx context.Context, b *partition.Bounds, t table) (*look, error) {
 	v, ok := w.o.Shard.View(b.Key)
 	if !ok || v.Ref != b.Ref || ctx.Err() != nil {
 		return nil, ctx.Err()
@@ -230,7 +231,7 @@ func (w *worker) look(ctx context.Context, b *partition.Bounds, reached func(int
 	if v.LogStart < v.TieredEnd && w.away.Load() {
 		return nil, errAway
 	}
-	l := &look{store: w.o.Store, limits: w.limits[b.Key.Topic], now: w.o.Now().UnixMilli(), view: &v, reached: reached}
+	l := &look{store: w.o.Store, limits: w.limits[b.Key.Topic], now: w.o.Now().UnixMilli(), view: &v, table: t}
 	l.unmeasured = b.ColdFrom < v.LogStart && v.ColdBytes > 0
 	l.measure = l.limits.Bytes >= 0 || l.unmeasured
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)

@@ -69,6 +69,8 @@ type offsets struct {
 	kind
 	// TopicRevision is that of the topic when the table got its kind.
 	TopicRevision int64 `json:"revision,omitempty"`
+	// Since is when it began to outlive its topic, or followed the last restore, in Unix milliseconds.
+	Since int64 `json:"since,omitempty"`
 	// Orphaned is when its topic was first seen to be deleted, in Unix milliseconds, or 0.
 	Orphaned int64 `json:"orphaned,omitempty"`
 }

@@ -133,6 +133,12 @@ func (c *change) commit(ctx context.Context, op iceberg.Operation) error {
 	t, now := c.table, c.w.now()
 	t.UpdatedMilli = max(now.UnixMilli(), t.UpdatedMilli+1) // Readers refuse a history that goes back.
 
+	if !c.offsets.Outlives {
+		c.offsets.Since = 0
+	} else if c.offsets.Since == 0 {
+		c.offsets.Since = c.w.calendar().UnixMilli()
+	}
+
 	offsetsText, err := json.Marshal(c.offsets)
 	if err != nil {
 		return err

@@ -190,7 +190,8 @@ func (s *outliving) retain(p int) {
 	l := s.life()
 	w := &writer{Bucket: s.bucket(), restore: uint64(len(s.lives) - 1)}
 
-	reached := w.reached(s.t.Context(), s.topic)(int32(p))
+	next, _ := w.reached(s.t.Context(), s.topic)
+	reached := next(int32(p))
 	if s.bug == retentionRunsAhead {
 		reached = l.end(p)
 	}

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -121,4 +122,26 @@ func TestASecondRestoreGoesFurtherBackThanTheFirst(t *testing.T) {
 	if p.expectErased("private"); p.values() != "recent years old" {
 		t.Errorf("after the second restore the table has %s", p.values())
 	}
+}
+
+func TestRetentionsWaitBeginsWhenATableFollowsItsSettings(t *testing.T) {
+	p := newPeople(t, time.Hour)
+	expect := func(when string, wantNext, wantSince int64) {
+		t.Helper()
+		if next, since := p.reached(t.Context(), p.topic); next(0) != wantNext || since != wantSince {
+			t.Errorf("%s: expected offset %d since %d, found %d since %d", when, wantNext, wantSince, next(0), since)
+		}
+	}
+
+	p.live(time.Minute)
+	p.topic.Config[settings.TableRetention] = "-1"
+	expect("before its next round", 0, math.MaxInt64)
+
+	began := p.clock.UnixMilli()
+	p.live(time.Minute)
+	p.commitRecord("cy", "last")
+	expect("after further commits", 5, began)
+
+	p.restore++
+	expect("before it has followed a restore", 0, math.MaxInt64)
 }

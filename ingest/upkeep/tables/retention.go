@@ -96,30 +96,32 @@ func (w *writer) deletedBefore(t *metadata.Topic, e *erasure) map[int32]int64 {
 
 // Reached returns how far the table of a topic has come in each partition, for retention to wait. It returns nil
 // if the table does not outlive the topic's records. A table that cannot be read has reached nothing.
-func (t *Tables) Reached(ctx context.Context, id metadata.TopicID) func(partition int32) int64 {
+// since is when the wait began, in Unix milliseconds.
+func (t *Tables) Reached(ctx context.Context, id metadata.TopicID) (next func(partition int32) int64, since int64) {
 	if t == nil {
-		return nil
+		return nil, 0
 	}
 
 	topic := t.o.View.TopicByID(id)
 	if topic == nil {
-		return nil
+		return nil, 0
 	}
 	return t.writer.reached(ctx, topic)
 }
 
-func (w *writer) reached(ctx context.Context, t *metadata.Topic) func(partition int32) int64 {
+func (w *writer) reached(ctx context.Context, t *metadata.Topic) (next func(partition int32) int64, since int64) {
 	config := settings.TableOf(t.Config)
 	if !config.Outlives() {
-		return nil
+		return nil, 0
 	}
 
 	// A table that has yet to follow a restore or its settings may begin again, or give up rows.
+	// Its time has not begun then, and neither may one failed request end it.
 	v, err := w.Load(ctx, t)
 	if err != nil || v.Restore != w.restore || v.kind != kindOf(config) {
-		v = &Version{}
+		v = &Version{offsets: offsets{Since: math.MaxInt64}}
 	}
-	return v.NextOffset
+	return v.NextOffset, v.Since
 }
 
 // errKept means that the table of a deleted topic stays for now, since a restore may bring that back.
