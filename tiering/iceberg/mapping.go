@@ -21,6 +21,8 @@ type mapping struct {
 	RecordColumns int `json:"record_columns"`
 	// KeyFields is the field id of the column of decoded keys, or 0 while the table lacks it.
 	KeyFields int `json:"key_fields,omitempty"`
+	// PlainKeys tells that a key has only looked as if it began with the id of a schema.
+	PlainKeys bool `json:"plain_keys,omitempty"`
 	// Origins are by field id. A column that version 0.2.0 added has none until a field has filled it again.
 	Origins map[int]origin `json:"origins"`
 

@@ -87,6 +87,12 @@ func ParseTable(data []byte) (*Table, error) {
 // Revision is the one by which the table's records are decoded.
 func (t *Table) Revision() columns.Revision { return t.Schema().mapping.Revision }
 
+// NotePlainKeys notes for good that a key has only looked as if it began with the id of a schema.
+func (t *Table) NotePlainKeys() { t.Schema().mapping.PlainKeys = true }
+
+// PlainKeys tells whether that was noted.
+func (t *Table) PlainKeys() bool { return t.Schema().mapping.PlainKeys }
+
 // Schema returns the current schema. A schema's id is its position.
 func (t *Table) Schema() Schema { return t.Schemas[len(t.Schemas)-1] }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"thermocline/metadata/schema"
 	"thermocline/metadata/schema/columns"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/iceberg"
@@ -105,6 +106,11 @@ func (b *binder) prepareKey(ctx context.Context, row *iceberg.Row) error {
 	}
 	if err == nil && b.bindKey(found.decoder, row.Key[found.skip:]) {
 		row.KeyDecoder, row.KeySkip = found.decoder, found.skip
+	}
+
+	// Without their first bytes, such keys would take each other's rows.
+	if _, _, tagged := schema.Split(nil, row.Key); tagged && row.KeySkip == 0 && b.config.Mode == settings.ModeDebezium {
+		b.table.NotePlainKeys()
 	}
 	return nil
 }

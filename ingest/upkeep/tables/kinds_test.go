@@ -108,6 +108,19 @@ func TestANumberIsNotTakenForAKeyWithASchema(t *testing.T) {
 	tt.expect("s=a")
 }
 
+// Connect's LongConverter writes these. They differ only in what looks like the id of a schema.
+func TestDebeziumsKeysWithoutASchemaStayApart(t *testing.T) {
+	t.Parallel()
+	tt := newTypedTable(t)
+	tt.topic.Config[settings.TableMode] = settings.ModeDebezium
+
+	for _, id := range []uint64{20_000_000, 20_000_000 + 1<<24} {
+		value := tt.encode("v", avroRecord("R", `{"name":"id","type":"long"}`, fmt.Sprintf(`{"id":%d}`, id)))
+		tt.log.put(0, 0, binary.BigEndian.AppendUint64(nil, id), value)
+	}
+	tt.expect("id=20000000 | id=36777216")
+}
+
 // Two tasks give one field id to two columns. Only one of them may be committed with it.
 func TestTasksWhoseColumnsClashTakeTurns(t *testing.T) {
 	t.Parallel()

@@ -30,13 +30,13 @@ type newest struct {
 	partitions map[int32]bool
 }
 
-func newNewest(config settings.TopicTable, rows int64) *newest {
+func newNewest(debezium bool, rows int64) *newest {
 	const bitsPerKey = 8
 	size := int64(1) << bits.Len64(uint64(bitsPerKey*rows))
 
 	return &newest{
 		seeds:      [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()},
-		debezium:   config.Mode == settings.ModeDebezium,
+		debezium:   debezium,
 		offsets:    make(map[keyHash]int64, rows),
 		maybe:      iceberg.NewPositions(size),
 		mask:       uint64(size - 1),
@@ -96,7 +96,7 @@ func (c *change) supersede(ctx context.Context, added []iceberg.File) (changed b
 		size += f.Size
 	}
 
-	keys := newNewest(c.config, min(rows, maxNewKeys))
+	keys := newNewest(c.config.Mode == settings.ModeDebezium && !c.table.PlainKeys(), min(rows, maxNewKeys))
 	for _, f := range added {
 		if err := c.scanKeys(ctx, f, iceberg.KeyColumns{Offset: true}, keys.note); err != nil {
 			return false, err
