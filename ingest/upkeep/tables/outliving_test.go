@@ -1,6 +1,8 @@
 package tables
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,7 +12,9 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
+	"thermocline/metadata"
 	"thermocline/metadata/settings"
+	"thermocline/tiering"
 )
 
 // newUpserts is an upsert table of an empty topic, whose erasure deadline is an hour.
@@ -144,4 +148,105 @@ func TestRetentionsWaitBeginsWhenATableFollowsItsSettings(t *testing.T) {
 
 	p.restore++
 	expect("before it has followed a restore", 0, math.MaxInt64)
+}
+
+func (p *people) expectValues(when, want string) {
+	p.Helper()
+	if p.live(time.Minute); p.values() != want {
+		p.Errorf("%s: expected the rows %s, found %s", when, want, p.values())
+	}
+}
+
+func TestATableThatErasesNothingKeepsDeletedRecords(t *testing.T) {
+	p := newUpserts(t)
+	p.topic.Config[EraseSetting] = "false"
+	p.commitRecord("ann", "kept")
+	p.deleteRecords(1)
+	p.expectValues("after the deletion", "kept")
+
+	p.restore, p.progress = 1, progress{}
+	must(t, p.NoteRestore(t.Context(), p.topic, 1, Restored{Ends: []int64{1}, Deletions: settings.DeletionsOf(p.topic.Config)}))
+	p.expectValues("after a restore", "kept")
+}
+
+// The cluster in between has given an offset out again, and was lost before its table had followed.
+func TestATableThatHasMissedARestoreDistrustsTheNext(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "old")
+	p.commitRecord("bob", "lost")
+
+	p.restoreTo(p.clock, 1, 1)
+	p.log.put(0, 0, []byte("cy"), []byte("new"))
+
+	p.restore++
+	must(t, p.NoteRestore(t.Context(), p.topic, 2, Restored{From: 1, Ends: []int64{2}}))
+	p.expectValues("after both", "new old")
+}
+
+func TestScrubDeletesNothingBeforeATableHasFollowedARestore(t *testing.T) {
+	p := newUpserts(t)
+	for i := range 2 * versionsKept {
+		p.log.put(0, 0, []byte{byte(i)}, []byte("v"))
+		settle(t, p.writer, p.topic, &p.progress)
+	}
+
+	p.restore++
+	var report tiering.ScrubReport
+	if must(t, p.scrub(t.Context(), p.Prefix(p.topic), false, false, &report)); report.Removed > 0 {
+		t.Errorf("it has deleted %d objects", report.Removed)
+	}
+}
+
+func TestATopicThatOnlySeemedDeletedKeepsItsTimeForARestore(t *testing.T) {
+	p := newUpserts(t)
+	p.restoreWindow = time.Minute
+
+	for range 2 {
+		p.commitRecord("ann", "v")
+		if err := p.removeOrphaned(t.Context(), p.Prefix(p.topic)); !errors.Is(err, errKept) {
+			t.Fatalf("expected the table to stay, found %v", err)
+		}
+		p.clock = p.clock.Add(time.Hour)
+	}
+}
+
+func TestSettingTheModeWritesATableAgain(t *testing.T) {
+	p := newPeople(t, time.Hour)
+	p.live(time.Minute)
+
+	p.topic.Config[settings.TableMode] = settings.ModeUpsert
+	p.expectValues("as an upsert table", "second")
+}
+
+func TestLaterUpdatesDoNotHideADeletedKeyFromItsPurge(t *testing.T) {
+	p := newUpserts(t)
+	for i := range 10 {
+		p.log.put(0, 0, fmt.Append(nil, i), []byte("v"))
+	}
+	p.commitRecord("ann", "private")
+
+	p.log.put(0, 0, []byte("ann"), nil)
+	p.live(time.Minute)
+	p.commitRecord("0", "newer")
+	p.expectErased("private")
+}
+
+func TestATaskTellsOfATombstoneThatItHasMissed(t *testing.T) {
+	p := newUpserts(t)
+	*p.log = *newLog(2)
+	p.topic.Shards = []metadata.ShardID{1, 2}
+	p.spreadOffsets = 1
+	p.delegate = func(ctx context.Context, _ metadata.ShardID, request []byte) ([]byte, error) {
+		return respond(p.serve(ctx, func(metadata.TopicID) *metadata.Topic { return p.topic }, request)), nil
+	}
+
+	p.log.put(1, 0, []byte("ann"), []byte("private"))
+	p.commitRecord("bob", "first")
+
+	p.log.put(1, 0, []byte("ann"), nil)
+	p.log.put(1, 0, []byte("cy"), []byte("last"))
+	p.log.retain(t, 1, func(offset int64) bool { return offset == 2 })
+	p.log.cleaned[1] = 3
+	p.commitRecord("bob", "second")
+	p.expectErased("private")
 }
