@@ -67,7 +67,8 @@ type offsets struct {
 	Start []int64 `json:"start"`
 	Next  []int64 `json:"next"`
 	kind
-	// TopicRevision is that of the topic when the table got its kind.
+	// RetentionMs is the table's own, and TopicRevision that of the topic when the table got that and its kind.
+	RetentionMs   int64 `json:"retention_ms,omitempty"`
 	TopicRevision int64 `json:"revision,omitempty"`
 	// Since is when it began to outlive its topic, or followed the last restore, in Unix milliseconds.
 	Since int64 `json:"since,omitempty"`

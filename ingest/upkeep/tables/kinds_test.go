@@ -227,6 +227,12 @@ func TestNothingTrimsATableThatOutlivesItsTopicByMistake(t *testing.T) {
 		t.Errorf("expected a broker with the former settings to stop, found %v", err)
 	}
 
+	shorter := before
+	shorter.Config = map[string]string{Setting: modeText, settings.TableRetention: "1"}
+	if _, err := p.maintain(t.Context(), &shorter, &progress{}); !errors.Is(err, errStaleSettings) {
+		t.Errorf("expected a broker with a former retention to stop, found %v", err)
+	}
+
 	v, err := p.Load(t.Context(), p.topic)
 	must(t, err)
 	if _, has := v.Properties[offsetsProperty]; has || p.values() != "first private second tombstone" {
@@ -243,6 +249,17 @@ func TestNothingTrimsATableThatOutlivesItsTopicByMistake(t *testing.T) {
 	p.clock = p.clock.Add(time.Minute + time.Second)
 	if err := p.removeOrphaned(t.Context(), p.Prefix(p.topic)); err != nil || len(p.store.Keys()) > 0 {
 		t.Errorf("after that the bucket has %v: %v", p.store.Keys(), err)
+	}
+}
+
+func TestWhatWasDeletedBeforeATableOutlivesItsTopicStillLeavesIt(t *testing.T) {
+	p := newPeople(t, time.Hour)
+	p.live(time.Minute)
+
+	p.log.start[0] = 1
+	p.topic.Config[settings.TableRetention] = "-1"
+	if p.live(time.Hour); p.values() != "first second tombstone" || p.inBucket() {
+		t.Errorf("the table has %s, and the bucket %v", p.values(), p.store.Keys())
 	}
 }
 

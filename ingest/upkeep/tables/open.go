@@ -3,6 +3,7 @@ package tables
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/google/uuid"
@@ -48,6 +49,7 @@ func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*ch
 	config := settings.TableOf(t.Config)
 	wanted := kindOf(config)
 	restored := v.Restore < w.restore
+	changed := v.kind != wanted || wanted.Outlives && v.RetentionMs != config.RetentionMs
 
 	switch {
 	case v.Current() == nil:
@@ -56,7 +58,7 @@ func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*ch
 		if c, err := w.rollBack(ctx, t, v); c != nil || err != nil {
 			return c, err
 		}
-	case !restored && v.Outlives && v.kind != wanted && t.Revision < v.TopicRevision:
+	case !restored && v.Outlives && changed && t.Revision < v.TopicRevision:
 		return nil, errStaleSettings // Following those would delete rows for good.
 	}
 
@@ -78,11 +80,31 @@ func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*ch
 	if moved {
 		err = relocate(ctx, c)
 	}
-	if err == nil && (v.kind != wanted || v.Orphaned != 0) {
-		c.offsets.kind, c.offsets.TopicRevision, c.offsets.Orphaned = wanted, t.Revision, 0
+	if err == nil && wanted.Outlives && !v.Outlives {
+		err = finishTrim(ctx, c, t)
+	}
+	if err == nil && (changed || v.Orphaned != 0) {
+		c.offsets.kind, c.offsets.RetentionMs = wanted, config.RetentionMs
+		c.offsets.TopicRevision, c.offsets.Orphaned = t.Revision, 0
 		err = c.commit(ctx, iceberg.Replace)
 	}
 	return c, err
+}
+
+// finishTrim removes the rows below the log starts before a table stops following those. Nobody has noted which were deleted on purpose.
+func finishTrim(ctx context.Context, c *change, t *metadata.Topic) error {
+	bounds := c.w.log.Look(ctx, t, nil)
+	if at := slices.Index(bounds, nil); at >= 0 {
+		return fmt.Errorf("partition %d has no leader that responds", at)
+	}
+
+	start := c.w.starts(t, &c.offsets, &c.erasure, bounds[:min(len(bounds), len(c.offsets.Start))])
+	for noticed := c.w.now(); !slices.Equal(c.offsets.Start, start); {
+		if _, err := c.trim(ctx, start, noticed); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // beginFor is begin with a topic's settings.
@@ -102,7 +124,8 @@ func (w *writer) beginEmpty(t *metadata.Topic, v *Version) *change {
 
 // noOffsets are those of a table without rows.
 func (w *writer) noOffsets(t *metadata.Topic) offsets {
-	return offsets{Restore: w.restore, kind: kindOf(settings.TableOf(t.Config)), TopicRevision: t.Revision}
+	config := settings.TableOf(t.Config)
+	return offsets{Restore: w.restore, kind: kindOf(config), RetentionMs: config.RetentionMs, TopicRevision: t.Revision}
 }
 
 // padded returns a copy with zeros for the partitions that are new.
