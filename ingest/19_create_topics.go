@@ -153,6 +153,10 @@ func (s *topicHandler) newTopic(r *wire.Request, t *kmsg.CreateTopicsRequestTopi
 		}
 		nt.Config[c.Name] = *c.Value
 	}
+
+	// Copied from another topic, these offsets would later take the rows of new records from the table.
+	delete(nt.Config, settings.TableDeleted)
+
 	settings.Normalize(nt.Config)
 	if err := cmp.Or(settings.CheckTopic(nt.Config, s.configLimits()), settings.CheckTable(nt.Config)); err != nil {
 		return nt, err

@@ -75,6 +75,15 @@ func TestStateIsNoTopicConfig(t *testing.T) {
 	}
 }
 
+func TestANewTopicInheritsNoDeletions(t *testing.T) {
+	s := startServer(t, newFakeCluster(1), nil)
+	create(t, s, "t", 1, map[string]*string{settings.TableDeleted: new("0;0:60")})
+
+	if found := settings.DeletionsOf(topicOf(t, s, "t").Config); len(found.Before) > 0 {
+		t.Errorf("expected no deletions, found %v", found)
+	}
+}
+
 func TestWhatKafkaTakesIsTakenWithOneWarning(t *testing.T) {
 	var log bytes.Buffer
 	s := startServer(t, newFakeCluster(1), func(c *Config) {
