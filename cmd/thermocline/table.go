@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/console"
@@ -28,23 +30,45 @@ func tableCommand() *cobra.Command {
 	return cmd
 }
 
-// tableOutlives tells whether a topic's table keeps rows beyond its retention. It says no to somebody who may not read its settings.
-func tableOutlives(ctx context.Context, adm *kadm.Client, topic string) bool {
-	described, _ := adm.DescribeTopicConfigs(ctx, topic) // What fails here fails again in the request that matters.
+// topicConfig returns a topic's settings by name.
+func topicConfig(ctx context.Context, adm *kadm.Client, topic string) (map[string]string, error) {
+	var described kadm.ResourceConfig
+	all, err := adm.DescribeTopicConfigs(ctx, topic)
+	if err == nil {
+		described, err = all.On(topic, func(r *kadm.ResourceConfig) error { return r.Err })
+	}
 
 	config := map[string]string{}
-	for _, resource := range described {
-		for _, c := range resource.Configs {
-			config[c.Key] = c.MaybeValue()
-		}
+	for _, c := range described.Configs {
+		config[c.Key] = c.MaybeValue()
 	}
-	return settings.TableOf(config).Outlives()
+	return config, err
+}
+
+// configBeforeDeletion returns nil, with a warning, to a user who may delete without the right to read settings.
+func configBeforeDeletion(ctx context.Context, adm *kadm.Client, topic string, warnings io.Writer) (map[string]string, error) {
+	config, err := topicConfig(ctx, adm, topic)
+	switch {
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		const warning = "warning: you may not read the settings of %s, so it was not checked whether they allow this, or whether a table loses rows that exist nowhere else\n"
+		_, err = fmt.Fprintf(warnings, warning, cli.Shown(topic))
+		return nil, err
+	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
+		return nil, nil // The deletion says so itself.
+	case err != nil:
+		return nil, fmt.Errorf("reading its settings: %w", cli.Refused(err, ""))
+	}
+	return config, nil
 }
 
 // checkNoTableIsLost says what would go with the first topic whose table outlives its records.
-func checkNoTableIsLost(ctx context.Context, adm *kadm.Client, topics []string) error {
+func checkNoTableIsLost(ctx context.Context, adm *kadm.Client, topics []string, warnings io.Writer) error {
 	for _, topic := range topics {
-		if !tableOutlives(ctx, adm, topic) {
+		config, err := configBeforeDeletion(ctx, adm, topic, warnings)
+		if err != nil {
+			return fmt.Errorf("nothing was deleted: topic %s: %w", cli.Shown(topic), err)
+		}
+		if !settings.TableOf(config).Outlives() {
 			continue
 		}
 

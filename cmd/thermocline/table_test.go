@@ -6,6 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
@@ -47,4 +51,24 @@ func TestAnExportBeforeTheFirstSnapshotAdvisesToWait(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "try again then") {
 		t.Errorf("expected the advice to wait, found %v", err)
 	}
+}
+
+func TestNothingIsDeletedWhileItIsUnknownWhetherATableGoesToo(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "years"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", cluster.ListenAddrs()[0])
+	mustCLI(t, "one", "produce", "years")
+
+	cluster.ControlKey(int16(kmsg.DescribeConfigs), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		resource := kmsg.DescribeConfigsResponseResource{ResourceName: "years", ErrorCode: kerr.UnknownServerError.Code}
+		return &kmsg.DescribeConfigsResponse{Version: req.GetVersion(), Resources: []kmsg.DescribeConfigsResponseResource{resource}}, nil, true
+	})
+
+	expectError(t, "topic empty years", "reading its settings")
+	expectError(t, "topic delete years", "nothing was deleted")
+	expectPrinted(t, "consume years -e", "one")
 }

@@ -295,7 +295,7 @@ func topicDelete(c *cli.Cluster) *cobra.Command {
 		Args:  cli.NamesOf("topic", "flights"),
 		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
 			if !withTable {
-				if err := checkNoTableIsLost(cmd.Context(), adm, args); err != nil {
+				if err := checkNoTableIsLost(cmd.Context(), adm, args, cmd.ErrOrStderr()); err != nil {
 					return err
 				}
 			}

@@ -19,7 +19,7 @@ type emptiedReport struct {
 }
 
 func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
-	var dryRun bool
+	var dryRun, withTable bool
 
 	cmd := &cobra.Command{
 		Use:   "empty TOPIC…",
@@ -27,6 +27,7 @@ func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 		Args:  cli.NamesOf("topic", "flights"),
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
+	cmd.Flags().BoolVar(&withTable, "with-table", false, withTableHelp)
 
 	cmd.RunE = withClient(c, func(cmd *cobra.Command, cl *kgo.Client, args []string) error {
 		return each("topic", args, func(topic string) error {
@@ -35,7 +36,7 @@ func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 				return err
 			}
 
-			report.DryRun = dryRun
+			report.DryRun, report.withTable = dryRun, withTable
 			if err := report.carryOut(cmd.Context(), kadm.NewClient(cl), cmd.ErrOrStderr()); err != nil {
 				return err
 			}

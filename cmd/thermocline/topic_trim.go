@@ -35,6 +35,8 @@ A time without a zone is UTC, and days begin in UTC.
 The other records keep their offsets. A group that had not read the deleted ones
 never will. The topic's cleanup.policy must include delete.`
 
+const withTableHelp = "also delete the older rows of a table that keeps them beyond its topic's retention"
+
 // bareMinutes matches a length of time such as 6m, which people also write for months.
 var bareMinutes = regexp.MustCompile(`^(now)?-?\d+m( ago)?$`)
 
@@ -50,6 +52,8 @@ type trimReport struct {
 	// Deleted counts offsets. Compaction and transactions leave some without a record.
 	Deleted    int64              `json:"deleted"`
 	Partitions []trimmedPartition `json:"partitions"`
+
+	withTable bool
 }
 
 type trimmedPartition struct {
@@ -64,7 +68,7 @@ type trimmedPartition struct {
 func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	var before string
 	var partitions []int32
-	var dryRun bool
+	var dryRun, withTable bool
 	var cutOff time.Time
 
 	cmd := &cobra.Command{
@@ -79,6 +83,7 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	cmd.Flags().StringVar(&before, "before", "", "the first record to keep: offset:N, a time, or -N (the last N of each partition)")
 	cmd.Flags().Int32SliceVarP(&partitions, "partition", "p", nil, "only these partitions")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
+	cmd.Flags().BoolVar(&withTable, "with-table", false, withTableHelp)
 
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		cutOff, err = trimTime(before, time.Now())
@@ -98,7 +103,7 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			}
 
 			report.Before = cutOff
-			report.DryRun = dryRun
+			report.DryRun, report.withTable = dryRun, withTable
 			if err := report.carryOut(cmd.Context(), kadm.NewClient(cl), cmd.ErrOrStderr()); err != nil {
 				return err
 			}
@@ -201,14 +206,19 @@ func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io
 		}
 	}
 
-	defer func() {
-		if len(starts) > 0 && tableOutlives(ctx, adm, r.Topic) {
-			note := "note: the table of %s keeps rows beyond the topic's retention. A trim takes those before the new start too, unless %s=false\n"
-			_, _ = fmt.Fprintf(warnings, note, cli.Shown(r.Topic), tables.EraseSetting) // The deletion does not depend on it.
-		}
-	}()
-	if r.DryRun || len(starts) == 0 {
-		return checkTrimmable(ctx, adm, r.Topic, warnings)
+	config, err := configBeforeDeletion(ctx, adm, r.Topic, warnings)
+	if err != nil {
+		return err
+	}
+
+	sends := !r.DryRun && len(starts) > 0
+	if config == nil || settings.Trimmable(config["cleanup.policy"], config[settings.MirrorOf]) {
+		err = r.checkTable(config, len(starts[r.Topic]), warnings)
+	} else if !sends {
+		err = errors.New(settings.TrimRule)
+	}
+	if err != nil || !sends {
+		return err
 	}
 
 	deleted, err := adm.DeleteRecords(ctx, starts)
@@ -224,31 +234,32 @@ func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io
 	return cli.Refused(err, "")
 }
 
-// checkTrimmable fails if the brokers would refuse to delete a topic's records because of its settings.
-func checkTrimmable(ctx context.Context, adm *kadm.Client, topic string, warnings io.Writer) error {
-	var described kadm.ResourceConfig
-	all, err := adm.DescribeTopicConfigs(ctx, topic)
-	if err == nil {
-		described, err = all.On(topic, func(r *kadm.ResourceConfig) error { return r.Err })
+// checkTable guards a table that outlives its topic, whose rows the report does not count. trimmed is a number of partitions.
+func (r *trimReport) checkTable(config map[string]string, trimmed int, warnings io.Writer) error {
+	if !settings.TableOf(config).Outlives() {
+		return nil
 	}
 
-	// A user may delete records without the right to read settings.
-	if errors.Is(err, kerr.TopicAuthorizationFailed) {
-		_, err = fmt.Fprintf(warnings, "warning: you may not read the settings of %s, so this was not checked: %s\n", cli.Shown(topic), settings.TrimRule)
-		return err
-	}
-	if err != nil {
-		return fmt.Errorf("reading its settings: %w", cli.Refused(err, ""))
+	const loss = "its table would lose all rows before the new start, also those that the topic no longer has and that exist nowhere else"
+	var note string
+
+	switch {
+	case strings.EqualFold(strings.TrimSpace(config[tables.EraseSetting]), "false"):
+		note = "its table keeps all rows, since " + tables.EraseSetting + " is false"
+	case config[settings.MirrorOf] != "":
+		note = "its table keeps all rows while it is a mirror"
+	case trimmed > 0 && r.DryRun:
+		note = loss + ". They are not counted here, and deleting them needs --with-table"
+	case trimmed > 0 && !r.withTable:
+		return fmt.Errorf("nothing was deleted: %s. To go on, add --with-table. To keep them, lower retention.ms instead", loss)
+	case trimmed < len(r.Partitions):
+		note = "its table keeps its older rows in each partition that loses no record. " + settings.TableRetention + " removes those by age"
+	default:
+		return nil
 	}
 
-	values := map[string]string{}
-	for _, config := range described.Configs {
-		values[config.Key] = config.MaybeValue()
-	}
-	if !settings.Trimmable(values["cleanup.policy"], values[settings.MirrorOf]) {
-		return errors.New(settings.TrimRule)
-	}
-	return nil
+	_, err := fmt.Fprintf(warnings, "note: topic %s: %s\n", cli.Shown(r.Topic), note)
+	return err
 }
 
 func (r *trimReport) print(out io.Writer) error {

@@ -91,15 +91,15 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 	must(t, cl.ProduceSync(ctx, records...).FirstErr())
 	must(t, awaitTable(ctx, c, 10, 100))
 
-	for _, refused := range [][]string{{"topic", "delete", "state"}, {"topic", "alter", "state", "-c", "thermocline.table=off"}} {
-		if said, err := run(refused...); err == nil || !strings.Contains(fmt.Sprint(said, err), "the topic no longer has") {
+	for _, refused := range []string{"delete state", "alter state -c thermocline.table=off", "empty state", "trim state --before offset:92"} {
+		if said, err := run(strings.Fields("topic " + refused)...); err == nil || !strings.Contains(fmt.Sprint(said, err), "the topic no longer has") {
 			t.Fatalf("%v: expected to be told what would go, found %v and %s", refused, err, said)
 		}
 	}
 
 	// No record is that old, so the first of them must not take any row.
 	for _, before := range []string{"30d", "offset:92"} {
-		_, err := run("topic", "trim", "state", "--before", before)
+		_, err := run("topic", "trim", "state", "--before", before, "--with-table")
 		must(t, err)
 	}
 

@@ -14,13 +14,13 @@ function keeps(t) {
   return t.retention_ms < 0 ? 'forever' : span(t.retention_ms / 1000);
 }
 
-const loss = (t) => html`<p><strong>Its table keeps rows that the topic no longer has, and that exist nowhere else.</strong>
-  ${' '}It has ${plural(t.rows, 'row')} in ${bytes(t.bytes)}${t.offsets_only_in_table > 0 && `, and is all that is left of ${plural(t.offsets_only_in_table, 'offset')}`}. What is deleted here leaves the table too.</p>`;
+const loss = (t, fate = 'All of them are deleted.') => html`<p><strong>Its table keeps rows that the topic no longer has, and that exist nowhere else.</strong>
+  ${' '}It has ${plural(t.rows, 'row')} in ${bytes(t.bytes)}${t.offsets_only_in_table > 0 && `, and is all that is left of ${plural(t.offsets_only_in_table, 'offset')}`}. ${fate}</p>`;
 
-/** Says what a deletion takes from a table that outlives its topic's records. */
-export function TableLoss({ name }) {
+/** For a table that outlives its topic's records: a paragraph on what a deletion takes from it, and the flag that allows that. */
+export function useTableLoss(name, fate) {
   const { data } = useAPI(path`topics/${name}/table`);
-  return data?.outlives_topic ? loss(data) : null;
+  return data?.outlives_topic ? [loss(data, fate), '--with-table'] : [null, false];
 }
 
 function lines(name, { logged_in, principal }) {

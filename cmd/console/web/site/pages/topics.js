@@ -6,7 +6,7 @@ import { api, go, link, path, setParams, useAPI, withQuery } from '../state.js';
 import { Waterlines } from '../waterline.js';
 import { TopicSchemas } from './schemas.js';
 import { Configs } from './settings.js';
-import { IcebergTable, TableLoss } from './table.js';
+import { IcebergTable, useTableLoss } from './table.js';
 import { Trim } from './trim.js';
 
 function retention(p) {
@@ -124,22 +124,23 @@ const Roll = ({ topic, close }) => html`<${Dialog} title="Upload ${topic.name} n
 <//>`;
 
 function EmptyTopic({ topic, close }) {
+  const [tableLoss, withTable] = useTableLoss(topic.name, 'All of them are deleted, unless thermocline.table.erase is false.');
   const [{ name }, bind] = useForm({});
   return html`<${Dialog} title="Empty ${topic.name}" verb="Empty" danger ready=${name === topic.name} done="${topic.name} is emptied." close=${close}
-      command=${useCommands().kafka('topic', 'empty', topic.name)} run=${() => api('POST', path`topics/${topic.name}/empty`)}>
+      command=${useCommands().kafka('topic', 'empty', topic.name, withTable)} run=${() => api('POST', path`topics/${topic.name}/empty`)}>
     <p>This deletes all its records. The topic, its settings and the groups’ offsets stay, and new records continue the offsets.</p>
-    <${TableLoss} name=${topic.name} />
+    ${tableLoss}
     <${Field} label="Type its name to confirm" ...${bind('name')} />
   <//>`;
 }
 
 function Delete({ topic, close }) {
-  const outlives = useAPI(path`topics/${topic.name}/table`).data?.outlives_topic;
+  const [tableLoss, withTable] = useTableLoss(topic.name);
   const [{ name }, bind] = useForm({});
   return html`<${Dialog} title="Delete ${topic.name}" verb="Delete" danger ready=${name === topic.name} done="${topic.name} is deleted." close=${close}
-      command=${useCommands().kafka('topic', 'delete', topic.name, outlives && '--with-table')} run=${() => api('DELETE', path`topics/${topic.name}`).then(() => go('topics'))}>
+      command=${useCommands().kafka('topic', 'delete', topic.name, withTable)} run=${() => api('DELETE', path`topics/${topic.name}`).then(() => go('topics'))}>
     <p>This deletes all its records${topic.told_partitions === topic.partitions && ` (${count(topic.records)})`}, and every group’s offsets in it.</p>
-    <${TableLoss} name=${topic.name} />
+    ${tableLoss}
     <${Field} label="Type its name to confirm" ...${bind('name')} />
   <//>`;
 }
