@@ -54,6 +54,12 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	if !slices.ContainsFunc(topic.Partitions, func(p replay.Partition) bool { return p.LogStart < p.TieredEnd }) {
 		fmt.Fprintln(said, "It had no records then: --to names an earlier time.")
 	}
+	if settings.TableOf(topic.Config).Outlives() {
+		const warning = "warning: the table of %[1]s does not get back the rows that the topic no longer had. " +
+			"Copy them while this topic can still be restored: thermocline table export %[1]s/%[2]x --store URL --output DIRECTORY\n"
+		_, _ = fmt.Fprintf(said, warning, cli.Shown(name), topic.ID[:]) // The records do not depend on it.
+	}
+
 	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(returnBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	switch {

@@ -90,6 +90,9 @@ store without brokers, since no engine can read that store's own files.
 
 The copy does not follow the topic: records that are deleted later stay in it.
 
+If several topics have had the name, it takes the table that was written last.
+TOPIC/ID chooses one, with the ID that ends the table's location.
+
 --store is a broker's store.url; credentials come from the environment, as a broker's do.`,
 		Example: `  thermocline table export flights --store file:///srv/thermocline --output flights
   duckdb -c "from iceberg_scan('flights', allow_moved_paths = true)"`,

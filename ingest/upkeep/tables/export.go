@@ -51,7 +51,7 @@ func (b Bucket) Export(ctx context.Context, topic string, to *os.Root) (*Version
 }
 
 // findByName returns a topic's table and its prefix, or ErrNoTable. The table of a deleted topic of the same name
-// may still be there, so it takes the one that was written last.
+// may still be there, so it takes the one that was written last. The topic may be given as name/id to choose one.
 func (b Bucket) findByName(ctx context.Context, topic string) (prefix string, newest *Version, err error) {
 	prefixes := map[string]bool{}
 	err = b.Store.List(ctx, b.root()+topic+"/", "", func(i object.Info) bool {

@@ -2,6 +2,7 @@ package tables
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"testing"
@@ -69,6 +70,13 @@ func TestAnExportOfAFileStoreIsPlainFiles(t *testing.T) {
 	must(t, err)
 	if _, err := to.Stat(table.Current().List()); err != nil || len(table.Snapshots) != 1 {
 		t.Errorf("expected one snapshot with its list, found %d: %v", len(table.Snapshots), err)
+	}
+
+	deleted := metadata.TopicID{2}
+	older, err := b.Export(t.Context(), fmt.Sprintf("t/%x", deleted[:]), emptyFolder(t))
+	must(t, err)
+	if _, rows, _ := older.Totals(); rows != 2 {
+		t.Errorf("expected the deleted topic's 2 rows, found %d", rows)
 	}
 
 	if _, err := b.Export(t.Context(), "other", emptyFolder(t)); !errors.Is(err, ErrNoTable) {
