@@ -21,8 +21,10 @@ import (
 	"thermocline/cmd/broker"
 	"thermocline/cmd/cli"
 	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
 	"thermocline/metadata/schema"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/file"
 	"thermocline/tiering/schemalog"
@@ -58,6 +60,8 @@ type drilled struct {
 	Groups     int   `json:"groups"`
 	Users      int   `json:"users"`
 	Subjects   int   `json:"subjects"`
+	// Tables counts those that outlive their topics.
+	Tables int `json:"tables"`
 	// Problems are empty if the drill has passed.
 	Problems []string `json:"problems"`
 	// StartSeconds is the time until the cluster served, and Seconds that of the whole drill.
@@ -104,9 +108,10 @@ func (p *promoting) runDrill(cmd *cobra.Command, promotion *restore.Promotion) (
 		report.Problems = append(report.Problems, gap.String())
 	}
 
-	report.readRecords(ctx, cmd.ErrOrStderr(), client, partitions)
+	report.readRecords(ctx, cmd.ErrOrStderr(), client, slices.Clone(partitions))
 	report.readGroupsAndUsers(ctx, kadm.NewClient(client))
 	report.readSchemas(ctx, store, log)
+	report.readTables(ctx, o.Store, plan.Topics, partitions)
 	if ctx.Err() != nil {
 		return cli.Interrupted{Cause: errors.New("the drill was interrupted")}
 	}
@@ -276,6 +281,25 @@ func (d *drilled) readSchemas(ctx context.Context, store object.Store, log *slog
 	}))
 }
 
+// readTables reads the tables that outlive their topics, since a restore cannot write those again.
+func (d *drilled) readTables(ctx context.Context, store object.Store, topics []*metadata.Topic, partitions []restore.Returning) {
+	bucket := tables.Bucket{Store: store, Cluster: d.Cluster}
+	for _, t := range topics {
+		if !settings.TableOf(t.Config).Outlives() {
+			continue
+		}
+
+		// A new table may not have been copied yet. That loses nothing while its topic has all records.
+		err := bucket.Check(ctx, t, d.Sampled)
+		if errors.Is(err, tables.ErrNoTable) && !slices.ContainsFunc(partitions, func(p restore.Returning) bool { return p.Topic == t.Name && p.Start > 0 }) {
+			continue
+		}
+
+		d.Tables++
+		d.note("the table of "+t.Name, err)
+	}
+}
+
 func (d *drilled) note(what string, err error) {
 	if err != nil {
 		d.Problems = append(d.Problems, fmt.Sprintf("%s: %v", what, err))
@@ -295,6 +319,7 @@ func (d *drilled) table(out io.Writer) error {
 	cli.Field(out, "groups", fmt.Sprintf("%d, as of %s", d.Groups, clock(time.UnixMilli(d.GroupsAsOfUnixMilli))))
 	cli.Field(out, "users", fmt.Sprint(d.Users))
 	cli.Field(out, "subjects", fmt.Sprint(d.Subjects))
+	cli.Field(out, "tables", fmt.Sprintf("%d that outlive their topics", d.Tables))
 
 	for _, problem := range d.Problems {
 		_, _ = fmt.Fprintf(out, "PROBLEM  %s\n", problem)

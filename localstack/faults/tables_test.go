@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -65,6 +66,25 @@ func awaitDeletionInCheckpoint(ctx context.Context, store object.Store, before i
 	})
 }
 
+// drillMissesTable drills a copy while the table's data files are away, and then the whole table.
+func drillMissesTable(ctx context.Context, t *testing.T, directory string) {
+	for _, pattern := range []string{"*/tables/state/*/data", "*/tables/state"} {
+		found, err := filepath.Glob(filepath.Join(directory, pattern))
+		must(t, err)
+		away := filepath.Join(t.TempDir(), "away")
+		must(t, os.Rename(found[0], away))
+
+		said, err := faults.CLI(ctx, binary, "promote", "--store", "file://"+directory, "--drill")
+		if err == nil || !strings.Contains(fmt.Sprint(said, err), "the table of state") {
+			t.Errorf("without %s: expected the drill to fail, found %v and %s", pattern, err, said)
+		}
+		must(t, os.Rename(away, found[0]))
+	}
+
+	_, err := faults.CLI(ctx, binary, "promote", "--store", "file://"+directory, "--drill", "--sample")
+	must(t, err)
+}
+
 // The topic keeps its records for a millisecond, so the table has them only because retention waits for it.
 func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 	t.Parallel()
@@ -109,6 +129,7 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 		must(t, err)
 	}
 	must(t, c.Brokers[0].Kill())
+	drillMissesTable(ctx, t, filepath.Join(dir, "copy"))
 
 	_, err = faults.CLI(ctx, binary, "promote", "--store", to, "--old-store", from)
 	must(t, err)

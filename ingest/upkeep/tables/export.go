@@ -8,6 +8,7 @@ import (
 	"path"
 	"strings"
 
+	"thermocline/metadata"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
 )
@@ -91,4 +92,25 @@ func (b Bucket) exportObject(ctx context.Context, prefix string, o iceberg.Objec
 		return err
 	})
 	return errors.Join(err, f.Close())
+}
+
+// Check reads the current snapshot of a topic's table. With sampled it reads of its files only their sizes.
+func (b Bucket) Check(ctx context.Context, t *metadata.Topic, sampled bool) error {
+	v, err := b.Load(ctx, t)
+	if err != nil {
+		return err
+	}
+
+	prefix := b.Prefix(t)
+	return b.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
+		if !sampled {
+			return b.read(ctx, prefix, o, func([]byte) error { return nil })
+		}
+
+		info, err := b.Store.Head(ctx, prefix+o.Name)
+		if err == nil && info.Size != o.Size {
+			return damaged(prefix+o.Name, fmt.Errorf("expected %d bytes, found %d", o.Size, info.Size))
+		}
+		return err
+	})
 }
