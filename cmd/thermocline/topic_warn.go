@@ -1,7 +1,7 @@
 package main
 
 import (
-	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/metadata/settings"
 )
@@ -18,15 +19,29 @@ import (
 // who sets one by hand should not wait for what will not happen.
 func warnOfIdleConfigs(cmd *cobra.Command, adm *kadm.Client, topic string, set map[string]*string) error {
 	idle := idleConfigs(set)
+	for _, name := range slices.Sorted(maps.Keys(set)) {
+		if strings.HasPrefix(name, settings.TableValues+".") && set[name] != nil && set[settings.TableValues] == nil {
+			idle = append(idle, settings.Setting{Name: name, Why: "the topic has no table. To give it one, set " + settings.TableValues})
+		}
+	}
 	if len(idle) == 0 {
 		return nil
 	}
-	ours, err := hasOurConfigs(cmd.Context(), adm, topic)
-	if err != nil || !ours {
-		return err
+
+	config, err := topicConfig(cmd.Context(), adm, topic)
+	if _, refused := errors.AsType[*kerr.Error](err); err != nil && !refused {
+		return fmt.Errorf("fetching the topic's configs: %w", err)
 	}
+
+	// In other clusters these configs do have an effect.
+	if _, ours := config[rollConfig]; !ours {
+		return nil
+	}
+
 	for _, d := range idle {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s=%s is kept, and has no effect: %s\n", d.Name, *set[d.Name], d.Why)
+		if d.Handling == settings.Stored || !settings.TableOf(config).Enabled() {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s=%s is kept, and has no effect: %s\n", d.Name, *set[d.Name], d.Why)
+		}
 	}
 	return nil
 }
@@ -45,21 +60,4 @@ func idleConfigs(set map[string]*string) []settings.Setting {
 		}
 	}
 	return out
-}
-
-// hasOurConfigs tells a Thermocline cluster from others, in which these
-// configs do have an effect.
-func hasOurConfigs(ctx context.Context, adm *kadm.Client, topic string) (bool, error) {
-	described, err := adm.DescribeTopicConfigs(ctx, topic)
-	if err != nil {
-		return false, fmt.Errorf("fetching the topic's configs: %w", err)
-	}
-	for _, r := range described {
-		for _, c := range r.Configs {
-			if c.Key == rollConfig {
-				return true, nil
-			}
-		}
-	}
-	return false, nil
 }

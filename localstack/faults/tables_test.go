@@ -97,7 +97,11 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 		return faults.CLI(ctx, binary, append(args, "-b", c.Bootstrap()[0])...)
 	}
 	must(t, faults.CreateTopic(ctx, c, "state", 1, map[string]string{"retention.ms": "1"}))
-	_, err := run("topic", "alter", "state", "-c", "thermocline.table=text", "-c", "thermocline.table.mode=upsert")
+	said, err := run("topic", "alter", "state", "-c", "thermocline.table.mode=upsert")
+	if err != nil || !strings.Contains(said, "the topic has no table") {
+		t.Errorf("expected a warning that a mode alone makes no table, found %v and %s", err, said)
+	}
+	_, err = run("topic", "alter", "state", "-c", "thermocline.table=text")
 	must(t, err)
 
 	// Keys 0 to 9 have their latest values at the offsets 90 to 99.
