@@ -166,6 +166,9 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err := p.checkObjects(ctx, &o); err != nil {
 		return nil, err
 	}
+	if err := checkTables(ctx, p, &o); err != nil {
+		return nil, err
+	}
 	p.cutBack()
 	return p, p.signs(ctx, &o)
 }

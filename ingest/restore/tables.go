@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"thermocline/ingest/partition"
@@ -50,6 +51,44 @@ func sharedEnd(p *Plan, state *partition.Set, k partition.Key) int64 {
 
 	// What lies below the log start could not be read again.
 	return max(end, v.LogStart)
+}
+
+// checkTables adds a gap for each such table that is missing or damaged. A new one that is
+// missing has lost nothing while its topic has all records.
+func checkTables(ctx context.Context, p *Plan, o *Options) error {
+	bucket := tables.Bucket{Store: o.Store, Cluster: p.Cluster}
+	for _, t := range p.Topics {
+		if !settings.TableOf(t.Config).Outlives() {
+			continue
+		}
+
+		var reason string
+		switch err := bucket.Check(ctx, t, true); {
+		case errors.Is(err, tables.ErrNoTable) && hasAllRecords(p, t):
+		case errors.Is(err, tables.ErrNoTable):
+			reason = "its table is missing, with any rows that only that had"
+		case tables.Damaged(err):
+			reason = fmt.Sprint("its table lacks rows: ", err)
+		case err != nil:
+			return fmt.Errorf("the table of %s: %w", t.Name, err)
+		}
+
+		if reason != "" {
+			p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: anyPartition, Reason: reason})
+		}
+	}
+	return nil
+}
+
+func hasAllRecords(p *Plan, t *metadata.Topic) bool {
+	for _, s := range p.Shards {
+		for n := range int32(len(t.Shards)) {
+			if v, served := s.State.View(partition.Key{Topic: t.ID, Partition: n}); served && v.LogStart > 0 {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // tellTables leaves word for those tables. It counts only once the plan's checkpoint is written.

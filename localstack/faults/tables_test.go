@@ -3,6 +3,7 @@ package faults_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -134,6 +135,15 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 	}
 	must(t, c.Brokers[0].Kill())
 	drillMissesTable(ctx, t, filepath.Join(dir, "copy"))
+
+	// A promotion names a table that the copy has lost, and --verify brings it back.
+	folders, err := filepath.Glob(filepath.Join(dir, "copy", "*", "tables"))
+	must(t, errors.Join(err, os.RemoveAll(folders[0])))
+	if said, err := faults.CLI(ctx, binary, "promote", "--store", to, "--old-store", from, "--dry-run"); !strings.Contains(fmt.Sprint(said, err), "its table is missing") {
+		t.Errorf("expected a gap, found %v and %s", err, said)
+	}
+	_, err = faults.CLI(ctx, binary, "store", "copy", "--from", from, "--to", to, "--verify")
+	must(t, err)
 
 	_, err = faults.CLI(ctx, binary, "promote", "--store", to, "--old-store", from)
 	must(t, err)

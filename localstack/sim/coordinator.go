@@ -36,6 +36,10 @@ type coordinator struct {
 	base    uint64 // the slot's number when it was loaded
 	session int    // raised when a coordinator ends, or begins to load
 	patient int64  // until when a load may take
+	// unanswered counts the writes of the last coordinator whose fate is not known. The next one waits for
+	// those: its own writes could else follow them by their numbers.
+	unanswered *int
+	writer     *replica
 }
 
 // look does what is due, and comes back.
@@ -55,6 +59,7 @@ func (t *coordinator) look() {
 			t.c.Tick(w.now)
 			t.pump()
 		}
+	case t.unanswered != nil && *t.unanswered > 0 && t.writer == t.r && t.r.alive(t.gen):
 	case lead.Ready && w.now >= t.patient:
 		t.load(lead.Term)
 	}
@@ -85,6 +90,7 @@ func (t *coordinator) load(term uint64) {
 		c.SetWall(w.now, t.r.node.clock())
 		c.Loaded(w.now)
 		t.c, t.base = c, v.Number
+		t.unanswered, t.writer = new(int), t.r
 		t.x.counts.Loads++
 		w.after(0, func() {
 			if t.serves(session) {
@@ -172,9 +178,13 @@ func (t *coordinator) write(made journal.Write) {
 	for _, r := range made.Records {
 		cmd.Records = append(cmd.Records, partition.CoordinatorRecord(r))
 	}
+
+	unanswered := t.unanswered
+	*unanswered++
 	w.submit(t.r, &shard.Proposal{
 		Commands: []any{cmd}, Bytes: 200, Acks: shard.AcksAll, Class: shard.ClassClient,
 		Done: func(out []shard.Outcome) {
+			*unanswered--
 			err := out[0].Err
 			if err != nil && !expected(err) && !errors.Is(err, partition.ErrStaleCoordinator) {
 				w.violate("outcome-expected", "shard %d: write %d of slot %d: %v", t.r.shard, made.Number, t.slot, err)

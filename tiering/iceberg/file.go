@@ -132,9 +132,10 @@ type Manifest struct {
 	DeletedRows  int64 `json:"deleted_rows,omitempty"`
 	DeletedBytes int64 `json:"deleted_bytes,omitempty"`
 	// CurrentBytes are those of DataBytes that are not in outdated files.
-	CurrentBytes int64  `json:"current_bytes,omitempty"`
-	Undecoded    int64  `json:"undecoded,omitempty"`
-	Errors       Errors `json:"errors,omitempty"`
+	CurrentBytes int64 `json:"current_bytes,omitempty"`
+	Undecoded    int64 `json:"undecoded,omitempty"`
+	// Errors is a pointer so that manifests can be compared. It is nil if there are none.
+	Errors *Errors `json:"errors,omitempty"`
 	// OldestTime is the least timestamp of its files, or nil if that is not known.
 	OldestTime *int64 `json:"oldest_time,omitempty"`
 	// Deletes is the manifest of its files' Deletes, if they have any.

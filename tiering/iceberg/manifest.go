@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -142,7 +143,10 @@ func (m *Manifest) count(version int64, o Object, rows int64) (status int64) {
 // describe adds what only a data file has.
 func (m *Manifest) describe(f *File) {
 	m.Undecoded += f.Undecoded
-	m.Errors = m.Errors.With(f.Errors)
+	if len(f.Errors) > 0 {
+		m.Errors = cmp.Or(m.Errors, &Errors{})
+		*m.Errors = m.Errors.With(f.Errors)
+	}
 	if !f.Outdated() {
 		m.CurrentBytes += f.Size
 	}

@@ -130,7 +130,9 @@ func (v *Version) StartOffset(partition int32) int64 {
 func (b Bucket) Errors(ctx context.Context, t *metadata.Topic, v *Version) (all iceberg.Errors, err error) {
 	list, err := b.manifests(ctx, b.Prefix(t), v.Current())
 	for _, m := range slices.Backward(list) {
-		all = all.With(m.Errors)
+		if m.Errors != nil {
+			all = all.With(*m.Errors)
+		}
 	}
 	return all, err
 }

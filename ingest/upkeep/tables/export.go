@@ -94,7 +94,7 @@ func (b Bucket) exportObject(ctx context.Context, prefix string, o iceberg.Objec
 	return errors.Join(err, f.Close())
 }
 
-// Check reads the current snapshot of a topic's table. With sampled it reads of its files only their sizes.
+// Check reads the current snapshot of a topic's table. With sampled it only finds its files, with their sizes, in a listing.
 func (b Bucket) Check(ctx context.Context, t *metadata.Topic, sampled bool) error {
 	v, err := b.Load(ctx, t)
 	if err != nil {
@@ -102,15 +102,25 @@ func (b Bucket) Check(ctx context.Context, t *metadata.Topic, sampled bool) erro
 	}
 
 	prefix := b.Prefix(t)
-	return b.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
-		if !sampled {
+	if !sampled {
+		return b.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
 			return b.read(ctx, prefix, o, func([]byte) error { return nil })
-		}
+		})
+	}
 
-		info, err := b.Store.Head(ctx, prefix+o.Name)
-		if err == nil && info.Size != o.Size {
-			return damaged(prefix+o.Name, fmt.Errorf("expected %d bytes, found %d", o.Size, info.Size))
-		}
+	sizes := map[string]int64{}
+	err = b.Store.List(ctx, prefix, "", func(i object.Info) bool {
+		sizes[strings.TrimPrefix(i.Key, prefix)] = i.Size
+		return true
+	})
+	if err != nil {
 		return err
+	}
+
+	return b.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
+		if sizes[o.Name] != o.Size {
+			return damaged(prefix+o.Name, fmt.Errorf("expected %d bytes, found %d", o.Size, sizes[o.Name]))
+		}
+		return nil
 	})
 }

@@ -71,7 +71,7 @@ func copyTables(ctx context.Context, r *round) error {
 	}
 
 	for _, backup := range r.tables {
-		err := copyTable(ctx, r, backup)
+		err := putTable(ctx, r.Copier, backup, r.copiedTables[backup.Prefix()], r.guard)
 		if errors.Is(err, ErrLoss) {
 			err = explainTable(ctx, r, backup, err)
 		} else if err == nil {
@@ -86,12 +86,12 @@ func copyTables(ctx context.Context, r *round) error {
 	return nil
 }
 
-// copyTable writes the metadata file last, so each version in the copy is whole.
-func copyTable(ctx context.Context, r *round, backup *tables.Backup) error {
+// putTable copies what an earlier backup lacks. It writes the metadata file last, if guard allows, so each version in the copy is whole.
+func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, guard func(context.Context) error) error {
 	g, within := errgroup.WithContext(ctx)
 	g.SetLimit(r.o.Parallel)
 
-	err := backup.Each(within, r.copiedTables[backup.Prefix()], func(o iceberg.Object) error {
+	err := backup.Each(within, earlier, func(o iceberg.Object) error {
 		r.transfer.expect(o.Size)
 		g.Go(func() error { return r.accept(r.transfer.ensure(within, tableItem(backup, o))) })
 		return within.Err()
@@ -103,7 +103,7 @@ func copyTable(ctx context.Context, r *round, backup *tables.Backup) error {
 		return err
 	}
 
-	if err := r.guard(ctx); err != nil {
+	if err := guard(ctx); err != nil {
 		return err
 	}
 	return backup.Commit(func(key string, body []byte, createOnly bool) error {
@@ -174,6 +174,8 @@ func (v *verifier) tables(ctx context.Context, cut *format.Cut) error {
 		backup, err := tables.Bucket{Store: v.o.To, Cluster: v.cluster}.Backup(ctx, prefix, 0)
 		if err == nil && backup != nil {
 			err = v.table(ctx, backup)
+		} else if err == nil {
+			err = v.copyMissingTable(ctx, prefix)
 		}
 
 		if tables.Damaged(err) {
@@ -183,6 +185,21 @@ func (v *verifier) tables(ctx context.Context, cut *format.Cut) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// copyMissingTable copies the source's, if that has one. It may be ahead of the checkpoint, which a restore allows for.
+func (v *verifier) copyMissingTable(ctx context.Context, prefix string) error {
+	backup, err := tables.Bucket{Store: v.o.From, Cluster: v.cluster}.Backup(ctx, prefix, 0)
+	if err != nil || backup == nil {
+		return err
+	}
+	if err := putTable(ctx, v.Copier, backup, nil, v.checkFence); err != nil {
+		return err
+	}
+
+	v.repaired.Add(1)
+	v.o.Say("the table in %s was missing, and was copied again", prefix)
 	return nil
 }
 
