@@ -256,6 +256,16 @@ func (b Bucket) read(ctx context.Context, prefix string, o iceberg.Object, take 
 	return nil
 }
 
+// sizes lists a table's objects by name.
+func (b Bucket) sizes(ctx context.Context, prefix string) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	err := b.Store.List(ctx, prefix, "", func(i object.Info) bool {
+		sizes[strings.TrimPrefix(i.Key, prefix)] = i.Size
+		return true
+	})
+	return sizes, err
+}
+
 // manifests reads a snapshot's manifest list.
 func (b Bucket) manifests(ctx context.Context, prefix string, s *iceberg.Snapshot) ([]iceberg.Manifest, error) {
 	if s == nil {

@@ -108,11 +108,7 @@ func (b Bucket) Check(ctx context.Context, t *metadata.Topic, sampled bool) erro
 		})
 	}
 
-	sizes := map[string]int64{}
-	err = b.Store.List(ctx, prefix, "", func(i object.Info) bool {
-		sizes[strings.TrimPrefix(i.Key, prefix)] = i.Size
-		return true
-	})
+	sizes, err := b.sizes(ctx, prefix)
 	if err != nil {
 		return err
 	}

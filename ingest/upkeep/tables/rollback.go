@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/google/uuid"
 
@@ -72,7 +71,7 @@ type rollback struct {
 // rollBack commits what is left of a table after a restore. It returns nil if the table has never had such rows to keep.
 func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Version) (*change, error) {
 	config := settings.TableOf(t.Config)
-	r := &rollback{w: w, prefix: w.Prefix(t), kind: kindOf(config), sizes: map[string]int64{}}
+	r := &rollback{w: w, prefix: w.Prefix(t), kind: kindOf(config)}
 	if err := r.look(ctx, t); err != nil {
 		return nil, err
 	}
@@ -120,14 +119,13 @@ func (r *rollback) look(ctx context.Context, t *metadata.Topic) error {
 		r.logStarts = append(r.logStarts, b.Stored.LogStart)
 	}
 
-	err := r.w.Store.List(ctx, r.prefix, "", func(i object.Info) bool {
-		name := strings.TrimPrefix(i.Key, r.prefix)
-		r.sizes[name] = i.Size
+	var err error
+	r.sizes, err = r.w.sizes(ctx, r.prefix)
+	for name := range r.sizes {
 		if n := metadataVersion(name); n > 0 {
 			r.versions = append(r.versions, n)
 		}
-		return true
-	})
+	}
 	slices.Sort(r.versions)
 
 	name := restoredName(r.w.restore)

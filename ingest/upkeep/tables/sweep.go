@@ -228,15 +228,13 @@ func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, 
 		return note(err)
 	}
 
-	sizes := map[string]int64{}
-	err = w.Store.List(ctx, prefix, "", func(i object.Info) bool {
-		sizes[strings.TrimPrefix(i.Key, prefix)] = i.Size
-		report.Objects++
-		report.Bytes += i.Size
-		return true
-	})
+	sizes, err := w.sizes(ctx, prefix)
 	if err != nil {
 		return err
+	}
+	for _, size := range sizes {
+		report.Objects++
+		report.Bytes += size
 	}
 
 	damagedBefore := report.Damaged
