@@ -294,8 +294,12 @@ func (s *Replicas) Close(ctx context.Context) {
 // The replicas take what the transport delivers (transport.Handler). A message
 // for a shard that is not here yet is dropped: Raft sends it again.
 
-// Receive hands a message to its shard.
+// Receive hands a message to its shard, and a broker's heartbeat to the pulse.
 func (s *Replicas) Receive(in *transport.Inbound) {
+	if in.Shard == shard.BrokerShard {
+		s.Pulse.Receive(in)
+		return
+	}
 	if r, ok := s.Get(metadata.ShardID(in.Shard)); ok {
 		r.Receive(in)
 	}

@@ -172,6 +172,7 @@ func (c *Core) Tick() {
 	if c.at.failed != nil {
 		return
 	}
+	countSkipped(c)
 	c.at.tick++
 	if c.at.leads() {
 		c.at.ledAt = c.at.tick
@@ -323,7 +324,7 @@ func (c *Core) handle(rd raft.Ready) {
 // applied.
 func (c *Core) changeRole(role raft.StateType, lead uint64) {
 	led := c.at.role == raft.StateLeader
-	c.at.role, c.at.lead = role, lead
+	c.at.role, c.at.lead, c.at.skipped = role, lead, 0
 	c.published.again = true
 	c.published.tellLead(&c.at, c.o.Publish)
 	if led == (role == raft.StateLeader) {

@@ -64,7 +64,7 @@ type Config struct {
 	Budget int64
 	Tick   time.Duration
 	Now    func() time.Time
-	// Pulse, if not nil, delivers the ticks while the shard is idle.
+	// Pulse, if not nil, delivers the ticks while the shard is idle, and lets it become quiescent.
 	Pulse *Pulse
 }
 
@@ -222,7 +222,7 @@ func (r *Runner) run() {
 	}
 }
 
-func (r *Runner) ticked() {
+func (r *Runner) ticked(t *ticker) {
 	var load Load
 	if r.c.Load != nil {
 		load = r.c.Load()
@@ -231,7 +231,9 @@ func (r *Runner) ticked() {
 	r.core.SetLoad(load)
 	r.admission.tick(int(r.core.room.worst()), r.core.room.tooManyFull(), len(r.core.proposals.applied)+len(r.core.proposals.repeats))
 	r.outlet.tick()
-	r.core.Tick()
+	if !t.skip(r) {
+		r.core.Tick()
+	}
 	r.caughtUp.Store(r.core.links.caughtUp)
 	r.drain()
 }

@@ -1,7 +1,9 @@
 package shard
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,8 +21,9 @@ type Sender interface {
 // Pulse gives the idle shards of one broker their ticks. The broker then wakes once for all of them,
 // and their heartbeats reach a peer together.
 //
-// The ticks and the messages are those that each shard would have by itself. A shard goes back to
-// its own timer as soon as it has work, and so do all of them when Run ends.
+// It also sends each peer one heartbeat for all the idle shards that they have in common. Those that
+// the peers' heartbeats name too become quiescent. A shard goes back to its own timer as soon as it has
+// work, and so do all of them when Run ends.
 //
 // The zero value is ready for use.
 type Pulse struct {
@@ -29,6 +32,8 @@ type Pulse struct {
 	joined chan struct{}
 	// resting are the shards whose tickers belong to the pulse. A runner has one ticker, which bounds them.
 	resting []restingShard
+
+	beats beats
 }
 
 type restingShard struct {
@@ -48,6 +53,7 @@ func (p *Pulse) join(r *Runner, t *ticker) bool {
 		return false
 	}
 
+	t.pulsed = true
 	p.resting = append(p.resting, restingShard{runner: r, ticker: t})
 	select {
 	case p.joined <- struct{}{}:
@@ -86,8 +92,23 @@ func (p *Pulse) run(ctx context.Context, out Sender, wait func(context.Context, 
 		for _, s := range due {
 			s.tick(gather)
 		}
+		if len(due) > 0 {
+			p.beat(due[0].runner.c.Core.ID, gather)
+		}
 		out.Flush()
 		clear(due)
+	}
+}
+
+// beat sends the broker's heartbeats that are due.
+func (p *Pulse) beat(self ReplicaID, gather func(*transport.Message)) {
+	p.mu.Lock()
+	slices.SortFunc(p.resting, func(a, b restingShard) int { return cmp.Compare(a.ticker.mark.shard, b.ticker.mark.shard) })
+	marks := marksByPeer(p.resting)
+	p.mu.Unlock()
+
+	for _, m := range p.beats.due(uint64(self), marks, time.Now()) {
+		gather(m)
 	}
 }
 

@@ -17,6 +17,12 @@ type ticker struct {
 	odd bool
 	// end is the log's last index at the tick before.
 	end uint64
+
+	// pulsed is set while the pulse delivers the ticks.
+	pulsed bool
+	// tell are the peers that the broker's heartbeats are to give mark to. It is empty unless the replica is idle.
+	tell []uint64
+	mark idleMark
 }
 
 func newTicker(now time.Time, every time.Duration, id ReplicaID) *ticker {
@@ -31,9 +37,9 @@ func newTicker(now time.Time, every time.Duration, id ReplicaID) *ticker {
 }
 
 // schedule finds the time of the next tick or pair. Ticks that were missed are left out.
-func (t *ticker) schedule(now time.Time, idle bool) {
+func (t *ticker) schedule(now time.Time, noEntries bool) {
 	t.due = 1
-	if idle && !t.odd {
+	if noEntries && !t.odd {
 		t.due = 2
 	}
 
@@ -43,7 +49,10 @@ func (t *ticker) schedule(now time.Time, idle bool) {
 }
 
 // arm has the shard's goroutine deliver the next ticks.
-func (t *ticker) arm() { t.timer.Reset(time.Until(t.next)) }
+func (t *ticker) arm() {
+	t.pulsed = false
+	t.timer.Reset(time.Until(t.next))
+}
 
 // deliver gives the core the ticks that are due, and sees to the next ones.
 func (t *ticker) deliver(r *Runner) {
@@ -51,12 +60,11 @@ func (t *ticker) deliver(r *Runner) {
 		r.late.excuse(t.every)
 	}
 	for range t.due {
-		r.guard(r.ticked)
+		r.guard(func() { r.ticked(t) })
 	}
 
 	at := &r.core.at
-	idle := at.lead != 0 && at.end == t.end && at.hw >= at.end
-	t.schedule(time.Now(), idle)
+	t.schedule(time.Now(), at.lead != 0 && at.end == t.end && at.hw >= at.end)
 	t.end = at.end
 
 	// A busy machine is later to wake the pulse than to run a timer, so a shard that has been late keeps its own.
@@ -64,6 +72,30 @@ func (t *ticker) deliver(r *Runner) {
 	if !rests || !r.c.Pulse.join(r, t) {
 		t.arm()
 	}
+}
+
+// skip tells whether the shard is quiescent, and so goes without this tick.
+func (t *ticker) skip(r *Runner) bool {
+	t.tell = t.tell[:0]
+	if !t.pulsed {
+		return false
+	}
+
+	mark, isIdle := idle(r.core)
+	if !isIdle {
+		return false
+	}
+
+	peers := dependsOn(r.core, t.tell)
+	age, agreed := r.c.Pulse.beats.agree(mark, peers, time.Now())
+	if agreed {
+		skipTick(r.core, int((age+t.every-1)/t.every))
+	}
+
+	if !missesLeader(r.core) {
+		t.mark, t.tell = mark, peers
+	}
+	return agreed
 }
 
 // untilTick is the time until the first tick. The shards of one broker tick

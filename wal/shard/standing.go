@@ -30,6 +30,8 @@ type standing struct {
 	straggling straggling
 	// ledAt is the last tick at which this replica has led, or has heard its leader.
 	ledAt uint64
+	// skipped is for how many ticks of a quiescence the peers have not been heard.
+	skipped int
 	impairment
 }
 
@@ -93,7 +95,7 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 	if s.failed != nil || m.GetFrom() != s.lead || m.GetTerm() != s.term {
 		return false
 	}
-	s.ledAt = s.tick
+	s.ledAt, s.skipped = s.tick, 0
 	if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat {
 		s.hw = max(s.hw, min(hw, m.GetCommit()))
 		s.straggling.leaderHW = hw
