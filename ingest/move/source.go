@@ -20,12 +20,6 @@ const (
 	topicsMax = 1024
 	// epochMax is the highest leader epoch with which a partition moves: the rest is for elections.
 	epochMax = 3 << 29
-	// Before a freeze the shard is sealed until that takes less than sealQuick, sealsMax times at
-	// most: what comes in meanwhile is sealed while writers wait. A seal of more than sealSlow
-	// would not fit into a freeze.
-	sealQuick = 200 * time.Millisecond
-	sealSlow  = frozenMax / 2
-	sealsMax  = 8
 	// sealFrozen is how long writers wait for a store that has just gone; longer if it was slow
 	// just before, and after each failure, in case that it is merely slow.
 	sealFrozen = 2 * time.Second
@@ -175,24 +169,6 @@ func (m *Mover) prepare(ctx context.Context, to metadata.ShardID) (*partition.In
 	intent := m.moves.Intend(*freeze)
 	m.attempt.Count++
 	return intent, m.Intend(ctx, m.attempt, intent)
-}
-
-// shortenTail seals for as long as that shortens the freeze much. On a full link, uploads are
-// hardly faster than writers, and a seal is never quick.
-func (m *Mover) shortenTail(ctx context.Context) error {
-	for round := range sealsMax {
-		began, before := m.Now(), m.sealTook
-		if err := m.Shard.Seal(ctx); err != nil {
-			return err
-		}
-
-		m.sealTook = m.Now().Sub(began)
-		gainsLittle := round > 0 && m.sealTook > before/2
-		if m.sealTook < sealQuick || gainsLittle && m.sealTook < sealSlow {
-			break
-		}
-	}
-	return nil
 }
 
 // handOver freezes partitions, and has the target adopt them.

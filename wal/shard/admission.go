@@ -34,6 +34,7 @@ type admission struct {
 	logFull     atomic.Bool // a replica's log has used up its budget
 	volumesFull atomic.Bool // see logRoom.tooManyFull
 	backlog     atomic.Bool // unacknowledgedMax entries wait for the in-sync set
+	pauses      atomic.Int32
 }
 
 // tick takes how much of its budget the fullest log among the replicas has used, in 1/1000.
@@ -45,8 +46,17 @@ func (a *admission) tick(worst int, volumesFull bool, unacknowledged int) {
 		a.stats.Throttled.Add(1)
 	}
 	share := intakeShare(a.budget, worst)
+	if a.pauses.Load() > 0 {
+		share = 0
+	}
 	// What the last proposal took beyond its share is paid back first.
 	a.allow = min(a.allow+share, share)
+}
+
+// PauseClients keeps all but the system's proposals waiting in the queue, from the next tick on. resume must be called once.
+func (r *Runner) PauseClients() (resume func()) {
+	r.admission.pauses.Add(1)
+	return func() { r.admission.pauses.Add(-1) }
 }
 
 // refusal is why p is not taken at the moment, or nil.

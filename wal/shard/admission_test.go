@@ -3,6 +3,7 @@ package shard
 import (
 	"errors"
 	"testing"
+	"time"
 )
 
 func TestAdmission(t *testing.T) {
@@ -30,4 +31,23 @@ func TestAdmission(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestPausedClientsWaitAndTheSystemDoesNot(t *testing.T) {
+	withPulse(t, 1, func(p *pulsed) {
+		leader := p.leaders[0]
+		resume := leader.PauseClients()
+		<-time.After(3 * DefaultTick)
+
+		began := time.Now()
+		if _, err := DoOne(p.t.Context(), leader, ClassSystem, 32, put(1)); err != nil || time.Since(began) > 0 {
+			t.Errorf("expected the system's command to pass at once, found %v after %v", err, time.Since(began))
+		}
+
+		time.AfterFunc(3*time.Second, resume)
+		p.write(leader)
+		if took := time.Since(began); took < 3*time.Second || took > 3*time.Second+2*DefaultTick {
+			t.Errorf("expected the client's command to wait for 3 s, found %v", took)
+		}
+	})
 }

@@ -1,0 +1,70 @@
+package move
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"thermocline/wal/sleep"
+)
+
+const (
+	// Before a freeze the shard is sealed until that takes less than sealQuick, sealsMax times at
+	// most: what comes in meanwhile is sealed while writers wait. A seal of more than sealSlow
+	// would not fit into a freeze.
+	sealQuick = 200 * time.Millisecond
+	sealSlow  = frozenMax / 2
+	sealsMax  = 8
+
+	// An overloaded broker holds the shard's producers for holdFor and then serves them for serveFor, holdsMax times at most.
+	// No request waits longer for that than for a freeze on such a broker.
+	holdFor  = 3 * time.Second
+	serveFor = time.Second
+	holdsMax = 8
+)
+
+// shortenTail seals for as long as that shortens the freeze much.
+func (m *Mover) shortenTail(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var holding sync.WaitGroup
+	defer holding.Wait()
+	defer cancel()
+	if m.Pause != nil {
+		holding.Go(func() { m.holdProducers(ctx) })
+	}
+
+	for round := range sealsMax {
+		began, before := m.Now(), m.sealTook
+		if err := m.Shard.Seal(ctx); err != nil {
+			return err
+		}
+
+		m.sealTook = m.Now().Sub(began)
+		gainsLittle := round > 0 && m.sealTook > before/2
+		if m.sealTook < sealQuick || gainsLittle && m.sealTook < sealSlow {
+			break
+		}
+	}
+	return nil
+}
+
+// holdProducers leaves a full link to the uploads, until ctx ends. They would be hardly faster than the
+// producers there, and the move that relieves the broker would wait for minutes.
+func (m *Mover) holdProducers(ctx context.Context) {
+	before := m.Pace.read()
+	if !sleep.For(ctx, overloadWindow) || !m.Pace.read().overloadedSince(before) {
+		return
+	}
+
+	for range holdsMax {
+		began := m.Now()
+		resume := m.Pause()
+		sleep.For(ctx, holdFor)
+		resume()
+		m.Stats.FrozenNanos.Add(int64(m.Now().Sub(began)))
+
+		if !sleep.For(ctx, serveFor) {
+			return
+		}
+	}
+}
