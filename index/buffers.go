@@ -1,6 +1,10 @@
 package index
 
-import "sync"
+import (
+	"sync"
+
+	"thermocline/index/internal/disk"
+)
 
 // buffers are those of spans that were dropped, for the next ones: a replay goes through
 // memory as fast as the store brings it, and new memory costs its clearing and its
@@ -22,20 +26,24 @@ func bufferBytes(n int64) int64 {
 	return (n + bufferStep - 1) / bufferStep * bufferStep
 }
 
-// get returns n bytes with anything in them.
-func (b *buffers) get(n int64) []byte {
+// get returns n bytes with anything in them, for a segment's bytes from a position on. Their pages lie as
+// those of the segment do, so that the disk can write straight into them. memory is for put.
+func (b *buffers) get(position, n int64) (buf []byte, memory *[]byte) {
 	size := bufferBytes(n)
-	if size >= bufferLeast && size <= getMax {
-		if old, ok := b[size/bufferStep].Get().(*[]byte); ok {
-			return (*old)[:n]
-		}
+	if size < bufferLeast || size > getMax {
+		return make([]byte, n), nil
 	}
-	return make([]byte, n, size)
+
+	memory, found := b[size/bufferStep].Get().(*[]byte)
+	if !found {
+		memory = new(make([]byte, size+disk.PageBytes))
+	}
+	return (*memory)[position%disk.PageBytes:][:n], memory
 }
 
-// put takes a buffer that nobody has a part of any more.
-func (b *buffers) put(buf []byte) {
-	if size := cap(buf); size >= bufferLeast && size <= getMax && size%bufferStep == 0 {
-		b[size/bufferStep].Put(&buf)
+// put takes memory that nobody has a part of any more. It may be nil.
+func (b *buffers) put(memory *[]byte) {
+	if memory != nil {
+		b[len(*memory)/bufferStep].Put(memory)
 	}
 }

@@ -66,6 +66,7 @@ type span struct {
 	pieces  []piece
 	ends    []pieceEnd // of each piece; set when loaded
 	buf     []byte
+	memory  *[]byte       // has buf
 	done    chan struct{} // closed when loaded or failed
 	err     error
 	charge  int64
@@ -441,8 +442,8 @@ func (c *dataCache) drop(s *span) {
 	}
 	c.unlist(s)
 	c.forget(s)
-	c.buffers.put(s.buf)
-	s.buf = nil
+	c.buffers.put(s.memory)
+	s.buf, s.memory = nil, nil
 }
 
 func (c *dataCache) unlist(s *span) {
@@ -464,7 +465,7 @@ func (c *dataCache) forget(s *span) {
 // load fetches and verifies a span, on a connection that is held.
 func (c *dataCache) load(s *span, conn *connection) {
 	first, last := &s.pieces[0], &s.pieces[len(s.pieces)-1]
-	s.buf = c.buffers.get(int64(last.Position) + int64(last.Length) - int64(first.Position))
+	s.buf, s.memory = c.buffers.get(int64(first.Position), int64(last.Position)+int64(last.Length)-int64(first.Position))
 	check := func(buf []byte) error {
 		if err := c.work.Acquire(s.ctx, 1); err != nil {
 			return err

@@ -87,7 +87,7 @@ func (c *dataCache) fill(s *span, conn *connection, verify func([]byte) error) e
 
 	from, to, err := c.disk.Read(first.key, at, s.buf)
 	if err != nil { // The read that was left behind keeps the buffer.
-		s.buf = c.buffers.get(int64(len(s.buf)))
+		s.buf, s.memory = c.buffers.get(at, int64(len(s.buf)))
 	}
 
 	err = c.fillRest(s, conn, from, to, verify)
@@ -117,8 +117,8 @@ func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify fun
 	}
 
 	// The disk gets a copy, so that one that hangs holds none of the consumers' memory.
-	kept := c.buffers.get(int64(to - from))
+	kept, memory := c.buffers.get(0, int64(to-from))
 	copy(kept, s.buf[from:to])
-	c.disk.Offer(disk.Fill{Key: key, At: at, Body: bytes.NewReader(kept), Release: func() { c.buffers.put(kept) }, Stored: asked})
+	c.disk.Offer(disk.Fill{Key: key, At: at, Body: bytes.NewReader(kept), Release: func() { c.buffers.put(memory) }, Stored: asked})
 	return nil
 }

@@ -229,7 +229,7 @@ func TestCrashes(t *testing.T) {
 
 	var served, damaged int64
 	for n, reached := 1, true; reached; n++ {
-		inWorld(t, 3*(size+2*pageBytes), func(w *world) {
+		inWorld(t, 3*(size+2*PageBytes), func(w *world) {
 			var cut *vfs.Mem
 			at := w.fs.Ops() + n
 			w.fs.SetJudge(func(op vfs.Op) error {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"time"
+	"unsafe"
 
 	"thermocline/tiering/format"
 	"thermocline/wal/vfs"
@@ -19,10 +20,12 @@ const (
 	// blockBytes is what one checksum covers, and so the least that a read takes from the disk.
 	blockBytes    = 16 << 10
 	checksumBytes = 4
-	// pageBytes is what reads and writes must be multiples of to pass the page cache.
-	pageBytes = 4 << 10
+	// PageBytes is what reads and writes must be multiples of to pass the page cache.
+	PageBytes = 4 << 10
 	// readBytes is the most that one read takes from the disk.
 	readBytes = 1 << 20
+	// inPlaceMin is the least for which a copy costs more than reading the first and last block apart.
+	inPlaceMin = 256 << 10
 	// segmentBytesMax is where positions in a segment end.
 	segmentBytesMax = 1 << 32
 	// chargeMin is the least that a file counts for, which bounds the number of files.
@@ -77,12 +80,12 @@ func parseName(name string) (*file, bool) {
 func (f *file) end() int64 { return f.at + f.length }
 
 // checksumsAt is where the checksums begin in the file.
-func (f *file) checksumsAt() int64 { return roundUp(f.length, pageBytes) }
+func (f *file) checksumsAt() int64 { return roundUp(f.length, PageBytes) }
 
 // charge is what the file counts for against the bound.
 func (f *file) charge() int64 {
 	blocks := roundUp(f.length, blockBytes) / blockBytes
-	return max(f.checksumsAt()+roundUp(blocks*checksumBytes, pageBytes), chargeMin)
+	return max(f.checksumsAt()+roundUp(blocks*checksumBytes, PageBytes), chargeMin)
 }
 
 func roundUp(n, unit int64) int64 { return (n + unit - 1) / unit * unit }
@@ -101,8 +104,8 @@ func (f *file) appendChecksums(sums []byte, position int64, data []byte) []byte 
 	return sums
 }
 
-// read fills p with checked bytes of the segment, from at on. The file must cover them. They pass
-// through buf, which has readBytes, because the disk and the checksums deal in whole blocks.
+// read fills p with checked bytes of the segment, from at on. The file must cover them. The disk and
+// the checksums deal in whole blocks, so what cannot be read in place passes through buf, which has readBytes.
 func (f *file) read(r vfs.File, at int64, p, buf []byte) error {
 	position := at - f.at
 	end := min(roundUp(position+int64(len(p)), blockBytes), f.length)
@@ -112,21 +115,41 @@ func (f *file) read(r vfs.File, at int64, p, buf []byte) error {
 		return err
 	}
 
-	for start := position / blockBytes * blockBytes; start < end; start += readBytes {
-		blocks := buf[:min(readBytes, end-start)]
-		if err := readFull(uncached{r}, buf[:roundUp(int64(len(blocks)), pageBytes)], start); err != nil {
+	for len(p) > 0 {
+		start := position / blockBytes * blockBytes
+		into, inPlace := destination(p, buf, position)
+		blocks := into[:min(int64(len(into)), end-start)]
+
+		if err := readFull(uncached{r}, into[:roundUp(int64(len(blocks)), PageBytes)], start); err != nil {
 			return err
 		}
 		if err := f.check(blocks, start, sums); err != nil {
 			return err
 		}
-		sums = sums[min(len(sums), readBytes/blockBytes*checksumBytes):]
+		sums = sums[min(len(sums), len(into)/blockBytes*checksumBytes):]
 
-		n := copy(p, blocks[position-start:])
+		n := len(blocks)
+		if !inPlace {
+			n = copy(p, blocks[position-start:])
+		}
 		position += int64(n)
 		p = p[n:]
 	}
 	return nil
+}
+
+// destination returns the memory for the next whole blocks, of which p wants the bytes from a position on.
+// That is p itself where its pages lie as those of the file do.
+func destination(p, buf []byte, position int64) (into []byte, inPlace bool) {
+	address := uintptr(unsafe.Pointer(unsafe.SliceData(p)))
+
+	switch {
+	case int64(address%PageBytes) != position%PageBytes || len(p) < inPlaceMin:
+		return buf, false
+	case position%blockBytes != 0:
+		return buf[:blockBytes], false
+	}
+	return p[:min(len(p)/blockBytes*blockBytes, readBytes)], true
 }
 
 // readChecksums returns those of the blocks that have the bytes between two positions.

@@ -206,11 +206,11 @@ func (o *owner) write(ctx context.Context, f *file, fill *Fill) (err error) {
 	return o.writePages(ctx, write, f.checksumsAt(), sums)
 }
 
-var zeroes [pageBytes]byte
+var zeroes [PageBytes]byte
 
 // writePages writes data and zeroes up to the end of a page, and then leaves the disk to the log for a while.
 func (o *owner) writePages(ctx context.Context, write func([]byte, int64) error, position int64, data []byte) error {
-	padding := roundUp(int64(len(data)), pageBytes) - int64(len(data))
+	padding := roundUp(int64(len(data)), PageBytes) - int64(len(data))
 	data = append(data, zeroes[:padding]...)
 
 	began := time.Now()
