@@ -3,12 +3,18 @@ package bench
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 )
 
 // Consumers that are behind. The records come at a rate that leaves the disk time for a cache.
 const (
 	rowFirstGroup  = "catch up after 50 MB/s, first group"
 	rowSecondGroup = "catch up after 50 MB/s, second group"
+	rowDiskGroup   = "catch up after 50 MB/s, from the disk"
 	rowCatchUpAck  = "catch up after 50 MB/s, ack p99 of the writes"
 	// rowCPU follows the name of a group's row.
 	rowCPU = ", broker CPU"
@@ -19,7 +25,7 @@ const (
 type catchUpRows struct{ *runner }
 
 func (r catchUpRows) measure(ctx context.Context) error {
-	if !r.wantedAny(rowFirstGroup, rowSecondGroup, rowCatchUpAck) {
+	if !r.wantedAny(rowFirstGroup, rowSecondGroup, rowDiskGroup, rowCatchUpAck) {
 		return nil
 	}
 
@@ -53,12 +59,81 @@ func (r catchUpRows) measureOn(ctx context.Context, t *target) error {
 	}
 	r.putDelays(t.column, rowCatchUpAck, written.Delays[len(written.Delays)/3:]) // Java compiles during the first third.
 
+	// Some machines empty an idle page cache within a minute. So the bench decides what is in it, for both alike.
+	files, err := t.recordFiles(ctx, topic)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(r.writeBack(ctx), eachFile(files, intoPageCache)); err != nil {
+		return err
+	}
+
 	for _, row := range []string{rowFirstGroup, rowSecondGroup} {
 		if err := r.catchUp(ctx, t, row, topic, written.Records); err != nil {
 			return err
 		}
 	}
+
+	if err := eachFile(files, outOfPageCache); errors.Is(err, errors.ErrUnsupported) {
+		r.say("the row %q is left out: only Linux lets a program empty the page cache", rowDiskGroup)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return r.catchUp(ctx, t, rowDiskGroup, topic, written.Records)
+}
+
+// recordFiles lists the files from which the leaders serve a topic's older records.
+func (t *target) recordFiles(ctx context.Context, topic string) (files []string, _ error) {
+	if t.ours != nil {
+		return diskCacheFiles(t)
+	}
+
+	leaders, _, err := partitionLeaders(ctx, t.seeds, topic)
+	if err != nil {
+		return nil, err
+	}
+
+	for broker, led := range leaders {
+		for _, p := range led {
+			segments, err := filepath.Glob(filepath.Join(t.theirs.LogDir(int(broker)-1), fmt.Sprint(topic, "-", p), "*.log"))
+			if err != nil {
+				return nil, err
+			}
+			files = append(files, segments...)
+		}
+	}
+	return files, nil
+}
+
+func diskCacheFiles(t *target) (files []string, _ error) {
+	for i := range t.seeds {
+		own, err := filepath.Glob(filepath.Join(t.ours.DataDir(i), "cache", "*.cold"))
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, own...)
+	}
+	return files, nil
+}
+
+// eachFile passes over the files that a cache has evicted meanwhile.
+func eachFile(names []string, do func(*os.File) error) error {
+	for _, name := range names {
+		f, err := os.Open(name)
+		if err == nil {
+			err = errors.Join(do(f), f.Close())
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
 	return nil
+}
+
+func intoPageCache(f *os.File) error {
+	_, err := io.Copy(io.Discard, f)
+	return err
 }
 
 func (r catchUpRows) catchUp(ctx context.Context, t *target, row, topic string, records int64) error {

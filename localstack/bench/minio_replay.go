@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"thermocline/localstack/stores"
@@ -109,16 +108,9 @@ func (r minioReplayRows) writeCold(ctx context.Context, t *target, topic string)
 // emptyDiskCaches removes what brokers have kept of their uploads, also what they are still writing.
 func emptyDiskCaches(ctx context.Context, t *target) error {
 	for sleep.For(ctx, time.Second) {
-		var files []string
-		for i := range t.seeds {
-			own, err := filepath.Glob(filepath.Join(t.ours.DataDir(i), "cache", "*.cold"))
-			if err != nil {
-				return err
-			}
-			files = append(files, own...)
-		}
-		if len(files) == 0 {
-			return nil
+		files, err := diskCacheFiles(t)
+		if err != nil || len(files) == 0 {
+			return err
 		}
 
 		for _, file := range files {

@@ -129,6 +129,9 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 
 func (c *Cluster) home(i int) string { return filepath.Join(c.o.Dir, fmt.Sprintf("kafka%d", i+1)) }
 
+// LogDir is where a broker has its partitions.
+func (c *Cluster) LogDir(i int) string { return filepath.Join(c.home(i), "logs") }
+
 func (c *Cluster) classpath() string { return filepath.Join(c.o.Libs, "*") }
 
 func (c *Cluster) settings(i int) map[string]string {
@@ -145,7 +148,7 @@ func (c *Cluster) settings(i int) map[string]string {
 		"listeners":                                fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,CONTROLLER://127.0.0.1:%d", c.ports[i], c.ports[c.o.Nodes+i]) + c.Further(i),
 		"advertised.listeners":                     fmt.Sprintf("PLAINTEXT://127.0.0.1:%d", c.ports[i]) + c.Further(i),
 		"listener.security.protocol.map":           "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL",
-		"log.dirs":                                 filepath.Join(c.home(i), "logs"),
+		"log.dirs":                                 c.LogDir(i),
 		"default.replication.factor":               replicas,
 		"min.insync.replicas":                      fmt.Sprint(c.o.Nodes/2 + 1),
 		"offsets.topic.replication.factor":         replicas,

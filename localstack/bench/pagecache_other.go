@@ -1,0 +1,10 @@
+//go:build !linux
+
+package bench
+
+import (
+	"errors"
+	"os"
+)
+
+func outOfPageCache(*os.File) error { return errors.ErrUnsupported }
