@@ -64,14 +64,8 @@ func (r catchUpRows) measureOn(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.writeBack(ctx), eachFile(files, intoPageCache)); err != nil {
+	if err := errors.Join(r.writeBack(ctx), r.fromPageCache(ctx, t, files, topic, written.Records)); err != nil {
 		return err
-	}
-
-	for _, row := range []string{rowFirstGroup, rowSecondGroup} {
-		if err := r.catchUp(ctx, t, row, topic, written.Records); err != nil {
-			return err
-		}
 	}
 
 	if err := eachFile(files, outOfPageCache); errors.Is(err, errors.ErrUnsupported) {
@@ -81,6 +75,37 @@ func (r catchUpRows) measureOn(ctx context.Context, t *target) error {
 		return err
 	}
 	return r.catchUp(ctx, t, rowDiskGroup, topic, written.Records)
+}
+
+// fromPageCache has two groups read, one after the other, while the page cache has the files.
+func (r catchUpRows) fromPageCache(ctx context.Context, t *target, files []string, topic string, records int64) error {
+	var unlocks []func()
+	defer func() {
+		for _, unlock := range unlocks {
+			unlock()
+		}
+	}()
+
+	var refused error
+	err := eachFile(files, func(f *os.File) (err error) {
+		unlock, failed := lockInPageCache(f)
+		unlocks = append(unlocks, unlock)
+		if failed != nil {
+			refused = failed
+			_, err = io.Copy(io.Discard, f)
+		}
+		return err
+	})
+	if refused != nil {
+		r.say("the files were read into the page cache, and may not stay there: locking them failed (%v). See `ulimit -l`", refused)
+	}
+
+	for _, row := range []string{rowFirstGroup, rowSecondGroup} {
+		if err == nil {
+			err = r.catchUp(ctx, t, row, topic, records)
+		}
+	}
+	return err
 }
 
 // recordFiles lists the files from which the leaders serve a topic's older records.
@@ -131,11 +156,6 @@ func eachFile(names []string, do func(*os.File) error) error {
 	return nil
 }
 
-func intoPageCache(f *os.File) error {
-	_, err := io.Copy(io.Discard, f)
-	return err
-}
-
 func (r catchUpRows) catchUp(ctx context.Context, t *target, row, topic string, records int64) error {
 	before, err := t.spent()
 	if err != nil {
@@ -152,6 +172,8 @@ func (r catchUpRows) catchUp(ctx context.Context, t *target, row, topic string, 
 
 	r.put(t.column, row, "MB/s", read.MBps(), true)
 	r.put(t.column, row+rowCPU, "s/GB", read.cpuPerGB(), false)
-	r.say("of %d MB, %.0f came from the store, and %.0f from the page cache", read.Bytes/1e6, (after.bytes-before.bytes)/1e6, (after.sent-before.sent)/1e6)
+	if t.ours != nil {
+		r.say("of %d MB, %.0f came from the store, and %.0f from the page cache", read.Bytes/1e6, (after.bytes-before.bytes)/1e6, (after.sent-before.sent)/1e6)
+	}
 	return nil
 }
