@@ -2,6 +2,7 @@ package index
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"thermocline/index/internal/disk"
 )
@@ -26,24 +27,39 @@ func bufferBytes(n int64) int64 {
 	return (n + bufferStep - 1) / bufferStep * bufferStep
 }
 
+// pooled is memory that goes back to its pool when the last holder releases it. It is nil for a buffer of no class.
+type pooled struct {
+	bytes   []byte
+	pool    *sync.Pool
+	holders atomic.Int32
+}
+
 // get returns n bytes with anything in them, for a segment's bytes from a position on. Their pages lie as
-// those of the segment do, so that the disk can write straight into them. memory is for put.
-func (b *buffers) get(position, n int64) (buf []byte, memory *[]byte) {
+// those of the segment do, so that the disk can write straight into them.
+func (b *buffers) get(position, n int64) ([]byte, *pooled) {
 	size := bufferBytes(n)
 	if size < bufferLeast || size > getMax {
 		return make([]byte, n), nil
 	}
 
-	memory, found := b[size/bufferStep].Get().(*[]byte)
+	pool := &b[size/bufferStep]
+	memory, found := pool.Get().(*pooled)
 	if !found {
-		memory = new(make([]byte, size+disk.PageBytes))
+		memory = &pooled{bytes: make([]byte, size+disk.PageBytes), pool: pool}
 	}
-	return (*memory)[position%disk.PageBytes:][:n], memory
+
+	memory.hold()
+	return memory.bytes[position%disk.PageBytes:][:n], memory
 }
 
-// put takes memory that nobody has a part of any more. It may be nil.
-func (b *buffers) put(memory *[]byte) {
-	if memory != nil {
-		b[len(*memory)/bufferStep].Put(memory)
+func (m *pooled) hold() {
+	if m != nil {
+		m.holders.Add(1)
+	}
+}
+
+func (m *pooled) release() {
+	if m != nil && m.holders.Add(-1) == 0 {
+		m.pool.Put(m)
 	}
 }

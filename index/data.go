@@ -66,7 +66,7 @@ type span struct {
 	pieces  []piece
 	ends    []pieceEnd // of each piece; set when loaded
 	buf     []byte
-	memory  *[]byte       // has buf
+	memory  *pooled       // has buf
 	done    chan struct{} // closed when loaded or failed
 	err     error
 	charge  int64
@@ -442,7 +442,7 @@ func (c *dataCache) drop(s *span) {
 	}
 	c.unlist(s)
 	c.forget(s)
-	c.buffers.put(s.memory)
+	s.memory.release()
 	s.buf, s.memory = nil, nil
 }
 

@@ -112,13 +112,17 @@ func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify fun
 	at := int64(s.pieces[0].Position) + int64(from)
 	asked := time.Now()
 	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify(s.buf) })
-	if err != nil || c.disk.SkipsFetched(int64(to-from)) {
+	if err != nil {
 		return err
 	}
 
-	// The disk gets a copy, so that one that hangs holds none of the consumers' memory.
-	kept, memory := c.buffers.get(0, int64(to-from))
-	copy(kept, s.buf[from:to])
-	c.disk.Offer(disk.Fill{Key: key, At: at, Body: bytes.NewReader(kept), Release: func() { c.buffers.put(memory) }, Stored: asked})
+	// The disk holds the memory and not the span, so one that hangs takes none of the consumers' room.
+	kept, memory := s.buf, s.memory
+	if to-from < len(s.buf) { // Its queue counts only the bytes that it is offered.
+		kept, memory = bytes.Clone(s.buf[from:to]), nil
+	}
+
+	memory.hold()
+	c.disk.Offer(disk.Fill{Key: key, At: at, Body: bytes.NewReader(kept), Release: memory.release, Stored: asked})
 	return nil
 }

@@ -30,9 +30,13 @@ type cached struct {
 	objects *faulty.Store
 	disk    vfs.FS
 	reader  *index.Reader
+	// memory is the reader's for data, or 0 for the default.
+	memory int64
 }
 
-func sealIntoCache(t *testing.T) *cached {
+func sealIntoCache(t *testing.T) *cached { return sealBatches(t, 4, small) }
+
+func sealBatches(t *testing.T, segments int, newBatch func(*rand.Rand, format.PartitionRef, int64) batch.Batch) *cached {
 	c := &cached{t: t, bucket: &bucket{shard: tieringtest.New(1), mem: memory.New(memory.Options{})}, disk: vfs.NewMem(1)}
 	c.objects = faulty.New(c.mem, 1)
 	c.restart()
@@ -48,9 +52,9 @@ func sealIntoCache(t *testing.T) *cached {
 	defer s.Stop()
 
 	rng := rand.New(rand.NewSource(1))
-	for range 4 {
+	for range segments {
 		for range 20 {
-			c.shard.Append([]format.PartitionRef{0, 1, 2}, func(ref format.PartitionRef, next int64) batch.Batch { return small(rng, ref, next) })
+			c.shard.Append([]format.PartitionRef{0, 1, 2}, func(ref format.PartitionRef, next int64) batch.Batch { return newBatch(rng, ref, next) })
 		}
 		if err := s.Roll(t.Context()); err != nil {
 			t.Fatal(err)
@@ -70,7 +74,7 @@ func (c *cached) restart() {
 		c.reader.Close()
 	}
 	disk := index.DiskOptions{FS: c.disk, Dir: "cache", Bytes: 1 << 30, Lease: time.Hour}
-	c.reader = newReader(c.t, c.objects, index.Options{Disk: disk, Logger: slog.New(slog.DiscardHandler)})
+	c.reader = newReader(c.t, c.objects, index.Options{Disk: disk, DataBytes: c.memory, Logger: slog.New(slog.DiscardHandler)})
 	synctest.Wait()
 
 	if err := c.reader.Warm(c.t.Context(), c.shard.Manifest()); err != nil {
@@ -132,6 +136,41 @@ func TestWhatWasSealedOrFetchedIsReadFromTheDisk(t *testing.T) {
 		c.restart()
 		if fetched := c.replay(1); fetched != 0 {
 			t.Errorf("after a replay and a restart: expected nothing from the store, found %d bytes", fetched)
+		}
+	})
+}
+
+// slowToWrite creates no file until it is mended.
+type slowToWrite hanging
+
+func (s slowToWrite) Create(name string) (vfs.File, error) {
+	<-s.mended
+	return s.FS.Create(name)
+}
+
+// The disk would give another span's bytes checksums of their own, and serve them as these.
+func TestMemoryThatWaitsForTheDiskIsNotUsedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := sealBatches(t, 8, func(rng *rand.Rand, _ format.PartitionRef, _ int64) batch.Batch {
+			value := make([]byte, 40<<10)
+			rng.Read(value)
+			b := batch.NewBuilder(batch.BuilderOptions{})
+			b.Add(1, nil, value)
+			return b.Build()
+		})
+
+		mended := make(chan struct{})
+		c.disk = slowToWrite{vfs.NewMem(1), mended}
+		c.memory = 2 << 20
+		c.restart()
+		c.replay(1)
+
+		close(mended)
+		synctest.Wait()
+		c.restart()
+		c.replay(1)
+		if read, want := c.reader.Stats().Disk.Read, 8*20*cachedPartitions*int64(40<<10); read < want || c.reader.Stats().GetBytes > want/20 {
+			t.Errorf("expected the disk to have all %d bytes, and only the index to be fetched, found %+v", want, c.reader.Stats())
 		}
 	})
 }

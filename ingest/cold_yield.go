@@ -16,7 +16,7 @@ func (s *Server) Yield(ctx context.Context) {
 	var c yield.Controller
 	tick := time.NewTimer(sleep.UntilNext(yield.Every))
 	defer tick.Stop()
-	requests, waited := s.wire.Answered(produceKey)
+	requests, waited := s.Produced()
 	other := cmp.Or(s.settings.cfg.OtherColdBytes, new(atomic.Int64))
 	cold := s.fetch.Stats().ColdBytes + other.Load()
 	for {
@@ -27,7 +27,7 @@ func (s *Server) Yield(ctx context.Context) {
 			return
 		}
 		r, w, sent := requests, waited, cold
-		requests, waited = s.wire.Answered(produceKey)
+		requests, waited = s.Produced()
 		cold = s.fetch.Stats().ColdBytes + other.Load()
 		seen := yield.Seen{Produces: requests - r, Delay: waited - w, Cold: cold - sent, Idle: requests == r && s.wire.Unanswered(produceKey) == 0}
 		s.settings.cfg.ColdPace.Store(c.Look(seen))

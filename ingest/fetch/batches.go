@@ -1,10 +1,6 @@
 package fetch
 
-import (
-	"encoding/binary"
-
-	"thermocline/wal/batch"
-)
+import "thermocline/wal/batch"
 
 // batchHead has what eachBatch reads from a batch's header.
 type batchHead struct {
@@ -19,9 +15,6 @@ type batchHead struct {
 // eachBatch calls fn with each whole batch in pieces, which may cut batches anywhere,
 // until it returns false.
 func eachBatch(pieces [][]byte, fn func(batchHead) bool) {
-	// The length follows the base offset, and counts the bytes behind itself.
-	const lengthAt, lengthEnd = 8, 12
-
 	var head [batch.HeaderLen]byte
 	first, all := 0, 0 // where pieces[0] starts, and where the last one ends
 	for _, p := range pieces {
@@ -40,7 +33,7 @@ func eachBatch(pieces [][]byte, fn func(batchHead) bool) {
 			n += copy(head[n:], pieces[i])
 		}
 
-		size := lengthEnd + int(binary.BigEndian.Uint32(head[lengthAt:]))
+		size := batch.Batch(head[:]).Size()
 		if at+size > all || !fn(headOf(head[:], at, size)) {
 			return
 		}

@@ -207,6 +207,49 @@ func TestARangeOfSeveralReads(t *testing.T) {
 	})
 }
 
+// Memory whose pages lie as those of the file do is read into without a copy. Nothing around it may change.
+func TestReadsInPlace(t *testing.T) {
+	const size = 2*readBytes - 5000
+	inWorld(t, 1<<30, func(w *world) {
+		w.put(sealed, 1, 0, size)
+		rng := rand.New(rand.NewPCG(1, 1))
+		memory := make([]byte, size+2*PageBytes)
+
+		ranges := [][2]int{{0, size}, {blockBytes, readBytes}, {PageBytes, inPlaceMin}, {size - inPlaceMin, inPlaceMin}}
+		for range 50 {
+			at := rng.IntN(size - inPlaceMin)
+			ranges = append(ranges, [2]int{at, inPlaceMin + rng.IntN(size-inPlaceMin-at)})
+		}
+
+		for _, r := range ranges {
+			at, n := r[0], r[1]
+			clear(memory)
+			p := memory[PageBytes+at%PageBytes:][:n]
+			if _, inPlace := destination(p[(blockBytes-at%blockBytes)%blockBytes:], nil, roundUp(int64(at), blockBytes)); !inPlace && n > inPlaceMin+blockBytes {
+				w.t.Fatalf("%d bytes at %d are not read in place", n, at)
+			}
+
+			from, to, err := w.Read(key(1), int64(at), p)
+			if err != nil || from != to || !bytes.Equal(p, contents(1, at, n)) {
+				w.t.Fatalf("%d bytes at %d: found wrong bytes, a rest from %d to %d, or the error %v", n, at, from, to, err)
+			}
+			if clear(p); bytes.Count(memory, []byte{0}) != len(memory) {
+				w.t.Fatalf("%d bytes at %d: memory around them has changed", n, at)
+			}
+		}
+
+		w.fs.SetJudge(func(op vfs.Op) error {
+			if op.Kind == vfs.OpRead && op.Off == readBytes {
+				return &vfs.Fault{Flip: &vfs.Flip{Off: op.Off + 3*blockBytes}}
+			}
+			return nil
+		})
+		if from, to, _ := w.Read(key(1), 0, memory[:size]); to-from != size || w.Stats().Damaged != 1 {
+			w.t.Errorf("expected a flipped bit to leave all to the store, found a rest from %d to %d, and %+v", from, to, w.Stats())
+		}
+	})
+}
+
 func TestASealedSegmentIsCheckedWhenItIsWritten(t *testing.T) {
 	inWorld(t, 1<<30, func(w *world) {
 		fill := w.fill(sealed, 1, 0, 1000)

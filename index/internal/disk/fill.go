@@ -72,14 +72,6 @@ func (c *Cache) Offer(fill Fill) {
 	}
 }
 
-// SkipsFetched tells that there is no room now for so many fetched bytes, and counts them as skipped.
-// It spares the caller a copy that Offer would only release.
-func (c *Cache) SkipsFetched(bytes int64) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.skips(fetched, bytes)
-}
-
 func (c *Cache) skips(class class, bytes int64) bool {
 	queued := c.queued[class]
 	if c.open && (queued == 0 || queued+max(bytes, chargeMin) <= queueBytes[class]) {
