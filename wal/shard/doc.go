@@ -62,6 +62,15 @@
 // and ends with u32 "TCSE". To change a layout: raise the version, keep reading
 // the old one, and add a golden file; a newer version is refused by name.
 //
+// # A broker's heartbeat, version 1
+//
+// It is a MsgHeartbeat of shard 0. Its context is the version in one byte, and then
+// for each idle shard that the two brokers have in common:
+//
+//	 0  u32  shard
+//	 4  u64  term
+//	12  u64  index of the last entry
+//
 // # What is promised to whom
 //
 // A replica answers Raft (votes, append acknowledgements) only when the append

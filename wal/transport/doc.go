@@ -21,7 +21,7 @@
 // Messages of one (from, to, shard) keep their order within a lane, also over
 // reconnects; between lanes there is no order, and any message may be lost.
 //
-// The heartbeats of a broker's idle shards share a write, and so do the responses
+// The heartbeats that a broker sends at one moment share a write, and so do the responses
 // to them (gather.go). The frames are the same, so a peer need not know of it.
 //
 // # Handshake
