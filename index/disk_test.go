@@ -140,6 +140,15 @@ func TestWhatWasSealedOrFetchedIsReadFromTheDisk(t *testing.T) {
 	})
 }
 
+// largeBatch makes spans that have memory of a pool, and are read in place.
+func largeBatch(rng *rand.Rand, _ format.PartitionRef, _ int64) batch.Batch {
+	value := make([]byte, 40<<10)
+	rng.Read(value)
+	b := batch.NewBuilder(batch.BuilderOptions{})
+	b.Add(1, nil, value)
+	return b.Build()
+}
+
 // slowToWrite creates no file until it is mended.
 type slowToWrite hanging
 
@@ -151,13 +160,7 @@ func (s slowToWrite) Create(name string) (vfs.File, error) {
 // The disk would give another span's bytes checksums of their own, and serve them as these.
 func TestMemoryThatWaitsForTheDiskIsNotUsedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := sealBatches(t, 8, func(rng *rand.Rand, _ format.PartitionRef, _ int64) batch.Batch {
-			value := make([]byte, 40<<10)
-			rng.Read(value)
-			b := batch.NewBuilder(batch.BuilderOptions{})
-			b.Add(1, nil, value)
-			return b.Build()
-		})
+		c := sealBatches(t, 8, largeBatch)
 
 		mended := make(chan struct{})
 		c.disk = slowToWrite{vfs.NewMem(1), mended}
@@ -171,6 +174,28 @@ func TestMemoryThatWaitsForTheDiskIsNotUsedAgain(t *testing.T) {
 		c.replay(1)
 		if read, want := c.reader.Stats().Disk.Read, 8*20*cachedPartitions*int64(40<<10); read < want || c.reader.Stats().GetBytes > want/20 {
 			t.Errorf("expected the disk to have all %d bytes, and only the index to be fetched, found %+v", want, c.reader.Stats())
+		}
+	})
+}
+
+// A read that was left behind writes into its memory before any checksum is looked at.
+func TestALateReadSpoilsNoSpan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := sealBatches(t, 1, largeBatch)
+		mended := make(chan struct{})
+		c.disk = hanging{failReads(c.disk, func(op vfs.Op) error {
+			if op.Len < 256<<10 {
+				return nil
+			}
+			return &vfs.Fault{Flip: &vfs.Flip{Off: op.Off}}
+		}), mended}
+		c.restart()
+		c.replay(1)
+
+		close(mended)
+		synctest.Wait()
+		if fetched := c.replay(1); fetched != 0 || c.reader.Stats().Disk.Damaged == 0 {
+			t.Errorf("expected a late read of wrong bytes, and a replay from memory, found %+v", c.reader.Stats())
 		}
 	})
 }

@@ -28,7 +28,9 @@ import (
 	"thermocline/metadata"
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 	"thermocline/wal/batch"
 )
@@ -186,6 +188,42 @@ func TestMoveOutlivesTheMetadataStore(t *testing.T) {
 	if err := brokers[0].view.WaitFor(ctx, inRow); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// No segment reaches the store before the producers have been held, so the move cannot end without that.
+func TestAnOverloadedBrokerHoldsProducersForAMove(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	objects := faulty.New(memory.New(memory.Options{}), 1)
+	brokers, _ := together(t, metadatamemory.New(), objects)
+	adm := kadm.NewClient(client(t, brokers[0].KafkaAddr()))
+	if _, err := adm.CreateTopic(ctx, 1, -1, nil, "t"); err != nil {
+		t.Fatal(err)
+	}
+
+	var requests atomic.Int64
+	for _, b := range brokers {
+		b.movers.pace.WatchProducers(func() (int64, time.Duration) {
+			n := requests.Add(1)
+			return n, time.Duration(n) * time.Second
+		})
+	}
+
+	held := func(b *Broker) bool { return b.movers.stats.FrozenNanos.Load() > 0 }
+	segments := format.Prefix(brokers[0].view.Cluster().Info.ID, format.KindSegment)
+	objects.SetHook(func(op faulty.Op) error {
+		if op.Kind == object.OpPut && strings.HasPrefix(op.Key, segments) && ctx.Err() == nil && !slices.ContainsFunc(brokers, held) {
+			return errors.New("the link is full")
+		}
+		return nil
+	})
+
+	all := write(ctx, t, brokers[0], "t", 1, 5, "before")
+	if err := reassign(t, adm, "t", 0, 3, 2, 1); err != nil {
+		t.Fatal(err)
+	}
+	read(ctx, t, brokers[1], "t", append(all, write(ctx, t, brokers[1], "t", 1, 5, "after")...))
 }
 
 // askSnapshots spares the wait for the archivers' next turn.

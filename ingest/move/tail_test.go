@@ -17,6 +17,8 @@ type fullLink struct {
 	tail  float64
 	held  atomic.Bool
 	hangs bool
+	// sealed is when the last seal has ended.
+	sealed time.Time
 }
 
 func (l *fullLink) Seal(ctx context.Context) error {
@@ -31,6 +33,7 @@ func (l *fullLink) Seal(ctx context.Context) error {
 			l.tail += step.Seconds()
 		}
 	}
+	l.sealed = time.Now()
 	return ctx.Err()
 }
 
@@ -39,13 +42,18 @@ func TestOnlyOverloadedProducersAreHeldForASeal(t *testing.T) {
 		tail  float64
 		delay time.Duration
 		hangs bool
+		// earlier is how long producers have waited before the move. If they are gone, no more requests come.
+		earlier time.Duration
+		gone    bool
 		// within bounds the time to the freeze, and held the time for which producers wait.
 		within, held time.Duration
 	}{
-		"a full link":        {tail: 30, delay: time.Second, within: 20 * time.Second, held: 15 * time.Second},
-		"a short tail":       {tail: 0.5, delay: time.Second, within: 2 * time.Second},
-		"quick producers":    {tail: 10, delay: time.Millisecond, within: 2 * time.Minute},
-		"a store that hangs": {tail: 1, delay: time.Second, hangs: true, within: stepMax, held: holdsMax * holdFor},
+		"a full link":         {tail: 30, delay: time.Second, within: 20 * time.Second, held: 15 * time.Second},
+		"a short tail":        {tail: 0.5, delay: time.Second, within: 2 * time.Second},
+		"quick producers":     {tail: 10, delay: time.Millisecond, within: 2 * time.Minute},
+		"an earlier overload": {tail: 10, delay: time.Millisecond, earlier: time.Hour, within: 2 * time.Minute},
+		"no producers":        {tail: 10, gone: true, within: 2 * time.Minute},
+		"a store that hangs":  {tail: 1, delay: time.Second, hangs: true, within: stepMax, held: holdsMax * holdFor},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			link := &fullLink{tail: c.tail, hangs: c.hangs}
@@ -53,13 +61,21 @@ func TestOnlyOverloadedProducersAreHeldForASeal(t *testing.T) {
 
 			m := &Mover{Options: Options{Shard: link, Pace: &Pace{}, Stats: &Stats{}, Now: time.Now}}
 			m.Pace.WatchProducers(func() (int64, time.Duration) {
+				if c.gone {
+					return 0, 0
+				}
 				requests := time.Since(began) / time.Second
-				return int64(requests), requests * c.delay
+				return int64(requests), c.earlier + requests*c.delay
 			})
+			var resumed time.Time
 			m.Pause = func() func() {
+				if time.Since(resumed) < serveFor {
+					t.Errorf("%s: producers were served for only %v", name, time.Since(resumed))
+				}
 				link.held.Store(true)
 				since := time.Now()
 				return func() {
+					resumed = time.Now()
 					if link.held.Store(false); time.Since(since) > holdFor {
 						t.Errorf("%s: producers were held for %v at once", name, time.Since(since))
 					}
@@ -70,6 +86,9 @@ func TestOnlyOverloadedProducersAreHeldForASeal(t *testing.T) {
 			defer cancel()
 			if err := m.shortenTail(ctx); (err != nil) != c.hangs || link.held.Load() {
 				t.Errorf("%s: found the error %v, and producers that are still held: %v", name, err, link.held.Load())
+			}
+			if late := time.Since(link.sealed); late > 0 {
+				t.Errorf("%s: the freeze has waited for %v after the last seal", name, late)
 			}
 
 			held := time.Duration(m.Stats.FrozenNanos.Load())

@@ -5,8 +5,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"thermocline/wal/transport"
@@ -198,5 +200,167 @@ func TestABrokersHeartbeatKeepsItsLayout(t *testing.T) {
 
 	if m := beatMessage(1, 2, mark[:]); m.Shard != 0 || !slices.Equal(m.Raft.GetContext(), want) {
 		t.Errorf("expected shard 0 and %x, found %d and %x", want, m.Shard, m.Raft.GetContext())
+	}
+}
+
+func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
+	const leader, follower = 1, 2
+	load := func(l Load) func(*testCluster, *Core) { return func(_ *testCluster, r *Core) { r.SetLoad(l) } }
+
+	for name, x := range map[string]struct {
+		of     ReplicaID
+		quorum bool // No in-sync set is kept.
+		change func(*testCluster, *Core)
+	}{
+		"Raft is suspended":           {of: follower, change: func(_ *testCluster, r *Core) { r.at.suspended = true }},
+		"an entry is not applied":     {of: follower, change: func(_ *testCluster, r *Core) { r.at.applied-- }},
+		"the high watermark is late":  {of: follower, change: func(_ *testCluster, r *Core) { r.at.hw-- }},
+		"it has no state":             {of: follower, change: func(_ *testCluster, r *Core) { r.at.stateless = true }},
+		"it has not caught up":        {of: follower, change: func(_ *testCluster, r *Core) { r.links.caughtUp = false }},
+		"it has given way":            {of: follower, change: func(_ *testCluster, r *Core) { r.links.doublings = 1 }},
+		"it refuses entries":          {of: follower, change: func(_ *testCluster, r *Core) { r.appends.refuseUntil = r.at.tick + 1 }},
+		"a snapshot is put off":       {of: follower, change: func(_ *testCluster, r *Core) { r.snapshots.timing.again(r.at.tick + 1) }},
+		"its log is under pressure":   {of: follower, change: load(Load{LogUsed: pressureAt})},
+		"its volume is full":          {of: follower, change: load(Load{VolumeFull: true})},
+		"its log is damaged":          {of: follower, change: load(Load{Damaged: 1})},
+		"its ticks are late":          {of: follower, change: load(Load{LateTicks: 1})},
+		"a read is not confirmed":     {of: leader, change: func(_ *testCluster, r *Core) { r.ReadIndex(func(error) {}) }},
+		"it transfers the leadership": {of: leader, change: func(_ *testCluster, r *Core) { r.TransferLeader(follower) }},
+		"the record is outdated":      {of: leader, change: func(_ *testCluster, r *Core) { r.o.InSync.Binding = func() bool { return false } }},
+		"a lease is not complete":     {of: leader, change: func(_ *testCluster, r *Core) { r.inSync.leases.complete = []ReplicaID{1, 2} }},
+		"two configurations hold":     {of: leader, change: func(_ *testCluster, r *Core) { r.members.conf.VotersOutgoing = []uint64{1, 2} }},
+		"the record is not confirmed": {of: leader, change: func(c *testCluster, r *Core) {
+			c.storeErr = errors.New("away")
+			r.inSync.again()
+			c.tick(1)
+		}},
+		"the commit index is not written": {of: leader, change: func(c *testCluster, _ *Core) {
+			c.put(c.replicas[leader], AcksAll, put(1))
+			c.settle()
+		}},
+		"a follower lacks an entry": {of: leader, quorum: true, change: func(c *testCluster, _ *Core) {
+			c.replicas[3].cut = true
+			c.put(c.replicas[leader], AcksAll, put(1))
+			c.tick(3)
+		}},
+		"there is a learner": {of: leader, change: func(c *testCluster, r *Core) {
+			c.start(c.add(4))
+			r.ProposeConfChange(propose(raftpb.ConfChangeAddLearnerNode, 4).propose, c.must)
+			c.tick(10)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestCluster(t, 3, func(o *Options) {
+				if o.Home = leader; !x.quorum {
+					o.InSync = &InSyncOptions{}
+				}
+			})
+			c.tick(10)
+
+			r := c.replicas[x.of].core
+			want := idleMark{shard: testShard, term: 2, index: 2}
+			if mark, isIdle := idle(r); !isIdle || mark != want {
+				t.Fatalf("expected it to be idle at %+v before, found %v at %+v", want, isIdle, mark)
+			}
+
+			x.change(c, r)
+			if _, isIdle := idle(r); isIdle {
+				t.Error("it is still idle")
+			}
+		})
+	}
+}
+
+func TestWhichHeartbeatsOfBrokersVouchForAShard(t *testing.T) {
+	mark := idleMark{shard: testShard, term: 2, index: 3}
+	own, other := mark.encode(), idleMark{shard: testShard, term: 2, index: 4}.encode()
+	hear := func(p *Pulse, from uint64, context []byte) {
+		p.Receive(&transport.Inbound{From: from, Raft: &raftpb.Message{Context: context}})
+	}
+	hearMarks := func(p *Pulse, from uint64, marks []byte) { hear(p, from, append([]byte{beatVersion}, marks...)) }
+
+	for name, x := range map[string]struct {
+		then    func(*Pulse)
+		vouches bool
+		// news is how many heartbeats are due at once when the marks for broker 2 become next.
+		next []byte
+		news int
+	}{
+		"both peers agree":       {vouches: true, next: own[:]},
+		"another index is sent":  {next: other[:], news: 1},
+		"nothing is sent":        {news: 1},
+		"another index is heard": {then: func(p *Pulse) { hearMarks(p, 2, other[:]) }, next: own[:]},
+		"nothing is heard":       {then: func(p *Pulse) { hearMarks(p, 2, nil) }, next: own[:]},
+		"too much is heard":      {then: func(p *Pulse) { hearMarks(p, 2, slices.Repeat(own[:], marksMax+1)) }, next: own[:]},
+		"the version is unknown": {then: func(p *Pulse) { hear(p, 2, own[:]) }, next: own[:]},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var p Pulse
+			hearMarks(&p, 2, own[:])
+			<-time.After(DefaultTick)
+			hearMarks(&p, 3, own[:])
+			p.beats.due(1, map[uint64][]byte{2: own[:], 3: own[:]}, time.Now())
+
+			if x.then != nil {
+				x.then(&p)
+			}
+			marks := map[uint64][]byte{3: own[:]}
+			if x.next != nil {
+				marks[2] = x.next
+			}
+			if news := len(p.beats.due(1, marks, time.Now())); news != x.news {
+				t.Errorf("%s: expected %d heartbeats at once, found %d", name, x.news, news)
+			}
+
+			peers := []uint64{2, 3}
+			if age, ok := p.beats.agree(mark, peers, time.Now()); ok != x.vouches || ok && age != DefaultTick {
+				t.Errorf("%s: expected %v and the age of the older heartbeat, found %v and %v", name, x.vouches, ok, age)
+			}
+			if _, ok := p.beats.agree(mark, peers, time.Now().Add(beatCounts-DefaultTick)); ok {
+				t.Errorf("%s: a heartbeat still counts after %v", name, beatCounts)
+			}
+		})
+	}
+}
+
+// A quiescent leader's clock stands still, so a follower's last report counts for as long as the quiescence lasts.
+func TestALeaderHearsThatAFollowersLogHasRoomAgain(t *testing.T) {
+	for range 10 {
+		withPulse(t, 1, func(p *pulsed) {
+			p.change(func() { p.load[3].LogUsed = fullAt })
+			<-time.After(2 * time.Second)
+			p.change(func() { p.load[3].LogUsed = 0 })
+
+			p.expect(quiescent)
+			p.write(p.leaders[0])
+		})
+	}
+}
+
+func TestTheNextTickCountsOnlySilenceThatLasts(t *testing.T) {
+	for name, x := range map[string]struct {
+		of   ReplicaID
+		then func(*testCluster)
+		// silent is the age of the peers' last heartbeat, and counted is what the next tick adds to its own.
+		silent, counted int
+	}{
+		"nothing is heard":        {of: 2, silent: 2, counted: 2},
+		"half a time-out at most": {of: 2, silent: 100, counted: 3},
+		"the leader is heard":     {of: 2, silent: 2, then: func(c *testCluster) { c.put(c.replicas[1], AcksAll, put(1)) }},
+		"the leader steps down":   {of: 1, silent: 2, then: func(c *testCluster) { c.replicas[1].core.changeRole(raft.StateFollower, 0) }},
+	} {
+		c, _ := inSyncCluster(t, InSyncOptions{})
+		r := c.replicas[x.of].core
+		skipTick(r, x.silent)
+		if x.then != nil {
+			x.then(c)
+			c.settle()
+		}
+
+		before := r.at.tick
+		r.Tick()
+		if counted := int(r.at.tick-before) - 1; counted != x.counted {
+			t.Errorf("%s: expected %d more ticks, found %d", name, x.counted, counted)
+		}
 	}
 }

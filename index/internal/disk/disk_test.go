@@ -215,6 +215,10 @@ func TestReadsInPlace(t *testing.T) {
 		rng := rand.New(rand.NewPCG(1, 1))
 		memory := make([]byte, size+2*PageBytes)
 
+		if _, inPlace := destination(memory[1:], nil, 0); inPlace {
+			w.t.Error("memory that begins within a page is read into in place, which would go through the page cache")
+		}
+
 		ranges := [][2]int{{0, size}, {blockBytes, readBytes}, {PageBytes, inPlaceMin}, {size - inPlaceMin, inPlaceMin}}
 		for range 50 {
 			at := rng.IntN(size - inPlaceMin)
