@@ -24,7 +24,7 @@ const (
 	hangUpCounts = time.Second
 )
 
-// elections are shards whose replicas on this broker expect a new leader soon.
+// elections watches the shards of a request, for replicas on this broker that expect a new leader soon.
 type elections struct {
 	replicas backend.Replicas
 	hungUp   func(replica uint64, within time.Duration) bool // may be nil
@@ -34,7 +34,6 @@ type elections struct {
 // electionsFor finds the elections in the shards of the requested topics.
 func electionsFor(s *partitions, req *kmsg.MetadataRequest, all bool) elections {
 	e := elections{replicas: s.Replicas, hungUp: s.hungUp, shards: s.knownShards()}
-	e.dropSettled()
 	if all || !e.pending() {
 		return e
 	}
@@ -57,12 +56,11 @@ func electionsFor(s *partitions, req *kmsg.MetadataRequest, all bool) elections 
 	return e
 }
 
-func (e *elections) pending() bool { return len(e.shards) > 0 }
-
-func (e *elections) dropSettled() {
-	e.shards = slices.DeleteFunc(e.shards, func(id metadata.ShardID) bool {
+// pending looks at all shards each time, since those of one lost broker do not notice that at the same moment.
+func (e *elections) pending() bool {
+	return slices.ContainsFunc(e.shards, func(id metadata.ShardID) bool {
 		replica, here := e.replicas.Replica(id)
-		return !here || !e.expected(replica.Leadership())
+		return here && e.expected(replica.Leadership())
 	})
 }
 
@@ -72,7 +70,7 @@ func (e *elections) expected(l shard.Leadership) bool {
 
 // await returns once the shards have leaders, or no longer expect any, or ctx has ended.
 func (e *elections) await(ctx context.Context) {
-	for e.pending() && sleep.For(ctx, electionPoll) {
-		e.dropSettled()
+	for waits := true; waits && e.pending(); {
+		waits = sleep.For(ctx, electionPoll)
 	}
 }

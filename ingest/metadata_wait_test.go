@@ -2,7 +2,6 @@ package ingest
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,7 +10,6 @@ import (
 
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/internal/ingesttest"
-	"thermocline/metadata"
 	"thermocline/wal/shard"
 )
 
@@ -39,16 +37,15 @@ func TestMetadataWaitsOnlyForItsOwnShards(t *testing.T) {
 	for name, tc := range map[string]struct {
 		topics []string
 		all    bool
-		want   []metadata.ShardID
+		want   bool
 	}{
 		"only brokers":        {},
 		"another shard":       {topics: []string{"narrow", "unknown"}},
-		"the shard":           {topics: []string{"narrow", "wide", "wide"}, want: []metadata.ShardID{2}},
-		"all topics together": {all: true, want: []metadata.ShardID{2}},
+		"the shard":           {topics: []string{"narrow", "wide", "wide"}, want: true},
+		"all topics together": {all: true, want: true},
 	} {
-		found := electionsFor(s, metadataRequestFor(tc.topics...), tc.all).shards
-		if !slices.Equal(found, tc.want) {
-			t.Errorf("%s: expected a wait for the shards %v, found %v", name, tc.want, found)
+		if e := electionsFor(s, metadataRequestFor(tc.topics...), tc.all); e.pending() != tc.want {
+			t.Errorf("%s: expected a wait: %v, found %v", name, tc.want, e.pending())
 		}
 	}
 }
@@ -58,26 +55,34 @@ func TestMetadataWaitsForALeaderThatHasHungUp(t *testing.T) {
 	c := newFakeCluster(2)
 	setLeadership(c.Replicas[1], shard.Leadership{Leader: 7})
 	setLeadership(c.Replicas[2], shard.Leadership{Leader: 8})
-	hungUp := func(replica uint64, _ time.Duration) bool { return replica == 8 }
-	s := &partitions{Partitions: &backend.Partitions{Replicas: c.Cluster}, cluster: c, hungUp: hungUp}
 
-	if found := electionsFor(s, metadataRequestFor(), true).shards; !slices.Equal(found, []metadata.ShardID{2}) {
-		t.Errorf("expected a wait for shard 2, found %v", found)
+	for gone, want := range map[uint64]bool{8: true, 9: false} {
+		hungUp := func(replica uint64, _ time.Duration) bool { return replica == gone }
+		s := &partitions{Partitions: &backend.Partitions{Replicas: c.Cluster}, cluster: c, hungUp: hungUp}
+
+		if e := electionsFor(s, metadataRequestFor(), true); e.pending() != want {
+			t.Errorf("replica %d has hung up: expected a wait: %v, found %v", gone, want, e.pending())
+		}
 	}
 }
 
-func TestTheWaitEndsWithTheElection(t *testing.T) {
-	c := newFakeCluster(1)
+// The second shard notices the loss of its leader only after the request has come.
+func TestTheWaitEndsWithTheLastElection(t *testing.T) {
+	c := newFakeCluster(2)
 	setLeadership(c.Replicas[1], shard.Leadership{Electing: true})
+	setLeadership(c.Replicas[2], shard.Leadership{Leader: 8})
+	s := &partitions{Partitions: &backend.Partitions{Replicas: c.Cluster}, cluster: c}
 
 	synctest.Test(t, func(t *testing.T) {
 		const electionTakes = 70 * electionPoll
-		time.AfterFunc(electionTakes, func() { setLeadership(c.Replicas[1], shard.Leadership{Leader: 7}) })
+		time.AfterFunc(5*electionPoll, func() { setLeadership(c.Replicas[2], shard.Leadership{Leader: 8, Electing: true}) })
+		time.AfterFunc(60*electionPoll, func() { setLeadership(c.Replicas[1], shard.Leadership{Leader: 7}) })
+		time.AfterFunc(electionTakes, func() { setLeadership(c.Replicas[2], shard.Leadership{Leader: 7}) })
 		ctx, cancel := context.WithTimeout(t.Context(), electionWait)
 		defer cancel()
 
 		began := time.Now()
-		e := elections{replicas: c.Cluster, shards: []metadata.ShardID{1}}
+		e := electionsFor(s, metadataRequestFor(), true)
 		e.await(ctx)
 
 		if waited := time.Since(began); waited < electionTakes || waited > electionTakes+electionPoll {
