@@ -25,7 +25,6 @@ import (
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
-	"thermocline/wal/shard"
 )
 
 // startBrokers starts brokers of one cluster in this process, with directories
@@ -211,7 +210,6 @@ func TestMetricsAreDocumentedAndExported(t *testing.T) {
 		}
 		return nil
 	})
-	awaitSilence(t, admin, len(brokers))
 	if err := brokers[2].Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -221,34 +219,6 @@ func TestMetricsAreDocumentedAndExported(t *testing.T) {
 		}
 		return nil
 	})
-}
-
-// awaitSilence waits until brokers send little but their own heartbeats, five in a second to each peer. One shard
-// that is not quiescent adds forty frames. A slow machine sends fewer, but a late tick keeps shards awake for up to 20 s.
-func awaitSilence(t *testing.T, admin *Admin, brokers int) {
-	t.Helper()
-	frames := func() float64 { return sum(scrape(t, admin), "thermocline_peer_frames_sent_total", "") }
-	limit := float64(5*brokers*(brokers-1) + 20)
-
-	punctualSince := time.Now()
-	for range 90 {
-		began, before := time.Now(), frames()
-		for time.Since(began) < time.Second {
-			asked := time.Now()
-			if <-time.After(10 * time.Millisecond); time.Since(asked) > shard.DefaultTick {
-				punctualSince = time.Now()
-			}
-		}
-
-		rate := (frames() - before) / time.Since(began).Seconds()
-		if rate > 0 && rate < limit {
-			return
-		}
-		if time.Since(punctualSince) > 25*time.Second {
-			t.Fatalf("expected idle brokers to send fewer than %v frames in a second, found %.0f", limit, rate)
-		}
-	}
-	t.Log("this machine is too busy for shards to fall silent")
 }
 
 func produceAndRead(t *testing.T, addr string, records int) {

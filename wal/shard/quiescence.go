@@ -33,26 +33,31 @@ func idle(c *Core) (idleMark, bool) {
 
 func logIsDone(c *Core) bool {
 	at := &c.at
-	written := len(c.appends.inflight) == 0 && c.appends.stash == nil
-	return written && at.applied == at.end && at.hw == at.end
+	return c.appends.stash == nil && at.applied == at.end && at.hw == at.end
 }
 
 // isHealthy is false where heartbeats and their responses have something to tell.
 func isHealthy(c *Core) bool {
 	roomy := c.room.own < pressureAt && !c.room.ownFull
+	for _, p := range c.room.peers { // What a peer has told ages by ticks, so it would count for ever.
+		if c.room.heard(p) && (p.used >= pressureAt || p.full) {
+			roomy = false
+		}
+	}
+
 	sound := !c.at.stateless && c.at.damaged == 0
 	return roomy && sound && c.links.caughtUp && c.links.doublings == 0 && c.clock.late == 0
 }
 
 // awaitsTick tells whether something is put off until a later tick, or ends with one.
 func awaitsTick(c *Core) bool {
-	until := max(c.snapshots.timing.retryTick, c.appends.refuseUntil, c.members.until, c.members.pausedUntil)
+	until := max(c.snapshots.timing.retryTick, c.appends.refuseUntil)
 	return c.at.tick <= until || c.outbound.transfer.asked || c.reads.underWay
 }
 
 // followersAreDone tells whether a leader's replicas are all voters with the whole log, and in the recorded in-sync set.
 func followersAreDone(c *Core) bool {
-	done := c.at.latestKnown() && len(c.members.conf.GetVotersOutgoing()) == 0
+	done := len(c.members.conf.GetVotersOutgoing()) == 0
 
 	c.rn.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		leaves := c.inSync.kept() && c.inSync.leaves(ReplicaID(id))

@@ -212,23 +212,25 @@ func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
 		quorum bool // No in-sync set is kept.
 		change func(*testCluster, *Core)
 	}{
-		"Raft is suspended":           {of: follower, change: func(_ *testCluster, r *Core) { r.at.suspended = true }},
-		"an entry is not applied":     {of: follower, change: func(_ *testCluster, r *Core) { r.at.applied-- }},
-		"the high watermark is late":  {of: follower, change: func(_ *testCluster, r *Core) { r.at.hw-- }},
-		"it has no state":             {of: follower, change: func(_ *testCluster, r *Core) { r.at.stateless = true }},
-		"it has not caught up":        {of: follower, change: func(_ *testCluster, r *Core) { r.links.caughtUp = false }},
-		"it has given way":            {of: follower, change: func(_ *testCluster, r *Core) { r.links.doublings = 1 }},
-		"it refuses entries":          {of: follower, change: func(_ *testCluster, r *Core) { r.appends.refuseUntil = r.at.tick + 1 }},
-		"a snapshot is put off":       {of: follower, change: func(_ *testCluster, r *Core) { r.snapshots.timing.again(r.at.tick + 1) }},
-		"its log is under pressure":   {of: follower, change: load(Load{LogUsed: pressureAt})},
-		"its volume is full":          {of: follower, change: load(Load{VolumeFull: true})},
-		"its log is damaged":          {of: follower, change: load(Load{Damaged: 1})},
-		"its ticks are late":          {of: follower, change: load(Load{LateTicks: 1})},
-		"a read is not confirmed":     {of: leader, change: func(_ *testCluster, r *Core) { r.ReadIndex(func(error) {}) }},
-		"it transfers the leadership": {of: leader, change: func(_ *testCluster, r *Core) { r.TransferLeader(follower) }},
-		"the record is outdated":      {of: leader, change: func(_ *testCluster, r *Core) { r.o.InSync.Binding = func() bool { return false } }},
-		"a lease is not complete":     {of: leader, change: func(_ *testCluster, r *Core) { r.inSync.leases.complete = []ReplicaID{1, 2} }},
-		"two configurations hold":     {of: leader, change: func(_ *testCluster, r *Core) { r.members.conf.VotersOutgoing = []uint64{1, 2} }},
+		"Raft is suspended":            {of: follower, change: func(_ *testCluster, r *Core) { r.at.suspended = true }},
+		"an entry is not applied":      {of: follower, change: func(_ *testCluster, r *Core) { r.at.applied-- }},
+		"the high watermark is late":   {of: follower, change: func(_ *testCluster, r *Core) { r.at.hw-- }},
+		"it has no state":              {of: follower, change: func(_ *testCluster, r *Core) { r.at.stateless = true }},
+		"it has not caught up":         {of: follower, change: func(_ *testCluster, r *Core) { r.links.caughtUp = false }},
+		"it has given way":             {of: follower, change: func(_ *testCluster, r *Core) { r.links.doublings = 1 }},
+		"it refuses entries":           {of: follower, change: func(_ *testCluster, r *Core) { r.appends.refuseUntil = r.at.tick + 1 }},
+		"a snapshot is put off":        {of: follower, change: func(_ *testCluster, r *Core) { r.snapshots.timing.again(r.at.tick + 1) }},
+		"its log is under pressure":    {of: follower, change: load(Load{LogUsed: pressureAt})},
+		"its volume is full":           {of: follower, change: load(Load{VolumeFull: true})},
+		"its log is damaged":           {of: follower, change: load(Load{Damaged: 1})},
+		"its ticks are late":           {of: follower, change: load(Load{LateTicks: 1})},
+		"a follower's log was full":    {of: leader, change: func(_ *testCluster, r *Core) { r.room.told(follower, fullAt) }},
+		"a follower's volume was full": {of: leader, quorum: true, change: func(_ *testCluster, r *Core) { r.room.told(follower, volumeFullBit) }},
+		"a read is not confirmed":      {of: leader, change: func(_ *testCluster, r *Core) { r.ReadIndex(func(error) {}) }},
+		"it transfers the leadership":  {of: leader, change: func(_ *testCluster, r *Core) { r.TransferLeader(follower) }},
+		"the record is outdated":       {of: leader, change: func(_ *testCluster, r *Core) { r.o.InSync.Binding = func() bool { return false } }},
+		"a lease is not complete":      {of: leader, change: func(_ *testCluster, r *Core) { r.inSync.leases.complete = []ReplicaID{1, 2} }},
+		"two configurations hold":      {of: leader, change: func(_ *testCluster, r *Core) { r.members.conf.VotersOutgoing = []uint64{1, 2} }},
 		"the record is not confirmed": {of: leader, change: func(c *testCluster, r *Core) {
 			c.storeErr = errors.New("away")
 			r.inSync.again()
@@ -323,17 +325,40 @@ func TestWhichHeartbeatsOfBrokersVouchForAShard(t *testing.T) {
 	}
 }
 
-// A quiescent leader's clock stands still, so a follower's last report counts for as long as the quiescence lasts.
+// A quiescent leader's clock stands still, so a follower's last report would count for as long as the quiescence lasts.
 func TestALeaderHearsThatAFollowersLogHasRoomAgain(t *testing.T) {
 	for range 10 {
 		withPulse(t, 1, func(p *pulsed) {
 			p.change(func() { p.load[3].LogUsed = fullAt })
 			<-time.After(2 * time.Second)
+
+			lost := 0
+			p.lose(func(m *transport.Message) bool {
+				if m.From != 3 || m.Raft.GetType() != raftpb.MsgHeartbeatResp {
+					return false
+				}
+				lost++
+				return lost <= 4
+			})
 			p.change(func() { p.load[3].LogUsed = 0 })
 
 			p.expect(quiescent)
 			p.write(p.leaders[0])
 		})
+	}
+}
+
+// Metadata requests wait while a replica expects an election.
+func TestAQuiescentFollowerExpectsNoElection(t *testing.T) {
+	c, _ := inSyncCluster(t, InSyncOptions{})
+	follower := c.replicas[2].core
+	follower.at.ledAt -= missedTicks + 1
+	if !follower.Leadership().Electing {
+		t.Fatal("expected a follower that has missed a heartbeat to expect an election")
+	}
+
+	if skipTick(follower, 0); follower.Leadership().Electing {
+		t.Error("it still expects one")
 	}
 }
 

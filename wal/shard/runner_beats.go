@@ -64,7 +64,7 @@ func (p *Pulse) Receive(in *transport.Inbound) {
 	defer b.mu.Unlock()
 
 	marks, known := bytes.CutPrefix(in.Raft.GetContext(), []byte{beatVersion})
-	if !known || len(marks) == 0 || len(marks) > marksMax*markBytes {
+	if !known || len(marks) > marksMax*markBytes {
 		delete(b.heard, in.From)
 		return
 	}
