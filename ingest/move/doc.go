@@ -18,9 +18,10 @@
 //	         removes the row once a cut has all of this
 //
 // Writers wait for five commits and one upload, whatever the size of the shards' states, and for a
-// small share of a broker's time (Pace); readers go on. An overloaded broker also holds them while
-// it seals before the freeze (tail.go). What comes after may take as long as the
+// small share of a broker's time (Pace); readers go on. What comes after may take as long as the
 // metadata or the bucket are away: the notice is repeated meanwhile, also by the next leader.
+//
+// An overloaded broker also holds all clients' writes to the shard at times, while it seals before the freeze (tail.go).
 //
 // # Why nothing is lost
 //

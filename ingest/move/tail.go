@@ -17,7 +17,7 @@ const (
 	sealsMax  = 8
 
 	// An overloaded broker holds the shard's producers for holdFor and then serves them for serveFor, holdsMax times at most.
-	// No request waits longer for that than for a freeze on such a broker.
+	// A freeze on such a broker takes about as long as one hold.
 	holdFor  = 3 * time.Second
 	serveFor = time.Second
 	holdsMax = 8

@@ -13,8 +13,8 @@ import (
 // ticks, so the leader sends no heartbeats, and no follower misses them. Their brokers vouch for them
 // instead (Pulse). Only availability rests on this, since Raft is safe with any clock.
 //
-// No message begins or ends it. Before each tick, a replica looks whether it is idle, and whether
-// those that it depends on have lately said the same. If not, it takes the tick.
+// No message begins or ends it. Before its ticks, a replica looks whether it is idle, and whether
+// those that it depends on have lately said the same. If not, it takes them.
 
 // idleMark says where an idle replica stands. Its log ends at index, and all of that is acknowledged and applied.
 type idleMark struct {
@@ -61,7 +61,8 @@ func followersAreDone(c *Core) bool {
 
 	c.rn.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		leaves := c.inSync.kept() && c.inSync.leaves(ReplicaID(id))
-		done = done && kind == raft.ProgressTypePeer && pr.Match == c.at.end && !leaves
+		follows := pr.State == tracker.StateReplicate && pr.RecentActive && pr.Match == c.at.end
+		done = done && kind == raft.ProgressTypePeer && follows && !leaves
 	})
 	return done && c.inSync.complete()
 }
@@ -94,7 +95,7 @@ func dependsOn(c *Core, peers []uint64) []uint64 {
 // missesLeader tells a follower that needs a heartbeat. It does not call itself idle, so that its leader sends one.
 func missesLeader(c *Core) bool { return c.at.tick > c.at.ledAt+missedTicks }
 
-// skipTick takes the place of a tick. The peers said that they are idle too, silentTicks ago.
+// skipTick takes the place of ticks. The peers said that they are idle too, silentTicks ago.
 func skipTick(c *Core, silentTicks int) {
 	at := &c.at
 
@@ -113,7 +114,7 @@ func skipTick(c *Core, silentTicks int) {
 func countSkipped(c *Core) {
 	for ; c.at.skipped > 0; c.at.skipped-- {
 		c.at.tick++
-		if c.at.steps() {
+		if c.at.steps() && !c.outbound.transfer.asked { // A transfer has begun since, and gets its whole time.
 			c.rn.Tick()
 		}
 	}

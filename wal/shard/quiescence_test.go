@@ -226,6 +226,7 @@ func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
 		"its ticks are late":           {of: follower, change: load(Load{LateTicks: 1})},
 		"a follower's log was full":    {of: leader, change: func(_ *testCluster, r *Core) { r.room.told(follower, fullAt) }},
 		"a follower's volume was full": {of: leader, quorum: true, change: func(_ *testCluster, r *Core) { r.room.told(follower, volumeFullBit) }},
+		"a follower is probed":         {of: leader, change: func(_ *testCluster, r *Core) { r.Unreachable(follower) }},
 		"a read is not confirmed":      {of: leader, change: func(_ *testCluster, r *Core) { r.ReadIndex(func(error) {}) }},
 		"it transfers the leadership":  {of: leader, change: func(_ *testCluster, r *Core) { r.TransferLeader(follower) }},
 		"the record is outdated":       {of: leader, change: func(_ *testCluster, r *Core) { r.o.InSync.Binding = func() bool { return false } }},
@@ -348,11 +349,26 @@ func TestALeaderHearsThatAFollowersLogHasRoomAgain(t *testing.T) {
 	}
 }
 
+func TestAFullReplicaThatHasLeftStopsNoProducer(t *testing.T) {
+	withPulse(t, 1, func(p *pulsed) {
+		p.change(func() { p.load[3].LogUsed, p.absent = fullAt, 3 })
+		<-time.After(3 * time.Second)
+
+		p.until(func() bool {
+			progress, _ := p.leaders[0].Approach(p.t.Context(), []ReplicaID{1, 2})
+			return progress.Step == StepDone
+		})
+
+		<-time.After(3 * time.Second)
+		p.write(p.leaders[0])
+	})
+}
+
 // Metadata requests wait while a replica expects an election.
 func TestAQuiescentFollowerExpectsNoElection(t *testing.T) {
 	c, _ := inSyncCluster(t, InSyncOptions{})
 	follower := c.replicas[2].core
-	follower.at.ledAt -= missedTicks + 1
+	follower.at.tick += missedTicks + 1
 	if !follower.Leadership().Electing {
 		t.Fatal("expected a follower that has missed a heartbeat to expect an election")
 	}

@@ -222,7 +222,21 @@ func (r *Runner) run() {
 	}
 }
 
-func (r *Runner) ticked(t *ticker) {
+func (r *Runner) ticked() {
+	r.measure()
+	r.core.Tick()
+	r.caughtUp.Store(r.core.links.caughtUp)
+	r.drain()
+}
+
+// skipped is ticked for a quiescent shard, whose core gets no tick.
+func (r *Runner) skipped() {
+	r.measure()
+	r.drain()
+}
+
+// measure is the runner's own part of a tick.
+func (r *Runner) measure() {
 	var load Load
 	if r.c.Load != nil {
 		load = r.c.Load()
@@ -231,11 +245,6 @@ func (r *Runner) ticked(t *ticker) {
 	r.core.SetLoad(load)
 	r.admission.tick(int(r.core.room.worst()), r.core.room.tooManyFull(), len(r.core.proposals.applied)+len(r.core.proposals.repeats))
 	r.outlet.tick()
-	if !t.skip(r) {
-		r.core.Tick()
-	}
-	r.caughtUp.Store(r.core.links.caughtUp)
-	r.drain()
 }
 
 // pass takes what waits and works on it once: results before messages before

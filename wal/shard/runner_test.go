@@ -264,7 +264,7 @@ func TestRunnerRefusesWhenFull(t *testing.T) {
 	c := newRunnerCluster(t)
 	defer c.stop()
 	l := c.ready()
-	l.post(func() { l.c.Load = func() Load { return Load{LogUsed: fullAt} }; l.ticked(&ticker{}) })
+	l.post(func() { l.c.Load = func() Load { return Load{LogUsed: fullAt} }; l.ticked() })
 	refused := &Proposal{Commands: []any{put(1)}, Done: func([]Outcome) {}}
 	err := l.Propose(refused)
 	for ; err == nil; err = l.Propose(refused) {
@@ -294,14 +294,14 @@ func TestRunnerPaysBack(t *testing.T) {
 	got := make(chan look, 1)
 	l.post(func() {
 		l.core.SetLoad(Load{LogUsed: throttleFrom})
-		l.ticked(&ticker{})
+		l.ticked()
 		share := l.admission.allow
 		l.admission.allow -= 3 * share // a proposal of three shares
 		after := l.admission.allow
-		l.ticked(&ticker{})
+		l.ticked()
 		got <- look{after + share, l.admission.allow}
 		for range 10 {
-			l.ticked(&ticker{})
+			l.ticked()
 		}
 		if l.admission.allow != share {
 			t.Errorf("after ten quiet ticks expected one share of %d, found %d", share, l.admission.allow)

@@ -59,8 +59,20 @@ func (t *ticker) deliver(r *Runner) {
 	if t.due > 1 {
 		r.late.excuse(t.every)
 	}
+
+	tick := r.ticked
+	t.tell = t.tell[:0]
+	r.guard(func() {
+		if t.pulsed && t.quiescent(r) {
+			tick = r.skipped
+		}
+	})
+
 	for range t.due {
-		r.guard(func() { r.ticked(t) })
+		r.guard(tick)
+	}
+	if missesLeader(r.core) {
+		t.tell = t.tell[:0]
 	}
 
 	at := &r.core.at
@@ -74,26 +86,17 @@ func (t *ticker) deliver(r *Runner) {
 	}
 }
 
-// skip tells whether the shard is quiescent, and so goes without this tick.
-func (t *ticker) skip(r *Runner) bool {
-	t.tell = t.tell[:0]
-	if !t.pulsed {
-		return false
-	}
-
+// quiescent tells whether the shard goes without the ticks that are due, and notes what its peers are to hear.
+func (t *ticker) quiescent(r *Runner) bool {
 	mark, isIdle := idle(r.core)
 	if !isIdle {
 		return false
 	}
 
-	peers := dependsOn(r.core, t.tell)
-	age, agreed := r.c.Pulse.beats.agree(mark, peers, time.Now())
+	t.mark, t.tell = mark, dependsOn(r.core, t.tell)
+	age, agreed := r.c.Pulse.beats.agree(mark, t.tell, time.Now())
 	if agreed {
-		skipTick(r.core, int((age+t.every-1)/t.every))
-	}
-
-	if !missesLeader(r.core) {
-		t.mark, t.tell = mark, peers
+		skipTick(r.core, int(age/t.every)+1)
 	}
 	return agreed
 }
