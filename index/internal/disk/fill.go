@@ -60,8 +60,11 @@ func (f *Fill) charge() int64 { return max(f.Body.Size(), chargeMin) }
 // Offer queues a fill, or releases it if there is no room. It never waits.
 func (c *Cache) Offer(fill Fill) {
 	c.mu.Lock()
-	skipped := c.skips(fill.class(), fill.Body.Size())
-	if !skipped {
+	queued := c.queued[fill.class()]
+	skipped := !c.open || queued > 0 && queued+fill.charge() > queueBytes[fill.class()]
+	if skipped {
+		c.stats.Skipped += fill.Body.Size()
+	} else {
 		c.queued[fill.class()] += fill.charge()
 		c.fills <- &fill
 	}
@@ -70,16 +73,6 @@ func (c *Cache) Offer(fill Fill) {
 	if skipped {
 		fill.Release()
 	}
-}
-
-func (c *Cache) skips(class class, bytes int64) bool {
-	queued := c.queued[class]
-	if c.open && (queued == 0 || queued+max(bytes, chargeMin) <= queueBytes[class]) {
-		return false
-	}
-
-	c.stats.Skipped += bytes
-	return true
 }
 
 // settle ends a fill that was queued.
