@@ -21,6 +21,7 @@ func StartKafka(ctx context.Context, cache, dir string) (*Kafka, error) {
 	}
 	c, err := kafka.Start(ctx, kafka.Options{Libs: libs, Dir: dir, Nodes: 1, Heap: "512m", Settings: map[string]string{
 		"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500",
+		deliveryLimit:                                                 kgoDeliveries,
 		"offsets.topic.num.partitions":                                "6",
 		"share.coordinator.state.topic.num.partitions":                "6",
 		"transaction.state.log.num.partitions":                        "6",

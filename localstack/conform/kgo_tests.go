@@ -34,6 +34,13 @@ type KgoOutcome struct {
 // kgoRecords is how many records the big tests move.
 const kgoRecords = "5000"
 
+// TestShareGroupETL releases some records so often that a broker with the default of 5 gives them up.
+// franz-go's own builds run it with this limit.
+const (
+	deliveryLimit = "group.share.delivery.count.limit"
+	kgoDeliveries = "10"
+)
+
 // notRun begins the reason of a test that is left out, since it would wait for
 // what is not there until its time is up.
 const notRun = "not run: "

@@ -51,7 +51,7 @@ type Thermocline struct {
 
 // StartThermocline starts a cluster of the binary below dir.
 func StartThermocline(ctx context.Context, binary, dir string) (*Thermocline, error) {
-	c, err := processes.StartReady(ctx, processes.Options{Binary: binary, Dir: dir})
+	c, err := processes.StartReady(ctx, processes.Options{Binary: binary, Dir: dir, Settings: map[string]string{deliveryLimit: kgoDeliveries}})
 	if err != nil {
 		return nil, err
 	}
