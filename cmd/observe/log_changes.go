@@ -81,7 +81,12 @@ func (n *changeLog) tell(c *metadata.Cluster, leads []string) {
 		n.lost[row.ID] = why != nil
 	}
 	if !slices.Equal(leads, n.leads) {
+		what := "this broker leads fewer shards"
+		if slices.ContainsFunc(leads, func(id string) bool { return !slices.Contains(n.leads, id) }) {
+			what = "this broker has become the shard's leader"
+		}
+
 		n.leads = leads
-		n.log.Info("this broker has become the shard's leader", "shards", cmp.Or(strings.Join(leads, ","), "none"))
+		n.log.Info(what, "shards", cmp.Or(strings.Join(leads, ","), "none"))
 	}
 }

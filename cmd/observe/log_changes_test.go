@@ -31,3 +31,19 @@ func TestNewsOfBrokersAndLeaders(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAGainOfShardsIsLoggedAsBecomingLeader(t *testing.T) {
+	var out strings.Builder
+	changes := newChangeLog(1, slog.New(slog.NewTextHandler(&out, nil)))
+	cluster := metadata.NewCluster(metadata.ClusterInfo{}, nil, nil, nil)
+
+	for _, step := range []struct {
+		leads []string
+		says  string
+	}{{[]string{"1", "2"}, "has become"}, {[]string{"2"}, "fewer"}, {[]string{"3"}, "has become"}, {nil, "fewer"}} {
+		out.Reset()
+		if changes.tell(cluster, step.leads); !strings.Contains(out.String(), step.says) {
+			t.Errorf("shards %v: expected %q, found %q", step.leads, step.says, out.String())
+		}
+	}
+}

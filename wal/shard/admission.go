@@ -34,7 +34,9 @@ type admission struct {
 	logFull     atomic.Bool // a replica's log has used up its budget
 	volumesFull atomic.Bool // see logRoom.tooManyFull
 	backlog     atomic.Bool // unacknowledgedMax entries wait for the in-sync set
-	pauses      atomic.Int32
+
+	// pauses counts the calls of PauseClients that have not been resumed.
+	pauses atomic.Int32
 }
 
 // tick takes how much of its budget the fullest log among the replicas has used, in 1/1000.

@@ -88,16 +88,15 @@ func (c *Cluster) missing(id metadata.BrokerID) bool {
 func (c *Cluster) judgeLeaders() {
 	var unled []metadata.ShardID
 	var needed, members []metadata.BrokerID
+	canElect := true
 	for _, s := range c.Shards {
 		if s.Leader != metadata.NoBroker || s.unbegun && s.Partitions == 0 { // its brokers remark on that one
 			continue
 		}
 		unled, members = append(unled, s.ID), append(members, brokersOf(s)...)
-		for _, r := range s.Replicas {
-			if c.missing(r.Broker) {
-				needed = append(needed, r.Broker)
-			}
-		}
+		missing := slices.DeleteFunc(brokersOf(s), func(id metadata.BrokerID) bool { return !c.missing(id) })
+		needed = append(needed, missing...)
+		canElect = canElect && 2*len(missing) < len(s.Replicas)
 	}
 	if len(unled) == 0 {
 		return
@@ -105,6 +104,9 @@ func (c *Cluster) judgeLeaders() {
 	do := "An election takes seconds. If this persists, check why brokers are not ready, and whether they reach each other."
 	if len(needed) > 0 {
 		do = fmt.Sprintf("Bring back %s: a shard needs a majority of its replicas. One that runs says on its /readyz what it waits for. Only if their data is lost for good: `thermocline shard recover --help`.", named("broker", needed))
+		if canElect {
+			do = "A majority of the replicas responds, and an election takes seconds. Act only if this persists. " + do
+		}
 	}
 	c.find(Critical, "brokers", fmt.Sprintf("there is no leader for %s: partitions there can be neither written nor read", named("shard", unled)), do+c.linkCauses(members...))
 }
