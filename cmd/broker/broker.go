@@ -322,7 +322,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 }
 
 // Version is what brokers register with.
-const Version = "0.3.0"
+const Version = "0.4.0"
 
 func (b *Broker) startOffice() error {
 	var err error

@@ -8,7 +8,7 @@
 name: thermocline
 
 x-container: &container
-  image: ${THERMOCLINE_IMAGE:-localhost/thermocline:0.3.0}
+  image: ${THERMOCLINE_IMAGE:-localhost/thermocline:0.4.0}
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]
