@@ -109,7 +109,7 @@ tables: ## query engines answer generated filters on generated tables, and read 
 	SEED="$(SEED)" ENGINES="$(ENGINES)" MOVE_TO="$(MOVE_TO)" $(GO) test -timeout 30m -count=1 -v -tags stores $(if $(findstring spark,$(ENGINES)),,-skip TestSpark) ./localstack/tables
 
 compat: ## against every release, built from the git history: its data after an upgrade, going back, its commands, settings, routes, metrics and Go names
-	$(GO) test -timeout 30m -count=1 -v -tags compat ./localstack/compat
+	$(GO) test -timeout 30m -count=1 -parallel 3 -v -tags compat ./localstack/compat
 
 browser: ## the console in a real browser, with a check of accessibility (needs chromium); QUICK=1: one look of each page, few topics
 	$(GO) test -timeout 20m -count=1 -v -tags browser $(if $(QUICK),-short) ./localstack/browser

@@ -39,6 +39,7 @@ func (s surface) lacks(older surface) (lines []string) {
 }
 
 func TestInterfaces(t *testing.T) {
+	t.Parallel()
 	changelog, err := os.ReadFile(filepath.Join(root, "CHANGELOG.md"))
 	must(t, err)
 	for _, r := range releases {

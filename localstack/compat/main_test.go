@@ -24,6 +24,8 @@ type release struct {
 	// first is the release without retention, transactions, users and checkpoints. Its successor changed the
 	// log's format at once, and the Go packages throughout.
 	first bool
+	// olderTables tells that its tables have a false page index, and keep what is erased from their topics.
+	olderTables bool
 	// changed are the beginnings of what this tree has no more of its interfaces, each with the words by
 	// which CHANGELOG.md tells of it.
 	changed map[string]string
@@ -43,7 +45,8 @@ var releases = []release{
 	{commit: "f4d1283", changed: map[string]string{
 		"field of thermocline topic describe compacted [].configs.thermocline.roll": "`thermocline.roll`",
 	}},
-	{commit: "df245784"},
+	{commit: "df245784", olderTables: true},
+	{commit: "82c9ecf6"},
 }
 
 // root is that of this tree, and binary is built from it.
@@ -112,7 +115,9 @@ type site struct {
 	store    string
 }
 
+// newSite starts a cluster of a release. Clusters mostly wait, so the test runs beside others.
 func newSite(t *testing.T, r release, secure bool) *site {
+	t.Parallel()
 	dir := t.TempDir()
 	s := &site{t: t, installed: filepath.Join(dir, "thermocline"), settings: map[string]string{"shards.per.broker": "1"}, store: "file://" + filepath.Join(dir, "bucket")}
 	o := processes.Options{Binary: s.installed, Dir: dir, Of: []map[string]string{s.settings, s.settings, s.settings}}

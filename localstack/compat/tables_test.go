@@ -41,6 +41,7 @@ type shop struct {
 }
 
 func newShop(t *testing.T, r release) *shop {
+	t.Parallel()
 	port, err := ports.Take(1)
 	must(t, err)
 	dir := t.TempDir()
@@ -227,10 +228,17 @@ func (s *shop) awaitPeople(want ...string) {
 	}))
 }
 
-// The release writes first, then this tree, the release again, and this tree for good.
 func TestTablesSchemasAndShareGroups(t *testing.T) {
-	old := releases[2].binary()
-	s := newShop(t, releases[2])
+	t.Parallel()
+	for _, r := range releases[2:] { // the earlier ones have none of these
+		t.Run(r.commit, func(t *testing.T) { takeTurnsInAShop(t, r) })
+	}
+}
+
+// The release writes first, then this tree, the release again, and this tree for good.
+func takeTurnsInAShop(t *testing.T, from release) {
+	old := from.binary()
+	s := newShop(t, from)
 	anyhow := func(content) bool { return true }
 	repaired := func(c content) bool {
 		return c.indexed == 0 && !slices.ContainsFunc(c.rows, func(r tableRow) bool { return r.Tombstone == nil || *r.Tombstone })
@@ -241,9 +249,11 @@ func TestTablesSchemasAndShareGroups(t *testing.T) {
 	s.order(old, "amt")
 	s.await(old, "produce people --key-separator : --null-value - "+s.tempFile("people", "ann:private\nbob:first\nbob:second\nann:-\n")+" BROKERS")
 	before := s.awaitOrders(0, anyhow)
-	s.awaitPeople("first", "private", "second")
-	if before.indexed == 0 {
-		t.Fatal("expected that the release writes its false index")
+	if from.olderTables {
+		s.awaitPeople("first", "private", "second")
+		if before.indexed == 0 {
+			t.Fatal("expected that the release writes its false index")
+		}
 	}
 
 	// Without the release's last broker, this tree writes every table.
@@ -257,7 +267,7 @@ func TestTablesSchemasAndShareGroups(t *testing.T) {
 	must(t, errors.Join(s.RestartBroker(2), faults.ReadyAll(s.ctx, s.Cluster)))
 	s.restart(old, 0, 1)
 	s.order(old, "amt")
-	s.awaitOrders(20, func(c content) bool { return c.indexed > 0 })
+	s.awaitOrders(20, func(c content) bool { return (c.indexed > 0) == from.olderTables })
 
 	s.restart(binary, 0, 1, 2)
 	s.order(binary, "amount")
@@ -282,11 +292,25 @@ func TestTablesSchemasAndShareGroups(t *testing.T) {
 		t.Errorf("by their schemas the orders are %v", amounts)
 	}
 
-	s.eraseByChoice()
+	s.await(binary, "topic alter people --config max.compaction.lag.ms=1 BROKERS")
+	if from.olderTables {
+		s.eraseByChoice()
+	} else {
+		s.eraseByDefault()
+	}
+}
+
+func (s *shop) eraseByDefault() {
+	must(s.t, faults.Until(s.ctx, "the table gives up the erased value", func() error {
+		_, reclaimErr := s.run(binary, "scrub --reclaim HTTP")
+		if found := s.people(); !slices.Equal(found, []string{"first", "second"}) {
+			return fmt.Errorf("it has %v: %w", found, reclaimErr)
+		}
+		return nil
+	}))
 }
 
 func (s *shop) eraseByChoice() {
-	s.await(binary, "topic alter people --config max.compaction.lag.ms=1 BROKERS")
 	must(s.t, faults.Until(s.ctx, "status says that the table holds erased values", func() error {
 		_, reclaimErr := s.run(binary, "scrub --reclaim HTTP")
 		if status, _ := s.run(binary, "status HTTP"); !strings.Contains(status, "the table of people still holds values") {

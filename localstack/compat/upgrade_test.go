@@ -17,6 +17,7 @@ import (
 var often = map[string]string{"log.retention.check.interval.ms": "500", "log.cleaner.backoff.ms": "500", "tiering.delete.delay.ms": "3000"}
 
 func TestUpgradeByFullStop(t *testing.T) {
+	t.Parallel()
 	for _, r := range releases {
 		t.Run(r.commit, func(t *testing.T) {
 			d := newSite(t, r, !r.first).storeData(r, !r.first)
@@ -27,6 +28,7 @@ func TestUpgradeByFullStop(t *testing.T) {
 }
 
 func TestUpgradeByRolling(t *testing.T) {
+	t.Parallel()
 	for _, r := range releases {
 		t.Run(r.commit, func(t *testing.T) {
 			d := newSite(t, r, !r.first).storeData(r, !r.first)
