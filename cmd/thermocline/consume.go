@@ -199,6 +199,9 @@ func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, asking *kg
 	if err != nil {
 		return err
 	}
+	if plan.warning != nil {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", plan.warning)
+	}
 	if plan.note != "" && !o.quiet {
 		fmt.Fprintln(cmd.ErrOrStderr(), plan.note)
 	}
@@ -270,6 +273,16 @@ type consumePlan struct {
 	bounded bool
 	left    int // bounded spans not yet finished
 	note    string
+	warning error
+}
+
+// tolerate makes a warning of partitions that could not be probed, so that the others can be read.
+func (p *consumePlan) tolerate(err error) error {
+	if !errors.Is(err, errSkipsUnknown) {
+		return err
+	}
+	p.warning = err
+	return nil
 }
 
 func (p *consumePlan) done() bool { return p.bounded && p.left == 0 }
@@ -296,20 +309,18 @@ func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string)
 	if err != nil {
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
-	from, err := resolve(ctx, cl, "--from", o.from, topic, starts, ends)
-	if err != nil {
-		return nil, err
-	}
-	to, err := resolve(ctx, cl, "--to", cmp.Or(o.to, "end"), topic, starts, ends)
-	if err != nil {
-		return nil, err
-	}
+	chosen := onlyPartitions(ends, topic, o.partitions)
 	p := &consumePlan{spans: map[int32]*span{}, bounded: o.untilEnd}
+	from, err := resolve(ctx, cl, "--from", o.from, topic, starts, chosen)
+	if err := p.tolerate(err); err != nil {
+		return nil, err
+	}
+	to, err := resolve(ctx, cl, "--to", cmp.Or(o.to, "end"), topic, starts, chosen)
+	if err := p.tolerate(err); err != nil {
+		return nil, err
+	}
 	beyond := 0
-	for id, e := range ends[topic] {
-		if !o.wants(id) {
-			continue
-		}
+	for id, e := range chosen[topic] {
 		s := &span{start: max(from[id], starts[topic][id].Offset), end: -1}
 		if s.start > e.Offset {
 			beyond++
@@ -381,16 +392,22 @@ func leaderMoving(err error) bool {
 	return kerr.IsRetriable(err) || errors.As(err, &network) || errors.As(err, &shards) || errors.Is(err, io.EOF)
 }
 
-func (o *consumeOptions) wants(id int32) bool {
-	for _, p := range o.partitions {
-		if p == id {
-			return true
+// onlyPartitions returns the offsets of a topic's chosen partitions. If none is chosen, all are.
+func onlyPartitions(all kadm.ListedOffsets, topic string, chosen []int32) kadm.ListedOffsets {
+	if len(chosen) == 0 {
+		return all
+	}
+
+	some := kadm.ListedOffsets{topic: {}}
+	for _, id := range chosen {
+		if offset, ok := all.Lookup(topic, id); ok {
+			some[topic][id] = offset
 		}
 	}
-	return len(o.partitions) == 0
+	return some
 }
 
-// resolve turns the value of --from or --to into an offset for each partition.
+// resolve turns the value of --from or --to into an offset for each partition in ends.
 func resolve(ctx context.Context, cl *kgo.Client, flag, value, topic string, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
 	adm := kadm.NewClient(cl)
 	out := map[int32]int64{}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -244,6 +243,10 @@ func measureRows(ctx context.Context, adm *kadm.Client, g *groupState, chosen ka
 			return nil, fmt.Errorf("looking up %s: %w", r.at.Format(time.RFC3339), err)
 		}
 	}
+	committed := map[partitionOf]*int64{}
+	for _, o := range g.Offsets {
+		committed[partitionOf{o.Topic, o.Partition}] = o.Committed
+	}
 	var rows []resetRow
 	var errs []error
 	for _, t := range chosen.Sorted() {
@@ -257,9 +260,7 @@ func measureRows(ctx context.Context, adm *kadm.Client, g *groupState, chosen ka
 				errs = append(errs, fmt.Errorf("%s/%d: %s", t.Topic, p, problem))
 				continue
 			}
-			if i := slices.IndexFunc(g.Offsets, func(o groupOffset) bool { return o.Topic == t.Topic && o.Partition == p }); i >= 0 {
-				row.Before = g.Offsets[i].Committed
-			}
+			row.Before = committed[partitionOf{t.Topic, p}]
 			rows = append(rows, row)
 		}
 	}

@@ -103,10 +103,9 @@ func loadGroup(ctx context.Context, adm groupClient, name string, until time.Tim
 	g.addOffsets(committed.OffsetResponses)
 	var topics []string
 	for _, o := range g.Offsets {
-		if !slices.Contains(topics, o.Topic) {
-			topics = append(topics, o.Topic)
-		}
+		topics = append(topics, o.Topic)
 	}
+	topics = slices.Compact(topics) // the offsets are sorted
 	if len(topics) == 0 {
 		return g, nil
 	}

@@ -4,74 +4,153 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/internal/skip"
 	"thermocline/wal/sleep"
 )
 
-// lastOffsetsOf finds where the last count offsets of each partition begin, without those that were skipped after a loss.
+const (
+	// probesPerFetch is how many partitions one request asks for, and probeResponseBytes bounds its response.
+	probesPerFetch     = 256
+	probeResponseBytes = 16 << 20
+	// A probe needs only one batch, so it begins with firstProbeBytes. It grows up to maxProbeBytes while batches do not fit.
+	firstProbeBytes = 4 << 10
+	maxProbeBytes   = 1 << 20
+)
+
+// errSkipsUnknown comes with offsets that are right unless their partitions have skipped some.
+var errSkipsUnknown = errors.New("the object store may be slow or down. If offsets were skipped after a loss, -N would count them")
+
+// searches are those for the last offsets of a topic's partitions, by partition.
+type searches map[int32]*skip.Search
+
+// lastOffsetsOf finds where the last count offsets of each partition in ends begin, without those that were skipped after a loss.
+//
+// A skip may have any length, so every partition with more than count offsets is probed.
 func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int64, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
-	first := map[int32]int64{}
+	all := searches{}
 	for id, end := range ends[topic] {
-		var err error
-		first[id], err = skip.Back(starts[topic][id].Offset, end.Offset, count, func(offset int64) ([]byte, error) {
-			return firstBatch(ctx, cl, topic, id, offset)
-		})
-		if err != nil {
-			return nil, fmt.Errorf("%s/%d: looking for its last %d offsets: %w", cli.Shown(topic), id, count, cli.Refused(err, ""))
-		}
+		all[id] = skip.NewSearch(starts[topic][id].Offset, end.Offset, count)
+	}
+
+	if err := all.run(ctx, cl, topic); err != nil {
+		return nil, fmt.Errorf("topic %s: looking for its last %d offsets: %w", cli.Shown(topic), count, err)
+	}
+
+	first := map[int32]int64{}
+	for id, search := range all {
+		first[id] = search.Offset()
+	}
+	if open := all.open(); len(open) > 0 {
+		return first, fmt.Errorf("no records have come from %s of %s, such as partition %d: %w",
+			counted(int64(len(open)), "partition"), cli.Shown(topic), open[0], errSkipsUnknown)
 	}
 	return first, nil
 }
 
-// firstBatch fetches what begins at an offset, and asks again while leaders are changing. It returns
-// nothing to one who may not read the topic, or if the log has gone beyond the offset.
-func firstBatch(ctx context.Context, cl *kgo.Client, topic string, partition int32, offset int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
-	defer cancel()
-
-	for {
-		batches, err := fetchFromLeader(ctx, cl, topic, partition, offset, 1)
-		if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.OffsetOutOfRange) {
-			return nil, nil
-		}
-		if err == nil || !leaderMoving(err) || !sleep.For(ctx, troublePause) {
-			return batches, err
-		}
-	}
+// open lists the partitions whose searches are not over.
+func (s searches) open() []int32 {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), s.over)
 }
 
-// fetchFromLeader returns one response's batches: about maxBytes, and at least one if there is any.
-func fetchFromLeader(ctx context.Context, cl *kgo.Client, topic string, partition int32, offset int64, maxBytes int32) ([]byte, error) {
-	topics, err := kadm.NewClient(cl).ListTopics(ctx, topic)
+func (s searches) over(partition int32) bool {
+	_, more := s[partition].Wants()
+	return !more
+}
+
+// run probes the partitions, and tries again while leaders are changing.
+func (s searches) run(ctx context.Context, cl *kgo.Client, topic string) error {
+	progressed := time.Now()
+	for open := s.open(); len(open) > 0; open = s.open() {
+		err := s.probeLeaders(ctx, cl, topic, open)
+		if slices.ContainsFunc(open, s.over) {
+			progressed = time.Now()
+		}
+
+		if err == nil || !leaderMoving(err) || time.Since(progressed) > leaderTimeout || !sleep.For(ctx, troublePause) {
+			return err
+		}
+	}
+	return nil
+}
+
+// probeLeaders asks all leaders side by side.
+func (s searches) probeLeaders(ctx context.Context, cl *kgo.Client, topic string, partitions []int32) error {
+	t, err := lookUpLeaders(ctx, cl, topic)
 	if err != nil {
-		return nil, err
-	}
-	leader, known := topics[topic].Partitions[partition]
-	if !known || leader.Leader < 0 {
-		return nil, kerr.LeaderNotAvailable
+		return err
 	}
 
-	wanted := kmsg.NewFetchRequestTopicPartition()
-	wanted.Partition, wanted.FetchOffset, wanted.PartitionMaxBytes = partition, offset, maxBytes
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 5000, 1, maxBytes
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: topic, TopicID: topics[topic].ID, Partitions: []kmsg.FetchRequestTopicPartition{wanted}}}
-
-	resp, err := req.RequestWith(ctx, cl.Broker(int(leader.Leader)))
-	if err != nil {
-		return nil, err
-	}
-	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 { // throttled
-		return nil, kerr.RequestTimedOut
+	byLeader := map[int32][]int32{}
+	for _, id := range partitions {
+		leader, ok := t.leaders[id]
+		if !ok {
+			return fmt.Errorf("partition %d: %w", id, cli.Refused(kerr.LeaderNotAvailable, ""))
+		}
+		byLeader[leader] = append(byLeader[leader], id)
 	}
 
-	got := resp.Topics[0].Partitions[0]
-	return got.RecordBatches, kerr.ErrorForCode(got.ErrorCode)
+	var g errgroup.Group
+	for _, led := range byLeader {
+		g.Go(func() error { return s.probe(ctx, t, led) })
+	}
+	return g.Wait()
+}
+
+// probe asks one leader until the searches of its partitions are over, or until it sends nothing for any of them.
+func (s searches) probe(ctx context.Context, t *topicLeaders, queue []int32) error {
+	maxBytes := int32(firstProbeBytes)
+	for len(queue) > 0 {
+		asked := queue[:min(len(queue), probesPerFetch)]
+		var wanted []kmsg.FetchRequestTopicPartition
+		for _, id := range asked {
+			offset, _ := s[id].Wants()
+			wanted = append(wanted, fetchFrom(id, offset, maxBytes))
+		}
+
+		got, err := t.fetch(ctx, probeResponseBytes, wanted...)
+		if err != nil {
+			return err
+		}
+		answered, err := s.take(got)
+		if err != nil || answered == 0 {
+			return err
+		}
+
+		if answered < len(asked) {
+			maxBytes = min(4*maxBytes, maxProbeBytes)
+		}
+		queue = append(queue[len(asked):], slices.DeleteFunc(asked, s.over)...)
+	}
+	return nil
+}
+
+// take hands a response to the searches, and counts those that it has something for.
+func (s searches) take(got []kmsg.FetchResponseTopicPartition) (answered int, _ error) {
+	for _, p := range got {
+		search, asked := s[p.Partition]
+		err := kerr.ErrorForCode(p.ErrorCode)
+
+		// Nothing more can be learned by one who may not read the topic, or if the log has gone beyond the offset.
+		final := errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.OffsetOutOfRange)
+
+		switch {
+		case asked && (final || len(p.RecordBatches) > 0):
+			search.Take(p.RecordBatches)
+			answered++
+		case err != nil && !errors.Is(err, kerr.KafkaStorageError):
+			return answered, fmt.Errorf("partition %d: %w", p.Partition, cli.Refused(err, ""))
+		}
+	}
+	return answered, nil
 }

@@ -155,13 +155,13 @@ func startDrill(ctx context.Context, store object.Store, dir string, log *slog.L
 
 // drillReader reads partitions, and counts what it has read.
 type drillReader struct {
-	client               *kgo.Client
+	fetcher              *leaderFetcher
 	records, bytes, done atomic.Int64
 }
 
 func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *kgo.Client, partitions []restore.Returning) {
 	partitions = slices.DeleteFunc(partitions, func(p restore.Returning) bool { return metadata.ReservedTopic(p.Topic) })
-	reader := &drillReader{client: client}
+	reader := &drillReader{fetcher: newLeaderFetcher(client)}
 	stop := cli.ReportProgress(progress, func(final bool) string {
 		if final {
 			return ""
@@ -215,7 +215,7 @@ func (r *drillReader) read(ctx context.Context, p restore.Returning, sampled boo
 
 // fetch reads one response, checks each batch, and returns the offset after the last.
 func (r *drillReader) fetch(ctx context.Context, p restore.Returning, offset int64) (int64, error) {
-	batches, err := fetchFromLeader(ctx, r.client, p.Topic, p.Partition, offset, drillBytes)
+	batches, err := r.fetcher.fetch(ctx, p.Topic, p.Partition, offset, drillBytes)
 	if err != nil {
 		return offset, err
 	}
@@ -284,6 +284,11 @@ func (d *drilled) readSchemas(ctx context.Context, store object.Store, log *slog
 // readTables reads the tables that outlive their topics, since a restore cannot write those again.
 func (d *drilled) readTables(ctx context.Context, store object.Store, topics []*metadata.Topic, partitions []restore.Returning) {
 	bucket := tables.Bucket{Store: store, Cluster: d.Cluster}
+	trimmed := map[string]bool{}
+	for _, p := range partitions {
+		trimmed[p.Topic] = trimmed[p.Topic] || p.Start > 0
+	}
+
 	for _, t := range topics {
 		if !settings.TableOf(t.Config).Outlives() {
 			continue
@@ -291,7 +296,7 @@ func (d *drilled) readTables(ctx context.Context, store object.Store, topics []*
 
 		// A new table may not have been copied yet. That loses nothing while its topic has all records.
 		err := bucket.Check(ctx, t, d.Sampled)
-		if errors.Is(err, tables.ErrNoTable) && !slices.ContainsFunc(partitions, func(p restore.Returning) bool { return p.Topic == t.Name && p.Start > 0 }) {
+		if errors.Is(err, tables.ErrNoTable) && !trimmed[t.Name] {
 			continue
 		}
 

@@ -159,7 +159,10 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 		return nil, cli.Refused(err, "")
 	}
 
-	targets, err := resolve(ctx, cl, "--before", before, topic, starts, ends)
+	targets, err := resolve(ctx, cl, "--before", before, topic, starts, onlyPartitions(ends, topic, chosen))
+	if errors.Is(err, errSkipsUnknown) {
+		return nil, fmt.Errorf("%w, so nothing was deleted: try again, or write --before offset:N", err)
+	}
 	if err != nil {
 		return nil, err
 	}

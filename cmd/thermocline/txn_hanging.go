@@ -125,10 +125,12 @@ func openTxns(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet) ([]op
 			})
 		}
 	})
-	slices.SortFunc(open, func(a, b openTxn) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.First, b.First))
-	})
+	slices.SortFunc(open, byPlace)
 	return open, nil
+}
+
+func byPlace(a, b openTxn) int {
+	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.First, b.First))
 }
 
 // findHanging finds open transactions of which no coordinator knows that their partition
@@ -154,9 +156,8 @@ func findHanging(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, si
 		return nil, err
 	}
 	return slices.DeleteFunc(open, func(t openTxn) bool {
-		return !slices.ContainsFunc(still, func(s openTxn) bool {
-			return s.Topic == t.Topic && s.Partition == t.Partition && s.Producer == t.Producer && s.First == t.First
-		})
+		i, found := slices.BinarySearchFunc(still, t, byPlace)
+		return !found || still[i].Producer != t.Producer
 	}), nil
 }
 

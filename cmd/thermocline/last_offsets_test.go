@@ -1,0 +1,212 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
+	"thermocline/wal/batch"
+)
+
+const widePartitions = 600
+
+// wideCluster has two brokers and the topic "wide", with three records in each partition. It counts requests.
+type wideCluster struct {
+	client    *kgo.Client
+	bootstrap string
+
+	lookUps, fetches, fetchedPartitions atomic.Int64
+}
+
+// newWideCluster has serve fill in the partitions of every fetch response, unless it is nil.
+func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *kmsg.FetchResponseTopicPartition)) *wideCluster {
+	fake, err := kfake.NewCluster(kfake.NumBrokers(2), kfake.SeedTopics(widePartitions, "wide"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(fake.Close)
+
+	c := &wideCluster{bootstrap: fake.ListenAddrs()[0]}
+	c.fill(t)
+	c.client = c.connect(t)
+
+	fake.Control(func(req kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		switch req := req.(type) {
+		case *kmsg.MetadataRequest:
+			c.lookUps.Add(int64(len(req.Topics)))
+		case *kmsg.FetchRequest:
+			c.fetches.Add(1)
+			for _, topic := range req.Topics {
+				c.fetchedPartitions.Add(int64(len(topic.Partitions)))
+			}
+			if serve != nil && len(req.Topics) > 0 {
+				return respondToFetch(req, serve), nil, true
+			}
+		}
+		return nil, nil, false
+	})
+	return c
+}
+
+func (c *wideCluster) connect(t *testing.T) *kgo.Client {
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.bootstrap), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Close)
+	return client
+}
+
+func (c *wideCluster) fill(t *testing.T) {
+	producer := c.connect(t)
+	defer producer.Close()
+
+	var records []*kgo.Record
+	for i := range int32(3 * widePartitions) {
+		records = append(records, &kgo.Record{Topic: "wide", Partition: i % widePartitions})
+	}
+	if err := producer.ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func respondToFetch(req *kmsg.FetchRequest, serve func(kmsg.FetchRequestTopicPartition, *kmsg.FetchResponseTopicPartition)) kmsg.Response {
+	topic := kmsg.FetchResponseTopic{Topic: "wide", TopicID: req.Topics[0].TopicID}
+	for _, wanted := range req.Topics[0].Partitions {
+		p := kmsg.NewFetchResponseTopicPartition()
+		p.Partition = wanted.Partition
+		serve(wanted, &p)
+		topic.Partitions = append(topic.Partitions, p)
+	}
+
+	resp := req.ResponseKind().(*kmsg.FetchResponse)
+	resp.Topics = append(resp.Topics, topic)
+	return resp
+}
+
+func batchAt(offset int64, valueBytes int) []byte {
+	return batch.NewBuilder(batch.BuilderOptions{BaseOffset: offset}).Add(1, nil, make([]byte, valueBytes)).Build()
+}
+
+func TestLastOffsetsTakeFewRequests(t *testing.T) {
+	c := newWideCluster(t, nil)
+
+	for _, test := range []struct {
+		command, prints     string
+		fetches, partitions int64
+	}{
+		{"topic trim wide --dry-run --before -1 -p 7", "would delete 2 offsets", 1, 1},
+		{"topic trim wide --dry-run --before -3", "would delete 0 offsets", 0, 0},
+		{"topic trim wide --dry-run --before -1", "would delete 1200 offsets", 4, widePartitions},
+		{"consume wide --from -1 -e -p 7 -f %p/%o", "7/2", 5, 3},
+	} {
+		out := mustCLI(t, "", append(strings.Fields(test.command), "-b", c.bootstrap)...)
+		if !strings.Contains(out, test.prints) {
+			t.Errorf("%s: expected %q, found %q", test.command, test.prints, out)
+		}
+
+		lookUps, fetches, partitions := c.lookUps.Swap(0), c.fetches.Swap(0), c.fetchedPartitions.Swap(0)
+		if lookUps > 8 || fetches > test.fetches || partitions > test.partitions {
+			t.Errorf("%s: expected at most 8 look-ups and %d fetches of %d partitions, found %d, and %d of %d",
+				test.command, test.fetches, test.partitions, lookUps, fetches, partitions)
+		}
+	}
+}
+
+// Every third partition has skipped only a few offsets, the others have batches that do not fit into
+// a first probe, and one leader refuses a fetch.
+func TestSkipsAreFoundAmongManyPartitions(t *testing.T) {
+	skipped := partition.Skip{From: 100, To: 150}
+	var refused atomic.Bool
+	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		switch {
+		case p.Partition == 299 && !refused.Swap(true):
+			p.ErrorCode = kerr.NotLeaderForPartition.Code
+		case p.Partition%3 == 0 && wanted.FetchOffset >= skipped.From:
+			for _, b := range skipped.Batches() {
+				p.RecordBatches = append(p.RecordBatches, b...)
+			}
+		case p.Partition%3 == 0:
+			p.RecordBatches = batchAt(wanted.FetchOffset, 0)
+		case wanted.PartitionMaxBytes > 2*firstProbeBytes:
+			p.RecordBatches = batchAt(wanted.FetchOffset, firstProbeBytes)
+		}
+	})
+
+	ends := kadm.ListedOffsets{"wide": {}}
+	for id := range int32(widePartitions) {
+		ends["wide"][id] = kadm.ListedOffset{Offset: skipped.To + 2}
+	}
+	first, err := lastOffsetsOf(t.Context(), c.client, "wide", 10, nil, ends)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for id := range int32(widePartitions) {
+		want := skipped.To - 8
+		if id%3 == 0 {
+			want = skipped.From - 8
+		}
+		if first[id] != want {
+			t.Fatalf("partition %d: expected offset %d, found %d", id, want, first[id])
+		}
+	}
+	if lookUps, fetches := c.lookUps.Load(), c.fetches.Load(); lookUps != 2 || fetches > 14 {
+		t.Errorf("expected 2 look-ups and at most 14 fetches, found %d and %d", lookUps, fetches)
+	}
+}
+
+// Only partition 0 has its records on the broker, and the store is down.
+func TestPartitionsThatCannotBeProbed(t *testing.T) {
+	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		switch p.Partition {
+		case 0:
+			p.HighWatermark, p.RecordBatches = 3, batchAt(wanted.FetchOffset, 0)
+		case 1:
+			p.ErrorCode = kerr.KafkaStorageError.Code
+		}
+	})
+
+	_, err := execute(t, "", "topic", "trim", "wide", "--before", "-1", "-b", c.bootstrap)
+	if !errors.Is(err, errSkipsUnknown) || !strings.Contains(err.Error(), "nothing was deleted") || c.fetches.Load() > 3 {
+		t.Errorf("trim: expected a refusal after at most 3 fetches, found %v after %d", err, c.fetches.Load())
+	}
+
+	var said bytes.Buffer
+	cmd := root()
+	cmd.SetOut(&said)
+	cmd.SetErr(&said)
+	cmd.SetArgs([]string{"consume", "wide", "--from", "-1", "--count", "1", "-q", "-f", "read %p/%o", "-b", c.bootstrap})
+	err = cmd.ExecuteContext(t.Context())
+
+	warning := fmt.Sprintf("warning: no records have come from %d partitions of wide", widePartitions-1)
+	if err != nil || !strings.HasPrefix(said.String(), warning) || !strings.HasSuffix(said.String(), "read 0/2") {
+		t.Errorf("consume: expected %q and the record of partition 0, found %v and %q", warning, err, &said)
+	}
+}
+
+func TestADrillLooksLeadersUpOnce(t *testing.T) {
+	c := newWideCluster(t, nil)
+	var partitions []restore.Returning
+	for id := range int32(widePartitions) {
+		partitions = append(partitions, restore.Returning{Topic: "wide", Partition: id, End: 3})
+	}
+
+	var report drilled
+	report.readRecords(t.Context(), &bytes.Buffer{}, c.client, partitions)
+	if len(report.Problems) > 0 || report.Records != 3*widePartitions || c.lookUps.Load() != 1 {
+		t.Errorf("expected all records after one look-up, found %+v after %d", report, c.lookUps.Load())
+	}
+}
