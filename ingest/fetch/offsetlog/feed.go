@@ -5,11 +5,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
+
+// placeholderGroup does not exist, so its tombstone changes nothing for any reader. Kafka writes the
+// same record when it deletes a group.
+const placeholderGroup = "__thermocline_placeholder"
 
 // feed fills one partition within one term. Its goroutine owns all but the inbox, and others may read start.
 type feed struct {
@@ -136,6 +142,13 @@ func (f *feed) appendSlot() error {
 
 	if err := f.add(f.export.Groups()); err != nil {
 		return err
+	}
+
+	// Some monitors, such as kminion, wait for the record before each partition's end. A partition that
+	// has had records therefore gets one even if its slot is empty.
+	if f.bytes == 0 && f.pending.Len() == 0 && v.HW > 0 {
+		key := kmsg.GroupMetadataKey{Version: 2, Group: placeholderGroup}
+		f.pending.Add(f.l.now().UnixMilli(), key.AppendTo(nil), nil)
 	}
 
 	err = f.flush()

@@ -62,7 +62,7 @@ func (r *rig) commit(group string, offset int64, metadata string, told bool) {
 	synctest.Wait()
 }
 
-// records lists what the partition has from an offset on, as group=offset.
+// records lists what the partition has from an offset on, as group=offset, and a group's tombstone as -group.
 func (r *rig) records(from int64) (list []string) {
 	v, _ := r.replica.State().View(r.key)
 	for _, ref := range v.Tail(max(from, v.LogStart), 1<<30, true, v.HW, nil) {
@@ -72,6 +72,12 @@ func (r *rig) records(from int64) (list []string) {
 		}
 		b, _ := backend.BatchAt(payload, &ref)
 		err = batch.Iterate(b, func(rec batch.Record) bool {
+			var group kmsg.GroupMetadataKey
+			if group.ReadFrom(rec.Key) == nil && group.Version == 2 && rec.Value == nil {
+				list = append(list, "-"+group.Group)
+				return true
+			}
+
 			key, value := kmsg.OffsetCommitKey{}, kmsg.OffsetCommitValue{Offset: -1}
 			if key.ReadFrom(rec.Key) != nil || rec.Value != nil && value.ReadFrom(rec.Value) != nil {
 				r.Fatalf("not Kafka's: %+v", rec)
@@ -137,6 +143,29 @@ func TestALifeOfFeeds(t *testing.T) {
 		<-time.After(2 * time.Second)
 		r.log.Read(r.replica, r.key)
 		r.expect("after a full log", "c=2")
+	})
+}
+
+func TestAPartitionThatHasHadRecordsEndsWithOne(t *testing.T) {
+	withRig(t, func(r *rig) {
+		const placeholder = "-__thermocline_placeholder"
+		<-r.log.CatchUp(r.replica, r.key)
+		r.expect("before the first group", "")
+
+		r.commit("a", 1, "", true)
+		r.commit("a", -1, "", true)
+		r.expect("after its deletion", "a=1 a=-1")
+
+		r.replica.Change(func() { r.replica.Lead.Term++ })
+		<-r.log.CatchUp(r.replica, r.key)
+		r.expect("in a new term", placeholder)
+		<-time.After(6 * time.Minute)
+		r.expectKept("after the earlier records are deleted", placeholder)
+
+		<-time.After(10 * time.Minute)
+		r.expectKept("long after the last reader", "")
+		<-r.log.CatchUp(r.replica, r.key)
+		r.expect("for the next reader", placeholder)
 	})
 }
 
