@@ -34,6 +34,12 @@ type Row struct {
 	Headers   []Header `parquet:"headers,list"`
 }
 
+// TopicRow is a record in a file of several topics.
+type TopicRow struct {
+	Row
+	Topic string `parquet:"topic,dict"`
+}
+
 // Header is one header of a record.
 type Header struct {
 	Key   string  `parquet:"key"`
@@ -54,34 +60,73 @@ const (
 // Writer writes one file, for several partitions at once.
 type Writer struct {
 	mu          sync.Mutex // guards what follows
-	w           *iceberg.ParquetWriter[Row]
+	w           rowWriter
 	rows, bytes int
 }
 
-// New begins a file.
+// rowWriter hides which kind of rows a file has.
+type rowWriter interface {
+	write([]TopicRow) error
+	Flush() error
+	Close() error
+}
+
+// converter is the rowWriter of a file whose rows are of type T.
+type converter[T any] struct {
+	*iceberg.ParquetWriter[T]
+	convert func(TopicRow) T
+}
+
+func (c *converter[T]) write(rows []TopicRow) error {
+	converted := make([]T, len(rows))
+	for i, r := range rows {
+		converted[i] = c.convert(r)
+	}
+
+	_, err := c.Write(converted)
+	return err
+}
+
+// New begins a file of one topic, which has a Row for each record.
 func New(out io.Writer) *Writer {
+	return newWriter(out, func(r TopicRow) Row { return r.Row })
+}
+
+// NewWithTopics begins a file that has a TopicRow for each record.
+func NewWithTopics(out io.Writer) *Writer {
+	return newWriter(out, func(r TopicRow) TopicRow { return r })
+}
+
+func newWriter[T any](out io.Writer, convert func(TopicRow) T) *Writer {
 	// The smallest and the largest of users' bytes would be copied whole into the footer, for each row group.
 	var unbounded [][]string
-	for _, column := range parquet.SchemaOf(Row{}).Columns() {
+	for _, column := range parquet.SchemaOf(new(T)).Columns() {
 		if !slices.Contains([]string{"partition", "offset", "timestamp"}, column[0]) {
 			unbounded = append(unbounded, column)
 		}
 	}
 
 	compression := parquet.Compression(&zstd.Codec{Level: zstd.SpeedFastest})
-	return &Writer{w: iceberg.NewParquetWriter[Row](out, unbounded, compression)}
+	w := iceberg.NewParquetWriter[T](out, unbounded, compression)
+	return &Writer{w: &converter[T]{ParquetWriter: w, convert: convert}}
 }
 
 // Sink takes the records of one partition; end says that they have all come.
 func (p *Writer) Sink(partition int32) (put replay.Sink, end func() error) {
-	var rows []Row
+	putAny, end := p.Records()
+	return func(offset int64, r *batch.Record) error { return putAny("", partition, offset, r) }, end
+}
+
+// Records is a replay.Output. The rows of one sink keep their order.
+func (p *Writer) Records() (put replay.TopicSink, end func() error) {
+	var rows []TopicRow
 	size := 0
 	end = func() error {
 		err := p.add(rows, size)
 		rows, size = rows[:0], 0
 		return err
 	}
-	return func(offset int64, r *batch.Record) error {
+	return func(topic string, partition int32, offset int64, r *batch.Record) error {
 		row := Row{Partition: partition, Offset: offset, Timestamp: r.Timestamp, Key: kept(r.Key), Value: kept(r.Value)}
 		for _, h := range r.Headers {
 			header := Header{Key: string(h.Key), Value: kept(h.Value)}
@@ -91,7 +136,7 @@ func (p *Writer) Sink(partition int32) (put replay.Sink, end func() error) {
 			row.Headers = append(row.Headers, header)
 			size += len(h.Key) + len(h.Value)
 		}
-		rows = append(rows, row)
+		rows = append(rows, TopicRow{Row: row, Topic: topic})
 		if size += len(r.Key) + len(r.Value); len(rows) < rowsAtOnce && size < chunkBytes {
 			return nil
 		}
@@ -108,10 +153,10 @@ func kept(p []byte) *[]byte {
 	return &c
 }
 
-func (p *Writer) add(rows []Row, size int) error {
+func (p *Writer) add(rows []TopicRow, size int) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, err := p.w.Write(rows); err != nil {
+	if err := p.w.write(rows); err != nil {
 		return err
 	}
 	p.rows, p.bytes = p.rows+len(rows), p.bytes+size

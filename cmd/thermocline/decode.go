@@ -136,9 +136,9 @@ func (o *consumeOptions) decodeFromRegistry(ctx context.Context, c *cli.Cluster,
 }
 
 // decodeFromBucket has a replay's output decode, until stop, by the registry's log in the same bucket.
-func (r *replaying) decodeFromBucket(ctx context.Context, store object.Store, topic *replay.Topic, out replayOutput, warnings io.Writer) (_ replayOutput, stop func()) {
+func (r *replaying) decodeFromBucket(ctx context.Context, store object.Store, cluster string, out replayOutput, warnings io.Writer) (_ replayOutput, stop func()) {
 	onlyErrors := slog.New(slog.NewTextHandler(warnings, &slog.HandlerOptions{Level: slog.LevelError}))
-	log := schemalog.New(schemalog.Options{Store: store, Cluster: topic.Cluster, ReadOnly: true, Logger: onlyErrors})
+	log := schemalog.New(schemalog.Options{Store: store, Cluster: cluster, ReadOnly: true, Logger: onlyErrors})
 
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -160,22 +160,21 @@ func (r *replaying) decodeFromBucket(ctx context.Context, store object.Store, to
 		text.write = d.writer(r.format, text.write)
 		return text, stop
 	}
-	return decodedOutput{replayOutput: out, decoding: d, topic: topic.Name}, stop
+	return decodedOutput{replayOutput: out, decoding: d}, stop
 }
 
 // decodedOutput decodes for an output that takes the records of batches.
 type decodedOutput struct {
 	replayOutput
 	decoding *decoding
-	topic    string
 }
 
-// Sink implements replayOutput.
-func (o decodedOutput) Sink(partition int32) (replay.Sink, func() error) {
-	put, end := o.replayOutput.Sink(partition)
+// Records implements replayOutput.
+func (o decodedOutput) Records() (replay.TopicSink, func() error) {
+	put, end := o.replayOutput.Records()
 
-	decodeAndPut := func(offset int64, b *batch.Record) error {
-		r := &kgo.Record{Topic: o.topic, Partition: partition, Offset: offset, Key: b.Key, Value: b.Value}
+	decodeAndPut := func(topic string, partition int32, offset int64, b *batch.Record) error {
+		r := &kgo.Record{Topic: topic, Partition: partition, Offset: offset, Key: b.Key, Value: b.Value}
 		for _, h := range b.Headers {
 			r.Headers = append(r.Headers, kgo.RecordHeader{Key: string(h.Key), Value: h.Value})
 		}
@@ -188,7 +187,7 @@ func (o decodedOutput) Sink(partition int32) (replay.Sink, func() error) {
 		decoded := *b
 		decoded.Key = orElse(key, b.Key)
 		decoded.Value = orElse(value, b.Value)
-		return put(offset, &decoded)
+		return put(topic, partition, offset, &decoded)
 	}
 	return decodeAndPut, end
 }

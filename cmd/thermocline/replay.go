@@ -44,6 +44,7 @@ type replaying struct {
 	from, to   string
 	asOf       string
 	partitions []int32
+	order      string
 	format     string
 	isolation  string
 	output     string
@@ -55,11 +56,13 @@ type replaying struct {
 func replayCommand() *cobra.Command {
 	var r replaying
 	cmd := &cobra.Command{
-		Use:   "replay TOPIC",
-		Short: "Read a topic straight from the object store, without any broker",
-		Long: `Read a topic's records straight from the object store: no broker is asked, none is
-slowed down, and none has to run. Partitions are read in parallel, so records are in
-order within each partition alone.
+		Use:   "replay TOPIC…",
+		Short: "Read topics straight from the object store, without any broker",
+		Long: `Read records straight from the object store: no broker is asked, none is slowed
+down, and none has to run. Topics are read one after the other and their partitions in
+parallel, so records are in order within each partition alone.
+
+` + timeOrderHelp + `
 
 --from and --to choose records by their own timestamps. What brokers have not uploaded
 yet (the last half minute, with the defaults) is not there. Records of objects that are
@@ -69,21 +72,25 @@ missing or damaged are left out and named, and the exit code is 1.
   ndjson   one JSON object per line (the same as json)
   raw      the values, with nothing between them
   parquet  columns partition, offset, timestamp, key, value, headers; for DuckDB,
-           Spark, pandas and the like. Key and value are bytes
+           Spark, pandas and the like. Key and value are bytes. With several
+           topics the last column is topic
+json and csv name each record's topic too, and so does %t in a pattern.
 
 --store is a broker's store.url; credentials come from the environment, as a broker's do.`,
 		Example: `  thermocline replay flights --store minio://minio.example:9000/thermocline --from 2001-02-01 --to 2001-03-01
   thermocline replay flights --store 's3://events?region=eu-west-1' --from 36h --format parquet --output flights.parquet
+  thermocline replay orders payments --store file:///backup/events --order time --format json
   duckdb -c "select decode(key), count(*) from 'flights.parquet' group by 1"`,
-		Args: cli.NameOf("topic", "flights"),
-		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, args[0]) },
+		Args: cli.NamesOf("topic", "flights"),
+		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd, distinct(args)) },
 	}
 	f := cmd.Flags()
 	f.StringVar(&r.url, "store", "", "the bucket: a broker's store.url (s3://…, minio://…, file:///…); default: THERMOCLINE_STORE_URL")
 	f.StringVar(&r.from, "from", "start", "start, or a time: 2001-01-10, 2001-01-10 08:00+01:00, yesterday, 7d (ago), or milliseconds since 1970")
 	f.StringVar(&r.to, "to", "end", "end, or a time, from which on nothing is read")
 	f.StringVar(&r.asOf, "as-of", "", "the topic as it was at this time, for example before it was deleted (within restore.window.ms)")
-	f.Int32SliceVar(&r.partitions, "partition", nil, "only these partitions")
+	f.Int32SliceVar(&r.partitions, "partition", nil, "only these partitions, of each topic")
+	f.StringVar(&r.order, "order", partitionOrder, "partition (only each partition is in order), or time (all are merged by timestamp)")
 	f.StringVarP(&r.format, "format", "f", "value", "value, key-value, json, csv, ndjson, raw, parquet, or a pattern as consume knows it")
 	f.StringVarP(&r.output, "output", "o", "-", "file to write; it is renamed into place when complete")
 	f.StringVar(&r.isolation, "isolation", readUncommitted, "read-uncommitted, or read-committed to leave out records of transactions that were aborted or, in the store, have not ended")
@@ -91,7 +98,7 @@ missing or damaged are left out and named, and the exit code is 1.
 	f.StringVar(&r.promoted, "missing-from", "", "only the committed records that this promoted store lacks; --store is the site that it has replaced")
 	cmd.MarkFlagsMutuallyExclusive("missing-from", "as-of")
 	f.BoolVarP(&r.quiet, "quiet", "q", false, "no progress, no summary")
-	cli.CompleteValues(cmd, map[string][]string{"format": replayFormats, "isolation": {readUncommitted, readCommitted}})
+	cli.CompleteValues(cmd, map[string][]string{"format": replayFormats, "isolation": {readUncommitted, readCommitted}, "order": {partitionOrder, timeOrder}})
 	return cmd
 }
 
@@ -127,11 +134,24 @@ func (r *replaying) times(now time.Time) (o replay.Options, asOf time.Time, err 
 	return o, asOf, err
 }
 
-func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
+// distinct keeps the first of equal names.
+func distinct(names []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(names, func(name string) bool {
+		repeated := seen[name]
+		seen[name] = true
+		return repeated
+	})
+}
+
+func (r *replaying) run(cmd *cobra.Command, names []string) (err error) {
 	ctx := cmd.Context()
 	o, asOf, err := r.times(time.Now())
 	if err != nil {
 		return err
+	}
+	if r.order != partitionOrder && r.order != timeOrder {
+		return fmt.Errorf("--order is partition or time, not %q", r.order)
 	}
 	if slices.Contains(replayFormats, r.output) && !cmd.Flags().Changed("format") {
 		return fmt.Errorf("--output names a file here: write --format %s, or ./%[1]s for a file of that name", r.output)
@@ -142,7 +162,7 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 	if r.url == "" {
 		return errors.New("name the bucket with --store: a broker's store.url")
 	}
-	out, finish, err := r.open(cmd, name)
+	out, finish, err := r.open(cmd, len(names) > 1)
 	if err != nil {
 		return err
 	}
@@ -152,41 +172,34 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 		return err
 	}
 	defer object.Close(store)
-	topic, err := replay.Find(ctx, store, name, asOf)
+	topics, err := replay.FindAll(ctx, store, names, asOf)
 	if err != nil {
 		return err
 	}
-	if err := r.choose(topic); err != nil {
-		return err
+	for _, t := range topics {
+		if err := r.choose(t); err != nil {
+			return err
+		}
 	}
+	var missing promotedEnds
 	if r.promoted != "" {
-		if o.After, err = missingFrom(ctx, r.promoted, store, topic); err != nil {
+		if missing, err = missingFrom(ctx, r.promoted, store); err != nil {
 			return fmt.Errorf("--missing-from: %w", err)
 		}
 		o.ReadCommitted = o.ReadCommitted || !cmd.Flags().Changed("isolation")
 	}
 	if r.decode {
 		var stop func()
-		out, stop = r.decodeFromBucket(ctx, store, topic, out, cmd.ErrOrStderr())
+		out, stop = r.decodeFromBucket(ctx, store, topics[0].Cluster, out, cmd.ErrOrStderr())
 		defer stop()
 	}
-	o.Again = func(ctx context.Context) (*replay.Topic, error) { return replay.Find(ctx, store, name, asOf) }
 	o.Reader.DataBytes = replayCache
 	debug.SetMemoryLimit(replayMemory)
-	run := replay.New(store, topic, o)
-	stop := func() {}
-	if !r.quiet {
-		stop = cli.ReportProgress(cmd.ErrOrStderr(), replayProgress(run, time.Now()))
-	}
-	err = run.Run(ctx, out.Sink)
-	stop()
+	options := topicOptions(o, replay.FindAgain(store, asOf), missing)
+	run := replay.NewSeveral(store, topics, options)
+	err = r.read(ctx, run, out, cmd.ErrOrStderr())
 	if err == nil && asOf.IsZero() {
-		said := cmd.ErrOrStderr()
-		if err := topic.AwaitUploads(ctx, o.Again, func() {
-			_, _ = fmt.Fprintln(said, "The newest records are not in the bucket: waiting to see whether the cluster still uploads them.")
-		}); err != nil {
-			_, _ = fmt.Fprintf(said, "Whether the newest records have reached the bucket meanwhile is not known: %v\n", err)
-		}
+		awaitUploads(ctx, topics, options, cmd.ErrOrStderr())
 	}
 	if ctx.Err() != nil {
 		return cli.Interrupted{Cause: errors.New("interrupted: not everything was read")}
@@ -197,11 +210,58 @@ func (r *replaying) run(cmd *cobra.Command, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	return tellLost(cmd.ErrOrStderr(), topic, run.Lost())
+	return tellAllLost(cmd.ErrOrStderr(), topics, run)
 }
 
-// missingFrom tells, for each partition of a replaced site's topic, what the promoted site lacks.
-func missingFrom(ctx context.Context, url string, replaced object.Store, t *replay.Topic) (_ func(int32) (int64, []format.AbortedTransaction), err error) {
+// topicOptions adds to o what differs from topic to topic. missing may be nil.
+func topicOptions(o replay.Options, find func(context.Context, string) (*replay.Topic, error), missing promotedEnds) func(*replay.Topic) replay.Options {
+	return func(t *replay.Topic) replay.Options {
+		own := o
+		own.Again = func(ctx context.Context) (*replay.Topic, error) { return find(ctx, t.Name) }
+		if missing != nil {
+			own.After = func(number int32) (int64, []format.AbortedTransaction) {
+				return missing(partition.Key{Topic: t.ID, Partition: number})
+			}
+		}
+		return own
+	}
+}
+
+// read writes the records in the order that was asked for, and tells how it goes.
+func (r *replaying) read(ctx context.Context, run replay.Several, out replayOutput, said io.Writer) error {
+	if r.quiet {
+		said = io.Discard
+	}
+
+	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
+	if r.order == partitionOrder {
+		defer stop()
+		return run.Run(ctx, out.Records)
+	}
+
+	disorder, err := run.Merge(ctx, out.Records)
+	stop()
+	tellDisorder(said, disorder)
+	return err
+}
+
+// awaitUploads keeps records that are still on their way into the bucket from being called lost.
+func awaitUploads(ctx context.Context, topics []*replay.Topic, options func(*replay.Topic) replay.Options, said io.Writer) {
+	waiting := sync.OnceFunc(func() {
+		_, _ = fmt.Fprintln(said, "The newest records are not in the bucket: waiting to see whether the cluster still uploads them.")
+	})
+
+	for _, t := range topics {
+		if err := t.AwaitUploads(ctx, options(t).Again, waiting); err != nil {
+			_, _ = fmt.Fprintf(said, "Whether the newest records have reached the bucket meanwhile is not known: %v\n", err)
+		}
+	}
+}
+
+// promotedEnds tells, for each partition of a replaced site, what the promoted site lacks.
+type promotedEnds func(partition.Key) (int64, []format.AbortedTransaction)
+
+func missingFrom(ctx context.Context, url string, replaced object.Store) (_ promotedEnds, err error) {
 	promoted, err := restore.OpenReadOnly(ctx, url, object.Options{})
 	if err != nil {
 		return nil, err
@@ -209,27 +269,33 @@ func missingFrom(ctx context.Context, url string, replaced object.Store, t *repl
 	defer closing(&err, func() error { return object.Close(promoted) })
 
 	ends, err := restore.ReadEnds(ctx, promoted, replaced)
-	return func(number int32) (int64, []format.AbortedTransaction) {
-		return ends.Of(partition.Key{Topic: t.ID, Partition: number})
-	}, err
+	if err != nil {
+		return nil, err
+	}
+	return ends.Of, nil
 }
 
 // choose keeps the partitions that are wanted.
 func (r *replaying) choose(t *replay.Topic) error {
+	has, chosen := map[int32]bool{}, map[int32]bool{}
+	for _, p := range t.Partitions {
+		has[p.Number] = true
+	}
 	for _, n := range r.partitions {
-		if !slices.ContainsFunc(t.Partitions, func(p replay.Partition) bool { return p.Number == n }) {
+		if !has[n] {
 			return fmt.Errorf("topic %s has no partition %d in the bucket: it has %d", cli.Shown(t.Name), n, len(t.Partitions))
 		}
+		chosen[n] = true
 	}
-	if len(r.partitions) > 0 {
-		t.Partitions = slices.DeleteFunc(t.Partitions, func(p replay.Partition) bool { return !slices.Contains(r.partitions, p.Number) })
-		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return !slices.Contains(r.partitions, l.Key.Partition) })
+	if len(chosen) > 0 {
+		t.Partitions = slices.DeleteFunc(t.Partitions, func(p replay.Partition) bool { return !chosen[p.Number] })
+		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return !chosen[l.Key.Partition] })
 	}
 	return nil
 }
 
 // open makes the output. finish ends it after an error, or without one.
-func (r *replaying) open(cmd *cobra.Command, topic string) (out replayOutput, finish func(error) error, err error) {
+func (r *replaying) open(cmd *cobra.Command, severalTopics bool) (out replayOutput, finish func(error) error, err error) {
 	form := map[string]string{"ndjson": "json", "raw": "%v"}[r.format]
 	if form == "" {
 		form = r.format
@@ -250,6 +316,9 @@ func (r *replaying) open(cmd *cobra.Command, topic string) (out replayOutput, fi
 		return nil, nil, errors.New("a Parquet file cannot be written to a terminal: name a file with --output")
 	}
 	signal.Ignore(syscall.SIGPIPE) // a reader that has enough ends the command in good order
+	if r.format == "parquet" && severalTopics {
+		return parquetfile.NewWithTopics(to), finish, nil
+	}
 	if r.format == "parquet" {
 		return parquetfile.New(to), finish, nil
 	}
@@ -258,11 +327,11 @@ func (r *replaying) open(cmd *cobra.Command, topic string) (out replayOutput, fi
 			return nil, nil, finish(err)
 		}
 	}
-	return &textOutput{topic: topic, write: write, out: to}, finish, nil
+	return &textOutput{write: write, out: to}, finish, nil
 }
 
 // replayProgress says how far a replay is, and at last what it has read.
-func replayProgress(run *replay.Replay, began time.Time) func(bool) string {
+func replayProgress(run replay.Several, began time.Time) func(bool) string {
 	return func(final bool) string {
 		p, took := run.Progress(), time.Since(began)
 		line := fmt.Sprintf("read %s, %.1f MB, %.1f MB/s", counted(p.Records, "record"), float64(p.Bytes)/1e6, float64(p.Bytes)/1e6/max(took.Seconds(), 1e-9))
@@ -276,6 +345,19 @@ func replayProgress(run *replay.Replay, began time.Time) func(bool) string {
 
 // lostShown is how many gaps are named.
 const lostShown = 20
+
+// tellAllLost names what is missing of each topic.
+func tellAllLost(out io.Writer, topics []*replay.Topic, run replay.Several) error {
+	var errs []error
+	for i, t := range topics {
+		err := tellLost(out, t, run[i].Lost())
+		if err != nil && len(topics) > 1 {
+			err = fmt.Errorf("topic %s: %w", cli.Shown(t.Name), err)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
 
 // tellLost names what is missing.
 func tellLost(out io.Writer, t *replay.Topic, lost []replay.Lost) error {
@@ -306,8 +388,8 @@ func tellLost(out io.Writer, t *replay.Topic, lost []replay.Lost) error {
 
 // replayOutput is where a replay's records go, from several partitions at once.
 type replayOutput interface {
-	// sink takes the records of one partition; end says that they have all come.
-	Sink(partition int32) (put replay.Sink, end func() error)
+	// Records is a replay.Output.
+	Records() (put replay.TopicSink, end func() error)
 	// close ends the output, which is whole then.
 	Close() error
 }
@@ -318,17 +400,16 @@ const chunkBytes = 256 << 10
 // textOutput writes records one after the other, as consume does. Each partition
 // gathers its own, so that its goroutine encodes beside the others'.
 type textOutput struct {
-	topic string
 	write func(*bufio.Writer, *kgo.Record) error
 	mu    sync.Mutex // guards out
 	out   io.Writer
 }
 
-// Sink implements replayOutput.
-func (t *textOutput) Sink(partition int32) (replay.Sink, func() error) {
+// Records implements replayOutput.
+func (t *textOutput) Records() (replay.TopicSink, func() error) {
 	var chunk bytes.Buffer
 	w := bufio.NewWriter(&chunk)
-	r := &kgo.Record{Topic: t.topic, Partition: partition}
+	r := &kgo.Record{}
 	end := func() error {
 		if err := w.Flush(); err != nil {
 			return err
@@ -338,7 +419,8 @@ func (t *textOutput) Sink(partition int32) (replay.Sink, func() error) {
 		_, err := chunk.WriteTo(t.out)
 		return err
 	}
-	return func(offset int64, b *batch.Record) error {
+	return func(topic string, partition int32, offset int64, b *batch.Record) error {
+		r.Topic, r.Partition = topic, partition
 		r.Offset, r.Timestamp, r.Key, r.Value = offset, time.UnixMilli(b.Timestamp), b.Key, b.Value
 		r.Headers = r.Headers[:0]
 		for _, h := range b.Headers {

@@ -82,7 +82,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		return tellLost(said, topic, nil)
 	}
 	run := replay.New(store, topic, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
-	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
+	stop := cli.ReportProgress(said, replayProgress(replay.Several{run}, time.Now()))
 	back := &returned{client: cl, moves: map[int32]*offsetMove{}}
 	err = run.Run(ctx, back.sink)
 	stop()

@@ -11,6 +11,15 @@
 // and some have wrong clocks, so no single record that is too young ends a partition: it
 // ends when lateBytes have gone by in which none was older than To.
 //
+// # In the order of time
+//
+// Several.Merge merges the partitions of one or several topics by their next records' timestamps, as
+// sort -m merges files. It never reorders a partition, so a record with an early timestamp or none follows
+// its predecessor at once, and one with a late timestamp holds back those behind it (Disorder).
+//
+// Up to two reads of each partition wait in its backlog. When one has run dry, all that have room
+// are refilled together. What does not fit into memory waits in temporary files (spool).
+//
 // # Transactions
 //
 // Who wants committed records gets those whose transaction's marker is in the bucket and

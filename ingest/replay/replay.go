@@ -80,8 +80,7 @@ type Replay struct {
 
 // New prepares a run over partitions of a topic.
 func New(store object.Store, t *Topic, o Options) *Replay {
-	o.Reader.Cluster = t.Cluster
-	return &Replay{topic: t, o: o, reader: index.NewReader(store, o.Reader)}
+	return NewSeveral(store, []*Topic{t}, func(*Topic) Options { return o })[0]
 }
 
 // Progress is how far a run has come. Share is between 0 and 1.
@@ -91,13 +90,7 @@ type Progress struct {
 }
 
 // Progress tells how far it has come.
-func (r *Replay) Progress() Progress {
-	p := Progress{Records: r.records.Load(), Bytes: r.bytes.Load()}
-	if total := r.total.Load(); total > 0 {
-		p.Share = min(float64(r.done.Load())/float64(total), 1)
-	}
-	return p
-}
+func (r *Replay) Progress() Progress { return Several{r}.Progress() }
 
 // Lost lists what could not be read so far.
 func (r *Replay) Lost() []Lost {
@@ -109,34 +102,20 @@ func (r *Replay) Lost() []Lost {
 // Run reads all partitions, and returns when they have ended. sink makes the Sink of a
 // partition; what it returns besides is called when the partition has been read.
 func (r *Replay) Run(ctx context.Context, sink func(partition int32) (Sink, func() error)) error {
-	defer r.reader.Close()
-	spans := make([]span, len(r.topic.Partitions))
-	if err := r.each(ctx, func(ctx context.Context, i int) (err error) {
-		spans[i], err = r.span(ctx, &r.topic.Partitions[i])
-		r.total.Add(spans[i].expected - spans[i].from)
-		return err
-	}); err != nil {
-		return err
-	}
-	return r.each(ctx, func(ctx context.Context, i int) error {
-		put, end := sink(r.topic.Partitions[i].Number)
-		p := reading{r: r, p: &r.topic.Partitions[i], span: spans[i], put: put}
-		if r.o.After != nil {
-			p.promoted, p.undone = r.o.After(p.p.Number)
-		}
-		if err := p.run(ctx); err != nil {
-			return err
-		}
-		return end()
-	})
+	return Several{r}.run(ctx, func(_ string, partition int32) (Sink, func() error) { return sink(partition) })
 }
 
 // each works on several partitions at the same time.
-func (r *Replay) each(ctx context.Context, fn func(context.Context, int) error) error {
+func each[P any](ctx context.Context, partitions []P, fn func(context.Context, P) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(atOnce)
-	for i := range r.topic.Partitions {
-		g.Go(func() error { return fn(ctx, i) })
+	for _, p := range partitions {
+		g.Go(func() error {
+			if err := ctx.Err(); err != nil { // another has failed
+				return err
+			}
+			return fn(ctx, p)
+		})
 	}
 	return g.Wait()
 }
@@ -198,43 +177,81 @@ type reading struct {
 	r *Replay
 	p *Partition
 	span
-	put Sink
+	// at is the offset of the next read, and end that after the last. Progress has been told of those before told.
+	at, end, told int64
 
 	// Below the offset promoted only the undone transactions are wanted.
 	promoted int64
 	undone   []format.AbortedTransaction
 
 	late int64 // bytes since the last record before To
-	err  error // of the sink
+	// lostAt is the index of the partition's latest entry in Replay.lost, if it has one.
+	lostAt int
 }
 
-func (p *reading) run(ctx context.Context) error {
-	for at, end := p.from, p.p.TieredEnd; at < end && p.late < lateBytes; {
-		data, err := p.r.reader.Read(ctx, index.ReadRequest{
-			Partition: p.p.Partition, Offset: at, UpTo: end, MaxBytes: readBytes, MinOne: true, Committed: p.r.o.ReadCommitted,
-		})
-		if err != nil {
-			if at, err = p.skip(ctx, at, err); err != nil {
-				return err
-			}
-			continue
-		}
-		err = p.take(at, data)
-		next := data.NextOffset
-		data.Release()
-		if err != nil {
+func (p *reading) begin(ctx context.Context) (err error) {
+	p.span, err = p.r.span(ctx, p.p)
+	p.at, p.end, p.told = p.from, p.p.TieredEnd, p.from
+	p.r.total.Add(p.expected - p.from)
+	if p.r.o.After != nil {
+		p.promoted, p.undone = p.r.o.After(p.p.Number)
+	}
+	return err
+}
+
+func (p *reading) run(ctx context.Context, put Sink) error {
+	countAndPut := func(offset int64, r *batch.Record) error {
+		p.count(r)
+		return put(offset, r)
+	}
+
+	for p.more() {
+		data, readErr := p.r.reader.Read(ctx, p.request())
+		if err := p.advance(ctx, data, readErr, countAndPut); err != nil {
 			return err
 		}
-		if next <= at {
-			if at, err = p.skip(ctx, at, errors.New("no object of the bucket has them")); err != nil {
-				return err
-			}
-			continue
-		}
-		p.r.done.Add(max(min(next, p.expected)-min(at, p.expected), 0))
-		at = next
+		p.passed(p.at)
 	}
 	return nil
+}
+
+// more tells whether the partition needs another read.
+func (p *reading) more() bool { return p.at < p.end && p.late < lateBytes }
+
+func (p *reading) request() index.ReadRequest {
+	return index.ReadRequest{Partition: p.p.Partition, Offset: p.at, UpTo: p.end, MaxBytes: readBytes, MinOne: true, Committed: p.r.o.ReadCommitted}
+}
+
+// advance takes the result of a request. It puts the wanted records and releases the data, or skips what is lost.
+func (p *reading) advance(ctx context.Context, data *index.Data, readErr error, put Sink) (err error) {
+	if readErr != nil {
+		p.at, err = p.skip(ctx, p.at, readErr)
+		return err
+	}
+
+	err = p.take(data, put)
+	next := data.NextOffset
+	data.Release()
+
+	if err == nil && next <= p.at {
+		next, err = p.skip(ctx, p.at, errors.New("no object of the bucket has them"))
+	}
+	p.at = next
+	return err
+}
+
+// count adds a record to the progress.
+func (p *reading) count(r *batch.Record) {
+	p.r.records.Add(1)
+	p.r.bytes.Add(int64(len(r.Key) + len(r.Value)))
+}
+
+// passed adds the offsets before next to the progress.
+func (p *reading) passed(next int64) {
+	if next = min(next, p.expected); next > p.told {
+		p.r.done.Add(next - p.told)
+		p.told = next
+	}
 }
 
 // elsewhere tells whether a partition's records may be somewhere else by now. Brokers move
@@ -288,17 +305,17 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 	}
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()
-	if n := len(p.r.lost); n > 0 && p.r.lost[n-1].Partition == p.p.Number && p.r.lost[n-1].To == at {
-		p.r.lost[n-1].To = next
+	if i := p.lostAt; i < len(p.r.lost) && p.r.lost[i].Partition == p.p.Number && p.r.lost[i].To == at {
+		p.r.lost[i].To = next
 	} else {
+		p.lostAt = len(p.r.lost)
 		p.r.lost = append(p.r.lost, Lost{p.p.Number, at, next, why})
 	}
-	p.r.done.Add(max(min(next, p.expected)-min(at, p.expected), 0))
 	return next, nil
 }
 
 // take hands the wanted records of an answer on.
-func (p *reading) take(from int64, data *index.Data) error {
+func (p *reading) take(data *index.Data, put Sink) error {
 	for _, piece := range data.Pieces {
 		for len(piece) > 0 {
 			b, rest, err := batch.Next(piece)
@@ -315,7 +332,7 @@ func (p *reading) take(from int64, data *index.Data) error {
 			if b.BaseOffset() < p.promoted && (!b.IsTransactional() || !among(p.undone, b)) {
 				continue
 			}
-			if err := p.records(b, from); err != nil {
+			if err := p.records(b, put); err != nil {
 				return err
 			}
 		}
@@ -330,19 +347,18 @@ func among(list []format.AbortedTransaction, b batch.Batch) bool {
 	})
 }
 
-func (p *reading) records(b batch.Batch, from int64) error {
+func (p *reading) records(b batch.Batch, put Sink) error {
+	var putErr error
 	err := batch.Iterate(b, func(r batch.Record) bool {
 		offset := b.BaseOffset() + int64(r.OffsetDelta)
 		if r.Timestamp < p.r.o.To {
 			p.late = 0
 		}
-		if offset < from || r.Timestamp < p.r.o.From || r.Timestamp >= p.r.o.To {
+		if offset < p.at || r.Timestamp < p.r.o.From || r.Timestamp >= p.r.o.To {
 			return true
 		}
-		p.r.records.Add(1)
-		p.r.bytes.Add(int64(len(r.Key) + len(r.Value)))
-		p.err = p.put(offset, &r)
-		return p.err == nil
+		putErr = put(offset, &r)
+		return putErr == nil
 	})
-	return errors.Join(p.err, err)
+	return errors.Join(putErr, err)
 }

@@ -55,10 +55,30 @@ type Partition struct {
 // Find looks a topic up: as it is in the bucket now, or as it was at a time, as far back
 // as the cluster keeps cuts.
 func Find(ctx context.Context, store object.Store, name string, at time.Time) (*Topic, error) {
+	topics, err := FindAll(ctx, store, []string{name}, at)
+	if err != nil {
+		return nil, err
+	}
+	return topics[0], nil
+}
+
+// FindAll is Find for several topics, all as of the same moment.
+func FindAll(ctx context.Context, store object.Store, names []string, at time.Time) ([]*Topic, error) {
 	plan, err := restore.Read(ctx, restore.Options{Store: store, To: at}, 0)
 	if err != nil {
 		return nil, err
 	}
+
+	topics := make([]*Topic, len(names))
+	for i, name := range names {
+		if topics[i], err = findIn(ctx, plan, store, name); err != nil {
+			return nil, err
+		}
+	}
+	return topics, nil
+}
+
+func findIn(ctx context.Context, plan *restore.Plan, store object.Store, name string) (*Topic, error) {
 	if i := slices.IndexFunc(plan.Topics, func(t *metadata.Topic) bool { return t.Name == name }); i >= 0 {
 		return collect(plan, store, name, plan.Topics[i].ID)
 	}
@@ -211,7 +231,10 @@ func collect(plan *restore.Plan, store object.Store, name string, id metadata.To
 	for _, s := range plan.Shards {
 		lenders[s.ID] = s.State.Manifest()
 		for _, k := range s.State.Keys() {
-			if v, ok := s.State.View(k); ok && k.Topic == id {
+			if k.Topic != id {
+				continue
+			}
+			if v, ok := s.State.View(k); ok {
 				t.add(&v, lenders)
 			}
 		}
