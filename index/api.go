@@ -38,6 +38,34 @@ func (e *ObjectError) Error() string {
 // Unwrap returns the cause.
 func (e *ObjectError) Unwrap() error { return e.Err }
 
+// waitError ends the wait for a load that goes on.
+type waitError struct {
+	key string
+	// since is when the load began.
+	since time.Time
+	cause error
+}
+
+func (e *waitError) Error() string { return fmt.Sprintf("index: %s: %v", e.key, e.cause) }
+
+func (e *waitError) Unwrap() error { return e.cause }
+
+// noWait has ended. A call with it succeeds if all is cached, and otherwise starts the load that it would wait for.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
+func closed(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
+}
+
 // Partition names what to read: a partition inside one version of its shard's manifest.
 type Partition struct {
 	Manifest *format.Manifest
@@ -76,6 +104,10 @@ type ReadRequest struct {
 	FromStore bool
 	// Files allows an answer that stays in files (Data.InFiles).
 	Files bool
+
+	// planned tells that a Fetcher reads ahead for this request, and resume is where its last answer ended.
+	planned bool
+	resume  place
 }
 
 // Data is an answer: verbatim batches, in pieces of cached blocks. Release it
@@ -168,10 +200,25 @@ const (
 	defaultBackoffMin = 20 * time.Millisecond
 	defaultBackoffMax = time.Second
 
-	// firstReadAhead is what the second sequential read asks for.
+	// firstReadAhead is the least size of a replay's GETs, where that much lies together.
 	firstReadAhead = 512 << 10
-	// aheadAnswers is how many answers like the last one a stream's read-ahead holds at least.
-	aheadAnswers = 4
+	// A stream reads aheadFactor times as much ahead as it has read lately. What it has read fades with
+	// the time constant recentTime. So a steady one is 8 s ahead, and one that stops wastes little.
+	aheadFactor = 4
+	recentTime  = 2 * time.Second
+	// relistShare is the part of its read-ahead after which a consumer lists that again.
+	relistShare = 8
+	// neededObjects bounds the objects that one read of a partition waits for.
+	neededObjects = 8
+	// A GET bridges gaps of up to gapMax between pieces, which cost less than a second GET. Beyond the
+	// first, its gaps are at most gapsPerByte times its pieces.
+	gapMax      = 128 << 10
+	gapsPerByte = 7
+	// sliceMin is the least that is fetched of an extent, and extentMax the most that an extent of several batches has.
+	sliceMin  = 32 << 10
+	extentMax = 1 << 20
+	// failureKept is how long a failed GET's error is given to fetches before the store is asked again.
+	failureKept = time.Second
 	// getUsual is the size of a replay's GETs: a connection then spends most of its time
 	// with data, and what it brings is not late for the reader. One has up to getMax, so
 	// that no remainder is left for a small one.
@@ -193,14 +240,10 @@ const (
 	listedMax   = 64 << 10
 	// aheadStale is when read-ahead that nobody came for may be dropped for other read-ahead.
 	aheadStale = 15 * time.Second
-	// streamsMax bounds the sequential readers that are recognised.
-	streamsMax = 4096
+	// streamsMax bounds the sequential callers of Read that are recognised.
+	streamsMax = 32 << 10
 	// streamActive is how long a stream counts in the sharing of read-ahead.
 	streamActive = 10 * time.Second
-	// activeEvery is how old the count of active streams may be.
-	activeEvery = 250 * time.Millisecond
-	// aheadTasks bounds streams looking ahead at the same time.
-	aheadTasks = 64
 	// indexLoads bounds index blocks being loaded at the same time.
 	indexLoads = 64
 	// corruptAttempts bounds GETs of bytes that do not verify.

@@ -40,14 +40,14 @@ func TestTheDiskGetsWhatItLackedOfASpan(t *testing.T) {
 
 		const at = 100
 		for _, x := range []struct{ bytes, fetched int64 }{{bufferLeast, bufferLeast}, {2 * bufferLeast, bufferLeast}, {2 * bufferLeast, 0}} {
-			s := &span{ctx: t.Context(), pieces: []piece{{Extent: format.Extent{Position: at}, key: key}}}
+			s := &span{ctx: t.Context(), pieces: []piece{{Extent: format.Extent{Position: at}, key: key}}, ends: []pieceEnd{{position: uint32(at + x.bytes)}}}
 			s.buf, s.memory = r.data.buffers.get(at, x.bytes)
 			if inPage := uintptr(unsafe.Pointer(&s.buf[0])) % disk.PageBytes; inPage != at {
 				t.Errorf("%+v: expected the memory to begin at byte %d of a page, found %d", x, at, inPage)
 			}
 
 			before := r.Stats().GetBytes
-			err := r.data.fill(s, &connection{of: r.link.conns}, func([]byte) error { return nil })
+			err := r.data.fill(s, &connection{of: r.link.conns}, func() error { return nil })
 			if fetched := r.Stats().GetBytes - before; err != nil || fetched != x.fetched || !bytes.Equal(s.buf, segment[at:][:x.bytes]) {
 				t.Fatalf("%+v: found wrong bytes, %d from the store, or the error %v", x, fetched, err)
 			}

@@ -93,7 +93,7 @@ func (c *cache) getWithin(ctx context.Context, key cacheKey, patience time.Durat
 	case <-slow:
 		return nil, c.fail(key.object, 0, nil, object.NewError("get", key.object, object.ErrUnavailable, errSlow))
 	case <-ctx.Done():
-		return nil, fmt.Errorf("index: %s: %w", key.object, context.Cause(ctx))
+		return nil, &waitError{key: key.object, since: e.since, cause: context.Cause(ctx)}
 	}
 }
 
@@ -106,7 +106,7 @@ func (c *cache) begin(ctx context.Context, key cacheKey, load func(context.Conte
 		return e, nil
 	}
 	// Admission before the entry: a goroutine exists only for an admitted load.
-	if err := c.loads.Acquire(ctx, 1); err != nil {
+	if !c.loads.TryAcquire(1) && c.loads.Acquire(ctx, 1) != nil {
 		return nil, fmt.Errorf("index: %s: %w", key.object, context.Cause(ctx))
 	}
 	c.mu.Lock()

@@ -16,6 +16,34 @@ type piece struct {
 	key   string
 	// fromStore keeps the cache on the local disk from serving it.
 	fromStore bool
+	// slice tells that Length ends before the extent does, and maybe within a batch.
+	slice bool
+}
+
+func (x *piece) end() uint32 { return x.Position + x.Length }
+
+func (x *piece) object() objectKey { return objectKey{x.key, x.fromStore} }
+
+// from returns the rest of a piece, from a batch with this position and base offset on.
+func (x piece) from(position uint32, offset int64) piece {
+	x.Length = x.end() - position
+	x.Position, x.FirstOffset = position, offset
+	return x
+}
+
+// place is where a verified batch begins in an object. A read that knows it needs none of the extent's bytes before.
+type place struct {
+	key      string
+	position uint32
+	offset   int64
+}
+
+// trim leaves out what a piece has before the place.
+func (p *place) trim(x piece) piece {
+	if x.Position < p.position && p.position < x.end() && x.key == p.key {
+		return x.from(p.position, p.offset)
+	}
+	return x
 }
 
 // cursor walks a partition's extents in offset order: those in runs by fence
@@ -46,6 +74,9 @@ type cursor struct {
 	// of pages are then chosen by it.
 	floor   int64
 	atFloor bool
+
+	// resume is at or before the offset that seek got, if it is set.
+	resume place
 
 	// again comes before everything else.
 	again  []piece
@@ -154,14 +185,14 @@ func (c *cursor) next(ctx context.Context) (piece, bool, error) {
 			}
 			x := c.dirs[c.d].piece(c.i)
 			if c.i++; x.MaxTimestamp >= c.minTime {
-				return x, true, nil
+				return c.resume.trim(x), true, nil
 			}
 			continue
 		}
 		if n := c.top(); n != nil && n.i < n.hi && !n.page.Inner {
 			x := pieceOf(n.page, n.i)
 			if n.i++; x.MaxTimestamp >= c.minTime {
-				return x, true, nil
+				return c.resume.trim(x), true, nil
 			}
 			continue
 		}

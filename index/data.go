@@ -1,10 +1,8 @@
 package index
 
 import (
-	"cmp"
 	"container/list"
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -13,10 +11,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"thermocline/index/internal/disk"
-	"thermocline/tiering/format"
 )
 
-// dataCache holds the bytes of extents, in spans: one GET, contiguous pieces of
+// dataCache holds the bytes of extents, in spans: one GET, neighbouring pieces of
 // one segment. Bytes are reserved before a GET begins and given back when the
 // span is dropped, so used never exceeds max (but for one span larger than
 // max, which is admitted when nothing else is held).
@@ -27,84 +24,36 @@ import (
 // reader, is never dropped.
 type dataCache struct {
 	*scope
-	link    *link
-	disk    *disk.Cache // nil if there is none
-	streams *streams
-	max     int64
+	link *link
+	disk *disk.Cache // nil if there is none
+	max  int64
 	// work admits checksums: half of the processors stay free for others.
 	work *semaphore.Weighted
 	// fetching is what GETs of data bring: read-ahead keeps to the pace.
 	fetching Meter
 
-	mu     sync.Mutex
-	used   int64
-	unread int64 // bytes fetched for streams, or being so, that nobody has read
-	pieces map[pieceKey]slot
-	passed list.List // of *span; each list: oldest at the back
-	spare  list.List // passed ones that the local disk has too
-	kept   list.List
-	ahead  list.List
-	queue  list.List // of chan struct{}: who waits for room, first come first served
+	mu      sync.Mutex
+	used    int64
+	unread  int64 // bytes fetched for streams, or being so, that nobody has read
+	spans   spanIndex
+	listing listing
+	passed  list.List // of *span; each list: oldest at the back
+	spare   list.List // passed ones that the local disk has too
+	kept    list.List
+	ahead   list.List
+	queue   list.List // of chan struct{}: who waits for room, first come first served
 	// loading are the spans that are under way.
 	loading map[*span]bool
 	buffers buffers
 }
 
-type pieceKey struct {
-	object    string
-	at        uint32
-	fromStore bool
-}
-
-// slot is where a piece is: part n of a span.
-type slot struct {
-	s *span
-	n int
-}
-
-type span struct {
-	pieces  []piece
-	ends    []pieceEnd // of each piece; set when loaded
-	buf     []byte
-	memory  *pooled       // has buf
-	done    chan struct{} // closed when loaded or failed
-	err     error
-	charge  int64
-	purpose purpose
-	ctx     context.Context // of the download
-	cancel  context.CancelFunc
-	// local tells that all of buf has come from the local disk; set when loaded.
-	local bool
-
-	// Under the cache's mutex.
-	open   bool // it waits for a connection, and may be merged with others
-	loaded bool
-	refs   int
-	unread int64                         // its part of dataCache.unread
-	seen   []struct{ begun, whole bool } // of each piece
-	fresh  int                           // pieces that nobody has begun to read
-	left   int                           // pieces that nobody has read to the end
-	list   *list.List
-	elem   *list.Element
-	since  time.Time
-}
-
-// purpose is what a span is fetched for.
-type purpose uint8
-
-const (
-	forRead   purpose = iota // one read, which gets these pieces and no others
-	forStream                // a sequential reader that waits
-	forLater                 // sequential readers that will come
-)
-
 // lateLook is how often one who waits for room looks for downloads that hang.
 const lateLook = 250 * time.Millisecond
 
-func newDataCache(l *link, s *streams) *dataCache {
+func newDataCache(l *link, pace *Pace) *dataCache {
 	return &dataCache{
-		scope: l.scope, link: l, streams: s, max: l.o.DataBytes, pieces: map[pieceKey]slot{}, loading: map[*span]bool{},
-		work: semaphore.NewWeighted(max(int64(runtime.GOMAXPROCS(0)/2), 1)), fetching: Meter{Pace: &s.pace},
+		scope: l.scope, link: l, max: l.o.DataBytes, spans: spanIndex{}, listing: listing{byObject: map[string][]*listed{}}, loading: map[*span]bool{},
+		work: semaphore.NewWeighted(max(int64(runtime.GOMAXPROCS(0)/2), 1)), fetching: Meter{Pace: pace},
 	}
 }
 
@@ -112,77 +61,82 @@ func (c *dataCache) waiting() int64 { c.mu.Lock(); defer c.mu.Unlock(); return i
 
 func (c *dataCache) held() int64 { c.mu.Lock(); defer c.mu.Unlock(); return c.used }
 
-func (p *piece) dataKey() pieceKey { return pieceKey{p.key, p.Position, p.fromStore} }
+// coverage is what the cache has of a piece, or is loading.
+type coverage struct {
+	// bytes are covered from the piece's beginning on.
+	bytes  uint32
+	loaded bool
+	// next is the offset behind them, if they are loaded and only a slice.
+	next int64
+}
 
-// known tells whether a piece is loaded or is being so.
-func (c *dataCache) known(p *piece) bool {
+func (c *dataCache) covers(x *piece) coverage {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	_, ok := c.pieces[p.dataKey()]
-	return ok
+
+	s := c.spans.find(x)
+	if s == nil {
+		return coverage{}
+	}
+
+	found := coverage{bytes: min(s.to, x.end()) - x.Position, loaded: s.loaded}
+	if s.loaded {
+		found.next = s.ends[len(s.ends)-1].next
+	}
+	return found
 }
 
-// has tells whether a piece is loaded.
-func (c *dataCache) has(p *piece) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s, ok := c.pieces[p.dataKey()]
-	return ok && s.s.loaded
+// joining says which spans a read shares.
+type joining uint8
+
+const (
+	// joinSound is any span that has not failed.
+	joinSound joining = iota
+	// joinFailed is also one that has just failed. Else each partition of a lost object would cost a GET.
+	joinFailed
+	// joinWhole is any sound span that has all of the piece.
+	joinWhole
+	// joinExact is only a span of the piece alone.
+	joinExact
+)
+
+func (j joining) accepts(s *span, x *piece) bool {
+	switch {
+	case s == nil:
+		return false
+	case s.err != nil:
+		return j == joinFailed
+	case j == joinWhole:
+		return s.to >= x.end()
+	case j == joinExact:
+		return s.isOnly(x)
+	}
+	return true
 }
 
-// pin is a piece held for reading.
-type pin struct {
-	c *dataCache
-	s *span
-	n int
-}
-
-func (p pin) bytes() []byte {
-	first := p.s.pieces[0].Position
-	e := &p.s.pieces[p.n]
-	from := int(e.Position - first)
-	return p.s.buf[from : from+int(e.Length) : from+int(e.Length)]
-}
-
-// end is the offset after the piece's last batch.
-func (p pin) end() int64 { return p.s.ends[p.n].next }
-
-// pieceEnd is what a piece's bytes have told: the offset after its last batch, and
-// whether any belongs to a transaction.
-type pieceEnd struct {
-	next          int64
-	transactional bool
-}
-
-// pin returns group[0], waiting for it, and starts a GET of the whole group if
-// it is not known. The others must follow it contiguously and not be known. With
-// the error of a GET comes its span, which is not held.
-func (c *dataCache) pin(ctx context.Context, group []piece, why purpose) (pin, error) {
+// hold returns the span in which a piece begins, and starts a GET of the piece if there is none. It waits only for room.
+func (c *dataCache) hold(ctx context.Context, x piece, join joining) (*span, error) {
 	var turn *list.Element
 	for {
 		c.mu.Lock()
-		if s, ok := c.pieces[group[0].dataKey()]; ok {
-			s.s.refs++
-			if s.s.loaded {
+		if s := c.spans.find(&x); join.accepts(s, &x) {
+			s.refs++
+			if s.loaded {
 				c.count.hits.Add(1)
 			} else {
 				c.count.shared.Add(1)
 			}
 			c.leave(turn)
 			c.mu.Unlock()
-			return c.await(ctx, s)
+			return s, nil
 		}
-		s := newSpan(group, why)
+		s := newSpan([]piece{x})
 		if c.queue.Front() == turn && c.room(s.charge, true) { // both nil: nobody waits
 			s.refs++
-			c.register(s)
+			c.begin(s)
 			c.leave(turn)
 			c.mu.Unlock()
-			c.count.misses.Add(1)
-			if !c.spawn(func() { c.demand(s) }) {
-				c.finish(s, ErrClosed)
-			}
-			return c.await(ctx, slot{s, 0})
+			return s, nil
 		}
 		if turn == nil {
 			turn = c.queue.PushBack(make(chan struct{}, 1))
@@ -196,29 +150,38 @@ func (c *dataCache) pin(ctx context.Context, group []piece, why purpose) (pin, e
 			c.mu.Lock()
 			c.leave(turn)
 			c.mu.Unlock()
-			return pin{}, ErrClosed
+			return nil, ErrClosed
 		case <-ctx.Done():
 			c.mu.Lock()
 			c.leave(turn)
 			c.mu.Unlock()
-			return pin{}, fmt.Errorf("index: %s: waiting for room in the data cache: %w", group[0].key, context.Cause(ctx))
+			return nil, fmt.Errorf("index: %s: waiting for room in the data cache: %w", x.key, context.Cause(ctx))
 		}
 	}
 }
 
-// pinSound is pin, and does not fail for damage to what was fetched together with
-// the piece: by this group, or by somebody's read-ahead.
-func (c *dataCache) pinSound(ctx context.Context, group []piece, why purpose) (pin, error) {
+// pinSound waits for a piece, or for a slice of its beginning. It does not fail for damage to
+// what was fetched together with it.
+func (c *dataCache) pinSound(ctx context.Context, x piece, join joining) (pin, error) {
 	for {
-		p, err := c.pin(ctx, group, why)
-		if errors.Is(err, errMerged) {
-			why = forRead // the larger GET may have failed already: the next one is not merged
-			continue
+		s, err := c.hold(ctx, x, join)
+		if err != nil {
+			return pin{}, err
 		}
-		if err == nil || !damaged(err) || ctx.Err() != nil || p.s == nil || len(p.s.pieces) == 1 {
-			return p, err
+
+		var p pin
+		if err = c.await(ctx, s); err == nil {
+			p, err = s.pinOf(&x)
 		}
-		group, why = group[:1], forRead
+		if err == nil && (p.end.position > p.position || s.isOnly(&x)) {
+			return p, nil
+		}
+
+		c.unpin(s)
+		if s.isOnly(&x) || err != nil && !damaged(err) {
+			return pin{}, err
+		}
+		join = joinExact
 	}
 }
 
@@ -240,58 +203,63 @@ func (c *dataCache) wake() {
 	}
 }
 
-// pinLoaded returns a piece if it is there.
-func (c *dataCache) pinLoaded(p *piece) (pin, bool) {
+// pinLoaded returns a piece, or a slice of its beginning, if that is there.
+func (c *dataCache) pinLoaded(x *piece) (pin, bool) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	s, ok := c.pieces[p.dataKey()]
-	if !ok || !s.s.loaded {
+	s := c.spans.find(x)
+	if s == nil || !s.loaded {
+		c.mu.Unlock()
 		return pin{}, false
 	}
-	s.s.refs++
-	c.count.hits.Add(1)
-	return pin{c, s.s, s.n}, true
-}
-
-func (c *dataCache) await(ctx context.Context, s slot) (pin, error) {
-	select {
-	case <-s.s.done:
-	case <-ctx.Done():
-		c.unpin(s.s)
-		return pin{}, fmt.Errorf("index: %s: %w", s.s.pieces[0].key, context.Cause(ctx))
-	}
-	if s.s.err != nil {
-		c.unpin(s.s)
-		return pin{s: s.s}, s.s.err
-	}
-	return pin{c, s.s, s.n}, nil
-}
-
-// prefetch begins a GET of about size for a piece that nobody waits for yet, on conn, which
-// it takes over; false when there is no room.
-func (c *dataCache) prefetch(conn *connection, x piece, size int64) bool {
-	near := c.streams.near(&x)
-	c.mu.Lock()
-	var s *span
-	_, known := c.pieces[x.dataKey()]
-	if !known {
-		s = c.merge(part{pieces: []piece{x}}, near, size)
-	}
+	s.refs++
 	c.mu.Unlock()
-	if s != nil {
-		// Spent here and not by the new goroutine, or read-ahead would begin any number of GETs before that runs.
-		c.fetching.Spend(s.charge)
-		if c.spawn(func() { c.load(s, conn) }) {
-			return true
-		}
-		c.finish(s, ErrClosed)
+
+	p, err := s.pinOf(x)
+	if err != nil {
+		c.unpin(s)
+		return pin{}, false
 	}
-	conn.leave()
-	return known
+	c.count.hits.Add(1)
+	return p, true
 }
 
-// demand loads a span that somebody waits for, once it has a connection, unless another
-// GET has taken it along by then.
+// await waits for a span that is held, and returns why it has failed.
+func (c *dataCache) await(ctx context.Context, s *span) error {
+	if !closed(s.done) {
+		select {
+		case <-s.done:
+		case <-ctx.Done():
+			return &waitError{key: s.pieces[0].key, since: c.loadingSince(s), cause: context.Cause(ctx)}
+		}
+	}
+	return s.err
+}
+
+// awaitAll waits for spans, but for none whose object has been loading for longer than the patience.
+func (c *dataCache) awaitAll(ctx context.Context, spans []*span, patience time.Duration) {
+	for _, s := range spans {
+		if !closed(s.done) {
+			awaitUntil(ctx, s.done, c.loadingSince(s).Add(patience))
+		}
+	}
+}
+
+func (c *dataCache) loadingSince(s *span) time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.spans.loadingSince(s)
+}
+
+// begin starts the GET of a span that somebody waits for, and for which there is room.
+func (c *dataCache) begin(s *span) {
+	c.register(s)
+	c.count.misses.Add(1)
+	if !c.spawn(func() { c.demand(s) }) {
+		c.end(s, ErrClosed)
+	}
+}
+
+// demand loads a span that somebody waits for, once it has a connection.
 func (c *dataCache) demand(s *span) {
 	conn, first := &connection{of: c.link.conns, data: true}, &s.pieces[0]
 	defer conn.leave()
@@ -299,48 +267,24 @@ func (c *dataCache) demand(s *span) {
 		c.finish(s, c.fail(first.key, int64(first.Position), nil, err))
 		return
 	}
-	var near []piece
-	if s.purpose == forStream {
-		near = c.streams.near(first)
-	}
-	c.mu.Lock()
-	if s.open {
-		s.open = false
-		s = cmp.Or(c.merge(part{s.pieces, s}, near, c.getSize()), s)
-	}
-	wanted := c.loading[s]
-	c.mu.Unlock()
-	if wanted {
-		c.fetching.Spend(s.charge)
-		c.load(s, conn)
-	}
+	c.fetching.Spend(s.charge)
+	c.load(s, conn)
 }
 
 // getSize is the size of a replay's GETs. Under a Pace they are small, so that the work for one delays no producer for long.
 func (c *dataCache) getSize() int64 {
-	size := c.link.speed.getSize()
+	size := min(c.link.speed.getSize(), c.o.aheadBytes()/getsMost)
 	if rate := c.fetching.Pace.Load(); rate > 0 {
 		return min(size, max(rate/pacedGetsPerSecond, firstReadAhead))
 	}
 	return size
 }
 
-func newSpan(group []piece, why purpose) *span {
-	s := &span{pieces: group, done: make(chan struct{}), purpose: why, open: why == forStream, fresh: len(group), left: len(group)}
-	for i := range group {
-		s.charge += int64(group[i].Length)
-	}
-	s.charge = max(bufferBytes(s.charge), chargeMin)
-	return s
-}
-
 // setUnread notes how many of a span's pieces streams have yet to come for.
 func (c *dataCache) setUnread(s *span, pieces int) {
-	if s.purpose != forRead {
-		c.unread -= s.unread
-		s.unread = s.charge * int64(pieces) / int64(len(s.pieces))
-		c.unread += s.unread
-	}
+	c.unread -= s.unread
+	s.unread = s.charge * int64(pieces) / int64(len(s.pieces))
+	c.unread += s.unread
 }
 
 // register takes a span's bytes, for which there is room, and makes its pieces known.
@@ -348,11 +292,8 @@ func (c *dataCache) register(s *span) {
 	c.used += s.charge
 	c.setUnread(s, s.fresh)
 	s.ctx, s.cancel = context.WithCancel(c.life) // what bounds it is a time in which nothing comes
-	for i := range s.pieces {
-		if _, taken := c.pieces[s.pieces[i].dataKey()]; !taken {
-			c.pieces[s.pieces[i].dataKey()] = slot{s, i}
-		}
-	}
+	c.spans.add(s)
+	c.listing.remove(s)
 	s.seen = make([]struct{ begun, whole bool }, len(s.pieces))
 	s.since = time.Now()
 	c.loading[s] = true
@@ -365,17 +306,7 @@ func (c *dataCache) giveUpLate() {
 	for s := range c.loading {
 		if s.refs == 0 && time.Since(s.since) > 2*c.link.speed.should(int(s.charge)) {
 			s.cancel()
-			s.open = false
-			c.unname(s) // nobody joins it any more
-		}
-	}
-}
-
-// unname makes a span's pieces unknown.
-func (c *dataCache) unname(s *span) {
-	for i := range s.pieces {
-		if k := s.pieces[i].dataKey(); c.pieces[k].s == s {
-			delete(c.pieces, k)
+			c.spans.remove(s) // nobody joins it any more
 		}
 	}
 }
@@ -441,6 +372,7 @@ func (c *dataCache) drop(s *span) {
 		return
 	}
 	c.unlist(s)
+	c.spans.remove(s)
 	c.forget(s)
 	s.memory.release()
 	s.buf, s.memory = nil, nil
@@ -455,7 +387,6 @@ func (c *dataCache) unlist(s *span) {
 
 // forget gives a span's bytes back.
 func (c *dataCache) forget(s *span) {
-	c.unname(s)
 	c.used -= s.charge
 	c.count.aheadUnused.Add(s.unread)
 	c.setUnread(s, 0)
@@ -464,61 +395,63 @@ func (c *dataCache) forget(s *span) {
 
 // load fetches and verifies a span, on a connection that is held.
 func (c *dataCache) load(s *span, conn *connection) {
-	first, last := &s.pieces[0], &s.pieces[len(s.pieces)-1]
-	s.buf, s.memory = c.buffers.get(int64(first.Position), int64(last.Position)+int64(last.Length)-int64(first.Position))
-	check := func(buf []byte) error {
+	s.buf, s.memory = c.buffers.get(int64(s.from()), int64(s.to-s.from()))
+	check := func() error {
 		if err := c.work.Acquire(s.ctx, 1); err != nil {
 			return err
 		}
 		defer c.work.Release(1)
-		return s.verify(buf)
+		return s.verify()
 	}
 	c.finish(s, c.fill(s, conn, check))
-}
-
-// verify checks every batch of every piece.
-func (s *span) verify(buf []byte) error {
-	verifyExtent := format.VerifyExtent
-	if s.local {
-		verifyExtent = format.ScanExtent
-	}
-
-	s.ends = s.ends[:0]
-	for i := range s.pieces {
-		e := &s.pieces[i]
-		from := e.Position - s.pieces[0].Position
-		end, transactional, err := verifyExtent(&e.Extent, e.epoch, buf[from:from+e.Length])
-		if err != nil {
-			return err
-		}
-		s.ends = append(s.ends, pieceEnd{end, transactional})
-		runtime.Gosched() // who has been waiting for a processor goes first
-	}
-	return nil
 }
 
 func (c *dataCache) finish(s *span, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.loading[s] {
-		c.end(s, err)
-	}
+	c.end(s, err)
 }
 
 // end ends a span's loading, and tells who waits for it.
 func (c *dataCache) end(s *span, err error) {
 	delete(c.loading, s)
 	s.cancel()
-	s.open = false
 	s.err = err
 	s.loaded = err == nil
-	switch {
-	case err != nil:
+	defer close(s.done)
+
+	if err != nil {
 		c.forget(s)
-	case s.refs == 0:
+		c.keepFailed(s)
+		return
+	}
+
+	// A slice without a whole batch has nothing.
+	if end := s.ends[len(s.ends)-1].position; end == s.from() {
+		c.spans.remove(s)
+		s.left = 0
+	} else {
+		s.to = end
+	}
+	if s.refs == 0 {
 		c.enlist(s)
 	}
-	close(s.done)
+}
+
+// keepFailed lets a span's error stand for a moment, for joinFailed. Damage may lie in any of its pieces,
+// so that error stands for none.
+func (c *dataCache) keepFailed(s *span) {
+	s.buf, s.memory = nil, nil
+	if damaged(s.err) {
+		c.spans.remove(s)
+		return
+	}
+
+	time.AfterFunc(failureKept, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.spans.remove(s)
+	})
 }
 
 // enlist puts a span that nobody holds where it belongs.
@@ -550,9 +483,19 @@ func (c *dataCache) unpin(s *span) {
 	}
 }
 
+func (c *dataCache) unpinAll(spans []*span) {
+	for _, s := range spans {
+		c.unpin(s)
+	}
+}
+
 // read marks a piece as delivered; whole tells that it was to its end, by a
 // reader that goes on.
 func (c *dataCache) read(p pin, whole bool) {
+	if p.n == inGap {
+		return
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	seen := &p.s.seen[p.n]

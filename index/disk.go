@@ -78,11 +78,11 @@ func (c *dataCache) fromStore(x piece) piece {
 }
 
 // fill brings a span's bytes, from the disk as far as that has them. verify checks the whole buffer.
-func (c *dataCache) fill(s *span, conn *connection, verify func([]byte) error) error {
+func (c *dataCache) fill(s *span, conn *connection, verify func() error) error {
 	first := &s.pieces[0]
 	at := int64(first.Position)
 	if c.disk == nil || first.fromStore {
-		return c.link.getOn(s.ctx, conn, first.key, at, s.buf, verify)
+		return c.link.getOn(s.ctx, conn, first.key, at, s.buf, func([]byte) error { return verify() })
 	}
 
 	from, to, err := c.disk.Read(first.key, at, s.buf)
@@ -101,19 +101,22 @@ func (c *dataCache) fill(s *span, conn *connection, verify func([]byte) error) e
 }
 
 // fillRest fetches what a span's buffer lacks, and offers that to the disk.
-func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify func([]byte) error) error {
+func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify func() error) error {
 	s.local = from == to
 	if s.local {
 		conn.leave()
-		return verify(s.buf)
+		return verify()
 	}
 
 	key := s.pieces[0].key
 	at := int64(s.pieces[0].Position) + int64(from)
 	asked := time.Now()
-	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify(s.buf) })
+	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify() })
 	if err != nil {
 		return err
+	}
+	if to = min(to, s.verified()); to <= from {
+		return nil
 	}
 
 	// The disk holds the memory and not the span, so one that hangs takes none of the consumers' room.

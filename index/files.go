@@ -210,3 +210,13 @@ func (d *Data) Files(maxBytes int, minOne bool) (ranges []*io.SectionReader, byt
 	endRun()
 	return ranges, bytes, next
 }
+
+// resume returns the place behind the answer's last batch that ends before an offset.
+func (a *fileAnswer) resume(offset int64) (found place) {
+	for _, b := range a.batches {
+		if next := b.head.LastOffset() + 1; next <= offset {
+			found = place{key: b.file.Key(), position: uint32(b.at + b.size), offset: next}
+		}
+	}
+	return found
+}

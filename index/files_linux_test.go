@@ -338,21 +338,20 @@ func (d *onDisk) loseSegment(i int) {
 	d.must(err)
 }
 
-func TestAnswersHoldABoundedNumberOfFiles(t *testing.T) {
-	const most = 128
+// A response has many partitions of the same segment.
+func TestAnswersShareTheirFiles(t *testing.T) {
 	d := sealOnDisk(t, 20_000)
 
 	var held []*index.Data
-	inFiles := 0
-	for range 2 * most {
+	for range 300 {
 		data := d.read(d.fromStart())
 		held = append(held, data)
-		if data.InFiles() {
-			inFiles++
+		if !data.InFiles() {
+			t.Fatalf("answer %d is not in files", len(held))
 		}
 	}
-	if inFiles == 0 || inFiles > most {
-		t.Errorf("expected up to %d answers in files and the others in memory, found %d", most, inFiles)
+	if open, most := d.descriptors(), len(d.files())+1; open > most { // One is the background reader's.
+		t.Errorf("expected up to %d open files, found %d", most, open)
 	}
 
 	for _, data := range held {

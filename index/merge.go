@@ -1,96 +1,285 @@
 package index
 
 import (
-	"errors"
 	"slices"
+	"sort"
+	"time"
 )
 
-// The delay of a GET is worth megabytes, and a partition may have little in each segment.
-// So a stream's GET takes along what lies next to it and is wanted too, by whomever: what
-// streams will read, and their spans that still wait for a connection.
+// The delay of a GET is worth megabytes, and a partition may have little in each segment. So all
+// consumers list the pieces that they will read, and a GET takes along what is listed next to it.
 
-// errMerged ends a span whose pieces a larger one has taken over.
-var errMerged = errors.New("fetched together with its neighbours")
-
-// part is what a GET takes along as a whole: one piece, or those of a span that waits.
-type part struct {
-	pieces []piece
-	span   *span
+// listed is a piece that a consumer will read, and that no span has yet.
+type listed struct {
+	piece
+	// due tells that read-ahead is to fetch it. Any other only comes along with a neighbour.
+	due bool
+	// needed tells that a read waits for it.
+	needed bool
+	// getSize is the size that its GET should have.
+	getSize int64
+	at      time.Time
+	gone    bool // It has left the listing.
 }
 
-func (p part) from() int64 { return int64(p.pieces[0].Position) }
-
-func (p part) to() int64 {
-	last := &p.pieces[len(p.pieces)-1]
-	return int64(last.Position) + int64(last.Length)
+// listing has the listed pieces of all consumers.
+type listing struct {
+	byObject map[string][]*listed // in the object's order
+	count    int
+	// due is the queue of read-ahead. It may have pieces that are gone.
+	due   []*listed
+	swept time.Time
 }
 
-// adjoining returns own and as many of the others as lie together with it and make a GET
-// of about size, in the object's order. Those behind own come first, as its reader needs them.
-// Up to half as much again comes along, if that is all that would be left on its side.
-func adjoining(own part, others []part, size int64) []part {
-	begins, ends := make(map[int64]part, len(others)), make(map[int64]part, len(others))
-	for _, p := range others {
-		begins[p.from()], ends[p.to()] = p, p
-	}
-	total := own.to() - own.from()
-	side := func(at map[int64]part, edge func(part) int64) (taken []part) {
-		fitting, with := 0, total
-		for p, ok := at[edge(own)]; ok; p, ok = at[edge(p)] {
-			before := with
-			if with += p.to() - p.from(); with > size*3/2 || with == before {
-				return taken[:fitting]
-			}
-			if taken = append(taken, p); with-size < size-before {
-				fitting, total = len(taken), with
-			}
-		}
-		total = with
-		return taken
-	}
-	behind := side(begins, part.to)
-	front := side(ends, part.from)
-	slices.Reverse(front)
-	return slices.Concat(front, []part{own}, behind)
+// search returns the position in an object's list of the first piece that begins at or after a byte.
+func (l *listing) search(key string, position uint32) int {
+	all := l.byObject[key]
+	return sort.Search(len(all), func(i int) bool { return all[i].Position >= position })
 }
 
-// merge registers a span of own and what adjoins it, in the place of the spans among them;
-// nil if that adds nothing, or read-ahead has no room. near is what streams will read there.
-func (c *dataCache) merge(own part, near []piece, size int64) *span {
-	var others []part
-	for i := range near {
-		if _, known := c.pieces[near[i].dataKey()]; !known {
-			others = append(others, part{pieces: near[i : i+1]})
+// add lists a piece, or renews its entry.
+func (l *listing) add(x *listed) {
+	all, i := l.byObject[x.key], l.search(x.key, x.Position)
+	if i < len(all) && all[i].Position == x.Position {
+		queued := all[i].due
+		*all[i] = *x
+		if all[i].due = queued || x.due; x.due && !queued {
+			l.due = append(l.due, all[i])
 		}
+		return
 	}
-	for s := range c.loading {
-		if s.open && s.pieces[0].key == own.pieces[0].key {
-			others = append(others, part{s.pieces, s})
-		}
+
+	if l.count >= listedMax && !x.needed {
+		return
 	}
-	var pieces []piece
-	var replaced []*span
-	had := int64(0)
-	for _, p := range adjoining(own, others, size) {
-		if pieces = append(pieces, p.pieces...); p.span != nil {
-			replaced, had = append(replaced, p.span), had+p.span.charge
-		}
+
+	l.byObject[x.key] = slices.Insert(all, i, x)
+	l.count++
+	if x.due {
+		l.due = append(l.due, x)
 	}
-	s := newSpan(pieces, forLater)
-	if own.span != nil && len(pieces) == len(own.pieces) || !c.roomAhead(s.charge-had) {
+}
+
+// remove takes out the pieces that begin in a span.
+func (l *listing) remove(s *span) {
+	key := s.pieces[0].key
+	lo, hi := l.search(key, s.from()), l.search(key, s.to)
+	if lo == hi || s.pieces[0].fromStore {
+		return
+	}
+
+	for _, x := range l.byObject[key][lo:hi] {
+		x.gone = true
+	}
+	l.replace(key, slices.Delete(l.byObject[key], lo, hi))
+}
+
+func (l *listing) replace(key string, rest []*listed) {
+	l.count += len(rest) - len(l.byObject[key])
+	if l.byObject[key] = rest; len(rest) == 0 {
+		delete(l.byObject, key)
+	}
+}
+
+// sweep takes out what nobody has listed for a while, since its consumer may have left.
+func (l *listing) sweep(now time.Time) {
+	if now.Sub(l.swept) < streamActive/2 {
+		return
+	}
+	l.swept = now
+
+	for key, all := range l.byObject {
+		l.replace(key, slices.DeleteFunc(all, func(x *listed) bool {
+			x.gone = now.Sub(x.at) > streamActive
+			return x.gone
+		}))
+	}
+	l.due = slices.DeleteFunc(l.due, func(x *listed) bool { return x.gone })
+}
+
+// next returns the piece that has been due for longest, or nil.
+func (l *listing) next() *listed {
+	for len(l.due) > 0 && l.due[0].gone {
+		l.due[0] = nil
+		l.due = l.due[1:]
+	}
+
+	if len(l.due) == 0 {
 		return nil
 	}
-	for _, old := range replaced {
-		c.setUnread(old, 0)
-		c.end(old, errMerged)
+	return l.due[0]
+}
+
+// adjoining returns a piece and as many of its listed neighbours as make a GET of about its getSize, in
+// the object's order. Those behind it are taken first, as its reader needs them. Up to half as much again
+// comes along, if that is all that would be left on its side.
+func (l *listing) adjoining(own *listed, spans spanIndex) []*listed {
+	if own.slice {
+		return []*listed{own}
 	}
-	c.count.ahead.Add(max(s.charge-had, 0))
-	c.register(s)
+
+	all := l.byObject[own.key]
+	g := gathering{from: own.Position, to: own.end(), wanted: int64(own.Length), size: own.getSize, spans: spans}
+	behind := g.extend(slices.All(all[l.search(own.key, own.end()):]))
+	front := g.extend(slices.Backward(all[:l.search(own.key, own.Position)]))
+
+	slices.Reverse(front)
+	return slices.Concat(front, []*listed{own}, behind)
+}
+
+// gathering is a GET that is being put together. It has the bytes [from, to), of which wanted are not gaps.
+type gathering struct {
+	from, to     uint32
+	wanted, size int64
+	spans        spanIndex
+}
+
+func (g *gathering) bytes() int64 { return int64(g.to - g.from) }
+
+// extend takes neighbours on one side, nearest first.
+func (g *gathering) extend(neighbours func(func(int, *listed) bool)) (taken []*listed) {
+	with, fitting := *g, 0
+	for _, x := range neighbours {
+		before := with.bytes()
+		if !with.take(x) {
+			break
+		}
+		if with.bytes() > g.size*3/2 {
+			return taken[:fitting]
+		}
+
+		taken = append(taken, x)
+		if with.bytes()-g.size < g.size-before {
+			*g, fitting = with, len(taken)
+		}
+	}
+
+	*g = with
+	return taken
+}
+
+// take adds a neighbour, unless the gap up to it costs more than a GET of its own, or is cached already.
+func (g *gathering) take(x *listed) bool {
+	gapFrom, gapTo := g.to, x.Position
+	if x.Position < g.from {
+		gapFrom, gapTo = x.end(), g.from
+	}
+	if x.slice || gapTo < gapFrom {
+		return false
+	}
+
+	gap := int64(gapTo - gapFrom)
+	allGaps := g.bytes() - g.wanted + gap
+	if gap > gapMax || allGaps > gapMax+gapsPerByte*g.wanted {
+		return false
+	}
+	if lo, hi := g.spans.between(x.object(), gapFrom, gapTo); lo < hi {
+		return false
+	}
+
+	g.from, g.to = min(g.from, x.Position), max(g.to, x.end())
+	g.wanted += int64(x.Length)
+	return true
+}
+
+// gather makes a span of a listed piece and its neighbours. It also returns how many of the bytes no read waits for.
+func (c *dataCache) gather(x *listed) (_ *span, ahead int64) {
+	var pieces []piece
+	for _, y := range c.listing.adjoining(x, c.spans) {
+		pieces = append(pieces, y.piece)
+		if !y.needed {
+			ahead += int64(y.Length)
+		}
+	}
+	return newSpan(pieces), ahead
+}
+
+// request lists pieces, and begins the GETs of the needed ones as far as there is room. It returns
+// their spans, held.
+func (c *dataCache) request(pieces []*listed) (held []*span) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.listing.sweep(time.Now())
+	for _, x := range pieces {
+		if c.spans.find(&x.piece) == nil {
+			c.listing.add(x)
+		}
+	}
+
+	for _, x := range pieces {
+		if !x.needed {
+			continue
+		}
+
+		s := c.spans.find(&x.piece)
+		if s == nil {
+			s = c.beginNeeded(x)
+		}
+		if s != nil {
+			s.refs++
+			held = append(held, s)
+		}
+	}
+	return held
+}
+
+// beginNeeded returns nil if there is no room. The read then waits for room, and fetches the piece alone.
+func (c *dataCache) beginNeeded(x *listed) *span {
+	if c.queue.Len() > 0 {
+		return nil
+	}
+
+	s, ahead := c.gather(x)
+	if s.charge > c.max || !c.room(s.charge, true) {
+		return nil
+	}
+
+	c.count.ahead.Add(ahead)
+	c.begin(s)
 	return s
 }
 
-// follows tells whether x lies right behind the group.
-func follows(group []piece, x *piece) bool {
-	last := &group[len(group)-1]
-	return last.key == x.key && last.Position+last.Length == x.Position
+// hasDue tells whether read-ahead has something to fetch.
+func (c *dataCache) hasDue() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.listing.next() != nil
+}
+
+// prefetch begins the GET of the piece that has been due for longest, on conn, which it takes over. It
+// returns false if there is none, or no room for it.
+func (c *dataCache) prefetch(conn *connection) bool {
+	s := c.admitDue()
+	if s == nil {
+		conn.leave()
+		return false
+	}
+
+	// Spent here and not by the new goroutine, or read-ahead would begin any number of GETs before that runs.
+	c.fetching.Spend(s.charge)
+	if !c.spawn(func() { c.load(s, conn) }) {
+		conn.leave()
+		c.finish(s, ErrClosed)
+	}
+	return true
+}
+
+func (c *dataCache) admitDue() *span {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	x := c.listing.next()
+	if x == nil {
+		return nil
+	}
+
+	s, _ := c.gather(x)
+	if !c.roomAhead(s.charge) {
+		return nil
+	}
+
+	c.count.ahead.Add(s.charge)
+	c.register(s)
+	return s
 }

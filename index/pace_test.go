@@ -19,7 +19,7 @@ func TestReadAheadKeepsToThePace(t *testing.T) {
 		r.Pace().Store(pace)
 
 		req := index.ReadRequest{Partition: b.partition(0), MaxBytes: 100 << 10, MinOne: true}
-		for range 8 {
+		for range 32 {
 			data, err := r.Read(t.Context(), req)
 			if err != nil {
 				t.Fatal(err)
@@ -36,7 +36,7 @@ func TestReadAheadKeepsToThePace(t *testing.T) {
 				t.Fatalf("at a pace of %d bytes a second, %d were fetched in a tenth of one", pace, n)
 			}
 		}
-		if n := r.Stats().GetBytes; n < pace || n > 3*pace {
+		if n := r.Stats().GetBytes - r.Stats().Delivered; n < pace || n > 3*pace {
 			t.Errorf("expected about two seconds of %d bytes ahead, found %d", pace, n)
 		}
 	})

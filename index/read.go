@@ -4,31 +4,17 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"thermocline/tiering/format"
 	"thermocline/wal/batch"
 )
 
 // Read returns whole batches from the one that holds the offset on. It waits
-// for the first of them only; what else is there already is added, up to
-// MaxBytes. When ctx ends first, the GET goes on, and a repeated Read finds it.
+// for the first of them, and for a moment for those in the next few objects; what else
+// is there already is added, up to MaxBytes. When ctx ends first, the GET goes on, and a repeated Read finds it.
 func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
-	p := &req.Partition
-	if req.Offset < p.LogStart || req.Offset >= p.TieredEnd {
-		return nil, fmt.Errorf("index: partition %d: expected an offset in [%d, %d), found %d: %w", p.Ref, p.LogStart, p.TieredEnd, req.Offset, ErrOffset)
-	}
-	whole := *p
-	if req.Committed && len(p.Loans) > 0 && p.Lenders == nil {
-		whole.Lenders = map[uint32]*format.Manifest{} // one that compacts meanwhile forgets what was aborted
-	}
-	var err error
-	if *p, err = whole.stretch(ctx, &r.o, whole.stretchAt(req.Offset)); err != nil {
-		return nil, err
-	}
-	if req.UpTo <= 0 || req.UpTo > p.TieredEnd {
-		req.UpTo = p.TieredEnd
-	}
-	c, err := r.catalog.seek(ctx, p, req.Offset, noMinTime, r.o.Patience)
+	whole, c, err := r.seek(ctx, &req)
 	if err != nil {
 		return nil, err
 	}
@@ -52,6 +38,31 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 	return data, nil
 }
 
+// seek narrows a request to the stretch that holds its offset, and places a cursor there. It also returns the whole partition.
+func (r *Reader) seek(ctx context.Context, req *ReadRequest) (whole Partition, _ *cursor, err error) {
+	p := &req.Partition
+	if req.Offset < p.LogStart || req.Offset >= p.TieredEnd {
+		return whole, nil, fmt.Errorf("index: partition %d: expected an offset in [%d, %d), found %d: %w", p.Ref, p.LogStart, p.TieredEnd, req.Offset, ErrOffset)
+	}
+
+	whole = *p
+	if req.Committed && len(p.Loans) > 0 && p.Lenders == nil {
+		whole.Lenders = map[uint32]*format.Manifest{} // one that compacts meanwhile forgets what was aborted
+	}
+	if *p, err = whole.stretch(ctx, &r.o, whole.stretchAt(req.Offset)); err != nil {
+		return whole, nil, err
+	}
+	if req.UpTo <= 0 || req.UpTo > p.TieredEnd {
+		req.UpTo = p.TieredEnd
+	}
+
+	c, err := r.catalog.seek(ctx, p, req.Offset, noMinTime, r.o.Patience)
+	if err == nil && req.resume.offset <= req.Offset {
+		c.resume = req.resume
+	}
+	return whole, c, err
+}
+
 // collect makes an answer in files or else in memory, and tells whether some batch of it may be of a transaction.
 func collect(ctx context.Context, r *Reader, req *ReadRequest, c *cursor) (_ *Data, transactional bool, _ error) {
 	if a := readFiles(ctx, r, *req, *c); a != nil {
@@ -59,8 +70,18 @@ func collect(ctx context.Context, r *Reader, req *ReadRequest, c *cursor) (_ *Da
 	}
 
 	t := &taker{r: r, req: req, left: req.MaxBytes, data: &Data{NextOffset: req.Offset}}
-	if err := t.run(ctx, c, r.streams.window(req)); err != nil && t.data.Bytes == 0 {
+	if !req.planned && !req.FromStore {
+		var held []*span
+		t.stream, held = r.ahead.expectOne(req, c)
+		defer r.data.unpinAll(held)
+		r.data.awaitAll(ctx, held, patience)
+	}
+
+	if err := t.run(ctx, c); err != nil && t.data.Bytes == 0 {
 		t.release()
+		if t.stream != nil && isLost(err) { // The next read does not trust its place.
+			r.ahead.streams.take(keyOf(&req.Partition, req.Offset))
+		}
 		return nil, false, err
 	}
 
@@ -68,15 +89,10 @@ func collect(ctx context.Context, r *Reader, req *ReadRequest, c *cursor) (_ *Da
 	return t.data, t.transactional, nil
 }
 
-// Ready tells that a sequential reader at this offset would not wait for the store. It is a
-// hint, and costs two look-ups in memory.
+// Ready tells that a read at this offset would not wait for the store. It is a hint.
 func (r *Reader) Ready(p Partition, offset int64) bool {
-	key := keyOf(&p, offset)
-	if i := p.stretchAt(offset); i < len(p.Loans) {
-		key.shard, key.ref = p.Loans[i].Shard, p.Loans[i].Ref
-	}
-	x, ok := r.streams.next(key)
-	return ok && r.data.has(&x)
+	f, err := r.ahead.forecast(noWait, ReadRequest{Partition: p, Offset: offset})
+	return err == nil && len(f.pieces) > 0 && r.data.covers(&f.pieces[0]).loaded
 }
 
 // taker collects an answer.
@@ -86,7 +102,9 @@ type taker struct {
 	left int
 	data *Data
 	pins []pin
-	full bool
+	// stream is the reader's, unless a Fetcher keeps that.
+	stream *stream
+	full   bool
 	// transactional: some batch may be of a transaction.
 	transactional bool
 	last          format.SegmentID // of the extent before
@@ -100,28 +118,48 @@ func (t *taker) sent(bytes int, next int64) {
 		return
 	}
 	t.r.count.delivered.Add(int64(bytes))
-	local := true
 	for _, p := range t.pins {
-		local = local && p.s.local
-		if p.s.pieces[p.n].FirstOffset < next {
-			p.c.read(p, p.end() <= next)
+		if p.first < next {
+			t.r.data.read(p, p.end.next <= next)
 		}
 	}
-	if !t.req.FromStore {
-		t.r.ahead.follow(t.req, bytes, next, local)
+	if t.stream != nil {
+		t.r.ahead.follow(t.req, *t.stream, t.data, bytes, next)
 	}
+}
+
+// resume returns the place of the batch that holds an offset, if the answer's pieces have it or end before it.
+func (t *taker) resume(offset int64) (found place) {
+	for _, p := range slices.Backward(t.pins) {
+		if p.first > offset {
+			continue
+		}
+
+		found = place{key: p.s.pieces[0].key, position: p.position, offset: p.first}
+		for b, rest, err := batch.Next(p.bytes()); err == nil && b.LastOffset() < offset; b, rest, err = batch.Next(rest) {
+			found.position += uint32(len(b))
+			found.offset = b.LastOffset() + 1
+		}
+		break
+	}
+	return found
+}
+
+// local tells whether all of the answer has come from the local disk.
+func (t *taker) local() bool {
+	return !slices.ContainsFunc(t.pins, func(p pin) bool { return !p.s.local })
 }
 
 func (t *taker) release() {
 	for _, p := range t.pins {
-		p.c.unpin(p.s)
+		t.r.data.unpin(p.s)
 	}
 	t.pins = nil
 }
 
 // run waits for the first piece that has something for the request; after that
 // it takes only what costs no GET, neither of data nor of the index.
-func (t *taker) run(ctx context.Context, c *cursor, window int64) error {
+func (t *taker) run(ctx context.Context, c *cursor) error {
 	for !t.full && (t.data.Bytes == 0 || t.left > 0 && c.cheap()) {
 		x, ok, err := c.next(ctx)
 		if err != nil {
@@ -156,10 +194,10 @@ func (t *taker) run(ctx context.Context, c *cursor, window int64) error {
 			if !ok {
 				return nil
 			}
-			t.take(p)
+			t.take(c, &x, p)
 			continue
 		}
-		p, err := t.first(ctx, c, x, window)
+		p, err := t.r.data.pinSound(ctx, x, t.req.joining())
 		if isLost(err) {
 			// The offset may lie behind this extent, in a segment that is back.
 			c.passed, t.why = cmp.Or(c.passed, err), err
@@ -168,7 +206,7 @@ func (t *taker) run(ctx context.Context, c *cursor, window int64) error {
 		if err != nil {
 			return err
 		}
-		t.take(p)
+		t.take(c, &x, p)
 	}
 	return nil
 }
@@ -200,66 +238,26 @@ func (t *taker) lookAgain(ctx context.Context, c *cursor, x *piece, ok bool) boo
 	return true
 }
 
-// first gets a piece that nothing is known of, with what follows up to what was
-// asked for, and for a sequential reader a GET's worth: read-ahead has not come so
-// far.
-func (t *taker) first(ctx context.Context, c *cursor, x piece, window int64) (pin, error) {
-	group := []piece{x}
-	if t.req.FromStore {
-		return t.r.data.pinSound(ctx, group, forRead)
+func (r *ReadRequest) joining() joining {
+	if r.planned {
+		return joinFailed
 	}
-	if !t.r.data.known(&x) {
-		look := *c // a copy looks, since what follows is taken piece by piece
-		group = t.r.group(ctx, &look, x, t.r.demandBytes(int64(t.left), window))
-	}
-	if window == 0 {
-		return t.r.data.pinSound(ctx, group, forRead)
-	}
-	t.r.streams.await(t.req, group)
-	if t.r.link.conns.waiting.Load() > 0 {
-		group = group[:1] // what only waits in line takes little room: the rest is on the stream's list
-	}
-	return t.r.data.pinSound(ctx, group, forStream)
+	return joinSound
 }
 
-// demandAhead times its window is what a sequential reader gets with the piece
-// that it waits for: where it has to wait, read-ahead has had no connection, and
-// small GETs would spend them on delays.
-const demandAhead = 8
-
-// demandBytes is the size of a GET that a read waits for. All readers' together
-// stay within the cache, so that nothing is dropped before it is read.
-func (r *Reader) demandBytes(wanted, window int64) int64 {
-	return min(max(wanted, demandAhead*window), r.data.getSize(), r.o.aheadBytes()/r.streams.activeNow())
-}
-
-// group extends a piece, up to size, by those that lie right behind it and are not known. An
-// error ends it: the reader meets it when it comes there.
-func (r *Reader) group(ctx context.Context, c *cursor, x piece, size int64) []piece {
-	group, bytes := []piece{x}, int64(x.Length)
-	for bytes < size {
-		if !c.cheap() {
-			break
-		}
-		next, ok, err := c.next(ctx)
-		if err != nil || !ok || !follows(group, &next) || bytes+int64(next.Length) > size || r.data.known(&next) {
-			return group
-		}
-		group = append(group, next)
-		bytes += int64(next.Length)
+// take adds what the request wants of a piece. If only a slice of it is pinned, the cursor yields the rest next.
+func (t *taker) take(c *cursor, x *piece, p pin) {
+	if p.end.position < x.end() {
+		c.again = append([]piece{x.from(p.end.position, p.end.next)}, c.again...)
 	}
-	return group
-}
 
-// take adds what the request wants of a piece.
-func (t *taker) take(p pin) {
 	if t.req.HideGaps {
 		t.takeBetweenGaps(p)
 		return
 	}
-	b, e := p.bytes(), &p.s.pieces[p.n]
-	if e.FirstOffset >= t.req.Offset && p.end() <= t.req.UpTo && len(b) <= t.left {
-		t.add(p, b, p.end())
+	b := p.bytes()
+	if p.first >= t.req.Offset && p.end.next <= t.req.UpTo && len(b) <= t.left {
+		t.add(p, b, p.end.next)
 		return
 	}
 	from, to, next := t.cut(b)
@@ -315,7 +313,7 @@ func (t *taker) add(p pin, b []byte, next int64) {
 
 func (t *taker) hold(p pin) {
 	t.pins = append(t.pins, p)
-	t.transactional = t.transactional || p.s.ends[p.n].transactional
+	t.transactional = t.transactional || p.end.transactional
 }
 
 func (t *taker) append(b []byte, next int64) {
@@ -353,7 +351,7 @@ func (t *taker) cut(b []byte) (from, to int, next int64) {
 // each calls fn with every batch of a piece that ends at or above from, until
 // it returns false.
 func (r *Reader) each(ctx context.Context, x *piece, from int64, fn func(batch.Batch) (bool, error)) error {
-	p, err := r.data.pinSound(ctx, []piece{*x}, forRead)
+	p, err := r.data.pinSound(ctx, *x, joinWhole)
 	if err != nil {
 		return err
 	}

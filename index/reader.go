@@ -4,8 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
-
-	"golang.org/x/sync/semaphore"
+	"time"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -16,7 +15,6 @@ type Reader struct {
 	*scope
 	link    *link
 	catalog *catalog
-	streams *streams
 	data    *dataCache
 	ahead   *readAhead
 }
@@ -43,6 +41,14 @@ func (s *scope) spawn(fn func()) bool {
 	return true
 }
 
+// close ends the goroutines, and waits for them.
+func (s *scope) close() {
+	s.spawning.Lock()
+	s.cancel(ErrClosed)
+	s.spawning.Unlock()
+	s.wg.Wait()
+}
+
 func (s *scope) fail(key string, at int64, p []byte, err error) error {
 	if s.o.Missing != nil && errors.Is(err, object.ErrNotFound) {
 		s.o.Missing(key)
@@ -54,13 +60,13 @@ func (s *scope) fail(key string, at int64, p []byte, err error) error {
 func NewReader(store object.Store, o Options) *Reader {
 	s := &scope{o: o.withDefaults()}
 	s.life, s.cancel = context.WithCancelCause(context.Background())
-	r := &Reader{scope: s, streams: newStreams(s.o.ReadAheadMax, s.o.aheadBytes())}
+	r := &Reader{scope: s}
 	r.link = &link{scope: s, store: store, conns: newTurns(int64(s.o.Connections))}
 	r.catalog = &catalog{scope: s, link: r.link, dirs: newCache(s, s.o.DirectoryBytes), blocks: newCache(s, s.o.BlockBytes)}
-	r.data = newDataCache(r.link, r.streams)
+	r.data = newDataCache(r.link, new(Pace))
 	r.data.disk = openDisk(&s.o, store)
 	r.link.room = r.data
-	r.ahead = &readAhead{scope: s, link: r.link, catalog: r.catalog, streams: r.streams, data: r.data, tasks: semaphore.NewWeighted(aheadTasks), listed: make(chan struct{}, 1)}
+	r.ahead = &readAhead{Reader: r, streams: newTable[streamKey, stream](streamsMax), listed: make(chan struct{}, 1)}
 	s.spawn(r.ahead.run)
 	return r
 }
@@ -71,10 +77,7 @@ func (r *Reader) Pace() *Pace { return r.data.fetching.Pace }
 // Close ends every GET and waits for the goroutines. Data that has been
 // returned stays valid.
 func (r *Reader) Close() {
-	r.spawning.Lock()
-	r.cancel(ErrClosed)
-	r.spawning.Unlock()
-	r.wg.Wait()
+	r.close()
 	if r.data.disk != nil {
 		r.data.disk.Close()
 	}
@@ -87,7 +90,7 @@ func (r *Reader) Stats() Stats {
 		Gets: c.gets.Load(), GetBytes: c.getBytes.Load(), Failures: c.failures.Load(), Hedged: c.hedged.Load(), Reads: c.reads.Load(), Delivered: c.delivered.Load(),
 		Hits: c.hits.Load(), Shared: c.shared.Load(), Misses: c.misses.Load(), Ahead: c.ahead.Load(), AheadUnused: c.aheadUnused.Load(),
 		IndexHits: c.indexHits.Load(), IndexMisses: c.indexMisses.Load(),
-		DataBytes: r.data.held(), BlockBytes: r.catalog.blocks.held(), DirectoryBytes: r.catalog.dirs.held(), Streams: int64(r.streams.len()), Waiting: r.data.waiting(),
+		DataBytes: r.data.held(), BlockBytes: r.catalog.blocks.held(), DirectoryBytes: r.catalog.dirs.held(), Streams: r.ahead.traffic.streams(time.Now()), Waiting: r.data.waiting(),
 		Pace: r.Pace().Load(), Disk: r.data.diskStats(),
 	}
 }

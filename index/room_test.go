@@ -3,10 +3,8 @@ package index
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -65,12 +63,12 @@ func TestDamageFetchedTogether(t *testing.T) {
 	group := []piece{{Extent: format.Extent{Length: n}, epoch: good.LeaderEpoch(), key: "x"}, {Extent: format.Extent{Position: n, Length: n, FirstOffset: 1}, key: "x"}}
 	c := r.data
 	c.mu.Lock()
-	s := newSpan(group, forLater)
+	s := newSpan(group)
 	c.register(s)
 	c.mu.Unlock()
 	got := make(chan error)
 	go func() {
-		p, err := c.pinSound(t.Context(), group[:1], forStream)
+		p, err := c.pinSound(t.Context(), group[0], joinSound)
 		if err == nil && !bytes.Equal(p.bytes(), good) {
 			err = fmt.Errorf("found %x", p.bytes())
 		}
@@ -91,63 +89,54 @@ func TestDamageFetchedTogether(t *testing.T) {
 	}
 }
 
-// The extent that a stream is in the middle of is due if it was dropped, once; those that
-// the stream has passed are not.
-func TestLookAheadFromTheMiddleOfAnExtent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := newStreams(1<<20, 1<<20)
-		due := func() (offsets []int64) {
-			for {
-				x, _, ok := s.due(func(*piece) bool { return false })
-				if !ok {
-					return offsets
+// A letter is a piece of an object: X is asked for, w is listed too, c is cached, and a dot is not wanted.
+// Capitals come with one GET.
+func TestAdjoining(t *testing.T) {
+	for size, layouts := range map[uint32][]string{
+		1 << 20:  {"X", "w.X.w", "wwwXWWWwww", "XWWWWW.w", "wwwWWXW.w", "WXWWWwww", "WWWWWX", "wXWWWWW"},
+		64 << 10: {"W.X..W...w", "wcXW.W", "X.c.w"},
+		16 << 10: {"X........W.......W", "X.........w"},
+	} {
+		for _, want := range layouts {
+			c := newDataCache(&link{scope: &scope{}}, nil)
+			var own *listed
+			for i, letter := range strings.ToLower(want) {
+				x := &listed{piece: piece{Extent: format.Extent{Position: uint32(i) * size, Length: size}}, getSize: getUsual}
+				switch letter {
+				case 'x':
+					own = x
+					c.listing.add(x)
+				case 'w':
+					c.listing.add(x)
+				case 'c':
+					c.spans.add(newSpan([]piece{x.piece}))
 				}
-				offsets = append(offsets, x.FirstOffset)
+			}
+
+			found := bytes.ToLower([]byte(want))
+			taken := c.listing.adjoining(own, c.spans)
+			for i, x := range taken {
+				if found[x.Position/size] -= 'a' - 'A'; i > 0 && taken[i-1].end() > x.Position {
+					t.Errorf("%s: piece %d does not lie behind the one before", want, i)
+				}
+			}
+			if string(found) != want {
+				t.Errorf("expected %s, found %s", want, found)
 			}
 		}
-		req := &ReadRequest{Partition: Partition{Manifest: &format.Manifest{}, TieredEnd: 20}, MaxBytes: firstReadAhead}
-		var coming []piece
-		for _, first := range []int64{0, 3, 9, 12} {
-			coming = append(coming, piece{Extent: format.Extent{FirstOffset: first, Length: 1}})
-		}
-		s.rest(s.advance(req, 1, 1, false), coming)
-		req.Offset = 1
-		for _, step := range []struct {
-			to  int64
-			due []int64
-		}{{5, []int64{3, 9, 12}}, {12, []int64{12}}, {20, nil}} {
-			s.advance(req, 1, step.to, false)
-			if found := due(); !slices.Equal(found, step.due) || s.listed != len(found) {
-				t.Errorf("at %d: expected %v, found %v of %d", step.to, step.due, found, s.listed)
-			}
-			req.Offset = step.to
-		}
-	})
+	}
 }
 
-// A letter is a MiB of an object: X is asked for, w is wanted too; capitals come with one GET.
-func TestAdjoining(t *testing.T) {
-	for _, want := range []string{"X", "w.X.w", "wwwXWWWwww", "XWWWWW.w", "wwwWWXW.w", "WXWWWwww", "WWWWWX", "wXWWWWW"} {
-		var parts []part
-		var own part
-		for i, letter := range want {
-			p := part{pieces: []piece{{Extent: format.Extent{Position: uint32(i << 20), Length: 1 << 20}}}}
-			if letter == 'X' {
-				own = p
-			} else if letter != '.' {
-				parts = append(parts, p)
-			}
-		}
-		found := bytes.ToLower([]byte(want))
-		taken := adjoining(own, parts, getUsual)
-		for i, p := range taken {
-			if found[p.from()>>20] -= 'a' - 'A'; i > 0 && taken[i-1].to() != p.from() {
-				t.Errorf("%s: part %d does not follow the one before", want, i)
-			}
-		}
-		if string(found) != want {
-			t.Errorf("expected %s, found %s", want, found)
-		}
+// Tiny pieces that lie far apart would make a GET of little but gaps.
+func TestGapsAreABoundedShareOfAGet(t *testing.T) {
+	c := newDataCache(&link{scope: &scope{}}, nil)
+	for i := range uint32(100) {
+		c.listing.add(&listed{piece: piece{Extent: format.Extent{Position: i * 20_000, Length: 1000}}, getSize: getUsual})
+	}
+
+	s, _ := c.gather(c.listing.byObject[""][0])
+	if n := len(s.pieces); n < 2 || int(s.to) > gapMax+(gapsPerByte+1)*1000*n {
+		t.Errorf("found %d pieces in %d bytes", n, s.to)
 	}
 }
 
@@ -207,18 +196,4 @@ func TestHangingIndexLetsDataThrough(t *testing.T) {
 			t.Errorf("%d GETs in %v: %v", r.Stats().Gets, time.Since(start), err)
 		}
 	})
-}
-
-// A read whose GET was merged learns of a failure even if that comes before the read
-// runs again, as it does on one processor.
-func TestMergedGetThatFailsAtOnce(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	r := NewReader(memory.New(memory.Options{}), Options{Cluster: "c"})
-	defer r.Close()
-	group := []piece{{Extent: format.Extent{Length: 1}, key: "x"}, {Extent: format.Extent{Position: 1, Length: 1, FirstOffset: 1}, key: "x"}}
-	r.streams.await(&ReadRequest{Partition: Partition{Manifest: &format.Manifest{}, TieredEnd: 2}}, group)
-	_, err := r.data.pinSound(t.Context(), group[:1], forStream)
-	if gets := r.Stats().Failures; !errors.Is(err, object.ErrNotFound) || gets > 2 {
-		t.Errorf("after %d GETs: %v", gets, err)
-	}
 }

@@ -76,19 +76,20 @@ func (h *Handler) serve(req *request, selected selection) {
 	var planned plan
 	for again := poll.start(); again; again = poll.wait(&planned) {
 		located := h.locate(req, selected, report)
-		planned = h.plan(req, located, &work, reserveForPending, planned.results)
+		planned = h.plan(req, located, &work, planned.results)
 	}
 	poll.unsubscribe()
 	span.Step("wait")
 
-	// Records may have been deleted since the leaders reported, and the room that is reserved
-	// for reads that were too slow is better given to other partitions.
+	// Records may have been deleted since the leaders reported, and a read that waits for some
+	// partitions may have the records of others.
+	work.finish()
 	stale := report.stale()
 	if stale {
 		report = h.askLeaders(req, selected)
 	}
 	if stale || planned.pending && req.ctx.Err() == nil {
-		planned = h.plan(req, h.locate(req, selected, report), &work, skipPending, planned.results)
+		planned = h.plan(req, h.locate(req, selected, report), &work, planned.results)
 	}
 
 	held := h.load(req, planned.results, &work)

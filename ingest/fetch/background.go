@@ -2,27 +2,36 @@ package fetch
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
+	"time"
 
 	"thermocline/index"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
 
-// background has the cold reads and checks of one fetch. They outlast the pass that starts them,
+// background has the cold read and the checks of one fetch. They outlast the pass that starts them,
 // and a later pass uses their results. Only the fetch's goroutine calls its methods.
 type background struct {
-	ctx   context.Context
-	wire  *wire.Server
-	table *coldReads
-	// done is signalled when a read or a check has finished.
+	req  *request
+	wire *wire.Server
+	cold *coldReads
+	// done is signalled when the read or a check has finished.
 	done   signal
-	reads  []*coldRead
 	checks *checks // nil until the first
+
+	read *coldRead // nil until a pass has met records in the store
+	// last is set once the fetch has decided to respond. No read starts then.
+	last bool
+
+	// The current pass has this number. ready tells that the read had finished when it began, and used
+	// that it has taken records or an error from that.
+	pass        int
+	ready, used bool
+	wish        coldWish
 }
 
-// signal wakes a fetch. It also identifies the fetch among those that hold a cold read.
+// signal wakes a fetch.
 type signal chan struct{}
 
 func (s signal) wake() {
@@ -33,70 +42,95 @@ func (s signal) wake() {
 }
 
 func (h *Handler) newBackground(req *request) background {
-	return background{ctx: req.ctx, wire: h.o.Wire, table: h.coldReads, done: make(signal, 1)}
+	return background{req: req, wire: h.o.Wire, cold: h.coldReads, done: make(signal, 1)}
 }
 
-// findRead returns the read that the fetch holds for a key, or nil.
-func (b *background) findRead(key coldKey) *coldRead {
-	for _, read := range b.reads {
-		if read.key == key {
-			return read
-		}
+// beginPass returns the room for records from the tail. Those from the store have theirs already.
+func (b *background) beginPass() budget {
+	b.pass++
+	b.ready = b.read != nil && b.read.finished()
+	b.used = false
+
+	if b.ready && !b.last && !b.read.stalledUntil.IsZero() && !time.Now().Before(b.read.stalledUntil) {
+		b.takeRead().release()
 	}
-	return nil
+
+	room := budget{free: b.req.maxBytes, minOne: b.req.minOne}
+	if b.ready {
+		room.spend(b.read.bytes)
+	}
+	return room
 }
 
-// startRead starts a read or shares another fetch's. It returns nil if there is no room for one now.
-func (b *background) startRead(key coldKey, loc *location, req index.ReadRequest) *coldRead {
-	read := b.table.join(b.done, key, loc, req)
+// answer returns what the finished read has for a partition, or nil if it has not been asked for that.
+func (b *background) answer(key coldKey) *index.Answer {
+	found := b.read.answers[key]
+	switch {
+	case found == nil:
+		return nil
+	case found.pass == b.pass:
+		return &index.Answer{}
+	}
+
+	found.pass = b.pass
+	b.used = b.used || found.Data != nil || found.Err != nil
+	return &found.Answer
+}
+
+// endPass starts a read of up to so many bytes, if the pass needs one. It returns what waiting can bring.
+func (b *background) endPass(maxBytes int, minOne bool) outlook {
+	wish := b.wish
+	b.wish = coldWish{}
+
+	switch {
+	case b.last:
+		return outlook{}
+	case b.read != nil && !b.ready:
+		return outlook{pending: true}
+	case b.ready && !b.used && b.read.bytes > 0 && len(wish.reads) == 0: // Other partitions could have had its room.
+		b.takeRead().release()
+		return outlook{retryAt: time.Now()}
+	case b.used || len(wish.reads) == 0:
+		return b.afterRead()
+	case maxBytes <= 0 && !minOne:
+		return outlook{full: b.req.minOne || b.req.maxBytes > 0}
+	}
+
+	b.takeRead().release() // It is of offsets that nobody wants any more.
+	size := b.cold.admit(max(min(int64(maxBytes), wish.bytes), 1))
+	if size == 0 {
+		return outlook{throttled: true, holdUntil: b.req.until(coldStartWait)}
+	}
+
+	req := index.FetchRequest{Consumer: b.req.conn.consumer(b.cold.fetcher()), MaxBytes: int(size), MinOne: minOne}
+	b.read = b.cold.start(b.req.ctx, wish, req, b.done)
+	return outlook{pending: true}
+}
+
+// afterRead has the fetch try again if the store was late. Else it has nothing more to wait for.
+func (b *background) afterRead() outlook {
+	if b.read == nil || b.read.stalledUntil.IsZero() {
+		return outlook{}
+	}
+	return outlook{retryAt: b.read.stalledUntil, holdUntil: b.req.until(coldStartWait)}
+}
+
+// finish has the read answer with what is there, for a last pass.
+func (b *background) finish() {
+	b.last = true
+	if b.read != nil {
+		b.read.stop()
+	}
+}
+
+// takeRead stops the read and hands it over, if there is one.
+func (b *background) takeRead() *coldRead {
+	read := b.read
+	b.read, b.ready = nil, false
 	if read != nil {
-		b.reads = append(b.reads, read)
+		read.stop()
 	}
 	return read
-}
-
-// readResult returns what a read has brought. A failed read is let go, to make room for others.
-func (b *background) readResult(read *coldRead) (data *index.Data, done bool, err error) {
-	data, done, err = b.table.result(read)
-	if err != nil {
-		b.reads = slices.DeleteFunc(b.reads, func(r *coldRead) bool { return r == read })
-		b.table.leave(b.done, read)
-	}
-	return data, done, err
-}
-
-// takeReads hands over the reads whose records are in results, and lets go of all others.
-func (b *background) takeReads(results []result) []*coldRead {
-	used := b.reads[:0]
-	for _, read := range b.reads {
-		if sends(results, read) {
-			used = append(used, read)
-		} else {
-			b.table.leave(b.done, read)
-		}
-	}
-	b.reads = nil
-	return used
-}
-
-// keepReads lets go of all reads but those with these keys.
-func (b *background) keepReads(keys []coldKey) {
-	b.reads = slices.DeleteFunc(b.reads, func(read *coldRead) bool {
-		if slices.Contains(keys, read.key) {
-			return false
-		}
-		b.table.leave(b.done, read)
-		return true
-	})
-}
-
-func sends(results []result, read *coldRead) bool {
-	for i := range results {
-		if results[i].cold == read && results[i].bytes > 0 {
-			return true
-		}
-	}
-	return false
 }
 
 // checks ask a quorum or the store for what is needed to validate a client's offset.
@@ -131,7 +165,7 @@ func (b *background) check(key checkKey, run func(context.Context) checkResult) 
 	}
 
 	c := b.checks.all[key]
-	if c == nil && b.checks.running.Load() < maxColdPerFetch {
+	if c == nil && b.checks.running.Load() < maxChecksPerFetch {
 		c = b.startCheck(run)
 		b.checks.all[key] = c
 	}
@@ -144,7 +178,7 @@ func (b *background) check(key checkKey, run func(context.Context) checkResult) 
 
 func (b *background) startCheck(run func(context.Context) checkResult) *check {
 	c := &check{}
-	checks, ctx, done := b.checks, b.ctx, b.done // The goroutine must not use b.
+	checks, ctx, done := b.checks, b.req.ctx, b.done // The goroutine must not use b.
 	checks.running.Add(1)
 
 	b.wire.Go(func() {

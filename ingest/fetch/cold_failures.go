@@ -2,7 +2,6 @@ package fetch
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -16,10 +15,6 @@ func (c *coldReads) logFailure(topic string, key coldKey, err error) {
 	stopping := c.o.Wire.Closing().Err() != nil || errors.Is(err, index.ErrClosed)
 	if stopping || errors.Is(err, index.ErrOffset) { // The latter means that the log's start has moved on.
 		return
-	}
-
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no response within %v: %w", coldTimeout, err)
 	}
 
 	partition, object := key.partition.Partition, ""

@@ -71,10 +71,10 @@ func (c *partlyHanging) Read(ctx context.Context, r index.ReadRequest) (*index.D
 	return c.Cold.Read(ctx, r)
 }
 
-// TestHangingReadsLeaveRoom: reads that hang take one place each, and give it up
-// to others when places are short. A stop does not wait for them.
+// TestHangingReadsLeaveRoom: reads that hang take one place each, and no memory from
+// others. A stop does not wait for them.
 func TestHangingReadsLeaveRoom(t *testing.T) {
-	const hanging = maxColdReads + 44
+	const hanging = 300
 	s := startServer(t, ingesttest.NewCluster(1), nil)
 	s.Cluster.AddTopic("hangs", hanging, nil)
 	s.Cluster.AddTopic("fine", 1, nil)
@@ -96,7 +96,7 @@ func TestHangingReadsLeaveRoom(t *testing.T) {
 		for range 2 { // the second time, the reads are taken over
 			ask(w, req)
 		}
-		if n := s.fetch.coldReads.count(); n > min(from+4, maxColdReads) {
+		if n := s.fetch.coldReads.fetcher().Waiting(); n > from+4 {
 			t.Fatalf("%d partitions hold %d places", from+4, n)
 		}
 	}
@@ -138,10 +138,10 @@ func TestHeldBackReadsHaveTheirShare(t *testing.T) {
 	}
 }
 
-// TestWaitingForTheStoreCostsLittle: a fetch with more partitions in the store than it
-// reads at a time is woken when one is done; it does not look for that all the time.
+// TestWaitingForTheStoreCostsLittle: a fetch is woken when the store has
+// answered; it does not look for that all the time.
 func TestWaitingForTheStoreCostsLittle(t *testing.T) {
-	const partitions = 2 * maxColdPerFetch
+	const partitions = 16
 	s := startServer(t, ingesttest.NewCluster(1), nil)
 	row := s.Cluster.AddTopic("hangs", partitions, nil)
 	r := s.Cluster.Replicas[1]
@@ -182,7 +182,7 @@ func TestFailedReadIsRemembered(t *testing.T) {
 	s.Cold.Mu.Lock()
 	reads := s.Cold.Reads
 	s.Cold.Mu.Unlock()
-	if d < 5*storageErrorPause || reads > 1+int(d/coldFailureKept) {
+	if d < 5*storageErrorPause || reads > 1+int(d/time.Second) {
 		t.Errorf("5 answers within %v, for which the store was asked %d times", d, reads)
 	}
 }
@@ -244,15 +244,7 @@ func TestIsolationLevelsShareNoRead(t *testing.T) {
 	s.Cold.Mu.Lock()
 	s.Cold.Gate = gate
 	s.Cold.Mu.Unlock()
-	waiting := func() (n int) {
-		reads := s.fetch.coldReads
-		reads.mu.Lock()
-		defer reads.mu.Unlock()
-		for _, c := range reads.byKey {
-			n += len(c.holders)
-		}
-		return n
-	}
+	waiting := s.fetch.coldReads.fetcher().Waiting
 	clients, req := []*wiretest.Client{dial(t, s.Addr), dial(t, s.Addr)}, fetchRequest(12, row, 0)
 	for level, w := range clients {
 		req.IsolationLevel, req.MaxWaitMillis, req.MinBytes = int8(level), 60_000, 1

@@ -25,9 +25,9 @@ func TestSizeOfThrottledReads(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := throttledReads()
-			c.chargeLocked(&coldRead{}, c.throttle.Credit()+throttledRate)
+			c.throttle.Spend(c.throttle.Credit() + throttledRate)
 			<-time.After(time.Second + unused)
-			if size, want := c.admitLocked(throttledRate), int64(throttledRate*span.Seconds()); size != want {
+			if size, want := c.admit(throttledRate), int64(throttledRate*span.Seconds()); size != want {
 				t.Errorf("after %v unused: expected a read of %d bytes, found %d", unused, want, size)
 			}
 		})
@@ -44,8 +44,8 @@ func TestDistantConsumersGetTheRate(t *testing.T) {
 				c.o.ColdPace.Store(rate)
 				for began := time.Now(); time.Since(began) < seconds*time.Second; <-time.After(trip + c.throttle.Due()) {
 					for range partitions {
-						size := c.admitLocked(limit)
-						c.chargeLocked(&coldRead{}, size)
+						size := c.admit(limit)
+						c.memory.give(size)
 						got += size
 					}
 				}
@@ -61,7 +61,7 @@ func TestDistantConsumersGetTheRate(t *testing.T) {
 func TestThrottledFetchesRetrySoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := throttledReads()
-		c.chargeLocked(&coldRead{}, 10*throttledRate)
+		c.throttle.Spend(10 * throttledRate)
 		if pause := c.retryPause(); pause < maxColdRetry || pause > maxColdRetry+minThrottledRead {
 			t.Errorf("expected a pause of about %v, found %v", maxColdRetry, pause)
 		}
@@ -71,7 +71,7 @@ func TestThrottledFetchesRetrySoon(t *testing.T) {
 // A throttle never makes a read larger than the consumer has asked for.
 func TestThrottledReadsKeepToTheirLimit(t *testing.T) {
 	const limit = 1000
-	if size := throttledReads().admitLocked(limit); size != limit {
+	if size := throttledReads().admit(limit); size != limit {
 		t.Errorf("expected a read of %d bytes, found %d", limit, size)
 	}
 }
@@ -80,11 +80,12 @@ func TestThrottledReadsKeepToTheirLimit(t *testing.T) {
 func TestRefundsOfThrottledReads(t *testing.T) {
 	for waited, want := range map[time.Duration]int64{0: 0, time.Second: throttledRate / 32} {
 		synctest.Test(t, func(t *testing.T) {
-			c, r := throttledReads(), &coldRead{}
-			c.chargeLocked(&coldRead{}, c.throttle.Credit())
-			c.chargeLocked(r, throttledRate)
+			c := throttledReads()
+			r := &coldRead{all: c}
+			c.throttle.Spend(c.throttle.Credit())
+			r.resize(throttledRate)
 			<-time.After(waited)
-			c.refundLocked(r)
+			r.release()
 			if due, credit := c.throttle.Due(), c.throttle.Credit(); due != 0 || credit != want {
 				t.Errorf("a refund after %v: expected no wait and a credit of %d bytes, found %v and %d", waited, want, due, credit)
 			}

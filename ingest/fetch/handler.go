@@ -38,6 +38,15 @@ type Options struct {
 type Conn struct {
 	redirects redirects
 	orders    orders
+	// number is from Fetcher.NewConsumer, or 0 before the first cold read.
+	number atomic.Uint64
+}
+
+func (c *Conn) consumer(fetcher *index.Fetcher) uint64 {
+	if c.number.Load() == 0 {
+		c.number.CompareAndSwap(0, fetcher.NewConsumer())
+	}
+	return c.number.Load()
 }
 
 // Handler serves the fetches of one broker. All that it keeps for them is bounded.
@@ -66,8 +75,11 @@ func New(o Options) *Handler {
 	return h
 }
 
-// Close ends all sessions. The wire server must have been closed before.
-func (h *Handler) Close() { h.sessions.closeAll() }
+// Close ends all sessions and cold reads. The wire server must have been closed before.
+func (h *Handler) Close() {
+	h.sessions.closeAll()
+	h.coldReads.fetcher().Close()
+}
 
 // Idle tells whether no fetch waits, no cold read runs, and no response holds memory.
 func (h *Handler) Idle() bool {
@@ -75,7 +87,7 @@ func (h *Handler) Idle() bool {
 		return false
 	}
 	h.pollMemory.Release(maxPollMemory)
-	return h.hotMemory.idle() && h.coldReads.memory.idle() && h.coldReads.count() == 0
+	return h.hotMemory.idle() && h.coldReads.memory.idle() && h.coldReads.fetcher().Waiting() == 0
 }
 
 // Stats are a handler's counters.

@@ -53,23 +53,22 @@ const (
 
 // Cold reads.
 const (
-	// maxColdPerFetch is how many reads of the store one fetch has at a time, and how many checks.
-	maxColdPerFetch = 8
-	// maxCachedPerFetch is how many more reads it may have of records that are in the cache.
-	maxCachedPerFetch = 8
-	// maxColdReads bounds the cold reads of all fetches, with those that no fetch waits for.
-	maxColdReads = 256
+	// maxChecksPerFetch is how many checks one fetch has at a time.
+	maxChecksPerFetch = 8
+	// A response has up to coldResponseBytes from the store, or coldBytesPerPartition for each such partition
+	// if that is more. Larger ones are no faster, and let the partitions drift further apart.
+	coldResponseBytes     = 8 << 20
+	coldBytesPerPartition = 8 << 10
+	// maxColdReads is among how many fetches the memory for cold responses is divided at the most.
+	maxColdReads = 64
 	// minColdBytes is the least memory that a cold read starts with.
 	minColdBytes = 64 << 10
 	// Under a throttle a read takes the bytes of minThrottledRead, so that it delays no producer for long. It also
 	// takes what has gone unused, up to as much again or distantCredit, or a distant consumer would get only a part of the rate.
 	minThrottledRead = time.Second / 32
 	distantCredit    = 1 << 20
-	// coldTimeout bounds one read. Whoever wants the same records waits for it, and a new read
-	// may fare better.
-	coldTimeout = 10 * time.Second
-	// coldFailureKept is how long a failed read is returned to others before the store is tried again.
-	coldFailureKept = time.Second
+	// stalledRetry is the pause of a fetch whose records are all late. It holds no memory meanwhile.
+	stalledRetry = 100 * time.Millisecond
 	// minColdRetry is the least pause of a fetch that found no room for its cold read, and maxColdRetry
 	// the longest of one that is throttled.
 	minColdRetry = 20 * time.Millisecond

@@ -20,17 +20,17 @@ type loaded struct {
 	payloads []shard.PayloadView
 	copies   []*[]byte
 	hotBytes int64 // of Handler.hotMemory
-	reads    []*coldRead
-	holder   signal // of the reads
+	read     *coldRead
 }
 
 // load puts the stored bytes into the results, and returns what holds them. A result may end up
 // with less than was planned, when memory is short or the log was trimmed meanwhile.
 func (h *Handler) load(req *request, results []result, work *background) loaded {
 	held := h.loadTail(req, results)
+	held.read = work.takeRead()
 	for i := range results {
 		res := &results[i]
-		h.countLoaded(res)
+		h.countLoaded(res, held.read)
 		if req.version < zstdVersion {
 			res.cutAtZstd()
 		}
@@ -38,16 +38,13 @@ func (h *Handler) load(req *request, results []result, work *background) loaded 
 			res.trimAborted()
 		}
 	}
-
-	held.reads = work.takeReads(results)
-	held.holder = work.done
 	return held
 }
 
-func (h *Handler) countLoaded(res *result) {
+func (h *Handler) countLoaded(res *result, read *coldRead) {
 	if res.cold != nil {
 		h.coldBytes.Add(int64(res.bytes))
-		h.coldReads.noteSent(res.cold, &res.partitionResponse)
+		read.noteSent(res.cold, &res.partitionResponse)
 	} else if res.bytes > 0 {
 		h.hotBytes.Add(int64(res.bytes))
 	}
@@ -262,7 +259,7 @@ func (p *partitionResponse) cutAtZstd() {
 // be disconnected. It returns the function that releases the records.
 func (h *Handler) holdUntilSent(r *wire.Request, held loaded) (release func()) {
 	hot := held.hotBytes > 0
-	cold := len(held.reads) > 0
+	cold := held.read != nil && held.read.bytes > 0
 	if hot {
 		h.hotMemory.startSending(r)
 	}
@@ -288,9 +285,7 @@ func (h *Handler) release(held loaded) {
 	for _, buf := range held.copies {
 		h.o.Wire.Buffers.Put(buf)
 	}
-	for _, read := range held.reads {
-		h.coldReads.leave(held.holder, read)
-	}
+	held.read.release()
 	if held.hotBytes > 0 {
 		h.hotMemory.give(held.hotBytes)
 	}

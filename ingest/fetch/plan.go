@@ -2,8 +2,10 @@ package fetch
 
 import (
 	"errors"
+	"math/rand/v2"
 	"time"
 
+	"thermocline/index"
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
 )
@@ -16,7 +18,8 @@ type plan struct {
 	bytes   int
 	// moving is a partition that is between two shards, if its Replica is set.
 	moving backend.Target
-	// served is the position after which the session's next fetch starts, if bytes is above zero.
+	// served is the position of the first partition with records from the tail, or -1. The session's
+	// next fetch starts after it, so that none starves.
 	served int
 	// resubscribe is set if a partition is no longer where the fetch subscribed to it.
 	resubscribe bool
@@ -32,7 +35,7 @@ type result struct {
 	// stable offset. It is zero after most errors.
 	end  int64
 	tail []partition.TailRef
-	cold *coldRead
+	cold *index.Data
 }
 
 // outlook says what waiting can bring, for one partition or for all.
@@ -45,6 +48,8 @@ type outlook struct {
 	pending bool
 	// throttled means that a cold read could not start, and must be tried again.
 	throttled bool
+	// retryAt, if set, is when the store is asked again for records that are late.
+	retryAt time.Time
 	// holdUntil, if set, keeps the fetch waiting until then even if max_wait_ms is shorter.
 	holdUntil time.Time
 }
@@ -54,6 +59,9 @@ func (o *outlook) add(other *outlook) {
 	o.full = o.full || other.full
 	o.pending = o.pending || other.pending
 	o.throttled = o.throttled || other.throttled
+	if !other.retryAt.IsZero() {
+		o.retryAt = other.retryAt
+	}
 	if !other.holdUntil.IsZero() {
 		o.holdUntil = earliest(other.holdUntil, o.holdUntil)
 	}
@@ -70,30 +78,19 @@ func earliest(t, other time.Time) time.Time {
 // idle tells whether the plan has nothing to send, and only new records can change that.
 func (p *plan) idle() bool { return p.bytes == 0 && p.outlook == outlook{} }
 
-// pendingPolicy says what a pass does about partitions whose reads are still under way.
-type pendingPolicy int
-
-const (
-	// reserveForPending keeps their share of the response free.
-	reserveForPending pendingPolicy = iota
-	// skipPending gives it to the others, when the fetch will not wait any more.
-	skipPending
-)
-
 // plan decides for each located partition what to send. It reads no stored bytes: it starts
-// cold reads and checks in work, and uses those that have finished since an earlier pass.
+// the cold read and checks in work, and uses those that have finished since an earlier pass.
 // It overwrites reuse, the results of that pass.
-func (h *Handler) plan(req *request, located locations, work *background, policy pendingPolicy, reuse []result) plan {
+func (h *Handler) plan(req *request, located locations, work *background, reuse []result) plan {
 	defer req.wire.Worked(req.wire.Working())
 
-	out := plan{results: reuse[:0]}
+	out := plan{results: reuse[:0], served: -1}
 	if reuse == nil && !located.incremental {
 		out.results = make([]result, 0, len(located.partitions))
 	}
 
 	rules := h.newRules(req)
-	room := budget{total: req.maxBytes, free: req.maxBytes, minOne: req.minOne}
-	turn := rotation{served: -1}
+	room := work.beginPass()
 
 	var loc location
 	for located.next(&loc) {
@@ -103,12 +100,14 @@ func (h *Handler) plan(req *request, located locations, work *background, policy
 			out.moving = loc.Target
 		}
 
-		if ahead.pending && policy == reserveForPending {
-			room.reserve(loc.request)
+		if len(res.tail) > 0 {
+			room.spend(res.bytes)
+			if out.served < 0 {
+				out.served = loc.position
+			}
 		}
-		room.spend(res.bytes)
 
-		turn.note(loc.position, &res, ahead.pending)
+		out.bytes += res.bytes
 		out.add(&ahead)
 		out.resubscribe = out.resubscribe || loc.resubscribe
 		if res.hasNews() {
@@ -116,9 +115,19 @@ func (h *Handler) plan(req *request, located locations, work *background, policy
 		}
 	}
 
-	out.bytes = room.spent
-	out.served = turn.served
+	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
+	out.add(&ahead)
 	return out
+}
+
+// coldRoom returns how much a fetch reads of so many partitions in the store. left is the room that the tail leaves.
+func coldRoom(req *request, left budget, partitions int) (maxBytes int, minOne bool) {
+	// Either kind may fill a response, so they take turns in going first. Several consumers may share
+	// a connection, and with a counter each of them could always meet the same kind.
+	if rand.IntN(2) == 0 {
+		left = budget{free: req.maxBytes, minOne: req.minOne}
+	}
+	return min(left.free, max(coldResponseBytes, coldBytesPerPartition*partitions, req.minBytes)), left.minOne
 }
 
 func newResult(loc *location) result {
@@ -138,47 +147,16 @@ func (res *result) hasUnread() bool { return res.request.offset < res.end }
 
 // budget is the room for records in a response.
 type budget struct {
-	total, spent int
-	free         int  // what is neither spent nor reserved
-	minOne       bool // whether the next batch is sent whatever its size
+	free   int
+	minOne bool // whether the next batch is sent whatever its size
 }
 
 // limit returns how many bytes a partition may take.
 func (b *budget) limit(p *partitionRequest) int { return min(b.free, int(p.maxBytes)) }
 
-// limitUnreserved is limit as if nothing were reserved.
-func (b *budget) limitUnreserved(p *partitionRequest) int {
-	return min(b.total-b.spent, int(p.maxBytes))
-}
-
-func (b *budget) reserve(p *partitionRequest) {
-	b.free = max(b.free-int(p.maxBytes), 0)
-	b.minOne = false
-}
-
 func (b *budget) spend(bytes int) {
 	if bytes > 0 {
 		b.free = max(b.free-bytes, 0)
-		b.spent = b.spent + bytes
 		b.minOne = false
-	}
-}
-
-// rotation finds the position after which a session's next fetch starts, so that no partition
-// starves. That is the first partition with records. Since only a few cold reads fit into one
-// fetch, it advances over those that were served from the store, until one was left out.
-type rotation struct {
-	served  int // -1 until one was
-	leftOut bool
-}
-
-func (r *rotation) note(position int, res *result, pending bool) {
-	switch {
-	case res.bytes == 0 && !pending:
-		r.leftOut = r.leftOut || res.hasUnread()
-	case r.served < 0:
-		r.served = position
-	case res.cold != nil && !r.leftOut:
-		r.served = position
 	}
 }

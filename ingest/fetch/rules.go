@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/internal/kafkaerr"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/wal/shard"
 )
 
@@ -21,10 +22,12 @@ type rules struct {
 	req        *request
 	router     router
 	placement  *backend.Placement // made for the first leader hint
+	// inStep is set if topics' drifts apply. A share group keeps no order.
+	inStep bool
 }
 
 func (h *Handler) newRules(req *request) rules {
-	return rules{partitions: h.o.Partitions, req: req, router: newRouter(h.o.Partitions.Cluster, req)}
+	return rules{partitions: h.o.Partitions, req: req, router: newRouter(h.o.Partitions.Cluster, req), inStep: true}
 }
 
 // apply fills in the result of a located partition: an error, another broker to fetch from, a
@@ -42,7 +45,7 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	switch {
 	case err != nil, res.needsAction(), !res.hasUnread():
 	case loc.request.offset < loc.view.TieredEnd:
-		ahead, err = r.fromStore(loc, res, room, work)
+		ahead, err = r.fromStore(loc, res, work)
 	default:
 		ahead = r.fromTail(loc, res, room)
 	}
@@ -203,63 +206,55 @@ func (r *rules) fromTail(loc *location, res *result, room budget) outlook {
 	return outlook{full: next < res.end}
 }
 
-// fromStore uses the partition's cold read if that has finished, and starts one if there is none.
-func (r *rules) fromStore(loc *location, res *result, room budget, work *background) (outlook, error) {
-	key := coldKey{partition: loc.Key, offset: loc.request.offset, committed: r.req.committed, files: r.req.takesFiles}
-	read := work.findRead(key)
-	if read == nil {
-		size, ok := r.coldReadSize(loc, room, len(work.reads))
-		if !ok { // If nothing is planned yet, the first read that finishes wakes the fetch.
-			return outlook{full: room.limit(loc.request) == 0 && room.spent > 0}, nil
-		}
-		read = work.startRead(key, loc, index.ReadRequest{
-			Partition: backend.ColdPart(&loc.view),
-			Offset:    key.offset,
-			Committed: key.committed,
-			MaxBytes:  size,
-			MinOne:    true,
-			Tentative: true,
-			Files:     key.files,
-			UpTo:      min(res.end, loc.view.TieredEnd),
-			HideGaps:  mayHaveGapBatches(loc),
-		})
-		if read == nil {
-			return outlook{throttled: true, holdUntil: r.req.until(coldStartWait)}, nil
-		}
+// fromStore uses the partition's part of the fetch's cold read if that has finished, and asks for one otherwise.
+func (r *rules) fromStore(loc *location, res *result, work *background) (outlook, error) {
+	key := coldKey{partition: loc.Key, offset: loc.request.offset}
+	if work.read != nil && !work.ready {
+		return outlook{}, nil
 	}
 
-	data, done, err := work.readResult(read)
-	if !done || err != nil {
-		return outlook{pending: !done}, err
+	var answer *index.Answer
+	if work.ready {
+		answer = work.answer(key)
 	}
 
-	res.cold = read
+	switch {
+	case answer == nil:
+		work.wish.add(key, loc.Topic.Name, r.coldRead(loc, res))
+		return outlook{}, nil
+	case answer.Data == nil: // It has its turn in a later fetch, unless the store is late.
+		return outlook{full: answer.Err == nil && work.read.stalledUntil.IsZero()}, answer.Err
+	}
+
+	data := answer.Data
+	res.cold = data
 	res.pieces = data.Pieces
 	res.bytes = data.Bytes
 	res.aborted = data.Aborted
-	if limit := room.limit(loc.request); data.InFiles() {
-		res.files, res.bytes, res.filesEnd = data.Files(limit, room.minOne)
-	} else if data.Bytes > limit {
-		res.pieces, res.bytes = cutBatches(data.Pieces, limit, room.minOne)
+	if data.InFiles() {
+		res.files, res.bytes, res.filesEnd = data.Files(data.Bytes, false)
 	}
-	return outlook{full: res.bytes < data.Bytes || data.NextOffset < res.end}, nil
+	return outlook{full: data.NextOffset < res.end}, nil
 }
 
-// coldReadSize returns the size of a new cold read for a fetch that has some already, or false if
-// it may not start one. Cached records may take the room that is reserved for slower reads:
-// waiting behind those, they would be evicted unread.
-func (r *rules) coldReadSize(loc *location, room budget, reads int) (int, bool) {
-	size := room.limit(loc.request)
-	fits := size > 0 || room.minOne
-	if fits && reads < maxColdPerFetch {
-		return size, true
-	}
+func (r *rules) coldRead(loc *location, res *result) index.FetchRead {
+	read := index.FetchRead{ReadRequest: index.ReadRequest{
+		Partition: backend.ColdPart(&loc.view),
+		Offset:    loc.request.offset,
+		Committed: r.req.committed,
+		MaxBytes:  int(loc.request.maxBytes),
+		Files:     r.req.takesFiles,
+		UpTo:      min(res.end, loc.view.TieredEnd),
+		HideGaps:  mayHaveGapBatches(loc),
+	}}
 
-	size = room.limitUnreserved(loc.request)
-	if size <= 0 || reads >= maxColdPerFetch+maxCachedPerFetch {
-		return 0, false
+	if read.Committed {
+		read.AbortedInTail = loc.view.Aborted(read.Offset, read.UpTo)
 	}
-	return size, r.partitions.Cold.Ready(backend.ColdPart(&loc.view), loc.request.offset)
+	if r.inStep {
+		read.MaxDrift = settings.MaxDrift(loc.Topic.Config)
+	}
+	return read
 }
 
 // fail puts an error into a result, with the current leader where the client needs one (KIP-951).

@@ -51,7 +51,7 @@ func startGuarded(t *testing.T, cluster *ingesttest.Cluster, guard wire.Guard, c
 	h := New(o)
 	s.Start(t, h.API(), func() {
 		if h.Close(); !h.Idle() {
-			t.Errorf("fetches still wait, read the store (%d reads) or hold memory (%d bytes hot, %d cold)", h.coldReads.count(), h.hotMemory.held(), h.coldReads.memory.held())
+			t.Errorf("fetches still wait, read the store (%d reads) or hold memory (%d bytes hot, %d cold)", h.coldReads.fetcher().Waiting(), h.hotMemory.held(), h.coldReads.memory.held())
 		}
 	})
 	return &testServer{s, h}

@@ -95,11 +95,8 @@ func (c *sessionCache) finish(selected selection, sent *plan) {
 		res.request.sent = res.bounds
 	}
 
-	switch {
-	case sent.bytes > 0:
+	if sent.served >= 0 && len(sent.results) > 0 {
 		s.first = sent.served + 1
-	case sent.pending || sent.throttled:
-		s.first = rand.IntN(len(s.order)) // The reads of the first partitions may hang.
 	}
 	c.unlock(s)
 }

@@ -18,6 +18,7 @@ import (
 func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 	results := planned.results
 	held = f.h.loadTail(f.req, results)
+	held.read = f.work.takeRead()
 	acquired := f.acquireAll(planned)
 	confirmed := confirmLeaders(f.req.ctx, results, acquired)
 
@@ -43,12 +44,9 @@ func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 			to.bytes = res.bytes
 			some = true
 			f.acquired.Add(countAcquired(acquired[i]))
-			f.h.countLoaded(res)
+			f.h.countLoaded(res, held.read)
 		}
 	}
-
-	held.reads = f.work.takeReads(results)
-	held.holder = f.work.done
 	return held, some
 }
 

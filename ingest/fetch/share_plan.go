@@ -38,8 +38,8 @@ type sharePlan struct {
 	sources []shareSource
 	bytes   int
 	failed  []shareFailure
-	// coldKeys name the reads of the store that the pass needs.
-	coldKeys []coldKey
+	// coldBytes is the most that a partition wants from the store.
+	coldBytes int
 }
 
 type shareSource struct {
@@ -69,7 +69,6 @@ func (f *shareFetch) run() loaded {
 	var planned sharePlan
 	for {
 		planned = f.plan(planned.failed[:0])
-		f.work.keepReads(planned.coldKeys)
 
 		held, finished := f.follow(&planned)
 		if finished {
@@ -143,7 +142,7 @@ func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 
 	out.failed = failed
 	rules := rules{partitions: f.h.o.Partitions, req: f.req}
-	room := budget{total: f.req.maxBytes, free: f.req.maxBytes, minOne: f.req.minOne}
+	room := f.work.beginPass()
 	records := int64(f.want.Records)
 
 	for i := range f.keys {
@@ -168,6 +167,9 @@ func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 				out.results = append(out.results, res)
 				out.sources = append(out.sources, source)
 				records -= min(wanted, res.end-loc.request.offset)
+				out.bytes += res.bytes
+			}
+			if len(res.tail) > 0 {
 				room.spend(res.bytes)
 			}
 		}
@@ -177,7 +179,13 @@ func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 		}
 	}
 
-	out.bytes = room.spent
+	maxBytes, minOne := coldRoom(f.req, room, 0)
+	ahead := f.work.endPass(min(maxBytes, out.coldBytes), minOne)
+	if ahead.pending {
+		ahead.holdUntil = f.req.until(coldStartWait)
+	}
+
+	out.add(&ahead)
 	out.full = out.full || records <= 0
 	return out
 }
@@ -245,11 +253,8 @@ func (f *shareFetch) planRecords(rules *rules, loc *location, res *result, room 
 		// A read of the store is bounded in bytes, since compaction may have left few of the offsets.
 		perRecord := v.ColdBytes/(v.TieredEnd-v.LogStart) + 1
 		loc.request.maxBytes = int32(min(max(2*wanted*perRecord, minColdBytes), math.MaxInt32))
-		out.coldKeys = append(out.coldKeys, coldKey{partition: loc.Key, offset: offset, committed: f.req.committed})
-		ahead, err = rules.fromStore(loc, res, room, &f.work)
-		if ahead.pending {
-			ahead.holdUntil = f.req.until(coldStartWait)
-		}
+		out.coldBytes = max(out.coldBytes, int(loc.request.maxBytes))
+		ahead, err = rules.fromStore(loc, res, &f.work)
 	}
 
 	out.add(&ahead)
@@ -271,13 +276,13 @@ func (f *shareFetch) wait(planned *sharePlan, until time.Time) bool {
 	if planned.throttled {
 		until = earliest(until, time.Now().Add(f.h.coldReads.retryPause()))
 	}
-	f.sleep(f.waiter.C(), until)
+	f.sleep(f.waiter.C(), earliest(until, planned.retryAt))
 	f.waiter.Rearm()
 	return true
 }
 
 func (f *shareFetch) stopWaiting() {
-	f.work.keepReads(nil)
+	f.work.takeRead().release()
 	if f.waiter == nil {
 		return
 	}

@@ -130,6 +130,7 @@ func (p *poll) nextPlan(planned *plan, now time.Time) (at time.Time, respond boo
 	if planned.throttled {
 		at = now.Add(p.h.coldReads.retryPause())
 	}
+	at = earliest(at, planned.retryAt)
 	if !expired {
 		at = earliest(at, p.req.deadline)
 	}

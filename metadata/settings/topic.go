@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"thermocline/wal/batch"
 )
@@ -132,3 +133,17 @@ func (c topicConfig) text(name string) string {
 }
 
 func (c topicConfig) whole(name string) int64 { return number(c.text(name)) }
+
+// MaxDrift is how far a topic's cold partitions may be ahead of the slowest one in a fetch. It is 0 for any distance.
+func MaxDrift(config map[string]string) time.Duration {
+	text, set := config[replayMaxDrift]
+	if !set {
+		return 0
+	}
+
+	ms := number(text)
+	if ms < 0 {
+		return 0
+	}
+	return time.Duration(max(ms, 1)) * time.Millisecond
+}

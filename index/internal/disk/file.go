@@ -50,6 +50,8 @@ type file struct {
 	complete bool
 	// stamp is set before complete, if this process has written the file through the page cache.
 	stamp vfs.Stamp
+	// opened is set while responses hold it.
+	opened *Sealed
 	// leased is when the store was last known to have the segment. For a file that a start has
 	// found, it is the time of that start, and doubted is set until the store has been asked.
 	leased  time.Time

@@ -21,6 +21,9 @@ type Sealed struct {
 	file  vfs.PageCached
 	key   string
 	cache *Cache
+	of    *file
+	// holders share it, since a response has many partitions in the same file. The cache's mutex guards it.
+	holders int
 }
 
 // HasSealed tells without I/O whether OpenSealed may succeed.
@@ -63,14 +66,40 @@ func (c *Cache) OpenSealed(key string) *Sealed {
 		return nil
 	}
 
+	if s := c.holdOpened(f); s != nil {
+		if stampOf(s.file) == f.stamp {
+			return s
+		}
+		s.Release()
+		return nil
+	}
+
 	if c.sealedOpen.Add(1) <= sealedOpenMax {
 		if file := c.openUnchanged(f); file != nil {
-			return &Sealed{file: file, key: key, cache: c}
+			return c.share(&Sealed{file: file, key: key, cache: c, of: f, holders: 1})
 		}
 	}
 
 	c.sealedOpen.Add(-1)
 	return nil
+}
+
+func (c *Cache) holdOpened(f *file) *Sealed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if f.opened != nil {
+		f.opened.holders++
+	}
+	return f.opened
+}
+
+func (c *Cache) share(s *Sealed) *Sealed {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	s.of.opened = s
+	return s
 }
 
 func (c *Cache) openUnchanged(f *file) vfs.PageCached {
@@ -93,6 +122,9 @@ func stampOf(f vfs.File) (stamp vfs.Stamp) {
 	}
 	return stamp
 }
+
+// Key names the segment.
+func (s *Sealed) Key() string { return s.key }
 
 // Resident tells whether the page cache has a range. Only then may that be peeked at or sent by the
 // descriptor, and only at once: anything else would bring unchecked pages from the disk.
@@ -122,11 +154,22 @@ func (s *Sealed) ReadAt(p []byte, at int64) (int, error) {
 	return copy(p, own), nil
 }
 
-// Release has the file closed, and does not wait for that. It may be called on nil.
+// Release has the file closed after its last holder, and does not wait for that. It may be called on nil.
 func (s *Sealed) Release() {
-	if s != nil {
-		s.cache.released <- s.file
+	if s == nil {
+		return
 	}
+
+	s.cache.mu.Lock()
+	defer s.cache.mu.Unlock()
+
+	if s.holders--; s.holders > 0 {
+		return
+	}
+	if s.of.opened == s {
+		s.of.opened = nil
+	}
+	s.cache.released <- s.file
 }
 
 // closeReleased closes files until ctx ends. The last close of one that was removed frees its blocks, and waits for the disk.

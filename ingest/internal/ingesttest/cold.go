@@ -50,7 +50,9 @@ func (c *Cold) of(p index.Partition) []coldBatch {
 func (c *Cold) ask(ctx context.Context) error {
 	c.Mu.Lock()
 	gate, err := c.Gate, c.Err
-	c.Reads++
+	if gate == nil || ctx.Err() == nil { // A caller that does not wait only looks whether the records are there.
+		c.Reads++
+	}
 	c.Mu.Unlock()
 
 	if gate != nil {
@@ -83,8 +85,7 @@ func (c *Cold) Read(ctx context.Context, r index.ReadRequest) (*index.Data, erro
 		}
 
 		minOne = false
-		half := len(cb.b) / 2 // batches may lie across blocks
-		d.Pieces = append(d.Pieces, cb.b[:half], cb.b[half:])
+		d.Pieces = append(d.Pieces, cb.b)
 		d.Bytes += len(cb.b)
 		d.NextOffset = cb.ref.Last + 1
 	}

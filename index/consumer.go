@@ -1,0 +1,223 @@
+package index
+
+import (
+	"math"
+	"time"
+
+	"thermocline/tiering/format"
+)
+
+const (
+	// unknownTime is before every timestamp.
+	unknownTime = math.MinInt64
+	// absentKept is how long a partition that a consumer no longer fetches is remembered.
+	absentKept = 10 * time.Second
+	// absentDistrust is how long absent partitions hold nothing back, after one has done so in vain.
+	absentDistrust = 10 * patience
+	// jumpTurns is by how many of its turns a partition may jump ahead and keep its read-ahead. The
+	// members of a share group read in between each other.
+	jumpTurns = 64
+)
+
+// consumer is what a Fetcher remembers between the fetches of one consumer. One fetch at a time has it.
+//
+// Turns are given in rounds. A round ends when each partition has had its turn, but for those that are late or held back.
+type consumer struct {
+	members map[memberKey]*member
+	round   uint64
+	fetches uint64
+	listing relisting
+
+	// Java's consumer leaves a partition out of its fetches while it has records of it in its buffer. So
+	// for a moment such a partition still holds back the others, or they would run away meanwhile.
+	absent []*member
+	// heldSince is when the fetches began to be empty because of that.
+	heldSince     time.Time
+	trustAbsentAt time.Time
+}
+
+type memberKey struct {
+	shard uint32
+	ref   format.PartitionRef
+}
+
+// member is one partition of a consumer.
+type member struct {
+	stream
+	// fetch is the last one that has named it, at the time seen.
+	fetch uint64
+	seen  time.Time
+	// drift is its MaxDrift in milliseconds. more tells that the store has records at next.
+	drift int64
+	more  bool
+
+	// Its last turn was in this round, and had so many bytes from the offset began up to next.
+	round       uint64
+	bytes       int
+	began, next int64
+
+	// time is the timestamp of the batch at next, or of the one before while that is not known.
+	time int64
+	// timeless tells that its batches have no timestamp that can be believed.
+	timeless bool
+	// estimate stands in for an unknown time when partitions are put in order.
+	estimate int64
+	// pieceBytes is the size of its next piece, as it was last seen.
+	pieceBytes int64
+	// repeatedSince is set while the consumer asks again for what it has been sent.
+	repeatedSince time.Time
+
+	// waitingSince is set while its records do not come, and failure while they cannot be read.
+	pending      *pendingRead
+	waitingSince time.Time
+	failure      error
+	retryAt      time.Time
+}
+
+func newConsumer() *consumer { return &consumer{members: map[memberKey]*member{}, round: 1} }
+
+// enter returns the members that a fetch names. One that it names again is nil there.
+func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
+	c.fetches++
+	members := make([]*member, len(reads))
+
+	for i := range reads {
+		p := &reads[i].Partition
+		key := memberKey{p.Manifest.Shard, p.Ref}
+		m := c.members[key]
+		if m == nil {
+			m = &member{began: -1, next: -1}
+			c.members[key] = m
+		}
+
+		if m.fetch != c.fetches {
+			m.fetch, m.seen = c.fetches, now
+			m.enter(&reads[i], now)
+			members[i] = m
+		}
+	}
+
+	c.findAbsent(now)
+	return members
+}
+
+func (c *consumer) findAbsent(now time.Time) {
+	c.absent = nil
+	for key, m := range c.members {
+		switch {
+		case m.fetch == c.fetches:
+		case now.Sub(m.seen) > absentKept:
+			delete(c.members, key)
+		case m.more && m.drift > 0 && m.seen.After(c.trustAbsentAt):
+			c.absent = append(c.absent, m)
+		}
+	}
+}
+
+// waitsForAbsent tells whether a fetch is empty because of absent partitions. If that goes on for long, they
+// are paused or belong to another consumer by now.
+func (c *consumer) waitsForAbsent(otherReason bool, now time.Time) bool {
+	switch {
+	case otherReason || len(c.absent) == 0:
+		c.heldSince = time.Time{}
+		return false
+	case c.heldSince.IsZero():
+		c.heldSince = now
+	case now.Sub(c.heldSince) >= patience:
+		c.heldSince, c.trustAbsentAt = time.Time{}, now.Add(absentDistrust)
+	}
+	return true
+}
+
+// slowest returns the earliest time at which a partition with a drift stands.
+func (c *consumer) slowest(present []*member, now time.Time) int64 {
+	slowest := int64(math.MaxInt64)
+	for _, members := range [][]*member{present, c.absent} {
+		for _, m := range members {
+			if m != nil && m.holdsOthers(now) {
+				slowest = min(slowest, m.time)
+			}
+		}
+	}
+	return slowest
+}
+
+// enter takes a fetch's wishes, and the news of a pending read.
+func (m *member) enter(req *FetchRead, now time.Time) {
+	m.drift = req.MaxDrift.Milliseconds()
+	m.more = true
+
+	if req.Offset != m.next {
+		m.moveTo(req.Offset, now)
+	} else if m.next != m.began {
+		m.repeatedSince = time.Time{}
+	}
+
+	if m.pending != nil && !m.pending.serves(req) {
+		m.pending = nil
+	}
+}
+
+// moveTo follows a consumer that does not go on where its last turn has ended.
+func (m *member) moveTo(offset int64, now time.Time) {
+	switch {
+	case offset != m.began:
+		m.repeatedSince = time.Time{}
+	case m.repeatedSince.IsZero():
+		m.repeatedSince = now
+	}
+
+	if offset < m.began || offset-m.next > jumpTurns*(m.next-m.began) {
+		m.recent = fading{}
+	}
+
+	m.began, m.next = offset, offset
+	m.time, m.estimate, m.timeless = unknownTime, unknownTime, false
+	m.failure = nil
+}
+
+// late tells that the others do not wait for it any more.
+func (m *member) late(now time.Time) bool {
+	return m.failure != nil || !m.waitingSince.IsZero() && now.Sub(m.waitingSince) >= patience
+}
+
+func (m *member) holdsOthers(now time.Time) bool {
+	stuck := !m.repeatedSince.IsZero() && now.Sub(m.repeatedSince) >= patience
+	return m.drift > 0 && !m.timeless && !stuck && !m.late(now)
+}
+
+// horizon is the latest timestamp with which a batch of it may be sent.
+func (m *member) horizon(slowest int64) int64 {
+	if m.drift <= 0 || slowest > math.MaxInt64-m.drift {
+		return math.MaxInt64
+	}
+	return slowest + m.drift
+}
+
+// age puts the partitions in order whose turn it is.
+func (m *member) age() int64 {
+	if m.time == unknownTime {
+		return m.estimate
+	}
+	return m.time
+}
+
+// settle notes how a pending read has ended. Its records wait for the partition's turn.
+func (m *member) settle(now time.Time) {
+	if m.pending.err == nil {
+		m.recover()
+		return
+	}
+
+	m.fail(m.pending.err, now)
+	m.pending = nil
+}
+
+// fail notes why its records cannot be read.
+func (m *member) fail(err error, now time.Time) {
+	m.failure, m.retryAt = err, now.Add(failureKept)
+	m.resume = place{}
+}
+
+// recover notes that its records have come.
+func (m *member) recover() { m.waitingSince, m.failure = time.Time{}, nil }
