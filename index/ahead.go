@@ -165,10 +165,7 @@ func (a *readAhead) expect(reading []*forecast, others func() []*forecast, last 
 
 	held := a.data.request(pieces)
 	if l.due {
-		select {
-		case a.listed <- struct{}{}:
-		default: // It has been told already.
-		}
+		signal(a.listed)
 	}
 	return held
 }

@@ -82,6 +82,9 @@ func (c *cache) getWithin(ctx context.Context, key cacheKey, patience time.Durat
 		return nil, err
 	}
 	var slow <-chan time.Time
+	if patience > 0 && time.Since(e.since) >= patience && !closed(e.done) {
+		return nil, c.slow(key)
+	}
 	if patience > 0 {
 		t := time.NewTimer(time.Until(e.since.Add(patience)))
 		defer t.Stop()
@@ -91,10 +94,14 @@ func (c *cache) getWithin(ctx context.Context, key cacheKey, patience time.Durat
 	case <-e.done:
 		return e.value, e.err
 	case <-slow:
-		return nil, c.fail(key.object, 0, nil, object.NewError("get", key.object, object.ErrUnavailable, errSlow))
+		return nil, c.slow(key)
 	case <-ctx.Done():
 		return nil, &waitError{key: key.object, since: e.since, cause: context.Cause(ctx)}
 	}
+}
+
+func (c *cache) slow(key cacheKey) error {
+	return c.fail(key.object, 0, nil, object.NewError("get", key.object, object.ErrUnavailable, errSlow))
 }
 
 // begin returns the entry of a load that is under way, or starts one.

@@ -27,6 +27,8 @@ type consumer struct {
 	round   uint64
 	fetches uint64
 	listing relisting
+	// finished is signalled by pending reads.
+	finished chan struct{}
 
 	// Java's consumer leaves a partition out of its fetches while it has records of it in its buffer. So
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
@@ -74,7 +76,9 @@ type member struct {
 	retryAt      time.Time
 }
 
-func newConsumer() *consumer { return &consumer{members: map[memberKey]*member{}, round: 1} }
+func newConsumer() *consumer {
+	return &consumer{members: map[memberKey]*member{}, round: 1, finished: make(chan struct{}, 1)}
+}
 
 // enter returns the members that a fetch names. One that it names again is nil there.
 func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {

@@ -36,7 +36,7 @@ func (p *pass) cut(now time.Time) {
 
 		before, wasTimeless := t.time, t.timeless
 		p.describe(t, now)
-		t.standAt(0)
+		t.standAtFirst()
 		p.learned = p.learned || t.time != before || t.timeless != wasTimeless
 	}
 
@@ -102,7 +102,7 @@ func (t *turn) levelOutliers() {
 	following := int64(math.MaxInt64)
 
 	for i := range slices.Backward(t.batches) {
-		if x := &t.batches[i]; x.time != unknownTime {
+		if x := &t.batches[i]; x.timed() {
 			x.time, following = min(x.time, following), x.time
 			first = x
 		}
@@ -116,24 +116,38 @@ func (t *turn) levelOutliers() {
 	}
 }
 
-// standAt sets the partition's time to that of its batches from number i on. If those have no
-// records, the time of earlier ones is the best that is known.
-func (t *turn) standAt(i int) {
-	rest := t.batches[i:]
-	if at := slices.IndexFunc(rest, func(x timedBatch) bool { return x.time != unknownTime }); at >= 0 {
-		t.time, t.timeless = rest[at].time, false
-		return
-	}
+func (x timedBatch) timed() bool { return x.time != unknownTime }
 
-	for _, x := range slices.Backward(t.batches) {
-		if x.time != unknownTime || x.timeless {
-			t.time, t.timeless = x.time, x.timeless
+// standAtFirst sets the partition's time to that of its read. Markers alone leave it as it is.
+func (t *turn) standAtFirst() {
+	switch first := slices.IndexFunc(t.batches, timedBatch.timed); {
+	case first >= 0:
+		t.time, t.timeless = t.batches[first].time, false
+	case len(t.batches) == 0 || slices.ContainsFunc(t.batches, func(x timedBatch) bool { return x.timeless }):
+		t.time, t.timeless = unknownTime, true
+	}
+}
+
+// standAtRest sets the partition's time to that of the first batch that was not taken. The read's last
+// timestamp may be a wrong one, which nothing has levelled. So the one before stands in for it, until the next read.
+func (t *turn) standAtRest() {
+	last := -1
+	for i, x := range t.batches {
+		if !x.timed() {
+			continue
+		}
+
+		if last >= 0 {
+			t.time = t.batches[last].time
+		}
+		if last >= t.taken {
 			return
 		}
+		last = i
 	}
 
-	if len(t.batches) == 0 {
-		t.time, t.timeless = unknownTime, true
+	if last >= 0 && last < t.taken {
+		t.time = t.batches[last].time
 	}
 }
 
@@ -145,7 +159,7 @@ func (p *pass) deliver(t *turn, now time.Time) {
 		data.shorten(last.end, last.next)
 	}
 
-	t.standAt(t.taken)
+	t.standAtRest()
 	t.began, t.next, t.bytes = req.Offset, max(data.NextOffset, req.Offset), data.Bytes
 	t.more = t.next < req.end()
 	t.advance(data, data.Bytes, t.next, now)

@@ -109,15 +109,24 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 	defer func() { f.consumers.put(req.Consumer, c, len(c.members)) }()
 
 	members := c.enter(req.Reads, time.Now())
+	if f.planted == forgetsAbsent {
+		c.absent = nil
+	}
+
 	for {
 		p := &pass{Fetcher: f, req: &req, consumer: c, members: members, answers: make([]Answer, len(members))}
 		p.run(ctx)
 
-		if p.answered || !p.learned || ctx.Err() != nil {
+		if p.answered || ctx.Err() != nil || !p.learned && p.lateAt.IsZero() {
 			if c.waitsForAbsent(p.answered || p.stalled, time.Now()) {
 				sleep.For(ctx, heldPause)
 			}
 			return p.answers, p.stalled && !p.answered
+		}
+
+		// Nothing is held during this wait, since the reads may be waiting for room in the cache.
+		if !p.learned {
+			awaitUntil(ctx, c.finished, p.lateAt)
 		}
 	}
 }
@@ -157,16 +166,16 @@ type pendingRead struct {
 	result chan *Data
 }
 
-// startRead returns nil if too many reads wait.
-func (f *Fetcher) startRead(req FetchRead) *pendingRead {
+// startRead returns nil if too many reads wait. finished is signalled when the read is done.
+func (f *Fetcher) startRead(req FetchRead, finished chan<- struct{}) *pendingRead {
 	r := &pendingRead{req: req, done: make(chan struct{}), result: make(chan *Data)}
-	if !f.wait(func() { f.finishRead(r) }) {
+	if !f.wait(func() { f.finishRead(r, finished) }) {
 		return nil
 	}
 	return r
 }
 
-func (f *Fetcher) finishRead(r *pendingRead) {
+func (f *Fetcher) finishRead(r *pendingRead, finished chan<- struct{}) {
 	defer close(r.result)
 
 	f.waiting.Add(1)
@@ -180,6 +189,7 @@ func (f *Fetcher) finishRead(r *pendingRead) {
 	}
 	r.err = err
 	close(r.done)
+	signal(finished)
 	if err != nil {
 		return
 	}
@@ -211,7 +221,15 @@ func (r *ReadRequest) end() int64 {
 	return min(r.UpTo, r.Partition.TieredEnd)
 }
 
-// awaitUntil waits until done is closed, the time has come, or ctx has ended.
+// signal leaves a note in a channel with room for one.
+func signal(to chan<- struct{}) {
+	select {
+	case to <- struct{}{}:
+	default: // It has been told already.
+	}
+}
+
+// awaitUntil waits until done is closed or signalled, the time has come, or ctx has ended.
 func awaitUntil(ctx context.Context, done <-chan struct{}, until time.Time) {
 	if closed(done) || ctx.Err() != nil || !time.Now().Before(until) {
 		return

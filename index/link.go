@@ -15,10 +15,11 @@ import (
 // number of connections, and knows how long that should take.
 type link struct {
 	*scope
-	store object.Store
-	conns *turns
-	speed speed // of one connection
-	tails tails // of the delays of GETs
+	store   object.Store
+	conns   *turns
+	hanging hangingObjects
+	speed   speed // of one connection
+	tails   tails // of the delays of GETs
 	// room has the memory for what is asked for twice.
 	room interface {
 		borrow(n int) bool
@@ -51,10 +52,17 @@ func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64
 	got, joined, keep := 0, false, true
 	last := time.Now()
 	for attempt, damaged := 0, 0; ; attempt++ {
-		if err := conn.take(ctx); err != nil {
+		leave, err := l.awaitTry(ctx, conn, key)
+		if err != nil {
 			return l.fail(key, at, p, errors.Join(err, object.ErrUnavailable))
 		}
 		n, err := l.attempt(ctx, full, at+int64(got), p[got:])
+		if n == 0 && errors.Is(err, errTurn) {
+			l.hanging.hung(key, l.o.LoadTimeout)
+		} else if ctx.Err() == nil {
+			l.hanging.responded(key)
+		}
+		leave()
 		if err == nil {
 			conn.leave() // the next GET does not wait for checksums
 			if err = check(p); err == nil {
@@ -94,6 +102,18 @@ func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64
 			return l.fail(key, at, p, errors.Join(context.Cause(ctx), err))
 		}
 	}
+}
+
+// awaitTry waits for a connection, and for the turn among the GETs of an object that hangs.
+func (l *link) awaitTry(ctx context.Context, conn *connection, key string) (leave func(), err error) {
+	if err := conn.take(ctx); err != nil {
+		return nil, err
+	}
+
+	if leave, err = l.hanging.enter(ctx, key, conn); err != nil {
+		leave()
+	}
+	return leave, err
 }
 
 func (l *link) attempt(ctx context.Context, full string, at int64, p []byte) (int, error) {

@@ -17,6 +17,8 @@ const (
 	turnUsual = 128 << 10
 	// driftTurnLeast is for partitions with a drift, whose turns are planned by what they got last.
 	driftTurnLeast = 16 << 10
+	// driftAskBatches are read of such a partition whatever its limit, to see what follows its next batch.
+	driftAskBatches = 4
 	// askFactor times its planned size is read for a turn. The response takes the oldest batches of all that.
 	askFactor = 2
 	// estimatesMax bounds the look-ups of a pass for partitions whose time is not known.
@@ -38,6 +40,8 @@ type pass struct {
 	// answered tells that a partition has got Data, and stalled that one waits for the store. learned tells
 	// that another pass would choose differently.
 	answered, stalled, learned bool
+	// lateAt, if set, is when the first of the reads that the pass has lacked will be late.
+	lateAt time.Time
 }
 
 // turn is one partition in a pass.
@@ -73,7 +77,7 @@ func (p *pass) run(ctx context.Context) {
 		p.ahead.data.awaitAll(ctx, held, p.patience())
 	}
 
-	p.readChosen(ctx)
+	p.readChosen(time.Now())
 	p.cut(time.Now())
 }
 
@@ -201,6 +205,9 @@ func (p *pass) size(t *turn) int {
 		planned = max(planned, min(int(first.Length), turnUsual))
 	}
 	t.ask = min(askFactor*max(planned, t.bytes), p.limit(t))
+	if t.drift > 0 {
+		t.ask = max(t.ask, driftAskBatches*t.batchBytes)
+	}
 
 	if t.whole = known && p.takesWhole(t); t.whole {
 		t.ask, planned = int(first.Length), int(first.Length)
@@ -317,11 +324,8 @@ func (p *pass) waitingTheirTurn() (all []*forecast) {
 	return all
 }
 
-// readChosen reads what is there, and waits for the rest until it is late.
-func (p *pass) readChosen(ctx context.Context) {
-	now := time.Now()
-	var waiting []*turn
-
+// readChosen reads what is there, and starts reads of the rest.
+func (p *pass) readChosen(now time.Time) {
 	for _, t := range p.queue {
 		if !t.chosen {
 			continue
@@ -334,21 +338,15 @@ func (p *pass) readChosen(ctx context.Context) {
 		if t.pending == nil && t.data == nil && p.answers[t.i].Err == nil {
 			p.readNow(t, now)
 		}
-
-		p.stalled = p.stalled || wasLate && t.pending != nil
-		if t.data == nil && !wasLate {
-			waiting = append(waiting, t)
-		}
-	}
-
-	for _, t := range waiting {
-		if t.pending != nil {
-			awaitUntil(ctx, t.pending.done, t.waitingSince.Add(p.patience()))
-			p.takeOver(t, time.Now())
+		if t.data != nil {
+			continue
 		}
 
-		p.stalled = p.stalled || t.data == nil && p.answers[t.i].Err == nil
-		p.learned = p.learned || t.late(time.Now())
+		p.learned = p.learned || t.late(now) && !wasLate
+		p.stalled = p.stalled || p.answers[t.i].Err == nil
+		if at := t.waitingSince.Add(p.patience()); t.pending != nil && t.failure == nil && now.Before(at) && (p.lateAt.IsZero() || at.Before(p.lateAt)) {
+			p.lateAt = at
+		}
 	}
 }
 
@@ -363,7 +361,7 @@ func (p *pass) readNow(t *turn, now time.Time) {
 		t.data = data
 		t.recover()
 	case errors.Is(err, context.Canceled) || isUnavailable(err):
-		t.pending = p.startRead(req)
+		t.pending = p.startRead(req, p.consumer.finished)
 		if t.waitingSince.IsZero() {
 			t.waitingSince = waitingSince(err, now)
 		}

@@ -17,6 +17,8 @@ const (
 	driftOnlyBetweenFetches
 	// believesAnyTime holds a partition back for a timestamp that is wrong.
 	believesAnyTime
+	// forgetsAbsent lets partitions run away from one that is in the consumer's buffer.
+	forgetsAbsent
 )
 
 func (f *Fetcher) patience() time.Duration {

@@ -61,7 +61,7 @@ func NewReader(store object.Store, o Options) *Reader {
 	s := &scope{o: o.withDefaults()}
 	s.life, s.cancel = context.WithCancelCause(context.Background())
 	r := &Reader{scope: s}
-	r.link = &link{scope: s, store: store, conns: newTurns(int64(s.o.Connections))}
+	r.link = &link{scope: s, store: store, conns: newTurns(int64(s.o.Connections)), hanging: hangingObjects{gates: map[string]*gate{}}}
 	r.catalog = &catalog{scope: s, link: r.link, dirs: newCache(s, s.o.DirectoryBytes), blocks: newCache(s, s.o.BlockBytes)}
 	r.data = newDataCache(r.link, new(Pace))
 	r.data.disk = openDisk(&s.o, store)

@@ -37,8 +37,10 @@ func keyOf(p *Partition, offset int64) streamKey {
 func (s *stream) advance(d *Data, bytes int, next int64, now time.Time) {
 	s.recent.add(float64(bytes), now)
 	for b := range d.batches {
-		s.batchBytes = b.Size()
-		break
+		if !b.IsControl() {
+			s.batchBytes = b.Size()
+			break
+		}
 	}
 
 	if d.InFiles() {
