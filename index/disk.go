@@ -20,6 +20,9 @@ type DiskStats = disk.Stats
 // DiskQueueBytes is the memory of what waits to be written to the cache on the local disk.
 const DiskQueueBytes = disk.QueueBytes
 
+// DiskUploadsQueueBytes takes its place for a cache that has DiskOptions.RecentUploads.
+const DiskUploadsQueueBytes = disk.SealedQueueBytes
+
 // DiscardDisk removes the files of a cache on the local disk that has been turned off.
 func DiscardDisk(fs vfs.FS, dir string) error { return disk.Discard(fs, dir) }
 
@@ -115,7 +118,7 @@ func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify fun
 	if err != nil {
 		return err
 	}
-	if to = min(to, s.verified()); to <= from {
+	if to = min(to, s.verified()); to <= from || c.o.Disk.RecentUploads {
 		return nil
 	}
 

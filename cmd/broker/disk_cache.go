@@ -16,6 +16,9 @@ const (
 	cacheLeaseMax = 30 * time.Minute
 	// cacheMarginMax bounds what the cache leaves free for snapshots, etcd and temporary files.
 	cacheMarginMax = 4 << 30
+	// By default the cache has one part in cacheVolumeShare of its volume, up to cacheDefaultMax.
+	cacheVolumeShare = 10
+	cacheDefaultMax  = 32 << 30
 	// cacheHeadrooms is what a log needs to recover from a full volume, with its ballast.
 	cacheHeadrooms = 4
 )
@@ -43,6 +46,10 @@ func diskCache(b *Broker) index.DiskOptions {
 	}
 
 	volume, _, _ := o.FS.Space(o.Dir) // The cache reports a volume that fails, and keeps nothing on it.
+	if o.Bytes == config.ColdDiskAutomatic {
+		o.Bytes, o.RecentUploads = int64(max(min(volume/cacheVolumeShare, cacheDefaultMax), 1)), true
+	}
+
 	margin := int64(min(volume/10, cacheMarginMax)) + cacheHeadrooms*datadir.Headroom(volume)
 	if !cacheBesideLog(&b.cfg) {
 		o.Reserve = func() int64 { return margin }

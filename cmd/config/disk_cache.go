@@ -6,9 +6,16 @@ import (
 	"thermocline/metadata/settings"
 )
 
+// ColdDiskAutomatic is the default of cold.disk.bytes: a cache of recent uploads, sized from its volume.
+const ColdDiskAutomatic = -1
+
 // ColdDiskBytes is cold.disk.bytes; 0 if this broker has no cache on its disk.
 func (c *Config) ColdDiskBytes() int64 {
-	return settings.NewValues(nil, nil, c.Others).Int("cold.disk.bytes")
+	bytes := settings.NewValues(nil, nil, c.Others).Int("cold.disk.bytes")
+	if bytes == ColdDiskAutomatic && c.Role == Reader { // It uploads nothing.
+		return 0
+	}
+	return bytes
 }
 
 // ColdDiskDir is the directory of that cache. It is empty for a reader that has been given no directory at all.

@@ -24,10 +24,10 @@ func TestTheWarningCountsTablesAndTheRegistry(t *testing.T) {
 		setting, value string
 		neededMiB      int64
 	}{
-		{"role", "broker", 1524},
+		{"role", "broker", 1656},
 		{"role", "reader", 1364},
-		{"table.memory.bytes", "1GiB", 2420},
-		{"schema.registry.listener", "127.0.0.1:8081", 2036},
+		{"table.memory.bytes", "1GiB", 2552},
+		{"schema.registry.listener", "127.0.0.1:8081", 2168},
 	} {
 		c := config.Defaults()
 		if err := c.Set(test.setting, test.value); err != nil {

@@ -28,7 +28,10 @@ const (
 // section on sizing says.
 func promise(c *config.Config) int64 {
 	bytes := int64(c.TailCacheBytes+c.ColdCacheBytes+c.QueuedMaxBytes) + beside + tiering.MergeMemory
-	if c.ColdDiskBytes() > 0 {
+	switch disk := c.ColdDiskBytes(); {
+	case disk == config.ColdDiskAutomatic:
+		bytes += index.DiskUploadsQueueBytes
+	case disk > 0:
 		bytes += index.DiskQueueBytes
 	}
 	return bytes

@@ -16,7 +16,7 @@ func TestMemoryLimitFollowsTheSettings(t *testing.T) {
 	defer cancel()
 	c := config.Defaults()
 	Limit(ctx, c)
-	if got := debug.SetMemoryLimit(-1); got != 1364<<20 { // docs/sizing.md has this figure
+	if got := debug.SetMemoryLimit(-1); got != 1496<<20 { // docs/sizing.md has this figure
 		t.Fatalf("one broker: %d MiB", got>>20)
 	}
 	Limit(ctx, c) // what is set stands

@@ -46,7 +46,10 @@ var releases = []release{
 		"field of thermocline topic describe compacted [].configs.thermocline.roll": "`thermocline.roll`",
 	}},
 	{commit: "df245784", olderTables: true},
-	{commit: "82c9ecf6"},
+	{commit: "82c9ecf6", changed: map[string]string{
+		"default of cold.disk.bytes":   "`cold.disk.bytes`",
+		"default of --cold.disk.bytes": "`cold.disk.bytes`",
+	}},
 }
 
 // root is that of this tree, and binary is built from it.

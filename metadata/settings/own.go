@@ -53,7 +53,7 @@ var Own = Table{
 	long("tail.cache.bytes", "256MiB", 0, "Memory for the newest records of all shards; older hot records are read from the log's files."),
 	long("table.memory.bytes", "128MiB", 0, "Memory for writing topics' tables, however many there are. One table is written at a time for each 64 MiB."),
 	long("cold.cache.bytes", "256MiB", 0, "Memory for blocks read from the store. Only cold reads use it."),
-	long("cold.disk.bytes", "0", 0, "Room on the local disk for a cache of records that are in the store. It keeps what this broker has uploaded or read. The cache takes less where the log would lack room. 0: there is none, and the files of an earlier one are removed."),
+	long("cold.disk.bytes", "-1", -1, "Room on the local disk for a cache of records that are in the store. It takes less where the log would lack room. -1: a tenth of the volume, up to 32 GiB, for this broker's uploads of the last half hour; a reader has none. With a size, it keeps what this broker has uploaded or read for as long as there is room. 0: there is none, and the files of an earlier one are removed."),
 	text("cold.disk.dir", "", "Directory of the cache of cold.disk.bytes. No other broker may use it. Empty: cache in data.dir."),
 	long("cold.read.ahead.max.bytes", "32MiB", 0, "Largest read-ahead of one sequential cold reader."),
 	integer("cold.connections", "32", 1, "Connections to the store for cold reads. Uploads have their own.").upTo(1024),

@@ -31,6 +31,9 @@ type Options struct {
 	LogEnd func() int64
 	// Lease is how long a file stays after the store was last known to have its segment.
 	Lease time.Duration
+	// RecentUploads keeps only sealed segments, and each for one lease. Such a cache asks nothing of the
+	// store but after a start, and reads its files only for consumers.
+	RecentUploads bool
 }
 
 // Stats is a snapshot of a Cache's counters.

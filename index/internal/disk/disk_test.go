@@ -33,6 +33,9 @@ type world struct {
 	mem   *vfs.Mem
 	fs    *vfs.Faulty
 	limit int64
+	// recent is Options.RecentUploads.
+	recent bool
+	heads  atomic.Int64
 
 	deleted    sync.Map // by key
 	away       atomic.Bool
@@ -54,7 +57,7 @@ func inWorld(t *testing.T, limit int64, test func(w *world)) {
 func (w *world) start(mem *vfs.Mem) {
 	w.mem = mem
 	w.fs = vfs.NewFaulty(mem, nil)
-	w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Reserve: w.reserve.Load, LogEnd: w.logEnd.Load, Lease: lease}, w.head, slog.New(slog.DiscardHandler))
+	w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Reserve: w.reserve.Load, LogEnd: w.logEnd.Load, Lease: lease, RecentUploads: w.recent}, w.head, slog.New(slog.DiscardHandler))
 	synctest.Wait()
 }
 
@@ -66,7 +69,7 @@ func (w *world) stop() {
 }
 
 func (w *world) head(_ context.Context, key string) error {
-	if w.away.Load() {
+	if w.heads.Add(1); w.away.Load() {
 		return object.ErrUnavailable
 	}
 	if _, gone := w.deleted.Load(key); gone {
@@ -549,6 +552,25 @@ func TestADiskThatHangsHoldsNobodyUp(t *testing.T) {
 		synctest.Wait()
 		if w.read(1, 0, 100) != 100 {
 			w.t.Error("the cache has not recovered")
+		}
+	})
+}
+
+func TestRecentUploadsStayForOneLeaseAndCostNoRequests(t *testing.T) {
+	inWorld(t, 64<<20, func(w *world) {
+		w.stop()
+		w.recent = true
+		w.start(w.mem)
+
+		w.put(sealed, 1, 0, 100_000)
+		w.pass(lease * 3 / 4)
+		if n := w.read(1, 0, 100_000); n != 100_000 {
+			w.t.Errorf("expected the upload within its lease, found %d bytes of it", n)
+		}
+
+		w.pass(lease / 4)
+		if names := w.names(); len(names) > 0 || w.heads.Load() > 0 || w.Overdue() > 0 {
+			w.t.Errorf("expected no file and no request after the lease, found %v and %d", names, w.heads.Load())
 		}
 	})
 }

@@ -26,6 +26,9 @@
 // segment's deletion, no running broker has a copy. Shards' leaders count that time into the age
 // of an erasure. Where the cache cannot vouch for its files, it says so itself (Cache.Overdue).
 //
+// With Options.RecentUploads no lease is renewed. Else a quiet cluster would collect a hundred thousand
+// small files, and pay for a HEAD of each four times an hour, without anybody having asked for a cache.
+//
 // # Room
 //
 // Files are in one of three classes. A class may use the room that others leave, but when room is

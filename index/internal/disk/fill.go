@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	// The queue has a bound for each class, so that a replay cannot crowd out what was sealed.
-	// An empty queue takes a fill of any size.
-	sealedQueueBytes  = 132 << 20
+	// SealedQueueBytes bounds the uploads that wait. The queue has a bound for each class, so
+	// that a replay cannot crowd out what was sealed. An empty queue takes a fill of any size.
+	SealedQueueBytes  = 132 << 20
 	fetchedQueueBytes = 60 << 20
 	// QueueBytes is the memory of the fills that wait for the disk.
-	QueueBytes = sealedQueueBytes + fetchedQueueBytes
+	QueueBytes = SealedQueueBytes + fetchedQueueBytes
 	// fillsMax is as many as the queue can have, since each counts for chargeMin at least.
 	fillsMax = QueueBytes / chargeMin
 
@@ -30,7 +30,7 @@ const (
 	logIdleAfter = 100 * time.Millisecond
 )
 
-var queueBytes = [classes]int64{fetched: fetchedQueueBytes, sealed: sealedQueueBytes}
+var queueBytes = [classes]int64{fetched: fetchedQueueBytes, sealed: SealedQueueBytes}
 
 // A Fill is a range of a segment that is offered to the cache.
 type Fill struct {

@@ -70,7 +70,7 @@ func (c *Cache) dueSegments() (due []format.Name) {
 
 	half := time.Now().Add(-c.o.Lease / 2)
 	for segment, files := range c.files.bySegment {
-		if slices.ContainsFunc(files, func(f *file) bool { return f.doubted || f.leased.Before(half) }) {
+		if slices.ContainsFunc(files, func(f *file) bool { return f.doubted || f.leased.Before(half) && !c.o.RecentUploads }) {
 			due = append(due, segment)
 		}
 	}

@@ -50,7 +50,9 @@ func (o *owner) run(ctx context.Context) {
 
 	o.buf = make([]byte, writeBytes)
 	o.work.Go(func() { o.renewLeases(ctx) })
-	o.work.Go(func() { o.checkFiles(ctx) })
+	if !o.o.RecentUploads {
+		o.work.Go(func() { o.checkFiles(ctx) })
+	}
 
 	volume := time.NewTicker(lookEvery)
 	defer volume.Stop()
