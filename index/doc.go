@@ -25,7 +25,8 @@
 //
 // Three caches, each bounded in bytes: directories, index blocks (fences,
 // pages, partition indexes), and data. Data is admitted by bytes before a GET
-// begins. A GET for data fetches a span: contiguous pieces of one segment.
+// begins. A GET for data fetches a span: neighbouring pieces of one segment, with the small
+// gaps between them. A piece is found in any span that covers it, also in a gap.
 // Spans that a sequential reader has passed are dropped first, then the least
 // recently used, and read-ahead that nobody has come for last.
 //
@@ -46,6 +47,7 @@
 // Everything that arrives is verified by checksum before anyone sees it.
 // Connections are given out in order, and a GET that takes longer than it should
 // gives its one to who waits: objects that hang do not stop the reading of others.
+// Such an object is then tried by one GET at a time (hanging.go).
 //
 // A GET that takes longer than all but a few of its size is asked for once more, on a
 // connection that nobody waits for; the first answer counts. That is one GET in twenty at
@@ -54,19 +56,42 @@
 // While producers need the machine, read-ahead keeps to a Pace that others set. What a
 // reader waits for does not: whoever asks is held back before (ingest).
 //
-// # Replays
+// # Read-ahead
 //
-// A read that begins where another ended is a stream's, and each stream has a list of the
-// pieces in its window. Read-ahead serves the stream first that would have to wait first.
+// A stream is one sequential reader of one partition. Before it reads, it lists the pieces that it
+// needs now, and from time to time those of its window (ahead.go). All streams' windows last for
+// equally long, so memory goes to the busy ones.
 //
 // The delay of a GET is worth megabytes: on a connection of 80 MB/s and 30 ms, GETs of 1 MiB
-// bring half of what those of 4 MiB do. So when a stream's GET has its connection, it takes
-// along what lies next to it and is on any stream's list, or waits for a connection too, until
-// it has about 4 MiB (merge.go).
+// bring half of what those of 4 MiB do. So a GET takes along what anybody has listed next to it,
+// until it has about 4 MiB (merge.go).
 //
-// Only what a consumer has got counts as read (Data.Sent). A fetch begins more reads than its
-// answer waits for: else their data would leave the cache first, and be fetched twice. The
-// next fetch finds it by Reader.Ready, whichever partitions have their turn.
+// With thousands of streams, the cache cannot keep an extent of 1 MiB for each. A stream then takes a
+// whole extent at once, or else fetches it in slices. It remembers where its next batch begins, and a
+// slice has the whole batches from there that fit into its share.
+//
+// Only what a consumer has got counts as read (Data.Sent). Else what a response had no room for
+// would leave the cache first, and be fetched twice.
+//
+// # Fetches
+//
+// A Fetcher reads all partitions of a consumer's fetch together, in passes (pass.go). A pass
+//
+//  1. queues the partitions: those first that have had no turn in this round, and of those the oldest;
+//  2. chooses as many as would fill the response;
+//  3. lists their pieces, so that neighbours share a GET, and waits for those GETs;
+//  4. reads what is there, and leaves a read behind for each partition that is not;
+//  5. cuts the reads to the response, oldest batches first (cut.go).
+//
+// It keeps these rules:
+//
+//   - No partition gets a second turn while another has had none.
+//   - A partition is late once a GET of its object has taken 2 s, or has failed. Nobody waits for it then.
+//   - With FetchRead.MaxDrift, no batch is sent that begins more than that after the slowest partition's
+//     next one. The slowest is never held back, so some partition always goes on.
+//
+// The slowest is one that can go on. Partitions do not count that are late, have no believable timestamps, or
+// are asked for at the same offset again and again. One that has left the fetch counts for 2 s (consumer.go).
 //
 // # What is lost
 //
@@ -78,8 +103,8 @@
 // # Parts
 //
 // link brings verified ranges; catalog and its cursors tell where data lies; dataCache holds
-// it; streams knows who reads on, and readAhead fetches for them. Reader answers with these.
+// it; readAhead lists and fetches for streams. Reader answers with these, and Fetcher asks a Reader.
 //
-// Goroutines: one for each GET under way or admitted and waiting for a connection, one for
-// each stream whose list is being made, and one that begins read-ahead. All end with Close.
+// Goroutines: one for each GET under way or admitted and waiting for a connection, and one
+// that begins read-ahead. A Fetcher has one for each read that waits for the store. All end with Close.
 package index

@@ -7,7 +7,7 @@
 //	                        │
 //	      ┌─────────────► locate      the client's right, the replica, and one View
 //	      │                 │ locations
-//	      │               plan ─────► background: cold reads and checks, which wake the wait
+//	      │               plan ─────► background: the cold read and checks, which wake the wait
 //	      │                 │ plan    what to send of each partition, and what waiting can bring
 //	      └─ not enough ── wait
 //	                        │ plan
@@ -17,7 +17,10 @@
 //
 // Planning reads no stored bytes and never blocks, so a slow partition delays no other. Each
 // pass builds a new plan. What outlasts a pass has one owner: the session what the client was
-// sent, background the reads and checks under way, and poll the timer and the subscriptions.
+// sent, background the read and checks under way, and poll the timer and the subscriptions.
+//
+// A fetch has one cold read for all its partitions that are in the store. An index.Fetcher decides
+// which of them get how much, and remembers their turns for each connection.
 //
 // A waiting fetch does not keep its decoded request. It plans again within a second even if
 // nothing wakes it, because leadership, rights and topic names change without a log entry.
