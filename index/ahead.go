@@ -19,10 +19,10 @@ type readAhead struct {
 // allowance is how the memory for read-ahead is divided at one moment.
 //
 // All streams read ahead for equally long. So a busy partition gets more than a quiet one, and the
-// pieces that they want next lie in the same segments. For example, with 192 MiB for read-ahead and
+// pieces that they want next lie in the same segments. For example, with 100 MB for windows and
 // 300 MB read lately by all, the factor is 0.33, and a stream that has read 3 MB of those is 1 MB ahead.
 //
-// Windows have half of the memory. The other half is for the pieces that streams are in the middle of.
+// Up to half of the memory is set aside for the pieces that streams are in the middle of.
 type allowance struct {
 	now time.Time
 	// factor times a stream's recent bytes is its window, and all windows together have up to total.
@@ -34,8 +34,10 @@ type allowance struct {
 }
 
 func (a *readAhead) allowance(now time.Time) allowance {
-	allowed := allowance{now: now, total: a.o.aheadBytes() / 2, streams: max(a.traffic.streams(now), 1)}
-	allowed.pieceBytes = allowed.total / allowed.streams
+	memory := a.o.aheadBytes()
+	allowed := allowance{now: now, streams: max(a.traffic.streams(now), 1)}
+	allowed.pieceBytes = memory / 2 / allowed.streams
+	allowed.total = memory - min(allowed.streams*extentMax, memory/2)
 
 	// Under a Pace more would only wait in memory, and fetching it would delay producers for nothing.
 	if rate := a.Pace().Load(); rate > 0 {
@@ -54,7 +56,7 @@ type forecast struct {
 	// reach is how many of them lie in the first neededObjects, and objects in how many they lie.
 	reach, objects int
 
-	// needed bytes are being read now. With them, window bytes are to be in memory.
+	// needed bytes are being read now, and window bytes behind them are read ahead.
 	needed, window int64
 	// sliceBytes, unless 0, is the most that a GET takes of one extent.
 	sliceBytes int64
@@ -223,7 +225,8 @@ func (a *readAhead) list(forecasts []*forecast, ahead bool, now time.Time) liste
 // stream lists what one stream needs now, and up to so many pieces of its window.
 func (l *lister) stream(f *forecast, window int64, most int) {
 	// The end of the window only comes along with other pieces. Else each step of the reader would make a GET of that step's size.
-	dueBefore := max(window/2, window-getMax, min(window, 1))
+	dueBefore := f.needed + max(window/2, window-getMax, min(window, 1))
+	window += f.needed
 	lead := int64(0)
 
 	for i := 0; lead < f.needed || lead < window && i < most; i++ {
@@ -242,7 +245,7 @@ func (l *lister) stream(f *forecast, window int64, most int) {
 			}
 
 			// It is a slice. Where the next one begins is known only once it is there.
-			more = found.loaded && lead < max(window, f.needed)
+			more = found.loaded && lead < window
 			x = x.from(x.Position+found.bytes, found.next)
 		}
 		if !more {

@@ -246,7 +246,8 @@ func (f *filling) oldestBatches(served []*turn) {
 	}
 }
 
-// byNextBatch is a heap of turns, with that one on top whose next batch is oldest.
+// byNextBatch is a heap of turns, with that one on top whose next batch is oldest. Of equal ones it is that
+// which has least.
 type byNextBatch []*turn
 
 // Len implements heap.Interface.
@@ -254,7 +255,8 @@ func (h byNextBatch) Len() int { return len(h) }
 
 // Less implements heap.Interface.
 func (h byNextBatch) Less(i, j int) bool {
-	return h[i].batches[h[i].taken].time < h[j].batches[h[j].taken].time
+	a, b := h[i].batches[h[i].taken], h[j].batches[h[j].taken]
+	return a.time < b.time || a.time == b.time && a.end < b.end
 }
 
 // Swap implements heap.Interface.

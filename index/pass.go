@@ -50,9 +50,10 @@ type turn struct {
 	i      int // in the request
 	owed   bool
 	chosen bool
-	// ask is what is read. whole tells that it is the rest of a piece, and is not to be cut.
-	ask   int
-	whole bool
+	// ask bytes are read if they are there, and needed ones are waited for. whole tells that they are
+	// the rest of a piece, and are not to be cut.
+	ask, needed int
+	whole       bool
 
 	forecast *forecast
 	// blocked is why there is none. It is nil before the first try.
@@ -205,12 +206,16 @@ func (p *pass) size(t *turn) int {
 		planned = max(planned, min(int(first.Length), turnUsual))
 	}
 	t.ask = min(askFactor*max(planned, t.bytes), p.limit(t))
-	if t.drift > 0 {
-		t.ask = max(t.ask, driftAskBatches*t.batchBytes)
-	}
+	t.needed = min(planned, t.ask) * 7 / 8 // A piece that would only just begin in the turn is not worth a wait.
+	t.whole = known && p.takesWhole(t)
 
-	if t.whole = known && p.takesWhole(t); t.whole {
-		t.ask, planned = int(first.Length), int(first.Length)
+	switch {
+	case t.drift > 0:
+		t.ask = max(t.ask, driftAskBatches*t.batchBytes)
+		t.needed = t.ask
+	case t.whole:
+		planned = int(first.Length)
+		t.ask, t.needed = planned, planned
 	}
 
 	if known {
@@ -267,7 +272,7 @@ func (p *pass) expect() []*span {
 		}
 
 		f := p.foresee(t)
-		f.needed = int64(max(t.ask, 1))
+		f.needed = int64(max(t.needed, 1))
 		if t.late(p.allowed.now) {
 			late = append(late, f)
 		} else {

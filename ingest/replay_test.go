@@ -82,26 +82,6 @@ func (l *pipeListener) dial(ctx context.Context, _, _ string) (net.Conn, error) 
 	}
 }
 
-// bucketCold reads a bucket's partitions in place of those that the fake replica names.
-type bucketCold struct {
-	*index.Reader
-	parts map[format.PartitionRef]index.Partition
-}
-
-// Read begins and ends at a moment of the partition's own. What a GET takes along depends on which
-// reads have come by then, and in the bubble the scheduler would order those of one fetch.
-func (c bucketCold) Read(ctx context.Context, r index.ReadRequest) (*index.Data, error) {
-	r.Partition = c.parts[r.Partition.Ref]
-	stagger := time.Duration(r.Partition.Ref+1) * time.Microsecond
-	<-time.After(stagger)
-	defer func() { <-time.After(stagger) }()
-	return c.Reader.Read(ctx, r)
-}
-
-func (c bucketCold) Ready(p index.Partition, offset int64) bool {
-	return c.Reader.Ready(c.parts[p.Ref], offset)
-}
-
 func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 	rig := &replayRig{t: t, pipes: &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}}
 	mem, source := memory.New(memory.Options{}), tieringtest.New(1)
@@ -113,20 +93,37 @@ func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 	value := make([]byte, 256<<10-1<<7)
 	rand.NewChaCha8([32]byte{}).Read(value)
 	big := batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, value).Build()
-	refs := make([]format.PartitionRef, h.partitions)
-	for i := range refs {
-		refs[i] = format.PartitionRef(i)
+	cluster := newFakeCluster(1)
+	rig.cluster = cluster
+	topic, err := cluster.CreateTopic(t.Context(), NewTopic{Name: "history", Partitions: h.partitions, ReplicationFactor: 1})
+	if err != nil {
+		t.Fatal(err)
 	}
-	for range h.segments {
+	replica := cluster.Replicas[1]
+	refs := make([]format.PartitionRef, h.partitions)
+	for p := range refs {
+		v, _ := replica.Set.View(partition.Key{Topic: topic.ID, Partition: int32(p)})
+		refs[p] = v.Ref
+	}
+
+	// The replica gets as many tiny records, and commits the real segments in the place of its own.
+	for segment := range h.segments {
 		for range h.batches {
 			source.Append(refs, func(format.PartitionRef, int64) batch.Batch { return big })
+			for p := range h.partitions {
+				replica.Produce(t, partition.Key{Topic: topic.ID, Partition: int32(p)}, "x")
+			}
 		}
 		if err := sealer.Roll(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	if err := sealer.Settle(t.Context()); err != nil {
-		t.Fatal(err)
+
+		sealed, _ := replica.Set.Seal(1 << 40)
+		row := source.Manifest().Segments[segment]
+		row.ID, row.FirstIndex, row.LastIndex = 0, sealed.First, sealed.Last
+		if out := replica.Command(&partition.TierSegment{Row: row}); out.Err != nil {
+			t.Fatal(out.Err)
+		}
 	}
 	sealer.Stop()
 	rig.each = int64(h.segments * h.batches)
@@ -139,28 +136,9 @@ func newReplayRig(t *testing.T, h history, o index.Options) *replayRig {
 	if err := rig.reader.Warm(t.Context(), source.Manifest()); err != nil {
 		t.Fatal(err)
 	}
-	cluster := newFakeCluster(1)
-	rig.cluster = cluster
-	topic, err := cluster.CreateTopic(t.Context(), NewTopic{Name: "history", Partitions: h.partitions, ReplicationFactor: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	cold := bucketCold{rig.reader, map[format.PartitionRef]index.Partition{}}
-	replica := cluster.Replicas[1]
-	for p := range h.partitions {
-		key := partition.Key{Topic: topic.ID, Partition: int32(p)}
-		for range rig.each {
-			replica.Produce(t, key, "x")
-		}
-	}
-	replica.Tier(t, ingesttest.NewCold())
-	for p, ref := range refs {
-		v, _ := replica.Set.View(partition.Key{Topic: topic.ID, Partition: int32(p)})
-		cold.parts[v.Ref] = index.Partition{Manifest: source.Manifest(), Ref: ref, TieredEnd: v.TieredEnd}
-	}
 	cfg := testConfig()
 	cfg.ColdPace = rig.reader.Pace()
-	if rig.s, err = NewServer(withAccess(t, cfg), cluster, cluster, cold, cluster.coordinators, cluster.transactions); err != nil {
+	if rig.s, err = NewServer(withAccess(t, cfg), cluster, cluster, rig.reader, cluster.coordinators, cluster.transactions); err != nil {
 		t.Fatal(err)
 	}
 	go rig.s.Serve(rig.pipes, wire.Listener{})

@@ -1,0 +1,105 @@
+package fetch
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/internal/ingesttest"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+	"thermocline/wal/batch"
+)
+
+// fillHours appends one batch for each hour.
+func fillHours(t *testing.T, s *testServer, row *metadata.Topic, p int32, hours ...int64) {
+	t.Helper()
+	for _, hour := range hours {
+		built := batch.NewBuilder(batch.BuilderOptions{}).Add(hour*time.Hour.Milliseconds(), nil, []byte("v")).Build()
+		b, info, err := batch.Gate(built, &batch.GateOptions{TimestampBeforeMax: -1, TimestampAfterMax: -1, Codec: batch.CodecProducer})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		key := partition.Key{Topic: row.ID, Partition: p}
+		if out := s.Cluster.Replicas[1].Command(&partition.Produce{Key: key, Batch: b, Info: info}); out.Err != nil {
+			t.Fatal(out.Err)
+		}
+	}
+}
+
+// batchesOf counts the batches of each partition that a response lists.
+func batchesOf(r *kmsg.FetchResponse) (counts []int64) {
+	for _, p := range r.Topics[0].Partitions {
+		n := int64(0)
+		eachBatch([][]byte{p.RecordBatches}, func(batchHead) bool {
+			n++
+			return true
+		})
+		counts = append(counts, n)
+	}
+	return counts
+}
+
+func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
+	for drift, want := range map[string][]int64{"7200000": {3, 0, 0}, "0": {1, 0, 0}, "-1": {4, 2, 0}} {
+		s := startServer(t, ingesttest.NewCluster(1), nil)
+		row := s.Cluster.AddTopic("t", 3, map[string]string{"thermocline.replay.max.drift.ms": drift})
+		fillHours(t, s, row, 0, 1, 2, 3, 4)
+		fillHours(t, s, row, 1, 9, 10)
+		s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+		w, offsets := dial(t, s.Addr), make([]int64, 3)
+		for fetches := 0; !slices.Equal(offsets, []int64{4, 2, 0}); fetches++ {
+			req := fetchRequest(12, row, offsets...)
+			req.MaxWaitMillis = 20_000
+			got := batchesOf(ask(w, req))
+			if fetches == 0 && !slices.Equal(got, want) || fetches == 10 {
+				t.Fatalf("drift %s, fetch %d: found %v batches at %v, and expected %v at first", drift, fetches, got, offsets, want)
+			}
+
+			for p, n := range got {
+				offsets[p] += n
+			}
+		}
+	}
+}
+
+// Either partition would fill every response.
+func TestTheTailAndTheStoreTakeTurns(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 2, nil)
+	fill(t, s, row, 0, "cold", "cold")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+	fill(t, s, row, 1, "hot", "hot")
+
+	w, served := dial(t, s.Addr), make([]int64, 2)
+	for range 200 {
+		req := fetchRequest(12, row, 0, 0)
+		req.MaxBytes, req.MaxWaitMillis = 1, 20_000
+
+		r := ask(w, req)
+		for i, n := range batchesOf(r) {
+			served[r.Topics[0].Partitions[i].Partition] += n
+		}
+	}
+
+	if slices.Min(served) == 0 || served[0]+served[1] > 200 {
+		t.Errorf("expected up to 200 batches, some of each partition, found %v", served)
+	}
+}
+
+func TestAColdPartitionThatIsNamedTwiceIsSentOnce(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 2, nil)
+	fill(t, s, row, 0, "cold")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	req := fetchRequest(12, row, 0, 0)
+	req.MaxWaitMillis, req.Topics[0].Partitions[1].Partition = 20_000, 0
+	if got := batchesOf(ask(dial(t, s.Addr), req)); !slices.Equal(got, []int64{1, 0}) {
+		t.Errorf("found %v batches", got)
+	}
+}
