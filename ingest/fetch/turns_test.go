@@ -30,15 +30,14 @@ func fillHours(t *testing.T, s *testServer, row *metadata.Topic, p int32, hours 
 	}
 }
 
-// batchesOf counts the batches of each partition that a response lists.
-func batchesOf(r *kmsg.FetchResponse) (counts []int64) {
+// batchesOf counts the batches that a response has of each partition.
+func batchesOf(r *kmsg.FetchResponse) []int64 {
+	counts := make([]int64, len(r.Topics[0].Partitions))
 	for _, p := range r.Topics[0].Partitions {
-		n := int64(0)
 		eachBatch([][]byte{p.RecordBatches}, func(batchHead) bool {
-			n++
+			counts[p.Partition]++
 			return true
 		})
-		counts = append(counts, n)
 	}
 	return counts
 }
@@ -80,9 +79,8 @@ func TestTheTailAndTheStoreTakeTurns(t *testing.T) {
 		req := fetchRequest(12, row, 0, 0)
 		req.MaxBytes, req.MaxWaitMillis = 1, 20_000
 
-		r := ask(w, req)
-		for i, n := range batchesOf(r) {
-			served[r.Topics[0].Partitions[i].Partition] += n
+		for p, n := range batchesOf(ask(w, req)) {
+			served[p] += n
 		}
 	}
 
