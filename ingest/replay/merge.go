@@ -7,6 +7,7 @@ import (
 	"errors"
 	"slices"
 
+	"thermocline/index"
 	"thermocline/wal/batch"
 )
 
@@ -16,6 +17,8 @@ const (
 	// readsHeld is how many reads of a partition may wait. With two, partitions that are
 	// used up at about the same pace are refilled together.
 	readsHeld = 2
+	// refillBytes are read for all low partitions together.
+	refillBytes = 16 << 20
 )
 
 // Merge is Run in the order of time. The next record is always that of the partition whose next
@@ -36,7 +39,9 @@ func (s Several) merge(ctx context.Context, out Output, memory int64) (_ Disorde
 		return cmp.Or(cmp.Compare(a.r.topic.Name, b.r.topic.Name), cmp.Compare(a.p.Number, b.p.Number))
 	})
 
-	m := &merge{spool: newSpool(memory, len(partitions))}
+	m := &merge{spool: newSpool(memory, len(partitions)), fetcher: index.NewFetcher(s[0].reader)}
+	m.consumer = m.fetcher.NewConsumer()
+	defer m.fetcher.Close()
 	defer func() { err = errors.Join(err, m.spool.close()) }()
 	if err := m.begin(ctx, partitions); err != nil {
 		return Disorder{}, err
@@ -53,7 +58,9 @@ func (s Several) merge(ctx context.Context, out Output, memory int64) (_ Disorde
 
 // merge is the state of one Merge. It belongs to one goroutine, which waits while others refill.
 type merge struct {
-	spool *spool
+	spool    *spool
+	fetcher  *index.Fetcher
+	consumer uint64
 	// heap has the partitions with records left, and low those that have room for another read.
 	heap byTime
 	low  []*input
@@ -70,6 +77,8 @@ type input struct {
 	timestamp int64
 	rank      int
 	isLow     bool
+	// answer is its part of a refill.
+	answer index.Answer
 }
 
 // begin reads the first records of all partitions.
@@ -146,13 +155,30 @@ func (m *merge) noteIfLow(in *input) {
 	}
 }
 
-// refill makes one read for each partition that is low. No other place of a merge reads records from the store.
+// refill reads for the partitions that are low, together, so that neighbours share a GET. Those that get
+// no turn stay low. No other place of a merge reads records from the store.
 func (m *merge) refill(ctx context.Context) error {
 	low := m.low
 	m.low = nil
 
-	err := each(ctx, low, func(ctx context.Context, in *input) error {
-		data, readErr := in.r.reader.Read(ctx, in.request())
+	req := index.FetchRequest{Consumer: m.consumer, MaxBytes: refillBytes, MinOne: true}
+	for _, in := range low {
+		req.Reads = append(req.Reads, index.FetchRead{ReadRequest: in.request()})
+	}
+	answers, _ := m.fetcher.Fetch(ctx, req)
+
+	var served []*input
+	for i, in := range low {
+		if in.answer = answers[i]; in.answer != (index.Answer{}) {
+			served = append(served, in)
+		}
+	}
+	if len(served) == 0 { // The store is late.
+		served = low[:min(len(low), atOnce)]
+	}
+
+	err := each(ctx, served, func(ctx context.Context, in *input) error {
+		data, readErr := in.read(ctx)
 		return in.backlog.add(m.spool, func(put Sink) error { return in.advance(ctx, data, readErr, put) })
 	})
 
@@ -161,6 +187,18 @@ func (m *merge) refill(ctx context.Context) error {
 		m.noteIfLow(in)
 	}
 	return err
+}
+
+// read returns a partition's part of a refill. Where that has failed, the partition is read by itself, which
+// waits longer for the store.
+func (in *input) read(ctx context.Context) (*index.Data, error) {
+	data := in.answer.Data
+	if data == nil {
+		return in.r.reader.Read(ctx, in.request())
+	}
+
+	data.Sent(data.Bytes, data.NextOffset)
+	return data, nil
 }
 
 // byTime implements heap.Interface.
