@@ -59,7 +59,7 @@
 // # Read-ahead
 //
 // A stream is one sequential reader of one partition. Before it reads, it lists the pieces that it
-// needs now, and from time to time those of its window (ahead.go). All streams' windows last for
+// needs now, and from time to time those of its window (lister.go). All streams' windows last for
 // equally long, so memory goes to the busy ones.
 //
 // The delay of a GET is worth megabytes: on a connection of 80 MB/s and 30 ms, GETs of 1 MiB
@@ -78,7 +78,7 @@
 // A Fetcher reads all partitions of a consumer's fetch together, in passes (pass.go). A pass
 //
 //  1. queues the partitions: those first that have had no turn in this round, and of those the oldest;
-//  2. chooses as many as would fill the response;
+//  2. chooses as many as would fill the response (choose.go);
 //  3. lists their pieces, so that neighbours share a GET, and waits for those GETs;
 //  4. reads what is there, and leaves a read behind for each partition that is not;
 //  5. cuts the reads to the response, oldest batches first (cut.go).
