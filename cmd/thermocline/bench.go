@@ -1,7 +1,9 @@
 package main
 
 import (
+	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
 	"syscall"
@@ -24,7 +26,8 @@ func benchCommand() *cobra.Command {
 		Long: `Start three broker processes on this machine, load them, and print a table with
 the machine's own limits beside: syncs, loopback, and three minimal processes that
 only copy, sync and acknowledge, and what each row must reach and aims at. With --peer kafka the same loads run against
-three Apache Kafka brokers too (needs Java 17 and Maven).
+three Apache Kafka brokers too (needs Java 17 and Maven). Kafka first repeats each
+load until Java's compilers take under 3 % of its processor time, which takes minutes.
 
 The first rows (--only events) are a realistic load: 100 producers of compressed JSON
 and three groups, with TLS and SCRAM. Two probes, a sleeping thread and a small synced
@@ -44,6 +47,8 @@ Without it everything stays on loopback. Machines are noisy: compare columns of 
 	f.StringVar(&o.BucketDir, "bucket", "", "where the bucket lies (default: in memory)")
 	f.StringVar(&o.Peer, "peer", "", "kafka: measure Apache Kafka "+kafka.Version+" beside")
 	f.StringVar(&o.KafkaLibs, "kafka-libs", filepath.Join(cache, "thermocline"), "where Apache Kafka's jars are kept")
+	f.DurationVar(&o.WarmUp, "warm-up", 0, "how long Kafka may repeat each kind of load to get warm (default 8m, with --quick 10s)")
+	f.StringVar(&o.Binary, "binary", "", "measure this thermocline executable, such as an older release (default: the running one)")
 	f.DurationVar(&o.Duration, "duration", 0, "of each load (default 20s, with --quick 5s)")
 	f.BoolVar(&o.Quick, "quick", false, "a few minutes: short loads, and less of what takes long")
 	f.StringArrayVar(&o.Only, "only", nil, "only rows whose name contains this; may be repeated")
@@ -51,7 +56,7 @@ Without it everything stays on loopback. Machines are noisy: compare columns of 
 	var remote cli.Cluster // without a default: nobody is to load a cluster by accident
 	f.StringVarP(&remote.Bootstrap, "bootstrap-server", "b", "", "measure this running cluster instead, host:port,…")
 	remote.Security.AddFlags(f, "")
-	for _, local := range []string{"dir", "bucket", "peer", "set"} {
+	for _, local := range []string{"dir", "bucket", "peer", "set", "binary", "warm-up"} {
 		cmd.MarkFlagsMutuallyExclusive("bootstrap-server", local)
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -67,8 +72,13 @@ Without it everything stays on loopback. Machines are noisy: compare columns of 
 		for k, v := range set {
 			o.Settings[k] = *v
 		}
-		if o.Binary, err = os.Executable(); err != nil {
-			return err
+		if o.Binary == "" {
+			o.Binary, err = os.Executable()
+		} else {
+			o.Binary, err = exec.LookPath(o.Binary)
+		}
+		if err != nil {
+			return fmt.Errorf("finding the brokers' binary: %w", err)
 		}
 		o.Out = cmd.OutOrStdout()
 		return bench.Run(cmd.Context(), o)

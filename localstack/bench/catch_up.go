@@ -8,6 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Consumers that are behind. The records come at a rate that leaves the disk time for a cache.
@@ -16,69 +19,138 @@ const (
 	rowSecondGroup = "catch up after 50 MB/s, second group"
 	rowDiskGroup   = "catch up after 50 MB/s, from the disk"
 	rowCatchUpAck  = "catch up after 50 MB/s, ack p99 of the writes"
-	// rowCPU follows the name of a group's row.
-	rowCPU = ", broker CPU"
+	// These follow the name of a group's row.
+	rowCPU     = ", broker CPU"
+	rowFetched = ", from the store"
 
-	catchUpRate = 50e6
+	// These have brokers and clients with nothing set, and a distant store.
+	rowLastPaced = "replay: catch up on the last 2 GB, written at 50 MB/s"
+	rowLastFull  = "replay: catch up on the last 2 GB, written at full speed"
+
+	catchUpRate  = 50e6
+	catchUpTopic = "behind"
 )
 
 type catchUpRows struct{ *runner }
 
 func (r catchUpRows) measure(ctx context.Context) error {
+	return errors.Join(r.groups(ctx), r.withDefaults(ctx, rowLastPaced, catchUpRate), r.withDefaults(ctx, rowLastFull, 0))
+}
+
+func (r catchUpRows) groups(ctx context.Context) error {
 	if !r.wantedAny(rowFirstGroup, rowSecondGroup, rowDiskGroup, rowCatchUpAck) {
 		return nil
 	}
 
-	ours, err := r.cluster(ctx, "catch-up", nil)
-	if err != nil {
+	ours := func() (*target, error) { return r.cluster(ctx, "catch-up", nil) }
+	return r.peer.beside(ctx, false, ours, func(targets []*target) (err error) {
+		for _, t := range targets {
+			err = errors.Join(err, r.measureOn(ctx, t))
+		}
 		return err
-	}
-	err = joinClose(r.measureOn(ctx, ours), ours)
-	if err != nil || r.o.Peer != "kafka" {
-		return err
-	}
-
-	theirs, err := r.kafka(ctx, false)
-	if err != nil {
-		return err
-	}
-	return joinClose(r.measureOn(ctx, theirs), theirs)
+	})
 }
 
 func (r catchUpRows) measureOn(ctx context.Context, t *target) error {
-	const topic = "behind"
-	if err := errors.Join(r.settled(ctx, t.seeds), CreateTopic(ctx, t.seeds, topic, partitions)); err != nil {
-		return err
-	}
-
 	// Three durations give 3 GB by default, which is far more than the brokers' memory holds.
-	load := Load{Topic: topic, RecordBytes: 1024, Rate: int(catchUpRate) / 1024, Duration: 3 * r.o.Duration, BatchBytes: 1 << 20}
-	written, err := Produce(ctx, t.seeds, load, t.pids)
+	load := Load{Topic: catchUpTopic, RecordBytes: 1024, Rate: int(catchUpRate) / 1024, Duration: 3 * r.o.Duration, BatchBytes: 1 << 20}
+	written, err := measureOnce(ctx, r.runner, t, rowCatchUpAck, newTopic(ctx, t, catchUpTopic, partitions), func() (Produced, error) {
+		return Produce(ctx, t.seeds, load, t.pids)
+	})
 	if err != nil {
 		return err
 	}
-	r.putDelays(t.column, rowCatchUpAck, written.Delays[len(written.Delays)/3:]) // Java compiles during the first third.
+	r.putDelays(t.column, rowCatchUpAck, written.warm().Delays)
 
-	// Some machines empty an idle page cache within a minute. So the bench decides what is in it, for both alike.
-	files, err := t.recordFiles(ctx, topic)
+	all := func(t *target) (Consumed, error) { return Consume(ctx, t.seeds, catchUpTopic, written.Records, t.pids) }
+	err = r.inPageCache(ctx, t, func() error {
+		if err := r.peer.measure(ctx, r.catchUp(rowFirstGroup, all), 1, t); err != nil {
+			return err
+		}
+		return r.peer.measure(ctx, r.catchUp(rowSecondGroup, all), 1, t)
+	})
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(r.writeBack(ctx), r.fromPageCache(ctx, t, files, topic, written.Records)); err != nil {
-		return err
-	}
 
-	if err := eachFile(files, outOfPageCache); errors.Is(err, errors.ErrUnsupported) {
+	fromDisk := func(t *target) (Consumed, error) {
+		if err := t.eachRecordFile(ctx, outOfPageCache); err != nil {
+			return Consumed{}, err
+		}
+		return all(t)
+	}
+	err = r.peer.measure(ctx, r.catchUp(rowDiskGroup, fromDisk), 1, t)
+	if errors.Is(err, errors.ErrUnsupported) {
 		r.say("the row %q is left out: only Linux lets a program empty the page cache", rowDiskGroup)
 		return nil
-	} else if err != nil {
-		return err
 	}
-	return r.catchUp(ctx, t, rowDiskGroup, topic, written.Records)
+	return err
 }
 
-// fromPageCache has two groups read, one after the other, while the page cache has the files.
-func (r catchUpRows) fromPageCache(ctx context.Context, t *target, files []string, topic string, records int64) error {
+// withDefaults measures one of the rows with nothing set. The rate of the writes is in bytes a second, or 0 for full speed.
+func (r catchUpRows) withDefaults(ctx context.Context, row string, rate int) error {
+	if ctx.Err() != nil || !r.wanted(row) {
+		return nil
+	}
+
+	// All partitions get the same number of records, so that the newest of each are exactly the last write.
+	each := 2_000_000_000 / 1024 / partitions / partitionRun * partitionRun
+	if r.o.Quick {
+		each = each / 4 / partitionRun * partitionRun
+	}
+	load := Load{
+		Topic: catchUpTopic, RecordBytes: 1024, Records: each * partitions, FirstPartitions: partitions,
+		Rate: rate / 1024, Duration: time.Hour, BatchBytes: 1 << 20,
+	}
+	w := r.catchUp(row, func(t *target) (Consumed, error) {
+		return consume(ctx, t.seeds, catchUpTopic, kgo.NewOffset().AtEnd().Relative(-int64(each)), int64(load.Records), t.pids, nil)
+	})
+
+	// The budget of the log is 0 by default, which the other clusters of the bench do not have.
+	const name = "defaults"
+	ours := func() (*target, error) {
+		return r.cluster(ctx, name, map[string]string{"store.url": r.o.distantStore(name), "wal.max.bytes": "0"})
+	}
+	return r.peer.beside(ctx, false, ours, func(targets []*target) error {
+		for turn := range r.o.reads() {
+			for _, t := range targets {
+				if err := r.writeAndRead(ctx, t, load, w, turn == 0); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// writeAndRead is one turn. Our brokers get new records for each, since a read fills their caches. It changes nothing in Kafka.
+func (r catchUpRows) writeAndRead(ctx context.Context, t *target, load Load, read workload, first bool) error {
+	if first || t.ours != nil {
+		if err := CreateTopic(ctx, t.seeds, load.Topic, partitions); err != nil {
+			return err
+		}
+		written, err := Produce(ctx, t.seeds, load, nil)
+		if err != nil {
+			return err
+		}
+		r.say("%s: %d MB were written at %.0f MB/s", t.column, written.Bytes/1e6, written.MBps())
+	}
+
+	return r.inPageCache(ctx, t, func() error {
+		if first {
+			return r.peer.measure(ctx, read, 1, t)
+		}
+		return r.peer.inTurns(ctx, read, 1, t)
+	})
+}
+
+// inPageCache keeps the files of the records in the page cache during reads. Some machines empty an idle
+// one within a minute, so the bench decides what is in it, for both systems alike.
+func (r catchUpRows) inPageCache(ctx context.Context, t *target, reads func() error) error {
+	if err := r.writeBack(ctx); err != nil {
+		return err
+	}
+
 	var unlocks []func()
 	defer func() {
 		for _, unlock := range unlocks {
@@ -87,7 +159,7 @@ func (r catchUpRows) fromPageCache(ctx context.Context, t *target, files []strin
 	}()
 
 	var refused error
-	err := eachFile(files, func(f *os.File) (err error) {
+	err := t.eachRecordFile(ctx, func(f *os.File) (err error) {
 		unlock, failed := lockInPageCache(f)
 		unlocks = append(unlocks, unlock)
 		if failed != nil {
@@ -100,12 +172,10 @@ func (r catchUpRows) fromPageCache(ctx context.Context, t *target, files []strin
 		r.say("the files were read into the page cache, and may not stay there: locking them failed (%v). See `ulimit -l`", refused)
 	}
 
-	for _, row := range []string{rowFirstGroup, rowSecondGroup} {
-		if err == nil {
-			err = r.catchUp(ctx, t, row, topic, records)
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	return reads()
 }
 
 // recordFiles lists the files from which the leaders serve a topic's older records.
@@ -142,8 +212,13 @@ func diskCacheFiles(t *target) (files []string, _ error) {
 	return files, nil
 }
 
-// eachFile passes over the files that a cache has evicted meanwhile.
-func eachFile(names []string, do func(*os.File) error) error {
+// eachRecordFile passes over the files that a cache has evicted meanwhile.
+func (t *target) eachRecordFile(ctx context.Context, do func(*os.File) error) error {
+	names, err := t.recordFiles(ctx, catchUpTopic)
+	if err != nil {
+		return err
+	}
+
 	for _, name := range names {
 		f, err := os.Open(name)
 		if err == nil {
@@ -156,24 +231,30 @@ func eachFile(names []string, do func(*os.File) error) error {
 	return nil
 }
 
-func (r catchUpRows) catchUp(ctx context.Context, t *target, row, topic string, records int64) error {
-	before, err := t.spent()
-	if err != nil {
-		return err
-	}
-	read, err := Consume(ctx, t.seeds, topic, records, t.pids)
-	if err != nil {
-		return err
-	}
-	after, err := t.spent()
-	if err != nil {
-		return err
-	}
+// catchUp is the workload of a row, which tells where our brokers have found the records.
+func (r catchUpRows) catchUp(row string, read func(*target) (Consumed, error)) workload {
+	var got Consumed
+	var before, after spent
 
-	r.put(t.column, row, "MB/s", read.MBps(), true)
-	r.put(t.column, row+rowCPU, "s/GB", read.cpuPerGB(), false)
-	if t.ours != nil {
-		r.say("of %d MB, %.0f came from the store, and %.0f from the page cache", read.Bytes/1e6, (after.bytes-before.bytes)/1e6, (after.sent-before.sent)/1e6)
+	w := workload{name: row}
+	w.run = func(t *target) (err error) {
+		if before, err = t.spent(); err != nil {
+			return err
+		}
+		if got, err = read(t); err != nil {
+			return err
+		}
+		after, err = t.spent()
+		return err
 	}
-	return nil
+	w.record = func(t *target) {
+		r.putTurn(t.column, row, "MB/s", got.MBps(), true)
+		r.putTurn(t.column, row+rowCPU, "s/GB", got.cpuPerGB(), false)
+		if t.ours != nil {
+			fetched := (after.bytes - before.bytes) / 1e6
+			r.putTurn(t.column, row+rowFetched, "MB", fetched, false)
+			r.say("of %d MB, %.0f came from the store, and %.0f from the page cache", got.Bytes/1e6, fetched, (after.sent-before.sent)/1e6)
+		}
+	}
+	return w
 }

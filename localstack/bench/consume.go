@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,21 +25,23 @@ func (c Consumed) cpuPerGB() float64 { return c.CPU / (float64(c.Bytes) / 1e9) }
 // ConsumeTail reads about the newest n records of a topic with one client.
 func ConsumeTail(ctx context.Context, seeds []string, topic string, n int64, pids []int) (Consumed, error) {
 	each := n / partitions
-	return consume(ctx, seeds, topic, kgo.NewOffset().AtEnd().Relative(-each), n*9/10, pids)
+	return consume(ctx, seeds, topic, kgo.NewOffset().AtEnd().Relative(-each), n*9/10, pids, nil, largeFetches...)
 }
 
 // Consume reads a whole topic once with one client and stops at n records.
 func Consume(ctx context.Context, seeds []string, topic string, n int64, pids []int, more ...kgo.Opt) (Consumed, error) {
-	return consume(ctx, seeds, topic, kgo.NewOffset().AtStart(), n, pids, more...)
+	return consume(ctx, seeds, topic, kgo.NewOffset().AtStart(), n, pids, nil, slices.Concat(more, largeFetches)...)
 }
 
-func consume(ctx context.Context, seeds []string, topic string, from kgo.Offset, n int64, pids []int, more ...kgo.Opt) (Consumed, error) {
+var largeFetches = []kgo.Opt{kgo.FetchMaxBytes(64 << 20), kgo.FetchMaxPartitionBytes(8 << 20)}
+
+// consume has the client's defaults but for more. It shows every record to each, unless that is nil.
+func consume(ctx context.Context, seeds []string, topic string, from kgo.Offset, n int64, pids []int, each func(*kgo.Record), more ...kgo.Opt) (Consumed, error) {
 	before, err := CPUSeconds(pids...)
 	if err != nil {
 		return Consumed{}, err
 	}
-	cl, err := kgo.NewClient(append(more, kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(from),
-		kgo.FetchMaxBytes(64<<20), kgo.FetchMaxPartitionBytes(8<<20))...)
+	cl, err := kgo.NewClient(append(more, kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(from))...)
 	if err != nil {
 		return Consumed{}, err
 	}
@@ -58,6 +61,9 @@ func consume(ctx context.Context, seeds []string, topic string, from kgo.Offset,
 		fetches.EachRecord(func(r *kgo.Record) {
 			c.Records++
 			c.Bytes += int64(len(r.Key) + len(r.Value))
+			if each != nil {
+				each(r)
+			}
 		})
 	}
 	c.Took = time.Since(start)

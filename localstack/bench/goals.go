@@ -119,6 +119,14 @@ var goals = map[string]goal{
 	rowMinIOReplay:          {machine, 0.7, 0.9},
 	rowMinIOGroups:          {itself, 1.1, 1},
 
+	rowDistance:  {kafkaDefault, 1, 0.25},
+	rowDrift:     {itself, 1, 1},
+	rowQuietGets: {itself, 200, 30},
+	rowQuietTime: {kafkaDefault, 2, 1},
+	rowLastPaced: {kafkaDefault, 0.8, 1.2},
+	rowLastFull:  {kafkaDefault, 0.8, 1.2},
+	rowWide:      {itself, 0.7, 1},
+
 	rowEventsAck: {kafkaDefault, 1, 0.5},
 	rowEventsCPU: {kafkaDefault, 0.5, 0.25},
 	rowFanOutCPU: {kafkaDefault, 0.45, 0.25},
@@ -136,6 +144,11 @@ type Row struct {
 	// Values by column; missing ones are shown as a dash.
 	Values map[string]float64
 	Higher bool // larger is better
+
+	// compiling is Kafka's processor time while the value was measured, by column.
+	compiling map[string]jvmTime
+	// turns are the values that a median is taken of, by column.
+	turns map[string][]float64
 }
 
 // Columns, in order.

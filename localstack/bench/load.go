@@ -21,6 +21,7 @@ type Load struct {
 	RecordBytes int
 	Rate        int // records per second, 0: as fast as they are acknowledged
 	Duration    time.Duration
+	Records     int // of each producer, which ends the load before Duration; 0: no limit
 	Keys        int // distinct keys, 0: none
 	// FirstPartitions sends to the first so many partitions in turn, a run of
 	// records each; 0: to all, by key or as the client likes.
@@ -80,6 +81,10 @@ func (p Produced) CPUPerGB() float64 { return p.CPU / (float64(p.Bytes) / 1e9) }
 
 // CreateTopic makes a topic and waits until every partition has a leader.
 func CreateTopic(ctx context.Context, seeds []string, topic string, partitions int) error {
+	return createTopic(ctx, seeds, topic, partitions, nil)
+}
+
+func createTopic(ctx context.Context, seeds []string, topic string, partitions int, settings map[string]*string) error {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(seeds...))
 	if err != nil {
 		return err
@@ -87,7 +92,7 @@ func CreateTopic(ctx context.Context, seeds []string, topic string, partitions i
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
 	for {
-		resp, err := adm.CreateTopic(ctx, int32(partitions), 3, nil, topic)
+		resp, err := adm.CreateTopic(ctx, int32(partitions), 3, settings, topic)
 		if err == nil {
 			err = resp.Err
 		}
@@ -107,6 +112,19 @@ func CreateTopic(ctx context.Context, seeds []string, topic string, partitions i
 			return fmt.Errorf("waiting for the partitions of %s: %w", topic, ctx.Err())
 		}
 	}
+}
+
+// countRecords adds up the end offsets of a topic.
+func countRecords(ctx context.Context, seeds []string, topic string) (records int64, _ error) {
+	adm, err := kadm.NewOptClient(kgo.SeedBrokers(seeds...))
+	if err != nil {
+		return 0, err
+	}
+	defer adm.Close()
+
+	ends, err := adm.ListEndOffsets(ctx, topic)
+	ends.Each(func(end kadm.ListedOffset) { records += end.Offset })
+	return records, errors.Join(err, ends.Error())
 }
 
 // Roll asks for a topic to be sealed, uploaded and trimmed, and waits until
@@ -223,7 +241,7 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 		return Produced{}, err
 	}
 	start := time.Now()
-	for n := 0; time.Since(start) < l.Duration && ctx.Err() == nil; n++ {
+	for n := 0; time.Since(start) < l.Duration && ctx.Err() == nil && (l.Records == 0 || n < l.Records); n++ {
 		if ends.due() {
 			if err := errors.Join(ends.end(ctx), ends.begin()); err != nil {
 				return Produced{}, err

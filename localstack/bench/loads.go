@@ -19,8 +19,11 @@ var mainRows = []string{
 // topics of its own.
 
 func (r *runner) loads(ctx context.Context, t *target) error {
+	if err := r.settled(ctx, t.seeds); err != nil {
+		return err
+	}
 	for _, load := range []func(context.Context, *target) error{
-		r.produce1K, r.produce100, r.prebuilt, r.fixedRates, r.endToEnd, r.keyed, r.transactions, shareRows{r}.local,
+		r.produce1K, r.produce100, r.prebuilt, r.fixedRates, r.endToEnd, r.keyed, r.transactions, shareRows{r}.local, r.cold,
 	} {
 		if err := load(ctx, t); err != nil {
 			return err
@@ -41,7 +44,7 @@ func (r *runner) produce1K(ctx context.Context, t *target) error {
 	if !r.wantedAny(rowProduce, rowOff, rowCheap) || t.column == Ours && !r.wanted(rowProduce) {
 		return nil
 	}
-	p, err := r.steady(ctx, t, "kib")
+	p, err := r.steady(ctx, t, rowProduce)
 	if err != nil {
 		return err
 	}
@@ -56,43 +59,62 @@ func (r *runner) produce1K(ctx context.Context, t *target) error {
 	// The newest second's worth is what a hot consumer reads; reading it all
 	// shows the log's files too.
 	n := min(p.Records, int64(p.RecordsPerSecond()))
-	c, err := ConsumeTail(ctx, t.seeds, "kib", n, t.pids)
+	tail := func() (Consumed, error) { return ConsumeTail(ctx, t.seeds, "kib", n, t.pids) }
+	c, err := measureOnce(ctx, r, t, rowHot, nil, tail)
 	if err != nil {
 		return err
 	}
 	r.put(t.column, rowHot, "MB/s", c.MBps(), true)
 	r.put(t.column, "consume hot, broker CPU", "s/GB", c.cpuPerGB(), false)
-	if c, err = ConsumeTail(ctx, t.seeds, "kib", min(p.Records, int64(catchUpBytes)/1024), t.pids); err != nil {
+	n = min(p.Records, int64(catchUpBytes)/1024)
+	if c, err = measureOnce(ctx, r, t, rowCatchUp, nil, tail); err != nil {
 		return err
 	}
 	r.put(t.column, rowCatchUp, "MB/s", c.MBps(), true)
 	r.put(t.column, "consume what was just written, broker CPU", "s/GB", c.cpuPerGB(), false)
-	if t.column == Ours {
-		return r.cold(ctx, t, p.Records)
-	}
 	return nil
 }
 
 // steady is full speed with 1 KiB records, measured once the load has gone on
 // for so long that segments are sealed, uploaded and trimmed.
-func (r *runner) steady(ctx context.Context, t *target, topic string, client ...kgo.Opt) (Produced, error) {
-	if err := CreateTopic(ctx, t.seeds, topic, partitions); err != nil {
-		return Produced{}, err
+func (r *runner) steady(ctx context.Context, t *target, row string, client ...kgo.Opt) (Produced, error) {
+	const topic = "kib"
+	produce := func(d time.Duration) (Produced, error) {
+		return Produce(ctx, t.seeds, Load{Topic: topic, RecordBytes: 1024, Duration: d, BatchBytes: 1 << 20, Client: client}, t.pids)
 	}
-	load := Load{Topic: topic, RecordBytes: 1024, Duration: r.o.Duration / 2, BatchBytes: 1 << 20, Client: client}
-	if _, err := Produce(ctx, t.seeds, load, t.pids); err != nil {
-		return Produced{}, err
+	prepare := func() error {
+		if err := CreateTopic(ctx, t.seeds, topic, partitions); err != nil {
+			return err
+		}
+		_, err := produce(r.o.Duration / 2)
+		return err
 	}
-	load.Duration = r.o.Duration
-	return Produce(ctx, t.seeds, load, t.pids)
+	return measureOnce(ctx, r, t, row, prepare, func() (Produced, error) { return produce(r.o.Duration) })
 }
 
-// cold rolls the topic to the store and reads all of it back from there.
-func (r *runner) cold(ctx context.Context, t *target, records int64) error {
+// newTopic is how most loads are prepared.
+func newTopic(ctx context.Context, t *target, topic string, partitions int) func() error {
+	return func() error { return CreateTopic(ctx, t.seeds, topic, partitions) }
+}
+
+// cold rolls the topic of produce1K to the store and reads all of it back from there.
+// It is the last load, since it leaves the brokers without their cache on the disk.
+func (r *runner) cold(ctx context.Context, t *target) error {
+	if t.column != Ours || !r.wanted(rowProduce) {
+		return nil
+	}
 	if err := Roll(ctx, t.seeds, "kib"); err != nil {
 		return err
 	}
-	c, err := Consume(ctx, t.seeds, "kib", records, t.pids)
+	records, err := countRecords(ctx, t.seeds, "kib")
+	if err != nil {
+		return err
+	}
+	var c Consumed
+	_, err = coldReads{r}.fromBrokers(ctx, t, func() (_ int64, err error) {
+		c, err = Consume(ctx, t.seeds, "kib", records, t.pids)
+		return c.Bytes, err
+	})
 	if err != nil {
 		return err
 	}
@@ -111,10 +133,9 @@ func (r *runner) produce100(ctx context.Context, t *target) error {
 			return err
 		}
 	}
-	if err := CreateTopic(ctx, t.seeds, "small", partitions); err != nil {
-		return err
-	}
-	p, err := Produce(ctx, t.seeds, Load{Topic: "small", RecordBytes: 100, Duration: r.o.Duration, BatchBytes: 1 << 20}, t.pids)
+	p, err := measureOnce(ctx, r, t, name, newTopic(ctx, t, "small", partitions), func() (Produced, error) {
+		return Produce(ctx, t.seeds, Load{Topic: "small", RecordBytes: 100, Duration: r.o.Duration, BatchBytes: 1 << 20}, t.pids)
+	})
 	if err != nil {
 		return err
 	}
@@ -141,10 +162,9 @@ func (r *runner) prebuilt(ctx context.Context, t *target) error {
 	if !r.wanted(rowPrebuilt) {
 		return nil
 	}
-	if err := CreateTopic(ctx, t.seeds, "prebuilt", partitions); err != nil {
-		return err
-	}
-	p, err := ProducePrebuilt(ctx, t.seeds, "prebuilt", 100, r.o.Duration, t.pids)
+	p, err := measureOnce(ctx, r, t, rowPrebuilt, newTopic(ctx, t, "prebuilt", partitions), func() (Produced, error) {
+		return ProducePrebuilt(ctx, t.seeds, "prebuilt", 100, r.o.Duration, t.pids)
+	})
 	if err != nil {
 		return err
 	}
@@ -172,16 +192,16 @@ func (r *runner) fixedRates(ctx context.Context, t *target) error {
 			continue
 		}
 		topic := fmt.Sprint("rate-", l.mbps)
-		if err := CreateTopic(ctx, t.seeds, topic, partitions); err != nil {
-			return err
-		}
 		load := Load{Topic: topic, RecordBytes: l.bytes, Rate: int(l.mbps * 1e6 / float64(l.bytes)), Duration: r.o.Duration * 3 / 2}
 
-		var p Produced
 		var s stalls
-		err := s.watch(ctx, r.o.Dir, func() (err error) {
-			p, err = Produce(ctx, t.seeds, load, t.pids)
-			return err
+		p, err := measureOnce(ctx, r, t, l.row, newTopic(ctx, t, topic, partitions), func() (p Produced, _ error) {
+			s = stalls{}
+			err := s.watch(ctx, r.o.Dir, func() (err error) {
+				p, err = Produce(ctx, t.seeds, load, t.pids)
+				return err
+			})
+			return p, err
 		})
 		if err != nil {
 			return err
@@ -196,10 +216,9 @@ func (r *runner) endToEnd(ctx context.Context, t *target) error {
 	if !r.wanted(name) {
 		return nil
 	}
-	if err := CreateTopic(ctx, t.seeds, "e2e", partitions); err != nil {
-		return err
-	}
-	d, err := EndToEnd(ctx, t.seeds, "e2e", 2000, min(r.o.Duration, 10*time.Second))
+	d, err := measureOnce(ctx, r, t, name, newTopic(ctx, t, "e2e", partitions), func() (Delays, error) {
+		return EndToEnd(ctx, t.seeds, "e2e", 2000, min(r.o.Duration, 10*time.Second))
+	})
 	if err != nil {
 		return err
 	}
@@ -212,10 +231,9 @@ func (r *runner) keyed(ctx context.Context, t *target) error {
 	if !r.wanted(name) {
 		return nil
 	}
-	if err := CreateTopic(ctx, t.seeds, "wide", 1000); err != nil {
-		return err
-	}
-	p, err := Produce(ctx, t.seeds, Load{Topic: "wide", RecordBytes: 1024, Keys: 100_000, Duration: r.o.Duration, BatchBytes: 1 << 20}, t.pids)
+	p, err := measureOnce(ctx, r, t, name, newTopic(ctx, t, "wide", 1000), func() (Produced, error) {
+		return Produce(ctx, t.seeds, Load{Topic: "wide", RecordBytes: 1024, Keys: 100_000, Duration: r.o.Duration, BatchBytes: 1 << 20}, t.pids)
+	})
 	if err != nil {
 		return err
 	}

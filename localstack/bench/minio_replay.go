@@ -31,7 +31,7 @@ func (r minioReplayRows) measure(ctx context.Context) (err error) {
 		return nil
 	}
 
-	t, err := storeRows(r).settledOn(ctx, minio, "minio-replay", nil)
+	t, err := storeRows(r).settledOn(ctx, minio, "minio-replay", map[string]string{coldDisk: "0"})
 	if err != nil {
 		return err
 	}

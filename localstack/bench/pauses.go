@@ -88,7 +88,8 @@ func (r pauseRows) measure(ctx context.Context) error {
 		return err
 	}
 
-	theirs, err := r.kafka(ctx, false)
+	r.say("kafka is cold in these rows: they restart its brokers, and mostly measure timeouts")
+	theirs, err := r.kafkaCluster(ctx, "kafka-pauses", nil)
 	if err != nil {
 		return err
 	}

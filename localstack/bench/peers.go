@@ -2,7 +2,6 @@ package bench
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -18,70 +17,64 @@ const (
 
 type peerRows struct{ *runner }
 
-func (r peerRows) measure(ctx context.Context) (err error) {
+func (r peerRows) measure(ctx context.Context) error {
 	if r.o.Peer != "kafka" || !r.wantedAny(rowPeerRate, rowPeerCPU, rowPeerCatchUp) {
 		return nil
 	}
 
-	theirs, err := r.kafka(ctx, false)
-	if err != nil {
-		return err
-	}
-	defer func() { err = joinClose(err, theirs) }()
-
-	if err := r.settled(ctx, theirs.seeds); err != nil {
-		return err
-	}
-	if _, err := paced(ctx, theirs.seeds, settledTopic, 20e6, peerWarmUp); err != nil {
-		return err
-	}
-
-	ours, err := r.settledCluster(ctx, "turns", nil)
-	if err != nil {
-		return err
-	}
-	defer func() { err = joinClose(err, ours) }()
-
-	both := [2]*target{ours, theirs}
-	records, err := r.produce(ctx, both)
-	if err != nil || !r.wanted(rowPeerCatchUp) {
-		return err
-	}
-	return r.consume(ctx, both, min(records, int64(catchUpBytes)/1024))
+	ours := func() (*target, error) { return r.cluster(ctx, "turns", nil) }
+	return r.peer.beside(ctx, false, ours, func(both []*target) error {
+		records, err := r.produce(ctx, both)
+		if err != nil || !r.wanted(rowPeerCatchUp) {
+			return err
+		}
+		return r.consume(ctx, both, min(records, int64(catchUpBytes)/1024))
+	})
 }
 
-// produce returns how many records both clusters have. Its first turn does not count: it begins the segments.
-func (r peerRows) produce(ctx context.Context, both [2]*target) (int64, error) {
-	if err := errors.Join(CreateTopic(ctx, both[0].seeds, "kib", partitions), CreateTopic(ctx, both[1].seeds, "kib", partitions)); err != nil {
+// putRatio records a turn of a row that divides our figure by Kafka's.
+func (r peerRows) putRatio(row string, ratio float64, higher bool) {
+	r.putTurn(Ours, row, "times", ratio, higher)
+	r.rows[row].compiling[KafkaPlain] = r.peer.counted
+}
+
+// produce returns how many records both clusters have.
+func (r peerRows) produce(ctx context.Context, both []*target) (int64, error) {
+	latest := map[string]Produced{}
+	w := workload{name: rowPeerRate}
+	w.prepare = func(t *target) error { return CreateTopic(ctx, t.seeds, "kib", partitions) }
+	w.run = func(t *target) (err error) {
+		latest[t.column], err = Produce(ctx, t.seeds, Load{Topic: "kib", RecordBytes: 1024, Duration: r.o.turn(), BatchBytes: 1 << 20}, t.pids)
+		return err
+	}
+
+	// Our first turn does not count either: it begins the segments.
+	kafka, ours := both[0], both[1]
+	if err := r.peer.warmUp(ctx, w, kafka); err != nil {
+		return 0, err
+	}
+	if err := r.peer.inTurns(ctx, w, 1, ours); err != nil {
 		return 0, err
 	}
 
-	var rates, costs []float64
-	var records [2]int64
-	for turn := range turns + 1 {
-		var p [2]Produced
-		for i, t := range both {
-			if err := r.writeBack(ctx); err != nil {
-				return 0, err
-			}
-
-			var err error
-			if p[i], err = Produce(ctx, t.seeds, Load{Topic: "kib", RecordBytes: 1024, Duration: r.o.turn(), BatchBytes: 1 << 20}, t.pids); err != nil {
-				return 0, err
-			}
-			records[i] += p[i].Records
+	w.prepare = nil // The topics stay, for the consumers.
+	for range turns {
+		if err := r.peer.inTurns(ctx, w, 1, both...); err != nil {
+			return 0, err
 		}
 
-		if turn > 0 {
-			r.say("turn %d: %.0f MB/s at %.2f s/GB against %.0f at %.2f", turn, p[0].MBps(), p[0].CPUPerGB(), p[1].MBps(), p[1].CPUPerGB())
-			rates = append(rates, p[0].MBps()/p[1].MBps())
-			costs = append(costs, p[0].CPUPerGB()/p[1].CPUPerGB())
-		}
+		p, theirs := latest[Ours], latest[KafkaPlain]
+		r.say("%.0f MB/s at %.2f s/GB against %.0f at %.2f", p.MBps(), p.CPUPerGB(), theirs.MBps(), theirs.CPUPerGB())
+		r.putRatio(rowPeerRate, p.MBps()/theirs.MBps(), true)
+		r.putRatio(rowPeerCPU, p.CPUPerGB()/theirs.CPUPerGB(), false)
 	}
 
-	r.put(Ours, rowPeerRate, "times", median(rates), true)
-	r.put(Ours, rowPeerCPU, "times", median(costs), false)
-	return min(records[0], records[1]), nil
+	inKafka, err := countRecords(ctx, kafka.seeds, "kib")
+	if err != nil {
+		return 0, err
+	}
+	inOurs, err := countRecords(ctx, ours.seeds, "kib")
+	return min(inKafka, inOurs), err
 }
 
 // writeBack comes before a turn: what Kafka has left in the page cache must not be written during the other's.
@@ -93,22 +86,26 @@ func (r *runner) writeBack(ctx context.Context) error {
 }
 
 // consume reads the same newest records in each turn.
-func (r peerRows) consume(ctx context.Context, both [2]*target, records int64) error {
-	var ratios []float64
-	for turn := range turns {
-		var c [2]Consumed
-		for i, t := range both {
-			var err error
-			if c[i], err = ConsumeTail(ctx, t.seeds, "kib", records, t.pids); err != nil {
-				return err
-			}
-		}
-
-		r.say("turn %d: %.1f GB at %.0f MB/s against %.0f", turn+1, float64(c[0].Bytes)/1e9, c[0].MBps(), c[1].MBps())
-		ratios = append(ratios, c[0].MBps()/c[1].MBps())
+func (r peerRows) consume(ctx context.Context, both []*target, records int64) error {
+	latest := map[string]Consumed{}
+	w := workload{name: rowPeerCatchUp}
+	w.run = func(t *target) (err error) {
+		latest[t.column], err = ConsumeTail(ctx, t.seeds, "kib", records, t.pids)
+		return err
+	}
+	if err := r.peer.warmUp(ctx, w, both...); err != nil {
+		return err
 	}
 
-	r.put(Ours, rowPeerCatchUp, "times", median(ratios), true)
+	for range turns {
+		if err := r.peer.inTurns(ctx, w, 1, both...); err != nil {
+			return err
+		}
+
+		c, theirs := latest[Ours], latest[KafkaPlain]
+		r.say("%.1f GB at %.0f MB/s against %.0f", float64(c.Bytes)/1e9, c.MBps(), theirs.MBps())
+		r.putRatio(rowPeerCatchUp, c.MBps()/theirs.MBps(), true)
+	}
 	return nil
 }
 

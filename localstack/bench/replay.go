@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -57,7 +58,7 @@ func (r *runner) replays(ctx context.Context) error {
 		return nil
 	}
 	t, err := r.settledCluster(ctx, "replay", map[string]string{
-		"store.url": r.throttled(replayConnections), "cold.connections": strconv.Itoa(replayConnections),
+		"store.url": r.throttled(replayConnections), "cold.connections": strconv.Itoa(replayConnections), coldDisk: "0",
 	})
 	if err != nil {
 		return err
@@ -102,7 +103,7 @@ func (r *runner) replaysOn(ctx context.Context, t *target) (err error) {
 	if err := r.replayAll(ctx, t, records); err != nil {
 		return err
 	}
-	t.rack = "analysts"
+	t.rack = readerRack
 	for i := range t.seeds {
 		reader, failed := t.ours.StartReader(ctx, 11+i, t.rack)
 		if failed != nil {
@@ -176,7 +177,9 @@ func (one replay) read(ctx context.Context, t *target, records int64) (Consumed,
 		return Consume(ctx, t.seeds, one.topic(), records, nil, kgo.Rack(t.rack))
 	}
 	start := time.Now()
-	bytes, err := sideBySide(one.clients, func(i int) (int64, error) { return replayPart(ctx, t, one.topic(), i, one.clients) })
+	bytes, err := sideBySide(one.clients, func(i int) (int64, error) {
+		return replayPart(ctx, t, one.topic(), startOf(i, one.clients))
+	})
 	return Consumed{Bytes: bytes, Took: time.Since(start)}, cmp.Or(err, ctx.Err())
 }
 
@@ -263,20 +266,29 @@ func (r *runner) replayBeside(ctx context.Context, t *target) error {
 	}
 	all := map[int]Delays{}
 	beside := func(n int) func() (Delays, error) {
+		positions := make([]position, n)
 		return func() (Delays, error) {
+			before, err := t.spent()
+			if err != nil {
+				return nil, err
+			}
 			running, stop := context.WithCancel(ctx)
 			var read int64
 			ended := make(chan error, 1)
 			start := time.Now()
 			go func() {
 				var err error
-				read, err = sideBySide(n, func(i int) (int64, error) { return replayAgain(running, t, i, n) })
+				read, err = sideBySide(n, func(i int) (int64, error) { return replayAgain(running, t, i, n, &positions[i]) })
 				ended <- err
 			}()
 			delays, err := paced(ctx, t.seeds, "beside", replayAckMBps*1e6, r.o.turn())
 			stop()
-			if err = errors.Join(err, <-ended); n > 0 {
-				r.say("%d replays read %.4g MB/s together, beside %d MB/s that are produced", n, float64(read)/1e6/time.Since(start).Seconds(), replayAckMBps)
+			err = errors.Join(err, <-ended)
+			took := time.Since(start)
+			after, unknown := t.spent()
+			if err = errors.Join(err, unknown); n > 0 {
+				r.say("%d replays read %.4g MB/s together, and %.4g MB/s came from the store, beside %d MB/s that are produced",
+					n, float64(read)/1e6/took.Seconds(), (after.bytes-before.bytes)/1e6/took.Seconds(), replayAckMBps)
 			}
 			all[n] = append(all[n], delays...)
 			return delays, err
@@ -296,12 +308,32 @@ func (r *runner) replayBeside(ctx context.Context, t *target) error {
 	return nil
 }
 
-// replayAgain reads every of-th partition from the start, again and again,
+// position is where a replay goes on in its next turn. From the start, it would find in the brokers'
+// memory what it has read in the turn before.
+type position struct {
+	passes int
+	left   map[int32]kgo.Offset
+}
+
+// startOf is the start of every of-th partition.
+func startOf(which, of int) map[int32]kgo.Offset {
+	from := map[int32]kgo.Offset{}
+	for p := which; p < replayMost; p += of {
+		from[int32(p)] = kgo.NewOffset().AtStart()
+	}
+	return from
+}
+
+// replayAgain reads every of-th partition, again and again,
 // until ctx ends, and returns the bytes read. Two topics take turns: the caches hold most of one.
-func replayAgain(ctx context.Context, t *target, which, of int) (int64, error) {
+func replayAgain(ctx context.Context, t *target, which, of int, at *position) (int64, error) {
 	var total int64
-	for pass := of; ctx.Err() == nil; pass++ {
-		n, err := replayPart(ctx, t, replayed[len(replayed)-1-pass%2].topic(), which, of)
+	for ctx.Err() == nil {
+		if len(at.left) == 0 {
+			at.passes++
+			at.left = startOf(which, of)
+		}
+		n, err := replayPart(ctx, t, replayed[len(replayed)-2+(of+at.passes)%2].topic(), at.left)
 		if total += n; err != nil {
 			return total, err
 		}
@@ -309,19 +341,15 @@ func replayAgain(ctx context.Context, t *target, which, of int) (int64, error) {
 	return total, nil
 }
 
-func replayPart(ctx context.Context, t *target, topic string, which, of int) (bytes int64, err error) {
-	from := map[int32]kgo.Offset{}
-	for p := which; p < replayMost; p += of {
-		from[int32(p)] = kgo.NewOffset().AtStart()
-	}
-	cl, err := kgo.NewClient(kgo.SeedBrokers(t.seeds...), kgo.Rack(t.rack), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: from}),
+// replayPart reads partitions to their ends, and leaves in from what it has not read when ctx ends.
+func replayPart(ctx context.Context, t *target, topic string, from map[int32]kgo.Offset) (bytes int64, err error) {
+	cl, err := kgo.NewClient(kgo.SeedBrokers(t.seeds...), kgo.Rack(t.rack), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: maps.Clone(from)}),
 		kgo.FetchMaxBytes(16<<20), kgo.FetchMaxPartitionBytes(4<<20))
 	if err != nil {
 		return 0, err
 	}
 	defer cl.Close()
-	done := map[int32]bool{}
-	for len(done) < len(from) {
+	for len(from) > 0 {
 		fetches := cl.PollFetches(ctx)
 		if ctx.Err() != nil {
 			return bytes, nil
@@ -332,9 +360,14 @@ func replayPart(ctx context.Context, t *target, topic string, which, of int) (by
 		fetches.EachPartition(func(p kgo.FetchTopicPartition) {
 			for _, rec := range p.Records {
 				bytes += int64(len(rec.Value))
-				if rec.Offset+1 >= p.HighWatermark {
-					done[p.Partition] = true
-				}
+			}
+			if len(p.Records) == 0 {
+				return
+			}
+			next := p.Records[len(p.Records)-1].Offset + 1
+			from[p.Partition] = kgo.NewOffset().At(next)
+			if next >= p.HighWatermark {
+				delete(from, p.Partition)
 			}
 		})
 	}

@@ -32,6 +32,8 @@ type Options struct {
 	Peer string
 	// KafkaLibs is where Apache Kafka's jars are kept.
 	KafkaLibs string
+	// WarmUp is how long Kafka may repeat one kind of load in order to get warm.
+	WarmUp time.Duration
 	// Duration of each load.
 	Duration time.Duration
 	// Quick shrinks what takes minutes: the figures are for comparing two
@@ -63,6 +65,8 @@ type target struct {
 	rack string
 	// further are its listeners beside that of seeds.
 	further ports.Listeners
+	// authority is the file that clients trust, if it has TLS.
+	authority string
 }
 
 // joinClose closes a cluster and joins the errors.
@@ -89,6 +93,9 @@ func Run(ctx context.Context, o Options) error {
 	if o.Duration < 0 {
 		return fmt.Errorf("--duration is %v: write a positive one, such as 5s", o.Duration)
 	}
+	if o.WarmUp < 0 {
+		return fmt.Errorf("--warm-up is %v: write a positive one, such as 5m", o.WarmUp)
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	o.Out = output{o.Out, stop}
@@ -106,8 +113,14 @@ func run(ctx context.Context, o Options) error {
 			o.Duration = 5 * time.Second
 		}
 	}
+	if o.WarmUp == 0 {
+		o.WarmUp = 8 * time.Minute
+		if o.Quick {
+			o.WarmUp = warmWindow
+		}
+	}
 	if len(o.Bootstrap) > 0 {
-		r := &runner{o: o, rows: map[string]*Row{}}
+		r := newRunner(o)
 		if err := checkRemote(r); err != nil {
 			return err
 		}
@@ -129,7 +142,7 @@ func run(ctx context.Context, o Options) error {
 	}
 	defer os.RemoveAll(dir)
 	o.Dir = dir
-	r := &runner{o: o, rows: map[string]*Row{}}
+	r := newRunner(o)
 	r.say("bucket in %s, brokers' data in %s, %v per load", o.BucketDir, dir, o.Duration)
 	if o.Quick {
 		r.say("quick: short loads, fewer partitions, rounds and segments than the budget's rows say")
@@ -143,6 +156,13 @@ type runner struct {
 	o     Options
 	rows  map[string]*Row
 	order []string
+	peer  sharedKafka
+}
+
+func newRunner(o Options) *runner {
+	r := &runner{o: o, rows: map[string]*Row{}}
+	r.peer.r = r
+	return r
 }
 
 func (r *runner) say(format string, args ...any) { fmt.Fprintf(r.o.Out, "# "+format+"\n", args...) }
@@ -154,75 +174,97 @@ func (r *runner) wanted(name string) bool {
 // wantedAny tells whether any of the rows is asked for.
 func (r *runner) wantedAny(names ...string) bool { return slices.ContainsFunc(names, r.wanted) }
 
-// put records one value of a row.
+// put records one value of a row. One of Kafka's must come from its latest workload.
 func (r *runner) put(column, name, unit string, v float64, higher bool) {
 	row, ok := r.rows[name]
 	if !ok {
-		row = &Row{Name: name, Unit: unit, Values: map[string]float64{}, Higher: higher}
+		row = &Row{Name: name, Unit: unit, Values: map[string]float64{}, Higher: higher, compiling: map[string]jvmTime{}, turns: map[string][]float64{}}
 		r.rows[name] = row
 		r.order = append(r.order, name)
 	}
 	row.Values[column] = v
+	if column == KafkaPlain || column == KafkaFsync {
+		row.compiling[column] = r.peer.counted
+	}
 	r.say("%s: %s %.4g %s", column, name, v, unit)
+}
+
+// putTurn records the value of one turn. The table has the median of them.
+func (r *runner) putTurn(column, name, unit string, v float64, higher bool) {
+	r.put(column, name, unit, v, higher)
+	row := r.rows[name]
+	row.turns[column] = append(row.turns[column], v)
+	row.Values[column] = median(row.turns[column])
 }
 
 func (r *runner) all(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	errs := []error{tailRows{r}.measure(ctx)} // the headline is the table's first row
 	if err := r.machine(ctx); err != nil {
-		return errors.Join(append(errs, err)...)
+		return err
 	}
-	for _, open := range r.targets() {
-		t, err := open(ctx)
-		if err != nil {
-			errs = append(errs, err)
-			continue
+
+	measure := func(groups ...func(context.Context) error) (err error) {
+		for _, rows := range groups {
+			if ctx.Err() == nil {
+				err = errors.Join(err, rows(ctx))
+			}
 		}
-		err = r.settled(ctx, t.seeds)
-		if err == nil && t.column != Ours {
-			_, err = paced(ctx, t.seeds, settledTopic, 20e6, peerWarmUp)
-		}
-		if err == nil {
-			err = r.loads(ctx, t)
-		}
-		errs = append(errs, err, t.close())
+		return err
 	}
-	for _, own := range []func(context.Context) error{floorRows{r}.measure, peerRows{r}.measure, storeRows{r}.measure, secureRows{r}.measure, r.replays, catchUpRows{r}.measure, minioReplayRows{r}.measure, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure} {
-		if ctx.Err() != nil {
-			break
-		}
-		errs = append(errs, own(ctx))
-	}
-	return errors.Join(errs...)
+
+	// The rows that need Kafka follow each other, those with TLS last, so that it is started only twice.
+	return errors.Join(
+		measure(mainLoads{r}.onOurs, floorRows{r}.measure, storeRows{r}.measure),
+		measure(mainLoads{r}.onKafka, tailRows{r}.fanOut, peerRows{r}.measure, toolRows{r}.measure, datasetRows{r}.measure, catchUpRows{r}.measure),
+		measure(tailRows{r}.events, secureRows{r}.measure),
+		r.peer.stop(),
+		measure(r.replays, minioReplayRows{r}.measure, tableRows{r}.measure, r.many, r.state, r.lookups, schemaRows{r}.measure, pauseRows{r}.measure),
+	)
 }
 
-// peerWarmUp lets Java compile the hot paths of Kafka before it is measured.
-const peerWarmUp = 45 * time.Second
+// mainLoads are the rows that each cluster is measured by alone.
+type mainLoads struct{ *runner }
 
-// targets lists what is measured; each is started alone.
-func (r *runner) targets() []func(context.Context) (*target, error) {
-	var list []func(context.Context) (*target, error)
-	if r.wantedAny(mainRows...) {
-		list = append(list, r.ours)
+// onOurs measures a cluster with tiering on.
+func (r mainLoads) onOurs(ctx context.Context) (err error) {
+	if !r.wantedAny(mainRows...) {
+		return nil
 	}
-	if r.o.Peer == "kafka" && (len(list) > 0 || r.wantedAny(rowCheap, rowOff)) {
-		for _, fsync := range []bool{false, true} {
-			list = append(list, func(ctx context.Context) (*target, error) { return r.kafka(ctx, fsync) })
-		}
-	}
-	return list
-}
 
-// ours is the cluster of the main loads, with tiering on.
-func (r *runner) ours(ctx context.Context) (*target, error) {
 	start := time.Now()
 	t, err := r.cluster(ctx, "ours", nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return t, r.started(ctx, t, start)
+	defer func() { err = joinClose(err, t) }()
+
+	if err := r.started(ctx, t, start); err != nil {
+		return err
+	}
+	return r.loads(ctx, t)
+}
+
+// onKafka measures Kafka as it comes, when the kernel decides when it syncs, and then with fsync.
+func (r mainLoads) onKafka(ctx context.Context) error {
+	if r.o.Peer != "kafka" || !r.wantedAny(mainRows...) && !r.wantedAny(rowCheap, rowOff) {
+		return nil
+	}
+
+	as := func(column string) error {
+		t, err := r.peer.open(ctx, false)
+		if err != nil {
+			return err
+		}
+		t.column = column
+		return joinClose(r.loads(ctx, t), t)
+	}
+
+	if err := as(KafkaPlain); err != nil {
+		return err
+	}
+	return r.peer.withFsync(ctx, func() error { return as(KafkaFsync) })
 }
 
 // cluster starts three brokers with settings of their own beside those of the
@@ -263,27 +305,13 @@ func (r *runner) settledCluster(ctx context.Context, name string, own map[string
 	return storeRows{r}.settledOn(ctx, nil, name, own)
 }
 
-func (r *runner) kafka(ctx context.Context, fsync bool) (*target, error) {
-	if _, err := apache.Jars(ctx, r.o.KafkaLibs); err != nil { // a download is no part of the start
-		return nil, err
-	}
-	column, dir := KafkaPlain, "kafka"
-	var settings map[string]string // by default the kernel decides when it syncs
-	if fsync {
-		column, dir, settings = KafkaFsync, "kafka-fsync", map[string]string{"log.flush.interval.messages": "1"}
-	}
-	start := time.Now()
-	t, err := r.kafkaCluster(ctx, column, apache.Options{Dir: dir, Settings: settings})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	return t, r.started(ctx, t, start)
-}
-
 // kafkaCluster starts three brokers of Apache Kafka, in a directory below the run's.
-func (r *runner) kafkaCluster(ctx context.Context, column string, o apache.Options) (_ *target, err error) {
+func (r *runner) kafkaCluster(ctx context.Context, dir string, own map[string]string, listeners ...string) (_ *target, err error) {
+	// By default the files of a deleted topic stay for a minute, and would be removed during a later measurement.
+	settings := map[string]string{"log.segment.delete.delay.ms": "500"}
+	maps.Copy(settings, own)
+
+	o := apache.Options{Dir: dir, Settings: settings, Listeners: listeners}
 	if o.Libs, err = apache.Jars(ctx, r.o.KafkaLibs); err != nil {
 		return nil, err
 	}
@@ -296,24 +324,24 @@ func (r *runner) kafkaCluster(ctx context.Context, column string, o apache.Optio
 		return nil, err
 	}
 	stop := func() error { return errors.Join(k.Close(), os.RemoveAll(o.Dir)) }
-	return &target{column: column, seeds: k.Bootstrap(), further: k.Listeners, pids: k.PIDs(), theirs: k, close: stop}, nil
+	return &target{column: KafkaPlain, seeds: k.Bootstrap(), further: k.Listeners, pids: k.PIDs(), theirs: k, close: stop}, nil
 }
 
 // started measures from the start of the first process to the first ack, and
 // the memory of the idle cluster.
 func (r *runner) started(ctx context.Context, t *target, start time.Time) error {
 	if err := CreateTopic(ctx, t.seeds, "first", 1); err != nil {
-		return errors.Join(err, t.close())
+		return err
 	}
 	if _, err := Produce(ctx, t.seeds, Load{Topic: "first", RecordBytes: 100, Duration: time.Millisecond}, t.pids); err != nil {
-		return errors.Join(err, t.close())
+		return err
 	}
 	r.put(t.column, rowStart, "s", time.Since(start).Seconds(), false)
 	var resident int64
 	for _, pid := range t.pids {
 		n, err := ResidentBytes(pid)
 		if err != nil {
-			return errors.Join(err, t.close())
+			return err
 		}
 		resident += n
 	}

@@ -16,7 +16,6 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
-	apache "thermocline/localstack/kafka"
 )
 
 // secured is the listener that the encrypted loads come by. Topics and the user are made
@@ -36,45 +35,42 @@ func (r secureRows) measure(ctx context.Context) error {
 		return err
 	}
 
-	t, authority, err := r.start(ctx, Ours)
-	if err != nil {
+	ours := func() (*target, error) { return r.start(ctx, Ours) }
+	return r.peer.beside(ctx, true, ours, func(targets []*target) (err error) {
+		for _, t := range targets {
+			err = errors.Join(err, r.encrypted(ctx, t))
+		}
 		return err
-	}
-	if err := joinClose(r.encrypted(ctx, t, authority), t); err != nil || r.o.Peer != "kafka" {
-		return err
-	}
-
-	if t, authority, err = r.start(ctx, KafkaPlain); err != nil {
-		return err
-	}
-	return joinClose(r.encrypted(ctx, t, authority), t)
+	})
 }
 
-// start returns a cluster of a column that has the listener secured, and the file of its authority.
-func (r secureRows) start(ctx context.Context, column string) (t *target, authority string, err error) {
+// start returns a cluster of a column that has the listener secured.
+func (r secureRows) start(ctx context.Context, column string) (t *target, err error) {
 	dir, err := os.MkdirTemp(r.o.Dir, "certs-")
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	d, err := certs.Init(filepath.Join(dir, "certs"), certs.DefaultValidity, "localhost")
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 
-	authority = filepath.Join(d.Path, config.AuthorityFile)
+	authority := filepath.Join(d.Path, config.AuthorityFile)
 	settings := map[string]string{
 		"ssl.keystore.type": "PEM", "ssl.keystore.location": filepath.Join(d.BrokerDir("localhost"), config.BrokerFile),
 		"ssl.truststore.type": "PEM", "ssl.truststore.location": authority, "sasl.enabled.mechanisms": "SCRAM-SHA-512",
 	}
 	if column == Ours {
 		t, err = r.cluster(ctx, "tls", settings, secured)
-		return t, authority, err
+	} else {
+		settings["inter.broker.listener.name"], settings["ssl.client.auth"] = "SSL", "required"
+		settings["listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config"] = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+		t, err = r.kafkaCluster(ctx, "kafka-tls", settings, secured, "SSL")
 	}
-
-	settings["inter.broker.listener.name"], settings["ssl.client.auth"] = "SSL", "required"
-	settings["listener.name.sasl_ssl.scram-sha-512.sasl.jaas.config"] = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
-	t, err = r.kafkaCluster(ctx, column, apache.Options{Dir: "kafka-tls", Settings: settings, Listeners: []string{secured, "SSL"}})
-	return t, authority, err
+	if err == nil {
+		t.authority = authority
+	}
+	return t, err
 }
 
 // plainRate measures what the encrypted rate is compared with, unless this run has.
@@ -86,22 +82,19 @@ func (r secureRows) plainRate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := r.steady(ctx, t, "kib")
+	p, err := r.steady(ctx, t, rowProduce)
 	if err == nil {
 		r.put(Ours, rowProduce, "MB/s", p.MBps(), true)
 	}
 	return joinClose(err, t)
 }
 
-func (r secureRows) encrypted(ctx context.Context, t *target, authority string) error {
-	if err := r.settled(ctx, t.seeds); err != nil {
-		return err
-	}
-	client, err := newUser(ctx, t, authority)
+func (r secureRows) encrypted(ctx context.Context, t *target) error {
+	client, err := newUser(ctx, t)
 	if err != nil {
 		return err
 	}
-	p, err := r.steady(ctx, t, "kib", client...)
+	p, err := r.steady(ctx, t, rowTLS, client...)
 	if err != nil {
 		return err
 	}
@@ -110,23 +103,28 @@ func (r secureRows) encrypted(ctx context.Context, t *target, authority string) 
 	if plain := r.rows[rowProduce].Values[t.column]; plain > 0 {
 		r.put(t.column, rowTLSRate, "x", p.MBps()/plain, true)
 	}
-	var delays Delays
-	for began := time.Now(); time.Since(began) < r.o.Duration/4; {
-		start := time.Now()
-		if err := logIn(ctx, client...); err != nil {
-			return err
+	delays, err := measureOnce(ctx, r.runner, t, rowLogin, nil, func() (delays Delays, _ error) {
+		for began := time.Now(); time.Since(began) < r.o.Duration/4; {
+			start := time.Now()
+			if err := logIn(ctx, client...); err != nil {
+				return nil, err
+			}
+			delays = append(delays, time.Since(start))
 		}
-		delays = append(delays, time.Since(start))
+		return delays, nil
+	})
+	if err != nil {
+		return err
 	}
 	r.put(t.column, rowLogin, "ms", ms(delays.At(0.5)), false)
 	return nil
 }
 
 // newUser makes one, and returns the options of its clients once all brokers know it.
-func newUser(ctx context.Context, t *target, authority string) ([]kgo.Opt, error) {
+func newUser(ctx context.Context, t *target) ([]kgo.Opt, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	trust, err := certs.Source{Authorities: authority}.ClientConfig()
+	trust, err := certs.Source{Authorities: t.authority}.ClientConfig()
 	if err != nil {
 		return nil, err
 	}

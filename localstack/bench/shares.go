@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,10 +36,13 @@ func (r shareRows) local(ctx context.Context, t *target) error {
 	if !r.wantedAny(rowShareRate, rowShareDelay) {
 		return nil
 	}
-	if err := CreateTopic(ctx, t.seeds, "queue", sharePartitions); err != nil {
+
+	// One Kafka serves both of its columns, and each needs a new group.
+	topic := "queue-" + strings.ReplaceAll(t.column, " ", "-")
+	if err := CreateTopic(ctx, t.seeds, topic, sharePartitions); err != nil {
 		return err
 	}
-	return r.measure(ctx, t, "queue")
+	return r.measure(ctx, t, topic)
 }
 
 // remote measures a cluster that is running already, with a topic and a group that it deletes.
@@ -86,7 +90,11 @@ func refused(err error) bool {
 }
 
 func (r shareRows) measure(ctx context.Context, t *target, topic string) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+4*r.o.Duration)
+	patience := 5*time.Minute + 4*r.o.Duration
+	if t.theirs != nil {
+		patience = 2 * (patience + r.o.WarmUp)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 
 	q, err := openQueue(ctx, topic, append([]kgo.Opt{kgo.SeedBrokers(t.seeds...)}, r.o.Client...))
@@ -95,15 +103,15 @@ func (r shareRows) measure(ctx context.Context, t *target, topic string) error {
 	}
 	defer q.close()
 
-	warmUp := r.o.Duration / 2
-	if t.column == KafkaPlain || t.column == KafkaFsync {
-		warmUp = peerWarmUp
-	}
-	if _, _, err := q.rounds(ctx, shareBacklog, warmUp, nil); err != nil {
+	if _, _, err := q.rounds(ctx, shareBacklog, r.o.Duration/2, nil); err != nil {
 		return err
 	}
 
-	rate, cpu, err := q.rounds(ctx, shareBacklog, r.o.Duration, t.pids)
+	var cpu float64
+	rate, err := measureOnce(ctx, r.runner, t, rowShareRate, nil, func() (rate float64, err error) {
+		rate, cpu, err = q.rounds(ctx, shareBacklog, r.o.Duration, t.pids)
+		return rate, err
+	})
 	if err != nil {
 		return err
 	}
@@ -115,7 +123,9 @@ func (r shareRows) measure(ctx context.Context, t *target, topic string) error {
 	if !r.wanted(rowShareDelay) {
 		return nil
 	}
-	delays, err := q.paced(ctx, 2000, min(r.o.Duration, 10*time.Second)*3/2)
+	delays, err := measureOnce(ctx, r.runner, t, rowShareDelay, nil, func() (Delays, error) {
+		return q.paced(ctx, 2000, min(r.o.Duration, 10*time.Second)*3/2)
+	})
 	if err == nil {
 		r.putDelays(t.column, rowShareDelay, delays[len(delays)/3:])
 	}
@@ -317,5 +327,7 @@ func (q *queue) paced(ctx context.Context, rate int, d time.Duration) (Delays, e
 	err := q.await(q.drained)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.delays, err
+	delays := q.delays
+	q.delays = nil
+	return delays, err
 }

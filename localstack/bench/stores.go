@@ -73,7 +73,7 @@ func (r storeRows) fullSpeed(ctx context.Context, store processes.StoreServer, s
 	if err != nil {
 		return joinClose(err, t)
 	}
-	p, err := r.steady(ctx, t, "kib")
+	p, err := r.steady(ctx, t, row)
 	if err != nil {
 		return joinClose(err, t)
 	}

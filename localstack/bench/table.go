@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -27,30 +28,53 @@ func (r *runner) print() {
 		fmt.Fprintf(w, "\t%s", c)
 	}
 	fmt.Fprintln(w, "\tratio\tmust\taim\treached")
-	for _, name := range r.order {
+
+	// The realistic load is the headline, whenever it was measured.
+	isHeadline := func(name string) bool { return strings.HasPrefix(name, rowEvents) }
+	headline := slices.DeleteFunc(slices.Clone(r.order), func(name string) bool { return !isHeadline(name) })
+	others := slices.DeleteFunc(slices.Clone(r.order), isHeadline)
+
+	for _, name := range slices.Concat(headline, others) {
 		row := r.rows[name]
 		fmt.Fprintf(w, "%s\t%s", row.Name, row.Unit)
 		for _, c := range columns {
-			if v, ok := row.Values[c]; ok {
-				fmt.Fprintf(w, "\t%s", figure(v))
-			} else {
-				fmt.Fprint(w, "\t-")
-			}
+			fmt.Fprintf(w, "\t%s", row.cell(c))
 		}
 		fmt.Fprintln(w, row.judgement())
 	}
 	w.Flush()
+
+	if r.o.Peer != "" {
+		fmt.Fprintf(r.o.Out, "\nIn parentheses: the share of Kafka's processor time that Java's compilers took during the measurement.\n"+
+			"Kafka is warm if that is under %g %%, or for a lighter load under as much of %g cores. It is cold just after a start.\n", 100*warmShare, lightCores)
+	}
+}
+
+// cell is what a column shows of a row.
+func (row *Row) cell(column string) string {
+	text := "-"
+	if v, ok := row.Values[column]; ok {
+		text = figure(v)
+	}
+	if spent, ok := row.compiling[column]; ok {
+		text += " " + spent.note()
+	}
+	return text
 }
 
 // judgement is the last four columns of a row.
 func (row *Row) judgement() string {
-	g, ok := goals[strings.TrimSuffix(row.Name, throughReaders)]
+	name, _, _ := strings.Cut(row.Name, " (") // The variants of a row share its goal.
+	g, ok := goals[strings.TrimSuffix(name, throughReaders)]
 	if _, remote := row.Values[yours]; !ok || remote && g.of != itself { // a running cluster has nothing beside it
 		return "\t-\t-\t-\t-"
 	}
 	ratio, reached := "-", "-"
 	if v, ok := row.judged(g); ok {
 		reached = row.verdict(g, v)
+		if row.againstColdKafka(g) {
+			reached += ", but Kafka was not warm"
+		}
 		if g.of != itself {
 			ratio = fmt.Sprintf("%.2f", v)
 		}
@@ -58,6 +82,17 @@ func (row *Row) judgement() string {
 	sign := map[bool]string{true: ">= ", false: "<= "}[row.Higher]
 	of := map[against]string{kafka: " x kafka", kafkaDefault: " x kafka", machine: " x machine"}[g.of]
 	return fmt.Sprintf("\t%s\t%s%s%s\t%s%s%s\t%s", ratio, sign, bound(g.must), of, sign, bound(g.aim), of, reached)
+}
+
+// againstColdKafka tells whether a row is judged by a figure of a Kafka that was not warm.
+func (row *Row) againstColdKafka(g goal) bool {
+	for column, spent := range row.compiling {
+		_, shown := row.Values[column] // A row of ratios does not show what it has divided by.
+		if !spent.warm() && (!shown || g.of == kafka || g.of == kafkaDefault && column == KafkaPlain) {
+			return true
+		}
+	}
+	return false
 }
 
 // bound writes a goal's number.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	apache "thermocline/localstack/kafka"
 	"thermocline/wal/sleep"
 )
 
@@ -76,59 +75,64 @@ func jsonEvents(rng *rand.Rand) [][]byte {
 // tailRows measure the tail loads, with Kafka's turns between ours if it is the peer.
 type tailRows struct{ *runner }
 
-func (r tailRows) measure(ctx context.Context) (err error) {
-	if r.wantedAny(rowEventsAck, rowEventsPoll, rowEventsCPU) {
-		err = r.inTurns(ctx, events)
+func (r tailRows) events(ctx context.Context) error {
+	if !r.wantedAny(rowEventsAck, rowEventsPoll, rowEventsCPU) {
+		return nil
 	}
-	if r.wanted(rowFanOutCPU) && ctx.Err() == nil {
-		err = errors.Join(err, r.inTurns(ctx, fanOut))
-	}
-	return err
+	return r.measure(ctx, events)
 }
 
-func (r tailRows) inTurns(ctx context.Context, l tailLoad) (err error) {
-	r.say("%s", l.about)
-	columns := []string{Ours}
-	if r.o.Peer == "kafka" {
-		columns = []string{KafkaPlain, Ours}
+func (r tailRows) fanOut(ctx context.Context) error {
+	if !r.wanted(rowFanOutCPU) {
+		return nil
 	}
+	return r.measure(ctx, fanOut)
+}
 
-	var sides []*application
-	for _, column := range columns {
-		t, client, failed := r.start(ctx, column, l.secure)
-		if failed != nil {
-			return failed
+func (r tailRows) measure(ctx context.Context, l tailLoad) error {
+	r.say("%s", l.about)
+	ours := func() (*target, error) {
+		if l.secure {
+			return secureRows(r).start(ctx, Ours)
 		}
-		defer func() { err = joinClose(err, t) }()
+		return r.cluster(ctx, "tail", nil)
+	}
+	return r.peer.beside(ctx, l.secure, ours, func(targets []*target) error { return r.inTurns(ctx, l, targets) })
+}
 
-		a, failed := openApplication(ctx, t, l, client)
-		if failed != nil {
-			return failed
-		}
-		defer a.close()
+func (r tailRows) inTurns(ctx context.Context, l tailLoad, targets []*target) error {
+	apps := map[*target]*application{}
+	counted := map[*target]tailFigures{}
+	w := workload{name: l.cpuRow}
+	w.run = func(t *target) error {
+		a := apps[t]
+		a.resume(counted[t])
+		return a.stalls.watch(ctx, r.o.Dir, func() error { return a.run(ctx, r.o.turn()) })
+	}
+	w.record = func(t *target) { counted[t] = apps[t].tailFigures }
 
-		warmUp := map[string]time.Duration{Ours: r.o.Duration, KafkaPlain: peerWarmUp}[column]
-		if err := a.run(ctx, warmUp); err != nil {
+	for _, t := range targets {
+		a, err := openApplication(ctx, t, l)
+		if err != nil {
 			return err
 		}
-		a.forget()
-		sides = append(sides, a)
-	}
+		defer a.close()
+		apps[t] = a
 
-	for turn := range turns {
-		r.say("turn %d", turn+1)
-		for _, a := range sides {
-			if err := r.writeBack(ctx); err != nil {
-				return err
-			}
-			if err := a.stalls.watch(ctx, r.o.Dir, func() error { return a.run(ctx, r.o.turn()) }); err != nil {
-				return err
-			}
+		// The clients log in and join their groups, and the brokers use their memory for the first time.
+		if err := a.run(ctx, r.o.Duration); err != nil {
+			return err
+		}
+		if err := r.peer.warmUp(ctx, w, t); err != nil {
+			return err
 		}
 	}
 
-	for _, a := range sides {
-		r.report(a)
+	if err := r.peer.inTurns(ctx, w, turns, targets...); err != nil {
+		return err
+	}
+	for _, t := range targets {
+		r.report(apps[t])
 	}
 	return nil
 }
@@ -145,32 +149,6 @@ func (r tailRows) report(a *application) {
 	r.say("%s: %.1f MB/s before compression, on %.2f cores", column, a.acked.MBps(), a.acked.CPU/a.acked.Took.Seconds())
 }
 
-// start returns a settled cluster of a column, and the options of its clients.
-func (r tailRows) start(ctx context.Context, column string, secure bool) (t *target, client []kgo.Opt, err error) {
-	var authority string
-	switch {
-	case secure:
-		t, authority, err = secureRows(r).start(ctx, column)
-	case column == Ours:
-		t, err = r.cluster(ctx, "tail", nil)
-	default:
-		t, err = r.kafkaCluster(ctx, column, apache.Options{Dir: "kafka-tail"})
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-
-	client = []kgo.Opt{kgo.SeedBrokers(t.seeds...)}
-	err = r.settled(ctx, t.seeds)
-	if err == nil && secure {
-		client, err = newUser(ctx, t, authority)
-	}
-	if err != nil {
-		return nil, nil, joinClose(err, t)
-	}
-	return t, client, nil
-}
-
 // application is the clients of a tailLoad on one cluster. They stay connected between turns: logins
 // and rebalances are not what is measured.
 type application struct {
@@ -179,16 +157,28 @@ type application struct {
 	values               [][]byte
 	producers, consumers []*kgo.Client
 	reading              sync.WaitGroup
-	stalls               stalls
 
 	mu sync.Mutex
-	// acked and polled are the sums of all turns; polled has each record once for each group.
-	acked   Produced
-	polled  Delays
+	tailFigures
 	failure error
 }
 
-func openApplication(ctx context.Context, t *target, l tailLoad, client []kgo.Opt) (*application, error) {
+// tailFigures are the sums of an application's turns.
+type tailFigures struct {
+	acked Produced
+	// polled has each record once for each group.
+	polled Delays
+	stalls stalls
+}
+
+func openApplication(ctx context.Context, t *target, l tailLoad) (_ *application, err error) {
+	client := []kgo.Opt{kgo.SeedBrokers(t.seeds...)}
+	if l.secure {
+		if client, err = newUser(ctx, t); err != nil {
+			return nil, err
+		}
+	}
+
 	a := &application{target: t, load: l, values: l.values(rand.New(rand.NewPCG(1, 1)))}
 	open := func(list *[]*kgo.Client, own ...kgo.Opt) error {
 		cl, err := kgo.NewClient(append(own, client...)...)
@@ -208,7 +198,6 @@ func openApplication(ctx context.Context, t *target, l tailLoad, client []kgo.Op
 		compressors = append(compressors, compressor)
 	}
 
-	var err error
 	for i := range l.producers {
 		err = errors.Join(err, open(&a.producers, kgo.DefaultProduceTopic(settledTopic), kgo.RecordPartitioner(kgo.StickyKeyPartitioner(nil)),
 			kgo.ProducerBatchCompression(l.codecs[i%len(l.codecs)]), kgo.WithCompressor(compressors[i%len(l.codecs)]),
@@ -238,11 +227,11 @@ func (a *application) close() {
 	a.reading.Wait()
 }
 
-// forget drops what has been measured.
-func (a *application) forget() {
+// resume drops what has been measured since the application had these figures.
+func (a *application) resume(from tailFigures) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.acked, a.polled = Produced{}, nil
+	a.tailFigures = from
 }
 
 // run produces for d, and returns once every group has every record.

@@ -22,10 +22,11 @@ func (r *runner) transactions(ctx context.Context, t *target) error {
 	if !r.wantedAny(rowTxnCommit, rowTxnWhole) {
 		return nil
 	}
-	if err := CreateTopic(ctx, t.seeds, "txn-commits", partitions); err != nil {
-		return err
-	}
-	whole, commits, err := Commits(ctx, t.seeds, "txn-commits", partitions, min(r.o.Duration, 10*time.Second))
+	var whole Delays
+	commits, err := measureOnce(ctx, r, t, rowTxnCommit, newTopic(ctx, t, "txn-commits", partitions), func() (commits Delays, err error) {
+		whole, commits, err = Commits(ctx, t.seeds, "txn-commits", partitions, min(r.o.Duration, 10*time.Second))
+		return commits, err
+	})
 	if err != nil {
 		return err
 	}
@@ -37,12 +38,13 @@ func (r *runner) transactions(ctx context.Context, t *target) error {
 
 // transactionalRate takes turns, so that what else the machine does meets both.
 func (r *runner) transactionalRate(ctx context.Context, t *target) error {
-	if err := CreateTopic(ctx, t.seeds, "txn-rate", partitions); err != nil {
-		return err
-	}
 	const turns = 3
 	load := Load{Topic: "txn-rate", RecordBytes: 1024, Duration: r.o.Duration / turns, BatchBytes: 1 << 20, Producers: 2}
-	if _, err := Produce(ctx, t.seeds, load, nil); err != nil { // to be warm
+	prepare := func() error {
+		if err := CreateTopic(ctx, t.seeds, load.Topic, partitions); err != nil {
+			return err
+		}
+		_, err := Produce(ctx, t.seeds, load, nil) // to be warm
 		return err
 	}
 	// Each turn begins with all in the store: else it would pay for the uploads of the one before.
@@ -52,20 +54,28 @@ func (r *runner) transactionalRate(ctx context.Context, t *target) error {
 				return Produced{}, err
 			}
 		}
+		load := load
 		load.Commit = commit
 		return Produce(ctx, t.seeds, load, nil)
 	}
-	var without, with float64
-	for range turns {
-		p, err := turn(0)
-		if err != nil {
-			return err
+	var without float64
+	with, err := measureOnce(ctx, r, t, rowTxnProduce, prepare, func() (with float64, _ error) {
+		without = 0
+		for range turns {
+			p, err := turn(0)
+			if err != nil {
+				return 0, err
+			}
+			without += p.MBps() / turns
+			if p, err = turn(commitEvery); err != nil {
+				return 0, fmt.Errorf("in transactions: %w", err)
+			}
+			with += p.MBps() / turns
 		}
-		without += p.MBps() / turns
-		if p, err = turn(commitEvery); err != nil {
-			return fmt.Errorf("in transactions: %w", err)
-		}
-		with += p.MBps() / turns
+		return with, nil
+	})
+	if err != nil {
+		return err
 	}
 	r.say("%s: %.4g MB/s idempotent, %.4g MB/s in transactions", t.column, without, with)
 	r.put(t.column, rowTxnProduce, "MB/s", with, true)

@@ -28,6 +28,9 @@ const Version = "4.3.1"
 // quickStart leaves Java's optimizing compiler off.
 const quickStart = "-XX:TieredStopAtLevel=1"
 
+// lastingCompilers keeps Java from ending compiler threads, whose processor time could not be read afterwards.
+const lastingCompilers = "-XX:-UseDynamicNumberOfCompilerThreads"
+
 // clusterID is any fixed base64 UUID.
 const clusterID = "dGhlcm1vY2xpbmUtYmVuYw"
 
@@ -193,7 +196,7 @@ func (c *Cluster) launch(i int) error {
 		return err
 	}
 	defer log.Close()
-	node := exec.Command("java", "-Xmx"+c.o.Heap, "-Xms"+c.o.Heap, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", c.classpath(),
+	node := exec.Command("java", "-Xmx"+c.o.Heap, "-Xms"+c.o.Heap, lastingCompilers, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", c.classpath(),
 		"kafka.Kafka", filepath.Join(c.home(i), "server.properties"))
 	if c.o.Quick {
 		node.Args = slices.Insert(node.Args, 1, quickStart, "-XX:+UseSerialGC")
