@@ -132,7 +132,7 @@ conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,k
 kafka-tools: ## Apache Kafka's command-line tools, Streams and Connect against three brokers (needs Java 17 and Maven)
 	$(GO) test -timeout 30m -count=1 -v -tags kafkatools -skip TestApps ./localstack/kafkatools
 
-apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed; Debezium's tables against PostgreSQL's (needs Java 17, Maven and, for Debezium, PostgreSQL and Python): make apps [APPS=mirrormaker,flink,spark,debezium,debezium-tables]
+apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed; Debezium's tables against PostgreSQL's; Flink's late records in a replay against Kafka's (needs Java 17, Maven and, for Debezium, PostgreSQL and Python): make apps [APPS=mirrormaker,flink,flink-replay,spark,debezium,debezium-tables]
 	APPS="$(APPS)" $(GO) test -timeout 40m -count=1 -v -tags kafkatools -run TestApps ./localstack/kafkatools
 
 exactly-once: ## Streams, Connect, a Java job and 64 sources with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
@@ -181,7 +181,7 @@ transactions: ## transactional producers and a consume-transform-produce job whi
 
 ##@ Measure
 
-bench: build ## print the table of figures; QUICK=1: in minutes; PEER=kafka adds Apache Kafka's column (needs Java 17 and Maven)
+bench: build ## print the table of figures; QUICK=1: in minutes; PEER=kafka adds Apache Kafka's column, after a warm-up of minutes (needs Java 17 and Maven); BENCHFLAGS='--only replay:' chooses rows
 	./bin/thermocline bench $(if $(QUICK),--quick) $(if $(PEER),--peer $(PEER)) $(BENCHFLAGS)
 
 stages: build ## each serial stage of the data path alone, and acknowledgements from memory beside slow syncs (Linux)

@@ -25,6 +25,7 @@ import (
 var apps = map[string]func(*testing.T){
 	"mirrormaker":     onCluster(mirrorMaker),
 	"flink":           onCluster(flink),
+	"flink-replay":    flinkReplay,
 	"spark":           onCluster(spark),
 	"debezium":        onCluster(debezium),
 	"debezium-tables": debeziumTables,
@@ -141,11 +142,16 @@ func (a *app) once(topic string, n int) {
 	}))
 }
 
+func (a *app) flinkJars() string {
+	const version = "2.2.1"
+	return a.jars("flink-"+version, "org.apache.flink:flink-clients:"+version, "org.apache.flink:flink-streaming-java:"+version,
+		"org.apache.flink:flink-connector-base:"+version, "org.apache.flink:flink-connector-kafka:5.0.0-2.2", "org.slf4j:slf4j-simple:1.7.36")
+}
+
 // flink copies a topic with Flink's exactly-once sink, whose partition loses its leader meanwhile.
 func flink(a *app) {
-	const version, each = "2.2.1", 2000
-	libs := a.jars("flink-"+version, "org.apache.flink:flink-clients:"+version, "org.apache.flink:flink-streaming-java:"+version,
-		"org.apache.flink:flink-connector-base:"+version, "org.apache.flink:flink-connector-kafka:5.0.0-2.2", "org.slf4j:slf4j-simple:1.7.36")
+	const each = 2000
+	libs := a.flinkJars()
 	must(a.T, faults.CreateTopic(a.ctx, a.c, "in", 3, nil))
 	must(a.T, faults.CreateTopic(a.ctx, a.c, "out", 1, nil))
 	java(a.T, libs, filepath.Join(a.dir, "flink.log"), "-Xmx512m", "-Djava.io.tmpdir="+a.dir, "testdata/FlinkCopy.java", a.brokers)
