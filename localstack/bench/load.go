@@ -100,6 +100,9 @@ func createTopic(ctx context.Context, seeds []string, topic string, partitions i
 			break
 		}
 		if !kerr.IsRetriable(err) || ctx.Err() != nil { // a young cluster may have nowhere to put it
+			if resp.ErrMessage != "" {
+				err = fmt.Errorf("%w: %s", err, resp.ErrMessage)
+			}
 			return fmt.Errorf("creating %s: %w", topic, err)
 		}
 	}
