@@ -69,17 +69,7 @@ func (p *pass) enqueue(now time.Time) {
 // choose puts the queue in order, and chooses from its front until the response would be full.
 func (p *pass) choose() {
 	p.estimateTimes()
-	slices.SortStableFunc(p.queue, func(a, b *turn) int {
-		switch {
-		case a.owed && !b.owed:
-			return -1
-		case b.owed && !a.owed:
-			return 1
-		case p.planted == newestFirst:
-			return cmp.Compare(b.age(), a.age())
-		}
-		return cmp.Compare(a.age(), b.age())
-	})
+	p.sortQueue()
 
 	// Late partitions will probably bring nothing, so they take no room from the others.
 	now := time.Now()
@@ -94,6 +84,40 @@ func (p *pass) choose() {
 			*room -= p.size(t)
 		}
 	}
+}
+
+// sortQueue puts the partitions first whose turn it is, and of those the oldest.
+//
+// Those that take whole pieces of one object cover the same stretch of time. They count as equally old and
+// go in the object's order, so that those which are next in line can share a GET.
+func (p *pass) sortQueue() {
+	oldestIn := map[string]int64{}
+	for _, t := range p.queue {
+		if oldest, seen := oldestIn[t.head.key]; p.takesWhole(t) && (!seen || t.age() < oldest) {
+			oldestIn[t.head.key] = t.age()
+		}
+	}
+
+	for _, t := range p.queue {
+		if t.rank = t.age(); p.takesWhole(t) {
+			t.rank = oldestIn[t.head.key]
+		}
+		if p.planted == newestFirst {
+			t.rank = ^t.rank
+		}
+	}
+
+	slices.SortFunc(p.queue, func(a, b *turn) int {
+		switch {
+		case a.owed && !b.owed:
+			return -1
+		case b.owed && !a.owed:
+			return 1
+		case a.rank != b.rank:
+			return cmp.Compare(a.rank, b.rank)
+		}
+		return cmp.Or(cmp.Compare(a.head.key, b.head.key), cmp.Compare(a.head.position, b.head.position), cmp.Compare(a.i, b.i))
+	})
 }
 
 // estimateTimes asks the index for the age of the partitions that have not been read yet.
@@ -129,7 +153,7 @@ func (p *pass) firstPiece(t *turn) (piece, bool) {
 	}
 
 	first, ok := t.forecast.piece(0)
-	t.pieceBytes = int64(first.Length)
+	t.noteHead(&first)
 	return first, ok
 }
 
@@ -172,7 +196,7 @@ func (p *pass) limit(t *turn) int { return min(p.req.Reads[t.i].MaxBytes, p.req.
 // takesWhole tells that a turn is a whole piece, because the cache cannot keep one of each partition
 // between their turns. Where the drift or the limit forbids that, pieces are fetched in slices.
 func (p *pass) takesWhole(t *turn) bool {
-	return t.drift == 0 && t.pieceBytes > p.allowed.pieceBytes && t.pieceBytes <= int64(p.limit(t))
+	return t.drift == 0 && t.headBytes > p.allowed.pieceBytes && t.headBytes <= int64(p.limit(t))
 }
 
 // awaitIndex waits for the parts of the index that look-ups have lacked, and tells whether there were any.

@@ -64,8 +64,9 @@ type member struct {
 	timeless bool
 	// estimate stands in for an unknown time when partitions are put in order.
 	estimate int64
-	// pieceBytes is the size of its next piece, as it was last seen.
-	pieceBytes int64
+	// head is where its next piece was last seen, and headBytes the size of that.
+	head      place
+	headBytes int64
 	// repeatedSince is set while the consumer asks again for what it has been sent.
 	repeatedSince time.Time
 
@@ -204,6 +205,10 @@ func (m *member) age() int64 {
 		return m.estimate
 	}
 	return m.time
+}
+
+func (m *member) noteHead(x *piece) {
+	m.head, m.headBytes = place{key: x.key, position: x.Position, offset: x.FirstOffset}, int64(x.Length)
 }
 
 // settle notes how a pending read has ended. Its records wait for the partition's turn.

@@ -162,6 +162,10 @@ func (p *pass) deliver(t *turn, now time.Time) {
 	t.standAtRest()
 	t.began, t.next, t.bytes = req.Offset, max(data.NextOffset, req.Offset), data.Bytes
 	t.more = t.next < req.end()
+	if t.whole {
+		next, _ := t.forecast.piece(1)
+		t.noteHead(&next)
+	}
 	t.advance(data, data.Bytes, t.next, now)
 
 	p.consumer.listing.sent += int64(data.Bytes)

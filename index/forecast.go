@@ -12,8 +12,9 @@ type forecast struct {
 
 	// needed bytes are being read now, and window bytes behind them are read ahead.
 	needed, window int64
-	// sliceBytes, unless 0, is the most that a GET takes of one extent.
-	sliceBytes int64
+	// sliceBytes is its share of the cache for one piece. A much larger one is fetched in slices of that size,
+	// unless it has at most wholeBytes. Then it will be read in one turn.
+	sliceBytes, wholeBytes int64
 	// files tells that what this broker has sealed will probably be sent from the page cache.
 	files bool
 }

@@ -83,12 +83,7 @@ func (l *lister) piece(f *forecast, x *listed, lead float64) coverage {
 	found := l.data.covers(&x.piece)
 	lacking := found.bytes == 0
 	if lacking {
-		// Slices are fetched one after the other, which would be a long way to an offset within the extent.
-		fromItsBeginning := x.FirstOffset >= f.req.Offset
-		if f.sliceBytes > 0 && int64(x.Length) > f.sliceBytes && x.Length <= extentMax && fromItsBeginning {
-			x.Length, x.slice = uint32(f.sliceBytes), true
-		}
-
+		f.fit(x)
 		found.bytes = x.Length
 		l.missing = l.missing || x.needed
 		l.due = l.due || x.due
@@ -99,6 +94,20 @@ func (l *lister) piece(f *forecast, x *listed, lead float64) coverage {
 		l.pieces = append(l.pieces, urgent{x, lead})
 	}
 	return found
+}
+
+// fit keeps a piece from taking more than its stream's share of the cache for long.
+func (f *forecast) fit(x *listed) {
+	bytes := int64(x.Length)
+	switch {
+	case bytes <= f.sliceBytes:
+	case bytes <= f.wholeBytes: // It is due once its turn is next.
+		x.due = x.due && x.FirstOffset == f.pieces[0].FirstOffset
+	case bytes > extentMax: // It is one batch.
+	case x.FirstOffset < f.req.Offset: // Slices come one after the other, which would be a long way to the offset.
+	case bytes > f.sliceBytes*3/2:
+		x.Length, x.slice = uint32(f.sliceBytes), true
+	}
 }
 
 func (l *lister) isSealed(key string) bool {

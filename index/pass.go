@@ -31,6 +31,7 @@ type turn struct {
 	*member
 	i      int // in the request
 	owed   bool
+	rank   int64 // orders the queue
 	chosen bool
 	// ask bytes are read if they are there, and needed ones are waited for. whole tells that they are
 	// the rest of a piece, and are not to be cut.
@@ -95,8 +96,8 @@ func (p *pass) foresee(t *turn) *forecast {
 	p.ahead.size(f, &t.stream, int64(t.ask), &p.allowed)
 
 	f.files = f.files && f.neededBytes(fileAnswerMin) >= fileAnswerMin
-	if t.whole {
-		f.sliceBytes = 0
+	if t.drift == 0 {
+		f.wholeBytes = int64(p.limit(t))
 	}
 	return f
 }
@@ -124,7 +125,7 @@ func (p *pass) waitingTheirTurn() (all []*forecast) {
 		f := p.foresee(t)
 		if !flows {
 			f.window = max(f.window, 1)
-			inLine -= max(t.pieceBytes, f.window, turnLeast)
+			inLine -= max(t.headBytes, f.window, turnLeast)
 		}
 		all = append(all, f)
 	}
