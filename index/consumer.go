@@ -27,6 +27,9 @@ type consumer struct {
 	round   uint64
 	fetches uint64
 	listing relisting
+	// settling is set while it waits for more partitions, which may be the slowest.
+	began    time.Time
+	settling bool
 	// finished is signalled by pending reads.
 	finished chan struct{}
 
@@ -77,8 +80,8 @@ type member struct {
 	retryAt      time.Time
 }
 
-func newConsumer() *consumer {
-	return &consumer{members: map[memberKey]*member{}, round: 1, finished: make(chan struct{}, 1)}
+func newConsumer(now time.Time) *consumer {
+	return &consumer{began: now, members: map[memberKey]*member{}, round: 1, finished: make(chan struct{}, 1)}
 }
 
 // enter returns the members that a fetch names. One that it names again is nil there.
@@ -136,6 +139,10 @@ func (c *consumer) waitsForAbsent(otherReason bool, now time.Time) bool {
 
 // slowest returns the earliest time at which a partition with a drift stands.
 func (c *consumer) slowest(present []*member, now time.Time) int64 {
+	if c.settling {
+		return unknownTime
+	}
+
 	slowest := int64(math.MaxInt64)
 	for _, members := range [][]*member{present, c.absent} {
 		for _, m := range members {

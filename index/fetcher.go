@@ -25,6 +25,8 @@ const (
 	resultKept = time.Second
 	// membersMax bounds the partitions that are remembered of all consumers, at about 300 bytes each.
 	membersMax = 200_000
+	// settleTime is how long a consumer's partitions may take to arrive. librdkafka brings some half a second after the others.
+	settleTime = time.Second
 	// heldPause delays an empty response for partitions that are held back, since the client asks again at once.
 	heldPause = 10 * time.Millisecond
 )
@@ -43,6 +45,9 @@ type FetchRequest struct {
 	// own partition's bound.
 	MaxBytes int
 	MinOne   bool
+	// MayGrow tells that more partitions may be on their way to this consumer's fetches. Those with a
+	// MaxDrift then wait for them, during the consumer's first second.
+	MayGrow bool
 }
 
 // FetchRead is one partition of a fetch. Its MinOne and Tentative are not looked at.
@@ -104,11 +109,12 @@ func (f *Fetcher) Waiting() int { return int(f.waiting.Load()) }
 func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer, stalled bool) {
 	c, known := f.consumers.take(req.Consumer)
 	if !known {
-		c = newConsumer()
+		c = newConsumer(time.Now())
 	}
 	defer func() { f.consumers.put(req.Consumer, c, len(c.members)) }()
 
 	members := c.enter(req.Reads, time.Now())
+	c.settling = req.MayGrow && time.Since(c.began) < settleTime
 	if f.planted == forgetsAbsent {
 		c.absent = nil
 	}
@@ -118,7 +124,7 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 		p.run(ctx)
 
 		if p.answered || ctx.Err() != nil || !p.learned && p.lateAt.IsZero() {
-			if c.waitsForAbsent(p.answered || p.stalled, time.Now()) {
+			if c.waitsForAbsent(p.answered || p.stalled, time.Now()) || c.settling && !p.answered {
 				sleep.For(ctx, heldPause)
 			}
 			return p.answers, p.stalled && !p.answered

@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	replaySeeds = flag.Int64("replay.seeds", 64, "how many random replays TestRandomReplays tries")
+	replaySeeds = flag.Int64("replay.seeds", 72, "how many random replays TestRandomReplays tries")
 	replayFirst = flag.Int64("replay.first", 0, "the first of their seeds")
 )
 
@@ -42,6 +42,8 @@ const (
 	// bufferingClient leaves out the partitions whose records it has not worked off.
 	bufferingClient
 	wildTimestamps
+	// lateJoiner is first asked for half a second after the others.
+	lateJoiner
 	troubles
 )
 
@@ -80,6 +82,7 @@ type replayWorld struct {
 	ill    string
 	odd    *replayed
 	buffer []*replayed
+	began  time.Time
 	// stalls sums up the long waits for records.
 	stalls time.Duration
 }
@@ -191,6 +194,7 @@ func (w *replayWorld) run() error {
 }
 
 func (w *replayWorld) begin() {
+	w.began = time.Now()
 	if w.trouble == flakyStore {
 		w.objects.SetFaults(faulty.Faults{Unavailable: 0.05, Burst: 3, Hang: 0.01, Cut: 0.1})
 	}
@@ -256,11 +260,12 @@ func (w *replayWorld) progress() (batches int) {
 
 // fetch asks as a broker does, and checks the response.
 func (w *replayWorld) fetch(consumer uint64) error {
-	req := index.FetchRequest{Consumer: consumer, MaxBytes: w.maxBytes, MinOne: true}
+	req := index.FetchRequest{Consumer: consumer, MaxBytes: w.maxBytes, MinOne: true, MayGrow: w.trouble == lateJoiner}
 	var asked []*replayed
 	for _, p := range w.parts {
 		paused := w.trouble == pausedPartition && p == w.odd && p.turns > 0
-		if !p.ended() && !p.buffered && !paused {
+		late := w.trouble == lateJoiner && p == w.odd && time.Since(w.began) < 500*time.Millisecond
+		if !p.ended() && !p.buffered && !paused && !late {
 			read := index.ReadRequest{Partition: w.partition(p.ref), Offset: p.batches[p.at].BaseOffset(), MaxBytes: w.partitionBytes}
 			req.Reads, asked = append(req.Reads, index.FetchRead{ReadRequest: read, MaxDrift: w.drift}), append(asked, p)
 		}
@@ -340,7 +345,7 @@ func (w *replayWorld) take(got map[*replayed][]byte) error {
 			slowest = min(slowest, p.times[p.at])
 		}
 	}
-	bounded := w.drift > 0 && (w.trouble == noTrouble || w.trouble == bufferingClient)
+	bounded := w.drift > 0 && (w.trouble == noTrouble || w.trouble == bufferingClient || w.trouble == lateJoiner)
 
 	for _, p := range w.parts {
 		rest, has := got[p]

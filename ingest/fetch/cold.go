@@ -8,6 +8,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/metadata"
 )
 
 // coldReads has what the cold reads of all fetches share: the planner, the memory and the throttle.
@@ -68,17 +69,31 @@ type coldKey struct {
 // coldWish is what a pass wants of the store: its partitions that have no answer yet.
 type coldWish struct {
 	keys   []coldKey
-	topics []string
+	topics []*metadata.Topic
 	reads  []index.FetchRead
 	// bytes sums up the partitions' limits.
 	bytes int64
+	// mayGrow is index.FetchRequest.MayGrow.
+	mayGrow bool
 }
 
-func (w *coldWish) add(key coldKey, topic string, read index.FetchRead) {
+func (w *coldWish) add(key coldKey, topic *metadata.Topic, read index.FetchRead) {
 	w.keys = append(w.keys, key)
 	w.topics = append(w.topics, topic)
 	w.reads = append(w.reads, read)
 	w.bytes += int64(read.MaxBytes)
+}
+
+// lacksPartitions tells whether the topics with a drift have more partitions than a fetch of so many.
+func (w *coldWish) lacksPartitions(fetched int) bool {
+	counted := map[metadata.TopicID]bool{}
+	for i, topic := range w.topics {
+		if w.reads[i].MaxDrift > 0 && !counted[topic.ID] {
+			counted[topic.ID] = true
+			fetched -= len(topic.Shards)
+		}
+	}
+	return fetched < 0
 }
 
 // coldRead is one fetch's read of all its partitions that are in the store. Its goroutine
@@ -107,7 +122,7 @@ type coldAnswer struct {
 func (c *coldReads) start(ctx context.Context, wish coldWish, req index.FetchRequest, wake signal) *coldRead {
 	ctx, cancel := context.WithCancel(ctx)
 	r := &coldRead{all: c, cancel: cancel, done: make(chan struct{}), memory: int64(req.MaxBytes), unsent: int64(req.MaxBytes)}
-	req.Reads = wish.reads
+	req.Reads, req.MayGrow = wish.reads, wish.mayGrow
 
 	c.o.Wire.Go(func() {
 		defer wake.wake()
@@ -138,7 +153,7 @@ func (r *coldRead) keep(wish *coldWish, answers []index.Answer) {
 			r.bytes += answer.Data.Bytes
 		}
 		if answer.Err != nil {
-			r.all.logFailure(wish.topics[i], wish.keys[i], answer.Err)
+			r.all.logFailure(wish.topics[i].Name, wish.keys[i], answer.Err)
 		}
 	}
 	r.resize(int64(r.bytes))

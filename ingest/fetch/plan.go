@@ -115,6 +115,9 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 		}
 	}
 
+	// Each leader sends its partitions to a reader in its own time.
+	work.wish.mayGrow = h.o.Leaders != nil && work.wish.lacksPartitions(len(located.partitions))
+
 	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
 	out.add(&ahead)
 	return out

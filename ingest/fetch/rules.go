@@ -220,7 +220,7 @@ func (r *rules) fromStore(loc *location, res *result, work *background) (outlook
 
 	switch {
 	case answer == nil:
-		work.wish.add(key, loc.Topic.Name, r.coldRead(loc, res))
+		work.wish.add(key, loc.Topic, r.coldRead(loc, res))
 		return outlook{}, nil
 	case answer.Data == nil: // It has its turn in a later fetch, unless the store is late.
 		return outlook{full: answer.Err == nil && work.read.stalledUntil.IsZero()}, answer.Err
