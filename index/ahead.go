@@ -1,6 +1,7 @@
 package index
 
 import (
+	"context"
 	"slices"
 	"time"
 )
@@ -63,7 +64,7 @@ func (a *readAhead) size(f *forecast, s *stream, bytes int64, allowed *allowance
 
 // expect lists what one consumer reads now, and begins those GETs. It returns their spans, held. When that is
 // due, it also lists the read-ahead of these streams, and of the consumer's others.
-func (a *readAhead) expect(reading []*forecast, others func() []*forecast, last *relisting, allowed *allowance) []*span {
+func (a *readAhead) expect(ctx context.Context, reading []*forecast, others func() []*forecast, last *relisting, allowed *allowance) []*span {
 	var l lister
 	if !last.due() {
 		l = a.list(reading, false, allowed.now)
@@ -80,7 +81,7 @@ func (a *readAhead) expect(reading []*forecast, others func() []*forecast, last 
 		pieces[i] = x.listed
 	}
 
-	held := a.data.request(pieces)
+	held := a.data.request(ctx, pieces)
 	if l.due {
 		signal(a.listed)
 	}
@@ -104,7 +105,7 @@ func (a *readAhead) getSize(l *lister, allowed *allowance) int64 {
 
 // expectOne is expect for a caller of Read, whose cursor it tells where to resume. A read that begins where
 // another one ended continues that one's stream, which is returned.
-func (a *readAhead) expectOne(req *ReadRequest, c *cursor) (*stream, []*span) {
+func (a *readAhead) expectOne(ctx context.Context, req *ReadRequest, c *cursor) (*stream, []*span) {
 	now := time.Now()
 	s, sequential := a.streams.get(keyOf(&req.Partition, req.Offset))
 	if sequential || req.replays() {
@@ -119,7 +120,7 @@ func (a *readAhead) expectOne(req *ReadRequest, c *cursor) (*stream, []*span) {
 	if f.extend(noWait) != nil {
 		return &s, nil
 	}
-	return &s, a.expect([]*forecast{f}, noOthers, &s.listing, &allowed)
+	return &s, a.expect(ctx, []*forecast{f}, noOthers, &s.listing, &allowed)
 }
 
 // follow moves the stream of a caller of Read behind an answer.

@@ -214,6 +214,8 @@ const (
 	// first, its gaps are at most gapsPerByte times its pieces.
 	gapMax      = 128 << 10
 	gapsPerByte = 7
+	// gatherWait is how long a read waits for connections before it decides on its GETs.
+	gatherWait = 500 * time.Millisecond
 	// sliceMin is the least that is fetched of an extent, and extentMax the most that an extent of several batches has.
 	sliceMin  = 32 << 10
 	extentMax = 1 << 20

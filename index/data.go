@@ -133,7 +133,7 @@ func (c *dataCache) hold(ctx context.Context, x piece, join joining) (*span, err
 		s := newSpan([]piece{x})
 		if c.queue.Front() == turn && c.room(s.charge, true) { // both nil: nobody waits
 			s.refs++
-			c.begin(s)
+			c.begin(s, c.link.dataConnection())
 			c.leave(turn)
 			c.mu.Unlock()
 			return s, nil
@@ -250,18 +250,19 @@ func (c *dataCache) loadingSince(s *span) time.Time {
 	return c.spans.loadingSince(s)
 }
 
-// begin starts the GET of a span that somebody waits for, and for which there is room.
-func (c *dataCache) begin(s *span) {
+// begin starts the GET of a span that somebody waits for, and for which there is room. It takes conn over.
+func (c *dataCache) begin(s *span, conn *connection) {
 	c.register(s)
 	c.count.misses.Add(1)
-	if !c.spawn(func() { c.demand(s) }) {
+	if !c.spawn(func() { c.demand(s, conn) }) {
+		conn.leave()
 		c.end(s, ErrClosed)
 	}
 }
 
 // demand loads a span that somebody waits for, once it has a connection.
-func (c *dataCache) demand(s *span) {
-	conn, first := &connection{of: c.link.conns, data: true}, &s.pieces[0]
+func (c *dataCache) demand(s *span, conn *connection) {
+	first := &s.pieces[0]
 	defer conn.leave()
 	if err := c.link.connect(s.ctx, conn); err != nil {
 		c.finish(s, c.fail(first.key, int64(first.Position), nil, err))

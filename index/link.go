@@ -32,6 +32,9 @@ func (l *link) get(ctx context.Context, key string, at int64, p []byte, check fu
 	return l.getOn(ctx, &connection{of: l.conns}, key, at, p, check)
 }
 
+// dataConnection is a claim that queues with the GETs of data.
+func (l *link) dataConnection() *connection { return &connection{of: l.conns, data: true} }
+
 // connect waits for a connection, for LoadTimeout at the most.
 func (l *link) connect(ctx context.Context, conn *connection) error {
 	ctx, cancel := context.WithTimeout(ctx, l.o.LoadTimeout)

@@ -43,9 +43,10 @@ func (a *readAhead) list(forecasts []*forecast, ahead bool, now time.Time) liste
 
 // stream lists what one stream needs now, and up to so many pieces of its window.
 func (l *lister) stream(f *forecast, window int64, most int) {
-	// The end of the window only comes along with other pieces. Else each step of the reader would make a GET of that step's size.
+	// The end of the window only comes along with other pieces, and so does some more behind it. Else each
+	// step of the reader would make a GET of that step's size.
 	dueBefore := f.needed + max(window/2, window-getMax, min(window, 1))
-	window += f.needed
+	window = max(f.needed+window, dueBefore+min(2*(window-1), getUsual))
 	lead := int64(0)
 
 	for i := 0; lead < f.needed || lead < window && i < most; i++ {

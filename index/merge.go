@@ -1,6 +1,7 @@
 package index
 
 import (
+	"context"
 	"slices"
 	"sort"
 	"time"
@@ -196,47 +197,78 @@ func (c *dataCache) gather(x *listed) (_ *span, ahead int64) {
 
 // request lists pieces, and begins the GETs of the needed ones as far as there is room. It returns
 // their spans, held.
-func (c *dataCache) request(pieces []*listed) (held []*span) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+//
+// It waits a moment for each GET's connection, and only then decides what that brings. So where
+// connections are scarce, a GET also takes along what other consumers have come to need meanwhile.
+func (c *dataCache) request(ctx context.Context, pieces []*listed) (held []*span) {
+	c.list(pieces)
 
-	c.listing.sweep(time.Now())
-	for _, x := range pieces {
-		if c.spans.find(&x.piece) == nil {
-			c.listing.add(x)
-		}
-	}
+	ctx, cancel := context.WithTimeout(ctx, gatherWait)
+	defer cancel()
 
 	for _, x := range pieces {
 		if !x.needed {
 			continue
 		}
 
-		s := c.spans.find(&x.piece)
+		s := c.holdIfKnown(&x.piece)
 		if s == nil {
-			s = c.beginNeeded(x)
+			conn := c.link.dataConnection()
+			_ = conn.take(ctx) // Without it, the GET waits for its connection by itself.
+			s = c.beginNeeded(x, conn)
 		}
 		if s != nil {
-			s.refs++
 			held = append(held, s)
 		}
 	}
 	return held
 }
 
-// beginNeeded returns nil if there is no room. The read then waits for room, and fetches the piece alone.
-func (c *dataCache) beginNeeded(x *listed) *span {
-	if c.queue.Len() > 0 {
-		return nil
+// list adds copies, since others change an entry.
+func (c *dataCache) list(pieces []*listed) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.listing.sweep(time.Now())
+	for _, x := range pieces {
+		if c.spans.find(&x.piece) == nil {
+			c.listing.add(new(*x))
+		}
+	}
+}
+
+func (c *dataCache) holdIfKnown(x *piece) *span {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	s := c.spans.find(x)
+	if s != nil {
+		s.refs++
+	}
+	return s
+}
+
+// beginNeeded takes conn over, and returns the piece's span, held. It returns nil if there is no room. The
+// read then waits for room, and fetches the piece alone.
+func (c *dataCache) beginNeeded(x *listed, conn *connection) *span {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if s := c.spans.find(&x.piece); s != nil {
+		conn.leave()
+		s.refs++
+		return s
 	}
 
 	s, ahead := c.gather(x)
-	if s.charge > c.max || !c.room(s.charge, true) {
+	if c.queue.Len() > 0 || s.charge > c.max || !c.room(s.charge, true) {
+		conn.leave()
 		return nil
 	}
 
+	s.refs++
 	c.count.ahead.Add(ahead)
-	c.begin(s)
+	c.begin(s, conn)
 	return s
 }
 

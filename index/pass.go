@@ -56,7 +56,7 @@ func (p *pass) run(ctx context.Context) {
 	}
 
 	if p.ahead != nil {
-		held := p.expect()
+		held := p.expect(ctx)
 		defer p.ahead.data.unpinAll(held)
 		p.ahead.data.awaitAll(ctx, held, p.patience())
 	}
@@ -67,7 +67,7 @@ func (p *pass) run(ctx context.Context) {
 
 // expect tells the index what the chosen partitions read now, and what all will read next. It returns
 // the spans that are worth waiting for, held.
-func (p *pass) expect() []*span {
+func (p *pass) expect(ctx context.Context) []*span {
 	var prompt, late []*forecast
 	for _, t := range p.queue {
 		if !t.chosen || t.forecast == nil || t.pending != nil {
@@ -83,9 +83,9 @@ func (p *pass) expect() []*span {
 		}
 	}
 
-	held := p.ahead.expect(prompt, p.waitingTheirTurn, &p.consumer.listing, &p.allowed)
+	held := p.ahead.expect(ctx, prompt, p.waitingTheirTurn, &p.consumer.listing, &p.allowed)
 	if len(late) > 0 {
-		p.ahead.data.unpinAll(p.ahead.expect(late, noOthers, &relisting{}, &p.allowed))
+		p.ahead.data.unpinAll(p.ahead.expect(noWait, late, noOthers, &relisting{}, &p.allowed))
 	}
 	return held
 }

@@ -72,7 +72,7 @@ func collect(ctx context.Context, r *Reader, req *ReadRequest, c *cursor) (_ *Da
 	t := &taker{r: r, req: req, left: req.MaxBytes, data: &Data{NextOffset: req.Offset}}
 	if !req.planned && !req.FromStore {
 		var held []*span
-		t.stream, held = r.ahead.expectOne(req, c)
+		t.stream, held = r.ahead.expectOne(ctx, req, c)
 		defer r.data.unpinAll(held)
 		r.data.awaitAll(ctx, held, patience)
 	}

@@ -80,7 +80,7 @@ func TestDamageFetchedTogether(t *testing.T) {
 		c.mu.Unlock()
 		runtime.Gosched()
 	}
-	c.demand(s)
+	c.demand(s, r.link.dataConnection())
 	if s.err == nil {
 		t.Fatal("the damage is not found")
 	}
