@@ -115,10 +115,10 @@ func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify fun
 	at := int64(s.pieces[0].Position) + int64(from)
 	asked := time.Now()
 	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify() })
-	if err != nil {
+	if err != nil || c.o.Disk.RecentUploads {
 		return err
 	}
-	if to = min(to, s.verified()); to <= from || c.o.Disk.RecentUploads {
+	if to = min(to, s.verified()); to <= from {
 		return nil
 	}
 

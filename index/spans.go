@@ -64,13 +64,24 @@ func (s *span) isOnly(x *piece) bool {
 	return len(s.pieces) == 1 && s.from() == x.Position && s.pieces[0].Length == x.Length
 }
 
-// verified returns how many of its first bytes verify has covered. That does not look at gaps, or at the rest of a slice.
+// verified returns how many of its first bytes are whole batches with a right CRC. It checks the gaps, which verify does not.
 func (s *span) verified() int {
 	last := 0
-	for last+1 < len(s.pieces) && s.pieces[last].end() == s.pieces[last+1].Position {
+	for last+1 < len(s.pieces) && soundBatches(s.bytes(s.pieces[last].end(), s.pieces[last+1].Position)) {
 		last++
 	}
 	return int(s.ends[last].position - s.from())
+}
+
+func soundBatches(rest []byte) bool {
+	for len(rest) > 0 {
+		b, after, err := batch.Next(rest)
+		if err != nil || b.CheckCRC() != nil {
+			return false
+		}
+		rest = after
+	}
+	return true
 }
 
 // verify checks every batch of every piece.
