@@ -171,23 +171,23 @@ func (p *pass) size(t *turn) int {
 	} else if known {
 		planned = max(planned, min(int(first.Length), turnUsual))
 	}
-	t.ask = min(askFactor*max(planned, t.bytes), p.limit(t))
-	t.needed = min(planned, t.ask) * 7 / 8 // A piece that would only just begin in the turn is not worth a wait.
-	t.whole = known && p.takesWhole(t)
+	t.size.ask = min(askFactor*max(planned, t.bytes), p.limit(t))
+	t.size.needed = min(planned, t.size.ask) * 7 / 8 // A piece that would only just begin in the turn is not worth a wait.
+	t.size.whole = known && p.takesWhole(t)
 
 	switch {
 	case t.drift > 0:
-		t.ask = max(t.ask, driftAskBatches*t.batchBytes)
-		t.needed = t.ask
-	case t.whole:
+		t.size.ask = max(t.size.ask, driftAskBatches*t.batchBytes)
+		t.size.needed = t.size.ask
+	case t.size.whole:
 		planned = int(first.Length)
-		t.ask, t.needed = planned, planned
+		t.size.ask, t.size.needed = planned, planned
 	}
 
 	if known {
 		planned = min(planned, t.forecast.neededBytes(planned))
 	}
-	return max(min(planned, t.ask), t.batchBytes, turnLeast)
+	return max(min(planned, t.size.ask), t.batchBytes, turnLeast)
 }
 
 // limit bounds a turn.

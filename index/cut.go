@@ -162,7 +162,7 @@ func (p *pass) deliver(t *turn, now time.Time) {
 	t.standAtRest()
 	t.began, t.next, t.bytes = req.Offset, max(data.NextOffset, req.Offset), data.Bytes
 	t.more = t.next < req.end()
-	if t.whole {
+	if t.size.whole {
 		next, _ := t.forecast.piece(1)
 		t.noteHead(&next)
 	}
@@ -210,10 +210,10 @@ func (f *filling) takeFirst(t *turn) bool {
 	}
 
 	least := 1
-	if t.whole {
+	if t.size.whole {
 		least = len(t.batches)
 	}
-	return f.take(t, least) || (!t.whole || f.minOne) && f.take(t, 1)
+	return f.take(t, least) || (!t.size.whole || f.minOne) && f.take(t, 1)
 }
 
 // take extends a turn to so many batches, if they fit.

@@ -33,10 +33,7 @@ type turn struct {
 	owed   bool
 	rank   int64 // orders the queue
 	chosen bool
-	// ask bytes are read if they are there, and needed ones are waited for. whole tells that they are
-	// the rest of a piece, and are not to be cut.
-	ask, needed int
-	whole       bool
+	size   turnSize
 
 	forecast *forecast
 	// blocked is why there is none. It is nil before the first try.
@@ -46,6 +43,14 @@ type turn struct {
 	// batches describe data. The response has the first taken of them.
 	batches []timedBatch
 	taken   int
+}
+
+// turnSize is how much is read for a turn.
+type turnSize struct {
+	// ask bytes are read if they are there, and needed ones are waited for.
+	ask, needed int
+	// whole tells that they are the rest of a piece, and are not to be cut.
+	whole bool
 }
 
 func (p *pass) run(ctx context.Context) {
@@ -75,7 +80,7 @@ func (p *pass) expect(ctx context.Context) []*span {
 		}
 
 		f := p.foresee(t)
-		f.needed = int64(max(t.needed, 1))
+		f.needed = int64(max(t.size.needed, 1))
 		if t.late(p.allowed.now) {
 			late = append(late, f)
 		} else {
@@ -93,7 +98,7 @@ func (p *pass) expect(ctx context.Context) []*span {
 // foresee completes the forecast of a turn that has its size.
 func (p *pass) foresee(t *turn) *forecast {
 	f := t.forecast
-	p.ahead.size(f, &t.stream, int64(t.ask), &p.allowed)
+	p.ahead.size(f, &t.stream, int64(t.size.ask), &p.allowed)
 
 	f.files = f.files && f.neededBytes(fileAnswerMin) >= fileAnswerMin
 	if t.drift == 0 {
@@ -167,7 +172,7 @@ func (p *pass) noteLateAt(at, now time.Time) {
 // readNow takes what the cache has, or else starts a read that waits.
 func (p *pass) readNow(t *turn, now time.Time) {
 	req := p.request(t)
-	req.MaxBytes = t.ask
+	req.MaxBytes = t.size.ask
 	data, err := p.read(noWait, &req)
 
 	switch {
