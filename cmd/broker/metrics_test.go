@@ -79,6 +79,7 @@ func brokerConfig(t *testing.T, node, n int, settings ...string) config.Config {
 		"data.dir": t.TempDir(), "cluster.brokers": strconv.Itoa(n), "shard.replicas": strconv.Itoa(n), "shards.per.broker": "1",
 		"etcd.endpoints": "in-process", "store.url": "memory:unused", "wal.max.bytes": "64MiB", "wal.file.bytes": "4MiB",
 		"tiering.segment.ms": "100ms",
+		"cold.disk.bytes":    "0", // A read of uploaded records is to show what the store has.
 	}
 	for pair := range slices.Chunk(settings, 2) {
 		all[pair[0]] = pair[1]

@@ -131,12 +131,14 @@ func hurt(t *testing.T, seed uint64, long time.Duration) {
 		chosen = slices.DeleteFunc(slices.Clone(chosen), needsTLS)
 	}
 	needsCache := func(f Fault) bool { return f.Cached }
-	if *only == "" && seed%5 < 2 { // brokers have no cache by default
+	if *only == "" && seed%5 < 2 { // the default cache, or none
 		chosen = slices.DeleteFunc(slices.Clone(chosen), needsCache)
 	}
+	o.Settings = maps.Clone(o.Settings)
 	if slices.ContainsFunc(chosen, needsCache) {
-		o.Settings = maps.Clone(o.Settings)
 		o.Settings["cold.disk.bytes"] = "32MiB"
+	} else if seed%5 == 0 {
+		o.Settings["cold.disk.bytes"] = "0"
 	}
 	if *withTables { // Iceberg's files name each other by their full paths
 		chosen = slices.DeleteFunc(slices.Clone(chosen), func(f Fault) bool { return f.Name == "store-older-copy" })

@@ -110,6 +110,32 @@ func TestDiskCache(t *testing.T) {
 	}))
 }
 
+func TestRecentUploadsComeFromTheDiskByDefault(t *testing.T) {
+	t.Parallel()
+	c, ctx := cluster(t, map[string]string{"tiering.segment.ms": "1h"}, func(o *processes.Options) {
+		o.Brokers = 1
+		delete(o.Settings, "cold.disk.bytes")
+	})
+	must(t, faults.CreateTopic(ctx, c, hotTopic, int32(len(codecs)), nil))
+	cl := client(t, c, kgo.MetadataMinAge(20*time.Millisecond))
+
+	e := &expectation{logs: make([][]stored, len(codecs))}
+	must(t, produceBatches(ctx, cl, e, 10, time.Now().UnixMilli()))
+	_, err := faults.CLI(ctx, binary, "topic", "roll", hotTopic, "--wait", "-b", c.Bootstrap()[0])
+	must(t, err)
+
+	records := float64(len(codecs) * 10 * recordsPerBatch * recordBytes)
+	must(t, awaitMetric(ctx, c.HTTP(0), "thermocline_cold_disk_written_bytes_total", records))
+	must(t, compare(ctx, cl, e))
+	must(t, metricReaches(c.HTTP(0), "thermocline_cold_disk_read_bytes_total", records))
+
+	fetched, err := processes.Metric("thermocline_cold_fetched_bytes_total", c.HTTP(0))
+	must(t, err)
+	if fetched > records/10 {
+		t.Errorf("%v bytes came from the store, for %v bytes of records", fetched, records)
+	}
+}
+
 func TestStatusNamesACacheThatCannotBeOpened(t *testing.T) {
 	t.Parallel()
 	blocked := filepath.Join(t.TempDir(), "cache")

@@ -27,7 +27,8 @@ const patience = 8 * time.Minute
 // cluster starts three brokers with a store on disk, without a server between.
 func cluster(t *testing.T, settings map[string]string, change ...func(*processes.Options)) (*processes.Cluster, context.Context) {
 	t.Helper()
-	o := processes.Options{Binary: binary, Settings: map[string]string{}}
+	// Without a cache on the disk, a read of uploaded records shows what the store has.
+	o := processes.Options{Binary: binary, Settings: map[string]string{"cold.disk.bytes": "0"}}
 	maps.Copy(o.Settings, settings)
 	for _, f := range change {
 		f(&o)

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -26,7 +27,10 @@ import (
 
 func startCluster(t *testing.T, brokers int, settings map[string]string) *processes.Cluster {
 	t.Helper()
-	c, _ := clustertest.Start(t, 3*time.Minute, processes.Options{Binary: binary, Brokers: brokers, Settings: settings})
+	all := map[string]string{"cold.disk.bytes": "0"} // Uploaded records are to be read from the store.
+	maps.Copy(all, settings)
+
+	c, _ := clustertest.Start(t, 3*time.Minute, processes.Options{Binary: binary, Brokers: brokers, Settings: all})
 	return c
 }
 
