@@ -281,7 +281,7 @@ func (p *consumePlan) tolerate(err error) error {
 	if !errors.Is(err, errSkipsUnknown) {
 		return err
 	}
-	p.warning = err
+	p.warning = errors.Join(p.warning, err)
 	return nil
 }
 
@@ -336,6 +336,9 @@ func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string)
 	}
 	if len(p.spans) == 0 {
 		return nil, fmt.Errorf("topic %s has no such partition: it has %d", topic, len(ends[topic]))
+	}
+	if absent := slices.DeleteFunc(slices.Clone(o.partitions), func(id int32) bool { return p.spans[id] != nil }); len(absent) > 0 {
+		p.warning = errors.Join(p.warning, fmt.Errorf("topic %s has no partition %d: it has %d", cli.Shown(topic), absent[0], len(ends[topic])))
 	}
 	if beyond > 0 {
 		p.note = fmt.Sprintf("%s lies beyond the end of %d of %d %s of %s: nothing is there yet",

@@ -92,7 +92,7 @@ json and csv name each record's topic too, and so does %t in a pattern.
 	f.Int32SliceVar(&r.partitions, "partition", nil, "only these partitions, of each topic")
 	f.StringVar(&r.order, "order", partitionOrder, "partition (only each partition is in order), or time (all are merged by timestamp)")
 	f.StringVarP(&r.format, "format", "f", "value", "value, key-value, json, csv, ndjson, raw, parquet, or a pattern as consume knows it")
-	f.StringVarP(&r.output, "output", "o", "-", "file to write; it is renamed into place when complete")
+	f.StringVarP(&r.output, "output", "o", "-", "file to write; it is renamed into place when complete, and stays FILE.partial if records are lost")
 	f.StringVar(&r.isolation, "isolation", readUncommitted, "read-uncommitted, or read-committed to leave out records of transactions that were aborted or, in the store, have not ended")
 	f.BoolVar(&r.decode, "decode", false, decodeUsage+". The schemas are read from the bucket too")
 	f.StringVar(&r.promoted, "missing-from", "", "only the committed records that this promoted store lacks; --store is the site that it has replaced")
@@ -210,8 +210,14 @@ func (r *replaying) run(cmd *cobra.Command, names []string) (err error) {
 	if err != nil {
 		return err
 	}
-	return tellAllLost(cmd.ErrOrStderr(), topics, run)
+	if err := tellAllLost(cmd.ErrOrStderr(), topics, run); err != nil {
+		return recordsLostError{err}
+	}
+	return nil
 }
+
+// recordsLostError tells that the output has all records that could be read.
+type recordsLostError struct{ error }
 
 // topicOptions adds to o what differs from topic to topic. missing may be nil.
 func topicOptions(o replay.Options, find func(context.Context, string) (*replay.Topic, error), missing promotedEnds) func(*replay.Topic) replay.Options {
@@ -449,9 +455,15 @@ func createWhole(name string) (*wholeFile, error) {
 	return &wholeFile{f, name}, err
 }
 
-// finish gives the file its name, or removes it if there was an error.
+// finish gives the file its name, or removes it if there was an error. One that only lacks lost records
+// stays under its other name, since no second try would get more.
 func (f *wholeFile) finish(err error) error {
-	if err = errors.Join(err, f.Close()); err != nil {
+	closeErr := f.Close()
+	if _, lost := errors.AsType[recordsLostError](err); lost && closeErr == nil {
+		return fmt.Errorf("%w, and is in %s", err, f.Name())
+	}
+
+	if err = errors.Join(err, closeErr); err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 	return os.Rename(f.Name(), f.name)
