@@ -94,7 +94,7 @@ func consumeCommand() *cobra.Command {
 	}
 	c.AddFlag(cmd)
 	f := cmd.Flags()
-	f.StringVar(&o.from, "from", "start", "start (earliest), end (latest), offset:N, -N (the last N of each partition), or a time: 2001-01-10, 2001-01-10 08:00+01:00, yesterday, 7d (ago), or milliseconds since 1970")
+	f.StringVar(&o.from, "from", "start", "start (earliest), end (latest), offset:N, -N (the last N offsets of each partition), or a time: 2001-01-10, 2001-01-10 08:00+01:00, yesterday, 7d (ago), or milliseconds since 1970")
 	f.StringVar(&o.to, "to", "", "stop before this offset, or before the first record at or after this time, in each partition; written like --from, and implies --until-end")
 	f.Int32SliceVarP(&o.partitions, "partition", "p", nil, "only these partitions")
 	f.Int64VarP(&o.count, "count", "n", 0, "stop after this many records (0: no limit)")

@@ -64,9 +64,11 @@ parallel, so records are in order within each partition alone.
 
 ` + timeOrderHelp + `
 
---from and --to choose records by their own timestamps. What brokers have not uploaded
-yet (the last half minute, with the defaults) is not there. Records of objects that are
-missing or damaged are left out and named, and the exit code is 1.
+--from and --to choose records by their own timestamps. A partition is read until 16 MiB
+in a row lie at or after --to, so older records that were written behind those are not
+found. What brokers have not uploaded yet (the last half minute, with the defaults) is
+not there. Records of objects that are missing or damaged are left out and named, and the
+exit code is 1.
 
 --format has the forms of consume, and
   ndjson   one JSON object per line (the same as json)

@@ -21,7 +21,7 @@ whose timestamp is too low or absent follows its predecessor at once, and one wh
 timestamp is too high holds back the rest of its partition. A note at the end says how
 many records were out of order, and which record held back the most.
 
-A merge takes about 450 MB of memory at most, however long the topics are. Two things
+A merge takes about 500 MB of memory at most, however long the topics are. Two things
 can exceed that: each partition needs a few kB, and a record or batch of tens of MB needs
 several times its size while it is unpacked, as up to 16 are at once. Up to 2 MB of each
 partition are read ahead, the first of them before any record is written. What does not

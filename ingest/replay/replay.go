@@ -323,7 +323,7 @@ func (p *reading) take(data *index.Data, put Sink) error {
 				return err
 			}
 			piece = rest
-			if p.late += int64(len(b)); b.FirstTimestamp() < p.r.o.To {
+			if p.late += int64(len(b)); p.r.o.beforeEnd(b.FirstTimestamp()) {
 				p.late = 0
 			}
 			if b.IsControl() || p.r.o.ReadCommitted && b.IsTransactional() && (among(data.Aborted, b) || among(p.p.Unended, b)) {
@@ -340,6 +340,9 @@ func (p *reading) take(data *index.Data, put Sink) error {
 	return nil
 }
 
+// beforeEnd tells whether a timestamp lies before To. Without a To, even the greatest one does.
+func (o *Options) beforeEnd(timestamp int64) bool { return timestamp < o.To || o.To == Forever }
+
 // among tells whether b belongs to one of the transactions.
 func among(list []format.AbortedTransaction, b batch.Batch) bool {
 	return slices.ContainsFunc(list, func(a format.AbortedTransaction) bool {
@@ -351,10 +354,10 @@ func (p *reading) records(b batch.Batch, put Sink) error {
 	var putErr error
 	err := batch.Iterate(b, func(r batch.Record) bool {
 		offset := b.BaseOffset() + int64(r.OffsetDelta)
-		if r.Timestamp < p.r.o.To {
+		if p.r.o.beforeEnd(r.Timestamp) {
 			p.late = 0
 		}
-		if offset < p.at || r.Timestamp < p.r.o.From || r.Timestamp >= p.r.o.To {
+		if offset < p.at || r.Timestamp < p.r.o.From || !p.r.o.beforeEnd(r.Timestamp) {
 			return true
 		}
 		putErr = put(offset, &r)
