@@ -13,6 +13,7 @@ import (
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
@@ -88,6 +89,7 @@ var table = []struct {
 	{object.ErrDenied, kerr.KafkaStorageError},
 	{object.ErrNotFound, kerr.KafkaStorageError},
 	{object.ErrCorrupt, kerr.KafkaStorageError},
+	{format.ErrCorrupt, kerr.KafkaStorageError},
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
 	{context.Canceled, kerr.RequestTimedOut},
 }
