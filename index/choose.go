@@ -54,10 +54,15 @@ func (p *pass) enqueue(now time.Time) {
 	}
 
 	for i := range turns {
-		if t := &turns[i]; t.time <= t.horizon(slowest) {
+		t := &turns[i]
+		if t.time <= t.horizon(slowest) {
 			p.queue = append(p.queue, t)
-		} else {
-			p.heldBack = append(p.heldBack, t)
+			continue
+		}
+
+		p.heldBack = append(p.heldBack, t)
+		if t.heldSince.IsZero() {
+			t.heldSince = now
 		}
 	}
 
@@ -173,9 +178,11 @@ func (p *pass) size(t *turn) int {
 	}
 	t.size.ask = min(askFactor*max(planned, t.bytes), p.limit(t))
 	t.size.needed = min(planned, t.size.ask) * 7 / 8 // A piece that would only just begin in the turn is not worth a wait.
-	t.size.whole = known && p.takesWhole(t)
+	t.size.whole = known && p.takesWhole(t) && !t.asksForRest()
 
 	switch {
+	case t.asksForRest(): // What follows may lie in the next piece.
+		t.size.ask, t.size.needed = p.limit(t), max(t.size.needed, int(first.Length)+1)
 	case t.drift > 0:
 		t.size.ask = max(t.size.ask, driftAskBatches*t.batchBytes)
 		t.size.needed = t.size.ask

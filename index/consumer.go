@@ -2,6 +2,7 @@ package index
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"thermocline/tiering/format"
@@ -36,6 +37,8 @@ type consumer struct {
 	// Java's consumer leaves a partition out of its fetches while it has records of it in its buffer. So
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
 	absent []*member
+	// together tells that a fetch has had several partitions. Who asks for each alone does not replay them in step.
+	together bool
 	// heldSince is when the fetches began to be empty because of that.
 	heldSince     time.Time
 	trustAbsentAt time.Time
@@ -70,14 +73,28 @@ type member struct {
 	// head is where its next piece was last seen, and headBytes the size of that.
 	head      place
 	headBytes int64
-	// repeatedSince is set while the consumer asks again for what it has been sent.
-	repeatedSince time.Time
+	// heldSince is set while it is too far ahead for a turn.
+	heldSince time.Time
+	retry     retry
 
 	// waitingSince is set while its records do not come, and failure while they cannot be read.
 	pending      *pendingRead
 	waitingSince time.Time
 	failure      error
 	retryAt      time.Time
+}
+
+// retry is what is known of a partition for which the consumer asks again. An application that cannot
+// process a record seeks back to it, perhaps for ever, while its client fetches ahead in between.
+type retry struct {
+	// It has gone back to from, and had been sent the offsets below to.
+	from, to int64
+	// repeated tells that the current fetch goes back that far once more.
+	repeated bool
+	// stuck tells that others have waited long for it to get beyond to.
+	stuck bool
+	// afterSparse tells that its last turn has ended with a batch that has fewer records than offsets.
+	afterSparse bool
 }
 
 func newConsumer(now time.Time) *consumer {
@@ -87,6 +104,7 @@ func newConsumer(now time.Time) *consumer {
 // enter returns the members that a fetch names. One that it names again is nil there.
 func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	c.fetches++
+	c.together = c.together || len(reads) > 1
 	members := make([]*member, len(reads))
 
 	for i := range reads {
@@ -106,7 +124,22 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	}
 
 	c.findAbsent(now)
+	findStuck(members, now)
 	return members
+}
+
+// findStuck marks the partitions that go back again while another has been held back for long. A consumer
+// that begins the whole replay again has none, since it goes back in those too.
+func findStuck(members []*member, now time.Time) {
+	heldLong := slices.ContainsFunc(members, func(m *member) bool {
+		return m != nil && !m.heldSince.IsZero() && now.Sub(m.heldSince) >= patience
+	})
+
+	for _, m := range members {
+		if m != nil && m.retry.repeated && heldLong {
+			m.retry.stuck = true
+		}
+	}
 }
 
 func (c *consumer) findAbsent(now time.Time) {
@@ -116,13 +149,13 @@ func (c *consumer) findAbsent(now time.Time) {
 		case m.fetch == c.fetches:
 		case now.Sub(m.seen) > absentKept:
 			delete(c.members, key)
-		case m.more && m.drift > 0 && m.seen.After(c.trustAbsentAt):
+		case c.together && m.more && m.drift > 0 && m.seen.After(c.trustAbsentAt):
 			c.absent = append(c.absent, m)
 		}
 	}
 }
 
-// waitsForAbsent tells whether a fetch is empty because of absent partitions. If that goes on for long, they
+// waitsForAbsent tells whether the partitions with a drift get nothing because of absent ones. If that goes on for long, they
 // are paused or belong to another consumer by now.
 func (c *consumer) waitsForAbsent(otherReason bool, now time.Time) bool {
 	switch {
@@ -159,10 +192,9 @@ func (m *member) enter(req *FetchRead, now time.Time) {
 	m.drift = req.MaxDrift.Milliseconds()
 	m.more = true
 
+	m.retry.follow(req.Offset, m.next)
 	if req.Offset != m.next {
-		m.moveTo(req.Offset, now)
-	} else if m.next != m.began {
-		m.repeatedSince = time.Time{}
+		m.moveTo(req.Offset)
 	}
 
 	if m.pending != nil && !m.pending.serves(req) {
@@ -170,22 +202,36 @@ func (m *member) enter(req *FetchRead, now time.Time) {
 	}
 }
 
-// moveTo follows a consumer that does not go on where its last turn has ended.
-func (m *member) moveTo(offset int64, now time.Time) {
-	switch {
-	case offset != m.began:
-		m.repeatedSince = time.Time{}
-	case m.repeatedSince.IsZero():
-		m.repeatedSince = now
-	}
+// follow takes the offset of a fetch, and that at which the last turn has ended.
+func (r *retry) follow(offset, next int64) {
+	r.repeated = offset < next && r.to > 0 && offset <= r.from
 
+	switch {
+	case offset >= next:
+	case offset == r.from:
+		r.to = max(r.to, next)
+	default:
+		r.stuck = r.stuck && offset > r.from && offset <= r.to
+		r.from, r.to = offset, next
+	}
+}
+
+// moveTo follows a consumer that does not go on where its last turn has ended.
+func (m *member) moveTo(offset int64) {
 	if offset < m.began || offset-m.next > jumpTurns*(m.next-m.began) {
 		m.recent = fading{}
 	}
 
 	m.began, m.next = offset, offset
 	m.time, m.estimate, m.timeless = unknownTime, unknownTime, false
-	m.failure = nil
+	m.heldSince, m.failure = time.Time{}, nil
+}
+
+// asksForRest tells that the consumer comes back for the last offsets of a compacted batch. sarama and
+// KafkaJS go on behind the last record, not behind the batch. Sent that batch alone again, they would
+// advance by one offset a fetch.
+func (m *member) asksForRest() bool {
+	return m.retry.afterSparse && m.retry.from == m.next && m.retry.to > m.next
 }
 
 // late tells that the others do not wait for it any more.
@@ -194,7 +240,7 @@ func (m *member) late(now time.Time) bool {
 }
 
 func (m *member) holdsOthers(now time.Time) bool {
-	stuck := !m.repeatedSince.IsZero() && now.Sub(m.repeatedSince) >= patience
+	stuck := m.retry.stuck && m.next <= m.retry.to
 	return m.drift > 0 && !m.timeless && !stuck && !m.late(now)
 }
 

@@ -21,6 +21,8 @@ type timedBatch struct {
 	// time is when it begins. It is unknownTime for a batch without records, and for a timeless one.
 	time     int64
 	timeless bool
+	// sparse tells that it has fewer records than offsets, and spent that the consumer probably has them all.
+	sparse, spent bool
 }
 
 // cut decides how much of each read goes into the response.
@@ -35,7 +37,10 @@ func (p *pass) cut(now time.Time) {
 		}
 
 		before, wasTimeless := t.time, t.timeless
-		p.describe(t, now)
+		if p.describe(t, now); p.readsAgain(t) {
+			continue
+		}
+
 		t.standAtFirst()
 		p.learned = p.learned || t.time != before || t.timeless != wasTimeless
 	}
@@ -66,6 +71,18 @@ func (p *pass) cut(now time.Time) {
 	}
 }
 
+// readsAgain drops a partition's first read if that was too small for a second batch, without which a wrong
+// timestamp would be believed. The next pass knows the size of its batches.
+func (p *pass) readsAgain(t *turn) bool {
+	if t.drift == 0 || t.batchBytes > 0 || len(t.batches) != 1 || t.data.NextOffset >= p.req.Reads[t.i].end() {
+		return false
+	}
+
+	t.data.Release()
+	t.batchBytes, t.data, p.learned = t.batches[0].end, nil, true
+	return true
+}
+
 // describe lists the batches of a turn's read.
 func (p *pass) describe(t *turn, now time.Time) {
 	latest, end := now.Add(believedAhead).UnixMilli(), 0
@@ -73,8 +90,11 @@ func (p *pass) describe(t *turn, now time.Time) {
 		end += b.Size()
 		x := timedBatch{end: end, next: b.LastOffset() + 1, time: unknownTime}
 
+		x.sparse = int64(b.Count()) < x.next-b.BaseOffset()
+		x.spent = b.Count() == 0 || x.sparse && t.asksForRest() && b.BaseOffset() < t.next
+
 		// A marker has the time of its commit, which says nothing of the records.
-		if !b.IsControl() && b.Count() > 0 {
+		if !b.IsControl() && !x.spent {
 			x.time = beginning(b)
 			if x.timeless = x.time < 0 || x.time > latest && p.planted != believesAnyTime; x.timeless {
 				x.time = unknownTime
@@ -158,10 +178,11 @@ func (p *pass) deliver(t *turn, now time.Time) {
 		last := t.batches[t.taken-1]
 		data.shorten(last.end, last.next)
 	}
+	t.retry.afterSparse = t.taken > 0 && t.batches[t.taken-1].sparse
 
 	t.standAtRest()
 	t.began, t.next, t.bytes = req.Offset, max(data.NextOffset, req.Offset), data.Bytes
-	t.more = t.next < req.end()
+	t.more, t.heldSince = t.next < req.end(), time.Time{}
 	if t.size.whole {
 		next, _ := t.forecast.piece(1)
 		t.noteHead(&next)
@@ -209,11 +230,11 @@ func (f *filling) takeFirst(t *turn) bool {
 		return true
 	}
 
-	least := 1
-	if t.size.whole {
+	least := 1 + slices.IndexFunc(t.batches, func(x timedBatch) bool { return !x.spent })
+	if t.size.whole || least == 0 {
 		least = len(t.batches)
 	}
-	return f.take(t, least) || (!t.size.whole || f.minOne) && f.take(t, 1)
+	return f.take(t, least) || f.minOne && f.take(t, 1)
 }
 
 // take extends a turn to so many batches, if they fit.

@@ -16,7 +16,7 @@ import (
 // dataCache holds the bytes of extents, in spans: one GET, neighbouring pieces of
 // one segment. Bytes are reserved before a GET begins and given back when the
 // span is dropped, so used never exceeds max (but for one span larger than
-// max, which is admitted when nothing else is held).
+// max, which is admitted when nothing else is held, and for a moment by chargeCopy).
 //
 // A loaded span is in exactly one list, by what is known of its future:
 // passed (a sequential reader has been through), kept (read, not to its end),
@@ -34,6 +34,7 @@ type dataCache struct {
 
 	mu      sync.Mutex
 	used    int64
+	pinned  int64 // bytes of the spans that somebody holds
 	unread  int64 // bytes fetched for streams, or being so, that nobody has read
 	spans   spanIndex
 	listing listing
@@ -120,7 +121,7 @@ func (c *dataCache) hold(ctx context.Context, x piece, join joining) (*span, err
 	for {
 		c.mu.Lock()
 		if s := c.spans.find(&x); join.accepts(s, &x) {
-			s.refs++
+			c.ref(s)
 			if s.loaded {
 				c.count.hits.Add(1)
 			} else {
@@ -132,7 +133,7 @@ func (c *dataCache) hold(ctx context.Context, x piece, join joining) (*span, err
 		}
 		s := newSpan([]piece{x})
 		if c.queue.Front() == turn && c.room(s.charge, true) { // both nil: nobody waits
-			s.refs++
+			c.ref(s)
 			c.begin(s, c.link.dataConnection())
 			c.leave(turn)
 			c.mu.Unlock()
@@ -178,7 +179,7 @@ func (c *dataCache) pinSound(ctx context.Context, x piece, join joining) (pin, e
 		}
 
 		c.unpin(s)
-		if s.isOnly(&x) || err != nil && !damaged(err) {
+		if s.isOnly(&x) || err != nil && !ofAnyPiece(err) {
 			return pin{}, err
 		}
 		join = joinExact
@@ -211,7 +212,7 @@ func (c *dataCache) pinLoaded(x *piece) (pin, bool) {
 		c.mu.Unlock()
 		return pin{}, false
 	}
-	s.refs++
+	c.ref(s)
 	c.mu.Unlock()
 
 	p, err := s.pinOf(x)
@@ -443,7 +444,7 @@ func (c *dataCache) end(s *span, err error) {
 // so that error stands for none.
 func (c *dataCache) keepFailed(s *span) {
 	s.buf, s.memory = nil, nil
-	if damaged(s.err) {
+	if ofAnyPiece(s.err) {
 		c.spans.remove(s)
 		return
 	}
@@ -473,21 +474,6 @@ func (c *dataCache) enlist(s *span) {
 		c.drop(c.spare.Back().Value.(*span))
 	}
 	c.wake()
-}
-
-// unpin gives a span back. One that failed is forgotten already.
-func (c *dataCache) unpin(s *span) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if s.refs--; s.refs == 0 && s.loaded {
-		c.enlist(s)
-	}
-}
-
-func (c *dataCache) unpinAll(spans []*span) {
-	for _, s := range spans {
-		c.unpin(s)
-	}
 }
 
 // read marks a piece as delivered; whole tells that it was to its end, by a

@@ -85,7 +85,7 @@ func (c *dataCache) fill(s *span, conn *connection, verify func() error) error {
 	first := &s.pieces[0]
 	at := int64(first.Position)
 	if c.disk == nil || first.fromStore {
-		return c.link.getOn(s.ctx, conn, first.key, at, s.buf, func([]byte) error { return verify() })
+		return c.link.getOn(s.ctx, conn, first.key, at, s.buf, len(s.pieces) > 1, func([]byte) error { return verify() })
 	}
 
 	from, to, err := c.disk.Read(first.key, at, s.buf)
@@ -114,7 +114,7 @@ func (c *dataCache) fillRest(s *span, conn *connection, from, to int, verify fun
 	key := s.pieces[0].key
 	at := int64(s.pieces[0].Position) + int64(from)
 	asked := time.Now()
-	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], func([]byte) error { return verify() })
+	err := c.link.getOn(s.ctx, conn, key, at, s.buf[from:to], len(s.pieces) > 1, func([]byte) error { return verify() })
 	if err != nil || c.o.Disk.RecentUploads {
 		return err
 	}

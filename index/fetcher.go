@@ -124,7 +124,8 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 		p.run(ctx)
 
 		if p.answered || ctx.Err() != nil || !p.learned && p.lateAt.IsZero() {
-			if c.waitsForAbsent(p.answered || p.stalled, time.Now()) || c.settling && !p.answered {
+			held := c.waitsForAbsent(p.inStepGoesOn(), time.Now()) || c.settling
+			if held && !p.answered {
 				sleep.For(ctx, heldPause)
 			}
 			return p.answers, p.stalled && !p.answered

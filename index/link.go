@@ -27,9 +27,15 @@ type link struct {
 	}
 }
 
+// errImpassable ends a shared GET, so that its pieces are fetched singly.
+var errImpassable = errors.New("the store sends nothing from one place on")
+
+// ofAnyPiece tells that the cause of a span's error may lie in just one of its pieces.
+func ofAnyPiece(err error) bool { return damaged(err) || errors.Is(err, errImpassable) }
+
 // get reads a span of bytes of an object, verified by check.
 func (l *link) get(ctx context.Context, key string, at int64, p []byte, check func([]byte) error) error {
-	return l.getOn(ctx, &connection{of: l.conns}, key, at, p, check)
+	return l.getOn(ctx, &connection{of: l.conns}, key, at, p, false, check)
 }
 
 // dataConnection is a claim that queues with the GETs of data.
@@ -45,15 +51,16 @@ func (l *link) connect(ctx context.Context, conn *connection) error {
 // getOn is get on a connection that may be held already, and is given back. It
 // repeats what may succeed: an unavailable store until nothing has come for
 // LoadTimeout, damaged bytes a few times. What has come stays, and the next attempt
-// goes on behind it.
-func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64, p []byte, check func([]byte) error) error {
+// goes on behind it. If the bytes are shared by several pieces, it does not insist on a place
+// that the store cannot get past.
+func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64, p []byte, shared bool, check func([]byte) error) error {
 	defer conn.leave()
 	if err := l.connect(ctx, conn); err != nil {
 		return l.fail(key, at, p, err)
 	}
 	full := format.ObjectKey(l.o.Cluster, key)
 	got, joined, keep := 0, false, true
-	last := time.Now()
+	last, fruitless := time.Now(), 0
 	for attempt, damaged := 0, 0; ; attempt++ {
 		leave, err := l.awaitTry(ctx, conn, key)
 		if err != nil {
@@ -93,13 +100,17 @@ func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64
 		case !errors.Is(err, object.ErrUnavailable):
 			return l.fail(key, at, p, err)
 		case n > 0:
-			last = time.Now()
+			last, fruitless = time.Now(), 0
 			if keep {
 				got, joined = got+n, true
 			}
 			continue
 		case time.Since(last) >= l.o.LoadTimeout:
 			return l.fail(key, at, p, err)
+		case shared && got > 0:
+			if fruitless++; fruitless == corruptAttempts {
+				return l.fail(key, at, p, errors.Join(errImpassable, err))
+			}
 		}
 		if !errors.Is(err, errTurn) && !l.wait(ctx, attempt) {
 			return l.fail(key, at, p, errors.Join(context.Cause(ctx), err))

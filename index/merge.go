@@ -243,7 +243,7 @@ func (c *dataCache) holdIfKnown(x *piece) *span {
 
 	s := c.spans.find(x)
 	if s != nil {
-		s.refs++
+		c.ref(s)
 	}
 	return s
 }
@@ -256,7 +256,7 @@ func (c *dataCache) beginNeeded(x *listed, conn *connection) *span {
 
 	if s := c.spans.find(&x.piece); s != nil {
 		conn.leave()
-		s.refs++
+		c.ref(s)
 		return s
 	}
 
@@ -266,7 +266,7 @@ func (c *dataCache) beginNeeded(x *listed, conn *connection) *span {
 		return nil
 	}
 
-	s.refs++
+	c.ref(s)
 	c.count.ahead.Add(ahead)
 	c.begin(s, conn)
 	return s

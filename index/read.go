@@ -102,6 +102,8 @@ type taker struct {
 	left int
 	data *Data
 	pins []pin
+	// copied bytes have taken the place of the pins, and count as part of the cache.
+	copied int
 	// stream is the reader's, unless a Fetcher keeps that.
 	stream *stream
 	full   bool
@@ -155,6 +157,11 @@ func (t *taker) release() {
 		t.r.data.unpin(p.s)
 	}
 	t.pins = nil
+
+	if t.copied > 0 {
+		t.r.data.giveBack(t.copied)
+		t.copied = 0
+	}
 }
 
 // run waits for the first piece that has something for the request; after that

@@ -23,7 +23,7 @@ import (
 )
 
 var (
-	replaySeeds = flag.Int64("replay.seeds", 72, "how many random replays TestRandomReplays tries")
+	replaySeeds = flag.Int64("replay.seeds", 80, "how many random replays TestRandomReplays tries")
 	replayFirst = flag.Int64("replay.first", 0, "the first of their seeds")
 )
 
@@ -39,6 +39,8 @@ const (
 	pausedPartition
 	// stuckPartition is asked for at the same offset until all others have been read.
 	stuckPartition
+	// retryingClient goes back to one partition's start after every third turn, until all others have been read.
+	retryingClient
 	// bufferingClient leaves out the partitions whose records it has not worked off.
 	bufferingClient
 	wildTimestamps
@@ -79,8 +81,10 @@ type replayWorld struct {
 	maxWait        time.Duration
 
 	// ill is the key of the object that hangs or is lost. odd is the partition that is paused, stuck or wild.
-	ill    string
-	odd    *replayed
+	ill string
+	odd *replayed
+	// free is of a topic without a drift, and has records for every fetch.
+	free   *replayed
 	buffer []*replayed
 	began  time.Time
 	// stalls sums up the long waits for records.
@@ -164,7 +168,7 @@ func (w *replayWorld) append(p *replayed, step, size int) {
 	}
 
 	stamp := at
-	if w.trouble == wildTimestamps && p == w.odd && step%50 == 20 {
+	if w.trouble == wildTimestamps && p == w.odd && step%50 == 0 {
 		stamp = oneOf(w.rng, -1, 0, at+1000*w.step, math.MaxInt64)
 	}
 	add(batch.BuilderOptions{}, stamp)
@@ -195,6 +199,9 @@ func (w *replayWorld) run() error {
 
 func (w *replayWorld) begin() {
 	w.began = time.Now()
+	if last := len(w.parts) - 1; w.trouble == pausedPartition && last > 1 && w.rng.Intn(2) == 0 {
+		w.parts, w.free = w.parts[:last], w.parts[last]
+	}
 	if w.trouble == flakyStore {
 		w.objects.SetFaults(faulty.Faults{Unavailable: 0.05, Burst: 3, Hang: 0.01, Cut: 0.1})
 	}
@@ -221,7 +228,7 @@ func (w *replayWorld) objectOf(p *replayed, i int) (key string) {
 // untouched tells whether a partition's next batch must come in spite of the trouble.
 func (w *replayWorld) untouched(p *replayed) bool {
 	switch w.trouble {
-	case pausedPartition, stuckPartition:
+	case pausedPartition, stuckPartition, retryingClient:
 		return p != w.odd || p.turns == 0
 	case hangingObject, lostObject:
 		return w.objectOf(p, p.at) != w.ill
@@ -253,7 +260,9 @@ func (w *replayWorld) replay(consumer uint64, expected func(*replayed) bool) err
 
 func (w *replayWorld) progress() (batches int) {
 	for _, p := range w.parts {
-		batches += p.at
+		if w.trouble != retryingClient || p != w.odd {
+			batches += p.at
+		}
 	}
 	return batches
 }
@@ -269,6 +278,11 @@ func (w *replayWorld) fetch(consumer uint64) error {
 			read := index.ReadRequest{Partition: w.partition(p.ref), Offset: p.batches[p.at].BaseOffset(), MaxBytes: w.partitionBytes}
 			req.Reads, asked = append(req.Reads, index.FetchRead{ReadRequest: read, MaxDrift: w.drift}), append(asked, p)
 		}
+	}
+
+	if w.free != nil {
+		req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: w.partition(w.free.ref), MaxBytes: w.partitionBytes}})
+		asked = append(asked, w.free)
 	}
 
 	ctx, cancel := context.WithTimeout(w.t.Context(), w.maxWait)
@@ -376,6 +390,9 @@ func (w *replayWorld) noteTurn(p *replayed, next int) {
 	p.turns++
 	if w.trouble != stuckPartition || p != w.odd {
 		p.at = next
+	}
+	if w.trouble == retryingClient && p == w.odd && (p.turns%3 == 0 || p.ended()) {
+		p.at = 0
 	}
 	if w.trouble == bufferingClient {
 		p.buffered, w.buffer = true, append(w.buffer, p)

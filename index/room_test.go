@@ -189,7 +189,7 @@ func TestHangingIndexLetsDataThrough(t *testing.T) {
 		start := time.Now()
 		for range 50 {
 			gets.Go(func() error {
-				return r.link.getOn(t.Context(), &connection{of: r.link.conns, data: true}, "x", 0, make([]byte, 1), sound)
+				return r.link.getOn(t.Context(), &connection{of: r.link.conns, data: true}, "x", 0, make([]byte, 1), false, sound)
 			})
 		}
 		if err := gets.Wait(); err != nil || time.Since(start) > 4*getWithin {

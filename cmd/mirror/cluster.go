@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/fetch"
 	"thermocline/ingest/mirrored"
 	"thermocline/wal/batch"
 )
@@ -60,6 +61,7 @@ var (
 // there: lanes share connections.
 func (c *cluster) fetch(ctx context.Context, reads ...*read) {
 	req := kmsg.NewPtrFetchRequest()
+	fetch.MarkProbe(req)
 	req.MaxBytes = fetchBytes
 	byNumber := map[int32][]*read{}
 	listed := map[string]int{}

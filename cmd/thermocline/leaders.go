@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/fetch"
 )
 
 // topicLeaders is what a fetch without a consumer must know of a topic.
@@ -48,6 +50,7 @@ func (t *topicLeaders) fetch(ctx context.Context, maxBytes int32, wanted ...kmsg
 	}
 
 	req := kmsg.NewPtrFetchRequest()
+	fetch.MarkProbe(req)
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = 5000, 1, maxBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: wanted}}
 

@@ -58,6 +58,7 @@ func (b *background) beginPass() budget {
 	room := budget{free: b.req.maxBytes, minOne: b.req.minOne}
 	if b.ready {
 		room.spend(b.read.bytes)
+		room.minOne = room.minOne || b.req.minOne && !b.read.minOne // The tail has gone first.
 	}
 	return room
 }

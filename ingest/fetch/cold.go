@@ -105,6 +105,8 @@ type coldRead struct {
 
 	answers map[coldKey]*coldAnswer
 	bytes   int
+	// minOne tells that it had the right to the one batch that may exceed the limits.
+	minOne bool
 	// stalledUntil is set if it has nothing because the store is late. Then it is tried again.
 	stalledUntil time.Time
 
@@ -122,6 +124,7 @@ type coldAnswer struct {
 func (c *coldReads) start(ctx context.Context, wish coldWish, req index.FetchRequest, wake signal) *coldRead {
 	ctx, cancel := context.WithCancel(ctx)
 	r := &coldRead{all: c, cancel: cancel, done: make(chan struct{}), memory: int64(req.MaxBytes), unsent: int64(req.MaxBytes)}
+	r.minOne = req.MinOne
 	req.Reads, req.MayGrow = wish.reads, wish.mayGrow
 
 	c.o.Wire.Go(func() {
@@ -194,6 +197,7 @@ func (r *coldRead) noteSent(data *index.Data, p *partitionResponse) {
 	}
 
 	data.Sent(p.bytes, next)
+	p.pieces = data.ForResponse(p.pieces)
 	r.unsent -= int64(p.bytes)
 }
 

@@ -119,6 +119,9 @@ const (
 	// maxShareSpans bounds the spans of all of them, at 48 bytes each. Beyond it only those without a
 	// span acquire more.
 	maxShareSpans = 2 << 20
+	// shareColdFactor times the wanted records are read from the store, so that a partition whose records
+	// are late holds up no fetch. With more, each of the partitions would get too little for a poll.
+	shareColdFactor = 4
 	// shareWriteWait is how long a write of a share may take.
 	shareWriteWait = 10 * time.Second
 	// blockerWait bounds the wait of a fetch whose own member keeps the window full. A client that

@@ -24,6 +24,8 @@ type request struct {
 	rack      string
 	// impostor is set if the client claims to be a broker without the right to.
 	impostor bool
+	// probe is set if the client has called MarkProbe.
+	probe bool
 	// takesFiles is set if the stored batches can be sent without a look at them.
 	takesFiles bool
 
@@ -47,6 +49,7 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 		committed:  msg.IsolationLevel == 1,
 		rack:       msg.Rack,
 		impostor:   claimsBroker && !r.May(acl.ClusterAction, acl.Cluster),
+		probe:      isProbe(msg),
 		takesFiles: msg.Version >= zstdVersion,
 		minBytes:   int(msg.MinBytes),
 		began:      now,

@@ -38,13 +38,13 @@ func (f *shareFetch) acquire(planned *sharePlan) (held loaded, some bool) {
 
 		res.keepAcquired(acquired[i])
 		if res.bytes > 0 {
+			f.h.countLoaded(res, held.read)
 			to := f.response.partition(res.target.Key)
 			to.acquired = acquired[i]
 			to.pieces = res.pieces
 			to.bytes = res.bytes
 			some = true
 			f.acquired.Add(countAcquired(acquired[i]))
-			f.h.countLoaded(res, held.read)
 		}
 	}
 	return held, some

@@ -38,8 +38,9 @@ type sharePlan struct {
 	sources []shareSource
 	bytes   int
 	failed  []shareFailure
-	// coldBytes is the most that a partition wants from the store.
-	coldBytes int
+	// coldBytes and coldRecords sum up what the partitions want from the store.
+	coldBytes   int
+	coldRecords int64
 }
 
 type shareSource struct {
@@ -245,16 +246,21 @@ func (f *shareFetch) planRecords(rules *rules, loc *location, res *result, room 
 
 	var ahead outlook
 	var err error
-	if offset >= v.TieredEnd {
+	switch {
+	case offset >= v.TieredEnd:
 		ahead.full = offset+wanted <= res.end
 		res.end = min(res.end, offset+wanted)
 		ahead.full = rules.fromTail(loc, res, room).full || ahead.full
-	} else {
+	case out.coldRecords < shareColdFactor*int64(f.want.Records):
 		// A read of the store is bounded in bytes, since compaction may have left few of the offsets.
 		perRecord := v.ColdBytes/(v.TieredEnd-v.LogStart) + 1
 		loc.request.maxBytes = int32(min(max(2*wanted*perRecord, minColdBytes), math.MaxInt32))
-		out.coldBytes = max(out.coldBytes, int(loc.request.maxBytes))
-		ahead, err = rules.fromStore(loc, res, &f.work)
+		out.coldBytes += int(loc.request.maxBytes)
+		out.coldRecords += min(wanted, v.TieredEnd-offset)
+
+		if ahead, err = rules.fromStore(loc, res, &f.work); res.cold != nil {
+			res.end = min(res.end, res.cold.NextOffset)
+		}
 	}
 
 	out.add(&ahead)

@@ -66,6 +66,43 @@ func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
 	}
 }
 
+func TestADriftDoesNotHoldBackAProbe(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 2, map[string]string{"thermocline.replay.max.drift.ms": "0"})
+	fillHours(t, s, row, 0, 1, 2)
+	fillHours(t, s, row, 1, 9)
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	req := fetchRequest(12, row, 0, 0)
+	req.MaxWaitMillis = 20_000
+	MarkProbe(req)
+	if got := batchesOf(ask(dial(t, s.Addr), req)); !slices.Equal(got, []int64{2, 1}) {
+		t.Errorf("found %v batches", got)
+	}
+}
+
+// A batch above its partition's limit needs the one exception of a response, wherever it lies.
+func TestALargeBatchIsNotStarvedByTheOtherKind(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 2, nil)
+	fill(t, s, row, 0, "cold")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+	fill(t, s, row, 1, "hot")
+
+	for large := range 2 {
+		w, served := dial(t, s.Addr), int64(0)
+		for range 100 {
+			req := fetchRequest(12, row, 0, 0)
+			req.MaxWaitMillis, req.Topics[0].Partitions[large].PartitionMaxBytes = 20_000, 1
+			served += batchesOf(ask(w, req))[large]
+		}
+
+		if served < 20 {
+			t.Errorf("partition %d has got its batch in %d of 100 responses, expected about half", large, served)
+		}
+	}
+}
+
 // Either partition would fill every response.
 func TestTheTailAndTheStoreTakeTurns(t *testing.T) {
 	s := startServer(t, ingesttest.NewCluster(1), nil)

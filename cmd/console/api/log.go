@@ -17,6 +17,7 @@ import (
 
 	"thermocline/cmd/console/survey"
 	"thermocline/cmd/times"
+	"thermocline/ingest/fetch"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
 	"thermocline/wal/sleep"
@@ -193,6 +194,7 @@ func (l *logReader) fetchOnce(ctx context.Context, p *survey.Place, maxBytes int
 	from := kmsg.NewFetchRequestTopicPartition()
 	from.Partition, from.FetchOffset, from.PartitionMaxBytes = p.Partition, p.Offset, maxBytes
 	req := kmsg.NewPtrFetchRequest()
+	fetch.MarkProbe(req)
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(fetchWait.Milliseconds()), 1, maxBytes
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: l.topic.Name, TopicID: l.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{from}}}
 	resp, err := req.RequestWith(ctx, l.client.Broker(int(leader)))
