@@ -112,6 +112,9 @@ func (h *history) writeBatch(log *plainLog) {
 	b := batch.NewBuilder(o)
 	for i := range 1 + h.random.Int64N(30) {
 		r := batch.Record{Timestamp: h.timestamp(log), Key: h.bytes(), Value: h.bytes()}
+		if i == 0 && r.Timestamp == math.MaxInt64/2 { // Later in a batch, its delta could overflow.
+			r.Timestamp = math.MaxInt64
+		}
 		for range h.random.IntN(3) {
 			r.Headers = append(r.Headers, batch.Header{Key: []byte("h"), Value: h.bytes()})
 		}
@@ -168,7 +171,7 @@ func (h *history) options(lostSegment int) (o Options, left [][]seen) {
 	for _, log := range h.logs {
 		var records []seen
 		for _, r := range log.records {
-			inTime := r.Timestamp >= o.From && r.Timestamp < o.To
+			inTime := r.Timestamp >= o.From && (r.Timestamp < o.To || o.To == Forever)
 			if inTime && r.segment != lostSegment && r.batchOffset >= promoted && (!r.aborted || !o.ReadCommitted) {
 				records = append(records, r.seen)
 			}
@@ -265,7 +268,7 @@ func (h *history) checkLost(run Several, o Options, lostSegment int) {
 		}
 
 		for _, r := range log.records {
-			wanted := r.Timestamp >= o.From && r.Timestamp < o.To && (o.After == nil || r.batchOffset > 0)
+			wanted := r.Timestamp >= o.From && (r.Timestamp < o.To || o.To == Forever) && (o.After == nil || r.batchOffset > 0)
 			named := slices.ContainsFunc(lost, func(l Lost) bool { return l.Partition == r.Partition && l.From <= r.Offset && r.Offset < l.To })
 			if wanted && named != (r.segment == lostSegment) {
 				h.t.Fatalf("%+v is in segment %d, and %d is lost; found %+v", r.Position, r.segment, lostSegment, lost)
