@@ -33,9 +33,10 @@ func (c *dataCache) unpinAll(spans []*span) {
 	}
 }
 
-// chargeCopy takes n bytes for a copy if more than half of the cache is held, and tells whether it has.
+// chargeCopy takes n bytes of the cache for a copy if more than half of it is held, and tells whether it has.
 // It takes them also where there is no room, since the copy is what makes room.
-func (c *dataCache) chargeCopy(n int) bool {
+func (t *taker) chargeCopy(n int) bool {
+	c := t.r.data
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -57,7 +58,7 @@ func (d *Data) ForResponse(pieces [][]byte) [][]byte {
 	}
 
 	t := d.taker
-	if t == nil || !t.r.data.chargeCopy(bytes) {
+	if t == nil || !t.chargeCopy(bytes) {
 		return pieces
 	}
 

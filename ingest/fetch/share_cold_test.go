@@ -1,6 +1,8 @@
 package fetch
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -32,5 +34,39 @@ func TestHotRecordsDoNotStarveColdOnes(t *testing.T) {
 			t.Fatalf("expected %d cold batches, found %d after %d fetches", batches, cold, fetches)
 		}
 		fetch()
+	}
+}
+
+// The store's read is divided among the partitions, and each has less than a poll.
+func TestAPollOfManyColdPartitionsIsFull(t *testing.T) {
+	const partitions, wanted = 32, 100
+	s := startShares(t, wire.Guard{})
+	s.row = s.Cluster.AddTopic("wide", partitions, nil)
+
+	var all []kmsg.ShareFetchRequestTopicPartition
+	for p := range int32(partitions) {
+		fill(t, s.testServer, s.row, p, slices.Repeat([]string{strings.Repeat("v", 1000)}, 2*wanted)...)
+		all = append(all, kmsg.ShareFetchRequestTopicPartition{Partition: p})
+	}
+	for _, replica := range s.Cluster.Replicas {
+		replica.Tier(t, s.Cold)
+	}
+
+	// The first polls may come before all shares are open.
+	w, got := s.worker("a"), int64(0)
+	for range 10 {
+		req := w.request(wanted, forEver)
+		req.Topics[0].Partitions = all
+
+		got = 0
+		for _, p := range wiretest.Ask[*kmsg.ShareFetchResponse](w.Client, req).Topics[0].Partitions {
+			for _, a := range p.AcquiredRecords {
+				got += a.LastOffset - a.FirstOffset + 1
+			}
+		}
+	}
+
+	if got != wanted {
+		t.Errorf("expected %d records, found %d", wanted, got)
 	}
 }
