@@ -3,6 +3,7 @@ package index_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"math/rand"
 	"slices"
 	"testing"
@@ -99,6 +100,36 @@ func TestUnsentResponsesLeaveRoomInTheCache(t *testing.T) {
 			if !bytes.Equal(bytes.Join(pieces, nil), p.batches[i]) {
 				t.Errorf("batch %d is not what was written", i)
 			}
+		}
+	})
+}
+
+// Each partition has a GET's worth in a row, and the cache has room for a third of that.
+func TestLongRowsInASmallCacheAreFetchedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &replayWorld{t: t, rng: rand.New(rand.NewSource(1)), step: 60_000, maxBytes: 1 << 20, partitionBytes: 1 << 20, maxWait: time.Second}
+		w.bucket = &bucket{shard: tieringtest.New(1), mem: memory.New(memory.Options{})}
+		for ref := range format.PartitionRef(12) {
+			w.parts = append(w.parts, &replayed{ref: ref})
+		}
+
+		sealer := w.startSealer()
+		defer sealer.Stop()
+		for step := range 64 {
+			for _, p := range w.parts {
+				w.append(p, step, 48<<10)
+			}
+		}
+		if err := errors.Join(sealer.Roll(t.Context()), sealer.Settle(t.Context())); err != nil {
+			t.Fatal(err)
+		}
+
+		consumer := w.readFrom(w.mem, index.Options{DataBytes: 16 << 20})
+		if err := w.replay(consumer, func(*replayed) bool { return true }); err != nil {
+			t.Fatal(err)
+		}
+		if fetched := w.reader.Stats().GetBytes; fetched > w.bytes*11/10 {
+			t.Errorf("%d bytes were fetched for %d", fetched, w.bytes)
 		}
 	})
 }

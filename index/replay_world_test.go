@@ -115,9 +115,7 @@ func newReplayWorld(t *testing.T, seed int64, planted string) *replayWorld {
 	return w
 }
 
-// write makes a history of 300 steps. A partition has a batch in each step, or in one of up to 100.
-func (w *replayWorld) write(partitions, segments int) {
-	const steps = 300
+func (w *replayWorld) startSealer() *tiering.Sealer {
 	sealer, err := tiering.Start(tiering.Options{
 		Cluster: cluster, Shard: 1, Term: 1, Source: w.shard, Committer: w.shard, Store: w.mem,
 		SegmentBytes: 1 << 40, SegmentAge: time.Hour, Tick: time.Hour, PaceFactor: -1,
@@ -125,6 +123,13 @@ func (w *replayWorld) write(partitions, segments int) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return sealer
+}
+
+// write makes a history of 300 steps. A partition has a batch in each step, or in one of up to 100.
+func (w *replayWorld) write(partitions, segments int) {
+	const steps = 300
+	sealer := w.startSealer()
 	defer sealer.Stop()
 
 	every := make([]int, partitions)

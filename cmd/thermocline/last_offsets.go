@@ -16,6 +16,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/internal/skip"
+	"thermocline/wal/batch"
 	"thermocline/wal/sleep"
 )
 
@@ -128,11 +129,21 @@ func (s searches) probe(ctx context.Context, t *topicLeaders, queue []int32) err
 		}
 
 		if answered < len(asked) {
-			maxBytes = min(4*maxBytes, maxProbeBytes)
+			maxBytes = max(maxBytes, min(2*largestFirstBatch(got), maxProbeBytes))
 		}
 		queue = append(queue[len(asked):], slices.DeleteFunc(asked, s.over)...)
 	}
 	return nil
+}
+
+// largestFirstBatch tells how large a probe must be. That partitions have got nothing does not, since the reason may be a quota.
+func largestFirstBatch(got []kmsg.FetchResponseTopicPartition) (bytes int32) {
+	for _, p := range got {
+		if b, _, err := batch.Next(p.RecordBatches); err == nil {
+			bytes = max(bytes, int32(len(b)))
+		}
+	}
+	return bytes
 }
 
 // take hands a response to the searches, and counts those that it has something for.

@@ -66,6 +66,25 @@ func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
 	}
 }
 
+func TestAFetchWithoutMinBytesWaitsForTheStore(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 1, nil)
+	fill(t, s, row, 0, "cold")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	gate := make(chan struct{})
+	s.Cold.Mu.Lock()
+	s.Cold.Gate = gate
+	s.Cold.Mu.Unlock()
+	time.AfterFunc(20*backgroundGrace, func() { close(gate) })
+
+	req := fetchRequest(12, row, 0)
+	req.MinBytes, req.MaxWaitMillis = 0, 20_000
+	if got := batchesOf(ask(dial(t, s.Addr), req)); got[0] != 1 {
+		t.Errorf("found %v batches", got)
+	}
+}
+
 func TestADriftDoesNotHoldBackAProbe(t *testing.T) {
 	s := startServer(t, ingesttest.NewCluster(1), nil)
 	row := s.Cluster.AddTopic("t", 2, map[string]string{"thermocline.replay.max.drift.ms": "0"})

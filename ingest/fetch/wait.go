@@ -141,6 +141,12 @@ func (p *poll) enough(planned *plan) bool {
 	if planned.urgent || planned.full {
 		return true
 	}
+
+	// min_bytes may be 0. Records that are on their way from the store are still worth the wait, since a
+	// client such as brod takes an empty response below the high watermark for a gap, and skips an offset.
+	if planned.bytes == 0 && (planned.pending || planned.throttled || !planned.retryAt.IsZero()) {
+		return false
+	}
 	return planned.bytes >= p.req.minBytes || len(p.selected.partitions) == 0
 }
 
