@@ -44,6 +44,8 @@ const (
 	// checkTimeout bounds the check itself.
 	checkWait    = time.Second
 	checkTimeout = 5 * time.Second
+	// longWait is the least max_wait_ms after which a single partition gets an error for records that are late.
+	longWait = time.Second
 	// backgroundGrace is how long a fetch that could respond waits for reads and checks under
 	// way. What is cached arrives within it.
 	backgroundGrace = 10 * time.Millisecond

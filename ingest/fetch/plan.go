@@ -90,6 +90,7 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 	}
 
 	rules := h.newRules(req)
+	rules.overdue = len(located.partitions) == 1 && req.waitedInVain()
 	room := work.beginPass()
 
 	var loc location

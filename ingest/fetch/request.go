@@ -67,6 +67,13 @@ func (req *request) until(d time.Duration) time.Time {
 	return time.Time{}
 }
 
+// waitedInVain tells that a long wait is over. A client that fetches partitions singly, such as brod, takes
+// an empty response below the high watermark for a gap, and skips an offset. After a short wait an empty
+// response is usual, and an error would make other clients pause.
+func (req *request) waitedInVain() bool {
+	return !req.probe && req.deadline.Sub(req.began) >= longWait && !time.Now().Before(req.deadline)
+}
+
 // topicKey names a topic as the client does: by name or by id, with the other one empty.
 type topicKey struct {
 	name string

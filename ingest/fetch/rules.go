@@ -24,6 +24,8 @@ type rules struct {
 	placement  *backend.Placement // made for the first leader hint
 	// inStep is set if topics' drifts apply. A share group keeps no order.
 	inStep bool
+	// overdue is set if records that have not come from the store are an error by now.
+	overdue bool
 }
 
 func (h *Handler) newRules(req *request) rules {
@@ -45,7 +47,9 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	switch {
 	case err != nil, res.needsAction(), !res.hasUnread():
 	case loc.request.offset < loc.view.TieredEnd:
-		ahead, err = r.fromStore(loc, res, work)
+		if ahead, err = r.fromStore(loc, res, work); err == nil && res.cold == nil && r.overdue {
+			err = kerr.KafkaStorageError
+		}
 	default:
 		ahead = r.fromTail(loc, res, room)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/internal/ingesttest"
@@ -82,6 +83,25 @@ func TestAFetchWithoutMinBytesWaitsForTheStore(t *testing.T) {
 	req.MinBytes, req.MaxWaitMillis = 0, 20_000
 	if got := batchesOf(ask(dial(t, s.Addr), req)); got[0] != 1 {
 		t.Errorf("found %v batches", got)
+	}
+}
+
+func TestALongWaitOfOnePartitionDoesNotEndEmpty(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 1, nil)
+	fill(t, s, row, 0, "cold")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	s.Cold.Mu.Lock()
+	s.Cold.Gate = make(chan struct{})
+	s.Cold.Mu.Unlock()
+
+	for wait, want := range map[int32]int16{100: 0, 1000: kerr.KafkaStorageError.Code} {
+		req := fetchRequest(12, row, 0)
+		req.MaxWaitMillis = wait
+		if got := ask(dial(t, s.Addr), req).Topics[0].Partitions[0].ErrorCode; got != want {
+			t.Errorf("after %d ms: expected the error code %d, found %d", wait, want, got)
+		}
 	}
 }
 
