@@ -28,7 +28,8 @@
 // begins. A GET for data fetches a span: neighbouring pieces of one segment, with the small
 // gaps between them. A piece is found in any span that covers it, also in a gap.
 // Spans that a sequential reader has passed are dropped first, then the least
-// recently used, and read-ahead that nobody has come for last.
+// recently used, and read-ahead that nobody has come for last. Responses hold up to half of
+// the data cache, and get copies beyond that (held.go).
 //
 // # The local disk
 //
@@ -91,7 +92,7 @@
 //     next one. The slowest is never held back, so some partition always goes on.
 //
 // The slowest is one that can go on. Partitions do not count that are late, have no believable timestamps, or
-// are asked for at the same offset again and again. One that has left the fetch counts for 2 s (consumer.go).
+// go back to the same offset again and again. One that has left the fetch counts for 2 s (consumer.go).
 //
 // # What is lost
 //
