@@ -84,10 +84,16 @@ func (c *wideCluster) fill(t *testing.T) {
 
 func respondToFetch(req *kmsg.FetchRequest, serve func(kmsg.FetchRequestTopicPartition, *kmsg.FetchResponseTopicPartition)) kmsg.Response {
 	topic := kmsg.FetchResponseTopic{Topic: "wide", TopicID: req.Topics[0].TopicID}
+	empty := true
 	for _, wanted := range req.Topics[0].Partitions {
+		if empty { // A response's first batch may have any size (KIP-74).
+			wanted.PartitionMaxBytes = req.MaxBytes
+		}
+
 		p := kmsg.NewFetchResponseTopicPartition()
 		p.Partition = wanted.Partition
 		serve(wanted, &p)
+		empty = empty && len(p.RecordBatches) == 0
 		topic.Partitions = append(topic.Partitions, p)
 	}
 
