@@ -1,0 +1,124 @@
+package index_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/index"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object/faulty"
+	"thermocline/wal/batch"
+)
+
+// expectNothingHeld lets the reads end that nobody has come back for.
+func (w *replayWorld) expectNothingHeld() {
+	w.t.Helper()
+	<-time.After(10 * time.Minute)
+	if pinned, copied := w.reader.InUse(); pinned != 0 || copied != 0 {
+		w.t.Errorf("%d bytes of the cache are still held, and %d charged for copies", pinned, copied)
+	}
+}
+
+func TestAConsumerThatLeavesBeforeItsRecordsComeHoldsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := historyOf(t, 8, 3)
+		w.maxWait = time.Millisecond
+		slow := faulty.New(w.mem, 1)
+		slow.SetLink(faulty.Link{FirstByte: 100 * time.Millisecond, BytesPerSecond: 80 << 20})
+
+		if err := w.fetch(w.readFrom(slow, index.Options{})); err != nil || w.fetcher.Waiting() == 0 {
+			t.Fatalf("expected reads that wait, found %d and the error %v", w.fetcher.Waiting(), err)
+		}
+		w.expectNothingHeld()
+	})
+}
+
+func TestPartitionsThatHaveFailedHoldNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := historyOf(t, 8, 3)
+		w.trouble, w.objects = lostObject, faulty.New(w.mem, 1)
+		consumer := w.readFrom(w.objects, index.Options{})
+
+		if w.begin(); w.replay(consumer, w.untouched) != nil || w.fetch(consumer) != nil {
+			t.Fatal("the lost object has stopped other records")
+		}
+		w.objects.SetObject(format.ObjectKey(cluster, w.ill), faulty.Ailment{})
+		if err := w.replay(consumer, func(*replayed) bool { return true }); err != nil {
+			t.Fatal(err)
+		}
+		w.expectNothingHeld()
+	})
+}
+
+func TestTheCopiesOfResponsesAreGivenBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := historyOf(t, 1, 20)
+		w.readFrom(w.mem, index.Options{DataBytes: 4 << 20})
+		p := w.parts[0]
+
+		var unsent []*index.Data
+		copies := 0
+		for i := 0; i < len(p.batches); i += 15 {
+			data, err := w.reader.Read(t.Context(), index.ReadRequest{Partition: w.partition(p.ref), Offset: p.batches[i].BaseOffset(), MinOne: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if cached := data.Pieces; &data.ForResponse(cached)[0][0] != &cached[0][0] {
+				copies++
+			}
+			unsent = append(unsent, data)
+		}
+
+		if copies == 0 {
+			t.Error("no response has got a copy")
+		}
+		for _, data := range unsent {
+			data.Release()
+		}
+		w.expectNothingHeld()
+	})
+}
+
+// slowSource takes a second for a read. It has one batch at each offset, and tells who asks of an aborted transaction.
+type slowSource struct{}
+
+func (slowSource) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-time.After(time.Second):
+	}
+
+	b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: req.Offset}).Add(1, nil, nil).Build()
+	data := &index.Data{Pieces: [][]byte{b}, Bytes: len(b), NextOffset: req.Offset + 1}
+	if req.Committed {
+		data.Aborted = []format.AbortedTransaction{{FirstOffset: req.Offset, LastOffset: 99}}
+	}
+	return data, nil
+}
+
+// A fetch leaves a read behind, and the consumer's next one asks for something else.
+func TestAReadThatWaitsServesOnlyTheSameRequest(t *testing.T) {
+	for _, next := range []index.ReadRequest{{Offset: 4}, {Offset: 6}, {Offset: 5, Committed: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			fetcher := index.NewFetcher(slowSource{})
+			defer fetcher.Close()
+			consumer := fetcher.NewConsumer()
+
+			fetch := func(read index.ReadRequest, maxWait time.Duration) *index.Data {
+				ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+				defer cancel()
+				read.Partition, read.MaxBytes = index.Partition{Manifest: &format.Manifest{}, TieredEnd: 100}, 1<<20
+				answers, _ := fetcher.Fetch(ctx, index.FetchRequest{Consumer: consumer, MaxBytes: 1 << 20, Reads: []index.FetchRead{{ReadRequest: read}}})
+				return answers[0].Data
+			}
+
+			fetch(index.ReadRequest{Offset: 5}, time.Millisecond)
+			if got := fetch(next, time.Minute); got == nil || got.NextOffset != next.Offset+1 || (len(got.Aborted) > 0) != next.Committed {
+				t.Errorf("offset %d, committed %v: found %+v", next.Offset, next.Committed, got)
+			}
+		})
+	}
+}
