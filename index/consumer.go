@@ -28,7 +28,7 @@ type consumer struct {
 	round   uint64
 	fetches uint64
 	listing relisting
-	// settling is set while it waits for more partitions, which may be the slowest.
+	// began is the time of its first fetch. settling is set while it waits for more partitions, which may be the slowest.
 	began    time.Time
 	settling bool
 	// finished is signalled by pending reads.
@@ -37,11 +37,11 @@ type consumer struct {
 	// Java's consumer leaves a partition out of its fetches while it has records of it in its buffer. So
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
 	absent []*member
-	// together tells that a fetch has had several partitions. Who asks for each alone does not replay them in step.
-	together bool
-	// heldSince is when the fetches began to be empty because of that.
+	// heldSince is when the partitions with a drift began to get nothing because of that.
 	heldSince     time.Time
 	trustAbsentAt time.Time
+	// together tells that a fetch has had several partitions. Who asks for each alone does not replay them in step.
+	together bool
 }
 
 type memberKey struct {

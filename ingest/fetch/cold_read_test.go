@@ -3,9 +3,7 @@ package fetch
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -14,7 +12,6 @@ import (
 	"thermocline/index"
 	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
-	"thermocline/ingest/wire"
 	"thermocline/ingest/wire/wiretest"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
@@ -63,17 +60,7 @@ func TestAReadForWhichTheStoreWasLateIsMadeAgain(t *testing.T) {
 // The response's limit leaves each partition less than a poll, though each has more than that in the store.
 func TestAPollIsFilledFromSeveralShortColdReads(t *testing.T) {
 	const partitions, wanted = 4, 100
-	s := startShares(t, wire.Guard{})
-	s.row = s.Cluster.AddTopic("wide", partitions, nil)
-
-	var all []kmsg.ShareFetchRequestTopicPartition
-	for p := range int32(partitions) {
-		fill(t, s.testServer, s.row, p, slices.Repeat([]string{strings.Repeat("v", 1000)}, 10*wanted)...)
-		all = append(all, kmsg.ShareFetchRequestTopicPartition{Partition: p})
-	}
-	for _, replica := range s.Cluster.Replicas {
-		replica.Tier(t, s.Cold)
-	}
+	s, all := startColdShares(t, partitions, 10*wanted)
 
 	// A poll that comes before all shares are open may have only one partition.
 	for i := range 10 {

@@ -37,20 +37,26 @@ func TestHotRecordsDoNotStarveColdOnes(t *testing.T) {
 	}
 }
 
-// The store's read is divided among the partitions, and each has less than a poll.
-func TestAPollOfManyColdPartitionsIsFull(t *testing.T) {
-	const partitions, wanted = 32, 100
+// startColdShares has a topic whose records of 1 kB are all in the store. It also returns a request's partitions.
+func startColdShares(t *testing.T, partitions, records int) (*shareServer, []kmsg.ShareFetchRequestTopicPartition) {
 	s := startShares(t, wire.Guard{})
 	s.row = s.Cluster.AddTopic("wide", partitions, nil)
 
 	var all []kmsg.ShareFetchRequestTopicPartition
 	for p := range int32(partitions) {
-		fill(t, s.testServer, s.row, p, slices.Repeat([]string{strings.Repeat("v", 1000)}, 2*wanted)...)
+		fill(t, s.testServer, s.row, p, slices.Repeat([]string{strings.Repeat("v", 1000)}, records)...)
 		all = append(all, kmsg.ShareFetchRequestTopicPartition{Partition: p})
 	}
 	for _, replica := range s.Cluster.Replicas {
 		replica.Tier(t, s.Cold)
 	}
+	return s, all
+}
+
+// The store's read is divided among the partitions, and each has less than a poll.
+func TestAPollOfManyColdPartitionsIsFull(t *testing.T) {
+	const partitions, wanted = 32, 100
+	s, all := startColdShares(t, partitions, 2*wanted)
 
 	// The first polls may come before all shares are open.
 	w, got := s.worker("a"), int64(0)
