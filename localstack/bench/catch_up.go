@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/processes"
+	"thermocline/wal/sleep"
 )
 
 // Consumers that are behind. The records come at a rate that leaves the disk time for a cache.
@@ -29,6 +32,8 @@ const (
 
 	catchUpRate  = 50e6
 	catchUpTopic = "behind"
+	// cacheIdle is longer than a cache needs for one segment.
+	cacheIdle = 2 * time.Second
 )
 
 type catchUpRows struct{ *runner }
@@ -147,7 +152,7 @@ func (r catchUpRows) writeAndRead(ctx context.Context, t *target, load Load, rea
 // inPageCache keeps the files of the records in the page cache during reads. Some machines empty an idle
 // one within a minute, so the bench decides what is in it, for both systems alike.
 func (r catchUpRows) inPageCache(ctx context.Context, t *target, reads func() error) error {
-	if err := r.writeBack(ctx); err != nil {
+	if err := errors.Join(t.awaitCacheWrites(ctx), r.writeBack(ctx)); err != nil {
 		return err
 	}
 
@@ -176,6 +181,26 @@ func (r catchUpRows) inPageCache(ctx context.Context, t *target, reads func() er
 		return err
 	}
 	return reads()
+}
+
+// awaitCacheWrites does for our caches on the disk what writeBack does for Kafka: it lets the work end that the
+// writes have left, which would else count as that of the read.
+func (t *target) awaitCacheWrites(ctx context.Context) error {
+	if t.ours == nil {
+		return nil
+	}
+
+	for last := -1.0; ; {
+		written, err := processes.Metric("thermocline_cold_disk_written_bytes_total", t.serving...)
+		if err != nil || written == last {
+			return err
+		}
+
+		last = written
+		if !sleep.For(ctx, cacheIdle) {
+			return ctx.Err()
+		}
+	}
 }
 
 // recordFiles lists the files from which the leaders serve a topic's older records.
