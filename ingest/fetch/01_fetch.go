@@ -16,6 +16,7 @@ import (
 const (
 	minVersion      = 4
 	logStartVersion = 5
+	storageVersion  = 6 // KAFKA_STORAGE_ERROR (KIP-112)
 	sessionVersion  = 7 // KIP-227
 	zstdVersion     = 10
 	followerVersion = 11 // the consumer's rack, and fetching from followers (KIP-392)

@@ -6,6 +6,8 @@ import (
 	"net"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"thermocline/ingest/quota"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
@@ -141,7 +143,11 @@ func (e *encoder) response(resp *response) {
 
 func (e *encoder) partition(p *partitionResponse) {
 	e.i32(p.partition)
-	e.i16(p.err)
+	if p.err == kerr.KafkaStorageError.Code && e.version < storageVersion { // As Kafka does: such a client would not retry.
+		e.i16(kerr.NotLeaderForPartition.Code)
+	} else {
+		e.i16(p.err)
+	}
 	e.i64(p.hw)
 	e.i64(p.lso)
 	if e.version >= logStartVersion {

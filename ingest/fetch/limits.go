@@ -44,8 +44,11 @@ const (
 	// checkTimeout bounds the check itself.
 	checkWait    = time.Second
 	checkTimeout = 5 * time.Second
-	// longWait is the least max_wait_ms after which a single partition gets an error for records that are late.
-	longWait = time.Second
+	// A fetch of a single partition with a max_wait_ms of longWait waits up to lateOverstay for the store. By then
+	// its read has failed, if it hangs. For the throttle it waits as long as kafka-go does by default.
+	longWait          = time.Second
+	lateOverstay      = 10500 * time.Millisecond
+	throttledOverstay = 9 * time.Second
 	// backgroundGrace is how long a fetch that could respond waits for reads and checks under
 	// way. What is cached arrives within it.
 	backgroundGrace = 10 * time.Millisecond
@@ -121,8 +124,7 @@ const (
 	// maxShareSpans bounds the spans of all of them, at 48 bytes each. Beyond it only those without a
 	// span acquire more.
 	maxShareSpans = 2 << 20
-	// shareColdFactor times the wanted records are read from the store, so that a partition whose records
-	// are late holds up no fetch. With more, each of the partitions would get too little for a poll.
+	// shareColdFactor times the bytes of the wanted records are read from the store, since other members take some meanwhile.
 	shareColdFactor = 4
 	// shareWriteWait is how long a write of a share may take.
 	shareWriteWait = 10 * time.Second

@@ -90,7 +90,6 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 	}
 
 	rules := h.newRules(req)
-	rules.overdue = len(located.partitions) == 1 && req.waitedInVain()
 	room := work.beginPass()
 
 	var loc location
@@ -120,8 +119,22 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 	work.wish.mayGrow = h.o.Leaders != nil && work.wish.lacksPartitions(len(located.partitions))
 
 	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
+	if len(located.partitions) == 1 && req.mayOverstay() {
+		ahead.holdForStore(req)
+	}
+
 	out.add(&ahead)
 	return out
+}
+
+// holdForStore keeps a fetch waiting while its records are on their way from the store, as Kafka's waits for a slow disk.
+func (o *outlook) holdForStore(req *request) {
+	switch {
+	case o.throttled:
+		o.holdUntil = req.until(throttledOverstay)
+	case o.pending || !o.retryAt.IsZero():
+		o.holdUntil = req.until(lateOverstay)
+	}
 }
 
 // coldRoom returns how much a fetch reads of so many partitions in the store. left is the room that the tail leaves.

@@ -67,11 +67,11 @@ func (req *request) until(d time.Duration) time.Time {
 	return time.Time{}
 }
 
-// waitedInVain tells that a long wait is over. A client that fetches partitions singly, such as brod, takes
-// an empty response below the high watermark for a gap, and skips an offset. After a short wait an empty
-// response is usual, and an error would make other clients pause.
-func (req *request) waitedInVain() bool {
-	return !req.probe && req.deadline.Sub(req.began) >= longWait && !time.Now().Before(req.deadline)
+// mayOverstay tells whether a fetch of a single partition should rather be late than empty. A client such as
+// brod takes an empty response below the high watermark for a gap, and skips an offset. It waits long or
+// has no min_bytes. Other clients with a short wait may have a deadline just behind it.
+func (req *request) mayOverstay() bool {
+	return !req.probe && (req.minBytes <= 0 || req.deadline.Sub(req.began) >= longWait)
 }
 
 // topicKey names a topic as the client does: by name or by id, with the other one empty.

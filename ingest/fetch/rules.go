@@ -24,8 +24,6 @@ type rules struct {
 	placement  *backend.Placement // made for the first leader hint
 	// inStep is set if topics' drifts apply. A share group keeps no order.
 	inStep bool
-	// overdue is set if records that have not come from the store are an error by now.
-	overdue bool
 }
 
 func (h *Handler) newRules(req *request) rules {
@@ -47,9 +45,7 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	switch {
 	case err != nil, res.needsAction(), !res.hasUnread():
 	case loc.request.offset < loc.view.TieredEnd:
-		if ahead, err = r.fromStore(loc, res, work); err == nil && res.cold == nil && r.overdue {
-			err = kerr.KafkaStorageError
-		}
+		ahead, err = r.fromStore(loc, res, work)
 	default:
 		ahead = r.fromTail(loc, res, room)
 	}

@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 	"thermocline/wal/batch"
 )
 
@@ -67,41 +68,58 @@ func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
 	}
 }
 
-func TestAFetchWithoutMinBytesWaitsForTheStore(t *testing.T) {
+// lateStore has two partitions with a batch each, which the store gives only once the returned channel is closed.
+func lateStore(t *testing.T) (*testServer, *metadata.Topic, chan struct{}) {
 	s := startServer(t, ingesttest.NewCluster(1), nil)
-	row := s.Cluster.AddTopic("t", 1, nil)
+	row := s.Cluster.AddTopic("t", 2, nil)
 	fill(t, s, row, 0, "cold")
+	fill(t, s, row, 1, "cold")
 	s.Cluster.Replicas[1].Tier(t, s.Cold)
 
-	gate := make(chan struct{})
 	s.Cold.Mu.Lock()
-	s.Cold.Gate = gate
-	s.Cold.Mu.Unlock()
-	time.AfterFunc(20*backgroundGrace, func() { close(gate) })
+	defer s.Cold.Mu.Unlock()
+	s.Cold.Gate = make(chan struct{})
+	return s, row, s.Cold.Gate
+}
 
-	req := fetchRequest(12, row, 0)
-	req.MinBytes, req.MaxWaitMillis = 0, 20_000
-	if got := batchesOf(ask(dial(t, s.Addr), req)); got[0] != 1 {
-		t.Errorf("found %v batches", got)
+func TestFetchesThatWaitForALateStore(t *testing.T) {
+	for name, tc := range map[string]struct {
+		minBytes, maxWait int32
+		offsets           []int64
+	}{
+		"no min_bytes":                   {0, 20_000, []int64{0, 0}},
+		"one partition and no min_bytes": {0, 1, []int64{0}},
+		"one partition and a long wait":  {1, 1000, []int64{0}},
+	} {
+		s, row, gate := lateStore(t)
+		time.AfterFunc(longWait+20*backgroundGrace, func() { close(gate) })
+
+		req := fetchRequest(12, row, tc.offsets...)
+		req.MinBytes, req.MaxWaitMillis = tc.minBytes, tc.maxWait
+		if got := ask(dial(t, s.Addr), req); !slices.Contains(batchesOf(got), 1) {
+			t.Errorf("%s: expected records, found %+v", name, got.Topics)
+		}
 	}
 }
 
-func TestALongWaitOfOnePartitionDoesNotEndEmpty(t *testing.T) {
-	s := startServer(t, ingesttest.NewCluster(1), nil)
-	row := s.Cluster.AddTopic("t", 1, nil)
-	fill(t, s, row, 0, "cold")
-	s.Cluster.Replicas[1].Tier(t, s.Cold)
+// kafka-go and rskafka give a storage error to the application.
+func TestALateStoreIsNoError(t *testing.T) {
+	for maxWait, offsets := range map[int32][]int64{100: {0}, 1000: {0, 0}} {
+		s, row, _ := lateStore(t)
+		req := fetchRequest(12, row, offsets...)
+		req.MinBytes, req.MaxWaitMillis = 1, maxWait
 
-	s.Cold.Mu.Lock()
-	s.Cold.Gate = make(chan struct{})
-	s.Cold.Mu.Unlock()
-
-	for wait, want := range map[int32]int16{100: 0, 1000: kerr.KafkaStorageError.Code} {
-		req := fetchRequest(12, row, 0)
-		req.MaxWaitMillis = wait
-		if got := ask(dial(t, s.Addr), req).Topics[0].Partitions[0].ErrorCode; got != want {
-			t.Errorf("after %d ms: expected the error code %d, found %d", wait, want, got)
+		if got := ask(dial(t, s.Addr), req).Topics[0].Partitions[0]; got.ErrorCode != 0 || len(got.RecordBatches) > 0 {
+			t.Errorf("after %d ms: expected an empty response, found %+v", maxWait, got)
 		}
+	}
+}
+
+func TestOnePartitionOutwaitsTheThrottle(t *testing.T) {
+	req := &request{began: time.Now()}
+	ahead := outlook{throttled: true}
+	if ahead.holdForStore(req); !ahead.holdUntil.Equal(req.began.Add(throttledOverstay)) {
+		t.Errorf("it is held until %v after its beginning", ahead.holdUntil.Sub(req.began))
 	}
 }
 
@@ -175,5 +193,21 @@ func TestAColdPartitionThatIsNamedTwiceIsSentOnce(t *testing.T) {
 	req.MaxWaitMillis, req.Topics[0].Partitions[1].Partition = 20_000, 0
 	if got := batchesOf(ask(dial(t, s.Addr), req)); !slices.Equal(got, []int64{1, 0}) {
 		t.Errorf("found %v batches", got)
+	}
+}
+
+func TestOldVersionsGetAnErrorThatTheyRetry(t *testing.T) {
+	s, row, gate := lateStore(t)
+	s.Cold.Mu.Lock()
+	s.Cold.Err = object.ErrNotFound
+	s.Cold.Mu.Unlock()
+	close(gate)
+
+	for version, want := range map[int16]*kerr.Error{5: kerr.NotLeaderForPartition, 6: kerr.KafkaStorageError} {
+		req := fetchRequest(version, row, 0)
+		req.MaxWaitMillis = 20_000
+		if got := ask(dial(t, s.Addr), req).Topics[0].Partitions[0].ErrorCode; got != want.Code {
+			t.Errorf("version %d: expected %v, found the code %d", version, want, got)
+		}
 	}
 }
