@@ -7,8 +7,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/index"
 	"thermocline/ingest/wire"
 	"thermocline/ingest/wire/wiretest"
+	"thermocline/tiering/object"
 )
 
 // Each fetch finds a new record in one partition, and must still come to the other's cold records.
@@ -74,5 +76,32 @@ func TestAPollOfManyColdPartitionsIsFull(t *testing.T) {
 
 	if got != wanted {
 		t.Errorf("expected %d records, found %d", wanted, got)
+	}
+}
+
+func TestLostPartitionsLeaveAPollToTheOthers(t *testing.T) {
+	const partitions, wanted, polls = 32, 10, 20
+	s, all := startColdShares(t, partitions, polls*wanted)
+
+	sound, _ := s.Cluster.Replicas[1].State().View(keyOf(s.row))
+	s.Cold.Lost = func(p index.Partition) error {
+		if p.Ref == sound.Ref && p.Manifest.Shard == sound.Manifest.Shard {
+			return nil
+		}
+		return object.ErrNotFound
+	}
+
+	// The first polls may come before all shares are open.
+	w, served := s.worker("a"), 0
+	for range polls {
+		req := w.request(wanted, forEver)
+		req.Topics[0].Partitions = all
+		for _, p := range wiretest.Ask[*kmsg.ShareFetchResponse](w.Client, req).Topics[0].Partitions {
+			served += min(len(p.AcquiredRecords), 1)
+		}
+	}
+
+	if served < polls/2 {
+		t.Errorf("%d of %d polls have had records", served, polls)
 	}
 }

@@ -38,9 +38,8 @@ type sharePlan struct {
 	sources []shareSource
 	bytes   int
 	failed  []shareFailure
-	// coldBytes and coldRecords sum up what the partitions want from the store.
-	coldBytes   int
-	coldRecords int64
+	// coldBytes is the most that a partition wants from the store.
+	coldBytes int
 }
 
 type shareSource struct {
@@ -181,7 +180,7 @@ func (f *shareFetch) plan(failed []shareFailure) (out sharePlan) {
 	}
 
 	maxBytes, minOne := coldRoom(f.req, room, 0)
-	ahead := f.work.endPass(min(maxBytes, out.coldBytes), minOne)
+	ahead := f.work.endPass(min(maxBytes, shareColdFactor*out.coldBytes), minOne)
 	if ahead.pending {
 		ahead.holdUntil = f.req.until(coldStartWait)
 	}
@@ -246,17 +245,15 @@ func (f *shareFetch) planRecords(rules *rules, loc *location, res *result, room 
 
 	var ahead outlook
 	var err error
-	switch {
-	case offset >= v.TieredEnd:
+	if offset >= v.TieredEnd {
 		ahead.full = offset+wanted <= res.end
 		res.end = min(res.end, offset+wanted)
 		ahead.full = rules.fromTail(loc, res, room).full || ahead.full
-	case out.coldRecords < shareColdFactor*int64(f.want.Records):
+	} else {
 		// A read of the store is bounded in bytes, since compaction may have left few of the offsets.
 		perRecord := v.ColdBytes/(v.TieredEnd-v.LogStart) + 1
 		loc.request.maxBytes = int32(min(max(2*wanted*perRecord, minColdBytes), math.MaxInt32))
-		out.coldBytes += int(loc.request.maxBytes)
-		out.coldRecords += min(wanted, v.TieredEnd-offset)
+		out.coldBytes = max(out.coldBytes, int(loc.request.maxBytes))
 
 		if ahead, err = rules.fromStore(loc, res, &f.work); res.cold != nil {
 			res.end = min(res.end, res.cold.NextOffset)

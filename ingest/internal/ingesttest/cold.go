@@ -16,7 +16,9 @@ type Cold struct {
 	Gate  chan struct{} // If set, reads wait until it is closed.
 	Err   error         // what reads return
 	Reads int
-	m     map[coldKey][]coldBatch
+	// Lost, if set, gives the error of single partitions' reads.
+	Lost func(index.Partition) error
+	m    map[coldKey][]coldBatch
 }
 
 type coldKey struct {
@@ -72,6 +74,9 @@ func (*Cold) Ready(index.Partition, int64) bool { return false }
 func (c *Cold) Read(ctx context.Context, r index.ReadRequest) (*index.Data, error) {
 	if err := c.ask(ctx); err != nil {
 		return nil, err
+	}
+	if c.Lost != nil && c.Lost(r.Partition) != nil {
+		return nil, c.Lost(r.Partition)
 	}
 
 	d := &index.Data{}
