@@ -15,6 +15,8 @@ const (
 	absentKept = 10 * time.Second
 	// absentDistrust is how long absent partitions hold nothing back, after one has done so in vain.
 	absentDistrust = 10 * patience
+	// retryExcuse is how long a partition holds nothing back after the last of many tries. After a longer pause it is absent.
+	retryExcuse = 5 * time.Second
 	// jumpTurns is by how many of its turns a partition may jump ahead and keep its read-ahead. The
 	// members of a share group read in between each other.
 	jumpTurns = 64
@@ -28,7 +30,7 @@ type consumer struct {
 	round   uint64
 	fetches uint64
 	listing relisting
-	// began is the time of its first fetch. settling is set while it waits for more partitions, which may be the slowest.
+	// began is when its current replay did. settling is set while it waits for more partitions, which may be the slowest.
 	began    time.Time
 	settling bool
 	// finished is signalled by pending reads.
@@ -36,9 +38,7 @@ type consumer struct {
 
 	// Java's consumer leaves a partition out of its fetches while it has records of it in its buffer. So
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
-	absent []*member
-	// heldSince is when the partitions with a drift began to get nothing because of that.
-	heldSince     time.Time
+	absent        []*member
 	trustAbsentAt time.Time
 	// together tells that a fetch has had several partitions. Who asks for each alone does not replay them in step.
 	together bool
@@ -91,8 +91,8 @@ type retry struct {
 	from, to int64
 	// repeated tells that the current fetch goes back that far once more.
 	repeated bool
-	// stuck tells that others have waited long for it to get beyond to.
-	stuck bool
+	// excusedUntil is set once others have waited long for it.
+	excusedUntil time.Time
 	// afterSparse tells that its last turn has ended with a batch that has fewer records than offsets.
 	afterSparse bool
 }
@@ -103,6 +103,10 @@ func newConsumer(now time.Time) *consumer {
 
 // enter returns the members that a fetch names. One that it names again is nil there.
 func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
+	if c.together && !c.replays(now) {
+		c.began = now
+	}
+
 	c.fetches++
 	c.together = c.together || len(reads) > 1
 	members := make([]*member, len(reads))
@@ -123,51 +127,60 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 		}
 	}
 
-	c.findAbsent(now)
-	findStuck(members, now)
+	held := heldFor(members, now)
+	c.findAbsent(held > 0, now)
+	excuseRetries(members, held >= patience, now)
 	return members
 }
 
-// findStuck marks the partitions that go back again while another has been held back for long. A consumer
-// that begins the whole replay again has none, since it goes back in those too.
-func findStuck(members []*member, now time.Time) {
-	heldLong := slices.ContainsFunc(members, func(m *member) bool {
-		return m != nil && !m.heldSince.IsZero() && now.Sub(m.heldSince) >= patience
-	})
+// replays tells whether a partition with a drift is under way.
+func (c *consumer) replays(now time.Time) bool {
+	for _, m := range c.members {
+		if m.drift > 0 && m.more && now.Sub(m.seen) <= absentKept {
+			return true
+		}
+	}
+	return false
+}
 
+// heldFor returns the longest time for which a partition has been too far ahead for a turn.
+func heldFor(members []*member, now time.Time) (longest time.Duration) {
 	for _, m := range members {
-		if m != nil && m.retry.repeated && heldLong {
-			m.retry.stuck = true
+		if m != nil && !m.heldSince.IsZero() {
+			longest = max(longest, now.Sub(m.heldSince))
+		}
+	}
+	return longest
+}
+
+// excuseRetries finds the partitions that go back again while another has been held back for long. A consumer
+// that begins the whole replay again has none, since it goes back in those too.
+func excuseRetries(members []*member, heldLong bool, now time.Time) {
+	for _, m := range members {
+		if m != nil && m.retry.repeated && (heldLong || now.Before(m.retry.excusedUntil)) {
+			m.retry.excusedUntil = now.Add(retryExcuse)
 		}
 	}
 }
 
-func (c *consumer) findAbsent(now time.Time) {
+// findAbsent lists the partitions that have just left the fetch. One that stays away for long is paused or belongs
+// to another consumer. If others are held back then, the application may be waiting for those, and will pause more.
+func (c *consumer) findAbsent(othersHeld bool, now time.Time) {
+	stayedAway := func(m *member) bool { return m.fetch != c.fetches && now.Sub(m.seen) >= patience }
+	if othersHeld && slices.ContainsFunc(c.absent, stayedAway) {
+		c.trustAbsentAt = now.Add(absentDistrust)
+	}
+
 	c.absent = nil
 	for key, m := range c.members {
 		switch {
 		case m.fetch == c.fetches:
 		case now.Sub(m.seen) > absentKept:
 			delete(c.members, key)
-		case c.together && m.more && m.drift > 0 && m.seen.After(c.trustAbsentAt):
+		case c.together && m.more && m.drift > 0 && !stayedAway(m) && m.seen.After(c.trustAbsentAt):
 			c.absent = append(c.absent, m)
 		}
 	}
-}
-
-// waitsForAbsent tells whether the partitions with a drift get nothing because of absent ones. If that goes on for long, they
-// are paused or belong to another consumer by now.
-func (c *consumer) waitsForAbsent(otherReason bool, now time.Time) bool {
-	switch {
-	case otherReason || len(c.absent) == 0:
-		c.heldSince = time.Time{}
-		return false
-	case c.heldSince.IsZero():
-		c.heldSince = now
-	case now.Sub(c.heldSince) >= patience:
-		c.heldSince, c.trustAbsentAt = time.Time{}, now.Add(absentDistrust)
-	}
-	return true
 }
 
 // slowest returns the earliest time at which a partition with a drift stands.
@@ -197,9 +210,13 @@ func (m *member) enter(req *FetchRead, now time.Time) {
 		m.moveTo(req.Offset)
 	}
 
-	if m.pending != nil && !m.pending.serves(req) {
-		m.pending = nil
+	if m.pending == nil || m.pending.serves(req) {
+		return
 	}
+	if closed(m.pending.done) && m.pending.err == nil { // The store was not late, however long ago that wait began.
+		m.recover()
+	}
+	m.pending = nil
 }
 
 // follow takes the offset of a fetch, and that at which the last turn has ended.
@@ -211,7 +228,6 @@ func (r *retry) follow(offset, next int64) {
 	case offset == r.from:
 		r.to = max(r.to, next)
 	default:
-		r.stuck = r.stuck && offset > r.from && offset <= r.to
 		r.from, r.to = offset, next
 	}
 }
@@ -240,8 +256,7 @@ func (m *member) late(now time.Time) bool {
 }
 
 func (m *member) holdsOthers(now time.Time) bool {
-	stuck := m.retry.stuck && m.next <= m.retry.to
-	return m.drift > 0 && !m.timeless && !stuck && !m.late(now)
+	return m.drift > 0 && !m.timeless && !m.late(now) && !now.Before(m.retry.excusedUntil)
 }
 
 // horizon is the latest timestamp with which a batch of it may be sent.

@@ -71,15 +71,21 @@ func (p *pass) cut(now time.Time) {
 	}
 }
 
-// readsAgain drops a partition's first read if that was too small for a second batch, without which a wrong
-// timestamp would be believed. The next pass knows the size of its batches.
+// readsAgain drops a read that was too small for a second batch, without which a wrong timestamp would be
+// believed. The next pass expects larger batches.
 func (p *pass) readsAgain(t *turn) bool {
-	if t.drift == 0 || t.batchBytes > 0 || len(t.batches) != 1 || t.data.NextOffset >= p.req.Reads[t.i].end() {
+	if t.drift == 0 || len(t.batches) != 1 || t.data.NextOffset >= p.req.Reads[t.i].end() {
+		return false
+	}
+
+	tooSmall := t.data.Bytes >= t.size.ask || t.data.taker != nil && t.data.taker.full
+	if t.batchBytes > 0 && (!tooSmall || t.batchBytes >= extentMax) {
 		return false
 	}
 
 	t.data.Release()
-	t.batchBytes, t.data, p.learned = t.batches[0].end, nil, true
+	t.batchBytes = max(t.batches[0].end, driftAskBatches*t.batchBytes)
+	t.data, p.learned = nil, true
 	return true
 }
 

@@ -46,7 +46,7 @@ type FetchRequest struct {
 	MaxBytes int
 	MinOne   bool
 	// MayGrow tells that more partitions may be on their way to this consumer's fetches. Those with a
-	// MaxDrift then wait for them, during the consumer's first second.
+	// MaxDrift then wait for them, during the first second of a replay.
 	MayGrow bool
 }
 
@@ -124,8 +124,7 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 		p.run(ctx)
 
 		if p.answered || ctx.Err() != nil || !p.learned && p.lateAt.IsZero() {
-			held := c.waitsForAbsent(p.inStepGoesOn(), time.Now()) || c.settling
-			if held && !p.answered {
+			if held := len(c.absent) > 0 || c.settling; held && !p.answered {
 				sleep.For(ctx, heldPause)
 			}
 			return p.answers, p.stalled && !p.answered

@@ -163,13 +163,6 @@ func (p *pass) readChosen(now time.Time) {
 	}
 }
 
-// inStepGoesOn tells whether a partition with a drift has got records, or waits for the store.
-func (p *pass) inStepGoesOn() bool {
-	return slices.ContainsFunc(p.queue, func(t *turn) bool {
-		return t.drift > 0 && (p.answers[t.i].Data != nil || t.pending != nil)
-	})
-}
-
 func (p *pass) noteLateAt(at, now time.Time) {
 	if now.Before(at) && (p.lateAt.IsZero() || at.Before(p.lateAt)) {
 		p.lateAt = at

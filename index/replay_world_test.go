@@ -41,6 +41,8 @@ const (
 	stuckPartition
 	// retryingClient goes back to one partition's start after every third turn, until all others have been read.
 	retryingClient
+	// backingOffClient has a stuckPartition, which it pauses for a second after each turn.
+	backingOffClient
 	// bufferingClient leaves out the partitions whose records it has not worked off.
 	bufferingClient
 	wildTimestamps
@@ -87,6 +89,8 @@ type replayWorld struct {
 	free   *replayed
 	buffer []*replayed
 	began  time.Time
+	// resumeAt is when a backingOffClient asks for the odd partition again.
+	resumeAt time.Time
 	// stalls sums up the long waits for records.
 	stalls time.Duration
 }
@@ -233,7 +237,7 @@ func (w *replayWorld) objectOf(p *replayed, i int) (key string) {
 // untouched tells whether a partition's next batch must come in spite of the trouble.
 func (w *replayWorld) untouched(p *replayed) bool {
 	switch w.trouble {
-	case pausedPartition, stuckPartition, retryingClient:
+	case pausedPartition, stuckPartition, retryingClient, backingOffClient:
 		return p != w.odd || p.turns == 0
 	case hangingObject, lostObject:
 		return w.objectOf(p, p.at) != w.ill
@@ -255,7 +259,7 @@ func (w *replayWorld) replay(consumer uint64, expected func(*replayed) bool) err
 			return fmt.Errorf("no progress for %v", waited)
 		}
 		if w.progress() > before {
-			if last = time.Now(); waited > time.Second {
+			if last = time.Now(); waited > time.Second || w.trouble == backingOffClient && waited > time.Second/2 {
 				w.stalls += waited
 			}
 		}
@@ -277,7 +281,7 @@ func (w *replayWorld) fetch(consumer uint64) error {
 	req := index.FetchRequest{Consumer: consumer, MaxBytes: w.maxBytes, MinOne: true, MayGrow: w.trouble == lateJoiner}
 	var asked []*replayed
 	for _, p := range w.parts {
-		paused := w.trouble == pausedPartition && p == w.odd && p.turns > 0
+		paused := w.trouble == pausedPartition && p == w.odd && p.turns > 0 || p == w.odd && time.Now().Before(w.resumeAt)
 		late := w.trouble == lateJoiner && p == w.odd && time.Since(w.began) < 500*time.Millisecond
 		if !p.ended() && !p.buffered && !paused && !late {
 			read := index.ReadRequest{Partition: w.partition(p.ref), Offset: p.batches[p.at].BaseOffset(), MaxBytes: w.partitionBytes}
@@ -393,8 +397,11 @@ func (w *replayWorld) take(got map[*replayed][]byte) error {
 
 func (w *replayWorld) noteTurn(p *replayed, next int) {
 	p.turns++
-	if w.trouble != stuckPartition || p != w.odd {
+	if w.trouble != stuckPartition && w.trouble != backingOffClient || p != w.odd {
 		p.at = next
+	}
+	if w.trouble == backingOffClient && p == w.odd {
+		w.resumeAt = time.Now().Add(time.Second)
 	}
 	if w.trouble == retryingClient && p == w.odd && (p.turns%3 == 0 || p.ended()) {
 		p.at = 0
