@@ -133,6 +133,22 @@ func (d *Data) shorten(bytes int, next int64) {
 	}
 }
 
+// halve drops the later half of the answer's batches. It returns false if there is only one.
+func (d *Data) halve() bool {
+	all := slices.Collect(d.batches)
+	kept := all[:len(all)/2]
+	if len(kept) == 0 {
+		return false
+	}
+
+	bytes := 0
+	for _, b := range kept {
+		bytes += b.Size()
+	}
+	d.shorten(bytes, kept[len(kept)-1].LastOffset()+1)
+	return true
+}
+
 // committed tells whether b has records of a transaction that is none of the aborted ones,
 // which end with b or later.
 func committed(b batch.Batch, aborted []format.AbortedTransaction) bool {

@@ -25,6 +25,9 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 	}
 	if req.Committed && transactional {
 		aborted, err := r.Aborted(ctx, whole, req.Offset, data.NextOffset)
+		for isLost(err) && data.halve() { // The transactions of the first batches may have ended before the loss.
+			aborted, err = r.Aborted(ctx, whole, req.Offset, data.NextOffset)
+		}
 		if err != nil {
 			data.Release()
 			return nil, err

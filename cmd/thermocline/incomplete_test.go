@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,6 +35,32 @@ func TestWhatIsLeftOfAnOutputFile(t *testing.T) {
 		if left != tc.left || !errors.Is(err, tc.err) {
 			t.Errorf("%s: expected %q and %v, found %q and %v", name, tc.left, tc.err, left, err)
 		}
+	}
+}
+
+func TestAnOutputThatIsNoPlainFileStays(t *testing.T) {
+	dir := t.TempDir()
+	target, link := filepath.Join(dir, "target"), filepath.Join(dir, "link")
+	r, w, err := os.Pipe()
+	if err = errors.Join(err, os.WriteFile(target, nil, 0o600), os.Symlink(target, link)); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, name := range []string{link, fmt.Sprint("/dev/fd/", w.Fd())} {
+		f, err := createWhole(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err = f.WriteString("records"); f.finish(err) != nil {
+			t.Fatalf("%s could not be written", name)
+		}
+	}
+
+	closeErr := w.Close()
+	piped, pipeErr := io.ReadAll(r)
+	linked, linkErr := os.ReadFile(target)
+	if err := errors.Join(closeErr, pipeErr, linkErr, r.Close()); err != nil || string(piped) != "records" || string(linked) != "records" {
+		t.Errorf("the pipe has %q, and the link's target %q: %v", piped, linked, err)
 	}
 }
 

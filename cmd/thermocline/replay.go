@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -447,12 +448,21 @@ func (t *textOutput) Close() error { return nil }
 // wholeFile is a file that has its name only when it is whole.
 type wholeFile struct {
 	*os.File
+	// name is empty for a pipe or a device, which is written directly.
 	name string
 }
 
 const partial = ".partial"
 
 func createWhole(name string) (*wholeFile, error) {
+	if found, err := os.Stat(name); err == nil && !found.Mode().IsRegular() {
+		f, err := os.OpenFile(name, os.O_WRONLY, 0)
+		return &wholeFile{File: f}, err
+	}
+	if target, err := filepath.EvalSymlinks(name); err == nil { // The rename would replace a link.
+		name = target
+	}
+
 	f, err := os.Create(name + partial)
 	return &wholeFile{f, name}, err
 }
@@ -461,6 +471,9 @@ func createWhole(name string) (*wholeFile, error) {
 // stays under its other name, since no second try would get more.
 func (f *wholeFile) finish(err error) error {
 	closeErr := f.Close()
+	if f.name == "" {
+		return errors.Join(err, closeErr)
+	}
 	if _, lost := errors.AsType[recordsLostError](err); lost && closeErr == nil {
 		return fmt.Errorf("%w, and is in %s", err, f.Name())
 	}

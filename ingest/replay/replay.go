@@ -142,6 +142,9 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	if err == nil && r.o.To != Forever {
 		s.expected, err = at(r.o.To, p.TieredEnd)
 	}
+	if err != nil && !passing(ctx, err) { // The directory is lost. The reads will name what that costs.
+		s, err = span{p.LogStart, p.TieredEnd}, nil
+	}
 	if r.o.After != nil {
 		first, aborted := r.o.After(p.Number)
 		for _, a := range aborted {
@@ -284,9 +287,14 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	return ok, nil
 }
 
-// skip goes on behind what is lost. What may come back is an error.
+// passing tells whether an error may be gone at another try.
+func passing(ctx context.Context, err error) bool {
+	return ctx.Err() != nil || index.Retriable(err) || errors.Is(err, index.ErrClosed)
+}
+
+// skip goes on behind what is lost. What may come back is an error. Without a directory, the rest of the partition is lost.
 func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) {
-	if ctx.Err() != nil || index.Retriable(why) || errors.Is(why, index.ErrClosed) {
+	if passing(ctx, why) {
 		return at, why
 	}
 	if moved, err := p.r.elsewhere(ctx, p.p); err != nil || moved {
@@ -300,7 +308,7 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 		}
 		return true
 	})
-	if err != nil {
+	if err != nil && passing(ctx, err) {
 		return at, err
 	}
 	p.r.mu.Lock()

@@ -161,6 +161,11 @@ func (l *living) replay(o Options, before func()) (got []string, r *Replay) {
 	if before != nil {
 		before()
 	}
+	return l.read(topic, o)
+}
+
+func (l *living) read(topic *Topic, o Options) (got []string, r *Replay) {
+	l.t.Helper()
 	r = New(l.store, topic, o)
 	var mu sync.Mutex
 	l.must(r.Run(l.t.Context(), func(n int32) (Sink, func() error) {
@@ -253,6 +258,51 @@ func TestALostMarker(t *testing.T) {
 	})
 	if lost := r.Lost(); !slices.Equal(got, []string{"0/02@11"}) || len(lost) != 1 || lost[0].From != 0 || lost[0].To != 2 {
 		t.Errorf("%q, lost %+v", got, lost)
+	}
+}
+
+func TestALostMarkerCostsNoEarlierRecord(t *testing.T) {
+	l := newLiving(t)
+	for producer := range int64(5) {
+		l.begin(0, producer+1, producer)
+		l.end(0, producer+1, true)
+	}
+	l.begin(0, 9, 10)
+	l.upload(true)
+	l.end(0, 9, true)
+	marker := l.upload(true)
+	l.snapshot()
+
+	got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, func() {
+		_, err := l.store.Delete(t.Context(), []string{marker})
+		l.must(err)
+	})
+	if lost := r.Lost(); len(got) != 5 || len(lost) != 1 || lost[0].From != 10 {
+		t.Errorf("%q, lost %+v", got, lost)
+	}
+}
+
+// The partitions of one shard cannot be found without its fences. Those of other shards can.
+func TestALostDirectoryCostsOnlyItsPartitions(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 10, 11)
+	l.write(1, nil, 12)
+	l.upload(true)
+	l.snapshot()
+
+	for _, o := range []Options{{From: Always, To: Forever}, {From: 5, To: 50}} {
+		topic, err := Find(t.Context(), l.store, "events", time.Time{})
+		l.must(err)
+
+		p := &topic.Partitions[0]
+		p.Manifest = &format.Manifest{Shard: 1}
+		p.Manifest.Fence.Key = format.Name{Kind: format.KindFence, Shard: 1, Term: term}.Key()
+		p.Manifest.Fence.Size, p.Manifest.Fence.Blocks = 1<<20, []format.FenceKey{{Partition: p.Ref}}
+
+		got, r := l.read(topic, o)
+		if lost := r.Lost(); !slices.Equal(got, []string{"1/00@12"}) || len(lost) != 1 || lost[0].To != 2 || !errors.Is(lost[0].Err, object.ErrNotFound) {
+			t.Errorf("from %d: %q, lost %+v", o.From, got, lost)
+		}
 	}
 }
 
