@@ -17,6 +17,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/cmd/internal/skip"
 	"thermocline/wal/batch"
+	"thermocline/wal/shard"
 	"thermocline/wal/sleep"
 )
 
@@ -37,11 +38,14 @@ type searches map[int32]*skip.Search
 
 // lastOffsetsOf finds where the last count offsets of each partition in ends begin, without those that were skipped after a loss.
 //
-// A skip may have any length, so every partition with more than count offsets is probed.
+// A skip may have any length, so every partition is probed that may have one, and has more than count offsets.
 func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int64, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
 	all := searches{}
 	for id, end := range ends[topic] {
 		all[id] = skip.NewSearch(starts[topic][id].Offset, end.Offset, count)
+		if neverRestored(end) {
+			all[id].Take(nil)
+		}
 	}
 
 	if err := all.run(ctx, cl, topic); err != nil {
@@ -57,6 +61,12 @@ func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int6
 			counted(int64(len(open)), "partition"), cli.Shown(topic), open[0], errSkipsUnknown)
 	}
 	return first, nil
+}
+
+// neverRestored tells a partition that cannot have skipped offsets. Each restore, recovery and promotion
+// raises the leader epoch by a leap, and a mirror's epochs are above those of its source.
+func neverRestored(end kadm.ListedOffset) bool {
+	return end.LeaderEpoch >= 0 && uint64(end.LeaderEpoch) < shard.FirstTerm(1)
 }
 
 // open lists the partitions whose searches are not over.
@@ -152,10 +162,12 @@ func (s searches) take(got []kmsg.FetchResponseTopicPartition) (answered int, _ 
 		search, asked := s[p.Partition]
 		err := kerr.ErrorForCode(p.ErrorCode)
 
-		// Nothing more can be learned by one who may not read the topic, or if the log has gone beyond the offset.
-		final := errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.OffsetOutOfRange)
+		// Nothing more can be learned if the log has gone beyond the offset.
+		final := errors.Is(err, kerr.OffsetOutOfRange)
 
 		switch {
+		case errors.Is(err, kerr.TopicAuthorizationFailed):
+			return answered, fmt.Errorf("it may have skipped offsets after a loss, and finding those needs Read on it. offset:N does not: %w", cli.Refused(err, ""))
 		case asked && (final || len(p.RecordBatches) > 0):
 			search.Take(p.RecordBatches)
 			answered++

@@ -17,9 +17,12 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/wal/batch"
+	"thermocline/wal/shard"
 )
 
 const widePartitions = 600
+
+var restoredEpoch = int32(shard.FirstTerm(1))
 
 // wideCluster has two brokers and the topic "wide", with three records in each partition. It counts requests.
 type wideCluster struct {
@@ -27,6 +30,8 @@ type wideCluster struct {
 	bootstrap string
 
 	lookUps, fetches, fetchedPartitions atomic.Int64
+	// epoch is that of all partitions. At first it is that of a restored cluster.
+	epoch atomic.Int32
 }
 
 // newWideCluster has serve fill in the partitions of every fetch response, unless it is nil.
@@ -38,6 +43,7 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 	t.Cleanup(fake.Close)
 
 	c := &wideCluster{bootstrap: fake.ListenAddrs()[0]}
+	c.epoch.Store(restoredEpoch)
 	c.fill(t)
 	c.client = c.connect(t)
 
@@ -46,6 +52,8 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 		switch req := req.(type) {
 		case *kmsg.MetadataRequest:
 			c.lookUps.Add(int64(len(req.Topics)))
+		case *kmsg.ListOffsetsRequest:
+			return c.listOffsets(req), nil, true
 		case *kmsg.FetchRequest:
 			c.fetches.Add(1)
 			for _, topic := range req.Topics {
@@ -58,6 +66,22 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 		return nil, nil, false
 	})
 	return c
+}
+
+func (c *wideCluster) listOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+	for _, topic := range req.Topics {
+		listed := kmsg.ListOffsetsResponseTopic{Topic: topic.Topic}
+		for _, p := range topic.Partitions {
+			found := kmsg.ListOffsetsResponseTopicPartition{Partition: p.Partition, LeaderEpoch: -1}
+			if latest := p.Timestamp == -1; latest {
+				found.Offset, found.LeaderEpoch = 3, c.epoch.Load()
+			}
+			listed.Partitions = append(listed.Partitions, found)
+		}
+		resp.Topics = append(resp.Topics, listed)
+	}
+	return resp
 }
 
 func (c *wideCluster) connect(t *testing.T) *kgo.Client {
@@ -153,7 +177,7 @@ func TestSkipsAreFoundAmongManyPartitions(t *testing.T) {
 
 	ends := kadm.ListedOffsets{"wide": {}}
 	for id := range int32(widePartitions) {
-		ends["wide"][id] = kadm.ListedOffset{Offset: skipped.To + 2}
+		ends["wide"][id] = kadm.ListedOffset{Offset: skipped.To + 2, LeaderEpoch: restoredEpoch}
 	}
 	first, err := lastOffsetsOf(t.Context(), c.client, "wide", 10, nil, ends)
 	if err != nil {
@@ -171,6 +195,23 @@ func TestSkipsAreFoundAmongManyPartitions(t *testing.T) {
 	}
 	if lookUps, fetches := c.lookUps.Load(), c.fetches.Load(); lookUps != 2 || fetches > 14 {
 		t.Errorf("expected 2 look-ups and at most 14 fetches, found %d and %d", lookUps, fetches)
+	}
+}
+
+func TestATrimByOneWhoMayNotRead(t *testing.T) {
+	c := newWideCluster(t, func(_ kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		p.ErrorCode = kerr.TopicAuthorizationFailed.Code
+	})
+	trim := []string{"topic", "trim", "wide", "--dry-run", "--before", "-1", "-b", c.bootstrap}
+
+	if _, err := execute(t, "", trim...); err == nil || !strings.Contains(err.Error(), "needs Read") {
+		t.Errorf("after a restore: expected a refusal, found %v", err)
+	}
+
+	c.epoch.Store(restoredEpoch - 1)
+	c.fetches.Store(0)
+	if out := mustCLI(t, "", trim...); !strings.Contains(out, "would delete 1200 offsets") || c.fetches.Load() > 0 {
+		t.Errorf("without a restore: found %q after %d fetches", out, c.fetches.Load())
 	}
 }
 
