@@ -44,11 +44,14 @@ const (
 	// checkTimeout bounds the check itself.
 	checkWait    = time.Second
 	checkTimeout = 5 * time.Second
-	// A fetch of a single partition with a max_wait_ms of longWait waits up to lateOverstay for the store. By then
-	// its read has failed, if it hangs. For the throttle it waits as long as kafka-go does by default.
-	longWait          = time.Second
-	lateOverstay      = 10500 * time.Millisecond
-	throttledOverstay = 9 * time.Second
+	// A fetch of a single partition with a max_wait_ms of longWait waits for the store for longPatience. That must stay
+	// well below a session timeout of 10 s, since sarama's heartbeats queue behind its fetches.
+	longWait     = time.Second
+	longPatience = 5 * time.Second
+	// overstay lets a read that began with the fetch end after max_wait_ms. kafka-go's deadline is a second later.
+	overstay = 500 * time.Millisecond
+	// untilReadFails is longer than a read of an object that hangs.
+	untilReadFails = 10*time.Second + overstay
 	// backgroundGrace is how long a fetch that could respond waits for reads and checks under
 	// way. What is cached arrives within it.
 	backgroundGrace = 10 * time.Millisecond

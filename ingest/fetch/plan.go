@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"time"
@@ -67,6 +68,9 @@ func (o *outlook) add(other *outlook) {
 	}
 }
 
+// awaitsStore tells whether records are on their way. It may also be a check that is.
+func (o *outlook) awaitsStore() bool { return o.pending || o.throttled || !o.retryAt.IsZero() }
+
 // earliest returns t, or other if that is set and earlier.
 func earliest(t, other time.Time) time.Time {
 	if !other.IsZero() && other.Before(t) {
@@ -119,22 +123,12 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 	work.wish.mayGrow = h.o.Leaders != nil && work.wish.lacksPartitions(len(located.partitions))
 
 	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
-	if len(located.partitions) == 1 && req.mayOverstay() {
-		ahead.holdForStore(req)
+	if len(located.partitions) == 1 && ahead.awaitsStore() {
+		ahead.holdUntil = cmp.Or(req.until(req.patience()), ahead.holdUntil)
 	}
 
 	out.add(&ahead)
 	return out
-}
-
-// holdForStore keeps a fetch waiting while its records are on their way from the store, as Kafka's waits for a slow disk.
-func (o *outlook) holdForStore(req *request) {
-	switch {
-	case o.throttled:
-		o.holdUntil = req.until(throttledOverstay)
-	case o.pending || !o.retryAt.IsZero():
-		o.holdUntil = req.until(lateOverstay)
-	}
 }
 
 // coldRoom returns how much a fetch reads of so many partitions in the store. left is the room that the tail leaves.

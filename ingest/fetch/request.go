@@ -67,11 +67,18 @@ func (req *request) until(d time.Duration) time.Time {
 	return time.Time{}
 }
 
-// mayOverstay tells whether a fetch of a single partition should rather be late than empty. A client such as
-// brod takes an empty response below the high watermark for a gap, and skips an offset. It waits long or
-// has no min_bytes. Other clients with a short wait may have a deadline just behind it.
-func (req *request) mayOverstay() bool {
-	return !req.probe && (req.minBytes <= 0 || req.deadline.Sub(req.began) >= longWait)
+// patience is how long a fetch of a single partition waits for the store, as Kafka's waits for a slow disk. A client
+// such as brod takes an empty response below the high watermark for a gap, and skips an offset. It has no
+// min_bytes, or a long wait. Other clients with a short wait may have a deadline just behind it.
+func (req *request) patience() time.Duration {
+	switch wait := req.deadline.Sub(req.began); {
+	case req.probe, req.minBytes > 0 && wait < longWait:
+		return 0
+	case req.minBytes > 0:
+		return max(wait+overstay, longPatience)
+	default:
+		return untilReadFails
+	}
 }
 
 // topicKey names a topic as the client does: by name or by id, with the other one empty.

@@ -115,11 +115,22 @@ func TestALateStoreIsNoError(t *testing.T) {
 	}
 }
 
-func TestOnePartitionOutwaitsTheThrottle(t *testing.T) {
-	req := &request{began: time.Now()}
-	ahead := outlook{throttled: true}
-	if ahead.holdForStore(req); !ahead.holdUntil.Equal(req.began.Add(throttledOverstay)) {
-		t.Errorf("it is held until %v after its beginning", ahead.holdUntil.Sub(req.began))
+func TestHowLongOnePartitionWaitsForTheStore(t *testing.T) {
+	for client, tc := range map[string]struct {
+		minBytes          int
+		wait, least, most time.Duration
+	}{
+		"brod, until a read that hangs has failed":   {0, time.Second, 10100 * time.Millisecond, 11 * time.Second},
+		"brod with min_bytes":                        {1, 10 * time.Second, 10100 * time.Millisecond, 11 * time.Second},
+		"sarama, within its session timeout":         {1, time.Second, 3 * time.Second, 6 * time.Second},
+		"kafka-go, within its deadline":              {1, 9 * time.Second, 9 * time.Second, 9900 * time.Millisecond},
+		"Java, whose other requests queue behind it": {1, 500 * time.Millisecond, 0, 500 * time.Millisecond},
+	} {
+		req := request{minBytes: tc.minBytes}
+		req.deadline = req.began.Add(tc.wait)
+		if got := req.patience(); got < tc.least || got > tc.most {
+			t.Errorf("%s: expected %v to %v, found %v", client, tc.least, tc.most, got)
+		}
 	}
 }
 

@@ -144,7 +144,7 @@ func (p *poll) enough(planned *plan) bool {
 
 	// min_bytes may be 0. Records that are on their way from the store are still worth the wait, since a
 	// client such as brod takes an empty response below the high watermark for a gap, and skips an offset.
-	if planned.bytes == 0 && (planned.pending || planned.throttled || !planned.retryAt.IsZero()) {
+	if planned.bytes == 0 && planned.awaitsStore() {
 		return false
 	}
 	return planned.bytes >= p.req.minBytes || len(p.selected.partitions) == 0
