@@ -3,6 +3,7 @@ package index
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -183,6 +184,9 @@ func (p *pass) size(t *turn) int {
 	switch {
 	case t.asksForRest(): // What follows may lie in the next piece.
 		t.size.ask, t.size.needed = p.limit(t), max(t.size.needed, int(first.Length)+1)
+	case t.drift > 0 && driftAskBatches*t.batchBytes > p.share(): // More would leave the cache before its turn.
+		t.size.ask = max(p.share(), t.batchBytes)
+		t.size.needed = t.size.ask
 	case t.drift > 0:
 		t.size.ask = max(t.size.ask, driftAskBatches*t.batchBytes)
 		t.size.needed = t.size.ask
@@ -191,10 +195,22 @@ func (p *pass) size(t *turn) int {
 		t.size.ask, t.size.needed = planned, planned
 	}
 
+	least := max(t.batchBytes, turnLeast)
 	if known {
 		planned = min(planned, t.forecast.neededBytes(planned))
 	}
-	return max(min(planned, t.size.ask), t.batchBytes, turnLeast)
+	if known && first.Length > extentMax { // It is one batch.
+		least = int(first.Length)
+	}
+	return max(min(planned, t.size.ask), least)
+}
+
+// share is what the cache can keep of a partition between its turns.
+func (p *pass) share() int {
+	if p.ahead == nil {
+		return math.MaxInt
+	}
+	return max(int(p.allowed.pieceBytes), sliceMin)
 }
 
 // limit bounds a turn.

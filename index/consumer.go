@@ -40,7 +40,7 @@ type consumer struct {
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
 	absent        []*member
 	trustAbsentAt time.Time
-	// together tells that a fetch has had several partitions. Who asks for each alone does not replay them in step.
+	// together tells that a fetch has had several partitions. Who asks for each alone waits for no others after its first second.
 	together bool
 }
 
@@ -55,6 +55,8 @@ type member struct {
 	// fetch is the last one that has named it, at the time seen.
 	fetch uint64
 	seen  time.Time
+	// company is the same for partitions that have been in a fetch together. Several consumers may share a connection.
+	company uint64
 	// drift is its MaxDrift in milliseconds. more tells that the store has records at next.
 	drift int64
 	more  bool
@@ -116,7 +118,7 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 		key := memberKey{p.Manifest.Shard, p.Ref}
 		m := c.members[key]
 		if m == nil {
-			m = &member{began: -1, next: -1}
+			m = &member{began: -1, next: -1, company: c.fetches}
 			c.members[key] = m
 		}
 
@@ -128,9 +130,26 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	}
 
 	held := heldFor(members, now)
-	c.findAbsent(held > 0, now)
+	c.findAbsent(c.unite(members), held > 0, now)
 	excuseRetries(members, held >= patience, now)
 	return members
+}
+
+// unite gives the members of a fetch the oldest company among them, and returns that.
+func (c *consumer) unite(members []*member) uint64 {
+	company := c.fetches
+	for _, m := range members {
+		if m != nil {
+			company = min(company, m.company)
+		}
+	}
+
+	for _, m := range members {
+		if m != nil {
+			m.company = company
+		}
+	}
+	return company
 }
 
 // replays tells whether a partition with a drift is under way.
@@ -165,7 +184,7 @@ func excuseRetries(members []*member, heldLong bool, now time.Time) {
 
 // findAbsent lists the partitions that have just left the fetch. One that stays away for long is paused or belongs
 // to another consumer. If others are held back then, the application may be waiting for those, and will pause more.
-func (c *consumer) findAbsent(othersHeld bool, now time.Time) {
+func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
 	stayedAway := func(m *member) bool { return m.fetch != c.fetches && now.Sub(m.seen) >= patience }
 	if othersHeld && slices.ContainsFunc(c.absent, stayedAway) {
 		c.trustAbsentAt = now.Add(absentDistrust)
@@ -177,7 +196,7 @@ func (c *consumer) findAbsent(othersHeld bool, now time.Time) {
 		case m.fetch == c.fetches:
 		case now.Sub(m.seen) > absentKept:
 			delete(c.members, key)
-		case c.together && m.more && m.drift > 0 && !stayedAway(m) && m.seen.After(c.trustAbsentAt):
+		case m.company == company && m.more && m.drift > 0 && !stayedAway(m) && m.seen.After(c.trustAbsentAt):
 			c.absent = append(c.absent, m)
 		}
 	}

@@ -79,7 +79,7 @@ func (p *pass) readsAgain(t *turn) bool {
 	}
 
 	tooSmall := t.data.Bytes >= t.size.ask || t.data.taker != nil && t.data.taker.full
-	if t.batchBytes > 0 && (!tooSmall || t.batchBytes >= extentMax) {
+	if t.batches[0].end >= p.share() || t.batchBytes > 0 && (!tooSmall || t.batchBytes >= min(extentMax, p.share())) {
 		return false
 	}
 

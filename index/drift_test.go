@@ -3,6 +3,7 @@ package index_test
 import (
 	"context"
 	"math/rand"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,6 +131,49 @@ func TestASeekAfterAReadThatWasLeftBehind(t *testing.T) {
 		w.parts[0].at, w.parts[1].at = 1500, 1900
 		if err := w.replay(consumer, everyPartition); err != nil {
 			t.Fatal(err)
+		}
+	})
+}
+
+// The cache has no room for several batches of each partition. With a drift, a batch may be fetched once for its timestamp.
+func TestLargeBatchesAreNotFetchedAgainAndAgain(t *testing.T) {
+	for _, tc := range []struct {
+		partitions, bytes int
+		drift             time.Duration
+	}{{16, 2_000_000, 0}, {16, 1_300_000, time.Minute}, {8, 700_000, time.Minute}} {
+		synctest.Test(t, func(t *testing.T) {
+			const batches = 4
+			large := minutes(batches)
+			for i := range large {
+				large[i].bytes = tc.bytes
+			}
+
+			w := stampedWorld(t, slices.Repeat([][]stamped{large}, tc.partitions)...)
+			w.drift = tc.drift
+			consumer := w.readFrom(w.mem, index.Options{DataBytes: 16 << 20})
+			if err := w.replay(consumer, everyPartition); err != nil {
+				t.Fatal(err)
+			}
+
+			if fetched, bytes := w.reader.Stats().GetBytes, int64(tc.partitions*batches*tc.bytes); fetched > 2*bytes {
+				t.Errorf("%+v: %d bytes were fetched for %d", tc, fetched, bytes)
+			}
+		})
+	}
+}
+
+// sarama's consumers may share a client, and then take turns on its connection.
+func TestConsumersOnOneConnectionDoNotWaitForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := stampedWorld(t, minutes(100), minutes(100), minutes(1000)[900:], minutes(1000)[900:])
+		consumer, both := w.readFrom(w.mem, index.Options{}), w.parts
+
+		for i := range 6 {
+			w.parts = both[i%2*2:][:2]
+			before := w.progress()
+			if err := w.fetch(consumer); err != nil || w.progress() == before {
+				t.Fatalf("fetch %d has brought nothing: %v", i, err)
+			}
 		}
 	})
 }
