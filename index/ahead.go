@@ -58,6 +58,7 @@ func (a *readAhead) size(f *forecast, s *stream, bytes int64, allowed *allowance
 	if s.local {
 		f.window = min(f.window, localReadAhead)
 	}
+	f.shareBytes = allowed.pieceBytes
 	f.sliceBytes = max(allowed.pieceBytes, bytes, 2*int64(s.batchBytes), sliceMin)
 	f.files = f.req.Files && !s.local && bytes >= fileAnswerMin
 }

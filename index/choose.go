@@ -185,8 +185,8 @@ func (p *pass) size(t *turn) int {
 	case t.asksForRest(): // What follows may lie in the next piece.
 		t.size.ask, t.size.needed = p.limit(t), max(t.size.needed, int(first.Length)+1)
 	case t.drift > 0 && driftAskBatches*t.batchBytes > p.share(): // More would leave the cache before its turn.
-		t.size.ask = max(p.share(), t.batchBytes)
-		t.size.needed = t.size.ask
+		t.size.ask = max(p.share()/t.batchBytes, 1) * t.batchBytes
+		t.size.needed = t.size.ask - t.batchBytes/2
 	case t.drift > 0:
 		t.size.ask = max(t.size.ask, driftAskBatches*t.batchBytes)
 		t.size.needed = t.size.ask

@@ -135,12 +135,12 @@ func TestASeekAfterAReadThatWasLeftBehind(t *testing.T) {
 	})
 }
 
-// The cache has no room for several batches of each partition. With a drift, a batch may be fetched once for its timestamp.
-func TestLargeBatchesAreNotFetchedAgainAndAgain(t *testing.T) {
+// The cache has no room for several batches of each partition.
+func TestLargeBatchesAreFetchedOnce(t *testing.T) {
 	for _, tc := range []struct {
 		partitions, bytes int
 		drift             time.Duration
-	}{{16, 2_000_000, 0}, {16, 1_300_000, time.Minute}, {8, 700_000, time.Minute}} {
+	}{{16, 2_000_000, 0}, {16, 1_300_000, time.Minute}, {8, 700_000, time.Minute}, {16, 600_000, time.Minute}} {
 		synctest.Test(t, func(t *testing.T) {
 			const batches = 4
 			large := minutes(batches)
@@ -155,7 +155,7 @@ func TestLargeBatchesAreNotFetchedAgainAndAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			if fetched, bytes := w.reader.Stats().GetBytes, int64(tc.partitions*batches*tc.bytes); fetched > 2*bytes {
+			if fetched, bytes := w.reader.Stats().GetBytes, int64(tc.partitions*batches*tc.bytes); fetched > bytes*3/2 {
 				t.Errorf("%+v: %d bytes were fetched for %d", tc, fetched, bytes)
 			}
 		})

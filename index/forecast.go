@@ -12,7 +12,9 @@ type forecast struct {
 
 	// needed bytes are being read now, and window bytes behind them are read ahead.
 	needed, window int64
-	// sliceBytes is its share of the cache for one piece. A much larger one is fetched in slices of that size,
+	// shareBytes is what the cache can keep of it between two reads.
+	shareBytes int64
+	// sliceBytes is that, or what one read needs. A much larger piece is fetched in slices of that size,
 	// unless it has at most wholeBytes. Then it will be read in one turn.
 	sliceBytes, wholeBytes int64
 	// files tells that what this broker has sealed will probably be sent from the page cache.

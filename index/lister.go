@@ -58,7 +58,7 @@ func (l *lister) stream(f *forecast, window int64, most int) {
 		// A stream's pieces that follow each other in an object stay in memory until it has read the last.
 		// Where its share is much less than a GET, they would push out what the others have not read yet.
 		inRow := more && i > 0 && f.pieces[i-1].key == x.key
-		aboveShare := f.sliceBytes < getUsual/2 && lead+int64(x.Length) > f.needed+f.sliceBytes
+		aboveShare := f.shareBytes < getUsual/2 && lead+int64(x.Length) > f.needed+f.shareBytes
 		if inRow && aboveShare && lead >= dueBefore {
 			break
 		}

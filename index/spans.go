@@ -3,7 +3,6 @@ package index
 import (
 	"container/list"
 	"context"
-	"runtime"
 	"slices"
 	"sort"
 	"time"
@@ -84,7 +83,7 @@ func soundBatches(rest []byte) bool {
 	return true
 }
 
-// verify checks every batch of every piece.
+// verify checks every batch of every piece. It does not yield, since other spans wait for its slot.
 func (s *span) verify() error {
 	s.ends = s.ends[:0]
 	for i := range s.pieces {
@@ -94,9 +93,6 @@ func (s *span) verify() error {
 		}
 
 		s.ends = append(s.ends, end)
-		if s.pieces[i].Length >= chargeMin {
-			runtime.Gosched() // Whoever has been waiting for a processor goes first.
-		}
 	}
 	return nil
 }
