@@ -410,17 +410,12 @@ func TestAReadThatFailsClosesItsFiles(t *testing.T) {
 
 	// The lost segment may have had the marker of a transaction that is open before it.
 	req := index.ReadRequest{Partition: d.partition(0), MaxBytes: 16 << 20, Committed: true, Files: true}
-	for range 200 {
-		if _, err := d.r.Read(background(t), req); err == nil {
-			t.Fatal("expected an error")
-		}
+	for data, err := d.r.Read(background(t), req); err == nil; data, err = d.r.Read(background(t), req) {
+		req.Offset = data.NextOffset
+		data.Release()
 	}
 
-	data := d.read(d.fromStart())
-	defer data.Release()
-	if !data.InFiles() {
-		t.Error("expected an answer in files after many reads that have failed")
-	}
+	eventually(t, "the files are closed", func() bool { return d.descriptors() == 0 })
 }
 
 func TestWhatWasReadFromTheDiskDoesNotStayInMemory(t *testing.T) {
