@@ -15,6 +15,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
 	"thermocline/metadata"
+	"thermocline/tiering/object"
 )
 
 // leadersOf answers from the shards' state, as their leaders do.
@@ -94,6 +95,13 @@ func TestReaderServesTheStore(t *testing.T) {
 	time.AfterFunc(1100*time.Millisecond, func() { close(gate) }) // The leader's report counts for a second.
 	if p := w.Receive(req, w.Correlation).(*kmsg.FetchResponse).Topics[0].Partitions[0]; len(p.RecordBatches) != 0 || p.PreferredReadReplica != 1 {
 		t.Errorf("deleted meanwhile: preferred %d, %q", p.PreferredReadReplica, p.RecordBatches)
+	}
+
+	writer.cold.Mu.Lock()
+	writer.cold.Err = object.ErrNotFound
+	writer.cold.Mu.Unlock()
+	if p := fetch(12, 2); p.ErrorCode != 0 || p.PreferredReadReplica != 1 {
+		t.Errorf("without the store: error %d, preferred %d", p.ErrorCode, p.PreferredReadReplica)
 	}
 
 	leaders.away = true

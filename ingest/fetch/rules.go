@@ -46,6 +46,9 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	case err != nil, res.needsAction(), !res.hasUnread():
 	case loc.request.offset < loc.view.TieredEnd:
 		ahead, err = r.fromStore(loc, res, work)
+		if err != nil && loc.Replica == nil { // Only this reader may have lost the store.
+			err = r.sendToLeader(loc, res)
+		}
 	default:
 		ahead = r.fromTail(loc, res, room)
 	}
@@ -103,7 +106,10 @@ func (r *rules) checkOnReader(loc *location, res *result) error {
 	if valid && inStore(loc, res) && !r.router.handsOver(loc) {
 		return nil
 	}
+	return r.sendToLeader(loc, res)
+}
 
+func (r *rules) sendToLeader(loc *location, res *result) error {
 	leader, _, known := r.partitions.Cluster.Leader(loc.Shard)
 	if !known {
 		return kerr.NotLeaderForPartition
