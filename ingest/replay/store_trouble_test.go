@@ -1,0 +1,85 @@
+package replay
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/index"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+)
+
+// Most of the read lies behind the transaction whose marker is lost, and the batch before has several records.
+func TestWhatLiesBeforeAnUndecidedTransactionComesOnce(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 1, 2, 3)
+	l.begin(0, 9, 10)
+	for at := range int64(6) {
+		l.write(0, nil, 20+at)
+	}
+	l.upload(true)
+	l.end(0, 9, true)
+	marker := l.upload(true)
+	l.snapshot()
+
+	got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, func() {
+		_, err := l.store.Delete(t.Context(), []string{marker})
+		l.must(err)
+	})
+	if lost := r.Lost(); !slices.Equal(got, []string{"0/00@1", "0/01@2", "0/02@3"}) || len(lost) != 1 || lost[0].From != 3 {
+		t.Errorf("%q, lost %+v", got, lost)
+	}
+}
+
+// beginBehindFaults begins to read a partition of one batch, from a store that has no faults yet.
+func beginBehindFaults(t *testing.T) (*reading, *faulty.Store) {
+	l := newLiving(t)
+	l.write(0, nil, 10, 11)
+	l.upload(true)
+	l.snapshot()
+
+	store := faulty.New(l.store, 1)
+	l.store = store
+	run := l.several(Options{From: Always, To: Forever}, "events")
+	t.Cleanup(run[0].reader.Close)
+
+	topics, err := run.begin(t.Context())
+	l.must(err)
+	return topics[0][0], store
+}
+
+// An object is lost, and the store goes away before the directory has told where the loss ends.
+func TestADirectoryThatMayComeBackIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, store := beginBehindFaults(t)
+		p.p.Manifest = &format.Manifest{Shard: 1}
+		p.p.Manifest.Fence.Key = format.Name{Kind: format.KindFence, Shard: 1, Term: term}.Key()
+		p.p.Manifest.Fence.Size, p.p.Manifest.Fence.Blocks = 1<<20, []format.FenceKey{{Partition: p.p.Ref}}
+		store.SetAway(true)
+
+		if _, err := p.skip(t.Context(), 0, object.ErrNotFound); !errors.Is(err, object.ErrUnavailable) || len(p.r.Lost()) > 0 {
+			t.Errorf("expected the store's error, found %v and the loss of %+v", err, p.r.Lost())
+		}
+	})
+}
+
+// A fetch does not wait for records that are late, so a merge would ask for them again without a pause.
+func TestARefillWaitsForALateStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, store := beginBehindFaults(t)
+		store.SetLink(faulty.Link{FirstByte: 2500 * time.Millisecond})
+
+		m := &merge{spool: newSpool(mergeBytes, 1), fetcher: index.NewFetcher(p.r.reader)}
+		defer m.fetcher.Close()
+		in := &input{reading: p}
+		m.noteIfLow(in)
+
+		if err := errors.Join(m.refill(t.Context()), m.spool.close()); err != nil || in.more() {
+			t.Errorf("expected all records, found those below offset %d and the error %v", in.at, err)
+		}
+	})
+}
