@@ -219,7 +219,7 @@ func (p *pass) limit(t *turn) int { return min(p.req.Reads[t.i].MaxBytes, p.req.
 // takesWhole tells that a turn is a whole piece, because the cache cannot keep one of each partition
 // between their turns. Where the drift or the limit forbids that, pieces are fetched in slices.
 func (p *pass) takesWhole(t *turn) bool {
-	return t.drift == 0 && t.headBytes > p.allowed.pieceBytes && t.headBytes <= int64(p.limit(t))
+	return t.drift == 0 && t.head.bytes > p.allowed.pieceBytes && t.head.bytes <= int64(p.limit(t))
 }
 
 // awaitIndex waits for the parts of the index that look-ups have lacked, and tells whether there were any.

@@ -72,9 +72,8 @@ type member struct {
 	timeless bool
 	// estimate stands in for an unknown time when partitions are put in order.
 	estimate int64
-	// head is where its next piece was last seen, and headBytes the size of that.
-	head      place
-	headBytes int64
+	// head is its next piece, as that was last seen.
+	head pieceSeen
 	// heldSince is set while it is too far ahead for a turn.
 	heldSince time.Time
 	retry     retry
@@ -84,6 +83,13 @@ type member struct {
 	waitingSince time.Time
 	failure      error
 	retryAt      time.Time
+}
+
+// pieceSeen is where a piece lies, and its size.
+type pieceSeen struct {
+	key      string
+	position uint32
+	bytes    int64
 }
 
 // retry is what is known of a partition for which the consumer asks again. An application that cannot
@@ -295,7 +301,7 @@ func (m *member) age() int64 {
 }
 
 func (m *member) noteHead(x *piece) {
-	m.head, m.headBytes = place{key: x.key, position: x.Position, offset: x.FirstOffset}, int64(x.Length)
+	m.head = pieceSeen{key: x.key, position: x.Position, bytes: int64(x.Length)}
 }
 
 // settle notes how a pending read has ended. Its records wait for the partition's turn.

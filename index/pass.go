@@ -130,7 +130,7 @@ func (p *pass) waitingTheirTurn() (all []*forecast) {
 		f := p.foresee(t)
 		if !flows {
 			f.window = max(f.window, 1)
-			inLine -= max(t.headBytes, f.window, turnLeast)
+			inLine -= max(t.head.bytes, f.window, turnLeast)
 		}
 		all = append(all, f)
 	}

@@ -42,11 +42,12 @@ func TestAnOutputThatIsNoPlainFileStays(t *testing.T) {
 	dir := t.TempDir()
 	target, link := filepath.Join(dir, "target"), filepath.Join(dir, "link")
 	r, w, err := os.Pipe()
-	if err = errors.Join(err, os.WriteFile(target, nil, 0o600), os.Symlink(target, link)); err != nil {
+	if err = errors.Join(err, os.Symlink(target, link)); err != nil {
 		t.Fatal(err)
 	}
 
-	for _, name := range []string{link, fmt.Sprint("/dev/fd/", w.Fd())} {
+	// The link has a target only the second time.
+	for _, name := range []string{link, link, fmt.Sprint("/dev/fd/", w.Fd())} {
 		f, err := createWhole(name)
 		if err != nil {
 			t.Fatal(err)

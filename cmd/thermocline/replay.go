@@ -448,19 +448,21 @@ func (t *textOutput) Close() error { return nil }
 // wholeFile is a file that has its name only when it is whole.
 type wholeFile struct {
 	*os.File
-	// name is empty for a pipe or a device, which is written directly.
+	// name is empty for one that is written directly.
 	name string
 }
 
 const partial = ".partial"
 
 func createWhole(name string) (*wholeFile, error) {
-	if found, err := os.Stat(name); err == nil && !found.Mode().IsRegular() {
-		f, err := os.OpenFile(name, os.O_WRONLY, 0)
-		return &wholeFile{File: f}, err
-	}
-	if target, err := filepath.EvalSymlinks(name); err == nil { // The rename would replace a link.
+	if target, err := filepath.EvalSymlinks(name); err == nil {
 		name = target
+	}
+
+	// The rename would replace a pipe, a device, or a link that leads to no file yet.
+	if found, err := os.Lstat(name); err == nil && !found.Mode().IsRegular() {
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o666)
+		return &wholeFile{File: f}, err
 	}
 
 	f, err := os.Create(name + partial)
