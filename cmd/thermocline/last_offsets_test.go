@@ -257,3 +257,12 @@ func TestADrillLooksLeadersUpOnce(t *testing.T) {
 		t.Errorf("expected all records after one look-up, found %+v after %d", report, c.lookUps.Load())
 	}
 }
+
+// Without an epoch nothing tells that there was no restore, and a trim that guesses may delete too much.
+func TestAPartitionOfAnUnknownEpochMayHaveSkips(t *testing.T) {
+	for epoch, want := range map[int32]bool{-1: false, 0: true} {
+		if got := neverRestored(kadm.ListedOffset{LeaderEpoch: epoch}); got != want {
+			t.Errorf("epoch %d: expected that it was never restored: %v", epoch, want)
+		}
+	}
+}
