@@ -92,6 +92,9 @@ func (h *Handler) serve(req *request, selected selection) {
 	if stale || planned.pending && req.ctx.Err() == nil {
 		planned = h.plan(req, h.locate(req, selected, report), &work, planned.results)
 	}
+	if req.skipsWhenEmpty(len(selected.partitions)) {
+		planned.refuseEmpty()
+	}
 
 	held := h.load(req, planned.results, &work)
 	traceLoad(span, selected, planned.results)

@@ -44,14 +44,8 @@ const (
 	// checkTimeout bounds the check itself.
 	checkWait    = time.Second
 	checkTimeout = 5 * time.Second
-	// A fetch of a single partition with a max_wait_ms of longWait waits for the store for longPatience. That must stay
-	// well below a session timeout of 10 s, since sarama's heartbeats queue behind its fetches.
-	longWait     = time.Second
-	longPatience = 5 * time.Second
-	// overstay lets a read that began with the fetch end after max_wait_ms. kafka-go's deadline is a second later.
-	overstay = 500 * time.Millisecond
-	// untilReadFails is longer than a read of an object that hangs.
-	untilReadFails = 10*time.Second + overstay
+	// storePatience is how long a fetch that must not be empty waits for the store, even if max_wait_ms is shorter.
+	storePatience = 5 * time.Second
 	// backgroundGrace is how long a fetch that could respond waits for reads and checks under
 	// way. What is cached arrives within it.
 	backgroundGrace = 10 * time.Millisecond

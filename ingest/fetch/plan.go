@@ -1,10 +1,11 @@
 package fetch
 
 import (
-	"cmp"
 	"errors"
 	"math/rand/v2"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"thermocline/index"
 	"thermocline/ingest/internal/backend"
@@ -123,12 +124,21 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 	work.wish.mayGrow = h.o.Leaders != nil && work.wish.lacksPartitions(len(located.partitions))
 
 	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
-	if len(located.partitions) == 1 && ahead.awaitsStore() {
-		ahead.holdUntil = cmp.Or(req.until(req.patience()), ahead.holdUntil)
+	if ahead.awaitsStore() && req.skipsWhenEmpty(len(located.partitions)) {
+		ahead.holdUntil = req.until(storePatience)
 	}
 
 	out.add(&ahead)
 	return out
+}
+
+// refuseEmpty has the client try again, where it would get nothing although there are records. All clients retry after this error.
+func (p *plan) refuseEmpty() {
+	for i := range p.results {
+		if res := &p.results[i]; res.hasUnread() && res.bytes == 0 && res.cold == nil && !res.needsAction() {
+			res.err, res.bounds = kerr.NotLeaderForPartition.Code, noBounds
+		}
+	}
 }
 
 // coldRoom returns how much a fetch reads of so many partitions in the store. left is the room that the tail leaves.

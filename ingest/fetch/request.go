@@ -67,18 +67,10 @@ func (req *request) until(d time.Duration) time.Time {
 	return time.Time{}
 }
 
-// patience is how long a fetch of a single partition waits for the store, as Kafka's waits for a slow disk. A client
-// such as brod takes an empty response below the high watermark for a gap, and skips an offset. It has no
-// min_bytes, or a long wait. Other clients with a short wait may have a deadline just behind it.
-func (req *request) patience() time.Duration {
-	switch wait := req.deadline.Sub(req.began); {
-	case req.probe, req.minBytes > 0 && wait < longWait:
-		return 0
-	case req.minBytes > 0:
-		return max(wait+overstay, longPatience)
-	default:
-		return untilReadFails
-	}
+// skipsWhenEmpty tells the fetch of a client such as brod, which asks for single partitions without min_bytes.
+// It takes an empty response below the high watermark for a gap, and skips an offset.
+func (req *request) skipsWhenEmpty(partitions int) bool {
+	return partitions == 1 && req.minBytes <= 0 && !req.probe
 }
 
 // topicKey names a topic as the client does: by name or by id, with the other one empty.

@@ -92,10 +92,9 @@ func TestFetchesThatWaitForALateStore(t *testing.T) {
 	}{
 		"no min_bytes":                   {0, 20_000, []int64{0, 0}},
 		"one partition and no min_bytes": {0, 1, []int64{0}},
-		"one partition and a long wait":  {1, 1000, []int64{0}},
 	} {
 		s, row, gate := lateStore(t)
-		time.AfterFunc(longWait+20*backgroundGrace, func() { close(gate) })
+		time.AfterFunc(20*backgroundGrace, func() { close(gate) })
 
 		req := fetchRequest(12, row, tc.offsets...)
 		req.MinBytes, req.MaxWaitMillis = tc.minBytes, tc.maxWait
@@ -107,7 +106,7 @@ func TestFetchesThatWaitForALateStore(t *testing.T) {
 
 // kafka-go and rskafka give a storage error to the application.
 func TestALateStoreIsNoError(t *testing.T) {
-	for maxWait, offsets := range map[int32][]int64{100: {0}, 1000: {0, 0}} {
+	for maxWait, offsets := range map[int32][]int64{100: {0, 0}, 1000: {0}} {
 		s, row, _ := lateStore(t)
 		req := fetchRequest(12, row, offsets...)
 		req.MinBytes, req.MaxWaitMillis = 1, maxWait
@@ -118,22 +117,14 @@ func TestALateStoreIsNoError(t *testing.T) {
 	}
 }
 
-func TestHowLongOnePartitionWaitsForTheStore(t *testing.T) {
-	for client, tc := range map[string]struct {
-		minBytes          int
-		wait, least, most time.Duration
-	}{
-		"brod, until a read that hangs has failed":   {0, time.Second, 10100 * time.Millisecond, 11 * time.Second},
-		"brod with min_bytes":                        {1, 10 * time.Second, 10100 * time.Millisecond, 11 * time.Second},
-		"sarama, within its session timeout":         {1, time.Second, 3 * time.Second, 6 * time.Second},
-		"kafka-go, within its deadline":              {1, 9 * time.Second, 9 * time.Second, 9900 * time.Millisecond},
-		"Java, whose other requests queue behind it": {1, 500 * time.Millisecond, 0, 500 * time.Millisecond},
-	} {
-		req := request{minBytes: tc.minBytes}
-		req.deadline = req.began.Add(tc.wait)
-		if got := req.patience(); got < tc.least || got > tc.most {
-			t.Errorf("%s: expected %v to %v, found %v", client, tc.least, tc.most, got)
-		}
+// brod would skip an offset.
+func TestOnePartitionWithoutMinBytesIsNeverEmpty(t *testing.T) {
+	s, row, _ := lateStore(t)
+	req := fetchRequest(12, row, 0)
+	req.MinBytes, req.MaxWaitMillis = 0, 1
+
+	if got := ask(dial(t, s.Addr), req).Topics[0].Partitions[0]; got.ErrorCode != kerr.NotLeaderForPartition.Code {
+		t.Errorf("expected an error that clients retry, found %+v", got)
 	}
 }
 
@@ -236,11 +227,8 @@ func TestAFetchAwaitsTheStoreBetweenTwoTries(t *testing.T) {
 
 // The tools that probe have deadlines of their own, and know what an empty response means.
 func TestAProbeKeepsToItsWait(t *testing.T) {
-	for _, minBytes := range []int{0, 1} {
-		req := request{probe: true, minBytes: minBytes}
-		if req.deadline = req.began.Add(longWait); req.patience() > longWait {
-			t.Errorf("min_bytes %d: it waits for %v, expected %v at the most", minBytes, req.patience(), longWait)
-		}
+	if req := (request{probe: true}); req.skipsWhenEmpty(1) {
+		t.Error("a probe without min_bytes is taken for a client that skips")
 	}
 }
 
