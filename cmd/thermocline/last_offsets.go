@@ -42,7 +42,7 @@ type searches map[int32]*skip.Search
 func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int64, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
 	all := searches{}
 	for id, end := range ends[topic] {
-		all[id] = skip.NewSearch(starts[topic][id].Offset, end.Offset, count)
+		all[id] = skip.NewSearch(starts[topic][id].Offset, end.Offset, count, end.LeaderEpoch)
 		if neverRestored(end) {
 			all[id].Take(nil)
 		}

@@ -127,11 +127,17 @@ func respondToFetch(req *kmsg.FetchRequest, serve func(kmsg.FetchRequestTopicPar
 }
 
 func batchAt(offset int64, valueBytes int) []byte {
-	return batch.NewBuilder(batch.BuilderOptions{BaseOffset: offset}).Add(1, nil, make([]byte, valueBytes)).Build()
+	b := batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, make([]byte, valueBytes)).Build()
+	b.Stamp(offset, restoredEpoch)
+	return b
 }
 
 func TestLastOffsetsTakeFewRequests(t *testing.T) {
-	c := newWideCluster(t, nil)
+	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		if p.HighWatermark = 3; wanted.FetchOffset < 3 {
+			p.RecordBatches = batchAt(wanted.FetchOffset, 0)
+		}
+	})
 
 	for _, test := range []struct {
 		command, prints     string
@@ -158,7 +164,7 @@ func TestLastOffsetsTakeFewRequests(t *testing.T) {
 // Every third partition has skipped only a few offsets, the others have batches that do not fit into
 // a first probe, and one leader refuses a fetch.
 func TestSkipsAreFoundAmongManyPartitions(t *testing.T) {
-	skipped := partition.Skip{From: 100, To: 150}
+	skipped := partition.Skip{From: 100, To: 150, LeaderEpoch: restoredEpoch}
 	var refused atomic.Bool
 	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
 		switch {

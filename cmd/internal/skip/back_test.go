@@ -1,10 +1,13 @@
 package skip
 
 import (
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"thermocline/ingest/partition"
 	"thermocline/wal/batch"
+	"thermocline/wal/shard"
 )
 
 func TestBackCountsNoSkippedOffsets(t *testing.T) {
@@ -31,6 +34,54 @@ func TestBackCountsNoSkippedOffsets(t *testing.T) {
 	} {
 		if found, err := Back(10, 6*billion+108, count, fetch); err != nil || found != want {
 			t.Errorf("the last %d: expected offset %d, found %d, %v", count, want, found, err)
+		}
+	}
+}
+
+// Each incarnation may begin with a skip of any length, and has batches of up to three records.
+func TestSearchesInRandomLogs(t *testing.T) {
+	for seed := range uint64(2000) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		var log []batch.Batch
+		var records []int64
+		var end int64
+		var epoch int32
+
+		for incarnation := range uint32(1 + rng.IntN(4)) {
+			epoch = int32(shard.FirstTerm(incarnation)) + 1
+			if incarnation > 0 && rng.IntN(3) > 0 {
+				skipped := partition.Skip{From: end, To: end + 1 + rng.Int64N([]int64{5, 100, 1 << 33}[rng.IntN(3)]), LeaderEpoch: epoch}
+				log, end = append(log, skipped.Batches()...), skipped.To
+			}
+
+			for range rng.IntN(30) {
+				builder, first := batch.NewBuilder(batch.BuilderOptions{}), end
+				for range 1 + rng.IntN(3) {
+					builder.Add(1, nil, nil)
+					records, end = append(records, end), end+1
+				}
+				b := builder.Build()
+				b.Stamp(first, epoch)
+				log = append(log, b)
+			}
+		}
+
+		count := 1 + rng.IntN(len(records)+5)
+		s := NewSearch(0, end, int64(count), epoch)
+		for probes := 0; ; probes++ {
+			offset, more := s.Wants()
+			if !more {
+				break
+			}
+			if probes == 100 {
+				t.Fatalf("seed %d: the search does not end", seed)
+			}
+			s.Take(log[slices.IndexFunc(log, func(b batch.Batch) bool { return b.LastOffset() >= offset })])
+		}
+
+		first, _ := slices.BinarySearch(records, s.Offset())
+		if got := len(records) - first; got != min(count, len(records)) {
+			t.Fatalf("seed %d: expected the last %d of %d records, found %d", seed, count, len(records), got)
 		}
 	}
 }
