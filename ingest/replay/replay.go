@@ -292,7 +292,7 @@ func passing(ctx context.Context, err error) bool {
 	return ctx.Err() != nil || index.Retriable(err) || errors.Is(err, index.ErrClosed)
 }
 
-// skip goes on behind what is lost. What may come back is an error. Without a directory, the rest of the partition is lost.
+// skip goes on behind what is lost. What may come back is an error.
 func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) {
 	if passing(ctx, why) {
 		return at, why
@@ -300,15 +300,11 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 	if moved, err := p.r.elsewhere(ctx, p.p); err != nil || moved {
 		return max(at, p.p.LogStart), err
 	}
-	next := p.p.TieredEnd
-	err := p.r.reader.EachExtent(ctx, p.p.Partition, at, func(x *index.Extent) bool {
-		if !x.Lost && x.FirstOffset > at {
-			next = x.FirstOffset
-			return false
-		}
-		return true
-	})
-	if err != nil && passing(ctx, err) {
+	next, err := p.extentAfter(ctx, at)
+	if err != nil && !passing(ctx, err) {
+		next, err = p.behindLostDirectory(ctx, at)
+	}
+	if err != nil {
 		return at, err
 	}
 	p.r.mu.Lock()
@@ -320,6 +316,37 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 		p.r.lost = append(p.r.lost, Lost{p.p.Number, at, next, why})
 	}
 	return next, nil
+}
+
+// extentAfter returns where the first extent behind an offset begins that is not known to be lost.
+func (p *reading) extentAfter(ctx context.Context, at int64) (next int64, err error) {
+	next = p.p.TieredEnd
+	err = p.r.reader.EachExtent(ctx, p.p.Partition, at, func(x *index.Extent) bool {
+		if !x.Lost && x.FirstOffset > at {
+			next = x.FirstOffset
+			return false
+		}
+		return true
+	})
+	return next, err
+}
+
+// behindLostDirectory bisects for the first offset that can be looked up again. The newest segments have
+// directories of their own, and so has the shard to which a partition has moved.
+func (p *reading) behindLostDirectory(ctx context.Context, lost int64) (int64, error) {
+	found := p.p.TieredEnd
+	for found-lost > 1 {
+		middle := lost + (found-lost)/2
+		switch _, err := p.extentAfter(ctx, middle); {
+		case err == nil:
+			found = middle
+		case passing(ctx, err):
+			return 0, err
+		default:
+			lost = middle
+		}
+	}
+	return found, nil
 }
 
 // take hands the wanted records of an answer on.

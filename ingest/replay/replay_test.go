@@ -282,11 +282,13 @@ func TestALostMarkerCostsNoEarlierRecord(t *testing.T) {
 	}
 }
 
-// The partitions of one shard cannot be found without its fences. Those of other shards can.
-func TestALostDirectoryCostsOnlyItsPartitions(t *testing.T) {
+// A shard's older records cannot be found without its fences. Its newest can, and those of other shards.
+func TestALostDirectoryCostsOnlyWhatItLists(t *testing.T) {
 	l := newLiving(t)
 	l.write(0, nil, 10, 11)
 	l.write(1, nil, 12)
+	l.upload(true)
+	l.write(0, nil, 13)
 	l.upload(true)
 	l.snapshot()
 
@@ -295,12 +297,12 @@ func TestALostDirectoryCostsOnlyItsPartitions(t *testing.T) {
 		l.must(err)
 
 		p := &topic.Partitions[0]
-		p.Manifest = &format.Manifest{Shard: 1}
+		p.Manifest = &format.Manifest{Shard: 1, Segments: p.Manifest.Segments[1:]}
 		p.Manifest.Fence.Key = format.Name{Kind: format.KindFence, Shard: 1, Term: term}.Key()
 		p.Manifest.Fence.Size, p.Manifest.Fence.Blocks = 1<<20, []format.FenceKey{{Partition: p.Ref}}
 
 		got, r := l.read(topic, o)
-		if lost := r.Lost(); !slices.Equal(got, []string{"1/00@12"}) || len(lost) != 1 || lost[0].To != 2 || !errors.Is(lost[0].Err, object.ErrNotFound) {
+		if lost := r.Lost(); !slices.Equal(got, []string{"0/02@13", "1/00@12"}) || len(lost) != 1 || lost[0].To != 2 || !errors.Is(lost[0].Err, object.ErrNotFound) {
 			t.Errorf("from %d: %q, lost %+v", o.From, got, lost)
 		}
 	}
