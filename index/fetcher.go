@@ -17,8 +17,9 @@ import (
 const (
 	// patience is how long a consumer's other partitions wait for one whose records do not come.
 	patience = 2 * time.Second
-	// readTimeout is when such a partition gets an error.
-	readTimeout = 10 * time.Second
+	// readTimeout is how long the read of such a partition goes on. With the patience before it, the error
+	// comes within the 10 s that brod waits by default.
+	readTimeout = 7500 * time.Millisecond
 	// readsMax bounds the reads that wait for the store, of all consumers.
 	readsMax = 4096
 	// resultKept is how long a finished read keeps its records for the consumer's next fetch.

@@ -122,3 +122,23 @@ func TestAReadThatWaitsServesOnlyTheSameRequest(t *testing.T) {
 		})
 	}
 }
+
+// brod skips an offset if its wait of 10 s ends without records and without an error.
+func TestAnObjectThatHangsFailsWithinTenSeconds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := historyOf(t, 1, 3)
+		w.trouble, w.objects = hangingObject, faulty.New(w.mem, 1)
+		consumer := w.readFrom(w.objects, index.Options{})
+		w.ill = w.objectOf(w.odd, 0)
+		w.objects.SetObject(format.ObjectKey(cluster, w.ill), faulty.Ailment{Hangs: true})
+
+		read := index.FetchRead{ReadRequest: index.ReadRequest{Partition: w.partition(0), MaxBytes: 1}}
+		for began := time.Now(); time.Since(began) < 9900*time.Millisecond; <-time.After(100 * time.Millisecond) {
+			answers, _ := w.fetcher.Fetch(t.Context(), index.FetchRequest{Consumer: consumer, MaxBytes: 1, MinOne: true, Reads: []index.FetchRead{read}})
+			if answers[0].Err != nil {
+				return
+			}
+		}
+		t.Error("expected an error")
+	})
+}
