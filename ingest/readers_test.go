@@ -220,3 +220,24 @@ func TestStandIns(t *testing.T) {
 		}
 	}
 }
+
+// Who comes back to the same offset without having read on cannot reach the reader. This one has read on.
+func TestASecondReplayIsSentToTheReaderToo(t *testing.T) {
+	cluster := newFakeCluster(1, "a")
+	cluster.AddReader(7, "b")
+	s := startServer(t, cluster, nil)
+	create(t, s, "t", 1, nil)
+	row := topicOf(t, s, "t")
+	fill(t, s, row, 0, "old")
+	cluster.Replicas[1].Tier(t, s.cold)
+
+	w := dial(t, s.addr)
+	sentTo := func(offset int64) int32 {
+		req := fetchRequest(12, row, offset)
+		req.Rack, req.MaxWaitMillis = "b", 1000 // At the end it waits, for longer than a consumer may take to find a reader.
+		return ask[*kmsg.FetchResponse](w, req).Topics[0].Partitions[0].PreferredReadReplica
+	}
+	if got := []int32{sentTo(0), sentTo(1), sentTo(0)}; !slices.Equal(got, []int32{7, -1, 7}) {
+		t.Errorf("it was sent to %v", got)
+	}
+}

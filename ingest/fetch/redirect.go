@@ -37,6 +37,8 @@ func (r *router) redirect(loc *location, cold, leads bool) int32 {
 	reader, hasReader := metadata.BrokerID(0), false
 	if cold {
 		reader, hasReader = r.readerOf(loc)
+	} else {
+		history.forget(loc.Key)
 	}
 
 	if hasReader && r.cluster.SendsTo(reader) {
@@ -203,6 +205,13 @@ func (r *redirects) handOver(key partition.Key, offset int64, self, owner int32,
 }
 
 // note remembers a decision, and returns false if there is no room for it.
+// forget is for a consumer that has got beyond the store. If it comes back to the same offset, it replays once more.
+func (r *redirects) forget(key partition.Key) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.last, key)
+}
+
 func (r *redirects) note(key partition.Key, next redirect) bool {
 	if _, known := r.last[key]; !known && !r.makeRoom(next.at) {
 		return false
