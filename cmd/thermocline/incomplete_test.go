@@ -65,6 +65,19 @@ func TestAnOutputThatIsNoPlainFileStays(t *testing.T) {
 	}
 }
 
+func TestAPrivateOutputFileStaysPrivate(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "out")
+	written := os.WriteFile(name, nil, 0o600)
+	f, err := createWhole(name)
+	if err = errors.Join(written, err); err != nil || f.finish(nil) != nil {
+		t.Fatalf("the file could not be written: %v", err)
+	}
+
+	if found, err := os.Stat(name); err != nil || found.Mode().Perm() != 0o600 {
+		t.Errorf("found %v and %v", found, err)
+	}
+}
+
 func TestConsumeWarnsOfAPartitionThatIsNotThere(t *testing.T) {
 	var said bytes.Buffer
 	cmd := root()

@@ -460,12 +460,17 @@ func createWhole(name string) (*wholeFile, error) {
 	}
 
 	// The rename would replace a pipe, a device, or a link that leads to no file yet.
-	if found, err := os.Lstat(name); err == nil && !found.Mode().IsRegular() {
-		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o666)
+	mode := os.FileMode(0o666)
+	switch found, err := os.Lstat(name); {
+	case err != nil:
+	case found.Mode().IsRegular():
+		mode = found.Mode().Perm() // Who may not read the former file may not read this one.
+	default:
+		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, mode)
 		return &wholeFile{File: f}, err
 	}
 
-	f, err := os.Create(name + partial)
+	f, err := os.OpenFile(name+partial, os.O_RDWR|os.O_CREATE|os.O_TRUNC, mode)
 	return &wholeFile{f, name}, err
 }
 

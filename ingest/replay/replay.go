@@ -26,6 +26,8 @@ const (
 	lateBytes = 16 << 20
 	// againAfter is the shortest time between two looks at where records are now.
 	againAfter = time.Minute
+	// directoryPatience is how long a segment's directory may take. A broker's consumers retry, and a replay would end.
+	directoryPatience = time.Minute
 )
 
 // Bounds of time that leave nothing out.

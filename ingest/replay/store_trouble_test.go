@@ -83,3 +83,21 @@ func TestARefillWaitsForALateStore(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowStoreEndsNoReplay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLiving(t)
+		l.write(0, nil, 10)
+		l.upload(true)
+		l.snapshot()
+
+		slow := faulty.New(l.store, 1)
+		l.store = slow
+		got, _ := l.replay(Options{From: Always, To: Forever}, func() {
+			slow.SetLink(faulty.Link{FirstByte: 5 * time.Second, BytesPerSecond: 1 << 20})
+		})
+		if len(got) != 1 {
+			t.Errorf("found %q", got)
+		}
+	})
+}
