@@ -204,7 +204,6 @@ func (r *redirects) handOver(key partition.Key, offset int64, self, owner int32,
 	return r.note(key, next) && !next.staying
 }
 
-// note remembers a decision, and returns false if there is no room for it.
 // forget is for a consumer that has got beyond the store. If it comes back to the same offset, it replays once more.
 func (r *redirects) forget(key partition.Key) {
 	r.mu.Lock()
@@ -212,6 +211,7 @@ func (r *redirects) forget(key partition.Key) {
 	delete(r.last, key)
 }
 
+// note remembers a decision, and returns false if there is no room for it.
 func (r *redirects) note(key partition.Key, next redirect) bool {
 	if _, known := r.last[key]; !known && !r.makeRoom(next.at) {
 		return false

@@ -164,6 +164,14 @@ func (l *living) replay(o Options, before func()) (got []string, r *Replay) {
 	return l.read(topic, o)
 }
 
+// committedWithout replays the committed records, after an object has been lost.
+func (l *living) committedWithout(key string) ([]string, *Replay) {
+	return l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, func() {
+		_, err := l.store.Delete(l.t.Context(), []string{key})
+		l.must(err)
+	})
+}
+
 func (l *living) read(topic *Topic, o Options) (got []string, r *Replay) {
 	l.t.Helper()
 	r = New(l.store, topic, o)
@@ -252,10 +260,7 @@ func TestALostMarker(t *testing.T) {
 	l.write(0, nil, 11)
 	l.upload(true)
 	l.snapshot()
-	got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, func() {
-		_, err := l.store.Delete(t.Context(), []string{marker})
-		l.must(err)
-	})
+	got, r := l.committedWithout(marker)
 	if lost := r.Lost(); !slices.Equal(got, []string{"0/02@11"}) || len(lost) != 1 || lost[0].From != 0 || lost[0].To != 2 {
 		t.Errorf("%q, lost %+v", got, lost)
 	}
@@ -273,10 +278,7 @@ func TestALostMarkerCostsNoEarlierRecord(t *testing.T) {
 	marker := l.upload(true)
 	l.snapshot()
 
-	got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, func() {
-		_, err := l.store.Delete(t.Context(), []string{marker})
-		l.must(err)
-	})
+	got, r := l.committedWithout(marker)
 	if lost := r.Lost(); len(got) != 5 || len(lost) != 1 || lost[0].From != 10 {
 		t.Errorf("%q, lost %+v", got, lost)
 	}

@@ -26,10 +26,7 @@ func TestWhatLiesBeforeAnUndecidedTransactionComesOnce(t *testing.T) {
 	marker := l.upload(true)
 	l.snapshot()
 
-	got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, func() {
-		_, err := l.store.Delete(t.Context(), []string{marker})
-		l.must(err)
-	})
+	got, r := l.committedWithout(marker)
 	if lost := r.Lost(); !slices.Equal(got, []string{"0/00@1", "0/01@2", "0/02@3"}) || len(lost) != 1 || lost[0].From != 3 {
 		t.Errorf("%q, lost %+v", got, lost)
 	}
