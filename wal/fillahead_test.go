@@ -17,7 +17,9 @@ var filling = Options{FileBytes: 256 << 10, MaxBytes: 16 << 20, FillPerSecond: 1
 // TestWriterFillsAhead: with a fill, a file was written before the log needs it;
 // it is as long as it will ever be, and what goes into it is read back after a
 // restart.
-func TestWriterFillsAhead(t *testing.T) {
+func TestWriterFillsAhead(t *testing.T) { synctest.Test(t, writerFillsAhead) }
+
+func writerFillsAhead(t *testing.T) {
 	mem := vfs.NewMem(1)
 	w := newWriter(t, mem, filling)
 	var written []Entry
@@ -30,6 +32,7 @@ func TestWriterFillsAhead(t *testing.T) {
 			t.Fatal(err)
 		}
 		written = append(written, e)
+		synctest.Wait() // The fill has its turn, however busy the machine is.
 	}
 	if u := w.Usage(); u.Disk < filling.FileBytes {
 		t.Errorf("%d bytes on disk, expected a whole file of %d", u.Disk, filling.FileBytes)
@@ -46,7 +49,9 @@ func TestWriterFillsAhead(t *testing.T) {
 
 // TestFillFails: a log goes on with files that grow, and tries again with the
 // next one.
-func TestFillFails(t *testing.T) {
+func TestFillFails(t *testing.T) { synctest.Test(t, fillFails) }
+
+func fillFails(t *testing.T) {
 	tries := 0
 	full := errors.New("disk full")
 	fs := vfs.NewFaulty(vfs.NewMem(1), func(op vfs.Op) error {
@@ -62,11 +67,12 @@ func TestFillFails(t *testing.T) {
 		if err := wait(w, &Append{Shard: 1, Entries: []Entry{entry(index, 1, strings.Repeat("x", 20_000))}}); err != nil {
 			t.Fatal(err)
 		}
+		synctest.Wait() // The fill has its turn, however busy the machine is.
 	}
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if files := int(w.Stats().Files); tries == 0 || tries > files+1 || files < 3 {
+	if files := int(w.Stats().Files); tries < files-1 || tries > files+1 || files < 3 {
 		t.Errorf("%d tries to write ahead with %d files", tries, files)
 	}
 	if _, free, err := listFiles(fs, "wal"); err != nil || len(free) > 0 {
