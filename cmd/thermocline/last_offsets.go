@@ -49,7 +49,7 @@ func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int6
 	}
 
 	if err := all.run(ctx, cl, topic); err != nil {
-		return nil, fmt.Errorf("topic %s: looking for its last %d offsets: %w", cli.Shown(topic), count, err)
+		return nil, fmt.Errorf("looking for the last %d offsets of %s: %w", count, cli.Shown(topic), err)
 	}
 
 	first := map[int32]int64{}

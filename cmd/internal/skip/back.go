@@ -65,7 +65,7 @@ func (s *Search) Take(batches []byte) {
 	switch {
 	case incarnationOf(b.LeaderEpoch()) < s.incarnation:
 		s.low = max(s.next, b.LastOffset()) + 1
-	case isSkip:
+	case isSkip && skipped.From < s.end: // After compaction, a fetch may bring the marker that was passed already.
 		s.before(skipped.From, s.count-max(s.end-skipped.To, 0))
 		return
 	case s.low == s.Offset():

@@ -40,18 +40,23 @@ func TestBackCountsNoSkippedOffsets(t *testing.T) {
 
 // Each incarnation may begin with a skip of any length, and has batches of up to three records.
 func TestSearchesInRandomLogs(t *testing.T) {
-	for seed := range uint64(2000) {
+	for seed := range uint64(6000) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		var log []batch.Batch
 		var records []int64
 		var end int64
 		var epoch int32
+		compacted := seed%2 == 0 // Batches are missing then, and their offsets still count.
 
 		for incarnation := range uint32(1 + rng.IntN(4)) {
 			epoch = int32(shard.FirstTerm(incarnation)) + 1
 			if incarnation > 0 && rng.IntN(3) > 0 {
 				skipped := partition.Skip{From: end, To: end + 1 + rng.Int64N([]int64{5, 100, 1 << 33}[rng.IntN(3)]), LeaderEpoch: epoch}
-				log, end = append(log, skipped.Batches()...), skipped.To
+				batches := skipped.Batches()
+				if compacted {
+					batches = batches[len(batches)-1:]
+				}
+				log, end = append(log, batches...), skipped.To
 			}
 
 			for range rng.IntN(30) {
@@ -62,8 +67,15 @@ func TestSearchesInRandomLogs(t *testing.T) {
 				}
 				b := builder.Build()
 				b.Stamp(first, epoch)
-				log = append(log, b)
+				if !compacted || rng.IntN(2) == 0 {
+					log = append(log, b)
+				}
 			}
+		}
+		if compacted { // It never removes the last one.
+			b := batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, nil).Build()
+			b.Stamp(end, epoch)
+			log, records, end = append(log, b), append(records, end), end+1
 		}
 
 		count := 1 + rng.IntN(len(records)+5)
