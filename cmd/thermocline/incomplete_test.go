@@ -21,7 +21,7 @@ func TestWhatIsLeftOfAnOutputFile(t *testing.T) {
 		"interrupted":  {errors.New("not everything was read"), ""},
 	} {
 		dir := t.TempDir()
-		f, err := createWhole(filepath.Join(dir, "out"))
+		f, err := createWhole(t.Context(), filepath.Join(dir, "out"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +48,7 @@ func TestAnOutputThatIsNoPlainFileStays(t *testing.T) {
 
 	// The link has a target only the second time.
 	for _, name := range []string{link, link, fmt.Sprint("/dev/fd/", w.Fd())} {
-		f, err := createWhole(name)
+		f, err := createWhole(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,8 +67,8 @@ func TestAnOutputThatIsNoPlainFileStays(t *testing.T) {
 
 func TestAPrivateOutputFileStaysPrivate(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "out")
-	written := os.WriteFile(name, nil, 0o600)
-	f, err := createWhole(name)
+	written := errors.Join(os.WriteFile(name, nil, 0o600), os.WriteFile(name+partial, nil, 0o644))
+	f, err := createWhole(t.Context(), name)
 	if err = errors.Join(written, err); err != nil || f.finish(nil) != nil {
 		t.Fatalf("the file could not be written: %v", err)
 	}
@@ -102,5 +102,20 @@ func TestAReplayIntoAPipeKeepsItsError(t *testing.T) {
 		if err := errors.Join(pipe.finish(want), r.Close()); !errors.Is(err, want) {
 			t.Errorf("expected %v, found %v", want, err)
 		}
+	}
+}
+
+func TestAFailedOutputLeavesNothingBehindALink(t *testing.T) {
+	dir := t.TempDir()
+	link := filepath.Join(dir, "link")
+	linked := os.Symlink("target", link)
+	f, err := createWhole(t.Context(), link)
+	if err = errors.Join(linked, err); err != nil {
+		t.Fatal(err)
+	}
+
+	err = f.finish(errors.New("the store is away"))
+	if entries, _ := os.ReadDir(dir); err == nil || len(entries) != 1 {
+		t.Errorf("expected an error and only the link, found %v and %v", err, entries)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"math"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -316,7 +315,7 @@ func (r *replaying) open(cmd *cobra.Command, severalTopics bool) (out replayOutp
 	var to io.Writer = cmd.OutOrStdout()
 	finish = func(err error) error { return err }
 	if r.output != "-" {
-		f, err := createWhole(r.output)
+		f, err := createWhole(cmd.Context(), r.output)
 		if err != nil {
 			return nil, nil, fmt.Errorf("--output: %w", err)
 		}
@@ -444,49 +443,3 @@ func (t *textOutput) Records() (replay.TopicSink, func() error) {
 
 // Close implements replayOutput.
 func (t *textOutput) Close() error { return nil }
-
-// wholeFile is a file that has its name only when it is whole.
-type wholeFile struct {
-	*os.File
-	// name is empty for one that is written directly.
-	name string
-}
-
-const partial = ".partial"
-
-func createWhole(name string) (*wholeFile, error) {
-	if target, err := filepath.EvalSymlinks(name); err == nil {
-		name = target
-	}
-
-	// The rename would replace a pipe, a device, or a link that leads to no file yet.
-	mode := os.FileMode(0o666)
-	switch found, err := os.Lstat(name); {
-	case err != nil:
-	case found.Mode().IsRegular():
-		mode = found.Mode().Perm() // Who may not read the former file may not read this one.
-	default:
-		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, mode)
-		return &wholeFile{File: f}, err
-	}
-
-	f, err := os.OpenFile(name+partial, os.O_RDWR|os.O_CREATE|os.O_TRUNC, mode)
-	return &wholeFile{f, name}, err
-}
-
-// finish gives the file its name, or removes it if there was an error. One that only lacks lost records
-// stays under its other name, since no second try would get more.
-func (f *wholeFile) finish(err error) error {
-	closeErr := f.Close()
-	if f.name == "" {
-		return errors.Join(err, closeErr)
-	}
-	if _, lost := errors.AsType[recordsLostError](err); lost && closeErr == nil {
-		return fmt.Errorf("%w, and is in %s", err, f.Name())
-	}
-
-	if err = errors.Join(err, closeErr); err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return os.Rename(f.Name(), f.name)
-}
