@@ -69,8 +69,9 @@ func (req *request) until(d time.Duration) time.Time {
 
 // skipsWhenEmpty tells the fetch of a client such as brod, which asks for single partitions without min_bytes.
 // It takes an empty response below the high watermark for a gap, and skips an offset.
+// A client with a rack is none of these, and an error would send it from its reader back to the leaders.
 func (req *request) skipsWhenEmpty(partitions int) bool {
-	return partitions == 1 && req.minBytes <= 0 && !req.probe
+	return partitions == 1 && req.minBytes <= 0 && !req.probe && req.rack == ""
 }
 
 // topicKey names a topic as the client does: by name or by id, with the other one empty.

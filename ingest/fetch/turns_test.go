@@ -128,6 +128,17 @@ func TestOnePartitionWithoutMinBytesIsNeverEmpty(t *testing.T) {
 	}
 }
 
+// An error would send it from its reader back to the leaders, where no drift holds.
+func TestAConsumerWithARackGetsNoErrorForWaiting(t *testing.T) {
+	s, row, _ := lateStore(t)
+	req := fetchRequest(12, row, 0)
+	req.MinBytes, req.MaxWaitMillis, req.Rack = 0, 1, "replay"
+
+	if got := ask(dial(t, s.Addr), req).Topics[0].Partitions[0]; got.ErrorCode != 0 {
+		t.Errorf("expected an empty response, found %+v", got)
+	}
+}
+
 func TestADriftDoesNotHoldBackAProbe(t *testing.T) {
 	s := startServer(t, ingesttest.NewCluster(1), nil)
 	row := s.Cluster.AddTopic("t", 2, map[string]string{"thermocline.replay.max.drift.ms": "0"})
