@@ -300,6 +300,9 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 		return at, why
 	}
 	if moved, err := p.r.elsewhere(ctx, p.p); err != nil || moved {
+		if err == nil && at < min(p.p.LogStart, p.expected) {
+			p.lose(at, min(p.p.LogStart, p.end), errOvertaken)
+		}
 		return max(at, p.p.LogStart), err
 	}
 	next, err := p.extentAfter(ctx, at)
@@ -309,6 +312,15 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 	if err != nil {
 		return at, err
 	}
+	p.lose(at, next, why)
+	return next, nil
+}
+
+// errOvertaken names a hole in the middle of the output, which nobody would expect of retention.
+var errOvertaken = errors.New("retention or a trim has deleted them while the replay ran")
+
+// lose notes that the offsets [at, next) are missing.
+func (p *reading) lose(at, next int64, why error) {
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()
 	if i := p.lostAt; i < len(p.r.lost) && p.r.lost[i].Partition == p.p.Number && p.r.lost[i].To == at {
@@ -317,7 +329,6 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 		p.lostAt = len(p.r.lost)
 		p.r.lost = append(p.r.lost, Lost{p.p.Number, at, next, why})
 	}
-	return next, nil
 }
 
 // extentAfter returns where the first extent behind an offset begins that is not known to be lost.

@@ -387,6 +387,34 @@ func TestRecordsThatMoveAreFound(t *testing.T) {
 	}
 }
 
+func TestRecordsThatAreDeletedUnderAReplayAreNamed(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 0, 1)
+	l.upload(true)
+	l.write(0, nil, 2, 3)
+	deleted := l.upload(true)
+	l.write(0, nil, 4)
+	l.upload(true)
+	l.snapshot()
+
+	again := func(ctx context.Context) (*Topic, error) {
+		now, err := Find(ctx, l.store, "events", time.Time{})
+		if err == nil {
+			now.Partitions[0].LogStart = 4
+		}
+		return now, err
+	}
+	got, r := l.replay(Options{From: Always, To: Forever, Again: again}, func() {
+		_, err := l.store.Delete(t.Context(), []string{deleted})
+		l.must(err)
+	})
+
+	want := []Lost{{Partition: 0, From: 2, To: 4, Err: errOvertaken}}
+	if !slices.Equal(got, []string{"0/00@0", "0/01@1", "0/04@4"}) || !slices.Equal(r.Lost(), want) {
+		t.Errorf("%q, lost %+v", got, r.Lost())
+	}
+}
+
 func TestATopicThatIsNotThere(t *testing.T) {
 	l := newLiving(t)
 	if _, err := Find(t.Context(), l.store, "events", time.Time{}); err == nil {
