@@ -185,7 +185,9 @@ func (p *pass) size(t *turn) int {
 	case t.asksForRest(): // What follows may lie in the next piece.
 		t.size.ask, t.size.needed = p.limit(t), max(t.size.needed, int(first.Length)+1)
 	case t.drift > 0 && driftAskBatches*t.batchBytes > p.share(): // More would leave the cache before its turn.
-		t.size.ask = max(p.share()/t.batchBytes, 1) * t.batchBytes
+		// What the turn itself takes needs no room afterwards, so a busy partition's turns may grow.
+		most := max(p.share(), min(2*t.bytes, p.limit(t)))
+		t.size.ask = max(most/t.batchBytes, 1) * t.batchBytes
 		t.size.needed = t.size.ask - t.batchBytes/2
 	case t.drift > 0:
 		t.size.ask = max(t.size.ask, driftAskBatches*t.batchBytes)

@@ -336,3 +336,24 @@ func TestWhoComesBackForTheEndOfATurnGetsWhatFollows(t *testing.T) {
 		}
 	}
 }
+
+// Other consumers leave each partition less of the cache than one batch. What a turn takes needs no room between turns.
+func TestABusyPartitionGetsLargeTurnsFromASmallCache(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const quiet, batches = 300, 400
+		busy := minutes(batches)
+		for i := range busy {
+			busy[i].bytes = 16_000
+		}
+
+		w := stampedWorld(t, append(slices.Repeat([][]stamped{minutes(batches)}, quiet), busy)...)
+		w.drift, w.maxBytes = 24*time.Hour, 50<<20
+		consumer := w.readFrom(w.mem, index.Options{DataBytes: 16 << 20})
+
+		for fetches := 0; w.parts[quiet].at < batches; fetches++ {
+			if err := w.fetch(consumer); err != nil || fetches > batches/8 {
+				t.Fatalf("%d fetches have brought %d batches: %v", fetches, w.parts[quiet].at, err)
+			}
+		}
+	})
+}
