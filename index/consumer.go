@@ -141,7 +141,7 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	return members
 }
 
-// unite gives the members of a fetch the oldest company among them, and returns that.
+// unite makes one company, the oldest, of those that meet in a fetch, and returns that.
 func (c *consumer) unite(members []*member) uint64 {
 	company := c.fetches
 	for _, m := range members {
@@ -150,8 +150,18 @@ func (c *consumer) unite(members []*member) uint64 {
 		}
 	}
 
+	joining := map[uint64]bool{}
 	for _, m := range members {
-		if m != nil {
+		if m != nil && m.company != company {
+			joining[m.company] = true
+		}
+	}
+	if len(joining) == 0 {
+		return company
+	}
+
+	for _, m := range c.members { // also those that this fetch leaves out
+		if joining[m.company] {
 			m.company = company
 		}
 	}

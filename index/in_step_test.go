@@ -87,3 +87,18 @@ func TestAReplayAfterOtherColdReadsWaitsForItsPartitions(t *testing.T) {
 		}
 	})
 }
+
+// The first and the last partition have been in a fetch together. That still counts once the last has met an older one.
+func TestAPartitionThatIsLeftOutStaysInItsCompany(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStepper(t, minutes(100), minutes(100), minutes(100))
+		s.step(leftOut, 0)
+		s.step(0, leftOut, 0)
+
+		for offset := int64(1); s.step(leftOut, offset, offset); offset++ {
+			if offset > 10 {
+				t.Fatal("the others have run away from the partition that is left out")
+			}
+		}
+	})
+}
