@@ -19,8 +19,19 @@ type Failure struct {
 	Err    error
 }
 
+// The codes of a request that was not sent, since there were no keys to sign it with.
+const (
+	// CodeNoKeys says that none are configured, or that their source refuses.
+	CodeNoKeys = "NoKeys"
+	// CodeKeysUnavailable says that their source is away.
+	CodeKeysUnavailable = "KeysUnavailable"
+)
+
 // Error implements error.
 func (f *Failure) Error() string {
+	if f.Code == CodeNoKeys || f.Code == CodeKeysUnavailable {
+		return f.Err.Error()
+	}
 	return fmt.Sprintf("%s (HTTP %d): %v", f.Code, f.Status, f.Err)
 }
 
@@ -46,6 +57,8 @@ var codes = map[string]error{
 	"ExpiredToken":                object.ErrDenied,
 	"InvalidToken":                object.ErrDenied,
 	"RequestTimeTooSkewed":        object.ErrDenied,
+	CodeNoKeys:                    object.ErrDenied,
+	CodeKeysUnavailable:           object.ErrUnavailable,
 	// Another create of the same key is under way: AWS says to send again.
 	"ConditionalRequestConflict": object.ErrUnavailable,
 	"OperationAborted":           object.ErrUnavailable,

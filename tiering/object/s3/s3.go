@@ -71,7 +71,8 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	if err := transport.Trust(cmp.Or(c.Authorities, os.Getenv("AWS_CA_BUNDLE"))); err != nil {
 		return nil, err
 	}
-	load := []func(*config.LoadOptions) error{}
+	// This client asks for keys. The store's own is set below.
+	load := []func(*config.LoadOptions) error{config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(keysTimeout))}
 	if c.Region != "" {
 		load = append(load, config.WithRegion(c.Region))
 	}
@@ -91,6 +92,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	if cfg.Region == "" {
 		cfg.Region = defaultRegion
 	}
+	cfg.Credentials = withKeySource(cfg.Credentials)
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{Transport: transport}
 		so.Retryer = aws.NopRetryer{}
@@ -195,6 +197,10 @@ func failed(err error) error {
 	if err == nil {
 		return nil
 	}
+	var noKeys *remote.Failure
+	if errors.As(err, &noKeys) { // What it wraps is a response of another service than the store.
+		return noKeys
+	}
 	f := &remote.Failure{Err: err}
 	var answer *awshttp.ResponseError
 	if errors.As(err, &answer) {
@@ -206,9 +212,6 @@ func failed(err error) error {
 		f.Err = errors.New(api.ErrorMessage())
 	}
 	if f.Status == 0 && f.Code == "" {
-		if strings.Contains(err.Error(), "get credentials") || strings.Contains(err.Error(), "refresh cached credentials") {
-			return &remote.Failure{Code: "InvalidAccessKeyId", Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}
-		}
 		return err
 	}
 	return f

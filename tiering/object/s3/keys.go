@@ -1,0 +1,144 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/smithy-go"
+
+	"thermocline/tiering/object/remote"
+)
+
+// keysTimeout ends a request to the service that gives the keys. The SDK has no deadline for it,
+// and lets all requests to the store wait for the one renewal that is under way.
+const keysTimeout = 5 * time.Second
+
+// The services that the SDK may ask for keys.
+const (
+	serviceSTS       = "STS"
+	serviceSSO       = "IAM Identity Center"
+	serviceContainer = "the container's credentials endpoint"
+	serviceInstance  = "the instance metadata service"
+)
+
+// keySource is the SDK's source of keys, with errors that name it. It renews keys of STS when half
+// of their time is over, so that STS may be away for the other half without any effect.
+type keySource struct {
+	cache   *aws.CredentialsCache
+	service string // empty if the keys come from the environment, a file or a program
+
+	mu      sync.Mutex
+	keys    aws.Credentials // the last ones
+	renewAt time.Time
+}
+
+// withKeySource wraps what the SDK has chosen. Anonymous access stays as it is.
+func withKeySource(provider aws.CredentialsProvider) aws.CredentialsProvider {
+	cache, ok := provider.(*aws.CredentialsCache)
+	if !ok || cache.IsCredentialsProvider(aws.AnonymousCredentials{}) {
+		return provider
+	}
+	return &keySource{cache: cache, service: serviceOf(cache.ProviderSources())}
+}
+
+// serviceOf returns the service that is asked last in a chain of sources.
+func serviceOf(chain []aws.CredentialSource) string {
+	service := ""
+	for _, source := range chain {
+		switch source {
+		case aws.CredentialSourceSTSAssumeRole, aws.CredentialSourceSTSAssumeRoleWebID,
+			aws.CredentialSourceEnvVarsSTSWebIDToken, aws.CredentialSourceProfileSTSWebIDToken:
+			service = serviceSTS
+		case aws.CredentialSourceSSO, aws.CredentialSourceSSOLegacy:
+			service = serviceSSO
+		case aws.CredentialSourceHTTP:
+			service = serviceContainer
+		case aws.CredentialSourceIMDS:
+			service = serviceInstance
+		}
+	}
+	return service
+}
+
+// Retrieve implements aws.CredentialsProvider.
+func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	s.mu.Lock()
+	keys := s.keys
+	valid := keys.HasKeys() && !keys.Expired()
+	due := valid && s.service == serviceSTS && time.Now().After(s.renewAt)
+	if due {
+		s.renewAt = halfWayTo(keys.Expires) // the next try, should this one fail
+	}
+	s.mu.Unlock()
+
+	if !valid {
+		return s.ask(ctx)
+	}
+	if due {
+		s.cache.Invalidate()
+		// It ends by keysTimeout. A failure shows when the keys run out, and a request waits for new ones.
+		go func() { _, _ = s.ask(context.WithoutCancel(ctx)) }()
+	}
+	return keys, nil
+}
+
+// ask waits for keys from the SDK, and keeps them.
+func (s *keySource) ask(ctx context.Context) (aws.Credentials, error) {
+	keys, err := s.cache.Retrieve(ctx)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		return keys, s.failure(err, s.keys.HasKeys())
+	}
+	s.keys = keys
+	s.renewAt = halfWayTo(keys.Expires)
+	return keys, nil
+}
+
+func halfWayTo(end time.Time) time.Time {
+	return time.Now().Add(time.Until(end) / 2)
+}
+
+// failure tells a source that is away, which is waited for like a store that is away, from one that
+// will give no keys until somebody changes something.
+func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
+	// The SDK turns to the instance's role when it finds nothing else, also where there is no such thing.
+	if s.service == "" || s.service == serviceInstance && !hadKeys {
+		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}
+	}
+	if isRefusal(err) {
+		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.service, err)}
+	}
+	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", s.service, err)}
+}
+
+// isRefusal tells whether asking again is useless: the service has said no, or there is no token to show.
+func isRefusal(err error) bool {
+	if errors.As(err, new(*aws.RequestCanceledError)) {
+		return false
+	}
+	if !errors.As(err, new(*smithy.OperationError)) { // No request was sent.
+		return true
+	}
+	if retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err) == aws.TrueTernary {
+		return false
+	}
+
+	var response *awshttp.ResponseError
+	if !errors.As(err, &response) {
+		return false
+	}
+	switch response.HTTPStatusCode() {
+	case http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden:
+		return true
+	}
+	return false
+}
