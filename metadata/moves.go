@@ -73,7 +73,7 @@ func (c *Cluster) EpochMayFall(t *Topic, partition int32) bool {
 type Load struct {
 	// BytesPerSecond are taken in, in the mean of some minutes.
 	BytesPerSecond int64 `json:"bytes_per_second"`
-	// Partitions is told once each time that the cluster has grown, since every broker watches these rows.
+	// Partitions is told only when the controller needs it, since every broker watches these rows.
 	Partitions *PartitionLoads `json:"partitions,omitempty"`
 }
 
@@ -81,6 +81,8 @@ type Load struct {
 type PartitionLoads struct {
 	// GrownFrom is what Balanced.Shards was then.
 	GrownFrom int `json:"grown_from"`
+	// Request is what Balanced.Pending was then.
+	Request string `json:"request,omitempty"`
 	// Busy has the busiest ones, by topic and partition. Rest is the sum of all others.
 	Busy map[string]map[int32]int64 `json:"busy,omitempty"`
 	Rest int64                      `json:"rest,omitempty"`
@@ -99,11 +101,19 @@ func (c *Cluster) Grown() bool {
 
 // PartitionLoads is what a shard's leader has told for the next spreading of partitions, or nil.
 func (c *Cluster) PartitionLoads(id ShardID) *PartitionLoads {
-	if told := c.Loads[id].Partitions; told != nil && told.GrownFrom == c.Balanced.Shards {
+	if told := c.Loads[id].Partitions; told.AreFor(c.Balanced) {
 		return told
 	}
 	return nil
 }
+
+// AreFor tells whether these loads were told for the spreading that follows b. l may be nil.
+func (l *PartitionLoads) AreFor(b Balanced) bool {
+	return l != nil && l.GrownFrom == b.Shards && l.Request == b.Pending
+}
+
+// NeedsLoads tells whether partitions are about to be spread, so that leaders are to tell their loads.
+func (c *Cluster) NeedsLoads() bool { return c.Grown() || c.Balanced.Pending != "" }
 
 // Balanced says what partitions were last spread for.
 type Balanced struct {
@@ -111,6 +121,8 @@ type Balanced struct {
 	Shards int `json:"shards"`
 	// Request is the value that the setting cluster.balance.request had.
 	Request string `json:"request,omitempty"`
+	// Pending is a newer value of it, for which the controller waits for the partitions' loads.
+	Pending string `json:"pending,omitempty"`
 }
 
 // valueRow is a JSON row that holds one value.

@@ -26,7 +26,7 @@ const (
 )
 
 // TellLoad is the duty to tell the controller how much the shard takes in, and how much its
-// partitions do when the cluster has grown.
+// partitions do when they are about to be spread.
 func TellLoad(view *metadata.View, store metadata.Store) Duty {
 	return func(ctx context.Context, r *Replica, _ uint64) {
 		rows := view.Subscribe()
@@ -111,7 +111,7 @@ func (t *loadTeller) tellShard(c *metadata.Cluster, id metadata.ShardID) {
 
 // current returns what has been told for the next spreading of partitions, or nil.
 func (t *loadTeller) current(c *metadata.Cluster, id metadata.ShardID) *metadata.PartitionLoads {
-	if t.told != nil && t.told.GrownFrom == c.Balanced.Shards {
+	if t.told.AreFor(c.Balanced) {
 		return t.told
 	}
 	return c.PartitionLoads(id)
@@ -119,12 +119,12 @@ func (t *loadTeller) current(c *metadata.Cluster, id metadata.ShardID) *metadata
 
 // tellPartitions writes the partitions' loads, if the controller needs them.
 func (t *loadTeller) tellPartitions(c *metadata.Cluster, id metadata.ShardID) {
-	if !c.Grown() || t.current(c, id) != nil {
+	if !c.NeedsLoads() || t.current(c, id) != nil {
 		return
 	}
 
 	loads := partitionLoads(t.state.Partitions(0, math.MaxInt, nil), time.Now(), t.older, t.newer)
-	loads.GrownFrom = c.Balanced.Shards
+	loads.GrownFrom, loads.Request = c.Balanced.Shards, c.Balanced.Pending
 	if t.write(metadata.Load{BytesPerSecond: c.Loads[id].BytesPerSecond, Partitions: loads}) == nil {
 		t.told = loads
 	}

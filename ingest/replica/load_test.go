@@ -30,7 +30,7 @@ func TestPartitionLoads(t *testing.T) {
 	}
 
 	got := partitionLoads(partitions, time.Unix(10, 0), at(0, 500, 0, 0), at(5, 600, 0, 0, 8000))
-	if want := "&{0 map[t:map[0:300000 1:100000 3:200000]] 100}"; fmt.Sprint(got) != want {
+	if want := "&{0  map[t:map[0:300000 1:100000 3:200000]] 100}"; fmt.Sprint(got) != want {
 		t.Errorf("expected %s, found %v", want, got)
 	}
 	if got := partitionLoads(partitions, time.Unix(1000, 0), at(0, 500, 0, 0)); len(got.Busy) > 0 {
@@ -68,7 +68,13 @@ func TestPartitionsAreToldOnceForEachGrowth(t *testing.T) {
 	look(14, 12)
 	look(24, 12)
 
-	if fmt.Sprint(told) != "[6 12 12]" {
-		t.Errorf("expected one write for each growth, and one more after a failure, found %v", told)
+	look(24, 24)
+	for _, request := range []string{"first", "first", "", "second"} {
+		c.Balanced.Pending = request
+		look(24, 24)
+	}
+
+	if fmt.Sprint(told) != "[6 12 12 24 24]" {
+		t.Errorf("expected one write for each growth and request, and one more after a failure, found %v", told)
 	}
 }

@@ -9,8 +9,8 @@ import (
 )
 
 // Equal numbers of partitions are not equal loads. So where leaders have told what their partitions
-// take in, two partitions of a topic swap their places if that evens the brokers out. Swaps leave every
-// count as it is. A route is a pair of shards between which partitions go, all in one move.
+// take in, two partitions swap their places if that evens the brokers out. Swaps leave each shard's
+// number of partitions as it is, and each topic as even. A route is a pair of shards between which partitions go, all in one move.
 
 // A pass swaps while a broker has more than above times the mean load. A swap must be worth as much
 // as evening out two links that are leastGain of the mean above and below it.
@@ -52,20 +52,21 @@ func linksOf(s *metadata.Shard) map[link]float64 {
 	return uses
 }
 
-// weighed is a partition of a busy topic.
+// weighed is a partition that may be swapped.
 type weighed struct {
-	rate float64
+	topic int // its index
+	rate  float64
 	// from is where it is without this plan; to points into the plan.
 	from metadata.ShardID
 	to   *metadata.ShardID
 }
 
-// filled is a shard with what it will have of the busy topics. Rates are whole numbers, so sums of
+// filled is a shard with what it will have. Rates are whole numbers, so sums of
 // them do not depend on the order of a map.
 type filled struct {
 	*metadata.Shard
 	links  map[link]float64
-	topics map[int][]weighed // by the topic's index
+	topics map[int][]*weighed
 	// pressure is the load of its busiest link.
 	pressure float64
 }
@@ -78,6 +79,8 @@ type swapper struct {
 	routes map[[2]metadata.ShardID]bool
 	// added counts the new routes from each broker.
 	added map[metadata.BrokerID]int
+	// led counts the partitions of each topic by the broker that is to lead them.
+	led []map[metadata.BrokerID]int
 	// leaving and returning spare improve its allocations.
 	leaving, returning []*weighed
 }
@@ -132,6 +135,7 @@ func swapBusy(shards []*metadata.Shard, topics []*metadata.Topic, placed [][]met
 
 	for i, t := range topics {
 		busy := told.Busy[t.Name]
+		s.led = append(s.led, map[metadata.BrokerID]int{})
 		for p, to := range placed[i] {
 			from := destination(t, int32(p))
 			s.routes[[2]metadata.ShardID{from, to}] = true
@@ -146,15 +150,16 @@ func swapBusy(shards []*metadata.Shard, topics []*metadata.Topic, placed [][]met
 				rate = quiet
 			}
 			s.add(shard, float64(rate))
-			if busy != nil && !shard.Pinned {
-				shard.topics[i] = append(shard.topics[i], weighed{float64(rate), from, &placed[i][p]})
+			// Coordinators are not moved to make room for others.
+			if !shard.Pinned && (busy != nil || !t.HasSlots()) {
+				s.put(shard, &weighed{topic: i, rate: float64(rate), from: from, to: &placed[i][p]})
 			}
 		}
 	}
 
 	for _, shard := range s.shards {
 		for _, partitions := range shard.topics {
-			slices.SortStableFunc(partitions, func(a, b weighed) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.rate, b.rate)) })
+			slices.SortStableFunc(partitions, func(a, b *weighed) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.rate, b.rate)) })
 		}
 	}
 
@@ -176,7 +181,7 @@ func newSwapper(shards []*metadata.Shard) *swapper {
 		routes: map[[2]metadata.ShardID]bool{}, added: map[metadata.BrokerID]int{},
 	}
 	for _, row := range shards {
-		shard := &filled{Shard: row, links: linksOf(row), topics: map[int][]weighed{}}
+		shard := &filled{Shard: row, links: linksOf(row), topics: map[int][]*weighed{}}
 		s.byID[row.ID] = shard
 		s.shards = append(s.shards, shard)
 		s.add(shard, 0) // Idle links count for the mean.
@@ -188,6 +193,17 @@ func (s *swapper) add(shard *filled, rate float64) {
 	for l, times := range shard.links {
 		s.load[l] += times * rate
 	}
+}
+
+func (s *swapper) put(shard *filled, p *weighed) {
+	*p.to = shard.ID
+	shard.topics[p.topic] = append(shard.topics[p.topic], p)
+	s.led[p.topic][shard.Home]++
+}
+
+func (s *swapper) remove(shard *filled, p *weighed) {
+	shard.topics[p.topic] = slices.DeleteFunc(shard.topics[p.topic], func(q *weighed) bool { return q == p })
+	s.led[p.topic][shard.Home]--
 }
 
 // relieve takes load off the shards of the busiest links, until the pass is content or nothing helps.
@@ -250,10 +266,7 @@ func (s *swapper) improve(best *swap, heavy, light *filled, newRoutes bool) {
 	mayGo := func(p *weighed, to *filled) bool {
 		return s.isRoute(p.from, to.ID) || newRoutes && s.added[s.byID[p.from].Home] < newRoutesMax
 	}
-	for _, topic := range slices.Sorted(maps.Keys(heavy.topics)) {
-		s.leaving = appendDistinct(s.leaving[:0], heavy.topics[topic])
-		s.returning = appendDistinct(s.returning[:0], light.topics[topic])
-
+	tryPairs := func() {
 		for _, p := range s.leaving {
 			if p.rate == 0 || !mayGo(p, light) {
 				continue
@@ -266,14 +279,35 @@ func (s *swapper) improve(best *swap, heavy, light *filled, newRoutes bool) {
 			}
 		}
 	}
+
+	for _, topic := range slices.Sorted(maps.Keys(heavy.topics)) {
+		s.leaving = appendDistinct(s.leaving[:0], heavy.topics[topic])
+		s.returning = appendDistinct(s.returning[:0], light.topics[topic])
+		tryPairs()
+	}
+
+	s.leaving = s.appendSurplus(s.leaving[:0], heavy, light)
+	s.returning = s.appendSurplus(s.returning[:0], light, heavy)
+	tryPairs()
 }
 
-// appendDistinct leaves out each partition that is like the one before it. The quiet ones from one shard all are,
+// appendSurplus adds the partitions that can go to another shard in exchange for one of any topic. Their own
+// topic stays as even, since the other broker leads fewer of its partitions.
+func (s *swapper) appendSurplus(kept []*weighed, from, to *filled) []*weighed {
+	for _, topic := range slices.Sorted(maps.Keys(from.topics)) {
+		if led := s.led[topic]; led[from.Home] > led[to.Home] {
+			kept = appendDistinct(kept, from.topics[topic])
+		}
+	}
+	return kept
+}
+
+// appendDistinct leaves out each partition that is like one that is there. The quiet ones from one shard all are,
 // and comparing them in pairs would take seconds for a wide topic.
-func appendDistinct(kept []*weighed, partitions []weighed) []*weighed {
-	for i := range partitions {
-		p := &partitions[i]
-		if i == 0 || p.rate != partitions[i-1].rate || p.from != partitions[i-1].from {
+func appendDistinct(kept, partitions []*weighed) []*weighed {
+	for _, p := range partitions {
+		alike := func(q *weighed) bool { return p.rate == q.rate && p.from == q.from }
+		if n := len(kept); n == 0 || !alike(kept[n-1]) && !slices.ContainsFunc(kept, alike) {
 			kept = append(kept, p)
 		}
 	}
@@ -299,6 +333,8 @@ func (s *swapper) take(w swap) {
 	s.addRoute(w.out.from, w.light.ID)
 	s.addRoute(w.back.from, w.heavy.ID)
 
-	*w.out.to, *w.back.to = w.light.ID, w.heavy.ID
-	*w.out, *w.back = *w.back, *w.out
+	s.remove(w.heavy, w.out)
+	s.remove(w.light, w.back)
+	s.put(w.light, w.out)
+	s.put(w.heavy, w.back)
 }

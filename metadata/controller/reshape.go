@@ -145,6 +145,11 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	if cl.Balanced == now {
 		return nil
 	}
+	if asking := cl.Balanced; w.Request != asking.Request && w.Request != asking.Pending {
+		asking.Pending = w.Request
+		return metadata.WriteBalanced(ctx, c.c.Store, c.fence, asking)
+	}
+
 	topics := c.c.View.Topics()
 	loads, ready := c.awaitLoads(cl, topics)
 	if !ready {
@@ -175,10 +180,10 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	return c.c.View.WaitFor(bounded, func() bool { return c.c.View.Cluster().Balanced == now })
 }
 
-// awaitLoads returns what the leaders tell when the cluster has grown. It is ready once all have, or
+// awaitLoads returns what the leaders tell for a growth or a request. It is ready once all have, or
 // else after loadsWait and without loads: a shard that has not told would pass for idle.
 func (c *Controller) awaitLoads(cl *metadata.Cluster, topics []*metadata.Topic) (loads partitionLoads, ready bool) {
-	if !cl.Grown() {
+	if !cl.NeedsLoads() {
 		return nil, true
 	}
 	if c.awaited.balanced != cl.Balanced {
