@@ -100,7 +100,7 @@ var narrower = []struct {
 	{"wal/trace", nil},
 	{"wal/tlsconn", nil},
 	{"wal/doorway", nil},
-	{"wal/transport", []string{"wal/doorway", "wal/nonblock", "wal/sleep", "wal/tlsconn"}},
+	{"wal/transport", []string{"wal/doorway", "wal/internal/fair", "wal/nonblock", "wal/sleep", "wal/tlsconn"}},
 	{"metadata/settings", []string{"wal/batch"}},
 	{"metadata/embedded", []string{"metadata", "wal/doorway", "wal/sleep", "wal/tlsconn", "wal/vfs"}},
 	{"metadata", []string{"wal/sleep"}},

@@ -21,8 +21,24 @@
 // Messages of one (from, to, shard) keep their order within a lane, also over
 // reconnects; between lanes there is no order, and any message may be lost.
 //
+// Shards take turns on the bulk lane, by bytes, so a quiet one waits for one message of another at most.
+//
 // The heartbeats that a broker sends at one moment share a write, and so do the responses
 // to them (gather.go). The frames are the same, so a peer need not know of it.
+//
+// # Links
+//
+// The transport judges the link to each peer, once for all shards (link.go). While entries are on
+// their way, it asks on the urgent lane how many bytes have arrived on the bulk one:
+//
+//	the responses show             then
+//	new bytes, however few         the link is up
+//	a peer that is busy with them  the link is up
+//	no new byte for 1 s            the connection is made anew, and a probe of 64 KiB is sent
+//	no new byte on that one        the link has stalled, until probes have passed for 2 s
+//
+// These messages are frames of shard 2^32-1, which older releases drop. Without responses nothing is judged.
+// When the urgent lane has needed a new connection, the bulk lane gets one too.
 //
 // # Handshake
 //
@@ -135,7 +151,7 @@
 //
 // Transport owns all of them, and Close waits for all: the listener's; one
 // reader for each connection that comes in; for each peer two senders (one per
-// lane), each with a watcher that notices a closed connection; a fixed number
+// lane), each with a watcher that notices a closed connection, and the link's judge; a fixed number
 // of snapshot senders; and the notifier, which alone calls Handler.Unreachable
 // and Handler.SnapshotSent, so that Send never calls back into its caller.
 //

@@ -2,8 +2,7 @@ package transport
 
 import (
 	"context"
-	"fmt"
-	"net"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,16 +10,17 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"thermocline/wal/internal/fair"
 	"thermocline/wal/nonblock"
 	"thermocline/wal/sleep"
 )
 
 const (
 	// takeMessages and takeBytes bound what is taken off a queue for one
-	// vectored write: enough to share a system call, and not so much that the
-	// queue's bound means little.
+	// vectored write: enough to share a system call, and not so much that another
+	// shard's turn is far away on a slow link.
 	takeMessages = 512
-	takeBytes    = 4 << 20
+	takeBytes    = 256 << 10
 	// directBytes bounds a message that its sender writes itself: more would hold it up for
 	// longer than a goroutine takes to wake.
 	directBytes = 128 << 10
@@ -32,6 +32,7 @@ type peer struct {
 	replica uint64
 	count   peerCounters
 	lanes   [2]*lane
+	link    *link
 	cancel  context.CancelFunc
 }
 
@@ -43,9 +44,11 @@ func newPeer(t *Transport, replica uint64) *peer {
 	p.cancel = cancel
 	p.lanes[laneBulk] = newLane(t, p, ctx, laneBulk, t.o.BulkMessages, t.o.BulkBytes, bulkTimeout)
 	p.lanes[laneUrgent] = newLane(t, p, ctx, laneUrgent, t.o.UrgentMessages, t.o.UrgentBytes, urgentTimeout)
+	p.link = newLink(t, p)
 	for _, l := range p.lanes {
 		t.start(l.run)
 	}
+	t.start(func() { p.link.run(ctx) })
 	return p
 }
 
@@ -62,14 +65,11 @@ type lane struct {
 	timeout time.Duration
 	wake    chan struct{}
 	// newest is the last connection that was made. failure is why none could be made since, or nil.
-	newest  atomic.Pointer[net.Conn]
+	newest  atomic.Pointer[connection]
 	failure atomic.Pointer[string]
-	// endedAt is when the last connection has ended, or nil while there is one.
-	endedAt atomic.Pointer[time.Time]
 
 	mu          sync.Mutex
-	queue       []*Message // waiting, in order
-	bytes       int        // of queue
+	queue       fair.Queue[*Message]
 	maxMessages int
 	maxBytes    int
 	// down: the peer did not answer and its next try is not due yet. What
@@ -86,8 +86,7 @@ type lane struct {
 	direct  *nonblock.Writer // nil unless conn can be written to without waiting
 	// begun are messages of which their sender has left a part in writer.
 	begun  []*Message
-	conn   net.Conn
-	dead   *atomic.Bool // set by conn's watcher
+	conn   *connection
 	writer frameWriter
 	reason string // of the last failure, to log a change and not each try
 }
@@ -124,13 +123,20 @@ func releasePayloads(m *Message) {
 // enqueue never blocks. With gather, the message waits for the next that is sent, or for sendQueued.
 func (l *lane) enqueue(m *Message, gather bool) {
 	n := messageBytes(m)
+	flow := uint64(0) // Small messages leave as they come.
+	if l.kind == laneBulk {
+		flow = uint64(m.Shard)
+		l.p.link.noteWork()
+	}
+
 	l.mu.Lock()
-	if l.gathered && l.bytes+n > packetBytes {
+	if l.gathered && l.queue.Bytes()+n > packetBytes {
 		l.sendQueued()
 		l.mu.Lock()
 	}
 
-	full := len(l.queue) > 0 && (len(l.queue) >= l.maxMessages || l.bytes+n > l.maxBytes)
+	// The backlog of other shards costs no shard its first message.
+	full := l.queue.Has(flow) && (l.queue.Len() >= l.maxMessages || l.queue.Bytes()+n > l.maxBytes)
 	if l.closed || l.down || full {
 		l.mu.Unlock()
 		l.drop(m)
@@ -138,9 +144,8 @@ func (l *lane) enqueue(m *Message, gather bool) {
 	}
 
 	// Behind a backlog, the message is the goroutine's to write.
-	l.gathered = len(l.queue) == 0 || l.gathered
-	l.queue = append(l.queue, m)
-	l.bytes += n
+	l.gathered = l.queue.Len() == 0 || l.gathered
+	l.queue.Push(flow, n, m)
 
 	gather = gather || l.responding && m.Raft.GetType() == raftpb.MsgHeartbeatResp
 	if gather {
@@ -159,10 +164,9 @@ func (l *lane) sendQueued() {
 	}
 	l.gathered = false
 
-	if l.bytes <= directBytes && !slices.ContainsFunc(l.queue, needsIO) && l.writing.TryLock() {
-		if l.direct != nil && len(l.begun) == 0 && !l.dead.Load() {
-			l.begun, l.queue = l.queue, l.begun
-			l.bytes = 0
+	if l.queue.Bytes() <= directBytes && !l.queue.ContainsFunc(needsIO) && l.writing.TryLock() {
+		if l.direct != nil && len(l.begun) == 0 && l.conn.isOpen() {
+			l.begun = l.queue.PopAll(l.begun)
 			l.mu.Unlock()
 			l.writeDirectly()
 			return
@@ -255,17 +259,19 @@ func (l *lane) refuse(m *Message, err error) {
 func (l *lane) queued() (messages, bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.queue), l.bytes
+	return l.queue.Len(), l.queue.Bytes()
 }
 
 // drop gives a message up, and says so.
 func (l *lane) drop(m *Message) {
 	releasePayloads(m)
 	l.p.count.drops.Add(1)
-	l.t.notify.unreachable(m.Shard, m.To)
+	if m.Shard != linkShard {
+		l.t.notify.unreachable(m.Shard, m.To)
+	}
 }
 
-// take moves the queue's front to batch.
+// take moves the messages whose turn it is to batch.
 func (l *lane) take(batch []*Message) []*Message {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -274,26 +280,19 @@ func (l *lane) take(batch []*Message) []*Message {
 		most = packetBytes
 	}
 
-	taken, k := 0, 0
-	for k < len(l.queue) && k < takeMessages && (k == 0 || taken < most) {
-		taken += messageBytes(l.queue[k])
-		k++
+	for taken := 0; l.queue.Len() > 0 && len(batch) < takeMessages && taken < most; {
+		m, n := l.queue.Pop()
+		batch = append(batch, m)
+		taken += n
 	}
-	batch = append(batch, l.queue[:k]...)
-	l.bytes -= taken
 	l.gathered = false
-	// What is left moves to the front; it is short unless the peer is slow.
-	rest := copy(l.queue, l.queue[k:])
-	clear(l.queue[rest:])
-	l.queue = l.queue[:rest]
 	return batch
 }
 
 // flush drops all that waits.
 func (l *lane) flush() {
 	l.mu.Lock()
-	queue := l.queue
-	l.queue, l.bytes = nil, 0
+	queue := l.queue.PopAll(nil)
 	l.gathered = false
 	l.mu.Unlock()
 	for _, m := range queue {
@@ -325,8 +324,10 @@ func (l *lane) run() {
 			continue
 		}
 		if !l.connected() {
+			began := time.Now()
 			if err := l.connect(); err != nil {
-				if !l.backOff(err, backoff.Pause(failures)) {
+				// An attempt that has timed out was its own pause.
+				if !l.backOff(err, backoff.Pause(failures)-time.Since(began)) {
 					return
 				}
 				failures++
@@ -351,57 +352,55 @@ func (l *lane) end() {
 	l.mu.Unlock()
 	l.flush()
 	if l.conn != nil {
-		l.conn.Close()
+		l.conn.end()
 	}
 	l.finishBegun()
 }
 
 func (l *lane) connected() bool {
-	if l.conn != nil && l.dead.Load() {
-		l.disconnect(fmt.Errorf("closed by the peer"))
+	if l.conn != nil && !l.conn.isOpen() {
+		l.disconnect(errors.New("it was closed, or has timed out"))
 	}
 	return l.conn != nil
 }
 
+// isDown tells whether the last connection has ended or none could be made.
+func (l *lane) isDown() bool {
+	conn := l.newest.Load()
+	return l.failure.Load() != nil || conn != nil && !conn.isOpen()
+}
+
 func (l *lane) connect() error {
-	conn, err := l.t.o.dial(l.ctx, l.p.replica, l.kind)
+	socket, err := l.t.o.dial(l.ctx, l.p.replica, l.kind)
 	if err != nil {
 		l.p.count.failures.Add(1)
 		l.failure.Store(new(err.Error()))
 		return err
 	}
-	l.failure.Store(nil)
-	l.newest.Store(&conn)
-	l.endedAt.Store(nil)
-	if l.kind == laneUrgent {
-		l.p.lanes[laneBulk].closeUnlessAt(conn.RemoteAddr())
+
+	conn := &connection{Conn: socket, madeAt: time.Now()}
+	l.conn, l.direct = conn, nonblock.NewWriter(socket)
+	l.t.start(func() { conn.awaitEnd(l.ctx) })
+
+	lost := l.newest.Swap(conn)
+	if lost != nil && l.kind == laneUrgent {
+		l.p.lanes[laneBulk].abortIfOlder(*lost.endedAt.Load())
 	}
+
+	l.failure.Store(nil)
 	l.p.count.connects.Add(1)
 	l.reason = ""
-	l.t.log.Info("connected", "peer", l.t.nameOf(l.p.replica), "lane", l.kind.String(), "address", conn.RemoteAddr().String())
-	dead := new(atomic.Bool)
-	l.conn, l.dead, l.direct = conn, dead, nonblock.NewWriter(conn)
-	// Nothing ever comes back on a lane, so a read ends only when the
-	// connection does. Closing it also ends a write that is under way.
-	stop := context.AfterFunc(l.ctx, func() { conn.Close() })
-	l.t.start(func() {
-		defer stop()
-		var b [1]byte
-		_, _ = conn.Read(b[:])
-		if l.newest.Load() == &conn {
-			l.endedAt.Store(new(time.Now()))
-		}
-		dead.Store(true)
-		conn.Close()
-	})
+	if !l.p.link.stalled.Load() {
+		l.t.log.Info("connected", "peer", l.t.nameOf(l.p.replica), "lane", l.kind.String(), "address", socket.RemoteAddr().String())
+	}
 	return nil
 }
 
-// closeUnlessAt closes a connection to an address that the peer has left. Nothing there would refuse a write, so
-// the lane would wait for its whole time-out.
-func (l *lane) closeUnlessAt(addr net.Addr) {
-	if conn := l.newest.Load(); conn != nil && (*conn).RemoteAddr().String() != addr.String() {
-		(*conn).Close()
+// abortIfOlder ends a connection that was there when the urgent one broke. After an outage it would wait
+// for TCP's next retransmission, which may be as far away as the outage was long. Or the peer has left its address.
+func (l *lane) abortIfOlder(broken time.Time) {
+	if conn := l.newest.Load(); conn != nil && conn.madeAt.Before(broken) {
+		conn.abort()
 	}
 }
 
@@ -410,9 +409,9 @@ func (l *lane) disconnect(err error) {
 	if l.conn == nil {
 		return
 	}
-	l.conn.Close()
+	l.conn.abort()
 	l.conn, l.direct = nil, nil
-	if l.ctx.Err() == nil {
+	if l.ctx.Err() == nil && !l.p.link.stalled.Load() {
 		l.t.log.Warn("connection lost", "peer", l.t.nameOf(l.p.replica), "lane", l.kind.String(), "reason", err)
 	}
 }
@@ -429,12 +428,8 @@ func (l *lane) backOff(err error, d time.Duration) bool {
 	}
 	l.setDown(true)
 	l.flush()
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-l.ctx.Done():
+	if !sleepFor(l.ctx, d) {
 		return false
-	case <-timer.C:
 	}
 	l.setDown(false)
 	return true

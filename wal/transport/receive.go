@@ -32,6 +32,7 @@ type inbound struct {
 	conn net.Conn
 	from uint64        // whose it is, once that is proved; under Transport.mu
 	done chan struct{} // closed when the reader has ended
+	arrivals
 }
 
 // accept takes connections until the listener closes.
@@ -66,16 +67,7 @@ func (t *Transport) accept() {
 }
 
 // pause waits; false when the transport closes meanwhile.
-func (t *Transport) pause(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-t.ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
-}
+func (t *Transport) pause(d time.Duration) bool { return sleepFor(t.ctx, d) }
 
 func (t *Transport) admit(c *inbound) bool {
 	t.mu.Lock()
@@ -136,7 +128,7 @@ func (t *Transport) serve(c *inbound) {
 	case laneTunnel:
 		t.o.Tunnel(c.conn)
 	default:
-		err = t.receive(c.conn, p, h)
+		err = t.receive(c, p, h)
 	}
 	t.closing(h, err)
 }
@@ -281,12 +273,15 @@ func (t *Transport) refuse(c *inbound, h hello, p *proof, st status, err error) 
 }
 
 // receive hands frames to the handler until the connection ends.
-func (t *Transport) receive(conn net.Conn, p *peer, h hello) error {
+func (t *Transport) receive(c *inbound, p *peer, h hello) error {
+	conn := c.conn
 	from := nonblock.NewReader(conn)
 	if h.lane == laneUrgent {
 		responses := responder{from: from, to: p.lanes[laneUrgent]}
 		defer responses.flush()
 		from = responses
+	} else {
+		from = countingReader{from: from, arrivals: &c.arrivals}
 	}
 
 	r := bufio.NewReaderSize(from, readBuffer)
@@ -318,6 +313,11 @@ func (t *Transport) receive(conn net.Conn, p *peer, h hello) error {
 		}
 		p.count.framesIn.Add(1)
 		p.count.bytesIn.Add(uint64(f.size))
+		if in.Shard == linkShard {
+			putPayloads(t.o.Buffers, in)
+			p.link.receive(in.Raft)
+			continue
+		}
 		t.o.Handler.Receive(in)
 	}
 }

@@ -45,7 +45,12 @@ const (
 	// hold bulk for a while; urgent is never held.
 	bulkTimeout   = 30 * time.Second
 	urgentTimeout = 5 * time.Second
-	backoffMin    = 20 * time.Millisecond
+	// outageTimeout is for how long the kernel retransmits heartbeats. Its pauses double, so after a longer
+	// outage a new connection is there sooner.
+	outageTimeout = 2 * time.Second
+	// unsentMax bounds the entries that wait in the kernel, where shards take no turns. Those on their way do not count.
+	unsentMax  = 256 << 10
+	backoffMin = 20 * time.Millisecond
 	// backoffMax is short: a peer that is back should be heard well within a
 	// failover's time, and a refused dial costs nearly nothing.
 	backoffMax = time.Second
@@ -82,7 +87,7 @@ type Options struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
 	// Each lane to each peer has a queue bounded by messages and bytes. What
-	// does not fit is dropped; one message of any size fits an empty queue.
+	// does not fit is dropped; one message of any size fits an empty queue, and one of each shard the bulk lane's.
 	BulkMessages, BulkBytes     int
 	UrgentMessages, UrgentBytes int
 	// Snapshots bounds snapshot streams under way, in each direction.
@@ -258,7 +263,11 @@ func (t *Transport) HungUp(replica uint64, within time.Duration) bool {
 	if p == nil {
 		return false
 	}
-	ended := p.lanes[laneUrgent].endedAt.Load()
+	conn := p.lanes[laneUrgent].newest.Load()
+	if conn == nil {
+		return false
+	}
+	ended := conn.endedAt.Load()
 	return ended != nil && time.Since(*ended) < within
 }
 
@@ -391,7 +400,13 @@ func tuneSocket(conn net.Conn, lane laneKind, buffer int) {
 	if small {
 		timeout = urgentTimeout
 	}
+	if lane == laneUrgent {
+		timeout = outageTimeout
+	}
 	setUserTimeout(tcp, timeout)
+	if lane == laneBulk || lane == laneSnapshot {
+		boundUnsent(tcp, unsentMax)
+	}
 	if buffer > 0 && !small {
 		_ = tcp.SetReadBuffer(buffer)
 		_ = tcp.SetWriteBuffer(buffer)

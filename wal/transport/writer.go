@@ -26,7 +26,7 @@ const (
 // possible: headers from its own buffer, payloads from where they are. It
 // holds payloads from add until the flush after it, and releases each once.
 type frameWriter struct {
-	conn    net.Conn
+	conn    *connection
 	timeout time.Duration
 	scratch []byte // headers; vec points into it (and into what it was before it grew)
 	from    int    // where the header bytes begin that are not in vec yet
@@ -39,7 +39,7 @@ type frameWriter struct {
 	broken bool
 }
 
-func (w *frameWriter) begin(conn net.Conn, timeout time.Duration) {
+func (w *frameWriter) begin(conn *connection, timeout time.Duration) {
 	w.conn, w.timeout, w.written, w.broken = conn, timeout, 0, false
 }
 
@@ -150,9 +150,16 @@ func (w *frameWriter) cutHeaders() {
 	}
 }
 
+// offer makes what is gathered ready to be written, and counts it as on its way.
+func (w *frameWriter) offer() {
+	w.cutHeaders()
+	w.conn.offered.Add(uint64(w.pending))
+	w.pending = 0
+}
+
 // tryFlush writes what the socket takes at once, and tells whether that was all. If not, flush writes the rest.
 func (w *frameWriter) tryFlush(direct *nonblock.Writer) bool {
-	w.cutHeaders()
+	w.offer()
 	n, rest := direct.TryWrite(w.vec)
 	w.written += int64(n)
 	w.vec = slices.Delete(w.vec, 0, len(w.vec)-len(rest))
@@ -161,7 +168,7 @@ func (w *frameWriter) tryFlush(direct *nonblock.Writer) bool {
 
 // flush writes what is gathered and releases its payloads.
 func (w *frameWriter) flush() error {
-	w.cutHeaders()
+	w.offer()
 	if len(w.vec) == 0 {
 		return nil
 	}
@@ -169,7 +176,7 @@ func (w *frameWriter) flush() error {
 	if err == nil {
 		bufs := net.Buffers(w.vec)
 		var n int64
-		n, err = tlsconn.Write(w.conn, &bufs)
+		n, err = tlsconn.Write(w.conn.Conn, &bufs)
 		w.written += n
 	}
 	w.reset()

@@ -1,0 +1,92 @@
+// Package fair has a queue in which flows take turns by bytes (weighted fair queueing).
+//
+// Each flow keeps its order. A small item of a flow that has nothing waiting leaves before the
+// backlog of the others, and no item waits for longer than its share of the bytes takes.
+package fair
+
+import (
+	"slices"
+	"sort"
+)
+
+// Queue is not safe for concurrent use. Its zero value is empty. The caller bounds it.
+type Queue[T any] struct {
+	// items[head:] wait, in the order of their ends.
+	items []item[T]
+	head  int
+	bytes int
+
+	// now is the virtual time: the bytes that a flow would have sent that had always been busy.
+	now uint64
+	// ends has the end of the last item of each flow that has one waiting.
+	ends map[uint64]uint64
+}
+
+type item[T any] struct {
+	value T
+	flow  uint64
+	bytes int
+	// end is the virtual time at which its last byte would leave.
+	end uint64
+}
+
+// Len is the number of items.
+func (q *Queue[T]) Len() int { return len(q.items) - q.head }
+
+// Bytes is the sum of their sizes.
+func (q *Queue[T]) Bytes() int { return q.bytes }
+
+// Has tells whether an item of a flow waits.
+func (q *Queue[T]) Has(flow uint64) bool { return q.ends[flow] != 0 }
+
+// ContainsFunc tells whether an item waits for which f is true.
+func (q *Queue[T]) ContainsFunc(f func(T) bool) bool {
+	return slices.ContainsFunc(q.items[q.head:], func(it item[T]) bool { return f(it.value) })
+}
+
+// Push adds an item behind the others of its flow.
+func (q *Queue[T]) Push(flow uint64, bytes int, value T) {
+	if q.ends == nil {
+		q.ends = map[uint64]uint64{}
+	}
+	end := max(q.now, q.ends[flow]) + uint64(max(bytes, 1))
+	q.ends[flow] = end
+
+	waiting := q.items[q.head:]
+	at := sort.Search(len(waiting), func(i int) bool { return waiting[i].end > end })
+	q.items = slices.Insert(q.items, q.head+at, item[T]{value: value, flow: flow, bytes: bytes, end: end})
+	q.bytes += bytes
+}
+
+// NextBytes is the size of the item whose turn it is. The queue must not be empty.
+func (q *Queue[T]) NextBytes() int { return q.items[q.head].bytes }
+
+// Pop removes the item whose turn it is. The queue must not be empty.
+func (q *Queue[T]) Pop() (value T, bytes int) {
+	next := q.items[q.head]
+	q.items[q.head] = item[T]{}
+	q.head++
+	q.bytes -= next.bytes
+
+	// Time passes with every item, so a large one cannot be overtaken by small ones for ever.
+	share := uint64(next.bytes/len(q.ends) + 1)
+	q.now = min(q.now+share, next.end)
+	if q.ends[next.flow] == next.end {
+		delete(q.ends, next.flow)
+	}
+
+	if q.head >= q.Len() {
+		q.items = slices.Delete(q.items, 0, q.head)
+		q.head = 0
+	}
+	return next.value, next.bytes
+}
+
+// PopAll appends all items to list, in their order.
+func (q *Queue[T]) PopAll(list []T) []T {
+	for q.Len() > 0 {
+		value, _ := q.Pop()
+		list = append(list, value)
+	}
+	return list
+}
