@@ -97,8 +97,9 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 	})
 	policy, keepRecords := ackPolicy(&b.cfg, b.settings.Values(), &insync.Keeper{Store: b.uploads, Ready: b.witness.Wait, View: b.view, Rebuilt: b.fail})
 	b.replicas = replica.New(replica.Options{
-		Broker: b.id, Replica: b.replica, View: b.view, Store: b.store, InSync: policy,
+		Broker: b.id, Replica: b.replica, View: b.view, Store: b.store, InSync: policy, MaxLag: b.settings.Values().Millis("replica.lag.time.max.ms"),
 		Log: b.writer.Writer, FS: disk, Dir: datadir.LogDir, Recovered: recovered, Committed: b.witness.Committed, Doubt: b.witness.Doubt, Send: b.send,
+		Link: func(peer uint64) transport.LinkState { return b.peers.Link(peer) },
 		First: func(ctx context.Context, id metadata.ShardID) (shard.First, error) {
 			newest, _ := b.view.SnapshotPointer(id)
 			if row := b.view.Cluster().Shard(id); row != nil && row.Added {

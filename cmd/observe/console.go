@@ -44,7 +44,7 @@ func (b *Broker) Report() survey.Report {
 	}
 	r := survey.Report{
 		Drained: b.Office.Drained(b.ID), Remarks: unsigned(st.Remarks), Store: storeurl.Redact(b.Config.StoreURL), Bucket: st.Bucket,
-		Log: survey.Log{Used: st.Log.Used, Max: st.Log.Max, TimeToFull: float64(st.Log.TimeToFull)}, Unreachable: b.linkFailures(),
+		Log: survey.Log{Used: st.Log.Used, Max: st.Log.Max, TimeToFull: float64(st.Log.TimeToFull)}, Unreachable: b.linkFailures(), StalledLinks: b.stalledLinks(), Stuck: st.stuck,
 		Copy: st.Restorable.Copy, Handover: st.Restorable.Handover, StoreMove: marker.FollowerOf(b.Store.Uploads).Position(),
 	}
 	if r.StoreMove != nil && r.StoreMove.Arrived {
@@ -63,11 +63,10 @@ func (b *Broker) Report() survey.Report {
 
 func (b *Broker) ledShard(st *ShardStatus) survey.Shard {
 	s := survey.Shard{ID: metadata.ShardID(st.Shard), Leader: b.ID, Term: st.Term}
-	recorded := slices.ContainsFunc(st.Voters, func(v ReplicaStatus) bool { return v.InSync })
 	for _, v := range st.Voters {
 		r := survey.Replica{Broker: metadata.BrokerID(v.Broker), Follows: true}
 		if r.Broker != b.ID {
-			r.Follows, r.Behind = v.State == "StateReplicate" && (v.InSync || !recorded), behind(st.Commit, v.Match)
+			r.Follows, r.Behind = v.KeepsUp, behind(st.Commit, v.Match)
 		}
 		s.Replicas = append(s.Replicas, r)
 	}

@@ -230,10 +230,7 @@ func underReplicated(s *figures) (n float64) {
 	for i := range s.shards {
 		f := &s.shards[i]
 		behind := func(p shard.PeerStatus) bool {
-			if set := f.status.InSync; set.Members != nil {
-				return set.Stalled || !slices.Contains(set.Members, p.Replica)
-			}
-			return p.Replica != f.status.Replica && (p.Learner || p.State != "StateReplicate" || !p.Active && p.Match < f.status.Commit)
+			return f.status.InSync.Stalled || p.Replica != f.status.Replica && !p.KeepsUp
 		}
 		if f.status.Ready && slices.ContainsFunc(f.status.Peers, behind) {
 			n += float64(f.set.Partitions)

@@ -14,6 +14,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
 	"thermocline/tiering/object"
+	"thermocline/wal/transport"
 )
 
 // Ready tells whether every shard that should be here runs, has a leader and has caught up; the
@@ -89,6 +90,16 @@ func (b *Broker) linkFailures() map[metadata.BrokerID]string {
 		}
 	}
 	return failures
+}
+
+// stalledLinks names the brokers that small messages reach, and large ones do not.
+func (b *Broker) stalledLinks() (to []metadata.BrokerID) {
+	for _, other := range b.View.Cluster().Brokers {
+		if b.Peers != nil && b.Peers.Link(uint64(other.Replica)) == transport.LinkStalled {
+			to = append(to, other.ID)
+		}
+	}
+	return to
 }
 
 // gains tells that a shard's replica is moving here, or that it is to get one more while this broker

@@ -17,6 +17,9 @@ import (
 // Status is what /status shows of a broker. Replicas are strings (r and
 // hexadecimal digits), since many readers of JSON round numbers of 64 bits.
 type Status struct {
+	// stuck is survey.Report.Stuck.
+	stuck []metadata.ShardID
+
 	Broker  int32  `json:"broker"`
 	Replica string `json:"replica"`
 	Cluster string `json:"cluster"`
@@ -86,6 +89,8 @@ type ReplicaStatus struct {
 	State string `json:"state,omitempty"`
 	// InSync, on a leader: the store's record names it as one that has all that is acknowledged.
 	InSync bool `json:"in_sync,omitempty"`
+	// KeepsUp, on a leader: this follower responds and lacks little, and is in the in-sync set if there is one.
+	KeepsUp bool `json:"keeps_up,omitempty"`
 }
 
 // ShardStatus is the state of the replica that this broker has of a shard.
@@ -159,6 +164,9 @@ func (b *Broker) Status() Status {
 		parts := o.State().Status()
 		one.Partitions, one.Topics = parts.Partitions, parts.Topics
 		s.Shards = append(s.Shards, one)
+		if time.Duration(st.CommitWaitTicks)*shard.DefaultTick >= survey.StuckAfter {
+			s.stuck = append(s.stuck, o.ID)
+		}
 	}
 	s.Unled, s.Restorable = b.unled(s.Shards), restorable(b.View.Cuts())
 	s.Restorable.Copy, s.Restorable.Handover = b.storeCopy(), b.handover()
@@ -197,7 +205,7 @@ func shardStatus(c *metadata.Cluster, st shard.Status) ShardStatus {
 	member := func(id uint64) ReplicaStatus {
 		r := ReplicaStatus{Broker: int32(holder(c, metadata.ReplicaID(id))), Replica: metadata.ReplicaID(id).String()}
 		if at := slices.IndexFunc(st.Peers, func(p shard.PeerStatus) bool { return uint64(p.Replica) == id }); at >= 0 {
-			r.Match, r.State = st.Peers[at].Match, st.Peers[at].State
+			r.Match, r.State, r.KeepsUp = st.Peers[at].Match, st.Peers[at].State, st.Peers[at].KeepsUp
 		}
 		r.InSync = (st.InSync.Recorded || len(st.InSync.Unrecorded) > 0) && slices.Contains(st.InSync.Members, shard.ReplicaID(id))
 		return r

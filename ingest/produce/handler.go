@@ -40,10 +40,14 @@ type Conn struct {
 	lanes    lanes
 	refusals refusals
 	waits    failedWaits
+	// source is the connection's shard.Proposal.Source, or 0 before its first proposal. Its reader owns it.
+	source uint64
 }
 
 // Handler serves the produce requests of one broker.
 type Handler struct {
+	// sources counts the connections that have produced.
+	sources                 atomic.Uint64
 	o                       Options
 	batches, records, bytes atomic.Int64
 }

@@ -54,6 +54,10 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		return
 	}
 
+	if req.conn.source == 0 {
+		req.conn.source = h.sources.Add(1)
+	}
+
 	req.results.expect(len(proposals))
 	deadline := time.Now().Add(max(req.timeout(queueWait), queuePoll))
 
@@ -64,6 +68,7 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p.deadline = deadline
 		req.wire.Hold()
 		p.Acks = p.acks()
+		p.Source = req.conn.source
 		p.Copied = req.wire.Release
 		p.Done = p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.

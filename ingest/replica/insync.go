@@ -28,20 +28,30 @@ func (p *InSyncPolicy) options(view *metadata.View, id metadata.ShardID) *shard.
 		return nil
 	}
 	return &shard.InSyncOptions{
-		LagTicks: int(min(max(p.MaxLag/shard.DefaultTick, 1), math.MaxInt32)),
+		LagTicks: max(ticksOf(p.MaxLag), 1),
 		Binding:  func() bool { return view.Cluster().AcksInSync(id) },
 		Leased:   func() bool { return view.Cluster().AcksLeased(id) },
 		Absent:   func(replica shard.ReplicaID) bool { return view.Absent(metadata.ReplicaID(replica)) },
 	}
 }
 
-// InSyncBrokers are the brokers of the in-sync set, in order; nil unless this replica
-// leads and keeps one.
+// ticksOf rounds up.
+func ticksOf(d time.Duration) int {
+	return int(min(math.Ceil(float64(d)/float64(shard.DefaultTick)), math.MaxInt32))
+}
+
+// InSyncBrokers are the brokers of the in-sync set, in order; nil unless this replica leads. Under ack.policy
+// quorum they are the leader and those that keep up with it, once it knows.
 func (r *Replica) InSyncBrokers(row *metadata.Shard) (brokers []metadata.BrokerID) {
 	if row == nil {
 		return nil
 	}
-	for _, m := range r.InSync().Members {
+
+	members := r.InSync().Members
+	if followers, settled := r.KeepingUp(); members == nil && settled {
+		members = append(slices.Clip(followers), r.Leadership().Leader)
+	}
+	for _, m := range members {
 		if b, ok := row.BrokerOf(metadata.ReplicaID(m)); ok {
 			brokers = append(brokers, b)
 		}

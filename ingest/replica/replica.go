@@ -24,10 +24,9 @@ type Replica struct {
 	// Log names the shard in each line.
 	Log *slog.Logger
 
-	set       *partition.Set
-	cancel    context.CancelFunc
-	work      sync.WaitGroup
-	followers followers
+	set    *partition.Set
+	cancel context.CancelFunc
+	work   sync.WaitGroup
 	// leaderChanges counts changes of leader that the replica has seen.
 	leaderChanges atomic.Int64
 }
@@ -89,6 +88,13 @@ func (r *Replica) HandTo(row *metadata.Shard, to metadata.BrokerID) {
 	}
 }
 
+// Follows tells whether another replica keeps up with this one, which leads. Consumers are sent to
+// such a one only: from one that is cut off they would not hear of new records.
+func (r *Replica) Follows(other metadata.ReplicaID) bool {
+	followers, _ := r.KeepingUp()
+	return slices.Contains(followers, shard.ReplicaID(other)) && r.mayBeInSync(shard.ReplicaID(other))
+}
+
 // mayBeInSync is false if this replica keeps an in-sync set, and the other one is not in it.
 func (r *Replica) mayBeInSync(other shard.ReplicaID) bool {
 	members := r.InSync().Members
@@ -117,6 +123,8 @@ func (r *Replica) close(ctx context.Context, o *Options) {
 	r.cancel()
 	r.work.Wait()
 	r.HandOver(ctx)
-	r.leave(ctx, o.View, o.Broker)
+	if o.InSync != nil {
+		r.leave(ctx, o.View, o.Broker)
+	}
 	r.Stop()
 }

@@ -33,6 +33,8 @@ type Options struct {
 	Recovered map[wal.ShardID]*wal.RecoveredShard
 	// Send hands a message to the transport; it does not block.
 	Send func(*transport.Message)
+	// Link, if not nil, tells what reaches a peer; it does not block either.
+	Link func(replica uint64) transport.LinkState
 
 	Buffers *shard.Buffers
 	Stats   *shard.Stats
@@ -49,6 +51,8 @@ type Options struct {
 	NoFastPath bool
 	// InSync is nil under ack.policy quorum.
 	InSync *InSyncPolicy
+	// MaxLag is replica.lag.time.max.ms under that policy; 0 is its default.
+	MaxLag time.Duration
 
 	// Work runs beside each replica, Duties while its shard is led here.
 	Work   []Work
@@ -191,7 +195,8 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 		},
 		Log: s.o.Log, FS: s.o.FS, Dir: s.o.Dir,
 		Voters: voters, First: first, Committed: committed, Doubt: doubt,
-		Send:   s.o.Send,
+		Send: s.o.Send,
+		Link: s.o.Link, LagTicks: ticksOf(s.o.MaxLag),
 		Record: func(ctx context.Context, r shard.InSyncRecord) error { return s.o.InSync.Record(ctx, row.ID, r) },
 		Load:   func() shard.Load { return s.load(row.ID) },
 		Budget: s.o.Log.Usage().Max,

@@ -16,6 +16,8 @@ const (
 	freeShare, throttleShare = 8, 64
 	// throttleLeast keeps a throttled shard going, one payload at a time.
 	throttleLeast = 64 << 10
+	// spareBytes of small proposals pass in each tick though the links have no room, so that a quiet client waits for one backlog, not two.
+	spareBytes = 16 << 10
 	// unacknowledgedMax bounds the applied entries whose clients wait for the in-sync set.
 	unacknowledgedMax = 1 << 14
 )
@@ -30,6 +32,8 @@ type admission struct {
 	// allow is the bytes of client data that may still be taken in this tick. It belongs to
 	// the shard's goroutine.
 	allow int
+	// spare is what is left of spareBytes in this tick.
+	spare int
 
 	logFull     atomic.Bool // a replica's log has used up its budget
 	volumesFull atomic.Bool // see logRoom.tooManyFull
@@ -53,6 +57,7 @@ func (a *admission) tick(worst int, volumesFull bool, unacknowledged int) {
 	}
 	// What the last proposal took beyond its share is paid back first.
 	a.allow = min(a.allow+share, share)
+	a.spare = spareBytes
 }
 
 // PauseClients keeps all but the system's proposals waiting in the queue, from the next tick on. resume must be called once.

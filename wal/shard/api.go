@@ -119,6 +119,9 @@ type Proposal struct {
 	Acks  Acks
 	// Class says which part of the log's budget the commands may use.
 	Class Class
+	// Source names who proposes, such as a client's connection. Proposals of one source keep their order.
+	// Sources take turns while the shard is busy.
+	Source uint64
 	// Inline lets Propose do the shard's work itself if the shard is idle, callbacks of any proposal
 	// included. The caller must hold no lock that one of those takes.
 	Inline bool

@@ -119,6 +119,7 @@ type testReplica struct {
 	cut   bool // no messages in or out
 	slow  bool // appends are not answered, nor read-backs, which wait in loads
 	loads []PayloadLoad
+	links map[uint64]transport.LinkState // as its transport would tell
 }
 
 // testCluster delivers messages between cores at once, in order.
@@ -183,6 +184,7 @@ func (c *testCluster) start(r *testReplica) {
 	core, err := NewCore(o)
 	c.must(err)
 	r.core = core
+	core.links.link = func(peer uint64) transport.LinkState { return r.links[peer] }
 }
 
 // flush carries out the replica's outbox; appends are answered unless slow.

@@ -67,22 +67,24 @@ type Core struct {
 	st        *storage
 	table     *payloadTable
 
-	clock     raftClock
-	inbound   inbound
-	outbound  outbound
-	proposals proposals
-	appends   appends
-	committed committed
-	reads     reads
-	snapshots snapshots
-	members   membership
-	inSync    inSync
-	restorer  restorer
-	room      logRoom
-	guard     rollbackGuard
-	receipts  receipts
-	links     links
-	out       Outbox
+	clock      raftClock
+	inbound    inbound
+	outbound   outbound
+	proposals  proposals
+	appends    appends
+	committed  committed
+	reads      reads
+	snapshots  snapshots
+	members    membership
+	inSync     inSync
+	restorer   restorer
+	room       logRoom
+	guard      rollbackGuard
+	receipts   receipts
+	links      links
+	pace       pace
+	quiescence quiescence
+	out        Outbox
 }
 
 // Outbox is what the driver must do next. Appends go to the log in order, each
@@ -124,11 +126,14 @@ func NewCore(o Options) (*Core, error) {
 	c.proposals = newProposals(&c.o, &c.at, &c.room)
 	c.appends = appends{o: &c.o, at: &c.at, table: c.table, generation: 1}
 	c.members.conf = &raftpb.ConfState{}
-	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, links: &c.links, pace: pace{o: o.InSync}}
+	c.inSync = inSync{o: &c.o, at: &c.at, members: &c.members, room: &c.room, pace: &c.pace}
+	c.quiescence.core = c
+	c.pace = newPace(&c.o, &c.at, &c.links)
 	c.snapshots.files.shard = o.Shard
 	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard, receipts: &c.receipts}
-	c.outbound.links, c.outbound.set, c.outbound.appends = &c.links, &c.inSync, &c.appends
-	c.links = links{o: &c.o, at: &c.at, room: &c.room}
+	c.outbound.links, c.outbound.set, c.outbound.pace = &c.links, &c.inSync, &c.pace
+	c.outbound.backlogs = backlogs{pace: &c.pace, set: &c.inSync}
+	c.links = links{o: &c.o, at: &c.at, room: &c.room, members: &c.members}
 	c.receipts = receipts{at: &c.at, room: &c.room, members: &c.members, set: &c.inSync}
 	c.guard = rollbackGuard{o: &c.o, at: &c.at, st: c.st}
 	c.restorer = restorer{o: &c.o, at: &c.at, st: c.st, snapshots: &c.snapshots, members: &c.members, published: &c.published}
@@ -172,7 +177,7 @@ func (c *Core) Tick() {
 	if c.at.failed != nil {
 		return
 	}
-	countSkipped(c)
+	c.quiescence.countSkipped()
 	c.at.tick++
 	if c.at.leads() {
 		c.at.ledAt = c.at.tick
@@ -186,9 +191,14 @@ func (c *Core) Tick() {
 		c.outbound.transfer = transfer{}
 	}
 	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
+	if c.pace.tick(c.rn, c.members.voters(), &c.inSync, c.clock.late) {
+		c.published.again = true
+	}
 	if c.inSync.tick(c.rn, c.clock.late) {
 		c.published.again = true
 	}
+	c.outbound.backlogs.tick()
+	c.at.commitLag.measure(c.at.commit, min(c.at.commit+1, c.at.end), tick)
 	c.at.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late)
 	c.guard.tick()
 	c.appends.flush()
@@ -201,13 +211,9 @@ func (c *Core) Tick() {
 		c.o.Logger.Warn("this broker's disk is slower than those of its followers: it transfers the shard's leadership", "shard", c.o.Shard)
 		c.TransferLeader(0)
 	}
-	if c.at.steps() && c.links.tick(c.rn, c.clock.late) {
-		c.o.Logger.Warn("the shard's followers get this broker's heartbeats, but not its entries: it leaves the leadership to them. "+
-			"Check the MTU and the speed of its links to the other brokers", "shard", c.o.Shard)
+	if c.at.steps() && c.links.tick() {
+		c.o.Logger.Warn("the shard's followers get this broker's heartbeats, but not its entries: it leaves the leadership to them", "shard", c.o.Shard)
 		c.restartRaft()
-	}
-	for _, m := range c.links.probe(c.members.conf.GetVoters()) {
-		c.outbound.send(c.rn, m)
 	}
 }
 
@@ -324,7 +330,8 @@ func (c *Core) handle(rd raft.Ready) {
 // applied.
 func (c *Core) changeRole(role raft.StateType, lead uint64) {
 	led := c.at.role == raft.StateLeader
-	c.at.role, c.at.lead, c.at.skipped = role, lead, 0
+	c.at.role, c.at.lead = role, lead
+	c.quiescence.heard()
 	c.published.again = true
 	c.published.tellLead(&c.at, c.o.Publish)
 	if led == (role == raft.StateLeader) {
@@ -490,6 +497,7 @@ func (c *Core) restartRaft() {
 // settle draws the consequences of everything that happened.
 func (c *Core) settle() {
 	sm := c.o.StateMachine
+	c.pace.follow()
 	c.inSync.follow()
 	c.published.tellLead(&c.at, c.o.Publish)
 	c.at.hw = c.at.ackBound(c.inSync.gate(c.rn))

@@ -57,7 +57,7 @@ func (c *Core) Step(in *transport.Inbound) {
 		c.outbound.resends.hear(in.Raft)
 	}
 	known := c.at.hear(in.Raft, in.HW)
-	c.inSync.pace.hear(in.Raft, &c.at)
+	c.pace.hear(in.Raft)
 	// An error means that raft does not know the sender: no harm, no effect.
 	_ = c.rn.Step(in.Raft)
 	c.receipts.asked = in.Raft.GetType() == raftpb.MsgApp && in.Raft.GetRejectHint() > 0
@@ -67,6 +67,7 @@ func (c *Core) Step(in *transport.Inbound) {
 		c.settle()
 	}
 	if known {
+		c.quiescence.heard()
 		c.links.hearLeader(in.Raft, in.HW)
 	}
 	c.inbound.done()
@@ -123,9 +124,6 @@ func (n *inbound) check(in *transport.Inbound) error {
 	}
 	if err := n.checkClaims(in.Raft); err != nil {
 		return err
-	}
-	if in.Raft.GetType() == raftpb.MsgAppResp {
-		n.links.hearProbed(in.From)
 	}
 	if in.Raft.GetType() == raftpb.MsgPreVote {
 		n.links.hearAsker(in.From)

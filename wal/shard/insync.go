@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"maps"
 	"math"
 	"slices"
 
@@ -83,8 +82,7 @@ type inSync struct {
 	at      *standing
 	members *membership
 	room    *logRoom
-	links   *links
-	pace    pace
+	pace    *pace
 	inSyncTerm
 }
 
@@ -113,7 +111,6 @@ func (s *inSync) follow() {
 		// A lone voter is all that any record names: it need not write one.
 		alone := len(all) == 1
 		s.inSyncTerm = inSyncTerm{promised: all, wanted: all, last: InSyncRecord{Term: s.at.term}, confirmed: alone}
-		s.pace.begin(s.at.tick)
 		s.publish(InSync{Members: all, Recorded: alone})
 	case !leads && s.kept():
 		s.inSyncTerm = inSyncTerm{}
@@ -179,11 +176,8 @@ func (s *inSync) tick(rn *node, late int) (changed bool) {
 	}
 	before := s.current()
 	voters := s.members.voters()
-	s.pace.measure(rn, voters, s.at)
 	unfit := func(id ReplicaID) bool {
-		// Writers have waited once for a replica that has given way, so it gets no more time than one that joins.
-		member := slices.Contains(s.wanted, id) && !s.links.declines(id)
-		return id != s.o.ID && !s.pace.keepsUp(id, member, s.at.tick, late)
+		return id != s.o.ID && !s.pace.keepsUp(id, slices.Contains(s.wanted, id), late)
 	}
 	if !slices.Equal(voters, s.wanted) || slices.ContainsFunc(voters, unfit) || slices.ContainsFunc(voters, s.leaves) {
 		s.wanted = s.choose(slices.DeleteFunc(slices.Clone(voters), unfit), (len(voters)+1)/2)
@@ -298,79 +292,4 @@ func (c *Core) Recorded(r *InSyncRecord, err error) {
 	c.inSync.written(r, err)
 	c.published.again = c.published.again || err == nil
 	c.advance()
-}
-
-const (
-	// joinShare of the lag that a member may have is what a replica may have that joins:
-	// acknowledgements wait for it from then on.
-	joinShare = 10
-	// formerGraceTicks is the least time that a new leader gives the former one to answer.
-	formerGraceTicks = 4
-)
-
-// pace measures, in ticks, how well voters keep up with their leader. Only speed rests
-// on it, never safety.
-//
-// Lag is held against what is committed, not against the leader's log: where all disks
-// are slow, nobody is behind.
-type pace struct {
-	o      *InSyncOptions
-	voters map[ReplicaID]*voterPace
-	// former is the leader that this replica has followed last, heard at formerTick. An
-	// election that its silence has caused counts towards the time that it is given.
-	former     ReplicaID
-	formerTick uint64
-}
-
-type voterPace struct {
-	heard uint64
-	// goal is an index that was committed at the tick since, and that it lacks; took is
-	// how long it needed for the goal before.
-	goal, since, took uint64
-}
-
-// hear takes a message that Raft is about to see.
-func (p *pace) hear(m *raftpb.Message, at *standing) {
-	switch from := ReplicaID(m.GetFrom()); m.GetType() {
-	case raftpb.MsgApp, raftpb.MsgHeartbeat:
-		p.former, p.formerTick = from, at.tick
-	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		if v := p.voters[from]; v != nil && m.GetTerm() == at.term {
-			v.heard = at.tick
-		}
-	}
-}
-
-// begin forgets earlier terms.
-func (p *pace) begin(tick uint64) {
-	silent := min(tick-p.formerTick, uint64(max(0, p.o.SilentTicks-formerGraceTicks)))
-	p.voters = map[ReplicaID]*voterPace{p.former: {heard: tick - silent, since: tick}}
-}
-
-// measure looks at the voters, once in a tick.
-func (p *pace) measure(rn *node, voters []ReplicaID, at *standing) {
-	maps.DeleteFunc(p.voters, func(id ReplicaID, _ *voterPace) bool { return !slices.Contains(voters, id) })
-	for _, id := range voters {
-		v := p.voters[id]
-		if v == nil {
-			v = &voterPace{heard: at.tick, since: at.tick}
-			p.voters[id] = v
-		}
-		if pr, _ := progress(rn, id); pr.Match >= v.goal {
-			v.goal, v.since, v.took = at.commit, at.tick, at.tick-v.since
-		}
-	}
-}
-
-// keepsUp tells whether a member may stay one, or another voter become one. A driver
-// that runs late gives that much more time.
-func (p *pace) keepsUp(id ReplicaID, member bool, tick uint64, late int) bool {
-	v := p.voters[id]
-	switch {
-	case v == nil || tick-v.heard > uint64(p.o.SilentTicks+late):
-		return false
-	case member:
-		return tick-v.since <= uint64(p.o.LagTicks+late)
-	}
-	return max(v.took, tick-v.since) <= uint64(max(1, p.o.LagTicks/joinShare)+late)
 }

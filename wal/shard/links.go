@@ -1,54 +1,42 @@
 package shard
 
 import (
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	"go.etcd.io/raft/v3/tracker"
+
+	"thermocline/wal/transport"
 )
 
 // Heartbeats are small and have a connection of their own, so Raft finds nothing wrong with a link that passes
-// them and no entries, as with a wrong MTU. They carry four more facts, in fields that Raft and older releases ignore there:
+// them and no entries, as with a wrong MTU. They carry three more facts, in fields that Raft and older releases ignore there:
 //
-//	heartbeat, Reject    the follower is not known to be in the in-sync set
-//	response, Index      one more than the follower's last entry; 0 while its own disk may be what holds entries up
+//	heartbeat, Reject    the follower is not known to be in sync
 //	response, Reject     the follower does not want to lead
 //	response, RejectHint the replica that has lately asked the follower for a pre-vote: it lives, and hears no leader
 
 const (
-	// stuckTimeouts is for how many election time-outs a leader's entries may reach no majority (3 s).
-	stuckTimeouts = 5
-	// lastResortTimeouts is for how long a shard must have had no leader before one that has given way stands for election.
+	// lastResortTimeouts is for how long a shard must have had no leader before a replica that declines stands for election.
 	lastResortTimeouts = 5
 	// askerTimeouts is for how long a request for a pre-vote is told of. A replica without a leader asks again within two.
 	askerTimeouts = 3
-	// doublingsMax bounds how often stuckTimeouts and probesNeeded are doubled, once for each time that it has given way.
-	doublingsMax = 4
-	// forgetTimeouts is for how long it must not have declined before the doublings are undone (16 minutes).
-	forgetTimeouts = 1600
 )
 
-// links is what heartbeats tell of the ways between the replicas. Only availability rests on it.
+// links is what the transport and the heartbeats tell of the ways between the replicas. Only availability rests on it.
 //
-// A leader whose entries do not arrive gives way, if the others are a majority without it. It declines to lead
-// until its large messages arrive again (probes). Where all links
-// are merely slow, each leader does so in turn and is more patient the next time, so one stays in the end.
+// A replica declines to lead while the transport finds that its entries would reach no majority. If it
+// leads, it gives way, provided that the others can do better.
 type links struct {
-	o    *Options
-	at   *standing
-	room *logRoom
+	o       *Options
+	at      *standing
+	room    *logRoom
+	members *membership
+	// link is Config.Link.
+	link func(replica uint64) transport.LinkState
 
 	peers map[uint64]peerLink
 	// asker is the replica that has last asked this one for a pre-vote, at the tick askedAt.
 	asker, askedAt uint64
-	// stuckTicks counts since the commit index was last seen to be other than stuckAt, or able to move.
-	stuckTicks int
-	stuckAt    uint64
-
-	doublings int
-	// declining tells that this replica leaves leading to others, and declinedAt is the last tick at which it did.
-	declining  bool
-	declinedAt uint64
-	probes     probes
+	// declining is cutOff as of the last tick.
+	declining bool
 	// ledAt is the last tick at which a leader was known.
 	ledAt uint64
 	// caughtUp tells that this replica has been in sync, or has led, since it started.
@@ -58,8 +46,6 @@ type links struct {
 }
 
 type peerLink struct {
-	// next is the Index of its last response.
-	next     uint64
 	declines bool
 	asker    uint64
 	tick     uint64
@@ -71,26 +57,49 @@ func (l *links) heard(peer uint64) (peerLink, bool) {
 	return p, known && p.tick+uint64(l.o.ElectionTicks) >= l.at.tick
 }
 
-// declines tells a peer that has given way, and does not want to lead yet.
+// declines tells a peer that does not want to lead.
 func (l *links) declines(peer ReplicaID) bool {
 	p, heard := l.heard(uint64(peer))
 	return heard && p.declines
 }
 
-// unfit tells a peer that leadership is not handed to.
-func (l *links) unfit(peer ReplicaID) bool { return l.declines(peer) || l.room.volumeFull(peer) }
+func (l *links) state(peer uint64) transport.LinkState {
+	if l.link == nil {
+		return transport.LinkUp
+	}
+	return l.link(peer)
+}
 
-// withholds tells a message by which a replica that has given way would lead again too soon.
+// suspect tells a peer that large messages are known not to reach, or not to leave.
+func (l *links) suspect(peer ReplicaID) bool {
+	return l.declines(peer) || l.state(uint64(peer)) == transport.LinkStalled
+}
+
+// cutOff tells whether a link has stalled, and those that are up reach no majority. Without a stalled one, Raft sees the fault itself.
+func (l *links) cutOff() bool {
+	voters := l.members.conf.GetVoters()
+	up, stalled := 0, false
+	for _, id := range voters {
+		state := l.state(id)
+		stalled = stalled || state == transport.LinkStalled
+		if state == transport.LinkUp {
+			up++
+		}
+	}
+	return stalled && up <= len(voters)/2
+}
+
+// unfit tells a peer that leadership is not handed to.
+func (l *links) unfit(peer ReplicaID) bool { return l.suspect(peer) || l.room.volumeFull(peer) }
+
+// withholds tells a message by which a replica that declines would come to lead.
 func (l *links) withholds(m *raftpb.Message) bool {
 	lastResort := l.at.tick > l.ledAt+uint64(lastResortTimeouts*l.o.ElectionTicks)
 	return m.GetType() == raftpb.MsgPreVote && l.declining && !lastResort
 }
 
 // tellLeader completes a response to a heartbeat.
-func (l *links) tellLeader(response *raftpb.Message, diskBusy bool) {
-	if !diskBusy {
-		response.Index = new(l.at.end + 1)
-	}
+func (l *links) tellLeader(response *raftpb.Message) {
 	if l.declining {
 		response.Reject = new(true)
 	}
@@ -117,7 +126,7 @@ func (l *links) hearFollower(response *raftpb.Message) {
 	if l.peers == nil {
 		l.peers = map[uint64]peerLink{}
 	}
-	l.peers[response.GetFrom()] = peerLink{next: response.GetIndex(), declines: response.GetReject(), asker: response.GetRejectHint(), tick: l.at.tick}
+	l.peers[response.GetFrom()] = peerLink{declines: response.GetReject(), asker: response.GetRejectHint(), tick: l.at.tick}
 }
 
 // hearLeader takes a message of this term's leader, with its high watermark.
@@ -126,7 +135,7 @@ func (l *links) hearLeader(m *raftpb.Message, hw uint64) {
 		return
 	}
 
-	// Without an in-sync set, the slowest follower of a busy shard is always a moment behind.
+	// An older leader may not tell who is in sync. The slowest follower of a busy shard is always a moment behind.
 	if l.at.tick >= l.goalUntil {
 		l.goal, l.goalUntil = hw, l.at.tick+uint64(l.o.ElectionTicks)
 	}
@@ -135,60 +144,33 @@ func (l *links) hearLeader(m *raftpb.Message, hw uint64) {
 	}
 }
 
-// tick tells whether it is time to give way. late is by how many ticks the driver has been lately.
-func (l *links) tick(rn *node, late int) (giveWay bool) {
-	timeout := l.o.ElectionTicks
+// tick tells whether it is time to give way.
+func (l *links) tick() (giveWay bool) {
 	if l.at.lead != 0 {
 		l.ledAt = l.at.tick
 	}
 	if l.at.latestKnown() {
 		l.caughtUp = true
 	}
-	if l.declining {
-		l.declinedAt = l.at.tick
-	}
-	if l.at.tick > l.declinedAt+uint64(forgetTimeouts*timeout) {
-		l.doublings = 0
-	}
 
-	if l.at.commit != l.stuckAt || !l.stuck(rn) {
-		l.stuckAt, l.stuckTicks = l.at.commit, 0
-		return false
-	}
-	l.stuckTicks++
-	if l.stuckTicks <= stuckTimeouts*(timeout+late)<<l.doublings {
-		return false
-	}
-
-	l.declining, l.declinedAt = true, l.at.tick
-	l.probes = probes{sentAt: l.at.tick, needed: probesNeeded << l.doublings}
-	l.doublings = min(l.doublings+1, doublingsMax)
-	l.stuckTicks = 0
-	return true
+	l.declining = l.cutOff()
+	return l.declining && l.at.leads() && l.othersCanLead()
 }
 
-// stuck tells whether a majority of voters respond and lack the next entry to be committed, with no fault of their own.
+// othersCanLead tells whether the other voters are a majority, and one of them would stand.
 // One that does not respond counts if it is known to seek a leader.
-func (l *links) stuck(rn *node) bool {
-	next := l.at.commit + 1
-	if !l.at.leads() || l.at.end < next || l.room.worst() >= throttleFrom {
-		return false
-	}
-
-	voters, lacking := 0, 0
-	rn.WithProgress(func(id uint64, kind raft.ProgressType, _ tracker.Progress) {
-		if kind != raft.ProgressTypePeer {
-			return
-		}
-		voters++
+func (l *links) othersCanLead() bool {
+	voters := l.members.conf.GetVoters()
+	alive, willing := 0, false
+	for _, id := range voters {
 		p, heard := l.heard(id)
-		lacks := heard && p.next != 0 && p.next <= next
-		cutOff := !heard && id != uint64(l.o.ID) && l.seeksLeader(id)
-		if (lacks || cutOff) && !l.room.volumeFull(ReplicaID(id)) {
-			lacking++
+		if id == uint64(l.o.ID) || !heard && !l.seeksLeader(id) || l.room.volumeFull(ReplicaID(id)) {
+			continue
 		}
-	})
-	return lacking > voters/2
+		alive++
+		willing = willing || !heard || !p.declines
+	}
+	return alive > len(voters)/2 && willing
 }
 
 // CaughtUp tells whether the replica has been in sync since it started. Before that, the shard cannot do without another.

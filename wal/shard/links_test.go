@@ -41,11 +41,19 @@ func (c *testCluster) tickHolding(take func(*transport.Message) bool) {
 	}
 }
 
-// entriesFrom is a link that passes only what fits one packet, and no entries.
+// entriesFrom is a link that passes no entries.
 func entriesFrom(r *testReplica) func(*transport.Message) bool {
-	const packet = 1500
-	return func(m *transport.Message) bool {
-		return m.From == uint64(r.id) && (len(m.Raft.GetEntries()) > 0 || len(m.Raft.GetContext()) > packet)
+	return func(m *transport.Message) bool { return m.From == uint64(r.id) && len(m.Raft.GetEntries()) > 0 }
+}
+
+// setLinks has a replica's transport tell of the links to some peers.
+func (c *testCluster) setLinks(from ReplicaID, state transport.LinkState, to ...ReplicaID) {
+	r := c.replicas[from]
+	if r.links == nil {
+		r.links = map[uint64]transport.LinkState{}
+	}
+	for _, peer := range to {
+		r.links[uint64(peer)] = state
 	}
 }
 
@@ -59,37 +67,24 @@ func (c *testCluster) leading() *testReplica {
 
 func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
-	old, _, _ := c.trio()
+	old, f, g := c.trio()
 	timeout := old.core.o.ElectionTicks
 	c.put(old, AcksAll, put(1))
-	c.tickLosing((stuckTimeouts+4)*timeout, entriesFrom(old))
+	c.setLinks(old.id, transport.LinkStalled, f.id, g.id)
+	c.tickLosing(4*timeout, entriesFrom(old))
 
 	next := c.leading()
 	outcome := c.put(next, AcksAll, put(2))
 	c.tickLosing(3, entriesFrom(old))
 	outcome.wantErr(t, nil)
-	if next == old || next.core.TransferLeader(old.id) {
-		t.Fatal("the replica that has given way leads again")
-	}
 
-	c.tickLosing(forgetTimeouts*timeout, entriesFrom(old))
-	if next.core.TransferLeader(old.id) {
+	c.tickLosing(100*timeout, entriesFrom(old))
+	if next == old || next.core.TransferLeader(old.id) {
 		t.Fatal("it leads again while its links are as bad as before")
 	}
 
-	round, term := probeTimeouts*timeout, next.core.at.term
-	for range 2 * probesNeeded {
-		c.tick(round)
-		c.tickLosing(round, entriesFrom(old))
-	}
-	if next.core.TransferLeader(old.id) {
-		t.Fatal("it leads again while only every other large message arrives")
-	}
-
-	c.tick((probesNeeded + 2) * round)
-	if next.core.at.term != term || !next.core.at.leads() {
-		t.Fatal("the probes have disturbed the leader")
-	}
+	c.setLinks(old.id, transport.LinkUp, f.id, g.id)
+	c.tick(timeout)
 	if !next.core.TransferLeader(old.id) {
 		t.Error("it does not lead again, though its links are mended")
 	}
@@ -98,14 +93,16 @@ func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
 // A wrong MTU may break the connection for heartbeats too, and no TLS handshake passes it. The two others still reach each other.
 func TestALeaderGivesWayThoughItHearsOnlyOneFollower(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
-	old, _, unheard := c.trio()
+	old, heard, unheard := c.trio()
 	lost := func(m *transport.Message) bool {
 		between := []uint64{uint64(old.id), uint64(unheard.id)}
 		return entriesFrom(old)(m) || slices.Contains(between, m.From) && slices.Contains(between, m.To)
 	}
 
 	c.put(old, AcksAll, put(1))
-	c.tickLosing((stuckTimeouts+8)*old.core.o.ElectionTicks, lost)
+	c.setLinks(old.id, transport.LinkStalled, heard.id)
+	c.setLinks(old.id, transport.LinkDown, unheard.id)
+	c.tickLosing(8*old.core.o.ElectionTicks, lost)
 
 	outcome := c.put(c.leading(), AcksAll, put(2))
 	c.tickLosing(3, lost)
@@ -113,25 +110,46 @@ func TestALeaderGivesWayThoughItHearsOnlyOneFollower(t *testing.T) {
 }
 
 func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
-	for name, hinder := range map[string]func(f, g *testReplica) (entriesLost bool){
-		"the followers' disks are slow": func(f, g *testReplica) bool { f.slow, g.slow = true, true; return false },
-		"the other two are no majority": func(_, g *testReplica) bool { g.cut = true; return true },
+	const stalled, down = transport.LinkStalled, transport.LinkDown
+
+	for name, hinder := range map[string]func(c *testCluster, l, f, g *testReplica){
+		"its links are only full": func(*testCluster, *testReplica, *testReplica, *testReplica) {},
+		"one link still passes":   func(c *testCluster, l, f, _ *testReplica) { c.setLinks(l.id, stalled, f.id) },
+		"the other two are no majority": func(c *testCluster, l, f, g *testReplica) {
+			g.cut = true
+			c.tick(2 * l.core.o.ElectionTicks)
+			c.setLinks(l.id, stalled, f.id)
+			c.setLinks(l.id, down, g.id)
+		},
+		"the links of the others have stalled too": func(c *testCluster, l, f, g *testReplica) {
+			c.setLinks(f.id, stalled, l.id, g.id)
+			c.setLinks(g.id, stalled, l.id, f.id)
+			c.tick(2)
+			c.setLinks(l.id, stalled, f.id, g.id)
+		},
 	} {
 		c := newTestCluster(t, 3, nil)
 		l, f, g := c.trio()
-		term, entriesLost := l.core.at.term, hinder(f, g)
+		term := l.core.at.term
+		hinder(c, l, f, g)
+
 		c.put(l, AcksAll, put(1))
-		c.tickLosing(4*stuckTimeouts*l.core.o.ElectionTicks, func(m *transport.Message) bool { return entriesLost && entriesFrom(l)(m) })
+		const ticks = 300
+		c.tickLosing(ticks, entriesFrom(l))
 		if !l.core.at.leads() || l.core.at.term != term {
 			t.Errorf("%s: the leader has given way", name)
+		}
+		if waited := l.core.Status().CommitWaitTicks; waited < ticks-2 || waited > ticks {
+			t.Errorf("%s: expected its status to tell of %d ticks without a commit, found %d", name, ticks, waited)
 		}
 	}
 }
 
 func TestAReplicaThatHasGivenWayLeadsIfNoOtherCan(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
-	l, _, g := c.trio()
+	l, f, g := c.trio()
 	c.put(l, AcksAll, put(1))
+	c.setLinks(l.id, transport.LinkStalled, f.id, g.id)
 	for l.core.at.leads() {
 		c.tickLosing(1, entriesFrom(l))
 	}
@@ -197,6 +215,7 @@ func TestAReplicaThatHasGivenWayIsNotWaitedForLong(t *testing.T) {
 	}
 
 	c.put(old, AcksAll, put(1))
+	c.setLinks(old.id, transport.LinkStalled, 2, 3)
 	for !c.replicas[2].core.at.ready() && !c.replicas[3].core.at.ready() {
 		c.tickLosing(1, bothWays)
 	}

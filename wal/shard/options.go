@@ -90,8 +90,8 @@ func (o *Options) defaults() {
 	def(&o.SnapshotFreesFactor, 8)
 	if o.InSync != nil {
 		o.InSync = new(*o.InSync)
-		def(&o.InSync.SilentTicks, 20)
-		def(&o.InSync.LagTicks, 60)
+		def(&o.InSync.SilentTicks, silentTicks)
+		def(&o.InSync.LagTicks, lagTicks)
 		def(&o.InSync.LeaseTicks, 90)
 	}
 	if o.SnapshotMinBytes == 0 {

@@ -25,10 +25,11 @@ type outbound struct {
 	receipts  *receipts
 	links     *links
 	set       *inSync
-	appends   *appends
+	pace      *pace
 
 	transfer transfer
 	resends  resends
+	backlogs backlogs
 	messages []*transport.Message
 	slab     slab[outboundMessage]
 }
@@ -46,6 +47,11 @@ func (ob *outbound) send(rn *node, m *raftpb.Message) {
 		return
 	}
 	if m.GetType() == raftpb.MsgApp {
+		if first, rest := splitAppend(m); rest != nil {
+			ob.send(rn, first)
+			ob.send(rn, rest)
+			return
+		}
 		m = ob.resends.filter(m)
 	}
 	ob.guard.sending(m)
@@ -66,11 +72,13 @@ func (ob *outbound) send(rn *node, m *raftpb.Message) {
 	case raftpb.MsgApp:
 		ob.receipts.ask(m)
 	case raftpb.MsgHeartbeat:
-		if !ob.at.latestKnown() || ob.set.kept() && !slices.Contains(ob.set.wanted, ReplicaID(out.To)) {
+		// No majority rests on a learner, so without a set it judges for itself whether it has caught up.
+		judged := ob.set.kept() || slices.Contains(ob.set.members.conf.GetVoters(), out.To)
+		if !ob.at.latestKnown() || judged && !ob.pace.inSync(ReplicaID(out.To), ob.set) {
 			m.Reject = new(true)
 		}
 	case raftpb.MsgHeartbeatResp:
-		ob.links.tellLeader(m, len(ob.appends.inflight) > 0)
+		ob.links.tellLeader(m)
 		out.Raft = ob.room.tell(m)
 	case raftpb.MsgTimeoutNow:
 		if ob.transfer.message != m {
@@ -86,9 +94,32 @@ func (ob *outbound) send(rn *node, m *raftpb.Message) {
 		if out.Payloads == nil {
 			out.Payloads = append(memory.payload[:], make([]transport.Payload, len(m.GetEntries())-1)...)
 		}
-		out.Payloads[i] = ob.table.send(e.GetIndex(), e.GetTerm(), n, ob.o.SendPinBytes)
+		ref := ob.table.send(e.GetIndex(), e.GetTerm(), n, ob.o.SendPinBytes)
+		ref.backlog = ob.backlogs.of(ReplicaID(out.To))
+		ref.backlog.sent += int64(n)
+		out.Payloads[i] = ref
 	}
 	ob.messages = append(ob.messages, out)
+}
+
+// splitAppend cuts an append after about one payload's worth of bytes, since shards take turns on a
+// link by whole messages. Raft's own limit sees only descriptors. rest is nil if it is small enough.
+func splitAppend(m *raftpb.Message) (first, rest *raftpb.Message) {
+	entries := m.GetEntries()
+	bytes := 0
+	for i, e := range entries {
+		bytes += payloadLen(e)
+		if i == 0 || bytes <= PayloadMaxBytes {
+			continue
+		}
+
+		part := func(index, logTerm uint64, entries []*raftpb.Entry) *raftpb.Message {
+			return &raftpb.Message{Type: m.Type, From: m.From, To: m.To, Term: m.Term, Commit: m.Commit, Index: &index, LogTerm: &logTerm, Entries: entries}
+		}
+		last := entries[i-1]
+		return part(m.GetIndex(), m.GetLogTerm(), entries[:i:i]), part(last.GetIndex(), last.GetTerm(), entries[i:])
+	}
+	return m, nil
 }
 
 // sendReceipts anticipates Raft's responses to an append, if its leader has asked for that.

@@ -188,6 +188,8 @@ type payloadRef struct {
 	p           *payload
 	loaded      []byte
 	sends       bool
+	// backlog, if not nil, counts a send until it is released.
+	backlog *backlog
 }
 
 // send takes a payload for one peer. While peers pin fewer than pinBytes the
@@ -256,6 +258,10 @@ func (h *payloadRef) Bytes() []byte {
 
 // Release implements transport.Payload and PayloadView.
 func (h *payloadRef) Release() {
+	if h.backlog != nil {
+		h.backlog.left.Add(int64(h.n))
+		h.backlog = nil
+	}
 	if h.loaded != nil {
 		h.t.bufs.Put(h.loaded)
 		h.loaded = nil

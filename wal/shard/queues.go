@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"thermocline/wal/internal/fair"
 	"thermocline/wal/transport"
 )
 
@@ -16,6 +17,8 @@ const (
 	// beyond what one pass takes, so that the log never runs dry.
 	queueCount = 4096
 	queueBytes = 16 << 20
+	// quietBytes more are for sources that have nothing in the queue, and bring at most quietBytes/16.
+	quietBytes = 1 << 20
 	// passBytes is what one pass of the loop takes from the queue.
 	passBytes = 4 << 20
 	// controlCount bounds heartbeats, votes and answers; beyond it they are
@@ -44,8 +47,8 @@ type queues struct {
 	// driven: it is somebody's turn. added: something has come since the last take.
 	// wanted: the goroutine waits for its turn.
 	driven, added, wanted bool
-	client, system        []*Proposal
-	clientBytes           int
+	client                fair.Queue[*Proposal]
+	system                []*Proposal
 	// results answer something that the core has asked for, which bounds them.
 	results     []func()
 	inputs      inputs
@@ -116,7 +119,7 @@ func (q *queues) acquire() {
 
 // light tells whether all that waits is quick work without I/O.
 func (q *queues) light() bool {
-	return !q.stopped && !q.installs && len(q.results) == 0 && q.clientBytes+q.msgAppBytes <= inlineBytes && len(q.system) == 0
+	return !q.stopped && !q.installs && len(q.results) == 0 && q.client.Bytes()+q.msgAppBytes <= inlineBytes && len(q.system) == 0
 }
 
 // borrow takes a turn for another goroutine than the shard's, if nobody drives and the work is light.
@@ -171,7 +174,12 @@ func (q *queues) appended(done appendDone, snapshot bool) bool {
 // room for the system's.
 func (q *queues) propose(p *Proposal) bool {
 	q.mu.Lock()
-	full := len(q.client) >= queueCount || q.clientBytes+p.Bytes > queueBytes && len(q.client) > 0
+	most := queueBytes
+	if p.Bytes <= quietBytes/16 && !q.client.Has(p.Source) {
+		most += quietBytes
+	}
+
+	full := q.client.Len() >= queueCount || q.client.Bytes()+p.Bytes > most && q.client.Len() > 0
 	if p.Class == ClassSystem {
 		full = len(q.system) >= queueCount
 	}
@@ -181,8 +189,7 @@ func (q *queues) propose(p *Proposal) bool {
 	if p.Class == ClassSystem {
 		q.system = append(q.system, p)
 	} else {
-		q.client = append(q.client, p)
-		q.clientBytes += p.Bytes
+		q.client.Push(p.Source, p.Bytes, p)
 	}
 	return q.unlock(true)
 }
@@ -245,31 +252,30 @@ func (q *queues) take(in *inputs, keepsUp, borrowed bool) (results []func(), ok 
 	return results, true
 }
 
-// proposals takes what one pass may propose: what the system needs, then client data
-// while allow, which it lowers, is above 0.
-func (q *queues) proposals(batch []*Proposal, allow *int) []*Proposal {
+// proposals takes what one pass may propose: what the system needs, then client data while a.allow is
+// above 0. That ends with the proposal that fills room, but for those that fit a.spare. It lowers both.
+func (q *queues) proposals(batch []*Proposal, a *admission, room int) []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batch = append(batch, q.system...)
 	q.system = nil
-	n, bytes := 0, 0
-	for n < len(q.client) && bytes < passBytes && *allow > 0 {
-		p := q.client[n]
-		bytes += p.Bytes
-		*allow -= p.Bytes
-		n++
+	for a.allow > 0 && q.client.Len() > 0 && (room > 0 || q.client.NextBytes() <= a.spare) {
+		p, bytes := q.client.Pop()
+		batch = append(batch, p)
+		if room <= 0 {
+			a.spare -= bytes
+		}
+		room -= bytes
+		a.allow -= bytes
 	}
-	batch = append(batch, q.client[:n]...)
-	q.client = slices.Delete(q.client, 0, n)
-	q.clientBytes -= bytes
 	return batch
 }
 
 // refuse answers every proposal that waits.
 func (q *queues) refuse(err error) {
 	q.mu.Lock()
-	all := append(q.system, q.client...)
-	q.system, q.client, q.clientBytes = nil, nil, 0
+	all := q.client.PopAll(q.system)
+	q.system = nil
 	q.mu.Unlock()
 	for _, p := range all {
 		p.Refuse(err)

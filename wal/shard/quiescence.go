@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
@@ -16,6 +18,17 @@ import (
 // No message begins or ends it. Before its ticks, a replica looks whether it is idle, and whether
 // those that it depends on have lately said the same. If not, it takes them.
 
+// quiescence decides whether a replica may skip its ticks, and makes up for them afterwards. It has the
+// whole core, since anything there may be waiting for a tick.
+type quiescence struct {
+	core *Core
+	// skipped is for how many ticks the peers have not been heard.
+	skipped int
+}
+
+// heard takes a change of leader, or the leader's message. The time before it no longer counts.
+func (q *quiescence) heard() { q.skipped = 0 }
+
 // idleMark says where an idle replica stands. Its log ends at index, and all of that is acknowledged and applied.
 type idleMark struct {
 	shard       wal.ShardID
@@ -23,21 +36,23 @@ type idleMark struct {
 }
 
 // idle tells whether ticks would change nothing here, as long as the peers stay as they are.
-func idle(c *Core) (idleMark, bool) {
+func (q *quiescence) idle() (idleMark, bool) {
+	c := q.core
 	at := &c.at
 	mark := idleMark{shard: c.o.Shard, term: at.term, index: at.end}
 
-	ok := at.steps() && at.lead != 0 && logIsDone(c) && isHealthy(c) && !awaitsTick(c)
-	return mark, ok && (!at.leads() || followersAreDone(c))
+	ok := at.steps() && at.lead != 0 && q.logIsDone() && q.isHealthy() && !q.awaitsTick()
+	return mark, ok && (!at.leads() || q.followersAreDone())
 }
 
-func logIsDone(c *Core) bool {
-	at := &c.at
-	return c.appends.stash == nil && at.applied == at.end && at.hw == at.end
+func (q *quiescence) logIsDone() bool {
+	at := &q.core.at
+	return q.core.appends.stash == nil && at.applied == at.end && at.hw == at.end
 }
 
 // isHealthy is false where heartbeats and their responses have something to tell.
-func isHealthy(c *Core) bool {
+func (q *quiescence) isHealthy() bool {
+	c := q.core
 	roomy := c.room.own < pressureAt && !c.room.ownFull
 	for _, p := range c.room.peers { // What a peer has told ages by ticks, so it would count for ever.
 		if c.room.heard(p) && (p.used >= pressureAt || p.full) {
@@ -46,22 +61,25 @@ func isHealthy(c *Core) bool {
 	}
 
 	sound := !c.at.stateless && c.at.damaged == 0
-	return roomy && sound && c.links.caughtUp && c.links.doublings == 0 && c.clock.late == 0
+	return roomy && sound && c.links.caughtUp && !c.links.declining && !c.links.cutOff() && c.clock.late == 0
 }
 
 // awaitsTick tells whether something is put off until a later tick, or ends with one.
-func awaitsTick(c *Core) bool {
+func (q *quiescence) awaitsTick() bool {
+	c := q.core
 	until := max(c.snapshots.timing.retryTick, c.appends.refuseUntil)
 	return c.at.tick <= until || c.outbound.transfer.asked || c.reads.underWay
 }
 
 // followersAreDone tells whether a leader's replicas are all voters with the whole log, and in the recorded in-sync set.
-func followersAreDone(c *Core) bool {
+func (q *quiescence) followersAreDone() bool {
+	c := q.core
 	done := len(c.members.conf.GetVotersOutgoing()) == 0
 
 	c.rn.WithProgress(func(id uint64, kind raft.ProgressType, pr tracker.Progress) {
 		leaves := c.inSync.kept() && c.inSync.leaves(ReplicaID(id))
 		follows := pr.State == tracker.StateReplicate && pr.RecentActive && pr.Match == c.at.end
+		follows = follows && (id == uint64(c.o.ID) || slices.Contains(c.pace.keeping, ReplicaID(id)))
 		done = done && kind == raft.ProgressTypePeer && follows && !leaves
 	})
 	return done && c.inSync.complete()
@@ -79,7 +97,8 @@ func (s *inSync) complete() bool {
 }
 
 // dependsOn appends the replicas whose silence this one must notice: a follower's leader, or a leader's followers.
-func dependsOn(c *Core, peers []uint64) []uint64 {
+func (q *quiescence) dependsOn(peers []uint64) []uint64 {
+	c := q.core
 	if !c.at.leads() {
 		return append(peers, c.at.lead)
 	}
@@ -93,10 +112,11 @@ func dependsOn(c *Core, peers []uint64) []uint64 {
 }
 
 // missesLeader tells a follower that needs a heartbeat. It does not call itself idle, so that its leader sends one.
-func missesLeader(c *Core) bool { return c.at.tick > c.at.ledAt+missedTicks }
+func (q *quiescence) missesLeader() bool { return q.core.at.tick > q.core.at.ledAt+missedTicks }
 
 // skipTick takes the place of ticks. The peers said that they are idle too, silentTicks ago.
-func skipTick(c *Core, silentTicks int) {
+func (q *quiescence) skipTick(silentTicks int) {
+	c := q.core
 	at := &c.at
 
 	// A leader's mark says all that its heartbeat would. So the follower's time-out begins anew.
@@ -106,13 +126,14 @@ func skipTick(c *Core, silentTicks int) {
 		c.Step(&transport.Inbound{Shard: uint32(c.o.Shard), From: lead, To: self, HW: at.hw, Raft: heartbeat})
 	}
 
-	at.skipped = min(silentTicks, c.o.ElectionTicks/2)
+	q.skipped = min(silentTicks, c.o.ElectionTicks/2)
 }
 
 // countSkipped comes before each tick. After a quiescence, it adds the time since the peers were last known to live.
 // So their loss is noticed as soon as if they had sent heartbeats. No lease is shortened, since none was running out.
-func countSkipped(c *Core) {
-	for ; c.at.skipped > 0; c.at.skipped-- {
+func (q *quiescence) countSkipped() {
+	c := q.core
+	for ; q.skipped > 0; q.skipped-- {
 		c.at.tick++
 		if c.at.steps() && !c.outbound.transfer.asked { // A transfer has begun since, and gets its whole time.
 			c.rn.Tick()

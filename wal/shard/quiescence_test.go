@@ -217,7 +217,9 @@ func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
 		"the high watermark is late":   {of: follower, change: func(_ *testCluster, r *Core) { r.at.hw-- }},
 		"it has no state":              {of: follower, change: func(_ *testCluster, r *Core) { r.at.stateless = true }},
 		"it has not caught up":         {of: follower, change: func(_ *testCluster, r *Core) { r.links.caughtUp = false }},
-		"it has given way":             {of: follower, change: func(_ *testCluster, r *Core) { r.links.doublings = 1 }},
+		"its links have stalled":       {of: follower, change: func(c *testCluster, _ *Core) { c.setLinks(follower, transport.LinkStalled, 1, 3) }},
+		"it has just declined":         {of: follower, change: func(_ *testCluster, r *Core) { r.links.declining = true }},
+		"a follower has to catch up":   {of: leader, quorum: true, change: func(_ *testCluster, r *Core) { r.pace.keeping = nil }},
 		"it refuses entries":           {of: follower, change: func(_ *testCluster, r *Core) { r.appends.refuseUntil = r.at.tick + 1 }},
 		"a snapshot is put off":        {of: follower, change: func(_ *testCluster, r *Core) { r.snapshots.timing.again(r.at.tick + 1) }},
 		"its log is under pressure":    {of: follower, change: load(Load{LogUsed: pressureAt})},
@@ -262,12 +264,12 @@ func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
 
 			r := c.replicas[x.of].core
 			want := idleMark{shard: testShard, term: 2, index: 2}
-			if mark, isIdle := idle(r); !isIdle || mark != want {
+			if mark, isIdle := r.quiescence.idle(); !isIdle || mark != want {
 				t.Fatalf("expected it to be idle at %+v before, found %v at %+v", want, isIdle, mark)
 			}
 
 			x.change(c, r)
-			if _, isIdle := idle(r); isIdle {
+			if _, isIdle := r.quiescence.idle(); isIdle {
 				t.Error("it is still idle")
 			}
 		})
@@ -373,7 +375,7 @@ func TestAQuiescentFollowerExpectsNoElection(t *testing.T) {
 		t.Fatal("expected a follower that has missed a heartbeat to expect an election")
 	}
 
-	if skipTick(follower, 0); follower.Leadership().Electing {
+	if follower.quiescence.skipTick(0); follower.Leadership().Electing {
 		t.Error("it still expects one")
 	}
 }
@@ -392,7 +394,7 @@ func TestTheNextTickCountsOnlySilenceThatLasts(t *testing.T) {
 	} {
 		c, _ := inSyncCluster(t, InSyncOptions{})
 		r := c.replicas[x.of].core
-		skipTick(r, x.silent)
+		r.quiescence.skipTick(x.silent)
 		if x.then != nil {
 			x.then(c)
 			c.settle()

@@ -54,6 +54,10 @@ type Config struct {
 	// Send hands a message to the transport; it must not block, and owns the
 	// message's payloads.
 	Send func(m *transport.Message)
+	// Link tells what reaches a peer (transport.Transport.Link). Nil means that all links are up.
+	Link func(replica uint64) transport.LinkState
+	// LagTicks, if not 0, is InSyncOptions.LagTicks for a replica that keeps no in-sync set.
+	LagTicks int
 	// Record puts an in-sync set in force, within a bounded time (Core.Recorded). It is
 	// needed with Core.InSync.
 	Record func(ctx context.Context, r InSyncRecord) error
@@ -146,6 +150,10 @@ func NewRunner(c Config) (*Runner, error) {
 	}
 	if err := contained(func() (err error) {
 		if r.core, err = NewCore(r.c.Core); err == nil {
+			r.core.links.link = c.Link
+			if c.Core.InSync == nil && c.LagTicks > 0 {
+				r.core.pace.lagTicks = c.LagTicks
+			}
 			r.core.SetDoubt(c.Doubt)
 			r.core.RequireAtStart(c.Committed...)
 		}
@@ -284,7 +292,7 @@ func (r *Runner) propose() bool {
 	if !open {
 		return false
 	}
-	batch := r.queues.proposals(r.turn.proposals, &r.admission.allow)
+	batch := r.queues.proposals(r.turn.proposals, &r.admission, r.core.outbound.backlogs.room())
 	if len(batch) == 0 {
 		return false
 	}
@@ -338,6 +346,7 @@ func (r *Runner) drain() {
 	}
 	if out.Leadership != nil {
 		r.recorder.count(&r.core.members)
+		r.recorder.notePace(&r.core.pace)
 		r.subscribers.tell(*out.Leadership)
 	}
 }

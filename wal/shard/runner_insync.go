@@ -12,6 +12,9 @@ type recorder struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	set    atomic.Pointer[InSync]
+	// followers are pace.keeping, and settled is pace.settled.
+	followers atomic.Pointer[[]ReplicaID]
+	settled   atomic.Bool
 	// majority is that of the voters.
 	majority atomic.Int32
 	// failing: the last write has failed, which was logged. The runner's goroutine owns it.
@@ -22,6 +25,7 @@ type recorder struct {
 func (r *recorder) start(o *InSyncOptions) *InSyncOptions {
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.set.Store(&InSync{})
+	r.followers.Store(new([]ReplicaID))
 	if o == nil {
 		return nil
 	}
@@ -31,6 +35,11 @@ func (r *recorder) start(o *InSyncOptions) *InSyncOptions {
 }
 
 func (r *recorder) count(m *membership) { r.majority.Store(int32(len(m.conf.GetVoters())/2 + 1)) }
+
+func (r *recorder) notePace(p *pace) {
+	r.followers.Store(new(p.keeping))
+	r.settled.Store(p.settled())
+}
 
 // record has a record written beside the runner's goroutine.
 func (r *Runner) record(rec *InSyncRecord) {
@@ -49,6 +58,13 @@ func (r *Runner) record(rec *InSyncRecord) {
 // InSync is the in-sync set, if this replica leads and keeps one. Subscribers are called
 // when its members change.
 func (r *Runner) InSync() InSync { return *r.recorder.set.Load() }
+
+// KeepingUp returns the followers that keep up with this replica, if it leads. The list must not be
+// changed. settled is false while a new leader may not know all of them. Subscribers are called when either changes.
+func (r *Runner) KeepingUp() (followers []ReplicaID, settled bool) {
+	settled = r.recorder.settled.Load()
+	return *r.recorder.followers.Load(), settled
+}
 
 // Copies is on how many replicas, at least, an entry is durable that is acknowledged now.
 func (r *Runner) Copies() int {

@@ -71,7 +71,7 @@ func (t *ticker) deliver(r *Runner) {
 	for range t.due {
 		r.guard(tick)
 	}
-	if missesLeader(r.core) {
+	if r.core.quiescence.missesLeader() {
 		t.tell = t.tell[:0]
 	}
 
@@ -88,15 +88,15 @@ func (t *ticker) deliver(r *Runner) {
 
 // quiescent tells whether the shard goes without the ticks that are due, and notes what its peers are to hear.
 func (t *ticker) quiescent(r *Runner) bool {
-	mark, isIdle := idle(r.core)
+	mark, isIdle := r.core.quiescence.idle()
 	if !isIdle {
 		return false
 	}
 
-	t.mark, t.tell = mark, dependsOn(r.core, t.tell)
+	t.mark, t.tell = mark, r.core.quiescence.dependsOn(t.tell)
 	age, agreed := r.c.Pulse.beats.agree(mark, t.tell, time.Now())
 	if agreed {
-		skipTick(r.core, int(age/t.every)+1)
+		r.core.quiescence.skipTick(int(age/t.every) + 1)
 	}
 	return agreed
 }

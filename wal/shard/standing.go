@@ -28,10 +28,10 @@ type standing struct {
 	// what is durable.
 	suspended  bool
 	straggling straggling
+	// commitLag is how long the next entry has waited for its commit.
+	commitLag lag
 	// ledAt is the last tick at which this replica has led, or has heard its leader.
 	ledAt uint64
-	// skipped is for how many ticks of a quiescence the peers have not been heard.
-	skipped int
 	impairment
 }
 
@@ -95,7 +95,7 @@ func (s *standing) hear(m *raftpb.Message, hw uint64) bool {
 	if s.failed != nil || m.GetFrom() != s.lead || m.GetTerm() != s.term {
 		return false
 	}
-	s.ledAt, s.skipped = s.tick, 0
+	s.ledAt = s.tick
 	if t := m.GetType(); t == raftpb.MsgApp || t == raftpb.MsgHeartbeat {
 		s.hw = max(s.hw, min(hw, m.GetCommit()))
 		s.straggling.leaderHW = hw
@@ -125,9 +125,7 @@ const straggleTimeouts = 5
 // acknowledged, and says so (Leadership.Behind).
 type straggling struct {
 	leaderHW uint64 // as told last
-	// goal is where the others were when the goal before was reached, ticks ago.
-	goal   uint64
-	ticks  int
+	lag
 	behind bool
 }
 
@@ -137,10 +135,8 @@ func (s *straggling) tick(at *standing, durable uint64, patience int) {
 	if at.leads() {
 		own, others = durable, at.commit
 	}
-	if s.ticks++; own >= min(s.goal, others) {
-		s.goal, s.ticks = others, 0
-	}
-	s.behind = s.ticks > patience
+	s.measure(own, others, at.tick)
+	s.behind = s.ticks(at.tick) > uint64(patience)
 }
 
 // published is what others were told last: the state machine of the high watermark, the

@@ -30,6 +30,8 @@ type Status struct {
 	Draining             bool
 	CacheHits, CacheMiss uint64
 	Failed               string
+	// CommitWaitTicks is for how long a leader has had entries and has committed none.
+	CommitWaitTicks uint64
 }
 
 // PeerStatus is how far a leader knows a peer to be.
@@ -39,6 +41,8 @@ type PeerStatus struct {
 	State   string
 	Active  bool
 	Learner bool
+	// KeepsUp tells a follower that responds, lacks little, and is a member of the in-sync set if one is kept.
+	KeepsUp bool
 }
 
 // Status describes the replica; it is called on the core's goroutine.
@@ -60,7 +64,12 @@ func (c *Core) Status() Status {
 		s.Failed = c.at.failed.Error()
 	}
 	for id, p := range st.Progress {
-		s.Peers = append(s.Peers, PeerStatus{ReplicaID(id), p.Match, p.State.String(), p.RecentActive, p.IsLearner})
+		peer := PeerStatus{Replica: ReplicaID(id), Match: p.Match, State: p.State.String(), Active: p.RecentActive, Learner: p.IsLearner}
+		peer.KeepsUp = c.pace.inSync(peer.Replica, &c.inSync) && (!c.inSync.kept() || slices.Contains(s.InSync.Members, peer.Replica))
+		s.Peers = append(s.Peers, peer)
+	}
+	if c.at.leads() {
+		s.CommitWaitTicks = c.at.commitLag.ticks(c.at.tick)
 	}
 	slices.SortFunc(s.Peers, func(a, b PeerStatus) int { return int(int64(a.Replica) - int64(b.Replica)) })
 	return s

@@ -82,10 +82,12 @@ type Broker struct {
 	level int // metadata.Broker.StateVersion
 
 	// These are from its vitals.
-	storeURL    string
-	probe       probe
-	stuck       []metadata.ShardID
-	unreachable map[metadata.BrokerID]string
+	storeURL     string
+	probe        probe
+	stuck        []metadata.ShardID
+	unreachable  map[metadata.BrokerID]string
+	stalledLinks []metadata.BrokerID
+	loads        []float64
 }
 
 // Log is a broker's write-ahead log.
@@ -197,6 +199,10 @@ type Report struct {
 	Led []Shard `json:"led"`
 	// Unreachable says why its last attempt to connect to each of these brokers has failed.
 	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
+	// StalledLinks are the brokers that its small messages reach, and its large ones do not.
+	StalledLinks []metadata.BrokerID `json:"stalled_links,omitempty"`
+	// Stuck are the shards that it leads, and that have had entries and committed none for StuckAfter.
+	Stuck []metadata.ShardID `json:"stuck,omitempty"`
 	// Copy is the second store, if store.copy.url names one.
 	Copy *Copy `json:"copy,omitempty"`
 	// Handover is set while a second site takes the place of this one.
@@ -211,13 +217,11 @@ type vitals struct {
 	Traffic traffic    `json:"traffic"`
 	Scrubs  []Scrubbed `json:"scrubs"`
 	Probe   probe      `json:"probe"`
-	// Stuck are the shards that it leads, and that have entries and commit none.
-	Stuck []metadata.ShardID `json:"stuck,omitempty"`
 }
 
 var askVitals = newQuestion("vitals", slow, func(s *Station, _ context.Context, _ struct{}) vitals {
 	probed := s.probed.get(probeEvery, s.probeStore)
-	v := vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs(), probed, s.commits.stuck(time.Now())}
+	v := vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs(), probed}
 	v.Traffic.StoreFailing = v.Traffic.StoreFailing || probed.Failure != ""
 	return v
 })
@@ -262,7 +266,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 				b.State = NotReady
 			}
 			b.Drained, b.storeURL, b.probe, b.stuck, b.unreachable = v.Drained, v.Store, v.Probe, v.Stuck, v.Unreachable
-			b.StoreMove = v.StoreMove
+			b.StoreMove, b.stalledLinks, b.loads = v.StoreMove, v.StalledLinks, v.Traffic.Loads
 			c.count(row.ID, &v)
 			c.Restore.Copy = newerCopy(c.Restore.Copy, v.Copy)
 			c.Restore.Handover = cmp.Or(c.Restore.Handover, v.Handover)

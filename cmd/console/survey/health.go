@@ -59,6 +59,7 @@ func (c *Cluster) judge(copies int) {
 	c.judgeLeaders()
 	c.judgeCommits()
 	c.judgePresence()
+	c.judgeLinks()
 	c.judgeCopies(copies)
 	c.judgeCheckpoint()
 	c.judgeStore()
@@ -68,6 +69,7 @@ func (c *Cluster) judge(copies int) {
 	}
 	c.judgeRacks()
 	c.judgeMoves()
+	c.judgeLoads()
 	order := []string{Critical, Warning, Notice}
 	slices.SortStableFunc(c.Findings, func(a, b Finding) int { return slices.Index(order, a.Level) - slices.Index(order, b.Level) })
 	c.Health = Finding{Level: OK, What: "All is well: every replica is in sync, and the object store responds."}

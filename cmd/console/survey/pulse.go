@@ -16,6 +16,9 @@ const (
 	beatsKept = 150
 	// beatsNow are those that "now" is the mean of.
 	beatsNow = 5
+	// The load of a quarter of an hour is told in loadSpans parts, so that a burst does not pass for it.
+	loadSpan  = 5 * time.Minute
+	loadSpans = 3
 )
 
 // Counters are what a broker has counted since its start.
@@ -55,6 +58,8 @@ type traffic struct {
 	Now   Flow        `json:"now"`
 	Beats []Flow      `json:"beats"` // the newest first
 	Store []Operation `json:"store"`
+	// Loads are the bytes a second that producers have sent in each of the last spans, or nil before it has run for that long.
+	Loads []float64 `json:"loads,omitempty"`
 	// StoreFailing: most of the requests of the last seconds have failed, or a probe has.
 	StoreFailing bool `json:"store_failing"`
 }
@@ -63,6 +68,8 @@ type traffic struct {
 type pulse struct {
 	mu       sync.Mutex
 	readings []reading // the newest first
+	// minutes has one reading of each minute, the newest first.
+	minutes []reading
 }
 
 type reading struct {
@@ -74,6 +81,24 @@ func (p *pulse) take(at time.Time, c Counters) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.readings = slices.Insert(p.readings[:min(len(p.readings), beatsKept)], 0, reading{at, c})
+
+	const minutesKept = loadSpans * int(loadSpan/time.Minute)
+	if len(p.minutes) == 0 || at.Sub(p.minutes[0].at) > time.Minute-beat/2 {
+		p.minutes = slices.Insert(p.minutes[:min(len(p.minutes), minutesKept)], 0, reading{at, c})
+	}
+}
+
+// loads is called with mu held.
+func (p *pulse) loads() (loads []float64) {
+	const span = int(loadSpan / time.Minute)
+	if len(p.minutes) <= loadSpans*span {
+		return nil
+	}
+
+	for i := range loadSpans {
+		loads = append(loads, p.minutes[i*span].since(&p.minutes[(i+1)*span]).In)
+	}
+	return loads
 }
 
 // wroteLately tells whether the store has taken a PUT, and refused none, within about probeEvery.
@@ -97,7 +122,7 @@ func (p *pulse) traffic() (t traffic) {
 		return t
 	}
 	newest, lately, oldest := &p.readings[0], &p.readings[min(n, beatsNow)], &p.readings[n]
-	t.Now = newest.since(lately)
+	t.Now, t.Loads = newest.since(lately), p.loads()
 	for i := range n {
 		t.Beats = append(t.Beats, p.readings[i].since(&p.readings[i+1]))
 	}

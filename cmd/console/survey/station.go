@@ -75,7 +75,6 @@ type Station struct {
 	lags    lagKeeper
 	growth  growth
 	stamps  stamps
-	commits commits
 	probed  recent[probe]
 	cluster recent[*Cluster]
 	sizes   recent[map[string]Size]
@@ -104,7 +103,6 @@ func (s *Station) Run() {
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(s.keepLags)
-	work.Go(s.watchCommits)
 	work.Go(s.logHealth)
 	for s.pause(beat) {
 		s.pulse.take(time.Now(), s.o.Counters())

@@ -39,10 +39,10 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		return StopVerdict{Reasons: []string{reason}, Lasting: true}, true
 	}
 
-	// One broker at a time also keeps the majority of an embedded etcd.
+	// One broker at a time also keeps the majority of an embedded etcd. One that nothing misses does not count.
 	var reasons []string
 	for _, b := range c.Brokers {
-		if b.ID != id && !b.Reader && b.State != Ready {
+		if b.ID != id && !b.Reader && b.State != Ready && (b.State != Away || c.misses(b.ID)) {
 			reasons = append(reasons, fmt.Sprintf("broker %d is %s", b.ID, stateInWords[b.State]))
 		}
 	}
@@ -61,6 +61,12 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+}
+
+// misses tells whether a shard or the embedded etcd counts on a broker.
+func (c *Cluster) misses(id metadata.BrokerID) bool {
+	shards := c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == id })
+	return len(shards) > 0 || slices.Contains(votersOf(c.etcdMembers), id)
 }
 
 // saysCertificatesRefused finds the remark of certs.Keeper on files that a running broker has not taken.

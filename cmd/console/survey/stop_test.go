@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/metadata/membership"
 )
 
 func TestMayStop(t *testing.T) {
@@ -17,7 +18,12 @@ func TestMayStop(t *testing.T) {
 		"all is well":                  {func(*Cluster) {}, 1, ""},
 		"another is out of sync":       {func(c *Cluster) { c.Shards[0].Replicas[1].Follows = false }, 1, "in sync without it in shard 7"},
 		"it is out of sync itself":     {func(c *Cluster) { c.Shards[0].Replicas[1].Follows, c.Brokers[1].State = false, NotReady }, 2, ""},
-		"one without replicas is down": {func(c *Cluster) { c.Brokers = append(c.Brokers, Broker{ID: 4, State: Away}) }, 1, "broker 4 is down"},
+		"one without replicas is down": {func(c *Cluster) { c.Brokers = append(c.Brokers, Broker{ID: 4, State: Away}) }, 1, ""},
+		"one without replicas starts":  {func(c *Cluster) { c.Brokers = append(c.Brokers, Broker{ID: 4, State: NotReady}) }, 1, "broker 4 is not ready"},
+		"one with a vote in etcd is down": {func(c *Cluster) {
+			c.Brokers, c.etcdMembers = append(c.Brokers, Broker{ID: 4, State: Away}), []membership.Member{{Broker: 4}}
+		}, 1, "broker 4 is down"},
+		"one with replicas is down":    {func(c *Cluster) { c.Brokers[2].State = Away }, 1, "broker 3 is down"},
 		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
 		"etcd is away":                 {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
 		"the store fails":              {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},

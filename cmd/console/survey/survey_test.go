@@ -71,6 +71,7 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		{Critical, "nor read. Bring back brokers 1 and 2", func(w *world) { delete(w.told, 1); w.silent[2] = refused }},
 		{Critical, "Nothing is acknowledged", func(w *world) { w.led.Stalled = true; delete(w.told, 3) }},
 		{Critical, "committed for 10 s in shard 7, led by broker 1", func(w *world) { w.told[1].Stuck = []metadata.ShardID{7} }},
+		{Warning, "from broker 1 reach broker 3, but large ones do not. Check the MTU", func(w *world) { w.told[1].StalledLinks = []metadata.BrokerID{3} }},
 		{OK, "All is well", func(w *world) { w.told[2].Stuck = []metadata.ShardID{7} }}, // deposed
 		{OK, "All is well", func(w *world) { w.told[1].Store, w.told[2].Store = "s3://a", "s3://a?endpoint=proxy" }},
 		{Warning, "Checkpoint 9 is missing", func(w *world) { w.told[1].Probe.Lacks, w.told[2].Probe.Has = 9, 8 }},
@@ -88,20 +89,6 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		if f := health(tc.change); f.Level != tc.level || !strings.Contains(f.What+" "+f.Do, tc.says) {
 			t.Errorf("expected %s, %q, found %+v", tc.level, tc.says, f)
 		}
-	}
-}
-
-func TestOnlyEntriesThatWaitAreStuck(t *testing.T) {
-	var c commits
-	var start time.Time
-	c.note(start, map[metadata.ShardID]uint64{1: 5, 2: 5, 3: 5})
-
-	// Shard 2 commits and has more; shard 3 has become idle.
-	later := start.Add(stuckAfter)
-	c.note(later, map[metadata.ShardID]uint64{1: 5, 2: 6})
-
-	if stuck := c.stuck(later); len(stuck) != 1 || stuck[0] != 1 {
-		t.Errorf("expected shard 1, found %v", stuck)
 	}
 }
 
