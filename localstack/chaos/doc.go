@@ -2,7 +2,7 @@
 // hosts), while real clients use it, and checks all that they saw.
 //
 //	make chaos         a seeded schedule of every fault in faults.go
-//	make availability  etcd away, then the store away, for ten minutes each
+//	make availability  etcd away, then the store away, for ten minutes each; full links, and outages
 //	make upgrade       rolling upgrade from an older revision, then a rolling restart
 //	make alerts        Prometheus watches a cluster in which the alerts' faults are made
 //	make growth        no faults: brokers with slow links are added, and the rate must follow

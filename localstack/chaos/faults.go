@@ -48,6 +48,7 @@ var Faults = []Fault{
 	{Name: "unplug", Spared: Everybody, Ambient: true, inject: (*injury).unplug},
 	{Name: "isolate", Spared: Everybody, Ambient: true, inject: (*injury).isolate},
 	{Name: "cut-link", Spared: Everybody, Ambient: true, inject: (*injury).cutLink},
+	{Name: "outage", inject: outage},
 	{Name: "mute", Spared: Everybody, Ambient: true, inject: (*injury).mute},
 	{Name: "deaf", Spared: Everybody, Ambient: true, inject: (*injury).deaf},
 	{Name: "unreachable", Spared: Everybody, Ambient: true, inject: (*injury).unreachable},
@@ -347,6 +348,11 @@ func (in *injury) isolate() error {
 func (in *injury) cutLink() error {
 	in.say("brokers %d and %d are cut off from each other", in.victim+1, in.order[1]+1)
 	return in.bothWays(hosts.Rule{From: in.hostsOf(in.victim), To: in.hostsOf(in.order[1]), Loss: 1})
+}
+
+func outage(in *injury) error {
+	in.say("all packets between the brokers are lost")
+	return in.apply(hosts.Rule{From: in.hostsOf(in.order...), To: in.hostsOf(in.order...), Loss: 1})
 }
 
 // listening tells the ports of servers from those of outgoing connections. Without its
