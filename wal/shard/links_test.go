@@ -65,21 +65,34 @@ func (c *testCluster) leading() *testReplica {
 	return c.replicas[c.order[at]]
 }
 
+// successorOf ticks until another replica leads. Raft draws its time-outs, so votes may be split several times.
+func (c *testCluster) successorOf(old *testReplica, lost func(*transport.Message) bool) *testReplica {
+	for range 100 * old.core.o.ElectionTicks {
+		c.tickLosing(1, lost)
+		for _, r := range c.replicas {
+			if r != old && r.core.at.ready() {
+				return r
+			}
+		}
+	}
+	c.t.Fatal("no other replica leads")
+	return nil
+}
+
 func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	old, f, g := c.trio()
 	timeout := old.core.o.ElectionTicks
 	c.put(old, AcksAll, put(1))
 	c.setLinks(old.id, transport.LinkStalled, f.id, g.id)
-	c.tickLosing(4*timeout, entriesFrom(old))
 
-	next := c.leading()
+	next := c.successorOf(old, entriesFrom(old))
 	outcome := c.put(next, AcksAll, put(2))
 	c.tickLosing(3, entriesFrom(old))
 	outcome.wantErr(t, nil)
 
 	c.tickLosing(100*timeout, entriesFrom(old))
-	if next == old || next.core.TransferLeader(old.id) {
+	if old.core.at.leads() || next.core.TransferLeader(old.id) {
 		t.Fatal("it leads again while its links are as bad as before")
 	}
 
@@ -102,9 +115,8 @@ func TestALeaderGivesWayThoughItHearsOnlyOneFollower(t *testing.T) {
 	c.put(old, AcksAll, put(1))
 	c.setLinks(old.id, transport.LinkStalled, heard.id)
 	c.setLinks(old.id, transport.LinkDown, unheard.id)
-	c.tickLosing(8*old.core.o.ElectionTicks, lost)
 
-	outcome := c.put(c.leading(), AcksAll, put(2))
+	outcome := c.put(c.successorOf(old, lost), AcksAll, put(2))
 	c.tickLosing(3, lost)
 	outcome.wantErr(t, nil)
 }
@@ -117,7 +129,7 @@ func TestALeaderStaysWhereNoOtherWouldDoBetter(t *testing.T) {
 		"one link still passes":   func(c *testCluster, l, f, _ *testReplica) { c.setLinks(l.id, stalled, f.id) },
 		"the other two are no majority": func(c *testCluster, l, f, g *testReplica) {
 			g.cut = true
-			c.tick(2 * l.core.o.ElectionTicks)
+			c.tick((askerTimeouts + 2) * l.core.o.ElectionTicks) // It may have stood in the first election.
 			c.setLinks(l.id, stalled, f.id)
 			c.setLinks(l.id, down, g.id)
 		},

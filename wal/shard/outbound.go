@@ -72,9 +72,7 @@ func (ob *outbound) send(rn *node, m *raftpb.Message) {
 	case raftpb.MsgApp:
 		ob.receipts.ask(m)
 	case raftpb.MsgHeartbeat:
-		// No majority rests on a learner, so without a set it judges for itself whether it has caught up.
-		judged := ob.set.kept() || slices.Contains(ob.set.members.conf.GetVoters(), out.To)
-		if !ob.at.latestKnown() || judged && !ob.pace.inSync(ReplicaID(out.To), ob.set) {
+		if !ob.at.latestKnown() || ob.lags(ReplicaID(out.To)) {
 			m.Reject = new(true)
 		}
 	case raftpb.MsgHeartbeatResp:
@@ -100,6 +98,12 @@ func (ob *outbound) send(rn *node, m *raftpb.Message) {
 		out.Payloads[i] = ref
 	}
 	ob.messages = append(ob.messages, out)
+}
+
+// lags tells a follower that is not in sync. No majority rests on a learner, so without a set it judges for itself.
+func (ob *outbound) lags(id ReplicaID) bool {
+	judged := ob.set.kept() || slices.Contains(ob.set.members.conf.GetVoters(), uint64(id))
+	return judged && !ob.pace.inSync(id, ob.set)
 }
 
 // splitAppend cuts an append after about one payload's worth of bytes, since shards take turns on a
