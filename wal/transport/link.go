@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"math"
@@ -30,8 +31,8 @@ const (
 	msgProgress     = raftpb.MsgReadIndex
 	msgProgressResp = raftpb.MsgReadIndexResp
 
-	// checkPause is the time between a response and the next request.
-	checkPause = 250 * time.Millisecond
+	// defaultCheckPause is the time between a response and the next request.
+	defaultCheckPause = 250 * time.Millisecond
 	// responseWait is how long a response is waited for. After silencesMax such waits, nothing is known of the link.
 	responseWait = time.Second
 	silencesMax  = 5
@@ -102,8 +103,9 @@ func (k *link) run(ctx context.Context) {
 func (k *link) watch(ctx context.Context) {
 	defer k.stalled.Store(false)
 	var judge linkJudge
+	pause := cmp.Or(k.t.o.checkPause, defaultCheckPause)
 
-	for silences := 0; silences < silencesMax && sleepFor(ctx, checkPause); {
+	for silences := 0; silences < silencesMax && sleepFor(ctx, pause); {
 		k.sent.Store(false)
 		report, responded := k.check(ctx)
 		if !responded {

@@ -16,7 +16,10 @@ type faultyPath struct {
 	made  atomic.Int64
 }
 
+func checkingLinks(o *Options) { o.checkPause = 0 }
+
 func (p *faultyPath) use(o *Options) {
+	checkingLinks(o)
 	o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 		return &faultyConn{Conn: conn, path: p, age: p.made.Add(1)}, err
@@ -85,7 +88,7 @@ func TestALinkThatPassesOnlySmallPacketsHasStalled(t *testing.T) {
 func TestAPeerThatIsSlowToTakeEntriesKeepsItsConnection(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	a, b := w.add(1, nil), w.add(2, nil)
+	a, b := w.add(1, checkingLinks), w.add(2, nil)
 	release := b.rec.block()
 	for i := range uint64(20) {
 		a.Send(app(1, 1, 2, i, largePayload))

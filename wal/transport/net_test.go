@@ -152,6 +152,7 @@ func (w *world) add(id uint64, change func(o *Options)) *node {
 	n := &node{rec: newRecorder(), bufs: &countingBuffers{}, logs: &logBuffer{}}
 	o := Options{ClusterID: "test", Replica: id, Listener: ln, Members: w.members, Secrets: [][]byte{testSecret}, Handler: n.rec, Buffers: n.bufs,
 		Logger: slog.New(slog.NewTextHandler(n.logs, nil))}
+	o.checkPause = time.Hour // Checks would add to the frames that tests count.
 	if change != nil {
 		change(&o)
 	}

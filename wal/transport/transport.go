@@ -99,6 +99,9 @@ type Options struct {
 	// tcp_wmem; a fixed size switches that off, and is cut to rmem_max, which
 	// is far smaller on most machines.
 	SocketBuffer int
+
+	// checkPause is the time between two checks of a link; 0 is defaultCheckPause.
+	checkPause time.Duration
 }
 
 // TLS, where it is set, is spoken below everything else, and decides who is a broker: Server
