@@ -68,7 +68,7 @@ func openSpecial(ctx context.Context, name string, mode fs.FileMode) (*os.File, 
 	for mode&fs.ModeNamedPipe != 0 {
 		probe, err := os.OpenFile(name, os.O_WRONLY|syscall.O_NONBLOCK, 0)
 		if err == nil {
-			defer probe.Close() // Not before the other is open, or the reader would see the end.
+			defer func() { _ = probe.Close() }() // Not before the other is open, or the reader would see the end.
 		}
 		if !errors.Is(err, syscall.ENXIO) {
 			break

@@ -48,7 +48,7 @@ func TestALastingUnevenLoadIsNoticed(t *testing.T) {
 		for _, f := range c.Findings {
 			said += f.What + " " + f.Do
 		}
-		if (said == "") != (x.says == "") || x.says != "" && !(strings.HasPrefix(said, x.says) && strings.Contains(said, "cluster balance")) {
+		if !strings.HasPrefix(said, x.says) || strings.Contains(said, "cluster balance") != (x.says != "") {
 			t.Errorf("%s: expected %q, found %q", name, x.says, said)
 		}
 	}
