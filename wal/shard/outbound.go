@@ -110,6 +110,10 @@ func (ob *outbound) lags(id ReplicaID) bool {
 // link by whole messages. Raft's own limit sees only descriptors. rest is nil if it is small enough.
 func splitAppend(m *raftpb.Message) (first, rest *raftpb.Message) {
 	entries := m.GetEntries()
+	if len(entries) < 2 {
+		return m, nil
+	}
+
 	bytes := 0
 	for i, e := range entries {
 		bytes += payloadLen(e)

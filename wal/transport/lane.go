@@ -428,7 +428,7 @@ func (l *lane) backOff(err error, d time.Duration) bool {
 	}
 	l.setDown(true)
 	l.flush()
-	if !sleepFor(l.ctx, d) {
+	if !sleep.For(l.ctx, d) {
 		return false
 	}
 	l.setDown(false)

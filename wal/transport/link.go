@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"thermocline/wal/sleep"
 )
 
 // LinkState says what reaches a peer.
@@ -105,7 +107,7 @@ func (k *link) watch(ctx context.Context) {
 	var judge linkJudge
 	pause := cmp.Or(k.t.o.checkPause, defaultCheckPause)
 
-	for silences := 0; silences < silencesMax && sleepFor(ctx, pause); {
+	for silences := 0; silences < silencesMax && sleep.For(ctx, pause); {
 		k.sent.Store(false)
 		report, responded := k.check(ctx)
 		if !responded {
@@ -217,16 +219,4 @@ func (r countingReader) Read(p []byte) (int, error) {
 	r.reading.Store(false)
 	r.arrived.Add(uint64(n))
 	return n, err
-}
-
-// sleepFor returns false if ctx ends first.
-func sleepFor(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

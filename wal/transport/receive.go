@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"thermocline/wal/nonblock"
+	"thermocline/wal/sleep"
 
 	"thermocline/wal/tlsconn"
 )
@@ -67,7 +68,7 @@ func (t *Transport) accept() {
 }
 
 // pause waits; false when the transport closes meanwhile.
-func (t *Transport) pause(d time.Duration) bool { return sleepFor(t.ctx, d) }
+func (t *Transport) pause(d time.Duration) bool { return sleep.For(t.ctx, d) }
 
 func (t *Transport) admit(c *inbound) bool {
 	t.mu.Lock()
