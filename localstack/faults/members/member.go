@@ -219,7 +219,17 @@ func (m *Member) Thaw() { m.gate.open() }
 func (m *Member) Leave() {
 	m.cancel()
 	<-m.done
+	stopped := m.r.now()
 	m.cl.CloseAllowingRebalance()
+
+	// A client that is closed just after a heartbeat has taken a partition away revokes only the others.
+	// That partition was the member's until it stopped polling.
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, interval := range m.owned {
+		m.r.releaseAt(interval, stopped)
+	}
+	clear(m.owned)
 }
 
 // Crash ends it without a word to the group: its connections are cut.

@@ -94,3 +94,29 @@ func TestLastCommitIsRepeated(t *testing.T) {
 		t.Errorf("expected one refusal, found %v", m.Errors())
 	}
 }
+
+// The client does not always say that it has given up a partition when it is closed.
+func TestAMemberThatHasLeftOwnsNothing(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	must(t, err)
+	defer c.Close()
+
+	r := NewRecorder()
+	silent := kgo.OnPartitionsRevoked(func(context.Context, *kgo.Client, map[string][]int32) {})
+	for _, name := range []string{"first", "second"} {
+		m, err := Start(r, Options{Bootstrap: c.ListenAddrs(), Group: "g", Topic: "t", Name: name, Extra: []kgo.Opt{silent}})
+		must(t, err)
+		must(t, faults.Until(ctx, "the member owns the partition", func() error {
+			if len(m.Owned()) == 0 {
+				return fmt.Errorf("%s owns nothing", name)
+			}
+			return nil
+		}))
+		m.Leave()
+	}
+
+	must(t, Check(r.History(), map[int32]int64{0: 0}))
+}

@@ -58,10 +58,13 @@ func (r *Recorder) own(member string, partition int32, paused bool) int {
 }
 
 // release ends an interval.
-func (r *Recorder) release(interval int) {
+func (r *Recorder) release(interval int) { r.releaseAt(interval, r.now()) }
+
+// releaseAt ends an interval at a time that has passed, but not before it began.
+func (r *Recorder) releaseAt(interval int, end time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.intervals[interval].End = r.now()
+	r.intervals[interval].End = max(end, r.intervals[interval].Start)
 }
 
 // pause marks intervals as those of a member that no longer answers.
