@@ -127,6 +127,10 @@ var goals = map[string]goal{
 	rowLastFull:  {kafkaDefault, 0.8, 1.2},
 	rowWide:      {itself, 0.7, 1},
 
+	rowPeerSmall:     {itself, 1.1, 2},
+	rowPeerEvents:    {itself, 1, 1.5},
+	rowPeerEventsCPU: {itself, 0.8, 0.4},
+
 	rowEventsAck: {kafkaDefault, 1, 0.5},
 	rowEventsCPU: {kafkaDefault, 0.5, 0.25},
 	rowFanOutCPU: {kafkaDefault, 0.45, 0.25},

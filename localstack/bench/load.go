@@ -31,6 +31,8 @@ type Load struct {
 	Linger          time.Duration
 	Commit          time.Duration // how long a transaction lasts, 0: there are none
 	Client          []kgo.Opt     // beside the others, or in their place
+	// Events sends JSON events in lz4 instead of random values. RecordBytes then only sizes the client's buffer.
+	Events bool
 }
 
 // partitionRun is how many records go to a partition before the next one's turn.
@@ -212,6 +214,9 @@ func produceOne(ctx context.Context, seeds []string, l Load, rate int, seed uint
 	if l.FirstPartitions > 0 {
 		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
+	if l.Events {
+		opts = append(opts, kgo.ProducerBatchCompression(kgo.Lz4Compression()))
+	}
 	if l.Commit > 0 {
 		opts = append(opts, kgo.TransactionalID(fmt.Sprint(l.Topic, "-", seed)))
 	}
@@ -230,6 +235,9 @@ func produceOne(ctx context.Context, seeds []string, l Load, rate int, seed uint
 func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (Produced, error) {
 	rng := rand.New(rand.NewPCG(seed, 1))
 	values := randomValues(rng, l.RecordBytes)
+	if l.Events {
+		values = jsonEvents(rng)
+	}
 	keys := make([][]byte, l.Keys)
 	for i := range keys {
 		keys[i] = []byte("key-" + strconv.Itoa(i))
@@ -262,6 +270,7 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 		if len(keys) > 0 {
 			r.Key = keys[rng.IntN(len(keys))]
 		}
+		p.Bytes += int64(len(r.Value))
 		sample := rate > 0 || n%64 == 0
 		sent := time.Now()
 		cl.Produce(ctx, r, func(_ *kgo.Record, err error) {
@@ -285,7 +294,6 @@ func pump(ctx context.Context, cl *kgo.Client, l Load, rate int, seed uint64) (P
 		return Produced{}, fmt.Errorf("%d records failed, the last with: %w", failed.Load(), failure.Load().(error))
 	}
 	p.Records, p.Took = records.Load(), time.Since(start)
-	p.Bytes = p.Records * int64(l.RecordBytes)
 	return p, nil
 }
 

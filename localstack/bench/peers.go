@@ -13,18 +13,47 @@ const (
 	rowPeerRate    = "produce 1 KiB in turns, times Kafka's"
 	rowPeerCPU     = "produce 1 KiB in turns, broker CPU, times Kafka's"
 	rowPeerCatchUp = "consume the last gigabytes in turns, times Kafka's"
+
+	rowPeerSmall     = "produce 100 B in turns, times Kafka's"
+	rowPeerSmallCPU  = "produce 100 B in turns, broker CPU, times Kafka's"
+	rowPeerEvents    = "produce events in lz4 in turns, times Kafka's"
+	rowPeerEventsCPU = "produce events in lz4 in turns, broker CPU, times Kafka's"
+)
+
+// peerLoad is a load at full speed, and the rows of its rate and of its processor time.
+type peerLoad struct {
+	Load
+	rateRow, cpuRow string
+}
+
+var (
+	peerEvents = peerLoad{Load{Topic: "events", RecordBytes: 280, Events: true}, rowPeerEvents, rowPeerEventsCPU}
+	peerSmall  = peerLoad{Load{Topic: "small", RecordBytes: 100}, rowPeerSmall, rowPeerSmallCPU}
+	peerKiB    = peerLoad{Load{Topic: "kib", RecordBytes: 1024}, rowPeerRate, rowPeerCPU}
 )
 
 type peerRows struct{ *runner }
 
 func (r peerRows) measure(ctx context.Context) error {
-	if r.o.Peer != "kafka" || !r.wantedAny(rowPeerRate, rowPeerCPU, rowPeerCatchUp) {
+	if r.o.Peer != "kafka" || !r.wantedAny(rowPeerRate, rowPeerCPU, rowPeerCatchUp, rowPeerSmall, rowPeerSmallCPU, rowPeerEvents, rowPeerEventsCPU) {
 		return nil
 	}
 
 	ours := func() (*target, error) { return r.cluster(ctx, "turns", nil) }
 	return r.peer.beside(ctx, false, ours, func(both []*target) error {
-		records, err := r.produce(ctx, both)
+		for _, l := range []peerLoad{peerEvents, peerSmall} {
+			if !r.wantedAny(l.rateRow, l.cpuRow) {
+				continue
+			}
+			if _, err := r.produce(ctx, both, l); err != nil {
+				return err
+			}
+		}
+		if !r.wantedAny(rowPeerRate, rowPeerCPU, rowPeerCatchUp) {
+			return nil
+		}
+
+		records, err := r.produce(ctx, both, peerKiB)
 		if err != nil || !r.wanted(rowPeerCatchUp) {
 			return err
 		}
@@ -39,12 +68,14 @@ func (r peerRows) putRatio(row string, ratio float64, higher bool) {
 }
 
 // produce returns how many records both clusters have.
-func (r peerRows) produce(ctx context.Context, both []*target) (int64, error) {
+func (r peerRows) produce(ctx context.Context, both []*target, l peerLoad) (int64, error) {
+	l.Duration, l.BatchBytes = r.o.turn(), 1<<20
+
 	latest := map[string]Produced{}
-	w := workload{name: rowPeerRate}
-	w.prepare = func(t *target) error { return CreateTopic(ctx, t.seeds, "kib", partitions) }
+	w := workload{name: l.rateRow}
+	w.prepare = func(t *target) error { return CreateTopic(ctx, t.seeds, l.Topic, partitions) }
 	w.run = func(t *target) (err error) {
-		latest[t.column], err = Produce(ctx, t.seeds, Load{Topic: "kib", RecordBytes: 1024, Duration: r.o.turn(), BatchBytes: 1 << 20}, t.pids)
+		latest[t.column], err = Produce(ctx, t.seeds, l.Load, t.pids)
 		return err
 	}
 
@@ -65,15 +96,15 @@ func (r peerRows) produce(ctx context.Context, both []*target) (int64, error) {
 
 		p, theirs := latest[Ours], latest[KafkaPlain]
 		r.say("%.0f MB/s at %.2f s/GB against %.0f at %.2f", p.MBps(), p.CPUPerGB(), theirs.MBps(), theirs.CPUPerGB())
-		r.putRatio(rowPeerRate, p.MBps()/theirs.MBps(), true)
-		r.putRatio(rowPeerCPU, p.CPUPerGB()/theirs.CPUPerGB(), false)
+		r.putRatio(l.rateRow, p.MBps()/theirs.MBps(), true)
+		r.putRatio(l.cpuRow, p.CPUPerGB()/theirs.CPUPerGB(), false)
 	}
 
-	inKafka, err := countRecords(ctx, kafka.seeds, "kib")
+	inKafka, err := countRecords(ctx, kafka.seeds, l.Topic)
 	if err != nil {
 		return 0, err
 	}
-	inOurs, err := countRecords(ctx, ours.seeds, "kib")
+	inOurs, err := countRecords(ctx, ours.seeds, l.Topic)
 	return min(inKafka, inOurs), err
 }
 
@@ -90,7 +121,7 @@ func (r peerRows) consume(ctx context.Context, both []*target, records int64) er
 	latest := map[string]Consumed{}
 	w := workload{name: rowPeerCatchUp}
 	w.run = func(t *target) (err error) {
-		latest[t.column], err = ConsumeTail(ctx, t.seeds, "kib", records, t.pids)
+		latest[t.column], err = ConsumeTail(ctx, t.seeds, peerKiB.Topic, records, t.pids)
 		return err
 	}
 	if err := r.peer.warmUp(ctx, w, both...); err != nil {
