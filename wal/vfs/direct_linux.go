@@ -15,6 +15,8 @@ const (
 	directBlock = 4096
 	// gatherBytes is the most of one direct write: enough to keep a device's queue filled.
 	gatherBytes = 4 << 20
+	// hugePage is the size of a transparent huge page on amd64, and on arm64 with pages of 4 KiB.
+	hugePage = 2 << 20
 	// gathersKept is for a log's groups and for the file that is written ahead of them.
 	gathersKept = 2
 	// readWindow is the unit in which the neighbours of a small read are fetched.
@@ -155,9 +157,20 @@ func (g gathers) get() []byte {
 		return buf
 	default:
 	}
-	buf := make([]byte, gatherBytes+directBlock)
-	skip := -uintptr(unsafe.Pointer(&buf[0])) % directBlock
-	return buf[skip:][:gatherBytes]
+	return newGather()
+}
+
+// newGather asks for huge pages. A disk takes a limited number of pieces in one request, and each
+// small page is a piece. Where the kernel has none, the buffer works all the same.
+func newGather() []byte {
+	buf := make([]byte, gatherBytes+hugePage)
+	skip := -uintptr(unsafe.Pointer(&buf[0])) % hugePage
+	buf = buf[skip:][:gatherBytes]
+
+	if unix.Madvise(buf, unix.MADV_HUGEPAGE) == nil {
+		_ = unix.Madvise(buf, unix.MADV_DONTNEED) // Small pages that the heap has used before would stay.
+	}
+	return buf
 }
 
 func (g gathers) put(buf []byte) {
