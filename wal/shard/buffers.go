@@ -6,15 +6,16 @@ import (
 )
 
 const (
-	bufferLeast = 4 << 10 // a single small produce
-	bufferMost  = 1 << 20 // a full payload; larger ones are rare and stay plain
+	bufferPower = 9
+	bufferLeast = 1 << bufferPower // a single small produce
+	bufferMost  = 1 << 20          // a full payload; larger ones are rare and stay plain
 	// Four classes for each power of two: at most a fifth of a buffer is unused.
-	bufferClasses = 4*8 + 1
+	bufferClasses = 4*(20-bufferPower) + 1
 	// idleShare of the bound may be idle however much is lent.
 	idleShare = 5
 )
 
-// Buffers lends payload buffers by size class, from 4 KiB to 1 MiB. A 1 MiB
+// Buffers lends payload buffers by size class, from 512 bytes to 1 MiB. A 1 MiB
 // allocation is zeroed at 5 GB/s and is garbage later, so what comes back is
 // kept, up to one bound for all classes together, until Trim finds that nobody
 // needs it. One Buffers serves all shards of a broker and its transport; all
@@ -51,7 +52,7 @@ func bufferClassOf(n int) (class, size int) {
 	power := bits.Len(uint(n-1)) - 1 // 2^power < n <= 2^(power+1)
 	step := 1 << (power - 2)
 	steps := (n - 1<<power + step - 1) / step // 1 to 4
-	return 4*(power-12) + steps, 1<<power + steps*step
+	return 4*(power-bufferPower) + steps, 1<<power + steps*step
 }
 
 // Get returns a buffer of length n with undefined contents.

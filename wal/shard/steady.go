@@ -36,6 +36,7 @@ type steady struct {
 	messages, responses []*raftpb.Message
 	out                 []*raftpb.Message
 	hard                raftpb.HardState
+	store               steadyMessage
 	hardValues          [3]uint64
 	messageSlab         slab[steadyMessage]
 	entrySlab           slab[steadyEntry]
@@ -72,7 +73,10 @@ func (s *steady) full() bool {
 
 // message is of this term, and names the entry at index.
 func (s *steady) message(kind raftpb.MessageType, from, to, index uint64) *steadyMessage {
-	m := s.messageSlab.new()
+	return s.fill(s.messageSlab.new(), kind, from, to, index)
+}
+
+func (s *steady) fill(m *steadyMessage, kind raftpb.MessageType, from, to, index uint64) *steadyMessage {
 	m.kind, m.Type = kind, &m.kind
 	m.from, m.From = from, &m.from
 	m.to, m.To = to, &m.to
@@ -213,7 +217,7 @@ func (s *steady) hasOutput() bool {
 	return len(s.messages)+len(s.responses) > 0 || s.commit > s.told
 }
 
-// ready is valid until the next call, but for its entries and the messages' contents.
+// ready is valid until the next call, but for its entries, the responses, and the messages that are not to the log.
 func (s *steady) ready(vote uint64, apply bool) raft.Ready {
 	rd := raft.Ready{Entries: slices.Clip(s.entries[s.given:])}
 
@@ -225,7 +229,7 @@ func (s *steady) ready(vote uint64, apply bool) raft.Ready {
 	}
 
 	if len(s.responses) > 0 {
-		m := s.message(raftpb.MsgStorageAppend, s.self, raft.LocalAppendThread, 0)
+		m := s.fill(&s.store, raftpb.MsgStorageAppend, s.self, raft.LocalAppendThread, 0)
 		m.Responses = s.responses
 		if len(rd.Entries) > 0 {
 			m.Responses = append(m.Responses, s.durable(s.last()))
