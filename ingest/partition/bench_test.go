@@ -2,7 +2,6 @@ package partition
 
 import (
 	"bytes"
-	"hash/crc32"
 	"io"
 	"testing"
 
@@ -76,10 +75,9 @@ func BenchmarkCheckPayload(b *testing.B) {
 	for n := range uint64(63) {
 		payload, _ = d.s.Prepare(&Produce{Key: key(1, 0), Batch: batch16K(nil)}, 5, n+1, 0, payload)
 	}
-	table := crc32.MakeTable(crc32.Castagnoli)
 	b.SetBytes(int64(len(payload)))
 	for b.Loop() {
-		crc32.Checksum(payload, table) // the descriptor's
+		d.s.PayloadCRC(payload) // the descriptor's
 		if err := CheckPayload(payload); err != nil {
 			b.Fatal(err)
 		}

@@ -238,6 +238,9 @@ func FuzzApplyPayload(f *testing.F) {
 		a, b := restored(t, Options{Shard: 7}, image), restored(t, Options{Shard: 7}, image)
 		e := entry{index: 1000, term: 9, time: 5, payload: payload}
 		check := CheckPayload(payload)
+		if crc := a.PayloadCRC(payload); check == nil {
+			want(t, "checksum", crc, crc32.Checksum(payload, castagnoli))
+		}
 		if len(payload) == 0 {
 			return
 		}

@@ -104,7 +104,7 @@ var narrower = []struct {
 	{"metadata/settings", []string{"wal/batch"}},
 	{"metadata/embedded", []string{"metadata", "wal/doorway", "wal/sleep", "wal/tlsconn", "wal/vfs"}},
 	{"metadata", []string{"wal/sleep"}},
-	{"tiering/object", []string{"wal/sleep", "wal/vfs"}},
+	{"tiering/object", []string{"wal/batch", "wal/sleep", "wal/vfs"}},
 	{"tiering/format", []string{"wal/batch", "metadata"}},
 	{"tiering", []string{"wal/batch", "wal/sleep", "wal/trace", "metadata"}},
 	{"index", []string{"wal/batch", "wal/sleep", "wal/vfs", "metadata", "tiering/object", "tiering/format"}},

@@ -87,7 +87,10 @@ func checkCluster(id string) error {
 	return nil
 }
 
-func (w *Writer) write(p []byte) error {
+func (w *Writer) write(p []byte) error { return w.writeSummed(p, UpdateChecksum(w.crc, p)) }
+
+// writeSummed writes bytes that make crc the segment's checksum.
+func (w *Writer) writeSummed(p []byte, crc uint32) error {
 	if w.err != nil {
 		return w.err
 	}
@@ -96,7 +99,7 @@ func (w *Writer) write(p []byte) error {
 		return w.err
 	}
 	w.pos += int64(len(p))
-	w.crc = UpdateChecksum(w.crc, p)
+	w.crc = crc
 	return nil
 }
 
@@ -144,7 +147,7 @@ func (w *Writer) Add(b batch.Batch) error {
 		return fmt.Errorf("segment: expected at most %d bytes, found %d", int64(maxSegmentBytes), w.pos+int64(len(b)))
 	}
 	pos := w.pos
-	if err := w.write(b); err != nil {
+	if err := w.writeSummed(b, b.UpdateCRC(w.crc)); err != nil {
 		return err
 	}
 	w.cur.add(b, pos, w.producers)

@@ -3,8 +3,9 @@ package object
 import (
 	"hash/crc32"
 	"io"
-	"math/bits"
 	"sync"
+
+	"thermocline/wal/batch"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -57,42 +58,10 @@ func ChecksumRange(r io.ReaderAt, offset, n int64) (uint32, error) {
 }
 
 // CombineCRC32C returns the checksum of A followed by B, given the checksum of
-// each and the length of B. Appending a zero byte to A is a linear map on the
-// 32 bits of its checksum; the map for lengthB zeros comes by squaring.
+// each and the length of B.
 func CombineCRC32C(a, b uint32, lengthB int64) uint32 {
 	if lengthB <= 0 {
 		return a
 	}
-	var bit matrix
-	bit[0] = crc32.Castagnoli // reflected polynomial: one zero bit
-	for i := 1; i < 32; i++ {
-		bit[i] = 1 << (i - 1)
-	}
-	byBytes := bit.squared().squared().squared() // eight zero bits
-	for n := lengthB; n > 0; n >>= 1 {
-		if n&1 == 1 {
-			a = byBytes.times(a)
-		}
-		byBytes = byBytes.squared()
-	}
-	return a ^ b
-}
-
-// matrix is a linear map over GF(2): column i is the image of bit i.
-type matrix [32]uint32
-
-func (m *matrix) times(v uint32) uint32 {
-	out := uint32(0)
-	for ; v != 0; v &= v - 1 {
-		out ^= m[bits.TrailingZeros32(v)]
-	}
-	return out
-}
-
-func (m *matrix) squared() *matrix {
-	var out matrix
-	for i := range m {
-		out[i] = m.times(m[i])
-	}
-	return &out
+	return batch.CombineCRC(a, b, lengthB)
 }

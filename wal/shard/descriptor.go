@@ -79,11 +79,28 @@ func ParseDescriptor(b []byte) (Descriptor, error) {
 }
 
 // CheckPayload compares a payload with what its descriptor says.
-func (d Descriptor) CheckPayload(p []byte) error {
+func (d Descriptor) CheckPayload(p []byte) error { return d.checkPayload(p, checksum) }
+
+func checksum(p []byte) uint32 { return crc32.Checksum(p, castagnoli) }
+
+// payloadSummer is a StateMachine that finds a payload's CRC32C from the checksums inside of it.
+type payloadSummer interface {
+	PayloadCRC(payload []byte) uint32
+}
+
+// payloadCRC is for a payload that the state machine has prepared, or that has to pass CheckPayload too.
+func (o *Options) payloadCRC(p []byte) uint32 {
+	if summer, ok := o.StateMachine.(payloadSummer); ok && o.CheckPayload != nil {
+		return summer.PayloadCRC(p)
+	}
+	return checksum(p)
+}
+
+func (d Descriptor) checkPayload(p []byte, sum func([]byte) uint32) error {
 	if uint32(len(p)) != d.PayloadLen {
 		return fmt.Errorf("payload length: expected %d, found %d: %w", d.PayloadLen, len(p), ErrPayload)
 	}
-	if got := crc32.Checksum(p, castagnoli); got != d.PayloadCRC {
+	if got := sum(p); got != d.PayloadCRC {
 		return fmt.Errorf("payload checksum: expected %08x, found %08x: %w", d.PayloadCRC, got, ErrPayload)
 	}
 	return nil

@@ -212,7 +212,7 @@ func (n *inbound) checkPayloads(in *transport.Inbound) error {
 		case i >= len(in.Payloads) || in.Payloads[i] == nil:
 			err = fmt.Errorf("comes without its payload: %w", ErrPayload)
 		default:
-			err = d.CheckPayload(in.Payloads[i])
+			err = d.checkPayload(in.Payloads[i], n.o.payloadCRC)
 		}
 		if err == nil && n.o.CheckPayload != nil {
 			err = n.o.CheckPayload(in.Payloads[i])

@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"hash/crc32"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -176,7 +175,7 @@ func (p *proposals) seal(batch []slot, size int, now int64, offer func(*pending)
 	e.desc = Descriptor{
 		Kind: KindItems, PayloadLen: uint32(len(buf)), Term: e.term, HW: p.at.hw,
 		ID:            PayloadID{p.o.ID, e.seq},
-		TimeUnixMilli: now, PayloadCRC: crc32.Checksum(buf, castagnoli),
+		TimeUnixMilli: now, PayloadCRC: p.o.payloadCRC(buf),
 	}.Append(p.descSlab.new()[:0])
 	p.begin(e)
 	offer(e)
