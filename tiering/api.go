@@ -35,6 +35,8 @@ type Pending struct {
 	// Urgent asks for a seal whatever the size and age: the oldest entry lies
 	// behind half of the WAL's budget.
 	Urgent bool
+	// LinkWaits grows while the broker's producers wait for its links to other brokers. Uploads then slow down.
+	LinkWaits uint64
 }
 
 // Payload is an entry's payload, held for reading.

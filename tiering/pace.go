@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/wal/sleep"
@@ -28,6 +29,14 @@ const (
 	// backlogWithin is the time in which what waits would be uploaded at least: the
 	// measured rate is too low when a load has just begun or ended.
 	backlogWithin = 3 * time.Second
+	// Uploads mostly share the links with replication. For yieldFor after producers have waited for those, an
+	// upload only keeps up with what comes in, and has yieldWithin for what waits.
+	yieldFor    = 300 * time.Millisecond
+	yieldFactor = 1.1
+	yieldWithin = 30 * time.Second
+	yieldFloor  = 512 << 10
+	// rollFactor takes the place of yieldFactor while a roll waits, so that each of several in a row is much shorter than the last.
+	rollFactor = 2.5
 	// unhurriedRate is what one connection to a store carries, in bytes/s. Where it
 	// carries less the backlog grows, and the rate with it.
 	unhurriedRate = 64 << 20
@@ -50,6 +59,11 @@ type pace struct {
 	total   int64   // bytes ever seen pending or tiered
 	seen    time.Time
 	next    time.Time // when the next byte may go
+
+	// linkWaits is the highest Pending.LinkWaits, which came at waited.
+	linkWaits uint64
+	waited    time.Time
+	rolls     atomic.Int32 // that wait
 }
 
 // observe tells how many bytes have come in all, and what waits.
@@ -57,6 +71,9 @@ func (p *pace) observe(now time.Time, total int64, pending Pending) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pending = pending
+	if pending.LinkWaits > p.linkWaits {
+		p.linkWaits, p.waited = pending.LinkWaits, now
+	}
 	if !p.seen.IsZero() {
 		d := now.Sub(p.seen)
 		if d <= 0 {
@@ -77,8 +94,18 @@ func (p *pace) waive(waived bool) {
 
 // limit is the rate in bytes/s, if anything is held to one. The caller has mu.
 func (p *pace) limit() (rate float64, held bool) {
-	rate = max(p.factor*p.rate, float64(p.pending.Bytes)/backlogWithin.Seconds(), cmp.Or(p.floor, paceFloor))
-	return rate, p.factor >= 0 && !p.pending.Urgent && !p.waived
+	held = p.factor >= 0 && !p.pending.Urgent
+	backlog := float64(p.pending.Bytes)
+
+	if p.linkWaits == 0 || p.seen.Sub(p.waited) >= yieldFor {
+		return max(p.factor*p.rate, backlog/backlogWithin.Seconds(), cmp.Or(p.floor, paceFloor)), held && !p.waived
+	}
+
+	factor := yieldFactor
+	if p.rolls.Load() > 0 {
+		factor = rollFactor
+	}
+	return max(factor*p.rate, backlog/yieldWithin.Seconds(), yieldFloor), held
 }
 
 // unhurried tells whether there is time to do things in the way that disturbs least.

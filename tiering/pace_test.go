@@ -109,3 +109,36 @@ func TestShardsThatFillAlikeSealApart(t *testing.T) {
 		}
 	}
 }
+
+// At its usual pace, an upload would take two thirds of a link of 100 Mbit/s from replication.
+func TestUploadsYieldWhileProducersWaitForLinks(t *testing.T) {
+	const ingest, segment = 2 << 20, 44 << 20
+	p, now, total := pace{factor: 1.5}, time.Unix(1000, 0), int64(0)
+
+	pending := Pending{Bytes: segment}
+	pass := func(ticks int, waits uint64) time.Duration {
+		for range ticks {
+			now, total = now.Add(100*time.Millisecond), total+ingest/10
+			pending.LinkWaits += waits
+			p.observe(now, total, pending)
+		}
+		p.next = time.Time{}
+		return took(&p, now, segment)
+	}
+
+	if got := pass(600, 1); got < 19*time.Second || got > segment/ingest*time.Second {
+		t.Errorf("expected an upload that just keeps up with the producers, found %v for 22 s of records", got)
+	}
+	p.rolls.Add(1)
+	if got := pass(1, 1); got < 8*time.Second || got > 10*time.Second {
+		t.Errorf("expected a roll that takes less than half as long, found %v", got)
+	}
+	if got := pass(5, 0); got > backlogWithin {
+		t.Errorf("the links are free again, and the upload takes %v", got)
+	}
+
+	pending.Urgent = true
+	if got := pass(1, 1); got != 0 {
+		t.Errorf("the log fills, and the upload is held back for %v", got)
+	}
+}

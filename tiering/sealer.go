@@ -89,6 +89,9 @@ func (s *Sealer) Roll(ctx context.Context) error { return s.await(ctx, &roll{}) 
 
 // await hands a roll to the sealing goroutine, which takes it between two segments, and waits for its end.
 func (s *Sealer) await(ctx context.Context, r *roll) error {
+	s.pace.rolls.Add(1)
+	defer s.pace.rolls.Add(-1)
+
 	r.done = make(chan error, 1)
 	select {
 	case s.rolls <- r:
@@ -257,7 +260,7 @@ func (s *Sealer) observe(now time.Time) (Pending, bool) {
 	p, ok := s.o.Source.Pending()
 	total := s.tiered.Load() + p.Bytes
 	s.pace.observe(now, total, p)
-	s.o.Memory.took(now, total-s.seen.Swap(total))
+	s.o.Memory.took(now, total-s.seen.Swap(total), p.LinkWaits)
 	return p, ok
 }
 

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/index"
@@ -39,6 +40,8 @@ type Options struct {
 	SegmentBytes int64
 	SegmentAge   time.Duration
 	Log          *wal.Writer
+	// LinkWaits is that of shard.Stats. It may be nil.
+	LinkWaits *atomic.Uint64
 	// Reader learns of each segment that is built here.
 	Reader *index.Reader
 	// Rolled is called after each roll that somebody has asked for.
@@ -187,7 +190,12 @@ func (s source) Pending() (tiering.Pending, bool) {
 	if !ok {
 		return tiering.Pending{}, false
 	}
-	return tiering.Pending{Bytes: p.Bytes, OldestIndex: p.OldestIndex, OldestUnixMilli: p.OldestUnixMilli, LastIndex: p.LastIndex, Urgent: s.urgent()}, true
+
+	pending := tiering.Pending{Bytes: p.Bytes, OldestIndex: p.OldestIndex, OldestUnixMilli: p.OldestUnixMilli, LastIndex: p.LastIndex, Urgent: s.urgent()}
+	if waits := s.s.o.LinkWaits; waits != nil {
+		pending.LinkWaits = waits.Load()
+	}
+	return pending, true
 }
 
 // urgent: the shard's oldest live entry lies behind half of the log's budget.

@@ -198,6 +198,9 @@ func (c *Core) Tick() {
 		c.published.again = true
 	}
 	c.outbound.backlogs.tick()
+	if c.outbound.backlogs.room() <= 0 {
+		c.o.Stats.LinkWaits.Add(1)
+	}
 	c.at.commitLag.measure(c.at.commit, min(c.at.commit+1, c.at.end), tick)
 	c.at.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late)
 	c.guard.tick()

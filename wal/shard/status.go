@@ -98,4 +98,6 @@ type Stats struct {
 	Promotions atomic.Uint64
 	// Shrinks and Expands are replicas that left and joined in-sync sets that are kept here.
 	Shrinks, Expands atomic.Uint64
+	// LinkWaits are ticks in which a leader has taken no proposals, because too much waited for a link.
+	LinkWaits atomic.Uint64
 }
