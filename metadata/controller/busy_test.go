@@ -75,7 +75,7 @@ func TestControllerSpreadsByTheLoadsInTheRows(t *testing.T) {
 
 	spread := func() map[int32]metadata.ShardID {
 		t.Helper()
-		if err := office.spread(ctx, view.Cluster(), &Wishes{}); err != nil {
+		if err := office.spread(ctx, view.Cluster(), &Wishes{}, view.Cluster().Shards); err != nil {
 			t.Fatal(err)
 		}
 		topic, err := metadata.GetTopic(ctx, store, "t0")

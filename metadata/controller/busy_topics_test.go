@@ -84,7 +84,7 @@ func TestARequestToBalanceAsksForTheLoads(t *testing.T) {
 	for _, request := range []string{"first", "second"} {
 		spread := func() {
 			t.Helper()
-			if err := office.spread(ctx, view.Cluster(), &Wishes{Request: request}); err != nil {
+			if err := office.spread(ctx, view.Cluster(), &Wishes{Request: request}, view.Cluster().Shards); err != nil {
 				t.Fatal(err)
 			}
 		}

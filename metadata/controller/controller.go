@@ -107,6 +107,7 @@ type Controller struct {
 	leading  atomic.Bool
 	unfit    atomic.Bool // GiveWay was called
 	presence presence
+	growth   lastGrowth
 
 	// Only Run's goroutine uses these.
 	fence    metadata.Guard // Revision 0: not in office

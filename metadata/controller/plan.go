@@ -73,6 +73,9 @@ type Goal struct {
 	// spread over the racks, and for equal shares of replicas and load.
 	Even            bool
 	ShardsPerBroker int
+
+	// grown tells that the shards' loads are changing with their partitions, so that no leader moves for them.
+	grown bool
 }
 
 // Plan lists the steps that lead to a goal, in order, and the shards as they will be. What
@@ -97,7 +100,8 @@ func Plan(c *metadata.Cluster, g Goal) ([]Step, []*metadata.Shard) {
 	}
 	if g.Even && len(c.Shards) > 0 && len(p.active) >= c.FewestReplicas() {
 		p.addShards()
-		for p.spreadOverRacks() || p.evenReplicas() || p.evenLeaders() {
+		loadsHold := !g.grown && len(p.shards) == len(c.Shards)
+		for p.spreadOverRacks() || p.evenReplicas() || loadsHold && p.evenLeaders() {
 		}
 	}
 	return p.steps, p.shards

@@ -58,6 +58,7 @@ func TestRandomPlans(t *testing.T) {
 				t.Fatalf("seed %d: %+v has become %+v", seed, was, s)
 			}
 		}
+		g.grown = len(after) > len(c.Shards)
 		c.Shards = after
 		if steps, _ := Plan(c, g); len(steps) > 0 {
 			t.Fatalf("seed %d: after the plan there is another: %+v", seed, steps)

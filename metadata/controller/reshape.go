@@ -59,6 +59,7 @@ func (p *presence) forget() {
 func (c *Controller) goal(cl *metadata.Cluster, w *Wishes) (g Goal, waits string) {
 	g = Goal{Leaving: map[metadata.BrokerID]string{}, ShardsPerBroker: c.c.ShardsPerBroker}
 	asked, now := w.Request != cl.Balanced.Request, c.c.Now()
+	g.grown = c.growth.isRecent(cl, now)
 	for _, b := range cl.Brokers {
 		since := c.presence.of(b, now)
 		switch {
@@ -86,7 +87,7 @@ func (c *Controller) goal(cl *metadata.Cluster, w *Wishes) (g Goal, waits string
 	return g, waits
 }
 
-// reshape takes the next steps towards a goal. Partitions are spread last, when shards are
+// reshape takes the next steps towards a goal. Partitions are spread when the shards' leaders are
 // where they will stay.
 func (c *Controller) reshape(ctx context.Context, cl *metadata.Cluster, w *Wishes, g Goal) error {
 	// One that is away may be of any version: it must be possible to replace it.
@@ -96,8 +97,9 @@ func (c *Controller) reshape(ctx context.Context, cl *metadata.Cluster, w *Wishe
 	if cl.Balanced.Shards == 0 {
 		return metadata.WriteBalanced(ctx, c.c.Store, c.fence, metadata.Balanced{Shards: len(unpinned(cl.Shards))})
 	}
-	steps, _ := Plan(cl, g)
+	steps, planned := Plan(cl, g)
 	steps = slices.DeleteFunc(steps, func(s Step) bool { return s.Action == Stay })
+	steps = afterPartitions(steps, cl, c.c.View.Topics(), g)
 	busy := map[metadata.ShardID]bool{}
 	for _, s := range cl.Shards {
 		if s.Replacing != nil && !stalled(cl, s) {
@@ -105,7 +107,7 @@ func (c *Controller) reshape(ctx context.Context, cl *metadata.Cluster, w *Wishe
 		}
 	}
 	if len(steps) == 0 && len(busy) == 0 && g.Even {
-		return c.spread(ctx, cl, w)
+		return c.spread(ctx, cl, w, planned)
 	}
 	moving := len(busy)
 	for _, s := range steps {
@@ -139,8 +141,8 @@ func (c *Controller) take(ctx context.Context, cl *metadata.Cluster, s Step) err
 }
 
 // spread has partitions moved, once after the cluster has grown and once for each request:
-// in between they stay where operators put them.
-func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes) error {
+// in between they stay where operators put them. planned are the shards as they will be once their replicas have moved.
+func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes, planned []*metadata.Shard) error {
 	now := metadata.Balanced{Shards: len(unpinned(cl.Shards)), Request: w.Request}
 	if cl.Balanced == now {
 		return nil
@@ -156,7 +158,7 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 		return nil
 	}
 
-	moves := w.spread(cl.Shards, topics, loads)
+	moves := w.spread(planned, topics, loads)
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}
 	for _, m := range moves {
 		if byTopic[m.Topic] == nil {

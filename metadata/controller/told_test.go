@@ -31,8 +31,8 @@ func TestTheNextControllerTakesNoMoveBack(t *testing.T) {
 	}
 }
 
-// Leaders tell their loads when shards are added, but partitions are spread only once the replicas have
-// moved. The moves of the growth before go on meanwhile.
+// Leaders tell their loads when shards are added, but partitions are spread only once all have
+// told. The moves of the growth before go on meanwhile.
 func TestAPartitionKeepsItsLoadWhenItMoves(t *testing.T) {
 	for seed := range uint64(20) {
 		g := newGrowing(t, seed, 3, 1, 96, skewedLoad)

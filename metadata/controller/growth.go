@@ -1,0 +1,47 @@
+package controller
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"thermocline/metadata"
+)
+
+// A cluster grows in this order: new shards, partitions, replicas, leaders. Brokers are added when the
+// links are nearly full, and copying a replica takes more of them, while moving partitions frees them.
+
+// growthSettles is how long the shards' loads may still be those of before a growth. Each is the mean of five
+// minutes. Replicas wait no longer than that for partitions, which cannot move while the store is away.
+const growthSettles = 10 * time.Minute
+
+// lastGrowth remembers when this broker has last seen shards that were yet to get partitions. Any goroutine may use it.
+type lastGrowth struct {
+	mu sync.Mutex
+	at time.Time
+}
+
+// isRecent tells whether a growth is under way, or has not settled yet.
+func (l *lastGrowth) isRecent(cl *metadata.Cluster, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if cl.Grown() {
+		l.at = now
+	}
+	return !l.at.IsZero() && now.Sub(l.at) < growthSettles
+}
+
+// afterPartitions takes the steps out that can wait until a growth has moved its partitions.
+func afterPartitions(steps []Step, cl *metadata.Cluster, topics []*metadata.Topic, g Goal) []Step {
+	addsShard := func(s Step) bool { return s.Action == AddShard }
+	moves := func(t *metadata.Topic) bool { return len(t.Wanted) > 0 }
+	growing := cl.Grown() || slices.ContainsFunc(steps, addsShard) || g.grown && slices.ContainsFunc(topics, moves)
+	if !growing {
+		return steps
+	}
+
+	return slices.DeleteFunc(steps, func(s Step) bool {
+		return s.Action == MoveReplica && s.From != s.To && g.Leaving[s.From] == ""
+	})
+}
