@@ -183,7 +183,7 @@ func TestSealsBeforeAFreeze(t *testing.T) {
 	for name, millis := range map[string][]time.Duration{
 		"a quick store":              {3000, 400, 100},
 		"a distant store":            {3000, 400, 300},
-		"a full link":                {15000, 10000, 6700, 4400},
+		"a full link":                {5000, 3300, 2200, 1400, 900},
 		"uploads as slow as writers": slices.Repeat([]time.Duration{15000}, 8),
 	} {
 		w, source, _ := wanted(t)

@@ -77,16 +77,6 @@ func (p *Pace) overloaded(now time.Time) bool {
 	return before.at.After(p.ended) && p.window.overloadedSince(before)
 }
 
-// read returns the zero reading if producers are not watched.
-func (p *Pace) read() (r reading) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.produced != nil {
-		r.requests, r.waited = p.produced()
-	}
-	return r
-}
-
 func (r reading) overloadedSince(before reading) bool {
 	requests := r.requests - before.requests
 	return requests > 0 && r.waited-before.waited >= time.Duration(requests)*overloadDelay

@@ -52,8 +52,10 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 	if len(targets) == 0 || busy[m.ID] || !c.KnowMoves() || !m.Pace.take(m.Now()) {
 		return true, nil
 	}
-	next, _ := slices.BinarySearch(targets, m.last+1)
-	m.last = targets[next%len(targets)]
+
+	// The newest shards come first: a move to a new broker relieves this one, and an exchange with an old one does not.
+	after, _ := slices.BinarySearch(targets, m.last)
+	m.last = targets[(after+len(targets)-1)%len(targets)]
 	frozen, err := m.move(ctx, m.last)
 	m.Stats.FrozenNanos.Add(int64(frozen))
 	if m.Now().Sub(m.written) > idleAfter && m.Shard.State().Stats().Batches == m.batches {

@@ -2,37 +2,20 @@ package move
 
 import (
 	"context"
-	"sync"
 	"time"
-
-	"thermocline/wal/sleep"
 )
 
 const (
 	// Before a freeze the shard is sealed until that takes less than sealQuick, sealsMax times at
-	// most: what comes in meanwhile is sealed while writers wait. A seal of more than sealSlow
-	// would not fit into a freeze.
+	// most: what comes in meanwhile is sealed while writers wait. After a seal of more than
+	// sealSlow, another one is tried even if it gains little.
 	sealQuick = 200 * time.Millisecond
-	sealSlow  = frozenMax / 2
+	sealSlow  = time.Second
 	sealsMax  = 8
-
-	// An overloaded broker holds the shard's producers for holdFor and then serves them for serveFor, holdsMax times at most.
-	// A freeze on such a broker takes about as long as one hold.
-	holdFor  = 3 * time.Second
-	serveFor = time.Second
-	holdsMax = 8
 )
 
 // shortenTail seals for as long as that shortens the freeze much.
 func (m *Mover) shortenTail(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var holding sync.WaitGroup
-	defer holding.Wait()
-	defer cancel()
-	if m.Pause != nil {
-		holding.Go(func() { m.holdProducers(ctx) })
-	}
-
 	for round := range sealsMax {
 		began, before := m.Now(), m.sealTook
 		if err := m.Shard.Seal(ctx); err != nil {
@@ -46,25 +29,4 @@ func (m *Mover) shortenTail(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// holdProducers leaves a full link to the uploads, until ctx ends. They would be hardly faster than the
-// producers there, and the move that relieves the broker would wait for minutes.
-func (m *Mover) holdProducers(ctx context.Context) {
-	before := m.Pace.read()
-	if !sleep.For(ctx, overloadWindow) || !m.Pace.read().overloadedSince(before) {
-		return
-	}
-
-	for range holdsMax {
-		began := m.Now()
-		resume := m.Pause()
-		sleep.For(ctx, holdFor)
-		resume()
-		m.Stats.FrozenNanos.Add(int64(m.Now().Sub(began)))
-
-		if !sleep.For(ctx, serveFor) {
-			return
-		}
-	}
 }
