@@ -70,7 +70,10 @@ func balanceCommand(c *cli.Cluster) *cobra.Command {
 		Short: "Spread shards, leaders, partitions and coordinator slots evenly, now",
 		Long: `Carry out what 'thermocline cluster plan' shows, also with cluster.balance.enable
 false, and wait until it is done. Writers of a partition wait while it moves, usually
-for less than a second. cluster.balance.pause.ms.per.minute throttles it.`,
+for less than a second. cluster.balance.pause.ms.per.minute throttles it.
+
+If a broker takes a fifth more writes than the mean, busy partitions are exchanged too.
+The plan does not show those moves, since the loads are measured only now.`,
 		Args: cobra.NoArgs,
 	}
 	wait := waitFlag(cmd)
@@ -80,6 +83,8 @@ for less than a second. cluster.balance.pause.ms.per.minute throttles it.`,
 		if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 			return err
 		}
+		fmt.Fprintln(cmd.ErrOrStderr(), "Busy partitions are exchanged too, if the brokers' loads turn out to be uneven.")
+
 		request := time.Now().UTC().Format(time.RFC3339Nano)
 		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
 			return err
@@ -87,7 +92,7 @@ for less than a second. cluster.balance.pause.ms.per.minute throttles it.`,
 		before := s.report.Answered
 		return s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
 			if r.Answered == before {
-				return cmp.Or(r.Waits, "shards are being placed"), nil
+				return cmp.Or(r.Waits, left(r), "shards are being placed"), nil
 			}
 			return left(r), nil
 		})

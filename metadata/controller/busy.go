@@ -30,6 +30,8 @@ var openings = []pass{
 }
 
 const (
+	// unevenAbove is from where on a request to balance goes by the loads. Less may be chance, since they are those of a minute or two.
+	unevenAbove = 1.2
 	// swapsPerShard bounds the work of a pass.
 	swapsPerShard = 8
 	// newRoutesMax bounds the new routes from one broker. It makes one move at a time, and may pause a minute after each.
@@ -99,6 +101,30 @@ func toldLoads(c *metadata.Cluster, topics []*metadata.Topic) partitionLoads {
 		}
 	}
 	return loads
+}
+
+// areUneven tells whether a broker leads more than unevenAbove times the mean load.
+func (loads partitionLoads) areUneven(shards []*metadata.Shard) bool {
+	led, total := map[metadata.BrokerID]int64{}, int64(0)
+	for _, s := range shards {
+		told := cmp.Or(loads[s.ID], &metadata.PartitionLoads{})
+		rate := told.Rest
+		for _, rates := range told.Busy {
+			for _, r := range rates {
+				rate += r
+			}
+		}
+
+		led[s.Home] += rate
+		total += rate
+	}
+
+	for _, rate := range led {
+		if float64(rate) > unevenAbove*float64(total)/float64(len(led)) {
+			return true
+		}
+	}
+	return false
 }
 
 // merged adds up what all leaders have told. A partition may have moved since, so its present shard's row may lack it.

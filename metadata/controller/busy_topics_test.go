@@ -76,7 +76,12 @@ func TestBusyPartitionsOfDifferentTopicsAreSpread(t *testing.T) {
 
 func TestARequestToBalanceAsksForTheLoads(t *testing.T) {
 	ctx, store := context20(t), memory.New()
-	g := newGrowing(t, 1, 3, 1, 96, skewedLoad)
+	g := newGrowing(t, 1, 3, 1, 96, evenLoad)
+	for p, id := range g.topics[1].Shards {
+		if id == 1 {
+			g.rates["t0"][p] *= 3
+		}
+	}
 	g.topics = g.topics[1:]
 	office := grownOffice(ctx, t, store, g) // It has not grown: the shards are the six of before.
 	view := office.c.View
@@ -108,6 +113,22 @@ func TestARequestToBalanceAsksForTheLoads(t *testing.T) {
 		topic, err := metadata.GetTopic(ctx, store, "t0")
 		if c := view.Cluster(); err != nil || len(topic.Wanted) == 0 || c.Balanced.Request != request || c.NeedsLoads() {
 			t.Fatalf("expected moves for the %s request, found %+v, %+v, %v", request, topic, c.Balanced, err)
+		}
+	}
+}
+
+// Rates that are measured over a minute differ by chance.
+func TestOnlyAClearlyUnevenLoadCountsForARequest(t *testing.T) {
+	shards := grown(t, brokers(3), 3).Shards
+	for first, want := range map[int64]bool{100: false, 140: false, 200: true} {
+		loads := partitionLoads{}
+		for _, s := range shards {
+			loads[s.ID] = &metadata.PartitionLoads{Rest: 100}
+		}
+		loads[1] = &metadata.PartitionLoads{Busy: map[string]map[int32]int64{"t": {0: first}}}
+
+		if loads.areUneven(shards) != want {
+			t.Errorf("one shard has %d, and five have 100: expected that this is uneven: %v", first, want)
 		}
 	}
 }

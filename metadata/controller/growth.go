@@ -42,6 +42,6 @@ func afterPartitions(steps []Step, cl *metadata.Cluster, topics []*metadata.Topi
 	}
 
 	return slices.DeleteFunc(steps, func(s Step) bool {
-		return s.Action == MoveReplica && s.From != s.To && g.Leaving[s.From] == ""
+		return !addsShard(s) && s.From != s.To && g.Leaving[s.From] == ""
 	})
 }

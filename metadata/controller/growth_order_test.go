@@ -54,3 +54,18 @@ func TestGrowthMovesPartitionsBeforeReplicasAndLeaders(t *testing.T) {
 	now, topic.Wanted = now.Add(growthSettles), wanted
 	expect("partitions cannot move", MoveLeader, MoveReplica)
 }
+
+func TestABrokerWithoutLeadersGetsSomeWhileLoadsSettle(t *testing.T) {
+	c := grown(t, brokers(3), 3)
+	for _, s := range c.Shards {
+		s.Home = max(s.Home, 2)
+	}
+
+	g := evenGoal
+	g.grown = true
+	_, shards := Plan(c, g)
+
+	if led := slices.DeleteFunc(shards, func(s *metadata.Shard) bool { return s.Home != 1 }); len(led) != 2 {
+		t.Errorf("expected broker 1 to lead two shards, found %d", len(led))
+	}
+}

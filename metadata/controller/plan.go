@@ -74,7 +74,7 @@ type Goal struct {
 	Even            bool
 	ShardsPerBroker int
 
-	// grown tells that the shards' loads are changing with their partitions, so that no leader moves for them.
+	// grown tells that the shards' loads are changing with their partitions, so that leaders are evened by their number.
 	grown bool
 }
 
@@ -88,6 +88,9 @@ func Plan(c *metadata.Cluster, g Goal) ([]Step, []*metadata.Shard) {
 			p.active = append(p.active, b)
 		}
 	}
+	evens := g.Even && len(c.Shards) > 0 && len(p.active) >= c.FewestReplicas()
+	p.byNumber = g.grown || evens && len(unpinned(c.Shards)) < g.ShardsPerBroker*len(p.active)
+
 	for _, row := range c.Shards {
 		s := *row
 		if s.Replicas = row.Target(); stalled(c, row) {
@@ -98,10 +101,9 @@ func Plan(c *metadata.Cluster, g Goal) ([]Step, []*metadata.Shard) {
 	for _, s := range p.shards {
 		p.evacuate(s)
 	}
-	if g.Even && len(c.Shards) > 0 && len(p.active) >= c.FewestReplicas() {
+	if evens {
 		p.addShards()
-		loadsHold := !g.grown && len(p.shards) == len(c.Shards)
-		for p.spreadOverRacks() || p.evenReplicas() || loadsHold && p.evenLeaders() {
+		for p.spreadOverRacks() || p.evenReplicas() || p.evenLeaders() {
 		}
 	}
 	return p.steps, p.shards
@@ -119,6 +121,8 @@ type planner struct {
 	active []*metadata.Broker // alive, and not leaving
 	shards []*metadata.Shard
 	steps  []Step
+	// byNumber has the shards' loads left out.
+	byNumber bool
 	// By broker: its replicas, and the weight of the shards that are at home there.
 	replicas map[metadata.BrokerID]int
 	weight   map[metadata.BrokerID]int64
@@ -129,10 +133,15 @@ type planner struct {
 const idleWeight = 1 << 20
 
 func (p *planner) weightOf(s *metadata.Shard) int64 {
-	if s.Pinned { // an idle one must not push others from where the operator saw them
-		return p.c.Loads[s.ID].BytesPerSecond
+	load := p.c.Loads[s.ID].BytesPerSecond
+	if p.byNumber {
+		load = 0
 	}
-	return idleWeight + p.c.Loads[s.ID].BytesPerSecond
+
+	if s.Pinned { // an idle one must not push others from where the operator saw them
+		return load
+	}
+	return idleWeight + load
 }
 
 func (p *planner) add(s *metadata.Shard) {

@@ -99,7 +99,14 @@ func (c *Controller) reshape(ctx context.Context, cl *metadata.Cluster, w *Wishe
 	}
 	steps, planned := Plan(cl, g)
 	steps = slices.DeleteFunc(steps, func(s Step) bool { return s.Action == Stay })
-	steps = afterPartitions(steps, cl, c.c.View.Topics(), g)
+	all := len(steps)
+	if steps = afterPartitions(steps, cl, c.c.View.Topics(), g); len(steps) < all {
+		// A request stays open until the other steps are taken too.
+		growth := *w
+		growth.Request = cl.Balanced.Request
+		w = &growth
+	}
+
 	busy := map[metadata.ShardID]bool{}
 	for _, s := range cl.Shards {
 		if s.Replacing != nil && !stalled(cl, s) {
@@ -156,6 +163,10 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	loads, ready := c.awaitLoads(cl, topics)
 	if !ready {
 		return nil
+	}
+
+	if !cl.Grown() && !loads.areUneven(planned) {
+		loads = nil
 	}
 
 	moves := w.spread(planned, topics, loads)
