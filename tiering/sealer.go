@@ -260,7 +260,7 @@ func (s *Sealer) observe(now time.Time) (Pending, bool) {
 	p, ok := s.o.Source.Pending()
 	total := s.tiered.Load() + p.Bytes
 	s.pace.observe(now, total, p)
-	s.o.Memory.took(now, total-s.seen.Swap(total), p.LinkWaits)
+	s.o.Memory.took(now, total-s.seen.Swap(total))
 	return p, ok
 }
 

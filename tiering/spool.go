@@ -79,12 +79,12 @@ func (m *Memory) gather(ctx context.Context) error {
 func (m *Memory) gathered() { <-m.moves }
 
 // took tells that a shard has taken in n bytes more.
-func (m *Memory) took(now time.Time, n int64, linkWaits uint64) {
+func (m *Memory) took(now time.Time, n int64) {
 	m.mu.Lock()
 	m.ingested += max(0, n)
 	total := m.ingested
 	m.mu.Unlock()
-	m.gathering.observe(now, total, Pending{LinkWaits: linkWaits})
+	m.gathering.observe(now, total, Pending{})
 }
 
 func (m *Memory) reserve(n int64) bool {

@@ -46,7 +46,7 @@ func (b *Broker) moves(ctx context.Context, r *replica.Replica, term uint64) {
 	}
 	m := move.New(move.Options{
 		ID: r.ID, Term: term, Shard: moving{r, b, term}, View: b.view, Store: b.store, Stored: b.newest.State,
-		Peers: &b.movers.exchange, Pace: &b.movers.pace, Stats: &b.movers.stats, Retire: survivor.RetireProducers,
+		Peers: &b.movers.exchange, Pace: &b.movers.pace, Stats: &b.movers.stats, Retire: survivor.RetireProducers, Pause: r.PauseClients,
 		Intend: move.Intents{Store: b.uploads, Cluster: b.view.Cluster().Info.ID}.Write, Now: time.Now, Logger: r.Log,
 	})
 	changes := b.view.Subscribe()

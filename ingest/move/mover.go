@@ -85,7 +85,7 @@ type Options struct {
 	// Retire fences the transactional producers of a copy that is offered a second time: its target
 	// has served it, and lost what came of that. It may be nil.
 	Retire func(*partition.Set)
-	// Pause is not used.
+	// Pause keeps the shard's producers waiting until resume is called. It may be nil.
 	Pause  func() (resume func())
 	Now    func() time.Time
 	Logger *slog.Logger
