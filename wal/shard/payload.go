@@ -1,10 +1,12 @@
 package shard
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 
 	"thermocline/wal"
+	"thermocline/wal/transport"
 )
 
 // payloadTable owns the payloads of one shard replica by reference count, and
@@ -236,6 +238,9 @@ func (h *payloadRef) Load() ([]byte, error) {
 	}
 	if h.loaded == nil {
 		b, err := h.t.read(h.index, h.term)
+		if errors.Is(err, wal.ErrTrimmed) {
+			err = fmt.Errorf("%w: %w", transport.ErrPayloadTrimmed, err)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("shard: payload of index %d term %d: %w", h.index, h.term, err)
 		}

@@ -1,10 +1,14 @@
 package transport
 
 import (
+	"errors"
 	"io"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
+
+// ErrPayloadTrimmed is the error of a Load that is no fault: the log was trimmed while the message waited.
+var ErrPayloadTrimmed = errors.New("transport: payload trimmed")
 
 // Payload is one entry's bytes on the way out. Load is called on the sending
 // goroutine and may read the WAL; the bytes stay valid until Release, which is

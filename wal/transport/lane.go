@@ -252,7 +252,9 @@ func (l *lane) rest() bool {
 
 // refuse drops a message that cannot be framed.
 func (l *lane) refuse(m *Message, err error) {
-	l.t.log.Error("sending a message to another broker failed", "peer", l.t.nameOf(l.p.replica), "shard", m.Shard, "type", m.Raft.GetType().String(), "reason", err)
+	if !errors.Is(err, ErrPayloadTrimmed) {
+		l.t.log.Error("sending a message to another broker failed", "peer", l.t.nameOf(l.p.replica), "shard", m.Shard, "type", m.Raft.GetType().String(), "reason", err)
+	}
 	l.drop(m)
 }
 
