@@ -29,11 +29,14 @@ const (
 
 // Error implements error.
 func (f *Failure) Error() string {
-	if f.Code == CodeNoKeys || f.Code == CodeKeysUnavailable {
+	if f.isOfKeys() {
 		return f.Err.Error()
 	}
 	return fmt.Sprintf("%s (HTTP %d): %v", f.Code, f.Status, f.Err)
 }
+
+// isOfKeys tells that the store has not been asked at all.
+func (f *Failure) isOfKeys() bool { return f.Code == CodeNoKeys || f.Code == CodeKeysUnavailable }
 
 // Unwrap returns the library's error.
 func (f *Failure) Unwrap() error { return f.Err }
@@ -113,7 +116,7 @@ var fullWords = []string{
 }
 
 func (f *Failure) full() bool {
-	if f.Status == http.StatusTooManyRequests { // a quota of requests
+	if f.Status == http.StatusTooManyRequests || f.isOfKeys() { // a quota of requests, or the SDK's of retries
 		return false
 	}
 	said := strings.ToLower(strings.ReplaceAll(f.Error(), " ", ""))
@@ -143,11 +146,15 @@ func classify(ctx, attempt context.Context, op, key string, err error) *object.E
 	if errors.As(err, &done) {
 		return done
 	}
+	f, answered := errors.AsType[*Failure](err)
 	if ctx.Err() != nil {
-		return object.NewError(op, key, object.ErrUnavailable, context.Cause(ctx))
+		cause := context.Cause(ctx)
+		if answered && f.isOfKeys() { // A bare time-out would blame the store.
+			cause = fmt.Errorf("%w: %s", cause, f.Error())
+		}
+		return object.NewError(op, key, object.ErrUnavailable, cause)
 	}
-	var f *Failure
-	if errors.As(err, &f) {
+	if answered {
 		said := f.Error()
 		if h := hints[f.Code]; h != "" {
 			said = h + ": " + said
