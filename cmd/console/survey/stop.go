@@ -51,6 +51,10 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	if len(needed) > 0 {
 		reasons = append(reasons, fmt.Sprintf("no majority of replicas is in sync without it in %s", named("shard", needed)))
 	}
+	stranded := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && !c.linksSpare(s, id) })
+	if len(stranded) > 0 {
+		reasons = append(reasons, fmt.Sprintf("without it, no replica's large messages reach a majority in %s: check the MTU", named("shard", stranded)))
+	}
 	if len(c.Store.FailsFor) > 0 {
 		reasons = append(reasons, "the object store is failing, so acks=all would pause")
 	}
@@ -61,6 +65,27 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+}
+
+// linksSpare tells whether stalled links leave a shard another replica that can lead.
+func (c *Cluster) linksSpare(s *Shard, broker metadata.BrokerID) bool {
+	for _, leader := range s.Replicas {
+		at := slices.IndexFunc(c.Brokers, func(b Broker) bool { return b.ID == leader.Broker })
+		if leader.Broker == broker || at < 0 {
+			continue
+		}
+
+		stalled, reached := c.Brokers[at].stalledLinks, 0
+		for _, r := range s.Replicas {
+			if r.Broker != broker && !slices.Contains(stalled, r.Broker) {
+				reached++
+			}
+		}
+		if len(stalled) == 0 || reached > len(s.Replicas)/2 {
+			return true
+		}
+	}
+	return len(s.Replicas) == 1
 }
 
 // misses tells whether a shard or the embedded etcd counts on a broker.

@@ -23,6 +23,10 @@ func TestMayStop(t *testing.T) {
 		"one with a vote in etcd is down": {func(c *Cluster) {
 			c.Brokers, c.etcdMembers = append(c.Brokers, Broker{ID: 4, State: Away}), []membership.Member{{Broker: 4}}
 		}, 1, "broker 4 is down"},
+		"one of the others has stalled links": {func(c *Cluster) { c.Brokers[1].stalledLinks = []metadata.BrokerID{1, 3} }, 1, ""},
+		"both others have stalled links": {func(c *Cluster) {
+			c.Brokers[1].stalledLinks, c.Brokers[2].stalledLinks = []metadata.BrokerID{3}, []metadata.BrokerID{2}
+		}, 1, "check the MTU"},
 		"one with replicas is down":    {func(c *Cluster) { c.Brokers[2].State = Away }, 1, "broker 3 is down"},
 		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
 		"etcd is away":                 {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
