@@ -21,7 +21,7 @@
 // small share of a broker's time (Pace); readers go on. What comes after may take as long as the
 // metadata or the bucket are away: the notice is repeated meanwhile, also by the next leader.
 //
-// Where uploads do not gain on the producers, all clients' writes to the shard are held at times before the freeze (tail.go).
+// An overloaded broker also holds all clients' writes to the shard at times, while it seals before the freeze (tail.go).
 //
 // # Why nothing is lost
 //

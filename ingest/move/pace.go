@@ -74,12 +74,22 @@ func (p *Pace) overloaded(now time.Time) bool {
 	before := p.window
 	p.window.at = now
 	p.window.requests, p.window.waited = p.produced()
-	return before.at.After(p.ended) && p.window.overloadedSince(before)
+	return before.at.After(p.ended) && p.window.overloadedSince(before, overloadDelay)
 }
 
-func (r reading) overloadedSince(before reading) bool {
+// read returns the zero reading if producers are not watched.
+func (p *Pace) read() (r reading) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.produced != nil {
+		r.requests, r.waited = p.produced()
+	}
+	return r
+}
+
+func (r reading) overloadedSince(before reading, delay time.Duration) bool {
 	requests := r.requests - before.requests
-	return requests > 0 && r.waited-before.waited >= time.Duration(requests)*overloadDelay
+	return requests > 0 && r.waited-before.waited >= time.Duration(requests)*delay
 }
 
 // release ends a turn in which producers have waited for so long.

@@ -16,12 +16,13 @@ const (
 	sealSlow  = time.Second
 	sealsMax  = 8
 
-	// A seal that takes sealTooSlow, and nearly as long as the one before, will never fit into a freeze. From
-	// then on the shard's producers are held for holdFor and served for serveFor, holdsMax times at most.
-	sealTooSlow = frozenMax / 2
-	holdFor     = 3 * time.Second
-	serveFor    = time.Second
-	holdsMax    = 8
+	// An overloaded broker holds the shard's producers for holdFor and then serves them for serveFor, holdsMax times at most.
+	// A freeze on such a broker takes about as long as one hold.
+	holdFor  = 3 * time.Second
+	serveFor = time.Second
+	holdsMax = 8
+	// holdDelay is the producers' mean delay from which on they are held. Below it, links still have room for the seals.
+	holdDelay = time.Second
 )
 
 // shortenTail seals for as long as that shortens the freeze much.
@@ -30,7 +31,9 @@ func (m *Mover) shortenTail(ctx context.Context) error {
 	var holding sync.WaitGroup
 	defer holding.Wait()
 	defer cancel()
-	hold := sync.OnceFunc(func() { holding.Go(func() { m.holdProducers(ctx) }) })
+	if m.Pause != nil {
+		holding.Go(func() { m.holdProducers(ctx) })
+	}
 
 	for round := range sealsMax {
 		began, before := m.Now(), m.sealTook
@@ -43,15 +46,18 @@ func (m *Mover) shortenTail(ctx context.Context) error {
 		if m.sealTook < sealQuick || gainsLittle && m.sealTook < sealSlow {
 			break
 		}
-		if round > 0 && m.sealTook > max(sealTooSlow, before*3/4) && m.Pause != nil {
-			hold()
-		}
 	}
 	return nil
 }
 
-// holdProducers leaves a link without any room to the uploads, until ctx ends.
+// holdProducers leaves a full link to the uploads, until ctx ends. They would be hardly faster than the
+// producers there, and the move that relieves the broker would wait for minutes.
 func (m *Mover) holdProducers(ctx context.Context) {
+	before := m.Pace.read()
+	if !sleep.For(ctx, overloadWindow) || !m.Pace.read().overloadedSince(before, holdDelay) {
+		return
+	}
+
 	for range holdsMax {
 		began := m.Now()
 		resume := m.Pause()

@@ -10,64 +10,91 @@ import (
 	"thermocline/wal/sleep"
 )
 
-// fullLink is a shard whose uploads are speed times as fast as its producers, and take least at least.
+// fullLink is a shard whose uploads are no faster than its producers, but three times as fast while those are held.
 type fullLink struct {
 	Shard
-	speed float64
-	least time.Duration
-	// tail is for how long the producers have written what is not sealed.
-	tail time.Duration
-	held *atomic.Bool
+	// tail is in seconds of the producers' records.
+	tail  float64
+	held  atomic.Bool
+	hangs bool
+	// sealed is when the last seal has ended.
+	sealed time.Time
 }
 
-func (l *fullLink) next() time.Duration { return l.least + time.Duration(float64(l.tail)/l.speed) }
-
-// Seal is twice as fast while the producers are held.
 func (l *fullLink) Seal(ctx context.Context) error {
-	const step = 10 * time.Millisecond
+	const step = 100 * time.Millisecond
 
-	left := l.next()
-	for l.tail = 0; left > 0 && sleep.For(ctx, step); left -= step {
+	sealing := l.tail
+	for l.tail = 0; (sealing > 0 || l.hangs) && sleep.For(ctx, step); {
 		if l.held.Load() {
-			left -= step
+			sealing -= 3 * step.Seconds()
 		} else {
-			l.tail += step
+			sealing -= step.Seconds()
+			l.tail += step.Seconds()
 		}
 	}
+	l.sealed = time.Now()
 	return ctx.Err()
 }
 
-func TestSealsBeforeAFreezeShortenIt(t *testing.T) {
+func TestOnlyOverloadedProducersAreHeldForASeal(t *testing.T) {
 	for name, c := range map[string]struct {
-		link fullLink
-		// within bounds the time to the freeze, and frozen the seal for which producers wait.
-		within, frozen time.Duration
-		holds          bool
+		tail  float64
+		delay time.Duration
+		hangs bool
+		// earlier is how long producers have waited before the move. If they are gone, no more requests come.
+		earlier time.Duration
+		gone    bool
+		// within bounds the time to the freeze, and held the time for which producers wait.
+		within, held time.Duration
 	}{
-		"a free link":        {fullLink{speed: 50}, time.Second, 10 * time.Millisecond, false},
-		"a nearly full link": {fullLink{speed: 2.5}, 21 * time.Second, 100 * time.Millisecond, false},
-		"a full link":        {fullLink{speed: 1.6}, 50 * time.Second, time.Second, false},
-		"a distant store":    {fullLink{speed: 50, least: 500 * time.Millisecond}, 3 * time.Second, 600 * time.Millisecond, false},
-		"no room at all":     {fullLink{speed: 1}, 90 * time.Second, time.Second, true},
+		"a full link":         {tail: 30, delay: time.Second, within: 20 * time.Second, held: 15 * time.Second},
+		"a short tail":        {tail: 0.5, delay: time.Second, within: 2 * time.Second},
+		"quick producers":     {tail: 10, delay: time.Millisecond, within: 2 * time.Minute},
+		"a nearly full link":  {tail: 10, delay: 500 * time.Millisecond, within: 2 * time.Minute},
+		"an earlier overload": {tail: 10, delay: time.Millisecond, earlier: time.Hour, within: 2 * time.Minute},
+		"no producers":        {tail: 10, gone: true, within: 2 * time.Minute},
+		"a store that hangs":  {tail: 1, delay: time.Second, hangs: true, within: stepMax, held: holdsMax * holdFor},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			link, began := c.link, time.Now()
-			link.tail, link.held = 30*time.Second, new(atomic.Bool)
+			link := &fullLink{tail: c.tail, hangs: c.hangs}
+			began := time.Now()
 
-			m := &Mover{Options: Options{Shard: &link, Now: time.Now, Stats: &Stats{}}}
+			m := &Mover{Options: Options{Shard: link, Pace: &Pace{}, Stats: &Stats{}, Now: time.Now}}
+			m.Pace.WatchProducers(func() (int64, time.Duration) {
+				if c.gone {
+					return 0, 0
+				}
+				requests := time.Since(began) / time.Second
+				return int64(requests), c.earlier + requests*c.delay
+			})
+			var resumed time.Time
 			m.Pause = func() func() {
+				if time.Since(resumed) < serveFor {
+					t.Errorf("%s: producers were served for only %v", name, time.Since(resumed))
+				}
 				link.held.Store(true)
-				return func() { link.held.Store(false) }
-			}
-			if err := m.shortenTail(t.Context()); err != nil {
-				t.Fatal(err)
+				since := time.Now()
+				return func() {
+					resumed = time.Now()
+					if link.held.Store(false); time.Since(since) > holdFor {
+						t.Errorf("%s: producers were held for %v at once", name, time.Since(since))
+					}
+				}
 			}
 
-			if held := m.Stats.FrozenNanos.Load() > 0; held != c.holds || link.held.Load() {
-				t.Errorf("%s: expected holds: %v, found %v, and one that lasts: %v", name, c.holds, held, link.held.Load())
+			ctx, cancel := context.WithTimeout(t.Context(), stepMax)
+			defer cancel()
+			if err := m.shortenTail(ctx); (err != nil) != c.hangs || link.held.Load() {
+				t.Errorf("%s: found the error %v, and producers that are still held: %v", name, err, link.held.Load())
 			}
-			if took := time.Since(began); took > c.within || link.next() > c.frozen {
-				t.Errorf("%s: expected a freeze of up to %v within %v, found one of %v after %v", name, c.frozen, c.within, link.next(), took)
+			if late := time.Since(link.sealed); late > 0 {
+				t.Errorf("%s: the freeze has waited for %v after the last seal", name, late)
+			}
+
+			held := time.Duration(m.Stats.FrozenNanos.Load())
+			if took := time.Since(began); took > c.within || held > c.held || held < c.held/2 {
+				t.Errorf("%s: expected to end within %v and hold producers for up to %v, found %v and %v", name, c.within, c.held, took, held)
 			}
 		})
 	}
