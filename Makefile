@@ -79,9 +79,10 @@ test: export THERMOCLINE_BINARY ?= $(CURDIR)/bin/thermocline
 test: build ## all Go tests: units, formats, crash tests, simulator, brokers as real processes; JOBS=5 packages at a time
 	$(GO) test -trimpath -vet=off -timeout 20m -p $(JOBS) -parallel 4 $(if $(filter ./...,$(PKG)),$(LONGEST)) $(PKG)
 
+# The slowest packages come first, so that none runs alone at the end.
 race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m -skip '^($(SERIAL_TESTS))$$' \
-	  $$($(GO) list ./wal/... ./ingest/... ./index/... ./tiering ./tiering/format/... ./cmd/config/... | grep -vE '/($(SERIAL_PACKAGES))$$')
+	  $$($(GO) list ./index/... ./tiering ./ingest/... ./wal/... ./tiering/format/... ./cmd/config/... | grep -vE '/($(SERIAL_PACKAGES))$$')
 
 cover: ## statement coverage by package
 	$(GO) test -timeout 20m -cover $(PKG)
