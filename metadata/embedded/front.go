@@ -25,7 +25,7 @@ const (
 // front holds the ports of a member with TLS. etcd itself takes any number of strangers, until
 // the process can open no file, and it takes no listener of ours. So for clients it listens on
 // loopback, with TLS all the same, and brokers are handed on to there. The port for members is
-// served here (peerport.go). Without TLS, a front has no ports and does nothing.
+// served here (peerport.go). Without TLS, that is the only port of a front.
 type front struct {
 	tls            *TLS
 	peers, clients net.Listener // or nil
@@ -40,7 +40,7 @@ type front struct {
 func openFront(t *TLS, ec *embed.Config) (_ *front, err error) {
 	f := &front{tls: t}
 	f.ctx, f.stop = context.WithCancel(context.Background())
-	if f.peers, err = f.takePeers(ec); err == nil {
+	if f.peers, err = takePeers(ec); err == nil {
 		f.clients, err = f.take(&ec.ListenClientUrls)
 	}
 	if err != nil {
@@ -61,9 +61,7 @@ func (f *front) take(urls *[]url.URL) (net.Listener, error) {
 
 // serve begins to hand brokers on to e, and returns where its clients connect; empty if nowhere.
 func (f *front) serve(e *embed.Etcd) (endpoint string) {
-	if f.peers != nil {
-		f.servePeers(e)
-	}
+	f.servePeers(e)
 	switch {
 	case len(e.Clients) == 0:
 		return ""

@@ -14,31 +14,34 @@ import (
 	"thermocline/wal/tlsconn"
 )
 
-// takePeers takes the port for members, and leaves etcd without one: its own TLS listener never
+// takePeers takes the port for members, and leaves etcd without one. Its own TLS listener never
 // recovers from a failed accept, as when the process is out of files, and then cannot be closed.
-func (f *front) takePeers(ec *embed.Config) (net.Listener, error) {
-	if f.tls.Server == nil {
-		return nil, nil
-	}
+// And with or without TLS, its streams outlast a network outage by up to as long again.
+func takePeers(ec *embed.Config) (net.Listener, error) {
 	public := ec.ListenPeerUrls[0].Host
 	ec.ListenPeerUrls = nil
 
-	// With etcd's own time-outs, a stream to a member that has vanished ends within seconds.
 	timeouts := transport.WithTimeout(rafthttp.ConnReadTimeout, rafthttp.ConnWriteTimeout)
-	return transport.NewListenerWithOpts(public, "http", timeouts)
+	bounded := func(o *transport.ListenerOptions) {
+		o.ListenConfig.Control = boundUnacknowledged
+		o.ListenConfig.SetMultipathTCP(false) // Go's default kind of socket refuses that bound.
+	}
+	return transport.NewListenerWithOpts(public, "http", timeouts, bounded)
 }
 
 // servePeers answers the other members with etcd's handler, until the front closes.
 func (f *front) servePeers(e *embed.Etcd) {
-	admitted := &admittedPeers{Listener: f.peers, conns: make(chan net.Conn), closed: f.ctx.Done()}
-	f.running.Go(func() {
-		f.accept(f.peers, f.tls.Server, admitted.add)
-	})
+	peers := f.peers
+	if f.tls.Server != nil {
+		admitted := &admittedPeers{Listener: f.peers, conns: make(chan net.Conn), closed: f.ctx.Done()}
+		f.running.Go(func() { f.accept(f.peers, f.tls.Server, admitted.add) })
+		peers = admitted
+	}
 
 	server := &http.Server{Handler: etcdhttp.NewPeerHandler(e.GetLogger(), e.Server), ErrorLog: log.New(io.Discard, "", 0)}
 	f.running.Go(func() {
-		_ = server.Serve(admitted) // it only ends with the front
-		_ = server.Close()         // which ends the connections
+		_ = server.Serve(peers) // it only ends with the front
+		_ = server.Close()      // which ends the connections
 	})
 }
 
