@@ -25,7 +25,7 @@ type Options struct {
 	PartBytes int64
 	// PartsInFlight bounds the parallelism of one upload.
 	PartsInFlight int
-	// Logger, if set, is told once of each fallback (see Adaptive).
+	// Logger, if set, is told once of each fallback (see Adaptive), and of each failed renewal of keys.
 	Logger *slog.Logger
 }
 

@@ -107,6 +107,8 @@ type Connections struct {
 	sawVersion, neverVersioned atomic.Bool
 	// expiry is what its responses have said of lifecycle rules.
 	expiry expiry
+	// lookups tells of a name server that is away.
+	lookups lookups
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -144,9 +146,10 @@ func (c *Connections) time() time.Time { return c.date.Add(time.Since(c.heard)) 
 // Transport returns HTTP connections that belong to one store alone.
 func Transport(o object.Options) *Connections {
 	o = o.WithDefaults()
-	return &Connections{heard: time.Now(), Transport: &http.Transport{
+	c := &Connections{heard: time.Now()}
+	c.Transport = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            (&net.Dialer{Timeout: dialTimeout, KeepAlive: keepAlive, Control: boundUnsent}).DialContext,
+		DialContext:            c.lookups.watch(&net.Dialer{Timeout: dialTimeout, KeepAlive: keepAlive, Control: boundUnsent}),
 		TLSHandshakeTimeout:    tlsTimeout,
 		MaxConnsPerHost:        o.MaxConns,
 		MaxIdleConns:           o.MaxConns,
@@ -156,5 +159,6 @@ func Transport(o object.Options) *Connections {
 		ReadBufferSize:         bufferBytes,
 		WriteBufferSize:        bufferBytes,
 		DisableCompression:     true, // bytes must come as they are
-	}}
+	}
+	return c
 }

@@ -27,16 +27,21 @@ const (
 	CodeKeysUnavailable = "KeysUnavailable"
 )
 
+// codeUnresolved is the code of a request that was not sent, since the store's name has no address.
+const codeUnresolved = "Unresolved"
+
 // Error implements error.
 func (f *Failure) Error() string {
-	if f.isOfKeys() {
+	if f.isUnsent() {
 		return f.Err.Error()
 	}
 	return fmt.Sprintf("%s (HTTP %d): %v", f.Code, f.Status, f.Err)
 }
 
-// isOfKeys tells that the store has not been asked at all.
-func (f *Failure) isOfKeys() bool { return f.Code == CodeNoKeys || f.Code == CodeKeysUnavailable }
+// isUnsent tells that the store has not been asked at all.
+func (f *Failure) isUnsent() bool {
+	return f.Code == CodeNoKeys || f.Code == CodeKeysUnavailable || f.Code == codeUnresolved
+}
 
 // Unwrap returns the library's error.
 func (f *Failure) Unwrap() error { return f.Err }
@@ -116,7 +121,7 @@ var fullWords = []string{
 }
 
 func (f *Failure) full() bool {
-	if f.Status == http.StatusTooManyRequests || f.isOfKeys() { // a quota of requests, or the SDK's of retries
+	if f.Status == http.StatusTooManyRequests || f.isUnsent() { // a quota of requests, or the SDK's of retries
 		return false
 	}
 	said := strings.ToLower(strings.ReplaceAll(f.Error(), " ", ""))
@@ -149,7 +154,7 @@ func classify(ctx, attempt context.Context, op, key string, err error) *object.E
 	f, answered := errors.AsType[*Failure](err)
 	if ctx.Err() != nil {
 		cause := context.Cause(ctx)
-		if answered && f.isOfKeys() { // A bare time-out would blame the store.
+		if answered && f.isUnsent() { // A bare time-out would blame the store.
 			cause = fmt.Errorf("%w: %s", cause, f.Error())
 		}
 		return object.NewError(op, key, object.ErrUnavailable, cause)

@@ -92,10 +92,18 @@ func (s *Store) once(ctx context.Context, op, key string, fn func(ctx context.Co
 	defer cancel(nil)
 	watchdog := time.AfterFunc(s.o.Timeout, func() { cancel(errStalled) })
 	defer watchdog.Stop()
-	if err := fn(attempt, func() { watchdog.Reset(s.o.Timeout) }); err != nil {
-		return classify(ctx, attempt, op, key, err)
+
+	err := fn(attempt, func() { watchdog.Reset(s.o.Timeout) })
+	if err == nil {
+		return nil
 	}
-	return nil
+
+	if attempt.Err() != nil && s.http != nil && !errors.As(err, new(*Failure)) {
+		if unresolved := s.http.lookups.failure(); unresolved != nil {
+			err = errors.Join(unresolved, err)
+		}
+	}
+	return classify(ctx, attempt, op, key, err)
 }
 
 // retry sends a request until it succeeds, fails for good, or has been sent

@@ -1,9 +1,11 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"sync"
 	"time"
@@ -33,6 +35,7 @@ const (
 type keySource struct {
 	cache   *aws.CredentialsCache
 	service string // empty if the keys come from the environment, a file or a program
+	logger  *slog.Logger
 
 	mu      sync.Mutex
 	keys    aws.Credentials // the last ones
@@ -40,12 +43,12 @@ type keySource struct {
 }
 
 // withKeySource wraps what the SDK has chosen. Anonymous access stays as it is.
-func withKeySource(provider aws.CredentialsProvider) aws.CredentialsProvider {
+func withKeySource(provider aws.CredentialsProvider, logger *slog.Logger) aws.CredentialsProvider {
 	cache, ok := provider.(*aws.CredentialsCache)
 	if !ok || cache.IsCredentialsProvider(aws.AnonymousCredentials{}) {
 		return provider
 	}
-	return &keySource{cache: cache, service: serviceOf(cache.ProviderSources())}
+	return &keySource{cache: cache, service: serviceOf(cache.ProviderSources()), logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 }
 
 // serviceOf returns the service that is asked last in a chain of sources.
@@ -83,10 +86,17 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	}
 	if due {
 		s.cache.Invalidate()
-		// It ends by keysTimeout. A failure shows when the keys run out, and a request waits for new ones.
-		go func() { _, _ = s.ask(context.WithoutCancel(ctx)) }()
+		go s.renew(context.WithoutCancel(ctx), keys.Expires)
 	}
 	return keys, nil
+}
+
+// renew asks for keys while the present ones are still valid. It ends by keysTimeout.
+func (s *keySource) renew(ctx context.Context, expires time.Time) {
+	if _, err := s.ask(ctx); err != nil {
+		s.logger.Warn("renewing the store's keys failed: uploads and cold reads stop when they expire; will retry",
+			"expire in", max(time.Until(expires), 0).Round(time.Second), "error", err)
+	}
 }
 
 // ask waits for keys from the SDK, and keeps them.

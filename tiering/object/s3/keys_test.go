@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -158,7 +159,8 @@ func TestKeysAreRenewedBeforeTheyEnd(t *testing.T) {
 			}
 			return aws.Credentials{AccessKeyID: "key", SecretAccessKey: "secret", CanExpire: true, Expires: time.Now().Add(time.Hour)}, nil
 		})
-		source := &keySource{cache: aws.NewCredentialsCache(sts), service: serviceSTS}
+		var log strings.Builder
+		source := &keySource{cache: aws.NewCredentialsCache(sts), service: serviceSTS, logger: slog.New(slog.NewTextHandler(&log, nil))}
 		if _, err := source.Retrieve(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -173,6 +175,11 @@ func TestKeysAreRenewedBeforeTheyEnd(t *testing.T) {
 		}
 		if n := requests.Load(); n > 8 {
 			t.Errorf("expected a few requests to STS in two hours, found %d", n)
+		}
+
+		synctest.Wait()
+		if n := strings.Count(log.String(), "renewing the store's keys failed"); n != 2 {
+			t.Errorf("expected a warning after 30 minutes and one after 45, found %q", log.String())
 		}
 	})
 }

@@ -92,7 +92,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	if cfg.Region == "" {
 		cfg.Region = defaultRegion
 	}
-	cfg.Credentials = withKeySource(cfg.Credentials)
+	cfg.Credentials = withKeySource(cfg.Credentials, o.Logger)
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{Transport: transport}
 		so.Retryer = aws.NopRetryer{}

@@ -1,0 +1,62 @@
+package remote
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http/httptrace"
+	"sync"
+	"time"
+)
+
+// lookupPatience is much longer than a name server takes that is well.
+const lookupPatience = time.Second
+
+// lookups remembers since when the name server has not resolved the store's name. A request that
+// ends while its connection waits for that learns only of its own deadline, and would blame the store.
+type lookups struct {
+	mu    sync.Mutex
+	host  string
+	since time.Time // zero after a look-up that succeeded
+}
+
+// watch returns the dialer's DialContext, which reports its look-ups.
+func (l *lookups) watch(dialer *net.Dialer) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	trace := httptrace.ClientTrace{DNSStart: l.begin, DNSDone: l.end}
+
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		own := trace // WithClientTrace changes it.
+		return dialer.DialContext(httptrace.WithClientTrace(ctx, &own), network, addr)
+	}
+}
+
+func (l *lookups) begin(info httptrace.DNSStartInfo) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.since.IsZero() {
+		l.host, l.since = info.Host, time.Now()
+	}
+}
+
+func (l *lookups) end(info httptrace.DNSDoneInfo) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if info.Err == nil {
+		l.since = time.Time{}
+	}
+}
+
+// failure is nil unless the name has been unresolved for longer than lookupPatience.
+func (l *lookups) failure() *Failure {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.since.IsZero() || time.Since(l.since) < lookupPatience {
+		return nil
+	}
+
+	waited := time.Since(l.since).Round(time.Second)
+	return &Failure{Code: codeUnresolved, Err: fmt.Errorf("the name server (DNS) has given no address for %s for %v", l.host, waited)}
+}
