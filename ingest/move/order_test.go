@@ -27,6 +27,27 @@ func TestTheNewestShardGetsItsPartitionsFirst(t *testing.T) {
 	}
 }
 
+func TestTheNewestShardIsFirstAgainInALaterGrowth(t *testing.T) {
+	w := newWorld(1, bugs{})
+	t.Cleanup(w.view.Close)
+	w.calm = true
+	for _, to := range []metadata.ShardID{1, 3} {
+		w.want("t", 1, to)
+		w.settle()
+	}
+	w.now = w.now.Add(24 * time.Hour)
+	w.makeCut()
+
+	w.want("t", 0, 2)
+	w.want(metadata.OffsetsTopic, 0, 3)
+	w.leaders[0].work()
+
+	found := []metadata.ShardID{w.view.Topic("t").Shards[0], w.view.Topic(metadata.OffsetsTopic).Shards[0]}
+	if want := []metadata.ShardID{1, 3}; !slices.Equal(found, want) {
+		t.Errorf("after one move: expected the partitions in the shards %v, found %v", want, found)
+	}
+}
+
 // Each try may take so long that the rest after the one before is over.
 func TestATargetThatFailsHoldsUpNoOther(t *testing.T) {
 	w, source := twoTargets(t)

@@ -38,8 +38,12 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 		return true, err
 	}
 	targets, err := m.targets(ctx)
-	if len(targets) == 0 || err != nil {
-		return err != nil, err
+	if err != nil {
+		return true, err
+	}
+	if len(targets) == 0 {
+		m.last = 0 // The next moves begin with the newest shard again.
+		return false, nil
 	}
 	c, busy := m.View.Cluster(), map[metadata.ShardID]bool{}
 	for _, row := range c.Moves {

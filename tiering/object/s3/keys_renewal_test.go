@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"testing"
 	"testing/synctest"
@@ -25,7 +26,7 @@ func TestARenewalOutlivesTheRequestThatBeganIt(t *testing.T) {
 			<-time.After(time.Second)
 			return keysForAnHour(), nil
 		})
-		source := &keySource{cache: aws.NewCredentialsCache(sts), service: serviceSTS}
+		source := &keySource{cache: aws.NewCredentialsCache(sts), service: serviceSTS, logger: slog.New(slog.DiscardHandler)}
 		request := func() aws.Credentials {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
