@@ -35,7 +35,9 @@
 //	new bytes, however few         the link is up
 //	a peer that is busy with them  the link is up
 //	no new byte for 1 s            the connection is made anew, and a probe of 64 KiB is sent
-//	no new byte on that one        the link has stalled, until probes have passed for 2 s
+//	none for 2 s on that one       the link has stalled, until probes have passed for 2 s
+//
+// A link whose bytes have lately come after a pause gets three times that pause instead, up to 5 s.
 //
 // These messages are frames of shard 2^32-1, which older releases drop. Without responses nothing is judged.
 // When the urgent lane has needed a new connection, the bulk lane gets one too.

@@ -56,8 +56,9 @@ type link struct {
 	wake      chan struct{}
 	responses chan *raftpb.Message
 	stalled   atomic.Bool
-	// requests is the number of the last request. It belongs to run.
+	// requests is the number of the last request, and pause what the last judge has learned. They belong to run.
 	requests uint64
+	pause    longestPause
 }
 
 func newLink(t *Transport, p *peer) *link {
@@ -104,7 +105,8 @@ func (k *link) run(ctx context.Context) {
 // watch returns when all has arrived, or the peer does not respond. An older release never does.
 func (k *link) watch(ctx context.Context) {
 	defer k.stalled.Store(false)
-	var judge linkJudge
+	judge := linkJudge{pause: k.pause}
+	defer func() { k.pause = judge.pause }()
 	pause := cmp.Or(k.t.o.checkPause, defaultCheckPause)
 
 	for silences := 0; silences < silencesMax && sleep.For(ctx, pause); {

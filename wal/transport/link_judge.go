@@ -4,10 +4,18 @@ package transport
 const (
 	// idleReports is after how many responses without a new byte a connection is made anew (1 s).
 	idleReports = 4
+	// idleReportsRedialled takes its place on the new connection (2 s), whose first bytes wait in the link's queue too.
+	idleReportsRedialled = 8
 	// idleReportsStalled takes its place on a stalled link (5 s). A kernel that looks for the MTU itself needs 3 s.
 	idleReportsStalled = 20
 	// goodReports is how many responses must show new bytes before a stalled link counts as mended (2 s).
 	goodReports = 8
+
+	// A link whose bytes have lately come after a pause gets pauseFactor times as long, up to idleReportsStalled. Where
+	// large packets wait in a deep queue and small ones pass it, TCP delivers in bursts that are a second apart.
+	pauseFactor = 3
+	// forgetEvery is after how many responses that pause counts for one response less (10 s).
+	forgetEvery = 40
 )
 
 // linkReport is the outcome of one check.
@@ -37,6 +45,19 @@ type linkJudge struct {
 	idle, good int
 	// redialled holds from a redial until a large message has arrived. stalled tells that a redial has not helped.
 	redialled, stalled bool
+	pause              longestPause
+}
+
+// longestPause is the most reports without a new byte that a connection has lately recovered from.
+type longestPause struct{ reports, age int }
+
+func (p *longestPause) note(reports int) {
+	p.age++
+	if reports >= p.reports {
+		*p = longestPause{reports: reports}
+	} else if p.age >= forgetEvery {
+		*p = longestPause{reports: p.reports - 1}
+	}
 }
 
 func (j *linkJudge) observe(r linkReport) linkAction {
@@ -52,6 +73,9 @@ func (j *linkJudge) observe(r linkReport) linkAction {
 		return j.observeIdle()
 	}
 
+	if moves && !j.stalled {
+		j.pause.note(j.idle)
+	}
 	j.idle = 0
 	if moves {
 		j.good++
@@ -69,9 +93,21 @@ func (j *linkJudge) observe(r linkReport) linkAction {
 	return actionRest
 }
 
+// patience is after how many reports without a new byte the connection is made anew.
+func (j *linkJudge) patience() int {
+	least := idleReports
+	switch {
+	case j.stalled:
+		least = idleReportsStalled
+	case j.redialled:
+		least = idleReportsRedialled
+	}
+	return min(max(least, pauseFactor*(j.pause.reports+1)), idleReportsStalled)
+}
+
 func (j *linkJudge) observeIdle() linkAction {
 	j.idle++
-	if j.idle >= idleReportsStalled || j.idle >= idleReports && !j.stalled {
+	if j.idle >= j.patience() {
 		j.stalled, j.redialled = j.redialled, true
 		j.idle, j.good = 0, 0
 		return actionRedial

@@ -156,23 +156,41 @@ func TestTheJudgeOfALink(t *testing.T) {
 		}
 		return all
 	}
-	stuck := func(conn *connection) []linkReport { return slices.Repeat([]linkReport{waiting(conn, 0)}, idleReports) }
+	idle := func(conn *connection, arrived uint64, reports int) []linkReport {
+		return slices.Repeat([]linkReport{waiting(conn, arrived)}, reports)
+	}
+	stuck := func(conn *connection) []linkReport { return idle(conn, 0, idleReports) }
+	stuckAgain := func(conn *connection) []linkReport { return idle(conn, 0, idleReportsRedialled) }
+	stalls := slices.Concat(stuck(first), stuckAgain(first))
+
+	// bursts brings new bytes after each of these pauses.
+	bursts := func(conn *connection, pauses ...int) (all []linkReport) {
+		for i, pause := range pauses {
+			all = slices.Concat(all, idle(conn, uint64(i)*probeBytes, pause), idle(conn, uint64(i+1)*probeBytes, 1))
+		}
+		return all
+	}
+	recovered := slices.Concat([]int{3}, make([]int, 3*forgetEvery), []int{idleReports})
 
 	for name, c := range map[string]struct {
 		reports []linkReport
 		redials int
 		stalled bool
 	}{
-		"a full link":               {reports: trickle(first, 1000)},
-		"a peer with a slow disk":   {reports: slices.Repeat([]linkReport{{conn: first, offered: 1, held: true}}, 1000)},
-		"a redial helps":            {reports: slices.Concat(stuck(first), trickle(second, 9)), redials: 1},
-		"it helps each time":        {reports: slices.Concat(stuck(first), trickle(second, 1), stuck(second)), redials: 2},
-		"a redial does not help":    {reports: slices.Concat(stuck(first), stuck(second)), redials: 2, stalled: true},
-		"no connection can be made": {reports: slices.Concat(stuck(first), stuck(nil)), redials: 2, stalled: true},
-		"a few bytes pass at first": {reports: slices.Concat(stuck(first), []linkReport{waiting(second, 99)}, stuck(second)), redials: 2, stalled: true},
-		"one large message passes":  {reports: slices.Concat(stuck(first), stuck(first), trickle(second, 1)), redials: 2, stalled: true},
-		"they pass for a while":     {reports: slices.Concat(stuck(first), stuck(first), trickle(second, goodReports*idleReports)), redials: 2},
-		"a stalled link has pauses": {reports: slices.Repeat(stuck(first), 2+idleReportsStalled/idleReports), redials: 3, stalled: true},
+		"a full link":                {reports: trickle(first, 1000)},
+		"a peer with a slow disk":    {reports: slices.Repeat([]linkReport{{conn: first, offered: 1, held: true}}, 1000)},
+		"a redial helps":             {reports: slices.Concat(stuck(first), trickle(second, 9)), redials: 1},
+		"it helps each time":         {reports: slices.Concat(stuck(first), trickle(second, 1), stuck(second)), redials: 2},
+		"a redial does not help":     {reports: slices.Concat(stuck(first), stuckAgain(second)), redials: 2, stalled: true},
+		"no connection can be made":  {reports: slices.Concat(stuck(first), stuckAgain(nil)), redials: 2, stalled: true},
+		"a few bytes pass at first":  {reports: slices.Concat(stuck(first), idle(second, 99, 1), stuckAgain(second)), redials: 2, stalled: true},
+		"one large message passes":   {reports: slices.Concat(stalls, trickle(second, 1)), redials: 2, stalled: true},
+		"they pass for a while":      {reports: slices.Concat(stalls, trickle(second, goodReports*idleReports)), redials: 2},
+		"a stalled link has pauses":  {reports: slices.Concat(stalls, idle(first, 0, idleReportsStalled)), redials: 3, stalled: true},
+		"a queue grows to 3 s":       {reports: bursts(first, 1, 2, 4, 6, 12, 12, 6, 12)},
+		"a queue of 1.5 s is sudden": {reports: slices.Concat(stuck(first), bursts(second, 6, 6, 12, 6)), redials: 1},
+		"a pause is forgotten":       {reports: bursts(first, recovered...), redials: 1},
+		"a deep queue hides no MTU":  {reports: slices.Concat(bursts(first, 3, 11), idle(first, 0, 2*idleReportsStalled)), redials: 2, stalled: true},
 	} {
 		var judge linkJudge
 		redials := 0

@@ -104,7 +104,7 @@ func TestALinkToASilentPeerDoesNotStayStalled(t *testing.T) {
 		go p.link.run(t.Context())
 
 		p.from.Send(app(1, 1, 2, 1, "entry"))
-		for range 2 * idleReports {
+		for range idleReports + idleReportsRedialled {
 			p.respond(p.request(), 0)
 		}
 		if state := p.from.Link(2); state != LinkStalled {
