@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
+
+	"thermocline/wal/transport"
 )
 
 const (
@@ -139,6 +141,8 @@ func (p *pace) keepsUp(id ReplicaID, member bool, late int) bool {
 	v := p.voters[id]
 	switch {
 	case v == nil || p.at.tick-v.heard > uint64(p.silentTicks+late):
+		return false
+	case !member && p.links.state(uint64(id)) == transport.LinkStalled: // It may have caught up by small messages.
 		return false
 	case member && !p.links.suspect(id): // Writers have waited once for a link to be judged.
 		return v.ticks(p.at.tick) <= uint64(p.lagTicks+late)

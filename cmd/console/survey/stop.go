@@ -70,22 +70,29 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 // linksSpare tells whether stalled links leave a shard another replica that can lead.
 func (c *Cluster) linksSpare(s *Shard, broker metadata.BrokerID) bool {
 	for _, leader := range s.Replicas {
-		at := slices.IndexFunc(c.Brokers, func(b Broker) bool { return b.ID == leader.Broker })
-		if leader.Broker == broker || at < 0 {
+		if leader.Broker == broker {
 			continue
 		}
 
-		stalled, reached := c.Brokers[at].stalledLinks, 0
+		reached, stalled := 0, 0
 		for _, r := range s.Replicas {
-			if r.Broker != broker && !slices.Contains(stalled, r.Broker) {
+			// A wrong MTU mostly holds both ways, and a broker notices it only when it sends something large.
+			if c.stalls(leader.Broker, r.Broker) || c.stalls(r.Broker, leader.Broker) {
+				stalled++
+			} else if r.Broker != broker {
 				reached++
 			}
 		}
-		if len(stalled) == 0 || reached > len(s.Replicas)/2 {
+		if stalled == 0 || reached > len(s.Replicas)/2 {
 			return true
 		}
 	}
 	return len(s.Replicas) == 1
+}
+
+// stalls tells whether a broker has found that its large messages do not reach another.
+func (c *Cluster) stalls(from, to metadata.BrokerID) bool {
+	return slices.ContainsFunc(c.Brokers, func(b Broker) bool { return b.ID == from && slices.Contains(b.stalledLinks, to) })
 }
 
 // misses tells whether a shard or the embedded etcd counts on a broker.

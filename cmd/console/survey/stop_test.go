@@ -23,7 +23,8 @@ func TestMayStop(t *testing.T) {
 		"one with a vote in etcd is down": {func(c *Cluster) {
 			c.Brokers, c.etcdMembers = append(c.Brokers, Broker{ID: 4, State: Away}), []membership.Member{{Broker: 4}}
 		}, 1, "broker 4 is down"},
-		"one of the others has stalled links": {func(c *Cluster) { c.Brokers[1].stalledLinks = []metadata.BrokerID{1, 3} }, 1, ""},
+		"a link to it has stalled":                               {func(c *Cluster) { c.Brokers[1].stalledLinks = []metadata.BrokerID{1} }, 1, ""},
+		"one of the others knows of a stalled link between them": {func(c *Cluster) { c.Brokers[1].stalledLinks = []metadata.BrokerID{3} }, 1, "check the MTU"},
 		"both others have stalled links": {func(c *Cluster) {
 			c.Brokers[1].stalledLinks, c.Brokers[2].stalledLinks = []metadata.BrokerID{3}, []metadata.BrokerID{2}
 		}, 1, "check the MTU"},
