@@ -12,7 +12,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
-	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/smithy-go"
 
 	"thermocline/tiering/object/remote"
@@ -30,8 +29,8 @@ const (
 	serviceInstance  = "the instance metadata service"
 )
 
-// keySource is the SDK's source of keys, with errors that name it. It renews keys of STS when half
-// of their time is over, so that STS may be away for the other half without any effect.
+// keySource is the SDK's source of keys, with errors that name it. It renews keys of STS and of a container
+// when half of their time is over, so that the service may be away for the other half without any effect.
 type keySource struct {
 	cache   *aws.CredentialsCache
 	service string // empty if the keys come from the environment, a file or a program
@@ -75,7 +74,7 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	s.mu.Lock()
 	keys := s.keys
 	valid := keys.HasKeys() && !keys.Expired()
-	due := valid && s.service == serviceSTS && time.Now().After(s.renewAt)
+	due := valid && (s.service == serviceSTS || s.service == serviceContainer) && time.Now().After(s.renewAt)
 	if due {
 		s.renewAt = halfWayTo(keys.Expires) // the next try, should this one fail
 	}
@@ -124,25 +123,32 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 	if s.service == "" || s.service == serviceInstance && !hadKeys {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}
 	}
-	if isRefusal(err) {
+	if s.isRefusal(err) {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.service, err)}
 	}
 	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", s.service, err)}
 }
 
 // isRefusal tells whether asking again is useless: the service has said no, or there is no token to show.
-func isRefusal(err error) bool {
+func (s *keySource) isRefusal(err error) bool {
 	if errors.As(err, new(*aws.RequestCanceledError)) {
 		return false
 	}
-	if !errors.As(err, new(*smithy.OperationError)) { // No request was sent.
+	// No request was sent. The container's client alone names no operation in its errors.
+	if !errors.As(err, new(*smithy.OperationError)) && s.service != serviceContainer {
 		return true
 	}
 	if retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err) == aws.TrueTernary {
 		return false
 	}
 
-	var response *awshttp.ResponseError
+	// STS could not reach the provider of the identity.
+	var said smithy.APIError
+	if errors.As(err, &said) && said.ErrorCode() == "IDPCommunicationError" {
+		return false
+	}
+
+	var response interface{ HTTPStatusCode() int }
 	if !errors.As(err, &response) {
 		return false
 	}

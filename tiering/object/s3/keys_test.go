@@ -67,6 +67,12 @@ func webIdentity(t *testing.T, sts http.HandlerFunc) *httptest.Server {
 	return server
 }
 
+// asContainer has the SDK take the server for the container's credentials endpoint.
+func asContainer(t *testing.T, server *httptest.Server) {
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "")
+	t.Setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", server.URL)
+}
+
 // openEmpty opens a store that has no objects, and makes one attempt for each request.
 func openEmpty(t *testing.T, timeout time.Duration) *remote.Store {
 	server := httptest.NewServer(http.NotFoundHandler())
@@ -110,12 +116,22 @@ func TestErrorsNameTheSourceOfKeys(t *testing.T) {
 		kind    error
 		words   string
 	}{
-		"throttled":       {sts: failWith(400, "Throttling"), kind: object.ErrUnavailable, words: away},
-		"failing":         {sts: failWith(503, "ServiceUnavailable"), kind: object.ErrUnavailable, words: away},
-		"behind a proxy":  {sts: http.NotFound, kind: object.ErrUnavailable, words: away},
-		"slower than all": {sts: neverRespond, timeout: 200 * time.Millisecond, kind: object.ErrUnavailable, words: away},
-		"untrusted":       {sts: failWith(403, "AccessDenied"), kind: object.ErrDenied, words: refuses},
-		"bad token":       {sts: failWith(400, "InvalidIdentityToken"), kind: object.ErrDenied, words: refuses},
+		"throttled":                      {sts: failWith(400, "Throttling"), kind: object.ErrUnavailable, words: away},
+		"failing":                        {sts: failWith(503, "ServiceUnavailable"), kind: object.ErrUnavailable, words: away},
+		"behind a proxy":                 {sts: http.NotFound, kind: object.ErrUnavailable, words: away},
+		"slower than all":                {sts: neverRespond, timeout: 200 * time.Millisecond, kind: object.ErrUnavailable, words: away},
+		"without its IdP":                {sts: failWith(400, "IDPCommunicationError"), kind: object.ErrUnavailable, words: away},
+		"a container's endpoint fails":   {sts: failWith(503, "x"), prepare: asContainer, kind: object.ErrUnavailable, words: "container's credentials endpoint, which"},
+		"a container's endpoint refuses": {sts: failWith(403, "x"), prepare: asContainer, kind: object.ErrDenied, words: "container's credentials endpoint gives no keys"},
+		"a container's endpoint is down": {
+			prepare: func(t *testing.T, server *httptest.Server) {
+				asContainer(t, server)
+				server.Close()
+			},
+			kind: object.ErrUnavailable, words: "container's credentials endpoint, which",
+		},
+		"untrusted": {sts: failWith(403, "AccessDenied"), kind: object.ErrDenied, words: refuses},
+		"bad token": {sts: failWith(400, "InvalidIdentityToken"), kind: object.ErrDenied, words: refuses},
 		"down": {
 			prepare: func(_ *testing.T, sts *httptest.Server) { sts.Close() },
 			kind:    object.ErrUnavailable, words: away,
