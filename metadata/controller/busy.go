@@ -32,6 +32,8 @@ var openings = []pass{
 const (
 	// unevenAbove is from where on a request to balance goes by the loads. Less may be chance, since they are those of a minute or two.
 	unevenAbove = 1.2
+	// rateNoise is the share by which the rates of equally busy partitions may differ. That is worth no new route.
+	rateNoise = 0.1
 	// swapsPerShard bounds the work of a pass.
 	swapsPerShard = 8
 	// newRoutesMax bounds the new routes from one broker. It makes one move at a time, and may pause a minute after each.
@@ -299,6 +301,9 @@ func (s *swapper) improve(best *swap, heavy, light *filled, newRoutes bool) {
 			}
 			for _, q := range s.returning {
 				x := p.rate - q.rate
+				if newRoutes && x < rateNoise*p.rate {
+					continue
+				}
 				if gain := x * (2*slope - x*curve); gain > best.gain && mayGo(q, heavy) {
 					*best = swap{heavy, light, p, q, gain}
 				}

@@ -38,7 +38,8 @@ func (c *Cluster) judgeLoads() {
 
 		if uneven {
 			c.find(Notice, "brokers", fmt.Sprintf("broker %d has taken %.1f times the mean of the brokers' writes for a quarter of an hour", b.ID, own/mean),
-				"`thermocline cluster balance` spreads the busy partitions, and this notice ends within ten minutes. If one partition has most of the load, give its topic more partitions, or its records other keys.")
+				"`thermocline cluster balance` exchanges busy partitions for quieter ones, and keeps each topic spread over the brokers. "+
+					"If this notice is still there ten minutes later, no exchange helps: give the busiest partition's topic more partitions, or its records other keys.")
 		}
 	}
 }
