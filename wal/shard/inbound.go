@@ -59,7 +59,9 @@ func (c *Core) Step(in *transport.Inbound) {
 	known := c.at.hear(in.Raft, in.HW)
 	c.pace.hear(in.Raft)
 	// An error means that raft does not know the sender: no harm, no effect.
-	_ = c.rn.Step(in.Raft)
+	if !c.inbound.acknowledgesNothing(in.Raft) {
+		_ = c.rn.Step(in.Raft)
+	}
 	c.receipts.asked = in.Raft.GetType() == raftpb.MsgApp && in.Raft.GetRejectHint() > 0
 	c.advance()
 	c.receipts.asked = false
@@ -79,6 +81,13 @@ func (c *Core) Step(in *transport.Inbound) {
 func (n *inbound) abstains(in *transport.Inbound) bool {
 	kind := in.Raft.GetType()
 	return (kind == raftpb.MsgVote || kind == raftpb.MsgPreVote) && n.at.end == 0
+}
+
+// acknowledgesNothing tells a follower's response to an append of an earlier term, which only tells its own term.
+// After an outage such appends come out of the queues. If their sender leads again, Raft would take the
+// response's index 0 for the end of the follower's log, and send it a snapshot.
+func (n *inbound) acknowledgesNothing(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() == 0 && m.GetTerm() <= n.at.term
 }
 
 // accept checks a message and keeps its payloads, until done.
