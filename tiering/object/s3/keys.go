@@ -119,6 +119,10 @@ func halfWayTo(end time.Time) time.Time {
 // failure tells a source that is away, which is waited for like a store that is away, from one that
 // will give no keys until somebody changes something.
 func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
+	if failure := processFailure(err); failure != nil {
+		return failure
+	}
+
 	// The SDK turns to the instance's role when it finds nothing else, also where there is no such thing.
 	if s.service == "" || s.service == serviceInstance && !hadKeys {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}

@@ -71,8 +71,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	if err := transport.Trust(cmp.Or(c.Authorities, os.Getenv("AWS_CA_BUNDLE"))); err != nil {
 		return nil, err
 	}
-	// This client asks for keys. The store's own is set below.
-	load := []func(*config.LoadOptions) error{config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(keysTimeout))}
+	load := keysClient(transport)
 	if c.Region != "" {
 		load = append(load, config.WithRegion(c.Region))
 	}
@@ -92,6 +91,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	if cfg.Region == "" {
 		cfg.Region = defaultRegion
 	}
+	boundProcess(&cfg)
 	cfg.Credentials = withKeySource(cfg.Credentials, o.Logger)
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{Transport: transport}

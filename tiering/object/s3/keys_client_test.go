@@ -1,0 +1,76 @@
+package s3
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+
+	"thermocline/tiering/object"
+)
+
+func TestARequestToTheContainersEndpointIsGivenUp(t *testing.T) {
+	var requests atomic.Int32
+	asContainer(t, webIdentity(t, func(w http.ResponseWriter, r *http.Request) {
+		if requests.Add(1) == 1 {
+			neverRespond(w, r)
+			return
+		}
+		_, _ = fmt.Fprint(w, `{"AccessKeyId":"key","SecretAccessKey":"secret"}`)
+	}))
+
+	// The SDK tries again by itself.
+	if _, err := openEmpty(t, 4*keysTimeout).Head(t.Context(), "a"); !errors.Is(err, object.ErrNotFound) {
+		t.Errorf("expected the store's response, found %v", err)
+	}
+}
+
+// asProcess has the SDK run a shell command for keys, and nothing else.
+func asProcess(t *testing.T, command string) {
+	webIdentity(t, http.NotFound)
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "")
+
+	dir := t.TempDir()
+	script, file := filepath.Join(dir, "keys.sh"), filepath.Join(dir, "config")
+	err := errors.Join(os.WriteFile(script, []byte(command), 0o600), os.WriteFile(file, []byte("[default]\ncredential_process = sh "+script+"\n"), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_CONFIG_FILE", file)
+}
+
+func TestErrorsOfACredentialProcessHaveNoSecret(t *testing.T) {
+	const keys = `echo '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"hidden"}'`
+
+	for command, want := range map[string]error{keys: object.ErrNotFound, "echo hello; " + keys: object.ErrDenied, keys + "; exit 3": object.ErrUnavailable} {
+		asProcess(t, command)
+
+		_, err := openEmpty(t, time.Minute).Head(t.Context(), "a")
+		if !errors.Is(err, want) || strings.Contains(err.Error(), "hidden") {
+			t.Errorf("%s: expected %v without the secret, found %v", command, want, err)
+		}
+	}
+}
+
+// The child keeps the output open for as long as the test's directory is there.
+func TestACredentialProcessEndsThoughItsChildHangs(t *testing.T) {
+	asProcess(t, "exec 2>&-; (while [ -d '"+t.TempDir()+"' ]; do sleep 0.1; done); :")
+	cfg, err := config.LoadDefaultConfig(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	boundProcess(&cfg, func(o *processcreds.Options) { o.Timeout = 100 * time.Millisecond })
+
+	_, err = withKeySource(cfg.Credentials, nil).Retrieve(t.Context())
+	if err == nil || !strings.Contains(err.Error(), "credential_process, which gives the keys") {
+		t.Errorf("expected that the process has failed, found %v", err)
+	}
+}
