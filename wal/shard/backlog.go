@@ -24,6 +24,8 @@ const (
 type backlogs struct {
 	pace *pace
 	set  *inSync
+	// uncommitted is the bytes that were proposed, and are not applied yet.
+	uncommitted *int
 
 	peers []*backlog
 	// held grows in each tick in which one link has no room and another nothing to do, and shrinks in the others.
@@ -83,7 +85,8 @@ func (b *backlogs) room() int {
 // rooms is how many more bytes may wait for the worst and the best link to a follower that keeps up.
 func (b *backlogs) rooms() (least, most int64) {
 	if len(b.pace.keeping) == 0 {
-		return passBytes, passBytes
+		room := b.roomAlone()
+		return room, room
 	}
 
 	least = passBytes
@@ -94,4 +97,13 @@ func (b *backlogs) rooms() (least, most int64) {
 		least, most = min(least, room), max(most, room)
 	}
 	return least, most
+}
+
+// roomAlone is the room of a leader with whom no follower keeps up, as when an outage begins or a term does.
+// All that it took then would have to cross the links before the next write.
+func (b *backlogs) roomAlone() int64 {
+	if len(b.set.members.conf.GetVoters()) <= 1 {
+		return passBytes
+	}
+	return int64(backlogLeast - *b.uncommitted)
 }

@@ -68,6 +68,22 @@ func TestWhatWaitsForALinkIsBoundedInTime(t *testing.T) {
 	}
 }
 
+// Its followers have not yet shown that they keep up, or have just fallen silent.
+func TestALeaderThatIsAloneTakesLittle(t *testing.T) {
+	for voters, want := range map[int]bool{1: true, 3: false} {
+		l := newTestCluster(t, voters, nil).leader()
+		l.core.pace.keeping = nil
+		if room := l.core.outbound.backlogs.room(); room <= 0 {
+			t.Errorf("%d voters: expected room for a first write, found %d", voters, room)
+		}
+
+		l.core.proposals.bytes = PayloadMaxBytes
+		if room := l.core.outbound.backlogs.room(); (room > 0) != want {
+			t.Errorf("%d voters, with a write under way: expected room: %v, found %d bytes", voters, want, room)
+		}
+	}
+}
+
 func TestAQuietClientPassesAFullQueue(t *testing.T) {
 	q := newQueues()
 	for q.propose(&Proposal{Source: 1, Bytes: PayloadMaxBytes}) {

@@ -132,7 +132,7 @@ func NewCore(o Options) (*Core, error) {
 	c.snapshots.files.shard = o.Shard
 	c.outbound = outbound{o: &c.o, at: &c.at, st: c.st, table: c.table, snapshots: &c.snapshots, room: &c.room, guard: &c.guard, receipts: &c.receipts}
 	c.outbound.links, c.outbound.set, c.outbound.pace = &c.links, &c.inSync, &c.pace
-	c.outbound.backlogs = backlogs{pace: &c.pace, set: &c.inSync}
+	c.outbound.backlogs = backlogs{pace: &c.pace, set: &c.inSync, uncommitted: &c.proposals.bytes}
 	c.links = links{o: &c.o, at: &c.at, room: &c.room, members: &c.members}
 	c.receipts = receipts{at: &c.at, room: &c.room, members: &c.members, set: &c.inSync}
 	c.guard = rollbackGuard{o: &c.o, at: &c.at, st: c.st}
@@ -204,6 +204,7 @@ func (c *Core) Tick() {
 	c.at.commitLag.measure(c.at.commit, min(c.at.commit+1, c.at.end), tick)
 	c.at.straggling.tick(&c.at, c.st.last(), straggleTimeouts*c.o.ElectionTicks+c.clock.late)
 	c.guard.tick()
+	c.proposals.tick()
 	c.appends.flush()
 	c.committed.stuck = false
 	if c.o.CacheTicks > 0 && tick > c.o.CacheTicks {
@@ -330,7 +331,7 @@ func (c *Core) handle(rd raft.Ready) {
 
 // changeRole takes who leads now. At the end of a leadership what is prepared has no
 // future; waiters whose entries are in the log learn their fate when their index is
-// applied.
+// applied, or that it is unknown (proposals.tick).
 func (c *Core) changeRole(role raft.StateType, lead uint64) {
 	led := c.at.role == raft.StateLeader
 	c.at.role, c.at.lead = role, lead

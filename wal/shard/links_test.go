@@ -79,6 +79,31 @@ func (c *testCluster) successorOf(old *testReplica, lost func(*transport.Message
 	return nil
 }
 
+func TestAFormerLeaderThatGetsNoEntriesAnswersItsClients(t *testing.T) {
+	c := newTestCluster(t, 3, nil)
+	old, f, g := c.trio()
+	bothWays := func(m *transport.Message) bool {
+		return len(m.Raft.GetEntries()) > 0 && (m.From == uint64(old.id) || m.To == uint64(old.id))
+	}
+
+	held := c.put(old, AcksAll, put(1))
+	c.setLinks(old.id, transport.LinkStalled, f.id, g.id)
+	next := c.successorOf(old, bothWays)
+	if held.done != 0 {
+		t.Fatalf("expected it to wait for the new leader's entries at first, found %+v", held.out)
+	}
+
+	c.tickLosing((deposedTimeouts+1)*old.core.o.ElectionTicks, bothWays)
+	held.wantErr(t, ErrUnknownFate)
+
+	// The entries that come in the end answer nobody twice.
+	c.setLinks(old.id, transport.LinkUp, f.id, g.id)
+	c.put(next, AcksAll, put(2))
+	c.tick(old.core.o.ElectionTicks)
+	held.wantErr(t, ErrUnknownFate)
+	c.wantLogs(1)
+}
+
 func TestALeaderWhoseEntriesDoNotArriveGivesWay(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	old, f, g := c.trio()

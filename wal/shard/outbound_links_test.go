@@ -53,7 +53,7 @@ func TestAFollowerCatchesUpInMessagesOfOnePayload(t *testing.T) {
 
 // Else it would come back with an empty account, while megabytes still wait for its link.
 func TestABacklogOutlastsAFollowersFallingBehind(t *testing.T) {
-	b := backlogs{pace: &pace{}, set: &inSync{}}
+	b := backlogs{pace: &pace{keeping: []ReplicaID{3}}, set: &inSync{}}
 	b.of(2).sent = backlogLeast
 	b.tick()
 

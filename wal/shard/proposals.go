@@ -41,6 +41,8 @@ type proposals struct {
 	draining bool
 	// entries and bytes count what is under way and not applied.
 	entries, bytes int
+	// deposedTicks is for how long another replica has led while some of that is undecided.
+	deposedTicks int
 }
 
 // pending is one proposed entry.
@@ -392,6 +394,30 @@ func (p *proposals) drained() bool {
 	}
 	p.draining = false
 	return true
+}
+
+// deposedTimeouts is for how many election time-outs a former leader waits for the new one's entries.
+const deposedTimeouts = 2
+
+// tick answers those who wait for a former leader that the new one's entries do not reach, as with a
+// wrong MTU. They would else wait for their own time-out, instead of turning to the new leader.
+func (p *proposals) tick() {
+	if p.entries == 0 || p.at.lead == 0 || p.at.leads() {
+		p.deposedTicks = 0
+		return
+	}
+	if p.deposedTicks++; p.deposedTicks != deposedTimeouts*p.o.ElectionTicks {
+		return
+	}
+
+	var undecided []*pending
+	for _, at := range p.byIndex {
+		undecided = append(undecided, at...)
+	}
+	for _, e := range inOrder(undecided) {
+		p.resolve(e, ErrUnknownFate)
+	}
+	clear(p.byIndex)
 }
 
 // fail answers every waiter with err: the replica is out of service.
