@@ -53,9 +53,14 @@ func (b *Broker) Report() survey.Report {
 	if st.Ready != "yes" {
 		r.Reasons = unsigned(strings.Split(st.Ready, "\n"))
 	}
+
+	r.Followed = map[metadata.ShardID]metadata.BrokerID{}
 	for i := range st.Shards {
-		if st.Shards[i].Serving {
-			r.Led = append(r.Led, b.ledShard(&st.Shards[i]))
+		s := &st.Shards[i]
+		if leader := metadata.BrokerID(s.Leader); s.Serving {
+			r.Led = append(r.Led, b.ledShard(s))
+		} else if leader != metadata.NoBroker {
+			r.Followed[metadata.ShardID(s.Shard)] = leader
 		}
 	}
 	return r

@@ -197,6 +197,8 @@ type Report struct {
 	Bucket []object.Notice `json:"bucket,omitempty"`
 	// Led are the shards that it leads.
 	Led []Shard `json:"led"`
+	// Followed has the leader of each other shard, as far as its replica here knows one.
+	Followed map[metadata.ShardID]metadata.BrokerID `json:"followed,omitempty"`
 	// Unreachable says why its last attempt to connect to each of these brokers has failed.
 	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
 	// StalledLinks are the brokers that its small messages reach, and its large ones do not.
@@ -288,6 +290,8 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			r.Untold++
 			if hint, ok := rows.Leader(row.ID); ok && c.state(hint.Broker) == Older {
 				s.Leader = hint.Broker
+			} else {
+				s.Leader = silentLeader(c, row.ID, told)
 			}
 		}
 		for i := range s.Replicas { // the leader of an idle shard may not have noticed
@@ -300,6 +304,17 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 		}
 	}
 	return c
+}
+
+// silentLeader returns the broker that leads a shard and has not responded to the survey, or NoBroker. It may
+// well serve its clients: its followers hear it, and only its link to the broker that asks is bad.
+func silentLeader(c *Cluster, id metadata.ShardID, told map[metadata.BrokerID]vitals) metadata.BrokerID {
+	for _, b := range c.Brokers {
+		if leader, follows := told[b.ID].Followed[id]; follows && c.state(leader) == Silent {
+			return leader
+		}
+	}
+	return metadata.NoBroker
 }
 
 // countPartitions gives each shard the number that users know: without coordinator slots.
