@@ -93,10 +93,12 @@ func (k *link) noteWork() {
 // run sleeps while all that was sent has arrived.
 func (k *link) run(ctx context.Context) {
 	for {
+		rested := time.Now()
 		select {
 		case <-ctx.Done():
 			return
 		case <-k.wake:
+			k.pause.pass(int(time.Since(rested) / defaultCheckPause))
 			k.watch(ctx)
 		}
 	}

@@ -14,8 +14,8 @@ const (
 	// A link whose bytes have lately come after a pause gets pauseFactor times as long, up to idleReportsStalled. Where
 	// large packets wait in a deep queue and small ones pass it, TCP delivers in bursts that are a second apart.
 	pauseFactor = 3
-	// forgetEvery is after how many responses that pause counts for one response less (10 s).
-	forgetEvery = 40
+	// forgetEvery is after how many responses, or as long a rest, that pause counts for one response less (4 s).
+	forgetEvery = 16
 )
 
 // linkReport is the outcome of one check.
@@ -52,12 +52,17 @@ type linkJudge struct {
 type longestPause struct{ reports, age int }
 
 func (p *longestPause) note(reports int) {
-	p.age++
 	if reports >= p.reports {
 		*p = longestPause{reports: reports}
-	} else if p.age >= forgetEvery {
-		*p = longestPause{reports: p.reports - 1}
+	} else {
+		p.pass(1)
 	}
+}
+
+// pass lets the time of so many reports go by.
+func (p *longestPause) pass(reports int) {
+	p.age += reports
+	*p = longestPause{reports: max(p.reports-p.age/forgetEvery, 0), age: p.age % forgetEvery}
 }
 
 func (j *linkJudge) observe(r linkReport) linkAction {

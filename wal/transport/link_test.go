@@ -145,6 +145,15 @@ func TestAQuietShardPassesTheBacklogOfABusyOne(t *testing.T) {
 	}
 }
 
+// Else a wrong MTU would take ten seconds to be found, however long ago the link was full.
+func TestAPauseIsForgottenWhileALinkRests(t *testing.T) {
+	judge := linkJudge{pause: longestPause{reports: idleReportsStalled}}
+	judge.pause.pass(idleReportsStalled * forgetEvery)
+	if found := judge.patience(); found != idleReports {
+		t.Errorf("expected a patience of %d reports, found %d", idleReports, found)
+	}
+}
+
 func TestTheJudgeOfALink(t *testing.T) {
 	first, second := &connection{}, &connection{}
 	waiting := func(conn *connection, arrived uint64) linkReport {

@@ -13,6 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"thermocline/tiering/object/remote"
 )
@@ -127,20 +128,23 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 	if s.service == "" || s.service == serviceInstance && !hadKeys {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}
 	}
-	if s.isRefusal(err) {
+	if isRefusal(err) {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.service, err)}
 	}
 	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", s.service, err)}
 }
 
 // isRefusal tells whether asking again is useless: the service has said no, or there is no token to show.
-func (s *keySource) isRefusal(err error) bool {
+func isRefusal(err error) bool {
 	if errors.As(err, new(*aws.RequestCanceledError)) {
 		return false
 	}
-	// No request was sent. The container's client alone names no operation in its errors.
-	if !errors.As(err, new(*smithy.OperationError)) && s.service != serviceContainer {
-		return true
+
+	// The container's client names no operation in its errors.
+	var response interface{ HTTPStatusCode() int }
+	responded := errors.As(err, &response) || errors.As(err, new(*smithy.DeserializationError))
+	if !responded && !errors.As(err, new(*smithy.OperationError)) && !errors.As(err, new(*smithyhttp.RequestSendError)) {
+		return true // No request was sent.
 	}
 	if retry.IsErrorRetryables(retry.DefaultRetryables).IsErrorRetryable(err) == aws.TrueTernary {
 		return false
@@ -152,8 +156,7 @@ func (s *keySource) isRefusal(err error) bool {
 		return false
 	}
 
-	var response interface{ HTTPStatusCode() int }
-	if !errors.As(err, &response) {
+	if response == nil {
 		return false
 	}
 	switch response.HTTPStatusCode() {

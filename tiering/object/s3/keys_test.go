@@ -130,6 +130,13 @@ func TestErrorsNameTheSourceOfKeys(t *testing.T) {
 			},
 			kind: object.ErrUnavailable, words: "container's credentials endpoint, which",
 		},
+		"a container without its token": {
+			prepare: func(t *testing.T, server *httptest.Server) {
+				asContainer(t, server)
+				t.Setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", filepath.Join(t.TempDir(), "none"))
+			},
+			kind: object.ErrDenied, words: "container's credentials endpoint gives no keys",
+		},
 		"untrusted": {sts: failWith(403, "AccessDenied"), kind: object.ErrDenied, words: refuses},
 		"bad token": {sts: failWith(400, "InvalidIdentityToken"), kind: object.ErrDenied, words: refuses},
 		"down": {
