@@ -102,6 +102,18 @@ func TestAQuietClientPassesAFullQueue(t *testing.T) {
 	}
 }
 
+// Kafka's producer sends batches of 16 KiB by default. In many shards, those would fill a link by themselves.
+func TestABusyClientWithSmallBatchesGetsNoSpareBytes(t *testing.T) {
+	q := newQueues()
+	for range 2 {
+		q.propose(&Proposal{Source: 1, Bytes: spareBytes - 1})
+	}
+
+	if got := q.proposals(nil, &admission{allow: queueBytes, spare: spareBytes}, 0); len(got) > 0 {
+		t.Errorf("without room: expected no proposal, found %d", len(got))
+	}
+}
+
 func TestALongAppendIsSentInParts(t *testing.T) {
 	sizes := []uint32{3 * PayloadMaxBytes, 10, PayloadMaxBytes / 2, PayloadMaxBytes / 2, PayloadMaxBytes / 2}
 	rest := &raftpb.Message{Type: raftpb.MsgApp.Enum(), Index: new(uint64(10)), LogTerm: new(uint64(1)), Commit: new(uint64(7))}

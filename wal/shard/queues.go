@@ -253,13 +253,13 @@ func (q *queues) take(in *inputs, keepsUp, borrowed bool) (results []func(), ok 
 }
 
 // proposals takes what one pass may propose: what the system needs, then client data while a.allow is
-// above 0. That ends with the proposal that fills room, but for those that fit a.spare. It lowers both.
+// above 0. That ends with the proposal that fills room, but for clients of whom all that waits fits a.spare. It lowers both.
 func (q *queues) proposals(batch []*Proposal, a *admission, room int) []*Proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batch = append(batch, q.system...)
 	q.system = nil
-	for a.allow > 0 && q.client.Len() > 0 && (room > 0 || q.client.NextBytes() <= a.spare) {
+	for a.allow > 0 && q.client.Len() > 0 && (room > 0 || q.client.NextFlowBytes() <= a.spare) {
 		p, bytes := q.client.Pop()
 		batch = append(batch, p)
 		if room <= 0 {

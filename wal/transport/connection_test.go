@@ -13,7 +13,7 @@ func TestAnAbortedConnectionIsReset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer listener.Close()
+	defer func() { _ = listener.Close() }()
 
 	socket, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
@@ -23,7 +23,7 @@ func TestAnAbortedConnectionIsReset(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer accepted.Close()
+	defer func() { _ = accepted.Close() }()
 
 	(&connection{Conn: socket}).abort()
 	if _, err := accepted.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {

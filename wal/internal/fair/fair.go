@@ -58,8 +58,11 @@ func (q *Queue[T]) Push(flow uint64, bytes int, value T) {
 	q.bytes += bytes
 }
 
-// NextBytes is the size of the item whose turn it is. The queue must not be empty.
-func (q *Queue[T]) NextBytes() int { return q.items[q.head].bytes }
+// NextFlowBytes is all that waits of the flow whose turn it is. The queue must not be empty.
+func (q *Queue[T]) NextFlowBytes() int {
+	next := q.items[q.head]
+	return next.bytes + int(q.ends[next.flow]-next.end)
+}
 
 // Pop removes the item whose turn it is. The queue must not be empty.
 func (q *Queue[T]) Pop() (value T, bytes int) {
