@@ -30,6 +30,8 @@ const (
 // Store implements object.Store in a directory.
 type Store struct {
 	dir string
+	// hasUploads tells that dir had the folder for uploads when it was opened.
+	hasUploads bool
 
 	// sync is fsync of a file or folder; tests replace it to count and to fail.
 	sync func(*os.File) error
@@ -48,7 +50,7 @@ func Open(dir string) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("object directory %q: %w", dir, err)
 	}
-	s := &Store{dir: dir, sync: (*os.File).Sync, durable: map[string]bool{}}
+	s := &Store{dir: dir, hasUploads: true, sync: (*os.File).Sync, durable: map[string]bool{}}
 	if err := os.MkdirAll(filepath.Join(dir, uploads), folderMode); err != nil {
 		return nil, fmt.Errorf("object directory: %w", err)
 	}
@@ -70,7 +72,21 @@ func OpenExisting(dir string) (*Store, error) {
 	if _, err := os.Stat(dir); err != nil {
 		return nil, fmt.Errorf("object directory: %w", err)
 	}
-	return &Store{dir: dir, sync: (*os.File).Sync, durable: map[string]bool{dir: true}}, nil
+
+	_, err = os.Stat(filepath.Join(dir, uploads)) // A tool that has copied the directory may have left it out.
+	return &Store{dir: dir, hasUploads: err == nil, sync: (*os.File).Sync, durable: map[string]bool{dir: true}}, nil
+}
+
+// checkMounted fails if the directory is no longer the one that was opened. Its objects are not missing then.
+func (s *Store) checkMounted(op, key string) error {
+	if !s.hasUploads {
+		return nil
+	}
+
+	if _, err := os.Stat(filepath.Join(s.dir, uploads)); err != nil {
+		return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("%s is not as it was opened: check that its disk is mounted: %s", s.dir, err.Error()))
+	}
+	return nil
 }
 
 func (s *Store) removeStale() error {
@@ -263,6 +279,9 @@ func (s *Store) open(ctx context.Context, op, key string) (f *os.File, size int6
 	}
 	f, err = os.Open(name)
 	if err != nil {
+		if away := s.checkMounted(op, key); away != nil {
+			return nil, 0, 0, away
+		}
 		return nil, 0, 0, object.NewError(op, key, kind(err, object.ErrNotFound), err)
 	}
 	size, crc, err = readTrailer(f)

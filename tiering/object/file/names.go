@@ -103,8 +103,10 @@ type listed struct {
 // List implements object.Store. Keys that appear or vanish while it runs may
 // or may not be seen.
 func (s *Store) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
-	_, err := s.walk(ctx, s.dir, "", prefix, after, fn)
-	return err
+	if _, err := s.walk(ctx, s.dir, "", prefix, after, fn); err != nil {
+		return err
+	}
+	return s.checkMounted("list", prefix)
 }
 
 // walk lists one folder, whose keys begin with base; going is false when fn

@@ -15,6 +15,8 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 	case status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusMovedPermanently && resp.Header.Get("Location") != "":
 		// Following it would turn a PUT into a GET. S3's own 301, for another region, has no Location.
 		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
+	case status == http.StatusNotFound && c.foreignNotFound(r, resp):
+		found = "HTTP 404 without an error code of S3, as a proxy gives it whose store is down"
 	case status/100 != 2:
 		return nil
 	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !readsObject(r) && !mislabeled(resp):

@@ -256,6 +256,20 @@ func (s *Store) Head(ctx context.Context, key string) (object.Info, error) {
 	if err := object.CheckKey(key); err != nil {
 		return object.Info{}, object.NewError("head", key, object.ErrRefused, err)
 	}
+
+	unproven := s.http.unproven()
+	info, err := s.headInDialect(ctx, key)
+	if !errors.Is(err, object.ErrNotFound) || s.http.unproven() == unproven {
+		return info, err
+	}
+
+	if err := confirmAbsent(ctx, s, key, err); err != nil {
+		return info, err
+	}
+	return s.headInDialect(ctx, key)
+}
+
+func (s *Store) headInDialect(ctx context.Context, key string) (object.Info, error) {
 	_, d := s.learned.get()
 	info, err := s.in(d).head(ctx, key)
 	if errors.Is(err, object.ErrRefused) && !d.MD5 { // some stores refuse to be asked for a checksum

@@ -75,7 +75,7 @@ func asContainer(t *testing.T, server *httptest.Server) {
 
 // openEmpty opens a store that has no objects, and makes one attempt for each request.
 func openEmpty(t *testing.T, timeout time.Duration) *remote.Store {
-	server := httptest.NewServer(http.NotFoundHandler())
+	server := httptest.NewServer(failWith(http.StatusNotFound, "NoSuchKey"))
 	t.Cleanup(server.Close)
 
 	c := Config{Bucket: "bucket", Region: defaultRegion, Endpoint: server.URL, PathStyle: true}

@@ -1,0 +1,71 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+
+	"thermocline/tiering/object"
+)
+
+// An object is missing only if the store itself has said so. A reverse proxy without a backend responds
+// with 404 too, and whoever believed it would forget a promotion, or report a loss.
+
+// errorBytes is enough of a body to find S3's error code in it.
+const errorBytes = 1 << 10
+
+// storeHeaders are set by stores, and by no proxy.
+var storeHeaders = []string{"X-Amz-Request-Id", "X-Amz-Id-2", "X-Minio-Error-Code", "X-Guploader-Uploadid"}
+
+// objectQueries mark the requests about objects that have a query. The others are about the bucket's
+// configuration, where a small store's router responds to what it does not know.
+var objectQueries = []string{"x-id", "list-type", "location", "delete", "uploadId", "uploads"}
+
+// foreignNotFound tells a 404 that does not come from the store. The response to a HEAD has no
+// body to tell by, so it is only counted for confirmAbsent.
+func (c *Connections) foreignNotFound(r *http.Request, resp *http.Response) bool {
+	hasHeader := func(name string) bool { return resp.Header.Get(name) != "" }
+	aboutObjects := r.URL.RawQuery == "" || slices.ContainsFunc(objectQueries, r.URL.Query().Has)
+	if !aboutObjects || slices.ContainsFunc(storeHeaders, hasHeader) {
+		return false
+	}
+
+	if r.Method == http.MethodHead {
+		c.unprovenHeads.Add(1)
+		return false
+	}
+	return !bytes.Contains(peek(resp, errorBytes), []byte("<Code>"))
+}
+
+// peek returns the first bytes of a body, and leaves them to be read.
+func peek(resp *http.Response, count int64) []byte {
+	first, _ := io.ReadAll(io.LimitReader(resp.Body, count)) // A body that breaks off proves nothing.
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(first), resp.Body), resp.Body}
+	return first
+}
+
+// unproven counts the 404s to HEAD that may not have come from the store. c may be nil.
+func (c *Connections) unproven() uint64 {
+	if c == nil {
+		return 0
+	}
+	return c.unprovenHeads.Load()
+}
+
+// confirmAbsent asks with a GET, whose response has a body. It returns nil if the object is there after all.
+func confirmAbsent(ctx context.Context, s object.Store, key string, notFound error) error {
+	_, err := s.GetRange(ctx, key, 0, make([]byte, 1))
+	switch {
+	case errors.Is(err, object.ErrNotFound):
+		return notFound
+	case err == nil, errors.Is(err, object.ErrRange): // The store has come back, or the object has just arrived.
+		return nil
+	}
+	return err
+}

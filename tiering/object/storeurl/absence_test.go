@@ -1,0 +1,59 @@
+package storeurl
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"thermocline/tiering/object"
+)
+
+// A reverse proxy whose store is down responds with 404 too.
+func TestOnlyTheStoreSaysThatAnObjectIsMissing(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+	const noSuchKey = `<?xml version="1.0"?><Error><Code>NoSuchKey</Code><Message>no</Message></Error>`
+
+	for name, c := range map[string]struct {
+		header, body string
+		want         error
+	}{
+		"a proxy":                      {"X-Content-Type-Options", "404 page not found", object.ErrUnavailable},
+		"a web server":                 {"Server", "<html><h1>Not Found</h1></html>", object.ErrUnavailable},
+		"a proxy without a page":       {"Server", "", object.ErrUnavailable},
+		"a store with request ids":     {"X-Amz-Request-Id", noSuchKey, object.ErrNotFound},
+		"a store without such headers": {"Server", noSuchKey, object.ErrNotFound},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(c.header, "x")
+			w.WriteHeader(http.StatusNotFound)
+			_, _ = io.WriteString(w, c.body)
+		}))
+		t.Cleanup(server.Close)
+
+		for _, url := range []string{"s3://bucket?region=r&endpoint=" + server.URL, "minio://" + server.Listener.Addr().String() + "/bucket?region=r"} {
+			store, err := Open(t.Context(), url, object.Options{Attempts: 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			failures := map[string]error{}
+			_, failures["get"] = store.GetRange(t.Context(), "key", 0, make([]byte, 1))
+			_, failures["head"] = store.Head(t.Context(), "key")
+			if errors.Is(c.want, object.ErrUnavailable) {
+				failures["list"] = store.List(t.Context(), "", "", func(object.Info) bool { return true })
+			}
+
+			for op, err := range failures {
+				if !errors.Is(err, c.want) {
+					t.Errorf("%s, %s, %s: expected %v, found %v", name, store, op, c.want, err)
+				}
+			}
+			if err := object.Close(store); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}
