@@ -26,7 +26,7 @@ type producer struct {
 	epoch    int16
 	// batches holds the newest count batches, oldest first. It is empty after a
 	// marker with a new epoch: the next sequence is then 0, unless any is free to come,
-	// since nothing was known of the producer before.
+	// since nothing was known of the producer before, or records were lost.
 	count uint8
 	free  bool
 	// coordinatorEpoch is that of its newest marker, if number is not 0.
@@ -136,6 +136,12 @@ func (g *progress) checkSequence(epoch int16, first int32) error {
 		return fmt.Errorf("sequence of producer epoch %d: expected %d, found %d: %w", epoch, expected, first, ErrOutOfOrderSequence)
 	}
 	return nil
+}
+
+// goesBack tells a sequence that the producer has passed. After a loss it may jump ahead, but what it sends again is still a duplicate.
+func (g *progress) goesBack(first int32) bool {
+	ahead := (first - nextSequence(g.last)) & math.MaxInt32
+	return g.last != noSequence && ahead > math.MaxInt32/2
 }
 
 func nextSequence(last int32) int32 {

@@ -113,7 +113,7 @@ func (r *proposed) running(p *part, k producerKey, applied *producer) runningPro
 func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Produce) (prep shard.Prepared, base int64, done bool) {
 	applied := p.producer(pr.producer.id)
 	*run = r.running(p, pr.producer, applied)
-	run.free = run.free && !c.NewEpoch
+	run.free = run.free && !c.NewEpoch && !run.goesBack(pr.first)
 	if run.free {
 		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < resendMilli {
 			return shard.Prepared{Err: fmt.Errorf("sequence after a dropped batch: expected %d, found %d: %w", d.first, pr.first, ErrOutOfOrderSequence)}, 0, true

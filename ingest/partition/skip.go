@@ -83,6 +83,22 @@ func (s Stored) AddGaps(u *Uploaded) error {
 	return a.adopt(u, a.index, map[format.PartitionRef][]format.OpenTransaction{})
 }
 
+// AllowSequenceGaps lets each idempotent producer go on with a later sequence, once. After a loss it continues
+// behind records that were acknowledged and are gone, and librdkafka ends for good if that is refused.
+// A batch that the partition remembers is still recognized when it is sent again.
+func (s Stored) AllowSequenceGaps() {
+	a := s.a
+	for _, p := range a.parts.where(func(*part) bool { return true }) {
+		for i := range p.state.producers.count {
+			if known := p.state.producers.at(i); known.number == 0 { // Transactional producers are fenced.
+				pr, _ := p.ownProducer(a.parts.gen, known.id)
+				pr.free = true
+				a.transactional = true // Only that version of an image has the flag.
+			}
+		}
+	}
+}
+
 // Abandoned lists the transactions of a partition that a restore has aborted.
 func (s Stored) Abandoned(k Key) (list []format.AbortedTransaction) {
 	p := s.a.parts.byKey[k]

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
@@ -90,6 +91,10 @@ func (p *Plan) claim(ctx context.Context) error {
 
 // rebuild returns the index of the snapshot with which the new incarnation begins.
 func (s *Shard) rebuild(self shard.ReplicaID) (uint64, error) {
+	if s.Doubt != "" {
+		partition.StoredOf(s.State).AllowSequenceGaps()
+	}
+
 	if at := s.State.Status().Index; s.FromStore {
 		if err := s.remains.Replace(shard.First{State: s.State, Index: at, Term: s.term()}, self); err != nil {
 			return 0, err

@@ -188,7 +188,7 @@ func (c *clients) startKcat(bootstrap, authority string) func(string) {
 	kcat("-q", "-u", "-X", "auto.offset.reset=earliest", "-f", `Partition:%p\tOffset:%o\t%s\n`, "-G", "librdkafka", topic)
 
 	// kcat reads its input in blocks, which the empty lines fill. It sends none of them.
-	input := kcat("-P", "-t", topic)
+	input := kcat("-P", "-X", "enable.idempotence=true", "-t", topic)
 	return func(value string) { _, _ = fmt.Fprint(input, value, strings.Repeat("\n", 1024)) }
 }
 
