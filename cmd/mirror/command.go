@@ -20,12 +20,15 @@ transactions: a consumer changes its bootstrap address and reads on.
 
   1. thermocline mirror --from kafka:9092
      Copies, and keeps up, while clients keep working. Stop it and start it again at
-     any time, on any machine; with compacted topics within delete.retention.ms.
+     any time, on any machine. After a pause longer than delete.retention.ms, a
+     compacted topic may have to be copied again, which the next steps say.
   2. thermocline mirror --from kafka:9092 --verify
      Reads both clusters and compares. The exit code is 0 if they are equal.
   3. Stop the producers and consumers, then
      thermocline mirror --from kafka:9092 --cut-over
-     Copies the rest, waits until nobody uses the topics, and opens them here.
+     Copies the rest, waits until nobody uses the topics, and opens them here. It
+     refuses if deleted keys would come back, or a group's unread records would expire.
+     That check reads all compacted topics: start it first, and then stop the clients.
   4. Start them with the new address.
 
 Until its cut-over a topic can be read here, refuses producers, and keeps what the
@@ -46,6 +49,7 @@ type options struct {
 	choice
 	from, to                     cli.Cluster
 	once, verify, cutOver, force bool
+	acceptLoss                   bool
 	quiet                        time.Duration
 	megabytes                    float64
 
@@ -91,6 +95,7 @@ func Command() *cobra.Command {
 	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be undone")
 	f.DurationVar(&o.quiet, "quiet-for", 5*time.Second, "with --cut-over: how long the topics must have been idle in the source")
 	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone; open transactions are aborted")
+	f.BoolVar(&o.acceptLoss, "accept-loss", false, "go on although unread records will expire here; --cut-over then compares no keys of compacted topics either")
 	cmd.MarkFlagsMutuallyExclusive("once", "verify", "cut-over")
 	return cmd
 }
@@ -99,6 +104,8 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	switch {
 	case o.force && !o.cutOver:
 		return errors.New("--force goes with --cut-over")
+	case o.acceptLoss && !o.cutOver && !o.verify:
+		return errors.New("--accept-loss goes with --cut-over or --verify")
 	case o.from.Bootstrap == "" && !o.force:
 		return errors.New("name the cluster to copy from, as in: thermocline mirror --from kafka:9092")
 	case o.fromRegistry.URLs == "" && (o.subjects.only.text != ".*" || o.subjects.exclude.text != ""):
@@ -112,7 +119,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	}
 	defer target.Close()
 	m := &mirror{
-		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6}, patience: patience,
+		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6}, patience: patience, acceptLoss: o.acceptLoss,
 		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
 	}
 	if o.fromRegistry.URLs != "" {

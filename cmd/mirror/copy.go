@@ -99,7 +99,9 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 
 // step copies what one fetch brings, and returns its bytes.
 func (l *lane) step(ctx context.Context) (bytes int) {
-	pairs := slices.DeleteFunc(l.pairs, func(p *pair) bool { return l.troubles.add(l.findLast(ctx, p), "%v in the target", p) })
+	pairs := slices.DeleteFunc(l.pairs, func(p *pair) bool {
+		return l.troubles.add(l.findLast(ctx, p), "%v in the target", p) || l.troubles.add(l.abortPurged(ctx, p), "%v", p)
+	})
 	if l.pairs = nil; len(pairs) == 0 {
 		return 0
 	}

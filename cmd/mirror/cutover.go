@@ -17,6 +17,10 @@ import (
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
 // opens them to producers.
 func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
+	if err := m.checkLoss(ctx); err != nil {
+		return err
+	}
+
 	var before usage
 	var since time.Time
 	r, err := m.run(ctx, false, func(r *round) bool {
@@ -36,6 +40,31 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 		return err
 	}
 	return m.release(ctx, names(r.mirrors))
+}
+
+// checkLoss catches up, and fails if applications would get other records here than in the source. Clients may
+// still run meanwhile. From then on the mirror follows without a pause, so that the source forgets nothing unseen.
+func (m *mirror) checkLoss(ctx context.Context) error {
+	if m.acceptLoss {
+		return nil
+	}
+
+	checked := func(r *round) bool {
+		if !r.whole {
+			return false
+		}
+		m.checkRetention(ctx, &r.survey, r.groups)
+
+		compacted := slices.DeleteFunc(slices.Clone(r.pairs), func(p *pair) bool { return !p.compacted })
+		if len(compacted) > 0 && len(r.first()) == 0 {
+			m.say.line("comparing the keys of %s: clients may run until that has ended", count(len(compacted), "compacted partition"))
+			_ = m.compareAll(ctx, &r.survey, compacted) // run looks at ctx
+		}
+		return len(r.first()) == 0 && ctx.Err() == nil
+	}
+
+	_, err := m.run(ctx, false, checked)
+	return err
 }
 
 // usage is how far producers and groups have come in the source.
@@ -99,6 +128,10 @@ func (m *mirror) release(ctx context.Context, topics []string) error {
 		}
 	}
 	m.say.line("%s cut over: start producers and consumers with the new bootstrap address", count(len(topics), "topic"))
+
+	if err := m.forgetCopies(ctx, topics); err != nil {
+		m.say.line("the mirror's own groups %s* stay until their offsets expire: %v", copiesPrefix, err)
+	}
 	return nil
 }
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -24,6 +24,8 @@ type position struct {
 	pair *pair
 	from kadm.Offset
 	to   kadm.Offset // At is -1 if the target has none
+	// copied tells that to is what a mirror has committed last.
+	copied bool
 }
 
 // commit names a group's offset in a partition of the target.
@@ -50,12 +52,18 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	}
 	chosen := m.chooseGroups(from, to)
 	for some := range slices.Chunk(chosen, namesAtOnce) {
-		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, some...)
+		inTarget := slices.Clone(some)
 		for _, name := range some {
-			if s.add(cmp.Or(fetchError(theirs[name]), fetchError(ours[name])), "offsets of group %q", name) {
+			inTarget = append(inTarget, copiesPrefix+name)
+		}
+
+		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, inTarget...)
+		for _, name := range some {
+			copies := ours[copiesPrefix+name]
+			if s.add(cmp.Or(fetchError(theirs[name]), fetchError(ours[name]), fetchError(copies)), "offsets of group %q", name) {
 				continue
 			}
-			if at := positions(pairs, theirs[name].Fetched, ours[name].Fetched); len(at) > 0 {
+			if at := positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched); len(at) > 0 {
 				list = append(list, group{name, hasMembers(from[name]), hasMembers(to[name]), at})
 			}
 		}
@@ -68,7 +76,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 func (m *mirror) chooseGroups(from, to kadm.ListedGroups) []string {
 	return slices.DeleteFunc(from.Groups(), func(name string) bool {
 		switch {
-		case !m.Groups.matches(name):
+		case !m.Groups.matches(name), strings.HasPrefix(name, copiesPrefix):
 		case from[name].ProtocolType == "share":
 			m.say.once("share group %q is not copied: before its members start here, place it with thermocline group reset-offsets --type share", name)
 		case to[name].ProtocolType == "share":
@@ -87,7 +95,7 @@ func fetchError(r kadm.FetchOffsetsResponse) error {
 	return cmp.Or(r.Err, r.Fetched.Error())
 }
 
-func positions(pairs map[string][]*pair, from, to kadm.OffsetResponses) (list []position) {
+func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) (list []position) {
 	for topic, offsets := range from {
 		for _, p := range pairs[topic] {
 			theirs, committed := offsets[p.from.partition]
@@ -95,8 +103,9 @@ func positions(pairs map[string][]*pair, from, to kadm.OffsetResponses) (list []
 			if !known {
 				ours.At = -1
 			}
+			last, wasCopied := copies.Lookup(topic, p.from.partition)
 			if committed && theirs.At >= 0 {
-				list = append(list, position{p, theirs.Offset, ours.Offset})
+				list = append(list, position{p, theirs.Offset, ours.Offset, wasCopied && last.At == ours.At})
 			}
 		}
 	}
@@ -113,32 +122,43 @@ func (p *position) wanted() kadm.Offset {
 	return o
 }
 
-// followGroups commits the source's offsets in the target. An offset there goes back only
-// if it is known to be a copy: any other is of a group that has moved already, and read on.
+// isDue tells whether the offset in the target must change. It goes back only if it is known to be a copy:
+// any other is of a group that has moved already, and read on.
+func (p *position) isDue() bool {
+	want := p.wanted().At
+	return p.to.At < want || p.to.At > want && p.copied
+}
+
+// followGroups commits the source's offsets in the target.
 func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
-	copies := map[commit][]int64{}
-	if len(s.first()) > 0 { // what this round has not seen is a copy still
-		maps.Copy(copies, m.commits)
-	}
 	for _, g := range groups {
-		var due kadm.Offsets
+		var due, copies kadm.Offsets
 		for _, p := range g.positions {
-			k, want := commit{g.name, p.pair.place()}, p.wanted()
-			if p.to.At > want.At && !slices.Contains(m.commits[k], p.to.At) {
-				m.say.once("group %q is further ahead in the target, and stays there", g.name)
-				continue
-			}
-			if copies[k] = []int64{p.to.At, want.At}; p.to.At != want.At { // the commit may fail
+			switch want := p.wanted(); {
+			case p.isDue():
 				due.Add(want)
+				copies.Add(want)
+			case p.to.At > want.At:
+				m.say.once("group %q is further ahead in the target, and stays there", g.name)
+			case !p.copied:
+				copies.Add(want)
 			}
 		}
-		switch {
-		case len(due) == 0:
-		case g.inTarget:
+
+		if g.inTarget && len(due) > 0 {
 			m.say.once("group %q has members in the target: its offsets are left to them", g.name)
-		default:
-			s.add(m.target.CommitAllOffsets(ctx, g.name, due), "committing for group %q in the target", g.name)
 		}
+		if g.inTarget || len(copies) == 0 {
+			continue
+		}
+
+		var err error
+		if len(due) > 0 {
+			err = m.target.CommitAllOffsets(ctx, g.name, due)
+		}
+		if err == nil {
+			err = m.target.CommitAllOffsets(ctx, copiesPrefix+g.name, copies)
+		}
+		s.add(err, "committing for group %q in the target", g.name)
 	}
-	m.commits = copies
 }

@@ -46,10 +46,10 @@ type mirror struct {
 	meter          meter
 	trend          trend
 	patience       time.Duration
-	// Of the round before: what copies ended with, the offsets in the target that were the
-	// source's, and how long all but the copying took.
+	// acceptLoss leaves out the checks of what applications would get after a cut-over.
+	acceptLoss bool
+	// Of the round before: what copies ended with, and how long all but the copying took.
 	last     map[place]lastBatch
-	commits  map[commit][]int64
 	overhead time.Duration
 }
 

@@ -1,16 +1,13 @@
 package mirror
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/wal/batch"
@@ -129,26 +126,29 @@ func TestTimeLeftFollowsTheLag(t *testing.T) {
 }
 
 // A group that is set back in the source would miss records if it stayed where it was.
-func TestRewindOutlastsTrouble(t *testing.T) {
-	away, err := kgo.NewClient(kgo.SeedBrokers("127.0.0.1:1"))
-	if err != nil {
-		t.Fatal(err)
+func TestOnlyCopiedOffsetsGoBack(t *testing.T) {
+	pairs := map[string][]*pair{"t": {{to: log{end: 99}}}}
+	at := func(offset int64) (offsets kadm.OffsetResponses) {
+		if offset >= 0 {
+			offsets.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: "t", At: offset}})
+		}
+		return offsets
 	}
-	defer away.Close()
-	over, cancel := context.WithCancel(t.Context())
-	cancel()
-	m := &mirror{target: newCluster(away), say: voice{out: io.Discard, held: map[string]time.Time{}}}
-	at := func(offset int64) []group {
-		return []group{{name: "g", positions: []position{{&pair{to: log{end: 99}}, kadm.Offset{Topic: "t", At: offset}, kadm.Offset{At: 50}}}}}
-	}
-	m.followGroups(over, &survey{}, at(50))
-	blind := &survey{}
-	blind.add(errUnanswered, "the source's groups")
-	m.followGroups(over, blind, nil)
-	for try := range 3 {
-		s := &survey{}
-		if m.followGroups(over, s, at(10)); len(s.first()) == 0 {
-			t.Fatalf("after %d commits that failed, none is tried", try)
+
+	for name, c := range map[string]struct {
+		source, target, copied int64
+		due                    bool
+	}{
+		"new":                      {10, -1, -1, true},
+		"behind":                   {60, 50, 50, true},
+		"equal":                    {50, 50, 50, false},
+		"set back":                 {10, 50, 50, true},
+		"has moved, and read on":   {50, 60, 50, false},
+		"has never been copied":    {10, 50, -1, false},
+		"beyond the copy, at rest": {200, 99, 99, false},
+	} {
+		if p := positions(pairs, at(c.source), at(c.target), at(c.copied)); len(p) != 1 || p[0].isDue() != c.due {
+			t.Errorf("%s: expected due = %v, found %+v", name, c.due, p)
 		}
 	}
 }

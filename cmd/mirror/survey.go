@@ -169,8 +169,6 @@ func (p *pair) check() error {
 		return errors.New("it has no leader")
 	case p.to.end > p.from.end:
 		return errDiverged
-	case p.open && p.to.end < p.from.start:
-		return stuck("the source has deleted records that were not copied yet, and with them how a transaction ended: " + startAnew)
 	}
 	return nil
 }

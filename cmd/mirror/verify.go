@@ -55,13 +55,14 @@ func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
 }
 
 // compare reads a partition from both clusters, as far as it has been copied. Of a
-// compacted one the target may have more: what the source has cleaned away since.
+// compacted one the target may have more: what the source has cleaned away since, but for deleted keys.
 func (m *mirror) compare(ctx context.Context, p *pair) error {
 	if p.to.start > p.from.start {
 		return stuck(fmt.Sprintf("starts at offset %d in the source, at %d in the target", p.from.start, p.to.start))
 	}
 	source := cursor{m.source, read{log: &p.from, offset: p.from.start}, p.to.end}
 	target := cursor{m.target, read{log: &p.to, offset: p.from.start}, p.to.end}
+	deleted := newDeletedKeys()
 	for {
 		theirs, err := source.next(ctx)
 		if err != nil {
@@ -72,14 +73,20 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 			if !p.compacted {
 				return stuck(fmt.Sprintf("only the target has records at offset %d", ours.BaseOffset()))
 			}
+			if err := deleted.add(ours, nil); err != nil {
+				return err
+			}
 		}
 		switch {
 		case err != nil:
 			return fmt.Errorf("reading the target: %w", err)
 		case theirs == nil:
-			return nil
+			return deleted.check(ctx, &source)
 		case ours == nil || !sameBatch(theirs, ours, p.compacted):
 			return stuck(fmt.Sprintf("the batch at offset %d differs: %s", theirs.BaseOffset(), startAnew))
+		}
+		if err := deleted.add(ours, theirs); err != nil {
+			return err
 		}
 		if wait := m.meter.copied(len(theirs)); wait > 0 {
 			sleep.For(ctx, wait)
@@ -118,17 +125,10 @@ func (m *mirror) verify(ctx context.Context) error {
 	}
 	groups := m.groups(ctx, s)
 	pending := m.pending(ctx, s, groups)
-	stop := cli.ReportProgress(m.say.out, func(bool) string { return fmt.Sprintf("%.1f MB compared", float64(m.meter.total())/1e6) })
-	var readers errgroup.Group
-	readers.SetLimit(stepsAtOnce)
-	for _, p := range s.pairs {
-		readers.Go(func() error {
-			s.add(m.compare(ctx, p), "%v", p)
-			return ctx.Err()
-		})
+	if !m.acceptLoss {
+		m.checkRetention(ctx, s, groups)
 	}
-	err := readers.Wait()
-	stop()
+	err := m.compareAll(ctx, s, s.pairs)
 	switch {
 	case err != nil:
 		return err
@@ -141,6 +141,23 @@ func (m *mirror) verify(ctx context.Context) error {
 	}
 	m.say.line("equal: %s, %s, %s", count(len(s.mirrors), "topic"), count(len(s.pairs), "partition"), count(len(groups), "group"))
 	return nil
+}
+
+// compareAll notes in s where partitions differ. Its error is that of ctx.
+func (m *mirror) compareAll(ctx context.Context, s *survey, pairs []*pair) error {
+	before := m.meter.total()
+	stop := cli.ReportProgress(m.say.out, func(bool) string { return fmt.Sprintf("%.1f MB compared", float64(m.meter.total()-before)/1e6) })
+	defer stop()
+
+	var readers errgroup.Group
+	readers.SetLimit(stepsAtOnce)
+	for _, p := range pairs {
+		readers.Go(func() error {
+			s.add(m.compare(ctx, p), "%v", p)
+			return ctx.Err()
+		})
+	}
+	return readers.Wait()
 }
 
 // pending lists some of what a round would copy.
@@ -176,7 +193,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	}
 	for _, g := range groups {
 		for _, p := range g.positions {
-			if p.to.At < p.wanted().At {
+			if p.isDue() {
 				lacks("offset %d of group %q in %v", p.from.At, g.name, p.pair)
 			} else if p.to.At > p.from.At {
 				m.say.once("group %q is further ahead in the target", g.name)
