@@ -17,12 +17,24 @@ type Restoration struct {
 	At time.Time
 	// Shards is how many it has from the beginning.
 	Shards int
+	// Former are the owners of the clusters that it descends from, unless they were known to be replaced.
+	Former Owners
+}
+
+// Owners are the last few of a cluster, the latest first. The rest are empty.
+type Owners [3]string
+
+// List returns those that are not empty.
+func (o Owners) List() []string {
+	return slices.DeleteFunc(o[:], func(owner string) bool { return owner == "" })
 }
 
 type restoredRow struct {
 	Cut    uint64 `json:"cut"`
 	At     int64  `json:"at_unix_milli"`
 	Shards int    `json:"shards"`
+	// Older binaries do without this.
+	Former []string `json:"former_owners,omitempty"`
 }
 
 // Life tells a cluster from those of the same id that were before: a data directory of

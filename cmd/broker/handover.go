@@ -32,7 +32,10 @@ const (
 // raiseFence begins to look for a second site that takes the cluster's place. Nothing may have written to the store yet.
 func raiseFence(b *Broker) {
 	info := b.view.Cluster().Info
-	o := restore.FenceOptions{Cluster: info.ID, Owner: info.Owner, Store: b.uploads.Store, ReadOnly: b.cfg.Role == config.Reader, Logger: b.log}
+	o := restore.FenceOptions{
+		Cluster: info.ID, Owner: info.Owner, FormerOwners: info.Restored.Former,
+		Store: b.uploads.Store, ReadOnly: b.cfg.Role == config.Reader, Logger: b.log,
+	}
 	if url := b.cfg.Get("store.copy.url"); url != "" {
 		o.OpenCopy = func(ctx context.Context) (object.Store, error) {
 			return restore.OpenReadOnly(ctx, url, object.Options{MaxConns: 1})

@@ -265,7 +265,12 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 		return fmt.Errorf("--old-store: %w", err)
 	}
 
-	report := leftBehind{Fenced: promotion.OldFenced, Complete: complete, Partitions: left}
+	remainder, err := p.bringOver(ctx, promotion)
+	if err != nil {
+		return err
+	}
+
+	report := leftBehind{Fenced: promotion.OldFenced, Complete: complete, Partitions: left, Remainder: *remainder}
 	if err := p.output.Print(cmd, report, report.table); err != nil {
 		return err
 	}
@@ -280,19 +285,46 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	return nil
 }
 
+// bringOver copies the objects that the promoted site has lost from the old one, and returns what it still lacks.
+func (p *promoting) bringOver(ctx context.Context, promotion *restore.Promotion) (*restore.Remainder, error) {
+	remainder, err := restore.FindRemainder(ctx, promotion.Copy, promotion.Old)
+	if err != nil || p.dryRun {
+		return remainder, err
+	}
+
+	copied, err := remainder.BringOver(ctx, promotion.Copy, promotion.Old)
+	if err != nil || copied == 0 {
+		return remainder, err
+	}
+
+	promotion.Say("The promoted site lacked %s that the old one has. They were copied, and their records can be read again.", counted(int64(copied), "object"))
+	return restore.FindRemainder(ctx, promotion.Copy, promotion.Old)
+}
+
 // leftBehind is what only a replaced site has.
 type leftBehind struct {
 	Fenced bool `json:"fenced"`
 	// Complete tells that its brokers have closed and uploaded everything.
 	Complete   bool                 `json:"complete"`
 	Partitions []restore.LeftBehind `json:"left_behind"`
+	restore.Remainder
 }
 
 func (l leftBehind) table(out io.Writer) error {
 	if !l.Complete {
 		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
-	} else if len(l.Partitions) == 0 {
+	} else if len(l.Partitions) == 0 && len(l.Gaps) == 0 {
 		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
+	}
+
+	for _, gap := range l.Gaps {
+		_, _ = fmt.Fprintf(out, "GAP at the promoted site, which the old one may fill: %v\n", gap)
+	}
+	if len(l.Gaps) > 0 {
+		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost segments over. `thermocline replay --store OLD_URL` exports what it cannot.")
+	}
+	for _, change := range l.Schemas {
+		_, _ = fmt.Fprintf(out, "SCHEMA only at the old site: %s\n", change)
 	}
 	if len(l.Partitions) == 0 {
 		return nil

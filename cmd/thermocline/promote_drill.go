@@ -103,10 +103,16 @@ func (p *promoting) runDrill(cmd *cobra.Command, promotion *restore.Promotion) (
 	}
 	if age := promotion.Age(); age > p.maxAge {
 		report.note("the copy", fmt.Errorf("it is %v old, and --max-age is %v: see that the copier runs", age.Round(time.Second), p.maxAge))
+	} else if idle := promotion.SourceIdle(); idle > p.maxAge {
+		report.note("the copy", fmt.Errorf("its source has written no checkpoint for more than %v, and --max-age is %v: "+
+			"see that the cluster runs, and that --from of the copier names its store", idle.Round(time.Second), p.maxAge))
 	}
-	for _, gap := range plan.Gaps {
-		report.Problems = append(report.Problems, gap.String())
+
+	problems, err := promotion.Problems(ctx, plan)
+	if err != nil {
+		return err
 	}
+	report.Problems = append(report.Problems, problems...)
 
 	report.readRecords(ctx, cmd.ErrOrStderr(), client, slices.Clone(partitions))
 	report.readGroupsAndUsers(ctx, kadm.NewClient(client))

@@ -27,6 +27,8 @@ import (
 const (
 	// knockWithin bounds asking a broker of the lost cluster whether it is there.
 	knockWithin = 3 * time.Second
+	// askCopyWithin bounds the look for a promotion. The second site may be lost too.
+	askCopyWithin = 15 * time.Second
 	// fewPartitions are shown one by one.
 	fewPartitions = 40
 	// gapsShown are named without --partitions.
@@ -119,6 +121,11 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		}
 		return each("topic", r.topics, func(name string) error { return restoreTopic(cmd, &r.cluster, store, name, o.To, r.dryRun) })
 	}
+	if o.IgnorePromotion = r.ignorePromotion; !r.dryRun && !r.ignorePromotion {
+		if err := r.askCopy(ctx, store); err != nil {
+			o.Say("It is not known whether the copy was promoted. If it was, the restored brokers refuse writes once they reach it: %v", err)
+		}
+	}
 	plan, err := restore.Look(ctx, o)
 	if err != nil {
 		return err
@@ -163,6 +170,28 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		o.Say("The bucket is ready. Start the brokers now, as usual, with empty data directories (and an empty etcd, if it is your own).")
 	}
 	return report.incomplete("is restored", fmt.Sprintf("put them back before a broker starts, delete the newest object in %s, and run this again", format.CutPrefix(plan.Cluster)))
+}
+
+// askCopy tells the store if the copy that the broker's file names has been promoted.
+func (r *restoring) askCopy(ctx context.Context, store object.Store) (err error) {
+	if r.file == "" || r.from != "" {
+		return nil
+	}
+	c, _ := config.Load(r.file, os.LookupEnv, nil) // what a broker would refuse may be another machine's
+	url := c.Get("store.copy.url")
+	if url == "" {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, askCopyWithin)
+	defer cancel()
+
+	copied, err := restore.OpenReadOnly(ctx, url, object.Options{})
+	if err != nil {
+		return err
+	}
+	defer closing(&err, func() error { return object.Close(copied) })
+	return restore.LearnOfPromotion(ctx, store, copied)
 }
 
 // findCluster goes by the listeners in the broker's file, unless the cluster is named otherwise.

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -128,6 +131,9 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 	}
 	defer func() { err = errors.Join(err, object.Close(o.From)) }()
 
+	if err := keepPrivate(cmd, c.to); err != nil {
+		return fmt.Errorf("--to: %w", err)
+	}
 	if o.To, err = storeurl.Open(ctx, c.to, connections); err != nil {
 		return fmt.Errorf("--to: %w", err)
 	}
@@ -153,12 +159,38 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 	case errors.Is(err, restore.ErrNotReplaced):
 		return refusal
 	case errors.Is(err, restore.ErrLeftBehind):
-		_ = leftBehind{Partitions: left, Complete: complete}.table(cmd.ErrOrStderr()) // the error follows on the same stream
+		remainder, failed := restore.FindRemainder(ctx, o.From, o.To)
+		if failed != nil {
+			return failed
+		}
+		_ = leftBehind{Partitions: left, Complete: complete, Remainder: *remainder}.table(cmd.ErrOrStderr()) // the error follows on the same stream
 		return fmt.Errorf("%w. Export them, and then add --discard-old-records; or copy to an empty place", err)
 	case err != nil:
 		return err
 	}
 	return c.copy(cmd, o, log)
+}
+
+// keepPrivate creates a destination that is a directory so that only its owner can enter it, or warns of one that
+// is open to everybody. A copy has all records, and the keys that users log in with.
+func keepPrivate(cmd *cobra.Command, url string) error {
+	const ownerOnly, parents, others = 0o700, 0o755, 0o001
+
+	target, err := storeurl.Parse(url)
+	if err != nil || target.File == "" {
+		return err
+	}
+
+	dir := filepath.Clean(target.File)
+	info, err := os.Stat(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(os.MkdirAll(filepath.Dir(dir), parents), os.MkdirAll(dir, ownerOnly))
+	}
+
+	if err == nil && info.Mode()&others != 0 {
+		cmd.PrintErrf("warning: %s is open to other accounts, and the copy has all records and the users' SCRAM keys: close it with `chmod o-rwx`\n", dir)
+	}
+	return err
 }
 
 // checkApart refuses a store within another one: whoever deletes the outer one loses both.

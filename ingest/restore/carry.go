@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -49,6 +50,15 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	}
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
+	}
+	former, err := formerOwners(ctx, p, &o)
+	if err != nil {
+		return err
+	}
+	if p.notClosed != nil {
+		for _, s := range p.Shards {
+			partition.StoredOf(s.State).AllowSequenceGaps()
+		}
 	}
 	ends := tableEnds(p)
 	gaps, err := addGaps(p)
@@ -93,7 +103,7 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	if err := p.mark(ctx, &o); err != nil {
 		return err
 	}
-	return p.takeOver(ctx, o.Store, made)
+	return p.takeOver(ctx, o.Store, made, former)
 }
 
 // mark puts the bucket's marker back if it is gone: brokers do not start without it.
@@ -191,7 +201,7 @@ func (p *Plan) newestKeys(ctx context.Context, store object.Store) ([]object.Inf
 }
 
 // takeOver writes the cut that the cluster is founded from.
-func (p *Plan) takeOver(ctx context.Context, store object.Store, snapshots []format.CutSnapshot) error {
+func (p *Plan) takeOver(ctx context.Context, store object.Store, snapshots []format.CutSnapshot, former metadata.Owners) error {
 	was, err := metadata.CutCluster(cutRows(p.Cut))
 	if err != nil {
 		return err
@@ -199,7 +209,7 @@ func (p *Plan) takeOver(ctx context.Context, store object.Store, snapshots []for
 	now := time.Now()
 	info := metadata.ClusterInfo{
 		ID: was.ID, Created: was.Created, Owner: rand.Text(),
-		Restored: metadata.Restoration{Cut: p.next, At: now, Shards: len(snapshots)},
+		Restored: metadata.Restoration{Cut: p.next, At: now, Shards: len(snapshots), Former: former},
 	}
 	c := &format.Cut{Cluster: p.Cluster, Owner: info.Owner, Number: p.next, UnixMilli: now.UnixMilli(), Revision: p.Cut.Revision, Snapshots: snapshots}
 	for _, r := range metadata.RestoredRows(cutRows(p.Cut), info, p.found, p.deleted) {

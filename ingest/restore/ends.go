@@ -109,24 +109,38 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 		return nil, nil, notReplaced
 	}
 
-	key := endsKey(cluster, last.Owner)
-	info, err := promoted.Head(ctx, key)
-	if errors.Is(err, object.ErrNotFound) {
-		return nil, nil, notReplaced
-	}
+	// The site may have been restored since it was replaced.
+	all, err := newestOwners(ctx, replaced, cluster)
 	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", promoted, err)
+		return nil, nil, fmt.Errorf("%s: %w", replaced, err)
+	}
+	for _, owner := range all {
+		ends, err := loadEnds(ctx, promoted, endsKey(cluster, owner))
+		if err == nil {
+			return last, ends, nil
+		}
+		if !errors.Is(err, object.ErrNotFound) {
+			return nil, nil, fmt.Errorf("%s: %w", promoted, err)
+		}
+	}
+	return nil, nil, notReplaced
+}
+
+func loadEnds(ctx context.Context, store object.Store, key string) (*Ends, error) {
+	info, err := store.Head(ctx, key)
+	if err != nil {
+		return nil, err
 	}
 
 	body := make([]byte, info.Size)
-	if err := readFull(ctx, promoted, key, 0, body); err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", promoted, err)
+	if err := readFull(ctx, store, key, 0, body); err != nil {
+		return nil, err
 	}
 	ends := &Ends{}
 	if err := json.Unmarshal(body, ends); err != nil || ends.V != endsVersion {
-		return nil, nil, fmt.Errorf("%s: %s: expected JSON of version %d, found %.40q: %w", promoted, key, endsVersion, body, format.ErrCorrupt)
+		return nil, fmt.Errorf("%s: expected JSON of version %d, found %.40q: %w", key, endsVersion, body, format.ErrCorrupt)
 	}
-	return last, ends, nil
+	return ends, nil
 }
 
 // LeftBehind is what a replaced site has of a partition, and the promoted one lacks.
@@ -189,7 +203,7 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 }
 
 // Rejoin makes the store of a replaced site, o.To, ready to be a copy of the promoted site's, o.From. Unless
-// discard is set, it fails with ErrLeftBehind if that may lose records, and returns what Ends.LeftBehind does.
+// discard is set, it fails with ErrLeftBehind if that may lose records or a Remainder, and returns what Ends.LeftBehind does.
 func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind, complete bool, _ error) {
 	last, ends, err := readEnds(ctx, o.From, o.To)
 	if err != nil {
@@ -207,11 +221,20 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		}
 	}
 
+	promoted, err := Look(ctx, Options{Store: o.From})
+	if err != nil {
+		return nil, false, fmt.Errorf("the source %s: %w", o.From, err)
+	}
+
 	if !discard && h.Stage != storecopy.Discarded {
 		if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
 			return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
 		}
-		if len(left) > 0 || !complete {
+		remainder, err := findRemainder(ctx, promoted, o.From, o.To)
+		if err != nil {
+			return nil, false, err
+		}
+		if len(left) > 0 || !complete || !remainder.Empty() {
 			return left, complete, ErrLeftBehind
 		}
 	}
@@ -220,7 +243,7 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 	if err := tellReplaced(ctx, o, last, h.Next(storecopy.Discarded, o.From.String())); err != nil {
 		return nil, false, err
 	}
-	return nil, true, storecopy.Discard(ctx, o.From, o.To, last.Cluster)
+	return nil, true, storecopy.Discard(ctx, o.From, o.To, last.Cluster, missingKeys(promoted))
 }
 
 // tellReplaced writes a handover into a replaced site's store. Brokers that still run there must have acted on it before the next step.

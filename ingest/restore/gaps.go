@@ -83,7 +83,11 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 		return n.Number > s.Stored && !ofRestore(n) && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || sameLife)
 	})
 	if len(stranded) == 0 {
-		if uploaded, err := p.uploadedLater(ctx, o, s); err != nil || !uploaded {
+		uploaded, err := p.uploadedLater(ctx, o, s)
+		if err == nil && !uploaded && p.Copy != nil && p.latest(o) {
+			uploaded, err = s.copiedLater(ctx, o.Store, p.Copy)
+		}
+		if err != nil || !uploaded {
 			return err
 		}
 	}
@@ -125,6 +129,20 @@ func (p *moment) uploadedLater(ctx context.Context, o *Options, s *Shard) (bool,
 		return false, nil
 	}
 	return err == nil && m.TieredIndex > s.Stored, err
+}
+
+// copiedLater tells whether a copy has had a segment that follows those which the shard returns with, and has lost it.
+func (s *Shard) copiedLater(ctx context.Context, store object.Store, point *CopyPoint) (bool, error) {
+	reach := point.Shards[s.ID].Index
+	if reach <= max(s.Stored, partition.BootstrapIndex) {
+		return false, nil
+	}
+
+	// The upload of a former leader may reach that far, and not continue the present leader's.
+	last := s.segments.where(func(format.Name) bool { return true })
+	last = last[max(len(last)-opens, 0):]
+	err := openAll(ctx, store, last)
+	return !slices.ContainsFunc(last, func(x segment) bool { return x.data > 0 && x.info.LastIndex >= reach }), err
 }
 
 // knownEnds is how far the bucket has had each partition, in any shard.
@@ -227,6 +245,7 @@ func (p *Plan) checkObjects(ctx context.Context, o *Options) error {
 		for _, key := range keys {
 			c.missing[key] = true
 		}
+		s.missing = keys
 		c.damaged[s.ID] = runLost || len(keys) > 0
 		c.states[s.ID] = s.State
 		c.lenders[s.ID] = s.State.Manifest()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -592,6 +593,11 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 		s.segments = nil
 	} else if s.at.ProducerIDs, err = p.producerIDsToSkip(ctx, o, s); err != nil {
 		return err
+	}
+
+	// Another site may have been promoted from the same state, and have skipped as many.
+	if o.unknownLives > 0 {
+		s.at.ProducerIDs += rand.Int64N(randomProducerIDs)
 	}
 
 	if s.Lost, err = set.Revive(later, s.at); err != nil {

@@ -42,6 +42,9 @@ type Options struct {
 	// Say is told what is being done, in words; it may be called from any goroutine.
 	Say func(format string, args ...any)
 
+	// IgnorePromotion restores a cluster that no promotion of its former self fences.
+	IgnorePromotion bool
+
 	// closedFor is the token of the request for which the cluster should have closed, or 0.
 	closedFor uint64
 	// unknownLives is how many restores and recoveries may have happened of which the store knows nothing.
@@ -133,6 +136,8 @@ type Shard struct {
 	// outdated: a snapshot that no checkpoint names has more than returns.
 	active, outdated bool
 	segments         *segmentList
+	// missing are the objects that it refers to, and the bucket lacks, as rows name them.
+	missing []string
 	// stamps are the largest timestamps in the later segments.
 	stamps map[metadata.TopicID]int64
 	// broken says why it ends before the bucket's last segment, and uploaded what those beyond have.

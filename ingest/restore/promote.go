@@ -25,6 +25,8 @@ const (
 	livesSinceCopy = 4
 	// livesElsewhere allows for a promotion of which a replaced site's store knows nothing, and as many recoveries after it.
 	livesElsewhere = 2*livesSinceCopy + 1
+	// randomProducerIDs bounds how many more ids a shard skips then, at random. It has enough for a thousand promotions.
+	randomProducerIDs = 1 << 30
 )
 
 var (
@@ -46,7 +48,9 @@ type Promotion struct {
 	// cluster and owner name the life that the copy is of.
 	cluster, owner string
 	asOf           time.Time
-	done           bool
+	// whole is the last point that the copier has finished, or nil.
+	whole *storecopy.Point
+	done  bool
 	// OldFenced tells that Old says what the copy says to the old site.
 	OldFenced bool
 }
@@ -77,7 +81,8 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 		return false, fmt.Errorf("%s: %w", p.Copy, err)
 	}
 
-	point := state.Newest()
+	p.whole = state.Newest()
+	point := p.whole
 	if state.Coming != nil {
 		point = state.Coming
 	}
@@ -266,6 +271,11 @@ func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
 		within, cancel := context.WithTimeout(ctx, oldStoreWithin)
 		defer cancel()
 		err = h.WriteOver(within, p.Old, p.cluster, p.owner)
+	}
+	if err == nil {
+		within, cancel := context.WithTimeout(ctx, catchUpWithin)
+		defer cancel()
+		err = p.tellDescendant(within, h)
 	}
 	if p.OldFenced = err == nil; err != nil {
 		p.Say("the old site is not told through its own store: %v", err)

@@ -23,18 +23,24 @@ const (
 	// SkipMax bounds that number. It is a million records a second for 11 days, in 28 kB for each partition.
 	SkipMax = 1_000_000_000_000
 
-	skipStep      = 1_000_000_000
+	// skipLeast allows for a former site that takes writes for a quarter of an hour, until it hears of its successor.
+	skipLeast     = 1_000_000_000
 	skipPerSecond = 1_000_000
-	// skipMargin allows for a former site that takes writes until it hears of its successor.
-	skipMargin = 10 * time.Minute
 )
 
-// OffsetsToSkip is more offsets than a partition can have given out since a time, in whole billions.
-// Readers such as Spark walk through offsets in steps, so it is no larger than that.
+// OffsetsToSkip is more offsets than a partition can have given out since a time. Readers such as Spark walk
+// through offsets in steps, so it is no larger than that.
+//
+// It grows with each second, so that two promotions from one state give out different offsets. If the second
+// comes a minute after the first, it skips 60 million more, and the first site cannot have written as many.
 func OffsetsToSkip(since time.Time) int64 {
-	seconds := (max(time.Since(since), 0) + skipMargin).Seconds()
-	steps := int64(min(seconds*skipPerSecond, SkipMax-1))/skipStep + 1
-	return steps * skipStep
+	seconds := int64(max(time.Since(since), 0) / time.Second)
+	count := skipLeast + seconds*skipPerSecond
+
+	if count > SkipMax { // It must not be the same from then on.
+		return SkipMax/2 + count%(SkipMax/2)
+	}
+	return count
 }
 
 // SkipOffsets has each partition of a plan go on count offsets beyond the last one that the bucket knows of,

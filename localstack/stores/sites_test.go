@@ -144,7 +144,10 @@ func TestFailOverAndBack(t *testing.T) {
 		must(t, b.Kill())
 	}
 	began := time.Now()
-	must(t, contains(o.do("promote --config broker.yaml\n", s.readFirst, s.writeSecond), "each partition skips 1000000000"))
+	promoted := o.do("promote --config broker.yaml\n", s.readFirst, s.writeSecond)
+	if !regexp.MustCompile(`each partition skips 1\d{3}000000\n`).MatchString(promoted) {
+		t.Fatalf("expected a skip of a billion, and a million for each second, found:\n%s", promoted)
+	}
 	second := o.startSite(s.writeSecond, s.readFirst)
 	o.checkFirstWrite(second, began)
 

@@ -97,6 +97,42 @@ func (r *round) readCheckpoints(ctx context.Context) error {
 	return nil
 }
 
+// checkNotReplaced refuses a source whose site has been replaced, because its copy would look fresh for ever.
+// A first copy of it is allowed, and dated by the promotion. It returns the time as of which the round copies.
+func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time.Time, _ error) {
+	if r.o.Promoting || r.last == nil && len(r.fresh) == 0 {
+		return began, nil
+	}
+
+	newest := &format.Cut{Cluster: r.cluster}
+	if len(r.fresh) > 0 {
+		newest = r.newest().Cut
+	} else {
+		newest.Owner, newest.Number = r.last.Owner, r.last.Checkpoint
+	}
+
+	h, err := ReadHandover(ctx, r.o.From, r.cluster, newest.Owner)
+	if err != nil {
+		return began, fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	if !h.Final() {
+		return began, nil
+	}
+
+	// A copy that is being promoted has the same handover.
+	limit, err := ReadLimit(ctx, r.o.From, newest)
+	switch {
+	case err != nil:
+		return began, fmt.Errorf("the source %s: %w", r.o.From, err)
+	case limit != nil:
+		return began, nil
+	case r.last == nil:
+		return h.At, nil
+	}
+	return began, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
+		r.o.From, h.At.UTC().Format(time.RFC3339), h.Store, ErrRefused)
+}
+
 // listCheckpoints lists the source's checkpoints after the copy's newest, and copies the claims among them.
 func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err error) {
 	var have uint64

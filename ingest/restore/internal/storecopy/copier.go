@@ -135,6 +135,11 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	if err := r.readCheckpoints(ctx); err != nil {
 		return false, err
 	}
+	if opened || len(r.fresh) > 0 {
+		if began, err = checkNotReplaced(ctx, r, began); err != nil {
+			return false, err
+		}
+	}
 	if err := r.copySnapshots(ctx); err != nil {
 		return false, err
 	}

@@ -2,8 +2,10 @@ package storecopy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 
 	"thermocline/tiering/format"
@@ -13,7 +15,9 @@ import (
 // Discard makes the store of a replaced site ready to be a copy of the promoted one's. It keeps the segments
 // that both have: their names are never used twice. All else goes, since the two lives have given equal names
 // to different checkpoints and schemas. The checkpoints go last, so that a run that was cut off is repeated.
-func Discard(ctx context.Context, from, to object.Store, cluster string) error {
+//
+// missing are the sorted keys of objects that the promoted site has lost. They stay, which makes the copy whole.
+func Discard(ctx context.Context, from, to object.Store, cluster string, missing []string) error {
 	segments := format.Prefix(cluster, format.KindSegment)
 	next, stop := iter.Pull2(listing(ctx, from, segments))
 	defer stop()
@@ -28,6 +32,9 @@ func Discard(ctx context.Context, from, to object.Store, cluster string) error {
 	}
 
 	err := removeBelow(ctx, to, cluster+"/", func(key string) (bool, error) {
+		if _, needed := slices.BinarySearch(missing, key); needed {
+			return true, nil
+		}
 		if strings.HasPrefix(key, segments) {
 			return inSource(key)
 		}
@@ -37,6 +44,30 @@ func Discard(ctx context.Context, from, to object.Store, cluster string) error {
 		return err
 	}
 	return removeBelow(ctx, to, format.CutPrefix(cluster), func(string) (bool, error) { return false, nil })
+}
+
+// CopyObjects copies those of some objects that a store has intact, and returns how many that were.
+func CopyObjects(ctx context.Context, from, to object.Store, keys []string) (copied int, _ error) {
+	t := newTransfer(Options{From: from, To: to})
+
+	for _, key := range keys {
+		it := item{key: key, size: unknownSize}
+		_, relative, _ := strings.Cut(key, "/")
+		if name, _ := format.ParseName(relative); name.Kind == format.KindSegment {
+			it.check = func(body object.Body, crc uint32) error {
+				_, err := checkSegment(body, crc)
+				return err
+			}
+		}
+
+		switch err := t.copy(ctx, it); {
+		case err == nil:
+			copied++
+		case !errors.Is(err, ErrLoss):
+			return copied, err
+		}
+	}
+	return copied, nil
 }
 
 // removeBelow deletes the objects below a prefix in the order of their keys, but for those that stay.

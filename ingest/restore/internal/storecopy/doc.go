@@ -36,6 +36,8 @@
 // for that object, so one of the two sees the other. The copier also refuses a store with a checkpoint
 // that it has not announced: a cluster has written that one.
 //
+// A source whose site was replaced is refused too, since nothing new will come. Only a first copy is made of it.
+//
 // # Moving
 //
 // A Mover needs no checkpoints, since the brokers pause for its last round: it makes the two stores
@@ -71,6 +73,7 @@
 //	   "owner":"…",                     the life of the cluster that has written it
 //	   "checkpoint_at":"…",             its time, by the source's clock
 //	   "as_of":"…",                     when the copier began to read the source, by the copier's clock
+//	   "schemas":17,                    the number of the last entry of the schema log
 //	   "shards":{"1":{
 //	     "index":90210,                 the last Raft index up to which no segment is missing
 //	     "term":7,                      the Raft term of the shard's snapshot in that checkpoint

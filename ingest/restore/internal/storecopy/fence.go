@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/sleep"
@@ -28,6 +29,8 @@ const (
 // FenceOptions say where a broker looks for a handover.
 type FenceOptions struct {
 	Cluster, Owner string
+	// FormerOwners are those of the clusters that this one was restored from. A promotion in their place holds for it too.
+	FormerOwners metadata.Owners
 	// Store is the cluster's own. ReadOnly tells that this broker may not write to it.
 	Store    object.Store
 	ReadOnly bool
@@ -110,8 +113,8 @@ func (f *Fence) watchCopy(ctx context.Context) {
 			}
 		}
 
-		h, err := ReadHandover(ctx, store, f.o.Cluster, f.o.Owner)
-		if err != nil {
+		h, err := ReadHandoverOfAny(ctx, store, f.o.Cluster, f.o.Owner, f.o.FormerOwners.List())
+		if err != nil || checkRemoved(ctx, store, f.copied.Load(), h) != nil {
 			return
 		}
 
@@ -145,10 +148,28 @@ func (f *Fence) Read(ctx context.Context) (*Handover, error) {
 
 	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
 	if err == nil {
-		f.stored.Store(h)
-		f.storeRead.Store(true)
+		err = checkRemoved(ctx, f.o.Store, f.stored.Load(), h)
 	}
-	return h, err
+	if err != nil {
+		return nil, err
+	}
+
+	f.stored.Store(h)
+	f.storeRead.Store(true)
+	return h, nil
+}
+
+// checkRemoved fails if a handover has vanished together with the store's marker. Then nobody has undone the
+// promotion: the bucket is empty, its disk is not mounted, or something else responds in its place.
+func checkRemoved(ctx context.Context, store object.Store, before, now *Handover) error {
+	if now != nil || !before.Closes() {
+		return nil
+	}
+
+	if _, err := store.Head(ctx, format.MarkerKey); err != nil {
+		return object.NewError("head", format.MarkerKey, object.ErrUnavailable, fmt.Errorf("the handover has vanished, and the store is not known to be the cluster's: %s", err.Error()))
+	}
+	return nil
 }
 
 // Stored is what the cluster's store had at the last look, or nil.

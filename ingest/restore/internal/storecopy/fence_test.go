@@ -108,3 +108,22 @@ func TestAReplacedSiteCannotHarmItsStore(t *testing.T) {
 		}
 	})
 }
+
+// The bucket looks empty while its disk is not mounted, or something else responds in its place.
+func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, own := t.Context(), memory.New(memory.Options{})
+		must(t, WriteHandover(ctx, own, cluster, "old", (*Handover)(nil).Next(Replaced, "b")))
+		f := runFence(t, own, nil)
+
+		must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+		if twoLooks(); f.Refusal() == nil {
+			t.Error("a store without a marker has opened the site again")
+		}
+
+		must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))
+		if twoLooks(); f.Refusal() != nil {
+			t.Errorf("the operator has deleted the handover: expected no refusal, found %v", f.Refusal())
+		}
+	})
+}

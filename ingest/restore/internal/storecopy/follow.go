@@ -49,9 +49,10 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 		}
 
 		activity.copied, c.live = began, activity.stirred
+		before := c.state
 		news, err := c.round(ctx, busy)
 		activity.stirred, c.live = false, false
-		if err == nil && !news {
+		if err == nil && c.state == before {
 			// Only a round that writes looks for a promotion, and a lost source gives it nothing to write.
 			err = c.checkFence(ctx)
 		}

@@ -93,7 +93,25 @@ func HandoversPrefix(cluster string) string { return cluster + "/handovers/" }
 
 // HandoverKey is the key of the Handover for the life of an owner. Clusters of the first release have no owner.
 func HandoverKey(cluster, owner string) string {
-	return HandoversPrefix(cluster) + cmp.Or(owner, "first")
+	return HandoversPrefix(cluster) + cmp.Or(owner, FirstOwner)
+}
+
+// FirstOwner stands for the owner of such a cluster.
+const FirstOwner = "first"
+
+// ReadHandoverOfAny is ReadHandover, unless a former owner of the cluster was replaced for good.
+func ReadHandoverOfAny(ctx context.Context, store object.Store, cluster, owner string, former []string) (*Handover, error) {
+	own, err := ReadHandover(ctx, store, cluster, owner)
+	if err != nil || own.Final() {
+		return own, err
+	}
+
+	for _, earlier := range former {
+		if h, err := ReadHandover(ctx, store, cluster, earlier); err != nil || h.Final() {
+			return h, err
+		}
+	}
+	return own, nil
 }
 
 // ReadHandover returns what a store says to a life of a cluster, or nil.

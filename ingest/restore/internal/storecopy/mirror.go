@@ -15,6 +15,7 @@ import (
 
 	"thermocline/ingest/insync"
 	"thermocline/tiering/object"
+	"thermocline/tiering/schemalog"
 )
 
 // This file copies the objects that no checkpoint refers to, by their names.
@@ -37,7 +38,7 @@ func (r *round) copyRest(ctx context.Context, changed bool) error {
 
 // copySchemas copies the new entries of the schema log one after the other, so that the copy has no hole in it.
 func (r *round) copySchemas(ctx context.Context) error {
-	prefix := r.key("schemas/entries/")
+	prefix := schemalog.EntriesPrefix(r.cluster)
 	if r.schemasAfter == "" {
 		err := r.o.To.List(ctx, prefix, "", func(i object.Info) bool {
 			r.schemasAfter = i.Key
@@ -75,6 +76,7 @@ func (r *round) copySchemas(ctx context.Context) error {
 
 	// An empty log is not listed again.
 	r.schemasAfter = max(r.schemasAfter, prefix)
+	r.next.Schemas = max(r.next.Schemas, schemalog.EntryNumber(r.cluster, r.schemasAfter))
 	if len(fresh) == 0 {
 		return nil
 	}

@@ -35,6 +35,8 @@ type Point struct {
 	// AsOf is a time, by the copier's clock, of which the copy has all that the source had.
 	AsOf   time.Time        `json:"as_of"`
 	Shards map[uint32]Reach `json:"shards"`
+	// Schemas is the number of the last entry of the schema log. A copier of 0.3.0 leaves it out.
+	Schemas uint64 `json:"schemas,omitempty"`
 }
 
 // Reach is how far the copy has a shard's segments.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -25,7 +25,7 @@ type Verified struct {
 	Lost     int64 `json:"lost"`
 }
 
-// Verify reads the snapshots, directories, segments and tables of the copy's newest point, checks their
+// Verify reads the checkpoint, snapshots, directories, segments, schemas and tables of the copy's newest point, checks their
 // checksums, and copies again what is missing or damaged. It may run beside another Copier.
 func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	var err error
@@ -44,26 +44,36 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return Verified{}, fmt.Errorf("the destination %s: expected a copy: %w", c.o.To, err)
 	}
 	point := state.Newest()
-	cut, err := archive.ReadCut(ctx, c.o.To, c.cluster, point.Checkpoint)
-	if err != nil {
-		return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
-	}
 
 	g, within := errgroup.WithContext(ctx)
 	g.SetLimit(c.o.Parallel)
 	v := &verifier{Copier: c, group: g, reader: newTransfer(Options{From: c.o.To, BytesPerSecond: c.o.BytesPerSecond})}
-	for id := range point.Shards {
-		if err = v.shard(within, cut, point, id); err != nil {
-			break
-		}
-	}
-	if err == nil {
-		err = v.tables(within, cut)
-	}
+
+	err = v.point(within, point)
 	if failed := g.Wait(); failed != nil {
 		err = failed
 	}
-	return Verified{cut.Number, v.objects.Load(), v.repaired.Load(), v.lost.Load()}, err
+	return Verified{point.Checkpoint, v.objects.Load(), v.repaired.Load(), v.lost.Load()}, err
+}
+
+func (v *verifier) point(ctx context.Context, point *Point) error {
+	if intact, err := v.checkpoint(ctx, point); !intact {
+		return err
+	}
+	cut, err := archive.ReadCut(ctx, v.o.To, v.cluster, point.Checkpoint)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", v.o.To, err)
+	}
+
+	for id := range point.Shards {
+		if err := v.shard(ctx, cut, point, id); err != nil {
+			return err
+		}
+	}
+	if err := v.schemas(ctx, point); err != nil {
+		return err
+	}
+	return v.tables(ctx, cut)
 }
 
 type verifier struct {
@@ -96,7 +106,7 @@ func (v *verifier) shard(ctx context.Context, cut *format.Cut, point *Point, id 
 			return err
 		}
 	}
-	return v.later(ctx, point, id, m.TieredIndex)
+	return v.later(ctx, &laterSegments{shard: id, after: max(m.TieredIndex, partition.BootstrapIndex), last: point.Shards[id].Index})
 }
 
 func (v *verifier) run(ctx context.Context, run *format.RunRow) error {
@@ -118,35 +128,13 @@ func (v *verifier) run(ctx context.Context, run *format.RunRow) error {
 	return tiering.EachRow(ctx, v.o.To, v.cluster, run, segment, func(lower *format.RunRow) error { return v.run(ctx, lower) })
 }
 
-// later verifies the segments that follow a snapshot. One that is missing shows when the next checkpoint refers to it.
-func (v *verifier) later(ctx context.Context, point *Point, id uint32, tiered uint64) error {
-	check := func(body object.Body, crc uint32) error {
-		_, err := checkSegment(body, crc)
-		return err
-	}
-
-	for info, err := range listing(ctx, v.o.To, fmt.Sprintf("%s%d/", format.Prefix(v.cluster, format.KindSegment), id)) {
-		if err != nil {
-			return err
-		}
-
-		name, err := format.ParseName(strings.TrimPrefix(info.Key, v.cluster+"/"))
-		if err == nil && name.Number > tiered && point.Has(name) {
-			v.background(ctx, item{key: info.Key, size: unknownSize, check: check})
-		}
-	}
-	return nil
-}
-
 func (v *verifier) start(ctx context.Context, name string, size int64, crc uint32) {
-	if name != "" {
-		v.background(ctx, v.row(name, size, crc))
+	if name == "" {
+		return
 	}
-}
 
-func (v *verifier) background(ctx context.Context, it item) {
 	v.group.Go(func() error {
-		_, err := v.object(ctx, it)
+		_, err := v.object(ctx, v.row(name, size, crc))
 		return err
 	})
 }

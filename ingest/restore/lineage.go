@@ -1,0 +1,87 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+)
+
+// A handover names one owner of a cluster, and a restore draws a new one. So a site that is restored without
+// knowing that it was replaced would escape its fence. It therefore remembers its former owners, and a
+// promotion in the place of any of them holds for it too.
+//
+// For example, site A has the owner a1 when its copy is promoted. A is restored as a2, with the former
+// owner a1. Its brokers find the handover for a1 in the copy, and refuse writes. The promoted site has no
+// former owner, because its store had that handover when it was founded.
+
+// owners returns the owner of a checkpoint's cluster, and then the former ones.
+func owners(c *format.Cut) ([]string, error) {
+	info, err := metadata.CutCluster(cutRows(c))
+	return append([]string{c.Owner}, info.Restored.Former.List()...), err
+}
+
+// newestOwners is owners for a store's newest checkpoint. It is empty if there is none.
+func newestOwners(ctx context.Context, store object.Store, cluster string) ([]string, error) {
+	cuts, err := archive.Cuts(ctx, store, cluster)
+	if err != nil || len(cuts) == 0 {
+		return nil, err
+	}
+
+	c, err := archive.ReadCut(ctx, store, cluster, cuts[0].Number)
+	if err != nil {
+		return nil, err
+	}
+	return owners(c)
+}
+
+// formerOwners are those that the cluster of a plan will remember, the latest first.
+func formerOwners(ctx context.Context, p *Plan, o *Options) (former metadata.Owners, _ error) {
+	h, err := storecopy.ReadHandover(ctx, o.Store, p.Cluster, p.newest.Owner)
+	if err != nil || h.Final() || o.IgnorePromotion {
+		return former, err
+	}
+
+	all, err := owners(p.newest)
+	all[0] = cmp.Or(all[0], storecopy.FirstOwner)
+	copy(former[:], all)
+	return former, err
+}
+
+// LearnOfPromotion looks into a cluster's copy before the cluster is restored. If that was promoted, it tells the
+// cluster's store, as its brokers would have done.
+func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
+	cluster, _, err := marker.Cluster(ctx, store)
+	if err != nil {
+		return err
+	}
+	all, err := newestOwners(ctx, store, cluster)
+	if err != nil || len(all) == 0 {
+		return err
+	}
+
+	h, err := storecopy.ReadHandoverOfAny(ctx, copied, cluster, all[0], all[1:])
+	if err != nil || !h.Final() {
+		return err
+	}
+	return h.WriteOver(ctx, store, cluster, all[0])
+}
+
+// tellDescendant passes a final handover on to the cluster that was restored in the old store since it was copied.
+func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) error {
+	if !h.Final() {
+		return nil
+	}
+
+	all, err := newestOwners(ctx, p.Old, p.cluster)
+	if err != nil || len(all) == 0 || !slices.Contains(all[1:], cmp.Or(p.owner, storecopy.FirstOwner)) {
+		return err
+	}
+	return h.WriteOver(ctx, p.Old, p.cluster, all[0])
+}

@@ -1,0 +1,100 @@
+package lives
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// refusal is what the fence of a broker says that runs the cluster of a checkpoint. copied may be nil.
+func (s scene) refusal(c *format.Cut, store, copied object.Store) error {
+	info, err := metadata.CutCluster(archive.Rows(c))
+	s.must(err)
+
+	o := restore.FenceOptions{Cluster: clusterID, Owner: info.Owner, FormerOwners: info.Restored.Former, Store: store, Logger: quiet}
+	if copied != nil {
+		o.OpenCopy = func(context.Context) (object.Store, error) { return unclosable{copied}, nil }
+	}
+
+	f := restore.NewFence(o)
+	s.runFor(0, f.Run)
+	return f.Refusal()
+}
+
+// promoteUnheard promotes the copy while the old site's store is away.
+func (s scene) promoteUnheard() {
+	s.stop()
+	s.must(s.round(restore.CopyOptions{}))
+	_, _, _, err := s.open(s.to.Store, nil).AfterLoss(s.ctx)
+	s.must(err)
+}
+
+func TestARestoreLearnsOfAPromotionInTheCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		s.must(restore.LearnOfPromotion(s.ctx, s.bucket.Store, s.to.Store))
+		s.expect(s.plan(s.bucket.Store).Replaced, restore.ErrReplaced, "")
+	})
+}
+
+func TestAFenceHoldsForWhatIsRestoredFromAReplacedSite(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		s.restoreIn(s.bucket.Store, restore.Options{})
+		descendant := s.restoreIn(s.bucket.Store, restore.Options{})
+
+		// Its brokers find the promotion in the copy.
+		s.expect(s.refusal(descendant, s.duplicate(s.bucket).Store, s.to.Store), nil, "takes no writes")
+
+		// Without a copy to look into, they are told through their store.
+		s.must(s.refusal(descendant, s.bucket.Store, nil))
+		s.must(s.open(s.to.Store, s.bucket.Store).Fence(s.ctx))
+		s.expect(s.refusal(descendant, s.bucket.Store, nil), nil, "takes no writes")
+
+		_, err := restore.ReadEnds(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+	})
+}
+
+func TestAFenceSparesThePromotedSiteAndAChosenRestore(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		chosen := s.restoreIn(s.bucket.Store, restore.Options{IgnorePromotion: true})
+		s.must(s.refusal(chosen, s.bucket.Store, s.to.Store))
+
+		// The promoted site's store has the handover, and so has its own copy.
+		s.must(s.refusal(s.plan(s.to.Store).Cut, s.to.Store, s.to.Store))
+		s.must(s.refusal(s.restoreIn(s.to.Store, restore.Options{}), s.to.Store, s.to.Store))
+	})
+}
+
+func TestTwoPromotionsGiveOutDifferentNumbers(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		second := s.duplicate(s.to)
+
+		promote := func(store object.Store) (skipped, producerIDs int64) {
+			plan, _, skipped, err := s.open(store, nil).AfterLoss(s.ctx)
+			s.must(err)
+			return skipped, partition.StoredOf(plan.Shards[0].State).ProducerIDs()
+		}
+
+		firstSkip, firstIDs := promote(s.to.Store)
+		s.sleep(time.Minute)
+		secondSkip, secondIDs := promote(second.Store)
+
+		const aMinutesRecords = 60 * 1_000_000
+		if secondSkip-firstSkip < aMinutesRecords || firstIDs == secondIDs {
+			s.failf("expected room for a minute's records and other producer ids, found the skips %d and %d, and the ids %d and %d",
+				firstSkip, secondSkip, firstIDs, secondIDs)
+		}
+	})
+}

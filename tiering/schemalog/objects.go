@@ -1,0 +1,83 @@
+package schemalog
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"thermocline/tiering/object"
+)
+
+// This file is for those who copy and compare the log's objects.
+
+// EntriesPrefix begins the keys of a cluster's entries.
+func EntriesPrefix(cluster string) string { return bucket{cluster: cluster}.entries() }
+
+// EntryKey is the key of the entry with a number.
+func EntryKey(cluster string, number uint64) string { return bucket{cluster: cluster}.entryKey(number) }
+
+// EntryNumber returns the number in an entry's key, or 0 for another key.
+func EntryNumber(cluster, key string) uint64 {
+	number, err := strconv.ParseUint(strings.TrimPrefix(key, EntriesPrefix(cluster)), 10, 32)
+	if err != nil || key != EntryKey(cluster, number) {
+		return 0
+	}
+	return number
+}
+
+// CheckEntry fails unless body is the intact entry with that number.
+func CheckEntry(body []byte, number uint64) error {
+	_, err := decode(body, number)
+	return err
+}
+
+// OnlyIn describes the intact entries of one store's log that another store's lacks. The two logs may
+// have given the same number to different entries.
+func OnlyIn(ctx context.Context, store, other object.Store, cluster string) (entries []string, _ error) {
+	var numbers []uint64
+	err := store.List(ctx, EntriesPrefix(cluster), "", func(i object.Info) bool {
+		if number := EntryNumber(cluster, i.Key); number > 0 {
+			numbers = append(numbers, number)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", store, err)
+	}
+
+	for _, number := range numbers {
+		line, err := bucket{store, cluster}.read(ctx, EntryKey(cluster, number))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", store, err)
+		}
+		otherLine, err := bucket{other, cluster}.read(ctx, EntryKey(cluster, number))
+		if err != nil && !errors.Is(err, object.ErrNotFound) && !errors.Is(err, object.ErrCorrupt) {
+			return nil, fmt.Errorf("%s: %w", other, err)
+		}
+
+		if !bytes.Equal(line, otherLine) {
+			entries = append(entries, describe(line, number)...)
+		}
+	}
+	return entries, nil
+}
+
+// describe returns a line for each change in an entry, and none for a damaged one.
+func describe(line []byte, number uint64) (changes []string) {
+	e, err := decode(line, number)
+	if err != nil {
+		return nil
+	}
+
+	for _, c := range e.Changes {
+		change := fmt.Sprintf("entry %d: %s, subject %q", number, c.Op, c.Subject)
+		if c.Definition != nil {
+			change += fmt.Sprintf(", schema id %d", c.Definition.ID)
+		}
+		changes = append(changes, change)
+	}
+	return changes
+}
