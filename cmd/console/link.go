@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -28,6 +29,19 @@ func (l *Link) UseConfig(cmd *cobra.Command, file string) (done func(), err erro
 func (l *Link) Cluster(ctx context.Context) (*survey.Cluster, error) {
 	var c survey.Cluster
 	return &c, l.client.call(ctx, http.MethodGet, "/cluster", nil, &c)
+}
+
+// CheckMayScrub fails unless the login has the right that Scrub needs.
+func (l *Link) CheckMayScrub(ctx context.Context) error {
+	var s api.Session
+	if err := l.client.call(ctx, http.MethodGet, "/session", nil, &s); err != nil || s.Administers {
+		return err
+	}
+
+	if s.ReadOnly {
+		return errors.New("this cluster has no users, so it is read-only from other machines: run this on a broker's machine")
+	}
+	return fmt.Errorf("%s needs an ACL that allows Alter on the cluster: add an administrator's login, as in --command-config admin.properties", s.Principal)
 }
 
 // Scrub has the brokers look for every object that they refer to, and delete none. With verify they

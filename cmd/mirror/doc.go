@@ -2,7 +2,7 @@
 // a cluster that speaks the Kafka protocol, the source, into Thermocline, the target.
 //
 // It works in rounds. Each looks at both clusters (survey), and then makes up for the
-// differences that it has found. So the mirror keeps nothing: where a partition ends in
+// differences that it has found. So the mirror keeps hardly anything: where a partition ends in
 // the target is where its copy goes on, after any failure and in any process. Only the offsets
 // that it has copied are noted, in groups of its own in the target (copied_offsets.go). The target
 // takes a batch only at the end of its log, so that even two mirrors double nothing. The

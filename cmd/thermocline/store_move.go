@@ -148,6 +148,9 @@ func (m *moving) move(cmd *cobra.Command) error {
 	if _, err := m.brokers.Cluster(ctx); err != nil {
 		return err
 	}
+	if err := m.brokers.CheckMayScrub(ctx); err != nil {
+		return fmt.Errorf("nothing was moved, since the last check could not run: %w", err)
+	}
 
 	log := &copyLog{out: cmd.ErrOrStderr()}
 	o.Say, o.Brokers = log.say, m.positions

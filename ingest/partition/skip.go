@@ -13,8 +13,8 @@ import (
 // The last offset has the marker of an empty transaction: some clients do not tell their applications
 // of an empty batch, which then wait for the log's end.
 
-// skipProducer is the producer of that marker. No shard gives this id out.
-const skipProducer = 1 << 62
+// skipProducer is the producer of that marker.
+const skipProducer = batch.SkipProducer
 
 // Skip is a stretch of offsets that a partition leaves out.
 type Skip struct {

@@ -29,6 +29,7 @@
 //     batch of its transaction, and delete.retention.ms longer. Who drops a marker must
 //     drop its transaction from the index of aborted ones in the same commit, or
 //     clients would take the producer's later records for aborted ones.
+//   - The marker that ends skipped offsets stays, since only it tells readers where those begin.
 //   - A record without a key, from a time before the topic was compacted, goes.
 //
 // # The Map

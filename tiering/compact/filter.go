@@ -126,7 +126,7 @@ func (f *Filter) judge(b batch.Batch, due bool) (verdict, error) {
 	err := batch.Iterate(b, func(r batch.Record) bool {
 		keep, deletes := !gone, r.Value == nil
 		if b.IsControl() {
-			deletes = !lives
+			deletes = !lives && b.ProducerID() != batch.SkipProducer
 		} else if keep {
 			spared := deletes && r.Key != nil && f.r.KeepTombstones
 			keep = spared || f.newest(b.BaseOffset()+int64(r.OffsetDelta), r.Key)

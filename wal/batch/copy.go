@@ -6,6 +6,10 @@ import (
 	"math"
 )
 
+// SkipProducer is the producer of the marker that ends a stretch of offsets which a partition has skipped after
+// a loss. No shard gives this id out.
+const SkipProducer = 1 << 62
+
 // CheckCopy validates a batch out of another broker's log, which may be what Gate takes
 // from no client: a marker, one with the broker's time, one that a log cleaner has thinned
 // out or emptied. It returns about how many bytes its records have when decompressed.
