@@ -16,6 +16,20 @@ import (
 // copiesPrefix begins the name of that second group.
 const copiesPrefix = "__thermocline_mirror."
 
+// nameGone names the groups that were copied, and have left the source since. Their offsets stay: nothing
+// tells a group that is to begin anew from one that has moved here, and was cleaned up there.
+func (m *mirror) nameGone(from, to kadm.ListedGroups) {
+	for _, holder := range to.Groups() {
+		name, isHolder := strings.CutPrefix(holder, copiesPrefix)
+		_, inSource := from[name]
+		here, inTarget := to[name]
+
+		if isHolder && m.Groups.matches(name) && !inSource && inTarget && !hasMembers(here) {
+			m.say.once("warning: group %q is gone in the source, and keeps its offsets here: delete it here too if it is to begin anew", name)
+		}
+	}
+}
+
 // forgetCopies deletes those groups' offsets in topics that have been cut over, and the groups that have no others.
 func (m *mirror) forgetCopies(ctx context.Context, topics []string) error {
 	listed, err := m.target.ListGroups(ctx)

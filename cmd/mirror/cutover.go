@@ -1,7 +1,9 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -45,26 +47,42 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 // checkLoss catches up, and fails if applications would get other records here than in the source. Clients may
 // still run meanwhile. From then on the mirror follows without a pause, so that the source forgets nothing unseen.
 func (m *mirror) checkLoss(ctx context.Context) error {
-	if m.acceptLoss {
+	const attempts = 3 // A comparison fails when a leader changes under it.
+
+	for left := attempts; !m.acceptLoss; left-- {
+		r, err := m.run(ctx, false, func(r *round) bool { return r.whole })
+		if err != nil {
+			return err
+		}
+
+		if m.checkRetention(ctx, &r.survey, r.groups); len(r.first()) == 0 {
+			if err := m.compareKeys(ctx, &r.survey); err != nil {
+				return err
+			}
+		}
+		if trouble := r.first(); len(trouble) == 0 || lasts(trouble[0]) || left == 1 {
+			return errors.Join(trouble...)
+		}
+	}
+	return nil
+}
+
+// compareKeys compares the compacted partitions of a survey, and goes on copying meanwhile.
+func (m *mirror) compareKeys(ctx context.Context, s *survey) error {
+	compacted := slices.DeleteFunc(slices.Clone(s.pairs), func(p *pair) bool { return !p.compacted })
+	if len(compacted) == 0 {
 		return nil
 	}
+	m.say.line("comparing the keys of %s: clients may run until that has ended", count(len(compacted), "compacted partition"))
 
-	checked := func(r *round) bool {
-		if !r.whole {
-			return false
-		}
-		m.checkRetention(ctx, &r.survey, r.groups)
+	comparing, stop := context.WithCancel(ctx)
+	defer stop()
+	compared := make(chan error, 1)
+	go func() { compared <- m.compareAll(comparing, s, compacted) }()
 
-		compacted := slices.DeleteFunc(slices.Clone(r.pairs), func(p *pair) bool { return !p.compacted })
-		if len(compacted) > 0 && len(r.first()) == 0 {
-			m.say.line("comparing the keys of %s: clients may run until that has ended", count(len(compacted), "compacted partition"))
-			_ = m.compareAll(ctx, &r.survey, compacted) // run looks at ctx
-		}
-		return len(r.first()) == 0 && ctx.Err() == nil
-	}
-
-	_, err := m.run(ctx, false, checked)
-	return err
+	_, err := m.run(ctx, false, func(*round) bool { return len(compared) > 0 })
+	stop()
+	return cmp.Or(err, <-compared)
 }
 
 // usage is how far producers and groups have come in the source.

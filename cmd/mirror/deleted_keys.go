@@ -102,15 +102,32 @@ func (d *deletedKeys) explain(key keyDigest, explained func(offset int64) bool) 
 	}
 }
 
-// check reads on in the source, whose records beyond the copy may explain the rest, and fails if any key is left.
-func (d *deletedKeys) check(ctx context.Context, source *cursor) error {
-	for source.end = max(source.read.end, source.read.hw); len(d.unexplained) > 0; {
-		b, err := source.next(ctx)
-		if err != nil {
-			return fmt.Errorf("reading the source: %w", err)
+// check reads on in both logs, whose newer records may explain the rest, and fails if any key is left.
+func (d *deletedKeys) check(ctx context.Context, target, source *cursor) error {
+	for _, c := range []*cursor{target, source} {
+		if err := d.readOn(ctx, c); err != nil {
+			return err
 		}
+	}
+	return d.err()
+}
+
+// readOn takes a cursor to the end that its log has now.
+func (d *deletedKeys) readOn(ctx context.Context, c *cursor) error {
+	if len(d.unexplained) == 0 {
+		return nil
+	}
+
+	r := &c.read
+	r.lastEpoch = -1
+	if c.cluster.fetch(ctx, r); r.err != nil {
+		return r.err
+	}
+
+	for c.end = r.hw; len(d.unexplained) > 0; {
+		b, err := c.next(ctx)
 		if b == nil {
-			return d.err()
+			return err
 		}
 		if err := d.add(b, b); err != nil {
 			return err

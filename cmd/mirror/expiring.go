@@ -20,12 +20,30 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 	for _, g := range groups {
 		for _, p := range g.positions {
 			first, expires := kept.Lookup(p.pair.to.topic, p.pair.to.partition)
-			next := max(p.from.At, p.to.At, p.pair.from.start)
-
-			if expires && next < first.Offset {
-				s.add(stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and are deleted after the cut-over: "+
-					"let it catch up, raise retention.ms in the source, or add --accept-loss", next, first.Offset-1)), "group %q in %v", g.name, p.pair)
+			if !expires {
+				continue
 			}
+
+			unread, err := m.firstRecord(ctx, p.pair, max(p.from.At, p.to.At, p.pair.from.start, p.pair.to.start), first.Offset)
+			if err == nil && unread < first.Offset {
+				err = stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and are deleted after the cut-over: "+
+					"let it catch up, raise retention.ms in the source, delete a group that nobody uses, or add --accept-loss", unread, first.Offset-1))
+			}
+			s.add(err, "group %q in %v", g.name, p.pair)
+		}
+	}
+}
+
+// firstRecord returns the first offset of the target in [from, to) that is no transaction's marker, or to.
+func (m *mirror) firstRecord(ctx context.Context, p *pair, from, to int64) (int64, error) {
+	c := cursor{m.target, read{log: &p.to, offset: from}, to}
+	for {
+		b, err := c.next(ctx)
+		if b == nil {
+			return to, err
+		}
+		if !b.IsControl() {
+			return max(b.BaseOffset(), from), nil
 		}
 	}
 }

@@ -40,8 +40,8 @@ func hasMembers(g kadm.ListedGroup) bool {
 
 // groups lists the chosen groups, with their offsets in both clusters.
 func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
-	from, err := m.source.ListGroups(ctx)
-	s.add(err, "the source's groups")
+	from, fromErr := m.source.ListGroups(ctx)
+	s.add(fromErr, "the source's groups")
 	to, err := m.target.ListGroups(ctx)
 	if s.add(err, "the target's groups") {
 		return nil
@@ -51,6 +51,9 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 		pairs[p.from.topic] = append(pairs[p.from.topic], p)
 	}
 	chosen := m.chooseGroups(from, to)
+	if fromErr == nil {
+		m.nameGone(from, to)
+	}
 	for some := range slices.Chunk(chosen, namesAtOnce) {
 		inTarget := slices.Clone(some)
 		for _, name := range some {

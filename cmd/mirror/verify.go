@@ -81,7 +81,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 		case err != nil:
 			return fmt.Errorf("reading the target: %w", err)
 		case theirs == nil:
-			return deleted.check(ctx, &source)
+			return deleted.check(ctx, &target, &source)
 		case ours == nil || !sameBatch(theirs, ours, p.compacted):
 			return stuck(fmt.Sprintf("the batch at offset %d differs: %s", theirs.BaseOffset(), startAnew))
 		}

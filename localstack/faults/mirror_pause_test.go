@@ -72,7 +72,22 @@ func TestCutOverNamesUnreadRecordsThatExpire(t *testing.T) {
 
 	m.commit(m.source, "nightly", 1)
 	m.commit(m.source, "current", 2)
+	m.commit(m.source, "deleted", 2)
+
+	// This group stands before the marker of a transaction whose records have expired.
+	m.create("paid", 1, "retention.ms=3600000")
+	payer := m.client(m.from, kgo.TransactionalID("payer"))
+	must(t, payer.BeginTransaction())
+	must(t, payer.ProduceSync(ctx, &kgo.Record{Topic: "paid", Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr())
+	must(t, payer.EndTransaction(ctx, kgo.TryCommit))
+	var paid kadm.Offsets
+	paid.AddOffset("paid", 0, 1, -1)
+	must(t, m.source.CommitAllOffsets(ctx, "current", paid))
+
 	m.mustMirror("--once")
+	_, err := m.source.DeleteGroup(ctx, "deleted")
+	must(t, err)
+	m.fails("--verify", `group "deleted" is gone in the source`)
 
 	for _, flag := range []string{"--verify", "--cut-over"} {
 		out, err := m.mirror(ctx, flag)
