@@ -55,7 +55,7 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	if err != nil {
 		return err
 	}
-	if p.notClosed != nil {
+	if p.notClosed != nil && KnowSequenceGaps(p.Brokers) {
 		for _, s := range p.Shards {
 			partition.StoredOf(s.State).AllowSequenceGaps()
 		}

@@ -19,7 +19,7 @@ import (
 //
 // For example, site A has the owner a1 when its copy is promoted. A is restored as a2, with the former
 // owner a1. Its brokers find the handover for a1 in the copy, and refuse writes. The promoted site has no
-// former owner, because its store had that handover when it was founded.
+// former owner, because it was founded in a copy.
 
 // owners returns the owner of a checkpoint's cluster, and then the former ones.
 func owners(c *format.Cut) ([]string, error) {
@@ -43,8 +43,13 @@ func newestOwners(ctx context.Context, store object.Store, cluster string) ([]st
 
 // formerOwners are those that the cluster of a plan will remember, the latest first.
 func formerOwners(ctx context.Context, p *Plan, o *Options) (former metadata.Owners, _ error) {
+	// What is restored in a copy is the successor, whether the old site is told before or afterwards.
+	if p.Copy != nil || o.IgnorePromotion {
+		return former, nil
+	}
+
 	h, err := storecopy.ReadHandover(ctx, o.Store, p.Cluster, p.newest.Owner)
-	if err != nil || h.Final() || o.IgnorePromotion {
+	if err != nil || h.Final() {
 		return former, err
 	}
 

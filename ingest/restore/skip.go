@@ -76,6 +76,13 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 	return count, nil
 }
 
+// KnowSequenceGaps tells whether brokers find a duplicate from a producer that may jump ahead
+// (partition.Stored.AllowSequenceGaps). Those before 0.4.0 would write it twice.
+func KnowSequenceGaps(brokers []*metadata.Broker) bool {
+	older := []string{"", "0.1.0", "0.2.0", "0.3.0"}
+	return !slices.ContainsFunc(brokers, func(b *metadata.Broker) bool { return slices.Contains(older, b.Version) })
+}
+
 // highestEnds are the ends that partitions are known to have had, whether their records return or not.
 func highestEnds(p *Plan) map[partition.Key]int64 {
 	ends := map[partition.Key]int64{}

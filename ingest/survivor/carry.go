@@ -49,6 +49,10 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 		}
 	}
 	for _, s := range p.Shards {
+		if s.Doubt != "" && restore.KnowSequenceGaps(p.o.View.Cluster().Brokers) {
+			partition.StoredOf(s.State).AllowSequenceGaps()
+		}
+
 		index, err := s.rebuild(shard.ReplicaID(p.o.Self.ID))
 		if err == nil && s.Doubt != "" {
 			err = p.storeSnapshot(ctx, s, index)
@@ -91,10 +95,6 @@ func (p *Plan) claim(ctx context.Context) error {
 
 // rebuild returns the index of the snapshot with which the new incarnation begins.
 func (s *Shard) rebuild(self shard.ReplicaID) (uint64, error) {
-	if s.Doubt != "" {
-		partition.StoredOf(s.State).AllowSequenceGaps()
-	}
-
 	if at := s.State.Status().Index; s.FromStore {
 		if err := s.remains.Replace(shard.First{State: s.State, Index: at, Term: s.term()}, self); err != nil {
 			return 0, err

@@ -75,6 +75,18 @@ func TestAFenceSparesThePromotedSiteAndAChosenRestore(t *testing.T) {
 	})
 }
 
+func TestAFenceSparesWhatWasRestoredInTheCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		successor := s.restoreIn(s.to.Store, restore.Options{})
+
+		// The old site is fenced afterwards, and the new one has its store as store.copy.url.
+		s.must(s.open(s.to.Store, s.bucket.Store).Fence(s.ctx))
+		s.must(s.refusal(successor, s.to.Store, s.bucket.Store))
+	})
+}
+
 func TestTwoPromotionsGiveOutDifferentNumbers(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.stop()
