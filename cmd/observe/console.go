@@ -57,10 +57,14 @@ func (b *Broker) Report() survey.Report {
 	r.Followed = map[metadata.ShardID]metadata.BrokerID{}
 	for i := range st.Shards {
 		s := &st.Shards[i]
-		if leader := metadata.BrokerID(s.Leader); s.Serving {
+		if s.Serving {
 			r.Led = append(r.Led, b.ledShard(s))
-		} else if leader != metadata.NoBroker {
-			r.Followed[metadata.ShardID(s.Shard)] = leader
+			continue
+		}
+
+		id, leader := metadata.ShardID(s.Shard), metadata.BrokerID(s.Leader)
+		if replica, ok := b.Replicas.Get(id); ok && leader != metadata.NoBroker && !replica.Leadership().Stale {
+			r.Followed[id] = leader
 		}
 	}
 	return r

@@ -121,6 +121,8 @@ type Shard struct {
 	Scrub *Scrubbed `json:"scrub,omitempty"`
 
 	unbegun bool // metadata.Cluster.Unbegun
+	// silentLeaders are heard by their followers, and have not responded to the survey.
+	silentLeaders []metadata.BrokerID
 }
 
 // Replica is a shard's copy on one broker.
@@ -197,7 +199,7 @@ type Report struct {
 	Bucket []object.Notice `json:"bucket,omitempty"`
 	// Led are the shards that it leads.
 	Led []Shard `json:"led"`
-	// Followed has the leader of each other shard, as far as its replica here knows one.
+	// Followed has the leader of each other shard, if its replica here has heard one lately.
 	Followed map[metadata.ShardID]metadata.BrokerID `json:"followed,omitempty"`
 	// Unreachable says why its last attempt to connect to each of these brokers has failed.
 	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
@@ -291,7 +293,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			if hint, ok := rows.Leader(row.ID); ok && c.state(hint.Broker) == Older {
 				s.Leader = hint.Broker
 			} else {
-				s.Leader = silentLeader(c, row.ID, told)
+				s.silentLeaders = silentLeaders(c, row.ID, told)
 			}
 		}
 		for i := range s.Replicas { // the leader of an idle shard may not have noticed
@@ -306,15 +308,14 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 	return c
 }
 
-// silentLeader returns the broker that leads a shard and has not responded to the survey, or NoBroker. It may
-// well serve its clients: its followers hear it, and only its link to the broker that asks is bad.
-func silentLeader(c *Cluster, id metadata.ShardID, told map[metadata.BrokerID]vitals) metadata.BrokerID {
+// silentLeaders returns the brokers that a shard's replicas follow, and that have not responded to the survey.
+func silentLeaders(c *Cluster, id metadata.ShardID, told map[metadata.BrokerID]vitals) (leaders []metadata.BrokerID) {
 	for _, b := range c.Brokers {
 		if leader, follows := told[b.ID].Followed[id]; follows && c.state(leader) == Silent {
-			return leader
+			leaders = append(leaders, leader)
 		}
 	}
-	return metadata.NoBroker
+	return leaders
 }
 
 // countPartitions gives each shard the number that users know: without coordinator slots.

@@ -57,6 +57,7 @@ func (c *Cluster) judge(copies int) {
 	}
 
 	c.judgeLeaders()
+	judgeSilentLeaders(c)
 	c.judgeCommits()
 	c.judgePresence()
 	c.judgeLinks()
@@ -92,7 +93,7 @@ func (c *Cluster) judgeLeaders() {
 	var needed, members []metadata.BrokerID
 	canElect := true
 	for _, s := range c.Shards {
-		if s.Leader != metadata.NoBroker || s.unbegun && s.Partitions == 0 { // its brokers remark on that one
+		if s.Leader != metadata.NoBroker || len(s.silentLeaders) > 0 || s.unbegun && s.Partitions == 0 { // its brokers remark on that one
 			continue
 		}
 		unled, members = append(unled, s.ID), append(members, brokersOf(s)...)
@@ -111,6 +112,23 @@ func (c *Cluster) judgeLeaders() {
 		}
 	}
 	c.find(Critical, "brokers", fmt.Sprintf("there is no leader for %s: partitions there can be neither written nor read", named("shard", unled)), do+c.linkCauses(members...))
+}
+
+// judgeSilentLeaders says what is known of a leader that only its followers hear. It may serve its clients, with
+// a bad link to the broker that asks, or it may commit nothing. Only it could tell, so the worse case sets the level.
+func judgeSilentLeaders(c *Cluster) {
+	var shards []metadata.ShardID
+	var leaders []metadata.BrokerID
+	for _, s := range c.Shards {
+		if len(s.silentLeaders) > 0 {
+			shards, leaders = append(shards, s.ID), append(leaders, s.silentLeaders...)
+		}
+	}
+
+	if len(shards) > 0 {
+		c.find(Critical, "brokers", fmt.Sprintf("it is not known whether partitions in %s take writes: their followers hear %s, and this broker gets no response from there",
+			named("shard", shards), named("broker", leaders)), "Ask there with `thermocline status --http`. Check whether it runs, and whether its peer port can be reached from here."+c.linkCauses(leaders...))
+	}
 }
 
 func (c *Cluster) judgePresence() {

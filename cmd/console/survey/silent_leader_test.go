@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"strings"
 	"testing"
 
 	"thermocline/metadata"
@@ -11,9 +12,15 @@ func TestALeaderThatOnlyItsFollowersHear(t *testing.T) {
 	told := map[metadata.BrokerID]vitals{1: {Report: Report{Followed: map[metadata.ShardID]metadata.BrokerID{5: 1, 6: 2, 7: 3}}}}
 
 	// A broker that responds says itself whether it serves, and one that is down serves nobody.
-	for id, want := range map[metadata.ShardID]metadata.BrokerID{5: metadata.NoBroker, 6: 2, 7: metadata.NoBroker, 8: metadata.NoBroker} {
-		if found := silentLeader(c, id, told); found != want {
-			t.Errorf("shard %d: expected the leader %d, found %d", id, want, found)
+	for id := range metadata.ShardID(4) {
+		c.Shards = append(c.Shards, Shard{ID: 5 + id, Leader: metadata.NoBroker, silentLeaders: silentLeaders(c, 5+id, told)})
+	}
+	c.judgeLeaders()
+	judgeSilentLeaders(c)
+
+	for i, want := range []string{"There is no leader for shards 5, 7 and 8", "It is not known whether partitions in shard 6 take writes: their followers hear broker 2"} {
+		if len(c.Findings) != 2 || c.Findings[i].Level != Critical || !strings.HasPrefix(c.Findings[i].What, want) {
+			t.Errorf("expected the critical finding %q, found %+v", want, c.Findings)
 		}
 	}
 }
