@@ -24,11 +24,10 @@ transactions: a consumer changes its bootstrap address and reads on.
      compacted topic may have to be copied again, which the next steps say.
   2. thermocline mirror --from kafka:9092 --verify
      Reads both clusters and compares. The exit code is 0 if they are equal.
-  3. Stop the producers and consumers, then
-     thermocline mirror --from kafka:9092 --cut-over
-     Copies the rest, waits until nobody uses the topics, and opens them here. It
-     refuses if deleted keys would come back, or a group's unread records would expire.
-     That check reads all compacted topics: start it first, and then stop the clients.
+  3. thermocline mirror --from kafka:9092 --cut-over
+     Refuses if deleted keys would come back, or a group's unread records would expire.
+     Else it says that it waits: stop the producers and consumers then. It copies the
+     rest, and opens the topics here.
   4. Start them with the new address.
 
 Until its cut-over a topic can be read here, refuses producers, and keeps what the

@@ -24,7 +24,12 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 				continue
 			}
 
-			unread, err := m.firstRecord(ctx, p.pair, max(p.from.At, p.to.At, p.pair.from.start, p.pair.to.start), first.Offset)
+			next := p.from.At
+			if !p.copied { // It may have moved, and read on.
+				next = max(next, p.to.At)
+			}
+
+			unread, err := m.firstRecord(ctx, p.pair, max(next, p.pair.from.start, p.pair.to.start), first.Offset)
 			if err == nil && unread < first.Offset {
 				err = stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and are deleted after the cut-over: "+
 					"let it catch up, raise retention.ms in the source, delete a group that nobody uses, or add --accept-loss", unread, first.Offset-1))
