@@ -7,6 +7,7 @@ import (
 	"math/rand"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -339,7 +340,12 @@ func TestOneRecordCostsThreeGetsAtMost(t *testing.T) {
 	}
 }
 
+// Time is simulated, since a machine that stalls has GETs sent twice, which is no waste of the read-ahead.
 func TestReplayReadsLittleMoreThanItDelivers(t *testing.T) {
+	synctest.Test(t, replayReadsLittleMoreThanItDelivers)
+}
+
+func replayReadsLittleMoreThanItDelivers(t *testing.T) {
 	b := fill(t, 6, 40, 4, big)
 	r := b.reader(t, index.Options{DataBytes: 16 << 20})
 	var wg sync.WaitGroup
