@@ -104,10 +104,7 @@ func TestMovingInFromKafka(t *testing.T) {
 	placed, err := faults.Leaders(ctx, to, "table", nil)
 	must(t, err)
 	next := int32(placed[0] + 1)
-	moved, err := m.target.AlterPartitionAssignments(ctx, kadm.AlterPartitionAssignmentsReq{"table": {0: {next%3 + 1, (next+1)%3 + 1, next}}})
-	if err != nil || !strings.Contains(moved["table"][0].ErrMessage, "partitions of a mirror stay") {
-		t.Errorf("a mirror that is to be compacted may leave its shard: %+v, %v", moved, err)
-	}
+	reassign(t, ctx, m.target, "table", next%3+1, (next+1)%3+1, next)
 	go follow(killed)
 	go follow(ctx) // two at once double nothing
 	must(t, m.numbered(m.from, events/4, events/2))
