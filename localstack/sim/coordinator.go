@@ -77,6 +77,7 @@ func (t *coordinator) load(term uint64) {
 	t.session++
 	session := t.session
 	t.gen, t.term, t.patient = t.r.node.gen, term, w.now+requestTimeout
+	t.unanswered = nil // Writes from before a crash are never answered, also if this load fails.
 	w.readIndex(t.r, func(err error) {
 		if err != nil || session != t.session || !t.r.alive(t.gen) || !w.moves.hasSlot(t.r, t.slot) {
 			return
