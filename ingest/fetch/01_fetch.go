@@ -68,6 +68,24 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.FetchRequest) {
 
 // serve takes a fetch from its partitions to its response.
 func (h *Handler) serve(req *request, selected selection) {
+	planned, held, poll := h.gather(req, selected)
+	for req.needsRecords && len(planned.results) == 1 && planned.results[0].dropEmptyBatches() {
+		h.release(held)
+		poll.release()
+		planned, held, poll = h.gather(req, selected)
+	}
+	traceLoad(req.wire.Span, selected, planned.results)
+
+	resp := h.respond(req, selected.sessionID(), planned.results)
+	out := h.encode(req, &resp)
+
+	h.sessions.finish(selected, &planned)
+	poll.release()
+	req.wire.FinishWithFiles(out.head, out.rest, out.files, out.restSize, h.holdUntilSent(req.wire, held))
+}
+
+// gather waits until there is enough to send, and loads it. The caller releases the buffers and the poll.
+func (h *Handler) gather(req *request, selected selection) (plan, loaded, poll) {
 	span := req.wire.Span
 	report := h.askLeaders(req, selected)
 	work := h.newBackground(req)
@@ -97,14 +115,7 @@ func (h *Handler) serve(req *request, selected selection) {
 	}
 
 	held := h.load(req, planned.results, &work)
-	traceLoad(span, selected, planned.results)
-
-	resp := h.respond(req, selected.sessionID(), planned.results)
-	out := h.encode(req, &resp)
-
-	h.sessions.finish(selected, &planned)
-	poll.release()
-	req.wire.FinishWithFiles(out.head, out.rest, out.files, out.restSize, h.holdUntilSent(req.wire, held))
+	return planned, held, poll
 }
 
 func traceLoad(span *trace.Span, selected selection, results []result) {

@@ -28,6 +28,8 @@ type request struct {
 	probe bool
 	// takesFiles is set if the stored batches can be sent without a look at them.
 	takesFiles bool
+	// needsRecords is set if the client cannot read batches without records. It has one partition, and no session.
+	needsRecords bool
 
 	minBytes, maxBytes int
 	// minOne sends the first batch whatever its size. A client far beyond its quota does not get that.
@@ -55,6 +57,7 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 		began:      now,
 		deadline:   now.Add(wait),
 	}
+	req.needsRecords = isLikeKafkaGo(msg)
 	req.maxBytes, req.minOne = r.Allowance(quota.Fetch, min(max(int(msg.MaxBytes), 0), h.o.MaxBytes))
 	return req
 }

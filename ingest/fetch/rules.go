@@ -254,6 +254,9 @@ func (r *rules) coldRead(loc *location, res *result) index.FetchRead {
 		HideGaps:  mayHaveGapBatches(loc),
 	}}
 
+	if read.HideGaps && r.req.needsRecords {
+		read.Files = false // Its batches must be looked at.
+	}
 	if read.Committed {
 		read.AbortedInTail = loc.view.Aborted(read.Offset, read.UpTo)
 	}
