@@ -23,6 +23,9 @@ import (
 // it says which addresses it tried.
 const dialTimeout = 10 * time.Second
 
+// ClientID is the client id of the commands' requests.
+const ClientID = "thermocline-cli"
+
 // Cluster is how the tools find a cluster: any Kafka-protocol one.
 type Cluster struct {
 	Bootstrap string
@@ -59,7 +62,7 @@ func (c *Cluster) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 		return nil, err
 	}
 	opts = slices.Concat([]kgo.Opt{
-		kgo.SeedBrokers(c.seeds()...), kgo.ClientID("thermocline-cli"), kgo.RetryTimeout(30 * time.Second),
+		kgo.SeedBrokers(c.seeds()...), kgo.ClientID(ClientID), kgo.RetryTimeout(30 * time.Second),
 		// A broker that stops is no reason to give up, nor to wait for the 5 s that
 		// the library leaves between two looks at who leads.
 		kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(250 * time.Millisecond),

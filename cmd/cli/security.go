@@ -172,6 +172,18 @@ func readProperties(path string) (c credentials, _ error) {
 	return c, err
 }
 
+// User is the name that brokers know this client by. It is "" if they take that from a token, or may from a certificate.
+func (s *Security) User() string {
+	c, err := s.resolve()
+	switch {
+	case err != nil || c.tokenFile != "":
+		return ""
+	case c.user == "" && !c.tls:
+		return "ANONYMOUS"
+	}
+	return c.user
+}
+
 // TLS returns the client's side of it; nil if none is asked for.
 func (s *Security) TLS() (*tls.Config, error) {
 	c, err := s.resolve()

@@ -14,9 +14,9 @@ import (
 	"thermocline/cmd/registry/client"
 )
 
-const help = `Copies topics with their settings, committed offsets and ACLs from Kafka. Batches
-stay as they are, at the same offsets, with their timestamps, leader epochs and
-transactions: a consumer changes its bootstrap address and reads on.
+const help = `Copies topics with their settings, committed offsets, ACLs and quotas from Kafka.
+Batches stay as they are, at the same offsets, with their timestamps, leader epochs
+and transactions: a consumer changes its bootstrap address and reads on.
 
   1. thermocline mirror --from kafka:9092
      Copies, and keeps up, while clients keep working. Stop it and start it again at
@@ -38,10 +38,13 @@ With --from-registry in each step, the schemas come too, with their ids, version
 configs and modes; --subjects and --exclude-subjects choose among them. The registry
 here takes no new schema until a cut-over of all topics.
 
+Quotas that could throttle the mirror itself, such as defaults, wait for a --cut-over
+without --topics. A quota that has another value here keeps it, and is named.
+
 The source's user needs Read and DescribeConfigs on the topics, Describe on the groups
-and on the cluster; the one here should be a super user. Users, passwords, quotas,
-transactional ids and share groups are not copied, and neither topics nor ACLs are
-ever deleted here.`
+and on the cluster, and for quotas DescribeConfigs on the cluster; the one here should
+be a super user. Users, passwords, transactional ids and share groups are not copied,
+and no topic, ACL or quota is ever deleted here.`
 
 // options are the command's flags.
 type options struct {
@@ -68,6 +71,7 @@ func Command() *cobra.Command {
 		Long:  help,
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			o.Quotas.demanded = cmd.Flags().Changed("quotas")
 			err := o.run(cmd.Context(), cmd.OutOrStdout())
 			if err != nil && cmd.Context().Err() != nil {
 				return cli.Interrupted{Cause: errors.New("stopped before the end: run the same command again")}
@@ -88,9 +92,10 @@ func Command() *cobra.Command {
 	f.Var(&o.subjects.exclude, "exclude-subjects", "but not these subjects")
 	f.Var(&o.Groups, "groups", "groups whose offsets are copied")
 	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
+	f.BoolVar(&o.Quotas.on, "quotas", true, "copy client quotas; without the rights for that, warn, or fail if this flag is given")
 	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
 	f.BoolVar(&o.once, "once", false, "copy what is there now, and end")
-	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets and ACLs; change nothing")
+	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets, ACLs and quotas; change nothing")
 	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be undone")
 	f.DurationVar(&o.quiet, "quiet-for", 5*time.Second, "with --cut-over: how long the topics must have been idle in the source")
 	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone; open transactions are aborted")
@@ -117,6 +122,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("the target: %w", err)
 	}
 	defer target.Close()
+	o.Quotas.user = o.to.Security.User()
 	m := &mirror{
 		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6}, patience: patience, acceptLoss: o.acceptLoss,
 		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
@@ -132,6 +138,9 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 		m.schemas = newSchemas(from, to, o.subjects, &m.say, o.verify)
 	}
 	if o.force {
+		if o.Quotas.on {
+			m.say.line("the source is not asked, so quotas that have waited for the cut-over are not copied: see `thermocline quota list`")
+		}
 		return m.abandonSource(ctx)
 	}
 	source, err := o.from.Client(ctx)
@@ -144,7 +153,10 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	case o.verify:
 		return m.verify(ctx)
 	case o.cutOver:
-		return m.cutOver(ctx, o.quiet)
+		if err := m.cutOver(ctx, o.quiet); err != nil {
+			return err
+		}
+		return m.cutOverQuotas(ctx)
 	case o.once:
 		return m.catchUp(ctx)
 	}

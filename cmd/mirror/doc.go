@@ -1,4 +1,4 @@
-// Package mirror is `thermocline mirror`: it moves topics, committed offsets and ACLs of
+// Package mirror is `thermocline mirror`: it moves topics, committed offsets, ACLs and quotas of
 // a cluster that speaks the Kafka protocol, the source, into Thermocline, the target.
 //
 // It works in rounds. Each looks at both clusters (survey), and then makes up for the

@@ -28,6 +28,7 @@ const (
 type choice struct {
 	Topics, Exclude, Groups pattern
 	ACLs                    bool
+	Quotas                  quotaChoice
 }
 
 func (c *choice) named(topic string) bool {
@@ -95,6 +96,7 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 	}
 	if len(s.mirrors) > 0 { // before the records that they guard
 		s.add(m.followACLs(ctx, s), "ACLs")
+		s.add(m.followQuotas(ctx, false), "quotas")
 	}
 	if m.schemas != nil && len(s.mirrors)+len(s.missing) > 0 { // after the survey: its records need no later schema
 		s.add(m.schemas.copy(ctx, follow), "schemas")

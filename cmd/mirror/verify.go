@@ -186,6 +186,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	for _, r := range without(from, to) {
 		lacks("the ACL %v", r)
 	}
+	m.compareQuotas(ctx, s, lacks)
 	for _, p := range s.pairs {
 		if p.to.end < p.from.end {
 			lacks("offsets %d to %d of %v", p.to.end, p.from.end-1, p)
