@@ -155,6 +155,18 @@ func TestABrokersCertificateMayWatchAndNoMore(t *testing.T) {
 	if !strings.Contains(fmt.Sprint(err), "for administrators") {
 		t.Errorf("expected the bundle to be refused, found %v", err)
 	}
+
+	// The broker's file gives the address and the TLS settings. Only the login is missing.
+	bundle := []string{"--bundle", "--bundle-file", file + ".zip", "--config", file}
+	_, err = runCommand(t, doctorCommand(), bundle...)
+	if said := fmt.Sprint(err); !strings.Contains(said, "for administrators") || !strings.Contains(said, "add --command-config") {
+		t.Errorf("expected a refusal that says how to log in, found %v", err)
+	}
+
+	bundle = append(bundle, "--user", "admin", "--password-file", filepath.Join(own, config.AdminPasswordFile))
+	if out, err := runCommand(t, doctorCommand(), bundle...); err != nil {
+		t.Errorf("expected a bundle for the administrator, found %v: %s", err, out)
+	}
 }
 
 // A broker that is starting knows no users yet, so it gives nobody its log. It says what it waits for.

@@ -34,6 +34,7 @@ type Security struct {
 	file, passwordFile string
 	given              credentials
 	resolved           func() (credentials, error)
+	fallback           *tls.Config
 }
 
 // credentials are what all of it comes to.
@@ -184,11 +185,17 @@ func (s *Security) User() string {
 	return c.user
 }
 
+// FallBackTo names the TLS settings that count if the flags ask for none, such as a broker's own.
+func (s *Security) FallBackTo(secure *tls.Config) { s.fallback = secure }
+
 // TLS returns the client's side of it; nil if none is asked for.
 func (s *Security) TLS() (*tls.Config, error) {
 	c, err := s.resolve()
-	if err != nil || !c.tls {
+	if err != nil {
 		return nil, err
+	}
+	if !c.tls {
+		return s.fallback, nil
 	}
 	return c.source.ClientConfig()
 }

@@ -3,7 +3,6 @@ package console
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,8 +33,6 @@ const (
 type client struct {
 	hosts    []string
 	security cli.Security
-	// own is a broker's certificate, which is used unless the flags name TLS settings.
-	own *tls.Config
 	// local tells that hosts has only the broker whose file was given.
 	local bool
 }
@@ -55,7 +52,7 @@ func (c *client) useConfig(cmd *cobra.Command, file string) (id int32, done func
 		return 0, nil, err
 	}
 
-	c.own = keeper.ToBrokers()
+	c.security.FallBackTo(keeper.ToBrokers())
 	c.local = !cmd.Flags().Changed("http")
 	if c.local {
 		c.hosts = []string{Reachable(settings.HTTPListener)}
@@ -73,9 +70,6 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	secure, err := c.security.TLS()
 	if err != nil {
 		return err
-	}
-	if secure == nil {
-		secure = c.own
 	}
 	var body []byte
 	if in != nil {
@@ -127,6 +121,8 @@ func exchange(web *http.Client, req *http.Request, out any) error {
 		return fmt.Errorf("%s responds with %s, unlike a broker of this version: %w", host, resp.Status, err)
 	case resp.StatusCode == http.StatusUnauthorized && req.Header.Get("Authorization") == "":
 		return fmt.Errorf("%s asks for a login: use --user, --token-file, --tls-cert or --command-config", host)
+	case resp.StatusCode == http.StatusForbidden && req.Header.Get("Authorization") == "" && resp.TLS != nil:
+		return fmt.Errorf("%s: %s. To log in as a user, add --command-config or --user", host, refused.Error)
 	case resp.StatusCode == http.StatusNotFound && strings.HasPrefix(refused.Error, "there is no such operation"):
 		return fmt.Errorf("the broker at %s is too old for this command: ask an upgraded one with --http, or go by `thermocline status` and /readyz", host)
 	case resp.StatusCode == http.StatusServiceUnavailable:

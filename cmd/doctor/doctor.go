@@ -66,6 +66,7 @@ the brokers that are not in it. That takes an administrator's rights.`,
 		Example: `  thermocline doctor --config broker.yaml
   thermocline doctor /var/lib/thermocline
   thermocline doctor --http broker1:9644,broker2:9644 -o json
+  thermocline doctor --bundle --config broker.yaml --user admin --password-file admin.password
   thermocline doctor --bundle --http broker1:9644 --command-config admin.properties`,
 		Args: cobra.MaximumNArgs(1),
 	}
@@ -83,11 +84,7 @@ the brokers that are not in it. That takes an administrator's rights.`,
 		}
 		settings := overrides()
 		if v.bundle || v.bundleFile != "" {
-			hosts, err := v.bundleHosts(args, settings)
-			if err != nil {
-				return err
-			}
-			return v.writeBundle(cmd, hosts)
+			return v.runBundle(cmd, args, settings)
 		}
 		if len(args) > 0 {
 			settings["data.dir"] = args[0]
@@ -108,19 +105,30 @@ the brokers that are not in it. That takes an administrator's rights.`,
 	return cmd
 }
 
-// bundleHosts are the HTTP ports that are asked for a bundle.
-func (v *visit) bundleHosts(args []string, settings map[string]string) ([]string, error) {
-	switch {
-	case len(args) > 0:
-		return nil, errors.New("--bundle takes no argument: name the archive with --bundle-file, and a broker with --http")
-	case len(v.ports) > 0:
-		return v.ports, nil
-	case v.file == "":
-		return []string{console.Reachable(config.Defaults().HTTPListener)}, nil
+// runBundle chooses the HTTP ports that are asked for a bundle. A broker's file also gives the TLS settings.
+func (v *visit) runBundle(cmd *cobra.Command, args []string, settings map[string]string) error {
+	if len(args) > 0 {
+		return errors.New("--bundle takes no argument: name the archive with --bundle-file, and a broker with --http")
 	}
 
-	c, err := config.Load(v.file, os.LookupEnv, settings)
-	return []string{console.Reachable(c.HTTPListener)}, err
+	listener := config.Defaults().HTTPListener
+	if v.file != "" {
+		c, err := config.Load(v.file, os.LookupEnv, settings)
+		if err != nil {
+			return err
+		}
+		listener = c.HTTPListener
+
+		// Who may not read the broker's key can still name the authority by flags.
+		keeper, _ := certs.Open(&c, slog.New(slog.DiscardHandler))
+		defer keeper.Close()
+		v.security.FallBackTo(keeper.ToBrokers())
+	}
+
+	if len(v.ports) == 0 {
+		v.ports = []string{console.Reachable(listener)}
+	}
+	return v.writeBundle(cmd, v.ports)
 }
 
 // note keeps findings; what several brokers say of their cluster, once.
