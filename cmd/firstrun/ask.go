@@ -34,7 +34,7 @@ func (p *plan) ask(d *dialogue) error {
 			return err
 		})
 	}
-	if p.storeIsRemote() && p.keys.Access == "" {
+	if p.needsKeys() && p.keys.Access == "" {
 		if p.keys.Access = d.line("Its access key (none: the machines' own role)"); p.keys.Access != "" {
 			p.keys.Secret = d.secret("Its secret key")
 		}

@@ -56,8 +56,23 @@ func isOwn(ip string) bool {
 	return err == nil && l.Close() == nil
 }
 
+// listeners are the addresses that brokers will bind on this machine.
+func (p *plan) listeners() (addrs []string) {
+	hosts := []string{"0.0.0.0"}
+	if onOneMachine(p.hosts) {
+		hosts = p.hosts
+	}
+
+	for _, host := range hosts {
+		for _, port := range []string{"9092", "9095", "2379", "2380", "9644"} {
+			addrs = append(addrs, net.JoinHostPort(host, port))
+		}
+	}
+	return addrs
+}
+
 func (p *plan) checkMachine(ctx context.Context) []checkup.Finding {
-	found := append(checkup.Ports("0.0.0.0:9092", "0.0.0.0:9095", "0.0.0.0:2379", "0.0.0.0:2380", "0.0.0.0:9644"), checkup.Clock())
+	found := append(checkup.Ports(p.listeners()...), checkup.Clock())
 	dir := p.dataDir
 	for errors.Is(system.Writable(dir), syscall.ENOENT) {
 		dir = filepath.Dir(dir)
@@ -104,9 +119,12 @@ func (p *plan) checkStore(ctx context.Context) []checkup.Finding {
 	if checkup.Worst(found) == checkup.Problem {
 		return found
 	}
+	if p.secondSite {
+		return append(found, checkCopy(ctx, s))
+	}
 	if _, err := s.Head(ctx, format.MarkerKey); err == nil {
 		found = append(found, checkup.Found("store", checkup.Problem, "%s belongs to a cluster already", s).
-			Do("name another bucket or prefix; to bring that cluster back, give --force and see thermocline restore"))
+			Do("name another bucket or prefix; for brokers on a copy, give --second-site; to bring that cluster back, give --force and see thermocline restore"))
 	}
 	return found
 }

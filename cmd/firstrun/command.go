@@ -34,12 +34,18 @@ Before, it tries the store and the machines' names, and on one of the brokers'
 machines its disk (how long an fdatasync takes), clock and ports. If something
 would not work, nothing is written. It starts nothing, and replaces nothing.
 
+With --second-site it adds the brokers of a second site to the first site's
+directory. Both then have one authority, and the users come with the copy. --store
+names the copy that 'thermocline store copy' has made.
+
 With loopback addresses as hosts, all brokers run on this machine, for a trial.
 macOS needs them first: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
 		Example: `  thermocline init
   thermocline init --hosts b1.example,b2.example,b3.example \
       --store minio://minio.example:9000/thermocline --create-bucket
-  thermocline init --hosts 127.0.0.1,127.0.0.2,127.0.0.3 --store file:///tmp/bucket`,
+  thermocline init --hosts 127.0.0.1,127.0.0.2,127.0.0.3 --store file:///tmp/bucket
+  thermocline init --second-site --hosts c1.example,c2.example,c3.example \
+      --store minio://copy.example:9000/thermocline`,
 		Args: cobra.MaximumNArgs(1),
 	}
 	f := cmd.Flags()
@@ -49,6 +55,7 @@ macOS needs them first: sudo ifconfig lo0 alias 127.0.0.2, and so on.`,
 	f.StringVar(&p.dataDir, "data-dir", defaultDataDir, "where each broker keeps its log")
 	f.BoolVar(&p.plaintext, "plaintext", false, "no TLS, no users: for a network on which everybody is trusted")
 	f.BoolVar(&p.createBucket, "create-bucket", false, "make the store's bucket if it does not exist")
+	f.BoolVar(&p.secondSite, "second-site", false, "add brokers that wait on a copy to the directory of the first site")
 	f.BoolVar(&force, "force", false, "write the files although the checks find problems")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx, out := cmd.Context(), cmd.OutOrStdout()
@@ -109,9 +116,13 @@ Written: %s. Copy each to its machine, and there, as root:
   thermocline doctor --config %[2]s/broker.yaml
   systemctl enable --now thermocline
 
-Open 9092 to clients; 9095, 2379 and 2380 between the brokers. When all have started:
+Open 9092 to clients; 9095, 2379 and 2380 between the brokers.`, p.brokerDir("HOST"), settingsDir)
+	if p.secondSite {
+		fmt.Fprint(out, "\n\n", secondSiteWaits)
+		return
+	}
 
-  thermocline topic create greetings -b %s`, p.brokerDir("HOST"), settingsDir, net.JoinHostPort(p.hosts[0], "9092"))
+	fmt.Fprintf(out, " When all have started:\n\n  thermocline topic create greetings -b %s", net.JoinHostPort(p.hosts[0], "9092"))
 	if p.plaintext {
 		fmt.Fprint(out, "\n\nThe console is at http://127.0.0.1:9644 on each broker's machine.\n")
 		return

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -38,13 +39,21 @@ type plan struct {
 	keys           remote.Keys // of the store; may be empty
 	plaintext      bool
 	createBucket   bool
+	// secondSite adds brokers to the directory of a cluster, which wait on the copy of its store.
+	secondSite bool
 }
 
 func (p *plan) storeIsRemote() bool {
 	return strings.HasPrefix(p.store, "s3:") || strings.HasPrefix(p.store, "minio:")
 }
 
-func (p *plan) hasKeys() bool { return p.keys.Access != "" && p.storeIsRemote() }
+// needsKeys tells whether the store takes keys, and its URL names no file that has them.
+func (p *plan) needsKeys() bool {
+	u, err := url.Parse(p.store)
+	return err == nil && p.storeIsRemote() && !u.Query().Has("credentials")
+}
+
+func (p *plan) hasKeys() bool { return p.keys.Access != "" && p.needsKeys() }
 
 var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
@@ -82,11 +91,11 @@ func (p *plan) validate() error {
 	if err := p.checkRacks(); err != nil {
 		return err
 	}
-	entries, _ := os.ReadDir(p.dir) // what keeps it from being read will keep it from being written
+	if err := p.checkDirectory(); err != nil {
+		return err
+	}
 	store, err := storeurl.Parse(p.store)
 	switch {
-	case len(entries) > 0:
-		return fmt.Errorf("%s is not empty, and may have a cluster's keys: name another directory", p.dir)
 	case !filepath.IsAbs(p.dataDir):
 		return errors.New("--data-dir: write a path that begins with /")
 	case err != nil:
@@ -98,6 +107,18 @@ func (p *plan) validate() error {
 	}
 	_, err = p.config(settingsDir)
 	return err
+}
+
+func (p *plan) checkDirectory() error {
+	if p.secondSite {
+		return p.checkFirstSite()
+	}
+
+	entries, _ := os.ReadDir(p.dir) // what keeps it from being read will keep it from being written
+	if len(entries) > 0 {
+		return fmt.Errorf("%s is not empty, and may have a cluster's keys: name another directory, or give that cluster a second site with --second-site", p.dir)
+	}
+	return nil
 }
 
 func noEnvironment(string) (string, bool) { return "", false }
@@ -167,10 +188,8 @@ func (p *plan) write() error {
 	if err := os.MkdirAll(p.dir, 0o700); err != nil {
 		return err
 	}
-	if !p.plaintext {
-		if _, err := certs.Init(p.dir, certs.DefaultValidity, p.hosts...); err != nil {
-			return err
-		}
+	if err := p.writeCertificates(); err != nil {
+		return err
 	}
 	for i, host := range p.hosts {
 		dir := p.brokerDir(host)
@@ -180,6 +199,18 @@ func (p *plan) write() error {
 		}
 	}
 	return nil
+}
+
+func (p *plan) writeCertificates() error {
+	switch {
+	case p.plaintext:
+		return nil
+	case p.secondSite:
+		return p.certifySecondSite()
+	}
+
+	_, err := certs.Init(p.dir, certs.DefaultValidity, p.hosts...)
+	return err
 }
 
 func (p *plan) writeKeys(dir string) error {

@@ -34,6 +34,10 @@ func (p *plan) tellTrial(out io.Writer) error {
 	for _, host := range p.hosts {
 		text += fmt.Sprintf("  thermocline broker --config %s\n", filepath.Join(p.brokerDir(host), "broker.yaml"))
 	}
+	if p.secondSite {
+		_, err := fmt.Fprint(out, text, "\n", secondSiteWaits)
+		return err
+	}
 	if !p.plaintext {
 		login = " --command-config " + filepath.Join(p.dir, certs.AdminFile)
 	}
