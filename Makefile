@@ -139,7 +139,7 @@ apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed
 exactly-once: ## Streams, Connect, a Java job and 64 sources with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags kafkatools -run 'TestStreamsCountsOnce|TestConnectCopiesOnce|TestJavaJobCopiesOnce|TestManySourcesCopyOnce' ./localstack/kafkatools
 
-mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address (needs Java 17 and Maven)
+mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address; with Kerberos and quotas (needs Java 17, Maven and MIT Kerberos)
 	$(GO) test -timeout 20m -count=1 -v -tags kafkatools -run TestMovingInFromKafka ./localstack/faults
 
 differential: ## the same random requests to Apache Kafka and to us, answers compared (needs Java 17 and Maven): make differential [SEED=n] [STEPS=n]

@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/cmd/cli/internal/kerberos"
 )
 
 // dialTimeout is how long a tool waits for the first broker to answer before
@@ -76,7 +78,7 @@ func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	if err != nil {
 		return nil, err
 	}
-	ping, cancel := context.WithTimeout(ctx, dialTimeout)
+	ping, cancel := context.WithTimeout(ctx, c.patience())
 	defer cancel()
 	if err := cl.Ping(ping); err != nil {
 		cl.Close()
@@ -85,11 +87,31 @@ func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	return cl, nil
 }
 
+func (c *Cluster) usesKerberos() bool {
+	login, err := c.Security.resolve()
+	return err == nil && login.usesKerberos()
+}
+
+// patience is how long the first connection may take. A KDC that is silent must not pass for a broker that is.
+func (c *Cluster) patience() time.Duration {
+	if c.usesKerberos() {
+		return dialTimeout + kerberos.Patience
+	}
+	return dialTimeout
+}
+
 // unreachable says what to do about a first connection that has failed.
 func (c *Cluster) unreachable(err error) error {
 	at, flag := strings.Join(c.seeds(), ", "), "--"+c.Security.prefix
 	var op *net.OpError
 	switch {
+	case errors.As(err, new(kerberos.Error)):
+		return err
+	case errors.Is(err, kerr.SaslAuthenticationFailed) && c.usesKerberos():
+		return Refused(err, fmt.Sprintf("%s refuses the Kerberos ticket, and its log says why: "+
+			"compare its clock with this machine's, its principal with sasl.kerberos.service.name, and its keytab with the KDC's key", at))
+	case errors.Is(err, kerr.UnsupportedSaslMechanism) && c.usesKerberos():
+		return Refused(err, fmt.Sprintf("%s does not accept GSSAPI: name a listener of Apache Kafka that does, or log in with %suser. Thermocline has no Kerberos", at, flag))
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return fmt.Errorf("%s refuses the login: %w", at, Refused(err, strings.TrimPrefix(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ")))
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
@@ -106,7 +128,7 @@ func (c *Cluster) unreachable(err error) error {
 	if flag = strings.TrimRight(flag, "-"); flag == "" { // a second cluster is named by the prefix of its flags
 		flag = "-b"
 	}
-	return fmt.Errorf("no broker responds at %s within %v (is the cluster running? name it with %s host:port): %w", at, dialTimeout, flag, err)
+	return fmt.Errorf("no broker responds at %s within %v (is the cluster running? name it with %s host:port): %w", at, c.patience(), flag, err)
 }
 
 // Run makes a command of what needs an administrative connection.

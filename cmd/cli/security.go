@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"thermocline/cmd/certs"
+	"thermocline/cmd/cli/internal/kerberos"
 	"thermocline/cmd/config"
 	"thermocline/cmd/text"
 	"thermocline/wal/vfs"
@@ -43,6 +44,13 @@ type credentials struct {
 	source                    certs.Source
 	mechanism, user, password string
 	tokenFile                 string
+	kerberos                  kerberos.Login
+}
+
+// usesKerberos tells whether the login is GSSAPI. Kafka's clients take that if no mechanism is named.
+func (c *credentials) usesKerberos() bool {
+	implied := c.mechanism == "" && c.kerberos != kerberos.Login{}
+	return c.user == "" && c.tokenFile == "" && (implied || strings.EqualFold(c.mechanism, "GSSAPI"))
 }
 
 // AddFlags adds its flags. A command with two clusters gives one of them a prefix, "from-".
@@ -61,7 +69,7 @@ func (s *Security) AddFlags(flags *pflag.FlagSet, prefix string) {
 	flag(&s.given.source.Key, "tls-key", "PEM `file` with its key, if that is a separate file")
 	flag(&s.given.user, "user", "log in with this `name`, and $"+config.EnvName(prefix+"password"))
 	flag(&s.passwordFile, "password-file", "`file` with the password")
-	flag(&s.given.mechanism, "sasl-mechanism", "SCRAM-SHA-512 unless this says SCRAM-SHA-256 or PLAIN")
+	flag(&s.given.mechanism, "sasl-mechanism", "SCRAM-SHA-512 unless this says SCRAM-SHA-256, PLAIN or, for Apache Kafka, GSSAPI")
 	flag(&s.given.tokenFile, "token-file", "log in with the OAUTHBEARER token in this `file`")
 }
 
@@ -93,7 +101,7 @@ func (s *Security) read() (c credentials, err error) {
 	}
 	c.password, c.mechanism = cmp.Or(g.password, c.password), cmp.Or(g.mechanism, c.mechanism)
 	switch {
-	case c.tokenFile != "":
+	case c.tokenFile != "" || c.usesKerberos():
 	case c.user != "" && c.password == "":
 		return c, fmt.Errorf("user %s needs a password: set $%s, or --%spassword-file", c.user, config.EnvName(s.prefix+"password"), s.prefix)
 	case c.user == "" && (c.mechanism != "" || s.passwordFile != ""):
@@ -166,6 +174,7 @@ func readProperties(path string) (c credentials, _ error) {
 		if file, ok := strings.CutPrefix(get("sasl.oauthbearer.token.endpoint.url"), "file:"); ok {
 			c.tokenFile = file
 		}
+		c.kerberos = kerberosLogin(p, jaas)
 	}
 	if c.password != "" || c.source.Password != "" || get("ssl.keystore.key") != "" {
 		_, err = vfs.ReadSecret(path)
@@ -173,11 +182,28 @@ func readProperties(path string) (c credentials, _ error) {
 	return c, err
 }
 
-// User is the name that brokers know this client by. It is "" if they take that from a token, or may from a certificate.
+// kerberosLogin takes the options of Java's Krb5LoginModule, or librdkafka's properties.
+func kerberosLogin(p, jaas map[string]string) kerberos.Login {
+	login := kerberos.Login{
+		Service:   cmp.Or(p["sasl.kerberos.service.name"], jaas["serviceName"]),
+		Principal: jaas["principal"],
+		Keytab:    p["sasl.kerberos.keytab"],
+		Cache:     jaas["ticketCache"],
+	}
+	if !strings.EqualFold(jaas["useKeyTab"], "false") {
+		login.Keytab = cmp.Or(jaas["keyTab"], login.Keytab)
+	}
+	if login.Keytab != "" { // without one, librdkafka is whoever the ticket cache is of
+		login.Principal = cmp.Or(login.Principal, p["sasl.kerberos.principal"])
+	}
+	return login
+}
+
+// User is the name that brokers know this client by. It is "" if they take that from a token or a ticket, or may from a certificate.
 func (s *Security) User() string {
 	c, err := s.resolve()
 	switch {
-	case err != nil || c.tokenFile != "":
+	case err != nil || c.tokenFile != "" || c.usesKerberos():
 		return ""
 	case c.user == "" && !c.tls:
 		return "ANONYMOUS"
@@ -210,7 +236,7 @@ func (s *Security) KafkaOptions() (opts []kgo.Opt, _ error) {
 		opts = append(opts, kgo.DialTLSConfig(secure))
 	}
 	c, err := s.resolve()
-	if err != nil || c.user == "" && c.tokenFile == "" {
+	if err != nil || c.user == "" && c.tokenFile == "" && !c.usesKerberos() {
 		return opts, err
 	}
 	mechanism, err := c.sasl()
@@ -218,6 +244,10 @@ func (s *Security) KafkaOptions() (opts []kgo.Opt, _ error) {
 }
 
 func (c *credentials) sasl() (sasl.Mechanism, error) {
+	if c.usesKerberos() {
+		c.kerberos.Service = cmp.Or(c.kerberos.Service, "kafka")
+		return c.kerberos.Mechanism()
+	}
 	if c.tokenFile != "" {
 		_, err := ReadSecretLine(c.tokenFile)
 		return oauth.Oauth(func(context.Context) (oauth.Auth, error) { // anew for each login: tokens are renewed
@@ -247,6 +277,8 @@ func (s *Security) Authorize(r *http.Request) error {
 		r.Header.Set("Authorization", "Bearer "+token)
 	case c.user != "":
 		r.SetBasicAuth(c.user, c.password)
+	case strings.EqualFold(c.mechanism, "GSSAPI"):
+		err = fmt.Errorf("GSSAPI logs in to Kafka's brokers, not over HTTP: give --%suser or --%[1]stoken-file", s.prefix)
 	}
 	return err
 }

@@ -42,3 +42,25 @@ func TestWhereCredentialsComeFrom(t *testing.T) {
 		}
 	}
 }
+
+func TestKerberosInProperties(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const jaas = "sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required "
+	for properties, want := range map[string]string{
+		jaas + `useKeyTab=true keyTab="/k" principal="a/b@C" serviceName=broker;`:                         "true {broker a/b@C /k }",
+		jaas + `useKeyTab=false keyTab="/k" useTicketCache=true ticketCache="/c";`:                        "true {   /c}",
+		"sasl.kerberos.keytab=/k\nsasl.kerberos.principal=a\nsasl.kerberos.service.name=broker":           "true {broker a /k }",
+		"sasl.mechanisms=GSSAPI\nsasl.kerberos.principal=kafkaclient":                                     "true {   }",
+		"sasl.kerberos.service.name=kafka\nsasl.username=bob\nsasl.password=x":                            "false",
+		"sasl.mechanism=GSSAPI\nsasl.kerberos.service.name=kafka\nsecurity.protocol=PLAINTEXT":            "false",
+		"sasl.mechanism=OAUTHBEARER\nsasl.kerberos.keytab=/k\nsasl.oauthbearer.token.endpoint.url=file:t": "false",
+	} {
+		if err := os.WriteFile("client", []byte("security.protocol=SASL_SSL\n"+properties), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c, err := (&Security{file: "client"}).read()
+		if found := fmt.Sprint(c.usesKerberos(), c.kerberos); err != nil || !strings.HasPrefix(found, want) {
+			t.Errorf("%s: expected %s, found %s, %v", properties, want, found, err)
+		}
+	}
+}

@@ -38,6 +38,9 @@ With --from-registry in each step, the schemas come too, with their ids, version
 configs and modes; --subjects and --exclude-subjects choose among them. The registry
 here takes no new schema until a cut-over of all topics.
 
+--from-command-config takes the properties file of the source's clients, with TLS,
+passwords or Kerberos.
+
 Quotas that could throttle the mirror itself, such as defaults, wait for a --cut-over
 without --topics. A quota that has another value here keeps it, and is named.
 

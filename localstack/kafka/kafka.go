@@ -93,6 +93,8 @@ type Options struct {
 	Settings map[string]string
 	// Listener, as in SSL://127.0.0.1:9093, is one more that the first broker has.
 	Listener string
+	// JavaFlags are for each broker's Java, as in -Djava.security.krb5.conf=FILE.
+	JavaFlags []string
 }
 
 // Cluster is a running cluster.
@@ -198,6 +200,7 @@ func (c *Cluster) launch(i int) error {
 	defer log.Close()
 	node := exec.Command("java", "-Xmx"+c.o.Heap, "-Xms"+c.o.Heap, lastingCompilers, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", c.classpath(),
 		"kafka.Kafka", filepath.Join(c.home(i), "server.properties"))
+	node.Args = slices.Insert(node.Args, 1, c.o.JavaFlags...)
 	if c.o.Quick {
 		node.Args = slices.Insert(node.Args, 1, quickStart, "-XX:+UseSerialGC")
 	}
