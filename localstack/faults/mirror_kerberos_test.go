@@ -284,7 +284,9 @@ func TestMovingInFromKafkaWithKerberos(t *testing.T) {
 	m.outlastsItsTickets(keytab)
 	m.saysWhatToDo(keytab)
 
-	librdkafka := "security.protocol=sasl_plaintext\nsasl.kerberos.principal=mover\nsasl.kerberos.keytab=" + keytab
+	// This keytab's only encryption type is one that the KDC's own keys do not have.
+	k.run("kadmin.local", "ktadd", "-k", k.path("sha2.keytab"), "-e", "aes256-sha2:normal", "mover")
+	librdkafka := "security.protocol=sasl_plaintext\nsasl.kerberos.principal=mover\nsasl.kerberos.keytab=" + k.path("sha2.keytab")
 	m.succeeds(strings.Join(m.as(librdkafka, "--cut-over", "--quiet-for=0"), " "), "2 topics cut over", "quotas are neither copied nor compared")
 	m.same("by-keytab", "by-cache")
 }

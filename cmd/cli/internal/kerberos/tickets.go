@@ -70,14 +70,8 @@ func (l Login) fromKeytab(conf *krb5Conf) (*tgt, error) {
 		return nil, err
 	}
 
-	// The KDC chooses among the types that are offered, so each needs a key.
 	settings := conf.forLibrary()
-	settings.LibDefaults.DefaultTktEnctypeIDs = nil
-	for _, typ := range slices.Concat(aes, []int32{etypeID.RC4_HMAC}) {
-		if _, _, err := keys.GetEncryptionKey(types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, name), realm, 0, typ); err == nil {
-			settings.LibDefaults.DefaultTktEnctypeIDs = append(settings.LibDefaults.DefaultTktEnctypeIDs, typ)
-		}
-	}
+	settings.LibDefaults.DefaultTktEnctypeIDs = offeredTypes(keys)
 
 	// Active Directory does not answer the negotiation of FAST as gokrb5 expects.
 	cl := client.NewWithKeytab(name, realm, keys, settings, client.DisablePAFXFAST(true))
@@ -90,6 +84,19 @@ func (l Login) fromKeytab(conf *krb5Conf) (*tgt, error) {
 		return nil, l.explain(err, "krbtgt/"+realm)
 	}
 	return granted(conf, &answer.KDCRepFields)
+}
+
+// offeredTypes puts the keytab's encryption types first, since the KDC encrypts its answer with the first
+// that it has for the principal. The others are for the session key, whose type the KDC's own key limits.
+func offeredTypes(keys *keytab.Keytab) []int32 {
+	has := map[int32]bool{}
+	for _, e := range keys.Entries {
+		has[e.Key.KeyType] = true
+	}
+
+	own := slices.DeleteFunc(slices.Concat(aes, []int32{etypeID.RC4_HMAC}), func(typ int32) bool { return !has[typ] })
+	others := slices.DeleteFunc(slices.Clone(aes), func(typ int32) bool { return has[typ] })
+	return append(own, others...)
 }
 
 // readKeytab returns the newest keys of a principal.
