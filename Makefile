@@ -133,7 +133,7 @@ conform: ## real Kafka clients in other languages: make conform [CLIENTS=java4,k
 kafka-tools: ## Apache Kafka's command-line tools, Streams and Connect against three brokers (needs Java 17 and Maven)
 	$(GO) test -timeout 30m -count=1 -v -tags kafkatools -skip TestApps ./localstack/kafkatools
 
-apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed; Debezium's tables against PostgreSQL's; Flink's late records in a replay against Kafka's (needs Java 17, Maven and, for Debezium, PostgreSQL and Python): make apps [APPS=mirrormaker,flink,flink-replay,spark,debezium,debezium-tables]
+apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed; Debezium's tables against PostgreSQL's; Flink's late records in a replay against Kafka's (needs Java 17, Maven and, for Debezium, PostgreSQL and Python): make apps [APPS=mirrormaker,way-out,flink,flink-replay,spark,debezium,debezium-tables]
 	APPS="$(APPS)" $(GO) test -timeout 40m -count=1 -v -tags kafkatools -run TestApps ./localstack/kafkatools
 
 exactly-once: ## Streams, Connect, a Java job and 64 sources with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]

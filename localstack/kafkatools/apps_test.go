@@ -24,6 +24,7 @@ import (
 
 var apps = map[string]func(*testing.T){
 	"mirrormaker":     onCluster(mirrorMaker),
+	"way-out":         onCluster(wayOut),
 	"flink":           onCluster(flink),
 	"flink-replay":    flinkReplay,
 	"spark":           onCluster(spark),

@@ -8,7 +8,8 @@
 //	make exactly-once SOAK=15m    the latter, with brokers killed and paused
 //	make apps                     MirrorMaker 2, Flink, Spark and Debezium, each with a broker killed;
 //	                              Debezium's tables in query engines against PostgreSQL's;
-//	                              late records of a replay through Flink against Kafka's
+//	                              late records of a replay through Flink against Kafka's;
+//	                              the manual's way back to Kafka
 //
 // RESULTS.md is the table that the last run wrote.
 package kafkatools

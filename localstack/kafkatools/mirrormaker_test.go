@@ -56,10 +56,8 @@ type site struct {
 	configs   map[string]*string
 }
 
-// mirrorMaker copies a topic to Apache Kafka and one from it, while a broker is killed. A group that
-// lags then fails over, each way, by what a restarted MirrorMaker still finds in its compacted topics.
-func mirrorMaker(a *app) {
-	const lagsAt, records = 300, 1500
+// startKafka starts one small broker of Apache Kafka, and returns the folder of its jars too.
+func (a *app) startKafka() (*kafka.Cluster, string) {
 	libs, err := kafka.Jars(a.ctx, a.cache())
 	must(a.T, err)
 	k, err := kafka.Start(a.ctx, kafka.Options{Libs: libs, Dir: a.dir, Nodes: 1, Heap: "300m", Quick: true, Settings: map[string]string{
@@ -67,6 +65,14 @@ func mirrorMaker(a *app) {
 	}})
 	must(a.T, err)
 	a.Cleanup(func() { must(a.T, k.Close()) })
+	return k, libs
+}
+
+// mirrorMaker copies a topic to Apache Kafka and one from it, while a broker is killed. A group that
+// lags then fails over, each way, by what a restarted MirrorMaker still finds in its compacted topics.
+func mirrorMaker(a *app) {
+	const lagsAt, records = 300, 1500
+	k, libs := a.startKafka()
 	sites := []*site{
 		{name: "ours", bootstrap: a.c.Bootstrap(), configs: map[string]*string{"retention.ms": new("-1"), "thermocline.ack.from": new("disk")}},
 		{name: "kafka", bootstrap: k.Bootstrap(), configs: map[string]*string{"retention.ms": new("-1"), "max.message.bytes": new("2147483647"), "local.retention.ms": new("3600000")}},
