@@ -167,15 +167,18 @@ func (k *link) act(action linkAction, conn *connection) {
 	}
 }
 
+// publish logs a change first, so that whoever sees the new state finds its reason in the log.
 func (k *link) publish(stalled bool) {
-	if k.stalled.Swap(stalled) == stalled {
+	if k.stalled.Load() == stalled {
 		return
 	}
+
 	if stalled {
 		k.t.log.Warn("small messages reach another broker, but large ones do not. Check the MTU of the link", "peer", k.t.nameOf(k.p.replica))
 	} else {
 		k.t.log.Info("large messages reach another broker again", "peer", k.t.nameOf(k.p.replica))
 	}
+	k.stalled.Store(stalled)
 }
 
 func (k *link) send(kind laneKind, m *raftpb.Message) {
