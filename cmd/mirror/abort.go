@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -69,44 +68,6 @@ func (m *mirror) tryAbortOpen(ctx context.Context, topic string, leaderEpoch int
 			m.say.line("%s/%d: aborted the transaction of producer %d, open since offset %d", topic, p.Partition, producer.ProducerID, producer.CurrentTxnStartOffset)
 		}
 	}
-	return nil
-}
-
-// abortPurged ends the transactions that are open at the end of a copy, if the source has deleted what follows.
-// Their markers may have gone with it, as they do in the repartition topics of Kafka Streams. All that was
-// copied lies below the source's start then, and is deleted next, so aborting loses nothing.
-func (l *lane) abortPurged(ctx context.Context, p *pair) error {
-	if !p.open || p.to.end >= p.from.start {
-		return nil
-	}
-
-	var partition kadm.TopicsSet
-	partition.Add(p.to.topic, p.to.partition)
-	described, err := l.target.DescribeProducers(ctx, partition)
-	if err != nil {
-		return err
-	}
-	found := described[p.to.topic].Partitions[p.to.partition]
-	if found.Err != nil {
-		return refused(found.Err, found.ErrMessage)
-	}
-
-	// Each marker takes one of the deleted offsets.
-	open := slices.DeleteFunc(found.ActiveProducers.Sorted(), func(x kadm.DescribedProducer) bool { return x.CurrentTxnStartOffset < 0 })
-	if int64(len(open)) > p.from.start-p.to.end {
-		return stuck("the source has deleted records that were not copied yet, and with them how a transaction ended: " + startAnew)
-	}
-
-	for _, producer := range open {
-		w := &write{log: &p.to, records: abortMarker(producer, p.to.end, p.last.epoch)}
-		if l.target.append(ctx, []*write{w}); w.err != nil {
-			return w.err
-		}
-		p.to.end++
-		p.last = lastBatch{end: p.to.end, epoch: p.last.epoch}
-	}
-
-	p.open, p.grew = false, true
 	return nil
 }
 

@@ -25,7 +25,7 @@ and transactions: a consumer changes its bootstrap address and reads on.
   2. thermocline mirror --from kafka:9092 --verify
      Reads both clusters and compares. The exit code is 0 if they are equal.
   3. thermocline mirror --from kafka:9092 --cut-over
-     Refuses if deleted keys would come back, or a group's unread records would expire.
+     Refuses if it lacks a right, or if a group would get other records here than there.
      Else it says that it waits: stop the producers and consumers then. It copies the
      rest, and opens the topics here.
   4. Start them with the new address.
@@ -102,7 +102,7 @@ func Command() *cobra.Command {
 	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be undone")
 	f.DurationVar(&o.quiet, "quiet-for", 5*time.Second, "with --cut-over: how long the topics must have been idle in the source")
 	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone; open transactions are aborted")
-	f.BoolVar(&o.acceptLoss, "accept-loss", false, "go on although unread records will expire here; --cut-over then compares no keys of compacted topics either")
+	f.BoolVar(&o.acceptLoss, "accept-loss", false, "go on although groups will get other records here; --cut-over then compares no keys of compacted topics either")
 	cmd.MarkFlagsMutuallyExclusive("once", "verify", "cut-over")
 	return cmd
 }

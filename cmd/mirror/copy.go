@@ -99,9 +99,7 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 
 // step copies what one fetch brings, and returns its bytes.
 func (l *lane) step(ctx context.Context) (bytes int) {
-	pairs := slices.DeleteFunc(l.pairs, func(p *pair) bool {
-		return l.troubles.add(l.findLast(ctx, p), "%v in the target", p) || l.troubles.add(l.abortPurged(ctx, p), "%v", p)
-	})
+	pairs := slices.DeleteFunc(l.pairs, func(p *pair) bool { return l.troubles.add(l.findLast(ctx, p), "%v in the target", p) })
 	if l.pairs = nil; len(pairs) == 0 {
 		return 0
 	}
@@ -114,7 +112,12 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	var written []*pair
 	room := l.most
 	for i, p := range pairs {
-		records, err := p.last.follow(reads[i], &room)
+		toAbort, err := l.findForgotten(ctx, p, reads[i])
+		if l.troubles.add(err, "%v in the source", p) {
+			continue
+		}
+
+		records, err := p.last.follow(reads[i], &room, toAbort)
 		switch {
 		case l.troubles.add(err, "%v in the source", p):
 		case len(records) == 0:
@@ -165,11 +168,8 @@ func (p *pair) nextRead() *read {
 }
 
 // follow returns what continues the copy with the batches of r, as far as there is room
-// for batches, and moves on to the last of them.
-func (last *lastBatch) follow(r *read, room *int) (records []byte, err error) {
-	if r.err != nil {
-		return nil, r.err
-	}
+// for batches, and moves on to the last of them. The first gap takes the markers of toAbort.
+func (last *lastBatch) follow(r *read, room *int, toAbort forgotten) (records []byte, err error) {
 	add := func(b batch.Batch, copied bool) {
 		records = append(records, b...)
 		*last = lastBatch{b.LastOffset() + 1, b.LeaderEpoch(), copied}
@@ -177,21 +177,35 @@ func (last *lastBatch) follow(r *read, room *int) (records []byte, err error) {
 	}
 	// A gap has the epoch before it: a consumer who stands in it has that one or a later
 	// one, and would be told of a truncation if his ended below his offset (KIP-320).
-	fill := func(to int64) {
+	fill := func(to int64) error {
 		for last.end < to && *room > 0 {
-			add(batch.Gap(last.end, to, last.epoch), false)
+			if err := toAbort.fitInto(to - last.end); err != nil {
+				return err
+			}
+
+			if len(toAbort) == 0 {
+				add(batch.Gap(last.end, to, last.epoch), false)
+			} else {
+				add(abortMarker(toAbort[0], last.end, last.epoch), false)
+				toAbort = toAbort[1:]
+			}
 		}
+		return nil
 	}
+
 	if r.hw == r.offset { // an empty log may start above 0
-		fill(r.offset)
+		err = fill(r.offset)
+		return records, err
 	}
 	for _, b := range r.batches {
 		if b.BaseOffset() < last.end {
 			return nil, errDiverged
 		}
-		if fill(b.BaseOffset()); *room == 0 {
-			break
+		if err := fill(b.BaseOffset()); err != nil || *room == 0 {
+			return records, err
 		}
+
+		b = toAbort.meet(b)
 		stamped := b.LeaderEpoch() >= last.epoch
 		if !stamped { // some brokers write -1
 			b.Stamp(b.BaseOffset(), last.epoch)

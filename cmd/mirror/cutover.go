@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/metadata/schema"
 	"thermocline/metadata/settings"
 	"thermocline/wal/sleep"
 )
@@ -19,7 +21,7 @@ import (
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
 // opens them to producers.
 func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
-	if err := m.checkLoss(ctx); err != nil {
+	if err := m.checkFirst(ctx); err != nil {
 		return err
 	}
 
@@ -36,7 +38,16 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 		}
 		before = r.usage()
 		// A round that has only just copied a transaction has not seen that it is open.
-		return r.done() || still && time.Since(since) >= quiet && !slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew })
+		if !still || time.Since(since) < quiet || slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew }) {
+			return r.done()
+		}
+
+		// Since the first check, groups may have been set back, and topics may have come and gone.
+		m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors), rightsToOpen)
+		if !m.acceptLoss {
+			m.checkReaders(ctx, &r.survey, r.groups)
+		}
+		return len(r.first()) == 0
 	})
 	if err != nil {
 		return err
@@ -44,27 +55,38 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 	return m.release(ctx, names(r.mirrors))
 }
 
-// checkLoss catches up, and fails if applications would get other records here than in the source. Clients may
-// still run meanwhile. From then on the mirror follows without a pause, so that the source forgets nothing unseen.
-func (m *mirror) checkLoss(ctx context.Context) error {
+// checkFirst catches up, and fails if a right is lacking, or if applications would get other records here than in the source.
+// Clients may still run meanwhile. From then on the mirror follows without a pause, so that the source forgets nothing unseen.
+func (m *mirror) checkFirst(ctx context.Context) error {
 	const attempts = 3 // A comparison fails when a leader changes under it.
 
-	for left := attempts; !m.acceptLoss; left-- {
+	for left := attempts; ; left-- {
 		r, err := m.run(ctx, false, func(r *round) bool { return r.whole })
 		if err != nil {
 			return err
 		}
 
-		if m.checkRetention(ctx, &r.survey, r.groups); len(r.first()) == 0 {
+		m.checkRights(ctx, r)
+		if !m.acceptLoss {
+			m.checkReaders(ctx, &r.survey, r.groups)
+		}
+		if !m.acceptLoss && len(r.first()) == 0 {
 			if err := m.compareKeys(ctx, &r.survey); err != nil {
 				return err
 			}
 		}
+
 		if trouble := r.first(); len(trouble) == 0 || lasts(trouble[0]) || left == 1 {
 			return errors.Join(trouble...)
 		}
 	}
-	return nil
+}
+
+// checkReaders notes where a group would get other records here than in the source, although the logs are equal.
+func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
+	m.target.checkLeftBehind(ctx, s)
+	s.checkStale(groups)
+	m.checkRetention(ctx, s, groups)
 }
 
 // compareKeys compares the compacted partitions of a survey, and goes on copying meanwhile.
@@ -130,6 +152,8 @@ func (r *round) inUse(before usage) string {
 	return ""
 }
 
+func (c *choice) allTopics() bool { return c.Topics.text == ".*" && c.Exclude.text == "" }
+
 // release makes ordinary topics of mirrors.
 func (m *mirror) release(ctx context.Context, topics []string) error {
 	for _, name := range topics {
@@ -141,7 +165,7 @@ func (m *mirror) release(ctx context.Context, topics []string) error {
 		m.awaitRelease(ctx, topics[len(topics)-1])
 	}
 	if m.schemas != nil {
-		if err := m.schemas.release(ctx, m.Topics.text == ".*" && m.Exclude.text == ""); err != nil {
+		if err := m.schemas.release(ctx, m.allTopics()); err != nil {
 			return fmt.Errorf("schemas (the same command does the rest): %w", err)
 		}
 	}
@@ -175,26 +199,25 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var mirrors []string
-	for some := range slices.Chunk(slices.DeleteFunc(all.Names(), func(name string) bool { return !m.named(name) }), namesAtOnce) {
-		configs, err := m.target.DescribeTopicConfigs(ctx, some...)
-		if err != nil {
+	mirrors, err := m.target.mirrorsAmong(ctx, slices.DeleteFunc(all.Names(), func(name string) bool { return !m.named(name) }))
+	if err != nil {
+		return err
+	}
+	topics := slices.Sorted(maps.Keys(mirrors))
+
+	var lacking troubles
+	m.target.checkTopicRights(ctx, &lacking, topics, rightsToOpen)
+	if m.schemas != nil && m.allTopics() && len(topics) > 0 { // The registry has this mode already, and is to get another.
+		lacking.add(m.schemas.setMode(ctx, schema.Import), "schemas")
+	}
+	if err := errors.Join(lacking.first()...); err != nil {
+		return err
+	}
+
+	for _, name := range topics {
+		if err := m.abortOpen(ctx, name, mirrors[name]); err != nil {
 			return err
 		}
-		for _, name := range some {
-			c, err := configOf(configs, name)
-			if err != nil {
-				return fmt.Errorf("settings of %s: %w", name, err)
-			}
-			if c.value(settings.MirrorOf) == "" {
-				continue
-			}
-
-			if err := m.abortOpen(ctx, name, c); err != nil {
-				return err
-			}
-			mirrors = append(mirrors, name)
-		}
 	}
-	return m.release(ctx, mirrors)
+	return m.release(ctx, topics)
 }

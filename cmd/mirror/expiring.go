@@ -5,60 +5,144 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/wal/batch"
 )
 
-// checkRetention notes the groups that have yet to read records which go right after the cut-over. Kafka keeps a
-// record beyond retention.ms until all of its segment has expired, and this cluster does not.
+// Kafka deletes whole segments, so it keeps records beyond retention.ms and retention.bytes. This cluster
+// deletes batch by batch, and begins with that right after the cut-over.
+
+// noLimit is a retention that keeps everything.
+const noLimit = -1
+
+// limit returns retention.ms or retention.bytes, if the topic deletes by it.
+func (c config) limit(name string) int64 {
+	n, err := strconv.ParseInt(c.value(name), 10, 64)
+	if err != nil || n < 0 || !strings.Contains(c.value("cleanup.policy"), "delete") {
+		return noLimit
+	}
+	return n
+}
+
+// checkRetention notes the groups that have yet to read records which go right after the cut-over.
 func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) {
 	kept := m.firstKept(ctx, s)
 
 	for _, g := range groups {
 		for _, p := range g.positions {
-			first, expires := kept.Lookup(p.pair.to.topic, p.pair.to.partition)
-			if !expires {
-				continue
-			}
-
-			next := p.from.At
-			if !p.copied { // It may have moved, and read on.
-				next = max(next, p.to.At)
-			}
-
-			unread, err := m.firstRecord(ctx, p.pair, max(next, p.pair.from.start, p.pair.to.start), first.Offset)
-			if err == nil && unread < first.Offset {
-				err = stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and are deleted after the cut-over: "+
-					"let it catch up, raise retention.ms in the source, delete a group that nobody uses, or add --accept-loss", unread, first.Offset-1))
-			}
-			s.add(err, "group %q in %v", g.name, p.pair)
+			first := kept[p.pair.to.topic][p.pair.to.partition].Offset // 0 if nothing expires
+			s.add(m.checkUnread(ctx, p.pair, p.next(), first), "group %q in %v", g.name, p.pair)
 		}
 	}
 }
 
-// firstRecord returns the first offset of the target in [from, to) that is no transaction's marker, or to.
-func (m *mirror) firstRecord(ctx context.Context, p *pair, from, to int64) (int64, error) {
-	c := cursor{m.target, read{log: &p.to, offset: from}, to}
-	for {
-		b, err := c.next(ctx)
-		if b == nil {
-			return to, err
-		}
-		if !b.IsControl() {
-			return max(b.BaseOffset(), from), nil
-		}
+// checkUnread fails if the first record that the source has from next on will be deleted here: as one
+// of those that have expired, below kept, or for the partition's size.
+func (m *mirror) checkUnread(ctx context.Context, p *pair, next, kept int64) error {
+	const remedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
+	if next >= kept && p.retentionBytes == noLimit {
+		return nil
 	}
+
+	source := cursor{m.source, read{log: &p.from, offset: next}, p.to.end}
+	b, err := source.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
+	if b == nil {
+		return err
+	}
+	unread := max(next, b.BaseOffset())
+
+	// A batch is as old as its newest record. One without timestamps begins to age when it is uploaded.
+	if b.LastOffset() < kept && b.MaxTimestamp() >= 0 {
+		return stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and are deleted after the cut-over: "+remedies,
+			unread, kept-1, "retention.ms"))
+	}
+
+	beyond, err := m.target.exceedsSize(ctx, p, b)
+	if beyond {
+		return stuck(fmt.Sprintf("it has yet to read offset %d, which lies beyond retention.bytes and is deleted after the cut-over: "+remedies,
+			unread, "retention.bytes"))
+	}
+	return err
+}
+
+// hasRecordsFrom tells whether a consumer that is at offset gets anything of b.
+func hasRecordsFrom(b batch.Batch, offset int64) (has bool) {
+	if b.IsControl() {
+		return false
+	}
+	err := batch.Iterate(b, func(r batch.Record) bool {
+		has = b.BaseOffset()+int64(r.OffsetDelta) >= offset
+		return !has
+	})
+	return has || err != nil // It gets a damaged batch too.
+}
+
+// checkSizeOfKeys fails if retention.bytes deletes more of a compacted partition here than it may in the source.
+// The copy is larger: it also has what the source has compacted away since, and empty batches in the gaps.
+func (m *mirror) checkSizeOfKeys(ctx context.Context, p *pair) error {
+	if p.retentionBytes == noLimit {
+		return nil
+	}
+
+	source := cursor{m.source, read{log: &p.from, offset: p.from.start}, p.to.end}
+	following, err := source.size(ctx, math.MaxInt64, 0)
+	if err != nil {
+		return err
+	}
+
+	source.read = read{log: &p.from, offset: p.from.start}
+	firstKept, err := source.find(ctx, func(b batch.Batch) bool {
+		following -= int64(len(b))
+		return following < p.retentionBytes && hasRecordsFrom(b, p.from.start)
+	})
+	if firstKept == nil {
+		return err
+	}
+
+	beyond, err := m.target.exceedsSize(ctx, p, firstKept)
+	if beyond {
+		return stuck(fmt.Sprintf("retention.bytes would delete keys that the source keeps, from offset %d on, since the copy is larger until it is compacted: "+
+			"raise retention.bytes in the source, and lower it here some time after the cut-over", firstKept.BaseOffset()))
+	}
+	return err
+}
+
+// exceedsSize tells whether what follows b in the target is enough for retention.bytes, so that b may go.
+func (c *cluster) exceedsSize(ctx context.Context, p *pair, b batch.Batch) (bool, error) {
+	if p.retentionBytes == noLimit {
+		return false, nil
+	}
+
+	rest := cursor{c, read{log: &p.to, offset: b.LastOffset() + 1}, p.to.end}
+	bytes, err := rest.size(ctx, p.retentionBytes, batch.HeaderLen)
+	return err == nil && bytes >= p.retentionBytes, err
+}
+
+// size sums up the batches that are left, until there are enough. Each gap between them counts as perGap bytes.
+func (c *cursor) size(ctx context.Context, enough, perGap int64) (bytes int64, err error) {
+	next := c.read.offset
+	_, err = c.find(ctx, func(b batch.Batch) bool {
+		if b.BaseOffset() > next {
+			bytes += perGap
+		}
+		bytes += int64(len(b))
+		next = b.LastOffset() + 1
+		return bytes >= enough
+	})
+	return bytes, err
 }
 
 // firstKept returns the first offset that has not expired, for the partitions of topics that delete by time.
 func (m *mirror) firstKept(ctx context.Context, s *survey) kadm.ListedOffsets {
 	byRetention := map[int64][]string{}
 	for _, t := range s.mirrors {
-		millis, err := strconv.ParseInt(t.fromConfig.value("retention.ms"), 10, 64)
-		if err == nil && millis >= 0 && strings.Contains(t.fromConfig.value("cleanup.policy"), "delete") {
+		if millis := t.fromConfig.limit("retention.ms"); millis != noLimit {
 			byRetention[millis] = append(byRetention[millis], t.name)
 		}
 	}

@@ -17,6 +17,8 @@ type group struct {
 	// inSource and inTarget tell where it has members.
 	inSource, inTarget bool
 	positions          []position
+	// stale are the partitions in which the target has a copy of an offset that the source has dropped since.
+	stale []*pair
 }
 
 // position is where a group is in one partition.
@@ -26,6 +28,8 @@ type position struct {
 	to   kadm.Offset // At is -1 if the target has none
 	// copied tells that to is what a mirror has committed last.
 	copied bool
+	// outOfRange tells that from lies beyond the end of the source's log, where a consumer is told to begin anew.
+	outOfRange bool
 }
 
 // commit names a group's offset in a partition of the target.
@@ -52,7 +56,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	}
 	chosen := m.chooseGroups(from, to)
 	if fromErr == nil {
-		m.nameGone(from, to)
+		chosen = append(chosen, m.goneGroups(from, to)...)
 	}
 	for some := range slices.Chunk(chosen, namesAtOnce) {
 		inTarget := slices.Clone(some)
@@ -66,12 +70,49 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 			if s.add(cmp.Or(fetchError(theirs[name]), fetchError(ours[name]), fetchError(copies)), "offsets of group %q", name) {
 				continue
 			}
-			if at := positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched); len(at) > 0 {
-				list = append(list, group{name, hasMembers(from[name]), hasMembers(to[name]), at})
+
+			g := group{name: name, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
+			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
+			if !g.inTarget {
+				g.stale = staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
+			}
+			if len(g.positions)+len(g.stale) > 0 {
+				list = append(list, g)
 			}
 		}
 	}
+
+	if s.add(m.source.findOutOfRange(ctx, list), "the ends of the source's partitions") {
+		return nil
+	}
 	return list
+}
+
+// findOutOfRange asks again where the source's partitions end: an offset beyond the surveyed end is mostly just newer.
+func (c *cluster) findOutOfRange(ctx context.Context, groups []group) error {
+	var ahead []*position
+	var topics kadm.TopicsSet
+	for _, g := range groups {
+		for i, p := range g.positions {
+			if p.from.At > max(p.pair.from.end, p.pair.to.end) {
+				ahead = append(ahead, &g.positions[i])
+				topics.Add(p.pair.from.topic)
+			}
+		}
+	}
+	if len(ahead) == 0 {
+		return nil
+	}
+
+	ends, err := c.ListEndOffsets(ctx, topics.Topics()...)
+	for _, p := range ahead {
+		end, listed := ends.Lookup(p.pair.from.topic, p.pair.from.partition)
+		if !listed || end.Err != nil {
+			return cmp.Or(end.Err, err, errUnanswered)
+		}
+		p.outOfRange = p.from.At > end.Offset
+	}
+	return nil
 }
 
 // chooseGroups leaves out share groups, and says so: a start offset does not tell which records
@@ -106,9 +147,8 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 			if !known {
 				ours.At = -1
 			}
-			last, wasCopied := copies.Lookup(topic, p.from.partition)
 			if committed && theirs.At >= 0 {
-				list = append(list, position{p, theirs.Offset, ours.Offset, wasCopied && last.At == ours.At})
+				list = append(list, position{pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies)})
 			}
 		}
 	}
@@ -116,13 +156,24 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 }
 
 // wanted is the offset for the target: none beyond the copy's end, where a consumer would
-// be told to begin anew.
+// be told to begin anew, unless the source tells it so too.
 func (p *position) wanted() kadm.Offset {
 	o := p.from
-	if o.TopicID = p.pair.to.id; o.At > p.pair.to.end {
+	if o.TopicID = p.pair.to.id; o.At > p.pair.to.end && !p.outOfRange {
 		o.At, o.LeaderEpoch = p.pair.to.end, -1
 	}
 	return o
+}
+
+// next is the offset from which the group has yet to read.
+func (p *position) next() int64 {
+	next := p.from.At
+	if p.outOfRange {
+		next = 0
+	} else if !p.copied { // It may have moved, and read on.
+		next = max(next, p.to.At)
+	}
+	return max(next, p.pair.from.start, p.pair.to.start)
 }
 
 // isDue tells whether the offset in the target must change. It goes back only if it is known to be a copy:
@@ -135,11 +186,16 @@ func (p *position) isDue() bool {
 // followGroups commits the source's offsets in the target.
 func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 	for _, g := range groups {
-		var due, copies kadm.Offsets
+		if len(g.stale) > 0 {
+			m.say.once("warning: group %q is gone in the source, or some of its offsets are, and keeps them here: the cut-over will refuse", g.name)
+		}
+
+		var due, announced, copies kadm.Offsets
 		for _, p := range g.positions {
 			switch want := p.wanted(); {
 			case p.isDue():
 				due.Add(want)
+				announced.Add(announce(want, p.to))
 				copies.Add(want)
 			case p.to.At > want.At:
 				m.say.once("group %q is further ahead in the target, and stays there", g.name)
@@ -155,13 +211,6 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 			continue
 		}
 
-		var err error
-		if len(due) > 0 {
-			err = m.target.CommitAllOffsets(ctx, g.name, due)
-		}
-		if err == nil {
-			err = m.target.CommitAllOffsets(ctx, copiesPrefix+g.name, copies)
-		}
-		s.add(err, "committing for group %q in the target", g.name)
+		s.add(m.target.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
 }

@@ -48,7 +48,7 @@ func TestGapsAreCovered(t *testing.T) {
 		"empty, far ahead": {read{offset: 3e9, hw: 3e9}, 9, "10-2147483656@3/0 2147483657-2999999999@3/0 "},
 	} {
 		last, found := lastBatch{end: 10, epoch: 3}, ""
-		records, err := last.follow(&c.read, &c.room)
+		records, err := last.follow(&c.read, &c.room, nil)
 		for err == nil && len(records) > 0 {
 			var b batch.Batch
 			if b, records, err = batch.Next(records); err == nil {
@@ -61,7 +61,7 @@ func TestGapsAreCovered(t *testing.T) {
 		}
 	}
 	inside, room := lastBatch{end: 13}, 9
-	if _, err := inside.follow(&three, &room); !errors.Is(err, errDiverged) {
+	if _, err := inside.follow(&three, &room, nil); !errors.Is(err, errDiverged) {
 		t.Errorf("a batch across the copy's end: %v", err)
 	}
 }

@@ -20,6 +20,10 @@ type survey struct {
 	// moved are the names of those that have been cut over.
 	moved []string
 	pairs []*pair // of the mirrors, by topic and number
+	// onlyInTarget are the names of chosen topics that the source does not show.
+	onlyInTarget []string
+	// sourceID names the source's cluster.
+	sourceID string
 }
 
 // topic is a topic of the source, and what the target has of it.
@@ -35,6 +39,8 @@ type topic struct {
 type pair struct {
 	from, to  log
 	compacted bool
+	// retentionBytes is what limits its size after the cut-over, or noLimit.
+	retentionBytes int64
 	// open: a transaction was open at the end of the copy when it was surveyed.
 	open bool
 	// grew: something has been copied since.
@@ -62,6 +68,14 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	if from.Cluster == to.Cluster {
 		return stuck("source and target are the same cluster: name the target with --bootstrap-server")
 	}
+
+	s.sourceID = from.Cluster
+	for _, d := range to.Topics.Sorted() {
+		if _, inSource := from.Topics[d.Topic]; m.chosen(d) && !inSource {
+			s.onlyInTarget = append(s.onlyInTarget, d.Topic)
+		}
+	}
+
 	var present []*topic
 	for _, d := range from.Topics.Sorted() {
 		if !m.chosen(d) || s.add(d.Err, "topic %s in the source", d.Topic) {
@@ -141,7 +155,7 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 	}
 	for _, t := range topics {
 		for n := range int32(min(len(t.from.Partitions), len(t.to.Partitions))) {
-			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts()}
+			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts(), retentionBytes: t.fromConfig.limit("retention.bytes")}
 			var stable int64
 			var err error
 			for i, into := range []*int64{&p.to.start, &p.to.end, &stable, &p.from.start, &p.from.end} {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -144,4 +145,39 @@ func (m *mirror) followStarts(ctx context.Context, s *survey) {
 		r, err := m.target.DeleteRecords(ctx, starts)
 		s.add(cmp.Or(err, r.Error()), "moving log starts in the target")
 	}
+}
+
+// checkLeftBehind notes the mirrors in the target whose topics the source has deleted. No cut-over would open them,
+// and their consumers would get records that are gone there.
+func (c *cluster) checkLeftBehind(ctx context.Context, s *survey) {
+	mirrors, err := c.mirrorsAmong(ctx, s.onlyInTarget)
+	s.add(err, "the topics that only the target has (--exclude leaves them out)")
+
+	for _, name := range s.onlyInTarget {
+		if strings.HasPrefix(mirrors[name].value(settings.MirrorOf), s.sourceID+"/") {
+			s.add(stuck("it is gone in the source, or hidden from its user: delete it in the target too, or leave it out (--exclude)"), "topic %s", name)
+		}
+	}
+}
+
+// mirrorsAmong returns the settings of those topics of the target that are mirrors.
+func (c *cluster) mirrorsAmong(ctx context.Context, topics []string) (map[string]config, error) {
+	mirrors := map[string]config{}
+	for some := range slices.Chunk(topics, namesAtOnce) {
+		configs, err := c.DescribeTopicConfigs(ctx, some...)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, name := range some {
+			found, err := configOf(configs, name)
+			if err != nil {
+				return nil, fmt.Errorf("settings of %s: %w", name, err)
+			}
+			if found.value(settings.MirrorOf) != "" {
+				mirrors[name] = found
+			}
+		}
+	}
+	return mirrors, nil
 }

@@ -41,17 +41,22 @@ func (c *cursor) peek(ctx context.Context) (batch.Batch, error) {
 	return r.batches[0], nil
 }
 
-// next returns the next batch that has records, and passes it; nil at the end.
-func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
+// find returns the next batch that is wanted, and passes it; nil at the end.
+func (c *cursor) find(ctx context.Context, wanted func(batch.Batch) bool) (batch.Batch, error) {
 	for {
 		b, err := c.peek(ctx)
 		if b == nil {
 			return nil, err
 		}
-		if c.read.offset, c.read.batches = b.LastOffset()+1, c.read.batches[1:]; b.Count() > 0 {
+		if c.read.offset, c.read.batches = b.LastOffset()+1, c.read.batches[1:]; wanted(b) {
 			return b, nil
 		}
 	}
+}
+
+// next finds the next batch that has records.
+func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
+	return c.find(ctx, func(b batch.Batch) bool { return b.Count() > 0 })
 }
 
 // compare reads a partition from both clusters, as far as it has been copied. Of a
@@ -126,7 +131,7 @@ func (m *mirror) verify(ctx context.Context) error {
 	groups := m.groups(ctx, s)
 	pending := m.pending(ctx, s, groups)
 	if !m.acceptLoss {
-		m.checkRetention(ctx, s, groups)
+		m.checkReaders(ctx, s, groups)
 	}
 	err := m.compareAll(ctx, s, s.pairs)
 	switch {
@@ -153,7 +158,11 @@ func (m *mirror) compareAll(ctx context.Context, s *survey, pairs []*pair) error
 	readers.SetLimit(stepsAtOnce)
 	for _, p := range pairs {
 		readers.Go(func() error {
-			s.add(m.compare(ctx, p), "%v", p)
+			err := m.compare(ctx, p)
+			if err == nil && p.compacted && !m.acceptLoss {
+				err = m.checkSizeOfKeys(ctx, p)
+			}
+			s.add(err, "%v", p)
 			return ctx.Err()
 		})
 	}

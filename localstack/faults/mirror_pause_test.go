@@ -2,7 +2,6 @@ package faults_test
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -11,17 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"thermocline/localstack/processes"
+	"thermocline/localstack/faults"
+	"thermocline/wal/batch"
 )
 
 // TestMirrorAfterAPause changes the source while no mirror runs. Each group must get what it would have got there.
 func TestMirrorAfterAPause(t *testing.T) {
 	t.Parallel()
-	single := func(o *processes.Options) { o.Brokers = 1 }
-	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "shards.per.broker": "1"}
-	from, _ := cluster(t, alone, single)
-	to, ctx := cluster(t, alone, single)
-	m := newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
+	m := smallMigration(t, nil)
+	ctx := m.ctx
 
 	m.create("orders", 1)
 	m.create("repartition", 1)
@@ -56,13 +53,8 @@ func TestMirrorAfterAPause(t *testing.T) {
 // The source looks at its retention so seldom that it keeps expired records, as Kafka does for the rest of their segment.
 func TestCutOverNamesUnreadRecordsThatExpire(t *testing.T) {
 	t.Parallel()
-	single := func(o *processes.Options) { o.Brokers = 1 }
-	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "shards.per.broker": "1"}
-	to, ctx := cluster(t, alone, single)
-	lazy := maps.Clone(alone)
-	lazy["log.retention.check.interval.ms"] = "86400000"
-	from, _ := cluster(t, lazy, single)
-	m := newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
+	m := smallMigration(t, nil)
+	ctx := m.ctx
 
 	m.create("orders", 1, "retention.ms=3600000")
 	cl := m.client(m.from)
@@ -87,7 +79,7 @@ func TestCutOverNamesUnreadRecordsThatExpire(t *testing.T) {
 	m.mustMirror("--once")
 	_, err := m.source.DeleteGroup(ctx, "deleted")
 	must(t, err)
-	m.fails("--verify", `group "deleted" is gone in the source`)
+	m.fails("--verify", `group "deleted" in orders/0: its offset is gone in the source`)
 
 	for _, flag := range []string{"--verify", "--cut-over"} {
 		out, err := m.mirror(ctx, flag)
@@ -96,4 +88,64 @@ func TestCutOverNamesUnreadRecordsThatExpire(t *testing.T) {
 		}
 	}
 	m.mustMirror("--cut-over", "--quiet-for=0", "--accept-loss")
+}
+
+// The copy ends inside a transaction that the source aborts and compacts away, with its marker. The same producer then commits another.
+func TestMirrorAbortsWhatTheSourceHasForgotten(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"log.cleaner.backoff.ms": "100"})
+	m.create("table", 1, "cleanup.policy=compact", "delete.retention.ms=0", "max.compaction.lag.ms=1")
+	producer := m.runningProducer("table")
+	m.mustMirror("--once")
+
+	const marker = 1
+	must(t, producer.EndTransaction(m.ctx, kgo.TryAbort))
+	plain := m.client(m.from)
+	must(t, faults.Until(m.ctx, "the source has dropped the marker", func() error {
+		must(t, plain.ProduceSync(m.ctx, &kgo.Record{Topic: "table", Key: []byte("tick")}).FirstErr())
+		records, _, err := faults.Fetch(m.ctx, plain, "table", 0, 0, 1, time.Second)
+		if len(records) == 0 || batch.Batch(records).BaseOffset() <= marker {
+			return errors.Join(err, errors.New("it is still there"))
+		}
+		return nil
+	}))
+
+	committed := &kgo.Record{Topic: "table", Key: []byte("committed"), Value: []byte{}}
+	must(t, errors.Join(producer.BeginTransaction(), producer.ProduceSync(m.ctx, committed).FirstErr(), producer.EndTransaction(m.ctx, kgo.TryCommit)))
+	m.mustMirror("--once")
+
+	fetches := m.client(m.to, kgo.ConsumeTopics("table"), kgo.FetchIsolationLevel(kgo.ReadCommitted())).PollFetches(m.ctx)
+	must(t, fetches.Err())
+	if first := fetches.Records()[0]; first.Offset <= marker {
+		t.Errorf("a consumer of committed records gets the aborted one at offset %d", first.Offset)
+	}
+	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+// The source's log begins inside the batch that follows the copy. It sends all of that batch, so nothing is missing.
+func TestMirrorGoesOnInATransactionThatIsPartlyPurged(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("repartition", 1)
+	streams := m.client(m.from, kgo.TransactionalID("streams"), kgo.TransactionTimeout(10*time.Minute), kgo.ManualFlushing())
+	sendThree := func() {
+		for range 3 {
+			streams.Produce(m.ctx, &kgo.Record{Topic: "repartition"}, nil)
+		}
+		must(t, streams.Flush(m.ctx))
+	}
+
+	must(t, streams.BeginTransaction())
+	sendThree()
+	m.mustMirror("--once")
+	sendThree()
+	must(t, streams.EndTransaction(m.ctx, kgo.TryCommit))
+
+	var starts kadm.Offsets
+	starts.AddOffset("repartition", 0, 4, -1)
+	deleted, err := m.source.DeleteRecords(m.ctx, starts)
+	must(t, errors.Join(err, deleted.Error()))
+
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	m.same("repartition")
 }

@@ -1,0 +1,104 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// A mirror that has caught up uses few of its rights. A cut-over would find that it lacks one only when the
+// clients have been stopped, or when some topics are open already. So it asks first.
+
+var (
+	// rightsToOpen are those on a topic with which its open transactions are aborted, and it is opened to producers.
+	rightsToOpen = []kadm.ACLOperation{kadm.OpRead, kadm.OpWrite, kadm.OpAlterConfigs}
+	// rightsToFollow also let its log start follow the source's.
+	rightsToFollow = append([]kadm.ACLOperation{kadm.OpDelete}, rightsToOpen...)
+)
+
+func lacksInTarget(rights any) error {
+	return stuck(fmt.Sprintf("the target's user lacks %v on it: grant that, or log in as a super user", rights))
+}
+
+// checkRights notes what the rest of a cut-over would not be allowed to do. The round has read the source's
+// topics and offsets, and set the registry's mode.
+func (m *mirror) checkRights(ctx context.Context, r *round) {
+	if len(r.pairs) == 0 {
+		return
+	}
+
+	allowed, err := m.target.allows(ctx, kadm.OpAlter)
+	if err == nil && !allowed {
+		err = lacksInTarget(kadm.OpAlter)
+	}
+	r.add(err, "the cluster")
+
+	m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors), rightsToFollow)
+	for _, g := range r.groups {
+		for _, name := range []string{g.name, copiesPrefix + g.name} {
+			r.add(m.target.checkCommitRight(ctx, name, &r.pairs[0].to), "group %q", name)
+		}
+	}
+
+	// Without this right, Kafka lists only some groups, and does not say so.
+	switch allowed, err := m.source.allows(ctx, kadm.OpDescribe); {
+	case err != nil:
+		m.say.once("warning: the source does not tell whether it shows all groups to its user: %v", err)
+	case !allowed && !m.acceptLoss:
+		r.add(stuck("its user lacks DESCRIBE on the cluster, so groups may be hidden and stay behind: grant that, or add --accept-loss"), "the source")
+	}
+}
+
+// allows tells whether the user has a right on the cluster.
+func (c *cluster) allows(ctx context.Context, right kadm.ACLOperation) (bool, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := req.RequestWith(ctx, c.raw)
+	if err != nil {
+		return false, err
+	}
+	if err := refusedWith(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return false, err
+	}
+
+	if resp.ClusterAuthorizedOperations == math.MinInt32 {
+		return false, errors.New("its answer leaves the rights out")
+	}
+	return slices.Contains(kadm.DecodeACLOperations(resp.ClusterAuthorizedOperations), right), nil
+}
+
+// checkTopicRights notes the topics of the target on which the user lacks any of these rights.
+func (c *cluster) checkTopicRights(ctx context.Context, list *troubles, topics []string, rights []kadm.ACLOperation) {
+	for some := range slices.Chunk(topics, namesAtOnce) {
+		listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), some...)
+		if list.add(cmp.Or(err, listed.Error()), "the rights on topics in the target") {
+			return
+		}
+
+		for _, name := range some {
+			granted := func(right kadm.ACLOperation) bool { return slices.Contains(listed[name].AuthorizedOperations, right) }
+			if lacking := slices.DeleteFunc(slices.Clone(rights), granted); len(lacking) > 0 {
+				list.add(lacksInTarget(lacking), "topic %s", name)
+			}
+		}
+	}
+}
+
+// checkCommitRight commits in a partition that no topic has. The target looks at the right first, and changes nothing.
+func (c *cluster) checkCommitRight(ctx context.Context, group string, in *log) error {
+	var nowhere kadm.Offsets
+	nowhere.Add(kadm.Offset{Topic: in.topic, TopicID: in.id, Partition: math.MaxInt32})
+
+	answers, err := c.CommitOffsets(ctx, group, nowhere)
+	if errors.Is(cmp.Or(err, answers.Error()), kerr.GroupAuthorizationFailed) {
+		return lacksInTarget(kadm.OpRead)
+	}
+	return err
+}

@@ -1,0 +1,234 @@
+package faults_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
+	"thermocline/localstack/processes"
+)
+
+// smallMigration has two single brokers with these settings. The source keeps what is beyond a topic's
+// retention, as Kafka does for the rest of a segment.
+func smallMigration(t *testing.T, settings map[string]string) *migration {
+	single := func(o *processes.Options) { o.Brokers = 1 }
+	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "shards.per.broker": "1"}
+	maps.Copy(alone, settings)
+	to, ctx := cluster(t, alone, single)
+
+	alone["log.retention.check.interval.ms"] = "86400000"
+	from, _ := cluster(t, alone, single)
+	return newMigration(t, ctx, from.Bootstrap(), to.Bootstrap())
+}
+
+func (m *migration) set(in *kadm.Client, topic, name, value string) {
+	m.t.Logf("set %s=%s for %s", name, value, topic)
+	altered, err := in.AlterTopicConfigs(m.ctx, []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
+	must(m.t, err)
+	must(m.t, altered[0].Err)
+}
+
+// refuses expects a cut-over to fail before it waits for the clients, and to open no topic.
+func (m *migration) refuses(says string, args ...string) {
+	m.t.Helper()
+	out, err := m.watchCutOver(func() { m.t.Errorf("expected a refusal before the wait: %s", says) }, args...)
+	if err == nil || !strings.Contains(out, says) {
+		m.t.Fatalf("expected a refusal that says %q, found %v: %s", says, err, out)
+	}
+	if err := m.send(m.client(m.to), "orders", 1); err == nil {
+		m.t.Fatal("the refused cut-over has opened a topic")
+	}
+}
+
+// watchCutOver runs a cut-over, and calls waits whenever that says so.
+func (m *migration) watchCutOver(waits func(), args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(m.ctx, time.Minute)
+	defer cancel()
+
+	cmd := exec.CommandContext(ctx, binary, append([]string{"mirror", "--from", m.from[0], "-b", m.to[0], "--cut-over", "--quiet-for=0"}, args...)...)
+	pipe, err := cmd.StdoutPipe()
+	must(m.t, err)
+	cmd.Stderr = cmd.Stdout
+	must(m.t, cmd.Start())
+
+	var out strings.Builder
+	for lines := bufio.NewScanner(pipe); lines.Scan(); {
+		fmt.Fprintln(&out, lines.Text())
+		if strings.HasPrefix(lines.Text(), "waiting:") {
+			waits()
+		}
+	}
+
+	err = cmd.Wait()
+	if ctx.Err() != nil {
+		m.t.Fatalf("the cut-over neither ends nor refuses:\n%s", &out)
+	}
+	return out.String(), err
+}
+
+// runningProducer keeps a cut-over waiting until its transaction is ended.
+func (m *migration) runningProducer(topic string) *kgo.Client {
+	cl := m.client(m.from, kgo.TransactionalID(topic), kgo.TransactionTimeout(10*time.Minute))
+	must(m.t, errors.Join(cl.BeginTransaction(), m.send(cl, topic, 1)))
+	return cl
+}
+
+// kilobytes writes a batch of that size for each key.
+func (m *migration) kilobytes(topic string, keys ...string) {
+	cl := m.client(m.from, kgo.ProducerBatchCompression(kgo.NoCompression()))
+	for _, key := range keys {
+		must(m.t, cl.ProduceSync(m.ctx, &kgo.Record{Topic: topic, Key: []byte(key), Value: make([]byte, 1000)}).FirstErr())
+	}
+}
+
+func TestCutOverNamesUnreadRecordsBeyondTheSize(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1, "retention.bytes=2500")
+	m.kilobytes("orders", "a", "b", "c", "d", "e")
+
+	// Three batches are more than the limit, so the first two go.
+	m.commit(m.source, "slow", 1)
+	m.refuses(`group "slow" in orders/0: it has yet to read offset 1, which lies beyond retention.bytes`)
+	m.commit(m.source, "slow", 2)
+
+	// The group is set back while the cut-over waits.
+	m.create("busy", 1)
+	running := m.runningProducer("busy")
+	out, err := m.watchCutOver(func() {
+		m.commit(m.source, "slow", 0)
+		must(t, running.EndTransaction(m.ctx, kgo.TryCommit))
+	})
+	if err == nil || !strings.Contains(out, "it has yet to read offset 0") {
+		t.Fatalf("expected a refusal after the wait, found %v: %s", err, out)
+	}
+
+	m.commit(m.source, "slow", 2)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+// The copy still has the values that the source has compacted away, and they would push a live key out.
+func TestCutOverNamesKeysBeyondTheSize(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"log.cleaner.backoff.ms": "100"})
+	m.create("orders", 1, "cleanup.policy=compact,delete", "retention.bytes=2500")
+	m.kilobytes("orders", "once", "often", "often", "often")
+	m.mustMirror("--once")
+
+	m.set(m.source, "orders", "max.compaction.lag.ms", "1")
+	must(t, faults.Until(m.ctx, "the source has compacted", func() error {
+		if n := len(m.committed(m.from, "orders", 4)); n != 2 {
+			return fmt.Errorf("%d records", n)
+		}
+		return nil
+	}))
+	m.refuses("orders/0: retention.bytes would delete keys that the source keeps, from offset 0 on")
+
+	m.set(m.source, "orders", "retention.bytes", "5000")
+	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+// Retention goes by a batch's newest record.
+func TestCutOverAcceptsAnOldRecordInANewBatch(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1, "retention.ms=3600000")
+
+	cl := m.client(m.from, kgo.ManualFlushing())
+	for _, age := range []time.Duration{2 * time.Hour, 0} {
+		cl.Produce(m.ctx, &kgo.Record{Topic: "orders", Timestamp: time.Now().Add(-age)}, nil)
+	}
+	must(t, cl.Flush(m.ctx))
+
+	m.commit(m.source, "billing", 0)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+func TestCutOverNamesWhatTheSourceHasDropped(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	m.create("dropped", 1)
+	must(t, m.send(m.client(m.from), "orders", 10))
+	for _, group := range []string{"anew", "moved"} {
+		m.commit(m.source, group, 5)
+	}
+	m.mustMirror("--once")
+
+	_, err := m.source.DeleteTopic(m.ctx, "dropped")
+	must(t, err)
+	m.refuses("topic dropped: it is gone in the source")
+	_, err = m.target.DeleteTopic(m.ctx, "dropped")
+	must(t, err)
+
+	m.commit(m.target, "moved", 7)
+	deleted, err := m.source.DeleteGroups(m.ctx, "anew", "moved")
+	must(t, errors.Join(err, deleted.Error()))
+	m.refuses(`group "anew" in orders/0: its offset is gone in the source`)
+	_, err = m.target.DeleteGroup(m.ctx, "anew")
+	must(t, err)
+
+	// The source tells this group to begin anew. At the end of the copy it would get nothing.
+	m.commit(m.source, "astray", 500)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	for group, expected := range map[string]int64{"moved": 7, "astray": 500} {
+		if found, err := m.target.FetchOffsets(m.ctx, group); err != nil || found["orders"][0].At != expected {
+			t.Errorf("group %s: expected offset %d, found %v, %v", group, expected, found, err)
+		}
+	}
+}
+
+func TestCutOverAsksForItsRightsFirst(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+	m.create("orders", 1)
+	m.create("payments", 1) // It is opened after the other.
+	m.commit(m.source, "billing", 0)
+	running := m.runningProducer("payments")
+	m.mustMirror("--once")
+
+	// without takes a right away for one cut-over.
+	without := func(in *kadm.Client, on *kadm.ACLBuilder, right kadm.ACLOperation, says string, args ...string) {
+		t.Helper()
+		on.ResourcePatternType(kadm.ACLPatternLiteral)
+		allowed, denied := *on, *on
+		rules := []*kadm.ACLBuilder{
+			allowed.Allow("User:*").AllowHosts("*").Operations(kadm.OpAll),
+			denied.Deny("User:*").DenyHosts("*").Operations(right),
+		}
+		for _, rule := range rules {
+			created, err := in.CreateACLs(m.ctx, rule)
+			must(t, err)
+			must(t, created[0].Err)
+		}
+
+		m.refuses(says, append(args, "--acls=false")...)
+		if right != kadm.OpAlter {
+			_, err := in.DeleteACLs(m.ctx, rules[1])
+			must(t, err)
+		}
+	}
+
+	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpAlterConfigs, "topic payments: the target's user lacks [ALTER_CONFIGS]")
+	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpAlterConfigs, "topic payments: the target's user lacks [ALTER_CONFIGS]", "--force")
+	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpDelete, "topic payments: the target's user lacks [DELETE]")
+	without(m.target, kadm.NewACLs().Groups("billing"), kadm.OpRead, `group "billing": the target's user lacks READ`)
+	without(m.source, kadm.NewACLs().Clusters(), kadm.OpDescribe, "its user lacks DESCRIBE on the cluster")
+	without(m.target, kadm.NewACLs().Clusters(), kadm.OpAlter, "the cluster: the target's user lacks ALTER") // Nobody can give it back.
+
+	stable, err := m.target.ListCommittedOffsets(m.ctx, "payments")
+	if err != nil || stable["payments"][0].Offset != 0 {
+		t.Errorf("expected the transaction to be open still, found %v, %v", stable, err)
+	}
+	must(t, running.EndTransaction(m.ctx, kgo.TryAbort))
+}
