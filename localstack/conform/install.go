@@ -1,13 +1,14 @@
 package conform
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
+	"syscall"
 )
 
 // installer knows where things are.
@@ -17,6 +18,8 @@ type installer struct {
 	cache string
 	// sources is the folder clients/.
 	sources string
+	// built takes what is built instead of the cache, unless it is empty.
+	built string
 }
 
 // CacheDir is where downloads are kept.
@@ -47,13 +50,22 @@ func (in installer) run(dir string, env []string, args ...string) error {
 	return nil
 }
 
-// installing is held by one fetch at a time: two clients share an environment.
-var installing sync.Mutex
-
 // once runs fetch unless it has succeeded before with the same pins.
 func (in installer) once(name, pins string, fetch func(dir string) error) (string, error) {
-	installing.Lock()
-	defer installing.Unlock()
+	if err := os.MkdirAll(in.cache, 0o755); err != nil {
+		return "", err
+	}
+
+	// One fetch at a time: two clients share an environment, and two test suites the cache.
+	lock, err := os.Create(filepath.Join(in.cache, "installing"))
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return "", err
+	}
+
 	dir := filepath.Join(in.cache, name)
 	stamp := filepath.Join(dir, "complete")
 	if have, err := os.ReadFile(stamp); err == nil && string(have) == pins {
@@ -79,7 +91,7 @@ func installGo(name string) func(installer) (command, error) {
 				return command{}, err
 			}
 		}
-		binary := filepath.Join(in.cache, "bin", name)
+		binary := filepath.Join(cmp.Or(in.built, in.cache), "bin", name)
 		err := in.run(filepath.Join(in.sources, "go"), []string{"CGO_ENABLED=0"}, "go", "build", "-o", binary, "./"+name)
 		return command{args: []string{binary}}, err
 	}
@@ -112,7 +124,7 @@ func installJava(version string) func(installer) (command, error) {
 		if err != nil {
 			return command{}, err
 		}
-		classes := filepath.Join(in.cache, "classes-"+version)
+		classes := filepath.Join(cmp.Or(in.built, in.cache), "classes-"+version)
 		sources, err := filepath.Glob(filepath.Join(in.sources, "java", "*.java"))
 		if err != nil {
 			return command{}, err

@@ -35,6 +35,10 @@ public final class Driver {
     private Driver() {}
 
     public static void main(String[] args) throws Exception {
+        if (!args[0].startsWith("--")) {
+            Relay.run(args);
+            return;
+        }
         Map<String, String> flags = new HashMap<>();
         for (int i = 0; i + 1 < args.length; i += 2) flags.put(args[i], args[i + 1]);
         java.util.Properties jar = new java.util.Properties();

@@ -18,12 +18,18 @@ import org.apache.kafka.common.serialization.StringSerializer;
 public final class Login {
     private Login() {}
 
-    static void attempt(String file) throws Exception {
-        Properties l = new Properties(), p = new Properties();
+    static Properties read(String file) throws Exception {
+        Properties l = new Properties();
         try (Reader in = new FileReader(file)) {
             l.load(in);
         }
-        p.putAll(Map.of("bootstrap.servers", l.get("bootstrap"), "security.protocol", l.get("protocol"), "max.block.ms", l.get("seconds") + "000",
+        return l;
+    }
+
+    /** The client's settings for a login. */
+    static Properties settings(Properties l) {
+        Properties p = new Properties();
+        p.putAll(Map.of("bootstrap.servers", l.get("bootstrap"), "security.protocol", l.get("protocol"),
             "ssl.truststore.type", "PEM", "ssl.truststore.location", l.get("ca")));
         if (!l.get("pair").equals("")) p.putAll(Map.of("ssl.keystore.type", "PEM", "ssl.keystore.location", l.get("pair")));
         String mechanism = l.getProperty("mechanism");
@@ -34,6 +40,12 @@ public final class Login {
                 module, l.get("user"), l.get("secret")));
         }
         if (mechanism.equals("OAUTHBEARER")) p.put("sasl.login.callback.handler.class", GivenToken.class);
+        return p;
+    }
+
+    static void attempt(String file) throws Exception {
+        Properties l = read(file), p = settings(l);
+        p.put("max.block.ms", l.get("seconds") + "000");
         try (var producer = new KafkaProducer<>(p, new StringSerializer(), new StringSerializer())) {
             for (int n = Integer.parseInt(l.getProperty("records")); n > 0; n--) {
                 producer.send(new ProducerRecord<>(l.getProperty("topic"), "x")).get();

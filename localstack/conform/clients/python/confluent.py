@@ -2,12 +2,15 @@
 current librdkafka."""
 
 import contextlib
+import sys
+import threading
 import time
 
 import confluent_kafka as ck
 from confluent_kafka import admin as ca
 
 import driver
+import relay
 from driver import EARLIEST, LATEST, Record
 
 
@@ -15,6 +18,13 @@ def plain(futures):
     """The one result of an admin call."""
     (future,) = futures.values()
     return future.result(timeout=20)
+
+
+def login_settings(login: dict[str, str]) -> dict[str, str]:
+    names = {"bootstrap.servers": "bootstrap", "security.protocol": "protocol", "ssl.ca.location": "ca",
+             "ssl.certificate.location": "pair", "ssl.key.location": "pair",
+             "sasl.mechanism": "mechanism", "sasl.username": "user", "sasl.password": "secret"}
+    return {name: login[key] for name, key in names.items() if login[key]}
 
 
 class Client:
@@ -26,10 +36,7 @@ class Client:
 
     @contextlib.contextmanager
     def logged_in(self, login, seconds):
-        names = {"bootstrap.servers": "bootstrap", "security.protocol": "protocol", "ssl.ca.location": "ca",
-                 "ssl.certificate.location": "pair", "ssl.key.location": "pair",
-                 "sasl.mechanism": "mechanism", "sasl.username": "user", "sasl.password": "secret"}
-        config = {name: login[key] for name, key in names.items() if login[key]}
+        config = login_settings(login)
         if login["mechanism"] == "OAUTHBEARER":
             config["oauth_cb"] = lambda _: (login["secret"], time.time() + 3600)
         outcomes = []
@@ -240,5 +247,29 @@ class Consumer:
         self.c.close()
 
 
-if __name__ == "__main__":
+def produce(login: dict[str, str], settings: dict[str, str]) -> None:
+    producer = ck.Producer({**login_settings(login), "enable.idempotence": True, **settings})
+
+    def report() -> None:
+        while True:
+            producer.poll(1)
+    threading.Thread(target=report, daemon=True).start()
+
+    for line in sys.stdin:
+        value = line.strip()
+        producer.produce(login["topic"], value, value, on_delivery=lambda error, m: relay.sent(m.value().decode(), error))
+
+
+def consume(login: dict[str, str], settings: dict[str, str]) -> None:
+    consumer = ck.Consumer({**login_settings(login), "group.id": login["group"], **settings})
+    consumer.subscribe([login["topic"]])
+
+    while True:
+        m = consumer.poll()
+        if m.error():
+            raise ck.KafkaException(m.error())
+        relay.read(m.partition(), m.offset(), m.value())
+
+
+if __name__ == "__main__" and not relay.run(produce, consume):
     driver.main(Client)

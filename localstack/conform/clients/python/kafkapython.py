@@ -1,6 +1,7 @@
 """The conformance driver of kafka-python."""
 
 import contextlib
+import sys
 
 import kafka
 import kafka.admin as ka
@@ -9,6 +10,7 @@ from kafka.net.sasl.oauth import AbstractTokenProvider
 from kafka.structs import OffsetAndMetadata, TopicPartition
 
 import driver
+import relay
 from driver import EARLIEST, Record
 
 
@@ -19,6 +21,13 @@ def no_error(error):
             raise kafka.errors.KafkaError(error)
     elif error is not None and getattr(error, "errno", 0) != 0:
         raise error if isinstance(error, Exception) else error()
+
+
+def login_settings(login: dict[str, str]) -> dict[str, str]:
+    names = {"bootstrap_servers": "bootstrap", "security_protocol": "protocol", "ssl_cafile": "ca",
+             "ssl_certfile": "pair", "ssl_keyfile": "pair",
+             "sasl_mechanism": "mechanism", "sasl_plain_username": "user", "sasl_plain_password": "secret"}
+    return {name: login[key] for name, key in names.items() if login[key]}
 
 
 class Client:
@@ -34,10 +43,7 @@ class Client:
         class Token(AbstractTokenProvider):
             def token(self):
                 return login["secret"]
-        names = {"bootstrap_servers": "bootstrap", "security_protocol": "protocol", "ssl_cafile": "ca",
-                 "ssl_certfile": "pair", "ssl_keyfile": "pair",
-                 "sasl_mechanism": "mechanism", "sasl_plain_username": "user", "sasl_plain_password": "secret"}
-        producer = kafka.KafkaProducer(**{name: login[key] for name, key in names.items() if login[key]}, sasl_oauth_token_provider=Token(),
+        producer = kafka.KafkaProducer(**login_settings(login), sasl_oauth_token_provider=Token(),
                                        bootstrap_timeout_ms=seconds * 1000, max_block_ms=seconds * 1000)
         try:
             yield lambda: producer.send(login["topic"], b"x").get(seconds)
@@ -187,5 +193,20 @@ class Consumer:
         self.c.close(autocommit=False)
 
 
-if __name__ == "__main__":
+def produce(login: dict[str, str], settings: dict[str, str]) -> None:
+    producer = kafka.KafkaProducer(**login_settings(login), enable_idempotence=True, **settings)
+
+    for line in sys.stdin:
+        value = line.strip()
+        outcome = producer.send(login["topic"], value.encode(), value.encode())
+        outcome.add_callback(lambda sent, _: relay.sent(sent), value)
+        outcome.add_errback(relay.sent, value)
+
+
+def consume(login: dict[str, str], settings: dict[str, str]) -> None:
+    for m in kafka.KafkaConsumer(login["topic"], **login_settings(login), group_id=login["group"], **settings):
+        relay.read(m.partition, m.offset, m.value)
+
+
+if __name__ == "__main__" and not relay.run(produce, consume):
     driver.main(Client)

@@ -12,7 +12,7 @@ import (
 
 // Login is one attempt to write with some credentials; scenarios.md has its file.
 type Login struct {
-	Bootstrap, Topic        string
+	Bootstrap, Topic, Group string
 	Protocol, CA, Pair      string
 	Mechanism, User, Secret string
 	// TLS is made of CA and Pair; nil where the protocol has none.
@@ -35,22 +35,30 @@ func (l Login) Each(ctx context.Context, send func(context.Context) error) error
 }
 
 func logIn(ctx context.Context, c Client, file string) error {
-	text, err := os.ReadFile(file)
+	l, err := readLogin(file)
 	if err != nil {
 		return err
+	}
+	return c.LogIn(ctx, l)
+}
+
+func readLogin(file string) (Login, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return Login{}, err
 	}
 	v := map[string]string{}
 	for line := range strings.Lines(string(text)) {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		v[key] = value
 	}
-	l := Login{Bootstrap: v["bootstrap"], Topic: v["topic"], Protocol: v["protocol"], CA: v["ca"], Pair: v["pair"], Mechanism: v["mechanism"], User: v["user"], Secret: v["secret"]}
-	l.Records, _ = strconv.Atoi(v["records"]) // the runner has written both
+	l := Login{Bootstrap: v["bootstrap"], Topic: v["topic"], Group: v["group"], Protocol: v["protocol"], CA: v["ca"], Pair: v["pair"], Mechanism: v["mechanism"], User: v["user"], Secret: v["secret"]}
+	l.Records, _ = strconv.Atoi(v["records"]) // a relay has neither
 	l.Wait, _ = time.ParseDuration(v["seconds"] + "s")
 	if strings.HasSuffix(l.Protocol, "SSL") {
 		ca, err := os.ReadFile(l.CA)
 		if err != nil {
-			return err
+			return Login{}, err
 		}
 		l.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
 		l.TLS.RootCAs.AppendCertsFromPEM(ca)
@@ -61,5 +69,5 @@ func logIn(ctx context.Context, c Client, file string) error {
 			return &pair, err
 		}
 	}
-	return c.LogIn(ctx, l)
+	return l, nil
 }

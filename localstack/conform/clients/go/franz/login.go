@@ -12,7 +12,7 @@ import (
 	"thermocline/localstack/conform/clients/go/driver"
 )
 
-func (c *client) LogIn(ctx context.Context, l driver.Login) error {
+func loginOptions(l driver.Login) []kgo.Opt {
 	opts := []kgo.Opt{kgo.SeedBrokers(l.Bootstrap), kgo.DefaultProduceTopic(l.Topic), kgo.DialTLSConfig(l.TLS)}
 	salted := scram.Auth{User: l.User, Pass: l.Secret}
 	for _, m := range []sasl.Mechanism{
@@ -22,7 +22,11 @@ func (c *client) LogIn(ctx context.Context, l driver.Login) error {
 			opts = append(opts, kgo.SASL(m))
 		}
 	}
-	cl, err := kgo.NewClient(opts...)
+	return opts
+}
+
+func (c *client) LogIn(ctx context.Context, l driver.Login) error {
+	cl, err := kgo.NewClient(loginOptions(l)...)
 	if err != nil {
 		return err
 	}

@@ -14,7 +14,11 @@ import (
 	"thermocline/localstack/conform/clients/go/driver"
 )
 
-func main() { driver.Main(connect) }
+func main() {
+	if !driver.RunRelay(produce, consume) {
+		driver.Main(connect)
+	}
+}
 
 type client struct {
 	*admin

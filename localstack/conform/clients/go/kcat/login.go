@@ -16,15 +16,7 @@ func (c *client) LogIn(ctx context.Context, l driver.Login) error {
 	case l.Records > 1:
 		return driver.NotApplicable("kcat ends when its only connection does, and logs in again only with librdkafka 2.2 or later")
 	}
-	args := []string{"-P", "-b", l.Bootstrap, "-t", l.Topic}
-	for name, value := range map[string]string{
-		"security.protocol": l.Protocol, "ssl.ca.location": l.CA, "ssl.certificate.location": l.Pair, "ssl.key.location": l.Pair,
-		"sasl.mechanism": l.Mechanism, "sasl.username": l.User, "sasl.password": l.Secret,
-	} {
-		if value != "" {
-			args = append(args, "-X", name+"="+value)
-		}
-	}
+	args := append(loginArgs(l), "-P", "-t", l.Topic)
 	return l.Each(ctx, func(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, "kcat", args...)
 		cmd.Stdin = strings.NewReader("x\n")
@@ -33,4 +25,17 @@ func (c *client) LogIn(ctx context.Context, l driver.Login) error {
 		}
 		return nil
 	})
+}
+
+func loginArgs(l driver.Login) []string {
+	args := []string{"-b", l.Bootstrap}
+	for name, value := range map[string]string{
+		"security.protocol": l.Protocol, "ssl.ca.location": l.CA, "ssl.certificate.location": l.Pair, "ssl.key.location": l.Pair,
+		"sasl.mechanism": l.Mechanism, "sasl.username": l.User, "sasl.password": l.Secret,
+	} {
+		if value != "" {
+			args = append(args, "-X", name+"="+value)
+		}
+	}
+	return args
 }

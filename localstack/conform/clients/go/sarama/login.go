@@ -9,9 +9,7 @@ import (
 	"thermocline/localstack/conform/clients/go/driver"
 )
 
-func (c *client) LogIn(ctx context.Context, l driver.Login) error {
-	cfg := config()
-	cfg.Producer.Return.Successes, cfg.Producer.RequiredAcks, cfg.Metadata.Retry.Max = true, sarama.WaitForAll, 2
+func secure(cfg *sarama.Config, l driver.Login) {
 	cfg.Net.TLS.Enable, cfg.Net.TLS.Config = l.TLS != nil, l.TLS
 	s := &cfg.Net.SASL
 	s.Enable, s.Mechanism, s.User, s.Password, s.TokenProvider = l.Mechanism != "", sarama.SASLMechanism(l.Mechanism), l.User, l.Secret, token(l.Secret)
@@ -21,8 +19,14 @@ func (c *client) LogIn(ctx context.Context, l driver.Login) error {
 		}
 		return &scramClient{hash: scram.SHA512}
 	}
+}
+
+func (c *client) LogIn(ctx context.Context, l driver.Login) error {
+	cfg := config()
+	cfg.Producer.Return.Successes, cfg.Producer.RequiredAcks, cfg.Metadata.Retry.Max = true, sarama.WaitForAll, 2
+	secure(cfg, l)
 	if l.Mechanism == "PLAIN" && l.TLS == nil { // the only client left that speaks SaslHandshake v0
-		s.Version, cfg.ApiVersionsRequest, cfg.Version = sarama.SASLHandshakeV0, false, sarama.V2_1_0_0
+		cfg.Net.SASL.Version, cfg.ApiVersionsRequest, cfg.Version = sarama.SASLHandshakeV0, false, sarama.V2_1_0_0
 	}
 	p, err := sarama.NewSyncProducer([]string{l.Bootstrap}, cfg)
 	if err != nil {
