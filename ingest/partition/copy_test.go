@@ -2,6 +2,8 @@ package partition
 
 import (
 	"bytes"
+	"encoding/binary"
+	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -58,6 +60,32 @@ func TestCopiesContinueTheLog(t *testing.T) {
 	for epoch, expected := range map[int32]int64{7: 52, 8: 52, 9: 54, 12: 54, 1005: 55} {
 		_, end, _ := v.EpochEnd(epoch)
 		want(t, "end of an epoch", end, expected)
+	}
+}
+
+// emptiedByKafka is what its cleaner leaves of a producer's last batch: a header that still has a timestamp.
+func emptiedByKafka(t *testing.T, ts int64) batch.Batch {
+	const crcAt, checkedFrom, maxTimestampAt = 17, 21, 35
+
+	b, err := batch.Retain(from(7, 0, 0, 1), batch.KeepHorizon, func(batch.Record) bool { return false })
+	wantErr(t, err, nil)
+
+	binary.BigEndian.PutUint64(b[maxTimestampAt:], uint64(ts))
+	binary.BigEndian.PutUint32(b[crcAt:], crc32.Checksum(b[checkedFrom:], crc32.MakeTable(crc32.Castagnoli)))
+	return b
+}
+
+func TestLookUpsByTimePassEmptyCopies(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.mirror(k)
+	d.must(&Copy{k, stamped(emptiedByKafka(t, 3000), 0, 3)})
+	d.must(&Copy{k, stamped(plain(1, 2000), 1, 3)})
+
+	v := d.view(k)
+	for name, rows := range map[string][]TailRef{"since a time": v.TailSince(1000, v.HW), "the largest time": v.TailMax(v.HW)} {
+		if len(rows) != 1 || rows[0].First != 1 {
+			t.Errorf("%s: expected the batch at offset 1, found %v", name, rows)
+		}
 	}
 }
 

@@ -1,6 +1,10 @@
 package partition
 
-import "sort"
+import (
+	"sort"
+
+	"thermocline/wal/batch"
+)
 
 // chunkRows is the length of a full chunk of rows: 3.5 KiB. A partition with
 // few rows has a short one only, so that 100,000 nearly idle ones cost little.
@@ -85,6 +89,10 @@ func (t *tail) findIndexAfter(index uint64) int {
 	return sort.Search(t.rows, func(i int) bool { return t.at(i).Index > index })
 }
 
+// hasRecords is false for a header alone. A mirror copies such batches from Kafka,
+// whose cleaner leaves them their timestamps.
+func hasRecords(r *TailRef) bool { return r.Len != batch.HeaderLen }
+
 // findTime returns the first row, from the given one on, that begins below upTo
 // and has a timestamp of ts or later; -1 if none has. Whole chunks are passed over
 // by their maximum.
@@ -98,7 +106,7 @@ func (t *tail) findTime(from int, ts, upTo int64) int {
 		if r.First >= upTo {
 			return -1
 		}
-		if r.MaxTimestamp >= ts {
+		if r.MaxTimestamp >= ts && hasRecords(r) {
 			return i
 		}
 		i++
@@ -119,7 +127,7 @@ func (t *tail) findMax(from int, upTo int64) int {
 		if r.First >= upTo {
 			break
 		}
-		if r.MaxTimestamp > most {
+		if r.MaxTimestamp > most && hasRecords(r) {
 			best, most = i, r.MaxTimestamp
 		}
 		i++
