@@ -139,8 +139,9 @@ apps: ## MirrorMaker 2, Flink, Spark and Debezium, each while a broker is killed
 exactly-once: ## Streams, Connect, a Java job and 64 sources with exactly-once guarantees while brokers are killed and paused: make exactly-once [SOAK=15m]
 	THERMOCLINE_SOAK=$(SOAK) $(GO) test -timeout 24h -count=1 -v -tags kafkatools -run 'TestStreamsCountsOnce|TestConnectCopiesOnce|TestJavaJobCopiesOnce|TestManySourcesCopyOnce' ./localstack/kafkatools
 
-mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address; with Kerberos and quotas (needs Java 17, Maven and MIT Kerberos)
-	$(GO) test -timeout 20m -count=1 -v -tags kafkatools -run TestMovingInFromKafka ./localstack/faults
+mirror: ## move in from Apache Kafka under load, with a Java consumer group that changes its address; with Kerberos and quotas; with random pauses, against what each group gets from Kafka (needs Java 17, Maven and MIT Kerberos): make mirror [SEED=n] [STORIES=24]
+	$(GO) test -timeout 24h -count=1 -parallel 6 -v -tags kafkatools -run '$(if $(SEED),,TestMovingInFromKafka|)TestMirrorWithRandomPauses' ./localstack/faults \
+	  -args -mirror.seeds=$(or $(STORIES),$(if $(SEED),1,24)) $(if $(SEED),-mirror.first=$(SEED))
 
 differential: ## the same random requests to Apache Kafka and to us, answers compared (needs Java 17 and Maven): make differential [SEED=n] [STEPS=n]
 	DIFFERENTIAL_SEED="$(SEED)" DIFFERENTIAL_STEPS="$(STEPS)" \

@@ -2,7 +2,6 @@ package faults_test
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -52,10 +51,7 @@ func (m *migration) refuses(says string, args ...string) {
 
 // watchCutOver runs a cut-over, and calls waits whenever that says so.
 func (m *migration) watchCutOver(waits func(), args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(m.ctx, time.Minute)
-	defer cancel()
-
-	cmd := exec.CommandContext(ctx, binary, append([]string{"mirror", "--from", m.from[0], "-b", m.to[0], "--cut-over", "--quiet-for=0"}, args...)...)
+	cmd := exec.CommandContext(m.ctx, binary, append([]string{"mirror", "--from", m.from[0], "-b", m.to[0], "--cut-over", "--quiet-for=0"}, args...)...)
 	pipe, err := cmd.StdoutPipe()
 	must(m.t, err)
 	cmd.Stderr = cmd.Stdout
@@ -70,7 +66,7 @@ func (m *migration) watchCutOver(waits func(), args ...string) (string, error) {
 	}
 
 	err = cmd.Wait()
-	if ctx.Err() != nil {
+	if m.ctx.Err() != nil {
 		m.t.Fatalf("the cut-over neither ends nor refuses:\n%s", &out)
 	}
 	return out.String(), err
