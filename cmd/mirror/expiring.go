@@ -16,7 +16,7 @@ import (
 )
 
 // Kafka deletes whole segments, so it keeps records beyond retention.ms and retention.bytes. This cluster
-// deletes batch by batch, and begins with that right after the cut-over.
+// may delete batch by batch, and begins with that right after the cut-over.
 
 // noLimit is a retention that keeps everything.
 const noLimit = -1

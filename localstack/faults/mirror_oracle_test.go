@@ -122,18 +122,21 @@ func (s *story) hasLostTransactions(r refusal) bool {
 }
 
 // nextUnread returns the batches of the target, from the one with the record that a group would get next from Kafka.
-func (s *story) nextUnread(r refusal) []batch.Batch {
-	unread := s.consume(s.source, r.name, r.partition, s.offset(s.source, r.group, r.name, r.partition), kgo.ReadUncommitted())
+func (s *story) nextUnread(group, topic string, p int32) []batch.Batch {
+	unread := s.consume(s.source, topic, p, s.offset(s.source, group, topic, p), kgo.ReadUncommitted())
 	if len(unread) == 0 {
-		s.t.Fatalf("the group has nothing to read in Kafka: %s", r.line)
+		return nil
 	}
-	return slices.DeleteFunc(s.batches(s.target, r.name, r.partition), func(b batch.Batch) bool { return b.LastOffset() < unread[0].Offset })
+	return slices.DeleteFunc(s.batches(s.target, topic, p), func(b batch.Batch) bool { return b.LastOffset() < unread[0].Offset })
 }
 
-func (s *story) losesByTime(r refusal) bool { return r.topic.byTime && hasExpired(s.nextUnread(r)[0]) }
+func (s *story) losesByTime(r refusal) bool {
+	unread := s.nextUnread(r.group, r.name, r.partition)
+	return r.topic.byTime && len(unread) > 0 && hasExpired(unread[0])
+}
 
 func (s *story) losesBySize(r refusal) bool {
-	return r.topic.bySize && sizeHere(s.nextUnread(r)) >= storyBytes
+	return r.topic.bySize && sizeHere(s.nextUnread(r.group, r.name, r.partition)) >= storyBytes
 }
 
 func (s *story) isLargerHere(r refusal) bool {

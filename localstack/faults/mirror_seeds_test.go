@@ -70,6 +70,7 @@ func TestMirrorWithRandomPauses(t *testing.T) {
 			s.cleanerCheckpoint = filepath.Join(from.LogDir(0), "cleaner-offset-checkpoint")
 			s.tell()
 			s.cutOver()
+			s.checkSizes()
 			s.compareGroups(false)
 			s.awaitUpkeep()
 			s.compareGroups(true)
@@ -163,6 +164,24 @@ func (s *story) awaitUpkeep() {
 				}
 				return nil
 			}))
+		}
+	}
+}
+
+// checkSizes fails if retention.bytes may delete what a group has yet to read. Whether it does depends on
+// which batches have been uploaded together, so reading alone would seldom show it.
+func (s *story) checkSizes() {
+	for _, topic := range s.topics {
+		for p := range topic.partitions {
+			for _, group := range s.groups {
+				if !topic.bySize || s.offset(s.source, group, topic.name, p) < 0 {
+					continue
+				}
+
+				if bytes := sizeHere(s.nextUnread(group, topic.name, p)); bytes >= storyBytes {
+					s.t.Fatalf("%s in %s/%d: expected less than %d bytes after its next batch, found %d", group, topic.name, p, storyBytes, bytes)
+				}
+			}
 		}
 	}
 }
