@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"log"
 	"os"
 	"strings"
 )
@@ -30,7 +29,7 @@ func RunRelay(produce, consume func(context.Context, Relay) error) bool {
 
 	login, err := readLogin(os.Args[2])
 	if err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 
 	r := Relay{Login: login, Settings: map[string]string{}}
@@ -43,7 +42,7 @@ func RunRelay(produce, consume func(context.Context, Relay) error) bool {
 	}
 
 	if err := role(context.Background(), r); err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 	return true
 }
@@ -73,13 +72,20 @@ func (Relay) Values() iter.Seq[string] {
 // Sent reports what became of a value.
 func (Relay) Sent(value []byte, err error) {
 	if err != nil {
-		fmt.Printf("failed %s %v\n", value, err)
+		say("failed %s %v\n", value, err)
 		return
 	}
-	fmt.Printf("acknowledged %s\n", value)
+	say("acknowledged %s\n", value)
 }
 
 // Read reports a record.
 func (Relay) Read(partition int32, offset int64, value []byte) {
-	fmt.Printf("read %d %d %s\n", partition, offset, value)
+	say("read %d %d %s\n", partition, offset, value)
+}
+
+// say writes a line of the report.
+func say(format string, args ...any) {
+	if _, err := fmt.Fprintf(os.Stdout, format, args...); err != nil {
+		panic(err) // nobody listens any more
+	}
 }

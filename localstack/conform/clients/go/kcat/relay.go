@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 
 	"thermocline/localstack/conform/clients/go/driver"
 )
@@ -42,6 +43,11 @@ func produce(ctx context.Context, r driver.Relay) error {
 	return cmd.Process.Kill()
 }
 
+// consume becomes kcat, which as a child would outlive a test that is killed.
 func consume(ctx context.Context, r driver.Relay) error {
-	return relayCommand(ctx, r, "-q", "-u", "-f", `read %p %o %s\n`, "-G", r.Group, r.Topic).Run()
+	cmd := relayCommand(ctx, r, "-q", "-u", "-f", `read %p %o %s\n`, "-G", r.Group, r.Topic)
+	if cmd.Err != nil {
+		return cmd.Err
+	}
+	return syscall.Exec(cmd.Path, cmd.Args, os.Environ())
 }
