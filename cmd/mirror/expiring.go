@@ -46,7 +46,10 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 // of those that have expired, below kept, or for the partition's size.
 func (m *mirror) checkUnread(ctx context.Context, p *pair, next, kept int64) error {
 	const remedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
-	if next >= kept && p.retentionBytes == noLimit {
+
+	// An expired batch stays behind a younger one, but only until compaction removes that one.
+	expiresAnywhere := p.compacted && p.retentionMillis != noLimit
+	if next >= kept && !expiresAnywhere && p.retentionBytes == noLimit {
 		return nil
 	}
 
@@ -56,6 +59,10 @@ func (m *mirror) checkUnread(ctx context.Context, p *pair, next, kept int64) err
 		return err
 	}
 	unread := max(next, b.BaseOffset())
+
+	if expiresAnywhere && b.MaxTimestamp() < time.Now().UnixMilli()-p.retentionMillis {
+		kept = max(kept, b.LastOffset()+1)
+	}
 
 	// A batch is as old as its newest record. One without timestamps begins to age when it is uploaded.
 	if b.LastOffset() < kept && b.MaxTimestamp() >= 0 {

@@ -39,8 +39,8 @@ type topic struct {
 type pair struct {
 	from, to  log
 	compacted bool
-	// retentionBytes is what limits its size after the cut-over, or noLimit.
-	retentionBytes int64
+	// retentionBytes and retentionMillis are what limits it after the cut-over, or noLimit.
+	retentionBytes, retentionMillis int64
 	// open: a transaction was open at the end of the copy when it was surveyed.
 	open bool
 	// grew: something has been copied since.
@@ -155,7 +155,10 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 	}
 	for _, t := range topics {
 		for n := range int32(min(len(t.from.Partitions), len(t.to.Partitions))) {
-			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts(), retentionBytes: t.fromConfig.limit("retention.bytes")}
+			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts()}
+			p.retentionBytes = t.fromConfig.limit("retention.bytes")
+			p.retentionMillis = t.fromConfig.limit("retention.ms")
+
 			var stable int64
 			var err error
 			for i, into := range []*int64{&p.to.start, &p.to.end, &stable, &p.from.start, &p.from.end} {

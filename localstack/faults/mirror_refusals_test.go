@@ -150,6 +150,21 @@ func TestCutOverAcceptsAnOldRecordInANewBatch(t *testing.T) {
 	m.mustMirror("--cut-over", "--quiet-for=0")
 }
 
+// Retention stops at the first batch until compaction has removed it, and then deletes the second.
+func TestCutOverNamesAnOldKeyBehindANewOne(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1, "cleanup.policy=compact,delete", "retention.ms=3600000")
+
+	m.kilobytes("orders", "often")
+	old := &kgo.Record{Topic: "orders", Key: []byte("once"), Value: []byte{}, Timestamp: time.Now().Add(-2 * time.Hour)}
+	must(t, m.client(m.from).ProduceSync(m.ctx, old).FirstErr())
+	m.kilobytes("orders", "often")
+
+	m.commit(m.source, "slow", 1)
+	m.refuses(`group "slow" in orders/0: it has yet to read the offsets 1 to 1, which are older than retention.ms`)
+}
+
 func TestCutOverNamesWhatTheSourceHasDropped(t *testing.T) {
 	t.Parallel()
 	m := smallMigration(t, nil)
