@@ -22,7 +22,7 @@ LONGEST = ./localstack/sim ./localstack/faults ./localstack/stranger ./metadata/
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
-  vet lint cross compat test race cover sim lives fuzz check stores tables browser alerts check-packages \
+  vet lint cross compat test race cover sim lives fuzz check stores failover tables browser alerts check-packages \
   conform kafka-tools apps exactly-once mirror differential bulk compaction \
   chaos availability disks upgrade elastic soak transactions \
   bench stages loads history growth
@@ -104,7 +104,10 @@ check: ## what `test` cannot do with Go alone: strace on live brokers, kcat, the
 	$(GO) test -timeout 20m -count=1 -tags outside ./localstack/outside/...
 
 stores: ## the store's contract and a cluster's life on real stores (needs micromamba, or minio, mc and weed; Java 17, Maven and kcat; for ceph its packages): make stores [STORES=minio,minio@2024.02.06,seaweedfs,ceph] [LONG=1]
-	STORES="$(STORES)" $(GO) test -timeout 60m -count=1 -v -tags stores $(if $(LONG),,-skip TestCopyKeepsUp) ./localstack/stores
+	STORES="$(STORES)" $(GO) test -timeout 60m -count=1 -v -tags stores $(if $(LONG),,-skip 'TestCopyKeepsUp|TestMoveAndGetBack') ./localstack/stores
+
+failover: ## every client library through a sudden and a planned failover, and all commands of docs/second-site.md (needs what `stores` does, and Python): make failover [CLIENTS=java3,sarama,…]
+	CLIENTS="$(or $(CLIENTS),all)" $(GO) test -timeout 60m -count=1 -v -tags stores -run 'TestFailOverAndBack|TestMoveAndGetBack' ./localstack/stores
 
 tables: ## query engines answer generated filters on generated tables, and read tables after faults and a restore (needs Python; for Spark also Java 17 and Maven, for Trino Maven and Java 24 or later as JAVA_HOME): make tables [SEED=n] [ENGINES=duckdb,pyiceberg,clickhouse,datafusion,spark,trino] [MOVE_TO=seaweedfs]
 	SEED="$(SEED)" ENGINES="$(ENGINES)" MOVE_TO="$(MOVE_TO)" $(GO) test -timeout 30m -count=1 -v -tags stores $(if $(findstring spark,$(ENGINES)),,-skip TestSpark) ./localstack/tables

@@ -4,47 +4,45 @@ package stores
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
+	"golang.org/x/sync/errgroup"
 
-	"thermocline/cmd/certs"
+	"thermocline/localstack/conform"
 	"thermocline/localstack/faults"
-	"thermocline/localstack/kafka"
-	"thermocline/localstack/processes"
 	"thermocline/wal/sleep"
 )
 
 const (
-	secured                    = "SASL_SSL"
 	topic                      = "flights"
 	clientUser, clientPassword = "shop", "a long password"
+
+	// feedEvery is the pause between two values for a producer.
+	feedEvery = 100 * time.Millisecond
 )
 
-var libraries = []string{"java", "librdkafka", "franz-go"}
-
-// bootstrapName stands in for a name in the DNS: it passes connections on to the site that it was last moved to.
+// bootstrapName is a TCP proxy: it passes connections on to the site that it was last moved to.
 type bootstrapName struct {
 	addr   string
-	target atomic.Pointer[string]
+	target atomic.Pointer[cluster]
 }
 
-func startName(t *testing.T, c *processes.Cluster) *bootstrapName {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+func startName(t *testing.T, host string, c *cluster) *bootstrapName {
+	l, err := net.Listen("tcp", net.JoinHostPort(host, "9092"))
 	must(t, err)
 	t.Cleanup(func() { _ = l.Close() })
 
@@ -58,12 +56,12 @@ func startName(t *testing.T, c *processes.Cluster) *bootstrapName {
 	return n
 }
 
-func (n *bootstrapName) moveTo(c *processes.Cluster) { n.target.Store(&c.BootstrapOf(secured)[0]) }
+func (n *bootstrapName) moveTo(c *cluster) { n.target.Store(c) }
 
 // pass ends when either side closes its connection.
 func (n *bootstrapName) pass(client net.Conn) {
 	defer func() { _ = client.Close() }()
-	broker, err := net.Dial("tcp", *n.target.Load())
+	broker, err := net.Dial("tcp", n.target.Load().bootstrap())
 	if err != nil {
 		return
 	}
@@ -75,205 +73,216 @@ func (n *bootstrapName) pass(client net.Conn) {
 	_, _ = io.Copy(client, broker)
 }
 
-// clients are a producer and a group's consumer of each library. None of them is ever restarted.
-type clients struct {
-	*testing.T
-	stopFeeding context.CancelFunc
-	feeding     sync.WaitGroup
-	// sent is how many values each producer was given: its library's name, and a number from 0 on.
-	sent atomic.Int64
+// library is a client library, and what the manual says that it needs.
+type library struct {
+	// driver is its name in package conform, and row that in the manual's table.
+	driver, row string
+	idempotent  bool
 
-	mu sync.Mutex
-	// read has the values that each consumer has got, and places what each offset has meant.
-	read   map[string]map[string]bool
-	places map[string]string
+	relay              conform.Relay
+	producer, consumer needs
 }
 
-func startClients(t *testing.T, bootstrap, authority string) *clients {
-	c := &clients{T: t, read: map[string]map[string]bool{}, places: map[string]string{}}
-	for _, library := range libraries {
-		c.read[library] = map[string]bool{}
+var allLibraries = []library{
+	{driver: "java4", row: "Java 4", idempotent: true},
+	{driver: "java3", row: "Java 3.9", idempotent: true},
+	{driver: "kcat", row: "librdkafka 2.0", idempotent: true},
+	{driver: "confluent", row: "librdkafka 2.16", idempotent: true},
+	{driver: "franz", row: "franz-go", idempotent: true},
+	{driver: "sarama", row: "sarama", idempotent: true},
+	{driver: "kafkago", row: "kafka-go"},
+	{driver: "kafkapython", row: "kafka-python", idempotent: true},
+}
+
+// value is the n-th that the library's producer is given.
+func (l *library) value(n int) string { return fmt.Sprintf("%s-%d", l.driver, n) }
+
+// needs is a cell of the manual's table.
+type needs struct {
+	settings []string
+	restart  bool
+}
+
+var settingInCell = regexp.MustCompile("`([^`]+)`")
+
+func readNeeds(cell string) needs {
+	n := needs{restart: strings.Contains(cell, "restart")}
+	for _, m := range settingInCell.FindAllStringSubmatch(cell, -1) {
+		n.settings = append(n.settings, m[1])
+	}
+	return n
+}
+
+// installLibraries returns those that CLIENTS names.
+func installLibraries(t *testing.T) (chosen []*library) {
+	names := strings.Split(cmp.Or(os.Getenv("CLIENTS"), "java4,kcat,franz"), ",")
+	var known []string
+	for _, l := range allLibraries {
+		known = append(known, l.driver)
+		if names[0] == "all" || slices.Contains(names, l.driver) {
+			chosen = append(chosen, &l)
+		}
+	}
+	if len(chosen) < len(names) {
+		t.Fatalf("CLIENTS: expected all, or some of %s; found %s", strings.Join(known, ","), strings.Join(names, ","))
 	}
 
-	send := []func(string){c.startJava(bootstrap, authority), c.startKcat(bootstrap, authority), c.startFranz(bootstrap, authority)}
-	ctx, stop := context.WithCancel(t.Context())
-	c.stopFeeding = stop
-	c.feeding.Go(func() {
-		for sleep.For(ctx, 20*time.Millisecond) {
-			for i, library := range libraries {
-				send[i](fmt.Sprintf("%s-%d", library, c.sent.Load()))
+	page, dir := readPage(t), t.TempDir()
+	var installing errgroup.Group
+	for _, l := range chosen {
+		cells := regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(l.row) + `[^|]*\|([^|]*)\|([^|]*)\|$`).FindStringSubmatch(page)
+		if cells == nil {
+			t.Fatalf("the page has no row that says what the producers and consumers of %s need", l.row)
+		}
+		l.producer, l.consumer = readNeeds(cells[1]), readNeeds(cells[2])
+
+		installing.Go(func() (err error) {
+			l.relay, err = conform.InstallRelay(t.Context(), l.driver, "../conform/clients", dir)
+			return err
+		})
+	}
+	must(t, installing.Wait())
+	return chosen
+}
+
+// clients are a producer and a group's consumer of each library. They get what the manual's table says, and nothing else.
+type clients struct {
+	*testing.T
+	ledger *ledger
+	// dir has their logins and logs.
+	dir          string
+	applications []*application
+
+	feeding     context.Context
+	stopFeeding context.CancelFunc
+}
+
+// application is a library's producer or consumer.
+type application struct {
+	*library
+	role string
+	needs
+	// kill returns once all that it has printed is in the ledger.
+	kill func()
+}
+
+func startClients(t *testing.T, libraries []*library, bootstrap, authority string) *clients {
+	c := &clients{T: t, ledger: newLedger(libraries), dir: t.TempDir()}
+	c.feeding, c.stopFeeding = context.WithCancel(t.Context())
+
+	t.Cleanup(func() {
+		for _, a := range c.applications {
+			a.kill()
+			if said, _ := os.ReadFile(c.logOf(a)); t.Failed() {
+				t.Logf("%s, to %s, has said last:\n%s", a.driver, a.role, said[max(len(said)-2000, 0):])
 			}
-			c.sent.Add(1)
 		}
 	})
+
+	for _, l := range libraries {
+		login := fmt.Appendf(nil, "bootstrap=%s\ntopic=%s\ngroup=%s\nprotocol=SASL_SSL\nca=%s\npair=\nmechanism=SCRAM-SHA-512\nuser=%s\nsecret=%s\n",
+			bootstrap, topic, l.driver, authority, clientUser, clientPassword)
+		must(t, os.WriteFile(c.loginOf(l), login, 0o600))
+
+		for _, a := range []*application{{library: l, role: "produce", needs: l.producer}, {library: l, role: "consume", needs: l.consumer}} {
+			c.start(a)
+			c.applications = append(c.applications, a)
+		}
+	}
 	return c
 }
 
-func (c *clients) note(library, partition, offset, value string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	place := partition + " " + offset
-	if before, known := c.places[place]; known && before != value {
-		c.Errorf("partition and offset %s mean two records: %s and %s", place, before, value)
-	}
-	c.places[place], c.read[library][value] = value, true
+func (c *clients) loginOf(l *library) string { return filepath.Join(c.dir, l.driver+".login") }
+func (c *clients) logOf(a *application) string {
+	return filepath.Join(c.dir, a.driver+"-"+a.role+".log")
 }
 
-var printedRecord = regexp.MustCompile(`^Partition:(\d+)\tOffset:(\d+)\t(.*)$`)
-
-// tool starts a program that takes values on its input, or prints records. It ends with the test.
-func (c *clients) tool(library, program string, args ...string) io.WriteCloser {
-	log, err := os.CreateTemp(c.TempDir(), "")
+func (c *clients) start(a *application) {
+	log, err := os.OpenFile(c.logOf(a), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	must(c.T, err)
-	cmd := exec.CommandContext(c.Context(), program, args...)
-	cmd.Stderr = log
+	defer func() { _ = log.Close() }() // the process has its own
 
+	ctx, kill := context.WithCancel(c.Context())
+	cmd := a.relay.Command(ctx, a.role, c.loginOf(a.library), a.settings...)
+	cmd.Stderr = log
 	input, errIn := cmd.StdinPipe()
 	output, errOut := cmd.StdoutPipe()
-	if err := errors.Join(errIn, errOut, cmd.Start()); err != nil {
-		c.Fatalf("%s (Debian: apt-get install kcat default-jre-headless): %v", program, err)
-	}
 
-	var reading sync.WaitGroup
-	reading.Go(func() {
+	var running sync.WaitGroup
+	a.kill = func() {
+		kill()
+		running.Wait()
+	}
+	must(c.T, errors.Join(errIn, errOut, cmd.Start()))
+
+	running.Go(func() {
 		for lines := bufio.NewScanner(output); lines.Scan(); {
-			if m := printedRecord.FindStringSubmatch(lines.Text()); m != nil {
-				c.note(library, m[1], m[2], m[3])
+			c.ledger.note(a.library, lines.Text())
+		}
+
+		// One that needs a restart may end first. If it ends at another time, its records are missed.
+		if err := cmd.Wait(); ctx.Err() == nil && !a.restart {
+			c.ledger.complain(a.library, "it has ended by itself, when it was to %s: %v", a.role, err)
+		}
+	})
+
+	if a.role == "produce" {
+		running.Go(func() {
+			for sleep.For(ctx, feedEvery) && c.feeding.Err() == nil {
+				_, _ = fmt.Fprintln(input, c.ledger.give(a.library)) // The end of a producer is noted above.
 			}
-		}
-	})
-
-	c.Cleanup(func() {
-		reading.Wait()
-		_, _ = cmd.Wait(), log.Close() // it was killed
-		if said, _ := os.ReadFile(log.Name()); c.Failed() {
-			c.Logf("%s has said last:\n%s", library, said[max(len(said)-3000, 0):])
-		}
-	})
-	return input
-}
-
-func (c *clients) startJava(bootstrap, authority string) func(string) {
-	cache, err := os.UserCacheDir()
-	must(c.T, err)
-	libs, err := kafka.Jars(c.Context(), filepath.Join(cache, "thermocline"))
-	must(c.T, err)
-
-	properties := filepath.Join(c.TempDir(), "client.properties")
-	must(c.T, os.WriteFile(properties, fmt.Appendf(nil, "security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=%s\nsasl.mechanism=SCRAM-SHA-512\n"+
-		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q;\n", authority, clientUser, clientPassword), 0o600))
-
-	java := func(class string, args ...string) io.Writer {
-		return c.tool("java", "java", append([]string{
-			"-Xmx256m", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", filepath.Join(libs, "*"),
-			"org.apache.kafka.tools." + class, "--bootstrap-server", bootstrap, "--topic", topic, "--command-config", properties,
-		}, args...)...)
+		})
 	}
-	java("consumer.ConsoleConsumer", "--group", "java", "--from-beginning", "--formatter-property", "print.partition=true", "--formatter-property", "print.offset=true")
-
-	// The console has defaults of its own; these are the library's.
-	input := java("ConsoleProducer", "--timeout", "5", "--request-timeout-ms", "30000", "--message-send-max-retries", "2147483647")
-	return func(value string) { _, _ = fmt.Fprintln(input, value) } // finish misses what a dead producer has not sent
 }
 
-func (c *clients) startKcat(bootstrap, authority string) func(string) {
-	kcat := func(args ...string) io.Writer {
-		// -E keeps kcat from ending when all brokers are down, which the library itself outlasts.
-		return c.tool("librdkafka", "kcat", append([]string{
-			"-E", "-b", bootstrap, "-X", "security.protocol=SASL_SSL", "-X", "ssl.ca.location=" + authority,
-			"-X", "sasl.mechanism=SCRAM-SHA-512", "-X", "sasl.username=" + clientUser, "-X", "sasl.password=" + clientPassword,
-		}, args...)...)
-	}
-	kcat("-q", "-u", "-X", "auto.offset.reset=earliest", "-f", `Partition:%p\tOffset:%o\t%s\n`, "-G", "librdkafka", topic)
-
-	// kcat reads its input in blocks, which the empty lines fill. It sends none of them.
-	input := kcat("-P", "-X", "enable.idempotence=true", "-t", topic)
-	return func(value string) { _, _ = fmt.Fprint(input, value, strings.Repeat("\n", 1024)) }
-}
-
-func (c *clients) startFranz(bootstrap, authority string) func(string) {
-	trust, err := certs.Source{Authorities: authority}.ClientConfig()
-	must(c.T, err)
-	login := scram.Auth{User: clientUser, Pass: clientPassword}.AsSha512Mechanism()
-
-	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.DialTLSConfig(trust), kgo.SASL(login),
-		kgo.DefaultProduceTopic(topic), kgo.ConsumerGroup("franz-go"), kgo.ConsumeTopics(topic))
-	must(c.T, err)
-
-	ctx := c.Context()
-	var reading sync.WaitGroup
-	reading.Go(func() {
-		for ctx.Err() == nil {
-			cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) {
-				c.note("franz-go", fmt.Sprint(r.Partition), fmt.Sprint(r.Offset), string(r.Value))
-			})
+// follow has the clients follow the bootstrap name, which has moved.
+func (c *clients) follow() {
+	c.Helper()
+	for _, a := range c.applications {
+		if !a.restart {
+			continue
 		}
-	})
-	c.Cleanup(func() {
-		reading.Wait()
-		cl.Close()
-	})
 
-	return func(value string) { cl.Produce(ctx, kgo.StringRecord(value), nil) }
-}
-
-// missing names a value that a consumer has not got.
-func (c *clients) missing(values ...string) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	for _, value := range values {
-		for consumer, read := range c.read {
-			if !read[value] {
-				return fmt.Errorf("the consumer of %s has not got %s", consumer, value)
-			}
+		a.kill()
+		if a.role == "produce" {
+			c.ledger.abandon(a.library)
 		}
+		c.start(a)
 	}
-	return nil
+	c.awaitFlow()
 }
 
-// awaitFlow waits until each consumer has a value that each producer is given from now on.
+// awaitFlow waits until each producer has a value acknowledged that it is given from now on, and each consumer has them all.
 func (c *clients) awaitFlow() {
 	c.Helper()
-	began, next := time.Now(), c.sent.Load()+1
+	began, values := time.Now(), c.ledger.nextValues()
 
-	for _, library := range libraries {
-		value := fmt.Sprintf("%s-%d", library, next)
-		must(c.T, faults.Until(within(c.T), "all clients go on", func() error { return c.missing(value) }))
-	}
+	c.await("all clients go on", func() error { return errors.Join(c.ledger.unacknowledged(values), c.ledger.unread(values)) })
 	c.Logf("all clients go on after %v", time.Since(began))
 }
 
-// finish checks that each value is in the log or was exported from the lost site, and that each consumer
-// has the whole log, which is given as lines of partition, offset and value.
-func (c *clients) finish(exported []string, readLog func() string) {
-	c.stopFeeding()
-	c.feeding.Wait()
-
-	var log []string
-	must(c.T, faults.Until(within(c.T), "all values have arrived", func() error {
-		kept := map[string]bool{}
-		for _, value := range exported {
-			kept[value] = true
-		}
-
-		log = nil
-		for line := range strings.Lines(readLog()) {
-			fields := strings.Fields(line)
-			log, kept[fields[2]] = append(log, fields[2]), true
-		}
-
-		for _, library := range libraries {
-			for n := range c.sent.Load() {
-				if value := fmt.Sprintf("%s-%d", library, n); !kept[value] {
-					return fmt.Errorf("%s is neither in the log nor in the export", value)
-				}
-			}
-		}
-		return nil
+// await ends the test as soon as the ledger has a complaint.
+func (c *clients) await(what string, cond func() error) {
+	c.Helper()
+	must(c.T, faults.Until(within(c.T), what, func() error {
+		must(c.T, c.ledger.complaints())
+		return cond()
 	}))
+}
 
-	must(c.T, faults.Until(within(c.T), "all consumers have the whole log", func() error { return c.missing(log...) }))
-	c.Logf("%d records are in the log, and %d were exported from the lost site", len(log), len(exported))
+// finish holds the ledger against the log. That and the copy, as it was before the loss, are lines of partition, offset
+// and value. exported are the values that only the lost site had.
+func (c *clients) finish(copied string, exported []string, readLog func() string) {
+	c.stopFeeding()
+	c.await("all values are acknowledged", c.ledger.pending)
+
+	var values []string
+	c.await("the log has all that was acknowledged", func() (err error) {
+		values, err = c.ledger.checkLog(readLog(), copied, exported)
+		return err
+	})
+
+	c.await("all consumers have the whole log", func() error { return c.ledger.unread(values) })
+	must(c.T, c.ledger.complaints())
+	c.Logf("%d records are in the log, and %d were exported from the lost site", len(values), len(exported))
 }

@@ -82,9 +82,11 @@ func start(t *testing.T, name string) site {
 	return at
 }
 
+const patience = 3 * time.Minute
+
 // within bounds a test's waiting.
 func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	t.Cleanup(cancel)
 	return ctx
 }
