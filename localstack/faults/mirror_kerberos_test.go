@@ -269,7 +269,7 @@ func TestMovingInFromKafkaWithKerberos(t *testing.T) {
 		},
 	})
 	must(t, err)
-	defer from.Close()
+	defer func() { must(t, from.Close()) }()
 	m := &kerberized{newMigration(t, ctx, from.Bootstrap(), to), k, from.BootstrapOf("SASL_PLAINTEXT")[0]}
 
 	for _, rule := range []*kadm.ACLBuilder{
@@ -300,6 +300,6 @@ func TestMovingInFromKafkaWithQuotas(t *testing.T) {
 
 	from, err := kafka.Start(ctx, kafka.Options{Libs: libs, Dir: t.TempDir(), Nodes: 1, Heap: "400m", Quick: true})
 	must(t, err)
-	defer from.Close()
+	defer func() { must(t, from.Close()) }()
 	newMigration(t, ctx, from.Bootstrap(), to).movesQuotas()
 }
