@@ -19,6 +19,9 @@ type Restoration struct {
 	Shards int
 	// Former are the owners of the clusters that it descends from, unless they were known to be replaced.
 	Former Owners
+	// InCopy tells that its store was a copy, which has kept what the cluster had deleted. Whole tells that
+	// the cluster has got all that such a copy had, so that nothing else there is worth keeping.
+	InCopy, Whole bool
 }
 
 // Owners are the last few of a cluster, the latest first. The rest are empty.
@@ -33,8 +36,10 @@ type restoredRow struct {
 	Cut    uint64 `json:"cut"`
 	At     int64  `json:"at_unix_milli"`
 	Shards int    `json:"shards"`
-	// Older binaries do without this.
+	// Older binaries do without these.
 	Former []string `json:"former_owners,omitempty"`
+	InCopy bool     `json:"in_copy,omitempty"`
+	Whole  bool     `json:"whole,omitempty"`
 }
 
 // Life tells a cluster from those of the same id that were before: a data directory of

@@ -103,7 +103,7 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	if err := p.mark(ctx, &o); err != nil {
 		return err
 	}
-	return p.takeOver(ctx, o.Store, made, former)
+	return p.takeOver(ctx, &o, made, former)
 }
 
 // mark puts the bucket's marker back if it is gone: brokers do not start without it.
@@ -201,7 +201,7 @@ func (p *Plan) newestKeys(ctx context.Context, store object.Store) ([]object.Inf
 }
 
 // takeOver writes the cut that the cluster is founded from.
-func (p *Plan) takeOver(ctx context.Context, store object.Store, snapshots []format.CutSnapshot, former metadata.Owners) error {
+func (p *Plan) takeOver(ctx context.Context, o *Options, snapshots []format.CutSnapshot, former metadata.Owners) error {
 	was, err := metadata.CutCluster(cutRows(p.Cut))
 	if err != nil {
 		return err
@@ -211,13 +211,17 @@ func (p *Plan) takeOver(ctx context.Context, store object.Store, snapshots []for
 		ID: was.ID, Created: was.Created, Owner: rand.Text(),
 		Restored: metadata.Restoration{Cut: p.next, At: now, Shards: len(snapshots), Former: former},
 	}
+	if p.Copy != nil {
+		info.Restored.InCopy = true
+		info.Restored.Whole = len(p.Gaps) == 0 && p.Cut.Number == p.newest.Number && o.To.IsZero()
+	}
 	c := &format.Cut{Cluster: p.Cluster, Owner: info.Owner, Number: p.next, UnixMilli: now.UnixMilli(), Revision: p.Cut.Revision, Snapshots: snapshots}
 	for _, r := range metadata.RestoredRows(cutRows(p.Cut), info, p.found, p.deleted) {
 		c.Rows = append(c.Rows, format.CutRow{Key: r.Key, Value: r.Value})
 	}
-	_, err = archive.WriteCut(ctx, store, c)
+	_, err = archive.WriteCut(ctx, o.Store, c)
 	if errors.Is(err, object.ErrExists) {
-		if there, rerr := archive.ReadCut(ctx, store, p.Cluster, p.next); rerr == nil && there.Owner == info.Owner {
+		if there, rerr := archive.ReadCut(ctx, o.Store, p.Cluster, p.next); rerr == nil && there.Owner == info.Owner {
 			return nil // the answer to an earlier try was lost
 		}
 		return fmt.Errorf("cluster %s has written another checkpoint meanwhile: stop all of its brokers first: %w", p.Cluster, ErrLives)

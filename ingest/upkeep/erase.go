@@ -28,6 +28,7 @@ func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
 		Deadline: u.configuredDeadline(),
 		Held:     u.held(),
 		Cached:   u.cached,
+		Promoted: u.promoted(),
 		Logger:   r.Log,
 		Now:      u.calendar.now,
 		// Uploads that were cut off may hold the same records.
@@ -37,6 +38,32 @@ func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
 	u.erasers.Store(r.ID, e)
 	defer u.erasers.CompareAndDelete(r.ID, e)
 	e.Run(ctx)
+}
+
+// promoted is when the store was last a copy, or the zero time.
+func (u *Upkeep) promoted() time.Time {
+	if restored := u.o.View.Cluster().Info.Restored; restored.InCopy {
+		return restored.At
+	}
+	return time.Time{}
+}
+
+// awaitsScrub tells that a shard's part of the store may still have what a copier has kept there.
+func (u *Upkeep) awaitsScrub(id metadata.ShardID) bool {
+	e, ok := u.eraser(id)
+	return ok && e.AwaitsScrub()
+}
+
+// noteScrubbed ends that wait if a scrub has left no orphan. Beside damage it may not know of all.
+func (u *Upkeep) noteScrubbed(ctx context.Context, r *replica.Replica, found *tiering.ScrubReport) {
+	e, ok := u.eraser(r.ID)
+	if !ok || found.Damaged > 0 || found.Orphans > found.Removed+found.Diverged {
+		return
+	}
+
+	if err := e.Scrubbed(ctx); err != nil {
+		r.Log.Warn("recording that nothing is left of what the copier had kept failed; will retry", "error", err)
+	}
 }
 
 func (u *Upkeep) configuredDeadline() time.Duration {

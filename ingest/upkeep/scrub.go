@@ -65,8 +65,12 @@ const formerKept = 7 * 24 * time.Hour
 
 // spares tells whether what is unknown stays, whoever asks for a look.
 func (u *Upkeep) spares() bool {
-	restored := u.o.View.Cluster().Info.Restored.At
-	return !restored.IsZero() && time.Since(restored) < max(formerKept, u.o.Window)
+	restored := u.o.View.Cluster().Info.Restored
+	kept := max(formerKept, u.o.Window)
+	if restored.Whole { // No other cluster has used the store, and only the copier's checkpoints need what it has kept.
+		kept = u.held()
+	}
+	return !restored.At.IsZero() && time.Since(restored.At) < kept
 }
 
 // scrubs is what a broker remembers of a shard's scrubs. It outlasts the terms: else leaders that change
@@ -116,7 +120,7 @@ func (u *Upkeep) ScrubNowAndThen(ctx context.Context, r *replica.Replica, _ uint
 			return
 		}
 		next := every
-		if found.Young > 0 {
+		if found.Young > 0 || u.awaitsScrub(r.ID) {
 			next = min(every, max(u.o.DeleteDelay, min(every, u.ErasureDeadline())/48)) // they can go then
 		}
 		s.due.Store(new(time.Now().Add(next)))
@@ -167,6 +171,7 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 	}
 	u.Stats.Scrub.Passes.Add(1)
 	u.looks.Store(r.ID, Look{time.Now(), found})
+	u.noteScrubbed(ctx, r, &found)
 	if found.Diverged > 0 {
 		r.Log.Warn("the store has records of a history that the shard has lost, as after a start from older data directories: they are kept. "+
 			"`thermocline scrub --dry-run` names the objects; delete them once nobody wants them back", "objects", found.Diverged)

@@ -14,7 +14,6 @@ const (
 	cutOwnerMax    = 32
 	// cutShardsMax bounds the shards of a cluster: its head is kept in memory.
 	cutShardsMax = 1 << 20
-	cutFolder    = "cuts/"
 	cutSuffix    = ".cut"
 )
 
@@ -58,7 +57,7 @@ func (c *Cut) Snapshot(shard uint32) (CutSnapshot, bool) {
 }
 
 // CutPrefix is the listing prefix of a cluster's cuts.
-func CutPrefix(cluster string) string { return cluster + "/" + cutFolder }
+func CutPrefix(cluster string) string { return FolderCheckpoints.In(cluster) }
 
 // CutKey is the whole key of a cut.
 func CutKey(cluster string, number uint64) string {

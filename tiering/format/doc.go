@@ -21,6 +21,11 @@
 //	<cluster>/progress/<node.id>.json (package witness)
 //	<cluster>/erasure/<shard>.json (package erasure)
 //	<cluster>/moves/<shard>/<term>-<count> (package move)
+//	<cluster>/schemas/entries/<number>, and packs (package schemalog)
+//	<cluster>/tables/<topic>/<topic id>/… (package tables)
+//	<cluster>/handovers/<owner>, copy.json, copy.spare.json, promoted (package storecopy)
+//
+// Layouts is the table of these folders.
 //
 // shard is decimal, the rest are 16 lower-case hexadecimal digits each. term is
 // the uploader's Raft term. A name is never used twice: a repeated upload draws

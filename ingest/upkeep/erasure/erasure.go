@@ -51,6 +51,9 @@ type Options struct {
 	Deadline, Held time.Duration
 	// Cached is how long brokers' caches may keep an object that the store has deleted. It may be nil.
 	Cached func() time.Duration
+	// Promoted is when the store was last a copy, or the zero time. What the copier had kept of removed
+	// records is in orphans since then, which a scrub deletes.
+	Promoted time.Time
 	// Purging is called when a purge begins that nobody has asked for.
 	Purging func()
 	Logger  *slog.Logger
@@ -73,7 +76,9 @@ type progress struct {
 	Purging  int64            `json:"purging,omitempty"`
 	After    format.SegmentID `json:"after,omitempty"`
 	Deleting []deleting       `json:"deleting,omitempty"`
-	CRC32C   uint32           `json:"crc32c,omitempty"`
+	// Scrubbed is Options.Promoted once those orphans are gone.
+	Scrubbed int64  `json:"scrubbed,omitempty"`
+	CRC32C   uint32 `json:"crc32c,omitempty"`
 }
 
 // checksum is that of p's JSON without the checksum.
@@ -144,6 +149,10 @@ func (e *Eraser) Age() time.Duration {
 		since = p.Deleting[0].Since
 	}
 
+	if e.progress.Load() != nil && e.AwaitsScrub() && e.o.Shard.Removals() != 0 {
+		since = e.o.Promoted.UnixMilli()
+	}
+
 	if since == 0 && e.o.Shard.Removals() == p.Digest {
 		return 0
 	}
@@ -152,6 +161,30 @@ func (e *Eraser) Age() time.Duration {
 		return time.Millisecond
 	}
 	return max(time.Millisecond, e.o.Now().Sub(time.UnixMilli(since)))
+}
+
+// AwaitsScrub tells that the store may still have what a copier had kept.
+func (e *Eraser) AwaitsScrub() bool {
+	p := e.progress.Load()
+	return !e.o.Promoted.IsZero() && (p == nil || p.Scrubbed != e.o.Promoted.UnixMilli())
+}
+
+// Scrubbed records that a scrub has left no orphan. It does not wait for a purge, and leaves it to the next scrub then.
+func (e *Eraser) Scrubbed(ctx context.Context) error {
+	if !e.AwaitsScrub() || e.progress.Load() == nil {
+		return nil
+	}
+
+	select {
+	case e.turn <- struct{}{}:
+		defer func() { <-e.turn }()
+	default:
+		return nil
+	}
+
+	p := *e.progress.Load()
+	p.Scrubbed = e.o.Promoted.UnixMilli()
+	return e.save(ctx, p)
 }
 
 // GarbageAge is how old a commit's garbage is at least, if a purge has ended since; else 0. An idle shard's
@@ -175,7 +208,7 @@ func (e *Eraser) step(ctx context.Context, asked bool) error {
 	}
 
 	if e.progress.Load() == nil {
-		if e.o.Shard.Removals() == 0 && !asked {
+		if e.o.Shard.Removals() == 0 && !asked && e.o.Promoted.IsZero() {
 			return nil
 		}
 		if err := e.load(ctx); err != nil {
@@ -273,7 +306,7 @@ func (e *Eraser) finish(p *progress) {
 }
 
 func (e *Eraser) key() string {
-	return format.ObjectKey(e.o.Cluster, fmt.Sprintf("erasure/%d.json", e.o.ID))
+	return fmt.Sprintf("%s%d.json", format.FolderErasure.In(e.o.Cluster), e.o.ID)
 }
 
 // load reads what earlier leaders have left.
@@ -286,6 +319,10 @@ func (e *Eraser) load(ctx context.Context) error {
 	n, err := e.o.Store.GetRange(ctx, e.key(), 0, body)
 	switch {
 	case errors.Is(err, object.ErrNotFound):
+		// A copy has no progress, and the other site's removals may have waited for most of their time.
+		if digest := e.o.Shard.Removals(); digest != 0 && !e.o.Promoted.IsZero() {
+			p = progress{Digest: digest, Purging: e.o.Promoted.UnixMilli()}
+		}
 	case err != nil && !errors.Is(err, object.ErrRange) && !errors.Is(err, object.ErrCorrupt):
 		return err
 	default:
