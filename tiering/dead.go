@@ -86,8 +86,8 @@ func (f *DeadFinder) Find(ctx context.Context, state ScrubState) ([]StoredSegmen
 // present returns the sizes of the state's segments that the store has.
 func (f *DeadFinder) present(ctx context.Context, state *ScrubState) (map[format.Name]int64, error) {
 	own := map[format.Name]bool{}
-	_, err := eachReference(ctx, f.Store, f.Cluster, state.Manifest, func(r reference) error {
-		own[r.name] = true
+	_, err := EachReference(ctx, f.Store, f.Cluster, state.Manifest, func(r Reference) error {
+		own[r.Name] = true
 		return nil
 	})
 	if err != nil {

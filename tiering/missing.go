@@ -12,13 +12,13 @@ import (
 // another size. listed are sizes by a listing; whatever that does not confirm is asked for by name.
 // runLost tells that no copy of some run can be read, so that its segments are not known.
 func Missing(ctx context.Context, store object.Store, cluster string, m *format.Manifest, listed map[format.Name]int64) (keys []string, runLost bool, err error) {
-	runLost, err = eachReference(ctx, store, cluster, m, func(r reference) error {
-		if size, ok := listed[r.name]; ok && size == r.size || r.name.Kind == format.KindRun { // runs are read
+	runLost, err = EachReference(ctx, store, cluster, m, func(r Reference) error {
+		if size, ok := listed[r.Name]; ok && size == r.Size || r.Name.Kind == format.KindRun { // runs are read
 			return nil
 		}
-		info, err := store.Head(ctx, format.ObjectKey(cluster, r.name.Key()))
-		if errors.Is(err, object.ErrNotFound) || err == nil && info.Size != r.size {
-			keys, err = append(keys, r.name.Key()), nil
+		info, err := store.Head(ctx, format.ObjectKey(cluster, r.Name.Key()))
+		if errors.Is(err, object.ErrNotFound) || err == nil && info.Size != r.Size {
+			keys, err = append(keys, r.Name.Key()), nil
 		}
 		return err
 	})

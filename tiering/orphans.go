@@ -79,7 +79,7 @@ func ListOrphans(ctx context.Context, store object.Store, o OrphanOptions, fn fu
 func references(ctx context.Context, store object.Store, o *OrphanOptions) (refs map[format.Name]bool, unsure map[uint32]bool, err error) {
 	refs, unsure = map[format.Name]bool{}, map[uint32]bool{}
 	for _, m := range o.Manifests {
-		lost, err := eachReference(ctx, store, o.Cluster, m, func(r reference) error { refs[r.name] = true; return nil })
+		lost, err := EachReference(ctx, store, o.Cluster, m, func(r Reference) error { refs[r.Name] = true; return nil })
 		if err != nil {
 			return nil, nil, err
 		}
@@ -95,9 +95,9 @@ func Revertible(ctx context.Context, store object.Store, cluster string, present
 	if err != nil {
 		return err
 	}
-	lost, err := eachReference(ctx, store, cluster, earlier, func(r reference) (err error) {
-		if !refs[r.name] && r.name.Kind != format.KindRun { // runs are read, and their second copies not needed
-			_, err = store.Head(ctx, format.ObjectKey(cluster, r.name.Key()))
+	lost, err := EachReference(ctx, store, cluster, earlier, func(r Reference) (err error) {
+		if !refs[r.Name] && r.Name.Kind != format.KindRun { // runs are read, and their second copies not needed
+			_, err = store.Head(ctx, format.ObjectKey(cluster, r.Name.Key()))
 		}
 		return err
 	})
@@ -105,69 +105,4 @@ func Revertible(ctx context.Context, store object.Store, cluster string, present
 		return fmt.Errorf("tiering: shard %d: a run, or a segment of one: %w", present.Shard, object.ErrNotFound)
 	}
 	return err
-}
-
-// reference is an object that a shard refers to.
-type reference struct {
-	name format.Name
-	size int64
-	crc  uint32
-	// twin: it is the second copy of a run, which older runs do not have.
-	twin bool
-	// segment is the row of one, and run that in whose pages its entries are; nil
-	// for one that is in no run yet.
-	segment *format.SegmentRow
-	run     *format.RunRow
-}
-
-// eachReference calls fn with all that a manifest refers to, itself or by its runs.
-// It tells whether a run is lost, and with it the names of its segments.
-func eachReference(ctx context.Context, store object.Store, cluster string, m *format.Manifest, fn func(reference) error) (lost bool, err error) {
-	call := func(key string, r reference) error {
-		if key == "" {
-			return nil
-		}
-		var err error
-		if r.name, err = format.ParseName(key); err != nil {
-			return fmt.Errorf("tiering: shard %d: %w", m.Shard, err)
-		}
-		return fn(r)
-	}
-	segment := func(run *format.RunRow) func(*format.SegmentRow) error {
-		return func(s *format.SegmentRow) error {
-			return call(s.Key, reference{size: s.Size, crc: s.CRC32C, segment: s, run: run})
-		}
-	}
-	var below func(r *format.RunRow) error
-	below = func(r *format.RunRow) error {
-		if r.Key == "" {
-			return nil
-		}
-		if err := call(r.Key, reference{size: r.Size, crc: r.CRC32C}); err != nil {
-			return err
-		}
-		name, _ := format.ParseName(r.Key) // call has read it
-		if err := fn(reference{name: name.Twin(), size: r.Size, crc: r.CRC32C, twin: true}); err != nil {
-			return err
-		}
-		err := eachRow(ctx, store, cluster, r, segment(r), below)
-		if final(err) {
-			lost, err = true, nil
-		}
-		return err
-	}
-	for i := range m.Segments {
-		if err := segment(nil)(&m.Segments[i]); err != nil {
-			return lost, err
-		}
-	}
-	if err := call(m.Fence.Key, reference{size: m.Fence.Size, crc: m.Fence.CRC32C}); err != nil {
-		return lost, err
-	}
-	for i := range m.Runs {
-		if err := below(&m.Runs[i]); err != nil {
-			return lost, fmt.Errorf("tiering: references of shard %d: %w", m.Shard, err)
-		}
-	}
-	return lost, nil
 }

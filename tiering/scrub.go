@@ -171,17 +171,17 @@ func (s *scrub) part(ctx context.Context, kind format.Kind, after string) (last 
 	if err != nil {
 		return "", false, err
 	}
-	var suspects, sound []reference
-	lost, err := eachReference(ctx, s.Store, s.Cluster, state.Manifest, func(r reference) error {
-		key := format.ObjectKey(s.Cluster, r.name.Key())
-		if r.name.Kind != kind || key <= after || more && key > last {
+	var suspects, sound []Reference
+	lost, err := EachReference(ctx, s.Store, s.Cluster, state.Manifest, func(r Reference) error {
+		key := format.ObjectKey(s.Cluster, r.Name.Key())
+		if r.Name.Kind != kind || key <= after || more && key > last {
 			return nil
 		}
-		size, there := objects[r.name]
-		delete(objects, r.name)
+		size, there := objects[r.Name]
+		delete(objects, r.Name)
 		switch {
-		case !there && r.twin:
-		case !there || size != r.size:
+		case !there && r.Twin:
+		case !there || size != r.Size:
 			suspects = append(suspects, r.kept())
 		case s.Verify:
 			sound = append(sound, r.kept())
@@ -205,8 +205,8 @@ func (s *scrub) part(ctx context.Context, kind format.Kind, after string) (last 
 	return last, more, nil
 }
 
-// kept is r with rows of its own: those that eachReference shows are used again.
-func (r reference) kept() reference {
+// kept is r with rows of its own: those that EachReference shows are used again.
+func (r Reference) kept() Reference {
 	if r.segment != nil {
 		r.segment = new(*r.segment)
 	}
@@ -284,7 +284,7 @@ func (s *scrub) orphans(ctx context.Context, state *ScrubState, objects map[form
 }
 
 // check looks at an object that may be damaged, or is to be verified.
-func (s *scrub) check(ctx context.Context, r *reference) error {
+func (s *scrub) check(ctx context.Context, r *Reference) error {
 	problem, err := s.problem(ctx, r)
 	if err != nil {
 		return err
@@ -292,7 +292,7 @@ func (s *scrub) check(ctx context.Context, r *reference) error {
 	if problem == "" {
 		return nil
 	}
-	if still, err := s.referred(ctx, r.name); err != nil || !still {
+	if still, err := s.referred(ctx, r.Name); err != nil || !still {
 		return err // it has been replaced, and deleted
 	}
 	if dead, err := s.dead(ctx, r); err != nil || dead {
@@ -302,7 +302,7 @@ func (s *scrub) check(ctx context.Context, r *reference) error {
 	if len(s.report.Damage) == scrubDamage {
 		return nil
 	}
-	d := Damage{Object: format.ObjectKey(s.Cluster, r.name.Key()), Problem: problem}
+	d := Damage{Object: format.ObjectKey(s.Cluster, r.Name.Key()), Problem: problem}
 	if r.segment != nil && s.Records != nil {
 		pieces, err := s.pieces(ctx, r)
 		if err != nil {
@@ -315,7 +315,7 @@ func (s *scrub) check(ctx context.Context, r *reference) error {
 }
 
 // dead tells that a segment's run leads to none of its records any more.
-func (s *scrub) dead(ctx context.Context, r *reference) (bool, error) {
+func (s *scrub) dead(ctx context.Context, r *Reference) (bool, error) {
 	if r.run == nil || s.Bounds == nil {
 		return false, nil
 	}
@@ -330,31 +330,31 @@ func (s *scrub) dead(ctx context.Context, r *reference) (bool, error) {
 }
 
 // problem says what is wrong with an object; nothing if it is as it was uploaded.
-func (s *scrub) problem(ctx context.Context, r *reference) (string, error) {
-	key := format.ObjectKey(s.Cluster, r.name.Key())
+func (s *scrub) problem(ctx context.Context, r *Reference) (string, error) {
+	key := format.ObjectKey(s.Cluster, r.Name.Key())
 	info, err := s.Store.Head(ctx, key)
 	switch {
 	case errors.Is(err, object.ErrNotFound):
 		return "it is missing", nil
 	case err != nil:
 		return "", err
-	case info.Size != r.size:
-		return fmt.Sprintf("expected %d bytes, found %d", r.size, info.Size), nil
+	case info.Size != r.Size:
+		return fmt.Sprintf("expected %d bytes, found %d", r.Size, info.Size), nil
 	case !s.Verify:
 		return "", nil
 	}
-	crc, err := s.checksum(ctx, key, r.size)
+	crc, err := s.checksum(ctx, key, r.Size)
 	if final(err) {
 		return err.Error(), nil
 	}
 	if err != nil {
 		return "", err
 	}
-	if crc != r.crc {
-		return fmt.Sprintf("expected crc %08x, found %08x", r.crc, crc), nil
+	if crc != r.CRC32C {
+		return fmt.Sprintf("expected crc %08x, found %08x", r.CRC32C, crc), nil
 	}
 	s.report.Verified++
-	s.report.VerifiedBytes += r.size
+	s.report.VerifiedBytes += r.Size
 	return "", nil
 }
 
@@ -379,15 +379,15 @@ func (s *scrub) checksum(ctx context.Context, key string, size int64) (crc uint3
 
 // referred tells whether the shard still refers to an object.
 func (s *scrub) referred(ctx context.Context, name format.Name) (yes bool, err error) {
-	_, err = eachReference(ctx, s.Store, s.Cluster, s.State().Manifest, func(r reference) error {
-		yes = yes || r.name == name
+	_, err = EachReference(ctx, s.Store, s.Cluster, s.State().Manifest, func(r Reference) error {
+		yes = yes || r.Name == name
 		return nil
 	})
 	return yes, err
 }
 
 // pieces lists what a run's pages say of a segment; nil if it is in none.
-func (s *scrub) pieces(ctx context.Context, r *reference) (pieces []format.Extent, err error) {
+func (s *scrub) pieces(ctx context.Context, r *Reference) (pieces []format.Extent, err error) {
 	if r.run == nil {
 		return nil, nil
 	}

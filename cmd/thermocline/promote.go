@@ -313,15 +313,21 @@ type leftBehind struct {
 func (l leftBehind) table(out io.Writer) error {
 	if !l.Complete {
 		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
-	} else if len(l.Partitions) == 0 && len(l.Gaps) == 0 {
+	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage) == 0 {
 		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
 	}
 
 	for _, gap := range l.Gaps {
 		_, _ = fmt.Fprintf(out, "GAP at the promoted site, which the old one may fill: %v\n", gap)
 	}
-	if len(l.Gaps) > 0 {
-		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost segments over. `thermocline replay --store OLD_URL` exports what it cannot.")
+	for _, key := range l.Objects {
+		_, _ = fmt.Fprintf(out, "OBJECT intact only at the old site: %s\n", key)
+	}
+	for _, damage := range l.Damage {
+		_, _ = fmt.Fprintf(out, "DAMAGE at the promoted site: %s\n", damage)
+	}
+	if len(l.Gaps)+len(l.Objects) > 0 {
+		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost objects over. `thermocline replay --store OLD_URL` exports what it cannot.")
 	}
 	for _, change := range l.Schemas {
 		_, _ = fmt.Fprintf(out, "SCHEMA only at the old site: %s\n", change)

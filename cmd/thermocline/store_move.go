@@ -164,7 +164,7 @@ func (m *moving) move(cmd *cobra.Command) error {
 	}
 
 	log.say("checking that nothing needs the old store")
-	checked, err := retirement{brokers: &m.brokers, store: o.To, cluster: cluster, verify: !m.quick, say: log.say}.check(ctx)
+	checked, err := retirement{brokers: &m.brokers, store: o.To, old: o.From, cluster: cluster, verify: !m.quick, say: log.say}.check(ctx)
 	if err != nil {
 		return fmt.Errorf("the cluster uses %s, but KEEP THE OLD STORE until this command succeeds: %w", o.To, err)
 	}

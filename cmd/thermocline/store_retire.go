@@ -25,11 +25,11 @@ const (
 
 // retirement checks, after a move, that nothing needs the old store.
 type retirement struct {
-	brokers *console.Link
-	store   object.Store
-	cluster string
-	verify  bool
-	say     func(format string, args ...any)
+	brokers    *console.Link
+	store, old object.Store
+	cluster    string
+	verify     bool
+	say        func(format string, args ...any)
 }
 
 // retired is what was found in the new store.
@@ -42,6 +42,9 @@ type retired struct {
 
 func (r retirement) check(ctx context.Context) (found retired, err error) {
 	found.Store = r.store.String()
+	if found.Checkpoint, err = r.checkRestore(ctx); err != nil {
+		return found, err
+	}
 
 	err = r.await(ctx, func() (err error) {
 		found.Tables, err = r.checkTables(ctx)
@@ -55,16 +58,25 @@ func (r retirement) check(ctx context.Context) (found retired, err error) {
 		return found, err
 	}
 
-	plan, err := restore.Look(ctx, restore.Options{Store: r.store})
-	if err != nil {
-		return found, err
-	}
-	if len(plan.Gaps) > 0 {
-		return found, errors.New("a restore from it would have gaps, which `thermocline restore --dry-run` names")
-	}
-	found.Checkpoint = plan.Cut.Number
-
 	return found, r.await(ctx, func() error { return r.checkHealth(ctx) })
+}
+
+// checkRestore fails if a restore from the new store would lack something that the old one cannot give. It returns its checkpoint.
+func (r retirement) checkRestore(ctx context.Context) (checkpoint uint64, _ error) {
+	mended, err := restore.MendAfterMove(ctx, r.store, r.old, !r.verify)
+	if mended.Copied > 0 {
+		r.say("the new store had lost %s, which came from the old one again", counted(int64(mended.Copied), "object"))
+	}
+
+	switch {
+	case err != nil:
+		return 0, err
+	case len(mended.Damage) > 0:
+		return 0, fmt.Errorf("a restore from it would lack something: %s", mended.Damage[0])
+	case len(mended.Plan.Gaps) > 0:
+		return 0, errors.New("a restore from it would have gaps, which `thermocline restore --dry-run` names")
+	}
+	return mended.Plan.Cut.Number, nil
 }
 
 // await repeats a check until it passes, for at most retireWithin.

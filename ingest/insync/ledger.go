@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
 )
@@ -27,7 +28,7 @@ var (
 )
 
 // Prefix is the listing prefix of all records of a cluster.
-func Prefix(cluster string) string { return cluster + "/insync/" }
+func Prefix(cluster string) string { return format.FolderInSync.In(cluster) }
 
 // LastTerms is the term of the record in force of each shard that has one.
 func LastTerms(ctx context.Context, store object.Store, cluster string) (map[metadata.ShardID]uint64, error) {

@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/varint"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -30,7 +31,9 @@ type Intents struct {
 	Cluster string
 }
 
-func (s Intents) prefix(shard uint32) string { return fmt.Sprintf("%s/moves/%d/", s.Cluster, shard) }
+func (s Intents) prefix(shard uint32) string {
+	return fmt.Sprintf("%s%d/", format.FolderMoves.In(s.Cluster), shard)
+}
 
 // Write stores an intent in the place of those of earlier attempts. The bucket must have a snapshot
 // in which these are over.

@@ -2,13 +2,10 @@ package restore
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"thermocline/ingest/archive"
-	"thermocline/tiering/object"
-	"thermocline/tiering/schemalog"
+	"thermocline/ingest/restore/internal/storecopy"
 )
 
 // Problems holds a plan that was made after Open against what the copier has recorded. It lists what the copy has
@@ -21,26 +18,8 @@ func (p *Promotion) Problems(ctx context.Context, plan *Plan) (problems []string
 		return problems, nil
 	}
 
-	if plan.Cut.Number < p.whole.Checkpoint {
-		problems = append(problems, fmt.Sprintf("checkpoint %d is missing or damaged: topics, users and groups return as checkpoint %d has them",
-			p.whole.Checkpoint, plan.Cut.Number))
-	}
-	for _, s := range plan.Shards {
-		if s.ago > 0 {
-			problems = append(problems, fmt.Sprintf("shard %d returns from an older snapshot, without the offsets that groups have committed since: "+
-				"a snapshot is missing or damaged", s.ID))
-		}
-	}
-
-	// The registry itself notices a hole in its log, but not that the end is missing.
-	if last := p.whole.Schemas; last > 0 {
-		_, err := p.Copy.Head(ctx, schemalog.EntryKey(p.cluster, last))
-		if errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrCorrupt) {
-			return append(problems, fmt.Sprintf("entry %d of the schema registry's log, the newest, is missing or damaged", last)), nil
-		}
-		return problems, err
-	}
-	return problems, nil
+	lacking, err := storecopy.Inspect(ctx, p.Copy, p.cluster, p.whole)
+	return append(problems, lacking...), err
 }
 
 // SourceIdle is for how long the source had no running cluster, as far as the copy knows. A copier

@@ -221,21 +221,33 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		}
 	}
 
+	// A restore does without the marker, but the copier that follows does not.
+	if _, err := marker.Read(ctx, o.From); err != nil {
+		return nil, false, fmt.Errorf("the source %s: %s: %w", o.From, format.MarkerKey, err)
+	}
 	promoted, err := Look(ctx, Options{Store: o.From})
 	if err != nil {
 		return nil, false, fmt.Errorf("the source %s: %w", o.From, err)
 	}
 
-	if !discard && h.Stage != storecopy.Discarded {
-		if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
-			return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
-		}
+	if h.Stage != storecopy.Discarded {
+		o.Say("checking that the source has all that the destination is to give up")
 		remainder, err := findRemainder(ctx, promoted, o.From, o.To)
 		if err != nil {
 			return nil, false, err
 		}
-		if len(left) > 0 || !complete || !remainder.Empty() {
-			return left, complete, ErrLeftBehind
+		if len(remainder.Objects) > 0 {
+			return nil, false, fmt.Errorf("%w: %s, of which the destination has the only intact copy, so nothing was deleted. "+
+				"`thermocline promote --store SOURCE --old-store DESTINATION` copies such objects over", ErrCopyLoss, remainder.Objects[0])
+		}
+
+		if !discard {
+			if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
+				return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
+			}
+			if len(left) > 0 || !complete || !remainder.Empty() {
+				return left, complete, ErrLeftBehind
+			}
 		}
 	}
 

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -18,13 +19,16 @@ type Remainder struct {
 	Gaps []Gap `json:"gaps,omitempty"`
 	// Schemas describe the changes of the registry that the promoted site lacks.
 	Schemas []string `json:"schemas,omitempty"`
-
-	// missing are the keys of the objects that the promoted site refers to, and has lost.
-	missing []string
+	// Objects are the keys of those beside segments that the promoted site has lost, and the replaced one has intact.
+	Objects []string `json:"objects,omitempty"`
+	// Damage describes what else the promoted site has lost. The replaced one may have the same in another form.
+	Damage []string `json:"damage,omitempty"`
 }
 
 // Empty tells that there is nothing of the kind.
-func (r *Remainder) Empty() bool { return len(r.Gaps) == 0 && len(r.Schemas) == 0 }
+func (r *Remainder) Empty() bool {
+	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage) == 0
+}
 
 // FindRemainder compares a promoted site's store with that of the site which it has replaced.
 func FindRemainder(ctx context.Context, promoted, replaced object.Store) (*Remainder, error) {
@@ -36,8 +40,21 @@ func FindRemainder(ctx context.Context, promoted, replaced object.Store) (*Remai
 }
 
 // findRemainder takes the plan of the promoted store.
-func findRemainder(ctx context.Context, plan *Plan, promoted, replaced object.Store) (_ *Remainder, err error) {
-	r := &Remainder{missing: missingKeys(plan)}
+func findRemainder(ctx context.Context, plan *Plan, promoted, replaced object.Store) (*Remainder, error) {
+	found, err := storecopy.Mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced, DryRun: true})
+	if err != nil {
+		return nil, err
+	}
+
+	r := &Remainder{Objects: found.Repaired, Damage: found.Lost}
+	for _, key := range missingKeys(plan) {
+		if _, err := replaced.Head(ctx, key); errors.Is(err, object.ErrNotFound) {
+			r.Damage = append(r.Damage, key+" is missing or damaged, and the old site lacks it too")
+		} else if err != nil && !errors.Is(err, object.ErrCorrupt) {
+			return nil, fmt.Errorf("%s: %w", replaced, err)
+		}
+	}
+
 	if r.Schemas, err = schemalog.OnlyIn(ctx, replaced, promoted, plan.Cluster); err != nil || len(plan.Gaps) == 0 {
 		return r, err
 	}
@@ -80,5 +97,45 @@ func (g Gap) overlaps(h partition.Held) bool {
 // BringOver copies to the promoted site the objects that it has lost, as far as the replaced one has them intact.
 // It returns how many that were.
 func (r *Remainder) BringOver(ctx context.Context, promoted, replaced object.Store) (int, error) {
-	return storecopy.CopyObjects(ctx, replaced, promoted, r.missing)
+	if len(r.Gaps) == 0 && len(r.Objects) == 0 {
+		return 0, nil
+	}
+
+	mended, err := mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced})
+	return mended.Copied, err
+}
+
+// Mended is what has become of a store whose cluster has had another before.
+type Mended struct {
+	// Copied counts the objects that were missing or damaged, and have come from the former store.
+	Copied int
+	// Damage describes what neither store has intact, beside records. Plan has the gaps in those.
+	Damage []string
+	Plan   *Plan
+}
+
+// MendAfterMove checks that a restore from a cluster's new store lacks nothing, and copies what it can from the old one.
+// quick leaves out the files of tables.
+func MendAfterMove(ctx context.Context, store, old object.Store, quick bool) (Mended, error) {
+	return mend(ctx, storecopy.MendOptions{Store: store, Former: old, Moved: true, Quick: quick})
+}
+
+// mend begins with the directory, since that names the segments.
+func mend(ctx context.Context, o storecopy.MendOptions) (Mended, error) {
+	found, err := storecopy.Mend(ctx, o)
+	mended := Mended{Copied: len(found.Repaired), Damage: found.Lost}
+	if err != nil {
+		return mended, err
+	}
+
+	if mended.Plan, err = Look(ctx, Options{Store: o.Store}); err != nil {
+		return mended, fmt.Errorf("%s: %w", o.Store, err)
+	}
+	segments, err := storecopy.CopyObjects(ctx, o.Former, o.Store, missingKeys(mended.Plan))
+	if mended.Copied += segments; err != nil || segments == 0 {
+		return mended, err
+	}
+
+	mended.Plan, err = Look(ctx, Options{Store: o.Store})
+	return mended, err
 }

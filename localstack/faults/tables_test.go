@@ -15,6 +15,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
 	"thermocline/metadata"
@@ -86,6 +87,76 @@ func drillMissesTable(ctx context.Context, t *testing.T, directory string) {
 	must(t, err)
 }
 
+// harmEachObjectOfTheTable removes and truncates each in turn. Either the drill fails and --verify mends it, or the table is as before.
+func harmEachObjectOfTheTable(ctx context.Context, t *testing.T, from, directory string) {
+	files, err := filepath.Glob(filepath.Join(directory, "*/tables/state/*/*/*"))
+	must(t, err)
+	whole, noticed := currentTable(ctx, t, directory), 0
+
+	for i, file := range slices.Concat(files, files) {
+		harmed := filepath.Join(t.TempDir(), "copy")
+		must(t, os.CopyFS(harmed, os.DirFS(directory)))
+		file = harmed + strings.TrimPrefix(file, directory)
+		if i < len(files) {
+			must(t, os.Remove(file))
+		} else {
+			must(t, os.Truncate(file, 1))
+		}
+		if currentTable(ctx, t, harmed) == whole {
+			continue
+		}
+
+		noticed++
+		if _, err := faults.CLI(ctx, binary, "promote", "--store", "file://"+harmed, "--drill"); err == nil {
+			t.Errorf("%s is harmed, and the drill passes", file)
+		}
+		_, err := faults.CLI(ctx, binary, "store", "copy", "--from", from, "--to", "file://"+harmed, "--verify")
+		if got := currentTable(ctx, t, harmed); err != nil || got != whole {
+			t.Errorf("%s is harmed: expected --verify to bring back %s, found %s and %v", file, whole, got, err)
+		}
+	}
+
+	const kinds = 4 // the metadata file, the manifest list, a manifest and a data file
+	if noticed < 2*kinds {
+		t.Errorf("expected each of %d kinds of objects to matter, found %d harms that do", kinds, noticed)
+	}
+}
+
+// currentTable reads all files of the table in a directory, and returns its version or the failure.
+func currentTable(ctx context.Context, t *testing.T, directory string) string {
+	store, err := restore.OpenReadOnly(ctx, "file://"+directory, object.Options{})
+	must(t, err)
+	defer func() { must(t, object.Close(store)) }()
+
+	plan, err := restore.Read(ctx, restore.Options{Store: store}, 0)
+	must(t, err)
+	topic := plan.Topics[slices.IndexFunc(plan.Topics, func(t *metadata.Topic) bool { return t.Name == "state" })]
+
+	bucket := tables.Bucket{Store: store, Cluster: plan.Cluster}
+	version, err := bucket.Load(ctx, topic)
+	if err = errors.Join(err, bucket.Check(ctx, topic, false)); err != nil {
+		return err.Error()
+	}
+	return fmt.Sprint("version ", version.Version)
+}
+
+// goingBackKeepsTheTable: the promoted site has lost the table's data files, which the old site has.
+func goingBackKeepsTheTable(ctx context.Context, t *testing.T, old, directory string) {
+	whole := currentTable(ctx, t, directory)
+	found, err := filepath.Glob(filepath.Join(directory, "*/tables/state/*/data"))
+	must(t, errors.Join(err, os.RemoveAll(found[0])))
+
+	said, err := faults.CLI(ctx, binary, "store", "copy", "--from", "file://"+directory, "--to", old, "--discard-old-records")
+	if err == nil || !strings.Contains(fmt.Sprint(said, err), "the only intact copy") {
+		t.Fatalf("expected a refusal, found %v and %s", err, said)
+	}
+
+	_, err = faults.CLI(ctx, binary, "promote", "--store", "file://"+directory, "--old-store", old)
+	if got := currentTable(ctx, t, directory); err != nil || got != whole {
+		t.Errorf("expected %s from the old site, found %s and %v", whole, got, err)
+	}
+}
+
 // The topic keeps its records for a millisecond, so the table has them only because retention waits for it.
 func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 	t.Parallel()
@@ -116,6 +187,15 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 	must(t, cl.ProduceSync(ctx, records...).FirstErr())
 	must(t, awaitTable(ctx, c, 10, 100))
 
+	// The copy gets an older version of the table too, which a restore would silently fall back to.
+	must(t, faults.Until(ctx, "the copy has the table", func() error {
+		_, err := faults.CLI(ctx, binary, "store", "copy", "--from", from, "--to", to)
+		if found, _ := filepath.Glob(filepath.Join(dir, "copy", "*", "tables")); err == nil && len(found) == 0 {
+			return errors.New("no checkpoint has it yet")
+		}
+		return err
+	}))
+
 	for _, refused := range []string{"delete state", "alter state -c thermocline.table=off", "empty state", "trim state --before offset:92"} {
 		if said, err := run(strings.Fields("topic " + refused)...); err == nil || !strings.Contains(fmt.Sprint(said, err), "the topic no longer has") {
 			t.Fatalf("%v: expected to be told what would go, found %v and %s", refused, err, said)
@@ -135,6 +215,9 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 	}
 	must(t, c.Brokers[0].Kill())
 	drillMissesTable(ctx, t, filepath.Join(dir, "copy"))
+	_, err = faults.CLI(ctx, binary, "store", "copy", "--from", from, "--to", to)
+	must(t, err)
+	harmEachObjectOfTheTable(ctx, t, from, filepath.Join(dir, "copy"))
 
 	// A promotion names a table that the copy has lost, and --verify brings it back.
 	folders, err := filepath.Glob(filepath.Join(dir, "copy", "*", "tables"))
@@ -147,6 +230,8 @@ func TestATableThatOutlivesItsTopicSurvivesTheLossOfTheSite(t *testing.T) {
 
 	_, err = faults.CLI(ctx, binary, "promote", "--store", to, "--old-store", from)
 	must(t, err)
+	goingBackKeepsTheTable(ctx, t, from, filepath.Join(dir, "copy"))
+
 	promoted, ctx := cluster(t, map[string]string{"store.url": to, "tiering.segment.ms": "300ms"}, func(o *processes.Options) { o.Brokers = 1 })
 	must(t, awaitTable(ctx, promoted, 8, 8))
 }

@@ -1,9 +1,7 @@
 package lives
 
 import (
-	"reflect"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -44,76 +42,6 @@ func (s scene) open(copied, old object.Store) *restore.Promotion {
 	_, err := p.Open(s.ctx)
 	s.must(err)
 	return p
-}
-
-// drill returns all that a restore from a copy gives, or nil if the drill fails.
-func (s scene) drill(copied *bucket) *cluster {
-	p := &restore.Promotion{Copy: copied.Store}
-	if _, err := p.Open(s.ctx); err != nil {
-		return nil
-	}
-	plan, err := restore.Look(s.ctx, restore.Options{Store: copied.Store})
-	if err != nil {
-		return nil
-	}
-
-	problems, err := p.Problems(s.ctx, plan)
-	if s.must(err); len(problems) > 0 {
-		return nil
-	}
-	return s.readPlan(plan, copied.Store)
-}
-
-func TestEachObjectOfACopyIsMissedOrNeedless(t *testing.T) {
-	harms := map[string]func(b *bucket, key string){
-		"removed":   func(b *bucket, key string) { b.take(key) },
-		"truncated": func(b *bucket, key string) { b.write(key, b.read(key)[:len(b.read(key))/2]) },
-	}
-
-	inScene(t, func(s scene) {
-		s.fill()
-		s.stop()
-		s.must(s.round(restore.CopyOptions{}))
-		whole := s.drill(s.to)
-		entries := keysIn(s.to, "schemas/entries/")
-		if whole == nil || len(entries) == 0 {
-			s.failf("expected a whole copy with schemas, found %v", s.to.Keys())
-		}
-
-		noticed := map[string]bool{}
-		for _, key := range s.to.Keys() {
-			if key == restore.CopyStateKey(clusterID) { // Without it the store is no copy, which every command says.
-				continue
-			}
-
-			for harm, do := range harms {
-				copied := s.duplicate(s.to)
-				do(copied, key)
-
-				before := s.drill(copied)
-				if before != nil && !reflect.DeepEqual(before, whole) {
-					s.failf("%s is %s: the drill passes, and a restore gives less", key, harm)
-				}
-				if _, rest, _ := strings.Cut(key, "/"); before == nil {
-					noticed[strings.Split(rest, "/")[0]] = true
-				}
-
-				found, err := s.copier(restore.CopyOptions{To: copied.Store}).Verify(s.ctx)
-				if err != nil || found.Lost > 0 || !reflect.DeepEqual(s.drill(copied), whole) {
-					s.failf("%s is %s: expected --verify to mend it, found %+v, %v", key, harm, found, err)
-				}
-				if slices.Contains(entries, key) && !slices.Equal(copied.read(key), s.to.read(key)) {
-					s.failf("%s is %s, and stays so", key, harm)
-				}
-			}
-		}
-
-		for _, folder := range []string{"cuts", "snapshots", "segments", "schemas"} {
-			if !noticed[folder] {
-				s.failf("expected the drill to miss an object in %s, found only %v", folder, noticed)
-			}
-		}
-	})
 }
 
 func TestVerifySaysThatBothStoresLackTheNewestSegment(t *testing.T) {

@@ -262,6 +262,19 @@ func (b *backup) finish() {
 		b.failf("the copier does not catch up")
 	}
 	b.checkPast(8)
+
+	if caughtUp {
+		b.checkNoFalseAlarm()
+	}
+}
+
+// checkNoFalseAlarm: the model harms no copy, so the inventory must find all that it expects.
+func (b *backup) checkNoFalseAlarm() {
+	said := &output{}
+	found, err := restore.NewCopier(restore.CopyOptions{From: b.bucket.Store, To: b.store, Say: said.say}).Verify(b.ctx)
+	if b.bug == noBug && (err != nil || found.Lost > 0) {
+		b.failf("--verify of a whole copy has found %+v, %v: %v", found, err, said)
+	}
 }
 
 // checkErased checks that values which have left the bucket leave the copy within --keep, and the time to the next sweep.
@@ -333,13 +346,14 @@ func (b *backup) alike(x, y write) bool {
 
 // plant changes the copier's writes as its bug would.
 func (b *backup) plant(writes []write) []write {
+	isState := func(key string) bool { return format.LayoutOf(key).Handling == format.Local }
 	isCheckpoint := func(w write) bool { return strings.HasPrefix(w.key, format.CutPrefix(clusterID)) }
 
 	switch b.bug {
 	case checkpointFirst:
 		var early, late []write
 		for _, w := range writes {
-			if isCheckpoint(w) || strings.Contains(w.key, "/snapshots/") || !strings.Contains(w.key, "/") || w.key == restore.CopyStateKey(clusterID) {
+			if isCheckpoint(w) || strings.Contains(w.key, "/snapshots/") || !strings.Contains(w.key, "/") || isState(w.key) {
 				early = append(early, w)
 			} else {
 				late = append(late, w)
@@ -350,13 +364,13 @@ func (b *backup) plant(writes []write) []write {
 	case copiedDeletion:
 		inSource := b.bucket.Keys()
 		for _, key := range b.shadow.Keys() {
-			if !slices.Contains(inSource, key) && key != restore.CopyStateKey(clusterID) {
+			if !slices.Contains(inSource, key) && !isState(key) {
 				writes = append(writes, write{key: key})
 			}
 		}
 
 	case noLimit:
-		return slices.DeleteFunc(writes, func(w write) bool { return w.key == restore.CopyStateKey(clusterID) })
+		return slices.DeleteFunc(writes, func(w write) bool { return isState(w.key) })
 	default:
 	}
 	return writes

@@ -12,6 +12,9 @@
 // In those of TestSites that copy is promoted, after a loss or as planned. The old site returns, its
 // records are exported, and its store becomes the next copy (sites_test.go).
 //
+// TestEachObjectIsMissedOrNeedless removes, truncates and outdates each object of a generated cluster in turn: in
+// a copy, after a move, and before going back (each_object_test.go).
+//
 // # What is real
 //
 // The shards' state machines, the log files, the group coordinator, reconciling, sealing, merging,

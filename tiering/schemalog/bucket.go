@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/metadata/schema"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -27,12 +28,12 @@ type bucket struct {
 	cluster string
 }
 
-func (b bucket) entries() string { return b.cluster + "/schemas/entries/" }
+func (b bucket) entries() string { return format.FolderSchemaEntries.In(b.cluster) }
 
 func (b bucket) entryKey(number uint64) string { return fmt.Sprintf("%s%016d", b.entries(), number) }
 
 func (b bucket) packKey(end uint64) string {
-	return fmt.Sprintf("%s/schemas/packs/%016d", b.cluster, end)
+	return fmt.Sprintf("%s%016d", format.FolderSchemaPacks.In(b.cluster), end)
 }
 
 func (b bucket) create(ctx context.Context, key string, body []byte) error {

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
 )
@@ -77,7 +78,7 @@ func decode(b []byte) (p progress, _ error) {
 	return p, nil
 }
 
-func prefix(cluster string) string { return cluster + "/progress/" }
+func prefix(cluster string) string { return format.FolderProgress.In(cluster) }
 
 func key(cluster string, broker metadata.BrokerID) string {
 	return fmt.Sprintf("%s%d.json", prefix(cluster), broker)
@@ -129,7 +130,11 @@ func Read(ctx context.Context, store object.Store, cluster string, brokers ...me
 	if err != nil {
 		return nil, err
 	}
+	return ReadKeys(ctx, store, keys)
+}
 
+// ReadKeys is Read for a caller that has listed the objects.
+func ReadKeys(ctx context.Context, store object.Store, keys []string) (*Stored, error) {
 	s := &Stored{objects: make([]progress, len(keys))}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(requests)

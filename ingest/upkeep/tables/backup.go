@@ -49,6 +49,29 @@ func (b Bucket) Backup(ctx context.Context, prefix string, after int64) (*Backup
 	return &Backup{bucket: b, prefix: prefix, v: v}, nil
 }
 
+// Recorded is Backup for a table that is known to have had a version. An older one counts as damage.
+func (b Bucket) Recorded(ctx context.Context, prefix string, version int64) (*Backup, error) {
+	backup, err := b.Backup(ctx, prefix, 0)
+	if err == nil && version > 0 && (backup == nil || backup.Version() < version) {
+		return nil, damaged(prefix+metadataName(version), object.ErrNotFound)
+	}
+	return backup, err
+}
+
+// DropDamagedVersion deletes a table's newest metadata file if that is damaged, so that another can take its place.
+func (b Bucket) DropDamagedVersion(ctx context.Context, prefix string) error {
+	number, file, err := b.newest(ctx, prefix)
+	if err != nil || number == 0 {
+		return err
+	}
+	if _, err := b.loadVersion(ctx, prefix, number, file.Size); !Damaged(err) {
+		return err
+	}
+
+	failed, err := b.Store.Delete(ctx, []string{file.Key})
+	return errors.Join(err, failed[file.Key])
+}
+
 // Version is the number of its metadata file.
 func (b *Backup) Version() int64 { return b.v.Version }
 
@@ -57,6 +80,12 @@ func (b *Backup) Prefix() string { return b.prefix }
 
 // ListKey is that of the snapshot's manifest list.
 func (b *Backup) ListKey() string { return b.prefix + b.v.Current().List() }
+
+// CheckList fails unless body is a manifest list.
+func (b *Backup) CheckList(body []byte) error {
+	_, err := iceberg.Decode[iceberg.Manifest](body)
+	return err
+}
 
 // Each calls fn with the manifests and their files, but for those that an earlier backup has. That may be nil.
 func (b *Backup) Each(ctx context.Context, earlier *Backup, fn func(iceberg.Object) error) error {

@@ -13,6 +13,7 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
 )
@@ -31,7 +32,7 @@ func Enabled(t *metadata.Topic) bool { return t != nil && t.Config[Setting] != "
 func mode(t *metadata.Topic) string { return strings.ToLower(strings.TrimSpace(t.Config[Setting])) }
 
 const (
-	hintName        = "metadata/version-hint.text"
+	hintName        = format.TableHint
 	offsetsProperty = "thermocline.offsets"
 	// outlivingProperty takes its place in a table that outlives its topic. Version 0.2.0 would trim
 	// such a table to the log starts, and leaves one alone that lacks the other property.
@@ -52,7 +53,7 @@ type Bucket struct {
 	URL string
 }
 
-func (b Bucket) root() string { return b.Cluster + "/tables/" }
+func (b Bucket) root() string { return format.FolderTables.In(b.Cluster) }
 
 // Prefix begins the keys of a topic's table.
 func (b Bucket) Prefix(t *metadata.Topic) string {

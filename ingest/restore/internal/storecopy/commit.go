@@ -17,6 +17,7 @@ func (r *round) commit(ctx context.Context) error {
 	}
 
 	if len(r.fresh) > 0 {
+		r.noteRecent()
 		if err := r.writeCheckpoints(ctx); err != nil {
 			return err
 		}
@@ -29,6 +30,22 @@ func (r *round) commit(ctx context.Context) error {
 	}
 	r.state = &State{Points: append(points, r.next)}
 	return r.publish(ctx, r.state)
+}
+
+// noteRecent records which earlier checkpoints an inventory may expect. It leaves a margin to those that a sweep deletes.
+func (r *round) noteRecent() {
+	r.next.RecentMilli = min(r.o.Keep, exactFor).Milliseconds() / 2
+
+	var previous uint64
+	if !r.apart && r.last.Since != 0 {
+		previous = r.last.Checkpoint
+	}
+	for _, c := range r.fresh {
+		if previous == 0 || c.Number != previous+1 {
+			r.next.Since = c.Number
+		}
+		previous = c.Number
+	}
 }
 
 func (r *round) writeCheckpoints(ctx context.Context) error {

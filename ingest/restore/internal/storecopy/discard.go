@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -35,10 +34,12 @@ func Discard(ctx context.Context, from, to object.Store, cluster string, missing
 		if _, needed := slices.BinarySearch(missing, key); needed {
 			return true, nil
 		}
-		if strings.HasPrefix(key, segments) {
+
+		folder := format.LayoutOf(key).Folder
+		if folder == format.KindSegment.Folder() {
 			return inSource(key)
 		}
-		return strings.HasPrefix(key, format.CutPrefix(cluster)) || strings.HasPrefix(key, HandoversPrefix(cluster)), nil
+		return folder == format.FolderCheckpoints || folder == format.FolderHandovers, nil
 	})
 	if err != nil {
 		return err
@@ -52,8 +53,7 @@ func CopyObjects(ctx context.Context, from, to object.Store, keys []string) (cop
 
 	for _, key := range keys {
 		it := item{key: key, size: unknownSize}
-		_, relative, _ := strings.Cut(key, "/")
-		if name, _ := format.ParseName(relative); name.Kind == format.KindSegment {
+		if format.LayoutOf(key).Folder == format.KindSegment.Folder() {
 			it.check = func(body object.Body, crc uint32) error {
 				_, err := checkSegment(body, crc)
 				return err

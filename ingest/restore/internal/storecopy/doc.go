@@ -24,6 +24,15 @@
 // If the copier was away for longer than the source keeps its past, segments are missing between
 // two checkpoints. The earlier one then keeps its Point for good, and the later one gets a new one.
 //
+// # Checking
+//
+// An inventory lists the objects that a Point needs (inventory.go). It begins at what the copier has recorded,
+// and not at a listing, so it also misses the newest object of a kind. An audit reads each of them (audit.go).
+//
+//	Verify    audits the copy, and repairs it from the source
+//	Inspect   audits the copy for a drill
+//	Mend      audits a cluster's own store, before the store that it has had before is given up
+//
 // # Deleting
 //
 // No deletion is copied. After a round that has brought a checkpoint, the copy lets go of those that
@@ -62,10 +71,11 @@
 //
 // # Objects in the copy
 //
-// The source's objects have the same keys and bytes, but a table's metadata file has only one snapshot. These two are never copied:
+// The source's objects have the same keys and bytes, but a table's metadata file has only one snapshot. These are never copied:
 //
-//	<cluster>/promoted    any content; it ends the copier for good
-//	<cluster>/copy.json   one line of JSON, replaced in each round that has news
+//	<cluster>/promoted          any content; it ends the copier for good
+//	<cluster>/copy.json         one line of JSON, replaced in each round that has news
+//	<cluster>/copy.spare.json   the same at the end of a round; the later of the two counts
 //
 //	{"v":1,
 //	 "points":[{                        the oldest first; the last one is the copy's newest state
@@ -74,6 +84,9 @@
 //	   "checkpoint_at":"…",             its time, by the source's clock
 //	   "as_of":"…",                     when the copier began to read the source, by the copier's clock
 //	   "schemas":17,                    the number of the last entry of the schema log
+//	   "tables":{"…/tables/…/":31},     the version of each table that outlives its topic's records
+//	   "since":380,                     no checkpoint was left out from this one on
+//	   "recent_ms":1800000,             of those, the copy has all that were the newest so long before checkpoint_at
 //	   "shards":{"1":{
 //	     "index":90210,                 the last Raft index up to which no segment is missing
 //	     "term":7,                      the Raft term of the shard's snapshot in that checkpoint

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -48,7 +49,7 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 			keys := surplus
 			surplus = nil
 			return m.removeSurplus(within, keys)
-		case m.leftOut(old.Key), replaced(old.Key) && !paused:
+		case format.LayoutOf(old.Key).Handling == format.Local, replaced(old.Key) && !paused:
 			m.copier.transfer.skip(old.Size)
 		case differs(old, copied):
 			g.Go(func() error {
@@ -78,11 +79,6 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 		return errors.New("the old store has listed an object that it cannot find")
 	}
 	return m.removeSurplus(ctx, surplus)
-}
-
-// leftOut tells what a store has from its time as a copy. It says nothing true of the new one.
-func (m *Mover) leftOut(key string) bool {
-	return key == StateKey(m.cluster) || key == PromotedKey(m.cluster)
 }
 
 // expectAll adds up the old store's bytes, for Progress.

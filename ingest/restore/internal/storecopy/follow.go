@@ -10,6 +10,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/insync/witness"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
@@ -116,7 +117,7 @@ type activity struct {
 // busy tells whether a shard has changed lately, or that cannot be known.
 func (a *activity) busy(ctx context.Context, c *Copier) bool {
 	var listed []object.Info
-	for info, err := range listing(ctx, c.o.From, c.key("progress/")) {
+	for info, err := range listing(ctx, c.o.From, format.FolderProgress.In(c.cluster)) {
 		if err != nil {
 			return true
 		}
@@ -128,7 +129,7 @@ func (a *activity) busy(ctx context.Context, c *Copier) bool {
 
 	// The objects also change with each checkpoint of an idle cluster.
 	if !slices.Equal(listed, a.listed) {
-		if err := a.read(ctx, c); err != nil {
+		if err := a.read(ctx, c, listed); err != nil {
 			return true
 		}
 		a.listed, a.stirred = listed, a.listed != nil
@@ -136,8 +137,13 @@ func (a *activity) busy(ctx context.Context, c *Copier) bool {
 	return time.Since(a.changed) < busyFor
 }
 
-func (a *activity) read(ctx context.Context, c *Copier) error {
-	stored, err := witness.Read(ctx, c.o.From, c.cluster)
+func (a *activity) read(ctx context.Context, c *Copier, listed []object.Info) error {
+	var keys []string
+	for _, info := range listed {
+		keys = append(keys, info.Key)
+	}
+
+	stored, err := witness.ReadKeys(ctx, c.o.From, keys)
 	if err != nil {
 		return fmt.Errorf("the source %s: %w", c.o.From, err)
 	}

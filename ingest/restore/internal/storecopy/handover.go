@@ -89,7 +89,7 @@ func (h *Handover) Decide(ctx context.Context, store object.Store, cluster, owne
 }
 
 // HandoversPrefix begins the keys of what promotions have written about a cluster's lives.
-func HandoversPrefix(cluster string) string { return cluster + "/handovers/" }
+func HandoversPrefix(cluster string) string { return format.FolderHandovers.In(cluster) }
 
 // HandoverKey is the key of the Handover for the life of an owner. Clusters of the first release have no owner.
 func HandoverKey(cluster, owner string) string {

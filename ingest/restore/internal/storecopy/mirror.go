@@ -7,13 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
-	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/ingest/insync"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/schemalog"
 )
@@ -80,7 +79,7 @@ func (r *round) copySchemas(ctx context.Context) error {
 	if len(fresh) == 0 {
 		return nil
 	}
-	_, err = r.mirror(ctx, r.key("schemas/packs/"))
+	_, err = r.mirror(ctx, format.FolderSchemaPacks.In(r.cluster))
 	return err
 }
 
@@ -114,11 +113,7 @@ func readSmall(ctx context.Context, store object.Store, key string) ([]byte, err
 }
 
 // replaced tells the objects that change under their name.
-func replaced(key string) bool {
-	_, name, _ := strings.Cut(key, "/")
-	folder, _, _ := strings.Cut(name, "/")
-	return slices.Contains([]string{"progress", "erasure", "moves", "handovers"}, folder) || strings.HasSuffix(name, "/version-hint.text")
-}
+func replaced(key string) bool { return format.LayoutOf(key).Handling == format.Replaced }
 
 // mirrorRecords mirrors a small folder in which each new object takes the place of earlier ones.
 func (r *round) mirrorRecords(ctx context.Context, prefix string) error {

@@ -44,13 +44,10 @@ func (r *round) copyReferences(ctx context.Context) error {
 
 // rememberAll notes that the copy has what a manifest names itself.
 func (c *Copier) rememberAll(m *format.Manifest) {
-	c.transfer.remember(c.key(m.Fence.Key))
-	for _, s := range m.Segments {
-		c.transfer.remember(c.key(s.Key))
-	}
-	for _, run := range m.Runs {
-		c.transfer.remember(c.key(run.Key))
-	}
+	_ = tiering.ReferencesOf(m, func(r tiering.Reference) error { // The walk reports a wrong name.
+		c.transfer.remember(c.key(r.Name.Key()))
+		return nil
+	})
 }
 
 // expectReferences estimates, for Progress, how much the newest checkpoint refers to beside the tails.
@@ -94,15 +91,27 @@ type walk struct {
 
 func (w *walk) checkpoint(ctx context.Context, c *checkpoint) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(min(walksAtOnce, w.o.Parallel))
-	for _, s := range c.Snapshots {
-		m := c.manifests[s.Object]
-		g.Go(func() error { return w.loose(ctx, m) })
-		for i := range m.Runs {
-			g.Go(func() error { return w.run(ctx, &m.Runs[i]) })
+	runs := make(chan struct{}, min(walksAtOnce, w.o.Parallel))
+
+	visit := func(r tiering.Reference) error {
+		if r.Leads == nil {
+			w.start(ctx, g, r)
+			return nil
 		}
+
+		runs <- struct{}{}
+		g.Go(func() error {
+			defer func() { <-runs }()
+			return w.run(ctx, r)
+		})
+		return nil
 	}
-	if err := g.Wait(); err != nil {
+
+	var err error
+	for _, s := range c.Snapshots {
+		err = errors.Join(err, tiering.ReferencesOf(c.manifests[s.Object], visit))
+	}
+	if err := errors.Join(g.Wait(), err); err != nil {
 		return err
 	}
 
@@ -112,31 +121,10 @@ func (w *walk) checkpoint(ctx context.Context, c *checkpoint) error {
 	return nil
 }
 
-// loose copies a manifest's fence object, and its segments that are in no run yet.
-func (w *walk) loose(ctx context.Context, m *format.Manifest) error {
-	g, ctx := errgroup.WithContext(ctx)
-	if m.Fence.Key != "" {
-		w.start(ctx, g, w.row(m.Fence.Key, m.Fence.Size, m.Fence.CRC32C))
-	}
-	for _, s := range m.Segments {
-		if s.Key != "" {
-			w.start(ctx, g, w.row(s.Key, s.Size, s.CRC32C))
-		}
-	}
-	return g.Wait()
-}
-
 // run copies all that a run leads to, and then the run with its second copy.
-func (w *walk) run(ctx context.Context, run *format.RunRow) error {
-	if run.Key == "" {
-		return nil
-	}
-	name, err := format.ParseName(run.Key)
-	if err != nil {
-		return err
-	}
-
-	there, err := w.transfer.has(ctx, w.row(run.Key, run.Size, run.CRC32C))
+func (w *walk) run(ctx context.Context, r tiering.Reference) error {
+	run := r.Leads
+	there, err := w.transfer.has(ctx, itemOf(w.cluster, r))
 	if there {
 		w.transfer.skip(run.Bytes)
 	}
@@ -144,12 +132,13 @@ func (w *walk) run(ctx context.Context, run *format.RunRow) error {
 		return err
 	}
 
-	twin := name.Twin().Key()
+	twin := r.Name.Twin().Key()
 	for _, from := range []string{run.Key, twin} {
 		readable := *run
 		readable.Key = from
 		if err = w.below(ctx, &readable); err == nil {
-			it := w.row(from, run.Size, run.CRC32C)
+			it := itemOf(w.cluster, r)
+			it.key = w.key(from)
 			it.as = []string{w.key(twin), w.key(run.Key)}
 			err = w.transfer.copy(ctx, it)
 		}
@@ -165,18 +154,17 @@ func (w *walk) run(ctx context.Context, run *format.RunRow) error {
 // below copies the segments or the runs that a run has rows of.
 func (w *walk) below(ctx context.Context, run *format.RunRow) error {
 	g, within := errgroup.WithContext(ctx)
-	segment := func(s *format.SegmentRow) error {
-		w.start(within, g, w.row(s.Key, s.Size, s.CRC32C))
-		return within.Err()
-	}
 
 	var deeper error
-	inner := func(lower *format.RunRow) error {
-		deeper = w.run(within, lower)
-		return deeper
-	}
+	err := tiering.ReferencesOfRun(within, w.o.From, w.cluster, run, func(r tiering.Reference) error {
+		if r.Leads != nil {
+			deeper = w.run(within, r)
+			return deeper
+		}
 
-	err := tiering.EachRow(within, w.o.From, w.cluster, run, segment, inner)
+		w.start(within, g, r)
+		return within.Err()
+	})
 	if err := errors.Join(g.Wait(), deeper); err != nil {
 		return err
 	}
@@ -184,11 +172,11 @@ func (w *walk) below(ctx context.Context, run *format.RunRow) error {
 }
 
 // start copies an object in the background, as soon as a slot is free.
-func (w *walk) start(ctx context.Context, g *errgroup.Group, it item) {
+func (w *walk) start(ctx context.Context, g *errgroup.Group, r tiering.Reference) {
 	w.slots <- struct{}{}
 	g.Go(func() error {
 		defer func() { <-w.slots }()
-		return w.judge(ctx, w.transfer.ensure(ctx, it))
+		return w.judge(ctx, w.transfer.ensure(ctx, itemOf(w.cluster, r)))
 	})
 }
 
@@ -200,7 +188,6 @@ func (w *walk) judge(ctx context.Context, err error) error {
 	return w.accept(w.explain(ctx, err))
 }
 
-// row is an object whose size and checksum a row has.
-func (c *Copier) row(name string, size int64, crc uint32) item {
-	return item{key: c.key(name), size: size, crc: crc, hasCRC: true}
+func itemOf(cluster string, r tiering.Reference) item {
+	return item{key: format.ObjectKey(cluster, r.Name.Key()), size: r.Size, crc: r.CRC32C, hasCRC: true}
 }

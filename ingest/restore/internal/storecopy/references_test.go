@@ -114,7 +114,10 @@ func TestMemoryDoesNotGrowWithTheObjects(t *testing.T) {
 	c := New(Options{From: generated{source}, To: destination})
 	c.cluster = cluster
 	w := walk{Copier: c, slots: make(chan struct{}, DefaultParallel)}
-	must(t, w.run(t.Context(), &run))
+	must(t, w.checkpoint(t.Context(), &checkpoint{
+		Cut:       &format.Cut{Snapshots: []format.CutSnapshot{{}}},
+		manifests: map[format.Name]*format.Manifest{{}: {Runs: []format.RunRow{run}}},
+	}))
 
 	grown := late.Load() - early.Load()
 	t.Logf("%d segments were copied, while the heap went from %d to %d objects", destination.segments.Load(), early.Load(), late.Load())

@@ -213,7 +213,9 @@ func (r *round) copySegment(ctx context.Context, s *segment) error {
 	case err != nil:
 		return err
 	case there:
-		info, err = r.readFooter(ctx, it)
+		if info, err = readFooter(ctx, r.o.To, key, s.size); lost(err) {
+			err = fmt.Errorf("the destination %s: %s: delete this object, and it is copied again: %w", r.o.To, key, err)
+		}
 		r.transfer.skip(s.size)
 	default:
 		err = r.transfer.copy(ctx, it)
@@ -235,18 +237,18 @@ func (r *round) copySegment(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// readFooter reads the footer of a segment in the copy.
-func (r *round) readFooter(ctx context.Context, it item) (format.SegmentInfo, error) {
+func readFooter(ctx context.Context, store object.Store, key string, size int64) (format.SegmentInfo, error) {
+	if size < format.FooterFixedLen {
+		return format.SegmentInfo{}, fmt.Errorf("expected a segment, found %d bytes: %w", size, format.ErrCorrupt)
+	}
+
 	footer := make([]byte, format.FooterFixedLen)
-	if _, err := r.o.To.GetRange(ctx, it.key, it.size-format.FooterFixedLen, footer); err != nil {
-		return format.SegmentInfo{}, fmt.Errorf("the destination %s: %w", r.o.To, err)
+	if _, err := store.GetRange(ctx, key, size-format.FooterFixedLen, footer); err != nil {
+		return format.SegmentInfo{}, err
 	}
 
 	info, _, err := format.SegmentEnd(footer)
-	if err != nil {
-		return info, fmt.Errorf("the destination %s: %s: delete this object, and it is copied again: %w", r.o.To, it.key, err)
-	}
-	return info, nil
+	return info, err
 }
 
 // checkSegment verifies a segment that no row names against the checksums in its footer. crc is that of the body.

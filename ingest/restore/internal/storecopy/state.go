@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,10 +21,10 @@ const (
 )
 
 // StateKey is the key of the object that says how far a copy is.
-func StateKey(cluster string) string { return cluster + "/copy.json" }
+func StateKey(cluster string) string { return format.FolderCopyState.In(cluster) }
 
 // PromotedKey is the key of the object that ends a copier for good.
-func PromotedKey(cluster string) string { return cluster + "/promoted" }
+func PromotedKey(cluster string) string { return format.FolderPromoted.In(cluster) }
 
 // Point is how far a copy is whole.
 type Point struct {
@@ -37,6 +38,12 @@ type Point struct {
 	Shards map[uint32]Reach `json:"shards"`
 	// Schemas is the number of the last entry of the schema log. A copier of 0.3.0 leaves it out.
 	Schemas uint64 `json:"schemas,omitempty"`
+	// Tables has the version of each table, by its prefix. A copier of 0.3.0 leaves it out too.
+	Tables map[string]int64 `json:"tables,omitempty"`
+	// Since is a checkpoint from which on none was left out. Of those, the copy has all that were the newest at some time
+	// within RecentMilli before CheckpointAt. A restore judges transactions by them. A copier of 0.3.0 leaves both out.
+	Since       uint64 `json:"since,omitempty"`
+	RecentMilli int64  `json:"recent_ms,omitempty"`
 }
 
 // Reach is how far the copy has a shard's segments.
@@ -86,10 +93,53 @@ func (s *State) pointOf(c *format.Cut) *Point {
 	return nil
 }
 
+// stateKeys are those of the state's two objects, in the order in which they are written.
+func stateKeys(cluster string) []string {
+	return []string{format.FolderSpareCopyState.In(cluster), StateKey(cluster)}
+}
+
+// isLater tells whether a copier has written s after other. Either may be nil.
+func (s *State) isLater(other *State) bool {
+	if s == nil || other == nil {
+		return s != nil
+	}
+
+	mine := cmp.Or(s.Coming, s.Newest(), &Point{})
+	theirs := cmp.Or(other.Coming, other.Newest(), &Point{})
+	if order := cmp.Or(cmp.Compare(mine.Checkpoint, theirs.Checkpoint), mine.AsOf.Compare(theirs.AsOf)); order != 0 {
+		return order > 0
+	}
+	return s.Coming == nil && other.Coming != nil
+}
+
 // ReadState reads how far a copy is. The error wraps object.ErrNotFound if the store is no copy of the cluster.
 func ReadState(ctx context.Context, store object.Store, cluster string) (*State, error) {
-	key := StateKey(cluster)
+	state, _, err := readStates(ctx, store, cluster)
+	return state, err
+}
 
+// readStates returns the later of the state's two objects. bad is the key of the other one, if that is missing, damaged or outdated.
+func readStates(ctx context.Context, store object.Store, cluster string) (_ *State, bad string, _ error) {
+	keys := stateKeys(cluster)
+
+	spare, spareErr := readState(ctx, store, keys[0])
+	if spareErr != nil && !lost(spareErr) {
+		return nil, "", spareErr
+	}
+	state, err := readState(ctx, store, keys[1])
+
+	switch {
+	case err != nil && (spare == nil || !lost(err)):
+		return nil, "", err
+	case spare.isLater(state):
+		return spare, keys[1], nil
+	case state.isLater(spare):
+		return state, keys[0], nil
+	}
+	return state, "", nil
+}
+
+func readState(ctx context.Context, store object.Store, key string) (*State, error) {
 	var body []byte
 	for size := stateBytes; len(body) == cap(body) && size <= stateBytesMax; size *= 4 {
 		body = make([]byte, size)
@@ -157,5 +207,14 @@ func Promoted(ctx context.Context, store object.Store, cluster string) (bool, er
 
 func writeState(ctx context.Context, store object.Store, cluster string, state *State) error {
 	state.V = stateVersion
-	return WriteJSON(ctx, store, StateKey(cluster), state)
+	if state.Coming != nil { // The round's last write follows at once.
+		return WriteJSON(ctx, store, StateKey(cluster), state)
+	}
+
+	for _, key := range stateKeys(cluster) {
+		if err := WriteJSON(ctx, store, key, state); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -2,6 +2,7 @@ package storecopy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -172,7 +173,7 @@ func (c *Copier) sweepShard(ctx context.Context, id uint32, kept []*format.Cut) 
 			floor = m.TieredIndex
 		}
 
-		needed.add(s.Object.Key())
+		needed.add(s.Object)
 		if err := c.markManifest(ctx, m, needed, walked); err != nil {
 			return err
 		}
@@ -190,32 +191,22 @@ func (c *Copier) sweepShard(ctx context.Context, id uint32, kept []*format.Cut) 
 }
 
 func (c *Copier) markManifest(ctx context.Context, m *format.Manifest, needed *names, walked map[string]bool) error {
-	segment := func(s *format.SegmentRow) error {
-		needed.add(s.Key)
+	lost, err := tiering.EachReference(ctx, c.o.To, c.cluster, m, func(r tiering.Reference) error {
+		if r.Leads != nil && walked[r.Leads.Key] {
+			return tiering.SkipRun
+		}
+		if r.Leads != nil {
+			walked[r.Leads.Key] = true
+		}
+
+		needed.add(r.Name)
 		return nil
-	}
+	})
 
-	var run func(*format.RunRow) error
-	run = func(r *format.RunRow) error {
-		if walked[r.Key] {
-			return nil
-		}
-		walked[r.Key] = true
-
-		needed.add(r.Key)
-		return tiering.EachRow(ctx, c.o.To, c.cluster, r, segment, run)
+	if err == nil && lost {
+		return errors.New("a part of the directory is missing or damaged, which `thermocline store copy --verify` copies again")
 	}
-
-	needed.add(m.Fence.Key)
-	for _, s := range m.Segments {
-		needed.add(s.Key)
-	}
-	for i := range m.Runs {
-		if err := run(&m.Runs[i]); err != nil {
-			return err
-		}
-	}
-	return nil
+	return err
 }
 
 func (c *Copier) sweepFolder(ctx context.Context, prefix string, unneeded func(format.Name) bool) error {
@@ -244,18 +235,7 @@ func (c *Copier) sweepFolder(ctx context.Context, prefix string, unneeded func(f
 // case an object stays too long.
 type names struct{ random []uint64 }
 
-// add takes a key as rows have it. A run stands for its second copy too.
-func (s *names) add(key string) {
-	name, err := format.ParseName(key)
-	if err != nil {
-		return // a row without an object
-	}
-
-	s.random = append(s.random, name.Random)
-	if name.Kind == format.KindRun {
-		s.random = append(s.random, name.Twin().Random)
-	}
-}
+func (s *names) add(n format.Name) { s.random = append(s.random, n.Random) }
 
 func (s *names) sort() { slices.Sort(s.random) }
 

@@ -82,7 +82,12 @@ func copyTables(ctx context.Context, r *round) error {
 		}
 	}
 
-	r.copiedTables = copied
+	r.copiedTables, r.next.Tables = copied, map[string]int64{}
+	for prefix, backup := range copied {
+		if backup != nil {
+			r.next.Tables[prefix] = backup.Version()
+		}
+	}
 	return nil
 }
 
@@ -99,7 +104,7 @@ func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, gu
 	if err := cmp.Or(g.Wait(), r.tableError(backup.Prefix(), err)); err != nil {
 		return err
 	}
-	if err := r.transfer.copy(ctx, item{key: backup.ListKey(), size: unknownSize}); err != nil {
+	if err := r.transfer.copy(ctx, listItem(backup)); err != nil {
 		return err
 	}
 
@@ -113,6 +118,10 @@ func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, gu
 		}
 		return nil
 	})
+}
+
+func listItem(backup *tables.Backup) item {
+	return item{key: backup.ListKey(), size: unknownSize, check: checkBytes(backup.CheckList)}
 }
 
 func tableItem(backup *tables.Backup, o iceberg.Object) item {
@@ -161,56 +170,4 @@ type guarded struct {
 // Delete implements object.Store.
 func (g guarded) Delete(ctx context.Context, keys []string) (map[string]error, error) {
 	return nil, g.copier.removeOwn(ctx, keys)
-}
-
-// tables verifies the newest version of each table of a checkpoint.
-func (v *verifier) tables(ctx context.Context, cut *format.Cut) error {
-	prefixes, err := outlivingTables(cut)
-	if err != nil {
-		return err
-	}
-
-	for _, prefix := range prefixes {
-		backup, err := tables.Bucket{Store: v.o.To, Cluster: v.cluster}.Backup(ctx, prefix, 0)
-		if err == nil && backup != nil {
-			err = v.table(ctx, backup)
-		} else if err == nil {
-			err = v.copyMissingTable(ctx, prefix)
-		}
-
-		if tables.Damaged(err) {
-			v.lost.Add(1)
-			v.o.Say("a table cannot be read in the copy: %v", err)
-		} else if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// copyMissingTable copies the source's, if that has one. It may be ahead of the checkpoint, which a restore allows for.
-func (v *verifier) copyMissingTable(ctx context.Context, prefix string) error {
-	backup, err := tables.Bucket{Store: v.o.From, Cluster: v.cluster}.Backup(ctx, prefix, 0)
-	if err != nil || backup == nil {
-		return err
-	}
-	if err := putTable(ctx, v.Copier, backup, nil, v.checkFence); err != nil {
-		return err
-	}
-
-	v.repaired.Add(1)
-	v.o.Say("the table in %s was missing, and was copied again", prefix)
-	return nil
-}
-
-func (v *verifier) table(ctx context.Context, backup *tables.Backup) error {
-	if _, err := v.object(ctx, item{key: backup.ListKey(), size: unknownSize}); err != nil {
-		return err
-	}
-
-	// A manifest is repaired before its files are read from it.
-	return backup.Each(ctx, nil, func(o iceberg.Object) error {
-		_, err := v.object(ctx, tableItem(backup, o))
-		return err
-	})
 }

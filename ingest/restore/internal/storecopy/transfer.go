@@ -48,6 +48,8 @@ type item struct {
 	as []string
 	// createOnly: a cluster that runs on the copy could choose the same key.
 	createOnly bool
+	// neededBy, if set, is the checkpoint with which it may be deleted.
+	neededBy uint64
 }
 
 // lossError names an object that the source lacks, or has damaged.
@@ -155,6 +157,13 @@ func (t *transfer) fetchChecked(ctx context.Context, it item) (body object.Body,
 		return nil, 0, release, err
 	}
 	return body, crc, release, it.verify(body, crc)
+}
+
+// checkOnly reads an object of the source, and verifies it.
+func (t *transfer) checkOnly(ctx context.Context, it item) error {
+	_, _, release, err := t.fetchChecked(ctx, it)
+	release()
+	return err
 }
 
 func (it item) verify(body object.Body, crc uint32) error {

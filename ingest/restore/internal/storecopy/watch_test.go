@@ -13,7 +13,7 @@ func TestACopyAgesWhenItsCopierStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const name = "watched"
 		store := memory.Shared(name, memory.Options{})
-		_, err := store.Delete(t.Context(), []string{StateKey(cluster)})
+		_, err := store.Delete(t.Context(), stateKeys(cluster))
 		must(t, err)
 
 		w := NewWatcher("memory:"+name, cluster)

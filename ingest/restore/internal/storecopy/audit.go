@@ -1,0 +1,108 @@
+package storecopy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"thermocline/tiering/format"
+)
+
+// Found is what is missing or damaged in a store.
+type Found struct {
+	// Repaired are the keys of objects that the other store has intact. Unless it was a dry run, they were copied.
+	Repaired []string
+	// Lost describes the rest.
+	Lost []string
+}
+
+// audit reads each object of an inventory, and looks in the other store for those that are missing or damaged.
+type audit struct {
+	inventory
+	say func(format string, args ...any)
+	// own reads the store. transfer reads the other one, and writes the store.
+	own, transfer *transfer
+	// repairs is false for a dry run.
+	repairs bool
+	// shared tells whether a key means the same object in the other store.
+	shared func(key string) bool
+
+	mu      sync.Mutex
+	objects int64
+	found   Found
+}
+
+// newAudit returns one of o.To. o.From may be nil.
+func newAudit(o Options, cluster string) *audit {
+	a := &audit{
+		inventory: inventory{store: o.To, other: o.From, cluster: cluster, parallel: cmp.Or(o.Parallel, DefaultParallel)},
+		say:       o.Say,
+		own:       newTransfer(Options{From: o.To, BytesPerSecond: o.BytesPerSecond}),
+		transfer:  newTransfer(o),
+		shared:    func(string) bool { return o.From != nil },
+	}
+	if a.say == nil {
+		a.say = func(string, ...any) {}
+	}
+
+	a.check, a.lacks = a.checkObject, a.noteLost
+	a.noTable = func(_ context.Context, _ string, damage error) error { return damage }
+	return a
+}
+
+func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err error) {
+	a.mu.Lock()
+	a.objects++
+	a.mu.Unlock()
+
+	var damage *lossError
+	if err := a.own.checkOnly(ctx, it); !errors.As(err, &damage) {
+		return err == nil, err
+	}
+	if a.hasExpired(ctx, it.neededBy) {
+		return false, nil
+	}
+	if !a.shared(it.key) {
+		a.noteLost("%s is missing or damaged: %v", it.key, damage.cause)
+		return false, nil
+	}
+
+	if a.repairs {
+		// A cluster that runs on the store could choose the key of a missing one.
+		it.createOnly = format.LayoutOf(it.key).Handling != format.Unique && a.isMissing(ctx, it.key)
+		err = a.transfer.copy(ctx, it)
+	} else {
+		err = a.transfer.checkOnly(ctx, it)
+	}
+
+	switch {
+	case errors.Is(err, ErrLoss):
+		a.noteLost("%s is missing or damaged in both stores: %v", it.key, damage.cause)
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+
+	a.noteRepaired(it.key, damage.cause)
+	return a.repairs, nil
+}
+
+func (a *audit) noteRepaired(key string, cause error) {
+	if a.repairs {
+		a.say("%s was copied again: %v", key, cause)
+	}
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.found.Repaired = append(a.found.Repaired, key)
+}
+
+func (a *audit) noteLost(format string, args ...any) {
+	a.say(format, args...)
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.found.Lost = append(a.found.Lost, fmt.Sprintf(format, args...))
+}

@@ -1,0 +1,296 @@
+package storecopy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/ingest/partition"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
+	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
+	"thermocline/tiering/schemalog"
+)
+
+// inventory goes through the objects that one state of a cluster needs. It goes by what should be there, so it also
+// misses the newest object of a kind. It reads each object after the call for it, so whoever checks may repair it.
+type inventory struct {
+	store   object.Store
+	cluster string
+	// other is a store that may know the names of segments which this one has lost. It may be nil.
+	other    object.Store
+	parallel int
+	// leftOut are the folders that the caller checks in another way. Of tables, only the versions are checked then.
+	leftOut []format.Folder
+	// twins asks for the second copy of each run too. A copier always writes it, and older brokers did not.
+	twins bool
+	// openEnded asks for all later segments that the other store has, since no point says how far they go.
+	openEnded bool
+
+	// check is called with each object, from several goroutines.
+	check func(context.Context, item) (intact bool, err error)
+	// lacks is told of what is missing and has no key that would be known.
+	lacks func(format string, args ...any)
+	// noTable is called for a table of which the store has no readable version. damage is nil if it has none at all.
+	noTable func(ctx context.Context, prefix string, damage error) error
+
+	group *errgroup.Group
+	// tiered has the snapshots that were checked, with what shard has returned. seen has the other objects, at
+	// 8 bytes each: the random parts of their names.
+	tiered map[format.Name]uint64
+	seen   map[uint64]bool
+}
+
+// take checks all that a restore to a point needs.
+func (v *inventory) take(ctx context.Context, point *Point) error {
+	v.group, ctx = errgroup.WithContext(ctx)
+	v.group.SetLimit(v.parallel)
+	v.tiered, v.seen = map[format.Name]uint64{}, map[uint64]bool{}
+
+	err := v.point(ctx, point)
+	if failed := v.group.Wait(); failed != nil {
+		return failed
+	}
+	return err
+}
+
+func (v *inventory) point(ctx context.Context, point *Point) error {
+	cuts, err := v.checkpoints(ctx, point)
+	if err != nil || len(cuts) == 0 {
+		return err
+	}
+
+	// The segments as they were uploaded are needed from the oldest checkpoint on.
+	var tiered map[uint32]uint64
+	for _, cut := range cuts {
+		if tiered, err = v.shards(ctx, cut); err != nil {
+			return err
+		}
+	}
+
+	reaches := point.Shards
+	if v.openEnded {
+		if reaches, err = openReaches(cuts[0]); err != nil {
+			return err
+		}
+	}
+	for id, reach := range reaches {
+		l := &laterSegments{shard: id, after: max(tiered[id], partition.BootstrapIndex), last: reach.Index, neededBy: cuts[len(cuts)-1].Number}
+		if err := v.later(ctx, l); err != nil {
+			return err
+		}
+	}
+
+	if err := v.schemas(ctx, point.Schemas); err != nil {
+		return err
+	}
+	return v.tables(ctx, cuts[0], point.Tables)
+}
+
+// checkpoints checks a point's last one and the recent ones before it, and returns them. Only the first has its rows.
+func (v *inventory) checkpoints(ctx context.Context, point *Point) (cuts []*format.Cut, _ error) {
+	recent := point.CheckpointAt.UnixMilli() - point.RecentMilli
+
+	for number := point.Checkpoint; ; number-- {
+		cut, err := v.checkpoint(ctx, number)
+		if cut == nil {
+			return cuts, err
+		}
+		if len(cuts) > 0 {
+			cut.Rows = nil
+		}
+
+		cuts = append(cuts, cut)
+		if point.Since == 0 || number <= point.Since || cut.UnixMilli <= recent {
+			return cuts, nil
+		}
+	}
+}
+
+// shards checks a checkpoint's snapshots, and all that they refer to. It returns the last Raft index of each one's segments.
+func (v *inventory) shards(ctx context.Context, cut *format.Cut) (map[uint32]uint64, error) {
+	tiered := map[uint32]uint64{}
+
+	for _, s := range cut.Snapshots {
+		index, known := v.tiered[s.Object]
+		if !known {
+			var err error
+			if index, err = v.shard(ctx, s.Object, cut.Number); err != nil {
+				return nil, err
+			}
+		}
+		v.tiered[s.Object], tiered[s.Object.Shard] = index, index
+	}
+	return tiered, nil
+}
+
+func (v *inventory) wants(folder format.Folder) bool { return !slices.Contains(v.leftOut, folder) }
+
+// start checks an object in the background.
+func (v *inventory) start(ctx context.Context, it item) {
+	v.group.Go(func() error {
+		_, err := v.check(ctx, it)
+		return err
+	})
+}
+
+// checkpoint returns nil if it is not intact.
+func (v *inventory) checkpoint(ctx context.Context, number uint64) (cut *format.Cut, _ error) {
+	check := checkBytes(func(body []byte) (err error) {
+		if cut, err = format.ParseCut(body); err == nil && cut.Number != number {
+			return fmt.Errorf("found checkpoint %d: %w", cut.Number, format.ErrCorrupt)
+		}
+		return err
+	})
+
+	if intact, err := v.check(ctx, item{key: format.CutKey(v.cluster, number), size: unknownSize, check: check}); !intact {
+		return nil, err
+	}
+	return cut, nil
+}
+
+// shard checks a snapshot, and all that it refers to. It returns the last Raft index of the snapshot's segments,
+// or the highest there is if that is not known.
+func (v *inventory) shard(ctx context.Context, snapshot format.Name, neededBy uint64) (tiered uint64, _ error) {
+	var m *format.Manifest
+	check := func(body object.Body, _ uint32) (err error) {
+		m, err = checkSnapshot(body, snapshot)
+		return err
+	}
+	it := item{key: format.ObjectKey(v.cluster, snapshot.Key()), size: unknownSize, check: check, neededBy: neededBy}
+	if intact, err := v.check(ctx, it); !intact {
+		return unknownIndex, err
+	}
+
+	lost, err := tiering.EachReference(ctx, v.store, v.cluster, m, func(r tiering.Reference) error { return v.reference(ctx, r, neededBy) })
+	if lost && !v.hasExpired(ctx, neededBy) {
+		v.lacks("a part of the directory of shard %d cannot be read", snapshot.Shard)
+	}
+	return m.TieredIndex, err
+}
+
+// hasExpired tells that a checkpoint was deleted since it was read. What only that one needed may then be gone too.
+func (v *inventory) hasExpired(ctx context.Context, checkpoint uint64) bool {
+	return checkpoint != 0 && v.isMissing(ctx, format.CutKey(v.cluster, checkpoint))
+}
+
+func (v *inventory) isMissing(ctx context.Context, key string) bool {
+	_, err := v.store.Head(ctx, key)
+	return errors.Is(err, object.ErrNotFound)
+}
+
+// isNew tells an object that has not come up before.
+func (v *inventory) isNew(name format.Name) bool {
+	known := v.seen[name.Random]
+	v.seen[name.Random] = true
+	return !known
+}
+
+func (v *inventory) reference(ctx context.Context, r tiering.Reference, neededBy uint64) error {
+	it := itemOf(v.cluster, r)
+	it.neededBy = neededBy
+
+	if r.Leads == nil {
+		if v.wants(r.Name.Kind.Folder()) && (v.twins || !r.Twin) && v.isNew(r.Name) {
+			v.start(ctx, it)
+		}
+		return ctx.Err()
+	}
+	if !v.isNew(r.Name) {
+		return tiering.SkipRun
+	}
+
+	intact, err := v.check(ctx, it)
+	if !intact && err == nil {
+		return tiering.SkipRun
+	}
+	return err
+}
+
+// schemas checks the schema log up to an entry, or further if the store has more. A copier of 0.3.0 has not recorded the last one.
+func (v *inventory) schemas(ctx context.Context, last uint64) error {
+	listed, err := lastSchemaEntry(ctx, v.store, v.cluster)
+	if err != nil {
+		return err
+	}
+
+	for number := uint64(1); number <= max(last, listed) && ctx.Err() == nil; number++ {
+		check := checkBytes(func(body []byte) error { return schemalog.CheckEntry(body, number) })
+		v.start(ctx, item{key: schemalog.EntryKey(v.cluster, number), size: unknownSize, check: check})
+	}
+	return ctx.Err()
+}
+
+func lastSchemaEntry(ctx context.Context, store object.Store, cluster string) (last uint64, _ error) {
+	for info, err := range listing(ctx, store, schemalog.EntriesPrefix(cluster)) {
+		if err != nil {
+			return 0, err
+		}
+		last = max(last, schemalog.EntryNumber(cluster, info.Key))
+	}
+	return last, nil
+}
+
+// tables checks the newest version of each table that outlives its topic's records.
+func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[string]int64) error {
+	prefixes, err := outlivingTables(cut)
+	if err != nil {
+		return err
+	}
+
+	for _, prefix := range prefixes {
+		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, versions[prefix])
+		switch {
+		case backup != nil:
+			err = v.table(ctx, backup)
+		case err == nil || tables.Damaged(err):
+			err = v.noTable(ctx, prefix, err)
+		}
+
+		if tables.Damaged(err) {
+			v.lacks("a table cannot be read: %v", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (v *inventory) table(ctx context.Context, backup *tables.Backup) error {
+	if !v.wants(format.FolderTables) {
+		return nil
+	}
+	if intact, err := v.check(ctx, listItem(backup)); !intact {
+		return err
+	}
+
+	// A manifest is checked before its files are read from it.
+	whole := true
+	err := backup.Each(ctx, nil, func(o iceberg.Object) error {
+		intact, err := v.check(ctx, tableItem(backup, o))
+		whole = whole && intact
+		return err
+	})
+
+	if !whole && tables.Damaged(err) {
+		return nil // That manifest has been reported.
+	}
+	return err
+}
+
+// checkBytes makes an item's check of one that takes a small object whole.
+func checkBytes(check func([]byte) error) func(object.Body, uint32) error {
+	return func(body object.Body, _ uint32) error {
+		whole, err := io.ReadAll(io.NewSectionReader(body, 0, body.Size()))
+		if err != nil {
+			return err
+		}
+		return check(whole)
+	}
+}

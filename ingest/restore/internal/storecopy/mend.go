@@ -1,0 +1,144 @@
+package storecopy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/tiering/schemalog"
+)
+
+// This file checks a cluster's own store before the store that it has had before is given up.
+
+// MendOptions name a cluster's store, and the one that the cluster has had before.
+type MendOptions struct {
+	Store, Former object.Store
+	// Moved tells that the cluster has moved. Otherwise it was promoted, and gives the former one's numbers to other objects.
+	Moved bool
+	// Quick leaves out the files of tables. DryRun writes nothing.
+	Quick, DryRun bool
+}
+
+// Mend checks all that a cluster's newest checkpoint needs, and copies from the former store what is missing or damaged.
+// It leaves out segments: a cluster may have deleted those that no read is led to, so a restore's plan judges them.
+func Mend(ctx context.Context, o MendOptions) (Found, error) {
+	found, err := mendOnce(ctx, o)
+	if err != nil || len(found.Lost) == 0 {
+		return found, err
+	}
+
+	// The cluster may have gone on to a newer state meanwhile, and deleted objects of the one that was checked.
+	again, err := mendOnce(ctx, o)
+	if !o.DryRun {
+		again.Repaired = append(found.Repaired, again.Repaired...)
+	}
+	return again, err
+}
+
+func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
+	cluster, _, err := marker.Cluster(ctx, o.Store)
+	if err != nil {
+		return Found{}, fmt.Errorf("%s: %w", o.Store, err)
+	}
+	point, err := expectedPoint(ctx, o, cluster)
+	if err != nil {
+		return Found{}, err
+	}
+
+	a := newAudit(Options{From: o.Former, To: o.Store}, cluster)
+	a.repairs, a.openEnded = !o.DryRun, o.Moved
+	a.leftOut = []format.Folder{format.KindSegment.Folder()}
+	if o.Quick {
+		a.leftOut = append(a.leftOut, format.FolderTables)
+	}
+
+	// The files of tables have random names.
+	a.shared = func(key string) bool {
+		folder := format.LayoutOf(key).Folder
+		return o.Moved || folder != format.FolderCheckpoints && schemalog.EntryNumber(cluster, key) <= point.Schemas
+	}
+	a.noTable = func(ctx context.Context, prefix string, damage error) error {
+		former, err := tables.Bucket{Store: o.Former, Cluster: cluster}.Backup(ctx, prefix, 0)
+		if damage == nil && former != nil {
+			a.noteLost("only %s has the table in %s", o.Former, prefix)
+		}
+		if tables.Damaged(err) {
+			return damage
+		}
+		return cmp.Or(err, damage)
+	}
+
+	err = a.take(ctx, point)
+	slices.Sort(a.found.Repaired)
+	slices.Sort(a.found.Lost)
+	return a.found, err
+}
+
+// recentAfterMove is for how long an earlier checkpoint is expected in a cluster's store. A restore looks back that far for transactions.
+const recentAfterMove = 10 * time.Minute
+
+// expectedPoint is the store's newest checkpoint, with the schemas that it has got from the former store.
+func expectedPoint(ctx context.Context, o MendOptions, cluster string) (*Point, error) {
+	own, err := checkpointNumbers(ctx, o.Store, cluster)
+	if err != nil {
+		return nil, err
+	}
+	if o.Moved {
+		return pointAfterMove(ctx, o.Former, cluster, own)
+	}
+	if len(own) == 0 {
+		return nil, fmt.Errorf("%s has no checkpoint", o.Store)
+	}
+
+	point := &Point{Checkpoint: slices.Max(own)}
+	state, err := ReadState(ctx, o.Store, cluster)
+	if err != nil && !lost(err) {
+		return nil, fmt.Errorf("%s: %w", o.Store, err)
+	}
+	if err == nil && state.Newest() != nil {
+		point.Schemas = state.Newest().Schemas
+	}
+	return point, nil
+}
+
+// pointAfterMove also expects the old store's last checkpoints, but none before the new store's oldest: the cluster has deleted those.
+func pointAfterMove(ctx context.Context, old object.Store, cluster string, own []uint64) (*Point, error) {
+	former, err := checkpointNumbers(ctx, old, cluster)
+	if err != nil {
+		return nil, err
+	}
+	all := slices.Concat(own, former)
+	if len(all) == 0 {
+		return nil, errors.New("neither store has a checkpoint")
+	}
+
+	point := &Point{Checkpoint: slices.Max(all), CheckpointAt: time.Now(), RecentMilli: recentAfterMove.Milliseconds()}
+	point.Since = point.Checkpoint
+	for len(own) > 0 && point.Since > own[0] && slices.Contains(all, point.Since-1) {
+		point.Since--
+	}
+
+	point.Schemas, err = lastSchemaEntry(ctx, old, cluster)
+	return point, err
+}
+
+// checkpointNumbers lists a store's, in ascending order.
+func checkpointNumbers(ctx context.Context, store object.Store, cluster string) (numbers []uint64, _ error) {
+	cuts, err := archive.Cuts(ctx, store, cluster)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", store, err)
+	}
+
+	for _, c := range slices.Backward(cuts) {
+		numbers = append(numbers, c.Number)
+	}
+	return numbers, nil
+}
