@@ -56,8 +56,9 @@ func (f blindness) view(s scene, harmed, whole *bucket, key string) object.Store
 
 // restored is all that a restore gives.
 type restored struct {
-	cluster *cluster
-	schemas map[string]string
+	cluster  *cluster
+	settings map[string]map[string]string
+	schemas  map[string]string
 }
 
 // restoreFrom returns nil if the restore fails, or names a gap.
@@ -67,7 +68,10 @@ func (s scene) restoreFrom(b *bucket) *restored {
 		return nil
 	}
 
-	got := &restored{cluster: s.readPlan(plan, b.Store), schemas: map[string]string{}}
+	got := &restored{cluster: s.readPlan(plan, b.Store), settings: map[string]map[string]string{}, schemas: map[string]string{}}
+	for _, topic := range plan.Topics {
+		got.settings[topic.Name] = topic.Config
+	}
 	for _, key := range keysIn(b, string(format.FolderSchemaEntries)) {
 		got.schemas[key] = string(b.read(key))
 	}
@@ -163,6 +167,7 @@ func (s scene) harmTheCopy(earlier *bucket, blind blindness) error {
 
 // harmTheNewStore: after a move the last check mends the new store from the old one, which may then go.
 func (s scene) harmTheNewStore(earlier *bucket, blind blindness) error {
+	s.create("new") // Only the last checkpoint has its settings.
 	s.checkpoint()
 	s.stop()
 	whole := s.restoreFrom(s.bucket)
@@ -266,10 +271,15 @@ func TestEachObjectIsMissedOrNeedless(t *testing.T) {
 }
 
 func TestChecksThatLeaveOutAFolderAreFound(t *testing.T) {
-	folders := []format.Folder{format.FolderCheckpoints, format.KindRun.Folder(), format.FolderSchemaEntries}
+	// Going back ends with a copy, which takes a lost run from its twin.
+	planted := map[string][]format.Folder{
+		"copy":       {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
+		"move":       {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
+		"going back": {format.FolderCheckpoints, format.FolderSchemaEntries},
+	}
 
 	for name, play := range harmings {
-		for _, folder := range folders {
+		for _, folder := range planted[name] {
 			t.Run(fmt.Sprint(name, "/", folder), func(t *testing.T) {
 				t.Parallel()
 				inGeneratedScene(t, 1, func(s scene, earlier *bucket) {

@@ -26,7 +26,7 @@ func TestWhatACopierHasKeptCountsUntilItIsScrubbed(t *testing.T) {
 			t.Fatalf("expected the other site's removals to be purged at once, found %d of %d runs done", s.purges, runs)
 		}
 
-		time.Sleep(held)
+		lead(t.Context(), e, held)
 		s.collect(e)
 		e = promotedEraser(s, store, promoted)
 		lead(t.Context(), e, time.Hour)

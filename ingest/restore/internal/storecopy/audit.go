@@ -32,6 +32,8 @@ type audit struct {
 	mu      sync.Mutex
 	objects int64
 	found   Found
+
+	reported sync.Map
 }
 
 // newAudit returns one of o.To. o.From may be nil.
@@ -65,7 +67,7 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 		return false, nil
 	}
 	if !a.shared(it.key) {
-		a.noteLost("%s is missing or damaged: %v", it.key, damage.cause)
+		a.noteLostObject(it.key, "is missing or damaged", damage.cause)
 		return false, nil
 	}
 
@@ -79,7 +81,7 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 
 	switch {
 	case errors.Is(err, ErrLoss):
-		a.noteLost("%s is missing or damaged in both stores: %v", it.key, damage.cause)
+		a.noteLostObject(it.key, "is missing or damaged in both stores", damage.cause)
 		return false, nil
 	case err != nil:
 		return false, err
@@ -89,7 +91,22 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 	return a.repairs, nil
 }
 
+// isFirstReport tells that nothing has been said of an object yet. A segment comes up twice if it follows an earlier snapshot.
+func (a *audit) isFirstReport(key string) bool {
+	_, reported := a.reported.LoadOrStore(key, true)
+	return !reported
+}
+
+func (a *audit) noteLostObject(key, what string, cause error) {
+	if a.isFirstReport(key) {
+		a.noteLost("%s %s: %v", key, what, cause)
+	}
+}
+
 func (a *audit) noteRepaired(key string, cause error) {
+	if !a.isFirstReport(key) {
+		return
+	}
 	if a.repairs {
 		a.say("%s was copied again: %v", key, cause)
 	}
