@@ -43,7 +43,7 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 		}
 
 		// Since the first check, groups may have been set back, and topics may have come and gone.
-		m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors), rightsToOpen)
+		m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors))
 		if !m.acceptLoss {
 			m.checkReaders(ctx, &r.survey, r.groups)
 		}
@@ -206,7 +206,7 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 	topics := slices.Sorted(maps.Keys(mirrors))
 
 	var lacking troubles
-	m.target.checkTopicRights(ctx, &lacking, topics, rightsToOpen)
+	m.target.checkTopicRights(ctx, &lacking, topics)
 	if m.schemas != nil && m.allTopics() && len(topics) > 0 { // The registry has this mode already, and is to get another.
 		lacking.add(m.schemas.setMode(ctx, schema.Import), "schemas")
 	}

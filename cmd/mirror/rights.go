@@ -16,12 +16,9 @@ import (
 // A mirror that has caught up uses few of its rights. A cut-over would find that it lacks one only when the
 // clients have been stopped, or when some topics are open already. So it asks first.
 
-var (
-	// rightsToOpen are those on a topic with which its open transactions are aborted, and it is opened to producers.
-	rightsToOpen = []kadm.ACLOperation{kadm.OpRead, kadm.OpWrite, kadm.OpAlterConfigs}
-	// rightsToFollow also let its log start follow the source's.
-	rightsToFollow = append([]kadm.ACLOperation{kadm.OpDelete}, rightsToOpen...)
-)
+// rightsToOpen are those on a topic with which its open transactions are aborted, and it is opened to producers.
+// Delete is not among them: only a log start that has moved needs it, and that round fails before anything is opened.
+var rightsToOpen = []kadm.ACLOperation{kadm.OpRead, kadm.OpWrite, kadm.OpAlterConfigs}
 
 func lacksInTarget(rights any) error {
 	return stuck(fmt.Sprintf("the target's user lacks %v on it: grant that, or log in as a super user", rights))
@@ -40,7 +37,7 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 	}
 	r.add(err, "the cluster")
 
-	m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors), rightsToFollow)
+	m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors))
 	for _, g := range r.groups {
 		for _, name := range []string{g.name, copiesPrefix + g.name} {
 			r.add(m.target.checkCommitRight(ctx, name, &r.pairs[0].to), "group %q", name)
@@ -74,8 +71,8 @@ func (c *cluster) allows(ctx context.Context, right kadm.ACLOperation) (bool, er
 	return slices.Contains(kadm.DecodeACLOperations(resp.ClusterAuthorizedOperations), right), nil
 }
 
-// checkTopicRights notes the topics of the target on which the user lacks any of these rights.
-func (c *cluster) checkTopicRights(ctx context.Context, list *troubles, topics []string, rights []kadm.ACLOperation) {
+// checkTopicRights notes the topics of the target on which the user lacks any of rightsToOpen.
+func (c *cluster) checkTopicRights(ctx context.Context, list *troubles, topics []string) {
 	for some := range slices.Chunk(topics, namesAtOnce) {
 		listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), some...)
 		if list.add(cmp.Or(err, listed.Error()), "the rights on topics in the target") {
@@ -84,7 +81,7 @@ func (c *cluster) checkTopicRights(ctx context.Context, list *troubles, topics [
 
 		for _, name := range some {
 			granted := func(right kadm.ACLOperation) bool { return slices.Contains(listed[name].AuthorizedOperations, right) }
-			if lacking := slices.DeleteFunc(slices.Clone(rights), granted); len(lacking) > 0 {
+			if lacking := slices.DeleteFunc(slices.Clone(rightsToOpen), granted); len(lacking) > 0 {
 				list.add(lacksInTarget(lacking), "topic %s", name)
 			}
 		}

@@ -232,7 +232,6 @@ func TestCutOverAsksForItsRightsFirst(t *testing.T) {
 
 	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpAlterConfigs, "topic payments: the target's user lacks [ALTER_CONFIGS]")
 	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpAlterConfigs, "topic payments: the target's user lacks [ALTER_CONFIGS]", "--force")
-	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpDelete, "topic payments: the target's user lacks [DELETE]")
 	without(m.target, kadm.NewACLs().Groups("billing"), kadm.OpRead, `group "billing": the target's user lacks READ`)
 	without(m.source, kadm.NewACLs().Clusters(), kadm.OpDescribe, "its user lacks DESCRIBE on the cluster")
 	without(m.target, kadm.NewACLs().Clusters(), kadm.OpAlter, "the cluster: the target's user lacks ALTER") // Nobody can give it back.
