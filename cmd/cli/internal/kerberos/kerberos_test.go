@@ -109,7 +109,7 @@ func TestBadFilesAreExplained(t *testing.T) {
 func TestSilentKDC(t *testing.T) {
 	kdc, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	defer kdc.Close()
+	defer func() { _ = kdc.Close() }()
 	inFolder(t, map[string]string{
 		"krb5.conf": "[libdefaults]\nudp_preference_limit = 1\n[realms]\nA.TEST = {\nkdc = " + kdc.Addr().String() + "\n}\n",
 		"keytab":    keytabOf(t, 1),
