@@ -16,6 +16,10 @@ func (r *round) commit(ctx context.Context) error {
 		return err
 	}
 
+	if !r.o.Promoting { // A promotion's rounds do not know what the copier was told.
+		r.next.KeepMilli = r.o.Keep.Milliseconds()
+	}
+
 	if len(r.fresh) > 0 {
 		r.noteRecent()
 		if err := r.writeCheckpoints(ctx); err != nil {

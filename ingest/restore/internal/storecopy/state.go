@@ -44,6 +44,8 @@ type Point struct {
 	// within RecentMilli before CheckpointAt. A restore judges transactions by them. A copier of 0.3.0 leaves both out.
 	Since       uint64 `json:"since,omitempty"`
 	RecentMilli int64  `json:"recent_ms,omitempty"`
+	// KeepMilli is the copier's Options.Keep, which outlasts a promotion. A copier of 0.3.0 leaves it out.
+	KeepMilli int64 `json:"keep_ms,omitempty"`
 }
 
 // Reach is how far the copy has a shard's segments.
