@@ -26,8 +26,9 @@ type audit struct {
 	own, transfer *transfer
 	// repairs is false for a dry run.
 	repairs bool
-	// shared tells whether a key means the same object in the other store.
-	shared func(key string) bool
+	// shared tells whether a key means the same object in the other store. unshared, if set, says why some do not.
+	shared   func(key string) bool
+	unshared string
 
 	mu      sync.Mutex
 	objects int64
@@ -67,7 +68,7 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 		return false, nil
 	}
 	if !a.shared(it.key) {
-		a.noteLostObject(it.key, "is missing or damaged", damage.cause)
+		a.noteUnshared(it.key, damage.cause)
 		return false, nil
 	}
 
@@ -79,9 +80,10 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 		err = a.transfer.checkOnly(ctx, it)
 	}
 
+	var other *lossError
 	switch {
-	case errors.Is(err, ErrLoss):
-		a.noteLostObject(it.key, "is missing or damaged in both stores", damage.cause)
+	case errors.As(err, &other):
+		a.noteLostObject(it.key, "is missing or damaged in both stores", fmt.Errorf("%w; in %s: %w", damage.cause, a.transfer.from, other.cause))
 		return false, nil
 	case err != nil:
 		return false, err
@@ -101,6 +103,13 @@ func (a *audit) noteLostObject(key, what string, cause error) {
 	if a.isFirstReport(key) {
 		a.noteLost("%s %s: %v", key, what, cause)
 	}
+}
+
+func (a *audit) noteUnshared(key string, cause error) {
+	if a.unshared != "" {
+		cause = fmt.Errorf("%w. It is not copied again: %s", cause, a.unshared)
+	}
+	a.noteLostObject(key, "is missing or damaged", cause)
 }
 
 func (a *audit) noteRepaired(key string, cause error) {

@@ -33,6 +33,9 @@
 //	Inspect   audits the copy for a drill
 //	Mend      audits a cluster's own store, before the store that it has had before is given up
 //
+// Two lives of a cluster give the same numbers to different objects. So Verify takes a numbered object from a source
+// of another life only if that is shown to be the same (verify_history.go).
+//
 // # Deleting
 //
 // No deletion is copied. After a round that has brought a checkpoint, the copy lets go of those that

@@ -98,7 +98,7 @@ func (v *inventory) checkpoints(ctx context.Context, point *Point) (cuts []*form
 	recent := point.CheckpointAt.UnixMilli() - point.RecentMilli
 
 	for number := point.Checkpoint; ; number-- {
-		cut, err := v.checkpoint(ctx, number)
+		cut, err := v.checkpoint(ctx, number, point.Owner)
 		if cut == nil {
 			return cuts, err
 		}
@@ -140,13 +140,19 @@ func (v *inventory) start(ctx context.Context, it item) {
 	})
 }
 
-// checkpoint returns nil if it is not intact.
-func (v *inventory) checkpoint(ctx context.Context, number uint64) (cut *format.Cut, _ error) {
+// checkpoint returns nil if it is not intact. An empty owner stands for any.
+func (v *inventory) checkpoint(ctx context.Context, number uint64, owner string) (cut *format.Cut, _ error) {
 	check := checkBytes(func(body []byte) (err error) {
-		if cut, err = format.ParseCut(body); err == nil && cut.Number != number {
+		cut, err = format.ParseCut(body)
+		switch {
+		case err != nil:
+			return err
+		case cut.Number != number:
 			return fmt.Errorf("found checkpoint %d: %w", cut.Number, format.ErrCorrupt)
+		case owner != "" && cut.Owner != owner:
+			return fmt.Errorf("expected the owner %s, found %s: it is of another history. Give the store that the copier reads as --from", owner, cut.Owner)
 		}
-		return err
+		return nil
 	})
 
 	if intact, err := v.check(ctx, item{key: format.CutKey(v.cluster, number), size: unknownSize, check: check}); !intact {
@@ -227,14 +233,25 @@ func (v *inventory) schemas(ctx context.Context, last uint64) error {
 	return ctx.Err()
 }
 
-func lastSchemaEntry(ctx context.Context, store object.Store, cluster string) (last uint64, _ error) {
+func lastSchemaEntry(ctx context.Context, store object.Store, cluster string) (uint64, error) {
+	numbers, err := schemaEntries(ctx, store, cluster)
+	if len(numbers) == 0 {
+		return 0, err
+	}
+	return numbers[len(numbers)-1], nil
+}
+
+// schemaEntries lists the numbers of a store's, in ascending order.
+func schemaEntries(ctx context.Context, store object.Store, cluster string) (numbers []uint64, _ error) {
 	for info, err := range listing(ctx, store, schemalog.EntriesPrefix(cluster)) {
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		last = max(last, schemalog.EntryNumber(cluster, info.Key))
+		if number := schemalog.EntryNumber(cluster, info.Key); number != 0 {
+			numbers = append(numbers, number)
+		}
 	}
-	return last, nil
+	return numbers, nil
 }
 
 // tables checks the newest version of each table that outlives its topic's records.

@@ -42,7 +42,15 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	a := newAudit(c.o, c.cluster)
 	a.twins, a.repairs = true, true
 	a.noTable = func(ctx context.Context, prefix string, damage error) error {
-		return c.copyTableAgain(ctx, a, prefix, damage)
+		return c.copyTableAgain(ctx, a, prefix, state.Newest().Tables[prefix], damage)
+	}
+
+	sameLife, err := c.hasLife(ctx, state.Newest().Owner)
+	if err == nil && !sameLife {
+		err = c.distrustSource(ctx, a)
+	}
+	if err != nil {
+		return Verified{}, err
 	}
 
 	// The good one is left alone, so a copier's later state is never lost by this.
@@ -59,9 +67,9 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	return Verified{state.Newest().Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
 }
 
-// copyTableAgain copies the source's table, if that has one. It may be ahead of the checkpoint, which a restore allows for.
-func (c *Copier) copyTableAgain(ctx context.Context, a *audit, prefix string, damage error) error {
-	backup, err := tables.Bucket{Store: c.o.From, Cluster: c.cluster}.Backup(ctx, prefix, 0)
+// copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
+func (c *Copier) copyTableAgain(ctx context.Context, a *audit, prefix string, recorded int64, damage error) error {
+	backup, err := tables.Bucket{Store: c.o.From, Cluster: c.cluster}.Recorded(ctx, prefix, recorded)
 	if err != nil || backup == nil {
 		return errors.Join(err, damage)
 	}

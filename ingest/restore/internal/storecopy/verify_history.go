@@ -1,0 +1,93 @@
+package storecopy
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"thermocline/ingest/archive"
+	"thermocline/tiering/schemalog"
+)
+
+// This file limits what Verify takes from a source of another life. After a restore or a promotion, two stores
+// may have different objects under one number, and each of them is intact.
+
+// otherHistory is why an object is not taken from such a source.
+const otherHistory = "the source was restored, promoted or replaced, so its own may be of another history. " +
+	"Give the store that the copier reads as --from, and let the copier catch up first"
+
+// hasLife tells whether the source's newest readable checkpoint is of an owner.
+func (c *Copier) hasLife(ctx context.Context, owner string) (bool, error) {
+	cuts, err := archive.Cuts(ctx, c.o.From, c.cluster)
+	if err != nil {
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+
+	for _, cut := range cuts {
+		head, err := archive.ReadHead(ctx, c.o.From, c.cluster, cut.Number)
+		if err == nil {
+			return head.Owner == owner, nil
+		}
+		if !lost(err) {
+			return false, fmt.Errorf("the source %s: %w", c.o.From, err)
+		}
+	}
+	return false, nil
+}
+
+// distrustSource has an audit take only what is shown to be the same in both stores. A checkpoint names its
+// owner, which the inventory checks, and the files of tables have random names.
+func (c *Copier) distrustSource(ctx context.Context, a *audit) error {
+	common, err := c.lastCommonSchema(ctx)
+	if err != nil {
+		return err
+	}
+
+	a.shared = func(key string) bool { return schemalog.EntryNumber(c.cluster, key) <= common }
+	a.unshared = otherHistory
+
+	// The source may list segments with Raft indexes that the copy's life has used for other entries.
+	a.other = nil
+
+	a.noTable = func(_ context.Context, _ string, damage error) error {
+		if damage == nil {
+			return nil
+		}
+		return fmt.Errorf("%w. It is not copied again: %s", damage, otherHistory)
+	}
+	return nil
+}
+
+// lastCommonSchema returns the number of the last entry that both stores have alike, or 0. An entry names its
+// writer, so two logs that have parted never agree again.
+func (c *Copier) lastCommonSchema(ctx context.Context) (uint64, error) {
+	numbers, err := schemaEntries(ctx, c.o.To, c.cluster)
+	if err != nil {
+		return 0, err
+	}
+
+	for _, number := range slices.Backward(numbers) {
+		if alike, err := c.isAlike(ctx, schemalog.EntryKey(c.cluster, number)); alike || err != nil {
+			return number, err
+		}
+	}
+	return 0, nil
+}
+
+// isAlike tells whether both stores have a small object, with the same bytes.
+func (c *Copier) isAlike(ctx context.Context, key string) (bool, error) {
+	copied, err := readSmall(ctx, c.o.To, key)
+	if lost(err) {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+
+	original, err := readSmall(ctx, c.o.From, key)
+	if err != nil && !lost(err) {
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	return err == nil && bytes.Equal(copied, original), nil
+}

@@ -1,0 +1,85 @@
+package lives
+
+import (
+	"slices"
+	"testing"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
+	"thermocline/tiering/schemalog"
+)
+
+// This file has what --verify may take from the source and write into the copy, and how it judges the copy's state.
+
+// verified is what --verify has found in a copy.
+type verified struct{ Repaired, Lost int64 }
+
+// verify also returns what was said.
+func (s scene) verify(from, to object.Store) (verified, *output) {
+	s.t.Helper()
+	said := &output{}
+	found, err := s.copier(restore.CopyOptions{From: from, To: to, Say: said.say}).Verify(s.ctx)
+	s.must(err)
+	return verified{found.Repaired, found.Lost}, said
+}
+
+// part promotes a copy that lacks the old site's last schema, segments and checkpoint. The promoted site gives
+// their numbers to others. It returns both sites' stores.
+func (s scene) part() (old, promoted *bucket) {
+	s.useRegistry(true)
+	s.useRegistry(true)
+	s.must(s.round(restore.CopyOptions{}))
+
+	third := schemalog.EntryKey(clusterID, 3)
+	s.useRegistry(true)
+	another := s.bucket.read(third)
+	s.bucket.take(third)
+	s.registry.meanings[3], s.registry.due[3] = "", false
+
+	s.useRegistry(true)
+	s.grow(2)
+	s.stop()
+
+	_, _, _, err := s.open(s.to.Store, nil).AfterLoss(s.ctx)
+	s.must(err)
+	s.to.write(third, another)
+	return s.bucket, s.to
+}
+
+func TestVerifyTakesNothingOfAnotherHistory(t *testing.T) {
+	inScene(t, func(s scene) {
+		old, promoted := s.part()
+		whole := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+		point, err := s.copier(restore.CopyOptions{From: old.Store, To: whole.Store}).Round(s.ctx)
+		s.must(err)
+
+		// The old site has gone on for one checkpoint or more.
+		founding := format.CutKey(clusterID, s.plan(promoted.Store).Cut.Number)
+		for _, key := range []string{schemalog.EntryKey(clusterID, point.Schemas), founding} {
+			if slices.Equal(whole.read(key), promoted.read(key)) {
+				s.failf("expected the sites to differ in %s", key)
+			}
+
+			backup := s.duplicate(whole)
+			backup.take(key)
+			before := slices.Clone(backup.Keys())
+
+			found, said := s.verify(promoted.Store, backup.Store)
+			if found.Lost != 1 || !said.has("another history") || !slices.Equal(backup.Keys(), before) {
+				s.failf("expected %s to stay lost, found %+v: %v", key, found, said.lines)
+			}
+			if found, said := s.verify(old.Store, backup.Store); found.Repaired != 1 || found.Lost != 0 {
+				s.failf("expected the old site to have %s, found %+v: %v", key, found, said.lines)
+			}
+		}
+
+		// What the sites had before they parted is the same in both.
+		whole.take(schemalog.EntryKey(clusterID, 1))
+		whole.take(format.CutKey(clusterID, point.Since))
+		if found, said := s.verify(promoted.Store, whole.Store); found.Repaired != 2 || found.Lost != 0 {
+			s.failf("expected a schema and a checkpoint to be repaired, found %+v: %v", found, said.lines)
+		}
+	})
+}
