@@ -1,6 +1,8 @@
 package lives
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 
@@ -80,6 +82,79 @@ func TestVerifyTakesNothingOfAnotherHistory(t *testing.T) {
 		whole.take(format.CutKey(clusterID, point.Since))
 		if found, said := s.verify(promoted.Store, whole.Store); found.Repaired != 2 || found.Lost != 0 {
 			s.failf("expected a schema and a checkpoint to be repaired, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
+var (
+	stateKey = restore.CopyStateKey(clusterID)
+	spareKey = format.FolderSpareCopyState.In(clusterID)
+)
+
+// intercepted is a store that calls a function before each HEAD and PUT, if that is set.
+type intercepted struct {
+	object.Store
+	head func(key string)
+	put  func(key string) error
+}
+
+// Head implements object.Store.
+func (i intercepted) Head(ctx context.Context, key string) (object.Info, error) {
+	if i.head != nil {
+		i.head(key)
+	}
+	return i.Store.Head(ctx, key)
+}
+
+// Put implements object.Store.
+func (i intercepted) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	if i.put != nil {
+		if err := i.put(key); err != nil {
+			return err
+		}
+	}
+	return i.Store.Put(ctx, key, body, o)
+}
+
+func TestVerifyOnlyReadsAWholeCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		earlier := s.to.read(stateKey)
+		s.grow(2)
+		s.must(s.round(restore.CopyOptions{}))
+
+		for name, change := range map[string]func(*bucket){
+			"a copier of 0.3.0 has written no spare":   func(b *bucket) { b.take(spareKey) },
+			"a copier of 0.3.0 has gone on":            func(b *bucket) { b.write(spareKey, earlier) },
+			"a copier has written only the spare, yet": func(b *bucket) { b.write(stateKey, earlier) },
+		} {
+			copied := s.duplicate(s.to)
+			change(copied)
+
+			readOnly := intercepted{Store: copied.Store, put: func(string) error { return errors.New(name + ", and --verify writes") }}
+			if found, said := s.verify(s.bucket.Store, readOnly); found != (verified{}) {
+				s.failf("%s: expected nothing, found %+v: %v", name, found, said.lines)
+			}
+		}
+	})
+}
+
+func TestVerifyYieldsTheStateToACopier(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.to.take(stateKey)
+		s.grow(2)
+
+		var later []byte
+		slow := intercepted{Store: s.to.Store, put: func(string) error {
+			err := s.round(restore.CopyOptions{})
+			later = s.to.read(stateKey)
+			return err
+		}}
+
+		s.verify(s.bucket.Store, slow)
+		if !slices.Equal(s.to.read(stateKey), later) {
+			s.failf("expected the copier's state %s, found %s", later, s.to.read(stateKey))
 		}
 	})
 }

@@ -78,7 +78,7 @@
 //
 //	<cluster>/promoted          any content; it ends the copier for good
 //	<cluster>/copy.json         one line of JSON, replaced in each round that has news
-//	<cluster>/copy.spare.json   the same at the end of a round; the later of the two counts
+//	<cluster>/copy.spare.json   the same at the end of a round; the later of the two counts. Only a copier writes it
 //
 //	{"v":1,
 //	 "points":[{                        the oldest first; the last one is the copy's newest state

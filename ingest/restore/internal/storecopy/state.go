@@ -23,6 +23,8 @@ const (
 // StateKey is the key of the object that says how far a copy is.
 func StateKey(cluster string) string { return format.FolderCopyState.In(cluster) }
 
+func spareKey(cluster string) string { return format.FolderSpareCopyState.In(cluster) }
+
 // PromotedKey is the key of the object that ends a copier for good.
 func PromotedKey(cluster string) string { return format.FolderPromoted.In(cluster) }
 
@@ -97,7 +99,7 @@ func (s *State) pointOf(c *format.Cut) *Point {
 
 // stateKeys are those of the state's two objects, in the order in which they are written.
 func stateKeys(cluster string) []string {
-	return []string{format.FolderSpareCopyState.In(cluster), StateKey(cluster)}
+	return []string{spareKey(cluster), StateKey(cluster)}
 }
 
 // isLater tells whether a copier has written s after other. Either may be nil.
@@ -114,31 +116,22 @@ func (s *State) isLater(other *State) bool {
 	return s.Coming == nil && other.Coming != nil
 }
 
-// ReadState reads how far a copy is. The error wraps object.ErrNotFound if the store is no copy of the cluster.
+// ReadState reads how far a copy is, from the later of the state's two objects.
+// The error wraps object.ErrNotFound if the store is no copy of the cluster.
 func ReadState(ctx context.Context, store object.Store, cluster string) (*State, error) {
-	state, _, err := readStates(ctx, store, cluster)
-	return state, err
-}
-
-// readStates returns the later of the state's two objects. bad is the key of the other one, if that is missing, damaged or outdated.
-func readStates(ctx context.Context, store object.Store, cluster string) (_ *State, bad string, _ error) {
-	keys := stateKeys(cluster)
-
-	spare, spareErr := readState(ctx, store, keys[0])
+	spare, spareErr := readState(ctx, store, spareKey(cluster))
 	if spareErr != nil && !lost(spareErr) {
-		return nil, "", spareErr
+		return nil, spareErr
 	}
-	state, err := readState(ctx, store, keys[1])
+	state, err := readState(ctx, store, StateKey(cluster))
 
 	switch {
 	case err != nil && (spare == nil || !lost(err)):
-		return nil, "", err
+		return nil, err
 	case spare.isLater(state):
-		return spare, keys[1], nil
-	case state.isLater(spare):
-		return state, keys[0], nil
+		return spare, nil
 	}
-	return state, "", nil
+	return state, nil
 }
 
 func readState(ctx context.Context, store object.Store, key string) (*State, error) {

@@ -1,7 +1,9 @@
 package storecopy
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -31,7 +33,7 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return Verified{}, err
 	}
 
-	state, bad, err := readStates(ctx, c.o.To, c.cluster)
+	state, err := ReadState(ctx, c.o.To, c.cluster)
 	if err == nil && state.Newest() == nil {
 		err = errors.New("its first round has not ended")
 	}
@@ -53,18 +55,43 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return Verified{}, err
 	}
 
-	// The good one is left alone, so a copier's later state is never lost by this.
-	if bad != "" {
-		if err := WriteJSON(ctx, c.o.To, bad, state); err != nil {
-			return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
-		}
-	}
-	if bad == StateKey(c.cluster) { // A copier of 0.3.0 writes no spare.
-		a.noteRepaired(bad, errors.New("its spare is intact and later"))
+	if err := c.mendState(ctx, a); err != nil {
+		return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
 
 	err = a.take(ctx, state.Newest())
 	return Verified{state.Newest().Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
+}
+
+// mendState writes copy.json again from its spare, if it is missing or damaged. One that is only outdated stays:
+// a copier may be about to replace it, and a slow write would then wipe out what that copier announces.
+func (c *Copier) mendState(ctx context.Context, a *audit) error {
+	key := StateKey(c.cluster)
+	_, damage := readState(ctx, c.o.To, key)
+	if !lost(damage) {
+		return damage
+	}
+
+	spare, err := readState(ctx, c.o.To, spareKey(c.cluster))
+	if err != nil {
+		return err
+	}
+	body, err := json.Marshal(spare)
+	if err != nil {
+		return err
+	}
+	body = append(body, '\n')
+
+	missing := errors.Is(damage, object.ErrNotFound)
+	err = put(ctx, c.o.To, key, bytes.NewReader(body), object.PutOptions{IfAbsent: missing, CRC32C: object.CRC32C(body)})
+	if errors.Is(err, object.ErrExists) { // A copier was first.
+		return nil
+	}
+
+	if err == nil {
+		a.noteRepaired(key, fmt.Errorf("its spare is intact: %w", damage))
+	}
+	return err
 }
 
 // copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
