@@ -18,7 +18,7 @@ func (p *Promotion) Problems(ctx context.Context, plan *Plan) (problems []string
 		return problems, nil
 	}
 
-	lacking, err := storecopy.Inspect(ctx, p.Copy, p.cluster, p.whole)
+	lacking, err := storecopy.Inspect(ctx, p.Copy, p.cluster)
 	return append(problems, lacking...), err
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"thermocline/ingest/restore"
@@ -155,6 +156,63 @@ func TestVerifyYieldsTheStateToACopier(t *testing.T) {
 		s.verify(s.bucket.Store, slow)
 		if !slices.Equal(s.to.read(stateKey), later) {
 			s.failf("expected the copier's state %s, found %s", later, s.to.read(stateKey))
+		}
+	})
+}
+
+// drillProblems are those that a drill finds without reading records.
+func (s scene) drillProblems(copied object.Store) []string {
+	s.t.Helper()
+	problems, err := s.open(copied, nil).Problems(s.ctx, s.plan(copied))
+	s.must(err)
+	return problems
+}
+
+func TestAnOutdatedStateFailsTheChecks(t *testing.T) {
+	inScene(t, func(s scene) {
+		const remedy = "Make a new copy in an empty place"
+		s.must(s.round(restore.CopyOptions{}))
+		earlier := s.to.read(stateKey)
+		s.grow(2)
+		s.must(s.round(restore.CopyOptions{}))
+
+		for _, missing := range []string{stateKey, spareKey, ""} {
+			copied := s.duplicate(s.to)
+			copied.write(stateKey, earlier)
+			copied.write(spareKey, earlier)
+			if missing != "" {
+				copied.take(missing)
+			}
+			before := slices.Clone(copied.Keys())
+
+			_, err := s.copier(restore.CopyOptions{To: copied.Store}).Verify(s.ctx)
+			if s.expect(err, nil, remedy); !slices.Equal(copied.Keys(), before) {
+				s.failf("the copy has changed: %v", copied.Keys())
+			}
+			if problems := s.drillProblems(copied.Store); len(problems) != 1 || !strings.Contains(problems[0], remedy) {
+				s.failf("expected the drill to name the remedy, found %v", problems)
+			}
+		}
+	})
+}
+
+func TestAnAnnouncedCheckpointPassesTheChecks(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.grow(2)
+		s.grow(2)
+
+		killed := intercepted{Store: s.to.Store, put: func(key string) error {
+			if key == spareKey {
+				return errors.New("killed")
+			}
+			return nil
+		}}
+		s.expect(s.round(restore.CopyOptions{To: killed}), nil, "killed")
+
+		found, _ := s.verify(s.bucket.Store, s.to.Store)
+		if problems := s.drillProblems(s.to.Store); found != (verified{}) || len(problems) > 0 {
+			s.failf("expected a whole copy, found %+v and %v", found, problems)
 		}
 	})
 }

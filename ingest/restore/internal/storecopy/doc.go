@@ -28,6 +28,7 @@
 //
 // An inventory lists the objects that a Point needs (inventory.go). It begins at what the copier has recorded,
 // and not at a listing, so it also misses the newest object of a kind. An audit reads each of them (audit.go).
+// A copy fails at once if it has a checkpoint that the state does not know, since the record is outdated then.
 //
 //	Verify    audits the copy, and repairs it from the source
 //	Inspect   audits the copy for a drill

@@ -18,6 +18,9 @@ const (
 	stateVersion = 1
 	// stateBytes is enough for most states, and stateBytesMax for any.
 	stateBytes, stateBytesMax = 64 << 10, 64 << 20
+
+	// anotherCopy is the remedy for a state that is lost. Only the copier knew up to where no segment was missing.
+	anotherCopy = "Make a new copy in an empty place, and keep this one until that is whole: `thermocline restore` still reads it"
 )
 
 // StateKey is the key of the object that says how far a copy is.
@@ -97,6 +100,23 @@ func (s *State) pointOf(c *format.Cut) *Point {
 	return nil
 }
 
+// knows tells whether a point covers or announces a store's checkpoint. One that cannot be read is judged by its number.
+func (s *State) knows(ctx context.Context, store object.Store, cluster string, number uint64) (bool, error) {
+	head, err := archive.ReadHead(ctx, store, cluster, number)
+	switch {
+	case errors.Is(err, object.ErrNotFound): // A copier has taken it back.
+		return true, nil
+	case lost(err):
+		return number <= s.last().Checkpoint, nil
+	case err != nil:
+		return false, err
+	}
+	return s.pointOf(head) != nil, nil
+}
+
+// last is the point that was written or announced last. It is empty if there is none.
+func (s *State) last() *Point { return cmp.Or(s.Coming, s.Newest(), &Point{}) }
+
 // stateKeys are those of the state's two objects, in the order in which they are written.
 func stateKeys(cluster string) []string {
 	return []string{spareKey(cluster), StateKey(cluster)}
@@ -108,8 +128,7 @@ func (s *State) isLater(other *State) bool {
 		return s != nil
 	}
 
-	mine := cmp.Or(s.Coming, s.Newest(), &Point{})
-	theirs := cmp.Or(other.Coming, other.Newest(), &Point{})
+	mine, theirs := s.last(), other.last()
 	if order := cmp.Or(cmp.Compare(mine.Checkpoint, theirs.Checkpoint), mine.AsOf.Compare(theirs.AsOf)); order != 0 {
 		return order > 0
 	}

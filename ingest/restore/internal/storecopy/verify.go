@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -33,21 +34,18 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return Verified{}, err
 	}
 
-	state, err := ReadState(ctx, c.o.To, c.cluster)
-	if err == nil && state.Newest() == nil {
-		err = errors.New("its first round has not ended")
-	}
+	point, err := wholePoint(ctx, c.o.To, c.cluster)
 	if err != nil {
-		return Verified{}, fmt.Errorf("the destination %s: expected a copy: %w", c.o.To, err)
+		return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
 
 	a := newAudit(c.o, c.cluster)
 	a.twins, a.repairs = true, true
 	a.noTable = func(ctx context.Context, prefix string, damage error) error {
-		return c.copyTableAgain(ctx, a, prefix, state.Newest().Tables[prefix], damage)
+		return c.copyTableAgain(ctx, a, prefix, point.Tables[prefix], damage)
 	}
 
-	sameLife, err := c.hasLife(ctx, state.Newest().Owner)
+	sameLife, err := c.hasLife(ctx, point.Owner)
 	if err == nil && !sameLife {
 		err = c.distrustSource(ctx, a)
 	}
@@ -59,8 +57,39 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
 
-	err = a.take(ctx, state.Newest())
-	return Verified{state.Newest().Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
+	err = a.take(ctx, point)
+	return Verified{point.Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
+}
+
+// errUnrecorded means that a copy has a checkpoint of which its state knows nothing.
+var errUnrecorded = errors.New("so nothing says how far the copy is whole, and no copier goes on with it")
+
+// wholePoint returns a copy's newest point. It fails if the copy has gone beyond that: an audit would leave the rest out.
+func wholePoint(ctx context.Context, store object.Store, cluster string) (*Point, error) {
+	// A copier announces a checkpoint before it writes it, so the state that is read later knows all of these.
+	cuts, err := archive.Cuts(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+
+	state, err := ReadState(ctx, store, cluster)
+	switch {
+	case errors.Is(err, object.ErrNotFound):
+		return nil, fmt.Errorf("expected a copy, found no state of one. It is a cluster's store, or has lost that (%w). %s", err, anotherCopy)
+	case err != nil:
+		return nil, err
+	case state.Newest() == nil:
+		return nil, errors.New("expected a copy: its first round has not ended")
+	case len(cuts) == 0:
+		return state.Newest(), nil
+	}
+
+	known, err := state.knows(ctx, store, cluster, cuts[0].Number)
+	if err == nil && !known {
+		err = fmt.Errorf("expected the checkpoints that %s records, up to %d, found checkpoint %d beside them, %w. That object is outdated, or a cluster has used this store. %s",
+			StateKey(cluster), state.Newest().Checkpoint, cuts[0].Number, errUnrecorded, anotherCopy)
+	}
+	return state.Newest(), err
 }
 
 // mendState writes copy.json again from its spare, if it is missing or damaged. One that is only outdated stays:
@@ -115,11 +144,19 @@ func (c *Copier) copyTableAgain(ctx context.Context, a *audit, prefix string, re
 	return nil
 }
 
-// Inspect says what a copy lacks of a point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
-func Inspect(ctx context.Context, store object.Store, cluster string, point *Point) (problems []string, _ error) {
+// Inspect says what a copy lacks of its newest point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
+func Inspect(ctx context.Context, store object.Store, cluster string) (problems []string, _ error) {
+	point, err := wholePoint(ctx, store, cluster)
+	if errors.Is(err, errUnrecorded) {
+		return []string{err.Error()}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
 	a := newAudit(Options{To: store}, cluster)
 	a.leftOut = []format.Folder{format.KindSegment.Folder(), format.FolderTables}
 
-	err := a.take(ctx, point)
+	err = a.take(ctx, point)
 	return a.found.Lost, err
 }
