@@ -229,7 +229,15 @@ func (b Bucket) get(ctx context.Context, key string, size int64) ([]byte, error)
 
 	data := make([]byte, size)
 	n, err := b.Store.GetRange(ctx, key, 0, data)
+	if isTorn(err) {
+		return nil, damaged(key, err)
+	}
 	return data[:n], err
+}
+
+// isTorn tells the store's errors for an object that it has, but not as it was written. A directory checks that itself.
+func isTorn(err error) bool {
+	return errors.Is(err, object.ErrRange) || errors.Is(err, object.ErrCorrupt)
 }
 
 // read passes an object on in pieces, and then checks its checksum.
@@ -241,7 +249,7 @@ func (b Bucket) read(ctx context.Context, prefix string, o iceberg.Object, take 
 	for at := int64(0); at < o.Size; at += int64(len(buf)) {
 		piece := buf[:min(int64(len(buf)), o.Size-at)]
 		n, err := b.Store.GetRange(ctx, prefix+o.Name, at, piece)
-		if errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrRange) {
+		if errors.Is(err, object.ErrNotFound) || isTorn(err) {
 			return damaged(prefix+o.Name, err)
 		}
 		if err == nil {
@@ -277,7 +285,7 @@ func (b Bucket) manifests(ctx context.Context, prefix string, s *iceberg.Snapsho
 
 	key := prefix + s.List()
 	info, err := b.Store.Head(ctx, key)
-	if errors.Is(err, object.ErrNotFound) {
+	if errors.Is(err, object.ErrNotFound) || isTorn(err) {
 		return nil, damaged(key, err)
 	} else if err != nil {
 		return nil, err
