@@ -216,3 +216,42 @@ func TestAnAnnouncedCheckpointPassesTheChecks(t *testing.T) {
 		}
 	})
 }
+
+// torn is a directory with a truncated file. Such a store finds the damage itself, until the object is written again.
+type torn struct {
+	object.Store
+	keys map[string]bool
+}
+
+// GetRange implements object.Store.
+func (t torn) GetRange(ctx context.Context, key string, at int64, p []byte) (int, error) {
+	if t.keys[key] {
+		return 0, object.ErrCorrupt
+	}
+	return t.Store.GetRange(ctx, key, at, p)
+}
+
+// Put implements object.Store.
+func (t torn) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	delete(t.keys, key)
+	return t.Store.Put(ctx, key, body, o)
+}
+
+func TestVerifyMendsTheMarker(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		whole := s.to.read(format.MarkerKey)
+
+		mend := func(copied object.Store) {
+			t.Helper()
+			found, said := s.verify(s.bucket.Store, copied)
+			if found != (verified{Repaired: 1}) || !slices.Equal(s.to.read(format.MarkerKey), whole) {
+				s.failf("expected the marker to be repaired, found %+v: %v", found, said.lines)
+			}
+		}
+
+		s.to.take(format.MarkerKey)
+		mend(s.to.Store)
+		mend(torn{s.to.Store, map[string]bool{format.MarkerKey: true}})
+	})
+}

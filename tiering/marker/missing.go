@@ -16,7 +16,7 @@ const foldersMax = 100
 
 // Unreadable tells whether an error of Read means that the marker is missing or damaged.
 func Unreadable(err error) bool {
-	return errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrRange) || errors.Is(err, format.ErrCorrupt)
+	return errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrRange) || errors.Is(err, object.ErrCorrupt) || errors.Is(err, format.ErrCorrupt)
 }
 
 // Cluster returns the id of the cluster that a store belongs to. The marker is written once, so a

@@ -26,10 +26,12 @@ type Verified struct {
 // Verify reads the checkpoint, snapshots, directories, segments, schemas and tables of the copy's newest point, checks their
 // checksums, and copies again what is missing or damaged. It may run beside another Copier.
 func (c *Copier) Verify(ctx context.Context) (Verified, error) {
-	var err error
-	if c.cluster, _, err = marker.Cluster(ctx, c.o.To); err != nil {
+	cluster, unmarked, err := marker.Cluster(ctx, c.o.To)
+	if err != nil {
 		return Verified{}, fmt.Errorf("the destination %s: expected a copy: %w", c.o.To, err)
 	}
+
+	c.cluster = cluster
 	if err := c.checkFence(ctx); err != nil {
 		return Verified{}, err
 	}
@@ -55,6 +57,12 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 
 	if err := c.mendState(ctx, a); err != nil {
 		return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+
+	if unmarked {
+		if err := c.mendMarker(ctx, a); err != nil {
+			return Verified{}, err
+		}
 	}
 
 	err = a.take(ctx, point)
@@ -121,6 +129,27 @@ func (c *Copier) mendState(ctx context.Context, a *audit) error {
 		a.noteRepaired(key, fmt.Errorf("its spare is intact: %w", damage))
 	}
 	return err
+}
+
+// mendMarker copies the source's marker again. All lives of a cluster have the same one.
+func (c *Copier) mendMarker(ctx context.Context, a *audit) error {
+	mark, err := marker.Read(ctx, c.o.From)
+	if err == nil && mark.Cluster != c.cluster {
+		return fmt.Errorf("the copy %s is of cluster %s, and the source of cluster %s: give the store that the copier reads as --from", c.o.To, c.cluster, mark.Cluster)
+	}
+	if marker.Unreadable(err) {
+		a.noteLostObject(format.MarkerKey, "is missing or damaged in both stores", err)
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+
+	if err := c.transfer.writeSmall(ctx, format.MarkerKey, mark.Encode()); err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	a.noteRepaired(format.MarkerKey, errors.New("it was missing or damaged"))
+	return nil
 }
 
 // copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
