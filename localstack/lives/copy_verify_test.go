@@ -5,7 +5,9 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
@@ -253,5 +255,60 @@ func TestVerifyMendsTheMarker(t *testing.T) {
 		s.to.take(format.MarkerKey)
 		mend(s.to.Store)
 		mend(torn{s.to.Store, map[string]bool{format.MarkerKey: true}})
+	})
+}
+
+// copyBriefly has the copy keep its checkpoints for a minute, until it has let go of some.
+func (s scene) copyBriefly() {
+	copier := s.copier(restore.CopyOptions{Keep: time.Minute})
+	for range 5 {
+		s.sleep(40 * time.Second)
+		s.grow(1)
+		_, err := copier.Round(s.ctx)
+		s.must(err)
+	}
+}
+
+func TestARaisedKeepIsNoAlarm(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBriefly()
+		oldest := keysIn(s.to, "cuts/")[0]
+		if oldest == keysIn(s.bucket, "cuts/")[0] {
+			s.failf("expected %s to have expired", oldest)
+		}
+
+		s.grow(1)
+		s.must(s.round(restore.CopyOptions{}))
+		if problems := s.drillProblems(s.to.Store); len(problems) > 0 {
+			s.failf("expected a whole copy, found %v", problems)
+		}
+
+		// Those that were left are still expected.
+		s.to.take(oldest)
+		if problems := s.drillProblems(s.to.Store); len(problems) != 1 {
+			s.failf("expected %s to be missed, found %v", oldest, problems)
+		}
+	})
+}
+
+func TestACheckpointThatExpiresDuringADrillIsNoAlarm(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBriefly()
+		plan := s.plan(s.to.Store)
+		newest := format.CutKey(clusterID, plan.Cut.Number)
+
+		goOn := sync.OnceFunc(s.copyBriefly)
+		slow := intercepted{Store: s.to.Store, head: func(key string) {
+			if key == newest {
+				goOn()
+			}
+		}}
+
+		promotion := s.open(s.to.Store, nil)
+		promotion.Copy = slow
+		problems, err := promotion.Problems(s.ctx, plan)
+		if s.must(err); len(problems) > 0 || slices.Contains(s.to.Keys(), newest) {
+			s.failf("expected %s to expire in silence, found %v", newest, problems)
+		}
 	})
 }

@@ -10,6 +10,12 @@ import (
 	"thermocline/tiering/format"
 )
 
+// restartsMax bounds how often an audit begins again. Beside a busy copier it would never report a lost checkpoint otherwise.
+const restartsMax = 3
+
+// errNewerPoint ends an audit that begins again.
+var errNewerPoint = errors.New("the copy has a newer point")
+
 // Found is what is missing or damaged in a store.
 type Found struct {
 	// Repaired are the keys of objects that the other store has intact. Unless it was a dry run, they were copied.
@@ -29,6 +35,9 @@ type audit struct {
 	// shared tells whether a key means the same object in the other store. unshared, if set, says why some do not.
 	shared   func(key string) bool
 	unshared string
+	// recorded is the point of a copy that is being checked. restartsLeft bounds how often a newer one takes its place.
+	recorded     *Point
+	restartsLeft int
 
 	mu      sync.Mutex
 	objects int64
@@ -55,6 +64,38 @@ func newAudit(o Options, cluster string) *audit {
 	return a
 }
 
+// takeRecorded audits a point of a copy, or a newer one if a copier lets go of that point's checkpoints meanwhile.
+func (a *audit) takeRecorded(ctx context.Context, point *Point) error {
+	a.recorded, a.restartsLeft = point, restartsMax
+
+	for {
+		a.objects = 0
+		if err := a.take(ctx, a.recorded); !errors.Is(err, errNewerPoint) {
+			return err
+		}
+	}
+}
+
+// checkRecorded is for a checkpoint that cannot be read. A copier records a newer point before it deletes one.
+func (a *audit) checkRecorded(ctx context.Context) error {
+	if a.restartsLeft == 0 {
+		return nil
+	}
+
+	state, err := ReadState(ctx, a.store, a.cluster)
+	if err != nil {
+		return fmt.Errorf("%s: %w", a.store, err)
+	}
+	newest := state.Newest()
+	if newest == nil || newest.Owner != a.recorded.Owner || newest.Checkpoint <= a.recorded.Checkpoint {
+		return nil
+	}
+
+	a.recorded = newest
+	a.restartsLeft--
+	return errNewerPoint
+}
+
 func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err error) {
 	a.mu.Lock()
 	a.objects++
@@ -66,6 +107,11 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 	}
 	if a.hasExpired(ctx, it.neededBy) {
 		return false, nil
+	}
+	if format.LayoutOf(it.key).Folder == format.FolderCheckpoints {
+		if err := a.checkRecorded(ctx); err != nil {
+			return false, err
+		}
 	}
 	if !a.shared(it.key) {
 		a.noteUnshared(it.key, damage.cause)

@@ -21,7 +21,9 @@ func (r *round) commit(ctx context.Context) error {
 	}
 
 	if len(r.fresh) > 0 {
-		r.noteRecent()
+		if err := r.noteRecent(ctx); err != nil {
+			return err
+		}
 		if err := r.writeCheckpoints(ctx); err != nil {
 			return err
 		}
@@ -37,7 +39,7 @@ func (r *round) commit(ctx context.Context) error {
 }
 
 // noteRecent records which earlier checkpoints an inventory may expect. It leaves a margin to those that a sweep deletes.
-func (r *round) noteRecent() {
+func (r *round) noteRecent(ctx context.Context) error {
 	r.next.RecentMilli = min(r.o.Keep, exactFor).Milliseconds() / 2
 
 	var previous uint64
@@ -50,6 +52,16 @@ func (r *round) noteRecent() {
 		}
 		previous = c.Number
 	}
+	if r.apart || r.next.RecentMilli <= r.last.RecentMilli {
+		return nil
+	}
+
+	// Keep was raised, so some that count as recent now may have been deleted under the shorter one.
+	kept, err := r.copiedCheckpoints(ctx, 0)
+	if len(kept) > 0 {
+		r.next.Since = max(r.next.Since, kept[0])
+	}
+	return err
 }
 
 func (r *round) writeCheckpoints(ctx context.Context) error {

@@ -44,7 +44,7 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	a := newAudit(c.o, c.cluster)
 	a.twins, a.repairs = true, true
 	a.noTable = func(ctx context.Context, prefix string, damage error) error {
-		return c.copyTableAgain(ctx, a, prefix, point.Tables[prefix], damage)
+		return c.copyTableAgain(ctx, a, prefix, damage)
 	}
 
 	sameLife, err := c.hasLife(ctx, point.Owner)
@@ -65,8 +65,8 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		}
 	}
 
-	err = a.take(ctx, point)
-	return Verified{point.Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
+	err = a.takeRecorded(ctx, point)
+	return Verified{a.recorded.Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
 }
 
 // errUnrecorded means that a copy has a checkpoint of which its state knows nothing.
@@ -153,8 +153,8 @@ func (c *Copier) mendMarker(ctx context.Context, a *audit) error {
 }
 
 // copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
-func (c *Copier) copyTableAgain(ctx context.Context, a *audit, prefix string, recorded int64, damage error) error {
-	backup, err := tables.Bucket{Store: c.o.From, Cluster: c.cluster}.Recorded(ctx, prefix, recorded)
+func (c *Copier) copyTableAgain(ctx context.Context, a *audit, prefix string, damage error) error {
+	backup, err := tables.Bucket{Store: c.o.From, Cluster: c.cluster}.Recorded(ctx, prefix, a.recorded.Tables[prefix])
 	if err != nil || backup == nil {
 		return errors.Join(err, damage)
 	}
@@ -186,6 +186,6 @@ func Inspect(ctx context.Context, store object.Store, cluster string) (problems 
 	a := newAudit(Options{To: store}, cluster)
 	a.leftOut = []format.Folder{format.KindSegment.Folder(), format.FolderTables}
 
-	err = a.take(ctx, point)
+	err = a.takeRecorded(ctx, point)
 	return a.found.Lost, err
 }
