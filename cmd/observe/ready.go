@@ -20,7 +20,7 @@ import (
 // Ready tells whether every shard that should be here runs, has a leader and has caught up; the
 // error names each reason why not, one a line.
 func (b *Broker) Ready() error {
-	if b.Store.Fence.Handover().Final() { // so that load balancers send clients to the other site
+	if b.Store.Fence.MayBeReplaced() { // so that load balancers send clients to the other site
 		return fmt.Errorf("broker %d: %w", b.ID, b.Store.Fence.Refusal())
 	}
 	if b.Leaders != nil {

@@ -56,6 +56,10 @@ func (b *Broker) storeCopy() *survey.Copy {
 
 // handover is nil while the cluster takes writes.
 func (b *Broker) handover() *survey.Handover {
+	if unreadable := b.Store.Fence.Unreadable(); unreadable != nil {
+		return &survey.Handover{Unreadable: unreadable.What, Remedy: unreadable.Remedy}
+	}
+
 	h := b.Store.Fence.Handover()
 	if !h.Closes() {
 		return nil

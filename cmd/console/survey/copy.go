@@ -26,14 +26,21 @@ type Handover struct {
 	Since int64  `json:"since_unix_milli"`
 	// Promoted is false while a planned promotion is under way.
 	Promoted bool `json:"promoted"`
+	// Unreadable names a handover that cannot be read, and why. The fields above are empty then.
+	Unreadable string `json:"unreadable,omitempty"`
+	// Remedy says what to do about it.
+	Remedy string `json:"remedy,omitempty"`
 }
 
-// judgeHandover tells whether the cluster was replaced. Nothing else about it matters then.
+// judgeHandover tells whether the cluster was replaced, or may have been. Nothing else about it matters then.
 func (c *Cluster) judgeHandover() (replaced bool) {
 	h := c.Restore.Handover
 	switch {
 	case h == nil:
 		return false
+	case h.Unreadable != "":
+		c.find(Critical, "store", "this site takes no writes, since it may have been replaced: "+h.Unreadable, h.Remedy)
+		return true
 	case h.Promoted:
 		c.find(Critical, "store", fmt.Sprintf("this site takes no writes: the copy %s was promoted, and is the cluster now", h.Store),
 			"Point the clients there. `thermocline promote --old-store URL`, run there, lists what only this site has. Then stop these brokers.")

@@ -30,3 +30,15 @@ func TestAnOldCopyIsAFinding(t *testing.T) {
 		}
 	}
 }
+
+func TestAHandoverThatCannotBeReadIsNamed(t *testing.T) {
+	c := &Cluster{}
+	c.Restore.Handover = &Handover{Unreadable: "the handover is damaged", Remedy: "Write it anew."}
+
+	if !c.judgeHandover() || len(c.Findings) != 1 {
+		t.Fatalf("expected it as the only finding, found %v", c.Findings)
+	}
+	if expected := (Finding{Critical, "store", "This site takes no writes, since it may have been replaced: the handover is damaged.", "Write it anew."}); c.Findings[0] != expected {
+		t.Errorf("expected %v, found %v", expected, c.Findings[0])
+	}
+}

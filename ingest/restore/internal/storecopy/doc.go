@@ -61,6 +61,7 @@
 // A promotion writes a Handover into the copy, and into the source if it may. Brokers of the life that
 // it names look into both (fence.go), and pass what the copy says on into their own store. Only that
 // store closes and opens shards, so two leaders never disagree about it.
+// A handover that cannot be read may say anything, so brokers refuse writes until it is replaced or deleted.
 //
 //	<cluster>/handovers/<owner>   one line of JSON, replaced at each stage
 //

@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,12 +46,47 @@ type FenceOptions struct {
 type Fence struct {
 	o FenceOptions
 	// stored is what the cluster's store has, and copied what the copy has.
-	stored, copied atomic.Pointer[Handover]
+	stored, copied finding
 	// storeRead tells that a look into the cluster's store has succeeded.
 	storeRead atomic.Bool
 	looked    sync.WaitGroup
 	// reading orders the looks into the cluster's store, so that an older response never replaces a newer one.
 	reading chan struct{}
+
+	// reporting guards reported, the refusal that the log has last told of.
+	reporting sync.Mutex
+	reported  error
+}
+
+// finding is what the looks into one store have found.
+type finding struct {
+	// handover is the last one that could be read, or nil.
+	handover atomic.Pointer[Handover]
+	// unreadable is set while the store has one that cannot.
+	unreadable atomic.Pointer[UnreadableError]
+}
+
+// note takes in the result of a look, and returns the look's error. An outage changes nothing.
+func (f *finding) note(ctx context.Context, store object.Store, name string, h *Handover, err error) error {
+	var unreadable *UnreadableError
+	if errors.As(err, &unreadable) {
+		located := *unreadable
+		located.What = fmt.Sprintf("in %s, %s", name, unreadable.What)
+		f.unreadable.Store(&located)
+	}
+	if err != nil {
+		return err
+	}
+
+	if h == nil && (f.handover.Load().Closes() || f.unreadable.Load() != nil) {
+		if err := checkRemoved(ctx, store); err != nil {
+			return err
+		}
+	}
+
+	f.handover.Store(h)
+	f.unreadable.Store(nil)
+	return nil
 }
 
 // NewFence returns a Fence that knows nothing before Run.
@@ -80,9 +116,8 @@ func (f *Fence) Run(ctx context.Context) {
 	}
 
 	f.repeat(ctx, func(ctx context.Context) {
-		before := f.Refusal()
-		_, _ = f.Read(ctx) // uploads report a store that is away
-		f.report(before)
+		_, _ = f.Read(ctx) // uploads report a store that is away, and Refusal a handover that cannot be read
+		f.report()
 	})
 }
 
@@ -114,25 +149,31 @@ func (f *Fence) watchCopy(ctx context.Context) {
 		}
 
 		h, err := ReadHandoverOfAny(ctx, store, f.o.Cluster, f.o.Owner, f.o.FormerOwners.List())
-		if err != nil || checkRemoved(ctx, store, f.copied.Load(), h) != nil {
-			return
+		err = f.copied.note(ctx, store, "the copy", h, err)
+		f.report()
+		if err == nil {
+			f.passOn(ctx, h)
 		}
-
-		before := f.Refusal()
-		f.copied.Store(h)
-		f.report(before)
-		f.passOn(ctx, h)
 	})
 }
 
 // passOn writes a handover of the copy into the cluster's store, unless that has it or a later one.
 func (f *Fence) passOn(ctx context.Context, h *Handover) {
-	if f.o.ReadOnly || !h.after(f.stored.Load()) {
+	stored := f.Stored()
+	mends := h.Final() && f.stored.unreadable.Load() != nil
+	if f.o.ReadOnly || !h.after(stored) && !mends {
 		return
 	}
 
-	stored, err := f.Read(ctx)
-	if err == nil && h.after(stored) && WriteHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner, h) == nil {
+	// This broker may still know that the damaged one had gone further.
+	if stored.after(h) {
+		h = stored
+	}
+
+	if _, err := f.Read(ctx); err != nil && !errors.Is(err, format.ErrCorrupt) {
+		return
+	}
+	if h.WriteOver(ctx, f.o.Store, f.o.Cluster, f.o.Owner) == nil {
 		_, _ = f.Read(ctx) // the next look repeats what has failed
 	}
 }
@@ -147,25 +188,17 @@ func (f *Fence) Read(ctx context.Context) (*Handover, error) {
 	}
 
 	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
-	if err == nil {
-		err = checkRemoved(ctx, f.o.Store, f.stored.Load(), h)
-	}
-	if err != nil {
+	if err := f.stored.note(ctx, f.o.Store, "the cluster's store", h, err); err != nil {
 		return nil, err
 	}
 
-	f.stored.Store(h)
 	f.storeRead.Store(true)
 	return h, nil
 }
 
 // checkRemoved fails if a handover has vanished together with the store's marker. Then nobody has undone the
 // promotion: the bucket is empty, its disk is not mounted, or something else responds in its place.
-func checkRemoved(ctx context.Context, store object.Store, before, now *Handover) error {
-	if now != nil || !before.Closes() {
-		return nil
-	}
-
+func checkRemoved(ctx context.Context, store object.Store) error {
 	if _, err := store.Head(ctx, format.MarkerKey); err != nil {
 		return object.NewError("head", format.MarkerKey, object.ErrUnavailable, fmt.Errorf("the handover has vanished, and the store is not known to be the cluster's: %s", err.Error()))
 	}
@@ -173,7 +206,7 @@ func checkRemoved(ctx context.Context, store object.Store, before, now *Handover
 }
 
 // Stored is what the cluster's store had at the last look, or nil.
-func (f *Fence) Stored() *Handover { return f.stored.Load() }
+func (f *Fence) Stored() *Handover { return f.stored.handover.Load() }
 
 // Handover is the later one of what the two stores had, or nil. A nil Fence knows of none.
 func (f *Fence) Handover() *Handover {
@@ -181,18 +214,33 @@ func (f *Fence) Handover() *Handover {
 		return nil
 	}
 
-	stored, copied := f.stored.Load(), f.copied.Load()
+	stored, copied := f.Stored(), f.copied.handover.Load()
 	if copied.after(stored) {
 		return copied
 	}
 	return stored
 }
 
+// Unreadable tells of a handover in either store that cannot be read, or is nil. A nil Fence knows of none.
+func (f *Fence) Unreadable() *UnreadableError {
+	if f == nil {
+		return nil
+	}
+	return cmp.Or(f.stored.unreadable.Load(), f.copied.unreadable.Load())
+}
+
 // Closes tells whether the cluster must refuse writes.
-func (f *Fence) Closes() bool { return f.Handover().Closes() }
+func (f *Fence) Closes() bool { return f.Unreadable() != nil || f.Handover().Closes() }
+
+// MayBeReplaced tells whether the second site has taken over, or nobody can tell that it has not.
+func (f *Fence) MayBeReplaced() bool { return f.Unreadable() != nil || f.Handover().Final() }
 
 // Refusal says why the cluster takes no writes, or returns nil.
 func (f *Fence) Refusal() error {
+	if unreadable := f.Unreadable(); unreadable != nil {
+		return fmt.Errorf("this site takes no writes, since it may have been replaced: %s", unreadable.Error())
+	}
+
 	h := f.Handover()
 	if !h.Closes() {
 		return nil
@@ -205,12 +253,19 @@ func (f *Fence) Refusal() error {
 	return fmt.Errorf("this site takes no writes: a planned promotion of the copy %s began at %s", h.Store, at)
 }
 
-func (f *Fence) report(before error) {
-	switch now := f.Refusal(); {
+// report logs a change, whichever look has found it.
+func (f *Fence) report() {
+	f.reporting.Lock()
+	defer f.reporting.Unlock()
+
+	before, now := f.reported, f.Refusal()
+	f.reported = now
+
+	switch {
 	case now != nil && (before == nil || before.Error() != now.Error()):
 		f.o.Logger.Warn(now.Error())
 	case now == nil && before != nil:
-		f.o.Logger.Info("the promotion was cancelled: this site takes writes again")
+		f.o.Logger.Info("the promotion was cancelled, or its handover deleted: this site takes writes again")
 	}
 }
 
@@ -231,10 +286,21 @@ type fenced struct {
 
 var errDiscarded = errors.New("this store has become a copy of the promoted site's: stop this broker, and empty its data directory")
 
+// checkOwn fails if the store has become a copy, or may have.
+func (f *Fence) checkOwn() error {
+	if h := f.Handover(); h != nil && h.Stage == Discarded {
+		return errDiscarded
+	}
+	if f.stored.unreadable.Load() != nil {
+		return errors.New("nothing is changed in a store whose handover cannot be read: see `thermocline status`")
+	}
+	return nil
+}
+
 // Put implements object.Store.
 func (s fenced) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
-	if h := s.fence.Handover(); h != nil && h.Stage == Discarded {
-		return object.NewError("put", key, object.ErrUnavailable, errDiscarded)
+	if err := s.fence.checkOwn(); err != nil {
+		return object.NewError("put", key, object.ErrUnavailable, err)
 	}
 	return s.Store.Put(ctx, key, body, o)
 }
@@ -249,10 +315,10 @@ func (s fenced) Delete(ctx context.Context, keys []string) (map[string]error, er
 		}
 	}
 
-	switch h := f.Handover(); {
-	case h != nil && h.Stage == Discarded:
-		return nil, object.NewError("delete", "", object.ErrUnavailable, errDiscarded)
-	case h.Final() && hasRecords:
+	if err := f.checkOwn(); err != nil {
+		return nil, object.NewError("delete", "", object.ErrUnavailable, err)
+	}
+	if hasRecords && f.MayBeReplaced() {
 		return nil, object.NewError("delete", "", object.ErrUnavailable, errors.New("a site that was replaced deletes no records"))
 	}
 	return s.Store.Delete(ctx, keys)

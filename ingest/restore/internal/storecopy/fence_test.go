@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -124,6 +126,123 @@ func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
 		must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))
 		if twoLooks(); f.Refusal() != nil {
 			t.Errorf("the operator has deleted the handover: expected no refusal, found %v", f.Refusal())
+		}
+	})
+}
+
+// unreadable are handovers that cannot be read, with what is said of them.
+var unreadable = map[string]struct {
+	body, says string
+	kind       error
+}{
+	"empty":         {"", "found an empty object", format.ErrCorrupt},
+	"no JSON":       {`X"v":1,"stage":"replaced","token":5}`, "is damaged", format.ErrCorrupt},
+	"no stage":      {`{"v":1,"stagX":"replaced","token":5}`, "is damaged", format.ErrCorrupt},
+	"later version": {`{"v":2,"stage":"cancelled","token":"a1"}`, "expected version 1, found 2", format.ErrVersion},
+	"unknown stage": {`{"v":1,"stage":"rehearsal","token":5}`, `found "rehearsal"`, format.ErrVersion},
+}
+
+func putHandover(t *testing.T, store object.Store, body string) {
+	must(t, store.Put(t.Context(), HandoverKey(cluster, "old"), strings.NewReader(body), object.PutOptions{CRC32C: object.CRC32C([]byte(body))}))
+}
+
+func TestAHandoverThatCannotBeReadClosesTheSite(t *testing.T) {
+	segment := format.ObjectKey(cluster, format.Name{Kind: format.KindSegment, Shard: 1, Term: 2, Number: 5, Random: 1}.Key())
+
+	for name, c := range unreadable {
+		for _, place := range []string{"the cluster's store", "the copy"} {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, own, copied := t.Context(), faulty.New(memory.New(memory.Options{}), 1), faulty.New(memory.New(memory.Options{}), 1)
+				store := own
+				if place == "the copy" {
+					store = copied
+				}
+
+				putHandover(t, store, c.body)
+				f := runFence(t, own, copied)
+				if why := f.Refusal(); why == nil || !strings.Contains(why.Error(), c.says) || !strings.Contains(why.Error(), "in "+place) {
+					t.Fatalf("%s in %s: expected a refusal that says %q, found %v", name, place, c.says, why)
+				}
+				if _, err := f.Guard(own).Delete(ctx, []string{segment}); err == nil {
+					t.Errorf("%s in %s: records are deleted", name, place)
+				}
+				if err := f.Guard(own).Put(ctx, segment, bytes.NewReader(nil), object.PutOptions{}); (err != nil) != (store == own) {
+					t.Errorf("%s in %s: an upload: found %v", name, place, err)
+				}
+
+				store.SetHook(func(faulty.Op) error { return object.ErrUnavailable })
+				if twoLooks(); f.Refusal() == nil {
+					t.Errorf("%s in %s: an outage has opened the site", name, place)
+				}
+
+				store.SetHook(nil)
+				must(t, remove(ctx, store, []string{HandoverKey(cluster, "old")}))
+				if twoLooks(); f.Refusal() == nil {
+					t.Errorf("%s in %s: a store without a marker has opened the site", name, place)
+				}
+
+				must(t, WriteJSON(ctx, store, format.MarkerKey, "a marker"))
+				if twoLooks(); f.Refusal() != nil {
+					t.Errorf("%s in %s: it was deleted: expected no refusal, found %v", name, place, f.Refusal())
+				}
+			})
+		}
+	}
+}
+
+func TestOnlyAFinalHandoverReplacesADamagedOne(t *testing.T) {
+	for name, c := range unreadable {
+		for _, stage := range []Stage{Closing, Cancelled, Replaced} {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, h := t.Context(), (*Handover)(nil).Next(stage, "b")
+				expected := c.kind
+				if stage == Replaced && errors.Is(c.kind, format.ErrCorrupt) {
+					expected = nil
+				}
+
+				own, copied := memory.New(memory.Options{}), memory.New(memory.Options{})
+				putHandover(t, own, c.body)
+				if err := h.WriteOver(ctx, own, cluster, "old"); !errors.Is(err, expected) {
+					t.Errorf("%s, a command writes %s: expected %v, found %v", name, stage, expected, err)
+				}
+
+				putHandover(t, own, c.body)
+				must(t, WriteHandover(ctx, copied, cluster, "old", h))
+				f := runFence(t, own, copied)
+				twoLooks()
+				if _, err := f.Read(ctx); !errors.Is(err, expected) || f.Refusal() == nil {
+					t.Errorf("%s, a broker passes %s on: expected %v and a refusal, found %v and %v", name, stage, expected, err, f.Refusal())
+				}
+			})
+		}
+	}
+}
+
+// Its content would become the stage of the handover.
+func TestADamagedDecisionIsRefused(t *testing.T) {
+	ctx, store, h := t.Context(), memory.New(memory.Options{}), (*Handover)(nil).Next(Replaced, "b")
+	key := fmt.Sprintf("%s.%d", HandoverKey(cluster, "old"), h.Token)
+
+	for _, body := range []string{"", "Xeplaced"} {
+		must(t, store.Put(ctx, key, strings.NewReader(body), object.PutOptions{CRC32C: object.CRC32C([]byte(body))}))
+		if won, err := h.Decide(ctx, store, cluster, "old"); !errors.Is(err, format.ErrCorrupt) {
+			t.Errorf("%q: expected a refusal, found %q, %v", body, won, err)
+		}
+	}
+}
+
+// onePage responds to all reads as a proxy does whose store is down.
+type onePage struct{ object.Store }
+
+func (onePage) GetRange(_ context.Context, _ string, _ int64, p []byte) (int, error) {
+	return copy(p, "<html>Back soon</html>"), nil
+}
+
+func TestAProxysPageIsNoDamagedHandover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		proxy := onePage{memory.New(memory.Options{})}
+		if why := runFence(t, proxy, proxy).Refusal(); why != nil {
+			t.Errorf("expected an outage to leave the site open, found %v", why)
 		}
 	})
 }

@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"thermocline/tiering/format"
@@ -68,8 +70,12 @@ func (h *Handover) after(other *Handover) bool {
 }
 
 // WriteOver writes h into a store that others write too, unless that has a later handover.
+// Only a final one replaces one that is damaged, which may have been final itself.
 func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, owner string) error {
 	there, err := ReadHandover(ctx, store, cluster, owner)
+	if h.Final() && errors.Is(err, format.ErrCorrupt) {
+		return WriteHandover(ctx, store, cluster, owner, h)
+	}
 	if err != nil || !h.after(there) || there != nil && there.Stage == Discarded {
 		return err
 	}
@@ -82,10 +88,18 @@ func (h *Handover) Decide(ctx context.Context, store object.Store, cluster, owne
 	key, body := fmt.Sprintf("%s.%d", HandoverKey(cluster, owner), h.Token), []byte(h.Stage)
 
 	err := store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(body)})
-	if errors.Is(err, object.ErrExists) {
-		body, err = readSmall(ctx, store, key)
+	if !errors.Is(err, object.ErrExists) {
+		return h.Stage, err
 	}
-	return Stage(body), err
+
+	body, err = readSmall(ctx, store, key)
+	if err != nil && !errors.Is(err, object.ErrRange) {
+		return "", err
+	}
+	if won := Stage(body); won == Replaced || won == Cancelled {
+		return won, nil
+	}
+	return "", fmt.Errorf("%s: expected %q or %q, found %.40q. Delete it while no other promotion runs, and run this again: %w", key, Replaced, Cancelled, body, format.ErrCorrupt)
 }
 
 // HandoversPrefix begins the keys of what promotions have written about a cluster's lives.
@@ -114,24 +128,91 @@ func ReadHandoverOfAny(ctx context.Context, store object.Store, cluster, owner s
 	return own, nil
 }
 
-// ReadHandover returns what a store says to a life of a cluster, or nil.
+// ReadHandover returns what a store says to a life of a cluster, or nil. If that cannot be understood, the error is an UnreadableError.
 func ReadHandover(ctx context.Context, store object.Store, cluster, owner string) (*Handover, error) {
 	const bytesMax = 4 << 10
 
 	key, body := HandoverKey(cluster, owner), make([]byte, bytesMax)
 	n, err := store.GetRange(ctx, key, 0, body)
-	if errors.Is(err, object.ErrNotFound) {
+
+	var h *Handover
+	switch {
+	case errors.Is(err, object.ErrNotFound):
 		return nil, nil
-	}
-	if err != nil {
+	case errors.Is(err, object.ErrRange):
+		err = damagedHandover(key, "an empty object")
+	case errors.Is(err, object.ErrCorrupt):
+		err = damagedHandover(key, err.Error())
+	case err != nil:
 		return nil, err
+	default:
+		h, err = parseHandover(key, body[:n])
+	}
+
+	if err != nil {
+		return nil, cmp.Or(checkTellsAbsence(ctx, store, key), err)
+	}
+	return h, nil
+}
+
+func parseHandover(key string, body []byte) (*Handover, error) {
+	// A later version may give the other fields other types.
+	var head struct{ V int }
+	if err := json.Unmarshal(body, &head); err == nil && head.V > handoverVersion {
+		return nil, laterHandover(key, fmt.Sprintf("expected version %d, found %d", handoverVersion, head.V))
 	}
 
 	h := &Handover{}
-	if err := json.Unmarshal(body[:n], h); err != nil || h.V < 1 || h.Token == 0 {
-		return nil, fmt.Errorf("%s: expected JSON with a version and a token, found %.40q: %w", key, body[:n], format.ErrCorrupt)
+	if err := json.Unmarshal(body, h); err != nil || h.V < 1 || h.Token == 0 || h.Stage == "" {
+		return nil, damagedHandover(key, fmt.Sprintf("%.40q", body))
+	}
+
+	if known := []Stage{Closing, Cancelled, Replaced, Discarded}; !slices.Contains(known, h.Stage) {
+		return nil, laterHandover(key, fmt.Sprintf("expected one of the stages %v, found %.40q", known, h.Stage))
 	}
 	return h, nil
+}
+
+// checkTellsAbsence fails if a store seems to have an object that nobody writes. Then something responds in its
+// place, such as a proxy with one page for all requests. That is an outage, and says nothing about a handover.
+func checkTellsAbsence(ctx context.Context, store object.Store, key string) error {
+	_, err := store.GetRange(ctx, key+".absent", 0, make([]byte, 1))
+	if errors.Is(err, object.ErrNotFound) {
+		return nil
+	}
+	return object.NewError("get", key, object.ErrUnavailable, errors.New("the response is no handover, and the store does not report a missing object as missing"))
+}
+
+// UnreadableError tells of a handover that exists, and may say anything.
+type UnreadableError struct {
+	// What names the object and its fault. Remedy is in whole sentences.
+	What, Remedy string
+	// kind is format.ErrCorrupt or format.ErrVersion.
+	kind error
+}
+
+// Error implements error.
+func (e *UnreadableError) Error() string { return e.What + ". " + strings.TrimSuffix(e.Remedy, ".") }
+
+// Unwrap tells damage from a later release's handover.
+func (e *UnreadableError) Unwrap() error { return e.kind }
+
+func damagedHandover(key, found string) error {
+	return &UnreadableError{
+		What: fmt.Sprintf("the handover %s is damaged: expected JSON with a version, a stage and a token, found %s", key, found),
+		Remedy: "If the copy was promoted, `thermocline promote --store COPY --old-store OLD` writes it anew; " +
+			"if the damage is in the copy, first stop the old site and delete the object. If no promotion holds, delete the object.",
+		kind: format.ErrCorrupt,
+	}
+}
+
+func laterHandover(key, difference string) error {
+	return &UnreadableError{
+		What: fmt.Sprintf("the handover %s is of a later release: %s", key, difference),
+		Remedy: "Use the release that has written it. If there is none, the object is damaged: stop the old site and delete the object. " +
+			"If the copy was promoted, then run `thermocline promote --store COPY --old-store OLD`.",
+		kind: format.ErrVersion,
+	}
 }
 
 // Next returns the handover that follows h, which may be nil. A request to close keeps its token until it is cancelled.
