@@ -13,6 +13,9 @@ import (
 // A group may be further ahead in the target for two reasons. It has moved there and read on, or it was set
 // back in the source after its offset was copied. To tell them apart in any process, each copied offset is
 // committed for a second group too. An offset that equals that one's is a copy, and follows the source back.
+//
+// Any other offset is not known to be a consumer's, since release 0.3.0 copies without such notes.
+// It is left as it is, and the cut-over refuses unless the group is known to have moved.
 
 // copiesPrefix begins the name of that second group.
 const copiesPrefix = "__thermocline_mirror."
@@ -45,34 +48,37 @@ func (c *cluster) commitCopies(ctx context.Context, group string, announced, due
 	return c.CommitAllOffsets(ctx, copiesPrefix+group, copies)
 }
 
-// goneGroups returns the chosen groups that were copied, and have left the source since.
+// goneGroups returns the chosen groups that may have been copied, and have left the source since.
 func (c *choice) goneGroups(from, to kadm.ListedGroups) (gone []string) {
-	for _, holder := range to.Groups() {
-		name, isHolder := strings.CutPrefix(holder, copiesPrefix)
-		_, inSource := from[name]
-		_, inTarget := to[name]
+	for _, name := range to.Groups() {
+		if _, inSource := from[name]; inSource || !c.Groups.matches(name) || strings.HasPrefix(name, copiesPrefix) {
+			continue
+		}
 
-		if isHolder && c.Groups.matches(name) && !inSource && inTarget {
+		if _, noted := to[copiesPrefix+name]; noted || !hadMembers(to[name]) {
 			gone = append(gone, name)
 		}
 	}
 	return gone
 }
 
-// staleCopies returns the partitions in which a group has a copied offset, and none in the source. A group that has
-// read on in any partition has moved, and has none.
-func staleCopies(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) (stale []*pair) {
+// staleCopies returns the partitions in which a group has an offset that may be a copy, and none in the source.
+// A group that has moved, and read on in any partition, has none.
+func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) (stale []*pair) {
 	for topic, offsets := range to {
 		for _, p := range pairs[topic] {
 			ours, committed := offsets[p.to.partition]
 			if !committed || ours.At < 0 {
 				continue
 			}
-			if !isCopy(ours.Offset, copies) {
+
+			copied := isCopy(ours.Offset, copies)
+			if !copied && g.moved {
 				return nil
 			}
 
-			if theirs, kept := from.Lookup(topic, p.from.partition); !kept || theirs.At < 0 {
+			theirs, kept := from.Lookup(topic, p.from.partition)
+			if gone := !kept || theirs.At < 0; gone && (copied || ours.At > p.from.start) {
 				stale = append(stale, p)
 			}
 		}
@@ -86,7 +92,26 @@ func (s *survey) checkStale(groups []group) {
 	for _, g := range groups {
 		for _, p := range g.stale {
 			s.add(stuck("its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group delete-offsets, "+
-				"or group delete), or leave the group out (--groups) if it has moved"), "group %q in %v", g.name, p)
+				"or group delete), or if it has moved or is new, leave it out (--groups) or add --accept-loss"), "group %q in %v", g.name, p)
+		}
+	}
+}
+
+// mayMiss tells whether a group may have been set back in the source after its offset was copied without a note.
+func (g *group) mayMiss(p *position) bool {
+	return !g.moved && !p.copied && p.to.At > max(p.from.At, p.pair.from.start)
+}
+
+// checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.
+func (s *survey) checkAhead(groups []group) {
+	const text = "expected offset %d as in the source, found %d, and nothing shows that it has read here. If it was set back in the source, " +
+		"delete its offsets in the target (thermocline group delete-offsets), and they are copied again. If it has moved, leave it out (--groups) or add --accept-loss"
+
+	for _, g := range groups {
+		for _, p := range g.positions {
+			if g.mayMiss(&p) {
+				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At)), "group %q in %v", g.name, p.pair)
+			}
 		}
 	}
 }

@@ -86,6 +86,7 @@ func (m *mirror) checkFirst(ctx context.Context) error {
 func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	m.target.checkLeftBehind(ctx, s)
 	s.checkStale(groups)
+	s.checkAhead(groups)
 	m.checkRetention(ctx, s, groups)
 }
 

@@ -16,8 +16,10 @@ type group struct {
 	name string
 	// inSource and inTarget tell where it has members.
 	inSource, inTarget bool
-	positions          []position
-	// stale are the partitions in which the target has a copy of an offset that the source has dropped since.
+	// moved tells that it is known to have read in the target.
+	moved     bool
+	positions []position
+	// stale are the partitions in which the target has what may be a copy of an offset that the source has dropped since.
 	stale []*pair
 }
 
@@ -28,6 +30,8 @@ type position struct {
 	to   kadm.Offset // At is -1 if the target has none
 	// copied tells that to is what a mirror has committed last.
 	copied bool
+	// unchanged tells that from is what a mirror has noted last. So no other mirror had anything else to copy.
+	unchanged bool
 	// outOfRange tells that from lies beyond the end of the source's log, where a consumer is told to begin anew.
 	outOfRange bool
 }
@@ -41,6 +45,9 @@ type commit struct {
 func hasMembers(g kadm.ListedGroup) bool {
 	return g.State != "" && g.State != "Empty" && g.State != "Dead"
 }
+
+// hadMembers tells whether any consumer has ever joined. A group for which offsets were only committed has no protocol.
+func hadMembers(g kadm.ListedGroup) bool { return g.ProtocolType != "" }
 
 // groups lists the chosen groups, with their offsets in both clusters.
 func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
@@ -66,6 +73,10 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 
 		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, inTarget...)
 		for _, name := range some {
+			if _, listed := from[name]; !listed && isDenied(fetchError(ours[name])) { // It is another application's.
+				continue
+			}
+
 			copies := ours[copiesPrefix+name]
 			if s.add(cmp.Or(fetchError(theirs[name]), fetchError(ours[name]), fetchError(copies)), "offsets of group %q", name) {
 				continue
@@ -73,8 +84,9 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 
 			g := group{name: name, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
 			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
+			g.moved = g.inTarget || hadMembers(to[name]) || slices.ContainsFunc(g.positions, position.hasReadOn)
 			if !g.inTarget {
-				g.stale = staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
+				g.stale = g.staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
 			}
 			if len(g.positions)+len(g.stale) > 0 {
 				list = append(list, g)
@@ -139,6 +151,8 @@ func fetchError(r kadm.FetchOffsetsResponse) error {
 	return cmp.Or(r.Err, r.Fetched.Error())
 }
 
+func isDenied(err error) bool { return errors.Is(err, kerr.GroupAuthorizationFailed) }
+
 func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) (list []position) {
 	for topic, offsets := range from {
 		for _, p := range pairs[topic] {
@@ -147,13 +161,21 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 			if !known {
 				ours.At = -1
 			}
-			if committed && theirs.At >= 0 {
-				list = append(list, position{pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies)})
+			if !committed || theirs.At < 0 {
+				continue
 			}
+
+			noted, hasNote := copies.Lookup(topic, p.from.partition)
+			list = append(list, position{
+				pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies), unchanged: hasNote && noted.At == theirs.At,
+			})
 		}
 	}
 	return list
 }
+
+// hasReadOn tells of a consumer in the target, also of one that assigns partitions itself and joins no group.
+func (p position) hasReadOn() bool { return p.unchanged && !p.copied && p.to.At > p.from.At }
 
 // wanted is the offset for the target: none beyond the copy's end, where a consumer would
 // be told to begin anew, unless the source tells it so too.
@@ -177,7 +199,7 @@ func (p *position) next() int64 {
 }
 
 // isDue tells whether the offset in the target must change. It goes back only if it is known to be a copy:
-// any other is of a group that has moved already, and read on.
+// any other may be of a group that has moved already, and read on.
 func (p *position) isDue() bool {
 	want := p.wanted().At
 	return p.to.At < want || p.to.At > want && p.copied
@@ -187,7 +209,7 @@ func (p *position) isDue() bool {
 func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 	for _, g := range groups {
 		if len(g.stale) > 0 {
-			m.say.once("warning: group %q is gone in the source, or some of its offsets are, and keeps them here: the cut-over will refuse", g.name)
+			m.say.once("warning: group %q has offsets here that the source does not show, as if it was deleted there: the cut-over will refuse", g.name)
 		}
 
 		var due, announced, copies kadm.Offsets
@@ -197,6 +219,8 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 				due.Add(want)
 				announced.Add(announce(want, p.to))
 				copies.Add(want)
+			case g.mayMiss(&p):
+				m.say.once("warning: group %q is further ahead in the target, and nothing shows that it has read there: the cut-over will refuse", g.name)
 			case p.to.At > want.At:
 				m.say.once("group %q is further ahead in the target, and stays there", g.name)
 			case !p.copied:

@@ -182,7 +182,7 @@ func TestCutOverNamesWhatTheSourceHasDropped(t *testing.T) {
 	_, err = m.target.DeleteTopic(m.ctx, "dropped")
 	must(t, err)
 
-	m.commit(m.target, "moved", 7)
+	m.readsHere("moved", 7)
 	deleted, err := m.source.DeleteGroups(m.ctx, "anew", "moved")
 	must(t, errors.Join(err, deleted.Error()))
 	m.refuses(`group "anew" in orders/0: its offset is gone in the source`)
@@ -192,11 +192,64 @@ func TestCutOverNamesWhatTheSourceHasDropped(t *testing.T) {
 	// The source tells this group to begin anew. At the end of the copy it would get nothing.
 	m.commit(m.source, "astray", 500)
 	m.mustMirror("--cut-over", "--quiet-for=0")
-	for group, expected := range map[string]int64{"moved": 7, "astray": 500} {
-		if found, err := m.target.FetchOffsets(m.ctx, group); err != nil || found["orders"][0].At != expected {
-			t.Errorf("group %s: expected offset %d, found %v, %v", group, expected, found, err)
+	m.hasOffsets(map[string]int64{"moved": 7, "astray": 500})
+}
+
+// readsHere has a member of a group read in the target, commit an offset, and leave.
+func (m *migration) readsHere(group string, upTo int64) {
+	cl := m.client(m.to, kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit())
+	defer cl.Close()
+
+	must(m.t, cl.PollFetches(m.ctx).Err())
+	must(m.t, cl.CommitRecords(m.ctx, &kgo.Record{Topic: "orders", Offset: upTo - 1, LeaderEpoch: -1}))
+}
+
+func (m *migration) hasOffsets(expected map[string]int64) {
+	m.t.Helper()
+	for group, at := range expected {
+		if found, err := m.target.FetchOffsets(m.ctx, group); err != nil || found["orders"][0].At != at {
+			m.t.Errorf("group %s: expected offset %d, found %v, %v", group, at, found, err)
 		}
 	}
+}
+
+// Release 0.3.0 commits its copies as anybody does, and leaves no note.
+func TestCutOverNamesOffsetsThatWereCopiedWithoutANote(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	must(t, m.send(m.client(m.from), "orders", 100))
+	for _, group := range []string{"outdated", "outdated-gone", "assigns"} {
+		m.commit(m.source, group, 50)
+	}
+	m.mustMirror("--once")
+
+	// These two have moved: one without joining a group, and one without a note.
+	m.commit(m.target, "assigns", 60)
+	m.commit(m.source, "joins", 50)
+	m.commit(m.target, "joins", 50)
+	m.readsHere("joins", 60)
+
+	for _, group := range []string{"outdated", "outdated-gone", "unnoted", "unnoted-gone"} {
+		m.commit(m.target, group, 80)
+	}
+	m.commit(m.source, "outdated", 10)
+	m.commit(m.source, "unnoted", 10)
+	_, err := m.source.DeleteGroup(m.ctx, "outdated-gone")
+	must(t, err)
+
+	const ahead, gone = "expected offset 10 as in the source, found 80", "its offset is gone in the source"
+	for group, says := range map[string]string{"outdated": ahead, "unnoted": ahead, "outdated-gone": gone, "unnoted-gone": gone} {
+		says = fmt.Sprintf("group %q in orders/0: %s", group, says)
+		m.fails("--verify", says)
+		m.refuses(says)
+	}
+	m.mustMirror("--verify", "--accept-loss")
+
+	deleted, err := m.target.DeleteGroups(m.ctx, "outdated", "outdated-gone", "unnoted", "unnoted-gone")
+	must(t, errors.Join(err, deleted.Error()))
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	m.hasOffsets(map[string]int64{"outdated": 10, "unnoted": 10, "assigns": 60, "joins": 60})
 }
 
 func TestCutOverAsksForItsRightsFirst(t *testing.T) {
