@@ -313,7 +313,7 @@ type leftBehind struct {
 func (l leftBehind) table(out io.Writer) error {
 	if !l.Complete {
 		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
-	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage) == 0 {
+	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage)+len(l.Rows) == 0 {
 		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
 	}
 
@@ -331,6 +331,15 @@ func (l leftBehind) table(out io.Writer) error {
 	}
 	for _, change := range l.Schemas {
 		_, _ = fmt.Fprintf(out, "SCHEMA only at the old site: %s\n", change)
+	}
+	for _, change := range l.Changes {
+		_, _ = fmt.Fprintf(out, "CHANGE only at the old site: %s\n", change)
+	}
+	for _, rows := range l.Rows {
+		_, _ = fmt.Fprintf(out, "ROWS only at the old site: %s\n", rows)
+	}
+	if len(l.Rows) > 0 {
+		_, _ = fmt.Fprintln(out, "Export each table with: thermocline table export TOPIC --store OLD_URL --output DIRECTORY")
 	}
 	if len(l.Partitions) == 0 {
 		return nil

@@ -57,5 +57,6 @@
 //	<cluster>/handovers/<owner>.ends      how far a promotion has the life of that owner: one line
 //	                                      of JSON (Ends), with each topic's partitions in order
 //
-//	{"v":1,"topics":{"<id>":[{"end":812,"aborted":[[<producer>,<first>,<last>]]}]}}
+//	{"v":1,"topics":{"<id>":[{"end":812,"first":100,"aborted":[[<producer>,<first>,<last>]]}]},
+//	 "schemas":17,"digests":{"topic flights":<checksum>,…}}
 package restore

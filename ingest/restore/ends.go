@@ -10,6 +10,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
@@ -30,27 +31,40 @@ type Ends struct {
 	V int `json:"v"`
 	// Topics has the partitions of each topic, by its id.
 	Topics map[string][]End `json:"topics"`
+	// Schemas is the number of the last entry of the schema log that both lives have. Version 0.3.0 leaves it out.
+	Schemas uint64 `json:"schemas,omitempty"`
+	// Digests are metadata.CutDigests of the checkpoint that was promoted. Version 0.3.0 leaves them out too.
+	Digests map[string]uint32 `json:"digests,omitzero"`
+
+	// owner is the life that was replaced.
+	owner string
 }
 
 // End is how far a promoted site has one partition.
 type End struct {
 	// Offset is the first one that it lacks.
 	Offset int64 `json:"end"`
+	// First is the offset from which it has everything, if the topic's table outlives its records.
+	First int64 `json:"first,omitempty"`
 	// Aborted are the transactions below it that the promotion has aborted: producer id, first offset, last offset.
 	Aborted [][3]int64 `json:"aborted,omitempty"`
 }
 
 // Of returns the end of a partition, and its aborted transactions. Nothing is there of one that the copy did not know.
 func (e *Ends) Of(k partition.Key) (end int64, aborted []format.AbortedTransaction) {
-	list := e.Topics[k.Topic.String()]
-	if int(k.Partition) >= len(list) {
-		return 0, nil
-	}
-
-	for _, a := range list[k.Partition].Aborted {
+	got := e.of(k)
+	for _, a := range got.Aborted {
 		aborted = append(aborted, format.AbortedTransaction{ProducerID: a[0], FirstOffset: a[1], LastOffset: a[2]})
 	}
-	return list[k.Partition].Offset, aborted
+	return got.Offset, aborted
+}
+
+func (e *Ends) of(k partition.Key) End {
+	list := e.Topics[k.Topic.String()]
+	if int(k.Partition) >= len(list) {
+		return End{}
+	}
+	return list[k.Partition]
 }
 
 func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + ".ends" }
@@ -78,7 +92,30 @@ func writeEnds(ctx context.Context, store object.Store, plan *Plan) error {
 			list[k.Partition] = end
 		}
 	}
+
+	if err := ends.noteRest(ctx, store, plan); err != nil {
+		return err
+	}
 	return storecopy.WriteJSON(ctx, store, endsKey(plan.Cluster, plan.Cut.Owner), ends)
+}
+
+// noteRest adds what the promoted site begins with beside records.
+func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) error {
+	kept, err := keptTables(ctx, store, plan)
+	if err != nil {
+		return err
+	}
+	for _, t := range kept {
+		for n := range t.logStarts {
+			e.Topics[t.topic.ID.String()][n].First = t.first(n)
+		}
+	}
+
+	if e.Schemas, err = storecopy.LastSchemaEntry(ctx, store, plan.Cluster); err != nil {
+		return err
+	}
+	e.Digests, err = metadata.CutDigests(cutRows(plan.Cut))
+	return err
 }
 
 // ReadEnds reads from a promoted site's store how far it has the records of a replaced site's store.
@@ -117,6 +154,7 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 	for _, owner := range all {
 		ends, err := loadEnds(ctx, promoted, endsKey(cluster, owner))
 		if err == nil {
+			ends.owner = owner
 			return last, ends, nil
 		}
 		if !errors.Is(err, object.ErrNotFound) {
@@ -232,13 +270,17 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 
 	if h.Stage != storecopy.Discarded {
 		o.Say("checking that the source has all that the destination is to give up")
-		remainder, err := findRemainder(ctx, promoted, o.From, o.To)
+		remainder, err := findRemainder(ctx, promoted, ends, o.From, o.To)
 		if err != nil {
 			return nil, false, err
 		}
 		if len(remainder.Objects) > 0 {
 			return nil, false, fmt.Errorf("%w: %s, of which the destination has the only intact copy, so nothing was deleted. "+
 				"`thermocline promote --store SOURCE --old-store DESTINATION` copies such objects over", ErrCopyLoss, remainder.Objects[0])
+		}
+		if len(remainder.Damage) > 0 && !o.AcceptLoss {
+			return nil, false, fmt.Errorf("%w: %s. The destination may have the same in another form, so nothing was deleted. "+
+				"Export it from there, and then add --accept-loss; or copy to an empty place", ErrCopyLoss, remainder.Damage[0])
 		}
 
 		if !discard {

@@ -73,6 +73,13 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	}
 
 	state, err := storecopy.ReadState(ctx, p.Copy, p.cluster)
+	if errors.Is(err, object.ErrNotFound) && p.Old != nil {
+		// A promoted store that has moved has left the copy's state behind.
+		if ends, err := ReadEnds(ctx, p.Copy, p.Old); err == nil {
+			p.owner, p.done = ends.owner, true
+			return true, nil
+		}
+	}
 	if errors.Is(err, object.ErrNotFound) {
 		return false, fmt.Errorf("%s belongs to cluster %s, and `thermocline store copy` has not written it: %w. "+
 			"To bring a cluster back from its own bucket, use `thermocline restore`", p.Copy, p.cluster, ErrNoCopy)

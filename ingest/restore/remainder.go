@@ -8,6 +8,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/schemalog"
@@ -23,11 +24,18 @@ type Remainder struct {
 	Objects []string `json:"objects,omitempty"`
 	// Damage describes what else the promoted site has lost. The replaced one may have the same in another form.
 	Damage []string `json:"damage,omitempty"`
+	// Rows describe those of tables that the promoted site lacks, and that the replaced site's topics no longer have.
+	Rows []string `json:"rows,omitempty"`
+	// Changes name the topics, users, ACLs, quotas and settings that the replaced site has changed since it was copied.
+	Changes []string `json:"changes,omitempty"`
+
+	// schemas is Ends.Schemas.
+	schemas uint64
 }
 
 // Empty tells that there is nothing of the kind.
 func (r *Remainder) Empty() bool {
-	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage) == 0
+	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Changes) == 0
 }
 
 // FindRemainder compares a promoted site's store with that of the site which it has replaced.
@@ -36,17 +44,21 @@ func FindRemainder(ctx context.Context, promoted, replaced object.Store) (*Remai
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", promoted, err)
 	}
-	return findRemainder(ctx, plan, promoted, replaced)
+	ends, err := ReadEnds(ctx, promoted, replaced)
+	if err != nil {
+		return nil, err
+	}
+	return findRemainder(ctx, plan, ends, promoted, replaced)
 }
 
 // findRemainder takes the plan of the promoted store.
-func findRemainder(ctx context.Context, plan *Plan, promoted, replaced object.Store) (*Remainder, error) {
-	found, err := storecopy.Mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced, DryRun: true})
+func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replaced object.Store) (*Remainder, error) {
+	found, err := storecopy.Mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced, Schemas: ends.Schemas, DryRun: true})
 	if err != nil {
 		return nil, err
 	}
 
-	r := &Remainder{Objects: found.Repaired, Damage: found.Lost}
+	r := &Remainder{Objects: found.Repaired, Damage: found.Lost, schemas: ends.Schemas}
 	for _, key := range missingKeys(plan) {
 		if _, err := replaced.Head(ctx, key); errors.Is(err, object.ErrNotFound) {
 			r.Damage = append(r.Damage, key+" is missing or damaged, and the old site lacks it too")
@@ -55,8 +67,8 @@ func findRemainder(ctx context.Context, plan *Plan, promoted, replaced object.St
 		}
 	}
 
-	if r.Schemas, err = schemalog.OnlyIn(ctx, replaced, promoted, plan.Cluster); err != nil || len(plan.Gaps) == 0 {
-		return r, err
+	if r.Schemas, err = schemalog.OnlyIn(ctx, replaced, promoted, plan.Cluster); err != nil {
+		return nil, err
 	}
 
 	old, err := Read(ctx, Options{Store: replaced}, 0)
@@ -64,14 +76,59 @@ func findRemainder(ctx context.Context, plan *Plan, promoted, replaced object.St
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
 
+	if r.Changes, err = changesSince(ends.Digests, old.Cut); err != nil {
+		return nil, fmt.Errorf("%s: %w", replaced, err)
+	}
+	oldTables, err := keptTables(ctx, replaced, old)
+	if err != nil {
+		return nil, err
+	}
+	promotedTables, err := keptTables(ctx, promoted, plan)
+	if err != nil {
+		return nil, err
+	}
+
+	r.Rows = rowsLeftBehind(ends, oldTables, promotedTables)
+	r.Gaps = gapsFilledBy(old, plan.Gaps)
+	return r, nil
+}
+
+// changesSince names what a checkpoint has otherwise than the one that was promoted. Without digests of that it names nothing.
+func changesSince(promoted map[string]uint32, cut *format.Cut) (changes []string, _ error) {
+	if promoted == nil {
+		return nil, nil
+	}
+	present, err := metadata.CutDigests(cutRows(cut))
+	if err != nil {
+		return nil, err
+	}
+
+	for name, digest := range present {
+		if was, known := promoted[name]; !known {
+			changes = append(changes, name+" was added")
+		} else if was != digest {
+			changes = append(changes, name+" was changed")
+		}
+	}
+	for name := range promoted {
+		if _, kept := present[name]; !kept {
+			changes = append(changes, name+" was deleted")
+		}
+	}
+
+	slices.Sort(changes)
+	return changes, nil
+}
+
+// gapsFilledBy returns those of which another plan may have something.
+func gapsFilledBy(old *Plan, gaps []Gap) []Gap {
 	held := map[string][]partition.Held{}
 	for _, s := range old.Shards {
 		for _, h := range partition.StoredOf(s.State).Held() {
 			held[h.Topic] = append(held[h.Topic], h)
 		}
 	}
-	r.Gaps = slices.DeleteFunc(plan.Gaps, func(g Gap) bool { return !slices.ContainsFunc(held[g.Topic], g.overlaps) })
-	return r, nil
+	return slices.DeleteFunc(gaps, func(g Gap) bool { return !slices.ContainsFunc(held[g.Topic], g.overlaps) })
 }
 
 // missingKeys returns the sorted keys of the objects that a plan's shards refer to, and its store lacks.
@@ -101,7 +158,7 @@ func (r *Remainder) BringOver(ctx context.Context, promoted, replaced object.Sto
 		return 0, nil
 	}
 
-	mended, err := mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced})
+	mended, err := mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced, Schemas: r.schemas})
 	return mended.Copied, err
 }
 
@@ -117,7 +174,16 @@ type Mended struct {
 // MendAfterMove checks that a restore from a cluster's new store lacks nothing, and copies what it can from the old one.
 // quick leaves out the files of tables.
 func MendAfterMove(ctx context.Context, store, old object.Store, quick bool) (Mended, error) {
-	return mend(ctx, storecopy.MendOptions{Store: store, Former: old, Moved: true, Quick: quick})
+	mended, err := mend(ctx, storecopy.MendOptions{Store: store, Former: old, Moved: true, Quick: quick})
+	if err != nil {
+		return mended, err
+	}
+
+	lost, err := rowsLostInAMove(ctx, mended.Plan, store, old)
+	for _, rows := range lost {
+		mended.Damage = append(mended.Damage, "only the old store has the rows of "+rows)
+	}
+	return mended, err
 }
 
 // mend begins with the directory, since that names the segments.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
@@ -63,7 +64,7 @@ func checkTables(ctx context.Context, p *Plan, o *Options) error {
 		}
 
 		var reason string
-		switch err := bucket.Check(ctx, t, true); {
+		switch err := checkTable(ctx, bucket, t, p.Copy); {
 		case errors.Is(err, tables.ErrNoTable) && hasAllRecords(p, t):
 		case errors.Is(err, tables.ErrNoTable):
 			reason = "its table is missing, with any rows that only that had"
@@ -78,6 +79,17 @@ func checkTables(ctx context.Context, p *Plan, o *Options) error {
 		}
 	}
 	return nil
+}
+
+// checkTable also fails if a copy has only an older version than its point has recorded. point may be nil.
+func checkTable(ctx context.Context, bucket tables.Bucket, t *metadata.Topic, point *storecopy.Point) error {
+	if err := bucket.Check(ctx, t, true); err != nil || point == nil {
+		return err
+	}
+
+	prefix := bucket.Prefix(t)
+	_, err := bucket.Recorded(ctx, prefix, point.Tables[prefix])
+	return err
 }
 
 func hasAllRecords(p *Plan, t *metadata.Topic) bool {

@@ -9,7 +9,6 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
-	"thermocline/tiering/schemalog"
 )
 
 // This file has the checks that must go by what a copy should have, and not by what is there.
@@ -159,7 +158,7 @@ func TestWhatOnlyTheOldSiteHasIsBroughtOverOrNamed(t *testing.T) {
 		}
 
 		// The schema alone is reason enough, also when the promoted site has given its number to another.
-		s.to.write(schemalog.EntryKey(clusterID, 1), []byte("another"))
+		s.registerAtThePromotedSite()
 		_, _, err = restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: s.bucket.Store, Say: (&output{}).say}, false)
 		s.expect(err, restore.ErrLeftBehind, "")
 	})

@@ -17,18 +17,8 @@ import (
 //
 // missing are the sorted keys of objects that the promoted site has lost. They stay, which makes the copy whole.
 func Discard(ctx context.Context, from, to object.Store, cluster string, missing []string) error {
-	segments := format.Prefix(cluster, format.KindSegment)
-	next, stop := iter.Pull2(listing(ctx, from, segments))
+	inSource, stop := finderOf(ctx, from, format.Prefix(cluster, format.KindSegment))
 	defer stop()
-
-	var original object.Info
-	more := true
-	inSource := func(key string) (_ bool, err error) {
-		for err == nil && more && original.Key < key {
-			original, err, more = next()
-		}
-		return original.Key == key, err
-	}
 
 	err := removeBelow(ctx, to, cluster+"/", func(key string) (bool, error) {
 		if _, needed := slices.BinarySearch(missing, key); needed {
@@ -45,6 +35,20 @@ func Discard(ctx context.Context, from, to object.Store, cluster string, missing
 		return err
 	}
 	return removeBelow(ctx, to, format.CutPrefix(cluster), func(string) (bool, error) { return false, nil })
+}
+
+// finderOf tells which keys below a prefix a store has, from one listing. They must be asked for in ascending order.
+func finderOf(ctx context.Context, store object.Store, prefix string) (has func(key string) (bool, error), stop func()) {
+	next, stop := iter.Pull2(listing(ctx, store, prefix))
+
+	var listed object.Info
+	more := true
+	return func(key string) (_ bool, err error) {
+		for err == nil && more && listed.Key < key {
+			listed, err, more = next()
+		}
+		return listed.Key == key, err
+	}, stop
 }
 
 // CopyObjects copies those of some objects that a store has intact, and returns how many that were.

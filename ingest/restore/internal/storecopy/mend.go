@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"thermocline/ingest/archive"
@@ -23,12 +24,15 @@ type MendOptions struct {
 	Store, Former object.Store
 	// Moved tells that the cluster has moved. Otherwise it was promoted, and gives the former one's numbers to other objects.
 	Moved bool
+	// Schemas is the last entry of the schema log that a promoted cluster has got, for a store whose state does not say.
+	Schemas uint64
 	// Quick leaves out the files of tables. DryRun writes nothing.
 	Quick, DryRun bool
 }
 
 // Mend checks all that a cluster's newest checkpoint needs, and copies from the former store what is missing or damaged.
-// It leaves out segments: a cluster may have deleted those that no read is led to, so a restore's plan judges them.
+// It misses no segment: a cluster may have deleted those that no read is led to, so a restore's plan judges them.
+// After a promotion it reads those that only this store has, since a merge may have put the former one's records there.
 func Mend(ctx context.Context, o MendOptions) (Found, error) {
 	found, err := mendOnce(ctx, o)
 	if err != nil || len(found.Lost) == 0 {
@@ -55,7 +59,11 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 
 	a := newAudit(Options{From: o.Former, To: o.Store}, cluster)
 	a.repairs, a.openEnded = !o.DryRun, o.Moved
-	a.leftOut = []format.Folder{format.KindSegment.Folder()}
+	if o.Moved {
+		a.leftOut = []format.Folder{format.KindSegment.Folder()}
+	} else if a.check, err = checkOwnSegments(ctx, o, cluster, a.check); err != nil {
+		return Found{}, err
+	}
 	if o.Quick {
 		a.leftOut = append(a.leftOut, format.FolderTables)
 	}
@@ -63,7 +71,10 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 	// The files of tables have random names.
 	a.shared = func(key string) bool {
 		folder := format.LayoutOf(key).Folder
-		return o.Moved || folder != format.FolderCheckpoints && schemalog.EntryNumber(cluster, key) <= point.Schemas
+		if o.Moved || folder == format.FolderCheckpoints || folder == format.KindSegment.Folder() {
+			return o.Moved
+		}
+		return schemalog.EntryNumber(cluster, key) <= point.Schemas
 	}
 	a.noTable = func(ctx context.Context, prefix string, damage error) error {
 		former, err := tables.Bucket{Store: o.Former, Cluster: cluster}.Backup(ctx, prefix, 0)
@@ -82,6 +93,42 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 	return a.found, err
 }
 
+// checkOwnSegments wraps a check, so that it passes over segments unless only the cluster's own store has them.
+func checkOwnSegments(
+	ctx context.Context, o MendOptions, cluster string, check func(context.Context, item) (bool, error),
+) (func(context.Context, item) (bool, error), error) {
+	segments := format.Prefix(cluster, format.KindSegment)
+	inFormer, stop := finderOf(ctx, o.Former, segments)
+	defer stop()
+
+	own := map[string]bool{}
+	for info, err := range listing(ctx, o.Store, segments) {
+		if err != nil {
+			return nil, err
+		}
+
+		shared, err := inFormer(info.Key)
+		if err != nil {
+			return nil, err
+		}
+		if !shared {
+			own[info.Key] = true
+		}
+	}
+
+	return func(ctx context.Context, it item) (bool, error) {
+		if strings.HasPrefix(it.key, segments) && !own[it.key] {
+			return true, nil
+		}
+		return check(ctx, it)
+	}, nil
+}
+
+// LastSchemaEntry returns the number of the newest that a store has, or 0.
+func LastSchemaEntry(ctx context.Context, store object.Store, cluster string) (uint64, error) {
+	return lastSchemaEntry(ctx, store, cluster)
+}
+
 // recentAfterMove is for how long an earlier checkpoint is expected in a cluster's store. A restore looks back that far for transactions.
 const recentAfterMove = 10 * time.Minute
 
@@ -98,13 +145,13 @@ func expectedPoint(ctx context.Context, o MendOptions, cluster string) (*Point, 
 		return nil, fmt.Errorf("%s has no checkpoint", o.Store)
 	}
 
-	point := &Point{Checkpoint: slices.Max(own)}
+	point := &Point{Checkpoint: slices.Max(own), Schemas: o.Schemas}
 	state, err := ReadState(ctx, o.Store, cluster)
 	if err != nil && !lost(err) {
 		return nil, fmt.Errorf("%s: %w", o.Store, err)
 	}
 	if err == nil && state.Newest() != nil {
-		point.Schemas = state.Newest().Schemas
+		point.Schemas = max(point.Schemas, state.Newest().Schemas)
 	}
 	return point, nil
 }

@@ -1,0 +1,134 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"thermocline/ingest/partition"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
+)
+
+// This file compares the tables that outlive their topics' records. Their rows may be in no segment of either store.
+
+// keptTable is such a table, with the log starts of its topic.
+type keptTable struct {
+	topic *metadata.Topic
+	// version is nil if the store has none that can be read.
+	version   *tables.Version
+	logStarts []int64
+}
+
+// keptTables returns those of a plan, in the order of its topics.
+func keptTables(ctx context.Context, store object.Store, plan *Plan) (list []keptTable, _ error) {
+	states := map[metadata.ShardID]*partition.Set{}
+	for _, s := range plan.Shards {
+		states[metadata.ShardID(s.ID)] = s.State
+	}
+
+	for _, topic := range plan.Topics {
+		if !settings.TableOf(topic.Config).Outlives() {
+			continue
+		}
+
+		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards))}
+		for n, id := range topic.Shards {
+			if state := states[id]; state != nil {
+				v, _ := state.View(partition.Key{Topic: topic.ID, Partition: int32(n)})
+				t.logStarts[n] = v.LogStart
+			}
+		}
+
+		version, err := tables.Bucket{Store: store, Cluster: plan.Cluster}.Load(ctx, topic)
+		if err == nil {
+			t.version = version
+		} else if !errors.Is(err, tables.ErrNoTable) && !tables.Damaged(err) {
+			return nil, fmt.Errorf("%s: the table of %s: %w", store, topic.Name, err)
+		}
+		list = append(list, t)
+	}
+	return list, nil
+}
+
+// reaches tells whether the table goes as far as a partition's log start. Otherwise offsets lie in neither.
+func (t keptTable) reaches(n int) bool {
+	return t.version != nil && t.version.NextOffset(int32(n)) >= t.logStarts[n]
+}
+
+// first is the offset from which the table and the topic together have all of a partition.
+func (t keptTable) first(n int) int64 {
+	if !t.reaches(n) {
+		return t.logStarts[n]
+	}
+	return min(t.version.StartOffset(int32(n)), t.logStarts[n])
+}
+
+// rowsWithin describes the rows that the table has of a partition, from an offset on and below another. There may be none.
+func (t keptTable) rowsWithin(n int, from, to int64) []string {
+	if t.version == nil {
+		return nil
+	}
+
+	from = max(from, t.version.StartOffset(int32(n)))
+	to = min(to, t.version.NextOffset(int32(n)))
+	if from >= to {
+		return nil
+	}
+	return []string{fmt.Sprintf("table %s, partition %d, offsets %d to %d", t.topic.Name, n, from, to-1)}
+}
+
+func tablesByTopic(list []keptTable) map[metadata.TopicID]keptTable {
+	all := map[metadata.TopicID]keptTable{}
+	for _, t := range list {
+		all[t.topic.ID] = t
+	}
+	return all
+}
+
+// rowsLeftBehind describes the rows of a replaced site's tables that the promoted site lacks, and no export of records has.
+//
+// Say that the promoted site has got offsets 100 to 499, and the old topic begins at 800 now. Then the old table's rows
+// below 100, and those from 500 to 799, are in no other place.
+func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
+	present := tablesByTopic(promoted)
+
+	for _, t := range old {
+		for n := range t.logStarts {
+			got := ends.of(partition.Key{Topic: t.topic.ID, Partition: int32(n)})
+
+			// The promoted site may have lost its table since. One with a retention of its own gives rows up on purpose.
+			first := got.First
+			if now, kept := present[t.topic.ID]; kept && n < len(now.logStarts) && (!now.reaches(n) || now.version.RetentionMs <= 0) {
+				first = max(first, min(now.first(n), got.Offset))
+			}
+
+			rows = append(rows, t.rowsWithin(n, 0, first)...)
+			rows = append(rows, t.rowsWithin(n, got.Offset, t.logStarts[n])...)
+		}
+	}
+	return rows
+}
+
+// rowsLostInAMove describes the rows of the old store's tables that lie between a table's end and its topic's start in the new one.
+func rowsLostInAMove(ctx context.Context, plan *Plan, store, old object.Store) (rows []string, _ error) {
+	present, err := keptTables(ctx, store, plan)
+	if err != nil {
+		return nil, err
+	}
+	former, err := keptTables(ctx, old, plan)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, t := range present {
+		for n, logStart := range t.logStarts {
+			if t.version != nil {
+				rows = append(rows, former[i].rowsWithin(n, t.version.NextOffset(int32(n)), logStart)...)
+			}
+		}
+	}
+	return rows, nil
+}

@@ -1,0 +1,96 @@
+package lives
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/metadata/schema"
+	"thermocline/tiering/format"
+	"thermocline/tiering/schemalog"
+)
+
+// expectRefusal tries to go back, and checks that the old store stays as it is.
+func (s scene) expectRefusal(discard bool, refusal error, says string) {
+	before := s.bucket.Keys()
+	_, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: s.bucket.Store, Say: (&output{}).say}, discard)
+	s.expect(err, refusal, says)
+
+	if !slices.Equal(s.bucket.Keys(), before) {
+		s.failf("the old store has changed before the refusal")
+	}
+}
+
+// registerAtThePromotedSite adds a schema that the old site does not know.
+func (s scene) registerAtThePromotedSite() {
+	log := schemalog.New(schemalog.Options{Store: s.to.Store, Cluster: clusterID, Life: "promoted", Logger: quiet})
+	ctx, cancel := context.WithCancel(s.ctx)
+	var running sync.WaitGroup
+	running.Go(func() { log.Run(ctx) })
+	defer running.Wait()
+	defer cancel()
+
+	_, err := log.Change(s.ctx, func(state *schema.State) (*schema.Proposal, error) {
+		_, proposal, err := state.Register(schema.Request{Subject: "promoted", Schema: schema.Schema{Text: `"string"`}})
+		return proposal, err
+	})
+	s.must(err)
+}
+
+// A merge leaves the promoted site with segments that the old one has only under other names.
+func TestGoingBackReadsTheSegmentsThatOnlyThePromotedSiteHas(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteWithoutALoss()
+
+		merged := keysIn(s.to, "segments/")[0]
+		s.bucket.take(merged)
+		s.to.flipByte(merged)
+		s.expectRefusal(true, restore.ErrCopyLoss, merged)
+	})
+}
+
+func TestAPromotedStoreThatHasMovedStillKnowsTheOldSite(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.useRegistry(true)
+		s.promoteWithoutALoss()
+		for _, key := range s.to.Keys() {
+			if format.LayoutOf(key).Handling == format.Local {
+				s.to.take(key)
+			}
+		}
+
+		done, err := (&restore.Promotion{Copy: s.to.Store, Old: s.bucket.Store}).Open(s.ctx)
+		if s.must(err); !done {
+			s.failf("expected a promotion that has ended")
+		}
+
+		schema := schemalog.EntryKey(clusterID, 1)
+		s.to.flipByte(schema)
+		s.expectRefusal(true, restore.ErrCopyLoss, schema+", of which the destination has the only intact copy")
+	})
+}
+
+func TestChangesThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		acl := metadata.DynamicConfig{Kind: metadata.ACLConfig, Name: "a rule", Config: map[string]string{"permission": "deny"}}
+		_, err := metadata.AlterConfig(s.ctx, s.broker.etcd, acl)
+		s.must(err)
+		s.create("late")
+		s.checkpoint()
+		s.stop()
+
+		_, _, _, err = s.open(s.to.Store, nil).AfterLoss(s.ctx)
+		s.must(err)
+		remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+
+		if want := []string{`acl "a rule" was added`, "topic late was added"}; !slices.Equal(remainder.Changes, want) {
+			s.failf("expected %q, found %q", want, remainder.Changes)
+		}
+	})
+}
