@@ -94,3 +94,23 @@ func TestChangesThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 		}
 	})
 }
+
+func TestAPromotionNamesTheNewestCheckpointAndSchemaIfTheyAreLost(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.useRegistry(true)
+		s.must(s.round(restore.CopyOptions{}))
+		s.checkpoint()
+		s.must(s.round(restore.CopyOptions{}))
+		s.stop()
+
+		s.to.take(slices.Min(keysIn(s.to, string(format.FolderCheckpoints)))) // The newest sorts first.
+		s.to.take(schemalog.EntryKey(clusterID, 1))
+
+		said, promotion := &output{}, s.open(s.to.Store, nil)
+		promotion.Say = said.say
+		_, _, _, err := promotion.AfterLoss(s.ctx)
+		if s.must(err); !said.has("has lost checkpoint") || !said.has("entries 1 to 1") {
+			s.failf("expected both to be named, found %q", said.lines)
+		}
+	})
+}
