@@ -103,7 +103,7 @@ func TestAPromotionNamesTheNewestCheckpointAndSchemaIfTheyAreLost(t *testing.T) 
 		s.must(s.round(restore.CopyOptions{}))
 		s.stop()
 
-		s.to.take(slices.Min(keysIn(s.to, string(format.FolderCheckpoints)))) // The newest sorts first.
+		s.to.take(format.CutKey(clusterID, s.plan(s.to.Store).Cut.Number))
 		s.to.take(schemalog.EntryKey(clusterID, 1))
 
 		said, promotion := &output{}, s.open(s.to.Store, nil)
