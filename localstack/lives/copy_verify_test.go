@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -310,5 +311,58 @@ func TestACheckpointThatExpiresDuringADrillIsNoAlarm(t *testing.T) {
 		if s.must(err); len(problems) > 0 || slices.Contains(s.to.Keys(), newest) {
 			s.failf("expected %s to expire in silence, found %v", newest, problems)
 		}
+	})
+}
+
+func TestACopyWithTwoTornStatesIsStillRestored(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		copied := torn{s.to.Store, map[string]bool{stateKey: true, spareKey: true}}
+
+		_, err := s.copier(restore.CopyOptions{To: copied}).Verify(s.ctx)
+		s.expect(err, format.ErrCorrupt, "`thermocline restore` still reads it")
+		s.plan(copied)
+	})
+}
+
+func TestALongRangeOfSchemasIsMissedOnce(t *testing.T) {
+	inScene(t, func(s scene) {
+		const entries = 40
+		for range entries {
+			s.useRegistry(true)
+		}
+		s.must(s.round(restore.CopyOptions{}))
+
+		for _, key := range keysIn(s.to, string(format.FolderSchemaEntries)) {
+			s.to.take(key)
+		}
+		for _, key := range []string{stateKey, spareKey} {
+			s.to.write(key, bytes.Replace(s.to.read(key), []byte(`"schemas":40`), []byte(`"schemas":4000000000`), 1))
+		}
+
+		found, said := s.verify(s.bucket.Store, s.to.Store)
+		if found != (verified{Repaired: entries, Lost: 1}) || !said.has("41 to 4000000000") {
+			s.failf("expected all that the source has to be repaired, and one report of the rest, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
+func TestASpareThatAMoveTookAlongMakesNoCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		_, _, _, err := s.open(s.to.Store, nil).AfterLoss(s.ctx)
+		s.must(err)
+
+		s.to.take(stateKey)
+		done, err := (&restore.Promotion{Copy: s.to.Store}).Open(s.ctx)
+		if s.must(err); !done {
+			s.failf("expected the spare to count in the promoted store")
+		}
+
+		// A move of 0.3.0 leaves this one behind too.
+		s.to.take(restore.PromotedKey(clusterID))
+		_, err = (&restore.Promotion{Copy: s.to.Store}).Open(s.ctx)
+		s.expect(err, restore.ErrNoCopy, "")
 	})
 }

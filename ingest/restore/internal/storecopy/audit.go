@@ -67,6 +67,7 @@ func newAudit(o Options, cluster string) *audit {
 // takeRecorded audits a point of a copy, or a newer one if a copier lets go of that point's checkpoints meanwhile.
 func (a *audit) takeRecorded(ctx context.Context, point *Point) error {
 	a.recorded, a.restartsLeft = point, restartsMax
+	a.ownerKnown = true
 
 	for {
 		a.objects = 0

@@ -18,6 +18,9 @@ import (
 	"thermocline/tiering/schemalog"
 )
 
+// unlistedMax is how many schema entries in a row are asked for although no store lists them. More get one report together.
+const unlistedMax = 16
+
 // inventory goes through the objects that one state of a cluster needs. It goes by what should be there, so it also
 // misses the newest object of a kind. It reads each object after the call for it, so whoever checks may repair it.
 type inventory struct {
@@ -30,6 +33,8 @@ type inventory struct {
 	leftOut []format.Folder
 	// twins asks for the second copy of each run too. A copier always writes it, and older brokers did not.
 	twins bool
+	// ownerKnown tells that the checkpoints must have the point's owner, also if that is empty.
+	ownerKnown bool
 	// openEnded asks for all later segments that the other store has, since no point says how far they go.
 	openEnded bool
 
@@ -140,7 +145,7 @@ func (v *inventory) start(ctx context.Context, it item) {
 	})
 }
 
-// checkpoint returns nil if it is not intact. An empty owner stands for any.
+// checkpoint returns nil if it is not intact.
 func (v *inventory) checkpoint(ctx context.Context, number uint64, owner string) (cut *format.Cut, _ error) {
 	check := checkBytes(func(body []byte) (err error) {
 		cut, err = format.ParseCut(body)
@@ -149,8 +154,8 @@ func (v *inventory) checkpoint(ctx context.Context, number uint64, owner string)
 			return err
 		case cut.Number != number:
 			return fmt.Errorf("found checkpoint %d: %w", cut.Number, format.ErrCorrupt)
-		case owner != "" && cut.Owner != owner:
-			return fmt.Errorf("expected the owner %s, found %s: it is of another history. Give the store that the copier reads as --from", owner, cut.Owner)
+		case v.ownerKnown && cut.Owner != owner:
+			return fmt.Errorf("expected the owner %q, found %q: it is of another history. Give the store that the copier reads as --from", owner, cut.Owner)
 		}
 		return nil
 	})
@@ -221,12 +226,34 @@ func (v *inventory) reference(ctx context.Context, r tiering.Reference, neededBy
 
 // schemas checks the schema log up to an entry, or further if the store has more. A copier of 0.3.0 has not recorded the last one.
 func (v *inventory) schemas(ctx context.Context, last uint64) error {
-	listed, err := lastSchemaEntry(ctx, v.store, v.cluster)
+	listed, err := schemaEntries(ctx, v.store, v.cluster)
 	if err != nil {
 		return err
 	}
+	if len(listed) > 0 {
+		last = max(last, listed[len(listed)-1])
+	}
 
-	for number := uint64(1); number <= max(last, listed) && ctx.Err() == nil; number++ {
+	if v.other != nil && uint64(len(listed)) < last {
+		others, err := schemaEntries(ctx, v.other, v.cluster)
+		if err != nil {
+			return err
+		}
+		listed = append(listed, others...)
+		slices.Sort(listed)
+	}
+
+	for number := uint64(1); number <= last && ctx.Err() == nil; number++ {
+		end := last
+		if i, _ := slices.BinarySearch(listed, number); i < len(listed) {
+			end = min(end, listed[i]-1)
+		}
+		if end >= number+unlistedMax {
+			v.lacks("the entries %d to %d of the schema log are missing, and no other store of the same history has them", number, end)
+			number = end
+			continue
+		}
+
 		check := checkBytes(func(body []byte) error { return schemalog.CheckEntry(body, number) })
 		v.start(ctx, item{key: schemalog.EntryKey(v.cluster, number), size: unknownSize, check: check})
 	}

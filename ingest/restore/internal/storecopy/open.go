@@ -97,6 +97,9 @@ func (c *Copier) resume(ctx context.Context, state *State) error {
 
 	newest := numbers[len(numbers)-1]
 	cut, err := archive.ReadCut(ctx, c.o.To, c.cluster, newest)
+	if lost(err) {
+		return fmt.Errorf("the destination %s: its newest checkpoint is damaged, which `thermocline store copy --verify` copies again: %w", c.o.To, err)
+	}
 	if err != nil {
 		return fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}

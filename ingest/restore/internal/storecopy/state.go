@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -66,6 +67,21 @@ type Reach struct {
 // Has tells whether a segment belongs to the point. Without a point all do.
 func (p *Point) Has(segment format.Name) bool {
 	return p == nil || segment.Number <= p.Shards[segment.Shard].Index
+}
+
+// check fails unless a copier can have written the point. The owner is empty in a cluster that the first release has founded.
+func (p *Point) check() error {
+	switch {
+	case p.Checkpoint == 0:
+		return errors.New("expected a checkpoint in each point, found none")
+	case p.Shards == nil:
+		return fmt.Errorf("expected shards in the point of checkpoint %d, found none", p.Checkpoint)
+	case p.Schemas > math.MaxUint32:
+		return fmt.Errorf("expected at most %d schemas, found %d", uint32(math.MaxUint32), p.Schemas)
+	case p.RecentMilli < 0:
+		return fmt.Errorf("expected a recent_ms of 0 or more, found %d", p.RecentMilli)
+	}
+	return nil
 }
 
 // State is the content of copy.json.
@@ -145,12 +161,55 @@ func ReadState(ctx context.Context, store object.Store, cluster string) (*State,
 	state, err := readState(ctx, store, StateKey(cluster))
 
 	switch {
-	case err != nil && (spare == nil || !lost(err)):
+	case err != nil && !lost(err):
 		return nil, err
+	case err != nil && spare == nil && !errors.Is(err, object.ErrNotFound):
+		return nil, fmt.Errorf("%w. It has no intact spare, so nothing says how far the copy is whole. %s", err, anotherCopy)
+	case err != nil && spare == nil:
+		return nil, err
+	case errors.Is(err, object.ErrNotFound):
+		return loneSpare(ctx, store, cluster, spare, err)
 	case spare.isLater(state):
 		return spare, nil
 	}
 	return state, nil
+}
+
+// loneSpare returns the spare of a store without copy.json, or else missing. `store move` of 0.3.0 takes the spare
+// along from a promoted store. It tells of an earlier life there, and nothing says that this store was promoted.
+func loneSpare(ctx context.Context, store object.Store, cluster string, spare *State, missing error) (*State, error) {
+	promoted, err := Promoted(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+	if promoted {
+		return spare, nil
+	}
+
+	newest, err := newestReadable(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+	if newest != nil && newest.Owner != spare.last().Owner {
+		return nil, missing
+	}
+	return spare, nil
+}
+
+// newestReadable returns the newest of a store's checkpoints that is not lost, without its rows, or nil.
+func newestReadable(ctx context.Context, store object.Store, cluster string) (*format.Cut, error) {
+	cuts, err := archive.Cuts(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, cut := range cuts {
+		head, err := archive.ReadHead(ctx, store, cluster, cut.Number)
+		if !lost(err) {
+			return head, err
+		}
+	}
+	return nil, nil
 }
 
 func readState(ctx context.Context, store object.Store, key string) (*State, error) {
@@ -158,7 +217,12 @@ func readState(ctx context.Context, store object.Store, key string) (*State, err
 	for size := stateBytes; len(body) == cap(body) && size <= stateBytesMax; size *= 4 {
 		body = make([]byte, size)
 		n, err := store.GetRange(ctx, key, 0, body)
-		if err != nil {
+		switch {
+		case errors.Is(err, object.ErrRange):
+			return nil, fmt.Errorf("%s: expected JSON, found an empty object: %w", key, format.ErrCorrupt)
+		case errors.Is(err, object.ErrCorrupt):
+			return nil, fmt.Errorf("%w: %w", err, format.ErrCorrupt)
+		case err != nil:
 			return nil, err
 		}
 		body = body[:n]
@@ -171,6 +235,16 @@ func readState(ctx context.Context, store object.Store, key string) (*State, err
 		return nil, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", key, state.V, stateVersion, format.ErrVersion)
 	case err != nil || state.V < 1:
 		return nil, fmt.Errorf("%s: expected JSON with a version, found %.40q: %w", key, body, format.ErrCorrupt)
+	}
+
+	points := slices.Clip(state.Points)
+	if state.Coming != nil {
+		points = append(points, *state.Coming)
+	}
+	for _, p := range points {
+		if err := p.check(); err != nil {
+			return nil, fmt.Errorf("%s: %w: %w", key, err, format.ErrCorrupt)
+		}
 	}
 	return state, nil
 }

@@ -3,6 +3,7 @@ package storecopy
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 
 	"thermocline/tiering/format"
@@ -53,6 +54,23 @@ func TestEachCheckpointHasItsLimit(t *testing.T) {
 
 		if (limit == nil) != (c.index == 0) || limit != nil && limit.Shards[1].Index != c.index {
 			t.Errorf("checkpoint %d of %s: expected the index %d, found %+v", c.number, c.owner, c.index, limit)
+		}
+	}
+}
+
+func TestAStateThatNoCopierWritesIsDamage(t *testing.T) {
+	for _, text := range []string{
+		``,
+		`{"v":1,"points":[null]}`,
+		`{"v":1,"points":[],"coming":{}}`,
+		`{"v":1,"points":[{"checkpoint":0,"owner":"a","shards":{}}]}`,
+		`{"v":1,"points":[{"checkpoint":1,"owner":"a"}]}`,
+		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{},"schemas":999999999999}]}`,
+		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{},"recent_ms":-1}]}`,
+	} {
+		_, err := ReadState(t.Context(), storeWithState(t, text), cluster)
+		if !errors.Is(err, format.ErrCorrupt) || !strings.Contains(err.Error(), anotherCopy) {
+			t.Errorf("%s: expected damage with a remedy, found %v", text, err)
 		}
 	}
 }

@@ -47,12 +47,14 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return c.copyTableAgain(ctx, a, prefix, damage)
 	}
 
-	sameLife, err := c.hasLife(ctx, point.Owner)
-	if err == nil && !sameLife {
-		err = c.distrustSource(ctx, a)
-	}
+	newest, err := newestReadable(ctx, c.o.From, c.cluster)
 	if err != nil {
-		return Verified{}, err
+		return Verified{}, fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	if newest == nil || newest.Owner != point.Owner {
+		if err := c.distrustSource(ctx, a); err != nil {
+			return Verified{}, err
+		}
 	}
 
 	if err := c.mendState(ctx, a); err != nil {

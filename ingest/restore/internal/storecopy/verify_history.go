@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"thermocline/ingest/archive"
 	"thermocline/tiering/schemalog"
 )
 
@@ -14,27 +13,8 @@ import (
 // may have different objects under one number, and each of them is intact.
 
 // otherHistory is why an object is not taken from such a source.
-const otherHistory = "the source was restored, promoted or replaced, so its own may be of another history. " +
+const otherHistory = "the source does not end with a checkpoint of the copy's life of the cluster, so its object may be of another history. " +
 	"Give the store that the copier reads as --from, and let the copier catch up first"
-
-// hasLife tells whether the source's newest readable checkpoint is of an owner.
-func (c *Copier) hasLife(ctx context.Context, owner string) (bool, error) {
-	cuts, err := archive.Cuts(ctx, c.o.From, c.cluster)
-	if err != nil {
-		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
-	}
-
-	for _, cut := range cuts {
-		head, err := archive.ReadHead(ctx, c.o.From, c.cluster, cut.Number)
-		if err == nil {
-			return head.Owner == owner, nil
-		}
-		if !lost(err) {
-			return false, fmt.Errorf("the source %s: %w", c.o.From, err)
-		}
-	}
-	return false, nil
-}
 
 // distrustSource has an audit take only what is shown to be the same in both stores. A checkpoint names its
 // owner, which the inventory checks, and the files of tables have random names.
