@@ -42,33 +42,42 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	}
 
 	a := newAudit(c.o, c.cluster)
-	a.twins, a.repairs = true, true
-	a.noTable = func(ctx context.Context, prefix string, damage error) error {
-		return c.copyTableAgain(ctx, a, prefix, damage)
-	}
-
-	newest, err := newestReadable(ctx, c.o.From, c.cluster)
-	if err != nil {
-		return Verified{}, fmt.Errorf("the source %s: %w", c.o.From, err)
-	}
-	if newest == nil || newest.Owner != point.Owner {
-		if err := c.distrustSource(ctx, a); err != nil {
-			return Verified{}, err
-		}
-	}
-
-	if err := c.mendState(ctx, a); err != nil {
-		return Verified{}, fmt.Errorf("the destination %s: %w", c.o.To, err)
-	}
-
-	if unmarked {
-		if err := c.mendMarker(ctx, a); err != nil {
-			return Verified{}, err
-		}
+	if err := (&verifier{c, a}).prepare(ctx, point, unmarked); err != nil {
+		return Verified{}, err
 	}
 
 	err = a.takeRecorded(ctx, point)
 	return Verified{a.recorded.Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
+}
+
+// verifier is one run of Verify.
+type verifier struct {
+	*Copier
+	audit *audit
+}
+
+// prepare tells the audit what it may take from the source, and mends the objects that no inventory has.
+func (v *verifier) prepare(ctx context.Context, point *Point, unmarked bool) error {
+	v.audit.twins, v.audit.repairs = true, true
+	v.audit.noTable = v.copyTableAgain
+
+	newest, err := newestReadable(ctx, v.o.From, v.cluster)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", v.o.From, err)
+	}
+	if newest == nil || newest.Owner != point.Owner {
+		if err := v.distrustSource(ctx); err != nil {
+			return err
+		}
+	}
+
+	if err := v.mendState(ctx); err != nil {
+		return fmt.Errorf("the destination %s: %w", v.o.To, err)
+	}
+	if unmarked {
+		return v.mendMarker(ctx)
+	}
+	return nil
 }
 
 // errUnrecorded means that a copy has a checkpoint of which its state knows nothing.
@@ -104,14 +113,14 @@ func wholePoint(ctx context.Context, store object.Store, cluster string) (*Point
 
 // mendState writes copy.json again from its spare, if it is missing or damaged. One that is only outdated stays:
 // a copier may be about to replace it, and a slow write would then wipe out what that copier announces.
-func (c *Copier) mendState(ctx context.Context, a *audit) error {
-	key := StateKey(c.cluster)
-	_, damage := readState(ctx, c.o.To, key)
+func (v *verifier) mendState(ctx context.Context) error {
+	key := StateKey(v.cluster)
+	_, damage := readState(ctx, v.o.To, key)
 	if !lost(damage) {
 		return damage
 	}
 
-	spare, err := readState(ctx, c.o.To, spareKey(c.cluster))
+	spare, err := readState(ctx, v.o.To, spareKey(v.cluster))
 	if err != nil {
 		return err
 	}
@@ -122,56 +131,56 @@ func (c *Copier) mendState(ctx context.Context, a *audit) error {
 	body = append(body, '\n')
 
 	missing := errors.Is(damage, object.ErrNotFound)
-	err = put(ctx, c.o.To, key, bytes.NewReader(body), object.PutOptions{IfAbsent: missing, CRC32C: object.CRC32C(body)})
+	err = put(ctx, v.o.To, key, bytes.NewReader(body), object.PutOptions{IfAbsent: missing, CRC32C: object.CRC32C(body)})
 	if errors.Is(err, object.ErrExists) { // A copier was first.
 		return nil
 	}
 
 	if err == nil {
-		a.noteRepaired(key, fmt.Errorf("its spare is intact: %w", damage))
+		v.audit.noteRepaired(key, fmt.Errorf("its spare is intact: %w", damage))
 	}
 	return err
 }
 
 // mendMarker copies the source's marker again. All lives of a cluster have the same one.
-func (c *Copier) mendMarker(ctx context.Context, a *audit) error {
-	mark, err := marker.Read(ctx, c.o.From)
-	if err == nil && mark.Cluster != c.cluster {
-		return fmt.Errorf("the copy %s is of cluster %s, and the source of cluster %s: give the store that the copier reads as --from", c.o.To, c.cluster, mark.Cluster)
+func (v *verifier) mendMarker(ctx context.Context) error {
+	mark, err := marker.Read(ctx, v.o.From)
+	if err == nil && mark.Cluster != v.cluster {
+		return fmt.Errorf("the copy %s is of cluster %s, and the source of cluster %s: give the store that the copier reads as --from", v.o.To, v.cluster, mark.Cluster)
 	}
 	if marker.Unreadable(err) {
-		a.noteLostObject(format.MarkerKey, "is missing or damaged in both stores", err)
+		v.audit.noteLostObject(format.MarkerKey, "is missing or damaged in both stores", err)
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("the source %s: %w", c.o.From, err)
+		return fmt.Errorf("the source %s: %w", v.o.From, err)
 	}
 
-	if err := c.transfer.writeSmall(ctx, format.MarkerKey, mark.Encode()); err != nil {
-		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	if err := v.transfer.writeSmall(ctx, format.MarkerKey, mark.Encode()); err != nil {
+		return fmt.Errorf("the destination %s: %w", v.o.To, err)
 	}
-	a.noteRepaired(format.MarkerKey, errors.New("it was missing or damaged"))
+	v.audit.noteRepaired(format.MarkerKey, errors.New("it was missing or damaged"))
 	return nil
 }
 
 // copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
-func (c *Copier) copyTableAgain(ctx context.Context, a *audit, prefix string, damage error) error {
-	backup, err := tables.Bucket{Store: c.o.From, Cluster: c.cluster}.Recorded(ctx, prefix, a.recorded.Tables[prefix])
+func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage error) error {
+	backup, err := tables.Bucket{Store: v.o.From, Cluster: v.cluster}.Recorded(ctx, prefix, v.audit.recorded.Tables[prefix])
 	if err != nil || backup == nil {
 		return errors.Join(err, damage)
 	}
 
-	if err := c.checkFence(ctx); err != nil {
+	if err := v.checkFence(ctx); err != nil {
 		return err
 	}
-	if err := (tables.Bucket{Store: c.o.To, Cluster: c.cluster}).DropDamagedVersion(ctx, prefix); err != nil {
+	if err := (tables.Bucket{Store: v.o.To, Cluster: v.cluster}).DropDamagedVersion(ctx, prefix); err != nil {
 		return err
 	}
-	if err := putTable(ctx, c, backup, nil, c.checkFence); err != nil {
+	if err := putTable(ctx, v.Copier, backup, nil, v.checkFence); err != nil {
 		return err
 	}
 
-	a.noteRepaired(prefix, errors.New("the table's newest version was missing or damaged"))
+	v.audit.noteRepaired(prefix, errors.New("the table's newest version was missing or damaged"))
 	return nil
 }
 

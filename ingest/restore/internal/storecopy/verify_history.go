@@ -18,19 +18,19 @@ const otherHistory = "the source does not end with a checkpoint of the copy's li
 
 // distrustSource has an audit take only what is shown to be the same in both stores. A checkpoint names its
 // owner, which the inventory checks, and the files of tables have random names.
-func (c *Copier) distrustSource(ctx context.Context, a *audit) error {
-	common, err := c.lastCommonSchema(ctx)
+func (v *verifier) distrustSource(ctx context.Context) error {
+	common, err := v.lastCommonSchema(ctx)
 	if err != nil {
 		return err
 	}
 
-	a.shared = func(key string) bool { return schemalog.EntryNumber(c.cluster, key) <= common }
-	a.unshared = otherHistory
+	v.audit.shared = func(key string) bool { return schemalog.EntryNumber(v.cluster, key) <= common }
+	v.audit.unshared = otherHistory
 
 	// The source may list segments with Raft indexes that the copy's life has used for other entries.
-	a.other = nil
+	v.audit.other = nil
 
-	a.noTable = func(_ context.Context, _ string, damage error) error {
+	v.audit.noTable = func(_ context.Context, _ string, damage error) error {
 		if damage == nil {
 			return nil
 		}
@@ -41,14 +41,14 @@ func (c *Copier) distrustSource(ctx context.Context, a *audit) error {
 
 // lastCommonSchema returns the number of the last entry that both stores have alike, or 0. An entry names its
 // writer, so two logs that have parted never agree again.
-func (c *Copier) lastCommonSchema(ctx context.Context) (uint64, error) {
-	numbers, err := schemaEntries(ctx, c.o.To, c.cluster)
+func (v *verifier) lastCommonSchema(ctx context.Context) (uint64, error) {
+	numbers, err := schemaEntries(ctx, v.o.To, v.cluster)
 	if err != nil {
 		return 0, err
 	}
 
 	for _, number := range slices.Backward(numbers) {
-		if alike, err := c.isAlike(ctx, schemalog.EntryKey(c.cluster, number)); alike || err != nil {
+		if alike, err := v.isAlike(ctx, schemalog.EntryKey(v.cluster, number)); alike || err != nil {
 			return number, err
 		}
 	}
@@ -56,18 +56,18 @@ func (c *Copier) lastCommonSchema(ctx context.Context) (uint64, error) {
 }
 
 // isAlike tells whether both stores have a small object, with the same bytes.
-func (c *Copier) isAlike(ctx context.Context, key string) (bool, error) {
-	copied, err := readSmall(ctx, c.o.To, key)
+func (v *verifier) isAlike(ctx context.Context, key string) (bool, error) {
+	copied, err := readSmall(ctx, v.o.To, key)
 	if lost(err) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("the destination %s: %w", c.o.To, err)
+		return false, fmt.Errorf("the destination %s: %w", v.o.To, err)
 	}
 
-	original, err := readSmall(ctx, c.o.From, key)
+	original, err := readSmall(ctx, v.o.From, key)
 	if err != nil && !lost(err) {
-		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
+		return false, fmt.Errorf("the source %s: %w", v.o.From, err)
 	}
 	return err == nil && bytes.Equal(copied, original), nil
 }
