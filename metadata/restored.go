@@ -19,9 +19,32 @@ type Restoration struct {
 	Shards int
 	// Former are the owners of the clusters that it descends from, unless they were known to be replaced.
 	Former Owners
-	// InCopy tells that its store was a copy, which has kept what the cluster had deleted. Whole tells that
-	// the cluster has got all that such a copy had, so that nothing else there is worth keeping.
-	InCopy, Whole bool
+	// Promoted is zero unless its store has been a copy.
+	Promoted Promotion
+}
+
+// Promotion says that a store was a copy, which has kept what the cluster had deleted.
+type Promotion struct {
+	// At is when that ended. Later restores leave it as it is.
+	At time.Time
+	// Keep is how long the copier kept a checkpoint after the next one.
+	Keep time.Duration
+	// Whole tells that the cluster has got all that the copy had, and was not restored since. Then
+	// nothing else in the store is worth more than Keep.
+	Whole bool
+}
+
+// KeptUntil is when the copier would have let go of the last of its past; the zero time without a promotion.
+func (p Promotion) KeptUntil() time.Time { return p.At.Add(p.Keep) }
+
+// formerKept is for how long at least a restored cluster deletes nothing that it does not
+// know: it may be of the cluster that was before, should that live after all, or be
+// wanted by a restore to an earlier time.
+const formerKept = 7 * 24 * time.Hour
+
+// Spares tells whether the store may have something from before that did not return, and has to stay for now.
+func (r Restoration) Spares(now time.Time) bool {
+	return !r.At.IsZero() && !r.Promoted.Whole && now.Sub(r.At) < formerKept
 }
 
 // Owners are the last few of a cluster, the latest first. The rest are empty.
@@ -37,9 +60,28 @@ type restoredRow struct {
 	At     int64  `json:"at_unix_milli"`
 	Shards int    `json:"shards"`
 	// Older binaries do without these.
-	Former []string `json:"former_owners,omitempty"`
-	InCopy bool     `json:"in_copy,omitempty"`
-	Whole  bool     `json:"whole,omitempty"`
+	Former   []string      `json:"former_owners,omitempty"`
+	Promoted *promotionRow `json:"promoted,omitempty"`
+}
+
+type promotionRow struct {
+	At    int64 `json:"at_unix_milli"`
+	Keep  int64 `json:"keep_ms"`
+	Whole bool  `json:"whole,omitempty"`
+}
+
+func (p Promotion) row() *promotionRow {
+	if p.At.IsZero() {
+		return nil
+	}
+	return &promotionRow{At: p.At.UnixMilli(), Keep: p.Keep.Milliseconds(), Whole: p.Whole}
+}
+
+func (r *promotionRow) promotion() Promotion {
+	if r == nil {
+		return Promotion{}
+	}
+	return Promotion{At: time.UnixMilli(r.At), Keep: time.Duration(r.Keep) * time.Millisecond, Whole: r.Whole}
 }
 
 // Life tells a cluster from those of the same id that were before: a data directory of

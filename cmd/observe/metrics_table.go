@@ -390,7 +390,7 @@ var tieringMetrics = []metric{
 			}
 		}
 	}},
-	{name: "thermocline.erasure.deadline", unit: "s", kind: gauge, about: "Time within which deleted records leave the store: tiering.erasure.deadline.ms, or more beside a long restore.window.ms", read: one(func(s *figures) float64 { return s.b.Store.Upkeep.ErasureDeadline().Seconds() })},
+	{name: "thermocline.erasure.deadline", unit: "s", kind: gauge, about: "Time within which deleted records leave the store: tiering.erasure.deadline.ms, or more beside a long restore.window.ms and after a promotion", read: one(func(s *figures) float64 { return s.b.Store.Upkeep.ErasureAgeLimit().Seconds() })},
 	{name: "thermocline.scrub.removed", unit: "{object}", about: "Orphaned objects that a scrub has found and deleted", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Removed.Load()) })},
 	{name: "thermocline.scrub.passes", unit: "{look}", about: "Scrubs of a shard's objects", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Passes.Load()) })},
 	{name: "thermocline.scrub.failures", unit: "{look}", about: "Scrubs that failed", read: one(func(s *figures) float64 { return float64(s.b.Store.Upkeep.Stats.Scrub.Failures.Load()) })},

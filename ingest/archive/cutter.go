@@ -36,6 +36,8 @@ const (
 	probeWithin = 30 * time.Second
 	// sayAgain bounds how often the log tells of one trouble.
 	sayAgain = 10 * time.Minute
+	// lifeBits of a Raft index count the entries between two restores.
+	lifeBits = 32
 )
 
 // CutterOptions are what a Cutter works with.
@@ -450,7 +452,8 @@ func (c *Cutter) trim(ctx context.Context) error {
 	for i, k := range c.known {
 		stored[i] = k.StoredUnixMilli
 	}
-	over := expired(stored, c.now().Sub(c.seen), max(c.o.Window, c.o.Delay), c.o.Delay)
+	window, exact := c.window()
+	over := expired(stored, c.now().Sub(c.seen), window, exact)
 	if len(over) == 0 {
 		return nil
 	}
@@ -462,6 +465,18 @@ func (c *Cutter) trim(ctx context.Context) error {
 	gone, err := c.remove(ctx, keys)
 	c.known = slices.DeleteFunc(c.known, func(k known) bool { return gone[format.CutKey(cluster, k.Number)] })
 	return err
+}
+
+// window is how far back cuts are kept now, and how far back all of them. A promoted cluster goes on as the copier
+// would until the copy's past is over. That includes its own cuts, so that no time between has to do without one.
+func (c *Cutter) window() (window, exact time.Duration) {
+	window, exact = max(c.o.Window, c.o.Delay), c.o.Delay
+
+	promoted := c.o.View.Cluster().Info.Restored.Promoted
+	if c.now().Before(promoted.KeptUntil()) {
+		return max(window, promoted.Keep), max(exact, ExactInCopy)
+	}
+	return window, exact
 }
 
 // remove deletes objects, and tells which are gone.
@@ -548,7 +563,7 @@ func (c *Cutter) sweep(ctx context.Context) error {
 		if lost[id] == name {
 			delete(lost, id)
 		}
-		if !named[name] && name.Number < newest[id].Object.Number {
+		if !named[name] && name.Number < newest[id].Object.Number && !c.spares(name, newest[id].Object) {
 			old = append(old, key)
 		}
 	})
@@ -565,4 +580,12 @@ func (c *Cutter) sweep(ctx context.Context) error {
 	gone, err := c.remove(ctx, old)
 	c.removedSnapshots.Add(int64(len(gone)))
 	return err
+}
+
+// spares tells that a snapshot of a former life stays although no cut names it. A copier may have brought it
+// without its cut, and then nothing else leads to its records.
+func (c *Cutter) spares(name, newest format.Name) bool {
+	restored := c.o.View.Cluster().Info.Restored
+	former := name.Number>>lifeBits < newest.Number>>lifeBits
+	return former && !restored.Promoted.At.IsZero() && restored.Spares(c.now())
 }

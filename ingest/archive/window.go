@@ -17,6 +17,8 @@ const (
 	// thinner makes a cut superfluous if those beside it are closer to each other than
 	// this part of its age.
 	thinner = 16
+	// ExactInCopy is how far back a copy has all checkpoints.
+	ExactInCopy = time.Hour
 	// marksMax bounds what is remembered of how a shard went on.
 	marksMax = 64
 )

@@ -28,7 +28,7 @@ func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
 		Deadline: u.configuredDeadline(),
 		Held:     u.held(),
 		Cached:   u.cached,
-		Promoted: u.promoted(),
+		Promoted: u.promoted(r.ID),
 		Logger:   r.Log,
 		Now:      u.calendar.now,
 		// Uploads that were cut off may hold the same records.
@@ -40,10 +40,10 @@ func (u *Upkeep) Erase(ctx context.Context, r *replica.Replica, _ uint64) {
 	e.Run(ctx)
 }
 
-// promoted is when the store was last a copy, or the zero time.
-func (u *Upkeep) promoted() time.Time {
-	if restored := u.o.View.Cluster().Info.Restored; restored.InCopy {
-		return restored.At
+// promoted is when the store was last a copy, or the zero time. A shard that was added later had nothing in it.
+func (u *Upkeep) promoted(id metadata.ShardID) time.Time {
+	if restored := u.o.View.Cluster().Info.Restored; int(id) <= restored.Shards {
+		return restored.Promoted.At
 	}
 	return time.Time{}
 }
@@ -92,6 +92,17 @@ func (u *Upkeep) cached() (longest time.Duration) {
 // ErasureDeadline is the time within which removed records leave the store.
 func (u *Upkeep) ErasureDeadline() time.Duration {
 	return erasure.Deadline(u.configuredDeadline(), u.held())
+}
+
+// ErasureAgeLimit is the ErasureAge beyond which erasure is late. While a promoted cluster keeps the copy's
+// past, that is as much later as it was in the copy.
+func (u *Upkeep) ErasureAgeLimit() time.Duration {
+	deadline := u.ErasureDeadline()
+	promoted := u.o.View.Cluster().Info.Restored.Promoted
+	if time.Now().Before(promoted.KeptUntil().Add(deadline)) {
+		return deadline + promoted.Keep
+	}
+	return deadline
 }
 
 // ErasureAge is for how long the oldest removed record of a shard that is led here has waited to leave the store.

@@ -58,19 +58,15 @@ func (u *Upkeep) LastLook(id metadata.ShardID) Look {
 // Damaged is how many objects of a shard the last look has found missing or damaged.
 func (u *Upkeep) Damaged(id metadata.ShardID) int64 { return u.LastLook(id).Found.Damaged }
 
-// formerKept is for how long at least a restored cluster deletes nothing that it does not
-// know: it may be of the cluster that was before, should that live after all, or be
-// wanted by a restore to an earlier time.
-const formerKept = 7 * 24 * time.Hour
-
 // spares tells whether what is unknown stays, whoever asks for a look.
 func (u *Upkeep) spares() bool {
 	restored := u.o.View.Cluster().Info.Restored
-	kept := max(formerKept, u.o.Window)
-	if restored.Whole { // No other cluster has used the store, and only the copier's checkpoints need what it has kept.
-		kept = u.held()
-	}
-	return !restored.At.IsZero() && time.Since(restored.At) < kept
+	now := time.Now()
+
+	// The checkpoints from before need it, and whoever is still reading one.
+	inWindow := now.Before(restored.At.Add(u.held()))
+	inKeep := now.Before(restored.Promoted.KeptUntil().Add(u.o.DeleteDelay))
+	return restored.Spares(now) || inWindow || inKeep
 }
 
 // scrubs is what a broker remembers of a shard's scrubs. It outlasts the terms: else leaders that change

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -31,6 +32,7 @@ var erasureIsDone = regexp.MustCompile(`(?m)^thermocline_erasure_oldest_age_seco
 func TestWhatACopyHasKeptIsErasedAfterItsPromotion(t *testing.T) {
 	t.Parallel()
 	const secret, shards = "the address of a customer", 2
+	const keep = 45 * time.Second // longer than the first site takes to erase
 	dir := t.TempDir()
 	first, second := filepath.Join(dir, "bucket"), filepath.Join(dir, "copy")
 	quick := map[string]string{
@@ -42,7 +44,7 @@ func TestWhatACopyHasKeptIsErasedAfterItsPromotion(t *testing.T) {
 	copyUntil := func(what string, done func() bool) {
 		must(t, faults.Until(ctx, what, func() error {
 			reached := done()
-			_, err := faults.CLI(ctx, binary, "store", "copy", "--from", "file://"+first, "--to", "file://"+second)
+			_, err := faults.CLI(ctx, binary, "store", "copy", "--from", "file://"+first, "--to", "file://"+second, "--keep", keep.String())
 			if err == nil && !reached {
 				return errors.New("not yet")
 			}

@@ -1,0 +1,77 @@
+package lives
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// This file has what a promoted cluster is told of its store's time as a copy.
+
+// promoteAndRead promotes a copy, and returns what the cluster will know and what the operator was told.
+func (s scene) promoteAndRead(copied, old object.Store) (metadata.Restoration, *output) {
+	said := &output{}
+	p := s.open(copied, old)
+	p.Say = said.say
+	_, _, _, err := p.AfterLoss(s.ctx)
+	s.must(err)
+	return s.restorationOf(s.plan(copied).Cut), said
+}
+
+func (s scene) restorationOf(c *format.Cut) metadata.Restoration {
+	info, err := metadata.CutCluster(archive.Rows(c))
+	s.must(err)
+	return info.Restored
+}
+
+func TestWhatLiesBeyondACopysPointIsNamedAndSpared(t *testing.T) {
+	const sixDays = 6 * 24 * time.Hour
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.grow(3)
+		s.stop()
+
+		restored, said := s.promoteAndRead(s.duplicate(s.to).Store, nil)
+		if !restored.Promoted.Whole || said.has("do not return") {
+			s.failf("expected a copy without more to be whole, found %+v and %v", restored, said.lines)
+		}
+
+		for _, folder := range []string{"segments/", "snapshots/"} {
+			later := slices.DeleteFunc(keysIn(s.bucket, folder), func(key string) bool { return slices.Contains(s.to.Keys(), key) })
+			key := later[len(later)-1]
+			copied := s.duplicate(s.to)
+			copied.write(key, s.bucket.read(key))
+
+			restored, said := s.promoteAndRead(copied.Store, nil)
+			if !restored.Spares(time.Now().Add(sixDays)) || !said.has(folder) {
+				s.failf("expected %s to stay and to be named, found %+v and %v", key, restored, said.lines)
+			}
+		}
+	})
+}
+
+func TestTheCopiersKeepOutlastsAPromotionAndARestore(t *testing.T) {
+	const keep = 72 * time.Hour
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{Keep: keep}))
+		s.grow(3) // for the promotion's own round
+		s.stop()
+
+		promoted, _ := s.promoteAndRead(s.to.Store, s.bucket.Store)
+		if want := (metadata.Promotion{At: promoted.At, Keep: keep, Whole: true}); promoted.Promoted != want {
+			s.failf("after the promotion: expected %+v, found %+v", want, promoted.Promoted)
+		}
+
+		s.sleep(time.Hour)
+		restored := s.restorationOf(s.restoreIn(s.to.Store, restore.Options{}))
+		if want := (metadata.Promotion{At: promoted.At, Keep: keep}); restored.Promoted != want {
+			s.failf("after a restore: expected %+v, found %+v", want, restored.Promoted)
+		}
+	})
+}
