@@ -114,6 +114,8 @@ type known struct {
 	CutInfo
 	owner    string
 	revision int64 // of its rows
+	// unixMilli is the time written in it; 0 if it cannot be read.
+	unixMilli int64
 	// snapshots is nil for a cut that cannot be read: it may refer to anything.
 	snapshots map[metadata.ShardID]format.CutSnapshot
 }
@@ -366,7 +368,7 @@ func (c *Cutter) ours(number uint64) bool {
 func (c *Cutter) know(info CutInfo, head *format.Cut) {
 	k := known{CutInfo: info, owner: c.o.View.Cluster().Info.Owner}
 	if head != nil {
-		k.revision = head.Revision
+		k.revision, k.unixMilli = head.Revision, head.UnixMilli
 		k.owner, k.snapshots = head.Owner, make(map[metadata.ShardID]format.CutSnapshot, len(head.Snapshots))
 		for _, s := range head.Snapshots {
 			k.snapshots[metadata.ShardID(s.Object.Shard)] = s
@@ -449,11 +451,13 @@ func (c *Cutter) assemble(a *metadata.Archived) (*format.Cut, error) {
 // trim removes the cuts whose time is over.
 func (c *Cutter) trim(ctx context.Context) error {
 	stored := make([]int64, len(c.known))
+	written := make([]int64, len(c.known))
 	for i, k := range c.known {
-		stored[i] = k.StoredUnixMilli
+		stored[i], written[i] = k.StoredUnixMilli, k.unixMilli
 	}
+
 	window, exact := c.window()
-	over := expired(stored, c.now().Sub(c.seen), window, exact)
+	over := expired(stored, written, c.now().Sub(c.seen), window, exact)
 	if len(over) == 0 {
 		return nil
 	}

@@ -31,27 +31,30 @@ func paced(wanted time.Duration, size int64) time.Duration {
 
 // Expired picks the checkpoints whose time is over when the newest is written. See expired.
 func Expired(unixMilli []int64, window, exact time.Duration) (over []int) {
-	return expired(unixMilli, 0, window, exact)
+	return expired(unixMilli, unixMilli, 0, window, exact)
 }
 
 // expired picks the cuts whose time is over, of those stored at these times (Unix
 // milliseconds, by the store's clock, the oldest first), since when the newest is there.
 // A cut stands for the time until the next one, so it stays while that is in the window.
 // Those older than exact are thinned out: the more the older they are, so that a window
-// of any length has some hundred.
-func expired(stored []int64, since, window, exact time.Duration) (over []int) {
+// of any length has some hundred. Cuts that were moved or copied have arrived all at once,
+// so they count as close to each other only if the times written in them are too.
+func expired(stored, written []int64, since, window, exact time.Duration) (over []int) {
 	if len(stored) == 0 {
 		return nil
 	}
 	now := stored[len(stored)-1] + since.Milliseconds()
-	before := int64(-1)
+	apart := func(a, b int) int64 { return max(stored[b]-stored[a], written[b]-written[a], written[a]-written[b]) }
+
+	before := -1
 	for i := range len(stored) - 1 {
 		age := now - stored[i]
 		switch {
 		case now-stored[i+1] > window.Milliseconds():
-		case before >= 0 && age > exact.Milliseconds() && stored[i+1]-before < age/thinner:
+		case before >= 0 && age > exact.Milliseconds() && apart(before, i+1) < age/thinner:
 		default:
-			before = stored[i]
+			before = i
 			continue
 		}
 		over = append(over, i)

@@ -15,7 +15,7 @@ func TestWindowIsThinnedOut(t *testing.T) {
 	for minute := range 3 * 7 * 24 * 60 {
 		now := (time.Duration(minute) * time.Minute).Milliseconds()
 		stored = append(stored, now)
-		over := expired(stored, 0, window, exact)
+		over := expired(stored, stored, 0, window, exact)
 		slices.Reverse(over)
 		for _, i := range over {
 			if i == len(stored)-1 {
@@ -37,10 +37,11 @@ func TestWindowIsThinnedOut(t *testing.T) {
 	if most > 250 {
 		t.Errorf("%d cuts at a time", most)
 	}
-	if over := expired([]int64{0, 1000}, 59*time.Minute, time.Hour, time.Hour); over != nil {
+	two := []int64{0, 1000}
+	if over := expired(two, two, 59*time.Minute, time.Hour, time.Hour); over != nil {
 		t.Errorf("%v is over although the next one is in the window", over)
 	}
-	if over := expired([]int64{0, 1000}, 61*time.Minute, time.Hour, time.Hour); !slices.Equal(over, []int{0}) {
+	if over := expired(two, two, 61*time.Minute, time.Hour, time.Hour); !slices.Equal(over, []int{0}) {
 		t.Errorf("expected the first to be over, found %v", over)
 	}
 }
