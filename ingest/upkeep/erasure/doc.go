@@ -13,7 +13,7 @@
 //	<cluster>/erasure/<shard>.json
 //	{"digest":…,"pending":…,"purging":…,"after":…,"deleting":[{"since":…,"index":…,"purged":…,"deleted":…}],"scrubbed":…,"crc32c":…}
 //
-// Times are Unix milliseconds, and crc32c is of the object without that member. The object is overwritten,
+// Times are Unix milliseconds, and crc32c is of the object without it and scrubbed. The object is overwritten,
 // and nothing rests on it but the schedule and the metric: without it, whatever was ever removed counts as
 // pending from then on, and if it is damaged, that is purged at once. A shard in which nothing was ever
 // removed has none, unless it was promoted. The member deleted is there only while a broker has a cache on its disk.

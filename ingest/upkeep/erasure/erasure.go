@@ -81,9 +81,10 @@ type progress struct {
 	CRC32C   uint32 `json:"crc32c,omitempty"`
 }
 
-// checksum is that of p's JSON without the checksum.
+// checksum is that of p's JSON without the checksum. It leaves out Scrubbed too, or version 0.3.0 would find
+// the object damaged. Damage to that member only has the scrub awaited again.
 func (p progress) checksum() uint32 {
-	p.CRC32C = 0
+	p.CRC32C, p.Scrubbed = 0, 0
 	body, _ := json.Marshal(p) // numbers cannot fail
 	return object.CRC32C(body)
 }
