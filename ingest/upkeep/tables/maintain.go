@@ -69,6 +69,8 @@ type writer struct {
 	deleteDelay time.Duration
 	// restoreWindow is how far back a restore can go.
 	restoreWindow time.Duration
+	// keptUntil is when the past of a promoted copy ends, or the zero time.
+	keptUntil time.Time
 	// calendar tells the time by which rows are too old.
 	calendar func() time.Time
 	delegate Delegate

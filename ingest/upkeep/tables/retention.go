@@ -145,7 +145,8 @@ func (w *writer) removeOrphaned(ctx context.Context, prefix string) error {
 			c.offsets.Orphaned = w.calendar().UnixMilli()
 			return cmp.Or(c.commit(ctx, ""), errKept)
 		}
-		if w.calendar().Sub(time.UnixMilli(v.Orphaned)) < w.restoreWindow {
+		now := w.calendar()
+		if now.Sub(time.UnixMilli(v.Orphaned)) < w.restoreWindow || now.Before(w.keptUntil) {
 			return errKept
 		}
 	}

@@ -93,6 +93,14 @@ func (t *Tables) ErasureAge(shard metadata.ShardID) (age time.Duration) {
 		}
 	}
 
+	if shard == t.firstShard() {
+		waited, known := t.strayWait()
+		age = max(age, waited)
+		if !known {
+			age = max(age, unknown)
+		}
+	}
+
 	for id, one := range t.tables {
 		if one.topic.ShardOf(0) != shard {
 			continue

@@ -14,7 +14,6 @@ import (
 	"thermocline/index"
 	"thermocline/metadata"
 	"thermocline/tiering"
-	"thermocline/tiering/object"
 	"thermocline/wal/sleep"
 )
 
@@ -23,10 +22,6 @@ const (
 	workerBytes = 64 << 20
 	// scheduleEvery is how often the tables that are due are handed out.
 	scheduleEvery = time.Second
-	// strayEvery is the pause between looks for tables that were to go while nobody maintained them. Such a
-	// table has not changed for strayAge, so it is not just newer than this broker's view of the topics.
-	strayEvery = time.Hour
-	strayAge   = 10 * time.Minute
 )
 
 // Options are a broker's.
@@ -83,6 +78,9 @@ type Tables struct {
 	tables map[metadata.TopicID]*table
 	// enabled are the topics with a table, whoever maintains it; nil before the first look at them.
 	enabled []*metadata.Topic
+	// ended counts the times that one of those was to go. strays is nil before a look for them.
+	ended  int
+	strays *strays
 }
 
 // table is one that this broker maintains, or is to remove.
@@ -126,6 +124,7 @@ func New(o Options) *Tables {
 		calendar:      o.Calendar,
 		delegate:      o.Delegate,
 		restoreWindow: max(o.RestoreWindow, o.DeleteDelay),
+		keptUntil:     o.View.Cluster().Info.Restored.Promoted.KeptUntil(),
 		deadline:      o.ErasureDeadline,
 		deleteDelay:   o.DeleteDelay,
 		pace:          throttle.pace,
@@ -139,18 +138,13 @@ func (t *Tables) Run(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 
-	work.Go(func() {
-		for pause := strayAge; sleep.For(ctx, pause); pause = strayEvery {
-			if err := t.removeStrays(ctx); err != nil && ctx.Err() == nil {
-				t.o.Logger.Warn("failed to look for the tables of deleted topics; this is tried again in an hour", "error", err)
-			}
-		}
-	})
+	work.Go(func() { t.watchStrays(ctx) })
 
 	var enabled []*metadata.Topic
 	for revision := int64(-1); sleep.For(ctx, sleep.UntilNext(scheduleEvery)); {
 		if now := t.o.View.Revision(); now != revision {
 			revision = now
+			t.noteEnded(enabled)
 			enabled = []*metadata.Topic{}
 			for _, topic := range t.o.View.Topics() {
 				if Enabled(topic) {
@@ -265,34 +259,10 @@ func (t *Tables) remove(ctx context.Context, prefix string, topic *metadata.Topi
 	return t.writer.removeOrphaned(ctx, prefix)
 }
 
-// removeStrays lists one object of each table, on the leader of the first shard.
-func (t *Tables) removeStrays(ctx context.Context) error {
-	shards := t.o.View.Cluster().Shards
-	if len(shards) == 0 || !t.o.Leads(shards[0].ID) || !t.o.View.Health().Healthy {
-		return nil
-	}
-
-	return t.o.eachTable(ctx, func(prefix string, id metadata.TopicID, first object.Info) error {
-		topic := t.o.View.TopicByID(id)
-		if Enabled(topic) {
-			return nil
-		}
-
-		_, newest, err := t.o.newest(ctx, prefix)
-		if err == nil && time.Since(time.UnixMilli(max(first.ModifiedUnixMilli, newest.ModifiedUnixMilli))) >= strayAge {
-			err = t.remove(ctx, prefix, topic)
-		}
-		if errors.Is(err, errKept) {
-			return nil
-		}
-		return err
-	})
-}
-
 // Reclaim returns once the tables whose first partition is in a shard have given up all that they may.
 // Their old snapshots then stay no longer than old segments do.
 func (t *Tables) Reclaim(ctx context.Context, shard metadata.ShardID) error {
-	if err := t.removeStrays(ctx); err != nil {
+	if err := t.lookForStrays(ctx, true); err != nil {
 		return fmt.Errorf("looking for the tables of deleted topics: %w", err)
 	}
 
