@@ -61,9 +61,12 @@ func (u *Upkeep) Damaged(id metadata.ShardID) int64 { return u.LastLook(id).Foun
 // spares tells whether what is unknown stays, whoever asks for a look.
 func (u *Upkeep) spares() bool {
 	restored := u.o.View.Cluster().Info.Restored
-	now := time.Now()
+	if restored.At.IsZero() {
+		return false
+	}
 
 	// The checkpoints from before need it, and whoever is still reading one.
+	now := time.Now()
 	inWindow := now.Before(restored.At.Add(u.held()))
 	inKeep := now.Before(restored.Promoted.KeptUntil().Add(u.o.DeleteDelay))
 	return restored.Spares(now) || inWindow || inKeep
