@@ -196,6 +196,11 @@ func (m *mirror) awaitRelease(ctx context.Context, topic string) {
 
 // abandonSource cuts the chosen mirrors over as they are, without their open transactions.
 func (m *mirror) abandonSource(ctx context.Context) error {
+	// A user without rights is shown no topics, and would seem to have cut all over.
+	if err := m.target.checkAlterRight(ctx); err != nil {
+		return fmt.Errorf("the cluster: %w", err)
+	}
+
 	all, err := m.target.ListTopics(ctx)
 	if err != nil {
 		return err
@@ -205,6 +210,9 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 		return err
 	}
 	topics := slices.Sorted(maps.Keys(mirrors))
+	if len(topics) == 0 {
+		m.say.line("warning: the target shows no mirror that is chosen: unless all have been cut over, see --topics, and whether its user may describe them")
+	}
 
 	var lacking troubles
 	m.target.checkTopicRights(ctx, &lacking, topics)

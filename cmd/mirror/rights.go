@@ -31,12 +31,7 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 		return
 	}
 
-	allowed, err := m.target.allows(ctx, kadm.OpAlter)
-	if err == nil && !allowed {
-		err = lacksInTarget(kadm.OpAlter)
-	}
-	r.add(err, "the cluster")
-
+	r.add(m.target.checkAlterRight(ctx), "the cluster")
 	m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors))
 	for _, g := range r.groups {
 		for _, name := range []string{g.name, copiesPrefix + g.name} {
@@ -51,6 +46,15 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 	case !allowed && !m.acceptLoss:
 		r.add(stuck("its user lacks DESCRIBE on the cluster, so groups may be hidden and stay behind: grant that, or add --accept-loss"), "the source")
 	}
+}
+
+// checkAlterRight fails without the right on the cluster that copies and markers take.
+func (c *cluster) checkAlterRight(ctx context.Context) error {
+	allowed, err := c.allows(ctx, kadm.OpAlter)
+	if err == nil && !allowed {
+		return lacksInTarget(kadm.OpAlter)
+	}
+	return err
 }
 
 // allows tells whether the user has a right on the cluster.

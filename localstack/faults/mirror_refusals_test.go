@@ -288,6 +288,8 @@ func TestCutOverAsksForItsRightsFirst(t *testing.T) {
 	without(m.target, kadm.NewACLs().Groups("billing"), kadm.OpRead, `group "billing": the target's user lacks READ`)
 	without(m.source, kadm.NewACLs().Clusters(), kadm.OpDescribe, "its user lacks DESCRIBE on the cluster")
 	without(m.target, kadm.NewACLs().Clusters(), kadm.OpAlter, "the cluster: the target's user lacks ALTER") // Nobody can give it back.
+	m.refuses("the cluster: the target's user lacks ALTER", "--force")
+	m.refuses("the cluster: the target's user lacks ALTER", "--force", "--topics=none-that-it-sees")
 
 	stable, err := m.target.ListCommittedOffsets(m.ctx, "payments")
 	if err != nil || stable["payments"][0].Offset != 0 {
