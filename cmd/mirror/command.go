@@ -95,7 +95,7 @@ func Command() *cobra.Command {
 	f.Var(&o.subjects.exclude, "exclude-subjects", "but not these subjects")
 	f.Var(&o.Groups, "groups", "groups whose offsets are copied")
 	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
-	f.BoolVar(&o.Quotas.on, "quotas", true, "copy client quotas; without the rights for that, warn, or fail if this flag is given")
+	f.BoolVar(&o.Quotas.on, "quotas", true, "copy client quotas; if this flag is given, missing rights are an error, and so is another value here for --verify")
 	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
 	f.BoolVar(&o.once, "once", false, "copy what is there now, and end")
 	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets, ACLs and quotas; change nothing")

@@ -19,7 +19,7 @@ import (
 // quotaChoice says whether client quotas are copied, and who the mirror is in the target.
 type quotaChoice struct {
 	on bool
-	// demanded: --quotas was written out, so that a missing right is an error, and no warning.
+	// demanded: --quotas was written out, so that a missing right or another value in the target is an error, and no warning.
 	demanded bool
 	// user is the mirror's own in the target; "" if only the brokers know it.
 	user string
@@ -254,7 +254,11 @@ func (m *mirror) compareQuotas(ctx context.Context, s *survey, lacks func(format
 	plan, err := m.planQuotas(ctx)
 	s.add(err, "quotas")
 	for _, conflict := range plan.conflicts {
-		s.add(conflict, "quotas")
+		if m.Quotas.demanded {
+			s.add(conflict, "quotas")
+		} else { // Older versions compared none, and their users have set them by hand.
+			m.say.once("quotas: %v", conflict)
+		}
 	}
 
 	m.nameHeld(plan.held)

@@ -87,7 +87,10 @@ func (m *migration) movesQuotas() {
 
 	m.succeeds("--once --topics first", "copied the quota "+shop, everybody+" could throttle", theirs+", and the target keeps its 9000", "only the target has the quota "+onlyOurs)
 	m.hasQuotas(m.to, shop, importer, ours, onlyOurs)
-	m.fails("--verify", theirs, "thermocline quota delete")
+	m.succeeds("--verify --topics first", "equal", theirs, "thermocline quota delete")
+	if out, err := m.mirror(m.ctx, "--verify", "--topics=first", "--quotas"); err == nil || !strings.Contains(out, theirs) {
+		m.t.Fatalf("with --quotas: expected a failure that names %s, found:\n%s", theirs, out)
+	}
 
 	m.tool(m.to, "quota delete user=shop consumer_byte_rate")
 	m.fails("--verify", theirs+": not copied yet")
