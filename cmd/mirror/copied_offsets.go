@@ -14,8 +14,8 @@ import (
 // back in the source after its offset was copied. To tell them apart in any process, each copied offset is
 // committed for a second group too. An offset that equals that one's is a copy, and follows the source back.
 //
-// Any other offset is not known to be a consumer's, since release 0.3.0 copies without such notes.
-// It is left as it is, and the cut-over refuses unless the group is known to have moved.
+// Any other offset is not known to be a consumer's, since release 0.3.0 copies without such notes, as does a
+// user without rights on them. It is left as it is, and the cut-over refuses unless the group is known to have moved.
 
 // copiesPrefix begins the name of that second group.
 const copiesPrefix = "__thermocline_mirror."
@@ -36,16 +36,40 @@ func isCopy(o kadm.Offset, copies kadm.OffsetResponses) bool {
 }
 
 // commitCopies commits what is due for a group, between an announcement and the note of its copies.
-func (c *cluster) commitCopies(ctx context.Context, group string, announced, due, copies kadm.Offsets) error {
+func (m *mirror) commitCopies(ctx context.Context, group string, announced, due, copies kadm.Offsets) error {
 	if len(due) > 0 {
-		if err := c.CommitAllOffsets(ctx, copiesPrefix+group, announced); err != nil {
+		if err := m.note(ctx, group, announced); err != nil {
 			return err
 		}
-		if err := c.CommitAllOffsets(ctx, group, due); err != nil {
+		if err := m.target.CommitAllOffsets(ctx, group, due); err != nil {
 			return err
 		}
 	}
-	return c.CommitAllOffsets(ctx, copiesPrefix+group, copies)
+	return m.note(ctx, group, copies)
+}
+
+// note commits for a group's second one.
+func (m *mirror) note(ctx context.Context, group string, offsets kadm.Offsets) error {
+	if m.unnoted[group] {
+		return nil
+	}
+	return m.orWithoutNotes(group, m.target.CommitAllOffsets(ctx, copiesPrefix+group, offsets))
+}
+
+// orWithoutNotes decides what a failure with a group's notes means. Older versions kept none and needed no
+// rights for them, so a refusal only turns them off for this group and run.
+func (m *mirror) orWithoutNotes(group string, err error) error {
+	if !isDenied(err) {
+		return err
+	}
+
+	if m.unnoted == nil {
+		m.unnoted = map[string]bool{}
+		m.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
+			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses", copiesPrefix)
+	}
+	m.unnoted[group] = true
+	return nil
 }
 
 // goneGroups returns the chosen groups that may have been copied, and have left the source since.

@@ -68,7 +68,9 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	for some := range slices.Chunk(chosen, namesAtOnce) {
 		inTarget := slices.Clone(some)
 		for _, name := range some {
-			inTarget = append(inTarget, copiesPrefix+name)
+			if !m.unnoted[name] {
+				inTarget = append(inTarget, copiesPrefix+name)
+			}
 		}
 
 		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, inTarget...)
@@ -78,7 +80,11 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 			}
 
 			copies := ours[copiesPrefix+name]
-			if s.add(cmp.Or(fetchError(theirs[name]), fetchError(ours[name]), fetchError(copies)), "offsets of group %q", name) {
+			err := cmp.Or(fetchError(theirs[name]), fetchError(ours[name]))
+			if err == nil {
+				err = m.orWithoutNotes(name, fetchError(copies))
+			}
+			if s.add(err, "offsets of group %q", name) {
 				continue
 			}
 
@@ -235,6 +241,6 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 			continue
 		}
 
-		s.add(m.target.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
+		s.add(m.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
 }

@@ -34,9 +34,7 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 	r.add(m.target.checkAlterRight(ctx), "the cluster")
 	m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors))
 	for _, g := range r.groups {
-		for _, name := range []string{g.name, copiesPrefix + g.name} {
-			r.add(m.target.checkCommitRight(ctx, name, &r.pairs[0].to), "group %q", name)
-		}
+		r.add(m.target.checkCommitRight(ctx, g.name, &r.pairs[0].to), "group %q", g.name)
 	}
 
 	// Without this right, Kafka lists only some groups, and does not say so.

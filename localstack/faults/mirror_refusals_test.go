@@ -297,3 +297,49 @@ func TestCutOverAsksForItsRightsFirst(t *testing.T) {
 	}
 	must(t, running.EndTransaction(m.ctx, kgo.TryAbort))
 }
+
+// withRights has two single brokers, and a group billing at offset 80 of 100.
+func withRights(t *testing.T) *migration {
+	m := smallMigration(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+	m.create("orders", 1)
+	must(t, m.send(m.client(m.from), "orders", 100))
+	m.commit(m.source, "billing", 80)
+	return m
+}
+
+// mayOnly leaves everybody one right on the groups whose names begin so.
+func (m *migration) mayOnly(in *kadm.Client, right kadm.ACLOperation, prefix string) {
+	rule := kadm.NewACLs().Groups(prefix).ResourcePatternType(kadm.ACLPatternPrefixed).Allow("User:*").AllowHosts("*").Operations(right)
+	created, err := in.CreateACLs(m.ctx, rule)
+	must(m.t, err)
+	must(m.t, created[0].Err)
+}
+
+// A script from before the notes has a login without the rights for them.
+func TestMirrorWithoutTheRightsForItsNotes(t *testing.T) {
+	t.Parallel()
+	for _, right := range []kadm.ACLOperation{kadm.OpDescribeConfigs, kadm.OpDescribe} {
+		t.Run(right.String(), func(t *testing.T) {
+			m := withRights(t)
+			m.commit(m.source, "reports", 80)
+			m.mayOnly(m.target, right, "__thermocline_mirror.")
+
+			out, err := m.mirror(m.ctx, "--once")
+			if err != nil || strings.Count(out, "warning:") != 1 {
+				t.Fatalf("expected one warning, found %v: %s", err, out)
+			}
+
+			m.commit(m.target, "foreign", 5)
+			m.mayOnly(m.target, kadm.OpDescribeConfigs, "foreign")
+			m.succeeds("--verify", "equal")
+
+			m.commit(m.source, "billing", 10)
+			m.refuses("expected offset 10 as in the source, found 80")
+
+			m.commit(m.source, "billing", 90)
+			m.readsHere("reports", 95)
+			m.succeeds("--cut-over --quiet-for=0", "1 topic cut over")
+			m.hasOffsets(map[string]int64{"billing": 90, "reports": 95})
+		})
+	}
+}
