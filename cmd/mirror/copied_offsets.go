@@ -114,6 +114,11 @@ func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.Offs
 // from one that has moved here, has not read since, and was cleaned up in the source.
 func (s *survey) checkStale(groups []group) {
 	for _, g := range groups {
+		if g.hidden && len(g.stale) > 0 {
+			s.add(stuck("it has offsets here, and the source hides it: grant the source's user DESCRIBE on it, leave it out (--groups), or add --accept-loss"), "group %q", g.name)
+			continue
+		}
+
 		for _, p := range g.stale {
 			s.add(stuck("its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group delete-offsets, "+
 				"or group delete), or if it has moved or is new, leave it out (--groups) or add --accept-loss"), "group %q in %v", g.name, p)

@@ -16,6 +16,8 @@ type group struct {
 	name string
 	// inSource and inTarget tell where it has members.
 	inSource, inTarget bool
+	// hidden tells that the target has it, and that the source does not let its user ask about it.
+	hidden bool
 	// moved tells that it is known to have read in the target.
 	moved     bool
 	positions []position
@@ -75,8 +77,14 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 
 		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, inTarget...)
 		for _, name := range some {
-			if _, listed := from[name]; !listed && isDenied(fetchError(ours[name])) { // It is another application's.
+			_, listed := from[name]
+			if !listed && isDenied(fetchError(ours[name])) { // It is another application's.
 				continue
+			}
+
+			hidden := !listed && isDenied(fetchError(theirs[name]))
+			if hidden {
+				delete(theirs, name)
 			}
 
 			copies := ours[copiesPrefix+name]
@@ -88,7 +96,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 				continue
 			}
 
-			g := group{name: name, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
+			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
 			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
 			g.moved = g.inTarget || hadMembers(to[name]) || slices.ContainsFunc(g.positions, position.hasReadOn)
 			if !g.inTarget {

@@ -41,9 +41,20 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 	switch allowed, err := m.source.allows(ctx, kadm.OpDescribe); {
 	case err != nil:
 		m.say.once("warning: the source does not tell whether it shows all groups to its user: %v", err)
-	case !allowed && !m.acceptLoss:
-		r.add(stuck("its user lacks DESCRIBE on the cluster, so groups may be hidden and stay behind: grant that, or add --accept-loss"), "the source")
+	case !allowed:
+		m.say.once("warning: the source's user lacks DESCRIBE on the cluster, so groups that it may not describe are hidden, and stay behind. It sees %s", groupNames(r.groups))
 	}
+}
+
+// groupNames names the groups that have offsets in the source.
+func groupNames(groups []group) string {
+	var seen []string
+	for _, g := range groups {
+		if len(g.positions) > 0 {
+			seen = append(seen, g.name)
+		}
+	}
+	return fmt.Sprintf("%s: %q", count(len(seen), "group"), seen)
 }
 
 // checkAlterRight fails without the right on the cluster that copies and markers take.

@@ -286,7 +286,6 @@ func TestCutOverAsksForItsRightsFirst(t *testing.T) {
 	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpAlterConfigs, "topic payments: the target's user lacks [ALTER_CONFIGS]")
 	without(m.target, kadm.NewACLs().Topics("payments"), kadm.OpAlterConfigs, "topic payments: the target's user lacks [ALTER_CONFIGS]", "--force")
 	without(m.target, kadm.NewACLs().Groups("billing"), kadm.OpRead, `group "billing": the target's user lacks READ`)
-	without(m.source, kadm.NewACLs().Clusters(), kadm.OpDescribe, "its user lacks DESCRIBE on the cluster")
 	without(m.target, kadm.NewACLs().Clusters(), kadm.OpAlter, "the cluster: the target's user lacks ALTER") // Nobody can give it back.
 	m.refuses("the cluster: the target's user lacks ALTER", "--force")
 	m.refuses("the cluster: the target's user lacks ALTER", "--force", "--topics=none-that-it-sees")
@@ -342,4 +341,19 @@ func TestMirrorWithoutTheRightsForItsNotes(t *testing.T) {
 			m.hasOffsets(map[string]int64{"billing": 90, "reports": 95})
 		})
 	}
+}
+
+func TestCutOverWithoutDescribeOnTheSourcesCluster(t *testing.T) {
+	t.Parallel()
+	m := withRights(t)
+	m.commit(m.source, "secret", 80)
+	m.mustMirror("--once")
+
+	m.mayAllBut(m.source, kadm.OpDescribe)
+	m.mayOnly(m.source, kadm.OpDescribeConfigs, "secret")
+	m.refuses(`group "secret": it has offsets here, and the source hides it`, "--acls=false")
+
+	_, err := m.target.DeleteGroup(m.ctx, "secret")
+	must(t, err)
+	m.succeeds("--cut-over --quiet-for=0 --acls=false", "lacks DESCRIBE on the cluster", `It sees 1 group: ["billing"]`, "1 topic cut over")
 }
