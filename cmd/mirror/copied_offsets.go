@@ -3,11 +3,15 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/cmd/cli"
 )
 
 // A group may be further ahead in the target for two reasons. It has moved there and read on, or it was set
@@ -146,39 +150,70 @@ func (s *survey) checkAhead(groups []group) {
 }
 
 // forgetCopies deletes those groups' offsets in topics that have been cut over, and the groups that have no others.
-func (m *mirror) forgetCopies(ctx context.Context, topics []string) error {
+// The cut-over is done, so a failure is only worth a warning.
+func (m *mirror) forgetCopies(ctx context.Context, topics []string) {
+	const warning = "warning: the mirror's own groups stay until their offsets expire: %v\n" +
+		"After the last cut-over, a user with DELETE on them removes them with: thermocline group delete %s"
+
 	listed, err := m.target.ListGroups(ctx)
 	if err != nil {
-		return err
+		m.say.line(warning, err, copiesPrefix+"NAME")
+		return
 	}
 	holders := slices.DeleteFunc(listed.Groups(), func(name string) bool { return !strings.HasPrefix(name, copiesPrefix) })
 	topics = slices.Sorted(slices.Values(topics))
 
+	failed := map[string]error{}
 	for some := range slices.Chunk(holders, namesAtOnce) {
-		var needless []string
-		for name, r := range m.target.FetchManyOffsets(ctx, some...) {
-			if err := fetchError(r); err != nil {
-				return err
-			}
+		m.forgetSome(ctx, some, topics, failed)
+	}
 
-			var over kadm.TopicsSet
-			r.Fetched.Each(func(o kadm.OffsetResponse) {
-				if _, released := slices.BinarySearch(topics, o.Topic); released {
-					over.Add(o.Topic, o.Partition)
-				}
-			})
+	if left := slices.Sorted(maps.Keys(failed)); len(left) > 0 {
+		m.say.line(warning, failed[left[0]], shellWords(left))
+	}
+}
 
-			if len(over) == len(r.Fetched) {
-				needless = append(needless, name)
-			} else if deleted, err := m.target.DeleteOffsets(ctx, name, over); cmp.Or(err, deleted.Error()) != nil {
-				return cmp.Or(err, deleted.Error())
+// forgetSome is forgetCopies for the groups of one request, and sorted topics. It notes in failed which groups stay, and why.
+func (m *mirror) forgetSome(ctx context.Context, holders, topics []string, failed map[string]error) {
+	var needless []string
+	for name, r := range m.target.FetchManyOffsets(ctx, holders...) {
+		if err := fetchError(r); err != nil {
+			if m.Groups.matches(strings.TrimPrefix(name, copiesPrefix)) {
+				failed[name] = err
 			}
+			continue
 		}
 
-		deleted, err := m.target.DeleteGroups(ctx, needless...)
-		if err := cmp.Or(err, deleted.Error()); err != nil {
-			return err
+		var over kadm.TopicsSet
+		r.Fetched.Each(func(o kadm.OffsetResponse) {
+			if _, released := slices.BinarySearch(topics, o.Topic); released {
+				over.Add(o.Topic, o.Partition)
+			}
+		})
+
+		switch {
+		case len(over) == len(r.Fetched):
+			needless = append(needless, name)
+		case len(over) > 0:
+			if deleted, err := m.target.DeleteOffsets(ctx, name, over); cmp.Or(err, deleted.Error()) != nil {
+				failed[name] = cmp.Or(err, deleted.Error())
+			}
 		}
 	}
-	return nil
+
+	deleted, err := m.target.DeleteGroups(ctx, needless...)
+	for _, name := range needless {
+		if r, answered := deleted[name]; !answered || r.Err != nil {
+			failed[name] = cmp.Or(r.Err, err, errors.New("the response leaves the group out"))
+		}
+	}
+}
+
+// shellWords writes names so that a shell takes each as it is.
+func shellWords(names []string) string {
+	words := make([]string, len(names))
+	for i, name := range names {
+		words[i] = "'" + strings.ReplaceAll(cli.Shown(name), "'", `'\''`) + "'"
+	}
+	return strings.Join(words, " ")
 }

@@ -172,9 +172,7 @@ func (m *mirror) release(ctx context.Context, topics []string) error {
 	}
 	m.say.line("%s cut over: start producers and consumers with the new bootstrap address", count(len(topics), "topic"))
 
-	if err := m.forgetCopies(ctx, topics); err != nil {
-		m.say.line("the mirror's own groups %s* stay until their offsets expire: %v", copiesPrefix, err)
-	}
+	m.forgetCopies(ctx, topics)
 	return nil
 }
 

@@ -357,3 +357,12 @@ func TestCutOverWithoutDescribeOnTheSourcesCluster(t *testing.T) {
 	must(t, err)
 	m.succeeds("--cut-over --quiet-for=0 --acls=false", "lacks DESCRIBE on the cluster", `It sees 1 group: ["billing"]`, "1 topic cut over")
 }
+
+func TestCutOverSaysHowToRemoveTheNotesThatItMayNot(t *testing.T) {
+	t.Parallel()
+	m := withRights(t)
+	m.commit(m.source, "bob's", 80)
+	m.mayOnly(m.target, kadm.OpRead, "__thermocline_mirror.")
+
+	m.succeeds("--cut-over --quiet-for=0", "1 topic cut over", `thermocline group delete '__thermocline_mirror.billing' '__thermocline_mirror.bob'\''s'`)
+}
