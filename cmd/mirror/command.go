@@ -130,6 +130,7 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 		choice: o.choice, target: newCluster(target), meter: meter{limit: o.megabytes * 1e6}, patience: patience, acceptLoss: o.acceptLoss,
 		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
 	}
+	m.notes = notes{target: m.target, say: &m.say, groups: o.Groups}
 	if o.fromRegistry.URLs != "" {
 		from, fromErr := o.fromRegistry.Open(&o.registryLogin)
 		to, toErr := o.registry.Open(&o.to)

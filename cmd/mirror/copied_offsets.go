@@ -24,6 +24,15 @@ import (
 // copiesPrefix begins the name of that second group.
 const copiesPrefix = "__thermocline_mirror."
 
+// notes keeps those second groups in the target.
+type notes struct {
+	target *cluster
+	say    *voice
+	groups pattern
+	// denied are the groups for whose notes the target's user lacks a right.
+	denied map[string]bool
+}
+
 // announce returns what the second group has while old is being replaced by next. Both count as copies then,
 // so the mirror may be stopped between any two commits.
 func announce(next, old kadm.Offset) kadm.Offset {
@@ -40,39 +49,39 @@ func isCopy(o kadm.Offset, copies kadm.OffsetResponses) bool {
 }
 
 // commitCopies commits what is due for a group, between an announcement and the note of its copies.
-func (m *mirror) commitCopies(ctx context.Context, group string, announced, due, copies kadm.Offsets) error {
+func (n *notes) commitCopies(ctx context.Context, group string, announced, due, copies kadm.Offsets) error {
 	if len(due) > 0 {
-		if err := m.note(ctx, group, announced); err != nil {
+		if err := n.note(ctx, group, announced); err != nil {
 			return err
 		}
-		if err := m.target.CommitAllOffsets(ctx, group, due); err != nil {
+		if err := n.target.CommitAllOffsets(ctx, group, due); err != nil {
 			return err
 		}
 	}
-	return m.note(ctx, group, copies)
+	return n.note(ctx, group, copies)
 }
 
 // note commits for a group's second one.
-func (m *mirror) note(ctx context.Context, group string, offsets kadm.Offsets) error {
-	if m.unnoted[group] {
+func (n *notes) note(ctx context.Context, group string, offsets kadm.Offsets) error {
+	if n.denied[group] {
 		return nil
 	}
-	return m.orWithoutNotes(group, m.target.CommitAllOffsets(ctx, copiesPrefix+group, offsets))
+	return n.orWithout(group, n.target.CommitAllOffsets(ctx, copiesPrefix+group, offsets))
 }
 
-// orWithoutNotes decides what a failure with a group's notes means. Older versions kept none and needed no
+// orWithout decides what a failure with a group's notes means. Older versions kept none and needed no
 // rights for them, so a refusal only turns them off for this group and run.
-func (m *mirror) orWithoutNotes(group string, err error) error {
+func (n *notes) orWithout(group string, err error) error {
 	if !isDenied(err) {
 		return err
 	}
 
-	if m.unnoted == nil {
-		m.unnoted = map[string]bool{}
-		m.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
+	if n.denied == nil {
+		n.denied = map[string]bool{}
+		n.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
 			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses", copiesPrefix)
 	}
-	m.unnoted[group] = true
+	n.denied[group] = true
 	return nil
 }
 
@@ -151,13 +160,13 @@ func (s *survey) checkAhead(groups []group) {
 
 // forgetCopies deletes those groups' offsets in topics that have been cut over, and the groups that have no others.
 // The cut-over is done, so a failure is only worth a warning.
-func (m *mirror) forgetCopies(ctx context.Context, topics []string) {
+func (n *notes) forgetCopies(ctx context.Context, topics []string) {
 	const warning = "warning: the mirror's own groups stay until their offsets expire: %v\n" +
 		"After the last cut-over, a user with DELETE on them removes them with: thermocline group delete %s"
 
-	listed, err := m.target.ListGroups(ctx)
+	listed, err := n.target.ListGroups(ctx)
 	if err != nil {
-		m.say.line(warning, err, copiesPrefix+"NAME")
+		n.say.line(warning, err, copiesPrefix+"NAME")
 		return
 	}
 	holders := slices.DeleteFunc(listed.Groups(), func(name string) bool { return !strings.HasPrefix(name, copiesPrefix) })
@@ -165,20 +174,20 @@ func (m *mirror) forgetCopies(ctx context.Context, topics []string) {
 
 	failed := map[string]error{}
 	for some := range slices.Chunk(holders, namesAtOnce) {
-		m.forgetSome(ctx, some, topics, failed)
+		n.forgetSome(ctx, some, topics, failed)
 	}
 
 	if left := slices.Sorted(maps.Keys(failed)); len(left) > 0 {
-		m.say.line(warning, failed[left[0]], shellWords(left))
+		n.say.line(warning, failed[left[0]], shellWords(left))
 	}
 }
 
 // forgetSome is forgetCopies for the groups of one request, and sorted topics. It notes in failed which groups stay, and why.
-func (m *mirror) forgetSome(ctx context.Context, holders, topics []string, failed map[string]error) {
+func (n *notes) forgetSome(ctx context.Context, holders, topics []string, failed map[string]error) {
 	var needless []string
-	for name, r := range m.target.FetchManyOffsets(ctx, holders...) {
+	for name, r := range n.target.FetchManyOffsets(ctx, holders...) {
 		if err := fetchError(r); err != nil {
-			if m.Groups.matches(strings.TrimPrefix(name, copiesPrefix)) {
+			if n.groups.matches(strings.TrimPrefix(name, copiesPrefix)) {
 				failed[name] = err
 			}
 			continue
@@ -192,16 +201,17 @@ func (m *mirror) forgetSome(ctx context.Context, holders, topics []string, faile
 		})
 
 		switch {
+		case len(over) == 0: // It may have offsets in topics that this user is not shown.
 		case len(over) == len(r.Fetched):
 			needless = append(needless, name)
-		case len(over) > 0:
-			if deleted, err := m.target.DeleteOffsets(ctx, name, over); cmp.Or(err, deleted.Error()) != nil {
+		default:
+			if deleted, err := n.target.DeleteOffsets(ctx, name, over); cmp.Or(err, deleted.Error()) != nil {
 				failed[name] = cmp.Or(err, deleted.Error())
 			}
 		}
 	}
 
-	deleted, err := m.target.DeleteGroups(ctx, needless...)
+	deleted, err := n.target.DeleteGroups(ctx, needless...)
 	for _, name := range needless {
 		if r, answered := deleted[name]; !answered || r.Err != nil {
 			failed[name] = cmp.Or(r.Err, err, errors.New("the response leaves the group out"))

@@ -27,7 +27,7 @@ func TestACopiedOffsetIsKnownAfterEachCommit(t *testing.T) {
 
 	old := kadm.Offset{Topic: "t", At: 50}
 	p := position{pair: &pair{to: log{id: topics["t"].ID, end: 99}}, from: kadm.Offset{Topic: "t", At: 80}, to: old, copied: true}
-	m, s := &mirror{target: target, say: voice{out: io.Discard, held: map[string]time.Time{}}}, &survey{}
+	m, s := &mirror{notes: notes{target: target}, say: voice{out: io.Discard, held: map[string]time.Time{}}}, &survey{}
 	m.followGroups(t.Context(), s, []group{{name: "g", positions: []position{p}}})
 	close(commits)
 

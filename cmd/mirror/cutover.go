@@ -172,7 +172,7 @@ func (m *mirror) release(ctx context.Context, topics []string) error {
 	}
 	m.say.line("%s cut over: start producers and consumers with the new bootstrap address", count(len(topics), "topic"))
 
-	m.forgetCopies(ctx, topics)
+	m.notes.forgetCopies(ctx, topics)
 	return nil
 }
 

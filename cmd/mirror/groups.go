@@ -70,7 +70,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	for some := range slices.Chunk(chosen, namesAtOnce) {
 		inTarget := slices.Clone(some)
 		for _, name := range some {
-			if !m.unnoted[name] {
+			if !m.notes.denied[name] {
 				inTarget = append(inTarget, copiesPrefix+name)
 			}
 		}
@@ -90,7 +90,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 			copies := ours[copiesPrefix+name]
 			err := cmp.Or(fetchError(theirs[name]), fetchError(ours[name]))
 			if err == nil {
-				err = m.orWithoutNotes(name, fetchError(copies))
+				err = m.notes.orWithout(name, fetchError(copies))
 			}
 			if s.add(err, "offsets of group %q", name) {
 				continue
@@ -249,6 +249,6 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 			continue
 		}
 
-		s.add(m.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
+		s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
 }

@@ -43,14 +43,13 @@ type mirror struct {
 	choice
 	source, target *cluster
 	schemas        *schemas // nil without --from-registry
+	notes          notes
 	say            voice
 	meter          meter
 	trend          trend
 	patience       time.Duration
 	// acceptLoss leaves out the checks of what applications would get after a cut-over.
 	acceptLoss bool
-	// unnoted are the groups for whose notes the target's user lacks a right.
-	unnoted map[string]bool
 	// Of the round before: what copies ended with, and how long all but the copying took.
 	last     map[place]lastBatch
 	overhead time.Duration
