@@ -283,7 +283,7 @@ func (c *copying) runVerify(cmd *cobra.Command, copier *restore.Copier) error {
 		return nil
 	})
 	if err == nil && found.Lost > 0 {
-		err = fmt.Errorf("neither store has %s intact: `thermocline restore --from` with the copy's URL and --dry-run names the records", counted(found.Lost, "object"))
+		err = fmt.Errorf("%s could not be repaired, as said above: `thermocline restore --from` with the copy's URL and --dry-run names the records", counted(found.Lost, "object"))
 	}
 	return err
 }

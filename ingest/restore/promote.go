@@ -65,6 +65,10 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	}
 
 	newest, err := newestHead(ctx, p.Copy, p.cluster)
+	if unreadable(err) {
+		return false, fmt.Errorf("%s: its newest checkpoint is damaged, which `thermocline store copy --verify` copies again. "+
+			"If the source is lost, delete that object, and the one before it counts: %w", p.Copy, err)
+	}
 	if err == nil && newest != nil {
 		err = checkNotReplaced(ctx, p.Copy, newest)
 	}
