@@ -93,7 +93,7 @@ func (t *Tables) ErasureAge(shard metadata.ShardID) (age time.Duration) {
 		}
 	}
 
-	if shard == t.firstShard() {
+	if shard == t.firstShard() && t.o.Leads(shard) {
 		waited, known := t.strayWait()
 		age = max(age, waited)
 		if !known {
