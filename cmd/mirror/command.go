@@ -24,10 +24,10 @@ and transactions: a consumer changes its bootstrap address and reads on.
      compacted topic may have to be copied again, which the next steps say.
   2. thermocline mirror --from kafka:9092 --verify
      Reads both clusters and compares. The exit code is 0 if they are equal.
-  3. thermocline mirror --from kafka:9092 --cut-over
+  3. thermocline mirror --from kafka:9092 --cut-over --ask
      Refuses if it lacks a right, or if a group would get other records here than there.
-     Else it says that it waits: stop the producers and consumers then. It copies the
-     rest, and opens the topics here.
+     Else it asks you to stop the producers and consumers. It copies the rest, and opens
+     the topics here. Without --ask, stop them before you run it.
   4. Start them with the new address.
 
 Until its cut-over a topic can be read here, refuses producers, and keeps what the
@@ -54,7 +54,7 @@ type options struct {
 	choice
 	from, to                     cli.Cluster
 	once, verify, cutOver, force bool
-	acceptLoss                   bool
+	acceptLoss, ask              bool
 	quiet                        time.Duration
 	megabytes                    float64
 
@@ -75,7 +75,7 @@ func Command() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Quotas.demanded = cmd.Flags().Changed("quotas")
-			err := o.run(cmd.Context(), cmd.OutOrStdout())
+			err := o.run(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
 			if err != nil && cmd.Context().Err() != nil {
 				return cli.Interrupted{Cause: errors.New("stopped before the end: run the same command again")}
 			}
@@ -100,6 +100,7 @@ func Command() *cobra.Command {
 	f.BoolVar(&o.once, "once", false, "copy what is there now, and end")
 	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets, ACLs and quotas; change nothing")
 	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be undone")
+	f.BoolVar(&o.ask, "ask", false, "with --cut-over: after the checks, go on copying until you confirm that the clients have stopped")
 	f.DurationVar(&o.quiet, "quiet-for", 5*time.Second, "with --cut-over: how long the topics must have been idle in the source")
 	f.BoolVar(&o.force, "force", false, "with --cut-over: open them as they are, without asking the source, which may be gone; open transactions are aborted")
 	f.BoolVar(&o.acceptLoss, "accept-loss", false, "go on although groups will get other records here; --cut-over then compares no keys of compacted topics either")
@@ -107,10 +108,12 @@ func Command() *cobra.Command {
 	return cmd
 }
 
-func (o *options) run(ctx context.Context, out io.Writer) error {
+func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 	switch {
 	case o.force && !o.cutOver:
 		return errors.New("--force goes with --cut-over")
+	case o.ask && (!o.cutOver || o.force):
+		return errors.New("--ask goes with --cut-over, and not with --force")
 	case o.acceptLoss && !o.cutOver && !o.verify:
 		return errors.New("--accept-loss goes with --cut-over or --verify")
 	case o.from.Bootstrap == "" && !o.force:
@@ -157,7 +160,10 @@ func (o *options) run(ctx context.Context, out io.Writer) error {
 	case o.verify:
 		return m.verify(ctx)
 	case o.cutOver:
-		if err := m.cutOver(ctx, o.quiet); err != nil {
+		if !o.ask {
+			in = nil
+		}
+		if err := m.cutOver(ctx, o.quiet, in); err != nil {
 			return err
 		}
 		return m.cutOverQuotas(ctx)

@@ -85,14 +85,14 @@ func (n *notes) orWithout(group string, err error) error {
 	return nil
 }
 
-// goneGroups returns the chosen groups that may have been copied, and have left the source since.
+// goneGroups returns the chosen groups that only the target has.
 func (c *choice) goneGroups(from, to kadm.ListedGroups) (gone []string) {
 	for _, name := range to.Groups() {
 		if _, inSource := from[name]; inSource || !c.Groups.matches(name) || strings.HasPrefix(name, copiesPrefix) {
 			continue
 		}
 
-		if _, noted := to[copiesPrefix+name]; noted || !hadMembers(to[name]) {
+		if to[name].ProtocolType != "share" {
 			gone = append(gone, name)
 		}
 	}

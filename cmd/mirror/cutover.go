@@ -1,10 +1,12 @@
 package mirror
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"time"
@@ -19,9 +21,15 @@ import (
 )
 
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
-// opens them to producers.
-func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
+// opens them to producers. answers is nil unless a person is to say that the clients have stopped.
+func (m *mirror) cutOver(ctx context.Context, quiet time.Duration, answers io.Reader) error {
 	if err := m.checkFirst(ctx); err != nil {
+		return err
+	}
+
+	if answers == nil {
+		m.say.line("the topics open once nobody has used them for %v: all clients must have stopped by then", quiet)
+	} else if err := m.awaitConfirmation(ctx, answers); err != nil {
 		return err
 	}
 
@@ -52,7 +60,30 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration) error {
 	if err != nil {
 		return err
 	}
+	if err := m.renewCopies(ctx, r.groups); err != nil {
+		return err
+	}
 	return m.release(ctx, names(r.mirrors))
+}
+
+// awaitConfirmation goes on copying until a line is entered. A producer that seldom writes looks like one that has stopped.
+func (m *mirror) awaitConfirmation(ctx context.Context, answers io.Reader) error {
+	m.say.line("all checks have passed: stop the producers and consumers now, and then press Enter")
+
+	// A read of the terminal cannot be cancelled. It ends with the process.
+	entered := make(chan error, 1)
+	go func() {
+		_, err := bufio.NewReader(answers).ReadString('\n')
+		entered <- err
+	}()
+
+	if _, err := m.run(ctx, false, func(*round) bool { return len(entered) > 0 }); err != nil {
+		return err
+	}
+	if err := <-entered; err != nil {
+		return fmt.Errorf("--ask: expected a line on the standard input, so nothing was cut over: %w", err)
+	}
+	return nil
 }
 
 // checkFirst catches up, and fails if a right is lacking, or if applications would get other records here than in the source.
@@ -139,14 +170,14 @@ func (r *round) inUse(before usage) string {
 	}
 	for _, g := range r.groups {
 		if g.inSource {
-			return fmt.Sprintf("group %q has members in the source: stop them, or leave it out (--groups)", g.name)
+			return fmt.Sprintf("group %q has members in the source: stop them, or leave it out (--groups) if it is to stay there", g.name)
 		}
 		for _, p := range g.positions { // consumers that assign partitions themselves are no members
 			if at, known := before.offsets[commit{g.name, p.pair.place()}]; known && at != p.from.At {
-				return fmt.Sprintf("group %q still commits in the source: stop its consumers, or leave it out (--groups)", g.name)
+				return fmt.Sprintf("group %q still commits in the source: stop its consumers, or leave it out (--groups) if it is to stay there", g.name)
 			}
 		}
-		if g.inTarget && slices.ContainsFunc(g.positions, func(p position) bool { return p.to.At < p.wanted().At }) {
+		if g.inTarget && slices.ContainsFunc(g.positions, position.isBehind) {
 			return fmt.Sprintf("group %q lacks offsets in the target, and has members there: stop them for a moment", g.name)
 		}
 	}

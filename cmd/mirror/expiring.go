@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -35,7 +36,7 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 	kept := m.firstKept(ctx, s)
 
 	for _, g := range groups {
-		for _, p := range g.positions {
+		for _, p := range slices.Concat(g.positions, g.onlyHere) {
 			first := kept[p.pair.to.topic][p.pair.to.partition].Offset // 0 if nothing expires
 			s.add(m.checkUnread(ctx, p.pair, p.next(), first), "group %q in %v", g.name, p.pair)
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -23,6 +24,8 @@ type group struct {
 	positions []position
 	// stale are the partitions in which the target has what may be a copy of an offset that the source has dropped since.
 	stale []*pair
+	// onlyHere are its offsets in the target where the source has none.
+	onlyHere []position
 }
 
 // position is where a group is in one partition.
@@ -34,6 +37,8 @@ type position struct {
 	copied bool
 	// unchanged tells that from is what a mirror has noted last. So no other mirror had anything else to copy.
 	unchanged bool
+	// outdated tells a copy whose offset the source has committed again, with other metadata.
+	outdated bool
 	// outOfRange tells that from lies beyond the end of the source's log, where a consumer is told to begin anew.
 	outOfRange bool
 }
@@ -99,10 +104,12 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
 			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
 			g.moved = g.inTarget || hadMembers(to[name]) || slices.ContainsFunc(g.positions, position.hasReadOn)
+			g.onlyHere = positionsOnlyHere(pairs, theirs[name].Fetched, ours[name].Fetched)
+			g.noteOutdated()
 			if !g.inTarget {
 				g.stale = g.staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
 			}
-			if len(g.positions)+len(g.stale) > 0 {
+			if len(g.positions)+len(g.onlyHere) > 0 {
 				list = append(list, g)
 			}
 		}
@@ -188,6 +195,34 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 	return list
 }
 
+func positionsOnlyHere(pairs map[string][]*pair, from, to kadm.OffsetResponses) (list []position) {
+	for topic, offsets := range to {
+		for _, p := range pairs[topic] {
+			ours, committed := offsets[p.to.partition]
+			theirs, kept := from.Lookup(topic, p.from.partition)
+			if committed && ours.At >= 0 && (!kept || theirs.At < 0) {
+				list = append(list, position{pair: p, to: ours.Offset})
+			}
+		}
+	}
+	return list
+}
+
+// noteOutdated leaves out a group that has moved: the metadata is its consumers' then.
+func (g *group) noteOutdated() {
+	for i, p := range g.positions {
+		g.positions[i].outdated = !g.moved && p.copied && p.to.At == p.from.At && p.to.Metadata != p.from.Metadata
+	}
+}
+
+// isSetBackHere tells that somebody has lowered the offset in the target since it was copied, as for a replay.
+func (p *position) isSetBackHere() bool {
+	return p.unchanged && !p.copied && p.to.At >= 0 && p.to.At < p.from.At
+}
+
+// isBehind tells that the target's offset has yet to follow the source's forward.
+func (p position) isBehind() bool { return p.to.At < p.wanted().At && !p.isSetBackHere() }
+
 // hasReadOn tells of a consumer in the target, also of one that assigns partitions itself and joins no group.
 func (p position) hasReadOn() bool { return p.unchanged && !p.copied && p.to.At > p.from.At }
 
@@ -204,7 +239,9 @@ func (p *position) wanted() kadm.Offset {
 // next is the offset from which the group has yet to read.
 func (p *position) next() int64 {
 	next := p.from.At
-	if p.outOfRange {
+	if p.isSetBackHere() {
+		next = p.to.At
+	} else if p.outOfRange {
 		next = 0
 	} else if !p.copied { // It may have moved, and read on.
 		next = max(next, p.to.At)
@@ -215,8 +252,7 @@ func (p *position) next() int64 {
 // isDue tells whether the offset in the target must change. It goes back only if it is known to be a copy:
 // any other may be of a group that has moved already, and read on.
 func (p *position) isDue() bool {
-	want := p.wanted().At
-	return p.to.At < want || p.to.At > want && p.copied
+	return p.isBehind() || p.to.At > p.wanted().At && p.copied || p.outdated
 }
 
 // followGroups commits the source's offsets in the target.
@@ -235,6 +271,8 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 				copies.Add(want)
 			case g.mayMiss(&p):
 				m.say.once("warning: group %q is further ahead in the target, and nothing shows that it has read there: the cut-over will refuse", g.name)
+			case p.isSetBackHere():
+				m.say.once("group %q was set back in the target, and stays there", g.name)
 			case p.to.At > want.At:
 				m.say.once("group %q is further ahead in the target, and stays there", g.name)
 			case !p.copied:
@@ -251,4 +289,26 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 
 		s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
+}
+
+// renewCopies commits the copied offsets once more. One that has not changed for days would else expire soon after the cut-over.
+func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
+	for _, g := range groups {
+		var copies kadm.Offsets
+		for _, p := range g.positions {
+			if want := p.wanted(); p.to.At == want.At {
+				copies.Add(want)
+			}
+		}
+		if g.moved || len(copies) == 0 {
+			continue
+		}
+
+		// A group that has got members meanwhile keeps its offsets by itself.
+		err := m.target.CommitAllOffsets(ctx, g.name, copies)
+		if err != nil && !errors.Is(err, kerr.UnknownMemberID) {
+			return fmt.Errorf("committing for group %q in the target (nothing was cut over): %w", g.name, err)
+		}
+	}
+	return nil
 }
