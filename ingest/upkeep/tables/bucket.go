@@ -67,6 +67,8 @@ type offsets struct {
 	// For each partition the rows are the committed records from Start up to Next.
 	Start []int64 `json:"start"`
 	Next  []int64 `json:"next"`
+	// Missed has, for a table that outlives its topic, the last log start that it has had to skip to. It lacks rows below that.
+	Missed []int64 `json:"missed,omitempty"`
 	// History has the ends that the partitions had when the table began, until it has reached them.
 	History []int64 `json:"history,omitempty"`
 	kind
@@ -127,6 +129,14 @@ func (v *Version) StartOffset(partition int32) int64 {
 		return 0
 	}
 	return v.Start[partition]
+}
+
+// MissedBelow is the offset of a partition below which the table may lack rows that nobody has deleted from it.
+func (v *Version) MissedBelow(partition int32) int64 {
+	if int(partition) >= len(v.Missed) {
+		return 0
+	}
+	return v.Missed[partition]
 }
 
 // Errors counts the undecoded rows of a topic's table by their most common reasons.

@@ -114,9 +114,17 @@ func (c *change) putManifest(ctx context.Context, files, deleted []iceberg.File)
 // snapshotAge is how long a snapshot stays after the next one. A restore may take a table that outlives its topic back to one.
 func (w *writer) snapshotAge(config settings.TopicTable) time.Duration {
 	if config.Outlives() {
-		return max(config.SnapshotAge, w.restoreWindow)
+		return max(config.SnapshotAge, w.restorable())
 	}
 	return config.SnapshotAge
+}
+
+// restorable is how far back a restore can go now.
+func (w *writer) restorable() time.Duration {
+	if w.now().Before(w.keptUntil) {
+		return max(w.restoreWindow, w.keptFor)
+	}
+	return w.restoreWindow
 }
 
 // newestFiles returns the files of the last manifest, and its position.

@@ -110,7 +110,7 @@ func (w *writer) timing(config settings.TopicTable) timing {
 	deadline := w.deadline()
 	kept := min(config.SnapshotAge, deadline/4)
 	if config.Outlives() {
-		kept = max(kept, w.restoreWindow) // as for the topic's own records
+		kept = max(kept, w.restorable()) // as for the topic's own records
 	}
 	return timing{wait: max(deadline/2-kept, deadline/4), kept: kept}
 }
@@ -249,6 +249,14 @@ func (r removal) expired(now time.Time) bool {
 	return r.Expires <= now.UnixMilli() || r.Expires > now.Add(2*snapshotsKept).UnixMilli()+r.Kept
 }
 
+// reclaimDelay is how long removed rows stay when a reclaim is asked for. That does not end a promoted copy's past, as it does not for records.
+func (c *change) reclaimDelay() time.Duration {
+	if !c.config.Outlives() {
+		return c.w.deleteDelay
+	}
+	return max(c.w.deleteDelay, c.w.keptUntil.Sub(c.w.now()))
+}
+
 // commitRemoval commits a snapshot that lacks rows, which have been waiting for that since a time.
 func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) error {
 	kept := c.w.timing(c.config).kept
@@ -256,7 +264,7 @@ func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) e
 		kept = c.w.snapshotAge(c.config)
 	}
 	if reclaim {
-		kept = min(kept, c.w.deleteDelay)
+		kept = min(kept, c.reclaimDelay())
 	}
 
 	r := removal{Since: since, Version: c.table.Version, Expires: c.w.now().Add(kept).UnixMilli()}
@@ -276,7 +284,7 @@ func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) e
 
 // hastenRemovals lets old snapshots stay no longer than old segments do, and tells whether that changes anything.
 func (c *change) hastenRemovals() (changed bool) {
-	latest := c.w.now().Add(c.w.deleteDelay).UnixMilli()
+	latest := c.w.now().Add(c.reclaimDelay()).UnixMilli()
 	c.erasure.Removals = slices.Clone(c.erasure.Removals)
 	for i, r := range c.erasure.Removals {
 		if r.Expires > latest {

@@ -71,6 +71,8 @@ type writer struct {
 	restoreWindow time.Duration
 	// keptUntil is when the past of a promoted copy ends, or the zero time.
 	keptUntil time.Time
+	// keptFor is how far back a restore can go until then.
+	keptFor time.Duration
 	// calendar tells the time by which rows are too old.
 	calendar func() time.Time
 	delegate Delegate
@@ -278,6 +280,11 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, s *spreading, b
 			c.offsets.Start[p] = b.Stored.LogStart
 		}
 		c.offsets.Next[p] = b.Stored.LogStart
+
+		if c.offsets.Outlives {
+			c.offsets.Missed = padded(c.offsets.Missed, p+1)
+			c.offsets.Missed[p] = b.Stored.LogStart
+		}
 	}
 
 	if c.known == 0 {

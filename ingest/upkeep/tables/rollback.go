@@ -273,6 +273,8 @@ func (r *rollback) deletedBefore(o *offsets, p int) int64 {
 // offsetsLeft returns what stays of a snapshot's offsets.
 func (r *rollback) offsetsLeft(t *metadata.Topic, was *offsets) offsets {
 	left := r.w.noOffsets(t)
+	left.Missed = was.Missed
+
 	for p, logStart := range r.logStarts[:min(len(r.logStarts), len(was.Next))] {
 		next := min(was.Next[p], r.end(was, p))
 		if next < was.Next[p] && r.kind.Mode != "" {

@@ -125,6 +125,7 @@ func New(o Options) *Tables {
 		delegate:      o.Delegate,
 		restoreWindow: max(o.RestoreWindow, o.DeleteDelay),
 		keptUntil:     o.View.Cluster().Info.Restored.Promoted.KeptUntil(),
+		keptFor:       o.View.Cluster().Info.Restored.Promoted.Keep,
 		deadline:      o.ErasureDeadline,
 		deleteDelay:   o.DeleteDelay,
 		pace:          throttle.pace,
