@@ -150,7 +150,7 @@ func ReadHandover(ctx context.Context, store object.Store, cluster, owner string
 	}
 
 	if err != nil {
-		return nil, cmp.Or(checkTellsAbsence(ctx, store, key), err)
+		return nil, cmp.Or(checkListed(ctx, store, key), err)
 	}
 	return h, nil
 }
@@ -173,14 +173,18 @@ func parseHandover(key string, body []byte) (*Handover, error) {
 	return h, nil
 }
 
-// checkTellsAbsence fails if a store seems to have an object that nobody writes. Then something responds in its
-// place, such as a proxy with one page for all requests. That is an outage, and says nothing about a handover.
-func checkTellsAbsence(ctx context.Context, store object.Store, key string) error {
-	_, err := store.GetRange(ctx, key+".absent", 0, make([]byte, 1))
-	if errors.Is(err, object.ErrNotFound) {
-		return nil
+// checkListed fails unless a listing shows an object too. Otherwise something has responded in the store's place,
+// such as a proxy with a page of its own. That is an outage, and says nothing about a handover.
+func checkListed(ctx context.Context, store object.Store, key string) error {
+	listed := false
+	err := store.List(ctx, key, "", func(i object.Info) bool {
+		listed = i.Key == key
+		return false
+	})
+	if err != nil || listed {
+		return err
 	}
-	return object.NewError("get", key, object.ErrUnavailable, errors.New("the response is no handover, and the store does not report a missing object as missing"))
+	return object.NewError("get", key, object.ErrUnavailable, errors.New("the response is no handover, and the store lists no such object"))
 }
 
 // UnreadableError tells of a handover that exists, and may say anything.
