@@ -3,7 +3,6 @@ package metadata
 import (
 	"fmt"
 	"hash/crc32"
-	"net/url"
 	"strings"
 )
 
@@ -23,17 +22,23 @@ func CutDigests(rows []Row) (map[string]uint32, error) {
 	}
 
 	for _, r := range rows {
-		key, isConfig := strings.CutPrefix(r.Key, prefixConfigs)
-		if !isConfig {
+		if !strings.HasPrefix(r.Key, prefixConfigs) {
 			continue
 		}
 
-		kind, escaped, _ := strings.Cut(key, "/")
-		name, err := url.QueryUnescape(escaped)
+		c, err := decodeConfig(r)
 		if err != nil {
-			return nil, fmt.Errorf("row %s: expected an escaped name: %w", r.Key, ErrCorrupt)
+			return nil, err
 		}
-		digests[fmt.Sprintf("%s %q", kind, name)] = crc32.ChecksumIEEE(r.Value)
+		digests[configLabel(c)] = crc32.ChecksumIEEE(r.Value)
 	}
 	return digests, nil
+}
+
+// configLabel adds whom and what an ACL is about, since its name is a hash.
+func configLabel(c *DynamicConfig) string {
+	if c.Kind == ACLConfig {
+		return fmt.Sprintf("acl of %q on %q (%.8s)", c.Config["principal"], c.Config["name"], c.Name)
+	}
+	return fmt.Sprintf("%s %q", c.Kind, c.Name)
 }

@@ -60,6 +60,10 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 			partition.StoredOf(s.State).AllowSequenceGaps()
 		}
 	}
+	lowered, err := lowerEnds(ctx, &o, p)
+	if err != nil {
+		return err
+	}
 	ends := tableEnds(p)
 	gaps, err := addGaps(p)
 	if err != nil {
@@ -94,6 +98,11 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	}
 	for _, segment := range gaps { // after the silence, which they would break
 		if err := segment.upload(ctx, o.Store); err != nil {
+			return err
+		}
+	}
+	if lowered != nil {
+		if err := lowered.write(ctx, o.Store, p.Cluster); err != nil {
 			return err
 		}
 	}

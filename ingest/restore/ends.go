@@ -69,8 +69,13 @@ func (e *Ends) of(k partition.Key) End {
 
 func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + ".ends" }
 
-func writeEnds(ctx context.Context, store object.Store, plan *Plan) error {
-	ends := &Ends{V: endsVersion, Topics: map[string][]End{}}
+func (e *Ends) write(ctx context.Context, store object.Store, cluster string) error {
+	return storecopy.WriteJSON(ctx, store, endsKey(cluster, e.owner), e)
+}
+
+// endsOf must come before the plan's offsets are skipped.
+func endsOf(ctx context.Context, store object.Store, plan *Plan) (*Ends, error) {
+	ends := &Ends{V: endsVersion, Topics: map[string][]End{}, owner: plan.Cut.Owner}
 	for _, t := range plan.Topics {
 		if !t.HasSlots() {
 			ends.Topics[t.ID.String()] = make([]End, len(t.Shards))
@@ -93,10 +98,7 @@ func writeEnds(ctx context.Context, store object.Store, plan *Plan) error {
 		}
 	}
 
-	if err := ends.noteRest(ctx, store, plan); err != nil {
-		return err
-	}
-	return storecopy.WriteJSON(ctx, store, endsKey(plan.Cluster, plan.Cut.Owner), ends)
+	return ends, ends.noteRest(ctx, store, plan)
 }
 
 // noteRest adds what the promoted site begins with beside records.
@@ -114,8 +116,27 @@ func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) err
 	if e.Schemas, err = storecopy.LastSchemaEntry(ctx, store, plan.Cluster); err != nil {
 		return err
 	}
-	e.Digests, err = metadata.CutDigests(cutRows(plan.Cut))
+
+	// The plan also has the topics that only segments tell of.
+	rows := metadata.RestoredRows(cutRows(plan.Cut), metadata.ClusterInfo{}, plan.found, plan.deleted)
+	e.Digests, err = metadata.CutDigests(rows)
 	return err
+}
+
+// lowerEnds returns the ends of a promoted site that is taken back to a time before its promotion, or nil for any other restore.
+func lowerEnds(ctx context.Context, o *Options, plan *Plan) (*Ends, error) {
+	if o.To.IsZero() {
+		return nil, nil
+	}
+
+	_, err := o.Store.Head(ctx, endsKey(plan.Cluster, plan.Cut.Owner))
+	if errors.Is(err, object.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return endsOf(ctx, o.Store, plan)
 }
 
 // ReadEnds reads from a promoted site's store how far it has the records of a replaced site's store.

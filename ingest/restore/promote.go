@@ -186,7 +186,11 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	if err := p.warnOfLosses(ctx, plan); err != nil {
 		return nil, err
 	}
-	if err := writeEnds(ctx, p.Copy, plan); err != nil {
+	ends, err := endsOf(ctx, p.Copy, plan)
+	if err != nil {
+		return nil, err
+	}
+	if err := ends.write(ctx, p.Copy, plan.Cluster); err != nil {
 		return nil, err
 	}
 

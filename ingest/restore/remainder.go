@@ -76,7 +76,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
 
-	if r.Changes, err = changesSince(ends.Digests, old.Cut); err != nil {
+	if r.Changes, err = changesSince(ends.Digests, old.Cut, plan.Cut); err != nil {
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
 	oldTables, err := keptTables(ctx, replaced, old)
@@ -93,25 +93,34 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	return r, nil
 }
 
-// changesSince names what a checkpoint has otherwise than the one that was promoted. Without digests of that it names nothing.
-func changesSince(promoted map[string]uint32, cut *format.Cut) (changes []string, _ error) {
-	if promoted == nil {
+// changesSince names what the old site's checkpoint has otherwise than the one that was promoted, unless the promoted
+// site has made the same change. Without digests from the promotion it names nothing.
+func changesSince(copied map[string]uint32, oldCut, promotedCut *format.Cut) (changes []string, _ error) {
+	if copied == nil {
 		return nil, nil
 	}
-	present, err := metadata.CutDigests(cutRows(cut))
+	old, err := metadata.CutDigests(cutRows(oldCut))
+	if err != nil {
+		return nil, err
+	}
+	promoted, err := metadata.CutDigests(cutRows(promotedCut))
 	if err != nil {
 		return nil, err
 	}
 
-	for name, digest := range present {
-		if was, known := promoted[name]; !known {
-			changes = append(changes, name+" was added")
-		} else if was != digest {
+	for name, digest := range old {
+		was, known := copied[name]
+		switch {
+		case digest == was, digest == promoted[name]:
+		case known:
 			changes = append(changes, name+" was changed")
+		default:
+			changes = append(changes, name+" was added")
 		}
 	}
-	for name := range promoted {
-		if _, kept := present[name]; !kept {
+	for name := range copied {
+		_, inOld := old[name]
+		if _, inPromoted := promoted[name]; inPromoted && !inOld {
 			changes = append(changes, name+" was deleted")
 		}
 	}

@@ -19,6 +19,7 @@ type keptTable struct {
 	topic *metadata.Topic
 	// version is nil if the store has none that can be read.
 	version   *tables.Version
+	damage    error
 	logStarts []int64
 }
 
@@ -43,9 +44,12 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) (list []kep
 		}
 
 		version, err := tables.Bucket{Store: store, Cluster: plan.Cluster}.Load(ctx, topic)
-		if err == nil {
+		switch {
+		case err == nil:
 			t.version = version
-		} else if !errors.Is(err, tables.ErrNoTable) && !tables.Damaged(err) {
+		case tables.Damaged(err):
+			t.damage = err
+		case !errors.Is(err, tables.ErrNoTable):
 			return nil, fmt.Errorf("%s: the table of %s: %w", store, topic.Name, err)
 		}
 		list = append(list, t)
@@ -64,6 +68,20 @@ func (t keptTable) first(n int) int64 {
 		return t.logStarts[n]
 	}
 	return min(t.version.StartOffset(int32(n)), t.logStarts[n])
+}
+
+// lostSince is the offset below which a partition's rows are gone by accident, if that has not happened to the former table too.
+// Rows that retention or a trim has taken do not count.
+func (t keptTable) lostSince(former keptTable, n int) int64 {
+	switch {
+	case n >= len(t.logStarts) || former.version == nil:
+		return 0
+	case !t.reaches(n):
+		return t.logStarts[n]
+	case t.version.MissedBelow(int32(n)) > former.version.MissedBelow(int32(n)):
+		return t.version.MissedBelow(int32(n))
+	}
+	return 0
 }
 
 // rowsWithin describes the rows that the table has of a partition, from an offset on and below another. There may be none.
@@ -96,14 +114,15 @@ func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
 	present := tablesByTopic(promoted)
 
 	for _, t := range old {
+		if t.damage != nil {
+			rows = append(rows, fmt.Sprintf("any of table %s, which cannot be read there: %v", t.topic.Name, t.damage))
+		}
+
 		for n := range t.logStarts {
 			got := ends.of(partition.Key{Topic: t.topic.ID, Partition: int32(n)})
 
-			// The promoted site may have lost its table since. One with a retention of its own gives rows up on purpose.
-			first := got.First
-			if now, kept := present[t.topic.ID]; kept && n < len(now.logStarts) && (!now.reaches(n) || now.version.RetentionMs <= 0) {
-				first = max(first, min(now.first(n), got.Offset))
-			}
+			lost := present[t.topic.ID].lostSince(t, n)
+			first := max(got.First, min(lost, got.Offset))
 
 			rows = append(rows, t.rowsWithin(n, 0, first)...)
 			rows = append(rows, t.rowsWithin(n, got.Offset, t.logStarts[n])...)

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -10,13 +11,12 @@ import (
 
 func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 	topic := &metadata.Topic{Name: "t", ID: metadata.TopicID{1}}
-	table := func(start, next, logStart, retentionMs int64) keptTable {
+	table := func(start, next, logStart, missed int64) keptTable {
 		v := &tables.Version{}
-		v.Start, v.Next, v.RetentionMs = []int64{start}, []int64{next}, retentionMs
+		v.Start, v.Next, v.Missed = []int64{start}, []int64{next}, []int64{missed}
 		return keptTable{topic: topic, version: v, logStarts: []int64{logStart}}
 	}
-	const forever, day = -1, 86_400_000
-	whole := table(0, 500, 400, forever)
+	whole := table(0, 500, 400, 0)
 
 	for name, c := range map[string]struct {
 		got           End
@@ -24,13 +24,14 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		want          string
 	}{
 		"nothing":                      {End{Offset: 500}, whole, whole, ""},
-		"the old topic still has them": {End{Offset: 500}, table(0, 900, 500, forever), whole, ""},
-		"expired from the old topic":   {End{Offset: 500}, table(0, 900, 800, forever), whole, "500 to 799"},
+		"the old topic still has them": {End{Offset: 500}, table(0, 900, 500, 0), whole, ""},
+		"expired from the old topic":   {End{Offset: 500}, table(0, 900, 800, 0), whole, "500 to 799"},
 		"the copy had lost some":       {End{Offset: 500, First: 400}, whole, whole, "0 to 399"},
 		"the table is lost":            {End{Offset: 500}, whole, keptTable{topic: topic, logStarts: []int64{400}}, "0 to 399"},
-		"it has begun anew":            {End{Offset: 500}, whole, table(450, 600, 550, forever), "0 to 449"},
-		"its newest version is lost":   {End{Offset: 500}, whole, table(0, 200, 400, day), "0 to 399"},
-		"its own retention":            {End{Offset: 500}, whole, table(300, 600, 550, day), ""},
+		"it has begun anew":            {End{Offset: 500}, whole, table(450, 600, 550, 450), "0 to 449"},
+		"its newest version is lost":   {End{Offset: 500}, whole, table(0, 200, 400, 0), "0 to 399"},
+		"retention or a trim":          {End{Offset: 500}, whole, table(300, 600, 550, 0), ""},
+		"both have the same hole":      {End{Offset: 500}, table(0, 500, 400, 50), table(0, 600, 550, 50), ""},
 	} {
 		var want []string
 		if c.want != "" {
@@ -41,5 +42,14 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		if got := rowsLeftBehind(ends, []keptTable{c.old}, []keptTable{c.promoted}); !slices.Equal(got, want) {
 			t.Errorf("%s: expected %q, found %q", name, want, got)
 		}
+	}
+}
+
+func TestAnOldTableThatCannotBeReadIsNamed(t *testing.T) {
+	old := keptTable{topic: &metadata.Topic{Name: "t"}, damage: errors.New("it is torn"), logStarts: []int64{0}}
+
+	got := rowsLeftBehind(&Ends{}, []keptTable{old}, nil)
+	if want := []string{"any of table t, which cannot be read there: it is torn"}; !slices.Equal(got, want) {
+		t.Errorf("expected %q, found %q", want, got)
 	}
 }

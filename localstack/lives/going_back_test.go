@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -77,7 +78,7 @@ func TestChangesThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))
 
-		acl := metadata.DynamicConfig{Kind: metadata.ACLConfig, Name: "a rule", Config: map[string]string{"permission": "deny"}}
+		acl := metadata.DynamicConfig{Kind: metadata.ACLConfig, Name: "74c963f3aa", Config: map[string]string{"principal": "User:eve", "name": "a"}}
 		_, err := metadata.AlterConfig(s.ctx, s.broker.etcd, acl)
 		s.must(err)
 		s.create("late")
@@ -89,7 +90,7 @@ func TestChangesThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 		remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
 		s.must(err)
 
-		if want := []string{`acl "a rule" was added`, "topic late was added"}; !slices.Equal(remainder.Changes, want) {
+		if want := []string{`acl of "User:eve" on "a" (74c963f3) was added`, "topic late was added"}; !slices.Equal(remainder.Changes, want) {
 			s.failf("expected %q, found %q", want, remainder.Changes)
 		}
 	})
@@ -111,6 +112,28 @@ func TestAPromotionNamesTheNewestCheckpointAndSchemaIfTheyAreLost(t *testing.T) 
 		_, _, _, err := promotion.AfterLoss(s.ctx)
 		if s.must(err); !said.has("has lost checkpoint") || !said.has("entries 1 to 1") {
 			s.failf("expected both to be named, found %q", said.lines)
+		}
+	})
+}
+
+func TestARestoreToBeforeThePromotionLeavesRecordsBehind(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		moment := time.Now()
+		s.sleep(time.Minute)
+		s.grow(3)
+		s.promoteWithoutALoss()
+
+		o := restore.Options{Store: s.to.Store, To: moment}
+		plan, err := restore.Look(s.ctx, o)
+		s.must(err)
+		_, err = plan.SkipOffsets(s.ctx, o, restore.SkipAuto)
+		s.must(err)
+		s.must(plan.Carry(s.ctx, o, 0))
+
+		left, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: s.bucket.Store, Say: (&output{}).say}, false)
+		if s.expect(err, restore.ErrLeftBehind, ""); len(left) == 0 {
+			s.failf("expected the records since that time to be named")
 		}
 	})
 }
