@@ -79,9 +79,12 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	state, err := storecopy.ReadState(ctx, p.Copy, p.cluster)
 	if errors.Is(err, object.ErrNotFound) && p.Old != nil {
 		// A promoted store that has moved has left the copy's state behind.
-		if ends, err := ReadEnds(ctx, p.Copy, p.Old); err == nil {
+		switch ends, err := ReadEnds(ctx, p.Copy, p.Old); {
+		case err == nil:
 			p.owner, p.done = ends.owner, true
 			return true, nil
+		case !errors.Is(err, ErrNotReplaced) && !errors.Is(err, object.ErrNotFound):
+			return false, err
 		}
 	}
 	if errors.Is(err, object.ErrNotFound) {

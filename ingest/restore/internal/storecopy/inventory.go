@@ -260,7 +260,8 @@ func (v *inventory) schemas(ctx context.Context, last uint64) error {
 	return ctx.Err()
 }
 
-func lastSchemaEntry(ctx context.Context, store object.Store, cluster string) (uint64, error) {
+// LastSchemaEntry returns the number of the newest that a store has, or 0.
+func LastSchemaEntry(ctx context.Context, store object.Store, cluster string) (uint64, error) {
 	numbers, err := schemaEntries(ctx, store, cluster)
 	if len(numbers) == 0 {
 		return 0, err

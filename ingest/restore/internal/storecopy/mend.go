@@ -31,7 +31,7 @@ type MendOptions struct {
 }
 
 // Mend checks all that a cluster's newest checkpoint needs, and copies from the former store what is missing or damaged.
-// It misses no segment: a cluster may have deleted those that no read is led to, so a restore's plan judges them.
+// It reports no segment as missing: a cluster may have deleted those that no read is led to, so a restore's plan judges them.
 // After a promotion it reads those that only this store has, since a merge may have put the former one's records there.
 func Mend(ctx context.Context, o MendOptions) (Found, error) {
 	found, err := mendOnce(ctx, o)
@@ -124,11 +124,6 @@ func checkOwnSegments(
 	}, nil
 }
 
-// LastSchemaEntry returns the number of the newest that a store has, or 0.
-func LastSchemaEntry(ctx context.Context, store object.Store, cluster string) (uint64, error) {
-	return lastSchemaEntry(ctx, store, cluster)
-}
-
 // recentAfterMove is for how long an earlier checkpoint is expected in a cluster's store. A restore looks back that far for transactions.
 const recentAfterMove = 10 * time.Minute
 
@@ -173,7 +168,7 @@ func pointAfterMove(ctx context.Context, old object.Store, cluster string, own [
 		point.Since--
 	}
 
-	point.Schemas, err = lastSchemaEntry(ctx, old, cluster)
+	point.Schemas, err = LastSchemaEntry(ctx, old, cluster)
 	return point, err
 }
 

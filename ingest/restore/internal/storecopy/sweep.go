@@ -20,7 +20,7 @@ const (
 	sweepEvery    = 15 * time.Minute
 	sweepsPerKeep = 4
 	// exactFor is how long all checkpoints stay. A restore judges transactions by those of the last hour.
-	exactFor = time.Hour
+	exactFor = archive.ExactInCopy
 	// sweepFor is the time after which a round of Follow sweeps no further shard.
 	sweepFor = 2 * time.Second
 )
