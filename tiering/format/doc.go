@@ -25,7 +25,7 @@
 //	<cluster>/tables/<topic>/<topic id>/… (package tables)
 //	<cluster>/handovers/<owner>, copy.json, copy.spare.json, promoted (package storecopy)
 //
-// Layouts is the table of these folders.
+// LayoutOf looks a key up in the table of these folders.
 //
 // shard is decimal, the rest are 16 lower-case hexadecimal digits each. term is
 // the uploader's Raft term. A name is never used twice: a repeated upload draws

@@ -1,9 +1,6 @@
 package format
 
-import (
-	"slices"
-	"strings"
-)
+import "strings"
 
 // Folder is a kind of object below a cluster's prefix. Its owner builds keys from it, and so does whoever copies,
 // compares or deletes objects of all kinds. A few are single objects.
@@ -52,9 +49,7 @@ type Layout struct {
 	Handling Handling
 }
 
-// Layouts returns all that a cluster has in its store.
-func Layouts() []Layout { return slices.Clone(layouts) }
-
+// layouts are all that a cluster has in its store.
 var layouts = []Layout{
 	{KindSegment.Folder(), Unique},
 	{KindRun.Folder(), Unique},
