@@ -143,21 +143,30 @@ func (cat *catalog) fenceBlock(ctx context.Context, m *format.Manifest, n int) (
 
 // page returns a page of a run.
 func (cat *catalog) page(ctx context.Context, run format.SegmentRef, number uint32) (*format.Page, error) {
-	key := run.Name.Key()
-	v, err := cat.blocks.get(ctx, cacheKey{key, kindPage, number}, func(ctx context.Context) (any, int64, error) {
-		var pg *format.Page
-		err := cat.link.get(ctx, key, int64(number)*format.PageLen, make([]byte, format.PageLen), func(p []byte) (err error) {
-			if pg, err = format.ParsePage(p); err == nil && (uint64(pg.Run) != run.Name.Number || pg.Number != number) {
-				err = fmt.Errorf("expected page %d of run %d, found %d of %d: %w", number, run.Name.Number, pg.Number, pg.Run, format.ErrCorrupt)
+	v, err := cat.blocks.get(ctx, cacheKey{run.Name.Key(), kindPage, number}, func(ctx context.Context) (any, int64, error) {
+		pg, err := cat.loadPage(ctx, run.Name, number)
+		if isLost(err) {
+			if twin, twinErr := cat.loadPage(ctx, run.Name.Twin(), number); !isLost(twinErr) {
+				pg, err = twin, twinErr
 			}
-			return err
-		})
+		}
 		return pg, format.PageLen + format.PageLen/2, err
 	})
 	if err != nil {
 		return nil, err
 	}
 	return v.(*format.Page), nil
+}
+
+// loadPage reads a page from one of the two copies of a run.
+func (cat *catalog) loadPage(ctx context.Context, run format.Name, number uint32) (pg *format.Page, err error) {
+	err = cat.link.get(ctx, run.Key(), int64(number)*format.PageLen, make([]byte, format.PageLen), func(p []byte) (err error) {
+		if pg, err = format.ParsePage(p); err == nil && (uint64(pg.Run) != run.Number || pg.Number != number) {
+			err = fmt.Errorf("expected page %d of run %d, found %d of %d: %w", number, run.Number, pg.Number, pg.Run, format.ErrCorrupt)
+		}
+		return err
+	})
+	return pg, err
 }
 
 // transactions returns what a segment tells of its partitions' transactions: mostly one

@@ -96,7 +96,7 @@
 //
 // # What is lost
 //
-// An object that is missing or damaged costs what lies in it and nothing else.
+// An object that is missing or damaged costs what lies in it and nothing else. A run's second copy stands in for it.
 // Look-ups by time and epoch pass over it. A read compares offsets: where the
 // next extent begins later than expected, it looks for a lost object in between,
 // and answers with an error that names it.

@@ -504,6 +504,7 @@ func TestMissingAndDamagedObjectsAreNamed(t *testing.T) {
 	b := fill(t, 12, 18, 2, small)
 	m := b.shard.Manifest()
 	p := b.partition(0)
+	replace(t, b.mem, twinOf(t, m.Runs[0]), nil)
 	// Objects that a read at offset 0 needs, and one of level 0.
 	for _, key := range []string{m.Fence.Key, m.Runs[0].Key, m.LevelZero()[0].Key} {
 		full := format.ObjectKey(cluster, key)
