@@ -49,6 +49,7 @@ type replaying struct {
 	isolation  string
 	output     string
 	quiet      bool
+	scanToEnd  bool
 	decode     bool
 	promoted   string
 }
@@ -65,10 +66,12 @@ parallel, so records are in order within each partition alone.
 ` + timeOrderHelp + `
 
 --from and --to choose records by their own timestamps. A partition is read until 16 MiB
-in a row lie at or after --to, so older records that were written behind those are not
-found. What brokers have not uploaded yet (the last half minute, with the defaults) is
-not there. Records of objects that are missing or damaged are left out and named, and the
-exit code is 1.
+in a row lie at or after --to, and again wherever its index shows that time goes back.
+Old records that were written in between new ones are not found that way. A note says how
+much was passed over, and --scan-to-end reads it all.
+
+What brokers have not uploaded yet (the last half minute, with the defaults) is not there.
+Records of objects that are missing or damaged are left out and named, and the exit code is 1.
 
 --format has the forms of consume, and
   ndjson   one JSON object per line (the same as json)
@@ -90,6 +93,7 @@ json and csv name each record's topic too, and so does %t in a pattern.
 	f.StringVar(&r.url, "store", "", "the bucket: a broker's store.url (s3://…, minio://…, file:///…); default: THERMOCLINE_STORE_URL")
 	f.StringVar(&r.from, "from", "start", "start, or a time: 2001-01-10, 2001-01-10 08:00+01:00, yesterday, 7d (ago), or milliseconds since 1970")
 	f.StringVar(&r.to, "to", "end", "end, or a time, from which on nothing is read")
+	f.BoolVar(&r.scanToEnd, "scan-to-end", false, "with --to: read each partition to its end, to find old records that were written in between new ones")
 	f.StringVar(&r.asOf, "as-of", "", "the topic as it was at this time, for example before it was deleted (within restore.window.ms)")
 	f.Int32SliceVar(&r.partitions, "partition", nil, "only these partitions, of each topic")
 	f.StringVar(&r.order, "order", partitionOrder, "partition (only each partition is in order), or time (all are merged by timestamp)")
@@ -108,7 +112,7 @@ var replayFormats = []string{"value", "key-value", "json", "csv", "ndjson", "raw
 
 // times reads the bounds of time.
 func (r *replaying) times(now time.Time) (o replay.Options, asOf time.Time, err error) {
-	o = replay.Options{From: replay.Always, To: replay.Forever}
+	o = replay.Options{From: replay.Always, To: replay.Forever, ScanToEnd: r.scanToEnd}
 	bound := func(flag, value, open string, to *int64) error {
 		if value == open {
 			return nil
@@ -241,6 +245,8 @@ func (r *replaying) read(ctx context.Context, run replay.Several, out replayOutp
 		said = io.Discard
 	}
 
+	defer tellUnread(said, run)
+
 	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
 	if r.order == partitionOrder {
 		defer stop()
@@ -251,6 +257,14 @@ func (r *replaying) read(ctx context.Context, run replay.Several, out replayOutp
 	stop()
 	tellDisorder(said, disorder)
 	return err
+}
+
+// tellUnread warns who has old records among new ones.
+func tellUnread(out io.Writer, run replay.Several) {
+	if unread := run.Unread(); unread > 0 {
+		_, _ = fmt.Fprintf(out, "note: the records at %s seem to lie after --to, and were not read. "+
+			"If old records were written in between new ones, add --scan-to-end\n", counted(unread, "offset"))
+	}
 }
 
 // awaitUploads keeps records that are still on their way into the bucket from being called lost.
@@ -312,7 +326,7 @@ func (r *replaying) open(cmd *cobra.Command, severalTopics bool) (out replayOutp
 	if err != nil && r.format != "parquet" {
 		return nil, nil, err
 	}
-	var to io.Writer = cmd.OutOrStdout()
+	var to io.Writer = &interruptible{ctx: cmd.Context(), out: cmd.OutOrStdout()}
 	finish = func(err error) error { return err }
 	if r.output != "-" {
 		f, err := createWhole(cmd.Context(), r.output)
@@ -320,7 +334,7 @@ func (r *replaying) open(cmd *cobra.Command, severalTopics bool) (out replayOutp
 			return nil, nil, fmt.Errorf("--output: %w", err)
 		}
 		to, finish = f, f.finish
-	} else if r.format == "parquet" && cli.IsTerminal(to) {
+	} else if r.format == "parquet" && cli.IsTerminal(cmd.OutOrStdout()) {
 		return nil, nil, errors.New("a Parquet file cannot be written to a terminal: name a file with --output")
 	}
 	signal.Ignore(syscall.SIGPIPE) // a reader that has enough ends the command in good order

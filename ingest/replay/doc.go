@@ -9,7 +9,8 @@
 //
 // A record is wanted by its own timestamp, in [From, To). Producers write out of order,
 // and some have wrong clocks, so no single record that is too young ends a partition: it
-// ends when lateBytes have gone by in which none was older than To.
+// ends when lateBytes have gone by in which none was older than To, and the directory
+// shows no later place where time goes back. What is passed over is counted (Several.Unread).
 //
 // # In the order of time
 //

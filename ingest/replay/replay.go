@@ -22,7 +22,7 @@ const (
 	atOnce = 16
 	// readBytes is what one read of a partition asks for.
 	readBytes = 1 << 20
-	// lateBytes without a record before To end a partition.
+	// lateBytes without a record before To end a partition, unless its directory shows older ones.
 	lateBytes = 16 << 20
 	// againAfter is the shortest time between two looks at where records are now.
 	againAfter = time.Minute
@@ -40,6 +40,8 @@ const (
 type Options struct {
 	// From and To bound the timestamps, in Unix milliseconds: [From, To).
 	From, To int64
+	// ScanToEnd reads each partition to its end, however many records lie after To.
+	ScanToEnd bool
 	// ReadCommitted leaves out records of transactions that the bucket does not know to be
 	// committed.
 	ReadCommitted bool
@@ -72,6 +74,7 @@ type Replay struct {
 
 	records, bytes atomic.Int64
 	done, total    atomic.Int64 // offsets
+	unread         atomic.Int64 // offsets
 	mu             sync.Mutex
 	lost           []Lost
 
@@ -141,7 +144,7 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	if r.o.From != Always {
 		s.from, err = r.first(ctx, p)
 	}
-	if err == nil && r.o.To != Forever {
+	if err == nil && r.o.To != Forever && !r.o.ScanToEnd {
 		s.expected, err = at(r.o.To, p.TieredEnd)
 	}
 	if err != nil && !passing(ctx, err) { // The directory is lost. The reads will name what that costs.
@@ -242,6 +245,10 @@ func (p *reading) advance(ctx context.Context, data *index.Data, readErr error, 
 		next, err = p.skip(ctx, p.at, errors.New("no object of the bucket has them"))
 	}
 	p.at = next
+
+	if err == nil && p.at < p.end && p.late >= lateBytes {
+		err = p.seekBackfill(ctx)
+	}
 	return err
 }
 
@@ -371,7 +378,7 @@ func (p *reading) take(data *index.Data, put Sink) error {
 				return err
 			}
 			piece = rest
-			if p.late += int64(len(b)); p.r.o.beforeEnd(b.FirstTimestamp()) {
+			if p.late += int64(len(b)); p.r.o.ScanToEnd || p.r.o.beforeEnd(b.FirstTimestamp()) {
 				p.late = 0
 			}
 			if b.IsControl() || p.r.o.ReadCommitted && b.IsTransactional() && (among(data.Aborted, b) || among(p.p.Unended, b)) {

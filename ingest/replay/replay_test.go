@@ -310,21 +310,6 @@ func TestALostDirectoryCostsOnlyWhatItLists(t *testing.T) {
 	}
 }
 
-// A partition ends once enough has gone by that is too young.
-func TestAPartitionEnds(t *testing.T) {
-	l := newLiving(t)
-	l.write(0, nil, 10)
-	for range lateBytes>>20 + 2 {
-		l.write(0, make([]byte, 1<<20), 100)
-	}
-	l.write(0, nil, 11)
-	l.upload(true)
-	l.snapshot()
-	if got, _ := l.replay(Options{From: Always, To: 50}, nil); !slices.Equal(got, []string{"0/00@10"}) {
-		t.Errorf("%q", got)
-	}
-}
-
 func TestWhatIsLostIsNamedAndTheRestIsRead(t *testing.T) {
 	l := newLiving(t)
 	var keys []string

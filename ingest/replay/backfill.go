@@ -1,0 +1,54 @@
+package replay
+
+import (
+	"context"
+
+	"thermocline/index"
+)
+
+// seekBackfill is called when lateBytes have gone by. It goes on where the directory shows that time
+// goes back, as when history was imported behind newer records. Otherwise the partition ends.
+//
+// The directory has only the greatest timestamp of each extent. So old records that share each of
+// their extents with new ones cannot be found this way.
+func (p *reading) seekBackfill(ctx context.Context) error {
+	var before, back index.Extent
+	first, found := true, false
+
+	err := p.r.reader.EachExtent(ctx, p.p.Partition, p.at-1, func(x *index.Extent) bool {
+		if x.Lost || x.MaxTimestamp < 0 {
+			return true
+		}
+
+		found = !first && (x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp)
+		if found {
+			back = *x
+		} else {
+			before, first = *x, false
+		}
+		return !found
+	})
+	if err != nil && passing(ctx, err) {
+		return err
+	}
+
+	if !found {
+		p.r.unread.Add(p.end - p.at)
+		return nil
+	}
+
+	// The old records may begin within the extent before.
+	from := max(p.at, before.FirstOffset)
+	p.r.unread.Add(from - p.at)
+	p.at = from
+	p.late = lateBytes - before.Bytes - back.Bytes
+	return nil
+}
+
+// Unread counts the offsets that were passed over because they seemed to lie after To.
+func (s Several) Unread() (offsets int64) {
+	for _, r := range s {
+		offsets += r.unread.Load()
+	}
+	return offsets
+}
