@@ -84,6 +84,15 @@ func without(a, b map[rule]bool) []rule {
 	return list
 }
 
+// nameOwnRules names the ACLs that only the target has. They may have been revoked in the source since they were copied.
+func (m *mirror) nameOwnRules(s *survey, from, to map[rule]bool) {
+	for _, r := range without(to, from) {
+		if m.concerns(r, s) {
+			m.say.once("only the target has the ACL %v", r)
+		}
+	}
+}
+
 // followACLs creates the source's ACLs in the target. It deletes none, since nothing tells
 // a copy from one that was made there; it names those that the source does not have.
 func (m *mirror) followACLs(ctx context.Context, s *survey) error {
@@ -91,11 +100,7 @@ func (m *mirror) followACLs(ctx context.Context, s *survey) error {
 	if err != nil {
 		return err
 	}
-	for _, r := range without(to, from) {
-		if m.concerns(r, s) {
-			m.say.once("only the target has the ACL %v", r)
-		}
-	}
+	m.nameOwnRules(s, from, to)
 	for some := range slices.Chunk(without(from, to), namesAtOnce) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		for _, r := range some {

@@ -24,6 +24,9 @@ import (
 // copiesPrefix begins the name of that second group.
 const copiesPrefix = "__thermocline_mirror."
 
+// groupNameMax is the target's limit in bytes.
+const groupNameMax = 2000
+
 // notes keeps those second groups in the target.
 type notes struct {
 	target *cluster
@@ -31,6 +34,11 @@ type notes struct {
 	groups pattern
 	// denied are the groups for whose notes the target's user lacks a right.
 	denied map[string]bool
+}
+
+// keptFor tells whether a group can have a second one.
+func (n *notes) keptFor(group string) bool {
+	return !n.denied[group] && len(copiesPrefix)+len(group) <= groupNameMax
 }
 
 // announce returns what the second group has while old is being replaced by next. Both count as copies then,
@@ -63,7 +71,7 @@ func (n *notes) commitCopies(ctx context.Context, group string, announced, due, 
 
 // note commits for a group's second one.
 func (n *notes) note(ctx context.Context, group string, offsets kadm.Offsets) error {
-	if n.denied[group] {
+	if !n.keptFor(group) {
 		return nil
 	}
 	return n.orWithout(group, n.target.CommitAllOffsets(ctx, copiesPrefix+group, offsets))

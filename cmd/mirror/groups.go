@@ -75,7 +75,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	for some := range slices.Chunk(chosen, namesAtOnce) {
 		inTarget := slices.Clone(some)
 		for _, name := range some {
-			if !m.notes.denied[name] {
+			if m.notes.keptFor(name) {
 				inTarget = append(inTarget, copiesPrefix+name)
 			}
 		}

@@ -76,7 +76,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 		ours, err := target.next(ctx)
 		for ; ours != nil && (theirs == nil || ours.LastOffset() < theirs.BaseOffset()); ours, err = target.next(ctx) {
 			if !p.compacted {
-				return stuck(fmt.Sprintf("only the target has records at offset %d", ours.BaseOffset()))
+				return stuck(fmt.Sprintf("only the target has records at offset %d: %s", ours.BaseOffset(), startAnew))
 			}
 			if err := deleted.add(ours, nil); err != nil {
 				return err
@@ -192,6 +192,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	}
 	from, to, err := m.rules(ctx, s)
 	s.add(err, "ACLs")
+	m.nameOwnRules(s, from, to)
 	for _, r := range without(from, to) {
 		lacks("the ACL %v", r)
 	}

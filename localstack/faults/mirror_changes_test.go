@@ -1,0 +1,73 @@
+package faults_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/localstack/faults"
+)
+
+// Once both topics are set to delete, nothing shows that their keys are worth comparing.
+func TestCutOverNamesATopicThatIsNoLongerCompacted(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"log.cleaner.backoff.ms": "100"})
+	for _, topic := range []string{"orders", "untouched"} {
+		m.create(topic, 1, "cleanup.policy=compact", "min.compaction.lag.ms=86400000")
+		m.kilobytes(topic, "once", "often", "often", "often")
+	}
+	m.mustMirror("--once")
+
+	m.set(m.source, "orders", "min.compaction.lag.ms", "0")
+	m.set(m.source, "orders", "max.compaction.lag.ms", "1")
+	must(t, faults.Until(m.ctx, "the source has compacted", func() error {
+		if n := len(m.committed(m.from, "orders", 4)); n != 2 {
+			return fmt.Errorf("%d records", n)
+		}
+		return nil
+	}))
+
+	m.set(m.source, "orders", "cleanup.policy", "delete")
+	m.set(m.source, "untouched", "cleanup.policy", "delete")
+	for range 2 {
+		m.refuses("topic orders is no longer compacted in the source: orders/0: only the target has records at offset 1")
+	}
+
+	_, err := m.target.DeleteTopic(m.ctx, "orders")
+	must(t, err)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+func TestMirrorCopiesAGroupWithTheLongestName(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	must(t, m.send(m.client(m.from), "orders", 10))
+
+	name := strings.Repeat("g", 2000)
+	m.commit(m.source, name, 5)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	m.hasOffsets(map[string]int64{name: 5})
+}
+
+func TestVerifyNamesAnACLThatWasRevoked(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"super.users": "User:ANONYMOUS"})
+	m.create("orders", 1)
+
+	right := kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).
+		Allow("User:leaver").AllowHosts("*").Operations(kadm.OpRead)
+	_, err := m.source.CreateACLs(m.ctx, right)
+	must(t, err)
+	m.mustMirror("--once")
+
+	_, err = m.source.DeleteACLs(m.ctx, right)
+	must(t, err)
+	out, err := m.mirror(m.ctx, "--verify")
+	must(t, err)
+	if !strings.Contains(out, `only the target has the ACL ALLOW READ for "User:leaver"`) {
+		t.Errorf("expected the revoked ACL to be named, found: %s", out)
+	}
+}
