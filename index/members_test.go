@@ -1,0 +1,94 @@
+package index_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/index"
+	"thermocline/tiering/format"
+	"thermocline/wal/batch"
+)
+
+// startHangs is a source that never has the first record of the first partition.
+type startHangs struct{ index.Source }
+
+func (s startHangs) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	if req.Offset == 0 {
+		return firstHangs(s).Read(ctx, req)
+	}
+	return s.Source.Read(ctx, req)
+}
+
+// The consumer seeks past a record that does not come, to records that are in the cache.
+func TestAPartitionThatFlowsAgainHoldsTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStepper(t, minutes(100), minutes(100))
+		s.step(0, 0)
+		s.maxWait, s.fetcher = 100*time.Millisecond, index.NewFetcher(startHangs{s.reader})
+		defer s.fetcher.Close()
+		s.consumer = s.fetcher.NewConsumer()
+
+		s.step(0, 0)
+		s.step(1, 0)
+		<-time.After(index.Patience)
+
+		if s.step(2, 50) {
+			t.Error("the second partition has got records 48 minutes ahead of the first")
+		}
+	})
+}
+
+// slowRest takes a second for a read, and brings one batch for each offset that was asked for.
+type slowRest struct{}
+
+func (slowRest) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	data, err := slowSource{}.Read(ctx, req)
+	for ; err == nil && data.NextOffset < req.UpTo; data.NextOffset++ {
+		b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: data.NextOffset}).Add(1, nil, nil).Build()
+		data.Pieces, data.Bytes = append(data.Pieces, b), data.Bytes+len(b)
+	}
+	return data, err
+}
+
+// The next fetch may see a lower end, since it may get its view from another leader.
+func TestAReadThatWaitsServesNoRequestThatEndsEarlier(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetcher := index.NewFetcher(slowRest{})
+		defer fetcher.Close()
+		consumer := fetcher.NewConsumer()
+
+		fetch := func(upTo int64, maxWait time.Duration) *index.Data {
+			ctx, cancel := context.WithTimeout(t.Context(), maxWait)
+			defer cancel()
+			read := index.ReadRequest{Partition: index.Partition{Manifest: &format.Manifest{}, TieredEnd: 100}, UpTo: upTo, MaxBytes: 1 << 20}
+			answers, _ := fetcher.Fetch(ctx, index.FetchRequest{Consumer: consumer, MaxBytes: 1 << 20, Reads: []index.FetchRead{{ReadRequest: read}}})
+			return answers[0].Data
+		}
+
+		fetch(10, time.Millisecond)
+		if got := fetch(3, time.Minute); got == nil || got.NextOffset != 3 {
+			t.Errorf("expected the offsets below 3, found %+v", got)
+		}
+	})
+}
+
+// Each shard numbers its partitions by itself.
+func TestPartitionsOfTwoShardsWithOneNumberAreBothServed(t *testing.T) {
+	fetcher := index.NewFetcher(newCompacted(t, 1))
+	defer fetcher.Close()
+
+	req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MaxBytes: 1 << 20}
+	for shard := range uint32(2) {
+		p := index.Partition{Manifest: &format.Manifest{Shard: shard}, TieredEnd: 100}
+		req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: p, MaxBytes: 1 << 20}})
+	}
+
+	answers, _ := fetcher.Fetch(t.Context(), req)
+	for shard, a := range answers {
+		if a.Data == nil {
+			t.Errorf("shard %d: expected records, found none and the error %v", shard, a.Err)
+		}
+	}
+}
