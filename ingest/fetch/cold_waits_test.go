@@ -1,0 +1,52 @@
+package fetch
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"thermocline/ingest/internal/ingesttest"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/reader"
+)
+
+// ownLeaders makes a test's server a reader, whose leaders are the replicas of its own cluster.
+type ownLeaders struct{ *ingesttest.Cluster }
+
+func (l ownLeaders) Look(_ context.Context, places []reader.Place) (views []*partition.View) {
+	for _, place := range places {
+		v, _ := l.Replicas[place.Shard].State().View(place.Key)
+		views = append(views, &v)
+	}
+	return views
+}
+
+// Each leader sends its partitions to the reader in its own time, and the one that is missing may be the slowest.
+func TestAReaderWaitsForTheOtherPartitionsOfATopicWithADrift(t *testing.T) {
+	cluster := ingesttest.NewCluster(1)
+	s := startServer(t, cluster, func(o *Options) { o.Leaders = ownLeaders{cluster} })
+	row := cluster.AddTopic("t", 2, map[string]string{"thermocline.replay.max.drift.ms": "0"})
+	fillHours(t, s, row, 0, 1)
+	fillHours(t, s, row, 1, 1)
+	cluster.Replicas[1].Tier(t, s.Cold)
+
+	for _, want := range [][]int64{{0}, {1, 1}} {
+		req := fetchRequest(12, row, make([]int64, len(want))...)
+		req.MaxWaitMillis = forEver
+		if got := ask(dial(t, s.Addr), req); !slices.Equal(batchesOf(got), want) {
+			t.Errorf("expected %v batches, found %+v", want, got.Topics)
+		}
+	}
+}
+
+// No read is under way between two tries, so nothing else would wake the fetch.
+func TestAFetchWakesForItsNextTryOfTheStore(t *testing.T) {
+	now := time.Now()
+	p := (&Handler{replanInterval: time.Minute}).newPoll(&request{deadline: now.Add(time.Hour)}, selection{}, nil)
+
+	planned := plan{outlook: outlook{retryAt: now.Add(stalledRetry)}}
+	if at, respond := p.nextPlan(&planned, now); respond || !at.Equal(planned.retryAt) {
+		t.Errorf("expected another plan after %v, found one after %v, and a response: %v", stalledRetry, at.Sub(now), respond)
+	}
+}
