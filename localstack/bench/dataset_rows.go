@@ -52,6 +52,15 @@ func (o *Options) reads() int {
 	return 3
 }
 
+// readsBy is reads for one client. Chance decides which broker librdkafka leaves alone while its
+// queue is full, so its distances differ threefold with either system.
+func (o *Options) readsBy(client string) int {
+	if client == librdkafka && !o.Quick {
+		return 11
+	}
+	return o.reads()
+}
+
 // distantStore is the store.url of a cluster of this name.
 func (o *Options) distantStore(name string) string {
 	return fmt.Sprintf("file://%s?latency=%v", filepath.Join(o.BucketDir, name), distantLatency)
@@ -180,7 +189,7 @@ func (r datasetRows) besideKafka(ctx context.Context, d dataset, clients []strin
 			}
 			w.record = func(t *target) { record(t, client, got, cost) }
 
-			err = errors.Join(err, r.peer.measure(ctx, w, r.o.reads(), targets...))
+			err = errors.Join(err, r.peer.measure(ctx, w, r.o.readsBy(client), targets...))
 		}
 		return err
 	})
