@@ -78,7 +78,7 @@ func readHead(ctx context.Context, store object.Store, cluster string, info CutI
 		p := make([]byte, length)
 		n, err := store.GetRange(ctx, key, 0, p)
 		if err != nil {
-			return nil, err
+			return nil, asDamage(err)
 		}
 		c, whole, err := format.ParseCutHead(p[:n])
 		switch {
@@ -145,6 +145,14 @@ func Rows(c *format.Cut) []metadata.Row {
 func noCut(err error) error {
 	if errors.Is(err, object.ErrNotFound) {
 		return fmt.Errorf("%w: %w", ErrNoCut, err)
+	}
+	return asDamage(err)
+}
+
+// asDamage makes a checkpoint that the store finds damaged or empty count as one that does not parse.
+func asDamage(err error) error {
+	if errors.Is(err, object.ErrCorrupt) || errors.Is(err, object.ErrRange) {
+		return fmt.Errorf("%w: %w", format.ErrCorrupt, err)
 	}
 	return err
 }

@@ -394,5 +394,5 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 
 // unreadable tells that a look-up has met an object that is missing or damaged.
 func unreadable(err error) bool {
-	return damaged(err) || errors.Is(err, object.ErrRange) || errors.Is(err, object.ErrCorrupt)
+	return damaged(err) || errors.Is(err, object.ErrRange)
 }

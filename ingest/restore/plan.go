@@ -204,7 +204,7 @@ func (p *Plan) signs(ctx context.Context, o *Options) error {
 // damaged tells that an object is not what it was, or gone: no later try helps.
 func damaged(err error) bool {
 	return errors.Is(err, format.ErrCorrupt) || errors.Is(err, shard.ErrSnapshot) || errors.Is(err, wal.ErrCorrupt) || errors.Is(err, partition.ErrCorrupt) ||
-		errors.Is(err, object.ErrNotFound) || errors.Is(err, archive.ErrNoCut)
+		errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrCorrupt) || errors.Is(err, archive.ErrNoCut)
 }
 
 // cutBack sees to it that no committed offset is beyond the end of its partition.
