@@ -84,18 +84,6 @@ func (w *coldWish) add(key coldKey, topic *metadata.Topic, read index.FetchRead)
 	w.bytes += int64(read.MaxBytes)
 }
 
-// lacksPartitions tells whether the topics with a drift have more partitions than a fetch of so many.
-func (w *coldWish) lacksPartitions(fetched int) bool {
-	counted := map[metadata.TopicID]bool{}
-	for i, topic := range w.topics {
-		if w.reads[i].MaxDrift > 0 && !counted[topic.ID] {
-			counted[topic.ID] = true
-			fetched -= len(topic.Shards)
-		}
-	}
-	return fetched < 0
-}
-
 // coldRead is one fetch's read of all its partitions that are in the store. Its goroutine
 // has it until done is closed, and the fetch from then on.
 type coldRead struct {

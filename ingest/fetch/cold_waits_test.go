@@ -23,7 +23,8 @@ func (l ownLeaders) Look(_ context.Context, places []reader.Place) (views []*par
 }
 
 // Each leader sends its partitions to the reader in its own time, and the one that is missing may be the slowest.
-func TestAReaderWaitsForTheOtherPartitionsOfATopicWithADrift(t *testing.T) {
+// That one may be of another topic.
+func TestAReaderWaitsForMorePartitionsWithADrift(t *testing.T) {
 	cluster := ingesttest.NewCluster(1)
 	s := startServer(t, cluster, func(o *Options) { o.Leaders = ownLeaders{cluster} })
 	row := cluster.AddTopic("t", 2, map[string]string{"thermocline.replay.max.drift.ms": "0"})
@@ -31,12 +32,18 @@ func TestAReaderWaitsForTheOtherPartitionsOfATopicWithADrift(t *testing.T) {
 	fillHours(t, s, row, 1, 1)
 	cluster.Replicas[1].Tier(t, s.Cold)
 
-	for _, want := range [][]int64{{0}, {1, 1}} {
-		req := fetchRequest(12, row, make([]int64, len(want))...)
-		req.MaxWaitMillis = forEver
-		if got := ask(dial(t, s.Addr), req); !slices.Equal(batchesOf(got), want) {
-			t.Errorf("expected %v batches, found %+v", want, got.Topics)
-		}
+	conn := dial(t, s.Addr)
+	req := fetchRequest(12, row, 0, 0)
+	req.MaxWaitMillis = forEver
+
+	began := time.Now()
+	got := batchesOf(ask(conn, req))
+	for slices.Equal(got, []int64{0, 0}) && time.Since(began) < time.Minute {
+		got = batchesOf(ask(conn, req))
+	}
+
+	if waited := time.Since(began); !slices.Equal(got, []int64{1, 1}) || waited < time.Second {
+		t.Errorf("expected a batch of each partition after a second, found %v after %v", got, waited)
 	}
 }
 

@@ -120,8 +120,8 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 		}
 	}
 
-	// Each leader sends its partitions to a reader in its own time.
-	work.wish.mayGrow = h.o.Leaders != nil && work.wish.lacksPartitions(len(located.partitions))
+	// Each leader sends its partitions to a reader in its own time. Nothing tells how many topics are yet to come.
+	work.wish.mayGrow = h.o.Leaders != nil
 
 	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
 	if ahead.awaitsStore() && req.skipsWhenEmpty(len(located.partitions)) {
