@@ -67,7 +67,7 @@ parallel, so records are in order within each partition alone.
 
 --from and --to choose records by their own timestamps. A partition is read until 16 MiB
 in a row lie at or after --to, and again wherever its index shows that time goes back.
-Old records that were written in between new ones are not found that way. A note says how
+That can miss old records which share their megabyte with newer ones. A note says how
 much was passed over, and --scan-to-end reads it all.
 
 What brokers have not uploaded yet (the last half minute, with the defaults) is not there.
@@ -93,7 +93,7 @@ json and csv name each record's topic too, and so does %t in a pattern.
 	f.StringVar(&r.url, "store", "", "the bucket: a broker's store.url (s3://…, minio://…, file:///…); default: THERMOCLINE_STORE_URL")
 	f.StringVar(&r.from, "from", "start", "start, or a time: 2001-01-10, 2001-01-10 08:00+01:00, yesterday, 7d (ago), or milliseconds since 1970")
 	f.StringVar(&r.to, "to", "end", "end, or a time, from which on nothing is read")
-	f.BoolVar(&r.scanToEnd, "scan-to-end", false, "with --to: read each partition to its end, to find old records that were written in between new ones")
+	f.BoolVar(&r.scanToEnd, "scan-to-end", false, "with --to: read each partition to its end, to find all old records that were written after newer ones")
 	f.StringVar(&r.asOf, "as-of", "", "the topic as it was at this time, for example before it was deleted (within restore.window.ms)")
 	f.Int32SliceVar(&r.partitions, "partition", nil, "only these partitions, of each topic")
 	f.StringVar(&r.order, "order", partitionOrder, "partition (only each partition is in order), or time (all are merged by timestamp)")
@@ -241,11 +241,10 @@ func topicOptions(o replay.Options, find func(context.Context, string) (*replay.
 
 // read writes the records in the order that was asked for, and tells how it goes.
 func (r *replaying) read(ctx context.Context, run replay.Several, out replayOutput, said io.Writer) error {
+	defer tellUnread(said, run)
 	if r.quiet {
 		said = io.Discard
 	}
-
-	defer tellUnread(said, run)
 
 	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
 	if r.order == partitionOrder {
@@ -259,11 +258,11 @@ func (r *replaying) read(ctx context.Context, run replay.Several, out replayOutp
 	return err
 }
 
-// tellUnread warns who has old records among new ones.
+// tellUnread warns who has old records behind newer ones. It is the only sign of those, so --quiet does not hide it.
 func tellUnread(out io.Writer, run replay.Several) {
 	if unread := run.Unread(); unread > 0 {
 		_, _ = fmt.Fprintf(out, "note: the records at %s seem to lie after --to, and were not read. "+
-			"If old records were written in between new ones, add --scan-to-end\n", counted(unread, "offset"))
+			"If old records were written after newer ones, add --scan-to-end\n", counted(unread, "offset"))
 	}
 }
 

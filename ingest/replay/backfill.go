@@ -16,14 +16,13 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 	first, found := true, false
 
 	err := p.r.reader.EachExtent(ctx, p.p.Partition, p.at-1, func(x *index.Extent) bool {
-		if x.Lost || x.MaxTimestamp < 0 {
-			return true
-		}
-
-		found = !first && (x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp)
-		if found {
-			back = *x
-		} else {
+		switch {
+		case x.Lost:
+			found = true
+		case x.MaxTimestamp < 0:
+		case !first && (x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp):
+			back, found = *x, true
+		default:
 			before, first = *x, false
 		}
 		return !found
@@ -32,6 +31,8 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 		return err
 	}
 
+	// A lost part of the directory may hide history. The reads go there, and name the loss.
+	found = found || err != nil
 	if !found {
 		p.r.unread.Add(p.end - p.at)
 		return nil
@@ -41,7 +42,7 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 	from := max(p.at, before.FirstOffset)
 	p.r.unread.Add(from - p.at)
 	p.at = from
-	p.late = lateBytes - before.Bytes - back.Bytes
+	p.late = lateBytes - before.Bytes - max(back.Bytes, 1)
 	return nil
 }
 

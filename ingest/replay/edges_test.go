@@ -92,3 +92,23 @@ func TestTrimmedRecordsOfABatchAreLeftOut(t *testing.T) {
 		t.Errorf("expected %q, found %q", want, got)
 	}
 }
+
+// The lost segment may have had history, and nothing else would name it.
+func TestALostDirectoryBehindTheEndIsNamed(t *testing.T) {
+	l := newLiving(t)
+	l.writeRecent(100)
+	l.upload(true)
+	l.write(0, nil, 11)
+	lost := l.upload(true)
+	l.write(0, nil, 200)
+	l.upload(true)
+	l.snapshot()
+
+	_, r := l.replay(Options{From: Always, To: 50}, func() {
+		_, err := l.store.Delete(t.Context(), []string{lost})
+		l.must(err)
+	})
+	if got := r.Lost(); len(got) != 1 || got[0].From != 20 || got[0].To != 21 {
+		t.Errorf("expected the loss of offset 20, found %+v", got)
+	}
+}
