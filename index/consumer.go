@@ -44,9 +44,18 @@ type consumer struct {
 	together bool
 }
 
+// memberKey has either the partition's key, or its place in a shard.
 type memberKey struct {
+	key   format.Key
 	shard uint32
 	ref   format.PartitionRef
+}
+
+func (r *FetchRead) memberKey() memberKey {
+	if r.Key != (format.Key{}) {
+		return memberKey{key: r.Key}
+	}
+	return memberKey{shard: r.Partition.Manifest.Shard, ref: r.Partition.Ref}
 }
 
 // member is one partition of a consumer.
@@ -120,8 +129,7 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	members := make([]*member, len(reads))
 
 	for i := range reads {
-		p := &reads[i].Partition
-		key := memberKey{p.Manifest.Shard, p.Ref}
+		key := reads[i].memberKey()
 		m := c.members[key]
 		if m == nil {
 			m = &member{began: -1, next: -1, company: c.fetches}

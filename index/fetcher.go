@@ -54,6 +54,8 @@ type FetchRequest struct {
 // FetchRead is one partition of a fetch. Its MinOne and Tentative are not looked at.
 type FetchRead struct {
 	ReadRequest
+	// Key names the partition in whichever shard it is. Without one, a partition that has moved counts as another.
+	Key format.Key
 	// MaxDrift, unless 0, holds back the batches that begin more than that after the next batch of the
 	// slowest partition that has a MaxDrift.
 	MaxDrift time.Duration

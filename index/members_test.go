@@ -92,3 +92,35 @@ func TestPartitionsOfTwoShardsWithOneNumberAreBothServed(t *testing.T) {
 		}
 	}
 }
+
+// Its former self would count as a partition that has left the fetch, and hold all back.
+func TestAPartitionThatMovesStaysTheSame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStepper(t, minutes(100), minutes(100))
+		fetch := func(shard uint32, offset int64) bool {
+			read := index.FetchRead{Key: format.Key{Partition: 1}, MaxDrift: s.drift}
+			read.ReadRequest = index.ReadRequest{Partition: s.partition(0), Offset: offset, MaxBytes: 3000}
+
+			// The stored offsets are on loan from the former shard.
+			if p := &read.Partition; shard != p.Manifest.Shard {
+				p.Lenders = map[uint32]*format.Manifest{p.Manifest.Shard: p.Manifest}
+				p.Loans = []format.Loan{{Shard: p.Manifest.Shard, Ref: p.Ref, End: p.TieredEnd}}
+				p.Manifest = &format.Manifest{Shard: shard}
+			}
+
+			other := index.FetchRead{MaxDrift: s.drift, ReadRequest: index.ReadRequest{Partition: s.partition(1), Offset: offset, MaxBytes: 3000}}
+			answers, _ := s.fetcher.Fetch(t.Context(), index.FetchRequest{Consumer: s.consumer, MaxBytes: 1 << 20, Reads: []index.FetchRead{read, other}})
+			for _, a := range answers {
+				if a.Data != nil {
+					a.Data.Release()
+				}
+			}
+			return answers[0].Data != nil
+		}
+
+		home := s.partition(0).Manifest.Shard
+		if !fetch(home, 0) || !fetch(home+1, 50) {
+			t.Error("expected records before the move and after it")
+		}
+	})
+}

@@ -244,7 +244,7 @@ func (r *rules) fromStore(loc *location, res *result, work *background) (outlook
 }
 
 func (r *rules) coldRead(loc *location, res *result) index.FetchRead {
-	read := index.FetchRead{ReadRequest: index.ReadRequest{
+	read := index.FetchRead{Key: loc.Key, ReadRequest: index.ReadRequest{
 		Partition: backend.ColdPart(&loc.view),
 		Offset:    loc.request.offset,
 		Committed: r.req.committed,
