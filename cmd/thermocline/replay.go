@@ -383,14 +383,18 @@ func tellAllLost(out io.Writer, topics []*replay.Topic, run replay.Several) erro
 // tellLost names what is missing.
 func tellLost(out io.Writer, t *replay.Topic, lost []replay.Lost) error {
 	for _, l := range t.Lost {
-		lost = append(lost, replay.Lost{Partition: l.Key.Partition, From: l.From, To: l.To, Err: errors.New("no object of the bucket has them")})
+		why := errors.New("no object of the bucket has them")
+		if l.To == l.From {
+			why = errors.New("a segment of its shard is missing or damaged")
+		}
+		lost = append(lost, replay.Lost{Partition: l.Key.Partition, From: l.From, To: l.To, Err: why})
 	}
 	offsets := int64(0)
 	for i, l := range lost {
 		switch offsets += l.To - l.From; {
 		case i >= lostShown:
 		case l.To == l.From:
-			fmt.Fprintf(out, "LOST  %s/%d any offsets from %d on: a segment of its shard is missing or damaged\n", cli.Shown(t.Name), l.Partition, l.From)
+			fmt.Fprintf(out, "LOST  %s/%d any offsets from %d on: %v\n", cli.Shown(t.Name), l.Partition, l.From, l.Err)
 		default:
 			fmt.Fprintf(out, "LOST  %s/%d offsets %d to %d: %v\n", cli.Shown(t.Name), l.Partition, l.From, l.To-1, l.Err)
 		}

@@ -1,12 +1,15 @@
 package replay
 
 import (
+	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/partition"
 	"thermocline/tiering/object"
 )
 
@@ -110,5 +113,41 @@ func TestALostDirectoryBehindTheEndIsNamed(t *testing.T) {
 	})
 	if got := r.Lost(); len(got) != 1 || got[0].From != 20 || got[0].To != 21 {
 		t.Errorf("expected the loss of offset 20, found %+v", got)
+	}
+}
+
+// Newer records of the same keys have been written, and the objects that the replay knew are gone.
+func TestCompactionThatOvertakesAReplayIsNamed(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 10)
+	l.upload(true)
+	l.write(0, nil, 11)
+	former := l.upload(true)
+	l.snapshot()
+
+	later := newLiving(t)
+	later.write(0, nil, 10)
+	later.upload(true)
+	later.write(0, nil, 11)
+	later.write(0, nil, 12)
+	kept := later.upload(true, 1)
+	v, _ := later.set.View(key(0))
+	later.do(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 3}}})
+	later.snapshot()
+
+	again := func(ctx context.Context) (*Topic, error) { return Find(ctx, later.store, "events", time.Time{}) }
+	got, r := l.replay(Options{From: Always, To: Forever, Again: again}, func() {
+		_, err := l.store.Delete(t.Context(), []string{former})
+		l.must(err)
+
+		body := make([]byte, 1<<16)
+		n, err := later.store.GetRange(t.Context(), kept, 0, body)
+		l.must(err)
+		l.put(strings.TrimPrefix(kept, cluster+"/"), body[:n])
+	})
+
+	want := []Lost{{Partition: 0, From: 1, To: 1, Err: errCompacted}}
+	if !slices.Equal(got, []string{"0/00@10"}) || !slices.Equal(r.Lost(), want) {
+		t.Errorf("expected the first record and %+v, found %q and %+v", want, got, r.Lost())
 	}
 }

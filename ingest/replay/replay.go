@@ -61,7 +61,7 @@ type Sink func(offset int64, r *batch.Record) error
 // Lost is a range of offsets that could not be read, and why.
 type Lost struct {
 	Partition int32
-	// From is the first offset and To the one after the last.
+	// From is the first offset and To the one after the last. They are equal if any from there on may be missing.
 	From, To int64
 	Err      error
 }
@@ -79,7 +79,7 @@ type Replay struct {
 	lost           []Lost
 
 	moving sync.Mutex // guards what follows
-	moved  map[int32]index.Partition
+	moved  map[int32]Partition
 	looked time.Time
 }
 
@@ -195,6 +195,8 @@ type reading struct {
 	late int64 // bytes since the last record before To
 	// lostAt is the index of the partition's latest entry in Replay.lost, if it has one.
 	lostAt int
+	// compacted tells that compaction has overtaken the replay.
+	compacted bool
 }
 
 func (p *reading) begin(ctx context.Context) (err error) {
@@ -241,6 +243,9 @@ func (p *reading) advance(ctx context.Context, data *index.Data, readErr error, 
 	next := data.NextOffset
 	data.Release()
 
+	if err == nil && next <= p.at && p.compacted { // It has left nothing before the end.
+		next = p.end
+	}
 	if err == nil && next <= p.at {
 		next, err = p.skip(ctx, p.at, errors.New("no object of the bucket has them"))
 	}
@@ -282,16 +287,16 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		r.moved, r.looked = map[int32]index.Partition{}, time.Now()
+		r.moved, r.looked = map[int32]Partition{}, time.Now()
 		for _, p := range t.Partitions {
 			if t.ID == r.topic.ID && p.Manifest != nil { // else the name is another topic's by now
-				r.moved[p.Number] = p.Partition
+				r.moved[p.Number] = p
 			}
 		}
 	}
 	now, ok := r.moved[p.Number]
 	if ok {
-		p.Partition = now
+		p.Partition, p.cleanedTo = now.Partition, now.cleanedTo
 	}
 	return ok, nil
 }
@@ -310,6 +315,7 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 		if err == nil && at < min(p.p.LogStart, p.expected) {
 			p.lose(at, min(p.p.LogStart, p.end), errOvertaken)
 		}
+		p.noteCompaction(at)
 		return max(at, p.p.LogStart), err
 	}
 	next, err := p.extentAfter(ctx, at)
@@ -326,11 +332,25 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 // errOvertaken names a hole in the middle of the output, which nobody would expect of retention.
 var errOvertaken = errors.New("retention or a trim has deleted them while the replay ran")
 
+var errCompacted = errors.New("compaction has overtaken the replay, and may have replaced them with records that were written since it began: run it again")
+
+// noteCompaction names the offsets from at on, if records beyond the replay's end may have replaced some of them.
+func (p *reading) noteCompaction(at int64) {
+	if p.compacted || p.p.cleanedTo <= p.end {
+		return
+	}
+	p.compacted = true
+
+	p.r.mu.Lock()
+	defer p.r.mu.Unlock()
+	p.r.lost = append(p.r.lost, Lost{p.p.Number, at, at, errCompacted})
+}
+
 // lose notes that the offsets [at, next) are missing.
 func (p *reading) lose(at, next int64, why error) {
 	p.r.mu.Lock()
 	defer p.r.mu.Unlock()
-	if i := p.lostAt; i < len(p.r.lost) && p.r.lost[i].Partition == p.p.Number && p.r.lost[i].To == at {
+	if i := p.lostAt; i < len(p.r.lost) && p.r.lost[i].Partition == p.p.Number && p.r.lost[i].To == at && p.r.lost[i].From < at {
 		p.r.lost[i].To = next
 	} else {
 		p.lostAt = len(p.r.lost)

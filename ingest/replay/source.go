@@ -50,6 +50,9 @@ type Partition struct {
 	// Unended are the transactions with records in the store and no marker there: they were
 	// under way at its end, or when the cluster was restored.
 	Unended []format.AbortedTransaction
+
+	// cleanedTo is the offset up to which compaction has finished.
+	cleanedTo int64
 }
 
 // Find looks a topic up: as it is in the bucket now, or as it was at a time, as far back
@@ -274,7 +277,8 @@ func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest) {
 		Partition: index.Partition{
 			Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
 		},
-		Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
+		Unended:   v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
+		cleanedTo: v.CleanedTo,
 	})
 }
 
