@@ -119,3 +119,11 @@ func TestAFailedOutputLeavesNothingBehindALink(t *testing.T) {
 		t.Errorf("expected an error and only the link, found %v and %v", err, entries)
 	}
 }
+
+// A script's variable may be empty. Its records must not end in a hidden file.
+func TestAnEmptyNameOfTheOutputIsRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if _, err := createWhole(t.Context(), ""); err == nil {
+		t.Error("expected an error, found none")
+	}
+}

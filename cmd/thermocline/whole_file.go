@@ -23,6 +23,10 @@ type wholeFile struct {
 const partial = ".partial"
 
 func createWhole(ctx context.Context, name string) (*wholeFile, error) {
+	if name == "" {
+		return nil, errors.New("expected a file's name, or - for the standard output, found an empty one")
+	}
+
 	mode := os.FileMode(0o666)
 	switch found, err := os.Stat(name); {
 	case errors.Is(err, fs.ErrNotExist):
