@@ -85,7 +85,7 @@ func without(a, b map[rule]bool) []rule {
 }
 
 // nameOwnRules names the ACLs that only the target has. They may have been revoked in the source since they were copied.
-func (m *mirror) nameOwnRules(s *survey, from, to map[rule]bool) {
+func nameOwnRules(m *mirror, s *survey, from, to map[rule]bool) {
 	for _, r := range without(to, from) {
 		if m.concerns(r, s) {
 			m.say.once("only the target has the ACL %v", r)
@@ -100,7 +100,7 @@ func (m *mirror) followACLs(ctx context.Context, s *survey) error {
 	if err != nil {
 		return err
 	}
-	m.nameOwnRules(s, from, to)
+	nameOwnRules(m, s, from, to)
 	for some := range slices.Chunk(without(from, to), namesAtOnce) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		for _, r := range some {

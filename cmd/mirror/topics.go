@@ -98,7 +98,7 @@ func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
 			}
 			grown = !s.add(err, "adding partitions to %s", t.name) || grown
 		}
-		if s.add(m.checkEndOfCompaction(ctx, s, t), "topic %s is no longer compacted in the source", t.name) {
+		if s.add(checkEndOfCompaction(ctx, m, s, t), "topic %s is no longer compacted in the source", t.name) {
 			continue
 		}
 		changes, leftOut := t.settingsToCopy()
@@ -114,7 +114,7 @@ func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
 
 // checkEndOfCompaction compares a topic before its copy follows the source from compact to delete. Afterwards
 // nothing would tell a cut-over that the copy may have keys which the source has deleted.
-func (m *mirror) checkEndOfCompaction(ctx context.Context, s *survey, t *topic) error {
+func checkEndOfCompaction(ctx context.Context, m *mirror, s *survey, t *topic) error {
 	if !t.toConfig.compacts() || t.fromConfig.compacts() || m.acceptLoss {
 		return nil
 	}

@@ -192,7 +192,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	}
 	from, to, err := m.rules(ctx, s)
 	s.add(err, "ACLs")
-	m.nameOwnRules(s, from, to)
+	nameOwnRules(m, s, from, to)
 	for _, r := range without(from, to) {
 		lacks("the ACL %v", r)
 	}
