@@ -98,9 +98,6 @@ func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
 			}
 			grown = !s.add(err, "adding partitions to %s", t.name) || grown
 		}
-		if s.add(checkEndOfCompaction(ctx, m, s, t), "topic %s is no longer compacted in the source", t.name) {
-			continue
-		}
 		changes, leftOut := t.settingsToCopy()
 		if len(leftOut) > 0 {
 			m.say.once("%s: not copied, since it does not apply here: %s", t.name, strings.Join(leftOut, ", "))
@@ -110,30 +107,6 @@ func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
 		}
 	}
 	return grown
-}
-
-// checkEndOfCompaction compares a topic before its copy follows the source from compact to delete. Afterwards
-// nothing would tell a cut-over that the copy may have keys which the source has deleted.
-func checkEndOfCompaction(ctx context.Context, m *mirror, s *survey, t *topic) error {
-	if !t.toConfig.compacts() || t.fromConfig.compacts() || m.acceptLoss {
-		return nil
-	}
-
-	compared := 0
-	for _, p := range s.pairs {
-		if p.from.topic != t.name {
-			continue
-		}
-		if err := m.compare(ctx, p); err != nil {
-			return fmt.Errorf("%v: %w", p, err)
-		}
-		compared++
-	}
-
-	if compared < min(len(t.from.Partitions), len(t.to.Partitions)) {
-		return errors.New("not all of its partitions could be compared")
-	}
-	return nil
 }
 
 // create makes a mirror. Its settings follow in the next round, when the target has told

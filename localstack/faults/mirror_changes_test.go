@@ -10,14 +10,12 @@ import (
 	"thermocline/localstack/faults"
 )
 
-// Once both topics are set to delete, nothing shows that their keys are worth comparing.
-func TestCutOverNamesATopicThatIsNoLongerCompacted(t *testing.T) {
+// The copy must follow at once, or a forced cut-over would compact records that the source keeps.
+func TestVerifyNamesATopicThatIsNoLongerCompacted(t *testing.T) {
 	t.Parallel()
 	m := smallMigration(t, map[string]string{"log.cleaner.backoff.ms": "100"})
-	for _, topic := range []string{"orders", "untouched"} {
-		m.create(topic, 1, "cleanup.policy=compact", "min.compaction.lag.ms=86400000")
-		m.kilobytes(topic, "once", "often", "often", "often")
-	}
+	m.create("orders", 1, "cleanup.policy=compact", "min.compaction.lag.ms=86400000")
+	m.kilobytes("orders", "once", "often", "often", "often")
 	m.mustMirror("--once")
 
 	m.set(m.source, "orders", "min.compaction.lag.ms", "0")
@@ -30,10 +28,8 @@ func TestCutOverNamesATopicThatIsNoLongerCompacted(t *testing.T) {
 	}))
 
 	m.set(m.source, "orders", "cleanup.policy", "delete")
-	m.set(m.source, "untouched", "cleanup.policy", "delete")
-	for range 2 {
-		m.refuses("topic orders is no longer compacted in the source: orders/0: only the target has records at offset 1")
-	}
+	m.mustMirror("--once")
+	m.fails("--verify", "only the target has records at offset 1: delete the topic in the target")
 
 	_, err := m.target.DeleteTopic(m.ctx, "orders")
 	must(t, err)
