@@ -96,10 +96,10 @@
 //
 // # What is lost
 //
-// An object that is missing or damaged costs what lies in it and nothing else. A run's second copy stands in for it.
+// An object that is missing or damaged costs what lies in it and nothing else.
 // Look-ups by time and epoch pass over it. A read compares offsets: where the
 // next extent begins later than expected, it looks for a lost object in between,
-// and answers with an error that names it.
+// and answers with an error that names it. A run is lost only if its second copy is too.
 //
 // # Parts
 //

@@ -13,17 +13,17 @@ import (
 // their extents with new ones cannot be found this way.
 func (p *reading) seekBackfill(ctx context.Context) error {
 	var before, back index.Extent
-	first, found := true, false
+	found := false
 
 	err := p.r.reader.EachExtent(ctx, p.p.Partition, p.at-1, func(x *index.Extent) bool {
 		switch {
 		case x.Lost:
 			found = true
 		case x.MaxTimestamp < 0:
-		case !first && (x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp):
+		case x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp:
 			back, found = *x, true
 		default:
-			before, first = *x, false
+			before = *x
 		}
 		return !found
 	})
