@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -27,6 +28,18 @@ type harm func(b *bucket, key string, earlier []byte) bool
 var harms = map[string]harm{
 	"removed": func(b *bucket, key string, _ []byte) bool {
 		b.take(key)
+		return true
+	},
+	// A run's second copy stands in for the first, so only the loss of both costs records.
+	"removed with its twin": func(b *bucket, key string, _ []byte) bool {
+		cluster, below, _ := strings.Cut(key, "/")
+		name, err := format.ParseName(below)
+		if err != nil || name.Kind != format.KindRun {
+			return false
+		}
+
+		b.take(key)
+		b.take(format.ObjectKey(cluster, name.Twin().Key()))
 		return true
 	},
 	"truncated": func(b *bucket, key string, _ []byte) bool {
@@ -271,11 +284,10 @@ func TestEachObjectIsMissedOrNeedless(t *testing.T) {
 }
 
 func TestChecksThatLeaveOutAFolderAreFound(t *testing.T) {
-	// Going back ends with a copy, which takes a lost run from its twin.
 	planted := map[string][]format.Folder{
 		"copy":       {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
 		"move":       {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
-		"going back": {format.FolderCheckpoints, format.FolderSchemaEntries},
+		"going back": {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
 	}
 
 	for name, play := range harmings {
