@@ -189,8 +189,9 @@ func (p *pass) size(t *turn) int {
 		most := max(p.share(), min(2*t.bytes, p.limit(t)))
 		t.size.ask = max(most/t.batchBytes, 1) * t.batchBytes
 		t.size.needed = t.size.ask - t.batchBytes/2
-	case t.drift > 0:
-		t.size.ask = max(t.size.ask, driftAskBatches*t.batchBytes)
+	case t.drift > 0: // A read of a whole share would hold two slices of each partition at once.
+		most := max(p.share()/driftAskBatches, (askFactor+1)*t.bytes)
+		t.size.ask = max(min(t.size.ask, most), driftAskBatches*t.batchBytes)
 		t.size.needed = t.size.ask
 	case t.size.whole:
 		planned = int(first.Length)

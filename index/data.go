@@ -20,8 +20,8 @@ import (
 //
 // A loaded span is in exactly one list, by what is known of its future:
 // passed (a sequential reader has been through), kept (read, not to its end),
-// or ahead (half or more is yet to be read). A span that is loading, or held by a
-// reader, is never dropped.
+// or ahead (half or more is yet to be read, or the rest of a slice). A span that is
+// loading, or held by a reader, is never dropped.
 type dataCache struct {
 	*scope
 	link *link
@@ -464,7 +464,7 @@ func (c *dataCache) enlist(s *span) {
 		s.list = &c.spare
 	case s.left == 0:
 		s.list = &c.passed
-	case 2*s.unread >= s.charge:
+	case 2*s.unread >= s.charge || s.pieces[0].slice: // A slice is its stream's share, which read-ahead may not take.
 		s.list = &c.ahead
 	default:
 		s.list = &c.kept

@@ -162,6 +162,54 @@ func TestLargeBatchesAreFetchedOnce(t *testing.T) {
 	}
 }
 
+// A few partitions are busy, and each has room for little more than two slices.
+func TestSlicesInASmallCacheAreFetchedOnce(t *testing.T) {
+	for _, tc := range []struct {
+		partitions, records int
+		cache               int64
+	}{{50, 700, 8 << 20}, {250, 700, 16 << 20}} {
+		synctest.Test(t, func(t *testing.T) {
+			partitions, bytes := skewed(tc.partitions, tc.records)
+			w := stampedWorld(t, partitions...)
+			w.drift, w.maxBytes = time.Minute, 50<<20
+
+			store := faulty.New(w.mem, 1)
+			store.SetLink(faulty.Link{FirstByte: 25 * time.Millisecond})
+			consumer := w.readFrom(store, index.Options{DataBytes: tc.cache})
+			if err := w.replay(consumer, everyPartition); err != nil {
+				t.Fatal(err)
+			}
+
+			if fetched := w.reader.Stats().GetBytes; fetched > bytes*4/3 {
+				t.Errorf("%+v: %d bytes were fetched for %d", tc, fetched, bytes)
+			}
+		})
+	}
+}
+
+// skewed spreads so many records a minute unevenly over partitions, for 80 minutes.
+func skewed(partitions, records int) (all [][]stamped, bytes int64) {
+	const recordBytes = 900
+	rng := rand.New(rand.NewSource(1))
+	all = make([][]stamped, partitions)
+
+	for minute := range int64(80) {
+		counts := make([]int, partitions)
+		for range records {
+			x := rng.Float64()
+			counts[int(float64(partitions)*x*x*x)]++
+		}
+
+		for i, n := range counts {
+			if n > 0 {
+				all[i] = append(all[i], stamped{minute, n * recordBytes})
+				bytes += int64(n * recordBytes)
+			}
+		}
+	}
+	return all, bytes
+}
+
 // sarama's consumers may share a client, and then take turns on its connection.
 func TestConsumersOnOneConnectionDoNotWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

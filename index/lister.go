@@ -90,9 +90,10 @@ func (l *lister) piece(f *forecast, x *listed, lead float64) coverage {
 	}
 
 	found := l.data.covers(&x.piece)
+	f.fit(x) // Also if it is there, since it may be dropped before the read holds it.
+
 	lacking := found.bytes == 0
 	if lacking {
-		f.fit(x)
 		found.bytes = x.Length
 		l.missing = l.missing || x.needed
 		l.due = l.due || x.due

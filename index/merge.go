@@ -203,14 +203,24 @@ func (c *dataCache) gather(x *listed) (_ *span, ahead int64) {
 func (c *dataCache) request(ctx context.Context, pieces []*listed) (held []*span) {
 	c.list(pieces)
 
-	ctx, cancel := context.WithTimeout(ctx, gatherWait)
-	defer cancel()
-
+	// What is there is held first, or the GETs of the rest would push it out.
+	var lacking []*listed
 	for _, x := range pieces {
 		if !x.needed {
 			continue
 		}
 
+		if s := c.holdIfKnown(&x.piece); s != nil {
+			held = append(held, s)
+		} else {
+			lacking = append(lacking, x)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, gatherWait)
+	defer cancel()
+
+	for _, x := range lacking {
 		s := c.holdIfKnown(&x.piece)
 		if s == nil {
 			conn := c.link.dataConnection()
