@@ -35,6 +35,37 @@ func TestAConsumerThatLeavesBeforeItsRecordsComeHoldsNothing(t *testing.T) {
 	})
 }
 
+// Streams are counted in periods of 10 s, and the consumers here read in one, two or three of those.
+func TestAConsumerThatHasLeftTakesNoShares(t *testing.T) {
+	for _, pauses := range [][]time.Duration{{0}, {10}, {10, 0}, {10, 10}, {10, 10, 0}, {20, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := historyOf(t, 8, 3)
+			leaving := w.readFrom(w.mem, index.Options{})
+			staying := w.fetcher.NewConsumer()
+			fetch := func(consumer uint64) {
+				for _, p := range w.parts {
+					p.at, p.turns = 0, 0
+				}
+				if err := w.fetch(consumer); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			for _, seconds := range pauses {
+				fetch(leaving)
+				fetch(staying)
+				<-time.After(seconds * time.Second)
+			}
+			before := w.reader.Stats().Streams
+			w.fetcher.Leave(leaving)
+
+			if after := w.reader.Stats().Streams; before != 16 || after != 8 {
+				t.Errorf("pauses %d: expected 16 streams and then 8, found %d and %d", pauses, before, after)
+			}
+		})
+	}
+}
+
 func TestPartitionsThatHaveFailedHoldNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := historyOf(t, 8, 3)

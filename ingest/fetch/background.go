@@ -103,7 +103,7 @@ func (b *background) endPass(maxBytes int, minOne bool) outlook {
 		return outlook{throttled: true, holdUntil: b.req.until(coldStartWait)}
 	}
 
-	req := index.FetchRequest{Consumer: b.req.conn.consumer(b.cold.fetcher()), MaxBytes: int(size), MinOne: minOne}
+	req := index.FetchRequest{Consumer: b.req.conn.consumer(b.req.ctx, b.cold.fetcher()), MaxBytes: int(size), MinOne: minOne}
 	b.read = b.cold.start(b.req.ctx, wish, req, b.done)
 	return outlook{pending: true}
 }

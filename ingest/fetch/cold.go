@@ -109,8 +109,8 @@ type coldAnswer struct {
 }
 
 // start begins a read that admit has allowed. wake is signalled when it is done.
-func (c *coldReads) start(ctx context.Context, wish coldWish, req index.FetchRequest, wake signal) *coldRead {
-	ctx, cancel := context.WithCancel(ctx)
+func (c *coldReads) start(connected context.Context, wish coldWish, req index.FetchRequest, wake signal) *coldRead {
+	ctx, cancel := context.WithCancel(connected)
 	r := &coldRead{all: c, cancel: cancel, done: make(chan struct{}), memory: int64(req.MaxBytes), unsent: int64(req.MaxBytes)}
 	r.minOne = req.MinOne
 	req.Reads, req.MayGrow = wish.reads, wish.mayGrow
@@ -120,6 +120,9 @@ func (c *coldReads) start(ctx context.Context, wish coldWish, req index.FetchReq
 		defer close(r.done)
 
 		answers, stalled := c.fetcher().Fetch(ctx, req)
+		if connected.Err() != nil { // It could not leave during the fetch.
+			c.fetcher().Leave(req.Consumer)
+		}
 		if stalled {
 			r.stalledUntil = time.Now().Add(stalledRetry)
 		}

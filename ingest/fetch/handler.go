@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"context"
 	"log/slog"
 	"sync/atomic"
 	"time"
@@ -42,9 +43,10 @@ type Conn struct {
 	number atomic.Uint64
 }
 
-func (c *Conn) consumer(fetcher *index.Fetcher) uint64 {
-	if c.number.Load() == 0 {
-		c.number.CompareAndSwap(0, fetcher.NewConsumer())
+// consumer returns the connection's number. It leaves the fetcher when connected ends.
+func (c *Conn) consumer(connected context.Context, fetcher *index.Fetcher) uint64 {
+	if c.number.Load() == 0 && c.number.CompareAndSwap(0, fetcher.NewConsumer()) {
+		context.AfterFunc(connected, func() { fetcher.Leave(c.number.Load()) })
 	}
 	return c.number.Load()
 }
