@@ -1,9 +1,15 @@
 package index
 
 import (
+	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/tiering/object"
 )
 
 // Else they would still go one after the other, each for the time of a GET.
@@ -32,4 +38,45 @@ func TestAllGetsGoOnOnceAnObjectResponds(t *testing.T) {
 			t.Errorf("expected 1 GET before the response and %d after it, found %d and %d", gets, before, after)
 		}
 	})
+}
+
+// lateStore answers each GET in full after a delay.
+type lateStore struct {
+	object.Store
+	delay time.Duration
+}
+
+func (s lateStore) GetRange(ctx context.Context, key string, _ int64, p []byte) (int, error) {
+	select {
+	case <-time.After(s.delay):
+		return len(p), nil
+	case <-ctx.Done():
+		return 0, object.NewError("get", key, object.ErrUnavailable, ctx.Err())
+	}
+}
+
+// More GETs are wanted than there are connections, and each begins later than a GET should end.
+func TestAStoreThatBeginsLateIsNotTakenForOneThatHangs(t *testing.T) {
+	const connections, readers, getsEach = 4, 8, 20
+
+	for _, delay := range []time.Duration{2500 * time.Millisecond, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			r := NewReader(lateStore{delay: delay}, Options{Connections: connections})
+			defer r.Close()
+
+			var gets errgroup.Group
+			for i := range readers {
+				gets.Go(func() (err error) {
+					for n := 0; n < getsEach && err == nil; n++ {
+						err = r.link.get(t.Context(), strconv.Itoa(i), 0, make([]byte, 1), func([]byte) error { return nil })
+					}
+					return err
+				})
+			}
+
+			if err := gets.Wait(); err != nil || r.Stats().Failures > 4*readers {
+				t.Errorf("delay %v: %d GETs have ended, and %d were given up: %v", delay, r.Stats().Gets, r.Stats().Failures, err)
+			}
+		})
+	}
 }

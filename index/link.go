@@ -60,14 +60,15 @@ func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64
 	}
 	full := format.ObjectKey(l.o.Cluster, key)
 	got, joined, keep := 0, false, true
-	last, fruitless := time.Now(), 0
+	last, fruitless, doublings := time.Now(), 0, 0
 	for attempt, damaged := 0, 0; ; attempt++ {
 		leave, err := l.awaitTry(ctx, conn, key)
 		if err != nil {
 			return l.fail(key, at, p, errors.Join(err, object.ErrUnavailable))
 		}
-		n, err := l.attempt(ctx, full, at+int64(got), p[got:])
+		n, err := l.attempt(ctx, full, at+int64(got), p[got:], l.speed.should(len(p)-got)<<doublings)
 		if n == 0 && errors.Is(err, errTurn) {
+			doublings = min(doublings+1, doublingsMax) // Else no GET of a store that begins late would ever end.
 			l.hanging.hung(key, l.o.LoadTimeout)
 		} else if ctx.Err() == nil {
 			l.hanging.responded(key)
@@ -130,10 +131,11 @@ func (l *link) awaitTry(ctx context.Context, conn *connection, key string) (leav
 	return leave, err
 }
 
-func (l *link) attempt(ctx context.Context, full string, at int64, p []byte) (int, error) {
+// attempt makes one GET, which others wait for no longer than its turn.
+func (l *link) attempt(ctx context.Context, full string, at int64, p []byte, turn time.Duration) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.speed.allows(len(p), l.o.AttemptTimeout))
 	defer cancel()
-	ctx, end := l.conns.turn(ctx, l.speed.should(len(p)))
+	ctx, end := l.conns.turn(ctx, turn)
 	defer end()
 	start := time.Now()
 	n, err := l.getRange(ctx, full, at, p)

@@ -9,7 +9,11 @@ import (
 // known. Many readers may share a link that is slower than all of their GETs
 // together: those then become smaller and get more time, and none is cut off
 // while bytes come.
-type speed struct{ atomic.Int64 }
+type speed struct {
+	atomic.Int64
+	// took is how long whole GETs have lately taken, in nanoseconds. A store may be slow to begin, and then fast.
+	took atomic.Int64
+}
 
 const (
 	// speedBytes is the least that says something of the speed rather than of the
@@ -25,10 +29,16 @@ const (
 	// up to attemptMost times AttemptTimeout.
 	getPatience = 4
 	attemptMost = 10
+	// doublingsMax bounds how often a GET's turn doubles after tries that have brought nothing.
+	doublingsMax = 2
 )
 
 // saw notes n bytes that took d; cut: there would have been more.
 func (s *speed) saw(n int, d time.Duration, cut bool) {
+	if !cut {
+		s.took.Add((int64(d) - s.took.Load()) / speedShare)
+	}
+
 	if n < speedBytes && !cut || n <= 0 || d <= 0 {
 		return
 	}
@@ -50,10 +60,11 @@ func (s *speed) allows(n int, least time.Duration) time.Duration {
 
 // should is how long a GET of n bytes takes if all is well.
 func (s *speed) should(n int) time.Duration {
+	least := max(getWithin, 2*time.Duration(s.took.Load()))
 	if now := s.Load(); now > 0 {
-		return max(getWithin, time.Duration(2*float64(n)/float64(now)*float64(time.Second)))
+		return max(least, time.Duration(2*float64(n)/float64(now)*float64(time.Second)))
 	}
-	return getWithin
+	return least
 }
 
 // getSize is the size of GETs that do not take long.
