@@ -152,3 +152,18 @@ func TestOnlyCopiedOffsetsGoBack(t *testing.T) {
 		}
 	}
 }
+
+func TestTheDriftIsCopiedToATargetThatKnowsIt(t *testing.T) {
+	const drift = "thermocline.replay.max.drift.ms"
+	from := config{drift: {Key: drift, Value: new("60000"), Source: kmsg.ConfigSourceDynamicTopicConfig}}
+
+	changes, leftOut := (&topic{fromConfig: from, toConfig: config{drift: {Value: new("-1")}}}).settingsToCopy()
+	if len(changes) != 1 || *changes[0].Value != "60000" || len(leftOut) != 0 {
+		t.Errorf("expected the drift to be set, found %v and left out %v", changes, leftOut)
+	}
+
+	changes, leftOut = (&topic{fromConfig: from, toConfig: config{"thermocline.table": {}}}).settingsToCopy()
+	if len(changes) != 0 || len(leftOut) != 1 {
+		t.Errorf("an older target: expected the drift to be named as left out, found %v and %v", changes, leftOut)
+	}
+}

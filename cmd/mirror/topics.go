@@ -43,9 +43,12 @@ func (c config) own(name string) bool { return c[name].Source == kmsg.ConfigSour
 
 func (c config) compacts() bool { return strings.Contains(c.value("cleanup.policy"), "compact") }
 
-// refuses tells the values that brokers before 0.2.0 refuse, together with all else in the request.
-// Those brokers describe no thermocline.table.
+// refuses tells the values that older brokers refuse, together with all else in the request.
+// Those before 0.2.0 describe no thermocline.table.
 func (c config) refuses(name, value string) bool {
+	if _, known := c[name]; name == settings.ReplayMaxDrift {
+		return !known
+	}
 	if _, newer := c["thermocline.table"]; newer {
 		return false
 	}
@@ -66,7 +69,7 @@ func (t *topic) settingsToCopy() (changes []kadm.AlterConfig, leftOut []string) 
 		value, own := t.fromConfig[name].Value, t.fromConfig.own(name)
 		row, known := settings.OfTopics.Lookup(name)
 		switch {
-		case value == nil || strings.HasPrefix(name, "thermocline."):
+		case value == nil || strings.HasPrefix(name, "thermocline.") && name != settings.ReplayMaxDrift:
 		case !known || aboutReplicas(name) || t.toConfig.refuses(name, *value) || settings.CheckTopic(map[string]string{name: *value}, settings.Limits{}) != nil:
 			if own {
 				leftOut = append(leftOut, name+"="+*value)

@@ -136,7 +136,7 @@ func (c topicConfig) whole(name string) int64 { return number(c.text(name)) }
 
 // MaxDrift is how far a topic's cold partitions may be ahead of the slowest one in a fetch. It is 0 for any distance.
 func MaxDrift(config map[string]string) time.Duration {
-	text, set := config[replayMaxDrift]
+	text, set := config[ReplayMaxDrift]
 	if !set {
 		return 0
 	}

@@ -28,7 +28,8 @@ const (
 // Roll is the topic config whose change has the topic sealed and uploaded at once.
 const Roll = "thermocline.roll"
 
-const replayMaxDrift = "thermocline.replay.max.drift.ms"
+// ReplayMaxDrift names the setting that keeps cold partitions in step.
+const ReplayMaxDrift = "thermocline.replay.max.drift.ms"
 
 const internalSegmentBytes = "internal.segment.bytes"
 
@@ -74,7 +75,7 @@ var OfTopics = atRunTime(
 	text(ackFrom, "disk", "memory: acks=all is acknowledged once all of three in-sync replicas hold a record, before they have synced it. It is lost if two brokers crash within the time of a sync. Transactions wait for the disk. Specific to Thermocline.").oneOf("disk", "memory").foreign(),
 	integer(EpochBase, "0", 0, "Leader epochs below this are those of the cluster that the topic was mirrored from. It is given when the topic is made, and stays. Specific to Thermocline.").upTo(1<<30).state(),
 	text(MirrorOf, "", "The topic of another cluster that thermocline mirror copies into this one. Until it is deleted, which is the cut-over, producers are refused, and retention and compaction rest. Specific to Thermocline.").state(),
-	long(replayMaxDrift, "-1", -1, "How far a partition that is read from the object store may be ahead of the slowest one in the same fetch, by the timestamps of their records. Only topics with this setting count. -1: any distance. Not one of Kafka's.").upTo(100*366*86_400_000).foreign(),
+	long(ReplayMaxDrift, "-1", -1, "How far a partition that is read from the object store may be ahead of the slowest one in the same fetch, by the timestamps of their records. Only topics with this setting count. -1: any distance. Not one of Kafka's.").upTo(100*366*86_400_000).foreign(),
 	long(Roll, "0", 0, "A change of this number makes the brokers seal, upload and trim the topic at once (thermocline topic roll). Specific to Thermocline.").state(),
 	text("thermocline.table", "off", "Keeps a copy of the topic as an Iceberg table in the bucket. bytes: values stay as they are; text: they are strings; schema: they are decoded into columns by the schema registry. off removes the table. Not one of Kafka's.").oneOf("off", "bytes", "text", "schema").foreign(),
 	text(TableDeleted, "", "The offsets up to which DeleteRecords has deleted, for a table that outlives its topic's records. The brokers set it. Specific to Thermocline.").state(),
