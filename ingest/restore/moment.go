@@ -298,7 +298,8 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 
 	if p.Cut.Number == 0 {
 		if len(newer) == 0 {
-			return nil, fmt.Errorf("%s has no snapshot of a shard yet: brokers write the first some minutes after they began", o.Store)
+			return nil, fmt.Errorf("%s has no snapshot of a shard yet for cluster %s, which its %s names: brokers write the first some minutes after they began",
+				o.Store, p.Cluster, format.MarkerKey)
 		}
 		lacksSnapshot := func(id uint32) bool {
 			_, ok := newer[id]
