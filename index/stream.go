@@ -16,8 +16,8 @@ type stream struct {
 	batchBytes int
 	// local tells that its last answer was read from the local disk into memory.
 	local bool
-	// counted is the period in which traffic has last counted it, and countedBefore the one before that.
-	counted, countedBefore int64
+	// counted has the last two periods in which traffic has counted it.
+	counted struct{ last, before int64 }
 	// listing is of a caller of Read. A Fetcher has one for all partitions of a consumer.
 	listing relisting
 }
@@ -104,8 +104,8 @@ func (t *traffic) count(s *stream, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if t.turnTo(now); s.counted != t.period {
-		s.counted, s.countedBefore = t.period, s.counted
+	if t.turnTo(now); s.counted.last != t.period {
+		s.counted.last, s.counted.before = t.period, s.counted.last
 		t.current++
 	}
 }
@@ -116,10 +116,10 @@ func (t *traffic) uncount(s *stream, now time.Time) {
 	defer t.mu.Unlock()
 
 	t.turnTo(now)
-	if s.counted == t.period {
+	if s.counted.last == t.period {
 		t.current--
 	}
-	if s.counted == t.period-1 || s.countedBefore == t.period-1 {
+	if s.counted.last == t.period-1 || s.counted.before == t.period-1 {
 		t.previous--
 	}
 }
