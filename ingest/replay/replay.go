@@ -312,7 +312,7 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 		return at, why
 	}
 	if moved, err := p.r.elsewhere(ctx, p.p); err != nil || moved {
-		if err == nil && at < min(p.p.LogStart, p.expected) {
+		if err == nil && at < p.p.LogStart { // Old records may have lain behind newer ones.
 			p.lose(at, min(p.p.LogStart, p.end), errOvertaken)
 		}
 		p.noteCompaction(at)

@@ -1,0 +1,90 @@
+package replay
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/tiering/object"
+)
+
+// segmentsAt writes a segment for each timestamp, with one record that fills a read. It returns their keys.
+func (l *living) segmentsAt(times ...int64) (keys []string) {
+	for _, at := range times {
+		l.write(0, make([]byte, readBytes), at)
+		keys = append(keys, l.upload(true))
+	}
+	l.snapshot()
+	return keys
+}
+
+// overtaken replays the topic after an object was deleted. meanwhile changes what the replay's next look finds.
+func (l *living) overtaken(o Options, deleted string, meanwhile func(*Partition)) ([]string, []Lost) {
+	o.Again = func(ctx context.Context) (*Topic, error) {
+		now, err := Find(ctx, l.store, "events", time.Time{})
+		if err == nil {
+			meanwhile(&now.Partitions[0])
+		}
+		return now, err
+	}
+
+	got, r := l.replay(o, func() {
+		_, err := l.store.Delete(l.t.Context(), []string{deleted})
+		l.must(err)
+	})
+	return got, r.Lost()
+}
+
+// Only compaction that has seen records beyond the replay's end can have cost a key.
+func TestWhatCompactionHasKeptIsReadToTheEnd(t *testing.T) {
+	const end = 4
+	for cleanedTo, want := range map[int64][]Lost{
+		end:     nil,
+		end + 1: {{Partition: 0, From: 1, To: 1, Err: errCompacted}},
+	} {
+		l := newLiving(t)
+		rewritten := l.segmentsAt(10, 11, 12, 13)[1]
+		body := make([]byte, 2*readBytes)
+		n, err := l.store.GetRange(t.Context(), rewritten, 0, body)
+		l.must(err)
+
+		got, lost := l.overtaken(Options{From: Always, To: Forever}, rewritten, func(p *Partition) {
+			p.cleanedTo = cleanedTo
+			l.put(strings.TrimPrefix(rewritten, cluster+"/"), body[:n])
+		})
+		if len(got) != end || !slices.Equal(lost, want) {
+			t.Errorf("cleaned to %d: expected all records and %+v, found %q and %+v", cleanedTo, want, got, lost)
+		}
+	}
+}
+
+// Running the replay again helps against compaction, but not against a lost object.
+func TestALostObjectIsNotBlamedOnCompaction(t *testing.T) {
+	l := newLiving(t)
+	keys := l.segmentsAt(10, 11, 12)
+
+	_, lost := l.overtaken(Options{From: Always, To: Forever}, keys[1], func(p *Partition) { p.cleanedTo = 4 })
+
+	compacted := Lost{Partition: 0, From: 1, To: 1, Err: errCompacted}
+	if len(lost) != 2 || lost[0] != compacted || lost[1].To != 2 || !errors.Is(lost[1].Err, object.ErrNotFound) {
+		t.Errorf("expected %+v and then the loss of offset 1, found %+v", compacted, lost)
+	}
+}
+
+// The trim has taken an old record that lay behind a new one.
+func TestWhatATrimHasTakenBehindANewRecordIsNamed(t *testing.T) {
+	for _, scanToEnd := range []bool{false, true} {
+		l := newLiving(t)
+		keys := l.segmentsAt(10, 100, 11, 12)
+
+		got, lost := l.overtaken(Options{From: Always, To: 50, ScanToEnd: scanToEnd}, keys[2], func(p *Partition) { p.LogStart = 3 })
+
+		want := []Lost{{Partition: 0, From: 2, To: 3, Err: errOvertaken}}
+		if !slices.Equal(got, []string{"0/00@10", "0/03@12"}) || !slices.Equal(lost, want) {
+			t.Errorf("ScanToEnd %v: expected two records and %+v, found %q and %+v", scanToEnd, want, got, lost)
+		}
+	}
+}
