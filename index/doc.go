@@ -48,8 +48,8 @@
 // Everything that arrives is verified by checksum before anyone sees it.
 // Connections are given out in order, and a GET that takes longer than it should
 // gives its one to who waits: objects that hang do not stop the reading of others.
-// Such an object is then tried by one GET at a time (hanging.go). A try that has brought nothing
-// doubles the next one's time, and GETs that end tell how long the store takes now (speed.go).
+// Such an object is then tried by one GET at a time (hanging.go). One GET of all such objects
+// gets a longer turn, and GETs that end tell how long the store takes now (speed.go).
 //
 // A GET that takes longer than all but a few of its size is asked for once more, on a
 // connection that nobody waits for; the first answer counts. That is one GET in twenty at

@@ -80,3 +80,22 @@ func TestAStoreThatBeginsLateIsNotTakenForOneThatHangs(t *testing.T) {
 		})
 	}
 }
+
+// Objects that have hung for long keep their connections no longer than at first.
+func TestManyObjectsThatHangDelayAnotherByOneTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewReader(hangingStore{}, Options{Connections: 4})
+		defer r.Close()
+		sound := func([]byte) error { return nil }
+		for i := range 5 {
+			r.spawn(func() { _ = r.link.get(r.life, strconv.Itoa(i)+" hangs", 0, make([]byte, 1), sound) })
+		}
+
+		for began := time.Now(); time.Since(began) < 40*time.Second; <-time.After(time.Second / 3) {
+			asked := time.Now()
+			if err := r.link.get(t.Context(), "x", 0, make([]byte, 1), sound); err != nil || time.Since(asked) > getWithin+turnLook {
+				t.Fatalf("after %v, a sound object has taken %v: %v", asked.Sub(began), time.Since(asked), err)
+			}
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"thermocline/tiering/format"
@@ -20,6 +21,8 @@ type link struct {
 	hanging hangingObjects
 	speed   speed // of one connection
 	tails   tails // of the delays of GETs
+	// hasLongTurn is set while a GET finds out whether the store is only late.
+	hasLongTurn atomic.Bool
 	// room has the memory for what is asked for twice.
 	room interface {
 		borrow(n int) bool
@@ -60,15 +63,14 @@ func (l *link) getOn(ctx context.Context, conn *connection, key string, at int64
 	}
 	full := format.ObjectKey(l.o.Cluster, key)
 	got, joined, keep := 0, false, true
-	last, fruitless, doublings := time.Now(), 0, 0
+	last, fruitless, hung := time.Now(), 0, false
 	for attempt, damaged := 0, 0; ; attempt++ {
 		leave, err := l.awaitTry(ctx, conn, key)
 		if err != nil {
 			return l.fail(key, at, p, errors.Join(err, object.ErrUnavailable))
 		}
-		n, err := l.attempt(ctx, full, at+int64(got), p[got:], l.speed.should(len(p)-got)<<doublings)
-		if n == 0 && errors.Is(err, errTurn) {
-			doublings = min(doublings+1, doublingsMax) // Else no GET of a store that begins late would ever end.
+		n, err := l.attempt(ctx, full, at+int64(got), p[got:], hung)
+		if hung = n == 0 && errors.Is(err, errTurn); hung {
 			l.hanging.hung(key, l.o.LoadTimeout)
 		} else if ctx.Err() == nil {
 			l.hanging.responded(key)
@@ -131,8 +133,15 @@ func (l *link) awaitTry(ctx context.Context, conn *connection, key string) (leav
 	return leave, err
 }
 
-// attempt makes one GET, which others wait for no longer than its turn.
-func (l *link) attempt(ctx context.Context, full string, at int64, p []byte, turn time.Duration) (int, error) {
+// attempt makes one GET, which others wait for no longer than its turn. hung tells that the try before has brought nothing.
+func (l *link) attempt(ctx context.Context, full string, at int64, p []byte, hung bool) (int, error) {
+	// Without a long turn, no GET of a store that begins late would ever end. With many, objects that hang would take all connections.
+	turn := l.speed.should(len(p))
+	if hung && l.hasLongTurn.CompareAndSwap(false, true) {
+		defer l.hasLongTurn.Store(false)
+		turn *= longTurn
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, l.speed.allows(len(p), l.o.AttemptTimeout))
 	defer cancel()
 	ctx, end := l.conns.turn(ctx, turn)

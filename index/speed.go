@@ -29,8 +29,8 @@ const (
 	// up to attemptMost times AttemptTimeout.
 	getPatience = 4
 	attemptMost = 10
-	// doublingsMax bounds how often a GET's turn doubles after tries that have brought nothing.
-	doublingsMax = 2
+	// longTurn times its usual turn is what one GET at a time gets, after a try that has brought nothing.
+	longTurn = 4
 )
 
 // saw notes n bytes that took d; cut: there would have been more.
