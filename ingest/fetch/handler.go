@@ -41,6 +41,19 @@ type Conn struct {
 	orders    orders
 	// number is from Fetcher.NewConsumer, or 0 before the first cold read.
 	number atomic.Uint64
+	// firstCold is when its first fetch of cold records began.
+	firstCold atomic.Pointer[time.Time]
+}
+
+// arrivalTime is how long a consumer's partitions take to join its fetches. librdkafka adds each once it has its offset.
+const arrivalTime = time.Second
+
+// beginsColdReads tells whether a fetch of cold records is among the connection's first.
+func (c *Conn) beginsColdReads(began time.Time) bool {
+	if c.firstCold.Load() == nil {
+		c.firstCold.CompareAndSwap(nil, new(began))
+	}
+	return began.Sub(*c.firstCold.Load()) < arrivalTime
 }
 
 // consumer returns the connection's number. It leaves the fetcher when connected ends.

@@ -63,7 +63,7 @@ func TestWaitingForATurnIsNoErrorWithoutMinBytes(t *testing.T) {
 	fillHours(t, s, row, 1, 9)
 	s.Cluster.Replicas[1].Tier(t, s.Cold)
 
-	got := ask(dial(t, s.Addr), withoutMinBytes(row, 0, 0))
+	got := askUntilRecords(t, dial(t, s.Addr), withoutMinBytes(row, 0, 0))
 	if !slices.Equal(batchesOf(got), []int64{1, 0}) || got.Topics[0].Partitions[1].ErrorCode != 0 {
 		t.Errorf("expected one batch of the first partition and no error, found %+v", got.Topics)
 	}

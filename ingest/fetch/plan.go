@@ -121,7 +121,9 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 	}
 
 	// Each leader sends its partitions to a reader in its own time. Nothing tells how many topics are yet to come.
-	work.wish.mayGrow = h.o.Leaders != nil
+	// At a leader only a connection's first replay waits, or a consumer near the tail might never catch up.
+	isFirst := len(work.wish.reads) > 0 && req.conn.beginsColdReads(req.began)
+	work.wish.mayGrow = h.o.Leaders != nil || isFirst && !req.skipsWhenEmpty(len(located.partitions))
 
 	ahead := work.endPass(coldRoom(req, room, len(work.wish.reads)))
 	if ahead.awaitsStore() && req.skipsWhenEmpty(len(located.partitions)) {

@@ -47,6 +47,43 @@ func batchesOf(r *kmsg.FetchResponse) []int64 {
 	return counts
 }
 
+// askUntilRecords repeats a fetch while a replay waits for more partitions. That wait is no error.
+func askUntilRecords(t *testing.T, conn *wiretest.Client, req *kmsg.FetchRequest) *kmsg.FetchResponse {
+	t.Helper()
+	for began := time.Now(); time.Since(began) < time.Minute; {
+		got := ask(conn, req)
+		if slices.ContainsFunc(got.Topics[0].Partitions, func(p kmsg.FetchResponseTopicPartition) bool { return len(p.RecordBatches) > 0 || p.ErrorCode != 0 }) {
+			return got
+		}
+	}
+
+	t.Fatal("no records have come within a minute")
+	return nil
+}
+
+// librdkafka's first fetch has only the partitions whose offsets it has got by then.
+func TestALeaderWaitsForMorePartitionsOnceForAConnection(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 2, map[string]string{"thermocline.replay.max.drift.ms": "0"})
+	fillHours(t, s, row, 0, 1)
+	fillHours(t, s, row, 1, 1)
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	conn, req := dial(t, s.Addr), fetchRequest(12, row, 0, 0)
+	req.MaxWaitMillis = 20_000
+	began := time.Now()
+	if askUntilRecords(t, conn, req); time.Since(began) < arrivalTime {
+		t.Errorf("the first replay has got records after %v, expected %v", time.Since(began), arrivalTime)
+	}
+
+	if got := batchesOf(ask(conn, req)); !slices.Equal(got, []int64{1, 1}) {
+		t.Errorf("expected the second replay to begin at once, found %v batches", got)
+	}
+	if got := batchesOf(ask(dial(t, s.Addr), withoutMinBytes(row, 0))); got[0] != 1 {
+		t.Errorf("a client that skips an offset at an empty response has got %v batches", got)
+	}
+}
+
 func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
 	for drift, want := range map[string][]int64{"7200000": {3, 0, 0}, "0": {1, 0, 0}, "-1": {4, 2, 0}} {
 		s := startServer(t, ingesttest.NewCluster(1), nil)
@@ -59,7 +96,7 @@ func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
 		for fetches := 0; !slices.Equal(offsets, []int64{4, 2, 0}); fetches++ {
 			req := fetchRequest(12, row, offsets...)
 			req.MaxWaitMillis = 20_000
-			got := batchesOf(ask(w, req))
+			got := batchesOf(askUntilRecords(t, w, req))
 			if fetches == 0 && !slices.Equal(got, want) || fetches == 10 {
 				t.Fatalf("drift %s, fetch %d: found %v batches at %v, and expected %v at first", drift, fetches, got, offsets, want)
 			}
