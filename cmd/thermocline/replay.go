@@ -186,6 +186,10 @@ func (r *replaying) run(cmd *cobra.Command, names []string) (err error) {
 		if err := r.choose(t); err != nil {
 			return err
 		}
+		if t.Deleted {
+			_, _ = fmt.Fprintf(cmd.ErrOrStderr(), "note: topic %s was deleted, and these are the records that it had. "+
+				"If it has just been created again, try again in a minute\n", cli.Shown(t.Name))
+		}
 	}
 	var missing promotedEnds
 	if r.promoted != "" {
@@ -269,7 +273,8 @@ func tellUnread(out io.Writer, run replay.Several) {
 // awaitUploads keeps records that are still on their way into the bucket from being called lost.
 func awaitUploads(ctx context.Context, topics []*replay.Topic, options func(*replay.Topic) replay.Options, said io.Writer) {
 	waiting := sync.OnceFunc(func() {
-		_, _ = fmt.Fprintln(said, "The newest records are not in the bucket: waiting to see whether the cluster still uploads them.")
+		_, _ = fmt.Fprintln(said, "The newest records were not in the bucket, so the output lacks them: a later replay has those that arrive.\n"+
+			"Waiting to see whether the cluster still uploads them.")
 	})
 
 	for _, t := range topics {

@@ -132,7 +132,7 @@ func TestCompactionThatOvertakesAReplayIsNamed(t *testing.T) {
 	later.write(0, nil, 12)
 	kept := later.upload(true, 1)
 	v, _ := later.set.View(key(0))
-	later.do(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 3}}})
+	later.do(&partition.MarkCleaned{Partitions: []partition.Cleaned{{Ref: v.Ref, UpTo: 1}}}) // The round has not ended.
 	later.snapshot()
 
 	again := func(ctx context.Context) (*Topic, error) { return Find(ctx, later.store, "events", time.Time{}) }

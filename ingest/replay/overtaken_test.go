@@ -41,7 +41,7 @@ func (l *living) overtaken(o Options, deleted string, meanwhile func(*Partition)
 // Only compaction that has seen records beyond the replay's end can have cost a key.
 func TestWhatCompactionHasKeptIsReadToTheEnd(t *testing.T) {
 	const end = 4
-	for cleanedTo, want := range map[int64][]Lost{
+	for cleaned, want := range map[int64][]Lost{
 		end:     nil,
 		end + 1: {{Partition: 0, From: 1, To: 1, Err: errCompacted}},
 	} {
@@ -52,11 +52,11 @@ func TestWhatCompactionHasKeptIsReadToTheEnd(t *testing.T) {
 		l.must(err)
 
 		got, lost := l.overtaken(Options{From: Always, To: Forever}, rewritten, func(p *Partition) {
-			p.cleanedTo = cleanedTo
+			p.Cleaned = cleaned
 			l.put(strings.TrimPrefix(rewritten, cluster+"/"), body[:n])
 		})
 		if len(got) != end || !slices.Equal(lost, want) {
-			t.Errorf("cleaned to %d: expected all records and %+v, found %q and %+v", cleanedTo, want, got, lost)
+			t.Errorf("cleaned to %d: expected all records and %+v, found %q and %+v", cleaned, want, got, lost)
 		}
 	}
 }
@@ -66,7 +66,7 @@ func TestALostObjectIsNotBlamedOnCompaction(t *testing.T) {
 	l := newLiving(t)
 	keys := l.segmentsAt(10, 11, 12)
 
-	_, lost := l.overtaken(Options{From: Always, To: Forever}, keys[1], func(p *Partition) { p.cleanedTo = 4 })
+	_, lost := l.overtaken(Options{From: Always, To: Forever}, keys[1], func(p *Partition) { p.Cleaned = 4 })
 
 	compacted := Lost{Partition: 0, From: 1, To: 1, Err: errCompacted}
 	if len(lost) != 2 || lost[0] != compacted || lost[1].To != 2 || !errors.Is(lost[1].Err, object.ErrNotFound) {

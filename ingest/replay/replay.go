@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -101,7 +102,31 @@ func (r *Replay) Progress() Progress { return Several{r}.Progress() }
 func (r *Replay) Lost() []Lost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append([]Lost(nil), r.lost...)
+	return append(slices.Clone(r.lost), r.undecided()...)
+}
+
+var errUndecided = errors.New("the end of their transaction may be among what is lost, so it counts as aborted")
+
+// undecided names the transactions that were left out because a partition's last records are lost.
+func (r *Replay) undecided() (lost []Lost) {
+	if !r.o.ReadCommitted {
+		return nil
+	}
+
+	cutShort := map[int32]bool{}
+	for _, l := range r.topic.Lost {
+		cutShort[l.Key.Partition] = true
+	}
+
+	for _, p := range r.topic.Partitions {
+		if !cutShort[p.Number] || len(p.Unended) == 0 {
+			continue
+		}
+
+		oldest := slices.MinFunc(p.Unended, func(a, b format.AbortedTransaction) int { return cmp.Compare(a.FirstOffset, b.FirstOffset) })
+		lost = append(lost, Lost{p.Number, oldest.FirstOffset, oldest.FirstOffset, errUndecided})
+	}
+	return lost
 }
 
 // Run reads all partitions, and returns when they have ended. sink makes the Sink of a
@@ -296,7 +321,7 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	}
 	now, ok := r.moved[p.Number]
 	if ok {
-		p.Partition, p.cleanedTo = now.Partition, now.cleanedTo
+		p.Partition = now.Partition
 	}
 	return ok, nil
 }
@@ -332,11 +357,12 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 // errOvertaken names a hole in the middle of the output, which nobody would expect of retention.
 var errOvertaken = errors.New("retention or a trim has deleted them while the replay ran")
 
-var errCompacted = errors.New("compaction has overtaken the replay, and may have replaced them with records that were written since it began: run it again")
+var errCompacted = errors.New("compaction may have overtaken the replay, and replaced them with records that were written since it began: run it again")
 
 // noteCompaction names the offsets from at on, if records beyond the replay's end may have replaced some of them.
+// Nothing tells how far a round that is under way has looked, so any newer record of a compacted partition counts.
 func (p *reading) noteCompaction(at int64) {
-	if p.compacted || p.p.cleanedTo <= p.end {
+	if p.compacted || p.p.Cleaned <= p.end {
 		return
 	}
 	p.compacted = true

@@ -38,6 +38,8 @@ type Topic struct {
 	Lost []partition.Lost
 	// Gaps are the losses that have no offsets: of the whole topic, or of a checkpoint.
 	Gaps []restore.Gap
+	// Deleted tells that Find has not found the name in use, and has taken the last topic that had it.
+	Deleted bool
 
 	// gapped are the partitions of which the bucket has lost something that it had.
 	gapped map[int32]bool
@@ -50,9 +52,6 @@ type Partition struct {
 	// Unended are the transactions with records in the store and no marker there: they were
 	// under way at its end, or when the cluster was restored.
 	Unended []format.AbortedTransaction
-
-	// cleanedTo is the offset up to which compaction has finished.
-	cleanedTo int64
 }
 
 // Find looks a topic up: as it is in the bucket now, or as it was at a time, as far back
@@ -85,19 +84,26 @@ func findIn(ctx context.Context, plan *restore.Plan, store object.Store, name st
 	if i := slices.IndexFunc(plan.Topics, func(t *metadata.Topic) bool { return t.Name == name }); i >= 0 {
 		return collect(plan, store, name, plan.Topics[i].ID)
 	}
-	// It was deleted, and may still be in snapshots. Shards forget it at different moments, so what they
-	// have may be a part of it. A checkpoint has it whole.
+
+	t, err := findHeld(ctx, plan, store, name)
+	if err != nil {
+		return nil, err
+	}
+	t.Deleted = true
+	return t, nil
+}
+
+// findHeld finds the last topic of a name, which was deleted and may still be in snapshots. Shards forget it at
+// different moments, so they may have a part of it, or an earlier topic of that name. A checkpoint has it whole.
+func findHeld(ctx context.Context, plan *restore.Plan, store object.Store, name string) (*Topic, error) {
 	t, err := collect(plan, store, name, held(plan, name))
 	if err != nil {
 		return nil, err
 	}
-	err = past(ctx, store, plan.Cluster, name, func(c *format.Cut, row *metadata.Topic) (bool, error) {
-		if row.ID != t.ID || len(row.Shards) <= len(t.Partitions) {
-			return row.ID != t.ID, nil
-		}
-		whole, err := find(ctx, store, c, row)
-		if err == nil {
-			t = whole
+
+	err = past(ctx, store, plan.Cluster, name, func(c *format.Cut, last *metadata.Topic) (_ bool, err error) {
+		if last.ID != t.ID || len(last.Shards) > len(t.Partitions) {
+			t, err = find(ctx, store, c, last)
 		}
 		return false, err
 	})
@@ -277,8 +283,7 @@ func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest) {
 		Partition: index.Partition{
 			Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
 		},
-		Unended:   v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
-		cleanedTo: v.CleanedTo,
+		Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
 	})
 }
 

@@ -68,7 +68,8 @@ func (p *moment) open(ctx context.Context, o *Options) (err error) {
 	}
 
 	err = p.choose(ctx, o)
-	if errors.Is(err, ErrNothing) && p.readOnly && o.To.IsZero() { // the first release wrote no checkpoints
+	noCheckpoint := errors.Is(err, ErrNothing) || damaged(err) && p.newest == nil && p.fixed == 0
+	if noCheckpoint && p.readOnly && o.To.IsZero() { // the first release wrote none
 		p.Cut = &format.Cut{Cluster: p.Cluster}
 		p.newest = &format.Cut{}
 		err = nil
