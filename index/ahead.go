@@ -78,7 +78,7 @@ func (a *readAhead) expect(ctx context.Context, reading []*forecast, others func
 	size := a.getSize(&l, allowed)
 	pieces := make([]*listed, len(l.pieces))
 	for i, x := range l.inOrder() {
-		x.getSize = size
+		x.getSize, x.by = size, last
 		pieces[i] = x.listed
 	}
 

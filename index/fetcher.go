@@ -101,13 +101,15 @@ func (f *Fetcher) Close() { f.close() }
 // NewConsumer returns a number that no other consumer has. It is never 0, and need not be given back.
 func (f *Fetcher) NewConsumer() uint64 { return f.numbered.Add(1) }
 
-// Leave forgets a consumer, so that its partitions' shares of the cache go to others at once. Without it,
+// Leave forgets a consumer, so that its read-ahead stops and its shares of the cache go to others. Without it,
 // that takes up to 20 s. It has no effect during a Fetch of that consumer.
 func (f *Fetcher) Leave(consumer uint64) {
 	c, known := f.consumers.take(consumer)
 	if !known || f.ahead == nil {
 		return
 	}
+
+	f.ahead.data.withdraw(&c.listing)
 
 	now := time.Now()
 	for _, m := range c.members {

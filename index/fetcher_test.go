@@ -66,6 +66,30 @@ func TestAConsumerThatHasLeftTakesNoShares(t *testing.T) {
 	}
 }
 
+func TestReadAheadStopsWhenItsConsumerLeaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const connections = 2
+		w := historyOf(t, 8, 70)
+		w.maxBytes = 600 << 10
+		slow := faulty.New(w.mem, 1)
+		slow.SetLink(faulty.Link{FirstByte: 10 * time.Millisecond})
+
+		consumer := w.readFrom(slow, index.Options{Connections: connections})
+		for w.progress() == 0 {
+			if err := w.fetch(consumer); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w.fetcher.Leave(consumer)
+
+		before := w.reader.Stats().Gets
+		<-time.After(time.Minute)
+		if more := w.reader.Stats().Gets - before; more > connections {
+			t.Errorf("%d GETs have ended after the consumer left, expected only the %d that were under way", more, connections)
+		}
+	})
+}
+
 func TestPartitionsThatHaveFailedHoldNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := historyOf(t, 8, 3)

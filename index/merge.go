@@ -19,8 +19,10 @@ type listed struct {
 	needed bool
 	// getSize is the size that its GET should have.
 	getSize int64
-	at      time.Time
-	gone    bool // It has left the listing.
+	// by stands for the consumer that has listed it last, at that time.
+	by   *relisting
+	at   time.Time
+	gone bool // It has left the listing.
 }
 
 // listing has the listed pieces of all consumers.
@@ -88,10 +90,13 @@ func (l *listing) sweep(now time.Time) {
 		return
 	}
 	l.swept = now
+	l.removeIf(func(x *listed) bool { return now.Sub(x.at) > streamActive })
+}
 
+func (l *listing) removeIf(unwanted func(*listed) bool) {
 	for key, all := range l.byObject {
 		l.replace(key, slices.DeleteFunc(all, func(x *listed) bool {
-			x.gone = now.Sub(x.at) > streamActive
+			x.gone = unwanted(x)
 			return x.gone
 		}))
 	}
@@ -245,6 +250,13 @@ func (c *dataCache) list(pieces []*listed) {
 			c.listing.add(new(*x))
 		}
 	}
+}
+
+// withdraw takes out what a consumer has listed, so that read-ahead stops when it leaves.
+func (c *dataCache) withdraw(by *relisting) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.listing.removeIf(func(x *listed) bool { return x.by == by })
 }
 
 func (c *dataCache) holdIfKnown(x *piece) *span {

@@ -91,6 +91,8 @@ func (t *traffic) turnTo(now time.Time) {
 	period := now.UnixNano() / int64(streamActive)
 	switch period {
 	case t.period:
+	case t.period - 1: // The caller has read the clock before another one came.
+		return
 	case t.period + 1:
 		t.previous, t.current = t.current, 0
 	default:
