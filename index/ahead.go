@@ -89,6 +89,13 @@ func (a *readAhead) expect(ctx context.Context, reading []*forecast, others func
 	return held
 }
 
+// withdraw takes out what a consumer has listed, so that read-ahead stops when it leaves.
+func (a *readAhead) withdraw(by *relisting) {
+	a.data.mu.Lock()
+	defer a.data.mu.Unlock()
+	a.data.listing.removeIf(func(x *listed) bool { return x.by == by })
+}
+
 func noOthers() []*forecast { return nil }
 
 // getSize is the size of a consumer's GETs. There are several at a time while there are more connections than streams.

@@ -109,7 +109,7 @@ func (f *Fetcher) Leave(consumer uint64) {
 		return
 	}
 
-	f.ahead.data.withdraw(&c.listing)
+	f.ahead.withdraw(&c.listing)
 
 	now := time.Now()
 	for _, m := range c.members {

@@ -252,13 +252,6 @@ func (c *dataCache) list(pieces []*listed) {
 	}
 }
 
-// withdraw takes out what a consumer has listed, so that read-ahead stops when it leaves.
-func (c *dataCache) withdraw(by *relisting) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.listing.removeIf(func(x *listed) bool { return x.by == by })
-}
-
 func (c *dataCache) holdIfKnown(x *piece) *span {
 	c.mu.Lock()
 	defer c.mu.Unlock()
