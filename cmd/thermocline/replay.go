@@ -376,7 +376,7 @@ const lostShown = 20
 func tellAllLost(out io.Writer, topics []*replay.Topic, run replay.Several) error {
 	var errs []error
 	for i, t := range topics {
-		err := tellLost(out, t, run[i].Lost())
+		err := tellLost(out, t, append(run[i].Lost(), run[i].Undecided()...))
 		if err != nil && len(topics) > 1 {
 			err = fmt.Errorf("topic %s: %w", cli.Shown(t.Name), err)
 		}

@@ -90,7 +90,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		return fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w", cli.Shown(name), err)
 	}
 	back.print(cmd.OutOrStdout(), name)
-	return tellLost(said, topic, run.Lost())
+	return tellLost(said, topic, append(run.Lost(), run.Undecided()...))
 }
 
 // prepareTopic makes the topic as it was, unless it is there. A dry run makes the same checks, and nothing else.

@@ -102,13 +102,13 @@ func (r *Replay) Progress() Progress { return Several{r}.Progress() }
 func (r *Replay) Lost() []Lost {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append(slices.Clone(r.lost), r.undecided()...)
+	return append([]Lost(nil), r.lost...)
 }
 
 var errUndecided = errors.New("the end of their transaction may be among what is lost, so it counts as aborted")
 
-// undecided names the transactions that were left out because a partition's last records are lost.
-func (r *Replay) undecided() (lost []Lost) {
+// Undecided names the transactions that were left out because a partition's last records are among Topic.Lost.
+func (r *Replay) Undecided() (lost []Lost) {
 	if !r.o.ReadCommitted {
 		return nil
 	}

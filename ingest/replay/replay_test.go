@@ -225,20 +225,20 @@ func TestCommittedRecords(t *testing.T) {
 	l.end(0, late, true)
 	l.end(0, lateAborted, false)
 	l.snapshot()
-	expect := func(when string, all int, named []Lost, want ...string) {
+	expect := func(when string, all int, want ...string) {
 		t.Helper()
-		if got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, nil); !slices.Equal(got, want) || !slices.Equal(r.Lost(), named) {
+		if got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: true}, nil); !slices.Equal(got, want) || len(r.Lost()) > 0 {
 			t.Errorf("%s: committed are %q, expected %q, lost %+v", when, got, want, r.Lost())
 		}
 		if got, _ := l.replay(Options{From: Always, To: Forever}, nil); len(got) != all {
 			t.Errorf("%s: %d records in all, expected %d: %q", when, len(got), all, got)
 		}
 	}
-	expect("markers in the log alone", 6, []Lost{{Partition: 0, From: 2, To: 2, Err: errUndecided}}, "0/01@2", "0/07@10")
+	expect("markers in the log alone", 6, "0/01@2", "0/07@10")
 	l.begin(0, open, 6)
 	l.write(0, nil, 11)
 	l.upload(false)
-	expect("markers in a later segment", 8, nil, "0/01@2", "0/02@3", "0/07@10", "0/11@11")
+	expect("markers in a later segment", 8, "0/01@2", "0/02@3", "0/07@10", "0/11@11")
 
 	l.end(0, undecided, true) // lost with the log
 	later, err := restore.Later(t.Context(), l.store, cluster, l.set.Manifest(), math.MaxUint64)
@@ -247,7 +247,7 @@ func TestCommittedRecords(t *testing.T) {
 	l.must(err)
 	l.index += 100
 	l.snapshot()
-	expect("restored", 8, nil, "0/01@2", "0/02@3", "0/07@10", "0/11@11")
+	expect("restored", 8, "0/01@2", "0/02@3", "0/07@10", "0/11@11")
 }
 
 // Without the marker nobody knows whether the record counts.

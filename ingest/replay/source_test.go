@@ -65,8 +65,8 @@ func TestATransactionWhoseEndIsLostIsNamed(t *testing.T) {
 
 	for committed, want := range map[bool][]Lost{true: {{Partition: 0, From: 1, To: 1, Err: errUndecided}}, false: nil} {
 		got, r := l.replay(Options{From: Always, To: Forever, ReadCommitted: committed}, nil)
-		if !slices.Equal(r.Lost(), want) || len(got) != 2-len(want) {
-			t.Errorf("ReadCommitted %v: expected %+v to be named, found %+v and the records %q", committed, want, r.Lost(), got)
+		if !slices.Equal(r.Undecided(), want) || len(got) != 2-len(want) {
+			t.Errorf("ReadCommitted %v: expected %+v to be named, found %+v and the records %q", committed, want, r.Undecided(), got)
 		}
 	}
 }
