@@ -96,7 +96,10 @@ func TestATopicsDriftHoldsPartitionsBack(t *testing.T) {
 		for fetches := 0; !slices.Equal(offsets, []int64{4, 2, 0}); fetches++ {
 			req := fetchRequest(12, row, offsets...)
 			req.MaxWaitMillis = 20_000
-			got := batchesOf(askUntilRecords(t, w, req))
+			got := batchesOf(ask(w, req))
+			if fetches == 0 && drift != "-1" && slices.Max(got) == 0 {
+				got = batchesOf(askUntilRecords(t, w, req))
+			}
 			if fetches == 0 && !slices.Equal(got, want) || fetches == 10 {
 				t.Fatalf("drift %s, fetch %d: found %v batches at %v, and expected %v at first", drift, fetches, got, offsets, want)
 			}
