@@ -1,8 +1,11 @@
 package replay
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
+	"strings"
+	"syscall"
 	"testing"
 
 	"thermocline/wal/batch"
@@ -27,5 +30,27 @@ func TestAFileIsRemovedOnceItsRecordsAreTaken(t *testing.T) {
 
 	if want := []int{1, 0}; err != nil || !slices.Equal(left, want) {
 		t.Errorf("expected %v files, found %v, %v", want, left, err)
+	}
+}
+
+type fullDisk struct{}
+
+func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+
+// A chunk that the buffer still holds fails at the end, and a larger one as it is added.
+func TestAFailedWriteToAFileIsReported(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+
+	for _, size := range []int{1, 2 * fileBufferBytes} {
+		read := &spooled{spool: newSpool(0, 1)}
+		if err := read.add(1, []byte("first")); err != nil {
+			t.Fatal(err)
+		}
+
+		read.buffer.Reset(fullDisk{})
+		err := errors.Join(read.add(2, make([]byte, size)), read.seal())
+		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "Set TMPDIR") {
+			t.Errorf("a chunk of %d bytes: expected the disk's error with advice, found %v", size, err)
+		}
 	}
 }
