@@ -43,6 +43,21 @@ func TestHistoryBehindNewerRecordsIsFound(t *testing.T) {
 	}
 }
 
+func TestHistoryOfBefore1970IsFound(t *testing.T) {
+	for _, from := range []int64{Always, -100} {
+		l := newLiving(t)
+		l.writeRecent(100)
+		l.upload(true)
+		l.write(0, nil, -50)
+		l.upload(true)
+		l.snapshot()
+
+		if got, _ := l.replay(Options{From: from, To: 50}, nil); !slices.Equal(got, []string{"0/20@-50"}) {
+			t.Errorf("from %d: expected the old record, found %q", from, got)
+		}
+	}
+}
+
 // The directory does not show an old record that lies between new ones.
 func TestWhatIsPassedOverIsCountedOrRead(t *testing.T) {
 	l := newLiving(t)
