@@ -139,3 +139,30 @@ func TestAbortedRecordsStayOutIfTheirMarkerVanishes(t *testing.T) {
 		t.Errorf("expected no records and a loss from offset 0 on, found %q and %+v", got, lost)
 	}
 }
+
+// The restored cluster has other records at the same offsets, and other transactions are aborted there.
+func TestAReplayDoesNotGoOnInARestoredCluster(t *testing.T) {
+	for owner, wantLost := range map[string]int{"": 0, "restored": 1} {
+		l := newLiving(t)
+		rewritten := l.segmentsAt(10, 11, 12)[1]
+		l.cut(1, key(0).Topic)
+		body := make([]byte, 2*readBytes)
+		n, err := l.store.GetRange(t.Context(), rewritten, 0, body)
+		l.must(err)
+
+		again := func(ctx context.Context) (*Topic, error) {
+			l.put(strings.TrimPrefix(rewritten, cluster+"/"), body[:n])
+			l.owner = owner
+			l.cut(2, key(0).Topic)
+			return Find(ctx, l.store, "events", time.Time{})
+		}
+		got, r := l.replay(Options{From: Always, To: Forever, Again: again}, func() {
+			_, err := l.store.Delete(t.Context(), []string{rewritten})
+			l.must(err)
+		})
+
+		if len(r.Lost()) != wantLost || len(got) != 3-wantLost {
+			t.Errorf("owner %q: expected %d lost records, found %q and %+v", owner, wantLost, got, r.Lost())
+		}
+	}
+}

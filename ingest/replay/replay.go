@@ -319,7 +319,7 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		}
 		r.moved, r.looked = map[int32]Partition{}, time.Now()
 		for _, p := range t.Partitions {
-			if t.ID == r.topic.ID && p.Manifest != nil { // else the name is another topic's by now
+			if t.continues(r.topic) && p.Manifest != nil {
 				r.moved[p.Number] = p
 			}
 		}

@@ -34,6 +34,8 @@ const cluster = "ours"
 
 // living is a cluster of one shard with one topic of two partitions, and its bucket.
 type living struct {
+	// owner is that of its checkpoints.
+	owner    string
 	t        *testing.T
 	store    object.Store
 	set      *partition.Set
@@ -429,7 +431,7 @@ func (l *living) cut(number uint64, id metadata.TopicID) {
 	l.must(err)
 	rows, err := metadata.ReadArchived(l.t.Context(), meta)
 	l.must(err)
-	c := &format.Cut{Cluster: cluster, Number: number, UnixMilli: int64(number), Snapshots: []format.CutSnapshot{
+	c := &format.Cut{Cluster: cluster, Owner: l.owner, Number: number, UnixMilli: int64(number), Snapshots: []format.CutSnapshot{
 		{Object: format.Name{Kind: format.KindSnapshot, Shard: 1, Term: term, Number: l.index}, Term: term}}}
 	for _, r := range rows.Rows {
 		c.Rows = append(c.Rows, format.CutRow{Key: r.Key, Value: r.Value})

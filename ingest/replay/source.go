@@ -43,6 +43,8 @@ type Topic struct {
 
 	// gapped are the partitions of which the bucket has lost something that it had.
 	gapped map[int32]bool
+	// owner changes with each restore, after which the same offsets may hold other records.
+	owner string
 }
 
 // Partition is one of a topic's partitions.
@@ -237,6 +239,9 @@ func past(ctx context.Context, store object.Store, cluster, name string, fn func
 	}
 }
 
+// continues tells whether t is a later state of the same topic, with no restore in between.
+func (t *Topic) continues(earlier *Topic) bool { return t.ID == earlier.ID && t.owner == earlier.owner }
+
 // records is how many offsets the topic has in the bucket.
 func (t *Topic) records() (n int64) {
 	for _, p := range t.Partitions {
@@ -256,7 +261,7 @@ func find(ctx context.Context, store object.Store, cut *format.Cut, row *metadat
 
 // collect takes one topic out of what the bucket has.
 func collect(plan *restore.Plan, store object.Store, name string, id metadata.TopicID) (*Topic, error) {
-	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster, gapped: map[int32]bool{}}
+	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster, gapped: map[int32]bool{}, owner: plan.Cut.Owner}
 	lenders, named := map[uint32]*format.Manifest{}, map[int32]bool{}
 	for _, s := range plan.Shards {
 		lenders[s.ID] = s.State.Manifest()

@@ -36,7 +36,7 @@ func (t *Topic) AwaitUploads(ctx context.Context, again func(context.Context) (*
 			return err
 		}
 
-		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return t.unsent(l) && now.has(l) })
+		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return t.unsent(l) && now.continues(t) && now.has(l) })
 		if !slices.ContainsFunc(t.Lost, t.unsent) || time.Now().After(deadline) {
 			break
 		}
@@ -56,5 +56,5 @@ func (t *Topic) unsent(l partition.Lost) bool { return !t.gapped[l.Key.Partition
 
 // has tells whether the bucket has come past these records.
 func (t *Topic) has(l partition.Lost) bool {
-	return t.ID == l.Key.Topic && slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Number == l.Key.Partition && p.TieredEnd >= l.To })
+	return slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Number == l.Key.Partition && p.TieredEnd >= l.To })
 }
