@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 
+	"golang.org/x/sync/errgroup"
+
 	"thermocline/tiering/format"
 )
 
@@ -18,15 +20,14 @@ func (cat *catalog) deriveFenceBlock(ctx context.Context, m *format.Manifest, n 
 		span.to = new(fenceAt(m.Fence.Blocks[n+1]))
 	}
 
-	block := &format.FenceBlock{Shard: m.Shard, Number: uint32(n)}
-	for i := range m.Runs {
-		fences, err := cat.fencesOfRun(ctx, &m.Runs[i], span)
-		if err != nil {
-			return nil, err
-		}
-		block.Fences = append(block.Fences, fences...)
+	ofRuns, err := eachAtOnce(ctx, len(m.Runs), func(ctx context.Context, i int) ([]format.Fence, error) {
+		return cat.fencesOfRun(ctx, &m.Runs[i], span)
+	})
+	if err != nil {
+		return nil, err
 	}
 
+	block := &format.FenceBlock{Shard: m.Shard, Number: uint32(n), Fences: ofRuns}
 	sort.Slice(block.Fences, func(i, j int) bool { return block.Fences[i].Less(&block.Fences[j]) })
 	if len(block.Fences) == 0 || span.from.Less(&block.Fences[0]) {
 		return nil, nil
@@ -57,30 +58,50 @@ func (cat *catalog) fencesOfRun(ctx context.Context, row *format.RunRow, span fe
 		return nil, err
 	}
 
-	ofPage := func(number int) []format.Fence {
-		var page *format.Page
-		if err == nil {
-			page, err = cat.loadEitherPage(ctx, run.Name, uint32(number))
-		}
+	ofPage := func(ctx context.Context, number int) ([]format.Fence, error) {
+		page, err := cat.loadEitherPage(ctx, run.Name, uint32(number))
 		if err != nil {
-			return nil
+			return nil, err
 		}
-		return page.Fences()
+		return page.Fences(), nil
+	}
+	firstPageWith := func(wanted func(format.Fence) bool) int {
+		return sort.Search(int(row.Pages), func(number int) bool {
+			var fences []format.Fence
+			if err == nil {
+				fences, err = ofPage(ctx, number)
+			}
+			return slices.ContainsFunc(fences, wanted)
+		})
 	}
 
-	first := sort.Search(int(row.Pages), func(number int) bool {
-		return slices.ContainsFunc(ofPage(number), func(f format.Fence) bool { return !f.Less(&span.from) })
-	})
-
-	for number := first; number < int(row.Pages) && err == nil; number++ {
-		for _, f := range ofPage(number) {
-			if span.endsBefore(&f) {
-				return found, nil
-			}
-			if !f.Less(&span.from) {
-				found = append(found, f)
-			}
-		}
+	first := firstPageWith(func(f format.Fence) bool { return !f.Less(&span.from) })
+	end := int(row.Pages)
+	if span.to != nil {
+		end = min(end, firstPageWith(func(f format.Fence) bool { return span.endsBefore(&f) })+1)
 	}
-	return found, err
+	if err != nil {
+		return nil, err
+	}
+
+	found, err = eachAtOnce(ctx, end-first, func(ctx context.Context, i int) ([]format.Fence, error) { return ofPage(ctx, first+i) })
+	return slices.DeleteFunc(found, func(f format.Fence) bool { return f.Less(&span.from) || span.endsBefore(&f) }), err
+}
+
+// eachAtOnce joins the results of n reads. Several run at a time, since a whole block must be derived within the time of one load.
+func eachAtOnce(ctx context.Context, n int, read func(ctx context.Context, i int) ([]format.Fence, error)) ([]format.Fence, error) {
+	const atOnce = 8
+
+	parts := make([][]format.Fence, n)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(atOnce)
+	for i := range n {
+		g.Go(func() (err error) {
+			parts[i], err = read(ctx, i)
+			return err
+		})
+	}
+
+	err := g.Wait()
+	return slices.Concat(parts...), err
 }
