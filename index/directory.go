@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"thermocline/index/internal/disk"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -18,6 +19,7 @@ type catalog struct {
 	*scope
 	link         *link
 	dirs, blocks *cache
+	disk         *disk.Cache // nil if there is none
 }
 
 // Kinds of index parts, for cache keys.
@@ -189,7 +191,7 @@ func (cat *catalog) loadPage(ctx context.Context, run format.Name, number uint32
 func (cat *catalog) transactions(ctx context.Context, seg format.SegmentRef) (map[format.PartitionRef]*format.Transactions, error) {
 	key := seg.Name.Key()
 	v, err := cat.blocks.get(ctx, cacheKey{key, kindTransactions, 0}, func(ctx context.Context) (any, int64, error) {
-		all, err := format.ReadTransactions(seg, func(at int64, p []byte, check func([]byte) error) error { return cat.link.get(ctx, key, at, p, check) })
+		all, err := format.ReadTransactions(seg, func(at int64, p []byte, check func([]byte) error) error { return cat.read(ctx, key, at, p, check) })
 		size := int64(256)
 		for _, t := range all {
 			size += 128 + int64(len(t.Aborted))*32 + int64(len(t.Open))*16

@@ -80,6 +80,19 @@ func (c *dataCache) fromStore(x piece) piece {
 	return x
 }
 
+// read fills p with bytes of a segment that pass the check: from the disk if that has all of them, and else from the store.
+func (cat *catalog) read(ctx context.Context, key string, at int64, p []byte, check func([]byte) error) error {
+	if cat.disk != nil {
+		local := make([]byte, len(p)) // A read that is left behind keeps its buffer.
+		if from, to, err := cat.disk.Read(key, at, local); err == nil && from == to {
+			if copy(p, local); check(p) == nil {
+				return nil
+			}
+		}
+	}
+	return cat.link.get(ctx, key, at, p, check)
+}
+
 // fill brings a span's bytes, from the disk as far as that has them. verify checks the whole buffer.
 func (c *dataCache) fill(s *span, conn *connection, verify func() error) error {
 	first := &s.pieces[0]

@@ -32,6 +32,8 @@ type cached struct {
 	reader  *index.Reader
 	// memory is the reader's for data, or 0 for the default.
 	memory int64
+	// committed is the isolation of its consumers.
+	committed bool
 }
 
 func sealIntoCache(t *testing.T) *cached { return sealBatches(t, 4, small) }
@@ -100,7 +102,7 @@ func (c *cached) readPartition(ref format.PartitionRef) {
 	p := c.partition(ref)
 	var got []byte
 	for offset := int64(0); offset < p.TieredEnd; {
-		d, err := c.reader.Read(c.t.Context(), index.ReadRequest{Partition: p, Offset: offset, MaxBytes: 1000, MinOne: true})
+		d, err := c.reader.Read(c.t.Context(), index.ReadRequest{Partition: p, Offset: offset, MaxBytes: 1000, MinOne: true, Committed: c.committed})
 		if err != nil {
 			c.t.Error(err)
 			return
@@ -141,6 +143,30 @@ func TestWhatWasSealedOrFetchedIsReadFromTheDisk(t *testing.T) {
 }
 
 // largeBatch makes spans that have memory of a pool, and are read in place.
+func TestTheEndsOfTransactionsAreReadFromTheDisk(t *testing.T) {
+	transactional := func(_ *rand.Rand, _ format.PartitionRef, next int64) batch.Batch {
+		if next%2 == 0 {
+			return ofProducer("a", 100)
+		}
+		return tieringtest.Marker(7, 1, next%4 == 1)
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		c := sealBatches(t, 4, transactional)
+		c.committed = true
+		c.restart()
+		if fetched := c.replay(1); fetched != 0 {
+			t.Errorf("expected nothing from the store, found %d bytes", fetched)
+		}
+
+		c.disk = failReads(c.disk, func(vfs.Op) error { return vfs.ErrInjected })
+		c.restart()
+		if aborted, err := c.reader.Aborted(t.Context(), c.partition(0), 0, 80); err != nil || len(aborted) != 20 {
+			t.Errorf("from a disk that fails: expected 20 aborted transactions, found %d: %v", len(aborted), err)
+		}
+	})
+}
+
 func largeBatch(rng *rand.Rand, _ format.PartitionRef, _ int64) batch.Batch {
 	value := make([]byte, 40<<10)
 	rng.Read(value)

@@ -65,6 +65,7 @@ func NewReader(store object.Store, o Options) *Reader {
 	r.catalog = &catalog{scope: s, link: r.link, dirs: newCache(s, s.o.DirectoryBytes), blocks: newCache(s, s.o.BlockBytes)}
 	r.data = newDataCache(r.link, new(Pace))
 	r.data.disk = openDisk(&s.o, store)
+	r.catalog.disk = r.data.disk
 	r.link.room = r.data
 	r.ahead = &readAhead{Reader: r, streams: newTable[streamKey, stream](streamsMax), listed: make(chan struct{}, 1)}
 	s.spawn(r.ahead.run)
