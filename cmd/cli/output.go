@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 )
 
 // Output is --output: a table for people, or JSON for scripts.
@@ -117,9 +118,5 @@ func ReportProgress(w io.Writer, line func(final bool) string) (stop func()) {
 // IsTerminal tells whether a person reads w.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return ok && term.IsTerminal(int(f.Fd()))
 }

@@ -51,44 +51,90 @@ func createWhole(ctx context.Context, name string) (*wholeFile, error) {
 		return openDescriptor(name, found)
 	}
 
-	if isLocked(name + partial) {
-		return nil, fmt.Errorf("another run is writing %s: wait for it, or name another file", name+partial)
+	f, lock, err := createLocked(name+partial, mode)
+	if errors.Is(err, errAnotherRun) {
+		err = fmt.Errorf("another run is writing %s: wait for it, or name another file", name+partial)
 	}
-
-	// One that an earlier run has left would keep its own mode.
-	if err := os.Remove(name + partial); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, err
-	}
-
-	f, err := os.OpenFile(name+partial, os.O_RDWR|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return nil, err
 	}
-
-	lock, _ := takeLock(name + partial) // Where files cannot be locked, runs are not kept apart.
 	return &wholeFile{File: f, name: name, lock: lock}, nil
+}
+
+var errAnotherRun = errors.New("another run has the file")
+
+// createLocked creates a file in the place of one that an earlier run has left, which would keep its own mode.
+//
+// Only the holder of a file's lock removes or renames it, or a run could rename another's unfinished one.
+// Where files cannot be locked, the lock is nil, and runs are not kept apart.
+func createLocked(name string, mode fs.FileMode) (f, lock *os.File, err error) {
+	if err := removeUnused(name); err != nil {
+		return nil, nil, err
+	}
+
+	f, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, mode)
+	if errors.Is(err, fs.ErrExist) {
+		err = errAnotherRun
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+
+	// Until it is locked, another run may take it for one that was left.
+	lock, err = takeLock(name)
+	if errors.Is(err, errAnotherRun) || !hasName(f, name) {
+		_, _ = f.Close(), lock.Close()
+		return nil, nil, errAnotherRun
+	}
+	return f, lock, nil
+}
+
+func removeUnused(name string) error {
+	found, err := os.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !found.Mode().IsRegular(): // No run has made it.
+		return os.Remove(name)
+	}
+
+	lock, err := takeLock(name)
+	if errors.Is(err, errAnotherRun) {
+		return err
+	}
+	if lock != nil {
+		defer func() { _ = lock.Close() }()
+	}
+	return os.Remove(name)
 }
 
 // takeLock opens a file once more, so that the lock outlasts the writer's Close. It only reads, since the file may be read-only.
 func takeLock(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errAnotherRun
+	}
 	if err != nil {
 		return nil, err
 	}
 
-	if err := system.TryLock(f); err != nil {
+	err = system.TryLock(f)
+	if errors.Is(err, syscall.EWOULDBLOCK) || !hasName(f, name) {
+		err = errAnotherRun
+	}
+	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
 }
 
-// isLocked tells whether a run is writing the file. If that were replaced, the run would rename an unfinished one.
-func isLocked(name string) bool {
-	lock, err := takeLock(name)
-	if err == nil {
-		_ = lock.Close()
-	}
-	return errors.Is(err, syscall.EWOULDBLOCK)
+// hasName tells whether an open file is the one that has the name now.
+func hasName(f *os.File, name string) bool {
+	own, err := f.Stat()
+	named, namedErr := os.Stat(name)
+	return err == nil && namedErr == nil && os.SameFile(own, named)
 }
 
 // descriptor matches the names of files that a process has open. /dev/stdout is a link to one.
@@ -141,6 +187,15 @@ func openSpecial(ctx context.Context, name string, mode fs.FileMode) (*os.File, 
 	return os.OpenFile(name, os.O_WRONLY, 0)
 }
 
+// sync keeps a power failure from leaving an empty file under the name, where the file system can do that.
+func (f *wholeFile) sync() error {
+	err := f.Sync()
+	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) {
+		return nil
+	}
+	return err
+}
+
 // finish gives the file its name, or removes it if there was an error. One that only lacks lost records
 // stays under its other name, since no second try would get more.
 func (f *wholeFile) finish(err error) error {
@@ -152,10 +207,11 @@ func (f *wholeFile) finish(err error) error {
 		defer func() { _ = f.lock.Close() }()
 	}
 
-	closeErr := f.Close()
 	if f.name == "" {
-		return errors.Join(err, closeErr)
+		return errors.Join(err, f.Close())
 	}
+
+	closeErr := errors.Join(f.sync(), f.Close())
 	if _, lost := errors.AsType[recordsLostError](err); lost && closeErr == nil {
 		return fmt.Errorf("%w, and is in %s", err, f.Name())
 	}

@@ -8,8 +8,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
+
+	"thermocline/cmd/cli"
 )
 
 func TestTheWaitForAPipesReaderCanBeEnded(t *testing.T) {
@@ -86,5 +91,48 @@ func TestASecondRunForTheSameFileIsRefused(t *testing.T) {
 	err = first.finish(err)
 	if got, readErr := os.ReadFile(name); err != nil || readErr != nil || string(got) != "records" {
 		t.Errorf("expected the first run's records, found %q: %v", got, errors.Join(err, readErr))
+	}
+}
+
+func TestRunsThatBeginTogetherNeverShareAFile(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "out")
+	var runs sync.WaitGroup
+	var admitted atomic.Int64
+
+	for range 8 {
+		runs.Go(func() {
+			for range 2000 {
+				f, lock, err := createLocked(name, 0o600)
+				if errors.Is(err, errAnotherRun) {
+					continue
+				}
+				if err != nil {
+					t.Error(err)
+					return
+				}
+
+				runtime.Gosched()
+				if admitted.Add(1); !hasName(f, name) {
+					t.Error("another run has replaced the file of one that was admitted")
+				}
+				_, _ = f.Close(), lock.Close()
+			}
+		})
+	}
+
+	if runs.Wait(); admitted.Load() == 0 {
+		t.Error("no run was admitted")
+	}
+}
+
+func TestTheNullDeviceIsNoTerminal(t *testing.T) {
+	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = null.Close() }()
+
+	if cli.IsTerminal(null) {
+		t.Errorf("%s counts as a terminal, so no Parquet file can be written there", os.DevNull)
 	}
 }
