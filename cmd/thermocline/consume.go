@@ -199,6 +199,7 @@ func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, asking *kg
 	if err != nil {
 		return err
 	}
+	plan.notice = notices(cmd.ErrOrStderr(), false)
 	if plan.warning != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", plan.warning)
 	}
@@ -224,8 +225,8 @@ func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, asking *kg
 			return watch.explain(cmd.Context(), adm, err)
 		}
 		if plan.bounded {
-			plan.passDeleted(watch.starts(cmd.Context(), adm), cmd.ErrOrStderr())
-			plan.passAborted(cmd.Context(), topics[0])
+			plan.passDeleted(watch.starts(cmd.Context(), adm))
+			plan.passEmptyEnds(cmd.Context(), topics[0], watch.logStarts)
 		}
 		return watch.look(cmd.Context(), adm, time.Now())
 	}))
@@ -270,12 +271,13 @@ func (o *consumeOptions) ends(ctx context.Context, adm *kadm.Client, topics ...s
 type span struct{ start, end, skip int64 }
 
 type consumePlan struct {
-	spans   map[int32]*span
-	bounded bool
-	left    int // bounded spans not yet finished
-	note    string
-	warning error
-	aborted *abortedEnds
+	spans     map[int32]*span
+	bounded   bool
+	left      int // bounded spans not yet finished
+	note      string
+	warning   error
+	notice    notifier
+	emptyEnds *emptyEnds
 }
 
 // tolerate makes a warning of partitions that could not be probed, so that the others can be read.
@@ -312,7 +314,7 @@ func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string)
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
 	chosen := onlyPartitions(ends, topic, o.partitions)
-	p := &consumePlan{spans: map[int32]*span{}, bounded: o.untilEnd, aborted: o.abortedEnds(cl)}
+	p := &consumePlan{spans: map[int32]*span{}, bounded: o.untilEnd, emptyEnds: o.emptyEnds(cl)}
 	from, err := resolve(ctx, cl, "--from", o.from, topic, starts, chosen)
 	if err := p.tolerate(err); err != nil {
 		return nil, err
@@ -481,11 +483,12 @@ func (o *consumeOptions) loop(ctx context.Context, cl *kgo.Client, plan *consume
 			}
 		}
 		if fetches.NumRecords() > 0 {
-			plan.aborted.noteRecords()
+			plan.emptyEnds.noteRecords()
 		}
 		if err := look(nil); err != nil {
 			return errors.Join(sink.flush(), err)
 		}
+		plan.notice.overtaken(fetches, plan.unread)
 		for it := fetches.RecordIter(); !it.Done() && !sink.full(); {
 			r := it.Next()
 			waits.read(r.Topic, r.Partition)
@@ -515,6 +518,7 @@ func pollFor(ctx context.Context, cl *kgo.Client, d time.Duration) kgo.Fetches {
 func (p *consumePlan) take(r *kgo.Record) bool {
 	s := p.spans[r.Partition]
 	if s.end < 0 {
+		s.start = r.Offset + 1
 		return r.Offset >= s.skip
 	}
 	if s.start >= s.end {
@@ -528,10 +532,10 @@ func (p *consumePlan) take(r *kgo.Record) bool {
 }
 
 // passDeleted ends the spans of which nothing is left.
-func (p *consumePlan) passDeleted(starts map[partitionOf]int64, out io.Writer) {
+func (p *consumePlan) passDeleted(starts map[partitionOf]int64) {
 	for id, start := range starts {
 		if s := p.spans[id.partition]; s != nil && s.start < s.end && start >= s.end {
-			fmt.Fprintln(out, deletedUnread(id, s.start, s.end))
+			p.notice.deleted(id, s.start, s.end)
 			s.start = s.end
 			p.left--
 		}

@@ -57,15 +57,15 @@ func (o *consumeOptions) checkGroup() error {
 // callbacks on a goroutine of its own; while records that were polled are
 // being written it holds them back, so that what is committed is owned.
 type groupReader struct {
-	o       *consumeOptions
-	cluster *cli.Cluster
-	adm     *kadm.Client
-	cl      *kgo.Client
-	sink    *recordSink
-	notice  func(format string, args ...any)
-	topics  *topicWatch
-	waits   troubles
-	aborted *abortedEnds
+	o         *consumeOptions
+	cluster   *cli.Cluster
+	adm       *kadm.Client
+	cl        *kgo.Client
+	sink      *recordSink
+	notice    notifier
+	topics    *topicWatch
+	waits     troubles
+	emptyEnds *emptyEnds
 
 	starts, ends map[partitionOf]int64 // as they were at the start
 	emptied      map[partitionOf]bool  // all before the end has been deleted since
@@ -88,7 +88,7 @@ func (o *consumeOptions) runGroup(cmd *cobra.Command, c *cli.Cluster, asking *kg
 	adm := kadm.NewClient(asking)
 	g := &groupReader{o: o, cluster: c, adm: adm, sink: sink, position: map[partitionOf]int64{}, written: map[partitionOf]kgo.EpochOffset{}, polled: map[partitionOf]kgo.EpochOffset{}}
 	g.waits.out = cmd.ErrOrStderr()
-	g.aborted = o.abortedEnds(asking)
+	g.emptyEnds = o.emptyEnds(asking)
 	g.notice = notices(cmd.ErrOrStderr(), o.quiet)
 	if g.topics, err = newTopicWatch(cmd.Context(), adm, topics); err != nil {
 		return err
@@ -270,6 +270,7 @@ func (g *groupReader) step(ctx context.Context) error {
 			return g.topics.explain(ctx, g.adm, err)
 		}
 	}
+	g.notice.overtaken(fetches, g.unread)
 	for it := fetches.RecordIter(); !it.Done() && !g.sink.full(); {
 		r := it.Next()
 		g.waits.read(r.Topic, r.Partition)
@@ -281,9 +282,9 @@ func (g *groupReader) step(ctx context.Context) error {
 		g.polled[partitionOf{r.Topic, r.Partition}] = kgo.EpochOffset{Epoch: r.LeaderEpoch, Offset: r.Offset + 1}
 	}
 	if fetches.NumRecords() > 0 {
-		g.aborted.noteRecords()
+		g.emptyEnds.noteRecords()
 	}
-	g.passAborted(ctx)
+	g.passEmptyEnds(ctx)
 	if err := g.flush(); err != nil {
 		return err
 	}
@@ -413,8 +414,8 @@ func (g *groupReader) finished(ctx context.Context) (bool, error) {
 	none, done := len(g.position) == 0, true
 	for id, start := range starts {
 		if end := g.ends[id]; start >= end && !g.emptied[id] {
-			if at, mine := g.position[id]; mine && at != unknownPosition && at < end {
-				g.notice("%s", deletedUnread(id, at, end))
+			if at, mine := g.position[id]; mine && at != unknownPosition {
+				g.notice.deleted(id, at, end)
 			}
 			g.emptied[id] = true
 		}

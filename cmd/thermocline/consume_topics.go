@@ -25,6 +25,8 @@ type topicWatch struct {
 	next time.Time
 	// nextStarts is when the log starts are asked for again.
 	nextStarts time.Time
+	// logStarts are those of the last answer.
+	logStarts map[partitionOf]int64
 	// gone are those that the last look did not find. One look may be answered
 	// by a broker that has not heard of the topic yet.
 	gone []string
@@ -79,12 +81,8 @@ func (w *topicWatch) starts(ctx context.Context, adm *kadm.Client) map[partition
 	if err != nil || found.Error() != nil {
 		return nil
 	}
-	return byPartition(found)
-}
-
-// deletedUnread tells of the offsets [from, end).
-func deletedUnread(id partitionOf, from, end int64) string {
-	return fmt.Sprintf("%s/%d: offsets %d to %d were deleted before they could be read", cli.Shown(id.topic), id.partition, from, end-1)
+	w.logStarts = byPartition(found)
+	return w.logStarts
 }
 
 func (w *topicWatch) names() []string {

@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
+)
+
+// emptyEnds finds the partitions whose unread offsets have nothing for the reader. Compaction leaves such offsets,
+// and so does a restore, which aborts transactions without a marker. The client does not tell that it has passed them.
+type emptyEnds struct {
+	leaders *leaderFetcher
+	due     time.Time
+	// passed has, for each partition, offsets that have nothing for the reader.
+	passed map[partitionOf]span
+}
+
+// emptyEnds returns nil unless the reader needs it.
+func (o *consumeOptions) emptyEnds(client *kgo.Client) *emptyEnds {
+	if !o.untilEnd {
+		return nil
+	}
+
+	leaders := newLeaderFetcher(client)
+	leaders.committed = o.isolation == readCommitted
+	return &emptyEnds{leaders: leaders, due: time.Now().Add(topicLook), passed: map[partitionOf]span{}}
+}
+
+// noteRecords puts the next look off, since records still come.
+func (e *emptyEnds) noteRecords() {
+	if e != nil {
+		e.due = time.Now().Add(topicLook)
+	}
+}
+
+// among returns the partitions whose unread offsets are all empty. It looks only after a while without records.
+func (e *emptyEnds) among(ctx context.Context, unread func() map[partitionOf]span) (ended []partitionOf) {
+	if e == nil || time.Now().Before(e.due) {
+		return nil
+	}
+	defer e.noteRecords()
+
+	ctx, cancel := context.WithTimeout(ctx, topicLook)
+	defer cancel()
+
+	for id, rest := range unread() {
+		passed := e.passed[id]
+		if rest.start < passed.start || rest.start >= passed.end {
+			passed = span{start: rest.start, end: rest.start}
+		}
+
+		for before := int64(-1); passed.end > before && passed.end < rest.end; {
+			before, passed.end = passed.end, e.behindEmpty(ctx, id, passed.end)
+		}
+		if e.passed[id] = passed; passed.end >= rest.end {
+			ended = append(ended, id)
+		}
+	}
+	return ended
+}
+
+// behindEmpty returns the first offset from one on that may have something for the reader, as far as one fetch tells. After
+// an error that is the offset itself: the client meets the same error, and tells of it.
+func (e *emptyEnds) behindEmpty(ctx context.Context, id partitionOf, offset int64) int64 {
+	got, err := e.leaders.fetchPartition(ctx, id.topic, fetchFrom(id.partition, offset, maxProbeBytes))
+	if err != nil {
+		return offset
+	}
+	return firstVisible(got, offset)
+}
+
+// firstVisible returns the offset of the first record or marker that the client would hand on, or that behind the response.
+func firstVisible(got *kmsg.FetchResponseTopicPartition, offset int64) int64 {
+	opts := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: offset, IsolationLevel: kgo.ReadCommitted()}
+	read, next := kgo.ProcessFetchPartition(opts, got, kgo.DefaultDecompressor(), nil)
+
+	switch {
+	case read.Err != nil:
+		return offset
+	case len(read.Records) > 0:
+		return read.Records[0].Offset
+	}
+	return max(next, offset)
+}
+
+// passEmptyEnds ends the spans of a topic that have nothing left for the reader.
+func (p *consumePlan) passEmptyEnds(ctx context.Context, topic string, logStarts map[partitionOf]int64) {
+	unread := func() map[partitionOf]span {
+		all := map[partitionOf]span{}
+		for number, s := range p.spans {
+			if id := (partitionOf{topic, number}); s.start < s.end {
+				all[id] = span{start: max(s.start, logStarts[id]), end: s.end}
+			}
+		}
+		return all
+	}
+
+	for _, id := range p.emptyEnds.among(ctx, unread) {
+		s := p.spans[id.partition]
+		p.notice.deleted(id, s.start, min(logStarts[id], s.end))
+		s.start = s.end
+		p.left--
+	}
+}
+
+// passEmptyEnds notes the member's partitions that have nothing left for it, and has their ends committed.
+func (g *groupReader) passEmptyEnds(ctx context.Context) {
+	positions := map[partitionOf]int64{}
+	unread := func() map[partitionOf]span {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+
+		all := map[partitionOf]span{}
+		for id, at := range g.position {
+			// The client goes on at the log's start without telling, if the group's offset lies before that.
+			start := max(at, g.starts[id], g.topics.logStarts[id])
+			if at != unknownPosition && start < g.ends[id] {
+				all[id], positions[id] = span{start: start, end: g.ends[id]}, at
+			}
+		}
+		return all
+	}
+
+	for _, id := range g.emptyEnds.among(ctx, unread) {
+		g.notice.deleted(id, positions[id], g.topics.logStarts[id])
+		g.polled[id] = kgo.EpochOffset{Epoch: -1, Offset: g.ends[id]}
+	}
+}
+
+// notifier tells the user of something, on the standard error.
+type notifier func(format string, args ...any)
+
+// deleted names the offsets [from, end), if there are any.
+func (n notifier) deleted(id partitionOf, from, end int64) {
+	if from < end {
+		n("%s/%d: offsets %d to %d were deleted before they could be read", cli.Shown(id.topic), id.partition, from, end-1)
+	}
+}
+
+// overtaken names what a trim or retention has deleted between a partition's position and the records that were
+// fetched. The client passes over that without telling. unread returns false for a partition that is not read.
+func (n notifier) overtaken(fetches kgo.Fetches, unread func(partitionOf) (span, bool)) {
+	fetches.EachPartition(func(got kgo.FetchTopicPartition) {
+		id := partitionOf{got.Topic, got.Partition}
+		rest, isRead := unread(id)
+		if !isRead || len(got.Records) == 0 {
+			return
+		}
+
+		end := min(got.LogStartOffset, got.Records[0].Offset)
+		if rest.end >= 0 {
+			end = min(end, rest.end)
+		}
+		n.deleted(id, rest.start, end)
+	})
+}
+
+// unread returns what is left of a partition's span.
+func (p *consumePlan) unread(id partitionOf) (span, bool) {
+	s := p.spans[id.partition]
+	if s == nil {
+		return span{}, false
+	}
+	return span{start: max(s.start, s.skip), end: s.end}, true
+}
+
+// unread returns where the member goes on in a partition.
+func (g *groupReader) unread(id partitionOf) (span, bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	at, mine := g.position[id]
+	return span{start: at, end: -1}, mine && at != unknownPosition && !g.emptied[id]
+}

@@ -1,0 +1,118 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/wal/batch"
+)
+
+const abortedProducer = 7
+
+func plainAt(offset int64) batch.Batch {
+	return batch.NewBuilder(batch.BuilderOptions{BaseOffset: offset}).Add(1, nil, []byte("plain")).Build()
+}
+
+// abortedAt is a record of a transaction that was aborted without a marker.
+func abortedAt(offset int64) batch.Batch {
+	o := batch.BuilderOptions{BaseOffset: offset, Transactional: true, Producer: &batch.Producer{ID: abortedProducer}}
+	return batch.NewBuilder(o).Add(1, nil, []byte("aborted")).Build()
+}
+
+// clusterOf serves one batch for each offset. The first fetch of the second one has the log trimmed to an offset, unless that is 0.
+func clusterOf(t *testing.T, trimTo int64, batches ...batch.Batch) (address string) {
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	address = c.ListenAddrs()[0]
+	mustCLI(t, strings.Repeat("x\n", len(batches)), "produce", "t", "-b", address)
+
+	client, err := kgo.NewClient(kgo.SeedBrokers(address))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Close)
+
+	start, end := int64(0), int64(len(batches))
+	c.ControlKey(int16(kmsg.Fetch), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		req := r.(*kmsg.FetchRequest)
+		if len(req.Topics) == 0 || req.Topics[0].Partitions[0].FetchOffset >= end {
+			return nil, nil, false
+		}
+
+		offset := req.Topics[0].Partitions[0].FetchOffset
+		if offset == 1 && start < trimTo {
+			start = trimTo
+			c.SleepControl(func() {
+				if _, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{"t": {0: {Topic: "t", At: trimTo}}}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+
+		p := kmsg.NewFetchResponseTopicPartition()
+		p.LogStartOffset, p.HighWatermark, p.LastStableOffset, p.RecordBatches = start, end, end, batches[offset]
+		if offset < start {
+			p.ErrorCode, p.RecordBatches = kerr.OffsetOutOfRange.Code, nil
+		}
+		if req.IsolationLevel == 1 {
+			p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{{ProducerID: abortedProducer, FirstOffset: 1}}
+		}
+
+		resp := req.ResponseKind().(*kmsg.FetchResponse)
+		resp.Topics = []kmsg.FetchResponseTopic{{Topic: "t", TopicID: req.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{p}}}
+		return resp, nil, true
+	})
+	return address
+}
+
+func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
+	const deleted = "t/0: offsets 1 to 1 were deleted before they could be read"
+	cases := map[string]struct {
+		isolation string
+		trimTo    int64
+		rest      []batch.Batch
+		records   int
+	}{
+		"aborted without a marker":   {readCommitted, 0, []batch.Batch{abortedAt(1), abortedAt(2)}, 1},
+		"compacted away":             {readUncommitted, 0, []batch.Batch{batch.Gap(1, 2, 0)}, 1},
+		"trimmed into aborted ones":  {readCommitted, 2, []batch.Batch{abortedAt(1), abortedAt(2)}, 1},
+		"trimmed before a record": {readUncommitted, 2, []batch.Batch{plainAt(1), plainAt(2)}, 2},
+	}
+
+	for name, c := range cases {
+		for _, group := range [][]string{nil, {"--group", "g"}} {
+			t.Run(name+strings.Join(group, " "), func(t *testing.T) {
+				t.Parallel()
+				address := clusterOf(t, c.trimTo, append([]batch.Batch{plainAt(0)}, c.rest...)...)
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+
+				cmd, out, said := root(), &bytes.Buffer{}, &bytes.Buffer{}
+				cmd.SetOut(out)
+				cmd.SetErr(said)
+				cmd.SetArgs(append([]string{"consume", "t", "-b", address, "--until-end", "--isolation", c.isolation}, group...))
+				if err := cmd.ExecuteContext(ctx); err != nil || out.String() != strings.Repeat("plain\n", c.records) {
+					t.Errorf("expected %d records, found %q: %v", c.records, out, err)
+				}
+
+				want := int(min(c.trimTo, 1))
+				if strings.Count(said.String(), deleted) != want || strings.Count(said.String(), "deleted") != want {
+					t.Errorf("expected %q %d times, found %q", deleted, want, said)
+				}
+			})
+		}
+	}
+}
