@@ -86,10 +86,10 @@ func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
 		rest      []batch.Batch
 		records   int
 	}{
-		"aborted without a marker":   {readCommitted, 0, []batch.Batch{abortedAt(1), abortedAt(2)}, 1},
-		"compacted away":             {readUncommitted, 0, []batch.Batch{batch.Gap(1, 2, 0)}, 1},
-		"trimmed into aborted ones":  {readCommitted, 2, []batch.Batch{abortedAt(1), abortedAt(2)}, 1},
-		"trimmed before a record": {readUncommitted, 2, []batch.Batch{plainAt(1), plainAt(2)}, 2},
+		"aborted without a marker":  {readCommitted, 0, []batch.Batch{abortedAt(1), abortedAt(2)}, 1},
+		"compacted away":            {readUncommitted, 0, []batch.Batch{batch.Gap(1, 2, 0)}, 1},
+		"trimmed into aborted ones": {readCommitted, 2, []batch.Batch{abortedAt(1), abortedAt(2)}, 1},
+		"trimmed before a record":   {readUncommitted, 2, []batch.Batch{plainAt(1), plainAt(2)}, 2},
 	}
 
 	for name, c := range cases {
