@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/tiering/object"
+	"thermocline/wal/shard"
 )
 
 // segmentsAt writes a segment for each timestamp, with one record that fills a read. It returns their keys.
@@ -140,20 +141,19 @@ func TestAbortedRecordsStayOutIfTheirMarkerVanishes(t *testing.T) {
 	}
 }
 
-// The restored cluster has other records at the same offsets, and other transactions are aborted there.
-func TestAReplayDoesNotGoOnInARestoredCluster(t *testing.T) {
-	for owner, wantLost := range map[string]int{"": 0, "restored": 1} {
+// A restored or recovered shard has other records at the same offsets, and other transactions are aborted there.
+func TestAReplayDoesNotGoOnInAnotherHistory(t *testing.T) {
+	for elections, wantLost := range map[uint64]int{1000: 0, shard.FirstTerm(1) - term: 1} {
 		l := newLiving(t)
 		rewritten := l.segmentsAt(10, 11, 12)[1]
-		l.cut(1, key(0).Topic)
 		body := make([]byte, 2*readBytes)
 		n, err := l.store.GetRange(t.Context(), rewritten, 0, body)
 		l.must(err)
 
 		again := func(ctx context.Context) (*Topic, error) {
 			l.put(strings.TrimPrefix(rewritten, cluster+"/"), body[:n])
-			l.owner = owner
-			l.cut(2, key(0).Topic)
+			l.elections = elections
+			l.segmentsAt(13)
 			return Find(ctx, l.store, "events", time.Time{})
 		}
 		got, r := l.replay(Options{From: Always, To: Forever, Again: again}, func() {
@@ -162,7 +162,7 @@ func TestAReplayDoesNotGoOnInARestoredCluster(t *testing.T) {
 		})
 
 		if len(r.Lost()) != wantLost || len(got) != 3-wantLost {
-			t.Errorf("owner %q: expected %d lost records, found %q and %+v", owner, wantLost, got, r.Lost())
+			t.Errorf("%d terms later: expected %d lost records, found %q and %+v", elections, wantLost, got, r.Lost())
 		}
 	}
 }

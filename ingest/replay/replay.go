@@ -309,7 +309,7 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	// the rest of the records, nor which transactions have ended there.
 	helps := func() bool {
 		now, ok := r.moved[p.Number]
-		return ok && now.Manifest != p.Manifest && now.TieredEnd >= p.TieredEnd
+		return ok && now.Manifest != p.Manifest && now.TieredEnd >= p.TieredEnd && now.continues(p)
 	}
 
 	if !helps() && time.Since(r.looked) >= againAfter {
@@ -319,7 +319,7 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		}
 		r.moved, r.looked = map[int32]Partition{}, time.Now()
 		for _, p := range t.Partitions {
-			if t.continues(r.topic) && p.Manifest != nil {
+			if t.ID == r.topic.ID && p.Manifest != nil { // else the name is another topic's by now
 				r.moved[p.Number] = p
 			}
 		}

@@ -34,8 +34,9 @@ const cluster = "ours"
 
 // living is a cluster of one shard with one topic of two partitions, and its bucket.
 type living struct {
-	// owner is that of its checkpoints.
-	owner    string
+	// elections raise the term of its entries.
+	elections uint64
+
 	t        *testing.T
 	store    object.Store
 	set      *partition.Set
@@ -69,11 +70,11 @@ const term = 5
 // do applies a command.
 func (l *living) do(cmd any) {
 	l.t.Helper()
-	payload, p := l.set.Prepare(cmd, term, l.index, 1000, nil)
+	payload, p := l.set.Prepare(cmd, term+l.elections, l.index, 1000, nil)
 	l.must(p.Err)
 	l.index++
 	l.payloads[l.index] = payload
-	e := shard.Applied{Index: l.index, Term: term, Kind: shard.KindItems, TimeUnixMilli: 1000, Payload: payload}
+	e := shard.Applied{Index: l.index, Term: term + l.elections, Kind: shard.KindItems, TimeUnixMilli: 1000, Payload: payload}
 	l.must(l.set.Apply(e, func(_ int, _ any, err error) { l.must(err) }))
 	l.set.SetHW(l.index, true)
 }
@@ -431,7 +432,7 @@ func (l *living) cut(number uint64, id metadata.TopicID) {
 	l.must(err)
 	rows, err := metadata.ReadArchived(l.t.Context(), meta)
 	l.must(err)
-	c := &format.Cut{Cluster: cluster, Owner: l.owner, Number: number, UnixMilli: int64(number), Snapshots: []format.CutSnapshot{
+	c := &format.Cut{Cluster: cluster, Number: number, UnixMilli: int64(number), Snapshots: []format.CutSnapshot{
 		{Object: format.Name{Kind: format.KindSnapshot, Shard: 1, Term: term, Number: l.index}, Term: term}}}
 	for _, r := range rows.Rows {
 		c.Rows = append(c.Rows, format.CutRow{Key: r.Key, Value: r.Value})

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"thermocline/wal/shard"
 )
 
 // Records that a snapshot knows of and the bucket lacks are lost only if they do not arrive.
@@ -42,4 +44,22 @@ func TestRecordsOnTheirWayAreNotLost(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A recovered shard may give the offsets of lost records to others.
+func TestRecordsOfAnotherHistoryDoNotArriveInThePlaceOfLostOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLiving(t)
+		l.write(0, nil, 1, 2)
+		l.snapshot()
+		topic, err := Find(t.Context(), l.store, "events", time.Time{})
+		l.must(err)
+
+		l.elections = shard.FirstTerm(1) - term
+		l.segmentsAt(3)
+		again := func(ctx context.Context) (*Topic, error) { return Find(ctx, l.store, "events", time.Time{}) }
+		if l.must(topic.AwaitUploads(t.Context(), again, func() {})); len(topic.Lost) != 1 {
+			t.Errorf("expected the loss to stay, found %+v", topic.Lost)
+		}
+	})
 }
