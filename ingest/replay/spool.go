@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"slices"
 	"sync"
@@ -18,8 +19,10 @@ const (
 
 	// chunkOverhead is about what a chunk in memory takes beside its bytes.
 	chunkOverhead = 64
-	// fileHeaderBytes stand before each chunk in a file: its first timestamp in 8 bytes, and its length in 4.
-	fileHeaderBytes = 12
+	// fileHeaderBytes stand before each chunk in a file: its first timestamp in 8 bytes, its length in 4,
+	// and in 4 more the CRC32C of these and the chunk.
+	fileHeaderBytes = 16
+	checksumAt      = 12
 	fileBufferBytes = 64 << 10
 )
 
@@ -108,6 +111,7 @@ func (s *spooled) add(timestamp int64, chunk []byte) (err error) {
 	var header [fileHeaderBytes]byte
 	binary.BigEndian.PutUint64(header[:], uint64(timestamp))
 	binary.BigEndian.PutUint32(header[8:], uint32(len(chunk)))
+	binary.BigEndian.PutUint32(header[checksumAt:], checksum(&header, chunk))
 
 	if s.file == nil {
 		if s.file, err = s.spool.createFile(); err != nil {
@@ -122,6 +126,12 @@ func (s *spooled) add(timestamp int64, chunk []byte) (err error) {
 	_, _ = s.buffer.Write(chunk)
 	s.size += int64(len(header) + len(chunk))
 	return nil
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func checksum(header *[fileHeaderBytes]byte, chunk []byte) uint32 {
+	return crc32.Update(crc32.Checksum(header[:checksumAt], castagnoli), castagnoli, chunk)
 }
 
 // seal ends the adding.
@@ -177,6 +187,10 @@ func (s *spooled) takeFromFile() ([]byte, error) {
 	_, err = file.ReadAt(read, start)
 	if err := errors.Join(err, file.Close()); err != nil {
 		return nil, fmt.Errorf("expected %d bytes at %d of %s: %w", len(read), start, s.path, err)
+	}
+
+	if length > int64(len(read)) || checksum(&s.header, read[:length]) != binary.BigEndian.Uint32(s.header[checksumAt:]) {
+		return nil, fmt.Errorf("the bytes at %d of %s are not those that were written: check that disk, or set TMPDIR to another", s.at, s.path)
 	}
 
 	s.at = start + length

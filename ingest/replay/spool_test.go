@@ -2,6 +2,7 @@ package replay
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -51,6 +52,32 @@ func TestAFailedWriteToAFileIsReported(t *testing.T) {
 		err := errors.Join(read.add(2, make([]byte, size)), read.seal())
 		if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "Set TMPDIR") {
 			t.Errorf("a chunk of %d bytes: expected the disk's error with advice, found %v", size, err)
+		}
+	}
+}
+
+// The first header is kept in memory, so it is not read again.
+func TestEachDamagedByteOfAFileIsNoticed(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	const chunk = "records"
+
+	for at := fileHeaderBytes; at < 2*(fileHeaderBytes+len(chunk)); at++ {
+		read := &spooled{spool: newSpool(0, 1)}
+		written := errors.Join(read.add(1, []byte(chunk)), read.add(2, []byte(chunk)), read.seal())
+		body, err := os.ReadFile(read.path)
+		if err := errors.Join(written, err); err != nil {
+			t.Fatal(err)
+		}
+
+		body[at] ^= 1
+		if err := os.WriteFile(read.path, body, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err = read.take(); err == nil {
+			_, err = read.take()
+		}
+		if err == nil || !strings.Contains(err.Error(), "not those that were written") {
+			t.Errorf("byte %d: expected the damage to be named, found %v", at, err)
 		}
 	}
 }
