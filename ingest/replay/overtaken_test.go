@@ -161,7 +161,7 @@ func TestAReplayDoesNotGoOnInAnotherHistory(t *testing.T) {
 			l.must(err)
 		})
 
-		if len(r.Lost()) != wantLost || len(got) != 3-wantLost {
+		if lost := r.Lost(); len(lost) != wantLost || len(got) != 3-wantLost || wantLost > 0 && !errors.Is(lost[0].Err, errOtherHistory) {
 			t.Errorf("%d terms later: expected %d lost records, found %q and %+v", elections, wantLost, got, r.Lost())
 		}
 	}

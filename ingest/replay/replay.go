@@ -297,7 +297,7 @@ func (p *reading) passed(next int64) {
 }
 
 // elsewhere tells whether a partition's records may be somewhere else by now. Brokers move
-// them into larger objects, and delete the former ones an hour later.
+// them into larger objects, and delete the former ones an hour later. The error is errOtherHistory if that cannot be told.
 func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	if r.o.Again == nil {
 		return false, nil
@@ -309,7 +309,7 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	// the rest of the records, nor which transactions have ended there.
 	helps := func() bool {
 		now, ok := r.moved[p.Number]
-		return ok && now.Manifest != p.Manifest && now.TieredEnd >= p.TieredEnd && now.continues(p)
+		return ok && now.Manifest != p.Manifest && now.TieredEnd >= p.TieredEnd
 	}
 
 	if !helps() && time.Since(r.looked) >= againAfter {
@@ -325,10 +325,14 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		}
 	}
 
+	now, known := r.moved[p.Number]
+	if known && !now.continues(p) {
+		return false, errOtherHistory
+	}
 	if !helps() {
 		return false, nil
 	}
-	p.Partition = r.moved[p.Number].Partition
+	p.Partition = now.Partition
 	return true, nil
 }
 
@@ -342,7 +346,9 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 	if passing(ctx, why) {
 		return at, why
 	}
-	if moved, err := p.r.elsewhere(ctx, p.p); err != nil || moved {
+	if moved, err := p.r.elsewhere(ctx, p.p); errors.Is(err, errOtherHistory) {
+		why = err
+	} else if err != nil || moved {
 		if err == nil && at < p.p.LogStart { // Old records may have lain behind newer ones.
 			p.lose(at, min(p.p.LogStart, p.end), errOvertaken)
 		}
@@ -363,6 +369,8 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 
 // errOvertaken names a hole in the middle of the output, which nobody would expect of retention.
 var errOvertaken = errors.New("retention or a trim has deleted them while the replay ran")
+
+var errOtherHistory = errors.New("the cluster was restored or promoted, or their shard was recovered, since the replay began. They may be elsewhere now: run it again")
 
 var errCompacted = errors.New("compaction may have overtaken the replay, and replaced them with records that were written since it began: run it again")
 
