@@ -68,7 +68,11 @@ the log, unless thermocline group reset-offsets --type share has placed it.
 With --until-end it ends at the end of the log as it was at the start; a member
 of a group ends when it has read that far every partition it is assigned, and a
 member of a share group when the group has finished every record up to there.
-Interrupted before that, or before --count is reached, it ends with 130 or 143.`
+Interrupted before that, or before --count is reached, it ends with 130 or 143.
+
+If retention or a trim deletes offsets before they are read, it names them on
+standard error, and goes on with the oldest record that is left. Not each of them
+need have held a record, since compaction and restores leave empty ones.`
 
 func consumeCommand() *cobra.Command {
 	c := &cli.Cluster{}
@@ -199,7 +203,7 @@ func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, asking *kg
 	if err != nil {
 		return err
 	}
-	plan.notice = notices(cmd.ErrOrStderr(), false)
+	plan.warn = notices(cmd.ErrOrStderr(), false)
 	if plan.warning != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", plan.warning)
 	}
@@ -276,7 +280,7 @@ type consumePlan struct {
 	left      int // bounded spans not yet finished
 	note      string
 	warning   error
-	notice    notifier
+	warn      notifier
 	emptyEnds *emptyEnds
 }
 
@@ -482,13 +486,11 @@ func (o *consumeOptions) loop(ctx context.Context, cl *kgo.Client, plan *consume
 				return look(fmt.Errorf("reading %s/%d: %w", e.Topic, e.Partition, cli.Refused(e.Err, "")))
 			}
 		}
-		if fetches.NumRecords() > 0 {
-			plan.emptyEnds.noteRecords()
-		}
+		plan.emptyEnds.noteRecords(fetches, func(id partitionOf) int64 { return plan.spans[id.partition].end })
 		if err := look(nil); err != nil {
 			return errors.Join(sink.flush(), err)
 		}
-		plan.notice.overtaken(fetches, plan.unread)
+		plan.warn.overtaken(fetches, plan.unread)
 		for it := fetches.RecordIter(); !it.Done() && !sink.full(); {
 			r := it.Next()
 			waits.read(r.Topic, r.Partition)
@@ -535,7 +537,7 @@ func (p *consumePlan) take(r *kgo.Record) bool {
 func (p *consumePlan) passDeleted(starts map[partitionOf]int64) {
 	for id, start := range starts {
 		if s := p.spans[id.partition]; s != nil && s.start < s.end && start >= s.end {
-			p.notice.deleted(id, s.start, s.end)
+			p.warn.deleted(id, s.start, s.end)
 			s.start = s.end
 			p.left--
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -38,5 +39,22 @@ func TestUntilEndOutlivesTheRecords(t *testing.T) {
 				t.Errorf("expected an end that names the deleted records, found %v and %q", err, said)
 			}
 		})
+	}
+}
+
+func TestAGroupThatRetentionHasPassedGetsWhatIsLeft(t *testing.T) {
+	for trimTo, want := range map[int64]string{2: "c\n", 3: ""} {
+		_, adm, b := controlled(t)
+		mustCLI(t, "a\nb\nc\n", "produce", "seeded", "--partition", "0", "-b", b)
+		mustCLI(t, "", "consume", "seeded", "--group", "g", "--count", "1", "-b", b)
+		if _, err := adm.DeleteRecords(t.Context(), kadm.Offsets{"seeded": {0: {Topic: "seeded", At: trimTo}}}); err != nil {
+			t.Fatal(err)
+		}
+
+		out, said, err := consumeWithin(t, "seeded", "--group", "g", "--from", "latest", "--until-end", "--quiet", "-b", b)
+		note := fmt.Sprintf("seeded/0: offsets 1 to %d were deleted before they could be read\n", trimTo-1)
+		if err != nil || out != want || said != note {
+			t.Errorf("expected %q and the note %q, found %q and %q: %v", want, note, out, said, err)
+		}
 	}
 }

@@ -30,19 +30,27 @@ func (o *consumeOptions) emptyEnds(client *kgo.Client) *emptyEnds {
 	return &emptyEnds{leaders: leaders, due: time.Now().Add(topicLook), passed: map[partitionOf]span{}}
 }
 
-// noteRecords puts the next look off, since records still come.
-func (e *emptyEnds) noteRecords() {
-	if e != nil {
-		e.due = time.Now().Add(topicLook)
+// noteRecords puts the next look off while records come that lie before their partition's end. Newer ones may come for ever.
+func (e *emptyEnds) noteRecords(fetches kgo.Fetches, end func(partitionOf) int64) {
+	if e == nil {
+		return
 	}
+
+	fetches.EachPartition(func(got kgo.FetchTopicPartition) {
+		if len(got.Records) > 0 && got.Records[0].Offset < end(partitionOf{got.Topic, got.Partition}) {
+			e.putOff()
+		}
+	})
 }
+
+func (e *emptyEnds) putOff() { e.due = time.Now().Add(topicLook) }
 
 // among returns the partitions whose unread offsets are all empty. It looks only after a while without records.
 func (e *emptyEnds) among(ctx context.Context, unread func() map[partitionOf]span) (ended []partitionOf) {
 	if e == nil || time.Now().Before(e.due) {
 		return nil
 	}
-	defer e.noteRecords()
+	defer e.putOff()
 
 	ctx, cancel := context.WithTimeout(ctx, topicLook)
 	defer cancel()
@@ -101,7 +109,7 @@ func (p *consumePlan) passEmptyEnds(ctx context.Context, topic string, logStarts
 
 	for _, id := range p.emptyEnds.among(ctx, unread) {
 		s := p.spans[id.partition]
-		p.notice.deleted(id, s.start, min(logStarts[id], s.end))
+		p.warn.deleted(id, s.start, min(logStarts[id], s.end))
 		s.start = s.end
 		p.left--
 	}
@@ -126,12 +134,12 @@ func (g *groupReader) passEmptyEnds(ctx context.Context) {
 	}
 
 	for _, id := range g.emptyEnds.among(ctx, unread) {
-		g.notice.deleted(id, positions[id], g.topics.logStarts[id])
+		g.warn.deleted(id, positions[id], g.topics.logStarts[id])
 		g.polled[id] = kgo.EpochOffset{Epoch: -1, Offset: g.ends[id]}
 	}
 }
 
-// notifier tells the user of something, on the standard error.
+// notifier tells the user of records that are missing, also with --quiet.
 type notifier func(format string, args ...any)
 
 // deleted names the offsets [from, end), if there are any.
@@ -174,5 +182,5 @@ func (g *groupReader) unread(id partitionOf) (span, bool) {
 	defer g.mu.Unlock()
 
 	at, mine := g.position[id]
-	return span{start: at, end: -1}, mine && at != unknownPosition && !g.emptied[id]
+	return span{start: at, end: -1}, mine && at != unknownPosition
 }

@@ -78,6 +78,32 @@ func clusterOf(t *testing.T, trimTo int64, batches ...batch.Batch) (address stri
 	return address
 }
 
+// consumeWithin interrupts a command that does not end.
+func consumeWithin(t *testing.T, args ...string) (out, said string, err error) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	cmd, stdout, stderr := root(), &bytes.Buffer{}, &bytes.Buffer{}
+	cmd.SetOut(stdout)
+	cmd.SetErr(stderr)
+	cmd.SetArgs(append([]string{"consume"}, args...))
+	err = cmd.ExecuteContext(ctx)
+	return stdout.String(), stderr.String(), err
+}
+
+// Else a producer of any partition would keep the reader from ending.
+func TestRecordsBeyondTheEndDoNotPutTheLookOff(t *testing.T) {
+	const end = 5
+	for offset, putsOff := range map[int64]bool{end - 1: true, end: false} {
+		fetches := kgo.Fetches{{Topics: []kgo.FetchTopic{{Partitions: []kgo.FetchPartition{{Records: []*kgo.Record{{Offset: offset}}}}}}}}
+
+		var e emptyEnds
+		if e.noteRecords(fetches, func(partitionOf) int64 { return end }); e.due.IsZero() == putsOff {
+			t.Errorf("offset %d: expected the look to be put off: %v, found %v", offset, putsOff, e.due)
+		}
+	}
+}
+
 func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
 	const deleted = "t/0: offsets 1 to 1 were deleted before they could be read"
 	cases := map[string]struct {
@@ -97,19 +123,13 @@ func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
 			t.Run(name+strings.Join(group, " "), func(t *testing.T) {
 				t.Parallel()
 				address := clusterOf(t, c.trimTo, append([]batch.Batch{plainAt(0)}, c.rest...)...)
-				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-				defer cancel()
-
-				cmd, out, said := root(), &bytes.Buffer{}, &bytes.Buffer{}
-				cmd.SetOut(out)
-				cmd.SetErr(said)
-				cmd.SetArgs(append([]string{"consume", "t", "-b", address, "--until-end", "--isolation", c.isolation}, group...))
-				if err := cmd.ExecuteContext(ctx); err != nil || out.String() != strings.Repeat("plain\n", c.records) {
+				out, said, err := consumeWithin(t, append([]string{"t", "-b", address, "--until-end", "--isolation", c.isolation}, group...)...)
+				if err != nil || out != strings.Repeat("plain\n", c.records) {
 					t.Errorf("expected %d records, found %q: %v", c.records, out, err)
 				}
 
 				want := int(min(c.trimTo, 1))
-				if strings.Count(said.String(), deleted) != want || strings.Count(said.String(), "deleted") != want {
+				if strings.Count(said, deleted) != want || strings.Count(said, "deleted") != want {
 					t.Errorf("expected %q %d times, found %q", deleted, want, said)
 				}
 			})

@@ -62,7 +62,8 @@ type groupReader struct {
 	adm       *kadm.Client
 	cl        *kgo.Client
 	sink      *recordSink
-	notice    notifier
+	notice    func(format string, args ...any)
+	warn      notifier
 	topics    *topicWatch
 	waits     troubles
 	emptyEnds *emptyEnds
@@ -90,6 +91,7 @@ func (o *consumeOptions) runGroup(cmd *cobra.Command, c *cli.Cluster, asking *kg
 	g.waits.out = cmd.ErrOrStderr()
 	g.emptyEnds = o.emptyEnds(asking)
 	g.notice = notices(cmd.ErrOrStderr(), o.quiet)
+	g.warn = notices(cmd.ErrOrStderr(), false)
 	if g.topics, err = newTopicWatch(cmd.Context(), adm, topics); err != nil {
 		return err
 	}
@@ -142,8 +144,9 @@ func (g *groupReader) clientOptions(ctx context.Context, topics []string) ([]kgo
 	if isLatest(g.o.from) {
 		from = kgo.NewOffset().AtEnd()
 	}
+	// A group whose offset is no longer in the log goes on with the oldest record, so that it misses none that is left.
 	opts := append(g.o.clientOptions(),
-		kgo.ConsumeTopics(topics...), kgo.ConsumerGroup(g.o.group), kgo.ConsumeResetOffset(from),
+		kgo.ConsumeTopics(topics...), kgo.ConsumerGroup(g.o.group), kgo.ConsumeStartOffset(from), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.AdjustFetchOffsetsFn(g.onPositions), kgo.OnPartitionsAssigned(g.onAssigned),
 		kgo.OnPartitionsRevoked(g.onRevoked), kgo.OnPartitionsLost(g.onLost))
@@ -270,7 +273,7 @@ func (g *groupReader) step(ctx context.Context) error {
 			return g.topics.explain(ctx, g.adm, err)
 		}
 	}
-	g.notice.overtaken(fetches, g.unread)
+	g.warn.overtaken(fetches, g.unread)
 	for it := fetches.RecordIter(); !it.Done() && !g.sink.full(); {
 		r := it.Next()
 		g.waits.read(r.Topic, r.Partition)
@@ -281,9 +284,7 @@ func (g *groupReader) step(ctx context.Context) error {
 		}
 		g.polled[partitionOf{r.Topic, r.Partition}] = kgo.EpochOffset{Epoch: r.LeaderEpoch, Offset: r.Offset + 1}
 	}
-	if fetches.NumRecords() > 0 {
-		g.emptyEnds.noteRecords()
-	}
+	g.emptyEnds.noteRecords(fetches, func(id partitionOf) int64 { return g.ends[id] })
 	g.passEmptyEnds(ctx)
 	if err := g.flush(); err != nil {
 		return err
@@ -413,15 +414,14 @@ func (g *groupReader) finished(ctx context.Context) (bool, error) {
 	g.mu.Lock()
 	none, done := len(g.position) == 0, true
 	for id, start := range starts {
-		if end := g.ends[id]; start >= end && !g.emptied[id] {
-			if at, mine := g.position[id]; mine && at != unknownPosition {
-				g.notice.deleted(id, at, end)
-			}
-			g.emptied[id] = true
-		}
+		g.emptied[id] = start >= g.ends[id]
 	}
 	for id, at := range g.position {
-		done = done && at != unknownPosition && (at >= g.ends[id] || g.emptied[id])
+		if g.emptied[id] && at != unknownPosition && at < g.ends[id] {
+			g.warn.deleted(id, at, g.ends[id])
+			at, g.position[id] = g.ends[id], g.ends[id]
+		}
+		done = done && at != unknownPosition && at >= g.ends[id]
 	}
 	g.mu.Unlock()
 	if !none {
