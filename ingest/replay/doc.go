@@ -30,7 +30,7 @@
 // # What is lost
 //
 // Where an object is missing, the state is read anew, once a minute at most: brokers may
-// have moved its records. That of a shard that was restored or recovered since is of no use, as its offsets
+// have moved its records. After a restore, or the recovery of a shard, it is of no use, as its offsets
 // may hold other records. What is missing still, or damaged, is left out and named (Lost);
 // the rest is read. A store that is away ends the replay with an error.
 package replay

@@ -82,6 +82,8 @@ type Replay struct {
 	moving sync.Mutex // guards what follows
 	moved  map[int32]Partition
 	looked time.Time
+	// parted tells that the cluster has gone on in another history.
+	parted bool
 }
 
 // New prepares a run over partitions of a topic.
@@ -312,12 +314,13 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		return ok && now.Manifest != p.Manifest && now.TieredEnd >= p.TieredEnd
 	}
 
-	if !helps() && time.Since(r.looked) >= againAfter {
+	if !helps() && !r.parted && time.Since(r.looked) >= againAfter {
 		t, err := r.o.Again(ctx)
 		if err != nil {
 			return false, err
 		}
 		r.moved, r.looked = map[int32]Partition{}, time.Now()
+		r.parted = !t.continues(r.topic)
 		for _, p := range t.Partitions {
 			if t.ID == r.topic.ID && p.Manifest != nil { // else the name is another topic's by now
 				r.moved[p.Number] = p
@@ -325,14 +328,13 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		}
 	}
 
-	now, known := r.moved[p.Number]
-	if known && !now.continues(p) {
+	if r.parted {
 		return false, errOtherHistory
 	}
 	if !helps() {
 		return false, nil
 	}
-	p.Partition = now.Partition
+	p.Partition = r.moved[p.Number].Partition
 	return true, nil
 }
 
@@ -370,7 +372,7 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 // errOvertaken names a hole in the middle of the output, which nobody would expect of retention.
 var errOvertaken = errors.New("retention or a trim has deleted them while the replay ran")
 
-var errOtherHistory = errors.New("the cluster was restored or promoted, or their shard was recovered, since the replay began. They may be elsewhere now: run it again")
+var errOtherHistory = errors.New("the cluster was restored or promoted, or a shard was recovered, since the replay began. They may be elsewhere now: run it again")
 
 var errCompacted = errors.New("compaction may have overtaken the replay, and replaced them with records that were written since it began: run it again")
 

@@ -1,7 +1,6 @@
 package replay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +44,8 @@ type Topic struct {
 
 	// gapped are the partitions of which the bucket has lost something that it had.
 	gapped map[int32]bool
+	// terms are those of all shards.
+	terms map[uint32]uint64
 }
 
 // Partition is one of a topic's partitions.
@@ -54,8 +55,6 @@ type Partition struct {
 	// Unended are the transactions with records in the store and no marker there: they were
 	// under way at its end, or when the cluster was restored.
 	Unended []format.AbortedTransaction
-
-	epoch int32
 }
 
 // Find looks a topic up: as it is in the bucket now, or as it was at a time, as far back
@@ -241,19 +240,15 @@ func past(ctx context.Context, store object.Store, cluster, name string, fn func
 	}
 }
 
-// continues tells whether p is a later state of the same history. After a restore, or the recovery of its shard,
-// the same offsets may hold other records. Both make the leader epoch leap.
-func (p *Partition) continues(earlier *Partition) bool {
-	return earlier.Manifest == nil || !shard.LaterIncarnation(uint64(p.epoch), uint64(earlier.epoch))
-}
-
-// partition returns nil for a number that the topic does not have.
-func (t *Topic) partition(number int32) *Partition {
-	i, found := slices.BinarySearchFunc(t.Partitions, number, func(p Partition, number int32) int { return cmp.Compare(p.Number, number) })
-	if !found {
-		return nil
+// continues tells whether t is a later state of the same history. After a restore, or the recovery of a shard,
+// the same offsets may hold other records. Any shard counts, since a partition may have moved through it.
+func (t *Topic) continues(earlier *Topic) bool {
+	for id, term := range earlier.terms {
+		if shard.LaterIncarnation(t.terms[id], term) {
+			return false
+		}
 	}
-	return &t.Partitions[i]
+	return true
 }
 
 // records is how many offsets the topic has in the bucket.
@@ -275,10 +270,11 @@ func find(ctx context.Context, store object.Store, cut *format.Cut, row *metadat
 
 // collect takes one topic out of what the bucket has.
 func collect(plan *restore.Plan, store object.Store, name string, id metadata.TopicID) (*Topic, error) {
-	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster, gapped: map[int32]bool{}}
+	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster, gapped: map[int32]bool{}, terms: map[uint32]uint64{}}
 	lenders, named := map[uint32]*format.Manifest{}, map[int32]bool{}
 	for _, s := range plan.Shards {
 		lenders[s.ID] = s.State.Manifest()
+		t.terms[s.ID] = s.State.Status().Term
 		for _, k := range s.State.Keys() {
 			if k.Topic != id {
 				continue
@@ -324,7 +320,6 @@ func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest) {
 			Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
 		},
 		Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
-		epoch:   v.Epoch,
 	})
 }
 

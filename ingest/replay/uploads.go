@@ -36,7 +36,7 @@ func (t *Topic) AwaitUploads(ctx context.Context, again func(context.Context) (*
 			return err
 		}
 
-		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return t.unsent(l) && t.arrivedIn(now, l) })
+		t.Lost = slices.DeleteFunc(t.Lost, func(l partition.Lost) bool { return t.unsent(l) && now.continues(t) && now.has(l) })
 		if !slices.ContainsFunc(t.Lost, t.unsent) || time.Now().After(deadline) {
 			break
 		}
@@ -54,11 +54,7 @@ func (t *Topic) AwaitUploads(ctx context.Context, again func(context.Context) (*
 // unsent tells records that the bucket has never had.
 func (t *Topic) unsent(l partition.Lost) bool { return !t.gapped[l.Key.Partition] }
 
-// arrivedIn tells whether a later state of the bucket has come past these records.
-func (t *Topic) arrivedIn(now *Topic, l partition.Lost) bool {
-	before, after := t.partition(l.Key.Partition), now.partition(l.Key.Partition)
-	if now.ID != l.Key.Topic || after == nil {
-		return false
-	}
-	return after.TieredEnd >= l.To && (before == nil || after.continues(before))
+// has tells whether the bucket has come past these records.
+func (t *Topic) has(l partition.Lost) bool {
+	return t.ID == l.Key.Topic && slices.ContainsFunc(t.Partitions, func(p Partition) bool { return p.Number == l.Key.Partition && p.TieredEnd >= l.To })
 }
