@@ -338,6 +338,9 @@ func (r *replaying) open(cmd *cobra.Command, severalTopics bool) (out replayOutp
 			return nil, nil, fmt.Errorf("--output: %w", err)
 		}
 		to, finish = f, f.finish
+		if f.name == "" { // It may be a pipe.
+			to = &interruptible{ctx: cmd.Context(), out: f}
+		}
 	} else if r.format == "parquet" && cli.IsTerminal(cmd.OutOrStdout()) {
 		return nil, nil, errors.New("a Parquet file cannot be written to a terminal: name a file with --output")
 	}
