@@ -284,9 +284,9 @@ type consumePlan struct {
 	emptyEnds *emptyEnds
 }
 
-// tolerate makes a warning of partitions that could not be probed, so that the others can be read.
+// tolerate makes a warning of the errors that come with offsets.
 func (p *consumePlan) tolerate(err error) error {
-	if !errors.Is(err, errSkipsUnknown) {
+	if !errors.Is(err, errSkipsUnknown) && !errors.Is(err, errBefore1970) {
 		return err
 	}
 	p.warning = errors.Join(p.warning, err)
@@ -418,6 +418,9 @@ func onlyPartitions(all kadm.ListedOffsets, topic string, chosen []int32) kadm.L
 	return some
 }
 
+// errBefore1970 comes with the partitions' first offsets.
+var errBefore1970 = errors.New("brokers cannot look up a time before 1970, so it counts as the start of the log. thermocline replay chooses such records by their time")
+
 // resolve turns the value of --from or --to into an offset for each partition in ends.
 func resolve(ctx context.Context, cl *kgo.Client, flag, value, topic string, starts, ends kadm.ListedOffsets) (map[int32]int64, error) {
 	adm := kadm.NewClient(cl)
@@ -449,9 +452,11 @@ func resolve(ctx context.Context, cl *kgo.Client, flag, value, topic string, sta
 	} else if err != nil {
 		return nil, fmt.Errorf("%s is start, end, offset:N, -N or a time: %w", flag, err)
 	}
-	// The protocol gives negative timestamps other meanings.
+	if at.UnixMilli() < 0 { // The protocol gives negative timestamps other meanings.
+		return set(func(id int32) int64 { return starts[topic][id].Offset }), fmt.Errorf("%s %s: %w", flag, value, errBefore1970)
+	}
 	found, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) {
-		return adm.ListOffsetsAfterMilli(ctx, max(at.UnixMilli(), 0), topic)
+		return adm.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topic)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("looking up %s: %w", at.Format(time.RFC3339), err)

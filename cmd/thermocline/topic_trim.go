@@ -54,6 +54,7 @@ type trimReport struct {
 	Partitions []trimmedPartition `json:"partitions"`
 
 	withTable bool
+	warning   error
 }
 
 type trimmedPartition struct {
@@ -100,6 +101,10 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			report, err := planTrim(cmd.Context(), cl, topic, before, partitions)
 			if err != nil {
 				return err
+			}
+
+			if report.warning != nil {
+				cmd.PrintErrln("warning:", report.warning)
 			}
 
 			report.Before = cutOff
@@ -163,6 +168,11 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 	if errors.Is(err, errSkipsUnknown) {
 		return nil, fmt.Errorf("%w, so nothing was deleted: try again, or write --before offset:N", err)
 	}
+
+	report := &trimReport{Topic: topic}
+	if errors.Is(err, errBefore1970) {
+		report.warning, err = err, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +186,6 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 	}
 	slices.Sort(chosen)
 
-	report := &trimReport{Topic: topic}
 	for _, id := range slices.Compact(chosen) {
 		end, ok := ends.Lookup(topic, id)
 		if !ok {

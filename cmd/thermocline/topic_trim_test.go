@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -149,5 +150,28 @@ func TestTopicListHasSizesAndKafkasIDs(t *testing.T) {
 	unled := kadm.TopicDetail{Topic: "unled", Partitions: kadm.PartitionDetails{0: {Leader: -1}}}
 	if size := topicSize(unled, nil); size != nil {
 		t.Errorf("a topic without a leader has the size %d", *size)
+	}
+}
+
+// Brokers would answer with the first record of 1970.
+func TestATimeBefore1970DeletesAndSkipsNothing(t *testing.T) {
+	_, _, b := controlled(t)
+	client, err := kgo.NewClient(kgo.SeedBrokers(b), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	for _, year := range []int{1960, 1980} {
+		r := &kgo.Record{Topic: "seeded", Value: fmt.Append(nil, year), Timestamp: time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)}
+		if err := client.ProduceSync(t.Context(), r).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	mustCLI(t, "", "topic", "trim", "seeded", "--before", "1955-01-01", "-b", b)
+	out, said, err := consumeWithin(t, "seeded", "--from", "1955-01-01", "--until-end", "-b", b)
+	if err != nil || out != "1960\n1980\n" || !strings.Contains(said, "before 1970") {
+		t.Errorf("expected both records and a warning, found %q and %q: %v", out, said, err)
 	}
 }
