@@ -63,7 +63,7 @@ func (d *directory) piece(i int) piece {
 
 // levelZero returns the directories of the segments that are in no run, oldest
 // first. In the place of a missing or damaged one it says what is wrong; with
-// patience also in the place of one that has been loading for longer.
+// patience also in the place of one that has been loading for longer, or that the store refuses.
 func (cat *catalog) levelZero(ctx context.Context, m *format.Manifest, patience time.Duration) ([]*directory, error) {
 	rows := m.LevelZero()
 	out := make([]*directory, len(rows))
@@ -86,7 +86,7 @@ func (cat *catalog) levelZero(ctx context.Context, m *format.Manifest, patience 
 		}
 		g.Go(func() error {
 			d, err := cat.directory(gctx, &rows[i], patience)
-			if isLost(err) || errors.Is(err, errSlow) {
+			if isLost(err) || errors.Is(err, errSlow) || patience > 0 && errors.Is(err, object.ErrDenied) {
 				d, err = &directory{key: rows[i].Key, unreadable: err}, nil
 			}
 			out[i] = d

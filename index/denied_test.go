@@ -1,0 +1,40 @@
+package index_test
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"thermocline/index"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+)
+
+// A store refuses single objects that a rule has moved into an archive class.
+func TestASegmentThatIsRefusedStopsNoOther(t *testing.T) {
+	b := fill(t, 1, 3, 1, small)
+	recent := b.shard.Manifest().LevelZero()
+	if len(recent) < 2 {
+		t.Fatalf("expected several segments that are in no run, found %d", len(recent))
+	}
+
+	refused := format.ObjectKey(cluster, recent[len(recent)-1].Key)
+	store := faulty.New(b.mem, 1)
+	store.SetHook(func(op faulty.Op) error {
+		if op.Key == refused {
+			return object.NewError("get", op.Key, object.ErrDenied, nil)
+		}
+		return nil
+	})
+
+	r, p := newReader(t, store, index.Options{}), b.partition(0)
+	if got := replay(t, r, p, 0, 1, 1); len(got) == 0 || !bytes.HasPrefix(b.want(0, 0, p.TieredEnd), got) {
+		t.Errorf("expected the first batch, found %d other bytes", len(got))
+	}
+
+	_, err := r.Read(t.Context(), index.ReadRequest{Partition: p, Offset: p.TieredEnd - 1, MaxBytes: 1, MinOne: true})
+	if !errors.Is(err, object.ErrDenied) {
+		t.Errorf("the refused segment: expected the store's error, found %v", err)
+	}
+}
