@@ -10,11 +10,16 @@ import (
 	"thermocline/cmd/cli"
 )
 
+// maxEndsPause bounds how long a reader may wait at an empty end.
+const maxEndsPause = time.Minute
+
 // emptyEnds finds the partitions whose unread offsets have nothing for the reader. Compaction leaves such offsets,
 // and so does a restore, which aborts transactions without a marker. The client does not tell that it has passed them.
 type emptyEnds struct {
 	leaders *leaderFetcher
-	due     time.Time
+	// The next look is due after a pause without records.
+	pause time.Duration
+	due   time.Time
 	// passed has, for each partition, offsets that have nothing for the reader.
 	passed map[partitionOf]span
 }
@@ -27,7 +32,7 @@ func (o *consumeOptions) emptyEnds(client *kgo.Client) *emptyEnds {
 
 	leaders := newLeaderFetcher(client)
 	leaders.committed = o.isolation == readCommitted
-	return &emptyEnds{leaders: leaders, due: time.Now().Add(topicLook), passed: map[partitionOf]span{}}
+	return &emptyEnds{leaders: leaders, pause: topicLook, due: time.Now().Add(topicLook), passed: map[partitionOf]span{}}
 }
 
 // noteRecords puts the next look off while records come that lie before their partition's end. Newer ones may come for ever.
@@ -43,7 +48,7 @@ func (e *emptyEnds) noteRecords(fetches kgo.Fetches, end func(partitionOf) int64
 	})
 }
 
-func (e *emptyEnds) putOff() { e.due = time.Now().Add(topicLook) }
+func (e *emptyEnds) putOff() { e.due = time.Now().Add(e.pause) }
 
 // among returns the partitions whose unread offsets are all empty. It looks only after a while without records.
 func (e *emptyEnds) among(ctx context.Context, unread func() map[partitionOf]span) (ended []partitionOf) {
@@ -61,11 +66,19 @@ func (e *emptyEnds) among(ctx context.Context, unread func() map[partitionOf]spa
 			passed = span{start: rest.start, end: rest.start}
 		}
 
+		began := passed.end
 		for before := int64(-1); passed.end > before && passed.end < rest.end; {
 			before, passed.end = passed.end, e.behindEmpty(ctx, id, passed.end)
 		}
-		if e.passed[id] = passed; passed.end >= rest.end {
+		e.passed[id] = passed
+
+		switch {
+		case passed.end >= rest.end:
 			ended = append(ended, id)
+		case passed.end == began && ctx.Err() == nil:
+			// Records are left, and only slow to come. Each look would fetch them again, and use up a quota.
+			e.pause = min(2*e.pause, maxEndsPause)
+			return ended
 		}
 	}
 	return ended

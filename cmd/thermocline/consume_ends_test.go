@@ -104,6 +104,27 @@ func TestRecordsBeyondTheEndDoNotPutTheLookOff(t *testing.T) {
 	}
 }
 
+func TestLooksThatFindRecordsBecomeRare(t *testing.T) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(clusterOf(t, 0, plainAt(0))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	e := (&consumeOptions{untilEnd: true}).emptyEnds(client)
+	unread := func() map[partitionOf]span { return map[partitionOf]span{{"t", 0}: {end: 1}} }
+	for range 20 {
+		e.due = time.Time{}
+		if ended := e.among(t.Context(), unread); len(ended) > 0 {
+			t.Fatalf("expected no end before the record, found %v", ended)
+		}
+	}
+
+	if e.pause != maxEndsPause {
+		t.Errorf("expected a pause of %v, found %v", maxEndsPause, e.pause)
+	}
+}
+
 func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
 	const deleted = "t/0: offsets 1 to 1 were deleted before they could be read"
 	cases := map[string]struct {
