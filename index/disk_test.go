@@ -142,7 +142,6 @@ func TestWhatWasSealedOrFetchedIsReadFromTheDisk(t *testing.T) {
 	})
 }
 
-// largeBatch makes spans that have memory of a pool, and are read in place.
 func TestTheEndsOfTransactionsAreReadFromTheDisk(t *testing.T) {
 	transactional := func(_ *rand.Rand, _ format.PartitionRef, next int64) batch.Batch {
 		if next%2 == 0 {
@@ -164,9 +163,23 @@ func TestTheEndsOfTransactionsAreReadFromTheDisk(t *testing.T) {
 		if aborted, err := c.reader.Aborted(t.Context(), c.partition(0), 0, 80); err != nil || len(aborted) != 20 {
 			t.Errorf("from a disk that fails: expected 20 aborted transactions, found %d: %v", len(aborted), err)
 		}
+
+		// These bytes pass the disk's own checksums.
+		c.disk = vfs.NewMem(1)
+		c.restart()
+		for _, row := range c.shard.Manifest().Segments {
+			zeros := make([]byte, row.Size)
+			row.CRC32C = format.Checksum(zeros)
+			c.reader.Keep(row, bytes.NewReader(zeros), time.Now(), func() {})
+			synctest.Wait()
+		}
+		if aborted, err := c.reader.Aborted(t.Context(), c.partition(0), 0, 80); err != nil || len(aborted) != 20 || c.reader.Stats().Disk.Read == 0 {
+			t.Errorf("from a disk with wrong bytes: expected it to be read, and 20 aborted transactions, found %d: %v", len(aborted), err)
+		}
 	})
 }
 
+// largeBatch makes spans that have memory of a pool, and are read in place.
 func largeBatch(rng *rand.Rand, _ format.PartitionRef, _ int64) batch.Batch {
 	value := make([]byte, 40<<10)
 	rng.Read(value)

@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"errors"
 	"math/rand"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/index"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/wal/batch"
 )
 
@@ -54,4 +57,39 @@ func TestTheFenceObjectIsNamedIfARunIsLostToo(t *testing.T) {
 	if named, ok := errors.AsType[*index.ObjectError](err); !ok || named.Key != fence || !errors.Is(err, object.ErrNotFound) {
 		t.Errorf("expected %s to be named, found %v", fence, err)
 	}
+}
+
+// The store goes away after each of the GETs in turn. That is no loss, and leaves no block that lacks fences.
+func TestADerivationThatIsCutShortIsMadeAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := fill(t, 12, 18, 2, small)
+		p := b.partition(0)
+		replace(t, b.mem, format.ObjectKey(cluster, p.Manifest.Fence.Key), nil)
+
+		for served := int64(0); ; served++ {
+			var gets atomic.Int64
+			store := faulty.New(b.mem, 1)
+			store.SetHook(func(faulty.Op) error {
+				if gets.Add(1) > served {
+					return errors.New("away")
+				}
+				return nil
+			})
+
+			r := newReader(t, store, index.Options{LoadTimeout: time.Second})
+			_, _, err := readOn(t, r, p, 0)
+			if err == nil {
+				return
+			}
+			if !index.Retriable(err) {
+				t.Fatalf("away after %d GETs: expected an error that may pass, found %v", served, err)
+			}
+
+			store.SetHook(nil)
+			<-time.After(time.Minute) // Loads that were left behind end.
+			if got, _, err := readOn(t, r, p, 0); err != nil || !bytes.Equal(got, b.want(0, 0, p.TieredEnd)) {
+				t.Fatalf("away after %d GETs, and back: expected all records, found %d bytes: %v", served, len(got), err)
+			}
+		}
+	})
 }

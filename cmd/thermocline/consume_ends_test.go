@@ -28,6 +28,15 @@ func abortedAt(offset int64) batch.Batch {
 	return batch.NewBuilder(o).Add(1, nil, []byte("aborted")).Build()
 }
 
+func clientOf(t *testing.T, address string) *kgo.Client {
+	client, err := kgo.NewClient(kgo.SeedBrokers(address))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(client.Close)
+	return client
+}
+
 // clusterOf serves one batch for each offset. The first fetch of the second one has the log trimmed to an offset, unless that is 0.
 func clusterOf(t *testing.T, trimTo int64, batches ...batch.Batch) (address string) {
 	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
@@ -38,12 +47,7 @@ func clusterOf(t *testing.T, trimTo int64, batches ...batch.Batch) (address stri
 	address = c.ListenAddrs()[0]
 	mustCLI(t, strings.Repeat("x\n", len(batches)), "produce", "t", "-b", address)
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(address))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(client.Close)
-
+	client := clientOf(t, address)
 	start, end := int64(0), int64(len(batches))
 	c.ControlKey(int16(kmsg.Fetch), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
@@ -144,7 +148,7 @@ func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
 			t.Run(name+strings.Join(group, " "), func(t *testing.T) {
 				t.Parallel()
 				address := clusterOf(t, c.trimTo, append([]batch.Batch{plainAt(0)}, c.rest...)...)
-				out, said, err := consumeWithin(t, append([]string{"t", "-b", address, "--until-end", "--isolation", c.isolation}, group...)...)
+				out, said, err := consumeWithin(t, append([]string{"t", "-b", address, "--until-end", "--quiet", "--isolation", c.isolation}, group...)...)
 				if err != nil || out != strings.Repeat("plain\n", c.records) {
 					t.Errorf("expected %d records, found %q: %v", c.records, out, err)
 				}
@@ -153,7 +157,87 @@ func TestReadingEndsWhereNothingIsLeftAndNamesWhatWasDeleted(t *testing.T) {
 				if strings.Count(said, deleted) != want || strings.Count(said, "deleted") != want {
 					t.Errorf("expected %q %d times, found %q", deleted, want, said)
 				}
+
+				if group == nil {
+					return
+				}
+				end := int64(1 + len(c.rest))
+				committed, err := kadm.NewClient(clientOf(t, address)).FetchOffsets(t.Context(), "g")
+				if got, _ := committed.Lookup("t", 0); err != nil || got.At != end {
+					t.Errorf("expected the group to go on at %d, found %d: %v", end, got.At, err)
+				}
 			})
+		}
+	}
+}
+
+// endsAt looks at once whether the offsets from 1 up to an end are empty.
+func endsAt(ctx context.Context, e *emptyEnds, end int64) bool {
+	e.due = time.Time{}
+	unread := map[partitionOf]span{{"t", 0}: {start: 1, end: end}}
+	return len(e.among(ctx, func() map[partitionOf]span { return unread })) > 0
+}
+
+// A slow store makes the reader look, too. It would then end well without its last records.
+func TestReadingDoesNotEndBeforeRecordsThatAreLate(t *testing.T) {
+	for name, c := range map[string]struct {
+		isolation string
+		trimTo    int64
+		rest      []batch.Batch
+	}{
+		"a record":                      {readUncommitted, 0, []batch.Batch{plainAt(1)}},
+		"a record behind aborted ones":  {readCommitted, 0, []batch.Batch{abortedAt(1), plainAt(2)}},
+		"an aborted one that is wanted": {readUncommitted, 0, []batch.Batch{abortedAt(1)}},
+		"a fetch that fails":            {readUncommitted, 2, []batch.Batch{plainAt(1)}},
+	} {
+		address := clusterOf(t, c.trimTo, append([]batch.Batch{plainAt(0)}, c.rest...)...)
+		o := consumeOptions{untilEnd: true, isolation: c.isolation}
+		if endsAt(t.Context(), o.emptyEnds(clientOf(t, address)), int64(1+len(c.rest))) {
+			t.Errorf("%s: expected the partition to be read on, found it ended", name)
+		}
+	}
+}
+
+// Else the reader would never get past more empty offsets than one look has time for.
+func TestEmptyOffsetsAreNotLookedAtTwice(t *testing.T) {
+	o := consumeOptions{untilEnd: true, isolation: readCommitted}
+	e := o.emptyEnds(clientOf(t, clusterOf(t, 0, plainAt(0), abortedAt(1), abortedAt(2))))
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for !endsAt(ctx, e, 3) {
+		if ctx.Err() != nil {
+			t.Fatal("the end was never found")
+		}
+	}
+
+	if cancel(); !endsAt(ctx, e, 3) {
+		t.Error("expected the end to be known without a fetch")
+	}
+}
+
+func TestOnlyDeletedOffsetsThatWereWantedAreNamed(t *testing.T) {
+	const fetched, logStart = 9, 6
+	for name, c := range map[string]struct {
+		span span
+		read []int64
+		want string
+	}{
+		"compacted behind the log's start": {span{start: 2, end: 10}, nil, "offsets 2 to 5 "},
+		"deleted beyond the end":           {span{start: 2, end: 4}, nil, "offsets 2 to 3 "},
+		"deleted before --from":            {span{start: 2, end: -1, skip: 4}, nil, "offsets 4 to 5 "},
+		"deleted after they were read":     {span{start: 2, end: -1}, []int64{2, 3, 4}, "offsets 5 to 5 "},
+	} {
+		var said bytes.Buffer
+		plan := &consumePlan{spans: map[int32]*span{0: &c.span}, warn: notices(&said, false)}
+		for _, offset := range c.read {
+			plan.take(&kgo.Record{Offset: offset})
+		}
+
+		got := kgo.FetchPartition{LogStartOffset: logStart, Records: []*kgo.Record{{Offset: fetched}}}
+		plan.warn.overtaken(kgo.Fetches{{Topics: []kgo.FetchTopic{{Topic: "t", Partitions: []kgo.FetchPartition{got}}}}}, plan.unread)
+		if !strings.Contains(said.String(), c.want) {
+			t.Errorf("%s: expected %q, found %q", name, c.want, &said)
 		}
 	}
 }

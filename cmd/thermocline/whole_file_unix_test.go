@@ -94,6 +94,22 @@ func TestASecondRunForTheSameFileIsRefused(t *testing.T) {
 	}
 }
 
+// It cannot be locked, so it would pass for another run's file for ever.
+func TestADeadLinkWithTheUnfinishedFilesNameIsReplaced(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "out")
+	linked := os.Symlink("nowhere", name+partial)
+	f, err := createWhole(t.Context(), name)
+	if err = errors.Join(linked, err); err != nil {
+		t.Fatal(err)
+	}
+
+	_, err = f.WriteString("records")
+	err = f.finish(err)
+	if got, readErr := os.ReadFile(name); err != nil || readErr != nil || string(got) != "records" {
+		t.Errorf("expected the records, found %q: %v", got, errors.Join(err, readErr))
+	}
+}
+
 func TestRunsThatBeginTogetherNeverShareAFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "out")
 	var runs sync.WaitGroup

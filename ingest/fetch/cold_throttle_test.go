@@ -101,6 +101,19 @@ func TestThrottledReadsGrowWithTheirPartitions(t *testing.T) {
 	}
 }
 
+// Else its retries would use up the rate of all consumers while the memory is taken.
+func TestAReadWithoutRoomIsNotCharged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := throttledReads()
+		c.memory.try(c.memory.total, c.memory.total)
+
+		size := c.admit(coldDemand{bytes: throttledRate, partitions: 50_000}).bytes
+		if due := c.throttle.Due(); size != 0 || due != 0 {
+			t.Errorf("expected no read and no debt, found %d bytes and a wait of %v", size, due)
+		}
+	})
+}
+
 // The first fetch of each pair takes each turn as it comes. The second must get its share beside it, and
 // both together no more than the rate. That also holds if the second one's batches are larger than its reads.
 func TestOvertakingFetchesGetHalfOfTheRate(t *testing.T) {

@@ -58,6 +58,21 @@ func TestHistoryOfBefore1970IsFound(t *testing.T) {
 	}
 }
 
+func TestRecordsWithoutTimesAreNotSearchedForALaterSpan(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 10)
+	l.writeRecent(100)
+	l.upload(true)
+	l.write(0, nil, slices.Repeat([]int64{-1}, 100)...)
+	l.upload(true)
+	l.snapshot()
+
+	got, r := l.replay(Options{From: 0, To: 50}, nil)
+	if unread := (Several{r}).Unread(); len(got) != 1 || unread < 100 {
+		t.Errorf("expected one record and at least 100 unread offsets, found %q and %d", got, unread)
+	}
+}
+
 // The directory does not show an old record that lies between new ones.
 func TestWhatIsPassedOverIsCountedOrRead(t *testing.T) {
 	l := newLiving(t)

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
 	"thermocline/wal/shard"
 )
 
@@ -62,4 +64,27 @@ func TestRecordsOfAnotherHistoryDoNotArriveInThePlaceOfLostOnes(t *testing.T) {
 			t.Errorf("expected the loss to stay, found %+v", topic.Lost)
 		}
 	})
+}
+
+func TestALossStaysUntilAllOfItsOwnRecordsHaveArrived(t *testing.T) {
+	own, another := key(0).Topic, metadata.TopicID{8}
+	for name, c := range map[string]struct {
+		id   metadata.TopicID
+		end  int64
+		lost int
+	}{
+		"all of them":               {own, 2, 0},
+		"a part of them":            {own, 1, 1},
+		"another topic of the name": {another, 2, 1},
+	} {
+		// No snapshot had the partition, so its first epoch may be any.
+		topic := &Topic{ID: own, Partitions: []Partition{{}}, Lost: []partition.Lost{{Key: key(0), From: 0, To: 2}}}
+		later := Partition{epoch: int32(shard.FirstTerm(1))}
+		later.TieredEnd = c.end
+
+		again := func(context.Context) (*Topic, error) { return &Topic{ID: c.id, Partitions: []Partition{later}}, nil }
+		if err := topic.AwaitUploads(t.Context(), again, func() {}); err != nil || len(topic.Lost) != c.lost {
+			t.Errorf("%s: expected %d losses, found %+v: %v", name, c.lost, topic.Lost, err)
+		}
+	}
 }
