@@ -56,5 +56,32 @@ func TestAGroupThatRetentionHasPassedGetsWhatIsLeft(t *testing.T) {
 		if err != nil || out != want || said != note {
 			t.Errorf("expected %q and the note %q, found %q and %q: %v", want, note, out, said, err)
 		}
+
+		if out, said, err := consumeWithin(t, "seeded", "--group", "g", "--until-end", "--quiet", "-b", b); err != nil || out+said != "" {
+			t.Errorf("the next run: expected nothing, found %q and %q: %v", out, said, err)
+		}
+	}
+}
+
+func TestAGroupBeyondTheEndBeginsAnew(t *testing.T) {
+	for from, want := range map[string]string{"earliest": "a\nb\n", "latest": "b\n"} {
+		_, adm, b := controlled(t)
+		if err := adm.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"seeded": {0: {Topic: "seeded", At: 10, LeaderEpoch: -1}}}); err != nil {
+			t.Fatal(err)
+		}
+
+		var all, notes string
+		for _, value := range []string{"a\n", "b\n"} {
+			mustCLI(t, value, "produce", "seeded", "--partition", "0", "-b", b)
+			out, said, err := consumeWithin(t, "seeded", "--group", "g", "--from", from, "--until-end", "--quiet", "-b", b)
+			if err != nil {
+				t.Fatal(err)
+			}
+			all, notes = all+out, notes+said
+		}
+
+		if all != want || strings.Count(notes, "offset 10 lies beyond the end") != 1 {
+			t.Errorf("from %s: expected %q and one note, found %q and %q", from, want, all, notes)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -150,6 +151,42 @@ func (g *groupReader) passEmptyEnds(ctx context.Context) {
 		g.warn.deleted(id, positions[id], g.topics.logStarts[id])
 		g.polled[id] = kgo.EpochOffset{Epoch: -1, Offset: g.ends[id]}
 	}
+}
+
+// resetBeyondEnds has --from decide where the group's offset lies beyond the end of the log. The client would
+// reset it only at its first fetch, and until then the partition would seem to be read to its end.
+func (g *groupReader) resetBeyondEnds(ctx context.Context, offsets map[string]map[int32]kgo.Offset) error {
+	var ends map[partitionOf]int64 // Other members may have read beyond those of the start.
+	for topic, partitions := range offsets {
+		for number, committed := range partitions {
+			id, at := partitionOf{topic, number}, committed.EpochOffset().Offset
+			if at <= g.ends[id] {
+				continue
+			}
+
+			if ends == nil {
+				listed, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return g.adm.ListEndOffsets(ctx, g.topics.names()...) })
+				if err != nil {
+					return err
+				}
+				ends = byPartition(listed)
+			}
+
+			if end, known := ends[id]; known && at > end {
+				g.warn("%s/%d: the group's offset %d lies beyond the end, %d: going on at %d", cli.Shown(topic), number, at, end, g.begin(id))
+				partitions[number] = kgo.NewOffset().At(g.begin(id))
+				g.noteWritten(id, g.begin(id))
+			}
+		}
+	}
+	return nil
+}
+
+// noteWritten has an offset committed although no record was read before it.
+func (g *groupReader) noteWritten(id partitionOf, offset int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.written[id] = kgo.EpochOffset{Epoch: -1, Offset: offset}
 }
 
 // notifier tells the user of records that are missing, also with --quiet.

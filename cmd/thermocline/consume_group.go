@@ -181,7 +181,11 @@ func (g *groupReader) onAssigned(_ context.Context, _ *kgo.Client, added map[str
 }
 
 // onPositions learns where reading begins; the client does not tell otherwise.
-func (g *groupReader) onPositions(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+func (g *groupReader) onPositions(ctx context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	if err := g.resetBeyondEnds(ctx, offsets); err != nil {
+		return nil, err
+	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for topic, partitions := range offsets {
@@ -419,7 +423,8 @@ func (g *groupReader) finished(ctx context.Context) (bool, error) {
 	for id, at := range g.position {
 		if g.emptied[id] && at != unknownPosition && at < g.ends[id] {
 			g.warn.deleted(id, at, g.ends[id])
-			at, g.position[id] = g.ends[id], g.ends[id]
+			at = g.ends[id]
+			g.position[id], g.written[id] = at, kgo.EpochOffset{Epoch: -1, Offset: at}
 		}
 		done = done && at != unknownPosition && at >= g.ends[id]
 	}
