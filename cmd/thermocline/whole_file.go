@@ -211,6 +211,10 @@ func (f *wholeFile) finish(err error) error {
 		return errors.Join(err, f.Close())
 	}
 
+	if f.lock != nil && !hasName(f.File, f.Name()) { // What has its name now may be another run's.
+		return errors.Join(err, fmt.Errorf("%s was removed while it was written: run the command again", f.Name()), f.Close())
+	}
+
 	closeErr := errors.Join(f.sync(), f.Close())
 	if _, lost := errors.AsType[recordsLostError](err); lost && closeErr == nil {
 		return fmt.Errorf("%w, and is in %s", err, f.Name())

@@ -152,3 +152,20 @@ func TestTheNullDeviceIsNoTerminal(t *testing.T) {
 		t.Errorf("%s counts as a terminal, so no Parquet file can be written there", os.DevNull)
 	}
 }
+
+func TestARunWhoseFileWasRemovedDoesNotTakeAnothers(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "out")
+	first, firstErr := createWhole(t.Context(), name)
+	removed := os.Remove(name + partial)
+	second, err := createWhole(t.Context(), name)
+	if err := errors.Join(firstErr, removed, err); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := first.finish(nil); err == nil {
+		t.Error("expected the first run to fail")
+	}
+	if err := second.finish(nil); err != nil {
+		t.Errorf("expected the second run to keep its file, found %v", err)
+	}
+}
