@@ -77,9 +77,8 @@ func TestALossStaysUntilAllOfItsOwnRecordsHaveArrived(t *testing.T) {
 		"a part of them":            {own, 1, 1},
 		"another topic of the name": {another, 2, 1},
 	} {
-		// No snapshot had the partition, so its first epoch may be any.
 		topic := &Topic{ID: own, Partitions: []Partition{{}}, Lost: []partition.Lost{{Key: key(0), From: 0, To: 2}}}
-		later := Partition{epoch: int32(shard.FirstTerm(1))}
+		var later Partition
 		later.TieredEnd = c.end
 
 		again := func(context.Context) (*Topic, error) { return &Topic{ID: c.id, Partitions: []Partition{later}}, nil }
