@@ -172,11 +172,11 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", replaced, err)
 	}
-	for _, owner := range all {
+	for restores, owner := range all {
 		ends, err := loadEnds(ctx, promoted, endsKey(cluster, owner))
 		if err == nil {
 			ends.owner = owner
-			return last, ends, nil
+			return last, ends, ends.allowForRestores(ctx, replaced, last, restores)
 		}
 		if !errors.Is(err, object.ErrNotFound) {
 			return nil, nil, fmt.Errorf("%s: %w", promoted, err)

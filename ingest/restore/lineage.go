@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"thermocline/ingest/archive"
@@ -76,6 +77,67 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 		return err
 	}
 	return h.WriteOver(ctx, store, cluster, all[0])
+}
+
+// allowForRestores lowers the ends to where the replaced site's present life began, after so many restores since its
+// copy. One that went back in time has given the same offsets to other records. If that place is not known, all count as missing.
+func (e *Ends) allowForRestores(ctx context.Context, replaced object.Store, last *format.Cut, restores int) error {
+	if restores == 0 {
+		return nil
+	}
+
+	var began map[numbered]int64
+	if restores == 1 {
+		var err error
+		began, err = endsAtRestore(ctx, replaced, last)
+		if err != nil && !damaged(err) {
+			return fmt.Errorf("%s: %w", replaced, err)
+		}
+	}
+
+	for id, partitions := range e.Topics {
+		for number := range partitions {
+			partitions[number].Offset = min(partitions[number].Offset, began[numbered{id, int32(number)}])
+		}
+	}
+	return nil
+}
+
+// numbered is a partition as Ends has it.
+type numbered struct {
+	topicID   string
+	partition int32
+}
+
+// endsAtRestore returns the ends of the partitions in the checkpoint that the cluster of a later one was founded from.
+func endsAtRestore(ctx context.Context, store object.Store, later *format.Cut) (map[numbered]int64, error) {
+	withRows, err := archive.ReadCut(ctx, store, later.Cluster, later.Number)
+	if err != nil {
+		return nil, err
+	}
+	info, err := metadata.CutCluster(cutRows(withRows))
+	if err != nil {
+		return nil, err
+	}
+	first, err := archive.ReadCut(ctx, store, later.Cluster, info.Restored.Cut)
+	if err != nil {
+		return nil, err
+	}
+
+	ends := map[numbered]int64{}
+	for _, snapshot := range first.Snapshots {
+		set, err := archive.Load(ctx, store, later.Cluster, snapshot.Object)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, key := range set.Keys() {
+			if v, served := set.View(key); served {
+				ends[numbered{key.Topic.String(), key.Partition}] = v.LogEnd
+			}
+		}
+	}
+	return ends, nil
 }
 
 // tellDescendant passes a final handover on to the cluster that was restored in the old store since it was copied.

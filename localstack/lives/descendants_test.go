@@ -63,6 +63,37 @@ func TestAFenceHoldsForWhatIsRestoredFromAReplacedSite(t *testing.T) {
 	})
 }
 
+// The old site gives the offsets after that time to new records, which the promoted site lacks.
+func TestTheEndsOfAPromotionAllowForARestoreOfTheOldSiteToAnEarlierTime(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.history.partitions()[0]
+		_, then := s.owner(p.key())
+		s.sleep(time.Second)
+		back := restore.Options{Store: s.bucket.Store, To: time.Now()}
+		s.sleep(time.Minute)
+		s.grow(5)
+		_, copied := s.owner(p.key())
+		s.promoteUnheard()
+
+		expectEnd := func(when string, want int64) {
+			ends, err := restore.ReadEnds(s.ctx, s.to.Store, s.bucket.Store)
+			s.must(err)
+			if got, _ := ends.Of(p.key()); got != want {
+				s.failf("%s: expected the end %d, found %d", when, want, got)
+			}
+		}
+		expectEnd("before the restore", copied.LogEnd)
+
+		plan, err := restore.Look(s.ctx, back)
+		s.must(err)
+		s.must(plan.Carry(s.ctx, back, 0))
+		expectEnd("after the restore", then.LogEnd)
+
+		s.restoreIn(s.bucket.Store, restore.Options{})
+		expectEnd("after a second one, which hides the first", 0)
+	})
+}
+
 func TestAFenceSparesThePromotedSiteAndAChosenRestore(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.promoteUnheard()
