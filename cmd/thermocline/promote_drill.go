@@ -163,6 +163,8 @@ func startDrill(ctx context.Context, store object.Store, dir string, log *slog.L
 type drillReader struct {
 	fetcher              *leaderFetcher
 	records, bytes, done atomic.Int64
+	// failed is set once a partition could not be read. Thousands may share its object, so the others get no second try.
+	failed atomic.Bool
 }
 
 func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *kgo.Client, partitions []restore.Returning) {
@@ -204,10 +206,11 @@ func (r *drillReader) read(ctx context.Context, p restore.Returning, sampled boo
 	progressed := time.Now()
 	for at := p.Start; at < p.End; {
 		next, err := r.fetch(ctx, p, at)
-		if err != nil && time.Since(progressed) < drillPatience && sleep.For(ctx, drillAgain) {
+		if err != nil && !r.failed.Load() && time.Since(progressed) < drillPatience && sleep.For(ctx, drillAgain) {
 			continue
 		}
 		if err != nil {
+			r.failed.Store(true)
 			return fmt.Errorf("offset %d cannot be read: %w", at, err)
 		}
 
