@@ -151,6 +151,7 @@ func (p *pass) request(t *turn) FetchRead {
 // firstPiece looks a partition up without waiting.
 func (p *pass) firstPiece(t *turn) (piece, bool) {
 	if p.ahead != nil && t.forecast == nil && t.blocked == nil {
+		p.step()
 		t.forecast, t.blocked = p.lookUp(noWait, t)
 	}
 

@@ -41,3 +41,35 @@ func TestReadAheadKeepsToThePace(t *testing.T) {
 		}
 	})
 }
+
+// Everything is cached, so only the rests take time on the test's own clock.
+func TestAFetchOfManyPartitionsRestsOnlyUnderAPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := fillSegments(t, 1, 1, 600, func(format.PartitionRef, int64) batch.Batch { return plain(10) })
+		r := b.reader(t, index.Options{})
+		f := index.NewFetcher(r)
+		defer f.Close()
+
+		req := index.FetchRequest{MaxBytes: 8 << 20, MinOne: true}
+		for _, ref := range b.shard.Refs() {
+			req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: b.partition(ref), MaxBytes: 1 << 20}})
+		}
+
+		for _, pace := range []int64{0, 1 << 30} {
+			r.Pace().Store(pace)
+			req.Consumer = f.NewConsumer()
+
+			began := time.Now()
+			answers, _ := f.Fetch(t.Context(), req)
+			if took := time.Since(began); took > 0 != (pace > 0) {
+				t.Errorf("at a pace of %d, the fetch has rested for %v", pace, took)
+			}
+
+			for _, answer := range answers {
+				if answer.Data != nil {
+					answer.Data.Release()
+				}
+			}
+		}
+	})
+}

@@ -24,6 +24,8 @@ type pass struct {
 	answered, stalled, learned bool
 	// lateAt, if set, is when the first of the reads that the pass has lacked will be late.
 	lateAt time.Time
+	// steps counts its look-ups and reads.
+	steps int
 }
 
 // turn is one partition in a pass.
@@ -68,6 +70,13 @@ func (p *pass) run(ctx context.Context) {
 
 	p.readChosen(time.Now())
 	p.cut(time.Now())
+}
+
+// step comes before each look-up or read of a partition.
+func (p *pass) step() {
+	if p.steps++; p.ahead != nil && p.ahead.Pace().MustRest(p.steps) {
+		time.Sleep(Rest)
+	}
 }
 
 // expect tells the index what the chosen partitions read now, and what all will read next. It returns
@@ -171,6 +180,7 @@ func (p *pass) noteLateAt(at, now time.Time) {
 
 // readNow takes what the cache has, or else starts a read that waits.
 func (p *pass) readNow(t *turn, now time.Time) {
+	p.step()
 	req := p.request(t)
 	req.MaxBytes = t.size.ask
 	data, err := p.read(noWait, &req)

@@ -87,7 +87,8 @@ func (p *plan) idle() bool { return p.bytes == 0 && p.outlook == outlook{} }
 // the cold read and checks in work, and uses those that have finished since an earlier pass.
 // It overwrites reuse, the results of that pass.
 func (h *Handler) plan(req *request, located locations, work *background, reuse []result) plan {
-	defer req.wire.Worked(req.wire.Working())
+	working := req.wire.Working()
+	defer func() { req.wire.Worked(working) }()
 
 	out := plan{results: reuse[:0], served: -1}
 	if reuse == nil && !located.incremental {
@@ -99,7 +100,7 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 
 	var loc location
 	for located.next(&loc) {
-		res := newResult(&loc)
+		res, wished := newResult(&loc), len(work.wish.reads)
 		ahead, err := rules.apply(&loc, &res, room, work)
 		if errors.Is(err, partition.ErrMoving) {
 			out.moving = loc.Target
@@ -117,6 +118,12 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 		out.resubscribe = out.resubscribe || loc.resubscribe
 		if res.hasNews() {
 			out.results = append(out.results, res)
+		}
+
+		if len(work.wish.reads) > wished && h.o.ColdPace.MustRest(len(work.wish.reads)) {
+			req.wire.Worked(working)
+			time.Sleep(index.Rest)
+			working = req.wire.Working()
 		}
 	}
 
