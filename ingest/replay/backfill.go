@@ -20,9 +20,7 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 		case x.Lost:
 			found = true
 		case x.MaxTimestamp < 0 && p.r.o.From >= 0: // The directory does not tell times before 1970 from none.
-		case x.MaxTimestamp < 0:
-			back, found = *x, true
-		case x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp:
+		case x.MaxTimestamp < 0 || x.MaxTimestamp < p.r.o.To || x.MaxTimestamp < before.MaxTimestamp:
 			back, found = *x, true
 		default:
 			before = *x

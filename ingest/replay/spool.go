@@ -5,10 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"os"
 	"slices"
 	"sync"
+
+	"thermocline/tiering/format"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 	// chunkOverhead is about what a chunk in memory takes beside its bytes.
 	chunkOverhead = 64
 	// fileHeaderBytes stand before each chunk in a file: its first timestamp in 8 bytes, its length in 4,
-	// and in 4 more the CRC32C of these and the chunk.
+	// and in 4 more a checksum of these and the chunk.
 	fileHeaderBytes = 16
 	checksumAt      = 12
 	fileBufferBytes = 64 << 10
@@ -128,10 +129,8 @@ func (s *spooled) add(timestamp int64, chunk []byte) (err error) {
 	return nil
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 func checksum(header *[fileHeaderBytes]byte, chunk []byte) uint32 {
-	return crc32.Update(crc32.Checksum(header[:checksumAt], castagnoli), castagnoli, chunk)
+	return format.Checksum(header[:checksumAt]) ^ format.Checksum(chunk)
 }
 
 // seal ends the adding.
