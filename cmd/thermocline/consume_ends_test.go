@@ -109,13 +109,7 @@ func TestRecordsBeyondTheEndDoNotPutTheLookOff(t *testing.T) {
 }
 
 func TestLooksThatFindRecordsBecomeRare(t *testing.T) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(clusterOf(t, 0, plainAt(0))))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-
-	e := (&consumeOptions{untilEnd: true}).emptyEnds(client)
+	e := (&consumeOptions{untilEnd: true}).emptyEnds(clientOf(t, clusterOf(t, 0, plainAt(0))))
 	unread := func() map[partitionOf]span { return map[partitionOf]span{{"t", 0}: {end: 1}} }
 	for range 20 {
 		e.due = time.Time{}

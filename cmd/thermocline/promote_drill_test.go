@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/restore"
@@ -25,13 +24,7 @@ func TestTheDrillIsPatientWithOnePartitionOnly(t *testing.T) {
 		return resp, nil, true
 	})
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(address))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-
-	reader := &drillReader{fetcher: newLeaderFetcher(client)}
+	reader := &drillReader{fetcher: newLeaderFetcher(clientOf(t, address))}
 	for number := range int32(2) {
 		fetches.Store(0)
 		err := reader.read(t.Context(), restore.Returning{Topic: "seeded", Partition: number, End: 1}, false)
