@@ -193,7 +193,7 @@ func (r *replaying) run(cmd *cobra.Command, names []string) (err error) {
 	}
 	var missing promotedEnds
 	if r.promoted != "" {
-		if missing, err = missingFrom(ctx, r.promoted, store); err != nil {
+		if missing, err = missingFrom(ctx, r.promoted, store, cmd.ErrOrStderr()); err != nil {
 			return fmt.Errorf("--missing-from: %w", err)
 		}
 		o.ReadCommitted = o.ReadCommitted || !cmd.Flags().Changed("isolation")
@@ -287,7 +287,7 @@ func awaitUploads(ctx context.Context, topics []*replay.Topic, options func(*rep
 // promotedEnds tells, for each partition of a replaced site, what the promoted site lacks.
 type promotedEnds func(partition.Key) (int64, []format.AbortedTransaction)
 
-func missingFrom(ctx context.Context, url string, replaced object.Store) (_ promotedEnds, err error) {
+func missingFrom(ctx context.Context, url string, replaced object.Store, notes io.Writer) (_ promotedEnds, err error) {
 	promoted, err := restore.OpenReadOnly(ctx, url, object.Options{})
 	if err != nil {
 		return nil, err
@@ -297,6 +297,11 @@ func missingFrom(ctx context.Context, url string, replaced object.Store) (_ prom
 	ends, err := restore.ReadEnds(ctx, promoted, replaced)
 	if err != nil {
 		return nil, err
+	}
+
+	if ends.Unknown() {
+		_, _ = fmt.Fprintln(notes, "note: the old site was restored after its last copy, and the store no longer shows to which place. So these are all its records. "+
+			"The promoted site may have many of them: compare before you publish them again, or choose with --from")
 	}
 	return ends.Of, nil
 }

@@ -38,7 +38,12 @@ type Ends struct {
 
 	// owner is the life that was replaced.
 	owner string
+	// unknown tells that the replaced site's restores hide which of its records the promoted site has.
+	unknown bool
 }
+
+// Unknown tells that all records count as missing, although the promoted site may have many of them.
+func (e *Ends) Unknown() bool { return e.unknown }
 
 // End is how far a promoted site has one partition.
 type End struct {

@@ -95,6 +95,7 @@ func (e *Ends) allowForRestores(ctx context.Context, replaced object.Store, last
 		}
 	}
 
+	e.unknown = began == nil
 	for id, partitions := range e.Topics {
 		for number := range partitions {
 			partitions[number].Offset = min(partitions[number].Offset, began[numbered{id, int32(number)}])

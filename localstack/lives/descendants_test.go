@@ -81,6 +81,9 @@ func TestTheEndsOfAPromotionAllowForARestoreOfTheOldSiteToAnEarlierTime(t *testi
 			if got, _ := ends.Of(p.key()); got != want {
 				s.failf("%s: expected the end %d, found %d", when, want, got)
 			}
+			if ends.Unknown() != (want == 0) {
+				s.failf("%s: expected the ends to be called unknown only if they are 0, found %t", when, ends.Unknown())
+			}
 		}
 		expectEnd("before the restore", copied.LogEnd)
 
