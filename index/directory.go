@@ -86,7 +86,7 @@ func (cat *catalog) levelZero(ctx context.Context, m *format.Manifest, patience 
 		}
 		g.Go(func() error {
 			d, err := cat.directory(gctx, &rows[i], patience)
-			if isLost(err) || errors.Is(err, errSlow) || patience > 0 && errors.Is(err, object.ErrDenied) {
+			if isLost(err) || patience > 0 && withheld(err) {
 				d, err = &directory{key: rows[i].Key, unreadable: err}, nil
 			}
 			out[i] = d
@@ -207,11 +207,16 @@ func (cat *catalog) transactions(ctx context.Context, seg format.SegmentRef) (ma
 // seek places a cursor. Who compares offsets may be impatient: a directory that
 // has been loading for longer than that is passed over.
 func (cat *catalog) seek(ctx context.Context, p *Partition, offset, minTime int64, patience time.Duration) (*cursor, error) {
-	c := &cursor{cat: cat, m: p.Manifest, p: p.Ref, minTime: minTime, floor: offset}
-	var err error
-	if c.dirs, err = cat.levelZero(ctx, p.Manifest, patience); err != nil {
+	dirs, err := cat.levelZero(ctx, p.Manifest, patience)
+	if err != nil {
 		return nil, err
 	}
+	return cat.seekAmong(ctx, p, dirs, offset, minTime)
+}
+
+// seekAmong places a cursor that has these directories of level 0.
+func (cat *catalog) seekAmong(ctx context.Context, p *Partition, dirs []*directory, offset, minTime int64) (*cursor, error) {
+	c := &cursor{cat: cat, m: p.Manifest, p: p.Ref, minTime: minTime, floor: offset, dirs: dirs}
 	for d := len(c.dirs) - 1; d >= 0; d-- {
 		if c.dirs[d].unreadable != nil {
 			continue // if the offset is in there, a gap tells

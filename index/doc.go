@@ -103,6 +103,9 @@
 // and answers with an error that names it. A run is lost only if its second copy is too, and the fence
 // object only together with a run (lost_fences.go).
 //
+// An object that hangs or is refused is not lost. A look-up passes over such a segment only if the
+// partition's offsets have no gap there (recent.go).
+//
 // # Parts
 //
 // link brings verified ranges; catalog and its cursors tell where data lies; dataCache holds

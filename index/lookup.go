@@ -26,7 +26,7 @@ func (r *Reader) offsetForTime(ctx context.Context, p Partition, from, ts int64)
 	if from >= p.TieredEnd {
 		return Found{}, false, nil
 	}
-	c, err := r.catalog.seek(ctx, &p, from, ts, 0)
+	c, err := r.seekExactly(ctx, &p, from, ts)
 	if err != nil {
 		return Found{}, false, err
 	}
@@ -92,7 +92,7 @@ func (r *Reader) maxTimestamp(ctx context.Context, p Partition, from int64) (Fou
 	// The extent that holds from may have its maximum below it: it is looked
 	// into, and then the one with the largest maximum of all others, if that is
 	// larger. Where an extent is lost, the next lower maximum has its turn.
-	c, err := r.catalog.seek(ctx, &p, from, noMinTime, 0)
+	c, err := r.seekExactly(ctx, &p, from, noMinTime)
 	if err != nil {
 		return best, false, err
 	}
@@ -137,7 +137,7 @@ type maximum struct{ offset, ts int64 }
 // m.offset on; none when those that have it are lost.
 func (r *Reader) maxFrom(ctx context.Context, p *Partition, m maximum, from int64) (Found, error) {
 	none := Found{Offset: -1, Timestamp: -1}
-	c, err := r.catalog.seek(ctx, p, m.offset, m.ts, 0)
+	c, err := r.seekExactly(ctx, p, m.offset, m.ts)
 	if err != nil {
 		return none, err
 	}
@@ -232,7 +232,7 @@ func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32, later i
 	if p.LogStart >= p.TieredEnd {
 		return -1, end, false, nil
 	}
-	dirs, err := r.catalog.levelZero(ctx, p.Manifest, 0)
+	dirs, err := r.recent(ctx, &p)
 	if err != nil {
 		return -1, end, false, err
 	}

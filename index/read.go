@@ -25,7 +25,7 @@ func (r *Reader) Read(ctx context.Context, req ReadRequest) (*Data, error) {
 	}
 	if req.Committed && transactional {
 		aborted, err := r.Aborted(ctx, whole, req.Offset, data.NextOffset)
-		for isLost(err) && data.halve() { // The transactions of the first batches may have ended before the loss.
+		for (isLost(err) || withheld(err)) && data.halve() { // The transactions of the first batches may have ended before that segment.
 			aborted, err = r.Aborted(ctx, whole, req.Offset, data.NextOffset)
 		}
 		if err != nil {

@@ -1,0 +1,71 @@
+package index
+
+import (
+	"context"
+	"errors"
+
+	"thermocline/tiering/object"
+	"thermocline/wal/batch"
+)
+
+// withheld tells whether the store refuses an object, or takes too long for it. Unlike a lost one, it may come at any time.
+func withheld(err error) bool { return errors.Is(err, errSlow) || errors.Is(err, object.ErrDenied) }
+
+// seekExactly places a cursor for a look-up, which compares no offsets and so would not notice what it has passed over.
+func (r *Reader) seekExactly(ctx context.Context, p *Partition, offset, minTime int64) (*cursor, error) {
+	dirs, err := r.recent(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return r.catalog.seekAmong(ctx, p, dirs, offset, minTime)
+}
+
+// recent returns the directories of level 0 for a look-up. It does without a withheld one only if that has nothing of the partition.
+func (r *Reader) recent(ctx context.Context, p *Partition) ([]*directory, error) {
+	dirs, err := r.catalog.levelZero(ctx, p.Manifest, r.o.Patience)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, d := range dirs {
+		if !withheld(d.unreadable) {
+			continue
+		}
+		if !r.noGapBetween(ctx, p, dirs[:i], dirs[i+1:]) {
+			return r.catalog.levelZero(ctx, p.Manifest, 0)
+		}
+		dirs[i] = &directory{key: d.key}
+	}
+	return dirs, nil
+}
+
+// noGapBetween tells whether a partition's offsets in the runs and the earlier directories are seen to reach those in the later ones.
+func (r *Reader) noGapBetween(ctx context.Context, p *Partition, earlier, later []*directory) bool {
+	next := p.TieredEnd
+	for _, d := range later {
+		if lo, hi := d.Of(p.Ref); lo < hi {
+			next = min(next, d.Extents[lo].FirstOffset)
+			break
+		}
+	}
+	if next <= p.LogStart {
+		return true
+	}
+
+	c, err := r.catalog.seekAmong(ctx, p, earlier, next-1, noMinTime)
+	if err != nil {
+		return false
+	}
+	last, ok, err := c.next(ctx)
+	if err != nil || !ok {
+		return false
+	}
+
+	// The index has no last offsets, so only the batches tell.
+	reaches := false
+	err = r.each(ctx, &last, next-1, func(batch.Batch) (bool, error) {
+		reaches = true
+		return false, nil
+	})
+	return err == nil && reaches
+}
