@@ -27,7 +27,7 @@ func NewSeveral(store object.Store, topics []*Topic, options func(*Topic) Option
 	tuning := options(topics[0]).Reader
 	tuning.Cluster = topics[0].Cluster
 	tuning.Patience = cmp.Or(tuning.Patience, directoryPatience)
-	reader := index.NewReader(store, tuning)
+	reader := index.NewReader(refusedAsLost{store}, tuning)
 
 	var s Several
 	for _, t := range topics {
