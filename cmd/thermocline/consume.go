@@ -230,7 +230,9 @@ func (o *consumeOptions) runAlone(cmd *cobra.Command, c *cli.Cluster, asking *kg
 		}
 		if plan.bounded {
 			plan.passDeleted(watch.starts(cmd.Context(), adm))
-			plan.passEmptyEnds(cmd.Context(), topics[0], watch.logStarts)
+			if err := plan.passEmptyEnds(cmd.Context(), topics[0], watch.logStarts); err != nil {
+				return watch.explain(cmd.Context(), adm, err)
+			}
 		}
 		return watch.look(cmd.Context(), adm, time.Now())
 	}))

@@ -2,10 +2,14 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/cmd/cli"
 )
 
 // maxEndsPause bounds how long a reader may wait at an empty end.
@@ -15,11 +19,14 @@ const maxEndsPause = time.Minute
 // and so does a restore, which aborts transactions without a marker. The client does not tell that it has passed them.
 type emptyEnds struct {
 	leaders *leaderFetcher
+	admin   *kadm.Client
 	// The next look is due after a pause without records.
 	pause time.Duration
 	due   time.Time
 	// passed has, for each partition, offsets that have nothing for the reader.
 	passed map[partitionOf]span
+	// looked tells that a look has been made since the ends of the logs were asked for.
+	looked bool
 }
 
 // emptyEnds returns nil unless the reader needs it.
@@ -30,7 +37,7 @@ func (o *consumeOptions) emptyEnds(client *kgo.Client) *emptyEnds {
 
 	leaders := newLeaderFetcher(client)
 	leaders.committed = o.isolation == readCommitted
-	return &emptyEnds{leaders: leaders, pause: topicLook, due: time.Now().Add(topicLook), passed: map[partitionOf]span{}}
+	return &emptyEnds{leaders: leaders, admin: kadm.NewClient(client), pause: topicLook, due: time.Now().Add(topicLook), passed: map[partitionOf]span{}}
 }
 
 // noteRecords puts the next look off while records come that lie before their partition's end. Newer ones may come for ever.
@@ -54,6 +61,7 @@ func (e *emptyEnds) among(ctx context.Context, unread func() map[partitionOf]spa
 		return nil
 	}
 	defer e.putOff()
+	e.looked = true
 
 	ctx, cancel := context.WithTimeout(ctx, topicLook)
 	defer cancel()
@@ -82,6 +90,32 @@ func (e *emptyEnds) among(ctx context.Context, unread func() map[partitionOf]spa
 	return ended
 }
 
+// shortened fails if a partition's log now ends before the reader's end, which would then never come. It
+// asks once after each look, and leaves what gets no response to the next time.
+func (e *emptyEnds) shortened(ctx context.Context, unread func() map[partitionOf]span) error {
+	if e == nil || !e.looked {
+		return nil
+	}
+	e.looked = false
+
+	ctx, cancel := context.WithTimeout(ctx, topicLook)
+	defer cancel()
+
+	ends := map[string]map[int32]kadm.ListedOffset{}
+	for id, rest := range unread() {
+		if _, asked := ends[id.topic]; !asked {
+			listed, _ := e.admin.ListEndOffsets(ctx, id.topic)
+			ends[id.topic] = listed[id.topic]
+		}
+
+		if now, ok := ends[id.topic][id.partition]; ok && now.Err == nil && now.Offset < rest.end {
+			return fmt.Errorf("topic %s, partition %d: expected records up to offset %d, found that the log now ends at %d, as after a restore. Not everything was read: run the command again",
+				cli.Shown(id.topic), id.partition, rest.end, now.Offset)
+		}
+	}
+	return nil
+}
+
 // behindEmpty returns the first offset from one on that may have something for the reader, as far as one fetch tells. After
 // an error that is the offset itself: the client meets the same error, and tells of it.
 func (e *emptyEnds) behindEmpty(ctx context.Context, id partitionOf, offset int64) int64 {
@@ -107,7 +141,7 @@ func firstVisible(got *kmsg.FetchResponseTopicPartition, offset int64) int64 {
 }
 
 // passEmptyEnds ends the spans of a topic that have nothing left for the reader.
-func (p *consumePlan) passEmptyEnds(ctx context.Context, topic string, logStarts map[partitionOf]int64) {
+func (p *consumePlan) passEmptyEnds(ctx context.Context, topic string, logStarts map[partitionOf]int64) error {
 	unread := func() map[partitionOf]span {
 		all := map[partitionOf]span{}
 		for number, s := range p.spans {
@@ -124,10 +158,11 @@ func (p *consumePlan) passEmptyEnds(ctx context.Context, topic string, logStarts
 		s.start = s.end
 		p.left--
 	}
+	return p.emptyEnds.shortened(ctx, unread)
 }
 
 // passEmptyEnds notes the member's partitions that have nothing left for it, and has their ends committed.
-func (g *groupReader) passEmptyEnds(ctx context.Context) {
+func (g *groupReader) passEmptyEnds(ctx context.Context) error {
 	positions := map[partitionOf]int64{}
 	unread := func() map[partitionOf]span {
 		g.mu.Lock()
@@ -148,4 +183,5 @@ func (g *groupReader) passEmptyEnds(ctx context.Context) {
 		g.warn.deleted(id, positions[id], g.topics.logStarts[id])
 		g.polled[id] = kgo.EpochOffset{Epoch: -1, Offset: g.ends[id]}
 	}
+	return g.emptyEnds.shortened(ctx, unread)
 }

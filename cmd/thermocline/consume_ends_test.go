@@ -235,3 +235,45 @@ func TestOnlyDeletedOffsetsThatWereWantedAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// A restore gives up the records that were not uploaded.
+func TestReadingFailsIfTheLogNowEndsBeforeItsEnd(t *testing.T) {
+	for _, group := range [][]string{nil, {"--group", "g"}} {
+		t.Run(strings.Join(group, " "), func(t *testing.T) {
+			t.Parallel()
+			c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			address := c.ListenAddrs()[0]
+			mustCLI(t, "x\n", "produce", "t", "-b", address)
+			endsLaterUntilFetched(c, 5)
+
+			out, _, err := consumeWithin(t, append([]string{"t", "-b", address, "--until-end"}, group...)...)
+			if out != "x\n" || err == nil || !strings.Contains(err.Error(), "up to offset 5, found that the log now ends at 1") {
+				t.Errorf("expected the record and an error that names both ends, found %q: %v", out, err)
+			}
+		})
+	}
+}
+
+// endsLaterUntilFetched has the cluster's only partition claim an end until its first fetch.
+func endsLaterUntilFetched(c *kfake.Cluster, end int64) {
+	fetched := false
+	c.Control(func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		fetched = fetched || r.Key() == int16(kmsg.Fetch)
+
+		req, ok := r.(*kmsg.ListOffsetsRequest)
+		if !ok || fetched || req.Topics[0].Partitions[0].Timestamp != -1 {
+			return nil, nil, false
+		}
+
+		p := kmsg.NewListOffsetsResponseTopicPartition()
+		p.Offset = end
+		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+		resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
+		return resp, nil, true
+	})
+}

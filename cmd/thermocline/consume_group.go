@@ -289,9 +289,12 @@ func (g *groupReader) step(ctx context.Context) error {
 		g.polled[partitionOf{r.Topic, r.Partition}] = kgo.EpochOffset{Epoch: r.LeaderEpoch, Offset: r.Offset + 1}
 	}
 	g.emptyEnds.noteRecords(fetches, func(id partitionOf) int64 { return g.ends[id] })
-	g.passEmptyEnds(ctx)
+	shortened := g.passEmptyEnds(ctx)
 	if err := g.flush(); err != nil {
 		return err
+	}
+	if shortened != nil {
+		return g.topics.explain(ctx, g.adm, shortened)
 	}
 	if now := time.Now(); !now.Before(g.commitDue) {
 		g.commitDue = now.Add(g.o.commitEvery)
