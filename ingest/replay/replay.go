@@ -198,10 +198,11 @@ func (r *Replay) first(ctx context.Context, p *Partition) (int64, error) {
 	}
 	last := p.LogStart
 	err = r.reader.EachExtent(ctx, p.Partition, p.LogStart, func(x *index.Extent) bool {
-		if x.Lost {
-			from = min(from, last)
-		} else {
+		if !x.Lost {
 			last = max(x.FirstOffset, p.LogStart)
+		}
+		if x.Lost || x.MaxTimestamp >= r.o.From { // What was passed over may be back by now.
+			from = min(from, last)
 		}
 		return last < from
 	})
