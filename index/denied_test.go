@@ -84,7 +84,7 @@ func lookUps(t *testing.T, r *index.Reader, p index.Partition) (answers []string
 	}
 	for epoch := range int32(4) {
 		found, end, ok, err := r.EpochEnd(t.Context(), p, epoch)
-		note(err, found, end, ok)
+		note(err, found, max(end, p.LogStart), ok) // as a broker takes it
 	}
 
 	found, ok, err := r.MaxTimestamp(t.Context(), p, 0)
@@ -130,6 +130,21 @@ func lookUpBeside(t *testing.T, b *bucket, row format.SegmentRow, failure error,
 				t.Errorf("%s (%v), partition %d, look-up %d: expected %q, found %q", row.Key, failure, ref, i, want[i], got)
 			}
 		}
+	}
+}
+
+// The segment stays for the records of other partitions.
+func TestLookUpsPassASegmentWhoseRecordsAreTrimmed(t *testing.T) {
+	b := fill(t, 1, 3, 2, uncompressed)
+	recent, sound := b.shard.Manifest().LevelZero(), b.reader(t, index.Options{})
+
+	p := b.partition(0)
+	lookUps(t, sound, p) // The reader gets to know the directories.
+	p.LogStart = sound.Known(&recent[1])[0].FirstOffset
+
+	want, got := lookUps(t, sound, p), lookUps(t, failingReader(t, b, recent[0].Key, object.ErrDenied), p)
+	if !slices.Equal(got, want) {
+		t.Errorf("expected %q, found %q", want, got)
 	}
 }
 

@@ -178,6 +178,36 @@ func TestAReadThatWaitsServesOnlyTheSameRequest(t *testing.T) {
 	}
 }
 
+// firstFails has no records of partition 0.
+type firstFails struct{ compacted }
+
+func (s firstFails) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	if req.Partition.Ref == 0 {
+		return nil, format.ErrCorrupt
+	}
+	return s.compacted.Read(ctx, req)
+}
+
+// A response has room for one partition, and the one that fails is first in line.
+func TestAPartitionThatIsTriedAgainTakesNoRoomFromTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetcher := index.NewFetcher(firstFails{newCompacted(t, 1)})
+		defer fetcher.Close()
+
+		req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MaxBytes: 1, MinOne: true}
+		for ref := range format.PartitionRef(2) {
+			p := index.Partition{Manifest: &format.Manifest{}, Ref: ref, TieredEnd: 100}
+			req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: p, MaxBytes: 1}})
+		}
+
+		fetcher.Fetch(t.Context(), req)
+		<-time.After(index.Patience)
+		if answers, _ := fetcher.Fetch(t.Context(), req); answers[0].Err == nil || answers[1].Data == nil {
+			t.Errorf("expected an error and the other's records, found %+v", answers)
+		}
+	})
+}
+
 // brod skips an offset if its wait of 10 s ends without records and without an error.
 func TestAnObjectThatHangsFailsWithinTenSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -269,11 +270,53 @@ func endsLaterUntilFetched(c *kfake.Cluster, end int64) {
 		if !ok || fetched || req.Topics[0].Partitions[0].Timestamp != -1 {
 			return nil, nil, false
 		}
-
-		p := kmsg.NewListOffsetsResponseTopicPartition()
-		p.Offset = end
-		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
-		resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
-		return resp, nil, true
+		return listedOffset(req, end, 0), nil, true
 	})
+}
+
+// A slow store makes the reader look, too, and a broker may fail to tell the end.
+func TestALookAsksOnceForTheEndAndOnlyAnEarlierOneFails(t *testing.T) {
+	const end = 5
+	for name, c := range map[string]struct {
+		offset int64
+		code   int16
+		fails  bool
+	}{
+		"an earlier end": {end - 1, 0, true},
+		"the same end":   {end, 0, false},
+		"an error":       {-1, kerr.UnknownServerError.Code, false},
+	} {
+		cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(cluster.Close)
+
+		var asked atomic.Int64
+		cluster.ControlKey(int16(kmsg.ListOffsets), func(r kmsg.Request) (kmsg.Response, error, bool) {
+			cluster.KeepControl()
+			asked.Add(1)
+			return listedOffset(r, c.offset, c.code), nil, true
+		})
+
+		e := (&consumeOptions{untilEnd: true}).emptyEnds(clientOf(t, cluster.ListenAddrs()[0]))
+		e.looked = true
+		unread := func() map[partitionOf]span { return map[partitionOf]span{{"t", 0}: {end: end}} }
+
+		if err := e.shortened(t.Context(), unread); (err != nil) != c.fails {
+			t.Errorf("%s: expected a failure: %v, found %v", name, c.fails, err)
+		}
+		if err := e.shortened(t.Context(), unread); err != nil || asked.Load() != 1 {
+			t.Errorf("%s: expected one request until the next look, found %d: %v", name, asked.Load(), err)
+		}
+	}
+}
+
+// listedOffset is the response for the cluster's only partition.
+func listedOffset(req kmsg.Request, offset int64, code int16) kmsg.Response {
+	p := kmsg.NewListOffsetsResponseTopicPartition()
+	p.Offset, p.ErrorCode = offset, code
+	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+	resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}}
+	return resp
 }

@@ -45,7 +45,7 @@ func TestAnObjectThatIsAwayForAMomentIsReadOrNamed(t *testing.T) {
 	l.snapshot()
 	sound := l.store
 
-	for _, o := range []Options{{From: Always, To: Forever}, {From: 15, To: Forever}, {From: 15, To: 35}, {From: 25, To: Forever, ReadCommitted: true}} {
+	for _, o := range []Options{{From: Always, To: Forever}, {From: 20, To: Forever}, {From: 15, To: 35}, {From: 25, To: Forever, ReadCommitted: true}} {
 		l.store = sound
 		want, _ := l.replay(o, nil)
 

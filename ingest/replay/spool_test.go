@@ -34,6 +34,23 @@ func TestAFileIsRemovedOnceItsRecordsAreTaken(t *testing.T) {
 	}
 }
 
+// Else a long merge would go through files once it has read as much as its memory holds.
+func TestAChunkThatIsTakenLeavesItsMemoryToTheNext(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	const chunk = "records"
+	shared := newSpool(int64(len(chunk)+chunkOverhead), 1)
+
+	for i := range 2 {
+		read := &spooled{spool: shared}
+		if err := errors.Join(read.add(1, []byte(chunk)), read.seal()); err != nil || read.path != "" {
+			t.Fatalf("read %d: expected no file, found %q, %v", i, read.path, err)
+		}
+		if _, err := read.take(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }

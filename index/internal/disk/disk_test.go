@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -81,6 +82,17 @@ func (w *world) head(_ context.Context, key string) error {
 func (w *world) pass(d time.Duration) {
 	sleep.For(w.t.Context(), d)
 	synctest.Wait()
+}
+
+// slowWrites has each write of the cache take a while, in which the log is written so many times.
+func (w *world) slowWrites(each time.Duration, logWrites int64) {
+	w.fs.SetJudge(func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite {
+			sleep.For(w.t.Context(), each)
+			w.logEnd.Add(logWrites)
+		}
+		return nil
+	})
 }
 
 func key(segment int) string {
@@ -267,6 +279,42 @@ func TestASealedSegmentIsCheckedWhenItIsWritten(t *testing.T) {
 	})
 }
 
+// A read would take it for damaged, since its checksums come last.
+func TestAFileThatIsBeingWrittenIsNotRead(t *testing.T) {
+	const each = 10 * time.Millisecond
+	inWorld(t, 1<<30, func(w *world) {
+		w.slowWrites(each, 1)
+		w.put(sealed, 1, 0, 100)
+
+		w.pass(2 * each) // The cache leaves the disk to the log after its first write.
+		during := w.read(1, 0, 100)
+		w.pass(time.Second)
+
+		if after := w.read(1, 0, 100); during != 0 || after != 100 {
+			w.t.Errorf("expected the bytes only after the write, found %d during it, %d after it, and %+v", during, after, w.Stats())
+		}
+	})
+}
+
+func TestAnEmptyQueueTakesAFillOfAnySize(t *testing.T) {
+	inWorld(t, 1<<30, func(w *world) {
+		goOn := make(chan struct{})
+		defer close(goOn)
+		w.fs.SetJudge(func(op vfs.Op) error { <-goOn; return refuseChanges(op) })
+
+		const size = SealedQueueBytes + 1
+		for segment := range 2 {
+			fill := w.fill(sealed, segment, 0, 0)
+			fill.Body = io.NewSectionReader(fill.Body, 0, size) // The disk never gets as far as reading it.
+			w.Offer(fill)
+		}
+
+		if skipped := w.Stats().Skipped; skipped != size {
+			w.t.Errorf("expected only the second fill of %d bytes to be skipped, found %d bytes", size, skipped)
+		}
+	})
+}
+
 // Each operation fails in turn, and the power is cut before each.
 func TestCrashes(t *testing.T) {
 	const segments, size = 5, 530_000
@@ -379,6 +427,22 @@ func TestAReplayTakesAQuarterAtMost(t *testing.T) {
 	})
 }
 
+// The consumers that have yet to come need the newer ones.
+func TestTheOldestUploadGoesFirstThoughItWasRead(t *testing.T) {
+	const files, size = 4, 1000
+	inWorld(t, files*chargeMin, func(w *world) {
+		for segment := range files {
+			w.put(sealed, segment, 0, size)
+		}
+		w.read(0, 0, size)
+		w.put(sealed, files, 0, size)
+
+		if oldest, next := w.read(0, 0, size), w.read(1, 0, size); oldest != 0 || next != size {
+			w.t.Errorf("expected only the oldest to be evicted, found %d bytes of it and %d of the next", oldest, next)
+		}
+	})
+}
+
 func TestRoomGoesBackToTheLog(t *testing.T) {
 	const capacity, size = 16 << 20, 1 << 20
 	inWorld(t, 1<<30, func(w *world) {
@@ -414,13 +478,7 @@ func TestABusyLogHasThreeQuartersOfTheDisk(t *testing.T) {
 
 	for logWrites, expected := range map[int64]time.Duration{0: writes * each, 1: 4 * writes * each} {
 		inWorld(t, 1<<30, func(w *world) {
-			w.fs.SetJudge(func(op vfs.Op) error {
-				if op.Kind == vfs.OpWrite {
-					sleep.For(w.t.Context(), each)
-					w.logEnd.Add(logWrites)
-				}
-				return nil
-			})
+			w.slowWrites(each, logWrites)
 
 			done := make(chan struct{})
 			fill := w.fill(sealed, 1, 0, size)
