@@ -80,6 +80,9 @@ type Partition struct {
 	// so that the calls of one goroutine all see the same log.
 	Loans   []format.Loan
 	Lenders map[uint32]*format.Manifest
+	// Unlisted has EachExtent also tell of the segments that a run lacks: of their extents if they
+	// are back, and else by a lost one where the partition has a gap.
+	Unlisted bool
 }
 
 // ReadRequest asks for whole batches from the one that holds Offset on.

@@ -81,7 +81,7 @@ func TestReadOverCompactedGaps(t *testing.T) {
 		t.Errorf("%d reads", reads)
 	}
 	w := &world{t: t, rng: rng, term: uint64(shard.Epoch)}
-	w.checkTimes(r, part, left)
+	w.checkTimes(r, part, left, part.TieredEnd)
 	w.checkEpochs(r, part, left)
 	part.Cleaned = 0
 	if _, err := r.Read(background(t), index.ReadRequest{Partition: part, Offset: 0, MaxBytes: 1 << 20, MinOne: true}); err == nil {

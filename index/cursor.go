@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sort"
+	"time"
 
 	"thermocline/tiering/format"
 )
@@ -60,6 +61,8 @@ type cursor struct {
 	minTime int64
 
 	dirs []*directory
+	// patience, unless 0, bounds the wait for a segment that a run lacks.
+	patience time.Duration
 
 	// In the runs: fence fi of block number bn, and the open pages below it.
 	inRuns bool

@@ -38,21 +38,30 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 	if err != nil {
 		return err
 	}
+	c.patience = r.o.Patience
+	unlisted := unlistedWalk{gaps: markers{r: r, p: &p, from: from, to: p.TieredEnd}, fn: fn}
+
 	for {
-		x, ok, err := c.next(ctx)
-		if err == nil && c.passed != nil {
-			if c.passed = nil; !fn(&Extent{MaxTimestamp: -1, Lost: true}) {
+		x, ok, err := c.nextBelow(ctx, p.TieredEnd)
+		if err != nil {
+			return err
+		}
+		if c.passed != nil {
+			if c.passed = nil; !fn(lostExtent()) {
 				return nil
 			}
 		}
-		if err != nil || !ok || x.FirstOffset >= p.TieredEnd {
-			return err
-		}
-		if !fn(&Extent{FirstOffset: x.FirstOffset, MaxTimestamp: x.MaxTimestamp, Bytes: int64(x.Length), piece: x}) {
+		if p.Unlisted && !unlisted.upTo(ctx, c, x) || !ok || !fn(x.extent()) {
 			return nil
 		}
 	}
 }
+
+func (x piece) extent() *Extent {
+	return &Extent{FirstOffset: x.FirstOffset, MaxTimestamp: x.MaxTimestamp, Bytes: int64(x.Length), piece: x}
+}
+
+func lostExtent() *Extent { return &Extent{MaxTimestamp: -1, Lost: true} }
 
 // EachBatch calls fn with each batch of an extent until it returns false. An
 // extent that is lost has none. The cache on the local disk has no part in it, since

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,7 +13,7 @@ import (
 )
 
 // OffsetForTime finds the first record, by offset, that has a timestamp of ts
-// or later, at from or above. Markers are never found.
+// or later, at from or above. Markers are never found. It fails if that record may be in what is lost.
 func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64) (f Found, ok bool, err error) {
 	err = p.eachStretch(ctx, &r.o, from, func(s Partition) (_ bool, err error) {
 		f, ok, err = r.offsetForTime(ctx, s, from, ts)
@@ -26,32 +27,68 @@ func (r *Reader) offsetForTime(ctx context.Context, p Partition, from, ts int64)
 	if from >= p.TieredEnd {
 		return Found{}, false, nil
 	}
-	c, err := r.seekExactly(ctx, &p, from, ts)
+	f, in, err := r.listedForTime(ctx, &p, from, ts)
 	if err != nil {
 		return Found{}, false, err
 	}
-	for {
-		x, ok, err := c.next(ctx)
-		if err != nil || !ok || x.FirstOffset >= p.TieredEnd {
-			return Found{}, false, err
-		}
-		var f Found
-		found := false
-		err = r.each(ctx, &x, from, func(b batch.Batch) (more bool, err error) {
-			if b.IsControl() || b.MaxTimestamp() < ts {
-				return true, nil
-			}
-			f.Epoch = b.LeaderEpoch()
-			f.Offset, f.Timestamp, found, err = findFrom(b, from, ts)
-			return !found, err
-		})
-		if isLost(err) {
+
+	back, away := r.unlisted(ctx, &p, in)
+	for _, x := range back {
+		if x.MaxTimestamp < ts {
 			continue
 		}
-		if err != nil || found {
-			return f, found && err == nil, err
+
+		earlier, ok, err := r.timeIn(ctx, &x, from, ts)
+		if err != nil {
+			return Found{}, false, err
+		}
+		if ok {
+			f = earlier
+			break
 		}
 	}
+
+	if away != nil {
+		if gap, err := r.gapBefore(ctx, &p, back, from, f.Offset); err != nil || gap < f.Offset {
+			return Found{}, false, cmp.Or(err, away)
+		}
+	}
+	if f.Offset >= p.TieredEnd {
+		return Found{}, false, nil
+	}
+	return f, true, nil
+}
+
+// listedForTime looks into the extents that the directory lists, and also returns the record's segment. If
+// there is no such record, the offset is TieredEnd.
+func (r *Reader) listedForTime(ctx context.Context, p *Partition, from, ts int64) (Found, format.SegmentID, error) {
+	c, err := r.seekExactly(ctx, p, from, ts)
+	if err != nil {
+		return Found{}, 0, err
+	}
+
+	for {
+		x, ok, err := c.nextBelow(ctx, p.TieredEnd)
+		if err = cmp.Or(err, c.passed); err != nil || !ok {
+			return Found{Offset: p.TieredEnd}, x.Segment, err
+		}
+		if f, ok, err := r.timeIn(ctx, &x, from, ts); err != nil || ok {
+			return f, x.Segment, err
+		}
+	}
+}
+
+// timeIn finds the first record of a piece that has a timestamp of ts or later, at from or above.
+func (r *Reader) timeIn(ctx context.Context, x *piece, from, ts int64) (f Found, found bool, err error) {
+	err = r.each(ctx, x, from, func(b batch.Batch) (more bool, err error) {
+		if b.IsControl() || b.MaxTimestamp() < ts {
+			return true, nil
+		}
+		f.Epoch = b.LeaderEpoch()
+		f.Offset, f.Timestamp, found, err = findFrom(b, from, ts)
+		return !found, err
+	})
+	return f, found, err
 }
 
 // findFrom is batch.FindTime for records at or above from.
@@ -232,7 +269,7 @@ func (r *Reader) epochEnd(ctx context.Context, p Partition, epoch int32, later i
 	if p.LogStart >= p.TieredEnd {
 		return -1, end, false, nil
 	}
-	dirs, err := r.recent(ctx, &p)
+	dirs, err := r.recent(ctx, &p, noMinTime)
 	if err != nil {
 		return -1, end, false, err
 	}

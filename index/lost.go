@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"thermocline/tiering/format"
 )
@@ -33,7 +34,7 @@ func (c *cursor) missing(ctx context.Context, after, before format.SegmentID) (b
 		if x.Segment <= after.Place() {
 			continue
 		}
-		d, err := c.cat.directory(ctx, &format.SegmentRow{ID: x.Segment, Key: x.key, Size: x.seg.Size, FooterLen: x.seg.FooterLen}, 0)
+		d, err := c.cat.directory(ctx, &format.SegmentRow{ID: x.Segment, Key: x.key, Size: x.seg.Size, FooterLen: x.seg.FooterLen}, c.patience)
 		if err != nil {
 			why = err
 			lost++
@@ -50,7 +51,7 @@ func (c *cursor) missing(ctx context.Context, after, before format.SegmentID) (b
 var errUnlisted = errors.New("index: the directory lacks a segment")
 
 // Listed fails unless the directory lists all that a partition without loans has from its log start on.
-// EachExtent does not tell of a segment that its run lacks, be that back or not.
+// Without Partition.Unlisted, EachExtent does not tell of a segment that its run lacks, be that back or not.
 func (r *Reader) Listed(ctx context.Context, p Partition) error {
 	w := markers{r: r, p: &p, to: p.TieredEnd}
 	c, err := r.catalog.seek(ctx, &p, p.LogStart, noMinTime, 0)
@@ -85,7 +86,7 @@ const afterAll = format.SegmentID(math.MaxUint32)
 func (x *Extent) Key() string { return x.piece.key }
 
 // FirstSince returns where the first extent begins that has a timestamp of ts or later, be its data
-// there or not; TieredEnd if there is none. passed tells that a lost part of the directory lies before it.
+// there or not, or else a gap right before it that a lost segment has left; TieredEnd if there is none. passed tells that a lost part of the directory lies before it.
 func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset int64, passed bool, err error) {
 	offset = p.TieredEnd
 	err = p.eachStretch(ctx, &r.o, p.LogStart, func(s Partition) (bool, error) {
@@ -93,9 +94,24 @@ func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset 
 		if err != nil {
 			return false, err
 		}
-		x, found, err := c.nextBelow(ctx, s.TieredEnd)
-		if passed = passed || c.passed != nil; found {
-			offset = max(x.FirstOffset, s.LogStart)
+		x, _, err := c.nextBelow(ctx, s.TieredEnd)
+		passed = passed || c.passed != nil
+		if err != nil {
+			return false, err
+		}
+
+		first := x.FirstOffset
+		back, away := r.unlisted(ctx, &s, x.Segment)
+		if i := slices.IndexFunc(back, func(x piece) bool { return x.MaxTimestamp >= ts }); i >= 0 {
+			first = min(first, back[i].FirstOffset)
+		}
+		if away != nil {
+			first, err = r.gapBefore(ctx, &s, back, s.LogStart, first)
+		}
+
+		found := first < s.TieredEnd
+		if found {
+			offset = max(first, s.LogStart)
 		}
 		return !found, err
 	})

@@ -13,28 +13,30 @@ func withheld(err error) bool { return errors.Is(err, errSlow) || errors.Is(err,
 
 // seekExactly places a cursor for a look-up, which compares no offsets and so would not notice what it has passed over.
 func (r *Reader) seekExactly(ctx context.Context, p *Partition, offset, minTime int64) (*cursor, error) {
-	dirs, err := r.recent(ctx, p)
+	dirs, err := r.recent(ctx, p, minTime)
 	if err != nil {
 		return nil, err
 	}
 	return r.catalog.seekAmong(ctx, p, dirs, offset, minTime)
 }
 
-// recent returns the directories of level 0 for a look-up. It does without a withheld one only if that has nothing of the partition.
-func (r *Reader) recent(ctx context.Context, p *Partition) ([]*directory, error) {
+// recent returns the directories of level 0 for a look-up. An unreadable one is empty if it has nothing of
+// the partition from minTime on. Else a lost one stays as it is, and a withheld one is waited for.
+func (r *Reader) recent(ctx context.Context, p *Partition, minTime int64) ([]*directory, error) {
 	dirs, err := r.catalog.levelZero(ctx, p.Manifest, r.o.Patience)
 	if err != nil {
 		return nil, err
 	}
 
+	rows := p.Manifest.LevelZero()
 	for i, d := range dirs {
-		if !withheld(d.unreadable) {
-			continue
-		}
-		if !r.noGapBetween(ctx, p, dirs[:i], dirs[i+1:]) {
+		switch {
+		case d.unreadable == nil:
+		case rows[i].MaxTimestamp < minTime && minTime >= 0, r.noGapBetween(ctx, p, dirs[:i], dirs[i+1:]):
+			dirs[i] = &directory{key: d.key}
+		case withheld(d.unreadable):
 			return r.catalog.levelZero(ctx, p.Manifest, 0)
 		}
-		dirs[i] = &directory{key: d.key}
 	}
 	return dirs, nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand"
 	"slices"
 	"testing"
@@ -183,6 +184,7 @@ func (w *world) check() {
 		p := b.partition(ref)
 		whole := true
 		var there []stored
+		firstLost := int64(math.MaxInt64)
 		for _, x := range all {
 			if x.LastOffset() < p.LogStart {
 				continue
@@ -190,6 +192,8 @@ func (w *world) check() {
 			lost, hidden := w.gone(x)
 			if whole = whole && !lost && !hidden; !lost {
 				there = append(there, x)
+			} else {
+				firstLost = min(firstLost, x.BaseOffset())
 			}
 			at := max(p.LogStart, x.BaseOffset()+w.rng.Int63n(int64(x.LastOffsetDelta())+1))
 			d, err := r.Read(background(w.t), index.ReadRequest{Partition: p, Offset: at, MaxBytes: 1, MinOne: true})
@@ -206,7 +210,7 @@ func (w *world) check() {
 			}
 		}
 		if len(w.runs) == 0 && len(w.ever) == len(w.lost) {
-			w.checkTimes(r, p, there)
+			w.checkTimes(r, p, there, firstLost)
 		}
 		if whole {
 			w.checkEpochs(r, p, slices.DeleteFunc(slices.Clone(all), func(x stored) bool { return x.LastOffset() < p.LogStart }))
@@ -223,8 +227,8 @@ func (w *world) from(offset int64, b batch.Batch) batch.Batch {
 	return out
 }
 
-// checkTimes compares look-ups by time with the records that are left.
-func (w *world) checkTimes(r *index.Reader, p index.Partition, there []stored) {
+// checkTimes compares look-ups by time with the records that are left. One may fail if a lost record lies before its answer.
+func (w *world) checkTimes(r *index.Reader, p index.Partition, there []stored, firstLost int64) {
 	w.t.Helper()
 	var recs []index.Found
 	for _, x := range there {
@@ -255,6 +259,9 @@ func (w *world) checkTimes(r *index.Reader, p index.Partition, there []stored) {
 		ts := recs[w.rng.Intn(len(recs))].Timestamp + int64(w.rng.Intn(2))
 		i := slices.IndexFunc(recs, func(f index.Found) bool { return f.Timestamp >= ts })
 		f, ok, err := r.OffsetForTime(background(w.t), p, 0, ts)
+		if errors.Is(err, object.ErrNotFound) && firstLost < p.TieredEnd && (i < 0 || firstLost < recs[i].Offset) {
+			continue
+		}
 		if err != nil || ok != (i >= 0) || ok && f != recs[i] {
 			w.t.Fatalf("partition %d, time %d: expected record %d of %d, found %+v, %v, %v", p.Ref, ts, i, len(recs), f, ok, err)
 		}

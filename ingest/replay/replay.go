@@ -161,19 +161,12 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	if s.from >= s.expected {
 		return s, nil
 	}
-	at := func(ts, otherwise int64) (int64, error) {
-		found, ok, err := r.reader.OffsetForTime(ctx, p.Partition, p.LogStart, ts)
-		if err != nil || !ok {
-			return otherwise, err
-		}
-		return found.Offset, nil
-	}
 	var err error
 	if r.o.From != Always {
 		s.from, err = r.first(ctx, p)
 	}
 	if err == nil && r.o.To != Forever && !r.o.ScanToEnd {
-		s.expected, err = at(r.o.To, p.TieredEnd)
+		s.expected, err = r.expected(ctx, p)
 	}
 	if err != nil && !passing(ctx, err) { // The directory is lost. The reads will name what that costs.
 		s, err = span{p.LogStart, p.TieredEnd}, nil
@@ -189,8 +182,20 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	return s, err
 }
 
+// expected is where the records before To probably end.
+func (r *Replay) expected(ctx context.Context, p *Partition) (int64, error) {
+	found, ok, err := r.reader.OffsetForTime(ctx, p.Partition, p.LogStart, r.o.To)
+	switch {
+	case err != nil && passing(ctx, err):
+		return 0, err
+	case err != nil || !ok: // The reads will name what is lost.
+		return p.TieredEnd, nil
+	}
+	return found.Offset, nil
+}
+
 // first is where the records from a time on may begin. It goes by the directory alone: a look-up of
-// the record would pass over what is lost, which then nobody would name.
+// the record would fail at what is lost, and the reads are to name that.
 func (r *Replay) first(ctx context.Context, p *Partition) (int64, error) {
 	from, passed, err := r.reader.FirstSince(ctx, p.Partition, r.o.From)
 	if err != nil || !passed {

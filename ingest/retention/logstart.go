@@ -70,7 +70,7 @@ func (l *look) run(ctx context.Context) error {
 // extents passes over what is to go of the store; kept is false if that is all.
 func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	v := l.view
-	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans}
+	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans, Unlisted: true}
 	p.Lenders = map[uint32]*format.Manifest{} // one may compact between the measuring and the cutting
 	cold := v.ColdBytes
 	// A purge shortens the extent in which the log begins, and the state does not hear of that.

@@ -3,10 +3,13 @@ package retention
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/index"
+	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object/faulty"
 )
 
 // TestWhatIsLostIsNotOld: an object that cannot be found may come back, directories
@@ -70,6 +73,51 @@ func TestWhatIsLostIsNotOld(t *testing.T) {
 			w.pass(8 * day)
 			if at := begins(); at != 10 {
 				t.Errorf("when all is too old the log begins at %d, and ends at 10", at)
+			}
+		})
+	}
+}
+
+// A run that is made while a segment is away does not list its extents, and the records may be young.
+func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
+	for _, back := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			w := bubble(t, 1)
+			busy, only, other := key(1, 0), key(2, 0), key(3, 0)
+			for _, k := range []partition.Key{busy, only, other} {
+				w.create(k, Limits{Age: ms(7 * day), Bytes: -1, Ahead: -1})
+			}
+
+			w.write(busy, 100, w.unix())
+			w.write(only, 100, w.unix())
+			w.seal()
+			away := format.ObjectKey("c", w.segments[0])
+			w.store.SetObject(away, faulty.Ailment{Lost: true})
+
+			w.write(other, 100, w.unix()-ms(8*day))
+			for range 8 {
+				w.write(busy, 100, w.unix())
+				w.seal()
+			}
+			if err := w.sealer.Settle(t.Context()); err != nil || len(w.set.Manifest().Runs) == 0 {
+				t.Fatalf("expected a run, found %v", err)
+			}
+			w.store.SetObject(away, faulty.Ailment{Lost: !back})
+
+			expect := func(k partition.Key, later time.Duration, want int64) {
+				v, _ := w.set.View(k)
+				l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix() + ms(later), view: &v}
+				if err := l.run(t.Context()); err != nil || l.start != want {
+					t.Errorf("back: %v, %v in %v: expected the log to begin at %d, found %d: %v", back, k, later, want, l.start, err)
+				}
+			}
+
+			expect(busy, 0, 0)
+			expect(only, 0, 0)
+			expect(other, 0, 1)
+			expect(busy, 8*day, 9)
+			if back {
+				expect(only, 8*day, 1)
 			}
 		})
 	}

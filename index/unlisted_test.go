@@ -1,0 +1,128 @@
+package index_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"thermocline/index"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/wal/batch"
+)
+
+const (
+	// In withSegmentAway, partition 0 has two records in each segment, but for a marker in one.
+	awaySegments  = 11
+	markerSegment = 4
+	// Partition 1 has records only in the first segment.
+	quietRef = 1
+)
+
+func timeOfOffset(offset int64) int64 { return 1000 + 10*offset }
+
+// withSegmentAway returns a shard that has a run and newer segments, and the offsets that partition 0 has in
+// the one that is away. With early it was away when the run was made.
+func withSegmentAway(t *testing.T, segment int, early bool) (_ *away, key string, from, to int64) {
+	a := newAway(t, 10*time.Millisecond)
+	for i := range awaySegments {
+		refs := []format.PartitionRef{0, quietRef}
+		if i > 0 {
+			refs = refs[:1]
+		}
+
+		begin := a.shard.Partition(0).TieredEnd()
+		a.shard.Append(refs, func(_ format.PartitionRef, next int64) batch.Batch {
+			b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: next, Control: i == markerSegment})
+			return b.Add(timeOfOffset(next), nil, []byte("v")).Add(timeOfOffset(next+1), nil, []byte("v")).Build()
+		})
+
+		if err := a.sealer.Roll(background(t)); err != nil {
+			t.Fatal(err)
+		}
+		if i == segment {
+			rows := a.shard.Manifest().LevelZero()
+			key, from, to = format.ObjectKey(cluster, rows[len(rows)-1].Key), begin, a.shard.Partition(0).TieredEnd()
+			a.store.SetObject(key, faulty.Ailment{Lost: early})
+		}
+	}
+
+	a.settle()
+	a.store.SetObject(key, faulty.Ailment{Lost: true})
+	return a, key, from, to
+}
+
+func (a *away) newReader() *index.Reader {
+	return newReader(a.t, a.store, index.Options{BackoffMin: time.Millisecond, BackoffMax: time.Millisecond})
+}
+
+func eachSegmentAway(t *testing.T, check func(t *testing.T, a *away, key string, from, to int64)) {
+	for _, segment := range []int{0, 1, markerSegment - 1, 6, 8, awaySegments - 1} {
+		for _, early := range []bool{false, true} {
+			t.Run(fmt.Sprint(segment, early), func(t *testing.T) {
+				a, key, from, to := withSegmentAway(t, segment, early)
+				check(t, a, key, from, to)
+
+				a.store.SetObject(key, faulty.Ailment{})
+				check(t, a, key, 0, 0)
+			})
+		}
+	}
+}
+
+// Else a trim by time would delete later records, and a consumer would skip them.
+func TestALookUpByTimeNeverPassesOverItsRecord(t *testing.T) {
+	eachSegmentAway(t, func(t *testing.T, a *away, key string, from, to int64) {
+		r, p := a.newReader(), a.partition(0)
+		records := a.records(t, 0, 0)
+
+		for i, want := range records {
+			got, ok, err := r.OffsetForTime(background(t), p, 0, want.Timestamp)
+			isAway := func(f index.Found) bool { return from <= f.Offset && f.Offset < to }
+			mayFail := isAway(want) || i > 0 && isAway(records[i-1])
+
+			var named *index.ObjectError
+			failed := errors.Is(err, object.ErrNotFound) && errors.As(err, &named) && named.Key == key
+			if (!ok || got != want) && (!mayFail || !failed) {
+				t.Errorf("[%d, %d) are away: expected %+v, found %+v: %v", from, to, want, got, err)
+			}
+
+			first, passed, err := r.FirstSince(background(t), p, want.Timestamp)
+			if err != nil || first > want.Offset && !passed || first < want.Offset-6 {
+				t.Errorf("[%d, %d) are away: expected to begin at %d or just before, found %d: %v", from, to, want.Offset, first, err)
+			}
+		}
+
+		if _, ok, err := r.OffsetForTime(background(t), a.partition(quietRef), 0, 1<<40); (from > 0 || to == 0) && (ok || err != nil) {
+			t.Errorf("a partition that has nothing in the segment: expected no record, found %v: %v", ok, err)
+		}
+	})
+}
+
+// Else retention would move the log's start past them.
+func TestAWalkTellsOfSegmentsThatARunLacks(t *testing.T) {
+	eachSegmentAway(t, func(t *testing.T, a *away, _ string, from, to int64) {
+		const lost = -1
+		p := a.partition(0)
+		p.Unlisted = true
+
+		var got []int64
+		err := a.newReader().EachExtent(background(t), p, 0, func(x *index.Extent) bool {
+			if got = append(got, x.FirstOffset); x.Lost {
+				got[len(got)-1] = lost
+			}
+			return true
+		})
+		if err != nil || len(got) != awaySegments {
+			t.Fatalf("expected an extent for each segment, found %v: %v", got, err)
+		}
+
+		for i, first := range got {
+			if want := int64(2 * i); first != want && (first != lost || want != from || from == to) {
+				t.Errorf("[%d, %d) are away: found extents at %v", from, to, got)
+			}
+		}
+	})
+}
