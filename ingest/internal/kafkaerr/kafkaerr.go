@@ -87,7 +87,10 @@ var table = []struct {
 
 	{object.ErrUnavailable, kerr.KafkaStorageError},
 	{object.ErrDenied, kerr.KafkaStorageError},
+	{object.ErrRefused, kerr.KafkaStorageError},
+	{object.ErrNoBucket, kerr.KafkaStorageError},
 	{object.ErrNotFound, kerr.KafkaStorageError},
+	{object.ErrRange, kerr.KafkaStorageError},
 	{object.ErrCorrupt, kerr.KafkaStorageError},
 	{format.ErrCorrupt, kerr.KafkaStorageError},
 	{context.DeadlineExceeded, kerr.RequestTimedOut},
