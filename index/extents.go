@@ -16,7 +16,8 @@ type Extent struct {
 	MaxTimestamp int64
 	Bytes        int64
 	// Lost: the directory has lost what lies here, at least for now, and nothing else
-	// is known of it. It may come back: directories have a second copy.
+	// is known of it. It may come back: directories have a second copy. FirstOffset is
+	// 0, or with Partition.Unlisted an offset before which nothing is lost here.
 	Lost bool
 
 	piece piece
@@ -39,7 +40,7 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 		return err
 	}
 	c.patience = r.o.Patience
-	unlisted := unlistedWalk{gaps: markers{r: r, p: &p, from: from, to: p.TieredEnd}, fn: fn}
+	unlisted := unlistedWalk{r: r, from: max(from, p.LogStart), fn: fn}
 
 	for {
 		x, ok, err := c.nextBelow(ctx, p.TieredEnd)

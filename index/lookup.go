@@ -15,48 +15,46 @@ import (
 // OffsetForTime finds the first record, by offset, that has a timestamp of ts
 // or later, at from or above. Markers are never found. It fails if that record may be in what is lost.
 func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64) (f Found, ok bool, err error) {
+	var stretches []searched
 	err = p.eachStretch(ctx, &r.o, from, func(s Partition) (_ bool, err error) {
-		f, ok, err = r.offsetForTime(ctx, s, from, ts)
+		if s.LogStart = max(from, s.LogStart); s.LogStart >= s.TieredEnd {
+			return true, nil
+		}
+
+		search := searched{Partition: s}
+		f, err = r.offsetForTime(ctx, &search, ts)
+		ok = f.Offset < s.TieredEnd
+		stretches = append(stretches, search)
 		return !ok, err
 	})
-	return f, ok, err
-}
 
-func (r *Reader) offsetForTime(ctx context.Context, p Partition, from, ts int64) (Found, bool, error) {
-	from = max(from, p.LogStart)
-	if from >= p.TieredEnd {
-		return Found{}, false, nil
+	if err == nil {
+		_, err = r.gapBefore(ctx, stretches)
 	}
-	f, in, err := r.listedForTime(ctx, &p, from, ts)
-	if err != nil {
+	if err != nil || !ok {
 		return Found{}, false, err
 	}
+	return f, true, nil
+}
 
-	back, away := r.unlisted(ctx, &p, in)
-	for _, x := range back {
+// offsetForTime searches one stretch. If that has no such record, the offset is its TieredEnd.
+func (r *Reader) offsetForTime(ctx context.Context, s *searched, ts int64) (f Found, err error) {
+	if f, s.in, err = r.listedForTime(ctx, &s.Partition, s.LogStart, ts); err != nil {
+		return f, err
+	}
+	s.end = f.Offset
+
+	s.back, s.away = r.unlisted(ctx, &s.Partition, 0, s.in)
+	for _, x := range s.back {
 		if x.MaxTimestamp < ts {
 			continue
 		}
-
-		earlier, ok, err := r.timeIn(ctx, &x, from, ts)
-		if err != nil {
-			return Found{}, false, err
-		}
-		if ok {
-			f = earlier
-			break
+		if earlier, ok, err := r.timeIn(ctx, &x, s.LogStart, ts); err != nil || ok {
+			s.end, s.in = earlier.Offset, x.Segment
+			return earlier, err
 		}
 	}
-
-	if away != nil {
-		if gap, err := r.gapBefore(ctx, &p, back, from, f.Offset); err != nil || gap < f.Offset {
-			return Found{}, false, cmp.Or(err, away)
-		}
-	}
-	if f.Offset >= p.TieredEnd {
-		return Found{}, false, nil
-	}
-	return f, true, nil
+	return f, nil
 }
 
 // listedForTime looks into the extents that the directory lists, and also returns the record's segment. If

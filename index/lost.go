@@ -89,6 +89,7 @@ func (x *Extent) Key() string { return x.piece.key }
 // there or not, or else a gap right before it that a lost segment has left; TieredEnd if there is none. passed tells that a lost part of the directory lies before it.
 func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset int64, passed bool, err error) {
 	offset = p.TieredEnd
+	var stretches []searched
 	err = p.eachStretch(ctx, &r.o, p.LogStart, func(s Partition) (bool, error) {
 		c, err := r.catalog.seek(ctx, &s, s.LogStart, ts, 0)
 		if err != nil {
@@ -100,20 +101,22 @@ func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset 
 			return false, err
 		}
 
-		first := x.FirstOffset
-		back, away := r.unlisted(ctx, &s, x.Segment)
-		if i := slices.IndexFunc(back, func(x piece) bool { return x.MaxTimestamp >= ts }); i >= 0 {
-			first = min(first, back[i].FirstOffset)
+		search := searched{Partition: s, end: x.FirstOffset, in: x.Segment}
+		search.back, search.away = r.unlisted(ctx, &s, 0, x.Segment)
+		if i := slices.IndexFunc(search.back, func(x piece) bool { return x.MaxTimestamp >= ts }); i >= 0 {
+			search.end, search.in = search.back[i].FirstOffset, search.back[i].Segment
 		}
-		if away != nil {
-			first, err = r.gapBefore(ctx, &s, back, s.LogStart, first)
-		}
+		stretches = append(stretches, search)
 
-		found := first < s.TieredEnd
+		found := search.end < s.TieredEnd
 		if found {
-			offset = max(first, s.LogStart)
+			offset = max(search.end, s.LogStart)
 		}
-		return !found, err
+		return !found, nil
 	})
+
+	if begin, why := r.gapBefore(ctx, stretches); why != nil {
+		offset = begin
+	}
 	return offset, passed, err
 }

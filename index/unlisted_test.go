@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// In withSegmentAway, partition 0 has two records in each segment, but for a marker in one.
+	// In withSegmentAway, partition 0 has two records in each segment, but for a marker in one and an empty batch in the next.
 	awaySegments  = 11
 	markerSegment = 4
 	// Partition 1 has records only in the first segment.
@@ -35,6 +35,9 @@ func withSegmentAway(t *testing.T, segment int, early bool) (_ *away, key string
 
 		begin := a.shard.Partition(0).TieredEnd()
 		a.shard.Append(refs, func(_ format.PartitionRef, next int64) batch.Batch {
+			if i == markerSegment+1 {
+				return batch.Gap(next, next+2, a.shard.Epoch)
+			}
 			b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: next, Control: i == markerSegment})
 			return b.Add(timeOfOffset(next), nil, []byte("v")).Add(timeOfOffset(next+1), nil, []byte("v")).Build()
 		})
@@ -75,30 +78,67 @@ func eachSegmentAway(t *testing.T, check func(t *testing.T, a *away, key string,
 // Else a trim by time would delete later records, and a consumer would skip them.
 func TestALookUpByTimeNeverPassesOverItsRecord(t *testing.T) {
 	eachSegmentAway(t, func(t *testing.T, a *away, key string, from, to int64) {
-		r, p := a.newReader(), a.partition(0)
-		records := a.records(t, 0, 0)
+		p := a.partition(0)
+		lookUpEachTime(t, a, p, key, from, to)
 
-		for i, want := range records {
-			got, ok, err := r.OffsetForTime(background(t), p, 0, want.Timestamp)
-			isAway := func(f index.Found) bool { return from <= f.Offset && f.Offset < to }
-			mayFail := isAway(want) || i > 0 && isAway(records[i-1])
+		// The partition has moved right behind the segment.
+		p.Loans, p.Lenders = []format.Loan{{Shard: 1, End: to}}, map[uint32]*format.Manifest{1: p.Manifest}
+		lookUpEachTime(t, a, p, key, from, to)
 
-			var named *index.ObjectError
-			failed := errors.Is(err, object.ErrNotFound) && errors.As(err, &named) && named.Key == key
-			if (!ok || got != want) && (!mayFail || !failed) {
-				t.Errorf("[%d, %d) are away: expected %+v, found %+v: %v", from, to, want, got, err)
-			}
-
-			first, passed, err := r.FirstSince(background(t), p, want.Timestamp)
-			if err != nil || first > want.Offset && !passed || first < want.Offset-6 {
-				t.Errorf("[%d, %d) are away: expected to begin at %d or just before, found %d: %v", from, to, want.Offset, first, err)
-			}
-		}
-
-		if _, ok, err := r.OffsetForTime(background(t), a.partition(quietRef), 0, 1<<40); (from > 0 || to == 0) && (ok || err != nil) {
+		if _, ok, err := a.newReader().OffsetForTime(background(t), a.partition(quietRef), 0, 1<<40); (from > 0 || to == 0) && (ok || err != nil) {
 			t.Errorf("a partition that has nothing in the segment: expected no record, found %v: %v", ok, err)
 		}
 	})
+}
+
+// lookUpEachTime allows an error only for the times of the offsets that are away, and of the first record behind them.
+func lookUpEachTime(t *testing.T, a *away, p index.Partition, key string, from, to int64) {
+	r, records := a.newReader(), a.records(t, 0, 0)
+	isAway := func(f index.Found) bool { return from <= f.Offset && f.Offset < to }
+
+	for i, want := range records {
+		got, ok, err := r.OffsetForTime(background(t), p, 0, want.Timestamp)
+		mayFail := isAway(want) || i > 0 && isAway(records[i-1])
+
+		var named *index.ObjectError
+		failed := errors.Is(err, object.ErrNotFound) && errors.As(err, &named) && named.Key == key
+		if (!ok || got != want) && (!mayFail || !failed) {
+			t.Errorf("[%d, %d) are away: expected %+v, found %+v: %v", from, to, want, got, err)
+		}
+
+		first, passed, err := r.FirstSince(background(t), p, want.Timestamp)
+		if err != nil || first > want.Offset && !passed || first < want.Offset-8 {
+			t.Errorf("[%d, %d) are away: expected to begin at %d or just before, found %d: %v", from, to, want.Offset, first, err)
+		}
+	}
+}
+
+func TestALostExtentDoesNotHideTheGapBehindIt(t *testing.T) {
+	a, key, from, _ := withSegmentAway(t, 2, true)
+
+	var before string
+	if err := a.newReader().EachExtent(background(t), a.partition(0), from-1, func(x *index.Extent) bool {
+		before = format.ObjectKey(cluster, x.Key())
+		return false
+	}); err != nil || before == key {
+		t.Fatalf("expected the segment before %s, found %s: %v", key, before, err)
+	}
+	a.store.SetObject(before, faulty.Ailment{Lost: true})
+
+	if got, _, err := a.newReader().OffsetForTime(background(t), a.partition(0), 0, timeOfOffset(from)); !errors.Is(err, object.ErrNotFound) {
+		t.Errorf("expected an error, found %+v: %v", got, err)
+	}
+}
+
+// Compaction leaves gaps too, which hide nothing.
+func TestAGapCountsOnlyWhereARunLacksASegment(t *testing.T) {
+	a, _, _, _ := withSegmentAway(t, 1, true)
+	p := a.partition(0)
+	p.TieredEnd += 10
+
+	if _, ok, err := a.newReader().OffsetForTime(background(t), p, 0, 1<<40); ok || err != nil {
+		t.Errorf("expected no record, found %v: %v", ok, err)
+	}
 }
 
 // Else retention would move the log's start past them.

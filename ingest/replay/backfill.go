@@ -15,7 +15,9 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 	var before, back index.Extent
 	found := false
 
-	err := p.r.reader.EachExtent(ctx, p.p.Partition, p.at-1, func(x *index.Extent) bool {
+	whole := p.p.Partition
+	whole.Unlisted = true
+	err := p.r.reader.EachExtent(ctx, whole, p.at-1, func(x *index.Extent) bool {
 		switch {
 		case x.Lost:
 			found = true

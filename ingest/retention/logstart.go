@@ -40,6 +40,8 @@ type look struct {
 	// lost: right before start lies what cannot be read now, and nobody knows how old
 	// it is. It goes with what follows it.
 	lost bool
+	// beforeLost is where the log may begin then, and freedBeforeLost what that frees.
+	beforeLost, freedBeforeLost int64
 }
 
 // run looks at the store, then at the tail.
@@ -62,7 +64,7 @@ func (l *look) run(ctx context.Context) error {
 		}
 	}
 	if l.lost {
-		l.start, l.freed, l.due = v.LogStart, 0, min(l.due, l.now)
+		l.start, l.freed, l.due = max(v.LogStart, l.beforeLost), l.freedBeforeLost, min(l.due, l.now)
 	}
 	return nil
 }
@@ -94,6 +96,9 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	var inside error
 	err = l.store.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
 		if x.Lost {
+			if !l.lost && x.FirstOffset > p.LogStart {
+				l.beforeLost, l.freedBeforeLost = x.FirstOffset, v.ColdBytes-cold
+			}
 			l.lost = true
 			return true
 		}

@@ -83,15 +83,20 @@ func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
 	for _, back := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := bubble(t, 1)
-			busy, only, other := key(1, 0), key(2, 0), key(3, 0)
-			for _, k := range []partition.Key{busy, only, other} {
+
+			// The segment has the first records of busy, all of only, the newest of last, and none of other.
+			busy, only, last, other := key(1, 0), key(2, 0), key(3, 0), key(4, 0)
+			for _, k := range []partition.Key{busy, only, last, other} {
 				w.create(k, Limits{Age: ms(7 * day), Bytes: -1, Ahead: -1})
 			}
 
-			w.write(busy, 100, w.unix())
-			w.write(only, 100, w.unix())
+			w.write(last, 100, w.unix()-ms(8*day))
 			w.seal()
-			away := format.ObjectKey("c", w.segments[0])
+			for _, k := range []partition.Key{busy, only, last} {
+				w.write(k, 100, w.unix())
+			}
+			w.seal()
+			away := format.ObjectKey("c", w.segments[1])
 			w.store.SetObject(away, faulty.Ailment{Lost: true})
 
 			w.write(other, 100, w.unix()-ms(8*day))
@@ -114,6 +119,7 @@ func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
 
 			expect(busy, 0, 0)
 			expect(only, 0, 0)
+			expect(last, 0, 1)
 			expect(other, 0, 1)
 			expect(busy, 8*day, 9)
 			if back {
