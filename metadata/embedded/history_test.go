@@ -5,12 +5,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -236,6 +240,30 @@ func TestASecondProcessOfAMember(t *testing.T) {
 		t.Errorf("the members changed from %s to %s", before, after)
 	}
 	serves(ctx, t, all...)
+}
+
+func TestAFirstProcessThatIsBusyStillCounts(t *testing.T) {
+	t.Parallel()
+	ctx := bounded(t)
+
+	var asked atomic.Int64
+	first := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if asked.Add(1) == 2 {
+			<-r.Context().Done()
+			return
+		}
+		_, _ = io.WriteString(w, `{"name": "m1"}`)
+	}))
+	defer first.Close()
+
+	second := newTrio(t).member(0)
+	second.InitialCluster["m1"] = first.Listener.Addr().String()
+	s := start(ctx, t, second)
+	defer closeServer(t, s)
+
+	if err := s.WaitReady(ctx); !errors.Is(err, embedded.ErrInUse) {
+		t.Errorf("expected ErrInUse, found %v", err)
+	}
 }
 
 // Directories from before they said what they are go on as before.

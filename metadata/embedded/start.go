@@ -74,12 +74,19 @@ func (s *Server) alone(ctx context.Context) error {
 	if len(s.c.InitialCluster) == 1 {
 		return nil
 	}
+	missed := 0
 	for try := 0; ; try++ {
 		self := peer{name: s.c.Name, addr: s.c.InitialCluster[s.c.Name]}
-		if self.ask(ctx, &s.c.TLS); !self.answers() {
+		self.ask(ctx, &s.c.TLS)
+		if missed++; self.answers() {
+			missed = 0
+		}
+
+		// A process that has responded before may only be busy.
+		if missed > 0 && (try == 0 || missed == formerMisses || errors.Is(self.err, syscall.ECONNREFUSED)) {
 			return nil
 		}
-		if try == formerStops {
+		if try >= formerStops && missed == 0 {
 			return fmt.Errorf("etcd: member %s: %w at %s", s.c.Name, ErrInUse, self.addr)
 		}
 		s.wait("a process responds as %s at %s", s.c.Name, self.addr)
@@ -91,6 +98,9 @@ func (s *Server) alone(ctx context.Context) error {
 
 // formerStops is how many looks the process before this one has for its end.
 const formerStops = 20
+
+// formerMisses is how many looks in a row it must miss to count as gone, if its port is still open.
+const formerMisses = 5
 
 // decide waits until it is certain how to begin, and says how: go on from the
 // log, found a cluster, or join the one that is there.
