@@ -33,8 +33,16 @@ func TestBucketDescribesShards(t *testing.T) {
 	}
 	topic := b.view.Topic("described")
 	id := topic.Shards[0]
+
+	// The shard may have stored a snapshot before it had the record.
+	var written uint64
+	for _, s := range b.snapshots() {
+		if s.ID == id {
+			written = s.Applied
+		}
+	}
 	b.archiver.Ask(id, math.MaxUint64)
-	err = b.view.WaitFor(ctx, func() bool { _, ok := b.view.SnapshotPointer(id); return ok })
+	err = b.view.WaitFor(ctx, func() bool { p, ok := b.view.SnapshotPointer(id); return ok && p.Index >= written })
 	if err != nil {
 		t.Fatal(err)
 	}
