@@ -86,7 +86,8 @@ const afterAll = format.SegmentID(math.MaxUint32)
 func (x *Extent) Key() string { return x.piece.key }
 
 // FirstSince returns where the first extent begins that has a timestamp of ts or later, be its data
-// there or not, or else a gap right before it that a lost segment has left; TieredEnd if there is none. passed tells that a lost part of the directory lies before it.
+// there or not; TieredEnd if there is none. If a lost segment has left a gap right before that, it returns
+// where the gap begins. passed tells that a lost part of the directory lies before it.
 func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset int64, passed bool, err error) {
 	offset = p.TieredEnd
 	var stretches []searched
