@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"thermocline/tiering/object"
-	"thermocline/wal/batch"
 )
 
 // withheld tells whether the store refuses an object, or takes too long for it. Unlike a lost one, it may come at any time.
@@ -64,10 +63,6 @@ func (r *Reader) noGapBetween(ctx context.Context, p *Partition, earlier, later 
 	}
 
 	// The index has no last offsets, so only the batches tell.
-	reaches := false
-	err = r.each(ctx, &last, next-1, func(batch.Batch) (bool, error) {
-		reaches = true
-		return false, nil
-	})
-	return err == nil && reaches
+	reached, _, err := r.reachBelow(ctx, &last, next)
+	return err == nil && reached >= next
 }
