@@ -22,7 +22,7 @@ LONGEST = ./localstack/sim ./localstack/faults ./localstack/stranger ./metadata/
 
 .DEFAULT_GOAL := help
 .PHONY: help build run demo packages pictures fmt clean \
-  vet lint cross compat test race cover sim lives fuzz check stores failover tables browser alerts check-packages \
+  release-check vet lint cross compat test race cover sim lives fuzz check stores failover tables browser alerts check-packages \
   conform kafka-tools apps exactly-once mirror differential bulk compaction \
   chaos availability disks upgrade elastic soak transactions \
   bench stages loads history growth
@@ -59,6 +59,17 @@ clean: ## remove what builds and local runs leave
 
 ##@ Test
 
+# As `make build` has it: else all is compiled a second time.
+release-check: export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+release-check: ## what .ci/run has no time for, and a release must pass too (needs what these targets need): cross, race, fuzz, stores, tables, browser, apps
+	$(MAKE) cross
+	$(MAKE) race
+	./.ci/fuzz 2000x wal wal/batch wal/transport wal/shard tiering/format ingest/wire ingest/login ingest/group ingest/partition ingest/txn ingest/accord metadata/schema tiering/iceberg
+	$(MAKE) stores STORES=minio
+	$(MAKE) tables
+	$(MAKE) browser QUICK=1
+	$(MAKE) apps APPS=mirrormaker
+
 vet: ## vet the code
 	$(GO) vet -tags "$(TAGS)" ./...
 
@@ -80,9 +91,11 @@ test: build ## all Go tests: units, formats, crash tests, simulator, brokers as 
 	$(GO) test -trimpath -vet=off -timeout 20m -p $(JOBS) -parallel 4 $(if $(filter ./...,$(PKG)),$(LONGEST)) $(PKG)
 
 # The slowest packages come first, so that none runs alone at the end.
-race: ## the race detector on the packages without etcd and S3 (needs a C compiler)
+race: RACE_ALL   = ./index/... ./tiering ./ingest/... ./wal/... ./tiering/format/... ./cmd/config/...
+race: RACE_QUICK = ./ingest ./wal ./ingest/fetch ./wal/transport ./index/internal/... ./ingest/produce ./ingest/coordinator
+race: ## the race detector on the packages without etcd and S3 (needs a C compiler); QUICK=1: the broker's request path and its log
 	CGO_ENABLED=1 $(GO) test -race -timeout 20m -skip '^($(SERIAL_TESTS))$$' \
-	  $$($(GO) list ./index/... ./tiering ./ingest/... ./wal/... ./tiering/format/... ./cmd/config/... | grep -vE '/($(SERIAL_PACKAGES))$$')
+	  $$($(GO) list $(if $(QUICK),$(RACE_QUICK),$(RACE_ALL)) | grep -vE '/($(SERIAL_PACKAGES))$$')
 
 cover: ## statement coverage by package
 	$(GO) test -timeout 20m -cover $(PKG)
