@@ -2,9 +2,12 @@ package index_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"math"
 	"math/rand"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -226,6 +229,26 @@ func TestTimesAgreeWithBruteForce(t *testing.T) {
 			}
 			for _, from := range starts {
 				checkTimes(t, b, r, p, from)
+			}
+		}
+	}
+}
+
+func TestLargestTimestampAtTheExtremes(t *testing.T) {
+	for name, timeAt := range map[string]func(offset int64) int64{
+		"no timestamps":        func(int64) int64 { return -1 },
+		"the largest possible": func(offset int64) int64 { return math.MaxInt64 - (offset+1)%7 },
+	} {
+		b := fill(t, 1, 40, 1, func(_ *rand.Rand, _ format.PartitionRef, next int64) batch.Batch {
+			return batch.NewBuilder(batch.BuilderOptions{BaseOffset: next}).Add(timeAt(next), nil, nil).Build()
+		})
+		r, p := b.reader(t, index.Options{}), b.partition(0)
+
+		for from := range p.TieredEnd {
+			want := slices.MaxFunc(b.records(t, p.Ref, from), func(x, y index.Found) int { return cmp.Compare(x.Timestamp, y.Timestamp) })
+			if got, ok, err := r.MaxTimestamp(background(t), p, from); err != nil || !ok || got != want {
+				t.Errorf("%s, from %d: expected %+v, found %+v, %v (%v)", name, from, want, got, ok, err)
+				break
 			}
 		}
 	}

@@ -115,7 +115,16 @@ func (r *Reader) MaxTimestamp(ctx context.Context, p Partition, from int64) (Fou
 		}
 		return true, err
 	})
-	return best, err == nil && best.Timestamp >= 0, err
+	if err != nil || best.Timestamp >= 0 {
+		return best, err == nil, err
+	}
+
+	// No record has a timestamp, so all have the largest: -1.
+	first, ok, err := r.OffsetForTime(ctx, p, from, -1)
+	if ok || err != nil && !isLost(err) {
+		return first, ok, err
+	}
+	return best, false, nil
 }
 
 func (r *Reader) maxTimestamp(ctx context.Context, p Partition, from int64) (Found, bool, error) {
@@ -137,10 +146,10 @@ func (r *Reader) maxTimestamp(ctx context.Context, p Partition, from int64) (Fou
 	}
 	highest := x.MaxTimestamp
 	looked := false
-	for below := int64(math.MaxInt64); ; {
+	for most := int64(math.MaxInt64); ; {
 		rest := *c
 		m := maximum{ts: -1}
-		err := rest.eachMaximum(ctx, below, func(offset, ts int64) {
+		err := rest.eachMaximum(ctx, most, func(offset, ts int64) {
 			if offset < p.TieredEnd && ts > m.ts {
 				m = maximum{offset, ts}
 			}
@@ -161,7 +170,7 @@ func (r *Reader) maxTimestamp(ctx context.Context, p Partition, from int64) (Fou
 		if err != nil || found.Timestamp >= 0 {
 			return found, err == nil, err
 		}
-		below = m.ts
+		most = m.ts - 1
 	}
 }
 
@@ -192,13 +201,13 @@ func (r *Reader) maxFrom(ctx context.Context, p *Partition, m maximum, from int6
 
 // eachMaximum calls fn with the own maximum of each extent that follows, or,
 // where a fence or an inner page tells it, of a page's worth of them. Only
-// maxima below a bound count: a page that has a higher one is opened.
-func (c *cursor) eachMaximum(ctx context.Context, below int64, fn func(offset, ts int64)) error {
+// maxima up to a bound count: a page that has a higher one is opened.
+func (c *cursor) eachMaximum(ctx context.Context, most int64, fn func(offset, ts int64)) error {
 	for c.inRuns {
 		n := c.top()
 		switch {
 		case n == nil:
-			if f := &c.block.Fences[c.fi]; f.MaxTimestamp < below {
+			if f := &c.block.Fences[c.fi]; f.MaxTimestamp <= most {
 				fn(f.FirstOffset, f.MaxTimestamp)
 				if err := c.nextFence(ctx); err != nil {
 					return err
@@ -206,8 +215,8 @@ func (c *cursor) eachMaximum(ctx context.Context, below int64, fn func(offset, t
 				continue
 			}
 		case n.i < n.hi:
-			if e := &n.page.Directory.Extents[n.i]; !n.page.Inner || e.MaxTimestamp < below {
-				if e.MaxTimestamp < below {
+			if e := &n.page.Directory.Extents[n.i]; !n.page.Inner || e.MaxTimestamp <= most {
+				if e.MaxTimestamp <= most {
 					fn(e.FirstOffset, e.MaxTimestamp)
 				}
 				n.i++
@@ -220,7 +229,7 @@ func (c *cursor) eachMaximum(ctx context.Context, below int64, fn func(offset, t
 	}
 	for ; c.d < len(c.dirs); c.enterLevelZero(c.d + 1) {
 		for ; c.i < c.hi; c.i++ {
-			if e := &c.dirs[c.d].Extents[c.i]; e.MaxTimestamp < below {
+			if e := &c.dirs[c.d].Extents[c.i]; e.MaxTimestamp <= most {
 				fn(e.FirstOffset, e.MaxTimestamp)
 			}
 		}
