@@ -113,6 +113,9 @@ func (r *Reader) MaxTimestamp(ctx context.Context, p Partition, from int64) (Fou
 		if ok && f.Timestamp > best.Timestamp {
 			best = f
 		}
+		if err == nil {
+			best, err = r.maxUnlisted(ctx, &s, max(from, s.LogStart), best)
+		}
 		return true, err
 	})
 	if err != nil || best.Timestamp >= 0 {

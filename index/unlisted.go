@@ -20,6 +20,30 @@ func (r *Reader) unlisted(ctx context.Context, p *Partition, after, before forma
 	return slices.DeleteFunc(back, func(x piece) bool { return x.FirstOffset >= p.TieredEnd }), away
 }
 
+// maxUnlisted returns the first record with the largest timestamp, of best and of those at from or above
+// in the segments that are back.
+func (r *Reader) maxUnlisted(ctx context.Context, p *Partition, from int64, best Found) (Found, error) {
+	back, away := r.unlisted(ctx, p, 0, afterAll)
+	if away != nil && !isLost(away) {
+		return best, away
+	}
+
+	for _, x := range back {
+		if x.MaxTimestamp < best.Timestamp {
+			continue
+		}
+
+		f, err := r.maxIn(ctx, &x, from)
+		if err != nil && !isLost(err) {
+			return best, err
+		}
+		if f.Timestamp > best.Timestamp || f.Timestamp == best.Timestamp && f.Offset < best.Offset {
+			best = f
+		}
+	}
+	return best, nil
+}
+
 // searched is a stretch in which all that can be read from its log start up to end is too early.
 type searched struct {
 	Partition

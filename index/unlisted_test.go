@@ -166,3 +166,17 @@ func TestAWalkTellsOfSegmentsThatARunLacks(t *testing.T) {
 		}
 	})
 }
+
+func TestTheLargestTimestampMayBeInASegmentThatIsBack(t *testing.T) {
+	a, key, from, to := withSegmentAway(t, 2, true)
+	a.store.SetObject(key, faulty.Ailment{})
+
+	p := a.partition(0)
+	p.TieredEnd = to
+
+	for _, start := range []int64{0, from, to - 1} {
+		if got, _, err := a.newReader().MaxTimestamp(background(t), p, start); err != nil || got.Offset != to-1 {
+			t.Errorf("from %d: expected offset %d, found %+v: %v", start, to-1, got, err)
+		}
+	}
+}
