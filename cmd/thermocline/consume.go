@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"net"
 	"slices"
@@ -458,7 +459,12 @@ func resolve(ctx context.Context, cl *kgo.Client, flag, value, topic string, sta
 		return set(func(id int32) int64 { return starts[topic][id].Offset }), fmt.Errorf("%s %s: %w", flag, value, errBefore1970)
 	}
 	found, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) {
-		return adm.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topic)
+		all, err := offsetsSince(ctx, adm, at, topic)
+		maps.DeleteFunc(all[topic], func(id int32, _ kadm.ListedOffset) bool {
+			_, chosen := ends.Lookup(topic, id)
+			return id >= 0 && !chosen // An error of the whole topic has the partition -1.
+		})
+		return all, err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("looking up %s: %w", at.Format(time.RFC3339), err)

@@ -239,7 +239,7 @@ func measureRows(ctx context.Context, adm *kadm.Client, g *groupState, chosen ka
 	}
 	timed := ends
 	if r.kind == toTime {
-		if timed, err = adm.ListOffsetsAfterMilli(ctx, r.at.UnixMilli(), chosen.Topics()...); err != nil {
+		if timed, err = offsetsSince(ctx, adm, r.at, chosen.Topics()...); err != nil {
 			return nil, fmt.Errorf("looking up %s: %w", r.at.Format(time.RFC3339), err)
 		}
 	}
