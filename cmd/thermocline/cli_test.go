@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -227,5 +228,10 @@ func TestIdleConfigs(t *testing.T) {
 func TestAReaderThatGoesAwayIsNoError(t *testing.T) {
 	if err := readerWentAway(&os.PathError{Op: "write", Path: "stdout", Err: syscall.EPIPE}); err != nil {
 		t.Fatalf("expected no error, found %v", err)
+	}
+
+	broken := &net.OpError{Op: "write", Net: "tcp", Err: os.NewSyscallError("write", syscall.EPIPE)}
+	if readerWentAway(fmt.Errorf("reading: %w", broken)) == nil {
+		t.Fatal("expected a broken connection to a broker or store to stay an error")
 	}
 }

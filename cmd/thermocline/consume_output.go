@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -58,9 +59,11 @@ func (s *recordSink) summary() string {
 	return fmt.Sprintf("read %s, %.1f MB, %.1f MB/s", counted(s.n, "record"), float64(s.bytes)/1e6, float64(s.bytes)/1e6/secs)
 }
 
-// readerWentAway takes the end of the output's reader for a good end.
+// readerWentAway takes the end of the output's reader for a good end. A connection to a broker or a store
+// can break with the same code, and then records are missing.
 func readerWentAway(err error) error {
-	if errors.Is(err, syscall.EPIPE) {
+	var connection *net.OpError
+	if errors.Is(err, syscall.EPIPE) && !errors.As(err, &connection) {
 		return nil
 	}
 	return err
