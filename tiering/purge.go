@@ -78,6 +78,11 @@ func (g *gatherer) purge(ctx context.Context, after format.SegmentID) (format.Se
 // findErased marks the segments of a run that hold a record which nobody may read any more. The
 // directory forgets what is dead, so each segment is asked how much it holds.
 func (g *gatherer) findErased(ctx context.Context, s *survey) error {
+	for _, key := range s.lostKeys {
+		g.o.Logger.Warn("a segment was missing when its directory run was made: removed records in it are not erased, even if it is back. Delete the object to erase all of its records",
+			"shard", g.o.Shard, "object", key)
+	}
+
 	ask, ctx := errgroup.WithContext(ctx)
 	ask.SetLimit(moveGets)
 	var sources []*sourceSegment

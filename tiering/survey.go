@@ -28,6 +28,8 @@ type survey struct {
 	// one side of them to the other, so that the order of segments tells which of them
 	// may have what is missing between two extents.
 	lost []format.SegmentID
+	// lostKeys name their objects.
+	lostKeys []string
 	// dead tells that something was left out.
 	dead bool
 	// first and last are the Raft indexes that the segments hold.
@@ -218,7 +220,9 @@ func (s *survey) readLost() error {
 		}
 		s.pages = append(s.pages, entry{Extent: page.Directory.Extents[0]})
 		for i, hi := page.Directory.Of(format.LostSegments); i < hi; i++ {
-			s.lost = append(s.lost, page.Directory.Extents[i].Segment)
+			id := page.Directory.Extents[i].Segment
+			ref, _ := page.Segment(id) // ParsePage has seen that it is named.
+			s.lost, s.lostKeys = append(s.lost, id), append(s.lostKeys, ref.Name.Key())
 		}
 	}
 	return nil
