@@ -84,6 +84,8 @@ type cursor struct {
 	// again comes before everything else.
 	again  []piece
 	passed error
+	// skipped has the first offset and the greatest timestamp of each page that was passed over, and the latter of each directory.
+	skipped []format.Extent
 }
 
 // node is an open page and what is left of the partition in it.
@@ -164,6 +166,7 @@ func (c *cursor) enterLevelZero(d int) {
 	for c.d = d; c.d < len(c.dirs); c.d++ {
 		if err := c.dirs[c.d].unreadable; err != nil {
 			c.passed = err
+			c.skipped = append(c.skipped, format.Extent{MaxTimestamp: c.m.LevelZero()[c.d].MaxTimestamp})
 		} else if c.i, c.hi = c.dirs[c.d].Of(c.p); c.i < c.hi {
 			return
 		}
@@ -226,7 +229,7 @@ func (c *cursor) step(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		lost, err := c.open(ctx, run, f.Page, f.FirstOffset)
+		lost, err := c.open(ctx, run, f.Page, f.Extent())
 		if lost {
 			return c.nextFence(ctx)
 		}
@@ -240,7 +243,7 @@ func (c *cursor) step(ctx context.Context) error {
 		n.i++
 		if e := &n.page.Directory.Extents[i]; e.MaxTimestamp >= c.minTime {
 			run, page := n.page.Child(i)
-			_, err := c.open(ctx, run, page, e.FirstOffset)
+			_, err := c.open(ctx, run, page, *e)
 			return err
 		}
 		c.atFloor = false
@@ -258,8 +261,8 @@ func (c *cursor) fenceRun(f *format.Fence) (format.SegmentRef, error) {
 }
 
 // open loads a page of a run and goes down into it. A lost one is passed over.
-func (c *cursor) open(ctx context.Context, run format.SegmentRef, page uint32, first int64) (lost bool, err error) {
-	key := run.Name.Key()
+func (c *cursor) open(ctx context.Context, run format.SegmentRef, page uint32, above format.Extent) (lost bool, err error) {
+	key, first := run.Name.Key(), above.FirstOffset
 	pg, err := c.cat.page(ctx, run, page)
 	if err == nil {
 		n := node{page: pg}
@@ -277,7 +280,7 @@ func (c *cursor) open(ctx context.Context, run format.SegmentRef, page uint32, f
 	}
 	c.atFloor = false
 	if isLost(err) {
-		c.passed = err
+		c.passed, c.skipped = err, append(c.skipped, above)
 		return true, nil
 	}
 	return false, err

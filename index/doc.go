@@ -99,7 +99,8 @@
 //
 // An object that is missing or damaged costs what lies in it and nothing else.
 // Look-ups of an epoch and of the greatest timestamp pass over it. One by time fails if its
-// record may be in there (unlisted.go). A read compares offsets: where the
+// record may be in there: the partition has a gap, and the object reaches that time (unlisted.go).
+// A read compares offsets: where the
 // next extent begins later than expected, it looks for a lost object in between,
 // and answers with an error that names it. A run is lost only if its second copy is too, and the fence
 // object only together with a run (lost_fences.go).

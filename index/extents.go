@@ -15,10 +15,12 @@ type Extent struct {
 	// MaxTimestamp is these batches' own maximum; negative when they have none.
 	MaxTimestamp int64
 	Bytes        int64
-	// Lost: the directory has lost what lies here, at least for now, and nothing else
-	// is known of it. It may come back: directories have a second copy. FirstOffset is
+	// Lost: the directory has lost what lies here, at least for now.
+	// It may come back: directories have a second copy. FirstOffset is
 	// 0, or with Partition.Unlisted an offset before which nothing is lost here.
 	Lost bool
+	// LostUntil is the greatest timestamp that what is lost may have; 0 if nothing tells.
+	LostUntil int64
 
 	piece piece
 }
@@ -35,7 +37,7 @@ func (r *Reader) EachExtent(ctx context.Context, p Partition, from int64, fn fun
 }
 
 func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn func(*Extent) bool) error {
-	c, err := r.catalog.seek(ctx, &p, from, noMinTime, 0)
+	c, err := r.seekExactly(ctx, &p, from, noMinTime)
 	if err != nil {
 		return err
 	}
@@ -47,15 +49,30 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 		if err != nil {
 			return err
 		}
-		if c.passed != nil {
-			if c.passed = nil; !fn(lostExtent()) {
-				return nil
+		if c.passed != nil && !fn(c.takeSkipped()) {
+			return nil
+		}
+
+		if p.Unlisted {
+			if more, err := unlisted.upTo(ctx, c, x); err != nil || !more {
+				return err
 			}
 		}
-		if p.Unlisted && !unlisted.upTo(ctx, c, x) || !ok || !fn(x.extent()) {
+		if !ok || !fn(x.extent()) {
 			return nil
 		}
 	}
+}
+
+// takeSkipped returns a lost extent for what the cursor has passed over, which then forgets that.
+func (c *cursor) takeSkipped() *Extent {
+	lost := lostExtent()
+	for _, x := range c.skipped {
+		lost.LostUntil = max(lost.LostUntil, x.MaxTimestamp)
+	}
+
+	c.passed, c.skipped = nil, nil
+	return lost
 }
 
 func (x piece) extent() *Extent {

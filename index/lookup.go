@@ -15,22 +15,16 @@ import (
 // OffsetForTime finds the first record, by offset, that has a timestamp of ts
 // or later, at from or above. Markers are never found. It fails if that record may be in what is lost.
 func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64) (f Found, ok bool, err error) {
-	var stretches []searched
 	err = p.eachStretch(ctx, &r.o, from, func(s Partition) (_ bool, err error) {
 		if s.LogStart = max(from, s.LogStart); s.LogStart >= s.TieredEnd {
 			return true, nil
 		}
 
-		search := searched{Partition: s}
-		f, err = r.offsetForTime(ctx, &search, ts)
+		f, err = r.offsetForTime(ctx, &s, ts)
 		ok = f.Offset < s.TieredEnd
-		stretches = append(stretches, search)
 		return !ok, err
 	})
 
-	if err == nil {
-		_, err = r.gapBefore(ctx, stretches)
-	}
 	if err != nil || !ok {
 		return Found{}, false, err
 	}
@@ -38,23 +32,37 @@ func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64)
 }
 
 // offsetForTime searches one stretch. If that has no such record, the offset is its TieredEnd.
-func (r *Reader) offsetForTime(ctx context.Context, s *searched, ts int64) (f Found, err error) {
-	if f, s.in, err = r.listedForTime(ctx, &s.Partition, s.LogStart, ts); err != nil {
+func (r *Reader) offsetForTime(ctx context.Context, p *Partition, ts int64) (Found, error) {
+	f, in, lost := r.listedForTime(ctx, p, p.LogStart, ts)
+	if lost != nil && !isLost(lost) {
+		return f, lost
+	}
+
+	lacking, err := r.lacking(ctx, p, in, ts)
+	if err != nil {
 		return f, err
 	}
-	s.end = f.Offset
 
-	s.back, s.away = r.unlisted(ctx, &s.Partition, 0, s.in)
-	for _, x := range s.back {
+	for _, x := range lacking.back {
 		if x.MaxTimestamp < ts {
 			continue
 		}
-		if earlier, ok, err := r.timeIn(ctx, &x, s.LogStart, ts); err != nil || ok {
-			s.end, s.in = earlier.Offset, x.Segment
-			return earlier, err
+
+		earlier, ok, err := r.timeIn(ctx, &x, p.LogStart, ts)
+		if err != nil {
+			return f, err
+		}
+		if ok {
+			_, why := r.firstGap(ctx, p, lacking, x.Segment)
+			return earlier, why
 		}
 	}
-	return f, nil
+
+	if lost != nil {
+		return f, lost
+	}
+	_, why := r.firstGap(ctx, p, lacking, in)
+	return f, why
 }
 
 // listedForTime looks into the extents that the directory lists, and also returns the record's segment. If

@@ -15,36 +15,14 @@ import (
 // object is missing there. Segments that were lost when the directory was built
 // are looked at again, and the extents of those that are back are returned.
 func (c *cursor) missing(ctx context.Context, after, before format.SegmentID) (back []piece, why error) {
-	why = c.passed
-	l := &cursor{cat: c.cat, m: c.m, p: format.LostSegments, minTime: noMinTime, floor: int64(after.Place()) + 1}
-	if err := l.seekFence(ctx, l.floor); err != nil {
+	lacking, err := c.lacking(ctx, after, before, noMinTime)
+	if err != nil {
 		return nil, err
 	}
-	for lost := 0; l.inRuns && lost < lostLooks; {
-		x, ok, err := l.next(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if why == nil {
-			why = l.passed
-		}
-		if !ok || x.Segment >= before.Place() {
-			break
-		}
-		if x.Segment <= after.Place() {
-			continue
-		}
-		d, err := c.cat.directory(ctx, &format.SegmentRow{ID: x.Segment, Key: x.key, Size: x.seg.Size, FooterLen: x.seg.FooterLen}, c.patience)
-		if err != nil {
-			why = err
-			lost++
-			continue
-		}
-		for i, hi := d.Of(c.p); i < hi; i++ {
-			back = append(back, d.piece(i))
-		}
+	if n := len(lacking.away); n > 0 {
+		return lacking.back, lacking.away[n-1].err
 	}
-	return back, why
+	return lacking.back, c.passed
 }
 
 // errUnlisted: a segment is back that was lost when its run was made.
@@ -69,10 +47,6 @@ func (r *Reader) Listed(ctx context.Context, p Partition) error {
 	return err
 }
 
-// lostLooks bounds the segments that one read finds still lost. Those that are
-// back are kept, so that the next read goes on behind them.
-const lostLooks = 16
-
 // hole is the error for an offset that no segment has, though none is lost:
 // offsets in the store have no gaps.
 func (p *Partition) hole(offset int64) error {
@@ -86,13 +60,12 @@ const afterAll = format.SegmentID(math.MaxUint32)
 func (x *Extent) Key() string { return x.piece.key }
 
 // FirstSince returns where the first extent begins that has a timestamp of ts or later, be its data
-// there or not; TieredEnd if there is none. If a lost segment has left a gap right before that, it returns
-// where the gap begins. passed tells that a lost part of the directory lies before it.
+// there or not; TieredEnd if there is none. If a lost segment before that may have such a record, it returns
+// where its gap begins. passed tells that a lost part of the directory lies before it.
 func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset int64, passed bool, err error) {
 	offset = p.TieredEnd
-	var stretches []searched
 	err = p.eachStretch(ctx, &r.o, p.LogStart, func(s Partition) (bool, error) {
-		c, err := r.catalog.seek(ctx, &s, s.LogStart, ts, 0)
+		c, err := r.seekExactly(ctx, &s, s.LogStart, ts)
 		if err != nil {
 			return false, err
 		}
@@ -102,22 +75,24 @@ func (r *Reader) FirstSince(ctx context.Context, p Partition, ts int64) (offset 
 			return false, err
 		}
 
-		search := searched{Partition: s, end: x.FirstOffset, in: x.Segment}
-		search.back, search.away = r.unlisted(ctx, &s, 0, x.Segment)
-		if i := slices.IndexFunc(search.back, func(x piece) bool { return x.MaxTimestamp >= ts }); i >= 0 {
-			search.end, search.in = search.back[i].FirstOffset, search.back[i].Segment
+		lacking, err := r.lacking(ctx, &s, x.Segment, ts)
+		if err != nil {
+			return false, err
 		}
-		stretches = append(stretches, search)
+		if i := slices.IndexFunc(lacking.back, func(x piece) bool { return x.MaxTimestamp >= ts }); i >= 0 {
+			x = lacking.back[i]
+		}
 
-		found := search.end < s.TieredEnd
+		begin := x.FirstOffset
+		if gap, why := r.firstGap(ctx, &s, lacking, x.Segment); why != nil {
+			begin = min(begin, gap)
+		}
+
+		found := begin < s.TieredEnd
 		if found {
-			offset = max(search.end, s.LogStart)
+			offset = max(begin, s.LogStart)
 		}
 		return !found, nil
 	})
-
-	if begin, why := r.gapBefore(ctx, stretches); why != nil {
-		offset = begin
-	}
 	return offset, passed, err
 }

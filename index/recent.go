@@ -63,6 +63,6 @@ func (r *Reader) noGapBetween(ctx context.Context, p *Partition, earlier, later 
 	}
 
 	// The index has no last offsets, so only the batches tell.
-	reached, _, err := r.reachBelow(ctx, &last, next)
+	reached, err := r.reachBelow(ctx, &last, next)
 	return err == nil && reached >= next
 }

@@ -1,7 +1,6 @@
 package index
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -9,26 +8,93 @@ import (
 	"thermocline/wal/batch"
 )
 
-// A run that is made while a segment is away only notes that it lacks it. A read comes upon that by the gap
-// in the offsets. Look-ups by time and walks over extents compare no offsets, so they ask for such segments.
+// A run that is made while a segment is away only notes that it lacks it, and its greatest timestamp. A read
+// comes upon that by the gap in the offsets. Look-ups by time and walks over extents compare no offsets, so
+// they ask for such segments.
 
-// unlisted returns a partition's extents in the segments between two that a run lacks, as far as those are
-// back. away is the error of one that is not.
-func (r *Reader) unlisted(ctx context.Context, p *Partition, after, before format.SegmentID) (back []piece, away error) {
+// lostLooks bounds the segments that one read finds still lost. Those that are
+// back are kept, so that the next read goes on behind them.
+const lostLooks = 16
+
+// lacking is what a partition may have in segments that a run lacks.
+type lacking struct {
+	// back are its extents in those that can be read now.
+	back []piece
+	away []awaySegment
+}
+
+// awaySegment cannot be read. A page that would name such segments counts as the first of them.
+type awaySegment struct {
+	id format.SegmentID
+	// maxTimestamp is that of all its partitions. It is negative if the run does not tell it.
+	maxTimestamp int64
+	err          error
+}
+
+// lacking asks for the segments between two that a run lacks, unless all their records are before a time.
+func (c *cursor) lacking(ctx context.Context, after, before format.SegmentID, since int64) (found lacking, _ error) {
+	tooEarly := func(x *format.Extent) bool { return 0 <= x.MaxTimestamp && x.MaxTimestamp < since }
+
+	l := &cursor{cat: c.cat, m: c.m, p: format.LostSegments, minTime: noMinTime, floor: int64(after.Place()) + 1}
+	if err := l.seekFence(ctx, l.floor); err != nil {
+		return lacking{}, err
+	}
+
+	var failed error
+	for failures := 0; l.inRuns; {
+		x, ok, err := l.next(ctx)
+		if err != nil {
+			return lacking{}, err
+		}
+
+		for _, page := range l.skipped {
+			if !tooEarly(&page) {
+				found.away = append(found.away, awaySegment{format.SegmentID(page.FirstOffset), page.MaxTimestamp, l.passed})
+			}
+		}
+		l.skipped = nil
+
+		if !ok || x.Segment >= before.Place() {
+			break
+		}
+		if x.Segment <= after.Place() || tooEarly(&x.Extent) {
+			continue
+		}
+
+		if failures < lostLooks {
+			row := format.SegmentRow{ID: x.Segment, Key: x.key, Size: x.seg.Size, FooterLen: x.seg.FooterLen}
+			d, err := c.cat.directory(ctx, &row, c.patience)
+			if err == nil {
+				for i, hi := d.Of(c.p); i < hi; i++ {
+					found.back = append(found.back, d.piece(i))
+				}
+				continue
+			}
+			failed = err
+			failures++
+		}
+		found.away = append(found.away, awaySegment{x.Segment, x.MaxTimestamp, failed})
+	}
+	return found, nil
+}
+
+// lacking returns what a partition may have from a time on in the segments before one.
+func (r *Reader) lacking(ctx context.Context, p *Partition, before format.SegmentID, since int64) (lacking, error) {
 	c := &cursor{cat: r.catalog, m: p.Manifest, p: p.Ref, patience: r.o.Patience}
-	back, away = c.missing(ctx, after, before)
-	return slices.DeleteFunc(back, func(x piece) bool { return x.FirstOffset >= p.TieredEnd }), away
+	found, err := c.lacking(ctx, 0, before, since)
+	found.back = slices.DeleteFunc(found.back, func(x piece) bool { return x.FirstOffset >= p.TieredEnd })
+	return found, err
 }
 
 // maxUnlisted returns the first record with the largest timestamp, of best and of those at from or above
 // in the segments that are back.
 func (r *Reader) maxUnlisted(ctx context.Context, p *Partition, from int64, best Found) (Found, error) {
-	back, away := r.unlisted(ctx, p, 0, afterAll)
-	if away != nil && !isLost(away) {
-		return best, away
+	lacking, err := r.lacking(ctx, p, afterAll, best.Timestamp)
+	if err != nil {
+		return best, err
 	}
 
-	for _, x := range back {
+	for _, x := range lacking.back {
 		if x.MaxTimestamp < best.Timestamp {
 			continue
 		}
@@ -44,81 +110,83 @@ func (r *Reader) maxUnlisted(ctx context.Context, p *Partition, from int64, best
 	return best, nil
 }
 
-// searched is a stretch in which all that can be read from its log start up to end is too early.
-type searched struct {
-	Partition
-	end int64
-	// in is the segment that has end, and back and away are what unlisted tells of those before.
-	in   format.SegmentID
-	back []piece
-	away error
-}
+// firstGap returns where the first gap begins that a segment before another has left in a partition, and why
+// that segment cannot be read. The error is nil if the partition has nothing in those that are away.
+func (r *Reader) firstGap(ctx context.Context, p *Partition, l lacking, before format.SegmentID) (begin int64, why error) {
+	for _, away := range l.away {
+		if away.id >= before.Place() {
+			break
+		}
 
-// gapBefore returns why the record of a time may lie before the end of the last stretch, and from where on.
-// Nothing tells the times of a segment that a run lacks. So its gap counts if no record lies between it and that end.
-func (r *Reader) gapBefore(ctx context.Context, stretches []searched) (begin int64, why error) {
-	if !slices.ContainsFunc(stretches, func(s searched) bool { return s.away != nil }) {
-		return 0, nil
-	}
+		last, next, err := r.around(ctx, p, l.back, away.id)
+		if err != nil {
+			return p.LogStart, err
+		}
 
-	for _, s := range slices.Backward(stretches) {
-		for s.end > s.LogStart {
-			x, ok, err := r.extentBefore(ctx, &s.Partition, s.back, s.end)
-			if err != nil {
-				return s.LogStart, err
-			}
-
-			reached, records := s.LogStart, false
-			if ok {
-				reached, records, err = r.reachBelow(ctx, &x, s.end)
-			} else {
-				x = piece{}
-			}
-			if err != nil && !isLost(err) {
-				return s.LogStart, err
-			}
-
-			if reached < s.end && s.away != nil {
-				if more, away := r.unlisted(ctx, &s.Partition, x.Segment, s.in); away != nil || len(more) > 0 {
-					begin, why = max(reached, s.LogStart), cmp.Or(away, s.away)
-				}
-			}
-			if records || err != nil && x.MaxTimestamp >= 0 {
-				return begin, why
-			}
-			s.end, s.in = x.FirstOffset, x.Segment
+		begin = p.LogStart
+		if last.key != "" {
+			reached, _ := r.reachBelow(ctx, &last, next) // After an error, the gap may begin with that extent.
+			begin = max(begin, reached)
+		}
+		if begin < next {
+			return begin, away.err
 		}
 	}
-	return begin, why
+	return 0, nil
 }
 
-// reachBelow returns how far an extent's batches below an offset reach, and whether they have records.
-// Of one that cannot be read, only its beginning is known.
-func (r *Reader) reachBelow(ctx context.Context, x *piece, offset int64) (reached int64, records bool, err error) {
+// around bisects for a partition's last extent before a lacking segment, which may be empty, and for the
+// offset at which it goes on behind that. Merges move nothing from one side of such a segment to the other.
+func (r *Reader) around(ctx context.Context, p *Partition, back []piece, segment format.SegmentID) (last piece, next int64, _ error) {
+	next = p.TieredEnd
+	for from := p.LogStart; from < next; {
+		middle := from + (next-from)/2
+		x, err := r.extentBefore(ctx, p, back, middle+1)
+		if err != nil {
+			return piece{}, 0, err
+		}
+
+		if x.Segment.Place() > segment {
+			next = middle
+		} else {
+			last, from = x, middle+1
+		}
+	}
+	return last, next, nil
+}
+
+// reachBelow returns how far an extent's batches below an offset reach. Of one that cannot be read, only
+// its beginning is known.
+func (r *Reader) reachBelow(ctx context.Context, x *piece, offset int64) (reached int64, err error) {
 	reached = x.FirstOffset
 	err = r.each(ctx, x, x.FirstOffset, func(b batch.Batch) (bool, error) {
 		if b.BaseOffset() < offset {
 			reached = b.LastOffset() + 1
-			records = records || !b.IsControl() && b.Count() > 0
 		}
 		return reached < offset, nil
 	})
-	return reached, records, err
+	return reached, err
 }
 
-// extentBefore returns the last extent that begins below an offset, of the listed ones and of those that are back.
-func (r *Reader) extentBefore(ctx context.Context, p *Partition, back []piece, offset int64) (last piece, ok bool, _ error) {
+// extentBefore returns the last extent that begins below an offset, of the listed ones and of those that are
+// back. It is empty if there is none.
+func (r *Reader) extentBefore(ctx context.Context, p *Partition, back []piece, offset int64) (piece, error) {
 	c, err := r.catalog.seek(ctx, p, offset-1, noMinTime, r.o.Patience)
-	if err == nil {
-		last, ok, err = c.nextBelow(ctx, offset)
+	if err != nil {
+		return piece{}, err
+	}
+
+	last, ok, err := c.nextBelow(ctx, offset)
+	if !ok {
+		last = piece{}
 	}
 
 	for _, x := range back {
-		if x.FirstOffset < offset && (!ok || x.FirstOffset > last.FirstOffset) {
-			last, ok = x, true
+		if x.FirstOffset < offset && x.FirstOffset >= last.FirstOffset {
+			last = x
 		}
 	}
-	return last, ok, err
+	return last, err
 }
 
 // unlistedWalk adds to a walk over extents what lies in the segments that a run lacks.
@@ -131,13 +199,20 @@ type unlistedWalk struct {
 
 // upTo calls fn with what lies between the last extent and x, which is the next that the cursor has listed.
 // It returns false if fn does.
-func (w *unlistedWalk) upTo(ctx context.Context, c *cursor, x piece) bool {
+func (w *unlistedWalk) upTo(ctx context.Context, c *cursor, x piece) (bool, error) {
 	defer func() { w.last = x }()
 	if x.Segment == w.last.Segment || x.FirstOffset <= w.from {
-		return true
+		return true, nil
 	}
 
-	back, away := c.missing(ctx, w.last.Segment, x.Segment)
+	lacking, err := c.lacking(ctx, w.last.Segment, x.Segment, noMinTime)
+	if isLost(err) { // Nothing tells which segments the runs lack.
+		lacking.away = []awaySegment{{maxTimestamp: -1, err: err}}
+	} else if err != nil {
+		return false, err
+	}
+
+	back := lacking.back
 	for len(back) > 1 && back[1].FirstOffset <= w.from {
 		back = back[1:]
 	}
@@ -146,24 +221,28 @@ func (w *unlistedWalk) upTo(ctx context.Context, c *cursor, x piece) bool {
 		if b.FirstOffset >= x.FirstOffset {
 			break
 		}
-		if !w.tellGap(ctx, b.FirstOffset, away) || !w.fn(b.extent()) {
-			return false
+		if !w.tellGap(ctx, b.FirstOffset, lacking.away) || !w.fn(b.extent()) {
+			return false, nil
 		}
 		w.last = b
 	}
-	return w.tellGap(ctx, x.FirstOffset, away)
+	return w.tellGap(ctx, x.FirstOffset, lacking.away), nil
 }
 
 // tellGap calls fn with a lost extent if a segment is away, unless the last extent is seen to reach an offset.
-func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away error) bool {
-	if away == nil {
+func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away []awaySegment) bool {
+	if len(away) == 0 {
 		return true
 	}
 
 	gap := lostExtent()
 	gap.FirstOffset = w.from
+	for _, segment := range away {
+		gap.LostUntil = max(gap.LostUntil, segment.maxTimestamp)
+	}
+
 	if w.last.key != "" {
-		reached, _, _ := w.r.reachBelow(ctx, &w.last, offset) // After an error, the gap may begin with that extent.
+		reached, _ := w.r.reachBelow(ctx, &w.last, offset) // After an error, the gap may begin with that extent.
 		gap.FirstOffset = max(w.from, reached)
 	}
 	return gap.FirstOffset >= offset || w.fn(gap)

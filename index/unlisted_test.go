@@ -91,18 +91,17 @@ func TestALookUpByTimeNeverPassesOverItsRecord(t *testing.T) {
 	})
 }
 
-// lookUpEachTime allows an error only for the times of the offsets that are away, and of the first record behind them.
+// lookUpEachTime allows an error only for the times of the offsets that are away.
 func lookUpEachTime(t *testing.T, a *away, p index.Partition, key string, from, to int64) {
 	r, records := a.newReader(), a.records(t, 0, 0)
 	isAway := func(f index.Found) bool { return from <= f.Offset && f.Offset < to }
 
-	for i, want := range records {
+	for _, want := range records {
 		got, ok, err := r.OffsetForTime(background(t), p, 0, want.Timestamp)
-		mayFail := isAway(want) || i > 0 && isAway(records[i-1])
 
 		var named *index.ObjectError
 		failed := errors.Is(err, object.ErrNotFound) && errors.As(err, &named) && named.Key == key
-		if (!ok || got != want) && (!mayFail || !failed) {
+		if (!ok || got != want) && (!isAway(want) || !failed) {
 			t.Errorf("[%d, %d) are away: expected %+v, found %+v: %v", from, to, want, got, err)
 		}
 

@@ -86,7 +86,7 @@ func (b *runBuilder) inputs(ctx context.Context, j job) ([]entries, error) {
 		return nil, failed
 	}
 	for i := range j.runs {
-		out = append(out, b.runEntries(ctx, &j.runs[i]))
+		out = append(out, b.withLostTimes(ctx, &j.runs[i], b.runEntries(ctx, &j.runs[i])))
 	}
 	if j.moved != nil {
 		out = []entries{without(out[0], j.moved.s.gone), listed(j.moved.entries)}
@@ -131,7 +131,7 @@ func (b *runBuilder) segmentEntries(ctx context.Context, row *format.SegmentRow)
 	}
 	if errors.Is(err, errLost) || err != nil && b.lost.has(row.Key) {
 		b.o.Logger.Warn("tiering: a segment is missing, and is left out of the directory", "shard", b.o.Shard, "object", row.Key, "error", err)
-		lost := format.Directory{Extents: []format.Extent{format.LostSegment(row.ID)}, Epochs: []format.EpochRun{{}}}
+		lost := format.Directory{Extents: []format.Extent{lostEntry(row)}, Epochs: []format.EpochRun{{}}}
 		return directoryEntries(&lost, func(*format.Extent) (format.SegmentRef, bool) { return ref, true }), nil
 	}
 	if err != nil {

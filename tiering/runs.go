@@ -296,7 +296,8 @@ func (b *runBuilder) mend(ctx context.Context, m *format.Manifest) (job, bool, e
 	return job{level: least.Level, runs: []format.RunRow{least}}, true, nil
 }
 
-// renew plans to write a run again of which the fences lack pages, once it is there.
+// renew plans to write a run again of which the fences lack pages, once it is there. So it does with one
+// that lacks the timestamps of its lost segments.
 func (b *runBuilder) renew(ctx context.Context, m *format.Manifest) (job, bool, error) {
 	blocks := m.Fence.Blocks
 	first := sort.Search(len(blocks), func(i int) bool { return blocks[i].Partition == format.LostSegments })
@@ -311,7 +312,7 @@ func (b *runBuilder) renew(ctx context.Context, m *format.Manifest) (job, bool, 
 		}
 		for _, f := range block.Fences {
 			i := slices.IndexFunc(m.Runs, func(r format.RunRow) bool { return r.ID == f.Run })
-			if f.Page != format.NoPage || i < 0 || b.renewed[m.Runs[i].Key] {
+			if i < 0 || b.renewed[m.Runs[i].Key] || f.Page != format.NoPage && !b.lacksLostTimes(ctx, &f, &m.Runs[i]) {
 				continue
 			}
 			r := &m.Runs[i]

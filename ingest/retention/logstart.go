@@ -37,9 +37,9 @@ type look struct {
 	start, bytes, next, due int64
 	// freed is that of partition.LogStart.
 	freed int64
-	// lost: right before start lies what cannot be read now, and nobody knows how old
-	// it is. It goes with what follows it.
-	lost bool
+	// lost: before start lies what cannot be read now. It goes with what follows it, but
+	// not by age while it may have records that are not too old: then lostYoung is set.
+	lost, lostYoung bool
 	// beforeLost is where the log may begin then, and freedBeforeLost what that frees.
 	beforeLost, freedBeforeLost int64
 }
@@ -100,13 +100,14 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 				l.beforeLost, l.freedBeforeLost = x.FirstOffset, v.ColdBytes-cold
 			}
 			l.lost = true
+			l.lostYoung = l.lostYoung || x.LostUntil > 0 && l.dated(x.LostUntil) && !l.tooOld(x.LostUntil)
 			return true
 		}
 		first := x.FirstOffset
 		if x.FirstOffset >= held {
 			kept, l.due = true, l.now
 		} else if l.tooMuch(x.Bytes) {
-			l.lost = false
+			l.lost, l.lostYoung = false, false
 		} else {
 			first, kept, inside = l.inside(ctx, x)
 		}
@@ -155,7 +156,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 		return x.FirstOffset, true, nil
 	}
 	if l.dated(x.MaxTimestamp) && l.tooOld(x.MaxTimestamp) {
-		l.lost = false
+		l.lost = l.lostYoung
 		return 0, false, nil
 	}
 	rest := x.MaxTimestamp // the time of batches that have none of their own
@@ -168,7 +169,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 			return 0, false, nil
 		}
 		if x.MaxTimestamp < 0 { // so are all of its batches
-			l.due, l.lost = l.end(rest), l.lost && !l.tooOld(rest)
+			l.due, l.lost = l.end(rest), l.lostYoung || l.lost && !l.tooOld(rest)
 			return x.FirstOffset, !l.tooOld(rest), nil
 		}
 	}
@@ -191,7 +192,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 	if err == nil && !sound && !l.tooOld(rest) { // it may come back
 		l.due, kept = l.end(rest), true
 	}
-	l.lost = l.lost && kept
+	l.lost = l.lostYoung || l.lost && kept
 	return first, kept, err
 }
 
@@ -216,8 +217,9 @@ func (l *look) tail() {
 				l.due, l.next = l.end(t), int64(r.Len)
 				return
 			}
+			l.lostYoung = l.lostYoung && !l.tooMuch(int64(r.Len))
 			l.bytes -= int64(r.Len)
-			l.start, l.lost = r.Last+1, false
+			l.start, l.lost = r.Last+1, l.lostYoung
 		}
 	}
 }

@@ -128,3 +128,79 @@ func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
 		})
 	}
 }
+
+// A late record is too old at once. It takes along nothing younger that cannot be read just then.
+func TestALateRecordDoesNotAgeWhatIsLost(t *testing.T) {
+	for name, c := range map[string]struct {
+		segments, early int // The first segment is lost once there are early ones.
+		run, inTail     bool
+	}{
+		"a new segment":                      {segments: 2, early: 2},
+		"a new segment, before the tail":     {segments: 1, early: 1, inTail: true},
+		"a segment that its run lacks":       {segments: 9, early: 1},
+		"a segment that its run has":         {segments: 9, early: 9},
+		"a directory run and its other copy": {segments: 9, early: 9, run: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, k := bubble(t, 1), key(1, 0)
+			w.create(k, Limits{Age: ms(7 * day), Bytes: -1, Ahead: -1})
+
+			at := w.unix()
+			for i := range c.segments {
+				w.write(k, 100, at)
+				w.seal()
+				at = w.unix() - ms(8*day)
+
+				if i+1 == c.early {
+					w.lose(t, c.run)
+				}
+			}
+			if c.inTail {
+				w.write(k, 100, at)
+			}
+			if !c.run {
+				if err := w.sealer.Settle(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			reader := index.NewReader(w.store, index.Options{Cluster: "c"})
+			defer reader.Close()
+			v, _ := w.set.View(k)
+
+			for why, e := range map[string]struct {
+				limits      Limits
+				later, want int64
+			}{
+				"now":     {w.limits[k.Topic], 0, 0},
+				"later":   {w.limits[k.Topic], ms(8 * day), v.HW},
+				"by size": {Limits{Age: ms(7 * day), Ahead: -1}, 0, v.HW},
+			} {
+				l := look{store: reader, limits: e.limits, now: w.unix() + e.later, view: &v}
+				if err := l.run(t.Context()); err != nil || l.start != e.want {
+					t.Errorf("%s, %s: expected the log to begin at %d, found %d: %v", name, why, e.want, l.start, err)
+				}
+			}
+		})
+	}
+}
+
+// lose hides the first segment, or both copies of the first run.
+func (w *world) lose(t *testing.T, run bool) {
+	if err := w.sealer.Settle(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	keys := w.segments[:1]
+	if run {
+		name, err := format.ParseName(w.set.Manifest().Runs[0].Key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		keys = []string{name.Key(), name.Twin().Key()}
+	}
+
+	for _, key := range keys {
+		w.store.SetObject(format.ObjectKey("c", key), faulty.Ailment{Lost: true})
+	}
+}

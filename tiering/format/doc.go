@@ -158,8 +158,9 @@
 //	.  footer, 160 B
 //
 // A segment that could not be read when the run was built has one entry, under
-// partition 4,294,967,295 (LostSegments): its id as first offset, max timestamp
-// -1, position 0, length 1. Its row is there as any other.
+// partition 4,294,967,295 (LostSegments): its id as first offset, position 0, length 1.
+// Its max timestamp is the segment's, at least 0; -1, as up to 0.3.0, says nothing.
+// Its row is there as any other.
 //
 // An inner run (version 2) stands above other runs, which stay: an entry is what
 // a fence would be, with the run in the place of the segment, its page in that of

@@ -1,0 +1,132 @@
+package index_test
+
+import (
+	"errors"
+	"math/rand"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"thermocline/index"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/wal/batch"
+)
+
+// randomSegment is what the oracle knows of a segment.
+type randomSegment struct {
+	row format.SegmentRow
+	// Partition 0 has the offsets [from, to) in it.
+	from, to int64
+	away     bool
+}
+
+// oddBatch has times out of order, or none. It may be a marker, or what compaction has left of a batch.
+func oddBatch(t *testing.T, rng *rand.Rand, next int64, epoch int32) batch.Batch {
+	kind := rng.Intn(8)
+	if kind == 0 {
+		return batch.Gap(next, next+2, epoch)
+	}
+
+	builder := batch.NewBuilder(batch.BuilderOptions{BaseOffset: next, Control: kind == 1})
+	for range 3 {
+		ts := 100 + next + rng.Int63n(30)
+		if kind == 2 {
+			ts = -1
+		}
+		builder.Add(ts, nil, nil)
+	}
+
+	b, err := batch.Retain(builder.Build(), batch.KeepHorizon, func(r batch.Record) bool { return kind != 3 || r.OffsetDelta > 0 })
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// withRandomSegmentsAway makes runs that lack some segments. Half of those are back afterwards.
+func withRandomSegmentsAway(t *testing.T, rng *rand.Rand, count int) (a *away, segments []randomSegment) {
+	a = newAway(t, time.Second)
+	for i := range count {
+		s := randomSegment{from: a.shard.Partition(0).TieredEnd()}
+		refs := [][]format.PartitionRef{{0}, {0, 1}, {1}}[rng.Intn(3)]
+		a.shard.Append(refs, func(_ format.PartitionRef, next int64) batch.Batch { return oddBatch(t, rng, next, a.shard.Epoch) })
+		if err := a.sealer.Roll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		// The eighth is in a run at once, and the last ones in none.
+		if s.away = i%8 < 7 && i < count/8*8 && rng.Intn(4) == 0; s.away {
+			rows := a.shard.Manifest().LevelZero()
+			s.row = rows[len(rows)-1]
+			a.store.SetObject(format.ObjectKey(cluster, s.row.Key), faulty.Ailment{Lost: true})
+		}
+		s.to = a.shard.Partition(0).TieredEnd()
+		segments = append(segments, s)
+
+		if err := a.sealer.Settle(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for i, s := range segments {
+		if s.away && rng.Intn(2) == 0 {
+			segments[i].away = false
+			a.store.SetObject(format.ObjectKey(cluster, s.row.Key), faulty.Ailment{})
+		}
+	}
+	return a, segments
+}
+
+// A look-up gives the record that it would give with all segments there, or fails. It may fail only if the
+// partition has a gap before that record, and a segment that is away there reaches the time.
+func TestLookUpsByTimeAmongRandomMissingSegments(t *testing.T) {
+	for seed := range int64(12) {
+		synctest.Test(t, func(t *testing.T) {
+			rng := rand.New(rand.NewSource(seed))
+			a, segments := withRandomSegmentsAway(t, rng, 8+rng.Intn(30))
+			r, p := a.newReader(), a.partition(0)
+			p.LogStart = rng.Int63n(p.TieredEnd/2 + 1)
+			records := a.records(t, 0, p.LogStart)
+
+			for ts := int64(100); ts < 140+p.TieredEnd; ts++ {
+				want := p.TieredEnd
+				if i := slices.IndexFunc(records, func(f index.Found) bool { return f.Timestamp >= ts }); i >= 0 {
+					want = records[i].Offset
+				}
+				mayFail := mayHide(segments, p.LogStart, want, ts)
+
+				got, ok, err := r.OffsetForTime(t.Context(), p, p.LogStart, ts)
+				exact := err == nil && (ok && got.Offset == want || !ok && want == p.TieredEnd)
+				if !exact && (!mayFail || !errors.Is(err, object.ErrNotFound)) {
+					t.Fatalf("seed %d, time %d: expected offset %d, found %+v: %v", seed, ts, want, got, err)
+				}
+
+				first, _, err := r.FirstSince(t.Context(), p, ts)
+				if err != nil || first > want {
+					t.Fatalf("seed %d, time %d: expected to begin at %d at the latest, found %d: %v", seed, ts, want, first, err)
+				}
+			}
+		})
+	}
+}
+
+// mayHide tells whether a segment is away that reaches a time, and lies in a gap between two offsets.
+func mayHide(segments []randomSegment, from, to, ts int64) bool {
+	for _, s := range segments {
+		if !s.away || s.row.MaxTimestamp < ts {
+			continue
+		}
+
+		// One without records of the partition lies in the gap that its neighbour leaves.
+		if slices.ContainsFunc(segments, func(gap randomSegment) bool {
+			return gap.from < gap.to && gap.from <= s.to && s.from <= gap.to && gap.to > from && gap.from <= to &&
+				(gap.away || gap.row.Key != "" && gap.row.MaxTimestamp < ts)
+		}) {
+			return true
+		}
+	}
+	return false
+}
