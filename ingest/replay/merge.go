@@ -194,7 +194,7 @@ func (m *merge) refill(ctx context.Context) error {
 func (in *input) read(ctx context.Context) (*index.Data, error) {
 	data := in.answer.Data
 	if data == nil {
-		return in.r.reader.Read(ctx, in.request())
+		return in.readPatiently(ctx)
 	}
 
 	data.Sent(data.Bytes, data.NextOffset)

@@ -17,6 +17,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -28,8 +29,8 @@ const (
 	lateBytes = 16 << 20
 	// againAfter is the shortest time between two looks at where records are now.
 	againAfter = time.Minute
-	// directoryPatience is how long a segment's directory may take. A broker's consumers retry, and a replay would end.
-	directoryPatience = time.Minute
+	// A read that may succeed later is tried again each retryPause, for retryFor.
+	retryPause, retryFor = 200 * time.Millisecond, time.Minute
 )
 
 // Bounds of time that leave nothing out.
@@ -250,7 +251,7 @@ func (p *reading) run(ctx context.Context, put Sink) error {
 	}
 
 	for p.more() {
-		data, readErr := p.r.reader.Read(ctx, p.request())
+		data, readErr := p.readPatiently(ctx)
 		if err := p.advance(ctx, data, readErr, countAndPut); err != nil {
 			return err
 		}
@@ -264,6 +265,19 @@ func (p *reading) more() bool { return p.at < p.end && p.late < lateBytes }
 
 func (p *reading) request() index.ReadRequest {
 	return index.ReadRequest{Partition: p.p.Partition, Offset: p.at, UpTo: p.end, MaxBytes: readBytes, MinOne: true, Committed: p.r.o.ReadCommitted}
+}
+
+// readPatiently retries as a consumer would. The index gives up on a slow directory after seconds, so that
+// one which hangs does not hold up the partitions that have nothing in it.
+func (p *reading) readPatiently(ctx context.Context) (*index.Data, error) {
+	retries, cancel := context.WithTimeout(ctx, retryFor)
+	defer cancel()
+
+	data, err := p.r.reader.Read(ctx, p.request())
+	for index.Retriable(err) && sleep.For(retries, retryPause) {
+		data, err = p.r.reader.Read(ctx, p.request())
+	}
+	return data, err
 }
 
 // advance takes the result of a request. It puts the wanted records and releases the data, or skips what is lost.
@@ -410,8 +424,11 @@ func (p *reading) lose(at, next int64, why error) {
 
 // extentAfter returns where the first extent behind an offset begins that is not known to be lost.
 func (p *reading) extentAfter(ctx context.Context, at int64) (next int64, err error) {
+	whole := p.p.Partition
+	whole.Unlisted = true
+
 	next = p.p.TieredEnd
-	err = p.r.reader.EachExtent(ctx, p.p.Partition, at, func(x *index.Extent) bool {
+	err = p.r.reader.EachExtent(ctx, whole, at, func(x *index.Extent) bool {
 		if !x.Lost && x.FirstOffset > at {
 			next = x.FirstOffset
 			return false

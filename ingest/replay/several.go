@@ -1,7 +1,6 @@
 package replay
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -26,7 +25,6 @@ type Several []*Replay
 func NewSeveral(store object.Store, topics []*Topic, options func(*Topic) Options) Several {
 	tuning := options(topics[0]).Reader
 	tuning.Cluster = topics[0].Cluster
-	tuning.Patience = cmp.Or(tuning.Patience, directoryPatience)
 	reader := index.NewReader(refusedAsLost{store}, tuning)
 
 	var s Several

@@ -11,6 +11,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
+	"thermocline/wal/batch"
 )
 
 // Most of the read lies behind the transaction whose marker is lost, and the batch before has several records.
@@ -77,6 +78,47 @@ func TestARefillWaitsForALateStore(t *testing.T) {
 
 		if err := errors.Join(m.refill(t.Context()), m.spool.close()); err != nil || in.more() {
 			t.Errorf("expected all records, found those below offset %d and the error %v", in.at, err)
+		}
+	})
+}
+
+func TestAHangingSegmentHoldsUpOnlyItsOwnPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const records = 20
+		l := newLiving(t)
+		for at := range int64(records) {
+			l.write(0, make([]byte, readBytes), at)
+		}
+		l.upload(true)
+		l.write(1, nil, 5)
+		hanging := l.upload(true)
+		l.snapshot()
+
+		store := faulty.New(l.store, 1)
+		store.SetObject(hanging, faulty.Ailment{Hangs: true})
+		l.store = store
+
+		for _, c := range []struct {
+			from, to  int64
+			partition int
+			want      int
+		}{{Always, Forever, 0, records}, {3, Forever, 0, records - 3}, {Always, 1, 0, 1}, {Always, Forever, 1, 0}} {
+			topic, err := Find(t.Context(), store, "events", time.Time{})
+			l.must(err)
+			topic.Partitions = topic.Partitions[c.partition:][:1]
+
+			got, began := 0, time.Now()
+			err = NewSeveral(store, []*Topic{topic}, func(*Topic) Options { return Options{From: c.from, To: c.to} }).Run(t.Context(), func() (TopicSink, func() error) {
+				return func(string, int32, int64, *batch.Record) error { got++; return nil }, func() error { return nil }
+			})
+
+			limit := 5 * time.Second
+			if c.want == 0 {
+				limit = 65 * time.Second
+			}
+			if took := time.Since(began); got != c.want || took > limit || errors.Is(err, object.ErrUnavailable) != (c.want == 0) {
+				t.Errorf("%+v: found %d records after %v: %v", c, got, took, err)
+			}
 		}
 	})
 }
