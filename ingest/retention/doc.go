@@ -24,8 +24,8 @@
 // far ahead it begins anew.
 //
 // What is lost, be it data or a part of the directory, may come back: it goes once
-// something behind it goes, and by age only if the greatest timestamp that the directory has
-// for it is too old. That holds for a segment that a run lacks too, if the
+// something behind it goes, and by age only if that has been in the store for longer than the
+// retention and the time that a timestamp may be ahead. That holds for a segment that a run lacks too, if the
 // partition has a gap there. What lies before that gap goes as usual.
 //
 // A table that outlives its topic's records holds back the extents that it has not

@@ -37,8 +37,8 @@ type look struct {
 	start, bytes, next, due int64
 	// freed is that of partition.LogStart.
 	freed int64
-	// lost: before start lies what cannot be read now. It goes with what follows it, but
-	// not by age while it may have records that are not too old: then lostYoung is set.
+	// lost: before start lies what cannot be read now, and nobody knows how old it is. It goes
+	// with what follows it. lostYoung: that has not been in the store for long enough.
 	lost, lostYoung bool
 	// beforeLost is where the log may begin then, and freedBeforeLost what that frees.
 	beforeLost, freedBeforeLost int64
@@ -100,7 +100,6 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 				l.beforeLost, l.freedBeforeLost = x.FirstOffset, v.ColdBytes-cold
 			}
 			l.lost = true
-			l.lostYoung = l.lostYoung || x.LostUntil > 0 && l.dated(x.LostUntil) && !l.tooOld(x.LostUntil)
 			return true
 		}
 		first := x.FirstOffset
@@ -110,6 +109,9 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 			l.lost, l.lostYoung = false, false
 		} else {
 			first, kept, inside = l.inside(ctx, x)
+			if !kept && inside == nil {
+				inside = l.ageLost(ctx, x)
+			}
 		}
 		if kept {
 			l.start, l.next = max(l.start, first), x.Bytes
@@ -156,7 +158,6 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 		return x.FirstOffset, true, nil
 	}
 	if l.dated(x.MaxTimestamp) && l.tooOld(x.MaxTimestamp) {
-		l.lost = l.lostYoung
 		return 0, false, nil
 	}
 	rest := x.MaxTimestamp // the time of batches that have none of their own
@@ -169,7 +170,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 			return 0, false, nil
 		}
 		if x.MaxTimestamp < 0 { // so are all of its batches
-			l.due, l.lost = l.end(rest), l.lostYoung || l.lost && !l.tooOld(rest)
+			l.due = l.end(rest)
 			return x.FirstOffset, !l.tooOld(rest), nil
 		}
 	}
@@ -192,8 +193,22 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 	if err == nil && !sound && !l.tooOld(rest) { // it may come back
 		l.due, kept = l.end(rest), true
 	}
-	l.lost = l.lostYoung || l.lost && kept
 	return first, kept, err
+}
+
+// ageLost lets what is lost go with an expired extent behind it, if that came into the store long enough ago.
+// Its timestamps prove nothing: a late record is too old at once, and may follow young ones.
+func (l *look) ageLost(ctx context.Context, x *index.Extent) error {
+	if !l.lost || l.lostYoung {
+		return nil
+	}
+
+	stored, err := l.store.Stored(ctx, x)
+	if err == nil && stored != 0 {
+		l.lost = !l.tooOld(stored + l.ahead())
+		l.lostYoung = l.lost
+	}
+	return err
 }
 
 // tailBytes is how much of the tail is looked at with one call.
@@ -217,9 +232,9 @@ func (l *look) tail() {
 				l.due, l.next = l.end(t), int64(r.Len)
 				return
 			}
-			l.lostYoung = l.lostYoung && !l.tooMuch(int64(r.Len))
+			l.lost = l.lost && !l.tooMuch(int64(r.Len))
 			l.bytes -= int64(r.Len)
-			l.start, l.lost = r.Last+1, l.lostYoung
+			l.start = r.Last + 1
 		}
 	}
 }
@@ -230,12 +245,14 @@ func (l *look) tooMuch(oldest int64) bool {
 }
 
 // dated tells whether a timestamp says how old a batch is.
-func (l *look) dated(t int64) bool {
-	ahead := int64(aheadMax)
+func (l *look) dated(t int64) bool { return t >= 0 && t <= l.now+l.ahead() }
+
+// ahead is how far a timestamp that counts may be ahead of the clock.
+func (l *look) ahead() int64 {
 	if l.limits.Ahead >= 0 {
-		ahead = min(ahead, l.limits.Ahead)
+		return min(aheadMax, l.limits.Ahead)
 	}
-	return t >= 0 && t <= l.now+ahead
+	return aheadMax
 }
 
 // tooOld is Kafka's comparison.

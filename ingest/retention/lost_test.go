@@ -70,7 +70,8 @@ func TestWhatIsLostIsNotOld(t *testing.T) {
 			}
 			w.pass(8 * day)
 			w.write(k, 100, w.unix())
-			w.pass(8 * day)
+			w.seal()
+			w.pass(9 * day)
 			if at := begins(); at != 10 {
 				t.Errorf("when all is too old the log begins at %d, and ends at 10", at)
 			}
@@ -121,7 +122,7 @@ func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
 			expect(only, 0, 0)
 			expect(last, 0, 1)
 			expect(other, 0, 1)
-			expect(busy, 8*day, 9)
+			expect(busy, 9*day, 9)
 			if back {
 				expect(only, 8*day, 1)
 			}
@@ -134,9 +135,12 @@ func TestALateRecordDoesNotAgeWhatIsLost(t *testing.T) {
 	for name, c := range map[string]struct {
 		segments, early int // The first segment is lost once there are early ones.
 		run, inTail     bool
+		undated, ahead  bool
 	}{
 		"a new segment":                      {segments: 2, early: 2},
 		"a new segment, before the tail":     {segments: 1, early: 1, inTail: true},
+		"a new segment without times":        {segments: 2, early: 2, undated: true},
+		"a new segment, far ahead":           {segments: 2, early: 2, ahead: true},
 		"a segment that its run lacks":       {segments: 9, early: 1},
 		"a segment that its run has":         {segments: 9, early: 9},
 		"a directory run and its other copy": {segments: 9, early: 9, run: true},
@@ -146,6 +150,12 @@ func TestALateRecordDoesNotAgeWhatIsLost(t *testing.T) {
 			w.create(k, Limits{Age: ms(7 * day), Bytes: -1, Ahead: -1})
 
 			at := w.unix()
+			if c.undated {
+				at = -1
+			} else if c.ahead {
+				at += ms(2 * day)
+			}
+
 			for i := range c.segments {
 				w.write(k, 100, at)
 				w.seal()
@@ -168,12 +178,17 @@ func TestALateRecordDoesNotAgeWhatIsLost(t *testing.T) {
 			defer reader.Close()
 			v, _ := w.set.View(k)
 
+			expired := v.HW
+			if c.inTail { // Only the store's clock tells that what is lost is old.
+				expired = 0
+			}
+
 			for why, e := range map[string]struct {
 				limits      Limits
 				later, want int64
 			}{
 				"now":     {w.limits[k.Topic], 0, 0},
-				"later":   {w.limits[k.Topic], ms(8 * day), v.HW},
+				"later":   {w.limits[k.Topic], ms(9 * day), expired},
 				"by size": {Limits{Age: ms(7 * day), Ahead: -1}, 0, v.HW},
 			} {
 				l := look{store: reader, limits: e.limits, now: w.unix() + e.later, view: &v}
