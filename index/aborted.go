@@ -30,7 +30,7 @@ func (r *Reader) Aborted(ctx context.Context, p Partition, from, to int64) ([]fo
 // walk goes through one stretch of the partition.
 func (w *markers) walk(ctx context.Context, p *Partition) error {
 	w.p, w.last = p, piece{}
-	c, err := w.r.catalog.seek(ctx, p, w.from, noMinTime, w.r.o.Patience)
+	c, err := w.r.catalog.seek(ctx, p, w.from, noMinTime, w.r.patienceFor(p))
 	for more := true; more && err == nil; {
 		var x piece
 		if x, more, err = c.nextBelow(ctx, p.TieredEnd); err != nil {

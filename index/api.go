@@ -83,6 +83,8 @@ type Partition struct {
 	// Unlisted has EachExtent also tell of the segments that a run lacks: of their extents if they
 	// are back, and else by a lost one where the partition has a gap.
 	Unlisted bool
+	// Patience, unless 0, takes the place of Options.Patience.
+	Patience time.Duration
 }
 
 // ReadRequest asks for whole batches from the one that holds Offset on.

@@ -84,7 +84,7 @@ type cursor struct {
 	// again comes before everything else.
 	again  []piece
 	passed error
-	// skipped has the first offset and the greatest timestamp of each page that was passed over, and the latter of each directory.
+	// skipped has the first offset and the greatest timestamp of each page that was passed over.
 	skipped []format.Extent
 }
 
@@ -166,7 +166,6 @@ func (c *cursor) enterLevelZero(d int) {
 	for c.d = d; c.d < len(c.dirs); c.d++ {
 		if err := c.dirs[c.d].unreadable; err != nil {
 			c.passed = err
-			c.skipped = append(c.skipped, format.Extent{MaxTimestamp: c.m.LevelZero()[c.d].MaxTimestamp})
 		} else if c.i, c.hi = c.dirs[c.d].Of(c.p); c.i < c.hi {
 			return
 		}

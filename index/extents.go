@@ -15,12 +15,10 @@ type Extent struct {
 	// MaxTimestamp is these batches' own maximum; negative when they have none.
 	MaxTimestamp int64
 	Bytes        int64
-	// Lost: the directory has lost what lies here, at least for now.
-	// It may come back: directories have a second copy. FirstOffset is
+	// Lost: the directory has lost what lies here, at least for now, and nothing else
+	// is known of it. It may come back: directories have a second copy. FirstOffset is
 	// 0, or with Partition.Unlisted an offset before which nothing is lost here.
 	Lost bool
-	// LostUntil is the greatest timestamp that what is lost may have; 0 if nothing tells.
-	LostUntil int64
 
 	piece piece
 }
@@ -41,7 +39,7 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 	if err != nil {
 		return err
 	}
-	c.patience = r.o.Patience
+	c.patience = r.patienceFor(&p)
 	unlisted := unlistedWalk{r: r, from: max(from, p.LogStart), fn: fn}
 
 	for {
@@ -49,8 +47,10 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 		if err != nil {
 			return err
 		}
-		if c.passed != nil && !fn(c.takeSkipped()) {
-			return nil
+		if c.passed != nil {
+			if c.passed = nil; !fn(lostExtent()) {
+				return nil
+			}
 		}
 
 		if p.Unlisted {
@@ -62,17 +62,6 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 			return nil
 		}
 	}
-}
-
-// takeSkipped returns a lost extent for what the cursor has passed over, which then forgets that.
-func (c *cursor) takeSkipped() *Extent {
-	lost := lostExtent()
-	for _, x := range c.skipped {
-		lost.LostUntil = max(lost.LostUntil, x.MaxTimestamp)
-	}
-
-	c.passed, c.skipped = nil, nil
-	return lost
 }
 
 func (x piece) extent() *Extent {

@@ -33,9 +33,9 @@ func (r *Reader) OffsetForTime(ctx context.Context, p Partition, from, ts int64)
 
 // offsetForTime searches one stretch. If that has no such record, the offset is its TieredEnd.
 func (r *Reader) offsetForTime(ctx context.Context, p *Partition, ts int64) (Found, error) {
-	f, in, lost := r.listedForTime(ctx, p, p.LogStart, ts)
-	if lost != nil && !isLost(lost) {
-		return f, lost
+	f, in, err := r.listedForTime(ctx, p, p.LogStart, ts)
+	if err != nil {
+		return f, err
 	}
 
 	lacking, err := r.lacking(ctx, p, in, ts)
@@ -58,9 +58,6 @@ func (r *Reader) offsetForTime(ctx context.Context, p *Partition, ts int64) (Fou
 		}
 	}
 
-	if lost != nil {
-		return f, lost
-	}
 	_, why := r.firstGap(ctx, p, lacking, in)
 	return f, why
 }

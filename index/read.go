@@ -59,7 +59,7 @@ func (r *Reader) seek(ctx context.Context, req *ReadRequest) (whole Partition, _
 		req.UpTo = p.TieredEnd
 	}
 
-	c, err := r.catalog.seek(ctx, p, req.Offset, noMinTime, r.o.Patience)
+	c, err := r.catalog.seek(ctx, p, req.Offset, noMinTime, r.patienceFor(p))
 	if err == nil && req.resume.offset <= req.Offset {
 		c.resume = req.resume
 	}

@@ -1,14 +1,18 @@
 package index
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"thermocline/tiering/object"
 )
 
 // withheld tells whether the store refuses an object, or takes too long for it. Unlike a lost one, it may come at any time.
 func withheld(err error) bool { return errors.Is(err, errSlow) || errors.Is(err, object.ErrDenied) }
+
+func (r *Reader) patienceFor(p *Partition) time.Duration { return cmp.Or(p.Patience, r.o.Patience) }
 
 // seekExactly places a cursor for a look-up, which compares no offsets and so would not notice what it has passed over.
 func (r *Reader) seekExactly(ctx context.Context, p *Partition, offset, minTime int64) (*cursor, error) {
@@ -22,7 +26,7 @@ func (r *Reader) seekExactly(ctx context.Context, p *Partition, offset, minTime 
 // recent returns the directories of level 0 for a look-up. An unreadable one is empty if it has nothing of
 // the partition from minTime on. Else a lost one stays as it is, and a withheld one is waited for.
 func (r *Reader) recent(ctx context.Context, p *Partition, minTime int64) ([]*directory, error) {
-	dirs, err := r.catalog.levelZero(ctx, p.Manifest, r.o.Patience)
+	dirs, err := r.catalog.levelZero(ctx, p.Manifest, r.patienceFor(p))
 	if err != nil {
 		return nil, err
 	}

@@ -25,14 +25,13 @@ type lacking struct {
 
 // awaySegment cannot be read. A page that would name such segments counts as the first of them.
 type awaySegment struct {
-	id format.SegmentID
-	// maxTimestamp is that of all its partitions. It is negative if the run does not tell it.
-	maxTimestamp int64
-	err          error
+	id  format.SegmentID
+	err error
 }
 
 // lacking asks for the segments between two that a run lacks, unless all their records are before a time.
 func (c *cursor) lacking(ctx context.Context, after, before format.SegmentID, since int64) (found lacking, _ error) {
+	// A negative timestamp says nothing.
 	tooEarly := func(x *format.Extent) bool { return 0 <= x.MaxTimestamp && x.MaxTimestamp < since }
 
 	l := &cursor{cat: c.cat, m: c.m, p: format.LostSegments, minTime: noMinTime, floor: int64(after.Place()) + 1}
@@ -49,7 +48,7 @@ func (c *cursor) lacking(ctx context.Context, after, before format.SegmentID, si
 
 		for _, page := range l.skipped {
 			if !tooEarly(&page) {
-				found.away = append(found.away, awaySegment{format.SegmentID(page.FirstOffset), page.MaxTimestamp, l.passed})
+				found.away = append(found.away, awaySegment{format.SegmentID(page.FirstOffset), l.passed})
 			}
 		}
 		l.skipped = nil
@@ -73,14 +72,14 @@ func (c *cursor) lacking(ctx context.Context, after, before format.SegmentID, si
 			failed = err
 			failures++
 		}
-		found.away = append(found.away, awaySegment{x.Segment, x.MaxTimestamp, failed})
+		found.away = append(found.away, awaySegment{x.Segment, failed})
 	}
 	return found, nil
 }
 
 // lacking returns what a partition may have from a time on in the segments before one.
 func (r *Reader) lacking(ctx context.Context, p *Partition, before format.SegmentID, since int64) (lacking, error) {
-	c := &cursor{cat: r.catalog, m: p.Manifest, p: p.Ref, patience: r.o.Patience}
+	c := &cursor{cat: r.catalog, m: p.Manifest, p: p.Ref, patience: r.patienceFor(p)}
 	found, err := c.lacking(ctx, 0, before, since)
 	found.back = slices.DeleteFunc(found.back, func(x piece) bool { return x.FirstOffset >= p.TieredEnd })
 	return found, err
@@ -171,7 +170,7 @@ func (r *Reader) reachBelow(ctx context.Context, x *piece, offset int64) (reache
 // extentBefore returns the last extent that begins below an offset, of the listed ones and of those that are
 // back. It is empty if there is none.
 func (r *Reader) extentBefore(ctx context.Context, p *Partition, back []piece, offset int64) (piece, error) {
-	c, err := r.catalog.seek(ctx, p, offset-1, noMinTime, r.o.Patience)
+	c, err := r.catalog.seek(ctx, p, offset-1, noMinTime, r.patienceFor(p))
 	if err != nil {
 		return piece{}, err
 	}
@@ -207,7 +206,7 @@ func (w *unlistedWalk) upTo(ctx context.Context, c *cursor, x piece) (bool, erro
 
 	lacking, err := c.lacking(ctx, w.last.Segment, x.Segment, noMinTime)
 	if isLost(err) { // Nothing tells which segments the runs lack.
-		lacking.away = []awaySegment{{maxTimestamp: -1, err: err}}
+		lacking.away = []awaySegment{{err: err}}
 	} else if err != nil {
 		return false, err
 	}
@@ -221,29 +220,35 @@ func (w *unlistedWalk) upTo(ctx context.Context, c *cursor, x piece) (bool, erro
 		if b.FirstOffset >= x.FirstOffset {
 			break
 		}
-		if !w.tellGap(ctx, b.FirstOffset, lacking.away) || !w.fn(b.extent()) {
-			return false, nil
+		if more, err := w.tellGap(ctx, b.FirstOffset, lacking.away); !more || !w.fn(b.extent()) {
+			return false, err
 		}
 		w.last = b
 	}
-	return w.tellGap(ctx, x.FirstOffset, lacking.away), nil
+	return w.tellGap(ctx, x.FirstOffset, lacking.away)
 }
 
 // tellGap calls fn with a lost extent if a segment is away, unless the last extent is seen to reach an offset.
-func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away []awaySegment) bool {
+// It fails if such a segment may come at the next try.
+func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away []awaySegment) (more bool, _ error) {
 	if len(away) == 0 {
-		return true
+		return true, nil
 	}
 
 	gap := lostExtent()
 	gap.FirstOffset = w.from
-	for _, segment := range away {
-		gap.LostUntil = max(gap.LostUntil, segment.maxTimestamp)
-	}
-
 	if w.last.key != "" {
 		reached, _ := w.r.reachBelow(ctx, &w.last, offset) // After an error, the gap may begin with that extent.
 		gap.FirstOffset = max(w.from, reached)
 	}
-	return gap.FirstOffset >= offset || w.fn(gap)
+	if gap.FirstOffset >= offset {
+		return true, nil
+	}
+
+	for _, segment := range away {
+		if !isLost(segment.err) {
+			return false, segment.err
+		}
+	}
+	return w.fn(gap), nil
 }

@@ -80,10 +80,27 @@ func withRandomSegmentsAway(t *testing.T, rng *rand.Rand, count int) (a *away, s
 	return a, segments
 }
 
+// loseListed hides both copies of a run, and perhaps one of the segments that are in none.
+func (a *away) loseListed(rng *rand.Rand) {
+	m := a.shard.Manifest()
+	name, err := format.ParseName(m.Runs[rng.Intn(len(m.Runs))].Key)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+
+	keys := []string{name.Key(), name.Twin().Key()}
+	if rows := m.LevelZero(); len(rows) > 0 && rng.Intn(2) == 0 {
+		keys = append(keys, rows[rng.Intn(len(rows))].Key)
+	}
+	for _, key := range keys {
+		a.store.SetObject(format.ObjectKey(cluster, key), faulty.Ailment{Lost: true})
+	}
+}
+
 // A look-up gives the record that it would give with all segments there, or fails. It may fail only if the
 // partition has a gap before that record, and a segment that is away there reaches the time.
 func TestLookUpsByTimeAmongRandomMissingSegments(t *testing.T) {
-	for seed := range int64(12) {
+	for seed := range int64(24) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewSource(seed))
 			a, segments := withRandomSegmentsAway(t, rng, 8+rng.Intn(30))
@@ -91,12 +108,17 @@ func TestLookUpsByTimeAmongRandomMissingSegments(t *testing.T) {
 			p.LogStart = rng.Int63n(p.TieredEnd/2 + 1)
 			records := a.records(t, 0, p.LogStart)
 
-			for ts := int64(100); ts < 140+p.TieredEnd; ts++ {
+			alsoListed := seed%2 == 1
+			if alsoListed {
+				a.loseListed(rng)
+			}
+
+			for ts := int64(100); ts < 140+p.TieredEnd; ts += 2 {
 				want := p.TieredEnd
 				if i := slices.IndexFunc(records, func(f index.Found) bool { return f.Timestamp >= ts }); i >= 0 {
 					want = records[i].Offset
 				}
-				mayFail := mayHide(segments, p.LogStart, want, ts)
+				mayFail := alsoListed || mayHide(segments, p.LogStart, want, ts)
 
 				got, ok, err := r.OffsetForTime(t.Context(), p, p.LogStart, ts)
 				exact := err == nil && (ok && got.Offset == want || !ok && want == p.TieredEnd)
@@ -104,8 +126,8 @@ func TestLookUpsByTimeAmongRandomMissingSegments(t *testing.T) {
 					t.Fatalf("seed %d, time %d: expected offset %d, found %+v: %v", seed, ts, want, got, err)
 				}
 
-				first, _, err := r.FirstSince(t.Context(), p, ts)
-				if err != nil || first > want {
+				first, passed, err := r.FirstSince(t.Context(), p, ts)
+				if err != nil || first > want && !passed {
 					t.Fatalf("seed %d, time %d: expected to begin at %d at the latest, found %d: %v", seed, ts, want, first, err)
 				}
 			}

@@ -6,8 +6,8 @@ import (
 	"thermocline/tiering/format"
 )
 
-// lostEntry stands for a segment that a run lacks. By its timestamp, look-ups and retention know whether the
-// segment matters to them. Releases up to 0.3.0 have written -1 there, which therefore says nothing.
+// lostEntry stands for a segment that a run lacks. By its timestamp, look-ups know whether the segment
+// matters to them. Releases up to 0.3.0 have written -1 there, which therefore says nothing.
 func lostEntry(row *format.SegmentRow) format.Extent {
 	e := format.LostSegment(row.ID)
 	e.MaxTimestamp = max(row.MaxTimestamp, 0)

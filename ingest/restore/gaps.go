@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -334,7 +335,6 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 	var failed error
 	from := p.LogStart
 	reason := ""
-	found := false
 
 	closeGap := func(to int64) {
 		if last != nil { // the directory does not tell where an extent ends
@@ -346,10 +346,10 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 		}
 		add(from, to, reason)
 		reason = ""
-		found = found || from < to
 	}
 
-	const directoryLost = "an object that lists them is missing or damaged"
+	p.Unlisted, p.Patience = true, checkPatience
+	const directoryLost = "an object that has or lists them is missing or damaged"
 	err := c.reader.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
 		switch {
 		case x.Lost:
@@ -377,20 +377,11 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 	if reason != "" {
 		closeGap(p.TieredEnd)
 	}
-	err = cmp.Or(err, failed)
-	if err != nil || found {
-		return err
-	}
-
-	// Extents do not tell of a segment that was lost before its run was made.
-	err = c.reader.Listed(ctx, p)
-	if unreadable(err) {
-		add(p.LogStart, p.TieredEnd, fmt.Sprintf("some of them cannot be read: %v", err))
-	} else if index.Retriable(err) || ctx.Err() != nil {
-		return err
-	}
-	return nil
+	return cmp.Or(err, failed)
 }
+
+// checkPatience lets the check wait for a directory as long as the index loads it.
+const checkPatience = time.Hour
 
 // unreadable tells that a look-up has met an object that is missing or damaged.
 func unreadable(err error) bool {
