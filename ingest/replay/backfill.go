@@ -15,9 +15,7 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 	var before, back index.Extent
 	found := false
 
-	whole := p.p.Partition
-	whole.Unlisted = true
-	err := p.r.reader.EachExtent(ctx, whole, p.at-1, func(x *index.Extent) bool {
+	look := func(x *index.Extent) bool {
 		switch {
 		case x.Lost:
 			found = true
@@ -28,6 +26,11 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 			before = *x
 		}
 		return !found
+	}
+
+	err := patiently(ctx, p.p.Partition, func(whole index.Partition) error {
+		before, whole.Unlisted = index.Extent{}, true
+		return p.r.reader.EachExtent(ctx, whole, p.at-1, look)
 	})
 	if err != nil && passing(ctx, err) {
 		return err

@@ -17,7 +17,6 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/batch"
-	"thermocline/wal/sleep"
 )
 
 const (
@@ -29,8 +28,8 @@ const (
 	lateBytes = 16 << 20
 	// againAfter is the shortest time between two looks at where records are now.
 	againAfter = time.Minute
-	// A read that may succeed later is tried again each retryPause, for retryFor.
-	retryPause, retryFor = 200 * time.Millisecond, time.Minute
+	// patience is how long a directory that is needed may take. It ends before the index gives its load up.
+	patience = 50 * time.Second
 )
 
 // Bounds of time that leave nothing out.
@@ -187,9 +186,9 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 func (r *Replay) expected(ctx context.Context, p *Partition) (int64, error) {
 	found, ok, err := r.reader.OffsetForTime(ctx, p.Partition, p.LogStart, r.o.To)
 	switch {
-	case err != nil && passing(ctx, err):
-		return 0, err
-	case err != nil || !ok: // The reads will name what is lost.
+	case ctx.Err() != nil:
+		return 0, context.Cause(ctx)
+	case err != nil || !ok: // The reads will wait for what is slow, and name what is lost.
 		return p.TieredEnd, nil
 	}
 	return found.Offset, nil
@@ -267,17 +266,27 @@ func (p *reading) request() index.ReadRequest {
 	return index.ReadRequest{Partition: p.p.Partition, Offset: p.at, UpTo: p.end, MaxBytes: readBytes, MinOne: true, Committed: p.r.o.ReadCommitted}
 }
 
-// readPatiently retries as a consumer would. The index gives up on a slow directory after seconds, so that
-// one which hangs does not hold up the partitions that have nothing in it.
-func (p *reading) readPatiently(ctx context.Context) (*index.Data, error) {
-	retries, cancel := context.WithTimeout(ctx, retryFor)
-	defer cancel()
-
-	data, err := p.r.reader.Read(ctx, p.request())
-	for index.Retriable(err) && sleep.For(retries, retryPause) {
-		data, err = p.r.reader.Read(ctx, p.request())
-	}
+// readPatiently makes the partition's next read.
+func (p *reading) readPatiently(ctx context.Context) (data *index.Data, err error) {
+	req := p.request()
+	err = patiently(ctx, req.Partition, func(part index.Partition) (err error) {
+		req.Partition = part
+		data, err = p.r.reader.Read(ctx, req)
+		return err
+	})
 	return data, err
+}
+
+// patiently calls ask again with more patience if it fails. The first try passes over a slow directory after
+// seconds, so that one which hangs does not hold up the partitions that have nothing in it.
+func patiently(ctx context.Context, p index.Partition, ask func(index.Partition) error) error {
+	err := ask(p)
+	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) { // The store has had its minute.
+		return err
+	}
+
+	p.Patience = patience
+	return ask(p)
 }
 
 // advance takes the result of a request. It puts the wanted records and releases the data, or skips what is lost.
@@ -425,7 +434,7 @@ func (p *reading) lose(at, next int64, why error) {
 // extentAfter returns where the first extent behind an offset begins that is not known to be lost.
 func (p *reading) extentAfter(ctx context.Context, at int64) (next int64, err error) {
 	whole := p.p.Partition
-	whole.Unlisted = true
+	whole.Unlisted, whole.Patience = true, patience
 
 	next = p.p.TieredEnd
 	err = p.r.reader.EachExtent(ctx, whole, at, func(x *index.Extent) bool {

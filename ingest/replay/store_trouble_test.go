@@ -1,6 +1,7 @@
 package replay
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
 	"thermocline/wal/batch"
+	"thermocline/wal/sleep"
 )
 
 // Most of the read lies behind the transaction whose marker is lost, and the batch before has several records.
@@ -121,6 +123,58 @@ func TestAHangingSegmentHoldsUpOnlyItsOwnPartitions(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The first segment is slow. The second is missing, which the store may be slow to say too.
+func TestASlowSegmentBesideALostOneIsWaitedFor(t *testing.T) {
+	for _, slowToo := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLiving(t)
+			keys := l.segmentsAt(10, 20, 30)
+			_, err := l.store.Delete(t.Context(), keys[1:2])
+			l.must(err)
+
+			late := map[string]bool{keys[0]: true, keys[1]: slowToo}
+			got, r := l.replay(Options{From: Always, To: 35}, func() { l.store = lateStore{l.store, late} })
+			if lost := r.Lost(); !slices.Equal(got, []string{"0/00@10", "0/02@30"}) || len(lost) != 1 || lost[0].From != 1 || lost[0].To != 2 {
+				t.Errorf("expected all but offset 1, found %q and the loss of %+v", got, lost)
+			}
+		})
+	}
+}
+
+func TestASilentStoreEndsAReplayWithinAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLiving(t)
+		keys := l.segmentsAt(10, 20, 30, 40)
+		store := faulty.New(l.store, 1)
+		l.store = store
+		run := l.several(Options{From: Always, To: Forever}, "events")
+
+		began := time.Now()
+		err := run.Run(t.Context(), func() (TopicSink, func() error) {
+			return func(string, int32, int64, *batch.Record) error {
+				store.SetObject(keys[3], faulty.Ailment{Hangs: true})
+				return nil
+			}, func() error { return nil }
+		})
+		if took := time.Since(began); !errors.Is(err, object.ErrUnavailable) || took > 65*time.Second {
+			t.Errorf("expected the store's error after a minute, found %v after %v", err, took)
+		}
+	})
+}
+
+// lateStore responds after 4 s to the GETs of some objects.
+type lateStore struct {
+	object.Store
+	late map[string]bool
+}
+
+func (s lateStore) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	if s.late[key] && !sleep.For(ctx, 4*time.Second) {
+		return 0, ctx.Err()
+	}
+	return s.Store.GetRange(ctx, key, offset, p)
 }
 
 func TestASlowStoreEndsNoReplay(t *testing.T) {
