@@ -19,6 +19,8 @@ type Extent struct {
 	// is known of it. It may come back: directories have a second copy. FirstOffset is
 	// 0, or with Partition.Unlisted an offset before which nothing is lost here.
 	Lost bool
+	// Withheld is set with Lost if a segment that a run lacks is slow or refused, and not missing.
+	Withheld error
 
 	piece piece
 }
@@ -40,25 +42,26 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 		return err
 	}
 	c.patience = r.patienceFor(&p)
-	unlisted := unlistedWalk{r: r, from: max(from, p.LogStart), fn: fn}
+	unlisted := unlistedWalk{r: r, from: max(from, p.LogStart)}
 
 	for {
 		x, ok, err := c.nextBelow(ctx, p.TieredEnd)
 		if err != nil {
 			return err
 		}
-		if c.passed != nil {
-			if c.passed = nil; !fn(lostExtent()) {
-				return nil
-			}
-		}
 
+		lost := c.passed != nil
+		c.passed = nil
+
+		// What the cursor has passed over may lie before any of the extents that it does not list.
+		unlisted.fn = func(x *Extent) bool { return (!lost || fn(lostExtent())) && fn(x) }
 		if p.Unlisted {
 			if more, err := unlisted.upTo(ctx, c, x); err != nil || !more {
 				return err
 			}
 		}
-		if !ok || !fn(x.extent()) {
+
+		if lost && !fn(lostExtent()) || !ok || !fn(x.extent()) {
 			return nil
 		}
 	}

@@ -220,19 +220,18 @@ func (w *unlistedWalk) upTo(ctx context.Context, c *cursor, x piece) (bool, erro
 		if b.FirstOffset >= x.FirstOffset {
 			break
 		}
-		if more, err := w.tellGap(ctx, b.FirstOffset, lacking.away); !more || !w.fn(b.extent()) {
-			return false, err
+		if !w.tellGap(ctx, b.FirstOffset, lacking.away) || !w.fn(b.extent()) {
+			return false, nil
 		}
 		w.last = b
 	}
-	return w.tellGap(ctx, x.FirstOffset, lacking.away)
+	return w.tellGap(ctx, x.FirstOffset, lacking.away), nil
 }
 
 // tellGap calls fn with a lost extent if a segment is away, unless the last extent is seen to reach an offset.
-// It fails if such a segment may come at the next try.
-func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away []awaySegment) (more bool, _ error) {
+func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away []awaySegment) bool {
 	if len(away) == 0 {
-		return true, nil
+		return true
 	}
 
 	gap := lostExtent()
@@ -241,14 +240,11 @@ func (w *unlistedWalk) tellGap(ctx context.Context, offset int64, away []awaySeg
 		reached, _ := w.r.reachBelow(ctx, &w.last, offset) // After an error, the gap may begin with that extent.
 		gap.FirstOffset = max(w.from, reached)
 	}
-	if gap.FirstOffset >= offset {
-		return true, nil
-	}
 
 	for _, segment := range away {
 		if !isLost(segment.err) {
-			return false, segment.err
+			gap.Withheld = segment.err
 		}
 	}
-	return w.fn(gap), nil
+	return gap.FirstOffset >= offset || w.fn(gap)
 }

@@ -152,3 +152,36 @@ func mayHide(segments []randomSegment, from, to, ts int64) bool {
 	}
 	return false
 }
+
+// Retention and a restore's check take offsets for sound unless a lost extent stands right before the next one.
+func TestWalksAmongRandomMissingSegments(t *testing.T) {
+	for seed := range int64(20) {
+		synctest.Test(t, func(t *testing.T) {
+			rng := rand.New(rand.NewSource(seed))
+			a, segments := withRandomSegmentsAway(t, rng, 8+rng.Intn(30))
+			a.loseListed(rng)
+			p := a.partition(0)
+			p.Unlisted = true
+
+			reached, told := int64(0), false
+			goOnAt := func(offset int64) {
+				if offset < reached || offset > reached && !told {
+					t.Errorf("seed %d: expected offset %d or a lost extent, found offset %d", seed, reached, offset)
+				}
+			}
+
+			err := a.newReader().EachExtent(t.Context(), p, 0, func(x *index.Extent) bool {
+				if !x.Lost {
+					goOnAt(x.FirstOffset)
+					reached = segments[slices.IndexFunc(segments, func(s randomSegment) bool { return s.to > x.FirstOffset })].to
+				}
+				told = x.Lost
+				return true
+			})
+			if err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			goOnAt(p.TieredEnd)
+		})
+	}
+}

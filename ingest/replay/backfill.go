@@ -15,7 +15,9 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 	var before, back index.Extent
 	found := false
 
-	look := func(x *index.Extent) bool {
+	whole := p.p.Partition
+	whole.Unlisted = true
+	err := p.r.reader.EachExtent(ctx, whole, p.at-1, func(x *index.Extent) bool {
 		switch {
 		case x.Lost:
 			found = true
@@ -26,11 +28,6 @@ func (p *reading) seekBackfill(ctx context.Context) error {
 			before = *x
 		}
 		return !found
-	}
-
-	err := patiently(ctx, p.p.Partition, func(whole index.Partition) error {
-		before, whole.Unlisted = index.Extent{}, true
-		return p.r.reader.EachExtent(ctx, whole, p.at-1, look)
 	})
 	if err != nil && passing(ctx, err) {
 		return err

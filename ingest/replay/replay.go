@@ -266,27 +266,20 @@ func (p *reading) request() index.ReadRequest {
 	return index.ReadRequest{Partition: p.p.Partition, Offset: p.at, UpTo: p.end, MaxBytes: readBytes, MinOne: true, Committed: p.r.o.ReadCommitted}
 }
 
-// readPatiently makes the partition's next read.
-func (p *reading) readPatiently(ctx context.Context) (data *index.Data, err error) {
-	req := p.request()
-	err = patiently(ctx, req.Partition, func(part index.Partition) (err error) {
-		req.Partition = part
-		data, err = p.r.reader.Read(ctx, req)
-		return err
-	})
-	return data, err
-}
+// readPatiently tries a failed read again with more patience. The first try passes over a slow directory
+// after seconds, so that one which hangs does not hold up the partitions that have nothing in it.
+func (p *reading) readPatiently(ctx context.Context) (*index.Data, error) {
+	req, began := p.request(), time.Now()
+	data, err := p.r.reader.Read(ctx, req)
 
-// patiently calls ask again with more patience if it fails. The first try passes over a slow directory after
-// seconds, so that one which hangs does not hold up the partitions that have nothing in it.
-func patiently(ctx context.Context, p index.Partition, ask func(index.Partition) error) error {
-	err := ask(p)
-	if err == nil || ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded) { // The store has had its minute.
-		return err
+	// A read that has joined an earlier GET times out sooner.
+	timeIsUp := time.Since(began) >= patience || errors.Is(err, context.DeadlineExceeded)
+	if err == nil || ctx.Err() != nil || timeIsUp {
+		return data, err
 	}
 
-	p.Patience = patience
-	return ask(p)
+	req.Partition.Patience = patience
+	return p.r.reader.Read(ctx, req)
 }
 
 // advance takes the result of a request. It puts the wanted records and releases the data, or skips what is lost.
@@ -437,14 +430,16 @@ func (p *reading) extentAfter(ctx context.Context, at int64) (next int64, err er
 	whole.Unlisted, whole.Patience = true, patience
 
 	next = p.p.TieredEnd
+	var withheld error
 	err = p.r.reader.EachExtent(ctx, whole, at, func(x *index.Extent) bool {
+		withheld = x.Withheld
 		if !x.Lost && x.FirstOffset > at {
 			next = x.FirstOffset
 			return false
 		}
-		return true
+		return withheld == nil
 	})
-	return next, err
+	return next, cmp.Or(err, withheld)
 }
 
 // behindLostDirectory bisects for the first offset that can be looked up again. The newest segments have

@@ -352,6 +352,8 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 	const directoryLost = "an object that has or lists them is missing or damaged"
 	err := c.reader.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
 		switch {
+		case x.Withheld != nil:
+			failed = x.Withheld
 		case x.Lost:
 			reason = cmp.Or(reason, directoryLost)
 		case c.missing[x.Key()]:

@@ -81,7 +81,8 @@ func TestWhatIsLostIsNotOld(t *testing.T) {
 
 // A run that is made while a segment is away does not list its extents, and the records may be young.
 func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
-	for _, back := range []bool{false, true} {
+	for _, ailment := range []faulty.Ailment{{Lost: true}, {Hangs: true}, {}} {
+		back := ailment == faulty.Ailment{}
 		synctest.Test(t, func(t *testing.T) {
 			w := bubble(t, 1)
 
@@ -108,13 +109,13 @@ func TestASegmentThatARunLacksIsNotOld(t *testing.T) {
 			if err := w.sealer.Settle(t.Context()); err != nil || len(w.set.Manifest().Runs) == 0 {
 				t.Fatalf("expected a run, found %v", err)
 			}
-			w.store.SetObject(away, faulty.Ailment{Lost: !back})
+			w.store.SetObject(away, ailment)
 
 			expect := func(k partition.Key, later time.Duration, want int64) {
 				v, _ := w.set.View(k)
 				l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix() + ms(later), view: &v}
 				if err := l.run(t.Context()); err != nil || l.start != want {
-					t.Errorf("back: %v, %v in %v: expected the log to begin at %d, found %d: %v", back, k, later, want, l.start, err)
+					t.Errorf("%+v, %v in %v: expected the log to begin at %d, found %d: %v", ailment, k, later, want, l.start, err)
 				}
 			}
 
