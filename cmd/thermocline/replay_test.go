@@ -70,7 +70,40 @@ func TestReplayReadsWhatConsumeReads(t *testing.T) {
 		t.Errorf("%d records were there, %d came back, or others", len(consumed), len(got))
 	}
 	restoreExpired(t, bucket, b)
+	restoreLarge(t, bucket, b)
 	s.interrupt(t)
+}
+
+// restoreLarge brings back a record that only its topic's own limit allows.
+func restoreLarge(t *testing.T, bucket, b string) {
+	const size = 2_000_000
+	mustCLI(t, "", "topic", "create", "large", "-p", "1", "--config", "max.message.bytes=8000000", "--config", "message.timestamp.type=LogAppendTime", "-b", b)
+
+	client, err := kgo.NewClient(kgo.SeedBrokers(b), kgo.ProducerBatchMaxBytes(2*size))
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = client.ProduceSync(t.Context(), &kgo.Record{Topic: "large", Value: bytes.Repeat([]byte("x"), size)}).FirstErr()
+	client.Close()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	mustCLI(t, "", "topic", "roll", "large", "--wait", "-b", b)
+	then := checkpointWith(t, bucket, b, "large", strings.Repeat("x", size)+"\n")
+	mustCLI(t, "", "topic", "delete", "large", "-b", b)
+
+	var said bytes.Buffer
+	cmd := root()
+	cmd.SetOut(&said)
+	cmd.SetErr(&said)
+	cmd.SetArgs([]string{"restore", "--from", bucket, "--topic", "large", "--to", then, "-b", b})
+	if err := cmd.ExecuteContext(t.Context()); err != nil || !strings.Contains(said.String(), "the time of the restore") {
+		t.Errorf("expected a restore that warns of LogAppendTime, found %q: %v", &said, err)
+	}
+	if got := mustCLI(t, "", "consume", "large", "-e", "-q", "-b", b); len(got) != size+1 {
+		t.Errorf("expected the record of %d bytes, found %d", size, len(got))
+	}
 }
 
 // asJSON writes rows as consume writes records.

@@ -52,17 +52,7 @@ func restoreExpired(t *testing.T, bucket, b string) {
 	defer cl.Close()
 	must(cl.ProduceSync(t.Context(), &kgo.Record{Topic: "old", Value: []byte("flight"), Timestamp: time.Unix(1e9, 0)}).FirstErr())
 	mustCLI(t, "", "topic", "roll", "old", "--wait", "-b", b)
-	var then string
-	for n, end := 0, time.Now().Add(devWithin); then == ""; n++ {
-		now := time.Now().Format(time.RFC3339Nano)
-		if out, _ := execute(t, "", "replay", "old", "--store", bucket, "-q", "--as-of", now); out == "flight\n" {
-			then = now
-		} else if time.Now().After(end) {
-			t.Fatalf("no checkpoint has the record: %s", out)
-		}
-		mustCLI(t, "", "topic", "create", fmt.Sprint("other", n), "-p", "1", "-b", b) // brings the next checkpoint forward
-		<-time.After(500 * time.Millisecond)
-	}
+	then := checkpointWith(t, bucket, b, "old", "flight\n")
 	adm, all := kadm.NewClient(cl), kadm.Offsets{}
 	all.Add(kadm.Offset{Topic: "old", At: 1})
 	_, err = adm.DeleteRecords(t.Context(), all)
@@ -105,5 +95,19 @@ func TestRestoreDatesGroupsAndRecordsApartFromTopics(t *testing.T) {
 		if !strings.Contains(said, want) {
 			t.Errorf("expected %q in %q", want, said)
 		}
+	}
+}
+
+// checkpointWith returns a time at which the newest checkpoint gives a topic these records.
+func checkpointWith(t *testing.T, bucket, b, topic, records string) string {
+	for n, end := 0, time.Now().Add(devWithin); ; n++ {
+		now := time.Now().Format(time.RFC3339Nano)
+		if out, _ := execute(t, "", "replay", topic, "--store", bucket, "-q", "--as-of", now); out == records {
+			return now
+		} else if time.Now().After(end) {
+			t.Fatalf("no checkpoint has the records: %.100s", out)
+		}
+		mustCLI(t, "", "topic", "create", fmt.Sprint("beside-", topic, n), "-p", "1", "-b", b) // brings the next checkpoint forward
+		<-time.After(500 * time.Millisecond)
 	}
 }

@@ -28,8 +28,8 @@ import (
 const (
 	// returnBytes are on their way into the cluster at most.
 	returnBytes = 64 << 20
-	// returnBatch is below what a broker takes by default.
-	returnBatch = 1 << 20
+	// returnBatch is below what a broker takes by default. returnBatchLeast is the least that the client allows.
+	returnBatch, returnBatchLeast = 1 << 20, 512
 )
 
 // restoreTopic brings one topic back into a cluster that runs: it reads it as replay does,
@@ -60,18 +60,23 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		_, _ = fmt.Fprintf(said, warning, cli.Shown(name), topic.ID[:]) // The records do not depend on it.
 	}
 
-	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(returnBatch), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	var inForce map[string]string
+	asking, err := c.Client(ctx)
 	switch {
 	case err == nil:
-		defer cl.Close()
-		err = prepareTopic(cmd, kadm.NewClient(cl), store, topic, dryRun)
+		defer asking.Close()
+		inForce, err = prepareTopic(cmd, kadm.NewClient(asking), store, topic, dryRun)
 	case dryRun:
 		fmt.Fprintf(said, "Whether the cluster would take them is not known: %v\n", err)
 		err = nil
 	}
 	if err != nil {
 		return err
+	}
+	if inForce["message.timestamp.type"] == "LogAppendTime" {
+		const warning = "warning: with message.timestamp.type=LogAppendTime the records get the time of the restore. " +
+			"To keep their times, create topic %s first with CreateTime, and alter it afterwards\n"
+		_, _ = fmt.Fprintf(said, warning, cli.Shown(name)) // The records do not depend on it.
 	}
 	if dryRun {
 		for _, p := range topic.Partitions {
@@ -81,20 +86,39 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		}
 		return tellLost(said, topic, nil)
 	}
+
+	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(batchLimit(inForce)), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+
 	run := replay.New(store, topic, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
 	stop := cli.ReportProgress(said, replayProgress(replay.Several{run}, time.Now()))
 	back := &returned{client: cl, moves: map[int32]*offsetMove{}}
 	err = run.Run(ctx, back.sink)
 	stop()
 	if err = errors.Join(err, cl.Flush(ctx), back.failure()); err != nil {
-		return fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w", cli.Shown(name), err)
+		return fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w. "+
+			"If one of its settings has refused a record, create it first without that limit", cli.Shown(name), err)
 	}
 	back.print(cmd.OutOrStdout(), name)
 	return tellLost(said, topic, append(run.Lost(), run.Undecided()...))
 }
 
-// prepareTopic makes the topic as it was, unless it is there. A dry run makes the same checks, and nothing else.
-func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *replay.Topic, dryRun bool) error {
+// batchLimit is what the topic takes. The client applies it before compression, so it also bounds a record.
+func batchLimit(inForce map[string]string) int32 {
+	limit, err := strconv.ParseInt(inForce["max.message.bytes"], 10, 32)
+	if err != nil {
+		return returnBatch
+	}
+	return int32(min(max(limit, returnBatchLeast), returnBytes))
+}
+
+// prepareTopic makes the topic as it was, unless it is there, and returns its settings as far as they can be
+// read. A dry run makes the same checks, and nothing else.
+func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *replay.Topic, dryRun bool) (map[string]string, error) {
 	ctx, configs := cmd.Context(), map[string]*string{}
 	for k, v := range t.Config {
 		configs[k] = &v
@@ -103,7 +127,7 @@ func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *r
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
 	would, err := adm.ValidateCreateTopics(ctx, partitions, -1, configs, t.Name)
 	if err != nil {
-		return cli.Refused(err, "")
+		return nil, cli.Refused(err, "")
 	}
 	inForce, exists := slices.Collect(maps.Values(would[t.Name].Configs)), errors.Is(would[t.Name].Err, kerr.TopicAlreadyExists)
 	if exists {
@@ -111,18 +135,24 @@ func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *r
 	} else {
 		err = cli.Refused(would[t.Name].Err, would[t.Name].ErrMessage)
 	}
+
+	values := map[string]string{}
+	for _, c := range inForce {
+		values[c.Key] = c.MaybeValue()
+	}
+
 	if err == nil {
-		err = checkRetention(cmd, store, t, inForce)
+		err = checkRetention(cmd, store, t, values)
 	}
 	if err != nil || exists || dryRun {
-		return err
+		return values, err
 	}
 	_, err = adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
 	if errors.Is(err, kerr.TopicAlreadyExists) { // a client that still asks for it has made it
 		_, err = emptyTopic(ctx, adm, t.Name, int(partitions))
-		return err
+		return nil, err
 	}
-	return cli.Refused(err, "")
+	return values, cli.Refused(err, "")
 }
 
 // emptyTopic returns the settings of a topic that exists. It must have no records: they would come twice.
@@ -153,11 +183,7 @@ func emptyTopic(ctx context.Context, adm *kadm.Client, name string, partitions i
 
 // checkRetention tells if records would expire as soon as they are back, since they keep their
 // timestamps. It fails if all of them would.
-func checkRetention(cmd *cobra.Command, store object.Store, t *replay.Topic, inForce []kadm.Config) error {
-	values := map[string]string{}
-	for _, c := range inForce {
-		values[c.Key] = c.MaybeValue()
-	}
+func checkRetention(cmd *cobra.Command, store object.Store, t *replay.Topic, values map[string]string) error {
 	keep, err := strconv.ParseInt(values["retention.ms"], 10, 64)
 	if err != nil || keep < 0 || !strings.Contains(values["cleanup.policy"], "delete") || values["message.timestamp.type"] == "LogAppendTime" {
 		return nil
