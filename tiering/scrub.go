@@ -336,6 +336,8 @@ func (s *scrub) problem(ctx context.Context, r *Reference) (string, error) {
 	switch {
 	case errors.Is(err, object.ErrNotFound):
 		return "it is missing", nil
+	case errors.Is(err, object.ErrCorrupt): // A file:// store says so of a truncated file.
+		return err.Error(), nil
 	case err != nil:
 		return "", err
 	case info.Size != r.Size:
