@@ -111,3 +111,12 @@ func checkpointWith(t *testing.T, bucket, b, topic, records string) string {
 		<-time.After(500 * time.Millisecond)
 	}
 }
+
+// A lower limit would refuse records that fit the topic once they are compressed.
+func TestTheBatchesOfAReturningTopicOnlyGrow(t *testing.T) {
+	for limit, want := range map[string]int32{"": returnBatch, "100000": returnBatch, "8000000": 8000000, "2147483647": returnBytes} {
+		if got := batchLimit(map[string]string{"max.message.bytes": limit}); got != want {
+			t.Errorf("limit %q: expected %d, found %d", limit, want, got)
+		}
+	}
+}

@@ -28,8 +28,8 @@ import (
 const (
 	// returnBytes are on their way into the cluster at most.
 	returnBytes = 64 << 20
-	// returnBatch is below what a broker takes by default. returnBatchLeast is the least that the client allows.
-	returnBatch, returnBatchLeast = 1 << 20, 512
+	// returnBatch is below what a broker takes by default.
+	returnBatch = 1 << 20
 )
 
 // restoreTopic brings one topic back into a cluster that runs: it reads it as replay does,
@@ -107,13 +107,14 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	return tellLost(said, topic, append(run.Lost(), run.Undecided()...))
 }
 
-// batchLimit is what the topic takes. The client applies it before compression, so it also bounds a record.
+// batchLimit grows with what the topic takes, since it also bounds a record. It does not shrink with that:
+// the client applies it before compression, and would refuse records that fit afterwards.
 func batchLimit(inForce map[string]string) int32 {
 	limit, err := strconv.ParseInt(inForce["max.message.bytes"], 10, 32)
 	if err != nil {
 		return returnBatch
 	}
-	return int32(min(max(limit, returnBatchLeast), returnBytes))
+	return int32(min(max(limit, returnBatch), returnBytes))
 }
 
 // prepareTopic makes the topic as it was, unless it is there, and returns its settings as far as they can be
