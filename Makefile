@@ -15,7 +15,7 @@ CHAOS = $(GO) test -timeout 0 -count=1 -v -tags chaos ./localstack/chaos
 
 # What takes long in one goroutine: the race detector would spend minutes, and could find nothing.
 SERIAL_PACKAGES = ingest/group|ingest/txn
-SERIAL_TESTS    = TestLookUpsByTimeAmongRandomMissingSegments|TestWalksAmongRandomMissingSegments|TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperations|TestStateDoesNotGrowWithSegments|TestPlantedBugsAreFound|TestPlantedBugsOfReplaysAreFound|TestSimulatedCommits|TestSimulatedTablesThatOutliveTheirTopic|TestPlantedBugsOfOutlivingTablesAreFound|TestAnHourOfAMonthIsASmallPart|TestMetadataStaysFlatOverAYear
+SERIAL_TESTS    = TestCrashBeforeEveryOperation|TestPlantedBugs|TestRandomOperations|TestStateDoesNotGrowWithSegments|TestPlantedBugsAreFound|TestPlantedBugsOfReplaysAreFound|TestSimulatedCommits|TestSimulatedTablesThatOutliveTheirTopic|TestPlantedBugsOfOutlivingTablesAreFound|TestAnHourOfAMonthIsASmallPart|TestMetadataStaysFlatOverAYear
 
 # These take longest, so they start first. Most of the simulator runs at a low priority, in the time that the others leave.
 LONGEST = ./localstack/sim ./localstack/faults ./localstack/stranger ./metadata/embedded ./cmd/broker

@@ -42,7 +42,11 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 		return err
 	}
 	c.patience = r.patienceFor(&p)
-	unlisted := unlistedWalk{r: r, from: max(from, p.LogStart)}
+
+	// What the cursor has passed over may lie before any of the extents that it does not list.
+	lost := false
+	tell := func(x *Extent) bool { return (!lost || fn(lostExtent())) && fn(x) }
+	unlisted := unlistedWalk{r: r, from: max(from, p.LogStart), fn: tell}
 
 	for {
 		x, ok, err := c.nextBelow(ctx, p.TieredEnd)
@@ -50,11 +54,7 @@ func (r *Reader) eachExtent(ctx context.Context, p Partition, from int64, fn fun
 			return err
 		}
 
-		lost := c.passed != nil
-		c.passed = nil
-
-		// What the cursor has passed over may lie before any of the extents that it does not list.
-		unlisted.fn = func(x *Extent) bool { return (!lost || fn(lostExtent())) && fn(x) }
+		lost, c.passed = c.passed != nil, nil
 		if p.Unlisted {
 			if more, err := unlisted.upTo(ctx, c, x); err != nil || !more {
 				return err
