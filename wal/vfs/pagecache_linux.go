@@ -42,8 +42,24 @@ func (o *osFile) readExactly(p []byte, off int64) (int, error) {
 	return o.f.ReadAt(p, off)
 }
 
-// Resident implements PageCached. It maps the range only to ask about it, and touches no page.
+// Resident implements PageCached. Counting is far cheaper than mapping, but needs Linux 6.5, and finds no page on overlayfs.
 func (o *osFile) Resident(off, n int64) bool {
+	return n > 0 && (o.residentByCount(off, n) || o.residentByMapping(off, n))
+}
+
+func (o *osFile) residentByCount(off, n int64) bool {
+	page := int64(os.Getpagesize())
+	pages := (off+n-1)/page - off/page + 1
+
+	var found unix.Cachestat_t
+	_ = o.raw.Control(func(fd uintptr) { // After any error nothing is counted.
+		_ = unix.Cachestat(uint(fd), &unix.CachestatRange{Off: uint64(off), Len: uint64(n)}, &found, 0)
+	})
+	return int64(found.Cache) == pages
+}
+
+// residentByMapping maps the range only to ask about it, and touches no page.
+func (o *osFile) residentByMapping(off, n int64) bool {
 	page := int64(os.Getpagesize())
 	start := off / page * page
 

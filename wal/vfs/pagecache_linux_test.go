@@ -1,21 +1,17 @@
-package vfs_test
+package vfs
 
-import (
-	"testing"
-
-	"thermocline/wal/vfs"
-)
+import "testing"
 
 // A hole that nobody has read has no pages.
 func TestARangeIsResidentOnlyWithAllItsPages(t *testing.T) {
 	const piece, far = 64 << 10, 8 << 20
-	f, err := vfs.OS(t.TempDir()).Create("file")
+	f, err := OS(t.TempDir()).Create("file")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = f.Close() }()
 
-	cached := f.(vfs.PageCached)
+	cached := f.(*osFile)
 	for _, at := range []int64{0, far} {
 		if err := cached.WriteThrough(make([]byte, piece), at); err != nil {
 			t.Fatal(err)
@@ -25,9 +21,16 @@ func TestARangeIsResidentOnlyWithAllItsPages(t *testing.T) {
 	for _, c := range []struct {
 		at, n int64
 		want  bool
-	}{{0, piece, true}, {far + 1, piece - 1, true}, {0, far + piece, false}, {0, far / 2, false}, {far / 2, far/2 + piece, false}} {
+	}{
+		{0, piece, true}, {far + 1, piece - 1, true}, {piece - 1, 1, true},
+		{0, far + piece, false}, {0, far / 2, false}, {far / 2, far/2 + piece, false},
+		{1, piece, false}, {far - 1, piece, false},
+	} {
 		if got := cached.Resident(c.at, c.n); got != c.want {
 			t.Errorf("%d bytes at %d: expected %v, found %v", c.n, c.at, c.want, got)
+		}
+		if got := cached.residentByMapping(c.at, c.n); got != c.want {
+			t.Errorf("%d bytes at %d, on a kernel that cannot count pages: expected %v, found %v", c.n, c.at, c.want, got)
 		}
 	}
 }
