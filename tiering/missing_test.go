@@ -40,3 +40,16 @@ func TestATruncatedSegmentIsMissingAndHidesNoOther(t *testing.T) {
 		}
 	})
 }
+
+func TestScrubNamesATruncatedSegment(t *testing.T) {
+	s := newScrubbed(t)
+	key := format.ObjectKey(cluster, s.shard.Manifest().Segments[0].Key)
+	if _, err := s.store.Delete(t.Context(), []string{key}); err != nil { // No listing may confirm its size.
+		t.Fatal(err)
+	}
+
+	s.o.Store = &truncating{Store: s.store}
+	if r := s.scrub(); r.Damaged != 1 || r.Damage[0].Object != key {
+		t.Errorf("expected %s to be damaged, found %+v", key, r.Damage)
+	}
+}

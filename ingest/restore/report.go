@@ -16,6 +16,9 @@ import (
 // lookups are made at the same time.
 const lookups = 32
 
+// extentsSearched bounds the search for a timestamp in a partition whose records have none.
+const extentsSearched = 16
+
 // Returning is a partition as it will be.
 type Returning struct {
 	Topic     string `json:"topic"`
@@ -65,11 +68,8 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 			}
 			v, _ := s.State.View(b.Key)
 			at := index.Partition{Manifest: s.State.Manifest(), Ref: b.Ref, LogStart: b.LogStart, TieredEnd: b.TieredEnd, Cleaned: b.CleanedTo, Loans: v.Loans, Lenders: lenders}
-			g.Go(func() error {
-				err := r.EachExtent(gctx, at, b.TieredEnd-1, func(x *index.Extent) bool {
-					of[i].NewestUnixMilli = max(of[i].NewestUnixMilli, x.MaxTimestamp)
-					return true
-				})
+			g.Go(func() (err error) {
+				of[i].NewestUnixMilli, err = newestTimestamp(gctx, r, at)
 				if unreadable(err) { // Gaps names it
 					return nil
 				}
@@ -86,6 +86,29 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
 	return list, nil
+}
+
+// newestTimestamp returns the largest timestamp of the last extent that has one, or -1. The
+// marker that ends a transaction has none, and is often alone in its extent.
+func newestTimestamp(ctx context.Context, r *index.Reader, p index.Partition) (int64, error) {
+	newest := int64(-1)
+	from := p.TieredEnd - 1
+
+	for range extentsSearched {
+		first := from
+		err := r.EachExtent(ctx, p, from, func(x *index.Extent) bool {
+			newest = max(newest, x.MaxTimestamp)
+			if !x.Lost {
+				first = min(first, x.FirstOffset)
+			}
+			return true
+		})
+		if err != nil || newest >= 0 || first <= p.LogStart {
+			return newest, err
+		}
+		from = first - 1
+	}
+	return newest, nil
 }
 
 // unmade are the partitions that are newer than their shards' snapshots, and have nothing
