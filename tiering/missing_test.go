@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -21,7 +22,8 @@ type truncating struct {
 }
 
 func (s *truncating) Head(ctx context.Context, key string) (object.Info, error) {
-	if name, err := format.ParseName(key[len("c/"):]); err == nil && name.Kind == format.KindSegment && s.first == "" {
+	_, below, _ := strings.Cut(key, "/")
+	if name, err := format.ParseName(below); err == nil && name.Kind == format.KindSegment && s.first == "" {
 		s.first = name.Key()
 		return object.Info{}, object.NewError("head", key, object.ErrCorrupt, io.ErrUnexpectedEOF)
 	}
@@ -49,7 +51,7 @@ func TestScrubNamesATruncatedSegment(t *testing.T) {
 	}
 
 	s.o.Store = &truncating{Store: s.store}
-	if r := s.scrub(); r.Damaged != 1 || r.Damage[0].Object != key {
-		t.Errorf("expected %s to be damaged, found %+v", key, r.Damage)
+	if r := s.scrub(); r.Damaged != 1 || r.Damage[0].Object != key || !strings.Contains(r.Damage[0].Problem, io.ErrUnexpectedEOF.Error()) {
+		t.Errorf("expected %s to be truncated, found %+v", key, r.Damage)
 	}
 }
