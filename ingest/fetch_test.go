@@ -22,13 +22,12 @@ func TestFetchZstdForOldClients(t *testing.T) {
 	if c := firstError(ask[kmsg.Response](w, produceRequest(7, row, 0, -1, testBatch(batch.Zstd, "z")))); c != 0 {
 		t.Errorf("produce v7: error %d", c)
 	}
-	if p := ask[*kmsg.FetchResponse](w, fetchRequest(9, row, 0)).Topics[0].Partitions[0]; p.ErrorCode != 0 || len(p.RecordBatches) != len(plain) {
-		t.Errorf("what precedes zstd: error %d, %d bytes", p.ErrorCode, len(p.RecordBatches))
-	}
-	for _, version := range []int16{9, 10} {
-		p := ask[*kmsg.FetchResponse](w, fetchRequest(version, row, 1)).Topics[0].Partitions[0]
-		if refused := p.ErrorCode == kerr.UnsupportedCompressionType.Code; refused != (version < 10) || refused != (len(p.RecordBatches) == 0) {
-			t.Errorf("fetch v%d: error %d", version, p.ErrorCode)
+
+	// As in Kafka: kafka-python and aiokafka read zstd with Fetch 4.
+	for _, version := range []int16{4, 9, 10} {
+		p := ask[*kmsg.FetchResponse](w, fetchRequest(version, row, 0)).Topics[0].Partitions[0]
+		if p.ErrorCode != 0 || len(p.RecordBatches) != len(plain)+len(testBatch(batch.Zstd, "z")) {
+			t.Errorf("fetch v%d: error %d, %d bytes", version, p.ErrorCode, len(p.RecordBatches))
 		}
 	}
 }

@@ -16,9 +16,8 @@ import (
 const (
 	minVersion      = 4
 	logStartVersion = 5
-	storageVersion  = 6 // KAFKA_STORAGE_ERROR (KIP-112)
-	sessionVersion  = 7 // KIP-227
-	zstdVersion     = 10
+	storageVersion  = 6  // KAFKA_STORAGE_ERROR (KIP-112)
+	sessionVersion  = 7  // KIP-227
 	followerVersion = 11 // the consumer's rack, and fetching from followers (KIP-392)
 	leaderVersion   = 12 // diverging epochs, and the current leader
 	topicIDVersion  = 13 // topic ids in place of names

@@ -113,7 +113,7 @@ func (r *shareRequest) newFetch(msg *kmsg.ShareFetchRequest, keys []partition.Ke
 		wire:      r.wire,
 		ctx:       r.wire.Context(),
 		conn:      r.h.o.Conn(r.wire),
-		version:   zstdVersion,
+		version:   sessionVersion, // Later ones add redirects and leader hints.
 		committed: r.settings.ReadCommitted,
 		minBytes:  int(msg.MinBytes),
 		began:     now,

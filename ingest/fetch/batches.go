@@ -4,8 +4,7 @@ import "thermocline/wal/batch"
 
 // batchHead has what eachBatch reads from a batch's header.
 type batchHead struct {
-	at, size    int // in bytes, within all pieces
-	codec       batch.Codec
+	at, size    int   // in bytes, within all pieces
 	first, last int64 // the offsets that it covers
 	producer    int64
 
@@ -45,7 +44,6 @@ func headOf(b batch.Batch, at, size int) batchHead {
 	return batchHead{
 		at:            at,
 		size:          size,
-		codec:         b.Codec(),
 		first:         b.BaseOffset(),
 		last:          b.LastOffset(),
 		producer:      b.ProducerID(),
@@ -53,22 +51,6 @@ func headOf(b batch.Batch, at, size int) batchHead {
 		transactional: b.IsTransactional(),
 		empty:         b.Count() == 0,
 	}
-}
-
-// cutBatches returns the whole batches that fit into maxBytes, and their size. With minOne the
-// first batch is returned whatever its size.
-func cutBatches(pieces [][]byte, maxBytes int, minOne bool) ([][]byte, int) {
-	end := 0
-	eachBatch(pieces, func(b batchHead) bool {
-		forced := minOne && b.at == 0
-		if !forced && b.at+b.size > maxBytes {
-			return false
-		}
-		end = b.at + b.size
-		return true
-	})
-
-	return slicePieces(pieces, [][2]int{{0, end}})
 }
 
 // slicePieces returns the bytes in ascending ranges of all pieces, and their size.

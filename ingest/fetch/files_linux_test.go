@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/index"
@@ -114,8 +113,8 @@ func TestResponsesWithFilesFollowEachOtherOnAConnection(t *testing.T) {
 			if want := bytes.Join(cold.batches[offset:], nil); !bytes.HasPrefix(want, got) || len(got) == 0 {
 				t.Fatalf("version %d, offset %d: expected the stored batches, found %d other bytes", version, offset, len(got))
 			}
-			if inFiles := cold.sent() > before; inFiles != (version >= zstdVersion) {
-				t.Errorf("version %d, offset %d: in files: %v", version, offset, inFiles)
+			if cold.sent() == before {
+				t.Errorf("version %d, offset %d: expected a response from files", version, offset)
 			}
 		}
 	}
@@ -137,28 +136,6 @@ func TestAFetchThatSharesFilesKeepsToItsOwnLimit(t *testing.T) {
 		if got, want := records(ask(w, req)), bytes.Join(cold.batches[:batches], nil); !bytes.Equal(got, want) {
 			t.Errorf("within %d bytes: expected %d, found %d", limit, len(want), len(got))
 		}
-	}
-}
-
-// An old client's batches must be looked at, even while a new client holds the same ones in files.
-func TestAnOldClientGetsNoZstdFromFiles(t *testing.T) {
-	s := startServer(t, ingesttest.NewCluster(1), nil)
-	row := s.Cluster.AddTopic("files", 1, nil)
-	fill(t, s, row, 0, strings.Repeat("a", fileBatchBytes))
-	s.Cluster.Replicas[1].Command(&partition.Produce{Key: keyOf(row), Batch: ingesttest.Batch(batch.Zstd, "z")})
-	cold := tierIntoFiles(t, s, row, vfs.OS(t.TempDir()))
-
-	greedy := patientFetch(zstdVersion, row, 0)
-	greedy.MinBytes = 5 << 20
-	dial(t, s.Addr).Send(greedy)
-	eventually(t, "the new client has its records", func() bool { return cold.reader.Stats().Reads > 0 })
-
-	w := dial(t, s.Addr)
-	if got := records(ask(w, patientFetch(zstdVersion-1, row, 0))); !bytes.Equal(got, cold.batches[0]) {
-		t.Errorf("expected the first batch of %d bytes alone, found %d", len(cold.batches[0]), len(got))
-	}
-	if code := ask(w, patientFetch(zstdVersion-1, row, 1)).Topics[0].Partitions[0].ErrorCode; code != kerr.UnsupportedCompressionType.Code {
-		t.Errorf("expected UNSUPPORTED_COMPRESSION_TYPE, found %v", kerr.ErrorForCode(code))
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/wire"
 	"thermocline/tiering/format"
-	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
 
@@ -31,9 +30,6 @@ func (h *Handler) load(req *request, results []result, work *background) loaded 
 	for i := range results {
 		res := &results[i]
 		h.countLoaded(res, held.read)
-		if req.version < zstdVersion {
-			res.cutAtZstd()
-		}
 		if len(res.aborted) > 0 {
 			res.trimAborted()
 		}
@@ -238,21 +234,6 @@ func (p *partitionResponse) nextOffset() (next int64) {
 		return true
 	})
 	return next
-}
-
-// cutAtZstd gives a client that does not know zstd the batches before the first such one, and an
-// error once it has those.
-func (p *partitionResponse) cutAtZstd() {
-	eachBatch(p.pieces, func(b batchHead) bool {
-		if b.codec != batch.Zstd {
-			return true
-		}
-		p.pieces, p.bytes = cutBatches(p.pieces, b.at, false)
-		if b.at == 0 {
-			p.err = kerr.UnsupportedCompressionType.Code
-		}
-		return false
-	})
 }
 
 // holdUntilSent registers a response with the memory that it holds, so that a slow consumer can

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -244,11 +245,12 @@ func TestEachBatch(t *testing.T) {
 	for range 300 {
 		var all []byte
 		var sizes []int
-		var codecs []batch.Codec
+		var lasts []int64
 		for range 1 + rng.IntN(5) {
 			codec := batch.Codec(rng.IntN(5))
-			b := ingesttest.Batch(codec, strings.Repeat("v", rng.IntN(100)))
-			all, sizes, codecs = append(all, b...), append(sizes, len(b)), append(codecs, codec)
+			values := slices.Repeat([]string{strings.Repeat("v", rng.IntN(100))}, 1+rng.IntN(5))
+			b := ingesttest.Batch(codec, values...)
+			all, sizes, lasts = append(all, b...), append(sizes, len(b)), append(lasts, int64(len(values)-1))
 		}
 		var pieces [][]byte
 		for rest := all; len(rest) > 0; {
@@ -257,8 +259,8 @@ func TestEachBatch(t *testing.T) {
 		}
 		found, end := 0, 0
 		eachBatch(pieces, func(b batchHead) bool {
-			if b.at != end || b.size != sizes[found] || b.codec != codecs[found] {
-				t.Fatalf("seed %d: batch %d: found %d bytes of codec %d at %d, expected %d of %d at %d", seed, found, b.size, b.codec, b.at, sizes[found], codecs[found], end)
+			if b.at != end || b.size != sizes[found] || b.last != lasts[found] {
+				t.Fatalf("seed %d: batch %d: found %d bytes up to offset %d at %d, expected %d up to %d at %d", seed, found, b.size, b.last, b.at, sizes[found], lasts[found], end)
 			}
 			found, end = found+1, end+b.size
 			return true
@@ -266,16 +268,9 @@ func TestEachBatch(t *testing.T) {
 		if found != len(sizes) {
 			t.Fatalf("seed %d: %d of %d batches found", seed, found, len(sizes))
 		}
-		most, minOne := rng.IntN(len(all)+50), rng.IntN(2) == 0
-		want := 0
-		for _, n := range sizes {
-			if want+n > most && (want > 0 || !minOne) {
-				break
-			}
-			want += n
-		}
-		if cut, n := cutBatches(pieces, most, minOne); n != want || !bytes.Equal(bytes.Join(cut, nil), all[:want]) {
-			t.Fatalf("seed %d: cut at %d: expected %d bytes, found %d", seed, most, want, n)
+		want := rng.IntN(len(all) + 1)
+		if cut, n := slicePieces(pieces, [][2]int{{0, want}}); n != want || !bytes.Equal(bytes.Join(cut, nil), all[:want]) {
+			t.Fatalf("seed %d: expected %d bytes, found %d", seed, want, n)
 		}
 	}
 }

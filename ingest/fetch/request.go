@@ -55,7 +55,7 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 		impostor:   claimsBroker && !r.May(acl.ClusterAction, acl.Cluster),
 		probe:      isProbe(msg),
 		roomForOne: hasRoomForOne(msg),
-		takesFiles: msg.Version >= zstdVersion,
+		takesFiles: true,
 		minBytes:   int(msg.MinBytes),
 		began:      now,
 		deadline:   now.Add(wait),
