@@ -73,6 +73,8 @@ type Replay struct {
 	topic  *Topic
 	o      Options
 	reader *index.Reader
+	// estimateLate is shared like the reader. It is set once an estimate has passed its deadline.
+	estimateLate *atomic.Bool
 
 	records, bytes atomic.Int64
 	done, total    atomic.Int64 // offsets
@@ -182,9 +184,24 @@ func (r *Replay) span(ctx context.Context, p *Partition) (span, error) {
 	return s, err
 }
 
-// expected is where the records before To probably end.
+// estimateWithin is how long a run may wait for what only its progress needs.
+const estimateWithin = 5 * time.Second
+
+// expected is where the records before To probably end. After one late estimate no other is
+// made, since all of them come before the first read, and each could wait for the same segment.
 func (r *Replay) expected(ctx context.Context, p *Partition) (int64, error) {
-	found, ok, err := r.reader.OffsetForTime(ctx, p.Partition, p.LogStart, r.o.To)
+	if r.estimateLate.Load() {
+		return p.TieredEnd, nil
+	}
+
+	bounded, cancel := context.WithTimeout(ctx, estimateWithin)
+	defer cancel()
+
+	found, ok, err := r.reader.OffsetForTime(bounded, p.Partition, p.LogStart, r.o.To)
+	if bounded.Err() != nil {
+		r.estimateLate.Store(true)
+	}
+
 	switch {
 	case ctx.Err() != nil:
 		return 0, context.Cause(ctx)

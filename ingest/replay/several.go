@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/index"
@@ -28,8 +29,9 @@ func NewSeveral(store object.Store, topics []*Topic, options func(*Topic) Option
 	reader := index.NewReader(refusedAsLost{store}, tuning)
 
 	var s Several
+	estimateLate := new(atomic.Bool)
 	for _, t := range topics {
-		s = append(s, &Replay{topic: t, o: options(t), reader: reader})
+		s = append(s, &Replay{topic: t, o: options(t), reader: reader, estimateLate: estimateLate})
 	}
 	return s
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"thermocline/index"
+	"thermocline/ingest/partition"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -191,6 +192,33 @@ func TestASlowStoreEndsNoReplay(t *testing.T) {
 		})
 		if len(got) != 1 {
 			t.Errorf("found %q", got)
+		}
+	})
+}
+
+func TestTheWaitForAHangingSegmentDoesNotGrowWithThePartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 10 * atOnce
+		l := newLiving(t)
+		for n := range int32(partitions) {
+			if n >= 2 {
+				l.do(&partition.CreatePartition{Key: key(n), Name: "events"})
+			}
+			l.write(n, nil, 10, 20, 30)
+		}
+		hanging := l.upload(true)
+		l.snapshot()
+
+		store := faulty.New(l.store, 1)
+		store.SetObject(hanging, faulty.Ailment{Hangs: true})
+		l.store = store
+
+		for _, o := range []Options{{From: Always, To: 25}, {From: 15, To: 25}, {From: 15, To: Forever}} {
+			run, began := l.several(o, "events"), time.Now()
+			err := run.Run(t.Context(), toSink(discard))
+			if took := time.Since(began); !errors.Is(err, object.ErrUnavailable) || took > 70*time.Second {
+				t.Errorf("from %d to %d: expected the store's error after a minute, found %v after %v", o.From, o.To, err, took)
+			}
 		}
 	})
 }
