@@ -59,12 +59,13 @@ func (o *osFile) readDirect(p []byte, off int64) (int, error) {
 	opened := false
 	_ = o.raw.Control(func(fd uintptr) { opened = o.direct.open(fd) }) // the read tells of a closed file
 	if !opened {
-		return o.readExactly(p, off)
+		return readWithoutReadAhead(o.f, p, off)
 	}
 
-	n, err := o.direct.f.ReadAt(p, off)
+	// With encryption or data=journal, ext4 accepts O_DIRECT and reads through the page cache all the same.
+	n, err := readWithoutReadAhead(o.direct.f, p, off)
 	if errors.Is(err, unix.EINVAL) { // Something is not aligned.
-		return o.readExactly(p, off)
+		return readWithoutReadAhead(o.f, p, off)
 	}
 	return n, err
 }

@@ -36,10 +36,12 @@ func (o *osFile) writeBack(fd uintptr, off, n int64) {
 	o.fdatasync(fd)
 }
 
-// readExactly reads through the page cache, and has the kernel fetch no other pages with these.
-func (o *osFile) readExactly(p []byte, off int64) (int, error) {
-	_ = o.raw.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), 0, 0, unix.FADV_RANDOM) }) // The read tells of a closed file.
-	return o.f.ReadAt(p, off)
+// readWithoutReadAhead has the kernel bring no other pages into the page cache than those of p.
+func readWithoutReadAhead(f *os.File, p []byte, off int64) (int, error) {
+	if raw, err := f.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = unix.Fadvise(int(fd), 0, 0, unix.FADV_RANDOM) }) // The read tells of a closed file.
+	}
+	return f.ReadAt(p, off)
 }
 
 // Resident implements PageCached. Counting is far cheaper than mapping, but needs Linux 6.5, and finds no page on overlayfs.

@@ -1,6 +1,10 @@
 package vfs
 
-import "testing"
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
 
 // A hole that nobody has read has no pages.
 func TestARangeIsResidentOnlyWithAllItsPages(t *testing.T) {
@@ -31,6 +35,34 @@ func TestARangeIsResidentOnlyWithAllItsPages(t *testing.T) {
 		}
 		if got := cached.residentByMapping(c.at, c.n); got != c.want {
 			t.Errorf("%d bytes at %d, on a kernel that cannot count pages: expected %v, found %v", c.n, c.at, c.want, got)
+		}
+	}
+}
+
+// A plain descriptor stands for a file system that accepts O_DIRECT and ignores it.
+func TestADirectReadThroughThePageCacheBringsNoOtherPages(t *testing.T) {
+	const piece = 64 << 10
+	dir := t.TempDir()
+	created, err := OS(dir).Create("file")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = created.Close() }()
+
+	f := created.(*osFile)
+	if err := f.Truncate(100 * piece); err != nil {
+		t.Fatal(err)
+	}
+	if f.direct.f, err = os.Open(filepath.Join(dir, "file")); err != nil {
+		t.Fatal(err)
+	}
+
+	for at := int64(0); at < 4*piece; at += piece {
+		if _, err := ReadDirect(f, make([]byte, piece), at); err != nil {
+			t.Fatal(err)
+		}
+		if f.Resident(at+piece, 1) {
+			t.Fatalf("the read at %d has brought the page behind it", at)
 		}
 	}
 }

@@ -15,9 +15,15 @@
 // socket unread (Cache.OpenSealed), as long as the file's stamp shows no change. Once the kernel has
 // given a page up, it is read past the page cache and checked. That is asked again right before each send.
 //
-// Three cases are left to the consumer's own check of a batch's CRC: another program writes to a file
-// during a response; another program's read brings damaged pages into the page cache; a page is
-// given up in the microseconds before its send, and the disk has damaged it.
+// Some file systems read through the page cache whatever they are asked. So a read has the kernel
+// read nothing ahead, and a file in which it has found damage is sent no further.
+//
+// These cases are left to the consumer's own check of a batch's CRC:
+//
+//   - Another program writes to a file during a response.
+//   - Another program's read brings damaged pages into the page cache.
+//   - A page is given up in the microseconds before its send, and the disk has damaged it.
+//   - On such a file system, damaged pages are sent between their read for another consumer and its check.
 //
 // # Erasure
 //

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 	"unsafe"
 
@@ -41,6 +42,8 @@ type file struct {
 	sequence   uint64
 	segment    format.Name
 	at, length int64
+	// failed is set once a read has failed. Some file systems leave its pages in the page cache, damaged or unchecked.
+	failed atomic.Bool
 
 	// The cache's mutex guards the rest.
 	class class

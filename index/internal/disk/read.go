@@ -105,7 +105,9 @@ func (c *Cache) inTime(read func(buf []byte) bool, undo func()) (bool, error) {
 func (c *Cache) readFile(f *file, at int64, p, buf []byte) bool {
 	opened, err := c.o.FS.Open(c.path(f.name))
 	if err == nil {
-		err = f.read(opened, at, p, buf)
+		if err = f.read(opened, at, p, buf); err != nil {
+			f.failed.Store(true)
+		}
 		err = errors.Join(err, opened.Close())
 	}
 	if err == nil {

@@ -128,7 +128,9 @@ func (s *Sealed) Key() string { return s.key }
 
 // Resident tells whether the page cache has a range. Only then may that be peeked at or sent by the
 // descriptor, and only at once: anything else would bring unchecked pages from the disk.
-func (s *Sealed) Resident(at, n int64) bool { return s.file.Resident(at, n) }
+func (s *Sealed) Resident(at, n int64) bool {
+	return s.file.Resident(at, n) && !s.of.failed.Load()
+}
 
 // Peek fills p from a range that is resident.
 func (s *Sealed) Peek(p []byte, at int64) bool { return readFull(s.file, p, at) == nil }
