@@ -3,10 +3,13 @@ package index_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/index"
+	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -178,4 +181,93 @@ func TestTheLargestTimestampMayBeInASegmentThatIsBack(t *testing.T) {
 			t.Errorf("from %d: expected offset %d, found %+v: %v", start, to-1, got, err)
 		}
 	}
+}
+
+// A partition may end before records that its shard still has.
+func TestASegmentThatIsBackAddsNothingBehindThePartitionsEnd(t *testing.T) {
+	a, key, from, _ := withSegmentAway(t, 2, true)
+	a.store.SetObject(key, faulty.Ailment{})
+
+	p := a.partition(0)
+	p.TieredEnd = from
+
+	if got, _, err := a.newReader().MaxTimestamp(background(t), p, 0); err != nil || got.Offset != from-1 {
+		t.Errorf("expected offset %d, found %+v: %v", from-1, got, err)
+	}
+}
+
+// withRunThatLacks makes a run of a segment for each of eight times, with two records of that time each.
+// It returns the keys of those that were away meanwhile, and are back.
+func withRunThatLacks(t *testing.T, times [8]int64, lacked ...int) (a *away, keys []string) {
+	a = newAway(t, time.Second)
+	for i, ts := range times {
+		a.shard.Append([]format.PartitionRef{0}, func(_ format.PartitionRef, next int64) batch.Batch {
+			return batch.NewBuilder(batch.BuilderOptions{BaseOffset: next}).Add(ts, nil, nil).Add(ts, nil, nil).Build()
+		})
+		if err := a.sealer.Roll(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+
+		if slices.Contains(lacked, i) {
+			key := format.ObjectKey(cluster, a.shard.Manifest().LevelZero()[i].Key)
+			a.store.SetObject(key, faulty.Ailment{Lost: true})
+			keys = append(keys, key)
+		}
+	}
+
+	a.settle()
+	a.hide(false)
+	return a, keys
+}
+
+func TestOfEqualLargestTimestampsTheFirstIsFound(t *testing.T) {
+	for _, lacked := range []int{2, 5} {
+		synctest.Test(t, func(t *testing.T) {
+			a, _ := withRunThatLacks(t, [8]int64{1, 1, 9, 1, 1, 9, 1, 1}, lacked)
+
+			if got, _, err := a.newReader().MaxTimestamp(t.Context(), a.partition(0), 0); err != nil || got.Offset != 4 {
+				t.Errorf("the run lacks segment %d: expected offset 4, found %+v: %v", lacked, got, err)
+			}
+		})
+	}
+}
+
+// Else retention would pass over the rest of the extent in which the log begins.
+func TestAWalkMayBeginInsideASegmentThatIsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _ := withRunThatLacks(t, [8]int64{}, 2, 3, 4)
+		r, p := a.newReader(), a.partition(0)
+		p.Unlisted = true
+
+		for from := range p.TieredEnd {
+			var got []int64
+			err := r.EachExtent(t.Context(), p, from, func(x *index.Extent) bool { got = append(got, x.FirstOffset); return true })
+			if want := from / 2 * 2; err != nil || !slices.Contains(got, want) {
+				t.Errorf("from offset %d: expected the extent at %d, found those at %v: %v", from, want, got, err)
+			}
+		}
+	})
+}
+
+// A segment that compaction has written has a higher number than all others, but keeps its place among them.
+func TestCompactionBeforeAGapDoesNotHideIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, keys := withRunThatLacks(t, [8]int64{10, 11, 12, 13, 14, 15, 16, 17}, 4)
+		a.store.SetObject(keys[0], faulty.Ailment{Lost: true})
+
+		lastOnly := func(b batch.Batch) (batch.Batch, error) {
+			return batch.Retain(b, batch.KeepHorizon, func(r batch.Record) bool { return r.OffsetDelta > 0 })
+		}
+		if err := a.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{0: {UpTo: 8, Filter: lastOnly}}); err != nil {
+			t.Fatal(err)
+		}
+
+		r, p := a.newReader(), a.partition(0)
+		if got, _, err := r.OffsetForTime(t.Context(), p, 0, 13); err != nil || got.Offset != 7 {
+			t.Errorf("expected offset 7, which compaction has kept, found %+v: %v", got, err)
+		}
+		if got, _, err := r.OffsetForTime(t.Context(), p, 0, 14); !errors.Is(err, object.ErrNotFound) {
+			t.Errorf("expected an error for the lost records' time, found %+v: %v", got, err)
+		}
+	})
 }
