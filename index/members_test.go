@@ -124,3 +124,31 @@ func TestAPartitionThatMovesStaysTheSame(t *testing.T) {
 		}
 	})
 }
+
+// startFails is a source whose first record is damaged.
+type startFails struct{ compacted }
+
+func (s startFails) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	if req.Offset == 0 {
+		return nil, format.ErrCorrupt
+	}
+	return s.compacted.Read(ctx, req)
+}
+
+// Else a tool that skips what it cannot read would skip sound records too.
+func TestASeekPastDamageLeavesItsErrorBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetcher := index.NewFetcher(startFails{newCompacted(t, 2)})
+		defer fetcher.Close()
+		consumer := fetcher.NewConsumer()
+
+		for _, offset := range []int64{0, 100} {
+			read := index.ReadRequest{Partition: index.Partition{Manifest: &format.Manifest{}, TieredEnd: 200}, Offset: offset, MaxBytes: 1 << 20}
+			answers, _ := fetcher.Fetch(t.Context(), index.FetchRequest{Consumer: consumer, MaxBytes: 1 << 20, Reads: []index.FetchRead{{ReadRequest: read}}})
+
+			if got, damaged := answers[0], offset == 0; (got.Err != nil) != damaged || (got.Data == nil) != damaged {
+				t.Errorf("offset %d: expected an error only at offset 0 and else records, found %+v", offset, got)
+			}
+		}
+	})
+}
