@@ -99,3 +99,20 @@ func TestManyObjectsThatHangDelayAnotherByOneTurn(t *testing.T) {
 		}
 	})
 }
+
+// Else the GETs of two objects that hang would take turns in taking all connections.
+func TestAnObjectThatHangsIsRememberedBesideAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := hangingObjects{gates: map[string]*gate{}}
+		h.hung("long ago", time.Minute)
+		h.hung("again", time.Minute)
+
+		<-time.After(2 * time.Minute)
+		h.hung("again", time.Minute)
+		h.hung("new", time.Minute)
+
+		if h.gates["again"] == nil || h.gates["new"] == nil || h.gates["long ago"] != nil {
+			t.Errorf("expected the two objects that have just hung, found %v", h.gates)
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -181,8 +182,8 @@ func TestHangingIndexLetsDataThrough(t *testing.T) {
 		r := NewReader(hangingStore{}, Options{Connections: 4})
 		defer r.Close()
 		sound := func([]byte) error { return nil }
-		for range 12 {
-			r.spawn(func() { _ = r.link.get(r.life, "hangs", 0, make([]byte, 1), sound) })
+		for i := range 12 { // Of one object, only one GET at a time would try.
+			r.spawn(func() { _ = r.link.get(r.life, strconv.Itoa(i)+" hangs", 0, make([]byte, 1), sound) })
 		}
 		synctest.Wait()
 		var gets errgroup.Group
