@@ -196,6 +196,52 @@ func TestASlowStoreEndsNoReplay(t *testing.T) {
 	})
 }
 
+// A merge's fetches pass over a slow directory, so only the read of the partition by itself waits for it.
+func TestAMergeWaitsForASlowSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLiving(t)
+		keys := l.segmentsAt(10, 20, 30)
+		topic, err := Find(t.Context(), l.store, "events", time.Time{})
+		l.must(err)
+
+		var got []int64
+		run := NewSeveral(lateStore{l.store, map[string]bool{keys[1]: true}}, []*Topic{topic}, func(*Topic) Options { return Options{From: Always, To: Forever} })
+		_, err = run.Merge(t.Context(), toSink(func(_ string, _ int32, _ int64, r *batch.Record) error {
+			got = append(got, r.Timestamp)
+			return nil
+		}))
+		if err != nil || !slices.Equal(got, []int64{10, 20, 30}) {
+			t.Errorf("expected all three records, found those of the times %v: %v", got, err)
+		}
+	})
+}
+
+// Else a store that hangs would end a replay only after two minutes.
+func TestAReadThatTimesOutWithAnEarlierGetIsNotTriedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLiving(t)
+		keys := l.segmentsAt(10)
+		store := faulty.New(l.store, 1)
+		l.store = store
+		run := l.several(Options{From: Always, To: Forever}, "events")
+		defer run[0].reader.Close()
+
+		topics, err := run.begin(t.Context())
+		l.must(err)
+		p := topics[0][0]
+		l.must(p.r.reader.Warm(t.Context(), p.p.Manifest))
+		store.SetObject(keys[0], faulty.Ailment{Hangs: true})
+
+		began := time.Now()
+		go func() { _, _ = p.r.reader.Read(t.Context(), p.request()) }()
+		<-time.After(30 * time.Second)
+
+		if _, err := p.readPatiently(t.Context()); err == nil || time.Since(began) > 65*time.Second {
+			t.Errorf("expected an error after a minute, found %v after %v", err, time.Since(began))
+		}
+	})
+}
+
 func TestTheWaitForAHangingSegmentDoesNotGrowWithThePartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const partitions = 10 * atOnce
