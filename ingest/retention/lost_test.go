@@ -137,13 +137,14 @@ func TestALateRecordDoesNotAgeWhatIsLost(t *testing.T) {
 		segments, early int // The first segment is lost once there are early ones.
 		run, inTail     bool
 		undated, ahead  bool
+		timeKnown       bool
 	}{
 		"a new segment":                      {segments: 2, early: 2},
 		"a new segment, before the tail":     {segments: 1, early: 1, inTail: true},
 		"a new segment without times":        {segments: 2, early: 2, undated: true},
 		"a new segment, far ahead":           {segments: 2, early: 2, ahead: true},
 		"a segment that its run lacks":       {segments: 9, early: 1},
-		"a segment that its run has":         {segments: 9, early: 9},
+		"a segment that its run has":         {segments: 9, early: 9, timeKnown: true},
 		"a directory run and its other copy": {segments: 9, early: 9, run: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -184,13 +185,20 @@ func TestALateRecordDoesNotAgeWhatIsLost(t *testing.T) {
 				expired = 0
 			}
 
+			// A lost record may have a timestamp up to a day after it was stored.
+			soon := int64(0)
+			if c.timeKnown {
+				soon = v.HW
+			}
+
 			for why, e := range map[string]struct {
 				limits      Limits
 				later, want int64
 			}{
-				"now":     {w.limits[k.Topic], 0, 0},
-				"later":   {w.limits[k.Topic], ms(9 * day), expired},
-				"by size": {Limits{Age: ms(7 * day), Ahead: -1}, 0, v.HW},
+				"now":      {w.limits[k.Topic], 0, 0},
+				"too soon": {w.limits[k.Topic], ms(7*day) + aheadMax/2, soon},
+				"later":    {w.limits[k.Topic], ms(9 * day), expired},
+				"by size":  {Limits{Age: ms(7 * day), Ahead: -1}, 0, v.HW},
 			} {
 				l := look{store: reader, limits: e.limits, now: w.unix() + e.later, view: &v}
 				if err := l.run(t.Context()); err != nil || l.start != e.want {
