@@ -13,6 +13,7 @@ import (
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 	"thermocline/tiering/tieringtest"
 	"thermocline/wal/batch"
@@ -91,6 +92,30 @@ func TestLostSegmentsOfOlderRunsGetTheirTimes(t *testing.T) {
 		}
 		if found, err := lookUp(1002); !errors.Is(err, object.ErrNotFound) {
 			t.Errorf("expected an error for the lost record's time, found %+v: %v", found, err)
+		}
+	})
+}
+
+// A run that is too large to be written again gets an inner one above it, which lacks the timestamps too.
+func TestAnInnerRunIsNotWrittenAgainForLostTimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shard, store := tieringtest.New(1), memory.New(memory.Options{})
+		sealer, _ := lackingASegment(t, shard, store, io.Discard)
+		if err := sealer.ForgetLostTimes(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		sealer.Stop()
+
+		// Without a delay, the clock would stand still during an endless row of runs.
+		slow := faulty.New(store, 1)
+		slow.SetLink(faulty.Link{FirstByte: time.Second})
+
+		tooFew := shard.Manifest().Runs[0].Size - 1
+		sealer = start(t, tiering.Options{Cluster: "c", Shard: 1, Term: 2, Source: shard, Committer: shard, Store: slow, RunBytes: tooFew})
+
+		<-time.After(time.Hour / 2)
+		if n := sealer.Stats().Runs; n != 1 {
+			t.Errorf("expected one inner run, found %d", n)
 		}
 	})
 }
