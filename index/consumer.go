@@ -13,6 +13,8 @@ const (
 	unknownTime = math.MinInt64
 	// absentKept is how long a partition that a consumer no longer fetches is remembered.
 	absentKept = 10 * time.Second
+	// restCounted is the most that the time between two fetches adds to a partition's absence.
+	restCounted = patience / 4
 	// absentDistrust is how long absent partitions hold nothing back, after one has done so in vain.
 	absentDistrust = 10 * patience
 	// retryExcuse is how long a partition holds nothing back after the last of many tries. After a longer pause it is absent.
@@ -40,6 +42,10 @@ type consumer struct {
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
 	absent        []*member
 	trustAbsentAt time.Time
+	// fetching is the clock of absences, as of the last fetch. It stands still while the consumer rests: librdkafka
+	// makes no fetch for seconds while its queue is full, and then brings its partitions back one after the other.
+	fetching  time.Duration
+	lastFetch time.Time
 	// together tells that a fetch has had several partitions. Who asks for each alone waits for no others after its first second.
 	together bool
 }
@@ -61,9 +67,10 @@ func (r *FetchRead) memberKey() memberKey {
 // member is one partition of a consumer.
 type member struct {
 	stream
-	// fetch is the last one that has named it, at the time seen.
-	fetch uint64
-	seen  time.Time
+	// fetch is the last one that has named it, at the time seen, and with the consumer's clock at fetching.
+	fetch    uint64
+	seen     time.Time
+	fetching time.Duration
 	// company is the same for partitions that have been in a fetch together. Several consumers may share a connection.
 	company uint64
 	// drift is its MaxDrift in milliseconds. more tells that the store has records at next.
@@ -125,6 +132,8 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	}
 
 	c.fetches++
+	c.fetching += min(now.Sub(c.lastFetch), restCounted)
+	c.lastFetch = now
 	c.together = c.together || len(reads) > 1
 	members := make([]*member, len(reads))
 
@@ -137,7 +146,7 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 		}
 
 		if m.fetch != c.fetches {
-			m.fetch, m.seen = c.fetches, now
+			m.fetch, m.seen, m.fetching = c.fetches, now, c.fetching
 			m.enter(&reads[i], now)
 			members[i] = m
 		}
@@ -220,7 +229,7 @@ func excuseRetries(members []*member, heldLong bool, now time.Time) {
 // findAbsent lists the partitions that have just left the fetch. One that stays away for long is paused or belongs
 // to another consumer. If others are held back then, the application may be waiting for those, and will pause more.
 func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
-	stayedAway := func(m *member) bool { return m.fetch != c.fetches && now.Sub(m.seen) >= patience }
+	stayedAway := func(m *member) bool { return m.fetch != c.fetches && c.awayFor(m, now) >= patience }
 	if othersHeld && slices.ContainsFunc(c.absent, stayedAway) {
 		c.trustAbsentAt = now.Add(absentDistrust)
 	}
@@ -229,12 +238,21 @@ func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
 	for key, m := range c.members {
 		switch {
 		case m.fetch == c.fetches:
-		case now.Sub(m.seen) > absentKept:
+		case c.awayFor(m, now) > absentKept:
 			delete(c.members, key)
 		case m.company == company && m.more && m.drift > 0 && !stayedAway(m) && m.seen.After(c.trustAbsentAt):
 			c.absent = append(c.absent, m)
 		}
 	}
+}
+
+// awayFor returns how long fetches have lacked a partition. Rests count for one that is tried again and
+// again, or it could hold the others back for ever by coming now and then.
+func (c *consumer) awayFor(m *member, now time.Time) time.Duration {
+	if m.retry.repeated {
+		return now.Sub(m.seen)
+	}
+	return c.fetching - m.fetching
 }
 
 // slowest returns the earliest time at which a partition with a drift stands.
