@@ -142,7 +142,7 @@ func (g *gatherer) step(ctx context.Context) (bool, error) {
 		}
 		g.nextLoose = now.Add(looseEvery)
 	}
-	if err := g.lookForDead(ctx); err != nil {
+	if err := g.lookForDead(ctx, g.o.GatherDelay); err != nil {
 		return false, err
 	}
 	g.nextLook = now.Add(lookEvery)
@@ -156,8 +156,8 @@ func (b *runBuilder) wantsGathering(r *format.RunRow) bool {
 
 // lookForDead finds the runs that something has died of since the last time: fences
 // tell where each partition begins in each page. Runs of which nothing is left cost no
-// look at their pages.
-func (g *gatherer) lookForDead(ctx context.Context) error {
+// look at their pages. What lives in runs younger than the delay is left for the next time.
+func (g *gatherer) lookForDead(ctx context.Context, delay time.Duration) error {
 	m := g.o.Source.Manifest()
 	current, err := g.currentFences(ctx, m)
 	if err != nil {
@@ -181,6 +181,7 @@ func (g *gatherer) lookForDead(ctx context.Context) error {
 		}
 		alive[e.Segment]++
 	}
+	old := g.young.leaveOut(m.Runs, g.o.Now(), delay)
 	known := g.dead
 	g.dead = map[string]int{}
 	g.dir.gathered.keep(m.Runs)
@@ -189,6 +190,9 @@ func (g *gatherer) lookForDead(ctx context.Context) error {
 		id := format.SegmentID(r.ID)
 		g.dead[r.Key] = known[r.Key]
 		if dead[id] == 0 || dead[id]-known[r.Key] <= (dead[id]+alive[id])/lookShare {
+			continue
+		}
+		if alive[id] > 0 && !slices.ContainsFunc(old, func(o format.RunRow) bool { return o.ID == r.ID }) {
 			continue
 		}
 		g.dead[r.Key] = dead[id]

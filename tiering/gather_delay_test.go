@@ -32,3 +32,30 @@ func TestAnIdleShardIsGatheredAfterTheDelay(t *testing.T) {
 		}
 	})
 }
+
+// One partition with a short retention must not send the consumers of its neighbours to the store.
+func TestDeadRecordsWaitForTheDelayBesideLiveOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := tieringtest.New(1)
+		o := gathering(s, memory.New(memory.Options{}))
+		o.GatherDelay, o.Tick = 30*time.Minute, time.Minute
+
+		sealer := start(t, o)
+		settle(t, sealer)
+		<-time.After(50 * time.Minute)
+		roll(t, s, sealer, rand.New(rand.NewSource(1)), 16, 4)
+		settle(t, sealer)
+		s.Delete(1)
+		s.Delete(2)
+
+		<-time.After(20 * time.Minute)
+		if moved := sealer.Stats().GatheredBytes; moved > 0 {
+			t.Fatalf("expected the hourly look to leave the young runs alone, found %d bytes moved", moved)
+		}
+
+		<-time.After(time.Hour)
+		if sealer.Stats().GatheredBytes == 0 {
+			t.Error("expected the next look to move what lives, found nothing moved")
+		}
+	})
+}

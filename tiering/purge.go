@@ -60,7 +60,7 @@ func (g *gatherer) purge(ctx context.Context, after format.SegmentID) (format.Se
 		var err error
 		switch {
 		case i < 0: // runs that cannot be read go once all of them is dead
-			err = g.lookForDead(ctx)
+			err = g.lookForDead(ctx, 0)
 		case runs[i].Key != "":
 			err = g.gatherAll(ctx, &runs[i], true)
 		}
