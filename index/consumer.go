@@ -45,7 +45,7 @@ type consumer struct {
 	// fetching is the clock of absences, as of the last fetch. It stands still while the consumer rests: librdkafka
 	// makes no fetch for seconds while its queue is full, and then brings its partitions back one after the other.
 	fetching  time.Duration
-	lastFetch time.Time
+	fetchedAt time.Time
 	// together tells that a fetch has had several partitions. Who asks for each alone waits for no others after its first second.
 	together bool
 }
@@ -67,10 +67,7 @@ func (r *FetchRead) memberKey() memberKey {
 // member is one partition of a consumer.
 type member struct {
 	stream
-	// fetch is the last one that has named it, at the time seen, and with the consumer's clock at fetching.
-	fetch    uint64
-	seen     time.Time
-	fetching time.Duration
+	seen lastFetch
 	// company is the same for partitions that have been in a fetch together. Several consumers may share a connection.
 	company uint64
 	// drift is its MaxDrift in milliseconds. more tells that the store has records at next.
@@ -99,6 +96,14 @@ type member struct {
 	waitingSince time.Time
 	failure      error
 	retryAt      time.Time
+}
+
+// lastFetch is the last fetch that has named a partition.
+type lastFetch struct {
+	number uint64
+	at     time.Time
+	// fetching is what the consumer's clock of absences showed then.
+	fetching time.Duration
 }
 
 // pieceSeen is where a piece lies, and its size.
@@ -132,8 +137,8 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	}
 
 	c.fetches++
-	c.fetching += min(now.Sub(c.lastFetch), restCounted)
-	c.lastFetch = now
+	c.fetching += min(now.Sub(c.fetchedAt), restCounted)
+	c.fetchedAt = now
 	c.together = c.together || len(reads) > 1
 	members := make([]*member, len(reads))
 
@@ -145,8 +150,8 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 			c.members[key] = m
 		}
 
-		if m.fetch != c.fetches {
-			m.fetch, m.seen, m.fetching = c.fetches, now, c.fetching
+		if m.seen.number != c.fetches {
+			m.seen = lastFetch{number: c.fetches, at: now, fetching: c.fetching}
 			m.enter(&reads[i], now)
 			members[i] = m
 		}
@@ -188,7 +193,7 @@ func (c *consumer) unite(members []*member) uint64 {
 // replays tells whether a partition with a drift is under way.
 func (c *consumer) replays(now time.Time) bool {
 	for _, m := range c.members {
-		if m.drift > 0 && m.more && now.Sub(m.seen) <= absentKept {
+		if m.drift > 0 && m.more && now.Sub(m.seen.at) <= absentKept {
 			return true
 		}
 	}
@@ -229,7 +234,7 @@ func excuseRetries(members []*member, heldLong bool, now time.Time) {
 // findAbsent lists the partitions that have just left the fetch. One that stays away for long is paused or belongs
 // to another consumer. If others are held back then, the application may be waiting for those, and will pause more.
 func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
-	stayedAway := func(m *member) bool { return m.fetch != c.fetches && c.awayFor(m, now) >= patience }
+	stayedAway := func(m *member) bool { return m.seen.number != c.fetches && c.awayFor(m, now) >= patience }
 	if othersHeld && slices.ContainsFunc(c.absent, stayedAway) {
 		c.trustAbsentAt = now.Add(absentDistrust)
 	}
@@ -237,10 +242,10 @@ func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
 	c.absent = nil
 	for key, m := range c.members {
 		switch {
-		case m.fetch == c.fetches:
+		case m.seen.number == c.fetches:
 		case c.awayFor(m, now) > absentKept:
 			delete(c.members, key)
-		case m.company == company && m.more && m.drift > 0 && !stayedAway(m) && m.seen.After(c.trustAbsentAt):
+		case m.company == company && m.more && m.drift > 0 && !stayedAway(m) && m.seen.at.After(c.trustAbsentAt):
 			c.absent = append(c.absent, m)
 		}
 	}
@@ -250,9 +255,9 @@ func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
 // again, or it could hold the others back for ever by coming now and then.
 func (c *consumer) awayFor(m *member, now time.Time) time.Duration {
 	if m.retry.repeated {
-		return now.Sub(m.seen)
+		return now.Sub(m.seen.at)
 	}
-	return c.fetching - m.fetching
+	return c.fetching - m.seen.fetching
 }
 
 // slowest returns the earliest time at which a partition with a drift stands.
