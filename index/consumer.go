@@ -12,13 +12,17 @@ const (
 	// unknownTime is before every timestamp.
 	unknownTime = math.MinInt64
 	// absentKept is how long a partition that a consumer no longer fetches is remembered.
-	absentKept = 10 * time.Second
-	// restCounted is the most that the time between two fetches adds to a partition's absence.
+	absentKept = time.Minute
+	// replayOver is how long after its last fetch a replay counts as given up.
+	replayOver = 10 * time.Second
+	// restCounted is the most that the time between two fetches adds to consumer.held.
 	restCounted = patience / 4
 	// absentDistrust is how long absent partitions hold nothing back, after one has done so in vain.
 	absentDistrust = 10 * patience
 	// retryExcuse is how long a partition holds nothing back after the last of many tries. After a longer pause it is absent.
 	retryExcuse = 5 * time.Second
+	// retryFetches is how many fetches belong to one try: that which goes back, and those by which the client reads ahead.
+	retryFetches = 3
 	// jumpTurns is by how many of its turns a partition may jump ahead and keep its read-ahead. The
 	// members of a share group read in between each other.
 	jumpTurns = 64
@@ -42,9 +46,9 @@ type consumer struct {
 	// for a moment such a partition still holds back the others, or they would run away meanwhile.
 	absent        []*member
 	trustAbsentAt time.Time
-	// fetching is the clock of absences, as of the last fetch. It stands still while the consumer rests: librdkafka
-	// makes no fetch for seconds while its queue is full, and then brings its partitions back one after the other.
-	fetching  time.Duration
+	// held is the clock of absences. It runs only while a partition is held back, and hardly while the consumer rests:
+	// librdkafka makes no fetch for seconds while its queue is full, and then brings its partitions back one after the other.
+	held      time.Duration
 	fetchedAt time.Time
 	// together tells that a fetch has had several partitions. Who asks for each alone waits for no others after its first second.
 	together bool
@@ -102,8 +106,9 @@ type member struct {
 type lastFetch struct {
 	number uint64
 	at     time.Time
-	// fetching is what the consumer's clock of absences showed then.
-	fetching time.Duration
+	// held is what consumer.held showed then. A retry leaves it as it is, or a
+	// partition that is tried alone again and again would hold the others back for ever.
+	held time.Duration
 }
 
 // pieceSeen is where a piece lies, and its size.
@@ -120,6 +125,8 @@ type retry struct {
 	from, to int64
 	// repeated tells that the current fetch goes back that far once more.
 	repeated bool
+	// fetchesLeft counts down the fetches of the current try.
+	fetchesLeft int
 	// excusedUntil is set once others have waited long for it.
 	excusedUntil time.Time
 	// afterSparse tells that its last turn has ended with a batch that has fewer records than offsets.
@@ -137,8 +144,6 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	}
 
 	c.fetches++
-	c.fetching += min(now.Sub(c.fetchedAt), restCounted)
-	c.fetchedAt = now
 	c.together = c.together || len(reads) > 1
 	members := make([]*member, len(reads))
 
@@ -151,16 +156,31 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 		}
 
 		if m.seen.number != c.fetches {
-			m.seen = lastFetch{number: c.fetches, at: now, fetching: c.fetching}
+			m.seen.number, m.seen.at = c.fetches, now
 			m.enter(&reads[i], now)
 			members[i] = m
 		}
 	}
 
 	held := heldFor(members, now)
+	c.advanceHeld(members, held > 0, now)
 	c.findAbsent(c.unite(members), held > 0, now)
 	excuseRetries(members, held >= patience, now)
 	return members
+}
+
+// advanceHeld moves the clock of absences, and ends the absence of the partitions in a fetch.
+func (c *consumer) advanceHeld(members []*member, anyHeld bool, now time.Time) {
+	if anyHeld {
+		c.held += min(now.Sub(c.fetchedAt), restCounted)
+	}
+	c.fetchedAt = now
+
+	for _, m := range members {
+		if m != nil && m.retry.fetchesLeft == 0 {
+			m.seen.held = c.held
+		}
+	}
 }
 
 // unite makes one company, the oldest, of those that meet in a fetch, and returns that.
@@ -193,7 +213,7 @@ func (c *consumer) unite(members []*member) uint64 {
 // replays tells whether a partition with a drift is under way.
 func (c *consumer) replays(now time.Time) bool {
 	for _, m := range c.members {
-		if m.drift > 0 && m.more && now.Sub(m.seen.at) <= absentKept {
+		if m.drift > 0 && m.more && now.Sub(m.seen.at) <= replayOver {
 			return true
 		}
 	}
@@ -234,7 +254,7 @@ func excuseRetries(members []*member, heldLong bool, now time.Time) {
 // findAbsent lists the partitions that have just left the fetch. One that stays away for long is paused or belongs
 // to another consumer. If others are held back then, the application may be waiting for those, and will pause more.
 func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
-	stayedAway := func(m *member) bool { return m.seen.number != c.fetches && c.awayFor(m, now) >= patience }
+	stayedAway := func(m *member) bool { return m.seen.number != c.fetches && c.held-m.seen.held >= patience }
 	if othersHeld && slices.ContainsFunc(c.absent, stayedAway) {
 		c.trustAbsentAt = now.Add(absentDistrust)
 	}
@@ -243,21 +263,12 @@ func (c *consumer) findAbsent(company uint64, othersHeld bool, now time.Time) {
 	for key, m := range c.members {
 		switch {
 		case m.seen.number == c.fetches:
-		case c.awayFor(m, now) > absentKept:
+		case now.Sub(m.seen.at) > absentKept:
 			delete(c.members, key)
 		case m.company == company && m.more && m.drift > 0 && !stayedAway(m) && m.seen.at.After(c.trustAbsentAt):
 			c.absent = append(c.absent, m)
 		}
 	}
-}
-
-// awayFor returns how long fetches have lacked a partition. Rests count for one that is tried again and
-// again, or it could hold the others back for ever by coming now and then.
-func (c *consumer) awayFor(m *member, now time.Time) time.Duration {
-	if m.retry.repeated {
-		return now.Sub(m.seen.at)
-	}
-	return c.fetching - m.seen.fetching
 }
 
 // slowest returns the earliest time at which a partition with a drift stands.
@@ -299,6 +310,10 @@ func (m *member) enter(req *FetchRead, now time.Time) {
 // follow takes the offset of a fetch, and that at which the last turn has ended.
 func (r *retry) follow(offset, next int64) {
 	r.repeated = offset < next && r.to > 0 && offset <= r.from
+	r.fetchesLeft = max(r.fetchesLeft-1, 0)
+	if r.repeated {
+		r.fetchesLeft = retryFetches
+	}
 
 	switch {
 	case offset >= next:
