@@ -211,7 +211,10 @@ func (r *read) attempt(ctx context.Context, touch func()) error {
 	}
 	defer resp.Body.Close()
 	first, total, err := parseRange(resp)
-	if err != nil || first != from {
+	if err == nil && first != from {
+		err = text("it begins elsewhere")
+	}
+	if err != nil {
 		return object.NewError("get", r.key, object.ErrRefused, fmt.Errorf("asked for bytes from %d on, got the range %q: %w", from, resp.Range, err))
 	}
 	r.etag = resp.ETag
