@@ -25,6 +25,19 @@ func TestARestOfTheConsumerIsNoAbsenceOfItsPartitions(t *testing.T) {
 	}
 }
 
+func TestAnAbsentPartitionIsForgottenAfterAMinute(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStepper(t, minutes(100), minutes(100))
+		s.step(0, 50)
+
+		for fetch, want := range []bool{false, false, true} {
+			if <-time.After(29 * time.Second); s.step(leftOut, 50) != want {
+				t.Errorf("fetch %d: expected records: %v", fetch, want)
+			}
+		}
+	})
+}
+
 // Nobody waits for the first partition while the second reads up to the drift.
 func TestAnAbsenceCountsOnlyWhileAPartitionIsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -36,7 +49,7 @@ func TestAnAbsenceCountsOnlyWhileAPartitionIsHeld(t *testing.T) {
 				t.Fatalf("offset %d is within the drift, and has not come", offset)
 			}
 		}
-		if <-time.After(time.Second); s.step(leftOut, 10) {
+		if <-time.After(time.Second); s.step(leftOut, 7) {
 			t.Error("the second partition has got records beyond the drift")
 		}
 	})
