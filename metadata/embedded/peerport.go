@@ -1,10 +1,13 @@
 package embedded
 
 import (
+	"errors"
 	"io"
 	"log"
 	"net"
 	"net/http"
+	"syscall"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.etcd.io/etcd/server/v3/embed"
@@ -26,7 +29,25 @@ func takePeers(ec *embed.Config) (net.Listener, error) {
 		o.ListenConfig.Control = boundUnacknowledged
 		o.ListenConfig.SetMultipathTCP(false) // Go's default kind of socket refuses that bound.
 	}
-	return transport.NewListenerWithOpts(public, "http", timeouts, bounded)
+	return listenWhenFree(func() (net.Listener, error) {
+		return transport.NewListenerWithOpts(public, "http", timeouts, bounded)
+	})
+}
+
+// portRelease is how long the port for members may still be in use after it was closed.
+const portRelease = 2 * time.Second
+
+// listenWhenFree opens the port for members, which a start closes and opens again at once. The old socket can
+// outlive its Close: in a child process between fork and exec, or in a server that had not begun to serve.
+func listenWhenFree(listen func() (net.Listener, error)) (net.Listener, error) {
+	deadline := time.Now().Add(portRelease)
+	for {
+		listener, err := listen()
+		if !errors.Is(err, syscall.EADDRINUSE) || time.Now().After(deadline) {
+			return listener, err
+		}
+		time.Sleep(lookAgain)
+	}
 }
 
 // servePeers answers the other members with etcd's handler, until the front closes.

@@ -162,7 +162,7 @@ func get(ctx context.Context, client *http.Client, url string, into any) (cluste
 
 // present answers the other members on the peer address, until it is closed.
 func (c *Config) present(blank bool, index uint64) (io.Closer, error) {
-	l, err := net.Listen("tcp", c.PeerAddr)
+	l, err := listenWhenFree(func() (net.Listener, error) { return net.Listen("tcp", c.PeerAddr) })
 	if err != nil {
 		return nil, fmt.Errorf("etcd: the address for the other members: %w", err)
 	}
