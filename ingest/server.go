@@ -80,7 +80,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	s.fetch = fetch.New(fetch.Options{
 		Partitions: p.Partitions, Leaders: cfg.Leaders, Wire: s.wire, Conn: func(r *wire.Request) *fetch.Conn { return &clientOf(r).fetch },
 		MaxBytes: cfg.FetchMaxBytes, Sessions: cfg.FetchSessions, HotMemory: cfg.FetchMemory, ColdMemory: cfg.ColdMemory, ColdPace: cfg.ColdPace,
-		Logger: cfg.Logger, Tracer: cfg.Tracer, Now: cfg.Now,
+		Visits: cfg.Visits, Logger: cfg.Logger, Tracer: cfg.Tracer, Now: cfg.Now,
 	})
 	s.configs = &configHandler{p, s.settings, cluster}
 	s.logs = &logHandler{p, s.settings, s.configs}

@@ -103,6 +103,7 @@ type Broker struct {
 	instruments
 	// leaders are set with role: reader, where there is neither dir, writer nor peers.
 	leaders  *reader.Leaders
+	visits   reader.Visits
 	replacer *replacement.Replacer
 	coordinators
 

@@ -86,6 +86,7 @@ func (b *Broker) ingestConfig() ingest.Config {
 	c.ReplicationFactor = int16(b.cfg.ReplicationFactor) // 0: as many as the shards have by then
 	c.ColdPace, c.OtherColdBytes = b.reader.Pace(), &b.upkeep.Tables.Stats.Paced
 	c.StoreName = b.uploads.String()
+	c.Visits = &b.visits
 	c.Logger, c.Tracer = b.log, b.tracer
 	if h, ok := b.log.Handler().(Leveled); ok {
 		c.LogLevel = h.LevelVar()

@@ -85,6 +85,7 @@ func (b *Broker) findCluster(ctx context.Context) (string, error) {
 // answers are what this broker tells readers of the shards that it leads.
 func (b *Broker) answers() *reader.Answers {
 	return &reader.Answers{
+		Visits: &b.visits,
 		Led: func(id metadata.ShardID) (reader.State, bool) {
 			r, ok := b.replicas.Get(id)
 			if !ok || !r.Leadership().Ready {

@@ -15,6 +15,8 @@ func (b *Broker) routes(leases *lease.Holder) []transport.Route {
 	return []transport.Route{
 		{Kind: transport.KindReaderV1, Line: serveReader},
 		{Kind: transport.KindReaderV2, Line: serveReader},
+		{Kind: transport.KindReaderV3, Line: serveReader},
+		{Kind: transport.KindReaderV4, Line: serveReader},
 		{Kind: transport.KindRepair, Line: func(_ uint64, request []byte) ([]byte, bool) {
 			return b.writer.repairer.Answer(b.ctx, request)
 		}},

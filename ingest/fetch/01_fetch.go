@@ -74,6 +74,7 @@ func (h *Handler) serve(req *request, selected selection) {
 		planned, held, poll = h.gather(req, selected)
 	}
 	traceLoad(req.wire.Span, selected, planned.results)
+	h.noteRefusals(planned.results)
 
 	resp := h.respond(req, selected.sessionID(), planned.results)
 	out := h.encode(req, &resp)

@@ -10,16 +10,19 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/internal/backend"
+	"thermocline/ingest/reader"
 	"thermocline/ingest/wire"
 	"thermocline/wal/trace"
 )
 
-// Options configure a Handler. All are required but Leaders and Tracer.
+// Options configure a Handler. All are required but Leaders, Visits and Tracer.
 type Options struct {
 	Partitions *backend.Partitions
 	// Leaders is set on a reader, which has no replicas.
 	Leaders Leaders
-	Wire    *wire.Server
+	// Visits are the fetches that readers report.
+	Visits *reader.Visits
+	Wire   *wire.Server
 	// Conn returns the state of a request's connection.
 	Conn func(*wire.Request) *Conn
 
@@ -81,6 +84,10 @@ type Handler struct {
 
 // New returns a handler.
 func New(o Options) *Handler {
+	if o.Visits == nil {
+		o.Visits = new(reader.Visits)
+	}
+
 	h := &Handler{
 		o:              o,
 		sessions:       newSessionCache(o.Sessions),

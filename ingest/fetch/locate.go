@@ -166,6 +166,11 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		if req.committed {
 			place.From = max(p.offset, 0)
 		}
+		if hasDrift(topic) {
+			place.Offset = p.offset
+			place.Visit = !h.o.Visits.Refused(t.Key, p.offset, req.began)
+		}
+
 		asked = append(asked, p)
 		places = append(places, place)
 	}
@@ -174,6 +179,21 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		report.views[asked[i]] = v
 	}
 	return report
+}
+
+// noteRefusals remembers the partitions with a drift that a reader does not serve.
+func (h *Handler) noteRefusals(results []result) {
+	if h.o.Leaders == nil {
+		return
+	}
+
+	now := time.Now()
+	for i := range results {
+		res := &results[i]
+		if res.needsAction() && res.target.Topic != nil && hasDrift(res.target.Topic) {
+			h.o.Visits.Refuse(res.target.Key, res.request.offset, now)
+		}
+	}
 }
 
 func (r leaderReport) stale() bool { return r.views != nil && time.Since(r.asked) > maxReportAge }

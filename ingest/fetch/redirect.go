@@ -6,19 +6,22 @@ import (
 
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/reader"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 )
 
 // router sends consumers to a broker in their own rack (KIP-392), for one pass.
 type router struct {
 	cluster backend.Cluster
+	visits  *reader.Visits
 	req     *request
 	// live lists the brokers once for all partitions. It is nil if the consumer cannot be redirected.
 	live []metadata.Broker
 }
 
-func newRouter(cluster backend.Cluster, req *request) router {
-	r := router{cluster: cluster, req: req}
+func newRouter(cluster backend.Cluster, visits *reader.Visits, req *request) router {
+	r := router{cluster: cluster, visits: visits, req: req}
 	if req.rack != "" && req.version >= followerVersion {
 		r.live = cluster.Brokers()
 	}
@@ -34,17 +37,15 @@ func (r *router) redirect(loc *location, cold, leads bool) int32 {
 	}
 
 	history := &r.req.conn.redirects
-	reader, hasReader := metadata.BrokerID(0), false
+	owner, hasReader := metadata.BrokerID(0), false
 	if cold {
-		reader, hasReader = r.readerOf(loc)
+		owner, hasReader = r.readerOf(loc)
 	} else {
 		history.forget(loc.Key)
 	}
 
-	if hasReader && r.cluster.SendsTo(reader) {
-		if history.allow(loc.Key, loc.request.offset, int32(reader), r.req.began, redirectRepeat) {
-			return int32(reader)
-		}
+	if hasReader && r.cluster.SendsTo(owner) && r.sendToReader(loc, owner) {
+		return int32(owner)
 	}
 
 	if !leads {
@@ -54,12 +55,29 @@ func (r *router) redirect(loc *location, cold, leads bool) int32 {
 	// A follower may lack the store, so a consumer that comes back for the same cold records is
 	// served here. Where the rack has a reader, the history is about that one.
 	if follower >= 0 && cold && !hasReader {
-		if !history.allow(loc.Key, loc.request.offset, follower, r.req.began, 0) {
+		if !history.allow(loc.Key, loc.request.offset, follower, r.req.began, evidence{}) {
 			return -1
 		}
 	}
 	return follower
 }
+
+// sendToReader tells whether the consumer is sent to the partition's reader, and expects it there if so.
+func (r *router) sendToReader(loc *location, owner metadata.BrokerID) bool {
+	offset := loc.request.offset
+	known := evidence{repeat: redirectRepeat, drift: hasDrift(loc.Topic)}
+	if known.drift {
+		known.arrived = r.visits.Arrived(loc.Key, offset)
+	}
+
+	allowed := r.req.conn.redirects.allow(loc.Key, offset, int32(owner), r.req.began, known)
+	if allowed && known.drift {
+		r.visits.Expect(loc.Key, offset, r.req.began)
+	}
+	return allowed
+}
+
+func hasDrift(topic *metadata.Topic) bool { return settings.MaxDrift(topic.Config) > 0 }
 
 // followerInRack returns a follower in the consumer's rack that keeps up, or -1 if there is none
 // or this broker is in that rack itself.
@@ -130,6 +148,9 @@ func (r *router) inRack(b *metadata.Broker) bool {
 // cannot reach it. It is then served here for a while, so that it gets its records whatever is
 // wrong. The first stay is short, because new metadata comes soon.
 //
+// With a drift the offset proves nothing, and a stay would put the partition out of step. So there
+// the reader reports who has arrived.
+//
 // On a reader it remembers which reader each of the consumer's partitions belongs to.
 type redirects struct {
 	mu    sync.Mutex
@@ -147,11 +168,20 @@ type redirect struct {
 	at      time.Time     // the start of the fetch that decided
 	staying bool          // whether the consumer is served here instead
 	stay    time.Duration // for how long, before it is redirected again
+	missed  bool          // whether it has come back once without having been at the reader
 }
 
-// allow tells whether the fetch that began at the given time may be sent to a broker. A consumer
-// that comes back sooner than repeat is just sent there again.
-func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.Time, repeat time.Duration) bool {
+// evidence is what tells why a consumer has come back with the same offset.
+type evidence struct {
+	// repeat is for how long it is just sent there again.
+	repeat time.Duration
+	// drift is set if the topic has one, and arrived is when a reader has last reported a fetch from that offset.
+	drift   bool
+	arrived time.Time
+}
+
+// allow tells whether the fetch that began at the given time may be sent to a broker.
+func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.Time, why evidence) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -167,8 +197,12 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 	case last.staying:
 		next.stay = last.stay
 	case offset != last.offset: // It got records there.
-	case since < repeat && last.stay == 0:
+	case why.arrived.After(last.at): // It is held back there, or has gone back as in a rebalance.
+		next.stay = last.stay
+	case since < why.repeat && last.stay == 0:
 		return true
+	case why.drift && !last.missed && last.stay == 0: // A slow consumer may not have fetched there yet.
+		next.missed = true
 	case since < redirectMemory:
 		next.staying = true
 		next.stay = min(max(stayGrowth*last.stay, firstStay), redirectMemory)

@@ -57,17 +57,17 @@ func TestWhoComesBackIsServed(t *testing.T) {
 		{key, 900, 8, 2 * redirectMemory, true}, // as one that begins anew later does
 	} {
 		now = now.Add(step.after)
-		if got := s.allow(step.key, step.offset, step.to, now, redirectRepeat); got != step.away {
+		if got := s.allow(step.key, step.offset, step.to, now, evidence{repeat: redirectRepeat}); got != step.away {
 			t.Errorf("step %d: sent away: %v", i, got)
 		}
 	}
 	for i := range int32(2 * maxRedirects) {
-		s.allow(partition.Key{Partition: i}, 0, 7, now, redirectRepeat)
+		s.allow(partition.Key{Partition: i}, 0, 7, now, evidence{repeat: redirectRepeat})
 	}
 	if len(s.last) > maxRedirects {
 		t.Errorf("%d partitions are remembered", len(s.last))
 	}
-	if !s.allow(partition.Key{Partition: -1}, 0, 7, now.Add(redirectMemory), redirectRepeat) {
+	if !s.allow(partition.Key{Partition: -1}, 0, 7, now.Add(redirectMemory), evidence{repeat: redirectRepeat}) {
 		t.Error("nobody is sent any more once there were many")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"sync"
+	"time"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
@@ -24,6 +25,8 @@ type Answers struct {
 	Led func(metadata.ShardID) (State, bool)
 	// ProducerIDs takes a block of ids, and returns the first; false if it cannot now.
 	ProducerIDs func() (int64, bool)
+	// Visits, if set, gets the fetches that readers report.
+	Visits *Visits
 
 	mu    sync.Mutex
 	known map[metadata.ShardID]*knownManifest
@@ -57,10 +60,24 @@ func (a *Answers) To(question []byte) []byte {
 			return answer
 		}
 		for i := range shards {
+			a.noteVisits(shards[i].parts)
 			answer = appendShardAnswer(answer, a.shard(asked, &shards[i]))
 		}
 	}
 	return answer
+}
+
+func (a *Answers) noteVisits(parts []partQuestion) {
+	if a.Visits == nil {
+		return
+	}
+
+	now := time.Now()
+	for _, p := range parts {
+		if p.visit > 0 {
+			a.Visits.Arrive(p.key, int64(p.visit-1), now)
+		}
+	}
 }
 
 func (a *Answers) shard(asked byte, q *shardQuestion) *shardAnswer {

@@ -14,7 +14,7 @@
 // # Questions
 //
 // They go over a transport.Line, which proves who asks. An empty question is a sign of
-// life and has an empty answer. Others begin with two bytes: version (1 to 3) and kind.
+// life and has an empty answer. Others begin with two bytes: version (1 to 4) and kind.
 // Numbers are unsigned varints but where a size is given.
 //
 //	kind 1, bounds: number of shards, then for each:
@@ -25,6 +25,7 @@
 //	       partition
 //	       from version 2 on: 0, or one more than the offset from which on committed
 //	         records are read
+//	       from version 4 on: 0, or one more than the offset of a fetch that is reported (Visits)
 //
 //	kind 2, a block of producer ids, always of version 1: nothing more
 //

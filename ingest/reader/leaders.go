@@ -45,6 +45,17 @@ type Place struct {
 	From int64
 	// EpochBase is by how much the partition's leader epoch is above the shard's term.
 	EpochBase int32
+	// Visit has the leader told that a consumer fetches from Offset here.
+	Visit  bool
+	Offset int64
+}
+
+func (p *Place) question() partQuestion {
+	q := partQuestion{key: p.Key, from: p.From}
+	if p.Visit && p.Offset >= 0 {
+		q.visit = uint64(p.Offset) + 1
+	}
+	return q
 }
 
 // Options say how to reach the leaders.

@@ -374,7 +374,7 @@ func TestAbortedTransactions(t *testing.T) {
 	v.SetAborted(list)
 	leader.put(key, v)
 	leader.transactional.Store(true)
-	views := w.lookAt(Place{1, key, 20, 0}, Place{1, key, -1, 0})
+	views := w.lookAt(Place{Shard: 1, Key: key, From: 20}, Place{Shard: 1, Key: key, From: -1})
 	if got := views[0].Aborted(20, 50); !slices.Equal(got, list[:2]) {
 		t.Errorf("expected %v, found %v", list[:2], got)
 	}
@@ -382,19 +382,19 @@ func TestAbortedTransactions(t *testing.T) {
 		t.Errorf("found %v, which nobody has asked for", got)
 	}
 	answers := Answers{Led: func(metadata.ShardID) (State, bool) { return leader, true }}
-	question := []shardQuestion{{shard: 1, parts: []partQuestion{{key, -1}}}}
+	question := []shardQuestion{{shard: 1, parts: []partQuestion{{key, -1, 0}}}}
 	if a, err := decodeAnswer(firstVersion, answers.To(appendQuestion(nil, firstVersion, question)), question); err != nil || a[0].manifest != notLed {
 		t.Errorf("an older reader is told %+v, %v", a, err)
 	}
 
 	leader.transactional.Store(false)
 	leader.old.Store(true)
-	if v := w.lookAt(Place{1, key, 20, 0})[0]; v.HW != 80 || len(v.Aborted(0, 50)) > 0 {
+	if v := w.lookAt(Place{Shard: 1, Key: key, From: 20})[0]; v.HW != 80 || len(v.Aborted(0, 50)) > 0 {
 		t.Errorf("an older leader says %+v", v)
 	}
 	leader.old.Store(false) // it has been replaced
 	leader.transactional.Store(true)
-	if got := w.lookAt(Place{1, key, 0, 0})[0].Aborted(20, 50); len(got) != 2 {
+	if got := w.lookAt(Place{Shard: 1, Key: key, From: 0})[0].Aborted(20, 50); len(got) != 2 {
 		t.Errorf("a leader that is new again says %v", got)
 	}
 }

@@ -162,7 +162,7 @@ func (n *line) question(conn *transport.Line, asks []*ask) error {
 				at[p.Shard] = i
 				shards = append(shards, shardQuestion{shard: p.Shard, known: n.leaders.knownManifest(p.Shard)})
 			}
-			shards[i].parts = append(shards[i].parts, partQuestion{p.Key, p.From})
+			shards[i].parts = append(shards[i].parts, p.question())
 		}
 	}
 	if len(shards) == 0 {

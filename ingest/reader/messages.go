@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	// version of questions and answers; the first one knows no transactions, the second no compaction's progress.
-	version      = 3
+	// version of questions and answers; the first one knows no transactions, the second no compaction's progress,
+	// and the third no visits. Each is a kind of request in package transport, and needs a route.
+	version      = 4
 	firstVersion = 1
 	// Kinds of questions.
 	askBounds = 1
@@ -33,6 +34,8 @@ const (
 	// flagCleaned, from cleanedVersion on: the offset up to which compaction has finished follows.
 	flagCleaned    = 16
 	cleanedVersion = 3
+	// From visitVersion on, a question reports the offsets of fetches.
+	visitVersion = 4
 )
 
 var (
@@ -56,6 +59,8 @@ type shardQuestion struct {
 type partQuestion struct {
 	key  partition.Key
 	from int64
+	// visit is one more than the offset of a fetch that is reported, or 0.
+	visit uint64
 }
 
 // shardAnswer is what the shard's leader says.
@@ -88,6 +93,9 @@ func appendQuestion(dst []byte, version byte, shards []shardQuestion) []byte {
 			if version > firstVersion {
 				dst = binary.AppendUvarint(dst, uint64(p.from+1))
 			}
+			if version >= visitVersion {
+				dst = binary.AppendUvarint(dst, p.visit)
+			}
 		}
 	}
 	return dst
@@ -108,6 +116,9 @@ func decodeQuestion(version byte, b []byte) ([]shardQuestion, error) {
 			p.key.Partition, p.from = int32(d.Number(math.MaxInt32)), -1
 			if version > firstVersion {
 				p.from = int64(d.Number(math.MaxInt64)) - 1
+			}
+			if version >= visitVersion {
+				p.visit = d.Number(math.MaxInt64 + 1)
 			}
 		}
 	}

@@ -8,6 +8,8 @@ const (
 	// On a Line:
 	KindReaderV1 = 0x01 // a reader asks a leader (ingest/reader)
 	KindReaderV2 = 0x02 // the same, with transactions
+	KindReaderV3 = 0x03 // and with compaction's progress
+	KindReaderV4 = 0x04 // and with the fetches that the reader has got
 	KindRepair   = 0x80 // a copy of a damaged payload or snapshot (ingest/repair)
 	KindWitness  = 0x90 // how far the peer's shards have come (ingest/insync/witness)
 
@@ -22,7 +24,7 @@ const (
 )
 
 // The response to a request of an unknown kind, or to a malformed one, is a single byte. Readers
-// and transactions take it for the newest version that the peer speaks.
+// and transactions take it for a version that the peer speaks.
 const (
 	unknownOnLine = KindReaderV2
 	unknownOnTalk = KindTransaction

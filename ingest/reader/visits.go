@@ -1,0 +1,89 @@
+package reader
+
+import (
+	"sync"
+	"time"
+
+	"thermocline/ingest/partition"
+)
+
+// Visits tells a leader whether the consumers that it has sent to a reader have arrived. Their offsets
+// cannot tell that if the topic has a drift, since the reader holds back the partitions that are ahead.
+//
+// A consumer is known by its partition and offset, which are the same at both brokers. The zero value is ready for use.
+type Visits struct {
+	// expected and arrived are used on a leader, and refused on a reader.
+	expected, arrived, refused recentOffsets
+}
+
+// Expect notes that a consumer has been sent to a reader.
+func (v *Visits) Expect(key partition.Key, offset int64, now time.Time) {
+	v.expected.note(position{key, offset}, now)
+}
+
+// Arrive notes that a reader has reported a fetch, if that was expected.
+func (v *Visits) Arrive(key partition.Key, offset int64, now time.Time) {
+	if at := (position{key, offset}); v.expected.has(at, now) {
+		v.arrived.note(at, now)
+	}
+}
+
+// Arrived returns when a reader has last reported a fetch that was expected, or the zero time.
+func (v *Visits) Arrived(key partition.Key, offset int64) time.Time {
+	return v.arrived.last(position{key, offset})
+}
+
+// Refuse notes that this reader has sent a consumer away, or has given it an error.
+func (v *Visits) Refuse(key partition.Key, offset int64, now time.Time) {
+	v.refused.note(position{key, offset}, now)
+}
+
+// Refused tells whether that has happened lately. The reader then reports no such fetch, so that the leader serves it.
+func (v *Visits) Refused(key partition.Key, offset int64, now time.Time) bool {
+	return v.refused.has(position{key, offset}, now)
+}
+
+const (
+	// offsetsKept is how long an offset counts as recent.
+	offsetsKept = time.Minute
+	// maxOffsets is how many newer offsets may come before one is dropped early.
+	maxOffsets = 100_000
+)
+
+type position struct {
+	key    partition.Key
+	offset int64
+}
+
+// recentOffsets remembers when offsets were last noted. It drops the older of two maps as a whole.
+type recentOffsets struct {
+	mu           sync.Mutex
+	newer, older map[position]time.Time
+	newerSince   time.Time
+}
+
+func (r *recentOffsets) note(at position, now time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if len(r.newer) >= maxOffsets || now.Sub(r.newerSince) >= offsetsKept {
+		r.older = r.newer
+		r.newer = map[position]time.Time{}
+		r.newerSince = now
+	}
+	r.newer[at] = now
+}
+
+func (r *recentOffsets) last(at position) time.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if noted, found := r.newer[at]; found {
+		return noted
+	}
+	return r.older[at]
+}
+
+func (r *recentOffsets) has(at position, now time.Time) bool {
+	return now.Sub(r.last(at)) < offsetsKept
+}

@@ -1,0 +1,53 @@
+package reader
+
+import (
+	"testing"
+	"time"
+
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+)
+
+func TestOnlyTheFetchesThatWereExpectedAreKept(t *testing.T) {
+	var visits Visits
+	answers := &Answers{Visits: &visits, Led: func(metadata.ShardID) (State, bool) { return nil, false }}
+	key, other := partition.Key{Partition: 1}, partition.Key{Partition: 2}
+	report := func(version byte, place Place) {
+		answers.To(appendQuestion(nil, version, []shardQuestion{{shard: 1, parts: []partQuestion{place.question()}}}))
+	}
+
+	visits.Expect(key, 0, time.Now())
+	report(visitVersion-1, Place{Key: key, Visit: true})
+	report(version, Place{Key: key})
+	report(version, Place{Key: key, Visit: true, Offset: 1})
+	report(version, Place{Key: key, Visit: true, Offset: -1})
+	report(version, Place{Key: other, Visit: true})
+	if kept := visits.arrived.newer; len(kept) > 0 {
+		t.Fatalf("expected no arrival, found %v", kept)
+	}
+
+	report(version, Place{Key: key, Visit: true})
+	if visits.Arrived(key, 0).IsZero() {
+		t.Error("the fetch that was expected has not arrived")
+	}
+}
+
+func TestRefusalsAreKeptForAMinuteAndBounded(t *testing.T) {
+	var visits Visits
+	key, began := partition.Key{}, time.Now()
+
+	visits.Refuse(key, 0, began)
+	visits.Refuse(key, 1, began.Add(offsetsKept/2))
+	now := began.Add(offsetsKept)
+	visits.Refuse(key, 2, now)
+	if visits.Refused(key, 0, now) || !visits.Refused(key, 1, now) {
+		t.Error("expected only the refusals of the last minute")
+	}
+
+	for offset := range int64(3 * maxOffsets) {
+		visits.Refuse(key, offset, now)
+	}
+	if kept := len(visits.refused.newer) + len(visits.refused.older); kept > 2*maxOffsets {
+		t.Errorf("%d offsets are kept", kept)
+	}
+}
