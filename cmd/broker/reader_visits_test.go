@@ -24,12 +24,14 @@ type commuter struct {
 	t              *testing.T
 	topic          [16]byte
 	leader, reader *kgo.Broker
+	readerAddr     string
+	readersStore   *faulty.Store
 }
 
 const commutersReader = 9
 
-// newCommuter returns once the leader has sent it to the reader. The reader's cold reads end with storeErr.
-func newCommuter(t *testing.T, storeErr error) *commuter {
+// newCommuter returns once the leader has sent it to the reader.
+func newCommuter(t *testing.T) *commuter {
 	objects := memory.New(memory.Options{})
 	brokers, _ := together(t, metadatamemory.New(), objects)
 	admin := kadm.NewClient(client(t, brokers[0].KafkaAddr()))
@@ -61,9 +63,8 @@ func newCommuter(t *testing.T, storeErr error) *commuter {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = reader.Close() })
-	readersStore.SetHook(func(faulty.Op) error { return storeErr })
 
-	c := &commuter{t: t, topic: created.ID}
+	c := &commuter{t: t, topic: created.ID, readerAddr: reader.KafkaAddr(), readersStore: readersStore}
 	c.leader = client(t, leader.KafkaAddr()).SeedBrokers()[0]
 	c.reader = client(t, reader.KafkaAddr()).SeedBrokers()[0]
 	until(t, func() error {
@@ -77,9 +78,26 @@ func newCommuter(t *testing.T, storeErr error) *commuter {
 
 func (c *commuter) fetch(from *kgo.Broker) kmsg.FetchResponseTopicPartition {
 	c.t.Helper()
+	return c.fetchInEpoch(from, -1)
+}
+
+// fetchRecords fetches from the reader until that has sent records.
+func (c *commuter) fetchRecords(reader *kgo.Broker) {
+	c.t.Helper()
+	until(c.t, func() error {
+		if p := c.fetch(reader); len(p.RecordBatches) == 0 {
+			return fmt.Errorf("the reader has sent no records: %+v", p)
+		}
+		return nil
+	})
+}
+
+func (c *commuter) fetchInEpoch(from *kgo.Broker, epoch int32) kmsg.FetchResponseTopicPartition {
+	c.t.Helper()
 
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.PartitionMaxBytes = 1 << 20
+	p.CurrentLeaderEpoch = epoch
 	req := kmsg.NewPtrFetchRequest()
 	req.Rack, req.MaxWaitMillis, req.MinBytes = "r", 100, 1
 	req.Topics = []kmsg.FetchRequestTopic{{Topic: "t", TopicID: c.topic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
@@ -94,7 +112,13 @@ func (c *commuter) fetch(from *kgo.Broker) kmsg.FetchResponseTopicPartition {
 // A partition that is held back comes to its leader with the same offset after each rebalance. Served there, it would be out of step.
 func TestAConsumerThatHasBeenAtTheReaderIsSentThereAgain(t *testing.T) {
 	t.Parallel()
-	c := newCommuter(t, nil)
+	c := newCommuter(t)
+	c.fetchRecords(c.reader)
+
+	// After a change of leader, the reader sends it back once. That is no failure of the reader's.
+	if p := c.fetchInEpoch(c.reader, 0); p.PreferredReadReplica < 0 {
+		t.Fatalf("expected a fetch with an old epoch to be sent to the leader, found %+v", p)
+	}
 
 	// Without a report, the leader gives up after two returns that are half a second apart.
 	tick := time.NewTicker(time.Second)
@@ -111,20 +135,33 @@ func TestAConsumerThatHasBeenAtTheReaderIsSentThereAgain(t *testing.T) {
 func TestADriftKeepsNoConsumerAtAReaderThatCannotServeIt(t *testing.T) {
 	t.Parallel()
 
-	for name, arrives := range map[string]bool{"it cannot be reached": false, "it has lost the store": true} {
+	for name, visit := range map[string]func(*commuter){
+		"it cannot be reached": func(*commuter) {},
+		"its responses with records break the connection": func(c *commuter) {
+			cl := client(c.t, c.readerAddr)
+			defer cl.Close()
+			c.fetchRecords(cl.SeedBrokers()[0])
+		},
+		"it has lost the store": func(c *commuter) {
+			c.readersStore.SetHook(func(faulty.Op) error { return object.ErrNotFound })
+			c.fetch(c.reader)
+		},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := newCommuter(t, object.ErrNotFound)
+			c := newCommuter(t)
 
 			until(t, func() error {
-				if arrives {
-					c.fetch(c.reader)
-				}
-				if p := c.fetch(c.leader); len(p.RecordBatches) == 0 {
-					return fmt.Errorf("the leader has sent no records, and the consumer to %d", p.PreferredReadReplica)
-				}
-				return nil
+				visit(c)
+				return c.servedByLeader()
 			})
 		})
 	}
+}
+
+func (c *commuter) servedByLeader() error {
+	if p := c.fetch(c.leader); len(p.RecordBatches) == 0 {
+		return fmt.Errorf("the leader has sent no records, and the consumer to %d", p.PreferredReadReplica)
+	}
+	return nil
 }

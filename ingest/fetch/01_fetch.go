@@ -3,6 +3,8 @@ package fetch
 import (
 	"fmt"
 	"log/slog"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -74,7 +76,9 @@ func (h *Handler) serve(req *request, selected selection) {
 		planned, held, poll = h.gather(req, selected)
 	}
 	traceLoad(req.wire.Span, selected, planned.results)
-	h.noteRefusals(planned.results)
+	if h.o.Leaders != nil && slices.ContainsFunc(planned.results, func(res result) bool { return res.bytes > 0 }) {
+		req.conn.served.Store(new(time.Now()))
+	}
 
 	resp := h.respond(req, selected.sessionID(), planned.results)
 	out := h.encode(req, &resp)

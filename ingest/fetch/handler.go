@@ -46,6 +46,14 @@ type Conn struct {
 	number atomic.Uint64
 	// firstCold is when its first fetch of cold records began. At a reader, it is the first since it has got any.
 	firstCold atomic.Pointer[time.Time]
+	// served is when a reader has last sent it records.
+	served atomic.Pointer[time.Time]
+}
+
+// servedLately tells whether records reach the client. It would not fetch again on a connection that has lost a response.
+func (c *Conn) servedLately(now time.Time) bool {
+	served := c.served.Load()
+	return served != nil && now.Sub(*served) < redirectMemory
 }
 
 // arrivalTime is how long a consumer's partitions take to join its fetches. librdkafka adds each once it has its offset.

@@ -103,6 +103,9 @@ const (
 	// firstStay is how long a consumer is served at the wrong broker the first time. By then
 	// brokers and clients know of a new reader.
 	firstStay = 2 * time.Second
+	// inStepWait bounds a long poll while partitions with a drift are at a reader. One that returns has to wait
+	// for the end of that poll, and the reader takes it for paused after two seconds.
+	inStepWait = 500 * time.Millisecond
 	// maxReportAge is how old the leaders' report may be when a reader responds.
 	maxReportAge = time.Second
 )

@@ -152,6 +152,9 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 	var asked []*partitionRequest
 	var places []reader.Place
 
+	// The leaders do not serve a consumer whose fetches are reported, so it must be getting records here.
+	served := req.conn.servedLately(req.began)
+
 	for _, p := range selected.partitions {
 		topic, err := topics.find(p.topic)
 		if err != nil {
@@ -168,7 +171,7 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		}
 		if hasDrift(topic) {
 			place.Offset = p.offset
-			place.Visit = !h.o.Visits.Refused(t.Key, p.offset, req.began)
+			place.Visit = served && !h.o.Visits.Refused(t.Key, p.offset, req.began)
 		}
 
 		asked = append(asked, p)
@@ -179,21 +182,6 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		report.views[asked[i]] = v
 	}
 	return report
-}
-
-// noteRefusals remembers the partitions with a drift that a reader does not serve.
-func (h *Handler) noteRefusals(results []result) {
-	if h.o.Leaders == nil {
-		return
-	}
-
-	now := time.Now()
-	for i := range results {
-		res := &results[i]
-		if res.needsAction() && res.target.Topic != nil && hasDrift(res.target.Topic) {
-			h.o.Visits.Refuse(res.target.Key, res.request.offset, now)
-		}
-	}
 }
 
 func (r leaderReport) stale() bool { return r.views != nil && time.Since(r.asked) > maxReportAge }

@@ -47,6 +47,7 @@ func (r *rules) apply(loc *location, res *result, room budget, work *background)
 	case loc.request.offset < loc.view.TieredEnd:
 		ahead, err = r.fromStore(loc, res, work)
 		if err != nil && loc.Replica == nil { // Only this reader may have lost the store.
+			r.router.refuse(loc)
 			err = r.sendToLeader(loc, res)
 		}
 	default:

@@ -33,7 +33,7 @@ func (v *Visits) Arrived(key partition.Key, offset int64) time.Time {
 	return v.arrived.last(position{key, offset})
 }
 
-// Refuse notes that this reader has sent a consumer away, or has given it an error.
+// Refuse notes that this reader has sent a consumer back because it could not read the store.
 func (v *Visits) Refuse(key partition.Key, offset int64, now time.Time) {
 	v.refused.note(position{key, offset}, now)
 }
