@@ -16,10 +16,10 @@ import (
 	"thermocline/tiering/object"
 )
 
-// visitedLeaders notes whether the last request has reported its fetch.
+// visitedLeaders notes what the last request has reported of its fetch.
 type visitedLeaders struct {
 	leadersOf
-	visited atomic.Bool
+	visited atomic.Value
 }
 
 func (l *visitedLeaders) Look(ctx context.Context, places []reader.Place) []*partition.View {
@@ -40,7 +40,7 @@ func TestAReaderReportsOnlyFetchesThatItCanServe(t *testing.T) {
 	s.partitions.Replicas, s.partitions.Cold = noReplicas{}, writer.cold
 	w := dial(t, s.addr)
 
-	check := func(when string, offset int64, reported bool) {
+	check := func(when string, offset int64, reported reader.Visit) {
 		t.Helper()
 		eventually(t, fmt.Sprint(when, ": records, or a redirect"), func() bool {
 			req := fetchRequest(12, row, offset)
@@ -48,13 +48,13 @@ func TestAReaderReportsOnlyFetchesThatItCanServe(t *testing.T) {
 			p := ask[*kmsg.FetchResponse](w, req).Topics[0].Partitions[0]
 			return len(p.RecordBatches) > 0 || p.PreferredReadReplica >= 0
 		})
-		if leaders.visited.Load() != reported {
-			t.Errorf("%s: expected the fetch to be reported: %v", when, reported)
+		if found := leaders.visited.Load(); found != reported {
+			t.Errorf("%s: expected the report %v, found %v", when, reported, found)
 		}
 	}
 
-	check("before its first records", 0, false)
-	check("after them", 0, true)
+	check("before its first records", 0, reader.Arrived)
+	check("after them", 0, reader.Served)
 
 	writer.cold.Mu.Lock()
 	writer.cold.Err = object.ErrNotFound
@@ -63,7 +63,7 @@ func TestAReaderReportsOnlyFetchesThatItCanServe(t *testing.T) {
 	eventually(t, "the consumer is sent back", func() bool {
 		return ask[*kmsg.FetchResponse](w, fail).Topics[0].Partitions[0].PreferredReadReplica >= 0
 	})
-	check("after a failed read", 1, false)
+	check("after a failed read", 1, reader.NoVisit)
 }
 
 // leaderWithAReader has a reader in rack b, and a topic with a drift whose first partition is in the store.

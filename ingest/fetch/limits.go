@@ -100,6 +100,8 @@ const (
 	// redirectRepeat is for how long a consumer that comes back is just redirected again, since it
 	// is still fetching its metadata.
 	redirectRepeat = 500 * time.Millisecond
+	// firstRecordsWait takes its place for a consumer that has arrived at the reader, where its replay begins with a wait.
+	firstRecordsWait = 3 * time.Second
 	// firstStay is how long a consumer is served at the wrong broker the first time. By then
 	// brokers and clients know of a new reader.
 	firstStay = 2 * time.Second

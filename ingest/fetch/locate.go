@@ -152,8 +152,10 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 	var asked []*partitionRequest
 	var places []reader.Place
 
-	// The leaders do not serve a consumer whose fetches are reported, so it must be getting records here.
-	served := req.conn.servedLately(req.began)
+	visit := reader.Arrived
+	if req.conn.servedLately(req.began) {
+		visit = reader.Served
+	}
 
 	for _, p := range selected.partitions {
 		topic, err := topics.find(p.topic)
@@ -169,9 +171,8 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		if req.committed {
 			place.From = max(p.offset, 0)
 		}
-		if hasDrift(topic) {
-			place.Offset = p.offset
-			place.Visit = served && !h.o.Visits.Refused(t.Key, p.offset, req.began)
+		if hasDrift(topic) && !h.o.Visits.Refused(t.Key, p.offset, req.began) {
+			place.Visit, place.Offset = visit, p.offset
 		}
 
 		asked = append(asked, p)

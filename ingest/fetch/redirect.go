@@ -66,7 +66,7 @@ func (r *router) sendToReader(loc *location, owner metadata.BrokerID, leads bool
 	offset := loc.request.offset
 	known := evidence{repeat: redirectRepeat, drift: leads && hasDrift(loc.Topic)} // Readers report only to leaders.
 	if known.drift {
-		known.arrived = r.visits.Arrived(loc.Key, offset)
+		known.arrived, known.served = r.visits.Last(loc.Key, offset)
 	}
 
 	allowed := r.req.conn.redirects.allow(loc.Key, offset, int32(owner), r.req.began, known)

@@ -34,16 +34,17 @@ type redirect struct {
 	at      time.Time     // the start of the fetch that decided
 	staying bool          // whether the consumer is served here instead
 	stay    time.Duration // for how long, before it is redirected again
-	missed  bool          // whether it has come back once without having been at the reader
+	reached bool          // whether it had got records there, and so may come back once without
+	missed  bool          // whether it has done so
 }
 
 // evidence is what tells why a consumer has come back with the same offset.
 type evidence struct {
 	// repeat is for how long it is just sent there again.
 	repeat time.Duration
-	// drift is set if the topic has one, and arrived is when a reader has last reported a fetch from that offset.
-	drift   bool
-	arrived time.Time
+	// drift is set if the topic has one. Only then readers report fetches from that offset, last at these times.
+	drift           bool
+	arrived, served time.Time
 }
 
 // allow tells whether the fetch that began at the given time may be sent to a broker.
@@ -54,6 +55,11 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 	last, known := r.last[key]
 	next := redirect{offset: offset, to: to, at: began}
 
+	arrived, repeat := why.arrived.After(last.at), why.repeat
+	if arrived {
+		repeat = firstRecordsWait
+	}
+
 	switch since := began.Sub(last.at); {
 	case known && since == 0: // The same fetch plans again.
 		return !last.staying
@@ -63,11 +69,12 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 	case last.staying:
 		next.stay = last.stay
 	case offset != last.offset: // It got records there.
-	case why.arrived.After(last.at): // It is held back there, or has gone back as in a rebalance.
-		next.stay = last.stay
-	case since < why.repeat && last.stay == 0:
+		next.reached = true
+	case why.served.After(last.at): // It is held back there, or has gone back as in a rebalance.
+		next.reached, next.stay = true, last.stay
+	case since < repeat && last.stay == 0:
 		return true
-	case why.drift && !last.missed && last.stay == 0: // A slow consumer may not have fetched there yet.
+	case why.drift && (arrived || last.reached) && !last.missed && last.stay == 0: // A slow consumer fetches seldom.
 		next.missed = true
 	case since < redirectMemory:
 		next.staying = true

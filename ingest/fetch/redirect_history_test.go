@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/reader"
 )
 
 // Each fetch forgets its hot partitions. If the cold ones went with them, the consumer would be sent for ever
@@ -24,34 +25,49 @@ func TestAHotPartitionLeavesTheHistoryOfAColdOne(t *testing.T) {
 }
 
 func TestWithADriftTheReadersReportDecides(t *testing.T) {
-	var history redirects
-	now := time.Now()
-	why := evidence{repeat: redirectRepeat, drift: true}
+	const long = 10 * time.Second
+	type step struct {
+		offset int64
+		after  time.Duration
+		visit  reader.Visit
+		sent   bool
+	}
 
-	for i, step := range []struct {
-		offset        int64
-		after         time.Duration
-		arrived, sent bool
-	}{
-		{0, 0, false, true},
-		{0, 10 * time.Second, true, true},
-		{0, 10 * time.Second, true, true},
-		{0, 10 * time.Second, false, true}, // One miss is forgiven,
-		{0, 10 * time.Second, true, true},  // and again after each report,
-		{0, 10 * time.Second, false, true},
-		{0, 10 * time.Second, false, false}, // but not two in a row.
-		{5, firstStay, false, true},
-		{5, time.Second, true, true},   // It arrives, and is refused.
-		{5, time.Second, false, false}, // After a stay, no miss is forgiven,
-		{9, firstStay, false, false},   // and the next stay is longer.
+	for name, steps := range map[string][]step{
+		"it never arrives, and is served as soon as without a drift": {{0, time.Second, reader.NoVisit, false}},
+		"it returns after each empty response until its replay begins": {
+			{0, time.Second, reader.Arrived, true}, {0, time.Second, reader.Arrived, true},
+			{0, time.Second, reader.Arrived, true}, {0, time.Second, reader.Served, true},
+		},
+		"it arrives, and never gets records": {{0, long, reader.Arrived, true}, {0, long, reader.Arrived, false}},
+		"one miss is forgiven after each report, but not two": {
+			{0, long, reader.Served, true}, {0, long, reader.Served, true}, {0, long, reader.NoVisit, true},
+			{0, long, reader.Served, true}, {0, long, reader.NoVisit, true}, {0, long, reader.NoVisit, false},
+		},
+		"one miss is forgiven after records": {{5, long, reader.NoVisit, true}, {5, long, reader.NoVisit, true}, {5, long, reader.NoVisit, false}},
+		"after a stay none is, and the next stay is longer": {
+			{0, time.Second, reader.NoVisit, false}, {5, firstStay, reader.NoVisit, true}, {5, time.Second, reader.Served, true},
+			{5, time.Second, reader.NoVisit, false}, {9, firstStay, reader.NoVisit, false},
+		},
 	} {
-		if step.arrived {
-			why.arrived = now.Add(step.after / 2)
-		}
-		now = now.Add(step.after)
+		var history redirects
+		now := time.Now()
+		why := evidence{repeat: redirectRepeat, drift: true}
+		history.allow(partition.Key{}, 0, 7, now, why)
 
-		if sent := history.allow(partition.Key{}, step.offset, 7, now, why); sent != step.sent {
-			t.Errorf("step %d: sent to the reader: %v", i, sent)
+		for i, step := range steps {
+			switch at := now.Add(step.after / 2); step.visit {
+			case reader.Arrived:
+				why.arrived = at
+			case reader.Served:
+				why.served = at
+			case reader.NoVisit:
+			}
+			now = now.Add(step.after)
+
+			if sent := history.allow(partition.Key{}, step.offset, 7, now, why); sent != step.sent {
+				t.Errorf("%s: return %d: sent to the reader: %v", name, i, sent)
+			}
 		}
 	}
 }

@@ -74,9 +74,7 @@ func (a *Answers) noteVisits(parts []partQuestion) {
 
 	now := time.Now()
 	for _, p := range parts {
-		if p.visit > 0 {
-			a.Visits.Arrive(p.key, int64(p.visit-1), now)
-		}
+		a.Visits.report(position{p.key, p.offset}, p.visit, now)
 	}
 }
 

@@ -25,7 +25,7 @@
 //	       partition
 //	       from version 2 on: 0, or one more than the offset from which on committed
 //	         records are read
-//	       from version 4 on: 0, or one more than the offset of a fetch that is reported (Visits)
+//	       from version 4 on: the kind of Visit, and the offset of that fetch or 0
 //
 //	kind 2, a block of producer ids, always of version 1: nothing more
 //

@@ -46,14 +46,14 @@ type Place struct {
 	// EpochBase is by how much the partition's leader epoch is above the shard's term.
 	EpochBase int32
 	// Visit has the leader told that a consumer fetches from Offset here.
-	Visit  bool
+	Visit  Visit
 	Offset int64
 }
 
 func (p *Place) question() partQuestion {
 	q := partQuestion{key: p.Key, from: p.From}
-	if p.Visit && p.Offset >= 0 {
-		q.visit = uint64(p.Offset) + 1
+	if p.Visit != NoVisit && p.Offset >= 0 {
+		q.visit, q.offset = p.Visit, p.Offset
 	}
 	return q
 }

@@ -382,7 +382,7 @@ func TestAbortedTransactions(t *testing.T) {
 		t.Errorf("found %v, which nobody has asked for", got)
 	}
 	answers := Answers{Led: func(metadata.ShardID) (State, bool) { return leader, true }}
-	question := []shardQuestion{{shard: 1, parts: []partQuestion{{key, -1, 0}}}}
+	question := []shardQuestion{{shard: 1, parts: []partQuestion{{key, -1, NoVisit, 0}}}}
 	if a, err := decodeAnswer(firstVersion, answers.To(appendQuestion(nil, firstVersion, question)), question); err != nil || a[0].manifest != notLed {
 		t.Errorf("an older reader is told %+v, %v", a, err)
 	}

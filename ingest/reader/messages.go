@@ -59,8 +59,9 @@ type shardQuestion struct {
 type partQuestion struct {
 	key  partition.Key
 	from int64
-	// visit is one more than the offset of a fetch that is reported, or 0.
-	visit uint64
+	// visit reports a fetch from offset.
+	visit  Visit
+	offset int64
 }
 
 // shardAnswer is what the shard's leader says.
@@ -94,7 +95,7 @@ func appendQuestion(dst []byte, version byte, shards []shardQuestion) []byte {
 				dst = binary.AppendUvarint(dst, uint64(p.from+1))
 			}
 			if version >= visitVersion {
-				dst = binary.AppendUvarint(dst, p.visit)
+				dst = binary.AppendUvarint(append(dst, byte(p.visit)), uint64(p.offset))
 			}
 		}
 	}
@@ -118,7 +119,8 @@ func decodeQuestion(version byte, b []byte) ([]shardQuestion, error) {
 				p.from = int64(d.Number(math.MaxInt64)) - 1
 			}
 			if version >= visitVersion {
-				p.visit = d.Number(math.MaxInt64 + 1)
+				p.visit = Visit(d.Number(uint64(Served)))
+				p.offset = int64(d.Number(math.MaxInt64))
 			}
 		}
 	}

@@ -16,9 +16,9 @@ import (
 // sampleQuestion is of a consumer at from, which only version 2 tells.
 func sampleQuestion(from int64) []shardQuestion {
 	return []shardQuestion{
-		{shard: 1, known: digest{1, 2, 3}, parts: []partQuestion{{partition.Key{Topic: metadata.TopicID{7}, Partition: 300}, from, 0}, {partition.Key{Topic: metadata.TopicID{8}}, -1, 0}}},
+		{shard: 1, known: digest{1, 2, 3}, parts: []partQuestion{{partition.Key{Topic: metadata.TopicID{7}, Partition: 300}, from, NoVisit, 0}, {partition.Key{Topic: metadata.TopicID{8}}, -1, NoVisit, 0}}},
 		{shard: 70_000, parts: []partQuestion{}},
-		{shard: 3, parts: []partQuestion{{partition.Key{Topic: metadata.TopicID{9}, Partition: 1}, -1, 0}}},
+		{shard: 3, parts: []partQuestion{{partition.Key{Topic: metadata.TopicID{9}, Partition: 1}, -1, NoVisit, 0}}},
 	}
 }
 
@@ -47,7 +47,7 @@ func TestGoldenMessages(t *testing.T) {
 	for name, got := range map[string][]byte{
 		"question.v1": appendQuestion(nil, 1, sampleQuestion(-1)), "answer.v1": encodedAnswer(1, nil),
 		"question.v2": appendQuestion(nil, 2, sampleQuestion(1<<33)), "answer.v2": encodedAnswer(2, aborted),
-		"question.v4": appendQuestion(nil, 4, []shardQuestion{{shard: 1, parts: []partQuestion{{partition.Key{Partition: 2}, 5, 300}}}}),
+		"question.v4": appendQuestion(nil, 4, []shardQuestion{{shard: 1, parts: []partQuestion{{partition.Key{Partition: 2}, 5, Served, 300}}}}),
 	} {
 		file := filepath.Join("testdata", name)
 		golden, err := os.ReadFile(file)

@@ -55,7 +55,7 @@ func newOlderBroker(knows byte) *olderBroker {
 func (b *olderBroker) check(t *testing.T, cleanedTo int64, versions ...byte) {
 	t.Helper()
 	b.asked = nil
-	answers, err := b.line.bounds(t.Context(), nil, []shardQuestion{{shard: 1, parts: []partQuestion{{compactedKey, -1, 0}}}})
+	answers, err := b.line.bounds(t.Context(), nil, []shardQuestion{{shard: 1, parts: []partQuestion{{compactedKey, -1, NoVisit, 0}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,25 +12,44 @@ import (
 //
 // A consumer is known by its partition and offset, which are the same at both brokers. The zero value is ready for use.
 type Visits struct {
-	// expected and arrived are used on a leader, and refused on a reader.
-	expected, arrived, refused recentOffsets
+	// A reader uses refused, and a leader the others.
+	expected, arrived, served, refused recentOffsets
 }
+
+// Visit is what a reader reports of a fetch.
+type Visit byte
+
+const (
+	// NoVisit reports nothing.
+	NoVisit Visit = iota
+	// Arrived reports a fetch of a consumer that has yet to get records there.
+	Arrived
+	// Served reports a fetch of a consumer that gets records there, perhaps only of other partitions.
+	Served
+)
 
 // Expect notes that a consumer has been sent to a reader.
 func (v *Visits) Expect(key partition.Key, offset int64, now time.Time) {
 	v.expected.note(position{key, offset}, now)
 }
 
-// Arrive notes that a reader has reported a fetch, if that was expected.
-func (v *Visits) Arrive(key partition.Key, offset int64, now time.Time) {
-	if at := (position{key, offset}); v.expected.has(at, now) {
+// report takes what a reader says of a fetch, if that was expected.
+func (v *Visits) report(at position, visit Visit, now time.Time) {
+	if visit == NoVisit || !v.expected.has(at, now) {
+		return
+	}
+
+	if visit == Served {
+		v.served.note(at, now)
+	} else {
 		v.arrived.note(at, now)
 	}
 }
 
-// Arrived returns when a reader has last reported a fetch that was expected, or the zero time.
-func (v *Visits) Arrived(key partition.Key, offset int64) time.Time {
-	return v.arrived.last(position{key, offset})
+// Last returns when readers have last reported each kind of visit, or the zero time.
+func (v *Visits) Last(key partition.Key, offset int64) (arrived, served time.Time) {
+	at := position{key, offset}
+	return v.arrived.last(at), v.served.last(at)
 }
 
 // Refuse notes that this reader has sent a consumer back because it could not read the store.

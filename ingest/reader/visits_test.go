@@ -17,17 +17,22 @@ func TestOnlyTheFetchesThatWereExpectedAreKept(t *testing.T) {
 	}
 
 	visits.Expect(key, 0, time.Now())
-	report(visitVersion-1, Place{Key: key, Visit: true})
+	report(visitVersion-1, Place{Key: key, Visit: Served})
 	report(version, Place{Key: key})
-	report(version, Place{Key: key, Visit: true, Offset: 1})
-	report(version, Place{Key: key, Visit: true, Offset: -1})
-	report(version, Place{Key: other, Visit: true})
-	if kept := visits.arrived.newer; len(kept) > 0 {
+	report(version, Place{Key: key, Visit: Served, Offset: 1})
+	report(version, Place{Key: key, Visit: Served, Offset: -1})
+	report(version, Place{Key: other, Visit: Served})
+	if kept := visits.served.newer; len(kept) > 0 {
 		t.Fatalf("expected no arrival, found %v", kept)
 	}
 
-	report(version, Place{Key: key, Visit: true})
-	if visits.Arrived(key, 0).IsZero() {
+	report(version, Place{Key: key, Visit: Served})
+	if arrived, served := visits.Last(key, 0); served.IsZero() || !arrived.IsZero() {
+		t.Errorf("expected a consumer that is served, found the times %v and %v", arrived, served)
+	}
+
+	report(version, Place{Key: key, Visit: Arrived})
+	if arrived, _ := visits.Last(key, 0); arrived.IsZero() {
 		t.Error("the fetch that was expected has not arrived")
 	}
 }
