@@ -599,7 +599,11 @@ func TestAnswerSize(t *testing.T) {
 // TestWaitingCallsOfALostConnection: what a client left waiting holds neither
 // its connection nor the byte budget once the coordinator answers.
 func TestWaitingCallsOfALostConnection(t *testing.T) {
-	s, f, w := startGroups(t)
+	// No client creates the topic, because its connections come and go in their own time.
+	cluster := newFakeCluster(2)
+	cluster.AddTopic("orders", 3, nil)
+	s := startServer(t, cluster, nil)
+	f, w := cluster.coordinators, dial(t, s.addr)
 	f.mu.Lock()
 	f.held = true
 	f.mu.Unlock()
@@ -614,9 +618,11 @@ func TestWaitingCallsOfALostConnection(t *testing.T) {
 	}
 	eventually(t, "every call is with the coordinator", func() bool { return len(calls()) == total })
 	connections := func() int64 { return s.Stats().Connections }
-	before := connections()
+	if n := connections(); n != 1 {
+		t.Fatalf("expected one connection, found %d", n)
+	}
 	w.Conn.Close()
-	eventually(t, "the connection is gone", func() bool { return connections() == before-1 })
+	eventually(t, "the connection is gone", func() bool { return connections() == 0 })
 	for _, c := range calls() {
 		c.Reply(emptyAnswer(c.Request))
 	}
