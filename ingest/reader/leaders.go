@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"sync"
 	"time"
 
@@ -51,7 +52,7 @@ type Place struct {
 }
 
 func (p *Place) question() partQuestion {
-	q := partQuestion{key: p.Key, from: p.From}
+	q := partQuestion{key: p.Key, from: min(p.From, math.MaxInt64-1)} // One is added to it, and the leader refuses more.
 	if p.Visit != NoVisit && p.Offset >= 0 {
 		q.visit, q.offset = p.Visit, p.Offset
 	}

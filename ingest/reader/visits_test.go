@@ -1,6 +1,7 @@
 package reader
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -54,5 +55,16 @@ func TestRefusalsAreKeptForAMinuteAndBounded(t *testing.T) {
 	}
 	if kept := len(visits.refused.newer) + len(visits.refused.older); kept > 2*maxOffsets {
 		t.Errorf("%d offsets are kept", kept)
+	}
+}
+
+// Fetches share a request, so an offset that the leader refuses would fail them all.
+func TestAnyOffsetOfAConsumerMakesAValidRequest(t *testing.T) {
+	for _, offset := range []int64{math.MinInt64, -1, 0, math.MaxInt64} {
+		place := Place{From: max(offset, 0), Visit: Served, Offset: offset}
+		request := appendQuestion(nil, version, []shardQuestion{{parts: []partQuestion{place.question()}}})
+		if _, err := decodeQuestion(version, request[2:]); err != nil {
+			t.Errorf("offset %d: %v", offset, err)
+		}
 	}
 }
