@@ -98,25 +98,27 @@ func TestWhoCannotReachTheReaderIsNotSentToAFollower(t *testing.T) {
 // A partition that returns from the reader waits for the long poll of an idle one, and the others would run ahead.
 func TestLongPollsAreShortWhilePartitionsAreAtTheReader(t *testing.T) {
 	s, row := leaderWithAReader(t, "a")
-	w := dial(t, s.addr)
 
-	fetch := func(partition int32, offset int64, wait time.Duration) (took time.Duration) {
-		req := fetchRequest(12, row, offset)
+	// Each has a connection of its own, because clients close those that are idle.
+	fetch := func(rack string, partition int32, wait time.Duration) (took time.Duration) {
+		req := fetchRequest(12, row, 0)
 		req.Topics[0].Partitions[0].Partition = partition
-		req.Rack, req.MaxWaitMillis, req.MinBytes = "b", int32(wait.Milliseconds()), 1
+		req.Rack, req.MaxWaitMillis, req.MinBytes = rack, int32(wait.Milliseconds()), 1
 
 		began := time.Now()
-		ask[*kmsg.FetchResponse](w, req)
+		ask[*kmsg.FetchResponse](dial(t, s.addr), req)
 		return time.Since(began)
 	}
 
-	fetch(0, 0, 0)
-	if took := fetch(1, 0, 20*time.Second); took >= 20*time.Second {
-		t.Errorf("expected the poll to end early, found %v", took)
+	if took := fetch("b", 1, time.Second); took < time.Second {
+		t.Errorf("expected the whole wait before the replay, found %v", took)
 	}
 
-	fetch(0, 1, 0)
-	if took := fetch(1, 0, time.Second); took < time.Second {
-		t.Errorf("expected the whole wait once the replay is over, found %v", took)
+	fetch("b", 0, 0)
+	if took := fetch("b", 1, 20*time.Second); took >= 20*time.Second {
+		t.Errorf("expected the poll to end early, found %v", took)
+	}
+	if took := fetch("a", 1, time.Second); took < time.Second {
+		t.Errorf("expected the whole wait in a rack without a reader, found %v", took)
 	}
 }

@@ -1,6 +1,8 @@
 package fetch
 
 import (
+	"slices"
+
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/reader"
 	"thermocline/metadata"
@@ -72,7 +74,6 @@ func (r *router) sendToReader(loc *location, owner metadata.BrokerID, leads bool
 	allowed := r.req.conn.redirects.allow(loc.Key, offset, int32(owner), r.req.began, known)
 	if allowed && known.drift {
 		r.visits.Expect(loc.Key, offset, r.req.began)
-		r.req.conn.redirects.noteInStep(loc.Key)
 	}
 	return allowed
 }
@@ -82,6 +83,10 @@ func (r *router) refuse(loc *location) {
 	if hasDrift(loc.Topic) {
 		r.visits.Refuse(loc.Key, loc.request.offset, r.req.began)
 	}
+}
+
+func rackHasReader(cluster backend.Cluster, rack string) bool {
+	return slices.ContainsFunc(cluster.Brokers(), func(b metadata.Broker) bool { return b.Reader && b.Rack == rack })
 }
 
 func hasDrift(topic *metadata.Topic) bool { return settings.MaxDrift(topic.Config) > 0 }

@@ -20,8 +20,6 @@ type redirects struct {
 	mu    sync.Mutex
 	last  map[partition.Key]redirect
 	swept time.Time // when old entries were last removed
-	// inStep has the partitions with a drift that were sent to a reader, until they are beyond the store.
-	inStep map[partition.Key]struct{}
 }
 
 // stayGrowth is how many times longer each stay is than the one before.
@@ -116,25 +114,6 @@ func (r *redirects) forget(key partition.Key) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.last, key)
-	delete(r.inStep, key)
-}
-
-func (r *redirects) noteInStep(key partition.Key) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	if r.inStep == nil {
-		r.inStep = map[partition.Key]struct{}{}
-	}
-	if len(r.inStep) < maxRedirects {
-		r.inStep[key] = struct{}{}
-	}
-}
-
-func (r *redirects) anyInStep() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.inStep) > 0
 }
 
 // note remembers a decision, and returns false if there is no room for it.

@@ -44,15 +44,14 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 	claimsBroker := msg.ReplicaID >= 0 || msg.ReplicaState.ID >= 0
 	wait := min(max(time.Duration(msg.MaxWaitMillis)*time.Millisecond, 0), maxWait)
 
-	conn := h.o.Conn(r)
-	if msg.Rack != "" && conn.redirects.anyInStep() {
+	if msg.Rack != "" && h.o.Visits.Active(now) && rackHasReader(h.o.Partitions.Cluster, msg.Rack) {
 		wait = min(wait, inStepWait)
 	}
 
 	req := &request{
 		wire:       r,
 		ctx:        r.Context(),
-		conn:       conn,
+		conn:       h.o.Conn(r),
 		version:    msg.Version,
 		flexible:   msg.IsFlexible(),
 		committed:  msg.IsolationLevel == 1,

@@ -60,22 +60,13 @@ func (a *Answers) To(question []byte) []byte {
 			return answer
 		}
 		for i := range shards {
-			a.noteVisits(shards[i].parts)
+			if a.Visits != nil {
+				a.Visits.report(shards[i].parts, time.Now())
+			}
 			answer = appendShardAnswer(answer, a.shard(asked, &shards[i]))
 		}
 	}
 	return answer
-}
-
-func (a *Answers) noteVisits(parts []partQuestion) {
-	if a.Visits == nil {
-		return
-	}
-
-	now := time.Now()
-	for _, p := range parts {
-		a.Visits.report(position{p.key, p.offset}, p.visit, now)
-	}
 }
 
 func (a *Answers) shard(asked byte, q *shardQuestion) *shardAnswer {

@@ -1,7 +1,9 @@
 package reader
 
 import (
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -14,6 +16,8 @@ import (
 type Visits struct {
 	// A reader uses refused, and a leader the others.
 	expected, arrived, served, refused recentOffsets
+	// active is when a consumer was last expected or reported, at any offset.
+	active atomic.Pointer[time.Time]
 }
 
 // Visit is what a reader reports of a fetch.
@@ -31,18 +35,30 @@ const (
 // Expect notes that a consumer has been sent to a reader.
 func (v *Visits) Expect(key partition.Key, offset int64, now time.Time) {
 	v.expected.note(position{key, offset}, now)
+	v.active.Store(&now)
 }
 
-// report takes what a reader says of a fetch, if that was expected.
-func (v *Visits) report(at position, visit Visit, now time.Time) {
-	if visit == NoVisit || !v.expected.has(at, now) {
+// Active tells whether any consumer has been at a reader lately, and so may return.
+func (v *Visits) Active(now time.Time) bool {
+	active := v.active.Load()
+	return active != nil && now.Sub(*active) < offsetsKept
+}
+
+// report takes what a reader says of its fetches. It keeps the offsets that were expected.
+func (v *Visits) report(parts []partQuestion, now time.Time) {
+	if !slices.ContainsFunc(parts, func(p partQuestion) bool { return p.visit != NoVisit }) {
 		return
 	}
+	v.active.Store(new(now))
 
-	if visit == Served {
-		v.served.note(at, now)
-	} else {
-		v.arrived.note(at, now)
+	for _, p := range parts {
+		switch at := (position{p.key, p.offset}); {
+		case p.visit == NoVisit || !v.expected.has(at, now):
+		case p.visit == Served:
+			v.served.note(at, now)
+		default:
+			v.arrived.note(at, now)
+		}
 	}
 }
 

@@ -68,3 +68,18 @@ func TestAnyOffsetOfAConsumerMakesAValidRequest(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplayIsActiveForAMinuteAfterEachReport(t *testing.T) {
+	var visits Visits
+	began := time.Now()
+
+	visits.report([]partQuestion{{}}, began)
+	if visits.Active(began) {
+		t.Error("a fetch of a topic without a drift counts as a replay in step")
+	}
+
+	visits.report([]partQuestion{{}, {visit: Served, offset: 7}}, began)
+	if !visits.Active(began.Add(offsetsKept/2)) || visits.Active(began.Add(offsetsKept)) {
+		t.Error("expected the replay to be active for a minute")
+	}
+}
