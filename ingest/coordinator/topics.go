@@ -39,6 +39,8 @@ type topicsView struct {
 	racks   map[metadata.ShardID][]string
 	deleted func(metadata.TopicID) bool
 	health  func() metadata.Health
+	// partitionRacks keeps Topic.Racks by the topic's id, since offsets look their topic up once for each partition.
+	partitionRacks sync.Map
 }
 
 func newTopicsView(v *metadata.View) *topicsView {
@@ -90,10 +92,20 @@ func (t *topicsView) Current() bool { return t.health().Healthy }
 func (t *topicsView) topic(row *metadata.Topic) group.Topic {
 	out := group.Topic{Name: row.Name, ID: row.ID, Partitions: int32(len(row.Shards)), Created: row.Created.UnixMilli()}
 	if t.racks != nil {
-		out.Racks = make([][]string, len(row.Shards))
-		for i, s := range row.Shards {
-			out.Racks[i] = t.racks[s]
-		}
+		out.Racks = t.racksOf(row)
 	}
 	return out
+}
+
+func (t *topicsView) racksOf(row *metadata.Topic) [][]string {
+	if kept, found := t.partitionRacks.Load(row.ID); found {
+		return kept.([][]string)
+	}
+
+	racks := make([][]string, len(row.Shards))
+	for i, s := range row.Shards {
+		racks[i] = t.racks[s]
+	}
+	t.partitionRacks.Store(row.ID, racks)
+	return racks
 }
