@@ -94,12 +94,16 @@ const (
 // Redirects and readers.
 const (
 	// redirectMemory is how long a connection remembers a redirect, for up to maxRedirects
-	// partitions. Further partitions are not redirected.
+	// partitions. Further partitions are redirected only if they have a drift.
 	redirectMemory = time.Minute
 	maxRedirects   = 10_000
 	// redirectRepeat is for how long a consumer that comes back is just redirected again, since it
 	// is still fetching its metadata.
 	redirectRepeat = 500 * time.Millisecond
+	// With a drift, each partition of the connection adds repeatPerPartition to that, up to maxRepeat.
+	// librdkafka goes on fetching from the leader for seconds while it moves thousands of them.
+	repeatPerPartition = 5 * time.Millisecond
+	maxRepeat          = 20 * time.Second
 	// firstRecordsWait takes its place for a consumer that has arrived at the reader, where its replay begins with a wait.
 	firstRecordsWait = 3 * time.Second
 	// firstStay is how long a consumer is served at the wrong broker the first time. By then

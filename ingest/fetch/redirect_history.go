@@ -57,6 +57,9 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 	if arrived {
 		repeat = firstRecordsWait
 	}
+	if why.drift {
+		repeat = min(repeat+time.Duration(len(r.last)-1)*repeatPerPartition, maxRepeat)
+	}
 
 	switch since := began.Sub(last.at); {
 	case known && since == 0: // The same fetch plans again.
@@ -78,7 +81,10 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 		next.staying = true
 		next.stay = min(max(stayGrowth*last.stay, firstStay), redirectMemory)
 	}
-	return r.note(key, next) && !next.staying
+
+	// A partition that is not remembered cannot fall back. It gets room once others are beyond the store.
+	noted := r.note(key, next)
+	return (noted || why.drift) && !next.staying
 }
 
 // handOver tells a reader whether to send a consumer back to the leader, for a partition that it
