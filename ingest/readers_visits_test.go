@@ -19,11 +19,11 @@ import (
 // visitedLeaders notes what the last request has reported of its fetch.
 type visitedLeaders struct {
 	leadersOf
-	visited atomic.Value
+	visited atomic.Pointer[reader.Place]
 }
 
 func (l *visitedLeaders) Look(ctx context.Context, places []reader.Place) []*partition.View {
-	l.visited.Store(places[0].Visit)
+	l.visited.Store(new(places[0]))
 	return l.leadersOf.Look(ctx, places)
 }
 
@@ -33,6 +33,9 @@ func TestAReaderReportsOnlyFetchesThatItCanServe(t *testing.T) {
 	create(t, writer, "t", 1, map[string]*string{settings.ReplayMaxDrift: new("1000")})
 	row := topicOf(t, writer, "t")
 	fill(t, writer, row, 0, "one", "two")
+	create(t, writer, "plain", 1, nil)
+	plain := topicOf(t, writer, "plain")
+	fill(t, writer, plain, 0, "one")
 	cluster.Replicas[1].Tier(t, writer.cold)
 
 	leaders := &visitedLeaders{leadersOf: leadersOf{fakeCluster: cluster}}
@@ -40,21 +43,28 @@ func TestAReaderReportsOnlyFetchesThatItCanServe(t *testing.T) {
 	s.partitions.Replicas, s.partitions.Cold = noReplicas{}, writer.cold
 	w := dial(t, s.addr)
 
-	check := func(when string, offset int64, reported reader.Visit) {
+	check := func(when string, topic *metadata.Topic, offset int64, reported reader.Visit) {
 		t.Helper()
 		eventually(t, fmt.Sprint(when, ": records, or a redirect"), func() bool {
-			req := fetchRequest(12, row, offset)
+			req := fetchRequest(12, topic, offset)
 			req.MaxWaitMillis, req.MinBytes = 100, 1
 			p := ask[*kmsg.FetchResponse](w, req).Topics[0].Partitions[0]
 			return len(p.RecordBatches) > 0 || p.PreferredReadReplica >= 0
 		})
-		if found := leaders.visited.Load(); found != reported {
-			t.Errorf("%s: expected the report %v, found %v", when, reported, found)
+
+		found := leaders.visited.Load()
+		if found.Visit != reported {
+			t.Errorf("%s: expected the report %v, found %v", when, reported, found.Visit)
+		}
+		if reported != reader.NoVisit && found.Offset != offset {
+			t.Errorf("%s: expected a report of offset %d, found %d", when, offset, found.Offset)
 		}
 	}
 
-	check("before its first records", 0, reader.Arrived)
-	check("after them", 0, reader.Served)
+	check("before its first records", row, 0, reader.Arrived)
+	check("after them", row, 0, reader.Served)
+	check("further on", row, 1, reader.Served)
+	check("without a drift", plain, 0, reader.NoVisit)
 
 	writer.cold.Mu.Lock()
 	writer.cold.Err = object.ErrNotFound
@@ -63,7 +73,7 @@ func TestAReaderReportsOnlyFetchesThatItCanServe(t *testing.T) {
 	eventually(t, "the consumer is sent back", func() bool {
 		return ask[*kmsg.FetchResponse](w, fail).Topics[0].Partitions[0].PreferredReadReplica >= 0
 	})
-	check("after a failed read", 1, reader.NoVisit)
+	check("after a failed read", row, 1, reader.NoVisit)
 }
 
 // leaderWithAReader has a reader in rack b, and a topic with a drift whose first partition is in the store.
@@ -118,6 +128,10 @@ func TestLongPollsAreShortWhilePartitionsAreAtTheReader(t *testing.T) {
 	if took := fetch("b", 1, 20*time.Second); took >= 20*time.Second {
 		t.Errorf("expected the poll to end early, found %v", took)
 	}
+	eventually(t, "a fetch that asks for no wait gets none", func() bool {
+		fetch("b", 0, 0) // The replay would count only for a minute.
+		return fetch("b", 1, 0) < 400*time.Millisecond
+	})
 	if took := fetch("a", 1, time.Second); took < time.Second {
 		t.Errorf("expected the whole wait in a rack without a reader, found %v", took)
 	}

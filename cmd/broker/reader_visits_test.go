@@ -96,6 +96,7 @@ func (c *commuter) fetchInEpoch(from *kgo.Broker, epoch int32) kmsg.FetchRespons
 	c.t.Helper()
 
 	p := kmsg.NewFetchRequestTopicPartition()
+	p.FetchOffset = 2 // At 0, a report that has lost its offset would still match.
 	p.PartitionMaxBytes = 1 << 20
 	p.CurrentLeaderEpoch = epoch
 	req := kmsg.NewPtrFetchRequest()

@@ -6,6 +6,8 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/reader"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
 )
 
 // Each fetch forgets its hot partitions. If the cold ones went with them, the consumer would be sent for ever
@@ -40,6 +42,9 @@ func TestWithADriftTheReadersReportDecides(t *testing.T) {
 			{0, time.Second, reader.Arrived, true}, {0, time.Second, reader.Served, true},
 		},
 		"it arrives, and never gets records": {{0, long, reader.Arrived, true}, {0, long, reader.Arrived, false}},
+		"an arrival before the last redirect gives it no more time": {
+			{0, long, reader.Arrived, true}, {0, time.Second, reader.NoVisit, false},
+		},
 		"one miss is forgiven after each report, but not two": {
 			{0, long, reader.Served, true}, {0, long, reader.Served, true}, {0, long, reader.NoVisit, true},
 			{0, long, reader.Served, true}, {0, long, reader.NoVisit, true}, {0, long, reader.NoVisit, false},
@@ -69,5 +74,47 @@ func TestWithADriftTheReadersReportDecides(t *testing.T) {
 				t.Errorf("%s: return %d: sent to the reader: %v", name, i, sent)
 			}
 		}
+	}
+}
+
+// Readers report only topics with a drift, and only to leaders. Elsewhere the offset alone decides, and polls keep their length.
+func TestOnlyALeaderWithADriftCountsOnTheReader(t *testing.T) {
+	drift := map[string]string{settings.ReplayMaxDrift: "1000"}
+
+	for name, c := range map[string]struct {
+		config        map[string]string
+		leads, counts bool
+	}{
+		"a leader with a drift":    {config: drift, leads: true, counts: true},
+		"a leader without a drift": {leads: true},
+		"a follower with a drift":  {config: drift},
+	} {
+		r := router{visits: new(reader.Visits), req: &request{conn: new(Conn), began: time.Now()}}
+		sent := func(offset int64) bool {
+			loc := location{request: &partitionRequest{offset: offset}}
+			loc.Topic = &metadata.Topic{Config: c.config}
+			r.req.began = r.req.began.Add(2 * redirectRepeat)
+			return r.sendToReader(&loc, 7, c.leads)
+		}
+
+		if !sent(0) || !sent(5) {
+			t.Fatalf("%s: a consumer that gets records at the reader is not sent there", name)
+		}
+		if forgiven := sent(5); forgiven != c.counts {
+			t.Errorf("%s: a return without records is forgiven: %v", name, forgiven)
+		}
+		if active := r.visits.Active(r.req.began); active != c.counts {
+			t.Errorf("%s: long polls are short: %v", name, active)
+		}
+	}
+}
+
+func TestRecordsFromAReaderCountForAMinute(t *testing.T) {
+	var conn Conn
+	began := time.Now()
+
+	conn.served.Store(&began)
+	if !conn.servedLately(began.Add(redirectMemory/2)) || conn.servedLately(began.Add(redirectMemory)) {
+		t.Error("expected the connection to count as served for a minute")
 	}
 }

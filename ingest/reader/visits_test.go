@@ -1,6 +1,7 @@
 package reader
 
 import (
+	"errors"
 	"math"
 	"testing"
 	"time"
@@ -81,5 +82,48 @@ func TestAReplayIsActiveForAMinuteAfterEachReport(t *testing.T) {
 	visits.report([]partQuestion{{}, {visit: Served, offset: 7}}, began)
 	if !visits.Active(began.Add(offsetsKept/2)) || visits.Active(began.Add(offsetsKept)) {
 		t.Error("expected the replay to be active for a minute")
+	}
+}
+
+// Fetches share a request, and one that is not reported has the offset 0 there.
+func TestAFetchThatIsNotReportedDoesNotArriveWithAnother(t *testing.T) {
+	var visits Visits
+	key, other, now := partition.Key{Partition: 1}, partition.Key{Partition: 2}, time.Now()
+
+	visits.Expect(key, 0, now)
+	visits.report([]partQuestion{{key: key}, {key: other, visit: Served}}, now)
+	if arrived, served := visits.Last(key, 0); !arrived.IsZero() || !served.IsZero() {
+		t.Errorf("expected no visit, found the times %v and %v", arrived, served)
+	}
+}
+
+// A leader counts only the reports since its last redirect, so an earlier one is as good as none.
+func TestEachPartitionKeepsItsLatestReport(t *testing.T) {
+	var visits Visits
+	parts := make([]partQuestion, 10)
+	for i := range parts {
+		parts[i] = partQuestion{key: partition.Key{Partition: int32(i)}, visit: Served, offset: 7}
+	}
+
+	began := time.Now()
+	for _, after := range []time.Duration{0, offsetsKept / 2, offsetsKept, 2 * offsetsKept} {
+		now := began.Add(after)
+		for _, p := range parts {
+			visits.Expect(p.key, p.offset, now)
+		}
+		visits.report(parts, now)
+
+		for _, p := range parts {
+			if _, served := visits.Last(p.key, p.offset); !served.Equal(now) {
+				t.Fatalf("after %v, partition %d: expected the report of %v, found %v", after, p.key.Partition, now, served)
+			}
+		}
+	}
+}
+
+func TestAnUnknownKindOfVisitIsRefused(t *testing.T) {
+	request := appendQuestion(nil, version, []shardQuestion{{parts: []partQuestion{{visit: Served + 1}}}})
+	if _, err := decodeQuestion(version, request[2:]); !errors.Is(err, errMessage) {
+		t.Errorf("expected %v, found %v", errMessage, err)
 	}
 }
