@@ -139,12 +139,12 @@ func newConsumer(now time.Time) *consumer {
 
 // enter returns the members that a fetch names. One that it names again is nil there.
 func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
+	c.together = c.together || len(reads) > 1
 	if c.together && !c.replays(now) && !c.continues(reads) {
 		c.began = now
 	}
 
 	c.fetches++
-	c.together = c.together || len(reads) > 1
 	members := make([]*member, len(reads))
 
 	for i := range reads {

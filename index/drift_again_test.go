@@ -29,3 +29,20 @@ func TestAReplayAfterOneThatHasEndedWaitsForItsPartitions(t *testing.T) {
 		}
 	})
 }
+
+// An application reads a topic of one partition, such as its settings, before it begins.
+func TestAReplayAfterASinglePartitionWaitsForItsPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStepper(t, minutes(100), minutes(100), minutes(100))
+		drift := s.drift
+
+		s.drift = 0
+		s.step(0, leftOut, leftOut)
+		<-time.After(5 * time.Second)
+
+		s.drift, s.mayGrow = drift, true
+		if s.step(leftOut, 0, 0) {
+			t.Error("the first partitions have got records before the others could join")
+		}
+	})
+}
