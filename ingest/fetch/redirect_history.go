@@ -20,6 +20,8 @@ type redirects struct {
 	mu    sync.Mutex
 	last  map[partition.Key]redirect
 	swept time.Time // when old entries were last removed
+	// staysEnd is when the last stay at a leader ends.
+	staysEnd time.Time
 }
 
 // stayGrowth is how many times longer each stay is than the one before.
@@ -82,9 +84,14 @@ func (r *redirects) allow(key partition.Key, offset int64, to int32, began time.
 		next.stay = min(max(stayGrowth*last.stay, firstStay), redirectMemory)
 	}
 
-	// A partition that is not remembered cannot fall back. It gets room once others are beyond the store.
-	noted := r.note(key, next)
-	return (noted || why.drift) && !next.staying
+	if !r.note(key, next) { // With a drift, it goes where those go that are remembered.
+		return why.drift && !began.Before(r.staysEnd)
+	}
+
+	if end := began.Add(next.stay); next.staying && end.After(r.staysEnd) {
+		r.staysEnd = end
+	}
+	return !next.staying
 }
 
 // handOver tells a reader whether to send a consumer back to the leader, for a partition that it

@@ -25,14 +25,10 @@ func TestAllPartitionsOfAWideReplayGoToTheReader(t *testing.T) {
 	if first, again := sent(0), sent(maxRepeat/2); first != partitions || again != partitions {
 		t.Errorf("expected all partitions to be sent while the client moves them, found %d and %d", first, again)
 	}
-	if n := sent(maxRepeat); n != partitions-maxRedirects {
-		t.Errorf("expected the leader to serve those that it remembers, found %d sent", n)
+	if n := sent(maxRepeat); n != 0 {
+		t.Errorf("expected the leader to serve all partitions of a consumer that has not arrived, found %d sent", n)
 	}
-
-	history.forget(partition.Key{Partition: 0})
-	last := partition.Key{Partition: partitions - 1}
-	history.allow(last, 0, 7, began.Add(maxRepeat), why)
-	if history.allow(last, 0, 7, began.Add(2*maxRepeat), why) {
-		t.Error("a further partition is not served after another one has ended")
+	if n := sent(maxRepeat + firstStay); n != partitions {
+		t.Errorf("expected all partitions to be sent again after the stay, found %d", n)
 	}
 }
