@@ -8,7 +8,6 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/access"
-	"thermocline/ingest/reader"
 	"thermocline/ingest/wire"
 	"thermocline/metadata/settings"
 	"thermocline/wal/trace"
@@ -56,9 +55,7 @@ type Config struct {
 	Access *access.Control
 	// Leaders is set on a broker without shards (role: reader).
 	Leaders Leaders
-	// Visits are the fetches that readers report; nil: they report none.
-	Visits *reader.Visits
-	Logger *slog.Logger
+	Logger  *slog.Logger
 	// LogLevel is the level of Logger, to be read and set by clients; nil: Info,
 	// without effect on Logger.
 	LogLevel *slog.LevelVar

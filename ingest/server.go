@@ -15,6 +15,7 @@ import (
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/login"
 	"thermocline/ingest/produce"
+	"thermocline/ingest/reader"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
@@ -80,7 +81,7 @@ func NewServer(cfg Config, cluster Cluster, replicas Replicas, cold Cold, coordi
 	s.fetch = fetch.New(fetch.Options{
 		Partitions: p.Partitions, Leaders: cfg.Leaders, Wire: s.wire, Conn: func(r *wire.Request) *fetch.Conn { return &clientOf(r).fetch },
 		MaxBytes: cfg.FetchMaxBytes, Sessions: cfg.FetchSessions, HotMemory: cfg.FetchMemory, ColdMemory: cfg.ColdMemory, ColdPace: cfg.ColdPace,
-		Visits: cfg.Visits, Logger: cfg.Logger, Tracer: cfg.Tracer, Now: cfg.Now,
+		Logger: cfg.Logger, Tracer: cfg.Tracer, Now: cfg.Now,
 	})
 	s.configs = &configHandler{p, s.settings, cluster}
 	s.logs = &logHandler{p, s.settings, s.configs}
@@ -148,6 +149,9 @@ func (s *Server) UsePeers(ask func(ctx context.Context, to metadata.ReplicaID, r
 func (s *Server) UseHangUps(hungUp func(replica uint64, within time.Duration) bool) {
 	s.partitions.hungUp = hungUp
 }
+
+// UseVisits tells the server where to find the fetches that readers report. It is called before Serve.
+func (s *Server) UseVisits(visits *reader.Visits) { s.fetch.UseVisits(visits) }
 
 // RefuseWrites has the server refuse clients' writes while why returns an error. It is called before Serve.
 func (s *Server) RefuseWrites(why func() error) { s.partitions.WhyClosed = why }

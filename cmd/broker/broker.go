@@ -101,9 +101,7 @@ type Broker struct {
 	peers    *transport.Transport
 	storage
 	instruments
-	// leaders are set with role: reader, where there is neither dir, writer nor peers.
-	leaders  *reader.Leaders
-	visits   reader.Visits
+	readers  readers
 	replacer *replacement.Replacer
 	coordinators
 
@@ -116,6 +114,13 @@ type Broker struct {
 	cancel context.CancelFunc
 	work   sync.WaitGroup
 	failed chan error
+}
+
+// readers is what goes between readers and leaders.
+type readers struct {
+	// leaders are set with role: reader, where there is neither dir, writer nor peers.
+	leaders *reader.Leaders
+	visits  reader.Visits
 }
 
 // instruments are where the parts tell what they do.
@@ -310,8 +315,8 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 		Broker: metadata.Broker{
 			ID: b.id, Replica: b.replica, Rack: b.cfg.Rack, KafkaHost: at[0].Host, KafkaPort: at[0].Port, Listeners: at, PeerAddr: peerAddr,
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
-			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.leaders != nil,
-			EtcdAddr: b.etcd.addr(), ReadsNextStore: b.leaders != nil && marker.FollowerOf(b.uploads).ReadsNext(ctx),
+			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.readers.leaders != nil,
+			EtcdAddr: b.etcd.addr(), ReadsNextStore: b.readers.leaders != nil && marker.FollowerOf(b.uploads).ReadsNext(ctx),
 			CacheLease: cacheLease(&b.cfg),
 		},
 		Logger: b.log,

@@ -33,8 +33,8 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 		return err
 	}
 	o := cluster.Options{Self: b.id, View: b.view, Store: store, Topics: topics, Wishes: b.wishes, Replicas: b.replicas, Lines: b.lines}
-	if b.leaders != nil {
-		o.Leaders, o.Own = b.leaders, b.registration.Broker
+	if b.readers.leaders != nil {
+		o.Leaders, o.Own = b.readers.leaders, b.registration.Broker
 	} else {
 		o.Office, o.Asks = b.office, b.peers.Asks
 	}
@@ -51,7 +51,8 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 		return err
 	}
 	b.server.RefuseWrites(store.whyClosed)
-	if b.leaders == nil {
+	b.server.UseVisits(&b.readers.visits)
+	if b.readers.leaders == nil {
 		b.server.UsePeers(b.transactions.peers.Ask)
 		b.server.UseHangUps(b.peers.HungUp)
 	}
@@ -86,13 +87,12 @@ func (b *Broker) ingestConfig() ingest.Config {
 	c.ReplicationFactor = int16(b.cfg.ReplicationFactor) // 0: as many as the shards have by then
 	c.ColdPace, c.OtherColdBytes = b.reader.Pace(), &b.upkeep.Tables.Stats.Paced
 	c.StoreName = b.uploads.String()
-	c.Visits = &b.visits
 	c.Logger, c.Tracer = b.log, b.tracer
 	if h, ok := b.log.Handler().(Leveled); ok {
 		c.LogLevel = h.LevelVar()
 	}
-	if b.leaders != nil {
-		c.Leaders = b.leaders
+	if b.readers.leaders != nil {
+		c.Leaders = b.readers.leaders
 		return c
 	}
 	c.Volume = func() (total, free int64) {

@@ -26,7 +26,7 @@ func (b *Broker) observeParts() {
 	b.observed = observe.Broker{
 		ID: b.id, Replica: b.replica, Config: &b.cfg, Settings: b.settings, Certs: b.certs,
 		View: b.view, Registration: b.registration, Office: b.office, DatabaseSize: b.etcd.databaseSize, Etcd: b.etcd.node,
-		Replicas: b.replicas, Replacer: b.replacer, Buffers: b.buffers, ShardStats: b.shardStats, Peers: b.peers, Leaders: b.leaders,
+		Replicas: b.replicas, Replacer: b.replacer, Buffers: b.buffers, ShardStats: b.shardStats, Peers: b.peers, Leaders: b.readers.leaders,
 		Disk: observe.Disk{Dir: b.dir, Log: b.writer.Writer, Headroom: &b.writer.headroom, Repairer: b.writer.repairer},
 		Store: observe.Store{
 			Uploads: b.uploads, Cold: b.cold, Marker: b.marker, Sealing: b.sealing, Reader: b.reader, Archiver: b.archiver, Upkeep: b.upkeep,

@@ -33,7 +33,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.leaders = reader.NewLeaders(reader.Options{View: b.view, Lines: lines, Logger: b.log})
+	b.readers.leaders = reader.NewLeaders(reader.Options{View: b.view, Lines: lines, Logger: b.log})
 	b.makeCoordinators(lines)
 	b.station = b.newStation(lines)
 	openTables(b)
@@ -45,7 +45,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 	}
 	b.work.Go(func() {
 		if b.marker.Wait(b.ctx) { // consumers come once brokers hear of this one
-			b.leaders.Run(b.ctx)
+			b.readers.leaders.Run(b.ctx)
 		}
 	})
 	b.work.Go(b.watchParts)
@@ -85,7 +85,7 @@ func (b *Broker) findCluster(ctx context.Context) (string, error) {
 // answers are what this broker tells readers of the shards that it leads.
 func (b *Broker) answers() *reader.Answers {
 	return &reader.Answers{
-		Visits: &b.visits,
+		Visits: &b.readers.visits,
 		Led: func(id metadata.ShardID) (reader.State, bool) {
 			r, ok := b.replicas.Get(id)
 			if !ok || !r.Leadership().Ready {

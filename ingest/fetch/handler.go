@@ -15,14 +15,12 @@ import (
 	"thermocline/wal/trace"
 )
 
-// Options configure a Handler. All are required but Leaders, Visits and Tracer.
+// Options configure a Handler. All are required but Leaders and Tracer.
 type Options struct {
 	Partitions *backend.Partitions
 	// Leaders is set on a reader, which has no replicas.
 	Leaders Leaders
-	// Visits are the fetches that readers report.
-	Visits *reader.Visits
-	Wire   *wire.Server
+	Wire    *wire.Server
 	// Conn returns the state of a request's connection.
 	Conn func(*wire.Request) *Conn
 
@@ -85,6 +83,7 @@ type Handler struct {
 	pollMemory     *semaphore.Weighted
 	hotMemory      *responseMemory
 	coldReads      *coldReads
+	visits         *reader.Visits
 	replanInterval time.Duration // Tests set it to rule out that only the timer wakes a fetch.
 
 	bytes, hotBytes, coldBytes atomic.Int64
@@ -92,20 +91,20 @@ type Handler struct {
 
 // New returns a handler.
 func New(o Options) *Handler {
-	if o.Visits == nil {
-		o.Visits = new(reader.Visits)
-	}
-
 	h := &Handler{
 		o:              o,
 		sessions:       newSessionCache(o.Sessions),
 		pollMemory:     semaphore.NewWeighted(maxPollMemory),
 		hotMemory:      newResponseMemory(o.HotMemory),
+		visits:         new(reader.Visits),
 		replanInterval: replanInterval,
 	}
 	h.coldReads = newColdReads(&h.o)
 	return h
 }
+
+// UseVisits takes the fetches that readers report. It is called before the first request.
+func (h *Handler) UseVisits(visits *reader.Visits) { h.visits = visits }
 
 // Close ends all sessions and cold reads. The wire server must have been closed before.
 func (h *Handler) Close() {

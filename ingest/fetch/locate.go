@@ -171,7 +171,7 @@ func (h *Handler) askLeaders(req *request, selected selection) leaderReport {
 		if req.committed {
 			place.From = max(p.offset, 0)
 		}
-		if hasDrift(topic) && !h.o.Visits.Refused(t.Key, p.offset, req.began) {
+		if hasDrift(topic) && !h.visits.Refused(t.Key, p.offset, req.began) {
 			place.Visit, place.Offset = visit, p.offset
 		}
 

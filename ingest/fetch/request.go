@@ -44,7 +44,7 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 	claimsBroker := msg.ReplicaID >= 0 || msg.ReplicaState.ID >= 0
 	wait := min(max(time.Duration(msg.MaxWaitMillis)*time.Millisecond, 0), maxWait)
 
-	if msg.Rack != "" && h.o.Visits.Active(now) && rackHasReader(h.o.Partitions.Cluster, msg.Rack) {
+	if msg.Rack != "" && h.visits.Active(now) && rackHasReader(h.o.Partitions.Cluster, msg.Rack) {
 		wait = min(wait, inStepWait)
 	}
 

@@ -27,7 +27,7 @@ type rules struct {
 }
 
 func (h *Handler) newRules(req *request) rules {
-	return rules{partitions: h.o.Partitions, req: req, router: newRouter(h.o.Partitions.Cluster, h.o.Visits, req), inStep: !req.probe}
+	return rules{partitions: h.o.Partitions, req: req, router: newRouter(h.o.Partitions.Cluster, h.visits, req), inStep: !req.probe}
 }
 
 // apply fills in the result of a located partition: an error, another broker to fetch from, a
