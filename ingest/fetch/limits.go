@@ -104,7 +104,7 @@ const (
 	// librdkafka goes on fetching from the leader for seconds while it moves thousands of them.
 	repeatPerPartition = 5 * time.Millisecond
 	maxRepeat          = 20 * time.Second
-	// firstRecordsWait takes its place for a consumer that has arrived at the reader, where its replay begins with a wait.
+	// firstRecordsWait replaces redirectRepeat once a consumer is at the reader, where its replay begins with a wait.
 	firstRecordsWait = 3 * time.Second
 	// firstStay is how long a consumer is served at the wrong broker the first time. By then
 	// brokers and clients know of a new reader.
