@@ -364,3 +364,79 @@ func TestAMergeThatCannotGoOnSaysWhyAndLeavesNoFiles(t *testing.T) {
 		expectNoFiles(t)
 	}
 }
+
+// The last records wait in the output's buffer, so only its end finds a disk that is full.
+func TestAMergeFailsIfTheEndOfItsOutputDoes(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 1)
+	l.upload(true)
+	l.snapshot()
+
+	full := errors.New("the disk is full")
+	out := func() (TopicSink, func() error) { return discard, func() error { return full } }
+	if _, err := l.several(Options{From: Always, To: Forever}, "events").Merge(t.Context(), out); !errors.Is(err, full) {
+		t.Errorf("expected %q, found %v", full, err)
+	}
+}
+
+// What the reader takes for unread keeps its room in the cache, and leaves none for reading ahead.
+func TestAMergeTellsTheReaderWhatItHasTaken(t *testing.T) {
+	const valueBytes = 1000
+	l := newLiving(t)
+	l.write(0, make([]byte, valueBytes), 1)
+	l.write(1, make([]byte, valueBytes), 2)
+	l.upload(true)
+	l.snapshot()
+
+	run := l.several(Options{From: Always, To: Forever}, "events")
+	_, err := run.Merge(t.Context(), toSink(discard))
+	if taken := run[0].reader.Stats().Delivered; err != nil || taken < 2*valueBytes {
+		t.Errorf("expected the bytes of both records, found %d and the error %v", taken, err)
+	}
+}
+
+// All of partition 1 comes before the first record of partition 0, which must not fill TMPDIR meanwhile.
+func TestAPartitionThatWaitsIsNotReadFarAhead(t *testing.T) {
+	const batches, promised = 10, 2 << 20
+	tmp := t.TempDir()
+	t.Setenv("TMPDIR", tmp)
+
+	value := make([]byte, readBytes*3/4)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // It never fails.
+	l := newLiving(t)
+	for at := range int64(batches) {
+		l.write(0, value, batches+at)
+		l.write(1, value, at)
+	}
+	l.upload(true)
+	l.snapshot()
+
+	var waiting int64
+	run := l.several(Options{From: Always, To: Forever}, "events")
+	_, err := run.merge(t.Context(), toSink(func(_ string, partition int32, offset int64, _ *batch.Record) (err error) {
+		if partition == 1 && offset == batches-1 {
+			waiting, err = bytesOfFiles(filepath.Join(tmp, "*", "*"))
+		}
+		return err
+	}), 0)
+
+	if err != nil || waiting == 0 || waiting > promised {
+		t.Errorf("expected up to %d bytes in files, found %d and the error %v", promised, waiting, err)
+	}
+}
+
+func bytesOfFiles(pattern string) (total int64, _ error) {
+	names, err := filepath.Glob(pattern)
+	if err != nil {
+		return 0, err
+	}
+
+	for _, name := range names {
+		info, err := os.Stat(name)
+		if err != nil {
+			return 0, err
+		}
+		total += info.Size()
+	}
+	return total, nil
+}
