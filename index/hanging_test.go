@@ -116,3 +116,21 @@ func TestAnObjectThatHangsIsRememberedBesideAnother(t *testing.T) {
 		}
 	})
 }
+
+// Connections are free, so nothing else ends the try, and the others would wait until it times out.
+func TestATryThatHangsEndsForAGetOfTheSameObject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewReader(hangingStore{}, Options{})
+		defer r.Close()
+		r.link.hanging.hung("it hangs", time.Hour)
+
+		for range 2 {
+			r.spawn(func() { _ = r.link.get(r.life, "it hangs", 0, make([]byte, 1), func([]byte) error { return nil }) })
+		}
+
+		<-time.After(getWithin + turnLook)
+		if ended := r.Stats().Failures; ended != 1 {
+			t.Errorf("expected one try to have ended, found %d", ended)
+		}
+	})
+}
