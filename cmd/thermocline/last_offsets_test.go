@@ -32,6 +32,8 @@ type wideCluster struct {
 	lookUps, fetches, fetchedPartitions atomic.Int64
 	// epoch is that of all partitions. At first it is that of a restored cluster.
 	epoch atomic.Int32
+	// nextLookUp is the response to the next look-up of a topic, if it is set.
+	nextLookUp atomic.Pointer[kmsg.MetadataResponse]
 }
 
 // newWideCluster has serve fill in the partitions of every fetch response, unless it is nil.
@@ -52,6 +54,9 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 		switch req := req.(type) {
 		case *kmsg.MetadataRequest:
 			c.lookUps.Add(int64(len(req.Topics)))
+			if len(req.Topics) > 0 && c.nextLookUp.Load() != nil {
+				return c.nextLookUp.Swap(nil), nil, true
+			}
 		case *kmsg.ListOffsetsRequest:
 			return c.listOffsets(req), nil, true
 		case *kmsg.FetchRequest:
@@ -270,5 +275,40 @@ func TestAPartitionOfAnUnknownEpochMayHaveSkips(t *testing.T) {
 		if got := neverRestored(kadm.ListedOffset{LeaderEpoch: epoch}); got != want {
 			t.Errorf("epoch %d: expected that it was never restored: %v", epoch, want)
 		}
+	}
+}
+
+// Retention passes the offset between the look-up and the probe. That is no reason to fail all partitions.
+func TestAProbeBeforeTheLogStartEndsItsSearch(t *testing.T) {
+	c := newWideCluster(t, func(_ kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		p.ErrorCode = kerr.OffsetOutOfRange.Code
+	})
+
+	ends := kadm.ListedOffsets{"wide": {0: {Offset: 3, LeaderEpoch: restoredEpoch}}}
+	if first, err := lastOffsetsOf(t.Context(), c.client, "wide", 1, nil, ends); err != nil || first[0] != 2 {
+		t.Errorf("expected offset 2, found %v and the error %v", first, err)
+	}
+}
+
+// An election takes a moment, and must not pass for a store that is down.
+func TestAProbeWaitsForAPartitionWithoutALeader(t *testing.T) {
+	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		p.HighWatermark, p.RecordBatches = 3, batchAt(wanted.FetchOffset, 0)
+	})
+
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("wide")}}
+	leaderless, err := req.RequestWith(t.Context(), c.client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range leaderless.Topics[0].Partitions {
+		leaderless.Topics[0].Partitions[i].Leader = -1
+	}
+	c.nextLookUp.Store(leaderless)
+
+	ends := kadm.ListedOffsets{"wide": {0: {Offset: 3, LeaderEpoch: restoredEpoch}}}
+	if first, err := lastOffsetsOf(t.Context(), c.client, "wide", 1, nil, ends); err != nil || first[0] != 2 {
+		t.Errorf("expected offset 2, found %v and the error %v", first, err)
 	}
 }
