@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/index"
@@ -19,6 +20,9 @@ type coldReads struct {
 	throttle             index.Meter
 	smallLane, largeLane lane
 	failures             failureLog
+
+	// planned sums up the planning of all reads.
+	planned atomic.Int64
 
 	// admitting makes one fetch see what the one before has charged.
 	admitting sync.Mutex
@@ -114,6 +118,7 @@ func (c *coldReads) start(connected context.Context, consumer uint64, wish coldW
 			r.stalledUntil = time.Now().Add(stalledRetry)
 		}
 		r.keep(&wish, answers)
+		c.charge(max(grant.leastCharge-int64(r.bytes), 0), grant.lane)
 	})
 	return r
 }

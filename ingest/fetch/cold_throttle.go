@@ -34,13 +34,20 @@ type coldGrant struct {
 	bytes int64
 	// lane is set if it overtakes.
 	lane *lane
+	// leastCharge is what it is charged even if it brings fewer bytes.
+	leastCharge int64
 }
 
 func throttledRead(rate int64) int64 { return int64(float64(rate) * minThrottledRead.Seconds()) }
 
 // least is the size below which the throttle does not cut the read.
 func (d coldDemand) least() int64 {
-	return max(minColdBytes, throttledBytesPerPartition*int64(d.partitions))
+	return max(minColdBytes, d.planning())
+}
+
+// planning is the processor time for the read's partitions, counted in bytes.
+func (d coldDemand) planning() int64 {
+	return throttledBytesPerPartition * int64(d.partitions)
 }
 
 func (c *coldReads) isLarge(d coldDemand) bool {
@@ -77,13 +84,19 @@ func (c *coldReads) admit(d coldDemand) coldGrant {
 	}
 
 	size := c.memory.try(want, min(want, max(c.memory.total/maxColdReads, minColdBytes)))
-	c.charge(size, lane)
-
-	// The look at its partitions is never refunded, or reads that bring nothing could follow each other without a pause.
-	if size > 0 && c.isLarge(d) {
-		c.charge(throttledBytesPerPartition*int64(d.partitions), lane)
+	if size == 0 {
+		return coldGrant{}
 	}
-	return coldGrant{bytes: size, lane: lane}
+
+	c.charge(size, lane)
+	c.planned.Add(d.planning())
+
+	// Planning is never refunded, or reads that bring little could follow each other without a pause.
+	if c.isLarge(d) {
+		c.charge(d.planning(), lane)
+		return coldGrant{bytes: size, lane: lane}
+	}
+	return coldGrant{bytes: size, lane: lane, leastCharge: d.planning()}
 }
 
 // charge counts bytes against the throttle. Negative ones are a refund.

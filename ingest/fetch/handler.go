@@ -133,3 +133,9 @@ type Stats struct {
 func (h *Handler) Stats() Stats {
 	return Stats{Bytes: h.bytes.Load(), HotBytes: h.hotBytes.Load(), ColdBytes: h.coldBytes.Load(), Sessions: h.sessions.len()}
 }
+
+// ColdWork counts the bytes that were read from the store for responses, and the planning of those reads as bytes.
+// With a drift, planning can be most of the work.
+func (h *Handler) ColdWork() int64 {
+	return h.coldBytes.Load() + h.coldReads.planned.Load()
+}

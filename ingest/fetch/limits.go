@@ -70,7 +70,8 @@ const (
 	minThrottledRead = time.Second / 32
 	distantCredit    = 1 << 20
 	// throttledBytesPerPartition makes the reads of thousands of partitions larger, and so rarer. Each read costs
-	// some microseconds for every partition of its fetch, also for those that get nothing. So a large one is charged as much again.
+	// some microseconds for every partition of its fetch, also for those that get nothing. So a large one is charged as much again,
+	// and a small one at least as much.
 	throttledBytesPerPartition = 512
 	// The reads that overtake get up to one part in so many of the throttle's rate.
 	smallLaneShare = 2

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"thermocline/index"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/internal/ingesttest"
+	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
 
@@ -135,6 +137,44 @@ func TestAReadThatMayOvertakeRetriesAtItsOwnTurn(t *testing.T) {
 		turn := c.smallLane.Due()
 		if pause := c.retryPause(small); pause < turn || pause > turn+minThrottledRead {
 			t.Errorf("expected a pause of about %v, found %v", turn, pause)
+		}
+	})
+}
+
+// A drift makes such responses, one after the other. Their bytes alone would never have the broker throttle them.
+func TestASmallResponseCountsForThePartitionsOfItsFetch(t *testing.T) {
+	const partitions = 100
+	const planning = partitions * throttledBytesPerPartition
+
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", partitions, nil)
+	for p := range int32(partitions) {
+		fill(t, s, row, p, "cold")
+	}
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	if got := batchesOf(ask(dial(t, s.Addr), fetchRequest(12, row, make([]int64, partitions)...))); got[0] != 1 {
+		t.Fatalf("expected a batch of each partition, found %v", got)
+	}
+	if work, sent := s.fetch.ColdWork(), s.fetch.Stats().ColdBytes; work-sent < planning {
+		t.Errorf("expected %d bytes of work beside the %d that were sent, found %d in all", planning, sent, work)
+	}
+}
+
+func TestASmallReadThatBringsNothingPaysForItsPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const partitions = 500
+		c := throttledReads()
+		c.o.Wire, c.o.Partitions = new(wire.Server), &backend.Partitions{Cold: ingesttest.NewCold()}
+		credit := c.throttle.Credit()
+
+		grant := c.admit(coldDemand{bytes: throttledRate, partitions: partitions})
+		read := c.start(t.Context(), 1, coldWish{}, grant, make(signal, 1))
+		<-read.done
+		read.release()
+
+		if paid := credit - c.throttle.Credit(); paid != partitions*throttledBytesPerPartition {
+			t.Errorf("expected it to pay %d bytes for each of %d partitions, found %d in all", throttledBytesPerPartition, partitions, paid)
 		}
 	})
 }

@@ -58,7 +58,7 @@ const (
 type Seen struct {
 	Produces int64         // requests of producers that were answered
 	Delay    time.Duration // what all of them together have waited
-	Cold     int64         // bytes from the store that were sent to consumers
+	Cold     int64         // bytes from the store that were sent to consumers, and other cold work counted in bytes
 	// Idle: no request of a producer was answered, and none waits.
 	Idle bool
 }
