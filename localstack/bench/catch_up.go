@@ -139,6 +139,9 @@ func (r catchUpRows) writeAndRead(ctx context.Context, t *target, load Load, rea
 			return err
 		}
 		r.say("%s: %d MB were written at %.0f MB/s", t.column, written.Bytes/1e6, written.MBps())
+		if err := r.noteSmallCaches(t, written.Bytes); err != nil {
+			return err
+		}
 	}
 
 	return r.inPageCache(ctx, t, func() error {
@@ -147,6 +150,19 @@ func (r catchUpRows) writeAndRead(ctx context.Context, t *target, load Load, rea
 		}
 		return r.peer.inTurns(ctx, read, 1, t)
 	})
+}
+
+// noteSmallCaches explains a row that measures the store, because the volume is too full for the caches.
+func (r catchUpRows) noteSmallCaches(t *target, written int64) error {
+	if t.ours == nil {
+		return nil
+	}
+
+	room, err := processes.Metric("thermocline_cold_disk_limit_bytes", t.serving...)
+	if err == nil && room < float64(written) {
+		r.say("the caches on the disk have room for only %.0f MB, so the rest comes from the store: free a fifth of the volume", room/1e6)
+	}
+	return err
 }
 
 // inPageCache keeps the files of the records in the page cache during reads. Some machines empty an idle
