@@ -90,11 +90,11 @@ test: export THERMOCLINE_BINARY ?= $(CURDIR)/bin/thermocline
 test: build ## all Go tests: units, formats, crash tests, simulator, brokers as real processes; JOBS=5 packages at a time
 	$(GO) test -trimpath -vet=off -timeout 20m -p $(JOBS) -parallel 4 $(if $(filter ./...,$(PKG)),$(LONGEST)) $(PKG)
 
-# The slowest packages come first, so that none runs alone at the end.
+# The slowest packages come first, so that none runs alone at the end. On a slow core, ./index takes over 20 minutes.
 race: RACE_ALL   = ./index/... ./tiering ./ingest/... ./wal/... ./tiering/format/... ./cmd/config/...
 race: RACE_QUICK = ./ingest ./wal ./ingest/fetch ./wal/transport ./index/internal/... ./ingest/produce ./ingest/coordinator
 race: ## the race detector on the packages without etcd and S3 (needs a C compiler); QUICK=1: the broker's request path and its log
-	CGO_ENABLED=1 $(GO) test -race -timeout 20m -skip '^($(SERIAL_TESTS))$$' \
+	CGO_ENABLED=1 $(GO) test -race -timeout 45m -skip '^($(SERIAL_TESTS))$$' \
 	  $$($(GO) list $(if $(QUICK),$(RACE_QUICK),$(RACE_ALL)) | grep -vE '/($(SERIAL_PACKAGES))$$')
 
 cover: ## statement coverage by package
