@@ -74,6 +74,8 @@ func (p *pass) enqueue(now time.Time) {
 
 // choose puts the queue in order, and chooses from its front until the response would be full.
 func (p *pass) choose() {
+	defer p.planning.Pause()
+
 	p.estimateTimes()
 	p.sortQueue()
 
@@ -151,7 +153,7 @@ func (p *pass) request(t *turn) FetchRead {
 // firstPiece looks a partition up without waiting.
 func (p *pass) firstPiece(t *turn) (piece, bool) {
 	if p.ahead != nil && t.forecast == nil && t.blocked == nil {
-		p.step()
+		p.planning.Step()
 		t.forecast, t.blocked = p.lookUp(noWait, t)
 	}
 

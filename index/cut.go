@@ -36,6 +36,7 @@ func (p *pass) cut(now time.Time) {
 			continue
 		}
 
+		p.planning.Step()
 		before, wasTimeless := t.time, t.timeless
 		if p.describe(t, now); p.readsAgain(t) {
 			continue

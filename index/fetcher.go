@@ -81,12 +81,15 @@ type Fetcher struct {
 	slots   *semaphore.Weighted // admits the goroutines that wait for the store
 	waiting atomic.Int64
 
+	processors *semaphore.Weighted // of all Plannings
+
 	planted bug
 }
 
 // NewFetcher returns a Fetcher. Close ends it.
 func NewFetcher(source Source) *Fetcher {
 	f := &Fetcher{scope: &scope{}, source: source, consumers: newTable[uint64, *consumer](membersMax), slots: semaphore.NewWeighted(readsMax)}
+	f.processors = planningProcessors()
 	f.life, f.cancel = context.WithCancelCause(context.Background())
 
 	if r, ok := source.(*Reader); ok {
@@ -139,7 +142,7 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 	}
 
 	for {
-		p := &pass{Fetcher: f, req: &req, consumer: c, members: members, answers: make([]Answer, len(members))}
+		p := &pass{Fetcher: f, req: &req, consumer: c, members: members, answers: make([]Answer, len(members)), planning: f.Planning()}
 		p.run(ctx)
 
 		if p.answered || ctx.Err() != nil || !p.learned && p.lateAt.IsZero() {

@@ -11,18 +11,6 @@ import (
 // second; 0: as fast as it can. Each kind of work measures itself against it by a Meter.
 type Pace struct{ atomic.Int64 }
 
-// Rest is how long a loop over partitions sleeps when MustRest says so.
-const Rest = time.Millisecond
-
-// partitionsBetweenRests take a fraction of a millisecond.
-const partitionsBetweenRests = 256
-
-// MustRest tells whether a loop that has dealt with so many cold partitions lets go of its processor now. Thousands
-// take tens of milliseconds, in which Go would run producers only every 10 ms. runtime.Gosched does not look at the network.
-func (p *Pace) MustRest(partitions int) bool {
-	return partitions%partitionsBetweenRests == 0 && p.Load() > 0
-}
-
 // Meter is the work of one kind, in bytes: what was done is paid for as time goes by,
 // and what would come next waits until it is.
 type Meter struct {

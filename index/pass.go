@@ -24,8 +24,8 @@ type pass struct {
 	answered, stalled, learned bool
 	// lateAt, if set, is when the first of the reads that the pass has lacked will be late.
 	lateAt time.Time
-	// steps counts its look-ups and reads.
-	steps int
+
+	planning Planning
 }
 
 // turn is one partition in a pass.
@@ -70,13 +70,7 @@ func (p *pass) run(ctx context.Context) {
 
 	p.readChosen(time.Now())
 	p.cut(time.Now())
-}
-
-// step comes before each look-up or read of a partition.
-func (p *pass) step() {
-	if p.steps++; p.ahead != nil && p.ahead.Pace().MustRest(p.steps) {
-		time.Sleep(Rest)
-	}
+	p.planning.Pause()
 }
 
 // expect tells the index what the chosen partitions read now, and what all will read next. It returns
@@ -119,6 +113,8 @@ func (p *pass) foresee(t *turn) *forecast {
 // waitingTheirTurn returns the forecasts of the partitions that are not chosen. Those without a window of
 // their own get their next piece if they are next in line.
 func (p *pass) waitingTheirTurn() (all []*forecast) {
+	defer p.planning.Pause()
+
 	recent := float64(p.req.MaxBytes)
 	for _, t := range p.queue {
 		recent += t.recent.value(p.allowed.now)
@@ -180,7 +176,7 @@ func (p *pass) noteLateAt(at, now time.Time) {
 
 // readNow takes what the cache has, or else starts a read that waits.
 func (p *pass) readNow(t *turn, now time.Time) {
-	p.step()
+	p.planning.Step()
 	req := p.request(t)
 	req.MaxBytes = t.size.ask
 	data, err := p.read(noWait, &req)

@@ -97,6 +97,7 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 
 	rules := h.newRules(req)
 	room := work.beginPass()
+	planning := h.coldReads.fetcher().Planning()
 
 	var loc location
 	for located.next(&loc) {
@@ -120,12 +121,14 @@ func (h *Handler) plan(req *request, located locations, work *background, reuse 
 			out.results = append(out.results, res)
 		}
 
-		if len(work.wish.reads) > wished && h.o.ColdPace.MustRest(len(work.wish.reads)) {
-			req.wire.Worked(working)
-			time.Sleep(index.Rest)
-			working = req.wire.Working()
+		if len(work.wish.reads) == wished {
+			continue
+		}
+		if waited := planning.Step(); !working.IsZero() { // A quota counts only work.
+			working = working.Add(waited)
 		}
 	}
+	planning.Pause()
 
 	work.wish.mayGrow = h.mayGrow(req, len(located.partitions), work)
 	work.wish.hurried = out.bytes > 0 && out.bytes >= req.minBytes
