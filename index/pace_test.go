@@ -1,12 +1,14 @@
 package index_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"thermocline/index"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object/faulty"
 	"thermocline/wal/batch"
 )
 
@@ -42,34 +44,71 @@ func TestReadAheadKeepsToThePace(t *testing.T) {
 	})
 }
 
+// fetchAllPartitions makes the first fetch of a new consumer.
+func (b *bucket) fetchAllPartitions(t *testing.T, f *index.Fetcher, maxBytes int) {
+	req := index.FetchRequest{Consumer: f.NewConsumer(), MaxBytes: maxBytes, MinOne: true}
+	for _, ref := range b.shard.Refs() {
+		req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: b.partition(ref), MaxBytes: 1 << 20}})
+	}
+
+	answers, _ := f.Fetch(t.Context(), req)
+	for _, answer := range answers {
+		if answer.Data != nil {
+			answer.Data.Release()
+		}
+	}
+}
+
 // Everything is cached, so only the rests take time on the test's own clock.
 func TestAFetchOfManyPartitionsRestsOnlyUnderAPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := fillSegments(t, 1, 1, 600, func(format.PartitionRef, int64) batch.Batch { return plain(10) })
+		b := fillSegments(t, 1, 1, index.StepsPerSlice, func(format.PartitionRef, int64) batch.Batch { return plain(10) })
 		r := b.reader(t, index.Options{})
 		f := index.NewFetcher(r)
 		defer f.Close()
 
-		req := index.FetchRequest{MaxBytes: 8 << 20, MinOne: true}
-		for _, ref := range b.shard.Refs() {
-			req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: b.partition(ref), MaxBytes: 1 << 20}})
+		expectRests := func(expected int) {
+			began := time.Now()
+			b.fetchAllPartitions(t, f, 8<<20)
+			if rests := int(time.Since(began) / index.Rest); rests != expected {
+				t.Errorf("at a pace of %d, expected %d rests, found %d", r.Pace().Load(), expected, rests)
+			}
 		}
 
-		for _, pace := range []int64{0, 1 << 30} {
-			r.Pace().Store(pace)
-			req.Consumer = f.NewConsumer()
+		expectRests(0)
+		r.Pace().Store(1 << 30)
+		expectRests(3) // The look-ups, the reads and the cuts are a slice each.
+	})
+}
 
-			began := time.Now()
-			answers, _ := f.Fetch(t.Context(), req)
-			if took := time.Since(began); took > 0 != (pace > 0) {
-				t.Errorf("at a pace of %d, the fetch has rested for %v", pace, took)
-			}
+// Other wide fetches would wait with it: for its rests, for the index, and for its records.
+func TestAFetchHoldsNoProcessorWhileItWaitsOrAfterwards(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// Some of the last partitions are looked up only for read-ahead.
+		const partitions, maxBytes = index.EstimatesMax + 10, 16 << 10
+		b := fillSegments(t, 1, 1, partitions, func(format.PartitionRef, int64) batch.Batch { return plain(10) })
+		slow := faulty.New(b.mem, 1)
+		slow.SetLink(faulty.Link{FirstByte: 100 * time.Millisecond})
 
-			for _, answer := range answers {
-				if answer.Data != nil {
-					answer.Data.Release()
-				}
-			}
+		r := newReader(t, slow, index.Options{})
+		r.Pace().Store(1 << 30)
+		f := index.NewFetcher(r)
+		defer f.Close()
+
+		var done atomic.Bool
+		go func() {
+			b.fetchAllPartitions(t, f, maxBytes)
+			done.Store(true)
+		}()
+
+		held := false
+		for !done.Load() {
+			<-time.After(index.Rest)
+			synctest.Wait()
+			held = held || f.HoldsProcessor()
+		}
+		if held {
+			t.Error("it has held a processor without using it")
 		}
 	})
 }

@@ -69,3 +69,24 @@ func TestAPlanThatHangsDelaysAnotherOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestAPlanTakesAProcessorAgainAfterAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := NewFetcher(nil)
+		defer f.Close()
+		p := &occupyProcessors(t, f)[0]
+
+		p.Pause()
+		if p.Step(); !p.held {
+			t.Error("it goes on without a processor")
+		}
+	})
+}
+
+func TestPlansMayHaveTheOnlyProcessor(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+
+	if !planningProcessors().TryAcquire(1) {
+		t.Error("each wide plan would wait in vain")
+	}
+}
