@@ -178,3 +178,20 @@ func TestASmallReadThatBringsNothingPaysForItsPartitions(t *testing.T) {
 		}
 	})
 }
+
+// Else such reads could overtake without a pause, and the others would pay for them.
+func TestASmallReadThatOvertakesPaysForItsPartitionsInItsLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, small := throttledReads(), coldDemand{bytes: throttledRate, partitions: 500}
+		c.o.Wire, c.o.Partitions = new(wire.Server), &backend.Partitions{Cold: ingesttest.NewCold()}
+		c.throttle.Spend(10 * throttledRate)
+
+		read := c.start(t.Context(), 1, coldWish{}, c.admit(small), make(signal, 1))
+		<-read.done
+		read.release()
+
+		if next := c.admit(small); next.bytes > 0 {
+			t.Errorf("expected the next read to wait, found it granted %d bytes", next.bytes)
+		}
+	})
+}
