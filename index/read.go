@@ -140,6 +140,10 @@ func (t *taker) resume(offset int64) (found place) {
 			continue
 		}
 
+		if p.end.next <= offset { // The walk below would miss the processor's cache at each small batch.
+			return place{key: p.s.pieces[0].key, position: p.end.position, offset: p.end.next}
+		}
+
 		found = place{key: p.s.pieces[0].key, position: p.position, offset: p.first}
 		for b, rest, err := batch.Next(p.bytes()); err == nil && b.LastOffset() < offset; b, rest, err = batch.Next(rest) {
 			found.position += uint32(len(b))
