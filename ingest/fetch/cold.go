@@ -118,7 +118,12 @@ func (c *coldReads) start(connected context.Context, consumer uint64, wish coldW
 			r.stalledUntil = time.Now().Add(stalledRetry)
 		}
 		r.keep(&wish, answers)
-		c.charge(max(grant.leastCharge-int64(r.bytes), 0), grant.lane)
+
+		// A fetch that the store fails pauses anyway, and its tries must not use up the rate of sound replays.
+		failed := r.bytes == 0 && slices.ContainsFunc(answers, func(a index.Answer) bool { return a.Err != nil })
+		if !stalled && !failed {
+			c.charge(max(grant.leastCharge-int64(r.bytes), 0), grant.lane)
+		}
 	})
 	return r
 }

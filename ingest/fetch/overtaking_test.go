@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 // crawlingRate is so low that no read counts as small. Else each one would overtake for that reason.
@@ -175,6 +177,32 @@ func TestASmallReadThatBringsNothingPaysForItsPartitions(t *testing.T) {
 
 		if paid := credit - c.throttle.Credit(); paid != partitions*throttledBytesPerPartition {
 			t.Errorf("expected it to pay %d bytes for each of %d partitions, found %d in all", throttledBytesPerPartition, partitions, paid)
+		}
+	})
+}
+
+func TestAReadThatTheStoreFailsCostsOthersNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := throttledReads()
+		hanging := &partlyHanging{hangs: func(index.Partition) bool { return true }}
+		c.o.Wire, c.o.Partitions = wire.New(wire.Options{}), &backend.Partitions{Cold: hanging}
+		c.o.Logger, c.o.Now = slog.New(slog.DiscardHandler), time.Now
+		defer c.fetcher().Close()
+
+		var wish coldWish
+		wish.add(coldKey{}, &metadata.Topic{}, index.FetchRead{ReadRequest: index.ReadRequest{Partition: index.Partition{Manifest: &format.Manifest{}}}})
+
+		// The reads are late at first, and fail in the end.
+		for failed := false; !failed; <-time.After(time.Second / 2) {
+			credit := c.throttle.Credit()
+			read := c.start(t.Context(), 1, wish, c.admit(coldDemand{bytes: throttledRate, partitions: 500}), make(signal, 1))
+			<-read.done
+			failed = read.answers[coldKey{}].Err != nil
+			read.release()
+
+			if paid := credit - c.throttle.Credit(); paid > 0 {
+				t.Fatalf("failed: %v; expected no charge, found %d bytes", failed, paid)
+			}
 		}
 	})
 }
