@@ -9,6 +9,8 @@ import (
 )
 
 const (
+	// freeSteps need no processor. A pass takes three steps for a partition, so they are enough for two.
+	freeSteps = 6
 	// stepsPerSlice take a fraction of a millisecond.
 	stepsPerSlice = 256
 	// rest follows each slice under a Pace, which leaves time to the other programs on the machine too.
@@ -22,7 +24,7 @@ const (
 // A plan of 1,000 partitions computes for some 15 ms. While all processors do that, Go looks at the network only
 // every 10 ms, and a produce request pays that wait at each hop. An idle processor notices a request at once.
 //
-// It belongs to one goroutine. Its first steps are free, so a fetch of a few partitions never waits.
+// It belongs to one goroutine. Its first steps are free, so a look at a single partition never waits.
 type Planning struct {
 	fetcher *Fetcher
 	steps   int
@@ -41,7 +43,7 @@ func (f *Fetcher) Planning() Planning { return Planning{fetcher: f} }
 func (p *Planning) Step() (waited time.Duration) {
 	p.steps++
 	sliceEnds := p.steps%stepsPerSlice == 0
-	if !sliceEnds && (p.held || p.timedOut || p.steps < stepsPerSlice) {
+	if !sliceEnds && (p.held || p.timedOut || p.steps <= freeSteps) {
 		return 0
 	}
 

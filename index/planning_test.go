@@ -34,7 +34,7 @@ func TestWidePlansTakeTurnsOnAllProcessorsButOne(t *testing.T) {
 		others := occupyProcessors(t, f)
 
 		p := f.Planning()
-		if waited := p.takeSteps(stepsPerSlice - 1); waited > 0 {
+		if waited := p.takeSteps(freeSteps); waited > 0 {
 			t.Errorf("a narrow plan has waited %v", waited)
 		}
 
