@@ -32,7 +32,7 @@ func withWideRig(t *testing.T, test func(*testing.T, wideRig)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer conn.Close()
+		defer func() { _ = conn.Close() }()
 
 		row, _ := rig.cluster.TopicByName("history")
 		test(t, wideRig{rig, row, &rawClient{T: t, Conn: conn}})
