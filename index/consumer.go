@@ -82,6 +82,8 @@ type member struct {
 	round       uint64
 	bytes       int
 	began, next int64
+	// bytesInSpan is how much it has in a responseSpan, going by its last read.
+	bytesInSpan int64
 
 	// time is the timestamp of the batch at next, or of the one before while that is not known.
 	time int64

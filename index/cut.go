@@ -93,6 +93,8 @@ func (p *pass) readsAgain(t *turn) bool {
 // describe lists the batches of a turn's read.
 func (p *pass) describe(t *turn, now time.Time) {
 	latest, end := now.Add(believedAhead).UnixMilli(), 0
+	newest := int64(0)
+
 	for b := range t.data.batches {
 		end += b.Size()
 		x := timedBatch{end: end, next: b.LastOffset() + 1, time: unknownTime}
@@ -107,8 +109,12 @@ func (p *pass) describe(t *turn, now time.Time) {
 				x.time = unknownTime
 			}
 		}
+		if x.timed() {
+			newest = b.MaxTimestamp()
+		}
 		t.batches = append(t.batches, x)
 	}
+	t.estimateSpan(newest)
 
 	if p.planted != believesAnyTime {
 		t.levelOutliers()

@@ -88,6 +88,7 @@
 // It keeps these rules:
 //
 //   - No partition gets a second turn while another has had none.
+//   - A response is small where it would cover much event time (response_size.go).
 //   - A partition is late once a GET of its object has taken 2 s, or has failed. Nobody waits for it then.
 //   - With FetchRead.MaxDrift, no batch is sent that begins more than that after the slowest partition's
 //     next one. The slowest is never held back, so some partition always goes on.

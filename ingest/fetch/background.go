@@ -100,7 +100,7 @@ func (b *background) endPass(maxBytes int, minOne bool) outlook {
 	}
 
 	b.takeRead().release() // It is of offsets that nobody wants any more.
-	wish.maxBytes, wish.minOne = maxBytes, minOne
+	wish.minBytes, wish.maxBytes, wish.minOne = b.req.minBytes, maxBytes, minOne
 	if !b.start(wish) {
 		b.refused = wish
 		return outlook{throttled: true, holdUntil: b.req.until(coldStartWait)}

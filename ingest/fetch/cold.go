@@ -55,8 +55,8 @@ type coldWish struct {
 	// hurried is for its coldDemand.
 	hurried bool
 	// These are for the index.FetchRequest.
-	maxBytes        int
-	minOne, mayGrow bool
+	minBytes, maxBytes int
+	minOne, mayGrow    bool
 }
 
 func (w *coldWish) add(key coldKey, topic *metadata.Topic, read index.FetchRead) {
@@ -104,7 +104,10 @@ func (c *coldReads) start(connected context.Context, consumer uint64, wish coldW
 	ctx, cancel := context.WithCancel(connected)
 	r := &coldRead{all: c, cancel: cancel, done: make(chan struct{}), minOne: wish.minOne}
 	r.memory, r.unsent, r.lane = grant.bytes, grant.bytes, grant.lane
-	req := index.FetchRequest{Consumer: consumer, Reads: wish.reads, MaxBytes: int(grant.bytes), MinOne: wish.minOne, MayGrow: wish.mayGrow}
+	req := index.FetchRequest{
+		Consumer: consumer, Reads: wish.reads,
+		MinBytes: wish.minBytes, MaxBytes: int(grant.bytes), MinOne: wish.minOne, MayGrow: wish.mayGrow,
+	}
 
 	c.o.Wire.Go(func() {
 		defer wake.wake()

@@ -1,0 +1,46 @@
+package index
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// responseSpan is the event time that a response should cover at the most.
+	responseSpan = time.Hour
+	// No response is made smaller for that than minResponse, or minResponsePerPartition for each of its partitions.
+	minResponse             = 2 << 20
+	minResponsePerPartition = 64 << 10
+)
+
+// responseBytes is the room of a response: less than the request allows, if that would cover much event time.
+// A consumer's first response is small too, since nothing is known of its partitions yet.
+//
+// A client that reads from several brokers lets one get some responses ahead of another. Where a broker has
+// 6 MB for each day, five responses of 8 MiB are a week, and five of 2 MiB under two days. Where it has
+// 6 MB for each minute, the lead does not matter, and large responses are faster.
+func responseBytes(req *FetchRequest, members []*member) int {
+	least := max(minResponse, minResponsePerPartition*len(members), req.MinBytes)
+	var inSpan int64
+
+	for i, m := range members {
+		if m != nil {
+			inSpan += m.bytesInSpan
+			least = max(least, req.Reads[i].MaxBytes) // A client that has raised it wants large responses.
+		}
+	}
+
+	wanted := max(inSpan, int64(least))
+	return int(min(wanted, int64(req.MaxBytes)))
+}
+
+// estimateSpan sets bytesInSpan from the turn's read, whose last timed batch ends at newest.
+// A read counts for a second at least, so records without timestamps get large responses.
+func (t *turn) estimateSpan(newest int64) {
+	covered := time.Second.Milliseconds()
+	if first := slices.IndexFunc(t.batches, timedBatch.timed); first >= 0 {
+		covered = max(covered, newest-t.batches[first].time)
+	}
+
+	t.bytesInSpan = int64(t.data.Bytes) * responseSpan.Milliseconds() / covered
+}
