@@ -138,7 +138,7 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 	defer func() { f.consumers.put(req.Consumer, c, len(c.members)) }()
 
 	members := c.enter(req.Reads, time.Now())
-	req.MaxBytes = responseBytes(&req, members)
+	req.MaxBytes = c.responseBytes(&req, members)
 	c.settling = req.MayGrow && time.Since(c.began) < settleTime
 	if f.planted == forgetsAbsent {
 		c.absent = nil

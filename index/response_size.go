@@ -9,17 +9,48 @@ const (
 	// responseSpan is the event time that a response should cover at the most.
 	responseSpan = time.Hour
 	// No response is made smaller for that than minResponse, or minResponsePerPartition for each of its partitions.
-	minResponse             = 2 << 20
-	minResponsePerPartition = 64 << 10
+	minResponse             = 1 << 20
+	minResponsePerPartition = 32 << 10
+	// A response also has bytesPerMillisecond of the consumer's round trip, which then allows 1 GB/s.
+	bytesPerMillisecond = 1 << 20
+	// roundTripSamples are needed before the shortest is believed. A client that has just started is slow.
+	roundTripSamples = 4
 )
+
+// roundTrip measures the shortest time from a response with records to the consumer's next fetch.
+type roundTrip struct {
+	respondedAt time.Time
+	shortest    time.Duration
+	samples     int
+}
+
+func (r *roundTrip) noteFetch(now time.Time) {
+	if r.respondedAt.IsZero() {
+		return
+	}
+
+	if took := now.Sub(r.respondedAt); r.samples == 0 || took < r.shortest {
+		r.shortest = took
+	}
+	r.samples++
+	r.respondedAt = time.Time{}
+}
+
+// bytes is the size of a response that is worth the round trip.
+func (r *roundTrip) bytes() int64 {
+	if r.samples < roundTripSamples {
+		return 0
+	}
+	return r.shortest.Milliseconds() * bytesPerMillisecond
+}
 
 // responseBytes is the room of a response: less than the request allows, if that would cover much event time.
 // A consumer's first response is small too, since nothing is known of its partitions yet.
 //
 // A client that reads from several brokers lets one get some responses ahead of another. Where a broker has
-// 6 MB for each day, five responses of 8 MiB are a week, and five of 2 MiB under two days. Where it has
+// 6 MB for each day, five responses of 8 MiB are a week, and five of 1 MiB under a day. Where it has
 // 6 MB for each minute, the lead does not matter, and large responses are faster.
-func responseBytes(req *FetchRequest, members []*member) int {
+func (c *consumer) responseBytes(req *FetchRequest, members []*member) int {
 	least := max(minResponse, minResponsePerPartition*len(members), req.MinBytes)
 	var inSpan int64
 
@@ -30,7 +61,7 @@ func responseBytes(req *FetchRequest, members []*member) int {
 		}
 	}
 
-	wanted := max(inSpan, int64(least))
+	wanted := max(inSpan, int64(least), c.roundTrip.bytes())
 	return int(min(wanted, int64(req.MaxBytes)))
 }
 

@@ -3,7 +3,10 @@ package index_test
 import (
 	"cmp"
 	"context"
+	"math"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/index"
@@ -36,41 +39,53 @@ func (s evenSource) Read(_ context.Context, req index.ReadRequest) (*index.Data,
 }
 
 func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
-	const start, mib = 1_700_000_000_000, 1 << 20
+	const start, mib = 900_000_000_000, 1 << 20 // The simulated clock shows the year 2000.
 	thin := evenSource{start, time.Hour}
 
 	for name, c := range map[string]struct {
 		source                                         evenSource
 		partitions, partitionBytes, minBytes, maxBytes int
+		// pauses come between the fetches, in turns.
+		pauses []time.Duration
 		// first and later are the sizes of the responses in MiB.
 		first, later float64
 	}{
-		"a thin history":                 {source: thin, first: 2, later: 2},
-		"a dense history":                {source: evenSource{start, time.Second}, first: 2, later: 8},
-		"4 MiB in an hour":               {source: evenSource{start, time.Hour / 16}, first: 2, later: 4},
-		"equal timestamps":               {source: evenSource{start, 0}, first: 2, later: 8},
-		"no timestamps":                  {source: evenSource{-1, 0}, first: 2, later: 8},
-		"falling timestamps":             {source: evenSource{start, -time.Hour}, first: 2, later: 8},
-		"many partitions":                {source: thin, partitions: 96, first: 6, later: 6},
+		"a thin history":                 {source: thin, first: 1, later: 1},
+		"a dense history":                {source: evenSource{start, time.Second}, first: 1, later: 8},
+		"4 MiB in an hour":               {source: evenSource{start, time.Hour / 32}, partitions: 8, first: 1, later: 4},
+		"equal timestamps":               {source: evenSource{start, 0}, first: 1, later: 8},
+		"no timestamps":                  {source: evenSource{-1, 0}, first: 1, later: 8},
+		"falling timestamps":             {source: evenSource{start, -time.Hour}, first: 1, later: 8},
+		"a distant client":               {source: thin, pauses: []time.Duration{30 * time.Millisecond}, first: 1, later: 8},
+		"a round trip of 5 ms":           {source: thin, pauses: []time.Duration{5 * time.Millisecond}, first: 1, later: 5},
+		"a near client that pauses":      {source: thin, pauses: []time.Duration{time.Second, time.Millisecond, time.Second}, first: 1, later: 1},
+		"many partitions":                {source: thin, partitions: 96, first: 3, later: 3},
 		"a raised limit for a partition": {source: thin, partitionBytes: 5 * mib, first: 5, later: 5},
 		"a client that waits for more":   {source: thin, minBytes: 3 * mib, first: 3, later: 3},
-		"a client that allows less":      {source: thin, maxBytes: mib, first: 1, later: 1},
+		"a client that allows less":      {source: thin, maxBytes: mib / 2, first: 0.5, later: 0.5},
 	} {
-		t.Run(name, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			fetcher := index.NewFetcher(c.source)
 			defer fetcher.Close()
 
 			req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MinBytes: c.minBytes, MaxBytes: cmp.Or(c.maxBytes, 8*mib), MinOne: true}
 			for p := range cmp.Or(c.partitions, 16) {
 				partition := index.Partition{Manifest: &format.Manifest{Shard: uint32(p)}, TieredEnd: 1 << 40}
-				read := index.ReadRequest{Partition: partition, MaxBytes: cmp.Or(c.partitionBytes, mib)}
+				read := index.ReadRequest{Partition: partition, MaxBytes: cmp.Or(c.partitionBytes, mib*3/4)}
 				req.Reads = append(req.Reads, index.FetchRead{ReadRequest: read})
 			}
 
-			for i, expected := range []float64{c.first, c.later, c.later} {
-				if found := float64(fetchOn(t, fetcher, req)) / mib; found < 0.9*expected || found > 1.1*expected {
-					t.Errorf("response %d: expected about %v MiB, found %.2f", i, expected, found)
+			var sizes []float64
+			for i := range 5 {
+				sizes = append(sizes, float64(fetchOn(t, fetcher, req))/mib)
+				if len(c.pauses) > 0 {
+					<-time.After(c.pauses[i%len(c.pauses)])
 				}
+			}
+
+			about := func(found, expected float64) bool { return math.Abs(found/expected-1) < 0.1 }
+			if !about(sizes[0], c.first) || !about(sizes[4], c.later) || !about(slices.Max(sizes), c.later) {
+				t.Errorf("%s: expected responses that grow from %v to %v MiB, found %.2f", name, c.first, c.later, sizes)
 			}
 		})
 	}
