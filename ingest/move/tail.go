@@ -17,10 +17,10 @@ const (
 	sealsMax  = 8
 
 	// An overloaded broker holds the shard's producers for holdFor and then serves them for serveFor, holdsMax times at most.
-	// A freeze on such a broker takes about as long as one hold.
-	holdFor  = 3 * time.Second
-	serveFor = time.Second
-	holdsMax = 8
+	// A hold adds to the second or two that they wait anyway, so each is short.
+	holdFor  = 750 * time.Millisecond
+	serveFor = 500 * time.Millisecond
+	holdsMax = 32
 	// holdDelay is the producers' mean delay from which on they are held. Below it, links still have room for the seals.
 	holdDelay = time.Second
 )
