@@ -87,6 +87,7 @@ func (a *Admin) observed() (all []*observe.Broker) {
 func (a *Admin) remarks() (all []string) {
 	for _, b := range a.running() {
 		all = append(all, b.observed.Remarks()...)
+		all = append(all, b.observed.FallenBehind()...)
 	}
 	return all
 }

@@ -205,6 +205,17 @@ func (b *Broker) Remarks() []string {
 	return out
 }
 
+// FallenBehind names the replicas that have been in sync, and are no longer. The broker stays ready, since
+// clients need it for the shards that it leads. These are no Remarks, because status has them from the leaders.
+func (b *Broker) FallenBehind() (lines []string) {
+	for _, row := range b.View.Cluster().Replicas(b.Replica) {
+		if o, ok := b.Replicas.Get(row.ID); ok && o.FellBehind() {
+			lines = append(lines, fmt.Sprintf("broker %d: shard %d is out of sync here: ask `thermocline broker ok-to-stop` before you stop another broker", b.ID, row.ID))
+		}
+	}
+	return lines
+}
+
 // joining tells that a replica of this broker is to take the place of a lost
 // one and has not yet; nil when it takes part.
 func (b *Broker) joining(row *metadata.Shard) error {

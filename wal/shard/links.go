@@ -18,6 +18,8 @@ const (
 	lastResortTimeouts = 5
 	// askerTimeouts is for how long a request for a pre-vote is told of. A replica without a leader asks again within two.
 	askerTimeouts = 3
+	// doubtTimeouts is for how long heartbeats must call a replica out of sync. A new leader says that of all at first.
+	doubtTimeouts = 2
 )
 
 // links is what the transport and the heartbeats tell of the ways between the replicas. Only availability rests on it.
@@ -43,6 +45,9 @@ type links struct {
 	caughtUp bool
 	// goal is the high watermark that it must reach for that, before the tick goalUntil.
 	goal, goalUntil uint64
+	// doubted tells that the last heartbeat did not know it to be in sync, as all have since the tick doubtedAt.
+	doubted   bool
+	doubtedAt uint64
 }
 
 type peerLink struct {
@@ -131,7 +136,15 @@ func (l *links) hearFollower(response *raftpb.Message) {
 
 // hearLeader takes a message of this term's leader, with its high watermark.
 func (l *links) hearLeader(m *raftpb.Message, hw uint64) {
-	if m.GetType() != raftpb.MsgHeartbeat || m.GetReject() {
+	if m.GetType() != raftpb.MsgHeartbeat {
+		return
+	}
+
+	if !l.doubted {
+		l.doubtedAt = l.at.tick
+	}
+	l.doubted = m.GetReject()
+	if l.doubted {
 		return
 	}
 
@@ -150,7 +163,7 @@ func (l *links) tick() (giveWay bool) {
 		l.ledAt = l.at.tick
 	}
 	if l.at.latestKnown() {
-		l.caughtUp = true
+		l.caughtUp, l.doubted = true, false
 	}
 
 	l.declining = l.cutOff()
@@ -172,6 +185,13 @@ func (l *links) othersCanLead() bool {
 	}
 	return alive > len(voters)/2 && willing
 }
+
+func (l *links) fellBehind() bool {
+	return l.caughtUp && l.doubted && l.at.tick >= l.doubtedAt+uint64(doubtTimeouts*l.o.ElectionTicks)
+}
+
+// FellBehind tells whether the replica has been in sync, and its leader says that it is no longer.
+func (r *Runner) FellBehind() bool { return r.fellBehind.Load() }
 
 // CaughtUp tells whether the replica has been in sync since it started. Before that, the shard cannot do without another.
 func (r *Runner) CaughtUp() bool { return r.caughtUp.Load() }

@@ -220,6 +220,29 @@ func TestAReplicaHasCaughtUpOnceItIsInSync(t *testing.T) {
 	}
 }
 
+func TestAReplicaKnowsThatItHasFallenBehind(t *testing.T) {
+	for _, set := range []*InSyncOptions{nil, {}} {
+		c := newTestCluster(t, 3, func(o *Options) { o.InSync = set })
+		l, f, other := c.trio()
+		c.tick(60)
+
+		f.cut = true
+		c.tick(60)
+		c.acknowledged(l, 1)
+		f.cut = false
+
+		c.tickLosing(100, func(m *transport.Message) bool { return m.To == uint64(f.id) && len(m.Raft.GetEntries()) > 0 })
+		if !f.core.links.fellBehind() || other.core.links.fellBehind() || l.core.links.fellBehind() {
+			t.Fatalf("with a set: %v; expected that only the replica without the entry has fallen behind", set != nil)
+		}
+
+		c.tick(200)
+		if f.core.links.fellBehind() {
+			t.Errorf("with a set: %v; it still counts as behind after it has got the entry", set != nil)
+		}
+	}
+}
+
 // Metadata responses wait while a replica expects a leader, so it must not expect one for long.
 func TestAReplicaExpectsALeaderForAWhile(t *testing.T) {
 	c := newTestCluster(t, 3, nil)

@@ -61,7 +61,8 @@ func (q *quiescence) isHealthy() bool {
 	}
 
 	sound := !c.at.stateless && c.at.damaged == 0
-	return roomy && sound && c.links.caughtUp && !c.links.declining && !c.links.cutOff() && c.clock.late == 0
+	inSync := c.links.caughtUp && !c.links.doubted
+	return roomy && sound && inSync && !c.links.declining && !c.links.cutOff() && c.clock.late == 0
 }
 
 // awaitsTick tells whether something is put off until a later tick, or ends with one.

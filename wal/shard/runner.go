@@ -82,11 +82,12 @@ type Runner struct {
 	stats *Stats
 	log   *slog.Logger
 
-	lead      atomic.Pointer[Leadership]
-	fail      atomic.Pointer[error]
-	behind    atomic.Pointer[error]
-	stateless atomic.Bool
-	caughtUp  atomic.Bool
+	lead       atomic.Pointer[Leadership]
+	fail       atomic.Pointer[error]
+	behind     atomic.Pointer[error]
+	stateless  atomic.Bool
+	caughtUp   atomic.Bool
+	fellBehind atomic.Bool
 
 	queues      *queues
 	turn        turn
@@ -234,6 +235,7 @@ func (r *Runner) ticked() {
 	r.measure()
 	r.core.Tick()
 	r.caughtUp.Store(r.core.links.caughtUp)
+	r.fellBehind.Store(r.core.links.fellBehind())
 	r.drain()
 }
 
