@@ -209,7 +209,7 @@ func (b *Broker) Remarks() []string {
 // clients need it for the shards that it leads. These are no Remarks, because status has them from the leaders.
 func (b *Broker) FallenBehind() (lines []string) {
 	for _, row := range b.View.Cluster().Replicas(b.Replica) {
-		if o, ok := b.Replicas.Get(row.ID); ok && o.FellBehind() {
+		if o, ok := b.Replicas.Get(row.ID); ok && o.Follower.FellBehind() {
 			lines = append(lines, fmt.Sprintf("broker %d: shard %d is out of sync here: ask `thermocline broker ok-to-stop` before you stop another broker", b.ID, row.ID))
 		}
 	}

@@ -1,6 +1,8 @@
 package shard
 
 import (
+	"sync/atomic"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"thermocline/wal/transport"
@@ -190,8 +192,11 @@ func (l *links) fellBehind() bool {
 	return l.caughtUp && l.doubted && l.at.tick >= l.doubtedAt+uint64(doubtTimeouts*l.o.ElectionTicks)
 }
 
+// FollowerState is what a replica has heard of itself from its leader. Any goroutine may read it.
+type FollowerState struct{ fellBehind atomic.Bool }
+
 // FellBehind tells whether the replica has been in sync, and its leader says that it is no longer.
-func (r *Runner) FellBehind() bool { return r.fellBehind.Load() }
+func (f *FollowerState) FellBehind() bool { return f.fellBehind.Load() }
 
 // CaughtUp tells whether the replica has been in sync since it started. Before that, the shard cannot do without another.
 func (r *Runner) CaughtUp() bool { return r.caughtUp.Load() }

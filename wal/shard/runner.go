@@ -76,18 +76,18 @@ type Config struct {
 // One goroutine at a time has the core (runner_turns.go), and counts as the shard's. All methods are safe for concurrent use.
 type Runner struct {
 	Snapshots SnapshotIO
+	Follower  FollowerState
 
 	c     Config
 	core  *Core
 	stats *Stats
 	log   *slog.Logger
 
-	lead       atomic.Pointer[Leadership]
-	fail       atomic.Pointer[error]
-	behind     atomic.Pointer[error]
-	stateless  atomic.Bool
-	caughtUp   atomic.Bool
-	fellBehind atomic.Bool
+	lead      atomic.Pointer[Leadership]
+	fail      atomic.Pointer[error]
+	behind    atomic.Pointer[error]
+	stateless atomic.Bool
+	caughtUp  atomic.Bool
 
 	queues      *queues
 	turn        turn
@@ -235,7 +235,7 @@ func (r *Runner) ticked() {
 	r.measure()
 	r.core.Tick()
 	r.caughtUp.Store(r.core.links.caughtUp)
-	r.fellBehind.Store(r.core.links.fellBehind())
+	r.Follower.fellBehind.Store(r.core.links.fellBehind())
 	r.drain()
 }
 
