@@ -20,8 +20,8 @@ const (
 	lastResortTimeouts = 5
 	// askerTimeouts is for how long a request for a pre-vote is told of. A replica without a leader asks again within two.
 	askerTimeouts = 3
-	// doubtTimeouts is for how long heartbeats must call a replica out of sync. A new leader says that of all at first.
-	doubtTimeouts = 2
+	// outOfSyncTimeouts is for how long heartbeats must call a replica out of sync. A new leader says that of all at first.
+	outOfSyncTimeouts = 2
 )
 
 // links is what the transport and the heartbeats tell of the ways between the replicas. Only availability rests on it.
@@ -47,9 +47,9 @@ type links struct {
 	caughtUp bool
 	// goal is the high watermark that it must reach for that, before the tick goalUntil.
 	goal, goalUntil uint64
-	// doubted tells that the last heartbeat did not know it to be in sync, as all have since the tick doubtedAt.
-	doubted   bool
-	doubtedAt uint64
+	// outOfSync tells that the last heartbeat did not know it to be in sync, as all have since the tick outOfSyncAt.
+	outOfSync   bool
+	outOfSyncAt uint64
 }
 
 type peerLink struct {
@@ -142,11 +142,11 @@ func (l *links) hearLeader(m *raftpb.Message, hw uint64) {
 		return
 	}
 
-	if !l.doubted {
-		l.doubtedAt = l.at.tick
+	if !l.outOfSync {
+		l.outOfSyncAt = l.at.tick
 	}
-	l.doubted = m.GetReject()
-	if l.doubted {
+	l.outOfSync = m.GetReject()
+	if l.outOfSync {
 		return
 	}
 
@@ -165,7 +165,7 @@ func (l *links) tick() (giveWay bool) {
 		l.ledAt = l.at.tick
 	}
 	if l.at.latestKnown() {
-		l.caughtUp, l.doubted = true, false
+		l.caughtUp, l.outOfSync = true, false
 	}
 
 	l.declining = l.cutOff()
@@ -189,7 +189,7 @@ func (l *links) othersCanLead() bool {
 }
 
 func (l *links) fellBehind() bool {
-	return l.caughtUp && l.doubted && l.at.tick >= l.doubtedAt+uint64(doubtTimeouts*l.o.ElectionTicks)
+	return l.caughtUp && l.outOfSync && l.at.tick >= l.outOfSyncAt+uint64(outOfSyncTimeouts*l.o.ElectionTicks)
 }
 
 // FollowerState is what a replica has heard of itself from its leader. Any goroutine may read it.

@@ -61,7 +61,7 @@ func (q *quiescence) isHealthy() bool {
 	}
 
 	sound := !c.at.stateless && c.at.damaged == 0
-	inSync := c.links.caughtUp && !c.links.doubted
+	inSync := c.links.caughtUp && !c.links.outOfSync
 	return roomy && sound && inSync && !c.links.declining && !c.links.cutOff() && c.clock.late == 0
 }
 

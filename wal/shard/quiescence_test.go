@@ -216,7 +216,7 @@ func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
 		"an entry is not applied":      {of: follower, change: func(_ *testCluster, r *Core) { r.at.applied-- }},
 		"the high watermark is late":   {of: follower, change: func(_ *testCluster, r *Core) { r.at.hw-- }},
 		"it has no state":              {of: follower, change: func(_ *testCluster, r *Core) { r.at.stateless = true }},
-		"it was called out of sync":    {of: follower, change: func(_ *testCluster, r *Core) { r.links.doubted = true }},
+		"it was called out of sync":    {of: follower, change: func(_ *testCluster, r *Core) { r.links.outOfSync = true }},
 		"it has not caught up":         {of: follower, change: func(_ *testCluster, r *Core) { r.links.caughtUp = false }},
 		"its links have stalled":       {of: follower, change: func(c *testCluster, _ *Core) { c.setLinks(follower, transport.LinkStalled, 1, 3) }},
 		"it has just declined":         {of: follower, change: func(_ *testCluster, r *Core) { r.links.declining = true }},

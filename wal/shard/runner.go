@@ -235,7 +235,6 @@ func (r *Runner) ticked() {
 	r.measure()
 	r.core.Tick()
 	r.caughtUp.Store(r.core.links.caughtUp)
-	r.Follower.fellBehind.Store(r.core.links.fellBehind())
 	r.drain()
 }
 
@@ -255,6 +254,7 @@ func (r *Runner) measure() {
 	r.core.SetLoad(load)
 	r.admission.tick(int(r.core.room.worst()), r.core.room.tooManyFull(), len(r.core.proposals.applied)+len(r.core.proposals.repeats))
 	r.outlet.tick()
+	r.Follower.fellBehind.Store(r.core.links.fellBehind())
 }
 
 // pass takes what waits and works on it once: results before messages before
