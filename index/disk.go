@@ -27,16 +27,37 @@ const DiskUploadsQueueBytes = disk.SealedQueueBytes
 func DiscardDisk(fs vfs.FS, dir string) error { return disk.Discard(fs, dir) }
 
 // openDisk returns nil if the options give the cache no room.
-func openDisk(o *Options, store object.Store) *disk.Cache {
-	if o.Disk.Bytes <= 0 {
+func (r *Reader) openDisk() *disk.Cache {
+	if r.o.Disk.Bytes <= 0 {
 		return nil
 	}
 
 	head := func(ctx context.Context, key string) error {
-		_, err := store.Head(ctx, format.ObjectKey(o.Cluster, key))
+		_, err := r.link.store.Head(ctx, format.ObjectKey(r.o.Cluster, key))
 		return err
 	}
-	return disk.Open(o.Disk, head, o.Logger)
+	return disk.Open(r.o.Disk, disk.Store{Head: head, Get: r.backfill}, r.o.Logger)
+}
+
+// backfill reads a whole segment for the cache on the local disk, which checks it. It gives way to producers as a replay does.
+func (r *Reader) backfill(ctx context.Context, key string, p []byte) error {
+	unchecked := func([]byte) error { return nil }
+
+	for at, end := int64(0), int64(len(p)); at < end; {
+		if !r.data.fetching.wait(ctx) {
+			return ctx.Err()
+		}
+
+		size := min(r.data.getSize(), end-at)
+		r.data.fetching.Spend(size)
+		r.Pace().Backfilled.Add(size)
+
+		if err := r.link.getOn(ctx, r.link.dataConnection(), key, at, p[at:at+size], false, unchecked); err != nil {
+			return err
+		}
+		at += size
+	}
+	return nil
 }
 
 // Keep offers a segment that this broker has just committed to the cache on the local disk. It does

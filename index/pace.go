@@ -9,7 +9,12 @@ import (
 
 // Pace is how fast cold work may go on while others need the machine, in bytes a
 // second; 0: as fast as it can. Each kind of work measures itself against it by a Meter.
-type Pace struct{ atomic.Int64 }
+type Pace struct {
+	atomic.Int64
+	// Backfilled counts the bytes that the cache on the disk has asked the store for. Whoever sets
+	// the pace must count them as cold work, since no fetch shows them.
+	Backfilled atomic.Int64
+}
 
 // Meter is the work of one kind, in bytes: what was done is paid for as time goes by,
 // and what would come next waits until it is.

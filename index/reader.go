@@ -64,7 +64,7 @@ func NewReader(store object.Store, o Options) *Reader {
 	r.link = &link{scope: s, store: store, conns: newTurns(int64(s.o.Connections)), hanging: hangingObjects{gates: map[string]*gate{}}}
 	r.catalog = &catalog{scope: s, link: r.link, dirs: newCache(s, s.o.DirectoryBytes), blocks: newCache(s, s.o.BlockBytes)}
 	r.data = newDataCache(r.link, new(Pace))
-	r.data.disk = openDisk(&s.o, store)
+	r.data.disk = r.openDisk()
 	r.catalog.disk = r.data.disk
 	r.link.room = r.data
 	r.ahead = &readAhead{Reader: r, streams: newTable[streamKey, stream](streamsMax), listed: make(chan struct{}, 1)}

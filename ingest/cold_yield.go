@@ -18,7 +18,9 @@ func (s *Server) Yield(ctx context.Context) {
 	defer tick.Stop()
 	requests, waited := s.Produced()
 	other := cmp.Or(s.settings.cfg.OtherColdBytes, new(atomic.Int64))
-	cold := s.fetch.ColdWork() + other.Load()
+	backfilled := &s.settings.cfg.ColdPace.Backfilled
+	coldWork := func() int64 { return s.fetch.ColdWork() + other.Load() + backfilled.Load() }
+	cold := coldWork()
 	for {
 		select {
 		case <-tick.C:
@@ -28,7 +30,7 @@ func (s *Server) Yield(ctx context.Context) {
 		}
 		r, w, sent := requests, waited, cold
 		requests, waited = s.Produced()
-		cold = s.fetch.ColdWork() + other.Load()
+		cold = coldWork()
 		seen := yield.Seen{Produces: requests - r, Delay: waited - w, Cold: cold - sent, Idle: requests == r && s.wire.Unanswered(produceKey) == 0}
 		s.settings.cfg.ColdPace.Store(c.Look(seen))
 	}

@@ -31,8 +31,8 @@ type Options struct {
 	LogEnd func() int64
 	// Lease is how long a file stays after the store was last known to have its segment.
 	Lease time.Duration
-	// RecentUploads keeps only sealed segments, and each for one lease. Such a cache asks nothing of the
-	// store but after a start, and reads its files only for consumers.
+	// RecentUploads keeps only sealed segments, and each for one lease. Such a cache sends a HEAD
+	// only after a start, and reads its files only for consumers.
 	RecentUploads bool
 }
 
@@ -41,7 +41,7 @@ type Stats struct {
 	// Bytes is what the files count for, and Limit what they may. That is less than
 	// Options.Bytes on a volume that is short of room.
 	Bytes, Limit int64
-	// Read and Written are bytes of segments. Skipped ones were offered and not written.
+	// Read and Written are bytes of segments. Skipped ones were offered and not written then.
 	Read, Written, Skipped int64
 	// Sent is the part of Read that has gone from the page cache to consumers.
 	Sent int64
@@ -49,11 +49,18 @@ type Stats struct {
 	Damaged, Failures int64
 }
 
+// Store is what a Cache asks of the object store.
+type Store struct {
+	// Head asks for a segment. Its error wraps object.ErrNotFound if that is gone.
+	Head func(ctx context.Context, key string) error
+	// Get reads a whole segment into p.
+	Get func(ctx context.Context, key string, p []byte) error
+}
+
 // Cache is the files of one directory. All methods are safe for concurrent use.
 type Cache struct {
-	o Options
-	// head asks the store for a segment. Its error wraps object.ErrNotFound if that is gone.
-	head    func(ctx context.Context, key string) error
+	o       Options
+	store   Store
 	log     *slog.Logger
 	started time.Time
 
@@ -63,6 +70,8 @@ type Cache struct {
 	fills chan *Fill
 	// dropped tells the directory's owner that files are to be removed.
 	dropped chan struct{}
+	// skipped tells the backfill that the backlog has grown.
+	skipped chan struct{}
 	// buffers has one for each read that may begin, and late counts the reads that were left behind.
 	buffers chan []byte
 	late    atomic.Int64
@@ -72,6 +81,7 @@ type Cache struct {
 
 	mu      sync.Mutex
 	files   catalog
+	backlog backlog
 	open    bool           // The directory has been listed, and fills are taken.
 	queued  [classes]int64 // bytes in fills
 	openErr error          // why it is not open
@@ -80,10 +90,10 @@ type Cache struct {
 }
 
 // Open returns a cache at once, which is empty until it has read its directory. Close ends it.
-func Open(o Options, head func(ctx context.Context, key string) error, log *slog.Logger) *Cache {
+func Open(o Options, store Store, log *slog.Logger) *Cache {
 	ctx, stop := context.WithCancel(context.Background())
 	c := &Cache{
-		o: o, head: head, log: log, started: time.Now(), stop: stop,
+		o: o, store: store, log: log, started: time.Now(), stop: stop, skipped: make(chan struct{}, 1),
 		fills: make(chan *Fill, fillsMax), dropped: make(chan struct{}, 1), buffers: make(chan []byte, readsMax),
 		released: make(chan vfs.File, sealedOpenMax), files: catalog{bySegment: map[format.Name][]*file{}},
 	}
@@ -94,6 +104,7 @@ func Open(o Options, head func(ctx context.Context, key string) error, log *slog
 
 	c.work.Go(func() { (&owner{Cache: c}).run(ctx) })
 	c.work.Go(func() { c.closeReleased(ctx) })
+	c.work.Go(func() { c.backfill(ctx) })
 	return c
 }
 

@@ -37,9 +37,11 @@ type world struct {
 	// recent is Options.RecentUploads.
 	recent bool
 	heads  atomic.Int64
+	gets   atomic.Int64
 
 	deleted    sync.Map // by key
 	away       atomic.Bool
+	damages    atomic.Bool
 	reserve    atomic.Int64
 	logEnd     atomic.Int64
 	unreleased atomic.Int64
@@ -58,7 +60,7 @@ func inWorld(t *testing.T, limit int64, test func(w *world)) {
 func (w *world) start(mem *vfs.Mem) {
 	w.mem = mem
 	w.fs = vfs.NewFaulty(mem, nil)
-	w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Reserve: w.reserve.Load, LogEnd: w.logEnd.Load, Lease: lease, RecentUploads: w.recent}, w.head, slog.New(slog.DiscardHandler))
+	w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Reserve: w.reserve.Load, LogEnd: w.logEnd.Load, Lease: lease, RecentUploads: w.recent}, Store{Head: w.head, Get: w.get}, slog.New(slog.DiscardHandler))
 	synctest.Wait()
 }
 

@@ -53,6 +53,9 @@
 // waits for the disk, so no sync finds a backlog of its pages. While a
 // log on its volume is being written, it rests three times as long as each write has taken.
 //
+// So a burst of writes fills the queue, and uploads are skipped. Once the queue is empty again, a
+// backfill reads them from the store. It begins with the newest, which consumers will need last.
+//
 // # Files
 //
 // The name has all that a start must know. Numbers are hexadecimal. The sequence orders the
@@ -72,7 +75,7 @@
 // # Goroutines
 //
 // One owns the directory, and is the only one that creates or removes files. One renews leases.
-// One closes the files that responses have held.
+// One closes the files that responses have held. One backfills.
 // One reads all files again and again, to find damage before a consumer does. Each read of a
 // consumer has one, up to readsMax, so that its caller can leave it behind on a disk that hangs.
 package disk

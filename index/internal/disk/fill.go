@@ -68,6 +68,13 @@ func (c *Cache) Offer(fill Fill) {
 		c.queued[fill.class()] += fill.charge()
 		c.fills <- &fill
 	}
+
+	if fill.Sealed {
+		if skipped {
+			c.noteSkipped(&fill)
+		}
+		c.backlog.offered += fill.charge()
+	}
 	c.mu.Unlock()
 
 	if skipped {

@@ -86,7 +86,7 @@ func (c *Cache) renew(ctx context.Context, segment format.Name) {
 
 	// The segment may be deleted while the response is on its way, so the lease begins with the request.
 	asked := time.Now()
-	err := c.head(ctx, segment.Key())
+	err := c.store.Head(ctx, segment.Key())
 	if errors.Is(err, object.ErrNotFound) {
 		c.Forget(segment.Key())
 	}

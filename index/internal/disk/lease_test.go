@@ -47,7 +47,7 @@ func TestARenewedLeaseBeginsWithTheRequest(t *testing.T) {
 		}
 
 		w.stop()
-		w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Lease: short}, head, slog.New(slog.DiscardHandler))
+		w.Cache = Open(Options{FS: w.fs, Dir: dir, Bytes: w.limit, Lease: short}, Store{Head: head}, slog.New(slog.DiscardHandler))
 		w.pass(time.Second)
 		w.put(sealed, 1, 0, 100)
 

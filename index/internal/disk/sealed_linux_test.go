@@ -24,7 +24,7 @@ func openOnDisk(t *testing.T, root string) (*Cache, func(what string, ok func() 
 		}
 	}
 
-	c := Open(Options{FS: vfs.OS(root), Dir: ".", Bytes: 1 << 30, Lease: time.Hour}, nil, slog.New(slog.DiscardHandler))
+	c := Open(Options{FS: vfs.OS(root), Dir: ".", Bytes: 1 << 30, Lease: time.Hour}, Store{}, slog.New(slog.DiscardHandler))
 	t.Cleanup(c.Close)
 	await("the cache is open", func() bool { return c.Stats().Limit > 0 })
 	return c, await
