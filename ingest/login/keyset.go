@@ -40,6 +40,8 @@ type keySet struct {
 	log  *slog.Logger
 	http *http.Client
 	keys atomic.Pointer[[]jose.JSONWebKey]
+	// unavailable tells that the last reading has failed.
+	unavailable atomic.Bool
 
 	reading     sync.Mutex
 	read, tried time.Time
@@ -88,7 +90,9 @@ func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
 	}
 	defer s.reading.Unlock()
 	if time.Since(s.tried) >= keysPause && (len(found) == 0 || time.Since(s.read) >= s.keep) {
-		if err := s.load(ctx); err != nil {
+		err := s.load(ctx)
+		s.unavailable.Store(err != nil)
+		if err != nil {
 			s.log.Warn("loading the OAUTHBEARER keys (JWKS) failed: the previous keys stay in use", "from", s.from.String(), "error", err)
 		}
 		s.tried = time.Now()

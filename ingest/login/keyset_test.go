@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"thermocline/ingest/login/logintest"
@@ -27,5 +28,19 @@ func TestIssuerWithAPrivateAuthorityAndOddCertificates(t *testing.T) {
 		if _, _, err := newTokens(t, file).verify(t.Context(), issuer.Token("bob", nil)); (err == nil) != (trusted != "") {
 			t.Errorf("trusting %q: %v", trusted, err)
 		}
+	}
+}
+
+func TestAnIssuerThatIsAwayIsNamed(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+
+	issuer := logintest.NewIssuer(t, "key")
+	file := issuer.Settings()
+	file["sasl.oauthbearer.jwks.endpoint.url"] = server.URL
+
+	_, _, err := newTokens(t, file).verify(t.Context(), issuer.Token("bob", nil))
+	if err == nil || !strings.Contains(err.Error(), "(JWKS) has failed") {
+		t.Errorf("expected a refusal that names the issuer's keys, found %v", err)
 	}
 }

@@ -63,6 +63,8 @@ func (t *Tokens) verify(ctx context.Context, raw string) (user string, expires t
 	user, _ = all[t.claim].(string)
 	fault := t.fault(&claims)
 	switch {
+	case !signed && err == nil && t.keys.unavailable.Load():
+		fault = "is signed by none of the keys that the broker has, and loading the issuer's keys (JWKS) has failed: see the broker's log"
 	case !signed:
 		fault = "is not a JWT that one of the issuer's keys has signed"
 	case strings.TrimSpace(user) == "" || len(user) > maxNameBytes:

@@ -141,8 +141,7 @@ func (o *Options) check() error {
 // dialTCP is how peers are dialled unless Dial says otherwise.
 func (o *Options) dialTCP() {
 	if o.Dial == nil {
-		var d net.Dialer
-		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
+		o.Dial = systemResolver.dial
 	}
 }
 

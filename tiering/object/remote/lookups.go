@@ -12,12 +12,17 @@ import (
 // lookupPatience is much longer than a name server takes that is well.
 const lookupPatience = time.Second
 
+// slowLookupAllowance is added to a dial's time while look-ups are slow. By default the resolver
+// gives a silent name server 5 s before it asks the next, which would be all of that time.
+const slowLookupAllowance = 15 * time.Second
+
 // lookups remembers since when the name server has not resolved the store's name. A request that
 // ends while its connection waits for that learns only of its own deadline, and would blame the store.
 type lookups struct {
 	mu    sync.Mutex
 	host  string
 	since time.Time // zero after a look-up that succeeded
+	slow  bool      // the last look-up has ended after lookupPatience
 }
 
 // watch returns the dialer's DialContext, which reports its look-ups.
@@ -26,8 +31,20 @@ func (l *lookups) watch(dialer *net.Dialer) func(ctx context.Context, network, a
 
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		own := trace // WithClientTrace changes it.
-		return dialer.DialContext(httptrace.WithClientTrace(ctx, &own), network, addr)
+		patient := *dialer
+		patient.Timeout += l.allowance()
+		return patient.DialContext(httptrace.WithClientTrace(ctx, &own), network, addr)
 	}
+}
+
+func (l *lookups) allowance() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.slow {
+		return slowLookupAllowance
+	}
+	return 0
 }
 
 func (l *lookups) begin(info httptrace.DNSStartInfo) {
@@ -43,6 +60,9 @@ func (l *lookups) end(info httptrace.DNSDoneInfo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	if !l.since.IsZero() {
+		l.slow = time.Since(l.since) > lookupPatience
+	}
 	if info.Err == nil {
 		l.since = time.Time{}
 	}

@@ -74,3 +74,18 @@ func TestANameServerThatRespondsIsNotBlamed(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowNameServerGetsMoreTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var l lookups
+		for takes, want := range map[time.Duration]time.Duration{dialTimeout: slowLookupAllowance, time.Millisecond: 0} {
+			l.begin(httptrace.DNSStartInfo{Host: "store"})
+			<-time.After(takes)
+			l.end(httptrace.DNSDoneInfo{})
+
+			if found := l.allowance(); found != want {
+				t.Errorf("after a look-up of %v: expected %v more for a dial, found %v", takes, want, found)
+			}
+		}
+	})
+}
