@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"slices"
@@ -76,7 +77,7 @@ func (r peerRows) produce(ctx context.Context, both []*target, l peerLoad) (int6
 	w.prepare = func(t *target) error { return CreateTopic(ctx, t.seeds, l.Topic, partitions) }
 	w.run = func(t *target) (err error) {
 		latest[t.column], err = Produce(ctx, t.seeds, l.Load, t.pids)
-		return err
+		return errors.Join(err, t.awaitCacheWrites(ctx)) // A backfill must not run during Kafka's turn.
 	}
 
 	// Our first turn does not count either: it begins the segments.

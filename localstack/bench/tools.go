@@ -97,7 +97,7 @@ func (r toolRows) inTurns(ctx context.Context, one tool, targets []*target) erro
 	}
 	w.run = func(t *target) (err error) {
 		values, err = one.run(ctx, &r.o, t.seeds, topic, records)
-		return err
+		return errors.Join(err, t.awaitCacheWrites(ctx)) // A backfill must not run during Kafka's turn.
 	}
 	w.record = func(t *target) {
 		for i, f := range one.figures {
