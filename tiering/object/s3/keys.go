@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,13 +29,14 @@ const (
 	serviceSSO       = "IAM Identity Center"
 	serviceContainer = "the container's credentials endpoint"
 	serviceInstance  = "the instance metadata service"
+	serviceProcess   = "the credential_process"
 )
 
 // keySource is the SDK's source of keys, with errors that name it. It renews keys of STS and of a container
 // when half of their time is over, so that the service may be away for the other half without any effect.
 type keySource struct {
 	cache   *aws.CredentialsCache
-	service string // empty if the keys come from the environment, a file or a program
+	service string // empty if the keys come from the environment or a file
 	logger  *slog.Logger
 
 	mu      sync.Mutex
@@ -65,6 +67,8 @@ func serviceOf(chain []aws.CredentialSource) string {
 			service = serviceContainer
 		case aws.CredentialSourceIMDS:
 			service = serviceInstance
+		case aws.CredentialSourceProcess:
+			service = serviceProcess
 		}
 	}
 	return service
@@ -131,7 +135,13 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 	if isRefusal(err) {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.service, err)}
 	}
-	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", s.service, err)}
+
+	// A wait that ends early does not tell at which step of the chain the SDK stands.
+	service := s.service
+	if service == serviceSTS && slices.Contains(s.cache.ProviderSources(), aws.CredentialSourceProcess) {
+		service += " or " + serviceProcess
+	}
+	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", service, err)}
 }
 
 // isRefusal tells whether asking again is useless: the service has said no, or there is no token to show.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
-	"slices"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -14,6 +13,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"thermocline/tiering/object/remote"
 )
@@ -33,32 +34,53 @@ func keysClient(store *remote.Connections) []func(*config.LoadOptions) error {
 	return []func(*config.LoadOptions) error{config.WithHTTPClient(client), config.WithEndpointCredentialOptions(toContainer)}
 }
 
-// boundProcess replaces a credential_process by one that ends at its deadline. The SDK's kills only the
-// shell then, and waits for as long as a child of that lives.
-func boundProcess(cfg *aws.Config, options ...func(*processcreds.Options)) {
-	cache, ok := cfg.Credentials.(*aws.CredentialsCache)
-	if !ok || !cache.IsCredentialsProvider(&processcreds.Provider{}) {
-		return
-	}
-
-	at := slices.IndexFunc(cfg.ConfigSources, func(source any) bool {
-		shared, ok := source.(config.SharedConfig)
-		return ok && shared.CredentialProcess != ""
-	})
-	if at < 0 {
-		return
-	}
-
-	shared, _ := cfg.ConfigSources[at].(config.SharedConfig)
-	shell := processcreds.DefaultNewCommandBuilder{Args: []string{shared.CredentialProcess}}
-	bounded := processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
-		cmd, err := shell.NewCommand(ctx)
+// loadConfig is config.LoadDefaultConfig with a credential_process that ends at its deadline. The SDK's kills
+// only the shell then, and waits for as long as a child of that lives.
+func loadConfig(ctx context.Context, load []func(*config.LoadOptions) error, options ...func(*processcreds.Options)) (aws.Config, error) {
+	var command string // It is known once the configuration is loaded.
+	builder := processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
+		cmd, err := processcreds.DefaultNewCommandBuilder{Args: []string{command}}.NewCommand(ctx)
 		if err == nil {
 			cmd.WaitDelay = processWaitDelay
 		}
 		return cmd, err
 	})
-	cfg.Credentials = aws.NewCredentialsCache(processcreds.NewProviderCommand(bounded, options...))
+	bounded := processcreds.NewProviderCommand(builder, options...)
+
+	// The process may give the keys with which a role is assumed.
+	beforeRole := func(o *stscreds.AssumeRoleOptions) {
+		if client, ok := o.Client.(*sts.Client); ok && isProcess(client.Options().Credentials) {
+			o.Client = sts.New(client.Options(), func(o *sts.Options) { o.Credentials = bounded })
+		}
+	}
+
+	cfg, err := config.LoadDefaultConfig(ctx, append(load, config.WithAssumeRoleCredentialOptions(beforeRole))...)
+	if err != nil {
+		return cfg, err
+	}
+
+	command = processCommand(&cfg)
+	if isProcess(cfg.Credentials) {
+		cfg.Credentials = aws.NewCredentialsCache(bounded)
+	}
+	return cfg, nil
+}
+
+func isProcess(provider aws.CredentialsProvider) bool {
+	return aws.IsCredentialsProvider(provider, &processcreds.Provider{})
+}
+
+// processCommand returns the credential_process of the last profile in the chain of source_profile.
+func processCommand(cfg *aws.Config) string {
+	for _, source := range cfg.ConfigSources {
+		if profile, ok := source.(config.SharedConfig); ok {
+			for profile.Source != nil {
+				profile = *profile.Source
+			}
+			return profile.CredentialProcess
+		}
+	}
+	return ""
 }
 
 // processFailure describes a credential_process that has given no keys, or returns nil for another error.

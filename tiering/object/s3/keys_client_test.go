@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 
 	"thermocline/tiering/object"
@@ -38,9 +38,10 @@ func asProcess(t *testing.T, command string) {
 	webIdentity(t, http.NotFound)
 	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", "")
 
+	const role = "[profile role]\nregion = us-east-1\nrole_arn = arn:aws:iam::000000000000:role/test\nsource_profile = default\n"
 	dir := t.TempDir()
 	script, file := filepath.Join(dir, "keys.sh"), filepath.Join(dir, "config")
-	err := errors.Join(os.WriteFile(script, []byte(command), 0o600), os.WriteFile(file, []byte("[default]\ncredential_process = sh "+script+"\n"), 0o600))
+	err := errors.Join(os.WriteFile(script, []byte(command), 0o600), os.WriteFile(file, []byte("[default]\ncredential_process = sh "+script+"\n"+role), 0o600))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,14 +64,24 @@ func TestErrorsOfACredentialProcessHaveNoSecret(t *testing.T) {
 // The child keeps the output open for as long as the test's directory is there.
 func TestACredentialProcessEndsThoughItsChildHangs(t *testing.T) {
 	asProcess(t, "exec 2>&-; (while [ -d '"+t.TempDir()+"' ]; do sleep 0.1; done); :")
-	cfg, err := config.LoadDefaultConfig(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	boundProcess(&cfg, func(o *processcreds.Options) { o.Timeout = 100 * time.Millisecond })
 
-	_, err = withKeySource(cfg.Credentials, nil).Retrieve(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "credential_process, which gives the keys") {
-		t.Errorf("expected that the process has failed, found %v", err)
+	for _, profile := range []string{"default", "role"} {
+		t.Setenv("AWS_PROFILE", profile)
+		cfg, err := loadConfig(t.Context(), nil, func(o *processcreds.Options) { o.Timeout = 100 * time.Millisecond })
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		// The first caller gives up before the process has ended.
+		source := withKeySource(cfg.Credentials, nil)
+		for i, want := range []string{"is not available", "has failed"} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Minute)
+			_, err = source.Retrieve(ctx)
+			cancel()
+
+			if err == nil || !strings.Contains(err.Error(), "credential_process, which gives the keys for the store, "+want) {
+				t.Errorf("profile %s: expected that the process %s, found %v", profile, want, err)
+			}
+		}
 	}
 }

@@ -84,14 +84,13 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 		}
 		load = append(load, config.WithCredentialsProvider(keysFile(c.KeysFile)))
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, load...)
+	cfg, err := loadConfig(ctx, load)
 	if err != nil {
 		return nil, fmt.Errorf("s3: AWS configuration: %w", err)
 	}
 	if cfg.Region == "" {
 		cfg.Region = defaultRegion
 	}
-	boundProcess(&cfg)
 	cfg.Credentials = withKeySource(cfg.Credentials, o.Logger)
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{Transport: transport}
