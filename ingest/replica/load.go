@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"thermocline/ingest/partition"
@@ -50,6 +51,9 @@ func TellLoad(view *metadata.View, store metadata.Store) Duty {
 		for {
 			rows.Take()
 			teller.noteArrivals(view.Cluster().Moves[r.ID])
+			if teller.isAsked(view.Cluster(), r.ID) && teller.readNewPartitions() && !sleep.For(ctx, gaugeLeast) {
+				return
+			}
 			teller.tellPartitions(view.Cluster(), r.ID)
 
 			select {
@@ -117,9 +121,28 @@ func (t *loadTeller) current(c *metadata.Cluster, id metadata.ShardID) *metadata
 	return c.PartitionLoads(id)
 }
 
+// isAsked tells whether the controller waits for the loads of the shard's partitions.
+func (t *loadTeller) isAsked(c *metadata.Cluster, id metadata.ShardID) bool {
+	return c.NeedsLoads() && t.current(c, id) == nil
+}
+
+// readNewPartitions begins to measure the partitions that have come since the last gauge. It tells whether
+// one with records has been measured for less than gaugeLeast, and so would pass for idle.
+func (t *loadTeller) readNewPartitions() bool {
+	t.newer.read(t.state)
+
+	return slices.ContainsFunc(t.state.Partitions(0, math.MaxInt, nil), func(b partition.Bounds) bool {
+		first, had := t.older[b.Key]
+		if !had {
+			first = t.newer[b.Key]
+		}
+		return b.LogEnd > 0 && time.Since(first.at) < gaugeLeast
+	})
+}
+
 // tellPartitions writes the partitions' loads, if the controller needs them.
 func (t *loadTeller) tellPartitions(c *metadata.Cluster, id metadata.ShardID) {
-	if !c.NeedsLoads() || t.current(c, id) != nil {
+	if !t.isAsked(c, id) {
 		return
 	}
 

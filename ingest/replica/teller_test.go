@@ -111,3 +111,22 @@ func TestOneLoadDoesNotEraseTheOther(t *testing.T) {
 		}
 	})
 }
+
+func TestANewPartitionIsMeasuredBeforeItsLoadIsTold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newToldShard(t)
+		s.create(1)
+		s.produce(1, 10)
+		if !s.teller.readNewPartitions() {
+			t.Error("expected a wait for a partition that no gauge has")
+		}
+
+		s.produce(1, 10)
+		if s.teller.readNewPartitions() {
+			t.Error("expected no wait once it has been measured")
+		}
+		if got := s.kilobytes(1); got != 100 {
+			t.Errorf("expected 100 KB a second, found %d", got)
+		}
+	})
+}

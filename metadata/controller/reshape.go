@@ -20,7 +20,7 @@ const (
 	// brokers that are started together get their shares in one go.
 	calmAfter = 10 * time.Second
 	// loadsWait is how long the loads of partitions are waited for. Older brokers never tell them.
-	loadsWait = 5 * time.Second
+	loadsWait = 8 * time.Second
 )
 
 // presence remembers since when each broker has been there, or away, as far as this broker has
