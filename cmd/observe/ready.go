@@ -54,7 +54,7 @@ func (b *Broker) Ready() error {
 		case o.Leadership().Leader == 0 && behind != nil:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader, and this broker cannot be one: %w", b.ID, row.ID, behind))
 		case o.Leadership().Leader == 0:
-			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader", b.ID, row.ID))
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader that this broker hears", b.ID, row.ID))
 		case !o.CaughtUp() && row.Has(b.Replica):
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is catching up, and has not been in sync since the start", b.ID, row.ID))
 		}

@@ -121,7 +121,7 @@ func (k *link) watch(ctx context.Context) {
 		silences = 0
 
 		action := judge.observe(report)
-		k.publish(judge.stalled)
+		k.publish(judge.stalled, report.conn != nil)
 		if action == actionRest {
 			return
 		}
@@ -168,14 +168,17 @@ func (k *link) act(action linkAction, conn *connection) {
 }
 
 // publish logs a change first, so that whoever sees the new state finds its reason in the log.
-func (k *link) publish(stalled bool) {
+func (k *link) publish(stalled, connected bool) {
 	if k.stalled.Load() == stalled {
 		return
 	}
 
-	if stalled {
+	switch {
+	case stalled && !connected:
+		k.t.log.Warn("small messages reach another broker, but no new connection does. Check firewalls, and under TLS the MTU", "peer", k.t.nameOf(k.p.replica))
+	case stalled:
 		k.t.log.Warn("small messages reach another broker, but large ones do not. Check the MTU of the link", "peer", k.t.nameOf(k.p.replica))
-	} else {
+	default:
 		k.t.log.Info("large messages reach another broker again", "peer", k.t.nameOf(k.p.replica))
 	}
 	k.stalled.Store(stalled)

@@ -16,6 +16,7 @@ type PeerStats struct {
 	Accepts                     uint64 // of the peer's to us
 	QueuedBytes, QueuedMessages int64  // now, both lanes
 	// Failure is why the last attempt to connect for heartbeats and votes has failed, or empty.
+	// On a stalled link, it may be why that for entries has.
 	Failure string
 }
 
@@ -63,6 +64,8 @@ func (t *Transport) Stats() Stats {
 			Connects: c.connects.Load(), ConnectFailures: c.failures.Load(), Accepts: c.accepts.Load(),
 		}
 		if failure := p.lanes[laneUrgent].failure.Load(); failure != nil {
+			ps.Failure = *failure
+		} else if failure := p.lanes[laneBulk].failure.Load(); failure != nil && p.link.stalled.Load() {
 			ps.Failure = *failure
 		}
 		for _, l := range p.lanes {

@@ -111,7 +111,15 @@ func (c *Cluster) judgeLeaders() {
 			do = "A majority of the replicas responds, and an election takes seconds. Act only if this persists. " + do
 		}
 	}
-	c.find(Critical, "brokers", fmt.Sprintf("there is no leader for %s: partitions there can be neither written nor read", named("shard", unled)), do+c.linkCauses(members...))
+
+	// From here, a majority that is down looks the same as one that serves its clients behind a broken link.
+	what := fmt.Sprintf("there is no leader for %s: partitions there can be neither written nor read", named("shard", unled))
+	silent := slices.ContainsFunc(needed, func(id metadata.BrokerID) bool { return c.state(id) == Silent })
+	if silent || c.metadataStale && len(needed) > 0 {
+		what += ", unless this broker is only cut off from their leaders"
+		do = fmt.Sprintf("First ask %s with `thermocline status --http`: if that shows leaders, mend this broker's network instead. %s", named("broker", needed), do)
+	}
+	c.find(Critical, "brokers", what, do+c.linkCauses(members...))
 }
 
 // judgeSilentLeaders says what is known of a leader that only its followers hear. It may serve its clients, with

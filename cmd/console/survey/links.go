@@ -15,10 +15,16 @@ const StuckAfter = 10 * time.Second
 // judgeLinks names the MTU, since the transport has seen small messages pass.
 func (c *Cluster) judgeLinks() {
 	for _, b := range c.Brokers {
-		if len(b.stalledLinks) > 0 {
-			c.find(Warning, "brokers", fmt.Sprintf("small messages from broker %d reach %s, but large ones do not", b.ID, named("broker", b.stalledLinks)),
-				"Check the MTU of the machines, and of the switches and tunnels between them. Replication goes on by itself once that is mended.")
+		if len(b.stalledLinks) == 0 {
+			continue
 		}
+
+		do := "Check the MTU of the machines, and of the switches and tunnels between them."
+		if slices.ContainsFunc(b.stalledLinks, func(to metadata.BrokerID) bool { return b.unreachable[to] != "" }) {
+			do = "New connections fail too." + c.linkCauses(b.ID) + " Check the firewalls between them, and the MTU if a TLS handshake times out."
+		}
+		c.find(Warning, "brokers", fmt.Sprintf("small messages from broker %d reach %s, but large ones do not", b.ID, named("broker", b.stalledLinks)),
+			do+" Replication goes on by itself once that is mended.")
 	}
 }
 

@@ -20,7 +20,14 @@ type StopVerdict struct {
 // MayStop judges a broker's stop by a new survey, since another broker may have stopped a moment ago.
 // It returns false if the cluster has no such broker.
 func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
-	return s.cluster.fresh(s.survey).MayStop(id)
+	c := s.cluster.fresh(s.survey)
+	verdict, known := c.MayStop(id)
+	if !verdict.OK {
+		return verdict, known
+	}
+
+	reasons := brokenLinks(s, linksNeededWithout(c, id))
+	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
 }
 
 // MayStop judges a broker's stop. It returns false if the cluster has no such broker.
@@ -53,7 +60,7 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	}
 	stranded := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && !c.linksSpare(s, id) })
 	if len(stranded) > 0 {
-		reasons = append(reasons, fmt.Sprintf("without it, no replica's large messages reach a majority in %s: check the MTU", named("shard", stranded)))
+		reasons = append(reasons, fmt.Sprintf("without it, no replica's large messages reach a majority in %s: check the MTU and firewalls", named("shard", stranded)))
 	}
 	if len(c.Store.FailsFor) > 0 {
 		reasons = append(reasons, "the object store is failing, so acks=all would pause")

@@ -68,7 +68,7 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		{Warning, "full in 3 h", func(w *world) { w.led.Blocked = 60 }},
 		{Critical, "full in 5 min", func(w *world) { w.led.Blocked, w.told[2].Log.TimeToFull = 60, 300; delete(w.told, 3) }},
 		{Critical, "Act only if this persists. Bring back broker 1", func(w *world) { w.silent[1] = refused }},
-		{Critical, "nor read. Bring back brokers 1 and 2", func(w *world) { delete(w.told, 1); w.silent[2] = refused }},
+		{Critical, "mend this broker's network instead. Bring back brokers 1 and 2", func(w *world) { delete(w.told, 1); w.silent[2] = refused }},
 		{Critical, "Nothing is acknowledged", func(w *world) { w.led.Stalled = true; delete(w.told, 3) }},
 		{Critical, "committed for 10 s in shard 7, led by broker 1", func(w *world) { w.told[1].Stuck = []metadata.ShardID{7} }},
 		{Warning, "from broker 1 reach broker 3, but large ones do not. Check the MTU", func(w *world) { w.told[1].StalledLinks = []metadata.BrokerID{3} }},

@@ -55,7 +55,7 @@ func readMessage[T any](r io.Reader) (m message[T], err error) {
 		return m, err
 	}
 	if err = json.Unmarshal(b, &m); err == nil && m.Error != "" {
-		err = errors.New(m.Error)
+		err = refusal(m.Error)
 	}
 	return m, err
 }
@@ -113,7 +113,8 @@ func (q question[Q, A]) ask(ctx context.Context, s *Station, b *metadata.Broker,
 		return q.answer(s, ctx, about), nil
 	}
 	conn, err := transport.DialTunnel(ctx, s.o.Lines, uint64(b.Replica))
-	if err == nil {
+	connected := err == nil
+	if connected {
 		defer conn.Close()
 		defer context.AfterFunc(ctx, func() { conn.Close() })()
 		err = message[Q]{Name: q.name, Body: about}.write(conn)
@@ -124,9 +125,20 @@ func (q question[Q, A]) ask(ctx context.Context, s *Station, b *metadata.Broker,
 	}
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("no response from %s within %v", b.PeerAddr, q.within)
+		if connected {
+			err = fmt.Errorf("%w, though it has taken the connection: it is overloaded, or the link loses large packets, as with a wrong MTU", err)
+		}
 	}
 	return m.Body, err
 }
+
+// refusal is an error that the other station has sent. So the request has reached it.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+// isUnsupported tells that the other station has not understood a request, as an older release does.
+func isUnsupported(err error) bool { return errors.As(err, new(refusal)) }
 
 // union joins answers in which each broker tells of what it leads. What two believe they
 // lead counts once.
