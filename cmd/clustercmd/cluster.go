@@ -110,7 +110,7 @@ func left(r *controller.Report) string {
 		return fmt.Sprintf("to move: partitions %d, coordinator slots %d", partitions, slots)
 	}
 	if slices.ContainsFunc(r.Shards, func(s controller.ShardReport) bool { return s.Leader != s.Brokers[0] }) {
-		return "leaders are being handed over"
+		return "leaders are being handed over; if this lasts, see `thermocline status`"
 	}
 	return ""
 }
