@@ -47,3 +47,19 @@ func (s *Replicas) HandAllTo(heirs []metadata.ReplicaID) {
 		}
 	}
 }
+
+// inheritances counts the shards that a stopping broker has given to each other one. If each shard chose
+// by itself, all would choose the same, whose link would then carry twice its load.
+type inheritances map[shard.ReplicaID]int
+
+// next chooses the follower in sync that has got the fewest shards so far. It returns 0 if there is none.
+func (given inheritances) next(followers []shard.ReplicaID, inSync func(shard.ReplicaID) bool) (heir shard.ReplicaID) {
+	for _, id := range followers {
+		if inSync(id) && (heir == 0 || given[id] < given[heir]) {
+			heir = id
+		}
+	}
+
+	given[heir]++
+	return heir
+}

@@ -118,10 +118,13 @@ func (r *Replica) countLeaders(led chan<- struct{}) {
 }
 
 // close stops a replica: what works for it first, then the runner, once it neither leads
-// nor is waited for.
-func (r *Replica) close(ctx context.Context, o *Options) {
+// nor is waited for. heir, unless 0, is the first choice for the next leader.
+func (r *Replica) close(ctx context.Context, o *Options, heir shard.ReplicaID) {
 	r.cancel()
 	r.work.Wait()
+	if heir != 0 {
+		r.TransferLeader(heir)
+	}
 	r.HandOver(ctx)
 	if o.InSync != nil {
 		r.leave(ctx, o.View, o.Broker)

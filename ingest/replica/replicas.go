@@ -290,8 +290,11 @@ func (s *Replicas) Fail(err error) {
 // hand leadership over.
 func (s *Replicas) Close(ctx context.Context) {
 	var wg sync.WaitGroup
+	given := inheritances{}
 	for _, r := range s.All() {
-		wg.Go(func() { r.close(ctx, &s.o) })
+		followers, _ := r.KeepingUp()
+		heir := given.next(followers, r.mayBeInSync)
+		wg.Go(func() { r.close(ctx, &s.o, heir) })
 	}
 	wg.Wait()
 }

@@ -185,10 +185,13 @@ type transfer struct {
 }
 
 // TransferLeader asks Raft to hand leadership to another replica, or to the voter
-// with the longest log if to is 0. It reports whether that is under way.
+// with the longest log if to is 0 and no prompt transfer has begun. It reports whether that is under way.
 func (c *Core) TransferLeader(to ReplicaID) bool {
 	if !c.at.steps() || !c.at.leads() {
 		return false
+	}
+	if to == 0 && c.outbound.transfer.asked {
+		to = promptTransferee(c)
 	}
 	if to == 0 {
 		to = successor(c.rn, func(id ReplicaID) bool { return id != c.o.ID && !c.links.unfit(id) })
@@ -199,6 +202,15 @@ func (c *Core) TransferLeader(to ReplicaID) bool {
 		c.advance()
 	}
 	return c.outbound.transfer.asked
+}
+
+// promptTransferee is the replica to which a transfer is under way, if that has all that is acknowledged. Else it is 0.
+func promptTransferee(c *Core) ReplicaID {
+	to := ReplicaID(c.rn.library().BasicStatus().LeadTransferee)
+	if pr, _ := progress(c.rn, to); pr.RecentActive && pr.Match >= c.at.hw && !c.links.unfit(to) {
+		return to
+	}
+	return 0
 }
 
 // Unreachable tells Raft that messages to a peer were dropped.

@@ -292,7 +292,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.linkCauses(b.ID))
 	}
 	if b.Flow.AckP99 > slowAcks.Seconds() {
-		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "If this persists, measure the brokers' disks with `thermocline doctor`.")
+		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "It waits for its followers too. If this persists, check the links to them, and measure the brokers' disks with `thermocline doctor`.")
 	}
 }
 
