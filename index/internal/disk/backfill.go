@@ -3,6 +3,7 @@ package disk
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"time"
 
 	"thermocline/tiering/object"
@@ -113,16 +114,14 @@ func (c *Cache) nextSkipped() (_ *skippedUpload, remaining bool) {
 
 // backfillOne queues an upload from the store, and tells whether it has. It gets one attempt.
 func (c *Cache) backfillOne(ctx context.Context, u *skippedUpload) bool {
-	ctx, cancel := context.WithTimeout(ctx, backfillWithin)
-	defer cancel()
-
-	// The write checks the sum too, but it would blame this machine for the store's damage.
-	body := make([]byte, u.size)
-	intact := c.store.Get(ctx, u.key, body) == nil && object.CRC32C(body) == u.crc32c
+	body, err := c.readBack(ctx, u)
+	if err != nil && ctx.Err() == nil {
+		c.warn("reading a skipped upload back into the cold cache failed: consumers will read it from the store", err)
+	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !intact || !c.open {
+	if err != nil || !c.open {
 		c.queued[sealed] -= u.charge()
 		return false
 	}
@@ -130,4 +129,20 @@ func (c *Cache) backfillOne(ctx context.Context, u *skippedUpload) bool {
 	// The lease counts from the upload, so that the file leaves with those around it.
 	c.fills <- &Fill{Key: u.key, Body: bytes.NewReader(body), Release: func() {}, Stored: u.stored, Sealed: true, CRC32C: u.crc32c}
 	return true
+}
+
+func (c *Cache) readBack(ctx context.Context, u *skippedUpload) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, backfillWithin)
+	defer cancel()
+
+	body := make([]byte, u.size)
+	if err := c.store.Get(ctx, u.key, body); err != nil {
+		return nil, err
+	}
+
+	// The write checks the sum too, but it would blame this machine for the store's damage.
+	if found := object.CRC32C(body); found != u.crc32c {
+		return nil, fmt.Errorf("%s: expected checksum %08x, found %08x in the store's response", u.key, u.crc32c, found)
+	}
+	return body, nil
 }

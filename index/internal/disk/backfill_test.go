@@ -144,3 +144,18 @@ func TestTheBacklogIsBounded(t *testing.T) {
 		w.expectGets("after a long burst", skippedMax)
 	})
 }
+
+func TestTheOldestUploadGoesFirstThoughItWasWrittenLast(t *testing.T) {
+	inWorld(t, 4*chargeMin, func(w *world) {
+		for age := range 4 {
+			fill := w.fill(sealed, age, 0, 100)
+			fill.Stored = fill.Stored.Add(-time.Duration(age) * time.Second)
+			w.Offer(fill)
+		}
+		w.put(sealed, 9, 0, 100)
+
+		if newest, oldest := w.read(0, 0, 100), w.read(3, 0, 100); newest != 100 || oldest != 0 {
+			w.t.Errorf("expected the newest upload and not the oldest, found %d and %d bytes of them", newest, oldest)
+		}
+	})
+}

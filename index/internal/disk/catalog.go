@@ -40,6 +40,13 @@ func (c *catalog) add(f *file) {
 func (c *catalog) enlist(f *file) {
 	f.place = c.byAge[f.class].PushFront(f)
 	c.bytes[f.class] += f.charge()
+	if f.class != sealed {
+		return
+	}
+
+	for next := f.place.Next(); next != nil && next.Value.(*file).uploaded.After(f.uploaded); next = f.place.Next() {
+		c.byAge[sealed].MoveAfter(f.place, next)
+	}
 }
 
 func (c *catalog) unlist(f *file) {

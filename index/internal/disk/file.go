@@ -59,6 +59,8 @@ type file struct {
 	// found, it is the time of that start, and doubted is set until the store has been asked.
 	leased  time.Time
 	doubted bool
+	// uploaded orders sealed files, which a backfill writes late. It is zero for those of an earlier start.
+	uploaded time.Time
 }
 
 func newFile(sequence uint64, c class, segment format.Name, at, length int64) *file {

@@ -106,6 +106,7 @@ func (o *owner) keep(ctx context.Context, fill *Fill) bool {
 	o.sequence++
 	f := newFile(o.sequence, fill.class(), segment, fill.At, fill.Body.Size())
 	f.leased = fill.Stored
+	f.uploaded = fill.Stored
 	if !o.admit(f) {
 		return false
 	}
