@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +17,8 @@ const (
 	lookupTimeout = 30 * time.Second
 	// lookupPatience is how long a dial waits for a look-up before it takes the addresses of the last one.
 	lookupPatience = 250 * time.Millisecond
+	// fallbackDelay is that of net.Dialer.
+	fallbackDelay = 300 * time.Millisecond
 )
 
 // resolver dials peers by name, also while name servers are slow or away. A look-up outlives the dial that
@@ -29,6 +32,11 @@ type resolver struct {
 
 // systemResolver serves the whole process, since a single request has no Transport that could remember an address.
 var systemResolver = resolver{lookup: net.DefaultResolver.LookupIPAddr}
+
+// DialTCP connects to a port of another broker. While name servers fail, it takes the last known addresses.
+func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
+	return systemResolver.dial(ctx, addr)
+}
 
 type resolvedHost struct {
 	addresses []net.IPAddr
@@ -51,19 +59,51 @@ func (r *resolver) dial(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 
-	var first error
-	for i, address := range addresses {
-		// An address that is silent must leave time for the others.
-		var dialer net.Dialer
-		if deadline, ok := ctx.Deadline(); ok {
-			dialer.Timeout = time.Until(deadline) / time.Duration(len(addresses)-i)
-		}
+	return dialAny(ctx, addresses, func(ctx context.Context, address net.IPAddr) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address.String(), port))
+	})
+}
 
-		conn, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(address.String(), port))
-		if err == nil {
-			return conn, nil
+// dialAny returns the first connection that is made. It tries the next address as soon as one
+// has failed, or has been silent for fallbackDelay, as where a firewall drops IPv6.
+func dialAny(ctx context.Context, addresses []net.IPAddr, dial func(context.Context, net.IPAddr) (net.Conn, error)) (net.Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	var winner net.Conn
+	var won atomic.Bool
+	failures := make(chan error, len(addresses))
+	attempt := func(address net.IPAddr) {
+		conn, err := dial(ctx, address)
+		switch {
+		case err != nil:
+			failures <- err
+		case won.Swap(true):
+			_ = conn.Close() // Nothing was sent on it.
+		default:
+			winner = conn
+			cancel()
 		}
-		first = cmp.Or(first, err)
+	}
+
+	var attempts sync.WaitGroup
+	var first error
+	for _, address := range addresses {
+		attempts.Go(func() { attempt(address) })
+		select {
+		case err := <-failures:
+			first = cmp.Or(first, err)
+		case <-time.After(fallbackDelay):
+		case <-ctx.Done():
+		}
+	}
+	attempts.Wait()
+
+	if winner != nil {
+		return winner, nil
+	}
+	if first == nil {
+		first = <-failures
 	}
 	return nil, first
 }

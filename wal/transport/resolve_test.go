@@ -73,3 +73,27 @@ func TestEachAddressOfAPeerIsTried(t *testing.T) {
 	}
 	_ = conn.Close()
 }
+
+func TestASilentAddressDelaysTheNextOnlyBriefly(t *testing.T) {
+	dial := func(ctx context.Context, address net.IPAddr) (net.Conn, error) {
+		if address.Zone == "silent" {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		conn, _ := net.Pipe()
+		return conn, nil
+	}
+
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), dialTimeout)
+		defer cancel()
+
+		began := time.Now()
+		if _, err := dialAny(ctx, []net.IPAddr{{Zone: "silent"}, {}}, dial); err != nil || time.Since(began) != fallbackDelay {
+			t.Errorf("expected a connection after %v, found %v after %v", fallbackDelay, err, time.Since(began))
+		}
+		if _, err := dialAny(ctx, []net.IPAddr{{Zone: "silent"}}, dial); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("with only a silent address: expected the deadline, found %v", err)
+		}
+	})
+}

@@ -141,7 +141,7 @@ func (o *Options) check() error {
 // dialTCP is how peers are dialled unless Dial says otherwise.
 func (o *Options) dialTCP() {
 	if o.Dial == nil {
-		o.Dial = systemResolver.dial
+		o.Dial = DialTCP
 	}
 }
 

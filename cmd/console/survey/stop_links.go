@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 
 	"thermocline/metadata"
+	"thermocline/wal/transport"
 )
 
 // Followers do not talk to each other, so nobody notices that the link between them is broken. Let broker 4
@@ -124,7 +124,7 @@ func dialEtcd(ctx context.Context, s *Station, peer metadata.BrokerID) error {
 			continue
 		}
 
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", member.Addr)
+		conn, err := transport.DialTCP(ctx, member.Addr)
 		if err != nil {
 			return fmt.Errorf("its etcd: %w", err)
 		}
