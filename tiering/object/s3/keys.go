@@ -79,7 +79,7 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	s.mu.Lock()
 	keys := s.keys
 	valid := keys.HasKeys() && !keys.Expired()
-	due := valid && (s.service == serviceSTS || s.service == serviceContainer) && time.Now().After(s.renewAt)
+	due := valid && keys.CanExpire && (s.service == serviceSTS || s.service == serviceContainer) && time.Now().After(s.renewAt)
 	if due {
 		s.renewAt = halfWayTo(keys.Expires) // the next try, should this one fail
 	}

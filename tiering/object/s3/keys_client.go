@@ -19,8 +19,8 @@ import (
 	"thermocline/tiering/object/remote"
 )
 
-// processWaitDelay is how long the children of a credential_process may keep its output open after it has ended.
-const processWaitDelay = time.Second
+// processWaitShare of a credential_process's time limit (15 s) is how long its children may keep its output open after it has ended.
+const processWaitShare = 4
 
 // keysClient has the SDK ask for keys with a deadline, and trust the store's authorities there too.
 func keysClient(store *remote.Connections) []func(*config.LoadOptions) error {
@@ -40,8 +40,8 @@ func loadConfig(ctx context.Context, load []func(*config.LoadOptions) error, opt
 	var command string // It is known once the configuration is loaded.
 	builder := processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
 		cmd, err := processcreds.DefaultNewCommandBuilder{Args: []string{command}}.NewCommand(ctx)
-		if err == nil {
-			cmd.WaitDelay = processWaitDelay
+		if deadline, bounded := ctx.Deadline(); err == nil && bounded {
+			cmd.WaitDelay = max(time.Until(deadline)/processWaitShare, time.Millisecond)
 		}
 		return cmd, err
 	})

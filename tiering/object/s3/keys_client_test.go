@@ -51,7 +51,7 @@ func asProcess(t *testing.T, command string) {
 func TestErrorsOfACredentialProcessHaveNoSecret(t *testing.T) {
 	const keys = `echo '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"hidden"}'`
 
-	for command, want := range map[string]error{keys: object.ErrNotFound, "echo hello; " + keys: object.ErrDenied, keys + "; exit 3": object.ErrUnavailable} {
+	for command, want := range map[string]error{keys + "; sleep 2 &": object.ErrNotFound, keys: object.ErrNotFound, "echo hello; " + keys: object.ErrDenied, keys + "; exit 3": object.ErrUnavailable} {
 		asProcess(t, command)
 
 		_, err := openEmpty(t, time.Minute).Head(t.Context(), "a")
