@@ -51,8 +51,12 @@ func TellLoad(view *metadata.View, store metadata.Store) Duty {
 		for {
 			rows.Take()
 			teller.noteArrivals(view.Cluster().Moves[r.ID])
-			if teller.isAsked(view.Cluster(), r.ID) && teller.readNewPartitions() && !sleep.For(ctx, gaugeLeast) {
-				return
+
+			if teller.isAsked(view.Cluster(), r.ID) {
+				unmeasured := teller.readNewPartitions()
+				if unmeasured && !sleep.For(ctx, gaugeLeast) {
+					return
+				}
 			}
 			teller.tellPartitions(view.Cluster(), r.ID)
 

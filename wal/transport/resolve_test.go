@@ -55,7 +55,7 @@ func TestPeersAreResolvedWhileNameServersFail(t *testing.T) {
 	})
 }
 
-func TestEachAddressOfAPeerIsTried(t *testing.T) {
+func TestAPeerIsDialledByName(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -63,9 +63,8 @@ func TestEachAddressOfAPeerIsTried(t *testing.T) {
 	defer func() { _ = listener.Close() }()
 	_, port, _ := net.SplitHostPort(listener.Addr().String())
 
-	// The kernel refuses TCP to a multicast address without sending anything.
 	r := resolver{lookup: func(context.Context, string) ([]net.IPAddr, error) {
-		return []net.IPAddr{{IP: net.IPv6interfacelocalallnodes}, {IP: net.IPv4(127, 0, 0, 1)}}, nil
+		return []net.IPAddr{{IP: net.IPv4(127, 0, 0, 1)}}, nil
 	}}
 	conn, err := r.dial(t.Context(), "peer:"+port)
 	if err != nil {
@@ -76,6 +75,9 @@ func TestEachAddressOfAPeerIsTried(t *testing.T) {
 
 func TestASilentAddressDelaysTheNextOnlyBriefly(t *testing.T) {
 	dial := func(ctx context.Context, address net.IPAddr) (net.Conn, error) {
+		if address.Zone == "refusing" {
+			return nil, errors.New("refused")
+		}
 		if address.Zone == "silent" {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -89,7 +91,7 @@ func TestASilentAddressDelaysTheNextOnlyBriefly(t *testing.T) {
 		defer cancel()
 
 		began := time.Now()
-		if _, err := dialAny(ctx, []net.IPAddr{{Zone: "silent"}, {}}, dial); err != nil || time.Since(began) != fallbackDelay {
+		if _, err := dialAny(ctx, []net.IPAddr{{Zone: "refusing"}, {Zone: "silent"}, {}}, dial); err != nil || time.Since(began) != fallbackDelay {
 			t.Errorf("expected a connection after %v, found %v after %v", fallbackDelay, err, time.Since(began))
 		}
 		if _, err := dialAny(ctx, []net.IPAddr{{Zone: "silent"}}, dial); !errors.Is(err, context.DeadlineExceeded) {

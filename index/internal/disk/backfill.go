@@ -97,7 +97,7 @@ func (c *Cache) nextSkipped() (_ *skippedUpload, remaining bool) {
 	}
 	newest := b.uploads[len(b.uploads)-1]
 
-	// Uploads are sure of half of the room. One from before that could evict a newer one.
+	// Uploads are sure of half of the room. One from before that might be evicted at once.
 	outdated := b.offered-newest.position > c.stats.Limit/2
 	if outdated || time.Since(newest.stored) > c.o.Lease/2 {
 		b.uploads = nil

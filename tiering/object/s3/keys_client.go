@@ -19,7 +19,8 @@ import (
 	"thermocline/tiering/object/remote"
 )
 
-// processWaitShare of a credential_process's time limit (15 s) is how long its children may keep its output open after it has ended.
+// processWaitShare of a credential_process's time limit is how long its children may keep its output open after it has ended.
+// That is 15 s of the SDK's minute.
 const processWaitShare = 4
 
 // keysClient has the SDK ask for keys with a deadline, and trust the store's authorities there too.
