@@ -15,6 +15,8 @@ const (
 	bytesPerMillisecond = 1 << 20
 	// roundTripSamples are needed before the shortest is believed. A client that has just started is slow.
 	roundTripSamples = 4
+	// roundTripCost is the time that round trips must have cost a consumer before its responses grow.
+	roundTripCost = 250 * time.Millisecond
 )
 
 // roundTrip measures the shortest time from a response with records to the consumer's next fetch.
@@ -37,8 +39,12 @@ func (r *roundTrip) noteFetch(now time.Time) {
 }
 
 // bytes is the size of a response that is worth the round trip.
+//
+// A client takes longer for a larger response, so an estimate that is too high confirms itself, and
+// that broker runs ahead of the others. Hence short round trips, which cost little, are sampled more often.
 func (r *roundTrip) bytes() int64 {
-	if r.samples < roundTripSamples {
+	cost := time.Duration(r.samples) * r.shortest
+	if r.samples < roundTripSamples || cost < roundTripCost {
 		return 0
 	}
 	return r.shortest.Milliseconds() * bytesPerMillisecond

@@ -40,7 +40,9 @@ func (s evenSource) Read(_ context.Context, req index.ReadRequest) (*index.Data,
 
 func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 	const start, mib = 900_000_000_000, 1 << 20 // The simulated clock shows the year 2000.
+	const fetches = 52
 	thin := evenSource{start, time.Hour}
+	slowStart := append(slices.Repeat([]time.Duration{7 * time.Millisecond}, 30), time.Millisecond)
 
 	for name, c := range map[string]struct {
 		source                                         evenSource
@@ -59,6 +61,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 		"a distant client":               {source: thin, pauses: []time.Duration{30 * time.Millisecond}, first: 1, later: 8},
 		"a round trip of 5 ms":           {source: thin, pauses: []time.Duration{5 * time.Millisecond}, first: 1, later: 5},
 		"a near client that pauses":      {source: thin, pauses: []time.Duration{time.Second, time.Millisecond, time.Second}, first: 1, later: 1},
+		"a near client, busy at first":   {source: thin, pauses: slowStart, first: 1, later: 1},
 		"many partitions":                {source: thin, partitions: 96, first: 3, later: 3},
 		"a raised limit for a partition": {source: thin, partitionBytes: 5 * mib, first: 5, later: 5},
 		"a client that waits for more":   {source: thin, minBytes: 3 * mib, first: 3, later: 3},
@@ -76,7 +79,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 			}
 
 			var sizes []float64
-			for i := range 5 {
+			for i := range fetches {
 				sizes = append(sizes, float64(fetchOn(t, fetcher, req))/mib)
 				if len(c.pauses) > 0 {
 					<-time.After(c.pauses[i%len(c.pauses)])
@@ -84,7 +87,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 			}
 
 			about := func(found, expected float64) bool { return math.Abs(found/expected-1) < 0.1 }
-			if !about(sizes[0], c.first) || !about(sizes[4], c.later) || !about(slices.Max(sizes), c.later) {
+			if !about(sizes[0], c.first) || !about(sizes[fetches-1], c.later) || !about(slices.Max(sizes), c.later) {
 				t.Errorf("%s: expected responses that grow from %v to %v MiB, found %.2f", name, c.first, c.later, sizes)
 			}
 		})

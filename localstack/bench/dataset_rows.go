@@ -53,9 +53,10 @@ func (o *Options) reads() int {
 }
 
 // readsBy is reads for one client. Chance decides which broker librdkafka leaves alone while its
-// queue is full, so its distances differ threefold with either system.
+// queue is full. franz-go is done within a second, in which the scheduler may favour one broker.
+// So the distances of both differ up to threefold from read to read.
 func (o *Options) readsBy(client string) int {
-	if client == librdkafka && !o.Quick {
+	if client != java && !o.Quick {
 		return 11
 	}
 	return o.reads()
