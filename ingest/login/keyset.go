@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -21,6 +22,8 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"thermocline/wal/transport"
 )
 
 const (
@@ -28,6 +31,8 @@ const (
 	keysPause = time.Second
 	keysWait  = 5 * time.Second
 	keysBytes = 1 << 20
+	// keysDialWait ends before keysWait, so that the error says why there is no connection.
+	keysDialWait = 4 * time.Second
 	// keysSkippedMax bounds the unusable keys that the log names.
 	keysSkippedMax = 100
 )
@@ -53,7 +58,7 @@ func newKeySet(ctx context.Context, where string, keep time.Duration, log *slog.
 	if err != nil || from.User != nil || !slices.Contains([]string{"https", "http", "file"}, from.Scheme) {
 		return nil, errors.New("write https://host/path or file:///path")
 	}
-	s := &keySet{from: from, keep: keep, log: log, http: http.DefaultClient, skipped: map[string]bool{}}
+	s := &keySet{from: from, keep: keep, log: log, http: keysClient(nil), skipped: map[string]bool{}}
 	s.keys.Store(new([]jose.JSONWebKey))
 	if from.Scheme != "file" {
 		return s, nil
@@ -72,8 +77,26 @@ func (s *keySet) trust(file string) error {
 	if err == nil && !pool.AppendCertsFromPEM(pem) {
 		err = fmt.Errorf("expected certificates in PEM form in %s, found none", file)
 	}
-	s.http = &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: pool}}}
+	s.http = keysClient(pool)
 	return err
+}
+
+// keysClient trusts the system's authorities if it is given none. It gets past
+// a silent name server, which would take all the time of each request.
+func keysClient(authorities *x509.CertPool) *http.Client {
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(ctx, keysDialWait)
+		defer cancel()
+		return transport.DialTCP(ctx, addr)
+	}
+
+	return &http.Client{Transport: &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         dial,
+		TLSClientConfig:     &tls.Config{RootCAs: authorities},
+		TLSHandshakeTimeout: keysWait,
+		ForceAttemptHTTP2:   true,
+	}}
 }
 
 // named returns the keys with an id, or all for a token that names none. Who names a key

@@ -44,3 +44,12 @@ func TestAnIssuerThatIsAwayIsNamed(t *testing.T) {
 		t.Errorf("expected a refusal that names the issuer's keys, found %v", err)
 	}
 }
+
+func TestAnIssuerWithoutAnAddressIsBlamedOnDNS(t *testing.T) {
+	client := keysClient(nil).Transport.(*http.Transport)
+
+	// No name server is asked for a name with an empty label.
+	if _, err := client.DialContext(t.Context(), "tcp", "issuer..invalid:443"); err == nil || !strings.Contains(err.Error(), "(DNS)") {
+		t.Errorf("expected an error that names the name server, found %v", err)
+	}
+}

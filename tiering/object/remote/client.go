@@ -110,7 +110,7 @@ type Connections struct {
 	// unprovenHeads counts the 404s to HEAD without a header that only stores set.
 	unprovenHeads atomic.Uint64
 	// lookups tells of a name server that is away.
-	lookups lookups
+	lookups Lookups
 }
 
 // RoundTrip implements http.RoundTripper.

@@ -16,28 +16,30 @@ const lookupPatience = time.Second
 // gives a silent name server 5 s before it asks the next, which would be all of that time.
 const slowLookupAllowance = 15 * time.Second
 
-// lookups remembers since when the name server has not resolved the store's name. A request that
-// ends while its connection waits for that learns only of its own deadline, and would blame the store.
-type lookups struct {
+// Lookups remembers since when the name server has not resolved a service's name. A request that
+// ends while its connection waits for that learns only of its own deadline, and would blame that service.
+type Lookups struct {
 	mu    sync.Mutex
 	host  string
 	since time.Time // zero after a look-up that succeeded
 	slow  bool      // the last look-up has ended after lookupPatience
 }
 
-// watch returns the dialer's DialContext, which reports its look-ups.
-func (l *lookups) watch(dialer *net.Dialer) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	trace := httptrace.ClientTrace{DNSStart: l.begin, DNSDone: l.end}
+// Trace returns a context whose dials report their look-ups to l.
+func (l *Lookups) Trace(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{DNSStart: l.begin, DNSDone: l.end})
+}
 
+// watch returns the dialer's DialContext, which reports its look-ups.
+func (l *Lookups) watch(dialer *net.Dialer) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		own := trace // WithClientTrace changes it.
 		patient := *dialer
 		patient.Timeout += l.allowance()
-		return patient.DialContext(httptrace.WithClientTrace(ctx, &own), network, addr)
+		return patient.DialContext(l.Trace(ctx), network, addr)
 	}
 }
 
-func (l *lookups) allowance() time.Duration {
+func (l *Lookups) allowance() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -47,7 +49,7 @@ func (l *lookups) allowance() time.Duration {
 	return 0
 }
 
-func (l *lookups) begin(info httptrace.DNSStartInfo) {
+func (l *Lookups) begin(info httptrace.DNSStartInfo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -56,7 +58,7 @@ func (l *lookups) begin(info httptrace.DNSStartInfo) {
 	}
 }
 
-func (l *lookups) end(info httptrace.DNSDoneInfo) {
+func (l *Lookups) end(info httptrace.DNSDoneInfo) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -68,8 +70,8 @@ func (l *lookups) end(info httptrace.DNSDoneInfo) {
 	}
 }
 
-// failure is nil unless the name has been unresolved for longer than lookupPatience.
-func (l *lookups) failure() *Failure {
+// Failure is nil unless the name has been unresolved for longer than lookupPatience.
+func (l *Lookups) Failure() *Failure {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

@@ -20,7 +20,7 @@ func TestADialGetsTheAllowanceForASlowNameServer(t *testing.T) {
 			return unsent
 		}
 
-		var l lookups
+		var l Lookups
 		dial := l.watch(&net.Dialer{Timeout: dialTimeout, ControlContext: noteTimeout})
 
 		for _, want := range []time.Duration{dialTimeout + slowLookupAllowance, dialTimeout} {

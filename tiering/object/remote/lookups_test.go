@@ -61,15 +61,15 @@ func TestASilentNameServerIsNamed(t *testing.T) {
 
 func TestANameServerThatRespondsIsNotBlamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l lookups
+		var l Lookups
 		l.begin(httptrace.DNSStartInfo{Host: "store"})
-		if failure := l.failure(); failure != nil {
+		if failure := l.Failure(); failure != nil {
 			t.Errorf("a look-up has just begun: expected no failure, found %v", failure)
 		}
 
 		<-time.After(time.Minute)
 		l.end(httptrace.DNSDoneInfo{})
-		if failure := l.failure(); failure != nil {
+		if failure := l.Failure(); failure != nil {
 			t.Errorf("a look-up has succeeded: expected no failure, found %v", failure)
 		}
 	})
@@ -77,7 +77,7 @@ func TestANameServerThatRespondsIsNotBlamed(t *testing.T) {
 
 func TestASlowNameServerGetsMoreTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l lookups
+		var l Lookups
 		for takes, want := range map[time.Duration]time.Duration{dialTimeout: slowLookupAllowance, time.Millisecond: 0} {
 			l.begin(httptrace.DNSStartInfo{Host: "store"})
 			<-time.After(takes)

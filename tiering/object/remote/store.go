@@ -99,7 +99,7 @@ func (s *Store) once(ctx context.Context, op, key string, fn func(ctx context.Co
 	}
 
 	if attempt.Err() != nil && s.http != nil && !errors.As(err, new(*Failure)) {
-		if unresolved := s.http.lookups.failure(); unresolved != nil {
+		if unresolved := s.http.lookups.Failure(); unresolved != nil {
 			err = errors.Join(unresolved, err)
 		}
 	}

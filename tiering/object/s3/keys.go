@@ -38,6 +38,7 @@ type keySource struct {
 	cache   *aws.CredentialsCache
 	service string // empty if the keys come from the environment or a file
 	logger  *slog.Logger
+	lookups remote.Lookups
 
 	mu      sync.Mutex
 	keys    aws.Credentials // the last ones
@@ -105,7 +106,7 @@ func (s *keySource) renew(ctx context.Context, expires time.Time) {
 
 // ask waits for keys from the SDK, and keeps them.
 func (s *keySource) ask(ctx context.Context) (aws.Credentials, error) {
-	keys, err := s.cache.Retrieve(ctx)
+	keys, err := s.cache.Retrieve(s.lookups.Trace(ctx))
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,6 +135,10 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 	}
 	if isRefusal(err) {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.service, err)}
+	}
+
+	if unresolved := s.lookups.Failure(); unresolved != nil {
+		err = fmt.Errorf("%w: %w", unresolved.Err, err)
 	}
 
 	// A wait that ends early does not tell at which step of the chain the SDK stands.

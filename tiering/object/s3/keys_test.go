@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"os"
 	"path/filepath"
 	"strings"
@@ -203,6 +204,21 @@ func TestKeysAreRenewedBeforeTheyEnd(t *testing.T) {
 		synctest.Wait()
 		if n := strings.Count(log.String(), "renewing the store's keys failed"); n != 2 {
 			t.Errorf("expected a warning after 30 minutes and one after 45, found %q", log.String())
+		}
+	})
+}
+
+func TestASilentNameServerIsNamedForSTS(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		unresolved := aws.CredentialsProviderFunc(func(ctx context.Context) (aws.Credentials, error) {
+			httptrace.ContextClientTrace(ctx).DNSStart(httptrace.DNSStartInfo{Host: "sts.test"})
+			<-time.After(keysTimeout)
+			return aws.Credentials{}, &aws.RequestCanceledError{Err: context.DeadlineExceeded}
+		})
+		source := &keySource{cache: aws.NewCredentialsCache(unresolved), service: serviceSTS}
+
+		if _, err := source.Retrieve(t.Context()); err == nil || !strings.Contains(err.Error(), "(DNS) has given no address for sts.test") {
+			t.Errorf("expected an error that names the name server, found %v", err)
 		}
 	})
 }
