@@ -18,7 +18,13 @@ import (
 // TestReplicasKnowWhoIsAlive: whatever the last word of the metadata store was.
 func TestReplicasKnowWhoIsAlive(t *testing.T) {
 	t.Parallel()
-	brokers := startBrokers(t, 3)
+	for _, policy := range []string{"insync", "quorum"} {
+		t.Run(policy, func(t *testing.T) { replicasKnowWhoIsAlive(t, policy) })
+	}
+}
+
+func replicasKnowWhoIsAlive(t *testing.T, policy string) {
+	brokers := startBrokers(t, 3, "ack.policy", policy)
 	c := cluster.Shards{View: brokers[0].view, Replicas: brokers[0].replicas}
 	expect := func(id metadata.BrokerID, alive bool) {
 		t.Helper()

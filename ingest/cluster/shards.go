@@ -60,7 +60,9 @@ func (s *Shards) EpochMayFall(t *metadata.Topic, partition int32) bool {
 func (s *Shards) InSync(id metadata.ShardID) []metadata.BrokerID {
 	now := s.View.Cluster()
 	if own, ok := s.Replicas.Get(id); ok && own.Leadership().Ready {
-		return own.InSyncBrokers(now.Shard(id))
+		if known := own.InSyncBrokers(now.Shard(id)); known != nil {
+			return known
+		}
 	}
 	hint, _ := now.Leader(id)
 	if leader, _, _ := s.Leader(id); leader != hint.Broker && hint.InSync != nil {
@@ -90,11 +92,11 @@ func (s *Shards) SeemsAlive(now *metadata.Cluster, b *metadata.Broker) bool {
 		if !ok || !row.Has(b.Replica) {
 			continue
 		}
-		id, inSync := shard.ReplicaID(b.Replica), own.InSync().Members
+		id, inSync := shard.ReplicaID(b.Replica), own.InSyncBrokers(row)
 		if own.Leadership().Leader == id {
 			return true
 		}
-		missed = missed || inSync != nil && !slices.Contains(inSync, id)
+		missed = missed || inSync != nil && !slices.Contains(inSync, b.ID)
 	}
 	return b.Alive && (leads || !missed)
 }

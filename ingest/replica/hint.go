@@ -23,6 +23,8 @@ func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Dut
 		changed, stop := changes(r)
 		defer stop()
 		mine := metadata.LeaderHint{Shard: r.ID, Broker: self, Term: term}
+		former, _ := view.Cluster().Leader(r.ID)
+		mine.InSync = inheritedInSync(former.InSync, self)
 		for {
 			var again <-chan time.Time
 			rows.Take()
@@ -48,4 +50,15 @@ func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Dut
 			}
 		}
 	}
+}
+
+// inheritedInSync stands in until a new leader knows who is in sync. Without any set, all replicas would pass for that.
+func inheritedInSync(former []metadata.BrokerID, self metadata.BrokerID) []metadata.BrokerID {
+	if former == nil {
+		return nil
+	}
+
+	brokers := append(slices.Clone(former), self)
+	slices.Sort(brokers)
+	return slices.Compact(brokers)
 }

@@ -40,24 +40,32 @@ func ticksOf(d time.Duration) int {
 	return int(min(math.Ceil(float64(d)/float64(shard.DefaultTick)), math.MaxInt32))
 }
 
-// InSyncBrokers are the brokers of the in-sync set, in order; nil unless this replica leads. Under ack.policy
-// quorum they are the leader and those that keep up with it, once it knows.
+// InSyncBrokers are the brokers of the in-sync set, in order; nil unless this replica leads, and knows them.
 func (r *Replica) InSyncBrokers(row *metadata.Shard) (brokers []metadata.BrokerID) {
 	if row == nil {
 		return nil
 	}
 
-	members := r.InSync().Members
-	if followers, settled := r.KeepingUp(); members == nil && settled {
-		members = append(slices.Clip(followers), r.Leadership().Leader)
-	}
-	for _, m := range members {
+	followers, settled := r.KeepingUp()
+	for _, m := range reportedInSync(r.InSync(), r.Leadership().Leader, followers, settled) {
 		if b, ok := row.BrokerOf(metadata.ReplicaID(m)); ok {
 			brokers = append(brokers, b)
 		}
 	}
 	slices.Sort(brokers)
 	return slices.Compact(brokers)
+}
+
+// reportedInSync goes by the followers that keep up where no set has been decided. Under ack.policy
+// quorum none ever is. Under the others a new leader begins with all voters, however far behind they are.
+func reportedInSync(set shard.InSync, leader shard.ReplicaID, followers []shard.ReplicaID, settled bool) []shard.ReplicaID {
+	switch {
+	case set.Recorded || len(set.Unrecorded) > 0:
+		return set.Members
+	case !settled:
+		return nil
+	}
+	return append(slices.Clip(followers), leader)
 }
 
 // leave waits until the shard's leader tells of an in-sync set without this broker, which

@@ -78,6 +78,14 @@ func TestKeepingUpIsTheSameUnderEveryPolicy(t *testing.T) {
 			if !keepsUp(fast, slow) || !keepsUp(fast, l) || fast.core.Status().CommitWaitTicks > 0 {
 				t.Errorf("expected all to keep up again, found %+v", fast.core.Status())
 			}
+
+			for _, full := range []bool{true, false} {
+				slow.core.SetLoad(Load{VolumeFull: full})
+				c.tick(silentTicks)
+				if keepsUp(fast, slow) == full || !keepsUp(fast, l) {
+					t.Errorf("a volume is full: %v; expected those with room to keep up, found %+v", full, fast.core.Status().Peers)
+				}
+			}
 		})
 	}
 }
