@@ -89,13 +89,20 @@ The plan does not show those moves, since the loads are measured only now.`,
 		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
 			return err
 		}
-		before := s.report.Answered
-		return s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
+		before, loadsKnown := s.report.Answered, false
+		err := s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
 			if r.Answered == before {
 				return cmp.Or(r.Waits, left(r), "shards are being placed"), nil
 			}
+			loadsKnown = loadsKnown || r.LoadsKnown
 			return left(r), nil
 		})
+
+		if err == nil && !loadsKnown {
+			fmt.Fprintln(cmd.ErrOrStderr(), "That holds for the numbers of partitions. Their loads may not have counted: "+
+				"run this again when all brokers are ready, and run 0.4.0 or later.")
+		}
+		return err
 	})
 	return cmd
 }

@@ -115,7 +115,9 @@ type Controller struct {
 	gaveWay  time.Time
 	balancer *Balancer
 	awaited  awaitedLoads
-	said     [2]int // what saySize has last spoken of
+	// loadsKnownFor is the last request to balance for which all shards have told their loads.
+	loadsKnownFor atomic.Pointer[string]
+	said          [2]int // what saySize has last spoken of
 }
 
 // New checks the config.

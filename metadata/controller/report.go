@@ -26,6 +26,8 @@ type Report struct {
 	Waits string `json:"waits,omitempty"`
 	// Answered is the last cluster.balance.request that all moves have been asked for.
 	Answered string `json:"answered,omitempty"`
+	// LoadsKnown tells that this controller has answered that request, with the loads of all partitions.
+	LoadsKnown bool `json:"loads_known,omitempty"`
 	// StaleSeconds is how old all this is, if the metadata store does not answer.
 	StaleSeconds int `json:"stale_seconds,omitempty"`
 	// EtcdChange is how the embedded etcd's members are changing, and EtcdBlocked why they cannot.
@@ -103,6 +105,9 @@ func (c *Controller) Report() Report {
 	r := Report{
 		Shards: shardReports(cl, topics), Moving: Moving(cl, topics), Steps: steps, Planned: flows(w.spread(shards, topics, nil), nil),
 		Waits: waits, Answered: cl.Balanced.Request, StaleSeconds: int(c.c.View.Health().Stale(c.c.Now()).Seconds()),
+	}
+	if request := c.loadsKnownFor.Load(); request != nil {
+		r.LoadsKnown = *request == r.Answered
 	}
 	etcd := membership.State{Cluster: cl, Drained: w.Drained}
 	if c.c.EtcdMembers != nil {

@@ -165,11 +165,17 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 		return nil
 	}
 
-	if !cl.Grown() && !loads.areUneven(planned) {
-		loads = nil
+	if loads != nil {
+		c.loadsKnownFor.Store(new(w.Request))
 	}
 
-	moves := w.spread(planned, topics, loads)
+	// Loads that are even count too if partitions move by their number, which could make them uneven.
+	moves := w.spread(planned, topics, nil)
+	byLoad := loads != nil && (len(moves) > 0 || cl.Grown() || loads.areUneven(planned))
+	if byLoad {
+		moves = w.spread(planned, topics, loads)
+	}
+
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}
 	for _, m := range moves {
 		if byTopic[m.Topic] == nil {
@@ -184,7 +190,7 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 			return err
 		}
 	}
-	c.c.Logger.Info("controller: partitions to be moved", "partitions", len(moves), "topics", len(byTopic), "by load", loads != nil)
+	c.c.Logger.Info("controller: partitions to be moved", "partitions", len(moves), "topics", len(byTopic), "by load", byLoad)
 	if err := metadata.WriteBalanced(ctx, c.c.Store, c.fence, now); err != nil {
 		return err
 	}

@@ -15,7 +15,11 @@ const (
 // judgeLoads finds a broker that has taken in far more than its share, in each part of the last quarter of an hour.
 // It says nothing while a broker has not run for that long, since the others may have stood in for it.
 func (c *Cluster) judgeLoads() {
-	serving := slices.DeleteFunc(slices.Clone(c.Brokers), func(b Broker) bool { return b.Reader || b.Drained })
+	serving := slices.DeleteFunc(slices.Clone(c.Brokers), func(b Broker) bool {
+		replicas := c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == b.ID })
+		replaced := b.State == Away && len(replicas) == 0
+		return b.Reader || b.Drained || replaced
+	})
 	if len(c.Transfers) > 0 || slices.ContainsFunc(serving, func(b Broker) bool { return len(b.loads) != loadSpans }) {
 		return
 	}
@@ -39,7 +43,8 @@ func (c *Cluster) judgeLoads() {
 		if uneven {
 			c.find(Notice, "brokers", fmt.Sprintf("broker %d has taken %.1f times the mean of the brokers' writes for a quarter of an hour", b.ID, own/mean),
 				"`thermocline cluster balance` exchanges busy partitions for quieter ones, and keeps each topic spread over the brokers. "+
-					"If this notice is still there ten minutes later, no exchange helps: give the busiest partition's topic more partitions, or its records other keys.")
+					"If this notice is still there ten minutes later, run it again. If that moves nothing, and no replicas were placed by hand, "+
+					"give the busiest partition's topic more partitions, or its records other keys.")
 		}
 	}
 }

@@ -18,3 +18,15 @@ func TestADrainedBrokerDoesNotLowerTheMeanLoad(t *testing.T) {
 		t.Errorf("expected no notice, found %+v", c.Findings)
 	}
 }
+
+func TestAReplacedBrokerDoesNotHideAnUnevenLoad(t *testing.T) {
+	c := Cluster{Brokers: []Broker{
+		{ID: 1, loads: slices.Repeat([]float64{1_000_000}, loadSpans)},
+		{ID: 2, loads: make([]float64, loadSpans)},
+		{ID: 3, State: Away},
+	}}
+
+	if c.judgeLoads(); len(c.Findings) != 1 {
+		t.Errorf("expected a notice, found %+v", c.Findings)
+	}
+}
