@@ -36,7 +36,7 @@ func Store(ctx context.Context, s object.Store) []Finding {
 	case errors.Is(err, object.ErrFull):
 		return append([]Finding{wrong}, bucket(ctx, s)...)
 	case errors.Is(err, object.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		return []Finding{wrong.Do("check the endpoint in store.url and the network; meanwhile brokers keep records in their logs, until these are full")}
+		return []Finding{wrong.Do("check the endpoint in store.url and the network, or the service that the error names; meanwhile brokers keep records in their logs, until these are full")}
 	case err != nil:
 		return []Finding{wrong.Do("check store.url, the credentials, and that they may put, get, list and delete")}
 	}
@@ -73,7 +73,7 @@ func ReadOnlyStore(ctx context.Context, s object.Store) Finding {
 		err = s.List(ctx, id+"/", "", func(object.Info) bool { return false })
 	}
 	if err != nil {
-		return Found("store", Problem, "%s: %v", s, err).Do("give this reader the store.url of the brokers, and keys that may get and list")
+		return Found("store", Problem, "%s: %v", s, err).Do("unless the error names another service, give this reader the store.url of the brokers, and keys that may get and list")
 	}
 	return Found("store", OK, "%s can be read, and is that of cluster %s", s, id)
 }

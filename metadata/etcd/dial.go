@@ -36,7 +36,7 @@ func dial(life context.Context, c Config, endpoint string) (*clientv3.Client, er
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: redialMin, Multiplier: 1.6, Jitter: 0.2, MaxDelay: redialMax},
 			MinConnectTimeout: defaultDialTimeout,
-		})},
+		}), grpc.WithChainUnaryInterceptor(nameFailedLookup)},
 		// Every error is returned; the client's own log adds nothing.
 		Logger: zap.NewNop(),
 	})
@@ -54,6 +54,20 @@ func dial(life context.Context, c Config, endpoint string) (*clientv3.Client, er
 		return nil, fmt.Errorf("user %s %w at %s: %w: check the scheme in etcd.endpoints, and etcd.ssl.truststore.location", c.Username, errLogin, endpoint, err)
 	}
 	return nil, fmt.Errorf("logging in at %s: %w", endpoint, err)
+}
+
+// nameFailedLookup keeps the reason of a call that has waited in vain for etcd's address.
+// gRPC has it only as text, and etcd's client would replace that with the context's error.
+func nameFailedLookup(ctx context.Context, method string, request, response any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+	err := invoke(ctx, method, request, response, conn, options...)
+	if status.Code(err) != codes.DeadlineExceeded {
+		return err
+	}
+
+	if _, cause, found := strings.Cut(err.Error(), "dial tcp: lookup "); found {
+		return fmt.Errorf("%w: the name server (DNS) has given no address for %s", context.DeadlineExceeded, strings.TrimSuffix(cause, `"`))
+	}
+	return err
 }
 
 // temporary tells the errors of an etcd that is away, busy or electing.
