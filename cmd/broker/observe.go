@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/ingest/wire"
+	"thermocline/metadata"
 	"thermocline/wal/transport"
 )
 
@@ -65,6 +66,9 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas
 		o.TryWrite = func(ctx context.Context) error { return tryWrite(ctx, b.uploads) }
+	}
+	if b.cfg.AckPolicy != "quorum" { // which demands a majority at most
+		o.MinInsync = func(t *metadata.Topic) int { return b.settings.Values().Topic(t.Config).MinInsync }
 	}
 	if b.dir != nil {
 		o.Dir = b.cfg.DataDir

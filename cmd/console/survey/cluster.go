@@ -40,6 +40,7 @@ type Cluster struct {
 
 	etcdMembers   []membership.Member // none where etcd is the operator's
 	lostSnapshots []metadata.ShardID  // of the newest checkpoint
+	copies        int                 // Options.ShardReplicas
 	metadataStale bool                // etcd does not respond to the broker that was asked
 }
 
@@ -121,6 +122,8 @@ type Shard struct {
 	Scrub *Scrubbed `json:"scrub,omitempty"`
 
 	unbegun bool // metadata.Cluster.Unbegun
+	// minInsync is the highest min.insync.replicas of its topics that can be met without one replica.
+	minInsync int
 	// silentLeaders are heard by their followers, and have not responded to the survey.
 	silentLeaders []metadata.BrokerID
 }
@@ -248,6 +251,10 @@ func (s *Station) survey() *Cluster {
 		c.etcdMembers = s.o.EtcdMembers()
 	}
 	c.metadataStale = s.o.View.Health().Stale(time.Now()) > 0
+	c.copies = s.o.ShardReplicas
+	if s.o.MinInsync != nil {
+		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.MinInsync)
+	}
 	c.judge(s.o.ShardReplicas)
 	c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
 	return c

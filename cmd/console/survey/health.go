@@ -254,7 +254,7 @@ func (c *Cluster) judgeStore() {
 		return
 	}
 	c.find(level, "store", fmt.Sprintf("the object store is failing for %s: %s", named("broker", c.Store.FailsFor), room),
-		"Bring it back: `thermocline store check --config FILE` on such a broker's machine says what is wrong."+c.storeCause())
+		"Bring it back, or the service that gives its keys or its address: `thermocline store check --config FILE` on such a broker's machine says what is wrong."+c.storeCause())
 }
 
 // bucketFull begins a broker's remark on a full bucket, and the one finding that stands for all of those.
@@ -286,7 +286,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "store", fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*full), "Records arrive faster than they are uploaded: check the store, or raise `wal.max.bytes`.")
 	}
 	behind := c.shardsWith(func(s *Shard, r Replica) bool {
-		return r.Broker == b.ID && !r.Follows && s.Term > 0 && (s.Move == nil || s.Move.To != b.ID)
+		return r.Broker == b.ID && !r.Follows && s.Term > 0 && (s.Move == nil || s.Move.To != b.ID && s.Move.From != b.ID)
 	})
 	if len(behind) > 0 {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.linkCauses(b.ID))

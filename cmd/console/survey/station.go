@@ -60,6 +60,8 @@ type Options struct {
 	EtcdMembers func() []membership.Member
 	// ShardReplicas is how many replicas a shard should have; 0 on a reader, which cannot know.
 	ShardReplicas int
+	// MinInsync, if set, returns how many replicas in sync a topic demands for acks=all.
+	MinInsync func(*metadata.Topic) int
 	// Dir keeps the history of lags over a restart; empty: nothing does.
 	Dir    string
 	Logger *slog.Logger

@@ -13,7 +13,7 @@ type StopVerdict struct {
 	OK bool `json:"ok"`
 	// Reasons say what speaks against it.
 	Reasons List[string] `json:"reasons"`
-	// Lasting tells that waiting will not change it: the broker has a shard's only replica.
+	// Lasting tells that waiting will not change it: the broker has a shard's only replica, or one of its two.
 	Lasting bool `json:"lasting,omitempty"`
 }
 
@@ -40,9 +40,8 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		return StopVerdict{OK: true}, true
 	}
 
-	only := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && len(s.Replicas) == 1 && s.Move == nil })
-	if len(only) > 0 {
-		reason := fmt.Sprintf("it has the only replica of %s, so partitions there pause whenever it stops: choose a time that suits your clients", named("shard", only))
+	if what := indispensable(c, id); what != "" {
+		reason := fmt.Sprintf("it has %s, so partitions there pause whenever it stops: choose a time that suits your clients", what)
 		return StopVerdict{Reasons: []string{reason}, Lasting: true}, true
 	}
 
@@ -54,16 +53,22 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		}
 	}
 
-	needed := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && !s.unbegun && !s.spares(id) })
+	needed := c.shardsWith(func(s *Shard, r Replica) bool {
+		return r.Broker == id && !s.unbegun && s.othersInSync(id) <= len(s.Replicas)/2
+	})
 	if len(needed) > 0 {
 		reasons = append(reasons, fmt.Sprintf("no majority of replicas is in sync without it in %s", named("shard", needed)))
+	}
+	short := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && s.othersInSync(id) < s.minInsync })
+	if len(needed) == 0 && len(short) > 0 {
+		reasons = append(reasons, fmt.Sprintf("without it, fewer replicas than a topic's min.insync.replicas are in sync in %s", named("shard", short)))
 	}
 	stranded := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && !c.linksSpare(s, id) })
 	if len(stranded) > 0 {
 		reasons = append(reasons, fmt.Sprintf("without it, no replica's large messages reach a majority in %s: check the MTU and firewalls", named("shard", stranded)))
 	}
 	if len(c.Store.FailsFor) > 0 {
-		reasons = append(reasons, "the object store is failing, so acks=all would pause")
+		reasons = append(reasons, fmt.Sprintf("the object store is failing for %s, so acks=all may pause", named("broker", c.Store.FailsFor)))
 	}
 	if slices.ContainsFunc(c.Brokers[at].Remarks, saysCertificatesRefused) {
 		reasons = append(reasons, "it has refused the certificates in its files, and would not come back with them: `thermocline status` says what to do")
@@ -72,6 +77,38 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+}
+
+// indispensable names a broker's replicas without which their shards never have a majority. It is empty if there are none.
+func indispensable(c *Cluster, id metadata.BrokerID) string {
+	oneOf := func(replicas int) []metadata.ShardID {
+		return c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && len(s.Replicas) == replicas && s.Move == nil })
+	}
+
+	if shards := oneOf(1); len(shards) > 0 {
+		return "the only replica of " + named("shard", shards)
+	}
+	if shards := oneOf(2); len(shards) > 0 && c.copies == 2 {
+		return "one of only two replicas of " + named("shard", shards)
+	}
+	return ""
+}
+
+// noteMinInsync passes over a topic that demands all replicas, since it would forbid every restart.
+func noteMinInsync(shards []Shard, topics []*metadata.Topic, demand func(*metadata.Topic) int) {
+	byID := map[metadata.ShardID]*Shard{}
+	for i := range shards {
+		byID[shards[i].ID] = &shards[i]
+	}
+
+	for _, topic := range topics {
+		demanded := demand(topic)
+		for _, id := range topic.Shards {
+			if s := byID[id]; s != nil && !s.unbegun && demanded < len(s.Replicas) {
+				s.minInsync = max(s.minInsync, demanded)
+			}
+		}
+	}
 }
 
 // linksSpare tells whether stalled links leave a shard another replica that can lead.
@@ -115,13 +152,13 @@ func saysCertificatesRefused(remark string) bool {
 
 var stateInWords = map[string]string{NotReady: "not ready", Silent: "not responding", Away: "down", Older: "too old to be asked"}
 
-// spares tells whether the shard's other replicas that keep up are a majority.
-func (s *Shard) spares(broker metadata.BrokerID) bool {
+// othersInSync counts the shard's other replicas that keep up.
+func (s *Shard) othersInSync(broker metadata.BrokerID) int {
 	others := 0
 	for _, r := range s.Replicas {
 		if r.Broker != broker && r.Follows {
 			others++
 		}
 	}
-	return others > len(s.Replicas)/2
+	return others
 }

@@ -9,6 +9,14 @@ import (
 	"thermocline/metadata/membership"
 )
 
+func fourOfFiveInSync(minInsync int) func(*Cluster) {
+	return func(c *Cluster) {
+		c.Shards[0].Replicas = append(c.Shards[0].Replicas, Replica{Broker: 4, Follows: true}, Replica{Broker: 5})
+		topics := []*metadata.Topic{{Shards: []metadata.ShardID{7}}}
+		noteMinInsync(c.Shards, topics, func(*metadata.Topic) int { return minInsync })
+	}
+}
+
 func TestMayStop(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Cluster)
@@ -28,12 +36,17 @@ func TestMayStop(t *testing.T) {
 		"both others have stalled links": {func(c *Cluster) {
 			c.Brokers[1].stalledLinks, c.Brokers[2].stalledLinks = []metadata.BrokerID{3}, []metadata.BrokerID{2}
 		}, 1, "check the MTU"},
-		"one with replicas is down":    {func(c *Cluster) { c.Brokers[2].State = Away }, 1, "broker 3 is down"},
-		"it has the only replica":      {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
-		"etcd is away":                 {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
-		"the store fails":              {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
-		"it has refused a certificate": {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
-		"a reader":                     {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
+		"one with replicas is down":     {func(c *Cluster) { c.Brokers[2].State = Away }, 1, "broker 3 is down"},
+		"it has the only replica":       {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
+		"it has one of two replicas":    {func(c *Cluster) { c.Shards[0].Replicas, c.copies = c.Shards[0].Replicas[:2], 2 }, 1, "only two replicas of shard 7"},
+		"a third replica is to come":    {func(c *Cluster) { c.Shards[0].Replicas, c.copies = c.Shards[0].Replicas[:2], 3 }, 1, "no majority"},
+		"a topic demands three of five": {fourOfFiveInSync(3), 1, ""},
+		"a topic demands four of five":  {fourOfFiveInSync(4), 1, "min.insync.replicas"},
+		"a topic demands all five":      {fourOfFiveInSync(5), 1, ""},
+		"etcd is away":                  {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
+		"the store fails":               {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
+		"it has refused a certificate":  {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
+		"a reader":                      {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
 	} {
 		cluster := Cluster{Shards: []Shard{{ID: 7}}}
 		for id := metadata.BrokerID(1); id <= 3; id++ {
@@ -46,8 +59,8 @@ func TestMayStop(t *testing.T) {
 		if !known || verdict.OK != (c.reason == "") || !strings.Contains(strings.Join(verdict.Reasons, "; "), c.reason) {
 			t.Errorf("%s: expected the reason %q, found %+v", name, c.reason, verdict)
 		}
-		if verdict.Lasting != strings.Contains(c.reason, "only replica") {
-			t.Errorf("%s: expected only a shard's sole replica to make the verdict last, found %+v", name, verdict)
+		if verdict.Lasting != strings.Contains(c.reason, "only ") {
+			t.Errorf("%s: expected only a shard of one or two replicas to make the verdict last, found %+v", name, verdict)
 		}
 	}
 }
@@ -65,5 +78,13 @@ func TestAFreshAnswerIsNotAnEarlierOne(t *testing.T) {
 	shared := surveys.get(time.Hour, survey)
 	if first != 1 || fresh != 2 || shared != 2 {
 		t.Errorf("expected the surveys 1, 2 and 2, found %d, %d and %d", first, fresh, shared)
+	}
+}
+
+func TestAReplicaThatMovesAwayIsNotCalledBehind(t *testing.T) {
+	c := Cluster{Shards: []Shard{{ID: 7, Term: 1, Replicas: []Replica{{Broker: 1}}, Move: &Move{From: 1, To: 4}}}}
+
+	if c.judgeBroker(&Broker{ID: 1, Log: &Log{}}); len(c.Findings) > 0 {
+		t.Errorf("expected no finding, found %+v", c.Findings)
 	}
 }
