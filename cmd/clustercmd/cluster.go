@@ -72,8 +72,10 @@ func balanceCommand(c *cli.Cluster) *cobra.Command {
 false, and wait until it is done. Writers of a partition wait while it moves, usually
 for less than a second. cluster.balance.pause.ms.per.minute throttles it.
 
-If a broker takes a fifth more writes than the mean, busy partitions are exchanged too.
-The plan does not show those moves, since the loads are measured only now.`,
+If a broker takes a fifth more writes than the mean, or partitions move anyway, busy
+ones are exchanged too. The plan does not show that, since the loads are measured only now.
+"Balanced" means that these moves are done. The loads can still be uneven, as where one
+partition outweighs the others. 'thermocline status' then has a notice from 1.5 times the mean.`,
 		Args: cobra.NoArgs,
 	}
 	wait := waitFlag(cmd)
@@ -83,7 +85,7 @@ The plan does not show those moves, since the loads are measured only now.`,
 		if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 			return err
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "Busy partitions are exchanged too, if the brokers' loads turn out to be uneven.")
+		fmt.Fprintln(cmd.ErrOrStderr(), "Busy partitions are exchanged too, as far as that helps against uneven loads.")
 
 		request := time.Now().UTC().Format(time.RFC3339Nano)
 		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
@@ -197,6 +199,9 @@ func (s *session) await(done string, left func(*controller.Report) (string, erro
 		if err == nil {
 			if now, err = left(report); err != nil {
 				return err
+			}
+			if report.StaleSeconds > 0 && now != "" {
+				now = "the metadata store (etcd) does not respond: see `thermocline status`"
 			}
 		}
 		if now == "" {

@@ -23,6 +23,7 @@ func Drain() *cobra.Command {
 each new one has caught up before the old one goes. Only what is not in the object
 store is copied. It works for a broker that is down, too, and takes at least
 shard.replicas others. A drained broker gets nothing again until --cancel.
+It moves whole shards: 'thermocline cluster balance' evens the partitions afterwards.
 
 A member of the embedded etcd gives its place to a broker that is not one. If there is
 no such broker, it stays a member until one is started.`,

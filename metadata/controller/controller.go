@@ -107,7 +107,8 @@ type Controller struct {
 	leading  atomic.Bool
 	unfit    atomic.Bool // GiveWay was called
 	presence presence
-	growth   lastGrowth
+	growth   lastChange
+	moves    lastChange // of partitions
 
 	// Only Run's goroutine uses these.
 	fence    metadata.Guard // Revision 0: not in office
@@ -165,7 +166,7 @@ func (c *Controller) step(ctx context.Context) error {
 		return nil // nothing can be written, and what the view says may be old
 	}
 	cl, wishes := c.c.View.Cluster(), c.c.Wishes()
-	goal, _ := c.goal(cl, &wishes) // also without the office: who is away has been so before it came
+	goal, _ := c.goal(cl, c.c.View.Topics(), &wishes) // also without the office: who is away has been so before it came
 	if err := c.office(ctx, cl); err != nil || c.fence.Revision == 0 {
 		return err
 	}

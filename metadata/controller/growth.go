@@ -15,18 +15,18 @@ import (
 // minutes. Replicas wait no longer than that for partitions, which cannot move while the store is away.
 const growthSettles = 10 * time.Minute
 
-// lastGrowth remembers when this broker has last seen shards that were yet to get partitions. Any goroutine may use it.
-type lastGrowth struct {
+// lastChange remembers when this broker has last seen something that changes the shards' loads. Any goroutine may use it.
+type lastChange struct {
 	mu sync.Mutex
 	at time.Time
 }
 
-// isRecent tells whether a growth is under way, or has not settled yet.
-func (l *lastGrowth) isRecent(cl *metadata.Cluster, now time.Time) bool {
+// isRecent tells whether the change is under way, or has not settled yet.
+func (l *lastChange) isRecent(underWay bool, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if cl.Grown() {
+	if underWay {
 		l.at = now
 	}
 	return !l.at.IsZero() && now.Sub(l.at) < growthSettles
@@ -35,8 +35,7 @@ func (l *lastGrowth) isRecent(cl *metadata.Cluster, now time.Time) bool {
 // afterPartitions takes the steps out that can wait until a growth has moved its partitions.
 func afterPartitions(steps []Step, cl *metadata.Cluster, topics []*metadata.Topic, g Goal) []Step {
 	addsShard := func(s Step) bool { return s.Action == AddShard }
-	moves := func(t *metadata.Topic) bool { return len(t.Wanted) > 0 }
-	growing := cl.Grown() || slices.ContainsFunc(steps, addsShard) || g.grown && slices.ContainsFunc(topics, moves)
+	growing := cl.Grown() || slices.ContainsFunc(steps, addsShard) || g.grown && partitionsMove(topics)
 	if !growing {
 		return steps
 	}
@@ -44,4 +43,8 @@ func afterPartitions(steps []Step, cl *metadata.Cluster, topics []*metadata.Topi
 	return slices.DeleteFunc(steps, func(s Step) bool {
 		return !addsShard(s) && s.From != s.To && g.Leaving[s.From] == ""
 	})
+}
+
+func partitionsMove(topics []*metadata.Topic) bool {
+	return slices.ContainsFunc(topics, func(t *metadata.Topic) bool { return len(t.Wanted) > 0 })
 }

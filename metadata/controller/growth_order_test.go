@@ -24,11 +24,11 @@ func TestGrowthMovesPartitionsBeforeReplicasAndLeaders(t *testing.T) {
 		c.Loads[s.ID] = metadata.Load{BytesPerSecond: 50e6}
 	}
 
-	var growth lastGrowth
+	var growth lastChange
 	now, topic, g := time.Unix(1e9, 0), &metadata.Topic{}, evenGoal
 	expect := func(when string, want ...Action) []*metadata.Shard {
 		t.Helper()
-		g.grown = growth.isRecent(c, now)
+		g.grown = growth.isRecent(c.Grown(), now)
 		steps, shards := Plan(c, g)
 		if found := actionsOf(afterPartitions(steps, c, []*metadata.Topic{topic}, g)); !slices.Equal(found, want) {
 			t.Fatalf("%s: expected %v, found %v", when, want, found)

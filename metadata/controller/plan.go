@@ -76,6 +76,9 @@ type Goal struct {
 
 	// grown tells that the shards' loads are changing with their partitions, so that leaders are evened by their number.
 	grown bool
+	// moved tells that partitions have moved lately. Some shards have then told their new loads, and others
+	// not yet. So a leader moves only if that evens the numbers of leaders too.
+	moved bool
 }
 
 // Plan lists the steps that lead to a goal, in order, and the shards as they will be. What
@@ -307,8 +310,17 @@ func (p *planner) evenReplicas() bool {
 func (p *planner) evenLeaders() bool {
 	var best func()
 	var most int64
+
+	leads := map[metadata.BrokerID]int{}
+	for _, s := range p.shards {
+		leads[s.Home]++
+	}
+
 	for _, s := range unpinned(p.shards) {
 		to, ok := p.lightest(s)
+		if p.goal.moved && !p.byNumber && leads[s.Home]-leads[to] < 2 {
+			continue
+		}
 		w, gap := p.weightOf(s), p.weight[s.Home]-p.weight[to]
 		if gain := min(w, gap-w); ok && gain > most && gain > w/2 && gain > gap/(4*int64(p.goal.ShardsPerBroker)) && gap > p.weight[s.Home]/4 {
 			most, best = gain, func() { p.moveLeader(s, to, "leaders' load is uneven") }

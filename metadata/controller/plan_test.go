@@ -169,7 +169,7 @@ func TestReplaceAfter(t *testing.T) {
 	office, cl := &Controller{c: Config{Now: func() time.Time { return now }}}, grown(t, all, 3)
 	leaves := func(after time.Duration, alive bool) bool {
 		now, all[0].Alive = now.Add(after), alive
-		g, _ := office.goal(cl, &Wishes{ReplaceAfter: time.Minute})
+		g, _ := office.goal(cl, nil, &Wishes{ReplaceAfter: time.Minute})
 		return len(g.Leaving) > 0
 	}
 	if leaves(0, false) || leaves(59*time.Second, false) || leaves(0, true) || leaves(time.Hour, false) {

@@ -99,7 +99,7 @@ func (c *Controller) Drained(id metadata.BrokerID) bool {
 // follows the number of partitions.
 func (c *Controller) Report() Report {
 	cl, topics, w := c.c.View.Cluster(), c.c.View.Topics(), c.c.Wishes()
-	g, waits := c.goal(cl, &w)
+	g, waits := c.goal(cl, topics, &w)
 	g.Even = true
 	steps, shards := Plan(cl, g)
 	r := Report{

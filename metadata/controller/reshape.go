@@ -56,10 +56,11 @@ func (p *presence) forget() {
 }
 
 // goal is what the cluster is to become. waits says why it is not balanced now, if it is not.
-func (c *Controller) goal(cl *metadata.Cluster, w *Wishes) (g Goal, waits string) {
+func (c *Controller) goal(cl *metadata.Cluster, topics []*metadata.Topic, w *Wishes) (g Goal, waits string) {
 	g = Goal{Leaving: map[metadata.BrokerID]string{}, ShardsPerBroker: c.c.ShardsPerBroker}
 	asked, now := w.Request != cl.Balanced.Request, c.c.Now()
-	g.grown = c.growth.isRecent(cl, now)
+	g.grown = c.growth.isRecent(cl.Grown(), now)
+	g.moved = c.moves.isRecent(partitionsMove(topics), now)
 	for _, b := range cl.Brokers {
 		since := c.presence.of(b, now)
 		switch {

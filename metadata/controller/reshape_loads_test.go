@@ -63,3 +63,23 @@ func TestARequestToBalanceKeepsAnEvenLoadEven(t *testing.T) {
 		t.Errorf("expected up to 1.2 times the mean, by known loads, found %.2f and %v", ratio, known)
 	}
 }
+
+// All shards take 6 MiB/s since partitions have moved, but only the first has told that.
+func TestLeadersDoNotFollowOutdatedLoads(t *testing.T) {
+	c := newGrowing(t, 1, 3, 1, 6, evenLoad).cluster(3)
+	for _, s := range c.Shards {
+		c.Loads[s.ID] = metadata.Load{BytesPerSecond: 3 << 20}
+		if s.Home == c.Shards[0].Home {
+			c.Loads[s.ID] = metadata.Load{BytesPerSecond: 12 << 20}
+		}
+	}
+	c.Loads[c.Shards[0].ID] = metadata.Load{BytesPerSecond: 6 << 20}
+
+	for _, moved := range []bool{false, true} {
+		goal := evenGoal
+		goal.moved = moved
+		if steps, _ := Plan(c, goal); (len(steps) == 0) != moved {
+			t.Errorf("partitions have moved: %v; expected steps only otherwise, found %+v", moved, steps)
+		}
+	}
+}
