@@ -95,6 +95,12 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 		if err := c.security.Authorize(req); err != nil {
 			return err
 		}
+		if method != http.MethodGet && len(c.hosts) > 1 {
+			if err := probe(*web, req); err != nil {
+				failures = append(failures, err)
+				continue
+			}
+		}
 		if err = exchange(web, req, out); err == nil {
 			return nil
 		}
@@ -103,11 +109,33 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 	return errors.Join(failures...)
 }
 
+// probe finds a frozen broker, whose machine still takes connections, before a request that may take long.
+func probe(web http.Client, before *http.Request) error {
+	req, err := http.NewRequestWithContext(before.Context(), http.MethodGet, before.URL.Scheme+"://"+before.URL.Host+"/healthz", http.NoBody)
+	if err != nil {
+		return err
+	}
+
+	web.Timeout = 2 * connectWithin
+	resp, err := web.Do(req)
+	if err != nil {
+		return noResponse(req.URL.Host, err)
+	}
+	return resp.Body.Close()
+}
+
+func noResponse(host string, err error) error {
+	if errors.As(err, new(*net.DNSError)) {
+		return fmt.Errorf("no broker responds at %s, since the name server (DNS) has given no address: %w", host, errors.Unwrap(err))
+	}
+	return fmt.Errorf("no broker responds at %s: name the http.listener of one with --http: %w", host, errors.Unwrap(err))
+}
+
 func exchange(web *http.Client, req *http.Request, out any) error {
 	host := req.URL.Host
 	resp, err := web.Do(req)
 	if err != nil {
-		return fmt.Errorf("no broker responds at %s: name the http.listener of one with --http: %w", host, errors.Unwrap(err))
+		return noResponse(host, err)
 	}
 	defer resp.Body.Close()
 	var refused api.Failure

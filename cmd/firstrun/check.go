@@ -39,7 +39,7 @@ func (p *plan) checkNames(ctx context.Context) (found []checkup.Finding, here bo
 	for _, host := range p.hosts {
 		addrs, err := net.DefaultResolver.LookupHost(ctx, host)
 		if err != nil {
-			found = append(found, checkup.Found("names", checkup.Warning, "%s is not known here", host).Do("see that clients and all brokers can look it up"))
+			found = append(found, checkup.Found("names", checkup.Warning, "%s is not known here: %v", host, err).Do("see that clients and all brokers can look it up"))
 			continue
 		}
 		if other := named[addrs[0]]; other != "" {
