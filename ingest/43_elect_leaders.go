@@ -116,7 +116,7 @@ func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 	case at.Leader == at.Replicas[0]:
 		return refuse(kerr.ElectionNotNeeded, "the preferred replica leads already")
 	case !slices.Contains(at.InSync, at.Replicas[0]):
-		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is down", at.Replicas[0]))
+		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is down or not in sync", at.Replicas[0]))
 	}
 	return e.move(ctx, id, metadata.BrokerID(at.Replicas[0]))
 }

@@ -207,7 +207,7 @@ var shardMetrics = []metric{
 	{name: "thermocline.shard.cache.misses", unit: "{read}", attrs: byShard, about: "Payloads read from the log's files", read: ofStatus(func(s *shard.Status) uint64 { return s.CacheMiss })},
 	{name: "thermocline.partitions.underreplicated", unit: "{partition}", kind: gauge, about: "Partitions led here of which a replica is down or has yet to catch up", read: one(underReplicated)},
 	{name: "thermocline.shard.replica.lag", unit: "{entry}", kind: gauge, attrs: []string{"shard", "peer"}, about: "Entries that a replica on another broker lacks, as the leader knows", read: replicaLag},
-	{name: "thermocline.shard.insync.replicas", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Members of the in-sync set of a shard that is led here", read: ofInSync(func(s shard.InSync) float64 { return float64(len(s.Members)) })},
+	{name: "thermocline.shard.insync.replicas", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Members of the in-sync set of a shard that is led here", read: inSyncReplicas},
 	{name: "thermocline.shard.insync.stalled", kind: gauge, attrs: []string{"shard"}, about: "1 while acks=all waits because a replica has fallen out of sync and that cannot be recorded in the store", read: ofInSync(func(s shard.InSync) float64 { return truth(s.Stalled) })},
 	{name: "thermocline.shard.insync.unrecorded", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Replicas that acks=all does without, although that is not recorded in the store yet", read: ofInSync(func(s shard.InSync) float64 { return float64(len(s.Unrecorded)) })},
 	{name: "thermocline.insync.shrinks", unit: "{replica}", about: "Replicas that were removed from in-sync sets", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Shrinks })},
@@ -225,14 +225,36 @@ func ofInSync(get func(shard.InSync) float64) func(*figures, emitter) {
 	}
 }
 
+// inSyncReplicas counts the leader and those that keep up with it, unless a set has been recorded.
+func inSyncReplicas(s *figures, emit emitter) {
+	for i := range s.shards {
+		st := &s.shards[i].status
+		if !st.Ready {
+			continue
+		}
+
+		n := 1
+		for _, p := range st.Peers {
+			if p.KeepsUp {
+				n++
+			}
+		}
+		if st.InSync.Recorded {
+			n = len(st.InSync.Members)
+		}
+		emit(float64(n), strconv.Itoa(int(st.Shard)))
+	}
+}
+
 // underReplicated counts by shards: a partition has the replicas of its shard.
 func underReplicated(s *figures) (n float64) {
 	for i := range s.shards {
 		f := &s.shards[i]
 		behind := func(p shard.PeerStatus) bool {
-			return f.status.InSync.Stalled || p.Replica != f.status.Replica && !p.KeepsUp
+			return f.status.InSync.Stalled || p.Replica != f.status.Replica && !p.KeepsUp && !p.Learner
 		}
-		if f.status.Ready && slices.ContainsFunc(f.status.Peers, behind) {
+		tooFew := len(f.status.Voters) < s.b.Config.ShardReplicas
+		if f.status.Ready && (tooFew || slices.ContainsFunc(f.status.Peers, behind)) {
 			n += float64(f.set.Partitions)
 		}
 	}

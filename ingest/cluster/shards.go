@@ -44,7 +44,7 @@ func (s *Shards) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) {
 			}
 		}
 		// Deposed, and no hint can tell by whom: its consumers would wait here for good.
-		if l.Leader == 0 && hint.Broker == s.Here && !s.View.Health().Healthy {
+		if l.Leader == 0 && hint.Broker == s.Here && (!l.Electing || !s.View.Health().Healthy) {
 			return metadata.NoBroker, hint.Term, false
 		}
 	}

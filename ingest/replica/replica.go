@@ -83,7 +83,8 @@ func (r *Replica) HandTo(row *metadata.Shard, to metadata.BrokerID) {
 		return
 	}
 	// Intake stops while a hand-over is tried: not for one that is known to be behind.
-	if m, ok := row.On(to); ok && r.mayBeInSync(shard.ReplicaID(m.ID)) {
+	inSync := r.InSyncBrokers(row)
+	if m, ok := row.On(to); ok && (inSync == nil || slices.Contains(inSync, to)) {
 		r.TransferLeader(shard.ReplicaID(m.ID))
 	}
 }

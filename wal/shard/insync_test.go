@@ -207,6 +207,9 @@ func TestFullReplicaStaysOutOfTheSet(t *testing.T) {
 	c.replicas[2].core.SetLoad(Load{VolumeFull: true}) // a majority needs one of them
 	c.tick(10)
 	c.wantRecord(1, 2, 3)
+	if keepsUp(l, full) {
+		t.Error("a member whose volume is full is reported to keep up")
+	}
 	full.core.SetLoad(Load{})
 	c.tick(10)
 	c.wantRecord(1, 3)

@@ -286,7 +286,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "store", fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*full), "Records arrive faster than they are uploaded: check the store, or raise `wal.max.bytes`.")
 	}
 	behind := c.shardsWith(func(s *Shard, r Replica) bool {
-		return r.Broker == b.ID && !r.Follows && s.Term > 0 && (s.Move == nil || s.Move.To != b.ID && s.Move.From != b.ID)
+		return r.Broker == b.ID && !r.Follows && s.Term > 0 && !s.moveExcuses(b.ID)
 	})
 	if len(behind) > 0 {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.linkCauses(b.ID))
@@ -294,6 +294,16 @@ func (c *Cluster) judgeBroker(b *Broker) {
 	if b.Flow.AckP99 > slowAcks.Seconds() {
 		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "It waits for its followers too. If this persists, check the links to them, and measure the brokers' disks with `thermocline doctor`.")
 	}
+}
+
+// moveExcuses tells a replica that is still arriving, or whose successor has taken its place.
+func (s *Shard) moveExcuses(broker metadata.BrokerID) bool {
+	if s.Move == nil {
+		return false
+	}
+
+	arrived := slices.ContainsFunc(s.Replicas, func(r Replica) bool { return r.Broker == s.Move.To && r.Follows })
+	return broker == s.Move.To || broker == s.Move.From && arrived
 }
 
 func (c *Cluster) judgeKept(topics string) {

@@ -88,7 +88,7 @@ func indispensable(c *Cluster, id metadata.BrokerID) string {
 	if shards := oneOf(1); len(shards) > 0 {
 		return "the only replica of " + named("shard", shards)
 	}
-	if shards := oneOf(2); len(shards) > 0 && c.copies == 2 {
+	if shards := oneOf(2); len(shards) > 0 && c.copies <= 2 {
 		return "one of only two replicas of " + named("shard", shards)
 	}
 	return ""

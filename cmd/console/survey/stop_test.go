@@ -81,10 +81,13 @@ func TestAFreshAnswerIsNotAnEarlierOne(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatMovesAwayIsNotCalledBehind(t *testing.T) {
-	c := Cluster{Shards: []Shard{{ID: 7, Term: 1, Replicas: []Replica{{Broker: 1}}, Move: &Move{From: 1, To: 4}}}}
+func TestAReplicaThatMovesAwayIsBehindUntilItIsReplaced(t *testing.T) {
+	for arrived, want := range map[bool]int{false: 1, true: 0} {
+		replicas := []Replica{{Broker: 1}, {Broker: 4, Follows: arrived}}
+		c := Cluster{Shards: []Shard{{ID: 7, Term: 1, Replicas: replicas, Move: &Move{From: 1, To: 4}}}}
 
-	if c.judgeBroker(&Broker{ID: 1, Log: &Log{}}); len(c.Findings) > 0 {
-		t.Errorf("expected no finding, found %+v", c.Findings)
+		if c.judgeBroker(&Broker{ID: 1, Log: &Log{}}); len(c.Findings) != want {
+			t.Errorf("its successor has arrived: %v; expected %d findings, found %+v", arrived, want, c.Findings)
+		}
 	}
 }
