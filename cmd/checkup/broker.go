@@ -180,5 +180,5 @@ func Etcd(ctx context.Context, endpoints []string) Finding {
 	case len(endpoints):
 		level = Problem
 	}
-	return Found("etcd", level, "%v", errors.Join(errs...)).Do("start etcd, or correct etcd.endpoints, or check DNS if a lookup has failed: brokers that run continue without it, but none can start")
+	return Found("etcd", level, "%v", errors.Join(errs...)).Do("start etcd, or correct etcd.endpoints, or check DNS if a lookup has failed: brokers that run continue without any endpoint, but none can start")
 }

@@ -46,7 +46,8 @@ The check writes up to 300 MB below a prefix of its own and
 deletes them: it can be run beside a cluster that uses the store, and then takes
 speed from it.
 
-The exit code is 0 if Thermocline can use the store.`,
+The exit code is 0 if Thermocline can use the store. Notices of the bucket's configuration
+do not change it: 'thermocline doctor' fails on those that endanger records.`,
 		Example: `  thermocline store check 's3://events/prod?region=eu-west-1'
   thermocline store check minio://minio.example:9000/thermocline
   thermocline store check 's3://events?endpoint=https://s3.example:8333' -o json`,

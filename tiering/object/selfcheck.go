@@ -190,7 +190,7 @@ func (c *check) basic() {
 		case errors.Is(err, ErrFull):
 			c.report(err, "nothing can be written")
 		case errors.Is(err, ErrUnavailable):
-			c.report(err, "the store cannot be reached: check the address and that it runs")
+			c.report(err, "the store cannot be reached: check the address and that it runs, unless the error names another service")
 		case aboutChecksums(err):
 			c.report(err, "a PUT is refused, with a CRC32C and with Content-MD5: if the store's message is about checksums, add checksum=none to the URL")
 		default:

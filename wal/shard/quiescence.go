@@ -73,6 +73,7 @@ func (q *quiescence) awaitsTick() bool {
 }
 
 // followersAreDone tells whether a leader's replicas are all voters with the whole log, and in the recorded in-sync set.
+// Without a set, the leader must have told that they keep up.
 func (q *quiescence) followersAreDone() bool {
 	c := q.core
 	done := len(c.members.conf.GetVotersOutgoing()) == 0
@@ -83,7 +84,7 @@ func (q *quiescence) followersAreDone() bool {
 		follows = follows && (id == uint64(c.o.ID) || slices.Contains(c.pace.keeping, ReplicaID(id)))
 		done = done && kind == raft.ProgressTypePeer && follows && !leaves
 	})
-	return done && c.inSync.complete()
+	return done && c.inSync.complete() && (c.inSync.kept() || c.pace.settled())
 }
 
 // complete tells that the record in force names all voters, and needs no successor.

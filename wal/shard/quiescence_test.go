@@ -221,6 +221,7 @@ func TestAReplicaThatNeedsTicksIsNotIdle(t *testing.T) {
 		"its links have stalled":       {of: follower, change: func(c *testCluster, _ *Core) { c.setLinks(follower, transport.LinkStalled, 1, 3) }},
 		"it has just declined":         {of: follower, change: func(_ *testCluster, r *Core) { r.links.declining = true }},
 		"a follower has to catch up":   {of: leader, quorum: true, change: func(_ *testCluster, r *Core) { r.pace.keeping = nil }},
+		"it has just begun to lead":    {of: leader, quorum: true, change: func(_ *testCluster, r *Core) { r.pace.began = r.at.tick }},
 		"it refuses entries":           {of: follower, change: func(_ *testCluster, r *Core) { r.appends.refuseUntil = r.at.tick + 1 }},
 		"a snapshot is put off":        {of: follower, change: func(_ *testCluster, r *Core) { r.snapshots.timing.again(r.at.tick + 1) }},
 		"its log is under pressure":    {of: follower, change: load(Load{LogUsed: pressureAt})},

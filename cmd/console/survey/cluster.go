@@ -40,7 +40,6 @@ type Cluster struct {
 
 	etcdMembers   []membership.Member // none where etcd is the operator's
 	lostSnapshots []metadata.ShardID  // of the newest checkpoint
-	copies        int                 // Options.ShardReplicas
 	metadataStale bool                // etcd does not respond to the broker that was asked
 }
 
@@ -251,7 +250,6 @@ func (s *Station) survey() *Cluster {
 		c.etcdMembers = s.o.EtcdMembers()
 	}
 	c.metadataStale = s.o.View.Health().Stale(time.Now()) > 0
-	c.copies = s.o.ShardReplicas
 	if s.o.MinInsync != nil {
 		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.MinInsync)
 	}

@@ -13,7 +13,7 @@ type StopVerdict struct {
 	OK bool `json:"ok"`
 	// Reasons say what speaks against it.
 	Reasons List[string] `json:"reasons"`
-	// Lasting tells that waiting will not change it: the broker has a shard's only replica, or one of its two.
+	// Lasting tells that waiting will not change it: the broker has a shard's only replica.
 	Lasting bool `json:"lasting,omitempty"`
 }
 
@@ -40,8 +40,9 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		return StopVerdict{OK: true}, true
 	}
 
-	if what := indispensable(c, id); what != "" {
-		reason := fmt.Sprintf("it has %s, so partitions there pause whenever it stops: choose a time that suits your clients", what)
+	only := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && len(s.Replicas) == 1 && s.Move == nil })
+	if len(only) > 0 {
+		reason := fmt.Sprintf("it has the only replica of %s, so partitions there pause whenever it stops: choose a time that suits your clients", named("shard", only))
 		return StopVerdict{Reasons: []string{reason}, Lasting: true}, true
 	}
 
@@ -77,21 +78,6 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
-}
-
-// indispensable names a broker's replicas without which their shards never have a majority. It is empty if there are none.
-func indispensable(c *Cluster, id metadata.BrokerID) string {
-	oneOf := func(replicas int) []metadata.ShardID {
-		return c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && len(s.Replicas) == replicas && s.Move == nil })
-	}
-
-	if shards := oneOf(1); len(shards) > 0 {
-		return "the only replica of " + named("shard", shards)
-	}
-	if shards := oneOf(2); len(shards) > 0 && c.copies <= 2 {
-		return "one of only two replicas of " + named("shard", shards)
-	}
-	return ""
 }
 
 // noteMinInsync passes over a topic that demands all replicas, since it would forbid every restart.

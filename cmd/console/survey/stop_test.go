@@ -38,8 +38,6 @@ func TestMayStop(t *testing.T) {
 		}, 1, "check the MTU"},
 		"one with replicas is down":     {func(c *Cluster) { c.Brokers[2].State = Away }, 1, "broker 3 is down"},
 		"it has the only replica":       {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
-		"it has one of two replicas":    {func(c *Cluster) { c.Shards[0].Replicas, c.copies = c.Shards[0].Replicas[:2], 2 }, 1, "only two replicas of shard 7"},
-		"a third replica is to come":    {func(c *Cluster) { c.Shards[0].Replicas, c.copies = c.Shards[0].Replicas[:2], 3 }, 1, "no majority"},
 		"a topic demands three of five": {fourOfFiveInSync(3), 1, ""},
 		"a topic demands four of five":  {fourOfFiveInSync(4), 1, "min.insync.replicas"},
 		"a topic demands all five":      {fourOfFiveInSync(5), 1, ""},
@@ -59,8 +57,8 @@ func TestMayStop(t *testing.T) {
 		if !known || verdict.OK != (c.reason == "") || !strings.Contains(strings.Join(verdict.Reasons, "; "), c.reason) {
 			t.Errorf("%s: expected the reason %q, found %+v", name, c.reason, verdict)
 		}
-		if verdict.Lasting != strings.Contains(c.reason, "only ") {
-			t.Errorf("%s: expected only a shard of one or two replicas to make the verdict last, found %+v", name, verdict)
+		if verdict.Lasting != strings.Contains(c.reason, "only replica") {
+			t.Errorf("%s: expected only a shard's sole replica to make the verdict last, found %+v", name, verdict)
 		}
 	}
 }
