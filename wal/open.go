@@ -54,33 +54,6 @@ func resume(r *recovery, lock io.Closer) (*Log, map[ShardID]*RecoveredShard, err
 	return l, r.recovered, nil
 }
 
-// Report is what a start would find in a log.
-type Report struct {
-	Shards map[ShardID]*RecoveredShard
-	// Damaged are the entries that need another replica's copy.
-	Damaged []Damage
-	// Headers counts damaged headers, which a start puts right by itself.
-	Headers int
-}
-
-// Verify reads the log in dir as Open does, with its errors, but takes no lock and changes
-// nothing. Beside a running broker files may seem to be missing.
-func Verify(fs vfs.FS, dir string) (Report, error) {
-	o, err := Options{}.withDefaults()
-	if err != nil {
-		return Report{}, err
-	}
-	r, err := readLog(fs, dir, o)
-	if err != nil {
-		return Report{}, err
-	}
-	report := Report{Shards: r.recovered, Damaged: r.Damaged()}
-	for _, s := range r.scanners {
-		report.Headers += len(s.righted)
-	}
-	return report, r.closeFiles()
-}
-
 // readLog reads the files that are there. If they are not a whole log, outlines stand in
 // for those that are gone: not at once, since a crash can leave that of a retired file.
 func readLog(fs vfs.FS, dir string, o Options) (*recovery, error) {
