@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -25,6 +26,7 @@ import (
 	"thermocline/cmd/console"
 	"thermocline/cmd/doctor"
 	"thermocline/cmd/firstrun"
+	"thermocline/cmd/internal/nameserver"
 	"thermocline/cmd/manual"
 	"thermocline/cmd/mirror"
 	schemacommand "thermocline/cmd/registry/command"
@@ -33,6 +35,8 @@ import (
 )
 
 func main() {
+	net.DefaultResolver.Dial = new(nameserver.Watch).Dial
+
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) { // as nohup has it

@@ -29,10 +29,11 @@ import (
 const (
 	// keysPause is the least time between two readings of the keys, whatever tokens come.
 	keysPause = time.Second
-	keysWait  = 5 * time.Second
+	keysWait  = 8 * time.Second
 	keysBytes = 1 << 20
 	// keysDialWait ends before keysWait, so that the error says why there is no connection.
-	keysDialWait = 4 * time.Second
+	// It outlasts the 5 s that a silent name server costs.
+	keysDialWait = 7 * time.Second
 	// keysSkippedMax bounds the unusable keys that the log names.
 	keysSkippedMax = 100
 )

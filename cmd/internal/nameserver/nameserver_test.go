@@ -1,0 +1,61 @@
+package nameserver
+
+import (
+	"errors"
+	"net"
+	"testing"
+	"time"
+)
+
+func TestASilentServerGetsLittleTimeWhileAnotherResponds(t *testing.T) {
+	first, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = first.Close() }()
+
+	var w Watch
+	server := first.LocalAddr().String()
+	ask := func(wait time.Duration, responds bool) {
+		conn, err := w.Dial(t.Context(), "udp", server)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = conn.Close() }()
+
+		if responds {
+			_, err = first.WriteTo([]byte{0}, conn.LocalAddr())
+		}
+		if err := errors.Join(err, conn.SetDeadline(time.Now().Add(wait))); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = conn.Read(make([]byte, 1))
+	}
+	expect := func(when string, hurried bool) {
+		if w.hurries(server) != hurried {
+			t.Fatalf("%s: expected a short wait: %v", when, hurried)
+		}
+	}
+
+	ask(0, false)
+	expect("the only server is silent", false)
+
+	w.hurries("second")
+	expect("there is another", true)
+
+	since := w.silentAt[server]
+	ask(time.Hour, false)
+	if !w.silentAt[server].Equal(since) {
+		t.Error("a short wait has renewed the suspicion, so a slow server would never be heard again")
+	}
+
+	w.note("second", time.Now())
+	expect("both are silent", false)
+
+	ask(time.Hour, true)
+	w.note("second", time.Time{})
+	expect("it has responded", false)
+
+	w.note(server, time.Now().Add(-suspectFor))
+	expect("its silence is long ago", false)
+}
