@@ -94,7 +94,7 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 		before, loadsKnown := s.report.Answered, false
 		err := s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
 			if r.Answered == before {
-				return cmp.Or(r.Waits, left(r), "shards are being placed"), nil
+				return cmp.Or(r.Waits, left(r), "shards are being placed, and their loads measured"), nil
 			}
 			loadsKnown = loadsKnown || r.LoadsKnown
 			return left(r), nil

@@ -3,11 +3,11 @@ package replica
 import (
 	"context"
 	"math"
-	"slices"
 	"time"
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/metadata/controller"
 	"thermocline/wal/sleep"
 )
 
@@ -52,11 +52,8 @@ func TellLoad(view *metadata.View, store metadata.Store) Duty {
 			rows.Take()
 			teller.noteArrivals(view.Cluster().Moves[r.ID])
 
-			if teller.isAsked(view.Cluster(), r.ID) {
-				unmeasured := teller.readNewPartitions()
-				if unmeasured && !sleep.For(ctx, gaugeLeast) {
-					return
-				}
+			if c := view.Cluster(); teller.isAsked(c, r.ID) && !sleep.For(ctx, teller.readNewPartitions(measureFor(c))) {
+				return
 			}
 			teller.tellPartitions(view.Cluster(), r.ID)
 
@@ -130,18 +127,29 @@ func (t *loadTeller) isAsked(c *metadata.Cluster, id metadata.ShardID) bool {
 	return c.NeedsLoads() && t.current(c, id) == nil
 }
 
-// readNewPartitions begins to measure the partitions that have come since the last gauge. It tells whether
-// one with records has been measured for less than gaugeLeast, and so would pass for idle.
-func (t *loadTeller) readNewPartitions() bool {
+// measureFor is short for a growth, which may have to relieve full links.
+func measureFor(c *metadata.Cluster) time.Duration {
+	if c.Grown() {
+		return gaugeLeast
+	}
+	return controller.RequestMeasuresFor
+}
+
+// readNewPartitions begins to measure the partitions that have come since the last gauge. It returns
+// the time until each with records has been measured for least. Before that it could pass for idle.
+func (t *loadTeller) readNewPartitions(least time.Duration) (wait time.Duration) {
 	t.newer.read(t.state)
 
-	return slices.ContainsFunc(t.state.Partitions(0, math.MaxInt, nil), func(b partition.Bounds) bool {
+	for _, b := range t.state.Partitions(0, math.MaxInt, nil) {
 		first, had := t.older[b.Key]
 		if !had {
 			first = t.newer[b.Key]
 		}
-		return b.LogEnd > 0 && time.Since(first.at) < gaugeLeast
-	})
+		if b.LogEnd > 0 {
+			wait = max(wait, least-time.Since(first.at))
+		}
+	}
+	return wait
 }
 
 // tellPartitions writes the partitions' loads, if the controller needs them.

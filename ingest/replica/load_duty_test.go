@@ -27,7 +27,7 @@ func TestABalancingLearnsTheLoadOfANewPartition(t *testing.T) {
 		if err := metadata.WriteBalanced(t.Context(), store, metadata.Guard{Key: "none"}, metadata.Balanced{Shards: 1, Pending: "now"}); err != nil {
 			t.Fatal(err)
 		}
-		s.produce(1, 5)
+		s.produce(1, 32)
 
 		if told := view.Cluster().PartitionLoads(1); told == nil || told.Busy["t"][1] == 0 {
 			t.Errorf("expected the new partition to be busy, found %+v", told)

@@ -117,12 +117,15 @@ func TestANewPartitionIsMeasuredBeforeItsLoadIsTold(t *testing.T) {
 		s := newToldShard(t)
 		s.create(1)
 		s.produce(1, 10)
-		if !s.teller.readNewPartitions() {
+		if s.teller.readNewPartitions(gaugeLeast) != gaugeLeast {
 			t.Error("expected a wait for a partition that no gauge has")
 		}
 
 		s.produce(1, 10)
-		if s.teller.readNewPartitions() {
+		if s.teller.readNewPartitions(measureFor(&metadata.Cluster{})) == 0 {
+			t.Error("a request to balance would go by a few seconds of load")
+		}
+		if s.teller.readNewPartitions(gaugeLeast) > 0 {
 			t.Error("expected no wait once it has been measured")
 		}
 		if got := s.kilobytes(1); got != 100 {

@@ -21,6 +21,9 @@ const (
 	calmAfter = 10 * time.Second
 	// loadsWait is how long the loads of partitions are waited for. Older brokers never tell them.
 	loadsWait = 8 * time.Second
+	// RequestMeasuresFor is the least time over which loads are measured for a request to
+	// balance. Producers that write every few seconds would else pass for idle under a new leader.
+	RequestMeasuresFor = 30 * time.Second
 )
 
 // presence remembers since when each broker has been there, or away, as far as this broker has
@@ -213,7 +216,12 @@ func (c *Controller) awaitLoads(cl *metadata.Cluster, topics []*metadata.Topic) 
 	if loads := toldLoads(cl, topics); loads != nil {
 		return loads, true
 	}
-	return nil, c.c.Now().Sub(c.awaited.since) >= loadsWait
+
+	wait := loadsWait
+	if !cl.Grown() {
+		wait += RequestMeasuresFor
+	}
+	return nil, c.c.Now().Sub(c.awaited.since) >= wait
 }
 
 // awaitedLoads says since when the controller waits for the loads that follow a spreading.

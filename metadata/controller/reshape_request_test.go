@@ -34,7 +34,7 @@ func TestARequestStaysOpenWhileReplicasWaitForPartitions(t *testing.T) {
 		if err := view.Wait(ctx, store.Revision()); err != nil {
 			t.Fatal(err)
 		}
-		now = now.Add(loadsWait)
+		now = now.Add(loadsWait + RequestMeasuresFor)
 	}
 
 	if found, want := view.Cluster().Balanced, (metadata.Balanced{Shards: len(g.shards)}); found != want {
