@@ -243,7 +243,7 @@ func (m *metadataTopics) found(t *metadata.Topic) kmsg.MetadataResponseTopic {
 		p := &mt.Partitions[i]
 		p.Default()
 		p.Partition, p.Leader, p.LeaderEpoch = int32(i), at.Leader, m.place.Epoch(at, t, int32(i))
-		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.Replicas, m.readers, t, p.Partition), withReaders(at.InSync, m.readers, t, p.Partition), at.Offline
+		p.Replicas, p.ISR, p.OfflineReplicas = withReaders(at.Listed, m.readers, t, p.Partition), withReaders(at.InSync, m.readers, t, p.Partition), at.Offline
 		if at.Leader < 0 {
 			p.ErrorCode = kerr.LeaderNotAvailable.Code
 		}

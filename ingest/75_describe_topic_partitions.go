@@ -138,7 +138,7 @@ func (d *partitionDescriber) partition(row *metadata.Topic, p int32) kmsg.Descri
 	at := d.place.Of(row.Shards[p])
 	dp := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 	dp.Partition, dp.LeaderID, dp.LeaderEpoch = p, at.Leader, d.place.Epoch(at, row, p)
-	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.Replicas, at.InSync, at.Offline
+	dp.Replicas, dp.ISR, dp.OfflineReplicas = at.Listed, at.InSync, at.Offline
 	dp.EligibleLeaderReplicas, dp.LastKnownELR = []int32{}, []int32{}
 	if at.Leader < 0 {
 		dp.ErrorCode = kerr.LeaderNotAvailable.Code

@@ -12,8 +12,10 @@ type Placed struct {
 	Leader   int32   // -1 while unknown
 	Term     int32   // -1 while unknown
 	Replicas []int32 // the preferred leader first
-	InSync   []int32
-	Offline  []int32
+	// Listed are the Replicas, and one that is joining once it leads or is in sync.
+	Listed  []int32
+	InSync  []int32
+	Offline []int32
 }
 
 // Placement looks each shard up once for one request. It is not safe for concurrent use.
@@ -50,7 +52,16 @@ func (p *Placement) Of(id metadata.ShardID) *Placed {
 	}
 
 	set := p.cluster.InSync(id)
-	for _, b := range at.Replicas {
+	leader, term, ok := p.cluster.Leader(id)
+
+	at.Listed = at.Replicas
+	if plan := shard.Replacing; plan != nil && !slices.Contains(at.Replicas, int32(plan.New.Broker)) {
+		if joining := plan.New.Broker; ok && leader == joining || slices.Contains(set, joining) {
+			at.Listed = append(slices.Clip(at.Replicas), int32(joining))
+		}
+	}
+
+	for _, b := range at.Listed {
 		switch {
 		case !p.live[metadata.BrokerID(b)]:
 			at.Offline = append(at.Offline, b)
@@ -59,7 +70,6 @@ func (p *Placement) Of(id metadata.ShardID) *Placed {
 		}
 	}
 
-	leader, term, ok := p.cluster.Leader(id)
 	if ok {
 		at.Term = int32(term)
 		if p.live[leader] {
