@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/cmd/console/survey"
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
 	"thermocline/tiering/object"
@@ -280,7 +281,7 @@ func (b *Broker) diskTroubles() (blocking []error, remarks []string) {
 		}
 	}
 	if b.Disk.usage().VolumeFull {
-		remarks = append(remarks, fmt.Sprintf("broker %d: the volume of %s is full: this broker accepts no records and keeps serving reads; free %v there, and it resumes by itself",
+		remarks = append(remarks, fmt.Sprintf("broker %d: the volume of %s "+survey.VolumeFull+" and keeps serving reads; free %v there, and it resumes by itself",
 			b.ID, b.Config.DataDir, config.Bytes(3*b.Disk.Dir.Headroom())))
 	}
 	return blocking, remarks

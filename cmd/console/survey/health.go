@@ -58,6 +58,7 @@ func (c *Cluster) judge(copies int) {
 
 	c.judgeLeaders()
 	judgeSilentLeaders(c)
+	judgeVolumes(c)
 	c.judgeCommits()
 	c.judgePresence()
 	c.judgeLinks()

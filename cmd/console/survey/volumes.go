@@ -1,0 +1,40 @@
+package survey
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"thermocline/metadata"
+)
+
+// VolumeFull is part of a broker's remark on a full volume. Older releases have the same words.
+const VolumeFull = "is full: this broker accepts no records"
+
+// judgeVolumes finds the shards that refuse records, by the rule of their leaders: its
+// own volume is full, or those of half of the replicas that it hears.
+func judgeVolumes(c *Cluster) {
+	var full []metadata.BrokerID
+	for _, b := range c.Brokers {
+		if slices.ContainsFunc(b.Remarks, func(remark string) bool { return strings.Contains(remark, VolumeFull) }) {
+			full = append(full, b.ID)
+		}
+	}
+	if len(full) == 0 {
+		return
+	}
+
+	var refusing []metadata.ShardID
+	for _, s := range c.Shards {
+		heard := slices.DeleteFunc(brokersOf(s), c.missing)
+		withRoom := slices.DeleteFunc(slices.Clone(heard), func(id metadata.BrokerID) bool { return slices.Contains(full, id) })
+		if s.Leader != metadata.NoBroker && (slices.Contains(full, s.Leader) || 2*len(withRoom) <= len(heard)) {
+			refusing = append(refusing, s.ID)
+		}
+	}
+
+	if len(refusing) > 0 {
+		c.find(Critical, "brokers", fmt.Sprintf("writes are refused in %s, for lack of room on the volumes", named("shard", refusing)),
+			fmt.Sprintf("Make room in the data directory's volume on %s. Writes then resume by themselves.", named("broker", full)))
+	}
+}
