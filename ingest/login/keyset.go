@@ -22,8 +22,6 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
-
-	"thermocline/wal/transport"
 )
 
 const (
@@ -82,18 +80,11 @@ func (s *keySet) trust(file string) error {
 	return err
 }
 
-// keysClient trusts the system's authorities if it is given none. It gets past
-// a silent name server, which would take all the time of each request.
+// keysClient trusts the system's authorities if it is given none.
 func keysClient(authorities *x509.CertPool) *http.Client {
-	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, keysDialWait)
-		defer cancel()
-		return transport.DialTCP(ctx, addr)
-	}
-
 	return &http.Client{Transport: &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         dial,
+		DialContext:         (&net.Dialer{Timeout: keysDialWait}).DialContext,
 		TLSClientConfig:     &tls.Config{RootCAs: authorities},
 		TLSHandshakeTimeout: keysWait,
 		ForceAttemptHTTP2:   true,
@@ -170,6 +161,9 @@ func (s *keySet) open(ctx context.Context) (io.ReadCloser, error) {
 	}
 	req.Close = true
 	resp, err := s.http.Do(req)
+	if errors.As(err, new(*net.DNSError)) {
+		return nil, fmt.Errorf("the name server (DNS) has given no address: %w", err)
+	}
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		return nil, fmt.Errorf("%w: name the authority's PEM file in sasl.oauthbearer.jwks.truststore.location", err)
 	}

@@ -46,10 +46,14 @@ func TestAnIssuerThatIsAwayIsNamed(t *testing.T) {
 }
 
 func TestAnIssuerWithoutAnAddressIsBlamedOnDNS(t *testing.T) {
-	client := keysClient(nil).Transport.(*http.Transport)
-
 	// No name server is asked for a name with an empty label.
-	if _, err := client.DialContext(t.Context(), "tcp", "issuer..invalid:443"); err == nil || !strings.Contains(err.Error(), "(DNS)") {
+	keys, err := newKeySet(t.Context(), "https://issuer..invalid", 0, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	keys.http.Transport.(*http.Transport).Proxy = nil
+
+	if err := keys.load(t.Context()); err == nil || !strings.Contains(err.Error(), "(DNS)") {
 		t.Errorf("expected an error that names the name server, found %v", err)
 	}
 }

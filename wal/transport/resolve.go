@@ -33,7 +33,7 @@ type resolver struct {
 // systemResolver serves the whole process, since a single request has no Transport that could remember an address.
 var systemResolver = resolver{lookup: net.DefaultResolver.LookupIPAddr}
 
-// DialTCP connects to another broker or a service. While name servers fail, it takes the last known addresses.
+// DialTCP connects to a port of another broker. While name servers fail, it takes the last known addresses.
 func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return systemResolver.dial(ctx, addr)
 }
