@@ -76,6 +76,7 @@ func (b *Broker) ledShard(st *ShardStatus) survey.Shard {
 		r := survey.Replica{Broker: metadata.BrokerID(v.Broker), Follows: true}
 		if r.Broker != b.ID {
 			r.Follows, r.Behind = v.KeepsUp, behind(st.Commit, v.Match)
+			r.Match = v.Match
 		}
 		s.Replicas = append(s.Replicas, r)
 	}

@@ -134,6 +134,8 @@ type Replica struct {
 	Follows bool `json:"follows"`
 	// Behind counts the entries of the shard's log that it lacks.
 	Behind uint64 `json:"behind"`
+	// Match is the last entry that a follower has. A leader before 0.4.0 does not tell it.
+	Match uint64 `json:"match,omitempty"`
 }
 
 // Move is a change of a shard's replicas that is under way.

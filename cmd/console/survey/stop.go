@@ -4,9 +4,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"thermocline/metadata"
+	"thermocline/wal/sleep"
 )
+
+// catchUpWithin is the time in which replicas must get what they lack, if a stop is to count on them.
+const catchUpWithin = time.Second
 
 // StopVerdict says whether a broker may be stopped now.
 type StopVerdict struct {
@@ -24,6 +29,14 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	verdict, known := c.MayStop(id)
 	if !verdict.OK {
 		return verdict, known
+	}
+
+	// A replica counts as in sync for some seconds after it has fallen behind, however far.
+	if verdict, _ = caughtUpSince(c, c).MayStop(id); !verdict.OK && sleep.For(s.ctx, catchUpWithin) {
+		verdict, _ = caughtUpSince(c, s.cluster.fresh(s.survey)).MayStop(id)
+	}
+	if !verdict.OK {
+		return verdict, true
 	}
 
 	reasons := brokenLinks(s, linksNeededWithout(c, id))
@@ -78,6 +91,32 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+}
+
+// caughtUpSince returns a copy of a survey in which no replica follows that lacks what was committed at an earlier one.
+func caughtUpSince(earlier, now *Cluster) *Cluster {
+	committed := map[metadata.ShardID]uint64{}
+	for _, s := range earlier.Shards {
+		for _, r := range s.Replicas {
+			if r.Behind > 0 {
+				committed[s.ID] = r.Match + r.Behind
+			}
+		}
+	}
+
+	c := *now
+	c.Shards = slices.Clone(now.Shards)
+	for i := range c.Shards {
+		s := &c.Shards[i]
+		s.Replicas = slices.Clone(s.Replicas)
+
+		for j, r := range s.Replicas {
+			if r.Match > 0 && r.Match < committed[s.ID] {
+				s.Replicas[j].Follows = false
+			}
+		}
+	}
+	return &c
 }
 
 // noteMinInsync passes over a topic that demands all replicas, since it would forbid every restart.

@@ -89,3 +89,25 @@ func TestAReplicaThatMovesAwayIsBehindUntilItIsReplaced(t *testing.T) {
 		}
 	}
 }
+
+func TestAStopCountsOnlyOnReplicasThatHaveCaughtUp(t *testing.T) {
+	survey := func(match, behind uint64) *Cluster {
+		replicas := []Replica{{Broker: 1, Follows: true}, {Broker: 2, Follows: true}, {Broker: 3, Follows: true, Match: match, Behind: behind}}
+		return &Cluster{Brokers: []Broker{{ID: 1}}, Shards: []Shard{{ID: 7, Replicas: replicas}}}
+	}
+
+	for name, c := range map[string]struct {
+		earlier, now *Cluster
+		ok           bool
+	}{
+		"it lacks nothing":          {survey(10, 0), survey(10, 0), true},
+		"it follows a busy leader":  {survey(10, 5), survey(15, 90), true},
+		"it has just fallen behind": {survey(10, 5), survey(14, 1), false},
+		"its leader is older":       {survey(0, 5), survey(0, 5), true},
+	} {
+		verdict, _ := caughtUpSince(c.earlier, c.now).MayStop(1)
+		if verdict.OK != c.ok || !c.now.Shards[0].Replicas[2].Follows {
+			t.Errorf("%s: expected a yes: %v, and an unchanged survey, found %+v and %+v", name, c.ok, verdict, c.now.Shards)
+		}
+	}
+}
