@@ -123,6 +123,8 @@ type Shard struct {
 	unbegun bool // metadata.Cluster.Unbegun
 	// minInsync is the highest min.insync.replicas of its topics that can be met without one replica.
 	minInsync int
+	// demandsAll tells that a topic has a higher one.
+	demandsAll bool
 	// silentLeaders are heard by their followers, and have not responded to the survey.
 	silentLeaders []metadata.BrokerID
 }

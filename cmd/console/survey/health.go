@@ -60,6 +60,7 @@ func (c *Cluster) judge(copies int) {
 	judgeSilentLeaders(c)
 	judgeVolumes(c)
 	c.judgeCommits()
+	judgeMinInsync(c)
 	c.judgePresence()
 	c.judgeLinks()
 	c.judgeCopies(copies)
@@ -236,7 +237,7 @@ func (c *Cluster) judgeStore() {
 		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged),
 			"`thermocline scrub --dry-run` names them. Put damaged ones back from the store's backup. If the store was moved or replaced, "+mirrorRemedy)
 	}
-	full := slices.ContainsFunc(c.Brokers, func(b Broker) bool { return slices.ContainsFunc(b.Remarks, saysFull) })
+	full := slices.ContainsFunc(c.Brokers, findsBucketFull)
 	if len(c.Store.FailsFor) == 0 && !full {
 		if c.Restore.LostState > staleState.Seconds() {
 			c.find(Warning, "store", fmt.Sprintf("a restore would set topics and offsets back by %s", Span(c.Restore.LostState)), "The brokers' logs say why uploading their snapshots fails.")
@@ -262,6 +263,8 @@ func (c *Cluster) judgeStore() {
 const bucketFull = "the bucket is full: "
 
 func saysFull(remark string) bool { return strings.HasPrefix(remark, bucketFull) }
+
+func findsBucketFull(b Broker) bool { return slices.ContainsFunc(b.Remarks, saysFull) }
 
 func (c *Cluster) judgeBucket() {
 	for _, n := range c.Store.Bucket {

@@ -84,6 +84,9 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	if len(c.Store.FailsFor) > 0 {
 		reasons = append(reasons, fmt.Sprintf("the object store is failing for %s, so acks=all may pause", named("broker", c.Store.FailsFor)))
 	}
+	if slices.ContainsFunc(c.Brokers, findsBucketFull) {
+		reasons = append(reasons, "the bucket is full, so acks=all may pause")
+	}
 	if slices.ContainsFunc(c.Brokers[at].Remarks, saysCertificatesRefused) {
 		reasons = append(reasons, "it has refused the certificates in its files, and would not come back with them: `thermocline status` says what to do")
 	}
@@ -119,7 +122,7 @@ func caughtUpSince(earlier, now *Cluster) *Cluster {
 	return &c
 }
 
-// noteMinInsync passes over a topic that demands all replicas, since it would forbid every restart.
+// noteMinInsync keeps a topic that demands all replicas apart, since it would forbid every restart.
 func noteMinInsync(shards []Shard, topics []*metadata.Topic, demand func(*metadata.Topic) int) {
 	byID := map[metadata.ShardID]*Shard{}
 	for i := range shards {
@@ -129,8 +132,12 @@ func noteMinInsync(shards []Shard, topics []*metadata.Topic, demand func(*metada
 	for _, topic := range topics {
 		demanded := demand(topic)
 		for _, id := range topic.Shards {
-			if s := byID[id]; s != nil && !s.unbegun && demanded < len(s.Replicas) {
+			switch s := byID[id]; {
+			case s == nil || s.unbegun || topic.HasSlots():
+			case demanded < len(s.Replicas):
 				s.minInsync = max(s.minInsync, demanded)
+			default:
+				s.demandsAll = true
 			}
 		}
 	}

@@ -9,7 +9,8 @@ import (
 	"thermocline/metadata/membership"
 )
 
-func fourOfFiveInSync(minInsync int) func(*Cluster) {
+// withTwoMoreReplicas adds one that is in sync and one that is not, and a topic.
+func withTwoMoreReplicas(minInsync int) func(*Cluster) {
 	return func(c *Cluster) {
 		c.Shards[0].Replicas = append(c.Shards[0].Replicas, Replica{Broker: 4, Follows: true}, Replica{Broker: 5})
 		topics := []*metadata.Topic{{Shards: []metadata.ShardID{7}}}
@@ -38,9 +39,10 @@ func TestMayStop(t *testing.T) {
 		}, 1, "check the MTU"},
 		"one with replicas is down":     {func(c *Cluster) { c.Brokers[2].State = Away }, 1, "broker 3 is down"},
 		"it has the only replica":       {func(c *Cluster) { c.Shards[0].Replicas = c.Shards[0].Replicas[:1] }, 1, "only replica of shard 7"},
-		"a topic demands three of five": {fourOfFiveInSync(3), 1, ""},
-		"a topic demands four of five":  {fourOfFiveInSync(4), 1, "min.insync.replicas"},
-		"a topic demands all five":      {fourOfFiveInSync(5), 1, ""},
+		"a topic demands three of five": {withTwoMoreReplicas(3), 1, ""},
+		"a topic demands four of five":  {withTwoMoreReplicas(4), 1, "min.insync.replicas"},
+		"a topic demands all five":      {withTwoMoreReplicas(5), 1, ""},
+		"the bucket is full":            {func(c *Cluster) { c.Brokers[2].Remarks = []string{bucketFull} }, 1, "bucket is full"},
 		"etcd is away":                  {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
 		"the store fails":               {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
 		"it has refused a certificate":  {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
@@ -108,6 +110,17 @@ func TestAStopCountsOnlyOnReplicasThatHaveCaughtUp(t *testing.T) {
 		verdict, _ := caughtUpSince(c.earlier, c.now).MayStop(1)
 		if verdict.OK != c.ok || !c.now.Shards[0].Replicas[2].Follows {
 			t.Errorf("%s: expected a yes: %v, and an unchanged survey, found %+v and %+v", name, c.ok, verdict, c.now.Shards)
+		}
+	}
+}
+
+func TestAnUnmetMinimumIsCritical(t *testing.T) {
+	for minInsync, want := range map[int]int{3: 0, 4: 1, 5: 1} {
+		c := Cluster{Shards: []Shard{{ID: 7, Term: 1, Replicas: []Replica{{Broker: 1, Follows: true}, {Broker: 2, Follows: true}, {Broker: 3}}}}}
+		withTwoMoreReplicas(minInsync)(&c)
+
+		if judgeMinInsync(&c); len(c.Findings) != want {
+			t.Errorf("three are in sync, and %d demanded: expected %d findings, found %+v", minInsync, want, c.Findings)
 		}
 	}
 }
