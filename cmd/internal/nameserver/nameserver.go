@@ -16,8 +16,12 @@ import (
 const (
 	// shortWait is what a server gets after it has been silent. It is still asked first, since the others may know fewer names.
 	shortWait = 100 * time.Millisecond
-	// suspectFor is how long that lasts, unless it responds. So one that is only slow gets its full time again.
-	suspectFor = time.Minute
+	// suspectFor is how long that lasts after its last silence, unless it responds.
+	suspectFor = 10 * time.Second
+	// fullWait is the resolver's default.
+	fullWait = 5 * time.Second
+	// responseBytes is more than the resolver allows a response.
+	responseBytes = 4096
 )
 
 // Watch remembers which name servers have been silent. The zero value is ready, for any goroutine.
@@ -71,6 +75,8 @@ type exchange struct {
 	watch   *Watch
 	server  string
 	hurried bool
+	// abandoned tells that the short wait has ended without a response.
+	abandoned bool
 }
 
 // Read implements net.Conn.
@@ -85,8 +91,25 @@ func (e *exchange) Read(p []byte) (int, error) {
 	switch {
 	case err == nil:
 		e.watch.note(e.server, time.Time{})
-	case !e.hurried || !errors.Is(err, os.ErrDeadlineExceeded):
+	case e.hurried && errors.Is(err, os.ErrDeadlineExceeded):
+		e.abandoned = true
+	default:
 		e.watch.note(e.server, time.Now())
 	}
 	return n, err
+}
+
+// Close implements net.Conn. A query that was abandoned still gets its full
+// time in the background, so that a server which is only slow is trusted again at once.
+func (e *exchange) Close() error {
+	if !e.abandoned || e.SetReadDeadline(time.Now().Add(fullWait)) != nil {
+		return e.UDPConn.Close()
+	}
+
+	patient := exchange{UDPConn: e.UDPConn, watch: e.watch, server: e.server}
+	go func() {
+		_, _ = patient.Read(make([]byte, responseBytes)) // It notes the outcome.
+		_ = patient.Close()
+	}()
+	return nil
 }

@@ -16,7 +16,7 @@ func TestASilentServerGetsLittleTimeWhileAnotherResponds(t *testing.T) {
 
 	var w Watch
 	server := first.LocalAddr().String()
-	ask := func(wait time.Duration, responds bool) {
+	ask := func(wait time.Duration, responds bool) net.Addr {
 		conn, err := w.Dial(t.Context(), "udp", server)
 		if err != nil {
 			t.Fatal(err)
@@ -30,6 +30,7 @@ func TestASilentServerGetsLittleTimeWhileAnotherResponds(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = conn.Read(make([]byte, 1))
+		return conn.LocalAddr()
 	}
 	expect := func(when string, hurried bool) {
 		if w.hurries(server) != hurried {
@@ -43,12 +44,17 @@ func TestASilentServerGetsLittleTimeWhileAnotherResponds(t *testing.T) {
 	w.hurries("second")
 	expect("there is another", true)
 
-	since := w.silentAt[server]
-	ask(time.Hour, false)
-	if !w.silentAt[server].Equal(since) {
-		t.Error("a short wait has renewed the suspicion, so a slow server would never be heard again")
+	w.note(server, time.Now().Add(time.Hour)) // so that only a response ends it
+	asker := ask(time.Hour, false)
+	if _, err := first.WriteTo([]byte{0}, asker); err != nil {
+		t.Fatal(err)
 	}
+	for tries := 0; w.hurries(server) && tries < 1000; tries++ {
+		<-time.After(10 * time.Millisecond)
+	}
+	expect("it has responded after the short wait", false)
 
+	ask(0, false)
 	w.note("second", time.Now())
 	expect("both are silent", false)
 
