@@ -225,7 +225,7 @@ func (c *Cluster) judgeStore() {
 		c.find(Critical, "store", "another cluster was restored from this one's store: nothing is uploaded any more, and writes are refused", "Move the clients there, and stop this one.")
 	}
 	if stalled := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Stalled }); len(stalled) > 0 {
-		c.find(Critical, "store", fmt.Sprintf("nothing is acknowledged in %s: a replica is missing, and that cannot be recorded in the object store", named("shard", stalled)), "Bring back either of them.")
+		c.find(Critical, "store", fmt.Sprintf("nothing is acknowledged in %s: a replica is missing, and that cannot be recorded in the object store", named("shard", stalled)), "Bring back either of them. If the store responds, too few other replicas keep up to do without it.")
 	}
 	var damaged int64
 	for _, s := range c.Shards {
