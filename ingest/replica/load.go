@@ -52,8 +52,11 @@ func TellLoad(view *metadata.View, store metadata.Store) Duty {
 			rows.Take()
 			teller.noteArrivals(view.Cluster().Moves[r.ID])
 
-			if c := view.Cluster(); teller.isAsked(c, r.ID) && !sleep.For(ctx, teller.readNewPartitions(measureFor(c))) {
-				return
+			if c := view.Cluster(); teller.isAsked(c, r.ID) {
+				wait := teller.readNewPartitions(measureFor(c))
+				if !sleep.For(ctx, wait) {
+					return
+				}
 			}
 			teller.tellPartitions(view.Cluster(), r.ID)
 

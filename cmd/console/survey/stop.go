@@ -32,7 +32,9 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	}
 
 	// A replica counts as in sync for some seconds after it has fallen behind, however far.
-	if verdict, _ = caughtUpSince(c, c).MayStop(id); !verdict.OK && sleep.For(s.ctx, catchUpWithin) {
+	// So if one lacks anything now, a second survey must show that it has got that.
+	verdict, _ = caughtUpSince(c, c).MayStop(id)
+	if !verdict.OK && sleep.For(s.ctx, catchUpWithin) {
 		verdict, _ = caughtUpSince(c, s.cluster.fresh(s.survey)).MayStop(id)
 	}
 	if !verdict.OK {
