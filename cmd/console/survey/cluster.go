@@ -114,6 +114,8 @@ type Shard struct {
 	StateAge float64 `json:"state_age_seconds"`
 	// Blocked is for how long uploads have been failing.
 	Blocked float64 `json:"blocked_seconds"`
+	// Copies is how many replicas acks=all waits for now. A leader before 0.4.0 does not tell it.
+	Copies int `json:"copies,omitempty"`
 	// Stalled: nothing is acknowledged, since a replica is missing and the store cannot be told.
 	Stalled bool  `json:"stalled"`
 	Move    *Move `json:"move,omitempty"`
@@ -123,8 +125,8 @@ type Shard struct {
 	unbegun bool // metadata.Cluster.Unbegun
 	// minInsync is the highest min.insync.replicas of its topics that can be met without one replica.
 	minInsync int
-	// demandsAll tells that a topic has a higher one.
-	demandsAll bool
+	// highestMinInsync is that of all its topics.
+	highestMinInsync int
 	// silentLeaders are heard by their followers, and have not responded to the survey.
 	silentLeaders []metadata.BrokerID
 }

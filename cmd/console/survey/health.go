@@ -60,7 +60,7 @@ func (c *Cluster) judge(copies int) {
 	judgeSilentLeaders(c)
 	judgeVolumes(c)
 	c.judgeCommits()
-	judgeMinInsync(c)
+	judgeMinInsync(c, copies)
 	c.judgePresence()
 	c.judgeLinks()
 	c.judgeCopies(copies)

@@ -40,22 +40,17 @@ func judgeVolumes(c *Cluster) {
 }
 
 // judgeMinInsync finds the shards that have fewer replicas in sync than one of their topics demands.
-func judgeMinInsync(c *Cluster) {
+// As in a produce request, no demand is above the replicas that a shard should have.
+func judgeMinInsync(c *Cluster, replicas int) {
 	var short []metadata.ShardID
 	for _, s := range c.Shards {
-		demanded := s.minInsync
-		if s.demandsAll && s.Move == nil {
-			demanded = len(s.Replicas)
-		}
-
-		// Up to a majority, the demand changes nothing.
-		if s.Term > 0 && demanded > len(s.Replicas)/2+1 && s.othersInSync(metadata.NoBroker) < demanded {
+		if s.Copies > 0 && s.Copies < min(s.highestMinInsync, replicas) {
 			short = append(short, s.ID)
 		}
 	}
 
 	if len(short) > 0 {
 		c.find(Critical, "brokers", fmt.Sprintf("fewer replicas are in sync in %s than a topic's min.insync.replicas: it refuses acks=all there", named("shard", short)),
-			"Start the brokers that are down, or lower that setting. A broker that runs catches up by itself.")
+			"Start the brokers that are down, make room on full volumes, or lower that setting. A replica that is behind catches up by itself.")
 	}
 }

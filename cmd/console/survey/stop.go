@@ -134,12 +134,14 @@ func noteMinInsync(shards []Shard, topics []*metadata.Topic, demand func(*metada
 	for _, topic := range topics {
 		demanded := demand(topic)
 		for _, id := range topic.Shards {
-			switch s := byID[id]; {
-			case s == nil || s.unbegun || topic.HasSlots():
-			case demanded < len(s.Replicas):
+			s := byID[id]
+			if s == nil || s.unbegun || topic.HasSlots() {
+				continue
+			}
+
+			s.highestMinInsync = max(s.highestMinInsync, demanded)
+			if demanded < len(s.Replicas) {
 				s.minInsync = max(s.minInsync, demanded)
-			default:
-				s.demandsAll = true
 			}
 		}
 	}

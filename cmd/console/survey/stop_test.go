@@ -115,12 +115,18 @@ func TestAStopCountsOnlyOnReplicasThatHaveCaughtUp(t *testing.T) {
 }
 
 func TestAnUnmetMinimumIsCritical(t *testing.T) {
-	for minInsync, want := range map[int]int{3: 0, 4: 1, 5: 1} {
-		c := Cluster{Shards: []Shard{{ID: 7, Term: 1, Replicas: []Replica{{Broker: 1, Follows: true}, {Broker: 2, Follows: true}, {Broker: 3}}}}}
-		withTwoMoreReplicas(minInsync)(&c)
+	for name, x := range map[string]struct{ copies, minInsync, findings int }{
+		"it is met":        {2, 2, 0},
+		"one is missing":   {2, 3, 1},
+		"after a recovery": {1, 2, 1},
+		"more than all":    {3, 7, 0},
+		"an older leader":  {0, 2, 0},
+	} {
+		c := Cluster{Shards: []Shard{{ID: 7, Copies: x.copies}}}
+		withTwoMoreReplicas(x.minInsync)(&c)
 
-		if judgeMinInsync(&c); len(c.Findings) != want {
-			t.Errorf("three are in sync, and %d demanded: expected %d findings, found %+v", minInsync, want, c.Findings)
+		if judgeMinInsync(&c, 3); len(c.Findings) != x.findings {
+			t.Errorf("%s: expected %d findings, found %+v", name, x.findings, c.Findings)
 		}
 	}
 }
