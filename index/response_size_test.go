@@ -51,6 +51,8 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 		pauses []time.Duration
 		// first and later are the sizes of the responses in MiB.
 		first, later float64
+		// grownAfter is how many responses may come before the later size, if more than four.
+		grownAfter int
 	}{
 		"a thin history":                 {source: thin, first: 1, later: 1},
 		"a dense history":                {source: evenSource{start, time.Second}, first: 1, later: 8},
@@ -58,8 +60,8 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 		"equal timestamps":               {source: evenSource{start, 0}, first: 1, later: 8},
 		"no timestamps":                  {source: evenSource{-1, 0}, first: 1, later: 8},
 		"falling timestamps":             {source: evenSource{start, -time.Hour}, first: 1, later: 8},
-		"a distant client":               {source: thin, pauses: []time.Duration{30 * time.Millisecond}, first: 1, later: 8},
-		"a round trip of 5 ms":           {source: thin, pauses: []time.Duration{5 * time.Millisecond}, first: 1, later: 5},
+		"a distant client":               {source: thin, pauses: []time.Duration{30 * time.Millisecond}, first: 1, later: 8, grownAfter: 9},
+		"a round trip of 5 ms":           {source: thin, pauses: []time.Duration{5 * time.Millisecond}, first: 1, later: 5, grownAfter: 50},
 		"a near client that pauses":      {source: thin, pauses: []time.Duration{time.Second, time.Millisecond, time.Second}, first: 1, later: 1},
 		"a near client, busy at first":   {source: thin, pauses: slowStart, first: 1, later: 1},
 		"many partitions":                {source: thin, partitions: 96, first: 3, later: 3},
@@ -87,7 +89,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 			}
 
 			about := func(found, expected float64) bool { return math.Abs(found/expected-1) < 0.1 }
-			if !about(sizes[0], c.first) || !about(sizes[fetches-1], c.later) || !about(slices.Max(sizes), c.later) {
+			if !about(sizes[0], c.first) || !about(sizes[max(c.grownAfter, 4)], c.later) || !about(slices.Max(sizes), c.later) {
 				t.Errorf("%s: expected responses that grow from %v to %v MiB, found %.2f", name, c.first, c.later, sizes)
 			}
 		})

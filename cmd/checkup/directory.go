@@ -53,26 +53,19 @@ func Directory(dir string, node int32) (found []Finding, cluster string) {
 		return append(found, Found("log", Problem, "%v", d.Unfit).Do(asNew)), d.Cluster
 	}
 	if _, err := os.Stat(filepath.Join(dir, datadir.LogDir)); err == nil {
-		found = append(found, steadyLog(func() []Finding { return readLog(vfs.ReadOnly(dir)) })...)
+		found = append(found, steadyLog(vfs.ReadOnly(dir))...)
 	}
 	return found, d.Cluster
 }
 
-// steadyLog believes no problem that a running broker's own work may have feigned. Such a one is another at each look.
-func steadyLog(look func() []Finding) []Finding {
-	var earlier []Finding
-	recurs := func(f Finding) bool { return f.Level == Problem && slices.Contains(earlier, f) }
-
+// steadyLog believes no problem that a running broker's own work may have feigned.
+func steadyLog(disk vfs.FS) (found []Finding) {
 	for range looksMax {
-		found := look()
-		if Worst(found) < Problem || slices.ContainsFunc(found, recurs) {
-			return found
+		if found = readLog(disk); Worst(found) < Problem {
+			break
 		}
-		earlier = append(earlier, found...)
 	}
-
-	unsteady := Found("log", Warning, "not checked, since it has changed during each of %d reads", looksMax)
-	return []Finding{unsteady.Do("try again while the broker is quiet or stopped. If it is stopped, check the disk")}
+	return found
 }
 
 func readLog(disk vfs.FS) (found []Finding) {

@@ -109,6 +109,8 @@ type Controller struct {
 	presence presence
 	growth   lastChange
 	moves    lastChange // of partitions
+	// loadsKnownFor is the last request to balance for which all shards have told their loads.
+	loadsKnownFor atomic.Pointer[string]
 
 	// Only Run's goroutine uses these.
 	fence    metadata.Guard // Revision 0: not in office
@@ -116,9 +118,7 @@ type Controller struct {
 	gaveWay  time.Time
 	balancer *Balancer
 	awaited  awaitedLoads
-	// loadsKnownFor is the last request to balance for which all shards have told their loads.
-	loadsKnownFor atomic.Pointer[string]
-	said          [2]int // what saySize has last spoken of
+	said     [2]int // what saySize has last spoken of
 }
 
 // New checks the config.

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,10 +23,14 @@ const (
 	fullWait = 5 * time.Second
 	// responseBytes is more than the resolver allows a response.
 	responseBytes = 4096
+	// lingeringMax bounds the abandoned queries that wait in the background, each with a socket.
+	lingeringMax = 32
 )
 
 // Watch remembers which name servers have been silent. The zero value is ready, for any goroutine.
 type Watch struct {
+	lingering atomic.Int32
+
 	mu sync.Mutex
 	// silentAt has each server that was asked. The time is zero unless its last full wait was in vain.
 	silentAt map[string]time.Time
@@ -106,8 +111,14 @@ func (e *exchange) Close() error {
 		return e.UDPConn.Close()
 	}
 
+	if e.watch.lingering.Add(1) > lingeringMax {
+		e.watch.lingering.Add(-1)
+		return e.UDPConn.Close()
+	}
+
 	patient := exchange{UDPConn: e.UDPConn, watch: e.watch, server: e.server}
 	go func() {
+		defer e.watch.lingering.Add(-1)
 		_, _ = patient.Read(make([]byte, responseBytes)) // It notes the outcome.
 		_ = patient.Close()
 	}()

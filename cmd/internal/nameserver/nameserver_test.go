@@ -65,3 +65,17 @@ func TestASilentServerGetsLittleTimeWhileAnotherResponds(t *testing.T) {
 	w.note(server, time.Now().Add(-suspectFor))
 	expect("its silence is long ago", false)
 }
+
+func TestAbandonedQueriesAreBounded(t *testing.T) {
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	query := exchange{UDPConn: conn, watch: new(Watch), abandoned: true}
+	query.watch.lingering.Store(lingeringMax)
+
+	if err := query.Close(); err != nil || !errors.Is(conn.Close(), net.ErrClosed) {
+		t.Errorf("expected a socket that is closed at once, found an open one or the error %v", err)
+	}
+}
