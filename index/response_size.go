@@ -17,6 +17,9 @@ const (
 	roundTripSamples = 4
 	// roundTripCost is the time that round trips must have cost a consumer before its responses grow.
 	roundTripCost = 250 * time.Millisecond
+	// longestRoundTrip is the most that distance explains. A longer one shows a slow link or a slow
+	// application, where a larger response gains nothing and can outlast the client's deadline.
+	longestRoundTrip = 2 * time.Second
 )
 
 // roundTrip measures the shortest time from a response with records to the consumer's next fetch.
@@ -44,7 +47,7 @@ func (r *roundTrip) noteFetch(now time.Time) {
 // that broker runs ahead of the others. Hence short round trips, which cost little, are sampled more often.
 func (r *roundTrip) bytes() int64 {
 	cost := time.Duration(r.samples) * r.shortest
-	if r.samples < roundTripSamples || cost < roundTripCost {
+	if r.samples < roundTripSamples || cost < roundTripCost || r.shortest > longestRoundTrip {
 		return 0
 	}
 	return r.shortest.Milliseconds() * bytesPerMillisecond

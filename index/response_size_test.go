@@ -62,6 +62,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 		"falling timestamps":             {source: evenSource{start, -time.Hour}, first: 1, later: 8},
 		"a distant client":               {source: thin, pauses: []time.Duration{30 * time.Millisecond}, first: 1, later: 8, grownAfter: 9},
 		"a round trip of 5 ms":           {source: thin, pauses: []time.Duration{5 * time.Millisecond}, first: 1, later: 5, grownAfter: 50},
+		"a client behind a slow link":    {source: thin, pauses: []time.Duration{5 * time.Second}, first: 1, later: 1},
 		"a near client that pauses":      {source: thin, pauses: []time.Duration{time.Second, time.Millisecond, time.Second}, first: 1, later: 1},
 		"a near client, busy at first":   {source: thin, pauses: slowStart, first: 1, later: 1},
 		"many partitions":                {source: thin, partitions: 96, first: 3, later: 3},
