@@ -45,13 +45,16 @@ func diskCache(b *Broker) index.DiskOptions {
 		return o
 	}
 
-	volume, _, _ := o.FS.Space(o.Dir) // The cache reports a volume that fails, and keeps nothing on it.
+	volume, _, err := o.FS.Space(o.Dir)
+	if err != nil {
+		b.log.Warn("reading the size of the cold cache's volume failed: correct cold.disk.dir, and restart the broker", "dir", b.cfg.ColdDiskDir(), "error", err)
+	}
 	if o.Bytes == config.ColdDiskAutomatic {
 		o.Bytes, o.RecentUploads = int64(max(min(volume/cacheVolumeShare, cacheDefaultMax), 1)), true
 	}
 
 	margin := int64(min(volume/10, cacheMarginMax)) + cacheHeadrooms*datadir.Headroom(volume)
-	if !cacheBesideLog(&b.cfg) {
+	if !cacheBeside(&b.cfg, datadir.LogDir) {
 		o.Reserve = func() int64 { return margin }
 		return o
 	}
@@ -64,16 +67,16 @@ func diskCache(b *Broker) index.DiskOptions {
 	return o
 }
 
-// cacheBesideLog tells whether the cache may share its volume with the log. Two volumes of the same
+// cacheBeside tells whether the cache may share its volume with a folder of data.dir. Two volumes of the same
 // size pass for one, which only makes the cache more careful.
-func cacheBesideLog(c *config.Config) bool {
+func cacheBeside(c *config.Config, dir string) bool {
 	if c.Role == config.Reader {
 		return false
 	}
 
 	cacheVolume, _, cacheErr := vfs.OS(c.ColdDiskDir()).Space(".")
-	logVolume, _, logErr := vfs.OS(c.DataDir).Space(".")
-	return cacheErr != nil || logErr != nil || cacheVolume == logVolume
+	dirVolume, _, dirErr := vfs.OS(c.DataDir).Space(dir)
+	return cacheErr != nil || dirErr != nil || cacheVolume == dirVolume
 }
 
 // MakeRoomForLog empties the cache on the disk of a broker that is not running, if the log's volume
@@ -83,8 +86,12 @@ func MakeRoomForLog(c *config.Config, log *slog.Logger) {
 }
 
 func makeRoomOn(dataDir vfs.FS, c *config.Config, log *slog.Logger) {
-	volume, free, err := dataDir.Space(".")
-	if err != nil || free >= uint64(cacheHeadrooms*datadir.Headroom(volume)) || !cacheBesideLog(c) {
+	// The log's directory may be a volume of its own.
+	fullBesideCache := func(dir string) bool {
+		volume, free, err := dataDir.Space(dir)
+		return err == nil && free < uint64(cacheHeadrooms*datadir.Headroom(volume)) && cacheBeside(c, dir)
+	}
+	if !fullBesideCache(".") && !fullBesideCache(datadir.LogDir) {
 		return
 	}
 

@@ -44,6 +44,11 @@ type backlog struct {
 
 // noteSkipped adds an upload to the backlog. The caller holds the mutex.
 func (c *Cache) noteSkipped(fill *Fill) {
+	// A backfill holds the whole segment in memory, of which the queue has only so much.
+	if fill.Body.Size() > SealedQueueBytes {
+		return
+	}
+
 	b := &c.backlog
 	if len(b.uploads) == skippedMax {
 		b.uploads = b.uploads[1:]

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"context"
+	"io"
 	"testing"
 	"time"
 
@@ -135,6 +136,20 @@ func TestAFailedBackfillCostsOnlyItsUpload(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAnUploadLargerThanTheQueueIsNotBackfilled(t *testing.T) {
+	inWorld(t, 1<<40, func(w *world) {
+		resume := w.burst(0)
+		fill := w.fill(sealed, 1000, 0, 100)
+		fill.Body = io.NewSectionReader(fill.Body, 0, SealedQueueBytes+1)
+		w.Offer(fill)
+		w.deleted.Store(fill.Key, true)
+
+		resume()
+		w.pass(time.Minute)
+		w.expectGets("afterwards", 0)
+	})
 }
 
 func TestTheBacklogIsBounded(t *testing.T) {

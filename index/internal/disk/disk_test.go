@@ -474,6 +474,22 @@ func TestRoomGoesBackToTheLog(t *testing.T) {
 	})
 }
 
+func TestRoomIsGivenBackDuringALongWrite(t *testing.T) {
+	inWorld(t, 1<<30, func(w *world) {
+		w.put(sealed, 1, 0, 100)
+		w.slowWrites(lookEvery*3/4, 0)
+		w.put(sealed, 2, 0, 3*writeBytes)
+
+		w.reserve.Store(1<<63 - 1)
+		w.pass(2 * lookEvery)
+
+		w.expectFiles("without room", 0)
+		if failures, writing := w.Stats().Failures, w.unreleased.Load(); failures > 0 || writing > 0 {
+			w.t.Errorf("expected the write to end without a failure, found %d failures and %d writes", failures, writing)
+		}
+	})
+}
+
 func TestABusyLogHasThreeQuartersOfTheDisk(t *testing.T) {
 	const size, each = 3 * writeBytes, 10 * time.Millisecond
 	const writes = 4 // The checksums take one.

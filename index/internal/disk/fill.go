@@ -112,7 +112,7 @@ func (o *owner) keep(ctx context.Context, fill *Fill) bool {
 	}
 
 	err = o.write(ctx, f, fill)
-	if err != nil && ctx.Err() == nil {
+	if err != nil && ctx.Err() == nil && !errors.Is(err, errEvicted) {
 		o.fail("writing to the cold cache failed: these records will be read from the store", err)
 	}
 
@@ -177,6 +177,10 @@ func (o *owner) write(ctx context.Context, f *file, fill *Fill) (err error) {
 	var sums []byte
 	var whole uint32
 	for position := int64(0); position < f.length; position += writeBytes {
+		if !o.stillFits(f) {
+			return errEvicted
+		}
+
 		data := o.buf[:min(writeBytes, f.length-position)]
 		if err := readFull(fill.Body, data, position); err != nil {
 			return err
@@ -197,6 +201,21 @@ func (o *owner) write(ctx context.Context, f *file, fill *Fill) (err error) {
 		return fmt.Errorf("%s: expected checksum %08x, found %08x in memory", fill.Key, fill.CRC32C, whole)
 	}
 	return o.writePages(ctx, write, f.checksumsAt(), sums)
+}
+
+var errEvicted = errors.New("the file was evicted while it was written")
+
+// stillFits gives room back during a long write, and tells whether the file that is being written may stay.
+func (o *owner) stillFits(f *file) bool {
+	select {
+	case <-o.volume.C:
+		o.fit()
+	default:
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return f.place != nil
 }
 
 var zeroes [PageBytes]byte

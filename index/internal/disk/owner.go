@@ -26,6 +26,8 @@ type owner struct {
 	*Cache
 	sequence uint64 // of the newest file
 	buf      []byte
+	// volume ticks when the volume's free room is due to be read again.
+	volume *time.Ticker
 
 	// logEnd is where the log was last seen to end, and logWritten when that changed.
 	logEnd     int64
@@ -54,8 +56,8 @@ func (o *owner) run(ctx context.Context) {
 		o.work.Go(func() { o.checkFiles(ctx) })
 	}
 
-	volume := time.NewTicker(lookEvery)
-	defer volume.Stop()
+	o.volume = time.NewTicker(lookEvery)
+	defer o.volume.Stop()
 	leases := time.NewTicker(o.o.Lease / looksPerLease)
 	defer leases.Stop()
 
@@ -64,7 +66,7 @@ func (o *owner) run(ctx context.Context) {
 		select {
 		case fill := <-o.fills:
 			o.settle(fill, o.keep(ctx, fill))
-		case <-volume.C:
+		case <-o.volume.C:
 			o.fit()
 		case <-leases.C:
 			o.dropExpired()
