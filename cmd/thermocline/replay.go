@@ -246,11 +246,13 @@ func topicOptions(o replay.Options, find func(context.Context, string) (*replay.
 // read writes the records in the order that was asked for, and tells how it goes.
 func (r *replaying) read(ctx context.Context, run replay.Several, out replayOutput, said io.Writer) error {
 	defer tellUnread(said, run)
+
+	progress := said
 	if r.quiet {
-		said = io.Discard
+		progress = io.Discard
 	}
 
-	stop := cli.ReportProgress(said, replayProgress(run, time.Now()))
+	stop := cli.ReportProgress(progress, replayProgress(run, time.Now()))
 	if r.order == partitionOrder {
 		defer stop()
 		return run.Run(ctx, out.Records)

@@ -86,6 +86,23 @@ func TestAQuietReplayReadsAnOldRecordOrNotesIt(t *testing.T) {
 	}
 }
 
+func TestAQuietReplayNotesThatItsOutputIsNotSorted(t *testing.T) {
+	store, topic := hiddenOldRecord(t)
+	r := replaying{from: "start", to: "end", isolation: readUncommitted, order: timeOrder, quiet: true}
+	o, _, err := r.times(time.Now())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var records, said bytes.Buffer
+	run := replay.Several{replay.New(store, topic, o)}
+	err = r.read(t.Context(), run, openOutput(t.Context(), t, &r, &records), &said)
+
+	if err != nil || !strings.Contains(said.String(), "came after a later one") {
+		t.Errorf("expected a note, found %q and %v", &said, err)
+	}
+}
+
 // Compaction that overtakes a replay costs an unknown number of records.
 func TestALossWithoutANumberOfOffsetsIsAnError(t *testing.T) {
 	var said bytes.Buffer

@@ -29,8 +29,10 @@ to begin afterwards:
   a time      at the first record at or after it: 2026-11-29, 2026-11-29 08:00+01:00,
               yesterday, 7d (ago), or @ and seconds since 1970
   -N          with its last N offsets
+  latest      at its end, so that no record is left
 
-A time without a zone is UTC, and days begin in UTC.
+A time without a zone is UTC, and days begin in UTC. A record without a timestamp
+counts as older than any time.
 
 The other records keep their offsets. A group that had not read the deleted ones
 never will. The topic's cleanup.policy must include delete.`

@@ -22,13 +22,15 @@ type orderCheck struct {
 	// latest has the highest timestamp so far, and held counts the late records since.
 	latest Position
 	held   int64
+	begun  bool
 }
 
 func (c *orderCheck) see(record Position) {
 	switch {
-	case record.Timestamp < 0:
-	case record.Timestamp >= c.latest.Timestamp:
+	case record.Timestamp == -1: // It has none. Other negative values are times before 1970.
+	case !c.begun || record.Timestamp >= c.latest.Timestamp:
 		c.latest, c.held = record, 0
+		c.begun = true
 	default:
 		c.Late++
 		c.held++

@@ -298,6 +298,17 @@ func TestTheRecordThatHoldsOthersBackIsNamed(t *testing.T) {
 	}
 }
 
+func TestDisorderBefore1970IsCounted(t *testing.T) {
+	var order orderCheck
+	for _, timestamp := range []int64{-900, -1, -500, -700, 30, -600} {
+		order.see(Position{Timestamp: timestamp})
+	}
+
+	if order.Late != 2 {
+		t.Errorf("expected 2 late records, found %+v", order.Disorder)
+	}
+}
+
 // Each partition has a batch that unpacks to 2 MB, and begins with a record of half that size.
 func TestMergeKeepsLittleUnpacked(t *testing.T) {
 	const partitions, small = 100, 1000
