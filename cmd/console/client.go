@@ -25,7 +25,8 @@ import (
 const (
 	maxAnswer = 256 << 20
 	// connectWithin bounds the wait for a connection, and answerWithin that for a GET.
-	connectWithin = 5 * time.Second
+	// A connection may first lose 5 s to a silent name server.
+	connectWithin = 7 * time.Second
 	answerWithin  = 15 * time.Second
 )
 

@@ -31,9 +31,10 @@ func OKToStopCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ok-to-stop [ID]",
 		Short: "Say whether a broker can be stopped now without stopping any partition",
-		Long: `Say whether a broker can be stopped now. It can if every other broker is ready, each of
+		Long: `Say whether a broker can be stopped now. It can only if every other broker is ready, each of
 its shards has a majority in sync without it, and the object store responds. It cannot while it
 refuses the certificates in its files, since it would not come back with them.
+docs/operating.md has the further conditions, and each no gives its reasons.
 
 The exit code is 0 if it can. A topic whose min.insync.replicas is as high as shard.replicas refuses
 acks=all while any of its brokers is stopped.
