@@ -32,11 +32,10 @@ const (
 //
 // Turns are given in rounds. A round ends when each partition has had its turn, but for those that are late or held back.
 type consumer struct {
-	members   map[memberKey]*member
-	round     uint64
-	fetches   uint64
-	listing   relisting
-	roundTrip roundTrip
+	members map[memberKey]*member
+	round   uint64
+	fetches uint64
+	listing relisting
 	// began is when its current replay did. settling is set while it waits for more partitions, which may be the slowest.
 	began    time.Time
 	settling bool
@@ -148,7 +147,6 @@ func (c *consumer) enter(reads []FetchRead, now time.Time) []*member {
 	}
 
 	c.fetches++
-	c.roundTrip.noteFetch(now)
 	members := make([]*member, len(reads))
 
 	for i := range reads {

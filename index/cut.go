@@ -202,7 +202,6 @@ func (p *pass) deliver(t *turn, now time.Time) {
 	}
 	t.advance(data, data.Bytes, t.next, now)
 
-	p.consumer.roundTrip.respondedAt = now
 	p.consumer.listing.sent += int64(data.Bytes)
 	if p.ahead != nil {
 		p.ahead.traffic.add(data.Bytes, now)

@@ -48,6 +48,8 @@ type FetchRequest struct {
 	MinOne   bool
 	// MinBytes is how much the client waits for. The room of a response is not reduced below that.
 	MinBytes int
+	// RoundTrip is that of the network to the client, or 0. A distant client gets larger responses.
+	RoundTrip time.Duration
 	// MayGrow tells that more partitions may be on their way to this consumer's fetches. Those with a
 	// MaxDrift then wait for them, during the first second of a replay.
 	MayGrow bool
@@ -138,7 +140,7 @@ func (f *Fetcher) Fetch(ctx context.Context, req FetchRequest) (answers []Answer
 	defer func() { f.consumers.put(req.Consumer, c, len(c.members)) }()
 
 	members := c.enter(req.Reads, time.Now())
-	req.MaxBytes = c.responseBytes(&req, members)
+	req.MaxBytes = responseBytes(&req, members)
 	c.settling = req.MayGrow && time.Since(c.began) < settleTime
 	if f.planted == forgetsAbsent {
 		c.absent = nil

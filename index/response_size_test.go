@@ -40,19 +40,16 @@ func (s evenSource) Read(_ context.Context, req index.ReadRequest) (*index.Data,
 
 func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 	const start, mib = 900_000_000_000, 1 << 20 // The simulated clock shows the year 2000.
-	const fetches = 52
+	const fetches = 12
 	thin := evenSource{start, time.Hour}
-	slowStart := append(slices.Repeat([]time.Duration{7 * time.Millisecond}, 30), time.Millisecond)
 
 	for name, c := range map[string]struct {
 		source                                         evenSource
 		partitions, partitionBytes, minBytes, maxBytes int
-		// pauses come between the fetches, in turns.
-		pauses []time.Duration
+		// pause comes between the fetches.
+		pause, roundTrip time.Duration
 		// first and later are the sizes of the responses in MiB.
 		first, later float64
-		// grownAfter is how many responses may come before the later size, if more than four.
-		grownAfter int
 	}{
 		"a thin history":                 {source: thin, first: 1, later: 1},
 		"a dense history":                {source: evenSource{start, time.Second}, first: 1, later: 8},
@@ -60,11 +57,10 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 		"equal timestamps":               {source: evenSource{start, 0}, first: 1, later: 8},
 		"no timestamps":                  {source: evenSource{-1, 0}, first: 1, later: 8},
 		"falling timestamps":             {source: evenSource{start, -time.Hour}, first: 1, later: 8},
-		"a distant client":               {source: thin, pauses: []time.Duration{30 * time.Millisecond}, first: 1, later: 8, grownAfter: 9},
-		"a round trip of 5 ms":           {source: thin, pauses: []time.Duration{5 * time.Millisecond}, first: 1, later: 5, grownAfter: 50},
-		"a client behind a slow link":    {source: thin, pauses: []time.Duration{5 * time.Second}, first: 1, later: 1},
-		"a near client that pauses":      {source: thin, pauses: []time.Duration{time.Second, time.Millisecond, time.Second}, first: 1, later: 1},
-		"a near client, busy at first":   {source: thin, pauses: slowStart, first: 1, later: 1},
+		"a distant client":               {source: thin, roundTrip: 60 * time.Millisecond, first: 8, later: 8},
+		"a round trip of 20 ms":          {source: thin, roundTrip: 20 * time.Millisecond, first: 5, later: 5},
+		"a client in another zone":       {source: thin, roundTrip: 4 * time.Millisecond, first: 1, later: 1},
+		"a slow application":             {source: thin, pause: 200 * time.Millisecond, first: 1, later: 1},
 		"many partitions":                {source: thin, partitions: 96, first: 3, later: 3},
 		"a raised limit for a partition": {source: thin, partitionBytes: 5 * mib, first: 5, later: 5},
 		"a client that waits for more":   {source: thin, minBytes: 3 * mib, first: 3, later: 3},
@@ -75,6 +71,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 			defer fetcher.Close()
 
 			req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MinBytes: c.minBytes, MaxBytes: cmp.Or(c.maxBytes, 8*mib), MinOne: true}
+			req.RoundTrip = c.roundTrip
 			for p := range cmp.Or(c.partitions, 16) {
 				partition := index.Partition{Manifest: &format.Manifest{Shard: uint32(p)}, TieredEnd: 1 << 40}
 				read := index.ReadRequest{Partition: partition, MaxBytes: cmp.Or(c.partitionBytes, mib*3/4)}
@@ -82,15 +79,13 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 			}
 
 			var sizes []float64
-			for i := range fetches {
+			for range fetches {
 				sizes = append(sizes, float64(fetchOn(t, fetcher, req))/mib)
-				if len(c.pauses) > 0 {
-					<-time.After(c.pauses[i%len(c.pauses)])
-				}
+				<-time.After(c.pause)
 			}
 
 			about := func(found, expected float64) bool { return math.Abs(found/expected-1) < 0.1 }
-			if !about(sizes[0], c.first) || !about(sizes[max(c.grownAfter, 4)], c.later) || !about(slices.Max(sizes), c.later) {
+			if !about(sizes[0], c.first) || !about(sizes[4], c.later) || !about(slices.Max(sizes), c.later) {
 				t.Errorf("%s: expected responses that grow from %v to %v MiB, found %.2f", name, c.first, c.later, sizes)
 			}
 		})

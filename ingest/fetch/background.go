@@ -115,6 +115,7 @@ func (b *background) start(wish coldWish) bool {
 		return false
 	}
 
+	wish.roundTrip = b.req.wire.RoundTrip()
 	consumer := b.req.conn.consumer(b.req.ctx, b.cold.fetcher())
 	b.read = b.cold.start(b.req.ctx, consumer, wish, grant, b.done)
 	return true

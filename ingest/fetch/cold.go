@@ -57,6 +57,7 @@ type coldWish struct {
 	// These are for the index.FetchRequest.
 	minBytes, maxBytes int
 	minOne, mayGrow    bool
+	roundTrip          time.Duration
 }
 
 func (w *coldWish) add(key coldKey, topic *metadata.Topic, read index.FetchRead) {
@@ -105,7 +106,7 @@ func (c *coldReads) start(connected context.Context, consumer uint64, wish coldW
 	r := &coldRead{all: c, cancel: cancel, done: make(chan struct{}), minOne: wish.minOne}
 	r.memory, r.unsent, r.lane = grant.bytes, grant.bytes, grant.lane
 	req := index.FetchRequest{
-		Consumer: consumer, Reads: wish.reads,
+		Consumer: consumer, Reads: wish.reads, RoundTrip: wish.roundTrip,
 		MinBytes: wish.minBytes, MaxBytes: int(grant.bytes), MinOne: wish.minOne, MayGrow: wish.mayGrow,
 	}
 

@@ -161,7 +161,7 @@ func (m *merge) refill(ctx context.Context) error {
 	low := m.low
 	m.low = nil
 
-	req := index.FetchRequest{Consumer: m.consumer, MaxBytes: refillBytes, MinOne: true}
+	req := index.FetchRequest{Consumer: m.consumer, MinBytes: refillBytes, MaxBytes: refillBytes, MinOne: true}
 	for _, in := range low {
 		req.Reads = append(req.Reads, index.FetchRead{ReadRequest: in.request()})
 	}
