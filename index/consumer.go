@@ -84,6 +84,8 @@ type member struct {
 	began, next int64
 	// bytesInSpan is how much it has in a responseSpan, going by its last read.
 	bytesInSpan int64
+	// estimatedAt is the first timed batch of that read, or zero.
+	estimatedAt timedBatch
 
 	// time is the timestamp of the batch at next, or of the one before while that is not known.
 	time int64

@@ -45,7 +45,16 @@ func responseBytes(req *FetchRequest, members []*member) int {
 func (t *turn) estimateSpan(newest int64) {
 	covered := time.Second.Milliseconds()
 	if first := slices.IndexFunc(t.batches, timedBatch.timed); first >= 0 {
-		covered = max(covered, newest-t.batches[first].time)
+		previous := t.estimatedAt
+		t.estimatedAt = t.batches[first]
+		if t.estimatedAt.next == previous.next { // It had no room, and was read again.
+			return
+		}
+
+		covered = max(covered, newest-t.estimatedAt.time)
+		if previous.next > 0 { // A read of one large record covers no time by itself.
+			covered = max(covered, t.estimatedAt.time-previous.time)
+		}
 	}
 
 	t.bytesInSpan = int64(t.data.Bytes) * responseSpan.Milliseconds() / covered

@@ -92,6 +92,39 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 	}
 }
 
+// largeRecords has one record of 512 KiB a day in each partition.
+type largeRecords struct{}
+
+func (largeRecords) Read(_ context.Context, req index.ReadRequest) (*index.Data, error) {
+	timestamp := (1 + req.Offset) * 24 * time.Hour.Milliseconds()
+	b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: req.Offset}).Add(timestamp, nil, make([]byte, 512<<10)).Build()
+
+	data := &index.Data{NextOffset: req.Offset + 1, Bytes: len(b)}
+	data.Pieces = append(data.Pieces, b)
+	return data, nil
+}
+
+func TestSingleRecordsDoNotPassForADenseHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetcher := index.NewFetcher(largeRecords{})
+		defer fetcher.Close()
+
+		req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MaxBytes: 8 << 20, MinOne: true}
+		for p := range uint32(8) {
+			partition := index.Partition{Manifest: &format.Manifest{Shard: p}, TieredEnd: 1 << 40}
+			req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: partition, MaxBytes: 1 << 20}})
+		}
+
+		var sizes []int
+		for range 30 {
+			sizes = append(sizes, fetchOn(t, fetcher, req))
+		}
+		if slices.Max(sizes[4:]) > 1<<20 {
+			t.Errorf("expected responses of 1 MiB at most after the first turns, found %v", sizes)
+		}
+	})
+}
+
 // fetchOn moves the reads of a request behind their answers, and returns the bytes of those.
 func fetchOn(t *testing.T, fetcher *index.Fetcher, req index.FetchRequest) (bytes int) {
 	answers, _ := fetcher.Fetch(t.Context(), req)
