@@ -95,6 +95,7 @@ func (p *pass) choose() {
 }
 
 // sortQueue puts the partitions first whose turn it is, and of those the oldest.
+// A fetch of a few partitions can end a round without the others. Those that have missed a turn so go ahead.
 //
 // Those that take whole pieces of one object cover the same stretch of time. They count as equally old and
 // go in the object's order, so that those which are next in line can share a GET.
@@ -121,6 +122,8 @@ func (p *pass) sortQueue() {
 			return -1
 		case b.owed && !a.owed:
 			return 1
+		case a.round != b.round && p.planted != noRounds:
+			return cmp.Compare(a.round, b.round)
 		case a.rank != b.rank:
 			return cmp.Compare(a.rank, b.rank)
 		}
