@@ -31,8 +31,9 @@ func responseBytes(req *FetchRequest, members []*member) int {
 
 	for i, m := range members {
 		if m != nil {
-			inSpan += m.bytesInSpan
-			least = max(least, req.Reads[i].MaxBytes) // A client that has raised it wants large responses.
+			limit := req.Reads[i].MaxBytes
+			inSpan += min(m.bytesInSpan, int64(limit)) // More room for a dense partition would go to the thin ones.
+			least = max(least, limit)                  // A client that has raised it wants large responses.
 		}
 	}
 

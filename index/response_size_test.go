@@ -44,7 +44,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 	thin := evenSource{start, time.Hour}
 
 	for name, c := range map[string]struct {
-		source                                         evenSource
+		source                                         index.Source
 		partitions, partitionBytes, minBytes, maxBytes int
 		// pause comes between the fetches.
 		pause, roundTrip time.Duration
@@ -54,6 +54,7 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 		"a thin history":                 {source: thin, first: 1, later: 1},
 		"a dense history":                {source: evenSource{start, time.Second}, first: 1, later: 8},
 		"4 MiB in an hour":               {source: evenSource{start, time.Hour / 32}, partitions: 8, first: 1, later: 4},
+		"one dense partition":            {source: oneDense{}, partitionBytes: mib / 2, first: 1, later: 1},
 		"equal timestamps":               {source: evenSource{start, 0}, first: 1, later: 8},
 		"no timestamps":                  {source: evenSource{-1, 0}, first: 1, later: 8},
 		"falling timestamps":             {source: evenSource{start, -time.Hour}, first: 1, later: 8},
@@ -90,6 +91,17 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 			}
 		})
 	}
+}
+
+// oneDense has a dense history in shard 0, and thin ones in the others.
+type oneDense struct{}
+
+func (oneDense) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	source := evenSource{900_000_000_000, time.Hour}
+	if req.Partition.Manifest.Shard == 0 {
+		source.step = time.Millisecond
+	}
+	return source.Read(ctx, req)
 }
 
 // largeRecords has one record of 512 KiB a day in each partition.
