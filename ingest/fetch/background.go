@@ -93,7 +93,9 @@ func (b *background) endPass(maxBytes int, minOne bool) outlook {
 	case b.ready && !b.used && b.read.bytes > 0 && len(wish.reads) == 0: // Other partitions could have had its room.
 		b.takeRead().release()
 		return outlook{retryAt: time.Now()}
-	case b.used || len(wish.reads) == 0:
+	case b.used && len(wish.reads) > 0: // More was uploaded during a long poll. Only the next fetch can read that.
+		return outlook{full: true}
+	case len(wish.reads) == 0:
 		return b.afterRead()
 	case maxBytes <= 0 && !minOne:
 		return outlook{full: b.req.minOne || b.req.maxBytes > 0}

@@ -144,6 +144,30 @@ func TestFetchesThatWaitForALateStore(t *testing.T) {
 	}
 }
 
+func TestALongPollEndsWhenAnotherPartitionGoesToTheStore(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 2, nil)
+	fill(t, s, row, 0, "cold")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	conn := dial(t, s.Addr)
+	req := fetchRequest(12, row, 0, 0)
+	req.MinBytes, req.MaxWaitMillis = 100_000, 600_000
+	conn.Send(req)
+	eventually(t, "the fetch has read the first partition", func() bool {
+		s.Cold.Mu.Lock()
+		defer s.Cold.Mu.Unlock()
+		return s.Cold.Reads > 0
+	})
+
+	fill(t, s, row, 1, "later")
+	s.Cluster.Replicas[1].Tier(t, s.Cold)
+
+	if got := batchesOf(conn.Receive(req, conn.Correlation).(*kmsg.FetchResponse)); got[0] != 1 {
+		t.Errorf("expected the batch of the first partition, found %v", got)
+	}
+}
+
 // kafka-go and rskafka give a storage error to the application.
 func TestALateStoreIsNoError(t *testing.T) {
 	for maxWait, offsets := range map[int32][]int64{100: {0, 0}, 1000: {0}} {
