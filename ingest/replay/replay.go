@@ -87,6 +87,8 @@ type Replay struct {
 	looked time.Time
 	// parted tells that the cluster has gone on in another history.
 	parted bool
+	// recreated tells that the name is another topic's by now.
+	recreated bool
 }
 
 // New prepares a run over partitions of a topic.
@@ -339,7 +341,8 @@ func (p *reading) passed(next int64) {
 }
 
 // elsewhere tells whether a partition's records may be somewhere else by now. Brokers move
-// them into larger objects, and delete the former ones an hour later. The error is errOtherHistory if that cannot be told.
+// them into larger objects, and delete the former ones an hour later. The error is errOtherHistory if that cannot be told,
+// and errRecreated if they have gone with their topic.
 func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	if r.o.Again == nil {
 		return false, nil
@@ -361,8 +364,9 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 		}
 		r.moved, r.looked = map[int32]Partition{}, time.Now()
 		r.parted = !t.continues(r.topic)
+		r.recreated = t.ID != r.topic.ID
 		for _, p := range t.Partitions {
-			if t.ID == r.topic.ID && p.Manifest != nil { // else the name is another topic's by now
+			if !r.recreated && p.Manifest != nil {
 				r.moved[p.Number] = p
 			}
 		}
@@ -370,6 +374,9 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 
 	if r.parted {
 		return false, errOtherHistory
+	}
+	if r.recreated {
+		return false, errRecreated
 	}
 	if !helps() {
 		return false, nil
@@ -388,7 +395,7 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 	if passing(ctx, why) {
 		return at, why
 	}
-	if moved, err := p.r.elsewhere(ctx, p.p); errors.Is(err, errOtherHistory) {
+	if moved, err := p.r.elsewhere(ctx, p.p); errors.Is(err, errOtherHistory) || errors.Is(err, errRecreated) {
 		why = err
 	} else if err != nil || moved {
 		if err == nil && at < p.p.LogStart { // Old records may have lain behind newer ones.
@@ -411,6 +418,8 @@ func (p *reading) skip(ctx context.Context, at int64, why error) (int64, error) 
 
 // errOvertaken names a hole in the middle of the output, which nobody would expect of retention.
 var errOvertaken = errors.New("retention or a trim has deleted them while the replay ran")
+
+var errRecreated = errors.New("their object is gone, and the topic was deleted and created again")
 
 var errOtherHistory = errors.New("the cluster was restored or promoted, or a shard was recovered, since the replay began. They may be elsewhere now: run it again")
 

@@ -403,6 +403,29 @@ func TestRecordsThatAreDeletedUnderAReplayAreNamed(t *testing.T) {
 	}
 }
 
+func TestATopicThatIsRecreatedUnderAReplayIsNamedAsTheReason(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, nil, 0, 1)
+	deleted := l.upload(true)
+	l.snapshot()
+
+	again := func(ctx context.Context) (*Topic, error) {
+		now, err := Find(ctx, l.store, "events", time.Time{})
+		if err == nil {
+			now.ID[0]++
+		}
+		return now, err
+	}
+	_, r := l.replay(Options{From: Always, To: Forever, Again: again}, func() {
+		_, err := l.store.Delete(t.Context(), []string{deleted})
+		l.must(err)
+	})
+
+	if want := []Lost{{To: 2, Err: errRecreated}}; !slices.Equal(r.Lost(), want) {
+		t.Errorf("expected %+v, found %+v", want, r.Lost())
+	}
+}
+
 func TestATopicThatIsNotThere(t *testing.T) {
 	l := newLiving(t)
 	if _, err := Find(t.Context(), l.store, "events", time.Time{}); err == nil {
