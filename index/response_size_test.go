@@ -93,6 +93,42 @@ func TestResponsesAreSmallWhereTheyCoverMuchTime(t *testing.T) {
 	}
 }
 
+// fetchOfEight asks for 8 MiB from the start of eight partitions.
+func fetchOfEight(fetcher *index.Fetcher) index.FetchRequest {
+	req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MaxBytes: 8 << 20, MinOne: true}
+	for p := range uint32(8) {
+		partition := index.Partition{Manifest: &format.Manifest{Shard: p}, TieredEnd: 1 << 40}
+		req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: partition, MaxBytes: 1 << 20}})
+	}
+	return req
+}
+
+func TestADenseHistoryIsRecognizedByItsFirstRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetcher := index.NewFetcher(evenSource{900_000_000_000, time.Second})
+		defer fetcher.Close()
+
+		req := fetchOfEight(fetcher)
+		fetchOn(t, fetcher, req)
+		if found := fetchOn(t, fetcher, req); found < 7<<20 {
+			t.Errorf("expected a second response of about 8 MiB, found %d bytes", found)
+		}
+	})
+}
+
+func TestARaisedLimitOfAnyPartitionEnlargesTheResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fetcher := index.NewFetcher(evenSource{900_000_000_000, time.Hour})
+		defer fetcher.Close()
+
+		req := fetchOfEight(fetcher)
+		req.Reads[3].MaxBytes = 5 << 20
+		if found := fetchOn(t, fetcher, req); found < 4<<20 || found > 5<<20 {
+			t.Errorf("expected about 5 MiB, found %d bytes", found)
+		}
+	})
+}
+
 // oneDense has a dense history in shard 0, and thin ones in the others.
 type oneDense struct{}
 
@@ -121,12 +157,7 @@ func TestSingleRecordsDoNotPassForADenseHistory(t *testing.T) {
 		fetcher := index.NewFetcher(largeRecords{})
 		defer fetcher.Close()
 
-		req := index.FetchRequest{Consumer: fetcher.NewConsumer(), MaxBytes: 8 << 20, MinOne: true}
-		for p := range uint32(8) {
-			partition := index.Partition{Manifest: &format.Manifest{Shard: p}, TieredEnd: 1 << 40}
-			req.Reads = append(req.Reads, index.FetchRead{ReadRequest: index.ReadRequest{Partition: partition, MaxBytes: 1 << 20}})
-		}
-
+		req := fetchOfEight(fetcher)
 		var sizes []int
 		for range 30 {
 			sizes = append(sizes, fetchOn(t, fetcher, req))

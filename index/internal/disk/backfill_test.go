@@ -2,6 +2,7 @@ package disk
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"testing"
 	"time"
@@ -138,18 +139,20 @@ func TestAFailedBackfillCostsOnlyItsUpload(t *testing.T) {
 	}
 }
 
-func TestAnUploadLargerThanTheQueueIsNotBackfilled(t *testing.T) {
-	inWorld(t, 1<<40, func(w *world) {
-		resume := w.burst(0)
-		fill := w.fill(sealed, 1000, 0, 100)
-		fill.Body = io.NewSectionReader(fill.Body, 0, SealedQueueBytes+1)
-		w.Offer(fill)
-		w.deleted.Store(fill.Key, true)
+func TestOnlyAnUploadThatFitsTheQueueIsBackfilled(t *testing.T) {
+	for size, gets := range map[int64]int64{SealedQueueBytes: 1, SealedQueueBytes + 1: 0} {
+		inWorld(t, 1<<40, func(w *world) {
+			resume := w.burst(0)
+			fill := w.fill(sealed, 1000, 0, 100)
+			fill.Body = io.NewSectionReader(fill.Body, 0, size)
+			w.Offer(fill)
+			w.deleted.Store(fill.Key, true)
 
-		resume()
-		w.pass(time.Minute)
-		w.expectGets("afterwards", 0)
-	})
+			resume()
+			w.pass(time.Minute)
+			w.expectGets(fmt.Sprint(size, " bytes"), gets)
+		})
+	}
 }
 
 func TestTheBacklogIsBounded(t *testing.T) {

@@ -487,6 +487,9 @@ func TestRoomIsGivenBackDuringALongWrite(t *testing.T) {
 		if failures, writing := w.Stats().Failures, w.unreleased.Load(); failures > 0 || writing > 0 {
 			w.t.Errorf("expected the write to end without a failure, found %d failures and %d writes", failures, writing)
 		}
+		if stats := w.Stats(); stats.Written != 100 || stats.Skipped != 3*writeBytes {
+			w.t.Errorf("expected the unfinished upload to count as skipped, found %+v", stats)
+		}
 	})
 }
 
