@@ -82,10 +82,7 @@ type member struct {
 	round       uint64
 	bytes       int
 	began, next int64
-	// bytesInSpan is how much it has in a responseSpan, going by its last read.
-	bytesInSpan int64
-	// estimatedAt is the first timed batch of that read, or zero.
-	estimatedAt timedBatch
+	density     density
 
 	// time is the timestamp of the batch at next, or of the one before while that is not known.
 	time int64

@@ -114,7 +114,7 @@ func (p *pass) describe(t *turn, now time.Time) {
 		}
 		t.batches = append(t.batches, x)
 	}
-	t.estimateSpan(newest)
+	t.density.estimate(t.batches, t.data.Bytes, newest)
 
 	if p.planted != believesAnyTime {
 		t.levelOutliers()

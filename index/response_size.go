@@ -32,8 +32,8 @@ func responseBytes(req *FetchRequest, members []*member) int {
 	for i, m := range members {
 		if m != nil {
 			limit := req.Reads[i].MaxBytes
-			inSpan += min(m.bytesInSpan, int64(limit)) // More room for a dense partition would go to the thin ones.
-			least = max(least, limit)                  // A client that has raised it wants large responses.
+			inSpan += min(m.density.bytesInSpan, int64(limit)) // More room for a dense partition would go to the thin ones.
+			least = max(least, limit)                          // A client that has raised it wants large responses.
 		}
 	}
 
@@ -41,22 +41,30 @@ func responseBytes(req *FetchRequest, members []*member) int {
 	return int(min(wanted, int64(req.MaxBytes)))
 }
 
-// estimateSpan sets bytesInSpan from the turn's read, whose last timed batch ends at newest.
+// density is how much a partition has in a responseSpan, going by its last read.
+type density struct {
+	bytesInSpan int64
+	// first is the first timed batch of that read, or zero.
+	first timedBatch
+}
+
+// estimate takes a read of so many bytes, whose last timed batch ends at newest.
 // A read counts for a second at least, so records without timestamps get large responses.
-func (t *turn) estimateSpan(newest int64) {
+func (d *density) estimate(batches []timedBatch, bytes int, newest int64) {
 	covered := time.Second.Milliseconds()
-	if first := slices.IndexFunc(t.batches, timedBatch.timed); first >= 0 {
-		previous := t.estimatedAt
-		t.estimatedAt = t.batches[first]
-		if t.estimatedAt.next == previous.next { // It had no room, and was read again.
+
+	if i := slices.IndexFunc(batches, timedBatch.timed); i >= 0 {
+		previous := d.first
+		d.first = batches[i]
+		if d.first.next == previous.next { // It had no room, and was read again.
 			return
 		}
 
-		covered = max(covered, newest-t.estimatedAt.time)
+		covered = max(covered, newest-d.first.time)
 		if previous.next > 0 { // A read of one large record covers no time by itself.
-			covered = max(covered, t.estimatedAt.time-previous.time)
+			covered = max(covered, d.first.time-previous.time)
 		}
 	}
 
-	t.bytesInSpan = int64(t.data.Bytes) * responseSpan.Milliseconds() / covered
+	d.bytesInSpan = int64(bytes) * responseSpan.Milliseconds() / covered
 }

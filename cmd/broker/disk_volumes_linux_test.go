@@ -12,33 +12,24 @@ import (
 	"thermocline/wal/vfs"
 )
 
-// twoVolumes configures a broker whose log has a volume of its own. The cache is below a folder of data.dir.
-func twoVolumes(t *testing.T, cacheBelow string) config.Config {
+// withLogApart configures a broker with the default cache. Its log may be on /proc, a second volume that every Linux has.
+func withLogApart(t *testing.T, apart bool) config.Config {
 	t.Helper()
-	logDir, err := os.MkdirTemp("/dev/shm", "broker")
-	if err != nil {
-		t.Skipf("there is no second volume: %v", err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(logDir) })
-
 	dataDir := t.TempDir()
-	dataVolume, _, dataErr := vfs.OS(dataDir).Space(".")
-	logVolume, _, logErr := vfs.OS(logDir).Space(".")
-	if err := errors.Join(dataErr, logErr, os.Symlink(logDir, filepath.Join(dataDir, datadir.LogDir))); err != nil {
-		t.Fatal(err)
-	}
-	if dataVolume == logVolume {
-		t.Skip("volumes of the same size pass for one")
-	}
 
-	return brokerConfig(t, 1, 1, "data.dir", dataDir, "cold.disk.dir", filepath.Join(dataDir, cacheBelow, "cache"), "cold.disk.bytes", "-1")
+	if apart {
+		if err := os.Symlink("/proc", filepath.Join(dataDir, datadir.LogDir)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return brokerConfig(t, 1, 1, "data.dir", dataDir, "cold.disk.bytes", "-1")
 }
 
 func TestTheCacheYieldsOnlyToALogOnItsVolume(t *testing.T) {
-	for cacheBelow, yields := range map[string]bool{".": false, datadir.LogDir: true} {
-		o := diskCache(&Broker{cfg: twoVolumes(t, cacheBelow)})
-		if found := o.LogEnd != nil; found != yields {
-			t.Errorf("a cache below %q: expected it to yield: %v, found %v", cacheBelow, yields, found)
+	for _, apart := range []bool{false, true} {
+		o := diskCache(&Broker{cfg: withLogApart(t, apart)})
+		if yields := o.LogEnd != nil; yields == apart {
+			t.Errorf("with the log apart (%v): expected the cache to yield: %v, found %v", apart, !apart, yields)
 		}
 	}
 }
@@ -58,15 +49,14 @@ func (f fullAt) Space(dir string) (total, free uint64, err error) {
 
 func TestTheCacheIsEmptiedOnlyIfItsOwnVolumeIsFull(t *testing.T) {
 	for _, c := range []struct {
-		cacheBelow, full string
-		emptied          bool
+		full           string
+		apart, emptied bool
 	}{
-		{".", ".", true},
-		{".", datadir.LogDir, false},
-		{datadir.LogDir, ".", false},
-		{datadir.LogDir, datadir.LogDir, true},
+		{full: ".", apart: true, emptied: true},
+		{full: datadir.LogDir, apart: true},
+		{full: datadir.LogDir, emptied: true},
 	} {
-		cfg := twoVolumes(t, c.cacheBelow)
+		cfg := withLogApart(t, c.apart)
 		file := filepath.Join(cfg.ColdDiskDir(), "a.cold")
 		if err := errors.Join(os.Mkdir(cfg.ColdDiskDir(), 0o700), os.WriteFile(file, nil, 0o600)); err != nil {
 			t.Fatal(err)
