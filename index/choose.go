@@ -95,7 +95,7 @@ func (p *pass) choose() {
 }
 
 // sortQueue puts the partitions first whose turn it is, and of those the oldest.
-// A fetch of a few partitions can end a round without the others. Those that have missed a turn so go ahead.
+// A fetch of a few partitions can end a round without the others. Those have missed a turn, and go first of all.
 //
 // Those that take whole pieces of one object cover the same stretch of time. They count as equally old and
 // go in the object's order, so that those which are next in line can share a GET.
