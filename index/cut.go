@@ -65,6 +65,13 @@ func (p *pass) cut(now time.Time) {
 		p.deliver(t, now)
 	}
 
+	// An error counts as a turn. Else partitions that fail for good would always be tried before those that have recovered.
+	for i, m := range p.members {
+		if m != nil && p.answers[i].Err != nil {
+			m.round = owedRound
+		}
+	}
+
 	for _, t := range p.queue {
 		if t.data != nil && p.answers[t.i].Data == nil {
 			t.data.Release()

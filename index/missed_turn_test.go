@@ -1,6 +1,9 @@
 package index_test
 
 import (
+	"context"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,5 +43,42 @@ func TestAFetchOfOnePartitionCostsTheOthersNoTurn(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// oneRecovers fails for all shards, until the last one is back.
+type oneRecovers struct {
+	last uint32
+	back atomic.Bool
+}
+
+func (s *oneRecovers) Read(ctx context.Context, req index.ReadRequest) (*index.Data, error) {
+	if req.Partition.Manifest.Shard != s.last || !s.back.Load() {
+		return nil, errors.New("the object is missing")
+	}
+	return evenSource{900_000_000_000, time.Second}.Read(ctx, req)
+}
+
+func TestLostPartitionsDoNotStarveOneThatHasRecovered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := &oneRecovers{last: 7}
+		fetcher := index.NewFetcher(source)
+		defer fetcher.Close()
+
+		req := fetchOfEight(fetcher)
+		if answers, _ := fetcher.Fetch(t.Context(), req); answers[source.last].Err == nil {
+			t.Fatal("expected the partition to fail at first")
+		}
+
+		source.back.Store(true)
+		req.MaxBytes = 1 // A fetch tries one partition.
+		for range req.Reads {
+			<-time.After(2 * time.Second)
+			if answers, _ := fetcher.Fetch(t.Context(), req); answers[source.last].Data != nil {
+				answers[source.last].Data.Release()
+				return
+			}
+		}
+		t.Errorf("expected records within %d fetches, found none", len(req.Reads))
 	})
 }
