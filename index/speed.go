@@ -17,7 +17,7 @@ type speed struct {
 
 const (
 	// speedBytes is the least that says something of the speed rather than of the
-	// delay, unless it was cut off.
+	// delay, unless it was cut off after a long time.
 	speedBytes = 512 << 10
 	// speedShare is the part that a new measurement has.
 	speedShare = 4
@@ -39,7 +39,9 @@ func (s *speed) saw(n int, d time.Duration, cut bool) {
 		s.took.Add((int64(d) - s.took.Load()) / speedShare)
 	}
 
-	if n < speedBytes && !cut || n <= 0 || d <= 0 {
+	// A response that breaks off at once says nothing of the link. Believed, it would give a GET that hangs minutes.
+	trickled := cut && d >= getWithin
+	if n < speedBytes && !trickled || n <= 0 || d <= 0 {
 		return
 	}
 	now := int64(float64(n) / d.Seconds())
