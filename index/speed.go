@@ -39,7 +39,7 @@ func (s *speed) saw(n int, d time.Duration, cut bool) {
 		s.took.Add((int64(d) - s.took.Load()) / speedShare)
 	}
 
-	// A response that breaks off at once says nothing of the link. Believed, it would give a GET that hangs minutes.
+	// A response that breaks off at once says nothing of the link. It would extend the deadline of later GETs to minutes.
 	trickled := cut && d >= getWithin
 	if n < speedBytes && !trickled || n <= 0 || d <= 0 {
 		return
