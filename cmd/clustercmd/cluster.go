@@ -74,6 +74,7 @@ for less than a second. cluster.balance.pause.ms.per.minute throttles it.
 
 If a broker takes a fifth more writes than the mean, or partitions move anyway, busy
 ones are exchanged too. The plan does not show that, since the loads are measured only now.
+Partitions stay uneven by number where even numbers would make the loads worse.
 "Balanced" means that these moves are done. The loads can still be uneven, as where one
 partition outweighs the others. 'thermocline status' then has a notice from 1.5 times the mean.`,
 		Args: cobra.NoArgs,
@@ -85,24 +86,29 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 		if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 			return err
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "Busy partitions are exchanged too, as far as that helps against uneven loads.")
+		fmt.Fprintln(cmd.ErrOrStderr(), "That plan goes by the numbers of partitions. Busy partitions are exchanged too, as far as that helps against uneven loads.")
 
 		request := time.Now().UTC().Format(time.RFC3339Nano)
 		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
 			return err
 		}
-		before, loadsKnown := s.report.Answered, false
+		last, before, loadsKnown := s.report, s.report.Answered, false
 		err := s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
 			if r.Answered == before {
 				return cmp.Or(r.Waits, left(r), "shards are being placed, and their loads measured"), nil
 			}
-			loadsKnown = loadsKnown || r.LoadsKnown
+			if r.LoadsKnown {
+				last, loadsKnown = r, true
+			}
 			return left(r), nil
 		})
 
 		if err == nil && !loadsKnown {
 			fmt.Fprintln(cmd.ErrOrStderr(), "That holds for the numbers of partitions. Their loads may not have counted: "+
 				"run this again when all brokers are ready, and run 0.4.0 or later.")
+		}
+		if err == nil && loadsKnown {
+			printOutcome(cmd.ErrOrStderr(), last)
 		}
 		return err
 	})

@@ -109,8 +109,8 @@ type Controller struct {
 	presence presence
 	growth   lastChange
 	moves    lastChange // of partitions
-	// loadsKnownFor is the last request to balance for which all shards have told their loads.
-	loadsKnownFor atomic.Pointer[string]
+	// weighed is the last request to balance for which all shards have told their loads.
+	weighed atomic.Pointer[weighedRequest]
 
 	// Only Run's goroutine uses these.
 	fence    metadata.Guard // Revision 0: not in office

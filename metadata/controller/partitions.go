@@ -33,7 +33,7 @@ func Spread(shards []*metadata.Shard, topics []*metadata.Topic) []Relocation {
 }
 
 // spreadByLoad is Spread, and lets the loads, if there are any, decide which partitions go where.
-func spreadByLoad(shards []*metadata.Shard, topics []*metadata.Topic, loads partitionLoads) (moves []Relocation) {
+func spreadByLoad(shards []*metadata.Shard, topics []*metadata.Topic, loads partitionLoads) []Relocation {
 	s := spreader{
 		at: map[metadata.BrokerID][]metadata.ShardID{}, total: map[metadata.ShardID]int{},
 		routes: map[metadata.ShardID][]route{}, lastTaker: map[metadata.BrokerID]metadata.BrokerID{},
@@ -44,13 +44,9 @@ func spreadByLoad(shards []*metadata.Shard, topics []*metadata.Topic, loads part
 	if s.brokers = slices.Sorted(maps.Keys(s.at)); len(s.brokers) == 0 {
 		return nil
 	}
-	placed := make([][]metadata.ShardID, len(topics))
-	for i, t := range topics {
-		placed[i] = make([]metadata.ShardID, len(t.Shards))
-		for p := range t.Shards {
-			placed[i][p] = destination(t, int32(p))
-			s.total[placed[i][p]]++
-		}
+	placed := destinations(topics)
+	for _, id := range slices.Concat(placed...) {
+		s.total[id]++
 	}
 	for _, row := range unpinned(shards) {
 		s.mean += float64(s.total[row.ID])
@@ -64,6 +60,23 @@ func spreadByLoad(shards []*metadata.Shard, topics []*metadata.Topic, loads part
 	if loads != nil {
 		swapBusy(shards, topics, placed, loads)
 	}
+	return relocations(topics, placed)
+}
+
+// destinations has the destination of each partition of each topic.
+func destinations(topics []*metadata.Topic) [][]metadata.ShardID {
+	placed := make([][]metadata.ShardID, len(topics))
+	for i, t := range topics {
+		placed[i] = make([]metadata.ShardID, len(t.Shards))
+		for p := range t.Shards {
+			placed[i][p] = destination(t, int32(p))
+		}
+	}
+	return placed
+}
+
+// relocations lists where placed differs from the destinations.
+func relocations(topics []*metadata.Topic, placed [][]metadata.ShardID) (moves []Relocation) {
 	for i, t := range topics {
 		for p, to := range placed[i] {
 			if to != destination(t, int32(p)) {

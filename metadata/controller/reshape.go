@@ -74,7 +74,7 @@ func (c *Controller) goal(cl *metadata.Cluster, topics []*metadata.Topic, w *Wis
 		}
 		switch {
 		case !b.Alive && len(cl.Replicas(b.Replica)) > 0:
-			waits = fmt.Sprintf("broker %d is down and has replicas: start it, or drain it", b.ID)
+			waits = fmt.Sprintf("broker %d is down and has replicas: start it, or drain it once another broker runs that can take them", b.ID)
 		case since < calmAfter && !asked && waits == "":
 			waits = fmt.Sprintf("a broker has come or gone within the last %v", calmAfter)
 		}
@@ -169,15 +169,19 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 		return nil
 	}
 
-	if loads != nil {
-		c.loadsKnownFor.Store(new(w.Request))
-	}
-
 	// Loads that are even count too if partitions move by their number, which could make them uneven.
 	moves := w.spread(planned, topics, nil)
 	byLoad := loads != nil && (len(moves) > 0 || cl.Grown() || loads.areUneven(planned))
 	if byLoad {
 		moves = w.spread(planned, topics, loads)
+	}
+
+	leftUneven := byLoad && !cl.Grown() && loads.getWorse(moves, planned, topics)
+	if leftUneven {
+		moves = loads.swapsAlone(planned, topics)
+	}
+	if loads != nil {
+		c.weighed.Store(&weighedRequest{w.Request, len(moves), leftUneven})
 	}
 
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}
@@ -228,4 +232,11 @@ func (c *Controller) awaitLoads(cl *metadata.Cluster, topics []*metadata.Topic) 
 type awaitedLoads struct {
 	balanced metadata.Balanced
 	since    time.Time
+}
+
+// weighedRequest is what has come of a request to balance for which all loads were known.
+type weighedRequest struct {
+	request    string
+	relocated  int
+	leftUneven bool
 }

@@ -10,7 +10,6 @@ import (
 
 // One broker leads only a busy shard. By number alone it would get ten more partitions, and 1.5 times the mean load.
 func TestARequestToBalanceKeepsAnEvenLoadEven(t *testing.T) {
-	ctx, store := context20(t), memory.New()
 	g := newGrowing(t, 1, 3, 1, 60, evenLoad)
 	g.topics = g.topics[1:]
 	busy, rates := g.shards[0], g.rates["t0"]
@@ -20,6 +19,27 @@ func TestARequestToBalanceKeepsAnEvenLoadEven(t *testing.T) {
 			rates[p] *= 3
 		}
 	}
+
+	if ratio := loadAfterARequest(t, g); ratio > 1.2 {
+		t.Errorf("expected up to 1.2 times the mean, found %.2f", ratio)
+	}
+}
+
+// The brokers take 8, 6 and 4 parts. With equal numbers of partitions they would take 10, 4 and 4.
+func TestARequestToBalanceLeavesRoomForABusyTopic(t *testing.T) {
+	g := newGrowing(t, 1, 3, 2, 12, evenLoad)
+	g.topics = g.topics[1:]
+	g.topics[1].Shards = []metadata.ShardID{g.shards[0].ID}
+	g.rates["t1"] = []int64{6 * g.rates["t0"][0]}
+
+	if ratio := loadAfterARequest(t, g); ratio > 1.4 {
+		t.Errorf("expected up to 1.4 times the mean, found %.2f", ratio)
+	}
+}
+
+// loadAfterARequest leaves a broker only the first shard, balances, and returns how many times the mean load it then has.
+func loadAfterARequest(t *testing.T, g *growing) float64 {
+	ctx, store, busy := context20(t), memory.New(), g.shards[0]
 	for _, s := range g.shards[1:] {
 		if s.Home == busy.Home {
 			s.Home = busy.Home%3 + 1
@@ -49,19 +69,20 @@ func TestARequestToBalanceKeepsAnEvenLoadEven(t *testing.T) {
 	waitFor(ctx, t, view, "the loads", func(c *metadata.Cluster) bool { return toldLoads(c, view.Topics()) != nil })
 	spread()
 
-	topic := view.Topic("t0")
-	var own, total int64
-	for p, id := range topic.Shards {
-		total += rates[p]
-		if cmp.Or(topic.Wanted[int32(p)], id) == busy.ID {
-			own += rates[p]
-		}
+	if !office.Report().LoadsKnown {
+		t.Error("the report does not say that the loads were known")
 	}
 
-	ratio := 3 * float64(own) / float64(total)
-	if known := office.Report().LoadsKnown; ratio > 1.2 || !known {
-		t.Errorf("expected up to 1.2 times the mean, by known loads, found %.2f and %v", ratio, known)
+	var own, total int64
+	for _, topic := range view.Topics() {
+		for p, rate := range g.rates[topic.Name] {
+			total += rate
+			if cmp.Or(topic.Wanted[int32(p)], topic.Shards[p]) == busy.ID {
+				own += rate
+			}
+		}
 	}
+	return 3 * float64(own) / float64(total)
 }
 
 // All shards take 6 MiB/s since partitions have moved, but only the first has told that.

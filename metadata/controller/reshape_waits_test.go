@@ -62,7 +62,7 @@ func TestTheLoadsOfAnEarlierRequestAreNotReportedAsKnown(t *testing.T) {
 	ctx, store := context20(t), memory.New()
 	office := grownOffice(ctx, t, store, newGrowing(t, 1, 3, 1, 6, evenLoad))
 	office.c.Wishes = func() Wishes { return Wishes{} }
-	office.loadsKnownFor.Store(new("first"))
+	office.weighed.Store(&weighedRequest{request: "first"})
 
 	for _, request := range []string{"first", "second"} {
 		if err := metadata.WriteBalanced(ctx, store, office.fence, metadata.Balanced{Shards: 6, Request: request}); err != nil {
