@@ -45,6 +45,9 @@ func (s *topicHandler) handleElectLeaders(r *wire.Request, req *kmsg.ElectLeader
 		if resp.ErrorCode = code(no); no == nil && e.kind != electPreferred && e.kind != electUnclean {
 			resp.ErrorCode = kerr.InvalidRequest.Code
 		}
+		if no == nil {
+			e.judge(topics)
+		}
 		for i := range topics {
 			rt := kmsg.NewElectLeadersResponseTopic()
 			rt.Topic = topics[i].Topic
@@ -85,6 +88,20 @@ type election struct {
 	srv   *topicHandler
 	kind  int8
 	moved map[metadata.ShardID]error
+	// before is the placement when the request came.
+	before *backend.Placement
+}
+
+// judge notes who leads now. While the request waits for one shard, the balancer may bring others home.
+func (e *election) judge(topics []kmsg.ElectLeadersRequestTopic) {
+	e.before = backend.NewPlacement(e.srv.cluster)
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if id, err := e.srv.shardOf(t.Topic, p); err == nil {
+				e.before.Of(id)
+			}
+		}
+	}
 }
 
 func (e *election) elect(ctx context.Context, topic string, p int32) error {
@@ -105,7 +122,7 @@ func (e *election) elect(ctx context.Context, topic string, p int32) error {
 
 // shard brings one shard's leadership home.
 func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
-	at := backend.NewPlacement(e.srv.cluster).Of(id)
+	at := e.before.Of(id)
 	switch {
 	case e.kind == electUnclean && at.Leader >= 0:
 		return refuse(kerr.ElectionNotNeeded, "the partition has a leader")
