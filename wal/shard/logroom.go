@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -62,12 +63,12 @@ func (r *logRoom) worst() uint16 {
 	return worst
 }
 
-// tooManyFull: this volume is full, or those with room are no majority of who is heard.
-func (r *logRoom) tooManyFull() bool {
+// tooManyFull: this volume is full, or those with room are no majority of the voters that are heard.
+func (r *logRoom) tooManyFull(learners []uint64) bool {
 	roomy, full := 1, 0
-	for _, p := range r.peers {
+	for id, p := range r.peers {
 		switch {
-		case !r.heard(p):
+		case !r.heard(p), slices.Contains(learners, id):
 		case p.full:
 			full++
 		default:

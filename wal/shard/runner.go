@@ -252,7 +252,8 @@ func (r *Runner) measure() {
 	}
 	load.LateTicks = r.late.tick(time.Now(), r.c.Tick)
 	r.core.SetLoad(load)
-	r.admission.tick(int(r.core.room.worst()), r.core.room.tooManyFull(), len(r.core.proposals.applied)+len(r.core.proposals.repeats))
+	volumesFull := r.core.room.tooManyFull(r.core.members.conf.GetLearners())
+	r.admission.tick(int(r.core.room.worst()), volumesFull, len(r.core.proposals.applied)+len(r.core.proposals.repeats))
 	r.outlet.tick()
 	r.Follower.fellBehind.Store(r.core.links.fellBehind())
 }
