@@ -125,3 +125,6 @@ func (s *brokerSettings) mostCopies() int {
 	}
 	return int(s.cfg.ShardReplicas)
 }
+
+// MostCopies is how many replicas an acknowledgement waits for while all is well. No topic can demand more.
+func (s *Server) MostCopies() int { return s.settings.mostCopies() }

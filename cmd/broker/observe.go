@@ -67,13 +67,8 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 		o.ShardReplicas = b.cfg.ShardReplicas
 		o.TryWrite = func(ctx context.Context) error { return tryWrite(ctx, b.uploads) }
 	}
-	o.MinInsync = func(t *metadata.Topic) int {
-		demanded := b.settings.Values().Topic(t.Config).MinInsync
-		if b.cfg.AckPolicy == "quorum" { // which demands a majority at most
-			return min(demanded, b.cfg.ShardReplicas/2+1)
-		}
-		return demanded
-	}
+	o.MinInsync = func(t *metadata.Topic) int { return b.settings.Values().Topic(t.Config).MinInsync }
+	o.MostCopies = func() int { return b.server.MostCopies() }
 	if b.dir != nil {
 		o.Dir = b.cfg.DataDir
 	}

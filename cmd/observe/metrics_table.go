@@ -302,7 +302,7 @@ var replicationMetrics = []metric{
 	{name: "thermocline.raft.appends.refused", unit: "{append}", about: "Entries from a leader that the log had no room for; Raft sends them again", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.LogRefused })},
 	{name: "thermocline.replicas.promoted", unit: "{replica}", about: "New replicas that had caught up and were proposed as voters here", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Promotions })},
 	{name: "thermocline.replicas.replaced", unit: "{replica}", about: "Replicas that were replaced, counted by the leader that finished it", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Replacements })},
-	{name: "thermocline.intake.refused", unit: "{proposal}", attrs: []string{"reason"}, about: "Proposals rejected: a shard's queue was full, the log was filling (throttled), or it was full", read: func(s *figures, emit emitter) {
+	{name: "thermocline.intake.refused", unit: "{proposal}", attrs: []string{"reason"}, about: "Proposals rejected: a shard's queue or the log was full. The reason throttled counts ticks instead, in which the log was three quarters full", read: func(s *figures, emit emitter) {
 		emit(float64(s.stats.QueueFull.Load()), "queue_full")
 		emit(float64(s.stats.Throttled.Load()), "throttled")
 		emit(float64(s.stats.LogFull.Load()), "log_full")

@@ -116,6 +116,8 @@ type Shard struct {
 	Blocked float64 `json:"blocked_seconds"`
 	// Copies is how many replicas acks=all waits for now. A leader before 0.4.0 does not tell it.
 	Copies int `json:"copies,omitempty"`
+	// MostCopies is how many it waits for while all is well, by its leader's settings. No topic can demand more.
+	MostCopies int `json:"most_copies,omitempty"`
 	// Stalled: nothing is acknowledged, since a replica is missing and the store cannot be told.
 	Stalled bool  `json:"stalled"`
 	Move    *Move `json:"move,omitempty"`
@@ -257,7 +259,7 @@ func (s *Station) survey() *Cluster {
 	}
 	c.metadataStale = s.o.View.Health().Stale(time.Now()) > 0
 	if s.o.MinInsync != nil {
-		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.MinInsync)
+		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.MinInsync, s.o.MostCopies())
 	}
 	c.judge(s.o.ShardReplicas)
 	c.Asked, c.At = s.o.Self, time.Now().UnixMilli()

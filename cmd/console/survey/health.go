@@ -24,10 +24,14 @@ const (
 const (
 	// blockedFor is how long uploads may fail before it is worth a word.
 	blockedFor = 5 * time.Second
+	// takenOverWithin is ample for another broker to take over uploads that fail.
+	takenOverWithin = time.Minute
 	// fullSoon is too little time to wait for the store.
 	fullSoon = 10 * time.Minute
 	// throttledFrom is the share of the log from which producers are slowed down.
 	throttledFrom = 0.75
+	// refusedFrom is the share from which next to nothing passes.
+	refusedFrom = 0.99
 	// slowAcks is more than any disk and network that are well need.
 	slowAcks = time.Second
 	// staleState is longer than even the largest shard waits to be stored.
@@ -60,7 +64,7 @@ func (c *Cluster) judge(copies int) {
 	judgeSilentLeaders(c)
 	judgeVolumes(c)
 	c.judgeCommits()
-	judgeMinInsync(c, copies)
+	judgeMinInsync(c)
 	c.judgePresence()
 	c.judgeLinks()
 	c.judgeCopies(copies)
@@ -245,7 +249,9 @@ func (c *Cluster) judgeStore() {
 		return
 	}
 	level, room := Warning, "new records wait in the logs"
-	if left := *c.TimeToFull; left < (30 * 24 * time.Hour).Seconds() {
+	if !full && c.othersUpload() {
+		room += " until another broker uploads them"
+	} else if left := *c.TimeToFull; left < (30 * 24 * time.Hour).Seconds() {
 		if room += ", which are full in " + Span(left); left < fullSoon.Seconds() {
 			level = Critical
 		}
@@ -286,14 +292,12 @@ func (c *Cluster) judgeBroker(b *Broker) {
 			c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
 		}
 	}
-	if full := float64(b.Log.Used) / float64(max(b.Log.Max, 1)); full >= throttledFrom {
-		c.find(Warning, "store", fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*full), "Records arrive faster than they are uploaded: check the store, or raise `wal.max.bytes`.")
-	}
+	c.judgeLogRoom(b)
 	behind := c.shardsWith(func(s *Shard, r Replica) bool {
 		return r.Broker == b.ID && !r.Follows && s.Term > 0 && !s.moveExcuses(b.ID)
 	})
 	if len(behind) > 0 {
-		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.linkCauses(b.ID))
+		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.rejoinAdvice()+c.linkCauses(b.ID))
 	}
 	if b.Flow.AckP99 > slowAcks.Seconds() {
 		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "It waits for its followers too. If this persists, check the links to them, and measure the brokers' disks with `thermocline doctor`.")

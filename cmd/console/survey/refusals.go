@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,8 +12,8 @@ import (
 // VolumeFull is part of a broker's remark on a full volume. Older releases have the same words.
 const VolumeFull = "is full: this broker accepts no records"
 
-// judgeVolumes finds the shards that refuse records, by the rule of their leaders: its
-// own volume is full, or those of half of the replicas that it hears.
+// judgeVolumes finds the shards that take no records for a full volume: it is the leader's,
+// or no majority of the replicas keeps up without it.
 func judgeVolumes(c *Cluster) {
 	var full []metadata.BrokerID
 	for _, b := range c.Brokers {
@@ -26,31 +27,66 @@ func judgeVolumes(c *Cluster) {
 
 	var refusing []metadata.ShardID
 	for _, s := range c.Shards {
-		heard := slices.DeleteFunc(brokersOf(s), c.missing)
-		withRoom := slices.DeleteFunc(slices.Clone(heard), func(id metadata.BrokerID) bool { return slices.Contains(full, id) })
-		if s.Leader != metadata.NoBroker && (slices.Contains(full, s.Leader) || 2*len(withRoom) <= len(heard)) {
+		isFull := func(r Replica) bool { return slices.Contains(full, r.Broker) }
+		if s.Leader == metadata.NoBroker || !slices.ContainsFunc(s.Replicas, isFull) {
+			continue
+		}
+
+		able := slices.DeleteFunc(slices.Clone(s.Replicas), func(r Replica) bool { return isFull(r) || !r.Follows })
+		if slices.Contains(full, s.Leader) || 2*len(able) <= len(s.Replicas) {
 			refusing = append(refusing, s.ID)
 		}
 	}
 
 	if len(refusing) > 0 {
-		c.find(Critical, "brokers", fmt.Sprintf("writes are refused in %s, for lack of room on the volumes", named("shard", refusing)),
+		c.find(Critical, "brokers", fmt.Sprintf("writes are refused or held up in %s, for lack of room on the volumes", named("shard", refusing)),
 			fmt.Sprintf("Make room in the data directory's volume on %s. Writes then resume by themselves.", named("broker", full)))
 	}
 }
 
 // judgeMinInsync finds the shards that have fewer replicas in sync than one of their topics demands.
-// As in a produce request, no demand is above the replicas that a shard should have.
-func judgeMinInsync(c *Cluster, replicas int) {
+func judgeMinInsync(c *Cluster) {
 	var short []metadata.ShardID
 	for _, s := range c.Shards {
-		if s.Copies > 0 && s.Copies < min(s.highestMinInsync, replicas) {
+		copies := cmp.Or(s.Copies, s.othersInSync(metadata.NoBroker))
+		if copies > 0 && copies < s.highestMinInsync {
 			short = append(short, s.ID)
 		}
 	}
 
 	if len(short) > 0 {
 		c.find(Critical, "brokers", fmt.Sprintf("fewer replicas are in sync in %s than a topic's min.insync.replicas: it refuses acks=all there", named("shard", short)),
-			"Start the brokers that are down, make room on full volumes, or lower that setting. A replica that is behind catches up by itself.")
+			"Start the brokers that are down, make room on full volumes, or lower that setting. A replica that is behind catches up by itself."+c.rejoinAdvice())
 	}
+}
+
+// rejoinAdvice explains a replica that has caught up, and still does not count.
+func (c *Cluster) rejoinAdvice() string {
+	if len(c.Store.FailsFor) == 0 && !slices.ContainsFunc(c.Brokers, findsBucketFull) {
+		return ""
+	}
+	return " Unless ack.policy is quorum, it counts as in sync again only once the object store takes writes."
+}
+
+// judgeLogRoom finds a log that slows producers down, or stops them.
+func (c *Cluster) judgeLogRoom(b *Broker) {
+	const remedy = "Records arrive faster than they are uploaded: check the store, or raise `wal.max.bytes`."
+
+	used := float64(b.Log.Used) / float64(max(b.Log.Max, 1))
+	what := fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*used)
+
+	switch {
+	case used >= refusedFrom:
+		c.find(Critical, "store", what+" or refused", remedy)
+	case used >= throttledFrom:
+		c.find(Warning, "store", what, remedy)
+	}
+}
+
+// othersUpload tells that each shard has a replica in sync for which the store works. That one takes the uploads over.
+func (c *Cluster) othersUpload() bool {
+	able := c.shardsWith(func(s *Shard, r Replica) bool {
+		return r.Follows && s.Blocked < takenOverWithin.Seconds() && !slices.Contains(c.Store.FailsFor, r.Broker)
+	})
+	return len(able) == len(c.Shards)
 }

@@ -62,6 +62,8 @@ type Options struct {
 	ShardReplicas int
 	// MinInsync, if set, returns how many replicas in sync a topic demands for acks=all.
 	MinInsync func(*metadata.Topic) int
+	// MostCopies is how many replicas acks=all waits for while all is well. It comes with MinInsync.
+	MostCopies func() int
 	// Dir keeps the history of lags over a restart; empty: nothing does.
 	Dir    string
 	Logger *slog.Logger

@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -125,20 +126,22 @@ func caughtUpSince(earlier, now *Cluster) *Cluster {
 }
 
 // noteMinInsync keeps a topic that demands all replicas apart, since it would forbid every restart.
-func noteMinInsync(shards []Shard, topics []*metadata.Topic, demand func(*metadata.Topic) int) {
+// mostCopies is this broker's own, for leaders that do not tell theirs.
+func noteMinInsync(shards []Shard, topics []*metadata.Topic, demand func(*metadata.Topic) int, mostCopies int) {
 	byID := map[metadata.ShardID]*Shard{}
 	for i := range shards {
 		byID[shards[i].ID] = &shards[i]
 	}
 
 	for _, topic := range topics {
-		demanded := demand(topic)
+		configured := demand(topic)
 		for _, id := range topic.Shards {
 			s := byID[id]
 			if s == nil || s.unbegun || topic.HasSlots() {
 				continue
 			}
 
+			demanded := min(configured, cmp.Or(s.MostCopies, mostCopies))
 			s.highestMinInsync = max(s.highestMinInsync, demanded)
 			if demanded < len(s.Replicas) {
 				s.minInsync = max(s.minInsync, demanded)

@@ -36,7 +36,7 @@ func TestAStopGoesByTheStrictestTopicOfAShard(t *testing.T) {
 	topics := []*metadata.Topic{{Name: "a", Shards: on}, {Name: "b", Shards: on}, {Name: "c", Shards: on}}
 	shards := []Shard{{ID: 7, Replicas: make([]Replica, 5)}}
 
-	noteMinInsync(shards, topics, func(topic *metadata.Topic) int { return demands[topic.Name] })
+	noteMinInsync(shards, topics, func(topic *metadata.Topic) int { return demands[topic.Name] }, 5)
 	if found := shards[0].minInsync; found != 4 {
 		t.Errorf("expected a demand of 4 replicas, found %d", found)
 	}

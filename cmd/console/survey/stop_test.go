@@ -14,7 +14,7 @@ func withTwoMoreReplicas(minInsync int) func(*Cluster) {
 	return func(c *Cluster) {
 		c.Shards[0].Replicas = append(c.Shards[0].Replicas, Replica{Broker: 4, Follows: true}, Replica{Broker: 5})
 		topics := []*metadata.Topic{{Shards: []metadata.ShardID{7}}}
-		noteMinInsync(c.Shards, topics, func(*metadata.Topic) int { return minInsync })
+		noteMinInsync(c.Shards, topics, func(*metadata.Topic) int { return minInsync }, 5)
 	}
 }
 
@@ -115,17 +115,19 @@ func TestAStopCountsOnlyOnReplicasThatHaveCaughtUp(t *testing.T) {
 }
 
 func TestAnUnmetMinimumIsCritical(t *testing.T) {
-	for name, x := range map[string]struct{ copies, minInsync, findings int }{
-		"it is met":        {2, 2, 0},
-		"one is missing":   {2, 3, 1},
-		"after a recovery": {1, 2, 1},
-		"more than all":    {3, 7, 0},
-		"an older leader":  {0, 2, 0},
+	for name, x := range map[string]struct{ copies, most, minInsync, findings int }{
+		"it is met":                 {2, 3, 2, 0},
+		"one is missing":            {2, 3, 3, 1},
+		"after a recovery":          {1, 3, 2, 1},
+		"more than all":             {3, 3, 7, 0},
+		"its leader wants a quorum": {2, 2, 3, 0},
+		"an older leader meets it":  {0, 0, 1, 0},
+		"an older leader does not":  {0, 0, 2, 1},
 	} {
-		c := Cluster{Shards: []Shard{{ID: 7, Copies: x.copies}}}
+		c := Cluster{Shards: []Shard{{ID: 7, Copies: x.copies, MostCopies: x.most}}}
 		withTwoMoreReplicas(x.minInsync)(&c)
 
-		if judgeMinInsync(&c, 3); len(c.Findings) != x.findings {
+		if judgeMinInsync(&c); len(c.Findings) != x.findings {
 			t.Errorf("%s: expected %d findings, found %+v", name, x.findings, c.Findings)
 		}
 	}
