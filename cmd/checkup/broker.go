@@ -78,8 +78,11 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 		return []Finding{Found("broker", Problem, "the process at %s runs, but its broker has not started", at).Do("its log says what it waits for, and so does its /readyz when asked over loopback")}, nil
 	}
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, statusMax))
+	if err != nil {
+		return nil, fmt.Errorf("the response of %s broke off: %w", at, err)
+	}
 	all := make([]observe.Status, 1) // thermocline dev has several
-	if err != nil || json.Unmarshal(raw, &all[0]) != nil && json.Unmarshal(raw, &all) != nil || len(all) == 0 || all[0].Ready == "" {
+	if json.Unmarshal(raw, &all[0]) != nil && json.Unmarshal(raw, &all) != nil || len(all) == 0 || all[0].Ready == "" {
 		return []Finding{Found("broker", Problem, "the server at %s (%s) is not a broker", at, resp.Status).Do("name a broker's http.listener; with certificates, add --tls-ca")}, nil
 	}
 	var found []Finding
@@ -176,7 +179,7 @@ func Etcd(ctx context.Context, endpoints []string) Finding {
 	level := Warning
 	switch len(errs) {
 	case 0:
-		return Found("etcd", OK, "every endpoint of %d takes connections", len(endpoints))
+		return Found("etcd", OK, "every endpoint of %d takes connections; no login or request was tried", len(endpoints))
 	case len(endpoints):
 		level = Problem
 	}

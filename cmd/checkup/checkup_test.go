@@ -72,7 +72,8 @@ func TestStallsDecideTheLatency(t *testing.T) {
 
 	want(t, []Finding{latency(calm, calm, time.Second)}, OK, "can keep")
 	want(t, []Finding{latency(stalled, calm, time.Minute)}, OK, "can keep", "took up to 60ms")
-	want(t, []Finding{latency(stalled, calm, time.Second)}, Warning, "5.0 % of the acks", "a faster disk")
+	want(t, []Finding{latency(stalled, calm, time.Second)}, Warning, "5.1 % of the acks", "a faster disk")
+	want(t, []Finding{latency([]time.Duration{9 * ms}, []time.Duration{0}, 10*ms)}, Warning, "80.0 % of the acks")
 	want(t, []Finding{latency(calm, stalled, time.Second)}, Warning, "60ms late", "processors of its own")
 }
 

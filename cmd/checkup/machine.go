@@ -79,11 +79,12 @@ func disk(ctx context.Context, volume vfs.FS, dir string) []Finding {
 
 // latency says whether any broker could keep ackGoal here. Both lists are in order.
 func latency(syncs, overslept []time.Duration, watched time.Duration) Finding {
-	// A record is late if it comes more than ackGoal before a stall ends.
+	// A record is late if it comes more than ackGoal before a stall ends. It then needs a synced write of its own.
+	usual := syncs[(len(syncs)-1)/2]
 	percentLate := func(stalls []time.Duration) float64 {
 		var late time.Duration
 		for _, stall := range stalls {
-			late += max(stall-ackGoal, 0)
+			late += min(max(stall+usual-ackGoal, 0), stall)
 		}
 		return 100 * late.Seconds() / watched.Seconds()
 	}
@@ -92,7 +93,7 @@ func latency(syncs, overslept []time.Duration, watched time.Duration) Finding {
 	seen := fmt.Sprintf("in %v, a sleeping thread woke up to %v late, and a synced write took up to %v",
 		watched.Round(100*time.Millisecond), overslept[len(overslept)-1], syncs[len(syncs)-1])
 	if byDisk+bySleep <= 1 {
-		return Found("latency", OK, "this machine can keep an ack p99 of %v: %s", ackGoal, seen)
+		return Found("latency", OK, "this machine can keep an ack p99 of %v, as far as its stalls go: %s", ackGoal, seen)
 	}
 
 	remedy := "give the broker processors of its own: look for other busy processes, a container's CPU limit, and steal time"

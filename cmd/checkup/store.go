@@ -15,7 +15,8 @@ import (
 
 const (
 	// answerWithin bounds one small request, storeWithin all of object.SelfCheck.
-	answerWithin = 5 * time.Second
+	// A silent name server alone takes 5 s.
+	answerWithin = 15 * time.Second
 	storeWithin  = 30 * time.Second
 )
 
@@ -28,6 +29,10 @@ func Store(ctx context.Context, s object.Store) []Finding {
 		ctx, cancel := context.WithTimeout(ctx, storeWithin)
 		defer cancel()
 		err = errors.Join(object.SelfCheck(ctx, s)...)
+		if err != nil && ctx.Err() != nil {
+			slow := Found("store", Warning, "%s has taken a small PUT in %v, but the other checks have not ended within %v", s, took.Round(time.Millisecond), storeWithin)
+			return []Finding{slow.Do("`thermocline store check` takes more time for them")}
+		}
 	}
 	wrong := Found("store", Problem, "%s: %v", s, err)
 	switch {

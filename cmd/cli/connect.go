@@ -78,13 +78,28 @@ func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	if err != nil {
 		return nil, err
 	}
-	ping, cancel := context.WithTimeout(ctx, c.patience())
-	defer cancel()
-	if err := cl.Ping(ping); err != nil {
+	if err := c.ping(ctx, cl, c.patience()); err != nil {
 		cl.Close()
 		return nil, c.unreachable(err)
 	}
 	return cl, nil
+}
+
+// ping gives each seed its time. The library asks them in order, so a silent one would use up that of all.
+func (c *Cluster) ping(ctx context.Context, cl *kgo.Client, each time.Duration) error {
+	for seeds := c.seeds(); ; seeds = seeds[1:] {
+		bounded, cancel := context.WithTimeout(ctx, each)
+		err := cl.Ping(bounded)
+		timedOut := bounded.Err() != nil && ctx.Err() == nil
+		cancel()
+
+		if err == nil || !timedOut || len(seeds) == 1 {
+			return err
+		}
+		if err := cl.UpdateSeedBrokers(seeds[1:]...); err != nil {
+			return err
+		}
+	}
 }
 
 func (c *Cluster) usesKerberos() bool {

@@ -96,7 +96,7 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 		if err := c.security.Authorize(req); err != nil {
 			return err
 		}
-		if method != http.MethodGet && len(c.hosts) > 1 {
+		if method != http.MethodGet {
 			if err := probe(*web, req); err != nil {
 				failures = append(failures, err)
 				continue
@@ -146,6 +146,8 @@ func exchange(web *http.Client, req *http.Request, out any) error {
 	switch err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(out); {
 	case err != nil && resp.StatusCode == http.StatusBadRequest && resp.TLS == nil:
 		return fmt.Errorf("%s seems to speak TLS: name its authority with --tls-ca, or use --command-config", host)
+	case errors.As(err, new(net.Error)), errors.Is(err, io.ErrUnexpectedEOF):
+		return fmt.Errorf("the response of %s broke off: %w", host, err)
 	case err != nil:
 		return fmt.Errorf("%s responds with %s, unlike a broker of this version: %w", host, resp.Status, err)
 	case resp.StatusCode == http.StatusUnauthorized && req.Header.Get("Authorization") == "":

@@ -228,7 +228,7 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, knockWithin)
+	ctx, cancel := context.WithTimeout(ctx, knockWithin+lookupTime(ctx, plan))
 	defer cancel()
 
 	if p.knock(ctx, plan) != nil {

@@ -37,6 +37,21 @@ func (r *restoring) knock(ctx context.Context, plan *restore.Plan) error {
 	return errors.Join(running...)
 }
 
+// lookupTime measures how long the brokers' names take, so that a slow name server does not pass for a dead broker.
+func lookupTime(ctx context.Context, plan *restore.Plan) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, lookupWithin)
+	defer cancel()
+
+	began := time.Now()
+	var wg sync.WaitGroup
+	for _, b := range plan.Brokers {
+		wg.Go(func() { _, _ = net.DefaultResolver.LookupHost(ctx, b.KafkaHost) }) // A lost site's names may be gone.
+	}
+	wg.Wait()
+
+	return time.Since(began)
+}
+
 // knockAt is knock for one broker.
 func (r *restoring) knockAt(ctx context.Context, cluster string, b *metadata.Broker, login []kgo.Opt) error {
 	var wg sync.WaitGroup

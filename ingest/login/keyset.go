@@ -125,6 +125,9 @@ func (s *keySet) load(ctx context.Context) error {
 	defer body.Close()
 	var set struct{ Keys []json.RawMessage }
 	if err := json.NewDecoder(io.LimitReader(body, keysBytes)).Decode(&set); err != nil || set.Keys == nil {
+		if ctx.Err() != nil {
+			return fmt.Errorf("the response has not ended within %v: %w", keysWait, ctx.Err())
+		}
 		return errors.Join(errors.New(`expected a JSON Web Key Set, {"keys": […]}`), err)
 	}
 	var keys []jose.JSONWebKey

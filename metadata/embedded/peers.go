@@ -81,7 +81,7 @@ func unreachable(err error) string {
 	case errors.Is(failed, syscall.ECONNREFUSED):
 		return "connection refused: its broker is down, or listens elsewhere"
 	case failed.Timeout():
-		return fmt.Sprintf("no response within %v: check its machine, firewalls, DNS and the MTU", askPeer)
+		return fmt.Sprintf("no response within %v: check its machine, the network to it, and DNS", askPeer)
 	case errors.As(failed, &op) && op.Op == "dial":
 		return op.Err.Error()
 	}

@@ -224,8 +224,10 @@ func (r *read) attempt(ctx context.Context, touch func()) error {
 	}
 	for r.got < want {
 		n, err := resp.Body.Read(r.p[r.got:want])
+		if (r.got+n)/progressBytes > r.got/progressBytes {
+			touch()
+		}
 		r.got += n
-		touch()
 		if err != nil && r.got < want {
 			if err == io.EOF {
 				err = io.ErrUnexpectedEOF
@@ -235,6 +237,9 @@ func (r *read) attempt(ctx context.Context, touch func()) error {
 	}
 	return nil
 }
+
+// progressBytes of a response count as progress, so that one which only trickles has a deadline too.
+const progressBytes = 1 << 10
 
 // parseRange reads "bytes first-last/total".
 func parseRange(r *Response) (first, total int64, err error) {

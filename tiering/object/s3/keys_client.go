@@ -92,6 +92,10 @@ func processFailure(err error) *remote.Failure {
 		return nil
 	}
 
+	if errors.Is(failed.Err, exec.ErrWaitDelay) {
+		return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: errors.New("the credential_process has ended, but a child of it keeps its output open: start that child with >/dev/null")}
+	}
+
 	var exit *exec.ExitError
 	if errors.As(failed.Err, &exit) {
 		return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("the credential_process, which gives the keys for the store, has failed: %w", exit)}

@@ -168,6 +168,9 @@ func (t *trial) found(ctx context.Context, need object.Need, wrong ...error) {
 	switch {
 	case ctx.Err() != nil:
 		r.State = Untried
+		if need == object.NeedBasics && len(wrong) > 0 { // It may name a service that is silent.
+			r.Wrong = []string{"when the time was over: " + wrong[0].Error()}
+		}
 	case errors.Join(wrong...) != nil:
 		r.State, r.Means = Missing, without[need]
 		r.Wrong = strings.Split(errors.Join(wrong...).Error(), "\n")

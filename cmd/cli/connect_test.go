@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"net"
+	"testing"
+	"time"
+)
+
+func TestASilentSeedLeavesTheNextItsTime(t *testing.T) {
+	var seeds [2]*net.TCPListener
+	for i := range seeds {
+		listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = listener.Close() })
+		seeds[i] = listener
+	}
+
+	c := Cluster{Bootstrap: seeds[0].Addr().String() + "," + seeds[1].Addr().String()}
+	client, err := c.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	if c.ping(t.Context(), client, time.Second) == nil {
+		t.Error("expected an error, since neither responds")
+	}
+
+	_ = seeds[1].SetDeadline(time.Now().Add(5 * time.Second))
+	conn, err := seeds[1].Accept()
+	if err != nil {
+		t.Fatalf("the second seed was not asked: %v", err)
+	}
+	_ = conn.Close()
+}
