@@ -37,12 +37,18 @@ func TestARequestToBalanceLeavesRoomForABusyTopic(t *testing.T) {
 	}
 }
 
-// loadAfterARequest leaves a broker only the first shard, balances, and returns how many times the mean load it then has.
+// loadAfterARequest leaves one broker only the first shard, balances, and returns how many times the mean the busiest has.
 func loadAfterARequest(t *testing.T, g *growing) float64 {
 	ctx, store, busy := context20(t), memory.New(), g.shards[0]
 	for _, s := range g.shards[1:] {
 		if s.Home == busy.Home {
 			s.Home = busy.Home%3 + 1
+		}
+	}
+
+	for i, topic := range g.topics[1:] { // The office creates the first.
+		if _, err := metadata.CreateTopic(ctx, store, metadata.Topic{Name: topic.Name, ID: metadata.TopicID{2, byte(i)}, Shards: topic.Shards}); err != nil {
+			t.Fatal(err)
 		}
 	}
 
@@ -73,16 +79,17 @@ func loadAfterARequest(t *testing.T, g *growing) float64 {
 		t.Error("the report does not say that the loads were known")
 	}
 
-	var own, total int64
+	var peak, total int64
+	led := map[metadata.BrokerID]int64{}
 	for _, topic := range view.Topics() {
 		for p, rate := range g.rates[topic.Name] {
+			home := view.Cluster().Shard(cmp.Or(topic.Wanted[int32(p)], topic.Shards[p])).Home
+			led[home] += rate
 			total += rate
-			if cmp.Or(topic.Wanted[int32(p)], topic.Shards[p]) == busy.ID {
-				own += rate
-			}
+			peak = max(peak, led[home])
 		}
 	}
-	return 3 * float64(own) / float64(total)
+	return 3 * float64(peak) / float64(total)
 }
 
 // All shards take 6 MiB/s since partitions have moved, but only the first has told that.
