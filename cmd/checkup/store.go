@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -30,8 +31,7 @@ func Store(ctx context.Context, s object.Store) []Finding {
 		defer cancel()
 		err = errors.Join(object.SelfCheck(ctx, s)...)
 		if err != nil && ctx.Err() != nil {
-			slow := Found("store", Warning, "%s has taken a small PUT in %v, but the other checks have not ended within %v", s, took.Round(time.Millisecond), storeWithin)
-			return []Finding{slow.Do("`thermocline store check` takes more time for them")}
+			err = fmt.Errorf("it is slow or stalls, so the checks have not ended within %v (a small PUT took %v): %w", storeWithin, took.Round(time.Millisecond), err)
 		}
 	}
 	wrong := Found("store", Problem, "%s: %v", s, err)

@@ -87,19 +87,44 @@ func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 
 // ping gives each seed its time. The library asks them in order, so a silent one would use up that of all.
 func (c *Cluster) ping(ctx context.Context, cl *kgo.Client, each time.Duration) error {
-	for seeds := c.seeds(); ; seeds = seeds[1:] {
+	ask := func() error {
 		bounded, cancel := context.WithTimeout(ctx, each)
-		err := cl.Ping(bounded)
-		timedOut := bounded.Err() != nil && ctx.Err() == nil
-		cancel()
+		defer cancel()
+		return cl.Ping(bounded)
+	}
 
-		if err == nil || !timedOut || len(seeds) == 1 {
+	seeds := c.seeds()
+	if len(seeds) == 1 {
+		return ask()
+	}
+
+	var failure error
+	for _, seed := range seeds {
+		if err := cl.UpdateSeedBrokers(seed); err != nil {
 			return err
 		}
-		if err := cl.UpdateSeedBrokers(seeds[1:]...); err != nil {
-			return err
+
+		err := ask()
+		if err == nil {
+			return cl.UpdateSeedBrokers(seeds...)
+		}
+		if failure == nil || gravity(err) > gravity(failure) {
+			failure = err
 		}
 	}
+	return failure
+}
+
+// gravity ranks the failures of seeds. A broker's refusal tells more than a closed connection, and that more than silence.
+func gravity(err error) int {
+	var op *net.OpError
+	switch {
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.As(err, &op) && op.Op == "dial":
+		return 0
+	case errors.As(err, new(*kerr.Error)):
+		return 2
+	}
+	return 1
 }
 
 func (c *Cluster) usesKerberos() bool {

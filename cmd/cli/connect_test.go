@@ -2,8 +2,12 @@ package cli
 
 import (
 	"net"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 func TestASilentSeedLeavesTheNextItsTime(t *testing.T) {
@@ -34,4 +38,18 @@ func TestASilentSeedLeavesTheNextItsTime(t *testing.T) {
 		t.Fatalf("the second seed was not asked: %v", err)
 	}
 	_ = conn.Close()
+}
+
+func TestARefusalIsNotHiddenByASeedThatIsDown(t *testing.T) {
+	untrusted, down := httptest.NewTLSServer(nil), httptest.NewServer(nil)
+	defer untrusted.Close()
+	down.Close()
+	a, b := untrusted.Listener.Addr().String(), down.Listener.Addr().String()
+
+	for _, seeds := range []string{a + "," + b, b + "," + a} {
+		c := Cluster{Bootstrap: seeds}
+		if _, err := c.Client(t.Context(), kgo.DialTLS()); err == nil || !strings.Contains(err.Error(), "is not trusted") {
+			t.Errorf("%s: expected the certificate as the cause, found %v", seeds, err)
+		}
+	}
 }

@@ -92,23 +92,17 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
 			return err
 		}
-		last, before, loadsKnown := s.report, s.report.Answered, false
+		before, seen := s.report.Answered, outcome{othersMoved: len(plan.Steps) > 0}
 		err := s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
+			seen.add(r, r.Answered != before)
 			if r.Answered == before {
 				return cmp.Or(r.Waits, left(r), "shards are being placed, and their loads measured"), nil
-			}
-			if r.LoadsKnown {
-				last, loadsKnown = r, true
 			}
 			return left(r), nil
 		})
 
-		if err == nil && !loadsKnown {
-			fmt.Fprintln(cmd.ErrOrStderr(), "That holds for the numbers of partitions. Their loads may not have counted: "+
-				"run this again when all brokers are ready, and run 0.4.0 or later.")
-		}
-		if err == nil && loadsKnown {
-			printOutcome(cmd.ErrOrStderr(), last)
+		if err == nil {
+			seen.print(cmd.ErrOrStderr())
 		}
 		return err
 	})

@@ -59,15 +59,6 @@ func printPlan(out io.Writer, r *controller.Report) error {
 	return t.Flush()
 }
 
-// printOutcome says what the loads have made of a plan.
-func printOutcome(out io.Writer, r *controller.Report) {
-	fmt.Fprintf(out, "Partitions and coordinator slots that were moved to another shard: %d.\n", r.Relocated)
-	if r.LeftUneven && len(r.Planned) > 0 {
-		fmt.Fprintln(out, "Partitions were not evened out by number, since the busiest broker would then take more. "+
-			"`cluster status` and `cluster plan` go by number, and still show those moves.")
-	}
-}
-
 func printFlows(t io.Writer, flows []controller.Flow, before metadata.MovePhase) {
 	if len(flows) > 0 {
 		fmt.Fprintln(t, "\nFROM SHARD\tTO SHARD\tPARTITIONS\tSLOTS\tMOVE")

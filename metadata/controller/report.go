@@ -28,10 +28,8 @@ type Report struct {
 	Answered string `json:"answered,omitempty"`
 	// LoadsKnown tells that this controller has answered that request, with the loads of all partitions.
 	LoadsKnown bool `json:"loads_known,omitempty"`
-	// Relocated counts the partitions and slots that were moved for it. It is set with LoadsKnown.
-	Relocated int `json:"relocated,omitempty"`
-	// LeftUneven tells that its moves by number were left out, for the sake of the loads.
-	LeftUneven bool `json:"left_uneven,omitempty"`
+	// Unmoved tells that it has then found no partition to move.
+	Unmoved bool `json:"unmoved,omitempty"`
 	// StaleSeconds is how old all this is, if the metadata store does not answer.
 	StaleSeconds int `json:"stale_seconds,omitempty"`
 	// EtcdChange is how the embedded etcd's members are changing, and EtcdBlocked why they cannot.
@@ -111,7 +109,7 @@ func (c *Controller) Report() Report {
 		Waits: waits, Answered: cl.Balanced.Request, StaleSeconds: int(c.c.View.Health().Stale(c.c.Now()).Seconds()),
 	}
 	if last := c.weighed.Load(); last != nil && last.request == r.Answered {
-		r.LoadsKnown, r.Relocated, r.LeftUneven = true, last.relocated, last.leftUneven
+		r.LoadsKnown, r.Unmoved = true, last.unmoved
 	}
 	etcd := membership.State{Cluster: cl, Drained: w.Drained}
 	if c.c.EtcdMembers != nil {

@@ -175,13 +175,11 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	if byLoad {
 		moves = w.spread(planned, topics, loads)
 	}
-
-	leftUneven := byLoad && !cl.Grown() && loads.getWorse(moves, planned, topics)
-	if leftUneven {
+	if byLoad && !cl.Grown() && loads.getWorse(moves, planned, topics) {
 		moves = loads.swapsAlone(planned, topics)
 	}
 	if loads != nil {
-		c.weighed.Store(&weighedRequest{w.Request, len(moves), leftUneven})
+		c.weighed.Store(&weighedRequest{w.Request, len(moves) == 0})
 	}
 
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}
@@ -236,7 +234,6 @@ type awaitedLoads struct {
 
 // weighedRequest is what has come of a request to balance for which all loads were known.
 type weighedRequest struct {
-	request    string
-	relocated  int
-	leftUneven bool
+	request string
+	unmoved bool
 }

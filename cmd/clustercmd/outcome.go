@@ -1,0 +1,36 @@
+package clustercmd
+
+import (
+	"fmt"
+	"io"
+
+	"thermocline/metadata/controller"
+)
+
+// outcome is what the reports have shown of a request to balance. A new controller knows less than the one that took it.
+type outcome struct {
+	loadsKnown, unmoved, uneven bool
+	// othersMoved tells of moves apart from those that the controller has chosen last, such as a growth's.
+	othersMoved bool
+}
+
+func (o *outcome) add(r *controller.Report, answered bool) {
+	o.othersMoved = o.othersMoved || len(r.Steps)+len(r.Moving) > 0
+	o.uneven = len(r.Planned) > 0
+
+	if answered && r.LoadsKnown {
+		o.loadsKnown, o.unmoved = true, r.Unmoved
+	}
+}
+
+func (o *outcome) print(out io.Writer) {
+	if o.unmoved && !o.othersMoved {
+		fmt.Fprintln(out, "No partition was moved.")
+	}
+	if o.uneven {
+		fmt.Fprintln(out, "Partitions are still uneven by number, as `thermocline cluster plan` shows. They are left so if even numbers would make the loads worse.")
+	}
+	if !o.loadsKnown {
+		fmt.Fprintln(out, "The loads of the partitions may not have counted: run this again when all brokers are ready, and run 0.4.0 or later.")
+	}
+}
