@@ -181,9 +181,9 @@ func (s *Server) begin(ctx context.Context, ec *embed.Config) (*embed.Etcd, erro
 	go func() {
 		var r started
 		defer func() {
-			// What etcd cannot read, it panics about.
+			// What etcd cannot read or write, it panics about.
 			if p := recover(); p != nil {
-				r = started{err: fmt.Errorf("its data are damaged (%v): if the other members are there, remove %s, and a new member takes its place: %w", p, s.c.DataDir, ErrRefused)}
+				r = started{err: fmt.Errorf("its data are damaged, or its volume is full (%v): if there is room and the other members are there, remove %s, and a new member takes its place: %w", p, s.c.DataDir, ErrRefused)}
 			}
 			result <- r
 		}()

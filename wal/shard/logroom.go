@@ -83,6 +83,9 @@ func (r *logRoom) heard(p peerRoom) bool {
 	return p.tick+within >= max(r.at.tick, within)
 }
 
+// toldFull tells a peer whose last report, however old, was of a full volume.
+func (r *logRoom) toldFull(id ReplicaID) bool { return r.peers[uint64(id)].full }
+
 // volumeFull tells a peer that is not to lead: it would take no records. While this
 // volume is full, that is every peer which has not said otherwise.
 func (r *logRoom) volumeFull(id ReplicaID) bool {
