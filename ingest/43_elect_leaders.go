@@ -144,6 +144,9 @@ func (e *election) move(ctx context.Context, id metadata.ShardID, to metadata.Br
 	tick := time.NewTicker(electPoll)
 	defer tick.Stop()
 	for {
+		if row, ok := e.srv.cluster.Shard(id); ok {
+			to = row.Home // A drain may change it meanwhile.
+		}
 		if leader, _, ok := e.srv.cluster.Leader(id); ok && leader == to {
 			return nil
 		}

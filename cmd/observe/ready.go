@@ -184,7 +184,7 @@ func (b *Broker) Remarks() []string {
 		}
 	}
 	if longest := b.Store.Sealing.Blocked(); longest > sayWithout {
-		remark := fmt.Sprintf("broker %d: nothing has been uploaded to the object store for %v: records are kept in the log, until it is full (time to full: %v)",
+		remark := fmt.Sprintf("broker %d: nothing has been uploaded to the object store for %v or longer: records are kept in the log, until it is full (time to full: %v)",
 			b.ID, longest.Round(time.Second), b.Disk.Headroom.Forecast().TimeToFull.Round(time.Second))
 		if why := b.Store.Uploads.Failure(); why != nil {
 			remark += "; the last upload: " + strings.ReplaceAll(why.Error(), "\n", "; ")

@@ -16,8 +16,8 @@ func (loads partitionLoads) swapsAlone(shards []*metadata.Shard, topics []*metad
 	swapBusy(shards, topics, placed, loads)
 
 	swaps := relocations(topics, placed)
-	if loads.getWorse(swaps, shards, topics) {
-		return nil // Swaps go by the links, which also carry what a broker follows.
+	if (1+rateNoise/2)*peakLoad(swaps, shards, topics, loads) > peakLoad(nil, shards, topics, loads) {
+		return nil // They would not relieve the busiest broker.
 	}
 	return swaps
 }

@@ -24,8 +24,6 @@ const (
 const (
 	// blockedFor is how long uploads may fail before it is worth a word.
 	blockedFor = 5 * time.Second
-	// takenOverWithin is ample for another broker to take over uploads that fail.
-	takenOverWithin = time.Minute
 	// fullSoon is too little time to wait for the store.
 	fullSoon = 10 * time.Minute
 	// throttledFrom is the share of the log from which producers are slowed down.
@@ -249,9 +247,7 @@ func (c *Cluster) judgeStore() {
 		return
 	}
 	level, room := Warning, "new records wait in the logs"
-	if !full && c.othersUpload() {
-		room += " until another broker uploads them"
-	} else if left := *c.TimeToFull; left < (30 * 24 * time.Hour).Seconds() {
+	if left := *c.TimeToFull; left < (30 * 24 * time.Hour).Seconds() {
 		if room += ", which are full in " + Span(left); left < fullSoon.Seconds() {
 			level = Critical
 		}
@@ -260,6 +256,9 @@ func (c *Cluster) judgeStore() {
 		c.find(level, "store", bucketFull+room, "Raise the quota, or delete topics or lower their retention: segments that hold only removed records "+
 			"are then deleted; those shared with other topics need some room to be rewritten.")
 		return
+	}
+	if slices.ContainsFunc(c.Brokers, func(b Broker) bool { return b.Log != nil && !slices.Contains(c.Store.FailsFor, b.ID) }) {
+		room += ", unless another broker takes the uploads over"
 	}
 	c.find(level, "store", fmt.Sprintf("the object store is failing for %s: %s", named("broker", c.Store.FailsFor), room),
 		"Bring it back, or the service that gives its keys or its address: `thermocline store check --config FILE` on such a broker's machine says what is wrong."+c.storeCause())

@@ -82,11 +82,3 @@ func (c *Cluster) judgeLogRoom(b *Broker) {
 		c.find(Warning, "store", what, remedy)
 	}
 }
-
-// othersUpload tells that each shard has a replica in sync for which the store works. That one takes the uploads over.
-func (c *Cluster) othersUpload() bool {
-	able := c.shardsWith(func(s *Shard, r Replica) bool {
-		return r.Follows && s.Blocked < takenOverWithin.Seconds() && !slices.Contains(c.Store.FailsFor, r.Broker)
-	})
-	return len(able) == len(c.Shards)
-}

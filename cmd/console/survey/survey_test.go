@@ -70,7 +70,7 @@ func TestTheWorstThingIsNamed(t *testing.T) {
 		{Warning, "80 % full", func(w *world) { w.told[3].Log.Used = 80 }},
 		{Critical, "slowed down or refused", func(w *world) { w.told[3].Log.Used = 100 }},
 		{Critical, "Writes are refused", func(w *world) { w.told[3].Remarks, w.led.Replicas[1].Follows = []string{VolumeFull}, false }},
-		{Warning, "until another broker uploads", func(w *world) { w.told[3].Traffic.StoreFailing, w.told[3].Log.TimeToFull = true, 300 }},
+		{Critical, "full in 5 min, unless another broker", func(w *world) { w.told[3].Traffic.StoreFailing, w.told[3].Log.TimeToFull = true, 300 }},
 		{Warning, "full in 3 h", func(w *world) { w.led.Blocked = 60 }},
 		{Critical, "full in 5 min", func(w *world) { w.led.Blocked, w.told[2].Log.TimeToFull = 60, 300; delete(w.told, 3) }},
 		{Critical, "Act only if this persists. Bring back broker 1", func(w *world) { w.silent[1] = refused }},

@@ -118,7 +118,7 @@ func (s *Store) retry(ctx context.Context, op, key string, fn func(ctx context.C
 			return err
 		}
 		if werr := s.backOff(ctx, n); werr != nil {
-			return object.NewError(op, key, object.ErrUnavailable, errors.Join(werr, err))
+			return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("%w: %w", werr, err))
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (s *Store) GetRange(ctx context.Context, key string, offset int64, p []byte
 			return r.got, err
 		}
 		if werr := s.backOff(ctx, fails-1); werr != nil {
-			return r.got, object.NewError("get", key, object.ErrUnavailable, errors.Join(werr, err))
+			return r.got, object.NewError("get", key, object.ErrUnavailable, fmt.Errorf("%w: %w", werr, err))
 		}
 	}
 }
