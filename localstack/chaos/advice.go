@@ -33,7 +33,7 @@ var remedies = []remedy{
 	{`copy the objects that it lacks|Put them back from .*the former store`, (*operator).restoreObjects},
 	{`Start it again|Bring back brokers? \d`, (*operator).startNamed},
 	{`Check whether it runs|Bring it back|Bring back either|bring (either|both) back|repair the connection`, (*operator).mendCause},
-	{`Check the device|Check the MTU|Check the firewalls|Make room in|free \S+ there|check the store`, (*operator).mendCause},
+	{`Check the device|Check the MTU|Check the firewalls|Check the links|Make room in|free \S+ there|check the store`, (*operator).mendCause},
 
 	{`An election takes seconds|catches up by itself|get their replicas by themselves|Stop no other broker`, nil},
 	{`Balancing moves replicas|becomes a member by itself|uploaded again by itself|logs say why`, nil},
