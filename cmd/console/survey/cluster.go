@@ -13,6 +13,7 @@ import (
 	"thermocline/metadata/membership"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 )
 
 // Cluster is how everything is.
@@ -234,8 +235,9 @@ type vitals struct {
 }
 
 var askVitals = newQuestion("vitals", slow, func(s *Station, _ context.Context, _ struct{}) vitals {
+	report := s.o.Report() // The probe may take seconds, and all brokers should report the same moment.
 	probed := s.probed.get(probeEvery, s.probeStore)
-	v := vitals{s.o.Report(), s.pulse.traffic(), s.lastScrubs(), probed}
+	v := vitals{report, s.pulse.traffic(), s.lastScrubs(), probed}
 	v.Traffic.StoreFailing = v.Traffic.StoreFailing || probed.Failure != ""
 	return v
 })
@@ -243,9 +245,23 @@ var askVitals = newQuestion("vitals", slow, func(s *Station, _ context.Context, 
 // Cluster asks all brokers how they are. The answer is shared, and a second old at most.
 func (s *Station) Cluster() *Cluster { return s.cluster.get(recentFor, s.survey) }
 
+// handoverTakes is ample for a leader that hands a shard over. Nobody reports to lead it meanwhile.
+const handoverTakes = 500 * time.Millisecond
+
+// gather asks all brokers. It asks once more if a shard may only be changing its leader.
+func gather(s *Station) *Cluster {
+	for again := true; ; again = false {
+		told, silent := askVitals.askAll(s.ctx, s, struct{}{})
+		c := assemble(s.o.View.Cluster(), s.o.View.Cuts(), told, silent)
+
+		if !again || c.Restore.Untold == 0 || len(silent) > 0 || !sleep.For(s.ctx, handoverTakes) {
+			return c
+		}
+	}
+}
+
 func (s *Station) survey() *Cluster {
-	told, silent := askVitals.askAll(s.ctx, s, struct{}{})
-	c := assemble(s.o.View.Cluster(), s.o.View.Cuts(), told, silent)
+	c := gather(s)
 	for _, f := range controller.Moving(s.o.View.Cluster(), s.o.View.Topics()) {
 		c.Transfers = append(c.Transfers, Transfer{f.From, f.To, f.Partitions, f.Slots, f.Phase})
 	}

@@ -295,7 +295,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 	behind := c.shardsWith(func(s *Shard, r Replica) bool {
 		return r.Broker == b.ID && !r.Follows && s.Term > 0 && !s.moveExcuses(b.ID)
 	})
-	if len(behind) > 0 {
+	if len(behind) > 0 && !b.hasFullVolume() { // which has its remark, and may lack nothing
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.rejoinAdvice()+c.linkCauses(b.ID))
 	}
 	if b.Flow.AckP99 > slowAcks.Seconds() {

@@ -12,12 +12,16 @@ import (
 // VolumeFull is part of a broker's remark on a full volume. Older releases have the same words.
 const VolumeFull = "is full: this broker accepts no records"
 
+func (b *Broker) hasFullVolume() bool {
+	return slices.ContainsFunc(b.Remarks, func(remark string) bool { return strings.Contains(remark, VolumeFull) })
+}
+
 // judgeVolumes finds the shards that take no records for a full volume: it is the leader's,
 // or no majority of the replicas keeps up without it.
 func judgeVolumes(c *Cluster) {
 	var full []metadata.BrokerID
 	for _, b := range c.Brokers {
-		if slices.ContainsFunc(b.Remarks, func(remark string) bool { return strings.Contains(remark, VolumeFull) }) {
+		if b.hasFullVolume() {
 			full = append(full, b.ID)
 		}
 	}
