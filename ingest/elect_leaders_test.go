@@ -1,0 +1,59 @@
+package ingest
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata"
+)
+
+// beginElection begins a preferred election for the only partition of topic "t".
+// Broker 2 leads its shard, whose home is broker 1.
+func beginElection(t *testing.T) (*election, *fakeCluster) {
+	t.Helper()
+	cluster := newFakeCluster(1, "a", "b", "c")
+	server := startServer(t, cluster, func(c *Config) { c.ShardReplicas = 3 })
+	create(t, server, "t", 1, nil)
+	cluster.TransferLeader(1, 2)
+
+	handler := &topicHandler{partitions: &partitions{cluster: cluster}, changes: cluster}
+	e := &election{srv: handler, kind: electPreferred, moved: map[metadata.ShardID]error{}}
+	e.judge([]kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0}}})
+	return e, cluster
+}
+
+// The election was needed when the request came, so the response must not say ELECTION_NOT_NEEDED.
+func TestAnElectionSucceedsIfTheBalancerIsFaster(t *testing.T) {
+	e, cluster := beginElection(t)
+	cluster.TransferLeader(1, 1)
+
+	if err := e.elect(t.Context(), "t", 0); err != nil {
+		t.Errorf("expected success, found %v", err)
+	}
+}
+
+// drainingCluster reacts to any transfer by making broker 3 the shard's home and leader, as a drain might.
+type drainingCluster struct{ *fakeCluster }
+
+func (c drainingCluster) TransferLeader(id metadata.ShardID, _ metadata.BrokerID) {
+	c.Shards[id-1].Home = 3
+	c.fakeCluster.TransferLeader(id, 3)
+}
+
+func TestAnElectionAcceptsANewPreferredLeader(t *testing.T) {
+	e, cluster := beginElection(t)
+	e.srv.changes = drainingCluster{cluster}
+
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+
+		if err := e.elect(ctx, "t", 0); err != nil {
+			t.Errorf("expected success once the new home leads, found %v", err)
+		}
+	})
+}

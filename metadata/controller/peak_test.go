@@ -1,0 +1,101 @@
+package controller
+
+import (
+	"maps"
+	"slices"
+	"testing"
+
+	"thermocline/metadata"
+	"thermocline/metadata/memory"
+)
+
+// brokersWithRates makes one broker with one shard for each list, numbered from 1. The list
+// has the rates of that shard's partitions. All belong to one topic, and are numbered from 0.
+func brokersWithRates(rates ...[]int64) ([]*metadata.Shard, []*metadata.Topic, partitionLoads) {
+	var shards []*metadata.Shard
+	topic, loads := &metadata.Topic{Name: "t"}, partitionLoads{}
+
+	for i, ofShard := range rates {
+		id, home := metadata.ShardID(i+1), metadata.BrokerID(i+1)
+		shards = append(shards, &metadata.Shard{ID: id, Home: home, Replicas: []metadata.Replica{{ID: metadata.ReplicaID(home), Broker: home}}})
+
+		busy := map[int32]int64{}
+		for _, rate := range ofShard {
+			busy[int32(len(topic.Shards))] = rate
+			topic.Shards = append(topic.Shards, id)
+		}
+		loads[id] = &metadata.PartitionLoads{Busy: map[string]map[int32]int64{topic.Name: busy}}
+	}
+	return shards, []*metadata.Topic{topic}, loads
+}
+
+// Partition 0 moves from the first broker to the second. The mean load is 100.
+func TestAMoveIsWorseOnlyIfItClearlyRaisesThePeak(t *testing.T) {
+	for name, c := range map[string]struct {
+		first, second []int64
+		want          bool
+	}{
+		"from 100 to 130":               {[]int64{30, 70}, []int64{100}, true},
+		"from 100 to 110 is still even": {[]int64{10, 90}, []int64{100}, false},
+		"from 150 to 152 is only noise": {[]int64{2, 48}, []int64{150}, false},
+	} {
+		shards, topics, loads := brokersWithRates(c.first, c.second)
+		moves := []Relocation{{Topic: topics[0], Partition: 0, To: 2}}
+
+		if worse := loads.getWorse(moves, shards, topics); worse != c.want {
+			t.Errorf("%s: expected %v, found %v", name, c.want, worse)
+		}
+	}
+}
+
+func TestQuietPartitionsCountForThePeakLoad(t *testing.T) {
+	shards, topics, loads := brokersWithRates([]int64{100}, []int64{50, 50})
+	loads[2] = &metadata.PartitionLoads{Rest: 100} // A leader reports only the sum of its quiet partitions.
+
+	if peak := peakLoad(nil, shards, topics, loads); peak != 1 {
+		t.Errorf("expected equal loads, found a peak of %.2f times the mean", peak)
+	}
+}
+
+// A swap would even out the second broker and the third, but each move pauses producers.
+func TestSwapsMustRelieveTheBusiestBroker(t *testing.T) {
+	for name, c := range map[string]struct {
+		first     []int64
+		wantMoves int
+	}{
+		"the second broker is the busiest":      {[]int64{50}, 2},
+		"the first is, with a single partition": {[]int64{110}, 0},
+	} {
+		shards, topics, loads := brokersWithRates(c.first, []int64{50, 50}, []int64{1, 1})
+
+		if moves := loads.swapsAlone(shards, topics); len(moves) != c.wantMoves {
+			t.Errorf("%s: expected %d moves, found %+v", name, c.wantMoves, moves)
+		}
+	}
+}
+
+// Even numbers give broker 1 a second partition beside its busy one. Broker 7 is new, and must not stay empty for that.
+func TestANewBrokerGetsPartitionsEvenIfThePeakRises(t *testing.T) {
+	const newShard = 7
+	three := []int64{10, 10, 10}
+	shards, topics, loads := brokersWithRates([]int64{50}, three, three, three, three, three, nil)
+
+	ctx, store := context20(t), memory.New()
+	office := grownOffice(ctx, t, store, &growing{shards: shards, topics: topics})
+	view := office.c.View
+
+	for id, load := range loads {
+		load.GrownFrom = newShard - 1
+		if err := metadata.WriteLoad(ctx, store, id, metadata.Load{Partitions: load}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	waitFor(ctx, t, view, "the loads", func(c *metadata.Cluster) bool { return toldLoads(c, view.Topics()) != nil })
+
+	if err := office.spread(ctx, view.Cluster(), &Wishes{}, shards); err != nil {
+		t.Fatal(err)
+	}
+	if wanted := view.Topics()[0].Wanted; !slices.Contains(slices.Collect(maps.Values(wanted)), newShard) {
+		t.Errorf("expected a move to shard %d, found %v", newShard, wanted)
+	}
+}
