@@ -140,16 +140,19 @@ func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 
 // move asks for the hand-over and waits until it has happened.
 func (e *election) move(ctx context.Context, id metadata.ShardID, to metadata.BrokerID) error {
-	e.srv.changes.TransferLeader(id, to)
 	tick := time.NewTicker(electPoll)
 	defer tick.Stop()
-	for {
+	for first := true; ; first = false {
 		if row, ok := e.srv.cluster.Shard(id); ok {
 			to = row.Home // A drain may change it meanwhile.
 		}
 		if leader, _, ok := e.srv.cluster.Leader(id); ok && leader == to {
 			return nil
 		}
+		if first {
+			e.srv.changes.TransferLeader(id, to)
+		}
+
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -57,3 +57,17 @@ func TestAnElectionAcceptsANewPreferredLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestAnElectionHandsNothingToAFormerHome(t *testing.T) {
+	e, cluster := beginElection(t)
+	cluster.Shards[0].Home = 3
+	cluster.TransferLeader(1, 3)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // There is nothing to wait for.
+
+	err := e.elect(ctx, "t", 0)
+	if leader, _, _ := cluster.Leader(1); leader != 3 || err != nil {
+		t.Errorf("expected broker 3 to go on leading, found %d and %v", leader, err)
+	}
+}
