@@ -33,3 +33,15 @@ func TestALearnerGetsNoVoteWhileItsVolumeIsFull(t *testing.T) {
 	learner.core.SetLoad(Load{})
 	c.approach(c.order...)
 }
+
+func TestRoomIsBelievedFromTheSecondReportOn(t *testing.T) {
+	room := logRoom{at: &standing{}}
+
+	for reports := range 4 {
+		if found := room.toldRoom(2); found != (reports >= 2) {
+			t.Errorf("after %d reports: found room: %v", reports, found)
+		}
+		room.at.tick++
+		room.told(2, 0)
+	}
+}
