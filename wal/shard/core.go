@@ -190,9 +190,7 @@ func (c *Core) Tick() {
 	if c.outbound.transfer.asked && c.rn.library().BasicStatus().LeadTransferee == 0 {
 		c.outbound.transfer = transfer{}
 	}
-	if c.room.toldRoom(c.members.candidate) {
-		c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
-	}
+	c.members.pause(c.rn, tick, c.st.last(), c.o.ElectionTicks)
 	if c.pace.tick(c.rn, c.members.voters(), &c.inSync, c.clock.late) {
 		c.published.again = true
 	}
@@ -274,7 +272,7 @@ func (c *Core) advance() {
 			continue
 		}
 		promotion := c.members.promotion(c.rn, &c.at, &c.inSync)
-		if promotion == nil || !c.room.toldRoom(c.members.candidate) || c.outbound.transfer.asked || c.proposals.refusal() != nil {
+		if promotion == nil || c.outbound.transfer.asked || c.proposals.refusal() != nil {
 			break
 		}
 		c.o.Stats.Promotions.Add(1)

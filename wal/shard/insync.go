@@ -230,7 +230,7 @@ func (s *inSync) leaves(id ReplicaID) bool {
 // broker has signed off, or its volume is full.
 func (s *inSync) aboutToGo(id ReplicaID) bool {
 	absent := s.o.InSync.Absent
-	return s.members.dismisses(id, s.at.tick) || absent != nil && absent(id) || s.room.toldFull(id)
+	return s.members.dismisses(id, s.at.tick) || absent != nil && absent(id) || s.room.peers[uint64(id)].full
 }
 
 // due returns the record that is to be written now, or nil.

@@ -41,17 +41,13 @@ type peerRoom struct {
 	used uint16
 	full bool   // the volume
 	tick uint64 // when it was told
-	// repeated tells that a report has come in an earlier tick too.
-	repeated bool
 }
 
 func (r *logRoom) told(from uint64, used uint16) {
 	if r.peers == nil {
 		r.peers = map[uint64]peerRoom{}
 	}
-	last, known := r.peers[from]
-	repeated := last.repeated || known && last.tick < r.at.tick
-	r.peers[from] = peerRoom{used &^ volumeFullBit, used&volumeFullBit != 0, r.at.tick, repeated}
+	r.peers[from] = peerRoom{used &^ volumeFullBit, used&volumeFullBit != 0, r.at.tick}
 }
 
 // worst is the fullest log among this replica's and those heard of within a second:
@@ -85,16 +81,6 @@ func (r *logRoom) tooManyFull(learners []uint64) bool {
 func (r *logRoom) heard(p peerRoom) bool {
 	within := uint64(r.o.HeartbeatTicks * roomHeardTicksFactor)
 	return p.tick+within >= max(r.at.tick, within)
-}
-
-// toldFull tells a peer whose last report, however old, was of a full volume.
-func (r *logRoom) toldFull(id ReplicaID) bool { return r.peers[uint64(id)].full }
-
-// toldRoom tells a peer whose last report was of a volume with room.
-// Its first does not count: a new replica may send that, and catch up, before it has measured.
-func (r *logRoom) toldRoom(id ReplicaID) bool {
-	p := r.peers[uint64(id)]
-	return p.repeated && !p.full
 }
 
 // volumeFull tells a peer that is not to lead: it would take no records. While this

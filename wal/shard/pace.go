@@ -120,7 +120,7 @@ func (p *pace) tick(rn *node, voters []ReplicaID, set *inSync, late int) (change
 		p.voters[id].measure(pr.Match, p.at.commit, p.at.tick)
 
 		member := slices.Contains(p.keeping, id) || set.Recorded && slices.Contains(set.Members, id)
-		full := !set.kept() && set.room.toldFull(id) // A set drops such a follower itself, while it can spare it.
+		full := !set.kept() && set.room.peers[uint64(id)].full // A set drops such a follower itself, while it can spare it.
 		if uint64(id) != p.at.lead && !full && p.keepsUp(id, member, late) {
 			keeping = append(keeping, id)
 		}

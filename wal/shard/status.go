@@ -66,7 +66,7 @@ func (c *Core) Status() Status {
 	for id, p := range st.Progress {
 		peer := PeerStatus{Replica: ReplicaID(id), Match: p.Match, State: p.State.String(), Active: p.RecentActive, Learner: p.IsLearner}
 		peer.KeepsUp = c.pace.inSync(peer.Replica, &c.inSync) && (!c.inSync.kept() || slices.Contains(s.InSync.Members, peer.Replica))
-		peer.KeepsUp = peer.KeepsUp && !c.room.toldFull(peer.Replica) // A set may need it, but no stop may count on it.
+		peer.KeepsUp = peer.KeepsUp && !c.room.peers[id].full // A set may need it, but no stop may count on it.
 		s.Peers = append(s.Peers, peer)
 	}
 	if c.at.leads() {
