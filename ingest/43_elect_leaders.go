@@ -123,19 +123,33 @@ func (e *election) elect(ctx context.Context, topic string, p int32) error {
 // shard brings one shard's leadership home.
 func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 	at := e.before.Of(id)
+	unheard := e.hearsNoLeader(id)
 	switch {
-	case e.kind == electUnclean && at.Leader >= 0:
+	case e.kind == electUnclean && at.Leader >= 0 && !unheard:
 		return refuse(kerr.ElectionNotNeeded, "the partition has a leader")
 	case e.kind == electUnclean:
 		return refuse(kerr.EligibleLeadersNotAvailable, "the partition's replicas elect among themselves once a majority of them is there")
 	case len(at.Replicas) == 0:
 		return refuse(kerr.PreferredLeaderNotAvailable, "the partition is not placed yet")
+	case at.Leader == at.Replicas[0] && unheard:
+		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, has led last, but this broker does not hear it", at.Leader))
 	case at.Leader == at.Replicas[0]:
 		return refuse(kerr.ElectionNotNeeded, "the preferred replica leads already")
 	case !slices.Contains(at.InSync, at.Replicas[0]):
 		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is down or not in sync", at.Replicas[0]))
 	}
 	return e.move(ctx, id, metadata.BrokerID(at.Replicas[0]))
+}
+
+// hearsNoLeader asks the replica here, if there is one. Without etcd, the placement still names a leader that has died.
+func (e *election) hearsNoLeader(id metadata.ShardID) bool {
+	own, ok := e.srv.Replicas.Replica(id)
+	if !ok {
+		return false
+	}
+
+	l := own.Leadership()
+	return !l.Ready && l.Leader == 0
 }
 
 // move asks for the hand-over and waits until it has happened.

@@ -6,9 +6,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/backend"
 	"thermocline/metadata"
+	"thermocline/wal/shard"
 )
 
 // beginElection begins a preferred election for the only partition of topic "t".
@@ -21,6 +24,7 @@ func beginElection(t *testing.T) (*election, *fakeCluster) {
 	cluster.TransferLeader(1, 2)
 
 	handler := &topicHandler{partitions: &partitions{cluster: cluster}, changes: cluster}
+	handler.Partitions = &backend.Partitions{Replicas: cluster.Cluster}
 	e := &election{srv: handler, kind: electPreferred, moved: map[metadata.ShardID]error{}}
 	e.judge([]kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0}}})
 	return e, cluster
@@ -69,5 +73,19 @@ func TestAnElectionHandsNothingToAFormerHome(t *testing.T) {
 	err := e.elect(ctx, "t", 0)
 	if leader, _, _ := cluster.Leader(1); leader != 3 || err != nil {
 		t.Errorf("expected broker 3 to go on leading, found %d and %v", leader, err)
+	}
+}
+
+func TestALeaderThatIsNotHeardIsNotCalledElected(t *testing.T) {
+	for kind, want := range map[int8]*kerr.Error{electPreferred: kerr.PreferredLeaderNotAvailable, electUnclean: kerr.EligibleLeadersNotAvailable} {
+		e, cluster := beginElection(t)
+		cluster.TransferLeader(1, 1)
+		cluster.Replicas[1].Lead = shard.Leadership{}
+		e.kind = kind
+		e.judge(nil)
+
+		if err := e.elect(t.Context(), "t", 0); code(err) != want.Code {
+			t.Errorf("type %d: expected %v, found %v", kind, want, err)
+		}
 	}
 }
