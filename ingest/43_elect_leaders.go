@@ -123,6 +123,7 @@ func (e *election) elect(ctx context.Context, topic string, p int32) error {
 // shard brings one shard's leadership home.
 func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 	at := e.before.Of(id)
+	now := backend.NewPlacement(e.srv.cluster).Of(id)
 	unheard := e.hearsNoLeader(id)
 	switch {
 	case e.kind == electUnclean && at.Leader >= 0 && !unheard:
@@ -135,7 +136,7 @@ func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, has led last, but this broker does not hear it", at.Leader))
 	case at.Leader == at.Replicas[0]:
 		return refuse(kerr.ElectionNotNeeded, "the preferred replica leads already")
-	case !slices.Contains(at.InSync, at.Replicas[0]):
+	case !slices.Contains(now.InSync, at.Replicas[0]):
 		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is down or not in sync", at.Replicas[0]))
 	}
 	return e.move(ctx, id, metadata.BrokerID(at.Replicas[0]))

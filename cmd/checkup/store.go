@@ -30,7 +30,7 @@ func Store(ctx context.Context, s object.Store) []Finding {
 		ctx, cancel := context.WithTimeout(ctx, storeWithin)
 		defer cancel()
 		err = errors.Join(object.SelfCheck(ctx, s)...)
-		if err != nil && ctx.Err() != nil {
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			err = fmt.Errorf("it is slow or stalls, so the checks have not ended within %v (a small PUT took %v): %w", storeWithin, took.Round(time.Millisecond), err)
 		}
 	}

@@ -228,7 +228,7 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, knockWithin+lookupTime(ctx, plan))
+	ctx, cancel := context.WithTimeout(ctx, knockTime(ctx, plan))
 	defer cancel()
 
 	if p.knock(ctx, plan) != nil {

@@ -161,7 +161,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return report.incomplete("would be restored", "put them back first")
 	}
 	if !done {
-		knocking, cancel := context.WithTimeout(ctx, knockWithin+lookupTime(ctx, plan))
+		knocking, cancel := context.WithTimeout(ctx, knockTime(ctx, plan))
 		defer cancel()
 		if err := r.knock(knocking, plan); err != nil {
 			return err

@@ -37,8 +37,8 @@ func (r *restoring) knock(ctx context.Context, plan *restore.Plan) error {
 	return errors.Join(running...)
 }
 
-// lookupTime measures how long the brokers' names take, so that a slow name server does not pass for a dead broker.
-func lookupTime(ctx context.Context, plan *restore.Plan) time.Duration {
+// knockTime adds to knockWithin what the brokers' names take, so that a slow name server does not pass for a dead broker.
+func knockTime(ctx context.Context, plan *restore.Plan) time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, lookupWithin)
 	defer cancel()
 
@@ -49,7 +49,8 @@ func lookupTime(ctx context.Context, plan *restore.Plan) time.Duration {
 	}
 	wg.Wait()
 
-	return time.Since(began)
+	const dials = 3 // in plaintext, with TLS, and with the login
+	return knockWithin + dials*time.Since(began)
 }
 
 // knockAt is knock for one broker.
@@ -119,7 +120,7 @@ func (l *listener) identify(ctx context.Context, addr string, login []kgo.Opt) {
 
 // ask requests the cluster's id in one way. A failure only means that this way tells nothing.
 func (l *listener) ask(ctx context.Context, addr string, way ...kgo.Opt) {
-	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.RequestRetries(0), kgo.WithHooks(l)}
+	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.DialTimeout(lookupWithin + knockWithin), kgo.RequestRetries(0), kgo.WithHooks(l)}
 	client, err := kgo.NewClient(append(opts, way...)...)
 	if err != nil {
 		return

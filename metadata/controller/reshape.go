@@ -179,7 +179,7 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 		moves = loads.swapsAlone(planned, topics)
 	}
 	if loads != nil {
-		c.weighed.Store(&weighedRequest{w.Request, len(moves) == 0})
+		c.weighed.Store(&weighedRequest{w.Request, len(moves) == 0 && !partitionsMove(topics)})
 	}
 
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}

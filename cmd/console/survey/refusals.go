@@ -1,7 +1,6 @@
 package survey
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -52,7 +51,11 @@ func judgeVolumes(c *Cluster) {
 func judgeMinInsync(c *Cluster) {
 	var short []metadata.ShardID
 	for _, s := range c.Shards {
-		copies := cmp.Or(s.Copies, s.othersInSync(metadata.NoBroker))
+		copies := s.Copies
+		if following := s.othersInSync(metadata.NoBroker); copies == 0 && following > 0 { // an older leader
+			copies = max(following, len(s.Replicas)/2+1)
+		}
+
 		if copies > 0 && copies < s.highestMinInsync {
 			short = append(short, s.ID)
 		}

@@ -121,8 +121,8 @@ func TestAnUnmetMinimumIsCritical(t *testing.T) {
 		"after a recovery":          {1, 3, 2, 1},
 		"more than all":             {3, 3, 7, 0},
 		"its leader wants a quorum": {2, 2, 3, 0},
-		"an older leader meets it":  {0, 0, 1, 0},
-		"an older leader does not":  {0, 0, 2, 1},
+		"an older leader meets it":  {0, 0, 2, 0},
+		"an older leader does not":  {0, 0, 3, 1},
 	} {
 		c := Cluster{Shards: []Shard{{ID: 7, Copies: x.copies, MostCopies: x.most}}}
 		withTwoMoreReplicas(x.minInsync)(&c)
