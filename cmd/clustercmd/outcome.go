@@ -25,12 +25,12 @@ func (o *outcome) add(r *controller.Report, answered bool) {
 
 func (o *outcome) print(out io.Writer) {
 	if o.unmoved && !o.othersMoved {
-		fmt.Fprintln(out, "No partition was moved.")
+		_, _ = fmt.Fprintln(out, "No partition was moved.")
 	}
 	if o.uneven {
-		fmt.Fprintln(out, "Partitions are still uneven by number, as `thermocline cluster plan` shows. They are left so if even numbers would make the loads worse.")
+		_, _ = fmt.Fprintln(out, "Partitions are still uneven by number, as `thermocline cluster plan` shows. They are left so if even numbers would make the loads worse.")
 	}
 	if !o.loadsKnown {
-		fmt.Fprintln(out, "The loads of the partitions may not have counted: run this again when all brokers are ready, and run 0.4.0 or later.")
+		_, _ = fmt.Fprintln(out, "The loads of the partitions may not have counted: run this again when all brokers are ready, and run 0.4.0 or later.")
 	}
 }
