@@ -12,7 +12,8 @@ const (
 	// rateTicks is the time over which a link's rate is averaged.
 	rateTicks = 8
 	// A slow link may hold clients up for holdTicks at once, and then for holdRatio ticks for each in which it does not.
-	holdTicks, holdRatio = 8, 2
+	// Two seconds outlast the times in which TCP favours one of two connections that share a link.
+	holdTicks, holdRatio = 40, 2
 )
 
 // backlogs keep a leader from taking more from its clients than its links carry. Entries wait in the

@@ -61,9 +61,23 @@ func TestWhatWaitsForALinkIsBoundedInTime(t *testing.T) {
 			t.Errorf("%s: expected %d bytes in a tick, found %d", name, x.least, taken)
 		}
 		for _, i := range x.inStep {
-			if most := holdTicks * x.rates[i]; waited[i] > most {
+			if most := 8 * x.rates[i]; waited[i] > most {
 				t.Errorf("%s: expected at most %d bytes to wait for link %d, found %d", name, most, i, waited[i])
 			}
+		}
+	}
+}
+
+// What the other link took meanwhile would wait for this one, and every acknowledgement behind it.
+func TestALinkThatLagsForASecondKeepsThePace(t *testing.T) {
+	b := backlogs{pace: &pace{keeping: []ReplicaID{1, 2}}, set: &inSync{}}
+	b.set.promised = []ReplicaID{}
+	b.of(1).sent = PayloadMaxBytes
+
+	for tick := range silentTicks {
+		b.tick()
+		if room := b.room(); room > 0 {
+			t.Fatalf("after %d ticks: expected no room, found %d bytes", tick+1, room)
 		}
 	}
 }
