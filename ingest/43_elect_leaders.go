@@ -146,7 +146,8 @@ func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 func (e *election) hearsNoLeader(id metadata.ShardID) bool {
 	own, ok := e.srv.Replicas.Replica(id)
 	if !ok {
-		return false
+		view, tells := e.srv.cluster.(interface{ Outdated() bool })
+		return tells && view.Outdated()
 	}
 
 	l := own.Leadership()

@@ -89,3 +89,19 @@ func TestALeaderThatIsNotHeardIsNotCalledElected(t *testing.T) {
 		}
 	}
 }
+
+type outdatedCluster struct{ *fakeCluster }
+
+func (outdatedCluster) Outdated() bool { return true }
+
+func TestABrokerWithoutAReplicaTrustsNoOutdatedHint(t *testing.T) {
+	e, cluster := beginElection(t)
+	const elsewhere = 9
+
+	current := e.hearsNoLeader(elsewhere)
+	e.srv.cluster = outdatedCluster{cluster}
+
+	if outdated := e.hearsNoLeader(elsewhere); current || !outdated {
+		t.Errorf("expected doubt only without etcd, found %v with it and %v without", current, outdated)
+	}
+}

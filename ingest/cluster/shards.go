@@ -51,6 +51,9 @@ func (s *Shards) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) {
 	return hint.Broker, hint.Term, hinted
 }
 
+// Outdated tells that the metadata store does not respond, so its hints may name leaders that have died.
+func (s *Shards) Outdated() bool { return !s.View.Health().Healthy }
+
 // EpochMayFall is metadata.Cluster.EpochMayFall.
 func (s *Shards) EpochMayFall(t *metadata.Topic, partition int32) bool {
 	return s.View.Cluster().EpochMayFall(t, partition)
