@@ -15,7 +15,10 @@ type outcome struct {
 }
 
 func (o *outcome) add(r *controller.Report, answered bool) {
-	o.othersMoved = o.othersMoved || len(r.Steps)+len(r.Moving) > 0
+	o.othersMoved = o.othersMoved || len(r.Steps) > 0
+	for _, f := range r.Moving {
+		o.othersMoved = o.othersMoved || f.Partitions+f.Slots > 0 // A move that is done stays listed for a while.
+	}
 	o.uneven = len(r.Planned) > 0
 
 	if answered && r.LoadsKnown {

@@ -88,6 +88,7 @@ func (b *Broker) ledShard(st *ShardStatus) survey.Shard {
 	}
 	if r, ok := b.Replicas.Get(s.ID); ok {
 		s.Stalled = r.InSync().Stalled
+		s.VolumesFull = r.VolumesFull()
 		s.Copies, s.MostCopies = r.Copies(), b.Clients.Server.MostCopies()
 	}
 	if st.Replacing != nil {

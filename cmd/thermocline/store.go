@@ -87,7 +87,7 @@ do not change it: 'thermocline doctor' fails on those that endanger records.`,
 	}
 	o.AddFlag(cmd)
 	cmd.Flags().StringVar(&file, "config", "", "a broker's configuration file (YAML), instead of URL")
-	cmd.Flags().DurationVar(&within, "within", 2*time.Minute, "stop after this time, whatever is left to try")
+	cmd.Flags().DurationVar(&within, "within", 2*time.Minute, "stop after this time, whatever is left to try; cleaning up may take longer")
 	cmd.Flags().DurationVar(&each, "each", 4*time.Second, "how long one measurement takes at most")
 	return cmd
 }

@@ -119,6 +119,8 @@ type Shard struct {
 	Copies int `json:"copies,omitempty"`
 	// MostCopies is how many it waits for while all is well, by its leader's settings. No topic can demand more.
 	MostCopies int `json:"most_copies,omitempty"`
+	// VolumesFull tells that its leader refuses records for lack of room. One before 0.4.0 does not tell it.
+	VolumesFull bool `json:"volumes_full,omitempty"`
 	// Stalled: nothing is acknowledged, since a replica is missing and the store cannot be told.
 	Stalled bool  `json:"stalled"`
 	Move    *Move `json:"move,omitempty"`

@@ -15,8 +15,8 @@ func (b *Broker) hasFullVolume() bool {
 	return slices.ContainsFunc(b.Remarks, func(remark string) bool { return strings.Contains(remark, VolumeFull) })
 }
 
-// judgeVolumes finds the shards that take no records for a full volume: it is the leader's,
-// or no majority of the replicas keeps up without it.
+// judgeVolumes finds the shards that refuse records. An older leader does not tell, so its rule
+// is applied here: its own volume is full, or those of half of the replicas that it hears.
 func judgeVolumes(c *Cluster) {
 	var full []metadata.BrokerID
 	for _, b := range c.Brokers {
@@ -30,19 +30,16 @@ func judgeVolumes(c *Cluster) {
 
 	var refusing []metadata.ShardID
 	for _, s := range c.Shards {
-		isFull := func(r Replica) bool { return slices.Contains(full, r.Broker) }
-		if s.Leader == metadata.NoBroker || !slices.ContainsFunc(s.Replicas, isFull) {
-			continue
-		}
-
-		able := slices.DeleteFunc(slices.Clone(s.Replicas), func(r Replica) bool { return isFull(r) || !r.Follows })
-		if slices.Contains(full, s.Leader) || 2*len(able) <= len(s.Replicas) {
+		heard := slices.DeleteFunc(brokersOf(s), c.missing)
+		withRoom := slices.DeleteFunc(slices.Clone(heard), func(id metadata.BrokerID) bool { return slices.Contains(full, id) })
+		older := s.Leader != metadata.NoBroker && s.Copies == 0
+		if s.VolumesFull || older && (slices.Contains(full, s.Leader) || 2*len(withRoom) <= len(heard)) {
 			refusing = append(refusing, s.ID)
 		}
 	}
 
 	if len(refusing) > 0 {
-		c.find(Critical, "brokers", fmt.Sprintf("writes are refused or held up in %s, for lack of room on the volumes", named("shard", refusing)),
+		c.find(Critical, "brokers", fmt.Sprintf("writes are refused in %s, for lack of room on the volumes", named("shard", refusing)),
 			fmt.Sprintf("Make room in the data directory's volume on %s. Writes then resume by themselves.", named("broker", full)))
 	}
 }
@@ -72,7 +69,7 @@ func (c *Cluster) rejoinAdvice() string {
 	if len(c.Store.FailsFor) == 0 && !slices.ContainsFunc(c.Brokers, findsBucketFull) {
 		return ""
 	}
-	return " Unless ack.policy is quorum, it counts as in sync again only once the object store takes writes."
+	return " It may not count as in sync again before the object store takes writes."
 }
 
 // judgeLogRoom finds a log that slows producers down, or stops them.
