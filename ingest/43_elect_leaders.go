@@ -124,22 +124,27 @@ func (e *election) elect(ctx context.Context, topic string, p int32) error {
 func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 	at := e.before.Of(id)
 	now := backend.NewPlacement(e.srv.cluster).Of(id)
-	unheard := e.hearsNoLeader(id)
 	switch {
-	case e.kind == electUnclean && at.Leader >= 0 && !unheard:
-		return refuse(kerr.ElectionNotNeeded, "the partition has a leader")
+	case e.kind == electUnclean && at.Leader >= 0:
+		return e.notNeeded(id, "the partition has a leader")
 	case e.kind == electUnclean:
 		return refuse(kerr.EligibleLeadersNotAvailable, "the partition's replicas elect among themselves once a majority of them is there")
 	case len(at.Replicas) == 0:
 		return refuse(kerr.PreferredLeaderNotAvailable, "the partition is not placed yet")
-	case at.Leader == at.Replicas[0] && unheard:
-		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, has led last, but this broker does not hear it", at.Leader))
 	case at.Leader == at.Replicas[0]:
-		return refuse(kerr.ElectionNotNeeded, "the preferred replica leads already")
+		return e.notNeeded(id, "the preferred replica leads already")
 	case !slices.Contains(now.InSync, at.Replicas[0]):
 		return refuse(kerr.PreferredLeaderNotAvailable, fmt.Sprintf("broker %d, the preferred replica, is down or not in sync", at.Replicas[0]))
 	}
 	return e.move(ctx, id, metadata.BrokerID(at.Replicas[0]))
+}
+
+// notNeeded says so, unless the leader may have died.
+func (e *election) notNeeded(id metadata.ShardID, why string) error {
+	if e.hearsNoLeader(id) {
+		return refuse(kerr.RequestTimedOut, "this broker cannot tell whether the partition's last leader still leads: see `thermocline status`")
+	}
+	return refuse(kerr.ElectionNotNeeded, why)
 }
 
 // hearsNoLeader asks the replica here, if there is one. Without etcd, the placement still names a leader that has died.

@@ -77,7 +77,9 @@ func TestAnElectionHandsNothingToAFormerHome(t *testing.T) {
 }
 
 func TestALeaderThatIsNotHeardIsNotCalledElected(t *testing.T) {
-	for kind, want := range map[int8]*kerr.Error{electPreferred: kerr.PreferredLeaderNotAvailable, electUnclean: kerr.EligibleLeadersNotAvailable} {
+	want := kerr.RequestTimedOut
+
+	for _, kind := range []int8{electPreferred, electUnclean} {
 		e, cluster := beginElection(t)
 		cluster.TransferLeader(1, 1)
 		cluster.Replicas[1].Lead = shard.Leadership{}
