@@ -38,8 +38,15 @@ that joins gets its share of all three by itself, some seconds later. What is in
 the object store is never copied. To take a broker out: thermocline broker drain.`,
 	}
 	c.AddFlag(cmd)
+
+	status := showCommand(&c, "status", "Show brokers, shards, and what is moving", printStatus)
+	status.Long = status.Short + `.
+
+MB/S is a rough mean of an earlier five minutes, and 0 at first.
+'thermocline status' has the current rates.`
+
 	cmd.AddCommand(
-		showCommand(&c, "status", "Show brokers, shards, and what is moving", printStatus),
+		status,
 		showCommand(&c, "plan", "Show what balancing would move, and move nothing", printPlan),
 		balanceCommand(&c),
 	)

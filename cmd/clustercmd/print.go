@@ -23,7 +23,6 @@ func printStatus(out io.Writer, r *controller.Report) error {
 	if members := etcdMembers(r); len(members) > 0 {
 		fmt.Fprintf(t, "\nThe embedded etcd's members are %s.\n", brokers(members...))
 	}
-	fmt.Fprintln(t, "\nMB/S is a rough mean of an earlier five minutes, and 0 at first. thermocline status has the current rates.")
 	if len(r.Steps)+len(r.Planned) > 0 {
 		fmt.Fprintln(t, "\nThe cluster is not balanced: see thermocline cluster plan.")
 	}
