@@ -107,3 +107,15 @@ func TestABrokerWithoutAReplicaTrustsNoOutdatedHint(t *testing.T) {
 		t.Errorf("expected doubt only without etcd, found %v with it and %v without", current, outdated)
 	}
 }
+
+func TestALeaderWithoutAMajorityIsNotCalledElected(t *testing.T) {
+	for down, want := range map[int]*kerr.Error{1: kerr.ElectionNotNeeded, 2: kerr.RequestTimedOut} {
+		e, _ := beginElection(t)
+		e.kind = electUnclean
+		e.before.Of(1).Offline = []int32{1, 3}[:down]
+
+		if err := e.elect(t.Context(), "t", 0); code(err) != want.Code {
+			t.Errorf("%d of 3 replicas are down: expected %v, found %v", down, want, err)
+		}
+	}
+}
