@@ -58,7 +58,9 @@ func (b *Broker) Report() survey.Report {
 	for i := range st.Shards {
 		s := &st.Shards[i]
 		if s.Serving {
-			r.Led = append(r.Led, b.ledShard(s))
+			led := b.ledShard(s)
+			led.VolumesFull = slices.Contains(st.volumesFull, s.Shard)
+			r.Led = append(r.Led, led)
 			continue
 		}
 
@@ -88,7 +90,6 @@ func (b *Broker) ledShard(st *ShardStatus) survey.Shard {
 	}
 	if r, ok := b.Replicas.Get(s.ID); ok {
 		s.Stalled = r.InSync().Stalled
-		s.VolumesFull = r.VolumesFull()
 		s.Copies, s.MostCopies = r.Copies(), b.Clients.Server.MostCopies()
 	}
 	if st.Replacing != nil {

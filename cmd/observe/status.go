@@ -19,6 +19,8 @@ import (
 type Status struct {
 	// stuck is survey.Report.Stuck.
 	stuck []metadata.ShardID
+	// volumesFull are the shards led here that refuse records for lack of room.
+	volumesFull []uint32
 
 	Broker  int32  `json:"broker"`
 	Replica string `json:"replica"`
@@ -166,6 +168,9 @@ func (b *Broker) Status() Status {
 		s.Shards = append(s.Shards, one)
 		if time.Duration(st.CommitWaitTicks)*shard.DefaultTick >= survey.StuckAfter {
 			s.stuck = append(s.stuck, o.ID)
+		}
+		if st.VolumesFull {
+			s.volumesFull = append(s.volumesFull, one.Shard)
 		}
 	}
 	s.Unled, s.Restorable = b.unled(s.Shards), restorable(b.View.Cuts())

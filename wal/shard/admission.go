@@ -66,9 +66,6 @@ func (r *Runner) PauseClients() (resume func()) {
 	return func() { r.admission.pauses.Add(-1) }
 }
 
-// VolumesFull tells that records are refused for lack of room on the replicas' volumes.
-func (r *Runner) VolumesFull() bool { return r.admission.volumesFull.Load() }
-
 // refusal is why p is not taken at the moment, or nil.
 func (a *admission) refusal(p *Proposal) error {
 	switch {

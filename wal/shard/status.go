@@ -32,6 +32,8 @@ type Status struct {
 	Failed               string
 	// CommitWaitTicks is for how long a leader has had entries and has committed none.
 	CommitWaitTicks uint64
+	// VolumesFull tells that a leader refuses records for lack of room on the replicas' volumes.
+	VolumesFull bool
 }
 
 // PeerStatus is how far a leader knows a peer to be.
@@ -70,6 +72,7 @@ func (c *Core) Status() Status {
 		s.Peers = append(s.Peers, peer)
 	}
 	if c.at.leads() {
+		s.VolumesFull = c.room.tooManyFull(c.members.conf.GetLearners())
 		s.CommitWaitTicks = c.at.commitLag.ticks(c.at.tick)
 	}
 	slices.SortFunc(s.Peers, func(a, b PeerStatus) int { return int(int64(a.Replica) - int64(b.Replica)) })
