@@ -57,6 +57,9 @@ func showCommand(c *cli.Cluster, name, short string, table func(io.Writer, *cont
 	var o cli.Output
 	cmd := &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs, PreRunE: func(*cobra.Command, []string) error { return o.Check() }}
 	cmd.RunE = connected(c, func(s *session, _ []string) error {
+		if len(s.report.Skipped) > 0 {
+			cmd.PrintErrln("The last `thermocline cluster balance` left partitions uneven by number, for the sake of their loads. The next one decides anew.")
+		}
 		return errors.Join(o.Print(cmd, s.report, func(w io.Writer) error { return table(w, s.report) }), outdated(s.report))
 	})
 	o.AddFlag(cmd)
@@ -91,6 +94,7 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 	cmd.RunE = connected(c, func(s *session, _ []string) error {
 		plan := *s.report
 		plan.Waits = "" // what holds up this request is told while it waits
+		plan.Planned = append(plan.Planned, plan.Skipped...)
 		if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 			return err
 		}

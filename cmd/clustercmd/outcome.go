@@ -19,7 +19,7 @@ func (o *outcome) add(r *controller.Report, answered bool) {
 	for _, f := range r.Moving {
 		o.othersMoved = o.othersMoved || f.Partitions+f.Slots > 0 // A move that is done stays listed for a while.
 	}
-	o.uneven = len(r.Planned) > 0
+	o.uneven = len(r.Planned)+len(r.Skipped) > 0
 
 	if answered && r.LoadsKnown {
 		o.loadsKnown, o.unmoved = true, r.Unmoved
@@ -31,7 +31,7 @@ func (o *outcome) print(out io.Writer) {
 		_, _ = fmt.Fprintln(out, "No partition was moved.")
 	}
 	if o.uneven {
-		_, _ = fmt.Fprintln(out, "Partitions are still uneven by number, as `thermocline cluster plan` shows. They are left so if even numbers would make the loads worse.")
+		_, _ = fmt.Fprintln(out, "Partitions are still uneven by number. They are left so if even numbers would make the loads worse.")
 	}
 	if !o.loadsKnown {
 		_, _ = fmt.Fprintln(out, "The loads of the partitions may not have counted: run this again when all brokers are ready, and run 0.4.0 or later.")

@@ -19,6 +19,7 @@ func TestABalanceClaimsOnlyWhatItHasSeen(t *testing.T) {
 		"a growth came first": {before: controller.Report{Moving: flows}, after: unmoved},
 		"a quick exchange":    {after: controller.Report{LoadsKnown: true}},
 		"an earlier request":  {before: unmoved, want: "The loads"},
+		"skipped moves":       {after: controller.Report{Skipped: flows}, want: "Partitions are still uneven"},
 		"a new controller":    {after: controller.Report{Planned: flows}, want: "Partitions are still uneven"},
 	} {
 		var seen outcome

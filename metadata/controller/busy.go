@@ -146,20 +146,26 @@ func (loads partitionLoads) merged() *metadata.PartitionLoads {
 	return all
 }
 
-// quietRate is the bytes a second of each partition that is not named as busy.
-func quietRate(told *metadata.PartitionLoads, topics []*metadata.Topic) int64 {
+// partitionRates tells the bytes a second of any partition. Those that are not named as busy share the rest.
+func partitionRates(told *metadata.PartitionLoads, topics []*metadata.Topic) func(*metadata.Topic, int32) int64 {
 	quiet := 0
 	for _, t := range topics {
 		quiet += len(t.Shards) - len(told.Busy[t.Name])
 	}
-	return told.Rest / int64(max(quiet, 1))
+
+	return func(t *metadata.Topic, p int32) int64 {
+		if rate, named := told.Busy[t.Name][p]; named {
+			return rate
+		}
+		return told.Rest / int64(max(quiet, 1))
+	}
 }
 
 // swapBusy changes placed, which has the shard of each partition of each topic.
 func swapBusy(shards []*metadata.Shard, topics []*metadata.Topic, placed [][]metadata.ShardID, loads partitionLoads) {
 	s := newSwapper(shards)
 	told := loads.merged()
-	quiet := quietRate(told, topics)
+	rateOf := partitionRates(told, topics)
 
 	for i, t := range topics {
 		busy := told.Busy[t.Name]
@@ -173,10 +179,7 @@ func swapBusy(shards []*metadata.Shard, topics []*metadata.Topic, placed [][]met
 				continue // The topic's row is newer than the list of shards.
 			}
 
-			rate, named := busy[int32(p)]
-			if !named {
-				rate = quiet
-			}
+			rate := rateOf(t, int32(p))
 			s.add(shard, float64(rate))
 			// Coordinators are not moved to make room for others.
 			if !shard.Pinned && (busy != nil || !t.HasSlots()) {

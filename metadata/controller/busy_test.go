@@ -21,8 +21,8 @@ func TestQuietPartitionsShareTheRestOfAllShards(t *testing.T) {
 		2: {Rest: 20},
 	}
 
-	told := loads.merged()
-	if busy, quiet := told.Busy["a"][1], quietRate(told, topics); busy != 500 || quiet != 20 {
+	rateOf := partitionRates(loads.merged(), topics)
+	if busy, quiet := rateOf(topics[0], 1), rateOf(topics[0], 0); busy != 500 || quiet != 20 {
 		t.Errorf("expected the rates 500 and 20, found %d and %d", busy, quiet)
 	}
 }

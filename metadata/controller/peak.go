@@ -24,14 +24,7 @@ func (loads partitionLoads) swapsAlone(shards []*metadata.Shard, topics []*metad
 
 // peakLoad is how many times the mean load the busiest broker leads after some moves.
 func peakLoad(moves []Relocation, shards []*metadata.Shard, topics []*metadata.Topic, loads partitionLoads) float64 {
-	told := loads.merged()
-	quiet := quietRate(told, topics)
-	rateOf := func(t *metadata.Topic, p int32) int64 {
-		if rate, named := told.Busy[t.Name][p]; named {
-			return rate
-		}
-		return quiet
-	}
+	rateOf := partitionRates(loads.merged(), topics)
 
 	rates := map[metadata.ShardID]int64{}
 	for _, t := range topics {

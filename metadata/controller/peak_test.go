@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"testing"
@@ -98,4 +99,46 @@ func TestANewBrokerGetsPartitionsEvenIfThePeakRises(t *testing.T) {
 	if wanted := view.Topics()[0].Wanted; !slices.Contains(slices.Collect(maps.Values(wanted)), newShard) {
 		t.Errorf("expected a move to shard %d, found %v", newShard, wanted)
 	}
+}
+
+// Scripts repeat `cluster balance` until the plan is empty.
+func TestMovesThatARequestHasSkippedLeaveThePlan(t *testing.T) {
+	three := []int64{10, 10, 10}
+	shards, topics, loads := brokersWithRates([]int64{50}, three, three, three, three, three)
+
+	ctx, store := context20(t), memory.New()
+	office := grownOffice(ctx, t, store, &growing{shards: shards, topics: topics})
+	view, wishes := office.c.View, Wishes{Request: "now"}
+	office.c.Wishes = func() Wishes { return wishes }
+
+	err := metadata.WriteBalanced(ctx, store, office.fence, metadata.Balanced{Shards: len(shards), Pending: wishes.Request})
+	for id, load := range loads {
+		load.GrownFrom, load.Request = len(shards), wishes.Request
+		err = errors.Join(err, metadata.WriteLoad(ctx, store, id, metadata.Load{Partitions: load}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	expect := func(when string, planned bool) {
+		t.Helper()
+		if err := view.Wait(ctx, store.Revision()); err != nil {
+			t.Fatal(err)
+		}
+		if r := office.Report(); len(r.Planned) > 0 != planned || len(r.Skipped) > 0 == planned {
+			t.Errorf("%s: expected a plan: %v, found %v planned and %v skipped", when, planned, r.Planned, r.Skipped)
+		}
+	}
+	expect("before the request", true)
+
+	if err := office.spread(ctx, view.Cluster(), &wishes, shards); err != nil {
+		t.Fatal(err)
+	}
+	expect("after it", false)
+
+	uneven := metadata.Topic{Name: "u", ID: metadata.TopicID{2}, Shards: []metadata.ShardID{3, 3, 3}}
+	if _, err := metadata.CreateTopic(ctx, store, uneven); err != nil {
+		t.Fatal(err)
+	}
+	expect("with a new topic", true)
 }

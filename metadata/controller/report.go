@@ -22,6 +22,9 @@ type Report struct {
 	// Steps and Planned are what balancing would do from here: to shards, and to partitions.
 	Steps   []Step `json:"steps"`
 	Planned []Flow `json:"planned"`
+	// Skipped takes the place of Planned while that is what the last request has left out for the sake of
+	// the loads. Else a script that balances until nothing is planned would never end.
+	Skipped []Flow `json:"skipped,omitempty"`
 	// Waits says why the cluster does not balance itself now.
 	Waits string `json:"waits,omitempty"`
 	// Answered is the last cluster.balance.request that all moves have been asked for.
@@ -110,6 +113,9 @@ func (c *Controller) Report() Report {
 	}
 	if last := c.weighed.Load(); last != nil && last.request == r.Answered {
 		r.LoadsKnown, r.Unmoved = true, last.unmoved
+		if slices.Equal(r.Planned, last.skipped) {
+			r.Planned, r.Skipped = nil, last.skipped
+		}
 	}
 	etcd := membership.State{Cluster: cl, Drained: w.Drained}
 	if c.c.EtcdMembers != nil {

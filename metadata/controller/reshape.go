@@ -175,11 +175,14 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	if byLoad {
 		moves = w.spread(planned, topics, loads)
 	}
+
+	var skipped []Flow
 	if byLoad && !cl.Grown() && loads.getWorse(moves, planned, topics) {
+		skipped = flows(w.spread(planned, topics, nil), nil)
 		moves = loads.swapsAlone(planned, topics)
 	}
 	if loads != nil {
-		c.weighed.Store(&weighedRequest{w.Request, len(moves) == 0 && !partitionsMove(topics)})
+		c.weighed.Store(&weighedRequest{w.Request, len(moves) == 0 && !partitionsMove(topics), skipped})
 	}
 
 	byTopic := map[*metadata.Topic]map[int32]metadata.ShardID{}
@@ -236,4 +239,6 @@ type awaitedLoads struct {
 type weighedRequest struct {
 	request string
 	unmoved bool
+	// skipped are the moves by number that would have made the loads worse.
+	skipped []Flow
 }
