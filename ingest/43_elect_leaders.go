@@ -142,9 +142,9 @@ func (e *election) shard(ctx context.Context, id metadata.ShardID) error {
 // notNeeded says so, unless the leader may have died.
 func (e *election) notNeeded(id metadata.ShardID, why string) error {
 	at := e.before.Of(id)
-	majorityDown := 2*len(at.Offline) > len(at.Listed)
+	noMajority := 2*len(at.Offline) >= len(at.Listed)
 
-	if majorityDown || e.hearsNoLeader(id) {
+	if noMajority || e.hearsNoLeader(id) {
 		return refuse(kerr.RequestTimedOut, "this broker cannot tell whether the partition's last leader still leads: see `thermocline status`")
 	}
 	return refuse(kerr.ElectionNotNeeded, why)

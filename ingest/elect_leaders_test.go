@@ -119,3 +119,14 @@ func TestALeaderWithoutAMajorityIsNotCalledElected(t *testing.T) {
 		}
 	}
 }
+
+func TestOneOfTwoReplicasIsNoMajority(t *testing.T) {
+	e, _ := beginElection(t)
+	e.kind = electUnclean
+	at := e.before.Of(1)
+	at.Listed, at.Offline = []int32{1, 2}, []int32{1}
+
+	if err := e.elect(t.Context(), "t", 0); code(err) != kerr.RequestTimedOut.Code {
+		t.Errorf("expected a time-out, found %v", err)
+	}
+}
