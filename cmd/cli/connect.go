@@ -80,7 +80,7 @@ func (c *Cluster) Client(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, err
 	}
 	if err := c.ping(ctx, cl, c.patience()); err != nil {
 		cl.Close()
-		return nil, c.unreachable(err)
+		return nil, err
 	}
 	return cl, nil
 }
@@ -95,10 +95,11 @@ func (c *Cluster) ping(ctx context.Context, cl *kgo.Client, each time.Duration) 
 
 	seeds := c.seeds()
 	if len(seeds) == 1 {
-		return ask()
+		return c.unreachable(seeds[0], ask())
 	}
 
 	var failure error
+	var failedAt string
 	for _, seed := range seeds {
 		if err := cl.UpdateSeedBrokers(seed); err != nil {
 			return err
@@ -109,10 +110,10 @@ func (c *Cluster) ping(ctx context.Context, cl *kgo.Client, each time.Duration) 
 			return cl.UpdateSeedBrokers(seeds...)
 		}
 		if failure == nil || gravity(err) > gravity(failure) {
-			failure = err
+			failure, failedAt = err, seed
 		}
 	}
-	return failure
+	return c.unreachable(failedAt, failure)
 }
 
 // gravity ranks the failures of seeds. A broker's refusal tells more than a closed connection, and that more than silence.
@@ -140,12 +141,12 @@ func (c *Cluster) patience() time.Duration {
 	return dialTimeout
 }
 
-// unreachable says what to do about a first connection that has failed.
-func (c *Cluster) unreachable(err error) error {
-	at, flag := strings.Join(c.seeds(), ", "), "--"+c.Security.prefix
+// unreachable says what to do about a first connection, if it has failed.
+func (c *Cluster) unreachable(at string, err error) error {
+	flag := "--" + c.Security.prefix
 	var op *net.OpError
 	switch {
-	case errors.As(err, new(kerberos.Error)):
+	case err == nil, errors.As(err, new(kerberos.Error)):
 		return err
 	case errors.Is(err, kerr.SaslAuthenticationFailed) && c.usesKerberos():
 		return Refused(err, fmt.Sprintf("%s refuses the Kerberos ticket, and its log says why: "+
@@ -168,7 +169,7 @@ func (c *Cluster) unreachable(err error) error {
 	if flag = strings.TrimRight(flag, "-"); flag == "" { // a second cluster is named by the prefix of its flags
 		flag = "-b"
 	}
-	return fmt.Errorf("no broker responds at %s within %v (is the cluster running? name it with %s host:port): %w", at, c.patience(), flag, err)
+	return fmt.Errorf("no broker responds at %s within %v (is the cluster running? name it with %s host:port): %w", strings.Join(c.seeds(), ", "), c.patience(), flag, err)
 }
 
 // Run makes a command of what needs an administrative connection.

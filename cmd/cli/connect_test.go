@@ -48,7 +48,7 @@ func TestARefusalIsNotHiddenByASeedThatIsDown(t *testing.T) {
 
 	for _, seeds := range []string{a + "," + b, b + "," + a} {
 		c := Cluster{Bootstrap: seeds}
-		if _, err := c.Client(t.Context(), kgo.DialTLS()); err == nil || !strings.Contains(err.Error(), "is not trusted") {
+		if _, err := c.Client(t.Context(), kgo.DialTLS()); err == nil || !strings.Contains(err.Error(), "of "+a+" is not trusted") {
 			t.Errorf("%s: expected the certificate as the cause, found %v", seeds, err)
 		}
 	}
