@@ -96,7 +96,7 @@ func Brokers(ctx context.Context, base string, do func(*http.Request) (*http.Res
 
 	cluster, ok := diagnosis(unbounded, base, do, found)
 	if !ok {
-		cluster = ofCluster(&all[0])
+		cluster = append(cluster, ofCluster(&all[0])...)
 	}
 	return append(found, cluster...), nil
 }
@@ -114,7 +114,7 @@ func ofBroker(s *observe.Status) (found []Finding) {
 	for _, remark := range s.Remarks {
 		found = append(found, Found(who, Warning, "%s", strings.TrimPrefix(remark, who+": ")))
 	}
-	if l := s.Log; l.Max > 0 && 4*l.Used >= 3*l.Max {
+	if l := s.Log; l.Max > 0 && !l.VolumeFull && 4*l.Used >= 3*l.Max {
 		found = append(found, Found(who, Warning, "its log is %d %% full: producers are slowed down", 100*l.Used/l.Max).Do("see that the store takes uploads, or raise wal.max.bytes"))
 	}
 	return found

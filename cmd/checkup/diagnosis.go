@@ -3,6 +3,7 @@ package checkup
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"thermocline/cmd/console/api"
 	"thermocline/cmd/console/survey"
+	"thermocline/metadata"
 )
 
 // surveyWithin is longer than a broker waits for the others.
@@ -30,7 +32,7 @@ func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.R
 	}
 	resp, err := do(req)
 	if err != nil {
-		return nil, false
+		return []Finding{Found("cluster", Warning, "its health was not checked: %v", err).Do("ask another broker")}, false
 	}
 	defer func() { _ = resp.Body.Close() }()
 
@@ -41,9 +43,16 @@ func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.R
 
 	for _, f := range cluster.Findings {
 		repeats := func(s Finding) bool { return strings.Contains(strings.ToLower(f.What), strings.ToLower(s.Found)) }
-		if !slices.ContainsFunc(said, repeats) {
+		if isOfAnother(f, cluster.Asked) || !slices.ContainsFunc(said, repeats) {
 			found = append(found, Found("cluster", surveyLevels[f.Level], "%s", f.What).Do(f.Do))
 		}
 	}
 	return found, len(found) > 0
+}
+
+// isOfAnother tells a finding on another broker than the one that was asked. Two may have the same trouble.
+func isOfAnother(f survey.Finding, asked metadata.BrokerID) bool {
+	var id metadata.BrokerID
+	_, err := fmt.Sscanf(f.What, "Broker %d", &id)
+	return err == nil && id != asked
 }

@@ -31,9 +31,10 @@ func OKToStopCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ok-to-stop [ID]",
 		Short: "Say whether a broker can be stopped now without stopping any partition",
-		Long: `Say whether a broker can be stopped now. It can only if every other broker is ready, each of
-its shards has a majority in sync without it, and the object store responds. It cannot while it
-refuses the certificates in its files, since it would not come back with them.
+		Long: `Say whether a broker can be stopped now. It can only if every other broker that
+the cluster counts on is ready, each of its shards has a majority in sync without it, and the
+object store responds. It cannot while it refuses the certificates in its files, since it would
+not come back with them. A reader always can, and nothing is checked for it.
 docs/operating.md has the further conditions, and each no gives its reasons.
 
 The exit code is 0 if it can. A topic whose min.insync.replicas is as high as shard.replicas refuses
@@ -51,7 +52,7 @@ On a broker's machine, --config gives the ID, the address and the certificate.`,
 		PreRunE: func(*cobra.Command, []string) error { return o.Check() },
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it can, and say what for")
-	cmd.Flags().DurationVar(&timeout, "timeout", 0, "with --wait, say no after this time (default: never)")
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "with --wait, ask no more after this time (default: never)")
 	cmd.Flags().StringVar(&file, "config", "", "the configuration file (YAML) of the broker on this machine")
 	o.AddFlag(cmd)
 	broker.addFlags(cmd)

@@ -327,9 +327,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 				s.silentLeaders = silentLeaders(c, row.ID, told)
 			}
 		}
-		for i := range s.Replicas { // the leader of an idle shard may not have noticed
-			s.Replicas[i].Follows = s.Replicas[i].Follows && !c.missing(s.Replicas[i].Broker)
-		}
+		correctFollowers(c, &s)
 		r.LostBytes, r.LostRecords, r.LostState = r.LostBytes+s.PendingBytes, max(r.LostRecords, s.PendingAge), max(r.LostState, s.StateAge)
 		c.Shards = append(c.Shards, s)
 		if cuts.Shards[row.ID].Lost {
@@ -337,6 +335,17 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 		}
 	}
 	return c
+}
+
+// correctFollowers adds what a leader may not tell. That of an idle shard may not have noticed
+// that a broker is down, and one of 0.3.0 counts on a follower whose volume is full.
+func correctFollowers(c *Cluster, s *Shard) {
+	for i, r := range s.Replicas {
+		full := slices.ContainsFunc(c.Brokers, func(b Broker) bool { return b.ID == r.Broker && b.hasFullVolume() })
+		if c.missing(r.Broker) || full && r.Broker != s.Leader {
+			s.Replicas[i].Follows = false
+		}
+	}
 }
 
 // silentLeaders returns the brokers that a shard's replicas follow, and that have not responded to the survey.

@@ -320,11 +320,14 @@ func (c *Cluster) judgeKept(topics string) {
 	}
 }
 
+// isUnderWay is false of a transfer that is done, which stays listed for a while.
+func (t Transfer) isUnderWay() bool { return t.Partitions+t.Slots > 0 }
+
 func (c *Cluster) judgeMoves() {
 	if moving := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Move != nil }); len(moving) > 0 {
 		c.find(Notice, "brokers", fmt.Sprintf("replicas of %s are moving", named("shard", moving)), "Clients are served meanwhile.")
 	}
-	if len(c.Transfers) > 0 {
+	if slices.ContainsFunc(c.Transfers, Transfer.isUnderWay) {
 		c.find(Notice, "brokers", "partitions are moving between shards", "Clients are served meanwhile.")
 	}
 }

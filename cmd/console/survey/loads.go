@@ -20,7 +20,7 @@ func (c *Cluster) judgeLoads() {
 		replaced := b.State == Away && len(replicas) == 0
 		return b.Reader || b.Drained || replaced
 	})
-	if len(c.Transfers) > 0 || slices.ContainsFunc(serving, func(b Broker) bool { return len(b.loads) != loadSpans }) {
+	if slices.ContainsFunc(c.Transfers, Transfer.isUnderWay) || slices.ContainsFunc(serving, func(b Broker) bool { return len(b.loads) != loadSpans }) {
 		return
 	}
 

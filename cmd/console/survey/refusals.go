@@ -80,6 +80,7 @@ func (c *Cluster) judgeLogRoom(b *Broker) {
 	what := fmt.Sprintf("the log of broker %d is %.0f %% full: producers are slowed down", b.ID, 100*used)
 
 	switch {
+	case b.hasFullVolume(): // That has its own finding, and leaders do not wait for such a log.
 	case used >= refusedFrom:
 		c.find(Critical, "store", what+" or refused", remedy)
 	case used >= throttledFrom:

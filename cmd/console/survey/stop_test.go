@@ -132,3 +132,36 @@ func TestAnUnmetMinimumIsCritical(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyADrainEndsTheNeedForOneOfFewReplicas(t *testing.T) {
+	for _, drained := range []bool{false, true} {
+		c := &Cluster{Brokers: []Broker{{ID: 1, Drained: drained}}, Shards: []Shard{{ID: 7, Replicas: []Replica{{Broker: 1}}}}}
+		alone, _ := c.MayStop(1)
+
+		c.Shards[0].Replicas = append(c.Shards[0].Replicas, Replica{Broker: 2})
+		paired, _ := neededInPair(c, 1)
+
+		if alone.OK || alone.Lasting == drained || paired.Lasting == drained {
+			t.Errorf("drained: %v; found %+v with one replica, and %+v with two", drained, alone, paired)
+		}
+	}
+}
+
+func TestAFullFollowerOfAnOlderLeaderIsNotInSync(t *testing.T) {
+	full := []string{"the volume " + VolumeFull}
+	c := &Cluster{Brokers: []Broker{{ID: 1, State: Ready, Remarks: full}, {ID: 2, State: Ready, Remarks: full}}}
+	s := &Shard{Leader: 1, Replicas: []Replica{{Broker: 1, Follows: true}, {Broker: 2, Follows: true}}}
+
+	if correctFollowers(c, s); !s.Replicas[0].Follows || s.Replicas[1].Follows {
+		t.Errorf("expected the leader alone, found %+v", s.Replicas)
+	}
+}
+
+func TestATransferThatIsDoneIsNoNotice(t *testing.T) {
+	for left, want := range map[int]int{0: 0, 3: 1} {
+		c := Cluster{Transfers: []Transfer{{Partitions: left}}}
+		if c.judgeMoves(); len(c.Findings) != want {
+			t.Errorf("%d partitions are left: expected %d findings, found %+v", left, want, c.Findings)
+		}
+	}
+}

@@ -1,0 +1,33 @@
+package checkup
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"thermocline/cmd/console/survey"
+)
+
+func TestTheSameTroubleOfAnotherBrokerIsNoRepeat(t *testing.T) {
+	respond := func(*http.Request) (*http.Response, error) {
+		w := httptest.NewRecorder()
+		findings := []survey.Finding{{What: "Broker 1: the volume is full."}, {What: "Broker 12: the volume is full."}}
+		err := json.NewEncoder(w).Encode(survey.Cluster{Asked: 1, Findings: findings})
+		return w.Result(), err
+	}
+
+	found, _ := diagnosis(t.Context(), "http://127.0.0.1", respond, []Finding{{Found: "the volume is full"}})
+	if len(found) != 1 || found[0].Found != "Broker 12: the volume is full." {
+		t.Errorf("expected the finding on broker 12 alone, found %+v", found)
+	}
+}
+
+func TestASurveyWithoutAResponseIsAWarning(t *testing.T) {
+	silent := func(*http.Request) (*http.Response, error) { return nil, context.DeadlineExceeded }
+
+	if found, _ := diagnosis(t.Context(), "http://127.0.0.1", silent, nil); len(found) != 1 || found[0].Level != Warning {
+		t.Errorf("expected a warning, found %+v", found)
+	}
+}
