@@ -7,7 +7,7 @@ import (
 
 // Gate validates a batch from a client. It returns b itself, or a new batch
 // when something under the CRC had to change: log append time, a max timestamp
-// that is not the maximum, another codec. Base offset and leader epoch are not
+// that is not the maximum, another codec or framing. Base offset and leader epoch are not
 // looked at; the leader stamps them later. b is only read. With an error, Info
 // says only how much was decompressed to find it.
 func Gate(b Batch, o *GateOptions) (Batch, Info, error) {

@@ -13,8 +13,11 @@ import (
 
 // rewrite makes what must change under the CRC; it returns b when nothing must.
 func rewrite(b Batch, o *GateOptions, info Info, maxBytes int) (Batch, error) {
-	out := b
-	if target := o.Codec; target != CodecProducer && target != b.Codec() {
+	out, target := b, o.Codec
+	if target == CodecProducer {
+		target = b.Codec()
+	}
+	if target != b.Codec() || !hasUsualFraming(b, info.Uncompressed) {
 		var err error
 		if out, err = recompress(b, target, o.CompressionLevel, info.Uncompressed, maxBytes); err != nil {
 			return nil, err
