@@ -71,6 +71,7 @@ func (a *Address) Open(c *cli.Cluster) (*Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.TLSClientConfig = secure
 	transport.MaxIdleConnsPerHost = 16
+	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: requestWithin} // A time-out alone does not end a dead connection.
 	cl := &Client{flag: a.flag, security: &c.Security, http: &http.Client{Transport: transport, Timeout: requestWithin}}
 
 	for addr := range strings.SplitSeq(cmp.Or(a.URLs, c.Bootstrap), ",") {

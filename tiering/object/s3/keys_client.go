@@ -26,6 +26,9 @@ const processWaitShare = 4
 // keysClient has the SDK ask for keys with a deadline, and trust the store's authorities there too.
 func keysClient(store *remote.Connections) []func(*config.LoadOptions) error {
 	client := awshttp.NewBuildableClient().WithTimeout(keysTimeout)
+
+	// Keys are seldom asked for. A connection of HTTP/2 that has died meanwhile would be used again after each time-out.
+	client = client.WithTransportOptions(func(t *http.Transport) { t.DisableKeepAlives = true })
 	if trust := store.TLSClientConfig; trust != nil {
 		client = client.WithTransportOptions(func(t *http.Transport) { t.TLSClientConfig.RootCAs = trust.RootCAs.Clone() })
 	}

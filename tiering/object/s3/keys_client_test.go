@@ -85,3 +85,15 @@ func TestACredentialProcessEndsThoughItsChildHangs(t *testing.T) {
 		}
 	}
 }
+
+func TestNoConnectionForKeysIsKept(t *testing.T) {
+	var closes atomic.Bool
+	asContainer(t, webIdentity(t, func(w http.ResponseWriter, r *http.Request) {
+		closes.Store(r.Close)
+		_, _ = fmt.Fprint(w, `{"AccessKeyId":"key","SecretAccessKey":"secret"}`)
+	}))
+
+	if _, err := openEmpty(t, time.Minute).Head(t.Context(), "a"); !closes.Load() {
+		t.Errorf("expected a request that closes its connection, found none, and %v", err)
+	}
+}
