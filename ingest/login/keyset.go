@@ -32,6 +32,8 @@ const (
 	// keysDialWait ends before keysWait, so that the error says why there is no connection.
 	// It outlasts the 5 s that a silent name server costs.
 	keysDialWait = 7 * time.Second
+	// knownKeyWait is how long a login waits to learn whether its key has been withdrawn.
+	knownKeyWait = 2 * time.Second
 	// keysSkippedMax bounds the unusable keys that the log names.
 	keysSkippedMax = 100
 )
@@ -103,16 +105,37 @@ func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
 	} else if !s.reading.TryLock() {
 		return found
 	}
-	defer s.reading.Unlock()
-	if time.Since(s.tried) >= keysPause && (len(found) == 0 || time.Since(s.read) >= s.keep) {
-		err := s.load(ctx)
-		s.unavailable.Store(err != nil)
-		if err != nil {
-			s.log.Warn("loading the OAUTHBEARER keys (JWKS) failed: the previous keys stay in use", "from", s.from.String(), "error", err)
-		}
-		s.tried = time.Now()
+
+	if time.Since(s.tried) < keysPause || len(found) > 0 && time.Since(s.read) < s.keep {
+		s.reading.Unlock()
+		return find()
+	}
+
+	done := make(chan struct{})
+	go func() { // It ends within keysWait.
+		defer close(done)
+		defer s.reading.Unlock()
+		s.reload(ctx)
+	}()
+
+	var enough <-chan time.Time
+	if len(found) > 0 {
+		enough = time.After(knownKeyWait)
+	}
+	select {
+	case <-done:
+	case <-enough:
 	}
 	return find()
+}
+
+func (s *keySet) reload(ctx context.Context) {
+	err := s.load(ctx)
+	s.unavailable.Store(err != nil)
+	if err != nil {
+		s.log.Warn("loading the OAUTHBEARER keys (JWKS) failed: the previous keys stay in use", "from", s.from.String(), "error", err)
+	}
+	s.tried = time.Now()
 }
 
 func (s *keySet) load(ctx context.Context) error {

@@ -3,12 +3,15 @@ package login
 import (
 	"bytes"
 	"encoding/pem"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/go-jose/go-jose/v4"
 
 	"thermocline/ingest/login/logintest"
 )
@@ -55,5 +58,35 @@ func TestAnIssuerWithoutAnAddressIsBlamedOnDNS(t *testing.T) {
 
 	if err := keys.load(t.Context()); err == nil || !strings.Contains(err.Error(), "(DNS)") {
 		t.Errorf("expected an error that names the name server, found %v", err)
+	}
+}
+
+// silentIssuer fails its requests once it is closed.
+type silentIssuer chan struct{}
+
+func (s silentIssuer) RoundTrip(r *http.Request) (*http.Response, error) {
+	select {
+	case <-s:
+	case <-r.Context().Done():
+	}
+	return nil, os.ErrDeadlineExceeded
+}
+
+func TestAKnownKeyDoesNotWaitOutASilentIssuer(t *testing.T) {
+	keys, err := newKeySet(t.Context(), "https://127.0.0.1", 0, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	release := make(silentIssuer)
+	keys.http.Transport = release
+	keys.keys.Store(&[]jose.JSONWebKey{{KeyID: "known"}})
+
+	if found := keys.named(t.Context(), "known"); len(found) != 1 || keys.unavailable.Load() {
+		t.Errorf("expected the key before the request has failed, found %v", found)
+	}
+
+	close(release)
+	if found := keys.named(t.Context(), "other"); len(found) != 0 || !keys.unavailable.Load() {
+		t.Errorf("expected no other key, once the request has failed, found %v", found)
 	}
 }
