@@ -179,12 +179,6 @@ func (c *Cluster) judgeSpares(copies int) {
 	const tolerant = 3 // the smallest Raft group that outlasts a member
 
 	serving := slices.DeleteFunc(slices.Clone(c.Brokers), func(b Broker) bool { return b.State != Ready || b.Reader || b.Drained })
-	pairs := c.shardsWith(func(s *Shard, _ Replica) bool { return len(s.Replicas) == 2 })
-	if copies == 2 && len(pairs) > 0 {
-		c.find(Notice, "brokers", fmt.Sprintf("the loss of one broker would stop %s: two replicas need each other", named("shard", pairs)),
-			"Run three brokers or more, write `shard.replicas: 3` into every broker's file, and restart them one after the other.")
-	}
-
 	voters := votersOf(c.etcdMembers)
 	if copies >= tolerant && len(serving) >= tolerant && len(voters) > 0 && len(voters) < tolerant {
 		c.find(Notice, "brokers", fmt.Sprintf("the embedded etcd runs only on %s: the loss of one broker could stop all changes of topics", named("broker", voters)),

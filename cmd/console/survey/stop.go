@@ -19,7 +19,7 @@ type StopVerdict struct {
 	OK bool `json:"ok"`
 	// Reasons say what speaks against it.
 	Reasons List[string] `json:"reasons"`
-	// Lasting tells that waiting will not change it: the broker has a shard's only replica, or one of two.
+	// Lasting tells that waiting will not change it: the broker has a shard's only replica.
 	Lasting bool `json:"lasting,omitempty"`
 }
 
@@ -27,10 +27,6 @@ type StopVerdict struct {
 // It returns false if the cluster has no such broker.
 func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	c := s.cluster.fresh(s.survey)
-	if verdict, needed := neededInPair(c, id); needed && s.o.ShardReplicas == 2 {
-		return verdict, true
-	}
-
 	verdict, known := c.MayStop(id)
 	if !verdict.OK {
 		return verdict, known
@@ -101,18 +97,6 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
-}
-
-// neededInPair is the verdict on a broker that has one of a shard's two replicas, and is to keep it.
-func neededInPair(c *Cluster, id metadata.BrokerID) (verdict StopVerdict, needed bool) {
-	drained := slices.ContainsFunc(c.Brokers, func(b Broker) bool { return b.ID == id && b.Drained })
-	pairs := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && len(s.Replicas) == 2 && s.Move == nil })
-	if drained || len(pairs) == 0 {
-		return StopVerdict{}, false
-	}
-
-	reason := fmt.Sprintf("it has one of the two replicas of %s, so partitions there pause whenever it stops: choose a time that suits your clients", named("shard", pairs))
-	return StopVerdict{Reasons: []string{reason}, Lasting: true}, true
 }
 
 // caughtUpSince returns a copy of a survey in which no replica follows that lacks what was committed at an earlier one.

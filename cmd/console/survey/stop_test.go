@@ -133,16 +133,11 @@ func TestAnUnmetMinimumIsCritical(t *testing.T) {
 	}
 }
 
-func TestOnlyADrainEndsTheNeedForOneOfFewReplicas(t *testing.T) {
+func TestOnlyADrainEndsTheNeedForAnOnlyReplica(t *testing.T) {
 	for _, drained := range []bool{false, true} {
 		c := &Cluster{Brokers: []Broker{{ID: 1, Drained: drained}}, Shards: []Shard{{ID: 7, Replicas: []Replica{{Broker: 1}}}}}
-		alone, _ := c.MayStop(1)
-
-		c.Shards[0].Replicas = append(c.Shards[0].Replicas, Replica{Broker: 2})
-		paired, _ := neededInPair(c, 1)
-
-		if alone.OK || alone.Lasting == drained || paired.Lasting == drained {
-			t.Errorf("drained: %v; found %+v with one replica, and %+v with two", drained, alone, paired)
+		if verdict, _ := c.MayStop(1); verdict.OK || verdict.Lasting == drained {
+			t.Errorf("expected a no that lasts: %v, found %+v", !drained, verdict)
 		}
 	}
 }
