@@ -144,9 +144,17 @@ func (d *gzipDecoder) unread() int                { return d.in.Len() }
 type lz4Decoder struct {
 	in bytes.Reader
 	z  *lz4.Reader
+	// linked tells that z may have read linked blocks. It keeps their text through a Reset,
+	// and a faulty block of another batch could copy from that.
+	linked bool
 }
 
 func (d *lz4Decoder) reset(src []byte, _ int) error {
+	if d.linked {
+		d.z = lz4.NewReader(nil)
+	}
+	d.linked = src != nil && !isOneLZ4Frame(src)
+
 	d.in.Reset(src)
 	d.z.Reset(&d.in)
 	return nil

@@ -1,6 +1,12 @@
 package batch
 
-import "encoding/binary"
+import (
+	"bytes"
+	"encoding/binary"
+)
+
+// afterEmptyMember is the checksum and size of an empty gzip member, and the magic of the next.
+const afterEmptyMember = "\x00\x00\x00\x00\x00\x00\x00\x00\x1f\x8b\x08"
 
 // The parts of an LZ4 frame that tell its length.
 const (
@@ -29,7 +35,7 @@ func hasUsualFraming(b Batch, size int) bool {
 		return isOneLZ4Frame(stream)
 	case Gzip:
 		lastMemberSize := binary.LittleEndian.Uint32(stream[len(stream)-wordLen:])
-		return int(lastMemberSize) == size
+		return int(lastMemberSize) == size && !bytes.Contains(stream, []byte(afterEmptyMember))
 	default:
 		return true
 	}

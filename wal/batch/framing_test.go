@@ -46,6 +46,7 @@ func TestOnlyUnusualFramingIsCompressedAgain(t *testing.T) {
 		"two frames":          {LZ4, slices.Concat(frame(record[:4]), frame(record[4:])), false},
 		"a skippable frame":   {LZ4, slices.Concat([]byte{0x50, 0x2a, 0x4d, 0x18, 0, 0, 0, 0}, plain), false},
 		"one member":          {Gzip, member(record), true},
+		"an empty member":     {Gzip, slices.Concat(member(nil), member(record)), false},
 		"two members":         {Gzip, slices.Concat(member(record[:4]), member(record[4:])), false},
 	} {
 		for _, topic := range []Codec{CodecProducer, c.codec} {
@@ -59,5 +60,25 @@ func TestOnlyUnusualFramingIsCompressedAgain(t *testing.T) {
 				t.Errorf("%s: expected the same batch: %v, found %x", name, c.kept, stored.Records())
 			}
 		}
+	}
+}
+
+func TestAnLZ4BlockCannotReferToAnEarlierBatch(t *testing.T) {
+	decoder := &lz4Decoder{z: lz4.NewReader(nil)}
+	decode := func(block ...byte) ([]byte, error) {
+		linked := []byte{0x04, 0x22, 0x4d, 0x18, 0x40, 0x40, 0xc0, byte(len(block)), 0, 0, 0}
+		if err := decoder.reset(slices.Concat(linked, block, make([]byte, wordLen)), 0); err != nil {
+			t.Fatal(err)
+		}
+		return io.ReadAll(decoder)
+	}
+
+	if text, err := decode(0x40, 'm', 'i', 'n', 'e'); string(text) != "mine" {
+		t.Fatalf("expected the literals, found %q, %v", text, err)
+	}
+
+	// It begins with a copy of the four bytes before it.
+	if text, err := decode(0x00, 4, 0, 0x10, 'x'); err == nil {
+		t.Errorf("expected an error, found %q", text)
 	}
 }
