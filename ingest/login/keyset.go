@@ -32,7 +32,7 @@ const (
 	// keysDialWait ends before keysWait, so that the error says why there is no connection.
 	// It outlasts the 5 s that a silent name server costs.
 	keysDialWait = 7 * time.Second
-	// knownKeyWait is how long a login waits to learn whether its key has been withdrawn.
+	// knownKeyWait is how long a login waits to learn whether its key has been withdrawn, if the last reading has failed.
 	knownKeyWait = 2 * time.Second
 	// keysSkippedMax bounds the unusable keys that the log names.
 	keysSkippedMax = 100
@@ -119,7 +119,7 @@ func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
 	}()
 
 	var enough <-chan time.Time
-	if len(found) > 0 {
+	if len(found) > 0 && s.unavailable.Load() {
 		enough = time.After(knownKeyWait)
 	}
 	select {

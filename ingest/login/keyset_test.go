@@ -80,13 +80,14 @@ func TestAKnownKeyDoesNotWaitOutASilentIssuer(t *testing.T) {
 	release := make(silentIssuer)
 	keys.http.Transport = release
 	keys.keys.Store(&[]jose.JSONWebKey{{KeyID: "known"}})
+	keys.unavailable.Store(true)
 
-	if found := keys.named(t.Context(), "known"); len(found) != 1 || keys.unavailable.Load() {
-		t.Errorf("expected the key before the request has failed, found %v", found)
+	if found := keys.named(t.Context(), "known"); len(found) != 1 || keys.reading.TryLock() {
+		t.Fatalf("expected the key before the request has failed, found %v", found)
 	}
 
 	close(release)
-	if found := keys.named(t.Context(), "other"); len(found) != 0 || !keys.unavailable.Load() {
+	if found := keys.named(t.Context(), "other"); len(found) != 0 || keys.tried.IsZero() {
 		t.Errorf("expected no other key, once the request has failed, found %v", found)
 	}
 }
