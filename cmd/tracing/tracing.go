@@ -20,6 +20,8 @@ import (
 	"go.opentelemetry.io/otel/sdk/resource"
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	otel "go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
 
 	"thermocline/metadata/settings"
 	"thermocline/wal/trace"
@@ -56,7 +58,10 @@ func Start(v *settings.Values, version string, log *slog.Logger) (tracer *trace.
 	if err := CheckEndpoint(endpoint); err != nil {
 		return nil, nil, err
 	}
-	exporter, err := otlptracegrpc.New(context.Background(), otlptracegrpc.WithEndpointURL(endpoint))
+
+	// This ends a connection to a collector that has vanished. Servers refuse more frequent pings.
+	pings := grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 5 * time.Minute, Timeout: 20 * time.Second})
+	exporter, err := otlptracegrpc.New(context.Background(), otlptracegrpc.WithEndpointURL(endpoint), otlptracegrpc.WithDialOption(pings))
 	if err != nil {
 		return nil, nil, fmt.Errorf("tracing.endpoint: %w", err)
 	}
