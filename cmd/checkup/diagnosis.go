@@ -3,8 +3,10 @@ package checkup
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -32,12 +34,17 @@ func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.R
 	}
 	resp, err := do(req)
 	if err != nil {
-		return []Finding{Found("cluster", Warning, "its health was not checked: %v", err).Do("ask another broker")}, false
+		return unchecked(err.Error()), false
 	}
 	defer func() { _ = resp.Body.Close() }()
 
 	var cluster survey.Cluster
-	if json.NewDecoder(io.LimitReader(resp.Body, statusMax)).Decode(&cluster) != nil {
+	switch err := json.NewDecoder(io.LimitReader(resp.Body, statusMax)).Decode(&cluster); {
+	case resp.StatusCode >= http.StatusInternalServerError:
+		return unchecked(resp.Status), false
+	case errors.Is(err, io.ErrUnexpectedEOF), errors.As(err, new(net.Error)):
+		return unchecked(err.Error()), false
+	case err != nil: // An older broker has no such route.
 		return nil, false
 	}
 
@@ -48,6 +55,10 @@ func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.R
 		}
 	}
 	return found, len(found) > 0
+}
+
+func unchecked(why string) []Finding {
+	return []Finding{Found("cluster", Warning, "its health was not checked: %s", why).Do("ask another broker")}
 }
 
 // isOfAnother tells a finding on another broker than the one that was asked. Two may have the same trouble.
