@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"thermocline/metadata/controller"
 )
@@ -15,10 +16,7 @@ type outcome struct {
 }
 
 func (o *outcome) add(r *controller.Report, answered bool) {
-	o.othersMoved = o.othersMoved || len(r.Steps) > 0
-	for _, f := range r.Moving {
-		o.othersMoved = o.othersMoved || f.Partitions+f.Slots > 0 // A move that is done stays listed for a while.
-	}
+	o.othersMoved = o.othersMoved || len(r.Steps) > 0 || slices.ContainsFunc(r.Moving, isUnderWay)
 	o.uneven = len(r.Planned)+len(r.Skipped) > 0
 
 	if answered && r.LoadsKnown {
@@ -37,3 +35,6 @@ func (o *outcome) print(out io.Writer) {
 		_, _ = fmt.Fprintln(out, "The loads of the partitions may not have counted: run this again when all brokers are ready, and run 0.4.0 or later.")
 	}
 }
+
+// isUnderWay is false of a move that is done, which stays listed for a while.
+func isUnderWay(f controller.Flow) bool { return f.Partitions+f.Slots > 0 }

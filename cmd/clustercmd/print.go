@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 
 	"thermocline/cmd/cli"
 	"thermocline/metadata"
@@ -39,7 +40,7 @@ func etcdMembers(r *controller.Report) (members []metadata.BrokerID) {
 }
 
 func printPlan(out io.Writer, r *controller.Report) error {
-	if len(r.Steps)+len(r.Planned)+len(r.Moving) == 0 {
+	if len(r.Steps)+len(r.Planned) == 0 && !slices.ContainsFunc(r.Moving, isUnderWay) {
 		_, err := fmt.Fprintln(out, "Nothing needs to move.")
 		return err
 	}
