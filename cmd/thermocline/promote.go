@@ -188,7 +188,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 		return p.showDryRun(cmd, plan, o, began)
 	}
 
-	if err := p.checkLost(ctx, plan); err != nil {
+	if err := p.checkLost(ctx, plan, newKnocking(promotion.Say)); err != nil {
 		return err
 	}
 	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
@@ -223,15 +223,12 @@ func (p *promoting) showDryRun(cmd *cobra.Command, plan *restore.Plan, o restore
 }
 
 // checkLost keeps a mistake from losing the newest records of a site that runs.
-func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan) error {
+func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, k knocking) error {
 	if p.force {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, knockTime(ctx, plan))
-	defer cancel()
-
-	if p.knock(ctx, plan) != nil {
+	if p.knock(ctx, plan, k) != nil {
 		return errors.New("a broker of the first site still responds. --planned loses nothing; --force goes on, and loses what the copy lacks. Nothing was changed")
 	}
 	return nil

@@ -27,8 +27,8 @@ import (
 const (
 	// knockWithin bounds asking a broker of the lost cluster whether it is there.
 	knockWithin = 3 * time.Second
-	// lookupWithin lets the resolver get past two silent name servers.
-	lookupWithin = 15 * time.Second
+	// lookupWithin lets the resolver get past two silent name servers, or through a search list.
+	lookupWithin = 30 * time.Second
 	// askCopyWithin bounds the look for a promotion. The second site may be lost too.
 	askCopyWithin = 15 * time.Second
 	// fewPartitions are shown one by one.
@@ -161,9 +161,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return report.incomplete("would be restored", "put them back first")
 	}
 	if !done {
-		knocking, cancel := context.WithTimeout(ctx, knockTime(ctx, plan))
-		defer cancel()
-		if err := r.knock(knocking, plan); err != nil {
+		if err := r.knock(ctx, plan, newKnocking(o.Say)); err != nil {
 			return err
 		}
 		if err := plan.Carry(ctx, o, r.quiet); err != nil {

@@ -19,58 +19,58 @@ import (
 	"thermocline/metadata"
 )
 
+// knocking is how the brokers of a lost cluster are asked.
+type knocking struct {
+	// within bounds asking one address. The look-up of its name does not count, or a slow name server would pass for a dead broker.
+	within time.Duration
+	lookUp func(ctx context.Context, host string) ([]string, error)
+	say    func(format string, args ...any)
+	login  []kgo.Opt
+}
+
+func newKnocking(say func(format string, args ...any)) knocking {
+	return knocking{within: knockWithin, lookUp: net.DefaultResolver.LookupHost, say: say}
+}
+
 // knock fails if a broker of the lost cluster still responds at one of its listeners. A copy of the
-// bucket is silent while the cluster runs, so nothing else would tell. It waits until ctx ends at most.
-func (r *restoring) knock(ctx context.Context, plan *restore.Plan) error {
+// bucket is silent while the cluster runs, so nothing else would tell.
+func (r *restoring) knock(ctx context.Context, plan *restore.Plan, k knocking) error {
 	login, err := r.cluster.Security.KafkaOptions()
 	if err != nil {
 		return err
 	}
+	k.login = login
 
 	var wg sync.WaitGroup
-	running := make([]error, len(plan.Brokers))
+	found := make([][]*listener, len(plan.Brokers))
 	for i, b := range plan.Brokers {
-		wg.Go(func() { running[i] = r.knockAt(ctx, plan.Cluster, b, login) })
+		for _, addr := range listenersOf(b) {
+			l := &listener{addr: addr, lost: plan.Cluster}
+			found[i] = append(found[i], l)
+			wg.Go(func() { l.identify(ctx, k) })
+		}
 	}
 	wg.Wait()
 
+	running := make([]error, len(plan.Brokers))
+	for i, b := range plan.Brokers {
+		running[i] = r.judgeListeners(plan.Cluster, b, found[i], k)
+	}
 	return errors.Join(running...)
 }
 
-// knockTime adds to knockWithin what the brokers' names take, so that a slow name server does not pass for a dead broker.
-func knockTime(ctx context.Context, plan *restore.Plan) time.Duration {
-	ctx, cancel := context.WithTimeout(ctx, lookupWithin)
-	defer cancel()
-
-	began := time.Now()
-	var wg sync.WaitGroup
-	for _, b := range plan.Brokers {
-		wg.Go(func() { _, _ = net.DefaultResolver.LookupHost(ctx, b.KafkaHost) }) // A lost site's names may be gone.
-	}
-	wg.Wait()
-
-	const dials = 3 // in plaintext, with TLS, and with the login
-	return knockWithin + dials*time.Since(began)
-}
-
-// knockAt is knock for one broker.
-func (r *restoring) knockAt(ctx context.Context, cluster string, b *metadata.Broker, login []kgo.Opt) error {
-	var wg sync.WaitGroup
-	addrs := listenersOf(b)
-	found := make([]listener, len(addrs))
-	for i, addr := range addrs {
-		wg.Go(func() { found[i].identify(ctx, addr, login) })
-	}
-	wg.Wait()
-
+// judgeListeners is knock's verdict on one broker.
+func (r *restoring) judgeListeners(cluster string, b *metadata.Broker, found []*listener, k knocking) error {
 	var unidentified error
-	for i, addr := range addrs {
-		switch id := found[i].cluster.Load(); {
+	for _, l := range found {
+		switch id := l.cluster.Load(); {
+		case l.unresolved != nil:
+			k.say("Broker %d was not asked at %s whether it still runs, since DNS gives no address: %v", b.ID, l.addr, l.unresolved)
 		case id != nil && *id == cluster:
-			return fmt.Errorf("broker %d of cluster %s responds at %s: stop all brokers first: %w", b.ID, cluster, addr, restore.ErrLives)
-		case id == nil && found[i].responds.Load() && !r.ignoreUnidentified:
+			return fmt.Errorf("broker %d of cluster %s responds at %s: stop all brokers first: %w", b.ID, cluster, l.addr, restore.ErrLives)
+		case id == nil && l.responds.Load() && !r.ignoreUnidentified:
 			unidentified = fmt.Errorf("a broker responds at %s, the address of broker %d of cluster %s, and does not name its cluster without a valid login: "+
-				"stop all brokers first. If it is another cluster's, log in with --command-config, or add --ignore-unidentified", addr, b.ID, cluster)
+				"stop all brokers first. If it is another cluster's, log in with --command-config, or add --ignore-unidentified", l.addr, b.ID, cluster)
 		}
 	}
 	return unidentified
@@ -90,6 +90,11 @@ func listenersOf(b *metadata.Broker) (addrs []string) {
 
 // listener is what was found at an address.
 type listener struct {
+	addr string
+	// lost is the cluster that is looked for. It counts first, where a name leads to several.
+	lost string
+	// unresolved is why its name has no address.
+	unresolved error
 	// responds tells that it speaks Kafka's protocol, or asks for a client certificate. An accepted
 	// connection is not enough: load balancers accept them, and so do brokers that wait for the restore.
 	responds atomic.Bool
@@ -98,8 +103,34 @@ type listener struct {
 }
 
 // identify tries plaintext, TLS and the user's login in turn: the bucket does not say which one a listener takes.
-func (l *listener) identify(ctx context.Context, addr string, login []kgo.Opt) {
+func (l *listener) identify(ctx context.Context, k knocking) {
+	host, port, _ := net.SplitHostPort(l.addr) // listenersOf has joined them.
+	looking, cancel := context.WithTimeout(ctx, lookupWithin)
+	defer cancel()
+
+	var ips []string
+	ips, l.unresolved = k.lookUp(looking, host)
+
+	asking, cancel := context.WithTimeout(ctx, k.within)
+	defer cancel()
+
+	var wg sync.WaitGroup
+	for _, ip := range ips {
+		wg.Go(func() { l.askAnonymously(asking, host, net.JoinHostPort(ip, port)) })
+	}
+	wg.Wait()
+
+	// Credentials go only to a broker that wants them, and by the name that its certificate has.
+	if l.responds.Load() && l.cluster.Load() == nil && len(k.login) > 0 {
+		loggingIn, cancel := context.WithTimeout(ctx, lookupWithin+k.within)
+		defer cancel()
+		l.ask(loggingIn, l.addr, k.login...)
+	}
+}
+
+func (l *listener) askAnonymously(ctx context.Context, host, addr string) {
 	anonymous := &tls.Config{
+		ServerName:         host,
 		InsecureSkipVerify: true, // no credentials are sent, and the response can only stop the restore
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			l.responds.Store(true)
@@ -110,11 +141,6 @@ func (l *listener) identify(ctx context.Context, addr string, login []kgo.Opt) {
 	l.ask(ctx, addr)
 	if !l.responds.Load() {
 		l.ask(ctx, addr, kgo.DialTLSConfig(anonymous))
-	}
-
-	// Credentials go only to a broker that wants them.
-	if l.responds.Load() && l.cluster.Load() == nil && len(login) > 0 {
-		l.ask(ctx, addr, login...)
 	}
 }
 
@@ -131,7 +157,10 @@ func (l *listener) ask(ctx context.Context, addr string, way ...kgo.Opt) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{}
 	response, err := request.RequestWith(ctx, client.SeedBrokers()[0])
-	if err == nil {
+	if err != nil || response.ClusterID == nil {
+		return
+	}
+	if !l.cluster.CompareAndSwap(nil, response.ClusterID) && *response.ClusterID == l.lost {
 		l.cluster.Store(response.ClusterID)
 	}
 }

@@ -27,9 +27,9 @@ func knockOn(t *testing.T, r *restoring, addr string) error {
 	second := metadata.Endpoint{Listener: "SECOND", Host: at.Addr().String(), Port: int32(at.Port())}
 	broker := &metadata.Broker{ID: 1, KafkaHost: "127.0.0.1", Listeners: []metadata.Endpoint{second}}
 
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	return r.knock(ctx, &restore.Plan{Cluster: "ours", Brokers: []*metadata.Broker{broker}})
+	k := newKnocking(t.Logf)
+	k.within = time.Minute
+	return r.knock(t.Context(), &restore.Plan{Cluster: "ours", Brokers: []*metadata.Broker{broker}}, k)
 }
 
 // serverTLS returns a broker's side of TLS, and the file of its authority.
@@ -146,5 +146,31 @@ func TestRestoreIsNotStoppedByWhatIsNoBroker(t *testing.T) {
 			_ = socket.Close()
 			<-stopped
 		})
+	}
+}
+
+func TestRestoreAsksAtTheAddressesOfOneLookUp(t *testing.T) {
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.ClusterID("ours"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer fake.Close()
+
+	// Names with an empty label fail in any other look-up, without a name server.
+	second := metadata.Endpoint{Host: "known..test", Port: int32(netip.MustParseAddrPort(fake.ListenAddrs()[0]).Port())}
+	broker := &metadata.Broker{ID: 1, KafkaHost: "gone..test", Listeners: []metadata.Endpoint{second}}
+
+	warnings := 0
+	k := knocking{within: time.Minute, say: func(string, ...any) { warnings++ }}
+	k.lookUp = func(_ context.Context, host string) ([]string, error) {
+		if host != second.Host {
+			return nil, errors.New("no such host")
+		}
+		return []string{"127.0.0.1"}, nil
+	}
+
+	err = new(restoring).knock(t.Context(), &restore.Plan{Cluster: "ours", Brokers: []*metadata.Broker{broker}}, k)
+	if !errors.Is(err, restore.ErrLives) || warnings != 1 {
+		t.Errorf("expected a refusal and one warning, found %v and %d", err, warnings)
 	}
 }
