@@ -21,7 +21,7 @@ func (c *Cluster) judgeLinks() {
 
 		do := "Check the MTU of the machines, and of the switches and tunnels between them."
 		if slices.ContainsFunc(b.stalledLinks, func(to metadata.BrokerID) bool { return b.unreachable[to] != "" }) {
-			do = "New connections fail too." + c.linkCauses(b.ID) + " Check the firewalls between them, and the MTU if a TLS handshake times out."
+			do = "New connections fail too." + c.linkCauses(b.ID) + " Check the firewalls between them, and the MTU if a TLS handshake times out or ends with EOF."
 		}
 		c.find(Warning, "brokers", fmt.Sprintf("small messages from broker %d reach %s, but large ones do not", b.ID, named("broker", b.stalledLinks)),
 			do+" Replication goes on by itself once that is mended.")
