@@ -10,6 +10,7 @@
 // it and it hears of no new topic. So a broker without the store asks the others whether they take
 // it for away, and hands its shards to those that do. If the store is away for all, none does.
 // It gives its lease up here too: an etcd member that can read nothing may still pass renewals on.
+// Conversely, one that reads may fail to renew. A broker that sees its own lease lapsed hands its shards over too.
 //
 // A disk that hangs is met in the same way: the broker hands its shards over, and then gives its lease
 // up. If all disks hang, no hand-over succeeds, and all go on serving what they have.
@@ -84,6 +85,8 @@ type Watch struct {
 	// Others lists the brokers to ask (func Others); Current tells whether that is up to date.
 	Others  func() []metadata.ReplicaID
 	Current func() bool
+	// Lapsed tells that the current metadata have no lease of this broker. It may be nil.
+	Lapsed func() bool
 	// Echo is nil if that broker was reached, and has reached this one over a connection of its own.
 	Echo func(ctx context.Context, via metadata.ReplicaID) error
 	// Ask has another broker's Answer answer.
@@ -95,6 +98,8 @@ type Watch struct {
 	peers, store trouble
 	// hung: the disk hangs, and others have taken the shards.
 	hung bool
+	// lapsed is what Lapsed has told in the last round.
+	lapsed bool
 }
 
 // trouble is what the last rounds have shown of one kind of connection.
@@ -126,6 +131,7 @@ func (w *Watch) Run(ctx context.Context) {
 		}
 		others := w.Others()
 		w.checkDisk(others)
+		w.checkLease(others)
 		var both sync.WaitGroup
 		both.Go(func() { w.checkStore(ctx, others) })
 		w.checkPeers(ctx, others)
@@ -142,6 +148,16 @@ func (w *Watch) checkDisk(others []metadata.ReplicaID) {
 	}
 	w.HandOver(others)
 	w.hung = w.hung || len(others) > 0 && !w.Leads()
+}
+
+// checkLease hands shards over if the lease has not come back within a round.
+func (w *Watch) checkLease(others []metadata.ReplicaID) {
+	before := w.lapsed
+	w.lapsed = w.Lapsed != nil && w.Lapsed()
+
+	if before && w.lapsed && len(others) > 0 {
+		w.HandOver(others)
+	}
 }
 
 // checkPeers asks to be called back.

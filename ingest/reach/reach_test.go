@@ -102,3 +102,17 @@ func TestOnlyWhoCanCallBackIsAsked(t *testing.T) {
 		t.Errorf("expected broker 2 alone, found %v", found)
 	}
 }
+
+func TestALeaseThatStaysLapsedHandsShardsOver(t *testing.T) {
+	var w Watch
+	var handed []int
+	for i, lapsed := range []bool{true, false, true, true, true, false} {
+		w.Lapsed = func() bool { return lapsed }
+		w.HandOver = func([]metadata.ReplicaID) { handed = append(handed, i) }
+		w.checkLease([]metadata.ReplicaID{2})
+	}
+
+	if !slices.Equal(handed, []int{3, 4}) {
+		t.Errorf("expected handovers in the rounds 3 and 4, found %v", handed)
+	}
+}
