@@ -168,7 +168,7 @@ func (c *Cluster) judgePresence() {
 func (c *Cluster) judgeCopies(copies int) {
 	if few := c.shardsWith(func(s *Shard, _ Replica) bool { return len(s.Replicas) < copies }); len(few) > 0 {
 		c.find(Warning, "brokers", fmt.Sprintf("new records in %s have fewer than %d copies", named("shard", few), copies),
-			fmt.Sprintf("Make sure that %d brokers run (`shard.replicas`): they get their replicas by themselves.%s", copies, c.upgradeAdvice()))
+			fmt.Sprintf("Make sure that %d brokers run (`shard.replicas`): they get their replicas by themselves. If producers fill the links, slow them down for that.%s", copies, c.upgradeAdvice()))
 	}
 	c.judgeSpares(copies)
 }
