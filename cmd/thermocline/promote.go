@@ -228,10 +228,10 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, k knockin
 		return nil
 	}
 
-	if p.knock(ctx, plan, k) != nil {
+	if p.knock(ctx, plan, k) != nil && ctx.Err() == nil {
 		return errors.New("a broker of the first site still responds. --planned loses nothing; --force goes on, and loses what the copy lacks. Nothing was changed")
 	}
-	return nil
+	return ctx.Err()
 }
 
 func (p *promoting) print(cmd *cobra.Command, report *returning) error {

@@ -42,19 +42,22 @@ func (r *restoring) knock(ctx context.Context, plan *restore.Plan, k knocking) e
 	k.login = login
 
 	var wg sync.WaitGroup
-	found := make([][]*listener, len(plan.Brokers))
+	found := make([][][]*listener, len(plan.Brokers))
 	for i, b := range plan.Brokers {
-		for _, addr := range listenersOf(b) {
-			l := &listener{addr: addr, lost: plan.Cluster}
-			found[i] = append(found[i], l)
-			wg.Go(func() { l.identify(ctx, k) })
+		addrs := listenersOf(b)
+		found[i] = make([][]*listener, len(addrs))
+		for j, addr := range addrs {
+			wg.Go(func() { found[i][j] = k.identifyAll(ctx, addr) })
 		}
 	}
 	wg.Wait()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 
 	running := make([]error, len(plan.Brokers))
 	for i, b := range plan.Brokers {
-		running[i] = r.judgeListeners(plan.Cluster, b, found[i], k)
+		running[i] = r.judgeListeners(plan.Cluster, b, slices.Concat(found[i]...), k)
 	}
 	return errors.Join(running...)
 }
@@ -91,8 +94,6 @@ func listenersOf(b *metadata.Broker) (addrs []string) {
 // listener is what was found at an address.
 type listener struct {
 	addr string
-	// lost is the cluster that is looked for. It counts first, where a name leads to several.
-	lost string
 	// unresolved is why its name has no address.
 	unresolved error
 	// responds tells that it speaks Kafka's protocol, or asks for a client certificate. An accepted
@@ -102,33 +103,29 @@ type listener struct {
 	cluster atomic.Pointer[string]
 }
 
-// identify tries plaintext, TLS and the user's login in turn: the bucket does not say which one a listener takes.
-func (l *listener) identify(ctx context.Context, k knocking) {
-	host, port, _ := net.SplitHostPort(l.addr) // listenersOf has joined them.
+// identifyAll asks at each address that a name has.
+func (k knocking) identifyAll(ctx context.Context, addr string) []*listener {
 	looking, cancel := context.WithTimeout(ctx, lookupWithin)
 	defer cancel()
 
-	var ips []string
-	ips, l.unresolved = k.lookUp(looking, host)
-
-	asking, cancel := context.WithTimeout(ctx, k.within)
-	defer cancel()
+	host, port, _ := net.SplitHostPort(addr) // listenersOf has joined them.
+	ips, err := k.lookUp(looking, host)
+	if err != nil {
+		return []*listener{{addr: addr, unresolved: err}}
+	}
 
 	var wg sync.WaitGroup
-	for _, ip := range ips {
-		wg.Go(func() { l.askAnonymously(asking, host, net.JoinHostPort(ip, port)) })
+	found := make([]*listener, len(ips))
+	for i, ip := range ips {
+		found[i] = &listener{addr: addr}
+		wg.Go(func() { found[i].identify(ctx, host, net.JoinHostPort(ip, port), k) })
 	}
 	wg.Wait()
-
-	// Credentials go only to a broker that wants them, and by the name that its certificate has.
-	if l.responds.Load() && l.cluster.Load() == nil && len(k.login) > 0 {
-		loggingIn, cancel := context.WithTimeout(ctx, lookupWithin+k.within)
-		defer cancel()
-		l.ask(loggingIn, l.addr, k.login...)
-	}
+	return found
 }
 
-func (l *listener) askAnonymously(ctx context.Context, host, addr string) {
+// identify tries plaintext, TLS and the user's login in turn: the bucket does not say which one a listener takes.
+func (l *listener) identify(ctx context.Context, host, resolved string, k knocking) {
 	anonymous := &tls.Config{
 		ServerName:         host,
 		InsecureSkipVerify: true, // no credentials are sent, and the response can only stop the restore
@@ -138,9 +135,19 @@ func (l *listener) askAnonymously(ctx context.Context, host, addr string) {
 		},
 	}
 
-	l.ask(ctx, addr)
+	asking, cancel := context.WithTimeout(ctx, k.within)
+	defer cancel()
+
+	l.ask(asking, resolved)
 	if !l.responds.Load() {
-		l.ask(ctx, addr, kgo.DialTLSConfig(anonymous))
+		l.ask(asking, resolved, kgo.DialTLSConfig(anonymous))
+	}
+
+	// Credentials go only to a broker that wants them, and by the name that its certificate has.
+	if l.responds.Load() && l.cluster.Load() == nil && len(k.login) > 0 {
+		loggingIn, cancel := context.WithTimeout(ctx, lookupWithin+k.within)
+		defer cancel()
+		l.ask(loggingIn, l.addr, k.login...)
 	}
 }
 
@@ -157,10 +164,7 @@ func (l *listener) ask(ctx context.Context, addr string, way ...kgo.Opt) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{}
 	response, err := request.RequestWith(ctx, client.SeedBrokers()[0])
-	if err != nil || response.ClusterID == nil {
-		return
-	}
-	if !l.cluster.CompareAndSwap(nil, response.ClusterID) && *response.ClusterID == l.lost {
+	if err == nil {
 		l.cluster.Store(response.ClusterID)
 	}
 }
