@@ -19,7 +19,7 @@ func (c *Cluster) judgeLinks() {
 			continue
 		}
 
-		do := "Check the MTU of the machines, and of the switches and tunnels between them."
+		do := "Check the MTU of the machines, and of the switches and tunnels between them. Heavy packet loss, or a very slow link, can look the same."
 		if slices.ContainsFunc(b.stalledLinks, func(to metadata.BrokerID) bool { return b.unreachable[to] != "" }) {
 			do = "New connections fail too." + c.linkCauses(b.ID) + " Check the firewalls between them, and the MTU if a TLS handshake times out or ends with EOF."
 		}
