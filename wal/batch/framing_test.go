@@ -82,3 +82,15 @@ func TestAnLZ4BlockCannotReferToAnEarlierBatch(t *testing.T) {
 		t.Errorf("expected an error, found %q", text)
 	}
 }
+
+func TestUnusualFramingIsNotRefusedForItsNewSize(t *testing.T) {
+	legacy := []byte{0x02, 0x21, 0x4c, 0x18, 9, 0, 0, 0, 0x80, 14, 0, 0, 0, 1, 2, 'x', 0}
+	sent := raw(LZ4, 1, legacy)
+
+	for limit, want := range map[int]bool{len(sent): true, 2 * len(sent): false} {
+		stored, _, err := Gate(sent, &GateOptions{Codec: CodecProducer, MaxBytes: limit})
+		if err != nil || bytes.Equal(stored, sent) != want {
+			t.Errorf("a limit of %d: expected the same batch: %v, found %x, %v", limit, want, stored, err)
+		}
+	}
+}

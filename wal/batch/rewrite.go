@@ -13,14 +13,16 @@ import (
 
 // rewrite makes what must change under the CRC; it returns b when nothing must.
 func rewrite(b Batch, o *GateOptions, info Info, maxBytes int) (Batch, error) {
-	out, target := b, o.Codec
-	if target == CodecProducer {
-		target = b.Codec()
-	}
-	if target != b.Codec() || !hasUsualFraming(b, info.Uncompressed) {
+	out := b
+	if target := o.Codec; target != CodecProducer && target != b.Codec() {
 		var err error
 		if out, err = recompress(b, target, o.CompressionLevel, info.Uncompressed, maxBytes); err != nil {
 			return nil, err
+		}
+	} else if !hasUsualFraming(b, info.Uncompressed) {
+		// One that would grow too large stays as it is: earlier releases have taken it, and this may be a retry.
+		if usual, err := recompress(b, b.Codec(), o.CompressionLevel, info.Uncompressed, maxBytes); err == nil {
+			out = usual
 		}
 	}
 	if !o.LogAppendTime && b.MaxTimestamp() == info.MaxTimestamp {
