@@ -188,7 +188,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 		return p.showDryRun(cmd, plan, o, began)
 	}
 
-	if err := p.checkLost(ctx, plan, newKnocking(promotion.Say)); err != nil {
+	if err := p.checkLost(ctx, plan, promotion.Say); err != nil {
 		return err
 	}
 	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
@@ -223,9 +223,14 @@ func (p *promoting) showDryRun(cmd *cobra.Command, plan *restore.Plan, o restore
 }
 
 // checkLost keeps a mistake from losing the newest records of a site that runs.
-func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, k knocking) error {
+func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(format string, args ...any)) error {
 	if p.force {
 		return nil
+	}
+
+	k, err := p.newKnocking(say)
+	if err != nil {
+		return err
 	}
 
 	if p.knock(ctx, plan, k) != nil && ctx.Err() == nil {

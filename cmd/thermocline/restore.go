@@ -161,7 +161,11 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return report.incomplete("would be restored", "put them back first")
 	}
 	if !done {
-		if err := r.knock(ctx, plan, newKnocking(o.Say)); err != nil {
+		k, err := r.newKnocking(o.Say)
+		if err == nil {
+			err = r.knock(ctx, plan, k)
+		}
+		if err != nil {
 			return err
 		}
 		if err := plan.Carry(ctx, o, r.quiet); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -26,21 +27,34 @@ type knocking struct {
 	lookUp func(ctx context.Context, host string) ([]string, error)
 	say    func(format string, args ...any)
 	login  []kgo.Opt
+	// secure is the TLS of that login, or nil.
+	secure *tls.Config
 }
 
-func newKnocking(say func(format string, args ...any)) knocking {
-	return knocking{within: knockWithin, lookUp: net.DefaultResolver.LookupHost, say: say}
+func (r *restoring) newKnocking(say func(format string, args ...any)) (k knocking, err error) {
+	k = knocking{within: knockWithin, lookUp: net.DefaultResolver.LookupHost, say: say}
+	if k.login, err = r.cluster.Security.KafkaOptions(); err != nil {
+		return k, err
+	}
+
+	k.secure, err = r.cluster.Security.TLS()
+	return k, err
+}
+
+// loginAt expects a host's certificate, at whichever of its addresses.
+func (k knocking) loginAt(host string) []kgo.Opt {
+	if k.secure == nil {
+		return k.login
+	}
+
+	secure := k.secure.Clone()
+	secure.ServerName = cmp.Or(secure.ServerName, host)
+	return append(slices.Clip(k.login), kgo.DialTLSConfig(secure))
 }
 
 // knock fails if a broker of the lost cluster still responds at one of its listeners. A copy of the
 // bucket is silent while the cluster runs, so nothing else would tell.
 func (r *restoring) knock(ctx context.Context, plan *restore.Plan, k knocking) error {
-	login, err := r.cluster.Security.KafkaOptions()
-	if err != nil {
-		return err
-	}
-	k.login = login
-
 	var wg sync.WaitGroup
 	found := make([][][]*listener, len(plan.Brokers))
 	for i, b := range plan.Brokers {
@@ -143,17 +157,17 @@ func (l *listener) identify(ctx context.Context, host, resolved string, k knocki
 		l.ask(asking, resolved, kgo.DialTLSConfig(anonymous))
 	}
 
-	// Credentials go only to a broker that wants them, and by the name that its certificate has.
+	// Credentials go only to a broker that wants them.
 	if l.responds.Load() && l.cluster.Load() == nil && len(k.login) > 0 {
-		loggingIn, cancel := context.WithTimeout(ctx, lookupWithin+k.within)
+		loggingIn, cancel := context.WithTimeout(ctx, k.within)
 		defer cancel()
-		l.ask(loggingIn, l.addr, k.login...)
+		l.ask(loggingIn, resolved, k.loginAt(host)...)
 	}
 }
 
 // ask requests the cluster's id in one way. A failure only means that this way tells nothing.
 func (l *listener) ask(ctx context.Context, addr string, way ...kgo.Opt) {
-	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.DialTimeout(lookupWithin + knockWithin), kgo.RequestRetries(0), kgo.WithHooks(l)}
+	opts := []kgo.Opt{kgo.SeedBrokers(addr), kgo.RequestRetries(0), kgo.WithHooks(l)}
 	client, err := kgo.NewClient(append(opts, way...)...)
 	if err != nil {
 		return

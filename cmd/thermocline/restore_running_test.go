@@ -27,7 +27,10 @@ func knockOn(t *testing.T, r *restoring, addr string) error {
 	second := metadata.Endpoint{Listener: "SECOND", Host: at.Addr().String(), Port: int32(at.Port())}
 	broker := &metadata.Broker{ID: 1, KafkaHost: "127.0.0.1", Listeners: []metadata.Endpoint{second}}
 
-	k := newKnocking(t.Logf)
+	k, err := r.newKnocking(t.Logf)
+	if err != nil {
+		t.Fatal(err)
+	}
 	k.within = time.Minute
 	return r.knock(t.Context(), &restore.Plan{Cluster: "ours", Brokers: []*metadata.Broker{broker}}, k)
 }
