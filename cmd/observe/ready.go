@@ -15,6 +15,8 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
 	"thermocline/tiering/object"
+	"thermocline/wal"
+	"thermocline/wal/shard"
 	"thermocline/wal/transport"
 )
 
@@ -45,6 +47,7 @@ func (b *Broker) Ready() error {
 			continue
 		}
 		failed, behind := o.Runner.Failed(), o.Behind()
+		unled := hearsNoLeader(o.Leadership(), b.Disk.usage())
 		switch joining, lost := b.joining(row), lostMajority(b.View.Cluster(), row); {
 		case failed != nil:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is out of service: %w", b.ID, row.ID, failed))
@@ -52,9 +55,9 @@ func (b *Broker) Ready() error {
 			reasons = append(reasons, fmt.Errorf("broker %d: %w", b.ID, lost))
 		case joining != nil:
 			reasons = append(reasons, joining)
-		case o.Leadership().Leader == 0 && behind != nil:
+		case unled && behind != nil:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader, and this broker cannot be one: %w", b.ID, row.ID, behind))
-		case o.Leadership().Leader == 0:
+		case unled:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader that this broker hears", b.ID, row.ID))
 		case !o.CaughtUp() && row.Has(b.Replica):
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d is catching up, and has not been in sync since the start", b.ID, row.ID))
@@ -65,6 +68,12 @@ func (b *Broker) Ready() error {
 	}
 	damage, _ := b.diskTroubles()
 	return errors.Join(append(damage, reasons...)...)
+}
+
+// hearsNoLeader allows for a replica without room, which forgets its leader for a heartbeat with each entry that it refuses.
+func hearsNoLeader(l shard.Leadership, log wal.Usage) bool {
+	refuses := log.VolumeFull || 4*log.Used > 3*log.Max
+	return l.Leader == 0 && (!refuses || !l.Electing)
 }
 
 // unreachable names the brokers that this one cannot connect to, and why.
