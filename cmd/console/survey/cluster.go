@@ -42,6 +42,7 @@ type Cluster struct {
 	etcdMembers   []membership.Member // none where etcd is the operator's
 	lostSnapshots []metadata.ShardID  // of the newest checkpoint
 	metadataStale bool                // etcd does not respond to the broker that was asked
+	unleased      bool                // brokers respond, and none has a lease
 }
 
 // The states of a broker.
@@ -279,6 +280,7 @@ func (s *Station) survey() *Cluster {
 	if s.o.MinInsync != nil {
 		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.MinInsync, s.o.MostCopies())
 	}
+	judgeLeases(c, s.o.View.Cluster())
 	c.judge(s.o.ShardReplicas)
 	c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
 	return c

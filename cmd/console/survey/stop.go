@@ -93,6 +93,9 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	if slices.ContainsFunc(c.Brokers[at].Remarks, saysCertificatesRefused) {
 		reasons = append(reasons, "it has refused the certificates in its files, and would not come back with them: `thermocline status` says what to do")
 	}
+	if c.unleased {
+		reasons = append(reasons, "no broker has a lease in etcd, and none can start without one")
+	}
 	if c.metadataStale {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
 	}

@@ -89,8 +89,9 @@ func (q question[Q, A]) askAll(ctx context.Context, s *Station, about Q) (answer
 	answers, silent = map[metadata.BrokerID]A{}, map[metadata.BrokerID]error{}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for _, b := range s.o.View.Cluster().Brokers {
-		if !b.Alive && b.ID != s.o.Self {
+	rows := s.o.View.Cluster()
+	for _, b := range rows.Brokers {
+		if !b.Alive && b.ID != s.o.Self && rows.HasLeases() {
 			continue
 		}
 		all.Go(func() {
