@@ -58,7 +58,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
 		},
 		ServeKafka:  func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
-		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(),
+		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(), Metadata: b.store,
 		Files: func(ctx context.Context) []survey.File { return observe.Files(ctx, &b.observed, b.log) },
 	}
 	o.LaxSchemas = laxSchemas(&b.cfg)
@@ -67,8 +67,10 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 		o.ShardReplicas = b.cfg.ShardReplicas
 		o.TryWrite = func(ctx context.Context) error { return tryWrite(ctx, b.uploads) }
 	}
-	o.MinInsync = func(t *metadata.Topic) int { return b.settings.Values().Topic(t.Config).MinInsync }
-	o.MostCopies = func() int { return b.server.MostCopies() }
+	o.Acks = &survey.Acks{
+		MinInsync:  func(t *metadata.Topic) int { return b.settings.Values().Topic(t.Config).MinInsync },
+		MostCopies: func() int { return b.server.MostCopies() },
+	}
 	if b.dir != nil {
 		o.Dir = b.cfg.DataDir
 	}

@@ -277,8 +277,8 @@ func (s *Station) survey() *Cluster {
 		c.etcdMembers = s.o.EtcdMembers()
 	}
 	c.metadataStale = s.o.View.Health().Stale(time.Now()) > 0
-	if s.o.MinInsync != nil {
-		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.MinInsync, s.o.MostCopies())
+	if s.o.Acks != nil {
+		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.Acks.MinInsync, s.o.Acks.MostCopies())
 	}
 	judgeLeases(c, s.o.View.Cluster())
 	c.judge(s.o.ShardReplicas)

@@ -31,6 +31,8 @@ type Options struct {
 	Store object.Store
 	// TryWrite, if set, tells why the store takes no write.
 	TryWrite func(context.Context) error
+	// Metadata, if set, is asked for a lease before a stop.
+	Metadata metadata.Store
 	// OwnStore tells that the store is in this process, and lacks what other brokers write.
 	OwnStore bool
 	Upkeep   *upkeep.Upkeep
@@ -60,13 +62,19 @@ type Options struct {
 	EtcdMembers func() []membership.Member
 	// ShardReplicas is how many replicas a shard should have; 0 on a reader, which cannot know.
 	ShardReplicas int
-	// MinInsync, if set, returns how many replicas in sync a topic demands for acks=all.
-	MinInsync func(*metadata.Topic) int
-	// MostCopies is how many replicas acks=all waits for while all is well. It comes with MinInsync.
-	MostCopies func() int
+	// Acks may be nil.
+	Acks *Acks
 	// Dir keeps the history of lags over a restart; empty: nothing does.
 	Dir    string
 	Logger *slog.Logger
+}
+
+// Acks says how many replicas a write with acks=all needs.
+type Acks struct {
+	// MinInsync returns how many a topic demands in sync.
+	MinInsync func(*metadata.Topic) int
+	// MostCopies is how many it waits for while all is well.
+	MostCopies func() int
 }
 
 // Station is one broker's part in the survey. Any goroutine may use it.

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"thermocline/ingest/replica"
 	"thermocline/metadata"
@@ -51,6 +52,26 @@ func TestAStopNeedsTheLinksOfTheEmbeddedEtcd(t *testing.T) {
 
 	w.etcd[2].Addr = "127.0.0.1:0" // Nothing can listen there.
 	w.expectReasons(t, "broker 2 does not reach broker 3, which it would need then (its etcd")
+}
+
+type fullEtcd struct{ metadata.Store }
+
+func (fullEtcd) Lease(context.Context, time.Duration) (*metadata.Lease, error) {
+	return nil, metadata.ErrFull
+}
+
+func TestAStopNeedsAnEtcdThatGrantsLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		station, roomy := new(trio).start(t), metadatamemory.New()
+		defer func() { must(t, roomy.Close()) }()
+
+		for store, want := range map[metadata.Store]bool{roomy: true, fullEtcd{}: false} {
+			station.o.Metadata = store
+			if verdict, _ := station.MayStop(1); verdict.OK != want || len(roomy.Leases()) > 0 {
+				t.Errorf("expected a yes: %v, and no lease left, found %+v and %v", want, verdict, roomy.Leases())
+			}
+		}
+	})
 }
 
 type link struct{ from, to metadata.BrokerID }
