@@ -253,6 +253,9 @@ func (r *Registration) retry(ctx context.Context) error {
 		default:
 			return err
 		}
+		if errors.Is(err, ErrFull) && !errors.Is(last, ErrFull) {
+			r.o.Logger.Error("this broker cannot register, and keeps trying", "error", err)
+		}
 		last = err
 		t := time.NewTimer(registerRetry)
 		select {
