@@ -110,6 +110,9 @@ func (m *remoteMember) member() membership.Member {
 	if len(m.PeerURLs) > 0 {
 		out.Addr = withoutScheme(m.PeerURLs[0])
 	}
+	if urls := m.endpoints(); len(urls) > 0 {
+		out.ClientAddr = withoutScheme(urls[0])
+	}
 	return out
 }
 

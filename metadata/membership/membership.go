@@ -26,6 +26,8 @@ type Member struct {
 	// Addr is its host:port for the other members.
 	Addr    string
 	Learner bool
+	// ClientAddr is its host:port for clients, once it has started.
+	ClientAddr string
 }
 
 // State is what decisions are made from.

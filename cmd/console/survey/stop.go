@@ -2,7 +2,6 @@ package survey
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,24 +43,13 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	}
 
 	reasons := brokenLinks(s, linksNeededWithout(c, id))
+	reasons = append(reasons, etcdLostWith(s, c, id)...)
 	if isBroker := s.o.View.Cluster().Broker(id) != nil; isBroker && s.o.Metadata != nil {
 		if err := tryLease(s.ctx, s.o.Metadata); err != nil {
 			reasons = append(reasons, fmt.Sprintf("etcd grants no lease, and no broker can start without one (%v)", err))
 		}
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
-}
-
-// tryLease finds a full etcd, which still responds to reads and renews leases.
-func tryLease(ctx context.Context, store metadata.Store) error {
-	ctx, cancel := context.WithTimeout(ctx, quick)
-	defer cancel()
-
-	lease, err := store.Lease(ctx, metadata.DefaultLeaseTTL)
-	if err == nil {
-		_ = lease.Release(ctx) // Else it lapses.
-	}
-	return err
 }
 
 // MayStop judges a broker's stop. It returns false if the cluster has no such broker.

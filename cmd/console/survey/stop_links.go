@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"thermocline/metadata"
-	"thermocline/wal/transport"
 )
 
 // Followers do not talk to each other, so nobody notices that the link between them is broken. Let broker 4
@@ -124,11 +123,10 @@ func dialEtcd(ctx context.Context, s *Station, peer metadata.BrokerID) error {
 			continue
 		}
 
-		conn, err := transport.DialTCP(ctx, member.Addr)
-		if err != nil {
+		if err := tryPort(ctx, member.Addr); err != nil {
 			return fmt.Errorf("its etcd: %w", err)
 		}
-		return conn.Close()
+		return nil
 	}
 	return nil
 }

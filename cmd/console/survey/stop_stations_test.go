@@ -54,6 +54,19 @@ func TestAStopNeedsTheLinksOfTheEmbeddedEtcd(t *testing.T) {
 	w.expectReasons(t, "broker 2 does not reach broker 3, which it would need then (its etcd")
 }
 
+func TestAStopLeavesBrokersWithoutAMemberAWayToEtcd(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer func() { must(t, listener.Close()) }()
+
+	open := listener.Addr().String()
+	w := trio{etcd: []membership.Member{{Broker: 1, ClientAddr: open}, {Broker: 2, ClientAddr: open}}}
+	w.expectReasons(t)
+
+	w.etcd[1].ClientAddr = "127.0.0.1:0"
+	w.expectReasons(t, "broker 3 reaches no other member")
+}
+
 type fullEtcd struct{ metadata.Store }
 
 func (fullEtcd) Lease(context.Context, time.Duration) (*metadata.Lease, error) {

@@ -1,0 +1,81 @@
+package survey
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"thermocline/metadata"
+	"thermocline/wal/transport"
+)
+
+// A broker without a member of the embedded etcd needs only one member's port for clients.
+// So nobody notices that it reaches no other, until that one stops.
+var askEtcdWithout = newQuestion("etcd without", slow, tryEtcdWithout)
+
+// etcdLostWith describes the brokers that would lose the embedded etcd with one of its members.
+func etcdLostWith(s *Station, c *Cluster, id metadata.BrokerID) (reasons []string) {
+	if !slices.Contains(votersOf(c.etcdMembers), id) {
+		return nil
+	}
+
+	failures, _ := askEtcdWithout.askAll(s.ctx, s, id) // An older release tries nothing, and the survey finds the silent.
+	for _, from := range slices.Sorted(maps.Keys(failures)) {
+		if why := failures[from]; why != "" && c.misses(from) {
+			reasons = append(reasons, fmt.Sprintf("broker %d reaches no other member of the embedded etcd on the port for clients (%s)", from, why))
+		}
+	}
+	return reasons
+}
+
+// tryEtcdWithout says why this broker reaches none of the members that remain. It is empty if it does, or has its own.
+func tryEtcdWithout(s *Station, ctx context.Context, stopping metadata.BrokerID) (why string) {
+	if s.o.EtcdMembers == nil {
+		return ""
+	}
+	members := s.o.EtcdMembers()
+	if slices.Contains(votersOf(members), s.o.Self) {
+		return ""
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, quick)
+	defer cancel()
+
+	results, dials := make(chan error, len(members)), 0
+	for _, m := range members {
+		if m.Broker != stopping && !m.Learner && m.ClientAddr != "" {
+			dials++
+			go func() { results <- tryPort(ctx, m.ClientAddr) }()
+		}
+	}
+
+	for range dials {
+		err := <-results
+		if err == nil {
+			return ""
+		}
+		why = err.Error()
+	}
+	return why
+}
+
+func tryPort(ctx context.Context, addr string) error {
+	conn, err := transport.DialTCP(ctx, addr)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// tryLease finds a full etcd, which still responds to reads and renews leases.
+func tryLease(ctx context.Context, store metadata.Store) error {
+	ctx, cancel := context.WithTimeout(ctx, quick)
+	defer cancel()
+
+	lease, err := store.Lease(ctx, metadata.DefaultLeaseTTL)
+	if err == nil {
+		_ = lease.Release(ctx) // Else it lapses.
+	}
+	return err
+}
