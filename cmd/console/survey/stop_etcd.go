@@ -55,7 +55,7 @@ func tryEtcdWithout(s *Station, ctx context.Context, stopping metadata.BrokerID)
 		if err == nil {
 			return ""
 		}
-		why = err.Error()
+		why = max(why, err.Error()) // The same each time, or `--wait` would print it anew.
 	}
 	return why
 }
