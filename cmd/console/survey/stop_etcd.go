@@ -20,7 +20,13 @@ func etcdLostWith(s *Station, c *Cluster, id metadata.BrokerID) (reasons []strin
 		return nil
 	}
 
-	failures, _ := askEtcdWithout.askAll(s.ctx, s, id) // An older release tries nothing, and the survey finds the silent.
+	failures, silent := askEtcdWithout.askAll(s.ctx, s, id)
+	for _, from := range slices.Sorted(maps.Keys(silent)) {
+		if err := silent[from]; !isUnsupported(err) && c.misses(from) {
+			reasons = append(reasons, fmt.Sprintf("broker %d has not said whether it reaches etcd without it: %v", from, err))
+		}
+	}
+
 	for _, from := range slices.Sorted(maps.Keys(failures)) {
 		if why := failures[from]; why != "" && c.misses(from) {
 			reasons = append(reasons, fmt.Sprintf("broker %d reaches no other member of the embedded etcd on the port for clients (%s)", from, why))

@@ -65,6 +65,12 @@ func TestAStopLeavesBrokersWithoutAMemberAWayToEtcd(t *testing.T) {
 
 	w.etcd[1].ClientAddr = "127.0.0.1:0"
 	w.expectReasons(t, "broker 3 reaches no other member")
+
+	w.older = 3
+	w.expectReasons(t)
+
+	w.older, w.hangsUp = 0, 3
+	w.expectReasons(t, "does not reach broker 3", "whether it reaches the others", "whether it reaches etcd")
 }
 
 type fullEtcd struct{ metadata.Store }
