@@ -31,8 +31,8 @@ func TestAPooledLZ4DecoderForgetsLinkedBlocks(t *testing.T) {
 		return io.ReadAll(decoder)
 	}
 
-	if _, err := decode(0x40, 'm', 'i', 'n', 'e'); err != nil {
-		t.Fatal(err)
+	if text, err := decode(0x40, 'm', 'i', 'n', 'e'); err != nil || string(text) != "mine" {
+		t.Fatalf("expected the literals, found %q, %v", text, err)
 	}
 
 	// It begins with a copy of the four bytes before it.

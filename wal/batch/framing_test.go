@@ -63,26 +63,6 @@ func TestOnlyUnusualFramingIsCompressedAgain(t *testing.T) {
 	}
 }
 
-func TestAnLZ4BlockCannotReferToAnEarlierBatch(t *testing.T) {
-	decoder := &lz4Decoder{z: lz4.NewReader(nil)}
-	decode := func(block ...byte) ([]byte, error) {
-		linked := []byte{0x04, 0x22, 0x4d, 0x18, 0x40, 0x40, 0xc0, byte(len(block)), 0, 0, 0}
-		if err := decoder.reset(slices.Concat(linked, block, make([]byte, wordLen)), 0); err != nil {
-			t.Fatal(err)
-		}
-		return io.ReadAll(decoder)
-	}
-
-	if text, err := decode(0x40, 'm', 'i', 'n', 'e'); string(text) != "mine" {
-		t.Fatalf("expected the literals, found %q, %v", text, err)
-	}
-
-	// It begins with a copy of the four bytes before it.
-	if text, err := decode(0x00, 4, 0, 0x10, 'x'); err == nil {
-		t.Errorf("expected an error, found %q", text)
-	}
-}
-
 func TestUnusualFramingIsNotRefusedForItsNewSize(t *testing.T) {
 	legacy := []byte{0x02, 0x21, 0x4c, 0x18, 9, 0, 0, 0, 0x80, 14, 0, 0, 0, 1, 2, 'x', 0}
 	sent := raw(LZ4, 1, legacy)

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -23,6 +24,8 @@ func rewrite(b Batch, o *GateOptions, info Info, maxBytes int) (Batch, error) {
 		// One that would grow too large stays as it is: earlier releases have taken it, and this may be a retry.
 		if usual, err := recompress(b, b.Codec(), o.CompressionLevel, info.Uncompressed, maxBytes); err == nil {
 			out = usual
+		} else if !errors.Is(err, ErrTooLarge) {
+			return nil, err
 		}
 	}
 	if !o.LogAppendTime && b.MaxTimestamp() == info.MaxTimestamp {
