@@ -170,7 +170,8 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	}
 
 	// Loads that are even count too if partitions move by their number, which could make them uneven.
-	moves := w.spread(planned, topics, nil)
+	byNumber := w.spread(planned, topics, nil)
+	moves := byNumber
 	byLoad := loads != nil && (len(moves) > 0 || cl.Grown() || loads.areUneven(planned))
 	if byLoad {
 		moves = w.spread(planned, topics, loads)
@@ -178,7 +179,7 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 
 	var skipped []Flow
 	if byLoad && !cl.Grown() && loads.getWorse(moves, planned, topics) {
-		skipped = flows(w.spread(planned, topics, nil), nil)
+		skipped = flows(byNumber, nil)
 		moves = loads.swapsAlone(planned, topics)
 	}
 	if loads != nil {
