@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -133,20 +133,27 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 	if s.service == "" || s.service == serviceInstance && !hadKeys {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}
 	}
+	if strings.Contains(err.Error(), "Missing Region") { // The SDK's rules for endpoints have no types for their errors.
+		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s cannot be asked for keys without a region: set AWS_REGION: %w", s.service, err)}
+	}
 	if isRefusal(err) {
-		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.service, err)}
+		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.suspects(), err)}
 	}
 
 	if unresolved := s.lookups.Failure(); unresolved != nil {
 		err = fmt.Errorf("%w: %w", unresolved.Err, err)
 	}
+	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", s.suspects(), err)}
+}
 
-	// A wait that ends early does not tell at which step of the chain the SDK stands.
-	service := s.service
-	if service == serviceSTS && slices.Contains(s.cache.ProviderSources(), aws.CredentialSourceProcess) {
-		service += " or " + serviceProcess
+// suspects names the services of a chained role, since an error need not tell at which step the SDK stands.
+func (s *keySource) suspects() string {
+	for _, source := range s.cache.ProviderSources() {
+		if first := serviceOf([]aws.CredentialSource{source}); first != "" && first != s.service {
+			return s.service + " or " + first
+		}
 	}
-	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", service, err)}
+	return s.service
 }
 
 // isRefusal tells whether asking again is useless: the service has said no, or there is no token to show.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/remote"
@@ -138,6 +139,20 @@ func TestErrorsNameTheSourceOfKeys(t *testing.T) {
 			},
 			kind: object.ErrDenied, words: "container's credentials endpoint gives no keys",
 		},
+		"the source of a chained role fails": {
+			sts: failWith(503, "x"),
+			prepare: func(t *testing.T, server *httptest.Server) {
+				asContainer(t, server)
+
+				config := filepath.Join(t.TempDir(), "config")
+				profile := "[default]\nrole_arn = arn:aws:iam::000000000000:role/test\ncredential_source = EcsContainer\n"
+				if err := os.WriteFile(config, []byte(profile), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				t.Setenv("AWS_CONFIG_FILE", config)
+			},
+			kind: object.ErrUnavailable, words: "STS or the container's",
+		},
 		"untrusted": {sts: failWith(403, "AccessDenied"), kind: object.ErrDenied, words: refuses},
 		"bad token": {sts: failWith(400, "InvalidIdentityToken"), kind: object.ErrDenied, words: refuses},
 		"down": {
@@ -221,4 +236,13 @@ func TestASilentNameServerIsNamedForSTS(t *testing.T) {
 			t.Errorf("expected an error that names the name server, found %v", err)
 		}
 	})
+}
+
+func TestAMissingRegionIsNoOutage(t *testing.T) {
+	_, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(t.Context(), sts.EndpointParameters{})
+	source := keySource{service: serviceSTS}
+
+	if f := source.failure(err, false); f.Code != remote.CodeNoKeys || !strings.Contains(f.Err.Error(), "AWS_REGION") {
+		t.Errorf("expected the advice to set a region, found %v", f)
+	}
 }
