@@ -204,6 +204,8 @@ type Bounds struct {
 	// CleanedTo is the first offset that compaction has not looked at; CleanBytes of
 	// ColdBytes lie below it.
 	CleanedTo, CleanBytes int64
+	// WrittenBytes grows with each batch. It differs between replicas, so only its growth has a meaning.
+	WrittenBytes int64
 }
 
 // What a sealed range consists of; tiering builds segments from it.

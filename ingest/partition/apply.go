@@ -160,6 +160,7 @@ func (s *stateMachine) appendBatch(e *shard.Applied, p *part, b batch.Batch, epo
 	s.bound.note(e.Index, p, st.logEnd, &s.changes)
 	s.counts.Batches++
 	s.counts.Bytes += int64(len(b))
+	p.written += int64(len(b))
 }
 
 // applyCommand applies every item but Produce.

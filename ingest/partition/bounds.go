@@ -55,7 +55,7 @@ func (p *part) bounds() Bounds {
 	return Bounds{
 		Ref: st.ref, Exists: true, Key: st.key, Topic: p.topic.cur.name, Config: p.topic.cur.config,
 		LogStart: st.logStart, TieredEnd: st.tieredEnd, HW: p.hw, LogEnd: st.logEnd, Decided: st.decidedEnd(),
-		HotBytes: st.tail.bytes, ColdBytes: st.cold.bytes, ColdFrom: st.cold.from,
+		HotBytes: st.tail.bytes, ColdBytes: st.cold.bytes, ColdFrom: st.cold.from, WrittenBytes: p.written,
 		CleanedTo: max(st.cold.cleanedTo, st.logStart), CleanBytes: st.cold.cleanBytes,
 	}
 }

@@ -25,6 +25,8 @@ type part struct {
 	topic *topic
 	hw    int64
 	gone  bool // deleted; marks and proposals may still point here
+	// written counts the bytes of the batches that this process has applied. No snapshot has it.
+	written int64
 	// changed: listed in changes.
 	changed bool
 	hotAt   int // position in table.hot, -1 when the tail is empty

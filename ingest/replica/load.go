@@ -144,9 +144,9 @@ func (t *loadTeller) readNewPartitions(least time.Duration) (wait time.Duration)
 	t.newer.read(t.state)
 
 	for _, b := range t.state.Partitions(0, math.MaxInt, nil) {
-		first, had := t.older[b.Key]
+		first, had := t.older[uint64(b.Ref)]
 		if !had {
-			first = t.newer[b.Key]
+			first = t.newer[uint64(b.Ref)]
 		}
 		if b.LogEnd > 0 {
 			wait = max(wait, least-time.Since(first.at))
@@ -168,20 +168,20 @@ func (t *loadTeller) tellPartitions(c *metadata.Cluster, id metadata.ShardID) {
 	}
 }
 
-// gauge has one reading of each partition.
-type gauge map[partition.Key]logEndAt
+// gauge has one reading of each partition, by its Ref: one that has left and come back counts from 0.
+type gauge map[uint64]writtenAt
 
-type logEndAt struct {
-	logEnd int64
-	at     time.Time
+type writtenAt struct {
+	bytes int64
+	at    time.Time
 }
 
 // read adds the partitions that g lacks.
 func (g gauge) read(state *partition.Set) {
 	now := time.Now()
 	for _, b := range state.Partitions(0, math.MaxInt, nil) {
-		if _, has := g[b.Key]; !has {
-			g[b.Key] = logEndAt{b.LogEnd, now}
+		if _, has := g[uint64(b.Ref)]; !has {
+			g[uint64(b.Ref)] = writtenAt{b.WrittenBytes, now}
 		}
 	}
 }
@@ -211,21 +211,13 @@ func partitionLoads(partitions []partition.Bounds, now time.Time, gauges ...gaug
 	return loads
 }
 
-// rateOf is in bytes a second. It counts records, since retention lowers a partition's size.
+// rateOf is in bytes a second.
 func rateOf(b *partition.Bounds, now time.Time, gauges []gauge) int64 {
 	for _, g := range gauges {
-		was, had := g[b.Key]
+		was, had := g[uint64(b.Ref)]
 		if since := now.Sub(was.at); had && since >= gaugeLeast {
-			return int64(float64(b.LogEnd-was.logEnd) * recordBytes(b) / since.Seconds())
+			return int64(float64(b.WrittenBytes-was.bytes) / since.Seconds())
 		}
 	}
 	return 0
-}
-
-// recordBytes is the mean size of a partition's records: of those in the tail, if there are any.
-func recordBytes(b *partition.Bounds) float64 {
-	if b.LogEnd > b.TieredEnd {
-		return float64(b.HotBytes) / float64(b.LogEnd-b.TieredEnd)
-	}
-	return float64(b.ColdBytes) / float64(max(b.TieredEnd-b.ColdFrom, 1))
 }

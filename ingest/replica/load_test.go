@@ -8,32 +8,33 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 func TestPartitionLoads(t *testing.T) {
-	at := func(second int64, logEnds ...int64) gauge {
+	at := func(second int64, written ...int64) gauge {
 		g := gauge{}
-		for p, end := range logEnds {
-			g[partition.Key{Partition: int32(p)}] = logEndAt{end, time.Unix(second, 0)}
+		for p, bytes := range written {
+			g[uint64(p)] = writtenAt{bytes, time.Unix(second, 0)}
 		}
 		return g
 	}
 	partitions := []partition.Bounds{
-		{LogEnd: 3500, TieredEnd: 3400, HotBytes: 100_000, ColdBytes: 1},    // its records have grown
-		{LogEnd: 1000, TieredEnd: 1000, ColdFrom: 900, ColdBytes: 100_000},  // without a tail, and after retention
-		{LogEnd: 1, HotBytes: 1000},                                         // quiet
-		{LogEnd: 9000, TieredEnd: 8900, HotBytes: 100_000},                  // has come between the gauges
-		{LogEnd: 9000, TieredEnd: 8900, HotBytes: 100_000, ColdBytes: 89e5}, // has come after both
+		{WrittenBytes: 35e5},
+		{WrittenBytes: 1e6, LogEnd: 1000, TieredEnd: 1000, ColdBytes: 1000}, // without a tail, and after compaction
+		{WrittenBytes: 1000}, // quiet
+		{WrittenBytes: 9e6},  // has come between the gauges
+		{WrittenBytes: 9e6},  // has come after both
 	}
 	for p := range partitions {
-		partitions[p].Topic, partitions[p].Key.Partition = "t", int32(p)
+		partitions[p].Topic, partitions[p].Key.Partition, partitions[p].Ref = "t", int32(p), format.PartitionRef(p)
 	}
 
-	got := partitionLoads(partitions, time.Unix(10, 0), at(0, 500, 0, 0), at(5, 600, 0, 0, 8000))
+	got := partitionLoads(partitions, time.Unix(10, 0), at(0, 5e5, 0, 0), at(5, 6e5, 0, 0, 8e6))
 	if want := "&{0  map[t:map[0:300000 1:100000 3:200000]] 100}"; fmt.Sprint(got) != want {
 		t.Errorf("expected %s, found %v", want, got)
 	}
-	if got := partitionLoads(partitions, time.Unix(1000, 0), at(0, 500, 0, 0)); len(got.Busy) > 0 {
+	if got := partitionLoads(partitions, time.Unix(1000, 0), at(0, 5e5, 0, 0)); len(got.Busy) > 0 {
 		t.Errorf("a shard with little traffic has busy partitions: %v", got)
 	}
 }
