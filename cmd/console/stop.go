@@ -38,7 +38,7 @@ not come back with them. A reader always can, and nothing is checked for it.
 docs/operating.md has the further conditions, and each no gives its reasons.
 
 The exit code is 0 if it can. A topic whose min.insync.replicas is as high as shard.replicas refuses
-acks=all while any of its brokers is stopped.
+acks=all while any of its brokers is stopped, except under ack.policy quorum.
 
 On a broker's machine, --config gives the ID, the address and the certificate.`,
 		Example: `  thermocline broker ok-to-stop 2
