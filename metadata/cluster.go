@@ -216,9 +216,3 @@ func (c *Cluster) Unbegun(s *Shard) bool {
 	_, led := c.Leader(s.ID)
 	return s.Added && !led
 }
-
-// HasLeases is false when no broker has one, as when a full store grants none. To a broker that
-// runs, their absence then says nothing of the others.
-func (c *Cluster) HasLeases() bool {
-	return slices.ContainsFunc(c.Brokers, func(b *Broker) bool { return b.Alive })
-}

@@ -26,12 +26,14 @@ type smallRows struct {
 	// doubt holds brokers whose lease has lapsed while the store was not, or
 	// not long enough, healthy: they still count as alive.
 	doubt map[BrokerID]struct{}
+	// lapsed holds those whose lease has lapsed since the store last granted this view one.
+	lapsed map[BrokerID]struct{}
 }
 
 func newSmallRows() smallRows {
 	return smallRows{
 		controller: NoBroker, brokers: map[BrokerID]*Broker{}, live: map[BrokerID]live{}, readers: map[BrokerID]*Broker{},
-		shards: map[ShardID]*Shard{}, hints: map[ShardID]LeaderHint{}, doubt: map[BrokerID]struct{}{},
+		shards: map[ShardID]*Shard{}, hints: map[ShardID]LeaderHint{}, doubt: map[BrokerID]struct{}{}, lapsed: map[BrokerID]struct{}{},
 	}
 }
 
@@ -236,6 +238,7 @@ func (s *smallRows) put(kind string, r Row) (known bool, err error) {
 		if l, err = decodeLive(r); err == nil {
 			s.live[l.broker] = l
 			delete(s.doubt, l.broker)
+			delete(s.lapsed, l.broker)
 		}
 	case prefixShards:
 		var sh *Shard
@@ -273,6 +276,7 @@ func (s *smallRows) remove(kind, key string) bool {
 	case prefixLive:
 		if l, held := s.live[BrokerID(id)]; held && !l.leaving {
 			s.doubt[BrokerID(id)] = struct{}{} // finish decides
+			s.lapsed[BrokerID(id)] = struct{}{}
 		}
 		delete(s.live, BrokerID(id))
 	case prefixReaders:

@@ -99,10 +99,11 @@ func (f *feed) probeLoop(ctx context.Context) {
 func (f *feed) probe(ctx context.Context) {
 	before := f.view.Revision()
 	l, err := f.store.List(ctx, keyCluster)
+	full := f.checkLapses(ctx, err == nil)
 	if ctx.Err() != nil {
 		return
 	}
-	if back := f.view.probed(err == nil); back || err == nil && l.Revision < before {
+	if back := f.view.probed(err == nil && !full); back || err == nil && l.Revision < before {
 		select {
 		case f.relist <- struct{}{}:
 		default:

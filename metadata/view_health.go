@@ -10,6 +10,7 @@ import (
 type health struct {
 	answering bool // the last probe was answered
 	watching  bool
+	full      bool // see checkLapses
 	// lastAnswer is when the store last answered; since is when it became
 	// healthy after the last outage.
 	lastAnswer, since time.Time
@@ -37,6 +38,8 @@ func (h *health) goodFor(d time.Duration, now time.Time) bool {
 type Health struct {
 	// Healthy: the store answers and its changes arrive.
 	Healthy bool
+	// Full: a lease has lapsed, and the store had no room for a new one. That counts as an outage.
+	Full bool
 	// Since is when it became so; meaningful while Healthy.
 	Since time.Time
 	// LastContact is the last sign of life: without Healthy, the view may be
@@ -64,7 +67,7 @@ func (v *View) Health() Health {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
 	h := Health{
-		Healthy: v.health.answering && v.health.watching, Since: v.health.since,
+		Healthy: v.health.answering && v.health.watching, Full: v.health.full, Since: v.health.since,
 		LastContact: v.health.lastAnswer, Revision: v.revision,
 	}
 	for _, key := range slices.Sorted(maps.Keys(v.refused)) {

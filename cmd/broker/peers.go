@@ -140,6 +140,7 @@ func (b *Broker) watchReach() {
 		Others:  func() []metadata.ReplicaID { return reach.Others(b.view.Cluster(), b.id) },
 		Leads:   func() bool { return len(b.replicas.Led()) > 0 },
 		Current: func() bool { return b.view.Health().Healthy },
+		Full:    func() bool { return b.view.Health().Full },
 		Lapsed:  func() bool { return b.view.Absent(b.replica) },
 		Echo:    func(ctx context.Context, via metadata.ReplicaID) error { return relay.Echo(ctx, via, b.replica) },
 	}

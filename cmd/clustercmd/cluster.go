@@ -71,7 +71,7 @@ func outdated(r *controller.Report) error {
 	if r.StaleSeconds == 0 {
 		return nil
 	}
-	return fmt.Errorf("this is the state of %v ago, when the metadata store last responded: thermocline status shows the current brokers and leaders", time.Duration(r.StaleSeconds)*time.Second)
+	return fmt.Errorf("this is the state of %v ago, when the metadata store last responded and had room: thermocline status shows the current brokers and leaders", time.Duration(r.StaleSeconds)*time.Second)
 }
 
 func balanceCommand(c *cli.Cluster) *cobra.Command {
@@ -84,7 +84,7 @@ for less than a second. cluster.balance.pause.ms.per.minute throttles it.
 
 If a broker takes a fifth more writes than the mean, or partitions move anyway, busy
 ones are exchanged too. The plan does not show that, since the loads are measured only now.
-Partitions stay uneven by number where even numbers would make the loads worse,
+Partitions stay uneven by number where even numbers would make the loads clearly uneven,
 but new brokers always get their share.
 "Balanced" means that these moves are done. The loads can still be uneven, as where one
 partition outweighs the others. 'thermocline status' then has a notice from 1.5 times the mean.`,

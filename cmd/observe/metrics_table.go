@@ -207,7 +207,7 @@ var shardMetrics = []metric{
 	{name: "thermocline.shard.cache.misses", unit: "{read}", attrs: byShard, about: "Payloads read from the log's files", read: ofStatus(func(s *shard.Status) uint64 { return s.CacheMiss })},
 	{name: "thermocline.partitions.underreplicated", unit: "{partition}", kind: gauge, about: "Partitions led here of which a replica is down or has yet to catch up", read: one(underReplicated)},
 	{name: "thermocline.shard.replica.lag", unit: "{entry}", kind: gauge, attrs: []string{"shard", "peer"}, about: "Entries that a replica on another broker lacks, as the leader knows", read: replicaLag},
-	{name: "thermocline.shard.insync.replicas", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Members of the in-sync set of a shard that is led here", read: inSyncReplicas},
+	{name: "thermocline.shard.insync.replicas", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Members of the in-sync set of a shard that is led here; without a recorded set, the replicas that keep up", read: inSyncReplicas},
 	{name: "thermocline.shard.insync.stalled", kind: gauge, attrs: []string{"shard"}, about: "1 while acks=all waits because a replica has fallen out of sync and that cannot be recorded in the store", read: ofInSync(func(s shard.InSync) float64 { return truth(s.Stalled) })},
 	{name: "thermocline.shard.insync.unrecorded", unit: "{replica}", kind: gauge, attrs: []string{"shard"}, about: "Replicas that acks=all does without, although that is not recorded in the store yet", read: ofInSync(func(s shard.InSync) float64 { return float64(len(s.Unrecorded)) })},
 	{name: "thermocline.insync.shrinks", unit: "{replica}", about: "Replicas that were removed from in-sync sets", read: ofStats(func(s *shard.Stats) *atomic.Uint64 { return &s.Shrinks })},
@@ -535,8 +535,8 @@ var peerMetrics = []metric{
 }
 
 var metadataMetrics = []metric{
-	{name: "thermocline.metadata.healthy", kind: gauge, about: "1 while the metadata store responds and its changes arrive", read: one(func(s *figures) float64 { return truth(s.health.Healthy) })},
-	{name: "thermocline.metadata.contact.age", unit: "s", kind: gauge, about: "Time since the metadata store last responded", read: one(func(s *figures) float64 { return max(s.now.Sub(s.health.LastContact).Seconds(), 0) })},
+	{name: "thermocline.metadata.healthy", kind: gauge, about: "1 while the metadata store responds and its changes arrive, unless it has no room to replace a lapsed lease", read: one(func(s *figures) float64 { return truth(s.health.Healthy) })},
+	{name: "thermocline.metadata.contact.age", unit: "s", kind: gauge, about: "Time since the metadata store last responded, and was not found full", read: one(func(s *figures) float64 { return max(s.now.Sub(s.health.LastContact).Seconds(), 0) })},
 	{name: "thermocline.metadata.revision", kind: gauge, about: "Revision of the metadata that this broker has", read: one(func(s *figures) float64 { return float64(s.health.Revision) })},
 	{name: "thermocline.metadata.rows.refused", unit: "{row}", kind: gauge, about: "Rows that this binary cannot read", read: one(func(s *figures) float64 { return float64(len(s.health.Refused)) })},
 	{name: "thermocline.metadata.database.size", unit: "By", kind: gauge, about: "Size of the database of this broker's member of the embedded etcd", read: one(func(s *figures) float64 { return float64(s.database) })},

@@ -84,7 +84,7 @@ func (c *cluster) CoordinatorSlots() []metadata.ShardID { return c.view.Coordina
 // than the leases.
 func (c *cluster) Brokers() []metadata.Broker {
 	now, leased := c.view.Cluster(), func(b *metadata.Broker) bool { return b.Alive }
-	if !c.view.Health().Healthy || !now.HasLeases() && c.Replicas != nil {
+	if !c.view.Health().Healthy {
 		return c.list(now, func(b *metadata.Broker) bool { return c.SeemsAlive(now, b) }, c.lost)
 	}
 	if slices.ContainsFunc(now.Readers, c.lost) {

@@ -16,7 +16,7 @@ import (
 	"thermocline/wal/vfs"
 )
 
-func TestALeaderIsListedWhileNoBrokerHasALease(t *testing.T) {
+func TestALeaderWithoutALeaseIsListedDuringAnOutage(t *testing.T) {
 	ctx, store := t.Context(), memory.New()
 	leader := metadata.Replica{ID: 2, Broker: 2}
 
@@ -31,6 +31,9 @@ func TestALeaderIsListedWhileNoBrokerHasALease(t *testing.T) {
 	view, err := metadata.OpenView(ctx, store, metadata.ViewOptions{})
 	must(t, err)
 	t.Cleanup(view.Close)
+
+	store.SetUnavailable(true)
+	must(t, view.WaitFor(ctx, func() bool { return !view.Health().Healthy }))
 
 	// A broker always lists itself. So another is asked, with the leader's replica in place of a follower.
 	c := New(Options{Self: 1, View: view, Replicas: startLeader(t, view, leader)})

@@ -31,3 +31,21 @@ func TestARunningWatchNoticesALapsedLease(t *testing.T) {
 		}
 	})
 }
+
+// An older release takes a full store for one that works, and says so.
+func TestAFullStoreIsNoFaultOfThisBroker(t *testing.T) {
+	for _, full := range []bool{false, true} {
+		w := Watch{
+			Current: func() bool { return false },
+			Full:    func() bool { return full },
+			Ask:     func(context.Context, metadata.ReplicaID, []byte) ([]byte, error) { return []byte(present), nil },
+		}
+		for range patience {
+			w.checkStore(t.Context(), []metadata.ReplicaID{2})
+		}
+
+		if w.store.own == full {
+			t.Errorf("full: %v: found that it blames itself: %v", full, w.store.own)
+		}
+	}
+}

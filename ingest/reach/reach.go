@@ -87,6 +87,8 @@ type Watch struct {
 	Current func() bool
 	// Lapsed tells that the current metadata have no lease of this broker. It may be nil.
 	Lapsed func() bool
+	// Full tells that the metadata store has no room, which is no fault of this broker. It may be nil.
+	Full func() bool
 	// Echo is nil if that broker was reached, and has reached this one over a connection of its own.
 	Echo func(ctx context.Context, via metadata.ReplicaID) error
 	// Ask has another broker's Answer answer.
@@ -181,6 +183,9 @@ func (w *Watch) checkStore(ctx context.Context, others []metadata.ReplicaID) {
 		return string(answer)
 	})
 	w.store.note(len(said[present])+len(said[absent]) > 0)
+	if w.Full != nil && w.Full() {
+		w.store = trouble{}
+	}
 	if heirs := said[absent]; len(heirs) > 0 {
 		w.HandOver(heirs)
 	}

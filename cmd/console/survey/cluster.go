@@ -42,7 +42,7 @@ type Cluster struct {
 	etcdMembers   []membership.Member // none where etcd is the operator's
 	lostSnapshots []metadata.ShardID  // of the newest checkpoint
 	metadataStale bool                // etcd does not respond to the broker that was asked
-	unleased      bool                // brokers respond, and none has a lease
+	leaseErr      error               // why etcd has granted it no lease
 }
 
 // The states of a broker.
@@ -264,7 +264,11 @@ func gather(s *Station) *Cluster {
 }
 
 func (s *Station) survey() *Cluster {
+	leased := make(chan error, 1)
+	go func() { leased <- tryLease(s) }()
+
 	c := gather(s)
+	c.leaseErr = <-leased
 	for _, f := range controller.Moving(s.o.View.Cluster(), s.o.View.Topics()) {
 		c.Transfers = append(c.Transfers, Transfer{f.From, f.To, f.Partitions, f.Slots, f.Phase})
 	}
@@ -280,7 +284,7 @@ func (s *Station) survey() *Cluster {
 	if s.o.Acks != nil {
 		noteMinInsync(c.Shards, s.o.View.Topics(), s.o.Acks.MinInsync, s.o.Acks.MostCopies())
 	}
-	judgeLeases(c, s.o.View.Cluster())
+	judgeEtcdRoom(c)
 	c.judge(s.o.ShardReplicas)
 	c.Asked, c.At = s.o.Self, time.Now().UnixMilli()
 	return c

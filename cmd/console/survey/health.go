@@ -281,7 +281,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is not ready: %s", b.ID, b.Reasons[0]), "Stop no other broker until it is.")
 	}
 	for _, remark := range b.Remarks {
-		if !saysFull(remark) {
+		if !saysFull(remark) && remark != EtcdFull {
 			c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
 		}
 	}

@@ -87,14 +87,3 @@ func (c *Cluster) judgeLogRoom(b *Broker) {
 		c.find(Warning, "store", what, remedy)
 	}
 }
-
-// judgeLeases finds an etcd that can be read, and registers nobody.
-func judgeLeases(c *Cluster, rows *metadata.Cluster) {
-	responds := func(b Broker) bool { return !b.Reader && b.Log != nil }
-	c.unleased = !c.metadataStale && !rows.HasLeases() && slices.ContainsFunc(c.Brokers, responds)
-
-	if c.unleased {
-		c.find(Warning, "brokers", "no broker has a lease in etcd",
-			"Stop no other broker. If this persists, see whether etcd is full: `etcdctl alarm list`. Then compact and defragment it, and disarm the alarm.")
-	}
-}

@@ -31,7 +31,7 @@ type Options struct {
 	Store object.Store
 	// TryWrite, if set, tells why the store takes no write.
 	TryWrite func(context.Context) error
-	// Metadata, if set, is asked for a lease before a stop.
+	// Metadata, if set, is asked for a lease in each survey.
 	Metadata metadata.Store
 	// OwnStore tells that the store is in this process, and lacks what other brokers write.
 	OwnStore bool

@@ -2,6 +2,7 @@ package survey
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,11 +45,6 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 
 	reasons := brokenLinks(s, linksNeededWithout(c, id))
 	reasons = append(reasons, etcdLostWith(s, c, id)...)
-	if isBroker := s.o.View.Cluster().Broker(id) != nil; isBroker && s.o.Metadata != nil {
-		if err := tryLease(s.ctx, s.o.Metadata); err != nil {
-			reasons = append(reasons, fmt.Sprintf("etcd grants no lease, and no broker can start without one (%v)", err))
-		}
-	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
 }
 
@@ -99,11 +95,10 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	if slices.ContainsFunc(c.Brokers[at].Remarks, saysCertificatesRefused) {
 		reasons = append(reasons, "it has refused the certificates in its files, and would not come back with them: `thermocline status` says what to do")
 	}
-	if c.unleased {
-		reasons = append(reasons, "no broker has a lease in etcd, and none can start without one")
-	}
-	if c.metadataStale {
+	if c.metadataStale && !errors.Is(c.leaseErr, metadata.ErrFull) {
 		reasons = append(reasons, "etcd does not respond, and no broker can start without it")
+	} else if c.leaseErr != nil {
+		reasons = append(reasons, fmt.Sprintf("etcd grants no lease, and no broker can start without one (%v)", c.leaseErr))
 	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
 }

@@ -73,15 +73,3 @@ func tryPort(ctx context.Context, addr string) error {
 	}
 	return conn.Close()
 }
-
-// tryLease finds a full etcd, which still responds to reads and renews leases.
-func tryLease(ctx context.Context, store metadata.Store) error {
-	ctx, cancel := context.WithTimeout(ctx, quick)
-	defer cancel()
-
-	lease, err := store.Lease(ctx, metadata.DefaultLeaseTTL)
-	if err == nil {
-		_ = lease.Release(ctx) // Else it lapses.
-	}
-	return err
-}

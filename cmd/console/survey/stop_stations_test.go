@@ -89,6 +89,9 @@ func TestAStopNeedsAnEtcdThatGrantsLeases(t *testing.T) {
 			if verdict, _ := station.MayStop(1); verdict.OK != want || len(roomy.Leases()) > 0 {
 				t.Errorf("expected a yes: %v, and no lease left, found %+v and %v", want, verdict, roomy.Leases())
 			}
+			if health := station.Cluster().Health; strings.Contains(health.What, "is full") == want {
+				t.Errorf("expected a finding of a full etcd: %v, found %+v", !want, health)
+			}
 		}
 	})
 }

@@ -43,14 +43,11 @@ func TestMayStop(t *testing.T) {
 		"a topic demands four of five":  {withTwoMoreReplicas(4), 1, "min.insync.replicas"},
 		"a topic demands all five":      {withTwoMoreReplicas(5), 1, ""},
 		"the bucket is full":            {func(c *Cluster) { c.Brokers[2].Remarks = []string{bucketFull} }, 1, "bucket is full"},
-		"no broker has a lease": {func(c *Cluster) {
-			c.Brokers[0].Log = &Log{}
-			judgeLeases(c, &metadata.Cluster{Brokers: []*metadata.Broker{{ID: 1}}})
-		}, 1, "lease"},
-		"etcd is away":                 {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
-		"the store fails":              {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
-		"it has refused a certificate": {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
-		"a reader":                     {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
+		"etcd is full":                  {func(c *Cluster) { c.metadataStale, c.leaseErr = true, metadata.ErrFull }, 1, "is full"},
+		"etcd is away":                  {func(c *Cluster) { c.metadataStale = true }, 1, "etcd does not respond"},
+		"the store fails":               {func(c *Cluster) { c.Store.FailsFor = []metadata.BrokerID{3} }, 1, "object store"},
+		"it has refused a certificate":  {func(c *Cluster) { c.Brokers[0].Remarks = []string{"the previous certificates (broker) stay in use"} }, 1, "would not come back"},
+		"a reader":                      {func(c *Cluster) { c.Brokers[0].Reader, c.Brokers[1].State = true, Away }, 1, ""},
 	} {
 		cluster := Cluster{Shards: []Shard{{ID: 7}}}
 		for id := metadata.BrokerID(1); id <= 3; id++ {

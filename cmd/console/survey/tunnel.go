@@ -89,9 +89,8 @@ func (q question[Q, A]) askAll(ctx context.Context, s *Station, about Q) (answer
 	answers, silent = map[metadata.BrokerID]A{}, map[metadata.BrokerID]error{}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	rows := s.o.View.Cluster()
-	for _, b := range rows.Brokers {
-		if !b.Alive && b.ID != s.o.Self && rows.HasLeases() {
+	for _, b := range s.o.View.Cluster().Brokers {
+		if !b.Alive && b.ID != s.o.Self {
 			continue
 		}
 		all.Go(func() {
