@@ -21,8 +21,9 @@ func Drain() *cobra.Command {
 		Short: "Move all replicas and leaders off a broker",
 		Long: `Transfer a broker's leadership, and recreate its replicas on other brokers:
 each new one has caught up before the old one goes. Only what is not in the object
-store is copied. It works for a broker that is down, too, and takes at least
-shard.replicas others. A drained broker gets nothing again until --cancel.
+store is copied. It works for a broker that is down, too, while each of its shards
+has a leader. It takes at least shard.replicas others.
+A drained broker gets nothing again until --cancel.
 It moves whole shards: 'thermocline cluster balance' evens the partitions afterwards.
 
 A member of the embedded etcd gives its place to a broker that is not one. If there is

@@ -40,11 +40,15 @@ func etcdMembers(r *controller.Report) (members []metadata.BrokerID) {
 }
 
 func printPlan(out io.Writer, r *controller.Report) error {
-	if len(r.Steps)+len(r.Planned) == 0 && !slices.ContainsFunc(r.Moving, isUnderWay) {
+	joining := slices.ContainsFunc(r.Shards, func(s controller.ShardReport) bool { return s.Joining != metadata.NoBroker })
+	if len(r.Steps)+len(r.Planned) == 0 && !joining && !slices.ContainsFunc(r.Moving, isUnderWay) {
 		_, err := fmt.Fprintln(out, "Nothing needs to move.")
 		return err
 	}
 	header := "Shards stay where they are."
+	if joining {
+		header = "Replicas are moving: see thermocline cluster status."
+	}
 	if len(r.Steps) > 0 {
 		header = "STEP\tSHARD\tFROM BROKER\tTO BROKER\tWHY"
 	}
@@ -85,6 +89,8 @@ func state(b controller.BrokerReport) string {
 
 func note(s controller.ShardReport) string {
 	switch {
+	case s.Leaving != metadata.NoBroker && s.Leaving == s.Joining:
+		return fmt.Sprintf("broker %d rejoins", s.Joining)
 	case s.Leaving != metadata.NoBroker:
 		return fmt.Sprintf("a replica moves from broker %d to %d", s.Leaving, s.Joining)
 	case s.Joining != metadata.NoBroker:

@@ -19,3 +19,14 @@ func TestAPlanIsEmptyOnceItsMovesAreDone(t *testing.T) {
 		}
 	}
 }
+
+func TestAPlanIsNotEmptyWhileAReplicaIsCopied(t *testing.T) {
+	var out strings.Builder
+	if err := printPlan(&out, &controller.Report{Shards: []controller.ShardReport{{Joining: 4}}}); err != nil {
+		t.Fatal(err)
+	}
+
+	if !strings.HasPrefix(out.String(), "Replicas are moving") {
+		t.Errorf("expected the move, found %q", out.String())
+	}
+}

@@ -66,7 +66,7 @@ type Broker struct {
 	// Reader: it has no shards, and tells no figures.
 	Reader     bool `json:"reader"`
 	Controller bool `json:"controller"`
-	// Drained: it is to give up all its replicas.
+	// Drained: it is to give up all its replicas. Only a broker that responds tells that.
 	Drained bool `json:"drained"`
 	// State is ready, not ready, silent (registered, but it does not answer), away, or
 	// older version.

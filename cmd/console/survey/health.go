@@ -149,7 +149,7 @@ func (c *Cluster) judgePresence() {
 		then := fmt.Sprintf("or, if it is permanently gone, drain it: `thermocline broker drain %d`", b.ID)
 		if n := len(c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == b.ID })); n > 0 {
 			level, cost = Warning, fmt.Sprintf("%d of %d shards are under-replicated", n, len(c.Shards))
-			then = "and stop no other until it is back"
+			then = "and stop no other until it is back or its replicas have moved"
 		}
 		switch b.State {
 		case Away:
@@ -281,7 +281,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is not ready: %s", b.ID, b.Reasons[0]), "Stop no other broker until it is.")
 	}
 	for _, remark := range b.Remarks {
-		if !saysFull(remark) && remark != EtcdFull {
+		if !saysFull(remark) && remark != EtcdFull && !strings.Contains(remark, MovingHere) {
 			c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
 		}
 	}
@@ -293,7 +293,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.rejoinAdvice()+c.linkCauses(b.ID))
 	}
 	if b.Flow.AckP99 > slowAcks.Seconds() {
-		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "It waits for its followers too. If this persists, check the links to them, and measure the brokers' disks with `thermocline doctor`.")
+		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "If this persists, measure the brokers' disks with `thermocline doctor`. If it has followers, it waits for them too: check the links to them.")
 	}
 }
 
@@ -311,18 +311,6 @@ func (c *Cluster) judgeKept(topics string) {
 	if topics != "" {
 		c.find(Notice, "topics", "topics that were created before retention existed keep all their records: "+topics,
 			"Give each its own retention: `thermocline topic alter NAME --config retention.ms=604800000` for a week, or -1 to keep everything.")
-	}
-}
-
-// isUnderWay is false of a transfer that is done, which stays listed for a while.
-func (t Transfer) isUnderWay() bool { return t.Partitions+t.Slots > 0 }
-
-func (c *Cluster) judgeMoves() {
-	if moving := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Move != nil }); len(moving) > 0 {
-		c.find(Notice, "brokers", fmt.Sprintf("replicas of %s are moving", named("shard", moving)), "Clients are served meanwhile.")
-	}
-	if slices.ContainsFunc(c.Transfers, Transfer.isUnderWay) {
-		c.find(Notice, "brokers", "partitions are moving between shards", "Clients are served meanwhile.")
 	}
 }
 
