@@ -17,7 +17,6 @@ import (
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/config"
-	"thermocline/cmd/console/survey"
 	"thermocline/cmd/observe"
 )
 
@@ -113,9 +112,7 @@ func ofBroker(s *observe.Status) (found []Finding) {
 		}
 	}
 	for _, remark := range s.Remarks {
-		if !strings.Contains(remark, survey.MovingHere) { // the diagnosis judges moves
-			found = append(found, Found(who, Warning, "%s", strings.TrimPrefix(remark, who+": ")))
-		}
+		found = append(found, Found(who, Warning, "%s", strings.TrimPrefix(remark, who+": ")))
 	}
 	if l := s.Log; l.Max > 0 && !l.VolumeFull && 4*l.Used >= 3*l.Max {
 		found = append(found, Found(who, Warning, "its log is %d %% full: producers are slowed down", 100*l.Used/l.Max).Do("see that the store takes uploads, or raise wal.max.bytes"))

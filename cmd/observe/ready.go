@@ -242,7 +242,7 @@ func (b *Broker) joining(row *metadata.Shard) error {
 		}
 	}
 	if !p.Adds() && p.Old.Broker != b.ID {
-		return fmt.Errorf("broker %d: shard %d: its replica on broker %d "+survey.MovingHere+": %s", b.ID, row.ID, p.Old.Broker, at)
+		return fmt.Errorf("broker %d: shard %d: its replica on broker %d is moving here: %s", b.ID, row.ID, p.Old.Broker, at)
 	}
 	if p.Adds() {
 		return fmt.Errorf("broker %d: shard %d: replica %s is joining as one more: %s", b.ID, row.ID, b.Replica, at)

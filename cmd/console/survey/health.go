@@ -281,7 +281,7 @@ func (c *Cluster) judgeBroker(b *Broker) {
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is not ready: %s", b.ID, b.Reasons[0]), "Stop no other broker until it is.")
 	}
 	for _, remark := range b.Remarks {
-		if !saysFull(remark) && remark != EtcdFull && !strings.Contains(remark, MovingHere) {
+		if !saysFull(remark) && remark != EtcdFull {
 			c.find(Warning, "brokers", fmt.Sprintf("broker %d: %s", b.ID, remark), "")
 		}
 	}
@@ -311,6 +311,18 @@ func (c *Cluster) judgeKept(topics string) {
 	if topics != "" {
 		c.find(Notice, "topics", "topics that were created before retention existed keep all their records: "+topics,
 			"Give each its own retention: `thermocline topic alter NAME --config retention.ms=604800000` for a week, or -1 to keep everything.")
+	}
+}
+
+// isUnderWay is false of a transfer that is done, which stays listed for a while.
+func (t Transfer) isUnderWay() bool { return t.Partitions+t.Slots > 0 }
+
+func (c *Cluster) judgeMoves() {
+	if moving := c.shardsWith(func(s *Shard, _ Replica) bool { return s.Move != nil }); len(moving) > 0 {
+		c.find(Notice, "brokers", fmt.Sprintf("replicas of %s are moving", named("shard", moving)), "Clients are served meanwhile.")
+	}
+	if slices.ContainsFunc(c.Transfers, Transfer.isUnderWay) {
+		c.find(Notice, "brokers", "partitions are moving between shards", "Clients are served meanwhile.")
 	}
 }
 
