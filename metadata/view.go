@@ -27,6 +27,8 @@ type ViewOptions struct {
 	// LapseGrace is how long the store must have been healthy before a lapsed
 	// lease counts; 0 is DefaultLeaseTTL: time for everybody to register again.
 	LapseGrace time.Duration
+	// CheckRoomEvery is the pause between two checks for a full store; 0: only after a lease has lapsed.
+	CheckRoomEvery time.Duration
 	// Now is the clock; nil is time.Now.
 	Now    func() time.Time
 	Logger *slog.Logger

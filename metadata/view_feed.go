@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"thermocline/wal/sleep"
 )
@@ -19,6 +20,8 @@ type feed struct {
 	// relist has an element when the store may have been put back to an earlier
 	// state, which a watch does not tell.
 	relist chan struct{}
+	// hadRoom is when the store last granted a lease. It belongs to probeLoop.
+	hadRoom time.Time
 }
 
 // follow watches, and lists again whenever a watch has ended.
@@ -99,7 +102,7 @@ func (f *feed) probeLoop(ctx context.Context) {
 func (f *feed) probe(ctx context.Context) {
 	before := f.view.Revision()
 	l, err := f.store.List(ctx, keyCluster)
-	full := f.checkLapses(ctx, err == nil)
+	full := f.checkRoom(ctx, err == nil)
 	if ctx.Err() != nil {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 type health struct {
 	answering bool // the last probe was answered
 	watching  bool
-	full      bool // see checkLapses
+	full      bool // see checkRoom
 	// lastAnswer is when the store last answered; since is when it became
 	// healthy after the last outage.
 	lastAnswer, since time.Time
@@ -38,7 +38,7 @@ func (h *health) goodFor(d time.Duration, now time.Time) bool {
 type Health struct {
 	// Healthy: the store answers and its changes arrive.
 	Healthy bool
-	// Full: a lease has lapsed, and the store had no room for a new one. That counts as an outage.
+	// Full: the store responds, and has no room for a lease. That counts as an outage.
 	Full bool
 	// Since is when it became so; meaningful while Healthy.
 	Since time.Time

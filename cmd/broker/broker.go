@@ -293,7 +293,7 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 // openView begins to follow the metadata, and what is set in them.
 func (b *Broker) openView(ctx context.Context) error {
 	err := metadata.Retry(ctx, b.log, func(ctx context.Context) (err error) {
-		b.view, err = metadata.OpenView(ctx, b.store, metadata.ViewOptions{Logger: b.log})
+		b.view, err = metadata.OpenView(ctx, b.store, metadata.ViewOptions{Logger: b.log, CheckRoomEvery: checkRoomEvery(b.cfg.EtcdEndpoints)})
 		return err
 	})
 	b.uploads.View = b.view

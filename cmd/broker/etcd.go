@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"thermocline/cmd/observe"
 	"thermocline/metadata"
@@ -53,4 +54,12 @@ func (e embeddedEtcd) members() []membership.Member {
 		return nil
 	}
 	return e.node.State().Members
+}
+
+// checkRoomEvery spares the embedded etcd these writes, since it makes room by itself.
+func checkRoomEvery(endpoints []string) time.Duration {
+	if len(endpoints) == 0 {
+		return 0
+	}
+	return 10 * time.Second
 }

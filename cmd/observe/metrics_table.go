@@ -535,7 +535,7 @@ var peerMetrics = []metric{
 }
 
 var metadataMetrics = []metric{
-	{name: "thermocline.metadata.healthy", kind: gauge, about: "1 while the metadata store responds and its changes arrive, unless it has no room to replace a lapsed lease", read: one(func(s *figures) float64 { return truth(s.health.Healthy) })},
+	{name: "thermocline.metadata.healthy", kind: gauge, about: "1 while the metadata store responds and its changes arrive, unless it was found full", read: one(func(s *figures) float64 { return truth(s.health.Healthy) })},
 	{name: "thermocline.metadata.contact.age", unit: "s", kind: gauge, about: "Time since the metadata store last responded, and was not found full", read: one(func(s *figures) float64 { return max(s.now.Sub(s.health.LastContact).Seconds(), 0) })},
 	{name: "thermocline.metadata.revision", kind: gauge, about: "Revision of the metadata that this broker has", read: one(func(s *figures) float64 { return float64(s.health.Revision) })},
 	{name: "thermocline.metadata.rows.refused", unit: "{row}", kind: gauge, about: "Rows that this binary cannot read", read: one(func(s *figures) float64 { return float64(len(s.health.Refused)) })},

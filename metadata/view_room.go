@@ -6,9 +6,9 @@ import (
 	"maps"
 )
 
-// A full store responds to reads and renews leases, but grants no new one. A broker whose lease lapses then
-// cannot register again, however well it is. So after each lapse a view asks for a lease itself. If the store
-// has no room for one, that counts as an outage: the brokers stay as they were, until they could have registered.
+// A full store responds to reads and renews leases, but takes no write. A broker whose lease lapses then cannot
+// register again, and a new leader cannot say that it leads. So a view asks for a lease after each lapse, and at
+// intervals. If the store has no room for one, that counts as an outage: the brokers stay as they were.
 
 // TryLease tells why a store grants no lease. A full one gives ErrFull.
 func TryLease(ctx context.Context, s Store) error {
@@ -19,11 +19,13 @@ func TryLease(ctx context.Context, s Store) error {
 	return err
 }
 
-// checkLapses tells whether a store that responds is full. It asks only after a lapse, and until there is room.
-func (f *feed) checkLapses(ctx context.Context, responds bool) (full bool) {
+// checkRoom tells whether a store that responds is full.
+func (f *feed) checkRoom(ctx context.Context, responds bool) (full bool) {
 	v := f.view
+	timed := f.o.CheckRoomEvery > 0 && f.o.Now().Sub(f.hadRoom) >= f.o.CheckRoomEvery
+
 	v.mu.RLock()
-	due := responds && len(v.rows.lapsed) > 0
+	due := responds && (timed || len(v.rows.lapsed) > 0)
 	v.mu.RUnlock()
 
 	granted := false
@@ -35,6 +37,7 @@ func (f *feed) checkLapses(ctx context.Context, responds bool) (full bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if granted {
+		f.hadRoom = f.o.Now()
 		clear(v.rows.lapsed)
 	}
 	if full && !v.health.full {

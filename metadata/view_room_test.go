@@ -76,3 +76,30 @@ func TestALapseCountsOnlyIfTheStoreGrantsLeases(t *testing.T) {
 		expect(time.Minute, false, false, false, true)
 	})
 }
+
+func TestAFullStoreIsFoundWithoutALapse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const every = 10 * time.Second
+		store := &fillable{Store: memory.New()}
+		view, err := metadata.OpenView(t.Context(), store, metadata.ViewOptions{CheckRoomEvery: every})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer view.Close()
+
+		<-time.After(6 * every)
+		if n := store.asked.Load(); n != 6 {
+			t.Errorf("expected six requests for a lease, found %d", n)
+		}
+
+		for _, full := range []bool{true, false} {
+			store.full.Store(full)
+			<-time.After(every)
+			synctest.Wait()
+
+			if h := view.Health(); h.Full != full || h.Healthy == full {
+				t.Errorf("expected a full store: %v, found %+v", full, h)
+			}
+		}
+	})
+}
