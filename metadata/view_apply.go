@@ -20,6 +20,8 @@ type smallRows struct {
 	departed   []Departure
 	shards     map[ShardID]*Shard
 	hints      map[ShardID]LeaderHint
+	// heard has the hints of NoteLeaders.
+	heard map[ShardID]LeaderHint
 	// coordinators are the shards of the slots.
 	coordinators []ShardID
 	balancing    Balancing
@@ -33,7 +35,8 @@ type smallRows struct {
 func newSmallRows() smallRows {
 	return smallRows{
 		controller: NoBroker, brokers: map[BrokerID]*Broker{}, live: map[BrokerID]live{}, readers: map[BrokerID]*Broker{},
-		shards: map[ShardID]*Shard{}, hints: map[ShardID]LeaderHint{}, doubt: map[BrokerID]struct{}{}, lapsed: map[BrokerID]struct{}{},
+		shards: map[ShardID]*Shard{}, hints: map[ShardID]LeaderHint{}, doubt: map[BrokerID]struct{}{},
+		lapsed: map[BrokerID]struct{}{}, heard: map[ShardID]LeaderHint{},
 	}
 }
 
@@ -310,8 +313,9 @@ func (v *View) broadcast() {
 
 // publishCluster builds the Cluster from its rows. Callers hold mu.
 func (v *View) publishCluster() {
-	if len(v.rows.doubt) > 0 && v.health.goodFor(v.o.LapseGrace, v.o.Now()) {
+	if len(v.rows.doubt)+len(v.rows.heard) > 0 && v.health.goodFor(v.o.LapseGrace, v.o.Now()) {
 		clear(v.rows.doubt)
+		clear(v.rows.heard)
 	}
 	brokers := make([]*Broker, 0, len(v.rows.brokers))
 	for id, b := range v.rows.brokers {
@@ -325,7 +329,7 @@ func (v *View) publishCluster() {
 		func(a, b *Shard) int { return cmp.Compare(a.ID, b.ID) }), nil)
 	c.Readers = slices.SortedFunc(maps.Values(v.rows.readers), func(a, b *Broker) int { return cmp.Compare(a.ID, b.ID) })
 	c.Departed, c.Balancing = v.rows.departed, v.rows.balancing
-	c.hints = maps.Clone(v.rows.hints)
+	c.hints = v.rows.newestHints()
 	c.Revision, c.Restores, c.Coordinators = v.revision, v.restores, v.rows.coordinators
 	if t := v.topics.byID[offsetsTopicID]; t != nil && t.ahead != nil {
 		c.Coordinators = t.Shards

@@ -98,7 +98,7 @@ func (v *View) probed(answered bool) (back bool) {
 	now, changed := v.o.Now(), answered != v.health.answering
 	gap := max(3*v.o.ProbeEvery, v.o.LapseGrace/2) // in which no lease lapses unnoticed
 	back = v.health.note(answered, now, gap)
-	if len(v.rows.doubt) > 0 && v.health.goodFor(v.o.LapseGrace, now) {
+	if len(v.rows.doubt)+len(v.rows.heard) > 0 && v.health.goodFor(v.o.LapseGrace, now) {
 		v.publishCluster()
 		for s := range v.subs {
 			s.mark(&batch{cluster: true})

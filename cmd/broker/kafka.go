@@ -14,6 +14,7 @@ import (
 	"thermocline/ingest/access"
 	"thermocline/ingest/audit"
 	"thermocline/ingest/cluster"
+	"thermocline/ingest/reach"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/wal/vfs/system"
@@ -60,6 +61,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	b.movers.pace.WatchProducers(b.server.Produced)
 	b.work.Go(func() { b.server.Yield(b.ctx) })
 	b.work.Go(b.station.Run)
+	b.work.Go(func() { reach.FollowLeaders(b.ctx, b.view, b.id, b.transactions.peers.Ask) })
 	for socket, l := range b.listeners.Each {
 		b.work.Go(func() {
 			if err := b.server.Serve(socket, l); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {

@@ -39,6 +39,10 @@ func (b *Broker) routes(leases *lease.Holder) []transport.Route {
 			respond(reach.Answer(b.view, metadata.ReplicaID(from)))
 			return true
 		}},
+		{Kind: transport.KindLeaders, Talk: func(_ uint64, _ []byte, respond func([]byte)) bool {
+			respond(reach.LeadersResponse(b.replicas.Hints()))
+			return true
+		}},
 		{Kind: transport.KindBounds, Talk: func(_ uint64, request []byte, respond func([]byte)) bool {
 			response := readers.To(request[1:])
 			if len(response) > transport.MaxTalk { // It would end the connection that transactions use too.

@@ -64,6 +64,7 @@ func TestRequestsBetweenBrokers(t *testing.T) {
 		{"a move's greeting", talk.Ask, greeting, "\x01\x01" + rest},
 		{"a move, malformed", talk.Ask, "M", "\x01"},
 		{"reach", talk.Ask, "R", "R" + rest},
+		{"the shards that it leads", talk.Ask, "L", `L[{"shard":` + rest},
 		{"reach, too long", talk.Ask, "RR", "\x01"},
 		{"the offsets of a share group", talk.Ask, "S\x01\x01\x01g\x00", "\x00\x00"},
 		{"the offsets of a share group, in no shard", talk.Ask, "S\x01\x7f\x01g\x00", "\x00\x06"},

@@ -50,7 +50,8 @@ func diagnosis(ctx context.Context, base string, do func(*http.Request) (*http.R
 
 	for _, f := range cluster.Findings {
 		repeats := func(s Finding) bool { return strings.Contains(strings.ToLower(f.What), strings.ToLower(s.Found)) }
-		if isOfAnother(f, cluster.Asked) || !slices.ContainsFunc(said, repeats) {
+		addsRemedy := strings.EqualFold(f.What, survey.EtcdFull+".")
+		if addsRemedy || isOfAnother(f, cluster.Asked) || !slices.ContainsFunc(said, repeats) {
 			found = append(found, Found("cluster", surveyLevels[f.Level], "%s", f.What).Do(f.Do))
 		}
 	}

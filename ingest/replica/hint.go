@@ -62,3 +62,21 @@ func inheritedInSync(former []metadata.BrokerID, self metadata.BrokerID) []metad
 	slices.Sort(brokers)
 	return slices.Compact(brokers)
 }
+
+// Hints says what Hint would write for the shards that are led here. It does not block.
+func (s *Replicas) Hints() (hints []metadata.LeaderHint) {
+	c := s.o.View.Cluster()
+	for _, r := range s.All() {
+		l := r.Leadership()
+		if !l.Ready {
+			continue
+		}
+
+		hint := metadata.LeaderHint{Shard: r.ID, Broker: s.o.Broker, Term: l.Term, InSync: r.InSyncBrokers(c.Shard(r.ID))}
+		if former, _ := c.Leader(r.ID); hint.InSync == nil {
+			hint.InSync = inheritedInSync(former.InSync, s.o.Broker)
+		}
+		hints = append(hints, hint)
+	}
+	return hints
+}

@@ -17,6 +17,7 @@ const (
 	KindTransaction = 0x01 // joins, markers, and requests relayed for a third broker (ingest/accord)
 	KindMove        = 'M'  // moves of partitions (ingest/move)
 	KindReach       = 'R'  // whether the peer still sees the sender's registration (ingest/reach)
+	KindLeaders     = 'L'  // which shards the peer leads, while the metadata store cannot tell (ingest/reach)
 	KindBounds      = 'B'  // a reader's request, from a broker that writes tables (ingest/reader)
 	KindShare       = 'S'  // the offsets of a share group in one shard (ingest/share_leader.go)
 	KindTable       = 'T'  // the data files of some partitions, for the broker that commits a table (ingest/upkeep/tables)
