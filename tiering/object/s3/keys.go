@@ -107,6 +107,10 @@ func (s *keySource) renew(ctx context.Context, expires time.Time) {
 // ask waits for keys from the SDK, and keeps them.
 func (s *keySource) ask(ctx context.Context) (aws.Credentials, error) {
 	keys, err := s.cache.Retrieve(s.lookups.Trace(ctx))
+	if err == nil && !keys.HasKeys() {
+		s.cache.Invalidate()
+		err = errors.New("expected an access key and a secret in the response, found none")
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -174,7 +178,7 @@ func isRefusal(err error) bool {
 
 	// STS could not reach the provider of the identity.
 	var said smithy.APIError
-	if errors.As(err, &said) && said.ErrorCode() == "IDPCommunicationError" {
+	if errors.As(err, &said) && (said.ErrorCode() == "IDPCommunicationError" || strings.Contains(said.ErrorMessage(), "retrieve verification key")) {
 		return false
 	}
 

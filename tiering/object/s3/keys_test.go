@@ -153,6 +153,16 @@ func TestErrorsNameTheSourceOfKeys(t *testing.T) {
 			},
 			kind: object.ErrUnavailable, words: "STS or the container's",
 		},
+		"a container's endpoint gives nothing": {
+			sts:     func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "{}") },
+			prepare: asContainer, kind: object.ErrDenied, words: "container's credentials endpoint gives no keys",
+		},
+		"without the keys of its IdP": {
+			sts: func(w http.ResponseWriter, _ *http.Request) {
+				http.Error(w, `<ErrorResponse><Error><Code>InvalidIdentityToken</Code><Message>Couldn't retrieve verification key</Message></Error></ErrorResponse>`, http.StatusBadRequest)
+			},
+			kind: object.ErrUnavailable, words: away,
+		},
 		"untrusted": {sts: failWith(403, "AccessDenied"), kind: object.ErrDenied, words: refuses},
 		"bad token": {sts: failWith(400, "InvalidIdentityToken"), kind: object.ErrDenied, words: refuses},
 		"down": {
