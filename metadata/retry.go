@@ -27,7 +27,7 @@ func Retry(ctx context.Context, log *slog.Logger, fn func(context.Context) error
 			return err
 		}
 		if time.Since(said) >= sayAgain {
-			log.Warn("the metadata store does not respond: startup waits for it", "error", err)
+			log.Warn("the metadata store does not respond, or is full: startup waits for it", "error", err)
 			said = time.Now()
 		}
 		select {

@@ -14,6 +14,7 @@ type health struct {
 	// lastAnswer is when the store last answered; since is when it became
 	// healthy after the last outage.
 	lastAnswer, since time.Time
+	lastFull          time.Time
 }
 
 // note takes a probe's outcome, and tells whether it ends an outage. A silence of more than
@@ -40,6 +41,8 @@ type Health struct {
 	Healthy bool
 	// Full: the store responds, and has no room for a lease. That counts as an outage.
 	Full bool
+	// LastFull is when it was last found so.
+	LastFull time.Time
 	// Since is when it became so; meaningful while Healthy.
 	Since time.Time
 	// LastContact is the last sign of life: without Healthy, the view may be
@@ -68,7 +71,7 @@ func (v *View) Health() Health {
 	defer v.mu.RUnlock()
 	h := Health{
 		Healthy: v.health.answering && v.health.watching, Full: v.health.full, Since: v.health.since,
-		LastContact: v.health.lastAnswer, Revision: v.revision,
+		LastContact: v.health.lastAnswer, LastFull: v.health.lastFull, Revision: v.revision,
 	}
 	for _, key := range slices.Sorted(maps.Keys(v.refused)) {
 		h.Refused = append(h.Refused, v.refused[key])

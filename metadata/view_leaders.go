@@ -13,6 +13,7 @@ func (v *View) NoteLeaders(hints []LeaderHint) {
 		heard := v.rows.heard[hint.Shard]
 		if hint.Term > v.rows.hints[hint.Shard].Term && hint.Term >= heard.Term && !hint.Equal(heard) {
 			v.rows.heard[hint.Shard] = hint
+			v.rows.doubt[hint.Broker] = struct{}{} // It may have lost its lease before the outage.
 			changed = true
 		}
 	}

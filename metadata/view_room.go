@@ -40,6 +40,7 @@ func (f *feed) checkRoom(ctx context.Context, responds bool) (full bool) {
 		f.hadRoom = f.o.Now()
 		clear(v.rows.lapsed)
 	}
+	full = full || due && !granted && v.health.full // A request that timed out says nothing new.
 	if full && !v.health.full {
 		v.health.answering = false
 		maps.Copy(v.rows.doubt, v.rows.lapsed)
@@ -47,5 +48,8 @@ func (f *feed) checkRoom(ctx context.Context, responds bool) (full bool) {
 	}
 
 	v.health.full = full
+	if full {
+		v.health.lastFull = f.o.Now()
+	}
 	return full
 }

@@ -293,6 +293,10 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 // openView begins to follow the metadata, and what is set in them.
 func (b *Broker) openView(ctx context.Context) error {
 	err := metadata.Retry(ctx, b.log, func(ctx context.Context) (err error) {
+		// Else it would wait to register with its ports open, and clients would wait there.
+		if err := metadata.TryLease(ctx, b.store); err != nil {
+			return err
+		}
 		b.view, err = metadata.OpenView(ctx, b.store, metadata.ViewOptions{Logger: b.log, CheckRoomEvery: checkRoomEvery(b.cfg.EtcdEndpoints)})
 		return err
 	})

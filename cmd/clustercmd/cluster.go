@@ -213,7 +213,7 @@ func (s *session) await(done string, left func(*controller.Report) (string, erro
 				return err
 			}
 			if report.StaleSeconds > 0 && now != "" {
-				now = "the metadata store (etcd) does not respond: see `thermocline status`"
+				now = "the metadata store (etcd) does not respond, or is full: see `thermocline status`"
 			}
 		}
 		if now == "" {

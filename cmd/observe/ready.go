@@ -203,6 +203,7 @@ func (b *Broker) Remarks() []string {
 	if h := b.View.Health(); h.Full {
 		out = append(out, fmt.Sprintf("broker %d: %s", b.ID, survey.EtcdFull))
 	} else if age := h.Stale(time.Now()); age > 0 {
+		age = min(age, time.Since(h.LastFull)).Round(time.Second)
 		out = append(out, fmt.Sprintf("broker %d: the metadata store has not responded for %v: no topic can be created or changed", b.ID, age))
 	}
 	if err := b.Store.Reader.DiskError(); err != nil {

@@ -297,12 +297,13 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "etcd does not answer broker {{ $labels.broker }}."
+          summary: "etcd does not answer broker {{ $labels.broker }}, or is full."
           cause: >-
-            etcd has lost its majority, or is out of reach. Records flow; topics cannot be changed, and
+            etcd has lost its majority, is out of reach, or is full. Records flow; topics cannot be changed, and
             brokers cannot start.
           remedy: >-
-            Bring most of etcd's members back, and restart no broker that still serves.
+            Bring most of etcd's members back, or make room if `thermocline status` calls it full.
+            Restart no broker that still serves.
 
       - alert: ThermoclineMetadataFillingUp
         expr: thermocline_metadata_database_size_bytes / thermocline_metadata_database_max_bytes > 0.8

@@ -40,9 +40,12 @@ func FollowLeaders(ctx context.Context, view *metadata.View, self metadata.Broke
 		within, cancel := context.WithTimeout(ctx, round)
 
 		var asking sync.WaitGroup
-		for _, other := range Others(view.Cluster(), self) {
+		for _, other := range view.Cluster().Brokers {
+			if other.ID == self {
+				continue
+			}
 			asking.Go(func() {
-				if response, err := ask(within, other, []byte(leadersRequest)); err == nil {
+				if response, err := ask(within, other.Replica, []byte(leadersRequest)); err == nil {
 					view.NoteLeaders(parseLeaders(response))
 				}
 			})

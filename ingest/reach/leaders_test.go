@@ -22,10 +22,10 @@ func TestTheLeaderOfTheHighestTermCountsDuringAnOutage(t *testing.T) {
 
 		ctx, store := t.Context(), memory.New()
 		for id := range metadata.BrokerID(4) {
-			broker := metadata.Broker{ID: id + 1, Replica: metadata.ReplicaID(id + 1), StateVersion: echoVersion}
+			broker := metadata.Broker{ID: id + 1, Replica: metadata.ReplicaID(id + 1)}
 			registration, err := metadata.Register(ctx, store, metadata.RegisterOptions{Broker: broker})
 			must(err)
-			defer func() { must(registration.Close(ctx)) }()
+			must(registration.Close(ctx))
 		}
 
 		stored := metadata.LeaderHint{Shard: 7, Broker: 4, Term: 5}
@@ -66,6 +66,10 @@ func TestTheLeaderOfTheHighestTermCountsDuringAnOutage(t *testing.T) {
 		heard := metadata.LeaderHint{Shard: 7, Broker: 1, Term: 7, InSync: []metadata.BrokerID{1, 3}}
 		store.SetUnavailable(true)
 		expect(time.Minute+round/4, heard)
+		if c := view.Cluster(); !c.Alive(1) || c.Alive(4) {
+			t.Error("expected that the leader counts as alive without a lease, and the silent broker does not")
+		}
+
 		store.SetUnavailable(false)
 		expect(round, heard)
 		expect(time.Minute, stored)

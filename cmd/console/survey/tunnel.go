@@ -126,7 +126,7 @@ func (q question[Q, A]) ask(ctx context.Context, s *Station, b *metadata.Broker,
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("no response from %s within %v", b.PeerAddr, q.within)
 		if connected {
-			err = fmt.Errorf("%w, though it has taken the connection: it is overloaded, or the link loses large packets, as with a wrong MTU", err)
+			err = fmt.Errorf("%w, though it has taken the connection: it is starting or overloaded, or the link loses large packets, as with a wrong MTU", err)
 		}
 	}
 	return m.Body, err
