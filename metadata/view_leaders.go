@@ -33,3 +33,10 @@ func (s *smallRows) newestHints() map[ShardID]LeaderHint {
 	}
 	return hints
 }
+
+// StoredLeader is the hint that the store has, whatever was heard since.
+func (v *View) StoredLeader(id ShardID) LeaderHint {
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	return v.rows.hints[id]
+}

@@ -14,7 +14,6 @@ import (
 	"thermocline/ingest/access"
 	"thermocline/ingest/audit"
 	"thermocline/ingest/cluster"
-	"thermocline/ingest/reach"
 	"thermocline/metadata"
 	"thermocline/metadata/controller"
 	"thermocline/wal/vfs/system"
@@ -61,7 +60,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	b.movers.pace.WatchProducers(b.server.Produced)
 	b.work.Go(func() { b.server.Yield(b.ctx) })
 	b.work.Go(b.station.Run)
-	b.work.Go(func() { reach.FollowLeaders(b.ctx, b.view, b.id, b.transactions.peers.Ask) })
+	b.work.Go(func() { followLeaders(b) })
 	for socket, l := range b.listeners.Each {
 		b.work.Go(func() {
 			if err := b.server.Serve(socket, l); err != nil && !errors.Is(err, ingest.ErrServerClosed) && !errors.Is(err, net.ErrClosed) && b.ctx.Err() == nil {

@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"testing"
 
-	"thermocline/ingest/cluster"
 	"thermocline/ingest/wire/wiretest"
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/wal/shard"
 )
 
-func TestBrokersWithoutAReplicaLearnOfAnElectionWithoutTheMetadataStore(t *testing.T) {
+func TestAllBrokersLearnOfAnElectionWithoutTheMetadataStore(t *testing.T) {
 	t.Parallel()
 	brokers := startBrokers(t, 4, "shard.replicas", "3")
 	wiretest.Eventually(t, "broker 1 leads a shard", func() bool { return len(brokers[0].replicas.Led()) > 0 })
@@ -21,11 +20,10 @@ func TestBrokersWithoutAReplicaLearnOfAnElectionWithoutTheMetadataStore(t *testi
 	brokers[0].replicas.Fail(shard.ErrStopped)
 
 	for _, b := range brokers[1:] {
-		shards := cluster.Shards{Here: b.id, View: b.view, Replicas: b.replicas}
 		for _, row := range b.view.Cluster().Shards {
 			until(t, func() error {
-				if leader, _, known := shards.Leader(row.ID); !known || leader == brokers[0].id {
-					return fmt.Errorf("broker %d names broker %d as the leader of shard %d", b.id, leader, row.ID)
+				if hint, known := b.view.Cluster().Leader(row.ID); !known || hint.Broker == brokers[0].id {
+					return fmt.Errorf("broker %d names broker %d as the leader of shard %d", b.id, hint.Broker, row.ID)
 				}
 				return nil
 			})

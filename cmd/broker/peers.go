@@ -146,3 +146,13 @@ func (b *Broker) watchReach() {
 	}
 	w.Run(b.ctx)
 }
+
+// followLeaders learns who leads while the metadata store cannot tell, until the broker stops.
+func followLeaders(b *Broker) {
+	reach.FollowLeaders(b.ctx, b.view, func(ctx context.Context, to metadata.ReplicaID, request []byte) ([]byte, error) {
+		if to == b.replica {
+			return reach.LeadersResponse(b.replicas.Hints()), nil
+		}
+		return b.transactions.peers.Ask(ctx, to, request)
+	})
+}

@@ -71,7 +71,7 @@ func outdated(r *controller.Report) error {
 	if r.StaleSeconds == 0 {
 		return nil
 	}
-	return fmt.Errorf("this is the state of %v ago, when the metadata store last responded and had room: thermocline status shows the current brokers and leaders", time.Duration(r.StaleSeconds)*time.Second)
+	return fmt.Errorf("most of this is the state of %v ago, when the metadata store last responded and had room: thermocline status shows the current brokers and leaders", time.Duration(r.StaleSeconds)*time.Second)
 }
 
 func balanceCommand(c *cli.Cluster) *cobra.Command {

@@ -189,7 +189,7 @@ func (b *Broker) Remarks() []string {
 			out = append(out, b.joining(row).Error())
 		}
 		if b.unbegun(row) {
-			out = append(out, fmt.Sprintf("broker %d: shard %d was added and has not begun, for which it needs the object store; if that lasts, the log says why", b.ID, row.ID))
+			out = append(out, fmt.Sprintf("broker %d: shard %d was added and has not begun, for which it needs the object store and etcd; if that lasts, the log says why", b.ID, row.ID))
 		}
 	}
 	if longest := b.Store.Sealing.Blocked(); longest > sayWithout {
@@ -241,6 +241,9 @@ func (b *Broker) joining(row *metadata.Shard) error {
 		if s := o.State().Status(); s.Index > 0 {
 			at = fmt.Sprintf("catching up, at index %d", s.Index)
 		}
+	}
+	if !b.View.Health().Healthy {
+		at = "the change cannot end without the metadata store"
 	}
 	if !p.Adds() && p.Old.Broker != b.ID {
 		return fmt.Errorf("broker %d: shard %d: its replica on broker %d is moving here: %s", b.ID, row.ID, p.Old.Broker, at)

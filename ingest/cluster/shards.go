@@ -99,7 +99,8 @@ func (s *Shards) SeemsAlive(now *metadata.Cluster, b *metadata.Broker) bool {
 		if own.Leadership().Leader == id {
 			return true
 		}
-		missed = missed || inSync != nil && !slices.Contains(inSync, b.ID)
+		leaves := row.Replacing != nil && row.Replacing.Old.ID == b.Replica // Raft may have dropped it already.
+		missed = missed || !leaves && inSync != nil && !slices.Contains(inSync, b.ID)
 	}
 	return b.Alive && (leads || !missed)
 }

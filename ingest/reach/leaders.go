@@ -35,15 +35,13 @@ func LeadersResponse(hints []metadata.LeaderHint) []byte {
 }
 
 // FollowLeaders keeps a view's leaders up to date during each outage of its store, until ctx ends.
-func FollowLeaders(ctx context.Context, view *metadata.View, self metadata.BrokerID, ask func(context.Context, metadata.ReplicaID, []byte) ([]byte, error)) {
+// It asks every broker, so ask must also respond for this one.
+func FollowLeaders(ctx context.Context, view *metadata.View, ask func(context.Context, metadata.ReplicaID, []byte) ([]byte, error)) {
 	for view.WaitFor(ctx, func() bool { return !view.Health().Healthy }) == nil && ctx.Err() == nil {
 		within, cancel := context.WithTimeout(ctx, round)
 
 		var asking sync.WaitGroup
 		for _, other := range view.Cluster().Brokers {
-			if other.ID == self {
-				continue
-			}
 			asking.Go(func() {
 				if response, err := ask(within, other.Replica, []byte(leadersRequest)); err == nil {
 					view.NoteLeaders(parseLeaders(response))

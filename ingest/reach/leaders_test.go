@@ -35,7 +35,7 @@ func TestTheLeaderOfTheHighestTermCountsDuringAnOutage(t *testing.T) {
 		defer view.Close()
 
 		var requests atomic.Int32
-		go FollowLeaders(ctx, view, 9, func(ctx context.Context, to metadata.ReplicaID, _ []byte) ([]byte, error) {
+		go FollowLeaders(ctx, view, func(ctx context.Context, to metadata.ReplicaID, _ []byte) ([]byte, error) {
 			requests.Add(1)
 			switch to {
 			case 1:
@@ -68,6 +68,10 @@ func TestTheLeaderOfTheHighestTermCountsDuringAnOutage(t *testing.T) {
 		expect(time.Minute+round/4, heard)
 		if c := view.Cluster(); !c.Alive(1) || c.Alive(4) {
 			t.Error("expected that the leader counts as alive without a lease, and the silent broker does not")
+		}
+
+		if found := view.StoredLeader(7); !found.Equal(stored) {
+			t.Errorf("expected the store's own hint, found %+v", found)
 		}
 
 		store.SetUnavailable(false)

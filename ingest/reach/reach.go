@@ -50,7 +50,7 @@ const (
 // Why a registration is suspended.
 var (
 	ErrCutOff = errors.New("it has a connection in both directions with no other broker, and counts as down until it has: " +
-		"check firewalls for peer.listener, the address that it advertises, and secrets and certificates")
+		"check firewalls for peer.listener, the address that it advertises, DNS, and secrets and certificates")
 	ErrNoMetadata = errors.New("the metadata store responds to other brokers but not to this one, which counts as down until it does: check the network to etcd")
 	errDiskHangs  = errors.New("its disk hangs, and it counts as down until that responds")
 )

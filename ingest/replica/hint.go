@@ -34,7 +34,7 @@ func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Dut
 				}
 				mine.InSync = now
 			}
-			if hint, _ := view.Cluster().Leader(r.ID); !hint.Equal(mine) {
+			if !view.StoredLeader(r.ID).Equal(mine) {
 				err := metadata.WriteHint(ctx, store, mine)
 				if err != nil && !errors.Is(err, metadata.ErrFenced) && ctx.Err() == nil {
 					r.Log.Debug("writing a leader hint failed; will retry", "error", err)

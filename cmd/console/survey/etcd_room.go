@@ -32,7 +32,8 @@ func judgeEtcdRoom(c *Cluster) {
 		return
 	}
 
-	do := "Compact and defragment etcd, then disarm its alarm: `etcdctl compact`, `defrag` and `alarm disarm`."
+	do := "Compact and defragment etcd, then disarm its alarm: `etcdctl compact --physical REVISION`, `defrag --cluster` and `alarm disarm`. " +
+		"`etcdctl endpoint status -w json` shows the revision. If it fills again, raise its --quota-backend-bytes."
 	if len(c.etcdMembers) > 0 {
 		do = "The embedded etcd makes room by itself. If this persists, the brokers' logs say why it cannot."
 	}

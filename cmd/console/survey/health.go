@@ -95,7 +95,7 @@ func (c *Cluster) missing(id metadata.BrokerID) bool {
 func (c *Cluster) judgeLeaders() {
 	var unled []metadata.ShardID
 	var needed, members []metadata.BrokerID
-	canElect := true
+	canElect, unseen := true, false
 	for _, s := range c.Shards {
 		if s.Leader != metadata.NoBroker || len(s.silentLeaders) > 0 || s.unbegun && s.Partitions == 0 { // its brokers remark on that one
 			continue
@@ -104,6 +104,7 @@ func (c *Cluster) judgeLeaders() {
 		missing := slices.DeleteFunc(brokersOf(s), func(id metadata.BrokerID) bool { return !c.missing(id) })
 		needed = append(needed, missing...)
 		canElect = canElect && 2*len(missing) < len(s.Replicas)
+		unseen = unseen || len(missing) == len(s.Replicas)
 	}
 	if len(unled) == 0 {
 		return
@@ -122,6 +123,8 @@ func (c *Cluster) judgeLeaders() {
 	if silent || c.metadataStale && len(needed) > 0 {
 		what += ", unless this broker is only cut off from their leaders"
 		do = fmt.Sprintf("First ask %s with `thermocline status --http`: if that shows leaders, mend this broker's network instead. %s", named("broker", needed), do)
+	} else if unseen {
+		what += ", unless their brokers run and have only lost etcd"
 	}
 	c.find(Critical, "brokers", what, do+c.linkCauses(members...))
 }
