@@ -138,6 +138,11 @@ func (r *Registration) Suspend(why error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.suspended = why
+	r.Recheck()
+}
+
+// Recheck has the broker registered again if its row is gone while its lease lives, as after SignAllOff. It does not block.
+func (r *Registration) Recheck() {
 	select {
 	case r.changed <- struct{}{}:
 	default:
@@ -195,7 +200,7 @@ func (r *Registration) run(ctx context.Context) {
 		case <-lost:
 			r.o.Logger.Warn("this broker's lease has expired: registering again", "broker", r.o.Broker.ID)
 		case <-r.changed:
-			if r.Suspended() == nil {
+			if r.Suspended() == nil && !r.isSignedOff(ctx) {
 				continue
 			}
 			if !r.stayAway(ctx) {
@@ -211,6 +216,11 @@ func (r *Registration) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+func (r *Registration) isSignedOff(ctx context.Context) bool {
+	_, err := r.store.Get(ctx, liveKey(r.o.Broker.ID))
+	return !r.o.Broker.Reader && errors.Is(err, ErrNotFound)
 }
 
 // stayAway does without a lease until Resume. It returns false if ctx ends first.

@@ -135,7 +135,7 @@ func (b *Broker) forgetPeers(ctx context.Context) {
 func (b *Broker) watchReach() {
 	relay := b.transactions.relay
 	w := reach.Watch{
-		Registration: b.registration, HangUp: b.server.HangUp, DiskHangs: b.writer.hangs,
+		Registration: b.registration, Recheck: b.registration.Recheck, HangUp: b.server.HangUp, DiskHangs: b.writer.hangs,
 		Ask: relay.Direct, HandOver: b.replicas.HandAllTo, Logger: b.log,
 		Others:  func() []metadata.ReplicaID { return reach.Others(b.view.Cluster(), b.id) },
 		Leads:   func() bool { return len(b.replicas.Led()) > 0 },

@@ -87,6 +87,8 @@ type Watch struct {
 	Current func() bool
 	// Lapsed tells that the current metadata have no lease of this broker. It may be nil.
 	Lapsed func() bool
+	// Recheck is that of the registration. It may be nil.
+	Recheck func()
 	// Full tells that the metadata store has no room, which is no fault of this broker. It may be nil.
 	Full func() bool
 	// Echo is nil if that broker was reached, and has reached this one over a connection of its own.
@@ -157,6 +159,9 @@ func (w *Watch) checkLease(others []metadata.ReplicaID) {
 	before := w.lapsed
 	w.lapsed = w.Lapsed != nil && w.Lapsed()
 
+	if w.lapsed && w.Recheck != nil {
+		w.Recheck()
+	}
 	if before && w.lapsed && len(others) > 0 {
 		w.HandOver(others)
 	}

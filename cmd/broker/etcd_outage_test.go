@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"thermocline/ingest/wire/wiretest"
+	"thermocline/metadata"
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/wal/shard"
 )
@@ -29,4 +30,21 @@ func TestAllBrokersLearnOfAnElectionWithoutTheMetadataStore(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A recovery of the embedded etcd does that to the survivors that were left running.
+func TestABrokerThatWasSignedOffRegistersAgain(t *testing.T) {
+	t.Parallel()
+	b := startBrokers(t, 1)[0]
+	if err := metadata.SignAllOff(t.Context(), b.store); err != nil {
+		t.Fatal(err)
+	}
+
+	until(t, func() error {
+		row, err := metadata.FindBroker(t.Context(), b.store, b.id)
+		if err == nil && !row.Alive {
+			return fmt.Errorf("broker %d is not registered", b.id)
+		}
+		return err
+	})
 }
