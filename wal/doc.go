@@ -29,7 +29,7 @@
 //	wal-<use, 16 hex>.log      a file of the log
 //	free-<use, 16 hex>.log     a file to be recycled; its contents mean nothing
 //	outline-<use, 16 hex>.idx  the headers of that file of the log, once more
-//	ballast                    zeroes that give way when the volume is full (volume)
+//	ballast                    zeroes that give way when the volume is full; empty then (volume)
 //	<name>.snap                a snapshot file; <name>.snap.tmp while it is written
 //
 // Positions are byte positions in the log as a whole. Each use of a file is given

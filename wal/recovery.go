@@ -266,7 +266,7 @@ func (l *recovery) takeFree(free []freeFile) error {
 
 // settle takes the free files over, and writes anew what had damaged headers.
 func (l *recovery) settle() error {
-	if l.o.Headroom > 0 { // a start needs room too
+	if l.o.Headroom > 0 && !l.volume.recall() { // a start needs room too
 		if err := removeIfThere(l.fs, path.Join(l.dir, ballastName)); err != nil {
 			return fmt.Errorf("wal: %w", err)
 		}

@@ -84,8 +84,27 @@ func (v *volume) exhausted() bool {
 	t.o.Logger.Error("wal: the volume is full: this broker accepts no records until space is freed, and keeps serving reads", "needed_free_bytes", 3*t.o.Headroom)
 	v.ballast = false
 	dropped := t.fs.Remove(path.Join(t.dir, ballastName)) == nil
+	if empty, err := t.fs.Create(path.Join(t.dir, ballastName)); err == nil { // Else a restart forgets it.
+		_ = empty.Close()
+	}
 	v.look()
 	return dropped
+}
+
+// recall has a volume stay full over a restart, which an empty ballast tells. Else the room that
+// the ballast has left would pass for free, and be used up within seconds.
+func (v *volume) recall() (full bool) {
+	t := v.files
+	file, err := t.fs.Open(path.Join(t.dir, ballastName))
+	if err != nil {
+		return false
+	}
+	defer func() { _ = file.Close() }()
+
+	size, err := file.Size()
+	full = err == nil && size == 0 && v.look() && v.free < 3*t.o.Headroom
+	v.full.Store(full)
+	return full
 }
 
 // writeBallast needs no sync: the file system sets the room aside when it takes the bytes.
