@@ -69,7 +69,7 @@ func before(a, b int32) bool {
 
 // covers tells whether the refusal is recent, and s is the refused batch or follows it in its epoch.
 func (r *refusal) covers(s sequence) bool {
-	return r.epoch == s.epoch && !before(s.number, r.number) && time.Since(r.at) < refusalAge
+	return r.epoch == s.epoch && !before(s.number, r.number) && time.Since(r.at) < firstRefusalAge
 }
 
 // written tells whether the refused batch has arrived through another broker, which led for a
@@ -85,6 +85,12 @@ func (r *refusal) written(state *partition.Set, k partition.Key) bool {
 	return p.LastSequence >= 0 && !before(p.LastSequence, r.number)
 }
 
+// abandoned tells a batch that has not come again, of a producer whose order the partition keeps by itself.
+func (r *refusal) abandoned(state *partition.Set, k partition.Key) bool {
+	p, known := state.Producer(k, r.producer)
+	return known && p.LastSequence >= 0 && time.Since(r.at) >= refusalAge
+}
+
 func (r *refusals) empty() bool { return r.count.Load() == 0 }
 
 // note remembers a refused batch, unless an earlier one of its producer is remembered.
@@ -96,7 +102,7 @@ func (r *refusals) note(s sequence, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if old, ok := r.first[s.producerKey]; ok && old.covers(s) {
+	if old, ok := r.first[s.producerKey]; ok && old.covers(s) && s.number != old.number {
 		return
 	}
 	if r.first == nil || len(r.first) >= maxRefusals {
@@ -120,7 +126,7 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	switch {
 	case !ok, old.epoch == s.epoch && before(s.number, old.number):
 		return nil
-	case old.covers(s) && s.number != old.number && !old.written(state, k):
+	case old.covers(s) && s.number != old.number && !old.written(state, k) && !old.abandoned(state, k):
 		return old.errorFor(s)
 	}
 
