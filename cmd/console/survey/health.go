@@ -152,7 +152,7 @@ func (c *Cluster) judgePresence() {
 		then := fmt.Sprintf("or, if it is permanently gone, drain it: `thermocline broker drain %d`", b.ID)
 		if n := len(c.shardsWith(func(_ *Shard, r Replica) bool { return r.Broker == b.ID })); n > 0 {
 			level, cost = Warning, fmt.Sprintf("%d of %d shards are under-replicated", n, len(c.Shards))
-			then = "and stop no other until it is back or its replicas have moved"
+			then = "and stop no other until it is back"
 		}
 		switch b.State {
 		case Away:

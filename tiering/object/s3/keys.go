@@ -108,7 +108,6 @@ func (s *keySource) renew(ctx context.Context, expires time.Time) {
 func (s *keySource) ask(ctx context.Context) (aws.Credentials, error) {
 	keys, err := s.cache.Retrieve(s.lookups.Trace(ctx))
 	if err == nil && !keys.HasKeys() {
-		s.cache.Invalidate()
 		err = errors.New("expected an access key and a secret in the response, found none")
 	}
 
