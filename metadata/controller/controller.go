@@ -109,6 +109,7 @@ type Controller struct {
 	presence presence
 	growth   lastChange
 	moves    lastChange // of partitions
+	uneven   unevenness
 	// weighed is the last request to balance for which all shards have told their loads.
 	weighed atomic.Pointer[weighedRequest]
 

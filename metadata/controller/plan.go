@@ -76,8 +76,8 @@ type Goal struct {
 
 	// grown tells that the shards' loads are changing with their partitions, so that leaders are evened by their number.
 	grown bool
-	// moved tells that partitions have moved lately. Some shards have then told their new loads, and others
-	// not yet. So a leader moves only if that evens the numbers of leaders too.
+	// moved tells that partitions or loads have moved lately. Some shards have then told their new loads, and
+	// others not yet. So a leader moves only if that evens the numbers of leaders too.
 	moved bool
 }
 

@@ -88,6 +88,7 @@ func (c *Controller) goal(cl *metadata.Cluster, topics []*metadata.Topic, w *Wis
 		waits = "cluster.balance.enable is false"
 	}
 	g.Even = waits == ""
+	g.moved = c.uneven.isNew(cl, g, now) || g.moved
 	return g, waits
 }
 

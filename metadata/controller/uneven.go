@@ -1,0 +1,39 @@
+package controller
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"thermocline/metadata"
+)
+
+// unevenFor is longer than the five minutes after which each shard reports its load, at a time of its own.
+// When an even load begins or ends, the first reports make it look uneven.
+const unevenFor = 6 * time.Minute
+
+// unevenness remembers since when the loads have called for other leaders. Any goroutine may use it.
+type unevenness struct {
+	mu    sync.Mutex
+	since time.Time
+}
+
+// isNew tells that leaders would move for loads which not all shards have had the time to report.
+func (u *unevenness) isNew(cl *metadata.Cluster, g Goal, now time.Time) bool {
+	var steps []Step
+	if len(cl.Loads) > 0 {
+		g.Even, g.moved = true, false
+		steps, _ = Plan(cl, g)
+	}
+	uneven := slices.ContainsFunc(steps, func(s Step) bool { return s.Action == MoveLeader })
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	if !uneven {
+		u.since = time.Time{}
+	} else if u.since.IsZero() {
+		u.since = now
+	}
+	return uneven && now.Sub(u.since) < unevenFor
+}

@@ -1,0 +1,38 @@
+package controller
+
+import (
+	"testing"
+	"time"
+
+	"thermocline/metadata"
+)
+
+func TestLeadersWaitForTheLoadsOfAllShards(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	office := &Controller{c: Config{Now: func() time.Time { return now }, ShardsPerBroker: evenGoal.ShardsPerBroker}}
+	c := newGrowing(t, 1, 3, 1, 6, evenLoad).cluster(3)
+	c.Balanced.Shards = len(c.Shards)
+
+	expect := func(when string, after time.Duration, first, others int64, moves bool) {
+		t.Helper()
+		now = now.Add(after)
+		for _, s := range c.Shards {
+			c.Loads[s.ID] = metadata.Load{BytesPerSecond: others << 20}
+			if s.Home == c.Shards[0].Home {
+				c.Loads[s.ID] = metadata.Load{BytesPerSecond: first << 20}
+			}
+		}
+
+		g, _ := office.goal(c, nil, &Wishes{})
+		g.Even = true
+		if steps, _ := Plan(c, g); (len(steps) > 0) != moves {
+			t.Errorf("%s: expected moves: %v, found %+v", when, moves, steps)
+		}
+	}
+
+	expect("one broker has reported", 0, 12, 0, false)
+	expect("the others are about to", 5*time.Minute, 12, 0, false)
+	expect("all have reported", time.Second, 12, 12, false)
+	expect("the load turns uneven", time.Hour, 12, 0, false)
+	expect("it stays so", unevenFor, 12, 0, true)
+}
