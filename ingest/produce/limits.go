@@ -29,9 +29,9 @@ const (
 	// refusalAge. Clients that retry do so within seconds.
 	maxRefusals = 1_000
 	refusalAge  = 30 * time.Second
-	// firstRefusalAge takes its place where the partition would take any sequence. It outlasts a client's wait for
+	// unheardRefusalAge takes its place until the client sends a later batch again. It outlasts a client's wait for
 	// the response. librdkafka waits a minute, and reports a batch as delivered once a later one is acknowledged.
-	firstRefusalAge = 5 * time.Minute
+	unheardRefusalAge = 5 * time.Minute
 
 	// stuckAfter is how long a connection goes on waiting for a move that has outlasted one wait.
 	stuckAfter = 2 * time.Second

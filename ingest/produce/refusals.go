@@ -45,6 +45,8 @@ type refusal struct {
 	sequence
 	err error
 	at  time.Time
+	// last is the number of the batch that was last refused for this one's sake, or its own.
+	last int32
 }
 
 // sequenceOf reads the sequence from a batch that may not have been validated yet.
@@ -69,7 +71,7 @@ func before(a, b int32) bool {
 
 // covers tells whether the refusal is recent, and s is the refused batch or follows it in its epoch.
 func (r *refusal) covers(s sequence) bool {
-	return r.epoch == s.epoch && !before(s.number, r.number) && time.Since(r.at) < firstRefusalAge
+	return r.epoch == s.epoch && !before(s.number, r.number) && time.Since(r.at) < unheardRefusalAge
 }
 
 // written tells whether the refused batch has arrived through another broker, which led for a
@@ -85,10 +87,9 @@ func (r *refusal) written(state *partition.Set, k partition.Key) bool {
 	return p.LastSequence >= 0 && !before(p.LastSequence, r.number)
 }
 
-// abandoned tells a batch that has not come again, of a producer whose order the partition keeps by itself.
-func (r *refusal) abandoned(state *partition.Set, k partition.Key) bool {
-	p, known := state.Producer(k, r.producer)
-	return known && p.LastSequence >= 0 && time.Since(r.at) >= refusalAge
+// abandoned tells that the client has given the refused batch up: it sends a later one again, so it has heard the refusal.
+func (r *refusal) abandoned(s sequence) bool {
+	return !before(r.last, s.number) && time.Since(r.at) >= refusalAge
 }
 
 func (r *refusals) empty() bool { return r.count.Load() == 0 }
@@ -109,7 +110,7 @@ func (r *refusals) note(s sequence, err error) {
 		r.first = map[producerKey]refusal{}
 	}
 
-	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now()}
+	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now(), last: s.number}
 	r.count.Store(int32(len(r.first)))
 }
 
@@ -126,7 +127,9 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	switch {
 	case !ok, old.epoch == s.epoch && before(s.number, old.number):
 		return nil
-	case old.covers(s) && s.number != old.number && !old.written(state, k) && !old.abandoned(state, k):
+	case old.covers(s) && s.number != old.number && !old.written(state, k) && !old.abandoned(s):
+		old.last = s.number
+		r.first[s.producerKey] = old
 		return old.errorFor(s)
 	}
 

@@ -27,9 +27,31 @@ func TestARefusedFirstBatchIsNotOvertakenWhileItsClientMayWait(t *testing.T) {
 			r.note(second, err)
 		}
 
-		<-time.After(firstRefusalAge)
+		<-time.After(unheardRefusalAge)
 		if err := r.check(second, state, partition.Key{}); err != nil {
 			t.Errorf("expected that the refusal has ended, found %v", err)
 		}
+	})
+}
+
+func TestAClientThatGivesABatchUpGoesOnInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r refusals
+		state := partition.NewSet(partition.Options{Shard: 1})
+		expect := func(passes bool, numbers ...int32) {
+			t.Helper()
+			for _, number := range numbers {
+				if err := r.check(sequence{number: number}, state, partition.Key{}); (err == nil) != passes {
+					t.Errorf("batch %d: expected that it passes: %v, found %v", number, passes, err)
+				}
+			}
+		}
+
+		r.note(sequence{number: 0}, kerr.NotEnoughReplicas)
+		expect(false, 1, 2, 1)
+
+		<-time.After(refusalAge)
+		expect(false, 2, 3)
+		expect(true, 1, 2, 3)
 	})
 }
