@@ -49,6 +49,8 @@ type modelStanding struct {
 	batches []modelEvent // of its epoch
 	number  uint64
 	open    bool
+
+	inTransaction []int64 // the offsets of the open transaction's batches
 }
 
 func stand(events []modelEvent) (s modelStanding) {
@@ -61,10 +63,14 @@ func stand(events []modelEvent) (s modelStanding) {
 		switch e.kind {
 		case itemProduce:
 			s.batches, s.free = append(s.batches, e), false
+			if s.open {
+				s.inTransaction = append(s.inTransaction, e.first)
+			}
 		case itemBegin:
 			s.number, s.open = e.number, true
 		case itemMarker:
 			s.number, s.open = e.number, false
+			s.inTransaction = nil
 		}
 	}
 	return s

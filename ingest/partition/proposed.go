@@ -124,18 +124,24 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 		err = run.checkTransaction(pr.epoch, c.Batch.IsTransactional())
 		return shard.Prepared{Err: err}, 0, err != nil
 	}
+
 	// Out of order, unless it repeats a batch: one in flight, then one applied.
+	since := r.repeatableSince(p, pr, run, c)
 	if q := r.find(run, func(q *proposal) bool {
 		return q.kind == itemProduce && q.epoch == pr.epoch && q.first == pr.first && q.last == pr.last
-	}); q != nil {
+	}); q != nil && q.base >= since {
 		return shard.Prepared{SameAs: q.ticket, Result: q.result}, 0, true
 	}
 	// A newer epoch in flight fences the older one's duplicates too, as it will
 	// once it is applied.
 	if applied != nil && run.epoch == pr.epoch {
-		if base, ok := applied.find(pr.epoch, pr.first, pr.last); ok {
+		if base, ok := applied.find(pr.epoch, pr.first, pr.last); ok && base >= since {
 			return shard.Prepared{Final: true}, base, true
 		}
+	}
+
+	if since == none && run.epoch == pr.epoch && run.goesBack(pr.first) {
+		err = run.sequenceUsedAgain(pr.first)
 	}
 	return shard.Prepared{Err: err}, 0, true
 }

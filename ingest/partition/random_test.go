@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"thermocline/metadata"
@@ -317,16 +318,23 @@ func (w *world) expectedBatch(p *modelPart, at modelStanding, e *modelEvent) sha
 	if d, ok := w.dropped[producerKey{p.ref, e.id}]; ok && at.free && d.epoch == e.epoch && d.first != e.fseq && w.time-d.at < resendMilli {
 		return shard.Prepared{Err: ErrOutOfOrderSequence}
 	}
-	if f := w.repeats(p, e); f != nil {
+	repeatable := func(offset int64) bool { return !e.transactional || slices.Contains(at.inTransaction, offset) }
+	if f := w.repeats(p, e); f != nil && repeatable(f.first) {
 		return shard.Prepared{SameAs: f.ticket}
 	}
-	if dup := stand(p.producer(e.id)).repeated(e); dup >= 0 && at.epoch == e.epoch {
+	if dup := stand(p.producer(e.id)).repeated(e); dup >= 0 && repeatable(dup) && at.epoch == e.epoch {
 		return shard.Prepared{Final: true, Result: ProduceResult{BaseOffset: dup, LogStart: p.logStart, Epoch: w.m.epoch(p)}}
 	}
 	at.batches = at.batches[max(0, len(at.batches)-1):] // what is in flight counts for order only
 	dup, err := at.judge(e)
 	if dup >= 0 {
 		err = ErrOutOfOrderSequence
+	}
+	if e.transactional && len(at.inTransaction) == 0 && at.epoch == e.epoch && len(at.batches) > 0 && e.fseq <= at.batches[0].lseq {
+		err = ErrNoTransaction
+		if at.open {
+			err = ErrUnknownProducer
+		}
 	}
 	return shard.Prepared{Result: result, Err: err}
 }

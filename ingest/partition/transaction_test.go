@@ -46,7 +46,7 @@ func TestTransactions(t *testing.T) {
 			{wrote(9, 0, 0, 1), nil, ErrNoTransaction}, {begin(k, 9, 0, 1), nil, nil}, {begin(k, 9, 0, 1), nil, nil}, {wrote(9, 0, 0, 2), nil, nil},
 			{&Produce{Key: k, Batch: from(9, 0, 2, 1)}, nil, ErrTransactionOpen}, {end(k, 9, 0, 1, true), at(2), nil}, {end(k, 9, 0, 1, true), at(-1), nil},
 			{wrote(9, 0, 2, 1), nil, ErrNoTransaction}, {begin(k, 9, 0, 1), nil, ErrTransactionOver}, {begin(k, 9, 0, 2), nil, nil}, {end(k, 9, 0, 1, true), at(-1), nil},
-			{wrote(9, 0, 2, 1), nil, nil}, {end(k, 9, 0, 2, false), at(4), nil}, {wrote(9, 0, 0, 2), nil, nil}, // a repeated batch
+			{wrote(9, 0, 2, 1), nil, nil}, {end(k, 9, 0, 2, false), at(4), nil}, {wrote(9, 0, 0, 2), nil, ErrNoTransaction}, // repeated too late
 		},
 		"each has an epoch of its own": {
 			{begin(k, 9, 5, 1), nil, nil}, {wrote(9, 5, 0, 1), nil, nil}, {end(k, 9, 6, 1, true), at(1), nil}, {wrote(9, 5, 1, 1), nil, ErrFencedProducer},

@@ -25,13 +25,10 @@ const (
 	// queueWait is how long a proposal waits for a busy shard, and queuePoll the pause between two tries.
 	queueWait = 5 * time.Second
 	queuePoll = time.Millisecond
-	// maxRefusals is how many producers with a refused batch a connection remembers, each for
-	// refusalAge. Clients that retry do so within seconds.
+	// maxRefusals is how many producers with a refused batch a connection remembers.
 	maxRefusals = 1_000
-	refusalAge  = 30 * time.Second
-	// unheardRefusalAge takes its place until the client sends a later batch again. It outlasts a client's wait for
-	// the response. librdkafka waits a minute, and reports a batch as delivered once a later one is acknowledged.
-	unheardRefusalAge = 5 * time.Minute
+	// refusalAge is how long later batches wait for a refused one. Clients that retry do so within seconds.
+	refusalAge = 30 * time.Second
 
 	// stuckAfter is how long a connection goes on waiting for a move that has outlasted one wait.
 	stuckAfter = 2 * time.Second

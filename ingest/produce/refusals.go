@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"sync"
@@ -37,16 +38,15 @@ type producerKey struct {
 // sequence is a batch's position in its producer's order.
 type sequence struct {
 	producerKey
-	epoch  int16
-	number int32
+	epoch         int16
+	transactional bool
+	number        int32
 }
 
 type refusal struct {
 	sequence
 	err error
 	at  time.Time
-	// last is the number of the batch that was last refused for this one's sake, or its own.
-	last int32
 }
 
 // sequenceOf reads the sequence from a batch that may not have been validated yet.
@@ -57,6 +57,7 @@ func sequenceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartitio
 		s.producer = b.ProducerID()
 		s.epoch = b.ProducerEpoch()
 		s.number = b.BaseSequence()
+		s.transactional = b.IsTransactional()
 	}
 	return s
 }
@@ -69,27 +70,25 @@ func before(a, b int32) bool {
 	return distance != 0 && distance < halfOfAll
 }
 
-// covers tells whether the refusal is recent, and s is the refused batch or follows it in its epoch.
+// covers tells whether s is the refused batch or follows it in its epoch.
 func (r *refusal) covers(s sequence) bool {
-	return r.epoch == s.epoch && !before(s.number, r.number) && time.Since(r.at) < unheardRefusalAge
+	return r.epoch == s.epoch && !before(s.number, r.number)
 }
 
-// written tells whether the refused batch has arrived through another broker, which led for a
-// while. The partition then knows the producer, and keeps its order by itself.
-func (r *refusal) written(state *partition.Set, k partition.Key) bool {
+// holdsBack returns an error for s, which follows the refused batch, unless that has arrived through
+// another broker, which led for a while. The partition then keeps the producer's order by itself.
+func (r *refusal) holdsBack(s sequence, state *partition.Set, k partition.Key) error {
 	p, known := state.Producer(k, r.producer)
 	switch {
-	case !known:
-		return false
-	case p.Epoch != r.epoch:
-		return p.Epoch > r.epoch
+	case known && p.Epoch > r.epoch:
+		return nil
+	case !known, p.Epoch < r.epoch, p.LastSequence < 0, before(p.LastSequence, r.number):
+		return r.errorFor(s)
+	case r.transactional && p.TxnStart < 0:
+		// What the partition has may be of an aborted transaction, whose sequence was used again.
+		return fmt.Errorf("%w: sequence %d of producer %d: %w", errNotSentAgain, r.number, r.producer, r.err)
 	}
-	return p.LastSequence >= 0 && !before(p.LastSequence, r.number)
-}
-
-// abandoned tells that the client has given the refused batch up: it sends a later one again, so it has heard the refusal.
-func (r *refusal) abandoned(s sequence) bool {
-	return !before(r.last, s.number) && time.Since(r.at) >= refusalAge
+	return nil
 }
 
 func (r *refusals) empty() bool { return r.count.Load() == 0 }
@@ -110,7 +109,7 @@ func (r *refusals) note(s sequence, err error) {
 		r.first = map[producerKey]refusal{}
 	}
 
-	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now(), last: s.number}
+	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now()}
 	r.count.Store(int32(len(r.first)))
 }
 
@@ -127,10 +126,10 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	switch {
 	case !ok, old.epoch == s.epoch && before(s.number, old.number):
 		return nil
-	case old.covers(s) && s.number != old.number && !old.written(state, k) && !old.abandoned(s):
-		old.last = s.number
-		r.first[s.producerKey] = old
-		return old.errorFor(s)
+	case old.covers(s) && s.number != old.number:
+		if err := old.holdsBack(s, state, k); err != nil {
+			return err
+		}
 	}
 
 	// The refused batch has come again, or its refusal no longer holds.
@@ -150,6 +149,15 @@ func (r *refusals) cause(s sequence) error {
 	return nil
 }
 
+// errNotSentAgain closes the connection. Its client has either given the refused batch up, or has
+// not heard of the refusal, and librdkafka would then take a later batch's acknowledgement for both.
+// On a new connection, each begins with the oldest batch that it still wants written.
+var errNotSentAgain = errors.New("a refused batch was not sent again on this connection")
+
 func (r *refusal) errorFor(s sequence) error {
-	return fmt.Errorf("sequence %d of producer %d comes after sequence %d, which was refused: %w", s.number, s.producer, r.number, r.err)
+	err := fmt.Errorf("sequence %d of producer %d comes after sequence %d, which was refused: %w", s.number, s.producer, r.number, r.err)
+	if time.Since(r.at) >= refusalAge {
+		return fmt.Errorf("%w: %w", errNotSentAgain, err)
+	}
+	return err
 }

@@ -1,57 +1,86 @@
 package produce
 
 import (
+	"errors"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/wire/wiretest"
+	"thermocline/wal/batch"
 )
 
-func TestARefusedFirstBatchIsNotOvertakenWhileItsClientMayWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var r refusals
-		state := partition.NewSet(partition.Options{Shard: 1})
-		first, second := sequence{number: 0}, sequence{number: 1}
+func (s *testServer) ageRefusals() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-		for attempt := range 5 {
-			r.note(first, kerr.NotEnoughReplicas)
-			<-time.After(2 * time.Minute)
-
-			err := r.check(second, state, partition.Key{})
-			if err == nil {
-				t.Fatalf("attempt %d: the second batch has passed", attempt)
-			}
-			r.note(second, err)
+	for _, c := range s.conns {
+		c.refusals.mu.Lock()
+		for key, r := range c.refusals.first {
+			r.at = r.at.Add(-refusalAge)
+			c.refusals.first[key] = r
 		}
-
-		<-time.After(unheardRefusalAge)
-		if err := r.check(second, state, partition.Key{}); err != nil {
-			t.Errorf("expected that the refusal has ended, found %v", err)
-		}
-	})
+		c.refusals.mu.Unlock()
+	}
 }
 
-func TestAClientThatGivesABatchUpGoesOnInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var r refusals
-		state := partition.NewSet(partition.Options{Shard: 1})
-		expect := func(passes bool, numbers ...int32) {
-			t.Helper()
-			for _, number := range numbers {
-				if err := r.check(sequence{number: number}, state, partition.Key{}); (err == nil) != passes {
-					t.Errorf("batch %d: expected that it passes: %v, found %v", number, passes, err)
-				}
+func TestAnOldRefusalClosesTheConnection(t *testing.T) {
+	for name, next := range map[string]int32{"the client had not heard of it": 0, "it has given the batch up": 1} {
+		t.Run(name, func(t *testing.T) {
+			s := startServer(t, ingesttest.NewCluster(1))
+			row := s.Cluster.AddTopic("strict", 1, map[string]string{"min.insync.replicas": "3"})
+			w := dial(t, s.Addr)
+
+			s.Cluster.Replicas[1].OutOfSync.Store(1)
+			_, first := writeSequence(w, row, 0, 0, 60_000)
+			s.Cluster.Replicas[1].OutOfSync.Store(0)
+			_, second := writeSequence(w, row, 0, 1, 60_000)
+			if first != kerr.NotEnoughReplicas || second != first {
+				t.Fatalf("expected two refusals, found %v and %v", first, second)
 			}
+
+			s.ageRefusals()
+			w.Send(ingesttest.SequenceRequest(row, 0, 1, 60_000))
+			wiretest.ClosedByPeer(t, w.Conn)
+
+			if offset, err := writeSequence(dial(t, s.Addr), row, 0, next, 60_000); err != nil || offset != 0 {
+				t.Errorf("expected offset 0 on a new connection, found %d, %v", offset, err)
+			}
+		})
+	}
+}
+
+func TestAnAbortedBatchDoesNotPassForARefusedOne(t *testing.T) {
+	s, row, _ := twoShards(t)
+	replica := s.Cluster.Replicas[1]
+	k := partition.Key{Topic: row.ID}
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 9}}).Add(1, nil, nil).Build()
+
+	refused := sequenceOf(&kmsg.ProduceRequestTopic{}, &kmsg.ProduceRequestTopicPartition{Records: b})
+	next := refused
+	next.number++
+
+	for _, step := range []struct {
+		command  any
+		expected error
+	}{
+		{&partition.BeginTransaction{Key: k, ProducerID: 9, Number: 1}, kerr.NotEnoughReplicas},
+		{&partition.Produce{Key: k, Batch: b}, nil},
+		{&partition.EndTransaction{Key: k, ProducerID: 9, Number: 1}, errNotSentAgain},
+		{&partition.BeginTransaction{Key: k, ProducerID: 9, Number: 2}, errNotSentAgain},
+		{&partition.EndTransaction{Key: k, ProducerID: 9, Number: 2, Epoch: 1}, nil},
+	} {
+		if err := replica.Command(step.command).Err; err != nil {
+			t.Fatal(err)
 		}
 
-		r.note(sequence{number: 0}, kerr.NotEnoughReplicas)
-		expect(false, 1, 2, 1)
-
-		<-time.After(refusalAge)
-		expect(false, 2, 3)
-		expect(true, 1, 2, 3)
-	})
+		var r refusals
+		r.note(refused, kerr.NotEnoughReplicas)
+		if err := r.check(next, replica.State(), k); !errors.Is(err, step.expected) {
+			t.Errorf("after %+v: expected %v, found %v", step.command, step.expected, err)
+		}
+	}
 }

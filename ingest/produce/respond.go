@@ -49,6 +49,11 @@ func (h *Handler) respond(req *request) {
 		return
 	}
 
+	if i := slices.IndexFunc(results, closesConnection); i >= 0 {
+		req.wire.Abort(results[i].err)
+		return
+	}
+
 	if !slices.ContainsFunc(results, func(res result) bool { return res.bounced }) {
 		req.wire.FinishLater(build)
 		return
@@ -80,6 +85,8 @@ func respondToNobody(req *request) {
 }
 
 func failed(res result) bool { return res.err != nil }
+
+func closesConnection(res result) bool { return errors.Is(res.err, errNotSentAgain) }
 
 func (h *Handler) response(req *request) *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
