@@ -113,6 +113,10 @@ func (r *proposed) running(p *part, k producerKey, applied *producer) runningPro
 func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Produce) (prep shard.Prepared, base int64, done bool) {
 	applied := p.producer(pr.producer.id)
 	*run = r.running(p, pr.producer, applied)
+	if c.Transaction != 0 && c.Transaction != run.number && pr.epoch == run.epoch {
+		return shard.Prepared{Err: fmt.Errorf("expected a batch of transaction %d, found one of %d: %w", run.number, c.Transaction, ErrNoTransaction)}, 0, true
+	}
+
 	run.free = run.free && !c.NewEpoch && !run.goesBack(pr.first)
 	if run.free {
 		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < resendMilli {

@@ -23,6 +23,7 @@ func TestABatchRepeatsOnlyItsOwnTransaction(t *testing.T) {
 		{"after the abort", 4, write(1, 1), ErrNoTransaction},
 		{"in the next transaction", 5, write(1, 1), ErrUnknownProducer},
 		{"with more records", 5, write(1, 3), ErrUnknownProducer},
+		{"overtaken by its marker", 5, &Produce{Key: k, Batch: within(9, 0, 2, 1), Transaction: 1}, ErrNoTransaction},
 		{"a gap", 5, write(3, 1), ErrOutOfOrderSequence},
 		{"behind a later batch", 7, write(1, 1), ErrOutOfOrderSequence},
 		{"the first of the next transaction", 7, write(2, 1), nil},

@@ -19,12 +19,15 @@ type joiningBatch struct {
 	result  int
 }
 
-// transactionIsOpen tells whether the producer has a transaction open in the partition, with the
-// batch's epoch. If the epoch differs, only the coordinator knows whether the open transaction is
+// openTransaction returns the number of the producer's open transaction in the partition, if it has the
+// batch's epoch, else 0. If the epoch differs, only the coordinator knows whether the open transaction is
 // an earlier one or the producer is fenced.
-func transactionIsOpen(target *backend.Target, b batch.Batch) bool {
-	epoch, _, open := target.Replica.State().OpenTransaction(target.Key, b.ProducerID())
-	return open && epoch == b.ProducerEpoch()
+func openTransaction(target *backend.Target, b batch.Batch) uint64 {
+	epoch, number, open := target.Replica.State().OpenTransaction(target.Key, b.ProducerID())
+	if !open || epoch != b.ProducerEpoch() {
+		return 0
+	}
+	return number
 }
 
 // join asks the transaction's coordinator whether the partitions take part, and under which
@@ -65,6 +68,7 @@ func (h *Handler) join(req *request, joining []joiningBatch) (proposals []propos
 			continue
 		}
 
+		j.command.Transaction = joined.Number
 		begin := &partition.BeginTransaction{Key: j.target.Key, ProducerID: join.ProducerID, Epoch: join.Epoch, Number: joined.Number}
 		proposals = addCommand(proposals, &j.target, begin, backend.CommandBytes, noResult)
 		proposals = addCommand(proposals, &j.target, j.command, len(j.command.Batch), j.result)

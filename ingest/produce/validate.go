@@ -122,7 +122,12 @@ func (v *validator) add(out *validated, e entry, topic *metadata.Topic, err erro
 }
 
 func (out *validated) accept(command *partition.Produce, target *backend.Target, result int) {
-	if command.Batch.IsTransactional() && !transactionIsOpen(target, command.Batch) {
+	transactional := command.Batch.IsTransactional()
+	if transactional {
+		command.Transaction = openTransaction(target, command.Batch)
+	}
+
+	if transactional && command.Transaction == 0 {
 		out.joining = append(out.joining, joiningBatch{command: command, target: *target, result: result})
 	} else {
 		out.ready = addCommand(out.ready, target, command, len(command.Batch), result)
