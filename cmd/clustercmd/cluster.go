@@ -85,7 +85,8 @@ for less than a second. cluster.balance.pause.ms.per.minute throttles it.
 If a broker takes a fifth more writes than the mean, or partitions move anyway, busy
 ones are exchanged too. The plan does not show that, since the loads are measured only now.
 Partitions stay uneven by number where even numbers would make the loads clearly uneven,
-but new brokers always get their share.
+but new brokers always get their share. Leaders move for their load only once it has
+been uneven for some minutes.
 "Balanced" means that these moves are done. The loads can still be uneven, as where one
 partition outweighs the others. 'thermocline status' then has a notice from 1.5 times the mean.`,
 		Args: cobra.NoArgs,

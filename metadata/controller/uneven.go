@@ -20,12 +20,7 @@ type unevenness struct {
 
 // isNew tells that leaders would move for loads which not all shards have had the time to report.
 func (u *unevenness) isNew(cl *metadata.Cluster, g Goal, now time.Time) bool {
-	var steps []Step
-	if len(cl.Loads) > 0 {
-		g.Even, g.moved = true, false
-		steps, _ = Plan(cl, g)
-	}
-	uneven := slices.ContainsFunc(steps, func(s Step) bool { return s.Action == MoveLeader })
+	uneven := movesForLoad(cl, g)
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -36,4 +31,21 @@ func (u *unevenness) isNew(cl *metadata.Cluster, g Goal, now time.Time) bool {
 		u.since = now
 	}
 	return uneven && now.Sub(u.since) < unevenFor
+}
+
+// movesForLoad tells that a leader would move which stays if only the numbers of leaders are evened.
+func movesForLoad(cl *metadata.Cluster, g Goal) bool {
+	if len(cl.Loads) == 0 {
+		return false
+	}
+
+	g.Even, g.moved = true, false
+	byLoad, _ := Plan(cl, g)
+	if len(byLoad) == 0 {
+		return false
+	}
+
+	g.moved = true
+	byNumber, _ := Plan(cl, g)
+	return !slices.EqualFunc(byLoad, byNumber, func(a, b Step) bool { return a.Shard == b.Shard && a.To == b.To })
 }

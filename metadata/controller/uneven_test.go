@@ -35,4 +35,10 @@ func TestLeadersWaitForTheLoadsOfAllShards(t *testing.T) {
 	expect("all have reported", time.Second, 12, 12, false)
 	expect("the load turns uneven", time.Hour, 12, 0, false)
 	expect("it stays so", unevenFor, 12, 0, true)
+
+	home := c.Shards[0].Home
+	c.Shards[0].Home = c.Shards[1].Home
+	expect("a leader is to move for the numbers", time.Second, 0, 0, true)
+	c.Shards[0].Home = home
+	expect("that has not counted as an uneven load", unevenFor, 12, 0, false)
 }
