@@ -50,9 +50,11 @@ type (
 		// NewEpoch: its transaction has an epoch of its own (KIP-890), so a producer of whom
 		// nothing is known has written nothing in it, and must begin at sequence 0.
 		NewEpoch bool
-		// Transaction is the number of the transaction that the batch arrived in; 0 stands for whichever is open.
+		// Transaction is the number of the transaction that the batch was accepted for; 0 stands for whichever is open.
 		// The marker and the next transaction may overtake a batch that waits for its turn.
 		Transaction uint64
+		// Source names the connection that it came on, or is 0.
+		Source uint64
 	}
 	// CreatePartition adds a partition. Result: nil.
 	CreatePartition struct {

@@ -26,6 +26,8 @@ type proposed struct {
 	// sequences say as much; for a new producer nothing else would keep its
 	// second batch from being taken before its first comes back.
 	dropped map[producerKey]droppedBatch
+	// reused holds the transactions whose first batch had a sequence of an earlier one.
+	reused map[reuse]struct{}
 	// slots holds the coordinator slots that have writes in flight.
 	slots map[uint32]runningSlot
 	// freezing are the partitions of a Freeze in flight.
@@ -113,8 +115,8 @@ func (r *proposed) running(p *part, k producerKey, applied *producer) runningPro
 func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Produce) (prep shard.Prepared, base int64, done bool) {
 	applied := p.producer(pr.producer.id)
 	*run = r.running(p, pr.producer, applied)
-	if c.Transaction != 0 && c.Transaction != run.number && pr.epoch == run.epoch {
-		return shard.Prepared{Err: fmt.Errorf("expected a batch of transaction %d, found one of %d: %w", run.number, c.Transaction, ErrNoTransaction)}, 0, true
+	if err := r.checkAccepted(pr, run, c); err != nil {
+		return shard.Prepared{Err: err}, 0, true
 	}
 
 	run.free = run.free && !c.NewEpoch && !run.goesBack(pr.first)
@@ -145,7 +147,7 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 	}
 
 	if since == none && run.epoch == pr.epoch && run.goesBack(pr.first) {
-		err = run.sequenceUsedAgain(pr.first)
+		err = r.refuseReuse(pr, run, c)
 	}
 	return shard.Prepared{Err: err}, 0, true
 }

@@ -90,40 +90,6 @@ func (g *progress) checkTransaction(epoch int16, transactional bool) error {
 	return nil
 }
 
-// repeatableSince is the first offset of what a batch may repeat, or none. A transactional batch
-// repeats only those of its own transaction: after an abort, librdkafka gives new records the
-// sequences for which it had no response.
-func (r *proposed) repeatableSince(p *part, pr *proposal, run *runningProducer, c *Produce) int64 {
-	if !c.Batch.IsTransactional() {
-		return 0
-	}
-	if !run.open {
-		return none
-	}
-
-	since := none
-	boundary := r.find(run, func(q *proposal) bool {
-		if q.kind == itemProduce {
-			since = q.base
-		}
-		return q.kind != itemProduce
-	})
-	if boundary != nil {
-		return since
-	}
-	return min(since, p.state.transactions.firstOf(pr.producer.id))
-}
-
-// sequenceUsedAgain is the error for a sequence of a transaction that has ended. Clients abort and
-// take a new epoch for an unknown producer, whereas a sequence out of order ends librdkafka.
-func (g *progress) sequenceUsedAgain(first int32) error {
-	if err := g.checkTransaction(g.epoch, true); err != nil {
-		return err
-	}
-	return fmt.Errorf("expected sequence %d, found %d, which an earlier transaction has used; abort this one and try again: %w",
-		nextSequence(g.last), first, ErrUnknownProducer)
-}
-
 // begin opens a transaction. begun is false if it was open already.
 func (g *progress) begin(epoch int16, number uint64) (begun bool, err error) {
 	switch {

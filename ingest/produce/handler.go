@@ -40,7 +40,7 @@ type Conn struct {
 	lanes    lanes
 	refusals refusals
 	waits    failedWaits
-	// source is the connection's shard.Proposal.Source, or 0 before its first proposal. Its reader owns it.
+	// source is the connection's shard.Proposal.Source, or 0 before its first batch. Its reader owns it.
 	source uint64
 }
 

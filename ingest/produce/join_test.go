@@ -4,8 +4,12 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/wire/wiretest"
+	"thermocline/metadata"
 	"thermocline/wal/batch"
 )
 
@@ -17,18 +21,13 @@ func TestAWaitingBatchDoesNotJoinTheNextTransaction(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 9}}).Add(1, nil, nil).Build()
-	req := produceRequest(9, row, 0, -1, b)
-	req.TransactionID = new("app")
-	req.TimeoutMillis = 60_000
-
+	req := transactionalRequest(row, 0)
 	replica.Change(func() { replica.Full = true })
 	w := dial(t, s.Addr)
 	w.Send(req)
 	waitsFor(t, s)
 
-	replica.Command(&partition.EndTransaction{Key: k, ProducerID: 9, Number: 1})
-	replica.Command(&partition.BeginTransaction{Key: k, ProducerID: 9, Number: 2})
+	nextTransaction(replica, k, 2)
 	if _, number, _ := replica.State().OpenTransaction(k, 9); number != 2 {
 		t.Fatalf("expected transaction 2, found %d", number)
 	}
@@ -37,4 +36,41 @@ func TestAWaitingBatchDoesNotJoinTheNextTransaction(t *testing.T) {
 	if code := firstError(w.Receive(req, 1)); code != kerr.InvalidTxnState.Code {
 		t.Errorf("expected INVALID_TXN_STATE, found %v", kerr.ErrorForCode(code))
 	}
+}
+
+func TestAReusedSequenceFailsTheTransactionOnItsConnection(t *testing.T) {
+	s, row, _ := twoShards(t)
+	replica := s.Cluster.Replicas[1]
+	k := partition.Key{Topic: row.ID}
+	expect := func(w *wiretest.Client, sequence int32, code int16) {
+		t.Helper()
+		if found := produced(w, transactionalRequest(row, sequence)).ErrorCode; found != code {
+			t.Fatalf("sequence %d: expected error %d, found %d", sequence, code, found)
+		}
+	}
+
+	w := dial(t, s.Addr)
+	replica.Command(&partition.BeginTransaction{Key: k, ProducerID: 9, Number: 1})
+	expect(w, 0, 0)
+
+	nextTransaction(replica, k, 2)
+	expect(w, 0, kerr.UnknownProducerID.Code)
+	expect(w, 1, kerr.UnknownProducerID.Code)
+	expect(dial(t, s.Addr), 1, 0)
+
+	nextTransaction(replica, k, 3)
+	expect(w, 2, 0)
+}
+
+func nextTransaction(replica *ingesttest.Replica, k partition.Key, number uint64) {
+	replica.Command(&partition.EndTransaction{Key: k, ProducerID: 9, Number: number - 1})
+	replica.Command(&partition.BeginTransaction{Key: k, ProducerID: 9, Number: number})
+}
+
+func transactionalRequest(row *metadata.Topic, sequence int32) *kmsg.ProduceRequest {
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 9, Sequence: sequence}})
+	req := produceRequest(9, row, 0, -1, b.Add(1, nil, nil).Build())
+	req.TransactionID = new("app")
+	req.TimeoutMillis = 60_000
+	return req
 }

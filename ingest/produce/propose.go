@@ -54,10 +54,6 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		return
 	}
 
-	if req.conn.source == 0 {
-		req.conn.source = h.sources.Add(1)
-	}
-
 	req.results.expect(len(proposals))
 	deadline := time.Now().Add(max(req.timeout(queueWait), queuePoll))
 
@@ -68,13 +64,21 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p.deadline = deadline
 		req.wire.Hold()
 		p.Acks = p.acks()
-		p.Source = req.conn.source
+		p.Source = h.sourceOf(req.conn)
 		p.Copied = req.wire.Release
 		p.Done = p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.
 
 		req.conn.lanes.submit(p)
 	}
+}
+
+// sourceOf returns the number by which shards know a connection. Only its reader may ask.
+func (h *Handler) sourceOf(c *Conn) uint64 {
+	if c.source == 0 {
+		c.source = h.sources.Add(1)
+	}
+	return c.source
 }
 
 // acks is what the proposal waits for. One batch that needs the disks has all of them wait.

@@ -41,6 +41,7 @@ type sequence struct {
 	epoch         int16
 	transactional bool
 	number        int32
+	last          int32 // of its last record; in a refusal, of the last that was refused
 }
 
 type refusal struct {
@@ -57,6 +58,7 @@ func sequenceOf(t *kmsg.ProduceRequestTopic, p *kmsg.ProduceRequestTopicPartitio
 		s.producer = b.ProducerID()
 		s.epoch = b.ProducerEpoch()
 		s.number = b.BaseSequence()
+		s.last = b.LastSequence()
 		s.transactional = b.IsTransactional()
 	}
 	return s
@@ -84,8 +86,8 @@ func (r *refusal) holdsBack(s sequence, state *partition.Set, k partition.Key) e
 		return nil
 	case !known, p.Epoch < r.epoch, p.LastSequence < 0, before(p.LastSequence, r.number):
 		return r.errorFor(s)
-	case r.transactional && p.TxnStart < 0:
-		// What the partition has may be of an aborted transaction, whose sequence was used again.
+	case r.transactional && p.TxnStart < 0 && !before(r.last+1, s.number):
+		// s may have been in flight behind it. The partition's batch is then of an aborted transaction.
 		return fmt.Errorf("%w: sequence %d of producer %d: %w", errNotSentAgain, r.number, r.producer, r.err)
 	}
 	return nil
@@ -103,6 +105,8 @@ func (r *refusals) note(s sequence, err error) {
 	defer r.mu.Unlock()
 
 	if old, ok := r.first[s.producerKey]; ok && old.covers(s) && s.number != old.number {
+		old.last = s.last
+		r.first[s.producerKey] = old
 		return
 	}
 	if r.first == nil || len(r.first) >= maxRefusals {
@@ -149,7 +153,7 @@ func (r *refusals) cause(s sequence) error {
 	return nil
 }
 
-// errNotSentAgain closes the connection. Its client has either given the refused batch up, or has
+// errNotSentAgain closes the connection. Its client may be done with the refused batch. Or it has
 // not heard of the refusal, and librdkafka would then take a later batch's acknowledgement for both.
 // On a new connection, each begins with the oldest batch that it still wants written.
 var errNotSentAgain = errors.New("a refused batch was not sent again on this connection")

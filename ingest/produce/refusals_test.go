@@ -62,6 +62,7 @@ func TestAnAbortedBatchDoesNotPassForARefusedOne(t *testing.T) {
 	refused := sequenceOf(&kmsg.ProduceRequestTopic{}, &kmsg.ProduceRequestTopicPartition{Records: b})
 	next := refused
 	next.number++
+	next.last++
 
 	for _, step := range []struct {
 		command  any
@@ -81,6 +82,19 @@ func TestAnAbortedBatchDoesNotPassForARefusedOne(t *testing.T) {
 		r.note(refused, kerr.NotEnoughReplicas)
 		if err := r.check(next, replica.State(), k); !errors.Is(err, step.expected) {
 			t.Errorf("after %+v: expected %v, found %v", step.command, step.expected, err)
+		}
+
+		later := next
+		later.number++
+		r.note(refused, kerr.NotEnoughReplicas)
+		if err := r.check(later, replica.State(), k); errors.Is(err, errNotSentAgain) {
+			t.Errorf("after %+v: a client that has gone on at another broker loses its connection", step.command)
+		}
+
+		r.note(refused, kerr.NotEnoughReplicas)
+		r.note(next, kerr.NotEnoughReplicas)
+		if err := r.check(later, replica.State(), k); !errors.Is(err, step.expected) {
+			t.Errorf("after %+v, behind two refusals: expected %v, found %v", step.command, step.expected, err)
 		}
 	}
 }

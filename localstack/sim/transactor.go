@@ -287,7 +287,9 @@ var errAbort = errors.New("sim: the transaction is to be aborted")
 // is not open there is begun first, once its coordinator has told its number.
 func (x *transactions) lead(r *replica, c *transactor, b *transactional, made *partition.Produce, done func(error)) {
 	id, epoch := made.Batch.ProducerID(), made.Batch.ProducerEpoch()
-	if with, _, open := r.set.OpenTransaction(b.key, id); open && with == epoch {
+	made = new(*made) // Each copy that arrives is accepted for a transaction of its own.
+	if with, number, open := r.set.OpenTransaction(b.key, id); open && with == epoch {
+		made.Transaction = number
 		x.propose(r, b, made, nil, done)
 		return
 	}
@@ -300,6 +302,7 @@ func (x *transactions) lead(r *replica, c *transactor, b *transactional, made *p
 		case j.Err != nil || j.Partitions[0] != nil:
 			done(errAbort)
 		default:
+			made.Transaction = j.Number
 			x.propose(r, b, made, &partition.BeginTransaction{Key: b.key, ProducerID: id, Epoch: epoch, Number: j.Number}, done)
 		}
 	})
@@ -333,6 +336,7 @@ func transactionOver(err error) bool {
 	for _, e := range []error{
 		partition.ErrNoTransaction, partition.ErrTransactionOver, partition.ErrTransactionOpen,
 		partition.ErrFencedProducer, partition.ErrOutOfOrderSequence, partition.ErrUnknownPartition,
+		partition.ErrUnknownProducer,
 	} {
 		if errors.Is(err, e) {
 			return true
